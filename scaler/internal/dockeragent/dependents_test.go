@@ -13,10 +13,10 @@ import (
 func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	env := newEngineEnv(t)
 	env.createFunction("redis", map[string]string{composeProject: env.namespace, composeService: "redis"}, nil)
-	createDependent := func(service string) string {
+	createServiceDependingOnRedis := func(service string) string {
 		return env.createFunction(service, map[string]string{
 			labelFunction: "false", composeProject: env.namespace, composeService: service,
-			composeDepends: "redis:service_started:false",
+			composeDependsOn: "redis:service_started:false",
 		}, nil)
 	}
 	warnsAbout := func(service string) func(orchestrator.Workload) bool {
@@ -24,16 +24,16 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 			return strings.Contains(strings.Join(w.Notes, "\n"), "service "+service+" depends on it")
 		}
 	}
-	early := createDependent("early")
+	preexistingID := createServiceDependingOnRedis("early")
 	env.startAgent()
-	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
-	recorder.Wait(t, "redis", "a warning about a listed service", warnsAbout("early"))
-	createDependent("late")
-	recorder.Wait(t, "redis", "a warning about a new service", warnsAbout("late"))
-	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), early,
+	agentClient, _ := env.connectScaler()
+	recorder := orchestratortest.Watch(t, agentClient)
+	recorder.WaitForWorkload(t, "redis", "a warning about a listed service", warnsAbout("early"))
+	createServiceDependingOnRedis("late")
+	recorder.WaitForWorkload(t, "redis", "a warning about a new service", warnsAbout("late"))
+	must[client.ContainerRemoveResult](t)(env.engine.api().ContainerRemove(t.Context(), preexistingID,
 		client.ContainerRemoveOptions{}))
-	recorder.Wait(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
+	recorder.WaitForWorkload(t, "redis", "no warning about a removed service", func(w orchestrator.Workload) bool {
 		return !warnsAbout("early")(w)
 	})
 }

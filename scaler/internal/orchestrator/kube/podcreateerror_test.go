@@ -9,8 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The API server's reason for refusing pods survives trimming, and is published together with a remedy.
-func TestRefusalIncludesRemedy(t *testing.T) {
+// The API server's reason for refusing to create pods survives the informer's trimming of the Deployment, and
+// is published together with a suggested fix.
+func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 	t.Parallel()
 	for message, remedy := range map[string]string{
 		`pods "web-1" is forbidden: error looking up service account ns/ghost: serviceaccount "ghost" not found`: "kubectl -n ns create serviceaccount ghost",
@@ -32,9 +33,9 @@ func TestRefusalIncludesRemedy(t *testing.T) {
 		if _, err := trimDeployment(d); err != nil {
 			t.Fatal(err)
 		}
-		v := newView("ns")
-		v.putObject(objectFromDeployment(d))
-		w, _ := v.buildWorkload(ref{"ns", deployment, "web"})
+		cluster := newClusterCache("ns")
+		cluster.putObject(objectFromDeployment(d))
+		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 		if !strings.Contains(w.Refusal, message) || !strings.Contains(w.Refusal, remedy) {
 			t.Errorf("%s\nlacks %q", w.Refusal, remedy)
 		}
@@ -43,17 +44,17 @@ func TestRefusalIncludesRemedy(t *testing.T) {
 
 func TestStatefulSetIsMissingPod(t *testing.T) {
 	t.Parallel()
-	v := newView("ns")
+	cluster := newClusterCache("ns")
 	o := testStatefulSet("db", "postgres:16")
 	o.replicas = 1
-	v.putObject(o)
-	if !v.isMissingPod(o.ref) {
+	cluster.putObject(o)
+	if !cluster.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = false with 0 of 1 pods")
 	}
-	asleep := *o
-	asleep.replicas = 0
-	v.putObject(&asleep)
-	if v.isMissingPod(o.ref) {
+	scaledToZero := *o
+	scaledToZero.replicas = 0
+	cluster.putObject(&scaledToZero)
+	if cluster.isMissingPod(o.workloadRef) {
 		t.Error("isMissingPod = true with 0 replicas")
 	}
 }

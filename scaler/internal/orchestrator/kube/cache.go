@@ -1,0 +1,544 @@
+package kube
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/function"
+)
+
+// Kinds of workloads, the objects that can run a function, spelled as in Kubernetes.
+const (
+	kindDeployment  = "Deployment"
+	kindStatefulSet = "StatefulSet"
+)
+
+// workloadRef names one workload.
+type workloadRef struct{ namespace, kind, name string }
+
+func (r workloadRef) key() string { return r.namespace + "/" + r.kind + "/" + r.name }
+
+// workloadObject holds the fields of a Deployment or StatefulSet that the driver uses. It is immutable once
+// it is in the clusterCache.
+type workloadObject struct {
+	workloadRef
+	uid             string
+	generation      int64
+	resourceVersion string
+	replicas        int
+	annotations     map[string]string
+	createdAt       time.Time
+	// progressDeadline is 0 if the workload has none.
+	progressDeadline  time.Duration
+	startsPodsInOrder bool // true for a StatefulSet with the OrderedReady policy
+	// deletesVolumesOnScaleDown is true for a StatefulSet whose claims Kubernetes deletes when it is scaled down.
+	deletesVolumesOnScaleDown bool
+	replicasOwnership         replicasOwnership
+	dotnetImage               string // set if the workload is SlimFaas for .NET
+	podLabels                 map[string]string
+	requests                  podRequests // of one pod
+	podCreateError            string      // see deploymentPodCreateError; always empty for a StatefulSet
+	// containerNames and previousContainerNames come from the current and the previous template. Pods of both
+	// exist during a rollout.
+	containerNames, previousContainerNames []string
+
+	templateHash string
+}
+
+// revision returns a version that changes with the object's spec but not with its status. It also changes
+// with a rollout, so that a scaling decision made before the rollout is rejected as a conflict.
+func (o *workloadObject) revision() orchestrator.Revision {
+	return orchestrator.Revision(o.uid[:min(len(o.uid), 8)] + "." + strconv.FormatInt(o.generation, 10))
+}
+
+func (o *workloadObject) scaleState() orchestrator.Scaled {
+	return orchestrator.Scaled{Wanted: o.replicas, Revision: o.revision()}
+}
+
+// noScaleDownReason returns why the object's replicas must never be lowered, or "" if they may be.
+func (o *workloadObject) noScaleDownReason() string {
+	if !o.deletesVolumesOnScaleDown {
+		return ""
+	}
+	return function.VolumeProtection(o.annotations)
+}
+
+// autoscaler holds the fields of a HorizontalPodAutoscaler that the driver uses.
+type autoscaler struct {
+	name            string
+	target          workloadRef
+	minReplicas     int
+	isManagedByKEDA bool // owned by a KEDA ScaledObject
+}
+
+// trackedPod is a pod together with its owner and readiness history.
+type trackedPod struct {
+	pod          *corev1.Pod
+	owner        workloadRef
+	lastReadyPod *corev1.Pod // the pod when it was last seen ready, or nil
+}
+
+// clusterCache is the in-memory state of all watched objects. Methods that change it return the affected
+// workloads. It is not safe for concurrent use.
+type clusterCache struct {
+	namespace          string // empty if several are watched; function names then include the namespace
+	workloads          map[workloadRef]*workloadObject
+	pods               map[string]*trackedPod // by namespace/name
+	podsByOwner        map[workloadRef]map[string]*trackedPod
+	autoscalers        map[string]*autoscaler // by namespace/name
+	autoscalerByTarget map[workloadRef]*autoscaler
+	dotnetInstalls     map[string]string               // name of the SlimFaas for .NET StatefulSet, by namespace
+	services           map[string][]*servicePort       // by namespace/name
+	servicesByLabel    map[string][]*servicePort       // by serviceIndexKey
+	podCreateErrors    map[workloadRef]string          // why a StatefulSet's pods cannot be created, from its Events
+	servicesForbidden  map[string]bool                 // namespaces whose Services may not be read; "" means all
+	podPatchForbidden  map[string]bool                 // likewise for setting the pod deletion cost
+	ownPodRequests     map[string]podRequests          // of SlimFaas's own running pods, by name
+	replicaChanges     map[workloadRef][]replicaChange // the last changes of each function's replicas, oldest first
+	// unscalableOwners holds the owners, such as a DaemonSet, of pods that are annotated as a function but
+	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
+	unscalableOwners map[string]workloadRef
+	onMisannotated   func(r workloadRef, reason string) // optional; called if SlimFaas/Function looks mistyped
+}
+
+func newClusterCache(namespace string) *clusterCache {
+	return &clusterCache{
+		namespace: namespace, workloads: map[workloadRef]*workloadObject{}, pods: map[string]*trackedPod{},
+		podsByOwner: map[workloadRef]map[string]*trackedPod{},
+		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[workloadRef]*autoscaler{},
+		dotnetInstalls: map[string]string{},
+		services:       map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
+		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
+		ownPodRequests: map[string]podRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
+		unscalableOwners: map[string]workloadRef{},
+	}
+}
+
+// functionName returns the name under which a workload is called.
+func (cluster *clusterCache) functionName(r workloadRef) string {
+	if cluster.namespace == "" {
+		return r.name + "." + r.namespace
+	}
+	return r.name
+}
+
+// findFunction returns the workload behind a function name, or nil. A Deployment takes precedence over a
+// StatefulSet of the same name.
+func (cluster *clusterCache) findFunction(name string) *workloadObject {
+	namespace := cluster.namespace
+	if namespace == "" {
+		dot := strings.LastIndexByte(name, '.') // a namespace has no dot
+		if dot < 0 {
+			return nil
+		}
+		name, namespace = name[:dot], name[dot+1:]
+	}
+	for _, kind := range []string{kindDeployment, kindStatefulSet} {
+		if o := cluster.workloads[workloadRef{namespace, kind, name}]; o != nil && function.IsFunction(o.annotations) {
+			return o
+		}
+	}
+	return nil
+}
+
+// relevantAnnotations merges the SlimFaas/ and prometheus.io/ annotations of an object and of its pod
+// template. The template takes precedence; it is where SlimFaas for .NET reads them.
+func relevantAnnotations(objectAnnotations, templateAnnotations map[string]string) map[string]string {
+	merged := map[string]string{}
+	for _, annotations := range []map[string]string{objectAnnotations, templateAnnotations} {
+		for key, value := range annotations {
+			if strings.HasPrefix(key, "SlimFaas/") || strings.HasPrefix(key, "prometheus.io/") {
+				merged[key] = value
+			}
+		}
+	}
+	return merged
+}
+
+func replicasOrDefault(n *int32) int {
+	if n == nil {
+		return 1 // the API server's default
+	}
+	return int(*n)
+}
+
+func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
+	o := &workloadObject{
+		workloadRef: workloadRef{d.Namespace, kindDeployment, d.Name}, uid: string(d.UID), generation: d.Generation,
+		resourceVersion: d.ResourceVersion,
+		replicas:        replicasOrDefault(d.Spec.Replicas),
+		annotations:     relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
+		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d),
+		requests:  requestsOf(&d.Spec.Template.Spec),
+		podLabels: d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
+		templateHash:      templateHash(&d.Spec.Template),
+		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
+	}
+	if deadline := d.Spec.ProgressDeadlineSeconds; deadline != nil {
+		o.progressDeadline = time.Duration(*deadline) * time.Second
+	}
+	return o
+}
+
+func containerNames(containers []corev1.Container) (names []string) {
+	for i := range containers {
+		names = append(names, containers[i].Name)
+	}
+	return names
+}
+
+func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
+	o := &workloadObject{
+		workloadRef: workloadRef{s.Namespace, kindStatefulSet, s.Name}, uid: string(s.UID), generation: s.Generation,
+		resourceVersion: s.ResourceVersion,
+		replicas:        replicasOrDefault(s.Spec.Replicas),
+		annotations:     relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
+		createdAt:       s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
+		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
+		podLabels:         s.Spec.Template.Labels, containerNames: containerNames(s.Spec.Template.Spec.Containers),
+		templateHash:      templateHash(&s.Spec.Template),
+		replicasOwnership: readReplicasOwnership(&s.ObjectMeta),
+	}
+	if policy := s.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
+		o.deletesVolumesOnScaleDown = policy.WhenScaled == appsv1.DeletePersistentVolumeClaimRetentionPolicyType
+	}
+	for i := range s.Spec.Template.Spec.Containers {
+		if image := s.Spec.Template.Spec.Containers[i].Image; isDotnetImage(image) {
+			o.dotnetImage = image
+		}
+	}
+	return o
+}
+
+// isDotnetImage reports whether image is SlimFaas for .NET, which would compete for the same functions.
+func isDotnetImage(image string) bool {
+	path, _, _ := strings.Cut(image, "@")
+	if colon := strings.LastIndexByte(path, ':'); colon > strings.LastIndexByte(path, '/') {
+		path = path[:colon]
+	}
+	return path == "axaguildev/slimfaas" || strings.HasSuffix(path, "/axaguildev/slimfaas")
+}
+
+func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *autoscaler {
+	a := &autoscaler{name: h.Name, minReplicas: replicasOrDefault(h.Spec.MinReplicas)}
+	a.target = workloadRef{h.Namespace, h.Spec.ScaleTargetRef.Kind, h.Spec.ScaleTargetRef.Name}
+	for i := range h.OwnerReferences {
+		a.isManagedByKEDA = a.isManagedByKEDA || h.OwnerReferences[i].Kind == "ScaledObject"
+	}
+	return a
+}
+
+// putObject stores o unless the cache has a newer generation, which happens when the response to a request
+// arrives before the watch's older events.
+func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef) {
+	if old := cluster.workloads[o.workloadRef]; cluster.onMisannotated != nil &&
+		(old == nil || old.generation != o.generation) {
+		if reason := function.DiagnoseFunctionAnnotation(o.annotations); reason != "" {
+			cluster.onMisannotated(o.workloadRef, reason)
+		}
+	}
+	if old := cluster.workloads[o.workloadRef]; old != nil && old.uid == o.uid {
+		if old.generation > o.generation {
+			return nil
+		}
+		cluster.recordReplicaChange(old, o)
+		o.previousContainerNames = old.previousContainerNames
+		if !slices.Equal(old.containerNames, o.containerNames) {
+			o.previousContainerNames = old.containerNames
+		}
+	}
+	cluster.workloads[o.workloadRef] = o
+	changed = append(changed, o.workloadRef)
+	if o.dotnetImage != "" && cluster.dotnetInstalls[o.namespace] == "" {
+		cluster.dotnetInstalls[o.namespace] = o.name
+		changed = cluster.workloadsIn(o.namespace)
+	}
+	return changed
+}
+
+func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef) {
+	delete(cluster.workloads, r)
+	delete(cluster.podCreateErrors, r)
+	delete(cluster.replicaChanges, r)
+	if r.kind == kindStatefulSet && cluster.dotnetInstalls[r.namespace] == r.name {
+		delete(cluster.dotnetInstalls, r.namespace)
+		return append(cluster.workloadsIn(r.namespace), r)
+	}
+	return []workloadRef{r}
+}
+
+func (cluster *clusterCache) workloadsIn(namespace string) (refs []workloadRef) {
+	for r := range cluster.workloads {
+		if r.namespace == namespace {
+			refs = append(refs, r)
+		}
+	}
+	return refs
+}
+
+func (cluster *clusterCache) putPod(pod *corev1.Pod) []workloadRef {
+	key := pod.Namespace + "/" + pod.Name
+	owner, hasOwner := podOwner(pod)
+	old := cluster.pods[key]
+	defer cluster.recordUnscalableOwner(pod)
+	if !hasOwner {
+		return cluster.removePod(pod.Namespace, pod.Name)
+	}
+	tracked := &trackedPod{pod: pod, owner: owner}
+	if old != nil {
+		tracked.lastReadyPod = old.lastReadyPod
+	}
+	if cluster.replicaOf(tracked).Phase == orchestrator.Ready {
+		tracked.lastReadyPod = pod
+	}
+	cluster.pods[key] = tracked
+	if cluster.podsByOwner[owner] == nil {
+		cluster.podsByOwner[owner] = map[string]*trackedPod{}
+	}
+	cluster.podsByOwner[owner][pod.Name] = tracked
+	if old != nil && old.owner != owner { // the pod name was reused, as when a StatefulSet replaces a Deployment
+		delete(cluster.podsByOwner[old.owner], pod.Name)
+		return []workloadRef{owner, old.owner}
+	}
+	return []workloadRef{owner}
+}
+
+func (cluster *clusterCache) removePod(namespace, name string) []workloadRef {
+	key := namespace + "/" + name
+	delete(cluster.unscalableOwners, key)
+	old := cluster.pods[key]
+	if old == nil {
+		return nil
+	}
+	delete(cluster.pods, key)
+	delete(cluster.podsByOwner[old.owner], name)
+	if len(cluster.podsByOwner[old.owner]) == 0 {
+		delete(cluster.podsByOwner, old.owner)
+	}
+	return []workloadRef{old.owner}
+}
+
+func (cluster *clusterCache) putAutoscaler(namespace string, a *autoscaler) []workloadRef {
+	changed := append(cluster.removeAutoscaler(namespace, a.name), a.target)
+	cluster.autoscalers[namespace+"/"+a.name] = a
+	cluster.autoscalerByTarget[a.target] = a
+	return changed
+}
+
+func (cluster *clusterCache) removeAutoscaler(namespace, name string) []workloadRef {
+	key := namespace + "/" + name
+	old := cluster.autoscalers[key]
+	if old == nil {
+		return nil
+	}
+	delete(cluster.autoscalers, key)
+	if cluster.autoscalerByTarget[old.target] == old {
+		delete(cluster.autoscalerByTarget, old.target)
+	}
+	return []workloadRef{old.target}
+}
+
+// putService stores a Service. It returns one port of the Service's old version and one of its new version.
+// Each carries that version's selector, so workloadsSelectedBy can find the workloads that the change
+// affects.
+func (cluster *clusterCache) putService(s *corev1.Service) []*servicePort {
+	changed := cluster.removeService(s.Namespace, s.Name)
+	ports := candidatePorts(s)
+	if len(ports) == 0 {
+		return changed
+	}
+	cluster.services[s.Namespace+"/"+s.Name] = ports
+	indexKey := serviceIndexKey(ports[0])
+	cluster.servicesByLabel[indexKey] = append(cluster.servicesByLabel[indexKey], ports...)
+	return append(changed, ports[0])
+}
+
+func (cluster *clusterCache) removeService(namespace, name string) []*servicePort {
+	key := namespace + "/" + name
+	old := cluster.services[key]
+	if len(old) == 0 {
+		return nil
+	}
+	delete(cluster.services, key)
+	indexKey := serviceIndexKey(old[0])
+	remaining := slices.DeleteFunc(cluster.servicesByLabel[indexKey], func(s *servicePort) bool { return s.name == name })
+	cluster.servicesByLabel[indexKey] = remaining
+	if len(remaining) == 0 {
+		delete(cluster.servicesByLabel, indexKey)
+	}
+	return old[:1]
+}
+
+// workloadsSelectedBy returns the workloads whose pods one of the Services selects.
+func (cluster *clusterCache) workloadsSelectedBy(services []*servicePort) (refs []workloadRef) {
+	for r, o := range cluster.workloads {
+		if slices.ContainsFunc(services, func(s *servicePort) bool {
+			return r.namespace == s.namespace && s.selects(o.podLabels)
+		}) {
+			refs = append(refs, r)
+		}
+	}
+	return refs
+}
+
+// serviceIndexKey returns the key for servicesByLabel: the Service's namespace and the first label of its
+// selector.
+func serviceIndexKey(s *servicePort) string {
+	label := slices.Min(slices.Collect(maps.Keys(s.selector)))
+	return s.namespace + "/" + label + "=" + s.selector[label]
+}
+
+// servicesOf returns the ports of the Services that select a workload's pods, best first.
+func (cluster *clusterCache) servicesOf(o *workloadObject) (ports []*servicePort) {
+	for label, value := range o.podLabels {
+		for _, s := range cluster.servicesByLabel[o.namespace+"/"+label+"="+value] {
+			if s.selects(o.podLabels) {
+				ports = append(ports, s)
+			}
+		}
+	}
+	sortByPreference(o.name, ports)
+	return ports
+}
+
+// portHintsFor returns the port hints for a workload's pods. o is nil if the workload is not known yet.
+func (cluster *clusterCache) portHintsFor(o *workloadObject) portHints {
+	if o == nil {
+		return portHints{}
+	}
+	//nolint:errcheck // 0 means unset
+	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16)
+	return portHints{
+		annotatedPort: uint32(port), services: cluster.servicesOf(o),
+		templateContainers: slices.Concat(o.containerNames, o.previousContainerNames),
+	}
+}
+
+// replicaOf converts a pod to a Replica, using its owner's port hints.
+func (cluster *clusterCache) replicaOf(tracked *trackedPod) orchestrator.Replica {
+	return tracked.toReplica(cluster.portHintsFor(cluster.workloads[tracked.owner]))
+}
+
+func (p *trackedPod) toReplica(h portHints) orchestrator.Replica {
+	target := h.chooseTarget(p.pod)
+	instance := instanceID(p.pod, containerStatus(p.pod, target.container))
+	return replicaFromPod(p.pod, target,
+		p.lastReadyPod != nil && instance == instanceID(p.lastReadyPod, containerStatus(p.lastReadyPod, target.container)))
+}
+
+// overridesAutoscaler reports whether SlimFaas/Autoscaler asks SlimFaas to scale o even though its autoscaler
+// can scale to 0 by itself.
+func overridesAutoscaler(o *workloadObject) bool {
+	return strings.EqualFold(o.annotations["SlimFaas/Autoscaler"], "slimfaas")
+}
+
+// buildWorkload returns the Workload for r. ok is false if r does not exist or is not a function.
+func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Workload, ok bool) {
+	o := cluster.workloads[r]
+	if o == nil || !function.IsFunction(o.annotations) {
+		return w, false
+	}
+	w = orchestrator.Workload{
+		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
+		Created: o.createdAt,
+		Wanted:  o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
+		NoScaleDown: o.noScaleDownReason(),
+	}
+	if o.replicas > 0 {
+		w.Refusal = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
+	}
+	if a := cluster.autoscalerByTarget[r]; a != nil {
+		w.Autoscaler, w.AutoscalerMin = "HorizontalPodAutoscaler "+a.name, a.minReplicas
+		if a.isManagedByKEDA && !overridesAutoscaler(o) {
+			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
+		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
+			// Such an autoscaler stays active at 0, and would stop a function that a call has woken.
+			w.Fixed = true
+			w.FixedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
+		}
+	}
+	if dotnetName := cluster.dotnetInstalls[r.namespace]; dotnetName != "" {
+		w.Fixed = true
+		w.FixedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
+			r.namespace, dotnetName)
+	}
+	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
+	for _, name := range slices.Sorted(maps.Keys(pods)) {
+		w.Replicas = append(w.Replicas, pods[name].toReplica(hints))
+	}
+	flagMissingPort(w.Replicas)
+	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
+		w.Notes = append(w.Notes, "the scaler may not read Services, so the port to call is taken from the pods alone; "+
+			"let it get, list and watch them, or write "+function.AnnotationPort)
+	}
+	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && cluster.isPodPatchForbidden(r.namespace) {
+		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
+			"let the scaler mark them: component deletion-cost")
+	}
+	if !w.Fixed {
+		w.Notes = append(w.Notes, cluster.scalingWarnings(o, hints.services)...)
+	}
+	if o.startsPodsInOrder {
+		explainOrderedStart(w.Replicas, o.name)
+	}
+	return w, true
+}
+
+// isPodPatchForbidden reports whether the scaler lacks the permission to set the pod deletion cost in
+// namespace.
+func (cluster *clusterCache) isPodPatchForbidden(namespace string) bool {
+	return cluster.podPatchForbidden[namespace] || cluster.podPatchForbidden[""]
+}
+
+// flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
+func flagMissingPort(replicas []orchestrator.Replica) {
+	for i := range replicas {
+		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.Gone {
+			r.Phase = orchestrator.Pending
+			r.Detail = `nothing names the port to call: make a Service for it, add ports: [{containerPort: 8080}] to its container, or SlimFaas/Port: "8080"`
+		}
+	}
+}
+
+// explainOrderedStart appends to the Detail of each unready replica of an ordered StatefulSet that later pods
+// are waiting for that replica.
+func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string) {
+	for i := range replicas {
+		r := &replicas[i]
+		if r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Pending {
+			ordinal := strings.TrimPrefix(r.Name, statefulSetName+"-")
+			r.Detail = strings.TrimPrefix(r.Detail+"; ", "; ") + "later pods wait for ordinal " + ordinal + " (OrderedReady)"
+		}
+	}
+}
+
+// buildWorkloads returns the Workloads of all functions.
+func (cluster *clusterCache) buildWorkloads() []orchestrator.Workload {
+	workloads := make([]orchestrator.Workload, 0, len(cluster.workloads))
+	for r := range cluster.workloads {
+		if w, ok := cluster.buildWorkload(r); ok {
+			workloads = append(workloads, w)
+		}
+	}
+	return workloads
+}
+
+// componentFromPod converts one of SlimFaas's own pods to a Component, which is alive while all its
+// containers run.
+func componentFromPod(pod *corev1.Pod) orchestrator.Component {
+	alive := pod.Status.Phase == corev1.PodRunning
+	for i := range pod.Status.ContainerStatuses {
+		alive = alive && pod.Status.ContainerStatuses[i].State.Running != nil
+	}
+	return orchestrator.Component{Name: pod.Name, Alive: alive}
+}
