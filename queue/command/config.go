@@ -13,7 +13,7 @@ type Config struct {
 	Log     settings.Log
 	Node    app.Node
 	Listen  app.Listen
-	Keep    app.Retention
-	Guard   app.Safety
-	Profile bool `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
+	Keep    app.Retention // how long finished calls and dead letters are kept
+	Guard   app.Safety    // limits that protect the node
+	Profile bool          `env:"PROFILE" doc:"Serve /debug/pprof/ on the admin address."`
 }

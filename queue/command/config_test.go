@@ -35,9 +35,9 @@ func TestParseMembers(t *testing.T) {
 	} {
 		var m app.Members
 		err := m.UnmarshalText([]byte(text))
-		if wanted, fails := strings.CutPrefix(want, "error: "); fails {
-			if err == nil || !strings.Contains(err.Error(), wanted) {
-				t.Errorf("%q: %v, want %s", text, err, wanted)
+		if wantErr, wantsError := strings.CutPrefix(want, "error: "); wantsError {
+			if err == nil || !strings.Contains(err.Error(), wantErr) {
+				t.Errorf("%q: %v, want %s", text, err, wantErr)
 			}
 			continue
 		}

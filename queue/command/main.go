@@ -49,17 +49,17 @@ func Main() {
 
 // subcommands returns the operator subcommands by name.
 func subcommands() map[string]func(context.Context, []string, program.Terminal) error {
-	all := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": runRejoin}
+	byName := map[string]func(context.Context, []string, program.Terminal) error{"rejoin": runRejoin}
 	for _, name := range operate.Names() {
-		all[name] = func(ctx context.Context, args []string, t program.Terminal) error {
-			return runOperation(ctx, append([]string{name}, args...), t)
+		byName[name] = func(ctx context.Context, args []string, t program.Terminal) error {
+			return runOperatorCommand(ctx, append([]string{name}, args...), t)
 		}
 	}
-	return all
+	return byName
 }
 
 // runRejoin resets a data directory that the node refuses to start from, because it is lost, damaged or an
-// older copy. The leader fills it again at the next start.
+// older copy. At the next start, the node gets a fresh copy of the state from the leader.
 func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
 		return program.Misusef(
@@ -80,15 +80,16 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 }
 
 func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
+	// Keep the garbage collector from running often while the heap is still small, until the node stops.
 	defer heap.HoldFloor()()
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
-	a, err := app.New(ctx, app.Config{
+	node, err := app.New(ctx, app.Config{
 		Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, Profile: c.Profile, Log: log,
 	})
 	if err != nil {
 		return fmt.Errorf("starting: %w", err)
 	}
-	return a.Run(ctx)
+	return node.Run(ctx)
 }

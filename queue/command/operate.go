@@ -17,16 +17,17 @@ import (
 // operatorConfig is the subset of a node's settings that the operator subcommands need to locate the node.
 // Its other settings may be invalid or missing.
 type operatorConfig struct {
-	Name       string      `env:"NAME"`
-	DataDir    string      `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY"`
-	Members    app.Members `env:"MEMBERS"`
-	SecretsDir string      `env:"SECRETS_DIR"`
-	API        string      `env:"API_ADDRESS" envDefault:":3263"`
-	Raft       string      `env:"RAFT_ADDRESS" envDefault:":3262"`
-	Routes     string      `env:"ROUTES_ADDRESS" envDefault:":6222"`
+	Name          string      `env:"NAME"`
+	DataDir       string      `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY"`
+	Members       app.Members `env:"MEMBERS"`
+	SecretsDir    string      `env:"SECRETS_DIR"`
+	APIAddress    string      `env:"API_ADDRESS" envDefault:":3263"`
+	RaftAddress   string      `env:"RAFT_ADDRESS" envDefault:":3262"`
+	RoutesAddress string      `env:"ROUTES_ADDRESS" envDefault:":6222"`
 }
 
-func runOperation(ctx context.Context, args []string, t program.Terminal) error {
+// runOperatorCommand runs the cluster administration subcommand named by args[0].
+func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) error {
 	var c operatorConfig
 	if _, err := settings.Load(envPrefix, &c, t.Environ); err != nil { // warnings are reported by the node itself
 		return fmt.Errorf("reading the configuration: %w", err)
@@ -34,8 +35,8 @@ func runOperation(ctx context.Context, args []string, t program.Terminal) error 
 	if c.Name == "" {
 		c.Name, _ = os.Hostname() // only restore needs the name, and it reports a missing one
 	}
-	s := operate.Settings{
-		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, API: c.API, Version: obs.Version,
+	operateSettings := operate.Settings{
+		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, API: c.APIAddress, Version: obs.Version,
 		ParseMember: func(text string) (raftnode.Member, error) {
 			m, err := app.ParseMember(text)
 			return raftnode.Member{
@@ -55,14 +56,16 @@ func runOperation(ctx context.Context, args []string, t program.Terminal) error 
 	}
 	members := c.Members
 	if len(members) == 0 && args[0] == "restore" { // a single-node cluster, as when a node starts without QUEUE_MEMBERS
-		members = app.Members{{Name: c.Name, RaftAddress: c.Raft, APIAddress: c.API, RoutesAddress: c.Routes}}
+		members = app.Members{
+			{Name: c.Name, RaftAddress: c.RaftAddress, APIAddress: c.APIAddress, RoutesAddress: c.RoutesAddress},
+		}
 	}
 	for _, m := range members {
-		s.Members = append(s.Members, raftnode.Member{
+		operateSettings.Members = append(operateSettings.Members, raftnode.Member{
 			Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
 		})
 	}
-	err := operate.Run(ctx, args, s, operate.Terminal{In: t.In, Out: t.Out, Err: t.Err})
+	err := operate.Run(ctx, args, operateSettings, operate.Terminal{In: t.In, Out: t.Out, Err: t.Err})
 	if errors.Is(err, context.Canceled) {
 		return errors.Join(err, errors.New("interrupted: the command can be repeated, it goes on where it was"))
 	}

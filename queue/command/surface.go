@@ -9,8 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// publicInterface lists the parts of a queue node's public interface, such as routes and metrics, other than
-// its settings and subcommand names.
+// publicInterface lists what users of a queue node can rely on, one item per string: the JSON output of the
+// operator subcommands, the HTTP routes and the metrics. Each package's Surface function contributes its own
+// items. The node's settings are not included.
 func publicInterface() []string {
 	return slices.Concat(operate.Surface(), httpapi.Surface(), obs.Surface(obs.Registry("queue"), metrics.Collector{}))
 }

@@ -12,48 +12,51 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// replicaAvoidTime is how long a replica is skipped after an edge has released a call meant for it.
-const replicaAvoidTime = 200 * time.Millisecond
+// replicaSkipDuration is how long a replica is skipped after an edge has released a call meant for it, that
+// is, given the call back unsent.
+const replicaSkipDuration = 200 * time.Millisecond
 
-// assigner makes the leader's scheduling decisions. It holds the state that is not replicated: per-function
-// queues, concurrency slots, session timers, and the commands to propose next. It is built from the state
-// machine when the node becomes leader, and then follows every change.
+// assigner makes the leader's scheduling decisions. Chiefly it issues grants, each of which permits one edge
+// to make one attempt to deliver a call. It holds the state that is not replicated: per-function queues,
+// concurrency slots, session timers, and the commands to propose next. It is built from the state machine
+// when the node becomes leader, and then follows every change.
 //
 // Apart from the send queues of edge streams, the assigner has no side effects: the time is an argument,
 // nothing blocks, and its owner does the locking.
 type assigner struct {
-	applied        uint64 // log index of the last change seen
+	appliedIndex   uint64 // log index of the last change seen
 	tableSynced    bool   // nothing is granted until the function table has been complete once
 	queues         map[string]*functionQueue
-	runnable       []*functionQueue // queues that may have a call to grant, in round-robin order
+	runnableQueues []*functionQueue // queues that may have a call to grant, in round-robin order
 	attempts       map[raftcmd.ID]*attempt
 	pendingGrants  map[raftcmd.ID]*pendingGrant
 	sessions       map[uint64]*session
 	connectedEdges []*session
 	edgeCursor     int // rotates the starting point of pickEdge
 
-	attemptsToFinish  []*attempt // attempts whose Finish has yet to be proposed
-	sessionsToExpire  []*session
-	orphanGrants      []*pendingGrant // grants that dead-letter the calls of long-deleted functions
-	callsToExpire     []callExpiry    // calls that have exceeded their maximum age
-	deadlines         priority.Heap[attemptDeadline]
-	queueTimers       priority.Heap[queueTimer]
-	callExpiries      priority.Heap[callExpiry] // calls that have a maximum age
-	expiryTracked     map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
-	nextCallExpiry    time.Time                 // the top of callExpiries, on the monotonic clock
-	busySince         map[raftcmd.ID]time.Time  // when each call first got a busy response without Retry-After
-	pauses            pauseTracker
-	uploads           uploadTracker
-	syncSlots         syncSlots
-	nextSessionExpiry time.Time // no session expires earlier; zero means check now
+	attemptsToFinish    []*attempt // attempts whose Finish has yet to be proposed
+	sessionsToExpire    []*session
+	orphanGrants        []*pendingGrant // grants that dead-letter the calls of long-deleted functions
+	callsToExpire       []callExpiry    // calls that have exceeded their maximum age
+	deadlines           priority.Heap[attemptDeadline]
+	queueTimers         priority.Heap[queueTimer]
+	callExpiries        priority.Heap[callExpiry] // calls that have a maximum age
+	expiryTrackedCalls  map[raftcmd.ID]struct{}   // the unfinished calls in callExpiries
+	nextCallExpiryAt    time.Time                 // the top of callExpiries, on the monotonic clock
+	firstBusyResponseAt map[raftcmd.ID]time.Time  // when each call first got a busy response without Retry-After
+	pauses              pauseTracker
+	uploads             uploadTracker
+	syncSlots           syncSlots
+	nextSessionExpiryAt time.Time // no session expires earlier; zero means check now
 
-	demandUrgent        bool   // a call count reached or left zero since the last demand report
-	factsChangedIndex   uint64 // log index of the last unannounced override change or lock release, or 0
-	jobsChangedIndex    uint64 // log index of the last unannounced job change, or 0
-	attemptsWithoutSpec int    // number of attempts whose function settings are not known yet
-	limits              Limits
-	lookupFunction      func(name string) (Function, bool)
-	// lookupByTableName is like lookupFunction, but takes the names under which edges request sync slots.
+	demandReportUrgent         bool   // a call count reached or left zero since the scalers were last told the counts
+	overrideOrLockChangedIndex uint64 // log index of the last unannounced override change or lock release, or 0
+	jobsChangedIndex           uint64 // log index of the last unannounced job change, or 0
+	attemptsWithoutSpec        int    // number of attempts whose function settings are not known yet
+	limits                     Limits
+	lookupFunction             func(name string) (Function, bool)
+	// lookupByTableName is like lookupFunction, but takes a function's name in the function table, which
+	// edges use, instead of the name under which its calls are stored.
 	lookupByTableName func(name string) (Function, bool)
 }
 
@@ -74,25 +77,25 @@ type queueTimer struct {
 // newAssigner builds an assigner from the state machine. lookupFunction returns a function's settings and
 // must not block.
 func newAssigner(
-	m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), synced bool, limits Limits,
+	m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), tableSynced bool, limits Limits,
 ) *assigner {
 	a := &assigner{
-		applied:           m.Applied(),
-		tableSynced:       synced,
-		queues:            map[string]*functionQueue{},
-		attempts:          map[raftcmd.ID]*attempt{},
-		pendingGrants:     map[raftcmd.ID]*pendingGrant{},
-		sessions:          map[uint64]*session{},
-		deadlines:         priority.New(func(a, b attemptDeadline) bool { return a.at.Before(b.at) }),
-		queueTimers:       priority.New(func(a, b queueTimer) bool { return a.at.Before(b.at) }),
-		expiryTracked:     map[raftcmd.ID]struct{}{},
-		callExpiries:      priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
-		busySince:         map[raftcmd.ID]time.Time{},
-		demandUrgent:      true,
-		limits:            limits,
-		uploads:           newUploadTracker(m, now, limits.UploadIdleTimeout),
-		lookupFunction:    lookupFunction,
-		lookupByTableName: lookupFunction,
+		appliedIndex:        m.Applied(),
+		tableSynced:         tableSynced,
+		queues:              map[string]*functionQueue{},
+		attempts:            map[raftcmd.ID]*attempt{},
+		pendingGrants:       map[raftcmd.ID]*pendingGrant{},
+		sessions:            map[uint64]*session{},
+		deadlines:           priority.New(func(a, b attemptDeadline) bool { return a.at.Before(b.at) }),
+		queueTimers:         priority.New(func(a, b queueTimer) bool { return a.at.Before(b.at) }),
+		expiryTrackedCalls:  map[raftcmd.ID]struct{}{},
+		callExpiries:        priority.New(func(a, b callExpiry) bool { return a.atMs < b.atMs }),
+		firstBusyResponseAt: map[raftcmd.ID]time.Time{},
+		demandReportUrgent:  true,
+		limits:              limits,
+		uploads:             newUploadTracker(m, now, limits.UploadIdleTimeout),
+		lookupFunction:      lookupFunction,
+		lookupByTableName:   lookupFunction,
 	}
 	for _, s := range m.Sessions() {
 		if !s.Expired {
@@ -113,10 +116,10 @@ func newAssigner(
 // applyChanges updates the assigner with the changes of one log entry. Entries that it has already seen are
 // ignored.
 func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Time) {
-	if index <= a.applied {
+	if index <= a.appliedIndex {
 		return
 	}
-	a.applied = index
+	a.appliedIndex = index
 	for _, c := range changes {
 		switch c.Topic {
 		case fsm.TopicCall:
@@ -125,10 +128,10 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 			a.onSessionChanged(*c.Session, now)
 		case fsm.TopicOverride:
 			a.onOverrideChanged(*c.Override, now)
-			a.factsChangedIndex = index
+			a.overrideOrLockChangedIndex = index
 		case fsm.TopicLock:
 			if c.Lock.Session == 0 {
-				a.factsChangedIndex = index
+				a.overrideOrLockChangedIndex = index
 			}
 		case fsm.TopicKind:
 			if c.Kind.Kind == job.Kind.Number {
@@ -140,56 +143,59 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 	}
 }
 
-// onCallChanged handles the new state of a call. loading is true if the call was found in the state machine
-// when the node became leader, and did not just change.
-func (a *assigner) onCallChanged(c fsm.Change, now time.Time, loading bool) {
+// onCallChanged handles the new state of a call. isInitialLoad is true if the call was found in the state
+// machine when the node became leader, and did not just change.
+func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool) {
 	q := a.getOrCreateQueue(c.Call.Function, now)
 	a.updateCounts(q, c)
 	a.trackExpiry(c.Call, now)
-	current := a.attempts[c.Call.ID]
+	currentAttempt := a.attempts[c.Call.ID]
 	switch c.Call.State {
 	case fsm.Running:
-		a.onAttemptStarted(q, c.Call, now, loading)
+		a.onAttemptStarted(q, c.Call, now, isInitialLoad)
 		return
 	case fsm.Awaiting:
-		a.onAttemptAwaiting(q, current, c.Call, now)
+		a.onAttemptAwaiting(q, currentAttempt, c.Call, now)
 		return
 	}
-	if current != nil {
-		a.onAttemptEnded(current, c.Call)
+	if currentAttempt != nil {
+		a.onAttemptEnded(currentAttempt, c.Call)
 	}
 	switch c.Call.State {
 	case fsm.Queued:
-		if c.From == fsm.Dead { // a redriven call returns to its old position, which may be marked as cancelled
+		if c.PreviousState == fsm.Dead { // a requeued dead letter reuses its seq, so clear stale marks
 			q.purgeCancelled()
 			q.redrivenAt = now
 		}
-		if p := a.pendingGrants[c.Call.ID]; p != nil && p.direct && current == nil {
-			p.seq = c.Call.Seq // the grant follows in the same entry, or will be rolled back
+		if pending := a.pendingGrants[c.Call.ID]; pending != nil && pending.isDirectGrant && currentAttempt == nil {
+			pending.seq = c.Call.Seq // the Grant command follows this Accept in the same entry, or is rolled back
 			return
 		}
-		q.due.Push(queuedCall{c.Call.Seq, c.Call.ID})
+		q.dueCalls.Push(queuedCall{c.Call.Seq, c.Call.ID})
 		a.markRunnable(q)
 	case fsm.Waiting:
-		q.waiting.Push(delayedCall{dueTime(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
+		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
 		a.promoteDueCalls(q, now)
 	default:
-		delete(a.busySince, c.Call.ID)
-		if current == nil && (c.From == fsm.Queued || c.From == fsm.Waiting) {
-			if p := a.pendingGrants[c.Call.ID]; p == nil {
-				q.cancelled[c.Call.Seq] = struct{}{}
+		delete(a.firstBusyResponseAt, c.Call.ID)
+		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Waiting) {
+			if pending := a.pendingGrants[c.Call.ID]; pending == nil {
+				q.cancelledSeqs[c.Call.Seq] = struct{}{}
 			}
 		}
 	}
 }
 
 // onAttemptStarted handles a committed grant, and queues it for sending to the edge.
-func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time, loading bool) {
-	att := &attempt{Call: c, functionQueue: q, spec: q.Spec, startedAt: now, session: a.sessions[c.Session], sent: loading}
-	p := a.pendingGrants[c.ID]
-	if p != nil {
+func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time, isInitialLoad bool) {
+	att := &attempt{
+		Call: c, functionQueue: q, spec: q.Spec, timeoutStartedAt: now, session: a.sessions[c.Session],
+		grantSent: isInitialLoad,
+	}
+	pending := a.pendingGrants[c.ID]
+	if pending != nil {
 		delete(a.pendingGrants, c.ID)
-		att.spec, att.holdsSlot, att.countsAsLoad, att.direct = p.spec, true, true, p.direct
+		att.spec, att.holdsSlot, att.countsAsLoad, att.isDirectGrant = pending.spec, true, true, pending.isDirectGrant
 	} else {
 		q.acquireSlot(c.Replica)
 		att.holdsSlot = true
@@ -201,10 +207,10 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	if att.spec == nil {
 		a.attemptsWithoutSpec++
 	}
-	att.responsesAtStart = q.responseCount(att.Replica)
+	att.responseCountAtStart = q.responseCount(att.Replica)
 	a.attempts[c.ID] = att
 	a.setDeadline(att, now)
-	if p != nil && p.isOrphan {
+	if pending != nil && pending.isOrphan {
 		a.finishOrphan(att, q, now)
 		return
 	}
@@ -213,15 +219,15 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 		return
 	}
 	att.session.addAttempt(att)
-	if loading {
+	if isInitialLoad {
 		return
 	}
 	if att.session.stream == nil || att.session.stream.closed {
 		a.finishAttempt(att, releasedResult("edge has no stream"), now)
 		return
 	}
-	if att.direct {
-		att.sendStarted, att.sent = true, true
+	if att.isDirectGrant {
+		att.grantSendStarted, att.grantSent = true, true
 		return
 	}
 	att.session.send(outboundItem{grant: att})
@@ -240,7 +246,7 @@ func (a *assigner) onAttemptAwaiting(q *functionQueue, att *attempt, c fsm.Call,
 	} else {
 		a.detachFromSession(att, c)
 	}
-	att.Call, att.finish, att.startedAt = c, nil, now
+	att.Call, att.finishCommand, att.timeoutStartedAt = c, nil, now
 	if !att.holdsSlot {
 		q.acquireSlot(att.Replica)
 		att.holdsSlot = true
@@ -248,21 +254,20 @@ func (a *assigner) onAttemptAwaiting(q *functionQueue, att *attempt, c fsm.Call,
 	a.setDeadline(att, now)
 }
 
-// onAttemptEnded releases the resources of an attempt whose end has been committed. after is the call's new
-// state.
-func (a *assigner) onAttemptEnded(att *attempt, after fsm.Call) {
+// onAttemptEnded releases the resources of an attempt whose end has been committed.
+func (a *assigner) onAttemptEnded(att *attempt, updatedCall fsm.Call) {
 	delete(a.attempts, att.ID)
 	if att.spec == nil {
 		a.attemptsWithoutSpec--
 	}
-	a.detachFromSession(att, after)
+	a.detachFromSession(att, updatedCall)
 	a.releaseSlot(att)
 	att.deadline = time.Time{}
 }
 
 // detachFromSession removes an attempt from its edge's session. It acknowledges the edge's result, or
 // withdraws the grant if the call has changed state without one.
-func (a *assigner) detachFromSession(att *attempt, after fsm.Call) {
+func (a *assigner) detachFromSession(att *attempt, updatedCall fsm.Call) {
 	s := att.session
 	if s == nil {
 		return
@@ -270,26 +275,26 @@ func (a *assigner) detachFromSession(att *attempt, after fsm.Call) {
 	s.removeAttempt(att)
 	a.releaseEdgeLoad(att)
 	switch {
-	case att.resultUnacked && att.finish != nil && isResultOf(att.finish, after):
+	case att.resultUnacked && att.finishCommand != nil && isResultOf(att.finishCommand, updatedCall):
 		s.send(newResultAck(att.ID, att.Fence, codeOK))
 	case att.resultUnacked:
 		s.send(newResultAck(att.ID, att.Fence, codeStale))
-	case att.sent || att.sendStarted:
-		s.send(newWithdrawal(att.ID, att.Fence, "call has moved on to "+stateName(after.State)))
+	case att.grantSent || att.grantSendStarted:
+		s.send(newWithdrawal(att.ID, att.Fence, "call has moved on to "+stateName(updatedCall.State)))
 	}
 	att.session = nil
 	att.resultUnacked = false
 }
 
-// isResultOf reports whether the call state after is what applying f produces.
-func isResultOf(f *raftcmd.Finish, after fsm.Call) bool {
+// isResultOf reports whether updatedCall is in the state that applying f produces.
+func isResultOf(f *raftcmd.Finish, updatedCall fsm.Call) bool {
 	if f.Outcome == raftcmd.OutcomeReleased {
-		return after.State == fsm.Queued || after.State == fsm.Waiting
+		return updatedCall.State == fsm.Queued || updatedCall.State == fsm.Waiting
 	}
-	return after.State == stateAfter[f.Outcome] && after.LastStatus == f.Status
+	return updatedCall.State == stateAfterOutcome[f.Outcome] && updatedCall.LastStatus == f.Status
 }
 
-var stateAfter = map[raftcmd.Outcome]fsm.State{
+var stateAfterOutcome = map[raftcmd.Outcome]fsm.State{
 	raftcmd.OutcomeSucceeded: fsm.Succeeded,
 	raftcmd.OutcomeRetry:     fsm.Waiting,
 	raftcmd.OutcomePostponed: fsm.Waiting,
@@ -318,13 +323,13 @@ func (a *assigner) releaseEdgeLoad(att *attempt) {
 // The concurrency slot is released immediately, whether or not the proposal succeeds, because the attempt is
 // over. There are two exceptions: a call that awaits a callback keeps its slot, and a released call keeps it
 // until it is back at the head of its queue, so that no later call overtakes it.
-func (a *assigner) finishAttempt(att *attempt, e attemptResult, now time.Time) {
-	if att.finish != nil {
+func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Time) {
+	if att.finishCommand != nil {
 		return
 	}
-	f := att.decideFinish(a.observeResult(att, e, now), e, now)
+	f := att.decideFinish(a.observeResult(att, result, now), result, now)
 	f.ID, f.Fence = att.ID, att.Fence
-	att.finish = &f
+	att.finishCommand = &f
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
 		a.releaseSlot(att)
@@ -336,31 +341,32 @@ func (a *assigner) finishAttempt(att *attempt, e attemptResult, now time.Time) {
 
 // observeResult records whether the result shows the function to be busy, and returns the retry policy to
 // apply to it.
-func (a *assigner) observeResult(att *attempt, e attemptResult, now time.Time) retryPolicy {
+func (a *assigner) observeResult(att *attempt, result attemptResult, now time.Time) retryPolicy {
 	policy := a.retryPolicyFor(att)
-	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
+	if result.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED {
 		return policy // the function has not seen the call
 	}
-	isBusy := policy.isBusyResponse(e)
+	isBusy := policy.isBusyResponse(result)
 	if att.holdsSlot {
-		att.functionQueue.updateThrottle(att.Replica, att.responsesAtStart, e, isBusy, now)
+		att.functionQueue.updateThrottle(att.Replica, att.responseCountAtStart, result, isBusy, now)
 	}
-	since, wasBusy := a.busySince[att.ID]
+	firstBusyAt, wasBusy := a.firstBusyResponseAt[att.ID]
 	switch {
 	case !isBusy && wasBusy:
-		delete(a.busySince, att.ID)
+		delete(a.firstBusyResponseAt, att.ID)
 	case isBusy && wasBusy:
-		policy.busyDuration = now.Sub(since)
-	case isBusy && e.retryAfter <= 0:
-		a.busySince[att.ID] = now
+		policy.busyDuration = now.Sub(firstBusyAt)
+	case isBusy && result.retryAfter <= 0:
+		a.firstBusyResponseAt[att.ID] = now
 	}
 	return policy
 }
 
 func (a *assigner) retryPolicyFor(att *attempt) retryPolicy {
 	policy := retryPolicy{
-		id: att.ID, spec: att.spec, attempts: att.Attempts, maxAttempts: att.MaxAttempts, retainResponse: att.KeepResult,
-		expiresAtMs: a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
+		callID: att.ID, spec: att.spec, attemptCount: att.Attempts, maxAttempts: att.MaxAttempts,
+		retainResponse: att.RetainResponse,
+		expiresAtMs:    a.pauses.extendExpiry(att.Call.Function, att.EnqueuedUnixMs, att.ExpireUnixMs),
 	}
 	if policy.spec == nil {
 		policy.spec = att.functionQueue.Spec
@@ -400,53 +406,53 @@ func (a *assigner) tick(now time.Time) {
 		if d.attempt.deadline != d.at || a.attempts[d.ID] != d.attempt {
 			continue
 		}
-		awaited := "result"
+		awaitedEvent := "result"
 		if d.State == fsm.Awaiting {
-			awaited = "callback"
+			awaitedEvent = "callback"
 		}
 		text := fmt.Sprintf(
 			"no %s within %s (DefaultAsync.HttpTimeout of SlimFaas/Configuration)",
-			awaited, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
+			awaitedEvent, attemptTimeout(a.retryPolicyFor(d.attempt).spec),
 		)
 		a.finishAttempt(d.attempt, noResponseResult(text), now)
 	}
 	for a.queueTimers.Len() > 0 && !a.queueTimers.Top().at.After(now) {
-		w := a.queueTimers.Pop()
-		if w.functionQueue.timerAt != w.at {
+		timer := a.queueTimers.Pop()
+		if timer.functionQueue.timerAt != timer.at {
 			continue
 		}
-		w.functionQueue.timerAt = time.Time{}
-		w.functionQueue.pruneAvoided(now)
-		a.promoteDueCalls(w.functionQueue, now)
-		a.markRunnable(w.functionQueue)
+		timer.functionQueue.timerAt = time.Time{}
+		timer.functionQueue.pruneSkippedReplicas(now)
+		a.promoteDueCalls(timer.functionQueue, now)
+		a.markRunnable(timer.functionQueue)
 	}
 	a.expireCalls(now)
 	a.rotateSlots(now)
 	a.uploads.tick(now)
-	if !a.nextSessionExpiry.After(now) {
+	if !a.nextSessionExpiryAt.After(now) {
 		a.expireSessions(now)
 	}
 }
 
 func (a *assigner) expireSessions(now time.Time) {
-	a.nextSessionExpiry = now.Add(time.Minute)
+	a.nextSessionExpiryAt = now.Add(time.Minute)
 	for _, s := range a.sessions {
-		if s.expiring {
+		if s.isExpiring {
 			continue
 		}
-		end := s.lastSeen.Add(s.ttl())
-		if end.After(now) {
-			a.nextSessionExpiry = minTime(a.nextSessionExpiry, end)
+		expiresAt := s.lastSeenAt.Add(s.ttl())
+		if expiresAt.After(now) {
+			a.nextSessionExpiryAt = minTime(a.nextSessionExpiryAt, expiresAt)
 			continue
 		}
-		s.expiring = true
+		s.isExpiring = true
 		a.sessionsToExpire = append(a.sessionsToExpire, s)
 	}
 }
 
 // nextTickTime returns the next time at which tick has work to do.
 func (a *assigner) nextTickTime() time.Time {
-	at := a.nextSessionExpiry
+	at := a.nextSessionExpiryAt
 	if a.deadlines.Len() > 0 {
 		at = minTime(at, a.deadlines.Top().at)
 	}
@@ -454,13 +460,13 @@ func (a *assigner) nextTickTime() time.Time {
 		at = minTime(at, a.queueTimers.Top().at)
 	}
 	if a.callExpiries.Len() > 0 {
-		at = minTime(at, a.nextCallExpiry)
+		at = minTime(at, a.nextCallExpiryAt)
 	}
 	if len(a.uploads.byID) > 0 {
-		at = minTime(at, a.uploads.nextExpiry)
+		at = minTime(at, a.uploads.nextExpiryAt)
 	}
-	if !a.syncSlots.nextRotation.IsZero() {
-		at = minTime(at, a.syncSlots.nextRotation)
+	if !a.syncSlots.nextRotationAt.IsZero() {
+		at = minTime(at, a.syncSlots.nextRotationAt)
 	}
 	return at
 }
@@ -469,7 +475,7 @@ func (a *assigner) nextTickTime() time.Time {
 // adjusted.
 func (a *assigner) recheckWallClock(now time.Time) {
 	for _, q := range a.queues {
-		if q.waiting.Len() > 0 {
+		if q.delayedCalls.Len() > 0 {
 			a.promoteDueCalls(q, now)
 		}
 	}
@@ -480,12 +486,12 @@ func (a *assigner) recheckWallClock(now time.Time) {
 // next one.
 func (a *assigner) promoteDueCalls(q *functionQueue, now time.Time) {
 	nowMs := now.UnixMilli()
-	moved, next := q.promoteDue(nowMs)
-	if moved {
+	anyPromoted, nextDueMs := q.promoteDue(nowMs)
+	if anyPromoted {
 		a.markRunnable(q)
 	}
-	if next > 0 {
-		a.scheduleQueueTimer(q, now.Add(time.Duration(next-nowMs)*time.Millisecond))
+	if nextDueMs > 0 {
+		a.scheduleQueueTimer(q, now.Add(time.Duration(nextDueMs-nowMs)*time.Millisecond))
 	}
 }
 
@@ -498,9 +504,9 @@ func (a *assigner) scheduleQueueTimer(q *functionQueue, at time.Time) {
 
 // markRunnable adds a function's queue to the runnable list if it has due calls.
 func (a *assigner) markRunnable(q *functionQueue) {
-	if !q.runnable && q.due.Len() > 0 {
-		q.runnable = true
-		a.runnable = append(a.runnable, q)
+	if !q.isRunnable && q.dueCalls.Len() > 0 {
+		q.isRunnable = true
+		a.runnableQueues = append(a.runnableQueues, q)
 	}
 }
 
@@ -509,7 +515,7 @@ func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 	if !ok {
 		q = newFunctionQueue(name)
 		a.queues[name] = q
-		if f, known := a.lookupFunction(name); known {
+		if f, isInTable := a.lookupFunction(name); isInTable {
 			q.Function = f
 		} else {
 			q.missingSince = now
@@ -518,17 +524,17 @@ func (a *assigner) getOrCreateQueue(name string, now time.Time) *functionQueue {
 	return q
 }
 
-// setFunction applies a change of the function table. known is false if the function is not in the table.
-func (a *assigner) setFunction(f Function, known bool, now time.Time) {
-	a.planSlots(now, f.tableName())
+// setFunction applies a change of the function table. isInTable is false if the function was removed.
+func (a *assigner) setFunction(f Function, isInTable bool, now time.Time) {
+	a.redistributeSlots(now, f.tableName())
 	q, ok := a.queues[f.Name]
 	if !ok {
 		return // the settings are read when the first call arrives
 	}
 	if q.tableName() != f.tableName() {
-		q.countsChanged, a.demandUrgent = true, true // report the calls to the scaler under the new name
+		q.countsChanged, a.demandReportUrgent = true, true // report the calls to the scaler under the new name
 	}
-	if !known {
+	if !isInTable {
 		q.Function = Function{Name: f.Name}
 		if q.missingSince.IsZero() {
 			q.missingSince = now
@@ -536,27 +542,27 @@ func (a *assigner) setFunction(f Function, known bool, now time.Time) {
 		return
 	}
 	q.Function, q.missingSince = f, time.Time{}
-	clear(q.avoidUntil)
+	clear(q.skipReplicaUntil)
 	for name := range q.throttles {
 		if !q.isReplicaReady(name) { // a different replica may come back under the same name
 			delete(q.throttles, name)
 		}
 	}
 	if a.attemptsWithoutSpec > 0 {
-		a.applySettings(q, f.Spec)
+		a.fillMissingSpecs(q, f.Spec)
 	}
 	a.markRunnable(q)
 }
 
-// applySettings sets the settings and deadlines of attempts that were loaded before their function was in the
-// table.
-func (a *assigner) applySettings(q *functionQueue, spec *function.Specification) {
+// fillMissingSpecs sets the settings and deadlines of attempts that were loaded before their function was in
+// the function table.
+func (a *assigner) fillMissingSpecs(q *functionQueue, spec *function.Specification) {
 	for _, att := range a.attempts {
 		if att.functionQueue == q && att.spec == nil {
 			att.spec = spec
 			a.attemptsWithoutSpec--
-			if att.finish == nil {
-				a.setDeadline(att, att.startedAt)
+			if att.finishCommand == nil {
+				a.setDeadline(att, att.timeoutStartedAt)
 			}
 		}
 	}
@@ -565,7 +571,7 @@ func (a *assigner) applySettings(q *functionQueue, spec *function.Specification)
 // markTableSynced records that the function table is complete, which allows grants to be made.
 func (a *assigner) markTableSynced(now time.Time) {
 	a.tableSynced = true
-	a.planAllSlots(now)
+	a.redistributeAllSlots(now)
 	for _, q := range a.queues {
 		a.markRunnable(q)
 	}

@@ -20,20 +20,20 @@ func TestBacklogDoesNotStarveOtherFunctions(t *testing.T) {
 	fx.setFunction("busy", 100, 100, "busy-0")
 	fx.setFunction("quiet", 100, 100, "quiet-0")
 	for range 50 {
-		fx.accept("busy")
+		fx.acceptCall("busy")
 	}
-	fx.accept("quiet")
-	fx.accept("quiet")
-	e := fx.connectEdge("edge-0", 1)
+	fx.acceptCall("quiet")
+	fx.acceptCall("quiet")
+	edge := fx.connectEdge("edge-0", 1)
 	var order []string
 	for range 5 {
 		fx.proposeUntilIdle()
-		g := fx.sendGrants(e)
-		if len(g) != 1 {
-			t.Fatalf("%d grants for a capacity of one", len(g))
+		grants := fx.sendGrants(edge)
+		if len(grants) != 1 {
+			t.Fatalf("%d grants for a capacity of one", len(grants))
 		}
-		order = append(order, g[0].Function)
-		fx.respond(e, g[0], 200)
+		order = append(order, grants[0].Function)
+		fx.respond(edge, grants[0], 200)
 	}
 	if got := strings.Join(order, " "); got != "busy quiet busy quiet busy" {
 		t.Errorf("functions were served in the order %s", got)
@@ -44,17 +44,17 @@ func TestCallsAreGrantedInOrderOfAcceptance(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
-	e := fx.connectEdge("edge-0", 10)
+	first, second, third := fx.acceptCall("f"), fx.acceptCall("f"), fx.acceptCall("f")
+	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)[0]
-	fx.assigner.finishAttempt(g, releasedResult("test"), fx.now) // the call keeps its queue position
+	firstGrant := fx.sendGrants(edge)[0]
+	fx.assigner.finishAttempt(firstGrant, releasedResult("test"), fx.now) // given back unsent; keeps its queue position
 	fx.proposeUntilIdle()
 	var order []raftcmd.ID
 	for range 3 {
-		g := fx.sendGrants(e)
-		order = append(order, g[0].ID)
-		fx.respond(e, g[0], 200)
+		grants := fx.sendGrants(edge)
+		order = append(order, grants[0].ID)
+		fx.respond(edge, grants[0], 200)
 		fx.proposeUntilIdle()
 	}
 	if !slices.Equal(order, []raftcmd.ID{first, second, third}) {
@@ -66,9 +66,9 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 100, 3, "f-0", "f-1", "f-2")
-	a, b, none := fx.connectEdge("edge-0", 100), fx.connectEdge("edge-1", 2), fx.connectEdge("edge-2", 0)
+	a, b, fullEdge := fx.connectEdge("edge-0", 100), fx.connectEdge("edge-1", 2), fx.connectEdge("edge-2", 0)
 	for range 20 {
-		fx.accept("f")
+		fx.acceptCall("f")
 	}
 	fx.proposeUntilIdle()
 	replicas := map[string]int{}
@@ -78,8 +78,8 @@ func TestLeastLoadedReplicaAndEdgeAreChosen(t *testing.T) {
 	if replicas["f-0"] != 3 || replicas["f-1"] != 3 || replicas["f-2"] != 3 {
 		t.Errorf("replicas %v", replicas)
 	}
-	if a.load != 7 || b.load != 2 || none.load != 0 {
-		t.Errorf("edges hold %d, %d, %d", a.load, b.load, none.load)
+	if a.load != 7 || b.load != 2 || fullEdge.load != 0 {
+		t.Errorf("edges hold %d, %d, %d", a.load, b.load, fullEdge.load)
 	}
 }
 
@@ -89,7 +89,7 @@ func TestGrantRequiresSyncedTableAndReadyReplica(t *testing.T) {
 	fx.assigner.tableSynced = false
 	fx.setFunction("f", 10, 10, "f-0")
 	fx.connectEdge("edge-0", 10)
-	fx.accept("f")
+	fx.acceptCall("f")
 	fx.proposeUntilIdle()
 	if len(fx.assigner.attempts) != 0 {
 		t.Fatal("granted without a table")
@@ -111,16 +111,16 @@ func TestReplicaRemovedBeforeSendDoesNotUseAttempt(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	id := fx.accept("f")
-	e := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCall("f")
+	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
 	fx.setFunction("f", 1, 1, "f-1")
-	if g := fx.sendGrants(e); len(g) != 0 {
-		t.Fatalf("sent %v", g)
+	if grants := fx.sendGrants(edge); len(grants) != 0 {
+		t.Fatalf("sent %v", grants)
 	}
 	fx.proposeUntilIdle()
-	if g := fx.sendGrants(e); len(g) != 1 || g[0].Replica != "f-1" || fx.getCall(id).Attempts != 1 {
-		t.Fatalf("sent %v", g)
+	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].Replica != "f-1" || fx.getCall(id).Attempts != 1 {
+		t.Fatalf("sent %v", grants)
 	}
 }
 
@@ -128,19 +128,19 @@ func TestFinishAndNextGrantShareBatch(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	e := fx.connectEdge("edge-0", 1)
-	fx.accept("f")
-	fx.accept("f")
+	edge := fx.connectEdge("edge-0", 1)
+	fx.acceptCall("f")
+	fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.respond(e, fx.sendGrants(e)[0], 200)
+	fx.respond(edge, fx.sendGrants(edge)[0], 200)
 	b := fx.assigner.nextBatch(fx.now)
-	if len(b.finishes) != 1 || len(b.grants) != 1 {
-		t.Fatalf("%d finishes and %d grants", len(b.finishes), len(b.grants))
+	if len(b.finishedAttempts) != 1 || len(b.grants) != 1 {
+		t.Fatalf("%d finishes and %d grants", len(b.finishedAttempts), len(b.grants))
 	}
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
-	out := e.stream.outbox
-	if len(out) != 2 || out[0].message.GetResultAck().GetCode() != wire.Code_CODE_OK || out[1].grant == nil {
-		t.Errorf("the edge is sent %v", out)
+	outbox := edge.stream.outbox
+	if len(outbox) != 2 || outbox[0].message.GetResultAck().GetCode() != wire.Code_CODE_OK || outbox[1].grant == nil {
+		t.Errorf("the edge is sent %v", outbox)
 	}
 }
 
@@ -148,30 +148,30 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	unanswered, awaiting := fx.accept("f"), fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	withoutResult, withCallback := fx.acceptCall("f"), fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
-	fx.respond(e, g[1], 202)
+	grants := fx.sendGrants(edge)
+	fx.respond(edge, grants[1], 202)
 	fx.proposeUntilIdle()
-	if fx.getCall(awaiting).State != fsm.Awaiting || e.attempts[awaiting] != nil ||
+	if fx.getCall(withCallback).State != fsm.Awaiting || edge.attempts[withCallback] != nil ||
 		fx.assigner.queues["f"].usedSlots != 2 {
-		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(awaiting), fx.assigner.queues["f"].usedSlots)
+		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(withCallback), fx.assigner.queues["f"].usedSlots)
 	}
-	fx.advanceClock(29*time.Second, e)
-	if fx.getCall(unanswered).State != fsm.Running || fx.getCall(awaiting).State != fsm.Awaiting {
+	fx.advanceClock(29*time.Second, edge)
+	if fx.getCall(withoutResult).State != fsm.Running || fx.getCall(withCallback).State != fsm.Awaiting {
 		t.Fatal("ended early")
 	}
-	fx.advanceClock(2*time.Second, e)
-	if c := fx.getCall(awaiting); c.State != fsm.Waiting ||
+	fx.advanceClock(2*time.Second, edge)
+	if c := fx.getCall(withCallback); c.State != fsm.Waiting ||
 		!strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
 		t.Fatalf("awaiting: %+v", c)
 	}
-	if fx.getCall(unanswered).State != fsm.Running {
+	if fx.getCall(withoutResult).State != fsm.Running {
 		t.Fatal("the attempt was ended before timeoutGrace had passed")
 	}
-	fx.advanceClock(5*time.Second, e)
-	if c := fx.getCall(unanswered); c.State != fsm.Waiting ||
+	fx.advanceClock(5*time.Second, edge)
+	if c := fx.getCall(withoutResult); c.State != fsm.Waiting ||
 		!strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
 		t.Fatalf("call without a result: %+v", c)
 	}
@@ -181,19 +181,19 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	id := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.respond(e, fx.sendGrants(e)[0], 202)
+	fx.respond(edge, fx.sendGrants(edge)[0], 202)
 	fx.proposeUntilIdle()
 	fx.advanceClock(3 * time.Second)
 	fx.changeLeader()
 	fx.advanceClock(3 * time.Second)
-	if fx.assigner.sessions[e.ID] == nil {
+	if fx.assigner.sessions[edge.ID] == nil {
 		t.Fatal("the session expired before a full TTL under the new leader")
 	}
 	fx.advanceClock(2 * time.Second)
-	if s, _ := fx.machine.Session(e.ID); !s.Expired {
+	if s, _ := fx.machine.Session(edge.ID); !s.Expired {
 		t.Fatal("a session without heartbeats did not expire")
 	}
 	fx.advanceClock(24 * time.Second)
@@ -210,12 +210,12 @@ func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	id := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.index++ // the old leader ended the session, and died before it ended the call
-	fx.machine.Apply(fx.index, raftcmd.Batch{
-		NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: e.ID, Expired: true}},
+	fx.entryIndex++ // the old leader ended the session, and died before it ended the call
+	fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+		NowUnixMs: fx.now.UnixMilli(), Commands: []raftcmd.Command{raftcmd.EndSession{Session: edge.ID, Expired: true}},
 	})
 	fx.changeLeader()
 	fx.proposeUntilIdle()
@@ -228,10 +228,10 @@ func TestWallClockJumpAdvancesRetriesButKeepsSessions(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	id := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.respond(e, fx.sendGrants(e)[0], 500)
+	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
 	if at := fx.assigner.nextTickTime(); at.After(fx.now.Add(10 * time.Second)) {
 		t.Fatalf("next tick in %s", at.Sub(fx.now))
@@ -241,7 +241,7 @@ func TestWallClockJumpAdvancesRetriesButKeepsSessions(t *testing.T) {
 	if c := fx.getCall(id); c.State != fsm.Running || c.Attempts != 2 {
 		t.Fatalf("call %+v", c)
 	}
-	if fx.assigner.sessions[e.ID] == nil {
+	if fx.assigner.sessions[edge.ID] == nil {
 		t.Error("the session ended")
 	}
 }
@@ -250,42 +250,45 @@ func TestFailedProposalLosesNoCallsOrSlots(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 2, 2, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	a, b := fx.accept("f"), fx.accept("f")
-	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now)) // grants
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(fx.assigner.pendingGrants) != 0 {
-		t.Fatalf("left behind: %d slots, load %d", q.usedSlots, e.load)
+	edge := fx.connectEdge("edge-0", 10)
+	a, b := fx.acceptCall("f"), fx.acceptCall("f")
+	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now)) // the failed batch held the two grants
+	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || edge.load != 0 || len(fx.assigner.pendingGrants) != 0 {
+		t.Fatalf("left behind: %d slots, load %d", q.usedSlots, edge.load)
 	}
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
-	if len(g) != 2 || g[0].ID != a {
-		t.Fatalf("grants %v", g)
+	grants := fx.sendGrants(edge)
+	if len(grants) != 2 || grants[0].ID != a {
+		t.Fatalf("grants %v", grants)
 	}
-	fx.respond(e, g[0], 200)
-	fx.respond(e, g[1], 200)
-	lost := fx.assigner.nextBatch(fx.now)
-	fx.commit(lost.commands...) // committed, but the proposer never learns of it
-	fx.assigner.onBatchFailed(lost)
+	fx.respond(edge, grants[0], 200)
+	fx.respond(edge, grants[1], 200)
+	unacknowledged := fx.assigner.nextBatch(fx.now)
+	fx.commit(unacknowledged.commands...) // committed, but the proposer never learns of it
+	fx.assigner.onBatchFailed(unacknowledged)
 	fx.proposeUntilIdle()
 	if fx.getCall(a).State != fsm.Succeeded || fx.getCall(b).State != fsm.Succeeded {
 		t.Error("results are lost")
 	}
-	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || e.load != 0 || len(e.attempts) != 0 || e.attemptsHash != 0 {
-		t.Errorf("left behind: %d slots, load %d", q.usedSlots, e.load)
+	if q := fx.assigner.queues["f"]; q.usedSlots != 0 || edge.load != 0 || len(edge.attempts) != 0 ||
+		edge.attemptsHash != 0 {
+		t.Errorf("left behind: %d slots, load %d", q.usedSlots, edge.load)
 	}
 }
 
-func TestResultWithUnappliedFenceIsNotReportedStale(t *testing.T) {
+func TestResultFromUnappliedLogEntryIsNotReportedStale(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 10)
+	edge := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
-	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index + 1}, fx.now); !ahead {
+	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.entryIndex + 1},
+		fx.now); !isFromFuture {
 		t.Error("a lagging node reported a result as stale")
 	}
-	if ahead := fx.assigner.handleResult(e, &wire.TryResult{Id: id[:], Fence: fx.index}, fx.now); ahead ||
-		len(e.stream.outbox) != 2 {
-		t.Errorf("an old result was not acknowledged: %v", e.stream.outbox)
+	if isFromFuture := fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:], Fence: fx.entryIndex},
+		fx.now); isFromFuture ||
+		len(edge.stream.outbox) != 2 {
+		t.Errorf("an old result was not acknowledged: %v", edge.stream.outbox)
 	}
 }
 
@@ -293,46 +296,46 @@ func TestHeartbeatHashMismatchRequestsGrantList(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
+	edge := fx.connectEdge("edge-0", 10)
 	for range 3 {
-		fx.accept("f")
+		fx.acceptCall("f")
 	}
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
+	grants := fx.sendGrants(edge)
 	var hash uint64
-	for _, r := range g {
+	for _, r := range grants {
 		hash += grantHash(r.ID, r.Fence)
 	}
-	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash}, fx.now)
-	if len(e.stream.outbox) != 0 {
-		t.Errorf("hashes match, but the edge was sent %v", e.stream.outbox)
+	fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Count: 3, Hash: hash}, fx.now)
+	if len(edge.stream.outbox) != 0 {
+		t.Errorf("hashes match, but the edge was sent %v", edge.stream.outbox)
 	}
-	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Count: 3, Hash: hash + 1}, fx.now)
-	if len(e.stream.outbox) != 1 || e.stream.outbox[0].message.GetListHeld() == nil {
-		t.Errorf("hashes differ, but the edge was sent %v instead of a list request", e.stream.outbox)
+	fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Count: 3, Hash: hash + 1}, fx.now)
+	if len(edge.stream.outbox) != 1 || edge.stream.outbox[0].message.GetListHeld() == nil {
+		t.Errorf("hashes differ, but the edge was sent %v instead of a list request", edge.stream.outbox)
 	}
 }
 
-func TestGrantIsReleasedAfterMissingFromTwoLists(t *testing.T) {
+func TestGrantMissingFromTwoConsecutiveHeartbeatsIsReleased(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	id := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	empty := &wire.HeldHeartbeat{Listed: true}
-	fx.assigner.handleHeartbeat(e, empty, fx.now) // not counted, because the grant has not been sent yet
-	fx.assigner.handleHeartbeat(e, empty, fx.now)
-	r := fx.sendGrants(e)[0]
-	fx.assigner.handleHeartbeat(e, empty, fx.now)
-	fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{
+	emptyGrantList := &wire.HeldHeartbeat{Listed: true}       // a heartbeat with the edge's full list of grants
+	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now) // not counted, because the grant has not been sent yet
+	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
+	r := fx.sendGrants(edge)[0]
+	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
+	fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{
 		Listed: true, Held: []*wire.Held{{Id: r.ID[:], Fence: r.Fence}},
 	}, fx.now)
-	fx.assigner.handleHeartbeat(e, empty, fx.now)
-	if r.finish != nil {
+	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
+	if r.finishCommand != nil {
 		t.Fatal("released too early")
 	}
-	fx.assigner.handleHeartbeat(e, empty, fx.now)
+	fx.assigner.handleHeartbeat(edge, emptyGrantList, fx.now)
 	fx.proposeUntilIdle()
 	if c := fx.getCall(id); c.State != fsm.Running || c.Fence == r.Fence || c.Attempts != 1 {
 		t.Fatalf("call %+v", c)
@@ -342,11 +345,11 @@ func TestGrantIsReleasedAfterMissingFromTwoLists(t *testing.T) {
 func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 10)
-	old := fx.accept("gone")
-	fx.advanceClock(23*time.Hour, e)
-	young := fx.accept("gone")
-	fx.advanceClock(2*time.Hour, e)
+	edge := fx.connectEdge("edge-0", 10)
+	oldCall := fx.acceptCall("gone")
+	fx.advanceClock(23*time.Hour, edge)
+	youngCall := fx.acceptCall("gone")
+	fx.advanceClock(2*time.Hour, edge)
 	expireOrphans := func() {
 		fx.t.Helper()
 		expired := map[raftcmd.ID]bool{}
@@ -360,16 +363,16 @@ func TestCallsOfDeletedFunctionBecomeDeadLetters(t *testing.T) {
 		fx.proposeUntilIdle()
 	}
 	expireOrphans()
-	if c := fx.getCall(old); c.State != fsm.Dead || !strings.Contains(c.LastError, "not been in the table") {
+	if c := fx.getCall(oldCall); c.State != fsm.Dead || !strings.Contains(c.LastError, "not been in the table") {
 		t.Fatalf("old: %+v", c)
 	}
-	if c := fx.getCall(young); c.State != fsm.Queued {
+	if c := fx.getCall(youngCall); c.State != fsm.Queued {
 		t.Fatalf("young: %+v", c)
 	}
 	fx.setFunction("gone", 1, 1, "gone-0")
-	fx.advanceClock(25*time.Hour, e)
+	fx.advanceClock(25*time.Hour, edge)
 	expireOrphans()
-	if c := fx.getCall(young); c.State != fsm.Running {
+	if c := fx.getCall(youngCall); c.State != fsm.Running {
 		t.Fatalf("young: %+v", c)
 	}
 }
@@ -379,45 +382,46 @@ func TestDemandReportsOnlyChanges(t *testing.T) {
 	fx := newFixture(t)
 	fx.assigner.takeDemand(true, fx.now)
 	fx.setFunction("f", 1, 1, "f-0")
-	fx.accept("f")
-	if !fx.assigner.demandUrgent {
+	fx.acceptCall("f")
+	if !fx.assigner.demandReportUrgent {
 		t.Error("0 → 1 is not announced")
 	}
-	d := fx.assigner.takeDemand(false, fx.now)
-	if len(d) != 1 || d[0].GetQueued() != 1 || d[0].GetHasNextTry() {
-		t.Fatalf("demand %v", d)
+	demands := fx.assigner.takeDemand(false, fx.now)
+	if len(demands) != 1 || demands[0].GetQueued() != 1 || demands[0].GetHasNextTry() {
+		t.Fatalf("demand %v", demands)
 	}
-	fx.accept("f")
-	if fx.assigner.demandUrgent {
+	fx.acceptCall("f")
+	if fx.assigner.demandReportUrgent {
 		t.Error("1 → 2 is announced at once")
 	}
-	e := fx.connectEdge("edge-0", 10)
+	edge := fx.connectEdge("edge-0", 10)
 	fx.proposeUntilIdle()
-	fx.respond(e, fx.sendGrants(e)[0], 500)
+	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
-	d = fx.assigner.takeDemand(false, fx.now)
-	if len(d) != 1 || d[0].GetWaiting() != 1 || d[0].GetRunning() != 1 || !d[0].GetHasNextTry() ||
-		d[0].GetNextTryInMs() != 10_000 {
-		t.Fatalf("demand %v", d)
+	demands = fx.assigner.takeDemand(false, fx.now)
+	if len(demands) != 1 || demands[0].GetWaiting() != 1 || demands[0].GetRunning() != 1 || !demands[0].GetHasNextTry() ||
+		demands[0].GetNextTryInMs() != 10_000 {
+		t.Fatalf("demand %v", demands)
 	}
-	if d := fx.assigner.takeDemand(false, fx.now); len(d) != 0 {
-		t.Errorf("nothing changed: %v", d)
+	if demands := fx.assigner.takeDemand(false, fx.now); len(demands) != 0 {
+		t.Errorf("nothing changed: %v", demands)
 	}
-	fx.advanceClock(11*time.Second, e)
-	if d := fx.assigner.takeDemand(true, fx.now); len(d) != 1 || d[0].GetNextTryInMs() != 0 || d[0].GetWaiting() != 1 {
-		t.Errorf("a due call that waits for a slot: %v", d)
+	fx.advanceClock(11*time.Second, edge)
+	if demands := fx.assigner.takeDemand(true, fx.now); len(demands) != 1 || demands[0].GetNextTryInMs() != 0 ||
+		demands[0].GetWaiting() != 1 {
+		t.Errorf("a due call that waits for a slot: %v", demands)
 	}
 }
 
 func TestDemandReportsFitInBusMessages(t *testing.T) {
 	t.Parallel()
-	var list []*wire.FunctionDemand
+	var demands []*wire.FunctionDemand
 	for i := range 3000 {
-		list = append(list, &wire.FunctionDemand{
+		demands = append(demands, &wire.FunctionDemand{
 			Function: fmt.Sprintf("%0253d", i), Queued: 1 << 60, Waiting: 1 << 60, HasNextTry: true, NextTryInMs: 1 << 40,
 		})
 	}
-	reports, n := splitReport(list, true), 0
+	reports, n := splitReport(demands, true), 0
 	for i, r := range reports {
 		r.Node, r.Term, r.Sequence = strings.Repeat("n", 253), 1<<60, 1<<60
 		if size := proto.Size(r); size > wire.MaxBusMessage {
@@ -428,7 +432,7 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 		}
 		n += len(r.GetFunctions())
 	}
-	if n != len(list) || len(reports) < 10 {
+	if n != len(demands) || len(reports) < 10 {
 		t.Errorf("%d functions in %d parts", n, len(reports))
 	}
 	if empty := splitReport(nil, true); len(empty) != 1 || empty[0].GetParts() != 1 {
@@ -442,12 +446,12 @@ func TestDemandReportsFitInBusMessages(t *testing.T) {
 func TestStreamIsClosedWhenSendQueueOverflows(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 10)
+	edge := fx.connectEdge("edge-0", 10)
 	var id raftcmd.ID
 	for range maxOutboundItems + 1 {
-		fx.assigner.handleResult(e, &wire.TryResult{Id: id[:]}, fx.now)
+		fx.assigner.handleResult(edge, &wire.TryResult{Id: id[:]}, fx.now)
 	}
-	if !e.stream.closed {
+	if !edge.stream.closed {
 		t.Error("the stream of an edge that reads nothing is still open")
 	}
 }

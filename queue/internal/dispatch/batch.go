@@ -8,59 +8,60 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
+// maxBatchCommands is the maximum number of commands in one batch. It is half of what the Raft node puts in a log
 // entry, to leave space for other proposals.
-const maxCommands = 512
+const maxBatchCommands = 512
 
-// batch is one proposal of the assigner. The Finish commands come first, so that the grants that follow may
-// use the slots they free.
+// batch is one proposal of the assigner to the Raft log. Its grants each permit an edge to make one attempt
+// to deliver a call. The Finish commands come first, so that the grants that follow may use the concurrency
+// slots they free.
 type batch struct {
-	commands    []raftcmd.Command // for finishes, sessions, expiries, uploadDrops and grants, in that order
-	finishes    []*attempt
-	sessions    []*session
-	expiries    []callExpiry
-	uploadDrops []*trackedUpload
-	grants      []*pendingGrant
+	commands         []raftcmd.Command // one for each element of the slices below, in that order
+	finishedAttempts []*attempt
+	expiredSessions  []*session
+	expiredCalls     []callExpiry
+	uploadDrops      []*trackedUpload
+	grants           []*pendingGrant
 }
 
 // nextBatch collects the commands of the next proposal. It returns a batch without commands if there is
 // nothing to propose.
 func (a *assigner) nextBatch(now time.Time) batch {
 	var b batch
-	n := min(len(a.attemptsToFinish), maxCommands)
+	n := min(len(a.attemptsToFinish), maxBatchCommands)
 	for _, att := range a.attemptsToFinish[:n] {
-		if a.attempts[att.ID] != att || att.finish == nil {
+		if a.attempts[att.ID] != att || att.finishCommand == nil {
 			continue // the attempt has since ended in another way
 		}
-		b.finishes = append(b.finishes, att)
-		b.commands = append(b.commands, *att.finish)
+		b.finishedAttempts = append(b.finishedAttempts, att)
+		b.commands = append(b.commands, *att.finishCommand)
 	}
 	a.attemptsToFinish = dropFirst(a.attemptsToFinish, n)
 
-	n = min(len(a.sessionsToExpire), maxCommands-len(b.commands))
+	n = min(len(a.sessionsToExpire), maxBatchCommands-len(b.commands))
 	for _, s := range a.sessionsToExpire[:n] {
-		b.sessions = append(b.sessions, s)
+		b.expiredSessions = append(b.expiredSessions, s)
 		b.commands = append(b.commands, raftcmd.EndSession{Session: s.ID, Expired: true})
 	}
 	a.sessionsToExpire = dropFirst(a.sessionsToExpire, n)
 
-	n = min(len(a.callsToExpire), maxCommands-len(b.commands))
+	n = min(len(a.callsToExpire), maxBatchCommands-len(b.commands))
 	for _, c := range a.callsToExpire[:n] {
-		b.expiries = append(b.expiries, c)
+		b.expiredCalls = append(b.expiredCalls, c)
 		b.commands = append(b.commands, raftcmd.Expire{ID: c.id, Error: expiredErrorText})
 	}
 	a.callsToExpire = dropFirst(a.callsToExpire, n)
 
-	drops, commands := a.uploads.takeDrops(maxCommands - len(b.commands))
+	drops, commands := a.uploads.takeDrops(maxBatchCommands - len(b.commands))
 	b.uploadDrops, b.commands = drops, append(b.commands, commands...)
 
-	n = min(len(a.orphanGrants), maxCommands-len(b.commands))
+	n = min(len(a.orphanGrants), maxBatchCommands-len(b.commands))
 	b.grants = append(b.grants, a.orphanGrants[:n]...)
 	a.orphanGrants = dropFirst(a.orphanGrants, n)
-	b.grants = append(b.grants, a.assignCalls(now, maxCommands-len(b.commands)-n)...)
-	for _, p := range b.grants {
+	b.grants = append(b.grants, a.assignCalls(now, maxBatchCommands-len(b.commands)-n)...)
+	for _, pending := range b.grants {
 		b.commands = append(b.commands, raftcmd.Grant{
-			ID: p.id, Session: p.session.ID, Replica: p.replica, MaxAttempts: maxAttempts(p.spec),
+			ID: pending.id, Session: pending.session.ID, Replica: pending.replica, MaxAttempts: maxAttempts(pending.spec),
 		})
 	}
 	return b
@@ -72,90 +73,91 @@ func (a *assigner) assignCalls(now time.Time, limit int) []*pendingGrant {
 	if !a.tableSynced {
 		return nil
 	}
-	var granted []*pendingGrant
-	visited := 0
-	for visited < len(a.runnable) && len(granted) < limit {
-		s := a.pickEdge()
-		if s == nil {
+	var grants []*pendingGrant
+	visitedCount := 0
+	for visitedCount < len(a.runnableQueues) && len(grants) < limit {
+		edge := a.pickEdge()
+		if edge == nil {
 			break
 		}
-		q := a.runnable[visited]
-		visited++
-		q.runnable = false
+		q := a.runnableQueues[visitedCount]
+		visitedCount++
+		q.isRunnable = false
 		call, ok := q.peekDue()
 		if !ok {
 			continue
 		}
 		replica, ok := q.pickReplica(now)
 		if !ok {
-			if at := q.nextReplicaRetry(now); !at.IsZero() {
-				a.scheduleQueueTimer(q, at)
+			if retryAt := q.nextReplicaUsableAt(now); !retryAt.IsZero() {
+				a.scheduleQueueTimer(q, retryAt)
 			}
-			continue // the queue becomes runnable again when a slot is released or the table changes
+			continue // the queue becomes runnable again when a slot is released or the function changes
 		}
 		if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil {
-			s = workerEdge
+			edge = workerEdge
 		}
-		q.due.Pop()
+		q.dueCalls.Pop()
 		q.acquireSlot(replica)
-		s.load++
-		p := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: s, spec: q.Spec}
-		a.pendingGrants[call.id] = p
-		granted = append(granted, p)
+		edge.load++
+		pending := &pendingGrant{queuedCall: call, functionQueue: q, replica: replica, session: edge, spec: q.Spec}
+		a.pendingGrants[call.id] = pending
+		grants = append(grants, pending)
 		a.markRunnable(q)
 	}
-	a.runnable = dropFirst(a.runnable, visited)
-	return granted
+	a.runnableQueues = dropFirst(a.runnableQueues, visitedCount)
+	return grants
 }
 
 // pickEdge returns the least loaded edge that has spare capacity, or nil if all edges are full.
 func (a *assigner) pickEdge() *session {
-	var best *session
+	var leastLoaded *session
 	for i := range a.connectedEdges {
-		s := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
-		if s.expiring || s.stream == nil || s.stream.closed || s.load >= int(s.capacity) {
+		edge := a.connectedEdges[(i+a.edgeCursor)%len(a.connectedEdges)]
+		if edge.isExpiring || edge.stream == nil || edge.stream.closed || edge.load >= int(edge.capacity) {
 			continue
 		}
-		if best == nil || s.load < best.load {
-			best = s
+		if leastLoaded == nil || edge.load < leastLoaded.load {
+			leastLoaded = edge
 		}
 	}
 	a.edgeCursor++
-	return best
+	return leastLoaded
 }
 
 // onBatchCommitted handles the results of a committed batch. Its changes have already been applied.
 func (a *assigner) onBatchCommitted(b batch, results []fsm.Result, now time.Time) {
 	results = slices.Clip(results)
-	for i, att := range b.finishes {
+	for i, att := range b.finishedAttempts {
 		a.onFinishResult(att, results[i], now)
 	}
-	results = results[len(b.finishes):]
-	for i, s := range b.sessions {
+	results = results[len(b.finishedAttempts):]
+	for i, s := range b.expiredSessions {
 		if results[i].Code != fsm.OK {
 			a.removeSession(s, now)
 		}
 	}
-	results = results[len(b.sessions):]
-	// Rejected expiries and upload drops need no handling. Such a call is running or has already finished,
-	// and its age is checked again if it returns to the queue. Such an upload has received another part or no
-	// longer exists.
-	results = results[len(b.expiries)+len(b.uploadDrops):]
-	for i, p := range b.grants {
+	results = results[len(b.expiredSessions):]
+	// Rejected call expiries and upload drops need no handling. A call that could not be expired is running
+	// or has already finished, and its age is checked again if it returns to the queue. An upload that could
+	// not be dropped has received another part or no longer exists.
+	results = results[len(b.expiredCalls)+len(b.uploadDrops):]
+	for i, pending := range b.grants {
 		if results[i].Code != fsm.OK {
-			a.rollBackGrant(p, results[i].Code == fsm.Stale)
+			a.rollBackGrant(pending, results[i].Code == fsm.Stale)
 		}
 	}
 }
 
-// onFinishResult handles the result of a Finish, which matters only if it was rejected. In that case either
-// the call has changed state in another way, which has already been applied, or it awaits a callback and
-// cannot be released, so the attempt is resumed.
+// onFinishResult handles the result of a Finish command, which matters only if the command was rejected. That
+// happens in two cases. The call may have changed state in another way, and then that change has already
+// ended the attempt. Or the command tried to return a call to its queue that already awaits a callback, and
+// then the attempt is resumed.
 func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time) {
-	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finish == nil {
+	if result.Code == fsm.OK || a.attempts[att.ID] != att || att.finishCommand == nil {
 		return
 	}
-	att.finish = nil
+	att.finishCommand = nil
 	if att.resultUnacked && att.session != nil {
 		att.session.send(newResultAck(att.ID, att.Fence, codeStale))
 		att.resultUnacked = false
@@ -170,36 +172,36 @@ func (a *assigner) onFinishResult(att *attempt, result fsm.Result, now time.Time
 // onBatchFailed handles a batch that was not committed, or whose outcome is unknown. All of its commands are
 // proposed again, and the state machine rejects any that were in fact committed.
 func (a *assigner) onBatchFailed(b batch) {
-	for _, att := range b.finishes {
-		if a.attempts[att.ID] == att && att.finish != nil {
+	for _, att := range b.finishedAttempts {
+		if a.attempts[att.ID] == att && att.finishCommand != nil {
 			a.attemptsToFinish = append(a.attemptsToFinish, att)
 		}
 	}
-	for _, s := range b.sessions {
+	for _, s := range b.expiredSessions {
 		if a.sessions[s.ID] == s {
 			a.sessionsToExpire = append(a.sessionsToExpire, s)
 		}
 	}
-	a.callsToExpire = append(a.callsToExpire, b.expiries...)
+	a.callsToExpire = append(a.callsToExpire, b.expiredCalls...)
 	a.uploads.requeueDrops(b.uploadDrops)
-	for _, p := range b.grants {
-		a.rollBackGrant(p, true)
+	for _, pending := range b.grants {
+		a.rollBackGrant(pending, true)
 	}
 }
 
 // rollBackGrant releases the slot of a grant that did not take effect. If requeue is true, the call returns
 // to its queue.
-func (a *assigner) rollBackGrant(p *pendingGrant, requeue bool) {
-	if a.pendingGrants[p.id] != p {
+func (a *assigner) rollBackGrant(pending *pendingGrant, requeue bool) {
+	if a.pendingGrants[pending.id] != pending {
 		return
 	}
-	delete(a.pendingGrants, p.id)
-	p.session.load--
-	p.functionQueue.releaseSlot(p.replica)
+	delete(a.pendingGrants, pending.id)
+	pending.session.load--
+	pending.functionQueue.releaseSlot(pending.replica)
 	if requeue {
-		p.functionQueue.due.Push(p.queuedCall)
+		pending.functionQueue.dueCalls.Push(pending.queuedCall)
 	}
-	a.markRunnable(p.functionQueue)
+	a.markRunnable(pending.functionQueue)
 }
 
 // dropFirst returns s without its first n elements. It releases the backing array if no elements remain.

@@ -31,13 +31,13 @@ func BenchmarkNewLeaderWithAMillionCalls(b *testing.B) {
 func BenchmarkCallLifecycle(b *testing.B) {
 	fx := newFixture(b)
 	fx.setFunction("f", 1000, 1000, "f-0")
-	e := fx.connectEdge("edge-0", 1000)
+	edge := fx.connectEdge("edge-0", 1000)
 	b.ReportAllocs()
 	for b.Loop() {
-		fx.accept("f")
+		fx.acceptCall("f")
 		fx.proposeUntilIdle()
-		for _, g := range fx.sendGrants(e) {
-			fx.respond(e, g, 200)
+		for _, grant := range fx.sendGrants(edge) {
+			fx.respond(edge, grant, 200)
 		}
 		fx.proposeUntilIdle()
 	}

@@ -16,14 +16,14 @@ import (
 // capacity.
 
 const (
-	// maxBusyTime is how long a function may give busy responses without Retry-After to a call before they
+	// maxBusyDuration is how long a function may give busy responses without Retry-After to a call before they
 	// start to count as failed attempts.
-	maxBusyTime = time.Hour
+	maxBusyDuration = time.Hour
 	// After a busy response, a call is delayed for as long as it has been postponed so far, within these
 	// bounds.
 	minCallBackoff, maxCallBackoff = 100 * time.Millisecond, time.Minute
-	// A replica that is busy while it handles no other async calls is skipped for as long as this has lasted
-	// so far, within these bounds.
+	// A replica that gives a busy response while it handles no other async calls is skipped for as long as it
+	// has been in that condition so far, within these bounds.
 	minReplicaBackoff, maxReplicaBackoff = 50 * time.Millisecond, 10 * time.Second
 	// responsesPerLimitIncrease is the number of consecutive non-busy responses that raise a throttled
 	// replica's concurrency limit by 1.
@@ -36,13 +36,14 @@ var busyStatuses = []uint32{408, 423, 425, 429, 503}
 
 // isBusyResponse reports whether the result indicates that the function is busy. Without Retry-After, the
 // function's own retry settings take precedence.
-func (p retryPolicy) isBusyResponse(e attemptResult) bool {
-	if e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || e.fromCallback || !slices.Contains(busyStatuses, e.status) {
+func (p retryPolicy) isBusyResponse(result attemptResult) bool {
+	if result.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED || result.fromCallback ||
+		!slices.Contains(busyStatuses, result.status) {
 		return false
 	}
-	config, status := p.asyncConfig(), int(e.status)
+	config, status := p.asyncConfig(), int(result.status)
 	return !slices.Contains(config.HttpStatusSuccess, status) &&
-		(e.retryAfter > 0 || p.spec == nil || !config.HasCustomRetries(status))
+		(result.retryAfter > 0 || p.spec == nil || !config.HasCustomRetries(status))
 }
 
 // asyncConfig returns the function's settings for async calls, or the zero value if they are unknown.
@@ -61,73 +62,76 @@ func backoffAfter(waited, minDelay, maxDelay time.Duration) time.Duration {
 
 // addJitter shortens a delay by up to a quarter, so that calls that were postponed together are not retried
 // together.
-func addJitter(pause time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
-	mixed := (binary.BigEndian.Uint64(id[8:]) ^ uint64(nowMs)) * 0x9E3779B97F4A7C15
-	return pause - time.Duration(mixed>>54)*pause/4096
+func addJitter(delay time.Duration, id raftcmd.ID, nowMs int64) time.Duration {
+	pseudoRandom := (binary.BigEndian.Uint64(id[8:]) ^ uint64(nowMs)) * 0x9E3779B97F4A7C15
+	return delay - time.Duration(pseudoRandom>>54)*delay/4096
 }
 
 // replicaThrottle is the adaptive concurrency limit of a replica that has given a busy response. It is not
 // replicated, so a new leader starts without throttles.
 type replicaThrottle struct {
-	limit          int // maximum number of concurrent calls
-	streak         int // consecutive non-busy responses since limit last changed
-	totalResponses int // all non-busy responses
-	lastBusyStatus uint32
-	lastBusyAt     time.Time
+	limit              int // maximum number of concurrent calls
+	consecutiveNonBusy int // consecutive non-busy responses since limit last changed
+	totalNonBusy       int // all non-busy responses
+	lastBusyStatus     uint32
+	lastBusyAt         time.Time
 	// unavailableSince is when the replica began to give busy responses while it handled no other async
 	// calls. It gets no calls before blockedUntil. Both are zero while the replica is working.
 	unavailableSince, blockedUntil time.Time
 }
 
-// updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its slot.
-// responsesAtStart is the value of responseCount when the attempt began.
+// updateThrottle adjusts a replica's throttle for the result of an attempt that still holds its concurrency
+// slot. responseCountAtStart is what responseCount returned when the attempt began.
 func (q *functionQueue) updateThrottle(
-	replica string, responsesAtStart int, e attemptResult, isBusy bool, now time.Time,
+	replica string, responseCountAtStart int, result attemptResult, isBusy bool, now time.Time,
 ) {
-	b := q.throttles[replica]
+	throttle := q.throttles[replica]
 	if !isBusy {
-		if b == nil || e.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED {
+		if throttle == nil || result.outcome != wire.TryOutcome_TRY_OUTCOME_ANSWERED {
 			return
 		}
-		b.unavailableSince, b.blockedUntil = time.Time{}, time.Time{}
-		b.totalResponses++
-		b.streak++
-		if b.streak < responsesPerLimitIncrease {
+		throttle.unavailableSince, throttle.blockedUntil = time.Time{}, time.Time{}
+		throttle.totalNonBusy++
+		throttle.consecutiveNonBusy++
+		if throttle.consecutiveNonBusy < responsesPerLimitIncrease {
 			return
 		}
-		b.streak = 0
-		b.limit++
-		if b.limit >= q.replicaLimit() {
+		throttle.consecutiveNonBusy = 0
+		throttle.limit++
+		if throttle.limit >= q.replicaLimit() {
 			delete(q.throttles, replica)
 		}
 		return
 	}
-	if b == nil {
-		b = &replicaThrottle{limit: q.replicaLimit()}
-		q.throttles[replica] = b
+	if throttle == nil {
+		throttle = &replicaThrottle{limit: q.replicaLimit()}
+		q.throttles[replica] = throttle
 	}
 	// Estimate how many other calls the replica was handling. Calls that have finished since the attempt
 	// began were still running then. The attempt was within the limit, so there were at most limit-1 others.
-	others := min(q.slotsByReplica[replica]-1+b.totalResponses-responsesAtStart, b.limit-1)
-	b.limit, b.streak, b.lastBusyStatus, b.lastBusyAt = max(1, others), 0, e.status, now
-	if others > 0 {
+	otherCalls := min(q.slotsByReplica[replica]-1+throttle.totalNonBusy-responseCountAtStart, throttle.limit-1)
+	throttle.limit = max(1, otherCalls)
+	throttle.consecutiveNonBusy = 0
+	throttle.lastBusyStatus = result.status
+	throttle.lastBusyAt = now
+	if otherCalls > 0 {
 		return
 	}
-	if b.unavailableSince.IsZero() {
-		b.unavailableSince = now
+	if throttle.unavailableSince.IsZero() {
+		throttle.unavailableSince = now
 	}
-	backoff := backoffAfter(now.Sub(b.unavailableSince), minReplicaBackoff, maxReplicaBackoff)
-	if retryAfter := e.clampedRetryAfter(); retryAfter > 0 {
+	backoff := backoffAfter(now.Sub(throttle.unavailableSince), minReplicaBackoff, maxReplicaBackoff)
+	if retryAfter := result.clampedRetryAfter(); retryAfter > 0 {
 		backoff = retryAfter
 	}
-	b.blockedUntil = now.Add(backoff)
+	throttle.blockedUntil = now.Add(backoff)
 }
 
 // responseCount returns the number of non-busy responses from a throttled replica, or 0 if it is not
 // throttled.
 func (q *functionQueue) responseCount(replica string) int {
-	if b := q.throttles[replica]; b != nil {
-		return b.totalResponses
+	if throttle := q.throttles[replica]; throttle != nil {
+		return throttle.totalNonBusy
 	}
 	return 0
 }
@@ -140,27 +144,27 @@ func (q *functionQueue) replicaLimit() int {
 	return max(1, q.Spec.NumberParallelRequestPerPod)
 }
 
-// addThrottleInfo adds the function's effective concurrency limit and its latest busy response to d, if
-// throttling has lowered the limit below the configured one.
-func (q *functionQueue) addThrottleInfo(d *wire.FunctionDemand, now time.Time) {
+// addThrottleInfo adds the function's effective concurrency limit (AtOnce) and its latest busy response to
+// demand, the report for the scalers, if throttling has lowered the limit below the configured one.
+func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Time) {
 	if len(q.throttles) == 0 || q.Spec == nil {
 		return
 	}
-	total := 0
-	var last *replicaThrottle
+	effectiveLimit := 0
+	var lastBusy *replicaThrottle
 	for _, name := range q.Ready {
-		b := q.throttles[name]
-		if b == nil {
-			total += q.replicaLimit()
+		throttle := q.throttles[name]
+		if throttle == nil {
+			effectiveLimit += q.replicaLimit()
 			continue
 		}
-		total += min(b.limit, q.replicaLimit())
-		if last == nil || b.lastBusyAt.After(last.lastBusyAt) {
-			last = b
+		effectiveLimit += min(throttle.limit, q.replicaLimit())
+		if lastBusy == nil || throttle.lastBusyAt.After(lastBusy.lastBusyAt) {
+			lastBusy = throttle
 		}
 	}
-	if last != nil && total < max(1, q.Spec.NumberParallelRequest) {
-		d.AtOnce, d.BusyStatus = uint32(total), last.lastBusyStatus
-		d.BusyAgoMs = uint64(max(now.Sub(last.lastBusyAt), 0).Milliseconds())
+	if lastBusy != nil && effectiveLimit < max(1, q.Spec.NumberParallelRequest) {
+		demand.AtOnce, demand.BusyStatus = uint32(effectiveLimit), lastBusy.lastBusyStatus
+		demand.BusyAgoMs = uint64(max(now.Sub(lastBusy.lastBusyAt), 0).Milliseconds())
 	}
 }

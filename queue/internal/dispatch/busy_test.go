@@ -15,48 +15,53 @@ import (
 func TestBusyResponsesUseNoAttemptsForAnHour(t *testing.T) {
 	t.Parallel()
 	const now = 1_000_000
-	def := function.Default()
-	timeouts, statuses := function.Default(), function.Default()
-	timeouts.Configuration.DefaultAsync.OwnTimeouts = true
-	statuses.Configuration.DefaultAsync.HttpStatusRetries = []int{429, 500}
+	defaultSpec := function.Default()
+	customDelaysSpec, customStatusesSpec := function.Default(), function.Default()
+	customDelaysSpec.Configuration.DefaultAsync.OwnTimeouts = true // the function configures its own TimeoutRetries
+	customStatusesSpec.Configuration.DefaultAsync.HttpStatusRetries = []int{429, 500}
 	for name, tc := range map[string]struct {
 		spec         *function.Specification
 		status       uint32
 		busyDuration time.Duration
 		attempts     uint32
 		outcome      raftcmd.Outcome
-		wait         time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
+		maxWait      time.Duration // upper bound; jitter may shorten a backoff by up to a quarter
 	}{
-		"408":                                    {&def, 408, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"423":                                    {&def, 423, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"425":                                    {&def, 425, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"429":                                    {&def, 429, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"503":                                    {&def, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"503 on the last attempt":                {&def, 503, 0, 4, raftcmd.OutcomePostponed, minCallBackoff},
-		"500 is not a busy status":               {&def, 500, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"backoff grows":                          {&def, 429, 7 * time.Second, 1, raftcmd.OutcomePostponed, 7 * time.Second},
-		"backoff is capped at a minute":          {&def, 429, maxBusyTime - 1, 1, raftcmd.OutcomePostponed, time.Minute},
-		"attempts are counted after maxBusyTime": {&def, 429, maxBusyTime, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"last attempt after maxBusyTime":         {&def, 429, maxBusyTime + time.Minute, 4, raftcmd.OutcomeDead, 0},
-		"own TimeoutRetries: 503":                {&timeouts, 503, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"own TimeoutRetries: 429":                {&timeouts, 429, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"own HttpStatusRetries":                  {&statuses, 429, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
-		"status not in own HttpStatusRetries":    {&statuses, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
-		"deleted function":                       {nil, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"408":                           {&defaultSpec, 408, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"423":                           {&defaultSpec, 423, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"425":                           {&defaultSpec, 425, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"429":                           {&defaultSpec, 429, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"503":                           {&defaultSpec, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
+		"503 on the last attempt":       {&defaultSpec, 503, 0, 4, raftcmd.OutcomePostponed, minCallBackoff},
+		"500 is not a busy status":      {&defaultSpec, 500, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"backoff grows":                 {&defaultSpec, 429, 7 * time.Second, 1, raftcmd.OutcomePostponed, 7 * time.Second},
+		"backoff is capped at a minute": {&defaultSpec, 429, maxBusyDuration - 1, 1, raftcmd.OutcomePostponed, time.Minute},
+		"attempts are counted after maxBusyDuration": {&defaultSpec, 429, maxBusyDuration, 1, raftcmd.OutcomeRetry,
+			2 * time.Second},
+		"last attempt after maxBusyDuration": {&defaultSpec, 429, maxBusyDuration + time.Minute, 4,
+			raftcmd.OutcomeDead, 0},
+		"own TimeoutRetries: 503": {&customDelaysSpec, 503, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"own TimeoutRetries: 429": {&customDelaysSpec, 429, 0, 1, raftcmd.OutcomePostponed,
+			minCallBackoff},
+		"own HttpStatusRetries": {&customStatusesSpec, 429, 0, 1, raftcmd.OutcomeRetry, 2 * time.Second},
+		"status not in own HttpStatusRetries": {&customStatusesSpec, 503, 0, 1, raftcmd.OutcomePostponed,
+			minCallBackoff},
+		"deleted function": {nil, 503, 0, 1, raftcmd.OutcomePostponed, minCallBackoff},
 	} {
-		a := retryPolicy{
-			id: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attempts: tc.attempts, busyDuration: tc.busyDuration,
+		policy := retryPolicy{
+			callID: raftcmd.ID{8: byte(len(name)), 15: 1}, spec: tc.spec, attemptCount: tc.attempts,
+			busyDuration: tc.busyDuration,
 		}
-		f := decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status})
+		f := decideOutcome(now, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: tc.status})
 		wait := time.Duration(f.NextAttemptUnixMs-now) * time.Millisecond
 		if tc.outcome == raftcmd.OutcomeDead {
 			wait = 0
 		}
-		minWait := tc.wait
+		minWait := tc.maxWait
 		if tc.outcome == raftcmd.OutcomePostponed {
-			minWait = tc.wait * 3 / 4
+			minWait = tc.maxWait * 3 / 4
 		}
-		if f.Outcome != tc.outcome || wait > tc.wait || wait < minWait-time.Millisecond || f.Status != tc.status ||
+		if f.Outcome != tc.outcome || wait > tc.maxWait || wait < minWait-time.Millisecond || f.Status != tc.status ||
 			f.Error == "" {
 			t.Errorf("%s: %+v, after %s", name, f, wait)
 		}
@@ -67,18 +72,18 @@ func TestBusyFunctionIsRetriedUntilCallExpires(t *testing.T) {
 	t.Parallel()
 	spec := function.Default()
 	now, attempts := int64(1_000_000), 0
-	start, expire := now, now+60_000
+	start, expiresAtMs := now, now+60_000
 	for f := (raftcmd.Finish{Outcome: raftcmd.OutcomePostponed}); f.Outcome == raftcmd.OutcomePostponed; attempts++ {
-		a := retryPolicy{
-			spec: &spec, attempts: 1, expiresAtMs: expire, busyDuration: time.Duration(now-start) * time.Millisecond,
+		policy := retryPolicy{
+			spec: &spec, attemptCount: 1, expiresAtMs: expiresAtMs, busyDuration: time.Duration(now-start) * time.Millisecond,
 		}
-		f = decideOutcome(now, a, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
+		f = decideOutcome(now, policy, attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: 429})
 		if f.Outcome == raftcmd.OutcomePostponed {
 			now = f.NextAttemptUnixMs
 		}
 	}
-	if now < expire-200 || now > expire || attempts > 40 {
-		t.Errorf("%d attempts, the last one %d ms before the expiry", attempts, expire-now)
+	if now < expiresAtMs-200 || now > expiresAtMs || attempts > 40 {
+		t.Errorf("%d attempts, the last one %d ms before the expiry", attempts, expiresAtMs-now)
 	}
 }
 
@@ -96,11 +101,11 @@ type fakeReplica struct {
 // with few 429 responses.
 func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 	t.Parallel()
-	const calls, work, latency = 1000, 50 * time.Millisecond, time.Millisecond
+	const calls, workDuration, latency = 1000, 50 * time.Millisecond, time.Millisecond
 	for name, replicas := range map[string][]fakeReplica{
-		"two at once":                       {{capacity: 2}},
-		"one at once":                       {{capacity: 1}},
-		"seven at once":                     {{capacity: 7}},
+		"capacity of two":                   {{capacity: 2}},
+		"capacity of one":                   {{capacity: 1}},
+		"capacity of seven":                 {{capacity: 7}},
 		"with Retry-After":                  {{capacity: 2, retryAfter: time.Second}},
 		"two replicas":                      {{capacity: 2}, {capacity: 3}},
 		"capacity freed after the response": {{capacity: 2, releaseDelay: 500 * time.Microsecond}},
@@ -120,75 +125,75 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 			spec := function.Default()
 			fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
 			fx.assigner.setFunction(fx.functions["f"], true, fx.now)
-			e := fx.connectEdge("edge-0", 100)
+			edge := fx.connectEdge("edge-0", 100)
 			var ids []raftcmd.ID
 			for range calls {
-				ids = append(ids, fx.accept("f"))
+				ids = append(ids, fx.acceptCall("f"))
 			}
 			type event struct {
 				at time.Time
 				do func()
 			}
 			var events []event
-			after := func(d time.Duration, do func()) { events = append(events, event{fx.now.Add(d), do}) }
+			schedule := func(d time.Duration, do func()) { events = append(events, event{fx.now.Add(d), do}) }
 			random := rand.New(rand.NewPCG(1, 2))
-			networkDelay := func(to *fakeReplica) time.Duration {
-				return latency + time.Duration(random.Float64()*float64(to.jitter))
+			networkDelay := func(replica *fakeReplica) time.Duration {
+				return latency + time.Duration(random.Float64()*float64(replica.jitter))
 			}
-			start, rejected, done := fx.now, 0, 0
-			for done < calls {
+			start, rejectedCount, doneCount := fx.now, 0, 0
+			for doneCount < calls {
 				fx.proposeUntilIdle()
-				for _, g := range fx.sendGrants(e) {
-					replica := byName[g.Replica]
-					after(networkDelay(replica), func() {
+				for _, grant := range fx.sendGrants(edge) {
+					replica := byName[grant.Replica]
+					schedule(networkDelay(replica), func() {
 						if replica.inFlight == replica.capacity {
-							rejected++
-							after(networkDelay(replica), func() { fx.respondBusy(e, g, 429, replica.retryAfter) })
+							rejectedCount++
+							schedule(networkDelay(replica), func() { fx.respondBusy(edge, grant, 429, replica.retryAfter) })
 							return
 						}
 						replica.inFlight++
-						after(work, func() {
-							after(replica.releaseDelay, func() { replica.inFlight-- })
-							after(networkDelay(replica), func() { fx.respond(e, g, 200); done++ })
+						schedule(workDuration, func() {
+							schedule(replica.releaseDelay, func() { replica.inFlight-- })
+							schedule(networkDelay(replica), func() { fx.respond(edge, grant, 200); doneCount++ })
 						})
 					})
 				}
-				next := fx.assigner.nextTickTime()
-				first := -1
+				nextEventAt := fx.assigner.nextTickTime()
+				earliestEvent := -1
 				for i, ev := range events {
-					if ev.at.Before(next) {
-						next, first = ev.at, i
+					if ev.at.Before(nextEventAt) {
+						nextEventAt, earliestEvent = ev.at, i
 					}
 				}
-				if next.After(fx.now) {
-					fx.now = next
+				if nextEventAt.After(fx.now) {
+					fx.now = nextEventAt
 				}
-				e.lastSeen = fx.now
-				if first >= 0 {
-					ev := events[first]
-					events = append(events[:first], events[first+1:]...)
+				edge.lastSeenAt = fx.now
+				if earliestEvent >= 0 {
+					ev := events[earliestEvent]
+					events = append(events[:earliestEvent], events[earliestEvent+1:]...)
 					ev.do()
 				}
 				if fx.now.Sub(start) > 10*time.Minute {
-					t.Fatalf("%d of %d done after 10 minutes", done, calls)
+					t.Fatalf("%d of %d done after 10 minutes", doneCount, calls)
 				}
 			}
 			fx.proposeUntilIdle()
-			took, ideal := fx.now.Sub(start), calls/time.Duration(totalCapacity)*(work+2*latency+replicas[0].jitter)
-			t.Logf("took %s with %d rejections; ideal is %s", took, rejected, ideal)
-			if took > ideal*115/100+replicas[0].retryAfter {
-				t.Errorf("took %s, ideal is %s", took, ideal)
+			elapsed, ideal := fx.now.Sub(start), calls/time.Duration(totalCapacity)*(workDuration+2*latency+replicas[0].jitter)
+			t.Logf("took %s with %d rejections; ideal is %s", elapsed, rejectedCount, ideal)
+			if elapsed > ideal*115/100+replicas[0].retryAfter {
+				t.Errorf("took %s, ideal is %s", elapsed, ideal)
 			}
-			if rejected > calls/10 {
-				t.Errorf("%d calls were rejected", rejected)
+			if rejectedCount > calls/10 {
+				t.Errorf("%d calls were rejected", rejectedCount)
 			}
 			for _, id := range ids {
 				if c := fx.getCall(id); c.State != fsm.Succeeded || c.Attempts != 1 {
 					t.Fatalf("call %+v", c)
 				}
 			}
-			if n := len(fx.assigner.busySince); n != 0 {
-				t.Errorf("%d calls are left in busySince", n)
+			if n := len(fx.assigner.firstBusyResponseAt); n != 0 {
+				t.Errorf("%d calls are left in firstBusyResponseAt", n)
 			}
 		})
 	}
@@ -202,41 +207,43 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	spec := function.Default()
 	fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: []string{"f-0"}}
 	fx.assigner.setFunction(fx.functions["f"], true, fx.now)
-	e := fx.connectEdge("edge-0", 100)
+	edge := fx.connectEdge("edge-0", 100)
 	for range 50 {
-		fx.accept("f")
+		fx.acceptCall("f")
 	}
 	fx.proposeUntilIdle()
 	requests := 0
-	for start := fx.now; fx.now.Sub(start) < maxBusyTime; {
-		for _, g := range fx.sendGrants(e) {
+	for start := fx.now; fx.now.Sub(start) < maxBusyDuration; {
+		for _, grant := range fx.sendGrants(edge) {
 			requests++
-			fx.respondBusy(e, g, 503, 0)
+			fx.respondBusy(edge, grant, 503, 0)
 		}
-		fx.advanceClock(time.Second, e)
+		fx.advanceClock(time.Second, edge)
 	}
 	counts := fx.machine.CountersOf("f")
 	if requests > 600 || counts.Dead > 0 {
 		t.Errorf("%d requests in an hour, %+v", requests, counts)
 	}
-	d := fx.assigner.demandSnapshot(fx.now)[0]
-	if d.GetAtOnce() != 1 || d.GetBusyStatus() != 503 || d.GetBusyAgoMs() > uint64(maxReplicaBackoff.Milliseconds()) {
-		t.Errorf("demand %v", d)
+	demand := fx.assigner.demandSnapshot(fx.now)[0]
+	// AtOnce is the concurrency limit after throttling.
+	if demand.GetAtOnce() != 1 || demand.GetBusyStatus() != 503 ||
+		demand.GetBusyAgoMs() > uint64(maxReplicaBackoff.Milliseconds()) {
+		t.Errorf("demand %v", demand)
 	}
 	for range 3600 {
-		for _, g := range fx.sendGrants(e) {
-			fx.respondBusy(e, g, 503, 0)
+		for _, grant := range fx.sendGrants(edge) {
+			fx.respondBusy(edge, grant, 503, 0)
 		}
-		fx.advanceClock(time.Second, e)
+		fx.advanceClock(time.Second, edge)
 	}
 	if counts := fx.machine.CountersOf("f"); counts.Dead == 0 {
 		t.Errorf("after two hours %+v", counts)
 	}
 	for range 60 { // the function recovers, and soon gets its normal concurrency again
-		for _, g := range fx.sendGrants(e) {
-			fx.respond(e, g, 200)
+		for _, grant := range fx.sendGrants(edge) {
+			fx.respond(edge, grant, 200)
 		}
-		fx.advanceClock(time.Minute, e)
+		fx.advanceClock(time.Minute, edge)
 	}
 	if counts := fx.machine.CountersOf("f"); counts.Dead+counts.Succeeded != 50 {
 		t.Errorf("in the end %+v", counts)

@@ -7,25 +7,26 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// dueTime returns when a waiting call is due on this leader's clock, in Unix milliseconds.
+// dueTimeMs returns when a waiting call is due on this leader's clock, in Unix milliseconds.
 //
 // If the call was accepted or last attempted in the future, its timestamps come from a clock that was ahead.
 // Its whole delay then starts now, so the call is never early, and is not late by the clock's error. The
 // stored time is left unchanged, in case this leader's clock is the wrong one.
-func dueTime(c fsm.Call, now time.Time) int64 {
-	stamped := max(c.EnqueuedUnixMs, c.StartedUnixMs)
-	if c.NextAttemptUnixMs < stamped { // already computed from a corrected clock
+func dueTimeMs(c fsm.Call, now time.Time) int64 {
+	lastEventMs := max(c.EnqueuedUnixMs, c.StartedUnixMs)
+	if c.NextAttemptUnixMs < lastEventMs { // the time was computed after the clock had been corrected
 		return c.NextAttemptUnixMs
 	}
-	return c.NextAttemptUnixMs - max(0, stamped-now.UnixMilli())
+	return c.NextAttemptUnixMs - max(0, lastEventMs-now.UnixMilli())
 }
 
-// decideFinish returns the Finish command for the result of this attempt. A retry is scheduled on the clock
-// that stamped the call, as dueTime expects.
-func (att *attempt) decideFinish(p retryPolicy, e attemptResult, now time.Time) raftcmd.Finish {
-	f := decideOutcome(now.UnixMilli(), p, e)
-	if f.NextAttemptUnixMs != 0 {
-		f.NextAttemptUnixMs += max(0, max(att.EnqueuedUnixMs, att.StartedUnixMs)-now.UnixMilli())
+// decideFinish returns the Finish command for the result of this attempt. If the call's timestamps are in the
+// future because an earlier leader's clock was ahead, the retry time is moved forward by the same amount,
+// since dueTimeMs will subtract that amount.
+func (att *attempt) decideFinish(policy retryPolicy, result attemptResult, now time.Time) raftcmd.Finish {
+	finish := decideOutcome(now.UnixMilli(), policy, result)
+	if finish.NextAttemptUnixMs != 0 {
+		finish.NextAttemptUnixMs += max(0, max(att.EnqueuedUnixMs, att.StartedUnixMs)-now.UnixMilli())
 	}
-	return f
+	return finish
 }

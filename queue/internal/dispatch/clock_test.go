@@ -8,16 +8,16 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// wantRunsAfter checks that a waiting call is granted after wait, and not a millisecond earlier.
-func (fx *fixture) wantRunsAfter(id raftcmd.ID, wait time.Duration) {
+// wantRunsAfter checks that a delayed call starts running after delay, and not a millisecond earlier.
+func (fx *fixture) wantRunsAfter(id raftcmd.ID, delay time.Duration) {
 	fx.t.Helper()
 	for _, step := range []struct {
-		by   time.Duration
-		want fsm.State
-	}{{wait - time.Millisecond, fsm.Waiting}, {time.Millisecond, fsm.Running}} {
-		fx.now = fx.now.Add(step.by)
+		advanceBy time.Duration
+		want      fsm.State
+	}{{delay - time.Millisecond, fsm.Waiting}, {time.Millisecond, fsm.Running}} {
+		fx.now = fx.now.Add(step.advanceBy)
 		for _, s := range fx.assigner.sessions {
-			s.lastSeen = fx.now
+			s.lastSeenAt = fx.now
 		}
 		fx.assigner.recheckWallClock(fx.now)
 		fx.proposeUntilIdle()
@@ -29,20 +29,20 @@ func (fx *fixture) wantRunsAfter(id raftcmd.ID, wait time.Duration) {
 
 func TestDelaysKeepTheirDurationAfterClockCorrection(t *testing.T) {
 	t.Parallel()
-	for _, rewind := range []bool{true, false} { // false simulates a cluster member too old for RewindClock
+	for _, rewindsClock := range []bool{true, false} { // false simulates a cluster member too old for RewindClock
 		fx := newFixture(t)
 		fx.setFunction("f", 1, 1, "f-0")
 		correctTime := fx.now
 		fx.now = correctTime.Add(30 * 24 * time.Hour)
-		id := fx.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.now.Add(time.Hour).UnixMilli()})
+		id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.now.Add(time.Hour).UnixMilli()})
 		fx.now = correctTime
-		if rewind {
+		if rewindsClock {
 			fx.commit(raftcmd.RewindClock{ToUnixMs: correctTime.UnixMilli()})
 		}
 		fx.changeLeader()
-		e := fx.connectEdge("edge-0", 10)
+		edge := fx.connectEdge("edge-0", 10)
 		fx.wantRunsAfter(id, time.Hour)
-		fx.respond(e, fx.sendGrants(e)[0], 500)
+		fx.respond(edge, fx.sendGrants(edge)[0], 500)
 		fx.proposeUntilIdle()
 		fx.wantRunsAfter(id, 10*time.Second)
 	}
@@ -53,7 +53,7 @@ func TestClockThatWasBehindRunsNoCallEarly(t *testing.T) {
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
 	correctTime := fx.now
-	id := fx.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: correctTime.Add(time.Hour).UnixMilli()})
+	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{NotBeforeUnixMs: correctTime.Add(time.Hour).UnixMilli()})
 	fx.now = correctTime.Add(-24 * time.Hour)
 	fx.commit(raftcmd.RewindClock{ToUnixMs: fx.now.UnixMilli()})
 	fx.changeLeader()

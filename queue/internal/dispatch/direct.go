@@ -8,11 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// reserveSlot implements Dispatcher.Reserve.
-func (a *assigner) reserveSlot(id raftcmd.ID, function string, session uint64, now time.Time) *pendingGrant {
-	s := a.sessions[session]
-	if !a.tableSynced || len(a.runnable) > 0 || s == nil || s.expiring || s.stream == nil || s.stream.closed ||
-		s.load >= int(s.capacity) {
+// reserveSlot reserves a concurrency slot for a call that is being submitted, so that the submitting edge can
+// be granted the first attempt directly, in the response to the submission. It returns nil if the call cannot
+// start immediately.
+func (a *assigner) reserveSlot(id raftcmd.ID, function string, sessionID uint64, now time.Time) *pendingGrant {
+	edge := a.sessions[sessionID]
+	if !a.tableSynced || len(a.runnableQueues) > 0 || edge == nil || edge.isExpiring || edge.stream == nil ||
+		edge.stream.closed ||
+		edge.load >= int(edge.capacity) {
 		return nil
 	}
 	if a.pendingGrants[id] != nil || a.attempts[id] != nil {
@@ -26,27 +29,28 @@ func (a *assigner) reserveSlot(id raftcmd.ID, function string, session uint64, n
 	if !ok {
 		return nil
 	}
-	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != s {
+	if workerEdge := a.edgeForWorker(q, replica); workerEdge != nil && workerEdge != edge {
 		return nil
 	}
 	q.acquireSlot(replica)
-	s.load++
-	p := &pendingGrant{
-		queuedCall: queuedCall{id: id}, functionQueue: q, replica: replica, session: s, spec: q.Spec, direct: true,
+	edge.load++
+	pending := &pendingGrant{
+		queuedCall: queuedCall{id: id}, functionQueue: q, replica: replica, session: edge, spec: q.Spec, isDirectGrant: true,
 	}
-	a.pendingGrants[id] = p
-	return p
+	a.pendingGrants[id] = pending
+	return pending
 }
 
-// directGrant returns the grant to send in the response to a submitted call, or nil if its attempt is no
-// longer valid. If that response is lost, the loss is detected like that of any other grant.
+// directGrant returns the grant (the permission to make the attempt) to send in the response to a submitted
+// call, or nil if the attempt with this fencing token is no longer valid. If that response is lost, the
+// edge's heartbeats reveal the missing grant, as for any other grant.
 func (a *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire.Grant {
 	att := a.attempts[id]
-	if att == nil || att.Fence != fence || !att.direct || att.finish != nil || att.State != fsm.Running {
+	if att == nil || att.Fence != fence || !att.isDirectGrant || att.finishCommand != nil || att.State != fsm.Running {
 		return nil
 	}
 	if att.functionQueue.Spec == nil {
-		// The name may now belong to another workload.
+		// The function has left the function table, and its name may now belong to another workload.
 		a.finishAttempt(att, releasedResult("the workload has left the table"), now)
 		return nil
 	}
@@ -55,6 +59,6 @@ func (a *assigner) directGrant(id raftcmd.ID, fence uint64, now time.Time) *wire
 		Id: id[:], Function: att.functionQueue.tableName(), Workload: att.functionQueue.Workload, Fence: fence,
 		Replica:    att.Replica,
 		DeadlineMs: uint64(attemptTimeout(a.retryPolicyFor(att).spec).Milliseconds()),
-		TryNumber:  att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts), KeepResult: att.KeepResult,
+		TryNumber:  att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts), KeepResult: att.RetainResponse,
 	}
 }

@@ -34,10 +34,10 @@ const (
 	proposeRetryDelay = 50 * time.Millisecond
 	// minReportInterval coalesces demand reports when counts change faster than receivers can react.
 	minReportInterval = 20 * time.Millisecond
-	// minHintInterval coalesces change hints. It is short because a caller may be waiting for a job run to
-	// start.
+	// minHintInterval coalesces change hints, the bus messages that tell scalers to reread replica overrides,
+	// locks or job runs. It is short because a caller may be waiting for a job run to start.
 	minHintInterval = 5 * time.Millisecond
-	// maxDropsPerCommand is the limit given to each Forget or Purge command.
+	// maxDropsPerCommand limits how much one CollectGarbage or Purge command deletes.
 	maxDropsPerCommand = 10_000
 )
 
@@ -46,6 +46,7 @@ type Log interface {
 	// Propose commits commands and returns their results and log index. It returns within a few seconds. By
 	// then, Dispatcher.Changed has been called for everything that was committed.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
+	// View calls read with the state machine, which does not change during the call.
 	View(read func(*fsm.Machine))
 	// Payload returns the stored request of the call with this sequence number.
 	Payload(seq uint64) ([]byte, error)
@@ -55,8 +56,8 @@ type Log interface {
 // Table is this node's copy of the function table. Its methods do not block.
 type Table interface {
 	// Function returns the function whose calls are stored under the given name (see package naming).
-	Function(stored string) (Function, bool)
-	// ByTableName returns the function that has this name in the table.
+	Function(storedName string) (Function, bool)
+	// ByTableName returns the function that has this name in the function table.
 	ByTableName(name string) (Function, bool)
 	// Synced reports whether the copy has ever been complete.
 	Synced() bool
@@ -78,9 +79,9 @@ type Config struct {
 	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
 	// or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
-	// NotLeader returns the message that redirects an edge to the current leader.
-	NotLeader func() *wire.NotLeader
-	Logger    *slog.Logger
+	// LeaderRedirect returns the message that redirects an edge to the current leader.
+	NotLeader/*→LeaderRedirect*/ func() *wire.NotLeader
+	Logger *slog.Logger
 }
 
 // Dispatcher dispatches calls while this node is the leader, and rejects requests otherwise.
@@ -93,10 +94,10 @@ type Dispatcher struct {
 
 	// mu guards the fields below and the whole assigner. It may be taken inside Log.View, but Log.View must
 	// not be called while it is held.
-	mu           sync.Mutex
-	assigner     *assigner // nil while this node is not the leader
-	draining     bool      // new streams are rejected
-	directGrants uint64    // number of first attempts granted together with their Accept
+	mu               sync.Mutex
+	assigner         *assigner // nil while this node is not the leader
+	draining         bool      // new streams are rejected
+	directGrantCount uint64    // number of first attempts granted in the log entry that accepted the call
 }
 
 // New returns a Dispatcher. The caller must arrange for the Raft node to call Lead and Changed.
@@ -124,12 +125,12 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 		d.assigner = a
 	})
 	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(a.attempts), "functions", len(a.queues))
-	var work sync.WaitGroup
-	work.Go(func() { d.runProposer(ctx, a) })
-	work.Go(func() { d.runDemandReporter(ctx, a) })
-	work.Go(func() { d.runHintPublisher(ctx, a) })
-	work.Go(func() { d.runHousekeeping(ctx, a) })
-	work.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { d.runProposer(ctx, a) })
+	wg.Go(func() { d.runDemandReporter(ctx, a) })
+	wg.Go(func() { d.runHintPublisher(ctx, a) })
+	wg.Go(func() { d.runHousekeeping(ctx, a) })
+	wg.Wait()
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -154,11 +155,11 @@ func (d *Dispatcher) Changed(index uint64, changes []fsm.Change) {
 }
 
 // FunctionChanged reloads the function with the given stored name from the table.
-func (d *Dispatcher) FunctionChanged(stored string) {
+func (d *Dispatcher) FunctionChanged(storedName string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != nil {
-		f, known := d.config.Table.Function(stored)
+		f, known := d.config.Table.Function(storedName)
 		d.assigner.setFunction(f, known, time.Now())
 		d.wakeLoops()
 	}
@@ -187,27 +188,27 @@ func (d *Dispatcher) wakeLoops() {
 func (d *Dispatcher) runProposer(ctx context.Context, a *assigner) {
 	var inFlight sync.WaitGroup
 	defer inFlight.Wait()
-	slots := make(chan struct{}, wire.MaxBatchesInFlight)
+	inFlightSlots := make(chan struct{}, wire.MaxBatchesInFlight)
 	recheck := notify.NewTicker(recheckInterval)
 	defer recheck.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
-		case slots <- struct{}{}:
+		case inFlightSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
-		b, next := d.collectBatch(a)
+		b, nextTickAt := d.collectBatch(a)
 		if len(b.commands) > 0 {
 			inFlight.Go(func() {
-				defer func() { <-slots }()
+				defer func() { <-inFlightSlots }()
 				d.proposeBatch(ctx, a, b)
 			})
 			continue
 		}
-		<-slots
-		timer.Reset(time.Until(next))
+		<-inFlightSlots
+		timer.Reset(time.Until(nextTickAt))
 		select {
 		case <-d.wakeProposer:
 		case <-timer.C:
@@ -238,20 +239,20 @@ func (d *Dispatcher) withAssigner(a *assigner, f func(now time.Time)) bool {
 }
 
 func (d *Dispatcher) wakeReporters() {
-	if d.assigner.demandUrgent {
+	if d.assigner.demandReportUrgent {
 		d.wakeDemandReporter.Send()
 	}
-	if d.assigner.factsChangedIndex > 0 || d.assigner.jobsChangedIndex > 0 {
+	if d.assigner.overrideOrLockChangedIndex > 0 || d.assigner.jobsChangedIndex > 0 {
 		d.wakeHintPublisher.Send()
 	}
 }
 
-func (d *Dispatcher) collectBatch(a *assigner) (b batch, next time.Time) {
+func (d *Dispatcher) collectBatch(a *assigner) (b batch, nextTickAt time.Time) {
 	d.withAssigner(a, func(now time.Time) {
 		a.tick(now)
-		b, next = a.nextBatch(now), a.nextTickTime()
+		b, nextTickAt = a.nextBatch(now), a.nextTickTime()
 	})
-	return b, next
+	return b, nextTickAt
 }
 
 func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
@@ -275,31 +276,31 @@ func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 	term := d.config.Log.Term()
 	var sequence uint64
-	var lastFull time.Time
+	var lastFullReportAt time.Time
 	tick := notify.NewTicker(wire.ReportEvery)
 	defer tick.Stop()
 	for {
-		full := time.Since(lastFull) >= wire.FullReportEvery
-		var list []*wire.FunctionDemand
-		d.withAssigner(a, func(now time.Time) { list = a.takeDemand(full, now) })
-		if full {
-			lastFull = time.Now()
+		isFullReport := time.Since(lastFullReportAt) >= wire.FullReportEvery
+		var demands []*wire.FunctionDemand
+		d.withAssigner(a, func(now time.Time) { demands = a.takeDemand(isFullReport, now) })
+		if isFullReport {
+			lastFullReportAt = time.Now()
 		}
-		d.addLongestWaits(list)
-		d.usePublicNames(list)
-		for _, r := range splitReport(list, full) {
+		d.addLongestWaits(demands)
+		d.usePublicNames(demands)
+		for _, r := range splitReport(demands, isFullReport) {
 			sequence++
 			r.Node, r.Term, r.Sequence = d.config.Node, term, sequence
 			d.publish(wire.SubjectDemand, r)
 		}
-		earliestNext := time.Now().Add(minReportInterval)
+		earliestNextReportAt := time.Now().Add(minReportInterval)
 		select {
 		case <-d.wakeDemandReporter:
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		notify.Pause(ctx, time.Until(earliestNext))
+		notify.Pause(ctx, time.Until(earliestNextReportAt))
 	}
 }
 
@@ -307,16 +308,16 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 // released.
 func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 	for {
-		var facts, jobs uint64
+		var overrideOrLockIndex, jobsIndex uint64
 		d.withAssigner(a, func(time.Time) {
-			facts, a.factsChangedIndex = a.factsChangedIndex, 0
-			jobs, a.jobsChangedIndex = a.jobsChangedIndex, 0
+			overrideOrLockIndex, a.overrideOrLockChangedIndex = a.overrideOrLockChangedIndex, 0
+			jobsIndex, a.jobsChangedIndex = a.jobsChangedIndex, 0
 		})
-		if facts > 0 {
-			d.publish(wire.SubjectFacts, &wire.FactsChanged{Index: facts})
+		if overrideOrLockIndex > 0 { // the wire package calls overrides and locks "facts"
+			d.publish(wire.SubjectFacts, &wire.FactsChanged{Index: overrideOrLockIndex})
 		}
-		if jobs > 0 {
-			d.publish(wire.SubjectJobs, &wire.JobsChanged{Index: jobs})
+		if jobsIndex > 0 {
+			d.publish(wire.SubjectJobs, &wire.JobsChanged{Index: jobsIndex})
 		}
 		notify.Pause(ctx, minHintInterval)
 		select {
@@ -359,18 +360,18 @@ func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f r
 }
 
 // WorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
-// progress, running is true and the command finishes that attempt. Otherwise only the command's Outcome is
+// progress, hasAttempt is true and the command finishes that attempt. Otherwise only the command's Outcome is
 // meaningful.
 func (d *Dispatcher) WorkerResult(
 	id raftcmd.ID, function string, status uint32,
-) (f raftcmd.Finish, running bool, err error) {
+) (f raftcmd.Finish, hasAttempt bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
 		return f, false, ErrNotLeading
 	}
-	f, running = d.assigner.finishForWorkerResult(id, function, status, time.Now())
-	return f, running, nil
+	f, hasAttempt = d.assigner.finishForWorkerResult(id, function, status, time.Now())
+	return f, hasAttempt, nil
 }
 
 // Demand returns the demand of every function that has calls.
@@ -380,11 +381,13 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 		d.mu.Unlock()
 		return nil, ErrNotLeading
 	}
-	list := d.assigner.demandSnapshot(time.Now())
+	demands := d.assigner.demandSnapshot(time.Now())
 	d.mu.Unlock()
-	d.addLongestWaits(list)
-	d.usePublicNames(list)
-	return &wire.DemandReport{Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: list}, nil
+	d.addLongestWaits(demands)
+	d.usePublicNames(demands)
+	return &wire.DemandReport{
+		Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: demands,
+	}, nil
 }
 
 // IsIdle reports whether no function has unfinished calls. It returns false while this node is not the
@@ -414,9 +417,9 @@ func (d *Dispatcher) LongestWaits(m *fsm.Machine, now time.Time) map[string]time
 	return d.assigner.longestWaits(m, now)
 }
 
-// addLongestWaits sets OldestMs, the longest wait of a due call, in each element of list.
-func (d *Dispatcher) addLongestWaits(list []*wire.FunctionDemand) {
-	if !slices.ContainsFunc(list, func(f *wire.FunctionDemand) bool { return f.GetQueued()+f.GetWaiting() > 0 }) {
+// addLongestWaits sets OldestMs, the longest wait of a due call, in each element of demands.
+func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
+	if !slices.ContainsFunc(demands, func(f *wire.FunctionDemand) bool { return f.GetQueued()+f.GetWaiting() > 0 }) {
 		return
 	}
 	d.config.Log.View(func(m *fsm.Machine) {
@@ -426,7 +429,7 @@ func (d *Dispatcher) addLongestWaits(list []*wire.FunctionDemand) {
 			return
 		}
 		now := time.Now()
-		for _, f := range list {
+		for _, f := range demands {
 			if q := d.assigner.queues[f.GetFunction()]; q != nil {
 				f.OldestMs = uint64(max(0, q.longestWait(m, now).Milliseconds()))
 			}
@@ -435,8 +438,8 @@ func (d *Dispatcher) addLongestWaits(list []*wire.FunctionDemand) {
 }
 
 // usePublicNames replaces the stored names in a list by those that scalers and edges know.
-func (d *Dispatcher) usePublicNames(list []*wire.FunctionDemand) {
-	for _, f := range list {
+func (d *Dispatcher) usePublicNames(demands []*wire.FunctionDemand) {
+	for _, f := range demands {
 		f.Function = d.config.Names.Public(f.GetFunction())
 	}
 }
@@ -453,26 +456,26 @@ func (d *Dispatcher) Drain() {
 	}
 }
 
-// Stats holds figures for metrics. All but Direct are zero while the node is not the leader.
+// Stats holds values for metrics. All but DirectGrants are zero while the node is not the leader.
 type Stats struct {
-	Leading  bool
-	Runs     int // attempts in progress, including those that await a callback
-	Granting int // grants being proposed
-	Sessions int
-	Streams  int
-	Direct   uint64 // first attempts granted together with their Accept, since the process started
+	Leading                        bool
+	Runs/*→Attempts*/ int          // attempts in progress, including those that await a callback
+	Granting/*→PendingGrants*/ int // grants being proposed
+	Sessions                       int
+	Streams                        int
+	Direct/*→DirectGrants*/ uint64 // first attempts granted on submission, since the process started
 }
 
-// Stats returns the current figures.
+// Stats returns the current values.
 func (d *Dispatcher) Stats() Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a := d.assigner
 	if a == nil {
-		return Stats{Direct: d.directGrants}
+		return Stats{Direct: d.directGrantCount}
 	}
 	return Stats{
 		Leading: true, Runs: len(a.attempts), Granting: len(a.pendingGrants), Sessions: len(a.sessions),
-		Streams: len(a.connectedEdges), Direct: d.directGrants,
+		Streams: len(a.connectedEdges), Direct: d.directGrantCount,
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// outboundItem is an item to send to an edge: either a message, or a grant whose payload is read just before
-// it is sent.
+// outboundItem is an item to send to an edge: either a ready message (wire.DeliverDown is any message from
+// the queue to an edge), or a grant, the permission to make an attempt. The payload of a granted call is read
+// just before it is sent.
 type outboundItem struct {
 	message *wire.DeliverDown
 	grant   *attempt
@@ -20,13 +21,15 @@ const maxOutboundItems = 16 << 10
 // edgeStream is the assigner's side of the stream to an edge: a bounded send queue and a signal for its
 // writer.
 type edgeStream struct {
-	outbox []outboundItem
-	closed bool
-	wake   notify.Signal // signalled when an item is queued or the stream is closed
-	done   chan struct{} // closed when closed is set
+	outbox     []outboundItem
+	closed     bool
+	wakeWriter notify.Signal // signalled when an item is queued or the stream is closed
+	done       chan struct{} // closed when closed is set
 }
 
-func newEdgeStream() *edgeStream { return &edgeStream{wake: notify.New(), done: make(chan struct{})} }
+func newEdgeStream() *edgeStream {
+	return &edgeStream{wakeWriter: notify.New(), done: make(chan struct{})}
+}
 
 func (s *edgeStream) enqueue(item outboundItem) {
 	if s.closed {
@@ -34,9 +37,9 @@ func (s *edgeStream) enqueue(item outboundItem) {
 	}
 	s.outbox = append(s.outbox, item)
 	if len(s.outbox) > maxOutboundItems {
-		s.close() // The edge is not reading. When it reconnects, it lists the grants that it holds.
+		s.close() // The edge is not reading. Nothing is lost: its grants are reconciled when it reconnects.
 	}
-	s.wake.Send()
+	s.wakeWriter.Send()
 }
 
 func (s *edgeStream) close() {
@@ -44,15 +47,17 @@ func (s *edgeStream) close() {
 		s.closed = true
 		close(s.done)
 	}
-	s.wake.Send()
+	s.wakeWriter.Send()
 }
 
+// newResultAck returns the acknowledgement of an attempt's result. fence is the attempt's fencing token.
 func newResultAck(id raftcmd.ID, fence uint64, code wire.Code) outboundItem {
 	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ResultAck{
 		ResultAck: &wire.ResultAck{Id: id[:], Fence: fence, Code: code},
 	}}}
 }
 
+// newWithdrawal returns the message that tells an edge to abandon an attempt.
 func newWithdrawal(id raftcmd.ID, fence uint64, reason string) outboundItem {
 	return outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Withdraw{
 		Withdraw: &wire.Withdraw{Id: id[:], Fence: fence, Reason: reason},

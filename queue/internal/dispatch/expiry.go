@@ -13,8 +13,8 @@ type callExpiry struct {
 	id   raftcmd.ID
 
 	// These fields are needed to extend the expiry by the time for which the function was paused.
-	function                   string
-	enqueuedMs, storedExpiryMs int64
+	function                     string
+	enqueuedAtMs, storedExpiryMs int64
 }
 
 // trackExpiry starts or stops tracking the maximum age of a call whose state has changed. The state machine
@@ -24,23 +24,24 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 		return
 	}
 	if c.FinishedUnixMs != 0 {
-		delete(a.expiryTracked, c.ID)
-		if a.callExpiries.Len() > 2*len(a.expiryTracked)+1024 { // most calls finish long before they expire
+		delete(a.expiryTrackedCalls, c.ID)
+		if a.callExpiries.Len() > 2*len(a.expiryTrackedCalls)+1024 { // most calls finish long before they expire
 			a.compactExpiries()
 		}
 		return
 	}
-	isWaiting := c.State == fsm.Queued || c.State == fsm.Waiting
-	if _, tracked := a.expiryTracked[c.ID]; tracked && !(isWaiting && c.ExpireUnixMs < now.UnixMilli()) {
+	isPending := c.State == fsm.Queued || c.State == fsm.Waiting
+	if _, tracked := a.expiryTrackedCalls[c.ID]; tracked && !(isPending && c.ExpireUnixMs < now.UnixMilli()) {
 		return
 	}
-	a.expiryTracked[c.ID] = struct{}{}
+	a.expiryTrackedCalls[c.ID] = struct{}{}
 	a.callExpiries.Push(callExpiry{
-		atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs,
+		atMs: c.ExpireUnixMs, id: c.ID, function: c.Function, enqueuedAtMs: c.EnqueuedUnixMs, storedExpiryMs: c.ExpireUnixMs,
 	})
 	a.updateNextCallExpiry(now)
 }
 
+// compactExpiries removes finished calls from the heap of expiries.
 func (a *assigner) compactExpiries() {
 	for _, entry := range a.callExpiries.Drain() {
 		if a.isExpiryTracked(entry.id) {
@@ -57,11 +58,11 @@ func (a *assigner) expireCalls(now time.Time) {
 		if !a.isExpiryTracked(entry.id) {
 			continue
 		}
-		switch expiry := a.pauses.extendExpiry(entry.function, entry.enqueuedMs, entry.storedExpiryMs); {
-		case expiry == 0:
+		switch extendedExpiryMs := a.pauses.extendExpiry(entry.function, entry.enqueuedAtMs, entry.storedExpiryMs); {
+		case extendedExpiryMs == 0: // the function is still paused; check again when the pause ends
 			a.pauses.suspendedExpiries = append(a.pauses.suspendedExpiries, entry)
-		case expiry >= nowMs:
-			entry.atMs = expiry
+		case extendedExpiryMs >= nowMs:
+			entry.atMs = extendedExpiryMs
 			a.callExpiries.Push(entry)
 		default:
 			a.callsToExpire = append(a.callsToExpire, entry)
@@ -71,13 +72,13 @@ func (a *assigner) expireCalls(now time.Time) {
 }
 
 func (a *assigner) isExpiryTracked(id raftcmd.ID) bool {
-	_, ok := a.expiryTracked[id]
+	_, ok := a.expiryTrackedCalls[id]
 	return ok
 }
 
 // updateNextCallExpiry converts the earliest expiry to a time on the monotonic clock.
 func (a *assigner) updateNextCallExpiry(now time.Time) {
 	if a.callExpiries.Len() > 0 {
-		a.nextCallExpiry = now.Add(time.Duration(a.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
+		a.nextCallExpiryAt = now.Add(time.Duration(a.callExpiries.Top().atMs+1-now.UnixMilli()) * time.Millisecond)
 	}
 }

@@ -10,16 +10,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fixture connects an assigner to a real state machine, without a Raft log, clock or network. The test drives
-// every step.
+// fixture connects an assigner, the leader's scheduling logic, to a real state machine, without a Raft log,
+// clock or network. The test drives every step.
 type fixture struct {
-	t         testing.TB
-	machine   *fsm.Machine
-	assigner  *assigner
-	now       time.Time
-	index     uint64
-	lastID    uint64
-	functions map[string]Function
+	t          testing.TB
+	machine    *fsm.Machine
+	assigner   *assigner
+	now        time.Time
+	entryIndex uint64
+	lastID     uint64
+	functions  map[string]Function
 }
 
 func newFixture(t testing.TB) *fixture {
@@ -38,23 +38,25 @@ func (fx *fixture) changeLeader() {
 
 // setFunction puts a function into the table, with its concurrency limits and ready replicas. It retries
 // status 500 after 10 and 20 seconds.
-func (fx *fixture) setFunction(name string, limit, perReplica int, replicas ...string) {
+func (fx *fixture) setFunction(name string, limit, limitPerReplica int, replicas ...string) {
 	s := specWithRetries([]int{10, 20}, 500)
-	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, perReplica
+	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, limitPerReplica
 	fx.functions[name] = Function{Name: name, Spec: s, Ready: replicas}
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
 // commit applies commands as one log entry, and passes the changes to the assigner.
 func (fx *fixture) commit(commands ...raftcmd.Command) []fsm.Result {
-	fx.index++
-	results, changes, _ := fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now.UnixMilli(), Commands: commands})
-	fx.assigner.applyChanges(fx.index, changes, fx.now)
+	fx.entryIndex++
+	results, changes, _ := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+		NowUnixMs: fx.now.UnixMilli(), Commands: commands,
+	})
+	fx.assigner.applyChanges(fx.entryIndex, changes, fx.now)
 	return results
 }
 
-// accept submits a call to the named function and returns its ID.
-func (fx *fixture) accept(name string) raftcmd.ID {
+// acceptCall submits a call to the named function and returns its ID.
+func (fx *fixture) acceptCall(name string) raftcmd.ID {
 	fx.lastID++
 	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], fx.lastID)
@@ -62,15 +64,16 @@ func (fx *fixture) accept(name string) raftcmd.ID {
 	return id
 }
 
-func (fx *fixture) acceptWith(name string, o raftcmd.AcceptOptions) raftcmd.ID {
+func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOptions) raftcmd.ID {
 	fx.lastID++
 	var id raftcmd.ID
 	binary.BigEndian.PutUint64(id[8:], fx.lastID)
-	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: o})
+	fx.commit(raftcmd.Accept{ID: id, Function: name, Payload: []byte("x"), AcceptOptions: options})
 	return id
 }
 
-// connectEdge opens a session for an edge that can hold capacity grants, and attaches a stream to it.
+// connectEdge opens a session for an edge that can make up to capacity attempts at a time, and attaches a
+// stream to it.
 func (fx *fixture) connectEdge(name string, capacity uint32) *session {
 	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
 	s := fx.assigner.sessions[r[0].Index]
@@ -92,15 +95,15 @@ func (fx *fixture) proposeUntilIdle() {
 	fx.t.Fatal("the assigner never stops proposing")
 }
 
-// sendGrants empties the edge's send queue as the stream's writer would, and returns the grants that were
-// sent.
+// sendGrants empties the edge's send queue as the stream's writer would, and returns the attempts that the
+// edge was told to make.
 func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
 	if s.stream == nil {
 		return nil
 	}
-	out := s.stream.outbox
+	outbox := s.stream.outbox
 	s.stream.outbox = nil
-	for _, item := range out {
+	for _, item := range outbox {
 		if item.grant != nil && fx.assigner.beginSend(item.grant, fx.now) {
 			fx.assigner.markSent(item.grant, fx.now)
 			grants = append(grants, item.grant)
@@ -110,9 +113,9 @@ func (fx *fixture) sendGrants(s *session) (grants []*attempt) {
 }
 
 // respond reports the function's HTTP status for an attempt, as an edge would.
-func (fx *fixture) respond(s *session, r *attempt, status uint32) {
+func (fx *fixture) respond(s *session, att *attempt, status uint32) {
 	fx.assigner.handleResult(s, &wire.TryResult{
-		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
+		Id: att.ID[:], Fence: att.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
 	}, fx.now)
 }
 
@@ -121,11 +124,11 @@ func (fx *fixture) getCall(id raftcmd.ID) fsm.Call {
 	return c
 }
 
-// advanceClock advances the clock by d, renews the sessions in alive, and commits whatever has become due.
-func (fx *fixture) advanceClock(d time.Duration, alive ...*session) {
+// advanceClock advances the clock by d, renews liveSessions, and commits whatever has become due.
+func (fx *fixture) advanceClock(d time.Duration, liveSessions ...*session) {
 	fx.now = fx.now.Add(d)
-	for _, s := range alive {
-		s.lastSeen = fx.now
+	for _, s := range liveSessions {
+		s.lastSeenAt = fx.now
 	}
 	fx.proposeUntilIdle()
 }

@@ -12,9 +12,9 @@ import (
 
 // Function is the dispatcher's view of an entry in the function table.
 type Function struct {
-	Name  string                  // the name under which its calls are stored
-	Spec  *function.Specification // nil if the function is not in the table
-	Ready []string                // replicas that may be called, in the table's order
+	Name                             string                  // the name under which its calls are stored
+	Spec                             *function.Specification // nil if the function is not in the function table
+	Ready/*→ReadyReplicas*/ []string // names of the replicas that may be called
 	// WorkerSessions maps each replica that is a worker to the session of the edge that holds its connection.
 	WorkerSessions map[string]uint64
 	// TableName is the name that edges and scalers use. If it is empty, they use Name.
@@ -42,29 +42,29 @@ type delayedCall struct {
 type functionQueue struct {
 	Function
 
-	due     priority.Heap[queuedCall]  // Queued, or Waiting and due; FIFO by seq
-	waiting priority.Heap[delayedCall] // Waiting and not yet due, by due time
-	// cancelled holds the sequence numbers of calls that have finished but are still in one of the heaps.
-	// They are removed lazily.
-	cancelled map[uint64]struct{}
+	dueCalls     priority.Heap[queuedCall]  // Queued, or Delayed and now due; FIFO by seq
+	delayedCalls priority.Heap[delayedCall] // Delayed and not yet due, by due time
+	// cancelledSeqs holds the sequence numbers of calls that were cancelled or otherwise finished, but are
+	// still in one of the heaps. They are removed lazily.
+	cancelledSeqs map[uint64]struct{}
 
 	counts         callCounts
-	usedSlots      int // held by attempts and pending grants
+	usedSlots      int // held by attempts in progress and by attempts that are being proposed
 	slotsByReplica map[string]int
-	// avoidUntil holds the replicas for which an edge has just released a call, usually because the edge's
-	// function table is newer than ours. They are skipped until the given time.
-	avoidUntil map[string]time.Time
-	throttles  map[string]*replicaThrottle // by replica name
+	// skipReplicaUntil holds the replicas for which an edge has just given a call back unsent, usually
+	// because the edge's function table is newer than ours. They are skipped until the given time.
+	skipReplicaUntil map[string]time.Time
+	throttles        map[string]*replicaThrottle // by replica name
 
-	runnable      bool      // the queue is in assigner.runnable
-	countsChanged bool      // counts have changed since the last demand report
+	isRunnable    bool      // the queue is in assigner.runnableQueues, because it may have a call to start
+	countsChanged bool      // counts have changed since they were last reported to the scalers
 	timerAt       time.Time // time of the pending queueTimer, or zero
-	missingSince  time.Time // when the function left the table; zero while it is present
-	redrivenAt    time.Time // when dead letters were last redriven under this leader, or zero
+	missingSince  time.Time // when the function left the function table; zero while it is present
+	redrivenAt    time.Time // when dead letters were last requeued under this leader, or zero
 }
 
 // callCounts holds the number of unfinished calls in each state.
-type callCounts struct{ queued, running, awaiting, waiting uint64 }
+type callCounts struct{ queued, running, awaitingCallback, delayed uint64 }
 
 // counterFor returns the counter for a state, or nil for a final state.
 func (c *callCounts) counterFor(s fsm.State) *uint64 {
@@ -74,9 +74,9 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 	case fsm.Running:
 		return &c.running
 	case fsm.Awaiting:
-		return &c.awaiting
+		return &c.awaitingCallback
 	case fsm.Waiting:
-		return &c.waiting
+		return &c.delayed
 	default:
 		return nil
 	}
@@ -85,43 +85,43 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 func newFunctionQueue(name string) *functionQueue {
 	return &functionQueue{
 		Function: Function{Name: name},
-		due:      priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
-		waiting: priority.New(func(a, b delayedCall) bool {
-			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
+		dueCalls: priority.New(func(a, throttle queuedCall) bool { return a.seq < throttle.seq }),
+		delayedCalls: priority.New(func(a, throttle delayedCall) bool {
+			return a.dueAtMs < throttle.dueAtMs || a.dueAtMs == throttle.dueAtMs && a.seq < throttle.seq
 		}),
-		cancelled:      map[uint64]struct{}{},
-		slotsByReplica: map[string]int{},
-		avoidUntil:     map[string]time.Time{},
-		throttles:      map[string]*replicaThrottle{},
+		cancelledSeqs:    map[uint64]struct{}{},
+		slotsByReplica:   map[string]int{},
+		skipReplicaUntil: map[string]time.Time{},
+		throttles:        map[string]*replicaThrottle{},
 	}
 }
 
-// promoteDue moves the calls that have become due from waiting to due. next is when the earliest remaining
-// call is due, or 0 if there is none.
-func (q *functionQueue) promoteDue(nowMs int64) (moved bool, next int64) {
-	for q.waiting.Len() > 0 {
-		first := q.waiting.Top()
+// promoteDue moves the calls that have become due from delayedCalls to dueCalls. nextDueMs is when the
+// earliest remaining call is due, or 0 if there is none.
+func (q *functionQueue) promoteDue(nowMs int64) (anyPromoted bool, nextDueMs int64) {
+	for q.delayedCalls.Len() > 0 {
+		first := q.delayedCalls.Top()
 		if q.consumeCancelled(first.seq) {
-			q.waiting.Pop()
+			q.delayedCalls.Pop()
 			continue
 		}
 		if first.dueAtMs > nowMs {
-			return moved, first.dueAtMs
+			return anyPromoted, first.dueAtMs
 		}
-		q.waiting.Pop()
-		q.due.Push(first.queuedCall)
-		moved = true
+		q.delayedCalls.Pop()
+		q.dueCalls.Push(first.queuedCall)
+		anyPromoted = true
 	}
-	return moved, 0
+	return anyPromoted, 0
 }
 
 // peekDue returns the next due call without removing it.
 func (q *functionQueue) peekDue() (queuedCall, bool) {
-	for q.due.Len() > 0 {
-		if p := q.due.Top(); !q.consumeCancelled(p.seq) {
-			return p, true
+	for q.dueCalls.Len() > 0 {
+		if call := q.dueCalls.Top(); !q.consumeCancelled(call.seq) {
+			return call, true
 		}
-		q.due.Pop()
+		q.dueCalls.Pop()
 	}
 	return queuedCall{}, false
 }
@@ -129,29 +129,29 @@ func (q *functionQueue) peekDue() (queuedCall, bool) {
 // consumeCancelled reports whether a call is marked as cancelled, and clears the mark. If so, the caller must
 // remove the call from its heap.
 func (q *functionQueue) consumeCancelled(seq uint64) bool {
-	if _, cancelled := q.cancelled[seq]; !cancelled {
+	if _, cancelled := q.cancelledSeqs[seq]; !cancelled {
 		return false
 	}
-	delete(q.cancelled, seq)
+	delete(q.cancelledSeqs, seq)
 	return true
 }
 
 // purgeCancelled removes all cancelled calls from the heaps.
 func (q *functionQueue) purgeCancelled() {
-	if len(q.cancelled) == 0 {
+	if len(q.cancelledSeqs) == 0 {
 		return
 	}
-	for _, p := range q.due.Drain() {
-		if !q.consumeCancelled(p.seq) {
-			q.due.Push(p)
+	for _, call := range q.dueCalls.Drain() {
+		if !q.consumeCancelled(call.seq) {
+			q.dueCalls.Push(call)
 		}
 	}
-	for _, r := range q.waiting.Drain() {
-		if !q.consumeCancelled(r.seq) {
-			q.waiting.Push(r)
+	for _, call := range q.delayedCalls.Drain() {
+		if !q.consumeCancelled(call.seq) {
+			q.delayedCalls.Push(call)
 		}
 	}
-	clear(q.cancelled)
+	clear(q.cancelledSeqs)
 }
 
 // pickReplica returns the ready replica with the fewest running calls. ok is false if the function or all of
@@ -160,17 +160,18 @@ func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
 	if q.Spec == nil || q.usedSlots >= max(1, q.Spec.NumberParallelRequest) {
 		return "", false
 	}
-	fewest := q.replicaLimit()
+	fewestSlots := q.replicaLimit()
 	for _, name := range q.Ready {
-		if until, avoided := q.avoidUntil[name]; avoided && now.Before(until) {
+		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
 			continue
 		}
-		n := q.slotsByReplica[name]
-		if b := q.throttles[name]; b != nil && (n >= b.limit || now.Before(b.blockedUntil)) {
+		usedSlots := q.slotsByReplica[name]
+		if throttle := q.throttles[name]; throttle != nil &&
+			(usedSlots >= throttle.limit || now.Before(throttle.blockedUntil)) {
 			continue
 		}
-		if n < fewest {
-			replica, fewest, ok = name, n, true
+		if usedSlots < fewestSlots {
+			replica, fewestSlots, ok = name, usedSlots, true
 		}
 	}
 	return replica, ok
@@ -189,28 +190,28 @@ func (q *functionQueue) releaseSlot(replica string) {
 	}
 }
 
-// nextReplicaRetry returns the earliest time at which an avoided or blocked replica becomes usable again, or
-// the zero time if there is none.
-func (q *functionQueue) nextReplicaRetry(now time.Time) (at time.Time) {
-	consider := func(until time.Time) {
-		if until.After(now) && (at.IsZero() || until.Before(at)) {
-			at = until
+// nextReplicaUsableAt returns the earliest time at which a skipped or throttled replica becomes usable again,
+// or the zero time if there is none.
+func (q *functionQueue) nextReplicaUsableAt(now time.Time) (retryAt time.Time) {
+	consider := func(usableAt time.Time) {
+		if usableAt.After(now) && (retryAt.IsZero() || usableAt.Before(retryAt)) {
+			retryAt = usableAt
 		}
 	}
-	for _, until := range q.avoidUntil {
-		consider(until)
+	for _, usableAt := range q.skipReplicaUntil {
+		consider(usableAt)
 	}
-	for _, b := range q.throttles {
-		consider(b.blockedUntil)
+	for _, throttle := range q.throttles {
+		consider(throttle.blockedUntil)
 	}
-	return at
+	return retryAt
 }
 
-// pruneAvoided removes expired entries from avoidUntil.
-func (q *functionQueue) pruneAvoided(now time.Time) {
-	for name, until := range q.avoidUntil {
-		if !until.After(now) {
-			delete(q.avoidUntil, name)
+// pruneSkippedReplicas removes expired entries from skipReplicaUntil.
+func (q *functionQueue) pruneSkippedReplicas(now time.Time) {
+	for name, usableAt := range q.skipReplicaUntil {
+		if !usableAt.After(now) {
+			delete(q.skipReplicaUntil, name)
 		}
 	}
 }
@@ -231,17 +232,17 @@ func (q *functionQueue) isObsolete() bool {
 	return q.counts == callCounts{} && q.usedSlots == 0 && q.Spec == nil && !q.countsChanged
 }
 
-// nextDueTime returns when the next call in the Waiting state is due, in Unix milliseconds. It returns 0 if
-// such a call is already due and only waits for a slot. ok is false if no call is Waiting.
-func (q *functionQueue) nextDueTime() (at int64, ok bool) {
-	if q.counts.waiting == 0 {
+// nextDueTime returns when the next call in the Delayed state is due, in Unix milliseconds. It returns 0 if
+// such a call is already due and only waits for a slot. ok is false if no call is Delayed.
+func (q *functionQueue) nextDueTime() (dueAtMs int64, ok bool) {
+	if q.counts.delayed == 0 {
 		return 0, false
 	}
-	for q.waiting.Len() > 0 && q.consumeCancelled(q.waiting.Top().seq) {
-		q.waiting.Pop()
+	for q.delayedCalls.Len() > 0 && q.consumeCancelled(q.delayedCalls.Top().seq) {
+		q.delayedCalls.Pop()
 	}
-	if uint64(q.waiting.Len()) < q.counts.waiting || q.waiting.Len() == 0 {
+	if uint64(q.delayedCalls.Len()) < q.counts.delayed || q.delayedCalls.Len() == 0 {
 		return 0, true
 	}
-	return q.waiting.Top().dueAtMs, true
+	return q.delayedCalls.Top().dueAtMs, true
 }

@@ -9,22 +9,22 @@ import (
 
 func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 	t.Parallel()
-	for how, release := range map[string]func(session uint64) raftcmd.Command{
+	for scenario, releaseCommand := range map[string]func(session uint64) raftcmd.Command{
 		"released explicitly": func(s uint64) raftcmd.Command {
 			return raftcmd.ReleaseLock{Lock: "l", Session: s}
 		},
 		"released by ending its session": func(s uint64) raftcmd.Command { return raftcmd.EndSession{Session: s} },
 	} {
 		fx := newFixture(t)
-		open := raftcmd.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
-		session := fx.commit(open)[0].Index
+		openSession := raftcmd.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
+		session := fx.commit(openSession)[0].Index
 		fx.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
-		if fx.assigner.factsChangedIndex != 0 {
+		if fx.assigner.overrideOrLockChangedIndex != 0 {
 			t.Error("scalers are notified of an acquired lock")
 		}
-		fx.commit(release(session))
-		if fx.assigner.factsChangedIndex != fx.index {
-			t.Errorf("scalers are not notified of a lock that is %s", how)
+		fx.commit(releaseCommand(session))
+		if fx.assigner.overrideOrLockChangedIndex != fx.entryIndex {
+			t.Errorf("scalers are not notified of a lock that is %s", scenario)
 		}
 	}
 }

@@ -30,13 +30,14 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 	}
 }
 
-// expireOrphans dead-letters calls that have waited too long for a function that is no longer in the table.
-// Both the call's age and the function's absence, as timed by this leader, must have reached OrphanDeadAge.
+// expireOrphans dead-letters calls that have waited too long for a function that is no longer in the function
+// table. Both the call's age and the function's absence, as timed by this leader, must have reached
+// OrphanedCallTimeout.
 func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
 	d.config.Log.View(func(m *fsm.Machine) {
 		d.withAssigner(a, func(now time.Time) {
-			a.postponeOrphans(func(stored string) bool { return d.config.Names.IsUnwatched(m, stored) }, now)
+			a.postponeOrphans(func(storedName string) bool { return d.config.Names.IsUnwatched(m, storedName) }, now)
 			candidates = a.findOrphans(now)
 		})
 	})
@@ -44,35 +45,35 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 		return
 	}
 	cutoffMs := time.Now().Add(-d.config.Limits.OrphanDeadAge).UnixMilli()
-	old := map[raftcmd.ID]bool{}
+	expiredIDs := map[raftcmd.ID]bool{}
 	d.config.Log.View(func(m *fsm.Machine) {
-		for _, p := range candidates {
-			if c, ok := m.Call(p.id); ok && c.EnqueuedUnixMs <= cutoffMs {
-				old[p.id] = true
+		for _, candidate := range candidates {
+			if c, ok := m.Call(candidate.id); ok && c.EnqueuedUnixMs <= cutoffMs {
+				expiredIDs[candidate.id] = true
 			}
 		}
 	})
-	d.withAssigner(a, func(now time.Time) { a.expireOrphans(old, now) })
+	d.withAssigner(a, func(now time.Time) { a.expireOrphans(expiredIDs, now) })
 	d.wakeProposer.Send()
 }
 
-// collectGarbage proposes one Forget command if there is anything to remove. more is true if it should be
-// called again.
-func (d *Dispatcher) collectGarbage(ctx context.Context) (more bool) {
+// collectGarbage proposes one CollectGarbage command if there is anything to remove. hasMore is true if it
+// should be called again.
+func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 	now := time.Now()
 	limits := d.config.Limits
-	c := raftcmd.Forget{
+	cmd := raftcmd.Forget{
 		BeforeUnixMs:     now.Add(-limits.HistoryAge).UnixMilli(),
 		DeadBeforeUnixMs: now.Add(-limits.DeadAge).UnixMilli(),
-		KeepCount:        limits.MaxFinishedCalls,
+		MaxFinishedCalls: limits.MaxFinishedCalls,
 		Limit:            maxDropsPerCommand,
 	}
 	hasGarbage := false
-	d.config.Log.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(c) })
+	d.config.Log.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(cmd) })
 	if !hasGarbage {
 		return false
 	}
-	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
+	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{cmd})
 	if err != nil {
 		d.log.Debug("garbage collection failed, will retry", "err", err)
 		return false
@@ -80,9 +81,9 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (more bool) {
 	return results[0].More
 }
 
-// cleanUpKinds proposes the cleanup commands of all kinds (see fsm.Kind). more is true if it should be called
-// again.
-func (d *Dispatcher) cleanUpKinds(ctx context.Context) (more bool) {
+// cleanUpKinds proposes the cleanup commands of all kinds, the pluggable state machines (see fsm.Kind).
+// hasMore is true if it should be called again.
+func (d *Dispatcher) cleanUpKinds(ctx context.Context) (hasMore bool) {
 	var commands []raftcmd.Command
 	d.config.Log.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
 	if len(commands) == 0 {
@@ -97,20 +98,20 @@ func (d *Dispatcher) cleanUpKinds(ctx context.Context) (more bool) {
 }
 
 // trimDeadLetters deletes the oldest dead letters of functions that have too many, and logs how many, since
-// they can no longer be redriven. A function never loses dead letters while another has more. Otherwise one
-// function that fails thousands of calls would evict the dead letters of all others.
+// an operator can no longer requeue them. It always deletes from the function that has the most. Otherwise
+// one function that fails thousands of calls would evict the dead letters of all others.
 func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
-	deleted := map[string]uint64{}
+	deletedByFunction := map[string]uint64{}
 	for {
 		function, count := d.purgeExcessDeadLetters(ctx)
 		if count == 0 {
 			break
 		}
-		deleted[function] += count
+		deletedByFunction[function] += count
 	}
-	for _, function := range slices.Sorted(maps.Keys(deleted)) {
+	for _, function := range slices.Sorted(maps.Keys(deletedByFunction)) {
 		d.log.Warn("dead letter limit exceeded, oldest dead letters deleted",
-			"fn", function, "deleted", deleted[function],
+			"fn", function, "deleted", deletedByFunction[function],
 			"QUEUE_DEAD_COUNT_PER_FUNCTION", d.config.Limits.MaxDeadLettersPerFunction,
 			"QUEUE_DEAD_COUNT", d.config.Limits.MaxDeadLetters)
 	}
@@ -119,19 +120,19 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 // purgeExcessDeadLetters proposes one Purge for the function with the most dead letters, and returns how many
 // were deleted. count is 0 if no limit is exceeded or the proposal failed.
 func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
-	c := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
+	cmd := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
 	var excess uint64
 	d.config.Log.View(func(m *fsm.Machine) {
-		c.Function, excess = m.ExcessDeadLetters(d.config.Limits.MaxDeadLettersPerFunction, d.config.Limits.MaxDeadLetters)
+		cmd.Function, excess = m.ExcessDeadLetters(d.config.Limits.MaxDeadLettersPerFunction, d.config.Limits.MaxDeadLetters)
 	})
 	if excess == 0 {
 		return "", 0
 	}
-	c.Limit = uint32(min(excess, maxDropsPerCommand))
-	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{c})
+	cmd.Limit = uint32(min(excess, maxDropsPerCommand))
+	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{cmd})
 	if err != nil {
-		d.log.Debug("purging dead letters failed, will retry", "fn", c.Function, "err", err)
+		d.log.Debug("purging dead letters failed, will retry", "fn", cmd.Function, "err", err)
 		return "", 0
 	}
-	return c.Function, results[0].Count
+	return cmd.Function, results[0].Count
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // respondBusy reports a response with the given status and Retry-After, and commits the outcome.
-func (fx *fixture) respondBusy(s *session, r *attempt, status uint32, retryAfter time.Duration) {
+func (fx *fixture) respondBusy(s *session, att *attempt, status uint32, retryAfter time.Duration) {
 	fx.assigner.handleResult(s, &wire.TryResult{
-		Id: r.ID[:], Fence: r.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
+		Id: att.ID[:], Fence: att.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: status,
 		RetryAfterMs: uint64(retryAfter.Milliseconds()),
 	}, fx.now)
 	fx.proposeUntilIdle()
@@ -26,22 +26,22 @@ func TestDelayedCallIsGrantedWhenDue(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 10, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	delayed := fx.acceptWith("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.unixMsAfter(90 * time.Second)})
-	immediate := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	delayed := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{NotBeforeUnixMs: fx.unixMsAfter(90 * time.Second)})
+	immediate := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	if g := fx.sendGrants(e); len(g) != 1 || g[0].ID != immediate {
-		t.Fatalf("granted at once: %d calls", len(g))
+	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != immediate {
+		t.Fatalf("granted at once: %d calls", len(grants))
 	}
-	fx.advanceClock(89*time.Second, e)
-	if g := fx.sendGrants(e); len(g) != 0 {
+	fx.advanceClock(89*time.Second, edge)
+	if grants := fx.sendGrants(edge); len(grants) != 0 {
 		t.Fatal("granted before its time")
 	}
-	if at := fx.assigner.nextTickTime(); at.After(fx.now.Add(time.Second)) {
-		t.Fatalf("the next tick is too late, in %v", at.Sub(fx.now))
+	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(time.Second)) {
+		t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
 	}
-	fx.advanceClock(time.Second, e)
-	if g := fx.sendGrants(e); len(g) != 1 || g[0].ID != delayed {
+	fx.advanceClock(time.Second, edge)
+	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != delayed {
 		t.Fatal("not granted when due")
 	}
 }
@@ -50,22 +50,22 @@ func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	e := fx.connectEdge("edge-0", 10)
+	edge := fx.connectEdge("edge-0", 10)
 	options := raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(5 * time.Second)}
-	running, queued := fx.acceptWith("f", options), fx.acceptWith("f", options)
-	delayed := fx.acceptWith("f", raftcmd.AcceptOptions{
+	running, queued := fx.acceptCallWithOptions("f", options), fx.acceptCallWithOptions("f", options)
+	delayed := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{
 		ExpireUnixMs: options.ExpireUnixMs, NotBeforeUnixMs: fx.unixMsAfter(time.Minute),
 	})
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
-	fx.advanceClock(5*time.Second, e)
+	grants := fx.sendGrants(edge)
+	fx.advanceClock(5*time.Second, edge)
 	if s := fx.getCall(queued).State; s != fsm.Queued {
 		t.Fatalf("exactly at its expiry time: %v", s)
 	}
-	if at := fx.assigner.nextTickTime(); at.After(fx.now.Add(2 * time.Millisecond)) {
-		t.Fatalf("the next tick is too late, in %v", at.Sub(fx.now))
+	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(2 * time.Millisecond)) {
+		t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
 	}
-	fx.advanceClock(time.Millisecond, e)
+	fx.advanceClock(time.Millisecond, edge)
 	for _, id := range []raftcmd.ID{queued, delayed} {
 		if c := fx.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.Attempts != 0 {
 			t.Fatalf("after its expiry time: %+v", c)
@@ -75,12 +75,12 @@ func TestExpiredCallBecomesDeadLetter(t *testing.T) {
 	if c := fx.getCall(running); c.State != fsm.Running {
 		t.Fatalf("the running one: %+v", c)
 	}
-	fx.respond(e, g[0], 500)
+	fx.respond(edge, grants[0], 500)
 	fx.proposeUntilIdle()
 	if c := fx.getCall(running); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") || c.LastStatus != 500 {
 		t.Fatalf("after its attempt: %+v", c)
 	}
-	if len(fx.assigner.expiryTracked) != 0 {
+	if len(fx.assigner.expiryTrackedCalls) != 0 {
 		t.Fatal("the expiries of dead letters are still tracked")
 	}
 }
@@ -89,18 +89,19 @@ func TestCallReleasedAfterExpiryBecomesDeadLetter(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	id := fx.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Second)})
+	edge := fx.connectEdge("edge-0", 10)
+	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Second)})
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
+	grants := fx.sendGrants(edge)
 	fx.changeLeader() // the new leader finds it running
-	fx.assigner.attachStream(fx.assigner.sessions[e.ID], &wire.Hello{
-		Capacity: &wire.Capacity{MaxHeld: 1}, Held: []*wire.Held{{Id: id[:], Fence: g[0].Fence}},
+	// The edge reconnects and lists the attempt that it is making.
+	fx.assigner.attachStream(fx.assigner.sessions[edge.ID], &wire.Hello{
+		Capacity: &wire.Capacity{MaxHeld: 1}, Held: []*wire.Held{{Id: id[:], Fence: grants[0].Fence}},
 	}, "queue-1", fx.now)
-	e = fx.assigner.sessions[e.ID]
-	fx.advanceClock(2*time.Second, e)
-	fx.assigner.handleResult(e, &wire.TryResult{
-		Id: id[:], Fence: g[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED,
+	edge = fx.assigner.sessions[edge.ID]
+	fx.advanceClock(2*time.Second, edge)
+	fx.assigner.handleResult(edge, &wire.TryResult{
+		Id: id[:], Fence: grants[0].Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED,
 	}, fx.now)
 	fx.proposeUntilIdle()
 	if c := fx.getCall(id); c.State != fsm.Dead || !strings.Contains(c.LastError, "expired") {
@@ -112,7 +113,9 @@ func TestExpiriesOfFinishedCallsAreCompacted(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	for range 5000 {
-		fx.commit(raftcmd.Cancel{ID: fx.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Hour)})})
+		fx.commit(raftcmd.Cancel{
+			ID: fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Hour)}),
+		})
 	}
 	if n := fx.assigner.callExpiries.Len(); n > 2048 {
 		t.Fatalf("%d expiries of finished calls remain", n)
@@ -123,37 +126,39 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0", "f-1")
-	e := fx.connectEdge("edge-0", 10)
-	first := fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	first := fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
-	blocked := g[0].Replica
-	fx.respondBusy(e, g[0], 429, 30*time.Second)
+	grants := fx.sendGrants(edge)
+	blockedReplica := grants[0].Replica
+	fx.respondBusy(edge, grants[0], 429, 30*time.Second)
 	if c := fx.getCall(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 ||
 		c.NextAttemptUnixMs != fx.unixMsAfter(30*time.Second) {
 		t.Fatalf("the call: %+v", c)
 	}
 	// Later calls go only to the other replica, one at a time.
-	fx.accept("f")
-	fx.accept("f")
+	fx.acceptCall("f")
+	fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	g = fx.sendGrants(e)
-	if len(g) != 1 || g[0].Replica == blocked {
-		t.Fatalf("%d grants, the first for %s", len(g), g[0].Replica)
+	grants = fx.sendGrants(edge)
+	if len(grants) != 1 || grants[0].Replica == blockedReplica {
+		t.Fatalf("%d grants, the first for %s", len(grants), grants[0].Replica)
 	}
-	fx.respondBusy(e, g[0], 503, 40*time.Second)
-	fx.advanceClock(29*time.Second, e)
-	if g := fx.sendGrants(e); len(g) != 0 {
+	fx.respondBusy(edge, grants[0], 503, 40*time.Second)
+	fx.advanceClock(29*time.Second, edge)
+	if grants := fx.sendGrants(edge); len(grants) != 0 {
 		t.Fatal("granted while all replicas are blocked by Retry-After")
 	}
 	fx.setFunction("f", 10, 1, "f-0", "f-1") // an unchanged table entry must not unblock the replicas
 	fx.proposeUntilIdle()
-	if at := fx.assigner.nextTickTime(); len(fx.sendGrants(e)) != 0 || at.After(fx.now.Add(time.Second)) {
-		t.Fatalf("next tick in %v", at.Sub(fx.now))
+	if nextTickAt := fx.assigner.nextTickTime(); len(fx.sendGrants(edge)) != 0 ||
+		nextTickAt.After(fx.now.Add(time.Second)) {
+		t.Fatalf("next tick in %v", nextTickAt.Sub(fx.now))
 	}
-	fx.advanceClock(time.Second, e)
-	if g := fx.sendGrants(e); len(g) != 1 || g[0].ID != first || g[0].Replica != blocked || g[0].Attempts != 1 {
-		t.Fatalf("after the pause: %+v", g)
+	fx.advanceClock(time.Second, edge)
+	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != first || grants[0].Replica != blockedReplica ||
+		grants[0].Attempts != 1 {
+		t.Fatalf("after the pause: %+v", grants)
 	}
 }
 
@@ -161,16 +166,16 @@ func TestRecreatedReplicaIsNotThrottled(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 10, 1, "f-0")
-	e := fx.connectEdge("edge-0", 10)
-	fx.accept("f")
+	edge := fx.connectEdge("edge-0", 10)
+	fx.acceptCall("f")
 	fx.proposeUntilIdle()
-	fx.respondBusy(e, fx.sendGrants(e)[0], 503, 5*time.Minute)
-	next := fx.accept("f")
+	fx.respondBusy(edge, fx.sendGrants(edge)[0], 503, 5*time.Minute)
+	nextCall := fx.acceptCall("f")
 	fx.setFunction("f", 10, 1)
 	fx.setFunction("f", 10, 1, "f-0")
 	fx.proposeUntilIdle()
-	if g := fx.sendGrants(e); len(g) != 1 || g[0].ID != next {
-		t.Fatalf("%d grants", len(g))
+	if grants := fx.sendGrants(edge); len(grants) != 1 || grants[0].ID != nextCall {
+		t.Fatalf("%d grants", len(grants))
 	}
 }
 
@@ -178,24 +183,26 @@ func TestRedrivenCallIsGrantedImmediately(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1, "f-0")
-	// The call expires while delayed, so its entry is still in the waiting heap, marked as cancelled.
-	id := fx.acceptWith("f", raftcmd.AcceptOptions{
+	// The call expires while delayed, so its entry is still in the heap of delayed calls, marked as
+	// cancelled.
+	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{
 		ExpireUnixMs: fx.unixMsAfter(time.Second), NotBeforeUnixMs: fx.unixMsAfter(time.Hour),
 	})
-	e := fx.connectEdge("edge-0", 10)
-	fx.advanceClock(2*time.Second, e)
+	edge := fx.connectEdge("edge-0", 10)
+	fx.advanceClock(2*time.Second, edge)
 	if s := fx.getCall(id).State; s != fsm.Dead {
 		t.Fatalf("%v", s)
 	}
 	fx.commit(raftcmd.Redrive{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: id}})
 	fx.proposeUntilIdle()
-	g := fx.sendGrants(e)
-	if len(g) != 1 || g[0].ID != id || g[0].Attempts != 1 {
-		t.Fatalf("%d grants", len(g))
+	grants := fx.sendGrants(edge)
+	if len(grants) != 1 || grants[0].ID != id || grants[0].Attempts != 1 {
+		t.Fatalf("%d grants", len(grants))
 	}
-	fx.respond(e, g[0], 200)
-	fx.advanceClock(2*time.Hour, e)
-	if n := fx.machine.CountersOf("f"); n.Redriven != 1 || n.Succeeded != 1 || !n.IsBalanced() {
-		t.Fatalf("%+v", n)
+	fx.respond(edge, grants[0], 200)
+	fx.advanceClock(2*time.Hour, edge)
+	if counters := fx.machine.CountersOf("f"); counters.Redriven != 1 || counters.Succeeded != 1 ||
+		!counters.IsBalanced() {
+		t.Fatalf("%+v", counters)
 	}
 }

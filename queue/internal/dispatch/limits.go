@@ -4,30 +4,32 @@ import "time"
 
 // Limits controls what the queue retains, and for how long. A count of 0 means no limit.
 type Limits struct {
-	// HistoryAge is how long succeeded and cancelled calls are retained. It is at least minHistoryAge.
-	HistoryAge time.Duration
-	// DeadAge is how long dead letters are retained. The default is 7 days.
-	DeadAge time.Duration
+	// FinishedCallRetention is how long succeeded and cancelled calls are retained. It is at least
+	// minFinishedCallRetention.
+	HistoryAge/*→FinishedCallRetention*/ time.Duration
+	// DeadLetterRetention is how long dead letters are retained. The default is 7 days.
+	DeadAge/*→DeadLetterRetention*/ time.Duration
 	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
 	MaxFinishedCalls uint64
 	// MaxDeadLetters limits the dead letters of all functions together. The function with the most loses its oldest.
 	MaxDeadLetters uint64
 	// MaxDeadLettersPerFunction limits the dead letters of each function.
 	MaxDeadLettersPerFunction uint64
-	// OrphanDeadAge is how long the calls of a deleted function wait before they become dead letters. The default
+	// OrphanedCallTimeout is how long the calls of a deleted function wait before they become dead letters. The default
 	// is 24 hours.
-	OrphanDeadAge time.Duration
+	OrphanDeadAge/*→OrphanedCallTimeout*/ time.Duration
 	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
 	UploadIdleTimeout time.Duration
 	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
 	HousekeepingInterval time.Duration
 }
 
-// minHistoryAge is the minimum time for which a resubmitted call ID is recognized as a duplicate.
-const minHistoryAge = 10 * time.Minute
+// minFinishedCallRetention ensures that a call ID that is submitted again within this time is recognized as a
+// duplicate.
+const minFinishedCallRetention = 10 * time.Minute
 
 func (l Limits) withDefaults() Limits {
-	l.HistoryAge = max(l.HistoryAge, minHistoryAge)
+	l.HistoryAge = max(l.HistoryAge, minFinishedCallRetention)
 	if l.DeadAge <= 0 {
 		l.DeadAge = 7 * 24 * time.Hour
 	}

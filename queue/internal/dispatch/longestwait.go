@@ -11,7 +11,8 @@ import (
 // a later call may have waited longer.
 const waitSampleSize = 16
 
-// longestWaits implements Dispatcher.LongestWaits.
+// longestWaits returns, for each function with due calls, the longest time that one of them has waited for an
+// attempt.
 func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration {
 	waits := map[string]time.Duration{}
 	for name, q := range a.queues {
@@ -22,21 +23,21 @@ func (a *assigner) longestWaits(m *fsm.Machine, now time.Time) map[string]time.D
 	return waits
 }
 
-func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (age time.Duration) {
+func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time.Duration) {
 	if _, ok := q.peekDue(); !ok {
 		return 0
 	}
-	calls := q.due.Items() // heap order: the first items are roughly the next calls
-	for _, p := range calls[:min(len(calls), waitSampleSize)] {
-		c, ok := m.Call(p.id)
+	calls := q.dueCalls.Items() // heap order: the first items are roughly the next calls
+	for _, queued := range calls[:min(len(calls), waitSampleSize)] {
+		c, ok := m.Call(queued.id)
 		if !ok || c.State != fsm.Queued && c.State != fsm.Waiting {
 			continue
 		}
-		since := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
-		if q.redrivenAt.After(since) {
-			since = q.redrivenAt // the call may have been dead for days, but is due only since the redrive
+		dueSince := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))
+		if q.redrivenAt.After(dueSince) {
+			dueSince = q.redrivenAt // a requeued dead letter may be days old, but is due only since it was requeued
 		}
-		age = max(age, now.Sub(since))
+		longest = max(longest, now.Sub(dueSince))
 	}
-	return age
+	return longest
 }

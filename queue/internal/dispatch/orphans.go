@@ -7,77 +7,77 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// maxOrphans is the maximum number of orphans that one round of housekeeping dead-letters. An orphan is a
-// call whose function is no longer in the table.
-const maxOrphans = 2048
+// maxOrphansPerRound is the maximum number of orphans that one round of housekeeping dead-letters. An orphan
+// is a call whose function is no longer in the function table.
+const maxOrphansPerRound = 2048
 
-// isLongDeleted reports whether the queue's function has been missing from the table for at least
-// OrphanDeadAge.
+// isLongDeleted reports whether the queue's function has been missing from the function table for at least
+// OrphanedCallTimeout.
 func (a *assigner) isLongDeleted(q *functionQueue, now time.Time) bool {
 	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() && now.Sub(q.missingSince) >= a.limits.OrphanDeadAge
 }
 
-// postponeOrphans resets missingSince for functions whose namespace is not watched, because they may still
-// exist.
-func (a *assigner) postponeOrphans(isUnwatched func(stored string) bool, now time.Time) {
+// postponeOrphans restarts the orphan timeout of functions whose Kubernetes namespace no scaler watches. Such
+// functions are absent from the function table, but may still exist.
+func (a *assigner) postponeOrphans(isNamespaceUnwatched func(storedName string) bool, now time.Time) {
 	for name, q := range a.queues {
-		if q.Spec == nil && isUnwatched(name) {
+		if q.Spec == nil && isNamespaceUnwatched(name) {
 			q.missingSince = now
 		}
 	}
 }
 
-// findOrphans returns up to maxOrphans due calls of long-deleted functions.
+// findOrphans returns up to maxOrphansPerRound due calls of long-deleted functions.
 func (a *assigner) findOrphans(now time.Time) []queuedCall {
-	var list []queuedCall
+	var orphans []queuedCall
 	for _, q := range a.queues {
 		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		list = append(list, q.due.Items()[:min(q.due.Len(), maxOrphans-len(list))]...)
-		if len(list) == maxOrphans {
+		orphans = append(orphans, q.dueCalls.Items()[:min(q.dueCalls.Len(), maxOrphansPerRound-len(orphans))]...)
+		if len(orphans) == maxOrphansPerRound {
 			break
 		}
 	}
-	return list
+	return orphans
 }
 
-// expireOrphans schedules a final grant for each call in expired, so that a Finish can turn it into a dead
-// letter. The grant is never sent, and finishOrphan ends the attempt as soon as it is committed. Any live
-// session can own the grant. If there is none, nothing happens, since the calls could not have been delivered
-// either.
-func (a *assigner) expireOrphans(expired map[raftcmd.ID]bool, now time.Time) {
-	var owner *session
+// expireOrphans turns the calls in expiredIDs into dead letters. It does so by starting an attempt (a grant)
+// that is never sent to an edge, and that finishOrphan fails as soon as it is committed. A grant needs a live
+// session as its owner, and any will do. If there is none, nothing happens, since the calls could not have
+// been delivered either.
+func (a *assigner) expireOrphans(expiredIDs map[raftcmd.ID]bool, now time.Time) {
+	var ownerSession *session
 	for _, s := range a.sessions {
-		if !s.expiring {
-			owner = s
+		if !s.isExpiring {
+			ownerSession = s
 			break
 		}
 	}
-	if owner == nil {
+	if ownerSession == nil {
 		return
 	}
 	for _, q := range a.queues {
 		if !a.isLongDeleted(q, now) {
 			continue
 		}
-		var kept []queuedCall
-		for q.due.Len() > 0 {
-			p := q.due.Pop()
+		var unexpiredCalls []queuedCall
+		for q.dueCalls.Len() > 0 {
+			call := q.dueCalls.Pop()
 			switch {
-			case q.consumeCancelled(p.seq):
-			case !expired[p.id]:
-				kept = append(kept, p)
+			case q.consumeCancelled(call.seq):
+			case !expiredIDs[call.id]:
+				unexpiredCalls = append(unexpiredCalls, call)
 			default:
-				grant := &pendingGrant{queuedCall: p, functionQueue: q, session: owner, isOrphan: true}
+				grant := &pendingGrant{queuedCall: call, functionQueue: q, session: ownerSession, isOrphan: true}
 				q.acquireSlot(grant.replica)
-				owner.load++
-				a.pendingGrants[p.id] = grant
+				ownerSession.load++
+				a.pendingGrants[call.id] = grant
 				a.orphanGrants = append(a.orphanGrants, grant)
 			}
 		}
-		for _, p := range kept {
-			q.due.Push(p)
+		for _, call := range unexpiredCalls {
+			q.dueCalls.Push(call)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 		a.finishAttempt(att, releasedResult("function is back"), now)
 		return
 	}
-	att.finish = &raftcmd.Finish{
+	att.finishCommand = &raftcmd.Finish{
 		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
 		Error: fmt.Sprintf("function has not been in the table for %s", a.limits.OrphanDeadAge),
 	}

@@ -48,90 +48,92 @@ func (r attemptResult) clampedRetryAfter() time.Duration {
 	return min(max(r.retryAfter, minRetryAfter), maxRetryAfter)
 }
 
-func noResponseResult(text string) attemptResult {
-	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, reason: text}
+func noResponseResult(reason string) attemptResult {
+	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, reason: reason}
 }
 
-// releasedResult returns the result of an attempt whose request was never sent, and that is therefore not
-// counted.
-func releasedResult(text string) attemptResult {
-	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED, reason: text}
+// releasedResult returns the result of an attempt whose request was never sent. Such an attempt is not
+// counted, and the call returns to its queue.
+func releasedResult(reason string) attemptResult {
+	return attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_RELEASED, reason: reason}
 }
 
 // retryPolicy holds the inputs, apart from the result itself, for deciding what happens after an attempt.
 type retryPolicy struct {
-	id             raftcmd.ID
+	callID         raftcmd.ID
 	spec           *function.Specification // settings at the time of the attempt; nil if unknown
-	attempts       uint32                  // including this attempt
-	maxAttempts    uint32                  // as recorded in the grant; used only if spec is nil
+	attemptCount   uint32                  // including this attempt
+	maxAttempts    uint32                  // as recorded when the attempt started; used only if spec is nil
 	expiresAtMs    int64                   // no attempt starts after this time; 0 means no limit
 	retainResponse bool                    // the caller asked for the response to be retained
 	busyDuration   time.Duration           // how long the function has been giving busy responses to this call
 }
 
-// decideOutcome turns the result of an attempt into a Finish command, without its ID and fence. nowMs is the
-// leader's wall clock.
-func decideOutcome(nowMs int64, p retryPolicy, e attemptResult) raftcmd.Finish {
-	switch e.outcome {
+// decideOutcome turns the result of an attempt into a Finish command. The caller fills in the call's ID and
+// the attempt's fencing token. nowMs is the leader's wall clock.
+func decideOutcome(nowMs int64, p retryPolicy, result attemptResult) raftcmd.Finish {
+	switch result.outcome {
 	case wire.TryOutcome_TRY_OUTCOME_RELEASED:
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeReleased, Error: e.reason}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeReleased, Error: result.reason}
 	case wire.TryOutcome_TRY_OUTCOME_ANSWERED:
-		f := p.finishForResponse(nowMs, e)
-		if p.retainResponse && f.Outcome != raftcmd.OutcomeRetry && f.Outcome != raftcmd.OutcomePostponed {
-			f.Response = e.response
+		finish := p.finishForResponse(nowMs, result)
+		if p.retainResponse && finish.Outcome != raftcmd.OutcomeRetry && finish.Outcome != raftcmd.OutcomePostponed {
+			finish.Response = result.response
 		}
-		return f
+		return finish
 	default:
-		text := e.reason
-		if text == "" {
-			text = "no answer"
+		reason := result.reason
+		if reason == "" {
+			reason = "no answer"
 		}
-		return p.retryOrFail(nowMs, 0, text)
+		return p.retryOrFail(nowMs, 0, reason)
 	}
 }
 
-func (p retryPolicy) finishForResponse(nowMs int64, e attemptResult) raftcmd.Finish {
-	config, status := p.asyncConfig(), int(e.status)
+func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcmd.Finish {
+	config, status := p.asyncConfig(), int(result.status)
 	switch {
-	case slices.Contains(config.HttpStatusSuccess, status) && !e.fromCallback:
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
-	case p.isBusyResponse(e):
-		return p.postponeCall(nowMs, e)
-	case e.status == statusAccepted && p.expectsCallback():
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaiting, Status: e.status}
-	case e.status == statusAccepted:
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
+	case slices.Contains(config.HttpStatusSuccess, status) && !result.fromCallback:
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
+	case p.isBusyResponse(result):
+		return p.postponeCall(nowMs, result)
+	case result.status == statusAccepted && p.expectsCallback():
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaiting, Status: result.status}
+	case result.status == statusAccepted:
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case config.Retries(status):
-		return p.retryOrFail(nowMs, e.status, fmt.Sprintf("status %d", e.status))
+		return p.retryOrFail(nowMs, result.status, fmt.Sprintf("status %d", result.status))
 	case status >= 200 && status < 300, status == statusNotModified:
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: e.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
 	case status < 400:
-		text := cmp.Or(e.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, "")) // older edges send no reason
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: e.status, Error: text}
+		// older edges send no reason
+		reason := cmp.Or(result.reason, function.ExplainUnsuccessfulStatus("DefaultAsync", status, ""))
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeDead, Status: result.status, Error: reason}
 	default:
 		return raftcmd.Finish{
-			Outcome: raftcmd.OutcomeDead, Status: e.status, Error: fmt.Sprintf("status %d is not retried", e.status),
+			Outcome: raftcmd.OutcomeDead, Status: result.status, Error: fmt.Sprintf("status %d is not retried", result.status),
 		}
 	}
 }
 
-// postponeCall delays a call after a busy response, for the time given in Retry-After. Without that header
-// the delays grow, and after maxBusyTime the normal retry rules apply.
-func (p retryPolicy) postponeCall(nowMs int64, e attemptResult) raftcmd.Finish {
-	delay := e.clampedRetryAfter()
+// postponeCall delays a call after a busy response (such as 429 or 503), for the time given in Retry-After.
+// Without that header the delays grow, and after maxBusyDuration the normal retry rules apply.
+func (p retryPolicy) postponeCall(nowMs int64, result attemptResult) raftcmd.Finish {
+	delay := result.clampedRetryAfter()
 	if delay == 0 {
-		if p.busyDuration >= maxBusyTime {
-			return p.retryOrFail(nowMs, e.status, fmt.Sprintf("status %d, for more than %s", e.status, maxBusyTime))
+		if p.busyDuration >= maxBusyDuration {
+			return p.retryOrFail(nowMs, result.status,
+				fmt.Sprintf("status %d, for more than %s", result.status, maxBusyDuration))
 		}
-		delay = addJitter(backoffAfter(p.busyDuration, minCallBackoff, maxCallBackoff), p.id, nowMs)
-		if p.expiresAtMs != 0 { // keep trying until the call's maximum age
+		delay = addJitter(backoffAfter(p.busyDuration, minCallBackoff, maxCallBackoff), p.callID, nowMs)
+		if p.expiresAtMs != 0 { // shorten the delay, so that attempts continue until the call expires
 			remaining := time.Duration(p.expiresAtMs-nowMs) * time.Millisecond
 			delay = min(delay, max(remaining/2, minCallBackoff))
 		}
 	}
 	return p.failIfExpired(raftcmd.Finish{
-		Outcome: raftcmd.OutcomePostponed, Status: e.status, NextAttemptUnixMs: nowMs + delay.Milliseconds(),
-		Error: fmt.Sprintf("status %d, to be tried again after %s", e.status, delay.Round(time.Millisecond)),
+		Outcome: raftcmd.OutcomePostponed, Status: result.status, NextAttemptUnixMs: nowMs + delay.Milliseconds(),
+		Error: fmt.Sprintf("status %d, to be tried again after %s", result.status, delay.Round(time.Millisecond)),
 	})
 }
 
@@ -143,36 +145,36 @@ func (p retryPolicy) expectsCallback() bool {
 
 // retryOrFail schedules a retry after the function's next configured delay, or dead-letters the call if this
 // was its last attempt.
-func (p retryPolicy) retryOrFail(nowMs int64, status uint32, text string) raftcmd.Finish {
-	f := raftcmd.Finish{Outcome: raftcmd.OutcomeRetry, Status: status, Error: text, NextAttemptUnixMs: nowMs}
+func (p retryPolicy) retryOrFail(nowMs int64, status uint32, reason string) raftcmd.Finish {
+	finish := raftcmd.Finish{Outcome: raftcmd.OutcomeRetry, Status: status, Error: reason, NextAttemptUnixMs: nowMs}
 	if p.spec == nil {
-		if p.attempts >= p.maxAttempts {
-			f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
+		if p.attemptCount >= p.maxAttempts {
+			finish.Outcome, finish.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
 		}
-		return p.failIfExpired(f)
+		return p.failIfExpired(finish)
 	}
 	delays := p.spec.Configuration.DefaultAsync.TimeoutRetries
-	if int(p.attempts) > len(delays) {
-		f.Outcome, f.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
-		return f
+	if int(p.attemptCount) > len(delays) {
+		finish.Outcome, finish.NextAttemptUnixMs = raftcmd.OutcomeDead, 0
+		return finish
 	}
-	f.NextAttemptUnixMs += int64(max(0, delays[p.attempts-1])) * 1000
-	return p.failIfExpired(f)
+	finish.NextAttemptUnixMs += int64(max(0, delays[p.attemptCount-1])) * 1000
+	return p.failIfExpired(finish)
 }
 
 // expiredErrorText is the start of the stored error of a call that exceeded its maximum age.
 const expiredErrorText = "expired: over its maximum age"
 
-// failIfExpired returns f, or a Finish that dead-letters the call if its next attempt would start after it
-// expires.
-func (p retryPolicy) failIfExpired(f raftcmd.Finish) raftcmd.Finish {
-	if p.expiresAtMs != 0 && f.NextAttemptUnixMs > p.expiresAtMs {
+// failIfExpired returns finish, or a Finish that dead-letters the call if its next attempt would start after
+// it expires.
+func (p retryPolicy) failIfExpired(finish raftcmd.Finish) raftcmd.Finish {
+	if p.expiresAtMs != 0 && finish.NextAttemptUnixMs > p.expiresAtMs {
 		return raftcmd.Finish{
-			Outcome: raftcmd.OutcomeDead, Status: f.Status,
-			Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, f.Error),
+			Outcome: raftcmd.OutcomeDead, Status: finish.Status,
+			Error: fmt.Sprintf("%s before its next try (%s)", expiredErrorText, finish.Error),
 		}
 	}
-	return f
+	return finish
 }
 
 // maxAttempts returns the number of attempts that a function allows: the first, plus one for each retry

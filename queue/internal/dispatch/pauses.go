@@ -12,26 +12,27 @@ import (
 )
 
 // pauseTracker tracks when operators paused functions, because that time does not count towards a call's
-// maximum age. Pauses are stored as overrides (see package hold). The stored expiry of a call never changes;
-// the leader extends it before it decides that the call has expired.
+// maximum age. The state machine stores a pause as a replica override with a special name, which package hold
+// parses. The stored expiry of a call never changes; the leader extends it before it decides that the call
+// has expired.
 type pauseTracker struct {
-	byOverride        map[string]hold.Pause
+	byOverrideName    map[string]hold.Pause
 	byFunction        map[string][]hold.Pause // cache, sorted by start; nil if it must be rebuilt
 	suspendedExpiries []callExpiry            // calls whose stored expiry has passed while their function is paused
 }
 
 // applyOverride records a changed override, and reports whether it represents a pause.
-func (p *pauseTracker) applyOverride(a fsm.Override) bool {
-	pause, ok := hold.ParsePause(a.Function, a.UntilUnixMs)
+func (p *pauseTracker) applyOverride(override fsm.Override) bool {
+	pause, ok := hold.ParsePause(override.Function, override.UntilUnixMs)
 	if !ok {
 		return false
 	}
-	if p.byOverride == nil {
-		p.byOverride = map[string]hold.Pause{}
+	if p.byOverrideName == nil {
+		p.byOverrideName = map[string]hold.Pause{}
 	}
-	p.byOverride[a.Function], p.byFunction = pause, nil
-	if a.Replicas < 0 {
-		delete(p.byOverride, a.Function)
+	p.byOverrideName[override.Function], p.byFunction = pause, nil
+	if override.Replicas < 0 { // the override was removed
+		delete(p.byOverrideName, override.Function)
 	}
 	return true
 }
@@ -39,15 +40,16 @@ func (p *pauseTracker) applyOverride(a fsm.Override) bool {
 func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 	if p.byFunction == nil {
 		p.byFunction = map[string][]hold.Pause{}
-		for _, pause := range p.byOverride {
+		for _, pause := range p.byOverrideName {
 			p.byFunction[pause.Subject] = append(p.byFunction[pause.Subject], pause)
-			// With a single watched namespace, calls are stored under the name without it.
+			// Subject is the paused function as name.namespace. If only one namespace is watched, its calls
+			// are stored under the bare name, so index the pause under that name too.
 			if dot := strings.LastIndexByte(pause.Subject, '.'); dot >= 0 {
 				p.byFunction[pause.Subject[:dot]] = append(p.byFunction[pause.Subject[:dot]], pause)
 			}
 		}
-		for _, list := range p.byFunction {
-			slices.SortFunc(list, func(a, b hold.Pause) int { return cmp.Compare(a.Start, b.Start) })
+		for _, pauses := range p.byFunction {
+			slices.SortFunc(pauses, func(a, b hold.Pause) int { return cmp.Compare(a.Start, b.Start) })
 		}
 	}
 	return p.byFunction[naming.Qualified(function)]
@@ -55,23 +57,23 @@ func (p *pauseTracker) pausesOf(function string) []hold.Pause {
 
 // extendExpiry returns a call's expiry, moved by the time for which its function was paused. It returns 0 if the call
 // has no maximum age, or if its function was paused before it expired and still is.
-func (p *pauseTracker) extendExpiry(function string, enqueued, expiry int64) int64 {
-	if expiry == 0 {
+func (p *pauseTracker) extendExpiry(function string, enqueuedAtMs, expiresAtMs int64) int64 {
+	if expiresAtMs == 0 {
 		return 0
 	}
-	countedUntil := enqueued
+	countedUntil := enqueuedAtMs
 	for _, pause := range p.pausesOf(function) {
 		switch {
-		case pause.Start > expiry:
-			return expiry
-		case pause.End == 0:
+		case pause.Start > expiresAtMs:
+			return expiresAtMs
+		case pause.End == 0: // still paused
 			return 0
 		case pause.End > countedUntil:
-			expiry += pause.End - max(pause.Start, countedUntil)
+			expiresAtMs += pause.End - max(pause.Start, countedUntil)
 			countedUntil = pause.End
 		}
 	}
-	return expiry
+	return expiresAtMs
 }
 
 // onOverrideChanged handles a changed override. If it is a pause, the suspended expiries are checked again.

@@ -10,56 +10,57 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pauseFor pauses a function for d and then resumes it. Halfway through, it calls meanwhile and simulates a
-// leader change.
-func (fx *fixture) pauseFor(subject string, d time.Duration, meanwhile func()) {
-	store := func(ops ...*wire.Op) {
+// pauseFor pauses a function for d and then resumes it, by committing the replica overrides that represent a
+// pause (see package hold). Halfway through, it calls duringPause and simulates a leader change.
+func (fx *fixture) pauseFor(pausedName string, d time.Duration, duringPause func()) {
+	commitOverrides := func(ops ...*wire.Op) {
 		for _, op := range ops {
-			set := op.GetSetScale()
+			override := op.GetSetScale()
 			fx.commit(raftcmd.SetOverride{
-				Function: set.GetFunction(), Replicas: set.GetReplicas(), UntilUnixMs: fx.now.UnixMilli() + int64(set.GetForMs()),
+				Function: override.GetFunction(), Replicas: override.GetReplicas(),
+				UntilUnixMs: fx.now.UnixMilli() + int64(override.GetForMs()),
 			})
 		}
 	}
-	start := fx.now.UnixMilli()
-	store(hold.PauseOp(subject))
+	startMs := fx.now.UnixMilli()
+	commitOverrides(hold.PauseOp(pausedName))
 	fx.advanceClock(d / 2)
-	meanwhile()
+	duringPause()
 	fx.changeLeader()
 	fx.advanceClock(d / 2)
-	store(hold.ResumeOps(hold.Pause{Subject: subject, Start: start})...)
+	commitOverrides(hold.ResumeOps(hold.Pause{Subject: pausedName, Start: startMs})...)
 }
 
 func TestPauseDoesNotCountTowardsMaximumAge(t *testing.T) {
 	t.Parallel()
-	for _, subject := range []string{"f", "f.shop"} {
+	for _, pausedName := range []string{"f", "f.shop"} {
 		fx := newFixture(t)
 		fx.setFunction("f", 1, 1)
 		fx.setFunction("other", 1, 1)
 		accept := func(function string) raftcmd.ID {
-			return fx.acceptWith(function, raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(10 * time.Second)})
+			return fx.acceptCallWithOptions(function, raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(10 * time.Second)})
 		}
-		want := func(when string, id raftcmd.ID, state fsm.State) {
+		checkState := func(scenario string, id raftcmd.ID, state fsm.State) {
 			t.Helper()
 			if got := fx.getCall(id).State; got != state {
-				t.Fatalf("%s, %s: the call is %v, want %v", subject, when, got, state)
+				t.Fatalf("%s, %s: the call is %v, want %v", pausedName, scenario, got, state)
 			}
 		}
-		before, other := accept("f"), accept("other")
-		var during raftcmd.ID
+		acceptedBeforePause, otherFunctionCall := accept("f"), accept("other")
+		var acceptedDuringPause raftcmd.ID
 		fx.advanceClock(4 * time.Second)
-		fx.pauseFor(subject, time.Hour, func() { during = accept("f") })
-		want("another function", other, fsm.Dead)
+		fx.pauseFor(pausedName, time.Hour, func() { acceptedDuringPause = accept("f") })
+		checkState("another function", otherFunctionCall, fsm.Dead)
 		fx.advanceClock(2 * time.Second)
-		fx.pauseFor(subject, time.Minute, func() {})
+		fx.pauseFor(pausedName, time.Minute, func() {})
 		fx.advanceClock(4 * time.Second)
-		want("after 10 s outside pauses", before, fsm.Queued)
+		checkState("after 10 s outside pauses", acceptedBeforePause, fsm.Queued)
 		fx.advanceClock(time.Millisecond)
-		want("after more than 10 s", before, fsm.Dead)
+		checkState("after more than 10 s", acceptedBeforePause, fsm.Dead)
 		fx.advanceClock(4*time.Second - time.Millisecond)
-		want("accepted during a pause, after 10 s", during, fsm.Queued)
+		checkState("accepted during a pause, after 10 s", acceptedDuringPause, fsm.Queued)
 		fx.advanceClock(time.Millisecond)
-		want("accepted during a pause, after more than 10 s", during, fsm.Dead)
+		checkState("accepted during a pause, after more than 10 s", acceptedDuringPause, fsm.Dead)
 	}
 }
 
@@ -67,7 +68,7 @@ func TestCallIsRetriedWithinItsExtendedAge(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setFunction("f", 1, 1)
-	id := fx.acceptWith("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Minute)})
+	id := fx.acceptCallWithOptions("f", raftcmd.AcceptOptions{ExpireUnixMs: fx.unixMsAfter(time.Minute)})
 	fx.pauseFor("f", time.Hour, func() {})
 	fx.setFunction("f", 1, 1, "f-0")
 	edge := fx.connectEdge("edge-0", 10)

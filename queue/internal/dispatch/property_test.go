@@ -13,114 +13,116 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// For any order of events, no limit is exceeded, every slot belongs to an attempt or a pending grant, every
-// waiting call is in its queue, and all calls eventually finish.
+// For any order of events, no limit is exceeded, every concurrency slot belongs to an attempt or to a grant
+// that is being proposed, every call that is not running is in its function's queue, and all calls eventually
+// finish.
 func TestRandomEventsPreserveInvariants(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(60) {
-		r := rand.New(rand.NewPCG(seed, 1))
+		random := rand.New(rand.NewPCG(seed, 1))
 		fx := newFixture(t)
 		names := []string{"a", "b", "c"}
 		for _, n := range names {
-			fx.setFunction(n, 1+r.IntN(4), 1+r.IntN(2), n+"-0", n+"-1")
+			fx.setFunction(n, 1+random.IntN(4), 1+random.IntN(2), n+"-0", n+"-1")
 		}
 		edges := []*session{fx.connectEdge("edge-0", 3), fx.connectEdge("edge-1", 5)}
-		var granted []*attempt
-		var inFlight []batch
+		var sentAttempts []*attempt
+		var uncommittedBatches []batch
 		for range 400 {
-			e := edges[r.IntN(len(edges))]
-			if fx.assigner.sessions[e.ID] != e {
-				i := slices.Index(edges, e)
-				edges[i] = fx.connectEdge(e.Name, uint32(1+r.IntN(5)))
+			edge := edges[random.IntN(len(edges))]
+			if fx.assigner.sessions[edge.ID] != edge {
+				i := slices.Index(edges, edge)
+				edges[i] = fx.connectEdge(edge.Name, uint32(1+random.IntN(5)))
 				continue
 			}
-			switch r.IntN(18) {
+			switch random.IntN(18) {
 			case 16, 17:
-				if direct := fx.acceptDirectWithFault(names[r.IntN(3)], e, r.IntN(4)); direct != nil {
-					granted = append(granted, direct)
+				if directAttempt := fx.acceptWithDirectGrantAndFault(names[random.IntN(3)], edge,
+					proposalFault(random.IntN(4))); directAttempt != nil {
+					sentAttempts = append(sentAttempts, directAttempt)
 				}
 			case 0, 1:
-				fx.accept(names[r.IntN(3)])
+				fx.acceptCall(names[random.IntN(3)])
 			case 2:
-				o := raftcmd.AcceptOptions{KeepResultMs: uint64(r.IntN(2))}
-				if r.IntN(2) == 0 {
-					o.NotBeforeUnixMs = fx.now.UnixMilli() + int64(r.IntN(5000))
+				options := raftcmd.AcceptOptions{KeepResultMs: uint64(random.IntN(2))}
+				if random.IntN(2) == 0 {
+					options.NotBeforeUnixMs = fx.now.UnixMilli() + int64(random.IntN(5000))
 				}
-				if r.IntN(2) == 0 {
-					o.ExpireUnixMs = fx.now.UnixMilli() + int64(r.IntN(5000))
+				if random.IntN(2) == 0 {
+					options.ExpireUnixMs = fx.now.UnixMilli() + int64(random.IntN(5000))
 				}
-				fx.acceptWith(names[r.IntN(3)], o)
+				fx.acceptCallWithOptions(names[random.IntN(3)], options)
 			case 14:
 				fx.commit(raftcmd.Redrive{
 					DeadLetterSelector: raftcmd.DeadLetterSelector{
-						Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(r.IntN(4)),
+						Function: names[random.IntN(3)], MaxFinishOrder: 1 << 60, Limit: uint32(random.IntN(4)),
 					},
 				})
 			case 15:
 				fx.commit(raftcmd.Purge{
-					DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[r.IntN(3)], MaxFinishOrder: 1 << 60, Limit: 1},
+					DeadLetterSelector: raftcmd.DeadLetterSelector{Function: names[random.IntN(3)], MaxFinishOrder: 1 << 60, Limit: 1},
 				})
 			case 3, 4:
-				granted = append(granted, fx.sendGrants(e)...)
+				sentAttempts = append(sentAttempts, fx.sendGrants(edge)...)
 			case 5, 6:
-				if len(granted) > 0 {
-					g := granted[r.IntN(len(granted))]
-					if g.session != nil {
-						fx.assigner.handleResult(g.session, &wire.TryResult{
-							Id: g.ID[:], Fence: g.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
-							Status: []uint32{200, 202, 500, 404, 429}[r.IntN(5)], RetryAfterMs: uint64(r.IntN(3000)),
+				if len(sentAttempts) > 0 {
+					grant := sentAttempts[random.IntN(len(sentAttempts))]
+					if grant.session != nil {
+						fx.assigner.handleResult(grant.session, &wire.TryResult{
+							Id: grant.ID[:], Fence: grant.Fence, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED,
+							Status: []uint32{200, 202, 500, 404, 429}[random.IntN(5)], RetryAfterMs: uint64(random.IntN(3000)),
 							Answer: []byte("answer"),
 						}, fx.now)
 					}
 				}
 			case 7:
-				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + r.IntN(int(fx.lastID)+1))}})
+				fx.commit(raftcmd.Cancel{ID: raftcmd.ID{15: byte(1 + random.IntN(int(fx.lastID)+1))}})
 			case 8:
-				if len(granted) > 0 {
-					g := granted[r.IntN(len(granted))]
-					if f, ok := fx.assigner.finishForCallback(g.ID, g.Function, r.IntN(2) == 0, fx.now); ok {
+				if len(sentAttempts) > 0 {
+					grant := sentAttempts[random.IntN(len(sentAttempts))]
+					if f, ok := fx.assigner.finishForCallback(grant.ID, grant.Function, random.IntN(2) == 0, fx.now); ok {
 						fx.commit(f)
 					}
 				}
 			case 9:
 				b := fx.assigner.nextBatch(fx.now)
-				switch r.IntN(3) {
+				switch random.IntN(3) {
 				case 0:
 					fx.assigner.onBatchFailed(b)
 				case 1:
 					fx.commit(b.commands...)
 					fx.assigner.onBatchFailed(b)
 				default:
-					inFlight = append(inFlight, b)
+					uncommittedBatches = append(uncommittedBatches, b)
 				}
 			case 10:
-				fx.advanceClock(time.Duration(r.IntN(3000))*time.Millisecond, edges[r.IntN(2)])
+				fx.advanceClock(time.Duration(random.IntN(3000))*time.Millisecond, edges[random.IntN(2)])
 			case 11:
-				fx.assigner.handleHeartbeat(e, &wire.HeldHeartbeat{Listed: true}, fx.now)
+				fx.assigner.handleHeartbeat(edge, &wire.HeldHeartbeat{Listed: true}, fx.now)
 			case 12:
-				fx.setFunction(names[r.IntN(3)], 1+r.IntN(4), 1+r.IntN(2), "x-0", "x-1")
+				fx.setFunction(names[random.IntN(3)], 1+random.IntN(4), 1+random.IntN(2), "x-0", "x-1")
 			default:
 				fx.proposeUntilIdle()
 			}
-			for len(inFlight) > 0 && r.IntN(2) == 0 { // commit delayed proposals, in order
-				b := inFlight[0]
-				inFlight = inFlight[1:]
+			for len(uncommittedBatches) > 0 && random.IntN(2) == 0 { // commit delayed proposals, in order
+				b := uncommittedBatches[0]
+				uncommittedBatches = uncommittedBatches[1:]
 				fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 			}
 			fx.checkInvariants(seed)
 		}
-		for _, b := range inFlight {
+		for _, b := range uncommittedBatches {
 			fx.assigner.onBatchFailed(b)
 		}
 		for _, n := range names {
 			fx.setFunction(n, 5, 5, "z-0")
 		}
-		last := fx.connectEdge("edge-9", 100)
+		lastEdge := fx.connectEdge("edge-9", 100)
 		for range 300 {
-			fx.advanceClock(time.Second, last)
-			for _, g := range fx.sendGrants(last) {
-				fx.respond(last, g, 200)
+			fx.advanceClock(time.Second, lastEdge)
+			for _, grant := range fx.sendGrants(lastEdge) {
+				fx.respond(lastEdge, grant, 200)
 			}
 		}
 		fx.proposeUntilIdle()
@@ -132,8 +134,8 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 				t.Fatalf("seed %d: %s keeps %d slots %v, counts %+v", seed, name, q.usedSlots, q.slotsByReplica, q.counts)
 			}
 		}
-		if len(fx.assigner.expiryTracked) != 0 {
-			t.Fatalf("seed %d: the expiries of %d finished calls are still tracked", seed, len(fx.assigner.expiryTracked))
+		if len(fx.assigner.expiryTrackedCalls) != 0 {
+			t.Fatalf("seed %d: the expiries of %d finished calls are still tracked", seed, len(fx.assigner.expiryTrackedCalls))
 		}
 	}
 }
@@ -143,12 +145,12 @@ func (fx *fixture) checkInvariants(seed uint64) {
 	fx.t.Helper()
 	slots := map[*functionQueue]int{}
 	load := map[*session]int{}
-	for _, r := range fx.assigner.attempts {
-		if r.holdsSlot {
-			slots[r.functionQueue]++
+	for _, att := range fx.assigner.attempts {
+		if att.holdsSlot {
+			slots[att.functionQueue]++
 		}
-		if r.countsAsLoad {
-			load[r.session]++
+		if att.countsAsLoad {
+			load[att.session]++
 		}
 	}
 	queueEntries := map[raftcmd.ID]int{}
@@ -161,29 +163,29 @@ func (fx *fixture) checkInvariants(seed uint64) {
 		if q.usedSlots != slots[q] {
 			fx.t.Fatalf("seed %d: %s counts %d slots and has %d", seed, name, q.usedSlots, slots[q])
 		}
-		onReplicas := 0
+		slotsOnReplicas := 0
 		for _, n := range q.slotsByReplica {
-			onReplicas += n
+			slotsOnReplicas += n
 		}
-		if onReplicas != q.usedSlots {
-			fx.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, onReplicas)
+		if slotsOnReplicas != q.usedSlots {
+			fx.t.Fatalf("seed %d: %s has %d slots and %d on replicas", seed, name, q.usedSlots, slotsOnReplicas)
 		}
-		cancelled := maps.Clone(q.cancelled)
-		count := func(p queuedCall) {
+		cancelled := maps.Clone(q.cancelledSeqs)
+		countEntry := func(p queuedCall) {
 			if _, ok := cancelled[p.seq]; ok {
 				delete(cancelled, p.seq)
 			} else {
 				queueEntries[p.id]++
 			}
 		}
-		for _, p := range q.due.Items() {
-			count(p)
+		for _, p := range q.dueCalls.Items() {
+			countEntry(p)
 		}
-		for _, p := range q.waiting.Items() {
-			count(p.queuedCall)
+		for _, p := range q.delayedCalls.Items() {
+			countEntry(p.queuedCall)
 		}
 		if n := fx.machine.CountersOf(name); n.Queued != q.counts.queued || n.Running != q.counts.running ||
-			n.Awaiting != q.counts.awaiting || n.Waiting != q.counts.waiting {
+			n.Awaiting != q.counts.awaitingCallback || n.Waiting != q.counts.delayed {
 			fx.t.Fatalf("seed %d: %s counts %+v, the state %+v", seed, name, q.counts, n)
 		}
 	}
@@ -192,8 +194,8 @@ func (fx *fixture) checkInvariants(seed uint64) {
 			fx.t.Fatalf("seed %d: %s counts a load of %d and has %d", seed, s.Name, s.load, load[s])
 		}
 		var hash uint64
-		for _, r := range s.attempts {
-			hash += grantHash(r.ID, r.Fence)
+		for _, att := range s.attempts {
+			hash += grantHash(att.ID, att.Fence)
 		}
 		if hash != s.attemptsHash {
 			fx.t.Fatalf("seed %d: hash of %s", seed, s.Name)

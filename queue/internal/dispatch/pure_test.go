@@ -18,9 +18,9 @@ func TestAssignerIsPure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forbidden := []string{"context", "log/slog", "net", "net/http", "os", "sync", "sync/atomic"}
-	clock := []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
-	dispatcherFiles := 0
+	forbiddenImports := []string{"context", "log/slog", "net", "net/http", "os", "sync", "sync/atomic"}
+	clockFuncs := []string{"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"}
+	dispatcherFileCount := 0
 	for _, name := range files {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
@@ -29,15 +29,15 @@ func TestAssignerIsPure(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if owners := receiverTypes(file); slices.Contains(owners, "Dispatcher") {
-			dispatcherFiles++
-			if slices.Contains(owners, "assigner") {
+		if receivers := receiverTypes(file); slices.Contains(receivers, "Dispatcher") {
+			dispatcherFileCount++
+			if slices.Contains(receivers, "assigner") {
 				t.Errorf("%s has methods of Dispatcher and of assigner: move one kind to a file of its own", name)
 			}
 			continue
 		}
 		for _, i := range file.Imports {
-			if path := strings.Trim(i.Path.Value, `"`); slices.Contains(forbidden, path) {
+			if path := strings.Trim(i.Path.Value, `"`); slices.Contains(forbiddenImports, path) {
 				t.Errorf("%s holds decision logic but imports %s, which only files with methods of Dispatcher may", name, path)
 			}
 		}
@@ -50,15 +50,15 @@ func TestAssignerIsPure(t *testing.T) {
 					t.Errorf("%s holds decision logic but refers to Dispatcher", name)
 				}
 			case *ast.SelectorExpr:
-				if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" && slices.Contains(clock, n.Sel.Name) {
+				if x, ok := n.X.(*ast.Ident); ok && x.Name == "time" && slices.Contains(clockFuncs, n.Sel.Name) {
 					t.Errorf("%s holds decision logic but calls time.%s: take the time as an argument", name, n.Sel.Name)
 				}
 			}
 			return true
 		})
 	}
-	if dispatcherFiles == 0 || dispatcherFiles == len(files) {
-		t.Errorf("%d of %d files have methods of Dispatcher: has the type been renamed?", dispatcherFiles, len(files))
+	if dispatcherFileCount == 0 || dispatcherFileCount == len(files) {
+		t.Errorf("%d of %d files have methods of Dispatcher: has the type been renamed?", dispatcherFileCount, len(files))
 	}
 }
 

@@ -8,28 +8,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// omitResponsesOverQuota replaces each response in commands that exceeds the storage quota with a note that
-// gives the reason. The calls still finish as they otherwise would, because a caller can only be rejected at
-// submission, when the size of the response is not yet known.
+// omitResponsesOverQuota replaces each function response in commands that exceeds the storage quota with a
+// note that gives the reason. The calls still finish as they otherwise would. Rejecting the call is not an
+// option, because that is possible only at submission, when the size of the response is not yet known.
 func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
-	var bytes uint64 // size of this batch's responses so far, which the state machine has not counted yet
+	var batchResponseBytes uint64 // size of this batch's responses so far, which the state machine has not counted yet
 	for i, c := range commands {
-		f, ok := c.(raftcmd.Finish)
-		if !ok || len(f.Response) == 0 || d.config.CheckResponseQuota == nil {
+		finish, ok := c.(raftcmd.Finish)
+		if !ok || len(finish.Response) == 0 || d.config.CheckResponseQuota == nil {
 			continue
 		}
-		bytes += uint64(len(f.Response))
+		batchResponseBytes += uint64(len(finish.Response))
 		var reason string
 		d.config.Log.View(func(m *fsm.Machine) {
-			if call, known := m.Call(f.ID); known {
-				reason = d.config.CheckResponseQuota(m, call, bytes)
+			if call, exists := m.Call(finish.ID); exists {
+				reason = d.config.CheckResponseQuota(m, call, batchResponseBytes)
 			}
 		})
 		if reason != "" {
-			bytes -= uint64(len(f.Response))
+			batchResponseBytes -= uint64(len(finish.Response))
 			// Marshal fails only for invalid UTF-8.
-			f.Response, _ = proto.Marshal(&wire.StoredAnswer{Status: f.Status, Omitted: reason})
-			commands[i] = f
+			finish.Response, _ = proto.Marshal(&wire.StoredAnswer{Status: finish.Status, Omitted: reason})
+			commands[i] = finish
 		}
 	}
 }

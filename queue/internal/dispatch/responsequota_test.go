@@ -24,7 +24,7 @@ func (readOnlyLog) Propose(context.Context, []raftcmd.Command) ([]fsm.Result, ui
 func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	first, second, third := fx.accept("f"), fx.accept("f"), fx.accept("f")
+	first, second, third := fx.acceptCall("f"), fx.acceptCall("f"), fx.acceptCall("f")
 	d := New(Config{Log: readOnlyLog{fx.machine}, CheckResponseQuota: func(
 		_ *fsm.Machine, c fsm.Call, bytes uint64,
 	) string {
@@ -41,19 +41,19 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 		finishWithResponse(third, 5),
 	}
 	d.omitResponsesOverQuota(commands)
-	for i, retained := range map[int]bool{0: true, 1: false, 3: true} {
-		f := commands[i].(raftcmd.Finish)
-		if f.Outcome != raftcmd.OutcomeSucceeded || f.Status != 203 {
-			t.Errorf("outcome of command %d changed: %+v", i, f)
+	for i, wantRetained := range map[int]bool{0: true, 1: false, 3: true} {
+		finish := commands[i].(raftcmd.Finish)
+		if finish.Outcome != raftcmd.OutcomeSucceeded || finish.Status != 203 {
+			t.Errorf("outcome of command %d changed: %+v", i, finish)
 		}
-		if retained {
-			if len(f.Response) != 10-5*(i/3) {
-				t.Errorf("response %d has %d bytes", i, len(f.Response))
+		if wantRetained {
+			if len(finish.Response) != 10-5*(i/3) { // 10 bytes for command 0, and 5 for command 3
+				t.Errorf("response %d has %d bytes", i, len(finish.Response))
 			}
 			continue
 		}
 		var stored wire.StoredAnswer
-		if err := proto.Unmarshal(f.Response, &stored); err != nil || stored.GetStatus() != 203 ||
+		if err := proto.Unmarshal(finish.Response, &stored); err != nil || stored.GetStatus() != 203 ||
 			stored.GetOmitted() != "over quota" {
 			t.Errorf("response %d: %v, %v", i, &stored, err)
 		}

@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	// maxEdgeCapacity caps the number of concurrent grants that an edge may request.
+	// maxEdgeCapacity caps the number of grants that an edge may ask to have at a time. A grant is the
+	// permission to make one attempt to deliver a call.
 	maxEdgeCapacity = 8192
-	// missesToRelease is the number of consecutive lists of held grants that must lack a grant before it is
-	// considered lost.
-	missesToRelease = 2
+	// lostGrantThreshold is how many times in a row an edge must list its grants without a certain grant
+	// before that grant is considered lost.
+	lostGrantThreshold = 2
 	// maxErrorBytes is the maximum length of the error message that is stored with a call.
 	maxErrorBytes = 500
 
@@ -30,7 +31,7 @@ func (a *assigner) onSessionChanged(s fsm.Session, now time.Time) {
 		a.removeSession(existing, now)
 	case !s.Ended && existing == nil:
 		a.sessions[s.ID] = newSession(s, now)
-		a.nextSessionExpiry = minTime(a.nextSessionExpiry, now.Add(a.sessions[s.ID].ttl()))
+		a.nextSessionExpiryAt = minTime(a.nextSessionExpiryAt, now.Add(a.sessions[s.ID].ttl()))
 	}
 }
 
@@ -50,7 +51,7 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 // findSession returns the live session with the given name and incarnation, or nil.
 func (a *assigner) findSession(name, incarnation string) *session {
 	for _, s := range a.sessions {
-		if s.Name == name && s.Incarnation == incarnation && !s.expiring {
+		if s.Name == name && s.Incarnation == incarnation && !s.isExpiring {
 			return s
 		}
 	}
@@ -61,15 +62,16 @@ func (a *assigner) findSession(name, incarnation string) *session {
 // another incarnation.
 func (a *assigner) renewSession(id uint64, incarnation string, now time.Time) bool {
 	s := a.sessions[id]
-	if s == nil || s.expiring || s.Incarnation != incarnation {
+	if s == nil || s.isExpiring || s.Incarnation != incarnation {
 		return false
 	}
-	s.lastSeen = now
+	s.lastSeenAt = now
 	return true
 }
 
 // attachStream gives a session a new stream, replacing any existing one. Unsent grants move to the new
-// stream. The hello's list of held grants is reconciled like any other.
+// stream. hello, the edge's first message, lists the grants that the edge has, and they are reconciled with
+// the leader's attempts.
 func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now time.Time) *edgeStream {
 	var unsent []outboundItem
 	if s.stream != nil {
@@ -77,7 +79,7 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 		s.stream.outbox = nil
 		a.closeStream(s)
 	}
-	s.lastSeen = now
+	s.lastSeenAt = now
 	s.stream = newEdgeStream()
 	s.capacity = min(hello.GetCapacity().GetMaxHeld(), maxEdgeCapacity)
 	a.connectedEdges = append(a.connectedEdges, s)
@@ -86,9 +88,9 @@ func (a *assigner) attachStream(s *session, hello *wire.Hello, node string, now 
 	}}}})
 	a.reconcileGrants(s, hello.GetHeld(), now)
 	a.handleInitialSlotReport(s, hello.GetSlots(), now)
-	for _, out := range unsent {
-		if out.grant != nil {
-			s.stream.enqueue(out)
+	for _, item := range unsent {
+		if item.grant != nil {
+			s.stream.enqueue(item)
 		}
 	}
 	return s.stream
@@ -101,25 +103,25 @@ func (a *assigner) closeStream(s *session) {
 	}
 	s.stream.close()
 	s.stream = nil
-	a.connectedEdges = slices.DeleteFunc(a.connectedEdges, func(x *session) bool { return x == s })
+	a.connectedEdges = slices.DeleteFunc(a.connectedEdges, func(other *session) bool { return other == s })
 }
 
 // detachStream handles the end of a stream. Unsent grants move to the stream that replaced it, or are
 // released if there is none.
-func (a *assigner) detachStream(s *session, l *edgeStream, unsent []outboundItem, now time.Time) {
-	unsent = append(unsent, l.outbox...)
-	l.outbox = nil
-	l.close()
-	if s.stream == l {
+func (a *assigner) detachStream(s *session, stream *edgeStream, unsent []outboundItem, now time.Time) {
+	unsent = append(unsent, stream.outbox...)
+	stream.outbox = nil
+	stream.close()
+	if s.stream == stream {
 		a.closeStream(s)
 	}
-	for _, out := range unsent {
-		att := out.grant
-		if att == nil || a.attempts[att.ID] != att || att.sent || att.finish != nil {
+	for _, item := range unsent {
+		att := item.grant
+		if att == nil || a.attempts[att.ID] != att || att.grantSent || att.finishCommand != nil {
 			continue
 		}
 		if s.stream != nil && !s.stream.closed {
-			s.stream.enqueue(out)
+			s.stream.enqueue(item)
 		} else {
 			a.finishAttempt(att, releasedResult("edge has no stream"), now)
 		}
@@ -128,92 +130,94 @@ func (a *assigner) detachStream(s *session, l *edgeStream, unsent []outboundItem
 
 // handleHeartbeat compares the count and hash of the grants that an edge holds with the leader's, and
 // requests the full list if they differ.
-func (a *assigner) handleHeartbeat(s *session, h *wire.HeldHeartbeat, now time.Time) {
-	s.lastSeen = now
-	if h.GetListed() {
-		a.reconcileGrants(s, h.GetHeld(), now)
+func (a *assigner) handleHeartbeat(s *session, heartbeat *wire.HeldHeartbeat, now time.Time) {
+	s.lastSeenAt = now
+	if heartbeat.GetListed() { // the heartbeat includes the full list of the edge's grants
+		a.reconcileGrants(s, heartbeat.GetHeld(), now)
 		return
 	}
-	if int(h.GetCount()) != len(s.attempts) || h.GetHash() != s.attemptsHash {
+	if int(heartbeat.GetCount()) != len(s.attempts) || heartbeat.GetHash() != s.attemptsHash {
 		s.send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}}})
 		return
 	}
-	if s.missingCount > 0 {
+	if s.missingAttemptCount > 0 {
 		for _, att := range s.attempts {
-			att.missedLists = 0
+			att.timesMissingFromEdge = 0
 		}
-		s.missingCount = 0
+		s.missingAttemptCount = 0
 	}
 }
 
 // reconcileGrants compares the list of grants that an edge holds with the leader's attempts. It withdraws
 // obsolete grants, and releases those that the edge has repeatedly failed to list.
-func (a *assigner) reconcileGrants(s *session, list []*wire.Held, now time.Time) {
-	listed := make(map[raftcmd.ID]uint64, len(list))
-	for _, h := range list {
-		id, ok := parseCallID(h.GetId())
+func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time.Time) {
+	fenceByCallID := make(map[raftcmd.ID]uint64, len(edgeGrants))
+	for _, edgeGrant := range edgeGrants {
+		id, ok := parseCallID(edgeGrant.GetId())
 		if !ok {
 			continue
 		}
-		listed[id] = max(listed[id], h.GetFence())
-		if h.GetFence() == 0 {
+		fenceByCallID[id] = max(fenceByCallID[id], edgeGrant.GetFence())
+		if edgeGrant.GetFence() == 0 {
 			continue // the edge is still waiting for the response to its submission
 		}
-		if att := s.attempts[id]; (att == nil || att.Fence != h.GetFence()) && h.GetFence() <= a.applied {
-			s.send(newWithdrawal(id, h.GetFence(), "call has moved on"))
+		if att := s.attempts[id]; (att == nil || att.Fence != edgeGrant.GetFence()) &&
+			edgeGrant.GetFence() <= a.appliedIndex {
+			s.send(newWithdrawal(id, edgeGrant.GetFence(), "call has moved on"))
 		}
 	}
-	s.missingCount = 0
+	s.missingAttemptCount = 0
 	for _, att := range s.attempts {
-		fence, ok := listed[att.ID]
+		fence, ok := fenceByCallID[att.ID]
 		if ok && fence == att.Fence {
-			att.missedLists = 0
-			att.sent = true
+			att.timesMissingFromEdge = 0
+			att.grantSent = true
 			continue
 		}
-		if ok && fence == 0 && att.direct {
+		if ok && fence == 0 && att.isDirectGrant {
 			continue // the response with the direct grant may still be on its way
 		}
-		if !att.sent || att.finish != nil {
+		if !att.grantSent || att.finishCommand != nil {
 			continue
 		}
-		att.missedLists++
-		s.missingCount++
-		if att.missedLists >= missesToRelease {
+		att.timesMissingFromEdge++
+		s.missingAttemptCount++
+		if att.timesMissingFromEdge >= lostGrantThreshold {
 			a.finishAttempt(att, releasedResult("edge does not hold it"), now)
 		}
 	}
 }
 
-// handleResult handles the result of an attempt from an edge. ahead is true if the fencing token is newer
-// than anything this node has applied, so that the node cannot evaluate the result.
-func (a *assigner) handleResult(s *session, t *wire.TryResult, now time.Time) (ahead bool) {
-	id, ok := parseCallID(t.GetId())
+// handleResult handles the result of an attempt from an edge. isFromFuture is true if the attempt's fencing
+// token, a log index, is newer than anything this node has applied, so that the node cannot evaluate the
+// result.
+func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.Time) (isFromFuture bool) {
+	id, ok := parseCallID(reported.GetId())
 	if !ok {
 		return false
 	}
-	s.lastSeen = now
+	s.lastSeenAt = now
 	att := s.attempts[id]
-	if att == nil || att.Fence != t.GetFence() {
-		if t.GetFence() > a.applied {
+	if att == nil || att.Fence != reported.GetFence() {
+		if reported.GetFence() > a.appliedIndex {
 			return true
 		}
-		s.send(newResultAck(id, t.GetFence(), codeStale))
+		s.send(newResultAck(id, reported.GetFence(), codeStale))
 		return false
 	}
-	att.sent, att.resultUnacked = true, true
-	e := attemptResult{
-		outcome: t.GetOutcome(), status: t.GetStatus(), reason: truncateError(t.GetError()),
-		retryAfter: time.Duration(min(t.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
-		response:   t.GetAnswer(),
+	att.grantSent, att.resultUnacked = true, true
+	result := attemptResult{
+		outcome: reported.GetOutcome(), status: reported.GetStatus(), reason: truncateError(reported.GetError()),
+		retryAfter: time.Duration(min(reported.GetRetryAfterMs(), uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond,
+		response:   reported.GetAnswer(),
 	}
-	if len(e.response) > wire.MaxPayload {
-		e.response = nil // too large for a log entry; our edges never send this much
+	if len(result.response) > wire.MaxPayload {
+		result.response = nil // too large for a log entry; our edges never send this much
 	}
-	if e.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && att.finish == nil {
-		att.functionQueue.avoidUntil[att.Replica] = now.Add(replicaAvoidTime)
+	if result.outcome == wire.TryOutcome_TRY_OUTCOME_RELEASED && att.finishCommand == nil {
+		att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
 	}
-	a.finishAttempt(att, e, now)
+	a.finishAttempt(att, result, now)
 	return false
 }
 
@@ -226,11 +230,11 @@ func (a *assigner) finishForCallback(
 	if att == nil || att.Function != function {
 		return raftcmd.Finish{}, false
 	}
-	e := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, fromCallback: true}
+	result := attemptResult{outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, status: statusCallbackError, fromCallback: true}
 	if success {
-		e.status = statusCallbackOK
+		result.status = statusCallbackOK
 	}
-	f := att.decideFinish(a.retryPolicyFor(att), e, now)
+	f := att.decideFinish(a.retryPolicyFor(att), result, now)
 	f.ID, f.Fence = att.ID, att.Fence
 	return f, true
 }
@@ -238,22 +242,22 @@ func (a *assigner) finishForCallback(
 // beginSend reports whether a queued grant should still be sent, and if so marks it as being sent. If the
 // replica is no longer ready, the grant is released instead.
 func (a *assigner) beginSend(att *attempt, now time.Time) bool {
-	if a.attempts[att.ID] != att || att.finish != nil || att.State != fsm.Running {
+	if a.attempts[att.ID] != att || att.finishCommand != nil || att.State != fsm.Running {
 		return false
 	}
 	if !att.functionQueue.isReplicaReady(att.Replica) {
 		a.finishAttempt(att, releasedResult("replica is gone"), now)
 		return false
 	}
-	att.sendStarted = true
+	att.grantSendStarted = true
 	return true
 }
 
 // markSent records that the edge has, or may have, received the grant, and restarts the attempt's timeout.
 func (a *assigner) markSent(att *attempt, now time.Time) {
-	att.sent = true
-	if a.attempts[att.ID] == att && att.finish == nil && att.State == fsm.Running {
-		att.startedAt = now
+	att.grantSent = true
+	if a.attempts[att.ID] == att && att.finishCommand == nil && att.State == fsm.Running {
+		att.timeoutStartedAt = now
 		a.setDeadline(att, now)
 	}
 }
@@ -297,11 +301,11 @@ func stateName(s fsm.State) string {
 }
 
 // handleMessage handles a message from an edge. It returns false if the stream must be closed.
-func (a *assigner) handleMessage(s *session, up *wire.DeliverUp, now time.Time) bool {
-	switch m := up.GetUp().(type) {
+func (a *assigner) handleMessage(s *session, message *wire.DeliverUp, now time.Time) bool {
+	switch m := message.GetUp().(type) {
 	case *wire.DeliverUp_Capacity:
 		s.capacity = min(m.Capacity.GetMaxHeld(), maxEdgeCapacity)
-		s.lastSeen = now
+		s.lastSeenAt = now
 	case *wire.DeliverUp_Heartbeat:
 		a.handleHeartbeat(s, m.Heartbeat, now)
 	case *wire.DeliverUp_Slots:

@@ -18,23 +18,25 @@ const finalSendTimeout = time.Second
 // maxNameLength is the maximum length in bytes of a name, incarnation or address that an edge sends.
 const maxNameLength = 253
 
-// ErrBadHello means that the first message of a stream is not a hello, or lacks a name or an incarnation.
-var ErrBadHello = errors.New("stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
+// ErrInvalidHello means that the first message of a stream is not a wire.Hello, or lacks the edge's name or
+// its incarnation (the ID of the current process).
+var ErrInvalidHello = errors.New(
+	"stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
 
 // Deliver serves the delivery stream of one edge until the stream, the edge's session or this node's
-// leadership ends. abort must unblock any pending receive or send. It is called once, when an attached stream
-// ends.
+// leadership ends. The edge sends wire.DeliverUp messages and receives wire.DeliverDown messages. abort must
+// unblock any pending receive or send. It is called once, when an attached stream ends.
 func (d *Dispatcher) Deliver(
 	ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
 ) error {
-	first, err := receive()
+	firstMessage, err := receive()
 	if err != nil {
 		return fmt.Errorf("reading the hello: %w", err)
 	}
-	hello := first.GetHello()
+	hello := firstMessage.GetHello()
 	if hello.GetName() == "" || hello.GetIncarnation() == "" ||
 		max(len(hello.GetName()), len(hello.GetIncarnation()), len(hello.GetAddress())) > maxNameLength {
-		return ErrBadHello
+		return ErrInvalidHello
 	}
 	a, s, stream, err := d.attachEdge(ctx, hello)
 	if err != nil {
@@ -42,7 +44,7 @@ func (d *Dispatcher) Deliver(
 		return d.sendRedirect(send)
 	}
 	d.log.Info("edge attached", "edge", s.Name, "session", s.ID, "holds", len(hello.GetHeld()))
-	finished := make(chan struct{})
+	writerDone := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		d.readLoop(a, s, stream, receive)
@@ -57,9 +59,9 @@ func (d *Dispatcher) Deliver(
 			defer timer.Stop()
 			select {
 			case <-timer.C:
-			case <-finished:
+			case <-writerDone:
 			}
-		case <-finished:
+		case <-writerDone:
 		}
 		abort()
 	})
@@ -69,7 +71,7 @@ func (d *Dispatcher) Deliver(
 	if err == nil {
 		err = d.sendRedirect(send)
 	}
-	close(finished)
+	close(writerDone)
 	wg.Wait()
 	d.log.Info("edge detached", "edge", s.Name, "session", s.ID, "err", err)
 	return nil
@@ -114,7 +116,7 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 	var stream *edgeStream
 	d.withAssigner(a, func(now time.Time) {
 		s = a.sessions[id]
-		if s != nil && !s.expiring && !d.draining {
+		if s != nil && !s.isExpiring && !d.draining {
 			stream = a.attachStream(s, hello, d.config.Node, now)
 		}
 	})
@@ -127,28 +129,28 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 
 // isNonEdgeSession reports whether a live session that is not an edge's has this name. Opening an edge
 // session with the name would end that session.
-func (d *Dispatcher) isNonEdgeSession(name string) (nonEdge bool) {
+func (d *Dispatcher) isNonEdgeSession(name string) (isNonEdge bool) {
 	d.config.Log.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(name)
-		nonEdge = ok && !s.Expired && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
+		isNonEdge = ok && !s.Expired && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
 	})
-	return nonEdge
+	return isNonEdge
 }
 
 // readLoop handles messages from the edge until receiving fails or the stream is closed.
 func (d *Dispatcher) readLoop(a *assigner, s *session, stream *edgeStream, receive func() (*wire.DeliverUp, error)) {
 	for {
-		up, err := receive()
+		message, err := receive()
 		if err != nil {
 			return
 		}
 		keepOpen := false
 		d.withAssigner(a, func(now time.Time) {
 			if s.stream == stream && !stream.closed {
-				keepOpen = a.handleMessage(s, up, now)
-				if keepOpen && up.GetHeartbeat() != nil && len(stream.outbox) == 0 {
-					// Reply with an empty message, which saves a separate ping that would wake both
-					// processes.
+				keepOpen = a.handleMessage(s, message, now)
+				if keepOpen && message.GetHeartbeat() != nil && len(stream.outbox) == 0 {
+					// Answer the heartbeat with an empty message. It shows the edge that the connection is
+					// alive, which saves a separate keep-alive ping that would wake both processes.
 					s.send(outboundItem{message: &wire.DeliverDown{}})
 				}
 			}
@@ -173,11 +175,11 @@ func (d *Dispatcher) writeLoop(
 		if closed {
 			return batch, nil
 		}
-		for i, out := range batch {
-			if out.grant == nil {
-				err = send(out.message)
+		for i, item := range batch {
+			if item.grant == nil {
+				err = send(item.message)
 			} else {
-				err = d.sendGrant(a, out.grant, send)
+				err = d.sendGrant(a, item.grant, send)
 			}
 			if err != nil {
 				return batch[i+1:], err
@@ -187,25 +189,26 @@ func (d *Dispatcher) writeLoop(
 			continue
 		}
 		select {
-		case <-stream.wake:
+		case <-stream.wakeWriter:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
-// sendGrant sends one grant, splitting a large payload into frames.
+// sendGrant sends the grant that tells the edge to make the attempt att. It includes the call's payload,
+// which is split into frames if it is large.
 func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.DeliverDown) error) error {
-	valid, timeout := false, time.Duration(0)
+	shouldSend, timeout := false, time.Duration(0)
 	var function, workload string
-	leading := d.withAssigner(a, func(now time.Time) {
-		valid, timeout = a.beginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
+	isLeader := d.withAssigner(a, func(now time.Time) {
+		shouldSend, timeout = a.beginSend(att, now), attemptTimeout(a.retryPolicyFor(att).spec)
 		function, workload = att.functionQueue.tableName(), att.functionQueue.Workload
 	})
-	if !leading {
+	if !isLeader {
 		return ErrNotLeading
 	}
-	if !valid {
+	if !shouldSend {
 		d.wakeProposer.Send()
 		return nil
 	}
@@ -213,7 +216,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	if err != nil {
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) {
-			att.functionQueue.avoidUntil[att.Replica] = now.Add(replicaAvoidTime)
+			att.functionQueue.skipReplicaUntil[att.Replica] = now.Add(replicaSkipDuration)
 			a.finishAttempt(att, releasedResult("payload cannot be read"), now)
 		})
 		d.wakeProposer.Send()
@@ -224,7 +227,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	grant := &wire.Grant{
 		Id: att.ID[:], Function: function, Workload: workload, Fence: att.Fence, Replica: att.Replica,
 		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),
-		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.KeepResult,
+		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.RetainResponse,
 	}
 	if att.Body != nil { // the edge fetches an uploaded body itself, at the pace at which the function reads it
 		firstFrame = payload

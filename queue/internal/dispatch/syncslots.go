@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// maxPoolsPerReport is the maximum number of pools that are read from one report. There is a pool for
-	// each function and for each replica.
+	// maxPoolsPerReport is the maximum number of pools that are read from one report of an edge. A pool is
+	// the set of concurrency slots of one limit, and there is one for each function and for each replica.
 	maxPoolsPerReport = 8192
 	// maxTotalPools is the maximum number of pools that an assigner tracks. No slots are granted for further
 	// pools.
@@ -24,18 +24,18 @@ type poolKey struct{ replica, instance string }
 // limit. This state is not replicated. Instead, each edge reports the slots that it holds to a new leader,
 // which grants none until every edge has reported or lost its session.
 type syncSlots struct {
-	functions    map[string]map[poolKey]*slots.Pool
-	poolCount    int
-	version      uint64              // of the latest wire.SlotOrder
-	unreported   map[uint64]struct{} // sessions of edges that have not reported their slots yet
-	nextRotation time.Time           // when oversubscribed pools rotate their slots; zero if there are none
+	poolsByFunction    map[string]map[poolKey]*slots.Pool
+	poolCount          int
+	version            uint64              // of the latest slot assignment (wire.SlotOrder) sent to the edges
+	unreportedSessions map[uint64]struct{} // sessions of edges that have not reported their slots yet
+	nextRotationAt     time.Time           // when oversubscribed pools rotate their slots; zero if there are none
 }
 
 func newSyncSlots(sessions map[uint64]*session) syncSlots {
-	s := syncSlots{functions: map[string]map[poolKey]*slots.Pool{}, unreported: map[uint64]struct{}{}}
+	s := syncSlots{poolsByFunction: map[string]map[poolKey]*slots.Pool{}, unreportedSessions: map[uint64]struct{}{}}
 	for id, session := range sessions {
 		if wire.SessionKind(session.Kind) == wire.SessionKind_SESSION_KIND_EDGE {
-			s.unreported[id] = struct{}{}
+			s.unreportedSessions[id] = struct{}{}
 		}
 	}
 	return s
@@ -43,48 +43,49 @@ func newSyncSlots(sessions map[uint64]*session) syncSlots {
 
 // handleInitialSlotReport records an edge's slots at the start of a stream. Slots from an earlier stream that
 // it does not list are freed.
-func (a *assigner) handleInitialSlotReport(s *session, r *wire.SlotReport, now time.Time) {
+func (a *assigner) handleInitialSlotReport(s *session, report *wire.SlotReport, now time.Time) {
 	a.syncSlots.removeSession(s.ID)
-	a.syncSlots.applyReport(s.ID, r, true)
-	if _, unreported := a.syncSlots.unreported[s.ID]; unreported {
-		delete(a.syncSlots.unreported, s.ID)
-		a.planAllSlots(now)
+	a.syncSlots.applyReport(s.ID, report, true)
+	if _, isFirstReport := a.syncSlots.unreportedSessions[s.ID]; isFirstReport {
+		delete(a.syncSlots.unreportedSessions, s.ID)
+		a.redistributeAllSlots(now)
 		return
 	}
-	a.planSlots(now, functionsOf(r)...)
+	a.redistributeSlots(now, functionsOf(report)...)
 }
 
 // handleSlotReport records an edge's later reports.
-func (a *assigner) handleSlotReport(s *session, r *wire.SlotReport, now time.Time) {
-	s.lastSeen = now
-	a.syncSlots.applyReport(s.ID, r, false)
-	a.planSlots(now, functionsOf(r)...)
+func (a *assigner) handleSlotReport(s *session, report *wire.SlotReport, now time.Time) {
+	s.lastSeenAt = now
+	a.syncSlots.applyReport(s.ID, report, false)
+	a.redistributeSlots(now, functionsOf(report)...)
 }
 
 // releaseSessionSlots frees the slots of a session that has ended.
 func (a *assigner) releaseSessionSlots(s *session, now time.Time) {
 	a.syncSlots.removeSession(s.ID)
-	delete(a.syncSlots.unreported, s.ID)
-	a.planAllSlots(now)
+	delete(a.syncSlots.unreportedSessions, s.ID)
+	a.redistributeAllSlots(now)
 }
 
-func functionsOf(r *wire.SlotReport) []string {
-	names := make([]string, len(r.GetFunctions()))
-	for i, f := range r.GetFunctions() {
+func functionsOf(report *wire.SlotReport) []string {
+	names := make([]string, len(report.GetFunctions()))
+	for i, f := range report.GetFunctions() {
 		names[i] = f.GetFunction()
 	}
 	return names
 }
 
 // applyReport passes an edge's report to the pools, creating them as needed.
-func (s *syncSlots) applyReport(session uint64, r *wire.SlotReport, initial bool) {
-	remaining := maxPoolsPerReport
-	for _, f := range r.GetFunctions() {
-		pools := s.functions[f.GetFunction()]
-		listed := make(map[poolKey]struct{}, len(f.GetPools()))
+func (s *syncSlots) applyReport(session uint64, report *wire.SlotReport, isInitial bool) {
+	remainingPools := maxPoolsPerReport
+	appliedVersion := report.GetApplied() // of the last slot assignment that the edge has applied
+	for _, f := range report.GetFunctions() {
+		pools := s.poolsByFunction[f.GetFunction()]
+		reportedPools := make(map[poolKey]struct{}, len(f.GetPools()))
 		for _, p := range f.GetPools() {
-			remaining--
-			if remaining < 0 || len(f.GetFunction()) > maxNameLength ||
+			remainingPools--
+			if remainingPools < 0 || len(f.GetFunction()) > maxNameLength ||
 				max(len(p.GetReplica()), len(p.GetInstance())) > maxNameLength {
 				continue
 			}
@@ -96,22 +97,24 @@ func (s *syncSlots) applyReport(session uint64, r *wire.SlotReport, initial bool
 				}
 				if pools == nil {
 					pools = map[poolKey]*slots.Pool{}
-					s.functions[f.GetFunction()] = pools
+					s.poolsByFunction[f.GetFunction()] = pools
 				}
 				pool = &slots.Pool{}
 				pools[key] = pool
 				s.poolCount++
 			}
-			listed[key] = struct{}{}
-			if held, wanted := min(p.GetHeld(), slots.MaxSlots), min(p.GetWanted(), slots.MaxSlots); initial {
+			reportedPools[key] = struct{}{}
+			// The edge holds the slots that it uses or may use, and wants one for each running or waiting
+			// call.
+			if held, wanted := min(p.GetHeld(), slots.MaxSlots), min(p.GetWanted(), slots.MaxSlots); isInitial {
 				pool.ResetShare(session, held, wanted)
 			} else {
-				pool.Report(session, held, wanted, r.GetApplied())
+				pool.Report(session, held, wanted, appliedVersion)
 			}
 		}
 		for key, pool := range pools {
-			if _, ok := listed[key]; !ok {
-				pool.Report(session, 0, 0, r.GetApplied())
+			if _, ok := reportedPools[key]; !ok {
+				pool.Report(session, 0, 0, appliedVersion)
 			}
 		}
 		s.dropEmptyPools(f.GetFunction())
@@ -119,7 +122,7 @@ func (s *syncSlots) applyReport(session uint64, r *wire.SlotReport, initial bool
 }
 
 func (s *syncSlots) removeSession(session uint64) {
-	for name, pools := range s.functions {
+	for name, pools := range s.poolsByFunction {
 		for _, pool := range pools {
 			pool.RemoveSession(session)
 		}
@@ -129,7 +132,7 @@ func (s *syncSlots) removeSession(session uint64) {
 
 // dropEmptyPools deletes the function's pools in which no edge holds or wants a slot.
 func (s *syncSlots) dropEmptyPools(function string) {
-	pools := s.functions[function]
+	pools := s.poolsByFunction[function]
 	for key, pool := range pools {
 		if pool.IsEmpty() {
 			delete(pools, key)
@@ -137,32 +140,32 @@ func (s *syncSlots) dropEmptyPools(function string) {
 		}
 	}
 	if len(pools) == 0 {
-		delete(s.functions, function)
+		delete(s.poolsByFunction, function)
 	}
 }
 
-func (a *assigner) planAllSlots(now time.Time) {
-	names := make([]string, 0, len(a.syncSlots.functions))
-	for name := range a.syncSlots.functions {
+func (a *assigner) redistributeAllSlots(now time.Time) {
+	names := make([]string, 0, len(a.syncSlots.poolsByFunction))
+	for name := range a.syncSlots.poolsByFunction {
 		names = append(names, name)
 	}
-	a.planSlots(now, names...)
+	a.redistributeSlots(now, names...)
 }
 
-// planSlots redistributes the slots of the given functions, and sends the changes to the edges.
-func (a *assigner) planSlots(now time.Time, functions ...string) {
-	if len(a.syncSlots.unreported) > 0 || len(functions) == 0 {
+// redistributeSlots redistributes the slots of the given functions, and sends the changes to the edges.
+func (a *assigner) redistributeSlots(now time.Time, functions ...string) {
+	if len(a.syncSlots.unreportedSessions) > 0 || len(functions) == 0 {
 		return
 	}
 	a.syncSlots.version++
-	bySession := map[uint64]*wire.SlotOrder{}
+	assignmentsBySession := map[uint64]*wire.SlotOrder{}
 	for _, name := range functions {
-		pools := a.syncSlots.functions[name]
+		pools := a.syncSlots.poolsByFunction[name]
 		if len(pools) == 0 {
 			continue
 		}
-		f, known := a.lookupByTableName(name)
-		if !known || f.Spec == nil {
+		f, isInTable := a.lookupByTableName(name)
+		if !isInTable || f.Spec == nil {
 			continue // the limits are unknown or the function was deleted, so the edges keep their slots
 		}
 		for key, pool := range pools {
@@ -173,32 +176,33 @@ func (a *assigner) planSlots(now time.Time, functions ...string) {
 			if limit <= 0 {
 				continue // the limit was removed, or an edge learned of a new limit before this node did
 			}
-			grants, next := pool.Plan(uint32(limit), now, a.syncSlots.version)
+			grants, rotateAt := pool.Plan(uint32(limit), now, a.syncSlots.version)
 			for _, grant := range grants {
-				m := bySession[grant.Session]
-				if m == nil {
-					m = &wire.SlotOrder{Version: a.syncSlots.version}
-					bySession[grant.Session] = m
+				assignment := assignmentsBySession[grant.Session]
+				if assignment == nil {
+					assignment = &wire.SlotOrder{Version: a.syncSlots.version}
+					assignmentsBySession[grant.Session] = assignment
 				}
-				m.Shares = append(m.Shares, &wire.SlotShare{
+				assignment.Shares = append(assignment.Shares, &wire.SlotShare{
 					Function: name, Replica: key.replica, Instance: key.instance, Given: grant.Slots,
 				})
 			}
-			if !next.IsZero() && (a.syncSlots.nextRotation.IsZero() || next.Before(a.syncSlots.nextRotation)) {
-				a.syncSlots.nextRotation = next
+			if !rotateAt.IsZero() && (a.syncSlots.nextRotationAt.IsZero() || rotateAt.Before(a.syncSlots.nextRotationAt)) {
+				a.syncSlots.nextRotationAt = rotateAt
 			}
 		}
 	}
-	for id, m := range bySession {
-		a.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: m}}})
+	for id, assignment := range assignmentsBySession {
+		// DeliverDown is the envelope for messages from the queue to an edge.
+		a.sessions[id].send(outboundItem{message: &wire.DeliverDown{Down: &wire.DeliverDown_Slots{Slots: assignment}}})
 	}
 }
 
 // rotateSlots rotates the slots of pools with fewer slots than interested edges.
 func (a *assigner) rotateSlots(now time.Time) {
-	if a.syncSlots.nextRotation.IsZero() || a.syncSlots.nextRotation.After(now) {
+	if a.syncSlots.nextRotationAt.IsZero() || a.syncSlots.nextRotationAt.After(now) {
 		return
 	}
-	a.syncSlots.nextRotation = time.Time{}
-	a.planAllSlots(now)
+	a.syncSlots.nextRotationAt = time.Time{}
+	a.redistributeAllSlots(now)
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (fx *fixture) setSyncLimits(name string, total, perReplica int) {
+func (fx *fixture) setSyncLimits(name string, functionLimit, replicaLimit int) {
 	s := specWithRetries(nil)
-	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = total, perReplica
+	s.NumberParallelRequestSync, s.NumberParallelRequestPerPodSync = functionLimit, replicaLimit
 	fx.functions[name] = Function{Name: name, Spec: s}
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 
-// poolReport returns an edge's report for one replica's pool, or for the function's pool if replica is empty.
+// poolReport returns an edge's report of the concurrency slots that it holds and wants under one replica's
+// limit, or under the function's limit if replica is empty.
 func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	p := &wire.Slots{Replica: replica, Held: held, Wanted: wanted}
 	if replica != "" {
@@ -26,16 +27,18 @@ func poolReport(replica string, held, wanted uint32) *wire.Slots {
 	return p
 }
 
-func slotReport(applied uint64, function string, pools ...*wire.Slots) *wire.SlotReport {
-	return &wire.SlotReport{Applied: applied, Functions: []*wire.FunctionSlots{{Function: function, Pools: pools}}}
+// slotReport returns an edge's report for one function. appliedVersion identifies the last slot assignment
+// that the edge has applied.
+func slotReport(appliedVersion uint64, function string, pools ...*wire.Slots) *wire.SlotReport {
+	return &wire.SlotReport{Applied: appliedVersion, Functions: []*wire.FunctionSlots{{Function: function, Pools: pools}}}
 }
 
 // takeSlotGrants empties the edge's send queue. It returns the slot grants in it, each formatted as
 // "function/replica:slots ", and their highest version.
 func (fx *fixture) takeSlotGrants(s *session) (text string, version uint64) {
-	out := s.stream.outbox
+	outbox := s.stream.outbox
 	s.stream.outbox = nil
-	for _, item := range out {
+	for _, item := range outbox {
 		for _, share := range item.message.GetSlots().GetShares() {
 			text += fmt.Sprintf("%s/%s:%d ", share.GetFunction(), share.GetReplica(), share.GetGiven())
 		}
@@ -56,42 +59,42 @@ func (fx *fixture) wantSlotGrants(s *session, want string) (version uint64) {
 func TestSyncSlotsFollowConfiguredLimits(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 10)
-	fx.takeSlotGrants(e)
-	fx.assigner.handleMessage(e, &wire.DeliverUp{
+	edge := fx.connectEdge("edge-0", 10)
+	fx.takeSlotGrants(edge)
+	fx.assigner.handleMessage(edge, &wire.DeliverUp{
 		Up: &wire.DeliverUp_Slots{Slots: slotReport(0, "f", poolReport("", 0, 9), poolReport("f-0", 0, 9))},
 	}, fx.now)
-	fx.wantSlotGrants(e, "") // the edge learned of the limit before the leader did
+	fx.wantSlotGrants(edge, "") // the edge learned of the limit before the leader did
 	fx.setSyncLimits("f", 7, 0)
-	fx.wantSlotGrants(e, "f/:7 ")
+	fx.wantSlotGrants(edge, "f/:7 ")
 	fx.setSyncLimits("f", 0, 3)
-	fx.wantSlotGrants(e, "f/f-0:3 ")
+	fx.wantSlotGrants(edge, "f/f-0:3 ")
 	delete(fx.functions, "f")
 	fx.assigner.setFunction(Function{Name: "f"}, false, fx.now)
-	fx.wantSlotGrants(e, "")
+	fx.wantSlotGrants(edge, "")
 }
 
 func TestSyncSlotsOfEndedSessionAreReassigned(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setSyncLimits("f", 0, 4)
-	a, b := fx.connectEdge("edge-0", 10), fx.connectEdge("edge-1", 10)
-	fx.assigner.handleSlotReport(a, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
-	fx.takeSlotGrants(b)
-	if got, _ := fx.takeSlotGrants(a); got != "f/f-0:4 " {
+	edgeA, edgeB := fx.connectEdge("edge-0", 10), fx.connectEdge("edge-1", 10)
+	fx.assigner.handleSlotReport(edgeA, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
+	fx.takeSlotGrants(edgeB)
+	if got, _ := fx.takeSlotGrants(edgeA); got != "f/f-0:4 " {
 		t.Fatalf("the first edge was given %q", got)
 	}
-	fx.assigner.handleSlotReport(b, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
-	version := fx.wantSlotGrants(a, "f/f-0:2 ")
-	fx.wantSlotGrants(b, "")
+	fx.assigner.handleSlotReport(edgeB, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
+	version := fx.wantSlotGrants(edgeA, "f/f-0:2 ")
+	fx.wantSlotGrants(edgeB, "")
 	// One of the four calls has ended.
-	fx.assigner.handleSlotReport(a, slotReport(version, "f", poolReport("f-0", 3, 3)), fx.now)
-	fx.wantSlotGrants(b, "f/f-0:1 ")
-	fx.commit(raftcmd.EndSession{Session: a.ID})
-	fx.wantSlotGrants(b, "f/f-0:4 ")
+	fx.assigner.handleSlotReport(edgeA, slotReport(version, "f", poolReport("f-0", 3, 3)), fx.now)
+	fx.wantSlotGrants(edgeB, "f/f-0:1 ")
+	fx.commit(raftcmd.EndSession{Session: edgeA.ID})
+	fx.wantSlotGrants(edgeB, "f/f-0:4 ")
 	version = fx.assigner.syncSlots.version
-	fx.assigner.handleSlotReport(b, slotReport(version, "f"), fx.now)
-	if len(fx.assigner.syncSlots.functions) != 0 || fx.assigner.syncSlots.poolCount != 0 {
+	fx.assigner.handleSlotReport(edgeB, slotReport(version, "f"), fx.now)
+	if len(fx.assigner.syncSlots.poolsByFunction) != 0 || fx.assigner.syncSlots.poolCount != 0 {
 		t.Errorf("%d empty pools remain", fx.assigner.syncSlots.poolCount)
 	}
 }
@@ -111,47 +114,47 @@ func TestNewLeaderGrantsSyncSlotsAfterAllEdgesReport(t *testing.T) {
 		ids = append(ids, id)
 	}
 	slices.Sort(ids)
-	a, b := fx.assigner.sessions[ids[0]], fx.assigner.sessions[ids[1]]
-	fx.assigner.attachStream(a, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 0, 4))}, "queue-1", fx.now)
-	fx.takeSlotGrants(a)
-	fx.assigner.handleSlotReport(a, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
-	fx.wantSlotGrants(a, "")
-	fx.assigner.attachStream(b, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 3, 3))}, "queue-1", fx.now)
-	if got, _ := fx.takeSlotGrants(b); got != "" {
+	edgeA, edgeB := fx.assigner.sessions[ids[0]], fx.assigner.sessions[ids[1]]
+	fx.assigner.attachStream(edgeA, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 0, 4))}, "queue-1", fx.now)
+	fx.takeSlotGrants(edgeA)
+	fx.assigner.handleSlotReport(edgeA, slotReport(0, "f", poolReport("f-0", 0, 4)), fx.now)
+	fx.wantSlotGrants(edgeA, "")
+	fx.assigner.attachStream(edgeB, &wire.Hello{Slots: slotReport(0, "f", poolReport("f-0", 3, 3))}, "queue-1", fx.now)
+	if got, _ := fx.takeSlotGrants(edgeB); got != "" {
 		t.Fatalf("edge-2 has not reported yet, but edge-1 was granted %q", got)
 	}
-	fx.wantSlotGrants(a, "")
-	fx.advanceClock(wire.EdgeSessionTTL, a, b)
-	fx.wantSlotGrants(a, "f/f-0:1 ")
+	fx.wantSlotGrants(edgeA, "")
+	fx.advanceClock(wire.EdgeSessionTTL, edgeA, edgeB)
+	fx.wantSlotGrants(edgeA, "f/f-0:1 ")
 }
 
 func TestSingleSyncSlotRotatesBetweenEdges(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.setSyncLimits("f", 1, 0)
-	a, b := fx.connectEdge("edge-0", 10), fx.connectEdge("edge-1", 10)
-	for _, s := range []*session{a, b} {
+	edgeA, edgeB := fx.connectEdge("edge-0", 10), fx.connectEdge("edge-1", 10)
+	for _, s := range []*session{edgeA, edgeB} {
 		fx.assigner.handleSlotReport(s, slotReport(0, "f", poolReport("", 0, 1)), fx.now)
 	}
-	first, version := fx.takeSlotGrants(a)
-	holder, waiter := a, b
-	if first == "" {
-		first, version = fx.takeSlotGrants(b)
-		holder, waiter = b, a
+	firstGrants, version := fx.takeSlotGrants(edgeA)
+	holder, waiter := edgeA, edgeB
+	if firstGrants == "" {
+		firstGrants, version = fx.takeSlotGrants(edgeB)
+		holder, waiter = edgeB, edgeA
 	} else {
-		fx.takeSlotGrants(b)
+		fx.takeSlotGrants(edgeB)
 	}
-	if first != "f/:1 " {
-		t.Fatalf("given %q", first)
+	if firstGrants != "f/:1 " {
+		t.Fatalf("given %q", firstGrants)
 	}
 	fx.assigner.handleSlotReport(holder, slotReport(version, "f", poolReport("", 1, 1)), fx.now)
 	revocation := ""
 	for range 4 {
-		at := fx.assigner.nextTickTime()
-		if at.Sub(fx.now) > time.Second {
-			t.Fatalf("the next tick is too late, in %v", at.Sub(fx.now))
+		nextTickAt := fx.assigner.nextTickTime()
+		if nextTickAt.Sub(fx.now) > time.Second {
+			t.Fatalf("the next tick is too late, in %v", nextTickAt.Sub(fx.now))
 		}
-		fx.advanceClock(at.Sub(fx.now), a, b)
+		fx.advanceClock(nextTickAt.Sub(fx.now), edgeA, edgeB)
 		revocation, version = fx.takeSlotGrants(holder)
 		if revocation != "" {
 			break

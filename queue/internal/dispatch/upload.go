@@ -7,20 +7,21 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// uploadTracker times out uploads, which are request bodies that no Accept has claimed yet. An upload is
-// normally dropped with its edge's session, but it would stay forever if a live edge stopped sending parts.
+// uploadTracker times out uploads. An upload is a large request body that an edge stores in parts before it
+// submits the call. It is normally dropped when its edge's session ends, but it would stay forever if a live
+// edge stopped sending parts.
 type uploadTracker struct {
-	byID        map[raftcmd.ID]*trackedUpload
-	idleTimeout time.Duration    // an upload without a new part for this long is dropped
-	nextExpiry  time.Time        // no upload times out earlier
-	toDrop      []*trackedUpload // uploads whose DropUpload has yet to be proposed
+	byID         map[raftcmd.ID]*trackedUpload
+	idleTimeout  time.Duration    // an upload without a new part for this long is dropped
+	nextExpiryAt time.Time        // no upload times out earlier
+	pendingDrops []*trackedUpload // uploads whose DropUpload has yet to be proposed
 }
 
 // trackedUpload is the state of an upload since its latest part. Each part replaces it with a new value.
 type trackedUpload struct {
 	fsm.Upload
-	lastPartAt time.Time // when this leader saw the latest part, or became leader
-	dropping   bool      // the drop is being proposed
+	lastPartAt    time.Time // when this leader saw the latest part, or became leader
+	isDropPending bool      // the drop is being proposed
 }
 
 func newUploadTracker(m *fsm.Machine, now time.Time, idleTimeout time.Duration) uploadTracker {
@@ -37,27 +38,27 @@ func (u *uploadTracker) onUploadChanged(upload fsm.Upload, now time.Time) {
 		delete(u.byID, upload.ID)
 		return
 	}
-	if len(u.byID) == 0 || now.Add(u.idleTimeout).Before(u.nextExpiry) {
-		u.nextExpiry = now.Add(u.idleTimeout)
+	if len(u.byID) == 0 || now.Add(u.idleTimeout).Before(u.nextExpiryAt) {
+		u.nextExpiryAt = now.Add(u.idleTimeout)
 	}
 	u.byID[upload.ID] = &trackedUpload{Upload: upload, lastPartAt: now}
 }
 
 // tick adds timed-out uploads to the next proposal.
 func (u *uploadTracker) tick(now time.Time) {
-	if len(u.byID) == 0 || u.nextExpiry.After(now) {
+	if len(u.byID) == 0 || u.nextExpiryAt.After(now) {
 		return
 	}
-	u.nextExpiry = now.Add(u.idleTimeout)
+	u.nextExpiryAt = now.Add(u.idleTimeout)
 	for _, upload := range u.byID {
-		end := upload.lastPartAt.Add(u.idleTimeout)
+		expiresAt := upload.lastPartAt.Add(u.idleTimeout)
 		switch {
-		case upload.dropping:
-		case end.After(now):
-			u.nextExpiry = minTime(u.nextExpiry, end)
+		case upload.isDropPending:
+		case expiresAt.After(now):
+			u.nextExpiryAt = minTime(u.nextExpiryAt, expiresAt)
 		default:
-			upload.dropping = true
-			u.toDrop = append(u.toDrop, upload)
+			upload.isDropPending = true
+			u.pendingDrops = append(u.pendingDrops, upload)
 		}
 	}
 }
@@ -65,16 +66,18 @@ func (u *uploadTracker) tick(now time.Time) {
 // takeDrops returns up to limit DropUpload commands for the next batch. An upload is spared if another part
 // arrives between its timeout and the drop.
 func (u *uploadTracker) takeDrops(limit int) (drops []*trackedUpload, commands []raftcmd.Command) {
-	n := min(len(u.toDrop), limit)
-	for _, upload := range u.toDrop[:n] {
+	n := min(len(u.pendingDrops), limit)
+	for _, upload := range u.pendingDrops[:n] {
 		if u.byID[upload.ID] == upload {
 			drops = append(drops, upload)
-			commands = append(commands, raftcmd.DropUpload{ID: upload.ID, Index: upload.Index})
+			commands = append(commands, raftcmd.DropUpload{ID: upload.ID, LastPartIndex: upload.LastPartIndex})
 		}
 	}
-	u.toDrop = dropFirst(u.toDrop, n)
+	u.pendingDrops = dropFirst(u.pendingDrops, n)
 	return drops, commands
 }
 
-// requeueDrops schedules drops again that were not committed, or whose outcome is unknown.
-func (u *uploadTracker) requeueDrops(drops []*trackedUpload) { u.toDrop = append(u.toDrop, drops...) }
+// requeueDrops puts drops back for the next batch after their proposal failed or its outcome is unknown.
+func (u *uploadTracker) requeueDrops(drops []*trackedUpload) {
+	u.pendingDrops = append(u.pendingDrops, drops...)
+}

@@ -8,12 +8,12 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-func (fx *fixture) putPart(id byte, owner *session, number uint32) {
+func (fx *fixture) putPart(id byte, owner *session, partNumber uint32) {
 	fx.t.Helper()
 	if r := fx.commit(raftcmd.PutPart{
-		ID: raftcmd.ID{id}, Session: owner.ID, Number: number, Data: []byte("part"),
+		ID: raftcmd.ID{id}, Session: owner.ID, Number: partNumber, Data: []byte("part"),
 	}); r[0].Code != fsm.OK {
-		fx.t.Fatalf("part %d: %+v", number, r[0])
+		fx.t.Fatalf("part %d: %+v", partNumber, r[0])
 	}
 }
 
@@ -24,7 +24,7 @@ func (fx *fixture) advanceInSteps(d time.Duration, edges ...*session) {
 	for end := fx.now.Add(d); fx.now.Before(end); {
 		fx.now = fx.now.Add(time.Second)
 		for _, s := range edges {
-			s.lastSeen = fx.now
+			s.lastSeenAt = fx.now
 		}
 		fx.proposeUntilIdle()
 	}
@@ -40,35 +40,35 @@ func (fx *fixture) wantUploads(want int) {
 func TestIdleUploadIsDropped(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 1)
-	fx.putPart(1, e, 0)
-	fx.advanceInSteps(40*time.Second, e)
-	fx.putPart(2, e, 0)
-	fx.putPart(1, e, 1) // a new part restarts the timeout
-	if next := fx.assigner.nextTickTime(); next.After(fx.now.Add(time.Minute)) {
-		t.Errorf("the next tick is too late, in %s", next.Sub(fx.now))
+	edge := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, edge, 0)
+	fx.advanceInSteps(40*time.Second, edge)
+	fx.putPart(2, edge, 0)
+	fx.putPart(1, edge, 1) // a new part restarts the timeout
+	if nextTickAt := fx.assigner.nextTickTime(); nextTickAt.After(fx.now.Add(time.Minute)) {
+		t.Errorf("the next tick is too late, in %s", nextTickAt.Sub(fx.now))
 	}
-	fx.advanceInSteps(59*time.Second, e)
+	fx.advanceInSteps(59*time.Second, edge)
 	fx.wantUploads(2)
-	fx.advanceInSteps(time.Second, e)
+	fx.advanceInSteps(time.Second, edge)
 	fx.wantUploads(0)
-	fx.putPart(1, e, 0)
+	fx.putPart(1, edge, 0)
 	fx.wantUploads(1) // the id is free again
 }
 
 func TestNewLeaderRestartsUploadTimeouts(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 1)
-	fx.putPart(1, e, 0)
-	fx.advanceInSteps(50*time.Second, e)
+	edge := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, edge, 0)
+	fx.advanceInSteps(50*time.Second, edge)
 	fx.changeLeader()
 	for _, s := range fx.assigner.sessions {
-		e = s
+		edge = s
 	}
-	fx.advanceInSteps(59*time.Second, e)
+	fx.advanceInSteps(59*time.Second, edge)
 	fx.wantUploads(1)
-	fx.advanceInSteps(time.Second, e)
+	fx.advanceInSteps(time.Second, edge)
 	fx.wantUploads(0)
 }
 
@@ -76,29 +76,29 @@ func TestNewLeaderRestartsUploadTimeouts(t *testing.T) {
 func TestPartArrivingBeforeDropKeepsUpload(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 1)
-	fx.putPart(1, e, 0)
+	edge := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, edge, 0)
 	fx.now = fx.now.Add(time.Minute)
-	e.lastSeen = fx.now
+	edge.lastSeenAt = fx.now
 	fx.assigner.tick(fx.now)
 	b := fx.assigner.nextBatch(fx.now)
 	if len(b.uploadDrops) != 1 {
 		t.Fatalf("batch %+v", b)
 	}
-	fx.putPart(1, e, 1) // committed before the drop
+	fx.putPart(1, edge, 1) // committed before the drop
 	fx.assigner.onBatchCommitted(b, fx.commit(b.commands...), fx.now)
 	fx.wantUploads(1)
-	fx.advanceInSteps(time.Minute, e)
+	fx.advanceInSteps(time.Minute, edge)
 	fx.wantUploads(0)
 }
 
 func TestFailedUploadDropIsRetried(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 1)
-	fx.putPart(1, e, 0)
+	edge := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, edge, 0)
 	fx.now = fx.now.Add(time.Minute)
-	e.lastSeen = fx.now
+	edge.lastSeenAt = fx.now
 	fx.assigner.tick(fx.now)
 	fx.assigner.onBatchFailed(fx.assigner.nextBatch(fx.now))
 	fx.proposeUntilIdle()
@@ -108,8 +108,8 @@ func TestFailedUploadDropIsRetried(t *testing.T) {
 func TestUploadsAreDroppedWithTheirSession(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	e := fx.connectEdge("edge-0", 1)
-	fx.putPart(1, e, 0)
+	edge := fx.connectEdge("edge-0", 1)
+	fx.putPart(1, edge, 0)
 	fx.advanceInSteps(5 * time.Second) // no heartbeat
 	fx.wantUploads(0)
 	if len(fx.assigner.uploads.byID) != 0 {

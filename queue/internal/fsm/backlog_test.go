@@ -9,56 +9,56 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// Calls are added in order and removed in random order. The backlog must find exactly the calls that a map
-// holds, and release its memory when it is drained.
+// Calls are added in order and removed in random order. The backlog must find exactly the calls that a plain
+// map holds after the same operations, and must release its memory when it is drained.
 func TestBacklogMatchesMapModel(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	b := backlog{index: newTable()}
+	b := backlog{positionByID: newIDTable()}
 	id := func(seq uint64) (id raftcmd.ID) {
 		binary.BigEndian.PutUint64(id[4:], seq)
 		return id
 	}
-	present := map[uint64]bool{}
+	isPresent := map[uint64]bool{}
 	remove := func(seq uint64) {
 		position, ok := b.find(id(seq))
-		if ok != present[seq] {
-			t.Fatalf("call %d: found %t, want %t", seq, ok, present[seq])
+		if ok != isPresent[seq] {
+			t.Fatalf("call %d: found %t, want %t", seq, ok, isPresent[seq])
 		}
 		if ok {
-			if p := b.remove(position); p.seq != seq || p.id != id(seq) {
-				t.Fatalf("removed %+v, want %d", p, seq)
+			if compact := b.remove(position); compact.seq != seq || compact.id != id(seq) {
+				t.Fatalf("removed %+v, want %d", compact, seq)
 			}
-			delete(present, seq)
+			delete(isPresent, seq)
 		}
 	}
 	seq := uint64(0)
 	for range 3 { // fill, then drain
 		for range 40_000 {
 			seq++
-			b.add(compactCall{id: id(seq), seq: seq, size: uint32(seq)})
-			present[seq] = true
+			b.add(compactCall{id: id(seq), seq: seq, sizeAndExternalBit: uint32(seq)})
+			isPresent[seq] = true
 			if random.IntN(3) == 0 {
 				remove(1 + random.Uint64N(seq+10))
 			}
 		}
-		last, n := uint64(0), 0
-		for p := range b.all() {
-			if p.seq <= last || !present[p.seq] {
-				t.Fatalf("%d after %d", p.seq, last)
+		lastSeq, iteratedCount := uint64(0), 0
+		for compact := range b.all() {
+			if compact.seq <= lastSeq || !isPresent[compact.seq] {
+				t.Fatalf("%d after %d", compact.seq, lastSeq)
 			}
-			last = p.seq
-			n++
+			lastSeq = compact.seq
+			iteratedCount++
 		}
-		if n != len(present) || b.size != n {
-			t.Fatalf("iterated %d calls, size is %d, want %d", n, b.size, len(present))
+		if iteratedCount != len(isPresent) || b.callCount != iteratedCount {
+			t.Fatalf("iterated %d calls, size is %d, want %d", iteratedCount, b.callCount, len(isPresent))
 		}
-		for s := range present {
+		for s := range isPresent {
 			remove(s)
 		}
-		if b.approxBytes() > 64<<10 || b.size != 0 {
-			t.Fatalf("%d bytes for %d calls", b.approxBytes(), b.size)
+		if b.approxBytes() > 64<<10 || b.callCount != 0 {
+			t.Fatalf("%d bytes for %d calls", b.approxBytes(), b.callCount)
 		}
 	}
 }
@@ -77,36 +77,39 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 		return m
 	}
 	m := machineWithCalls("payload", "a", "b", "a")
-	var want uint64
-	if err := m.forEachRecord(func(o Op) error { want += recordHash(o.Bucket, o.Key, o.Value); return nil }); err != nil {
+	var wantHash uint64
+	if err := m.forEachRecord(func(o Op) error {
+		wantHash += recordHash(o.Bucket, o.Key, o.Value)
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
-	if m.Hash() != want {
-		t.Fatalf("hash is %x, sum of record hashes is %x", m.Hash(), want)
+	if m.Hash() != wantHash {
+		t.Fatalf("hash is %x, sum of record hashes is %x", m.Hash(), wantHash)
 	}
-	seen := map[uint64]int{m.Hash(): -1}
+	stateByHash := map[uint64]int{m.Hash(): -1}
 	for i, other := range []*Machine{
 		New(), machineWithCalls("pbyload", "a", "b", "a"), machineWithCalls("payload", "b", "a", "a"),
 		machineWithCalls("payload", "a", "b"),
 		machineWithCalls("payload", "a", "b", "a", "a"),
 	} {
-		if previous, ok := seen[other.Hash()]; ok {
-			t.Fatalf("states %d and %d have the same hash", i, previous)
+		if previousState, ok := stateByHash[other.Hash()]; ok {
+			t.Fatalf("states %d and %d have the same hash", i, previousState)
 		}
-		seen[other.Hash()] = i
+		stateByHash[other.Hash()] = i
 	}
 	key := numberKey(7)
 	for length := range 40 {
 		value := make([]byte, length)
-		base := recordHash(BucketCall, key, value)
+		baseHash := recordHash(BucketCall, key, value)
 		for bit := range length * 8 {
 			value[bit/8] ^= 1 << (bit % 8)
-			if recordHash(BucketCall, key, value) == base {
+			if recordHash(BucketCall, key, value) == baseHash {
 				t.Fatalf("bit %d of %d bytes changes nothing", bit, length)
 			}
 			value[bit/8] ^= 1 << (bit % 8)
 		}
-		if recordHash(BucketCall, key, append(value, 0)) == base || recordHash(BucketLock, key, value) == base {
+		if recordHash(BucketCall, key, append(value, 0)) == baseHash || recordHash(BucketLock, key, value) == baseHash {
 			t.Fatal("length or bucket changes nothing")
 		}
 	}
@@ -115,8 +118,8 @@ func TestStateHashIsSumOfRecordHashes(t *testing.T) {
 // approxBytes returns the approximate memory usage of the backlog.
 func (b *backlog) approxBytes() int {
 	slots := 0
-	for i := range b.index.shards {
-		slots += len(b.index.shards[i].slots)
+	for i := range b.positionByID.shards {
+		slots += len(b.positionByID.shards[i].slots)
 	}
 	return len(b.chunkOrder)*chunkSize*40 + slots*8
 }

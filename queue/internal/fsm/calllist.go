@@ -5,7 +5,7 @@ import "iter"
 // callList is an intrusive doubly linked list of calls. The zero value is an empty list.
 type callList struct {
 	first, last *call
-	size        int
+	length      int
 }
 
 func (l *callList) push(c *call) {
@@ -16,7 +16,7 @@ func (l *callList) push(c *call) {
 		l.last.next = c
 	}
 	l.last = c
-	l.size++
+	l.length++
 }
 
 func (l *callList) remove(c *call) {
@@ -31,7 +31,7 @@ func (l *callList) remove(c *call) {
 		c.next.previous = c.previous
 	}
 	c.previous, c.next = nil, nil
-	l.size--
+	l.length--
 }
 
 func (l *callList) all() iter.Seq[Call] {

@@ -11,106 +11,110 @@ import (
 // overflow.
 const maxRetentionMs = 100 * 365 * 24 * 3600 * 1000
 
-// maxErrorText is the number of bytes of an attempt's error message that are stored.
-const maxErrorText = 500
+// maxErrorBytes is the number of bytes of an attempt's error message that are stored.
+const maxErrorBytes = 500
 
-func (a *applier) acceptCall(c raftcmd.Accept) Result {
-	if a.hasCall(c.ID) {
-		return Result{Repeated: true, ID: c.ID}
+func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
+	if a.hasCall(cmd.ID) {
+		return Result{Repeated: true, ID: cmd.ID}
 	}
-	if c.Function == "" {
+	if cmd.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
 	}
-	body, rejection := a.uploadFor(c)
-	if rejection != nil && !a.IsDuplicate(c) { // a duplicate of a known key needs no upload
+	bodyUpload, rejection := a.uploadFor(cmd)
+	if rejection != nil && !a.IsDuplicate(cmd) { // a duplicate is reported as such even if its upload is gone
 		return *rejection
 	}
-	if c.Key != "" {
-		if keyResult := a.claimKey(c); keyResult != nil {
-			if keyResult.Repeated && body != nil {
-				a.dropUpload(body)
+	if cmd.Key != "" {
+		if keyResult := a.claimKey(cmd); keyResult != nil {
+			if keyResult.Repeated && bodyUpload != nil {
+				a.dropUpload(bodyUpload)
 			}
 			return *keyResult
 		}
 	}
-	a.Machine.seq++
-	added := a.allocCall()
-	added.id = c.ID
-	added.seq = a.seq
-	added.function = a.internFunction(c.Function)
-	added.enqueuedMs = a.nowMs
-	added.size = uint32(len(c.Payload))
-	added.external = c.External
-	a.calls[c.ID] = added
-	a.unfinished.push(added)
-	added.function.counters.Accepted++
-	payload := c.Payload
+	a.Machine.lastSeq++
+	newCall := a.allocCall()
+	newCall.id = cmd.ID
+	newCall.seq = a.lastSeq
+	newCall.function = a.internFunction(cmd.Function)
+	newCall.enqueuedAtMs = a.nowMs
+	newCall.payloadSize = uint32(len(cmd.Payload))
+	newCall.isExternal = cmd.External
+	a.calls[cmd.ID] = newCall
+	a.unfinishedCalls.push(newCall)
+	newCall.function.counters.Accepted++
+	payload := cmd.Payload
 	if payload == nil {
 		payload = []byte{} // a nil value would delete the key
 	}
-	a.putRecord(BucketPayload, a.arenaNumberKey(added.seq), payload)
-	if c.PayloadOffset != 0 {
-		a.ops[len(a.ops)-1].Source = Source{Index: a.index, Offset: c.PayloadOffset}
+	a.putRecord(BucketPayload, a.arenaNumberKey(newCall.seq), payload)
+	if cmd.PayloadOffset != 0 {
+		a.ops[len(a.ops)-1].Source = Source{Index: a.entryIndex, Offset: cmd.PayloadOffset}
 	}
-	if c.ExpireUnixMs != 0 || c.KeepResultMs != 0 || body != nil {
-		added.extras = &callExtras{expiresAtMs: c.ExpireUnixMs, retentionMs: c.KeepResultMs}
+	if cmd.ExpireUnixMs != 0 || cmd.KeepResultMs != 0 || bodyUpload != nil {
+		newCall.extras = &callExtras{expiresAtMs: cmd.ExpireUnixMs, responseRetentionMs: cmd.KeepResultMs}
 	}
-	if body != nil {
-		added.extras.body = &Body{
-			Seq: body.seq, Parts: body.parts, PartSize: body.partSize, Size: body.size, Checksum: c.Body.Checksum,
+	if bodyUpload != nil {
+		newCall.extras.uploadedBody = &Body{
+			Seq: bodyUpload.seq, Parts: bodyUpload.partCount, PartSize: bodyUpload.partSize, Size: bodyUpload.size,
+			Checksum: cmd.Body.Checksum,
 		}
-		a.removeUploadRecord(body)
+		a.removeUploadRecord(bodyUpload)
 	}
-	a.Machine.chargeRequest(added)
-	if c.NotBeforeUnixMs > a.nowMs {
-		added.nextAttemptMs = c.NotBeforeUnixMs
-		a.setCallState(added, Waiting)
+	a.Machine.addRequestUsage(newCall)
+	if cmd.NotBeforeUnixMs > a.nowMs {
+		newCall.nextAttemptAtMs = cmd.NotBeforeUnixMs
+		a.setCallState(newCall, Waiting)
 	} else {
-		a.setCallState(added, Queued)
+		a.setCallState(newCall, Queued)
 	}
-	return Result{ID: c.ID}
+	return Result{ID: cmd.ID}
 }
 
-func (a *applier) grantAttempt(c raftcmd.Grant) Result {
-	granted, ok := a.findForUpdate(c.ID)
+// grantAttempt starts an attempt to deliver a call. The entry's log index becomes the attempt's fence, the
+// fencing token that the Finish command must present.
+func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
+	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if granted.state != Queued && granted.state != Waiting {
+	if target.state != Queued && target.state != Waiting {
 		return Result{Code: Conflict, Detail: "call is neither queued nor waiting"}
 	}
-	if !a.isSessionLive(c.Session) {
+	if !a.isSessionLive(cmd.Session) {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
-	granted.attempt = &attempt{
-		session: c.Session, fence: a.index, replica: c.Replica, previousState: granted.state,
-		previousStartMs: granted.startedMs,
+	target.attempt = &attempt{
+		sessionID: cmd.Session, fence: a.entryIndex, replica: cmd.Replica, previousState: target.state,
+		previousStartedAtMs: target.startedAtMs,
 	}
-	granted.attempts++
-	granted.maxAttempts = c.MaxAttempts
-	granted.startedMs = a.nowMs
-	a.setCallState(granted, Running)
-	return Result{Index: a.index}
+	target.attemptCount++
+	target.maxAttempts = cmd.MaxAttempts
+	target.startedAtMs = a.nowMs
+	a.setCallState(target, Running)
+	return Result{Index: a.entryIndex}
 }
 
-func (a *applier) finishAttempt(c raftcmd.Finish) Result {
-	target, ok := a.findForUpdate(c.ID)
+func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
+	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if target.attempt == nil || target.attempt.fence != c.Fence {
+	if target.attempt == nil || target.attempt.fence != cmd.Fence {
 		return Result{Code: Stale, Detail: "the call has moved on"}
 	}
-	switch c.Outcome {
+	switch cmd.Outcome {
+	// The request was never sent, so undo the grant without counting the attempt.
 	case raftcmd.OutcomeReleased:
 		if target.state != Running {
 			return Result{Code: Conflict, Detail: "a call that awaits its callback was sent"}
 		}
-		target.attempts--
-		target.startedMs = target.attempt.previousStartMs
-		from := target.attempt.previousState
+		target.attemptCount--
+		target.startedAtMs = target.attempt.previousStartedAtMs
+		previousState := target.attempt.previousState
 		target.attempt = nil
-		a.setCallState(target, from)
+		a.setCallState(target, previousState)
 		return Result{}
 	case raftcmd.OutcomeAwaiting:
 		if target.state == Awaiting {
@@ -121,22 +125,22 @@ func (a *applier) finishAttempt(c raftcmd.Finish) Result {
 		return Result{Code: Invalid, Detail: "unknown outcome"}
 	}
 
-	target.lastStatus = c.Status
-	target.lastError = truncateError(c.Error)
-	if len(c.Response) > 0 {
-		a.retainResponse(target, c.Response)
+	target.lastStatus = cmd.Status
+	target.lastError = truncateError(cmd.Error)
+	if len(cmd.Response) > 0 {
+		a.retainResponse(target, cmd.Response)
 	}
-	switch c.Outcome {
+	switch cmd.Outcome {
 	case raftcmd.OutcomeAwaiting:
-		target.attempt.session = 0
+		target.attempt.sessionID = 0
 		a.setCallState(target, Awaiting)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
-		if c.Outcome == raftcmd.OutcomePostponed {
-			target.attempts--
+		if cmd.Outcome == raftcmd.OutcomePostponed {
+			target.attemptCount--
 		}
 		a.dropResponse(target)
 		target.attempt = nil
-		target.nextAttemptMs = c.NextAttemptUnixMs
+		target.nextAttemptAtMs = cmd.NextAttemptUnixMs
 		a.setCallState(target, Waiting)
 	case raftcmd.OutcomeSucceeded:
 		a.finishCall(target, Succeeded)
@@ -146,93 +150,93 @@ func (a *applier) finishAttempt(c raftcmd.Finish) Result {
 	return Result{}
 }
 
-func (a *applier) cancelCall(c raftcmd.Cancel) Result {
-	cancelled, ok := a.findForUpdate(c.ID)
+func (a *applier) cancelCall(cmd raftcmd.Cancel) Result {
+	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if cancelled.state != Queued && cancelled.state != Waiting {
+	if target.state != Queued && target.state != Waiting {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
-	a.finishCall(cancelled, Cancelled)
+	a.finishCall(target, Cancelled)
 	return Result{}
 }
 
-func (a *applier) expireCall(c raftcmd.Expire) Result {
-	expired, ok := a.findForUpdate(c.ID)
+func (a *applier) expireCall(cmd raftcmd.Expire) Result {
+	target, ok := a.findForUpdate(cmd.ID)
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if expired.state != Queued && expired.state != Waiting {
+	if target.state != Queued && target.state != Waiting {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
-	expired.lastError = truncateError(c.Error)
-	a.finishCall(expired, Dead)
+	target.lastError = truncateError(cmd.Error)
+	a.finishCall(target, Dead)
 	return Result{}
 }
 
-// finishCall moves a call to a final state. A Dead call keeps its payload and remains a dead letter until it
-// is dropped.
+// finishCall moves a call to a final state. A Dead call, one that failed permanently, keeps its payload and
+// remains a dead letter until it is dropped.
 func (a *applier) finishCall(c *call, state State) {
 	c.attempt = nil
-	c.nextAttemptMs = 0
-	c.finishedMs = a.nowMs
+	c.nextAttemptAtMs = 0
+	c.finishedAtMs = a.nowMs
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
-	a.unfinished.remove(c)
+	a.unfinishedCalls.remove(c)
 	if state != Dead {
 		a.removePayload(c)
 	}
 	if c.extras != nil && c.extras.responseSeq != 0 {
-		c.extras.retainedUntilMs = a.nowMs + int64(min(c.extras.retentionMs, maxRetentionMs))
+		c.extras.responseExpiresAtMs = a.nowMs + int64(min(c.extras.responseRetentionMs, maxRetentionMs))
 	}
 	a.Machine.addToHistory(c, state)
 	a.setCallState(c, state)
 }
 
-// addToHistory adds a finished call to its function's dead letters, to the calls with a retained response, or
-// to the plain list of finished calls.
+// addToHistory adds a finished call to its function's dead letters if it is Dead, to the heap of calls with a
+// retained response if it has such a response, and otherwise to the list of finished calls.
 func (m *Machine) addToHistory(c *call, state State) {
 	switch {
 	case state == Dead:
 		c.function.deadLetters.push(c)
 		m.deadLetterCount++
-	case c.extras != nil && c.extras.retainedUntilMs != 0:
-		m.withResponse.Push(c)
+	case c.extras != nil && c.extras.responseExpiresAtMs != 0:
+		m.callsByResponseExpiry.Push(c)
 	default:
-		m.finished.push(c)
+		m.finishedCalls.push(c)
 	}
 }
 
 // retainResponse stores the function's response under a new sequence number if the caller asked for it to be
 // retained.
 func (a *applier) retainResponse(c *call, response []byte) {
-	if c.extras == nil || c.extras.retentionMs == 0 {
+	if c.extras == nil || c.extras.responseRetentionMs == 0 {
 		return
 	}
 	a.dropResponse(c)
-	a.Machine.seq++
-	c.extras.responseSeq = a.seq
-	a.putRecord(BucketPayload, numberKey(a.seq), response)
-	a.Machine.chargeResponse(c, uint64(len(response)))
+	a.Machine.lastSeq++
+	c.extras.responseSeq = a.lastSeq
+	a.putRecord(BucketPayload, numberKey(a.lastSeq), response)
+	a.Machine.addResponseUsage(c, uint64(len(response)))
 }
 
 func (a *applier) dropResponse(c *call) {
 	if c.extras != nil && c.extras.responseSeq != 0 {
 		a.deleteRecord(BucketPayload, numberKey(c.extras.responseSeq))
-		a.Machine.refundResponse(c)
-		c.extras.responseSeq, c.extras.retainedUntilMs = 0, 0
+		a.Machine.subtractResponseUsage(c)
+		c.extras.responseSeq, c.extras.responseExpiresAtMs = 0, 0
 	}
 }
 
 // setCallState changes the state of a call, updates the counters and the usage, and emits a Change.
 func (a *applier) setCallState(c *call, state State) {
-	from := c.state
+	previousState := c.state
 	c.state = state
-	c.function.counters.countTransition(from, state)
-	a.Machine.updateCallUsage(c, from, state)
+	c.function.counters.countTransition(previousState, state)
+	a.Machine.updateCallUsage(c, previousState, state)
 	a.markDirty(c)
-	a.changes = append(a.changes, Change{Call: c.toCall(), From: from})
+	a.changes = append(a.changes, Change{Call: c.toCall(), PreviousState: previousState})
 }
 
 // countTransition updates the counters for a call that changes state. from is 0 for a new call.
@@ -265,34 +269,35 @@ func (c *Counters) countTransition(from, to State) {
 	}
 }
 
-// toCall returns the exported view of c.
+// toCall returns an exported snapshot of c.
 func (c *call) toCall() Call {
-	e := Call{
-		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attempts, MaxAttempts: c.maxAttempts,
-		EnqueuedUnixMs: c.enqueuedMs, StartedUnixMs: c.startedMs, FinishedUnixMs: c.finishedMs,
-		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.size, FinishOrder: c.finishOrder, External: c.external,
+	snapshot := Call{
+		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attemptCount, MaxAttempts: c.maxAttempts,
+		EnqueuedUnixMs: c.enqueuedAtMs, StartedUnixMs: c.startedAtMs, FinishedUnixMs: c.finishedAtMs,
+		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.payloadSize, FinishOrder: c.finishOrder,
+		External: c.isExternal,
 	}
-	if extra := c.extras; extra != nil {
-		e.ExpireUnixMs = extra.expiresAtMs
-		e.KeepResult = extra.retentionMs > 0
-		e.ResponseSeq = extra.responseSeq
-		e.RetainedUntilMs = extra.retainedUntilMs
-		e.Body = extra.body
+	if extras := c.extras; extras != nil {
+		snapshot.ExpireUnixMs = extras.expiresAtMs
+		snapshot.RetainResponse = extras.responseRetentionMs > 0
+		snapshot.ResponseSeq = extras.responseSeq
+		snapshot.RetainedUntilMs = extras.responseExpiresAtMs
+		snapshot.Body = extras.uploadedBody
 	}
 	if c.state == Waiting {
-		e.NextAttemptUnixMs = c.nextAttemptMs
+		snapshot.NextAttemptUnixMs = c.nextAttemptAtMs
 	}
 	if c.attempt != nil {
-		e.Session, e.Fence, e.Replica = c.attempt.session, c.attempt.fence, c.attempt.replica
+		snapshot.Session, snapshot.Fence, snapshot.Replica = c.attempt.sessionID, c.attempt.fence, c.attempt.replica
 	}
-	return e
+	return snapshot
 }
 
-// truncateError truncates text to maxErrorText bytes at a rune boundary. It returns a copy, so that the
+// truncateError truncates text to maxErrorBytes bytes at a rune boundary. It returns a copy, so that the
 // result does not keep a whole log entry in memory.
 func truncateError(text string) string {
-	if len(text) > maxErrorText {
-		end := maxErrorText
+	if len(text) > maxErrorBytes {
+		end := maxErrorBytes
 		for end > 0 && !utf8.RuneStart(text[end]) {
 			end--
 		}

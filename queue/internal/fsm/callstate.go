@@ -19,34 +19,34 @@ type callState struct {
 	calls             map[raftcmd.ID]*call // all other calls
 	functions         map[string]*function
 	functionsByNumber []*function // indexed by function.number
-	// Each call in calls is also in exactly one of these: unfinished (unordered), finished (in finish order),
-	// withResponse (calls whose response is still retained, by expiry), or its function's deadLetters (in
-	// finish order).
-	unfinished, finished callList
-	withResponse         priority.Heap[*call]
-	deadLetterCount      int // across all functions
+	// Each call in calls is also in exactly one of these: unfinishedCalls (unordered), finishedCalls (in
+	// finish order), callsByResponseExpiry (finished calls whose response is still retained), or its
+	// function's deadLetters (in finish order).
+	unfinishedCalls, finishedCalls callList
+	callsByResponseExpiry          priority.Heap[*call]
+	deadLetterCount                int // across all functions
 
 	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of uploads
 
-	keys          map[keyDigest]keyRecord
-	keysByExpiry  priority.Heap[keyExpiry]
-	secondaryKeys int // number of entries in keys that have isSecondary set
+	idempotencyKeys   map[keyDigest]keyRecord
+	keysByExpiry      priority.Heap[keyExpiry]
+	secondaryKeyCount int // number of idempotencyKeys with keyRecord.isSecondary set
 
-	loadedFinished []*call // used only by Load: finished calls that are not yet in any list
+	loadedFinishedCalls []*call // used only by Load: finished calls that are not yet in any list
 
 	spareCalls []*call // zeroed structs for allocCall
 }
 
 func newCallState() callState {
 	return callState{
-		backlog:      backlog{index: newTable()},
-		calls:        make(map[raftcmd.ID]*call),
-		withResponse: priority.New(responseExpiresBefore),
-		uploads:      make(map[raftcmd.ID]*upload),
-		keys:         make(map[keyDigest]keyRecord),
-		keysByExpiry: priority.New(keyExpiry.expiresBefore),
-		functions:    make(map[string]*function),
+		backlog:               backlog{positionByID: newIDTable()},
+		calls:                 make(map[raftcmd.ID]*call),
+		callsByResponseExpiry: priority.New(responseExpiresBefore),
+		uploads:               make(map[raftcmd.ID]*upload),
+		idempotencyKeys:       make(map[keyDigest]keyRecord),
+		keysByExpiry:          priority.New(keyExpiry.expiresBefore),
+		functions:             make(map[string]*function),
 	}
 }
 
@@ -65,47 +65,47 @@ type function struct {
 type call struct {
 	previous, next *call // neighbors in the callList that holds the call
 
-	function      *function
-	attempt       *attempt
-	extras        *callExtras // nil for most calls
-	lastError     string
-	seq           uint64
-	finishOrder   uint64 // 1 for the first call that finished, and so on; 0 while unfinished
-	enqueuedMs    int64
-	startedMs     int64
-	nextAttemptMs int64
-	finishedMs    int64
-	id            raftcmd.ID
-	attempts      uint32
-	maxAttempts   uint32
-	lastStatus    uint32
-	size          uint32
-	hash          uint64 // hash of the stored record
-	state         State
-	dirty         bool // the record must be written at the end of the entry
-	dropped       bool
-	external      bool // sent by an external caller without an API key
+	function        *function
+	attempt         *attempt
+	extras          *callExtras // nil for most calls
+	lastError       string
+	seq             uint64
+	finishOrder     uint64 // 1 for the first call that finished, and so on; 0 while unfinished
+	enqueuedAtMs    int64
+	startedAtMs     int64
+	nextAttemptAtMs int64
+	finishedAtMs    int64
+	id              raftcmd.ID
+	attemptCount    uint32
+	maxAttempts     uint32
+	lastStatus      uint32 // HTTP status of the latest attempt
+	payloadSize     uint32
+	storedHash      uint64 // hash of the stored record
+	state           State
+	dirty           bool // the record must be written at the end of the entry
+	isDropped       bool // garbage-collected or purged, so the record must not be written again
+	isExternal      bool // sent by an external caller without an API key
 }
 
-// attempt is the additional state of a Running or Awaiting call. The previous state and start time are
-// restored if the attempt is released.
+// attempt is the additional state of a Running or AwaitingCallback call. The previous state and start time
+// are restored if the edge gives the call back without having sent it (raftcmd.OutcomeReleased).
 type attempt struct {
-	session         uint64 // 0 while the call is Awaiting
-	fence           uint64
-	replica         string
-	previousState   State
-	previousStartMs int64 // start of the previous attempt
+	sessionID           uint64 // the delivering edge's session; 0 while AwaitingCallback
+	fence               uint64 // fencing token: the log index of the entry that started the attempt
+	replica             string
+	previousState       State
+	previousStartedAtMs int64 // start of the previous attempt
 }
 
 // callExtras holds the fields that few calls need, to keep call small.
 type callExtras struct {
-	expiresAtMs int64  // no attempt starts after this time; 0 means never
-	retentionMs uint64 // how long to retain the response; 0 if not requested
-	responseSeq uint64 // payload sequence number of the retained response; 0 if none
+	expiresAtMs         int64  // no attempt starts after this time; 0 means never
+	responseRetentionMs uint64 // how long to retain the response; 0 if not requested
+	responseSeq         uint64 // payload sequence number of the retained response; 0 if none
 	// responseSize is in bytes. It is not part of any record; see LoadResponseSizes.
-	responseSize    uint64
-	retainedUntilMs int64 // set when the call finishes with a retained response
-	body            *Body // nil if there is no uploaded body, or it has been removed
+	responseSize        uint64
+	responseExpiresAtMs int64 // set when the call finishes with a retained response
+	uploadedBody        *Body // nil if there is no uploaded body, or it has been removed
 }
 
 func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
@@ -119,7 +119,7 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	case raftcmd.PutPart:
 		return a.putPart(c), true
 	case raftcmd.DropUpload:
-		return a.dropUploadCommand(c), true
+		return a.applyDropUpload(c), true
 	case raftcmd.Cancel:
 		return a.cancelCall(c), true
 	case raftcmd.Expire:
@@ -135,70 +135,70 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 	}
 }
 
-func loadCallRecord(m *Machine, o Op) (handled bool, err error) {
-	switch o.Bucket {
-	case BucketPayload: // payloads are not loaded; the state record holds their hash
+func loadCallRecord(m *Machine, op Op) (handled bool, err error) {
+	switch op.Bucket {
+	case BucketPayload: // payloads stay in the store; only their combined hash is loaded, with the metadata
 		return true, nil
 	case BucketCall:
-		return true, m.loadCall(o)
+		return true, m.loadCall(op)
 	case BucketFunction:
-		return true, decodeCounters(&m.internFunction(string(o.Key)).counters, o.Value)
+		return true, decodeCounters(&m.internFunction(string(op.Key)).counters, op.Value)
 	case BucketUpload:
-		u, err := decodeUpload(o.Key, o.Value)
+		u, err := decodeUpload(op.Key, op.Value)
 		if err != nil {
 			return true, err
 		}
 		m.uploads[u.id] = u
 		m.uploadBytes += u.size
 		return true, nil
-	case BucketKey:
-		digest, k, err := m.decodeKey(o.Key, o.Value)
+	case BucketIdempotencyKey:
+		digest, key, err := m.decodeKey(op.Key, op.Value)
 		if err != nil {
 			return true, err
 		}
-		m.addKey(digest, k)
+		m.addKey(digest, key)
 		return true, nil
 	default:
 		return false, nil
 	}
 }
 
-func (m *Machine) loadCall(o Op) error {
-	c, err := m.decodeCall(o.Key, o.Value)
+func (m *Machine) loadCall(op Op) error {
+	c, err := m.decodeCall(op.Key, op.Value)
 	if err != nil {
 		return err
 	}
-	m.updateCallHash(c, o.Key, o.Value)
+	m.updateCallHash(c, op.Key, op.Value)
 	m.calls[c.id] = c
 	if !c.state.isUnfinished() {
 		if c.state == Dead { // dead letters keep their payload, other finished calls do not
-			m.chargeRequest(c)
+			m.addRequestUsage(c)
 		}
-		m.loadedFinished = append(m.loadedFinished, c)
+		m.loadedFinishedCalls = append(m.loadedFinishedCalls, c)
 		return nil
 	}
 	c.function.counters.countTransition(0, c.state)
 	m.updateCallUsage(c, 0, c.state)
-	m.chargeRequest(c)
-	m.unfinished.push(c)
+	m.addRequestUsage(c)
+	m.unfinishedCalls.push(c)
 	m.moveToBacklog(c)
 	return nil
 }
 
 // rebuildHistory adds the finished calls collected during Load to their lists, in finish order.
 func (m *Machine) rebuildHistory() {
-	slices.SortFunc(m.loadedFinished, func(a, b *call) int { return cmp.Compare(a.finishOrder, b.finishOrder) })
-	for _, c := range m.loadedFinished {
+	slices.SortFunc(m.loadedFinishedCalls, func(a, b *call) int { return cmp.Compare(a.finishOrder, b.finishOrder) })
+	for _, c := range m.loadedFinishedCalls {
 		m.addToHistory(c, c.state)
 	}
-	m.loadedFinished = nil
+	m.loadedFinishedCalls = nil
 }
 
 // flushCalls writes each dirty call and function record once, in the order in which they became dirty.
 func (a *applier) flushCalls() {
 	for _, c := range a.dirtyCalls {
 		c.dirty = false
-		if !c.dropped {
+		if !c.isDropped {
 			key, record := a.arenaNumberKey(c.seq), appendCall(a.allocBytes(estimateCallRecordSize(c)), c)
 			a.putRecord(BucketCall, key, record)
 			a.updateCallHash(c, key, record)

@@ -2,19 +2,21 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// ClockRewinder is implemented by a KindState that stores high-water marks of time. After a leader's clock
-// was ahead, such marks would block the kind until real time caught up with them.
+// ClockRewinder is implemented by the state of a kind (a pluggable state machine) that stores high-water
+// marks of time, such as when a schedule last fired. If a leader's clock was ahead, such marks lie in the
+// future, and would block the kind until real time caught up with them.
 type ClockRewinder interface {
 	// RewindClock is called after the machine's clock was set back from fromUnixMs to e.NowUnixMs(). It must not
 	// move a deadline or shorten a retention, because the new time may be the wrong one.
 	RewindClock(e *Entry, fromUnixMs int64)
 }
 
-// rewindClock sets the machine's clock back, together with the high-water marks that follow it. Deadlines of calls,
-// results, idempotency keys and overrides keep their values, so nothing ends early if the clock jumps forward again.
+// rewindClock sets the machine's clock back, and clamps to it the stored times of past events: function
+// activity and session ends. Deadlines of calls, retained responses, idempotency keys and replica overrides
+// keep their values, so nothing expires early if the clock jumps forward again.
 func (a *applier) rewindClock(c raftcmd.RewindClock) Result {
-	from := a.nowMs
-	if c.ToUnixMs >= from {
+	oldNowMs := a.nowMs
+	if c.ToUnixMs >= oldNowMs {
 		return Result{Repeated: true}
 	}
 	a.Machine.nowMs = c.ToUnixMs
@@ -30,9 +32,9 @@ func (a *applier) rewindClock(c raftcmd.RewindClock) Result {
 			a.putRecord(BucketSession, numberKey(id), encodeSession(s))
 		}
 	}
-	for number, k := range a.kinds {
-		if rewinder, ok := k.state.(ClockRewinder); ok {
-			rewinder.RewindClock(&Entry{applier: a, kind: uint8(number)}, from)
+	for kindNumber, kind := range a.kinds {
+		if rewinder, ok := kind.state.(ClockRewinder); ok {
+			rewinder.RewindClock(&Entry{applier: a, kind: uint8(kindNumber)}, oldNowMs)
 		}
 	}
 	return Result{}

@@ -2,26 +2,26 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// redriveDeadLetters requeues dead letters. Each call keeps its sequence number, and therefore its queue
-// position and its payload.
-func (a *applier) redriveDeadLetters(c raftcmd.Redrive) Result {
-	return a.forEachDeadLetter(c.DeadLetterSelector, func(c *call) {
+// redriveDeadLetters requeues dead letters, the calls that failed permanently. Each call keeps its sequence
+// number, and therefore its queue position and its payload.
+func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
+	return a.forEachDeadLetter(cmd.DeadLetterSelector, func(c *call) {
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
 		a.dropResponse(c)
-		c.attempts, c.maxAttempts, c.startedMs, c.finishedMs, c.finishOrder = 0, 0, 0, 0, 0
+		c.attemptCount, c.maxAttempts, c.startedAtMs, c.finishedAtMs, c.finishOrder = 0, 0, 0, 0, 0
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
-		a.unfinished.push(c)
+		a.unfinishedCalls.push(c)
 		c.function.counters.Redriven++
 		a.setCallState(c, Queued)
 	})
 }
 
 // purgeDeadLetters deletes dead letters before their retention ends. The counters do not change.
-func (a *applier) purgeDeadLetters(c raftcmd.Purge) Result {
-	return a.forEachDeadLetter(c.DeadLetterSelector, a.dropCall)
+func (a *applier) purgeDeadLetters(cmd raftcmd.Purge) Result {
+	return a.forEachDeadLetter(cmd.DeadLetterSelector, a.dropCall)
 }
 
 // forEachDeadLetter calls remove for each selected dead letter. remove must take the call out of its
@@ -39,16 +39,16 @@ func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove 
 		remove(c)
 		return Result{Count: 1}
 	}
-	var r Result
-	var cost int64
+	var result Result
+	var storeOps int64
 	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.MaxFinishOrder; c = f.deadLetters.first {
-		if selector.Limit > 0 && cost >= int64(selector.Limit) {
-			r.More = true
+		if selector.Limit > 0 && storeOps >= int64(selector.Limit) {
+			result.More = true
 			break
 		}
-		cost += c.dropCost()
+		storeOps += c.storeOpsToDrop()
 		remove(c)
-		r.Count++
+		result.Count++
 	}
-	return r
+	return result
 }

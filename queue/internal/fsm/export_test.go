@@ -14,24 +14,24 @@ import (
 func (m *Machine) forEachRecord(yield func(Op) error) error {
 	ops := []Op{}
 	add := func(b Bucket, key, value []byte) { ops = append(ops, Op{Bucket: b, Key: key, Value: value}) }
-	if m.installation != "" {
-		add(BucketMeta, metaKeyInstallation, []byte(m.installation))
+	if m.installationID != "" {
+		add(BucketMeta, metaKeyInstallation, []byte(m.installationID))
 	}
-	add(BucketMeta, metaKeyState, m.encodeState())
-	calls := make([]*call, 0, len(m.calls)+m.backlog.size)
+	add(BucketMeta, metaKeyState, m.encodeMetadata())
+	calls := make([]*call, 0, len(m.calls)+m.backlog.callCount)
 	for _, c := range m.calls {
 		calls = append(calls, c)
 	}
-	for p := range m.backlog.all() {
-		calls = append(calls, m.expandCall(*p))
+	for compact := range m.backlog.all() {
+		calls = append(calls, m.expandCall(*compact))
 	}
 	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
 	for _, c := range calls {
 		add(BucketCall, numberKey(c.seq), encodeCall(c))
 	}
 	for _, name := range sortedKeys(m.functions) {
-		if n := m.functions[name].counters; n != (Counters{}) {
-			add(BucketFunction, []byte(name), encodeCounters(n))
+		if counters := m.functions[name].counters; counters != (Counters{}) {
+			add(BucketFunction, []byte(name), encodeCounters(counters))
 		}
 	}
 	for _, id := range sortedKeys(m.sessions) {
@@ -46,8 +46,8 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 	for _, name := range sortedKeys(m.overrides) {
 		add(BucketOverride, []byte(name), encodeOverride(m.overrides[name]))
 	}
-	for _, digest := range sortedDigests(m.keys) {
-		add(BucketKey, digest[:], m.encodeKey(m.keys[digest]))
+	for _, digest := range sortedDigests(m.idempotencyKeys) {
+		add(BucketIdempotencyKey, digest[:], m.encodeKey(m.idempotencyKeys[digest]))
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(m.uploads), func(a, b raftcmd.ID) int {
 		return bytes.Compare(a[:], b[:])
@@ -75,16 +75,16 @@ func (m *Machine) DeadLetters() iter.Seq[Call] {
 	}
 }
 
-// Finished yields the succeeded and cancelled calls in the history, in finish order, followed by those with a
-// retained response.
+// Finished yields the succeeded and cancelled calls that have not been garbage-collected, in finish order,
+// followed by those with a retained response.
 func (m *Machine) Finished() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
-		for c := range m.finished.all() {
+		for c := range m.finishedCalls.all() {
 			if !yield(c) {
 				return
 			}
 		}
-		for _, c := range m.withResponse.Items() {
+		for _, c := range m.callsByResponseExpiry.Items() {
 			if !yield(c.toCall()) {
 				return
 			}
@@ -93,10 +93,10 @@ func (m *Machine) Finished() iter.Seq[Call] {
 }
 
 func sortedDigests(keys map[keyDigest]keyRecord) []keyDigest {
-	all := make([]keyDigest, 0, len(keys))
+	digests := make([]keyDigest, 0, len(keys))
 	for digest := range keys {
-		all = append(all, digest)
+		digests = append(digests, digest)
 	}
-	slices.SortFunc(all, func(a, b keyDigest) int { return bytes.Compare(a[:], b[:]) })
-	return all
+	slices.SortFunc(digests, func(a, b keyDigest) int { return bytes.Compare(a[:], b[:]) })
+	return digests
 }

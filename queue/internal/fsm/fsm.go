@@ -30,12 +30,13 @@ type Result struct {
 	Code   Code
 	Detail string
 	Index  uint64 // the session ID, lock token or fencing token that was issued; otherwise 0
-	// Repeated reports that the command had already taken effect: the ID or idempotency key of an Accept was
-	// known, the call was already awaiting, the session was already open, or the lock was already held.
-	Repeated bool
-	More     bool       // Forget, Redrive, Purge: the limit was reached, so propose the command again
-	ID       raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
-	Count    uint64     // Redrive, Purge: the number of calls affected
+	// IsDuplicate reports that the command had already taken effect: the ID or idempotency key of an Accept
+	// was known, the call was already awaiting its callback, the session was already open, or the lock was
+	// already held.
+	Repeated/*→IsDuplicate*/ bool
+	More/*→HasMore*/ bool // CollectGarbage, Redrive, Purge: work remains, so propose the command again
+	ID                    raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
+	Count                 uint64     // Redrive, Purge: the number of calls affected
 }
 
 // Bucket identifies a key space in the store.
@@ -43,19 +44,19 @@ type Bucket uint8
 
 // Buckets of the store. Keys are big endian so that they sort.
 const (
-	BucketMeta Bucket = iota // "state": clock and counters; "installation"
+	BucketMeta Bucket = iota // two keys: "state" (clock, sequence numbers) and "installation"
 	BucketCall               // sequence → call record without payload
 	// BucketPayload maps a sequence number to payload bytes. A retained response has its own sequence number.
 	// So does an uploaded body, whose keys end in the part number (see PartKey).
 	BucketPayload
-	BucketFunction // function → Counters
-	BucketSession  // session id → session record
-	BucketLock     // lock → lock record
-	BucketActivity // function → unix ms
-	BucketOverride // function → override record
-	BucketKey      // digest of function and idempotency key → key record
-	BucketUpload   // id → upload record
-	BucketKind     // kind number and key → the kind's record; created with its first record
+	BucketFunction       // function → Counters
+	BucketSession        // session id → session record
+	BucketLock           // lock → lock record
+	BucketActivity       // function → unix ms
+	BucketOverride       // function → replica count set by an operator
+	BucketIdempotencyKey // digest of function and idempotency key → key record
+	BucketUpload         // id → upload record
+	BucketKind           // kind number and key → a record of a Kind; the bucket is created on first use
 
 	NumBuckets = int(BucketKind) + 1 // number of buckets
 )
@@ -66,13 +67,13 @@ type Op struct {
 	Bucket Bucket
 	Key    []byte
 	Value  []byte
-	// Source is set if Value appears verbatim in the log entry.
-	Source Source
+	// LogLocation is set if Value appears verbatim in the log entry.
+	Source/*→LogLocation*/ Source
 }
 
-// Source locates a value in the Raft log, so that the store can refer to it instead of writing it again. The
+// LogLocation locates a value in the Raft log, so that the store can refer to it instead of writing it again. The
 // zero value means that the value is not in the log.
-type Source struct {
+type Source /*→LogLocation*/ struct {
 	Index  uint64 // log index of the entry
 	Offset uint32 // byte offset in the entry's data
 }
@@ -84,8 +85,8 @@ type State uint8
 const (
 	Queued    State = 1 + iota // ready for an attempt
 	Running                    // an edge is making an attempt
-	Awaiting                   // the function responded with 202, and its callback is pending
-	Waiting                    // delayed, or backing off before a retry
+	Awaiting                   /*→AwaitingCallback*/ // the function responded with 202, and its callback is pending
+	Waiting                    /*→Delayed*/          // not due yet: scheduled for later, or backing off before a retry
 	Succeeded                  // final
 	Dead                       // final: failed permanently, and kept as a dead letter
 	Cancelled                  // final
@@ -101,21 +102,22 @@ type Call struct {
 	MaxAttempts       uint32
 	EnqueuedUnixMs    int64
 	StartedUnixMs     int64 // start of the latest attempt
-	NextAttemptUnixMs int64 // set while Waiting
+	NextAttemptUnixMs int64 // set while Delayed
 	ExpireUnixMs      int64 // no attempt starts after this time; 0 means never
 	FinishedUnixMs    int64
 	LastStatus        uint32
 	LastError         string
-	Session           uint64 // set while Running
-	Fence             uint64 // set while Running or Awaiting
-	Replica           string // set while Running or Awaiting
-	Size              uint32 // payload size in bytes, excluding Body
-	Body              *Body  // nil unless the body was uploaded in parts; read-only
-	FinishOrder       uint64 // increases with each call that finishes; 0 while unfinished
-	KeepResult        bool   // the caller asked for the response to be retained
-	ResponseSeq       uint64 // payload sequence number of the retained response; 0 if none
-	RetainedUntilMs   int64  // when the retained response expires; set once the call has finished
-	External          bool   // sent by an external caller without an API key
+	Session           uint64 // ID of the delivering edge's session; set while Running
+	// fencing token of the attempt; set while Running or AwaitingCallback
+	Fence                                           uint64
+	Replica                                         string // set while Running or AwaitingCallback
+	Size/*→PayloadSize*/ uint32                     // payload size in bytes, excluding Body
+	Body                                            *Body  // nil unless the body was uploaded in parts; read-only
+	FinishOrder                                     uint64 // increases with each call that finishes; 0 while unfinished
+	RetainResponse                                  bool   // the caller asked for the response to be retained
+	ResponseSeq                                     uint64 // payload sequence number of the retained response; 0 if none
+	RetainedUntilMs/*→ResponseExpiresUnixMs*/ int64 // when the retained response expires; set once the call has finished
+	External                                        bool // sent by an external caller without an API key
 }
 
 // Topic identifies the type of object that a Change describes.
@@ -136,9 +138,9 @@ const (
 // queues from changes. Only the fields that belong to Topic are set, and they hold the state after the
 // change. Dropping old calls and recording activity produce no Change.
 type Change struct {
-	Topic Topic
-	Call  Call  // TopicCall
-	From  State // TopicCall: the previous state, or 0 for a new call
+	Topic         Topic
+	Call          Call  // TopicCall
+	PreviousState State // TopicCall: the previous state, or 0 for a new call
 
 	Session  *Session    // TopicSession
 	Lock     *Lock       // TopicLock; its Session is 0 if the lock was released
@@ -152,8 +154,8 @@ type Change struct {
 type Session struct {
 	ID          uint64 // log index of the opening entry, or the next free number if that is taken
 	Name        string
-	Incarnation string
-	Kind        uint8 // wire.SessionKind
+	Incarnation string // distinguishes restarts of a process that keeps its name
+	Kind        uint8  // wire.SessionKind
 	Address     string
 	Expired     bool
 	Ended       bool  // set only in a Change: closed, expired or replaced by another incarnation
@@ -171,7 +173,7 @@ type Lock struct {
 type Override struct {
 	Function    string
 	Replicas    int32
-	UntilUnixMs int64
+	UntilUnixMs int64 // when the override expires
 }
 
 // Counters counts the calls of a function. The first five fields are totals that never decrease, even when
@@ -179,8 +181,9 @@ type Override struct {
 //
 // Accepted + Redriven = Succeeded + Dead + Cancelled + Queued + Running + Awaiting + Waiting
 type Counters struct {
-	Accepted, Redriven, Succeeded, Dead, Cancelled uint64
-	Queued, Running, Awaiting, Waiting             uint64
+	Accepted, Redriven, Succeeded, Dead, Cancelled uint64 // Redriven counts dead letters that were requeued
+	// Awaiting counts the calls in state AwaitingCallback, and Waiting those in state Delayed.
+	Queued, Running, Awaiting, Waiting uint64
 }
 
 // Unfinished returns the number of calls that have not reached a final state.

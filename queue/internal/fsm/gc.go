@@ -6,76 +6,77 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// collectGarbage applies a Forget command. The result has More set if the command's limit left work undone.
-func (a *applier) collectGarbage(c raftcmd.Forget) Result {
-	budget := int64(c.Limit)
-	if c.Limit == 0 {
-		budget = math.MaxInt64
+// collectGarbage deletes expired responses, finished calls, dead letters, idempotency keys, sessions and
+// replica overrides. The result has HasMore set if cmd.Limit left work undone.
+func (a *applier) collectGarbage(cmd raftcmd.Forget) Result {
+	remainingWork := int64(cmd.Limit)
+	if cmd.Limit == 0 {
+		remainingWork = math.MaxInt64
 	}
-	for ; budget > 0 && a.hasExpiredResponse(); budget-- {
+	for ; remainingWork > 0 && a.hasExpiredResponse(); remainingWork-- {
 		a.expireResponse()
 	}
-	for ; budget > 0 && a.hasExpiredHistory(c); budget-- {
-		if a.finished.first != nil {
-			a.dropCall(a.finished.first)
+	for ; remainingWork > 0 && a.hasFinishedCallToDrop(cmd); remainingWork-- {
+		if a.finishedCalls.first != nil {
+			a.dropCall(a.finishedCalls.first)
 		} else {
-			a.dropCall(a.withResponse.Top())
+			a.dropCall(a.callsByResponseExpiry.Top())
 		}
 	}
-	for budget > 0 {
-		f := a.functionWithExpiredDeadLetter(c)
+	for remainingWork > 0 {
+		f := a.functionWithExpiredDeadLetter(cmd)
 		if f == nil {
 			break
 		}
-		budget -= f.deadLetters.first.dropCost()
+		remainingWork -= f.deadLetters.first.storeOpsToDrop()
 		a.dropCall(f.deadLetters.first)
 	}
-	for ; budget > 0 && a.hasExpiredKey(); budget-- {
+	for ; remainingWork > 0 && a.hasExpiredKey(); remainingWork-- {
 		a.dropOldestKey()
 	}
-	a.dropExpiredSessions(c)
+	a.dropExpiredSessions(cmd)
 	a.expireOverrides()
 	return Result{
-		More: a.hasExpiredResponse() || a.hasExpiredHistory(c) || a.functionWithExpiredDeadLetter(c) != nil ||
+		More: a.hasExpiredResponse() || a.hasFinishedCallToDrop(cmd) || a.functionWithExpiredDeadLetter(cmd) != nil ||
 			a.hasExpiredKey(),
 	}
 }
 
-// hasExpiredHistory reports whether c requires a finished call to be dropped, because of its age or because
-// there are too many. The oldest finished call is dropped first. If only calls with retained responses
-// remain, the one whose response expires first is dropped.
-func (m *Machine) hasExpiredHistory(c raftcmd.Forget) bool {
-	if c.KeepCount > 0 && uint64(m.finished.size+m.withResponse.Len()) > c.KeepCount {
+// hasFinishedCallToDrop reports whether cmd requires a finished call to be dropped, because of its age or
+// because there are too many. The oldest finished call is dropped first. If only calls with retained
+// responses remain, the one whose response expires first is dropped.
+func (m *Machine) hasFinishedCallToDrop(cmd raftcmd.Forget) bool {
+	if cmd.MaxFinishedCalls > 0 && uint64(m.finishedCalls.length+m.callsByResponseExpiry.Len()) > cmd.MaxFinishedCalls {
 		return true
 	}
-	return m.finished.first != nil && m.finished.first.finishedMs < c.BeforeUnixMs
+	return m.finishedCalls.first != nil && m.finishedCalls.first.finishedAtMs < cmd.BeforeUnixMs
 }
 
-// functionWithExpiredDeadLetter returns the function that has the oldest dead letter that c requires to be
-// dropped, or nil if there is none.
-func (m *Machine) functionWithExpiredDeadLetter(c raftcmd.Forget) *function {
-	var oldest *function
-	// Only leaders of older releases set DeadKeepCount. It drops the oldest dead letters regardless of their
-	// function.
-	tooMany := c.DeadKeepCount > 0 && uint64(m.deadLetterCount) > c.DeadKeepCount
+// functionWithExpiredDeadLetter returns the function that has the oldest of the dead letters that cmd
+// requires to be dropped, or nil if there is none.
+func (m *Machine) functionWithExpiredDeadLetter(cmd raftcmd.Forget) *function {
+	var oldestOwner *function
+	// Only leaders of older releases set MaxDeadLetters, a limit that drops the oldest dead letters
+	// regardless of their function.
+	exceedsTotalLimit := cmd.MaxDeadLetters > 0 && uint64(m.deadLetterCount) > cmd.MaxDeadLetters
 	// Finish orders are unique, so the map's iteration order does not affect the result.
 	for _, f := range m.functions {
-		if first := f.deadLetters.first; first != nil && (tooMany || first.finishedMs < c.DeadBeforeUnixMs) &&
-			(oldest == nil || first.finishOrder < oldest.deadLetters.first.finishOrder) {
-			oldest = f
+		if first := f.deadLetters.first; first != nil && (exceedsTotalLimit || first.finishedAtMs < cmd.DeadBeforeUnixMs) &&
+			(oldestOwner == nil || first.finishOrder < oldestOwner.deadLetters.first.finishOrder) {
+			oldestOwner = f
 		}
 	}
-	return oldest
+	return oldestOwner
 }
 
 func (m *Machine) hasExpiredResponse() bool {
-	return m.withResponse.Len() > 0 && m.withResponse.Top().extras.retainedUntilMs <= m.nowMs
+	return m.callsByResponseExpiry.Len() > 0 && m.callsByResponseExpiry.Top().extras.responseExpiresAtMs <= m.nowMs
 }
 
 // expireResponse removes the retained response that expires first, and moves its call to the list of finished
 // calls.
 func (a *applier) expireResponse() {
-	c := a.withResponse.Pop()
+	c := a.callsByResponseExpiry.Pop()
 	a.dropResponse(c)
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
@@ -83,30 +84,30 @@ func (a *applier) expireResponse() {
 	a.markDirty(c)
 }
 
-// dropCall deletes a finished call. c must be a dead letter, the first call in finished, or the top of
-// withResponse.
+// dropCall deletes a finished call. c must be a dead letter, the first call in finishedCalls, or the top of
+// callsByResponseExpiry.
 func (a *applier) dropCall(c *call) {
 	switch {
 	case c.state == Dead:
 		c.function.deadLetters.remove(c)
 		a.Machine.deadLetterCount--
 		a.removePayload(c)
-	case c.extras != nil && c.extras.retainedUntilMs != 0:
-		a.withResponse.Pop()
+	case c.extras != nil && c.extras.responseExpiresAtMs != 0:
+		a.callsByResponseExpiry.Pop()
 	default:
-		a.finished.remove(c)
+		a.finishedCalls.remove(c)
 	}
 	a.dropResponse(c)
 	delete(a.calls, c.id)
 	a.updateCallHash(c, nil, nil)
-	c.dropped = true
+	c.isDropped = true
 	a.deleteRecord(BucketCall, numberKey(c.seq))
 }
 
 // responseExpiresBefore orders calls by the expiry of their retained responses.
 func responseExpiresBefore(a, b *call) bool {
-	if a.extras.retainedUntilMs != b.extras.retainedUntilMs {
-		return a.extras.retainedUntilMs < b.extras.retainedUntilMs
+	if a.extras.responseExpiresAtMs != b.extras.responseExpiresAtMs {
+		return a.extras.responseExpiresAtMs < b.extras.responseExpiresAtMs
 	}
 	return a.seq < b.seq
 }

@@ -54,14 +54,15 @@ type generator struct {
 	omitCaller bool
 }
 
-func (g *generator) randomBatch(now int64) raftcmd.Batch {
-	b := raftcmd.Batch{NowUnixMs: now + int64(g.IntN(2000)) - 500}
+func (g *generator) randomBatch(nowMs int64) raftcmd.Batch {
+	b := raftcmd.Batch{NowUnixMs: nowMs + int64(g.IntN(2000)) - 500}
 	for range 1 + g.IntN(12) {
-		b.Commands = append(b.Commands, g.randomCommand(now))
+		b.Commands = append(b.Commands, g.randomCommand(nowMs))
 	}
 	return b
 }
 
+// recentID returns one of the 60 most recently generated call IDs.
 func (g *generator) recentID() (id raftcmd.ID) {
 	n := g.lastID - min(g.lastID, uint64(g.IntN(60)))
 	binary.BigEndian.PutUint64(id[:], n)
@@ -71,40 +72,41 @@ func (g *generator) recentID() (id raftcmd.ID) {
 func (g *generator) randomSession() uint64 {
 	sessions := g.machine.Sessions()
 	if len(sessions) == 0 || g.IntN(10) == 0 {
-		return g.machine.applied - min(g.machine.applied, uint64(g.IntN(20)))
+		return g.machine.appliedIndex - min(g.machine.appliedIndex, uint64(g.IntN(20)))
 	}
 	return sessions[g.IntN(len(sessions))].ID
 }
 
-func (g *generator) randomName(prefix string, n int) string {
-	return prefix + string(rune('a'+g.IntN(n)))
+// randomName returns prefix followed by one of the first choices letters of the alphabet.
+func (g *generator) randomName(prefix string, choices int) string {
+	return prefix + string(rune('a'+g.IntN(choices)))
 }
 
-func (g *generator) randomCommand(now int64) raftcmd.Command {
-	switch p := g.IntN(112); {
-	case p >= 101:
+func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
+	switch roll := g.IntN(112); {
+	case roll >= 101:
 		return g.randomUploadCommand()
-	case p < 30:
+	case roll < 30:
 		if g.IntN(5) > 0 {
 			g.lastID++
 		}
 		payload := make([]byte, g.IntN(40))
 		return g.withRandomCaller(raftcmd.Accept{
-			ID: g.recentID(), Function: g.randomName("f-", 3), Payload: payload, AcceptOptions: g.randomOptions(now),
+			ID: g.recentID(), Function: g.randomName("f-", 3), Payload: payload, AcceptOptions: g.randomOptions(nowMs),
 		})
-	case p < 55:
+	case roll < 55:
 		return raftcmd.Grant{
 			ID: g.recentID(), Session: g.randomSession(), Replica: g.randomName("r-", 3), MaxAttempts: uint32(g.IntN(4)),
 		}
-	case p < 80:
+	case roll < 80:
 		f := raftcmd.Finish{
 			ID: g.recentID(), Outcome: raftcmd.Outcome(g.IntN(8)), Status: uint32(g.IntN(600)),
-			NextAttemptUnixMs: now + int64(g.IntN(5000)),
+			NextAttemptUnixMs: nowMs + int64(g.IntN(5000)),
 		}
 		if c, ok := g.machine.Call(f.ID); ok && g.IntN(4) > 0 {
 			f.Fence = c.Fence
 		} else {
-			f.Fence = uint64(g.IntN(int(g.machine.applied + 2)))
+			f.Fence = uint64(g.IntN(int(g.machine.appliedIndex + 2)))
 		}
 		if g.IntN(3) == 0 {
 			f.Error = string(bytes.Repeat([]byte("é"), g.IntN(400)))
@@ -113,37 +115,37 @@ func (g *generator) randomCommand(now int64) raftcmd.Command {
 			f.Response = make([]byte, g.IntN(30))
 		}
 		return f
-	case p < 82:
+	case roll < 82:
 		return raftcmd.Cancel{ID: g.recentID()}
-	case p < 83:
+	case roll < 83:
 		return raftcmd.Expire{ID: g.recentID(), Error: "expired"}
-	case p < 84:
+	case roll < 84:
 		return raftcmd.Redrive{DeadLetterSelector: g.randomDeadLetterSelector()}
-	case p < 85:
+	case roll < 85:
 		return raftcmd.Purge{DeadLetterSelector: g.randomDeadLetterSelector()}
-	case p < 87:
+	case roll < 87:
 		return raftcmd.OpenSession{
 			Name: g.randomName("s-", 4), Incarnation: g.randomName("i-", 2), Kind: uint8(1 + g.IntN(2)),
 		}
-	case p < 89:
+	case roll < 89:
 		return raftcmd.EndSession{Session: g.randomSession(), Expired: g.IntN(2) == 0}
-	case p < 91:
+	case roll < 91:
 		return raftcmd.AcquireLock{Lock: g.randomName("l-", 2), Session: g.randomSession()}
-	case p < 92:
+	case roll < 92:
 		return raftcmd.ReleaseLock{Lock: g.randomName("l-", 2), Session: g.randomSession()}
-	case p < 94:
+	case roll < 94:
 		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{
-			{Function: g.randomName("f-", 3), AtUnixMs: now - int64(g.IntN(3000))},
-			{Function: g.randomName("f-", 5), AtUnixMs: now},
+			{Function: g.randomName("f-", 3), AtUnixMs: nowMs - int64(g.IntN(3000))},
+			{Function: g.randomName("f-", 5), AtUnixMs: nowMs},
 		}}
-	case p < 96:
+	case roll < 96:
 		return raftcmd.SetOverride{
-			Function: g.randomName("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: now + int64(g.IntN(4000)),
+			Function: g.randomName("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: nowMs + int64(g.IntN(4000)),
 		}
-	case p < 99:
+	case roll < 99:
 		return raftcmd.Forget{
-			BeforeUnixMs: now - int64(g.IntN(20000)), DeadBeforeUnixMs: now - int64(g.IntN(40000)),
-			KeepCount: uint64(g.IntN(20)), DeadKeepCount: uint64(g.IntN(40)), Limit: uint32(g.IntN(10)),
+			BeforeUnixMs: nowMs - int64(g.IntN(20000)), DeadBeforeUnixMs: nowMs - int64(g.IntN(40000)),
+			MaxFinishedCalls: uint64(g.IntN(20)), MaxDeadLetters: uint64(g.IntN(40)), Limit: uint32(g.IntN(10)),
 		}
 	default:
 		return raftcmd.SetInstallation{ID: g.randomName("x-", 2)}
@@ -167,9 +169,9 @@ func (g *generator) randomUploadCommand() raftcmd.Command {
 	u := uploads[g.IntN(len(uploads))]
 	switch g.IntN(8) {
 	case 0:
-		return raftcmd.DropUpload{ID: u.ID, Index: u.Index * uint64(g.IntN(2))}
+		return raftcmd.DropUpload{ID: u.ID, LastPartIndex: u.LastPartIndex * uint64(g.IntN(2))}
 	case 1:
-		return raftcmd.DropUpload{ID: g.recentID(), Index: g.machine.applied}
+		return raftcmd.DropUpload{ID: g.recentID(), LastPartIndex: g.machine.appliedIndex}
 	case 2, 3:
 		return g.withRandomCaller(raftcmd.Accept{
 			ID: u.ID, Function: g.randomName("f-", 3), Payload: []byte("head"), AcceptOptions: g.randomOptions(1_000_000),
@@ -196,30 +198,30 @@ func (g *generator) withRandomCaller(a raftcmd.Accept) raftcmd.Accept {
 	return a
 }
 
-func (g *generator) randomOptions(now int64) (o raftcmd.AcceptOptions) {
+func (g *generator) randomOptions(nowMs int64) (o raftcmd.AcceptOptions) {
 	if g.IntN(4) == 0 {
-		o.NotBeforeUnixMs = now + int64(g.IntN(4000)) - 1000
+		o.NotBeforeUnixMs = nowMs + int64(g.IntN(4000)) - 1000
 	}
 	if g.IntN(4) == 0 {
-		o.ExpireUnixMs = now + int64(g.IntN(4000))
+		o.ExpireUnixMs = nowMs + int64(g.IntN(4000))
 	}
 	if g.IntN(2) == 0 {
 		o.KeepResultMs = uint64(g.IntN(8000))
 	}
 	if g.IntN(3) == 0 {
 		o.Key, o.RequestHash = g.randomName("k-", 10), raftcmd.Hash{byte(g.IntN(4))}
-		o.KeyUntilUnixMs, o.MaxKeys = now+int64(g.IntN(6000)), uint64(g.IntN(15))
+		o.KeyUntilUnixMs, o.MaxKeys = nowMs+int64(g.IntN(6000)), uint64(g.IntN(15))
 	}
 	return o
 }
 
 func (g *generator) randomDeadLetterSelector() raftcmd.DeadLetterSelector {
-	d := raftcmd.DeadLetterSelector{Function: g.randomName("f-", 3)}
+	selector := raftcmd.DeadLetterSelector{Function: g.randomName("f-", 3)}
 	if g.IntN(2) == 0 {
-		d.ID = g.recentID()
+		selector.ID = g.recentID()
 	} else {
-		d.MaxFinishOrder = g.machine.lastFinishOrder - min(g.machine.lastFinishOrder, uint64(g.IntN(3)))
-		d.Limit = uint32(g.IntN(4))
+		selector.MaxFinishOrder = g.machine.lastFinishOrder - min(g.machine.lastFinishOrder, uint64(g.IntN(3)))
+		selector.Limit = uint32(g.IntN(4))
 	}
-	return d
+	return selector
 }

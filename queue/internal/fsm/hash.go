@@ -7,75 +7,79 @@ import (
 
 // The hash of the state is the sum of the hashes of its records, so the order of records does not matter.
 // Each operation subtracts the hash of the old record and adds that of the new one. Payloads are not kept in
-// memory, so their hashes cannot be subtracted. Instead, the state record holds the sum of the hashes of all
-// payloads ever stored.
+// memory, so their hashes cannot be subtracted. Instead, the machine's metadata record (metaKeyState) holds
+// the sum of the hashes of all payloads ever stored.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // recordHashMap holds the current hash of each record by recordHashKey. It omits calls, idempotency keys and
-// the records of kinds that set TracksRecords.
+// the records of those pluggable state machines (see Kind) that set SuppliesRemovedValues, whose old hashes
+// can be recomputed on removal.
 type recordHashMap map[string]uint64
 
-func recordHashKey(b Bucket, key []byte) string { return string(append([]byte{byte(b)}, key...)) }
+func recordHashKey(bucket Bucket, key []byte) string {
+	return string(append([]byte{byte(bucket)}, key...))
+}
 
 // Hash returns a hash of the whole state except the applied index. It is equal on all nodes that have applied
 // the same commands.
 func (m *Machine) Hash() uint64 {
-	return m.hash + recordHash(BucketMeta, metaKeyState, m.encodeState())
+	return m.recordHashSum + recordHash(BucketMeta, metaKeyState, m.encodeMetadata())
 }
 
 // updateHash updates the state hash for a write, or for a deletion if value is nil. Calls and idempotency
 // keys are handled by updateCallHash and updateKeyHash instead.
-func (m *Machine) updateHash(b Bucket, key, value []byte) {
-	if b == BucketPayload && value != nil {
+func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
+	if bucket == BucketPayload && value != nil {
 		sum := binary.BigEndian.AppendUint32(nil, crc32.Checksum(value, castagnoli))
-		m.payloadHash += recordHash(b, key, sum)
+		m.payloadHashSum += recordHash(bucket, key, sum)
 	}
-	if b == BucketPayload || b == BucketCall || b == BucketKey || b == BucketMeta && string(key) == string(metaKeyState) {
+	if bucket == BucketPayload || bucket == BucketCall || bucket == BucketIdempotencyKey ||
+		bucket == BucketMeta && string(key) == string(metaKeyState) {
 		return
 	}
-	if b == BucketKind && len(key) > 0 && m.kindByNumber(key[0]).tracksRecords {
+	if bucket == BucketKind && len(key) > 0 && m.kindByNumber(key[0]).suppliesRemovedValues {
 		if value != nil { // Entry.Remove has already subtracted the hash of a deleted record
-			m.hash += recordHash(b, key, value)
+			m.recordHashSum += recordHash(bucket, key, value)
 		}
 		return
 	}
-	k := recordHashKey(b, key)
-	m.hash -= m.recordHashes[k]
+	mapKey := recordHashKey(bucket, key)
+	m.recordHashSum -= m.recordHashes[mapKey]
 	if value == nil {
-		delete(m.recordHashes, k)
+		delete(m.recordHashes, mapKey)
 		return
 	}
-	h := recordHash(b, key, value)
-	m.recordHashes[k] = h
-	m.hash += h
+	h := recordHash(bucket, key, value)
+	m.recordHashes[mapKey] = h
+	m.recordHashSum += h
 }
 
 // updateKeyHash updates the state hash for an idempotency key that is added or removed. It recomputes the
 // record's hash to avoid keeping a million hashes in memory.
-func (m *Machine) updateKeyHash(digest keyDigest, k keyRecord, removed bool) {
-	h := recordHash(BucketKey, digest[:], m.encodeKey(k))
-	if removed {
+func (m *Machine) updateKeyHash(digest keyDigest, record keyRecord, isRemoved bool) {
+	h := recordHash(BucketIdempotencyKey, digest[:], m.encodeKey(record))
+	if isRemoved {
 		h = -h
 	}
-	m.hash += h
+	m.recordHashSum += h
 }
 
 // updateCallHash updates the state hash for a call. record is nil if the call is being dropped.
 func (m *Machine) updateCallHash(c *call, key, record []byte) {
-	m.hash -= c.hash
-	c.hash = 0
+	m.recordHashSum -= c.storedHash
+	c.storedHash = 0
 	if record != nil {
-		c.hash = recordHash(BucketCall, key, record)
+		c.storedHash = recordHash(BucketCall, key, record)
 	}
-	m.hash += c.hash
+	m.recordHashSum += c.storedHash
 }
 
-// recordHash hashes a record: FNV-1a over bucket, lengths, key and value, mixed so that sums of
-// hashes do not cancel out.
-func recordHash(b Bucket, key, value []byte) uint64 {
+// recordHash hashes a record with a variant of FNV-1a over its bucket, key length, value and key. The result
+// is mixed so that sums of hashes do not cancel out.
+func recordHash(bucket Bucket, key, value []byte) uint64 {
 	const offset, prime = 14695981039346656037, 1099511628211
-	h := (offset ^ uint64(b)) * prime
+	h := (offset ^ uint64(bucket)) * prime
 	h = (h ^ uint64(len(key))) * prime
 	for len(value) >= 8 { // eight bytes at a time; mix64 makes up for the weaker diffusion
 		h = mix64(h ^ binary.LittleEndian.Uint64(value))

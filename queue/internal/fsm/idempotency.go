@@ -16,13 +16,13 @@ type keyDigest [16]byte
 // keyRecord describes the first Accept that used an idempotency key. It has no pointers, so that the garbage
 // collector need not scan a million keys.
 type keyRecord struct {
-	id          raftcmd.ID
-	hash        raftcmd.Hash
-	expiresAtMs int64          // the key may be reused from this time on
-	caller      raftcmd.Caller // zero, like the fields below, if an older release accepted the call
-	function    uint32         // the function's number plus 1
-	external    bool
-	isSecondary bool // another caller used the same key first; see lookupKey
+	callID                raftcmd.ID
+	requestHash           raftcmd.Hash
+	expiresAtMs           int64          // the key may be reused from this time on
+	caller                raftcmd.Caller // zero, like the fields below, if an older release accepted the call
+	functionNumberPlusOne uint32         // 0 if the function is not recorded
+	isExternal            bool
+	isSecondary           bool // another caller used the same key first; see lookupKey
 }
 
 // keyExpiry is an element of the heap that orders keys by expiry.
@@ -36,16 +36,16 @@ func (k keyExpiry) expiresBefore(other keyExpiry) bool {
 		k.expiresAtMs == other.expiresAtMs && bytes.Compare(k.digest[:], other.digest[:]) < 0
 }
 
-// keysExpiredPerInsert is the number of expired keys that are dropped for each new key, so that a full table
-// frees space without waiting for a Forget.
+// keysExpiredPerInsert is the number of expired keys that are dropped for each new key, so that a machine at
+// its key limit frees space without waiting for the next garbage collection.
 const keysExpiredPerInsert = 2
 
 // digestOf returns the digest of a function's idempotency key, combined with any extra inputs.
-func digestOf(function, text string, extra ...string) keyDigest {
+func digestOf(function, key string, extraInputs ...string) keyDigest {
 	// Function names contain no zero byte, so the concatenation is unambiguous.
-	b := append(append([]byte(function), 0), text...)
-	for _, x := range extra {
-		b = append(binary.BigEndian.AppendUint64(b, uint64(len(text))), x...)
+	b := append(append([]byte(function), 0), key...)
+	for _, input := range extraInputs {
+		b = append(binary.BigEndian.AppendUint64(b, uint64(len(key))), input...)
 	}
 	sum := sha256.Sum256(b)
 	return keyDigest(sum[:len(keyDigest{})])
@@ -58,70 +58,72 @@ func digestOf(function, text string, extra ...string) keyDigest {
 // request already occupies that digest, the key is stored under two secondary digests. One includes the
 // request hash, so that a duplicate is recognized from any sender. The other includes the caller, so that
 // this caller cannot reuse the key for a different request.
-func (m *Machine) lookupKey(c raftcmd.Accept) (result *Result, digests []keyDigest) {
-	primary := digestOf(c.Function, c.Key)
-	existing, ok := m.liveKey(primary)
+func (m *Machine) lookupKey(cmd raftcmd.Accept) (result *Result, digests []keyDigest) {
+	primaryDigest := digestOf(cmd.Function, cmd.Key)
+	existing, ok := m.unexpiredKey(primaryDigest)
 	switch {
-	case ok && existing.hash == c.RequestHash:
-		return &Result{Repeated: true, ID: existing.id}, nil
-	case ok && (existing.caller == c.Caller || existing.caller == raftcmd.Caller{} || c.Caller == raftcmd.Caller{}):
+	case ok && existing.requestHash == cmd.RequestHash:
+		return &Result{Repeated: true, ID: existing.callID}, nil
+	case ok && (existing.caller == cmd.Caller || existing.caller == raftcmd.Caller{} || cmd.Caller == raftcmd.Caller{}):
 		return keyConflictResult(), nil
-	case !ok && m.secondaryKeys == 0:
-		return nil, []keyDigest{primary}
+	case !ok && m.secondaryKeyCount == 0:
+		return nil, []keyDigest{primaryDigest}
 	}
-	byRequest := digestOf(c.Function, c.Key, string(c.RequestHash[:]))
-	if duplicate, ok := m.liveKey(byRequest); ok {
-		return &Result{Repeated: true, ID: duplicate.id}, nil
+	requestDigest := digestOf(cmd.Function, cmd.Key, string(cmd.RequestHash[:]))
+	if duplicate, ok := m.unexpiredKey(requestDigest); ok {
+		return &Result{Repeated: true, ID: duplicate.callID}, nil
 	}
-	byCaller := digestOf(c.Function, c.Key, string(c.Caller[:]))
-	if _, ok := m.liveKey(byCaller); ok { // a different request, or byRequest would have matched
+	callerDigest := digestOf(cmd.Function, cmd.Key, string(cmd.Caller[:]))
+	if _, ok := m.unexpiredKey(callerDigest); ok { // a different request, or requestDigest would have matched
 		return keyConflictResult(), nil
 	}
 	if !ok {
-		return nil, []keyDigest{primary}
+		return nil, []keyDigest{primaryDigest}
 	}
-	return nil, []keyDigest{byRequest, byCaller}
+	return nil, []keyDigest{requestDigest, callerDigest}
 }
 
 func keyConflictResult() *Result {
 	return &Result{Code: Conflict, Detail: "the idempotency key was used for another request"}
 }
 
-// liveKey returns the key with the given digest. ok is false if it is missing or has expired.
-func (m *Machine) liveKey(digest keyDigest) (k keyRecord, ok bool) {
-	k, ok = m.keys[digest]
+// unexpiredKey returns the key with the given digest. ok is false if it is missing or has expired.
+func (m *Machine) unexpiredKey(digest keyDigest) (k keyRecord, ok bool) {
+	k, ok = m.idempotencyKeys[digest]
 	return k, ok && k.expiresAtMs > m.nowMs
 }
 
 // claimKey claims the idempotency key of an Accept. It returns nil if the call is new and the key has been
 // stored. Otherwise it returns the result of the Accept.
-func (a *applier) claimKey(c raftcmd.Accept) *Result {
-	result, digests := a.lookupKey(c)
+func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
+	result, digests := a.lookupKey(cmd)
 	if result != nil {
 		return result
 	}
-	for dropped := 0; a.hasExpiredKey() && (dropped < keysExpiredPerInsert || a.hasAnyKey(digests)); dropped++ {
+	for droppedCount := 0; a.hasExpiredKey() &&
+		(droppedCount < keysExpiredPerInsert || a.hasAnyKey(digests)); droppedCount++ {
 		a.dropOldestKey() // repeated until no expired key occupies the new digests
 	}
-	if c.MaxKeys > 0 && uint64(len(a.keys)+len(digests)) > c.MaxKeys {
+	if cmd.MaxKeys > 0 && uint64(len(a.idempotencyKeys)+len(digests)) > cmd.MaxKeys {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
 	k := keyRecord{
-		id: c.ID, hash: c.RequestHash, expiresAtMs: c.KeyUntilUnixMs, caller: c.Caller, external: c.External,
+		callID: cmd.ID, requestHash: cmd.RequestHash, expiresAtMs: cmd.KeyUntilUnixMs, caller: cmd.Caller,
+		isExternal:  cmd.External,
 		isSecondary: len(digests) > 1,
 	}
-	if c.External || c.Caller != (raftcmd.Caller{}) {
-		k.function = a.internFunction(c.Function).number + 1
+	if cmd.External || cmd.Caller != (raftcmd.Caller{}) {
+		k.functionNumberPlusOne = a.internFunction(cmd.Function).number + 1
 	}
 	for _, digest := range digests {
 		a.addKey(digest, k)
-		a.putRecord(BucketKey, bytes.Clone(digest[:]), a.encodeKey(k))
+		a.putRecord(BucketIdempotencyKey, bytes.Clone(digest[:]), a.encodeKey(k))
 	}
 	return nil
 }
 
 func (m *Machine) hasAnyKey(digests []keyDigest) bool {
-	return slices.ContainsFunc(digests, func(digest keyDigest) bool { _, ok := m.keys[digest]; return ok })
+	return slices.ContainsFunc(digests, func(digest keyDigest) bool { _, ok := m.idempotencyKeys[digest]; return ok })
 }
 
 func (m *Machine) hasExpiredKey() bool {
@@ -130,33 +132,33 @@ func (m *Machine) hasExpiredKey() bool {
 
 // addKey stores a key under a digest that is not in use.
 func (m *Machine) addKey(digest keyDigest, k keyRecord) {
-	m.keys[digest] = k
+	m.idempotencyKeys[digest] = k
 	m.updateKeyHash(digest, k, false)
 	m.keysByExpiry.Push(keyExpiry{k.expiresAtMs, digest})
 	if k.isSecondary {
-		m.secondaryKeys++
+		m.secondaryKeyCount++
 	}
-	m.updateUsage(m.functionOf(k), k.external, func(h *Usage) { h.Keys++ })
+	m.updateUsage(m.functionOf(k), k.isExternal, func(u *Usage) { u.Keys++ })
 }
 
 func (a *applier) dropOldestKey() {
-	old := a.keysByExpiry.Pop()
-	k := a.keys[old.digest]
-	a.updateKeyHash(old.digest, k, true)
-	delete(a.keys, old.digest)
+	oldest := a.keysByExpiry.Pop()
+	k := a.idempotencyKeys[oldest.digest]
+	a.updateKeyHash(oldest.digest, k, true)
+	delete(a.idempotencyKeys, oldest.digest)
 	if k.isSecondary {
-		a.Machine.secondaryKeys--
+		a.Machine.secondaryKeyCount--
 	}
-	a.Machine.updateUsage(a.functionOf(k), k.external, func(h *Usage) { h.Keys-- })
-	a.deleteRecord(BucketKey, bytes.Clone(old.digest[:]))
+	a.Machine.updateUsage(a.functionOf(k), k.isExternal, func(u *Usage) { u.Keys-- })
+	a.deleteRecord(BucketIdempotencyKey, bytes.Clone(oldest.digest[:]))
 }
 
 // functionOf returns a key's function, or nil if unknown.
 func (m *Machine) functionOf(k keyRecord) *function {
-	if k.function == 0 {
+	if k.functionNumberPlusOne == 0 {
 		return nil
 	}
-	return m.functionsByNumber[k.function-1]
+	return m.functionsByNumber[k.functionNumberPlusOne-1]
 }
 
 // Flags in the stored form of a keyRecord.
@@ -167,15 +169,15 @@ const (
 
 func (m *Machine) encodeKey(k keyRecord) []byte {
 	b := make([]byte, 0, 80)
-	b = append(b, k.id[:]...)
-	b = append(b, k.hash[:]...)
+	b = append(b, k.callID[:]...)
+	b = append(b, k.requestHash[:]...)
 	b = binary.AppendVarint(b, k.expiresAtMs)
 	f := m.functionOf(k)
 	if f == nil {
 		return b // older releases stored no further fields
 	}
 	var flags byte
-	if k.external {
+	if k.isExternal {
 		flags |= keyFlagExternal
 	}
 	if k.isSecondary {
@@ -187,22 +189,22 @@ func (m *Machine) encodeKey(k keyRecord) []byte {
 }
 
 func (m *Machine) decodeKey(digest, value []byte) (d keyDigest, k keyRecord, err error) {
-	if len(digest) != len(d) || len(value) < len(k.id)+len(k.hash) {
+	if len(digest) != len(d) || len(value) < len(k.callID)+len(k.requestHash) {
 		return d, k, errMalformedRecord
 	}
 	copy(d[:], digest)
-	n := copy(k.id[:], value)
-	n += copy(k.hash[:], value[n:])
+	n := copy(k.callID[:], value)
+	n += copy(k.requestHash[:], value[n:])
 	r := recordReader{buf: value[n:]}
 	k.expiresAtMs = r.readInt()
 	if len(r.buf) == 0 {
 		return d, k, r.checkEnd()
 	}
 	flags := r.readByte()
-	k.external, k.isSecondary = flags&keyFlagExternal != 0, flags&keyFlagSecondary != 0
+	k.isExternal, k.isSecondary = flags&keyFlagExternal != 0, flags&keyFlagSecondary != 0
 	for i := range k.caller {
 		k.caller[i] = r.readByte()
 	}
-	k.function = m.internFunction(r.readString()).number + 1
+	k.functionNumberPlusOne = m.internFunction(r.readString()).number + 1
 	return d, k, r.checkEnd()
 }

@@ -19,11 +19,11 @@ type idTable struct {
 }
 
 type shard struct {
-	slots []uint64 // tag<<32 | position+1, or 0 if empty; never completely full
-	used  int
+	slots     []uint64 // tag<<32 | position+1, or 0 if empty; never completely full
+	usedSlots int
 }
 
-func newTable() idTable { return idTable{seed: maphash.MakeSeed()} }
+func newIDTable() idTable { return idTable{seed: maphash.MakeSeed()} }
 
 func (t *idTable) shardAndTag(id raftcmd.ID) (s *shard, tag uint32) {
 	h := maphash.Bytes(t.seed, id[:])
@@ -37,7 +37,7 @@ func (s *shard) mask() uint32 { return uint32(len(s.slots) - 1) }
 // find returns the position of id. matches must report whether a candidate position holds id.
 func (t *idTable) find(id raftcmd.ID, matches func(position uint32) bool) (position uint32, ok bool) {
 	s, tag := t.shardAndTag(id)
-	if s.used == 0 {
+	if s.usedSlots == 0 {
 		return 0, false
 	}
 	for i := tag & s.mask(); s.slots[i] != 0; i = (i + 1) & s.mask() {
@@ -51,29 +51,29 @@ func (t *idTable) find(id raftcmd.ID, matches func(position uint32) bool) (posit
 // add inserts an id that is not in the table.
 func (t *idTable) add(id raftcmd.ID, position uint32) {
 	s, tag := t.shardAndTag(id)
-	if (s.used+1)*4 > len(s.slots)*3 {
+	if (s.usedSlots+1)*4 > len(s.slots)*3 {
 		s.resize(max(8, 2*len(s.slots)))
 	}
 	s.put(packSlot(tag, position))
-	s.used++
+	s.usedSlots++
 }
 
 func (s *shard) resize(size int) {
-	old := s.slots
+	oldSlots := s.slots
 	s.slots = make([]uint64, size)
-	for _, w := range old {
-		if w != 0 {
-			s.put(w)
+	for _, slot := range oldSlots {
+		if slot != 0 {
+			s.put(slot)
 		}
 	}
 }
 
-func (s *shard) put(w uint64) {
-	i := uint32(w>>32) & s.mask()
+func (s *shard) put(slot uint64) {
+	i := uint32(slot>>32) & s.mask()
 	for s.slots[i] != 0 {
 		i = (i + 1) & s.mask()
 	}
-	s.slots[i] = w
+	s.slots[i] = slot
 }
 
 // remove deletes id, which must be in the table with the given position. It shifts later slots back to close
@@ -86,14 +86,14 @@ func (t *idTable) remove(id raftcmd.ID, position uint32) {
 		gap = (gap + 1) & mask
 	}
 	for i := (gap + 1) & mask; s.slots[i] != 0; i = (i + 1) & mask {
-		if home := uint32(s.slots[i]>>32) & mask; (i-home)&mask >= (i-gap)&mask {
+		if idealIndex := uint32(s.slots[i]>>32) & mask; (i-idealIndex)&mask >= (i-gap)&mask {
 			s.slots[gap] = s.slots[i]
 			gap = i
 		}
 	}
 	s.slots[gap] = 0
-	s.used--
-	if len(s.slots) > 8 && s.used*8 < len(s.slots) {
+	s.usedSlots--
+	if len(s.slots) > 8 && s.usedSlots*8 < len(s.slots) {
 		s.resize(len(s.slots) / 2)
 	}
 }

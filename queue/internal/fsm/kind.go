@@ -23,10 +23,10 @@ type Kind struct {
 	// commands get a new meaning or a new field. A proposer uses a new version only when every cluster member
 	// supports it (see raftnode.Node.KindVersion).
 	Version uint8
-	// TracksRecords declares that the kind uses Entry.Add and Entry.Remove instead of Put and Delete. Since
-	// Remove is given the old value, the machine need not remember the hash of each record, which saves about
-	// 100 bytes per record.
-	TracksRecords bool
+	// SuppliesRemovedValues declares that the kind uses Entry.Add and Entry.Remove instead of Put and Delete.
+	// Since Remove is given the old value, the machine need not remember the hash of each record in order to
+	// update the state hash, which saves about 100 bytes per record.
+	SuppliesRemovedValues bool
 	// New returns the initial state.
 	New func() KindState
 }
@@ -43,7 +43,7 @@ type KindState interface {
 	Load(key, value []byte) error
 	// CleanupCommand returns the body of a command that removes state that has expired by nowUnixMs, or nil
 	// if there is none. The leader proposes the command, and calls CleanupCommand again immediately if the
-	// result has More set.
+	// result has HasMore set.
 	CleanupCommand(nowUnixMs int64) []byte
 }
 
@@ -71,7 +71,7 @@ type Entry struct {
 }
 
 // Index returns the entry's index. A later command has the same or a higher index.
-func (e *Entry) Index() uint64 { return e.applier.index }
+func (e *Entry) Index() uint64 { return e.applier.entryIndex }
 
 // NowUnixMs is the machine's clock in UTC milliseconds. It goes back only as ClockRewinder describes.
 func (e *Entry) NowUnixMs() int64 { return e.applier.nowMs }
@@ -84,19 +84,20 @@ func (e *Entry) Put(key, value []byte) {
 // Delete removes a record, if present.
 func (e *Entry) Delete(key []byte) { e.applier.deleteRecord(BucketKind, e.storeKey(key)) }
 
-// Add stores a record under a key that is not in use. Kinds that set TracksRecords use it instead of Put.
+// Add stores a record under a key that is not in use. Kinds that set SuppliesRemovedValues use it instead of
+// Put.
 func (e *Entry) Add(key, value []byte) { e.Put(key, value) }
 
 // Remove removes the record that Add has stored with this key and this value.
 func (e *Entry) Remove(key, value []byte) {
-	e.applier.Machine.hash -= recordHash(BucketKind, e.storeKey(key), value)
+	e.applier.Machine.recordHashSum -= recordHash(BucketKind, e.storeKey(key), value)
 	e.Delete(key)
 }
 
 // NextSeq allocates a sequence number that is higher than all previous ones.
 func (e *Entry) NextSeq() uint64 {
-	e.applier.Machine.seq++
-	return e.applier.seq
+	e.applier.Machine.lastSeq++
+	return e.applier.lastSeq
 }
 
 // PutPart stores one part of a large value under a sequence number from NextSeq. It can be read with
@@ -116,9 +117,9 @@ func (e *Entry) storeKey(key []byte) []byte {
 // The kind must save that number in a record, to read the data later with raftnode.Node.Payload.
 func (e *Entry) PutPayload(payload []byte) (seq uint64) {
 	a := e.applier
-	a.Machine.seq++
-	a.putRecord(BucketPayload, numberKey(a.seq), append([]byte{}, payload...))
-	return a.seq
+	a.Machine.lastSeq++
+	a.putRecord(BucketPayload, numberKey(a.lastSeq), append([]byte{}, payload...))
+	return a.lastSeq
 }
 
 // DeletePayload removes a payload by the sequence number from PutPayload.
@@ -139,19 +140,19 @@ func (e *Entry) Notify(event any) {
 
 // kindInstance holds the state of a registered kind. The zero value stands for an unknown kind.
 type kindInstance struct {
-	name          string
-	state         KindState
-	tracksRecords bool
+	name                  string
+	state                 KindState
+	suppliesRemovedValues bool
 }
 
-func instantiateKinds(kinds []Kind) (all [MaxKind + 1]kindInstance) {
+func instantiateKinds(kinds []Kind) (instances [MaxKind + 1]kindInstance) {
 	for _, k := range kinds {
-		if k.Number == 0 || k.Number > MaxKind || all[k.Number].state != nil {
+		if k.Number == 0 || k.Number > MaxKind || instances[k.Number].state != nil {
 			panic(fmt.Sprintf("kind %q: number %d is already in use or out of range", k.Name, k.Number))
 		}
-		all[k.Number] = kindInstance{name: k.Name, state: k.New(), tracksRecords: k.TracksRecords}
+		instances[k.Number] = kindInstance{name: k.Name, state: k.New(), suppliesRemovedValues: k.SuppliesRemovedValues}
 	}
-	return all
+	return instances
 }
 
 func (m *Machine) kindByNumber(number uint8) kindInstance {

@@ -3,14 +3,15 @@ package fsm
 import "fmt"
 
 // Load rebuilds a machine from a store. forEachRecord must call its argument for every record of every
-// bucket, in key order within a bucket, and may omit payloads. index is the applied index that was stored
-// with the records. The caller must call LoadResponseSizes afterwards.
-func Load(index uint64, forEachRecord func(func(Op) error) error, kinds ...Kind) (*Machine, error) {
+// bucket, in key order within a bucket, and may omit payloads. appliedIndex is the index of the last log
+// entry that the records reflect. kinds are the pluggable state machines to host. The caller must call
+// LoadResponseSizes afterwards.
+func Load(appliedIndex uint64, forEachRecord func(func(Op) error) error, kinds ...Kind) (*Machine, error) {
 	m := New(kinds...)
-	m.applied = index
-	err := forEachRecord(func(o Op) error {
-		if err := m.loadRecord(o); err != nil {
-			return fmt.Errorf("loading key %x of bucket %d: %w", o.Key, o.Bucket, err)
+	m.appliedIndex = appliedIndex
+	err := forEachRecord(func(op Op) error {
+		if err := m.loadRecord(op); err != nil {
+			return fmt.Errorf("loading key %x of bucket %d: %w", op.Key, op.Bucket, err)
 		}
 		return nil
 	})
@@ -21,12 +22,12 @@ func Load(index uint64, forEachRecord func(func(Op) error) error, kinds ...Kind)
 	return m, nil
 }
 
-func (m *Machine) loadRecord(o Op) error {
-	if o.Bucket != BucketPayload { // the state record already includes the hash of the payloads
-		m.updateHash(o.Bucket, o.Key, o.Value)
+func (m *Machine) loadRecord(op Op) error {
+	if op.Bucket != BucketPayload { // the hash of all payloads is stored with the machine's metadata
+		m.updateHash(op.Bucket, op.Key, op.Value)
 	}
 	for i := range subsystems {
-		if handled, err := subsystems[i].load(m, o); handled {
+		if handled, err := subsystems[i].load(m, op); handled {
 			return err
 		}
 	}

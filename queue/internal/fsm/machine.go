@@ -7,20 +7,20 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Machine is the replicated state: calls (without their payloads), sessions, locks, overrides and the state
-// of the registered kinds. Two machines that have applied the same entries are equal and have produced the
-// same store operations.
+// Machine is the replicated state: calls (without their payloads), sessions, locks, replica overrides and the
+// state of the registered kinds (pluggable state machines, see Kind). Two machines that have applied the same
+// entries are equal and have produced the same store operations.
 //
 // A Machine is not safe for concurrent use.
 type Machine struct {
-	applied   uint64
-	nowMs     int64  // latest batch timestamp since the last RewindClock
-	seq       uint64 // last sequence number given to a call, a retained response or an upload
-	lastToken uint64 // last session ID or lock token issued
+	appliedIndex uint64
+	nowMs        int64  // latest batch timestamp since the last RewindClock
+	lastSeq      uint64 // last sequence number given to a call, a retained response or an upload
+	lastToken    uint64 // last session ID or lock token issued
 
-	hash         uint64 // sum of the hashes of all records except the state record
-	payloadHash  uint64 // sum of the hashes of all payloads ever stored
-	recordHashes recordHashMap
+	recordHashSum  uint64 // over all records except payloads and the one under metaKeyState
+	payloadHashSum uint64 // over all payloads ever stored
+	recordHashes   recordHashMap
 
 	callState
 	sessionState
@@ -28,8 +28,7 @@ type Machine struct {
 	kinds [MaxKind + 1]kindInstance // indexed by Kind.Number
 }
 
-// subsystem handles one group of related commands and their records. The machine dispatches to each group
-// only through this struct.
+// subsystem holds the handlers for one group of related commands and their records.
 type subsystem struct {
 	// apply executes a command. handled is false if the command belongs to another subsystem.
 	apply func(a *applier, c raftcmd.Command) (r Result, handled bool)
@@ -62,13 +61,14 @@ func New(kinds ...Kind) *Machine {
 // command, the changes for watchers, and the operations that bring the store to the new state. The operations
 // alias the payloads in b. index must not be lower than in the previous call.
 func (m *Machine) Apply(index uint64, b raftcmd.Batch) ([]Result, []Change, []Op) {
-	m.applied = max(m.applied, index)
+	m.appliedIndex = max(m.appliedIndex, index)
 	m.nowMs = max(m.nowMs, b.NowUnixMs)
-	n := len(b.Commands) // most commands change one call record and store one payload
+	commandCount := len(b.Commands) // most commands change one call record and store one payload
 	a := applier{
-		Machine: m, index: index, results: make([]Result, 0, n), changes: make([]Change, 0, n), ops: make([]Op, 0, 2*n+2),
-		dirtyCalls: make([]*call, 0, n),
-		arena:      make([]byte, 0, n*arenaBytesPerCommand),
+		Machine: m, entryIndex: index, results: make([]Result, 0, commandCount), changes: make([]Change, 0, commandCount),
+		ops:        make([]Op, 0, 2*commandCount+2),
+		dirtyCalls: make([]*call, 0, commandCount),
+		arena:      make([]byte, 0, commandCount*arenaBytesPerCommand),
 	}
 	for _, c := range b.Commands {
 		a.results = append(a.results, a.applyCommand(c))
@@ -80,7 +80,7 @@ func (m *Machine) Apply(index uint64, b raftcmd.Batch) ([]Result, []Change, []Op
 // applier applies one log entry to a Machine, and collects the output.
 type applier struct {
 	*Machine
-	index          uint64
+	entryIndex     uint64
 	results        []Result
 	changes        []Change
 	ops            []Op
@@ -101,9 +101,9 @@ func (a *applier) allocBytes(n int) []byte {
 	if cap(a.arena)-len(a.arena) < n {
 		a.arena = make([]byte, 0, max(n, arenaGrowthBytes))
 	}
-	from := len(a.arena)
-	a.arena = a.arena[:from+n]
-	return a.arena[from : from : from+n]
+	start := len(a.arena)
+	a.arena = a.arena[:start+n]
+	return a.arena[start : start : start+n]
 }
 
 // arenaNumberKey is like numberKey, but allocates from the arena.
@@ -123,7 +123,7 @@ func (a *applier) applyCommand(c raftcmd.Command) Result {
 // flush writes the records that are written once per entry.
 func (a *applier) flush() {
 	a.flushCalls()
-	a.putRecord(BucketMeta, metaKeyState, a.encodeState())
+	a.putRecord(BucketMeta, metaKeyState, a.encodeMetadata())
 }
 
 func (a *applier) putRecord(b Bucket, key, value []byte) {
@@ -139,7 +139,7 @@ func (a *applier) deleteRecord(b Bucket, key []byte) {
 // issueToken returns a new session ID or lock token. It is the entry's index or, if that has already been
 // issued, the next free number.
 func (a *applier) issueToken() uint64 {
-	a.Machine.lastToken = max(a.index, a.Machine.lastToken+1)
+	a.Machine.lastToken = max(a.entryIndex, a.Machine.lastToken+1)
 	return a.Machine.lastToken
 }
 

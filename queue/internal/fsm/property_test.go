@@ -28,63 +28,63 @@ func TestRandomCommandsPreserveInvariants(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
 	for seed := range uint64(20) {
-		entries := 600 // the checks get slower as the state grows, so only a few seeds run long
+		entryCount := 600 // the checks get slower as the state grows, so only a few seeds run long
 		switch {
 		case testing.Short():
-			entries = 200
+			entryCount = 200
 		case seed < 4 && os.Getenv("SLIMFAAS_FULL") != "":
-			entries = 1500
+			entryCount = 1500
 		case seed < 4:
-			entries = 1000
+			entryCount = 1000
 		}
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			runRandomEntries(t, seed, entries)
+			runRandomEntries(t, seed, entryCount)
 		})
 	}
 }
 
-func runRandomEntries(t *testing.T, seed uint64, entries int) {
+func runRandomEntries(t *testing.T, seed uint64, entryCount int) {
 	t.Helper()
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), machine: New(), omitCaller: seed%2 == 1}
-	reloaded, single := New(), New()
-	stored, singleStored := memStore{}, memStore{}
+	reloaded, unbatched := New(), New()
+	store, unbatchedStore := memStore{}, memStore{}
 	now := int64(1_000_000)
 	keys := keyModel{}
-	for index := uint64(1); index <= uint64(entries); index++ {
+	for index := uint64(1); index <= uint64(entryCount); index++ {
 		now += int64(g.IntN(1000))
 		b := g.randomBatch(now)
 		results, changes, ops := g.machine.Apply(index, b)
-		stored.applyOps(ops)
+		store.applyOps(ops)
 		if err := keys.check(g.machine, b, results); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
 
-		otherResults, otherChanges, otherOps := reloaded.Apply(index, b)
-		if !reflect.DeepEqual(results, otherResults) || !reflect.DeepEqual(changes, otherChanges) ||
-			!reflect.DeepEqual(ops, otherOps) {
+		reloadedResults, reloadedChanges, reloadedOps := reloaded.Apply(index, b)
+		if !reflect.DeepEqual(results, reloadedResults) || !reflect.DeepEqual(changes, reloadedChanges) ||
+			!reflect.DeepEqual(ops, reloadedOps) {
 			t.Fatalf("seed %d, entry %d: the reloaded machine differs", seed, index)
 		}
 		for i, c := range b.Commands {
-			r, _, singleOps := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
-			singleStored.applyOps(singleOps)
+			r, _, unbatchedOps := unbatched.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
+			unbatchedStore.applyOps(unbatchedOps)
 			if !reflect.DeepEqual(r[0], results[i]) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
 			}
 		}
-		if err := checkInvariants(g.machine, stored); err != nil {
+		if err := checkInvariants(g.machine, store); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
 		if g.IntN(20) == 0 {
-			var records uint64
-			_ = g.machine.forEachRecord(func(o Op) error { records += recordHash(o.Bucket, o.Key, o.Value); return nil })
-			if records != g.machine.Hash() {
+			var recordHashSum uint64
+			_ = g.machine.forEachRecord(func(o Op) error { recordHashSum += recordHash(o.Bucket, o.Key, o.Value); return nil })
+			if recordHashSum != g.machine.Hash() {
 				t.Fatalf("seed %d, entry %d: hash differs from the sum of the record hashes", seed, index)
 			}
-			reloaded = g.reload(t, seed, index, stored)
+			reloaded = g.reload(t, seed, index, store)
 		}
 	}
-	if single.Hash() != g.machine.Hash() || !reflect.DeepEqual(stored, singleStored) {
+	if unbatched.Hash() != g.machine.Hash() || !reflect.DeepEqual(store, unbatchedStore) {
 		t.Fatalf("seed %d: splitting the batches made a difference", seed)
 	}
 }
@@ -95,56 +95,56 @@ func runRandomEntries(t *testing.T, seed uint64, entries int) {
 func TestAMillionRandomCommands(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
-	seeds, commands, checkEvery := uint64(2), 10_000, 100
+	seeds, commands, entriesPerCheck := uint64(2), 10_000, 100
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		seeds, commands, checkEvery = 100, 1_000_000, 3000
+		seeds, commands, entriesPerCheck = 100, 1_000_000, 3000
 	}
 	for seed := range seeds {
 		t.Run("", func(t *testing.T) {
 			t.Parallel()
-			runLongSequence(t, seed, commands, checkEvery)
+			runLongSequence(t, seed, commands, entriesPerCheck)
 		})
 	}
 }
 
 // runLongSequence applies the given number of random commands, and checks the invariants and reloads the
-// machine about once in checkEvery entries.
-func runLongSequence(t *testing.T, seed uint64, commands, checkEvery int) {
+// machine about once in entriesPerCheck entries.
+func runLongSequence(t *testing.T, seed uint64, commands, entriesPerCheck int) {
 	t.Helper()
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 2)), machine: New(), omitCaller: seed%2 == 1}
-	reloaded, single := New(), New()
-	stored := memStore{}
+	reloaded, unbatched := New(), New()
+	store := memStore{}
 	now := int64(1_000_000)
 	for index := uint64(1); commands > 0; index++ {
 		now += int64(g.IntN(1000))
 		b := g.randomBatch(now)
 		commands -= len(b.Commands)
 		results, _, ops := g.machine.Apply(index, b)
-		stored.applyOps(ops)
+		store.applyOps(ops)
 		reloaded.Apply(index, b)
 		for i, c := range b.Commands {
-			r, _, _ := single.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
+			r, _, _ := unbatched.Apply(index, raftcmd.Batch{NowUnixMs: b.NowUnixMs, Commands: []raftcmd.Command{c}})
 			if !reflect.DeepEqual(r[0], results[i]) {
 				t.Fatalf("seed %d, entry %d, command %d alone: %+v, in its batch %+v", seed, index, i, r[0], results[i])
 			}
 		}
-		if g.IntN(checkEvery) > 0 && commands > 0 {
+		if g.IntN(entriesPerCheck) > 0 && commands > 0 {
 			continue
 		}
-		if h := g.machine.Hash(); h != reloaded.Hash() || h != single.Hash() {
-			t.Fatalf("seed %d, entry %d: hashes %x, reloaded %x, singly %x", seed, index, h, reloaded.Hash(), single.Hash())
+		if h := g.machine.Hash(); h != reloaded.Hash() || h != unbatched.Hash() {
+			t.Fatalf("seed %d, entry %d: hashes %x, reloaded %x, singly %x", seed, index, h, reloaded.Hash(), unbatched.Hash())
 		}
-		if err := checkInvariants(g.machine, stored); err != nil {
+		if err := checkInvariants(g.machine, store); err != nil {
 			t.Fatalf("seed %d, entry %d: %v", seed, index, err)
 		}
-		reloaded = g.reload(t, seed, index, stored)
+		reloaded = g.reload(t, seed, index, store)
 	}
 }
 
 // reload loads a machine from the store, and checks that it equals the running one.
-func (g *generator) reload(t *testing.T, seed, index uint64, stored memStore) *Machine {
+func (g *generator) reload(t *testing.T, seed, index uint64, store memStore) *Machine {
 	t.Helper()
-	loaded, err := Load(index, stored.forEachRecord)
+	loaded, err := Load(index, store.forEachRecord)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,11 +152,11 @@ func (g *generator) reload(t *testing.T, seed, index uint64, stored memStore) *M
 		t.Fatalf("seed %d, entry %d: loaded state differs", seed, index)
 	}
 	if err := loaded.LoadResponseSizes(func(seq uint64) (uint64, error) {
-		return uint64(len(stored[BucketPayload][string(numberKey(seq))])), nil
+		return uint64(len(store[BucketPayload][string(numberKey(seq))])), nil
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if err := checkUsage(loaded, stored); err != nil {
+	if err := checkUsage(loaded, store); err != nil {
 		t.Fatalf("seed %d, entry %d: loaded: %v", seed, index, err)
 	}
 	return loaded
@@ -167,10 +167,10 @@ func (g *generator) reload(t *testing.T, seed, index uint64, stored memStore) *M
 type keyModel map[[2]string][]keyUse
 
 type keyUse struct {
-	id     raftcmd.ID
-	hash   raftcmd.Hash
-	caller raftcmd.Caller
-	until  int64
+	id          raftcmd.ID
+	hash        raftcmd.Hash
+	caller      raftcmd.Caller
+	expiresAtMs int64
 }
 
 func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error {
@@ -181,16 +181,16 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 			continue // no key, or a duplicate by ID
 		}
 		pair := [2]string{a.Function, a.Key}
-		uses := slices.DeleteFunc(model[pair], func(u keyUse) bool { return u.until <= m.nowMs })
-		request := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
-		caller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
+		uses := slices.DeleteFunc(model[pair], func(u keyUse) bool { return u.expiresAtMs <= m.nowMs })
+		sameRequestIndex := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
+		usedBySameCaller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
 		switch {
-		case request >= 0 && (!r.Repeated || r.ID != uses[request].id):
+		case sameRequestIndex >= 0 && (!r.Repeated || r.ID != uses[sameRequestIndex].id):
 			return errors.New("a duplicate was not recognized")
-		case request >= 0:
-		case caller && r.Code != Conflict:
+		case sameRequestIndex >= 0:
+		case usedBySameCaller && r.Code != Conflict:
 			return errors.New("a caller reused a key for a different request without a conflict")
-		case caller:
+		case usedBySameCaller:
 		case r.Code == OK:
 			if r.Repeated {
 				return errors.New("a new key was treated as a duplicate")
@@ -206,20 +206,21 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 }
 
 // checkUsage recomputes the usage from scratch and compares it with the machine's running totals.
-func checkUsage(m *Machine, stored memStore) error {
-	var all, external Usage
+func checkUsage(m *Machine, store memStore) error {
+	var total, external Usage
 	functions := map[string]Usage{}
-	add := func(function string, isExternal bool, h Usage) {
-		plus := func(to *Usage) {
-			to.Calls, to.Bytes, to.Keys, to.ResponseBytes = to.Calls+h.Calls, to.Bytes+h.Bytes, to.Keys+h.Keys,
-				to.ResponseBytes+h.ResponseBytes
+	add := func(function string, isExternal bool, delta Usage) {
+		addTo := func(sum *Usage) {
+			sum.Calls, sum.Bytes, sum.Keys, sum.ResponseBytes = sum.Calls+delta.Calls, sum.Bytes+delta.Bytes,
+				sum.Keys+delta.Keys,
+				sum.ResponseBytes+delta.ResponseBytes
 		}
-		plus(&all)
+		addTo(&total)
 		if isExternal {
-			plus(&external)
+			addTo(&external)
 		}
 		usage := functions[function]
-		plus(&usage)
+		addTo(&usage)
 		functions[function] = usage
 	}
 	bytesOf := func(c Call) uint64 {
@@ -236,20 +237,20 @@ func checkUsage(m *Machine, stored memStore) error {
 	}
 	for _, c := range m.calls {
 		if x := c.extras; x != nil && x.responseSeq != 0 {
-			n := uint64(len(stored[BucketPayload][string(numberKey(x.responseSeq))]))
-			add(c.function.name, c.external, Usage{Bytes: n, ResponseBytes: n})
+			n := uint64(len(store[BucketPayload][string(numberKey(x.responseSeq))]))
+			add(c.function.name, c.isExternal, Usage{Bytes: n, ResponseBytes: n})
 		}
 	}
-	for _, k := range m.keys {
+	for _, k := range m.idempotencyKeys {
 		name := ""
 		if f := m.functionOf(k); f != nil {
 			name = f.name
 		}
-		add(name, k.external, Usage{Keys: 1})
+		add(name, k.isExternal, Usage{Keys: 1})
 	}
-	if all != m.TotalUsage() || external != m.ExternalUsage() {
+	if total != m.TotalUsage() || external != m.ExternalUsage() {
 		return fmt.Errorf("total usage is %+v and external usage %+v, but the machine reports %+v and %+v",
-			all, external, m.TotalUsage(), m.ExternalUsage())
+			total, external, m.TotalUsage(), m.ExternalUsage())
 	}
 	for name := range m.functions {
 		if m.UsageOf(name) != functions[name] {
@@ -260,29 +261,29 @@ func checkUsage(m *Machine, stored memStore) error {
 }
 
 // checkInvariants checks that the machine is consistent in itself and with the store.
-func checkInvariants(m *Machine, stored memStore) error {
-	if err := checkUsage(m, stored); err != nil {
+func checkInvariants(m *Machine, store memStore) error {
+	if err := checkUsage(m, store); err != nil {
 		return err
 	}
 	gauges := map[string]*Counters{}
-	payloads := 0
-	hasResponse := func(c Call) bool {
+	payloadCount := 0
+	isResponseConsistent := func(c Call) bool {
 		if c.ResponseSeq == 0 {
 			return true
 		}
-		payloads++
-		_, ok := stored[BucketPayload][string(numberKey(c.ResponseSeq))]
-		return ok && c.KeepResult
+		payloadCount++
+		_, ok := store[BucketPayload][string(numberKey(c.ResponseSeq))]
+		return ok && c.RetainResponse
 	}
 	checkParts := func(seq uint64, parts uint32, size uint64) error {
 		bytes := uint64(0)
 		for n := range parts {
-			value, ok := stored[BucketPayload][string(PartKey(seq, n))]
+			value, ok := store[BucketPayload][string(PartKey(seq, n))]
 			if !ok {
 				return errors.New("a part is missing from the store")
 			}
 			bytes += uint64(len(value))
-			payloads++
+			payloadCount++
 		}
 		if bytes != size || parts == 0 {
 			return errors.New("parts have the wrong total size")
@@ -295,31 +296,31 @@ func checkInvariants(m *Machine, stored memStore) error {
 		}
 		return checkParts(c.Body.Seq, c.Body.Parts, c.Body.Size)
 	}
-	live := map[uint64]bool{}
+	isSessionLive := map[uint64]bool{}
 	for _, s := range m.Sessions() {
-		live[s.ID] = !s.Expired
+		isSessionLive[s.ID] = !s.Expired
 	}
-	uploading := uint64(0)
+	uploadBytes := uint64(0)
 	for _, u := range m.Uploads() {
-		if !live[u.Session] {
+		if !isSessionLive[u.Session] {
 			return errors.New("an upload outlived its session")
 		}
 		if err := checkParts(m.uploads[u.ID].seq, u.Parts, u.Bytes); err != nil {
 			return err
 		}
-		uploading += u.Bytes
+		uploadBytes += u.Bytes
 	}
-	if uploads, bytes := m.UploadSizes(); uploads != len(stored[BucketUpload]) || bytes != uploading || bytes > 100 ||
+	if uploads, bytes := m.UploadSizes(); uploads != len(store[BucketUpload]) || bytes != uploadBytes || bytes > 100 ||
 		uploads > 6 {
 		return errors.New("uploads are miscounted or exceed their limits")
 	}
-	seen := uint64(0)
+	lastSeq := uint64(0)
 	for c := range m.Unfinished() {
-		if c.Seq <= seen {
+		if c.Seq <= lastSeq {
 			return errors.New("unfinished calls are out of order")
 		}
-		seen = c.Seq
-		if !hasResponse(c) || c.ResponseSeq != 0 && c.State != Awaiting {
+		lastSeq = c.Seq
+		if !isResponseConsistent(c) || c.ResponseSeq != 0 && c.State != Awaiting {
 			return errors.New("retained response of an unfinished call is inconsistent")
 		}
 		n := gauges[c.Function]
@@ -335,10 +336,10 @@ func checkInvariants(m *Machine, stored memStore) error {
 		if (c.State == Waiting) != (c.NextAttemptUnixMs != 0) {
 			return errors.New("next attempt time does not match the state")
 		}
-		if _, ok := stored[BucketPayload][string(numberKey(c.Seq))]; !ok {
+		if _, ok := store[BucketPayload][string(numberKey(c.Seq))]; !ok {
 			return errors.New("payload of an unfinished call is missing")
 		}
-		payloads++
+		payloadCount++
 		if err := checkBody(c); err != nil {
 			return err
 		}
@@ -347,23 +348,23 @@ func checkInvariants(m *Machine, stored memStore) error {
 		if c.Body != nil {
 			return errors.New("a succeeded or cancelled call still has its body")
 		}
-		if !hasResponse(c) || (c.ResponseSeq != 0) != (c.RetainedUntilMs != 0) {
+		if !isResponseConsistent(c) || (c.ResponseSeq != 0) != (c.RetainedUntilMs != 0) {
 			return errors.New("retained response of a finished call is inconsistent")
 		}
 	}
 	for c := range m.DeadLetters() {
-		if !hasResponse(c) {
+		if !isResponseConsistent(c) {
 			return errors.New("retained response of a dead letter is inconsistent")
 		}
-		if _, ok := stored[BucketPayload][string(numberKey(c.Seq))]; !ok {
+		if _, ok := store[BucketPayload][string(numberKey(c.Seq))]; !ok {
 			return errors.New("payload of a dead letter is missing")
 		}
-		payloads++
+		payloadCount++
 		if err := checkBody(c); err != nil {
 			return err
 		}
 	}
-	if payloads != len(stored[BucketPayload]) {
+	if payloadCount != len(store[BucketPayload]) {
 		return errors.New("payloads are left over")
 	}
 	for _, n := range m.Counters() {
@@ -376,10 +377,10 @@ func checkInvariants(m *Machine, stored memStore) error {
 		}
 	}
 	unfinished, finished, dead := m.CallCounts()
-	if unfinished+finished+dead != len(m.calls)+m.backlog.size || unfinished+finished+dead != len(stored[BucketCall]) {
+	if unfinished+finished+dead != len(m.calls)+m.backlog.callCount || unfinished+finished+dead != len(store[BucketCall]) {
 		return errors.New("lists, index and store do not hold the same calls")
 	}
-	if len(m.keys) != m.keysByExpiry.Len() || len(m.keys) != len(stored[BucketKey]) {
+	if len(m.idempotencyKeys) != m.keysByExpiry.Len() || len(m.idempotencyKeys) != len(store[BucketIdempotencyKey]) {
 		return errors.New("key map, expiry heap and store differ")
 	}
 	liveSessions := map[uint64]bool{}
@@ -399,7 +400,7 @@ func checkInvariants(m *Machine, stored memStore) error {
 func BenchmarkApply(b *testing.B) {
 	m := New()
 	payload := make([]byte, 1024)
-	before := heapInUse()
+	heapBefore := heapInUse()
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := range b.N {
@@ -410,7 +411,7 @@ func BenchmarkApply(b *testing.B) {
 		})
 	}
 	b.StopTimer()
-	b.ReportMetric(float64(heapInUse()-before)/float64(b.N), "B/call")
+	b.ReportMetric(float64(heapInUse()-heapBefore)/float64(b.N), "B/call")
 	runtime.KeepAlive(m)
 }
 
@@ -424,12 +425,12 @@ func heapInUse() uint64 {
 // BenchmarkApplyBatch measures the time per Accept in entries of 200 commands, with half a million calls
 // queued.
 func BenchmarkApplyBatch(b *testing.B) {
-	const batch = 200
+	const batchSize = 200
 	m, random := New(), rand.New(rand.NewPCG(5, 6))
 	payload := make([]byte, 1024)
 	index := uint64(0)
-	entry := func() {
-		commands := make([]raftcmd.Command, batch)
+	applyEntry := func() {
+		commands := make([]raftcmd.Command, batchSize)
 		for i := range commands {
 			var id raftcmd.ID
 			binary.BigEndian.PutUint64(id[8:], random.Uint64())
@@ -441,13 +442,13 @@ func BenchmarkApplyBatch(b *testing.B) {
 		b.StopTimer()
 	}
 	b.StopTimer()
-	for range 500_000 / batch {
-		entry()
+	for range 500_000 / batchSize {
+		applyEntry()
 	}
 	b.ResetTimer()
 	b.ReportAllocs()
 	for range b.N {
-		entry()
+		applyEntry()
 	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batch, "ns/call")
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/batchSize, "ns/call")
 }

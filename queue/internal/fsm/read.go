@@ -8,14 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// Applied returns the index of the last applied entry.
-func (m *Machine) Applied() uint64 { return m.applied }
+// AppliedIndex returns the index of the last applied entry.
+func (m *Machine) Applied /*→AppliedIndex*/ () uint64 { return m.appliedIndex }
 
-// Now returns the machine's clock in Unix milliseconds, which is the latest timestamp of an applied batch.
-func (m *Machine) Now() int64 { return m.nowMs }
+// NowUnixMs returns the machine's clock in Unix milliseconds, which is the latest timestamp of an applied batch.
+func (m *Machine) Now /*→NowUnixMs*/ () int64 { return m.nowMs }
 
-// Installation returns the ID of this installation. It is empty until the first leader sets it.
-func (m *Machine) Installation() string { return m.installation }
+// InstallationID returns the ID of this installation. It is empty until the first leader sets it.
+func (m *Machine) Installation /*→InstallationID*/ () string { return m.installationID }
 
 // Call returns the call with the given ID, if it is unfinished or still in the history.
 func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
@@ -29,26 +29,27 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 	return m.expandCall(*m.backlog.callAt(position)).toCall(), true
 }
 
-// Unfinished yields the calls that are Queued, Running, Awaiting or Waiting, in order of acceptance.
-func (m *Machine) Unfinished() iter.Seq[Call] {
+// UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
+// acceptance.
+func (m *Machine) Unfinished /*→UnfinishedCalls*/ () iter.Seq[Call] {
 	return func(yield func(Call) bool) {
-		expanded := make([]*call, 0, m.unfinished.size)
-		for c := m.unfinished.first; c != nil; c = c.next {
-			expanded = append(expanded, c)
+		outsideBacklog := make([]*call, 0, m.unfinishedCalls.length)
+		for c := m.unfinishedCalls.first; c != nil; c = c.next {
+			outsideBacklog = append(outsideBacklog, c)
 		}
-		slices.SortFunc(expanded, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
-		for p := range m.backlog.all() {
-			for len(expanded) > 0 && expanded[0].seq < p.seq {
-				if !yield(expanded[0].toCall()) {
+		slices.SortFunc(outsideBacklog, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
+		for compact := range m.backlog.all() {
+			for len(outsideBacklog) > 0 && outsideBacklog[0].seq < compact.seq {
+				if !yield(outsideBacklog[0].toCall()) {
 					return
 				}
-				expanded = expanded[1:]
+				outsideBacklog = outsideBacklog[1:]
 			}
-			if !yield(m.expandCall(*p).toCall()) {
+			if !yield(m.expandCall(*compact).toCall()) {
 				return
 			}
 		}
-		for _, c := range expanded {
+		for _, c := range outsideBacklog {
 			if !yield(c.toCall()) {
 				return
 			}
@@ -57,82 +58,84 @@ func (m *Machine) Unfinished() iter.Seq[Call] {
 }
 
 // ExcessDeadLetters returns the function that should drop dead letters next, and how many. It picks the
-// function that has the most. If that function exceeds perFunction, excess is the difference. Otherwise, if
-// all functions together exceed total, excess is at most the function's lead over the runner-up, but at least
-// 1.
+// function that has the most. If that function exceeds maxPerFunction, excess is the difference. Otherwise,
+// if all functions together exceed maxTotal, excess is at most the difference between its count and the
+// second highest count, but at least 1.
 //
 // A limit of 0 means no limit. The name is empty if neither limit is exceeded.
-func (m *Machine) ExcessDeadLetters(perFunction, total uint64) (function string, excess uint64) {
-	var highest, second uint64 // the two highest counts
+func (m *Machine) ExcessDeadLetters(maxPerFunction, maxTotal uint64) (function string, excess uint64) {
+	var highestCount, secondHighestCount uint64
 	for name, f := range m.functions {
-		n := uint64(f.deadLetters.size)
+		n := uint64(f.deadLetters.length)
 		switch {
-		case n > highest || n == highest && name < function:
-			function, highest, second = name, n, highest
-		case n > second:
-			second = n
+		case n > highestCount || n == highestCount && name < function:
+			function, highestCount, secondHighestCount = name, n, highestCount
+		case n > secondHighestCount:
+			secondHighestCount = n
 		}
 	}
 	switch {
-	case perFunction > 0 && highest > perFunction:
-		return function, highest - perFunction
-	case total > 0 && uint64(m.deadLetterCount) > total:
-		return function, max(1, min(uint64(m.deadLetterCount)-total, highest-second))
+	case maxPerFunction > 0 && highestCount > maxPerFunction:
+		return function, highestCount - maxPerFunction
+	case maxTotal > 0 && uint64(m.deadLetterCount) > maxTotal:
+		return function, max(1, min(uint64(m.deadLetterCount)-maxTotal, highestCount-secondHighestCount))
 	default:
 		return "", 0
 	}
 }
 
-// DeadLettersOf returns a function's dead letters, newest first, starting after the call whose ID is after. A
-// zero ID starts with the newest. ok is false if after is not a dead letter of the function.
-func (m *Machine) DeadLettersOf(function string, after raftcmd.ID) (calls iter.Seq[Call], ok bool) {
-	var from *call
+// DeadLettersOf returns a function's dead letters, newest first, starting after the call afterID. A zero ID
+// starts with the newest. ok is false if afterID is not a dead letter of the function.
+func (m *Machine) DeadLettersOf(function string, afterID raftcmd.ID) (calls iter.Seq[Call], ok bool) {
+	var start *call
 	f := m.functions[function]
 	switch {
-	case after != (raftcmd.ID{}):
-		c := m.calls[after]
+	case afterID != (raftcmd.ID{}):
+		c := m.calls[afterID]
 		if c == nil || c.state != Dead || c.function != f {
 			return nil, false
 		}
-		from = c.previous
+		start = c.previous
 	case f != nil:
-		from = f.deadLetters.last
+		start = f.deadLetters.last
 	}
 	return func(yield func(Call) bool) {
-		for c := from; c != nil && yield(c.toCall()); c = c.previous {
+		for c := start; c != nil && yield(c.toCall()); c = c.previous {
 		}
 	}, true
 }
 
-// IsDuplicate reports whether c would enqueue nothing because its ID or its idempotency key is already in
+// IsDuplicate reports whether cmd would enqueue nothing because its ID or its idempotency key is already in
 // use.
-func (m *Machine) IsDuplicate(c raftcmd.Accept) bool {
-	if m.hasCall(c.ID) {
+func (m *Machine) IsDuplicate(cmd raftcmd.Accept) bool {
+	if m.hasCall(cmd.ID) {
 		return true
 	}
-	if c.Key == "" {
+	if cmd.Key == "" {
 		return false
 	}
-	result, _ := m.lookupKey(c)
+	result, _ := m.lookupKey(cmd)
 	return result != nil
 }
 
 // KeyCount returns the number of stored idempotency keys.
-func (m *Machine) KeyCount() int { return len(m.keys) }
+func (m *Machine) KeyCount() int { return len(m.idempotencyKeys) }
 
 // CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
 func (m *Machine) CallCounts() (unfinished, finished, dead int) {
-	return m.unfinished.size + m.backlog.size, m.finished.size + m.withResponse.Len(), m.deadLetterCount
+	return m.unfinishedCalls.length + m.backlog.callCount, m.finishedCalls.length + m.callsByResponseExpiry.Len(),
+		m.deadLetterCount
 }
 
-// HasGarbage reports whether c would remove anything. The leader uses it to avoid proposing a Forget that has
-// no effect.
-func (m *Machine) HasGarbage(c raftcmd.Forget) bool {
-	if m.hasExpiredResponse() || m.hasExpiredHistory(c) || m.functionWithExpiredDeadLetter(c) != nil || m.hasExpiredKey() {
+// HasGarbage reports whether cmd would remove anything. The leader uses it to avoid proposing a command that
+// has no effect.
+func (m *Machine) HasGarbage(cmd raftcmd.Forget) bool {
+	if m.hasExpiredResponse() || m.hasFinishedCallToDrop(cmd) || m.functionWithExpiredDeadLetter(cmd) != nil ||
+		m.hasExpiredKey() {
 		return true
 	}
 	for _, s := range m.sessions {
-		if s.isGarbage(c) {
+		if s.isGarbage(cmd) {
 			return true
 		}
 	}
@@ -182,8 +185,8 @@ func (m *Machine) Lock(name string) (Lock, bool) {
 	return l, ok
 }
 
-// Activities returns the last activity of each function that was ever active, sorted by name.
-func (m *Machine) Activities() []raftcmd.Activity {
+// LastActivities returns the last activity of each function that was ever active, sorted by name.
+func (m *Machine) Activities /*→LastActivities*/ () []raftcmd.Activity {
 	all := make([]raftcmd.Activity, 0, len(m.lastActivityMs))
 	for _, name := range sortedKeys(m.lastActivityMs) {
 		all = append(all, raftcmd.Activity{Function: name, AtUnixMs: m.lastActivityMs[name]})
@@ -191,8 +194,8 @@ func (m *Machine) Activities() []raftcmd.Activity {
 	return all
 }
 
-// Overrides returns the overrides, sorted by function. Expired overrides are included until dropped
-// by a Forget.
+// Overrides returns the replica counts that operators have set, sorted by function. Expired overrides are
+// included until they are garbage-collected.
 func (m *Machine) Overrides() []Override {
 	all := make([]Override, 0, len(m.overrides))
 	for _, name := range sortedKeys(m.overrides) {
@@ -213,7 +216,7 @@ func (m *Machine) Counters() []FunctionCounters {
 	all := make([]FunctionCounters, 0, len(m.functions))
 	for _, name := range sortedKeys(m.functions) {
 		if f := m.functions[name]; f.counters != (Counters{}) {
-			all = append(all, FunctionCounters{Function: name, Counters: f.counters, DeadLetters: f.deadLetters.size})
+			all = append(all, FunctionCounters{Function: name, Counters: f.counters, DeadLetters: f.deadLetters.length})
 		}
 	}
 	return all

@@ -5,30 +5,32 @@ import (
 	"errors"
 )
 
-// This file encodes records for the store. The snapshot's version covers the format of all records.
+// This file encodes records for the store. Records carry no version of their own: the format version of a
+// Raft snapshot applies to all of them.
 
+// Keys in BucketMeta.
 var (
-	metaKeyState        = []byte("state")
+	metaKeyState        = []byte("state") // the machine's metadata; see encodeMetadata
 	metaKeyInstallation = []byte("installation")
 )
 
 var errMalformedRecord = errors.New("record is malformed")
 
-func (m *Machine) encodeState() []byte {
+func (m *Machine) encodeMetadata() []byte {
 	b := binary.AppendVarint(make([]byte, 0, 50), m.nowMs)
-	b = binary.AppendUvarint(b, m.seq)
+	b = binary.AppendUvarint(b, m.lastSeq)
 	b = binary.AppendUvarint(b, m.lastFinishOrder)
 	b = binary.AppendUvarint(b, m.lastToken)
-	return binary.AppendUvarint(b, m.payloadHash)
+	return binary.AppendUvarint(b, m.payloadHashSum)
 }
 
-func (m *Machine) decodeState(value []byte) error {
+func (m *Machine) decodeMetadata(value []byte) error {
 	r := recordReader{buf: value}
 	m.nowMs = r.readInt()
-	m.seq = r.readUint()
+	m.lastSeq = r.readUint()
 	m.lastFinishOrder = r.readUint()
 	m.lastToken = r.readUint()
-	m.payloadHash = r.readUint()
+	m.payloadHashSum = r.readUint()
 	return r.checkEnd()
 }
 
@@ -47,33 +49,33 @@ func appendCall(b []byte, c *call) []byte {
 	b = append(b, c.id[:]...)
 	b = append(b, byte(c.state))
 	b = appendString(b, c.function.name)
-	b = binary.AppendUvarint(b, uint64(c.attempts))
+	b = binary.AppendUvarint(b, uint64(c.attemptCount))
 	b = binary.AppendUvarint(b, uint64(c.maxAttempts))
-	b = binary.AppendVarint(b, c.enqueuedMs)
-	b = binary.AppendVarint(b, c.startedMs)
-	b = binary.AppendVarint(b, c.nextAttemptMs)
-	b = binary.AppendVarint(b, c.finishedMs)
+	b = binary.AppendVarint(b, c.enqueuedAtMs)
+	b = binary.AppendVarint(b, c.startedAtMs)
+	b = binary.AppendVarint(b, c.nextAttemptAtMs)
+	b = binary.AppendVarint(b, c.finishedAtMs)
 	b = binary.AppendUvarint(b, uint64(c.lastStatus))
 	b = appendString(b, c.lastError)
-	b = binary.AppendUvarint(b, uint64(c.size))
+	b = binary.AppendUvarint(b, uint64(c.payloadSize))
 	b = binary.AppendUvarint(b, c.finishOrder)
 	if c.attempt != nil {
-		b = binary.AppendUvarint(b, c.attempt.session)
+		b = binary.AppendUvarint(b, c.attempt.sessionID)
 		b = binary.AppendUvarint(b, c.attempt.fence)
 		b = appendString(b, c.attempt.replica)
 		b = append(b, byte(c.attempt.previousState))
-		b = binary.AppendVarint(b, c.attempt.previousStartMs)
+		b = binary.AppendVarint(b, c.attempt.previousStartedAtMs)
 	}
-	if x := c.extras; x != nil { // at least four bytes, so it cannot be mistaken for externalMarker
-		b = binary.AppendVarint(b, x.expiresAtMs)
-		b = binary.AppendUvarint(b, x.retentionMs)
-		b = binary.AppendUvarint(b, x.responseSeq)
-		b = binary.AppendVarint(b, x.retainedUntilMs)
-		if x.body != nil {
-			b = appendBody(b, x.body) // at least five bytes
+	if extras := c.extras; extras != nil { // at least four bytes, so it cannot be mistaken for externalMarker
+		b = binary.AppendVarint(b, extras.expiresAtMs)
+		b = binary.AppendUvarint(b, extras.responseRetentionMs)
+		b = binary.AppendUvarint(b, extras.responseSeq)
+		b = binary.AppendVarint(b, extras.responseExpiresAtMs)
+		if extras.uploadedBody != nil {
+			b = appendBody(b, extras.uploadedBody) // at least five bytes
 		}
 	}
-	if c.external {
+	if c.isExternal {
 		b = append(b, externalMarker)
 	}
 	return b
@@ -91,48 +93,51 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	copy(c.id[:], value)
 	r := recordReader{buf: value[17:]}
 	c.function = m.internFunction(r.readString())
-	c.attempts, c.maxAttempts = uint32(r.readUint()), uint32(r.readUint())
-	c.enqueuedMs, c.startedMs, c.nextAttemptMs, c.finishedMs = r.readInt(), r.readInt(), r.readInt(), r.readInt()
+	c.attemptCount, c.maxAttempts = uint32(r.readUint()), uint32(r.readUint())
+	c.enqueuedAtMs, c.startedAtMs, c.nextAttemptAtMs, c.finishedAtMs = r.readInt(), r.readInt(), r.readInt(), r.readInt()
 	c.lastStatus = uint32(r.readUint())
 	c.lastError = r.readString()
-	c.size = uint32(r.readUint())
+	c.payloadSize = uint32(r.readUint())
 	c.finishOrder = r.readUint()
 	if c.state == Running || c.state == Awaiting {
 		c.attempt = &attempt{
-			session: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()),
-			previousStartMs: r.readInt(),
+			sessionID: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()),
+			previousStartedAtMs: r.readInt(),
 		}
 	}
 	if len(r.buf) > 1 {
 		c.extras = &callExtras{
-			expiresAtMs: r.readInt(), retentionMs: r.readUint(), responseSeq: r.readUint(), retainedUntilMs: r.readInt(),
+			expiresAtMs: r.readInt(), responseRetentionMs: r.readUint(), responseSeq: r.readUint(),
+			responseExpiresAtMs: r.readInt(),
 		}
 		if len(r.buf) > 1 {
-			c.extras.body = r.readBody()
+			c.extras.uploadedBody = r.readBody()
 		}
 	}
 	if len(r.buf) == 1 {
-		c.external = r.readByte() == externalMarker
+		c.isExternal = r.readByte() == externalMarker
 	}
 	return c, r.checkEnd()
 }
 
-func encodeCounters(n Counters) []byte {
+func encodeCounters(counters Counters) []byte {
 	b := make([]byte, 0, 24)
-	for _, v := range []uint64{n.Accepted, n.Redriven, n.Succeeded, n.Dead, n.Cancelled} {
+	for _, v := range []uint64{
+		counters.Accepted, counters.Redriven, counters.Succeeded, counters.Dead, counters.Cancelled,
+	} {
 		b = binary.AppendUvarint(b, v)
 	}
 	return b
 }
 
 // decodeCounters restores the totals in n. The gauges are recomputed from the call records instead.
-func decodeCounters(n *Counters, value []byte) error {
+func decodeCounters(counters *Counters, value []byte) error {
 	r := recordReader{buf: value}
-	n.Accepted = r.readUint()
-	n.Redriven = r.readUint()
-	n.Succeeded = r.readUint()
-	n.Dead = r.readUint()
-	n.Cancelled = r.readUint()
+	counters.Accepted = r.readUint()
+	counters.Redriven = r.readUint()
+	counters.Succeeded = r.readUint()
+	counters.Dead = r.readUint()
+	counters.Cancelled = r.readUint()
 	return r.checkEnd()
 }
 
@@ -141,11 +146,11 @@ func encodeSession(s *Session) []byte {
 	b = appendString(b, s.Incarnation)
 	b = append(b, s.Kind)
 	b = appendString(b, s.Address)
-	var vanished byte
+	var expiredFlag byte
 	if s.Expired {
-		vanished = 1
+		expiredFlag = 1
 	}
-	b = append(b, vanished)
+	b = append(b, expiredFlag)
 	return binary.AppendVarint(b, s.EndedUnixMs)
 }
 

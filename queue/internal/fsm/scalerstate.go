@@ -5,7 +5,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // scalerState holds what the queue stores on behalf of the scalers: each function's last activity and replica
 // override. It also holds the installation ID.
 type scalerState struct {
-	installation   string
+	installationID string
 	lastActivityMs map[string]int64
 	overrides      map[string]Override
 }
@@ -29,10 +29,10 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 	switch o.Bucket {
 	case BucketMeta:
 		if string(o.Key) == string(metaKeyInstallation) {
-			m.installation = string(o.Value)
+			m.installationID = string(o.Value)
 			return true, nil
 		}
-		return true, m.decodeState(o.Value)
+		return true, m.decodeMetadata(o.Value)
 	case BucketActivity:
 		m.lastActivityMs[m.internFunction(string(o.Key)).name], err = decodeTime(o.Value)
 		return true, err
@@ -45,20 +45,21 @@ func loadScalerRecord(m *Machine, o Op) (handled bool, err error) {
 	}
 }
 
+// setInstallation stores the ID that identifies this SlimFaas installation. It can be set only once.
 func (a *applier) setInstallation(c raftcmd.SetInstallation) Result {
-	switch a.installation {
+	switch a.installationID {
 	case "":
 		if c.ID == "" {
 			return Result{Code: Invalid, Detail: "installation id is empty"}
 		}
-		a.Machine.installation = c.ID
+		a.Machine.installationID = c.ID
 		a.putRecord(BucketMeta, metaKeyInstallation, []byte(c.ID))
 		a.changes = append(a.changes, Change{Topic: TopicInstallation})
 		return Result{}
 	case c.ID:
 		return Result{Repeated: true}
 	default:
-		return Result{Code: Conflict, Detail: "installation is " + a.installation}
+		return Result{Code: Conflict, Detail: "installation is " + a.installationID}
 	}
 }
 
@@ -76,7 +77,7 @@ func (a *applier) recordActivity(c raftcmd.RecordActivity) Result {
 		if activity.Function == "" {
 			continue
 		}
-		if last, ok := a.lastActivityMs[activity.Function]; ok && last >= activity.AtUnixMs {
+		if lastActiveMs, ok := a.lastActivityMs[activity.Function]; ok && lastActiveMs >= activity.AtUnixMs {
 			continue
 		}
 		a.lastActivityMs[a.internFunction(activity.Function).name] = activity.AtUnixMs
@@ -85,6 +86,7 @@ func (a *applier) recordActivity(c raftcmd.RecordActivity) Result {
 	return Result{}
 }
 
+// setOverride stores the replica count that an operator has set for a function. A negative count removes it.
 func (a *applier) setOverride(c raftcmd.SetOverride) Result {
 	if c.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
@@ -106,6 +108,6 @@ func (a *applier) setOverride(c raftcmd.SetOverride) Result {
 func (a *applier) removeOverride(o Override) {
 	delete(a.overrides, o.Function)
 	a.deleteRecord(BucketOverride, []byte(o.Function))
-	o.Replicas = -1
+	o.Replicas = -1 // tells watchers that the override was removed
 	a.changes = append(a.changes, Change{Topic: TopicOverride, Override: &o})
 }

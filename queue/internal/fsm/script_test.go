@@ -50,7 +50,7 @@ func TestScripts(t *testing.T) {
 // runScript executes a script, and returns it with the actual output in place of the expected one.
 func runScript(t *testing.T, script string) string {
 	t.Helper()
-	s := scriptRunner{t: t, machine: New(), stored: map[string]string{}}
+	s := scriptRunner{t: t, machine: New(), storedRecords: map[string]string{}}
 	var out strings.Builder
 	for block := range strings.SplitSeq(strings.TrimRight(script, "\n"), "\n\n") {
 		input, _, hasOutput := strings.Cut(block, "\n----")
@@ -72,27 +72,28 @@ func runScript(t *testing.T, script string) string {
 	return out.String()
 }
 
+// scriptRunner executes the blocks of one golden file against a machine.
 type scriptRunner struct {
-	t       *testing.T
-	machine *Machine
-	stored  map[string]string
-	index   uint64
+	t             *testing.T
+	machine       *Machine
+	storedRecords map[string]string
+	entryIndex    uint64
 }
 
 func (s *scriptRunner) runBlock(lines []string) string {
 	var out strings.Builder
-	head := parseFields(lines[0])
-	switch head[""] {
+	firstLine := parseFields(lines[0])
+	switch firstLine[""] {
 	case "state":
 		s.printState(&out)
 	case "apply":
-		batch := raftcmd.Batch{NowUnixMs: head.getInt("now")}
+		batch := raftcmd.Batch{NowUnixMs: firstLine.getInt("now")}
 		for _, line := range lines[1:] {
 			batch.Commands = append(batch.Commands, s.parseCommand(line))
 		}
-		s.index++
-		results, changes, ops := s.machine.Apply(s.index, batch)
-		fmt.Fprintf(&out, "entry %d\n", s.index)
+		s.entryIndex++
+		results, changes, ops := s.machine.Apply(s.entryIndex, batch)
+		fmt.Fprintf(&out, "entry %d\n", s.entryIndex)
 		for _, r := range results {
 			fmt.Fprintf(&out, "  %s\n", formatResult(r))
 		}
@@ -102,9 +103,9 @@ func (s *scriptRunner) runBlock(lines []string) string {
 		for _, o := range ops {
 			key := formatKey(o)
 			if o.Value == nil {
-				delete(s.stored, key)
+				delete(s.storedRecords, key)
 			} else {
-				s.stored[key] = string(o.Value)
+				s.storedRecords[key] = string(o.Value)
 			}
 			if o.Bucket != BucketMeta || string(o.Key) != "state" { // omitted, because every entry writes it
 				fmt.Fprintf(&out, "  %s\n", formatOp(key, o))
@@ -127,10 +128,10 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	for c := range m.DeadLetters() {
 		fmt.Fprintf(out, "%s\n", formatCall(c))
 	}
-	for _, n := range m.Counters() {
-		fmt.Fprintf(out, "counters %s %+v\n", n.Function, n.Counters)
-		if !n.IsBalanced() {
-			s.t.Errorf("counters are not balanced: %+v", n)
+	for _, counters := range m.Counters() {
+		fmt.Fprintf(out, "counters %s %+v\n", counters.Function, counters.Counters)
+		if !counters.IsBalanced() {
+			s.t.Errorf("counters are not balanced: %+v", counters)
 		}
 	}
 	for _, session := range m.Sessions() {
@@ -155,18 +156,20 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 		fmt.Fprintf(out, "keys %d\n", m.KeyCount())
 	}
 	for c := range m.Unfinished() {
-		if _, ok := s.stored[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
+		if _, ok := s.storedRecords[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
 			s.t.Errorf("no payload for %s", formatCall(c))
 		}
 	}
 }
 
+// parseCommand parses one line of a script: the command's name, an optional operand (a call ID or the name of
+// a session, lock or function), and key=value pairs.
 func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	f := parseFields(line)
 	words := strings.Fields(line)
-	subject := ""
+	operand := ""
 	if len(words) > 1 && !strings.Contains(words[1], "=") {
-		subject = words[1]
+		operand = words[1]
 	}
 	switch words[0] {
 	case "accept":
@@ -178,7 +181,7 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		var caller raftcmd.Caller
 		copy(caller[:], f["caller"])
 		return raftcmd.Accept{
-			ID: scriptID(subject), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o,
+			ID: scriptID(operand), Function: f["fn"], Payload: []byte(f["payload"]), AcceptOptions: o,
 			External: f["outside"] != "", Caller: caller,
 			Body: raftcmd.Body{
 				Parts: uint32(f.getInt("parts")), Size: uint64(f.getInt("size")), Checksum: uint32(f.getInt("sum")),
@@ -186,14 +189,14 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 		}
 	case "part":
 		return raftcmd.PutPart{
-			ID: scriptID(subject), Session: uint64(f.getInt("session")), Number: uint32(f.getInt("n")), Data: []byte(f["data"]),
+			ID: scriptID(operand), Session: uint64(f.getInt("session")), Number: uint32(f.getInt("n")), Data: []byte(f["data"]),
 			MaxBytes: uint64(f.getInt("maxbytes")), MaxUploads: uint64(f.getInt("maxuploads")),
 		}
 	case "drop":
-		return raftcmd.DropUpload{ID: scriptID(subject), Index: uint64(f.getInt("index"))}
+		return raftcmd.DropUpload{ID: scriptID(operand), LastPartIndex: uint64(f.getInt("index"))}
 	case "grant":
 		return raftcmd.Grant{
-			ID: scriptID(subject), Session: uint64(f.getInt("session")), Replica: f["replica"],
+			ID: scriptID(operand), Session: uint64(f.getInt("session")), Replica: f["replica"],
 			MaxAttempts: uint32(f.getInt("max")),
 		}
 	case "finish":
@@ -203,42 +206,42 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 			"postponed": raftcmd.OutcomePostponed,
 		}[f["outcome"]]
 		return raftcmd.Finish{
-			ID: scriptID(subject), Fence: uint64(f.getInt("fence")), Outcome: outcome, Status: uint32(f.getInt("status")),
+			ID: scriptID(operand), Fence: uint64(f.getInt("fence")), Outcome: outcome, Status: uint32(f.getInt("status")),
 			Error: f["error"], NextAttemptUnixMs: f.getInt("next"), Response: []byte(f["answer"]),
 		}
-	case "bury":
-		return raftcmd.Expire{ID: scriptID(subject), Error: f["error"]}
+	case "bury": // turn a call into a dead letter
+		return raftcmd.Expire{ID: scriptID(operand), Error: f["error"]}
 	case "redrive", "purge":
-		d := raftcmd.DeadLetterSelector{
-			Function: f["fn"], ID: scriptID(subject), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit")),
+		selector := raftcmd.DeadLetterSelector{
+			Function: f["fn"], ID: scriptID(operand), MaxFinishOrder: uint64(f.getInt("upto")), Limit: uint32(f.getInt("limit")),
 		}
 		if words[0] == "redrive" {
-			return raftcmd.Redrive{DeadLetterSelector: d}
+			return raftcmd.Redrive{DeadLetterSelector: selector}
 		}
-		return raftcmd.Purge{DeadLetterSelector: d}
+		return raftcmd.Purge{DeadLetterSelector: selector}
 	case "cancel":
-		return raftcmd.Cancel{ID: scriptID(subject)}
+		return raftcmd.Cancel{ID: scriptID(operand)}
 	case "open":
-		return raftcmd.OpenSession{Name: subject, Incarnation: f["inc"], Kind: uint8(f.getInt("kind")), Address: f["address"]}
+		return raftcmd.OpenSession{Name: operand, Incarnation: f["inc"], Kind: uint8(f.getInt("kind")), Address: f["address"]}
 	case "close":
 		return raftcmd.EndSession{Session: uint64(f.getInt("session"))}
 	case "expire":
 		return raftcmd.EndSession{Session: uint64(f.getInt("session")), Expired: true}
 	case "lock":
-		return raftcmd.AcquireLock{Lock: subject, Session: uint64(f.getInt("session"))}
+		return raftcmd.AcquireLock{Lock: operand, Session: uint64(f.getInt("session"))}
 	case "unlock":
-		return raftcmd.ReleaseLock{Lock: subject, Session: uint64(f.getInt("session"))}
+		return raftcmd.ReleaseLock{Lock: operand, Session: uint64(f.getInt("session"))}
 	case "active":
-		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: subject, AtUnixMs: f.getInt("at")}}}
+		return raftcmd.RecordActivity{Activities: []raftcmd.Activity{{Function: operand, AtUnixMs: f.getInt("at")}}}
 	case "override":
-		return raftcmd.SetOverride{Function: subject, Replicas: int32(f.getInt("replicas")), UntilUnixMs: f.getInt("until")}
-	case "forget":
+		return raftcmd.SetOverride{Function: operand, Replicas: int32(f.getInt("replicas")), UntilUnixMs: f.getInt("until")}
+	case "forget": // garbage collection
 		return raftcmd.Forget{
-			BeforeUnixMs: f.getInt("before"), DeadBeforeUnixMs: f.getInt("dead"), KeepCount: uint64(f.getInt("keep")),
-			DeadKeepCount: uint64(f.getInt("keepdead")), Limit: uint32(f.getInt("limit")),
+			BeforeUnixMs: f.getInt("before"), DeadBeforeUnixMs: f.getInt("dead"), MaxFinishedCalls: uint64(f.getInt("keep")),
+			MaxDeadLetters: uint64(f.getInt("keepdead")), Limit: uint32(f.getInt("limit")),
 		}
 	case "install":
-		return raftcmd.SetInstallation{ID: subject}
+		return raftcmd.SetInstallation{ID: operand}
 	}
 	s.t.Fatalf("unknown command %q", line)
 	return nil
@@ -260,10 +263,11 @@ func parseFields(line string) scriptFields {
 }
 
 func (f scriptFields) getInt(key string) int64 {
-	n, _ := strconv.ParseInt(cmp.Or(f[key], "0"), 10, 64)
-	return n
+	counters, _ := strconv.ParseInt(cmp.Or(f[key], "0"), 10, 64)
+	return counters
 }
 
+// scriptID returns the call ID for a short word in a script.
 func scriptID(word string) (id raftcmd.ID) {
 	copy(id[:], word)
 	return id
@@ -329,7 +333,8 @@ func formatCall(c Call) string {
 }
 
 func formatUpload(u Upload) string {
-	out := fmt.Sprintf("%s session=%d parts=%d bytes=%d index=%d", formatID(u.ID), u.Session, u.Parts, u.Bytes, u.Index)
+	out := fmt.Sprintf("%s session=%d parts=%d bytes=%d index=%d",
+		formatID(u.ID), u.Session, u.Parts, u.Bytes, u.LastPartIndex)
 	if u.Ended {
 		out += " ended"
 	}
@@ -350,7 +355,7 @@ func formatSession(s Session) string {
 func formatChange(c Change) string {
 	switch c.Topic {
 	case TopicCall:
-		return fmt.Sprintf("%s→%s: %s", stateNames[c.From], stateNames[c.Call.State], formatCall(c.Call))
+		return fmt.Sprintf("%s→%s: %s", stateNames[c.PreviousState], stateNames[c.Call.State], formatCall(c.Call))
 	case TopicSession:
 		return "session " + formatSession(*c.Session)
 	case TopicLock:
@@ -365,24 +370,24 @@ func formatChange(c Change) string {
 	}
 }
 
-var scriptBuckets = []string{
+var bucketNames = []string{
 	"meta", "call", "payload", "function", "session", "lock", "activity", "override", "key", "upload",
 }
 
 func formatKey(o Op) string {
 	switch o.Bucket {
 	case BucketUpload:
-		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], formatID(raftcmd.ID(o.Key)))
+		return fmt.Sprintf("%s/%s", bucketNames[o.Bucket], formatID(raftcmd.ID(o.Key)))
 	case BucketCall, BucketPayload, BucketSession:
 		if len(o.Key) == 12 {
-			return fmt.Sprintf("%s/%d.%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key),
+			return fmt.Sprintf("%s/%d.%d", bucketNames[o.Bucket], binary.BigEndian.Uint64(o.Key),
 				binary.BigEndian.Uint32(o.Key[8:]))
 		}
-		return fmt.Sprintf("%s/%d", scriptBuckets[o.Bucket], binary.BigEndian.Uint64(o.Key))
-	case BucketKey:
-		return fmt.Sprintf("%s/%.4x", scriptBuckets[o.Bucket], o.Key)
+		return fmt.Sprintf("%s/%d", bucketNames[o.Bucket], binary.BigEndian.Uint64(o.Key))
+	case BucketIdempotencyKey:
+		return fmt.Sprintf("%s/%.4x", bucketNames[o.Bucket], o.Key)
 	default:
-		return fmt.Sprintf("%s/%s", scriptBuckets[o.Bucket], o.Key)
+		return fmt.Sprintf("%s/%s", bucketNames[o.Bucket], o.Key)
 	}
 }
 

@@ -9,10 +9,10 @@ import (
 
 // Selection is a filter for unfinished calls.
 type Selection struct {
-	Function string  // empty selects all functions
-	States   []State // empty selects all unfinished states
-	After    uint64  // only calls with a higher Call.Seq
-	UpTo     uint64  // only calls up to this Call.Seq; 0 means no upper bound
+	Function                  string  // empty selects all functions
+	States                    []State // empty selects all unfinished states
+	After/*→AfterSeq*/ uint64 // only calls with a higher Call.Seq
+	UpTo/*→MaxSeq*/ uint64    // only calls up to this Call.Seq; 0 means no upper bound
 }
 
 func (s Selection) matches(seq uint64, state State) bool {
@@ -20,7 +20,7 @@ func (s Selection) matches(seq uint64, state State) bool {
 }
 
 // LastSeq returns the most recently allocated sequence number.
-func (m *Machine) LastSeq() uint64 { return m.seq }
+func (m *Machine) LastSeq() uint64 { return m.lastSeq }
 
 // Select returns the first limit calls that match s, in order of acceptance. It is meant for operator
 // queries: it scans every unfinished call, which takes about 100 ms with a million delayed calls.
@@ -32,31 +32,31 @@ func (m *Machine) Select(s Selection, limit int) []Call {
 			return nil
 		}
 	}
-	// Calls outside the backlog are unordered. A heap keeps the earliest matches, with the latest of them on
-	// top.
-	earliest := priority.New(func(a, b *call) bool { return a.seq > b.seq })
-	for c := m.unfinished.first; c != nil; c = c.next {
+	// The backlog holds untouched calls in order of acceptance, but all other unfinished calls are unordered.
+	// A heap keeps the earliest matches among those, with the latest of them on top.
+	earliestMatches := priority.New(func(a, b *call) bool { return a.seq > b.seq })
+	for c := m.unfinishedCalls.first; c != nil; c = c.next {
 		if fn != nil && c.function != fn || !s.matches(c.seq, c.state) {
 			continue
 		}
-		if earliest.Len() < limit {
-			earliest.Push(c)
-		} else if c.seq < earliest.Top().seq {
-			earliest.Pop()
-			earliest.Push(c)
+		if earliestMatches.Len() < limit {
+			earliestMatches.Push(c)
+		} else if c.seq < earliestMatches.Top().seq {
+			earliestMatches.Pop()
+			earliestMatches.Push(c)
 		}
 	}
-	selected := make([]Call, 0, min(2*limit, earliest.Len()+m.backlog.size))
-	for _, c := range earliest.Items() {
+	selected := make([]Call, 0, min(2*limit, earliestMatches.Len()+m.backlog.callCount))
+	for _, c := range earliestMatches.Items() {
 		selected = append(selected, c.toCall())
 	}
 	if remaining := limit; len(s.States) == 0 || slices.Contains(s.States, Queued) {
-		for p := range m.backlog.all() {
+		for compact := range m.backlog.all() {
 			if remaining == 0 {
 				break
 			}
-			if s.matches(p.seq, Queued) && (fn == nil || p.function == fn.number) {
-				selected = append(selected, m.expandCall(*p).toCall())
+			if s.matches(compact.seq, Queued) && (fn == nil || compact.functionNumber == fn.number) {
+				selected = append(selected, m.expandCall(*compact).toCall())
 				remaining--
 			}
 		}

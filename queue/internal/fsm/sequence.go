@@ -1,9 +1,10 @@
 package fsm
 
-// Sequence returns the most recently allocated sequence number.
-func (m *Machine) Sequence() uint64 { return m.seq }
+// Sequence returns the most recently allocated sequence number. Sequence numbers identify calls and stored
+// payloads.
+func (m *Machine) Sequence() uint64 { return m.lastSeq }
 
 // RaiseSequence makes all later sequence numbers higher than floor. It never lowers the sequence.
 func (e *Entry) RaiseSequence(floor uint64) {
-	e.applier.Machine.seq = max(e.applier.seq, floor)
+	e.applier.Machine.lastSeq = max(e.applier.lastSeq, floor)
 }

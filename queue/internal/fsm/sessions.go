@@ -2,32 +2,32 @@ package fsm
 
 import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 
-// sessionState holds the sessions and their locks.
+// sessionState holds the sessions of edges and scalers, and the locks that they hold.
 type sessionState struct {
 	sessions       map[uint64]*Session // live and expired sessions by ID
 	sessionsByName map[string]uint64   // session IDs; a name has at most one session
 	locks          map[string]Lock
 }
 
-func applySessionCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
-	switch c := c.(type) {
+func applySessionCommand(a *applier, cmd raftcmd.Command) (r Result, handled bool) {
+	switch cmd := cmd.(type) {
 	case raftcmd.OpenSession:
-		return a.openSession(c), true
+		return a.openSession(cmd), true
 	case raftcmd.EndSession:
-		return a.endSession(c), true
+		return a.endSession(cmd), true
 	case raftcmd.AcquireLock:
-		return a.acquireLock(c), true
+		return a.acquireLock(cmd), true
 	case raftcmd.ReleaseLock:
-		return a.releaseLock(c), true
+		return a.releaseLock(cmd), true
 	default:
 		return Result{}, false
 	}
 }
 
-func loadSessionRecord(m *Machine, o Op) (handled bool, err error) {
-	switch o.Bucket {
+func loadSessionRecord(m *Machine, op Op) (handled bool, err error) {
+	switch op.Bucket {
 	case BucketSession:
-		s, err := decodeSession(o.Key, o.Value)
+		s, err := decodeSession(op.Key, op.Value)
 		if err != nil {
 			return true, err
 		}
@@ -35,7 +35,7 @@ func loadSessionRecord(m *Machine, o Op) (handled bool, err error) {
 		m.sessionsByName[s.Name] = s.ID
 		return true, nil
 	case BucketLock:
-		l, err := decodeLock(o.Key, o.Value)
+		l, err := decodeLock(op.Key, op.Value)
 		if err != nil {
 			return true, err
 		}
@@ -46,126 +46,129 @@ func loadSessionRecord(m *Machine, o Op) (handled bool, err error) {
 	}
 }
 
-// isGarbage reports whether c drops the session, which it does if the session expired before c's cutoff time.
-func (s *Session) isGarbage(c raftcmd.Forget) bool {
-	return s.Expired && s.EndedUnixMs < c.BeforeUnixMs
+// isGarbage reports whether cmd drops the session, which it does if the session expired before cmd's cutoff
+// time.
+func (s *Session) isGarbage(cmd raftcmd.Forget) bool {
+	return s.Expired && s.EndedUnixMs < cmd.BeforeUnixMs
 }
 
-func (a *applier) dropExpiredSessions(c raftcmd.Forget) {
+func (a *applier) dropExpiredSessions(cmd raftcmd.Forget) {
 	for _, id := range sortedKeys(a.sessions) {
-		if s := a.sessions[id]; s.isGarbage(c) {
+		if s := a.sessions[id]; s.isGarbage(cmd) {
 			a.dropSession(s)
 		}
 	}
 }
 
-func (a *applier) openSession(c raftcmd.OpenSession) Result {
-	if c.Name == "" {
+func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
+	if cmd.Name == "" {
 		return Result{Code: Invalid, Detail: "session name is empty"}
 	}
-	if id, ok := a.sessionsByName[c.Name]; ok {
+	if id, ok := a.sessionsByName[cmd.Name]; ok {
 		existing := a.sessions[id]
-		if !existing.Expired && existing.Incarnation == c.Incarnation {
+		if !existing.Expired && existing.Incarnation == cmd.Incarnation {
 			return Result{Index: id, Repeated: true}
 		}
 		a.dropSession(existing)
 	}
-	opened := &Session{ID: a.issueToken(), Name: c.Name, Incarnation: c.Incarnation, Kind: c.Kind, Address: c.Address}
-	a.sessions[opened.ID] = opened
-	a.sessionsByName[opened.Name] = opened.ID
-	a.putRecord(BucketSession, numberKey(opened.ID), encodeSession(opened))
-	a.emitSessionChange(*opened)
-	return Result{Index: opened.ID}
+	session := &Session{
+		ID: a.issueToken(), Name: cmd.Name, Incarnation: cmd.Incarnation, Kind: cmd.Kind, Address: cmd.Address,
+	}
+	a.sessions[session.ID] = session
+	a.sessionsByName[session.Name] = session.ID
+	a.putRecord(BucketSession, numberKey(session.ID), encodeSession(session))
+	a.emitSessionChange(*session)
+	return Result{Index: session.ID}
 }
 
-func (a *applier) endSession(c raftcmd.EndSession) Result {
-	s, ok := a.sessions[c.Session]
+func (a *applier) endSession(cmd raftcmd.EndSession) Result {
+	s, ok := a.sessions[cmd.Session]
 	if !ok || s.Expired {
 		return Result{Code: NotFound, Detail: "session is not live"}
 	}
-	if !c.Expired {
+	if !cmd.Expired {
 		a.dropSession(s)
 		return Result{}
 	}
-	a.freeLocks(s.ID)
+	a.releaseLocksOf(s.ID)
 	a.dropUploadsOf(s.ID)
 	s.Expired, s.EndedUnixMs = true, a.nowMs
 	a.putRecord(BucketSession, numberKey(s.ID), encodeSession(s))
-	change := *s
-	change.Ended = true
-	a.emitSessionChange(change)
+	endedSession := *s
+	endedSession.Ended = true
+	a.emitSessionChange(endedSession)
 	return Result{}
 }
 
 // dropSession deletes a session that was closed, was replaced by a new one of the same name, or expired long
 // ago. It releases the session's locks and uploads.
 func (a *applier) dropSession(s *Session) {
-	a.freeLocks(s.ID)
+	a.releaseLocksOf(s.ID)
 	a.dropUploadsOf(s.ID)
 	delete(a.sessions, s.ID)
 	delete(a.sessionsByName, s.Name)
 	a.deleteRecord(BucketSession, numberKey(s.ID))
-	change := *s
-	change.Ended = true
-	a.emitSessionChange(change)
+	endedSession := *s
+	endedSession.Ended = true
+	a.emitSessionChange(endedSession)
 }
 
 func (a *applier) emitSessionChange(s Session) {
 	a.changes = append(a.changes, Change{Topic: TopicSession, Session: &s})
 }
 
-func (a *applier) freeLocks(session uint64) {
+func (a *applier) releaseLocksOf(session uint64) {
 	for _, name := range sortedKeys(a.locks) {
 		if l := a.locks[name]; l.Session == session {
-			a.freeLock(l)
+			a.deleteLock(l)
 		}
 	}
 }
 
-func (a *applier) freeLock(l Lock) {
+func (a *applier) deleteLock(l Lock) {
 	delete(a.locks, l.Name)
 	a.deleteRecord(BucketLock, []byte(l.Name))
 	l.Session = 0
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
 }
 
-// CheckAcquireLock returns the result with which the machine would currently reject c, or a result with code
-// OK if it would not.
-func (m *Machine) CheckAcquireLock(c raftcmd.AcquireLock) Result {
-	if c.Lock == "" {
+// CheckAcquireLock returns the result with which the machine would currently reject cmd, or a result with
+// code OK if it would not.
+func (m *Machine) CheckAcquireLock(cmd raftcmd.AcquireLock) Result {
+	if cmd.Lock == "" {
 		return Result{Code: Invalid, Detail: "lock name is empty"}
 	}
-	if !m.isSessionLive(c.Session) {
+	if !m.isSessionLive(cmd.Session) {
 		return Result{Code: Stale, Detail: "session is not live"}
 	}
-	if held, ok := m.locks[c.Lock]; ok && held.Session != c.Session {
-		return Result{Code: Conflict, Detail: "held by " + m.sessions[held.Session].Name}
+	if heldLock, ok := m.locks[cmd.Lock]; ok && heldLock.Session != cmd.Session {
+		return Result{Code: Conflict, Detail: "held by " + m.sessions[heldLock.Session].Name}
 	}
 	return Result{}
 }
 
-func (a *applier) acquireLock(c raftcmd.AcquireLock) Result {
-	if rejection := a.CheckAcquireLock(c); rejection.Code != OK {
+func (a *applier) acquireLock(cmd raftcmd.AcquireLock) Result {
+	if rejection := a.CheckAcquireLock(cmd); rejection.Code != OK {
 		return rejection
 	}
-	if held, ok := a.locks[c.Lock]; ok {
-		return Result{Index: held.Token, Repeated: true}
+	if heldLock, ok := a.locks[cmd.Lock]; ok {
+		return Result{Index: heldLock.Token, Repeated: true}
 	}
-	l := Lock{Name: c.Lock, Session: c.Session, Token: a.issueToken()}
+	l := Lock{Name: cmd.Lock, Session: cmd.Session, Token: a.issueToken()}
 	a.locks[l.Name] = l
 	a.putRecord(BucketLock, []byte(l.Name), encodeLock(l))
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
 	return Result{Index: l.Token}
 }
 
-func (a *applier) releaseLock(c raftcmd.ReleaseLock) Result {
-	held, ok := a.locks[c.Lock]
+func (a *applier) releaseLock(cmd raftcmd.ReleaseLock) Result {
+	heldLock, ok := a.locks[cmd.Lock]
 	if !ok {
 		return Result{Code: NotFound, Detail: "lock is free"}
 	}
-	if held.Session != c.Session {
-		return Result{Code: Conflict, Detail: "held by " + a.sessions[held.Session].Name}
+	if heldLock.Session != cmd.Session {
+		return Result{Code: Conflict, Detail: "held by " + a.sessions[heldLock.Session].Name}
 	}
-	a.freeLock(held)
+	a.deleteLock(heldLock)
 	return Result{}
 }

@@ -14,8 +14,8 @@ func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Res
 	return Result{}
 }
 
-// WasAttemptedBy reports whether c is an unfinished call of the given function that the function may have
-// received.
-func (c Call) WasAttemptedBy(function string) bool {
+// IsUnfinishedAndAttempted reports whether c is an unfinished call of the given function for which an attempt
+// has started, so that the function may have received it.
+func (c Call) WasAttemptedBy /*→IsUnfinishedAndAttempted*/ (function string) bool {
 	return c.Function == function && c.State < Succeeded && c.StartedUnixMs != 0
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// upload is a request body whose parts have not yet been claimed by an Accept. It is not a call, and appears
-// in no call counter.
+// upload is a large request body that an edge is storing in parts, before it proposes the Accept command that
+// turns the body into a call. Until then it appears in no call counter.
 type upload struct {
-	id        raftcmd.ID
-	seq       uint64 // the sequence number under which the parts are stored
-	session   uint64 // always live, because the upload is dropped when its session ends
-	parts     uint32
-	partSize  uint32 // size in bytes of each part except the last
-	size      uint64 // total size in bytes
-	lastIndex uint64 // log index of the latest part
+	id            raftcmd.ID
+	seq           uint64 // the sequence number under which the parts are stored
+	sessionID     uint64 // always live, because the upload is dropped when its session ends
+	partCount     uint32
+	partSize      uint32 // size in bytes of each part except the last
+	size          uint64 // total size in bytes
+	lastPartIndex uint64 // log index of the latest part
 }
 
-// Upload is the exported view of an upload.
+// Upload is an exported snapshot of a request body that is being stored in parts.
 type Upload struct {
-	ID      raftcmd.ID
-	Session uint64
-	Parts   uint32
-	Bytes   uint64 // total size of the parts so far
-	Index   uint64 // log index of the latest part
-	Ended   bool   // set only in a Change: the upload was accepted or dropped
+	ID            raftcmd.ID
+	Session       uint64
+	Parts         uint32
+	Bytes         uint64 // total size of the parts so far
+	LastPartIndex uint64 // log index of the latest part
+	Ended         bool   // set only in a Change: the upload was accepted or dropped
 }
 
 // Body describes a call's body that is stored in parts, separately from the payload.
@@ -40,73 +40,73 @@ type Body struct {
 }
 
 // PartKey returns the key of a part in BucketPayload.
-func PartKey(seq uint64, number uint32) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), seq), number)
+func PartKey(seq uint64, partNumber uint32) []byte {
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(make([]byte, 0, 12), seq), partNumber)
 }
 
-func (a *applier) putPart(c raftcmd.PutPart) Result {
-	size := uint64(len(c.Data))
-	u := a.uploads[c.ID]
+func (a *applier) putPart(cmd raftcmd.PutPart) Result {
+	size := uint64(len(cmd.Data))
+	u := a.uploads[cmd.ID]
 	switch {
 	case size == 0:
 		return Result{Code: Invalid, Detail: "part is empty"}
-	case u == nil && a.hasCall(c.ID):
+	case u == nil && a.hasCall(cmd.ID):
 		return Result{Code: Conflict, Detail: "a call of this id was accepted"}
-	case u == nil && c.Number != 0:
+	case u == nil && cmd.Number != 0:
 		return Result{Code: Conflict, Detail: "no upload of this id is under way"}
-	case u == nil && !a.isSessionLive(c.Session):
+	case u == nil && !a.isSessionLive(cmd.Session):
 		return Result{Code: Stale, Detail: "session is not live"}
-	case u == nil && c.MaxUploads > 0 && uint64(len(a.uploads)) >= c.MaxUploads:
+	case u == nil && cmd.MaxUploads > 0 && uint64(len(a.uploads)) >= cmd.MaxUploads:
 		return Result{Code: Full, Detail: "as many uploads are under way as may be"}
-	case u != nil && u.session != c.Session:
+	case u != nil && u.sessionID != cmd.Session:
 		return Result{Code: Conflict, Detail: "upload is another session's"}
-	case u != nil && c.Number < u.parts:
+	case u != nil && cmd.Number < u.partCount:
 		return Result{Repeated: true}
-	case u != nil && (c.Number > u.parts || u.size != uint64(u.parts)*uint64(u.partSize)):
+	case u != nil && (cmd.Number > u.partCount || u.size != uint64(u.partCount)*uint64(u.partSize)):
 		return Result{Code: Conflict, Detail: "part does not follow the last one"}
 	case u != nil && size > uint64(u.partSize):
 		return Result{Code: Invalid, Detail: "part is larger than the first one"}
-	case c.MaxBytes > 0 && a.uploadBytes+size > c.MaxBytes:
+	case cmd.MaxBytes > 0 && a.uploadBytes+size > cmd.MaxBytes:
 		return Result{Code: Full, Detail: "uploads under way take as many bytes as they may"}
 	}
 	if u == nil {
-		a.Machine.seq++
-		u = &upload{id: c.ID, seq: a.seq, session: c.Session, partSize: uint32(size)}
-		a.uploads[c.ID] = u
+		a.Machine.lastSeq++
+		u = &upload{id: cmd.ID, seq: a.lastSeq, sessionID: cmd.Session, partSize: uint32(size)}
+		a.uploads[cmd.ID] = u
 	}
-	u.parts++
+	u.partCount++
 	u.size += size
-	u.lastIndex = a.index
+	u.lastPartIndex = a.entryIndex
 	a.Machine.uploadBytes += size
-	a.putRecord(BucketPayload, PartKey(u.seq, c.Number), c.Data)
+	a.putRecord(BucketPayload, PartKey(u.seq, cmd.Number), cmd.Data)
 	a.putRecord(BucketUpload, u.storeKey(), encodeUpload(u))
 	a.emitUploadChange(u, false)
 	return Result{}
 }
 
-func (a *applier) dropUploadCommand(c raftcmd.DropUpload) Result {
-	u := a.uploads[c.ID]
+func (a *applier) applyDropUpload(cmd raftcmd.DropUpload) Result {
+	u := a.uploads[cmd.ID]
 	switch {
 	case u == nil:
 		return Result{Code: NotFound, Detail: "no upload of this id is under way"}
-	case c.Index != 0 && c.Index != u.lastIndex:
+	case cmd.LastPartIndex != 0 && cmd.LastPartIndex != u.lastPartIndex:
 		return Result{Code: Conflict, Detail: "upload has moved on"}
 	}
 	a.dropUpload(u)
 	return Result{}
 }
 
-// uploadFor returns the upload that c refers to, or nil if c has no uploaded body. rejection is set if the
-// upload is missing or does not match c.
-func (m *Machine) uploadFor(c raftcmd.Accept) (u *upload, rejection *Result) {
-	if c.Body == (raftcmd.Body{}) {
+// uploadFor returns the upload that cmd refers to, or nil if cmd has no uploaded body. rejection is set if
+// the upload is missing or does not match cmd.
+func (m *Machine) uploadFor(cmd raftcmd.Accept) (u *upload, rejection *Result) {
+	if cmd.Body == (raftcmd.Body{}) {
 		return nil, nil
 	}
-	u = m.uploads[c.ID]
+	u = m.uploads[cmd.ID]
 	switch {
 	case u == nil:
 		return nil, &Result{Code: Conflict, Detail: "no upload of this id is under way"}
-	case u.parts != c.Body.Parts || u.size != c.Body.Size:
+	case u.partCount != cmd.Body.Parts || u.size != cmd.Body.Size:
 		return u, &Result{Code: Conflict, Detail: "upload has not the parts or bytes that the accept says"}
 	}
 	return u, nil
@@ -114,7 +114,7 @@ func (m *Machine) uploadFor(c raftcmd.Accept) (u *upload, rejection *Result) {
 
 // dropUpload removes an upload and its parts.
 func (a *applier) dropUpload(u *upload) {
-	a.removeParts(u.seq, u.parts)
+	a.removeParts(u.seq, u.partCount)
 	a.removeUploadRecord(u)
 }
 
@@ -129,38 +129,38 @@ func (a *applier) removeUploadRecord(u *upload) {
 // dropUploadsOf drops the uploads of an ending session.
 func (a *applier) dropUploadsOf(session uint64) {
 	for _, u := range a.sortedUploads() {
-		if u.session == session {
+		if u.sessionID == session {
 			a.dropUpload(u)
 		}
 	}
 }
 
-func (a *applier) removeParts(seq uint64, parts uint32) {
-	for n := range parts {
+func (a *applier) removeParts(seq uint64, partCount uint32) {
+	for n := range partCount {
 		a.deleteRecord(BucketPayload, PartKey(seq, n))
 	}
 }
 
 func (a *applier) emitUploadChange(u *upload, ended bool) {
-	e := u.toUpload()
-	e.Ended = ended
-	a.changes = append(a.changes, Change{Topic: TopicUpload, Upload: &e})
+	snapshot := u.toUpload()
+	snapshot.Ended = ended
+	a.changes = append(a.changes, Change{Topic: TopicUpload, Upload: &snapshot})
 }
 
 // removePayload removes a call's payload and any separate body.
 func (a *applier) removePayload(c *call) {
-	a.Machine.refundRequest(c)
+	a.Machine.subtractRequestUsage(c)
 	a.deleteRecord(BucketPayload, numberKey(c.seq))
-	if c.extras != nil && c.extras.body != nil {
-		a.removeParts(c.extras.body.Seq, c.extras.body.Parts)
-		c.extras.body = nil
+	if c.extras != nil && c.extras.uploadedBody != nil {
+		a.removeParts(c.extras.uploadedBody.Seq, c.extras.uploadedBody.Parts)
+		c.extras.uploadedBody = nil
 	}
 }
 
-// dropCost estimates the number of store operations needed to drop a call.
-func (c *call) dropCost() int64 {
-	if c.extras != nil && c.extras.body != nil {
-		return 1 + int64(c.extras.body.Parts)
+// storeOpsToDrop estimates the number of store operations needed to drop a call.
+func (c *call) storeOpsToDrop() int64 {
+	if c.extras != nil && c.extras.uploadedBody != nil {
+		return 1 + int64(c.extras.uploadedBody.Parts)
 	}
 	return 1
 }
@@ -169,7 +169,7 @@ func (c *call) dropCost() int64 {
 func (u *upload) storeKey() []byte { return slices.Clone(u.id[:]) }
 
 func (u *upload) toUpload() Upload {
-	return Upload{ID: u.id, Session: u.session, Parts: u.parts, Bytes: u.size, Index: u.lastIndex}
+	return Upload{ID: u.id, Session: u.sessionID, Parts: u.partCount, Bytes: u.size, LastPartIndex: u.lastPartIndex}
 }
 
 func (m *Machine) isSessionLive(session uint64) bool {
@@ -201,7 +201,7 @@ func (m *Machine) UploadSizes() (uploads int, bytes uint64) { return len(m.uploa
 
 func encodeUpload(u *upload) []byte {
 	b := make([]byte, 0, 40)
-	for _, v := range []uint64{u.seq, u.session, uint64(u.parts), uint64(u.partSize), u.size, u.lastIndex} {
+	for _, v := range []uint64{u.seq, u.sessionID, uint64(u.partCount), uint64(u.partSize), u.size, u.lastPartIndex} {
 		b = binary.AppendUvarint(b, v)
 	}
 	return b
@@ -215,11 +215,11 @@ func decodeUpload(key, value []byte) (*upload, error) {
 	copy(u.id[:], key)
 	r := recordReader{buf: value}
 	u.seq = r.readUint()
-	u.session = r.readUint()
-	u.parts = uint32(r.readUint())
+	u.sessionID = r.readUint()
+	u.partCount = uint32(r.readUint())
 	u.partSize = uint32(r.readUint())
 	u.size = r.readUint()
-	u.lastIndex = r.readUint()
+	u.lastPartIndex = r.readUint()
 	return u, r.checkEnd()
 }
 

@@ -32,24 +32,24 @@ func (m *Machine) UsageOf(function string) Usage {
 
 // updateUsage applies update to each Usage that a call or key of function f counts against. f is nil if the
 // function is unknown.
-func (m *Machine) updateUsage(f *function, external bool, update func(*Usage)) {
+func (m *Machine) updateUsage(f *function, isExternal bool, update func(*Usage)) {
 	update(&m.totalUsage)
 	if f != nil {
 		update(&f.usage)
 	}
-	if external {
+	if isExternal {
 		update(&m.externalUsage)
 	}
 }
 
 // updateCallUsage updates the number of unfinished calls after a state transition.
 func (m *Machine) updateCallUsage(c *call, from, to State) {
-	before, after := from.isUnfinished(), to.isUnfinished()
+	wasUnfinished, isUnfinished := from.isUnfinished(), to.isUnfinished()
 	switch {
-	case !before && after:
-		m.updateUsage(c.function, c.external, func(h *Usage) { h.Calls++ })
-	case before && !after:
-		m.updateUsage(c.function, c.external, func(h *Usage) { h.Calls-- })
+	case !wasUnfinished && isUnfinished:
+		m.updateUsage(c.function, c.isExternal, func(u *Usage) { u.Calls++ })
+	case wasUnfinished && !isUnfinished:
+		m.updateUsage(c.function, c.isExternal, func(u *Usage) { u.Calls-- })
 	}
 }
 
@@ -57,58 +57,64 @@ func (s State) isUnfinished() bool {
 	return s == Queued || s == Running || s == Awaiting || s == Waiting
 }
 
-// chargeRequest adds the size of a call's stored request to the usage.
-func (m *Machine) chargeRequest(c *call) {
+// addRequestUsage adds the size of a call's stored request to the usage.
+func (m *Machine) addRequestUsage(c *call) {
 	n := c.requestSize()
-	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes += n })
+	m.updateUsage(c.function, c.isExternal, func(u *Usage) { u.Bytes += n })
 }
 
-// refundRequest undoes chargeRequest. It must be called before the request is removed.
-func (m *Machine) refundRequest(c *call) {
+// subtractRequestUsage undoes addRequestUsage. It must be called before the request is removed.
+func (m *Machine) subtractRequestUsage(c *call) {
 	n := c.requestSize()
-	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes -= n })
+	m.updateUsage(c.function, c.isExternal, func(u *Usage) { u.Bytes -= n })
 }
 
-// chargeResponse records the size of a retained response and adds it to the usage.
-func (m *Machine) chargeResponse(c *call, size uint64) {
+// addResponseUsage records the size of a retained response and adds it to the usage.
+func (m *Machine) addResponseUsage(c *call, size uint64) {
 	c.extras.responseSize = size
-	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes, h.ResponseBytes = h.Bytes+size, h.ResponseBytes+size })
+	m.updateUsage(c.function, c.isExternal, func(u *Usage) {
+		u.Bytes, u.ResponseBytes = u.Bytes+size, u.ResponseBytes+size
+	})
 }
 
-// refundResponse undoes chargeResponse. It must be called before the response is removed.
-func (m *Machine) refundResponse(c *call) {
+// subtractResponseUsage undoes addResponseUsage. It must be called before the response is removed.
+func (m *Machine) subtractResponseUsage(c *call) {
 	size := c.extras.responseSize
 	c.extras.responseSize = 0
-	m.updateUsage(c.function, c.external, func(h *Usage) { h.Bytes, h.ResponseBytes = h.Bytes-size, h.ResponseBytes-size })
+	m.updateUsage(c.function, c.isExternal, func(u *Usage) {
+		u.Bytes, u.ResponseBytes = u.Bytes-size, u.ResponseBytes-size
+	})
 }
 
-// LoadResponseSizes completes the usage figures of a machine returned by Load. No record holds the size of a
-// retained response, so it is read from the store: size must return the length of the payload with the given
+// LoadResponseSizes completes the usage of a machine returned by Load. No record holds the size of a retained
+// response, so it is read from the store: payloadSize must return the length of the payload with the given
 // sequence number.
-func (m *Machine) LoadResponseSizes(size func(seq uint64) (uint64, error)) error {
-	var withResponse []*call
+func (m *Machine) LoadResponseSizes(payloadSize func(seq uint64) (uint64, error)) error {
+	var callsWithResponse []*call
 	for _, c := range m.calls {
 		if c.extras != nil && c.extras.responseSeq != 0 {
-			withResponse = append(withResponse, c)
+			callsWithResponse = append(callsWithResponse, c)
 		}
 	}
 	// Read in the order of the store's keys.
-	slices.SortFunc(withResponse, func(a, b *call) int { return cmp.Compare(a.extras.responseSeq, b.extras.responseSeq) })
-	for _, c := range withResponse {
-		n, err := size(c.extras.responseSeq)
+	slices.SortFunc(callsWithResponse, func(a, b *call) int {
+		return cmp.Compare(a.extras.responseSeq, b.extras.responseSeq)
+	})
+	for _, c := range callsWithResponse {
+		n, err := payloadSize(c.extras.responseSeq)
 		if err != nil {
 			return fmt.Errorf("reading the response size of call %s: %w", c.id, err)
 		}
-		m.chargeResponse(c, n)
+		m.addResponseUsage(c, n)
 	}
 	return nil
 }
 
 // requestSize returns the size of the request in bytes, including an uploaded body.
 func (c *call) requestSize() uint64 {
-	n := uint64(c.size)
-	if c.extras != nil && c.extras.body != nil {
-		n += c.extras.body.Size
+	n := uint64(c.payloadSize)
+	if c.extras != nil && c.extras.uploadedBody != nil {
+		n += c.extras.uploadedBody.Size
 	}
 	return n
 }

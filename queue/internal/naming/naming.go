@@ -8,7 +8,8 @@
 //     A dot would be ambiguous, because a workload of the home namespace may itself be called "api.shop".
 //   - If several were watched, there is no home, and every workload is stored as "api.shop".
 //
-// Both names are therefore equal until the watched namespaces change, and always for workers and on other platforms.
+// A function's stored name therefore equals its name in the function table until the set of watched namespaces
+// changes. The two are always equal for workers and on platforms other than Kubernetes.
 package naming
 
 import (
@@ -19,25 +20,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The home namespace is stored as an override under a name that no function can have, as pauses are (see package hold).
-// The prefix and the separator are part of the stored format.
+// The state machine has no record type for the home namespace, so it is stored as a replica override that in
+// effect never expires, under a name that no function can have. The prefix and the separator are part of the
+// stored format.
 const (
-	homePrefix   = "home-namespace/" // followed by the namespace, which is empty if there is no home
-	homeLifetime = 100 * 365 * 24 * time.Hour
-	separator    = "@"
+	homeOverridePrefix = "home-namespace/" // followed by the namespace, which is empty if there is no home
+	homeOverrideTTL    = 100 * 365 * 24 * time.Hour
+	namespaceSeparator = "@"
 )
 
-// RecordHome returns the command that records the home namespace, given the record of any Kubernetes workload.
-func RecordHome(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
-	name := homePrefix
+// HomeNamespaceCommand returns the command that records the home namespace, given the record of any
+// Kubernetes workload.
+func RecordHome /*→HomeNamespaceCommand*/ (record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
+	name := homeOverridePrefix
+	// The record has a short name only if a single namespace is watched.
 	if record.GetName() != record.GetWorkload() {
 		name += record.GetNamespace()
 	}
-	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeLifetime).UnixMilli()}
+	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeOverrideTTL).UnixMilli()}
 }
 
 // Qualified returns a stored name with its namespace, if it has one, in the usual form name.namespace.
-func Qualified(stored string) string { return strings.Replace(stored, separator, ".", 1) }
+func Qualified(storedName string) string {
+	return strings.Replace(storedName, namespaceSeparator, ".", 1)
+}
 
 // workload identifies a Kubernetes workload. An empty namespace is unknown.
 type workload struct{ name, namespace string }
@@ -64,19 +70,19 @@ func (h homeNamespace) encode(w workload) string {
 	case h == "":
 		return w.qualified()
 	default:
-		return w.name + separator + w.namespace
+		return w.name + namespaceSeparator + w.namespace
 	}
 }
 
 // decode is the inverse of encode.
-func (h homeNamespace) decode(stored string) workload {
-	name, namespace, found := strings.Cut(stored, separator)
+func (h homeNamespace) decode(storedName string) workload {
+	name, namespace, found := strings.Cut(storedName, namespaceSeparator)
 	switch {
 	case found:
 		return workload{name, namespace}
 	case h == "":
-		return parseWorkload(stored)
+		return parseWorkload(storedName)
 	default:
-		return workload{stored, string(h)}
+		return workload{storedName, string(h)}
 	}
 }

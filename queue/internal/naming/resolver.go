@@ -16,23 +16,26 @@ import (
 // allNamespaces is the wildcard in the namespace list of a wire.TableDigest.
 const allNamespaces = "*"
 
-// Resolver translates names with the help of a node's function table. It is safe for concurrent use and never blocks.
-// Until the home namespace is loaded it translates nothing, and neither does a nil Resolver.
+// Resolver translates between the names in a node's function table and the names under which calls are
+// stored. Stored names are relative to the home namespace, the Kubernetes namespace whose workloads are
+// stored without a suffix (see the package documentation). Until the home namespace is loaded it translates
+// nothing, and neither does a nil Resolver. It is safe for concurrent use and never blocks.
 type Resolver struct {
 	table  *table.Table
 	digest func() *wire.TableDigest
 
-	home         atomic.Pointer[homeNamespace]
-	ownNamespace atomic.Pointer[string]   // the namespace in which SlimFaas runs
-	watched      atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
+	home                  atomic.Pointer[homeNamespace]
+	ownNamespace          atomic.Pointer[string]   // the namespace in which SlimFaas runs
+	lastWatchedNamespaces atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
-	mu        sync.Mutex
-	workloads map[string]string // FunctionRecord.Workload by table name, because a deletion does not carry it
+	mu                   sync.Mutex
+	workloadsByTableName map[string]string // remembered because a deletion record does not name its workload
 }
 
-// NewResolver returns a Resolver for a table. digest returns the leading scaler's recent digest, or nil.
+// NewResolver returns a Resolver for a function table. digest returns the leading scaler's recent summary of
+// the table, which names the watched namespaces, or nil.
 func NewResolver(t *table.Table, digest func() *wire.TableDigest) *Resolver {
-	return &Resolver{table: t, digest: digest, workloads: map[string]string{}}
+	return &Resolver{table: t, digest: digest, workloadsByTableName: map[string]string{}}
 }
 
 func (r *Resolver) loadedHome() (home homeNamespace, ok bool) {
@@ -46,19 +49,19 @@ func (r *Resolver) loadedHome() (home homeNamespace, ok bool) {
 	return *h, true
 }
 
-// HasHome reports whether the record of the home namespace has been loaded.
-func (r *Resolver) HasHome() bool {
+// HasHomeNamespace reports whether the record of the home namespace has been loaded.
+func (r *Resolver) HasHome /*→HasHomeNamespace*/ () bool {
 	_, ok := r.loadedHome()
 	return ok
 }
 
-// Load reads the home namespace from the state, if it is recorded and not loaded yet.
-func (r *Resolver) Load(m *fsm.Machine) {
+// LoadHomeNamespace reads the home namespace from the state, if it is recorded and not loaded yet.
+func (r *Resolver) Load /*→LoadHomeNamespace*/ (m *fsm.Machine) {
 	if r == nil || r.HasHome() {
 		return
 	}
 	for _, override := range m.Overrides() {
-		if namespace, ok := strings.CutPrefix(override.Function, homePrefix); ok {
+		if namespace, ok := strings.CutPrefix(override.Function, homeOverridePrefix); ok {
 			home := homeNamespace(namespace)
 			r.home.Store(&home)
 			return
@@ -67,21 +70,23 @@ func (r *Resolver) Load(m *fsm.Machine) {
 }
 
 // SetWatched records which namespaces the leading scaler watches.
-func (r *Resolver) SetWatched(namespaces []string) { r.watched.Store(&namespaces) }
+func (r *Resolver) SetWatched(namespaces []string) { r.lastWatchedNamespaces.Store(&namespaces) }
 
 // watchedNamespaces returns the watched namespaces, or nil if no scaler has named them yet.
 func (r *Resolver) watchedNamespaces() []string {
 	if namespaces := r.digest().GetNamespaces(); len(namespaces) > 0 {
 		r.SetWatched(namespaces)
 	}
-	if last := r.watched.Load(); last != nil {
+	if last := r.lastWatchedNamespaces.Load(); last != nil {
 		return *last
 	}
 	return nil
 }
 
-// shortNamespace returns the namespace whose workloads have short names in the table, or "" if several are watched.
-func (r *Resolver) shortNamespace(home homeNamespace) string {
+// soleWatchedNamespace returns the namespace whose workloads have short names (without a namespace) in the
+// function table, or "" if several are watched. It assumes home until a scaler has named the watched
+// namespaces.
+func (r *Resolver) soleWatchedNamespace(home homeNamespace) string {
 	switch watched := r.watchedNamespaces(); {
 	case watched == nil:
 		return string(home)
@@ -94,22 +99,22 @@ func (r *Resolver) shortNamespace(home homeNamespace) string {
 
 // TableChanged must be called for each change of the table. It returns the stored names whose Lookup may have changed.
 func (r *Resolver) TableChanged(record *wire.FunctionRecord) []string {
-	name, current := record.GetName(), record.GetWorkload()
+	name, currentWorkload := record.GetName(), record.GetWorkload()
 	r.mu.Lock()
-	previous := r.workloads[name]
-	if current == "" {
-		delete(r.workloads, name)
+	previousWorkload := r.workloadsByTableName[name]
+	if currentWorkload == "" {
+		delete(r.workloadsByTableName, name)
 	} else {
-		own := record.GetOwnNamespace()
-		r.ownNamespace.Store(&own)
-		r.workloads[name] = current
+		ownNamespace := record.GetOwnNamespace()
+		r.ownNamespace.Store(&ownNamespace)
+		r.workloadsByTableName[name] = currentWorkload
 	}
 	r.mu.Unlock()
-	return slices.Compact([]string{name, r.Stored(name, previous), r.Stored(name, current)})
+	return slices.Compact([]string{name, r.Stored(name, previousWorkload), r.Stored(name, currentWorkload)})
 }
 
-// Stored returns the stored name of the function whose record has this name and workload.
-func (r *Resolver) Stored(name, workload string) string {
+// StoredName returns the stored name of the function whose record has this name and workload.
+func (r *Resolver) Stored /*→StoredName*/ (name, workload string) string {
 	home, ok := r.loadedHome()
 	if !ok || workload == "" {
 		return name
@@ -118,15 +123,16 @@ func (r *Resolver) Stored(name, workload string) string {
 }
 
 // Lookup returns the function that gets the calls of a stored name.
-func (r *Resolver) Lookup(stored string) (*table.Entry, bool) {
+func (r *Resolver) Lookup(storedName string) (*table.Entry, bool) {
 	home, ok := r.loadedHome()
 	if !ok {
-		return r.table.Get(stored)
+		return r.table.Get(storedName)
 	}
-	w := home.decode(stored)
+	w := home.decode(storedName)
 	qualified := w.qualified()
 	var found *table.Entry
-	for _, name := range []string{w.name, qualified} { // the table has both for a moment after a change
+	for _, name := range []string{w.name, qualified} {
+		// the function table briefly has both names after the watched namespaces change
 		e, ok := r.table.Get(name)
 		if ok && e.Record.GetWorkload() == qualified && (found == nil || isNewer(e.Record, found.Record)) {
 			found = e
@@ -135,7 +141,7 @@ func (r *Resolver) Lookup(stored string) (*table.Entry, bool) {
 	if found != nil {
 		return found, true
 	}
-	e, ok := r.table.Get(stored)
+	e, ok := r.table.Get(storedName)
 	if !ok || e.Record.GetWorkload() != "" {
 		return nil, false
 	}
@@ -147,29 +153,30 @@ func isNewer(a, b *wire.FunctionRecord) bool {
 	return cmp.Or(cmp.Compare(x.GetEpoch(), y.GetEpoch()), cmp.Compare(x.GetSeq(), y.GetSeq())) > 0
 }
 
-// Public returns the name by which edges, scalers and operators know the calls of a stored name. It never returns the
-// name of another function, because that function would be woken for the calls, and its access rules would apply.
-func (r *Resolver) Public(stored string) string {
+// PublicName returns the name by which edges, scalers and operators know the calls of a stored name. It never
+// returns the name of another function, because that function would be woken for the calls, and its access
+// rules would apply.
+func (r *Resolver) Public /*→PublicName*/ (storedName string) string {
 	home, ok := r.loadedHome()
 	if !ok {
-		return stored
+		return storedName
 	}
-	if e, ok := r.Lookup(stored); ok {
+	if e, ok := r.Lookup(storedName); ok {
 		return e.Record.GetName()
 	}
-	w := home.decode(stored)
+	w := home.decode(storedName)
 	switch {
-	case (w.namespace == "" || w.namespace == r.shortNamespace(home)) && !r.isTaken(w.name):
+	case (w.namespace == "" || w.namespace == r.soleWatchedNamespace(home)) && !r.isNameInUse(w.name):
 		return w.name
-	case w.namespace != "" && !r.isTaken(w.qualified()):
+	case w.namespace != "" && !r.isNameInUse(w.qualified()):
 		return w.qualified()
 	default:
-		return w.name + separator + w.namespace
+		return w.name + namespaceSeparator + w.namespace
 	}
 }
 
-// isTaken reports whether an edge finds a function under this name.
-func (r *Resolver) isTaken(name string) bool {
+// isNameInUse reports whether an edge finds a function under this name.
+func (r *Resolver) isNameInUse(name string) bool {
 	if _, ok := r.table.Get(name); ok {
 		return true
 	}
@@ -188,42 +195,44 @@ func (r *Resolver) IsOwnShortName(name string) bool {
 	return ok && e.Record.GetWorkload() == qualified
 }
 
-// Parse is the inverse of Public. A name that is not in the table may be short or qualified, so the state decides.
-func (r *Resolver) Parse(m *fsm.Machine, public string) string {
+// StoredNameFromPublic is the inverse of PublicName. A name that is not in the function table is ambiguous,
+// since "a.b" may be a short name or name.namespace. The reading under which m has counted calls is
+// preferred.
+func (r *Resolver) Parse /*→StoredNameFromPublic*/ (m *fsm.Machine, publicName string) string {
 	r.Load(m)
 	home, ok := r.loadedHome()
-	if !ok || public == "" {
-		return public
+	if !ok || publicName == "" {
+		return publicName
 	}
-	if e, ok := r.table.Get(public); ok {
-		return r.Stored(public, e.Record.GetWorkload())
+	if e, ok := r.table.Get(publicName); ok {
+		return r.Stored(publicName, e.Record.GetWorkload())
 	}
-	if strings.Contains(public, separator) {
-		return home.encode(home.decode(public))
+	if strings.Contains(publicName, namespaceSeparator) {
+		return home.encode(home.decode(publicName))
 	}
-	candidates := []string{home.encode(workload{public, cmp.Or(r.shortNamespace(home), string(home))})}
-	if w := parseWorkload(public); w.namespace != "" || home == "" {
+	candidates := []string{home.encode(workload{publicName, cmp.Or(r.soleWatchedNamespace(home), string(home))})}
+	if w := parseWorkload(publicName); w.namespace != "" || home == "" {
 		candidates = append(candidates, home.encode(w))
 	}
-	for _, stored := range candidates {
-		if m.CountersOf(stored) != (fsm.Counters{}) {
-			return stored
+	for _, storedName := range candidates {
+		if m.CountersOf(storedName) != (fsm.Counters{}) {
+			return storedName
 		}
 	}
 	return candidates[0]
 }
 
 // IsUnwatched reports whether a stored name belongs to a workload whose namespace is not watched, or is unknown.
-func (r *Resolver) IsUnwatched(m *fsm.Machine, stored string) bool {
+func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	home, ok := r.loadedHome()
 	if !ok {
 		return false
 	}
 	watched := r.watchedNamespaces()
-	_, found := r.Lookup(stored)
-	if found || watched == nil || fsm.StateOf[*worker.State](m).Has(stored) {
+	_, found := r.Lookup(storedName)
+	if found || watched == nil || fsm.StateOf[*worker.State](m).Has(storedName) {
 		return false
 	}
-	namespace := home.decode(stored).namespace
+	namespace := home.decode(storedName).namespace
 	return namespace == "" || !slices.Contains(watched, namespace) && !slices.Contains(watched, allNamespaces)
 }

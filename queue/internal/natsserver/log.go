@@ -30,9 +30,9 @@ func (a slogAdapter) warnRateLimited(format string, v ...any) {
 		}
 		return c
 	}, text)
-	a.limiter.Write(key, func(repeated int) {
-		if repeated > 0 {
-			a.log.Warn("bus", "message", text, "repeated", repeated)
+	a.limiter.Write(key, func(suppressedCount int) {
+		if suppressedCount > 0 {
+			a.log.Warn("bus", "message", text, "repeated", suppressedCount)
 			return
 		}
 		a.log.Warn("bus", "message", text)
@@ -43,8 +43,8 @@ func (a slogAdapter) Noticef(format string, v ...any) {
 	a.log.Debug("bus", "message", fmt.Sprintf(format, v...))
 }
 func (a slogAdapter) Warnf(format string, v ...any) {
-	// The server warns about every TLS configuration with custom verification. Ours verifies the chain and
-	// the names (see shared/tlsconf), as tls_test.go checks.
+	// The server warns about every TLS configuration with custom verification. Ours does verify the
+	// certificate chain and the peer's name (see shared/tlsconf), so the warning is false.
 	if format == insecureRoutesWarning {
 		return
 	}

@@ -19,10 +19,10 @@ import (
 func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 	t.Parallel()
 	const connections = 100
-	k, ca := newKeyring(t), tlstest.NewAuthority(t)
+	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
 	var log logBuffer
 	s, err := Start(t.Context(), Config{
-		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: k.public,
+		Node: "queue-0", ClientAddress: "127.0.0.1:0", Keys: keys.publicKeys,
 		ClientTLS: issueCertificate(t, ca, "queue-0").Server(tlsconf.Names("edge")),
 		Log:       slog.New(slog.NewTextHandler(&log, nil)),
 	})
@@ -40,30 +40,30 @@ func TestHandshakeFailureLogsAreRateLimited(t *testing.T) {
 		_, _ = io.Copy(io.Discard, c) // wait until the server rejects the missing certificate
 		_ = c.Close()
 	}
-	repeated := regexp.MustCompile(`repeated=(\d+)`)
-	lines := 0
+	repeatedPattern := regexp.MustCompile(`repeated=(\d+)`)
+	lineCount := 0
 	defer func() {
 		if t.Failed() {
 			t.Logf("%.3000s", log.String())
 		}
 	}()
 	testkit.Eventually(t, 10*time.Second, "every failure is counted in the log", func() bool {
-		lines = 0
-		reported := 0
+		lineCount = 0
+		failureCount := 0
 		for line := range strings.Lines(log.String()) {
 			if !strings.Contains(line, "TLS handshake error") {
 				continue
 			}
-			lines++
-			reported++
-			if n := repeated.FindStringSubmatch(line); n != nil {
-				more, _ := strconv.Atoi(n[1])
-				reported += more
+			lineCount++
+			failureCount++
+			if n := repeatedPattern.FindStringSubmatch(line); n != nil {
+				suppressedCount, _ := strconv.Atoi(n[1])
+				failureCount += suppressedCount
 			}
 		}
-		return reported >= connections
+		return failureCount >= connections
 	})
-	if lines > connections/4 {
-		t.Errorf("%d lines about %d connections", lines, connections)
+	if lineCount > connections/4 {
+		t.Errorf("%d lines about %d connections", lineCount, connections)
 	}
 }

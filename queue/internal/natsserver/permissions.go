@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Role identifies a program on the bus. Each role has one nkey.
+// Role identifies a program on the bus. Each role authenticates with one nkey, a NATS key pair.
 type Role string
 
 // Values of Role.
@@ -21,8 +21,8 @@ const (
 // Roles lists all roles in a fixed order.
 var Roles = []Role{RoleEdge, RoleQueue, RoleScaler}
 
-// Inbox returns the wildcard subject on which the role receives replies. The clients of shared/nc use the
-// same prefix.
+// Inbox returns the wildcard subject on which the role receives replies. Our NATS clients (package shared/nc)
+// use the same prefix.
 func (r Role) Inbox() string { return "_INBOX." + string(r) + ".>" }
 
 // subjectRule lists the roles that may publish and subscribe to a subject.
@@ -32,29 +32,31 @@ type subjectRule struct {
 	subscribers []Role
 }
 
-// subjectRules lists all allowed traffic on the bus; the server denies everything else. Replies go to the
-// inbox of the requesting role, so each replying role may publish there. The inboxes of individual clients
-// are random and cannot be listed.
+// subjectRules lists all allowed traffic on the bus; the server denies everything else. Subjects whose names
+// end in Ask carry requests. Replies go to the inbox of the requesting role, so each replying role may
+// publish there. Inboxes are allowed per role, because those of individual clients have random names.
 var subjectRules = []subjectRule{
 	{wire.SubjectWake, []Role{RoleEdge}, []Role{RoleScaler}},
 	{wire.SubjectReplicaHint, []Role{RoleScaler}, []Role{RoleEdge, RoleScaler}},
-	{wire.SubjectRecord, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
-	{wire.SubjectDigest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
+	{wire.SubjectRecord, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}}, // a function table entry
+	{wire.SubjectDigest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}}, // a function table summary
 	{wire.SubjectTableAsk, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
 	{wire.SubjectLoad, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectLoadAsk, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectAttempts, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectDemand, []Role{RoleQueue}, []Role{RoleScaler}},
-	{wire.SubjectFacts, []Role{RoleQueue}, []Role{RoleScaler}},
+	{wire.SubjectFacts, []Role{RoleQueue}, []Role{RoleScaler}}, // a replica override or a lock has changed
 	{wire.SubjectJobs, []Role{RoleQueue}, []Role{RoleScaler}},
 	{wire.SubjectExplain, []Role{RoleEdge}, []Role{RoleScaler}},
 	{wire.SubjectStatsAsk, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectEdgeHello, []Role{RoleEdge}, []Role{RoleEdge}},
-	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // the last part is an edge's incarnation
+	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // ends in an edge process's ID
 
-	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},                // explain, event shares, attempts
-	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}}, // table digests
-	{RoleQueue.Inbox(), nil, []Role{RoleQueue}},                                       // the queue sends no requests
+	// Replies to SubjectExplain, SubjectEventShare and SubjectAttempts.
+	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
+	// Replies to SubjectTableAsk.
+	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}},
+	{RoleQueue.Inbox(), nil, []Role{RoleQueue}}, // the queue sends no requests
 }
 
 // permissionsFor derives the permissions of a role from subjectRules.

@@ -15,15 +15,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// When an edge fans out a large event, it has an open request to every edge that shares the work, and it may
-// handle several such events at once. The server silently rejects a client's 65th subscription, so the
-// requests must not need one each.
+// When an edge must deliver an event to many replicas, it asks other edges to each deliver a share. It then
+// has an open request to every such edge, and it may handle several events at once. The server silently
+// rejects a client's 65th subscription, so the requests must not need a subscription each.
 func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	t.Parallel()
-	const requests = 100
-	k := newKeyring(t)
-	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
-	peer, _ := k.connect(t, s.URL(), RoleEdge)
+	const requestCount = 100
+	keys := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
+	peer, _ := keys.connect(t, s.URL(), RoleEdge)
 	if _, err := peer.Subscribe(wire.SubjectEventShare+".helper", func(m *nats.Msg) {
 		_ = m.Respond([]byte("done"))
 	}); err != nil {
@@ -32,7 +32,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	if err := peer.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	seed, err := k.pair[RoleEdge].Seed()
+	seed, err := keys.keyPairs[RoleEdge].Seed()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 	}
 	defer edge.Close()
 	var replies atomic.Int64
-	for range requests { // all requests stay open until the last has been sent
+	for range requestCount { // all requests stay open until the last has been sent
 		stop, err := edge.RequestStream(wire.SubjectEventShare+".helper", &wire.EventShare{}, func(reply []byte, err error) {
 			if string(reply) != "done" || err != nil {
 				t.Errorf("%q, %v", reply, err)
@@ -60,5 +60,7 @@ func TestConcurrentRequestsShareOneSubscription(t *testing.T) {
 		}
 		defer stop()
 	}
-	testkit.Eventually(t, 20*time.Second, "all requests get a reply", func() bool { return replies.Load() == requests })
+	testkit.Eventually(t, 20*time.Second, "all requests get a reply", func() bool {
+		return replies.Load() == requestCount
+	})
 }

@@ -23,14 +23,14 @@ import (
 
 // Fixed settings of the NATS server.
 const (
-	pingInterval = 5 * time.Second // detects a dead connection in 10 to 15 s instead of minutes
-	maxPingsOut  = 2
-	maxPending   = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
-	maxClients   = 4096    // edges and scalers, with headroom for reconnects after a fault
-	maxSubs      = 64      // per client: fixed subjects and an inbox
-	authTimeout  = 2.0     // seconds
-	tlsTimeout   = 2.0     // seconds for a handshake
-	writeTimeout = 5 * time.Second
+	pingInterval       = 5 * time.Second // detects a dead connection in 10 to 15 s instead of minutes
+	maxPingsOut        = 2
+	maxPendingBytes    = 8 << 20 // bytes buffered per client before it is disconnected as a slow consumer
+	maxClients         = 4096    // edges and scalers, with headroom for reconnects after a fault
+	maxSubscriptions   = 64      // per client: fixed subjects and an inbox
+	authTimeoutSeconds = 2.0
+	tlsTimeoutSeconds  = 2.0 // for a handshake
+	writeTimeout       = 5 * time.Second
 
 	lameDuckGrace    = 100 * time.Millisecond // from the shutdown announcement to the first disconnect
 	lameDuckDuration = 600 * time.Millisecond // time within which all clients are disconnected
@@ -41,10 +41,10 @@ const (
 
 // Config configures the NATS server of one node.
 type Config struct {
-	Node          string // name of this node, unique in the cluster
-	ClientAddress string // host:port for clients; port 0 picks a free port
-	RoutesAddress string // host:port for other nodes; unused without Peers and RoutesPassword
-	Peers         []string
+	Node          string   // name of this node, unique in the cluster
+	ClientAddress string   // host:port for clients; port 0 picks a free port
+	RoutesAddress string   // host:port for routes, the connections between NATS servers; unused on a single node
+	Peers         []string // the RoutesAddress of each other node
 	// RoutesPassword is the shared secret with which nodes authenticate to each other.
 	RoutesPassword string
 	// Keys holds the public nkey of each role. All roles are required.
@@ -99,7 +99,7 @@ func (c Config) serverOptions() (*server.Options, error) {
 		}
 		users = append(users, &server.NkeyUser{Nkey: key, Account: account, Permissions: permissionsFor(r)})
 	}
-	o := &server.Options{
+	options := &server.Options{
 		ServerName: c.Node,
 		Host:       host,
 		Port:       port,
@@ -109,22 +109,22 @@ func (c Config) serverOptions() (*server.Options, error) {
 		// The server is not administered over the bus, so omit the system account as an attack surface.
 		NoSystemAccount:     true,
 		MaxPayload:          wire.MaxBusMessage,
-		MaxPending:          maxPending,
+		MaxPending:          maxPendingBytes,
 		MaxConn:             maxClients,
-		MaxSubs:             maxSubs,
+		MaxSubs:             maxSubscriptions,
 		PingInterval:        pingInterval,
 		MaxPingsOut:         maxPingsOut,
-		AuthTimeout:         authTimeout,
+		AuthTimeout:         authTimeoutSeconds,
 		WriteDeadline:       writeTimeout,
 		LameDuckGracePeriod: lameDuckGrace,
 		LameDuckDuration:    lameDuckDuration,
 	}
 	if c.ClientTLS != nil {
-		o.TLSConfig, o.TLSTimeout = c.ClientTLS.Clone(), tlsTimeout
-		o.TLSHandshakeFirst = true // do not reveal the server's version before the client has shown a certificate
+		options.TLSConfig, options.TLSTimeout = c.ClientTLS.Clone(), tlsTimeoutSeconds
+		options.TLSHandshakeFirst = true // do not reveal the server's version before the client has shown a certificate
 	}
 	if len(c.Peers) == 0 && c.RoutesPassword == "" {
-		return o, nil // single node; without a password no peer could connect
+		return options, nil // single node; without a password no peer could connect
 	}
 	if c.RoutesPassword == "" {
 		return nil, errors.New("routes password is missing")
@@ -133,13 +133,13 @@ func (c Config) serverOptions() (*server.Options, error) {
 	if err != nil {
 		return nil, fmt.Errorf("routes address: %w", err)
 	}
-	o.Cluster = server.ClusterOpts{
+	options.Cluster = server.ClusterOpts{
 		Name:           "slimfaas",
 		Host:           host,
 		Port:           port,
 		Username:       routesUser,
 		Password:       c.RoutesPassword,
-		AuthTimeout:    authTimeout,
+		AuthTimeout:    authTimeoutSeconds,
 		NoAdvertise:    true, // clients use only the addresses that they were configured with
 		PoolSize:       1,    // traffic between nodes is low
 		PingInterval:   pingInterval,
@@ -147,29 +147,29 @@ func (c Config) serverOptions() (*server.Options, error) {
 		ConnectBackoff: true,
 	}
 	if c.RoutesTLS != nil {
-		o.Cluster.TLSConfig, o.Cluster.TLSTimeout = c.RoutesTLS.Clone(), tlsTimeout
+		options.Cluster.TLSConfig, options.Cluster.TLSTimeout = c.RoutesTLS.Clone(), tlsTimeoutSeconds
 	}
-	for _, p := range c.Peers {
-		o.Routes = append(o.Routes, &url.URL{
-			Scheme: "nats-route", Host: p, User: url.UserPassword(routesUser, c.RoutesPassword),
+	for _, peer := range c.Peers {
+		options.Routes = append(options.Routes, &url.URL{
+			Scheme: "nats-route", Host: peer, User: url.UserPassword(routesUser, c.RoutesPassword),
 		})
 	}
-	return o, nil
+	return options, nil
 }
 
 // splitAddress splits host:port into the form that nats-server expects: an empty host becomes 0.0.0.0, and
 // port 0 becomes server.RANDOM_PORT.
 func splitAddress(address string) (host string, port int, err error) {
-	host, p, err := net.SplitHostPort(address)
+	host, portText, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", 0, err
 	}
 	if host == "" {
 		host = "0.0.0.0"
 	}
-	port, err = strconv.Atoi(p)
+	port, err = strconv.Atoi(portText)
 	if err != nil || port < 0 || port > 65535 {
-		return "", 0, fmt.Errorf("%q is not a port", p)
+		return "", 0, fmt.Errorf("%q is not a port", portText)
 	}
 	if port == 0 {
 		port = server.RANDOM_PORT
@@ -200,11 +200,11 @@ func (s *Server) Peers() []string {
 	return slices.Compact(names)
 }
 
-// Clients returns the number of open client connections.
-func (s *Server) Clients() int { return s.nats.NumClients() }
+// ClientCount returns the number of open client connections.
+func (s *Server) Clients /*→ClientCount*/ () int { return s.nats.NumClients() }
 
-// SlowConsumers returns the number of clients that were disconnected for not reading fast enough.
-func (s *Server) SlowConsumers() int64 { return s.nats.NumSlowConsumers() }
+// SlowConsumerCount returns the number of clients that were disconnected for not reading fast enough.
+func (s *Server) SlowConsumers /*→SlowConsumerCount*/ () int64 { return s.nats.NumSlowConsumers() }
 
 // URL returns the URL at which a client on this machine can connect.
 func (s *Server) URL() string {

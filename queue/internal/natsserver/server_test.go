@@ -14,34 +14,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// keyring holds an nkey pair for each role.
+// keyring holds an nkey (NATS key) pair for each role.
 type keyring struct {
-	public map[Role]string
-	pair   map[Role]nkeys.KeyPair
+	publicKeys map[Role]string
+	keyPairs   map[Role]nkeys.KeyPair
 }
 
 func newKeyring(t *testing.T) keyring {
 	t.Helper()
-	k := keyring{map[Role]string{}, map[Role]nkeys.KeyPair{}}
+	keys := keyring{map[Role]string{}, map[Role]nkeys.KeyPair{}}
 	for _, r := range Roles {
 		pair, err := nkeys.CreateUser()
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.public[r], err = pair.PublicKey()
+		keys.publicKeys[r], err = pair.PublicKey()
 		if err != nil {
 			t.Fatal(err)
 		}
-		k.pair[r] = pair
+		keys.keyPairs[r] = pair
 	}
-	return k
+	return keys
 }
 
-func (k keyring) connect(t *testing.T, url string, r Role, extra ...nats.Option) (*nats.Conn, chan error) {
+func (keys keyring) connect(t *testing.T, url string, r Role, extra ...nats.Option) (*nats.Conn, chan error) {
 	t.Helper()
 	errs := make(chan error, 64)
 	c, err := nats.Connect(url, append(extra,
-		nats.Nkey(k.public[r], k.pair[r].Sign),
+		nats.Nkey(keys.publicKeys[r], keys.keyPairs[r].Sign),
 		nats.CustomInboxPrefix("_INBOX."+string(r)),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { errs <- err }),
 	)...)
@@ -64,7 +64,7 @@ func startServer(t *testing.T, c Config) *Server {
 	return s
 }
 
-func startMesh(t *testing.T, k keyring) []*Server {
+func startCluster(t *testing.T, keys keyring) []*Server {
 	t.Helper()
 	routes := testkit.FreeAddresses(t, 3)
 	var servers []*Server
@@ -72,7 +72,7 @@ func startMesh(t *testing.T, k keyring) []*Server {
 		peers := slices.Delete(slices.Clone(routes), i, i+1)
 		servers = append(servers, startServer(t, Config{
 			Node: "queue-" + string(rune('0'+i)), RoutesAddress: routes[i], Peers: peers, RoutesPassword: "secret",
-			Keys: k.public,
+			Keys: keys.publicKeys,
 		}))
 	}
 	for _, s := range servers {
@@ -83,11 +83,11 @@ func startMesh(t *testing.T, k keyring) []*Server {
 
 func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	servers := startMesh(t, k)
+	keys := newKeyring(t)
+	servers := startCluster(t, keys)
 	got := make(chan string, 64)
 	for _, s := range servers {
-		c, _ := k.connect(t, s.URL(), RoleEdge)
+		c, _ := keys.connect(t, s.URL(), RoleEdge)
 		if _, err := c.Subscribe(wire.SubjectRecord, func(*nats.Msg) { got <- s.URL() }); err != nil {
 			t.Fatal(err)
 		}
@@ -95,37 +95,37 @@ func TestMessagesReachEveryNodeOfTheMesh(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	scaler, _ := k.connect(t, servers[0].URL(), RoleScaler)
+	scaler, _ := keys.connect(t, servers[0].URL(), RoleScaler)
 	// Subscriptions propagate between nodes asynchronously, so publish repeatedly.
-	seen := map[string]bool{}
+	receivedOn := map[string]bool{}
 	testkit.Eventually(t, 10*time.Second, "record on three nodes", func() bool {
 		_ = scaler.Publish(wire.SubjectRecord, []byte("x"))
 		_ = scaler.Flush()
 		for {
 			select {
 			case url := <-got:
-				seen[url] = true
+				receivedOn[url] = true
 				continue
 			default:
 			}
-			return len(seen) == 3
+			return len(receivedOn) == 3
 		}
 	})
 }
 
 func TestRolesMayUseOnlyTheirSubjects(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
+	keys := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
 	var subjects []string
-	for _, l := range subjectRules {
-		subjects = append(subjects, l.subject)
+	for _, rule := range subjectRules {
+		subjects = append(subjects, rule.subject)
 	}
 	subjects = append(subjects, "slimfaas.>", ">", "$SYS.REQ.SERVER.PING", "_INBOX.>", "somebody.else")
 	for _, r := range Roles {
-		publishTo, listenTo := permissionsFor(r).Publish.Allow, permissionsFor(r).Subscribe.Allow
+		publishTo, subscribeTo := permissionsFor(r).Publish.Allow, permissionsFor(r).Subscribe.Allow
 		for _, subject := range subjects {
-			if allowed := slices.Contains(listenTo, subject); isDenied(t, k, s, r, func(c *nats.Conn) error {
+			if allowed := slices.Contains(subscribeTo, subject); isDenied(t, keys, s, r, func(c *nats.Conn) error {
 				_, err := c.SubscribeSync(subject)
 				return err
 			}) == allowed {
@@ -134,7 +134,7 @@ func TestRolesMayUseOnlyTheirSubjects(t *testing.T) {
 			if slices.Contains([]byte(subject), '>') {
 				continue
 			}
-			if allowed := slices.Contains(publishTo, subject); isDenied(t, k, s, r, func(c *nats.Conn) error {
+			if allowed := slices.Contains(publishTo, subject); isDenied(t, keys, s, r, func(c *nats.Conn) error {
 				return c.Publish(subject, nil)
 			}) == allowed {
 				t.Errorf("%s publishes to %s: want allowed=%v", r, subject, allowed)
@@ -144,9 +144,9 @@ func TestRolesMayUseOnlyTheirSubjects(t *testing.T) {
 }
 
 // isDenied runs action on a new connection and reports whether the server denied permission.
-func isDenied(t *testing.T, k keyring, s *Server, r Role, action func(*nats.Conn) error) bool {
+func isDenied(t *testing.T, keys keyring, s *Server, r Role, action func(*nats.Conn) error) bool {
 	t.Helper()
-	c, errs := k.connect(t, s.URL(), r)
+	c, errs := keys.connect(t, s.URL(), r)
 	defer c.Close()
 	if err := action(c); err != nil {
 		t.Fatal(err)
@@ -159,16 +159,16 @@ func isDenied(t *testing.T, k keyring, s *Server, r Role, action func(*nats.Conn
 
 func TestRepliesReachRequestingRoleInbox(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
-	queue, _ := k.connect(t, s.URL(), RoleQueue)
+	keys := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
+	queue, _ := keys.connect(t, s.URL(), RoleQueue)
 	if _, err := queue.Subscribe(wire.SubjectTableAsk, func(m *nats.Msg) { _ = m.Respond([]byte("digest")) }); err != nil {
 		t.Fatal(err)
 	}
 	if err := queue.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	scaler, _ := k.connect(t, s.URL(), RoleScaler)
+	scaler, _ := keys.connect(t, s.URL(), RoleScaler)
 	reply, err := scaler.Request(wire.SubjectTableAsk, nil, 2*time.Second)
 	if err != nil || string(reply.Data) != "digest" {
 		t.Fatalf("reply %v, error %v", reply, err)
@@ -177,14 +177,14 @@ func TestRepliesReachRequestingRoleInbox(t *testing.T) {
 
 func TestInvalidCredentialsAreRejected(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
+	keys := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
 	otherKeys := newKeyring(t)
 	for name, option := range map[string]nats.Option{
 		"no credentials":    nats.Timeout(2 * time.Second),
 		"password":          nats.UserInfo("edge", "edge"),
-		"unknown key":       nats.Nkey(otherKeys.public[RoleEdge], otherKeys.pair[RoleEdge].Sign),
-		"wrong signature":   nats.Nkey(k.public[RoleEdge], otherKeys.pair[RoleEdge].Sign),
+		"unknown key":       nats.Nkey(otherKeys.publicKeys[RoleEdge], otherKeys.keyPairs[RoleEdge].Sign),
+		"wrong signature":   nats.Nkey(keys.publicKeys[RoleEdge], otherKeys.keyPairs[RoleEdge].Sign),
 		"route credentials": nats.UserInfo(routesUser, "secret"),
 	} {
 		if c, err := nats.Connect(s.URL(), option); err == nil {
@@ -198,15 +198,15 @@ func TestInvalidCredentialsAreRejected(t *testing.T) {
 
 func TestNodeWithWrongPasswordCannotJoin(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	servers := startMesh(t, k)
+	keys := newKeyring(t)
+	servers := startCluster(t, keys)
 	intruder := startServer(t, Config{
 		Node: "queue-9", RoutesAddress: testkit.FreeAddresses(t, 1)[0],
 		Peers:          []string{servers[0].nats.ClusterAddr().String()},
-		RoutesPassword: "guess", Keys: k.public,
+		RoutesPassword: "guess", Keys: keys.publicKeys,
 	})
-	member, _ := k.connect(t, servers[0].URL(), RoleScaler)
-	intruderClient, _ := k.connect(t, intruder.URL(), RoleEdge)
+	member, _ := keys.connect(t, servers[0].URL(), RoleScaler)
+	intruderClient, _ := keys.connect(t, intruder.URL(), RoleEdge)
 	sub, err := intruderClient.SubscribeSync(wire.SubjectRecord)
 	if err != nil || intruderClient.Flush() != nil {
 		t.Fatal(err)
@@ -226,9 +226,9 @@ func TestNodeWithWrongPasswordCannotJoin(t *testing.T) {
 
 func TestOversizedMessagesAreRefusedAtTheClient(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	s := startServer(t, Config{Node: "queue-0", Keys: k.public})
-	c, _ := k.connect(t, s.URL(), RoleEdge)
+	keys := newKeyring(t)
+	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
+	c, _ := keys.connect(t, s.URL(), RoleEdge)
 	if err := c.Publish(wire.SubjectLoad, make([]byte, wire.MaxBusMessage+1)); !errors.Is(err, nats.ErrMaxPayload) {
 		t.Fatalf("error %v", err)
 	}
@@ -236,17 +236,17 @@ func TestOversizedMessagesAreRefusedAtTheClient(t *testing.T) {
 
 func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
-	servers := startMesh(t, k)
+	keys := newKeyring(t)
+	servers := startCluster(t, keys)
 	reconnectedTo := make(chan string, 1)
-	c, _ := k.connect(t, servers[0].URL()+","+servers[1].URL(), RoleEdge, nats.DontRandomize(), nats.MaxReconnects(-1),
+	c, _ := keys.connect(t, servers[0].URL()+","+servers[1].URL(), RoleEdge, nats.DontRandomize(), nats.MaxReconnects(-1),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectHandler(func(c *nats.Conn) {
 			reconnectedTo <- c.ConnectedServerName()
 		}))
-	begin := time.Now()
+	start := time.Now()
 	servers[0].LameDuck()
-	if took := time.Since(begin); took > 3*time.Second {
-		t.Errorf("lame duck took %s", took)
+	if elapsed := time.Since(start); elapsed > 3*time.Second {
+		t.Errorf("lame duck took %s", elapsed)
 	}
 	select {
 	case name := <-reconnectedTo:
@@ -263,14 +263,14 @@ func TestLameDuckSendsClientsToAnotherNode(t *testing.T) {
 
 func TestStartRejectsInvalidConfig(t *testing.T) {
 	t.Parallel()
-	k := newKeyring(t)
+	keys := newKeyring(t)
 	for name, c := range map[string]Config{
 		"no keys": {Node: "queue-0", ClientAddress: "127.0.0.1:0"},
 		"no password": {
 			Node: "queue-0", ClientAddress: "127.0.0.1:0", RoutesAddress: "127.0.0.1:0", Peers: []string{"127.0.0.1:1"},
-			Keys: k.public,
+			Keys: keys.publicKeys,
 		},
-		"bad address": {Node: "queue-0", ClientAddress: "nowhere", Keys: k.public},
+		"bad address": {Node: "queue-0", ClientAddress: "nowhere", Keys: keys.publicKeys},
 	} {
 		if s, err := Start(t.Context(), c); err == nil {
 			s.Stop()

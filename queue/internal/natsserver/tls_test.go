@@ -50,9 +50,9 @@ func (l *logBuffer) String() string {
 
 func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	t.Parallel()
-	k, ca := newKeyring(t), tlstest.NewAuthority(t)
-	members := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
-	clients := tlsconf.Names("edge", "scaler")
+	keys, ca := newKeyring(t), tlstest.NewAuthority(t)
+	memberNames := tlsconf.Names("queue-0", "queue-1", "queue-2", "queue-3")
+	clientNames := tlsconf.Names("edge", "scaler")
 	routes := testkit.FreeAddresses(t, 5)
 	var log logBuffer
 	startNode := func(i int, name string, files *tlsconf.Files) *Server {
@@ -60,7 +60,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		s, err := Start(t.Context(), Config{
 			Node: name, ClientAddress: "127.0.0.1:0", RoutesAddress: routes[i],
 			Peers: slices.Delete(slices.Clone(routes), i, i+1), RoutesPassword: "secret",
-			Keys: k.public, ClientTLS: files.Server(clients), RoutesTLS: files.Mesh(members),
+			Keys: keys.publicKeys, ClientTLS: files.Server(clientNames), RoutesTLS: files.Mesh(memberNames),
 			Log: slog.New(slog.NewTextHandler(&log, nil)),
 		})
 		if err != nil {
@@ -91,7 +91,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		t.Error("the server's warning about its own verification was logged")
 	}
 
-	edge, _ := k.connect(t, first.URL(), RoleEdge,
+	edge, _ := keys.connect(t, first.URL(), RoleEdge,
 		nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-0"))), nats.TLSHandshakeFirst())
 	if err := edge.Publish(wire.SubjectWake, []byte("x")); err != nil {
 		t.Error(err)
@@ -99,7 +99,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 	if err := edge.Flush(); err != nil {
 		t.Error(err)
 	}
-	seed := nats.Nkey(k.public[RoleEdge], k.pair[RoleEdge].Sign)
+	edgeAuth := nats.Nkey(keys.publicKeys[RoleEdge], keys.keyPairs[RoleEdge].Sign)
 	for name, o := range map[string][]nats.Option{
 		"no TLS":         {},
 		"no certificate": {nats.Secure(&tls.Config{InsecureSkipVerify: true}), nats.TLSHandshakeFirst()},
@@ -110,7 +110,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		"wrong server name": {nats.Secure(issueCertificate(t, ca, "edge").Client(tlsconf.Names("queue-9"))),
 			nats.TLSHandshakeFirst()},
 	} {
-		c, err := nats.Connect(first.URL(), append(o, seed, nats.Timeout(time.Second))...)
+		c, err := nats.Connect(first.URL(), append(o, edgeAuth, nats.Timeout(time.Second))...)
 		if err == nil {
 			err = c.Flush()
 			c.Close()
@@ -120,7 +120,7 @@ func TestRoutesAndClientsNeedTheRightCertificate(t *testing.T) {
 		}
 	}
 	// The node's own client uses no socket, and needs no certificate.
-	inProcess, _ := k.connect(t, "", RoleQueue, nats.InProcessServer(first))
+	inProcess, _ := keys.connect(t, "", RoleQueue, nats.InProcessServer(first))
 	if err := inProcess.Flush(); err != nil {
 		t.Error(err)
 	}

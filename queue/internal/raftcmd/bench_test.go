@@ -17,13 +17,15 @@ func BenchmarkCodec(b *testing.B) {
 	id, payload := ID{1, 15: 2}, make([]byte, 1100)
 	// CPU time, unlike wall time, is not inflated on a busy machine.
 	cpuNanos := func() int64 {
-		var used syscall.Rusage
-		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
+		var usage syscall.Rusage
+		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 			b.Fatal(err)
 		}
-		return used.Utime.Nano() + used.Stime.Nano()
+		return usage.Utime.Nano() + usage.Stime.Nano()
 	}
-	report := func(b *testing.B, since int64) { b.ReportMetric(float64(cpuNanos()-since)/float64(b.N), "cpu-ns/op") }
+	reportCPU := func(b *testing.B, startCPU int64) {
+		b.ReportMetric(float64(cpuNanos()-startCPU)/float64(b.N), "cpu-ns/op")
+	}
 
 	b.Run("own", func(b *testing.B) {
 		var commands []Command
@@ -43,7 +45,7 @@ func BenchmarkCodec(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		report(b, startCPU)
+		reportCPU(b, startCPU)
 	})
 
 	b.Run("protobuf", func(b *testing.B) {
@@ -53,11 +55,11 @@ func BenchmarkCodec(b *testing.B) {
 				&wire.Grant{Id: id[:], Fence: 70_000, Replica: "fibonacci1-0", MaxTries: 4},
 				&wire.TryResult{Id: id[:], Fence: 80_000, Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200})
 		}
-		empty := []func() proto.Message{
+		newMessageFuncs := []func() proto.Message{
 			func() proto.Message { return &wire.Accept{} }, func() proto.Message { return &wire.Grant{} },
 			func() proto.Message { return &wire.TryResult{} },
 		}
-		ends := make([]int, len(messages))
+		endOffsets := make([]int, len(messages))
 		b.ReportAllocs()
 		startCPU := cpuNanos()
 		for b.Loop() {
@@ -72,19 +74,19 @@ func BenchmarkCodec(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				ends[i] = len(entry)
+				endOffsets[i] = len(entry)
 			}
-			sum, from := crc32.Checksum(entry, castagnoli), 0
+			sum, start := crc32.Checksum(entry, castagnoli), 0
 			if sum != crc32.Checksum(entry, castagnoli) {
 				b.Fatal("checksum mismatch")
 			}
-			for i, end := range ends {
-				if err := proto.Unmarshal(entry[from:end], empty[i%len(empty)]()); err != nil {
+			for i, end := range endOffsets {
+				if err := proto.Unmarshal(entry[start:end], newMessageFuncs[i%len(newMessageFuncs)]()); err != nil {
 					b.Fatal(err)
 				}
-				from = end
+				start = end
 			}
 		}
-		report(b, startCPU)
+		reportCPU(b, startCPU)
 	})
 }

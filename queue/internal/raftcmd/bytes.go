@@ -23,8 +23,8 @@ func (w *writer) writeBool(v bool) {
 	}
 }
 
-func (w *writer) writeString(s string, limit int) {
-	if len(s) > limit {
+func (w *writer) writeString(s string, maxLength int) {
+	if len(s) > maxLength {
 		w.tooLarge = true
 		return
 	}
@@ -111,9 +111,9 @@ func (r *reader) readBool() bool {
 	return v
 }
 
-func (r *reader) readString(limit int) string {
+func (r *reader) readString(maxLength int) string {
 	size := r.readUint()
-	if r.failed || size > uint64(limit) || size > uint64(len(r.buf)) {
+	if r.failed || size > uint64(maxLength) || size > uint64(len(r.buf)) {
 		r.markFailed()
 		return ""
 	}

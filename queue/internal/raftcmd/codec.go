@@ -15,35 +15,35 @@ import (
 // anything.
 const Version = 6
 
-// VersionCallers is the first version in which an Accept identifies its sender (Accept.External and
-// Accept.Caller). Every call from an external caller would need it, so a leader sets these fields only when
+// VersionWithCaller is the first version in which an Accept identifies its sender (Accept.External and
+// Accept.Caller). Setting these fields on every call would stop older nodes, so a leader sets them only when
 // all cluster members are known to support this version.
-const VersionCallers = 4
+const VersionCallers = /*→VersionWithCaller*/ 4
 
-// VersionKinds is the first version that supports KindCommand.
-const VersionKinds = 5
+// VersionWithKinds is the first version that supports KindCommand.
+const VersionKinds = /*→VersionWithKinds*/ 5
 
-// VersionRewind is the first version that supports RewindClock.
-const VersionRewind = 6
+// VersionWithRewindClock is the first version that supports RewindClock.
+const VersionRewind = /*→VersionWithRewindClock*/ 6
 
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
-	1: opSetInstallation, 2: opForgetWithDeadLimit, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
+	1: opSetInstallation, 2: opCollectGarbageWithMaxDead, 3: opDropUpload, 4: opAcceptWithCaller, 5: opKindCommand,
 	6: opRewindClock,
 }
 
 // Size limits of an entry. Both the encoder and the decoder enforce them.
 const (
-	// MaxName is the maximum length in bytes of a function, session, replica, lock or installation name, and
+	// MaxNameBytes is the maximum length in bytes of a function, session, replica, lock or installation name, and
 	// of an address.
-	MaxName = 1 << 10
-	// MaxErrorText is the maximum length of Finish.Error in bytes.
-	MaxErrorText = 4 << 10
-	// MaxKey is the maximum length of an idempotency key in bytes.
-	MaxKey = 200
-	// MaxEntry is the maximum size of an encoded entry in bytes. It fits one payload of wire.MaxPayload bytes
+	MaxNameBytes = 1 << 10
+	// MaxErrorBytes is the maximum length of Finish.Error in bytes.
+	MaxErrorBytes = 4 << 10
+	// MaxIdempotencyKeyBytes is the maximum length of an idempotency key in bytes.
+	MaxIdempotencyKeyBytes = 200
+	// MaxEntryBytes is the maximum size of an encoded entry in bytes. It fits one payload of wire.MaxPayload bytes
 	// plus the other fields of its command.
-	MaxEntry = 1<<20 + 128<<10
+	MaxEntry = /*→MaxEntryBytes*/ 1<<20 + 128<<10
 	// MaxCommands is the maximum number of commands in an entry.
 	MaxCommands = 1 << 12
 	// HeaderSize is the size in bytes of the entry header: version, checksum and timestamp.
@@ -82,18 +82,18 @@ const (
 	opReleaseLock
 	opRecordActivity
 	opSetOverride
-	opForget
+	opCollectGarbage
 	opSetInstallation
 
-	// Added in version 2. The extended forms of Accept, Finish and Forget are used only when one of their
-	// additional fields is set.
+	// Added in version 2. The extended forms of Accept, Finish and CollectGarbage are used only when one of
+	// their additional fields is set.
 
 	opAcceptWithOptions
 	opFinishExtended
 	opExpire
 	opRedrive
 	opPurge
-	opForgetWithDeadLimit
+	opCollectGarbageWithMaxDead
 
 	// Added in version 3.
 
@@ -135,10 +135,10 @@ func (f Finish) opcode() opcode {
 }
 
 func (f Forget) opcode() opcode {
-	if f.DeadKeepCount > 0 {
-		return opForgetWithDeadLimit
+	if f.MaxDeadLetters > 0 {
+		return opCollectGarbageWithMaxDead
 	}
-	return opForget
+	return opCollectGarbage
 }
 
 func (Grant) opcode() opcode           { return opGrant }
@@ -169,13 +169,13 @@ func Encode(b Batch) ([]byte, error) {
 	return Assemble(b.NowUnixMs, commands), nil
 }
 
-// Assemble builds an entry from commands encoded by EncodeCommands. The caller must respect MaxEntry and
-// MaxCommands.
+// AssembleEntry builds an entry from commands encoded by EncodeCommands. The caller must respect
+// MaxEntryBytes and MaxCommands.
 //
 // An entry consists of the version byte, the CRC-32C of everything after the checksum (little endian), the
 // timestamp (8 bytes, big endian) and the commands. Each command is an opcode byte, a uvarint length and a
 // body.
-func Assemble(nowUnixMs int64, commands [][]byte) []byte {
+func Assemble /*→AssembleEntry*/ (nowUnixMs int64, commands [][]byte) []byte {
 	size := HeaderSize
 	for _, c := range commands {
 		size += len(c)
@@ -193,7 +193,7 @@ func Assemble(nowUnixMs int64, commands [][]byte) []byte {
 	return entry
 }
 
-// EncodeCommands encodes each command for Assemble. The returned slices share one buffer.
+// EncodeCommands encodes each command for AssembleEntry. The returned slices share one buffer.
 func EncodeCommands(commands []Command) ([][]byte, error) {
 	capacity := 0
 	for _, c := range commands {
@@ -235,7 +235,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 	switch c := c.(type) {
 	case Accept:
 		w.writeID(c.ID)
-		w.writeString(c.Function, MaxName)
+		w.writeString(c.Function, MaxNameBytes)
 		flags := c.encodingFlags()
 		if c.opcode() == opAcceptWithCaller {
 			w.writeUint(uint64(flags))
@@ -261,65 +261,65 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.buf = append(w.buf, c.Data...)
 	case DropUpload:
 		w.writeID(c.ID)
-		w.writeUint(c.Index)
+		w.writeUint(c.LastPartIndex)
 	case Grant:
 		w.writeID(c.ID)
 		w.writeUint(c.Session)
-		w.writeString(c.Replica, MaxName)
+		w.writeString(c.Replica, MaxNameBytes)
 		w.writeUint(uint64(c.MaxAttempts))
 	case Finish:
 		w.writeID(c.ID)
 		w.writeUint(c.Fence)
 		w.writeUint(uint64(c.Outcome))
 		w.writeUint(uint64(c.Status))
-		w.writeString(c.Error, MaxErrorText)
+		w.writeString(c.Error, MaxErrorBytes)
 		w.writeInt(c.NextAttemptUnixMs)
 		w.buf = append(w.buf, c.Response...)
 	case Cancel:
 		w.writeID(c.ID)
 	case Expire:
 		w.writeID(c.ID)
-		w.writeString(c.Error, MaxErrorText)
+		w.writeString(c.Error, MaxErrorBytes)
 	case Redrive:
 		w.writeDeadLetterSelector(c.DeadLetterSelector)
 	case Purge:
 		w.writeDeadLetterSelector(c.DeadLetterSelector)
 	case OpenSession:
-		w.writeString(c.Name, MaxName)
-		w.writeString(c.Incarnation, MaxName)
+		w.writeString(c.Name, MaxNameBytes)
+		w.writeString(c.Incarnation, MaxNameBytes)
 		w.writeUint(uint64(c.Kind))
-		w.writeString(c.Address, MaxName)
+		w.writeString(c.Address, MaxNameBytes)
 	case EndSession:
 		w.writeUint(c.Session)
 		w.writeBool(c.Expired)
 	case AcquireLock:
-		w.writeString(c.Lock, MaxName)
+		w.writeString(c.Lock, MaxNameBytes)
 		w.writeUint(c.Session)
 	case ReleaseLock:
-		w.writeString(c.Lock, MaxName)
+		w.writeString(c.Lock, MaxNameBytes)
 		w.writeUint(c.Session)
 	case RecordActivity:
 		w.writeUint(uint64(len(c.Activities)))
 		for _, a := range c.Activities {
-			w.writeString(a.Function, MaxName)
+			w.writeString(a.Function, MaxNameBytes)
 			w.writeInt(a.AtUnixMs)
 		}
 	case SetOverride:
-		w.writeString(c.Function, MaxName)
+		w.writeString(c.Function, MaxNameBytes)
 		w.writeInt(int64(c.Replicas))
 		w.writeInt(c.UntilUnixMs)
 	case Forget:
 		w.writeInt(c.BeforeUnixMs)
 		w.writeInt(c.DeadBeforeUnixMs)
-		w.writeUint(c.KeepCount)
+		w.writeUint(c.MaxFinishedCalls)
 		w.writeUint(uint64(c.Limit))
-		if c.opcode() == opForgetWithDeadLimit {
-			w.writeUint(c.DeadKeepCount)
+		if c.opcode() == opCollectGarbageWithMaxDead {
+			w.writeUint(c.MaxDeadLetters)
 		}
 	case RewindClock:
 		w.writeInt(c.ToUnixMs)
 	case SetInstallation:
-		w.writeString(c.ID, MaxName)
+		w.writeString(c.ID, MaxNameBytes)
 	case KindCommand:
 		w.writeUint(uint64(c.Kind))
 		w.buf = append(w.buf, c.Body...)
@@ -383,13 +383,14 @@ func Decode(entry []byte) (Batch, error) {
 	return b, nil
 }
 
-// decodeCommand decodes the body of one command. end is the offset within the entry at which the body ends.
-func decodeCommand(op opcode, body []byte, end int) (Command, error) {
+// decodeCommand decodes the body of one command. bodyEndOffset is the offset within the entry at which the
+// body ends.
+func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 	r := reader{buf: body}
 	var c Command
 	switch op {
 	case opAccept, opAcceptWithOptions, opAcceptWithBody, opAcceptWithCaller:
-		a := Accept{ID: r.readID(), Function: r.readString(MaxName)}
+		a := Accept{ID: r.readID(), Function: r.readString(MaxNameBytes)}
 		var flags acceptFlags
 		switch op {
 		case opAcceptWithOptions:
@@ -413,7 +414,7 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 			r.markFailed() // unknown flags, or flags that the encoder would not have written
 		}
 		a.Payload, r.buf = r.buf, nil
-		a.PayloadOffset = uint32(end - len(a.Payload))
+		a.PayloadOffset = uint32(bodyEndOffset - len(a.Payload))
 		c = a
 	case opPutPart:
 		p := PutPart{
@@ -422,13 +423,13 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 		p.Data, r.buf = r.buf, nil
 		c = p
 	case opDropUpload:
-		c = DropUpload{ID: r.readID(), Index: r.readUint()}
+		c = DropUpload{ID: r.readID(), LastPartIndex: r.readUint()}
 	case opGrant:
-		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxName), MaxAttempts: r.readUint32()}
+		c = Grant{ID: r.readID(), Session: r.readUint(), Replica: r.readString(MaxNameBytes), MaxAttempts: r.readUint32()}
 	case opFinish, opFinishExtended:
 		f := Finish{
 			ID: r.readID(), Fence: r.readUint(), Outcome: Outcome(r.readUint8()), Status: r.readUint32(),
-			Error:             r.readString(MaxErrorText),
+			Error:             r.readString(MaxErrorBytes),
 			NextAttemptUnixMs: r.readInt(),
 		}
 		if op == opFinishExtended && len(r.buf) > 0 {
@@ -438,21 +439,22 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 	case opCancel:
 		c = Cancel{ID: r.readID()}
 	case opExpire:
-		c = Expire{ID: r.readID(), Error: r.readString(MaxErrorText)}
+		c = Expire{ID: r.readID(), Error: r.readString(MaxErrorBytes)}
 	case opRedrive:
 		c = Redrive{r.readDeadLetterSelector()}
 	case opPurge:
 		c = Purge{r.readDeadLetterSelector()}
 	case opOpenSession:
 		c = OpenSession{
-			Name: r.readString(MaxName), Incarnation: r.readString(MaxName), Kind: r.readUint8(), Address: r.readString(MaxName),
+			Name: r.readString(MaxNameBytes), Incarnation: r.readString(MaxNameBytes), Kind: r.readUint8(),
+			Address: r.readString(MaxNameBytes),
 		}
 	case opEndSession:
 		c = EndSession{Session: r.readUint(), Expired: r.readBool()}
 	case opAcquireLock:
-		c = AcquireLock{Lock: r.readString(MaxName), Session: r.readUint()}
+		c = AcquireLock{Lock: r.readString(MaxNameBytes), Session: r.readUint()}
 	case opReleaseLock:
-		c = ReleaseLock{Lock: r.readString(MaxName), Session: r.readUint()}
+		c = ReleaseLock{Lock: r.readString(MaxNameBytes), Session: r.readUint()}
 	case opRecordActivity:
 		n := r.readUint()
 		if n > uint64(len(r.buf)) { // each activity takes at least two bytes
@@ -460,27 +462,29 @@ func decodeCommand(op opcode, body []byte, end int) (Command, error) {
 		}
 		a := RecordActivity{}
 		for range n {
-			a.Activities = append(a.Activities, Activity{Function: r.readString(MaxName), AtUnixMs: r.readInt()})
+			a.Activities = append(a.Activities, Activity{Function: r.readString(MaxNameBytes), AtUnixMs: r.readInt()})
 		}
 		c = a
 	case opSetOverride:
-		o := SetOverride{Function: r.readString(MaxName)}
+		o := SetOverride{Function: r.readString(MaxNameBytes)}
 		replicas := r.readInt()
 		o.Replicas, o.UntilUnixMs = int32(replicas), r.readInt()
 		if int64(o.Replicas) != replicas {
 			return nil, ErrMalformed
 		}
 		c = o
-	case opForget, opForgetWithDeadLimit:
-		f := Forget{BeforeUnixMs: r.readInt(), DeadBeforeUnixMs: r.readInt(), KeepCount: r.readUint(), Limit: r.readUint32()}
-		if op == opForgetWithDeadLimit {
-			f.DeadKeepCount = r.readUint()
+	case opCollectGarbage, opCollectGarbageWithMaxDead:
+		f := Forget{
+			BeforeUnixMs: r.readInt(), DeadBeforeUnixMs: r.readInt(), MaxFinishedCalls: r.readUint(), Limit: r.readUint32(),
+		}
+		if op == opCollectGarbageWithMaxDead {
+			f.MaxDeadLetters = r.readUint()
 		}
 		c = f
 	case opRewindClock:
 		c = RewindClock{ToUnixMs: r.readInt()}
 	case opSetInstallation:
-		c = SetInstallation{ID: r.readString(MaxName)}
+		c = SetInstallation{ID: r.readString(MaxNameBytes)}
 	case opKindCommand:
 		k := KindCommand{Kind: r.readUint8()}
 		k.Body, r.buf = r.buf, nil
@@ -527,7 +531,7 @@ func (w *writer) writeOptions(o AcceptOptions) {
 	w.writeInt(o.NotBeforeUnixMs)
 	w.writeInt(o.ExpireUnixMs)
 	w.writeUint(o.KeepResultMs)
-	w.writeString(o.Key, MaxKey)
+	w.writeString(o.Key, MaxIdempotencyKeyBytes)
 	w.buf = append(w.buf, o.RequestHash[:]...)
 	w.writeInt(o.KeyUntilUnixMs)
 	w.writeUint(o.MaxKeys)
@@ -536,12 +540,13 @@ func (w *writer) writeOptions(o AcceptOptions) {
 func (r *reader) readOptions() AcceptOptions {
 	return AcceptOptions{
 		NotBeforeUnixMs: r.readInt(), ExpireUnixMs: r.readInt(), KeepResultMs: r.readUint(),
-		Key: r.readString(MaxKey), RequestHash: Hash(r.readID()), KeyUntilUnixMs: r.readInt(), MaxKeys: r.readUint(),
+		Key: r.readString(MaxIdempotencyKeyBytes), RequestHash: Hash(r.readID()), KeyUntilUnixMs: r.readInt(),
+		MaxKeys: r.readUint(),
 	}
 }
 
 func (w *writer) writeDeadLetterSelector(d DeadLetterSelector) {
-	w.writeString(d.Function, MaxName)
+	w.writeString(d.Function, MaxNameBytes)
 	w.writeID(d.ID)
 	w.writeUint(d.MaxFinishOrder)
 	w.writeUint(uint64(d.Limit))
@@ -549,6 +554,6 @@ func (w *writer) writeDeadLetterSelector(d DeadLetterSelector) {
 
 func (r *reader) readDeadLetterSelector() DeadLetterSelector {
 	return DeadLetterSelector{
-		Function: r.readString(MaxName), ID: r.readID(), MaxFinishOrder: r.readUint(), Limit: r.readUint32(),
+		Function: r.readString(MaxNameBytes), ID: r.readID(), MaxFinishOrder: r.readUint(), Limit: r.readUint32(),
 	}
 }

@@ -24,7 +24,7 @@ func sampleCommands() []Command {
 		RecordActivity{Activities: []Activity{{Function: "a", AtUnixMs: 1}, {Function: "b", AtUnixMs: 2}}},
 		RecordActivity{},
 		SetOverride{Function: "a", Replicas: -1, UntilUnixMs: 3},
-		Forget{BeforeUnixMs: 1, DeadBeforeUnixMs: 2, KeepCount: 3, Limit: 4},
+		Forget{BeforeUnixMs: 1, DeadBeforeUnixMs: 2, MaxFinishedCalls: 3, Limit: 4},
 		SetInstallation{ID: "x"},
 		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
@@ -36,14 +36,14 @@ func sampleCommands() []Command {
 		Expire{ID: id, Error: "expired"},
 		Redrive{DeadLetterSelector{Function: "f", ID: id}},
 		Purge{DeadLetterSelector{Function: "f", MaxFinishOrder: 9, Limit: 8}},
-		Forget{BeforeUnixMs: 1, DeadKeepCount: 5},
+		Forget{BeforeUnixMs: 1, MaxDeadLetters: 5},
 		Accept{ID: id, Function: "f", Payload: []byte("head"), Body: Body{Parts: 3, Size: 9, Checksum: 1 << 31}},
 		Accept{
 			ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1},
 			AcceptOptions: AcceptOptions{KeepResultMs: 3},
 		},
 		PutPart{ID: id, Session: 12, Number: 7, MaxBytes: 1 << 30, MaxUploads: 4096, Data: []byte("part")},
-		DropUpload{ID: id, Index: 99},
+		DropUpload{ID: id, LastPartIndex: 99},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), External: true},
 		KindCommand{Kind: 7, Body: []byte("command of a kind")},
 		Accept{
@@ -71,7 +71,7 @@ func TestAllCommandsRoundTrip(t *testing.T) {
 	}
 	for i, c := range got.Commands {
 		if a, ok := c.(Accept); ok {
-			if at := entry[a.PayloadOffset:]; a.PayloadOffset == 0 || !bytes.HasPrefix(at, a.Payload) {
+			if fromOffset := entry[a.PayloadOffset:]; a.PayloadOffset == 0 || !bytes.HasPrefix(fromOffset, a.Payload) {
 				t.Errorf("payload %q of command %d is not at its PayloadOffset %d", a.Payload, i, a.PayloadOffset)
 			}
 			a.PayloadOffset = 0
@@ -93,16 +93,16 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := byte(1)
-		switch k := c.opcode(); {
-		case k > opKindCommand:
+		switch op := c.opcode(); {
+		case op > opKindCommand:
 			want = 6
-		case k > opAcceptWithCaller:
+		case op > opAcceptWithCaller:
 			want = 5
-		case k > opDropUpload:
+		case op > opDropUpload:
 			want = 4
-		case k > opForgetWithDeadLimit:
+		case op > opCollectGarbageWithMaxDead:
 			want = 3
-		case k > opSetInstallation:
+		case op > opSetInstallation:
 			want = 2
 		}
 		if entry[0] != want {
@@ -126,8 +126,8 @@ func TestEntryUsesOldestSufficientVersion(t *testing.T) {
 		t.Errorf("version 3 opcode in a version 2 entry: %v", err)
 	}
 	entry[0] = Version + 1
-	var version VersionError
-	if _, err := Decode(entry); !errors.As(err, &version) || version.Version != Version+1 {
+	var versionErr VersionError
+	if _, err := Decode(entry); !errors.As(err, &versionErr) || versionErr.Version != Version+1 {
 		t.Errorf("unsupported newer version: %v", err)
 	}
 }
@@ -143,29 +143,29 @@ func TestDecodedPayloadAliasesEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	payload := b.Commands[0].(Accept).Payload
-	at := bytes.Index(entry, []byte("payload"))
-	if &payload[0] != &entry[at] || cap(payload) != len(payload) {
+	payloadOffset := bytes.Index(entry, []byte("payload"))
+	if &payload[0] != &entry[payloadOffset] || cap(payload) != len(payload) {
 		t.Fatal("payload was copied, or reaches past its end")
 	}
 }
 
 func TestCorruptEntryReturnsTypedError(t *testing.T) {
 	t.Parallel()
-	good, err := Encode(Batch{NowUnixMs: 1, Commands: sampleCommands()})
+	validEntry, err := Encode(Batch{NowUnixMs: 1, Commands: sampleCommands()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := range good {
-		damaged := bytes.Clone(good)
+	for i := range validEntry {
+		damaged := bytes.Clone(validEntry)
 		damaged[i] ^= 0x40
 		_, err := Decode(damaged)
-		var version VersionError
-		if !errors.Is(err, ErrChecksum) && !(i == 0 && errors.As(err, &version)) {
+		var versionErr VersionError
+		if !errors.Is(err, ErrChecksum) && !(i == 0 && errors.As(err, &versionErr)) {
 			t.Fatalf("flipped bit in byte %d: %v", i, err)
 		}
 	}
-	for i := range good {
-		if _, err := Decode(good[:i]); err == nil {
+	for i := range validEntry {
+		if _, err := Decode(validEntry[:i]); err == nil {
 			t.Fatalf("entry truncated to %d bytes was accepted", i)
 		}
 	}
@@ -174,10 +174,10 @@ func TestCorruptEntryReturnsTypedError(t *testing.T) {
 func TestEncoderEnforcesSizeLimits(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Command{
-		Accept{Function: strings.Repeat("f", MaxName+1)},
+		Accept{Function: strings.Repeat("f", MaxNameBytes+1)},
 		Accept{Payload: make([]byte, MaxEntry)},
-		Finish{Error: strings.Repeat("e", MaxErrorText+1)},
-		OpenSession{Address: strings.Repeat("a", MaxName+1)},
+		Finish{Error: strings.Repeat("e", MaxErrorBytes+1)},
+		OpenSession{Address: strings.Repeat("a", MaxNameBytes+1)},
 	} {
 		if _, err := EncodeCommands([]Command{OpenSession{}, c}); !errors.Is(err, ErrTooLarge) {
 			t.Fatalf("%T: %v", c, err)
@@ -199,7 +199,7 @@ func FuzzDecode(f *testing.F) {
 		if len(commands) == 0 {
 			return
 		}
-		b, err := Decode(Assemble(5, [][]byte{commands})) // Assemble adds a valid checksum
+		b, err := Decode(Assemble(5, [][]byte{commands})) // AssembleEntry adds a valid checksum
 		if err != nil {
 			return
 		}
@@ -207,9 +207,9 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, err := Decode(entry)
-		if err != nil || !reflect.DeepEqual(again, b) {
-			t.Fatalf("%v\n%+v\n%+v", err, again, b)
+		redecoded, err := Decode(entry)
+		if err != nil || !reflect.DeepEqual(redecoded, b) {
+			t.Fatalf("%v\n%+v\n%+v", err, redecoded, b)
 		}
 	})
 }

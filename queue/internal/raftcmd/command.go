@@ -28,8 +28,8 @@ type Batch struct {
 // Command is implemented by all command types of this package.
 type Command interface{ opcode() opcode }
 
-// Accept enqueues an async call. If the ID belongs to an unfinished call or to one that is still in the
-// history, the result is marked as repeated and nothing changes.
+// Accept enqueues an async call. If the ID belongs to an unfinished call or to a finished call that is still
+// retained, the result is marked as a duplicate and nothing changes.
 type Accept struct {
 	ID       ID
 	Function string
@@ -62,8 +62,8 @@ type Body struct {
 // PutPart stores one part of a request body under the ID of the call that will later be accepted with it.
 // Parts must arrive in order, and all but the last must be as large as the first.
 //
-// A part that is already stored is reported as repeated, a part out of order is a conflict, and a session
-// that is not live makes the command stale.
+// The result is a duplicate for a part that is already stored, fsm.Conflict for a part out of order, and
+// fsm.Stale if the session is not live.
 type PutPart struct {
 	ID      ID
 	Session uint64 // owner of the upload, which is dropped when the session ends
@@ -77,32 +77,34 @@ type PutPart struct {
 // DropUpload discards an upload that no Accept has claimed.
 type DropUpload struct {
 	ID ID
-	// Index is the log index of the upload's latest part as known to the proposer. If another part has
+	// LastPartIndex is the log index of the upload's latest part as known to the proposer. If another part has
 	// arrived since, the upload is kept and the result is a conflict. 0 drops the upload unconditionally.
-	Index uint64
+	LastPartIndex uint64
 }
 
 // AcceptOptions holds the per-call options that a caller may request. The zero value requests none.
 type AcceptOptions struct {
-	NotBeforeUnixMs int64  // earliest time of the first attempt; 0 means immediately
-	ExpireUnixMs    int64  // when the leader dead-letters the call, unless it is running; 0 means never
-	KeepResultMs    uint64 // how long the response is retained after the call finishes; 0 means not at all
+	NotBeforeUnixMs int64 // earliest time of the first attempt; 0 means immediately
+	// when the leader dead-letters the call, unless it is running; 0 means never
+	ExpireUnixMs int64
+	// how long the response is retained after the call finishes; 0 means not at all
+	KeepResultMs/*→ResponseRetentionMs*/ uint64
 
-	// Key is the idempotency key. Until KeyUntilUnixMs, another Accept for the same function with the same
+	// Key is the idempotency key. Until KeyExpiresUnixMs, another Accept for the same function with the same
 	// key and RequestHash is a duplicate, regardless of its sender. With a different hash it is a conflict if
 	// it comes from the same caller, and a separate call otherwise. If Key is empty, the fields below are
 	// ignored.
-	Key            string
-	RequestHash    Hash
-	KeyUntilUnixMs int64
-	MaxKeys        uint64 // a new key is rejected as full when this many are stored; 0 means no limit
+	Key         string
+	RequestHash Hash
+	KeyUntilUnixMs/*→KeyExpiresUnixMs*/ int64
+	MaxKeys uint64 // a new key is rejected as full when this many are stored; 0 means no limit
 }
 
 // Hash is a digest of a request. It detects the reuse of an idempotency key for a different request.
 type Hash [16]byte
 
 // Grant starts an attempt of a call, and assigns it to a session and a replica. The index of the entry
-// becomes the attempt's fencing token. The result is a conflict unless the call is Queued or Waiting, and
+// becomes the attempt's fencing token. The result is a conflict unless the call is Queued or Delayed, and
 // stale if the session is not live.
 type Grant struct {
 	ID          ID
@@ -118,10 +120,10 @@ type Outcome uint8
 const (
 	OutcomeSucceeded Outcome = 1 + iota
 	OutcomeRetry             // the call waits until NextAttemptUnixMs
-	OutcomeDead
-	// OutcomeAwaiting means that the function responded with 202 and will report the result by callback. The
+	OutcomeDead              // the call has failed permanently and becomes a dead letter
+	// OutcomeAwaitingCallback means that the function responded with 202 and will report the result by callback. The
 	// call keeps its concurrency slot but no longer belongs to a session.
-	OutcomeAwaiting
+	OutcomeAwaiting /*→OutcomeAwaitingCallback*/
 	// OutcomeReleased means that the request was never sent. The call returns to its previous state and queue
 	// position, and the attempt is not counted.
 	OutcomeReleased
@@ -131,7 +133,7 @@ const (
 )
 
 // Finish ends the attempt that has the given fencing token. If the token differs, or the call is neither
-// Running nor Awaiting, the command is stale and changes nothing.
+// Running nor AwaitingCallback, the command is stale and changes nothing.
 type Finish struct {
 	ID                ID
 	Fence             uint64
@@ -144,7 +146,7 @@ type Finish struct {
 	Response []byte
 }
 
-// Expire turns a Queued or Waiting call into a dead letter without another attempt. Any other state is a
+// Expire turns a Queued or Delayed call into a dead letter without another attempt. Any other state is a
 // conflict.
 type Expire struct {
 	ID    ID
@@ -168,20 +170,20 @@ type DeadLetterSelector struct {
 	Limit          uint32 // maximum number of calls, to keep the command fast; 0 means no limit
 }
 
-// Cancel cancels a Queued or Waiting call. Any other state is a conflict.
+// Cancel cancels a Queued or Delayed call. Any other state is a conflict.
 type Cancel struct{ ID ID }
 
 // OpenSession opens a session, or returns the live session with the same name and incarnation. A session with
 // the same name but another incarnation is ended first.
 type OpenSession struct {
 	Name        string
-	Incarnation string
-	Kind        uint8 // wire.SessionKind
+	Incarnation string // distinguishes restarts of a process that keeps its name
+	Kind        uint8  // wire.SessionKind
 	Address     string
 }
 
 // EndSession ends a session and releases its locks. If Expired is set, the session timed out instead of being
-// closed, and is remembered until its name is reused or a Forget drops it.
+// closed, and is remembered until its name is reused or a CollectGarbage drops it.
 //
 // The session's calls remain Running. The leader finishes each of them according to its function's settings.
 type EndSession struct {
@@ -218,22 +220,22 @@ type Activity struct {
 type SetOverride struct {
 	Function    string
 	Replicas    int32
-	UntilUnixMs int64
+	UntilUnixMs int64 // when the override expires
 }
 
-// Forget garbage-collects the state. It removes:
-//   - finished calls that ended before BeforeUnixMs, and the oldest ones beyond KeepCount
+// CollectGarbage removes:
+//   - finished calls that ended before FinishedBeforeUnixMs, and the oldest ones beyond MaxFinishedCalls
 //     (calls with a retained response go last, in order of expiry);
-//   - dead letters that ended before DeadBeforeUnixMs or exceed DeadKeepCount;
+//   - dead letters that ended before DeadBeforeUnixMs or exceed MaxDeadLetters;
 //   - expired responses, idempotency keys and overrides;
-//   - expired sessions that ended before BeforeUnixMs.
+//   - expired sessions that ended before FinishedBeforeUnixMs.
 //
 // Payloads are removed together with their calls.
-type Forget struct {
-	BeforeUnixMs     int64
+type Forget /*→CollectGarbage*/ struct {
+	BeforeUnixMs/*→FinishedBeforeUnixMs*/ int64
 	DeadBeforeUnixMs int64
-	KeepCount        uint64 // maximum number of finished calls, excluding dead letters; 0 means no limit
-	DeadKeepCount    uint64 // maximum number of dead letters across all functions; 0 means no limit
+	MaxFinishedCalls uint64 // maximum number of finished calls, excluding dead letters; 0 means no limit
+	MaxDeadLetters   uint64 // maximum number of dead letters across all functions; 0 means no limit
 	// Limit is the maximum number of calls, responses and keys that this command removes. It keeps the
 	// command fast. 0 means no limit.
 	Limit uint32

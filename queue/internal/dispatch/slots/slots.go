@@ -27,13 +27,14 @@ type Pool struct {
 type share struct {
 	granted  uint32 // slots that the session was last told it may use
 	reserved uint32 // slots that it may still be using; at least granted
-	wanted   uint32
+	wanted   uint32 // slots that it could use now
 	version  uint64 // of the message that set granted; 0 if the session reported the value itself
 }
 
 // Report records a session's report. held is the number of slots that it uses or may use, wanted is the
-// number that it could use now, and applied is the version of the last Grant that it had applied at the time.
-func (p *Pool) Report(session uint64, held, wanted uint32, applied uint64) {
+// number that it could use now, and appliedVersion is the version of the last Grant that it had applied at
+// the time.
+func (p *Pool) Report(session uint64, held, wanted uint32, appliedVersion uint64) {
 	if p.shares == nil {
 		p.shares = map[uint64]*share{}
 	}
@@ -43,7 +44,7 @@ func (p *Pool) Report(session uint64, held, wanted uint32, applied uint64) {
 		p.shares[session] = s
 	}
 	s.wanted = wanted
-	if applied < s.version {
+	if appliedVersion < s.version {
 		return // the report predates the latest grant
 	}
 	s.reserved = held
@@ -81,111 +82,111 @@ type Grant struct {
 
 // Plan divides limit among the sessions by max-min fairness, and returns a Grant for each session whose share
 // changes. Slots that no other session wants stay where they are. version is the version of the messages that
-// will carry the grants. next is when Plan must be called again even if no report arrives, or zero if that is
-// not necessary.
-func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant, next time.Time) {
-	ids := slices.Sorted(maps.Keys(p.shares))
-	targets, next := p.fairShares(ids, limit, now)
-	before := make([]uint32, len(ids))
-	reserved, granted, need := int64(0), int64(0), int64(0)
-	for i, id := range ids {
+// will carry the grants. nextPlanAt is when Plan must be called again even if no report arrives, or zero if
+// that is not necessary.
+func (p *Pool) Plan(limit uint32, now time.Time, version uint64) (grants []Grant, nextPlanAt time.Time) {
+	sessionIDs := slices.Sorted(maps.Keys(p.shares))
+	targets, nextPlanAt := p.fairShares(sessionIDs, limit, now)
+	previouslyGranted := make([]uint32, len(sessionIDs))
+	totalReserved, totalGranted, totalDeficit := int64(0), int64(0), int64(0)
+	for i, id := range sessionIDs {
 		s := p.shares[id]
-		before[i] = s.granted
-		reserved += int64(s.reserved)
-		granted += int64(s.granted)
-		need += max(0, int64(targets[i])-int64(s.granted))
+		previouslyGranted[i] = s.granted
+		totalReserved += int64(s.reserved)
+		totalGranted += int64(s.granted)
+		totalDeficit += max(0, int64(targets[i])-int64(s.granted))
 	}
-	byDeficit := make([]int, len(ids)) // largest deficit first, largest surplus last
-	deficit := func(i int) int64 { return int64(targets[i]) - int64(p.shares[ids[i]].granted) }
+	byDeficit := make([]int, len(sessionIDs)) // largest deficit first, largest surplus last
+	deficit := func(i int) int64 { return int64(targets[i]) - int64(p.shares[sessionIDs[i]].granted) }
 	for i := range byDeficit {
 		byDeficit[i] = i
 	}
 	slices.SortStableFunc(byDeficit, func(a, b int) int { return cmp.Compare(deficit(b), deficit(a)) })
 
-	free := int64(limit) - reserved
+	freeSlots := int64(limit) - totalReserved
 	for _, i := range byDeficit {
-		s, extra := p.shares[ids[i]], deficit(i)
-		if extra <= 0 {
+		s, extraSlots := p.shares[sessionIDs[i]], deficit(i)
+		if extraSlots <= 0 {
 			break
 		}
 		// Slots still reserved from an earlier, larger share can be granted again without using free ones.
-		extra = min(extra, int64(s.reserved-s.granted)+max(0, free))
-		s.granted += uint32(extra)
-		granted += extra
+		extraSlots = min(extraSlots, int64(s.reserved-s.granted)+max(0, freeSlots))
+		s.granted += uint32(extraSlots)
+		totalGranted += extraSlots
 		if s.granted > s.reserved {
-			free -= int64(s.granted - s.reserved)
+			freeSlots -= int64(s.granted - s.reserved)
 			s.reserved = s.granted
 		}
-		need -= extra
+		totalDeficit -= extraSlots
 	}
-	returning := int64(0)
-	for _, id := range ids {
-		returning += int64(p.shares[id].reserved - p.shares[id].granted)
+	beingReturned := int64(0)
+	for _, id := range sessionIDs {
+		beingReturned += int64(p.shares[id].reserved - p.shares[id].granted)
 	}
-	toReclaim := max(need-max(0, free)-returning, granted-int64(limit))
+	toReclaim := max(totalDeficit-max(0, freeSlots)-beingReturned, totalGranted-int64(limit))
 	for _, i := range slices.Backward(byDeficit) {
 		surplus := -deficit(i)
 		if toReclaim <= 0 || surplus <= 0 {
 			break
 		}
 		surplus = min(surplus, toReclaim)
-		p.shares[ids[i]].granted -= uint32(surplus)
+		p.shares[sessionIDs[i]].granted -= uint32(surplus)
 		toReclaim -= surplus
 	}
-	for i, id := range ids {
-		if s := p.shares[id]; s.granted != before[i] {
+	for i, id := range sessionIDs {
+		if s := p.shares[id]; s.granted != previouslyGranted[i] {
 			s.version = version
 			grants = append(grants, Grant{id, s.granted})
 		}
 	}
-	return grants, next
+	return grants, nextPlanAt
 }
 
 // fairShares returns the max-min fair share of each session. If there are fewer slots than sessions that want
-// one, the slots rotate, and next is the time of the next rotation.
-func (p *Pool) fairShares(ids []uint64, limit uint32, now time.Time) (targets []uint32, next time.Time) {
-	targets = make([]uint32, len(ids))
-	byWant := make([]int, 0, len(ids))
-	for i, id := range ids {
+// one, the slots rotate, and nextPlanAt is the time of the next rotation.
+func (p *Pool) fairShares(sessionIDs []uint64, limit uint32, now time.Time) (targets []uint32, nextPlanAt time.Time) {
+	targets = make([]uint32, len(sessionIDs))
+	byWanted := make([]int, 0, len(sessionIDs))
+	for i, id := range sessionIDs {
 		if p.shares[id].wanted > 0 {
-			byWant = append(byWant, i)
+			byWanted = append(byWanted, i)
 		}
 	}
-	slices.SortStableFunc(byWant, func(a, b int) int {
-		return cmp.Compare(p.shares[ids[a]].wanted, p.shares[ids[b]].wanted)
+	slices.SortStableFunc(byWanted, func(a, b int) int {
+		return cmp.Compare(p.shares[sessionIDs[a]].wanted, p.shares[sessionIDs[b]].wanted)
 	})
 	remaining := limit
-	for n, i := range byWant {
-		even := remaining / uint32(len(byWant)-n)
-		if want := p.shares[ids[i]].wanted; want <= even {
-			targets[i] = want
-			remaining -= want
+	for n, i := range byWanted {
+		evenShare := remaining / uint32(len(byWanted)-n)
+		if wanted := p.shares[sessionIDs[i]].wanted; wanted <= evenShare {
+			targets[i] = wanted
+			remaining -= wanted
 			continue
 		}
-		// All remaining sessions want more than an even share. Some of them get one slot each of the
-		// remainder.
-		unsatisfied := slices.Clone(byWant[n:])
+		// All remaining sessions want more than an even share. Each gets the even share, and the slots left
+		// over by the division go to some of them, one each.
+		unsatisfied := slices.Clone(byWanted[n:])
 		slices.Sort(unsatisfied)
-		remainder := int(remaining) - int(even)*len(unsatisfied)
+		remainder := int(remaining) - int(evenShare)*len(unsatisfied)
 		first := 0
-		if even == 0 && remainder > 0 {
-			turn := now.UnixNano() / int64(RotationInterval)
-			first = int(turn % int64(len(unsatisfied)))
-			next = time.Unix(0, (turn+1)*int64(RotationInterval))
+		if evenShare == 0 && remainder > 0 {
+			rotation := now.UnixNano() / int64(RotationInterval)
+			first = int(rotation % int64(len(unsatisfied)))
+			nextPlanAt = time.Unix(0, (rotation+1)*int64(RotationInterval))
 		}
 		for k := range unsatisfied {
-			targets[unsatisfied[(first+k)%len(unsatisfied)]] = even
+			targets[unsatisfied[(first+k)%len(unsatisfied)]] = evenShare
 			if k < remainder {
 				targets[unsatisfied[(first+k)%len(unsatisfied)]]++
 			}
 		}
 		break
 	}
-	return targets, next
+	return targets, nextPlanAt
 }
 
-// Reserved returns the number of slots that may be in use. It is meant for tests and metrics.
-func (p *Pool) Reserved() (reserved uint64) {
+// ReservedSlots returns the number of slots that may be in use. It is meant for tests and metrics.
+func (p *Pool) ReservedSlots() (reserved uint64) {
 	for _, s := range p.shares {
 		reserved += uint64(s.reserved)
 	}

@@ -15,8 +15,8 @@ var rotationStart = time.Unix(1_800_000_000, 0)
 func formatGrants(grants []Grant) string {
 	slices.SortFunc(grants, func(a, b Grant) int { return int(a.Session) - int(b.Session) })
 	text := ""
-	for _, o := range grants {
-		text += fmt.Sprintf("%d:%d ", o.Session, o.Slots)
+	for _, grant := range grants {
+		text += fmt.Sprintf("%d:%d ", grant.Session, grant.Slots)
 	}
 	return text
 }
@@ -55,8 +55,8 @@ func TestPlanDividesSlotsFairly(t *testing.T) {
 			if got := formatGrants(grants); got != tt.want {
 				t.Errorf("grants %q, want %q", got, tt.want)
 			}
-			if again, _ := p.Plan(tt.limit, rotationStart, 2); len(again) > 0 {
-				t.Errorf("a second plan without new reports changed grants: %q", formatGrants(again))
+			if secondPlan, _ := p.Plan(tt.limit, rotationStart, 2); len(secondPlan) > 0 {
+				t.Errorf("a second plan without new reports changed grants: %q", formatGrants(secondPlan))
 			}
 		})
 	}
@@ -70,19 +70,19 @@ func TestSingleSlotRotates(t *testing.T) {
 	p.ResetShare(2, 0, 1)
 	p.Plan(1, rotationStart, 1)
 	p.Report(1, 1, 1, 1)
-	_, next := p.Plan(1, rotationStart, 2)
-	if next.Sub(rotationStart) != RotationInterval {
-		t.Fatalf("next rotation after %v, want %v", next.Sub(rotationStart), RotationInterval)
+	_, nextRotationAt := p.Plan(1, rotationStart, 2)
+	if nextRotationAt.Sub(rotationStart) != RotationInterval {
+		t.Fatalf("next rotation after %v, want %v", nextRotationAt.Sub(rotationStart), RotationInterval)
 	}
-	if grants, _ := p.Plan(1, next, 3); formatGrants(grants) != "1:0 " {
+	if grants, _ := p.Plan(1, nextRotationAt, 3); formatGrants(grants) != "1:0 " {
 		t.Fatalf("at the next rotation: %q", formatGrants(grants))
 	}
 	p.Report(1, 1, 1, 3) // its call is still running
-	if grants, _ := p.Plan(1, next, 4); len(grants) > 0 {
+	if grants, _ := p.Plan(1, nextRotationAt, 4); len(grants) > 0 {
 		t.Fatalf("before the slot was released: %q", formatGrants(grants))
 	}
 	p.Report(1, 0, 1, 3)
-	if grants, _ := p.Plan(1, next, 5); formatGrants(grants) != "2:1 " {
+	if grants, _ := p.Plan(1, nextRotationAt, 5); formatGrants(grants) != "2:1 " {
 		t.Fatalf("after the slot was released: %q", formatGrants(grants))
 	}
 }
@@ -99,49 +99,52 @@ type simulation struct {
 }
 
 type edge struct {
-	session              uint64
-	granted, used        uint32
-	queuedCalls          uint32
-	applied              uint64
-	reported             bool // the current leader has received its initial report
-	toLeader, fromLeader []message
-	startedCalls         int
+	session                 uint64
+	grantedSlots, usedSlots uint32
+	queuedCalls             uint32
+	appliedVersion          uint64
+	hasReported             bool // the current leader has received its initial report
+	toLeader, fromLeader    []message
+	startedCalls            int
 }
 
 // message is either a report from an edge (held, wanted) or a grant from the leader (granted).
 type message struct {
 	held, wanted, granted uint32
 	version               uint64 // in a report, the version of the last grant applied
-	initial               bool
+	isInitial             bool
 }
 
 func (e *edge) newReport(initial bool) message {
-	return message{held: max(e.granted, e.used), wanted: e.queuedCalls + e.used, version: e.applied, initial: initial}
+	return message{
+		held: max(e.grantedSlots, e.usedSlots), wanted: e.queuedCalls + e.usedSlots, version: e.appliedVersion,
+		isInitial: initial,
+	}
 }
 
 func (e *edge) sendReport() {
-	if len(e.toLeader) > 0 || e.reported {
+	if len(e.toLeader) > 0 || e.hasReported {
 		e.toLeader = append(e.toLeader, e.newReport(false))
 	}
 }
 
 // reconnect simulates a new connection. All messages in flight are lost.
 func (e *edge) reconnect() {
-	e.applied = 0
+	e.appliedVersion = 0
 	e.toLeader, e.fromLeader = []message{e.newReport(true)}, nil
 }
 
 func (sim *simulation) plan() {
-	if slices.ContainsFunc(sim.edges, func(e *edge) bool { return !e.reported }) {
+	if slices.ContainsFunc(sim.edges, func(e *edge) bool { return !e.hasReported }) {
 		return // an edge that has not reported may hold slots
 	}
 	sim.version++
 	grants, _ := sim.pool.Plan(sim.limit, sim.now, sim.version)
-	for _, o := range grants {
+	for _, grant := range grants {
 		for _, e := range sim.edges {
 			// A grant to an edge that is reconnecting goes to its closed connection, and is lost.
-			if e.session == o.Session && !(len(e.toLeader) > 0 && e.toLeader[0].initial) {
-				e.fromLeader = append(e.fromLeader, message{granted: o.Slots, version: sim.version})
+			if e.session == grant.Session && !(len(e.toLeader) > 0 && e.toLeader[0].isInitial) {
+				e.fromLeader = append(e.fromLeader, message{granted: grant.Slots, version: sim.version})
 			}
 		}
 	}
@@ -150,8 +153,8 @@ func (sim *simulation) plan() {
 func (sim *simulation) deliverReport(e *edge) {
 	m := e.toLeader[0]
 	e.toLeader = e.toLeader[1:]
-	if m.initial {
-		e.reported = true
+	if m.isInitial {
+		e.hasReported = true
 		sim.pool.ResetShare(e.session, m.held, m.wanted)
 	} else {
 		sim.pool.Report(e.session, m.held, m.wanted, m.version)
@@ -162,14 +165,14 @@ func (sim *simulation) deliverReport(e *edge) {
 func (e *edge) applyGrant() {
 	m := e.fromLeader[0]
 	e.fromLeader = e.fromLeader[1:]
-	e.granted, e.applied = m.granted, m.version
+	e.grantedSlots, e.appliedVersion = m.granted, m.version
 	e.sendReport()
 }
 
 func (e *edge) tryStartCall() {
-	if e.queuedCalls > 0 && e.used < e.granted {
+	if e.queuedCalls > 0 && e.usedSlots < e.grantedSlots {
 		e.queuedCalls--
-		e.used++
+		e.usedSlots++
 		e.startedCalls++
 	}
 }
@@ -182,12 +185,12 @@ func (sim *simulation) randomStep() {
 	case 1: // leader change
 		sim.pool = &Pool{}
 		for _, e := range sim.edges {
-			e.reported = false
+			e.hasReported = false
 			e.reconnect()
 		}
 	case 2: // the edge is killed and replaced
 		sim.pool.RemoveSession(e.session)
-		*e = edge{session: e.session + 1000, reported: true}
+		*e = edge{session: e.session + 1000, hasReported: true}
 		sim.plan()
 	case 3:
 		sim.now = sim.now.Add(RotationInterval)
@@ -196,9 +199,9 @@ func (sim *simulation) randomStep() {
 		e.queuedCalls += uint32(sim.IntN(4))
 		e.sendReport()
 	case 8, 9, 10, 11, 12, 13:
-		if e.used > 0 {
-			e.used--
-			if e.used >= e.granted {
+		if e.usedSlots > 0 {
+			e.usedSlots--
+			if e.usedSlots >= e.grantedSlots {
 				e.sendReport()
 			}
 		}
@@ -218,13 +221,13 @@ func TestLimitHoldsAndSlotsAreFullyUsed(t *testing.T) {
 		sim := &simulation{Rand: rand.New(rand.NewPCG(seed, 0)), pool: &Pool{}, now: rotationStart}
 		sim.limit = uint32(1 + sim.IntN(12))
 		for i := range 1 + sim.IntN(4) {
-			sim.edges = append(sim.edges, &edge{session: uint64(i + 1), reported: true})
+			sim.edges = append(sim.edges, &edge{session: uint64(i + 1), hasReported: true})
 		}
 		for range 2000 {
 			sim.randomStep()
 			used := uint32(0)
 			for _, e := range sim.edges {
-				used += e.used
+				used += e.usedSlots
 			}
 			if used > sim.limit {
 				t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
@@ -245,41 +248,41 @@ func (sim *simulation) checkFairnessUnderLoad(t *testing.T, seed uint64) {
 		sim.now = sim.now.Add(RotationInterval)
 		for _, e := range sim.edges {
 			e.queuedCalls = sim.limit * 2
-			e.used = 0
+			e.usedSlots = 0
 			e.sendReport()
 		}
-		for progress := true; progress; {
-			progress = false
+		for madeProgress := true; madeProgress; {
+			madeProgress = false
 			for _, e := range sim.edges {
-				for ; len(e.toLeader) > 0; progress = true {
+				for ; len(e.toLeader) > 0; madeProgress = true {
 					sim.deliverReport(e)
 				}
-				for ; len(e.fromLeader) > 0; progress = true {
+				for ; len(e.fromLeader) > 0; madeProgress = true {
 					e.applyGrant()
 				}
 			}
 		}
 		used := uint32(0)
 		for _, e := range sim.edges {
-			for e.queuedCalls > 0 && e.used < e.granted {
+			for e.queuedCalls > 0 && e.usedSlots < e.grantedSlots {
 				e.tryStartCall()
 			}
-			used += e.used
+			used += e.usedSlots
 		}
 		if used > sim.limit {
 			t.Fatalf("seed %d: %d concurrent calls, limit %d", seed, used, sim.limit)
 		}
 	}
 	// It may take two rotations until every edge has its share.
-	n, even := len(sim.edges), int(sim.limit)/len(sim.edges)
-	minCalls, maxCalls := 38*even, 40*(even+1)
-	if even == 0 {
-		minCalls, maxCalls = 38*int(sim.limit)/n-n, 40*int(sim.limit)/n+n
+	edgeCount, evenShare := len(sim.edges), int(sim.limit)/len(sim.edges)
+	minCalls, maxCalls := 38*evenShare, 40*(evenShare+1)
+	if evenShare == 0 {
+		minCalls, maxCalls = 38*int(sim.limit)/edgeCount-edgeCount, 40*int(sim.limit)/edgeCount+edgeCount
 	}
 	for _, e := range sim.edges {
 		if e.startedCalls < minCalls || e.startedCalls > maxCalls {
 			t.Errorf("seed %d: of %d slots, one of %d edges had %d calls in 40 rotations, want %d to %d",
-				seed, sim.limit, n, e.startedCalls, minCalls, maxCalls)
+				seed, sim.limit, edgeCount, e.startedCalls, minCalls, maxCalls)
 		}
 	}
 }

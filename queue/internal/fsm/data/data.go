@@ -1,5 +1,5 @@
-// Package data implements the kind (see fsm.Kind) that stores key-value data: values and counters (together
-// called sets, as in the HTTP API), hashsets and files.
+// Package data implements the pluggable state machine (see fsm.Kind) that stores key-value data: values and
+// counters (together called sets, as in the HTTP API), hashsets and files.
 //
 // Keys, expiry times and sizes are kept in memory, and contents are kept in the store. Values that look like
 // numbers are also kept in memory, because a counter must be read while a command is applied. Each command
@@ -15,17 +15,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Version2 is the command version that adds sequence_floor, keep_end and the encoding of files.
+// Version2 is the command version that adds a minimum for new sequence numbers (SequenceFloor), counter
+// updates that keep the existing expiry time (KeepEnd), and the content encoding of files.
 const Version2 = 2
 
 // Kind registers the data state machine. Its commands are wire.DataCommand messages.
 var Kind = fsm.Kind{
-	Number: 3, Name: "data", Version: Version2, TracksRecords: true, New: func() fsm.KindState { return &State{} },
+	Number: 3, Name: "data", Version: Version2, SuppliesRemovedValues: true, New: func() fsm.KindState { return &State{} },
 }
 
 // State is the in-memory index of all stored data.
 type State struct {
-	index     [numTables]index
+	indexes   [numTables]index
 	totals    [numTables]struct{ count, bytes uint64 }
 	usedBytes uint64 // bytes charged against the storage quota
 }
@@ -45,7 +46,7 @@ type applier struct {
 	*State
 	entry    *fsm.Entry
 	nowMs    int64
-	maxBytes uint64
+	maxBytes uint64 // the storage quota
 }
 
 // Apply implements fsm.KindState.
@@ -55,18 +56,18 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
 	e.RaiseSequence(command.GetSequenceFloor())
-	c := applier{State: s, entry: e, nowMs: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
+	a := applier{State: s, entry: e, nowMs: command.GetNowUnixMs(), maxBytes: command.GetMaxBytes()}
 	switch op := command.GetCommand().(type) {
 	case *wire.DataCommand_Write:
-		return c.applyWrite(op.Write)
+		return a.applyWrite(op.Write)
 	case *wire.DataCommand_Part:
-		return c.putPart(op.Part)
+		return a.putPart(op.Part)
 	case *wire.DataCommand_DropUpload:
-		return c.dropKey(tableUploads, string(op.DropUpload))
+		return a.dropKey(tableUploads, string(op.DropUpload))
 	case *wire.DataCommand_Expire:
-		return c.expireItems(int(op.Expire))
-	case *wire.DataCommand_Free:
-		return c.dropKey(tableRetired, seqKey(op.Free))
+		return a.expireItems(int(op.Expire))
+	case *wire.DataCommand_Free: // the sequence number of a deleted file whose parts can now be removed
+		return a.dropKey(tableDeletedFiles, seqKey(op.Free))
 	}
 	if command.GetSequenceFloor() != 0 {
 		return fsm.Result{}
@@ -80,11 +81,11 @@ func (s *State) Load(_, value []byte) error {
 		return errMalformedRecord
 	}
 	t, r := table(value[0]), record(value[1:])
-	it, ok := r.decodeItem()
-	if !ok || s.index[t].get(it.Key) != nil {
+	item, ok := r.decodeItem()
+	if !ok || s.indexes[t].get(item.Key) != nil {
 		return errMalformedRecord
 	}
-	s.addToIndex(t, &it, r)
+	s.addToIndex(t, &item, r)
 	return nil
 }
 
@@ -94,70 +95,72 @@ func (*State) CleanupCommand(int64) []byte { return nil }
 
 func seqKey(seq uint64) string { return string(binary.BigEndian.AppendUint64(nil, seq)) }
 
-func (s *State) getItem(t table, key string) (Item, bool) { return s.index[t].get(key).decodeItem() }
+func (s *State) getItem(t table, key string) (Item, bool) { return s.indexes[t].get(key).decodeItem() }
 
-func (s *State) addToIndex(t table, it *Item, r record) {
-	s.index[t].add(it.Key, r)
+func (s *State) addToIndex(t table, item *Item, r record) {
+	s.indexes[t].add(item.Key, r)
 	s.totals[t].count++
-	s.totals[t].bytes += it.Size
+	s.totals[t].bytes += item.Size
 	if t != tableIdempotencyKeys {
-		s.usedBytes += ChargedBytes(it.Size)
+		s.usedBytes += ChargedBytes(item.Size)
 	}
 }
 
 // addItem indexes and stores the record of an item whose key is not in use.
-func (a applier) addItem(t table, it *Item) {
-	r := it.encodeRecord()
-	a.addToIndex(t, it, r)
-	a.entry.Add(storeKeyValue(t, it.ETag, r))
-	if it.ExpiresAtMs != 0 || t == tableRetired {
-		a.entry.Notify(ExpiryScheduled(it.ExpiresAtMs))
+func (a applier) addItem(t table, item *Item) {
+	r := item.encodeRecord()
+	a.addToIndex(t, item, r)
+	a.entry.Add(storeKeyValue(t, item.ETag, r))
+	if item.ExpiresAtMs != 0 || t == tableDeletedFiles {
+		a.entry.Notify(ExpiryScheduled(item.ExpiresAtMs))
 	}
 }
 
 // removeItemRecord removes the record of an item, but leaves its content in the store.
-func (a applier) removeItemRecord(t table, it *Item) {
-	a.index[t].remove(it.Key)
+func (a applier) removeItemRecord(t table, item *Item) {
+	a.indexes[t].remove(item.Key)
 	a.totals[t].count--
-	a.totals[t].bytes -= it.Size
+	a.totals[t].bytes -= item.Size
 	if t != tableIdempotencyKeys {
-		a.usedBytes -= ChargedBytes(it.Size)
+		a.usedBytes -= ChargedBytes(item.Size)
 	}
-	a.entry.Remove(storeKeyValue(t, it.ETag, it.encodeRecord()))
+	a.entry.Remove(storeKeyValue(t, item.ETag, item.encodeRecord()))
 }
 
-// dropItem removes an item and its content. The parts of a file are moved to the retired table instead, and
+// dropItem removes an item and its content. The parts of a file are moved to tableDeletedFiles instead, and
 // stay there until the leader frees them, because a download may still be in progress.
-func (a applier) dropItem(t table, it *Item) {
-	a.removeItemRecord(t, it)
+func (a applier) dropItem(t table, item *Item) {
+	a.removeItemRecord(t, item)
 	switch {
-	case t == tableFiles && it.Parts > 0:
-		a.addItem(tableRetired, &Item{Key: seqKey(it.Seq), ETag: it.Seq, Seq: it.Seq, Size: it.Size, Parts: it.Parts})
-	case it.Parts > 0:
-		a.entry.DeleteParts(it.Seq, it.Parts)
-	case it.Seq != 0:
-		a.entry.DeletePayload(it.Seq)
+	case t == tableFiles && item.Parts > 0:
+		a.addItem(tableDeletedFiles, &Item{
+			Key: seqKey(item.Seq), ETag: item.Seq, Seq: item.Seq, Size: item.Size, Parts: item.Parts,
+		})
+	case item.Parts > 0:
+		a.entry.DeleteParts(item.Seq, item.Parts)
+	case item.Seq != 0:
+		a.entry.DeletePayload(item.Seq)
 	}
 }
 
 func (a applier) dropKey(t table, key string) fsm.Result {
-	it, ok := a.getItem(t, key)
+	item, ok := a.getItem(t, key)
 	if !ok {
 		return fsm.Result{Code: fsm.NotFound, Detail: "it is gone already"}
 	}
-	a.dropItem(t, &it)
+	a.dropItem(t, &item)
 	return fsm.Result{}
 }
 
-// expireItems drops expired items. Each item and each of its parts counts against limit.
-func (a applier) expireItems(limit int) fsm.Result {
-	for t := tableSets; t < numTables && limit > 0; t++ {
+// expireItems drops expired items. Each item and each of its parts counts against remainingWork.
+func (a applier) expireItems(remainingWork int) fsm.Result {
+	for t := tableSets; t < numTables && remainingWork > 0; t++ {
 		var expired []Item
-		for r := range a.index[t].expiringBy(&a.nowMs) {
-			it, _ := r.decodeItem()
-			expired = append(expired, it)
-			limit -= 1 + int(it.Parts)
-			if limit <= 0 {
+		for r := range a.indexes[t].expiringBy(&a.nowMs) {
+			item, _ := r.decodeItem()
+			expired = append(expired, item)
+			remainingWork -= 1 + int(item.Parts)
+			if remainingWork <= 0 {
 				break
 			}
 		}
@@ -165,32 +168,32 @@ func (a applier) expireItems(limit int) fsm.Result {
 			a.dropItem(t, &expired[i])
 		}
 	}
-	return fsm.Result{More: limit <= 0}
+	return fsm.Result{More: remainingWork <= 0}
 }
 
 // putPart stores one part of a file upload.
-func (a applier) putPart(p *wire.DataPart) fsm.Result {
-	size := uint64(len(p.GetData()))
-	u, exists := a.getItem(tableUploads, string(p.GetId()))
+func (a applier) putPart(part *wire.DataPart) fsm.Result {
+	size := uint64(len(part.GetData()))
+	upload, exists := a.getItem(tableUploads, string(part.GetId()))
 	switch {
-	case size == 0 || size > wire.PartSize || p.GetEndUnixMs() <= 0:
+	case size == 0 || size > wire.PartSize || part.GetEndUnixMs() <= 0:
 		return fsm.Result{Code: fsm.Invalid, Detail: "part is empty or too large, or has no end"}
-	case p.GetNumber() < u.Parts:
+	case part.GetNumber() < upload.Parts:
 		return fsm.Result{Repeated: true}
-	case p.GetNumber() > u.Parts || u.Size%wire.PartSize != 0:
+	case part.GetNumber() > upload.Parts || upload.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
-	case a.usedBytes+ChargedBytes(u.Size+size) > a.maxBytes+u.Size:
+	case a.usedBytes+ChargedBytes(upload.Size+size) > a.maxBytes+upload.Size:
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
-		a.removeItemRecord(tableUploads, &u)
+		a.removeItemRecord(tableUploads, &upload)
 	} else {
 		seq := a.entry.NextSeq()
-		u = Item{Key: string(p.GetId()), ETag: seq, Seq: seq}
+		upload = Item{Key: string(part.GetId()), ETag: seq, Seq: seq}
 	}
-	a.entry.PutPart(u.Seq, u.Parts, p.GetData())
-	u.Size, u.ExpiresAtMs = u.Size+size, p.GetEndUnixMs()
-	u.Parts = partCount(u.Size)
-	a.addItem(tableUploads, &u)
+	a.entry.PutPart(upload.Seq, upload.Parts, part.GetData())
+	upload.Size, upload.ExpiresAtMs = upload.Size+size, part.GetEndUnixMs()
+	upload.Parts = partCount(upload.Size)
+	a.addItem(tableUploads, &upload)
 	return fsm.Result{}
 }

@@ -26,13 +26,13 @@ type fixture struct {
 	t        *testing.T
 	machine  *fsm.Machine
 	store    [fsm.NumBuckets]map[string][]byte
-	now      int64
+	nowMs    int64
 	maxBytes uint64
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	fx := &fixture{t: t, machine: fsm.New(Kind), now: 1000, maxBytes: 1 << 30}
+	fx := &fixture{t: t, machine: fsm.New(Kind), nowMs: 1000, maxBytes: 1 << 30}
 	for i := range fx.store {
 		fx.store[i] = map[string][]byte{}
 	}
@@ -43,7 +43,7 @@ func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
 func (fx *fixture) apply(c *wire.DataCommand) fsm.Result {
 	fx.t.Helper()
-	c.NowUnixMs, c.MaxBytes = fx.now, fx.maxBytes
+	c.NowUnixMs, c.MaxBytes = fx.nowMs, fx.maxBytes
 	body, err := proto.Marshal(c)
 	if err != nil {
 		fx.t.Fatal(err)
@@ -67,12 +67,12 @@ func (fx *fixture) write(w *wire.DataWrite) fsm.Result {
 
 func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
 	fx.t.Helper()
-	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: fx.now + 50}
+	part := &wire.DataPart{Id: []byte(id), Number: number, Data: make([]byte, size), EndUnixMs: fx.nowMs + 50}
 	return fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: part}})
 }
 
-// removeExpired removes expired items and frees retired files, as the leader does when no download is in
-// progress.
+// removeExpired removes expired items and frees the parts of deleted files, as the leader does when no
+// download is in progress.
 func (fx *fixture) removeExpired() {
 	fx.t.Helper()
 	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
@@ -101,36 +101,37 @@ func (fx *fixture) restart() {
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	if after := fsm.StateOf[*State](loaded); loaded.Hash() != fx.machine.Hash() || after.totals != fx.state().totals ||
-		after.usedBytes != fx.state().usedBytes {
-		fx.t.Fatalf("the loaded state differs: %+v, want %+v", after.totals, fx.state().totals)
+	if loadedState := fsm.StateOf[*State](loaded); loaded.Hash() != fx.machine.Hash() ||
+		loadedState.totals != fx.state().totals ||
+		loadedState.usedBytes != fx.state().usedBytes {
+		fx.t.Fatalf("the loaded state differs: %+v, want %+v", loadedState.totals, fx.state().totals)
 	}
 	fx.machine = loaded
 }
 
-// value returns the content of a value.
-func (fx *fixture) value(id string) (content string, it Item) {
-	it, _ = fx.state().Get(setsTable, Key("", id), fx.now)
+// readValue returns the content and the metadata of the value with the given ID.
+func (fx *fixture) readValue(id string) (content string, it Item) {
+	it, _ = fx.state().Get(setsTable, Key("", id), fx.nowMs)
 	if it.Seq == 0 {
 		return it.Inline, it
 	}
 	return string(fx.store[fsm.BucketPayload][seqKey(it.Seq)]), it
 }
 
-func (fx *fixture) wantCode(what string, got fsm.Result, code fsm.Code) fsm.Result {
+func (fx *fixture) wantCode(description string, got fsm.Result, code fsm.Code) fsm.Result {
 	fx.t.Helper()
 	if got.Code != code {
-		fx.t.Fatalf("%s: %+v, want the code %d", what, got, code)
+		fx.t.Fatalf("%s: %+v, want the code %d", description, got, code)
 	}
 	return got
 }
 
-func putWrite(t wire.DataTable, id string, body []byte, end int64) *wire.DataWrite {
-	return &wire.DataWrite{Table: t, Id: id, EndUnixMs: end, Change: &wire.DataWrite_Body{Body: body}}
+func putWrite(t wire.DataTable, id string, body []byte, expiresAtMs int64) *wire.DataWrite {
+	return &wire.DataWrite{Table: t, Id: id, EndUnixMs: expiresAtMs, Change: &wire.DataWrite_Body{Body: body}}
 }
 
-func completeUploadWrite(id, upload string, size uint64) *wire.DataWrite {
-	parts := &wire.DataUpload{Id: []byte(upload), Size: size}
+func completeUploadWrite(id, uploadID string, size uint64) *wire.DataWrite {
+	parts := &wire.DataUpload{Id: []byte(uploadID), Size: size}
 	return &wire.DataWrite{Table: filesTable, Id: id, Change: &wire.DataWrite_Upload{Upload: parts}}
 }
 
@@ -169,16 +170,17 @@ func TestRandomWritesMatchModel(t *testing.T) {
 	t.Parallel()
 	random, fx := rand.New(rand.NewPCG(3, 4)), newFixture(t)
 	model := map[string]modelValue{}
-	highest := uint64(0)
+	highestETag := uint64(0)
 	for step := range 5000 {
-		fx.now += random.Int64N(3)
+		fx.nowMs += random.Int64N(3)
 		id := fmt.Sprint("id-", random.IntN(20))
-		before := model[id]
-		if before.expiresAtMs != 0 && before.expiresAtMs <= fx.now {
-			before = modelValue{}
+		oldValue := model[id]
+		if oldValue.expiresAtMs != 0 && oldValue.expiresAtMs <= fx.nowMs {
+			oldValue = modelValue{}
 		}
 		bodies := []string{"", "41", "text", "1-1", fmt.Sprintf("%0200d text", step)}
-		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]), random.Int64N(2)*(fx.now+1+random.Int64N(40)))
+		w := putWrite(setsTable, id, []byte(bodies[random.IntN(len(bodies))]),
+			random.Int64N(2)*(fx.nowMs+1+random.Int64N(40)))
 		switch random.IntN(8) {
 		case 0:
 			w.Change = &wire.DataWrite_Delete{Delete: true}
@@ -191,29 +193,29 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		case 1:
 			w.IfMatch = &wire.DataTags{Tags: []uint64{model[id].etag - random.Uint64N(2)}}
 		}
-		after, code := before.applyWrite(w)
-		if result := fx.wantCode(fmt.Sprint(step, w, before), fx.write(w), code); code == fsm.OK {
-			if result.Index <= highest {
-				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highest)
+		newValue, code := oldValue.applyWrite(w)
+		if result := fx.wantCode(fmt.Sprint(step, w, oldValue), fx.write(w), code); code == fsm.OK {
+			if result.Index <= highestETag {
+				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highestETag)
 			}
-			highest = result.Index
-			after.etag *= highest
+			highestETag = result.Index
+			newValue.etag *= highestETag
 		}
-		model[id] = after
+		model[id] = newValue
 		switch random.IntN(100) {
 		case 0:
 			fx.restart()
 		case 1, 2:
 			fx.removeExpired()
 		}
-		if content, it := fx.value(id); (modelValue{content, it.ETag, it.ExpiresAtMs}) != after {
-			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, after)
+		if content, it := fx.readValue(id); (modelValue{content, it.ETag, it.ExpiresAtMs}) != newValue {
+			t.Fatalf("step %d, %v: %q %+v, want %+v", step, w, content, it, newValue)
 		}
 	}
 	for id := range model {
-		fx.write(putWrite(setsTable, id, []byte("last"), fx.now+1))
+		fx.write(putWrite(setsTable, id, []byte("last"), fx.nowMs+1))
 	}
-	fx.now++
+	fx.nowMs++
 	fx.removeExpired()
 	fx.wantEmpty()
 }
@@ -233,23 +235,23 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	fx := newFixture(t)
 	increment := func(key, request string) fsm.Result {
 		return fx.write(&wire.DataWrite{Table: setsTable, Id: "n", Change: &wire.DataWrite_Add{Add: 1}, Key: &wire.DataKey{
-			Digest: []byte(key), Request: []byte(request), EndUnixMs: fx.now + 10, MaxKeys: 2,
+			Digest: []byte(key), Request: []byte(request), EndUnixMs: fx.nowMs + 10, MaxKeys: 2,
 		}})
 	}
-	first := fx.wantCode("the first", increment("a", "1"), fsm.OK)
+	first := fx.wantCode("first write", increment("a", "1"), fsm.OK)
 	fx.wantCode("another key", increment("b", "1"), fsm.OK)
 	fx.restart()
-	if again := increment("a", "1"); !again.Repeated || again.Detail != "1" || again.Index != first.Index {
-		t.Errorf("duplicate: %+v, original: %+v", again, first)
+	if duplicate := increment("a", "1"); !duplicate.Repeated || duplicate.Detail != "1" || duplicate.Index != first.Index {
+		t.Errorf("duplicate: %+v, original: %+v", duplicate, first)
 	}
-	fx.wantCode("another request", increment("a", "2"), fsm.Invalid)
-	fx.wantCode("a third key", increment("c", "1"), fsm.Full)
-	if content, _ := fx.value("n"); content != "2" || fx.state().UsedBytes() != minChargedBytes {
+	fx.wantCode("same key with a different request", increment("a", "2"), fsm.Invalid)
+	fx.wantCode("a third key exceeds the key limit", increment("c", "1"), fsm.Full)
+	if content, _ := fx.readValue("n"); content != "2" || fx.state().UsedBytes() != minChargedBytes {
 		t.Errorf("the counter is %q, and %d bytes are charged", content, fx.state().UsedBytes())
 	}
-	fx.now += 10
-	if late := increment("a", "2"); late.Detail != "3" {
-		t.Errorf("after the key expired: %+v", late)
+	fx.nowMs += 10
+	if afterExpiry := increment("a", "2"); afterExpiry.Detail != "3" {
+		t.Errorf("after the key expired: %+v", afterExpiry)
 	}
 	fx.removeExpired()
 	fx.wantCode("a third key after cleanup", increment("c", "1"), fsm.OK)
@@ -261,7 +263,7 @@ func TestStorageQuota(t *testing.T) {
 	fx.maxBytes = 3 * minChargedBytes
 	fx.wantCode("one byte", fx.write(putWrite(setsTable, "a", []byte("x"), 0)), fsm.OK)
 	fx.wantCode("the rest of the quota",
-		fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.now+5)), fsm.OK)
+		fx.write(putWrite(filesTable, "b", make([]byte, 2*minChargedBytes), fx.nowMs+5)), fsm.OK)
 	fx.wantCode("an empty value", fx.write(putWrite(setsTable, "c", nil, 0)), fsm.Full)
 	fx.wantCode("a counter", fx.write(&wire.DataWrite{Table: setsTable, Id: "c", Change: &wire.DataWrite_Add{}}), fsm.Full)
 	fx.wantCode("a part", fx.putPart("u", 0, 1), fsm.Full)
@@ -269,7 +271,7 @@ func TestStorageQuota(t *testing.T) {
 	fx.maxBytes = 0
 	fx.wantCode("a value that does not grow",
 		fx.write(putWrite(setsTable, "a", bytes.Repeat([]byte("y"), minChargedBytes), 0)), fsm.OK)
-	if at, ok := fx.state().NextReclaimTime(); !ok || at != fx.now+5 {
+	if at, ok := fx.state().NextReclaimTime(); !ok || at != fx.nowMs+5 {
 		t.Errorf("next reclaim time is %d, %t", at, ok)
 	}
 }
@@ -280,25 +282,25 @@ func TestFileUploadIsAtomic(t *testing.T) {
 	fx.wantCode("a part without a first one", fx.putPart("u", 1, 1), fsm.Conflict)
 	fx.wantCode("the first part", fx.putPart("u", 0, wire.PartSize), fsm.OK)
 	fx.wantCode("the first part again", fx.putPart("u", 0, wire.PartSize), fsm.OK)
-	fx.wantCode("a gap", fx.putPart("u", 2, 1), fsm.Conflict)
+	fx.wantCode("a skipped part", fx.putPart("u", 2, 1), fsm.Conflict)
 	fx.restart()
 	fx.wantCode("the last part", fx.putPart("u", 1, 7), fsm.OK)
 	fx.wantCode("a part after the last", fx.putPart("u", 2, 7), fsm.Conflict)
-	fx.wantCode("another size", fx.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
-	for id := range fx.state().List(filesTable, "", "", "", fx.now) {
+	fx.wantCode("completing with the wrong size", fx.write(completeUploadWrite("f", "u", wire.PartSize)), fsm.NotFound)
+	for id := range fx.state().List(filesTable, "", "", "", fx.nowMs) {
 		t.Errorf("%s is listed before its upload is complete", id)
 	}
-	fx.wantCode("the file", fx.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
-	fx.wantCode("the file again", fx.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
+	fx.wantCode("completing the upload", fx.write(completeUploadWrite("f", "u", wire.PartSize+7)), fsm.OK)
+	fx.wantCode("completing it twice", fx.write(completeUploadWrite("g", "u", wire.PartSize+7)), fsm.NotFound)
 
 	fx.wantCode("an abandoned upload", fx.putPart("left", 0, wire.PartSize), fsm.OK)
-	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.now+50)), fsm.OK)
+	fx.wantCode("replacing the file", fx.write(putWrite(filesTable, "f", []byte("new"), fx.nowMs+50)), fsm.OK)
 	if parts := len(fx.store[fsm.BucketPayload]); parts != 4 ||
 		fx.state().UsedBytes() != 2*wire.PartSize+7+minChargedBytes {
 		t.Errorf("%d payloads and %d bytes: the old file has to stay for its readers", parts, fx.state().UsedBytes())
 	}
 	fx.restart()
-	fx.now += 50
+	fx.nowMs += 50
 	fx.removeExpired()
 	fx.wantEmpty()
 }
@@ -307,8 +309,8 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	for _, namespace := range []string{"", "a", "ab"} {
-		for end, id := range []string{"b1", "outdated", "a", "b2", "c"} {
-			w := putWrite(setsTable, id, nil, int64(end)*fx.now)
+		for expiryMultiplier, id := range []string{"b1", "outdated", "a", "b2", "c"} {
+			w := putWrite(setsTable, id, nil, int64(expiryMultiplier)*fx.nowMs)
 			w.Namespace = namespace
 			fx.write(w)
 		}
@@ -319,7 +321,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 	} {
 		for _, namespace := range []string{"", "a", "ab"} {
 			var ids []string
-			for id := range fx.state().List(setsTable, namespace, c.prefix, c.after, fx.now) {
+			for id := range fx.state().List(setsTable, namespace, c.prefix, c.after, fx.nowMs) {
 				ids = append(ids, id)
 			}
 			if got := fmt.Sprint(ids); got != c.want {
@@ -331,7 +333,7 @@ func TestListIsScopedToNamespace(t *testing.T) {
 		{setsTable, "", "a", 0, 2000}, {setsTable, "a", "a", 0, 2000}, {setsTable, "ab", "a", 0, 2000},
 		{setsTable, "", "b2", 0, 3000},
 	}
-	if got := fx.state().ExpiringSoon(4, fx.now); !slices.Equal(got, want) {
+	if got := fx.state().ExpiringSoon(4, fx.nowMs); !slices.Equal(got, want) {
 		t.Errorf("next items to expire: %v", got)
 	}
 }

@@ -13,8 +13,8 @@ const (
 	maxPageBytes = 4 << 10
 	// pageGrowthBytes is the increment by which a page's buffer grows.
 	pageGrowthBytes = 256
-	// never is the expiry time used in comparisons for an item that does not expire.
-	never = math.MaxInt64
+	// neverExpires is the expiry time used in comparisons for an item that does not expire.
+	neverExpires = math.MaxInt64
 )
 
 // index holds records sorted by key. The records are packed into pages, so a million of them take about 60 MB
@@ -26,21 +26,21 @@ type index struct {
 }
 
 type page struct {
-	data           []byte // length-prefixed records
-	earliestExpiry int64  // of the records in data
+	data             []byte // length-prefixed records
+	earliestExpiryMs int64  // of the records in data
 }
 
 func expiryOrNever(r record) int64 {
 	if expiry := r.expiresAtMs(); expiry != 0 {
 		return expiry
 	}
-	return never
+	return neverExpires
 }
 
 func newPage(data []byte) page {
-	p := page{data: append(allocPageBuffer(len(data)), data...), earliestExpiry: never}
+	p := page{data: append(allocPageBuffer(len(data)), data...), earliestExpiryMs: neverExpires}
 	for r := range p.records {
-		p.earliestExpiry = min(p.earliestExpiry, expiryOrNever(r))
+		p.earliestExpiryMs = min(p.earliestExpiryMs, expiryOrNever(r))
 	}
 	return p
 }
@@ -61,103 +61,104 @@ func (p *page) records(yield func(record) bool) {
 }
 
 // locateKey returns the page in which key belongs, and the byte range of its record within that page. If
-// there is no such record, from and to both equal the insertion point. The index must not be empty.
-func (in *index) locateKey(key string) (i, from, to int) {
-	i = sort.Search(len(in.pages)-1, func(i int) bool {
-		first, _ := cutLengthPrefixed(in.pages[i+1].data)
+// there is no such record, start and end both equal the insertion point. The index must not be empty.
+func (idx *index) locateKey(key string) (pageIndex, start, end int) {
+	pageIndex = sort.Search(len(idx.pages)-1, func(i int) bool {
+		first, _ := cutLengthPrefixed(idx.pages[i+1].data)
 		return string(record(first).key()) > key
 	})
-	data := in.pages[i].data
-	for from < len(data) {
-		r, rest := cutLengthPrefixed(data[from:])
-		to = len(data) - len(rest)
-		if other := record(r).key(); string(other) == key {
-			return i, from, to
-		} else if string(other) > key {
+	data := idx.pages[pageIndex].data
+	for start < len(data) {
+		r, rest := cutLengthPrefixed(data[start:])
+		end = len(data) - len(rest)
+		if recordKey := record(r).key(); string(recordKey) == key {
+			return pageIndex, start, end
+		} else if string(recordKey) > key {
 			break
 		}
-		from = to
+		start = end
 	}
-	return i, from, from
+	return pageIndex, start, start
 }
 
 // get returns the record of a key, or nil. The record's memory is valid until the next change.
-func (in *index) get(key string) record {
-	if len(in.pages) == 0 {
+func (idx *index) get(key string) record {
+	if len(idx.pages) == 0 {
 		return nil
 	}
-	i, from, to := in.locateKey(key)
-	if from == to {
+	i, start, end := idx.locateKey(key)
+	if start == end {
 		return nil
 	}
-	r, _ := cutLengthPrefixed(in.pages[i].data[from:])
+	r, _ := cutLengthPrefixed(idx.pages[i].data[start:])
 	return r
 }
 
 // add inserts a record. The key must not be in the index.
-func (in *index) add(key string, r record) {
-	framed := append(binary.AppendUvarint(make([]byte, 0, len(r)+2), uint64(len(r))), r...)
-	if len(in.pages) == 0 {
-		in.pages = []page{newPage(framed)}
+func (idx *index) add(key string, r record) {
+	prefixedRecord := append(binary.AppendUvarint(make([]byte, 0, len(r)+2), uint64(len(r))), r...)
+	if len(idx.pages) == 0 {
+		idx.pages = []page{newPage(prefixedRecord)}
 		return
 	}
-	i, at, _ := in.locateKey(key)
-	p := &in.pages[i]
-	if size := len(p.data) + len(framed); size > cap(p.data) {
+	i, offset, _ := idx.locateKey(key)
+	p := &idx.pages[i]
+	if size := len(p.data) + len(prefixedRecord); size > cap(p.data) {
 		p.data = append(allocPageBuffer(size), p.data...)
 	}
-	p.data, p.earliestExpiry = slices.Insert(p.data, at, framed...), min(p.earliestExpiry, expiryOrNever(r))
+	p.data, p.earliestExpiryMs = slices.Insert(p.data, offset, prefixedRecord...), min(p.earliestExpiryMs,
+		expiryOrNever(r))
 	if len(p.data) > maxPageBytes {
-		in.splitPage(i)
+		idx.splitPage(i)
 	}
 }
 
-func (in *index) splitPage(i int) {
-	data := in.pages[i].data
-	_, second := cutLengthPrefixed(data)
-	for len(second) > len(data)/2 {
-		_, rest := cutLengthPrefixed(second)
+func (idx *index) splitPage(i int) {
+	data := idx.pages[i].data
+	_, secondHalf := cutLengthPrefixed(data)
+	for len(secondHalf) > len(data)/2 {
+		_, rest := cutLengthPrefixed(secondHalf)
 		if len(rest) == 0 {
 			break
 		}
-		second = rest
+		secondHalf = rest
 	}
-	if len(second) > 0 {
-		in.pages = slices.Replace(in.pages, i, i+1, newPage(data[:len(data)-len(second)]), newPage(second))
+	if len(secondHalf) > 0 {
+		idx.pages = slices.Replace(idx.pages, i, i+1, newPage(data[:len(data)-len(secondHalf)]), newPage(secondHalf))
 	}
 }
 
 // remove deletes the record of a key, which must be in the index.
-func (in *index) remove(key string) {
-	i, from, to := in.locateKey(key)
-	p := &in.pages[i]
-	r, _ := cutLengthPrefixed(p.data[from:])
+func (idx *index) remove(key string) {
+	i, start, end := idx.locateKey(key)
+	p := &idx.pages[i]
+	r, _ := cutLengthPrefixed(p.data[start:])
 	expiry := expiryOrNever(r)
-	p.data = slices.Delete(p.data, from, to)
+	p.data = slices.Delete(p.data, start, end)
 	switch {
 	case len(p.data) == 0:
-		in.pages = slices.Delete(in.pages, i, i+1)
-	case i > 0 && len(in.pages[i-1].data)+len(p.data) < maxPageBytes/2:
-		in.pages = slices.Replace(in.pages, i-1, i+1, newPage(slices.Concat(in.pages[i-1].data, p.data)))
+		idx.pages = slices.Delete(idx.pages, i, i+1)
+	case i > 0 && len(idx.pages[i-1].data)+len(p.data) < maxPageBytes/2:
+		idx.pages = slices.Replace(idx.pages, i-1, i+1, newPage(slices.Concat(idx.pages[i-1].data, p.data)))
 	case len(p.data)+pageGrowthBytes < cap(p.data)/2:
 		*p = newPage(p.data)
-	case expiry == p.earliestExpiry && expiry != never:
-		p.earliestExpiry = never
+	case expiry == p.earliestExpiryMs && expiry != neverExpires:
+		p.earliestExpiryMs = neverExpires
 		for r := range p.records {
-			p.earliestExpiry = min(p.earliestExpiry, expiryOrNever(r))
+			p.earliestExpiryMs = min(p.earliestExpiryMs, expiryOrNever(r))
 		}
 	}
 }
 
 // recordsFrom yields the records whose keys are greater than or equal to key, in key order.
-func (in *index) recordsFrom(key string) iter.Seq[record] {
+func (idx *index) recordsFrom(key string) iter.Seq[record] {
 	return func(yield func(record) bool) {
-		if len(in.pages) == 0 {
+		if len(idx.pages) == 0 {
 			return
 		}
-		first, at, _ := in.locateKey(key)
-		for _, p := range in.pages[first:] {
-			p.data, at = p.data[at:], 0
+		firstPage, offset, _ := idx.locateKey(key)
+		for _, p := range idx.pages[firstPage:] {
+			p.data, offset = p.data[offset:], 0
 			for r := range p.records {
 				if !yield(r) {
 					return
@@ -167,14 +168,14 @@ func (in *index) recordsFrom(key string) iter.Seq[record] {
 	}
 }
 
-// expiringBy yields the records that expire at or before *limit, in key order. The caller may lower *limit
-// during the iteration.
-func (in *index) expiringBy(limit *int64) iter.Seq[record] {
+// expiringBy yields the records that expire at or before *cutoffMs, in key order. The caller may lower
+// *cutoffMs during the iteration.
+func (idx *index) expiringBy(cutoffMs *int64) iter.Seq[record] {
 	return func(yield func(record) bool) {
-		for i := range in.pages {
-			if p := &in.pages[i]; p.earliestExpiry <= *limit {
+		for i := range idx.pages {
+			if p := &idx.pages[i]; p.earliestExpiryMs <= *cutoffMs {
 				for r := range p.records {
-					if expiryOrNever(r) <= *limit && !yield(r) {
+					if expiryOrNever(r) <= *cutoffMs && !yield(r) {
 						return
 					}
 				}
@@ -183,11 +184,11 @@ func (in *index) expiringBy(limit *int64) iter.Seq[record] {
 	}
 }
 
-// earliestExpiry returns the earliest expiry time of any record, or never.
-func (in *index) earliestExpiry() int64 {
-	earliest := int64(never)
-	for i := range in.pages {
-		earliest = min(earliest, in.pages[i].earliestExpiry)
+// earliestExpiry returns the earliest expiry time of any record, or neverExpires.
+func (idx *index) earliestExpiry() int64 {
+	earliest := int64(neverExpires)
+	for i := range idx.pages {
+		earliest = min(earliest, idx.pages[i].earliestExpiryMs)
 	}
 	return earliest
 }

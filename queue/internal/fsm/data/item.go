@@ -11,17 +11,17 @@ import (
 type table uint8
 
 const (
-	tableSets table = 1 + iota
+	tableSets table = 1 + iota // plain values and counters, which the HTTP API calls sets
 	tableHashsets
 	tableFiles
 	tableUploads         // file uploads in progress, by upload ID
-	tableRetired         // deleted files that may still be being read, by the sequence number of their parts
+	tableDeletedFiles    // files whose parts are kept for downloads in progress, by sequence number
 	tableIdempotencyKeys // by digest
 	numTables
 )
 
-// minChargedBytes is the minimum that an item is charged against the storage quota. The quota therefore also
-// limits the memory used for keys.
+// minChargedBytes is the minimum that an item counts against the storage quota. Since every item counts, the
+// quota also bounds the number of items, and with it the memory used for their keys.
 const minChargedBytes = 1 << 10
 
 // Item is the in-memory metadata of a value or a file.
@@ -44,8 +44,8 @@ type Item struct {
 // Key returns the index key for an ID in a namespace. Within a namespace, keys sort like their IDs.
 func Key(namespace, id string) string { return namespace + "\x00" + id }
 
-// IsExpired reports whether the item has expired at now, in Unix milliseconds.
-func (it *Item) IsExpired(now int64) bool { return it.ExpiresAtMs != 0 && it.ExpiresAtMs <= now }
+// IsExpired reports whether the item has expired at nowMs, in Unix milliseconds.
+func (it *Item) IsExpired(nowMs int64) bool { return it.ExpiresAtMs != 0 && it.ExpiresAtMs <= nowMs }
 
 // ChargedBytes returns how much an item of the given size counts against the storage quota.
 func ChargedBytes(size uint64) uint64 { return max(size, minChargedBytes) }
@@ -89,8 +89,8 @@ func (r record) key() []byte {
 
 func (r record) expiresAtMs() int64 {
 	_, rest := cutLengthPrefixed(r)
-	end, _ := binary.Uvarint(rest)
-	return int64(end)
+	expiresAtMs, _ := binary.Uvarint(rest)
+	return int64(expiresAtMs)
 }
 
 // decodeItem decodes the record. ok is false if it is nil or malformed.
@@ -117,9 +117,9 @@ func (r record) decodeItem() (it Item, ok bool) {
 	return it, true
 }
 
-// storeKeyValue returns the key and value under which a record is stored. The key is the ETag in 7 bytes,
-// because increasing keys let a write touch few pages of the database file. The value is the table number
-// followed by the record.
+// storeKeyValue returns the key and value under which a record is stored. The key is the ETag in 7 bytes.
+// ETags only increase, so new records are adjacent and a write touches few pages of the database file. The
+// value is the table number followed by the record.
 func storeKeyValue(t table, etag uint64, r record) (key, value []byte) {
 	return binary.BigEndian.AppendUint64(nil, etag)[1:], append([]byte{byte(t)}, r...)
 }

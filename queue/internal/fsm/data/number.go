@@ -35,13 +35,13 @@ func looksLikeNumber(value []byte) bool {
 	return true
 }
 
-// updateCounter returns a counter's value after w. If the operation fails, it returns the error message that
-// SlimFaas for .NET uses.
-func updateCounter(before string, w *wire.DataWrite) (after, failure string) {
+// updateCounter returns a counter's value after the write w. If the operation fails, it returns the error
+// message that SlimFaas for .NET uses.
+func updateCounter(oldValue string, w *wire.DataWrite) (newValue, errorMessage string) {
 	if delta, ok := w.GetChange().(*wire.DataWrite_AddDecimal); ok {
-		return addDecimals(before, delta.AddDecimal)
+		return addDecimals(oldValue, delta.AddDecimal)
 	}
-	n, err := strconv.ParseInt(before, 10, 64)
+	n, err := strconv.ParseInt(oldValue, 10, 64)
 	switch {
 	case err != nil:
 		return "", "Value is not an integer."
@@ -49,16 +49,16 @@ func updateCounter(before string, w *wire.DataWrite) (after, failure string) {
 		return "", "Integer decrement overflow."
 	}
 	delta := w.GetAdd() - w.GetSubtract()
-	if sum := n + delta; sum > n == (delta > 0) {
+	if sum := n + delta; sum > n == (delta > 0) { // no overflow
 		return strconv.FormatInt(sum, 10), ""
 	}
 	return "", "Integer increment overflow."
 }
 
-func addDecimals(before, delta string) (after, failure string) {
-	a, isNumber := parseDecimal(before)
+func addDecimals(oldValue, delta string) (newValue, errorMessage string) {
+	a, isOldValueValid := parseDecimal(oldValue)
 	b, ok := parseDecimal(delta)
-	if !isNumber || !ok {
+	if !isOldValueValid || !ok {
 		return "", "Value is not a decimal number."
 	}
 	sum, ok := roundToDecimal(a.Add(a, b))
@@ -98,7 +98,8 @@ func roundToDecimal(x *big.Rat) (*big.Rat, bool) {
 	scale := new(big.Int).Exp(ten, big.NewInt(maxDecimalPlaces), nil)
 	for ; scale.Sign() > 0; scale.Quo(scale, ten) {
 		digits, remainder := new(big.Int).DivMod(new(big.Int).Mul(x.Num(), scale), x.Denom(), new(big.Int))
-		if half := remainder.Lsh(remainder, 1).Cmp(x.Denom()); half > 0 || half == 0 && digits.Bit(0) == 1 {
+		if comparedToHalf := remainder.Lsh(remainder, 1).Cmp(x.Denom()); comparedToHalf > 0 ||
+			comparedToHalf == 0 && digits.Bit(0) == 1 {
 			digits.Add(digits, big.NewInt(1))
 		}
 		if digits.BitLen() <= decimalBits {

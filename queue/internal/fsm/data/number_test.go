@@ -17,9 +17,9 @@ func TestCounters(t *testing.T) {
 		return &wire.DataWrite{Change: &wire.DataWrite_AddDecimal{AddDecimal: n}}
 	}
 	for _, c := range []struct {
-		before string
-		write  *wire.DataWrite
-		want   string
+		oldValue string
+		write    *wire.DataWrite
+		want     string // the new value, or the error message
 	}{
 		{"12", subtract(5), "7"},
 		{"0", subtract(3), "-3"},
@@ -52,8 +52,8 @@ func TestCounters(t *testing.T) {
 		{"1.2.3", addDecimal("1"), "Value is not a decimal number."},
 		{"", addDecimal("1"), "Value is not a decimal number."},
 	} {
-		if after, failure := updateCounter(c.before, c.write); after+failure != c.want {
-			t.Errorf("%q with %v: %q %q, want %q", c.before, c.write, after, failure, c.want)
+		if newValue, errorMessage := updateCounter(c.oldValue, c.write); newValue+errorMessage != c.want {
+			t.Errorf("%q with %v: %q %q, want %q", c.oldValue, c.write, newValue, errorMessage, c.want)
 		}
 	}
 }
@@ -64,12 +64,12 @@ func FuzzDecimals(f *testing.F) {
 	f.Add("1.50", "-1.5e3")
 	f.Add(maxDecimal, "1e-28")
 	f.Fuzz(func(t *testing.T, a, b string) {
-		sum, failure := addDecimals(a, b)
-		if failure != "" {
+		sum, errorMessage := addDecimals(a, b)
+		if errorMessage != "" {
 			return
 		}
-		if again, _ := addDecimals(sum, "0"); again != sum || !looksLikeNumber([]byte(sum)) {
-			t.Errorf("%q + %q is %q, and is read back as %q", a, b, sum, again)
+		if reparsed, _ := addDecimals(sum, "0"); reparsed != sum || !looksLikeNumber([]byte(sum)) {
+			t.Errorf("%q + %q is %q, and is read back as %q", a, b, sum, reparsed)
 		}
 	})
 }

@@ -10,32 +10,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// All times in this file are Unix milliseconds. A table argument selects sets, hashsets or files.
+// All times in this file are Unix milliseconds. A table argument selects sets (plain values and counters),
+// hashsets or files.
 
 // Get returns the item with the given key, unless it has expired.
-func (s *State) Get(t wire.DataTable, key string, now int64) (Item, bool) {
-	if it, ok := s.getItem(table(t), key); ok && !it.IsExpired(now) {
+func (s *State) Get(t wire.DataTable, key string, nowMs int64) (Item, bool) {
+	if it, ok := s.getItem(table(t), key); ok && !it.IsExpired(nowMs) {
 		return it, true
 	}
 	return Item{}, false
 }
 
-// File returns the content type and the name of a file item.
-func (it *Item) File() (contentType, name string) {
+// FileMetadata returns the content type and the name of a file item.
+func (it *Item) File /*→FileMetadata*/ () (contentType, name string) {
 	contentType, name, _ = strings.Cut(it.Inline, "\n")
 	return contentType, name
 }
 
-// List yields the unexpired IDs in a namespace that start with prefix and sort later than after, each with
+// List yields the unexpired IDs in a namespace that start with prefix and sort later than afterID, each with
 // its expiry time.
-func (s *State) List(t wire.DataTable, namespace, prefix, after string, now int64) iter.Seq2[string, int64] {
+func (s *State) List(t wire.DataTable, namespace, prefix, afterID string, nowMs int64) iter.Seq2[string, int64] {
 	return func(yield func(string, int64) bool) {
 		keyPrefix := []byte(Key(namespace, prefix))
-		for r := range s.index[t].recordsFrom(Key(namespace, max(prefix, after+"\x00"))) {
+		for r := range s.indexes[t].recordsFrom(Key(namespace, max(prefix, afterID+"\x00"))) {
 			if !bytes.HasPrefix(r.key(), keyPrefix) {
 				return
 			}
-			if expiryOrNever(r) > now && !yield(string(r.key()[len(namespace)+1:]), r.expiresAtMs()) {
+			if expiryOrNever(r) > nowMs && !yield(string(r.key()[len(namespace)+1:]), r.expiresAtMs()) {
 				return
 			}
 		}
@@ -45,39 +46,40 @@ func (s *State) List(t wire.DataTable, namespace, prefix, after string, now int6
 // UsedBytes returns the number of bytes charged against the storage quota.
 func (s *State) UsedBytes() uint64 { return s.usedBytes }
 
-// Fits reports whether a write of the given size would currently stay within the quota of maxBytes.
-func (s *State) Fits(w *wire.DataWrite, size, maxBytes uint64) bool {
+// FitsQuota reports whether a write of the given size would currently stay within the quota of maxBytes.
+func (s *State) Fits /*→FitsQuota*/ (w *wire.DataWrite, size, maxBytes uint64) bool {
 	if w.GetUpload() != nil { // the parts are stored before the file that they replace is removed
 		return s.usedBytes+ChargedBytes(size) <= maxBytes
 	}
-	_, repeated := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
-	return repeated || s.hasCapacity(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
+	_, isDuplicate := s.getItem(tableIdempotencyKeys, string(w.GetKey().GetDigest()))
+	return isDuplicate || s.hasCapacity(table(w.GetTable()), Key(w.GetNamespace(), w.GetId()), size, maxBytes)
 }
 
-// NextReclaimTime returns the earliest time at which quota will be freed. It returns 0 if retired files or
-// uploads exist, since they may be freed at any moment. ok is false if nothing will expire.
-func (s *State) NextReclaimTime() (at int64, ok bool) {
-	if s.totals[tableRetired].count+s.totals[tableUploads].count > 0 {
+// NextReclaimTime returns the earliest time at which quota will be freed. It returns 0 if unfinished uploads
+// or the parts of deleted files exist, since they may be freed at any moment. ok is false if nothing will
+// expire.
+func (s *State) NextReclaimTime() (atMs int64, ok bool) {
+	if s.totals[tableDeletedFiles].count+s.totals[tableUploads].count > 0 {
 		return 0, true
 	}
-	at = min(s.index[tableSets].earliestExpiry(), s.index[tableHashsets].earliestExpiry(),
-		s.index[tableFiles].earliestExpiry())
-	return at, at != never
+	atMs = min(s.indexes[tableSets].earliestExpiry(), s.indexes[tableHashsets].earliestExpiry(),
+		s.indexes[tableFiles].earliestExpiry())
+	return atMs, atMs != neverExpires
 }
 
 // NextExpiry returns the earliest time at which an expire command has something to remove. ok is false if
 // nothing will expire.
-func (s *State) NextExpiry() (at int64, ok bool) {
-	at = never
-	for t := range s.index {
-		at = min(at, s.index[t].earliestExpiry())
+func (s *State) NextExpiry() (atMs int64, ok bool) {
+	atMs = neverExpires
+	for t := range s.indexes {
+		atMs = min(atMs, s.indexes[t].earliestExpiry())
 	}
-	return at, at != never
+	return atMs, atMs != neverExpires
 }
 
-// Retired yields the sequence numbers of deleted files whose parts are waiting to be freed.
-func (s *State) Retired(yield func(seq uint64) bool) {
-	for r := range s.index[tableRetired].recordsFrom("") {
+// DeletedFileSeqs yields the sequence numbers of deleted files whose parts are waiting to be freed.
+func (s *State) Retired /*→DeletedFileSeqs*/ (yield func(seq uint64) bool) {
+	for r := range s.indexes[tableDeletedFiles].recordsFrom("") {
 		if it, _ := r.decodeItem(); !yield(it.Seq) {
 			return
 		}
@@ -90,8 +92,10 @@ func (s *State) TableSize(t wire.DataTable) (count, size uint64) {
 	return s.totals[t].count, s.totals[t].bytes
 }
 
-// KeyCount returns the number of stored idempotency keys.
-func (s *State) KeyCount() uint64 { return s.totals[tableIdempotencyKeys].count }
+// IdempotencyKeyCount returns the number of stored idempotency keys.
+func (s *State) KeyCount /*→IdempotencyKeyCount*/ () uint64 {
+	return s.totals[tableIdempotencyKeys].count
+}
 
 // ExpiringItem describes an item that has an expiry time.
 type ExpiringItem struct {
@@ -101,27 +105,27 @@ type ExpiringItem struct {
 	ExpiresAtMs   int64
 }
 
-// ExpiringSoon returns the next n items to expire after now, earliest first.
-func (s *State) ExpiringSoon(n int, now int64) []ExpiringItem {
-	soon := make([]ExpiringItem, 0, n+1)
-	limit := int64(never - 1)
+// ExpiringSoon returns up to maxItems items that expire after nowMs, earliest first.
+func (s *State) ExpiringSoon(maxItems int, nowMs int64) []ExpiringItem {
+	earliestItems := make([]ExpiringItem, 0, maxItems+1)
+	cutoffMs := int64(neverExpires - 1)
 	for t := tableSets; t <= tableFiles; t++ {
-		for r := range s.index[t].expiringBy(&limit) {
+		for r := range s.indexes[t].expiringBy(&cutoffMs) {
 			it, _ := r.decodeItem()
-			if it.IsExpired(now) {
+			if it.IsExpired(nowMs) {
 				continue
 			}
 			item := ExpiringItem{Table: wire.DataTable(t), Size: it.Size, ExpiresAtMs: it.ExpiresAtMs}
 			item.Namespace, item.ID, _ = strings.Cut(it.Key, "\x00")
-			i, _ := slices.BinarySearchFunc(soon, it.ExpiresAtMs+1, func(e ExpiringItem, end int64) int {
-				return cmp.Compare(e.ExpiresAtMs, end)
+			i, _ := slices.BinarySearchFunc(earliestItems, it.ExpiresAtMs+1, func(e ExpiringItem, expiresAtMs int64) int {
+				return cmp.Compare(e.ExpiresAtMs, expiresAtMs)
 			})
-			soon = slices.Insert(soon, i, item)
-			if len(soon) >= n {
-				soon = soon[:n]
-				limit = soon[n-1].ExpiresAtMs - 1
+			earliestItems = slices.Insert(earliestItems, i, item)
+			if len(earliestItems) >= maxItems {
+				earliestItems = earliestItems[:maxItems]
+				cutoffMs = earliestItems[maxItems-1].ExpiresAtMs - 1
 			}
 		}
 	}
-	return soon
+	return earliestItems
 }

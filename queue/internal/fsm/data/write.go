@@ -26,14 +26,15 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	if t < tableSets || t > tableFiles || w.GetChange() == nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the write names no table or no change"}
 	}
-	key := w.GetKey()
-	keyItem, keyExists := a.getItem(tableIdempotencyKeys, string(key.GetDigest()))
+	idempotencyKey := w.GetKey()
+	keyItem, keyExists := a.getItem(tableIdempotencyKeys, string(idempotencyKey.GetDigest()))
 	switch {
-	case key == nil:
+	case idempotencyKey == nil:
 		return a.executeWrite(t, w)
 	case keyExists && !keyItem.IsExpired(a.nowMs):
-		return replayResult(&keyItem, key)
-	case !keyExists && key.GetMaxKeys() > 0 && a.totals[tableIdempotencyKeys].count >= key.GetMaxKeys():
+		return replayResult(&keyItem, idempotencyKey)
+	case !keyExists && idempotencyKey.GetMaxKeys() > 0 &&
+		a.totals[tableIdempotencyKeys].count >= idempotencyKey.GetMaxKeys():
 		return fsm.Result{Code: fsm.Full, Detail: DetailTooManyKeys}
 	}
 	result := a.executeWrite(t, w)
@@ -41,9 +42,10 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 		if keyExists {
 			a.dropItem(tableIdempotencyKeys, &keyItem)
 		}
+		// Remember the key until its expiry (EndUnixMs), with the hash of the request and the result.
 		a.addItem(tableIdempotencyKeys, &Item{
-			Key: string(key.GetDigest()), ETag: a.entry.NextSeq(), ExpiresAtMs: key.GetEndUnixMs(),
-			Inline: string(key.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
+			Key: string(idempotencyKey.GetDigest()), ETag: a.entry.NextSeq(), ExpiresAtMs: idempotencyKey.GetEndUnixMs(),
+			Inline: string(idempotencyKey.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
 		})
 	}
 	return result
@@ -51,117 +53,120 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 
 // replayResult returns the saved result of the earlier write with the same idempotency key, or an error if
 // the requests differ.
-func replayResult(keyItem *Item, key *wire.DataKey) fsm.Result {
-	outcome, same := strings.CutPrefix(keyItem.Inline, string(key.GetRequest()))
-	if !same {
+func replayResult(keyItem *Item, idempotencyKey *wire.DataKey) fsm.Result {
+	savedResult, isSameRequest := strings.CutPrefix(keyItem.Inline, string(idempotencyKey.GetRequest()))
+	if !isSameRequest {
 		return fsm.Result{Code: fsm.Invalid, Detail: DetailKeyReused}
 	}
-	number, detail, _ := strings.Cut(outcome, " ")
-	etag, _ := strconv.ParseUint(number, 10, 64)
+	etagText, detail, _ := strings.Cut(savedResult, " ")
+	etag, _ := strconv.ParseUint(etagText, 10, 64)
 	return fsm.Result{Repeated: true, Index: etag, Detail: detail}
 }
 
-// Matches reports whether etag matches the tags of an If-Match or If-None-Match condition. An ETag of 0 means
+// MatchesETag reports whether etag matches the tags of an If-Match or If-None-Match condition. An ETag of 0 means
 // that the item does not exist, and never matches.
-func Matches(tags *wire.DataTags, etag uint64) bool {
+func Matches /*→MatchesETag*/ (tags *wire.DataTags, etag uint64) bool {
 	return etag != 0 && (tags.GetAny() || slices.Contains(tags.GetTags(), etag))
 }
 
 // executeWrite executes a write that is not a duplicate.
 func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	key := Key(w.GetNamespace(), w.GetId())
-	old, exists := a.getItem(t, key)
-	live := old
-	if old.IsExpired(a.nowMs) {
-		live = Item{}
+	stored, exists := a.getItem(t, key)
+	current := stored
+	if stored.IsExpired(a.nowMs) {
+		current = Item{}
 	}
-	if w.GetIfMatch() != nil && !Matches(w.GetIfMatch(), live.ETag) || Matches(w.GetIfNoneMatch(), live.ETag) {
-		return fsm.Result{Code: fsm.Stale, Index: live.ETag}
+	if w.GetIfMatch() != nil && !Matches(w.GetIfMatch(), current.ETag) || Matches(w.GetIfNoneMatch(), current.ETag) {
+		return fsm.Result{Code: fsm.Stale, Index: current.ETag}
 	}
-	it, detail, rejection := a.prepareItem(t, w, &live)
+	item, detail, rejection := a.prepareItem(t, w, &current)
 	switch {
 	case rejection != nil:
 		return *rejection
-	case it != nil && w.GetUpload() == nil && !a.hasCapacity(t, key, it.Size, a.maxBytes):
+	case item != nil && w.GetUpload() == nil && !a.hasCapacity(t, key, item.Size, a.maxBytes):
 		return fsm.Result{Code: fsm.Full, Detail: DetailQuotaExceeded}
 	}
 	if exists {
-		a.dropItem(t, &old)
+		a.dropItem(t, &stored)
 	}
 	a.entry.Notify(Changed{Table: w.GetTable(), Key: key})
-	if it == nil {
+	if item == nil {
 		return fsm.Result{Index: a.entry.NextSeq(), Detail: detail}
 	}
-	a.storeContent(t, w, it)
-	it.Key = key
-	a.addItem(t, it)
-	return fsm.Result{Index: it.ETag, Detail: detail}
+	a.storeContent(t, w, item)
+	item.Key = key
+	a.addItem(t, item)
+	return fsm.Result{Index: item.ETag, Detail: detail}
 }
 
 // prepareItem computes the item that results from a write, without its key and ETag, and the Detail of the
-// result. The item is nil for a deletion. live is the current item, or the zero Item if there is none.
-// prepareItem does not modify the state.
-func (a applier) prepareItem(t table, w *wire.DataWrite, live *Item) (it *Item, detail string, rejection *fsm.Result) {
-	it = &Item{ExpiresAtMs: w.GetEndUnixMs()}
+// result. The item is nil for a deletion. current is the unexpired item under the key, or the zero Item if
+// there is none. prepareItem does not modify the state.
+func (a applier) prepareItem(
+	t table, w *wire.DataWrite, current *Item,
+) (item *Item, detail string, rejection *fsm.Result) {
+	item = &Item{ExpiresAtMs: w.GetEndUnixMs()}
 	if t == tableFiles {
-		it.Inline = w.GetContentType() + "\n" + w.GetName()
+		item.Inline = w.GetContentType() + "\n" + w.GetName()
 	}
 	switch change := w.GetChange().(type) {
 	case *wire.DataWrite_Delete:
 		return nil, w.GetId(), nil
 	case *wire.DataWrite_Body:
-		it.Size = uint64(len(change.Body))
+		item.Size = uint64(len(change.Body))
 		if t == tableSets && looksLikeNumber(change.Body) {
-			it.Inline = string(change.Body)
+			item.Inline = string(change.Body)
 		}
-		return it, w.GetId(), nil
+		return item, w.GetId(), nil
 	case *wire.DataWrite_Upload:
-		u, ok := a.getItem(tableUploads, string(change.Upload.GetId()))
-		if !ok || t != tableFiles || u.Size != change.Upload.GetSize() {
+		upload, ok := a.getItem(tableUploads, string(change.Upload.GetId()))
+		if !ok || t != tableFiles || upload.Size != change.Upload.GetSize() {
 			return nil, "", &fsm.Result{Code: fsm.NotFound, Detail: DetailUploadIncomplete}
 		}
-		it.Size, it.Seq, it.Parts, it.Checksum = u.Size, u.Seq, u.Parts, change.Upload.GetSum()
-		return it, w.GetId(), nil
+		item.Size, item.Seq, item.Parts, item.Checksum = upload.Size, upload.Seq, upload.Parts, change.Upload.GetSum()
+		return item, w.GetId(), nil
 	}
 	if t != tableSets {
 		return nil, "", &fsm.Result{Code: fsm.Invalid, Detail: "only sets have counters"}
 	}
-	before := "0"
-	if live.ETag != 0 {
-		before = live.Inline
+	oldValue := "0"
+	if current.ETag != 0 {
+		oldValue = current.Inline
 	}
-	after, failure := updateCounter(before, w)
-	if failure != "" {
-		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: failure}
+	newValue, errorMessage := updateCounter(oldValue, w)
+	if errorMessage != "" {
+		return nil, "", &fsm.Result{Code: fsm.Conflict, Detail: errorMessage}
 	}
-	if it.ExpiresAtMs == 0 || w.GetKeepEnd() && live.ETag != 0 {
-		it.ExpiresAtMs = live.ExpiresAtMs
+	// A counter keeps its expiry time if the write sets none, or if KeepEnd asks to keep an existing one.
+	if item.ExpiresAtMs == 0 || w.GetKeepEnd() && current.ETag != 0 {
+		item.ExpiresAtMs = current.ExpiresAtMs
 	}
-	it.Size, it.Inline = uint64(len(after)), after
-	return it, after, nil
+	item.Size, item.Inline = uint64(len(newValue)), newValue
+	return item, newValue, nil
 }
 
 // storeContent stores an item's content and assigns its ETag.
-func (a applier) storeContent(t table, w *wire.DataWrite, it *Item) {
+func (a applier) storeContent(t table, w *wire.DataWrite, item *Item) {
 	switch {
 	case w.GetUpload() != nil:
-		u, _ := a.getItem(tableUploads, string(w.GetUpload().GetId()))
-		a.removeItemRecord(tableUploads, &u)
-	case it.Size > 0 && (t == tableFiles || it.Inline == ""):
-		it.Seq = a.entry.PutPayload(w.GetBody())
-		it.ETag = it.Seq
+		upload, _ := a.getItem(tableUploads, string(w.GetUpload().GetId()))
+		a.removeItemRecord(tableUploads, &upload)
+	case item.Size > 0 && (t == tableFiles || item.Inline == ""):
+		item.Seq = a.entry.PutPayload(w.GetBody())
+		item.ETag = item.Seq
 		return
 	}
-	it.ETag = a.entry.NextSeq()
+	item.ETag = a.entry.NextSeq()
 }
 
 // hasCapacity reports whether an item of the given size can be stored under key within the quota. A write
 // that does not increase the usage always fits.
 func (s *State) hasCapacity(t table, key string, size, maxBytes uint64) bool {
-	freed := uint64(0)
+	freedBytes := uint64(0)
 	// The parts of a replaced file are not freed immediately, because they may have readers.
-	if old, ok := s.getItem(t, key); ok && old.Parts == 0 {
-		freed = ChargedBytes(old.Size)
+	if stored, ok := s.getItem(t, key); ok && stored.Parts == 0 {
+		freedBytes = ChargedBytes(stored.Size)
 	}
-	return ChargedBytes(size) <= freed || s.usedBytes+ChargedBytes(size) <= maxBytes+freed
+	return ChargedBytes(size) <= freedBytes || s.usedBytes+ChargedBytes(size) <= maxBytes+freedBytes
 }

@@ -15,18 +15,20 @@ import (
 const minCorrectionMs = 3 * 60 * 60 * 1000
 
 // RewindClock implements fsm.ClockRewinder. It resumes the schedules that were created or fired while the
-// clock was ahead. Each gets a new position, so that the scaler reads it again.
+// clock was ahead. Each gets a new, highest position in the schedule order (its Place field), so that the
+// scaler reads it again.
 func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
-	now, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
+	nowMs, oldPosition := e.NowUnixMs(), s.lastSchedulePosition
 	for _, schedule := range s.schedules {
-		if !isStampedAhead(schedule, now, fromUnixMs) {
+		if !wasSetByFastClock(schedule, nowMs, fromUnixMs) {
 			continue
 		}
 		e.Delete(scheduleKey(schedule))
 		s.lastSchedulePosition++
-		schedule.Place, schedule.LastUnixMs = s.lastSchedulePosition, now
+		schedule.Place, schedule.LastUnixMs = s.lastSchedulePosition, nowMs
+		// Clamp the last due time whose run succeeded (DoneUnixMs), and the time of that success.
 		schedule.DoneUnixMs, schedule.SucceededUnixMs = min(schedule.GetDoneUnixMs(),
-			now), min(schedule.GetSucceededUnixMs(), now)
+			nowMs), min(schedule.GetSucceededUnixMs(), nowMs)
 		s.saveSchedule(e, schedule)
 	}
 	if s.lastSchedulePosition == oldPosition {
@@ -37,15 +39,15 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	e.Notify(Changed{})
 }
 
-// isStampedAhead reports whether a schedule's last due time is in the future only because the clock was
-// ahead, at from, before it was set back to now.
-func isStampedAhead(schedule *wire.JobSchedule, now, from int64) bool {
-	last := schedule.GetLastUnixMs()
+// wasSetByFastClock reports whether a schedule's last due time is in the future only because the clock was
+// ahead, at oldNowMs, before it was set back to nowMs.
+func wasSetByFastClock(schedule *wire.JobSchedule, nowMs, oldNowMs int64) bool {
+	lastDueMs := schedule.GetLastUnixMs()
 	if len(schedule.GetLastRun()) > 0 {
-		return last-now >= minCorrectionMs
+		return lastDueMs-nowMs >= minCorrectionMs
 	}
-	// Before the first run, last is either the creation time or a Since time chosen by the caller, which must
-	// be preserved. The record does not say which, so a time that the clock never reached, or a whole second,
-	// is assumed to be a Since time.
-	return now < last && last <= from && last%1000 != 0
+	// Before the first run, lastDueMs is either the creation time or a start time that the caller chose (the
+	// schedule's Since option), which must be preserved. The record does not say which. A time that the clock
+	// never reached, or a whole second, is assumed to be the caller's choice.
+	return nowMs < lastDueMs && lastDueMs <= oldNowMs && lastDueMs%1000 != 0
 }

@@ -1,5 +1,6 @@
-// Package job implements the kind (see fsm.Kind) that stores job runs and the schedules that start them. A
-// run is one execution of a job. It is queued, then active (the BEGUN state), then finished.
+// Package job implements the pluggable state machine (see fsm.Kind) that stores job runs and the schedules
+// that start them. A run is one execution of a job. It is queued, then active (the BEGUN state), then
+// finished.
 //
 // A run takes one of its job's concurrency slots when it becomes active, before any process is started, and
 // releases the slot when its end is in the log. Runs that are starting, retrying or stopping are therefore
@@ -25,8 +26,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// VersionKeys is the first command version in which schedules may have an idempotency key.
-const VersionKeys = 2
+// VersionIdempotencyKeys is the first command version in which schedules may have an idempotency key.
+const VersionKeys = /*→VersionIdempotencyKeys*/ 2
 
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
 var Kind = fsm.Kind{Number: 1, Name: "job", Version: VersionKeys, New: func() fsm.KindState { return newState() }}
@@ -53,33 +54,33 @@ const (
 
 // State holds all jobs, runs and schedules. It must only be read inside raftnode.Node.View.
 type State struct {
-	runs  map[raftcmd.ID]*wire.JobRun
-	jobs  map[string]*Job
-	epoch uint64 // the highest scaler epoch seen
-	// configured is the latest job configuration from a scaler, or nil if there has been none.
-	configured *wire.JobConfigure
+	runs         map[raftcmd.ID]*wire.JobRun
+	jobs         map[string]*Job
+	highestEpoch uint64 // the highest scaler epoch seen
+	// config is the latest job configuration from a scaler, or nil if there has been none.
+	config *wire.JobConfigure
 
 	schedules            []*wire.JobSchedule // sorted by position
 	schedulesByID        map[raftcmd.ID]*wire.JobSchedule
 	lastSchedulePosition uint64 // highest position ever assigned to a schedule
 
-	entryIndex  uint64 // log index of the entry that last submitted a run
-	runsInEntry uint64 // number of runs submitted by that entry so far
+	lastSubmitIndex uint64 // log index of the entry that last submitted a run
+	runsInEntry     uint64 // number of runs submitted by that entry so far
 }
 
 // Job holds the runs of one job. Each list is in order of submission.
 type Job struct {
-	Queued, Active, Finished []*wire.JobRun
-	External                 int // number of unfinished runs from external callers without an API key
+	Queued, Active, Finished            []*wire.JobRun
+	External/*→UnfinishedExternal*/ int // number of unfinished runs from external callers without an API key
 	Counts
 }
 
 // Counts holds the lifetime totals of a job. Accepted equals Succeeded + Failed + Cancelled plus the queued
 // and active runs.
 type Counts struct {
-	Accepted, Succeeded, Failed, Cancelled uint64
-	Fired                                  uint64 // accepted runs that a schedule started
-	Started, WaitedMs                      uint64 // runs whose first attempt has begun, and their total wait until then
+	Accepted, Succeeded, Failed, Cancelled   uint64
+	Fired/*→Scheduled*/ uint64               // accepted runs that a schedule started
+	Started, WaitedMs/*→TotalWaitMs*/ uint64 // runs whose first attempt has begun, and their total wait until then
 }
 
 // counterFields returns pointers to the counters, in the order in which they are stored.
@@ -102,19 +103,19 @@ func newState() *State {
 // Run returns the run with the given ID, or nil. The caller must not modify or retain it.
 func (s *State) Run(id raftcmd.ID) *wire.JobRun { return s.runs[id] }
 
-// Configured returns the configuration of the jobs that can be run, or nil if no scaler has sent one yet. The
+// Config returns the configuration of the jobs that can be run, or nil if no scaler has sent one yet. The
 // value is immutable.
-func (s *State) Configured() *wire.JobConfigure { return s.configured }
+func (s *State) Configured /*→Config*/ () *wire.JobConfigure { return s.config }
 
 // Jobs returns all jobs that have ever had a run, by name. The caller must not modify or retain any part of
 // the result.
 func (s *State) Jobs() map[string]*Job { return s.jobs }
 
-// Unfinished returns the number of queued and active runs.
-func (j *Job) Unfinished() int { return len(j.Queued) + len(j.Active) }
+// UnfinishedCount returns the number of queued and active runs.
+func (j *Job) Unfinished /*→UnfinishedCount*/ () int { return len(j.Queued) + len(j.Active) }
 
-// Command encodes a change as a Raft log command.
-func Command(c *wire.JobChange) (raftcmd.Command, error) {
+// EncodeCommand encodes a change as a Raft log command.
+func Command /*→EncodeCommand*/ (c *wire.JobChange) (raftcmd.Command, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encoding job change: %w", err)
@@ -137,7 +138,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		return s.applyReport(e, change.Report)
 	case *wire.JobChange_Cancel:
 		return s.cancelRun(e, change.Cancel)
-	case *wire.JobChange_Forget:
+	case *wire.JobChange_Forget: // garbage collection
 		return s.dropExpiredRuns(e)
 	case *wire.JobChange_Configure:
 		return s.applyConfig(e, change.Configure)
@@ -160,9 +161,9 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	if s.runs[id] != nil {
 		return fsm.Result{Repeated: true, ID: id}
 	}
-	external := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
+	isExternal := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
-		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: external,
+		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: isExternal,
 			AcceptOptions: raftcmd.AcceptOptions{
 				Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
 			}}
@@ -181,7 +182,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	j := s.getOrCreateJob(run.GetJob())
 	j.Queued = insertRun(j.Queued, run)
 	j.Accepted++
-	if external {
+	if isExternal {
 		j.External++
 	}
 	s.saveRun(e, run)
@@ -197,8 +198,8 @@ const maxRunsPerEntry = 1 << 12
 // nextRunPosition returns the position of a new run. It depends only on the log entry, so a node that has
 // dropped all earlier runs computes the same value.
 func (s *State) nextRunPosition(e *fsm.Entry) uint64 {
-	if e.Index() != s.entryIndex {
-		s.entryIndex, s.runsInEntry = e.Index(), 0
+	if e.Index() != s.lastSubmitIndex {
+		s.lastSubmitIndex, s.runsInEntry = e.Index(), 0
 	}
 	s.runsInEntry++
 	return e.Index()*maxRunsPerEntry + s.runsInEntry
@@ -207,19 +208,19 @@ func (s *State) nextRunPosition(e *fsm.Entry) uint64 {
 // acceptEpoch reports whether a scaler's epoch is at least the highest seen so far, and stores it if it is
 // higher.
 func (s *State) acceptEpoch(e *fsm.Entry, epoch uint64) bool {
-	if epoch < s.epoch {
+	if epoch < s.highestEpoch {
 		return false
 	}
-	if epoch > s.epoch {
-		s.epoch = epoch
+	if epoch > s.highestEpoch {
+		s.highestEpoch = epoch
 		e.Put([]byte{recordEpoch}, binary.BigEndian.AppendUint64(nil, epoch))
 	}
 	return true
 }
 
 var (
-	staleEpoch = fsm.Result{Code: fsm.Stale, Detail: "a scaler with a higher epoch leads"}
-	unknownRun = fsm.Result{Code: fsm.NotFound, Detail: "there is no such run"}
+	staleEpochResult = fsm.Result{Code: fsm.Stale, Detail: "a scaler with a higher epoch leads"}
+	unknownRunResult = fsm.Result{Code: fsm.NotFound, Detail: "there is no such run"}
 )
 
 func (s *State) findRun(id []byte) *wire.JobRun {
@@ -231,11 +232,11 @@ func (s *State) findRun(id []byte) *wire.JobRun {
 
 func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 	if !s.acceptEpoch(e, c.GetEpoch()) {
-		return staleEpoch
+		return staleEpochResult
 	}
 	run := s.findRun(c.GetId())
 	if run == nil {
-		return unknownRun
+		return unknownRunResult
 	}
 	if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
 		return fsm.Result{Code: fsm.Conflict, Detail: "the run does not wait"}
@@ -249,47 +250,47 @@ func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 
 func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 	if !s.acceptEpoch(e, c.GetEpoch()) {
-		return staleEpoch
+		return staleEpochResult
 	}
-	reported := c.GetRun()
-	run := s.findRun(reported.GetId())
+	reportedRun := c.GetRun()
+	run := s.findRun(reportedRun.GetId())
 	switch {
 	case run == nil:
-		return unknownRun
+		return unknownRunResult
 	case run.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN:
 		return fsm.Result{Code: fsm.Conflict, Detail: "the run has not begun, or has ended"}
-	case reported.GetState() < wire.JobRunState_JOB_RUN_STATE_QUEUED ||
-		reported.GetState() > wire.JobRunState_JOB_RUN_STATE_CANCELLED:
+	case reportedRun.GetState() < wire.JobRunState_JOB_RUN_STATE_QUEUED ||
+		reportedRun.GetState() > wire.JobRunState_JOB_RUN_STATE_CANCELLED:
 		return fsm.Result{Code: fsm.Invalid, Detail: "no state of a run"}
 	}
-	if run.GetBegunUnixMs() == 0 && reported.GetBegunUnixMs() > 0 {
+	if run.GetBegunUnixMs() == 0 && reportedRun.GetBegunUnixMs() > 0 {
 		j := s.getOrCreateJob(run.GetJob())
 		j.Started++
 		// The two times come from different clocks, so their difference may be negative.
-		j.WaitedMs += uint64(max(0, reported.GetBegunUnixMs()-run.GetQueuedUnixMs()))
+		j.WaitedMs += uint64(max(0, reportedRun.GetBegunUnixMs()-run.GetQueuedUnixMs()))
 		s.saveCounters(e, run.GetJob())
 	}
-	run.BegunUnixMs, run.Attempts = reported.GetBegunUnixMs(), reported.GetAttempts()
-	run.ExitCode, run.Detail = reported.GetExitCode(), reported.GetDetail()
-	if reported.GetState() != run.GetState() {
-		s.setRunState(run, reported.GetState())
+	run.BegunUnixMs, run.Attempts = reportedRun.GetBegunUnixMs(), reportedRun.GetAttempts()
+	run.ExitCode, run.Detail = reportedRun.GetExitCode(), reportedRun.GetDetail()
+	if reportedRun.GetState() != run.GetState() {
+		s.setRunState(run, reportedRun.GetState())
 	}
-	finished := isFinished(run)
-	if finished {
-		run.EndedUnixMs = reported.GetEndedUnixMs()
+	hasFinished := isFinished(run)
+	if hasFinished {
+		run.EndedUnixMs = reportedRun.GetEndedUnixMs()
 		if run.GetEndedUnixMs() <= 0 ||
 			run.GetEndedUnixMs() > e.NowUnixMs() {
 			run.EndedUnixMs = e.NowUnixMs()
 		}
-		if len(reported.GetOutput()) > 0 {
-			run.OutputSeq = e.PutPayload(reported.GetOutput())
+		if len(reportedRun.GetOutput()) > 0 {
+			run.OutputSeq = e.PutPayload(reportedRun.GetOutput())
 		}
 		s.saveCounters(e, run.GetJob())
 		s.recordScheduleSuccess(e, run)
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: finished})
+	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: hasFinished})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -301,28 +302,28 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 	run := s.findRun(c.GetId())
 	switch {
 	case run == nil:
-		return unknownRun
+		return unknownRunResult
 	case isFinished(run):
 		j := s.getOrCreateJob(run.GetJob())
-		if at, found := searchRun(j.Finished, run); found {
-			j.Finished = slices.Delete(j.Finished, at, at+1)
+		if i, found := searchRun(j.Finished, run); found {
+			j.Finished = slices.Delete(j.Finished, i, i+1)
 		}
 		s.deleteRun(e, run)
 		e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: true})
 		return fsm.Result{ID: raftcmd.ID(run.GetId())}
-	case run.GetCancel():
+	case run.GetCancel(): // cancellation was already requested
 		return fsm.Result{ID: raftcmd.ID(run.GetId()), Repeated: true}
 	}
 	run.Cancel = true
-	cancelledNow := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
-	if cancelledNow {
+	wasQueued := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
+	if wasQueued {
 		s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_CANCELLED)
 		run.EndedUnixMs, run.Detail = e.NowUnixMs(), DetailCancelledWhileQueued
 		s.saveCounters(e, run.GetJob())
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: cancelledNow})
+	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: wasQueued})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -336,7 +337,7 @@ func enqueueCallback(e *fsm.Entry, c *wire.JobCallback) {
 
 func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
 	if !s.acceptEpoch(e, c.GetEpoch()) {
-		return staleEpoch
+		return staleEpochResult
 	}
 	schedules := c.GetSchedules()
 	c.Schedules = nil // schedules have records of their own
@@ -344,10 +345,12 @@ func (s *State) applyConfig(e *fsm.Entry, c *wire.JobConfigure) fsm.Result {
 	if err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a configuration is no text"}
 	}
-	if c.GetUnavailable() == "" { // otherwise the schedules are unknown, and their last due times must be kept
+	// While jobs are unavailable the scaler sends no schedules, so keep the stored ones and their last due
+	// times.
+	if c.GetUnavailable() == "" { // Unavailable is the reason why jobs cannot run at all
 		s.replaceConfiguredSchedules(e, schedules)
 	}
-	s.configured = c
+	s.config = c
 	e.Put([]byte{recordConfig}, record)
 	return fsm.Result{}
 }
@@ -366,10 +369,10 @@ func (j *Job) hasExpiredRun(nowUnixMs int64) bool {
 }
 
 func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {
-	dropped := 0
+	droppedCount := 0
 	for _, name := range s.sortedJobNames() {
-		for j := s.jobs[name]; j.hasExpiredRun(e.NowUnixMs()); dropped++ {
-			if dropped == maxRunsPerCleanup {
+		for j := s.jobs[name]; j.hasExpiredRun(e.NowUnixMs()); droppedCount++ {
+			if droppedCount == maxRunsPerCleanup {
 				return fsm.Result{More: true}
 			}
 			run := j.Finished[0]
@@ -439,19 +442,19 @@ func (j *Job) listFor(run *wire.JobRun) *[]*wire.JobRun {
 }
 
 // setRunState changes a run's state, moves it to the matching list and updates the job's counters.
-func (s *State) setRunState(run *wire.JobRun, to wire.JobRunState) {
+func (s *State) setRunState(run *wire.JobRun, newState wire.JobRunState) {
 	j := s.getOrCreateJob(run.GetJob())
-	from := j.listFor(run)
-	if at, found := searchRun(*from, run); found {
-		*from = slices.Delete(*from, at, at+1)
+	sourceList := j.listFor(run)
+	if i, found := searchRun(*sourceList, run); found {
+		*sourceList = slices.Delete(*sourceList, i, i+1)
 	}
-	run.State = to
-	into := j.listFor(run)
-	*into = insertRun(*into, run)
+	run.State = newState
+	targetList := j.listFor(run)
+	*targetList = insertRun(*targetList, run)
 	if isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 		j.External--
 	}
-	switch to {
+	switch newState {
 	case wire.JobRunState_JOB_RUN_STATE_SUCCEEDED:
 		j.Succeeded++
 	case wire.JobRunState_JOB_RUN_STATE_FAILED:
@@ -462,7 +465,7 @@ func (s *State) setRunState(run *wire.JobRun, to wire.JobRunState) {
 }
 
 // searchRun returns the index at which run is, or would be inserted, in a list sorted by position.
-func searchRun(list []*wire.JobRun, run *wire.JobRun) (at int, found bool) {
+func searchRun(list []*wire.JobRun, run *wire.JobRun) (i int, found bool) {
 	if n := len(list); n == 0 || list[n-1].GetPlace() < run.GetPlace() {
 		return n, false // the usual case: the run is the newest
 	}
@@ -482,8 +485,8 @@ func comparePositions(a, b uint64) int {
 }
 
 func insertRun(list []*wire.JobRun, run *wire.JobRun) []*wire.JobRun {
-	at, _ := searchRun(list, run)
-	return slices.Insert(list, at, run)
+	i, _ := searchRun(list, run)
+	return slices.Insert(list, i, run)
 }
 
 func runKey(run *wire.JobRun) []byte {
@@ -512,12 +515,12 @@ func (s *State) saveCounters(e *fsm.Entry, name string) {
 func (s *State) Load(key, value []byte) error {
 	switch {
 	case len(key) == 1 && key[0] == recordConfig:
-		s.configured = &wire.JobConfigure{}
-		if err := proto.Unmarshal(value, s.configured); err != nil {
+		s.config = &wire.JobConfigure{}
+		if err := proto.Unmarshal(value, s.config); err != nil {
 			return fmt.Errorf("decoding job configuration: %w", err)
 		}
 	case len(key) == 1 && key[0] == recordEpoch && len(value) == 8:
-		s.epoch = binary.BigEndian.Uint64(value)
+		s.highestEpoch = binary.BigEndian.Uint64(value)
 	case len(key) == 1 && key[0] == recordLastPosition && len(value) == 8:
 		s.lastSchedulePosition = binary.BigEndian.Uint64(value)
 	case len(key) == 9 && key[0] == recordSchedule:
@@ -538,8 +541,8 @@ func (s *State) Load(key, value []byte) error {
 		}
 		s.runs[raftcmd.ID(run.GetId())] = run
 		j := s.getOrCreateJob(run.GetJob())
-		into := j.listFor(run)
-		*into = insertRun(*into, run)
+		targetList := j.listFor(run)
+		*targetList = insertRun(*targetList, run)
 		if !isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
 			j.External++
 		}

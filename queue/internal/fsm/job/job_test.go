@@ -19,15 +19,15 @@ import (
 
 // fixture is a state machine with only the job kind, and an in-memory store.
 type fixture struct {
-	t       *testing.T
-	machine *fsm.Machine
-	index   uint64
-	now     int64
-	store   map[string]fsm.Op
+	t          *testing.T
+	machine    *fsm.Machine
+	entryIndex uint64
+	nowMs      int64
+	store      map[string]fsm.Op
 }
 
 func newFixture(t *testing.T) *fixture {
-	return &fixture{t: t, machine: fsm.New(Kind), now: 1e12, store: map[string]fsm.Op{}}
+	return &fixture{t: t, machine: fsm.New(Kind), nowMs: 1e12, store: map[string]fsm.Op{}}
 }
 
 func (fx *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
@@ -40,8 +40,8 @@ func (fx *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
 		}
 		commands = append(commands, c)
 	}
-	fx.index++
-	results, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now, Commands: commands})
+	fx.entryIndex++
+	results, _, ops := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{NowUnixMs: fx.nowMs, Commands: commands})
 	for _, op := range ops {
 		key := fmt.Sprintf("%d %x", op.Bucket, op.Key)
 		if op.Value == nil {
@@ -57,30 +57,35 @@ func (fx *fixture) state() *State { return fsm.StateOf[*State](fx.machine) }
 
 func testID(n int) []byte { return []byte{15: byte(n), 14: byte(n >> 8)} }
 
-func submitChange(n int) *wire.JobChange {
+// submitChange returns a change that queues a run of the job "daisy". The caller kind varies with the run's
+// number.
+func submitChange(runNumber int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Submit{
-			Submit: &wire.JobSubmit{Id: testID(n), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(n % 4)},
-		},
-	}
-}
-
-func beginChange(n int, epoch uint64) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: testID(n), Epoch: epoch}}}
-}
-
-func reportChange(n int, epoch uint64, state wire.JobRunState) *wire.JobChange {
-	return &wire.JobChange{
-		Change: &wire.JobChange_Report{
-			Report: &wire.JobReport{
-				Epoch: epoch, Run: &wire.JobRun{Id: testID(n), State: state, Attempts: 1, Output: []byte("out")},
+			Submit: &wire.JobSubmit{
+				Id: testID(runNumber), Job: "daisy", Request: []byte(`{}`), CallerKind: wire.CallerKind(runNumber % 4),
 			},
 		},
 	}
 }
 
-func cancelChange(n int) *wire.JobChange {
-	return &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: testID(n)}}}
+// beginChange returns a change in which the scaler with the given epoch (its leadership term) starts a run.
+func beginChange(runNumber int, epoch uint64) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: testID(runNumber), Epoch: epoch}}}
+}
+
+func reportChange(runNumber int, epoch uint64, state wire.JobRunState) *wire.JobChange {
+	return &wire.JobChange{
+		Change: &wire.JobChange_Report{
+			Report: &wire.JobReport{
+				Epoch: epoch, Run: &wire.JobRun{Id: testID(runNumber), State: state, Attempts: 1, Output: []byte("out")},
+			},
+		},
+	}
+}
+
+func cancelChange(runNumber int) *wire.JobChange {
+	return &wire.JobChange{Change: &wire.JobChange_Cancel{Cancel: &wire.JobCancel{Id: testID(runNumber)}}}
 }
 
 const (
@@ -101,17 +106,17 @@ func TestRunLifecycle(t *testing.T) {
 		{"begin", beginChange(1, 5), fsm.OK},
 		{"begin twice", beginChange(1, 5), fsm.Conflict},
 		{"a deposed leader reports", reportChange(1, 4, succeeded), fsm.Stale},
-		{"end", reportChange(1, 5, succeeded), fsm.OK},
-		{"end twice", reportChange(1, 5, succeeded), fsm.Conflict},
-		{"submit another", submitChange(2), fsm.OK},
-		{"cancel it while it waits", cancelChange(2), fsm.OK},
-		{"begin what is cancelled", beginChange(2, 5), fsm.Conflict},
-		{"submit a third", submitChange(3), fsm.OK},
-		{"begin it", beginChange(3, 6), fsm.OK},
-		{"requeue it", reportChange(3, 6, queued), fsm.OK},
-		{"begin it again", beginChange(3, 6), fsm.OK},
+		{"report success", reportChange(1, 5, succeeded), fsm.OK},
+		{"report success twice", reportChange(1, 5, succeeded), fsm.Conflict},
+		{"submit run 2", submitChange(2), fsm.OK},
+		{"cancel run 2 while it is queued", cancelChange(2), fsm.OK},
+		{"begin the cancelled run 2", beginChange(2, 5), fsm.Conflict},
+		{"submit run 3", submitChange(3), fsm.OK},
+		{"begin run 3", beginChange(3, 6), fsm.OK},
+		{"requeue run 3", reportChange(3, 6, queued), fsm.OK},
+		{"begin run 3 again", beginChange(3, 6), fsm.OK},
 		{"request its cancellation", cancelChange(3), fsm.OK},
-		{"the old leader begins", beginChange(3, 5), fsm.Stale},
+		{"a scaler with an older epoch begins a run", beginChange(3, 5), fsm.Stale},
 		{"report it as cancelled", reportChange(3, 6, cancelled), fsm.OK},
 		{"begin an unknown run", beginChange(9, 6), fsm.NotFound},
 		{"report an invalid state", reportChange(3, 6, 77), fsm.Conflict},
@@ -124,8 +129,8 @@ func TestRunLifecycle(t *testing.T) {
 	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.Unfinished() != 0 {
 		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.Unfinished(), want)
 	}
-	if again := fx.apply(submitChange(1))[0]; !again.Repeated {
-		t.Errorf("a repeated submit is %+v", again)
+	if duplicate := fx.apply(submitChange(1))[0]; !duplicate.Repeated {
+		t.Errorf("a repeated submit is %+v", duplicate)
 	}
 	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK ||
 		results[1].Code != fsm.NotFound || len(fx.store) != 8 {
@@ -154,27 +159,27 @@ func TestOldRunsAreDeleted(t *testing.T) {
 		fx.apply(submitChange(n), beginChange(n, 1), reportChange(n, 1, succeeded))
 	}
 	cleanUp := func() (commands int) {
-		for _, c := range fx.machine.CleanupCommands(fx.now) {
+		for _, c := range fx.machine.CleanupCommands(fx.nowMs) {
 			commands++
-			fx.index++
-			fx.machine.Apply(fx.index, raftcmd.Batch{NowUnixMs: fx.now, Commands: []raftcmd.Command{c}})
+			fx.entryIndex++
+			fx.machine.Apply(fx.entryIndex, raftcmd.Batch{NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{c}})
 		}
 		return commands
 	}
 	if cleanUp() != 0 {
 		t.Error("runs that have just finished were deleted")
 	}
-	fx.now += minRetentionMs + 1
+	fx.nowMs += minRetentionMs + 1
 	cleanUp()
 	if j := fx.state().Jobs()["daisy"]; len(j.Finished) != maxFinishedRuns || j.Finished[0].GetId()[15] != 10 ||
 		len(fx.state().runs) != maxFinishedRuns {
 		t.Errorf("%d are left", len(j.Finished))
 	}
-	fx.now += maxRetentionMs + 1
+	fx.nowMs += maxRetentionMs + 1
 	for cleanUp() > 0 {
 	}
-	if left := len(fx.state().runs); left != 0 {
-		t.Errorf("%d are left after a week", left)
+	if remainingRuns := len(fx.state().runs); remainingRuns != 0 {
+		t.Errorf("%d are left after a week", remainingRuns)
 	}
 }
 
@@ -187,12 +192,12 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 		fx := newFixture(t)
 		for range 400 {
 			n, epoch := random.IntN(40), uint64(random.IntN(3))
-			fx.now += random.Int64N(100)
+			fx.nowMs += random.Int64N(100)
 			fx.apply([]*wire.JobChange{
 				submitChange(n), submitChange(n + 100), beginChange(n, epoch),
 				reportChange(n, epoch, wire.JobRunState(random.IntN(6))), cancelChange(n),
 				putChange(n, n+1), dropChange(n), configureChange(epoch, n+50, n+51),
-				fireChange(n, n+200, epoch, fx.now+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
+				fireChange(n, n+200, epoch, fx.nowMs+random.Int64N(100), wire.JobConcurrency(random.IntN(3))),
 				putWithKeyChange(byte(n%3), wire.CallerKind(n%4), testID(random.IntN(90)), n, n+60),
 			}[random.IntN(10)])
 		}
@@ -212,10 +217,12 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 			if j.Accepted != j.Succeeded+j.Failed+j.Cancelled+uint64(j.Unfinished()) {
 				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.Unfinished())
 			}
-			other := reloaded.Jobs()[name]
-			if other == nil || j.Counts != other.Counts || j.External != other.External || !equalRuns(j.Queued, other.Queued) ||
-				!equalRuns(j.Active, other.Active) || !equalRuns(j.Finished, other.Finished) || s.epoch != reloaded.epoch {
-				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, other, j)
+			reloadedJob := reloaded.Jobs()[name]
+			if reloadedJob == nil || j.Counts != reloadedJob.Counts || j.External != reloadedJob.External ||
+				!equalRuns(j.Queued, reloadedJob.Queued) ||
+				!equalRuns(j.Active, reloadedJob.Active) || !equalRuns(j.Finished, reloadedJob.Finished) ||
+				s.highestEpoch != reloaded.highestEpoch {
+				t.Fatalf("seed %d: the records give %+v, the machine has %+v", seed, reloadedJob, j)
 			}
 		}
 	}
@@ -240,10 +247,10 @@ func sortedOps(store map[string]fsm.Op) []fsm.Op {
 // A callback is enqueued when a run finishes, and by no other change.
 func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 	fx := newFixture(t)
-	calls := 0
+	callbackCount := 0
 	withCallback := func(change *wire.JobChange) *wire.JobChange {
-		calls++
-		callback := &wire.JobCallback{Id: testID(1000 + calls), Function: "on-finish", Payload: []byte("result")}
+		callbackCount++
+		callback := &wire.JobCallback{Id: testID(1000 + callbackCount), Function: "on-finish", Payload: []byte("result")}
 		switch c := change.GetChange().(type) {
 		case *wire.JobChange_Report:
 			c.Report.Callback = callback
@@ -262,16 +269,17 @@ func TestFinishedRunEnqueuesOneCallback(t *testing.T) {
 		{"report it as still running", withCallback(reportChange(1, 5, begun)), false},
 		{"request its cancellation", withCallback(cancelChange(1)), false},
 		{"a deposed leader reports", withCallback(reportChange(1, 4, succeeded)), false},
-		{"end", withCallback(reportChange(1, 5, succeeded)), true},
-		{"end again", withCallback(reportChange(1, 5, succeeded)), false},
+		{"report success", withCallback(reportChange(1, 5, succeeded)), true},
+		{"report success again", withCallback(reportChange(1, 5, succeeded)), false},
 		{"delete the finished run", withCallback(cancelChange(1)), false},
 		{"submit another", submitChange(2), false},
-		{"cancel it while it waits", withCallback(cancelChange(2)), true},
+		{"cancel a queued run", withCallback(cancelChange(2)), true},
 	} {
-		before := fx.machine.TotalUsage().Calls
+		callsBefore := fx.machine.TotalUsage().Calls
 		fx.apply(step.change)
-		if accepted := fx.machine.TotalUsage().Calls - before; accepted != map[bool]uint64{true: 1}[step.wantCallback] {
-			t.Errorf("%s enqueued %d calls", step.name, accepted)
+		if enqueuedCalls := fx.machine.TotalUsage().Calls - callsBefore; enqueuedCalls !=
+			map[bool]uint64{true: 1}[step.wantCallback] {
+			t.Errorf("%s enqueued %d calls", step.name, enqueuedCalls)
 		}
 	}
 }

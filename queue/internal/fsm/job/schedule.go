@@ -15,15 +15,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Schedules returns all schedules, sorted by position. The caller must not modify or retain them.
+// Schedules returns all schedules, sorted by position, the increasing number in their Place field. The caller
+// must not modify or retain them.
 func (s *State) Schedules() []*wire.JobSchedule { return s.schedules }
 
 // SchedulesAfter returns the schedules whose position is higher than the given one.
 func (s *State) SchedulesAfter(position uint64) []*wire.JobSchedule {
-	at, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int {
+	i, _ := slices.BinarySearchFunc(s.schedules, position+1, func(sched *wire.JobSchedule, position uint64) int {
 		return cmp.Compare(sched.GetPlace(), position)
 	})
-	return s.schedules[at:]
+	return s.schedules[i:]
 }
 
 // Schedule returns the schedule with the given ID, or nil. The caller must not modify or retain it.
@@ -46,19 +47,19 @@ func (s *State) LastRun(schedule *wire.JobSchedule) *wire.JobRun {
 	return s.findRun(schedule.GetLastRun())
 }
 
-var unknownSchedule = fsm.Result{Code: fsm.NotFound, Detail: "there is no such schedule"}
+var unknownScheduleResult = fsm.Result{Code: fsm.NotFound, Detail: "there is no such schedule"}
 
-// SchedulesWithKey returns the schedules with the given idempotency key that a caller of this kind may
-// replace. External callers without an API key may replace only the schedules of such callers. The result
-// must not be modified or retained.
-func (s *State) SchedulesWithKey(key []byte, callerKind wire.CallerKind) (all []*wire.JobSchedule) {
+// SchedulesWithKey returns the schedules with the given idempotency key that a caller of the given kind may
+// replace. External callers without an API key may replace only schedules that were created by such callers.
+// The result must not be modified or retained.
+func (s *State) SchedulesWithKey(key []byte, callerKind wire.CallerKind) (matching []*wire.JobSchedule) {
 	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
 	for _, sched := range s.schedules {
 		if len(key) > 0 && bytes.Equal(sched.GetKey(), key) && (callerKind != external || sched.GetCallerKind() == external) {
-			all = append(all, sched)
+			matching = append(matching, sched)
 		}
 	}
-	return all
+	return matching
 }
 
 // putSchedules adds the schedules atomically. Schedules with an idempotency key replace all others with the
@@ -73,7 +74,7 @@ func (s *State) putSchedules(e *fsm.Entry, c *wire.JobPut) fsm.Result {
 		return s.putSchedulesWithKey(e, c.GetSchedules())
 	}
 	for _, sched := range c.GetSchedules() {
-		sched.Configured = false
+		sched.Configured = false // submitted through the API, not part of the job configuration
 		s.addSchedule(e, sched)
 	}
 	return fsm.Result{}
@@ -83,7 +84,7 @@ func (s *State) putSchedules(e *fsm.Entry, c *wire.JobPut) fsm.Result {
 // the key and their content, so a schedule that already exists is kept, together with its last due time.
 func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule) fsm.Result {
 	key, callerKind := schedules[0].GetKey(), schedules[0].GetCallerKind()
-	keep := make(map[*wire.JobSchedule]bool, len(schedules))
+	shouldKeep := make(map[*wire.JobSchedule]bool, len(schedules))
 	for _, sched := range schedules {
 		sched.Configured = false
 		predecessor := s.Schedule(sched.GetReplaces())
@@ -96,6 +97,7 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 			s.addSchedule(e, sched)
 			existing = sched
 			if predecessor != nil {
+				// Continue where the replaced schedule stopped: its last due time, last run and last success.
 				sched.LastUnixMs, sched.LastRun = predecessor.GetLastUnixMs(), predecessor.GetLastRun()
 				sched.SucceededUnixMs, sched.DoneUnixMs = predecessor.GetSucceededUnixMs(), predecessor.GetDoneUnixMs()
 				s.saveSchedule(e, sched)
@@ -103,13 +105,13 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 		} else {
 			s.updateScheduleOwner(e, existing, key, callerKind)
 		}
-		keep[existing] = true
+		shouldKeep[existing] = true
 	}
-	replaced := map[*wire.JobSchedule]bool{}
+	isReplaced := map[*wire.JobSchedule]bool{}
 	for _, sched := range s.SchedulesWithKey(key, callerKind) {
-		replaced[sched] = !keep[sched]
+		isReplaced[sched] = !shouldKeep[sched]
 	}
-	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return replaced[sched] })
+	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool { return isReplaced[sched] })
 	return fsm.Result{ID: raftcmd.ID(schedules[0].GetId())}
 }
 
@@ -117,12 +119,12 @@ func (s *State) putSchedulesWithKey(e *fsm.Entry, schedules []*wire.JobSchedule)
 // cluster members supported keys, or while its caller was still classified as external.
 func (s *State) updateScheduleOwner(e *fsm.Entry, existing *wire.JobSchedule, key []byte, callerKind wire.CallerKind) {
 	const external = wire.CallerKind_CALLER_KIND_OUTSIDE
-	kind := existing.GetCallerKind()
-	if kind == external {
-		kind = callerKind
+	newCallerKind := existing.GetCallerKind()
+	if newCallerKind == external {
+		newCallerKind = callerKind
 	}
-	if len(existing.GetKey()) == 0 || kind != existing.GetCallerKind() {
-		existing.Key, existing.CallerKind = key, kind
+	if len(existing.GetKey()) == 0 || newCallerKind != existing.GetCallerKind() {
+		existing.Key, existing.CallerKind = key, newCallerKind
 		s.saveSchedule(e, existing)
 	}
 }
@@ -138,6 +140,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 	if sched.GetLastUnixMs() == 0 {
 		sched.LastUnixMs = e.NowUnixMs()
 	}
+	// DoneUnixMs is the last due time whose run succeeded. It starts at the schedule's start time.
 	sched.SucceededUnixMs, sched.DoneUnixMs = 0, sched.GetLastUnixMs()
 	s.schedulesByID[id] = sched
 	s.schedules = append(s.schedules, sched)
@@ -151,7 +154,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 func (s *State) dropSchedule(e *fsm.Entry, c *wire.JobDrop) fsm.Result {
 	sched := s.Schedule(c.GetId())
 	if sched == nil || sched.GetConfigured() {
-		return unknownSchedule
+		return unknownScheduleResult
 	}
 	s.deleteSchedulesFunc(e, func(other *wire.JobSchedule) bool { return other == sched })
 	return fsm.Result{ID: raftcmd.ID(sched.GetId())}
@@ -172,14 +175,14 @@ func (s *State) deleteSchedulesFunc(e *fsm.Entry, shouldDelete func(*wire.JobSch
 // replaceConfiguredSchedules replaces the schedules that come from the job configuration. A schedule that
 // remains keeps its last due time.
 func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobSchedule) {
-	wanted := make(map[raftcmd.ID]bool, len(configured))
+	configuredIDs := make(map[raftcmd.ID]bool, len(configured))
 	for _, sched := range configured {
 		if len(sched.GetId()) == len(raftcmd.ID{}) && sched.GetJob() != "" {
-			wanted[raftcmd.ID(sched.GetId())] = true
+			configuredIDs[raftcmd.ID(sched.GetId())] = true
 		}
 	}
 	s.deleteSchedulesFunc(e, func(sched *wire.JobSchedule) bool {
-		return sched.GetConfigured() && !wanted[raftcmd.ID(sched.GetId())]
+		return sched.GetConfigured() && !configuredIDs[raftcmd.ID(sched.GetId())]
 	})
 	for _, sched := range configured {
 		if len(sched.GetId()) == len(raftcmd.ID{}) && sched.GetJob() != "" {
@@ -193,34 +196,35 @@ func (s *State) replaceConfiguredSchedules(e *fsm.Entry, configured []*wire.JobS
 // cannot fire again.
 func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 	if !s.acceptEpoch(e, c.GetEpoch()) {
-		return staleEpoch
+		return staleEpochResult
 	}
 	sched := s.Schedule(c.GetSchedule())
 	if sched == nil {
-		return unknownSchedule
+		return unknownScheduleResult
 	}
+	// InstantUnixMs is the due time to fire, and LastUnixMs is the last due time that was fired.
 	if c.GetInstantUnixMs() <= sched.GetLastUnixMs() {
 		return fsm.Result{Code: fsm.Conflict, Detail: "this instant was fired before, or a later one"}
 	}
-	previousRun, busy := sched.GetLastRun(), s.HasUnfinishedRun(sched)
-	if busy && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_FORBID {
+	previousRun, isPreviousRunUnfinished := sched.GetLastRun(), s.HasUnfinishedRun(sched)
+	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_FORBID {
 		return fsm.Result{Code: fsm.Full, Detail: "the run before has not ended"}
 	}
-	started := s.submitRun(e, c.GetRun())
-	if started.Code != fsm.OK || started.Repeated {
-		return started
+	submitResult := s.submitRun(e, c.GetRun())
+	if submitResult.Code != fsm.OK || submitResult.Repeated {
+		return submitResult
 	}
-	if busy && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
+	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
 		s.cancelRun(e, &wire.JobCancel{Id: previousRun, Callback: c.GetCallback()})
 	}
-	sched.LastUnixMs, sched.LastRun = c.GetInstantUnixMs(), started.ID[:]
+	sched.LastUnixMs, sched.LastRun = c.GetInstantUnixMs(), submitResult.ID[:]
 	s.saveSchedule(e, sched)
-	run := s.runs[started.ID]
+	run := s.runs[submitResult.ID]
 	run.Schedule, run.InstantUnixMs = sched.GetId(), sched.GetLastUnixMs()
 	s.saveRun(e, run)
 	s.getOrCreateJob(run.GetJob()).Fired++
 	s.saveCounters(e, run.GetJob())
-	return started
+	return submitResult
 }
 
 // recordScheduleSuccess updates the last success of the schedule that started run, if there is one and the
@@ -230,6 +234,7 @@ func (s *State) recordScheduleSuccess(e *fsm.Entry, run *wire.JobRun) {
 	if sched == nil || run.GetState() != wire.JobRunState_JOB_RUN_STATE_SUCCEEDED {
 		return
 	}
+	// SucceededUnixMs is when the last successful run ended, and DoneUnixMs is the time at which it was due.
 	sched.SucceededUnixMs, sched.DoneUnixMs = max(sched.GetSucceededUnixMs(), run.GetEndedUnixMs()),
 		max(sched.GetDoneUnixMs(), run.GetInstantUnixMs())
 	s.saveSchedule(e, sched)

@@ -16,11 +16,11 @@ const (
 	replace = wire.JobConcurrency_JOB_CONCURRENCY_REPLACE
 )
 
-func newSchedules(ids ...int) (all []*wire.JobSchedule) {
+func newSchedules(ids ...int) (schedules []*wire.JobSchedule) {
 	for _, n := range ids {
-		all = append(all, &wire.JobSchedule{Id: testID(n), Job: "daisy", Schedule: []byte(`{}`)})
+		schedules = append(schedules, &wire.JobSchedule{Id: testID(n), Job: "daisy", Schedule: []byte(`{}`)})
 	}
-	return all
+	return schedules
 }
 
 func putChange(ids ...int) *wire.JobChange {
@@ -28,14 +28,15 @@ func putChange(ids ...int) *wire.JobChange {
 }
 
 // putWithKeyChange returns a change that puts schedules with an idempotency key.
-func putWithKeyChange(key byte, callerKind wire.CallerKind, replaces []byte, ids ...int) *wire.JobChange {
-	all := newSchedules(ids...)
-	for _, sched := range all {
-		sched.CallerKind, sched.Key, sched.Replaces = callerKind, []byte{key}, replaces
+func putWithKeyChange(key byte, callerKind wire.CallerKind, replacedID []byte, ids ...int) *wire.JobChange {
+	schedules := newSchedules(ids...)
+	for _, sched := range schedules {
+		sched.CallerKind, sched.Key, sched.Replaces = callerKind, []byte{key}, replacedID
 	}
-	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: all}}}
+	return &wire.JobChange{Change: &wire.JobChange_Put{Put: &wire.JobPut{Schedules: schedules}}}
 }
 
+// configureChange returns a change that sets the schedules that come from the job configuration.
 func configureChange(epoch uint64, ids ...int) *wire.JobChange {
 	return &wire.JobChange{
 		Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{Epoch: epoch, Schedules: newSchedules(ids...)}},
@@ -46,43 +47,46 @@ func dropChange(n int) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Drop{Drop: &wire.JobDrop{Id: testID(n)}}}
 }
 
-// fireChange returns a change in which a schedule starts run n for the given due time.
-func fireChange(schedule, n int, epoch uint64, dueMs int64, concurrency wire.JobConcurrency) *wire.JobChange {
+// fireChange returns a change in which a schedule starts a run for the given due time. epoch is the
+// leadership term of the scaler that sends it.
+func fireChange(
+	scheduleNumber, runNumber int, epoch uint64, dueMs int64, concurrency wire.JobConcurrency,
+) *wire.JobChange {
 	return &wire.JobChange{Change: &wire.JobChange_Fire{Fire: &wire.JobFire{
-		Epoch: epoch, Schedule: testID(schedule), InstantUnixMs: dueMs, Concurrency: concurrency, Run: &wire.JobSubmit{
-			Id: testID(n), Job: "daisy", Request: []byte(`{}`),
+		Epoch: epoch, Schedule: testID(scheduleNumber), InstantUnixMs: dueMs, Concurrency: concurrency, Run: &wire.JobSubmit{
+			Id: testID(runNumber), Job: "daisy", Request: []byte(`{}`),
 		},
 	}}}
 }
 
 func TestEachDueTimeFiresOnce(t *testing.T) {
 	fx := newFixture(t)
-	now := fx.now
+	now := fx.nowMs
 	for _, step := range []struct {
-		name   string
-		change *wire.JobChange
-		want   fsm.Code
-		runs   string // the numbers of queued, active and finished runs afterwards
+		name     string
+		change   *wire.JobChange
+		want     fsm.Code
+		wantRuns string // the numbers of queued, active and finished runs afterwards
 	}{
-		{"put", putChange(1, 2), fsm.OK, "0 0 0"},
+		{"add two schedules", putChange(1, 2), fsm.OK, "0 0 0"},
 		{"a due time before the schedule existed", fireChange(1, 10, 5, now, 0), fsm.Conflict, "0 0 0"},
-		{"the next one", fireChange(1, 10, 5, now+60, 0), fsm.OK, "1 0 0"},
-		{"the same again, by the next leader", fireChange(1, 11, 6, now+60, 0), fsm.Conflict, "1 0 0"},
-		{"one in between", fireChange(1, 11, 6, now+30, 0), fsm.Conflict, "1 0 0"},
+		{"the first due time", fireChange(1, 10, 5, now+60, 0), fsm.OK, "1 0 0"},
+		{"the same due time, from the next leader", fireChange(1, 11, 6, now+60, 0), fsm.Conflict, "1 0 0"},
+		{"an earlier due time", fireChange(1, 11, 6, now+30, 0), fsm.Conflict, "1 0 0"},
 		{"a deposed leader", fireChange(1, 11, 5, now+120, 0), fsm.Stale, "1 0 0"},
 		{"the other schedule has its own due times", fireChange(2, 12, 6, now+60, 0), fsm.OK, "2 0 0"},
-		{"Allow", fireChange(1, 13, 6, now+120, 0), fsm.OK, "3 0 0"},
-		{"Forbid while the run before waits", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "3 0 0"},
-		{"it begins", beginChange(13, 6), fsm.OK, "2 1 0"},
-		{"Forbid while it runs", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "2 1 0"},
-		{"it ends", reportChange(13, 6, succeeded), fsm.OK, "2 0 1"},
+		{"policy Allow lets runs overlap", fireChange(1, 13, 6, now+120, 0), fsm.OK, "3 0 0"},
+		{"policy Forbid while the previous run is queued", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "3 0 0"},
+		{"the previous run begins", beginChange(13, 6), fsm.OK, "2 1 0"},
+		{"policy Forbid while the previous run is active", fireChange(1, 14, 6, now+180, forbid), fsm.Full, "2 1 0"},
+		{"the previous run ends", reportChange(13, 6, succeeded), fsm.OK, "2 0 1"},
 		{"now the same due time runs", fireChange(1, 14, 6, now+180, forbid), fsm.OK, "3 0 1"},
-		{"Replace cancels the queued run", fireChange(1, 15, 6, now+240, replace), fsm.OK, "3 0 2"},
+		{"policy Replace cancels the queued run", fireChange(1, 15, 6, now+240, replace), fsm.OK, "3 0 2"},
 		{"put again changes nothing", putChange(1), fsm.OK, "3 0 2"},
 		{"the last due time is remembered", fireChange(1, 16, 6, now+240, 0), fsm.Conflict, "3 0 2"},
 		{"drop", dropChange(1), fsm.OK, "3 0 2"},
 		{"drop twice", dropChange(1), fsm.NotFound, "3 0 2"},
-		{"a dropped one starts nothing", fireChange(1, 16, 6, now+300, 0), fsm.NotFound, "3 0 2"},
+		{"a dropped schedule starts no run", fireChange(1, 16, 6, now+300, 0), fsm.NotFound, "3 0 2"},
 	} {
 		if got := fx.apply(step.change)[0]; got.Code != step.want {
 			t.Errorf("%s: %+v, want code %v", step.name, got, step.want)
@@ -91,8 +95,8 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 		if j := fx.state().Jobs()["daisy"]; j != nil {
 			runs = fmt.Sprint(len(j.Queued), len(j.Active), len(j.Finished))
 		}
-		if runs != step.runs {
-			t.Errorf("%s: %s runs, want %s", step.name, runs, step.runs)
+		if runs != step.wantRuns {
+			t.Errorf("%s: %s runs, want %s", step.name, runs, step.wantRuns)
 		}
 	}
 }
@@ -100,16 +104,17 @@ func TestEachDueTimeFiresOnce(t *testing.T) {
 func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	fx := newFixture(t)
 	formatSchedules := func() string {
-		var all []string
+		var formatted []string
 		for _, sched := range fx.state().Schedules() {
-			all = append(all, fmt.Sprintf("%d:%d@%d", sched.GetId()[15], sched.GetPlace(), sched.GetLastUnixMs()-1e12))
+			formatted = append(formatted,
+				fmt.Sprintf("%d:%d@%d", sched.GetId()[15], sched.GetPlace(), sched.GetLastUnixMs()-1e12))
 		}
-		return strings.Join(all, " ")
+		return strings.Join(formatted, " ")
 	}
 	fx.apply(putChange(9))
 	fx.apply(configureChange(1, 1, 2))
 	fx.apply(fireChange(2, 20, 1, 1e12+60, 0))
-	fx.now += 100
+	fx.nowMs += 100
 	fx.apply(configureChange(2, 2, 3))
 	if got, want := formatSchedules(), "9:1@0 2:3@60 3:4@100"; got != want {
 		t.Errorf("there are %s, want %s", got, want)
@@ -152,21 +157,21 @@ func sameSchedules(a, b *State) bool {
 func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 	const internal, external = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE
 	fx := newFixture(t)
-	now := fx.now
+	now := fx.nowMs
 	for _, step := range []struct {
 		name   string
 		change *wire.JobChange
 		want   string // each schedule as ID@last due time, followed by O if its caller is external
 	}{
-		{"the first", putWithKeyChange(1, internal, nil, 1), "1@0"},
+		{"first schedule of a key", putWithKeyChange(1, internal, nil, 1), "1@0"},
 		{"another key", putWithKeyChange(2, internal, nil, 2), "1@0 2@100"},
-		{"it fires", fireChange(1, 20, 1, now+60, 0), "1@60 2@100"},
-		{"the same again", putWithKeyChange(1, internal, nil, 1), "1@60 2@100"},
+		{"the first schedule fires", fireChange(1, 20, 1, now+60, 0), "1@60 2@100"},
+		{"putting the same schedule again keeps its last due time", putWithKeyChange(1, internal, nil, 1), "1@60 2@100"},
 		{"a replacement inherits the last due time", putWithKeyChange(1, internal, testID(1), 3), "2@100 3@60"},
 		{"an unrelated schedule does not inherit it", putWithKeyChange(1, internal, nil, 4), "2@100 4@100"},
 		{"nothing is inherited from another key", putWithKeyChange(1, internal, testID(2), 5), "2@100 5@100"},
-		{"several", putWithKeyChange(1, internal, nil, 5, 6, 7), "2@100 5@100 6@100 7@100"},
-		{"fewer", putWithKeyChange(1, internal, nil, 7), "2@100 7@100"},
+		{"several schedules under one key", putWithKeyChange(1, internal, nil, 5, 6, 7), "2@100 5@100 6@100 7@100"},
+		{"omitted schedules are deleted", putWithKeyChange(1, internal, nil, 7), "2@100 7@100"},
 		{"an external caller cannot replace an internal caller's schedule",
 			putWithKeyChange(1, external, nil, 8), "2@100 7@100 8@100O"},
 		{"an external caller can replace an external caller's schedule",
@@ -174,25 +179,25 @@ func TestPutWithKeyReplacesEarlierSchedules(t *testing.T) {
 		{"an external caller puts an existing schedule", putWithKeyChange(1, external, nil, 7), "2@100 7@100"},
 		{"first put by an external caller", putWithKeyChange(3, external, nil, 10), "2@100 7@100 10@100O"},
 		{"then put by an internal caller", putWithKeyChange(3, internal, nil, 10), "2@100 7@100 10@100"},
-		{"it was dropped", dropChange(10), "2@100 7@100"},
+		{"the schedule is dropped", dropChange(10), "2@100 7@100"},
 		{"then the key is free", putWithKeyChange(3, internal, nil, 10), "2@100 7@100 10@100"},
-		{"put before all members supported keys", putChange(11), "2@100 7@100 10@100 11@100"},
+		{"a schedule is put without a key, as by an older release", putChange(11), "2@100 7@100 10@100 11@100"},
 		{"then given a key", putWithKeyChange(4, internal, nil, 11), "2@100 7@100 10@100 11@100"},
-		{"and replaced", putWithKeyChange(4, internal, nil, 12), "2@100 7@100 10@100 12@100"},
+		{"then replaced through that key", putWithKeyChange(4, internal, nil, 12), "2@100 7@100 10@100 12@100"},
 	} {
 		if got := fx.apply(step.change)[0]; got.Code != fsm.OK {
 			t.Errorf("%s: %+v", step.name, got)
 		}
-		fx.now = now + 100
-		var all []string
+		fx.nowMs = now + 100
+		var formatted []string
 		for _, sched := range fx.state().Schedules() {
 			text := fmt.Sprintf("%d@%d", sched.GetId()[15], sched.GetLastUnixMs()-now)
 			if sched.GetCallerKind() == external {
 				text += "O"
 			}
-			all = append(all, text)
+			formatted = append(formatted, text)
 		}
-		if got := strings.Join(all, " "); got != step.want {
+		if got := strings.Join(formatted, " "); got != step.want {
 			t.Errorf("%s: there are %s, want %s", step.name, got, step.want)
 		}
 	}

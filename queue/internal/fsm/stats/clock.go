@@ -5,9 +5,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// RewindClock implements fsm.ClockRewinder. It clamps the stored high-water marks to the new time, so that
-// new reports are counted again. Steps that now lie in the future are kept, and become visible when their
-// time comes.
+// RewindClock implements fsm.ClockRewinder. It clamps stored times that are now in the future to the new
+// time, so that new reports are counted again. Totals of time buckets that now lie in the future are kept,
+// and become visible when their time comes.
 func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	if s.IsEmpty() {
 		return
@@ -15,14 +15,16 @@ func (s *State) RewindClock(e *fsm.Entry, _ int64) {
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
 	defer s.flushDirty(e)
 	now := e.NowUnixMs()
-	for r := range numRanges {
-		s.meta.KeptFrom[r] = min(s.meta.KeptFrom[r], now)
+	for resolution := range numRanges {
+		s.meta.KeptFrom[resolution] = min(s.meta.KeptFrom[resolution], now) // the retention cutoff
 	}
-	if s.meta.Term != nil {
+	if s.meta.Term != nil { // the interval during which the reporting scaler has been the leader
 		clampSpan(s.meta.Term, now)
 	}
 	for _, f := range s.functions {
-		if f.GetLevelSince() <= now { // no span ends later than this
+		// LevelSince is when the replica count last changed, and Watched holds the intervals during which the
+		// function existed.
+		if f.GetLevelSince() <= now { // none of the intervals ends after LevelSince
 			continue
 		}
 		f.LevelSince, s.dirty[f.recordKey()] = now, true

@@ -13,16 +13,17 @@ import (
 func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	fx := newFixture(t)
 	oneCall := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Calls{Calls: &wire.StatsCalls{Calls: 1}}}
+	// A scaler announces that it has become the leader, and then reports a replica count (a Level).
 	termStart := &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: &wire.StatsBeginning{}}}
 	oneReplica := &wire.StatsEntry{Function: "f", What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: 1}}}
-	correctTime := fx.now
-	fx.now += 30 * 24 * hour
+	correctMs := fx.nowMs
+	fx.nowMs += 30 * 24 * hourMs
 	fx.report(1, termStart, oneReplica, oneCall)
 
-	fx.now = correctTime
-	fx.index++
-	_, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{
-		Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctTime}},
+	fx.nowMs = correctMs
+	fx.entryIndex++
+	_, _, ops := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+		Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctMs}},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind {
@@ -37,13 +38,13 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 	if r := fx.report(2, termStart, oneReplica, oneCall); r.Code != fsm.OK {
 		t.Fatalf("a new scaler's report: %+v", r)
 	}
-	fx.now += minute
+	fx.nowMs += minuteMs
 	for r := range numRanges {
-		if total := fx.total("f", r); total.Calls != 1 || total.ReplicaMs != minute {
+		if total := fx.total("f", r); total.Calls != 1 || total.ReplicaMs != minuteMs {
 			t.Errorf("%s: %+v, want one call and one replica for a minute", r, total)
 		}
 	}
-	if watched, awake := fx.observedAndAwakeMs("f"); watched != minute || awake != minute {
-		t.Errorf("watched for %d ms and awake for %d ms, want a minute", watched, awake)
+	if observedMs, awakeMs := fx.observedAndAwakeMs("f"); observedMs != minuteMs || awakeMs != minuteMs {
+		t.Errorf("watched for %d ms and awake for %d ms, want a minute", observedMs, awakeMs)
 	}
 }

@@ -11,8 +11,8 @@ import (
 // Sums are the totals of a period.
 type Sums struct {
 	Calls, Errors, Wakes     uint64
-	ReplicaMs                int64
-	CallSeconds, WakeSeconds float64
+	ReplicaMs                int64   // running time, summed over all replicas
+	CallSeconds, WakeSeconds float64 // total duration of the calls and of the wakes
 }
 
 // Add adds other to s.
@@ -28,66 +28,71 @@ func (s *Sums) Add(other Sums) {
 // HasFunction reports whether any statistics are stored for the named function.
 func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
 
-// SystemUse returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
-func (s *State) SystemUse() *wire.StatsUse { return s.meta.GetOwn() }
+// SystemResourceUsage returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
+func (s *State) SystemUse /*→SystemResourceUsage*/ () *wire.StatsUse { return s.meta.GetOwn() }
 
-// Steps returns a function's totals for each step from r.From(now) on. An empty name sums all functions.
-// since is the time from which data is available.
-func (s *State) Steps(name string, r Range, now int64) (steps []Sums, since int64) {
-	steps, since = make([]Sums, r.stepCount()), now
-	first := r.From(now)
-	from, until := s.observedWindow(r, now)
-	// The time since a function's last level change has not been added to the steps yet. replicaDeltas[i] is
-	// the total replica count of the current levels that began in step i.
+// Steps returns a function's totals for each step (time bucket) of range r, which ends at now. An empty name
+// sums all functions. availableSinceMs is the time from which data is available.
+func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
+	steps, availableSinceMs = make([]Sums, r.stepCount()), now
+	firstStepMs := r.From(now)
+	windowStartMs, windowEndMs := s.observedWindow(r, now)
+	// A function's replica count (its Level) is added to the steps only when it changes, so the time since
+	// the last change (LevelSince) is still missing. replicaDeltas[i] is the sum of the current replica
+	// counts that took effect in step i.
 	replicaDeltas := make([]int64, len(steps))
 	for f := range s.selectFunctions(name) {
-		earliest := now
-		for at, sums := range f.stepsBetween(r, from, now) {
-			earliest = min(earliest, at)
-			steps[(at-first)/r.Step()].Add(Sums{
+		earliestDataMs := now
+		for stepStartMs, sums := range f.stepsBetween(r, windowStartMs, now) {
+			earliestDataMs = min(earliestDataMs, stepStartMs)
+			steps[(stepStartMs-firstStepMs)/r.Step()].Add(Sums{
 				Calls: uint64(sums.Calls), Errors: uint64(sums.Errors), Wakes: uint64(sums.Wakes),
 				ReplicaMs:   int64(sums.ReplicaMs),
 				CallSeconds: float64(sums.CallSeconds), WakeSeconds: float64(sums.WakeSeconds),
 			})
 		}
-		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliest+r.Step() {
-			earliest = f.Watched[0].GetFrom()
+		// Watched holds the intervals during which the function existed.
+		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliestDataMs+r.Step() {
+			earliestDataMs = f.Watched[0].GetFrom()
 		}
-		since = min(since, max(from, earliest))
-		if at, n := max(from, f.GetLevelSince()), int64(f.GetLevel().GetReplicas()); at < until {
-			i := (at - first) / r.Step()
-			replicaDeltas[i] += n
-			steps[i].ReplicaMs -= n * (at % r.Step())
+		availableSinceMs = min(availableSinceMs, max(windowStartMs, earliestDataMs))
+		if sinceMs, replicaCount := max(windowStartMs, f.GetLevelSince()),
+			int64(f.GetLevel().GetReplicas()); sinceMs < windowEndMs {
+			i := (sinceMs - firstStepMs) / r.Step()
+			replicaDeltas[i] += replicaCount
+			steps[i].ReplicaMs -= replicaCount * (sinceMs % r.Step())
 		}
 	}
 	var replicas int64
 	for i := range steps {
 		replicas += replicaDeltas[i]
-		steps[i].ReplicaMs += replicas * min(r.Step(), max(0, until-first-int64(i)*r.Step()))
+		steps[i].ReplicaMs += replicas * min(r.Step(), max(0, windowEndMs-firstStepMs-int64(i)*r.Step()))
 	}
-	return steps, since
+	return steps, availableSinceMs
 }
 
-// SleepSummary holds the figures needed to compute how long a function was scaled to zero. The values that it
+// SleepSummary holds what is needed to compute how long a function was scaled to zero. The values that it
 // points to are immutable.
 type SleepSummary struct {
 	Name string
-	// Watched lists the [start, end] intervals during which the function existed and SlimFaas was running.
-	Watched            [][2]int64
-	AwakeMs, ReplicaMs int64
-	Level              *wire.StatsLevel
-	Use                *wire.StatsUse // nil if unknown
+	// ObservedIntervals lists the [start, end] intervals during which the function existed and SlimFaas was
+	// running.
+	Watched/*→ObservedIntervals*/ [][2]int64
+	AwakeMs, ReplicaMs int64 // time with at least one replica; running time summed over all replicas
+	Level/*→ReplicaState*/ *wire.StatsLevel
+	Use/*→ResourceUsage*/ *wire.StatsUse // CPU and memory of a replica; nil if unknown
 }
 
 // SleepSummaries returns the summary of the named function or, for an empty name, of all existing functions
 // in no particular order.
-func (s *State) SleepSummaries(name string, r Range, now int64) (all []SleepSummary) {
-	from, until := s.observedWindow(r, now)
+func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []SleepSummary) {
+	windowStartMs, windowEndMs := s.observedWindow(r, now)
 	for f := range s.selectFunctions(name) {
 		summary := SleepSummary{Name: f.GetName(), Level: f.GetLevel(), Use: f.GetUse()}
 		for _, span := range f.GetWatched() {
-			if a, b := max(from, span.GetFrom()), min(until, cmp.Or(span.GetTo(), until)); a < b {
-				summary.Watched = append(summary.Watched, [2]int64{a, b})
+			if startMs, endMs := max(windowStartMs, span.GetFrom()), min(windowEndMs,
+				cmp.Or(span.GetTo(), windowEndMs)); startMs < endMs {
+				summary.Watched = append(summary.Watched, [2]int64{startMs, endMs})
 			}
 		}
 		if f.Level == nil || len(summary.Watched) == 0 {
@@ -97,17 +102,19 @@ func (s *State) SleepSummaries(name string, r Range, now int64) (all []SleepSumm
 			summary.AwakeMs += int64(sums.AwakeMs)
 			summary.ReplicaMs += int64(sums.ReplicaMs)
 		}
-		if ms, n := until-max(from, f.GetLevelSince()), int64(f.Level.GetReplicas()); ms > 0 && n > 0 {
-			summary.AwakeMs += ms
-			summary.ReplicaMs += ms * n
+		if elapsedMs, replicaCount := windowEndMs-max(windowStartMs, f.GetLevelSince()),
+			int64(f.Level.GetReplicas()); elapsedMs > 0 && replicaCount > 0 {
+			summary.AwakeMs += elapsedMs
+			summary.ReplicaMs += elapsedMs * replicaCount
 		}
-		all = append(all, summary)
+		summaries = append(summaries, summary)
 	}
-	return all
+	return summaries
 }
 
-// observedWindow returns the part of a range for which replica counts are known.
-func (s *State) observedWindow(r Range, now int64) (from, until int64) {
+// observedWindow returns the part of a range for which replica counts are known: from the retention cutoff
+// (KeptFrom) until now, or until the reporting scaler's term as leader ended.
+func (s *State) observedWindow(r Range, now int64) (startMs, endMs int64) {
 	return max(r.From(now), s.meta.KeptFrom[r]), min(now, cmp.Or(s.meta.GetTerm().GetTo(), now))
 }
 
@@ -128,8 +135,8 @@ func (f *function) stepsBetween(r Range, from, to int64) iter.Seq2[int64, *step]
 	return func(yield func(int64, *step) bool) {
 		for _, p := range f.pages[r] {
 			for i := range p.steps {
-				at := p.number*r.pageDurationMs() + int64(i)*r.Step()
-				if at+r.Step() > from && at <= to && p.steps[i] != (step{}) && !yield(at, &p.steps[i]) {
+				stepStartMs := p.number*r.pageDurationMs() + int64(i)*r.Step()
+				if stepStartMs+r.Step() > from && stepStartMs <= to && p.steps[i] != (step{}) && !yield(stepStartMs, &p.steps[i]) {
 					return
 				}
 			}

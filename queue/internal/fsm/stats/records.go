@@ -17,32 +17,34 @@ import (
 const (
 	tableMeta byte = iota
 	tableFunctions
-	tablePages // pages of Range r are in table tablePages+r
+	tablePages // the pages (groups of time buckets) of Range r are in table tablePages+r
 )
 
 // recordKey is the key of a stored record. Its three fields are encoded in big-endian order.
 type recordKey struct {
-	table    byte
-	id, page uint32
+	table                  byte
+	functionID, pageNumber uint32
 }
 
 const keyBytes = 9
 
 var errMalformedRecord = errors.New("malformed statistics record")
 
-func (f *function) recordKey() recordKey { return recordKey{table: tableFunctions, id: f.id} }
+func (f *function) recordKey() recordKey { return recordKey{table: tableFunctions, functionID: f.id} }
 
 func (f *function) pageKey(r Range, number int64) recordKey {
-	return recordKey{table: tablePages + byte(r), id: f.id, page: uint32(number)}
+	return recordKey{table: tablePages + byte(r), functionID: f.id, pageNumber: uint32(number)}
 }
 
 // flushDirty writes or deletes each record that the current command has changed.
 func (s *State) flushDirty(e *fsm.Entry) {
-	for _, r := range slices.SortedFunc(maps.Keys(s.dirty), func(a, b recordKey) int {
-		return cmp.Or(cmp.Compare(a.table, b.table), cmp.Compare(a.id, b.id), cmp.Compare(a.page, b.page))
+	for _, dirtyKey := range slices.SortedFunc(maps.Keys(s.dirty), func(a, b recordKey) int {
+		return cmp.Or(cmp.Compare(a.table, b.table), cmp.Compare(a.functionID, b.functionID),
+			cmp.Compare(a.pageNumber, b.pageNumber))
 	}) {
-		key := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{r.table}, r.id), r.page)
-		if value, exists := s.encodeRecord(r); exists {
+		key := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{dirtyKey.table}, dirtyKey.functionID),
+			dirtyKey.pageNumber)
+		if value, exists := s.encodeRecord(dirtyKey); exists {
 			e.Put(key, value)
 		} else {
 			e.Delete(key)
@@ -53,21 +55,21 @@ func (s *State) flushDirty(e *fsm.Entry) {
 
 // encodeRecord returns the current value of a record. exists is false if the record is to be deleted.
 // Encoding cannot fail, because all strings were decoded from protobuf and steps have a fixed size.
-func (s *State) encodeRecord(r recordKey) (value []byte, exists bool) {
-	encoding := proto.MarshalOptions{Deterministic: true}
-	f := s.byID[r.id]
+func (s *State) encodeRecord(key recordKey) (value []byte, exists bool) {
+	marshalOptions := proto.MarshalOptions{Deterministic: true}
+	f := s.functionsByID[key.functionID]
 	switch {
-	case r.table == tableMeta:
-		value, _ = encoding.Marshal(s.meta)
+	case key.table == tableMeta:
+		value, _ = marshalOptions.Marshal(s.meta)
 		return value, !s.IsEmpty()
 	case f == nil:
 		return nil, false
-	case r.table == tableFunctions:
-		value, _ = encoding.Marshal(f.StatsFunction)
+	case key.table == tableFunctions:
+		value, _ = marshalOptions.Marshal(f.StatsFunction)
 		return value, true
 	}
-	pageRange := Range(r.table - tablePages)
-	i, exists := f.findPage(pageRange, int64(r.page))
+	pageRange := Range(key.table - tablePages)
+	i, exists := f.findPage(pageRange, int64(key.pageNumber))
 	if exists {
 		value, _ = binary.Append(nil, binary.BigEndian, &f.pages[pageRange][i].steps)
 	}
@@ -81,17 +83,20 @@ func (s *State) Load(key, value []byte) error {
 	}
 	switch id := binary.BigEndian.Uint32(key[1:]); key[0] {
 	case tableMeta:
+		// KeptFrom holds one retention cutoff for each Range.
 		if proto.Unmarshal(value, s.meta) != nil || len(s.meta.GetKeptFrom()) != int(numRanges) {
 			return errMalformedRecord
 		}
 	case tableFunctions:
 		f := &function{StatsFunction: &wire.StatsFunction{}, id: id}
+		// A function that exists (has a Level, its replica count) must have an interval of existence in
+		// Watched.
 		if proto.Unmarshal(value, f.StatsFunction) != nil || f.Level != nil && len(f.Watched) == 0 {
 			return errMalformedRecord
 		}
-		s.functions[f.GetName()], s.byID[id] = f, f
+		s.functions[f.GetName()], s.functionsByID[id] = f, f
 	default:
-		f, r, p := s.byID[id], Range(key[0]-tablePages), &page{number: int64(binary.BigEndian.Uint32(key[5:]))}
+		f, r, p := s.functionsByID[id], Range(key[0]-tablePages), &page{number: int64(binary.BigEndian.Uint32(key[5:]))}
 		if _, err := binary.Decode(value, binary.BigEndian, &p.steps); err != nil || f == nil || r >= numRanges {
 			return errMalformedRecord
 		}

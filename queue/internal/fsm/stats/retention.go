@@ -5,43 +5,48 @@ import (
 	"slices"
 )
 
-// functionBytes is the approximate memory overhead of a function, excluding its pages.
-const functionBytes = 512
+// functionOverheadBytes is the approximate memory used by a function, excluding its pages. A page is a group
+// of consecutive time buckets.
+const functionOverheadBytes = 512
 
-// Bytes returns the approximate memory usage of the statistics.
-func (s *State) Bytes() int64 { return int64(s.pageCount*pageBytes + len(s.functions)*functionBytes) }
+// MemoryBytes returns the approximate memory usage of the statistics.
+func (s *State) MemoryBytes() int64 {
+	return int64(s.pageCount*pageBytes + len(s.functions)*functionOverheadBytes)
+}
 
-// dropExpiredPages drops the pages that are older than their range.
+// dropExpiredPages drops the pages that have fallen out of their Range (the last hour or week).
+// s.meta.KeptFrom holds the time before which each range's pages have already been dropped.
 func (s *State) dropExpiredPages(now int64) {
 	for r := range numRanges {
-		if first := r.From(now) / r.pageDurationMs(); first*r.pageDurationMs() > s.meta.KeptFrom[r] {
-			s.dropPagesBefore(r, first, now)
+		if firstKeptPage := r.From(now) / r.pageDurationMs(); firstKeptPage*r.pageDurationMs() > s.meta.KeptFrom[r] {
+			s.dropPagesBefore(r, firstKeptPage, now)
 		}
 	}
 }
 
 // shrinkToFit drops the oldest pages of all functions until the statistics use at most maxBytes.
 func (s *State) shrinkToFit(maxBytes, now int64) {
-	for s.pageCount > 0 && s.Bytes() > maxBytes {
-		oldest, end := Hour, int64(math.MaxInt64)
+	for s.pageCount > 0 && s.MemoryBytes() > maxBytes {
+		oldestRange, oldestPageEndMs := Hour, int64(math.MaxInt64)
 		for r := range numRanges {
 			for _, f := range s.functions {
-				if pages := f.pages[r]; len(pages) > 0 && (pages[0].number+1)*r.pageDurationMs() < end {
-					oldest, end = r, (pages[0].number+1)*r.pageDurationMs()
+				if pages := f.pages[r]; len(pages) > 0 && (pages[0].number+1)*r.pageDurationMs() < oldestPageEndMs {
+					oldestRange, oldestPageEndMs = r, (pages[0].number+1)*r.pageDurationMs()
 				}
 			}
 		}
-		s.dropPagesBefore(oldest, end/oldest.pageDurationMs(), now)
+		s.dropPagesBefore(oldestRange, oldestPageEndMs/oldestRange.pageDurationMs(), now)
 	}
 }
 
-// dropPagesBefore drops the pages of range r whose number is less than first. It also drops deleted functions
-// that have no data left.
-func (s *State) dropPagesBefore(r Range, first, now int64) {
-	s.meta.KeptFrom[r] = max(s.meta.KeptFrom[r], min(first*r.pageDurationMs(), now))
+// dropPagesBefore drops the pages of range r whose number is less than firstKeptPage. It also drops deleted
+// functions that have no data left.
+func (s *State) dropPagesBefore(r Range, firstKeptPage, now int64) {
+	s.meta.KeptFrom[r] = max(s.meta.KeptFrom[r], min(firstKeptPage*r.pageDurationMs(), now))
 	for _, f := range s.functions {
-		n, _ := f.findPage(r, first)
+		n, _ := f.findPage(r, firstKeptPage)
 		s.dropPages(f, r, n)
+		// A nil Level means that the function was deleted, and LevelSince is then the time of its deletion.
 		if f.Level == nil && f.GetLevelSince() <= s.meta.KeptFrom[Week] && len(f.pages[Hour])+len(f.pages[Week]) == 0 {
 			s.dropFunction(f)
 		}
@@ -60,7 +65,7 @@ func (s *State) dropFunction(f *function) {
 		s.dropPages(f, r, len(f.pages[r]))
 	}
 	delete(s.functions, f.GetName())
-	delete(s.byID, f.id)
+	delete(s.functionsByID, f.id)
 	s.dirty[f.recordKey()] = true
 }
 

@@ -1,10 +1,11 @@
-// Package stats implements the kind (see fsm.Kind) that stores usage statistics: the calls, replicas and
-// wakes of each function, summed over fixed time intervals called steps. Consecutive steps are stored
-// together in a page.
+// Package stats implements the pluggable state machine (see fsm.Kind) that stores usage statistics: the
+// calls, replicas and wakes of each function, summed over fixed time buckets called steps. Every event is
+// counted in two ranges, the last hour and the last week, which have different step lengths. Consecutive
+// steps are stored together in a page.
 //
-// A function's level is its replica count, which holds until the next one is reported. Only the leading
-// scaler may report levels, and its time as leader is called its term. A step during which a function slept
-// is all zeros and takes no space, so nothing is written while the system is idle.
+// A function's replica count (wire.StatsLevel) applies until the next one is reported. Only the leading
+// scaler may report replica counts, and its time as leader is called its term. A step during which a function
+// slept is all zeros and takes no space, so nothing is written while the system is idle.
 package stats
 
 import (
@@ -24,24 +25,25 @@ var Kind = fsm.Kind{Number: 2, Name: "stats", Version: 1, New: func() fsm.KindSt
 const (
 	// maxSenders is the number of senders whose last sequence number is kept to detect duplicate reports.
 	maxSenders = 512
-	// maxSpans is the number of intervals of existence that are kept for a function that is repeatedly
+	// maxExistenceSpans is the number of intervals of existence that are kept for a function that is repeatedly
 	// deleted and recreated.
-	maxSpans = 256
+	maxExistenceSpans = 256
 	// maxHandoverGapMs is the longest gap between two scalers' terms that still counts as observed time.
 	maxHandoverGapMs = 60_000
 	// maxSamples caps the weight of old measurements, so that a mean adapts to a new release of a function.
 	maxSamples = 1000
-	// maxUse bounds bytes and microcores, so that no product with maxSamples overflows.
-	maxUse = 1 << 48
+	// maxResourceUsage bounds memory (in bytes) and CPU (in microcores), so that no product with maxSamples
+	// overflows.
+	maxResourceUsage = 1 << 48
 )
 
 // State holds the statistics of all functions.
 type State struct {
-	meta      *wire.StatsBooks // global metadata: senders, the scaler's term and retention cutoffs
-	functions map[string]*function
-	byID      map[uint32]*function
-	pageCount int
-	dirty     map[recordKey]bool // records changed by the current command
+	meta          *wire.StatsBooks // global metadata: senders, the scaler's term and retention cutoffs
+	functions     map[string]*function
+	functionsByID map[uint32]*function
+	pageCount     int
+	dirty         map[recordKey]bool // records changed by the current command
 }
 
 // function holds the statistics of one function.
@@ -52,9 +54,10 @@ type function struct {
 }
 
 func newState() *State {
-	return &State{meta: newMeta(), functions: map[string]*function{}, byID: map[uint32]*function{}}
+	return &State{meta: newMeta(), functions: map[string]*function{}, functionsByID: map[uint32]*function{}}
 }
 
+// newMeta returns empty global metadata. KeptFrom holds the retention cutoff of each range.
 func newMeta() *wire.StatsBooks { return &wire.StatsBooks{KeptFrom: make([]int64, numRanges)} }
 
 // IsEmpty reports whether the state has no records.
@@ -74,17 +77,18 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	s.dirty = map[recordKey]bool{{table: tableMeta}: true}
 	defer s.flushDirty(e)
 	result := fsm.Result{Code: fsm.OK}
-	if report.GetRoom() <= 0 {
+	maxBytes := report.GetRoom() // the memory limit for all statistics; 0 turns them off
+	if maxBytes <= 0 {
 		s.dropAll()
 		return result
 	}
-	result.Repeated = s.deduplicateReport(&report)
+	result.Repeated = s.checkAndRecordSequence(&report)
 	if !result.Repeated {
 		now := e.NowUnixMs()
 		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {
 			s.applyEntry(report.GetSender(), entry, now-min(max(0, report.GetNowMs()-entry.GetAtMs()), Week.durationMs()))
-			s.shrinkToFit(report.GetRoom(), now)
+			s.shrinkToFit(maxBytes, now)
 		}
 	}
 	if report.GetSender() != s.meta.GetScaler() && HasScalerEntries(&report) {
@@ -98,9 +102,9 @@ func HasScalerEntries(report *wire.StatsReport) bool {
 	return slices.ContainsFunc(report.GetEntries(), func(e *wire.StatsEntry) bool { return e.GetCalls() == nil })
 }
 
-// deduplicateReport reports whether the report has already been applied. If not, it records the report's
+// checkAndRecordSequence reports whether the report has already been applied. If not, it records the report's
 // sequence number.
-func (s *State) deduplicateReport(report *wire.StatsReport) bool {
+func (s *State) checkAndRecordSequence(report *wire.StatsReport) bool {
 	senders := s.meta.GetSenders()
 	i := slices.IndexFunc(senders, func(known *wire.StatsSender) bool { return known.Sender == report.GetSender() })
 	switch {
@@ -116,36 +120,36 @@ func (s *State) deduplicateReport(report *wire.StatsReport) bool {
 }
 
 // applyEntry applies an entry that happened at the given time.
-func (s *State) applyEntry(sender uint64, entry *wire.StatsEntry, at int64) {
+func (s *State) applyEntry(sender uint64, entry *wire.StatsEntry, atMs int64) {
 	name := entry.GetFunction()
 	switch event := entry.GetWhat().(type) {
 	case *wire.StatsEntry_Calls:
 		c := event.Calls
-		s.addToAllRanges(s.getOrCreateFunction(name), at, step{
+		s.addToAllRanges(s.getOrCreateFunction(name), atMs, step{
 			Calls: c.GetCalls(), Errors: c.GetErrors(), CallSeconds: c.GetSeconds(),
 		})
 	case *wire.StatsEntry_WakeSeconds:
-		s.addToAllRanges(s.getOrCreateFunction(name), at, step{Wakes: 1, WakeSeconds: event.WakeSeconds})
-	case *wire.StatsEntry_Begins:
-		s.beginTerm(sender, event.Begins, at)
+		s.addToAllRanges(s.getOrCreateFunction(name), atMs, step{Wakes: 1, WakeSeconds: event.WakeSeconds})
+	case *wire.StatsEntry_Begins: // the sender's term starts
+		s.beginTerm(sender, event.Begins, atMs)
 	}
 	if s.meta.Term == nil || sender != s.meta.GetScaler() {
 		return
 	}
 	switch event := entry.GetWhat().(type) {
-	case *wire.StatsEntry_Level:
-		s.setLevel(s.getOrCreateFunction(name), event.Level, at)
-	case *wire.StatsEntry_Gone:
-		s.setLevel(s.getOrCreateFunction(name), nil, at)
-	case *wire.StatsEntry_Ends:
-		s.meta.Term.To = at
-	case *wire.StatsEntry_Use:
-		if name == "" {
-			s.meta.Own = mergeUse(s.meta.GetOwn(), event.Use)
+	case *wire.StatsEntry_Level: // the replica count has changed
+		s.setReplicaState(s.getOrCreateFunction(name), event.Level, atMs)
+	case *wire.StatsEntry_Gone: // the function was deleted
+		s.setReplicaState(s.getOrCreateFunction(name), nil, atMs)
+	case *wire.StatsEntry_Ends: // the sender's term ends
+		s.meta.Term.To = atMs
+	case *wire.StatsEntry_Use: // CPU and memory usage
+		if name == "" { // the usage of SlimFaas itself
+			s.meta.Own = mergeResourceUsage(s.meta.GetOwn(), event.Use)
 			return
 		}
 		f := s.getOrCreateFunction(name)
-		f.Use, s.dirty[f.recordKey()] = mergeUse(f.GetUse(), event.Use), true
+		f.Use, s.dirty[f.recordKey()] = mergeResourceUsage(f.GetUse(), event.Use), true
 	}
 }
 
@@ -155,68 +159,71 @@ func (s *State) getOrCreateFunction(name string) *function {
 	if f == nil {
 		s.meta.LastId++
 		f = &function{StatsFunction: &wire.StatsFunction{Name: name}, id: s.meta.GetLastId()}
-		s.functions[name], s.byID[f.id], s.dirty[f.recordKey()] = f, f, true
+		s.functions[name], s.functionsByID[f.id], s.dirty[f.recordKey()] = f, f, true
 	}
 	return f
 }
 
 // beginTerm starts the term of a scaler. Time during which SlimFaas was stopped is not counted for any
 // function.
-func (s *State) beginTerm(sender uint64, b *wire.StatsBeginning, at int64) {
-	previous := s.meta.GetTerm()
-	if at < previous.GetFrom() { // a late report from a former leader
+func (s *State) beginTerm(sender uint64, termStart *wire.StatsBeginning, atMs int64) {
+	previousTerm := s.meta.GetTerm()
+	if atMs < previousTerm.GetFrom() { // a late report from a former leader
 		return
 	}
-	nameHashes := slices.Sorted(slices.Values(b.GetFunctions()))
-	stopped := previous.GetTo() != 0 && at-previous.GetTo() > maxHandoverGapMs
+	nameHashes := slices.Sorted(slices.Values(termStart.GetFunctions())) // CRC-32 of each existing name
+	wasStopped := previousTerm.GetTo() != 0 && atMs-previousTerm.GetTo() > maxHandoverGapMs
 	for _, name := range slices.Sorted(maps.Keys(s.functions)) {
-		if stopped {
-			s.setLevel(s.functions[name], nil, previous.GetTo())
+		if wasStopped {
+			s.setReplicaState(s.functions[name], nil, previousTerm.GetTo())
 		} else if _, found := slices.BinarySearch(nameHashes, crc32.ChecksumIEEE([]byte(name))); !found {
-			s.setLevel(s.functions[name], nil, at)
+			s.setReplicaState(s.functions[name], nil, atMs)
 		}
 	}
-	s.meta.Scaler, s.meta.Term = sender, &wire.StatsSpan{From: at}
+	s.meta.Scaler, s.meta.Term = sender, &wire.StatsSpan{From: atMs}
 }
 
-// setLevel adds the replica time of the old level, up to at, to the steps, and then switches to the new
-// level. A nil level means that the function has been deleted.
-func (s *State) setLevel(f *function, level *wire.StatsLevel, at int64) {
-	if proto.Equal(f.GetLevel(), level) {
+// setReplicaState adds the running time of the old replica count, up to atMs, to the steps, and then switches
+// to the new count. A nil replicaState means that the function has been deleted.
+func (s *State) setReplicaState(f *function, replicaState *wire.StatsLevel, atMs int64) {
+	if proto.Equal(f.GetLevel(), replicaState) {
 		return
 	}
-	at = max(at, f.GetLevelSince())
-	s.addReplicaTime(f, f.GetLevelSince(), at, f.GetLevel().GetReplicas())
+	atMs = max(atMs, f.GetLevelSince())
+	s.addReplicaTime(f, f.GetLevelSince(), atMs, f.GetLevel().GetReplicas())
+	// Watched holds the intervals during which the function existed. Open or close one.
 	switch {
 	case f.Level == nil:
-		f.Watched = append(f.Watched, &wire.StatsSpan{From: at})
-		f.Watched = f.Watched[max(0, len(f.Watched)-maxSpans):]
-	case level == nil:
-		f.Watched[len(f.Watched)-1].To = at
+		f.Watched = append(f.Watched, &wire.StatsSpan{From: atMs})
+		f.Watched = f.Watched[max(0, len(f.Watched)-maxExistenceSpans):]
+	case replicaState == nil:
+		f.Watched[len(f.Watched)-1].To = atMs
 	}
-	f.Level, f.LevelSince, s.dirty[f.recordKey()] = level, at, true
+	f.Level, f.LevelSince, s.dirty[f.recordKey()] = replicaState, atMs, true
 }
 
-// mergeUse merges new measurements into the old ones. Figures that come from resource requests are never
-// averaged: if either side has them, added replaces old.
-func mergeUse(old, added *wire.StatsUse) *wire.StatsUse {
-	if old.GetRequested() || added.GetRequested() {
+// mergeResourceUsage merges new measurements of CPU and memory into the old ones. If the Requested flag is
+// set, the values are a replica's resource requests instead of measurements. Those are never averaged: if
+// either side has the flag, measured replaces old.
+func mergeResourceUsage(old, measured *wire.StatsUse) *wire.StatsUse {
+	if old.GetRequested() || measured.GetRequested() {
 		old = nil
 	}
 	return &wire.StatsUse{
-		Bytes:      mergeMean(old.GetBytes(), added.GetBytes()),
-		Microcores: mergeMean(old.GetMicrocores(), added.GetMicrocores()),
-		Requested:  added.GetRequested(), KeepsMemory: added.GetKeepsMemory(),
+		Bytes:      mergeMean(old.GetBytes(), measured.GetBytes()),
+		Microcores: mergeMean(old.GetMicrocores(), measured.GetMicrocores()),
+		Requested:  measured.GetRequested(), KeepsMemory: measured.GetKeepsMemory(),
 	}
 }
 
-// mergeMean returns the weighted mean of old and added. It uses integers, because CPUs differ in how they
+// mergeMean returns the weighted mean of old and measured. It uses integers, because CPUs differ in how they
 // round floating-point products.
-func mergeMean(old, added *wire.StatsMean) *wire.StatsMean {
-	n := min(added.GetSamples(), maxSamples)
-	if n <= 0 {
+func mergeMean(old, measured *wire.StatsMean) *wire.StatsMean {
+	newSamples := min(measured.GetSamples(), maxSamples)
+	if newSamples <= 0 {
 		return old
 	}
-	sum, samples := old.GetValue()*old.GetSamples()+min(max(0, added.GetValue()), maxUse)*n, old.GetSamples()+n
+	sum := old.GetValue()*old.GetSamples() + min(max(0, measured.GetValue()), maxResourceUsage)*newSamples
+	samples := old.GetSamples() + newSamples
 	return &wire.StatsMean{Value: sum / samples, Samples: min(samples, maxSamples)}
 }

@@ -20,40 +20,40 @@ import (
 )
 
 const (
-	minute = 60_000
-	hour   = 60 * minute
+	minuteMs = 60_000
+	hourMs   = 60 * minuteMs
 )
 
 // fixture is a state machine with only the statistics kind, and the records that it has written.
 type fixture struct {
 	*State
-	t             *testing.T
-	machine       *fsm.Machine
-	index         uint64
-	now, maxBytes int64
-	records       map[string][]byte
+	t               *testing.T
+	machine         *fsm.Machine
+	entryIndex      uint64
+	nowMs, maxBytes int64
+	records         map[string][]byte
 }
 
 func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
 	return &fixture{
-		State: fsm.StateOf[*State](m), t: t, machine: m, now: 18e11 + 1234, maxBytes: 1 << 30, records: map[string][]byte{},
+		State: fsm.StateOf[*State](m), t: t, machine: m, nowMs: 18e11 + 1234, maxBytes: 1 << 30, records: map[string][]byte{},
 	}
 }
 
 func (fx *fixture) report(sender uint64, entries ...*wire.StatsEntry) fsm.Result {
-	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.index + 1, Entries: entries})
+	return fx.apply(&wire.StatsReport{Sender: sender, Sequence: fx.entryIndex + 1, Entries: entries})
 }
 
 func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
-	report.Room = fx.maxBytes
+	report.Room = fx.maxBytes // the memory limit for all statistics
 	body, err := proto.Marshal(report)
 	if err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.index++
-	results, _, ops := fx.machine.Apply(fx.index, raftcmd.Batch{
-		NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}},
+	fx.entryIndex++
+	results, _, ops := fx.machine.Apply(fx.entryIndex, raftcmd.Batch{
+		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
@@ -77,7 +77,7 @@ func (fx *fixture) reloadState() *State {
 }
 
 func (fx *fixture) total(name string, r Range) (total Sums) {
-	steps, _ := fx.Steps(name, r, fx.now)
+	steps, _ := fx.Steps(name, r, fx.nowMs)
 	for _, s := range steps {
 		total.Add(s)
 	}
@@ -86,16 +86,18 @@ func (fx *fixture) total(name string, r Range) (total Sums) {
 
 // observedAndAwakeMs returns how long a function was observed in the last week, and for how much of that time
 // it had replicas.
-func (fx *fixture) observedAndAwakeMs(name string) (watched, awake int64) {
-	for _, s := range fx.SleepSummaries(name, Week, fx.now) {
+func (fx *fixture) observedAndAwakeMs(name string) (observedMs, awakeMs int64) {
+	for _, s := range fx.SleepSummaries(name, Week, fx.nowMs) {
 		for _, span := range s.Watched {
-			watched += span[1] - span[0]
+			observedMs += span[1] - span[0]
 		}
-		awake += s.AwakeMs
+		awakeMs += s.AwakeMs
 	}
-	return watched, awake
+	return observedMs, awakeMs
 }
 
+// termStartEntry returns the entry with which a scaler announces that it has become the leader, and which
+// functions exist.
 func termStartEntry(names ...string) *wire.StatsEntry {
 	b := &wire.StatsBeginning{}
 	for _, name := range names {
@@ -104,6 +106,7 @@ func termStartEntry(names ...string) *wire.StatsEntry {
 	return &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: b}}
 }
 
+// termEndEntry returns the entry with which a scaler announces that it has stopped leading.
 func termEndEntry() *wire.StatsEntry {
 	return &wire.StatsEntry{What: &wire.StatsEntry_Ends{Ends: true}}
 }
@@ -112,7 +115,7 @@ func deletionEntry(name string) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Gone{Gone: true}}
 }
 
-func levelEntry(name string, replicas uint32) *wire.StatsEntry {
+func replicaCountEntry(name string, replicas uint32) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: &wire.StatsLevel{Replicas: replicas}}}
 }
 
@@ -121,7 +124,8 @@ func callsEntry(name string, n uint32, seconds float32) *wire.StatsEntry {
 	return &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Calls{Calls: sums}}
 }
 
-// The steps must match a model that keeps every event and recomputes each step from scratch.
+// The totals of each step (time bucket) must match a model that keeps every event and recomputes each step
+// from scratch.
 func TestStepsMatchEventModel(t *testing.T) {
 	testkit.Sequential(t)
 	type event struct{ from, to, replicas, calls int64 }
@@ -130,33 +134,33 @@ func TestStepsMatchEventModel(t *testing.T) {
 		fx.report(1, termStartEntry("f"))
 		var events []event
 		for range 60 {
-			e := event{from: fx.now, replicas: random.Int64N(4), calls: random.Int64N(9)}
-			fx.report(1, levelEntry("f", uint32(e.replicas)))
+			e := event{from: fx.nowMs, replicas: random.Int64N(4), calls: random.Int64N(9)}
+			fx.report(1, replicaCountEntry("f", uint32(e.replicas)))
 			fx.report(2, callsEntry("f", uint32(e.calls), 0))
-			fx.now += 1 + random.Int64N([]int64{5000, minute, 10 * minute, 30 * hour}[random.IntN(4)])
-			e.to = fx.now
+			fx.nowMs += 1 + random.Int64N([]int64{5000, minuteMs, 10 * minuteMs, 30 * hourMs}[random.IntN(4)])
+			e.to = fx.nowMs
 			events = append(events, e)
 		}
 		for r := range numRanges {
 			want := make([]Sums, r.stepCount())
-			var awake int64
+			var awakeMs int64
 			for i := range want {
-				from := r.From(fx.now) + int64(i)*r.Step()
+				from := r.From(fx.nowMs) + int64(i)*r.Step()
 				for _, e := range events {
 					ms := max(0, min(e.to, from+r.Step())-max(e.from, from))
 					want[i].ReplicaMs += e.replicas * ms
-					awake += min(e.replicas, 1) * ms
+					awakeMs += min(e.replicas, 1) * ms
 					if e.from >= from && e.from < from+r.Step() {
 						want[i].Calls += uint64(e.calls)
 					}
 				}
 			}
-			for what, s := range map[string]*State{"running": fx.State, "loaded": fx.reloadState()} {
-				if got, _ := s.Steps("", r, fx.now); !slices.Equal(got, want) {
-					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, what, got, want)
+			for stateName, s := range map[string]*State{"running": fx.State, "loaded": fx.reloadState()} {
+				if got, _ := s.Steps("", r, fx.nowMs); !slices.Equal(got, want) {
+					t.Fatalf("seed %d, %v, %s: steps\n%v, want\n%v", seed, r, stateName, got, want)
 				}
-				if got := s.SleepSummaries("f", r, fx.now)[0].AwakeMs; got != awake {
-					t.Fatalf("seed %d, %v, %s: awake for %d ms, want %d", seed, r, what, got, awake)
+				if got := s.SleepSummaries("f", r, fx.nowMs)[0].AwakeMs; got != awakeMs {
+					t.Fatalf("seed %d, %v, %s: awake for %d ms, want %d", seed, r, stateName, got, awakeMs)
 				}
 			}
 		}
@@ -168,18 +172,19 @@ func TestNodesAgreeAfterRandomReportsAndRestarts(t *testing.T) {
 	for i := range 1500 {
 		name := fmt.Sprint(random.IntN(6))
 		entry := []*wire.StatsEntry{
-			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), levelEntry(name, 0), levelEntry(name, 2),
-			levelEntry(name, math.MaxUint32),
+			termStartEntry(name, "1"), termEndEntry(), deletionEntry(name), replicaCountEntry(name, 0),
+			replicaCountEntry(name, 2),
+			replicaCountEntry(name, math.MaxUint32),
 			callsEntry(name, math.MaxUint32, float32(math.NaN())), callsEntry(name, 1, 0.5), {},
 		}[random.IntN(9)]
-		entry.AtMs = 1000 - random.Int64N(2*minute)
-		sender, pause, maxBytes := random.Uint64N(2), random.Int64N(hour), random.Int64N(60)*pageBytes
+		entry.AtMs = 1000 - random.Int64N(2*minuteMs)
+		sender, gapMs, maxBytes := random.Uint64N(2), random.Int64N(hourMs), random.Int64N(60)*pageBytes
 		for _, fx := range []*fixture{a, b} {
-			fx.now, fx.maxBytes = fx.now+pause, maxBytes
+			fx.nowMs, fx.maxBytes = fx.nowMs+gapMs, maxBytes
 			fx.report(sender, entry)
 		}
 		*b.State = *b.reloadState()
-		if !reflect.DeepEqual(a.records, b.records) || a.Bytes() != b.Bytes() {
+		if !reflect.DeepEqual(a.records, b.records) || a.MemoryBytes() != b.MemoryBytes() {
 			t.Fatalf("the nodes differ after entry %d: %v", i, entry)
 		}
 		if total := a.total("", Hour); total.ReplicaMs < 0 || math.IsNaN(total.CallSeconds) {
@@ -199,29 +204,29 @@ func TestDuplicateReportIsCountedOnce(t *testing.T) {
 
 func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 	for name, c := range map[string]struct {
-		graceful    bool
-		pause, want int64
+		endsGracefully        bool
+		gapMs, wantObservedMs int64
 	}{
-		"graceful handover":                {true, 5000, 2*hour + 5000},
-		"the leader is killed":             {false, 9000, 2*hour + 9000},
-		"all scalers are stopped for days": {true, 60 * hour, 2 * hour},
+		"graceful handover":                {true, 5000, 2*hourMs + 5000},
+		"the leader is killed":             {false, 9000, 2*hourMs + 9000},
+		"all scalers are stopped for days": {true, 60 * hourMs, 2 * hourMs},
 	} {
 		fx := newFixture(t)
-		fx.report(1, termStartEntry("f", "old"), levelEntry("f", 1), levelEntry("old", 1))
-		fx.now += hour
-		if c.graceful {
+		fx.report(1, termStartEntry("f", "old"), replicaCountEntry("f", 1), replicaCountEntry("old", 1))
+		fx.nowMs += hourMs
+		if c.endsGracefully {
 			fx.report(1, termEndEntry())
 		}
-		fx.now += c.pause
-		fx.report(2, termStartEntry("f"), levelEntry("f", 1))
-		late := termStartEntry()
-		late.AtMs = -1000
-		if result := fx.report(1, late, levelEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
+		fx.nowMs += c.gapMs
+		fx.report(2, termStartEntry("f"), replicaCountEntry("f", 1))
+		lateTermStart := termStartEntry()
+		lateTermStart.AtMs = -1000
+		if result := fx.report(1, lateTermStart, replicaCountEntry("f", 0), termEndEntry()); result.Code != fsm.Stale {
 			t.Errorf("%s: the previous scaler's report has the result %+v", name, result)
 		}
-		fx.now += hour
-		if watched, awake := fx.observedAndAwakeMs(""); watched != c.want || awake != c.want {
-			t.Errorf("%s: watched for %d ms and awake for %d, want %d", name, watched, awake, c.want)
+		fx.nowMs += hourMs
+		if observedMs, awakeMs := fx.observedAndAwakeMs(""); observedMs != c.wantObservedMs || awakeMs != c.wantObservedMs {
+			t.Errorf("%s: watched for %d ms and awake for %d, want %d", name, observedMs, awakeMs, c.wantObservedMs)
 		}
 	}
 }
@@ -229,15 +234,15 @@ func TestObservedTimeAcrossScalerChanges(t *testing.T) {
 func TestDeletedFunctionIsNotObservedAndExpires(t *testing.T) {
 	fx := newFixture(t)
 	fx.report(1, termStartEntry())
-	for _, entry := range []*wire.StatsEntry{levelEntry("f", 1), deletionEntry("f"), levelEntry("f", 0)} {
+	for _, entry := range []*wire.StatsEntry{replicaCountEntry("f", 1), deletionEntry("f"), replicaCountEntry("f", 0)} {
 		fx.report(1, entry)
-		fx.now += hour
+		fx.nowMs += hourMs
 	}
-	if watched, awake := fx.observedAndAwakeMs("f"); watched != 2*hour || awake != hour {
-		t.Errorf("watched for %d ms and awake for %d", watched, awake)
+	if observedMs, awakeMs := fx.observedAndAwakeMs("f"); observedMs != 2*hourMs || awakeMs != hourMs {
+		t.Errorf("watched for %d ms and awake for %d", observedMs, awakeMs)
 	}
 	fx.report(1, deletionEntry("f"))
-	fx.now += 8 * 24 * hour
+	fx.nowMs += 8 * 24 * hourMs
 	fx.report(1, termEndEntry())
 	if fx.HasFunction("f") || len(fx.records) != 1 {
 		t.Errorf("%d records are left", len(fx.records))
@@ -251,27 +256,27 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 	for day := range uint32(4) {
 		var entries []*wire.StatsEntry
 		for i := range 100 {
-			entries = append(entries, levelEntry(fmt.Sprintf("%063d", i), 1+day))
+			entries = append(entries, replicaCountEntry(fmt.Sprintf("%063d", i), 1+day))
 		}
-		fx.now += 4*24*hour + minute
+		fx.nowMs += 4*24*hourMs + minuteMs
 		fx.report(1, entries...)
 	}
-	stored := 0
+	storedBytes := 0
 	for key, value := range fx.records {
-		stored += len(key) + len(value)
+		storedBytes += len(key) + len(value)
 	}
-	heap := func() int {
+	heapBytes := func() int {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
-	before := heap()
+	heapBefore := heapBytes()
 	s := fx.reloadState()
-	memory := heap() - before
-	t.Logf("%d bytes of records, %d of memory", stored, memory)
-	if stored < 100*1368*28 || max(stored, memory) > 4<<20 || s.Bytes() != fx.Bytes() {
+	memoryBytes := heapBytes() - heapBefore
+	t.Logf("%d bytes of records, %d of memory", storedBytes, memoryBytes)
+	if storedBytes < 100*1368*28 || max(storedBytes, memoryBytes) > 4<<20 || s.MemoryBytes() != fx.MemoryBytes() {
 		t.Errorf("want all steps, in at most %d bytes", 4<<20)
 	}
 	runtime.KeepAlive(fx)
@@ -279,13 +284,13 @@ func TestHundredBusyFunctionsFitInFourMiB(t *testing.T) {
 
 func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 	fx := newFixture(t)
-	fx.report(1, termStartEntry(), levelEntry("f", 1))
-	fx.now, fx.maxBytes = fx.now+100*hour, 30*pageBytes
-	fx.report(1, levelEntry("f", 2), callsEntry("f", 5, 1))
-	watched, awake := fx.observedAndAwakeMs("f")
-	if fx.Bytes() > fx.maxBytes || watched < 20*hour || watched > 30*hour || awake != watched ||
+	fx.report(1, termStartEntry(), replicaCountEntry("f", 1))
+	fx.nowMs, fx.maxBytes = fx.nowMs+100*hourMs, 30*pageBytes
+	fx.report(1, replicaCountEntry("f", 2), callsEntry("f", 5, 1))
+	observedMs, awakeMs := fx.observedAndAwakeMs("f")
+	if fx.MemoryBytes() > fx.maxBytes || observedMs < 20*hourMs || observedMs > 30*hourMs || awakeMs != observedMs ||
 		fx.total("f", Hour).Calls != 5 {
-		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", fx.Bytes(), watched, awake, fx.total("f", Hour))
+		t.Errorf("%d bytes, watched for %d ms, awake for %d, %+v", fx.MemoryBytes(), observedMs, awakeMs, fx.total("f", Hour))
 	}
 	fx.maxBytes = 0
 	fx.report(1)
@@ -295,15 +300,16 @@ func TestOldestStepsAreDroppedAtSizeLimit(t *testing.T) {
 }
 
 func TestMeasurementsAreAveragedAndRequestsReplaced(t *testing.T) {
-	use := func(bytes, samples int64, requested bool) *wire.StatsUse {
-		return &wire.StatsUse{Bytes: &wire.StatsMean{Value: bytes, Samples: samples}, Requested: requested}
+	usage := func(bytes, samples int64, fromResourceRequests bool) *wire.StatsUse {
+		return &wire.StatsUse{Bytes: &wire.StatsMean{Value: bytes, Samples: samples}, Requested: fromResourceRequests}
 	}
+	// Each case holds the old usage, the new measurement and the expected result.
 	for _, c := range [][3]*wire.StatsUse{
-		{use(100, 3, false), use(200, 1, false), use(125, 4, false)},
-		{use(100, 3, true), use(200, 1, true), use(200, 1, true)},
-		{use(100, maxSamples, false), use(300, math.MaxInt64, false), use(200, maxSamples, false)},
+		{usage(100, 3, false), usage(200, 1, false), usage(125, 4, false)},
+		{usage(100, 3, true), usage(200, 1, true), usage(200, 1, true)},
+		{usage(100, maxSamples, false), usage(300, math.MaxInt64, false), usage(200, maxSamples, false)},
 	} {
-		if got := mergeUse(c[0], c[1]); !proto.Equal(got, c[2]) {
+		if got := mergeResourceUsage(c[0], c[1]); !proto.Equal(got, c[2]) {
 			t.Errorf("%v and %v make %v", c[0], c[1], got)
 		}
 	}

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Range is a period of recent history, with its own step length.
+// Range is a period of recent history. It is divided into time buckets called steps, whose length depends on
+// the range.
 type Range uint8
 
 // The available ranges: the last hour and the last week.
@@ -19,20 +20,22 @@ const (
 // String returns "hour" or "week".
 func (r Range) String() string { return [numRanges]string{"hour", "week"}[r] }
 
-// Step returns the length of one step in milliseconds.
-func (r Range) Step() int64 { return [numRanges]int64{10_000, 600_000}[r] }
+// StepMs returns the length of one step in milliseconds.
+func (r Range) Step /*→StepMs*/ () int64 { return [numRanges]int64{10_000, 600_000}[r] }
 
 func (r Range) stepCount() int64      { return [numRanges]int64{360, 1008}[r] }
 func (r Range) durationMs() int64     { return r.stepCount() * r.Step() }
-func (r Range) pageDurationMs() int64 { return pageSteps * r.Step() }
+func (r Range) pageDurationMs() int64 { return stepsPerPage * r.Step() }
 
-// From returns the start time of the range's first step, given that its last step contains now.
-func (r Range) From(now int64) int64 { return (now/r.Step() - r.stepCount() + 1) * r.Step() }
+// StartMs returns the start time of the range's first step, given that its last step contains now.
+func (r Range) From /*→StartMs*/ (now int64) int64 {
+	return (now/r.Step() - r.stepCount() + 1) * r.Step()
+}
 
 // step holds the totals of one time interval. The fields are stored in this order, four bytes each.
 type step struct {
 	Calls, Errors, Wakes     uint32
-	ReplicaMs, AwakeMs       uint32
+	ReplicaMs, AwakeMs       uint32 // running time summed over all replicas; time with at least one replica
 	CallSeconds, WakeSeconds float32
 }
 
@@ -52,52 +55,55 @@ func (s *step) add(other step) {
 	}
 }
 
-// A page holds pageSteps steps, takes pageBytes of memory, and is stored as one record.
+// A page holds stepsPerPage consecutive steps, takes pageBytes of memory, and is stored as one record.
 const (
-	pageSteps = 18
-	pageBytes = 512
+	stepsPerPage = 18
+	pageBytes    = 512
 )
 
 type page struct {
 	number int64 // counted from the Unix epoch
-	steps  [pageSteps]step
+	steps  [stepsPerPage]step
 }
 
 // findPage returns the index of a page among the function's pages.
-func (f *function) findPage(r Range, number int64) (i int, found bool) {
-	return slices.BinarySearchFunc(f.pages[r], number, func(p *page, n int64) int { return cmp.Compare(p.number, n) })
+func (f *function) findPage(r Range, pageNumber int64) (i int, found bool) {
+	return slices.BinarySearchFunc(f.pages[r], pageNumber, func(p *page, n int64) int { return cmp.Compare(p.number, n) })
 }
 
-// addToAllRanges adds sums to the step that contains the time at, in each range.
-func (s *State) addToAllRanges(f *function, at int64, sums step) {
+// addToAllRanges adds sums to the step that contains atMs, in each range whose retention cutoff (KeptFrom) is
+// not later than atMs.
+func (s *State) addToAllRanges(f *function, atMs int64, sums step) {
 	for r := range numRanges {
-		if at >= s.meta.KeptFrom[r] {
-			s.addToStep(f, r, at, sums)
+		if atMs >= s.meta.KeptFrom[r] {
+			s.addToStep(f, r, atMs, sums)
 		}
 	}
 }
 
-// addReplicaTime accounts for the given number of replicas in each step between from and to.
-func (s *State) addReplicaTime(f *function, from, to int64, replicas uint32) {
+// addReplicaTime accounts for the given number of replicas in each step between startMs and endMs.
+func (s *State) addReplicaTime(f *function, startMs, endMs int64, replicas uint32) {
 	if replicas == 0 {
 		return
 	}
 	for r := range numRanges {
-		for at := max(from, s.meta.KeptFrom[r]); at < to; {
-			ms := min(to-at, r.Step()-at%r.Step())
-			s.addToStep(f, r, at, step{AwakeMs: uint32(ms), ReplicaMs: uint32(min(ms*int64(replicas), math.MaxUint32))})
-			at += ms
+		for atMs := max(startMs, s.meta.KeptFrom[r]); atMs < endMs; {
+			durationMs := min(endMs-atMs, r.Step()-atMs%r.Step())
+			s.addToStep(f, r, atMs, step{
+				AwakeMs: uint32(durationMs), ReplicaMs: uint32(min(durationMs*int64(replicas), math.MaxUint32)),
+			})
+			atMs += durationMs
 		}
 	}
 }
 
-func (s *State) addToStep(f *function, r Range, at int64, sums step) {
-	number := at / r.pageDurationMs()
-	i, found := f.findPage(r, number)
+func (s *State) addToStep(f *function, r Range, atMs int64, sums step) {
+	pageNumber := atMs / r.pageDurationMs()
+	i, found := f.findPage(r, pageNumber)
 	if !found {
-		f.pages[r] = slices.Insert(f.pages[r], i, &page{number: number})
+		f.pages[r] = slices.Insert(f.pages[r], i, &page{number: pageNumber})
 		s.pageCount++
 	}
-	f.pages[r][i].steps[at/r.Step()%pageSteps].add(sums)
-	s.dirty[f.pageKey(r, number)] = true
+	f.pages[r][i].steps[atMs/r.Step()%stepsPerPage].add(sums)
+	s.dirty[f.pageKey(r, pageNumber)] = true
 }

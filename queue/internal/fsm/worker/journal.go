@@ -7,32 +7,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxJournal is the number of changes after which the older half of the journal is dropped.
-const maxJournal = 8192
+// maxJournalEntries is the number of changes after which the older half of the journal is dropped.
+const maxJournalEntries = 8192
 
 // journal lists the functions that recent commands changed, so that scalers need not read all functions after each
 // registration. It is a cache in memory: no command reads it, and it may differ from node to node.
 type journal struct {
-	revision uint64 // before the current command
+	revision uint64 // the state's revision before the current command
 	entries  []journalEntry
 }
 
 type journalEntry struct {
-	revision uint64 // before the command that changed the function
+	revision uint64 // the state's revision before the command that changed the function
 	function string
 }
 
 // beginCommand starts a command that is applied at the given revision.
 func (j *journal) beginCommand(revision uint64) {
 	j.revision = revision
-	if len(j.entries) < maxJournal {
+	if len(j.entries) < maxJournalEntries {
 		return
 	}
-	cut := len(j.entries) / 2
-	for cut < len(j.entries) && j.entries[cut].revision == j.entries[cut-1].revision {
-		cut++ // keep or drop the entries of one command together
+	dropCount := len(j.entries) / 2
+	for dropCount < len(j.entries) && j.entries[dropCount].revision == j.entries[dropCount-1].revision {
+		dropCount++ // keep or drop the entries of one command together
 	}
-	j.entries = slices.Delete(j.entries, 0, cut)
+	j.entries = slices.Delete(j.entries, 0, dropCount)
 }
 
 // add records that the current command changes a function or its workers.
@@ -43,48 +43,49 @@ func (j *journal) add(function string) {
 // changedSince returns the functions that changed after the given revision, or nil if the journal does not
 // reach back to it.
 func (j *journal) changedSince(revision uint64) map[string]bool {
-	changed, found := map[string]bool{}, false
+	changedFunctions, reachedRevision := map[string]bool{}, false
 	for _, entry := range slices.Backward(j.entries) {
-		if found && entry.revision != revision {
+		if reachedRevision && entry.revision != revision {
 			break
 		}
-		changed[entry.function], found = true, entry.revision == revision
+		changedFunctions[entry.function], reachedRevision = true, entry.revision == revision
 	}
-	if !found {
+	if !reachedRevision {
 		return nil
 	}
-	return changed
+	return changedFunctions
 }
 
 // revision identifies the content of all records. It is the same on every node.
 func (s *State) revision() uint64 { return s.hashSum + 1 }
 
-// Changes returns what has changed since knownRevision, or all records if that revision is too old. Unlike
-// List, it includes expired functions, which the scaler drops itself.
+// Changes returns the functions and workers that have changed since knownRevision, with Partial set, or all
+// records if that revision is too old. Unlike List, it includes functions whose retention after their last
+// worker has expired, because the scaler drops those itself.
 func (s *State) Changes(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
-	list := &wire.WatchWorkersResponse{Revision: s.revision(), NowUnixMs: nowUnixMs, Partial: true}
+	response := &wire.WatchWorkersResponse{Revision: s.revision(), NowUnixMs: nowUnixMs, Partial: true}
 	if knownRevision == s.revision() {
-		return list
+		return response
 	}
-	changed := s.journal.changedSince(knownRevision)
-	if changed == nil {
-		list.Partial, list.Workers = false, slices.Collect(maps.Values(s.workers))
+	changedFunctions := s.journal.changedSince(knownRevision)
+	if changedFunctions == nil {
+		response.Partial, response.Workers = false, slices.Collect(maps.Values(s.workers))
 		for _, f := range s.functions {
-			list.Functions = append(list.Functions, f.record)
+			response.Functions = append(response.Functions, f.record)
 		}
-		return list
+		return response
 	}
-	for name := range changed {
+	for name := range changedFunctions {
 		if f := s.functions[name]; f != nil {
-			list.Functions = append(list.Functions, f.record)
+			response.Functions = append(response.Functions, f.record)
 		} else {
-			list.Removed = append(list.Removed, name)
+			response.Removed = append(response.Removed, name)
 		}
 	}
 	for _, w := range s.workers {
-		if changed[w.GetFunction()] {
-			list.Workers = append(list.Workers, w)
+		if changedFunctions[w.GetFunction()] {
+			response.Workers = append(response.Workers, w)
 		}
 	}
-	return list
+	return response
 }

@@ -20,10 +20,10 @@ func joinCommand(id string, record *wire.WorkerFunction) *wire.WorkerCommand {
 	}
 }
 
-// joinAndLeave advances the clock, and then registers and unregisters a worker, which leaves the function's
-// name unused.
+// joinAndLeave advances the clock, and then registers and unregisters a worker. The function's record remains
+// without workers, which is what "unused name" means.
 func (fx *fixture) joinAndLeave(record *wire.WorkerFunction) {
-	fx.now++
+	fx.nowMs++
 	fx.applyWorkerCommand(joinCommand("visitor", record))
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"visitor"}})
 }
@@ -38,11 +38,11 @@ func TestNameWithDeadLettersDoesNotExpire(t *testing.T) {
 	fx := newFixture(t)
 	fx.joinAndLeave(&wire.WorkerFunction{Name: "f"})
 	fx.storeDeadLetter(raftcmd.ID{1}, "f")
-	if names := ExpiredNames(fx.machine, fx.now+retentionMs); names != nil {
+	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); names != nil {
 		t.Errorf("expired with a dead letter: %v", names)
 	}
 	fx.apply(raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{Function: "f", ID: raftcmd.ID{1}}})
-	if names := ExpiredNames(fx.machine, fx.now+retentionMs); len(names) != 1 {
+	if names := ExpiredNames(fx.machine, fx.nowMs+retentionMs); len(names) != 1 {
 		t.Errorf("expired after the purge: %v", names)
 	}
 }
@@ -53,9 +53,9 @@ func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
 	for id, name := range map[string]string{"1": "connected", "2": "connected", "3": "other"} {
 		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
-	claims := map[string]bool{"departed": true, "connected": true, "unknown": true}
-	fx.applyWorkerCommand(fx.ReleaseNamesCommand(claims))
-	if fx.ReleaseNamesCommand(claims) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
+	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
+	fx.applyWorkerCommand(fx.ReleaseNamesCommand(workloadNames))
+	if fx.ReleaseNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
 		t.Errorf("left: %v and %v", fx.functions, fx.workers)
 	}
 }
@@ -68,23 +68,23 @@ func TestEvictionsPickOldestNamesWithoutCallsPerOwner(t *testing.T) {
 		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Holder: "key:a"})
 	}
 	for _, name := range []string{"large-1", "large-2"} {
-		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*bytesPerName)})
+		fx.joinAndLeave(&wire.WorkerFunction{Name: name, Namespace: "team", Specification: make([]byte, 3*quotaBytesPerName)})
 	}
 	fx.apply(raftcmd.Accept{ID: raftcmd.ID{1}, Function: "waiting"})
 	fx.storeDeadLetter(raftcmd.ID{2}, "dead")
 	for _, c := range []struct {
-		maxNames  int
-		evict     []string
-		overQuota bool
+		maxNames      int
+		wantEvicted   []string
+		wantOverQuota bool
 	}{
 		{0, nil, false},
 		{3, []string{"old", "older-than-new", "large-1"}, false},
 		{1, []string{"old", "older-than-new", "new", "large-1"}, true},
 	} {
 		evict, overQuota := Evictions(fx.machine, c.maxNames)
-		if !slices.Equal(evict, c.evict) || overQuota["key:a"] != c.overQuota || overQuota["key:b"] ||
+		if !slices.Equal(evict, c.wantEvicted) || overQuota["key:a"] != c.wantOverQuota || overQuota["key:b"] ||
 			overQuota["namespace:team"] {
-			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.evict, c.overQuota)
+			t.Errorf("cap %d: evict %v, full %v; want %v, %v", c.maxNames, evict, overQuota, c.wantEvicted, c.wantOverQuota)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func TestEvictionsFreeSpaceAtTotalSizeLimit(t *testing.T) {
 		t.Fatalf("join into a full queue: %+v", result)
 	}
 	evict, _ := Evictions(fx.machine, 1000)
-	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: evict})
+	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: evict}) // deletes the functions
 	if result := fx.applyWorkerCommand(join); result.Code != fsm.OK || !slices.Equal(evict, []string{"0"}) {
 		t.Errorf("after evicting %v: %+v", evict, result)
 	}
@@ -112,44 +112,44 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 	random, fx := rand.New(rand.NewPCG(1, 2)), newFixture(t)
 	functions, workers := map[string]*wire.WorkerFunction{}, map[string]*wire.Worker{}
 	var knownRevision uint64
-	partial, complete := 0, 0
+	partialCount, completeCount := 0, 0
 	for round := range 300 {
-		commands := random.IntN(5)
+		commandCount := random.IntN(5)
 		if round == 100 {
-			commands = 3 * maxJournal
+			commandCount = 3 * maxJournalEntries
 		}
-		for range commands {
-			fx.now++
+		for range commandCount {
+			fx.nowMs++
 			id := random.IntN(12)
 			c := joinCommand(fmt.Sprint(id), &wire.WorkerFunction{Name: fmt.Sprint("f", id/2)})
 			if random.IntN(2) == 0 {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
 			fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
-				NowUnixMs: fx.now, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)}},
+				NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}
-		list := fx.Changes(fx.now, knownRevision)
-		knownRevision = list.GetRevision()
-		if list.GetPartial() {
-			partial++
+		changes := fx.Changes(fx.nowMs, knownRevision)
+		knownRevision = changes.GetRevision()
+		if changes.GetPartial() {
+			partialCount++
 		} else {
-			complete++
+			completeCount++
 			clear(functions)
 		}
-		for _, name := range list.GetRemoved() {
+		for _, name := range changes.GetRemoved() {
 			delete(functions, name)
 		}
 		maps.DeleteFunc(workers, func(_ string, worker *wire.Worker) bool {
 			return functions[worker.GetFunction()] == nil ||
-				slices.ContainsFunc(list.GetFunctions(), func(f *wire.WorkerFunction) bool {
+				slices.ContainsFunc(changes.GetFunctions(), func(f *wire.WorkerFunction) bool {
 					return f.GetName() == worker.GetFunction()
 				})
 		})
-		for _, f := range list.GetFunctions() {
+		for _, f := range changes.GetFunctions() {
 			functions[f.GetName()] = f
 		}
-		for _, worker := range list.GetWorkers() {
+		for _, worker := range changes.GetWorkers() {
 			workers[worker.GetId()] = worker
 		}
 		if !maps.EqualFunc(functions, fx.functions, func(a *wire.WorkerFunction, b *function) bool {
@@ -160,7 +160,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 				round, functions, workers, fx.functions, fx.workers)
 		}
 	}
-	if complete != 2 || len(fx.journal.entries) > maxJournal+2 {
-		t.Errorf("%d complete and %d partial lists, %d journal entries", complete, partial, len(fx.journal.entries))
+	if completeCount != 2 || len(fx.journal.entries) > maxJournalEntries+2 {
+		t.Errorf("%d complete and %d partial lists, %d journal entries", completeCount, partialCount, len(fx.journal.entries))
 	}
 }

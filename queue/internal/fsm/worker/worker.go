@@ -1,7 +1,7 @@
-// Package worker implements the kind (see fsm.Kind) that tracks workers: which workers are registered at
-// which edge, and the functions that they serve. A worker is a process that connects to an edge to receive
-// calls, instead of being started by an orchestrator. A function's record outlives its last worker, so that
-// its stored calls are kept.
+// Package worker implements the pluggable state machine (see fsm.Kind) that tracks workers: which workers are
+// registered at which edge, and the functions that they serve. A worker is a process that connects to an edge
+// to receive calls, instead of being started by an orchestrator. A function's record outlives its last
+// worker, so that its stored calls are kept.
 package worker
 
 import (
@@ -50,28 +50,31 @@ type State struct {
 }
 
 type function struct {
-	record  *wire.WorkerFunction
-	workers int
+	record      *wire.WorkerFunction
+	workerCount int
 }
 
-// Apply implements fsm.KindState. The result of a join has a wire.WorkerVerdict in Count.
+// Apply implements fsm.KindState. If the command registers a worker, the result's Count holds a
+// wire.WorkerVerdict, which says whether the worker was registered or why it was refused.
 func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	var c wire.WorkerCommand
 	if err := proto.Unmarshal(body, &c); err != nil {
 		return fsm.Result{Code: fsm.Invalid, Detail: "the command cannot be read"}
 	}
-	before := s.hashSum
+	oldHashSum := s.hashSum
 	s.journal.beginCommand(s.revision())
 	defer func() {
-		if s.hashSum != before {
+		if s.hashSum != oldHashSum {
 			e.Notify(Changed{})
 		}
 	}()
-	for _, id := range slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves()) {
-		s.unregisterWorker(e, id, c.GetKeepMs())
+	workersToRemove := slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves())
+	functionRetentionMs, functionsToDelete := c.GetKeepMs(), c.GetForget()
+	for _, id := range workersToRemove {
+		s.unregisterWorker(e, id, functionRetentionMs)
 	}
-	for _, name := range c.GetForget() {
-		if f := s.functions[name]; f != nil && f.workers == 0 {
+	for _, name := range functionsToDelete {
+		if f := s.functions[name]; f != nil && f.workerCount == 0 {
 			s.functionBytes -= s.deleteRecord(e, functionKeyPrefix+name, f.record)
 			delete(s.functions, name)
 			s.journal.add(name)
@@ -104,29 +107,30 @@ func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 //nolint:gosec // the value is not negative
 func verdictResult(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
 
-func (s *State) registerWorker(e *fsm.Entry, j *wire.WorkerJoin) fsm.Result {
-	w, wanted := j.GetWorker(), j.GetFunction()
+func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {
+	w, requestedFunction := join.GetWorker(), join.GetFunction()
 	existing := s.workers[w.GetId()]
-	if w.GetId() == "" || wanted.GetName() == "" || w.GetFunction() != wanted.GetName() ||
+	if w.GetId() == "" || requestedFunction.GetName() == "" || w.GetFunction() != requestedFunction.GetName() ||
 		existing != nil && existing.GetFunction() != w.GetFunction() {
 		return fsm.Result{Code: fsm.Invalid, Detail: "a worker needs an id and one function"}
 	}
-	f := s.functions[wanted.GetName()]
-	served := f != nil && f.workers > 0
+	f := s.functions[requestedFunction.GetName()]
+	hasWorkers := f != nil && f.workerCount > 0
+	hasUnfinishedCalls := join.GetCallsWait()
 	switch {
-	case f != nil && f.record.GetNamespace() != wanted.GetNamespace() && (served || j.GetCallsWait()):
-		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE)
-	case served && !bytes.Equal(f.record.GetFingerprint(), wanted.GetFingerprint()):
-		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION)
+	case f != nil && f.record.GetNamespace() != requestedFunction.GetNamespace() && (hasWorkers || hasUnfinishedCalls):
+		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_NAMESPACE) // another namespace owns the name
+	case hasWorkers && !bytes.Equal(f.record.GetFingerprint(), requestedFunction.GetFingerprint()):
+		return verdictResult(wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION) // differs from the other workers
 	case existing == nil && len(s.workers) >= maxWorkers, f == nil && s.functionBytes >= maxFunctionBytes:
 		return fsm.Result{Code: fsm.Full, Detail: "the queue holds as many workers, or functions of workers, as it can"}
 	}
-	if !served {
-		wanted.UntilUnixMs = 0
-		f = s.putFunction(e, wanted)
+	if !hasWorkers {
+		requestedFunction.UntilUnixMs = 0 // the record does not expire while it has workers
+		f = s.putFunction(e, requestedFunction)
 	}
 	if existing == nil {
-		f.workers++
+		f.workerCount++
 	} else {
 		s.hashSum -= hashRecord(encodeRecord(existing))
 	}
@@ -145,9 +149,10 @@ func (s *State) unregisterWorker(e *fsm.Entry, id string, retentionMs int64) {
 	delete(s.workers, id)
 	s.journal.add(w.GetFunction())
 	f := s.functions[w.GetFunction()]
-	f.workers--
-	if f.workers == 0 {
+	f.workerCount--
+	if f.workerCount == 0 {
 		updated := proto.CloneOf(f.record)
+		// Start the retention period, and remember the last worker's maximum message size.
 		updated.UntilUnixMs, updated.MaxMessage = max(1, e.NowUnixMs()+retentionMs), w.GetMaxMessage()
 		s.putFunction(e, updated)
 	}
@@ -159,9 +164,9 @@ func (s *State) putFunction(e *fsm.Entry, record *wire.WorkerFunction) *function
 		f = &function{}
 		s.functions[record.GetName()] = f
 	} else {
-		old := encodeRecord(f.record)
-		s.hashSum -= hashRecord(old)
-		s.functionBytes -= len(old)
+		oldRecord := encodeRecord(f.record)
+		s.hashSum -= hashRecord(oldRecord)
+		s.functionBytes -= len(oldRecord)
 	}
 	f.record = record
 	s.functionBytes += s.putRecord(e, functionKeyPrefix+record.GetName(), record)
@@ -213,7 +218,7 @@ func (s *State) Load(key, value []byte) error {
 	if f == nil {
 		return errors.New("worker record refers to an unknown function")
 	}
-	f.workers++
+	f.workerCount++
 	s.workers[w.GetId()] = w
 	return nil
 }
@@ -228,16 +233,16 @@ func RemoveOrphansCommand(m *fsm.Machine) *wire.WorkerCommand {
 	for _, w := range fsm.StateOf[*State](m).workers {
 		sessions[w.GetSession()] = true
 	}
-	var ended []uint64
+	var endedSessions []uint64
 	for _, id := range slices.Sorted(maps.Keys(sessions)) {
 		if session, known := m.Session(id); !known || session.Expired {
-			ended = append(ended, id)
+			endedSessions = append(endedSessions, id)
 		}
 	}
-	if len(ended) == 0 {
+	if len(endedSessions) == 0 {
 		return nil
 	}
-	return &wire.WorkerCommand{EndedSessions: ended}
+	return &wire.WorkerCommand{EndedSessions: endedSessions}
 }
 
 // ExpiredNames returns the names of the functions that have had no worker for their whole retention period.
@@ -253,7 +258,7 @@ func ExpiredNames(m *fsm.Machine, nowUnixMs int64) (names []string) {
 }
 
 func (f *function) isExpired(nowUnixMs int64) bool {
-	return f.workers == 0 && f.record.GetUntilUnixMs() <= nowUnixMs
+	return f.workerCount == 0 && f.record.GetUntilUnixMs() <= nowUnixMs
 }
 
 // IsEmpty reports whether the state has no records.
@@ -265,17 +270,17 @@ func (s *State) Worker(id string) *wire.Worker { return s.workers[id] }
 // List returns the unexpired functions and all workers, in no particular order, for the function table. If
 // the resulting revision equals knownRevision, the lists are omitted.
 func (s *State) List(nowUnixMs int64, knownRevision uint64) *wire.WatchWorkersResponse {
-	list := &wire.WatchWorkersResponse{Revision: s.revision()}
+	response := &wire.WatchWorkersResponse{Revision: s.revision()}
 	var functions []*wire.WorkerFunction
 	for name, f := range s.functions {
 		if f.isExpired(nowUnixMs) {
-			list.Revision += hashRecord([]byte(name))
+			response.Revision += hashRecord([]byte(name))
 		} else {
 			functions = append(functions, f.record)
 		}
 	}
-	if list.GetRevision() != knownRevision {
-		list.Functions, list.Workers = functions, slices.Collect(maps.Values(s.workers))
+	if response.GetRevision() != knownRevision {
+		response.Functions, response.Workers = functions, slices.Collect(maps.Values(s.workers))
 	}
-	return list
+	return response
 }

@@ -20,13 +20,13 @@ type fixture struct {
 	t       *testing.T
 	machine *fsm.Machine
 	session uint64
-	now     int64
+	nowMs   int64
 	records map[string][]byte
 }
 
 func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
-	fx := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, now: 5000, records: map[string][]byte{}}
+	fx := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, nowMs: 5000, records: map[string][]byte{}}
 	fx.session = fx.apply(raftcmd.OpenSession{Name: "edge"}).Index
 	return fx
 }
@@ -35,7 +35,7 @@ func newFixture(t *testing.T) *fixture {
 func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 	fx.t.Helper()
 	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
-		NowUnixMs: fx.now, Commands: []raftcmd.Command{c},
+		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {
 		if op.Bucket == fsm.BucketKind && op.Value == nil {
@@ -50,10 +50,10 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 			fx.t.Fatal(err)
 		}
 	}
-	same := maps.EqualFunc(loaded.functions, fx.functions, func(a, b *function) bool {
-		return a.workers == b.workers && proto.Equal(a.record, b.record)
+	areFunctionsEqual := maps.EqualFunc(loaded.functions, fx.functions, func(a, b *function) bool {
+		return a.workerCount == b.workerCount && proto.Equal(a.record, b.record)
 	})
-	if !same || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes ||
+	if !areFunctionsEqual || loaded.hashSum != fx.hashSum || loaded.functionBytes != fx.functionBytes ||
 		len(loaded.workers) != len(fx.workers) {
 		fx.t.Fatalf("loaded %+v, applied %+v", loaded, fx.State)
 	}
@@ -62,16 +62,17 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 
 func (fx *fixture) applyWorkerCommand(c *wire.WorkerCommand) fsm.Result {
 	fx.t.Helper()
-	c.KeepMs = retentionMs
+	c.KeepMs = retentionMs // how long a function's record outlives its last worker
 	return fx.apply(raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)})
 }
 
+// wantJoinVerdict registers a worker of function "f", and checks whether it is accepted or why it is refused.
 func (fx *fixture) wantJoinVerdict(id, namespace, configuration string, want wire.WorkerVerdict) {
 	fx.t.Helper()
 	result := fx.applyWorkerCommand(&wire.WorkerCommand{Join: &wire.WorkerJoin{
 		Worker:    &wire.Worker{Id: id, Function: "f", Session: fx.session},
 		Function:  &wire.WorkerFunction{Name: "f", Namespace: namespace, Fingerprint: []byte(configuration)},
-		CallsWait: fx.machine.CountersOf("f").Unfinished() > 0,
+		CallsWait: fx.machine.CountersOf("f").Unfinished() > 0, // the function has unfinished calls
 	}})
 	if got := wire.WorkerVerdict(result.Count); got != want {
 		fx.t.Errorf("%s of %q with %q: %v, want %v", id, namespace, configuration, got, want)
@@ -97,9 +98,10 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 	fx.wantJoinVerdict("2", "a", "y", registered)
 	fx.applyWorkerCommand(&wire.WorkerCommand{Leaves: []string{"2"}})
 
-	fx.now += retentionMs
-	if stale, list := ExpiredNames(fx.machine, fx.now), fx.List(fx.now, 0); stale != nil || len(list.GetFunctions()) > 0 {
-		t.Errorf("a function whose call waits: %v is stale, %v is listed", stale, list)
+	fx.nowMs += retentionMs
+	if expiredNames, list := ExpiredNames(fx.machine, fx.nowMs), fx.List(fx.nowMs, 0); expiredNames != nil ||
+		len(list.GetFunctions()) > 0 {
+		t.Errorf("a function whose call waits: %v is stale, %v is listed", expiredNames, list)
 	}
 	fx.wantJoinVerdict("3", "b", "x", namespaceConflict)
 	fx.apply(raftcmd.Cancel{ID: raftcmd.ID{1}})
@@ -109,23 +111,23 @@ func TestNameIsReservedForNamespaceWhileInUse(t *testing.T) {
 func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 	fx := newFixture(t)
 	fx.wantJoinVerdict("1", "", "", registered)
-	withWorker := fx.List(fx.now, 0)
+	withWorker := fx.List(fx.nowMs, 0)
 	if RemoveOrphansCommand(fx.machine) != nil || len(withWorker.GetWorkers()) != 1 ||
-		fx.List(fx.now, withWorker.GetRevision()).GetWorkers() != nil {
+		fx.List(fx.nowMs, withWorker.GetRevision()).GetWorkers() != nil {
 		t.Fatalf("with a live edge: %v", withWorker)
 	}
 	fx.apply(raftcmd.EndSession{Session: fx.session, Expired: true})
 	fx.applyWorkerCommand(RemoveOrphansCommand(fx.machine))
-	withoutWorker := fx.List(fx.now+retentionMs-1, withWorker.GetRevision())
+	withoutWorker := fx.List(fx.nowMs+retentionMs-1, withWorker.GetRevision())
 	if len(withoutWorker.GetWorkers()) != 0 || len(withoutWorker.GetFunctions()) != 1 ||
-		ExpiredNames(fx.machine, fx.now+retentionMs-1) != nil {
+		ExpiredNames(fx.machine, fx.nowMs+retentionMs-1) != nil {
 		t.Fatalf("after the edge: %v", withoutWorker)
 	}
-	fx.now += retentionMs
-	if fx.List(fx.now, 0).GetRevision() == withoutWorker.GetRevision() {
+	fx.nowMs += retentionMs
+	if fx.List(fx.nowMs, 0).GetRevision() == withoutWorker.GetRevision() {
 		t.Error("the revision did not change when the function expired")
 	}
-	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.now)})
+	fx.applyWorkerCommand(&wire.WorkerCommand{Forget: ExpiredNames(fx.machine, fx.nowMs)})
 	if len(fx.records) > 0 {
 		t.Errorf("records stay: %q", fx.records)
 	}
@@ -133,20 +135,20 @@ func TestWorkersEndWithSessionAndFunctionExpiresLater(t *testing.T) {
 
 func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	fx, id := newFixture(t), raftcmd.ID{1}
-	succeed := func(function string, want fsm.Code) {
+	reportSuccess := func(function string, want fsm.Code) {
 		t.Helper()
-		done := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
-		if got := fx.applyWorkerCommand(&wire.WorkerCommand{Succeeded: done}); got.Code != want {
+		report := &wire.EndWorkerCallRequest{Id: id[:], Function: function, Status: statusCreated}
+		if got := fx.applyWorkerCommand(&wire.WorkerCommand{Succeeded: report}); got.Code != want {
 			t.Errorf("for %s: %+v, want %v", function, got, want)
 		}
 	}
 	fx.apply(raftcmd.Accept{ID: id, Function: "f"})
-	succeed("f", fsm.NotFound)
+	reportSuccess("f", fsm.NotFound)
 	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).Index
 	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
-	succeed("other", fsm.NotFound)
-	succeed("f", fsm.OK)
-	succeed("f", fsm.NotFound)
+	reportSuccess("other", fsm.NotFound)
+	reportSuccess("f", fsm.OK)
+	reportSuccess("f", fsm.NotFound)
 	c, _ := fx.machine.Call(id)
 	counts := fx.machine.CountersOf("f")
 	if c.State != fsm.Succeeded || c.LastStatus != statusCreated || !counts.IsBalanced() {
