@@ -67,26 +67,28 @@ var (
 
 // testStack runs bin/local as a child process.
 type testStack struct {
-	t         *testing.T
-	stateDir  string
-	manifest  string
-	entryPort int
-	cmd       *exec.Cmd
-	ready     chan struct{}
-	exited    chan struct{}
-	output    *bytes.Buffer // stderr; read it only after exited is closed
+	t            *testing.T
+	stateDir     string
+	manifestPath string
+	entryPort    int
+	cmd          *exec.Cmd
+	ready        chan struct{}
+	exited       chan struct{}
+	output       *bytes.Buffer // stderr; read it only after exited is closed
 }
 
-// newTestStack writes a manifest with one function and one process, followed by extra. It does not start the
+// newTestStack writes a manifest with one function and one process, followed by extraYAML. It does not start the
 // stack.
-func newTestStack(t *testing.T, extra string) *testStack {
+func newTestStack(t *testing.T, extraYAML string) *testStack {
 	t.Helper()
 	portBlockMu.Lock()
-	base := nextPortBlock * 100
+	basePort := nextPortBlock * 100
 	nextPortBlock++
 	portBlockMu.Unlock()
 	dir := t.TempDir()
-	s := &testStack{t: t, stateDir: filepath.Join(dir, "state"), manifest: filepath.Join(dir, "m.yaml"), entryPort: base}
+	s := &testStack{
+		t: t, stateDir: filepath.Join(dir, "state"), manifestPath: filepath.Join(dir, "m.yaml"), entryPort: basePort,
+	}
 	text := fmt.Sprintf(`
 cluster: {nodes: 3, edges: 2, entrypointPort: %d}
 processPorts: {from: %d, to: %d}
@@ -96,12 +98,12 @@ functions:
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasMin: "1"}
 processes:
   web: {command: [%s/demo-function], port: auto}
-%s`, base, base+20, base+99, binDir, binDir, extra)
-	if err := os.WriteFile(s.manifest, []byte(text), 0o600); err != nil {
+%s`, basePort, basePort+20, basePort+99, binDir, binDir, extraYAML)
+	if err := os.WriteFile(s.manifestPath, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		for _, pid := range s.markedPIDs() {
+		for _, pid := range s.stackPIDs() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	})
@@ -112,7 +114,7 @@ processes:
 func (s *testStack) start(args ...string) {
 	s.t.Helper()
 	s.cmd = exec.Command(filepath.Join(binDir, "local"),
-		append([]string{"-f", s.manifest, "--state", s.stateDir}, args...)...)
+		append([]string{"-f", s.manifestPath, "--state", s.stateDir}, args...)...)
 	s.cmd.Env = append(os.Environ(), "EDGE_SOMETHING=passed", "QUEUE_SOMETHING=passed", "OTHER_SECRET=hidden")
 	s.output, s.ready, s.exited = &bytes.Buffer{}, make(chan struct{}), make(chan struct{})
 	s.cmd.Stderr = s.output
@@ -164,8 +166,8 @@ func (s *testStack) stopWith(signal syscall.Signal) int {
 	return s.cmd.ProcessState.ExitCode()
 }
 
-// markedPIDs returns the running processes whose environment marks them as part of this stack.
-func (s *testStack) markedPIDs() []int {
+// stackPIDs returns the running processes whose environment marks them as part of this stack.
+func (s *testStack) stackPIDs() []int {
 	var pids []int
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {
@@ -187,7 +189,7 @@ func hasExited(pid int) bool {
 	return err != nil || stat.State == "Z"
 }
 
-func (s *testStack) pid(name string) int {
+func (s *testStack) pidOf(name string) int {
 	content, _ := os.ReadFile(filepath.Join(s.stateDir, "pids", name+".pid"))
 	var pid int
 	var start uint64
@@ -204,9 +206,9 @@ func (s *testStack) client() *localapi.Client {
 	return localapi.NewClient(s.stateDir, token)
 }
 
-func (s *testStack) eventually(what string, ok func() bool) {
+func (s *testStack) eventually(description string, condition func() bool) {
 	s.t.Helper()
-	testkit.Eventually(s.t, 15*time.Second, what, ok)
+	testkit.Eventually(s.t, 15*time.Second, description, condition)
 }
 
 var allProcesses = []string{
@@ -219,22 +221,22 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	s.start()
 	s.awaitReady()
 	for _, name := range allProcesses {
-		s.eventually(name+" runs", func() bool { return s.pid(name) > 0 })
+		s.eventually(name+" runs", func() bool { return s.pidOf(name) > 0 })
 	}
 	content, err := os.ReadFile(filepath.Join(s.stateDir, "ports.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var assigned map[string]map[string]int
-	if err := json.Unmarshal(content, &assigned); err != nil {
+	var assignedPorts map[string]map[string]int
+	if err := json.Unmarshal(content, &assignedPorts); err != nil {
 		t.Fatal(err)
 	}
-	if assigned["edge-1"]["public"] != s.entryPort+1 || assigned["queue-2"]["raft"] == 0 ||
-		assigned["scaler-0"]["api"] == 0 {
+	if assignedPorts["edge-1"]["public"] != s.entryPort+1 || assignedPorts["queue-2"]["raft"] == 0 ||
+		assignedPorts["scaler-0"]["api"] == 0 {
 		t.Errorf("ports.json is %s", content)
 	}
 	targets, err := os.ReadFile(filepath.Join(s.stateDir, "prometheus.json"))
-	want := fmt.Sprintf(`{"targets":["127.0.0.1:%d"],"labels":{"instance":"queue-2"}}`, assigned["queue-2"]["admin"])
+	want := fmt.Sprintf(`{"targets":["127.0.0.1:%d"],"labels":{"instance":"queue-2"}}`, assignedPorts["queue-2"]["admin"])
 	if err != nil || !strings.Contains(string(targets), want) {
 		t.Errorf("prometheus.json is %s (%v), without %s", targets, err, want)
 	}
@@ -268,14 +270,14 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	if code := s.stopWith(syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code %d:\n%s", code, s.output)
 	}
-	if left := s.markedPIDs(); len(left) > 0 {
-		t.Errorf("processes %v are left", left)
+	if leftoverPIDs := s.stackPIDs(); len(leftoverPIDs) > 0 {
+		t.Errorf("processes %v are left", leftoverPIDs)
 	}
 	if pids, _ := filepath.Glob(filepath.Join(s.stateDir, "pids", "*")); len(pids) > 0 {
 		t.Errorf("pid files are left: %v", pids)
 	}
-	order, _ := os.ReadFile(filepath.Join(s.stateDir, "order"))
-	if got := strings.Fields(string(order)); !slices.Equal(got,
+	stopOrder, _ := os.ReadFile(filepath.Join(s.stateDir, "order"))
+	if got := strings.Fields(string(stopOrder)); !slices.Equal(got,
 		[]string{"EDGE", "EDGE", "SCALER", "QUEUE", "QUEUE", "QUEUE"}) {
 		t.Errorf("they ended in the order %v", got)
 	}
@@ -287,19 +289,19 @@ func TestKilledComponentRestartsWithinASecond(t *testing.T) {
 	s.start()
 	s.awaitReady()
 	for _, name := range []string{"edge-0", "queue-1", "scaler-0"} {
-		before := s.pid(name)
-		began := time.Now()
+		before := s.pidOf(name)
+		startedAt := time.Now()
 		if err := syscall.Kill(before, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		s.eventually(name+" is back", func() bool { now := s.pid(name); return now > 0 && now != before })
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("%s came back after %v", name, took)
+		s.eventually(name+" is back", func() bool { newPID := s.pidOf(name); return newPID > 0 && newPID != before })
+		if elapsed := time.Since(startedAt); elapsed > time.Second {
+			t.Errorf("%s came back after %v", name, elapsed)
 		}
 	}
 	s.stopWith(syscall.SIGINT)
-	if left := s.markedPIDs(); len(left) > 0 {
-		t.Errorf("processes %v are left", left)
+	if leftoverPIDs := s.stackPIDs(); len(leftoverPIDs) > 0 {
+		t.Errorf("processes %v are left", leftoverPIDs)
 	}
 }
 
@@ -309,7 +311,7 @@ func TestNoRestartLeavesKilledProcessesDown(t *testing.T) {
 	s.start("--no-restart")
 	s.awaitReady()
 	for _, name := range []string{"edge-0", "queue-1", "fn-hello-0"} {
-		if err := syscall.Kill(s.pid(name), syscall.SIGKILL); err != nil {
+		if err := syscall.Kill(s.pidOf(name), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -328,25 +330,25 @@ func TestNextStartKillsLeftoversOfKilledSupervisor(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	s.eventually("grandchildren run", func() bool { return len(s.markedPIDs()) >= len(allProcesses)+6 })
-	before := s.markedPIDs()
+	s.eventually("grandchildren run", func() bool { return len(s.stackPIDs()) >= len(allProcesses)+6 })
+	before := s.stackPIDs()
 	if err := s.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	<-s.exited
 	// The parent-death signal kills the children at once. Grandchildren that left their groups survive until
 	// the next start.
-	s.eventually("children are dead", func() bool { return len(s.markedPIDs()) <= 6 })
+	s.eventually("children are dead", func() bool { return len(s.stackPIDs()) <= 6 })
 	s.start()
 	s.awaitReady()
 	for _, pid := range before {
-		if slices.Contains(s.markedPIDs(), pid) {
+		if slices.Contains(s.stackPIDs(), pid) {
 			t.Errorf("process %d of the killed run is still there", pid)
 		}
 	}
 	s.stopWith(syscall.SIGTERM)
-	if left := s.markedPIDs(); len(left) > 0 {
-		t.Errorf("processes %v are left", left)
+	if leftoverPIDs := s.stackPIDs(); len(leftoverPIDs) > 0 {
+		t.Errorf("processes %v are left", leftoverPIDs)
 	}
 	if !strings.Contains(s.output.String(), "killed processes left by an earlier run") {
 		t.Errorf("the second start did not log the cleanup:\n%s", s.output)
@@ -358,13 +360,13 @@ func TestSecondSupervisorIsRefusedWithPidOfFirst(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	out, err := exec.Command(filepath.Join(binDir, "local"), "-f", s.manifest, "--state", s.stateDir).CombinedOutput()
+	out, err := exec.Command(filepath.Join(binDir, "local"), "-f", s.manifestPath, "--state", s.stateDir).CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || exit.ExitCode() != 1 ||
 		!strings.Contains(string(out), fmt.Sprintf("pid %d", s.cmd.Process.Pid)) {
 		t.Errorf("got %v:\n%s", err, out)
 	}
-	if s.pid("edge-0") == 0 {
+	if s.pidOf("edge-0") == 0 {
 		t.Error("the refused supervisor disturbed the running one")
 	}
 }
@@ -412,8 +414,8 @@ func TestEphemeralStateIsEmptyAtTheEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.stopWith(syscall.SIGTERM)
-	if left, _ := filepath.Glob(filepath.Join(s.stateDir, "queue-*")); len(left) > 0 {
-		t.Errorf("data is left: %v", left)
+	if leftoverPIDs, _ := filepath.Glob(filepath.Join(s.stateDir, "queue-*")); len(leftoverPIDs) > 0 {
+		t.Errorf("data is left: %v", leftoverPIDs)
 	}
 }
 
@@ -423,7 +425,7 @@ func TestChangedNodeCountRequiresClean(t *testing.T) {
 	s.start()
 	s.awaitReady()
 	s.stopWith(syscall.SIGTERM)
-	overlay := filepath.Join(filepath.Dir(s.manifest), "over.yaml")
+	overlay := filepath.Join(filepath.Dir(s.manifestPath), "over.yaml")
 	if err := os.WriteFile(overlay, []byte("cluster: {nodes: 1}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -502,29 +504,29 @@ func TestSecondSignalSkipsGracePeriod(t *testing.T) {
 	s := newTestStack(t, `  stubborn: {command: [sh, -c, "trap '' TERM; while true; do sleep 1; done"]}`+"\n")
 	s.start()
 	s.awaitReady()
-	s.eventually("the stubborn one runs", func() bool { return s.pid("process-stubborn") > 0 })
-	began := time.Now()
+	s.eventually("the process that ignores SIGTERM runs", func() bool { return s.pidOf("process-stubborn") > 0 })
+	startedAt := time.Now()
 	_ = s.cmd.Process.Signal(syscall.SIGINT)
-	s.eventually("the edges are gone", func() bool { return s.pid("edge-0") == 0 })
+	s.eventually("the edges are gone", func() bool { return s.pidOf("edge-0") == 0 })
 	s.stopWith(syscall.SIGINT)
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("took %v", took)
+	if elapsed := time.Since(startedAt); elapsed > 4*time.Second {
+		t.Errorf("took %v", elapsed)
 	}
-	if left := s.markedPIDs(); len(left) > 0 {
-		t.Errorf("processes %v are left", left)
+	if leftoverPIDs := s.stackPIDs(); len(leftoverPIDs) > 0 {
+		t.Errorf("processes %v are left", leftoverPIDs)
 	}
 }
 
 func TestCommandLines(t *testing.T) {
 	t.Parallel()
 	s := newTestStack(t, "")
-	broken := filepath.Join(filepath.Dir(s.manifest), "broken.yaml")
-	if err := os.WriteFile(broken, []byte("functions: {hello: {annotations: {SlimFaas/ReplicasMin: many}}}\n"),
+	invalidManifest := filepath.Join(filepath.Dir(s.manifestPath), "broken.yaml")
+	if err := os.WriteFile(invalidManifest, []byte("functions: {hello: {annotations: {SlimFaas/ReplicasMin: many}}}\n"),
 		0o600); err != nil {
 		t.Fatal(err)
 	}
-	copied := filepath.Join(t.TempDir(), "copied.yaml")
-	if err := os.WriteFile(copied, []byte(
+	missingProgramManifest := filepath.Join(t.TempDir(), "copied.yaml")
+	if err := os.WriteFile(missingProgramManifest, []byte(
 		"functions: {shop: {command: [./bin/shop], annotations: {SlimFaas/Function: \"true\"}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -533,19 +535,20 @@ func TestCommandLines(t *testing.T) {
 		code int
 		want string
 	}{
-		{[]string{"validate", "-f", copied}, 0,
-			"warning: functions.shop: " + filepath.Dir(copied) + "/bin/shop is not there\nok: "},
-		{[]string{"validate", "-f", s.manifest}, 0, "ok: slimfaas-local with 1 functions, 1 processes"},
-		{[]string{"validate", "-f", s.manifest + "," + broken}, 2, "functions.hello.annotations.SlimFaas/ReplicasMin"},
+		{[]string{"validate", "-f", missingProgramManifest}, 0,
+			"warning: functions.shop: " + filepath.Dir(missingProgramManifest) + "/bin/shop is not there\nok: "},
+		{[]string{"validate", "-f", s.manifestPath}, 0, "ok: slimfaas-local with 1 functions, 1 processes"},
+		{[]string{"validate", "-f", s.manifestPath + "," + invalidManifest}, 2,
+			"functions.hello.annotations.SlimFaas/ReplicasMin"},
 		{[]string{"validate", "-f", "/nowhere.yaml"}, 2, "/nowhere.yaml: cannot be read"},
-		{[]string{"validate", "-f", s.manifest, "--env-file", "/nowhere.env"}, 2, "/nowhere.env"},
-		{[]string{"validate", "--clean", "-f", s.manifest}, 2, "unknown flag: --clean"},
+		{[]string{"validate", "-f", s.manifestPath, "--env-file", "/nowhere.env"}, 2, "/nowhere.env"},
+		{[]string{"validate", "--clean", "-f", s.manifestPath}, 2, "unknown flag: --clean"},
 		{[]string{"bogus"}, 2, `no command "bogus"`},
 		{[]string{"--bogus"}, 2, "bogus"},
-		{[]string{"up", "-f", broken, "--state", s.stateDir}, 2, "command is missing"},
+		{[]string{"up", "-f", invalidManifest, "--state", s.stateDir}, 2, "command is missing"},
 		{[]string{"status", "--state", s.stateDir}, 1, "nothing has run in"},
 		{[]string{"status", "-state", s.stateDir}, 1, "nothing has run in " + s.stateDir},
-		{[]string{"-state", s.stateDir, "-file", broken}, 2, "command is missing"},
+		{[]string{"-state", s.stateDir, "-file", invalidManifest}, 2, "command is missing"},
 		{[]string{"--help"}, 0, "--no-restart"},
 		{[]string{"help"}, 0, "--no-restart"},
 		{[]string{"version"}, 0, obs.Version},

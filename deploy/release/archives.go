@@ -28,26 +28,26 @@ type archiveEntry struct {
 	content    []byte
 	linkTarget string // set for a symbolic link
 	executable bool
-	owner      int
+	ownerID    int
 }
 
 // writeArchives writes an archive of the slimfaas program for each target.
 func (r *release) writeArchives(context.Context) error {
 	for _, t := range targets {
 		program := archiveEntry{name: filepath.Base(r.cliPath(t)), sourcePath: r.cliPath(t), executable: true}
-		all := append([]archiveEntry{program}, r.licenceEntries(extrasDir)...)
+		entries := append([]archiveEntry{program}, r.licenceEntries(extrasDir)...)
 		if t.goos == "windows" {
 			name := filepath.Join(r.outDir, "slimfaas_"+t.String()+".zip")
-			if err := createFile(name, func(w io.Writer) error { return writeZip(w, all, r.timestamp) }); err != nil {
+			if err := createFile(name, func(w io.Writer) error { return writeZip(w, entries, r.timestamp) }); err != nil {
 				return err
 			}
 			continue
 		}
-		pages, err := listEntries(r.workDir, "share", extrasDir)
+		manAndCompletion, err := listEntries(r.workDir, "share", extrasDir)
 		if err != nil {
 			return err
 		}
-		if err := r.writeTarGz("slimfaas_"+t.String()+".tar.gz", append(all, pages...)); err != nil {
+		if err := r.writeTarGz("slimfaas_"+t.String()+".tar.gz", append(entries, manAndCompletion...)); err != nil {
 			return err
 		}
 	}
@@ -64,10 +64,10 @@ func (r *release) licenceEntries(dir string) []archiveEntry {
 
 // listEntries returns a sorted entry for each file below root/dir, named prefix plus its path relative to
 // dir.
-func listEntries(root, dir, prefix string) (all []archiveEntry, err error) {
+func listEntries(root, dir, prefix string) (entries []archiveEntry, err error) {
 	err = fs.WalkDir(os.DirFS(root), dir, func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
-			all = append(all, archiveEntry{
+			entries = append(entries, archiveEntry{
 				name: prefix + strings.TrimPrefix(name, dir+"/"), sourcePath: filepath.Join(root, name),
 			})
 		}
@@ -76,17 +76,17 @@ func listEntries(root, dir, prefix string) (all []archiveEntry, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("listing %s: %w", dir, err)
 	}
-	return all, nil
+	return entries, nil
 }
 
 // writeTarGz writes a .tar.gz file to the output directory.
-func (r *release) writeTarGz(name string, all []archiveEntry) error {
+func (r *release) writeTarGz(name string, entries []archiveEntry) error {
 	return createFile(filepath.Join(r.outDir, name), func(w io.Writer) error {
-		packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
+		compressed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 		if err != nil {
 			return fmt.Errorf("compressing: %w", err)
 		}
-		return errors.Join(writeTar(packed, all, r.timestamp), packed.Close())
+		return errors.Join(writeTar(compressed, entries, r.timestamp), compressed.Close())
 	})
 }
 
@@ -104,11 +104,11 @@ func createFile(name string, write func(io.Writer) error) error {
 
 // writeTar writes the entries in order. Modes depend only on the type of an entry, not on the umask of the
 // checkout.
-func writeTar(w io.Writer, all []archiveEntry, modTime time.Time) error {
+func writeTar(w io.Writer, entries []archiveEntry, modTime time.Time) error {
 	out := tar.NewWriter(w)
-	for _, e := range all {
+	for _, e := range entries {
 		header := &tar.Header{
-			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.owner, Gid: e.owner, Typeflag: tar.TypeReg,
+			Name: e.name, Mode: 0o644, ModTime: modTime, Uid: e.ownerID, Gid: e.ownerID, Typeflag: tar.TypeReg,
 			Linkname: e.linkTarget,
 		}
 		switch {
@@ -151,9 +151,9 @@ func (e archiveEntry) open() (io.ReadCloser, int64, error) {
 	return file, info.Size(), nil
 }
 
-func writeZip(w io.Writer, all []archiveEntry, modTime time.Time) error {
+func writeZip(w io.Writer, entries []archiveEntry, modTime time.Time) error {
 	out := zip.NewWriter(w)
-	for _, e := range all {
+	for _, e := range entries {
 		content, _, err := e.open()
 		if err != nil {
 			return err
@@ -171,12 +171,12 @@ func writeZip(w io.Writer, all []archiveEntry, modTime time.Time) error {
 
 // writeChecksums writes the SHA-256 sums of all downloadable files.
 func (r *release) writeChecksums(context.Context) error {
-	all, err := listEntries(filepath.Dir(r.outDir), filepath.Base(r.outDir), "")
+	entries, err := listEntries(filepath.Dir(r.outDir), filepath.Base(r.outDir), "")
 	if err != nil {
 		return err
 	}
 	var lines strings.Builder
-	for _, e := range all {
+	for _, e := range entries {
 		if e.name == notesFile {
 			continue
 		}

@@ -13,7 +13,7 @@ import (
 // target is a platform and the programs that are built for it.
 type target struct {
 	goos, goarch string
-	programs     []string // packages of the workspace
+	programs     []string // the Go packages to build
 }
 
 const cliPackage = "./deploy/slimfaas"
@@ -45,14 +45,14 @@ func (r *release) cliPath(t target) string {
 // goEnv returns the environment of the go command for a target, or for this machine if t is nil. It overrides
 // the user's settings, so that the build is reproducible.
 func goEnv(t *target) []string {
-	all := []string{
+	env := []string{
 		"GOWORK=", "GOFLAGS=-trimpath", "GOEXPERIMENT=", "GOFIPS140=", "GODEBUG=",
 		"CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0",
 	}
 	if t == nil {
-		return append(all, "GOOS=", "GOARCH=")
+		return append(env, "GOOS=", "GOARCH=")
 	}
-	return append(all, "GOOS="+t.goos, "GOARCH="+t.goarch)
+	return append(env, "GOOS="+t.goos, "GOARCH="+t.goarch)
 }
 
 // buildPrograms builds the programs of every target.

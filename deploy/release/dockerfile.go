@@ -27,12 +27,12 @@ import (
 // and set configuration. The Dockerfile thus stays the only description of the images, and a release needs no
 // Docker.
 type imageBuilder struct {
-	stages  []instructions.Stage
-	created time.Time
-	layers  map[[sha256.Size]byte]v1.Layer // by content hash, so that images share layers
+	stages    []instructions.Stage
+	createdAt time.Time
+	layers    map[[sha256.Size]byte]v1.Layer // by content hash, so that images share layers
 }
 
-func newImageBuilder(dockerfile string, created time.Time) (*imageBuilder, error) {
+func newImageBuilder(dockerfile string, createdAt time.Time) (*imageBuilder, error) {
 	text, err := os.ReadFile(dockerfile)
 	if err != nil {
 		return nil, fmt.Errorf("reading the Dockerfile: %w", err)
@@ -45,7 +45,7 @@ func newImageBuilder(dockerfile string, created time.Time) (*imageBuilder, error
 	if err != nil {
 		return nil, fmt.Errorf("parsing the Dockerfile's instructions: %w", err)
 	}
-	return &imageBuilder{stages: stages, created: created, layers: map[[sha256.Size]byte]v1.Layer{}}, nil
+	return &imageBuilder{stages: stages, createdAt: createdAt, layers: map[[sha256.Size]byte]v1.Layer{}}, nil
 }
 
 // buildStage builds the image of a stage, with files from contextDir.
@@ -53,7 +53,7 @@ func (b *imageBuilder) buildStage(stage, contextDir, arch string) (v1.Image, err
 	if stage == "scratch" {
 		image := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 		image, err := mutate.ConfigFile(image, &v1.ConfigFile{
-			OS: "linux", Architecture: arch, Created: v1.Time{Time: b.created}, RootFS: v1.RootFS{Type: "layers"},
+			OS: "linux", Architecture: arch, Created: v1.Time{Time: b.createdAt}, RootFS: v1.RootFS{Type: "layers"},
 		})
 		if err != nil {
 			return nil, fmt.Errorf("creating an empty image: %w", err)
@@ -76,11 +76,11 @@ func (b *imageBuilder) buildStage(stage, contextDir, arch string) (v1.Image, err
 	var layers []mutate.Addendum
 	for _, c := range b.stages[i].Commands {
 		if copyCmd, ok := c.(*instructions.CopyCommand); ok {
-			more, err := b.copyLayers(copyCmd, contextDir)
+			copiedLayers, err := b.copyLayers(copyCmd, contextDir)
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", copyCmd, err)
 			}
-			layers = append(layers, more...)
+			layers = append(layers, copiedLayers...)
 		} else if err := applyInstruction(config, c); err != nil {
 			return nil, err
 		}
@@ -141,10 +141,10 @@ func (b *imageBuilder) copyLayers(
 	if c.From != "" || c.Chmod != "" || len(c.SourceContents) > 0 {
 		return nil, errors.New("COPY with --from, --chmod or inline content is not supported")
 	}
-	owner := 0
+	ownerID := 0
 	if c.Chown != "" {
 		user, group, _ := strings.Cut(c.Chown, ":")
-		owner, err = strconv.Atoi(user)
+		ownerID, err = strconv.Atoi(user)
 		if err != nil || group != user {
 			return nil, errors.New("--chown takes a number for both user and group here")
 		}
@@ -155,7 +155,7 @@ func (b *imageBuilder) copyLayers(
 			return nil, errors.Join(err, fmt.Errorf("no file matches %s", pattern))
 		}
 		for _, source := range sources {
-			entries, err := entriesForCopy(source, strings.TrimPrefix(c.DestPath, "/"), owner)
+			entries, err := entriesForCopy(source, strings.TrimPrefix(c.DestPath, "/"), ownerID)
 			if err != nil {
 				return nil, err
 			}
@@ -163,7 +163,7 @@ func (b *imageBuilder) copyLayers(
 			if err != nil {
 				return nil, err
 			}
-			history := v1.History{CreatedBy: c.String(), Created: v1.Time{Time: b.created}}
+			history := v1.History{CreatedBy: c.String(), Created: v1.Time{Time: b.createdAt}}
 			layers = append(layers, mutate.Addendum{Layer: layer, History: history})
 		}
 	}
@@ -172,24 +172,24 @@ func (b *imageBuilder) copyLayers(
 
 // entriesForCopy returns the entries that copying source creates: the file itself, or the contents of a
 // directory.
-func entriesForCopy(source, to string, owner int) (all []archiveEntry, err error) {
+func entriesForCopy(source, destDir string, ownerID int) (entries []archiveEntry, err error) {
 	info, err := os.Stat(source)
 	if err != nil {
 		return nil, fmt.Errorf("reading a file for an image: %w", err)
 	}
 	if !info.IsDir() {
-		name := path.Join(to, filepath.Base(source))
-		return []archiveEntry{{name: name, sourcePath: source, executable: info.Mode()&0o100 != 0, owner: owner}}, nil
+		name := path.Join(destDir, filepath.Base(source))
+		return []archiveEntry{{name: name, sourcePath: source, executable: info.Mode()&0o100 != 0, ownerID: ownerID}}, nil
 	}
-	to = strings.TrimSuffix(to, "/")
-	if to != "" {
-		all = append(all, archiveEntry{name: to + "/", owner: owner})
+	destDir = strings.TrimSuffix(destDir, "/")
+	if destDir != "" {
+		entries = append(entries, archiveEntry{name: destDir + "/", ownerID: ownerID})
 	}
 	err = fs.WalkDir(os.DirFS(source), ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
 			return err
 		}
-		e := archiveEntry{name: path.Join(to, name), sourcePath: filepath.Join(source, name), owner: owner}
+		e := archiveEntry{name: path.Join(destDir, name), sourcePath: filepath.Join(source, name), ownerID: ownerID}
 		info, err := d.Info()
 		switch {
 		case err != nil:
@@ -204,19 +204,19 @@ func entriesForCopy(source, to string, owner int) (all []archiveEntry, err error
 			}
 		}
 		e.executable = info.Mode()&0o100 != 0
-		all = append(all, e)
+		entries = append(entries, e)
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading a directory for an image: %w", err)
 	}
-	return all, nil
+	return entries, nil
 }
 
 // layerFor returns a layer with the entries, reusing an earlier layer with the same content.
 func (b *imageBuilder) layerFor(entries []archiveEntry) (v1.Layer, error) {
 	var content bytes.Buffer
-	if err := writeTar(&content, entries, b.created); err != nil {
+	if err := writeTar(&content, entries, b.createdAt); err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256(content.Bytes())

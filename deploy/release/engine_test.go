@@ -20,40 +20,40 @@ import (
 // The released Compose file must start on a real Docker engine, with the released images pulled from a
 // registry.
 func TestTheComposeFileStarts(t *testing.T) {
-	out, compose := os.Getenv("SLIMFAAS_DIST"), strings.Fields(os.Getenv("COMPOSE"))
-	if out == "" || len(compose) == 0 {
+	distDir, compose := os.Getenv("SLIMFAAS_DIST"), strings.Fields(os.Getenv("COMPOSE"))
+	if distDir == "" || len(compose) == 0 {
 		t.Skip("`make e2e-release` makes a release and starts an engine first")
 	}
 	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
 	t.Cleanup(server.Close)
-	images := strings.TrimPrefix(server.URL, "http://") + "/slimfaas"
-	r := &release{outDir: out, version: os.Getenv("VERSION"), imageRepo: images}
+	imageRepo := strings.TrimPrefix(server.URL, "http://") + "/slimfaas"
+	r := &release{outDir: distDir, version: os.Getenv("VERSION"), imageRepo: imageRepo}
 	if err := r.pushImages(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	socket := strings.TrimPrefix(os.Getenv("DOCKER_HOST"), "unix://")
-	run := func(args ...string) {
+	runCompose := func(args ...string) {
 		t.Helper()
-		args = append([]string{"-p", "slimfaas-release", "-f", filepath.Join(out, "docker-compose.yaml")}, args...)
+		args = append([]string{"-p", "slimfaas-release", "-f", filepath.Join(distDir, "docker-compose.yaml")}, args...)
 		c := exec.CommandContext(context.WithoutCancel(t.Context()), compose[0], append(compose[1:], args...)...)
-		c.Env = append(os.Environ(), "SLIMFAAS_REGISTRY="+images, "DOCKER_SOCKET_PATH="+socket)
+		c.Env = append(os.Environ(), "SLIMFAAS_REGISTRY="+imageRepo, "DOCKER_SOCKET_PATH="+socket)
 		if output, err := c.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %v\n%s", args, err, output)
 		}
 	}
-	t.Cleanup(func() { run("down", "-v") })
-	began := time.Now()
-	run("up", "-d")
+	t.Cleanup(func() { runCompose("down", "-v") })
+	startedAt := time.Now()
+	runCompose("up", "-d")
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		err := checkHello(t.Context(), "http://127.0.0.1:30021/function/fibonacci1/hello/world")
 		if err == nil {
-			t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
+			t.Logf("figure from up to the first answer: %s", time.Since(startedAt).Round(time.Millisecond))
 			return
 		}
 		<-tick.C
-		if time.Since(began) > 2*time.Minute {
+		if time.Since(startedAt) > 2*time.Minute {
 			t.Fatal(err)
 		}
 	}

@@ -28,7 +28,7 @@ func imageArchiveName(image string) string { return "image-" + image + ".tar" }
 
 // writeImages builds each image for all Linux targets, and writes it as an OCI archive.
 func (r *release) writeImages(context.Context) error {
-	b, err := newImageBuilder(filepath.Join(r.root, "deploy/Dockerfile"), r.timestamp)
+	builder, err := newImageBuilder(filepath.Join(r.root, "deploy/Dockerfile"), r.timestamp)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func (r *release) writeImages(context.Context) error {
 			return err
 		}
 		for _, image := range imageNames {
-			built, err := b.buildStage(image+"-prebuilt", dir, t.goarch)
+			built, err := builder.buildStage(image+"-prebuilt", dir, t.goarch)
 			if err != nil {
 				return fmt.Errorf("%s for %s: %w", image, t, err)
 			}
@@ -66,10 +66,10 @@ func (r *release) writeImages(context.Context) error {
 
 // prepareBuildContext adds to a target's directory the other files that deploy/Dockerfile copies.
 func (r *release) prepareBuildContext(dir string) error {
-	links := filepath.Join(dir, "bin/links")
-	err := errors.Join(os.MkdirAll(links, 0o755), os.MkdirAll(filepath.Join(dir, "deploy/images/empty"), 0o755))
+	linksDir := filepath.Join(dir, "bin/links")
+	err := errors.Join(os.MkdirAll(linksDir, 0o755), os.MkdirAll(filepath.Join(dir, "deploy/images/empty"), 0o755))
 	if err == nil {
-		err = os.Symlink("/allinone", filepath.Join(links, "wget"))
+		err = os.Symlink("/allinone", filepath.Join(linksDir, "wget"))
 	}
 	for _, file := range r.licenceEntries("") {
 		text, readErr := os.ReadFile(file.sourcePath)
@@ -98,7 +98,7 @@ func (r *release) writeImageArchive(image string, index v1.ImageIndex) (v1.Hash,
 	if err != nil {
 		return digest, fmt.Errorf("writing the image: %w", err)
 	}
-	all, err := listEntries(r.workDir, "image-"+image, "")
+	entries, err := listEntries(r.workDir, "image-"+image, "")
 	if err != nil {
 		return digest, err
 	}
@@ -106,7 +106,7 @@ func (r *release) writeImageArchive(image string, index v1.ImageIndex) (v1.Hash,
 	if err != nil {
 		return digest, fmt.Errorf("creating the archive: %w", err)
 	}
-	return digest, errors.Join(writeTar(out, all, r.timestamp), out.Close(), os.RemoveAll(dir))
+	return digest, errors.Join(writeTar(out, entries, r.timestamp), out.Close(), os.RemoveAll(dir))
 }
 
 // pushImages pushes the images to the registry, with the credentials of `docker login`.
@@ -132,11 +132,11 @@ func (r *release) pushImage(ctx context.Context, image, dir string) error {
 	if err != nil {
 		return fmt.Errorf("reading the archive: %w", err)
 	}
-	outer, err := index.IndexManifest()
-	if err != nil || len(outer.Manifests) != 1 {
+	archiveManifest, err := index.IndexManifest()
+	if err != nil || len(archiveManifest.Manifests) != 1 {
 		return errors.Join(err, errors.New("the archive does not have one image"))
 	}
-	index, err = index.ImageIndex(outer.Manifests[0].Digest)
+	index, err = index.ImageIndex(archiveManifest.Manifests[0].Digest)
 	if err != nil {
 		return fmt.Errorf("reading the image: %w", err)
 	}
@@ -145,15 +145,16 @@ func (r *release) pushImage(ctx context.Context, image, dir string) error {
 		tags = append(tags, "latest")
 	}
 	for _, tag := range tags {
-		to, err := name.NewTag(r.imageRepo + "/" + image + ":" + tag)
+		destination, err := name.NewTag(r.imageRepo + "/" + image + ":" + tag)
 		if err != nil {
 			return fmt.Errorf("naming the image: %w", err)
 		}
-		err = remote.WriteIndex(to, index, remote.WithContext(ctx), remote.WithAuthFromKeychain(authn.DefaultKeychain))
+		err = remote.WriteIndex(destination, index, remote.WithContext(ctx),
+			remote.WithAuthFromKeychain(authn.DefaultKeychain))
 		if err != nil {
-			return fmt.Errorf("writing %s: %w", to, err)
+			return fmt.Errorf("writing %s: %w", destination, err)
 		}
-		fmt.Printf("%s@%s\n", to, outer.Manifests[0].Digest)
+		fmt.Printf("%s@%s\n", destination, archiveManifest.Manifests[0].Digest)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ type library struct {
 	Path    string `json:"Path"`
 	Version string `json:"Version"`
 	Dir     string `json:"Dir"`
-	Main    bool   `json:"Main"` // a module of this repository
+	Main    bool   `json:"Main"` // true for a module of this repository
 
 	packageDirs  map[string]bool   // of the linked packages
 	licenceTexts map[string]string // by file path within the module
@@ -43,34 +43,35 @@ func (l *library) purl() string { return "pkg:golang/" + l.Path + "@" + l.Versio
 
 // writeLicencesAndSBOM writes the dependencies' licences and the software bill of materials.
 func (r *release) writeLicencesAndSBOM(ctx context.Context) error {
-	all, err := r.linkedLibraries(ctx)
+	librariesByPURL, err := r.linkedLibraries(ctx)
 	if err != nil {
 		return err
 	}
-	var missing error
-	for _, l := range all {
-		missing = errors.Join(missing, l.readLicences())
+	var errs error
+	for _, l := range librariesByPURL {
+		errs = errors.Join(errs, l.readLicences())
 	}
-	if missing != nil {
-		return missing
+	if errs != nil {
+		return errs
 	}
-	if err := os.WriteFile(filepath.Join(r.workDir, librariesFile), []byte(formatLicences(all)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(r.workDir, librariesFile), []byte(formatLicences(librariesByPURL)),
+		0o644); err != nil {
 		return fmt.Errorf("writing the licences: %w", err)
 	}
-	return r.writeSBOM(all)
+	return r.writeSBOM(librariesByPURL)
 }
 
 // linkedLibraries returns the dependencies of all programs, by package URL. It asks the go command which
 // packages are linked, because that determines which of a module's licences apply.
 func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, error) {
-	goroot, err := r.runCommand(ctx, goEnv(nil), "go", "env", "GOROOT", "GOVERSION")
+	goEnvOutput, err := r.runCommand(ctx, goEnv(nil), "go", "env", "GOROOT", "GOVERSION")
 	if err != nil {
 		return nil, err
 	}
-	root, version, _ := strings.Cut(strings.TrimSpace(goroot), "\n")
+	root, version, _ := strings.Cut(strings.TrimSpace(goEnvOutput), "\n")
 	version = strings.TrimPrefix(version, "go")
 	stdlib := &library{Path: stdlibModule, Version: version, Dir: root, packageDirs: map[string]bool{root: true}}
-	all := map[string]*library{stdlib.purl(): stdlib}
+	librariesByPURL := map[string]*library{stdlib.purl(): stdlib}
 	for _, t := range targets {
 		out, err := r.runCommand(ctx, goEnv(&t), "go",
 			append([]string{"list", "-deps", "-json=Dir,Module"}, t.programs...)...)
@@ -91,14 +92,14 @@ func (r *release) linkedLibraries(ctx context.Context) (map[string]*library, err
 				continue // the standard library, or this repository
 			}
 			ref := p.Module.purl()
-			if all[ref] == nil {
+			if librariesByPURL[ref] == nil {
 				p.Module.packageDirs = map[string]bool{}
-				all[ref] = p.Module
+				librariesByPURL[ref] = p.Module
 			}
-			all[ref].packageDirs[p.Dir] = true
+			librariesByPURL[ref].packageDirs[p.Dir] = true
 		}
 	}
-	return all, nil
+	return librariesByPURL, nil
 }
 
 // licenceFilePattern matches the names of licence and notice files.
@@ -156,15 +157,15 @@ func (l *library) sourceURL() string {
 
 // formatLicences returns the content of librariesFile. Each distinct text appears once, after the files that
 // contain it.
-func formatLicences(all map[string]*library) string {
+func formatLicences(librariesByPURL map[string]*library) string {
 	var out strings.Builder
 	out.WriteString(
 		"SlimFaas contains these libraries. Each has its version and its licences, and below them its source.\n" +
 			"Then come the texts.\n\n")
 	filesByText := map[string][]string{}
 	var texts []string
-	for _, ref := range slices.Sorted(maps.Keys(all)) {
-		l := all[ref]
+	for _, ref := range slices.Sorted(maps.Keys(librariesByPURL)) {
+		l := librariesByPURL[ref]
 		fmt.Fprintf(&out, "%s %s (%s)\n    %s\n", l.Path, l.Version, strings.Join(l.licenceIDs, ", "), l.sourceURL())
 		for _, name := range slices.Sorted(maps.Keys(l.licenceTexts)) {
 			text := l.licenceTexts[name]
@@ -182,7 +183,7 @@ func formatLicences(all map[string]*library) string {
 
 // writeSBOM writes the software bill of materials: each program, with the dependencies that its build info
 // lists.
-func (r *release) writeSBOM(all map[string]*library) error {
+func (r *release) writeSBOM(librariesByPURL map[string]*library) error {
 	bom := cyclonedx.NewBOM()
 	product := cyclonedx.Component{
 		BOMRef: "slimfaas", Type: cyclonedx.ComponentTypeApplication, Name: "slimfaas", Version: r.version,
@@ -205,7 +206,7 @@ func (r *release) writeSBOM(all map[string]*library) error {
 			ref := f.Name() + "_" + t.String()
 			libraries := []string{"pkg:golang/" + stdlibModule + "@" + strings.TrimPrefix(info.GoVersion, "go")}
 			for _, m := range info.Deps {
-				if l := (&library{Path: m.Path, Version: m.Version}).purl(); all[l] != nil { // skips this repository
+				if l := (&library{Path: m.Path, Version: m.Version}).purl(); librariesByPURL[l] != nil { // skips this repository
 					libraries = append(libraries, l)
 				}
 			}
@@ -218,8 +219,8 @@ func (r *release) writeSBOM(all map[string]*library) error {
 		}
 	}
 	dependencies = append([]cyclonedx.Dependency{{Ref: product.BOMRef, Dependencies: &programs}}, dependencies...)
-	for _, ref := range slices.Sorted(maps.Keys(all)) {
-		l := all[ref]
+	for _, ref := range slices.Sorted(maps.Keys(librariesByPURL)) {
+		l := librariesByPURL[ref]
 		var names cyclonedx.Licenses
 		for _, id := range l.licenceIDs {
 			names = append(names, cyclonedx.LicenseChoice{License: &cyclonedx.License{ID: id}})

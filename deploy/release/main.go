@@ -39,7 +39,7 @@ func run(ctx context.Context, args []string) error {
 	version := flags.String("version", "", "the release, as in v0.1.0")
 	root := flags.String("root", "../..", "the clone")
 	out := flags.String("out", "dist", "the folder to fill, or to publish from; seen from the clone")
-	hostOnly := flags.Bool("here", false, "only the archives and packages for this kind of machine, to test them")
+	hostPlatformOnly := flags.Bool("here", false, "only the archives and packages for this kind of machine, to test them")
 	images := flags.String("images", "", "where the images are published, as in ghcr.io/slimfaas")
 	if len(args) == 0 {
 		return errors.New("say `release make` or `release push`")
@@ -63,12 +63,12 @@ func run(ctx context.Context, args []string) error {
 	}
 	switch args[0] {
 	case "make":
-		if *hostOnly {
+		if *hostPlatformOnly {
 			targets = slices.DeleteFunc(targets, func(t target) bool {
 				return t.goos != runtime.GOOS || t.goarch != runtime.GOARCH
 			})
 		}
-		return r.build(ctx, *hostOnly)
+		return r.build(ctx, *hostPlatformOnly)
 	case "push":
 		return r.pushImages(ctx)
 	}
@@ -89,9 +89,9 @@ type release struct {
 	timestamp time.Time // the modification time of every file; see sourceDate
 }
 
-// build fills the output directory. Steps pass files to later ones through r.workDir. hostOnly stops after
-// the archives and packages.
-func (r *release) build(ctx context.Context, hostOnly bool) error {
+// build fills the output directory. Steps pass files to later ones through r.workDir. If hostPlatformOnly is
+// set, it stops after the archives and packages.
+func (r *release) build(ctx context.Context, hostPlatformOnly bool) error {
 	var err error
 	r.timestamp, err = r.sourceDate(ctx)
 	if err != nil {
@@ -107,7 +107,7 @@ func (r *release) build(ctx context.Context, hostOnly bool) error {
 	}
 	type step struct {
 		name string
-		do   func(context.Context) error
+		run  func(context.Context) error
 	}
 	steps := []step{
 		{"programs", r.buildPrograms},
@@ -116,7 +116,7 @@ func (r *release) build(ctx context.Context, hostOnly bool) error {
 		{"archives", r.writeArchives},
 		{"packages", r.writePackages},
 	}
-	if !hostOnly {
+	if !hostPlatformOnly {
 		steps = append(steps, []step{
 			{"images", r.writeImages},
 			{"compose file, Kubernetes objects and chart", r.writeDeploymentFiles},
@@ -125,11 +125,11 @@ func (r *release) build(ctx context.Context, hostOnly bool) error {
 		}...)
 	}
 	for _, step := range steps {
-		began := time.Now()
-		if err := step.do(ctx); err != nil {
+		startedAt := time.Now()
+		if err := step.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
-		fmt.Printf("release %s: %s (%s)\n", r.version, step.name, time.Since(began).Round(time.Second/10))
+		fmt.Printf("release %s: %s (%s)\n", r.version, step.name, time.Since(startedAt).Round(time.Second/10))
 	}
 	return nil
 }
@@ -144,9 +144,9 @@ func (r *release) sourceDate(ctx context.Context) (time.Time, error) {
 		if err != nil {
 			return time.Time{}, err
 		}
-		if changed, err := r.runCommand(ctx, nil, "git", "status", "--porcelain"); err != nil {
+		if uncommittedChanges, err := r.runCommand(ctx, nil, "git", "status", "--porcelain"); err != nil {
 			return time.Time{}, err
-		} else if changed != "" {
+		} else if uncommittedChanges != "" {
 			fmt.Fprintln(os.Stderr, "release: some changes belong to no commit, so nobody can make this release again")
 		}
 	}

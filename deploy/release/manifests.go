@@ -21,23 +21,23 @@ func (r *release) writeDeploymentFiles(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading the digests: %w", err)
 	}
-	references := map[string]string{} // by image: tag and digest
+	tagAndDigestByImage := map[string]string{}
 	for line := range strings.Lines(string(text)) {
 		digest, name, _ := strings.Cut(strings.TrimSpace(line), "  ")
-		references[filepath.Base(name)] = r.version + "@sha256:" + digest
+		tagAndDigestByImage[filepath.Base(name)] = r.version + "@sha256:" + digest
 	}
 	compose, err := os.ReadFile(filepath.Join(r.root, "docker-compose.yaml"))
 	if err != nil {
 		return fmt.Errorf("reading the compose file: %w", err)
 	}
-	released, err := releaseComposeFile(string(compose), r.version, r.imageRepo, references)
+	releasedCompose, err := releaseComposeFile(string(compose), r.version, r.imageRepo, tagAndDigestByImage)
 	if err != nil {
 		return err
 	}
-	if err := r.writeText("docker-compose.yaml", released); err != nil {
+	if err := r.writeText("docker-compose.yaml", releasedCompose); err != nil {
 		return err
 	}
-	objects, err := r.renderKubernetes(references)
+	objects, err := r.renderKubernetes(tagAndDigestByImage)
 	if err != nil {
 		return err
 	}
@@ -56,27 +56,27 @@ var (
 
 // releaseComposeFile rewrites the repository's Compose file to use the published images. SLIMFAAS_REGISTRY
 // can still select a mirror.
-func releaseComposeFile(text, version, images string, references map[string]string) (string, error) {
+func releaseComposeFile(text, version, imageRepo string, tagAndDigestByImage map[string]string) (string, error) {
 	_, text, _ = strings.Cut(text, "\n") // drop the title, which mentions `make up`
 	text = localBuildLines.ReplaceAllString(text, "")
 	text = strings.ReplaceAll(text, "`make up EDGES=3` starts three, each on a port of its own; inside", "Inside")
-	var missing error
-	text = imageRefPattern.ReplaceAllStringFunc(text, func(found string) string {
-		image := imageRefPattern.FindStringSubmatch(found)[1]
-		if references[image] == "" {
-			missing = errors.Join(missing, fmt.Errorf("docker-compose.yaml names %s, which is no image of the release", image))
+	var errs error
+	text = imageRefPattern.ReplaceAllStringFunc(text, func(imageRef string) string {
+		image := imageRefPattern.FindStringSubmatch(imageRef)[1]
+		if tagAndDigestByImage[image] == "" {
+			errs = errors.Join(errs, fmt.Errorf("docker-compose.yaml names %s, which is no image of the release", image))
 		}
-		return "${SLIMFAAS_REGISTRY:-" + images + "}/" + image + ":" + references[image]
+		return "${SLIMFAAS_REGISTRY:-" + imageRepo + "}/" + image + ":" + tagAndDigestByImage[image]
 	})
-	if missing == nil && (strings.Contains(text, "make up") || strings.Contains(text, "SLIMFAAS_TAG")) {
-		missing = errors.New("docker-compose.yaml has checkout-only lines that releaseComposeFile does not handle")
+	if errs == nil && (strings.Contains(text, "make up") || strings.Contains(text, "SLIMFAAS_TAG")) {
+		errs = errors.New("docker-compose.yaml has checkout-only lines that releaseComposeFile does not handle")
 	}
 	title := "# SlimFaas " + version + " with nothing but Docker: `docker compose up -d`, then http://localhost:30021"
-	return title + "\n" + text, missing
+	return title + "\n" + text, errs
 }
 
 // renderKubernetes renders the demo overlay with the published images.
-func (r *release) renderKubernetes(references map[string]string) (string, error) {
+func (r *release) renderKubernetes(tagAndDigestByImage map[string]string) (string, error) {
 	files := filesys.MakeFsInMemory()
 	sources, err := listEntries(filepath.Join(r.root, "deploy"), "kubernetes", "")
 	if err != nil {
@@ -93,27 +93,27 @@ func (r *release) renderKubernetes(references map[string]string) (string, error)
 	}
 	// Add a layer on top of the overlay. A Job is immutable, so the certificate Job gets the version in its
 	// name.
-	layer := `resources: [../overlays/demo]
+	kustomization := `resources: [../overlays/demo]
 patches:
   - target: {kind: Job, name: slimfaas-certs-dev}
     patch: '[{"op": "replace", "path": "/metadata/name", "value": "slimfaas-certs-` + strings.ToLower(r.version) + `"}]'
 images:
 `
 	for _, image := range []string{"edge", "queue", "scaler"} {
-		to := fmt.Sprintf("newName: %s/%s, newTag: %q", r.imageRepo, image, references[image])
-		layer += "  - {name: slimfaas/" + image + ", " + to + "}\n"
+		newImage := fmt.Sprintf("newName: %s/%s, newTag: %q", r.imageRepo, image, tagAndDigestByImage[image])
+		kustomization += "  - {name: slimfaas/" + image + ", " + newImage + "}\n"
 	}
-	if err := files.WriteFile("/release/kustomization.yaml", []byte(layer)); err != nil {
+	if err := files.WriteFile("/release/kustomization.yaml", []byte(kustomization)); err != nil {
 		return "", fmt.Errorf("adding the images: %w", err)
 	}
 	options := krusty.MakeDefaultOptions()
 	options.Reorder = krusty.ReorderOptionLegacy
 	options.LoadRestrictions = types.LoadRestrictionsRootOnly
-	all, err := krusty.MakeKustomizer(options).Run(files, "/release")
+	resources, err := krusty.MakeKustomizer(options).Run(files, "/release")
 	if err != nil {
 		return "", fmt.Errorf("building the Kubernetes objects: %w", err)
 	}
-	text, err := all.AsYaml()
+	text, err := resources.AsYaml()
 	if err != nil {
 		return "", fmt.Errorf("writing the Kubernetes objects: %w", err)
 	}
@@ -123,10 +123,10 @@ images:
 
 // writeChart packages deploy/helm/slimfaas with this version, as `helm package` would.
 func (r *release) writeChart() error {
-	number := strings.TrimPrefix(r.version, "v")
-	changes := map[string][][2]string{
+	chartVersion := strings.TrimPrefix(r.version, "v")
+	replacementsByFile := map[string][][2]string{
 		"Chart.yaml": {
-			{"version: 0.1.0\n", "version: " + number + "\n"}, {"appVersion: dev\n", "appVersion: " + r.version + "\n"},
+			{"version: 0.1.0\n", "version: " + chartVersion + "\n"}, {"appVersion: dev\n", "appVersion: " + r.version + "\n"},
 		},
 		"values.yaml": {{"registry: slimfaas\n", "registry: " + r.imageRepo + "\n"}},
 	}
@@ -135,7 +135,7 @@ func (r *release) writeChart() error {
 		return err
 	}
 	for i, f := range files {
-		for _, change := range changes[strings.TrimPrefix(f.name, "slimfaas/")] {
+		for _, oldAndNew := range replacementsByFile[strings.TrimPrefix(f.name, "slimfaas/")] {
 			if files[i].content == nil {
 				files[i].content, err = os.ReadFile(f.sourcePath)
 				if err != nil {
@@ -144,12 +144,12 @@ func (r *release) writeChart() error {
 				files[i].sourcePath = ""
 			}
 			text := string(files[i].content)
-			if strings.Count(text, change[0]) != 1 {
-				return fmt.Errorf("%s of the chart does not have the line %q", f.name, change[0])
+			if strings.Count(text, oldAndNew[0]) != 1 {
+				return fmt.Errorf("%s of the chart does not have the line %q", f.name, oldAndNew[0])
 			}
-			files[i].content = []byte(strings.Replace(text, change[0], change[1], 1))
+			files[i].content = []byte(strings.Replace(text, oldAndNew[0], oldAndNew[1], 1))
 		}
 	}
 	files = append(files, archiveEntry{name: "slimfaas/LICENSE", sourcePath: filepath.Join(r.root, "LICENSE")})
-	return r.writeTarGz("slimfaas-"+number+".tgz", files)
+	return r.writeTarGz("slimfaas-"+chartVersion+".tgz", files)
 }

@@ -10,46 +10,47 @@ import (
 	"strings"
 )
 
-// notesFile is not a download. The workflow uses it as the description of the release.
+// notesFile holds the release notes. The CI workflow uses it as the description of the release, and does not
+// publish it for download.
 const notesFile = "notes.txt"
 
 // writeNotes writes the release notes: the behaviour changes from docs/upgrade.md, and the commits since the
 // last release.
 func (r *release) writeNotes(ctx context.Context) error {
-	page, err := os.ReadFile(filepath.Join(r.root, "docs/upgrade.md"))
+	upgradeGuide, err := os.ReadFile(filepath.Join(r.root, "docs/upgrade.md"))
 	if err != nil {
 		return fmt.Errorf("reading the upgrade guide: %w", err)
 	}
-	since, changes, err := latestChanges(string(page))
+	previousRelease, changes, err := latestChanges(string(upgradeGuide))
 	if err != nil {
 		return err
 	}
 	tag, err := r.runCommand(ctx, nil, "git", "describe", "--tags", "--abbrev=0", "--match=v*",
 		"--exclude="+r.version, "HEAD")
 	if err == nil {
-		since = strings.TrimSpace(tag) // the first release has no earlier tag
+		previousRelease = strings.TrimSpace(tag) // without an earlier tag, the commit from the upgrade guide is used
 	}
-	commits, err := r.runCommand(ctx, nil, "git", "log", "--no-merges", "--format=- %s", since+"..HEAD")
+	commits, err := r.runCommand(ctx, nil, "git", "log", "--no-merges", "--format=- %s", previousRelease+"..HEAD")
 	if err != nil {
 		return err
 	}
 	baseURL := "https://github.com/slimfaas/slimfaas/blob/" + r.version + "/"
-	pages := "[How to install it](" + baseURL + "docs/install.md), and [how to upgrade](" + baseURL +
+	intro := "[How to install it](" + baseURL + "docs/install.md), and [how to upgrade](" + baseURL +
 		"docs/upgrade.md).\n\n"
-	return r.writeText(notesFile, pages+"## What behaves otherwise\n\n"+makeLinksAbsolute(changes, baseURL)+
-		"\n\n## Commits since "+since+"\n\n"+commits)
+	return r.writeText(notesFile, intro+"## What behaves otherwise\n\n"+makeLinksAbsolute(changes, baseURL)+
+		"\n\n## Commits since "+previousRelease+"\n\n"+commits)
 }
 
 // latestChanges returns the newest "Since COMMIT" section of the upgrade guide, and that commit.
-func latestChanges(page string) (since, changes string, err error) {
-	_, rest, found := strings.Cut(page, "\n### Since ")
-	since, rest, _ = strings.Cut(rest, "\n")
+func latestChanges(upgradeGuide string) (previousRelease, changes string, err error) {
+	_, rest, found := strings.Cut(upgradeGuide, "\n### Since ")
+	previousRelease, rest, _ = strings.Cut(rest, "\n")
 	if !found {
 		return "", "", errors.New("docs/upgrade.md has no section that begins with `### Since COMMIT`")
 	}
 	changes, _, _ = strings.Cut(rest, "\n### ")
 	changes, _, _ = strings.Cut(changes, "\n## ")
-	return since, strings.TrimSpace(changes), nil
+	return previousRelease, strings.TrimSpace(changes), nil
 }
 
 // relativeLink matches a Markdown link to another file of the repository.
@@ -59,10 +60,10 @@ var relativeLink = regexp.MustCompile(`\]\(([^):]+)\)`)
 // repository's root.
 func makeLinksAbsolute(text, baseURL string) string {
 	return relativeLink.ReplaceAllStringFunc(text, func(link string) string {
-		to := relativeLink.FindStringSubmatch(link)[1]
-		if strings.HasPrefix(to, "#") {
-			return "](" + baseURL + "docs/upgrade.md" + to + ")"
+		linkTarget := relativeLink.FindStringSubmatch(link)[1]
+		if strings.HasPrefix(linkTarget, "#") {
+			return "](" + baseURL + "docs/upgrade.md" + linkTarget + ")"
 		}
-		return "](" + baseURL + "docs/" + to + ")"
+		return "](" + baseURL + "docs/" + linkTarget + ")"
 	})
 }

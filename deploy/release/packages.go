@@ -18,13 +18,13 @@ import (
 
 // generateManAndCompletion has slimfaas write its manual pages and shell completions to r.workDir/share.
 func (r *release) generateManAndCompletion(ctx context.Context) error {
-	program := filepath.Join(r.workDir, "pages") // the name selects the generator
+	program := filepath.Join(r.workDir, "pages") // started under this name, slimfaas runs the page generator
 	_, err := r.runCommand(ctx, goEnv(nil), "go", "build", "-buildvcs=false", "-tags", "pages", "-o", program, cliPackage)
 	if err != nil {
 		return err
 	}
-	when := fmt.Sprintf("SOURCE_DATE_EPOCH=%d", r.timestamp.Unix())
-	_, err = r.runCommand(ctx, []string{when}, program, filepath.Join(r.workDir, "share"))
+	sourceDateEnv := fmt.Sprintf("SOURCE_DATE_EPOCH=%d", r.timestamp.Unix())
+	_, err = r.runCommand(ctx, []string{sourceDateEnv}, program, filepath.Join(r.workDir, "share"))
 	return err
 }
 
@@ -78,52 +78,54 @@ func (r *release) writePackage(t target, format string) error {
 // packageContents returns the files of a package. Debian and RPM systems keep zsh completions in different
 // directories.
 func (r *release) packageContents(t target, format string) (files.Contents, error) {
-	var all files.Contents
-	add := func(from, to, kind string, mode os.FileMode) {
+	var contents files.Contents
+	add := func(src, dst, kind string, mode os.FileMode) {
 		info := &files.ContentFileInfo{Mode: mode, MTime: r.timestamp}
-		all = append(all, &files.Content{Source: from, Destination: to, Type: kind, FileInfo: info})
+		contents = append(contents, &files.Content{Source: src, Destination: dst, Type: kind, FileInfo: info})
 	}
-	completion, units := filepath.Join(r.workDir, "share/completion"), filepath.Join(r.root, "deploy/release/package")
-	zsh := "/usr/share/zsh/vendor-completions/_slimfaas"
+	completionDir := filepath.Join(r.workDir, "share/completion")
+	packageFilesDir := filepath.Join(r.root, "deploy/release/package")
+	zshCompletionPath := "/usr/share/zsh/vendor-completions/_slimfaas"
 	if format == "rpm" {
-		zsh = "/usr/share/zsh/site-functions/_slimfaas"
+		zshCompletionPath = "/usr/share/zsh/site-functions/_slimfaas"
 	}
 	for _, dir := range []string{"/etc/slimfaas", "/usr/share/doc/slimfaas"} { // owned by the package
 		add("", dir, files.TypeDir, 0o755)
 	}
 	add(r.cliPath(t), "/usr/bin/slimfaas", "", 0o755)
-	add(filepath.Join(units, "slimfaas.service"), "/usr/lib/systemd/system/slimfaas.service", "", 0o644)
-	add(filepath.Join(units, "slimfaas.local.yaml"), "/etc/slimfaas/slimfaas.local.yaml", files.TypeConfigNoReplace, 0o644)
-	add(filepath.Join(completion, "slimfaas.bash"), "/usr/share/bash-completion/completions/slimfaas", "", 0o644)
-	add(filepath.Join(completion, "slimfaas.zsh"), zsh, "", 0o644)
-	add(filepath.Join(completion, "slimfaas.fish"), "/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
+	add(filepath.Join(packageFilesDir, "slimfaas.service"), "/usr/lib/systemd/system/slimfaas.service", "", 0o644)
+	add(filepath.Join(packageFilesDir, "slimfaas.local.yaml"), "/etc/slimfaas/slimfaas.local.yaml",
+		files.TypeConfigNoReplace, 0o644)
+	add(filepath.Join(completionDir, "slimfaas.bash"), "/usr/share/bash-completion/completions/slimfaas", "", 0o644)
+	add(filepath.Join(completionDir, "slimfaas.zsh"), zshCompletionPath, "", 0o644)
+	add(filepath.Join(completionDir, "slimfaas.fish"), "/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
 	add(filepath.Join(r.root, "LICENSE"), "/usr/share/doc/slimfaas/copyright", "", 0o644)
 	add(filepath.Join(r.workDir, librariesFile), "/usr/share/doc/slimfaas/"+librariesFile, "", 0o644)
-	manual, err := listEntries(filepath.Join(r.workDir, "share"), "man", "")
+	manPages, err := listEntries(filepath.Join(r.workDir, "share"), "man", "")
 	if err != nil {
 		return nil, err
 	}
-	packed := filepath.Join(r.workDir, "man")
-	if err := os.MkdirAll(packed, 0o755); err != nil {
+	compressedDir := filepath.Join(r.workDir, "man")
+	if err := os.MkdirAll(compressedDir, 0o755); err != nil {
 		return nil, fmt.Errorf("creating a directory for manual pages: %w", err)
 	}
-	for _, page := range manual {
-		name := filepath.Join(packed, page.name+".gz")
+	for _, page := range manPages {
+		name := filepath.Join(compressedDir, page.name+".gz")
 		if err := gzipManPage(page, name); err != nil {
 			return nil, err
 		}
 		add(name, "/usr/share/man/man1/"+page.name+".gz", "", 0o644)
 	}
-	return all, nil
+	return contents, nil
 }
 
 // gzipManPage writes a compressed copy of a manual page, as distributions expect.
-func gzipManPage(page archiveEntry, to string) error {
+func gzipManPage(page archiveEntry, dst string) error {
 	text, err := os.ReadFile(page.sourcePath)
 	if err != nil {
 		return fmt.Errorf("reading a manual page: %w", err)
 	}
-	return createFile(to, func(w io.Writer) error {
+	return createFile(dst, func(w io.Writer) error {
 		packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 		if err != nil {
 			return fmt.Errorf("compressing: %w", err)

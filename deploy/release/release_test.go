@@ -81,16 +81,16 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		named := 0
+		imageCount := 0
 		rewritten := strings.ReplaceAll(string(text), "${SLIMFAAS_REGISTRY:-ghcr.io/slimfaas}", r.imageRepo)
 		for line := range strings.Lines(rewritten) {
 			if _, image, found := strings.Cut(line, " image: "); found {
 				pull(strings.TrimSpace(strings.Replace(image, "ghcr.io/slimfaas", r.imageRepo, 1)), "arm64")
-				named++
+				imageCount++
 			}
 		}
-		if named < 4 {
-			t.Errorf("%s names %d images", file, named)
+		if imageCount < 4 {
+			t.Errorf("%s names %d images", file, imageCount)
 		}
 	}
 
@@ -116,7 +116,7 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 	}
 	content := mutate.Extract(image)
 	defer content.Close()
-	var all []string
+	var fileListing []string
 	for in := tar.NewReader(content); ; {
 		header, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -125,20 +125,21 @@ func TestImagesMatchDockerfileAndPublishedDigests(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, strings.TrimSpace(header.FileInfo().Mode().String()+" "+header.Name+" "+header.Linkname))
+		fileListing = append(fileListing,
+			strings.TrimSpace(header.FileInfo().Mode().String()+" "+header.Name+" "+header.Linkname))
 		if header.Name == "scaler" {
 			if text, _ := io.ReadAll(in); !bytes.Equal(text, []byte("linux_arm64./scaler")) {
 				t.Errorf("the scaler for arm64 is %q", text)
 			}
 		}
 	}
-	slices.Sort(all)
+	slices.Sort(fileListing)
 	if want := []string{
 		"-rw-r--r-- LICENSE", "-rw-r--r-- LICENSES-OF-LIBRARIES.txt",
 		"-rwxr-xr-x allinone", "-rwxr-xr-x edge", "-rwxr-xr-x queue", "-rwxr-xr-x scaler",
 		"Lrwxrwxrwx bin/wget /allinone", "drwxr-xr-x bin", "drwxr-xr-x data", "drwxr-xr-x tmp",
-	}; !slices.Equal(all, want) {
-		t.Errorf("the image has\n%s\nwant\n%s", strings.Join(all, "\n"), strings.Join(want, "\n"))
+	}; !slices.Equal(fileListing, want) {
+		t.Errorf("the image has\n%s\nwant\n%s", strings.Join(fileListing, "\n"), strings.Join(want, "\n"))
 	}
 }
 

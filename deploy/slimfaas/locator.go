@@ -28,7 +28,7 @@ const (
 	tunnelTimeout    = 30 * time.Second
 )
 
-// edgeLocator finds the SlimFaas installation that the user means.
+// edgeLocator finds the edge (the SlimFaas proxy) that a command should talk to.
 type edgeLocator struct {
 	environ   []string
 	ports     []int
@@ -40,35 +40,35 @@ type edgeLocator struct {
 // connect returns a client for an edge. In order, it uses the namespace, SLIMFAAS_URL, the local stack of the
 // working directory, and the default ports.
 func (l *edgeLocator) connect(ctx context.Context) (*cli.Edge, error) {
-	address, key := cli.EdgeFromEnv(l.environ)
+	address, apiKey := cli.EdgeFromEnv(l.environ)
 	if l.namespace != "" {
 		address, closed, stop, err := openTunnel(ctx, l.namespace)
 		if err != nil {
 			return nil, err
 		}
 		l.tunnelClosed = closed
-		return cli.NewEdge(address, key, stop)
+		return cli.NewEdge(address, apiKey, stop)
 	}
 	if address != "" {
-		return cli.NewEdge(address, key, nil)
+		return cli.NewEdge(address, apiKey, nil)
 	}
 	switch stacks := localStacks(ctx, l.environ); {
 	case len(stacks) == 1:
-		return cli.NewEdge(stacks[0].Status.URL, key, nil)
+		return cli.NewEdge(stacks[0].Status.URL, apiKey, nil)
 	case len(stacks) > 1:
-		var all []string
+		var choices []string
 		for _, s := range stacks {
-			all = append(all, fmt.Sprintf("SLIMFAAS_URL=%s (%s)", s.Status.URL, s.Status.Name))
+			choices = append(choices, fmt.Sprintf("SLIMFAAS_URL=%s (%s)", s.Status.URL, s.Status.Name))
 		}
-		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(all, " or "))
+		return nil, fmt.Errorf("several local stacks run here: choose one by %s", strings.Join(choices, " or "))
 	}
 	for _, port := range l.ports {
-		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), key, nil)
+		edge, err := cli.NewEdge(fmt.Sprintf("http://127.0.0.1:%d", port), apiKey, nil)
 		if err != nil {
 			return nil, err
 		}
-		bounded, cancel := context.WithTimeout(ctx, portProbeTimeout)
-		_, err = edge.Functions(bounded)
+		probeCtx, cancel := context.WithTimeout(ctx, portProbeTimeout)
+		_, err = edge.Functions(probeCtx)
 		cancel()
 		if err == nil {
 			return edge, nil
@@ -85,7 +85,7 @@ func localStacks(ctx context.Context, environ []string) []local.Stack {
 	if err != nil {
 		return nil // a deleted directory has no stack
 	}
-	return local.Running(ctx, dir, environ)
+	return local.FindRunningStacks(ctx, dir, environ)
 }
 
 // forwardedAddress matches the local address in the output of `kubectl port-forward`.
@@ -109,30 +109,30 @@ func openTunnel(
 		cancel()
 		return "", nil, nil, fmt.Errorf("-n needs kubectl: %w", err)
 	}
-	drained := make(chan struct{})
+	outputDone := make(chan struct{})
 	stop = func() {
 		cancel()
-		<-drained
-		_ = kubectl.Wait() // it was killed
+		<-outputDone
+		_ = kubectl.Wait() // the error only says that kubectl was killed
 	}
 	timeout := time.AfterFunc(tunnelTimeout, cancel)
 	lines := bufio.NewReader(out)
 	line, _ := lines.ReadString('\n') // empty if kubectl fails
-	inTime := timeout.Stop()
+	beforeTimeout := timeout.Stop()
 	go func() {
-		defer close(drained)
+		defer close(outputDone)
 		_, _ = io.Copy(io.Discard, lines) // kubectl prints a line per connection
 	}()
 	address = forwardedAddress.FindString(line)
-	if address != "" && inTime {
-		return "http://" + address, drained, stop, nil
+	if address != "" && beforeTimeout {
+		return "http://" + address, outputDone, stop, nil
 	}
 	stop()
 	errorLines := strings.Split(strings.TrimSpace(stderr.String()), "\n")
-	why := errorLines[len(errorLines)-1] // earlier lines are about retries
-	if !inTime {
-		why = "kubectl opened no tunnel within " + tunnelTimeout.String()
+	reason := errorLines[len(errorLines)-1] // earlier lines are about retries
+	if !beforeTimeout {
+		reason = "kubectl opened no tunnel within " + tunnelTimeout.String()
 	}
 	return "", nil, nil,
-		fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, why)
+		fmt.Errorf("no SlimFaas can be reached in the namespace %s (-n names that of SlimFaas itself): %s", namespace, reason)
 }

@@ -19,34 +19,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-// extendLogsCommand makes the `logs` command also show logs that no edge can serve, such as those of edge,
-// queue and scaler. They are kept by whatever runs the processes, so it calls kubectl, tail or docker,
-// depending on the installation.
+// extendLogsCommand makes the `logs` command also show logs that the edge's API does not serve, such as those
+// of edge, queue and scaler themselves. Those logs are kept by whatever runs the processes, so the command
+// calls kubectl, tail or docker, depending on the installation.
 func (l *edgeLocator) extendLogsCommand(c *cobra.Command) {
 	runViaEdge := c.RunE
 	c.Long = c.Short + ". The names edge, queue and scaler mean those programs of SlimFaas."
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var edgeErr error
-		if !componentName.MatchString(args[0]) {
+		if !componentNamePattern.MatchString(args[0]) {
 			edgeErr = runViaEdge(c, args)
 			if !cli.IsLogsUnavailable(edgeErr) || len(args) > 1 {
 				return edgeErr
 			}
 		}
-		follow, _ := c.Flags().GetBool("follow") // both are flags of this command
-		lines, _ := c.Flags().GetInt("tail")
-		commands, err := l.logCommands(c.Context(), args[0], lines, follow)
+		follow, _ := c.Flags().GetBool("follow") // cannot fail: the command defines both flags
+		tailLines, _ := c.Flags().GetInt("tail")
+		commands, err := l.logCommands(c.Context(), args[0], tailLines, follow)
 		if err != nil {
 			return cmp.Or(edgeErr, err)
 		}
-		var all errgroup.Group
+		var group errgroup.Group
 		if !follow {
-			all.SetLimit(1)
+			group.SetLimit(1)
 		}
 		for _, argv := range commands {
-			all.Go(func() error { return runLogCommand(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), argv) })
+			group.Go(func() error { return runLogCommand(c.Context(), c.OutOrStdout(), c.ErrOrStderr(), argv) })
 		}
-		return all.Wait()
+		return group.Wait()
 	}
 }
 
@@ -60,11 +60,11 @@ func runLogCommand(ctx context.Context, out, stderr io.Writer, argv []string) er
 }
 
 // logCommands returns the command lines that print the logs of a function or component.
-func (l *edgeLocator) logCommands(ctx context.Context, name string, lines int, follow bool) ([][]string, error) {
-	count := strconv.Itoa(lines)
+func (l *edgeLocator) logCommands(ctx context.Context, name string, tailLines int, follow bool) ([][]string, error) {
+	tailArg := strconv.Itoa(tailLines)
 	if l.namespace != "" {
 		selector, err := l.kubectlTarget(ctx, name)
-		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", count}, selector...)
+		argv := append([]string{"kubectl", "logs", "--all-containers", "--prefix", "--tail", tailArg}, selector...)
 		if follow {
 			argv = append(argv, "--follow")
 		}
@@ -72,30 +72,30 @@ func (l *edgeLocator) logCommands(ctx context.Context, name string, lines int, f
 	}
 	if stacks := localStacks(ctx, l.environ); len(stacks) > 0 {
 		files, err := logFiles(filepath.Join(stacks[0].Dir, "logs"), name)
-		argv := []string{"tail", "-n", count}
+		argv := []string{"tail", "-n", tailArg}
 		if follow {
 			argv = append(argv, "-F")
 		}
 		return [][]string{append(argv, files...)}, err
 	}
 	containers, err := containersOf(ctx, name)
-	var all [][]string
+	var commands [][]string
 	for _, id := range containers {
-		argv := []string{"docker", "logs", "--tail", count, id}
+		argv := []string{"docker", "logs", "--tail", tailArg, id}
 		if follow {
 			argv = append(argv, "--follow")
 		}
-		all = append(all, argv)
+		commands = append(commands, argv)
 	}
-	return all, err
+	return commands, err
 }
 
-// componentName matches the names of SlimFaas' own programs. In a local stack each process also has a number.
-var componentName = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
+// componentNamePattern matches the names of SlimFaas' own programs. In a local stack each process also has a number.
+var componentNamePattern = regexp.MustCompile(`^(edge|queue|scaler)(-[0-9]+)?$`)
 
 // kubectlTarget returns the kubectl arguments that select a function or a component.
 func (l *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string, error) {
-	if component, _, _ := strings.Cut(name, "-"); componentName.MatchString(name) {
+	if component, _, _ := strings.Cut(name, "-"); componentNamePattern.MatchString(name) {
 		return []string{"-n", l.namespace, "-l", "app.kubernetes.io/component=" + component}, nil
 	}
 	edge, err := l.connect(ctx)
@@ -109,11 +109,11 @@ func (l *edgeLocator) kubectlTarget(ctx context.Context, name string) ([]string,
 	}
 	for _, f := range functions {
 		if f.Name == name {
-			short, namespace, qualified := strings.Cut(name, ".")
+			shortName, namespace, qualified := strings.Cut(name, ".")
 			if !qualified {
 				namespace = l.namespace
 			}
-			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + short}, nil
+			return []string{"-n", namespace, strings.ToLower(f.PodType) + "/" + shortName}, nil
 		}
 	}
 	return nil, edge.UnknownFunctionError(ctx, name)
@@ -138,10 +138,10 @@ func logFiles(dir, name string) (files []string, err error) {
 	return files, nil
 }
 
-// containersOf returns the IDs of a Compose service's containers and their clones, or of the container with
-// that name.
+// containersOf returns the IDs of a Compose service's containers and of the copies that SlimFaas started as
+// extra replicas, or the ID of the container with that name.
 func containersOf(ctx context.Context, name string) ([]string, error) {
-	var all []string
+	var ids []string
 	for _, filter := range []string{
 		"label=com.docker.compose.service=" + name, "label=slimfaas.io/clone-of=" + name,
 		"name=^/?" + regexp.QuoteMeta(name) + "$",
@@ -152,13 +152,13 @@ func containersOf(ctx context.Context, name string) ([]string, error) {
 				"go to the folder of `make run`, or name a namespace of Kubernetes with -n")
 		}
 		for _, id := range strings.Fields(string(out)) {
-			if !strings.Contains(strings.Join(all, " "), id) {
-				all = append(all, id)
+			if !strings.Contains(strings.Join(ids, " "), id) {
+				ids = append(ids, id)
 			}
 		}
 	}
-	if len(all) == 0 {
+	if len(ids) == 0 {
 		return nil, fmt.Errorf("there is no container of %q here; `slimfaas ls` lists the functions", name)
 	}
-	return all, nil
+	return ids, nil
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const about = `SlimFaas puts HTTP services to sleep when nobody calls them, and wakes them when somebody does.
+const longHelp = `SlimFaas puts HTTP services to sleep when nobody calls them, and wakes them when somebody does.
 
 ` + "`slimfaas up`" + ` runs the web application in this folder.
 
@@ -44,15 +44,17 @@ func main() {
 
 // newRootCommand returns the command tree. ports are the local ports on which to look for an edge.
 func newRootCommand(environ []string, ports []int) *cobra.Command {
-	p := &edgeLocator{environ: environ, ports: ports}
-	c := cli.New("slimfaas", "Ask and command SlimFaas", p.connect)
-	c.Long, c.Version = about, obs.Version
-	c.PersistentFlags().StringVarP(&p.namespace, "namespace", "n", "", "ask the SlimFaas in this namespace of Kubernetes")
-	c.AddCommand(p.openCommand(), validateCommand(environ), local.New(environ, local.ThisProgram), up.New(environ),
+	locator := &edgeLocator{environ: environ, ports: ports}
+	c := cli.New("slimfaas", "Ask and command SlimFaas", locator.connect)
+	c.Long, c.Version = longHelp, obs.Version
+	c.PersistentFlags().StringVarP(&locator.namespace, "namespace", "n", "",
+		"ask the SlimFaas in this namespace of Kubernetes")
+	c.AddCommand(locator.openCommand(), validateCommand(environ), local.New(environ, local.SameExecutable),
+		up.New(environ),
 		up.NewDown(environ), up.NewInit(environ), up.NewSupervisor(environ))
 	c.AddCommand(hiddenCommands()...)
 	if logs, _, err := c.Find([]string{"logs"}); err == nil {
-		p.extendLogsCommand(logs)
+		locator.extendLogsCommand(logs)
 	}
 	c.AddCommand(files.New(environ))
 	return c

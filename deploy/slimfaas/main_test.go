@@ -17,8 +17,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// runCLI runs a command line. If address is not nil, its port is one of the default ports.
-func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, err string) {
+// runCLI runs a command line. If address is not nil, the CLI looks for an edge at its port, as it would at a
+// default port.
+func runCLI(t *testing.T, address net.Addr, args ...string) (status int, out, errOutput string) {
 	t.Helper()
 	var ports []int
 	if address != nil {
@@ -107,9 +108,10 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 
 func TestVersionCommandMatchesFlag(t *testing.T) {
 	t.Parallel()
-	_, flag, _ := runCLI(t, nil, "--version")
-	if status, subcommand, err := runCLI(t, nil, "version"); status != 0 || subcommand == "" || subcommand != flag {
-		t.Errorf("slimfaas version: %d %q %q, and --version says %q", status, subcommand, err, flag)
+	_, flagOutput, _ := runCLI(t, nil, "--version")
+	if status, subcommandOutput, err := runCLI(t, nil, "version"); status != 0 || subcommandOutput == "" ||
+		subcommandOutput != flagOutput {
+		t.Errorf("slimfaas version: %d %q %q, and --version says %q", status, subcommandOutput, err, flagOutput)
 	}
 }
 
@@ -188,13 +190,14 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 	if status, out, err := runCLI(t, edge.Listener.Addr(), "open"); status != 0 || out != edge.URL+"/\n" || err != "" {
 		t.Errorf("without a browser: %d %s%s", status, out, err)
 	}
-	opened := filepath.Join(dir, "opened")
-	if err := syscall.Mkfifo(opened, 0o600); err != nil {
+	openedURLPipe := filepath.Join(dir, "opened")
+	if err := syscall.Mkfifo(openedURLPipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for name, script := range map[string]string{
-		"xdg-open": "echo $1 >" + opened,
-		"kubectl":  "echo 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'", // and then exits
+		"xdg-open": "echo $1 >" + openedURLPipe,
+		// prints the address and exits at once
+		"kubectl": "echo 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
 			t.Fatal(err)
@@ -212,7 +215,7 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 			!strings.Contains(err, c.wantErr) {
 			t.Errorf("%v: %d %s%s", c.args, status, out, err)
 		}
-		if address, err := os.ReadFile(opened); err != nil || string(address) != edge.URL+"/\n" {
+		if address, err := os.ReadFile(openedURLPipe); err != nil || string(address) != edge.URL+"/\n" {
 			t.Errorf("%v: the browser was sent to %s, %v", c.args, address, err)
 		}
 	}

@@ -65,11 +65,11 @@ func resolveDashboardURL(ctx context.Context, address string) string {
 		return address
 	}
 	defer resp.Body.Close()
-	to, err := resp.Location()
-	if err != nil || to.Scheme != "http" || to.Path != "/" || to.Hostname() != request.URL.Hostname() {
-		return address // a proxy may redirect to its login page
+	location, err := resp.Location()
+	if err != nil || location.Scheme != "http" || location.Path != "/" || location.Hostname() != request.URL.Hostname() {
+		return address // some other redirect, such as a proxy's to its login page
 	}
-	return (&url.URL{Scheme: to.Scheme, Host: to.Host, Path: to.Path}).String()
+	return (&url.URL{Scheme: location.Scheme, Host: location.Host, Path: location.Path}).String()
 }
 
 // openBrowser opens a URL in the user's browser, if there is one. A browser that it starts outlives the

@@ -27,13 +27,13 @@ func init() {
 func writeManAndCompletion(dir string) error {
 	c := newRootCommand(nil, defaultPorts)
 	c.InitDefaultCompletionCmd()
-	c.DisableAutoGenTag = true // it contains the date
-	man, completion := filepath.Join(dir, "man"), filepath.Join(dir, "completion")
+	c.DisableAutoGenTag = true // the tag contains the date, which would make the output irreproducible
+	manDir, completionDir := filepath.Join(dir, "man"), filepath.Join(dir, "completion")
 	return errors.Join(
-		os.MkdirAll(man, 0o755), os.MkdirAll(completion, 0o755),
-		doc.GenManTree(c, &doc.GenManHeader{Section: "1", Source: "SlimFaas", Manual: "SlimFaas"}, man),
-		c.GenBashCompletionFileV2(filepath.Join(completion, "slimfaas.bash"), true),
-		c.GenZshCompletionFile(filepath.Join(completion, "slimfaas.zsh")),
-		c.GenFishCompletionFile(filepath.Join(completion, "slimfaas.fish"), true),
+		os.MkdirAll(manDir, 0o755), os.MkdirAll(completionDir, 0o755),
+		doc.GenManTree(c, &doc.GenManHeader{Section: "1", Source: "SlimFaas", Manual: "SlimFaas"}, manDir),
+		c.GenBashCompletionFileV2(filepath.Join(completionDir, "slimfaas.bash"), true),
+		c.GenZshCompletionFile(filepath.Join(completionDir, "slimfaas.zsh")),
+		c.GenFishCompletionFile(filepath.Join(completionDir, "slimfaas.fish"), true),
 	)
 }

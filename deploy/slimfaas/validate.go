@@ -25,14 +25,14 @@ func validateCommand(environ []string) *cobra.Command {
 FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
 		GroupID: cli.System, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
-			broken := false
+			hasErrors := false
 			reports := make([]*check.Report, len(files))
 			for i, file := range files {
 				report, err := validateFile(c, environ, file)
 				if err != nil {
 					return err
 				}
-				reports[i], broken = report, broken || report.HasErrors()
+				reports[i], hasErrors = report, hasErrors || report.HasErrors()
 			}
 			for i, report := range reports {
 				for _, other := range reports {
@@ -41,7 +41,7 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 					}
 				}
 			}
-			if broken {
+			if hasErrors {
 				return program.Misusef("something is wrong in these files")
 			}
 			return nil
@@ -55,7 +55,8 @@ func printFindings(c *cobra.Command, file string, findings []check.Finding) {
 	}
 }
 
-// validateFile checks one file and prints the result. The report of a local manifest is empty.
+// validateFile checks one file and prints the result. A local manifest is passed to `slimfaas local validate`
+// instead, and yields an empty report.
 func validateFile(c *cobra.Command, environ []string, file string) (*check.Report, error) {
 	in := c.InOrStdin()
 	if file != "-" {
@@ -72,7 +73,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	}
 	report, err := check.Read(content)
 	if errors.Is(err, check.ErrLocalManifest) {
-		local := local.New(environ, local.ThisProgram)
+		local := local.New(environ, local.SameExecutable)
 		local.SetArgs([]string{"validate", "-f", file})
 		local.SetOut(c.OutOrStdout())
 		local.SetErr(c.ErrOrStderr())
@@ -85,7 +86,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	printFindings(c, file, report.Findings)
 	if !report.HasErrors() {
 		fmt.Fprintf(c.OutOrStdout(), "ok: %s, %s with %d functions and %d jobs\n",
-			file, report.Kind, report.Functions, report.Jobs)
+			file, report.FileKind, report.FunctionCount, report.JobCount)
 	}
 	return report, nil
 }

@@ -31,10 +31,10 @@ type startCommand struct {
 
 // appPlan is everything that a project runs.
 type appPlan struct {
-	web       *startCommand
-	processes []procfileEntry // run beside web
-	release   string          // a shell command that becomes a job
-	envFile   string          // for processes and release
+	webCommand     *startCommand
+	processes      []procfileEntry // long-running processes besides the web server
+	releaseCommand string          // the Procfile's `release` entry, which becomes a job
+	envFile        string          // the env file of processes and releaseCommand
 }
 
 // detectors are tried in order, and the first one that finds a command wins. A detector returns nil and no
@@ -62,31 +62,31 @@ func DetectNamed(name, dir string, argv, environ []string) (Application, error) 
 	} else if !info.IsDir() {
 		return Application{}, fmt.Errorf("%s is no folder", dir)
 	}
-	f := project{dir: dir, environ: environ, nameOverride: name}
+	pr := project{dir: dir, environ: environ, nameOverride: name}
 	if len(argv) > 0 {
-		return f.generateManifest(appPlan{web: commandFromArgs(f, argv)})
+		return pr.generateManifest(appPlan{webCommand: commandFromArgs(pr, argv)})
 	}
-	p := f.readProcfile()
+	plan := pr.readProcfile()
 	for _, detector := range detectors {
-		if p.web != nil {
+		if plan.webCommand != nil {
 			break
 		}
-		p.web, err = detector(f)
+		plan.webCommand, err = detector(pr)
 		if err != nil {
 			return Application{}, err
 		}
 	}
-	if p.web == nil {
-		return Application{}, f.notFoundError()
+	if plan.webCommand == nil {
+		return Application{}, pr.notFoundError()
 	}
-	return f.generateManifest(p)
+	return pr.generateManifest(plan)
 }
 
 // commandFromArgs returns the command that the user gave. A single argument that contains spaces is a shell
 // command, as in `up -- "npm start"`.
-func commandFromArgs(f project, argv []string) *startCommand {
+func commandFromArgs(pr project, argv []string) *startCommand {
 	const evidence = "the command line"
-	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !f.hasFile(argv[0]) {
+	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !pr.hasFile(argv[0]) {
 		return &startCommand{shellLine: argv[0], evidence: evidence}
 	}
 	return &startCommand{argv: argv, evidence: evidence}

@@ -15,9 +15,9 @@ import (
 // files maps paths in a project to their content. A path that ends with a slash is a directory.
 type files map[string]string
 
-func (all files) write(t testing.TB, dir string) {
+func (projectFiles files) write(t testing.TB, dir string) {
 	t.Helper()
-	for name, content := range all {
+	for name, content := range projectFiles {
 		path := filepath.Join(dir, name)
 		if strings.HasSuffix(name, "/") {
 			if err := os.MkdirAll(path, 0o700); err != nil {
@@ -46,16 +46,16 @@ func environWith(t testing.TB, programs ...string) []string {
 
 // mustReadManifest parses the generated manifest as the supervisor would, and fails the test if it is
 // invalid.
-func mustReadManifest(t testing.TB, dir string, a Application) *manifest.Manifest {
+func mustReadManifest(t testing.TB, dir string, app Application) *manifest.Manifest {
 	t.Helper()
 	file := filepath.Join(dir, "slimfaas.local.yaml")
-	if err := os.WriteFile(file, a.Manifest, 0o600); err != nil {
+	if err := os.WriteFile(file, app.Manifest, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	defer os.Remove(file)
 	m, err := manifest.Read([]string{file}, nil)
 	if err != nil || len(m.Broken) > 0 {
-		t.Fatalf("%v, %v in\n%s", err, m, a.Manifest)
+		t.Fatalf("%v, %v in\n%s", err, m, app.Manifest)
 	}
 	return m
 }
@@ -65,32 +65,32 @@ const (
 	fastapiHello = "from fastapi import FastAPI\n\napp = FastAPI()\n"
 	djangoManage = "#!/usr/bin/env python\nimport os\nfrom django.core.management import execute_from_command_line\n"
 	goMain       = "package main\n\nfunc main() {}\n"
-	venv         = ".venv/bin/python"
+	venvPython   = ".venv/bin/python"
 )
 
 func TestDetectFindsConventionalStartCommand(t *testing.T) {
 	t.Parallel()
-	everything := []string{
+	allPrograms := []string{
 		"npm", "pnpm", "yarn", "bun", "node", "python3", "python", "ruby", "bundle", "rackup", "php", "go", "flask",
 		"uvicorn",
 	}
 	for _, c := range []struct {
-		name     string
-		files    files
-		environ  []string
-		command  string // as shown to the user
-		evidence string
+		name              string
+		files             files
+		installedPrograms []string
+		command           string // as shown to the user
+		evidence          string
 	}{
 		{
 			"a Procfile", files{"Procfile": "web: gunicorn app:app\n", "app.py": flaskHello},
 			nil, "gunicorn app:app", "Procfile",
 		},
 		{
-			"a Procfile of Windows", files{"Procfile": "\ufeffweb:   node x.js --port ${PORT:-3000} \r\n"},
+			"a Procfile with BOM and CRLF", files{"Procfile": "\ufeffweb:   node x.js --port ${PORT:-3000} \r\n"},
 			nil, "node x.js --port ${PORT:-3000}", "Procfile",
 		},
 		{
-			"a Procfile and a virtualenv", files{"Procfile": "web: gunicorn a", venv: "", ".venv/bin/activate": ""},
+			"a Procfile and a virtualenv", files{"Procfile": "web: gunicorn a", venvPython: "", ".venv/bin/activate": ""},
 			nil, ". .venv/bin/activate; gunicorn a", "Procfile",
 		},
 		{
@@ -132,7 +132,7 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			[]string{"npm"}, "npm start", "package.json",
 		},
 		{
-			"Express, as its manual begins",
+			"Express hello world",
 			files{"package.json": `{"main":"app.js","scripts":{"test":"exit 1"}}`, "app.js": ""},
 			nil, "node app.js", "package.json",
 		},
@@ -145,16 +145,16 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			nil, "python3 manage.py runserver --noreload $PORT", "manage.py, Django",
 		},
 		{
-			"Django with a virtualenv", files{"manage.py": djangoManage, venv: ""},
-			nil, venv + " manage.py runserver --noreload $PORT", "manage.py, Django",
+			"Django with a virtualenv", files{"manage.py": djangoManage, venvPython: ""},
+			nil, venvPython + " manage.py runserver --noreload $PORT", "manage.py, Django",
 		},
 		{
-			"Django with scripts for its pages",
+			"Django with a frontend package.json",
 			files{"manage.py": djangoManage, "package.json": `{"scripts":{"dev":"vite"}}`},
 			nil, "python3 manage.py runserver --noreload $PORT", "manage.py, Django",
 		},
 		{
-			"Flask, as its manual begins", files{"hello.py": flaskHello, "config.py": "import os"},
+			"Flask quickstart", files{"hello.py": flaskHello, "config.py": "import os"},
 			nil, "python3 -m flask --app hello run --port $PORT", "hello.py, Flask",
 		},
 		{
@@ -181,11 +181,11 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			nil, "python3 -m uvicorn main:api --port $PORT", "main.py, FastAPI",
 		},
 		{
-			"FastAPI, as larger applications have it", files{"app/main.py": fastapiHello, "app/__init__.py": ""},
+			"FastAPI in a package", files{"app/main.py": fastapiHello, "app/__init__.py": ""},
 			nil, "python3 -m uvicorn app.main:app --port $PORT", "app/main.py, FastAPI",
 		},
 		{
-			"Flask, as its tutorial has it",
+			"Flask tutorial layout",
 			files{
 				"flaskr/__init__.py": "import os\n\nfrom flask import Flask\n\n\ndef create_app(config=None):\n    pass\n",
 				"tests/conftest.py":  "import flask",
@@ -243,24 +243,24 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
 			c.files.write(t, dir)
-			if c.environ == nil {
-				c.environ = everything
+			if c.installedPrograms == nil {
+				c.installedPrograms = allPrograms
 			}
-			a, err := Detect(dir, nil, environWith(t, c.environ...))
+			app, err := Detect(dir, nil, environWith(t, c.installedPrograms...))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(a.Functions) != 1 || a.Functions[0].Command != c.command || a.Functions[0].Evidence != c.evidence {
-				t.Errorf("found %+v, expected %s because of %s", a.Functions, c.command, c.evidence)
+			if len(app.Functions) != 1 || app.Functions[0].Command != c.command || app.Functions[0].Evidence != c.evidence {
+				t.Errorf("found %+v, expected %s because of %s", app.Functions, c.command, c.evidence)
 			}
-			m := mustReadManifest(t, dir, a)
+			m := mustReadManifest(t, dir, app)
 			f := m.Functions[0]
-			typed := strings.Join(f.Command, " ")
+			commandLine := strings.Join(f.Command, " ")
 			if f.Command[0] == "sh" {
-				typed = f.Command[2]
+				commandLine = f.Command[2]
 			}
-			if strings.ReplaceAll(typed, "{port}", "$PORT") != c.command || f.Name != a.Functions[0].Name {
-				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, a.Functions[0])
+			if strings.ReplaceAll(commandLine, "{port}", "$PORT") != c.command || f.Name != app.Functions[0].Name {
+				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, app.Functions[0])
 			}
 			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
 				t.Errorf("the function is %+v", f)
@@ -286,8 +286,8 @@ func TestDetectExplainsWhatIsMissing(t *testing.T) {
 		"two programs": {
 			files{"go.mod": "module x", "cmd/a/a.go": goMain, "cmd/b/b.go": goMain}, "go run ./cmd/a",
 		},
-		"a Procfile of its own": {files{"Procfile": "worker: x"}, "Procfile (with `web:`)"},
-		"a script in Python": {
+		"a Procfile without web": {files{"Procfile": "worker: x"}, "Procfile (with `web:`)"},
+		"a non-web Python script": {
 			files{"main.py": "import aiohttp, http.client\nif __name__ == '__main__':\n    asyncio.run(main())\n"},
 			"app.py or main.py",
 		},
@@ -313,7 +313,7 @@ func TestExplicitCommandOverridesDetection(t *testing.T) {
 	files{"package.json": `{"name":"shop","scripts":{"start":"x"}}`}.write(t, dir)
 	for _, c := range []struct {
 		argv, command []string
-		shown         string
+		wantDisplayed string
 	}{
 		{
 			[]string{"python3", "-m", "http.server", "{port}"}, []string{"python3", "-m", "http.server", "{port}"},
@@ -325,15 +325,15 @@ func TestExplicitCommandOverridesDetection(t *testing.T) {
 		},
 		{[]string{"echo", "${HOME}", "it's"}, []string{"echo", "${HOME}", "it's"}, `echo '${HOME}' 'it'\''s'`},
 	} {
-		a, err := Detect(dir, c.argv, nil)
+		app, err := Detect(dir, c.argv, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f := mustReadManifest(t, dir, a).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
+		if f := mustReadManifest(t, dir, app).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
 			t.Errorf("%q runs %q", c.argv, f.Command)
 		}
-		if want := (Function{"shop", c.shown, "the command line"}); a.Functions[0] != want {
-			t.Errorf("%q is shown as %+v", c.argv, a.Functions[0])
+		if want := (Function{"shop", c.wantDisplayed, "the command line"}); app.Functions[0] != want {
+			t.Errorf("%q is shown as %+v", c.argv, app.Functions[0])
 		}
 	}
 	if _, err := Detect(dir, []string{"a\x00b"}, nil); err == nil {
@@ -348,11 +348,11 @@ func TestProcfileEntriesBecomeProcessesAndJobs(t *testing.T) {
 		"Procfile": "# ours\nweb: node web.js\nWorker: node w.js ${port} {port}\nworker: x\nq: x\nrelease: ./migrate\n",
 		".env":     "SECRET=hunter2\n",
 	}.write(t, dir)
-	a, err := Detect(dir, nil, nil)
+	app, err := Detect(dir, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := mustReadManifest(t, dir, a)
+	m := mustReadManifest(t, dir, app)
 	var names []string
 	for _, p := range m.Processes {
 		names = append(names, p.Name)
@@ -367,7 +367,7 @@ func TestProcfileEntriesBecomeProcessesAndJobs(t *testing.T) {
 	if j := m.Jobs; len(j) != 1 || j[0].Name != "release" || j[0].Command[2] != "./migrate" {
 		t.Errorf("jobs %+v", j)
 	}
-	if strings.Contains(string(a.Manifest), "hunter2") {
+	if strings.Contains(string(app.Manifest), "hunter2") {
 		t.Error("the generated manifest contains a secret from .env")
 	}
 }
@@ -377,11 +377,11 @@ func TestPlaceholdersInShellCommandsStayLiteral(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	line := `port=a; set -- "b c" {port} ${port} $${port}; IFS=:; for x in "$@" {replica}; do printf '[%s]' "$x"; done`
-	a, err := Detect(dir, []string{line}, nil)
+	app, err := Detect(dir, []string{line}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	command := mustReadManifest(t, dir, a).Functions[0].Command
+	command := mustReadManifest(t, dir, app).Functions[0].Command
 	for i, word := range command {
 		command[i] = manifest.Expand(word, 5000, 7)
 	}
@@ -400,18 +400,18 @@ func TestApplicationNameIsDerivedFromProject(t *testing.T) {
 	} {
 		dir := filepath.Join(t.TempDir(), dirName)
 		files{"index.html": ""}.write(t, dir)
-		a, err := Detect(dir, nil, nil)
-		if err != nil || a.Functions[0].Name != want {
-			t.Errorf("%q: %+v, %v, expected %s", dirName, a.Functions, err, want)
+		app, err := Detect(dir, nil, nil)
+		if err != nil || app.Functions[0].Name != want {
+			t.Errorf("%q: %+v, %v, expected %s", dirName, app.Functions, err, want)
 			continue
 		}
-		mustReadManifest(t, dir, a)
+		mustReadManifest(t, dir, app)
 	}
 	for nameJSON, want := range map[string]string{`"@team/web"`: "web", `"shop"`: "shop", `7`: "folder", `""`: "folder"} {
 		dir := filepath.Join(t.TempDir(), "folder")
 		files{"index.html": "", "package.json": `{"name":` + nameJSON + `}`}.write(t, dir)
-		if a, err := Detect(dir, nil, nil); err != nil || a.Functions[0].Name != want {
-			t.Errorf("%s: %+v, %v, expected %s", nameJSON, a.Functions, err, want)
+		if app, err := Detect(dir, nil, nil); err != nil || app.Functions[0].Name != want {
+			t.Errorf("%s: %+v, %v, expected %s", nameJSON, app.Functions, err, want)
 		}
 	}
 }

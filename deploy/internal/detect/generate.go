@@ -17,27 +17,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// idleSeconds is how long the application may be without calls before it sleeps.
-const idleSeconds = "60"
+// idleTimeoutSeconds is how long the application may be without calls before it sleeps.
+const idleTimeoutSeconds = "60"
 
 // generateManifest returns the Application for a plan.
-func (pr project) generateManifest(p appPlan) (Application, error) {
+func (pr project) generateManifest(plan appPlan) (Application, error) {
 	name := cmp.Or(pr.nameOverride, pr.defaultName())
-	found := Function{Name: name, Command: p.web.displayCommand(), Evidence: p.web.evidence}
+	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), Evidence: plan.webCommand.evidence}
 	functions, processes, jobs := mappingNode(), mappingNode(), mappingNode()
-	setField(functions, name, p.web.functionNode())
-	taken := nameSet{}
-	for _, l := range p.processes {
+	setField(functions, name, plan.webCommand.functionNode())
+	usedNames := nameSet{}
+	for _, entry := range plan.processes {
 		node := mappingNode()
-		setField(node, "command", listNode(shellArgv(l.command)))
-		setEnvironment(node, nil, p.envFile)
+		setField(node, "command", listNode(shellArgv(entry.command)))
+		setEnvironment(node, nil, plan.envFile)
 		setField(node, "port", stringNode("auto"))
-		setField(processes, taken.claimUnique(padShortName(toHostLabel(l.name), "-process")), node)
+		setField(processes, usedNames.claimUnique(padShortName(toHostLabel(entry.name), "-process")), node)
 	}
-	if p.release != "" {
+	if plan.releaseCommand != "" {
 		node := mappingNode()
-		setField(node, "command", listNode(shellArgv(p.release)))
-		setEnvironment(node, nil, p.envFile)
+		setField(node, "command", listNode(shellArgv(plan.releaseCommand)))
+		setEnvironment(node, nil, plan.envFile)
 		setField(node, "annotations", stringMapNode(map[string]string{job.AnnotationJob: "true"}))
 		setField(jobs, "release", node)
 	}
@@ -52,9 +52,9 @@ func (pr project) generateManifest(p appPlan) (Application, error) {
 			setField(root, part.name, part.node)
 		}
 	}
-	if bad := findInvalidText(root); bad != "" {
+	if invalidText := findInvalidText(root); invalidText != "" {
 		return Application{}, fmt.Errorf(
-			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", bad,
+			"%q cannot be written into a manifest: it has letters that are not UTF-8, or a NUL byte", invalidText,
 		)
 	}
 	var out bytes.Buffer
@@ -63,7 +63,7 @@ func (pr project) generateManifest(p appPlan) (Application, error) {
 	if err := errors.Join(encoder.Encode(root), encoder.Close()); err != nil {
 		return Application{}, fmt.Errorf("writing the manifest: %w", err)
 	}
-	return Application{Manifest: out.Bytes(), Functions: []Function{found}}, nil
+	return Application{Manifest: out.Bytes(), Functions: []Function{summary}}, nil
 }
 
 func (c *startCommand) functionNode() *yaml.Node {
@@ -75,7 +75,7 @@ func (c *startCommand) functionNode() *yaml.Node {
 	setField(node, "command", listNode(command))
 	setEnvironment(node, c.environment, c.envFile)
 	setField(node, "annotations", stringMapNode(map[string]string{
-		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleSeconds,
+		function.AnnotationFunction: "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": idleTimeoutSeconds,
 	}))
 	return node
 }
@@ -98,24 +98,25 @@ func (c *startCommand) displayCommand() string {
 // placeholderPattern matches the placeholders that a manifest expands in a command.
 var placeholderPattern = regexp.MustCompile(`\{(?:port|replica)\}`)
 
-// shellArgv returns the argv that runs line in a shell. If the line contains {port} or {replica}, the
-// manifest must not expand that. The line is then split inside each one, and the shell joins the pieces
-// again.
+// shellArgv returns the argv that runs line in a shell.
+//
+// A {port} or {replica} in the line is ordinary shell text, but the manifest would expand it. To prevent
+// that, the line is split in the middle of each such word, and the shell joins the pieces again.
 func shellArgv(line string) []string {
 	var pieces []string
-	joined, from := "", 0
-	for _, at := range placeholderPattern.FindAllStringIndex(line, -1) {
-		pieces = append(pieces, line[from:at[0]+1])
-		from = at[0] + 1
+	argRefs, pieceStart := "", 0
+	for _, match := range placeholderPattern.FindAllStringIndex(line, -1) {
+		pieces = append(pieces, line[pieceStart:match[0]+1])
+		pieceStart = match[0] + 1
 	}
 	if len(pieces) == 0 {
 		return []string{"sh", "-c", line}
 	}
-	pieces = append(pieces, line[from:])
+	pieces = append(pieces, line[pieceStart:])
 	for i := range pieces {
-		joined += fmt.Sprintf("${%d}", i+1)
+		argRefs += fmt.Sprintf("${%d}", i+1)
 	}
-	return append([]string{"sh", "-c", `eval "` + joined + `"`, "sh"}, pieces...)
+	return append([]string{"sh", "-c", `eval "` + argRefs + `"`, "sh"}, pieces...)
 }
 
 func setEnvironment(node *yaml.Node, values map[string]string, file string) {
@@ -161,8 +162,8 @@ func findInvalidText(n *yaml.Node) string {
 		return n.Value
 	}
 	for _, inner := range n.Content {
-		if bad := findInvalidText(inner); bad != "" {
-			return bad
+		if invalidText := findInvalidText(inner); invalidText != "" {
+			return invalidText
 		}
 	}
 	return ""

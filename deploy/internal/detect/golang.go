@@ -10,40 +10,40 @@ import (
 	"strings"
 )
 
-// detectGo starts the project's main package, or else one below cmd. `go run` caches the executable, so
-// waking does not compile again.
-func detectGo(f project) (*startCommand, error) {
-	if files := f.mainPackageFiles("."); len(files) > 0 {
-		if f.inGoModule() {
+// detectGo returns the command that runs the project's main package, or else one below cmd. `go run` caches
+// the executable, so waking does not compile again.
+func detectGo(pr project) (*startCommand, error) {
+	if files := pr.mainPackageFiles("."); len(files) > 0 {
+		if pr.inGoModule() {
 			return &startCommand{argv: []string{"go", "run", "."}, evidence: "go.mod"}, nil
 		}
 		return &startCommand{argv: append([]string{"go", "run"}, files...), evidence: files[0]}, nil
 	}
-	if !f.hasFile("go.mod") {
+	if !pr.hasFile("go.mod") {
 		return nil, nil
 	}
-	var commands []string
-	for _, dir := range f.listDirs("cmd") {
-		if len(f.mainPackageFiles("cmd/"+dir)) > 0 {
-			commands = append(commands, dir)
+	var cmdNames []string
+	for _, dir := range pr.listDirs("cmd") {
+		if len(pr.mainPackageFiles("cmd/"+dir)) > 0 {
+			cmdNames = append(cmdNames, dir)
 		}
 	}
-	for _, usual := range []string{"server", "web", "api", filepath.Base(f.dir)} {
-		if len(commands) > 1 && slices.Contains(commands, usual) {
-			commands = []string{usual}
+	for _, conventionalName := range []string{"server", "web", "api", filepath.Base(pr.dir)} {
+		if len(cmdNames) > 1 && slices.Contains(cmdNames, conventionalName) {
+			cmdNames = []string{conventionalName}
 		}
 	}
-	switch len(commands) {
+	switch len(cmdNames) {
 	case 0:
 		return nil, nil
 	case 1:
 		return &startCommand{
-			argv:     []string{"go", "run", "./" + path.Join("cmd", commands[0])},
-			evidence: "go.mod, cmd/" + commands[0],
+			argv:     []string{"go", "run", "./" + path.Join("cmd", cmdNames[0])},
+			evidence: "go.mod, cmd/" + cmdNames[0],
 		}, nil
 	}
 	return nil, errors.New(
-		"cmd has several programs: say which one to start, as in `slimfaas up -- go run ./cmd/" + commands[0] + "`",
+		"cmd has several programs: say which one to start, as in `slimfaas up -- go run ./cmd/" + cmdNames[0] + "`",
 	)
 }
 

@@ -5,16 +5,16 @@ import (
 	"strings"
 )
 
-var hugoBaseURL = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
+var hugoBaseURLPattern = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
 
-// hugoServer runs Hugo's server with relative links, and with live reload through the edge. By default both would point
-// to the replica's own port, which is closed while the function sleeps.
-const hugoServer = `hugo server --port $PORT --baseURL / --appendPort=false --liveReloadPort ${SLIMFAAS_URL##*:}`
+// hugoServerCommand runs Hugo's server with relative links, and with live reload through the SlimFaas edge.
+// By default both would point to the replica's own port, which is closed while the function sleeps.
+const hugoServerCommand = `hugo server --port $PORT --baseURL / --appendPort=false --liveReloadPort ${SLIMFAAS_URL##*:}`
 
-// detectHugo serves a Hugo site from its sources.
-func detectHugo(f project) (*startCommand, error) {
-	if config := f.hugoConfig(); config != "" {
-		return &startCommand{shellLine: hugoServer, evidence: config + ", Hugo"}, nil
+// detectHugo returns a command that serves a Hugo site from its sources, or nil if the project is not one.
+func detectHugo(pr project) (*startCommand, error) {
+	if config := pr.hugoConfig(); config != "" {
+		return &startCommand{shellLine: hugoServerCommand, evidence: config + ", Hugo"}, nil
 	}
 	return nil, nil
 }
@@ -27,7 +27,8 @@ func (pr project) hugoConfig() string {
 				return name
 			}
 			name := dir + "config." + extension // the older name, which many other programs use too
-			if pr.hasFile(name) && (pr.hasDir("archetypes") || pr.hasDir("content") && hugoBaseURL.MatchString(pr.readFile(name))) {
+			if pr.hasFile(name) &&
+				(pr.hasDir("archetypes") || pr.hasDir("content") && hugoBaseURLPattern.MatchString(pr.readFile(name))) {
 				return name
 			}
 		}

@@ -10,12 +10,12 @@ import (
 
 // jvmFrameworks lists how Maven and Gradle start an application, by what the build file mentions. The first match wins.
 var jvmFrameworks = []struct {
-	name         string
-	maven        *regexp.Regexp
-	mavenArgs    []string
-	gradle       *regexp.Regexp
-	gradleArgs   []string
-	portVariable string // empty: the supervisor detects the port
+	name          string
+	mavenPattern  *regexp.Regexp
+	mavenArgs     []string
+	gradlePattern *regexp.Regexp
+	gradleArgs    []string
+	portVariable  string // the environment variable that sets the port; if empty, the port is detected
 }{
 	{
 		"Quarkus",
@@ -49,22 +49,22 @@ var jvmFrameworks = []struct {
 var quarkusFlags = []string{"-Ddebug=false", "-Dquarkus.console.enabled=false", "-Dquarkus.analytics.disabled=true"}
 
 var (
-	xmlComment     = regexp.MustCompile(`(?s)<!--.*?-->`)
-	mavenParent    = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
-	gradleInactive = regexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
-	gradleFiles    = []string{"build.gradle", "build.gradle.kts"}
+	xmlComment                = regexp.MustCompile(`(?s)<!--.*?-->`)
+	mavenParentPattern        = regexp.MustCompile(`<packaging>\s*pom\s*</packaging>`)
+	gradleInactiveLinePattern = regexp.MustCompile(`(?m)^\s*//.*$|^.*apply\W+false.*$`)
+	gradleFiles               = []string{"build.gradle", "build.gradle.kts"}
 )
 
-// detectMaven starts the application of a Maven project with a single module.
-func detectMaven(f project) (*startCommand, error) {
-	pom := xmlComment.ReplaceAllString(f.readFile("pom.xml"), "")
-	if mavenParent.MatchString(pom) {
+// detectMaven returns the start command of a Maven project with a single module.
+func detectMaven(pr project) (*startCommand, error) {
+	pom := xmlComment.ReplaceAllString(pr.readFile("pom.xml"), "")
+	if mavenParentPattern.MatchString(pom) {
 		return nil, nil
 	}
 	for _, framework := range jvmFrameworks {
-		if framework.maven.MatchString(pom) {
+		if framework.mavenPattern.MatchString(pom) {
 			return &startCommand{
-				argv:        slices.Concat(f.wrapperOr("mvnw", "mvn"), framework.mavenArgs),
+				argv:        slices.Concat(pr.buildToolCommand("mvnw", "mvn"), framework.mavenArgs),
 				environment: portEnvironment(framework.portVariable),
 				evidence:    "pom.xml, " + framework.name,
 			}, nil
@@ -73,37 +73,39 @@ func detectMaven(f project) (*startCommand, error) {
 	return nil, nil
 }
 
-// detectGradle starts the application of a Gradle project, or of its only subproject that has one.
-func detectGradle(f project) (*startCommand, error) {
-	if w := f.gradleApplication("."); w != nil {
-		return w, nil
+// detectGradle returns the start command of a Gradle project, or of its only subproject that has an
+// application.
+func detectGradle(pr project) (*startCommand, error) {
+	if command := pr.gradleApplication("."); command != nil {
+		return command, nil
 	}
-	if !f.hasFile("settings.gradle") && !f.hasFile("settings.gradle.kts") {
+	if !pr.hasFile("settings.gradle") && !pr.hasFile("settings.gradle.kts") {
 		return nil, nil
 	}
-	var found []*startCommand
-	for _, dir := range f.listDirs(".") {
-		if w := f.gradleApplication(dir); w != nil {
-			found = append(found, w)
+	var commands []*startCommand
+	for _, dir := range pr.listDirs(".") {
+		if command := pr.gradleApplication(dir); command != nil {
+			commands = append(commands, command)
 		}
 	}
-	if len(found) != 1 {
+	if len(commands) != 1 {
 		return nil, nil
 	}
-	return found[0], nil
+	return commands[0], nil
 }
 
 func (pr project) gradleApplication(dir string) *startCommand {
 	for _, name := range gradleFiles {
 		name = path.Join(dir, name)
-		script := gradleInactive.ReplaceAllString(pr.readFile(name), "")
+		script := gradleInactiveLinePattern.ReplaceAllString(pr.readFile(name), "")
 		for _, framework := range jvmFrameworks {
-			if !framework.gradle.MatchString(script) {
+			if !framework.gradlePattern.MatchString(script) {
 				continue
 			}
-			// A shared daemon would run the application outside the function's processes, where it could not be stopped.
+			// A shared Gradle daemon would run the application outside the function's process tree, where it
+			// could not be stopped.
 			return &startCommand{
-				argv:        slices.Concat(pr.wrapperOr("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
+				argv:        slices.Concat(pr.buildToolCommand("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
 				environment: portEnvironment(framework.portVariable),
 				evidence:    name + ", " + framework.name,
 			}
@@ -112,8 +114,9 @@ func (pr project) gradleApplication(dir string) *startCommand {
 	return nil
 }
 
-// wrapperOr returns the command for the project's wrapper script if it has one, and the installed tool otherwise.
-func (pr project) wrapperOr(wrapper, tool string) []string {
+// buildToolCommand returns the command for the project's wrapper script if it has one, and the installed tool
+// otherwise.
+func (pr project) buildToolCommand(wrapper, tool string) []string {
 	info, err := os.Stat(filepath.Join(pr.dir, wrapper))
 	switch {
 	case err != nil || !info.Mode().IsRegular():

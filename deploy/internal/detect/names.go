@@ -21,11 +21,11 @@ func (pr project) defaultName() string {
 		Name any `json:"Name"`
 	}
 	_ = json.Unmarshal([]byte(pr.readFile("package.json")), &p) // the Node detector reports syntax errors
-	declared := asString(p.Name)
-	if at := strings.LastIndex(declared, "/"); at >= 0 {
-		declared = declared[at+1:] // @scope/name
+	packageName := asString(p.Name)
+	if slash := strings.LastIndex(packageName, "/"); slash >= 0 {
+		packageName = packageName[slash+1:] // @scope/name
 	}
-	if name := toHostLabel(declared); name != "" {
+	if name := toHostLabel(packageName); name != "" {
 		return padShortName(name, "-app")
 	}
 	if name := toHostLabel(filepath.Base(pr.dir)); name != "" {
@@ -67,11 +67,11 @@ type nameSet map[string]bool
 
 // claimUnique adds name to the set and returns it, with a number appended if it was taken.
 func (n nameSet) claimUnique(name string) string {
-	out := name
-	for i := 2; n[out]; i++ {
-		number := fmt.Sprintf("-%d", i)
-		out = strings.TrimRight(name[:min(len(name), maxNameLength-len(number))], "-") + number
+	uniqueName := name
+	for i := 2; n[uniqueName]; i++ {
+		suffix := fmt.Sprintf("-%d", i)
+		uniqueName = strings.TrimRight(name[:min(len(name), maxNameLength-len(suffix))], "-") + suffix
 	}
-	n[out] = true
-	return out
+	n[uniqueName] = true
+	return uniqueName
 }

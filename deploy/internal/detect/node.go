@@ -22,13 +22,14 @@ type packageJSON struct {
 	DevDependencies map[string]any `json:"DevDependencies"`
 }
 
-// detectNode starts the `start` or `dev` script of package.json, or else its main file. It skips a script
-// that only builds assets, because that belongs to an application in another language, which another detector
-// finds.
-func detectNode(f project) (*startCommand, error) { return f.nodeApplication(true) }
+// detectNode returns the command that runs the `start` or `dev` script of package.json, or else its main
+// file. It skips a script that only builds assets, because such a script belongs to an application in another
+// language, which another detector finds.
+func detectNode(pr project) (*startCommand, error) { return pr.nodeApplication(true) }
 
-// detectAssetScript is the last resort: without any other application, a plugin of the asset tool may serve the site.
-func detectAssetScript(f project) (*startCommand, error) { return f.nodeApplication(false) }
+// detectAssetScript is like detectNode, but also accepts a script that seems only to build assets. It is
+// tried last: if the project has no other application, a plugin of the build tool may serve the site.
+func detectAssetScript(pr project) (*startCommand, error) { return pr.nodeApplication(false) }
 
 func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
 	const name = "package.json"
@@ -40,31 +41,31 @@ func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) 
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return nil, fmt.Errorf("reading %s: %s%w", name, jsonErrorLine(err, text), err)
 	}
-	usable := func(script string) bool {
+	isUsableScript := func(script string) bool {
 		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
 	manager := pr.packageManager(p)
-	w := &startCommand{evidence: name}
+	command := &startCommand{evidence: name}
 	switch {
-	case usable("start") && usable("dev") && pr.startLacksBuild(p):
-		w.argv, w.evidence = []string{manager, "run", "dev"}, name+", no production build"
-	case usable("start"):
-		w.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
-		if w.argv == nil {
-			w.argv = []string{manager, "start"}
+	case isUsableScript("start") && isUsableScript("dev") && pr.startLacksBuild(p):
+		command.argv, command.evidence = []string{manager, "run", "dev"}, name+", no production build"
+	case isUsableScript("start"):
+		command.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
+		if command.argv == nil {
+			command.argv = []string{manager, "start"}
 		}
 	case pr.hasFile("artisan") || pr.hasFile("bin/rails") || pr.hasFile("manage.py"):
 		return nil, nil // `dev` builds the assets of another application
-	case usable("dev"):
-		w.argv = []string{manager, "run", "dev"}
+	case isUsableScript("dev"):
+		command.argv = []string{manager, "run", "dev"}
 	case asString(p.Scripts["start"])+asString(p.Scripts["dev"]) != "":
-		return nil, nil // only assets
+		return nil, nil // the scripts only build assets
 	default:
 		file := pr.mainFile(p)
 		if file == "" {
 			return nil, nil
 		}
-		w.argv = []string{"node", file}
+		command.argv = []string{"node", file}
 	}
 	if len(p.Dependencies)+len(p.DevDependencies) > 0 && !pr.hasNodeModules() {
 		return nil, errors.New(
@@ -72,32 +73,33 @@ func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) 
 		)
 	}
 	if p.Dependencies["react-scripts"] != nil || p.DevDependencies["react-scripts"] != nil {
-		w.environment = map[string]string{"BROWSER": "none"} // or it would open a browser at every wake
+		command.environment = map[string]string{"BROWSER": "none"} // or it would open a browser at every wake
 	}
-	return w, nil
+	return command, nil
 }
 
 // jsonErrorLine returns a prefix such as "line 3: " for a JSON error that has an offset, and "" otherwise.
 func jsonErrorLine(err error, text string) string {
-	at := int64(0)
+	offset := int64(0)
 	if jsonErr := (*json.SyntaxError)(nil); errors.As(err, &jsonErr) {
-		at = jsonErr.Offset
+		offset = jsonErr.Offset
 	} else if jsonErr := (*json.UnmarshalTypeError)(nil); errors.As(err, &jsonErr) {
-		at = jsonErr.Offset
+		offset = jsonErr.Offset
 	}
-	if at <= 0 || at > int64(len(text)) {
+	if offset <= 0 || offset > int64(len(text)) {
 		return ""
 	}
-	return fmt.Sprintf("line %d: ", 1+strings.Count(text[:at], "\n"))
+	return fmt.Sprintf("line %d: ", 1+strings.Count(text[:offset], "\n"))
 }
 
 // packageManager returns the program that runs the scripts: the one that installed the dependencies.
 func (pr project) packageManager(p packageJSON) string {
-	declared, _, _ := strings.Cut(asString(p.PackageManager), "@")
+	declaredManager, _, _ := strings.Cut(asString(p.PackageManager), "@")
 	for _, m := range []struct{ name, file string }{
 		{"pnpm", "pnpm-lock.yaml"}, {"yarn", "yarn.lock"}, {"bun", "bun.lock"}, {"bun", "bun.lockb"},
 	} {
-		if (declared == m.name || declared == "" && pr.hasFile(m.file)) && (pr.isInstalled(m.name) || !pr.isInstalled("npm")) {
+		if (declaredManager == m.name || declaredManager == "" && pr.hasFile(m.file)) &&
+			(pr.isInstalled(m.name) || !pr.isInstalled("npm")) {
 			return m.name
 		}
 	}
@@ -115,16 +117,17 @@ func (pr project) mainFile(p packageJSON) string {
 }
 
 var (
-	scriptTag  = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
-	serverCode = regexp.MustCompile(`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
+	scriptTagPattern  = regexp.MustCompile(`(?i)<script\b[^>]*\ssrc\s*=\s*["']?([^"'\s>?#]+)`)
+	serverCodePattern = regexp.MustCompile(
+		`\.listen\(|createServer\(|\bserve\(|["'](?:express|fastify|koa|(?:node:)?https?)["']`)
 )
 
 // isBrowserScript reports whether index.html loads the file. A server may have the same name as a script that
 // it serves from another directory, so a file that looks like a server does not count.
 func (pr project) isBrowserScript(name string) bool {
-	for _, tag := range scriptTag.FindAllStringSubmatch(pr.readFile("index.html"), -1) {
+	for _, tag := range scriptTagPattern.FindAllStringSubmatch(pr.readFile("index.html"), -1) {
 		if path.Join("/", tag[1]) == path.Join("/", name) {
-			return !serverCode.MatchString(pr.readFile(name))
+			return !serverCodePattern.MatchString(pr.readFile(name))
 		}
 	}
 	return false

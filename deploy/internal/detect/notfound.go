@@ -38,7 +38,7 @@ func (pr project) notFoundError() error {
 	if packages := pr.workspaceApplications(); len(packages) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
-				"Run `slimfaas up` in the folder of a package: %s", listSome(packages)))
+				"Run `slimfaas up` in the folder of a package: %s", joinFirstNames(packages)))
 	}
 	if pr.hasFile("pom.xml") {
 		advice = append(advice, "Run `slimfaas up` in the Maven module that has the application, "+
@@ -78,10 +78,10 @@ func (pr project) workspaceApplications() (dirs []string) {
 		} `json:"Workspaces"`
 	}
 	var pnpm struct{ Packages []string }
-	root := []byte(pr.readFile("package.json"))
-	// At most one of the three forms fits, so errors are expected.
-	_ = json.Unmarshal(root, &npm)
-	_ = json.Unmarshal(root, &yarn)
+	rootPackageJSON := []byte(pr.readFile("package.json"))
+	// A workspace is declared in at most one of these three formats, so decoding errors are expected.
+	_ = json.Unmarshal(rootPackageJSON, &npm)
+	_ = json.Unmarshal(rootPackageJSON, &yarn)
 	_ = yaml.Unmarshal([]byte(pr.readFile("pnpm-workspace.yaml")), &pnpm)
 	for _, pattern := range slices.Concat(npm.Workspaces, yarn.Workspaces.Packages, pnpm.Packages) {
 		for _, dir := range pr.glob(pattern) {
@@ -95,8 +95,8 @@ func (pr project) workspaceApplications() (dirs []string) {
 	return dirs
 }
 
-// listSome joins the first few names for a message.
-func listSome(names []string) string {
+// joinFirstNames joins the first few names for a message.
+func joinFirstNames(names []string) string {
 	const limit = 8
 	if len(names) > limit {
 		return strings.Join(names[:limit], ", ") + ", …"

@@ -1,13 +1,13 @@
 package detect
 
-// detectPHP starts Laravel's server, or PHP's built-in one.
-func detectPHP(f project) (*startCommand, error) {
+// detectPHP returns the command for Laravel's server or PHP's built-in one, or nil if the project is not PHP.
+func detectPHP(pr project) (*startCommand, error) {
 	switch {
-	case f.hasFile("artisan"):
+	case pr.hasFile("artisan"):
 		return &startCommand{argv: []string{"php", "artisan", "serve", "--port={port}"}, evidence: "artisan, Laravel"}, nil
-	case f.hasFile("index.php"):
+	case pr.hasFile("index.php"):
 		return &startCommand{argv: []string{"php", "-S", "127.0.0.1:{port}"}, evidence: "index.php"}, nil
-	case f.hasFile("public/index.php"):
+	case pr.hasFile("public/index.php"):
 		return &startCommand{
 			argv: []string{"php", "-S", "127.0.0.1:{port}", "-t", "public"}, evidence: "public/index.php",
 		}, nil

@@ -13,23 +13,23 @@ var procfileLine = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 // readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and other lines are
 // ignored. `web` becomes the function, `release` a job, and every other entry a process. Without a `web`
 // entry, the detectors choose the function's command.
-func (pr project) readProcfile() (p appPlan) {
+func (pr project) readProcfile() (plan appPlan) {
 	name := "Procfile"
 	if !pr.hasFile(name) {
 		name = "Procfile.dev" // Rails' bin/dev runs it
 	}
-	p.envFile = ".env" // even if it is missing: it may be created while the application runs
+	plan.envFile = ".env" // even if it is missing: it may be created while the application runs
 	for text := range strings.Lines(pr.readFile(name)) {
-		m := procfileLine.FindStringSubmatch(strings.TrimSpace(text))
+		match := procfileLine.FindStringSubmatch(strings.TrimSpace(text))
 		switch {
-		case m == nil:
-		case m[1] == "web":
-			p.web = &startCommand{shellLine: pr.withVirtualenv(m[2]), evidence: name, envFile: p.envFile}
-		case m[1] == "release":
-			p.release = pr.withVirtualenv(m[2])
+		case match == nil:
+		case match[1] == "web":
+			plan.webCommand = &startCommand{shellLine: pr.withVirtualenv(match[2]), evidence: name, envFile: plan.envFile}
+		case match[1] == "release":
+			plan.releaseCommand = pr.withVirtualenv(match[2])
 		default:
-			p.processes = append(p.processes, procfileEntry{m[1], pr.withVirtualenv(m[2])})
+			plan.processes = append(plan.processes, procfileEntry{match[1], pr.withVirtualenv(match[2])})
 		}
 	}
-	return p
+	return plan
 }

@@ -69,7 +69,7 @@ func (pr project) listFiles(dir, suffix string) []string {
 
 // isInstalled reports whether a program is in PATH.
 func (pr project) isInstalled(program string) bool {
-	_, err := lookpath.Program([]string{program}, pr.dir, pr.environ)
+	_, err := lookpath.FindExecutable([]string{program}, pr.dir, pr.environ)
 	return err == nil
 }
 

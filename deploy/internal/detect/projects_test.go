@@ -11,21 +11,21 @@ import (
 
 // packageWithScripts returns a project whose package.json has the given pairs of script name and command.
 func packageWithScripts(pairs ...string) files {
-	all := map[string]string{}
+	projectFiles := map[string]string{}
 	for i := 0; i < len(pairs); i += 2 {
-		all[pairs[i]] = pairs[i+1]
+		projectFiles[pairs[i]] = pairs[i+1]
 	}
-	text, _ := json.Marshal(map[string]any{"scripts": all})
+	text, _ := json.Marshal(map[string]any{"scripts": projectFiles})
 	return files{"package.json": string(text)}
 }
 
 // with returns a copy with the given pairs of file name and content added.
-func (all files) with(pairs ...string) files {
-	all = maps.Clone(all)
+func (projectFiles files) with(pairs ...string) files {
+	projectFiles = maps.Clone(projectFiles)
 	for i := 0; i < len(pairs); i += 2 {
-		all[pairs[i]] = pairs[i+1]
+		projectFiles[pairs[i]] = pairs[i+1]
 	}
-	return all
+	return projectFiles
 }
 
 type commandCase struct {
@@ -38,13 +38,13 @@ func checkCommands(t *testing.T, environ []string, cases map[string]commandCase)
 	for name, c := range cases {
 		dir := t.TempDir()
 		c.files.write(t, dir)
-		a, err := Detect(dir, nil, environ)
+		detected, err := Detect(dir, nil, environ)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		mustReadManifest(t, dir, a)
-		if got := a.Functions[0].Command; got != c.want {
+		mustReadManifest(t, dir, detected)
+		if got := detected.Functions[0].Command; got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -53,40 +53,43 @@ func checkCommands(t *testing.T, environ []string, cases map[string]commandCase)
 func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 	t.Parallel()
 	const dev, start = "npm run dev", "npm start"
-	next := func(start string, more ...string) files {
-		return packageWithScripts(append([]string{"dev", "next dev", "build", "next build", "start", start}, more...)...)
+	nextProject := func(start string, moreScripts ...string) files {
+		return packageWithScripts(append([]string{"dev", "next dev", "build", "next build", "start", start},
+			moreScripts...)...)
 	}
-	router := packageWithScripts("dev", "react-router dev", "build", "react-router build",
+	routerProject := packageWithScripts("dev", "react-router dev", "build", "react-router build",
 		"start", "react-router-serve ./build/server/index.js")
-	custom := packageWithScripts("dev", "cross-env NODE_ENV=development node server.js", "build", "react-router build",
+	customServerProject := packageWithScripts("dev", "cross-env NODE_ENV=development node server.js",
+		"build", "react-router build",
 		"start", "node server.js").
 		with("server.js", `const BUILD_PATH = "./build/server/index.js"`)
 	nuxt := packageWithScripts("dev", "nuxt dev", "build", "nuxt build", "start", "node .output/server/index.mjs")
-	preview := packageWithScripts("dev", "vite", "start", "vite preview")
+	vitePreviewProject := packageWithScripts("dev", "vite", "start", "vite preview")
 	checkCommands(t, environWith(t, "npm"), map[string]commandCase{
-		"new Next.js":          {next("next start"), dev},
-		"after next dev":       {next("next start").with(".next/dev/trace", "", ".next/build-manifest.json", ""), dev},
-		"built Next.js":        {next("next start").with(".next/BUILD_ID", "x"), start},
-		"flags and variables":  {next("cross-env A=1 next start -p ${PORT:-3000}"), dev},
-		"after a migration":    {next("prisma migrate deploy && next start"), dev},
-		"through a script":     {next("npm run serve", "serve", "next start"), dev},
-		"start builds":         {next("next build && next start"), start},
-		"prestart builds":      {next("next start", "prestart", "npm run build"), start},
-		"start runs dev":       {next("next dev"), start},
+		"new Next.js":          {nextProject("next start"), dev},
+		"after next dev":       {nextProject("next start").with(".next/dev/trace", "", ".next/build-manifest.json", ""), dev},
+		"built Next.js":        {nextProject("next start").with(".next/BUILD_ID", "x"), start},
+		"flags and variables":  {nextProject("cross-env A=1 next start -p ${PORT:-3000}"), dev},
+		"after a migration":    {nextProject("prisma migrate deploy && next start"), dev},
+		"through a script":     {nextProject("npm run serve", "serve", "next start"), dev},
+		"start builds":         {nextProject("next build && next start"), start},
+		"prestart builds":      {nextProject("next start", "prestart", "npm run build"), start},
+		"start runs dev":       {nextProject("next dev"), start},
 		"no dev script":        {packageWithScripts("start", "next start"), start},
-		"built in a subfolder": {next("next start web").with("web/.next/BUILD_ID", "x"), start},
-		"built in distDir": {next("next start").with("next.config.ts", `{distDir: "out/x"}`,
+		"built in a subfolder": {nextProject("next start web").with("web/.next/BUILD_ID", "x"), start},
+		"built in distDir": {nextProject("next start").with("next.config.ts", `{distDir: "out/x"}`,
 			"out/x/BUILD_ID", "x"), start},
-		"computed distDir":    {next("next start").with("next.config.js", `{distDir: dir}`, ".prod/BUILD_ID", "x"), start},
-		"empty distDir":       {next("next start").with("next.config.js", `{distDir: 'build'}`), dev},
-		"standalone Next.js":  {next("node .next/standalone/server.js"), dev},
-		"custom Next.js":      {next("NODE_ENV=production node server.js").with("server.js", `require("next")`), dev},
-		"script calls itself": {next("npm run start"), start},
+		"computed distDir": {nextProject("next start").with("next.config.js", `{distDir: dir}`,
+			".prod/BUILD_ID", "x"), start},
+		"empty distDir":       {nextProject("next start").with("next.config.js", `{distDir: 'build'}`), dev},
+		"standalone Next.js":  {nextProject("node .next/standalone/server.js"), dev},
+		"custom Next.js":      {nextProject("NODE_ENV=production node server.js").with("server.js", `require("next")`), dev},
+		"script calls itself": {nextProject("npm run start"), start},
 
-		"new React Router":    {router, dev},
-		"built React Router":  {router.with("build/server/index.js", ""), start},
-		"custom server":       {custom, dev},
-		"built custom server": {custom.with("build/server/index.js", ""), start},
+		"new React Router":    {routerProject, dev},
+		"built React Router":  {routerProject.with("build/server/index.js", ""), start},
+		"custom server":       {customServerProject, dev},
+		"built custom server": {customServerProject.with("build/server/index.js", ""), start},
 		"Remix": {packageWithScripts("dev", "remix vite:dev", "start", "remix-serve ./build/server/index.js"),
 			dev},
 		"SolidStart": {packageWithScripts("dev", "vinxi dev", "start", "vinxi start").with(".vinxi/x", ""), dev},
@@ -95,8 +98,8 @@ func TestDevRunsWhenStartLacksItsBuild(t *testing.T) {
 		"Nuxt":             {nuxt, dev},
 		"built Nuxt":       {nuxt.with(".output/server/index.mjs", ""), start},
 		"SvelteKit":        {packageWithScripts("dev", "vite dev", "build", "vite build", "start", "node build"), dev},
-		"Vite preview":     {preview, dev},
-		"Vite with outDir": {preview.with("vite.config.js", "outDir: 'www'"), start},
+		"Vite preview":     {vitePreviewProject, dev},
+		"Vite with outDir": {vitePreviewProject.with("vite.config.js", "outDir: 'www'"), start},
 		"Express":          {packageWithScripts("dev", "nodemon", "start", "node server.js"), start},
 		"NestJS": {packageWithScripts("dev", "nest start --watch", "build", "nest build",
 			"start", "nest start"), start},
@@ -133,11 +136,11 @@ func TestAssetScriptsDoNotHideTheApplication(t *testing.T) {
 				"index.html":   "", "node_modules/": "",
 			}, "npm run dev",
 		},
-		"browser script":         {page, "slimfaas files ."},
-		"server beside the page": {page.with("server.js", ""), "node server.js"},
-		"server of that name":    {page.with("app.js", "app.listen(3000)"), "node app.js"},
-		"built Jekyll":           {jekyll.with("_site/index.html", ""), "slimfaas files _site"},
-		"unbuilt Jekyll":         {jekyll, "slimfaas files ."},
+		"browser script":           {page, "slimfaas files ."},
+		"server.js and index.html": {page.with("server.js", ""), "node server.js"},
+		"script is a server":       {page.with("app.js", "app.listen(3000)"), "node app.js"},
+		"built Jekyll":             {jekyll.with("_site/index.html", ""), "slimfaas files _site"},
+		"unbuilt Jekyll":           {jekyll, "slimfaas files ."},
 	})
 }
 
@@ -145,17 +148,19 @@ func TestPythonEnvironments(t *testing.T) {
 	t.Parallel()
 	const uvicorn = " -m uvicorn main:app --port $PORT"
 	app := files{"main.py": fastapiHello}
-	tools := environWith(t, "python3", "uv", "poetry")[0]
-	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]commandCase{
-		"venv over conda's base": {app.with(venv, ""), venv + uvicorn},
+	pathVariable := environWith(t, "python3", "uv", "poetry")[0]
+	checkCommands(t, []string{pathVariable, "CONDA_PREFIX=/conda", "CONDA_DEFAULT_ENV=base"}, map[string]commandCase{
+		"venv over conda's base": {app.with(venvPython, ""), venvPython + uvicorn},
 		"uv":                     {app.with("uv.lock", ""), "uv run python" + uvicorn},
-		"uv with a venv":         {app.with("uv.lock", "", venv, ""), venv + uvicorn},
+		"uv with a venv":         {app.with("uv.lock", "", venvPython, ""), venvPython + uvicorn},
 		"Poetry": {files{"manage.py": djangoManage, "poetry.lock": ""},
 			"poetry run python manage.py runserver --noreload $PORT"},
 		"Pipenv, not installed": {app.with("Pipfile.lock", ""), "python3" + uvicorn},
 	})
-	checkCommands(t, []string{tools, "CONDA_PREFIX=/conda/envs/shop", "CONDA_DEFAULT_ENV=shop"}, map[string]commandCase{
-		"an activated conda environment": {app.with(venv, "", "uv.lock", ""), "python3" + uvicorn},
+	checkCommands(t, []string{
+		pathVariable, "CONDA_PREFIX=/conda/envs/shop", "CONDA_DEFAULT_ENV=shop",
+	}, map[string]commandCase{
+		"an activated conda environment": {app.with(venvPython, "", "uv.lock", ""), "python3" + uvicorn},
 	})
 }
 
@@ -177,7 +182,7 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 			cargoShop+"[[bin]]\nrequired-features = [\"a\"]\nname = \"x\"\npath = \"src/main.rs\"\n"), "cargo run"},
 		"default-run": {cargo.with("Cargo.toml", cargoShop+"default-run = \"shop\"\n", "src/bin/tool.rs", ""),
 			"cargo run"},
-		"binary for serving": {cargo.with("src/bin/server/main.rs", ""), "cargo run --bin server"},
+		"binary named server": {cargo.with("src/bin/server/main.rs", ""), "cargo run --bin server"},
 		"Cargo workspace": {
 			files{
 				"Cargo.toml": "[workspace]\nmembers = [\n  \"crates/*\", # all\n]\n", "crates/a/Cargo.toml": cargoShop,
@@ -185,7 +190,7 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 			},
 			"cargo run --bin shop",
 		},
-		"Cargo beside a page": {cargo.with("index.html", ""), "slimfaas files ."},
+		"Cargo with index.html": {cargo.with("index.html", ""), "slimfaas files ."},
 
 		"Spring Boot":   {files{"pom.xml": springPom}, "mvn spring-boot:run"},
 		"Maven wrapper": {files{"pom.xml": springPom, "mvnw": ""}, "./mvnw spring-boot:run"},
@@ -211,9 +216,9 @@ func TestCompiledProjectsAndHugo(t *testing.T) {
 		},
 		"console project": {files{"a.csproj": "<OutputType>Exe</OutputType>"}, "dotnet run --project a.csproj"},
 
-		"Hugo":              {hugo, hugoServer},
-		"older Hugo":        {files{"config.toml": "baseURL = 'x'", "content/": "", "go.mod": "module x"}, hugoServer},
-		"after hugo server": {hugo.with("public/index.html", `<script src="/livereload.js?mindelay=10">`), hugoServer},
+		"Hugo":              {hugo, hugoServerCommand},
+		"older Hugo":        {files{"config.toml": "baseURL = 'x'", "content/": "", "go.mod": "module x"}, hugoServerCommand},
+		"after hugo server": {hugo.with("public/index.html", `<script src="/livereload.js?mindelay=10">`), hugoServerCommand},
 		"built Hugo":        {hugo.with("public/index.html", "<h1>"), "slimfaas files public"},
 	})
 }
@@ -225,11 +230,11 @@ func TestSpringBootGetsItsPortAndWrapper(t *testing.T) {
 	if err := os.Chmod(filepath.Join(dir, "mvnw"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a, err := Detect(dir, nil, nil)
+	detected, err := Detect(dir, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := mustReadManifest(t, dir, a).Functions[0]
+	f := mustReadManifest(t, dir, detected).Functions[0]
 	if f.Environment["SERVER_PORT"] != "{port}" || strings.Join(f.Command, " ") != "sh mvnw spring-boot:run" {
 		t.Errorf("%q with %q", f.Command, f.Environment)
 	}

@@ -26,7 +26,7 @@ var fragments = []string{
 var fileNames = []string{
 	"Procfile", ".env", "package.json", "manage.py", "app.py", "main.py", "wsgi.py", "x y.py", "config.ru",
 	"app.rb", "index.php", "artisan", "go.mod", "main.go", "cmd/a/a.go", "index.html", "yarn.lock", "node_modules/",
-	"bin/rails", venv, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb", "Cargo.toml", "src/main.rs", "pom.xml",
+	"bin/rails", venvPython, ".venv/bin/activate", "Gemfile", "app.js", "it's.rb", "Cargo.toml", "src/main.rs", "pom.xml",
 	"build.gradle", "a.csproj",
 	"hugo.toml",
 }
@@ -39,7 +39,7 @@ func TestRandomProjectsYieldValidManifestOrError(t *testing.T) {
 	}
 	t.Logf("SEED=%d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	environ, detected := environWith(t, "npm", "python3", "go"), 0
+	environ, detectedCount := environWith(t, "npm", "python3", "go"), 0
 	for range 500 {
 		dir, content := t.TempDir(), files{}
 		for range 1 + r.IntN(3) {
@@ -56,20 +56,20 @@ func TestRandomProjectsYieldValidManifestOrError(t *testing.T) {
 				argv = append(argv, fragments[r.IntN(len(fragments))]+fragments[r.IntN(len(fragments))])
 			}
 		}
-		a, err := Detect(dir, argv, environ)
+		app, err := Detect(dir, argv, environ)
 		if err != nil {
 			continue
 		}
-		detected++
-		m := mustReadManifest(t, dir, a)
-		if len(m.Functions) != 1 || len(a.Functions) != 1 || len(m.Functions[0].Command) == 0 {
-			t.Fatalf("%q, %q: %+v", content, argv, a)
+		detectedCount++
+		m := mustReadManifest(t, dir, app)
+		if len(m.Functions) != 1 || len(app.Functions) != 1 || len(m.Functions[0].Command) == 0 {
+			t.Fatalf("%q, %q: %+v", content, argv, app)
 		}
 		if len(argv) > 1 && !slices.Equal(m.Functions[0].Command, argv) {
 			t.Fatalf("%q runs %q", argv, m.Functions[0].Command)
 		}
 	}
-	if detected < 100 {
-		t.Errorf("an application was detected in only %d projects", detected)
+	if detectedCount < 100 {
+		t.Errorf("an application was detected in only %d projects", detectedCount)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// hasActiveEnvironment reports whether the user has activated a Python environment. Conda activates base in every
-// shell by default, so base is not a choice.
+// hasActiveEnvironment reports whether the user has activated a Python environment. Conda's "base"
+// environment does not count, because Conda activates it in every shell by default.
 func (pr project) hasActiveEnvironment() bool {
 	return pr.getenv("VIRTUAL_ENV") != "" || pr.getenv("CONDA_PREFIX") != "" && pr.getenv("CONDA_DEFAULT_ENV") != "base"
 }
@@ -54,24 +54,25 @@ func (pr project) pythonCommand() []string {
 	return []string{"python"}
 }
 
-// detectDjango starts Django's development server without its auto-reloader process.
-func detectDjango(f project) (*startCommand, error) {
-	if !strings.Contains(f.readFile("manage.py"), "django") {
+// detectDjango returns the command for Django's development server, without its auto-reloader process.
+func detectDjango(pr project) (*startCommand, error) {
+	if !strings.Contains(pr.readFile("manage.py"), "django") {
 		return nil, nil
 	}
 	return &startCommand{
-		argv:     append(f.pythonCommand(), "manage.py", "runserver", "--noreload", "{port}"),
+		argv:     append(pr.pythonCommand(), "manage.py", "runserver", "--noreload", "{port}"),
 		evidence: "manage.py, Django",
 	}, nil
 }
 
 var (
-	pythonImport = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
-	asgiApp      = regexp.MustCompile(`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
-	flaskApp     = regexp.MustCompile(
+	pythonImportPattern = regexp.MustCompile(`(?m)^\s*(?:from|import)\s+([A-Za-z0-9_]+)`)
+	asgiAppPattern      = regexp.MustCompile(
+		`(?m)^([A-Za-z_]\w*)\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?(?:FastAPI|Starlette|Quart)\(`)
+	flaskAppPattern = regexp.MustCompile(
 		`(?m)^(?:[A-Za-z_]\w*\s*(?::[^=\n]*)?=\s*(?:[\w.]+\.)?Flask\(|def (?:create_app|make_app)\()`,
 	)
-	mainRunsServer = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
+	mainRunsServerPattern = regexp.MustCompile(`(?ms)^if __name__ ==.*\brun\(`)
 )
 
 // pythonFrameworks lists the frameworks by the module that an application imports. For a framework without a
@@ -96,32 +97,32 @@ var pythonFrameworks = []struct {
 	{"http", "http.server", "serve_forever("},
 }
 
-// detectPython starts the application of a web framework. Its file must have a conventional name, or be the
-// only one that contains an application.
-func detectPython(f project) (*startCommand, error) {
-	usual := []string{"app.py", "main.py", "wsgi.py", "asgi.py", "server.py", "app/main.py", "app/__init__.py"}
-	for _, name := range usual {
-		if w := f.commandForPythonFile(name); w != nil {
-			return w, nil
+// detectPython returns the start command for an application of a Python web framework. The application's file
+// must have a conventional name, or be the only file that contains an application.
+func detectPython(pr project) (*startCommand, error) {
+	conventionalFiles := []string{"app.py", "main.py", "wsgi.py", "asgi.py", "server.py", "app/main.py", "app/__init__.py"}
+	for _, name := range conventionalFiles {
+		if command := pr.commandForPythonFile(name); command != nil {
+			return command, nil
 		}
 	}
-	others := f.listFiles(".", ".py")
-	for _, dir := range f.listDirs(".") {
-		others = append(others, dir+"/__init__.py")
+	otherFiles := pr.listFiles(".", ".py")
+	for _, dir := range pr.listDirs(".") {
+		otherFiles = append(otherFiles, dir+"/__init__.py")
 	}
 	var found *startCommand
-	var names []string
-	for _, name := range others {
-		if slices.Contains(usual, name) {
+	var appFiles []string
+	for _, name := range otherFiles {
+		if slices.Contains(conventionalFiles, name) {
 			continue
 		}
-		if w := f.commandForPythonFile(name); w != nil {
-			found, names = w, append(names, name)
+		if command := pr.commandForPythonFile(name); command != nil {
+			found, appFiles = command, append(appFiles, name)
 		}
 	}
-	if len(names) > 1 {
+	if len(appFiles) > 1 {
 		return nil, fmt.Errorf("%s are web applications: say which one to start, as in `slimfaas up -- %s %s`",
-			strings.Join(names, " and "), strings.Join(f.pythonCommand(), " "), names[0])
+			strings.Join(appFiles, " and "), strings.Join(pr.pythonCommand(), " "), appFiles[0])
 	}
 	return found, nil
 }
@@ -131,7 +132,7 @@ func detectPython(f project) (*startCommand, error) {
 func (pr project) commandForPythonFile(name string) *startCommand {
 	text := pr.readFile(name)
 	imports := map[string]bool{}
-	for _, m := range pythonImport.FindAllStringSubmatch(text, -1) {
+	for _, m := range pythonImportPattern.FindAllStringSubmatch(text, -1) {
 		imports[m[1]] = true
 	}
 	module := strings.ReplaceAll(strings.TrimSuffix(strings.TrimSuffix(name, ".py"), "/__init__"), "/", ".")
@@ -140,17 +141,17 @@ func (pr project) commandForPythonFile(name string) *startCommand {
 			continue
 		}
 		var args []string
-		app := asgiApp.FindStringSubmatch(text)
+		asgiMatch := asgiAppPattern.FindStringSubmatch(text)
 		switch {
 		case framework.serveCall != "" && strings.Contains(text, framework.serveCall),
-			framework.serveCall == "" && mainRunsServer.MatchString(text):
+			framework.serveCall == "" && mainRunsServerPattern.MatchString(text):
 			args = []string{name}
 			if strings.Contains(name, "/") {
 				args = []string{"-m", module}
 			}
-		case app != nil:
-			args = []string{"-m", "uvicorn", module + ":" + app[1], "--port", "{port}"}
-		case framework.module == "flask" && flaskApp.MatchString(text):
+		case asgiMatch != nil:
+			args = []string{"-m", "uvicorn", module + ":" + asgiMatch[1], "--port", "{port}"}
+		case framework.module == "flask" && flaskAppPattern.MatchString(text):
 			args = []string{"-m", "flask", "--app", module, "run", "--port", "{port}"}
 		case framework.module == "streamlit":
 			args = []string{"-m", "streamlit", "run", name, "--server.headless", "true", "--server.port", "{port}"}

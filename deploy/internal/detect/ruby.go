@@ -2,26 +2,26 @@ package detect
 
 import "regexp"
 
-var sinatraRequire = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
+var sinatraRequirePattern = regexp.MustCompile(`(?m)^\s*require\s*\(?\s*['"]sinatra['"]`)
 
-// detectRuby starts a Rails, Rack or Sinatra application. Rails and Sinatra read PORT, while rackup needs a
-// flag.
-func detectRuby(f project) (*startCommand, error) {
-	bundled := func(command ...string) []string {
-		if f.hasFile("Gemfile") && f.isInstalled("bundle") {
+// detectRuby returns the start command of a Rails, Rack or Sinatra application. Rails and Sinatra read PORT,
+// while rackup needs a flag.
+func detectRuby(pr project) (*startCommand, error) {
+	withBundleExec := func(command ...string) []string {
+		if pr.hasFile("Gemfile") && pr.isInstalled("bundle") {
 			return append([]string{"bundle", "exec"}, command...)
 		}
 		return command
 	}
 	switch {
-	case f.hasFile("bin/rails"):
+	case pr.hasFile("bin/rails"):
 		return &startCommand{argv: []string{"bin/rails", "server"}, evidence: "bin/rails"}, nil
-	case f.hasFile("config.ru"):
-		return &startCommand{argv: bundled("rackup", "--port", "{port}"), evidence: "config.ru"}, nil
+	case pr.hasFile("config.ru"):
+		return &startCommand{argv: withBundleExec("rackup", "--port", "{port}"), evidence: "config.ru"}, nil
 	}
-	for _, name := range append([]string{"app.rb"}, f.listFiles(".", ".rb")...) {
-		if sinatraRequire.MatchString(f.readFile(name)) {
-			return &startCommand{argv: bundled("ruby", name), evidence: name + ", Sinatra"}, nil
+	for _, name := range append([]string{"app.rb"}, pr.listFiles(".", ".rb")...) {
+		if sinatraRequirePattern.MatchString(pr.readFile(name)) {
+			return &startCommand{argv: withBundleExec("ruby", name), evidence: name + ", Sinatra"}, nil
 		}
 	}
 	return nil, nil

@@ -19,22 +19,22 @@ var (
 	cargoHasDefault = regexp.MustCompile(`(?m)^\s*default-(?:run|members)\s*=`)
 )
 
-// detectCargo runs the binary of a Cargo package or workspace. Rust has no convention for choosing the port, so the
-// supervisor detects the one that the program opens.
-func detectCargo(f project) (*startCommand, error) {
+// detectCargo returns the command that runs the binary of a Cargo package or workspace. Rust has no
+// convention for choosing the port, so the supervisor detects the port that the program opens.
+func detectCargo(pr project) (*startCommand, error) {
 	const name = "Cargo.toml"
-	manifest := tomlComment.ReplaceAllString(f.readFile(name), "")
-	binaries := f.cargoBinaries(".")
+	manifest := tomlComment.ReplaceAllString(pr.readFile(name), "")
+	binaries := pr.cargoBinaries(".")
 	if len(binaries) == 1 || cargoHasDefault.MatchString(manifest) {
 		return &startCommand{argv: []string{"cargo", "run"}, evidence: name}, nil
 	}
-	memberOf := map[string]string{} // the directory of each binary's workspace member
+	memberDirByBinary := map[string]string{} // the directory of each binary's workspace member
 	members := cargoMembers.FindStringSubmatch(manifest)
 	if len(binaries) == 0 && members != nil {
 		for _, pattern := range tomlString.FindAllStringSubmatch(members[1], maxDirEntries) {
-			for _, dir := range f.glob(pattern[1]) {
-				for _, binary := range f.cargoBinaries(dir) {
-					binaries, memberOf[binary] = append(binaries, binary), dir
+			for _, dir := range pr.glob(pattern[1]) {
+				for _, binary := range pr.cargoBinaries(dir) {
+					binaries, memberDirByBinary[binary] = append(binaries, binary), dir
 				}
 			}
 		}
@@ -42,24 +42,25 @@ func detectCargo(f project) (*startCommand, error) {
 	if len(binaries) == 0 {
 		return nil, nil
 	}
-	binary, ok := chooseServer(binaries, path.Base(f.dir))
+	binary, ok := chooseServerBinary(binaries, path.Base(pr.dir))
 	if !ok {
 		return nil, fmt.Errorf("%s has several binaries (%s): choose one, as in `slimfaas up -- cargo run --bin %s`",
-			name, listSome(binaries), binaries[0])
+			name, joinFirstNames(binaries), binaries[0])
 	}
 	command := []string{"cargo", "run", "--bin", binary}
 	// Without --manifest-path, Cargo would look only in the root package.
-	if dir := memberOf[binary]; dir != "" && cargoPackage.MatchString(manifest) {
+	if dir := memberDirByBinary[binary]; dir != "" && cargoPackage.MatchString(manifest) {
 		command = append(command, "--manifest-path", path.Join(dir, name))
 	}
 	return &startCommand{argv: command, evidence: name}, nil
 }
 
-// chooseServer picks the only name, or the one that servers usually have.
-func chooseServer(names []string, projectName string) (string, bool) {
-	for _, usual := range []string{"server", "web", "api", projectName} {
-		if slices.Contains(names, usual) {
-			return usual, true
+// chooseServerBinary picks the binary with a name that servers usually have, or else the only binary. It
+// returns false if the choice is ambiguous.
+func chooseServerBinary(names []string, projectName string) (string, bool) {
+	for _, conventionalName := range []string{"server", "web", "api", projectName} {
+		if slices.Contains(names, conventionalName) {
+			return conventionalName, true
 		}
 	}
 	return names[0], len(names) == 1
@@ -72,27 +73,27 @@ func (pr project) cargoBinaries(dir string) []string {
 	if pkg == nil {
 		return nil
 	}
-	var names, declared []string
+	var names, declaredSources []string
 	for _, table := range cargoBin.FindAllStringSubmatch(manifest, maxDirEntries) {
 		if m := cargoBinName.FindStringSubmatch(table[1]); m != nil {
 			names = append(names, m[1])
 		}
 		if m := cargoBinPath.FindStringSubmatch(table[1]); m != nil {
-			declared = append(declared, path.Join(dir, m[1]))
+			declaredSources = append(declaredSources, path.Join(dir, m[1]))
 		}
 	}
-	discover := func(name, source string) {
-		if pr.hasFile(source) && !slices.Contains(declared, source) && !slices.Contains(names, name) {
+	addIfImplicitBinary := func(name, source string) {
+		if pr.hasFile(source) && !slices.Contains(declaredSources, source) && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}
-	discover(pkg[1], path.Join(dir, "src/main.rs"))
-	bin := path.Join(dir, "src/bin")
-	for _, file := range pr.listFiles(bin, ".rs") {
-		discover(strings.TrimSuffix(file, ".rs"), path.Join(bin, file))
+	addIfImplicitBinary(pkg[1], path.Join(dir, "src/main.rs"))
+	binDir := path.Join(dir, "src/bin")
+	for _, file := range pr.listFiles(binDir, ".rs") {
+		addIfImplicitBinary(strings.TrimSuffix(file, ".rs"), path.Join(binDir, file))
 	}
-	for _, sub := range pr.listDirs(bin) {
-		discover(sub, path.Join(bin, sub, "main.rs"))
+	for _, sub := range pr.listDirs(binDir) {
+		addIfImplicitBinary(sub, path.Join(binDir, sub, "main.rs"))
 	}
 	return names
 }

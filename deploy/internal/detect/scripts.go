@@ -11,37 +11,39 @@ import (
 )
 
 var (
-	commandSeparator = regexp.MustCompile(`[&|;\n]+`)
-	assignment       = regexp.MustCompile(`^\w+=`)
+	commandSeparator     = regexp.MustCompile(`[&|;\n]+`)
+	envAssignmentPattern = regexp.MustCompile(`^\w+=`)
 )
 
 // scriptCommands splits a script of package.json into its commands, without leading variables and launchers
-// such as npx. A command that runs other scripts is replaced by theirs. This is not a shell parser: callers
-// must assume that a command they do not recognize may do anything.
+// such as npx. A command that runs other scripts is replaced by the commands of those scripts.
+//
+// This is not a shell parser: callers must assume that a command they do not recognize may do anything.
 func (p packageJSON) scriptCommands(script string) []string {
 	return p.appendCommands(nil, script, map[string]bool{})
 }
 
-func (p packageJSON) appendCommands(commands []string, script string, seen map[string]bool) []string {
-	if seen[script] || asString(p.Scripts[script]) == "" {
+func (p packageJSON) appendCommands(commands []string, script string, seenScripts map[string]bool) []string {
+	if seenScripts[script] || asString(p.Scripts[script]) == "" {
 		return commands
 	}
-	seen[script] = true
-	commands = p.appendCommands(commands, "pre"+script, seen)
+	seenScripts[script] = true
+	commands = p.appendCommands(commands, "pre"+script, seenScripts)
 	for _, command := range commandSeparator.Split(asString(p.Scripts[script]), -1) {
 		words := strings.Fields(strings.NewReplacer(`"`, "", `'`, "").Replace(command))
 		for len(words) > 0 &&
-			(assignment.MatchString(words[0]) || slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
+			(envAssignmentPattern.MatchString(words[0]) ||
+				slices.Contains([]string{"npx", "bunx", "cross-env", "env"}, words[0])) {
 			words = words[1:]
 		}
 		if len(words) == 0 {
 			continue
 		}
-		called := p.calledScripts(words)
-		for _, name := range called {
-			commands = p.appendCommands(commands, name, seen)
+		calledScripts := p.calledScripts(words)
+		for _, name := range calledScripts {
+			commands = p.appendCommands(commands, name, seenScripts)
 		}
-		if len(called) == 0 {
+		if len(calledScripts) == 0 {
 			words[0] = strings.TrimPrefix(strings.TrimPrefix(words[0], "./"), "node_modules/.bin/")
 			commands = append(commands, strings.Join(words, " "))
 		}
@@ -56,7 +58,8 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 		if len(words) > 2 && words[1] == "run" {
 			words = words[1:]
 		}
-		if len(words) == 2 && asString(p.Scripts[words[1]]) != "" { // more words could select another package
+		if len(words) == 2 && asString(p.Scripts[words[1]]) != "" {
+			// further arguments could select the script of another package
 			return words[1:]
 		}
 	case "run-p", "run-s", "npm-run-all":
@@ -72,20 +75,21 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 }
 
 var (
-	assetTool = regexp.MustCompile(
+	assetToolPattern = regexp.MustCompile(
 		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|parcel (?:watch|build))(?:[ @]|$)`)
-	bundler      = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
-	serverPlugin = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
+	bundlerPattern      = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
+	serverPluginPattern = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
 )
 
 // onlyBuildsAssets reports whether a script compiles styles and scripts, but does not serve the application.
 func (p packageJSON) onlyBuildsAssets(script string) bool {
 	dependencies := slices.Concat(slices.Collect(maps.Keys(p.Dependencies)), slices.Collect(maps.Keys(p.DevDependencies)))
-	hasServerPlugin := slices.ContainsFunc(dependencies, serverPlugin.MatchString)
+	hasServerPlugin := slices.ContainsFunc(dependencies, serverPluginPattern.MatchString)
 	commands := p.scriptCommands(script)
 	for _, command := range commands {
-		plainBundler := bundler.MatchString(command) && !strings.Contains(command, "serve") && !hasServerPlugin
-		if !assetTool.MatchString(command) && !plainBundler {
+		isBundlerWithoutServer := bundlerPattern.MatchString(command) && !strings.Contains(command, "serve") &&
+			!hasServerPlugin
+		if !assetToolPattern.MatchString(command) && !isBundlerWithoutServer {
 			return false
 		}
 	}
@@ -94,8 +98,8 @@ func (p packageJSON) onlyBuildsAssets(script string) bool {
 
 // productionServers are commands that only serve an existing build, with the paths where that build may be.
 var productionServers = []struct {
-	command *regexp.Regexp
-	builds  []string
+	command   *regexp.Regexp
+	buildDirs []string
 }{
 	{regexp.MustCompile(`\b(?:vinxi|solid-start) start\b`), []string{".output", "dist"}},
 	{regexp.MustCompile(`\bnux[ti] (?:start|preview)\b`), []string{".output", ".nuxt/dist/server"}},
@@ -103,25 +107,25 @@ var productionServers = []struct {
 }
 
 var (
-	// mayBuild matches a command that could create the build, or make the next command look for it elsewhere.
-	mayBuild    = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
-	nextStart   = regexp.MustCompile(`\bnext start\b(.*)`)
-	routerServe = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
-	nodeFile    = regexp.MustCompile(
+	// mayBuildPattern matches a command that could create the build, or make the next command look for it elsewhere.
+	mayBuildPattern    = regexp.MustCompile(`build|compile|^(?:cd|make|sh|bash)\b|\.sh\b`)
+	nextStartPattern   = regexp.MustCompile(`\bnext start\b(.*)`)
+	routerServePattern = regexp.MustCompile(`\b(?:react-router|remix)-serve ([\w./-]+)(?: |$)`)
+	nodeFilePattern    = regexp.MustCompile(
 		`^(?:node|bun)(?: --[\w-]+=\S+| --enable-source-maps)* (\.?[\w/][\w./-]*|\./[\w./-]+)$`)
-	frameworkBuild = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
-	nextImport     = regexp.MustCompile(`['"]next['"]`)
-	nextDistDir    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
+	frameworkBuildPattern = regexp.MustCompile(`\b(next|react-router|remix|vinxi|nuxt|nuxi|astro|vite) (?:vite:)?build\b`)
+	nextImportPattern     = regexp.MustCompile(`['"]next['"]`)
+	nextDistDirPattern    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
 )
 
-// startLacksBuild reports whether the start script of a web framework serves a production build that does not exist.
-// In doubt it returns false.
+// startLacksBuild reports whether the start script of a web framework serves a production build that does not
+// exist. If that is uncertain, it returns false.
 func (pr project) startLacksBuild(p packageJSON) bool {
 	for _, command := range p.scriptCommands("start") {
 		if pr.lacksBuild(p, command) {
 			return true
 		}
-		if mayBuild.MatchString(command) {
+		if mayBuildPattern.MatchString(command) {
 			return false
 		}
 	}
@@ -129,20 +133,20 @@ func (pr project) startLacksBuild(p packageJSON) bool {
 }
 
 func (pr project) lacksBuild(p packageJSON, command string) bool {
-	if m := nextStart.FindStringSubmatch(command); m != nil {
+	if m := nextStartPattern.FindStringSubmatch(command); m != nil {
 		// An argument may be the project's directory.
 		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), pr.hasNextBuild)
 	}
-	if m := routerServe.FindStringSubmatch(command); m != nil {
+	if m := routerServePattern.FindStringSubmatch(command); m != nil {
 		return !pr.exists(m[1])
 	}
 	for _, server := range productionServers {
 		if server.command.MatchString(command) {
-			return !slices.ContainsFunc(server.builds, pr.exists) && !pr.movesBuild(command)
+			return !slices.ContainsFunc(server.buildDirs, pr.exists) && !pr.hasCustomBuildDir(command)
 		}
 	}
-	file := nodeFile.FindStringSubmatch(command)
-	framework := frameworkBuild.FindStringSubmatch(asString(p.Scripts["build"]))
+	file := nodeFilePattern.FindStringSubmatch(command)
+	framework := frameworkBuildPattern.FindStringSubmatch(asString(p.Scripts["build"]))
 	if file == nil || framework == nil || path.IsAbs(file[1]) {
 		return false
 	}
@@ -152,7 +156,8 @@ func (pr project) lacksBuild(p packageJSON, command string) bool {
 	source := pr.readFile(file[1]) // a custom server, which loads the build
 	switch framework[1] {
 	case "next":
-		return nextImport.MatchString(source) && strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") &&
+		return nextImportPattern.MatchString(source) &&
+			strings.Contains(asString(p.Scripts["start"]), "NODE_ENV=production") &&
 			!pr.hasNextBuild(".")
 	case "react-router", "remix":
 		return strings.Contains(source, "build/server/") && !pr.exists("build/server")
@@ -160,8 +165,8 @@ func (pr project) lacksBuild(p packageJSON, command string) bool {
 	return false
 }
 
-// movesBuild reports whether the command or a configuration file chooses another directory for the build.
-func (pr project) movesBuild(command string) bool {
+// hasCustomBuildDir reports whether the command or a configuration file chooses another directory for the build.
+func (pr project) hasCustomBuildDir(command string) bool {
 	text := command
 	for _, name := range pr.listFiles(".", "") {
 		if strings.Contains(name, ".config.") {
@@ -178,11 +183,11 @@ func (pr project) hasNextBuild(dir string) bool {
 		return true
 	}
 	for _, extension := range []string{"js", "mjs", "cjs", "ts", "mts"} {
-		m := nextDistDir.FindStringSubmatch(pr.readFile(path.Join(dir, "next.config."+extension)))
+		m := nextDistDirPattern.FindStringSubmatch(pr.readFile(path.Join(dir, "next.config."+extension)))
 		if m != nil && m[1] != "" {
 			return pr.hasFile(path.Join(dir, m[1], "BUILD_ID"))
 		}
-		if m != nil { // distDir is computed
+		if m != nil { // distDir is set by an expression, so look in every subdirectory
 			return len(pr.glob(path.Join(dir, "*/BUILD_ID")))+len(pr.glob(path.Join(dir, "*/*/BUILD_ID"))) > 0
 		}
 	}

@@ -6,14 +6,15 @@ import (
 	"strings"
 )
 
-// detectStaticSite serves the project's files, or those in the usual output directory of a site generator.
-func detectStaticSite(f project) (*startCommand, error) {
+// detectStaticSite returns a command that serves the project's files, or those in the usual output directory
+// of a site generator. It returns nil if there is no index.html.
+func detectStaticSite(pr project) (*startCommand, error) {
 	dirs := []string{".", "public", "dist", "build", "_site", "out"}
-	if f.hasSiteTemplates() {
+	if pr.hasSiteTemplates() {
 		dirs = append([]string{"_site"}, dirs...)
 	}
 	for _, dir := range dirs {
-		if index := path.Join(dir, "index.html"); f.hasFile(index) && !f.isHugoPreview(index) {
+		if index := path.Join(dir, "index.html"); pr.hasFile(index) && !pr.isHugoPreview(index) {
 			return &startCommand{argv: []string{"slimfaas", "files", dir}, evidence: index}, nil
 		}
 	}

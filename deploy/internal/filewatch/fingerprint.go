@@ -6,16 +6,17 @@ import (
 	"os"
 )
 
-// fingerprintBytes is how much of a file's end a fingerprint covers.
+// fingerprintBytes is how many bytes at the end of a file a fingerprint covers.
 const fingerprintBytes = 512
 
 // fingerprint identifies the end of a file, to tell an append from a rewrite.
 type fingerprint struct {
-	size int64
-	sum  uint32
+	size     int64
+	checksum uint32
 }
 
-// takeFingerprint returns the fingerprint of a regular file's first size bytes, or the zero value on any error.
+// takeFingerprint returns the fingerprint that a regular file would have if it ended after size bytes, or the
+// zero value on any error.
 func takeFingerprint(path string, size int64) fingerprint {
 	file, err := os.Open(path)
 	if err != nil {
@@ -27,10 +28,11 @@ func takeFingerprint(path string, size int64) fingerprint {
 	if copied, _ := io.Copy(sum, io.NewSectionReader(file, size-n, n)); copied < n {
 		return fingerprint{}
 	}
-	return fingerprint{size: size, sum: sum.Sum32()}
+	return fingerprint{size: size, checksum: sum.Sum32()}
 }
 
-// extendedTo reports whether the file, now size bytes long, has grown and kept its former end.
-func (f fingerprint) extendedTo(path string, size int64) bool {
+// wasAppendedTo reports whether the file, now size bytes long, has grown and still has the fingerprinted
+// bytes at the same offset.
+func (f fingerprint) wasAppendedTo(path string, size int64) bool {
 	return f.size > 0 && size > f.size && takeFingerprint(path, f.size) == f
 }

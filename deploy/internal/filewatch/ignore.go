@@ -19,26 +19,26 @@ const (
 type ignoreRules struct {
 	dir        string
 	repoPrefix string // path of dir relative to the repository root
-	git        *gitignore.Matcher
+	gitMatcher *gitignore.Matcher
 }
 
 // newIgnoreRules loads the .gitignore files from the root of the enclosing repository down to dir.
 func newIgnoreRules(dir string) *ignoreRules {
 	root := dir
-	for at := dir; ; at = filepath.Dir(at) {
-		if _, err := os.Stat(filepath.Join(at, ".git")); err == nil {
-			root = at
+	for ancestor := dir; ; ancestor = filepath.Dir(ancestor) {
+		if _, err := os.Stat(filepath.Join(ancestor, ".git")); err == nil {
+			root = ancestor
 			break
 		}
-		if at == filepath.Dir(at) {
+		if ancestor == filepath.Dir(ancestor) {
 			break
 		}
 	}
-	r := &ignoreRules{dir: dir, git: gitignore.New(root, gitignore.MaxIgnoreFileSize(maxIgnoreFileBytes))}
+	r := &ignoreRules{dir: dir, gitMatcher: gitignore.New(root, gitignore.MaxIgnoreFileSize(maxIgnoreFileBytes))}
 	r.repoPrefix, _ = filepath.Rel(root, dir) // cannot fail: root contains dir
 	for at := range r.repoPrefix {
 		if os.IsPathSeparator(r.repoPrefix[at]) {
-			r.git.AddFromFile(filepath.Join(root, r.repoPrefix[:at], ignoreFile), filepath.ToSlash(r.repoPrefix[:at]))
+			r.gitMatcher.AddFromFile(filepath.Join(root, r.repoPrefix[:at], ignoreFile), filepath.ToSlash(r.repoPrefix[:at]))
 		}
 	}
 	return r
@@ -46,8 +46,9 @@ func newIgnoreRules(dir string) *ignoreRules {
 
 // loadDir adds the .gitignore of a directory, named relative to r.dir.
 func (r *ignoreRules) loadDir(name string) {
-	if within := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); within != "." { // the root's file is already loaded
-		r.git.AddFromFile(filepath.Join(r.dir, name, ignoreFile), within)
+	if repoRelativeDir := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); repoRelativeDir != "." {
+		// the root's file is already loaded
+		r.gitMatcher.AddFromFile(filepath.Join(r.dir, name, ignoreFile), repoRelativeDir)
 	}
 }
 
@@ -76,7 +77,7 @@ func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	} else if base == ".env" || strings.HasPrefix(base, ".env.") {
 		return false // usually in .gitignore, but edited by the user
 	}
-	return r.git.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, name)), isDir)
+	return r.gitMatcher.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, name)), isDir)
 }
 
 // editorTempFiles matches the temporary and backup files of editors and file managers.

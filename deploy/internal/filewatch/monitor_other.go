@@ -4,8 +4,8 @@ package filewatch
 
 import "time"
 
-// writeMonitor provides no evidence on this system. The classifier can only learn which files change at every
-// start.
+// writeMonitor cannot tell which process wrote a file on systems other than Linux. There, the application's
+// own writes are recognized only because the same files change after every start.
 type writeMonitor struct{}
 
 func newWriteMonitor(Options) writeMonitor { return writeMonitor{} }

@@ -19,18 +19,18 @@ const maxProcesses = 200
 
 // ioCounters holds the write counters of /proc/PID/io.
 type ioCounters struct {
-	written uint64 // bytes passed to write, also for sockets and pipes
-	dirtied uint64 // bytes of page cache that went from clean to dirty
+	bytesWritten uint64 // bytes passed to write, also for sockets and pipes
+	bytesDirtied uint64 // bytes of page cache that went from clean to dirty
 }
 
-// withChildren returns pids and their descendants, because a wrapper such as `npm start` writes nothing
+// withDescendants returns pids and their descendants, because a wrapper such as `npm start` writes nothing
 // itself. It parses /proc/PID/task/TID/children itself, because procfs does not expose that file.
-func withChildren(pids []int) []int {
+func withDescendants(pids []int) []int {
 	all := slices.Clone(pids)
 	for i := 0; i < len(all) && len(all) < maxProcesses; i++ {
-		threads, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
-		for _, thread := range threads {
-			children, _ := os.ReadFile(thread) // empty if the thread has exited
+		childrenFiles, _ := filepath.Glob(filepath.Join("/proc", strconv.Itoa(all[i]), "task", "*", "children"))
+		for _, childrenFile := range childrenFiles {
+			children, _ := os.ReadFile(childrenFile) // empty if the thread has exited
 			for _, word := range strings.Fields(string(children)) {
 				if pid, err := strconv.Atoi(word); err == nil && !slices.Contains(all, pid) {
 					all = append(all, pid)
@@ -54,7 +54,7 @@ func readIOCounters(pids []int) map[int]ioCounters {
 			continue // the process has exited
 		}
 		if counters, err := proc.IO(); err == nil {
-			out[pid] = ioCounters{written: counters.WChar, dirtied: counters.WriteBytes}
+			out[pid] = ioCounters{bytesWritten: counters.WChar, bytesDirtied: counters.WriteBytes}
 		}
 	}
 	return out
@@ -66,14 +66,14 @@ func readIOCounters(pids []int) map[int]ioCounters {
 func filesOpenForWriting(pids []int) map[string]bool {
 	out := map[string]bool{}
 	for _, pid := range pids {
-		process := filepath.Join("/proc", strconv.Itoa(pid))
-		files, _ := os.ReadDir(filepath.Join(process, "fd")) // empty if the process has exited
+		procDir := filepath.Join("/proc", strconv.Itoa(pid))
+		files, _ := os.ReadDir(filepath.Join(procDir, "fd")) // empty if the process has exited
 		for _, f := range files {
-			path, err := os.Readlink(filepath.Join(process, "fd", f.Name()))
+			path, err := os.Readlink(filepath.Join(procDir, "fd", f.Name()))
 			if err != nil || !strings.HasPrefix(path, "/") || out[path] {
 				continue
 			}
-			if mode, err := os.Lstat(filepath.Join(process, "fd", f.Name())); err == nil && mode.Mode()&0o200 != 0 {
+			if linkInfo, err := os.Lstat(filepath.Join(procDir, "fd", f.Name())); err == nil && linkInfo.Mode()&0o200 != 0 {
 				out[strings.TrimSuffix(path, " (deleted)")] = true // the link's mode reflects the open mode
 			}
 		}

@@ -101,16 +101,16 @@ func TestRealApplications(t *testing.T) {
 			if exec.CommandContext(t.Context(), "sh", "-c", app.precondition).Run() != nil {
 				t.Skipf("`%s` fails here", app.precondition)
 			}
-			var leader atomic.Int64
+			var shellPID atomic.Int64
 			p := newProject(t, app.files)
 			p.runShell(app.prepare)
-			p.output = filepath.Join(t.TempDir(), "output")
-			out, err := os.Create(p.output)
+			p.outputLog = filepath.Join(t.TempDir(), "output")
+			out, err := os.Create(p.outputLog)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer out.Close()
-			p.startWatch(func() []int { return []int{int(leader.Load())} }) // a shell, which starts the others
+			p.startWatch(func() []int { return []int{int(shellPID.Load())} }) // a shell, which starts the others
 			port := freePort(t)
 			cmd := exec.CommandContext(t.Context(), "sh", "-c", app.command)
 			cmd.Dir, cmd.Env = p.dir, append(os.Environ(), "PORT="+port, "PYTHONDONTWRITEBYTECODE=")
@@ -120,42 +120,42 @@ func TestRealApplications(t *testing.T) {
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
-			leader.Store(int64(cmd.Process.Pid))
+			shellPID.Store(int64(cmd.Process.Pid))
 			defer func() {
 				_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 				_ = cmd.Wait() // it was killed
 				if t.Failed() {
-					printed, _ := os.ReadFile(p.output)
+					printed, _ := os.ReadFile(p.outputLog)
 					t.Logf("%s", printed[max(0, len(printed)-2000):])
 				}
 			}()
 			url := "http://127.0.0.1:" + port
 			testkit.Eventually(t, 6*reportTimeout, "the application answers", func() bool { return httpGet(t, url) == nil })
-			ignored, detected := 0, 0
+			ignoredCount, detectedCount := 0, 0
 			falseReports := p.drainReports() // its startup counts as one request
 			if len(falseReports) > 0 {
-				ignored--
+				ignoredCount--
 			}
 			for i := range rounds {
 				if err := httpGet(t, url); err != nil {
 					t.Fatal(err)
 				}
 				if reported := p.drainReports(); len(reported) == 0 {
-					ignored++
+					ignoredCount++
 				} else {
 					falseReports = append(falseReports, reported...)
 				}
 				name := []string{"views.py", "settings.json", "notes"}[i%3]
 				p.write(name, fmt.Sprint("version ", i))
 				if reported := p.waitForReports(); len(reported) == 1 && reported[0] == name {
-					detected++
+					detectedCount++
 				}
 			}
 			t.Logf(
 				"ignored the writes of %d of %d requests (falsely reported: %q), and detected %d of %d saves by the user",
-				ignored, rounds, falseReports, detected, rounds,
+				ignoredCount, rounds, falseReports, detectedCount, rounds,
 			)
-			if tolerance := max(1, rounds/20); rounds-ignored > tolerance || rounds-detected > tolerance {
+			if tolerance := max(1, rounds/20); rounds-ignoredCount > tolerance || rounds-detectedCount > tolerance {
 				t.Error("too many changes were misclassified")
 			}
 		})

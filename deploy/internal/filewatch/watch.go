@@ -23,21 +23,24 @@ const (
 	maxDebounceDelay = 2 * time.Second
 	// maxDirs limits the watched directories. A project without its dependencies has fewer.
 	maxDirs = 20_000
-	// maxPaths limits the changed files that are remembered at a time. Further ones are not listed in the
+	// maxPendingChanges limits the changed files that are remembered at a time. Further ones are not listed in the
 	// report.
-	maxPaths = 10_000
+	maxPendingChanges = 10_000
 )
 
 // Options configure Watch.
 type Options struct {
 	// Dir is watched recursively, except for what .gitignore excludes and for dependency directories.
 	Dir string
-	// Files are absolute paths that are watched in any case, also outside Dir. They need not exist yet.
-	Files []string
-	// Processes returns the pids of the application. Descendants of these may be omitted.
-	Processes func() []int
-	// Output lists the files to which their stdout and stderr are copied. It may be nil.
-	Output func() []string
+	// ExtraFiles are absolute paths that are watched even if they are ignored or outside Dir. They need not
+	// exist yet.
+	ExtraFiles []string
+	// ListPIDs returns the pids of the application. It need not list their descendants; the watcher finds
+	// them.
+	ListPIDs func() []int
+	// ListOutputLogs returns the log files that receive the application's stdout and stderr. Their growth
+	// tells the watcher how much of the application's writing was only printing. It may be nil.
+	ListOutputLogs func() []string
 }
 
 // Watch calls onChange for file changes until ctx is done, except for those that the application made itself.
@@ -58,8 +61,8 @@ func Watch(ctx context.Context, o Options, onChange func(paths []string)) error 
 	}
 	defer func() { _ = notifier.Close() }()
 	w := &watcher{
-		dir: o.Dir, extra: resolveLinks(o.Files), notifier: notifier, classifier: newClassifier(o),
-		pending: map[string]bool{},
+		dir: o.Dir, extraFiles: resolveLinks(o.ExtraFiles), notifier: notifier, classifier: newClassifier(o),
+		pendingChanges: map[string]bool{},
 	}
 	if err := w.rebuildWatches(); err != nil {
 		return err
@@ -84,15 +87,15 @@ func resolveLinks(files []string) map[string]bool {
 
 // watcher holds the state of one call of Watch.
 type watcher struct {
-	dir         string
-	notifier    *fsnotify.Watcher
-	rules       *ignoreRules
-	classifier  *classifier
-	extra       map[string]bool // Options.Files
-	dirs        map[string]bool // directories in which all files are watched
-	pending     map[string]bool // unreported changes; the value is whether the file existed before
-	firstChange time.Time       // time of the first pending change
-	lastChange  time.Time       // time of the last pending change
+	dir            string
+	notifier       *fsnotify.Watcher
+	rules          *ignoreRules
+	classifier     *classifier
+	extraFiles     map[string]bool // Options.ExtraFiles, with symbolic links resolved
+	watchedDirs    map[string]bool // directories in which all files are watched
+	pendingChanges map[string]bool // unreported changes; the value is whether the file existed before
+	firstChangeAt  time.Time       // time of the first pending change
+	lastChangeAt   time.Time       // time of the last pending change
 }
 
 func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
@@ -125,8 +128,8 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 			if err := w.handleEvent(e); err != nil {
 				return err
 			}
-			if len(w.pending) > 0 {
-				debounce.Reset(min(debounceDelay-time.Since(w.lastChange), maxDebounceDelay-time.Since(w.firstChange)))
+			if len(w.pendingChanges) > 0 {
+				debounce.Reset(min(debounceDelay-time.Since(w.lastChangeAt), maxDebounceDelay-time.Since(w.firstChangeAt)))
 			}
 		case <-debounce.C:
 			paths := w.takeChanged()
@@ -150,11 +153,11 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 		}
 		return nil
 	}
-	if w.extra[e.Name] {
+	if w.extraFiles[e.Name] {
 		w.handleFileChange(name, e.Has(fsnotify.Create))
 		return nil
 	}
-	if !w.dirs[filepath.Dir(e.Name)] { // the directory is watched only for an entry of Options.Files
+	if !w.watchedDirs[filepath.Dir(e.Name)] { // the directory is watched only for one of Options.ExtraFiles
 		return nil
 	}
 	if generatedFiles.MatchString(name) {
@@ -169,7 +172,8 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 		if !e.Has(fsnotify.Create) {
 			return nil
 		}
-		return w.watchTree(name, func(file string) { w.handleFileChange(file, true) }) // created before the watch began
+		// Files may have been created in the new directory before it was watched, so report those that exist.
+		return w.watchTree(name, func(file string) { w.handleFileChange(file, true) })
 	}
 	if filepath.Base(name) == ignoreFile {
 		if err := w.rebuildWatches(); err != nil {
@@ -183,34 +187,36 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 // handleFileChange records the change of a file, unless the application made it.
 func (w *watcher) handleFileChange(name string, created bool) {
 	if w.classifier.isAppWrite(name, time.Now()) {
-		delete(w.pending, name) // an earlier write may have preceded the discovery of its process
+		// An earlier write to this file may have been taken for a user edit, before the writing process was
+		// known.
+		delete(w.pendingChanges, name)
 		return
 	}
 	w.addPending(name, !created)
 }
 
 func (w *watcher) addPending(name string, existed bool) {
-	w.lastChange = time.Now()
-	if len(w.pending) == 0 {
-		w.firstChange = w.lastChange
+	w.lastChangeAt = time.Now()
+	if len(w.pendingChanges) == 0 {
+		w.firstChangeAt = w.lastChangeAt
 	}
-	if _, known := w.pending[name]; !known && len(w.pending) < maxPaths {
-		w.pending[name] = existed
+	if _, known := w.pendingChanges[name]; !known && len(w.pendingChanges) < maxPendingChanges {
+		w.pendingChanges[name] = existed
 	}
 }
 
 // takeChanged returns the pending files, sorted, and clears them. It omits files that were created and
 // deleted again, such as an editor's temporary files.
 func (w *watcher) takeChanged() []string {
-	var all []string
-	for name, existed := range w.pending {
+	var changed []string
+	for name, existed := range w.pendingChanges {
 		if _, err := os.Lstat(filepath.Join(w.dir, name)); existed || err == nil {
-			all = append(all, name)
+			changed = append(changed, name)
 		}
 	}
-	clear(w.pending)
-	slices.Sort(all)
-	return all
+	clear(w.pendingChanges)
+	slices.Sort(changed)
+	return changed
 }
 
 // rebuildWatches reloads the ignore rules and watches all directories that they do not exclude.
@@ -218,22 +224,22 @@ func (w *watcher) rebuildWatches() error {
 	for _, path := range w.notifier.WatchList() {
 		_ = w.notifier.Remove(path) // it may have been deleted
 	}
-	w.rules, w.dirs = newIgnoreRules(w.dir), map[string]bool{}
-	for path := range w.extra {
+	w.rules, w.watchedDirs = newIgnoreRules(w.dir), map[string]bool{}
+	for path := range w.extraFiles {
 		_ = w.notifier.Add(filepath.Dir(path)) // it may be missing or unreadable
 	}
 	return w.watchTree(".", nil)
 }
 
-// watchTree watches a directory and its subdirectories. If found is not nil, it is called for each existing
+// watchTree watches a directory and its subdirectories. If onFile is not nil, it is called for each existing
 // file.
-func (w *watcher) watchTree(name string, found func(file string)) error {
+func (w *watcher) watchTree(name string, onFile func(file string)) error {
 	queue := []string{name}
 	for len(queue) > 0 { // breadth first
 		name, queue = queue[0], queue[1:]
 		path := filepath.Join(w.dir, name)
-		w.dirs[path] = true
-		if len(w.dirs) > maxDirs {
+		w.watchedDirs[path] = true
+		if len(w.watchedDirs) > maxDirs {
 			return fmt.Errorf(
 				"%s has more than %d folders: name those in %s that no person writes", w.dir, maxDirs, ignoreFile,
 			)
@@ -249,16 +255,16 @@ func (w *watcher) watchTree(name string, found func(file string)) error {
 		w.rules.loadDir(name)
 		entries, _ := os.ReadDir(path) // a partial listing is still useful
 		for _, e := range entries {
-			inner := filepath.Join(name, e.Name())
+			entryPath := filepath.Join(name, e.Name())
 			switch {
-			case w.rules.isIgnored(inner, e.IsDir()):
+			case w.rules.isIgnored(entryPath, e.IsDir()):
 			case e.IsDir():
-				queue = append(queue, inner)
-			case found != nil:
-				found(inner)
+				queue = append(queue, entryPath)
+			case onFile != nil:
+				onFile(entryPath)
 			default:
 				if info, err := e.Info(); err == nil {
-					w.classifier.rememberFingerprint(inner, info)
+					w.classifier.rememberFingerprint(entryPath, info)
 				}
 			}
 		}

@@ -21,8 +21,8 @@ type project struct {
 	dir     string
 	reports chan string // the first path of each report
 
-	files  []string // as in Options
-	output string   // the file in Options.Output
+	extraFiles []string // for Options.ExtraFiles
+	outputLog  string   // for Options.ListOutputLogs
 }
 
 func newProject(t *testing.T, files map[string]string) *project {
@@ -39,7 +39,10 @@ func (p *project) startWatch(processes func() []int) {
 	p.t.Helper()
 	ctx, stop := context.WithCancel(p.t.Context())
 	done := make(chan error, 1)
-	o := Options{Dir: p.dir, Files: p.files, Processes: processes, Output: func() []string { return []string{p.output} }}
+	o := Options{
+		Dir: p.dir, ExtraFiles: p.extraFiles, ListPIDs: processes,
+		ListOutputLogs: func() []string { return []string{p.outputLog} },
+	}
 	go func() { done <- Watch(ctx, o, func(paths []string) { p.reports <- paths[0] }) }()
 	p.t.Cleanup(func() {
 		stop()
@@ -100,10 +103,10 @@ func (p *project) waitForReports() []string {
 	}
 }
 
-// expectReport calls do and expects exactly one report for path, or none if path is empty.
-func (p *project) expectReport(what string, do func(), path string) {
+// expectReport calls makeChange and expects exactly one report for path, or none if path is empty.
+func (p *project) expectReport(what string, makeChange func(), path string) {
 	p.t.Helper()
-	do()
+	makeChange()
 	wait := p.waitForReports
 	if path == "" {
 		wait = p.drainReports
@@ -131,8 +134,8 @@ func TestWatchReportsUserEdits(t *testing.T) {
 		"env3/lib/a.py":           "",
 	})
 	p.startWatch(noProcesses)
-	for _, c := range []struct{ what, line, path string }{
-		{"in place", "echo 2 >app.py", "app.py"},
+	for _, c := range []struct{ description, shellCommand, path string }{
+		{"overwritten in place", "echo 2 >app.py", "app.py"},
 		{"replaced by rename", "echo 3 >.app.py.tmp; mv .app.py.tmp app.py", "app.py"},
 		{"as sed does", "sed -i s/3/4/ app.py", "app.py"},
 		{"as vim does", "touch 4913; rm 4913; mv app.py app.py~; echo 5 >app.py; rm app.py~", "app.py"},
@@ -144,7 +147,7 @@ func TestWatchReportsUserEdits(t *testing.T) {
 		{"a deleted file", "rm old.py", "old.py"},
 		{"a renamed file", "mv lib/new.py lib/moved.py", "lib/moved.py"},
 		{"a new folder with files", "mkdir -p one/two; echo 1 >one/two/three.py", "one/two/three.py"},
-		{"in that folder", "echo 2 >one/two/three.py", "one/two/three.py"},
+		{"a file in the new directory", "echo 2 >one/two/three.py", "one/two/three.py"},
 		{"several files", "echo 1 >b.py; echo 1 >a.py; echo 1 >c.py", "a.py"},
 		{"a nested .gitignore takes precedence", "echo 1 >lib/b.gen.py", "lib/b.gen.py"},
 		{"read and chmod only", "cat app.py; chmod 600 app.py", ""},
@@ -162,11 +165,11 @@ func TestWatchReportsUserEdits(t *testing.T) {
 				"rm .app.py.swp '#app.py#' .#app.py", "",
 		},
 		{"a short-lived file", "echo 1 >upload.part1; rm upload.part1", ""},
-		{"new rules", "echo 'quiet.py' >>.gitignore", ".gitignore"},
-		{"by the new rules", "echo 1 >quiet.py", ""},
-		{"still", "echo 7 >app.py", "app.py"},
+		{"an edited .gitignore", "echo 'quiet.py' >>.gitignore", ".gitignore"},
+		{"a newly ignored file", "echo 1 >quiet.py", ""},
+		{"a source file after the rules changed", "echo 7 >app.py", "app.py"},
 	} {
-		p.expectReport(c.what, func() { p.runShell(c.line) }, c.path)
+		p.expectReport(c.description, func() { p.runShell(c.shellCommand) }, c.path)
 	}
 }
 
@@ -178,31 +181,32 @@ func TestEnvFilesAreAlwaysWatched(t *testing.T) {
 	p.dir = filepath.Join(p.dir, "app")
 	p.runShell("ln -s ../secrets/real.env linked.env")
 	for _, name := range []string{"config/dev.env", "../later.env", "linked.env"} {
-		p.files = append(p.files, filepath.Join(p.dir, name))
+		p.extraFiles = append(p.extraFiles, filepath.Join(p.dir, name))
 	}
 	p.startWatch(noProcesses)
-	for _, c := range []struct{ what, line, path string }{
+	for _, c := range []struct{ description, shellCommand, path string }{
 		{"an ignored .env", "echo A=2 >.env", ".env"},
 		{"a new .env.local", "echo A=2 >.env.local", ".env.local"},
 		{"in an ignored folder", "sed -i s/1/2/ config/dev.env", "config/dev.env"},
 		{"created outside the folder", "echo A=2 >../later.env", "../later.env"},
-		{"behind a link", "echo A=2 >linked.env", "../secrets/real.env"},
-		{"their neighbours", "echo 1 >../other.js; echo 1 >config/other.js; mkdir ../new; echo 1 >../new/a.js", ""},
+		{"the target of a symbolic link", "echo A=2 >linked.env", "../secrets/real.env"},
+		{"other files in the same directories",
+			"echo 1 >../other.js; echo 1 >config/other.js; mkdir ../new; echo 1 >../new/a.js", ""},
 	} {
-		p.expectReport(c.what, func() { p.runShell(c.line) }, c.path)
+		p.expectReport(c.description, func() { p.runShell(c.shellCommand) }, c.path)
 	}
 }
 
 func TestIgnoreRulesIncludeParentDirectories(t *testing.T) {
 	t.Parallel()
-	top := t.TempDir()
+	repoRoot := t.TempDir()
 	for name, content := range map[string]string{
 		".git/HEAD": "", ".gitignore": "*.out.js\n/web/api/dist/\n",
 		"web/.gitignore": "secret.js\n", "web/api/.gitignore": "x.js\n",
 	} {
-		(&project{t: t, dir: top}).write(name, content)
+		(&project{t: t, dir: repoRoot}).write(name, content)
 	}
-	r := newIgnoreRules(filepath.Join(top, "web", "api"))
+	r := newIgnoreRules(filepath.Join(repoRoot, "web", "api"))
 	r.loadDir(".")
 	var watched []string
 	for _, name := range []string{"a.js", "a.out.js", "secret.js", "x.js", "lib/x.js", "lib/a.js"} {
@@ -228,9 +232,9 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 	}
 	p := newProject(t, files)
 	p.startWatch(noProcesses)
-	began := time.Now()
+	startedAt := time.Now()
 	p.expectReport("one of many files", func() { p.write("data/7/700.json", "1") }, "data/7/700.json")
-	t.Logf("reported after %v", time.Since(began))
+	t.Logf("reported after %v", time.Since(startedAt))
 	p.expectReport("many at once", func() {
 		for i := range 2000 {
 			p.write(fmt.Sprintf("data/%d/%d.json", i/100, i), "2")
@@ -241,7 +245,7 @@ func TestWatchHandlesLargeDirectory(t *testing.T) {
 func TestWatchFailsForMissingDirectory(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "gone")
-	if err := Watch(t.Context(), Options{Dir: dir, Processes: noProcesses}, nil); err == nil {
+	if err := Watch(t.Context(), Options{Dir: dir, ListPIDs: noProcesses}, nil); err == nil {
 		t.Error("Watch accepted a missing directory")
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Program returns the path of the executable for argv, given the working directory dir and the environment
+// FindExecutable returns the path of the executable for argv, given the working directory dir and the environment
 // env (NAME=value). Its errors say what is missing, whereas execve returns ENOENT for many different causes.
-func Program(argv []string, dir string, env []string) (string, error) {
+func FindExecutable(argv []string, dir string, env []string) (string, error) {
 	if len(argv) == 0 {
 		return "", errors.New("no command")
 	}
@@ -20,41 +20,41 @@ func Program(argv []string, dir string, env []string) (string, error) {
 	}
 	program := argv[0]
 	if strings.Contains(program, "/") {
-		full := program
-		if !filepath.IsAbs(full) {
-			full = filepath.Join(dir, full)
+		fullPath := program
+		if !filepath.IsAbs(fullPath) {
+			fullPath = filepath.Join(dir, fullPath)
 		}
-		return full, checkExecutable(full)
+		return fullPath, checkExecutable(fullPath)
 	}
 	for _, pathDir := range filepath.SplitList(lookupEnv(env, "PATH")) {
 		if !filepath.IsAbs(pathDir) {
 			continue
 		}
-		if full := filepath.Join(pathDir, program); checkExecutable(full) == nil {
-			return full, nil
+		if fullPath := filepath.Join(pathDir, program); checkExecutable(fullPath) == nil {
+			return fullPath, nil
 		}
 	}
-	if own := findOwnExecutable(); program == slimfaas && own != "" {
-		return own, nil
+	if self := findOwnExecutable(); program == cliName && self != "" {
+		return self, nil
 	}
 	return "", fmt.Errorf("%s is not in PATH", program)
 }
 
-// slimfaas is the program that manifests name for `slimfaas files`.
-const slimfaas = "slimfaas"
+// cliName is the name of SlimFaas' own executable, which generated manifests run as `slimfaas files`.
+const cliName = "slimfaas"
 
 // findOwnExecutable returns the slimfaas executable for when it is not in PATH: the one beside the running
 // program, or the running program itself. It returns "" if there is none.
 func findOwnExecutable() string {
-	own, err := os.Executable()
+	self, err := os.Executable()
 	if err != nil {
 		return ""
 	}
-	if beside := filepath.Join(filepath.Dir(own), slimfaas); checkExecutable(beside) == nil {
-		return beside
+	if sibling := filepath.Join(filepath.Dir(self), cliName); checkExecutable(sibling) == nil {
+		return sibling
 	}
-	if strings.HasPrefix(filepath.Base(own), slimfaas) { // slimfaas_linux_amd64
-		return own
+	if strings.HasPrefix(filepath.Base(self), cliName) { // a renamed download, such as slimfaas_linux_amd64
+		return self
 	}
 	return ""
 }

@@ -20,15 +20,16 @@ const maxExpandedBytes = 128 << 10
 func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 	fromFiles := Variables{}
 	for _, path := range paths {
-		content, err := readBounded(path)
+		content, err := readFileWithLimit(path)
 		if err != nil {
 			return nil, fmt.Errorf("reading env file %s: %w", path, err)
 		}
-		values, invalid := parseEnvFile(content, v, fromFiles)
-		if len(invalid) > 0 {
-			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalid[0].line, invalid[0].err)
+		values, invalidLines := parseEnvFile(content, v, fromFiles)
+		if len(invalidLines) > 0 {
+			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalidLines[0].lineNumber, invalidLines[0].err)
 		}
-		maps.Copy(fromFiles, stripLiteralMarks(values))
+		// These variables never go through Expand, so they need no escaped placeholders.
+		maps.Copy(fromFiles, unescapePlaceholders(values))
 	}
 	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
 		if current, exists := v[name]; !exists {
@@ -42,32 +43,31 @@ func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 
 // invalidLine is a line of an env file that was skipped. err completes the sentence "line 3 …".
 type invalidLine struct {
-	line int
-	err  error
+	lineNumber int
+	err        error
 }
 
 // parseEnvFile parses lines of the form NAME=value, with an optional `export` prefix.
-//
 //   - A # starts a comment at the beginning of a line or after a space, so A=#alerts has a value and A= #alerts
 //     has none.
-//   - A single-quoted value is literal. It is passed through markLiteral.
+//   - A single-quoted value is literal. Its {port} and {replica} are escaped, so that Expand leaves them alone.
 //   - In double quotes, \n, \r, \t, \", \\ and \$ are escapes. Any other backslash is kept.
 //   - Quoted values may span lines.
-//   - Outside single quotes, ${NAME} is replaced if NAME is defined in overrides, on an earlier line, or in defaults,
-//     in that order of precedence. Any other $ is kept.
+//   - Outside single quotes, ${NAME} is replaced if NAME is defined in overrides, on an earlier line, or in
+//     defaults, in that order of precedence. Any other $ is kept.
 func parseEnvFile(content string, overrides, defaults Variables) (Variables, []invalidLine) {
 	p := envParser{values: Variables{}, overrides: overrides, defaults: defaults}
-	var invalid []invalidLine
+	var invalidLines []invalidLine
 	text := typed.NormalizeFile(content)
 	for line := 1; text != ""; {
 		rest, err := p.parseLine(text)
 		if err != nil {
-			invalid = append(invalid, invalidLine{line, err})
+			invalidLines = append(invalidLines, invalidLine{line, err})
 		}
 		line += strings.Count(text[:len(text)-len(rest)], "\n")
 		text = rest
 	}
-	return p.values, invalid
+	return p.values, invalidLines
 }
 
 type envParser struct {
@@ -95,7 +95,7 @@ func (p *envParser) parseLine(text string) (rest string, err error) {
 	case strings.ContainsRune(raw, 0):
 		return rest, errors.New("contains a NUL byte")
 	case quote == '\'':
-		p.values[name] = markLiteral(raw)
+		p.values[name] = escapePlaceholders(raw)
 		return rest, nil
 	}
 	value, err := p.expand(raw, quote == '"')
@@ -144,12 +144,13 @@ func trimComment(value string) string {
 // envEscapes maps the character after a backslash in double quotes to the character that the pair stands for.
 var envEscapes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '"': '"', '\\': '\\', '$': '$'}
 
-// expand replaces references and, if escapes is set, escape sequences. Inserted text is not scanned again.
-func (p *envParser) expand(raw string, escapes bool) (string, error) {
+// expand replaces ${NAME} references and, if allowEscapes is set, escape sequences. Inserted text is not
+// scanned again.
+func (p *envParser) expand(raw string, allowEscapes bool) (string, error) {
 	var b strings.Builder
-	inserted := 0
+	insertedBytes := 0
 	for raw != "" {
-		if escapes && raw[0] == '\\' && len(raw) > 1 && envEscapes[raw[1]] != 0 {
+		if allowEscapes && raw[0] == '\\' && len(raw) > 1 && envEscapes[raw[1]] != 0 {
 			b.WriteByte(envEscapes[raw[1]])
 			raw = raw[2:]
 			continue
@@ -160,14 +161,14 @@ func (p *envParser) expand(raw string, escapes bool) (string, error) {
 			raw = raw[1:]
 			continue
 		}
-		inserted += len(value)
-		if p.expandedBytes+inserted > maxExpandedBytes {
+		insertedBytes += len(value)
+		if p.expandedBytes+insertedBytes > maxExpandedBytes {
 			return "", fmt.Errorf("exceeds the %d KiB that ${NAME} references may add to a file", maxExpandedBytes>>10)
 		}
 		b.WriteString(value)
 		raw = rest
 	}
-	p.expandedBytes += inserted
+	p.expandedBytes += insertedBytes
 	return b.String(), nil
 }
 
@@ -178,7 +179,8 @@ func (p *envParser) cutReference(text string) (value, rest string, ok bool) {
 	if !ok {
 		return "", "", false
 	}
-	end := strings.IndexAny(text, "}$") // stopping at $ keeps a value full of "${" linear
+	// Stop at the next $, so that a value with many unclosed "${" is not scanned in quadratic time.
+	end := strings.IndexAny(text, "}$")
 	if end < 0 || text[end] != '}' || !isVariableName(text[:end]) {
 		return "", "", false
 	}

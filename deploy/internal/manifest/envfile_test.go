@@ -71,13 +71,13 @@ func FuzzEnvFile(f *testing.F) {
 	f.Add("A=1\nB='2'\nC=\"3\\n\" # x\n")
 	f.Add("A='{port}'\nB=\"${A}\\${HOME}\"\nC=#${B}\x00\n")
 	f.Fuzz(func(t *testing.T, content string) {
-		lines, last := strings.Count(content, "\n")+strings.Count(content, "\r")+1, 0
+		lines, lastInvalidLine := strings.Count(content, "\n")+strings.Count(content, "\r")+1, 0
 		values, invalid := parseEnvFile(content, nil, Variables{"HOME": "/home/me"})
-		for _, bad := range invalid {
-			if bad.line <= last || bad.line > lines {
-				t.Errorf("line %d of %d after line %d: %v", bad.line, lines, last, bad.err)
+		for _, invalidLine := range invalid {
+			if invalidLine.lineNumber <= lastInvalidLine || invalidLine.lineNumber > lines {
+				t.Errorf("line %d of %d after line %d: %v", invalidLine.lineNumber, lines, lastInvalidLine, invalidLine.err)
 			}
-			last = bad.line
+			lastInvalidLine = invalidLine.lineNumber
 		}
 		for name, value := range values {
 			if strings.ContainsRune(Expand(value, 1, 0), 0) || len(value) > 2*len(content)+maxExpandedBytes {
@@ -96,7 +96,7 @@ func TestEnvironmentFilePrecedenceAndWarnings(t *testing.T) {
 		"    environment: {A: own}\n    environmentFile: "+file+"\n    command:", 1) +
 		"jobs: {clean: {command: [x], environmentFile: absent.env, annotations: {SlimFaas/Job: \"true\"}}}\n" +
 		"processes: {web: {command: [x], environmentFile: " + file + "}}\n"
-	m, err := readTexts(t, nil, manifest)
+	m, err := readManifestTexts(t, nil, manifest)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,41 +14,42 @@ import (
 // maxEnvFileWarnings limits the warnings about one env file, which may be the wrong file altogether.
 const maxEnvFileWarnings = 10
 
-// LoadEnvironment reads the function's env file again and returns its variables, with those of `environment:` on top.
-// inherited holds the NAME=value lines that the process inherits: ${NAME} in the file may refer to them, but they are
-// not part of the result. The caller must pass each value through Expand.
+// LoadEnvironment reads the function's env file again and returns its variables, with those of `environment:`
+// on top. inheritedEnv holds the NAME=value lines that the process inherits: ${NAME} in the file may refer to
+// them, but they are not part of the result. The caller must pass each value through Expand.
 //
 // A file or line that cannot be read is skipped with a warning, which never contains a value.
-func (f Function) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
-	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, inherited)
+func (f Function) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
+	return reloadEnvironment(f.Environment, f.EnvironmentFile, f.EnvironmentOverrides, inheritedEnv)
 }
 
 // LoadEnvironment is like [Function.LoadEnvironment].
-func (p Process) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
-	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, inherited)
+func (p Process) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
+	return reloadEnvironment(p.Environment, p.EnvironmentFile, p.EnvironmentOverrides, inheritedEnv)
 }
 
 // LoadEnvironment is like [Function.LoadEnvironment], but the values are final: jobs have no {port} or {replica}. The
 // result replaces Configuration.Environments, which holds the values from when the manifest was read.
-func (j Job) LoadEnvironment(inherited []string) (env map[string]string, warnings []string) {
-	env, warnings = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides, inherited)
-	return stripLiteralMarks(env), warnings
+func (j Job) LoadEnvironment(inheritedEnv []string) (env map[string]string, warnings []string) {
+	env, warnings = reloadEnvironment(j.Environment, j.EnvironmentFile, j.EnvironmentOverrides, inheritedEnv)
+	return unescapePlaceholders(env), warnings
 }
 
-// reloadEnvironment returns a copy of snapshot if there is no file to read, as with parts from an earlier release.
+// reloadEnvironment reads an env file again and applies overrides on top. If file is empty, because there is
+// none or an earlier release did not send its path, it returns a copy of envAtManifestRead.
 func reloadEnvironment(
-	snapshot map[string]string, file string, overrides map[string]string, inherited []string,
+	envAtManifestRead map[string]string, file string, overrides map[string]string, inheritedEnv []string,
 ) (map[string]string, []string) {
 	if file == "" {
 		env := map[string]string{}
-		maps.Copy(env, snapshot)
+		maps.Copy(env, envAtManifestRead)
 		return env, nil
 	}
-	if isStream(file) { // it has become one since the manifest was read, and opening it could block
-		env, _ := reloadEnvironment(snapshot, "", nil, nil)
+	if isStream(file) { // the file was replaced by a pipe or device since the manifest was read; opening could block
+		env, _ := reloadEnvironment(envAtManifestRead, "", nil, nil)
 		return env, []string{file + ": is not a regular file, so its earlier values are used"}
 	}
-	env, problems := loadEnvFile(file, overrides, NewVariables(inherited))
+	env, problems := loadEnvFile(file, overrides, NewVariables(inheritedEnv))
 	var warnings []string
 	for _, p := range problems {
 		warnings = append(warnings, p.String())
@@ -58,20 +59,20 @@ func reloadEnvironment(
 
 // loadEnvFile returns the variables of an env file with overrides on top. Such a file is often not under version
 // control, and other tools skip lines that they cannot parse, so problems are only warnings.
-func loadEnvFile(path string, overrides, inherited Variables) (map[string]string, []Problem) {
+func loadEnvFile(path string, overrides, inheritedEnv Variables) (map[string]string, []Problem) {
 	var warnings []Problem
-	content, err := readBounded(path)
+	content, err := readFileWithLimit(path)
 	if err != nil && (!errors.Is(err, fs.ErrNotExist) || !isProcfileEnv(path)) {
 		warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("env file cannot be read: %v", err)})
 	}
-	env, invalid := parseEnvFile(content, overrides, inherited)
-	for i, bad := range invalid {
+	env, invalidLines := parseEnvFile(content, overrides, inheritedEnv)
+	for i, invalidLine := range invalidLines {
 		if i == maxEnvFileWarnings {
-			warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("%d more lines are ignored", len(invalid)-i)})
+			warnings = append(warnings, Problem{File: path, Text: fmt.Sprintf("%d more lines are ignored", len(invalidLines)-i)})
 			break
 		}
 		warnings = append(warnings, Problem{
-			File: path, Line: bad.line, Text: fmt.Sprintf("this line is ignored: it %v", bad.err),
+			File: path, Line: invalidLine.lineNumber, Text: fmt.Sprintf("this line is ignored: it %v", invalidLine.err),
 		})
 	}
 	maps.Copy(env, overrides)
@@ -116,7 +117,7 @@ func (r *reader) readEnvironment(
 	file = r.resolvePath(m, fileNode)
 	env, warnings := loadEnvFile(file, overrides, r.vars)
 	for _, w := range warnings {
-		if fileNode.secret {
+		if fileNode.isSecret {
 			w.File = fileNode.displayValue()
 			w = r.problemAt(fileNode, key+".environmentFile", w.String())
 		}
@@ -125,7 +126,7 @@ func (r *reader) readEnvironment(
 		}
 	}
 	if isStream(file) {
-		return stripLiteralMarks(env), "", nil
+		return unescapePlaceholders(env), "", nil
 	}
-	return stripLiteralMarks(env), file, overrides
+	return unescapePlaceholders(env), file, overrides
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-const sharedEnvFile = `
+const manifestWithEnvFile = `
 functions:
   api: {command: x, environmentFile: .env, environment: {OWN: manifest}}
 jobs:
@@ -27,10 +27,11 @@ func writeFile(t *testing.T, path, content string) {
 	}
 }
 
-// readAsSupervisor reads sharedEnvFile in dir and passes its parts through JSON.
+// readAsSupervisor reads manifestWithEnvFile as if it were in dir, and passes its functions, jobs and
+// processes through JSON, as `slimfaas up` does when it sends them to the supervisor.
 func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	t.Helper()
-	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(sharedEnvFile), nil)
+	m, err := ReadText(filepath.Join(dir, "slimfaas.local.yaml"), []byte(manifestWithEnvFile), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,10 +96,10 @@ func TestEnvFileBesideProcfileIsOptional(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, "Procfile"), "web: x\n")
-	p, atRead := readAsSupervisor(t, dir)
-	_, atStart := p.Functions[0].LoadEnvironment(nil)
-	if len(atRead) > 0 || len(atStart) > 0 {
-		t.Errorf("warnings: %v, %q", atRead, atStart)
+	p, readWarnings := readAsSupervisor(t, dir)
+	_, startWarnings := p.Functions[0].LoadEnvironment(nil)
+	if len(readWarnings) > 0 || len(startWarnings) > 0 {
+		t.Errorf("warnings: %v, %q", readWarnings, startWarnings)
 	}
 	writeFile(t, filepath.Join(dir, ".env"), "A=1\n")
 	if got, _ := p.Functions[0].LoadEnvironment(nil); got["A"] != "1" {

@@ -8,13 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// readHealth reads `health:`. If the key is absent, it returns the check from the annotation, or the default.
-func (r *reader) readHealth(n *node, key string, annotated *function.Health) function.Health {
-	if n == nil && annotated != nil {
-		return *annotated
+// readHealth reads the `health:` section n of a function. If n is nil, it returns the check from the
+// annotation SlimFaas/Health, or else the default. keyPath locates the section in error messages.
+func (r *reader) readHealth(n *node, keyPath string, fromAnnotation *function.Health) function.Health {
+	if n == nil && fromAnnotation != nil {
+		return *fromAnnotation
 	}
-	if n != nil && annotated != nil {
-		r.addProblem(n, key, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
+	if n != nil && fromAnnotation != nil {
+		r.addProblem(n, keyPath, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
 	}
 	fields := map[string]any{}
 	if n != nil {
@@ -26,11 +27,11 @@ func (r *reader) readHealth(n *node, key string, annotated *function.Health) fun
 	for _, p := range problems {
 		name, _, _ := strings.Cut(p.Key, ".")
 		valueNode := n.get(name)
-		found := strconv.Quote(p.Value)
+		foundText := strconv.Quote(p.Value)
 		if valueNode != nil && valueNode.kind == scalar {
-			found = valueNode.displayValue()
+			foundText = valueNode.displayValue()
 		}
-		r.addProblem(valueNode, key+"."+p.Key, "must be %s, found %s", p.Want, found)
+		r.addProblem(valueNode, keyPath+"."+p.Key, "must be %s, found %s", p.Want, foundText)
 	}
 	return health
 }
@@ -40,11 +41,11 @@ func (r *reader) readHealth(n *node, key string, annotated *function.Health) fun
 func jsonValue(name string, n *node) any {
 	switch {
 	case n.kind == mapping:
-		texts := map[string]any{}
+		values := map[string]any{}
 		for _, f := range n.fields {
-			texts[f.key] = f.value.text
+			values[f.key] = f.value.text
 		}
-		return texts
+		return values
 	case name == "path" || name == "contains":
 		return n.text
 	case strings.EqualFold(n.text, "true"), strings.EqualFold(n.text, "false"):

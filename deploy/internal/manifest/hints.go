@@ -8,8 +8,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// keyHints explains what to write instead of keys that users know from Compose, Kubernetes, PM2 and the like. Each map
-// key is a space-separated list of such guesses, in the form that normalizeKey returns.
+// keyHints explains what to write instead of keys that users know from Compose, Kubernetes, PM2 and the like.
+// Each map key is a space-separated list of such wrong keys, in the form that normalizeKey returns.
 type keyHints map[string]string
 
 var (
@@ -81,17 +81,17 @@ func annotationHint(name, example string) string {
 	return fmt.Sprintf("use annotations: {%s: %q}", name, example)
 }
 
-// indexHints maps each single guess to its hint. Later tables take precedence.
+// indexHints maps each single wrong key to its hint. Later tables take precedence.
 func indexHints(tables ...keyHints) map[string]string {
-	all := map[string]string{}
+	hintByKey := map[string]string{}
 	for _, hints := range tables {
-		for guesses, hint := range hints {
-			for guess := range strings.FieldsSeq(guesses) {
-				all[guess] = hint
+		for wrongKeys, hint := range hints {
+			for wrongKey := range strings.FieldsSeq(wrongKeys) {
+				hintByKey[wrongKey] = hint
 			}
 		}
 	}
-	return all
+	return hintByKey
 }
 
 // normalizeKey makes depends_on, depends-on and dependsOn equal.

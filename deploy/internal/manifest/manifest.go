@@ -14,7 +14,7 @@ import (
 
 // Manifest is the validated description of a local stack, with defaults filled in.
 type Manifest struct {
-	Name      string     `json:"Name"` // also the namespace
+	Name      string     `json:"Name"` // also the namespace of its functions
 	Dir       string     `json:"Dir"`  // directory of the first file; the base of relative paths
 	Cluster   Cluster    `json:"Cluster"`
 	Ports     Range      `json:"Ports"` // for functions and processes with `port: auto`
@@ -44,12 +44,12 @@ type Cluster struct {
 	Edges          int `json:"Edges"`
 	Scalers        int `json:"Scalers"`
 	EntrypointPort int `json:"EntrypointPort"` // edge n listens on EntrypointPort + n
-	// PagePort + n is the dashboard port of edge n. If it is 0, the first free port from ten above the
-	// entrypoint is used.
+	// PagePort + n is the dashboard port of edge n. If PagePort is 0, the dashboard gets the first free port
+	// at or above EntrypointPort + 10.
 	PagePort int `json:"PagePort"`
 	// RaftPortBase + n is the Raft port of queue node n. If it is 0, free ports are chosen.
 	RaftPortBase int    `json:"RaftPortBase"`
-	TLS          bool   `json:"TLS"`      // between the components; off by default, since they use loopback
+	TLS          bool   `json:"TLS"`      // mutual TLS between edge, queue and scaler; off by default
 	LogLevel     string `json:"LogLevel"` // debug, info, warn or error; empty if not set
 }
 
@@ -81,7 +81,7 @@ type Function struct {
 	Annotations map[string]string `json:"Annotations"`
 	Environment map[string]string `json:"Environment"`
 	Health      function.Health   `json:"Health"`
-	Guessed     bool              `json:"Guessed"` // no health check is set, so Health is the default
+	Guessed     bool              `json:"Guessed"` // true if no health check is configured, so /health is tried
 	Shutdown    Shutdown          `json:"Shutdown"`
 	// EnvironmentFile is the absolute path of the env file, or empty. Environment holds that file's variables as they
 	// were when the manifest was read, with EnvironmentOverrides on top. LoadEnvironment returns the current ones.
@@ -119,11 +119,11 @@ type Job struct {
 	Environment   map[string]string `json:"Environment"`
 	Configuration job.Configuration `json:"Configuration"` // with defaults filled in
 	Problems      []string          `json:"Problems"`      // invalid settings, replaced by defaults
-	Inherits      []string          `json:"-"`             // see Function
+	Inherits      []string          `json:"-"`             // the inherited environment; see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
-	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // SIGTERM to SIGKILL; 0 if not set
+	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // from SIGTERM to SIGKILL; 0 if not set
 }
 
 // Process is a long-running helper that runs beside the functions and never sleeps.
@@ -135,11 +135,11 @@ type Process struct {
 	Port        int               `json:"Port"`     // 0 if it has none, or if AutoPort is set
 	AutoPort    bool              `json:"AutoPort"` // allocate a port from processPorts
 	Restart     RestartPolicy     `json:"Restart"`
-	Inherits    []string          `json:"-"` // see Function
+	Inherits    []string          `json:"-"` // the inherited environment; see Function
 
 	EnvironmentFile      string            `json:"EnvironmentFile,omitempty"`      // see Function
 	EnvironmentOverrides map[string]string `json:"EnvironmentOverrides,omitempty"` // see Function
-	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // SIGTERM to SIGKILL; 0 if not set
+	ShutdownTimeout      time.Duration     `json:"ShutdownTimeout,omitempty"`      // from SIGTERM to SIGKILL; 0 if not set
 }
 
 // RestartPolicy determines when a process that exited is restarted.

@@ -14,8 +14,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// readTexts writes each text to a file in one directory, and reads the files as one manifest.
-func readTexts(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
+// readManifestTexts writes each text to a file in one directory, and reads the files as one manifest.
+func readManifestTexts(t *testing.T, vars Variables, texts ...string) (*Manifest, error) {
 	t.Helper()
 	dir := t.TempDir()
 	files := make([]string, len(texts))
@@ -37,7 +37,7 @@ functions:
 
 func TestDefaults(t *testing.T) {
 	t.Parallel()
-	m, err := readTexts(t, nil, minimalManifest)
+	m, err := readManifestTexts(t, nil, minimalManifest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestDefaults(t *testing.T) {
 
 func TestReadHealthCheck(t *testing.T) {
 	t.Parallel()
-	for written, want := range map[string]function.Health{
+	for healthYAML, want := range map[string]function.Health{
 		"health: {path: /up, headers: {Accept: text/html, X-N: 3}, contains: 42}": {
 			Path: "/up", Headers: map[string]string{"Accept": "text/html", "X-N": "3"}, Contains: "42",
 		},
@@ -72,16 +72,17 @@ func TestReadHealthCheck(t *testing.T) {
 		"health: {port: 8081}":  {Path: "/health", Port: 8081},
 		"health: {tcp: \"81\"}": {Port: 81},
 	} {
-		m, err := readTexts(t, nil, strings.Replace(minimalManifest, "    command:", "    "+written+"\n    command:", 1))
+		m, err := readManifestTexts(t, nil,
+			strings.Replace(minimalManifest, "    command:", "    "+healthYAML+"\n    command:", 1))
 		if err != nil {
-			t.Errorf("%s: %v", written, err)
+			t.Errorf("%s: %v", healthYAML, err)
 			continue
 		}
-		all := function.DefaultHealth()
-		want.SuccessThreshold, want.Period = max(want.SuccessThreshold, 1), max(want.Period, all.Period)
-		want.Timeout, want.StartupTimeout = all.Timeout, all.StartupTimeout
+		defaults := function.DefaultHealth()
+		want.SuccessThreshold, want.Period = max(want.SuccessThreshold, 1), max(want.Period, defaults.Period)
+		want.Timeout, want.StartupTimeout = defaults.Timeout, defaults.StartupTimeout
 		if got := m.Functions[0].Health; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v, want %+v", written, got, want)
+			t.Errorf("%s: %+v, want %+v", healthYAML, got, want)
 		}
 	}
 }
@@ -115,7 +116,7 @@ functions:
   never: null
 processes: null
 `
-	m, err := readTexts(t, nil, base, overlay)
+	m, err := readManifestTexts(t, nil, base, overlay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,37 +135,38 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, text, want string }{
 		{"unknown key", "clusters: {}\n" + minimalManifest, "a.yaml:1: clusters: unknown key"},
-		{"with a hint", "functions:\n  hello:\n    comand: [x]\n",
+		{"misspelled key gets a hint", "functions:\n  hello:\n    comand: [x]\n",
 			"a.yaml:3: functions.hello.comand: unknown key; known here: " +
 				"annotations, command, debugUrl, environment, environmentFile, health, shutdown, " +
 				"workingDirectory (did you mean command?)"},
-		{"double key", "name: a\nname: b\n", "a.yaml:2: name: is here twice, first in line 1"},
-		{"double key in another case", "cluster:\n  nodes: 1\n  Nodes: 3\n", "a.yaml:3: cluster.nodes: is here twice"},
-		{"double annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n",
+		{"duplicate key", "name: a\nname: b\n", "a.yaml:2: name: is here twice, first in line 1"},
+		{"duplicate key in different case", "cluster:\n  nodes: 1\n  Nodes: 3\n", "a.yaml:3: cluster.nodes: is here twice"},
+		{"duplicate annotation", "functions:\n  hello:\n    annotations:\n      a: x\n      a: y\n",
 			"a.yaml:5: functions.hello.annotations.a: is here twice"},
 		{"second document", minimalManifest + "---\nname: x\n", "a second document starts here"},
-		{"no YAML", "a: [", "is not YAML"},
+		{"invalid YAML", "a: [", "is not YAML"},
 		{"Latin-1", "name: x\nprocesses:\n  caf\xe9: {}\n", "a.yaml:3: has letters that are not UTF-8"},
-		{"a tab", "cluster:\n\tnodes: 1\n", "a.yaml:2: is indented with a tab"},
+		{"tab indentation", "cluster:\n\tnodes: 1\n", "a.yaml:2: is indented with a tab"},
 		{"list for a mapping", "cluster: [1]\n", "a.yaml:1: cluster: must be a mapping, found a list"},
 		{"mapping in a command", "functions:\n  hello:\n    command: [{a: b}]\n",
 			"functions.hello.command[0]: must be a single value"},
 		{"two nodes", "cluster: {nodes: 2}\n", "cluster.nodes: 2 is refused: a majority of two is two"},
 		{"four nodes", "cluster: {nodes: 4}\n", "4 is refused"},
 		{"seven nodes", "cluster: {nodes: 7}\n", "must be a whole number 1–5"},
-		{"schema", "schemaVersion: 2\n", "schemaVersion: must be 1"},
-		{"name", "name: \"a b\"\n", "name: must have 1 to 63 letters"},
+		{"unknown schema version", "schemaVersion: 2\n", "schemaVersion: must be 1"},
+		{"invalid stack name", "name: \"a b\"\n", "name: must have 1 to 63 letters"},
 		{"log level", "cluster: {nodeLogLevel: loud}\n", "nodeLogLevel: must be one of"},
-		{"mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
-		{"port", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
+		{"invalid state mode", "state: {mode: maybe}\n", "state.mode: must be persistent or ephemeral"},
+		{"port out of range", "cluster: {entrypointPort: 70000}\n", "entrypointPort: must be a whole number 1–65535"},
 		{"dashboard on the entry port", "cluster: {pagePort: 30021}\n", "the live page of edge-0 is already that of edge-0"},
-		{"last edge above the ports", "cluster: {entrypointPort: 65535, edges: 2}\n", "port 65536 for edge-1 is above 65535"},
-		{"range", "processPorts: {from: 6000, to: 5000}\n", "from 6000 is above to 5000"},
-		{"entry in the range", "processPorts: {from: 30000, to: 30100}\n",
+		{"port of last edge exceeds 65535", "cluster: {entrypointPort: 65535, edges: 2}\n",
+			"port 65536 for edge-1 is above 65535"},
+		{"reversed port range", "processPorts: {from: 6000, to: 5000}\n", "from 6000 is above to 5000"},
+		{"entry port inside processPorts", "processPorts: {from: 30000, to: 30100}\n",
 			"port 30021 for edge-0 lies in processPorts 30000–30100"},
-		{"raft over an entry", "cluster: {raftPortBase: 30020}\n",
+		{"Raft port equals entry port", "cluster: {raftPortBase: 30020}\n",
 			"port 30021 for Raft of queue-1 is already that of edge-0"},
-		{"process over an entry", "processes: {web: {command: [x], port: 30021}}\n",
+		{"process port equals entry port", "processes: {web: {command: [x], port: 30021}}\n",
 			"port 30021 for process web is already that of edge-0"},
 		{"not enough ports",
 			"processPorts: {from: 5000, to: 5001}\nfunctions: {hello: {command: [x], annotations: {SlimFaas/Function: " +
@@ -174,15 +176,16 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 			"functions.Hello: a function's name must have 1 to 63 lowercase letters"},
 		{"hyphen at the end", "functions: {ab-: {command: [x], annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"no hyphen at the start or end"},
-		{"not clearly a function", "functions: {hello: {command: [x], annotations: {SlimFaas/Function: perhaps}}}\n",
+		{"non-boolean function annotation", "functions: {hello: {command: [x], annotations: {SlimFaas/Function: perhaps}}}\n",
 			`must be "true", found "perhaps"`},
-		{"a function in other capitals", "functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n",
+		{"function annotation in lowercase",
+			"functions: {hello: {command: [x], annotations: {slimfaas/function: \"true\"}}}\n",
 			"slimfaas/function has to be written SlimFaas/Function"},
 		{"no command", "functions: {hello: {annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"functions.hello: command is missing"},
 		{"debugUrl", "functions: {hello: {debugUrl: \"https://x\", annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"debugUrl: must be http://host:port"},
-		{"debugUrl on an entry",
+		{"debugUrl uses the entry port",
 			"functions: {hello: {debugUrl: \"http://127.0.0.1:30021\", annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"port 30021 is already that of edge-0"},
 		{"health path",
@@ -190,12 +193,12 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 			"health.path: must be a path"},
 		{"health headers",
 			"functions: {hello: {command: [x], health: {headers: {\"a b\": c}}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.headers.a b: must be a name of a header"},
-		{"health both ways",
+		{"health with both tcp and path",
 			"functions: {hello: {command: [x], health: {tcp: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n",
 			"health.tcp: must be no path"},
-		{"health none and more",
+		{"health with both none and path",
 			"functions: {hello: {command: [x], health: {none: true, path: /up}, annotations: {SlimFaas/Function: \"true\"}}}\n", "health.none: must be nothing else"},
-		{"health said twice",
+		{"health as both key and annotation",
 			"functions: {hello: {command: [x], health: {path: /up}, annotations: {SlimFaas/Function: " +
 				"\"true\", SlimFaas/Health: '{}'}}}\n", "health: is said by the annotation SlimFaas/Health, too"},
 		{"health period",
@@ -206,9 +209,10 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 			"{port} is used, but there is no port"},
 		{"process policy", "processes: {web: {command: [x], restartPolicy: often}}\n",
 			"restartPolicy: must be always, onFailure or never"},
-		{"variable", "name: ${NAME}\n", "a.yaml:1: name: ${NAME} is set neither in the environment nor in an env file"},
+		{"undefined variable", "name: ${NAME}\n",
+			"a.yaml:1: name: ${NAME} is set neither in the environment nor in an env file"},
 	} {
-		_, err := readTexts(t, nil, c.text)
+		_, err := readManifestTexts(t, nil, c.text)
 		var invalid InvalidError
 		if !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got\n%v\nwant %s", c.name, err, c.want)
@@ -219,7 +223,7 @@ func TestErrorsIncludeKeyAndLine(t *testing.T) {
 func TestEmptyFileCausesWarning(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "\n# functions:\n", "\ufeff"} {
-		m, err := readTexts(t, nil, text)
+		m, err := readManifestTexts(t, nil, text)
 		if err != nil || len(m.Warnings) != 1 || !strings.HasSuffix(m.Warnings[0].String(), "a.yaml: is empty") {
 			t.Errorf("%q: %+v, %v", text, m, err)
 		}
@@ -228,7 +232,7 @@ func TestEmptyFileCausesWarning(t *testing.T) {
 
 func TestAllErrorsAreReportedAtOnce(t *testing.T) {
 	t.Parallel()
-	_, err := readTexts(t, nil, "cluster: {nodes: 2}\nbogus: 1\nfunctions: {Bad: {}}\n", "other: 2\n")
+	_, err := readManifestTexts(t, nil, "cluster: {nodes: 2}\nbogus: 1\nfunctions: {Bad: {}}\n", "other: 2\n")
 	var invalid InvalidError
 	if !errors.As(err, &invalid) || len(invalid) < 5 {
 		t.Errorf("got %v", err)
@@ -246,7 +250,7 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if _, err := vars.AddFiles([]string{env}); err != nil {
 		t.Fatal(err)
 	}
-	m, err := readTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: "+
+	m, err := readManifestTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: "+
 		"\"$${SECRET}\", QUERY: \"sum($x) ${not a variable}\", PATH2: \"${HOME}/bin\"}\n"+
 		"cluster: {entrypointPort: \"${PORT}\"}\n")
 	if err != nil {
@@ -264,17 +268,18 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 	if m.Cluster.EntrypointPort != 31000 {
 		t.Errorf("a number from a variable became %d", m.Cluster.EntrypointPort)
 	}
-	_, err = readTexts(t, vars,
+	_, err = readManifestTexts(t, vars,
 		"name: \"${BAD} ${BAD}\"\ncluster: {nodes: \"${BAD}\", nodeLogLevel: \"${BAD}\"}\nstate: {mode: \"${BAD}\"}\n")
 	if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "***") {
 		t.Errorf("the error does not mask the variables: %v", err)
 	}
-	m, err = readTexts(t, vars, minimalManifest+"    annotations: null\n",
+	m, err = readManifestTexts(t, vars, minimalManifest+"    annotations: null\n",
 		"functions: {hello: {annotations: {SlimFaas/Function: \"true\", SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err == nil {
 		t.Errorf("a double key passed: %+v", m)
 	}
-	m, err = readTexts(t, vars, minimalManifest, "functions: {hello: {annotations: {SlimFaas/ReplicasMin: \"${BAD}\"}}}")
+	m, err = readManifestTexts(t, vars, minimalManifest,
+		"functions: {hello: {annotations: {SlimFaas/ReplicasMin: \"${BAD}\"}}}")
 	if err != nil || len(m.Broken) != 1 || strings.Contains(m.Broken[0].String(), "hunter") {
 		t.Errorf("an invalid annotation was reported as %v, %v", m.Broken, err)
 	}
@@ -302,15 +307,15 @@ func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 		{"a-name-of-more-than-thirty-letters", "", false, "3 to 30 lowercase letters"},
 		{"Capital", "", false, "3 to 30 lowercase letters"},
 		{"retries", "backoffLimit: 1000", true, "backoffLimit: must be a whole number 0–100"},
-		{"for-long", "ttlSecondsAfterFinished: 99999999999", true, "ttlSecondsAfterFinished"},
-		{"again", "restartPolicy: Always", true, "restartPolicy: must be Never"},
-		{"unmarked", "annotations: {SlimFaas/Job: maybe}", false, `must be "true", found "maybe"`},
-		{"idle", "command: []", false, "command is missing"},
-		{"sources", `environment: {"": x}`, false, "environment"},
+		{"ttl-too-large", "ttlSecondsAfterFinished: 99999999999", true, "ttlSecondsAfterFinished"},
+		{"bad-restart-policy", "restartPolicy: Always", true, "restartPolicy: must be Never"},
+		{"bad-job-annotation", "annotations: {SlimFaas/Job: maybe}", false, `must be "true", found "maybe"`},
+		{"no-command", "command: []", false, "command is missing"},
+		{"empty-variable-name", `environment: {"": x}`, false, "environment"},
 	} {
 		text := fmt.Sprintf("jobs:\n  good: {command: [x], annotations: {SlimFaas/Job: \"true\"}}\n"+
 			"  %s: {command: [x], annotations: {SlimFaas/Job: \"true\"}}\n", c.name)
-		m, err := readTexts(t, nil, minimalManifest, text, fmt.Sprintf("jobs: {%s: {%s}}\n", c.name, c.fields))
+		m, err := readManifestTexts(t, nil, minimalManifest, text, fmt.Sprintf("jobs: {%s: {%s}}\n", c.name, c.fields))
 		if err != nil || len(m.Functions) != 1 {
 			t.Errorf("%s: %v", c.name, err)
 			continue
@@ -319,9 +324,9 @@ func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 			!strings.Contains(m.Broken[0].Key, "jobs."+c.name) {
 			t.Errorf("%s: reported as %v, want %q", c.name, m.Broken, c.want)
 		}
-		at := slices.IndexFunc(m.Jobs, func(j Job) bool { return j.Name == c.name })
-		if (at >= 0) != c.usable || at >= 0 && (len(m.Jobs[at].Problems) != 1 ||
-			*m.Jobs[at].Configuration.BackoffLimit != 1) {
+		jobIndex := slices.IndexFunc(m.Jobs, func(j Job) bool { return j.Name == c.name })
+		if (jobIndex >= 0) != c.usable || jobIndex >= 0 && (len(m.Jobs[jobIndex].Problems) != 1 ||
+			*m.Jobs[jobIndex].Configuration.BackoffLimit != 1) {
 			t.Errorf("%s: the jobs are %+v", c.name, m.Jobs)
 		}
 		if !slices.ContainsFunc(m.Jobs, func(j Job) bool { return j.Name == "good" && len(j.Problems) == 0 }) {
@@ -332,7 +337,7 @@ func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 
 func TestInvalidAnnotationDoesNotInvalidateManifest(t *testing.T) {
 	t.Parallel()
-	m, err := readTexts(t, nil, minimalManifest, `
+	m, err := readManifestTexts(t, nil, minimalManifest, `
 functions:
   broken:
     command: [x]
@@ -357,7 +362,7 @@ functions:
 
 func TestAliasesAreResolvedAndAliasBombsRejected(t *testing.T) {
 	t.Parallel()
-	m, err := readTexts(t, nil, `
+	m, err := readManifestTexts(t, nil, `
 functions:
   first: {command: &c [run], annotations: &a {SlimFaas/Function: "true"}}
   second: {command: *c, annotations: *a}
@@ -375,14 +380,14 @@ functions:
 		}
 		bomb += "  " + name + ": &" + name + " {environment: {" + strings.Repeat("q: *"+before+",", 60) + "}}\n"
 	}
-	if _, err := readTexts(t, nil, bomb); err == nil {
+	if _, err := readManifestTexts(t, nil, bomb); err == nil {
 		t.Error("a bomb passed")
 	}
 }
 
 func TestKeysAreCaseInsensitive(t *testing.T) {
 	t.Parallel()
-	m, err := readTexts(t, nil, `
+	m, err := readManifestTexts(t, nil, `
 SCHEMAVERSION: "1"
 Cluster: {NODES: 5, raftportbase: 3262, NodeHttpPortBase: 30022, nodeloglevel: information}
 PROCESSPORTS: {FROM: 5100, To: 5200}
@@ -420,18 +425,18 @@ func TestDotNetDemoManifestsAreAccepted(t *testing.T) {
 	if dir == "" {
 		t.Skip("UPSTREAM_DEMO is not set to the demo directory of SlimFaas for .NET")
 	}
-	third := filepath.Join(t.TempDir(), "commands.yaml")
+	commandsOverlay := filepath.Join(t.TempDir(), "commands.yaml")
 	text := "functions:\n"
 	for _, name := range []string{"fibonacci1", "fibonacci2", "fibonacci3", "fibonacci4"} {
 		text += "  " + name + ": {command: [/bin/demo-function], workingDirectory: /}\n"
 	}
 	text += "jobs: {fibonacci: {environment: {FIBONACCI_API_KEY: null}}}\nprocesses: null\n"
-	if err := os.WriteFile(third, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(commandsOverlay, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	vars := Variables{"FIBONACCI_API_KEY": "k"}
 	m, err := Read([]string{
-		filepath.Join(dir, "slimfaas.local.yaml"), filepath.Join(dir, "slimfaas.local.dev.yaml"), third,
+		filepath.Join(dir, "slimfaas.local.yaml"), filepath.Join(dir, "slimfaas.local.dev.yaml"), commandsOverlay,
 	}, vars)
 	if err != nil {
 		t.Fatal(err)

@@ -35,13 +35,13 @@ func (k nodeKind) String() string {
 
 // node is one value of a manifest. YAML tags and aliases are resolved, and keys are spelled as in the schema.
 type node struct {
-	file   string
-	line   int
-	kind   nodeKind
-	text   string
-	secret bool // text came from a variable, and must never be shown
-	items  []*node
-	fields []field
+	file     string
+	line     int
+	kind     nodeKind
+	text     string
+	isSecret bool // text came from a variable, and must never be shown
+	items    []*node
+	fields   []field
 }
 
 // field is one key of a mapping.
@@ -66,7 +66,7 @@ func (n *node) get(key string) *node {
 
 // displayValue returns the value quoted for a message, or masked if it is secret.
 func (n *node) displayValue() string {
-	if n.secret {
+	if n.isSecret {
 		return "*** (from a variable)"
 	}
 	if len(n.text) > 80 {
@@ -77,9 +77,9 @@ func (n *node) displayValue() string {
 
 // loader turns one YAML file into a node tree.
 type loader struct {
-	file     string
-	nodes    int
-	problems []Problem
+	file      string
+	nodeCount int
+	problems  []Problem
 }
 
 func (l *loader) addProblem(line int, key, format string, args ...any) {
@@ -88,7 +88,7 @@ func (l *loader) addProblem(line int, key, format string, args ...any) {
 
 // loadFile parses a file. The node is nil if the file is empty or is not valid YAML.
 func loadFile(path string) (*node, []Problem) {
-	content, err := readBounded(path)
+	content, err := readFileWithLimit(path)
 	if err != nil {
 		return nil, []Problem{{File: path, Text: fmt.Sprintf("cannot be read: %v", err)}}
 	}
@@ -106,9 +106,10 @@ func parse(path, content string) (*node, []Problem) {
 		}
 		return nil, l.problems
 	}
-	var second yaml.Node
-	if err := decoder.Decode(&second); err == nil {
-		l.addProblem(second.Line, "", "a second document starts here: a manifest is one document; give several files with -f")
+	var secondDocument yaml.Node
+	if err := decoder.Decode(&secondDocument); err == nil {
+		l.addProblem(secondDocument.Line, "",
+			"a second document starts here: a manifest is one document; give several files with -f")
 	} else if !errors.Is(err, io.EOF) {
 		l.addSyntaxError(content, err)
 	}
@@ -121,14 +122,14 @@ func parse(path, content string) (*node, []Problem) {
 // addSyntaxError records a YAML error. It names causes that the parser's message hides, such as a tab or a
 // wrong encoding.
 func (l *loader) addSyntaxError(content string, err error) {
-	if line, why := typed.DiagnoseYAML(content); why != "" {
-		l.addProblem(line, "", "%s", why)
+	if line, cause := typed.DiagnoseYAML(content); cause != "" {
+		l.addProblem(line, "", "%s", cause)
 		return
 	}
 	l.addProblem(0, "", "is not YAML: %v", err)
 }
 
-func readBounded(path string) (string, error) {
+func readFileWithLimit(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		var pathError *os.PathError
@@ -148,28 +149,29 @@ func readBounded(path string) (string, error) {
 	return string(content), nil
 }
 
-// convertNode converts y, and checks its kind and keys against the shape. It returns nil if y is unusable.
-func (l *loader) convertNode(y *yaml.Node, s *shape, key string, depth int) *node {
-	l.nodes++
-	if l.nodes > maxNodes || depth > maxDepth {
-		if l.nodes == maxNodes+1 || depth > maxDepth {
-			l.addProblem(y.Line, key, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
+// convertNode converts a YAML node, and checks its kind and keys against the schema s. key is the node's
+// dotted path, for error messages. It returns nil if the node is unusable.
+func (l *loader) convertNode(yamlNode *yaml.Node, s *shape, key string, depth int) *node {
+	l.nodeCount++
+	if l.nodeCount > maxNodes || depth > maxDepth {
+		if l.nodeCount == maxNodes+1 || depth > maxDepth {
+			l.addProblem(yamlNode.Line, key, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
 		}
 		return nil
 	}
-	for y.Kind == yaml.AliasNode {
-		y = y.Alias
+	for yamlNode.Kind == yaml.AliasNode {
+		yamlNode = yamlNode.Alias
 		depth++
 		if depth > maxDepth {
-			l.addProblem(y.Line, key, "aliases go round in a circle")
+			l.addProblem(yamlNode.Line, key, "aliases go round in a circle")
 			return nil
 		}
 	}
-	n := &node{file: l.file, line: y.Line, text: y.Value}
-	switch y.Kind {
+	n := &node{file: l.file, line: yamlNode.Line, text: yamlNode.Value}
+	switch yamlNode.Kind {
 	case yaml.ScalarNode:
 		n.kind = scalar
-		if y.Tag == "!!null" {
+		if yamlNode.Tag == "!!null" {
 			n.kind = null
 			return n // `null` is allowed for any key, and removes it
 		}
@@ -178,34 +180,34 @@ func (l *loader) convertNode(y *yaml.Node, s *shape, key string, depth int) *nod
 	case yaml.MappingNode:
 		n.kind = mapping
 	default:
-		l.addProblem(y.Line, key, "cannot be understood")
+		l.addProblem(yamlNode.Line, key, "cannot be understood")
 		return nil
 	}
 	if n.kind != s.kind && !(s.allowScalar && n.kind == scalar) {
-		l.addProblem(y.Line, key, "must be %v, found %v", s.kind, n.kind)
+		l.addProblem(yamlNode.Line, key, "must be %v, found %v", s.kind, n.kind)
 		return nil
 	}
 	switch n.kind {
 	case list:
-		for i, item := range y.Content {
+		for i, item := range yamlNode.Content {
 			if v := l.convertNode(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", key, i), depth+1); v != nil {
 				n.items = append(n.items, v)
 			}
 		}
 	case mapping:
-		l.convertMapping(n, y, s, key, depth)
+		l.convertMapping(n, yamlNode, s, key, depth)
 	}
 	return n
 }
 
-func (l *loader) convertMapping(n *node, y *yaml.Node, s *shape, key string, depth int) {
-	seen := map[string]int{}
-	for i := 0; i+1 < len(y.Content); i += 2 {
-		keyNode := y.Content[i]
-		name, inner := keyNode.Value, s.each
-		if inner == nil {
+func (l *loader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, key string, depth int) {
+	lineByKey := map[string]int{}
+	for i := 0; i+1 < len(yamlNode.Content); i += 2 {
+		keyNode := yamlNode.Content[i]
+		name, valueShape := keyNode.Value, s.valueShape
+		if valueShape == nil {
 			var known bool
-			name, inner, known = s.lookupField(keyNode.Value)
+			name, valueShape, known = s.lookupField(keyNode.Value)
 			if !known {
 				l.addProblem(keyNode.Line, joinKey(key, keyNode.Value), "unknown key; known here: %s%s",
 					strings.Join(s.fieldNames(), ", "), s.hint(keyNode.Value))
@@ -213,12 +215,12 @@ func (l *loader) convertMapping(n *node, y *yaml.Node, s *shape, key string, dep
 			}
 		}
 		path := joinKey(key, name)
-		if first, duplicate := seen[name]; duplicate {
-			l.addProblem(keyNode.Line, path, "is here twice, first in line %d", first)
+		if firstLine, duplicate := lineByKey[name]; duplicate {
+			l.addProblem(keyNode.Line, path, "is here twice, first in line %d", firstLine)
 			continue
 		}
-		seen[name] = keyNode.Line
-		if v := l.convertNode(y.Content[i+1], inner, path, depth+1); v != nil {
+		lineByKey[name] = keyNode.Line
+		if v := l.convertNode(yamlNode.Content[i+1], valueShape, path, depth+1); v != nil {
 			n.fields = append(n.fields, field{key: name, line: keyNode.Line, value: v})
 		}
 	}
@@ -233,10 +235,10 @@ func joinKey(key, name string) string {
 
 // suggestNearest returns " (did you mean …?)" if a known key is within two edits of name, and "" otherwise.
 func suggestNearest(name string, known []string) string {
-	best, distance := "", 3
+	best, bestDistance := "", 3
 	for _, k := range known {
-		if d := editDistance(strings.ToLower(name), strings.ToLower(k)); d < distance {
-			best, distance = k, d
+		if d := editDistance(strings.ToLower(name), strings.ToLower(k)); d < bestDistance {
+			best, bestDistance = k, d
 		}
 	}
 	if best == "" {
@@ -283,18 +285,18 @@ func merge(base, overlay *node) *node {
 		out.fields = slices.Clone(base.fields)
 	}
 	for _, f := range overlay.fields {
-		at := slices.IndexFunc(out.fields, func(have field) bool { return have.key == f.key })
-		var under *node
-		if at >= 0 {
-			under = out.fields[at].value
+		index := slices.IndexFunc(out.fields, func(existing field) bool { return existing.key == f.key })
+		var baseValue *node
+		if index >= 0 {
+			baseValue = out.fields[index].value
 		}
-		value := merge(under, f.value)
+		value := merge(baseValue, f.value)
 		switch {
-		case value == nil && at >= 0:
-			out.fields = slices.Delete(out.fields, at, at+1)
+		case value == nil && index >= 0:
+			out.fields = slices.Delete(out.fields, index, index+1)
 		case value == nil:
-		case at >= 0:
-			out.fields[at].value = value
+		case index >= 0:
+			out.fields[index].value = value
 		default:
 			out.fields = append(out.fields, field{key: f.key, line: f.line, value: value})
 		}

@@ -40,7 +40,8 @@ func ReadParts(text []byte, inheritedEnv []string) (Parts, error) {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a function", f.Name)
 		}
 		f.Annotations = withDefaults(f.Annotations, originDefaults)
-		f.Spec, _ = function.Parse(f.Name, f.Annotations) // the client has already reported the problems
+		// `slimfaas up`, which sent the parts, has already reported any problems
+		f.Spec, _ = function.Parse(f.Name, f.Annotations)
 		f.Inherits = inheritedEnv
 	}
 	for i := range p.Jobs {
@@ -64,13 +65,13 @@ func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	renameDependencies := func(names []string) []string {
 		names = slices.Clone(names)
 		for i, name := range names {
-			names[i] = renamed(functions, name)
+			names[i] = newNameOf(functions, name)
 		}
 		return names
 	}
 	for i := range p.Functions {
 		f := &p.Functions[i]
-		f.Name = renamed(functions, f.Name)
+		f.Name = newNameOf(functions, f.Name)
 		if len(f.Spec.DependsOn) > 0 {
 			f.Annotations[function.AnnotationDependsOn] = strings.Join(renameDependencies(f.Spec.DependsOn), ",")
 		}
@@ -78,24 +79,24 @@ func (p *Parts) Rename(functions, jobs, processes map[string]string) {
 	}
 	for i := range p.Jobs {
 		j := &p.Jobs[i]
-		j.Name, j.Configuration.DependsOn = renamed(jobs, j.Name), renameDependencies(j.Configuration.DependsOn)
+		j.Name, j.Configuration.DependsOn = newNameOf(jobs, j.Name), renameDependencies(j.Configuration.DependsOn)
 	}
 	for i := range p.Processes {
-		p.Processes[i].Name = renamed(processes, p.Processes[i].Name)
+		p.Processes[i].Name = newNameOf(processes, p.Processes[i].Name)
 	}
 }
 
-func renamed(names map[string]string, name string) string {
-	if other := names[name]; other != "" {
-		return other
+func newNameOf(names map[string]string, name string) string {
+	if newName := names[name]; newName != "" {
+		return newName
 	}
 	return name
 }
 
-// WithHost returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
+// WithLocalhostName returns f with NAME.localhost added to its hosts. Web pages with absolute links need a host of
 // their own, and browsers resolve such names to loopback without configuration.
-func (f Function) WithHost() Function {
-	host := LocalHost(f.Name)
+func (f Function) WithLocalhostName() Function {
+	host := LocalhostName(f.Name)
 	if host == "" || slices.Contains(f.Spec.Hosts, host) {
 		return f
 	}
@@ -106,17 +107,17 @@ func (f Function) WithHost() Function {
 
 // withLocalHost returns a copy of a function's annotations whose SlimFaas/Host also lists NAME.localhost.
 func withLocalHost(name string, annotations map[string]string) map[string]string {
-	all := withDefaults(annotations, nil)
-	if host := LocalHost(name); host != "" {
-		// The list is rebuilt, because it may be quoted or a JSON array.
-		hosts := typed.List(all[function.AnnotationHost], nil)
-		all[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
+	merged := withDefaults(annotations, nil)
+	if host := LocalhostName(name); host != "" {
+		// The list is parsed and joined again, because it may be quoted or a JSON array.
+		hosts := typed.List(merged[function.AnnotationHost], nil)
+		merged[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
 	}
-	return all
+	return merged
 }
 
-// LocalHost returns NAME.localhost for a function, or "" if its name cannot be part of a host name.
-func LocalHost(name string) string {
+// LocalhostName returns NAME.localhost for a function, or "" if its name cannot be part of a host name.
+func LocalhostName(name string) string {
 	name = strings.ReplaceAll(name, "_", "-")
 	if strings.Trim(name, "-") != name {
 		return ""

@@ -17,12 +17,12 @@ import (
 
 // Defaults and limits. They follow the manifest format of SlimFaas for .NET where it defines them.
 const (
-	defaultName       = "slimfaas-local"
-	defaultNodes      = 3
-	defaultEntrypoint = 30021
-	maxEdges          = 16
-	maxScalers        = 8
-	maxSeconds        = 24 * 60 * 60
+	defaultName           = "slimfaas-local"
+	defaultQueueNodes     = 3
+	defaultEntrypointPort = 30021
+	maxEdges              = 16
+	maxScalers            = 8
+	maxSeconds            = 24 * 60 * 60
 )
 
 // FunctionNameRule describes the valid names of functions, for error messages.
@@ -34,7 +34,7 @@ var (
 	functionNamePattern = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)
 	processNamePattern  = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,62}$`)
 
-	// logLevels maps .NET's names to ours.
+	// logLevels maps .NET's log level names to slog's.
 	logLevels = map[string]string{
 		"trace": "debug", "debug": "debug", "information": "info", "warning": "warn", "error": "error", "critical": "error",
 		"none": "error",
@@ -57,12 +57,12 @@ func ReadText(file string, text []byte, vars Variables) (*Manifest, error) {
 
 func readAndMerge(files []string, vars Variables, load func(path string) (*node, []Problem)) (*Manifest, error) {
 	var tree *node
-	var problems, empty []Problem
+	var problems, emptyFileWarnings []Problem
 	for _, file := range files {
-		n, bad := load(file)
-		problems = append(problems, bad...)
-		if n == nil && len(bad) == 0 || n != nil && n.kind == null {
-			empty = append(empty, Problem{File: file, Text: "is empty"})
+		n, fileProblems := load(file)
+		problems = append(problems, fileProblems...)
+		if n == nil && len(fileProblems) == 0 || n != nil && n.kind == null {
+			emptyFileWarnings = append(emptyFileWarnings, Problem{File: file, Text: "is empty"})
 			n = nil
 		} else if n == nil {
 			continue
@@ -79,13 +79,13 @@ func readAndMerge(files []string, vars Variables, load func(path string) (*node,
 	if len(r.problems) > 0 {
 		return nil, InvalidError(r.problems)
 	}
-	m.Warnings = append(empty, m.Warnings...)
+	m.Warnings = append(emptyFileWarnings, m.Warnings...)
 	return m, nil
 }
 
 // reader converts a node tree to a Manifest, and collects the problems.
 type reader struct {
-	file     string // named in problems that have no line
+	file     string // the file to name in problems that belong to no particular node
 	vars     Variables
 	problems []Problem
 }
@@ -120,7 +120,7 @@ func (r *reader) readManifest(tree *node, dir string) *Manifest {
 		r.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
 	}
 	r.readState(m, tree.get("state"))
-	m.Says = Declared{
+	m.Says = Declared{ // the stack settings that the files set explicitly
 		Stack: tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
 		Nodes: tree.get("cluster").get("nodes") != nil, State: tree.get("state").get("directory") != nil,
 	}
@@ -145,7 +145,7 @@ func (r *reader) readManifest(tree *node, dir string) *Manifest {
 
 func (r *reader) readCluster(m *Manifest, n *node) {
 	c := &m.Cluster
-	c.Nodes = r.readInt(n.get("nodes"), "cluster.nodes", defaultNodes, 1, 5)
+	c.Nodes = r.readInt(n.get("nodes"), "cluster.nodes", defaultQueueNodes, 1, 5)
 	switch c.Nodes {
 	case 2:
 		r.addProblem(n.get("nodes"), "cluster.nodes",
@@ -156,7 +156,7 @@ func (r *reader) readCluster(m *Manifest, n *node) {
 	}
 	c.Edges = r.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
 	c.Scalers = r.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
-	c.EntrypointPort = r.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypoint)
+	c.EntrypointPort = r.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypointPort)
 	if v := n.get("tls"); v != nil {
 		var err error
 		c.TLS, err = strconv.ParseBool(strings.ToLower(v.text))
@@ -164,8 +164,8 @@ func (r *reader) readCluster(m *Manifest, n *node) {
 			r.addProblem(v, "cluster.tls", "must be true or false, found %s", v.displayValue())
 		}
 	}
-	if page := n.get("pagePort"); page != nil {
-		c.PagePort = r.readPort(page, "cluster.pagePort", 0)
+	if dashboardPort := n.get("pagePort"); dashboardPort != nil {
+		c.PagePort = r.readPort(dashboardPort, "cluster.pagePort", 0)
 	}
 	if base := n.get("raftPortBase"); base != nil {
 		c.RaftPortBase = r.readPort(base, "cluster.raftPortBase", 0)
@@ -207,12 +207,13 @@ func (r *reader) addFunction(m *Manifest, f field) {
 		r.addProblem(n, key, "a function's name must have %s", FunctionNameRule)
 	}
 	out.Annotations = r.readStringMap(n.get("annotations"), key+".annotations")
-	if given := n.get("annotations").get(function.AnnotationFunction); given != nil &&
+	if annotationNode := n.get("annotations").get(function.AnnotationFunction); annotationNode != nil &&
 		!function.IsFunction(out.Annotations) {
-		r.addProblem(given, key+".annotations.SlimFaas/Function", `must be "true", found %s`, given.displayValue())
-	} else if unclear := function.DiagnoseFunctionAnnotation(out.Annotations); given == nil && unclear != "" {
-		r.addProblem(n, key+".annotations", "%s", unclear)
-	} else if given == nil { // the annotation is implied under `functions:`
+		r.addProblem(annotationNode, key+".annotations.SlimFaas/Function", `must be "true", found %s`,
+			annotationNode.displayValue())
+	} else if diagnosis := function.DiagnoseFunctionAnnotation(out.Annotations); annotationNode == nil && diagnosis != "" {
+		r.addProblem(n, key+".annotations", "%s", diagnosis)
+	} else if annotationNode == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
 	for _, text := range function.Warnings(f.key,
@@ -227,16 +228,16 @@ func (r *reader) addFunction(m *Manifest, f field) {
 	} else if len(out.Command) == 0 {
 		r.addProblem(n, key, "command is missing (or debugUrl, for a function that somebody else runs)")
 	}
-	stop := n.get("shutdown")
-	out.Shutdown.Timeout = r.readDuration(stop.get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 5)
-	if stop != nil {
-		out.Shutdown.Path = r.readURLPath(stop.get("path"), key+".shutdown.path", "/shutdown")
+	shutdownNode := n.get("shutdown")
+	out.Shutdown.Timeout = r.readSecondsAsDuration(shutdownNode.get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 5)
+	if shutdownNode != nil {
+		out.Shutdown.Path = r.readURLPath(shutdownNode.get("path"), key+".shutdown.path", "/shutdown")
 	}
 	spec, problems := function.Parse(f.key, out.Annotations)
 	out.Spec, out.Health = spec, r.readHealth(n.get("health"), key+".health", spec.Health)
-	out.Guessed = n.get("health") == nil && spec.Health == nil
+	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured
 	for _, p := range problems {
-		m.Broken = append(m.Broken, r.annotationProblem(n, key, p))
+		m.Broken = append(m.Broken, r.annotationProblem(n, key, p)) // reported, but the manifest stays valid
 	}
 	m.Functions = append(m.Functions, out)
 }
@@ -245,43 +246,43 @@ func (r *reader) addFunction(m *Manifest, f field) {
 // can reveal a secret.
 func withoutSecrets(n *node, annotations map[string]string) map[string]string {
 	public := maps.Clone(annotations)
-	maps.DeleteFunc(public, func(name, _ string) bool { return n.get(name) != nil && n.get(name).secret })
+	maps.DeleteFunc(public, func(name, _ string) bool { return n.get(name) != nil && n.get(name).isSecret })
 	return public
 }
 
-// annotationProblem locates a problem of the annotation parser at its line. It masks a value that came from a
-// variable.
+// annotationProblem converts a problem that function.Parse found to a Problem with the file and line of the
+// annotation. It masks a value that came from a variable.
 func (r *reader) annotationProblem(n *node, key string, p function.Problem) Problem {
 	name, _, _ := strings.Cut(p.Key, ".") // a field of a JSON annotation follows the dot
-	at := n.get("annotations").get(name)
-	if at == nil {
-		at = n
+	valueNode := n.get("annotations").get(name)
+	if valueNode == nil {
+		valueNode = n
 	}
 	value := fmt.Sprintf("%q", p.Value)
-	if at.secret {
-		value = at.displayValue()
+	if valueNode.isSecret {
+		value = valueNode.displayValue()
 	}
-	return r.problemAt(at, key+".annotations."+p.Key, fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
+	return r.problemAt(valueNode, key+".annotations."+p.Key, fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
 }
 
 // addJob reads one job into m. Its errors do not invalidate the manifest: an invalid value is replaced by its
 // default, and a job that cannot run is left out.
 func (r *reader) addJob(m *Manifest, f field) {
 	jobReader := &reader{file: r.file, vars: r.vars}
-	out, usable := jobReader.readJob(m, f)
+	out, isRunnable := jobReader.readJob(m, f)
 	for _, p := range jobReader.problems {
-		if !usable {
+		if !isRunnable {
 			p.Text += "; the job is left out"
 		}
 		out.Problems = append(out.Problems, p.Key+": "+p.Text)
 		m.Broken = append(m.Broken, p)
 	}
-	if usable {
+	if isRunnable {
 		m.Jobs = append(m.Jobs, out)
 	}
 }
 
-func (r *reader) readJob(m *Manifest, f field) (out Job, usable bool) {
+func (r *reader) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
 	key, n := "jobs."+f.key, f.value
 	out = Job{Name: f.key, Dir: r.resolvePath(m, n.get("workingDirectory"))}
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
@@ -291,25 +292,27 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, usable bool) {
 	out.Command = r.readCommand(n.get("command"), key+".command")
 	if len(out.Command) == 0 {
 		r.addProblem(n, key, "command is missing")
-	} else if n.get("command").kind == scalar { // let the shell append the arguments of a request
+	} else if n.get("command").kind == scalar { // a shell command; "$@" appends the arguments that a run is started with
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
 	annotations := r.readStringMap(n.get("annotations"), key+".annotations")
 	for _, text := range job.Warnings(annotations) {
 		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
 	}
-	if given := n.get("annotations").get("SlimFaas/Job"); given != nil && !job.Annotated(annotations) {
-		r.addProblem(given, key+".annotations.SlimFaas/Job", `must be "true", found %s`, given.displayValue())
-	} else if given == nil { // the annotation is implied under `jobs:`
+	if annotationNode := n.get("annotations").get("SlimFaas/Job"); annotationNode != nil && !job.Annotated(annotations) {
+		r.addProblem(annotationNode, key+".annotations.SlimFaas/Job", `must be "true", found %s`,
+			annotationNode.displayValue())
+	} else if annotationNode == nil { // the annotation is implied under `jobs:`
 		annotations["SlimFaas/Job"] = "true"
 	}
 	if len(r.problems) > 0 {
 		return out, false
 	}
-	out.ShutdownTimeout = r.readDuration(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
-	ttl := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
-	backoff := r.readInt(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
-	base := job.Configuration{TtlSecondsAfterFinished: &ttl, BackoffLimit: &backoff}
+	out.ShutdownTimeout = r.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
+		key+".shutdown.timeoutSeconds", 0)
+	ttlSeconds := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
+	backoffLimit := r.readInt(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
+	base := job.Configuration{TtlSecondsAfterFinished: &ttlSeconds, BackoffLimit: &backoffLimit}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
 		base.Environments = append(base.Environments, job.Variable{Name: name, Value: out.Environment[name]})
 	}
@@ -319,10 +322,10 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, usable bool) {
 	if res := n.get("resources"); res != nil {
 		m.Warnings = append(m.Warnings, r.problemAt(res, key+".resources", "is ignored: a local process has no limits"))
 	}
-	var faults []error
-	out.Configuration, faults = base.With(annotations)
-	for _, fault := range faults {
-		r.addProblem(n, key, "%s", fault.Error())
+	var errs []error
+	out.Configuration, errs = base.With(annotations)
+	for _, configErr := range errs {
+		r.addProblem(n, key, "%s", configErr.Error())
 	}
 	return out, true
 }
@@ -340,7 +343,8 @@ func (r *reader) addProcess(m *Manifest, f field) {
 	}
 	out.Dir = r.resolvePath(m, n.get("workingDirectory"))
 	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
-	out.ShutdownTimeout = r.readDuration(n.get("shutdown").get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 0)
+	out.ShutdownTimeout = r.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
+		key+".shutdown.timeoutSeconds", 0)
 	switch port := n.get("port"); {
 	case port == nil, strings.EqualFold(port.text, "none"):
 	case strings.EqualFold(port.text, "auto"):
@@ -354,19 +358,20 @@ func (r *reader) addProcess(m *Manifest, f field) {
 	}
 	if p := n.get("restartPolicy"); p != nil {
 		known := []RestartPolicy{RestartAlways, RestartOnFailure, RestartNever}
-		at := slices.IndexFunc(known, func(k RestartPolicy) bool { return strings.EqualFold(string(k), p.text) })
-		if at < 0 {
+		policyIndex := slices.IndexFunc(known, func(k RestartPolicy) bool { return strings.EqualFold(string(k), p.text) })
+		if policyIndex < 0 {
 			r.addProblem(p, key+".restartPolicy", "must be always, onFailure or never, found %s", p.displayValue())
 		} else {
-			out.Restart = known[at]
+			out.Restart = known[policyIndex]
 		}
 	}
 	if out.Port == 0 && !out.AutoPort {
-		written := out.Environment
-		if out.EnvironmentFile != "" { // the file may be shared with a function that has a port
-			written = out.EnvironmentOverrides
+		declaredEnv := out.Environment
+		if out.EnvironmentFile != "" {
+			// check only `environment:`, because the env file may be shared with a function that has a port
+			declaredEnv = out.EnvironmentOverrides
 		}
-		for _, text := range append(slices.Clone(out.Command), mapValues(written)...) {
+		for _, text := range append(slices.Clone(out.Command), mapValues(declaredEnv)...) {
 			if strings.Contains(text, "{port}") {
 				r.addProblem(n, key, "{port} is used, but there is no port: say port: auto, or a number")
 				break
@@ -378,27 +383,27 @@ func (r *reader) addProcess(m *Manifest, f field) {
 
 // checkPorts checks that the fixed ports do not collide, and that processPorts is large enough.
 func (r *reader) checkPorts(m *Manifest, tree *node) {
-	taken := map[int]string{}
+	holderByPort := map[int]string{}
 	claim := func(n *node, key string, port int, holder string) {
 		switch {
 		case port == 0:
 			return
 		case port > 65535:
 			r.addProblem(n, key, "port %d for %s is above 65535", port, holder)
-		case taken[port] != "":
-			r.addProblem(n, key, "port %d for %s is already that of %s", port, holder, taken[port])
+		case holderByPort[port] != "":
+			r.addProblem(n, key, "port %d for %s is already that of %s", port, holder, holderByPort[port])
 		case m.Ports.Contains(port):
 			r.addProblem(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions",
 				port, holder, m.Ports.From, m.Ports.To)
 		default:
-			taken[port] = holder
+			holderByPort[port] = holder
 		}
 	}
 	cluster := tree.get("cluster")
 	for i := range m.Cluster.Edges {
 		claim(cluster.get("entrypointPort"), "cluster.entrypointPort", m.Cluster.EntrypointPort+i, fmt.Sprintf("edge-%d", i))
-		if page := m.Cluster.PagePort; page > 0 {
-			claim(cluster.get("pagePort"), "cluster.pagePort", page+i, fmt.Sprintf("the live page of edge-%d", i))
+		if dashboardPort := m.Cluster.PagePort; dashboardPort > 0 {
+			claim(cluster.get("pagePort"), "cluster.pagePort", dashboardPort+i, fmt.Sprintf("the live page of edge-%d", i))
 		}
 	}
 	if m.Cluster.RaftPortBase > 0 {
@@ -407,32 +412,32 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 				fmt.Sprintf("Raft of queue-%d", i))
 		}
 	}
-	needed := 0
+	portsNeeded := 0
 	for _, p := range m.Processes {
 		if p.AutoPort {
-			needed++
+			portsNeeded++
 		}
 		key := "processes." + p.Name + ".port"
 		claim(tree.get("processes").get(p.Name).get("port"), key, p.Port, "process "+p.Name)
 	}
 	for _, f := range m.Functions {
 		if f.DebugURL == "" {
-			needed += f.MaxReplicas()
+			portsNeeded += f.MaxReplicas()
 			continue
 		}
 		key := "functions." + f.Name + ".debugUrl"
 		if u, err := url.Parse(f.DebugURL); err == nil {
-			port, _ := strconv.Atoi(u.Port()) // checked when it was read
-			if port > 0 && taken[port] != "" {
+			port, _ := strconv.Atoi(u.Port()) // readDebugURL has checked the port
+			if port > 0 && holderByPort[port] != "" {
 				r.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s",
-					port, taken[port])
+					port, holderByPort[port])
 			}
 		}
 	}
-	if m.Ports.From <= m.Ports.To && needed > m.Ports.Len() {
+	if m.Ports.From <= m.Ports.To && portsNeeded > m.Ports.Len() {
 		r.addProblem(tree.get("processPorts"), "processPorts",
 			"%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d",
-			m.Ports.Len(), m.Ports.From, m.Ports.To, needed)
+			m.Ports.Len(), m.Ports.From, m.Ports.To, portsNeeded)
 	}
 }
 
@@ -443,13 +448,13 @@ func (r *reader) stringOr(n *node, fallback string) string {
 	return n.text
 }
 
-func (r *reader) readInt(n *node, key string, fallback, low, high int) int {
+func (r *reader) readInt(n *node, key string, fallback, minValue, maxValue int) int {
 	if n == nil {
 		return fallback
 	}
 	v, err := strconv.Atoi(strings.TrimSpace(n.text))
-	if err != nil || v < low || v > high {
-		r.addProblem(n, key, "must be a whole number %d–%d, found %s", low, high, n.displayValue())
+	if err != nil || v < minValue || v > maxValue {
+		r.addProblem(n, key, "must be a whole number %d–%d, found %s", minValue, maxValue, n.displayValue())
 		return fallback
 	}
 	return v
@@ -459,7 +464,7 @@ func (r *reader) readPort(n *node, key string, fallback int) int {
 	return r.readInt(n, key, fallback, 1, 65535)
 }
 
-func (r *reader) readDuration(n *node, key string, fallback int) time.Duration {
+func (r *reader) readSecondsAsDuration(n *node, key string, fallback int) time.Duration {
 	return time.Duration(r.readSeconds(n, key, fallback, 1, maxSeconds)) * time.Second
 }
 

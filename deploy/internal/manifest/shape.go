@@ -6,20 +6,20 @@ import (
 )
 
 // shape is the schema of one value of the manifest. A mapping either has fixed fields, which are matched
-// case-insensitively, or accepts any key and requires every value to match each.
+// case-insensitively, or accepts any key and requires every value to match valueShape.
 type shape struct {
 	kind        nodeKind
 	fields      map[string]*shape
-	each        *shape
+	valueShape  *shape
 	allowScalar bool              // a single string is accepted in place of the list
-	hints       map[string]string // for unknown keys; see keyHints
+	hints       map[string]string // advice to show for unknown keys, by normalized key
 }
 
 // lookupField returns the canonical name and the shape of a field, ignoring case.
 func (s *shape) lookupField(key string) (string, *shape, bool) {
-	for name, inner := range s.fields {
+	for name, fieldShape := range s.fields {
 		if strings.EqualFold(name, key) {
-			return name, inner, true
+			return name, fieldShape, true
 		}
 	}
 	return "", nil, false
@@ -34,53 +34,59 @@ func (s *shape) fieldNames() []string {
 	return names
 }
 
-// object returns the shape of a mapping with fixed fields, and each that of a mapping with arbitrary keys.
+// object returns the shape of a mapping with fixed fields.
 func object(fields map[string]*shape) *shape { return &shape{kind: mapping, fields: fields} }
-func each(inner *shape) *shape               { return &shape{kind: mapping, each: inner} }
+
+// each returns the shape of a mapping with arbitrary keys, whose values all have the given shape.
+func each(valueShape *shape) *shape { return &shape{kind: mapping, valueShape: valueShape} }
 
 func (s *shape) withHints(hints map[string]string) *shape {
 	s.hints = hints
 	return s
 }
 
-// The shapes of a string, a list of strings, and a mapping of strings.
+// The shapes of a single value, of a list of strings that may also be written as one string, and of a mapping
+// from strings to strings.
 var (
-	text  = &shape{kind: scalar}
-	texts = &shape{kind: list, allowScalar: true}
-	words = each(text)
+	stringValue  = &shape{kind: scalar}
+	stringOrList = &shape{kind: list, allowScalar: true}
+	stringMap    = each(stringValue)
 )
 
 // root is the schema of the whole manifest: the keys of SlimFaas for .NET, and additions such as `edges`,
 // `scalers` and `tls` in `cluster`.
 var root = object(map[string]*shape{
-	"schemaVersion": text,
-	"name":          text,
+	"schemaVersion": stringValue,
+	"name":          stringValue,
 	"cluster": object(map[string]*shape{
-		"nodes": text, "edges": text, "scalers": text, "tls": text, "entrypointPort": text, "nodeHttpPortBase": text,
-		"raftPortBase": text, "nodeLogLevel": text,
-		"pagePort": text,
+		"nodes": stringValue, "edges": stringValue, "scalers": stringValue, "tls": stringValue,
+		"entrypointPort": stringValue, "nodeHttpPortBase": stringValue,
+		"raftPortBase": stringValue, "nodeLogLevel": stringValue,
+		"pagePort": stringValue,
 	}),
-	"processPorts": object(map[string]*shape{"from": text, "to": text}),
-	"state":        object(map[string]*shape{"mode": text, "directory": text}),
+	"processPorts": object(map[string]*shape{"from": stringValue, "to": stringValue}),
+	"state":        object(map[string]*shape{"mode": stringValue, "directory": stringValue}),
 	"functions": each(object(map[string]*shape{
-		"command": texts, "workingDirectory": text, "debugUrl": text, "annotations": words,
-		"environment": words, "environmentFile": text,
+		"command": stringOrList, "workingDirectory": stringValue, "debugUrl": stringValue, "annotations": stringMap,
+		"environment": stringMap, "environmentFile": stringValue,
 		"health": object(map[string]*shape{
-			"path": text, "headers": words, "contains": text, "port": text, "tcp": text, "none": text,
-			"successThreshold": text, "periodSeconds": text, "timeoutSeconds": text, "startupTimeoutSeconds": text,
+			"path": stringValue, "headers": stringMap, "contains": stringValue, "port": stringValue, "tcp": stringValue,
+			"none":             stringValue,
+			"successThreshold": stringValue, "periodSeconds": stringValue, "timeoutSeconds": stringValue,
+			"startupTimeoutSeconds": stringValue,
 		}),
-		"shutdown": object(map[string]*shape{"path": text, "timeoutSeconds": text}),
+		"shutdown": object(map[string]*shape{"path": stringValue, "timeoutSeconds": stringValue}),
 	}).withHints(functionHints)),
 	"jobs": each(object(map[string]*shape{
-		"command": texts, "workingDirectory": text, "annotations": words,
-		"environment": words, "environmentFile": text,
-		"ttlSecondsAfterFinished": text, "backoffLimit": text, "restartPolicy": text,
-		"shutdown":  object(map[string]*shape{"timeoutSeconds": text}),
-		"resources": object(map[string]*shape{"requests": words, "limits": words}),
+		"command": stringOrList, "workingDirectory": stringValue, "annotations": stringMap,
+		"environment": stringMap, "environmentFile": stringValue,
+		"ttlSecondsAfterFinished": stringValue, "backoffLimit": stringValue, "restartPolicy": stringValue,
+		"shutdown":  object(map[string]*shape{"timeoutSeconds": stringValue}),
+		"resources": object(map[string]*shape{"requests": stringMap, "limits": stringMap}),
 	}).withHints(jobHints)),
 	"processes": each(object(map[string]*shape{
-		"command": texts, "workingDirectory": text, "environment": words, "environmentFile": text,
-		"port": text, "restartPolicy": text,
-		"shutdown": object(map[string]*shape{"timeoutSeconds": text}),
+		"command": stringOrList, "workingDirectory": stringValue, "environment": stringMap, "environmentFile": stringValue,
+		"port": stringValue, "restartPolicy": stringValue,
+		"shutdown": object(map[string]*shape{"timeoutSeconds": stringValue}),
 	}).withHints(processHints)),
 }).withHints(rootHints)

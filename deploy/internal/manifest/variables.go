@@ -21,68 +21,68 @@ func NewVariables(environ []string) Variables {
 
 func isVariableName(name string) bool {
 	for i, c := range name {
-		letter := c == '_' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
-		if !letter && (i == 0 || c < '0' || c > '9') {
+		isLetter := c == '_' || c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z'
+		if !isLetter && (i == 0 || c < '0' || c > '9') {
 			return false
 		}
 	}
 	return name != ""
 }
 
-// expandTree replaces every ${NAME} in the tree, and marks the affected nodes as secret. `$${` stands for a
-// literal `${`.
-func (v Variables) expandTree(n *node, key string) []Problem {
+// expandTree replaces every ${NAME} in the tree. It marks the affected nodes as secret, so that error
+// messages do not show their values. `$${` stands for a literal `${`.
+func (v Variables) expandTree(n *node, keyPath string) []Problem {
 	if n == nil {
 		return nil
 	}
 	var problems []Problem
 	switch n.kind {
 	case scalar:
-		text, used, missing := v.expandString(n.text)
-		for _, name := range missing {
+		text, usedVariable, undefinedNames := v.expandString(n.text)
+		for _, name := range undefinedNames {
 			problems = append(problems, Problem{
-				File: n.file, Line: n.line, Key: key,
+				File: n.file, Line: n.line, Key: keyPath,
 				Text: fmt.Sprintf("${%s} is set neither in the environment nor in an env file", name),
 			})
 		}
-		n.text, n.secret = text, used
+		n.text, n.isSecret = text, usedVariable
 	case list:
 		for i, item := range n.items {
-			problems = append(problems, v.expandTree(item, fmt.Sprintf("%s[%d]", key, i))...)
+			problems = append(problems, v.expandTree(item, fmt.Sprintf("%s[%d]", keyPath, i))...)
 		}
 	case mapping:
 		for _, f := range n.fields {
-			problems = append(problems, v.expandTree(f.value, joinKey(key, f.key))...)
+			problems = append(problems, v.expandTree(f.value, joinKey(keyPath, f.key))...)
 		}
 	}
 	return problems
 }
 
-func (v Variables) expandString(text string) (out string, used bool, missing []string) {
+func (v Variables) expandString(text string) (expanded string, usedVariable bool, undefinedNames []string) {
 	var b strings.Builder
 	for {
-		at := strings.Index(text, "${")
-		if at < 0 {
+		refStart := strings.Index(text, "${")
+		if refStart < 0 {
 			b.WriteString(text)
-			return b.String(), used, missing
+			return b.String(), usedVariable, undefinedNames
 		}
-		if at > 0 && text[at-1] == '$' {
-			b.WriteString(text[:at-1] + "${")
-			text = text[at+2:]
+		if refStart > 0 && text[refStart-1] == '$' {
+			b.WriteString(text[:refStart-1] + "${")
+			text = text[refStart+2:]
 			continue
 		}
-		b.WriteString(text[:at])
-		name, rest, closed := strings.Cut(text[at+2:], "}")
-		if !closed || !isVariableName(name) {
+		b.WriteString(text[:refStart])
+		name, rest, hasClosingBrace := strings.Cut(text[refStart+2:], "}")
+		if !hasClosingBrace || !isVariableName(name) {
 			b.WriteString("${") // not a valid reference, so keep it
-			text = text[at+2:]
+			text = text[refStart+2:]
 			continue
 		}
 		value, known := v[name]
 		if !known {
-			missing = append(missing, name)
+			undefinedNames = append(undefinedNames, name)
 		}
-		used = true
+		usedVariable = true
 		b.WriteString(value)
 		text = rest
 	}

@@ -32,21 +32,21 @@ func Root(environ []string) (string, error) {
 	return filepath.Join(home, ".local", "state", "slimfaas"), nil
 }
 
-// Shared returns the state directory of the stack that projects share by default.
-func Shared(root string) string { return filepath.Join(root, "up") }
+// SharedStackDir returns the state directory of the stack that projects share by default.
+func SharedStackDir(root string) string { return filepath.Join(root, "up") }
 
-// Canonical returns path with symbolic links resolved, so that a project has one identity. On error it
+// CanonicalPath returns path with symbolic links resolved, so that a project has one identity. On error it
 // returns path unchanged.
-func Canonical(path string) string {
-	if real, err := filepath.EvalSymlinks(path); err == nil {
-		return real
+func CanonicalPath(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
 	}
 	return path
 }
 
-// Dedicated returns the state directory of a project that runs its own stack.
-func Dedicated(root, projectDir string) string {
-	projectDir = Canonical(projectDir)
+// DedicatedStackDir returns the state directory of a project that runs its own stack.
+func DedicatedStackDir(root, projectDir string) string {
+	projectDir = CanonicalPath(projectDir)
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(projectDir)) // never fails
 	return filepath.Join(root, fmt.Sprintf("%s-%08x", filepath.Base(projectDir), h.Sum32()))

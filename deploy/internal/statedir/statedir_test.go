@@ -9,17 +9,17 @@ import (
 
 func TestRoot(t *testing.T) {
 	t.Parallel()
-	usual := "/home/ann/.local/state/slimfaas"
+	defaultRoot := "/home/ann/.local/state/slimfaas"
 	if runtime.GOOS == "darwin" {
-		usual = "/home/ann/Library/Application Support/slimfaas"
+		defaultRoot = "/home/ann/Library/Application Support/slimfaas"
 	}
 	for _, c := range []struct {
 		environ []string
 		want    string
 	}{
-		{[]string{"HOME=/home/ann"}, usual},
+		{[]string{"HOME=/home/ann"}, defaultRoot},
 		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=/data"}, "/data/slimfaas"},
-		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=relative"}, usual},
+		{[]string{"HOME=/home/ann", "XDG_STATE_HOME=relative"}, defaultRoot},
 		{nil, ""},
 	} {
 		if got, err := Root(c.environ); got != c.want || (err == nil) != (c.want != "") {
@@ -34,7 +34,8 @@ func TestDedicatedIsKeyedByResolvedPath(t *testing.T) {
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
-	if Dedicated("/s", dir) != Dedicated("/s", link) || Dedicated("/s", "/a/x") == Dedicated("/s", "/b/x") {
-		t.Errorf("%s %s", Dedicated("/s", dir), Dedicated("/s", link))
+	if DedicatedStackDir("/s", dir) != DedicatedStackDir("/s", link) ||
+		DedicatedStackDir("/s", "/a/x") == DedicatedStackDir("/s", "/b/x") {
+		t.Errorf("%s %s", DedicatedStackDir("/s", dir), DedicatedStackDir("/s", link))
 	}
 }

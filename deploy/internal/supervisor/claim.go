@@ -14,37 +14,39 @@ import (
 )
 
 // claimNames frees the function names that a joining project asked for explicitly, if other projects used
-// them earlier. For each name that cannot be freed, it returns the reason and the remedy.
+// them earlier. The result maps each name that cannot be freed to a message that tells the user why, and what
+// to do.
 func (s *stack) claimNames(ctx context.Context, join wire.LocalJoin, functions []manifest.Function) map[string]string {
-	obstacles := map[string]string{}
+	conflictReasons := map[string]string{}
 	for _, f := range functions {
-		obstacles[f.Name] = s.claimName(ctx, join, f.Name)
+		conflictReasons[f.Name] = s.claimName(ctx, join, f.Name)
 	}
-	return obstacles
+	return conflictReasons
 }
 
-func (s *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (obstacle string) {
-	conflicts, running := s.clients.conflictingNames(ctx, join.Folder, name)
-	if running != nil {
+func (s *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (conflictReason string) {
+	conflicts, runningEntry := s.clients.conflictingNames(ctx, join.Folder, name)
+	if runningEntry != nil {
 		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder",
-			running.ProjectDir, running.Name)
+			runningEntry.ProjectDir, runningEntry.Name)
 	}
-	for _, o := range conflicts {
-		if o.Name == name && o.ProjectDir == join.Folder {
-			continue // the calls under that name belong to this project
+	for _, entry := range conflicts {
+		if entry.Name == name && entry.ProjectDir == join.Folder {
+			continue // the async calls stored under that name belong to this project
 		}
-		// A stored call must reach the application for which it was accepted, so the name stays when in doubt.
-		commands, err := s.commandsToDiscardCalls(ctx, o.Name, join.Environ)
+		// A stored async call must reach the application for which it was accepted. The name is therefore
+		// freed only if it certainly has no stored calls.
+		commands, err := s.commandsToDiscardCalls(ctx, entry.Name, join.Environ)
 		if err != nil {
 			return fmt.Sprintf("%s used the name %s, and its stored calls could not be listed (%v). "+
-				"If operators need an API key, set SLIMFAAS_API_KEY", o.ProjectDir, o.Name, err)
+				"If operators need an API key, set SLIMFAAS_API_KEY", entry.ProjectDir, entry.Name, err)
 		}
 		if commands != "" {
 			return fmt.Sprintf("calls for %s are stored under the name %s. To discard them and free the name, run %s",
-				o.ProjectDir, o.Name, commands)
+				entry.ProjectDir, entry.Name, commands)
 		}
 	}
-	s.clients.forgetNames(conflicts)
+	s.clients.deleteUnusedNames(conflicts)
 	return ""
 }
 
@@ -78,53 +80,57 @@ func (s *stack) commandsToDiscardCalls(ctx context.Context, name string, environ
 }
 
 // conflictingNames returns the registry entries that keep a project's function from having its declared name:
-// another owner of that name, and a numbered name that the function got earlier. running is one of them that
-// is in use, if any. It waits for those that are shutting down.
-func (c *clientSet) conflictingNames(ctx context.Context, folder, name string) (all []nameEntry, running *nameEntry) {
+// the entry of another project that owns the name, and a substitute name (such as "api-2") that the function
+// got earlier. runningEntry is a conflicting entry whose project is running, if any. If that project is
+// shutting down, conflictingNames waits for it.
+func (c *clientSet) conflictingNames(
+	ctx context.Context, projectDir, name string,
+) (conflicts []nameEntry, runningEntry *nameEntry) {
 	for {
-		all, running = nil, nil
-		leaving := false
+		conflicts, runningEntry = nil, nil
+		ownerIsStopping := false
 		c.mu.Lock()
-		for _, o := range c.names.entries {
-			if functionNamed(name)(o) == functionDeclaredAs(folder, name)(o) {
-				continue // unrelated, or the function has its name already
+		for _, entry := range c.names.entries {
+			if functionNamed(name)(entry) == functionDeclaredAs(projectDir, name)(entry) {
+				continue // the entry is unrelated (neither matches), or is this function under its declared name (both do)
 			}
-			all = append(all, o)
-			if session := c.inUse[o]; session != nil {
-				running, leaving = &o, session.leaving
+			conflicts = append(conflicts, entry)
+			if session := c.sessionByName[entry]; session != nil {
+				runningEntry, ownerIsStopping = &entry, session.isLeaving
 			}
 		}
 		c.mu.Unlock()
-		if !leaving || !notify.Pause(ctx, pollInterval) {
-			return all, running
+		if !ownerIsStopping || !notify.Pause(ctx, pollInterval) {
+			return conflicts, runningEntry
 		}
 	}
 }
 
-// forgetNames removes entries from the registry, except those that have come into use since they were looked
+// deleteUnusedNames removes entries from the registry, except those that have come into use since they were looked
 // up.
-func (c *clientSet) forgetNames(owners []nameEntry) {
+func (c *clientSet) deleteUnusedNames(entries []nameEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.names.entries = slices.DeleteFunc(c.names.entries, func(o nameEntry) bool {
-		return slices.Contains(owners, o) && c.inUse[o] == nil
+	c.names.entries = slices.DeleteFunc(c.names.entries, func(entry nameEntry) bool {
+		return slices.Contains(entries, entry) && c.sessionByName[entry] == nil
 	})
 }
 
-// explainRenames returns the reason and the remedy for each function that did not get its declared name.
-func (c *clientSet) explainRenames(names, obstacles map[string]string) map[string]string {
+// explainRenames returns, by declared name, a message for each function that got another name: why, and what
+// to do. assignedNames maps declared names to assigned ones, and conflictReasons is the result of claimNames.
+func (c *clientSet) explainRenames(assignedNames, conflictReasons map[string]string) map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reasons := map[string]string{}
-	for declared, assigned := range names {
-		other := slices.IndexFunc(c.names.entries, functionNamed(declared))
+	for declared, assigned := range assignedNames {
+		ownerIndex := slices.IndexFunc(c.names.entries, functionNamed(declared))
 		switch {
 		case declared == assigned:
-		case obstacles[declared] != "":
-			reasons[declared] = obstacles[declared]
-		case other >= 0:
+		case conflictReasons[declared] != "":
+			reasons[declared] = conflictReasons[declared]
+		case ownerIndex >= 0:
 			reasons[declared] = fmt.Sprintf("the name belongs to %s. To take it over while that folder is not running, "+
-				"run `slimfaas up --name %s`", c.names.entries[other].ProjectDir, declared)
+				"run `slimfaas up --name %s`", c.names.entries[ownerIndex].ProjectDir, declared)
 		default:
 			reasons[declared] = fmt.Sprintf("another folder had the name first. To take it, run `slimfaas up --name %s`",
 				declared)

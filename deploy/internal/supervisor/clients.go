@@ -34,17 +34,17 @@ var errNoClients = errors.New("no clients left")
 type clientSet struct {
 	stopStack func(error)
 
-	mu     sync.Mutex
-	names  *nameRegistry
-	count  int
-	closed bool                         // the stack is stopping, so no client can join
-	inUse  map[nameEntry]*clientSession // the session that uses each name
+	mu              sync.Mutex
+	names           *nameRegistry
+	clientCount     int
+	stackIsStopping bool                         // no client can join any more
+	sessionByName   map[nameEntry]*clientSession // the client that currently uses each name
 }
 
 // clientSession holds the names that one client uses.
 type clientSession struct {
-	names   []nameEntry
-	leaving bool
+	names     []nameEntry
+	isLeaving bool
 }
 
 func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
@@ -52,7 +52,7 @@ func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &clientSet{stopStack: stopStack, names: names, inUse: map[nameEntry]*clientSession{}}, nil
+	return &clientSet{stopStack: stopStack, names: names, sessionByName: map[nameEntry]*clientSession{}}, nil
 }
 
 // stopIfUnused stops the stack if it has no client after firstClientTimeout.
@@ -60,36 +60,36 @@ func (c *clientSet) stopIfUnused(ctx context.Context) {
 	notify.Pause(ctx, firstClientTimeout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.count == 0 && !c.closed {
-		c.closed = true
+	if c.clientCount == 0 && !c.stackIsStopping {
+		c.stackIsStopping = true
 		c.stopStack(errNoClients)
 	}
 }
 
-// admit counts a new client. It returns false if the stack is stopping.
-func (c *clientSet) admit() bool {
+// addClient counts a new client. It returns false if the stack is stopping.
+func (c *clientSet) addClient() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.closed {
-		c.count++
+	if !c.stackIsStopping {
+		c.clientCount++
 	}
-	return !c.closed
+	return !c.stackIsStopping
 }
 
-// leave removes a client, and stops the stack if it was the last. It reports whether the stack keeps running.
+// removeClient removes a client, and stops the stack if it was the last. It reports whether the stack keeps running.
 // If it does not, the stack's shutdown stops the client's processes in the proper order. s may be nil.
-func (c *clientSet) leave(s *clientSession) (stackContinues bool) {
+func (c *clientSet) removeClient(s *clientSession) (stackContinues bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s != nil {
-		s.leaving = true
+		s.isLeaving = true
 	}
-	c.count--
-	if c.count == 0 && !c.closed {
-		c.closed = true
+	c.clientCount--
+	if c.clientCount == 0 && !c.stackIsStopping {
+		c.stackIsStopping = true
 		c.stopStack(errNoClients)
 	}
-	return !c.closed
+	return !c.stackIsStopping
 }
 
 // releaseNames frees the names of a session. Its processes must have exited.
@@ -97,13 +97,13 @@ func (c *clientSet) releaseNames(s *clientSession) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range s.names {
-		delete(c.inUse, name)
+		delete(c.sessionByName, name)
 	}
 }
 
-// acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
-// parts. The returned map goes from kind and declared name to assigned name. It waits for names whose session
-// is leaving, and fails for names that are in use.
+// acquireNames assigns stack-wide names to a project's functions, jobs and processes (its parts), and renames
+// them in place. The returned map is indexed by kind ("function", "job" or "process") and declared name, and
+// holds the assigned name. It waits for names whose client is leaving, and fails for names that are in use.
 func (c *clientSet) acquireNames(
 	ctx context.Context, projectDir string, parts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
@@ -124,12 +124,12 @@ func (c *clientSet) tryAcquireNames(
 ) (*clientSession, map[string]map[string]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.names.pruneMissingProjects(func(o nameEntry) bool { return c.inUse[o] != nil })
+	c.names.pruneMissingProjects(func(entry nameEntry) bool { return c.sessionByName[entry] != nil })
 	s, names := &clientSession{}, map[string]map[string]string{functionKind: {}, jobKind: {}, processKind: {}}
 	assign := func(kind, declared string) {
 		assigned := c.names.assign(kind, projectDir, declared)
 		names[kind][declared] = assigned
-		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, Declared: declared})
+		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared})
 	}
 	for i := range parts.Functions {
 		assign(functionKind, parts.Functions[i].Name)
@@ -140,53 +140,54 @@ func (c *clientSet) tryAcquireNames(
 	for i := range parts.Processes {
 		assign(processKind, parts.Processes[i].Name)
 	}
-	for _, o := range s.names {
-		if other := c.inUse[o]; other != nil && other.leaving {
+	for _, entry := range s.names {
+		if owner := c.sessionByName[entry]; owner != nil && owner.isLeaving {
 			return nil, nil, nil
-		} else if other != nil {
+		} else if owner != nil {
 			return nil, nil, fmt.Errorf("the %s %s of %s %w: stop it with `slimfaas down`, or choose another name with --name",
-				o.Kind, o.Declared, projectDir, localapi.ErrAlreadyRunning)
+				entry.Kind, entry.DeclaredName, projectDir, localapi.ErrAlreadyRunning)
 		}
 	}
 	if err := c.names.write(); err != nil {
 		return nil, nil, err
 	}
-	for _, o := range s.names {
-		c.inUse[o] = s
+	for _, entry := range s.names {
+		c.sessionByName[entry] = s
 	}
 	parts.Rename(names[functionKind], names[jobKind], names[processKind])
 	return s, names, nil
 }
 
-// Join implements localapi.Joins.
+// Join implements localapi.Joins. It runs the project of one `slimfaas up` command until ctx is done or the
+// stack stops, and reports its progress through send.
 func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
 	}
-	if !s.clients.admit() {
+	if !s.clients.addClient() {
 		return localapi.ErrStopping
 	}
-	obstacles := map[string]string{}
+	conflictReasons := map[string]string{}
 	if request.ExactNames {
-		obstacles = s.claimNames(ctx, request, parts.Functions)
+		conflictReasons = s.claimNames(ctx, request, parts.Functions)
 	}
 	session, names, err := s.clients.acquireNames(ctx, request.Folder, &parts)
 	if err != nil {
-		s.clients.leave(nil)
+		s.clients.removeClient(nil)
 		return err
 	}
 	defer s.clients.releaseNames(session)
 	s.opts.Log.Info("client attached", "folder", request.Folder)
-	processes, err := s.addParts(parts)
+	processes, err := s.startProject(parts)
 	if err == nil {
 		send(wire.LocalJoined{
 			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
-			Renamed: s.clients.explainRenames(names[functionKind], obstacles),
-			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.notes, s.pauseNotes(parts.Functions)),
+			Renamed: s.clients.explainRenames(names[functionKind], conflictReasons),
+			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.userNotes, s.pauseNotes(parts.Functions)),
 		})
 		if s.waitUntilPublished(ctx, parts.Functions) {
-			s.wakeDependents(ctx, parts.Functions, request.Environ)
+			s.wakeFunctionsWithDependencies(ctx, parts.Functions, request.Environ)
 			send(wire.LocalJoined{Type: wire.LocalJoinedReady})
 		}
 		select {
@@ -200,8 +201,8 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		}
 	}
 	s.opts.Log.Info("client detached", "folder", request.Folder)
-	if s.clients.leave(session) && s.lifetime.Err() == nil {
-		s.removeParts(parts, processes)
+	if s.clients.removeClient(session) && s.lifetime.Err() == nil {
+		s.stopProject(parts, processes)
 	}
 	return err
 }
@@ -216,15 +217,15 @@ func (s *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 	return notes
 }
 
-// addParts starts a project's functions, jobs and processes, either all of them or none.
-func (s *stack) addParts(parts manifest.Parts) (processes []*restarter, err error) {
+// startProject starts a project's functions, jobs and processes, either all of them or none.
+func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range parts.Functions {
-		parts.Functions[i] = f.WithHost()
+		parts.Functions[i] = f.WithLocalhostName()
 	}
 	processPorts := make([]int, len(parts.Processes))
 	for i, p := range parts.Processes {
 		if holder := ports.DescribeListener(p.Port); p.Port > 0 && holder != "" {
-			return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
+			return nil, &ports.BusyError{Port: p.Port, NeededBy: "process " + p.Name, Holder: holder}
 		}
 		processPorts[i] = p.Port
 		if p.AutoPort {
@@ -238,12 +239,13 @@ func (s *stack) addParts(parts manifest.Parts) (processes []*restarter, err erro
 		return nil, err
 	}
 	for _, f := range parts.Functions { // start them now: the user wants to see the application run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.state.isPaused(f.Name) { // Join wakes the others
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.state.isPaused(f.Name) {
+			// Join wakes those with DependsOn
 			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
 		}
 	}
 	if err := s.jobRunner.Add(parts.Jobs); err != nil {
-		s.removeParts(manifest.Parts{Functions: parts.Functions}, nil)
+		s.stopProject(manifest.Parts{Functions: parts.Functions}, nil)
 		return nil, err
 	}
 	s.mu.Lock()
@@ -252,18 +254,18 @@ func (s *stack) addParts(parts manifest.Parts) (processes []*restarter, err erro
 		return nil, localapi.ErrStopping
 	}
 	for i, p := range parts.Processes {
-		k := s.startProcess(p, processPorts[i])
+		r := s.startProcess(p, processPorts[i])
 		if p.AutoPort {
-			k.port = processPorts[i]
+			r.allocatedPort = processPorts[i]
 		}
-		processes = append(processes, k)
+		processes = append(processes, r)
 	}
 	s.processes = append(s.processes, processes...)
 	return processes, nil
 }
 
-// removeParts stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
-func (s *stack) removeParts(parts manifest.Parts, processes []*restarter) {
+// stopProject stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
+func (s *stack) stopProject(parts manifest.Parts, processes []*restarter) {
 	var functions, jobs []string
 	for i := range parts.Functions {
 		functions = append(functions, parts.Functions[i].Name)
@@ -275,22 +277,22 @@ func (s *stack) removeParts(parts manifest.Parts, processes []*restarter) {
 	if s.stopping { // the stack's shutdown stops them
 		processes = nil
 	}
-	s.processes = slices.DeleteFunc(s.processes, func(k *restarter) bool { return slices.Contains(processes, k) })
+	s.processes = slices.DeleteFunc(s.processes, func(r *restarter) bool { return slices.Contains(processes, r) })
 	s.mu.Unlock()
-	var work sync.WaitGroup
-	work.Go(func() { s.jobRunner.Remove(jobs) })
+	var wg sync.WaitGroup
+	wg.Go(func() { s.jobRunner.Remove(jobs) })
 	s.fleet.Remove(functions, func() {
 		ctx, cancel := context.WithTimeout(s.lifetime, unpublishTimeout)
 		defer cancel()
-		public := slices.DeleteFunc(slices.Clone(parts.Functions), func(f manifest.Function) bool {
-			return f.Spec.DefaultVisibility == function.Private // the edges do not list these to us
+		publicFunctions := slices.DeleteFunc(slices.Clone(parts.Functions), func(f manifest.Function) bool {
+			return f.Spec.DefaultVisibility == function.Private // the edges do not list private functions to the supervisor
 		})
-		s.pollEdges(ctx, func(missing int) bool { return missing == len(public) }, public)
-		work.Wait() // `slimfaas up` exits when the functions are gone, so the jobs go first
+		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
+		wg.Wait() // wait for the jobs first, because `slimfaas up` exits as soon as the functions are gone
 	})
 	shutdownAll(processes)
-	for _, k := range processes {
-		s.portRange.Release(k.port)
+	for _, r := range processes {
+		s.portRange.Release(r.allocatedPort)
 	}
 }
 
@@ -304,19 +306,19 @@ func (s *stack) waitUntilPublished(ctx context.Context, functions []manifest.Fun
 		return false
 	case <-s.ready:
 	}
-	limited, cancel := context.WithTimeout(ctx, publishTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	if !s.pollEdges(limited, func(missing int) bool { return missing == 0 }, functions) && ctx.Err() == nil {
+	if !s.pollEdges(timeoutCtx, func(missingCount int) bool { return missingCount == 0 }, functions) && ctx.Err() == nil {
 		s.opts.Log.Warn("some joined functions are not yet known to the edge")
 	}
 	return ctx.Err() == nil
 }
 
-// pollEdges polls until done accepts the number of functions that at least one edge does not know. It returns
-// false if ctx is done first.
-func (s *stack) pollEdges(ctx context.Context, done func(missing int) bool, functions []manifest.Function) bool {
+// pollEdges polls until isDone returns true for the number of functions that at least one edge does not know.
+// It returns false if ctx is done first.
+func (s *stack) pollEdges(ctx context.Context, isDone func(missingCount int) bool, functions []manifest.Function) bool {
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	for !done(len(s.unpublishedFunctions(ctx, client, functions))) {
+	for !isDone(len(s.unpublishedFunctions(ctx, client, functions))) {
 		if !notify.Pause(ctx, pollInterval) {
 			return false
 		}

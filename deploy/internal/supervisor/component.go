@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// inheritedEnvNames are the variables that a component inherits besides those with its own prefix. They are
-// only what any program needs to run.
+// inheritedEnvNames are the variables that a component (an edge, queue or scaler process) inherits besides
+// those with its own prefix, such as EDGE_. The list has only what any program needs to run.
 var inheritedEnvNames = []string{
 	"PATH", "HOME", "TMPDIR", "TZ", "LANG", "LOG_LEVEL", "LOG_FORMAT", "RUNTIME_TUNING",
 	"GOMAXPROCS", "GOMEMLIMIT", "GOGC", "GODEBUG", "GOTRACEBACK", "GORACE", "GOCOVERDIR", "SSL_CERT_FILE", "SSL_CERT_DIR",
@@ -28,10 +28,10 @@ var inheritedEnvNames = []string{
 // Grace periods between SIGTERM and SIGKILL. An edge uses its time to finish running calls, and a queue node
 // to hand over leadership.
 const (
-	edgeGrace    = 10 * time.Second
-	scalerGrace  = 5 * time.Second
-	queueGrace   = 10 * time.Second
-	processGrace = 5 * time.Second
+	defaultEdgeGracePeriod = 10 * time.Second
+	scalerGracePeriod      = 5 * time.Second
+	queueGracePeriod       = 10 * time.Second
+	processGracePeriod     = 5 * time.Second
 )
 
 func queueName(i int) string  { return fmt.Sprintf("queue-%d", i) }
@@ -42,25 +42,25 @@ func scalerName(i int) string { return fmt.Sprintf("scaler-%d", i) }
 func portRequests(c manifest.Cluster) []ports.Request {
 	var all []ports.Request
 	for i := range c.Nodes {
-		raft := 0
+		raftPort := 0
 		if c.RaftPortBase > 0 {
-			raft = c.RaftPortBase + i
+			raftPort = c.RaftPortBase + i
 		}
-		all = append(all, ports.Request{Process: queueName(i), Use: "raft", Fixed: raft})
-		for _, use := range []string{"api", "admin", "bus", "routes"} {
-			all = append(all, ports.Request{Process: queueName(i), Use: use})
+		all = append(all, ports.Request{Process: queueName(i), Purpose: "raft", FixedPort: raftPort})
+		for _, purpose := range []string{"api", "admin", "bus", "routes"} {
+			all = append(all, ports.Request{Process: queueName(i), Purpose: purpose})
 		}
 	}
 	for i := range c.Edges {
-		all = append(all, ports.Request{Process: edgeName(i), Use: "public", Fixed: c.EntrypointPort + i})
+		all = append(all, ports.Request{Process: edgeName(i), Purpose: "public", FixedPort: c.EntrypointPort + i})
 		all = append(all, dashboardPortRequest(c, i))
-		for _, use := range []string{"websocket", "admin"} {
-			all = append(all, ports.Request{Process: edgeName(i), Use: use})
+		for _, purpose := range []string{"websocket", "admin"} {
+			all = append(all, ports.Request{Process: edgeName(i), Purpose: purpose})
 		}
 	}
 	for i := range c.Scalers {
-		for _, use := range []string{"api", "admin"} {
-			all = append(all, ports.Request{Process: scalerName(i), Use: use})
+		for _, purpose := range []string{"api", "admin"} {
+			all = append(all, ports.Request{Process: scalerName(i), Purpose: purpose})
 		}
 	}
 	return all
@@ -95,28 +95,29 @@ type launchPlan struct {
 	programs map[string]string // executable by program name
 	environ  map[string]string // the supervisor's own environment
 
-	dockerDir      string // as in Options
-	acceptsClients bool   // as in Options
+	dockerDir      string // Options.DockerDir: set only in the all-in-one container
+	acceptsClients bool   // Options.AcceptClients: `slimfaas up` commands may add projects
 }
 
-func (p launchPlan) address(name, use string) string {
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.ports[name][use]))
+func (p launchPlan) address(name, purpose string) string {
+	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.ports[name][purpose]))
 }
 
 // externalAddress returns the address for a listener that programs outside the stack may use: loopback on a
 // developer's machine, and all addresses in a container.
-func (p launchPlan) externalAddress(name, use string) string {
+func (p launchPlan) externalAddress(name, purpose string) string {
 	if p.dockerDir != "" {
-		return ":" + strconv.Itoa(p.ports[name][use])
+		return ":" + strconv.Itoa(p.ports[name][purpose])
 	}
-	return p.address(name, use)
+	return p.address(name, purpose)
 }
 
-// queueAddresses returns the addresses of all queue nodes for one use, separated by commas.
-func (p launchPlan) queueAddresses(scheme, use string) string {
+// queueAddresses returns the comma-separated addresses of all queue nodes for one purpose, such as "api" or
+// "bus".
+func (p launchPlan) queueAddresses(scheme, purpose string) string {
 	all := make([]string, p.cluster.Nodes)
 	for i := range all {
-		all[i] = scheme + p.address(queueName(i), use)
+		all[i] = scheme + p.address(queueName(i), purpose)
 	}
 	return strings.Join(all, ",")
 }
@@ -130,23 +131,23 @@ func (p launchPlan) secretsDir(name string) string {
 	return p.state.path("secrets")
 }
 
-func (p launchPlan) scheme(plain, secure string) string {
+func (p launchPlan) scheme(withoutTLS, withTLS string) string {
 	if p.cluster.TLS {
-		return secure
+		return withTLS
 	}
-	return plain
+	return withoutTLS
 }
 
 // issueCertificates creates a secrets directory with a certificate for each component.
 func (p launchPlan) issueCertificates() error {
 	for _, component := range []struct {
-		role string
-		n    int
-		name func(int) string
+		role  string
+		count int
+		name  func(int) string
 	}{
 		{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName},
 	} {
-		for i := range component.n {
+		for i := range component.count {
 			if err := keys.Certify(p.state.path("secrets"), component.role, component.name(i)); err != nil {
 				return err
 			}
@@ -158,8 +159,8 @@ func (p launchPlan) issueCertificates() error {
 func (p launchPlan) queueMembers() string {
 	all := make([]string, p.cluster.Nodes)
 	for i := range all {
-		b := p.ports[queueName(i)]
-		all[i] = fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", queueName(i), b["raft"], b["api"], b["routes"])
+		nodePorts := p.ports[queueName(i)]
+		all[i] = fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", queueName(i), nodePorts["raft"], nodePorts["api"], nodePorts["routes"])
 	}
 	return strings.Join(all, ",")
 }
@@ -177,23 +178,23 @@ func (p launchPlan) queueSpec(i int) process.Spec {
 // publicAddress returns the address on which an edge accepts callers. It is on loopback unless
 // EDGE_PUBLIC_ADDRESS names another host, because functions run as the user and with the user's environment.
 // The port always comes from the manifest.
-func (p launchPlan) publicAddress(edge int) string {
+func (p launchPlan) publicAddress(edgeIndex int) string {
 	host := "127.0.0.1"
 	if configured, _, err := net.SplitHostPort(p.environ["EDGE_PUBLIC_ADDRESS"]); err == nil {
 		host = configured
 	}
-	return net.JoinHostPort(host, strconv.Itoa(p.ports[edgeName(edge)]["public"]))
+	return net.JoinHostPort(host, strconv.Itoa(p.ports[edgeName(edgeIndex)]["public"]))
 }
 
 func (p launchPlan) edgeSpec(i int) process.Spec {
 	name := edgeName(i)
 	defaults := map[string]string{
 		"EDGE_INTERNAL_CIDRS": "127.0.0.0/8,::1/128", "EDGE_INTERNAL_ON_PUBLIC": "true",
-		"EDGE_DRAIN":           (edgeGrace - 2*time.Second).String(),
+		"EDGE_DRAIN":           (defaultEdgeGracePeriod - 2*time.Second).String(),
 		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
 	}
 	if p.dockerDir != "" {
-		defaults = map[string]string{"EDGE_DRAIN": containerDrain.String()}
+		defaults = map[string]string{"EDGE_DRAIN": containerDrainTimeout.String()}
 	}
 	defaults["EDGE_PEER_ADDRESS"] = "none"
 	if p.cluster.Edges > 1 {
@@ -207,7 +208,9 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_BUS_URLS":          p.queueAddresses(p.scheme("nats://", "tls://"), "bus"),
 		"EDGE_SECRETS_DIR":       p.secretsDir(name),
 	}
-	if p.acceptsClients { // an override: the first project must not expose the functions of later ones
+	// The components inherit the environment of the first `slimfaas up`. Override this setting, so that one
+	// project cannot expose the functions of later projects to other web origins.
+	if p.acceptsClients {
 		overrides["EDGE_STRICT_ORIGINS"] = "true"
 	}
 	return p.componentSpec(name, "edge", defaults, overrides)
@@ -253,7 +256,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	maps.Copy(env, overrides)
 	return process.Spec{
 		Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: envList(env),
-		TailBytes: maxErrorLineBytes,
+		OutputTailBytes: maxErrorLineBytes,
 	}
 }
 

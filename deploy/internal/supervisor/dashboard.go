@@ -15,39 +15,41 @@ import (
 const dashboardPortOffset = 10
 
 // dashboardPortRequest returns the port request for an edge's internal listener, which serves the dashboard.
-func dashboardPortRequest(c manifest.Cluster, edge int) ports.Request {
+func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
 	request := ports.Request{
-		Process: edgeName(edge), Use: "internal", Preferred: c.EntrypointPort + dashboardPortOffset + edge,
+		Process: edgeName(edgeIndex), Purpose: "internal", PreferredPort: c.EntrypointPort + dashboardPortOffset + edgeIndex,
 	}
-	if c.PagePort > 0 {
-		request.Fixed, request.Preferred = c.PagePort+edge, c.PagePort+edge
+	if c.PagePort > 0 { // the manifest sets the dashboard's port
+		request.FixedPort, request.PreferredPort = c.PagePort+edgeIndex, c.PagePort+edgeIndex
 	}
 	return request
 }
 
-// publishedPorts returns the value of EDGE_PUBLISHED_PORTS: users reach the edge on the same ports that it
-// listens on.
+// publishedPorts returns the value of EDGE_PUBLISHED_PORTS, which maps the ports that users connect to onto
+// those that the edge listens on. In a local stack they are the same.
 func (p launchPlan) publishedPorts(edge string) string {
 	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.ports[edge]["public"], p.ports[edge]["internal"])
 }
 
-// noteDashboardPort logs the dashboard's port and adds a note for clients, if it is not the preferred port.
+// noteDashboardPort tells the user, in the log and in the output of `slimfaas up`, if the dashboard did not
+// get its preferred port.
 func (s *stack) noteDashboardPort() {
-	preferred, actual := dashboardPortRequest(s.plan.cluster, 0).Preferred, s.plan.ports[edgeName(0)]["internal"]
+	preferred, actual := dashboardPortRequest(s.plan.cluster, 0).PreferredPort, s.plan.ports[edgeName(0)]["internal"]
 	if preferred == actual {
 		return
 	}
 	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
 	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
-	s.notes = append(s.notes, fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
+	s.userNotes = append(s.userNotes,
+		fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
 }
 
 // forwardLegacyPorts forwards the ports that the internal listeners had under an earlier release, until ctx
 // is done. Users have them in bookmarks and scripts. Old and new ports listen only on 127.0.0.1, so the same
 // callers can reach them.
-func (s *stack) forwardLegacyPorts(ctx context.Context, work *sync.WaitGroup) {
+func (s *stack) forwardLegacyPorts(ctx context.Context, wg *sync.WaitGroup) {
 	for i := range s.plan.cluster.Edges {
-		port := s.plan.ports[edgeName(i)][ports.LegacyUse("internal")]
+		port := s.plan.ports[edgeName(i)][ports.LegacyPurpose("internal")]
 		if port == 0 {
 			continue
 		}
@@ -57,6 +59,6 @@ func (s *stack) forwardLegacyPorts(ctx context.Context, work *sync.WaitGroup) {
 			continue
 		}
 		forwarder := &portForwarder{listener: listener, target: s.plan.address(edgeName(i), "internal")}
-		work.Go(func() { forwarder.run(ctx, s.opts.Log) })
+		wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
 	}
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// wakeTimeout limits how long an edge may refuse a wake. It may not know a private function yet.
+// wakeTimeout limits how long a failed wake request is retried. It fails while the edge does not know the
+// function yet, which cannot be checked beforehand for a private function.
 const wakeTimeout = 3 * time.Second
 
 // internalURL is the address of the first edge's internal listener, which serves the dashboard and the operator API.
@@ -24,14 +25,14 @@ func (s *stack) operatorClient(environ []string) (*cli.Edge, error) {
 	return cli.NewEdge(s.internalURL(), key, nil)
 }
 
-// alwaysOn returns the functions that never scale to zero.
-func alwaysOn(functions []manifest.Function) []manifest.Function {
+// alwaysOnFunctions returns the functions that never scale to zero.
+func alwaysOnFunctions(functions []manifest.Function) []manifest.Function {
 	return slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return f.Spec.ReplicasMin == 0 })
 }
 
-// wakeDependents wakes those of the functions that have DependsOn. It goes through the edge, so that the scaler starts
-// their dependencies first, as at every later wake.
-func (s *stack) wakeDependents(ctx context.Context, functions []manifest.Function, environ []string) {
+// wakeFunctionsWithDependencies wakes those of the functions that have DependsOn. It goes through the edge,
+// so that the scaler starts their dependencies first, as at every later wake.
+func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
 			continue
@@ -40,8 +41,8 @@ func (s *stack) wakeDependents(ctx context.Context, functions []manifest.Functio
 		if err == nil || cli.IsPaused(err) || ctx.Err() != nil {
 			continue
 		}
-		// The scaler starts a function with ReplicasMin as soon as its dependencies are ready. Any other function
-		// starts with its first request.
+		// The function itself still starts: if it has ReplicasMin, the scaler starts it as soon as its
+		// dependencies are ready, and otherwise its first request does.
 		s.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
 			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {

@@ -17,7 +17,7 @@ func TestEntryURL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	file := func(name string, addresses ...net.IP) string {
+	writeCertificate := func(name string, addresses ...net.IP) string {
 		template := &x509.Certificate{SerialNumber: big.NewInt(1), DNSNames: []string{name}, IPAddresses: addresses}
 		cert, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 		if err != nil {
@@ -31,9 +31,9 @@ func TestEntryURL(t *testing.T) {
 	}
 	for name, test := range map[string]struct{ certificate, want string }{
 		"no certificate":              {"", "http://127.0.0.1:30021"},
-		"for the address":             {file("localhost", net.IPv4(127, 0, 0, 1)), "https://127.0.0.1:30021"},
-		"for localhost alone":         {file("localhost"), "https://localhost:30021"},
-		"for neither":                 {file("faas.example.com"), "https://127.0.0.1:30021"},
+		"valid for 127.0.0.1":         {writeCertificate("localhost", net.IPv4(127, 0, 0, 1)), "https://127.0.0.1:30021"},
+		"valid only for localhost":    {writeCertificate("localhost"), "https://localhost:30021"},
+		"valid for another host":      {writeCertificate("faas.example.com"), "https://127.0.0.1:30021"},
 		"a file that cannot be read":  {"/nowhere/tls.crt", "https://127.0.0.1:30021"},
 		"a file without certificates": {os.Args[0], "https://127.0.0.1:30021"},
 	} {

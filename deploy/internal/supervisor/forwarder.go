@@ -27,10 +27,10 @@ type portForwarder struct {
 // listenIPv6Loopback returns a forwarder from [::1] to an edge that listens on IPv4. Some clients, such as
 // Node 18, resolve localhost only to ::1. It returns nil and no error if none is needed, because the machine
 // has no IPv6 or the edge is not bound to a local IPv4 address.
-func listenIPv6Loopback(edge string) (*portForwarder, error) {
-	addr, err := netip.ParseAddrPort(edge)
+func listenIPv6Loopback(edgeAddress string) (*portForwarder, error) {
+	addr, err := netip.ParseAddrPort(edgeAddress)
 	if err != nil || !addr.Addr().IsLoopback() && !addr.Addr().IsUnspecified() || !addr.Addr().Is4() {
-		return nil, nil // an address without a host already includes ::1
+		return nil, nil // an address without a host, such as ":80", already includes ::1
 	}
 	l, err := net.ListenTCP("tcp6", &net.TCPAddr{IP: net.IPv6loopback, Port: int(addr.Port())})
 	switch {
@@ -83,11 +83,11 @@ func (f *portForwarder) forwardConn(ctx context.Context, caller *net.TCPConn) {
 
 // copyHalf copies one direction of a connection, and then closes that direction. After an error it resets the
 // connection.
-func copyHalf(to, from *net.TCPConn) {
-	if _, err := io.Copy(to, from); err != nil {
-		_ = to.SetLinger(0)
-		_ = to.Close()
+func copyHalf(dst, src *net.TCPConn) {
+	if _, err := io.Copy(dst, src); err != nil {
+		_ = dst.SetLinger(0)
+		_ = dst.Close()
 		return
 	}
-	_ = to.CloseWrite()
+	_ = dst.CloseWrite()
 }

@@ -24,10 +24,10 @@ var maxNameLength = map[string]int{functionKind: 63, jobKind: 30, processKind: 6
 // nameEntry records which project owns a name. Async calls are stored under function names, so a project must
 // keep its names, whichever other projects run in between.
 type nameEntry struct {
-	Kind       string `json:"kind"`
-	Name       string `json:"name"` // the name in the stack
-	ProjectDir string `json:"folder"`
-	Declared   string `json:"as"` // the name in the project
+	Kind         string `json:"kind"`
+	Name         string `json:"name"` // the name that is unique within the stack
+	ProjectDir   string `json:"folder"`
+	DeclaredName string `json:"as"` // the name in the project's manifest
 }
 
 // nameRegistry stores the owners of names in a file.
@@ -54,32 +54,32 @@ func readNameRegistry(path string) (*nameRegistry, error) {
 
 // assign returns the stack-wide name for a name that a project declares, and records it. If another project
 // has the name, a number is appended.
-func (r *nameRegistry) assign(kind, projectDir, declared string) string {
+func (r *nameRegistry) assign(kind, projectDir, declaredName string) string {
 	taken := map[string]bool{}
-	for _, o := range r.entries {
+	for _, entry := range r.entries {
 		switch {
-		case o.Kind != kind:
-		case o.ProjectDir == projectDir && o.Declared == declared:
-			return o.Name
+		case entry.Kind != kind:
+		case entry.ProjectDir == projectDir && entry.DeclaredName == declaredName:
+			return entry.Name
 		default:
-			taken[o.Name] = true
+			taken[entry.Name] = true
 		}
 	}
-	name := declared
+	name := declaredName
 	for n := 2; taken[name]; n++ {
 		suffix := fmt.Sprintf("-%d", n)
-		name = strings.TrimRight(declared[:min(len(declared), maxNameLength[kind]-len(suffix))], "-") + suffix
+		name = strings.TrimRight(declaredName[:min(len(declaredName), maxNameLength[kind]-len(suffix))], "-") + suffix
 	}
-	r.entries = append(r.entries, nameEntry{Kind: kind, Name: name, ProjectDir: projectDir, Declared: declared})
+	r.entries = append(r.entries, nameEntry{Kind: kind, Name: name, ProjectDir: projectDir, DeclaredName: declaredName})
 	return name
 }
 
 // pruneMissingProjects removes the entries whose project directory no longer exists, unless they are in use.
-func (r *nameRegistry) pruneMissingProjects(inUse func(o nameEntry) bool) {
+func (r *nameRegistry) pruneMissingProjects(inUse func(entry nameEntry) bool) {
 	var kept []nameEntry
-	for _, o := range r.entries {
-		if _, err := os.Stat(o.ProjectDir); !errors.Is(err, fs.ErrNotExist) || inUse(o) {
-			kept = append(kept, o)
+	for _, entry := range r.entries {
+		if _, err := os.Stat(entry.ProjectDir); !errors.Is(err, fs.ErrNotExist) || inUse(entry) {
+			kept = append(kept, entry)
 		}
 	}
 	r.entries = kept
@@ -95,12 +95,12 @@ func (r *nameRegistry) write() error {
 
 // functionNamed matches the function that has this name in the stack.
 func functionNamed(name string) func(nameEntry) bool {
-	return func(o nameEntry) bool { return o.Kind == functionKind && o.Name == name }
+	return func(entry nameEntry) bool { return entry.Kind == functionKind && entry.Name == name }
 }
 
 // functionDeclaredAs matches the function that has this name in its project.
 func functionDeclaredAs(projectDir, name string) func(nameEntry) bool {
-	return func(o nameEntry) bool {
-		return o.Kind == functionKind && o.ProjectDir == projectDir && o.Declared == name
+	return func(entry nameEntry) bool {
+		return entry.Kind == functionKind && entry.ProjectDir == projectDir && entry.DeclaredName == name
 	}
 }

@@ -9,20 +9,20 @@ import (
 func TestProjectKeepsItsNamesAcrossRestarts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "names.json")
-	one, two := t.TempDir(), t.TempDir()
-	long := strings.Repeat("x", 30)
+	projectA, projectB := t.TempDir(), t.TempDir()
+	maxLengthJobName := strings.Repeat("x", 30)
 	for range 2 {
 		r, err := readNameRegistry(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct{ kind, projectDir, declared, want string }{
-			{functionKind, one, "api", "api"},
-			{functionKind, two, "api", "api-2"},
-			{functionKind, two, "api-2", "api-2-2"},
-			{jobKind, two, "api", "api"},
-			{jobKind, one, long, long},
-			{jobKind, two, long, long[:28] + "-2"},
+			{functionKind, projectA, "api", "api"},
+			{functionKind, projectB, "api", "api-2"},
+			{functionKind, projectB, "api-2", "api-2-2"},
+			{jobKind, projectB, "api", "api"},
+			{jobKind, projectA, maxLengthJobName, maxLengthJobName},
+			{jobKind, projectB, maxLengthJobName, maxLengthJobName[:28] + "-2"},
 		} {
 			if got := r.assign(c.kind, c.projectDir, c.declared); got != c.want {
 				t.Errorf("the %s %s of %s is %s, want %s", c.kind, c.declared, c.projectDir, got, c.want)
@@ -33,13 +33,13 @@ func TestProjectKeepsItsNamesAcrossRestarts(t *testing.T) {
 		}
 	}
 	r := &nameRegistry{path: path}
-	r.assign(functionKind, filepath.Join(one, "gone"), "api")
+	r.assign(functionKind, filepath.Join(projectA, "gone"), "api")
 	r.pruneMissingProjects(func(nameEntry) bool { return true })
-	if got := r.assign(functionKind, one, "api"); got != "api-2" {
+	if got := r.assign(functionKind, projectA, "api"); got != "api-2" {
 		t.Errorf("a name in use was given away: %s", got)
 	}
 	r.pruneMissingProjects(func(nameEntry) bool { return false })
-	if got := r.assign(functionKind, two, "api"); got != "api" {
+	if got := r.assign(functionKind, projectB, "api"); got != "api" {
 		t.Errorf("the name of a deleted project was kept: %s", got)
 	}
 }

@@ -13,31 +13,31 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// crashLoopExits is the number of exits in quick succession after which further ones are no longer reported.
-const crashLoopExits = 3
+// maxReportedExits is the number of exits in quick succession after which further ones are no longer reported.
+const maxReportedExits = 3
 
 func processName(name string) string { return "process-" + name }
 
 // startProcess starts a long-running process of the manifest, and restarts it as its policy says.
-func (s *stack) startProcess(m manifest.Process, port int) *restarter {
-	k := s.newRestarter(processName(m.Name), m.Restart, func() process.Spec { return s.processSpec(m, port) })
-	k.onExit = func(reason string, count int, again bool) {
-		switch owner := notice.Process(m.Name); {
-		case !again:
+func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
+	r := s.newRestarter(processName(proc.Name), proc.Restart, func() process.Spec { return s.processSpec(proc, port) })
+	r.onExit = func(reason string, exitCount int, willRestart bool) {
+		switch owner := notice.Process(proc.Name); {
+		case !willRestart:
 			s.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
-		case count < crashLoopExits:
+		case exitCount < maxReportedExits:
 			s.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
-		case count == crashLoopExits:
+		case exitCount == maxReportedExits:
 			s.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
-	k.running.Go(k.run)
-	return k
+	r.running.Go(r.run)
+	return r
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
-func (s *stack) processSpec(m manifest.Process, port int) process.Spec {
-	inherited := m.Inherits
+func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
+	inherited := proc.Inherits
 	if inherited == nil {
 		inherited = s.opts.Environ
 	}
@@ -46,34 +46,34 @@ func (s *stack) processSpec(m manifest.Process, port int) process.Spec {
 	if port > 0 {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
-	own, warnings := m.LoadEnvironment(envList(env))
-	s.host.NotifyChanged(notice.Process(m.Name), warnings)
-	for name, value := range own {
+	manifestEnv, warnings := proc.LoadEnvironment(envList(env))
+	s.host.NotifyNewWarnings(notice.Process(proc.Name), warnings)
+	for name, value := range manifestEnv {
 		if name != "PORT" || port == 0 {
 			env[name] = manifest.Expand(value, port, 0)
 		}
 	}
-	argv := make([]string, len(m.Command))
-	for i, word := range m.Command {
+	argv := make([]string, len(proc.Command))
+	for i, word := range proc.Command {
 		argv[i] = manifest.Expand(word, port, 0)
 	}
 	return process.Spec{
-		Name: processName(m.Name), Argv: argv, Dir: m.Dir, Env: envList(env),
-		Owner: notice.Process(m.Name), Grace: cmp.Or(m.ShutdownTimeout, processGrace), OpenStdin: true,
+		Name: processName(proc.Name), Argv: argv, Dir: proc.Dir, Env: envList(env),
+		Owner: notice.Process(proc.Name), GracePeriod: cmp.Or(proc.ShutdownTimeout, processGracePeriod), OpenStdin: true,
 	}
 }
 
-// handleRestart serves wire.LocalPathRestart.
+// handleRestart serves the API request to restart a function's replicas or one of the manifest's processes.
 func (s *stack) handleRestart(request wire.LocalRestart) error {
 	if request.Process == "" {
 		return s.fleet.Restart(request.Function)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.IndexFunc(s.processes, func(k *restarter) bool { return k.name == processName(request.Process) })
+	i := slices.IndexFunc(s.processes, func(r *restarter) bool { return r.name == processName(request.Process) })
 	if i < 0 {
 		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
 	}
-	s.processes[i].restart.Send()
+	s.processes[i].restartRequested.Send()
 	return nil
 }

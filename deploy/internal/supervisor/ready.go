@@ -13,7 +13,7 @@ import (
 )
 
 // publishTimeout is how long to wait for a ready edge to learn of a function before logging a warning and
-// continuing. The scaler may have rejected the function, and reports that itself.
+// continuing. The function may never appear, because the scaler may have rejected it; the scaler logs why.
 const (
 	readyPollInterval   = 50 * time.Millisecond
 	readyRequestTimeout = 2 * time.Second
@@ -21,40 +21,40 @@ const (
 	publishTimeout      = 10 * time.Second
 )
 
-// awaitReady calls Options.Ready once a call would succeed: all edges and queue nodes and one scaler are
-// ready, and every edge knows the public functions.
+// awaitReady calls Options.OnReady once the stack can serve calls: all edges and queue nodes and one scaler
+// are ready, and every edge knows the public functions.
 func (s *stack) awaitReady(ctx context.Context) {
-	began := time.Now()
-	loggedAt, allReady := began, time.Time{}
+	startedAt := time.Now()
+	loggedAt, componentsReadySince := startedAt, time.Time{}
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	ticker := time.NewTicker(readyPollInterval)
 	defer ticker.Stop()
 	for {
-		waiting := s.unreadyComponents(ctx, client)
-		if len(waiting) == 0 {
-			if allReady.IsZero() {
-				allReady = time.Now()
+		waitingFor := s.unreadyComponents(ctx, client)
+		if len(waitingFor) == 0 {
+			if componentsReadySince.IsZero() {
+				componentsReadySince = time.Now()
 			}
-			unknown := s.unpublishedFunctions(ctx, client, s.opts.Manifest.Functions)
-			if len(unknown) == 0 || time.Since(allReady) > publishTimeout {
-				if len(unknown) > 0 {
-					s.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unknown, ", "))
+			unpublished := s.unpublishedFunctions(ctx, client, s.opts.Manifest.Functions)
+			if len(unpublished) == 0 || time.Since(componentsReadySince) > publishTimeout {
+				if len(unpublished) > 0 {
+					s.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unpublished, ", "))
 				}
 				s.startup.markReady()
 				if ctx.Err() == nil {
-					s.opts.Log.Info("ready", "after", time.Since(began).Round(time.Millisecond))
-					s.opts.Ready(s.url)
+					s.opts.Log.Info("ready", "after", time.Since(startedAt).Round(time.Millisecond))
+					s.opts.OnReady(s.url)
 					close(s.ready)
 				}
 				return
 			}
-			waiting = unknown
+			waitingFor = unpublished
 		} else {
-			allReady = time.Time{}
+			componentsReadySince = time.Time{}
 		}
 		if time.Since(loggedAt) > waitingLogInterval {
 			loggedAt = time.Now()
-			s.opts.Log.Warn("still waiting", "for", strings.Join(waiting, ", "), "logs", s.plan.state.path("logs"))
+			s.opts.Log.Warn("still waiting", "for", strings.Join(waitingFor, ", "), "logs", s.plan.state.path("logs"))
 		}
 		select {
 		case <-ctx.Done():
@@ -66,54 +66,54 @@ func (s *stack) awaitReady(ctx context.Context) {
 
 // unreadyComponents returns the components that are not ready. One ready scaler is enough.
 func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []string {
-	var waiting []string
-	ready := func(name string) bool {
+	var waitingFor []string
+	isReady := func(name string) bool {
 		return getOK(ctx, client, "http://"+s.plan.address(name, "admin")+"/ready", nil)
 	}
 	for i := range s.plan.cluster.Nodes {
-		if !ready(queueName(i)) {
-			waiting = append(waiting, queueName(i))
+		if !isReady(queueName(i)) {
+			waitingFor = append(waitingFor, queueName(i))
 		}
 	}
 	for i := range s.plan.cluster.Edges {
-		if !ready(edgeName(i)) {
-			waiting = append(waiting, edgeName(i))
+		if !isReady(edgeName(i)) {
+			waitingFor = append(waitingFor, edgeName(i))
 		}
 	}
 	for i := range s.plan.cluster.Scalers {
-		if ready(scalerName(i)) {
-			return waiting
+		if isReady(scalerName(i)) {
+			return waitingFor
 		}
 	}
-	return append(waiting, "a scaler")
+	return append(waitingFor, "a scaler")
 }
 
 // unpublishedFunctions returns the functions that at least one edge does not know. Private functions are
 // skipped, because the edge may not treat the supervisor as an internal caller. It queries the internal
 // listener, because the public one may use a certificate that cannot be verified here.
 func (s *stack) unpublishedFunctions(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
-	edges := map[string]int{} // the number of edges that know each function
+	edgeCountByFunction := map[string]int{} // the number of edges that know each function
 	for i := range s.plan.cluster.Edges {
 		var listed []struct {
 			Name string `json:"Name"`
 		}
 		getOK(ctx, client, "http://"+s.plan.address(edgeName(i), "internal")+"/status-functions", &listed)
 		for _, f := range listed {
-			edges[f.Name]++
+			edgeCountByFunction[f.Name]++
 		}
 	}
 	var missing []string
 	for _, f := range functions {
-		if f.Spec.DefaultVisibility != function.Private && edges[f.Name] < s.plan.cluster.Edges {
+		if f.Spec.DefaultVisibility != function.Private && edgeCountByFunction[f.Name] < s.plan.cluster.Edges {
 			missing = append(missing, f.Name)
 		}
 	}
 	return missing
 }
 
-// getOK reports whether a GET request succeeds with status 200. If into is not nil, it decodes the JSON body
-// into it.
-func getOK(ctx context.Context, client *http.Client, url string, into any) bool {
+// getOK reports whether a GET request succeeds with status 200. If result is not nil, it decodes the JSON
+// body into result.
+func getOK(ctx context.Context, client *http.Client, url string, result any) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false
@@ -123,8 +123,8 @@ func getOK(ctx context.Context, client *http.Client, url string, into any) bool 
 		return false
 	}
 	defer res.Body.Close()
-	if into != nil && res.StatusCode == http.StatusOK {
-		return json.NewDecoder(res.Body).Decode(into) == nil
+	if result != nil && res.StatusCode == http.StatusOK {
+		return json.NewDecoder(res.Body).Decode(result) == nil
 	}
 	_, _ = io.CopyN(io.Discard, res.Body, 4096) // only the status matters
 	return res.StatusCode == http.StatusOK

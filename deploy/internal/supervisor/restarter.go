@@ -13,36 +13,36 @@ import (
 )
 
 // A process that exits is restarted after a delay that doubles from minRestartDelay to maxRestartDelay. The
-// delay is reset if the process ran for backoffResetAfter.
+// delay is reset if the process ran for backoffResetUptime.
 const (
-	minRestartDelay   = 50 * time.Millisecond
-	maxRestartDelay   = 800 * time.Millisecond
-	backoffResetAfter = 10 * time.Second
+	minRestartDelay    = 50 * time.Millisecond
+	maxRestartDelay    = 800 * time.Millisecond
+	backoffResetUptime = 10 * time.Second
 	// maxErrorLineBytes limits the last line of output that is quoted when a process fails.
 	maxErrorLineBytes = 2_000
 )
 
 // restarter keeps one process running: a SlimFaas component, or a process of the manifest.
 type restarter struct {
-	name    string
-	spec    func() process.Spec // called for each start
-	policy  manifest.RestartPolicy
-	restart notify.Signal // replaces the process now; ignored once the policy has let it end
+	name             string
+	buildSpec        func() process.Spec // called for each start
+	policy           manifest.RestartPolicy
+	restartRequested notify.Signal // restarts the process now, unless it has exited and the policy forbids a restart
 
-	host      *process.Host
-	publish   func(wire.LocalComponent)
-	skipGrace <-chan struct{}
-	log       *slog.Logger
+	host          *process.Host
+	publishStatus func(wire.LocalComponent)
+	skipGrace     <-chan struct{}
+	log           *slog.Logger
 
 	// onFailure is called when the process exits by itself with an error status, with its last line of
 	// output. It may be nil.
-	onFailure func(process, exit, lastLine string)
+	onFailure func(process, exitDescription, lastLine string)
 
 	// onExit is called when the process has exited by itself, with the number of exits in quick succession and
 	// whether it will be started again. It may be nil.
-	onExit func(reason string, count int, again bool)
+	onExit func(reason string, exitCount int, willRestart bool)
 
-	port int // allocated from the port range, and released afterwards; 0 if none
+	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
 
 	stop    chan struct{}  // closed by shutdown
 	running sync.WaitGroup // waits for run
@@ -55,19 +55,19 @@ func (r *restarter) shutdown() {
 }
 
 func (r *restarter) run() {
-	delay, exits := minRestartDelay, 0
+	delay, exitCount := minRestartDelay, 0
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		reason, failed, stopped := r.runOnce()
-		if stopped || time.Since(began) > backoffResetAfter {
-			delay, exits = minRestartDelay, 0
+		if stopped || time.Since(startedAt) > backoffResetUptime {
+			delay, exitCount = minRestartDelay, 0
 		}
 		if !stopped {
-			exits++
+			exitCount++
 			willRestart := r.policy == manifest.RestartAlways || r.policy == manifest.RestartOnFailure && failed
 			r.log.Warn("process exited", "process", r.name, "reason", reason, "again", willRestart)
 			if r.onExit != nil {
-				r.onExit(reason, exits, willRestart)
+				r.onExit(reason, exitCount, willRestart)
 			}
 			if !willRestart {
 				<-r.stop
@@ -75,8 +75,8 @@ func (r *restarter) run() {
 			}
 			select {
 			case <-r.stop:
-			case <-r.restart:
-				exits = 0
+			case <-r.restartRequested:
+				exitCount = 0
 			case <-time.After(delay):
 			}
 			delay = min(2*delay, maxRestartDelay)
@@ -92,23 +92,23 @@ func (r *restarter) run() {
 // runOnce runs the process until it exits, or until it is stopped by shutdown or for a restart.
 func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	select {
-	case <-r.restart: // this start serves a request that came during the last shutdown
+	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
 	default:
 	}
-	p, err := r.host.Start(r.spec())
+	p, err := r.host.Start(r.buildSpec())
 	if err != nil {
 		return err.Error(), true, false
 	}
-	r.publish(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true})
-	defer r.publish(wire.LocalComponent{Name: r.name})
+	r.publishStatus(wire.LocalComponent{Name: r.name, PID: p.PID, Alive: true})
+	defer r.publishStatus(wire.LocalComponent{Name: r.name})
 	select {
 	case <-p.Done():
 		if r.onFailure != nil && p.Failed() && p.ExitCode() < 128 {
-			r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.Tail()), maxErrorLineBytes))
+			r.onFailure(r.name, p.ExitDescription(), printable.LastLine(string(p.WaitOutputTail()), maxErrorLineBytes))
 		}
 		return p.ExitDescription(), p.Failed(), false
 	case <-r.stop:
-	case <-r.restart:
+	case <-r.restartRequested:
 	}
 	p.Stop(r.skipGrace)
 	return "", false, true
@@ -116,9 +116,9 @@ func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 
 // shutdownAll shuts down the restarters concurrently.
 func shutdownAll(restarters []*restarter) {
-	var all sync.WaitGroup
-	for _, k := range restarters {
-		all.Go(k.shutdown)
+	var wg sync.WaitGroup
+	for _, r := range restarters {
+		wg.Go(r.shutdown)
 	}
-	all.Wait()
+	wg.Wait()
 }

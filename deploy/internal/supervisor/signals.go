@@ -6,20 +6,21 @@ import (
 	"os/signal"
 )
 
-// NotifyShutdown returns a context that is canceled by the first of the signals, and a channel that is closed
-// by the second, for Options.SkipGrace. The caller must call stop before it exits.
+// NotifyShutdown returns a context that is canceled when the first signal arrives, and a channel that is
+// closed when a second one does. The channel is meant for Options.SkipGrace, so that a second Ctrl+C kills
+// all processes at once. The caller must call stop before it exits.
 func NotifyShutdown(sigs ...os.Signal) (ctx context.Context, skipGrace <-chan struct{}, stop func()) {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, sigs...)
 	ctx, cancel := context.WithCancel(context.Background())
-	second := make(chan struct{})
+	secondSignal := make(chan struct{})
 	go func() { // runs until the program exits
 		<-signals
 		cancel()
 		<-signals
-		close(second)
+		close(secondSignal)
 	}()
-	return ctx, second, func() {
+	return ctx, secondSignal, func() {
 		signal.Stop(signals)
 		cancel()
 	}

@@ -1,8 +1,7 @@
 // Package supervisor runs a local stack: the edge, queue and scaler processes (the components) and the user's
-// functions, jobs and processes, all on one machine.
-//
-// It locks the state directory, kills what an earlier run left behind, starts and restarts every process, and
-// stops them in order. It also serves the agent API through which the scalers start replicas and job runs.
+// functions, jobs and processes, all on one machine. It locks the state directory, kills what an earlier run
+// left behind, starts and restarts every process, and stops them in order. It also serves the agent API,
+// through which the scalers start replicas and job runs.
 //
 // A stack either runs one manifest, or accepts clients. A client is a `slimfaas up` command that adds a
 // project directory to the stack for as long as it stays connected.
@@ -44,7 +43,7 @@ type Options struct {
 	NoRestart bool             // do not restart any process that exits, including replicas
 	Clean     bool             // delete all state before starting
 	SkipGrace <-chan struct{}  // closing it kills all stopping processes at once
-	Ready     func(url string) // called once a call would succeed
+	OnReady   func(url string) // called once the stack can serve calls
 	Log       *slog.Logger
 
 	// AcceptClients lets clients add projects while the stack runs (wire.LocalPathJoin). The stack then stops
@@ -64,15 +63,15 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	lockWait := time.Duration(0)
+	lockWaitTimeout := time.Duration(0)
 	if o.AcceptClients { // the previous supervisor may still be shutting down
-		lockWait = lockTimeout
+		lockWaitTimeout = lockTimeout
 	}
-	s, err := lockStateDir(ctx, o.StateDir, lockWait)
+	s, err := lockStateDir(ctx, o.StateDir, lockWaitTimeout)
 	if err != nil {
 		return err
 	}
-	defer s.release()
+	defer s.unlock()
 	if err := prepareStateDir(s, o); err != nil {
 		return err
 	}
@@ -81,11 +80,11 @@ func Run(ctx context.Context, o Options) (err error) {
 		return err
 	}
 	defer block.Release() //nolint:errcheck // the lock file holds no data
-	assigned, notes, err := choosePortsWithFallback(s, o, block)
+	assignedPorts, notes, err := choosePortsWithFallback(s, o, block)
 	if err != nil {
 		return err
 	}
-	if err := s.writePrometheusTargets(assigned); err != nil {
+	if err := s.writePrometheusTargets(assignedPorts); err != nil {
 		return err
 	}
 	token, err := secret.Read(s.path("secrets"), keys.Local)
@@ -98,8 +97,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	r := newStack(o, s, assigned, host, programs)
-	r.notes = notes
+	r := newStack(o, s, assignedPorts, host, programs)
+	r.userNotes = notes
 	if o.DockerDir == "" {
 		r.noteDashboardPort()
 	}
@@ -175,20 +174,20 @@ func prepareStateDir(s stateDir, o Options) error {
 // moves to the next one and returns a note about that.
 func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.Assignments, []string, error) {
 	c := &o.Manifest.Cluster
-	var first, busy *ports.BusyError
-	for tried := 0; ; tried++ {
-		assigned, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
+	var firstBusy, busy *ports.BusyError
+	for retries := 0; ; retries++ {
+		assignedPorts, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
 		switch {
-		case err == nil && first != nil:
-			return assigned, []string{
+		case err == nil && firstBusy != nil:
+			return assignedPorts, []string{
 				fmt.Sprintf("port %d is in use by %s, so this is port %d",
-					first.Port, cmp.Or(first.Holder, "a process of another user"), c.EntrypointPort),
+					firstBusy.Port, cmp.Or(firstBusy.Holder, "a process of another user"), c.EntrypointPort),
 			}, nil
 		case !o.AcceptClients || !errors.As(err, &busy) || busy.Port < c.EntrypointPort ||
-			busy.Port >= c.EntrypointPort+c.Edges || tried == maxEntryPortRetries:
-			return assigned, nil, err
-		case first == nil:
-			first = busy
+			busy.Port >= c.EntrypointPort+c.Edges || retries == maxEntryPortRetries:
+			return assignedPorts, nil, err
+		case firstBusy == nil:
+			firstBusy = busy
 		}
 		c.EntrypointPort = busy.Port + 1
 	}
@@ -204,22 +203,24 @@ func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContain
 		reserved[p.Port] = true
 		if p.Port > 0 {
 			if holder := ports.DescribeListener(p.Port); holder != "" {
-				return nil, &ports.BusyError{Port: p.Port, For: "process " + p.Name, Holder: holder}
+				return nil, &ports.BusyError{Port: p.Port, NeededBy: "process " + p.Name, Holder: holder}
 			}
 		}
 	}
 	for _, f := range m.Functions {
 		reserved[f.Spec.Port] = true
 		if _, port, err := net.SplitHostPort(strings.TrimPrefix(f.DebugURL, "http://")); err == nil {
-			number, _ := strconv.Atoi(port) // checked by the manifest
+			number, _ := strconv.Atoi(port) // manifest validation has checked the port
 			reserved[number] = true
 		}
 	}
-	all := portRequests(m.Cluster)
+	requests := portRequests(m.Cluster)
 	if inContainer {
-		all = containerPorts(m.Cluster.EntrypointPort)
+		requests = containerPorts(m.Cluster.EntrypointPort)
 	}
-	return block.Choose(s.path("ports.json"), all, func(port int) bool { return m.Ports.Contains(port) || reserved[port] })
+	return block.Choose(s.path("ports.json"), requests, func(port int) bool {
+		return m.Ports.Contains(port) || reserved[port]
+	})
 }
 
 // stack is the state of one call of Run.
@@ -236,18 +237,18 @@ type stack struct {
 	scalers   []*restarter
 	processes []*restarter
 
-	startup  *startupMonitor
-	lifetime context.Context // done when the stack begins to stop
-	ready    chan struct{}   // closed when a call would succeed
-	notes    []string        // shown to each client that joins
-	clients  *clientSet      // nil unless Options.AcceptClients is set
+	startup   *startupMonitor
+	lifetime  context.Context // done when the stack begins to stop
+	ready     chan struct{}   // closed once the stack can serve calls
+	userNotes []string        // messages that each joining `slimfaas up` prints
+	clients   *clientSet      // nil unless Options.AcceptClients is set
 
-	mu       sync.Mutex // guards processes while the stack runs, and stopping
+	mu       sync.Mutex // guards stopping, and guards processes while the stack runs
 	stopping bool
 }
 
 func newStack(
-	o Options, s stateDir, assigned ports.Assignments, host *process.Host, programs map[string]string,
+	o Options, s stateDir, assignedPorts ports.Assignments, host *process.Host, programs map[string]string,
 ) *stack {
 	m := o.Manifest
 	environ := map[string]string{}
@@ -257,13 +258,13 @@ func newStack(
 		}
 	}
 	cluster := m.Cluster
-	if on, err := strconv.ParseBool(environ[tlsVariable]); err == nil {
-		cluster.TLS = on
+	if useTLS, err := strconv.ParseBool(environ[tlsVariable]); err == nil {
+		cluster.TLS = useTLS
 	}
 	r := &stack{
 		opts: o, host: host, url: entryURL(m.Cluster.EntrypointPort, environ[certificateVariable]),
 		plan: launchPlan{
-			cluster: cluster, ports: assigned, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir,
+			cluster: cluster, ports: assignedPorts, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir,
 			acceptsClients: o.AcceptClients,
 		},
 		portRange: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
@@ -272,13 +273,13 @@ func newStack(
 	if o.DockerDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
-			functions[i] = f.WithHost()
+			functions[i] = f.WithLocalhostName()
 		}
 	}
 	r.fleet = replicas.New(replicas.Options{
 		Namespace: m.Name, Host: host, Ports: r.portRange, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart,
 		SkipGrace: o.SkipGrace, Log: o.Log,
-		Discovery: replicas.ReadDiscoveryCache(s.path(discoveryFile), o.Log), Paused: s.isPaused,
+		Discovery: replicas.ReadDiscoveryCache(s.path(discoveryFile), o.Log), IsPaused: s.isPaused,
 	}, functions)
 	r.jobRunner = jobs.New(jobs.Options{
 		Namespace: m.Name, Host: host, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url,
@@ -290,13 +291,13 @@ func newStack(
 // run starts all processes, waits for ctx, and stops them in order. The edges go first, so that no new call
 // arrives, then the scalers, then the functions. The queue goes last, because edges and scalers close their
 // sessions with it.
-func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve func(context.Context) error) error {
+func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAPI func(context.Context) error) error {
 	// The API outlives ctx, because the scalers use it until they have stopped.
-	serving, endServing := context.WithCancel(context.WithoutCancel(ctx))
-	defer endServing()
-	var work sync.WaitGroup
-	work.Go(func() {
-		if err := serve(serving); err != nil {
+	apiCtx, stopAPI := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopAPI()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := serveAPI(apiCtx); err != nil {
 			cancel(err)
 		}
 	})
@@ -304,9 +305,9 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 		if forwarder, err := listenIPv6Loopback(s.plan.publicAddress(0)); err != nil {
 			s.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
 		} else if forwarder != nil {
-			work.Go(func() { forwarder.run(ctx, s.opts.Log) })
+			wg.Go(func() { forwarder.run(ctx, s.opts.Log) })
 		}
-		s.forwardLegacyPorts(ctx, &work)
+		s.forwardLegacyPorts(ctx, &wg)
 	}
 	c := s.plan.cluster
 	s.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
@@ -314,25 +315,25 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 	if err := s.startAll(); err != nil {
 		cancel(err)
 	}
-	work.Go(func() {
+	wg.Go(func() {
 		s.awaitReady(ctx)
-		s.wakeDependents(ctx, alwaysOn(s.opts.Manifest.Functions), s.opts.Environ)
+		s.wakeFunctionsWithDependencies(ctx, alwaysOnFunctions(s.opts.Manifest.Functions), s.opts.Environ)
 	})
 	if s.clients != nil {
-		work.Go(func() { s.clients.stopIfUnused(ctx) })
+		wg.Go(func() { s.clients.stopIfUnused(ctx) })
 	}
 	<-ctx.Done()
 	s.opts.Log.Info("stopping")
 	shutdownAll(s.edges)
 	shutdownAll(s.scalers)
-	endServing()
+	stopAPI()
 	s.mu.Lock()
 	s.stopping = true
 	s.mu.Unlock()
-	work.Go(func() { shutdownAll(s.processes) })
-	work.Go(s.jobRunner.Stop)
+	wg.Go(func() { shutdownAll(s.processes) })
+	wg.Go(s.jobRunner.Stop)
 	s.fleet.Stop()
-	work.Wait()
+	wg.Wait()
 	shutdownAll(s.queues)
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause
@@ -341,14 +342,14 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serve f
 }
 
 // startComponent starts a component and keeps it running.
-func (s *stack) startComponent(spec process.Spec, grace time.Duration) *restarter {
-	spec.Grace = grace
-	k := s.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
+func (s *stack) startComponent(spec process.Spec, gracePeriod time.Duration) *restarter {
+	spec.GracePeriod = gracePeriod
+	r := s.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
 	if s.opts.DockerDir == "" {
-		k.onFailure = s.startup.recordFailure
+		r.onFailure = s.startup.recordFailure
 	}
-	k.running.Go(k.run)
-	return k
+	r.running.Go(r.run)
+	return r
 }
 
 func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec func() process.Spec) *restarter {
@@ -356,21 +357,22 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 		policy = manifest.RestartNever
 	}
 	return &restarter{
-		name: name, spec: spec, policy: policy, restart: notify.New(),
-		host: s.host, publish: s.fleet.SetComponent, skipGrace: s.opts.SkipGrace, log: s.opts.Log, stop: make(chan struct{}),
+		name: name, buildSpec: spec, policy: policy, restartRequested: notify.New(),
+		host: s.host, publishStatus: s.fleet.SetComponent, skipGrace: s.opts.SkipGrace, log: s.opts.Log,
+		stop: make(chan struct{}),
 	}
 }
 
 func (s *stack) startAll() error {
 	c := s.plan.cluster
 	for i := range c.Nodes {
-		s.queues = append(s.queues, s.startComponent(s.plan.queueSpec(i), queueGrace))
+		s.queues = append(s.queues, s.startComponent(s.plan.queueSpec(i), queueGracePeriod))
 	}
 	for i := range c.Scalers {
-		s.scalers = append(s.scalers, s.startComponent(s.plan.scalerSpec(i), scalerGrace))
+		s.scalers = append(s.scalers, s.startComponent(s.plan.scalerSpec(i), scalerGracePeriod))
 	}
 	for i := range c.Edges {
-		s.edges = append(s.edges, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGrace()))
+		s.edges = append(s.edges, s.startComponent(s.plan.edgeSpec(i), s.plan.edgeGracePeriod()))
 	}
 	s.fleet.Start()
 	for _, p := range s.opts.Manifest.Processes {

@@ -8,44 +8,47 @@ import (
 )
 
 // startupMonitor detects a start that cannot succeed: before the stack is ready, every process of one program
-// has failed twice. They all have the same settings, so a setting must be wrong. A single queue node with
-// damaged data does not abort the start.
+// (edge, queue or scaler) has failed twice. The processes of a program share their settings, so a setting
+// must be wrong. A single queue node with damaged data does not abort the start.
 type startupMonitor struct {
-	abort  func(error) // stops the stack with the given cause
-	logDir string
+	abortStart func(error) // stops the stack with the given cause
+	logDir     string
 
-	mu      sync.Mutex
-	done    bool
-	healthy map[string]int // by program, the processes that have not failed twice
-	exits   map[string]int // by process
+	mu                 sync.Mutex
+	finished           bool
+	viableProcessCount map[string]int // by program name: how many of its processes have not yet failed twice
+	failureCount       map[string]int // by process name
 }
 
-// newStartupMonitor returns a monitor. processes holds the number of processes of each program.
-func newStartupMonitor(processes map[string]int, logDir string, abort func(error)) *startupMonitor {
-	return &startupMonitor{abort: abort, logDir: logDir, healthy: processes, exits: map[string]int{}}
+// newStartupMonitor returns a monitor. processCounts holds the number of processes of each program.
+func newStartupMonitor(processCounts map[string]int, logDir string, abort func(error)) *startupMonitor {
+	return &startupMonitor{
+		abortStart: abort, logDir: logDir, viableProcessCount: processCounts, failureCount: map[string]int{},
+	}
 }
 
 // markReady ends the monitoring. From now on, failed processes are restarted indefinitely.
 func (m *startupMonitor) markReady() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.done = true
+	m.finished = true
 }
 
-// recordFailure notes that a process has failed. line is its last line of output.
-func (m *startupMonitor) recordFailure(process, exit, line string) {
+// recordFailure notes that a process, such as "queue-0", has failed, and aborts the start if it cannot
+// succeed.
+func (m *startupMonitor) recordFailure(process, exitDescription, lastOutputLine string) {
 	program, _, _ := strings.Cut(process, "-")
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.exits[process]++
-	if m.done || m.exits[process] != 2 {
+	m.failureCount[process]++
+	if m.finished || m.failureCount[process] != 2 {
 		return
 	}
-	m.healthy[program]--
-	if m.healthy[program] == 0 {
-		m.done = true
-		m.abort(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
-			process, exit, errorFromLogLine(line), m.logDir))
+	m.viableProcessCount[program]--
+	if m.viableProcessCount[program] == 0 {
+		m.finished = true
+		m.abortStart(fmt.Errorf("starting %s: it ends again and again (%s): %s (logs: %s)",
+			process, exitDescription, errorFromLogLine(lastOutputLine), m.logDir))
 	}
 }
 

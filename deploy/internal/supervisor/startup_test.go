@@ -7,29 +7,31 @@ import (
 
 func TestStartupAbortsWhenAllProcessesOfAProgramKeepFailing(t *testing.T) {
 	t.Parallel()
-	var aborts []string
-	r := newStartupMonitor(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) {
-		aborts = append(aborts, err.Error())
+	var abortReasons []string
+	monitor := newStartupMonitor(map[string]int{"edge": 1, "queue": 3}, "/logs", func(err error) {
+		abortReasons = append(abortReasons, err.Error())
 	})
 	for range 3 {
-		r.recordFailure("queue-0", "exit status 1", "damaged")
+		monitor.recordFailure("queue-0", "exit status 1", "damaged")
 	}
-	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	if len(aborts) != 0 {
-		t.Fatalf("aborted for one damaged node and one exit of the edge: %q", aborts)
+	monitor.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	if len(abortReasons) != 0 {
+		t.Fatalf("aborted for one damaged node and one exit of the edge: %q", abortReasons)
 	}
-	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	r.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
-	if len(aborts) != 1 || !strings.Contains(aborts[0], "EDGE_FRONT is wrong") {
-		t.Errorf("the edge cannot start: %q", aborts)
+	monitor.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	monitor.recordFailure("edge-0", "exit status 1", "EDGE_FRONT is wrong")
+	if len(abortReasons) != 1 || !strings.Contains(abortReasons[0], "EDGE_FRONT is wrong") {
+		t.Errorf("the edge cannot start: %q", abortReasons)
 	}
 
-	aborts = nil
-	r = newStartupMonitor(map[string]int{"edge": 1}, "/logs", func(err error) { aborts = append(aborts, err.Error()) })
-	r.markReady()
-	r.recordFailure("edge-0", "exit status 1", "")
-	r.recordFailure("edge-0", "exit status 1", "")
-	if len(aborts) != 0 {
-		t.Errorf("a failure after startup aborted the stack: %q", aborts)
+	abortReasons = nil
+	monitor = newStartupMonitor(map[string]int{"edge": 1}, "/logs", func(err error) {
+		abortReasons = append(abortReasons, err.Error())
+	})
+	monitor.markReady()
+	monitor.recordFailure("edge-0", "exit status 1", "")
+	monitor.recordFailure("edge-0", "exit status 1", "")
+	if len(abortReasons) != 0 {
+		t.Errorf("a failure after startup aborted the stack: %q", abortReasons)
 	}
 }

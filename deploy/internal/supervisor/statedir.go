@@ -18,7 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// discoveryFile holds the replicas.DiscoveryCache.
+// discoveryFile stores the port and health check discovered for each function (replicas.DiscoveryCache). The
+// file keeps its name from earlier releases.
 const discoveryFile = "habits.json"
 
 // stateDir is a state directory that this process has locked.
@@ -31,7 +32,8 @@ func (s stateDir) path(parts ...string) string {
 	return filepath.Join(append([]string{s.dir}, parts...)...)
 }
 
-// isPaused reports whether an operator has paused a function, as the scalers last noted.
+// isPaused reports whether a function has been paused (`slimfaas pause`), according to the file that the
+// scalers write.
 func (s stateDir) isPaused(function string) bool {
 	return slices.Contains(holds.ReadPaused(s.dir), function)
 }
@@ -71,18 +73,19 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 	return s, nil
 }
 
-func (s stateDir) release() { s.lock.Close() }
+func (s stateDir) unlock() { s.lock.Close() }
 
 // createDirs creates the subdirectories that the stack needs, and a .gitignore that excludes everything.
-func (s stateDir) createDirs(nodes int) error {
-	ignore := s.path(".gitignore")
-	if _, err := os.Stat(ignore); errors.Is(err, fs.ErrNotExist) {
-		if err := os.WriteFile(ignore, []byte("# Data, logs and secrets of a local SlimFaas.\n*\n"), 0o600); err != nil {
+func (s stateDir) createDirs(queueNodeCount int) error {
+	gitignorePath := s.path(".gitignore")
+	if _, err := os.Stat(gitignorePath); errors.Is(err, fs.ErrNotExist) {
+		if err := os.WriteFile(gitignorePath, []byte("# Data, logs and secrets of a local SlimFaas.\n*\n"),
+			0o600); err != nil {
 			return fmt.Errorf("writing .gitignore in the state directory: %w", err)
 		}
 	}
 	names := []string{"pids", "logs", "runs", "secrets"}
-	for i := range nodes {
+	for i := range queueNodeCount {
 		names = append(names, fmt.Sprintf("queue-%d", i))
 	}
 	for _, name := range names {
@@ -93,15 +96,15 @@ func (s stateDir) createDirs(nodes int) error {
 	return nil
 }
 
-// deleteData removes the queue's data, the results of job runs and the list of paused functions. If all is
-// set, it also removes logs, port assignments, the discovery cache and secrets.
-func (s stateDir) deleteData(all bool) error {
+// deleteData removes the queue's data, the results of job runs and the list of paused functions. If
+// deleteEverything is set, it also removes logs, port assignments, the discovery cache and secrets.
+func (s stateDir) deleteData(deleteEverything bool) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*"))
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
 	}
 	names = append(names, s.path("runs"), s.path(holds.PausedFile))
-	if all {
+	if deleteEverything {
 		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"),
 			s.path("secrets"))
 	}
@@ -115,7 +118,7 @@ func (s stateDir) deleteData(all bool) error {
 
 // checkNodeCount returns an error if the existing queue data was written by a cluster of another size. The
 // nodes would disagree on the membership.
-func (s stateDir) checkNodeCount(nodes int) error {
+func (s stateDir) checkNodeCount(queueNodeCount int) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*", "*"))
 	if err != nil {
 		return fmt.Errorf("listing the queue's data: %w", err)
@@ -124,9 +127,9 @@ func (s stateDir) checkNodeCount(nodes int) error {
 	for _, name := range names {
 		nodeDirs[filepath.Dir(name)] = true
 	}
-	if len(nodeDirs) == 0 || len(nodeDirs) == nodes {
+	if len(nodeDirs) == 0 || len(nodeDirs) == queueNodeCount {
 		return nil
 	}
 	return fmt.Errorf("%s holds the data of %d queue nodes, the manifest asks for %d: "+
-		"take --clean to begin anew, or another --state", s.dir, len(nodeDirs), nodes)
+		"take --clean to begin anew, or another --state", s.dir, len(nodeDirs), queueNodeCount)
 }

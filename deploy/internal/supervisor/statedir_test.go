@@ -25,16 +25,16 @@ func TestStateDirIsLockedAndIgnoredByGit(t *testing.T) {
 	if _, err := lockStateDir(t.Context(), dir, 0); err == nil || !strings.Contains(err.Error(), "is held by another") {
 		t.Errorf("a second supervisor: %v", err)
 	}
-	held := make(chan error, 1)
+	secondLockErr := make(chan error, 1)
 	go func() {
 		second, err := lockStateDir(t.Context(), dir, time.Minute)
 		if err == nil {
-			second.release()
+			second.unlock()
 		}
-		held <- err
+		secondLockErr <- err
 	}()
-	first.release()
-	if err := <-held; err != nil {
+	first.unlock()
+	if err := <-secondLockErr; err != nil {
 		t.Errorf("after the end of the first: %v", err)
 	}
 }

@@ -11,18 +11,20 @@ import (
 )
 
 // writePrometheusTargets writes the components' metrics addresses to a file for Prometheus' file_sd_configs.
-func (s stateDir) writePrometheusTargets(assigned ports.Assignments) error {
+func (s stateDir) writePrometheusTargets(assignedPorts ports.Assignments) error {
 	type target struct {
 		Targets []string          `json:"targets"`
 		Labels  map[string]string `json:"labels"`
 	}
-	var all []target
-	for _, process := range slices.Sorted(maps.Keys(assigned)) {
-		if port := assigned[process]["admin"]; port > 0 {
-			all = append(all, target{[]string{fmt.Sprintf("127.0.0.1:%d", port)}, map[string]string{"instance": process}})
+	var targets []target
+	for _, process := range slices.Sorted(maps.Keys(assignedPorts)) {
+		if port := assignedPorts[process]["admin"]; port > 0 {
+			targets = append(targets, target{
+				[]string{fmt.Sprintf("127.0.0.1:%d", port)}, map[string]string{"instance": process},
+			})
 		}
 	}
-	content, err := json.Marshal(all)
+	content, err := json.Marshal(targets)
 	if err != nil {
 		return fmt.Errorf("encoding the targets for Prometheus: %w", err)
 	}

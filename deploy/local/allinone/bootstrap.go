@@ -18,8 +18,8 @@ import (
 // unprivilegedID is the user and group ID of every process except docker-driver.
 const unprivilegedID = 65532
 
-// bootstrap prepares the data directory and replaces this process with docker-driver. It returns only on
-// failure.
+// bootstrap prepares the data directory and replaces this process with `scaler docker-driver`, the only
+// process that may use the Docker socket. It returns only on failure.
 func bootstrap(environ []string, stderr io.Writer) error {
 	cfg, warnings, err := loadConfig(environ)
 	if err != nil {
@@ -33,7 +33,7 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	for _, warning := range warnings {
 		log.Warn("settings warning", "warning", warning)
 	}
-	engine, err := cfg.resolveDockerHost()
+	dockerHost, err := cfg.resolveDockerHost()
 	if err != nil {
 		return err
 	}
@@ -41,42 +41,42 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", engine)
+	log.Info("slimfaas starts", "version", obs.Version, "port", port, "data", cfg.DataDir, "engine", dockerHost)
 	if err := prepareDataDir(cfg); err != nil {
 		return err
 	}
-	program, err := os.Executable()
+	executable, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("finding own executable: %w", err)
 	}
-	scaler := filepath.Join(filepath.Dir(program), "scaler")
-	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", program, superviseCommand},
-		cfg.childEnviron(environ, engine, port))
+	scaler := filepath.Join(filepath.Dir(executable), "scaler")
+	err = syscall.Exec(scaler, []string{scaler, "docker-driver", "--", executable, superviseCommand},
+		cfg.childEnviron(environ, dockerHost, port))
 	return fmt.Errorf("executing docker-driver: %w", err)
 }
 
 // childEnviron returns the environment for all programs. It is environ with the settings that this program
 // has resolved replaced by their canonical names and values.
-func (c *config) childEnviron(environ []string, engine string, port int) []string {
-	consumed := []string{
+func (c *config) childEnviron(environ []string, dockerHost string, port int) []string {
+	resolvedSettings := []string{
 		"SlimData__Directory", "SLIMDATA_DIRECTORY", "SlimFaas__Orchestrator", "SCALER_ORCHESTRATOR", "ASPNETCORE_URLS",
 		"DOCKER_HOST", "DOCKER_SOCKET_PATH",
 	}
 	environ = slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return slices.ContainsFunc(consumed, func(other string) bool { return matchesSetting(name, other) })
+		return slices.ContainsFunc(resolvedSettings, func(other string) bool { return matchesSetting(name, other) })
 	})
-	address := c.Public
+	address := c.PublicAddress
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
 	return append(environ, settings.SharedEnvironment+"=true", envPrefix+"DATA_DIR="+c.DataDir,
 		"EDGE_PUBLIC_ADDRESS="+address,
-		"DOCKER_HOST="+engine, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
+		"DOCKER_HOST="+dockerHost, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
 
-// prepareDataDir creates the data directory and the secrets, and hands them to the unprivileged user, because
-// a new volume belongs to root.
+// prepareDataDir creates the data directory and the secrets, and makes the unprivileged user their owner,
+// because a new volume belongs to root.
 func prepareDataDir(cfg config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
 		return fmt.Errorf("making the data directory: %w", err)

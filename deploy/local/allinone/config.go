@@ -18,13 +18,13 @@ const envPrefix = "SLIMFAAS_"
 // config holds the settings that this program itself needs. The whole environment is also passed on to edge,
 // queue and scaler.
 type config struct {
-	Log          settings.Log
-	DataDir      string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of everything that is kept: accepted calls, secrets, what users stopped. Mount a volume there."`
-	Public       string `env:"EDGE_PUBLIC_ADDRESS" shared:"true" doc:"Address on which callers are answered. Empty: every address, with the port of the first http URL in ASPNETCORE_URLS, else 5000."`
-	URLs         string `env:"ASPNETCORE_URLS" shared:"true" doc:"Where the original program listens, as in http://0.0.0.0:30021. Only the port is taken."`
-	Orchestrator string `env:"SCALER_ORCHESTRATOR" shared:"true" alias:"SlimFaas__Orchestrator" doc:"docker, or empty: this image has no other."`
-	DockerHost   string `env:"DOCKER_HOST" shared:"true" doc:"The Docker engine, as in unix:///var/run/docker.sock. Empty: the socket at DOCKER_SOCKET_PATH."`
-	DockerSocket string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the engine's socket in this container, where DOCKER_HOST names none that is there."`
+	Log            settings.Log
+	DataDir        string `env:"DATA_DIR" envDefault:"/data" alias:"SlimData__Directory,SLIMDATA_DIRECTORY" doc:"Directory of everything that is kept: accepted calls, secrets, what users stopped. Mount a volume there."`
+	PublicAddress  string `env:"EDGE_PUBLIC_ADDRESS" shared:"true" doc:"Address on which callers are answered. Empty: every address, with the port of the first http URL in ASPNETCORE_URLS, else 5000."`
+	ASPNetCoreURLs string `env:"ASPNETCORE_URLS" shared:"true" doc:"Where the original program listens, as in http://0.0.0.0:30021. Only the port is taken."`
+	Orchestrator   string `env:"SCALER_ORCHESTRATOR" shared:"true" alias:"SlimFaas__Orchestrator" doc:"docker, or empty: this image has no other."`
+	DockerHost     string `env:"DOCKER_HOST" shared:"true" doc:"The Docker engine, as in unix:///var/run/docker.sock. Empty: the socket at DOCKER_SOCKET_PATH."`
+	DockerSocket   string `env:"DOCKER_SOCKET_PATH" shared:"true" envDefault:"/var/run/docker.sock" doc:"Path of the engine's socket in this container, where DOCKER_HOST names none that is there."`
 }
 
 // Validate implements settings.Validator.
@@ -43,15 +43,15 @@ func (c *config) Validate() error {
 // publicPort returns the port on which the edge accepts callers.
 func (c *config) publicPort() (int, error) {
 	const defaultPort = 5000
-	if c.Public != "" {
-		_, text, err := net.SplitHostPort(c.Public)
+	if c.PublicAddress != "" {
+		_, text, err := net.SplitHostPort(c.PublicAddress)
 		port, portErr := strconv.Atoi(text)
 		if err != nil || portErr != nil || port < 1 || port > 65535 {
-			return 0, fmt.Errorf("EDGE_PUBLIC_ADDRESS=%q is no address with a port, such as :5000", c.Public)
+			return 0, fmt.Errorf("EDGE_PUBLIC_ADDRESS=%q is no address with a port, such as :5000", c.PublicAddress)
 		}
 		return port, nil
 	}
-	for text := range strings.SplitSeq(c.URLs, ";") {
+	for text := range strings.SplitSeq(c.ASPNetCoreURLs, ";") {
 		// In ASP.NET, the hosts + and * mean all addresses, but they are not valid in a URL.
 		text = strings.NewReplacer("//+", "//0.0.0.0", "//*", "//0.0.0.0").Replace(strings.TrimSpace(text))
 		if u, err := url.Parse(text); err == nil && strings.EqualFold(u.Scheme, "http") {
@@ -96,11 +96,11 @@ var aliasesOfOtherPrograms = []string{
 // loadConfig reads the environment. The warnings name settings of SlimFaas for .NET that no program here
 // reads.
 func loadConfig(environ []string) (cfg config, warnings []string, err error) {
-	remaining := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
+	filteredEnviron := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
 		return slices.ContainsFunc(aliasesOfOtherPrograms, func(other string) bool { return matchesSetting(name, other) })
 	})
-	warnings, err = settings.Load(envPrefix, &cfg, remaining)
+	warnings, err = settings.Load(envPrefix, &cfg, filteredEnviron)
 	return cfg, warnings, err
 }
 

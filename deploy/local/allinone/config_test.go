@@ -56,7 +56,7 @@ func TestPort(t *testing.T) {
 		{"0.0.0.0:7000", "", 7000},
 		{"7000", "", 0},
 	} {
-		port, err := (&config{Public: test.public, URLs: test.urls}).publicPort()
+		port, err := (&config{PublicAddress: test.public, ASPNetCoreURLs: test.urls}).publicPort()
 		if port != test.want || (err != nil) != (test.want == 0) {
 			t.Errorf("%q, %q: %d, %v; want %d", test.public, test.urls, port, err, test.want)
 		}

@@ -97,7 +97,7 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 			State: manifest.State{Directory: cfg.DataDir},
 		},
 		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: skipGrace,
-		Ready: func(string) {}, Log: log.With("process", "slimfaas"),
+		OnReady: func(string) {}, Log: log.With("process", "slimfaas"),
 		DockerDir: cfg.dockerDir(), Output: stderr,
 	})
 	if errors.Is(err, context.Canceled) {

@@ -14,11 +14,11 @@ import (
 
 // Exit codes of wget.
 const (
-	wgetOK       = 0
-	wgetUsage    = 2
-	wgetFile     = 3
-	wgetNetwork  = 4
-	wgetResponse = 8 // the server responded with an error
+	exitOK           = 0
+	exitUsageError   = 2
+	exitFileError    = 3
+	exitNetworkError = 4
+	exitServerError  = 8 // the server responded with an error
 )
 
 // wget implements the part of wget that health checks in Compose files use: `wget --spider -q URL`, and `wget
@@ -31,47 +31,47 @@ func wget(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	timeout := flags.String("T", "30", "give up after so many seconds")
 	flags.StringVar(timeout, "timeout", "30", "as -T")
 	flags.StringVar(output, "output-document", "-", "as -O")
-	quiet := false
+	ignoredFlag := false
 	for _, name := range []string{"q", "quiet", "nv", "no-verbose", "no-check-certificate"} {
-		flags.BoolVar(&quiet, name, false, "accepted: nothing is said but errors")
+		flags.BoolVar(&ignoredFlag, name, false, "accepted: nothing is said but errors")
 	}
 	for _, name := range []string{"t", "tries"} {
 		flags.String(name, "1", "accepted: there is one try")
 	}
 	if err := flags.Parse(splitCombinedFlags(args)); err != nil || flags.NArg() != 1 {
 		fmt.Fprintln(stderr, "wget: expected one URL, and options of a health check: --spider -q -O FILE -T SECONDS")
-		return wgetUsage
+		return exitUsageError
 	}
 	seconds, err := strconv.ParseFloat(*timeout, 64)
 	if err != nil || seconds <= 0 {
 		fmt.Fprintf(stderr, "wget: -T %s is no number of seconds\n", *timeout)
-		return wgetUsage
+		return exitUsageError
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(seconds*float64(time.Second)))
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, flags.Arg(0), nil)
 	if err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
-		return wgetUsage
+		return exitUsageError
 	}
 	resp, err := http.DefaultClient.Do(request)
 	if err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
-		return wgetNetwork
+		return exitNetworkError
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= http.StatusBadRequest {
 		fmt.Fprintln(stderr, "wget: the server answered", resp.Status)
-		return wgetResponse
+		return exitServerError
 	}
 	if *spider {
-		return wgetOK
+		return exitOK
 	}
 	if err := saveBody(resp.Body, *output, stdout); err != nil {
 		fmt.Fprintln(stderr, "wget:", err)
-		return wgetFile
+		return exitFileError
 	}
-	return wgetOK
+	return exitOK
 }
 
 func saveBody(body io.Reader, path string, stdout io.Writer) error {
@@ -89,18 +89,18 @@ func saveBody(body io.Reader, path string, stdout io.Writer) error {
 
 // splitCombinedFlags expands common combinations such as -qO-, which package flag does not understand.
 func splitCombinedFlags(args []string) []string {
-	var all []string
+	var expanded []string
 	for _, arg := range args {
 		switch arg {
 		case "-qO-":
-			all = append(all, "-q", "-O", "-")
+			expanded = append(expanded, "-q", "-O", "-")
 		case "-O-":
-			all = append(all, "-O", "-")
+			expanded = append(expanded, "-O", "-")
 		case "-qO":
-			all = append(all, "-q", "-O")
+			expanded = append(expanded, "-q", "-O")
 		default:
-			all = append(all, arg)
+			expanded = append(expanded, arg)
 		}
 	}
-	return all
+	return expanded
 }

@@ -24,15 +24,15 @@ func TestWgetSupportsHealthCheckUsage(t *testing.T) {
 		code int
 		out  string
 	}{
-		"--spider -q URL/health":                            {wgetOK, ""},
-		"--no-verbose --tries=1 --spider URL/health":        {wgetOK, ""},
-		"-q -T 5 -t 1 --spider URL/health":                  {wgetOK, ""},
-		"-qO- URL/health":                                   {wgetOK, "OK"},
-		"--quiet --output-document=" + file + " URL/health": {wgetOK, ""},
-		"--spider -q URL/broken":                            {wgetResponse, ""},
-		"--spider -q http://127.0.0.1:1/":                   {wgetNetwork, ""},
-		"--mirror URL":                                      {wgetUsage, ""},
-		"-q":                                                {wgetUsage, ""},
+		"--spider -q URL/health":                            {exitOK, ""},
+		"--no-verbose --tries=1 --spider URL/health":        {exitOK, ""},
+		"-q -T 5 -t 1 --spider URL/health":                  {exitOK, ""},
+		"-qO- URL/health":                                   {exitOK, "OK"},
+		"--quiet --output-document=" + file + " URL/health": {exitOK, ""},
+		"--spider -q URL/broken":                            {exitServerError, ""},
+		"--spider -q http://127.0.0.1:1/":                   {exitNetworkError, ""},
+		"--mirror URL":                                      {exitUsageError, ""},
+		"-q":                                                {exitUsageError, ""},
 	} {
 		var out, stderr bytes.Buffer
 		args := strings.Fields(strings.ReplaceAll(line, "URL", server.URL))

@@ -20,15 +20,15 @@ type Programs = local.ProgramSource
 
 // Values of Programs.
 const (
-	Beside      = local.Beside      // in the directory of this executable
-	ThisProgram = local.ThisProgram // this executable, started under each program's name
+	Beside      = local.SameDirectory  // separate executables in the directory of this one
+	ThisProgram = local.SameExecutable // this executable, started under each program's name
 )
 
 // Stack is a running local stack.
 type Stack = local.Stack
 
 // Files returns the manifests that the values of -f name, or DefaultFile if there are none.
-func Files(flags []string) []string { return local.Files(flags) }
+func Files(flags []string) []string { return local.ManifestFiles(flags) }
 
 // Main runs a command line of bin/local and returns its exit code.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
@@ -45,5 +45,5 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 
 // Running returns the current user's running stacks for dir or one of its parents, or else the shared stack.
 func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
-	return local.Running(ctx, dir, environ)
+	return local.FindRunningStacks(ctx, dir, environ)
 }

@@ -45,7 +45,7 @@ func run() error {
 			return err
 		}
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	port := os.Getenv("PORT")
 	if port == "" {
 		port = "8080"
@@ -73,7 +73,7 @@ func run() error {
 		return fmt.Errorf("listening: %w", err)
 	}
 	fmt.Printf("listening on %s, pid %d, %d ms after main began\n",
-		listener.Addr(), os.Getpid(), time.Since(began).Milliseconds())
+		listener.Addr(), os.Getpid(), time.Since(startedAt).Milliseconds())
 	serveErr := make(chan error, 1)
 	go func() { serveErr <- server.Serve(listener) }()
 	select {
@@ -83,9 +83,9 @@ func run() error {
 	}
 	fmt.Println("told to end: finishing what runs")
 	stop() // a second signal kills the process
-	grace, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	if err := server.Shutdown(grace); err != nil {
+	if err := server.Shutdown(drainCtx); err != nil {
 		return fmt.Errorf("finishing requests: %w", err)
 	}
 	if err := <-serveErr; !errors.Is(err, http.ErrServerClosed) {
@@ -125,11 +125,11 @@ func runJob(command string, args []string) (isJob bool, err error) {
 
 // delayRoutes responds with 404 to everything but /health for a while, like applications that register their
 // routes late.
-func delayRoutes(routes http.Handler, after time.Duration) http.Handler {
-	if after == 0 {
+func delayRoutes(routes http.Handler, delay time.Duration) http.Handler {
+	if delay == 0 {
 		return routes
 	}
-	availableAt := time.Now().Add(after)
+	availableAt := time.Now().Add(delay)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" && time.Now().Before(availableAt) {
 			http.NotFound(w, r)

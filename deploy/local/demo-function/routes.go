@@ -15,7 +15,7 @@ import (
 
 // Limits, because some tests send abusive requests.
 const (
-	maxBody             = 16 << 20
+	maxBodyBytes        = 16 << 20
 	maxFibonacci        = 40 // computed recursively in about a second
 	maxEvents           = 1000
 	maxCallbacks        = 256
@@ -24,17 +24,17 @@ const (
 
 // demo holds the state of the demo function.
 type demo struct {
-	shutdown    context.Context // done after SIGTERM, which ends the streams
-	slimfaasURL string
-	function    string
-	replica     string
+	shutdownCtx  context.Context // done after SIGTERM, which ends the streams
+	slimfaasURL  string
+	functionName string
+	replicaIndex string
 
 	callbacks     sync.WaitGroup
-	callbackSlots chan struct{} // one token per pending callback
+	callbackSlots chan struct{} // a semaphore that limits the pending callbacks
 
-	mu     sync.Mutex // guards the fields below
-	events []event
-	total  int
+	mu             sync.Mutex // guards the fields below
+	events         []event
+	eventsReceived int
 }
 
 // event is one POST to /events.
@@ -47,7 +47,7 @@ type event struct {
 
 func newDemo(shutdown context.Context, slimfaasURL, function, replica string) *demo {
 	return &demo{
-		shutdown: shutdown, slimfaasURL: slimfaasURL, function: function, replica: replica,
+		shutdownCtx: shutdown, slimfaasURL: slimfaasURL, functionName: function, replicaIndex: replica,
 		callbackSlots: make(chan struct{}, maxCallbacks),
 	}
 }
@@ -73,10 +73,11 @@ func (d *demo) routes() http.Handler {
 	mux.HandleFunc("/events", d.recordEvent)
 	mux.HandleFunc("/events/{rest...}", d.recordEvent)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("X-Demo-Replica", d.replica)
+		w.Header().Set("X-Demo-Replica", d.replicaIndex)
 		w.Header().Set("X-Demo-Pid", strconv.Itoa(os.Getpid()))
-		r.Body = http.MaxBytesReader(w, r.Body, maxBody)
-		// Before the mux: it would redirect paths with `//` or dot segments, and an echo must show them.
+		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
+		// Handle /echo before the mux, which would redirect paths with `//` or dot segments instead of
+		// echoing them.
 		if p := r.URL.EscapedPath(); len(p) >= 5 && p[:5] == "/echo" {
 			d.serveEcho(w, r)
 			return
@@ -109,11 +110,11 @@ func (d *demo) serveSlow(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("early") != "" && http.NewResponseController(w).Flush() != nil {
 		return
 	}
-	pause := parseMilliseconds(r.URL.Query().Get("ms"))
-	if sleep(r.Context(), pause) != nil {
+	delay := parseMilliseconds(r.URL.Query().Get("ms"))
+	if sleep(r.Context(), delay) != nil {
 		return
 	}
-	fmt.Fprintf(w, "waited %d ms\n", pause.Milliseconds())
+	fmt.Fprintf(w, "waited %d ms\n", delay.Milliseconds())
 }
 
 func (d *demo) serveStatus(w http.ResponseWriter, r *http.Request) {
@@ -138,12 +139,12 @@ func (d *demo) serveStream(w http.ResponseWriter, r *http.Request) {
 	count, _ := strconv.Atoi(r.URL.Query().Get("count")) // 0: endless
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store")
-	control := http.NewResponseController(w)
+	controller := http.NewResponseController(w)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for tick := 1; ; tick++ {
 		if _, err := fmt.Fprintf(w, "id: %d\nevent: tick\ndata: {\"tick\":%d}\n\n", tick, tick); err != nil ||
-			control.Flush() != nil {
+			controller.Flush() != nil {
 			return
 		}
 		if tick == count {
@@ -152,7 +153,7 @@ func (d *demo) serveStream(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-r.Context().Done():
 			return
-		case <-d.shutdown.Done():
+		case <-d.shutdownCtx.Done():
 			return
 		case <-ticker.C:
 		}
@@ -169,7 +170,7 @@ func (d *demo) serveEcho(w http.ResponseWriter, r *http.Request) {
 	respondJSON(w, http.StatusOK, map[string]any{
 		"Method": r.Method, "RequestURI": r.RequestURI, "Path": r.URL.EscapedPath(), "Query": r.URL.RawQuery,
 		"Host": r.Host, "Proto": r.Proto,
-		"RemoteAddr": r.RemoteAddr, "Headers": r.Header, "Body": string(body), "Replica": d.replica, "Pid": os.Getpid(),
+		"RemoteAddr": r.RemoteAddr, "Headers": r.Header, "Body": string(body), "Replica": d.replicaIndex, "Pid": os.Getpid(),
 	})
 }
 
@@ -183,7 +184,7 @@ func (d *demo) recordEvent(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	d.mu.Lock()
-	d.total++
+	d.eventsReceived++
 	if len(d.events) == maxEvents {
 		d.events = d.events[1:]
 	}
@@ -196,7 +197,7 @@ func (d *demo) recordEvent(w http.ResponseWriter, r *http.Request) {
 
 func (d *demo) listEvents(w http.ResponseWriter, _ *http.Request) {
 	d.mu.Lock()
-	body := map[string]any{"Total": d.total, "Replica": d.replica, "Events": append([]event{}, d.events...)}
+	body := map[string]any{"Total": d.eventsReceived, "Replica": d.replicaIndex, "Events": append([]event{}, d.events...)}
 	d.mu.Unlock()
 	respondJSON(w, http.StatusOK, body)
 }
@@ -215,7 +216,7 @@ func (d *demo) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 	}
 	function := r.URL.Query().Get("function")
 	if function == "" {
-		function = d.function
+		function = d.functionName
 	}
 	select {
 	case d.callbackSlots <- struct{}{}:
@@ -223,15 +224,15 @@ func (d *demo) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many callbacks under way", http.StatusServiceUnavailable)
 		return
 	}
-	pause := parseMilliseconds(r.URL.Query().Get("ms"))
+	delay := parseMilliseconds(r.URL.Query().Get("ms"))
 	target := d.slimfaasURL + "/async-function-callback/" + url.PathEscape(function) + "/" +
 		url.PathEscape(id) + "/" + result
 	d.callbacks.Go(func() {
 		defer func() { <-d.callbackSlots }()
-		if sleep(d.shutdown, pause) != nil {
-			return // SlimFaas times the call out
+		if sleep(d.shutdownCtx, delay) != nil {
+			return // without a callback, SlimFaas fails the call after its timeout
 		}
-		if err := postCallback(d.shutdown, target); err != nil {
+		if err := postCallback(d.shutdownCtx, target); err != nil {
 			fmt.Println("callback:", err)
 		}
 	})

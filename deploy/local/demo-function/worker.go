@@ -18,7 +18,9 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// Message types and frame types of the worker protocol.
+// Message types and frame types of the worker protocol, in which a function connects to SlimFaas over a
+// WebSocket and receives its calls there. Async calls and events are JSON messages, and sync calls are binary
+// frames.
 const (
 	typeRegister, typeRegistered, typeAsync, typeResult, typeEvent = 0, 1, 2, 3, 4
 
@@ -29,14 +31,14 @@ const (
 	reconnectDelay = 5 * time.Second
 )
 
-var errRefused = errors.New("the registration was refused")
+var errRegistrationRefused = errors.New("the registration was refused")
 
 // runWorker implements --ws-mode: the program connects to SlimFaas as a worker. It accepts the same variables
 // and flags as the fibonacci-batch example of SlimFaas for .NET.
 func runWorker(args []string) error {
 	defaultURL := "ws://slimfaas:5003/ws"
-	if entry, ok := strings.CutPrefix(os.Getenv("SLIMFAAS_URL"), "http://127.0.0.1:"); ok {
-		defaultURL = "ws://127.0.0.1:" + entry + "/ws" // a local stack
+	if entryPort, ok := strings.CutPrefix(os.Getenv("SLIMFAAS_URL"), "http://127.0.0.1:"); ok {
+		defaultURL = "ws://127.0.0.1:" + entryPort + "/ws" // a local stack
 	}
 	flags := flag.NewFlagSet("--ws-mode", flag.ContinueOnError)
 	url := flags.String("ws-url", cmp.Or(os.Getenv("SLIMFAAS_WS_URL"), defaultURL), "where to dial in")
@@ -56,7 +58,7 @@ func runWorker(args []string) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, errRefused):
+		case errors.Is(err, errRegistrationRefused):
 			return err
 		case !websocket.IsCloseError(errors.Unwrap(err), websocket.CloseNormalClosure, websocket.CloseGoingAway):
 			fmt.Println("not connected:", err)
@@ -86,7 +88,7 @@ func registerMessage(name string, events []string) map[string]any {
 }
 
 // serveConnection connects to SlimFaas and handles messages until the connection ends.
-func serveConnection(ctx context.Context, url string, register any) error {
+func serveConnection(ctx context.Context, url string, registration any) error {
 	//nolint:bodyclose // the WebSocket library closes the body
 	ws, _, err := websocket.DefaultDialer.DialContext(ctx, url, nil)
 	if err != nil {
@@ -94,19 +96,19 @@ func serveConnection(ctx context.Context, url string, register any) error {
 	}
 	defer func() { _ = ws.Close() }()
 	defer context.AfterFunc(ctx, func() {
-		bye := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
-		_ = ws.WriteControl(websocket.CloseMessage, bye, time.Now().Add(time.Second))
+		closeMessage := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
+		_ = ws.WriteControl(websocket.CloseMessage, closeMessage, time.Now().Add(time.Second))
 		_ = ws.Close()
 	})()
-	bodies := map[string][]byte{} // of sync calls in progress, by ID
-	for err = ws.WriteJSON(register); err == nil; {
+	requestBodies := map[string][]byte{} // the partly received bodies of sync calls, by call ID
+	for err = ws.WriteJSON(registration); err == nil; {
 		var kind int
 		var message []byte
 		kind, message, err = ws.ReadMessage()
 		if err == nil && kind == websocket.TextMessage {
 			err = handleMessage(ws, message)
 		} else if err == nil && len(message) >= frameHeaderBytes {
-			err = handleFrame(ws, message, bodies)
+			err = handleFrame(ws, message, requestBodies)
 		}
 	}
 	return fmt.Errorf("serving the connection: %w", err)
@@ -130,7 +132,7 @@ func handleMessage(ws *websocket.Conn, text []byte) error {
 	switch p := m.Payload; m.Type {
 	case typeRegistered:
 		if !p.Success {
-			return fmt.Errorf("%w: %s", errRefused, p.Error)
+			return fmt.Errorf("%w: %s", errRegistrationRefused, p.Error)
 		}
 		fmt.Println("registered as a worker")
 	case typeEvent:
@@ -145,27 +147,27 @@ func handleMessage(ws *websocket.Conn, text []byte) error {
 	return nil
 }
 
-func handleFrame(ws *websocket.Conn, frame []byte, bodies map[string][]byte) error {
+func handleFrame(ws *websocket.Conn, frame []byte, requestBodies map[string][]byte) error {
 	const idEnd = 37
 	id := string(frame[1:idEnd])
-	send := func(kind, last byte, payload []byte) error {
-		header := append(append([]byte{kind}, id...), last)
+	send := func(kind, isLastFlag byte, payload []byte) error {
+		header := append(append([]byte{kind}, id...), isLastFlag)
 		header = binary.BigEndian.AppendUint32(header, uint32(len(payload)))
 		return ws.WriteMessage(websocket.BinaryMessage, append(header, payload...))
 	}
 	switch frame[0] {
 	case frameChunk:
-		if len(bodies[id]) < maxBody {
-			bodies[id] = append(bodies[id], frame[frameHeaderBytes:]...)
+		if len(requestBodies[id]) < maxBodyBytes {
+			requestBodies[id] = append(requestBodies[id], frame[frameHeaderBytes:]...)
 		}
 	case frameEnd:
-		response := fibonacciResponse(bodies[id])
-		delete(bodies, id)
+		response := fibonacciResponse(requestBodies[id])
+		delete(requestBodies, id)
 		return errors.Join(
 			send(responseStart, 0, []byte(`{"statusCode":200,"headers":{"Content-Type":["application/json"]}}`)),
 			send(responseChunk, 0, response), send(responseEnd, 1, nil))
 	case frameStart, frameCancel:
-		delete(bodies, id)
+		delete(requestBodies, id)
 	}
 	return nil
 }

@@ -22,11 +22,11 @@ import (
 const (
 	// drainTimeout is how long downloads may continue after a shutdown is requested.
 	drainTimeout = 5 * time.Second
-	// maxConnections is more than the browsers of one machine open.
+	// maxConnections is well above what the browsers of one machine open.
 	maxConnections = 1024
 )
 
-const about = `Serve the files of a folder at 127.0.0.1, on the port in PORT, or on a free one.
+const longHelp = `Serve the files of a folder at 127.0.0.1, on the port in PORT, or on a free one.
 
 A folder shows its index.html, else a list. /about shows about.html, and 404.html is shown for what is not there.
 Files and folders whose names begin with a dot are not served, but for .well-known. No link leads out of the folder.`
@@ -34,8 +34,9 @@ Files and folders whose names begin with a dot are not served, but for .well-kno
 // New returns the `files` command. environ holds NAME=value lines.
 func New(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: about, GroupID: cli.System,
-		Args: cli.ArgsBetween(0, 1, ""),
+		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: longHelp,
+		GroupID: cli.System,
+		Args:    cli.ArgsBetween(0, 1, ""),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir := "."
 			if len(args) > 0 {
@@ -64,13 +65,13 @@ func New(environ []string) *cobra.Command {
 	}
 }
 
-// run serves dir until ctx is done. It calls ready with the address once it listens.
-func run(ctx context.Context, dir, address string, log *slog.Logger, ready func(address string)) error {
+// run serves dir until ctx is done. It calls onListening with the address once it listens.
+func run(ctx context.Context, dir, address string, log *slog.Logger, onListening func(address string)) error {
 	server := serve.New(serve.Options{Name: "files", Handler: Handler(dir), Log: log, MaxConns: maxConnections})
 	if err := server.Listen(ctx, address); err != nil {
 		return err
 	}
-	ready(server.Addr().String())
+	onListening(server.Addr().String())
 	if err := server.Run(ctx, drainTimeout); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}

@@ -21,8 +21,8 @@ import (
 // be served.
 func writeTestSite(t *testing.T) string {
 	t.Helper()
-	top := t.TempDir()
-	dir := filepath.Join(top, "site")
+	parentDir := t.TempDir()
+	dir := filepath.Join(parentDir, "site")
 	for name, content := range map[string]string{
 		"index.html": "<h1>home", "about.html": "<h1>about", "docs/index.html": "<h1>docs",
 		"style.css": "a{}", "app.js": "1", "app.wasm": "\x00asm", "site.webmanifest": "{}", "logo.svg": "<svg/>",
@@ -38,7 +38,7 @@ func writeTestSite(t *testing.T) string {
 		}
 	}
 	for name, target := range map[string]string{
-		"out": "../outside", "outAbsolute": filepath.Join(top, "outside"), "outFolder": "..",
+		"out": "../outside", "outAbsolute": filepath.Join(parentDir, "outside"), "outFolder": "..",
 		"env": ".env", "git": ".git", "home": "index.html", "loop": "loop",
 	} {
 		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {

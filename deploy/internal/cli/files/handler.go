@@ -31,8 +31,8 @@ var fallbackContentTypes = map[string]string{
 }
 
 const (
-	// wellKnown is the only dot directory that is served (RFC 8615).
-	wellKnown = ".well-known"
+	// wellKnownDir is the only dot directory that is served (RFC 8615).
+	wellKnownDir = ".well-known"
 	// notFoundPage is the file that a site provides for 404 responses.
 	notFoundPage         = "404.html"
 	maxNotFoundPageBytes = 1 << 20
@@ -81,7 +81,7 @@ func (s siteFS) Open(name string) (fs.File, error) {
 		file, err = s.open(name + ".html")
 	}
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
-		err = fs.ErrNotExist // for example, a link that leads outside
+		err = fs.ErrNotExist // for example, a symbolic link whose target is outside the directory
 	}
 	if err != nil {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
@@ -100,7 +100,7 @@ func (s siteFS) open(name string) (fs.File, error) {
 	if !info.IsDir() && !info.Mode().IsRegular() { // opening a named pipe would block
 		return nil, fs.ErrNotExist
 	}
-	if s.leadsToHidden(name) {
+	if s.resolvesToHidden(name) {
 		return nil, fs.ErrNotExist
 	}
 	file, err := s.root.Open(name)
@@ -115,24 +115,24 @@ func (s siteFS) open(name string) (fs.File, error) {
 
 // isHidden reports whether any element of a path starts with a dot, except a leading .well-known.
 func isHidden(name string) bool {
-	if rest, ok := strings.CutPrefix(name, wellKnown); ok && (rest == "" || rest[0] == '/') {
+	if rest, ok := strings.CutPrefix(name, wellKnownDir); ok && (rest == "" || rest[0] == '/') {
 		name = strings.TrimPrefix(rest, "/")
 	}
 	return name != "." &&
 		slices.ContainsFunc(strings.Split(name, "/"), func(part string) bool { return strings.HasPrefix(part, ".") })
 }
 
-// leadsToHidden reports whether name resolves to a hidden path through symbolic links.
-func (s siteFS) leadsToHidden(name string) bool {
-	top, err := filepath.EvalSymlinks(s.dir)
+// resolvesToHidden reports whether name resolves to a hidden path through symbolic links.
+func (s siteFS) resolvesToHidden(name string) bool {
+	resolvedRoot, err := filepath.EvalSymlinks(s.dir)
 	if err != nil {
 		return true
 	}
-	real, err := filepath.EvalSymlinks(filepath.Join(top, filepath.FromSlash(name)))
+	resolvedPath, err := filepath.EvalSymlinks(filepath.Join(resolvedRoot, filepath.FromSlash(name)))
 	if err != nil {
 		return true
 	}
-	relative, err := filepath.Rel(top, real)
+	relative, err := filepath.Rel(resolvedRoot, resolvedPath)
 	return err != nil || isHidden(filepath.ToSlash(relative))
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-const about = `Run SlimFaas and its functions on this machine.
+const longHelp = `Run SlimFaas and its functions on this machine.
 
 ` + "`up`" + ` runs in the foreground until Ctrl-C, and prints "ready URL" when a call would succeed.
 
@@ -29,15 +29,15 @@ Several manifests merge from left to right, null removes; a comma separates them
 the environment reach the programs of that name. SLIMFAAS_LOCAL_TLS=true (or false) overrides cluster.tls of the manifest: links between the
 programs are then mutual TLS, with certificates made in the state directory.`
 
-// options are the flags.
+// options holds the command-line flags of `local`.
 type options struct {
-	files     []string
-	envFiles  []string
-	state     string
-	noRestart bool
-	clean     bool
-	environ   []string
-	programs  ProgramSource
+	files         []string
+	envFiles      []string
+	stateDirFlag  string
+	noRestart     bool
+	clean         bool
+	environ       []string
+	programSource ProgramSource
 }
 
 // ProgramSource selects where the edge, queue and scaler executables come from.
@@ -45,21 +45,21 @@ type ProgramSource int
 
 // Values of ProgramSource.
 const (
-	Beside      ProgramSource = iota // the directory of this executable
-	ThisProgram                      // this executable, started under each of their names
+	SameDirectory  ProgramSource = iota // separate executables in the directory of this one
+	SameExecutable                      // this executable, started under the names edge, queue and scaler
 )
 
 // New returns the `local` command, which runs `up` if no subcommand is given. environ holds NAME=value lines.
 func New(environ []string, programs ProgramSource) *cobra.Command {
-	o := &options{environ: environ, programs: programs}
+	o := &options{environ: environ, programSource: programs}
 	c := &cobra.Command{
-		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: about, GroupID: cli.System,
+		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.System,
 	}
 	flags := c.PersistentFlags()
 	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
-	flags.StringVar(&o.state, "state", "", "state directory (default: state.directory of the manifest)")
+	flags.StringVar(&o.stateDirFlag, "state", "", "state directory (default: state.directory of the manifest)")
 	up := &cobra.Command{Use: "up", Short: "Run it in the foreground until Ctrl-C"}
 	for _, c := range []*cobra.Command{c, up} {
 		c.Flags().BoolVar(&o.noRestart, "no-restart", false, "what dies stays dead, functions too")
@@ -121,9 +121,9 @@ func (o *options) readManifest() (*manifest.Manifest, error) {
 // DefaultFile is the manifest that is read if none is named.
 const DefaultFile = "slimfaas.local.yaml"
 
-// Files returns the manifests that the values of -f name, or DefaultFile if they name none.
-func Files(flags []string) []string {
-	if files := splitFileList(flags); len(files) > 0 {
+// ManifestFiles returns the manifests that the values of -f name, or DefaultFile if they name none.
+func ManifestFiles(fileFlags []string) []string {
+	if files := splitFileList(fileFlags); len(files) > 0 {
 		return files
 	}
 	return []string{DefaultFile}
@@ -132,7 +132,7 @@ func Files(flags []string) []string {
 // Read reads the named manifests, with variables from environ and the env files.
 func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	vars := manifest.NewVariables(environ)
-	shadowed, err := vars.AddFiles(envFiles)
+	shadowedNames, err := vars.AddFiles(envFiles)
 	if err != nil {
 		return nil, program.Misusef("%w", err)
 	}
@@ -149,7 +149,7 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	if err != nil {
 		return nil, asUsageError(err)
 	}
-	for _, name := range shadowed {
+	for _, name := range shadowedNames {
 		m.Warnings = append(m.Warnings, manifest.Problem{
 			Key: "--env-file", Text: name + " is set in the shell, too, and the shell's value counts",
 		})
@@ -169,12 +169,12 @@ func asUsageError(err error) error {
 
 // stateDir returns the absolute state directory: --state if it is set, and otherwise the manifest's.
 func (o *options) stateDir(m *manifest.Manifest) string {
-	if o.state == "" {
+	if o.stateDirFlag == "" {
 		return m.State.Directory
 	}
-	dir, err := filepath.Abs(o.state)
+	dir, err := filepath.Abs(o.stateDirFlag)
 	if err != nil {
-		return o.state // the working directory is gone, which the next step reports
+		return o.stateDirFlag // the working directory was deleted; using the path will report that
 	}
 	return dir
 }
@@ -187,22 +187,23 @@ func (o *options) validate(c *cobra.Command) error {
 	for _, p := range m.Warnings {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+p.String())
 	}
-	for _, text := range o.missingPrograms(m) {
+	for _, text := range o.missingProgramWarnings(m) {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+text)
 	}
 	if len(m.Broken) > 0 {
 		return asUsageError(manifest.InvalidError(m.Broken))
 	}
-	k := m.Cluster
+	cluster := m.Cluster
 	fmt.Fprintf(c.OutOrStdout(), "ok: %s with %d functions, %d processes, %d jobs; "+
 		"%d queue nodes, %d edges, %d scalers; entry http://127.0.0.1:%d; state %s\n",
-		m.Name, len(m.Functions), len(m.Processes), len(m.Jobs), k.Nodes, k.Edges, k.Scalers, k.EntrypointPort, o.stateDir(m))
+		m.Name, len(m.Functions), len(m.Processes), len(m.Jobs), cluster.Nodes, cluster.Edges, cluster.Scalers,
+		cluster.EntrypointPort, o.stateDir(m))
 	return nil
 }
 
-// missingPrograms returns a warning for each program or working directory of the manifest that does not exist
+// missingProgramWarnings returns a warning for each program or working directory of the manifest that does not exist
 // here. A manifest that was copied from another machine often has such paths.
-func (o *options) missingPrograms(m *manifest.Manifest) (all []string) {
+func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []string) {
 	check := func(key string, command []string, dir string, environment map[string]string) {
 		if len(command) == 0 { // a function with a debugUrl
 			return
@@ -211,8 +212,8 @@ func (o *options) missingPrograms(m *manifest.Manifest) (all []string) {
 		for name, value := range environment {
 			env = append(env, name+"="+value)
 		}
-		if _, err := lookpath.Program(command, manifest.Expand(dir, 0, 0), env); err != nil {
-			all = append(all, key+": "+err.Error())
+		if _, err := lookpath.FindExecutable(command, manifest.Expand(dir, 0, 0), env); err != nil {
+			warnings = append(warnings, key+": "+err.Error())
 		}
 	}
 	for i := range m.Functions {
@@ -227,13 +228,13 @@ func (o *options) missingPrograms(m *manifest.Manifest) (all []string) {
 		p := &m.Processes[i]
 		check("processes."+p.Name, p.Command, p.Dir, p.Environment)
 	}
-	return all
+	return warnings
 }
 
 // Main runs a command line of bin/local.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
 	root := cli.Group(&cobra.Command{Use: "slimfaas"})
 	root.AddGroup(&cobra.Group{ID: cli.System, Title: "Commands:"})
-	root.AddCommand(New(t.Environ, Beside))
+	root.AddCommand(New(t.Environ, SameDirectory))
 	return cli.Main(ctx, root, append([]string{"local"}, args...), t)
 }

@@ -28,10 +28,10 @@ type Stack struct {
 	Status wire.LocalStatus
 }
 
-// Running returns this user's running stacks for dir, or for its closest ancestor that has any. A stack
+// FindRunningStacks returns this user's running stacks for dir, or for its closest ancestor that has any. A stack
 // belongs to a directory if it keeps its state there, or is the dedicated stack that `slimfaas up` started
-// for it. If there is none, Running returns the shared stack, if that is running.
-func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
+// for it. If there is none, FindRunningStacks returns the shared stack, if that is running.
+func FindRunningStacks(ctx context.Context, dir string, environ []string) (stacks []Stack) {
 	stateRoot, err := statedir.Root(environ)
 	if err != nil {
 		stateRoot = os.DevNull // without a state root, `slimfaas up` cannot be running
@@ -42,20 +42,20 @@ func Running(ctx context.Context, dir string, environ []string) (all []Stack) {
 				continue
 			}
 			if status, err := fetchStatus(ctx, filepath.Dir(socket)); err == nil {
-				all = append(all, Stack{Dir: filepath.Dir(socket), Status: status})
+				stacks = append(stacks, Stack{Dir: filepath.Dir(socket), Status: status})
 			}
 		}
 	}
 	for {
 		sockets, _ := filepath.Glob(filepath.Join(dir, ".slimfaas", "*", wire.LocalSocket)) // the pattern is valid
-		addRunning(append(sockets, filepath.Join(statedir.Dedicated(stateRoot, dir), wire.LocalSocket))...)
+		addRunning(append(sockets, filepath.Join(statedir.DedicatedStackDir(stateRoot, dir), wire.LocalSocket))...)
 		parent := filepath.Dir(dir)
-		if len(all) > 0 {
-			return all
+		if len(stacks) > 0 {
+			return stacks
 		}
 		if parent == dir {
-			addRunning(filepath.Join(statedir.Shared(stateRoot), wire.LocalSocket))
-			return all
+			addRunning(filepath.Join(statedir.SharedStackDir(stateRoot), wire.LocalSocket))
+			return stacks
 		}
 		dir = parent
 	}
@@ -79,7 +79,7 @@ func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
 // findStatus returns the status of the stack that the flags name, or else of the one for the working
 // directory.
 func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
-	if o.state != "" {
+	if o.stateDirFlag != "" {
 		return fetchStatus(ctx, o.stateDir(nil))
 	}
 	if _, err := os.Stat(DefaultFile); len(o.files) == 0 && errors.Is(err, fs.ErrNotExist) {
@@ -87,7 +87,7 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		if err != nil {
 			return wire.LocalStatus{}, fmt.Errorf("finding the working directory: %w", err)
 		}
-		if running := Running(ctx, workDir, o.environ); len(running) > 0 {
+		if running := FindRunningStacks(ctx, workDir, o.environ); len(running) > 0 {
 			return running[0].Status, nil
 		}
 		return wire.LocalStatus{}, errors.New("no local stack runs here; start one with `slimfaas up`, " +
@@ -98,19 +98,19 @@ func (o *options) findStatus(ctx context.Context) (wire.LocalStatus, error) {
 		return wire.LocalStatus{}, err
 	}
 	status, err := fetchStatus(ctx, m.State.Directory)
-	if err == nil || m.Says.State {
+	if err == nil || m.Says.State { // Says.State: the manifest sets state.directory explicitly
 		return status, err
 	}
-	for _, stack := range Running(ctx, m.Dir, o.environ) { // `slimfaas up` keeps the state elsewhere
-		if runsAny(stack.Status, m.Functions) {
+	for _, stack := range FindRunningStacks(ctx, m.Dir, o.environ) { // `slimfaas up` keeps its state outside the project
+		if hasAnyFunction(stack.Status, m.Functions) {
 			return stack.Status, nil
 		}
 	}
 	return status, err
 }
 
-// runsAny reports whether the stack has one of the functions.
-func runsAny(status wire.LocalStatus, functions []manifest.Function) bool {
+// hasAnyFunction reports whether the stack has one of the functions.
+func hasAnyFunction(status wire.LocalStatus, functions []manifest.Function) bool {
 	return slices.ContainsFunc(status.Workloads, func(w wire.LocalWorkload) bool {
 		return slices.ContainsFunc(functions, func(f manifest.Function) bool { return f.Name == w.Name })
 	})
@@ -118,13 +118,13 @@ func runsAny(status wire.LocalStatus, functions []manifest.Function) bool {
 
 func (o *options) statusCommand() *cobra.Command {
 	c := &cobra.Command{Use: "status", Short: "List what runs, and where", Args: noArgs}
-	raw := cli.JSONFlag(c)
+	asJSON := cli.JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		status, err := o.findStatus(c.Context())
 		switch {
 		case err != nil:
 			return err
-		case *raw:
+		case *asJSON:
 			return cli.PrintJSON(c.OutOrStdout(), status)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s  %s\n\n", status.Name, status.URL)
@@ -134,25 +134,25 @@ func (o *options) statusCommand() *cobra.Command {
 }
 
 func statusRows(status wire.LocalStatus) [][]string {
-	all := [][]string{{"PROCESS", "PID", "STATE", "ADDRESS", "DETAIL"}}
+	rows := [][]string{{"PROCESS", "PID", "STATE", "ADDRESS", "DETAIL"}}
 	for _, p := range status.Components {
 		state := "running"
 		if !p.Alive {
 			state = "down"
 		}
-		all = append(all, []string{p.Name, strconv.Itoa(p.PID), state})
+		rows = append(rows, []string{p.Name, strconv.Itoa(p.PID), state})
 	}
 	for _, w := range status.Workloads {
 		if len(w.Replicas) == 0 {
-			all = append(all, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.Wanted)})
+			rows = append(rows, []string{"fn-" + w.Name, "", "asleep", "", fmt.Sprintf("wanted %d", w.Wanted)})
 		}
 		for _, r := range w.Replicas {
 			address := ""
 			if r.Port > 0 {
 				address = fmt.Sprintf("%s:%d", r.Host, r.Port)
 			}
-			all = append(all, []string{r.Name, strconv.Itoa(r.PID), r.State, address, r.Detail})
+			rows = append(rows, []string{r.Name, strconv.Itoa(r.PID), r.State, address, r.Detail})
 		}
 	}
-	return all
+	return rows
 }

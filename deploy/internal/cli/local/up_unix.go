@@ -20,13 +20,13 @@ import (
 // up runs the stack in the foreground. The first SIGINT, SIGTERM or SIGHUP stops it gracefully, and the
 // second immediately.
 func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
-	bin := ""
-	if o.programs == Beside {
-		program, err := os.Executable()
+	binDir := ""
+	if o.programSource == SameDirectory {
+		executable, err := os.Executable()
 		if err != nil {
 			return fmt.Errorf("finding own executable: %w", err)
 		}
-		bin = filepath.Dir(program)
+		binDir = filepath.Dir(executable)
 	}
 	log := slog.New(slog.NewTextHandler(c.ErrOrStderr(), &slog.HandlerOptions{Level: logLevel(o.environ)}))
 	for _, p := range m.Warnings {
@@ -41,9 +41,9 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	// Use Notify, because children would inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
-		Manifest: m, StateDir: o.stateDir(m), BinDir: bin, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean,
+		Manifest: m, StateDir: o.stateDir(m), BinDir: binDir, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean,
 		SkipGrace: skipGrace,
-		Ready: func(url string) {
+		OnReady: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(),
 				"ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)
 		}, Log: log,

@@ -17,12 +17,13 @@ import (
 const (
 	// backgroundFlag marks the process that `up -d` starts.
 	backgroundFlag = "background"
-	// maxDetachedLog is the size at which the log of a detached session starts over.
-	maxDetachedLog = 10 << 20
+	// maxDetachedLogBytes is the size at which the log of `up -d` is emptied.
+	maxDetachedLogBytes = 10 << 20
 )
 
-// startDetached runs `up` again in the background, and shows its output until it has printed its addresses.
-func (o *options) startDetached(c *cobra.Command, command []string, sessions registry, projectDir string) error {
+// startDetached runs `up` again as a background process, and shows its output until it has printed the
+// functions' URLs.
+func (o *options) startDetached(c *cobra.Command, command []string, sessions sessionRegistry, projectDir string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("finding this program: %w", err)
@@ -35,12 +36,12 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions reg
 		return fmt.Errorf("opening the log: %w", err)
 	}
 	defer log.Close()
-	stopShowing := showLog(c.Context(), log.Name(), c.OutOrStdout())
+	stopCopying := startCopyingLog(c.Context(), log.Name(), c.OutOrStdout())
 	//nolint:gosec // this program
 	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...)
 	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detachedProcAttr()
 	err = startAndAwaitReady(c.Context(), child, sessions)
-	stopShowing()
+	stopCopying()
 	if err != nil {
 		return err
 	}
@@ -60,15 +61,16 @@ func (o *options) backgroundArgs(command []string) []string {
 	return append(append(args, "--"), command...)
 }
 
-// startAndAwaitReady starts a session and waits until it is ready. If ctx ends first, it stops the session.
-func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions registry) error {
+// startAndAwaitReady starts the background `up` process and waits until it is ready. If ctx is done first, it
+// stops the process.
+func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions sessionRegistry) error {
 	if err := child.Start(); err != nil {
 		return fmt.Errorf("starting the background process: %w", err)
 	}
 	exited := make(chan struct{})
-	go func() { // ends with this command at the latest
+	go func() { // the child may outlive this command, and the goroutine then ends with the command
 		defer close(exited)
-		_ = child.Wait() // its output has the reason
+		_ = child.Wait() // the child has written the reason for its exit to the log
 	}()
 	for !sessions.isReady(child.Process.Pid) {
 		if !notify.Pause(ctx, pollInterval) {
@@ -84,27 +86,27 @@ func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions registry)
 	return nil
 }
 
-// showLog copies the lines that are added to a log from now on. stop copies the rest and returns.
-func showLog(ctx context.Context, path string, to io.Writer) (stop func()) {
+// startCopyingLog copies the lines that are added to a log from now on. stop copies the rest and returns.
+func startCopyingLog(ctx context.Context, path string, out io.Writer) (stop func()) {
 	var offset int64
 	if info, err := os.Stat(path); err == nil {
 		offset = info.Size()
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
-	copying.Go(func() { followLog(ctx, path, offset, func(line string) { fmt.Fprintln(to, line) }) })
+	copying.Go(func() { followLog(ctx, path, offset, func(line string) { fmt.Fprintln(out, line) }) })
 	return func() {
 		cancel()
 		copying.Wait()
 	}
 }
 
-// cappedLog appends to a file, and empties it when it has reached maxDetachedLog.
+// cappedLog appends to a file, and empties it when it has reached maxDetachedLogBytes.
 // The applications' own logs, which `slimfaas logs` reads, are rotated separately.
 type cappedLog struct{ file *os.File }
 
 func (l *cappedLog) Write(text []byte) (int, error) {
-	if info, err := l.file.Stat(); err == nil && info.Size() >= maxDetachedLog {
+	if info, err := l.file.Stat(); err == nil && info.Size() >= maxDetachedLogBytes {
 		_ = l.file.Truncate(0) // on failure the log only grows
 	}
 	return l.file.Write(text)

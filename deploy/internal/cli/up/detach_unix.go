@@ -42,9 +42,9 @@ func setOwnerLock(file *os.File) error {
 	return unix.FcntlFlock(file.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
-// lockOwner reports whether another process holds the lock of setOwnerLock, and which. The pid is 0 if that
-// process is in another PID namespace.
-func lockOwner(file *os.File) (pid int, held bool) {
+// findLockOwner reports whether another process holds the lock that setOwnerLock takes, and returns its pid.
+// The pid is 0 if that process is in another PID namespace.
+func findLockOwner(file *os.File) (pid int, isHeld bool) {
 	lock := unix.Flock_t{Type: unix.F_RDLCK}
 	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
 		return 0, false

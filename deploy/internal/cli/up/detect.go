@@ -10,25 +10,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// detectApplication generates the manifest for the project in dir. It fails if a command's program is
-// missing, because every start would fail.
+// detectApplication generates the manifest for the project in dir. It fails if the executable of a start
+// command is missing, because every start would fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
 	detected, err := detect.DetectNamed(name, dir, argv, environ)
 	if err != nil {
-		return nil, program.Misusef("%w", err)
+		return nil, program.Misusef("%w", err) // a usage error
 	}
 	m, err := manifest.ReadText(filepath.Join(dir, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
 	if err != nil {
 		return nil, err
 	}
 	for _, f := range m.Functions {
-		if _, err := lookpath.Program(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
+		if _, err := lookpath.FindExecutable(f.Command, f.Dir, environ); err != nil && f.DebugURL == "" {
 			return nil, err
 		}
 	}
-	a := &application{manifest: m, generated: detected.Manifest, origins: map[string]commandOrigin{}}
+	a := &application{manifest: m, generatedManifest: detected.Manifest, commandOrigins: map[string]commandOrigin{}}
 	for _, f := range detected.Functions {
-		a.origins[f.Name] = commandOrigin{f.Command, f.Evidence}
+		a.commandOrigins[f.Name] = commandOrigin{f.Command, f.Evidence}
 	}
 	return a, nil
 }

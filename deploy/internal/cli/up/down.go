@@ -34,46 +34,47 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 			if err != nil {
 				return err
 			}
-			return stopProjectSessions(c.Context(), sessions, statedir.Canonical(projectDir), c.OutOrStdout())
+			return stopProjectSessions(c.Context(), sessions, statedir.CanonicalPath(projectDir), c.OutOrStdout())
 		},
 	}
 }
 
-func stopProjectSessions(ctx context.Context, sessions registry, projectDir string, out io.Writer) error {
-	all, err := sessions.listRunning()
+func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectDir string, out io.Writer) error {
+	running, err := sessions.listRunning()
 	if err != nil {
 		return err
 	}
-	var others []string
-	stopped := false
-	for _, s := range all {
+	var otherProjectDirs []string
+	stoppedAny := false
+	for _, s := range running {
 		defer s.file.Close()
 		if s.ProjectDir != projectDir && s.WorkingDir != projectDir {
-			others = append(others, s.ProjectDir)
+			otherProjectDirs = append(otherProjectDirs, s.ProjectDir)
 			continue
 		}
 		if err := s.stop(ctx, out); err != nil {
 			return err
 		}
-		stopped = true
+		stoppedAny = true
 	}
-	slices.Sort(others)
+	slices.Sort(otherProjectDirs)
 	switch {
-	case stopped:
+	case stoppedAny:
 		fmt.Fprintln(out, "stopped")
-	case len(others) > 0:
+	case len(otherProjectDirs) > 0:
 		fmt.Fprintf(out, "nothing is running for this folder; these are running: %s\n",
-			strings.Join(slices.Compact(others), ", "))
+			strings.Join(slices.Compact(otherProjectDirs), ", "))
 	default:
 		fmt.Fprintln(out, "nothing is running for this folder")
 	}
 	return nil
 }
 
-// stop ends the session as Ctrl-C does and waits for it. It copies a detached session's last output to out.
+// stop ends the session (a running `slimfaas up`) as Ctrl-C does and waits for it. If the session runs in the
+// background, its output during the shutdown is copied to out.
 func (s runningSession) stop(ctx context.Context, out io.Writer) error {
-	if s.Log != "" {
-		defer showLog(ctx, s.Log, out)()
+	if s.LogFile != "" {
+		defer startCopyingLog(ctx, s.LogFile, out)()
 	}
 	process, err := os.FindProcess(s.pid)
 	if err == nil {

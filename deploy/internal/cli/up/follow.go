@@ -18,20 +18,20 @@ import (
 // logPollInterval is the pause between checks of a log for new output.
 const logPollInterval = 200 * time.Millisecond
 
-// supervisorNote matches the lines that the supervisor adds to a log when a process starts or exits.
-var supervisorNote = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
+// supervisorNotePattern matches the lines that the supervisor adds to a log when a process starts or exits.
+var supervisorNotePattern = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
 
-// logSizes returns the sizes of the logs in dir, by file name. Their current content is from earlier
-// sessions.
+// logSizes returns the sizes of the logs in dir, by file name. Following starts at these offsets, to skip the
+// output of earlier sessions.
 func logSizes(dir string) map[string]int64 {
-	all := map[string]int64{}
+	sizes := map[string]int64{}
 	entries, _ := os.ReadDir(dir) // a new stack has none
 	for _, entry := range entries {
 		if info, err := entry.Info(); err == nil {
-			all[entry.Name()] = info.Size()
+			sizes[entry.Name()] = info.Size()
 		}
 	}
-	return all
+	return sizes
 }
 
 // followLog calls onLine for each line of a log after offset, except the supervisor's notes. Once ctx is
@@ -40,9 +40,9 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 	var file *os.File
 	var lines *bufio.Reader
 	defer func() { file.Close() }()
-	partial := ""
+	partialLine := ""
 	for {
-		finalPass := ctx.Err() != nil // checked before reading, so that no output is missed
+		isFinalPass := ctx.Err() != nil // checked before reading, so that no output is missed
 		if file == nil {
 			if opened, err := os.Open(path); err == nil {
 				_, _ = opened.Seek(offset, io.SeekStart) // cannot fail for a regular file
@@ -52,23 +52,23 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 		replaced := file != nil && isReplaced(file, path)
 		for file != nil {
 			text, err := lines.ReadString('\n')
-			partial += text
+			partialLine += text
 			if err != nil {
 				break
 			}
-			if !supervisorNote.MatchString(partial) {
-				onLine(strings.TrimRight(partial, "\r\n"))
+			if !supervisorNotePattern.MatchString(partialLine) {
+				onLine(strings.TrimRight(partialLine, "\r\n"))
 			}
-			partial = ""
+			partialLine = ""
 		}
 		if replaced {
 			file.Close()
 			file = nil
 			continue
 		}
-		if finalPass {
-			if partial != "" && !supervisorNote.MatchString(partial) {
-				onLine(partial)
+		if isFinalPass {
+			if partialLine != "" && !supervisorNotePattern.MatchString(partialLine) {
+				onLine(partialLine)
 			}
 			return
 		}
@@ -91,33 +91,33 @@ func logPath(stateDir, name string) string { return filepath.Join(stateDir, "log
 
 // logFollower follows logs of a stack from the moment it is created until it is closed.
 type logFollower struct {
-	stateDir string
-	offsets  map[string]int64
-	stop     func()
-	start    func(path string, offset int64, line func(string))
-	work     sync.WaitGroup
+	stateDir       string
+	startOffsets   map[string]int64
+	stop           func()
+	startFollowing func(path string, offset int64, onLine func(string))
+	goroutines     sync.WaitGroup
 
-	mu       sync.Mutex
-	followed []string // paths
+	mu            sync.Mutex
+	followedPaths []string
 }
 
 // newLogFollower returns a follower that outlives ctx: applications still print while they shut down.
 func newLogFollower(ctx context.Context, stateDir string) *logFollower {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
-	f := &logFollower{stateDir: stateDir, offsets: logSizes(filepath.Join(stateDir, "logs")), stop: stop}
-	f.start = func(path string, offset int64, line func(string)) {
-		f.work.Go(func() { followLog(ctx, path, offset, line) })
+	f := &logFollower{stateDir: stateDir, startOffsets: logSizes(filepath.Join(stateDir, "logs")), stop: stop}
+	f.startFollowing = func(path string, offset int64, onLine func(string)) {
+		f.goroutines.Go(func() { followLog(ctx, path, offset, onLine) })
 	}
 	return f
 }
 
-// add calls line for each new line of the named log. It does nothing if the log is followed already.
-func (f *logFollower) add(name string, line func(string)) {
+// follow calls onLine for each new line of the named log. It does nothing if the log is followed already.
+func (f *logFollower) follow(name string, onLine func(string)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if path := logPath(f.stateDir, name); !slices.Contains(f.followed, path) {
-		f.followed = append(f.followed, path)
-		f.start(path, f.offsets[filepath.Base(path)], line)
+	if path := logPath(f.stateDir, name); !slices.Contains(f.followedPaths, path) {
+		f.followedPaths = append(f.followedPaths, path)
+		f.startFollowing(path, f.startOffsets[filepath.Base(path)], onLine)
 	}
 }
 
@@ -125,11 +125,11 @@ func (f *logFollower) add(name string, line func(string)) {
 func (f *logFollower) paths() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.followed)
+	return slices.Clone(f.followedPaths)
 }
 
 // close delivers the remaining lines and stops.
 func (f *logFollower) close() {
 	f.stop()
-	f.work.Wait()
+	f.goroutines.Wait()
 }

@@ -23,12 +23,12 @@ func TestFollowLogResumesAtOffsetAndSurvivesRotation(t *testing.T) {
 		}
 	}
 	write("before\n")
-	from := logSizes(filepath.Dir(path))[filepath.Base(path)]
+	startOffset := logSizes(filepath.Dir(path))[filepath.Base(path)]
 	ctx, cancel := context.WithCancel(t.Context())
 	lines, done := make(chan string, 10), make(chan struct{})
 	go func() {
 		defer close(done)
-		followLog(ctx, path, from, func(line string) { lines <- line })
+		followLog(ctx, path, startOffset, func(line string) { lines <- line })
 	}()
 	expectLine := func(want string) {
 		t.Helper()

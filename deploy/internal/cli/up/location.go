@@ -13,39 +13,40 @@ import (
 
 // stackLocation identifies the stack that a project runs in.
 type stackLocation struct {
-	stateDir string
-	shared   bool               // other projects use it too
-	settings *manifest.Manifest // without functions, jobs and processes
+	stateDir      string
+	isShared      bool               // other projects use it too
+	stackSettings *manifest.Manifest // without functions, jobs and processes
 }
 
-// locateStack chooses the stack for a project. All projects share one, except those whose manifest configures
-// the stack, and those that already have state in their own directory.
+// locateStack chooses the stack for a project. All projects share one stack, except those whose manifest
+// configures the stack, and those that already have state in their own directory. m.Says tells which settings
+// the manifest sets explicitly.
 func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
-	dir, err := statedir.Root(o.environ)
+	stateRoot, err := statedir.Root(o.environ)
 	if err != nil {
 		return stackLocation{}, err
 	}
-	stack := *m
-	stack.Functions, stack.Jobs, stack.Processes, stack.Warnings, stack.Broken = nil, nil, nil, nil, nil
-	p := stackLocation{stateDir: statedir.Dedicated(dir, m.Dir), settings: &stack}
-	projectState := m.State.Directory
+	settings := *m
+	settings.Functions, settings.Jobs, settings.Processes, settings.Warnings, settings.Broken = nil, nil, nil, nil, nil
+	location := stackLocation{stateDir: statedir.DedicatedStackDir(stateRoot, m.Dir), stackSettings: &settings}
+	projectStateDir := m.State.Directory
 	if !m.Says.State {
-		projectState = filepath.Join(m.Dir, ".slimfaas", "local") // used by `make run`
-		if !isDir(projectState) {
-			projectState = m.State.Directory // used by `slimfaas local up`
+		projectStateDir = filepath.Join(m.Dir, ".slimfaas", "local") // where `make run` keeps its state
+		if !isDir(projectStateDir) {
+			projectStateDir = m.State.Directory // where `slimfaas local up` keeps its state
 		}
 	}
 	switch {
-	case m.Says.State || isDir(projectState):
-		p.stateDir = projectState
+	case m.Says.State || isDir(projectStateDir):
+		location.stateDir = projectStateDir
 	case !m.Says.Stack:
-		p.stateDir, p.shared = statedir.Shared(dir), true
-		stack.Name = "slimfaas"
+		location.stateDir, location.isShared = statedir.SharedStackDir(stateRoot), true
+		settings.Name = "slimfaas"
 	}
 	if !m.Says.Nodes {
-		stack.Cluster.Nodes, err = countQueueNodes(p.stateDir)
+		settings.Cluster.Nodes, err = countQueueNodes(location.stateDir)
 	}
-	return p, err
+	return location, err
 }
 
 func isDir(path string) bool {

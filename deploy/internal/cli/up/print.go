@@ -10,17 +10,17 @@ import (
 // printer writes whole lines. It is safe for concurrent use.
 type printer struct {
 	mu          sync.Mutex
-	to          io.Writer
+	out         io.Writer
 	prefixWidth int // of the name before each output line; 0 means no prefix
 }
 
-func newPrinter(to io.Writer) *printer { return &printer{to: to} }
+func newPrinter(out io.Writer) *printer { return &printer{out: out} }
 
 // printf prints a message of SlimFaas itself.
 func (p *printer) printf(format string, values ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	fmt.Fprintf(p.to, format+"\n", values...)
+	fmt.Fprintf(p.out, format+"\n", values...)
 }
 
 // printOutput prints a line of output from the named function or process.
@@ -28,20 +28,20 @@ func (p *printer) printOutput(name, line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.prefixWidth > 0 {
-		fmt.Fprintf(p.to, "%-*s | ", p.prefixWidth, name)
+		fmt.Fprintf(p.out, "%-*s | ", p.prefixWidth, name)
 	}
-	fmt.Fprintln(p.to, line)
+	fmt.Fprintln(p.out, line)
 }
 
-// setNames sets the names whose output will be printed. If there are several, each line is prefixed with its
-// name.
-func (p *printer) setNames(all []string) {
-	if len(all) < 2 {
+// setPrefixWidthFor takes the names whose output will be printed. If there are several, each line is from now
+// on prefixed with its name, padded to the longest one.
+func (p *printer) setPrefixWidthFor(names []string) {
+	if len(names) < 2 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, name := range all {
+	for _, name := range names {
 		p.prefixWidth = max(p.prefixWidth, len(name))
 	}
 }

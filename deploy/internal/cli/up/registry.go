@@ -11,11 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
-// registry is the directory in which each running `slimfaas up` has a file, so that `up -d` and `down` can find it.
-// The process holds a lock on its file. A file without a lock was left by a process that was killed.
-type registry string
+// sessionRegistry is the directory in which each session (a running `slimfaas up`) has a file, so that `up
+// -d` and `down` can find it. The process holds a lock on its file. A file without a lock was left by a
+// process that was killed.
+type sessionRegistry string
 
-// The extension of a session's file says whether it has printed its addresses yet.
+// The extension of a session's file tells whether the session is ready, which it is once it has printed its
+// URLs.
 const (
 	startingExt = ".starting"
 	readyExt    = ".ready"
@@ -25,44 +27,44 @@ const (
 type sessionRecord struct {
 	ProjectDir string `json:"folder"`        // of the manifest or the application
 	WorkingDir string `json:"workingDir"`    // differs from ProjectDir with -f
-	Log        string `json:"log,omitempty"` // where a detached session writes its output
+	LogFile    string `json:"log,omitempty"` // where a detached session writes its output
 }
 
-func openRegistry(environ []string) (registry, error) {
+func openRegistry(environ []string) (sessionRegistry, error) {
 	dir, err := statedir.Root(environ)
-	return registry(filepath.Join(dir, "sessions")), err
+	return sessionRegistry(filepath.Join(dir, "sessions")), err
 }
 
-func (r registry) create() error { return os.MkdirAll(string(r), 0o700) }
+func (r sessionRegistry) create() error { return os.MkdirAll(string(r), 0o700) }
 
-func (r registry) path(pid int, ext string) string {
+func (r sessionRegistry) path(pid int, ext string) string {
 	return filepath.Join(string(r), strconv.Itoa(pid)+ext)
 }
 
 // logPath returns the file to which the detached sessions of a project write.
-func (r registry) logPath(projectDir string) string {
-	return statedir.Dedicated(string(r), projectDir) + ".log"
+func (r sessionRegistry) logPath(projectDir string) string {
+	return statedir.DedicatedStackDir(string(r), projectDir) + ".log"
 }
 
-// isReady reports whether the session with this pid has printed its addresses.
-func (r registry) isReady(pid int) bool {
+// isReady reports whether the session with this pid has finished starting.
+func (r sessionRegistry) isReady(pid int) bool {
 	file, err := os.Open(r.path(pid, readyExt))
 	if err != nil {
 		return false
 	}
 	defer file.Close()
-	holder, _ := lockOwner(file)
+	holder, _ := findLockOwner(file)
 	return holder == pid
 }
 
 // registration is this process's file in the registry.
 type registration struct {
-	registry registry
+	registry sessionRegistry
 	file     *os.File
 }
 
 // register adds this process. The file is complete and locked before others can see it.
-func (r registry) register(record sessionRecord) (*registration, error) {
+func (r sessionRegistry) register(record sessionRecord) (*registration, error) {
 	if err := r.create(); err != nil {
 		return nil, err
 	}
@@ -100,12 +102,12 @@ type runningSession struct {
 }
 
 func (s runningSession) hasExited() bool {
-	_, held := lockOwner(s.file)
-	return !held
+	_, isLocked := findLockOwner(s.file)
+	return !isLocked
 }
 
 // listRunning lists the sessions that are running, and removes the files of those that were killed.
-func (r registry) listRunning() ([]runningSession, error) {
+func (r sessionRegistry) listRunning() ([]runningSession, error) {
 	entries, err := os.ReadDir(string(r))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("listing the running folders: %w", err)
@@ -117,16 +119,16 @@ func (r registry) listRunning() ([]runningSession, error) {
 		}
 		file, err := os.Open(filepath.Join(string(r), entry.Name()))
 		if err != nil {
-			continue // it has just exited
+			continue // the session has just exited
 		}
-		pid, held := lockOwner(file)
+		pid, isLocked := findLockOwner(file)
 		s := runningSession{pid: pid, file: file}
 		if pid > 0 && json.NewDecoder(file).Decode(&s.sessionRecord) == nil {
 			sessions = append(sessions, s)
 			continue
 		}
-		if !held {
-			_ = os.Remove(file.Name()) // another command may have been first
+		if !isLocked {
+			_ = os.Remove(file.Name()) // another command may have removed it already
 		}
 		file.Close()
 	}

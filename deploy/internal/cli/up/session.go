@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	// stableAfter is how long a restarted supervisor must run before another crash leads to a restart instead
-	// of an error.
-	stableAfter = 30 * time.Second
+	// minStableUptime is how long a restarted supervisor must have run for its next crash to lead to another
+	// restart. An earlier crash ends the session with an error.
+	minStableUptime = 30 * time.Second
 	// shutdownTimeout is how long `up` waits for a shutdown, in addition to the grace periods, before it
 	// exits and leaves the rest to the supervisor.
 	shutdownTimeout = time.Minute
@@ -40,14 +40,14 @@ type session struct {
 	location   stackLocation
 	projectDir string
 	environ    []string
-	watch      bool
-	detached   bool // it runs in the background, for `up -d`
+	watchFiles bool
+	isDetached bool // it runs in the background, for `up -d`
 	out        *printer
 	onReady    func() // called once the addresses are printed
 
 	logs           *logFollower
 	client         *localapi.Client
-	joined         wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
+	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
 }
 
@@ -58,7 +58,7 @@ func (s *session) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("encoding the application: %w", err)
 	}
-	request := wire.LocalJoin{Folder: s.projectDir, Environ: s.environ, Parts: parts, ExactNames: s.app.exactNames}
+	request := wire.LocalJoin{Folder: s.projectDir, Environ: s.environ, Parts: parts, ExactNames: s.app.namesAreExplicit}
 	s.logs = newLogFollower(ctx, s.location.stateDir)
 	defer s.logs.close()
 	var crashedAt, unavailableSince time.Time
@@ -70,7 +70,7 @@ func (s *session) run(ctx context.Context) error {
 			}
 			return err
 		}
-		began := time.Now()
+		joinStartedAt := time.Now()
 		err := s.join(ctx, request)
 		var refused *localapi.Refused
 		switch {
@@ -80,17 +80,17 @@ func (s *session) run(ctx context.Context) error {
 		case errors.Is(err, localapi.ErrJoinUnsupported):
 			return errForegroundStack
 		case errors.Is(err, localapi.ErrSupervisorUnavailable) &&
-			(unavailableSince.IsZero() || began.Sub(unavailableSince) < supervisorStartTimeout):
-			// The stack is stopping, because its last client has just left. Retry with a new one.
+			(unavailableSince.IsZero() || joinStartedAt.Sub(unavailableSince) < supervisorStartTimeout):
+			// The stack is stopping, because its last client has just left. Retry, which starts a new stack.
 			if unavailableSince.IsZero() {
-				unavailableSince = began
+				unavailableSince = joinStartedAt
 			}
 			notify.Pause(ctx, pollInterval)
 		case errors.As(err, &refused):
 			return err
-		case !crashedAt.IsZero() && time.Since(began) < stableAfter:
+		case !crashedAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
 			return fmt.Errorf("SlimFaas has ended again, and this ends, too: %s (its log: %s)",
-				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLog))
+				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLogName))
 		default:
 			crashedAt = time.Now()
 			s.out.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
@@ -101,17 +101,17 @@ func (s *session) run(ctx context.Context) error {
 // join adds the project to the stack, and returns when the connection to the supervisor ends.
 func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	return s.client.Join(ctx, request, func(line wire.LocalJoined) {
-		switch line.Type {
+	return s.client.Join(ctx, request, func(reply wire.LocalJoined) {
+		switch reply.Type {
 		case wire.LocalJoinedHere:
-			s.joined = line
+			s.joinResult = reply
 		case wire.LocalJoinedReady:
 			s.printSummary()
-			work.Go(func() { s.reportManifestEdits(ctx) })
-			work.Go(func() { s.streamOutput(ctx) })
+			wg.Go(func() { s.reportManifestEdits(ctx) })
+			wg.Go(func() { s.streamOutput(ctx) })
 		}
 	})
 }
@@ -122,50 +122,51 @@ func (s *session) printSummary() {
 		return
 	}
 	s.summaryPrinted = true
-	for _, note := range s.joined.Notes {
+	for _, note := range s.joinResult.Notes {
 		s.out.printf("%s", note)
 	}
 	var names []string
 	for _, f := range s.app.manifest.Functions {
-		name, origin := s.stackName(f.Name), s.app.origins[f.Name]
+		name, origin := s.assignedName(f.Name), s.app.commandOrigins[f.Name]
 		names = append(names, name)
 		if name != f.Name {
-			s.out.printf("%s runs as %s: %s", f.Name, name, cmp.Or(s.joined.Renamed[f.Name], "another folder has that name"))
+			s.out.printf("%s runs as %s: %s", f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another folder has that name"))
 		}
-		summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviate(origin.command), origin.evidence)
+		summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviate(origin.command), origin.sourceFile)
 		if f.DebugURL != "" {
 			summary = name + " is at " + f.DebugURL
 		} else if f.Spec.ReplicasMin == 0 {
 			summary += ", and sleeps " + describeIdleTimeout(f.Spec.TimeoutSecondBeforeSetReplicasMin)
 		}
-		address := s.joined.URL + "/function/" + name + "/"
-		if host := manifest.LocalHost(name); host != "" && f.Spec.DefaultVisibility != function.Private {
-			s.out.printf("%s: %s", summary, hostURL(s.joined.URL, host))
+		address := s.joinResult.URL + "/function/" + name + "/"
+		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
+			s.out.printf("%s: %s", summary, hostURL(s.joinResult.URL, host))
 			s.out.printf("  where *.localhost is not known: %s", address)
 		} else {
 			s.out.printf("%s: %s", summary, address)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		names = append(names, s.stackName(p.Name))
+		names = append(names, s.assignedName(p.Name))
 		s.out.printf("%s runs beside it: `%s`", p.Name, abbreviate(formatCommand(p.Command)))
 	}
-	s.out.printf("dashboard: %s", cmp.Or(s.joined.Dashboard, s.joined.URL))
-	if s.supervisorIsOlder() {
+	s.out.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
+	if s.supervisorIsEarlierRelease() {
 		s.out.printf("warning: this folder joined a stack of an earlier release, " +
 			"which lets other web sites call your applications " +
 			"and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
 	}
-	s.out.setNames(names)
+	s.out.setPrefixWidthFor(names)
 	s.onReady()
 }
 
-// supervisorIsOlder reports whether the stack was started by an earlier release.
-func (s *session) supervisorIsOlder() bool { return s.joined.Dashboard == "" }
+// supervisorIsEarlierRelease reports whether the stack was started by an earlier release, which does not send
+// the dashboard's URL.
+func (s *session) supervisorIsEarlierRelease() bool { return s.joinResult.Dashboard == "" }
 
-// stackName returns the name that the stack assigned to a function.
-func (s *session) stackName(name string) string {
-	if assigned := s.joined.Names[name]; assigned != "" {
+// assignedName returns the name that the stack assigned to a function.
+func (s *session) assignedName(name string) string {
+	if assigned := s.joinResult.Names[name]; assigned != "" {
 		return assigned
 	}
 	return name
@@ -179,41 +180,41 @@ func hostURL(url, host string) string {
 
 // streamOutput prints the applications' output, and when they sleep, wake and fail, until ctx is done.
 func (s *session) streamOutput(ctx context.Context) {
-	var work sync.WaitGroup
-	defer work.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	s.showNotices()
 	processes := map[string]bool{}
-	for _, name := range s.joined.Processes {
+	for _, name := range s.joinResult.Processes {
 		processes[processPrefix+name] = true
-		s.logs.add(processPrefix+name, func(line string) { s.out.printOutput(name, line) })
+		s.logs.follow(processPrefix+name, func(line string) { s.out.printOutput(name, line) })
 	}
-	functions, table := map[string]*statusTracker{}, newProcessTable()
+	trackers, states := map[string]*statusTracker{}, newProcessTable()
 	for _, f := range s.app.manifest.Functions {
-		functions[s.stackName(f.Name)] = &statusTracker{}
+		trackers[s.assignedName(f.Name)] = &statusTracker{}
 	}
-	if s.watch {
+	if s.watchFiles {
 		for dir, targets := range s.watchTargets() {
-			work.Go(func() { s.restartOnChange(ctx, dir, targets, table) })
+			wg.Go(func() { s.restartOnChange(ctx, dir, targets, states) })
 		}
 	}
-	for ctx.Err() == nil { // a watch that falls behind is dropped, so start another
+	for ctx.Err() == nil { // the supervisor disconnects a watcher that falls behind, so reconnect
 		_ = s.client.Watch(ctx, func(e wire.LocalEvent) bool {
-			for name, f := range functions { // the watch's pings make this run periodically
+			for name, f := range trackers { // this runs periodically, because the supervisor also sends ping events
 				for _, message := range f.overdueMessages(time.Now()) {
 					s.out.printf("%s %s", name, message)
 				}
 			}
 			if e.Component != nil && processes[e.Component.Name] {
-				table.setProcess(e.Component)
+				states.setProcess(e.Component)
 			}
-			if e.Workload == nil || functions[e.Workload.Name] == nil {
+			if e.Workload == nil || trackers[e.Workload.Name] == nil {
 				return true
 			}
-			table.setFunction(e.Workload)
+			states.setFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
-				s.logs.add(r.Name, func(line string) { s.out.printOutput(e.Workload.Name, line) })
+				s.logs.follow(r.Name, func(line string) { s.out.printOutput(e.Workload.Name, line) })
 			}
-			for _, message := range functions[e.Workload.Name].update(e.Workload, time.Now()) {
+			for _, message := range trackers[e.Workload.Name].update(e.Workload, time.Now()) {
 				s.out.printf("%s %s", e.Workload.Name, message)
 			}
 			return true
@@ -222,20 +223,21 @@ func (s *session) streamOutput(ctx context.Context) {
 	}
 }
 
-// showNotices prints the supervisor's notices about this project's functions, processes and jobs.
+// showNotices prints the supervisor's notices (warnings for the user) about this project's functions,
+// processes and jobs.
 func (s *session) showNotices() {
-	ours := map[notice.Owner]bool{}
-	for _, name := range s.joined.Names {
-		ours[notice.Function(name)] = true
+	isOurs := map[notice.Owner]bool{}
+	for _, name := range s.joinResult.Names {
+		isOurs[notice.Function(name)] = true
 	}
-	for _, name := range s.joined.Processes {
-		ours[notice.Process(name)] = true
+	for _, name := range s.joinResult.Processes {
+		isOurs[notice.Process(name)] = true
 	}
-	for _, name := range s.joined.Jobs {
-		ours[notice.Job(name)] = true
+	for _, name := range s.joinResult.Jobs {
+		isOurs[notice.Job(name)] = true
 	}
-	s.logs.add(notice.LogName, func(line string) {
-		if ours[notice.OwnerOf(line)] && !s.app.alreadyWarned(line) {
+	s.logs.follow(notice.LogName, func(line string) {
+		if isOurs[notice.OwnerOf(line)] && !s.app.alreadyWarned(line) {
 			s.out.printf("%s", line)
 		}
 	})
@@ -247,7 +249,7 @@ func (s *session) awaitShutdown() {
 	secondSignal := make(chan os.Signal, 1)
 	signal.Notify(secondSignal, os.Interrupt, syscall.SIGTERM)
 	defer signal.Stop(secondSignal)
-	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout+s.app.totalGrace())
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout+s.app.maxShutdownDuration())
 	defer cancel()
 	go func() {
 		select {
@@ -256,13 +258,13 @@ func (s *session) awaitShutdown() {
 		case <-ctx.Done():
 		}
 	}()
-	if s.joined.Type == "" { // it has not joined yet
+	if s.joinResult.Type == "" { // it has not joined yet
 		return
 	}
 	s.out.printf("ending; calls that wait are kept for the next `slimfaas up`")
 	for ctx.Err() == nil {
 		status, err := s.client.Status(ctx)
-		if err != nil { // the whole stack is stopping, so wait for the supervisor's lock
+		if err != nil { // the whole stack is stopping; the supervisor releases its lock when it exits
 			if release, err := lockFile(ctx, filepath.Join(s.location.stateDir, "local.lock")); err == nil {
 				release()
 			}
@@ -279,13 +281,13 @@ func (s *session) awaitShutdown() {
 func (s *session) isStillRunning(status wire.LocalStatus) bool {
 	for _, w := range status.Workloads {
 		for _, f := range s.app.manifest.Functions {
-			if w.Name == s.stackName(f.Name) {
+			if w.Name == s.assignedName(f.Name) {
 				return true
 			}
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		name := processPrefix + s.joined.Processes[p.Name]
+		name := processPrefix + s.joinResult.Processes[p.Name]
 		if slices.ContainsFunc(status.Components, func(c wire.LocalComponent) bool { return c.Name == name && c.Alive }) {
 			return true
 		}

@@ -7,21 +7,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// slowStartAfter is how long a replica may have a startup problem before the user is told about it.
-const slowStartAfter = 5 * time.Second
+// problemReportDelay is how long a replica may have a startup problem before the user is told about it.
+const problemReportDelay = 5 * time.Second
 
 // statusTracker turns the published states of one function into messages for the user, without repeating any.
 type statusTracker struct {
-	wanted   int
-	awake    bool
-	problems map[string]replicaProblem // by replica name
+	desiredReplicas int
+	wasAwake        bool
+	problems        map[string]replicaProblem // by replica name
 }
 
 // replicaProblem is the reason why a replica is not ready.
 type replicaProblem struct {
-	text     string
-	since    time.Time
-	reported bool
+	text        string
+	firstSeenAt time.Time
+	wasReported bool
 }
 
 // update records a new state, and returns messages about what has changed. Each one continues a sentence that
@@ -30,38 +30,38 @@ func (tracker *statusTracker) update(workload *wire.LocalWorkload, now time.Time
 	awake := slices.ContainsFunc(workload.Replicas, func(r wire.LocalReplica) bool { return r.State == wire.LocalReady })
 	problems := map[string]replicaProblem{}
 	for _, r := range workload.Replicas {
-		before, had := tracker.problems[r.Name]
+		problem, hadProblem := tracker.problems[r.Name]
 		switch {
 		case r.State == wire.LocalBackoff:
-			if before.text != r.Detail {
+			if problem.text != r.Detail {
 				messages = append(messages, "is down: "+r.Detail)
 			}
-			problems[r.Name] = replicaProblem{text: r.Detail, reported: true}
+			problems[r.Name] = replicaProblem{text: r.Detail, wasReported: true}
 		case (r.State == wire.LocalStarting || r.State == wire.LocalNotReady) && r.Detail != "":
-			if !had || before.text != r.Detail {
-				before = replicaProblem{text: r.Detail, since: now}
+			if !hadProblem || problem.text != r.Detail {
+				problem = replicaProblem{text: r.Detail, firstSeenAt: now}
 			}
-			problems[r.Name] = before
+			problems[r.Name] = problem
 		}
 	}
 	switch {
-	case awake && !tracker.awake:
+	case awake && !tracker.wasAwake:
 		messages = append(messages, "is awake")
-	case workload.Wanted == 0 && tracker.wanted > 0 && !workload.Restarting:
+	case workload.Wanted == 0 && tracker.desiredReplicas > 0 && !workload.Restarting:
 		messages = append(messages, "sleeps, and wakes with its next call")
 	}
-	tracker.wanted, tracker.awake, tracker.problems = workload.Wanted, awake, problems
+	tracker.desiredReplicas, tracker.wasAwake, tracker.problems = workload.Wanted, awake, problems
 	return messages
 }
 
-// overdueMessages returns a message for each problem that has lasted for slowStartAfter and has not been
+// overdueMessages returns a message for each problem that has lasted for problemReportDelay and has not been
 // reported yet.
 func (tracker *statusTracker) overdueMessages(now time.Time) (messages []string) {
-	for name, t := range tracker.problems {
-		if !t.reported && now.Sub(t.since) >= slowStartAfter {
-			t.reported = true
-			tracker.problems[name] = t
-			messages = append(messages, "is not ready yet: "+t.text)
+	for name, problem := range tracker.problems {
+		if !problem.wasReported && now.Sub(problem.firstSeenAt) >= problemReportDelay {
+			problem.wasReported = true
+			tracker.problems[name] = problem
+			messages = append(messages, "is not ready yet: "+problem.text)
 		}
 	}
 	return messages

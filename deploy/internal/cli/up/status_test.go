@@ -11,15 +11,15 @@ import (
 func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 	t.Parallel()
 	tracker := &statusTracker{}
-	begin := time.Now()
+	startedAt := time.Now()
 	replica := func(state, detail string) []wire.LocalReplica {
 		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
 	}
 	for _, c := range []struct {
-		after    time.Duration
-		wanted   int
-		replicas []wire.LocalReplica
-		want     []string
+		elapsedSeconds  time.Duration
+		desiredReplicas int
+		replicas        []wire.LocalReplica
+		want            []string
 	}{
 		{0, 1, replica(wire.LocalStarting, ""), nil},
 		{1, 1, replica(wire.LocalStarting, "no port"), nil},
@@ -35,18 +35,18 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		{14, 1, replica(wire.LocalStopping, ""), nil}, // a restart
 		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
-		at := begin.Add(c.after * time.Second)
-		got := append(tracker.overdueMessages(at),
-			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.wanted, Replicas: c.replicas}, at)...)
+		now := startedAt.Add(c.elapsedSeconds * time.Second)
+		got := append(tracker.overdueMessages(now),
+			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.desiredReplicas, Replicas: c.replicas}, now)...)
 		if !slices.Equal(got, c.want) {
-			t.Errorf("after %d s: %q, want %q", c.after, got, c.want)
+			t.Errorf("after %d s: %q, want %q", c.elapsedSeconds, got, c.want)
 		}
 	}
 }
 
 func TestRestartIsNotReportedAsSleep(t *testing.T) {
 	t.Parallel()
-	tracker := &statusTracker{wanted: 1}
+	tracker := &statusTracker{desiredReplicas: 1}
 	if got := tracker.update(&wire.LocalWorkload{Restarting: true}, time.Now()); len(got) > 0 {
 		t.Errorf("a restart is reported as %q", got)
 	}

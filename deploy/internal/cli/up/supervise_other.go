@@ -27,4 +27,4 @@ func lockFile(context.Context, string) (release func(), err error) { return nil,
 
 func setOwnerLock(*os.File) error { return errUnsupportedOS }
 
-func lockOwner(*os.File) (pid int, held bool) { return 0, false }
+func findLockOwner(*os.File) (pid int, held bool) { return 0, false }

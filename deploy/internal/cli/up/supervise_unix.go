@@ -31,15 +31,15 @@ func NewSupervisor(environ []string) *cobra.Command {
 				return fmt.Errorf("reading the settings: %w", err)
 			}
 			environ := withAbsoluteFileVars(environ)
-			if err := os.Chdir(args[0]); err != nil { // the project's directory may be deleted
+			if err := os.Chdir(args[0]); err != nil { // leave the project's directory, which may be deleted later
 				return fmt.Errorf("going to the state directory: %w", err)
 			}
 			ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return supervisor.Run(ctx, supervisor.Options{
 				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: skipGrace,
-				Ready: func(string) {},
-				Log:   slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
+				OnReady: func(string) {},
+				Log:     slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})
 		},
 	}

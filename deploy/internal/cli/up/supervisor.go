@@ -28,7 +28,7 @@ const (
 	// statusTimeout limits one status request.
 	statusTimeout = 5 * time.Second
 
-	supervisorLog = "supervisor.log"
+	supervisorLogName = "supervisor.log"
 )
 
 // SuperviseCommand is the name of the hidden command that runs a supervisor.
@@ -66,7 +66,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 		if !notify.Pause(ctx, pollInterval) {
 			stop()
 			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)",
-				ctx.Err(), filepath.Join(l.stateDir, supervisorLog))
+				ctx.Err(), filepath.Join(l.stateDir, supervisorLogName))
 		}
 	}
 }
@@ -91,30 +91,30 @@ func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
 func (l stackLocation) startSupervisor(
 	ctx context.Context, environ []string,
 ) (exited <-chan struct{}, stop func(), err error) {
-	program, err := os.Executable()
+	executable, err := os.Executable()
 	if err != nil {
 		return nil, nil, fmt.Errorf("finding own executable: %w", err)
 	}
-	settings, err := json.Marshal(l.settings)
+	settings, err := json.Marshal(l.stackSettings)
 	if err != nil {
 		return nil, nil, fmt.Errorf("encoding the settings of the stack: %w", err)
 	}
-	log, err := os.OpenFile(filepath.Join(l.stateDir, supervisorLog),
+	log, err := os.OpenFile(filepath.Join(l.stateDir, supervisorLogName),
 		os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("opening the supervisor's log: %w", err)
 	}
 	defer log.Close()
 	//nolint:gosec // this program
-	c := exec.CommandContext(context.WithoutCancel(ctx), program, SuperviseCommand, l.stateDir, string(settings))
+	c := exec.CommandContext(context.WithoutCancel(ctx), executable, SuperviseCommand, l.stateDir, string(settings))
 	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detachedProcAttr()
 	if err := c.Start(); err != nil {
 		return nil, nil, fmt.Errorf("starting SlimFaas: %w", err)
 	}
 	done := make(chan struct{})
-	go func() { // ends with this program at the latest
+	go func() { // the supervisor may outlive this program, and the goroutine then ends with the program
 		defer close(done)
-		_ = c.Wait() // its log has the reason
+		_ = c.Wait() // the supervisor has written the reason for its exit to its log
 	}()
 	return done, func() {
 		_ = c.Process.Signal(syscall.SIGTERM) // fails only if it has exited
@@ -124,7 +124,7 @@ func (l stackLocation) startSupervisor(
 
 // exitReason returns why the supervisor exited, taken from the last line of its log.
 func (l stackLocation) exitReason() string {
-	text, err := os.ReadFile(filepath.Join(l.stateDir, supervisorLog))
+	text, err := os.ReadFile(filepath.Join(l.stateDir, supervisorLogName))
 	if err != nil {
 		return err.Error()
 	}

@@ -10,13 +10,13 @@ import (
 
 // processTable holds the latest state of this project's functions and processes.
 type processTable struct {
-	mu        sync.Mutex
-	functions map[string]*wire.LocalWorkload
-	processes map[string]int // the pid by name; 0 while it is not running
+	mu           sync.Mutex
+	functions    map[string]*wire.LocalWorkload
+	pidByProcess map[string]int // the manifest's processes; 0 while one is not running
 }
 
 func newProcessTable() *processTable {
-	return &processTable{functions: map[string]*wire.LocalWorkload{}, processes: map[string]int{}}
+	return &processTable{functions: map[string]*wire.LocalWorkload{}, pidByProcess: map[string]int{}}
 }
 
 func (t *processTable) setFunction(w *wire.LocalWorkload) {
@@ -28,10 +28,11 @@ func (t *processTable) setFunction(w *wire.LocalWorkload) {
 func (t *processTable) setProcess(c *wire.LocalComponent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.processes[strings.TrimPrefix(c.Name, processPrefix)] = c.PID
+	t.pidByProcess[strings.TrimPrefix(c.Name, processPrefix)] = c.PID
 }
 
-// shouldBeRunning reports whether a target is meant to be running. That includes a function in crash backoff.
+// shouldBeRunning reports whether the function or process that a restart request names is meant to be
+// running. A sleeping function is not; one that waits to be restarted after a crash is.
 func (t *processTable) shouldBeRunning(target wire.LocalRestart) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -39,7 +40,7 @@ func (t *processTable) shouldBeRunning(target wire.LocalRestart) bool {
 	return target.Process != "" || w != nil && w.Wanted > 0
 }
 
-// pids lists the running processes.
+// pids returns the pids of all running replicas and processes.
 func (t *processTable) pids() []int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -49,7 +50,7 @@ func (t *processTable) pids() []int {
 			pids = append(pids, r.PID)
 		}
 	}
-	for _, pid := range t.processes {
+	for _, pid := range t.pidByProcess {
 		pids = append(pids, pid)
 	}
 	return slices.DeleteFunc(pids, func(pid int) bool { return pid == 0 })

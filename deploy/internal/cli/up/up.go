@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/cli"
 )
 
-const about = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
+const longHelp = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
 
 Without a command, slimfaas.local.yaml says what runs; without that file, slimfaas looks at what is in the folder, and says what it found.
 Several folders share one SlimFaas, and their applications can call one another. Ctrl-C ends what this folder has brought.
@@ -27,16 +27,16 @@ const examples = `  slimfaas up                                 # what is in thi
   slimfaas up -- npm start
   slimfaas up --name shop -- python3 app.py`
 
-// options are the flags.
+// options holds the command-line flags of `up`.
 type options struct {
-	files      []string
-	envFiles   []string
-	name       string
-	save       bool
-	watch      bool
-	detach     bool
-	background bool // this is the process that --detach started
-	environ    []string
+	files               []string
+	envFiles            []string
+	name                string
+	saveManifest        bool
+	watch               bool
+	detach              bool
+	isBackgroundProcess bool // this is the process that --detach started
+	environ             []string
 }
 
 // New returns the `up` command. environ holds NAME=value lines.
@@ -44,7 +44,7 @@ func New(environ []string) *cobra.Command {
 	o := &options{environ: environ}
 	c := &cobra.Command{
 		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it",
-		Long: about, Example: examples,
+		Long: longHelp, Example: examples,
 		GroupID: cli.System, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
@@ -53,10 +53,10 @@ func New(environ []string) *cobra.Command {
 	flags.StringArrayVar(&o.envFiles, "env-file", nil,
 		"file of lines NAME=value for ${NAME} in the manifest; the environment counts more")
 	flags.StringVar(&o.name, "name", "", "name of the function (default: that of the folder)")
-	flags.BoolVar(&o.save, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
+	flags.BoolVar(&o.saveManifest, "save", false, "write what was found to slimfaas.local.yaml, to be changed there")
 	flags.BoolVar(&o.watch, "watch", false, "restart functions and processes when their files change")
 	flags.BoolVarP(&o.detach, "detach", "d", false, "run in the background; stop with slimfaas down")
-	flags.BoolVar(&o.background, backgroundFlag, false, "internal: write to the log of --detach")
+	flags.BoolVar(&o.isBackgroundProcess, backgroundFlag, false, "internal: write to the log of --detach")
 	flags.Lookup(backgroundFlag).Hidden = true
 	return c
 }
@@ -66,12 +66,12 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if err != nil {
 		return fmt.Errorf("finding this folder: %w", err)
 	}
-	a, err := o.loadApplication(dir, args)
+	app, err := o.loadApplication(dir, args)
 	if err != nil {
 		return err
 	}
-	if o.save {
-		if err := saveManifest(dir, a); err != nil {
+	if o.saveManifest {
+		if err := saveManifest(dir, app); err != nil {
 			return err
 		}
 		fmt.Fprintln(c.OutOrStdout(), "wrote "+local.DefaultFile)
@@ -81,27 +81,27 @@ func (o *options) run(c *cobra.Command, args []string) error {
 		return err
 	}
 	if o.detach {
-		return o.startDetached(c, args, sessions, statedir.Canonical(a.manifest.Dir))
+		return o.startDetached(c, args, sessions, statedir.CanonicalPath(app.manifest.Dir))
 	}
-	for _, p := range append(a.manifest.Warnings, a.manifest.Broken...) {
+	for _, p := range append(app.manifest.Warnings, app.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}
-	p, err := o.locateStack(a.manifest)
+	p, err := o.locateStack(app.manifest)
 	if err != nil {
 		return err
 	}
 	s := &session{
-		app: a, location: p, projectDir: statedir.Canonical(a.manifest.Dir), environ: o.environ, watch: o.watch,
-		detached: o.background,
-		out:      newPrinter(c.OutOrStdout()), onReady: func() {},
+		app: app, location: p, projectDir: statedir.CanonicalPath(app.manifest.Dir), environ: o.environ, watchFiles: o.watch,
+		isDetached: o.isBackgroundProcess,
+		out:        newPrinter(c.OutOrStdout()), onReady: func() {},
 	}
-	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.Canonical(dir)}
-	if o.background {
-		record.Log = sessions.logPath(s.projectDir)
+	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir)}
+	if o.isBackgroundProcess {
+		record.LogFile = sessions.logPath(s.projectDir)
 		s.out = newPrinter(&cappedLog{file: os.Stdout})
 	}
 	entry, err := sessions.register(record)
-	if err != nil { // a project with its own state directory needs no writable home
+	if err != nil { // not fatal: a project with its own state directory can run without a writable home
 		fmt.Fprintf(c.ErrOrStderr(), "warning: `slimfaas down` will not find this folder: %v\n", err)
 		return s.run(c.Context())
 	}

@@ -24,32 +24,32 @@ const manifestPollInterval = time.Second
 
 // watchTarget is a function or process that --watch restarts.
 type watchTarget struct {
-	name    string // as in the stack
-	request wire.LocalRestart
-	envFile string
-	// watchesItself is set for commands such as `esbuild --watch`. Restarting one would make it rewrite its output,
-	// which would cause the next restart. It is restarted only for its env file.
-	watchesItself bool
+	name           string // the name assigned in the stack
+	restartRequest wire.LocalRestart
+	envFile        string
+	// hasOwnWatcher is set for commands such as `esbuild --watch`. Restarting such a command would make it
+	// rewrite its output, which would cause the next restart. It is restarted only when its env file changes.
+	hasOwnWatcher bool
 }
 
-// watchCommand matches `--watch`, `tsc -w`, `cargo watch`, `rails tailwindcss:watch` and `yarn watch:css`.
-var watchCommand = regexp.MustCompile(
+// watcherCommandPattern matches `--watch`, `tsc -w`, `cargo watch`, `rails tailwindcss:watch` and `yarn watch:css`.
+var watcherCommandPattern = regexp.MustCompile(
 	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|webpack)\s(?:.*\s)?-w)(?:\s|$)`)
 
 // watchTargets returns the targets by working directory.
 func (s *session) watchTargets() map[string][]watchTarget {
 	byDir := map[string][]watchTarget{}
 	for _, f := range s.app.manifest.Functions {
-		if name := s.stackName(f.Name); f.DebugURL == "" {
-			target := watchTarget{name: name, request: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
+		if name := s.assignedName(f.Name); f.DebugURL == "" {
+			target := watchTarget{name: name, restartRequest: wire.LocalRestart{Function: name}, envFile: f.EnvironmentFile}
 			byDir[f.Dir] = append(byDir[f.Dir], target)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
-		name := s.joined.Processes[p.Name]
+		name := s.joinResult.Processes[p.Name]
 		byDir[p.Dir] = append(byDir[p.Dir], watchTarget{
-			name: name, request: wire.LocalRestart{Process: name}, envFile: p.EnvironmentFile,
-			watchesItself: watchCommand.MatchString(formatCommand(p.Command)),
+			name: name, restartRequest: wire.LocalRestart{Process: name}, envFile: p.EnvironmentFile,
+			hasOwnWatcher: watcherCommandPattern.MatchString(formatCommand(p.Command)),
 		})
 	}
 	return byDir
@@ -57,20 +57,20 @@ func (s *session) watchTargets() map[string][]watchTarget {
 
 // restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
 func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, state *processTable) {
-	o := filewatch.Options{Dir: dir, Processes: state.pids, Output: s.logs.paths}
+	o := filewatch.Options{Dir: dir, ListPIDs: state.pids, ListOutputLogs: s.logs.paths}
 	for _, t := range targets {
 		if t.envFile != "" {
-			o.Files = append(o.Files, t.envFile)
+			o.ExtraFiles = append(o.ExtraFiles, t.envFile)
 		}
 	}
 	err := filewatch.Watch(ctx, o, func(paths []string) {
 		for _, t := range targets {
-			path, affected := s.affectingChange(t, dir, paths)
-			if !affected || !state.shouldBeRunning(t.request) {
-				continue // a sleeping function wakes with the files as they are then
+			path, affected := s.findRelevantChange(t, dir, paths)
+			if !affected || !state.shouldBeRunning(t.restartRequest) {
+				continue // a sleeping function reads the changed files when it wakes
 			}
 			s.out.printf("%s starts again: %s has changed", t.name, path)
-			if err := s.requestRestart(ctx, t.request); err != nil && ctx.Err() == nil {
+			if err := s.requestRestart(ctx, t.restartRequest); err != nil && ctx.Err() == nil {
 				s.out.printf("%s could not be restarted: %v", t.name, err)
 			}
 		}
@@ -80,13 +80,14 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 	}
 }
 
-// affectingChange returns the first of the changed paths below dir that calls for a restart of t.
-func (s *session) affectingChange(t watchTarget, dir string, paths []string) (path string, found bool) {
+// findRelevantChange returns the first of the changed paths below dir that calls for a restart of t.
+func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) (path string, found bool) {
 	for _, path := range paths {
 		isSameFile := func(file string) bool {
-			return statedir.Canonical(file) == statedir.Canonical(filepath.Join(statedir.Canonical(dir), path))
+			return statedir.CanonicalPath(file) == statedir.CanonicalPath(filepath.Join(statedir.CanonicalPath(dir), path))
 		}
-		if t.envFile != "" && isSameFile(t.envFile) || !t.watchesItself && !slices.ContainsFunc(s.app.sources, isSameFile) {
+		if t.envFile != "" && isSameFile(t.envFile) ||
+			!t.hasOwnWatcher && !slices.ContainsFunc(s.app.sourceFiles, isSameFile) {
 			return path, true
 		}
 	}
@@ -95,7 +96,7 @@ func (s *session) affectingChange(t watchTarget, dir string, paths []string) (pa
 
 // requestRestart asks the supervisor to restart a function or a process.
 func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart) error {
-	if s.supervisorIsOlder() {
+	if s.supervisorIsEarlierRelease() {
 		return s.restartThroughEdge(ctx, request)
 	}
 	_, result, err := s.client.Change(ctx, wire.LocalPathRestart, request)
@@ -105,13 +106,14 @@ func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart)
 	return err
 }
 
-// restartThroughEdge restarts a function under a supervisor that lacks wire.LocalPathRestart.
+// restartThroughEdge restarts a function through the edge's operator API, because a supervisor of an earlier
+// release has no restart endpoint.
 func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRestart) error {
 	if request.Function == "" {
 		return errors.New("the running stack is from an earlier release")
 	}
 	_, key := cli.EdgeFromEnv(s.environ)
-	edge, err := cli.NewEdge(s.joined.URL, key, nil)
+	edge, err := cli.NewEdge(s.joinResult.URL, key, nil)
 	if err != nil {
 		return err
 	}
@@ -122,20 +124,20 @@ func (s *session) restartThroughEdge(ctx context.Context, request wire.LocalRest
 // reportManifestEdits tells the user how to apply an edit of the files that describe the application, until ctx ends.
 func (s *session) reportManifestEdits(ctx context.Context) {
 	remedy := "press Ctrl-C and run `slimfaas up` again"
-	if s.detached {
+	if s.isDetached {
 		remedy = "run `slimfaas down`, then `slimfaas up -d`"
 	}
-	contents := map[string][]byte{}
-	for first := true; first || notify.Pause(ctx, manifestPollInterval); first = false {
-		for _, path := range s.app.sources {
+	lastContents := map[string][]byte{}
+	for isFirstPoll := true; isFirstPoll || notify.Pause(ctx, manifestPollInterval); isFirstPoll = false {
+		for _, path := range s.app.sourceFiles {
 			var content []byte
 			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // reading a pipe could block
 				content, _ = os.ReadFile(path) // an unreadable file counts as a missing one
 			}
-			if !first && !bytes.Equal(content, contents[path]) {
+			if !isFirstPoll && !bytes.Equal(content, lastContents[path]) {
 				s.out.printf("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
 			}
-			contents[path] = content
+			lastContents[path] = content
 		}
 	}
 }

@@ -17,7 +17,7 @@ func TestWatchCommandRecognizesFileWatchers(t *testing.T) {
 		"gunicorn -w 4 worker:app":                 false,
 		"celery -A stopwatch worker --queue=watch": false,
 	} {
-		if got := watchCommand.MatchString(command); got != want {
+		if got := watcherCommandPattern.MatchString(command); got != want {
 			t.Errorf("%q watches by itself: got %t, want %t", command, got, want)
 		}
 	}

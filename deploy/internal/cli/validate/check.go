@@ -21,7 +21,7 @@ import (
 // Finding is an error or warning about one line of a file.
 type Finding struct {
 	Line    int
-	Name    string // of the function, the job or the value
+	Name    string // of the function, the job or the Helm value
 	IsError bool   // false for a warning
 	Text    string
 }
@@ -35,17 +35,18 @@ func (f Finding) String() string {
 
 // Report is the result of checking one file.
 type Report struct {
-	Kind      string // the type of file, such as "a compose file"
-	Functions int
-	Jobs      int
-	Findings  []Finding
+	FileKind      string // the type of file, such as "a compose file"
+	FunctionCount int
+	JobCount      int
+	Findings      []Finding
 
-	functions map[string]bool // names of the objects that are annotated as functions
-	// unmarked has a warning for each set of SlimFaas annotations that lacks SlimFaas/Function. It is dropped
-	// if the same object has that annotation elsewhere, such as on its pod template.
-	unmarked  []Finding
-	workloads []workload
-	services  []service
+	functionNames map[string]bool // names of the objects that are annotated as functions
+	// missingFunctionWarnings has a warning for each set of SlimFaas annotations that lacks
+	// SlimFaas/Function. A warning is dropped if the same object has that annotation elsewhere, such as on
+	// its pod template.
+	missingFunctionWarnings []Finding
+	workloads               []workload
+	services                []service
 }
 
 // HasErrors reports whether any finding is an error rather than a warning.
@@ -58,14 +59,14 @@ var ErrLocalManifest = errors.New("a local manifest")
 
 // Read checks all YAML documents of a file.
 func Read(content []byte) (*Report, error) {
-	r := &Report{Kind: "objects of Kubernetes", functions: map[string]bool{}}
+	r := &Report{FileKind: "objects of Kubernetes", functionNames: map[string]bool{}}
 	hasContent := false
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
 		switch err := documents.Decode(&document); {
 		case errors.Is(err, io.EOF):
-			for _, finding := range r.unmarked {
-				if !r.functions[finding.Name] {
+			for _, finding := range r.missingFunctionWarnings {
+				if !r.functionNames[finding.Name] {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
@@ -75,8 +76,8 @@ func Read(content []byte) (*Report, error) {
 			}
 			return r, nil
 		case err != nil:
-			if line, why := typed.DiagnoseYAML(string(content)); why != "" {
-				return nil, fmt.Errorf("line %d %s", line, why)
+			if line, reason := typed.DiagnoseYAML(string(content)); reason != "" {
+				return nil, fmt.Errorf("line %d %s", line, reason)
 			}
 			return nil, fmt.Errorf("reading the YAML: %w", err)
 		}
@@ -86,12 +87,12 @@ func Read(content []byte) (*Report, error) {
 		case mappingValue(root, "functions") != nil && mappingValue(root, "apiVersion") == nil:
 			return nil, ErrLocalManifest
 		case isHelmValues(root):
-			r.Kind = "values of the chart"
+			r.FileKind = "values of the chart"
 			r.checkValues(root)
 		default:
 			r.walk(root, "")
 			if services := mappingValue(root, "services"); services != nil {
-				r.Kind = "a compose file"
+				r.FileKind = "a compose file"
 				r.checkDependents(services)
 			} else {
 				r.checkObject(root)
@@ -113,13 +114,13 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// walk checks all annotations and labels below n. name is that of the enclosing object.
+// walk checks all annotations and labels below n. name is the name of the enclosing object.
 func (r *Report) walk(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	if named := mappingValue(mappingValue(n, "metadata"), "name"); named != nil {
-		name = named.Value
+	if nameNode := mappingValue(mappingValue(n, "metadata"), "name"); nameNode != nil {
+		name = nameNode.Value
 	}
 	if n.Kind != yaml.MappingNode {
 		for _, child := range n.Content {
@@ -131,11 +132,11 @@ func (r *Report) walk(n *yaml.Node, name string) {
 		switch key, value := n.Content[i].Value, n.Content[i+1]; {
 		case key == "annotations" || key == "labels":
 			r.checkAnnotations(value, cmp.Or(name, "function"))
-		case key == "services" && value.Kind == yaml.MappingNode: // of Compose
+		case key == "services" && value.Kind == yaml.MappingNode: // the services of a Compose file
 			for i := 0; i+1 < len(value.Content); i += 2 {
 				r.walk(value.Content[i+1], value.Content[i].Value)
 			}
-		case !strings.HasPrefix(key, "x-"): // Compose's templates are checked where they are used
+		case !strings.HasPrefix(key, "x-"): // skip Compose's x- extension fields, which are checked where an alias uses them
 			r.walk(value, name)
 		}
 	}
@@ -147,11 +148,11 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
-	all, slimfaasKeys := map[string]string{}, 0
+	annotations, slimfaasKeyCount := map[string]string{}, 0
 	add := func(key, value string) {
-		all[key] = value
+		annotations[key] = value
 		if strings.HasPrefix(strings.ToLower(key), "slimfaas/") {
-			slimfaasKeys++
+			slimfaasKeyCount++
 		}
 	}
 	for i, child := range n.Content {
@@ -162,7 +163,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 			add(n.Content[i-1].Value, child.Value)
 		}
 	}
-	if slimfaasKeys == 0 {
+	if slimfaasKeyCount == 0 {
 		return
 	}
 	addFindings := func(isError bool, texts ...string) {
@@ -170,36 +171,37 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 			r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, IsError: isError, Text: text})
 		}
 	}
-	if job.Annotated(all) {
-		r.Jobs++
-		_, faults := job.Configuration{}.With(all)
-		for _, fault := range faults {
-			addFindings(true, fault.Error())
+	if job.Annotated(annotations) {
+		r.JobCount++
+		_, errs := job.Configuration{}.With(annotations)
+		for _, configErr := range errs {
+			addFindings(true, configErr.Error())
 		}
-		addFindings(false, job.Warnings(all)...)
+		addFindings(false, job.Warnings(annotations)...)
 		return
 	}
-	if function.IsFunction(all) {
-		r.Functions++
-		r.functions[name] = true
+	if function.IsFunction(annotations) {
+		r.FunctionCount++
+		r.functionNames[name] = true
 	} else {
-		why := cmp.Or(function.DiagnoseFunctionAnnotation(all), function.AnnotationFunction+`: "true" is missing`)
-		if text, given := all[function.AnnotationFunction]; given && function.DiagnoseFunctionAnnotation(all) == "" {
-			why = fmt.Sprintf("%s is %q", function.AnnotationFunction, text)
+		reason := cmp.Or(function.DiagnoseFunctionAnnotation(annotations), function.AnnotationFunction+`: "true" is missing`)
+		if text, isSet := annotations[function.AnnotationFunction]; isSet &&
+			function.DiagnoseFunctionAnnotation(annotations) == "" {
+			reason = fmt.Sprintf("%s is %q", function.AnnotationFunction, text)
 		}
-		r.unmarked = append(r.unmarked, Finding{
-			Line: n.Line, Name: name, Text: "it has SlimFaas annotations and is no function: " + why,
+		r.missingFunctionWarnings = append(r.missingFunctionWarnings, Finding{
+			Line: n.Line, Name: name, Text: "it has SlimFaas annotations and is no function: " + reason,
 		})
 	}
-	_, problems := function.Parse(strings.ToLower(name), all)
+	_, problems := function.Parse(strings.ToLower(name), annotations)
 	addFindings(true, problems.Strings()...)
-	addFindings(false, function.Warnings(strings.ToLower(name), all)...)
+	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
 }
 
 // didYouMean returns a suggestion of the closest known name, or "".
 func didYouMean(name string, known []string) string {
-	if near := typed.Nearest(name, known); near != "" {
-		return "; did you mean " + near + "?"
+	if nearest := typed.Nearest(name, known); nearest != "" {
+		return "; did you mean " + nearest + "?"
 	}
 	return ""
 }

@@ -11,9 +11,9 @@ import (
 func TestFindings(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		text     string
-		counts   string
-		findings []string // parts of lines, in order
+		text                 string
+		wantFunctionsAndJobs string
+		wantFindings         []string // a substring of each expected finding
 	}{
 		"objects of Kubernetes": {`
 apiVersion: apps/v1
@@ -66,7 +66,7 @@ global: {x: 1}
 		}},
 	} {
 		r, err := Read([]byte(c.text))
-		if err != nil || r.Kind != name || fmt.Sprint(r.Functions, r.Jobs) != c.counts {
+		if err != nil || r.FileKind != name || fmt.Sprint(r.FunctionCount, r.JobCount) != c.wantFunctionsAndJobs {
 			t.Errorf("%s: %+v, %v", name, r, err)
 			continue
 		}
@@ -74,13 +74,13 @@ global: {x: 1}
 		for _, finding := range r.Findings {
 			got = append(got, finding.String())
 		}
-		for _, want := range c.findings {
+		for _, want := range c.wantFindings {
 			if !strings.Contains(strings.Join(got, "\n"), want) {
 				t.Errorf("%s: no finding contains %q:\n%s", name, want, strings.Join(got, "\n"))
 			}
 		}
-		if len(got) != len(c.findings) {
-			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(got), len(c.findings), strings.Join(got, "\n"))
+		if len(got) != len(c.wantFindings) {
+			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(got), len(c.wantFindings), strings.Join(got, "\n"))
 		}
 	}
 	if _, err := Read([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
@@ -106,7 +106,7 @@ global: {x: 1}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Read(chartDefaults); err != nil || len(r.Findings) > 0 || r.Kind != "values of the chart" {
+	if r, err := Read(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "values of the chart" {
 		t.Errorf("the chart's own values: %+v, %v", r, err)
 	}
 }

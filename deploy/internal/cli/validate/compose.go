@@ -20,7 +20,7 @@ func (r *Report) checkDependents(n *yaml.Node) {
 		DependsOn yaml.Node `yaml:"depends_on"`
 	}
 	if n.Decode(&services) != nil {
-		return // Compose rejects the file
+		return // leave it to Compose to report the malformed file
 	}
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		dependent := services[name]
@@ -28,12 +28,12 @@ func (r *Report) checkDependents(n *yaml.Node) {
 		if function.IsFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(dependent.Image) {
 			continue
 		}
-		for _, needed := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {
-			dependency := services[needed]
+		for _, dependencyName := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {
+			dependency := services[dependencyName]
 			dependencyLabels := readListOrMapping(&dependency.Labels)
-			spec, _ := function.Parse(needed, dependencyLabels)
+			spec, _ := function.Parse(dependencyName, dependencyLabels)
 			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
-				r.warn(dependent.DependsOn.Line, needed, function.DependentServiceWarning(name))
+				r.warn(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
 			}
 		}
 	}
@@ -42,18 +42,18 @@ func (r *Report) checkDependents(n *yaml.Node) {
 // readListOrMapping reads a mapping, or a list of name or name=value. A value that is not a scalar reads as
 // "".
 func readListOrMapping(n *yaml.Node) map[string]string {
-	all := map[string]string{}
+	values := map[string]string{}
 	var list []string
 	var mapping map[string]yaml.Node
 	if n.IsZero() || n.Decode(&list) != nil && n.Decode(&mapping) != nil {
-		return all
+		return values
 	}
 	for _, item := range list {
 		name, value, _ := strings.Cut(item, "=")
-		all[name] = value
+		values[name] = value
 	}
 	for name := range mapping {
-		all[name] = mapping[name].Value
+		values[name] = mapping[name].Value
 	}
-	return all
+	return values
 }

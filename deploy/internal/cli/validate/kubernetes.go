@@ -71,13 +71,14 @@ func (r *Report) checkObject(n *yaml.Node) {
 	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
 		r.warn(spec.Replicas.Line, name, function.ReplicasWarning)
 	}
-	if why := function.VolumeProtection(annotations); why != "" && spec.Retention.WhenScaled.Value == "Delete" {
-		r.warn(spec.Retention.WhenScaled.Line, name, why)
+	if warning := function.VolumeProtection(annotations); warning != "" && spec.Retention.WhenScaled.Value == "Delete" {
+		r.warn(spec.Retention.WhenScaled.Line, name, warning)
 	}
 	r.workloads = append(r.workloads, workload{n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels})
 }
 
-// collectService remembers a Service that callers may use. As in the scaler, ports for monitoring do not count.
+// collectService remembers a Service through which callers could reach a function's pods directly, bypassing
+// the edge. A Service that has only monitoring ports is ignored, as it is by the scaler.
 func (r *Report) collectService(n *yaml.Node) {
 	type port struct{ Name string }
 	var object struct {
@@ -91,13 +92,14 @@ func (r *Report) collectService(n *yaml.Node) {
 	if n.Decode(&object) != nil || len(object.Spec.Selector) == 0 || object.Spec.Type == "ExternalName" {
 		return
 	}
-	forCalls := func(p port) bool { return !slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name) }
-	if len(object.Spec.Ports) == 0 || slices.ContainsFunc(object.Spec.Ports, forCalls) {
+	carriesCalls := func(p port) bool { return !slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name) }
+	if len(object.Spec.Ports) == 0 || slices.ContainsFunc(object.Spec.Ports, carriesCalls) {
 		r.services = append(r.services, service{object.Metadata.Name, object.Metadata.Namespace, object.Spec.Selector})
 	}
 }
 
-// ServiceWarnings returns a warning for each function of r whose pods a Service of other selects.
+// ServiceWarnings returns a warning for each function in r whose pods are selected by a Service in other,
+// which may be the report of another file.
 func (r *Report) ServiceWarnings(other *Report) (findings []Finding) {
 	for _, w := range r.workloads {
 		for _, s := range other.services {
@@ -109,7 +111,8 @@ func (r *Report) ServiceWarnings(other *Report) (findings []Finding) {
 	return findings
 }
 
-// selects reports whether the Service selects a workload's pods. An object without a namespace may end up in any.
+// selects reports whether the Service selects a workload's pods. An object without a namespace matches every
+// namespace, because it may be applied to any.
 func (s service) selects(w workload) bool {
 	if s.namespace != "" && w.namespace != "" && s.namespace != w.namespace {
 		return false

@@ -19,18 +19,18 @@ import (
 var schema, knownKeys = func() (*jsonschema.Schema, map[string][]string) {
 	document, err := jsonschema.UnmarshalJSON(bytes.NewReader(helm.Schema))
 	if err != nil {
-		panic(err) // the schema is a part of this program
+		panic(err) // cannot happen: the schema is embedded in this program
 	}
 	compiler := jsonschema.NewCompiler()
 	if err := compiler.AddResource("values", document); err != nil {
 		panic(err)
 	}
 	compiled := compiler.MustCompile("values")
-	names := map[string][]string{"": append(slices.Sorted(maps.Keys(compiled.Properties)), "global")}
+	keysBySection := map[string][]string{"": append(slices.Sorted(maps.Keys(compiled.Properties)), "global")}
 	for name, property := range compiled.Properties {
-		names[name] = slices.Sorted(maps.Keys(property.Properties))
+		keysBySection[name] = slices.Sorted(maps.Keys(property.Properties))
 	}
-	return compiled, names
+	return compiled, keysBySection
 }()
 
 // isHelmValues reports whether a document looks like values for the chart: it is neither a Kubernetes object
@@ -57,15 +57,15 @@ func (r *Report) checkValues(n *yaml.Node) {
 	var invalid *jsonschema.ValidationError
 	if err := schema.Validate(values); errors.As(err, &invalid) {
 		for _, cause := range leafErrors(invalid) {
-			at, line := n, n.Line
+			valueNode, line := n, n.Line
 			for _, key := range cause.InstanceLocation {
-				if next := mappingValue(at, key); next != nil {
-					at, line = next, next.Line
+				if next := mappingValue(valueNode, key); next != nil {
+					valueNode, line = next, next.Line
 				}
 			}
 			r.Findings = append(r.Findings, Finding{
 				Line: line, Name: strings.Join(cause.InstanceLocation, "."), IsError: true,
-				Text: fmt.Sprintf("%q is no value for it: expected %s", at.Value, describeExpected(cause.InstanceLocation)),
+				Text: fmt.Sprintf("%q is no value for it: expected %s", valueNode.Value, describeExpected(cause.InstanceLocation)),
 			})
 		}
 	}
@@ -107,17 +107,17 @@ func leafErrors(err *jsonschema.ValidationError) []*jsonschema.ValidationError {
 // describeExpected returns the schema's description of the value at a location, or of its closest ancestor
 // that has one.
 func describeExpected(location []string) string {
-	text, at := "another type", schema
+	description, currentSchema := "another type", schema
 	for _, key := range location {
-		if next := at.Properties[key]; next != nil {
-			at = next
+		if next := currentSchema.Properties[key]; next != nil {
+			currentSchema = next
 		}
-		if at.Ref != nil {
-			at = at.Ref
+		if currentSchema.Ref != nil {
+			currentSchema = currentSchema.Ref
 		}
-		if at.Description != "" {
-			text = at.Description
+		if currentSchema.Description != "" {
+			description = currentSchema.Description
 		}
 	}
-	return text
+	return description
 }

@@ -24,36 +24,38 @@ func serviceManifest(namespace, selector, port string) string {
 
 func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 	t.Parallel()
-	const deletes = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
-	const redis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
-	plain := workloadManifest("apps/v1", "Deployment", "", "")
+	const deleteVolumesPolicy = "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}"
+	const composeWithRedis = "x-fn: &fn {labels: [SlimFaas/Function=true]}\nservices:\n  redis: {<<: *fn}\n"
+	plainDeployment := workloadManifest("apps/v1", "Deployment", "", "")
 	for name, c := range map[string]struct{ text, want string }{
-		"plain": {plain, ""},
+		"plain": {plainDeployment, ""},
 		"replicas": {workloadManifest("apps/v1", "Deployment", "", "replicas: 0"),
 			"6: db: warning: its manifest sets spec.replicas"},
 		"null replicas": {workloadManifest("apps/v1", "Deployment", "", "replicas: null"), ""},
 		"no function":   {"{kind: Deployment, metadata: {name: db}, spec: {replicas: 2}}", ""},
 		"list":          {`{kind: List, items: [{kind: Deployment, metadata: {name: db, annotations: {SlimFaas/Function: "true"}}, spec: {replicas: 2}}]}`, "spec.replicas"},
-		"volumes": {workloadManifest("apps/v1", "StatefulSet", "", deletes),
+		"volumes": {workloadManifest("apps/v1", "StatefulSet", "", deleteVolumesPolicy),
 			"6: db: warning: SlimFaas never scales this StatefulSet down"},
 		"volumes allowed": {workloadManifest("apps/v1", "StatefulSet", `SlimFaas/AllowVolumeDeletion: "true"`,
-			deletes), ""},
+			deleteVolumesPolicy), ""},
 		"whenDeleted": {workloadManifest("apps/v1", "StatefulSet", "",
 			"persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}"), ""},
 		"rollout": {workloadManifest("argoproj.io/v1alpha1", "Rollout", "", "replicas: 2"),
 			"Rollout db is annotated"},
 		"foreign StatefulSet": {workloadManifest("apps.kruise.io/v1beta1", "StatefulSet", "", ""), "can scale only"},
-		"service":             {serviceManifest("", "app: db, tier: 1", "redis") + plain, "Service store selects its pods"},
-		"other pods":          {plain + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
-		"other namespace":     {plain + serviceManifest("blog", "app: db", "redis"), ""},
-		"metrics service":     {plain + serviceManifest("shop", "app: db", "metrics"), ""},
-		"depends_on list": {redis + "  worker: {depends_on: [redis, gone]}",
+		"service": {serviceManifest("", "app: db, tier: 1", "redis") + plainDeployment,
+			"Service store selects its pods"},
+		"other pods":      {plainDeployment + serviceManifest("shop", "app: db, tier: 2", "redis"), ""},
+		"other namespace": {plainDeployment + serviceManifest("blog", "app: db", "redis"), ""},
+		"metrics service": {plainDeployment + serviceManifest("shop", "app: db", "metrics"), ""},
+		"depends_on list": {composeWithRedis + "  worker: {depends_on: [redis, gone]}",
 			"4: redis: warning: service worker depends on it"},
-		"depends_on mapping": {redis + "  worker: {depends_on: {redis: {condition: service_healthy}}}",
+		"depends_on mapping": {composeWithRedis + "  worker: {depends_on: {redis: {condition: service_healthy}}}",
 			"service worker depends on it"},
-		"dependent function": {redis + "  web: {<<: *fn, depends_on: [redis]}", ""},
-		"dependent job":      {redis + "  report: {labels: {SlimFaas/Job: true}, depends_on: [redis]}", ""},
-		"SlimFaas itself":    {redis + "  gateway: {image: 'registry:5000/slimfaas/edge:1', depends_on: [redis]}", ""},
+		"dependent function": {composeWithRedis + "  web: {<<: *fn, depends_on: [redis]}", ""},
+		"dependent job":      {composeWithRedis + "  report: {labels: {SlimFaas/Job: true}, depends_on: [redis]}", ""},
+		"SlimFaas itself": {composeWithRedis +
+			"  gateway: {image: 'registry:5000/slimfaas/edge:1', depends_on: [redis]}", ""},
 		"never sleeps": {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n" +
 			"  worker: {depends_on: [redis]}", ""},
 	} {

@@ -29,10 +29,10 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 	t.Cleanup(r.Stop)
 	watch := r.WatchRuns()
 	defer r.UnwatchRuns(watch)
-	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	readEvents := func(events int) {
-		for range events {
-			all.Write(<-watch.Next)
+	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	readEvents := func(count int) {
+		for range count {
+			transcript.Write(<-watch.Next)
 		}
 	}
 	request := wire.LocalRunStart{Name: "pinned", ID: "2", Job: "script", Epoch: 5, Run: []byte(`{}`)}
@@ -40,20 +40,20 @@ func TestEventAndResultJSONIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	readEvents(3)
-	written, err := os.ReadFile(filepath.Join(resultsDir, "pinned.json"))
+	resultFile, err := os.ReadFile(filepath.Join(resultsDir, "pinned.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprintf(all, "pinned.json: %s\n", written)
+	fmt.Fprintf(transcript, "pinned.json: %s\n", resultFile)
 	request.Epoch = 4
 	_, err = r.StartRun(request)
-	fmt.Fprintln(all, err)
-	fmt.Fprintln(all, r.DropRun("earlier", 4))
-	fmt.Fprintln(all, r.DropRun("earlier", 5))
+	fmt.Fprintln(transcript, err)
+	fmt.Fprintln(transcript, r.DropRun("earlier", 4))
+	fmt.Fprintln(transcript, r.DropRun("earlier", 5))
 	r.Remove([]string{"script"})
 	if err := r.Add([]manifest.Job{{Name: "other", Configuration: job.Configuration{Image: "image"}}}); err != nil {
 		t.Fatal(err)
 	}
 	readEvents(3)
-	testkit.CompareGolden(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(all.String(), "NOW"))
+	testkit.CompareGolden(t, "socket.txt", regexp.MustCompile(`\d{13}`).ReplaceAllString(transcript.String(), "NOW"))
 }

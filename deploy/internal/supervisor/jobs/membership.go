@@ -25,11 +25,11 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	}
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
-		r.ledger.PublishJob(r.describeJob(j))
+		r.runStates.PublishJob(r.describeJob(j))
 	}
 	for _, rn := range r.runs {
 		if _, present := r.jobs[rn.job]; present && rn.presence == jobAbsent {
-			r.startOrWait(rn, r.ledger.Run(rn.name))
+			r.startOrWait(rn, r.runStates.Run(rn.name))
 		}
 	}
 	return nil
@@ -38,7 +38,7 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 // describeJob returns a job in the form that scalers read.
 func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 	configuration, err := json.Marshal(j.Configuration)
-	if err != nil { // cannot happen: only strings and numbers
+	if err != nil { // cannot happen: the configuration holds only strings and numbers
 		r.opts.Log.Error("encoding job configuration failed", "job", j.Name, "err", err)
 	}
 	return wire.LocalJob{Name: j.Name, Namespace: r.opts.Namespace, Configuration: configuration, Problems: j.Problems}
@@ -48,33 +48,33 @@ func (r *Runner) describeJob(j manifest.Job) wire.LocalJob {
 type jobPresence int
 
 const (
-	jobPresent jobPresence = iota
-	jobLeaving             // the job was removed, and the run's process is being stopped
-	jobAbsent              // the run waits until the job is added again
+	jobPresent      jobPresence = iota
+	jobBeingRemoved             // the job was removed, and the run's process is being stopped
+	jobAbsent                   // the run waits until the job is added again
 )
 
 // Remove removes jobs and returns when their processes have exited. An interrupted run starts over when its
 // job is added again.
 func (r *Runner) Remove(names []string) {
 	r.mu.Lock()
-	var ending []*run
+	var stoppingRuns []*run
 	for _, name := range names {
 		delete(r.jobs, name)
-		r.ledger.DeleteJob(name)
+		r.runStates.DeleteJob(name)
 	}
 	for _, rn := range r.runs {
-		if slices.Contains(names, rn.job) && !r.ledger.Run(rn.name).Ended() && rn.presence == jobPresent {
-			rn.presence = jobLeaving
-			ending = append(ending, rn)
-			if !isClosed(rn.stop) {
-				close(rn.stop)
+		if slices.Contains(names, rn.job) && !r.runStates.Run(rn.name).Ended() && rn.presence == jobPresent {
+			rn.presence = jobBeingRemoved
+			stoppingRuns = append(stoppingRuns, rn)
+			if !isClosed(rn.stopCh) {
+				close(rn.stopCh)
 			}
 		}
 	}
 	r.mu.Unlock()
-	for _, rn := range ending {
-		for r.isLeaving(rn) {
-			time.Sleep(exitPollInterval) // bounded by the process's grace period
+	for _, rn := range stoppingRuns {
+		for r.isStoppingForRemoval(rn) {
+			time.Sleep(exitPollInterval) // the wait ends when the process is killed after its grace period, at the latest
 		}
 	}
 }
@@ -82,21 +82,21 @@ func (r *Runner) Remove(names []string) {
 // exitPollInterval is the pause between checks whether a run's process has exited.
 const exitPollInterval = 20 * time.Millisecond
 
-func (r *Runner) isLeaving(rn *run) bool {
+func (r *Runner) isStoppingForRemoval(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return rn.presence == jobLeaving && r.runs[rn.name] == rn && !r.ledger.Run(rn.name).Ended()
+	return rn.presence == jobBeingRemoved && r.runs[rn.name] == rn && !r.runStates.Run(rn.name).Ended()
 }
 
 // suspendIfJobRemoved returns a run to the pending state if it was stopped because its job was removed, and
 // reports whether it did.
-func (r *Runner) suspendIfJobRemoved(stopped *run) bool {
+func (r *Runner) suspendIfJobRemoved(rn *run) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if stopped.presence != jobLeaving || stopped.dropped || r.stopping {
+	if rn.presence != jobBeingRemoved || rn.deleteAfterExit || r.stopping {
 		return false
 	}
-	stopped.stop = make(chan struct{})
-	r.startOrWait(stopped, r.ledger.Run(stopped.name))
+	rn.stopCh = make(chan struct{})
+	r.startOrWait(rn, r.runStates.Run(rn.name))
 	return true
 }

@@ -1,5 +1,7 @@
-// Package jobs runs the jobs of a local stack. A run is one execution of a job: a process that starts on
-// request and is retried if it fails. A finished run is remembered until the scaler drops it.
+// Package jobs runs the jobs of a local stack.
+//
+// A run is one execution of a job: a process that starts on request and is retried if it fails. A finished
+// run is remembered until the scaler drops (deletes) it.
 package jobs
 
 import (
@@ -31,16 +33,17 @@ type Options struct {
 	Environ     []string // the environment that runs inherit
 	URL         string   // the stack's public URL, passed to runs as SLIMFAAS_URL
 	DynamicJobs bool     // jobs may be added later, so a run of an unknown job waits instead of failing
-	SkipGrace   <-chan struct{}
-	Log         *slog.Logger
+	// SkipGrace is closed to kill all stopping processes without waiting for their grace period.
+	SkipGrace <-chan struct{}
+	Log       *slog.Logger
 }
 
 // Runner holds the jobs of one stack and executes their runs. It implements localapi.Runs.
 type Runner struct {
-	opts    Options
-	ledger  *ledger.Runs // has the state of each run; written only under mu
-	results ledger.ResultDir
-	work    sync.WaitGroup // a goroutine for each run
+	opts          Options
+	runStates     *ledger.Runs // the state of each run, as published to scalers; written only under mu
+	resultStore   ledger.ResultDir
+	runGoroutines sync.WaitGroup // one goroutine for each active run
 
 	mu       sync.Mutex // guards the fields below; never held while waiting
 	jobs     map[string]manifest.Job
@@ -50,27 +53,28 @@ type Runner struct {
 
 // run is one run and its attempts.
 type run struct {
-	name      string
-	job       string
-	requested job.Run
-	effective job.Run // requested plus the job's defaults; set when the run starts
-	stop      chan struct{}
-	presence  jobPresence // guarded by Runner.mu
-	// dropped means that the run is deleted as soon as its process has exited. It is guarded by Runner.mu.
-	dropped bool
+	name            string
+	job             string
+	requestedConfig job.Run
+	effectiveConfig job.Run // requestedConfig plus the job's defaults; set when the run starts
+	stopCh          chan struct{}
+	presence        jobPresence // guarded by Runner.mu
+	// deleteAfterExit is set if the scaler dropped the run while its process was running. It is guarded by
+	// Runner.mu.
+	deleteAfterExit bool
 }
 
 // New returns a Runner for the jobs, with the stored results of earlier runs loaded.
 func New(o Options, jobs []manifest.Job) *Runner {
 	r := &Runner{
-		opts: o, results: ledger.ResultDir(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{},
+		opts: o, resultStore: ledger.ResultDir(o.ResultsDir), jobs: map[string]manifest.Job{}, runs: map[string]*run{},
 	}
 	var published []wire.LocalJob
 	for _, j := range jobs {
 		r.jobs[j.Name] = j
 		published = append(published, r.describeJob(j))
 	}
-	r.ledger = ledger.NewRuns(o.Log, published...)
+	r.runStates = ledger.NewRuns(o.Log, published...)
 	r.loadResults()
 	return r
 }
@@ -86,17 +90,17 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	if r.stopping {
 		return wire.LocalRun{}, fmt.Errorf("starting %s: %w", request.Name, localapi.ErrStopping)
 	}
-	if err := r.ledger.AdmitStart(request.Name, request.Epoch); err != nil {
+	if err := r.runStates.AdmitStart(request.Name, request.Epoch); err != nil {
 		return wire.LocalRun{}, err
 	}
-	j, known := r.jobs[request.Job]
+	j, jobExists := r.jobs[request.Job]
 	switch {
-	case !known && !r.opts.DynamicJobs:
+	case !jobExists && !r.opts.DynamicJobs:
 		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknown)
 	case request.Name == "" || strings.Trim(request.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", localapi.ErrInvalid, request.Name)
 	case r.runs[request.Name] != nil:
-		return r.ledger.Run(request.Name), nil
+		return r.runStates.Run(request.Name), nil
 	}
 	for _, variable := range j.Configuration.Fill(requested).Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
@@ -105,26 +109,27 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 				request.Name, localapi.ErrInvalid, variable.Name)
 		}
 	}
-	rn := &run{name: request.Name, job: request.Job, requested: requested, stop: make(chan struct{})}
+	rn := &run{name: request.Name, job: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
 	r.runs[request.Name] = rn
 	r.startOrWait(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
-	return r.ledger.Run(request.Name), nil
+	return r.runStates.Run(request.Name), nil
 }
 
-// startOrWait publishes a run as pending, and starts it if its job is present. r.mu must be held.
+// startOrWait publishes a run as pending. It starts the run if its job is part of the stack; otherwise the
+// run waits until Add adds the job. r.mu must be held.
 func (r *Runner) startOrWait(rn *run, state wire.LocalRun) {
-	j, known := r.jobs[rn.job]
+	j, jobExists := r.jobs[rn.job]
 	rn.presence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
-	if known {
-		rn.effective = j.Configuration.Fill(rn.requested)
-		r.work.Go(func() { r.runWithRetries(j, rn) })
+	if jobExists {
+		rn.effectiveConfig = j.Configuration.Fill(rn.requestedConfig)
+		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 	} else {
 		rn.presence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
 	}
-	r.ledger.Publish(state)
+	r.runStates.Publish(state)
 }
 
-// DropRun implements localapi.Runs.
+// DropRun implements localapi.Runs. It stops a run and deletes it. epoch is the scaler's fencing token.
 func (r *Runner) DropRun(name string, epoch uint64) error {
 	deleted, err := r.dropRun(name, epoch)
 	if deleted {
@@ -136,19 +141,19 @@ func (r *Runner) DropRun(name string, epoch uint64) error {
 func (r *Runner) dropRun(name string, epoch uint64) (deleted bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.ledger.AdmitDrop(name, epoch); err != nil {
+	if err := r.runStates.AdmitDrop(name, epoch); err != nil {
 		return false, err
 	}
 	rn := r.runs[name]
 	switch {
-	case rn == nil || rn.dropped:
-	case r.ledger.Run(name).Ended() || rn.presence == jobAbsent:
+	case rn == nil || rn.deleteAfterExit:
+	case r.runStates.Run(name).Ended() || rn.presence == jobAbsent:
 		r.deleteRun(name)
 		return true, nil
 	default:
-		rn.dropped = true
-		if !isClosed(rn.stop) {
-			close(rn.stop)
+		rn.deleteAfterExit = true
+		if !isClosed(rn.stopCh) {
+			close(rn.stopCh)
 		}
 	}
 	return false, nil
@@ -157,51 +162,53 @@ func (r *Runner) dropRun(name string, epoch uint64) (deleted bool, err error) {
 // runWithRetries executes a run, and retries it up to its BackoffLimit. The run's deadline covers all
 // attempts together.
 func (r *Runner) runWithRetries(j manifest.Job, rn *run) {
-	expired := make(chan struct{})
-	if deadline := j.Configuration.Deadline(rn.effective); deadline > 0 {
-		timer := time.AfterFunc(deadline, func() { close(expired) })
+	deadlineExpired := make(chan struct{})
+	if deadline := j.Configuration.Deadline(rn.effectiveConfig); deadline > 0 {
+		timer := time.AfterFunc(deadline, func() { close(deadlineExpired) })
 		defer timer.Stop()
 	}
 	for attempt := 1; ; attempt++ {
-		code, detail, output, stopped := r.runAttempt(j, rn, attempt, expired)
-		timedOut := isClosed(expired) && (stopped || code != 0)
-		final := timedOut && !isClosed(rn.stop) || !stopped && (code == 0 || attempt > rn.effective.BackoffLimit)
-		if !final && isClosed(rn.stop) && r.suspendIfJobRemoved(rn) {
+		exitCode, detail, output, stopped := r.runAttempt(j, rn, attempt, deadlineExpired)
+		timedOut := isClosed(deadlineExpired) && (stopped || exitCode != 0)
+		isFinal := timedOut && !isClosed(rn.stopCh) ||
+			!stopped && (exitCode == 0 || attempt > rn.effectiveConfig.BackoffLimit)
+		if !isFinal && isClosed(rn.stopCh) && r.suspendIfJobRemoved(rn) {
 			return
 		}
-		if final || isClosed(rn.stop) {
-			r.finishRun(rn, final, timedOut, code, detail, output)
+		if isFinal || isClosed(rn.stopCh) {
+			r.finishRun(rn, isFinal, timedOut, exitCode, detail, output)
 			return
 		}
-		wait := backoff.Delay(attempt)
+		retryDelay := backoff.Delay(attempt)
 		r.updateRun(rn, func(published *wire.LocalRun) {
-			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, code,
-				fmt.Sprintf("%s; attempt %d, again in %v", detail, attempt, wait)
+			published.State, published.ExitCode, published.Detail = wire.LocalRunRetrying, exitCode,
+				fmt.Sprintf("%s; attempt %d, again in %v", detail, attempt, retryDelay)
 		})
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(retryDelay)
 		select {
 		case <-timer.C:
-		case <-rn.stop:
+		case <-rn.stopCh:
 			timer.Stop()
-		case <-expired:
+		case <-deadlineExpired:
 			timer.Stop()
-			r.finishRun(rn, true, true, code, detail, output)
+			r.finishRun(rn, true, true, exitCode, detail, output)
 			return
 		}
 	}
 }
 
-// finishRun publishes the result of the last attempt as the result of the run.
-func (r *Runner) finishRun(rn *run, final, timedOut bool, code int, detail, output string) {
-	r.publishResult(rn, final, func(published *wire.LocalRun) {
+// finishRun publishes the result of the last attempt as the result of the run. isFinal is false if the run
+// was interrupted.
+func (r *Runner) finishRun(rn *run, isFinal, timedOut bool, exitCode int, detail, output string) {
+	r.publishResult(rn, isFinal, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunSucceeded
 		if timedOut {
 			detail = strings.TrimSuffix(job.PastDeadline+"; "+detail, "; ")
 		}
-		if code != 0 || timedOut {
+		if exitCode != 0 || timedOut {
 			published.State = wire.LocalRunFailed
 		}
-		published.ExitCode, published.Detail, published.Output = code, detail, output
+		published.ExitCode, published.Detail, published.Output = exitCode, detail, output
 	})
 }
 
@@ -214,15 +221,15 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// defaultGrace is the time between SIGTERM and SIGKILL for a job without shutdown.timeoutSeconds.
-const defaultGrace = 10 * time.Second
+// defaultGracePeriod is the time between SIGTERM and SIGKILL for a job without shutdown.timeoutSeconds.
+const defaultGracePeriod = 10 * time.Second
 
 // runAttempt runs one process until it exits. stopped reports that it was stopped rather than exiting by
 // itself.
 func (r *Runner) runAttempt(
-	j manifest.Job, rn *run, attempt int, expired <-chan struct{},
-) (code int, detail, output string, stopped bool) {
-	if isClosed(rn.stop) {
+	j manifest.Job, rn *run, attempt int, deadlineExpired <-chan struct{},
+) (exitCode int, detail, output string, stopped bool) {
+	if isClosed(rn.stopCh) {
 		return 128, "it was stopped before it began again", "", true
 	}
 	r.updateRun(rn, func(published *wire.LocalRun) {
@@ -232,25 +239,25 @@ func (r *Runner) runAttempt(
 		}
 	})
 	process, err := r.opts.Host.Start(process.Spec{
-		Name: rn.name, Argv: slices.Concat(j.Command, rn.effective.Args), Dir: j.Dir,
-		Env: r.buildEnv(j, rn), TailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name),
-		Grace: cmp.Or(j.ShutdownTimeout, defaultGrace),
+		Name: rn.name, Argv: slices.Concat(j.Command, rn.effectiveConfig.Args), Dir: j.Dir,
+		Env: r.buildEnv(j, rn), OutputTailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name),
+		GracePeriod: cmp.Or(j.ShutdownTimeout, defaultGracePeriod),
 	})
 	if err != nil {
 		return 127, err.Error(), "", false
 	}
 	select {
 	case <-process.Done():
-	case <-rn.stop:
+	case <-rn.stopCh:
 		stopped = true
-	case <-expired:
+	case <-deadlineExpired:
 		stopped = true
 	}
 	stopped = stopped && !isClosed(process.Done())
 	if stopped {
 		process.Stop(r.opts.SkipGrace)
 	}
-	output = strings.ToValidUTF8(string(process.Tail()), "\uFFFD")
+	output = strings.ToValidUTF8(string(process.WaitOutputTail()), "\uFFFD")
 	if !process.Failed() {
 		return 0, "", output, stopped
 	}
@@ -258,27 +265,27 @@ func (r *Runner) runAttempt(
 }
 
 func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
-	all := map[string]string{"PYTHONUNBUFFERED": "1"} // as for functions, so that the output can be followed
-	inherits := r.opts.Environ
+	env := map[string]string{"PYTHONUNBUFFERED": "1"} // otherwise Python buffers its output, and the log lags behind
+	inheritedEnv := r.opts.Environ
 	if j.Inherits != nil {
-		inherits = j.Inherits
+		inheritedEnv = j.Inherits
 	}
-	for _, line := range inherits {
+	for _, line := range inheritedEnv {
 		if name, value, ok := strings.Cut(line, "="); ok {
-			all[name] = value
+			env[name] = value
 		}
 	}
-	all["SLIMFAAS_URL"] = r.opts.URL
-	own, warnings := j.LoadEnvironment(slices.Concat(inherits, []string{"SLIMFAAS_URL=" + r.opts.URL}))
-	r.opts.Host.NotifyChanged(notice.Job(j.Name), warnings)
-	maps.Copy(all, own)
-	for _, variable := range rn.requested.Environments {
-		all[variable.Name] = variable.Value
+	env["SLIMFAAS_URL"] = r.opts.URL
+	manifestEnv, warnings := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + r.opts.URL}))
+	r.opts.Host.NotifyNewWarnings(notice.Job(j.Name), warnings)
+	maps.Copy(env, manifestEnv)
+	for _, variable := range rn.requestedConfig.Environments {
+		env[variable.Name] = variable.Value
 	}
-	all["SLIMFAAS_JOB_NAME"], all["SLIMFAAS_JOB_RUN_NAME"] = j.Name, rn.name
-	lines := make([]string, 0, len(all))
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		lines = append(lines, name+"="+all[name])
+	env["SLIMFAAS_JOB_NAME"], env["SLIMFAAS_JOB_RUN_NAME"] = j.Name, rn.name
+	lines := make([]string, 0, len(env))
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		lines = append(lines, name+"="+env[name])
 	}
 	return lines
 }
@@ -287,10 +294,10 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 func (r *Runner) updateRun(rn *run, update func(*wire.LocalRun)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	state := r.ledger.Run(rn.name)
+	state := r.runStates.Run(rn.name)
 	update(&state)
-	r.ledger.Publish(state)
-	if rn.dropped && state.Ended() {
+	r.runStates.Publish(state)
+	if rn.deleteAfterExit && state.Ended() {
 		r.deleteRun(rn.name)
 	}
 }
@@ -298,7 +305,7 @@ func (r *Runner) updateRun(rn *run, update func(*wire.LocalRun)) {
 // deleteRun removes a run and publishes its deletion. r.mu must be held.
 func (r *Runner) deleteRun(name string) {
 	delete(r.runs, name)
-	r.ledger.Delete(name)
+	r.runStates.Delete(name)
 }
 
 // Stop stops all runs and waits for them. No run starts afterwards.
@@ -306,10 +313,10 @@ func (r *Runner) Stop() {
 	r.mu.Lock()
 	r.stopping = true
 	for _, rn := range r.runs {
-		if !isClosed(rn.stop) {
-			close(rn.stop)
+		if !isClosed(rn.stopCh) {
+			close(rn.stopCh)
 		}
 	}
 	r.mu.Unlock()
-	r.work.Wait()
+	r.runGoroutines.Wait()
 }

@@ -49,17 +49,17 @@ func testMain(m *testing.M) int {
 	return m.Run()
 }
 
-// startScriptRun starts a run of a shell script. The returned function waits until the run reaches a state,
-// or until an event of that type arrives.
+// startScriptRun starts a run of a shell script. The returned function takes a run state or an event type,
+// and waits until the run reaches that state or such an event arrives.
 func startScriptRun(
 	t *testing.T, name, script string, request job.Request,
 ) (*Runner, func(state string) wire.LocalRun) {
 	t.Helper()
-	configuration, faults := job.Configuration{
+	configuration, errs := job.Configuration{
 		Visibility: job.Public, Environments: []job.Variable{{Name: "COLOUR", Value: "red"}},
 	}.Complete()
-	if len(faults) > 0 {
-		t.Fatal(faults)
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
 	r := New(Options{
 		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1",
@@ -104,11 +104,11 @@ func newStartRequest(
 	t *testing.T, configuration job.Configuration, name string, request job.Request,
 ) wire.LocalRunStart {
 	t.Helper()
-	what, err := configuration.Run(request, job.Internal)
+	runConfig, err := configuration.Run(request, job.Internal)
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := json.Marshal(what)
+	text, err := json.Marshal(runConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,26 +142,26 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 
 func TestPythonIsUnbufferedByDefault(t *testing.T) {
 	for _, c := range []struct {
-		shell   []string
-		written []job.Variable
-		want    string
+		shellEnv   []string
+		requestEnv []job.Variable
+		want       string
 	}{
 		{nil, nil, "PYTHONUNBUFFERED=1"},
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
 	} {
-		r := New(Options{Host: host, ResultsDir: t.TempDir(), Environ: c.shell}, nil)
-		got := r.buildEnv(manifest.Job{}, &run{requested: job.Run{Environments: c.written}})
+		r := New(Options{Host: host, ResultsDir: t.TempDir(), Environ: c.shellEnv}, nil)
+		got := r.buildEnv(manifest.Job{}, &run{requestedConfig: job.Run{Environments: c.requestEnv}})
 		if !slices.Contains(got, c.want) {
-			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
+			t.Errorf("shell %q, manifest %v: %q, want %s", c.shellEnv, c.requestEnv, got, c.want)
 		}
 	}
 }
 
 func TestFailedRunIsRetriedUpToBackoffLimit(t *testing.T) {
 	t.Parallel()
-	once := 1
-	_, waitForState := startScriptRun(t, "fails", `echo no >&2; exit 7`, job.Request{BackoffLimit: &once})
+	oneRetry := 1
+	_, waitForState := startScriptRun(t, "fails", `echo no >&2; exit 7`, job.Request{BackoffLimit: &oneRetry})
 	if run := waitForState(wire.LocalRunRetrying); run.Attempts != 1 || run.ExitCode != 7 || run.EndedUnixMs != 0 {
 		t.Errorf("%+v", run)
 	}
@@ -174,33 +174,34 @@ func TestFailedRunIsRetriedUpToBackoffLimit(t *testing.T) {
 // The deadline covers all attempts together, and the run fails even if its process exits cleanly on SIGTERM.
 func TestRunFailsAfterItsDeadline(t *testing.T) {
 	t.Parallel()
-	second := 1
+	oneSecond := 1
 	for name, script := range map[string]string{
-		"hangs":   `echo begun; exec sleep 600`,
-		"is-nice": `trap 'exit 0' TERM; echo begun; sleep 600 & wait`,
-		"retries": `echo begun; exit 3`,
+		"hangs":            `echo begun; exec sleep 600`,
+		"exits-on-sigterm": `trap 'exit 0' TERM; echo begun; sleep 600 & wait`,
+		"retries":          `echo begun; exit 3`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			maxRetries := job.MaxBackoffLimit
 			_, waitForState := startScriptRun(t, name, script, job.Request{
-				ActiveDeadlineSeconds: &second, BackoffLimit: &maxRetries,
+				ActiveDeadlineSeconds: &oneSecond, BackoffLimit: &maxRetries,
 			})
 			run := waitForState(wire.LocalRunFailed)
-			took := run.EndedUnixMs - run.StartedUnixMs
-			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || took < 900 || took > 9_000 {
-				t.Errorf("after %d ms it is %+v", took, run)
+			elapsedMs := run.EndedUnixMs - run.StartedUnixMs
+			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || elapsedMs < 900 ||
+				elapsedMs > 9_000 {
+				t.Errorf("after %d ms it is %+v", elapsedMs, run)
 			}
 		})
 	}
-	_, waitForState := startScriptRun(t, "in-time", `:`, job.Request{ActiveDeadlineSeconds: &second})
+	_, waitForState := startScriptRun(t, "in-time", `:`, job.Request{ActiveDeadlineSeconds: &oneSecond})
 	waitForState(wire.LocalRunSucceeded)
 }
 
 func TestStartRunIsIdempotent(t *testing.T) {
 	t.Parallel()
-	never := 0
-	r, waitForState := startScriptRun(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &never})
+	noRetries := 0
+	r, waitForState := startScriptRun(t, "same", `exec sleep 600`, job.Request{BackoffLimit: &noRetries})
 	waitForState(wire.LocalRunRunning)
 	configuration := r.jobs["script"].Configuration
 	if again, err := r.StartRun(newStartRequest(t, configuration, "same", job.Request{})); err != nil ||
@@ -226,8 +227,8 @@ func TestStartRunRejectsInvalidRequests(t *testing.T) {
 	for name, corrupt := range map[string]func(*wire.LocalRunStart){
 		"unknown job":       func(s *wire.LocalRunStart) { s.Job = "nobody" },
 		"name with a slash": func(s *wire.LocalRunStart) { s.Name = "../x" },
-		"epoch below":       func(s *wire.LocalRunStart) { s.Epoch = 4 },
-		"a Secret": func(s *wire.LocalRunStart) {
+		"stale epoch":       func(s *wire.LocalRunStart) { s.Epoch = 4 },
+		"Kubernetes Secret reference": func(s *wire.LocalRunStart) {
 			s.Run = []byte(`{"Environments":[{"Name":"A","SecretRef":{"Name":"s","Key":"k"}}]}`)
 		},
 		"malformed JSON": func(s *wire.LocalRunStart) { s.Run = []byte(`[]`) },
@@ -252,17 +253,17 @@ func TestResultsSurviveRestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Stop()
-	next := New(r.opts, nil)
-	if finished := next.ledger.Run("over"); len(next.runs) != 1 || next.runs["over"] == nil ||
+	restarted := New(r.opts, nil)
+	if finished := restarted.runStates.Run("over"); len(restarted.runs) != 1 || restarted.runs["over"] == nil ||
 		finished.State != wire.LocalRunFailed || finished.ExitCode != 3 || finished.Output != "done\n" {
-		t.Fatalf("restored runs: %+v", next.runs)
+		t.Fatalf("restored runs: %+v", restarted.runs)
 	}
-	if err := next.DropRun("over", 6); err != nil {
+	if err := restarted.DropRun("over", 6); err != nil {
 		t.Error(err)
 	}
-	left, err := filepath.Glob(filepath.Join(r.opts.ResultsDir, "*"))
+	resultFiles, err := filepath.Glob(filepath.Join(r.opts.ResultsDir, "*"))
 	logs, _ := filepath.Glob(filepath.Join(testDir, "logs", "over.log*"))
-	if err != nil || len(left)+len(logs) > 0 || len(New(r.opts, nil).runs) > 0 {
-		t.Errorf("after it was dropped there are %v %v, %v", left, logs, err)
+	if err != nil || len(resultFiles)+len(logs) > 0 || len(New(r.opts, nil).runs) > 0 {
+		t.Errorf("after it was dropped there are %v %v, %v", resultFiles, logs, err)
 	}
 }

@@ -11,13 +11,14 @@ import (
 )
 
 // WatchRuns implements localapi.Runs.
-func (r *Runner) WatchRuns() *localapi.Watcher { return r.ledger.Watch() }
+func (r *Runner) WatchRuns() *localapi.Watcher { return r.runStates.Watch() }
 
 // UnwatchRuns implements localapi.Runs.
-func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.ledger.Unwatch(w) }
+func (r *Runner) UnwatchRuns(w *localapi.Watcher) { r.runStates.Unwatch(w) }
 
-// Output implements localapi.Runs. A run's log is kept until the run is dropped.
-func (r *Runner) Output(ctx context.Context, w io.Writer, name string, lines int, follow bool) error {
+// Output implements localapi.Runs. It copies the last lines of a run's log to w. The log is kept until the
+// scaler deletes the run.
+func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	r.mu.Lock()
 	_, known := r.runs[name]
 	r.mu.Unlock()
@@ -27,7 +28,7 @@ func (r *Runner) Output(ctx context.Context, w io.Writer, name string, lines int
 	}
 	err := process.ErrNoLog
 	if known {
-		err = r.opts.Host.CopyLog(ctx, w, name, lines, keepFollowing)
+		err = r.opts.Host.CopyLog(ctx, w, name, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
@@ -38,5 +39,5 @@ func (r *Runner) Output(ctx context.Context, w io.Writer, name string, lines int
 func (r *Runner) hasEnded(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.runs[name] == nil || r.ledger.Run(name).Ended()
+	return r.runs[name] == nil || r.runStates.Run(name).Ended()
 }

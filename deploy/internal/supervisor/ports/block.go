@@ -10,15 +10,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// blockSize is the number of ports reserved for each stack. Three queue nodes need twelve.
+// blockSize is the number of ports reserved for each stack. It leaves ample room: a queue node needs five
+// ports, an edge four and a scaler two.
 const blockSize = 100
 
 // Block is a range of ports reserved for one running stack of this user. Without it, two stacks that start at
 // the same time could pick the same free port, and the slower one would fail to listen.
 type Block struct {
-	first   int
-	lock    *os.File
-	claimed portLocks // locks single ports, since a preferred port may lie in another stack's block
+	firstPort  int
+	lockFile   *os.File
+	portClaims portLocks // locks single ports, since a preferred port may lie in another stack's block
 }
 
 // ReserveBlock reserves the block that name hashes to, or the next one that no running stack holds. The name
@@ -29,22 +30,22 @@ func ReserveBlock(name string) (*Block, error) {
 		return nil, err
 	}
 	low, high := stackPortRange()
-	blocks := (high - low + 1) / blockSize
+	blockCount := (high - low + 1) / blockSize
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(name)) // never fails
-	for i := range blocks {
-		block := (int(h.Sum32()%uint32(blocks)) + i) % blocks
-		first := low + block*blockSize
+	for i := range blockCount {
+		blockIndex := (int(h.Sum32()%uint32(blockCount)) + i) % blockCount
+		first := low + blockIndex*blockSize
 		lock, err := os.OpenFile(filepath.Join(dir, strconv.Itoa(first)), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			return nil, fmt.Errorf("opening the lock file of a port block: %w", err)
 		}
 		if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			return &Block{first: first, lock: lock}, nil
+			return &Block{firstPort: first, lockFile: lock}, nil
 		}
 		_ = lock.Close()
 	}
-	return nil, fmt.Errorf("no block of ports is free: %d stacks run", blocks)
+	return nil, fmt.Errorf("no block of ports is free: %d stacks run", blockCount)
 }
 
 // lockDir creates and returns the directory of the lock files through which this user's stacks coordinate.
@@ -71,12 +72,12 @@ func checkPrivateDir(dir string) error {
 	return nil
 }
 
-func (b *Block) contains(port int) bool { return port >= b.first && port < b.first+blockSize }
+func (b *Block) contains(port int) bool { return port >= b.firstPort && port < b.firstPort+blockSize }
 
 // Release makes the block and all claimed ports available to other stacks.
 func (b *Block) Release() error {
-	if b.claimed.file != nil {
-		b.claimed.file.Close()
+	if b.portClaims.file != nil {
+		b.portClaims.file.Close()
 	}
-	return b.lock.Close()
+	return b.lockFile.Close()
 }

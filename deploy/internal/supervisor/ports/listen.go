@@ -21,9 +21,9 @@ type Socket struct {
 // listeningCache holds the last result of Listening, so that concurrent pollers share one query.
 var listeningCache struct {
 	sync.Mutex
-	at  time.Time
-	all []Socket
-	err error
+	queriedAt time.Time
+	sockets   []Socket
+	err       error
 }
 
 // ListeningCached is like Listening, but returns the previous result if it is younger than maxAge. The caller
@@ -31,11 +31,11 @@ var listeningCache struct {
 func ListeningCached(maxAge time.Duration) ([]Socket, error) {
 	listeningCache.Lock()
 	defer listeningCache.Unlock()
-	if listeningCache.at.IsZero() || time.Since(listeningCache.at) >= maxAge {
-		listeningCache.all, listeningCache.err = Listening()
-		listeningCache.at = time.Now()
+	if listeningCache.queriedAt.IsZero() || time.Since(listeningCache.queriedAt) >= maxAge {
+		listeningCache.sockets, listeningCache.err = Listening()
+		listeningCache.queriedAt = time.Now()
 	}
-	return listeningCache.all, listeningCache.err
+	return listeningCache.sockets, listeningCache.err
 }
 
 // Host returns the address at which a local client can reach the socket.

@@ -17,8 +17,8 @@ import (
 func Listening() ([]Socket, error) {
 	out, err := exec.Command("lsof", "-nP", "-iTCP", "-sTCP:LISTEN", "-FpuLftdn").Output()
 	if err != nil && len(out) == 0 { // lsof also fails if nothing listens
-		if _, missing := exec.LookPath("lsof"); missing != nil {
-			return nil, fmt.Errorf("listing sockets: %w", missing)
+		if _, lookErr := exec.LookPath("lsof"); lookErr != nil {
+			return nil, fmt.Errorf("listing sockets: %w", lookErr)
 		}
 	}
 	return parseLsof(out), nil
@@ -31,7 +31,7 @@ func MayBeListening(int) bool { return true }
 // and 'f' one of its file descriptors.
 func parseLsof(out []byte) (all []Socket) {
 	var current Socket
-	var device string
+	var kernelAddress string
 	for line := range bytes.Lines(out) {
 		text := strings.TrimSpace(string(line))
 		if text == "" {
@@ -45,7 +45,7 @@ func parseLsof(out []byte) (all []Socket) {
 		case 'u':
 			current.UID, _ = strconv.Atoi(value)
 		case 'f':
-			device = ""
+			kernelAddress = ""
 			current.IPv6Only = false
 		case 't':
 			current.IP = netip.IPv4Unspecified()
@@ -53,21 +53,21 @@ func parseLsof(out []byte) (all []Socket) {
 				current.IP = netip.IPv6Unspecified()
 			}
 		case 'd': // the address of the socket in the kernel
-			device = value
+			kernelAddress = value
 		case 'n':
-			at := strings.LastIndexByte(value, ':')
-			if at < 0 {
+			colon := strings.LastIndexByte(value, ':')
+			if colon < 0 {
 				continue
 			}
-			one := current
-			one.Port, _ = strconv.Atoi(value[at+1:])
-			if ip, err := netip.ParseAddr(strings.Trim(value[:at], "[]")); err == nil {
-				one.IP = ip
+			socket := current
+			socket.Port, _ = strconv.Atoi(value[colon+1:])
+			if ip, err := netip.ParseAddr(strings.Trim(value[:colon], "[]")); err == nil {
+				socket.IP = ip
 			}
 			h := fnv.New64a()
-			_, _ = fmt.Fprint(h, device, value, one.IP) // never fails
-			one.ID = h.Sum64()
-			all = append(all, one)
+			_, _ = fmt.Fprint(h, kernelAddress, value, socket.IP) // never fails
+			socket.ID = h.Sum64()
+			all = append(all, socket)
 		}
 	}
 	return all

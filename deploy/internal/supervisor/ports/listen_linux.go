@@ -31,14 +31,14 @@ func Listening() ([]Socket, error) {
 // MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It returns true if the
 // kernel cannot tell. It is about ten times as fast as Listening.
 func MayBeListening(port int) bool {
-	request := make([]byte, diagOneSize)
+	request := make([]byte, queryOneSize)
 	request[0], request[1] = unix.AF_INET, unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(request[4:], 1<<stateListen)
 	binary.BigEndian.PutUint16(request[8:], uint16(port))
 	copy(request[12:], []byte{127, 0, 0, 1})
-	binary.NativeEndian.PutUint64(request[diagOneSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
+	binary.NativeEndian.PutUint64(request[queryOneSize-8:], ^uint64(0)) // INET_DIAG_NOCOOKIE: match any socket
 	found := false
-	err := sockDiag.query(diagOne, 0, request, func([]byte) { found = true })
+	err := sockDiag.query(msgTypeQueryOne, 0, request, func([]byte) { found = true })
 	return found || err != nil && !errors.Is(err, unix.ENOENT)
 }
 
@@ -46,22 +46,24 @@ func MayBeListening(port int) bool {
 // inet_diag_req_v2, all sockets with inet_diag_req, and the response is an inet_diag_msg. The older
 // inet_diag_req returns IPv4 and IPv6 sockets in one response, which halves the time.
 const (
-	diagOne          = unix.SOCK_DIAG_BY_FAMILY
-	diagOneSize      = 56
-	diagAll          = 18 // TCPDIAG_GETSOCK
-	diagAllSize      = 60
+	msgTypeQueryOne  = unix.SOCK_DIAG_BY_FAMILY
+	queryOneSize     = 56
+	msgTypeQueryAll  = 18 // TCPDIAG_GETSOCK
+	queryAllSize     = 60
 	diagStatesOffset = 52 // of idiag_states in inet_diag_req
 	diagResponseSize = 72
-	diagIPv6Only     = 11 // INET_DIAG_SKV6ONLY
+	attrIPv6Only     = 11 // INET_DIAG_SKV6ONLY
 	stateListen      = 10 // TCP_LISTEN
 	stateEstablished = 1  // TCP_ESTABLISHED
 )
 
 func listeningFromNetlink() (all []Socket, err error) {
-	request := make([]byte, diagAllSize)
+	request := make([]byte, queryAllSize)
 	request[0] = unix.AF_INET
 	binary.NativeEndian.PutUint32(request[diagStatesOffset:], 1<<stateListen)
-	err = sockDiag.query(diagAll, unix.NLM_F_DUMP, request, func(msg []byte) { all = append(all, parseSocket(msg)) })
+	err = sockDiag.query(msgTypeQueryAll, unix.NLM_F_DUMP, request, func(msg []byte) {
+		all = append(all, parseSocket(msg))
+	})
 	return all, err
 }
 
@@ -88,7 +90,7 @@ func (d *diagConn) query(msgType uint16, flags uint16, payload []byte, handle fu
 		d.fd, d.buffer = fd, make([]byte, 32<<10)
 	}
 	d.seq++
-	request := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+diagAllSize)
+	request := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+queryAllSize)
 	binary.NativeEndian.PutUint32(request, uint32(len(request)+len(payload)))
 	binary.NativeEndian.PutUint16(request[4:], msgType)
 	binary.NativeEndian.PutUint16(request[6:], unix.NLM_F_REQUEST|flags)
@@ -137,15 +139,15 @@ func parseSocket(m []byte) Socket {
 		return s
 	}
 	s.IP = netip.AddrFrom16([16]byte(m[8:24]))
-	for rest := m[diagResponseSize:]; len(rest) >= unix.SizeofRtAttr; {
-		size := int(binary.NativeEndian.Uint16(rest))
-		if size < unix.SizeofRtAttr || size > len(rest) {
+	for attrs := m[diagResponseSize:]; len(attrs) >= unix.SizeofRtAttr; {
+		size := int(binary.NativeEndian.Uint16(attrs))
+		if size < unix.SizeofRtAttr || size > len(attrs) {
 			break
 		}
-		if binary.NativeEndian.Uint16(rest[2:]) == diagIPv6Only && size > unix.SizeofRtAttr {
-			s.IPv6Only = rest[unix.SizeofRtAttr] != 0
+		if binary.NativeEndian.Uint16(attrs[2:]) == attrIPv6Only && size > unix.SizeofRtAttr {
+			s.IPv6Only = attrs[unix.SizeofRtAttr] != 0
 		}
-		rest = rest[min(len(rest), (size+3)&^3):]
+		attrs = attrs[min(len(attrs), (size+3)&^3):]
 	}
 	return s
 }

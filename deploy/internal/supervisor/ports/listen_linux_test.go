@@ -31,19 +31,19 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 		}
 		defer l.Close()
 		port := l.Addr().(*net.TCPAddr).Port
-		all, err := Listening()
+		sockets, err := Listening()
 		if err != nil {
 			t.Fatal(err)
 		}
-		socket, ok := BestOnPort(port, all)
+		socket, ok := BestOnPort(port, sockets)
 		if !ok || socket.Host() != c.host || socket.UID != os.Getuid() {
 			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.Host())
 		}
 		if MayBeListening(port) != (c.host == "127.0.0.1") {
 			t.Errorf("%s %s: open at 127.0.0.1: %v", c.network, c.address, MayBeListening(port))
 		}
-		if mine := HeldBy([]int{os.Getpid()}, all); !slices.Contains(mine, socket) {
-			t.Errorf("%s: not among those of this program: %+v", c.address, mine)
+		if ownSockets := HeldBy([]int{os.Getpid()}, sockets); !slices.Contains(ownSockets, socket) {
+			t.Errorf("%s: not among those of this program: %+v", c.address, ownSockets)
 		}
 		if pid, name := Owner(socket); pid != os.Getpid() || name == "" {
 			t.Errorf("%s: owner is %s (%d), want this process", c.address, name, pid)
@@ -58,14 +58,14 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 
 func mustListFromProc(t *testing.T) []Socket {
 	t.Helper()
-	all, err := listeningFromProc()
+	sockets, err := listeningFromProc()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return all
+	return sockets
 }
 
-func BenchmarkOpen(b *testing.B) {
+func BenchmarkMayBeListening(b *testing.B) {
 	for b.Loop() {
 		MayBeListening(1)
 	}

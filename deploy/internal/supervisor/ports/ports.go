@@ -21,23 +21,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// Assignments maps a process name and a use, such as "edge-0" and "admin", to a port. It is the content of
-// ports.json.
+// Assignments maps a process name and a purpose, such as "edge-0" and "admin", to a port. It is the content
+// of ports.json.
 type Assignments map[string]map[string]int
 
 // Request asks for one port.
 type Request struct {
-	Process   string // such as "edge-0"
-	Use       string // what the port is for, such as "admin"
-	Fixed     int    // the required port; 0 allows any free one
-	Preferred int    // if Fixed is 0, the port at which the search starts; 0 means no preference
+	Process       string // such as "edge-0"
+	Purpose       string // what the port is for, such as "admin"
+	FixedPort     int    // the required port; 0 allows any free one
+	PreferredPort int    // if FixedPort is 0, the port at which the search starts; 0 means no preference
 }
 
 // BusyError reports that another process listens on a fixed port.
 type BusyError struct {
-	Port   int
-	For    string
-	Holder string // the listening process; empty if it is not visible to this user
+	Port     int
+	NeededBy string
+	Holder   string // the listening process; empty if it is not visible to this user
 }
 
 func (e *BusyError) Error() string {
@@ -45,7 +45,7 @@ func (e *BusyError) Error() string {
 	if holder == "" {
 		holder = "a process of another user"
 	}
-	return fmt.Sprintf("port %d for %s is in use by %s", e.Port, e.For, holder)
+	return fmt.Sprintf("port %d for %s is in use by %s", e.Port, e.NeededBy, holder)
 }
 
 // Choose assigns a port to each request and stores the result at path. In order of precedence, a request gets
@@ -53,66 +53,67 @@ func (e *BusyError) Error() string {
 // free port, starting with those of the block. Ports for which avoid returns true are not chosen. All busy
 // fixed ports are reported in one error.
 func (b *Block) Choose(path string, requests []Request, avoid func(port int) bool) (Assignments, error) {
-	previous, err := readAssignments(path)
+	previousPorts, err := readAssignments(path)
 	if err != nil {
 		return nil, err
 	}
-	assigned, taken := Assignments{}, map[int]bool{}
-	assign := func(w Request, port int) {
-		if assigned[w.Process] == nil {
-			assigned[w.Process] = map[string]int{}
+	assignedPorts, taken := Assignments{}, map[int]bool{}
+	assign := func(req Request, port int) {
+		if assignedPorts[req.Process] == nil {
+			assignedPorts[req.Process] = map[string]int{}
 		}
-		assigned[w.Process][w.Use] = port
+		assignedPorts[req.Process][req.Purpose] = port
 		taken[port] = true
 	}
-	var busy []error
-	for _, w := range requests {
-		if w.Fixed == 0 {
+	var busyErrs []error
+	for _, req := range requests {
+		if req.FixedPort == 0 {
 			continue
 		}
-		if !isFree(w.Fixed) {
-			busy = append(busy, &BusyError{
-				Port: w.Fixed, For: w.Process + " (" + w.Use + ")", Holder: DescribeListener(w.Fixed),
+		if !isFree(req.FixedPort) {
+			busyErrs = append(busyErrs, &BusyError{
+				Port: req.FixedPort, NeededBy: req.Process + " (" + req.Purpose + ")", Holder: DescribeListener(req.FixedPort),
 			})
 		}
-		assign(w, w.Fixed)
+		assign(req, req.FixedPort)
 	}
-	if len(busy) > 0 {
-		return nil, errors.Join(busy...)
+	if len(busyErrs) > 0 {
+		return nil, errors.Join(busyErrs...)
 	}
-	if err := b.claimed.open(); err != nil {
+	if err := b.portClaims.open(); err != nil {
 		return nil, err
 	}
 	for port := range taken {
-		b.claimed.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
+		b.portClaims.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
 	}
-	usable := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.claimed.claim(port) }
-	choosePreferred(requests, assigned, usable, assign)
-	keepLegacyPorts(requests, assigned, previous, usable, assign)
+	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portClaims.claim(port) }
+	choosePreferred(requests, assignedPorts, tryClaim, assign)
+	keepLegacyPorts(requests, assignedPorts, previousPorts, tryClaim, assign)
 	var unassigned []Request
-	for _, w := range requests {
-		if assigned[w.Process][w.Use] > 0 {
+	for _, req := range requests {
+		if assignedPorts[req.Process][req.Purpose] > 0 {
 			continue
 		}
-		if port := previous[w.Process][w.Use]; b.contains(port) && usable(port) {
-			assign(w, port)
+		if port := previousPorts[req.Process][req.Purpose]; b.contains(port) && tryClaim(port) {
+			assign(req, port)
 		} else {
-			unassigned = append(unassigned, w)
+			unassigned = append(unassigned, req)
 		}
 	}
 	low, high := stackPortRange()
-	next := b.first
-	for _, w := range unassigned {
-		tried := 0
-		for ; !usable(next) && tried <= high-low; tried++ {
-			next = nextPort(next, low, high)
+	candidatePort := b.firstPort
+	for _, req := range unassigned {
+		triedCount := 0
+		for ; !tryClaim(candidatePort) && triedCount <= high-low; triedCount++ {
+			candidatePort = nextPort(candidatePort, low, high)
 		}
-		if tried > high-low {
-			return nil, fmt.Errorf("choosing a port for %s (%s): none is free between %d and %d", w.Process, w.Use, low, high)
+		if triedCount > high-low {
+			return nil, fmt.Errorf("choosing a port for %s (%s): none is free between %d and %d",
+				req.Process, req.Purpose, low, high)
 		}
-		assign(w, next)
+		assign(req, candidatePort)
 	}
-	return assigned, writeAssignments(path, assigned)
+	return assignedPorts, writeAssignments(path, assignedPorts)
 }
 
 // nextPort returns the port after port, wrapping around from high to low.
@@ -156,15 +157,15 @@ func readAssignments(path string) (Assignments, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reading the chosen ports: %w", err)
 	}
-	assigned := Assignments{}
-	if err := json.Unmarshal(content, &assigned); err != nil {
+	assignedPorts := Assignments{}
+	if err := json.Unmarshal(content, &assignedPorts); err != nil {
 		return Assignments{}, nil // the file is corrupt, so choose new ports
 	}
-	return assigned, nil
+	return assignedPorts, nil
 }
 
-func writeAssignments(path string, assigned Assignments) error {
-	content, err := json.MarshalIndent(assigned, "", "  ")
+func writeAssignments(path string, assignedPorts Assignments) error {
+	content, err := json.MarshalIndent(assignedPorts, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the chosen ports: %w", err)
 	}
@@ -178,8 +179,8 @@ func writeAssignments(path string, assigned Assignments) error {
 func (a Assignments) String() string {
 	var parts []string
 	for _, process := range slices.Sorted(maps.Keys(a)) {
-		for _, use := range slices.Sorted(maps.Keys(a[process])) {
-			parts = append(parts, fmt.Sprintf("%s.%s=%d", process, use, a[process][use]))
+		for _, purpose := range slices.Sorted(maps.Keys(a[process])) {
+			parts = append(parts, fmt.Sprintf("%s.%s=%d", process, purpose, a[process][purpose]))
 		}
 	}
 	return strings.Join(parts, " ")

@@ -27,13 +27,13 @@ func TestRunningStacksGetDifferentBlocks(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	first, second := mustReserveBlock(t, path), mustReserveBlock(t, path)
-	if first.first == second.first {
-		t.Errorf("both have the ports from %d", first.first)
+	if first.firstPort == second.firstPort {
+		t.Errorf("both have the ports from %d", first.firstPort)
 	}
 	if err := first.Release(); err != nil {
 		t.Fatal(err)
 	}
-	if again := mustReserveBlock(t, path); again.contains(second.first) {
+	if again := mustReserveBlock(t, path); again.contains(second.firstPort) {
 		t.Error("a block was given that is still held")
 	}
 }
@@ -41,7 +41,7 @@ func TestRunningStacksGetDifferentBlocks(t *testing.T) {
 // The lock directory lies in the temporary directory, where any user could have created it first.
 func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 	name := "slimfaas-ports-" + strconv.Itoa(os.Getuid())
-	for what, prepare := range map[string]func(dir string) error{
+	for description, prepare := range map[string]func(dir string) error{
 		"a directory all can write to": func(dir string) error {
 			return errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o777))
 		},
@@ -55,11 +55,11 @@ func TestReserveBlockRejectsUnsafeLockDir(t *testing.T) {
 		block, err := ReserveBlock("x")
 		if err == nil {
 			_ = block.Release()
-			t.Errorf("%s was used", what)
+			t.Errorf("%s was used", description)
 			continue
 		}
 		if !strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "TMPDIR") {
-			t.Errorf("%s: %q does not say what to do", what, err)
+			t.Errorf("%s: %q does not say what to do", description, err)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	requests := []Request{
-		{Process: "queue-0", Use: "raft"}, {Process: "queue-0", Use: "api"}, {Process: "edge-0", Use: "admin"},
+		{Process: "queue-0", Purpose: "raft"}, {Process: "queue-0", Purpose: "api"}, {Process: "edge-0", Purpose: "admin"},
 	}
 	block := mustReserveBlock(t, path)
 	first, err := block.Choose(path, requests, avoidNone)
@@ -108,7 +108,9 @@ func TestBusyErrorNamesPortAndProcess(t *testing.T) {
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
 	path := filepath.Join(t.TempDir(), "ports.json")
-	_, err = mustReserveBlock(t, path).Choose(path, []Request{{Process: "edge-0", Use: "public", Fixed: port}}, avoidNone)
+	_, err = mustReserveBlock(t, path).Choose(path, []Request{
+		{Process: "edge-0", Purpose: "public", FixedPort: port},
+	}, avoidNone)
 	var busy *BusyError
 	if !errors.As(err, &busy) {
 		t.Fatalf("got %v, want a BusyError", err)
@@ -124,13 +126,13 @@ func TestChooseSkipsAvoidedPorts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	assigned, err := block.Choose(path, []Request{{Process: "a", Use: "x"}}, func(port int) bool {
-		return port == block.first
+	assigned, err := block.Choose(path, []Request{{Process: "a", Purpose: "x"}}, func(port int) bool {
+		return port == block.firstPort
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if assigned["a"]["x"] == block.first {
+	if assigned["a"]["x"] == block.firstPort {
 		t.Error("a port of the functions was chosen")
 	}
 }

@@ -3,43 +3,45 @@ package ports
 // maxPreferredOffset is how far above a preferred port a free one is searched for.
 const maxPreferredOffset = 50
 
-// LegacyUse returns the key under which Assignments remember the port that a use had before it got a
-// preferred port.
-func LegacyUse(use string) string { return "former-" + use }
+// LegacyPurpose returns the key under which Assignments remember a listener's legacy port: the arbitrary port
+// that an earlier release, which had no preferred ports, gave it. The supervisor still forwards that port.
+func LegacyPurpose(purpose string) string { return "former-" + purpose }
 
 // choosePreferred assigns each request its preferred port, or the next free one. All requests try the same
 // offset before any tries the next, so that none takes the preferred port of another.
-func choosePreferred(requests []Request, assigned Assignments, usable func(int) bool, assign func(Request, int)) {
+func choosePreferred(
+	requests []Request, assignedPorts Assignments, tryClaim func(int) bool, assign func(Request, int),
+) {
 	for offset := range maxPreferredOffset + 1 {
-		for _, w := range requests {
-			if w.Preferred > 0 && assigned[w.Process][w.Use] == 0 && usable(w.Preferred+offset) {
-				assign(w, w.Preferred+offset)
+		for _, req := range requests {
+			if req.PreferredPort > 0 && assignedPorts[req.Process][req.Purpose] == 0 && tryClaim(req.PreferredPort+offset) {
+				assign(req, req.PreferredPort+offset)
 			}
 		}
 	}
 }
 
 // legacyPort returns the port that a request had before preferred ports were introduced, or 0. Assignments
-// from that time have no LegacyUse key.
-func legacyPort(w Request, previous Assignments) int {
-	if port, ok := previous[w.Process][LegacyUse(w.Use)]; ok {
+// from that time have no LegacyPurpose key.
+func legacyPort(req Request, previousPorts Assignments) int {
+	if port, ok := previousPorts[req.Process][LegacyPurpose(req.Purpose)]; ok {
 		return port
 	}
-	return previous[w.Process][w.Use]
+	return previousPorts[req.Process][req.Purpose]
 }
 
 // keepLegacyPorts records the legacy port of each request that got a preferred port, or 0 if it has no usable
 // one.
 func keepLegacyPorts(
-	requests []Request, assigned, previous Assignments, usable func(int) bool, assign func(Request, int),
+	requests []Request, assignedPorts, previousPorts Assignments, tryClaim func(int) bool, assign func(Request, int),
 ) {
-	for _, w := range requests {
-		if w.Preferred > 0 && assigned[w.Process][w.Use] > 0 {
-			port := legacyPort(w, previous)
-			if !usable(port) {
+	for _, req := range requests {
+		if req.PreferredPort > 0 && assignedPorts[req.Process][req.Purpose] > 0 {
+			port := legacyPort(req, previousPorts)
+			if !tryClaim(port) {
 				port = 0
 			}
-			assign(Request{Process: w.Process, Use: LegacyUse(w.Use)}, port)
+			assign(Request{Process: req.Process, Purpose: LegacyPurpose(req.Purpose)}, port)
 		}
 	}
 }

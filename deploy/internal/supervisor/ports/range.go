@@ -23,11 +23,11 @@ var popularPorts = []int{
 // connection instead of another function. File locks keep two stacks of one user from allocating the same
 // port.
 type Range struct {
-	from, to int
+	minPort, maxPort int
 
-	mu        sync.Mutex // guards the fields below
-	next      int
-	allocated map[int]bool
+	mu            sync.Mutex // guards the fields below
+	nextCandidate int
+	allocated     map[int]bool
 	portLocks
 }
 
@@ -39,7 +39,7 @@ type portLocks struct {
 
 // NewRange returns a Range of the ports between from and to, inclusive.
 func NewRange(from, to int) *Range {
-	return &Range{from: from, to: to, next: from + rand.IntN(to-from+1), allocated: map[int]bool{}}
+	return &Range{minPort: from, maxPort: to, nextCandidate: from + rand.IntN(to-from+1), allocated: map[int]bool{}}
 }
 
 // Allocate returns a port on which nothing listens. The caller must return it with Release.
@@ -50,16 +50,16 @@ func (r *Range) Allocate() (int, error) {
 		return 0, err
 	}
 	for _, allowPopular := range []bool{false, true} {
-		for range r.to - r.from + 1 {
-			port := r.next
-			r.next = nextPort(r.next, r.from, r.to)
+		for range r.maxPort - r.minPort + 1 {
+			port := r.nextCandidate
+			r.nextCandidate = nextPort(r.nextCandidate, r.minPort, r.maxPort)
 			if !r.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && r.claim(port) {
 				r.allocated[port] = true
 				return port, nil
 			}
 		}
 	}
-	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.from, r.to, len(r.allocated))
+	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.minPort, r.maxPort, len(r.allocated))
 }
 
 func (l *portLocks) open() error {
@@ -80,7 +80,7 @@ func (l *portLocks) open() error {
 // lock locks or unlocks a port, depending on lockType. It returns false if another stack holds the lock.
 func (l *portLocks) lock(port int, lockType int16) bool {
 	for {
-		err := unix.FcntlFlock(l.file.Fd(), setLock, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
+		err := unix.FcntlFlock(l.file.Fd(), fcntlLockCommand, &unix.Flock_t{Type: lockType, Start: int64(port), Len: 1})
 		if !errors.Is(err, unix.EINTR) {
 			return err == nil
 		}

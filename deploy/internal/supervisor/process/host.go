@@ -54,39 +54,40 @@ type Options struct {
 // Host starts and reaps the children of this program. It reaps every child, so a program may have only one
 // Host and must not start children in any other way while the Host is open.
 type Host struct {
-	opts       Options
-	devNull    *os.File
-	starts     chan startRequest // served by forkLoop
-	sweeps     notify.Signal     // asks sweepLoop to run, after a process was released
-	sigchld    chan os.Signal
-	closing    chan struct{} // closed first by Close: ends all grace periods
-	quit       chan struct{} // closed last by Close: ends the workers
-	workers    sync.WaitGroup
-	perProcess sync.WaitGroup // goroutines that copy output and wait for shutdown
+	opts              Options
+	devNull           *os.File
+	startRequests     chan startRequest // served by forkLoop
+	sweepRequested    notify.Signal     // asks sweepLoop to look for stray descendants of a process that has shut down
+	sigchld           chan os.Signal
+	closing           chan struct{} // closed first by Close: ends all grace periods
+	quit              chan struct{} // closed last by Close: ends forkLoop, reapLoop and sweepLoop
+	loops             sync.WaitGroup
+	processGoroutines sync.WaitGroup // goroutines that copy output and wait for shutdown
 
-	mu         sync.Mutex // guards the fields below; held while forking and reaping
-	running    map[int]*Process
-	liveMarks  map[string]bool // marks of the processes that have not been released
-	startCount int
-	logs       map[string]*logFile
-	warnings   map[notice.Owner][]string // by owner, for NotifyChanged
-	closed     bool
+	mu           sync.Mutex // guards the fields below; held while forking and reaping
+	running      map[int]*Process
+	liveMarks    map[string]bool // marks of the processes whose shutdown is not complete
+	startCount   int
+	logs         map[string]*logFile
+	lastWarnings map[notice.Owner][]string // the warnings of the last NotifyNewWarnings call for each owner
+	closed       bool
 }
 
 // Spec describes a process to start. If Path is empty, an Argv[0] that contains a slash is relative to Dir,
 // and any other is looked up in the PATH of Env.
 type Spec struct {
-	Name      string // base name of the pid and log files
-	Path      string // absolute path of the executable, if it differs from Argv[0]
-	Argv      []string
-	Dir       string
-	Env       []string
-	TailBytes int // how much of the latest output to keep in memory
+	Name            string // base name of the pid and log files
+	Path            string // absolute path of the executable, if it differs from Argv[0]
+	Argv            []string
+	Dir             string
+	Env             []string
+	OutputTailBytes int // how much of the latest output to keep in memory
 
-	// Owner names the function, process or job in notices. It is empty for SlimFaas' own programs.
+	// Owner names the function, process or job in notices, the warnings shown to the user. It is empty for
+	// SlimFaas' own programs.
 	Owner notice.Owner
-	// Grace is the time between SIGTERM and SIGKILL, for the process and all of its descendants.
-	Grace time.Duration
+	// GracePeriod is the time between SIGTERM and SIGKILL, for the process and all of its descendants.
+	GracePeriod time.Duration
 	// OpenStdin gives the process a stdin that stays open and silent, instead of /dev/null.
 	// File watchers such as esbuild and Tailwind exit when their stdin reaches EOF.
 	OpenStdin bool
@@ -94,9 +95,9 @@ type Spec struct {
 
 // Process is one started child.
 type Process struct {
-	Name    string
-	PID     int
-	Started time.Time
+	Name      string
+	PID       int
+	StartedAt time.Time
 
 	host       *Host
 	mark       string
@@ -105,19 +106,19 @@ type Process struct {
 	status     syscall.WaitStatus // valid once exited is closed
 	done       chan struct{}      // closed when its descendants have exited too
 
-	stop, kill notify.Signal // requests to shut down, with and without the grace period
-	killReport string        // describes a SIGKILL after the grace period; valid once done is closed
+	stopRequested, killRequested notify.Signal // requests to shut down, with and without the grace period
+	killReport                   string        // describes a SIGKILL after the grace period; valid once done is closed
 
 	outputDone chan struct{} // closed when all of its output has been read
-	tail       tailBuffer
+	outputTail tailBuffer
 }
 
 type startRequest struct {
-	path string
-	attr *syscall.ProcAttr
-	spec Spec
-	mark string
-	out  chan<- startResult
+	path     string
+	attr     *syscall.ProcAttr
+	spec     Spec
+	mark     string
+	resultCh chan<- startResult
 }
 
 type startResult struct {
@@ -136,15 +137,15 @@ func NewHost(o Options) (*Host, error) {
 	}
 	h := &Host{
 		opts: o, devNull: null,
-		starts: make(chan startRequest), sweeps: notify.New(), sigchld: make(chan os.Signal, 1),
+		startRequests: make(chan startRequest), sweepRequested: notify.New(), sigchld: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
 		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{},
-		warnings: map[notice.Owner][]string{},
+		lastWarnings: map[notice.Owner][]string{},
 	}
 	signal.Notify(h.sigchld, unix.SIGCHLD)
-	h.workers.Go(h.forkLoop)
-	h.workers.Go(h.reapLoop)
-	h.workers.Go(h.sweepLoop)
+	h.loops.Go(h.forkLoop)
+	h.loops.Go(h.reapLoop)
+	h.loops.Go(h.sweepLoop)
 	return h, nil
 }
 
@@ -155,29 +156,29 @@ func (h *Host) StateDir() string { return h.opts.StateDir }
 func (h *Host) Start(spec Spec) (*Process, error) {
 	path, err := spec.Path, error(nil)
 	if path == "" {
-		path, err = lookpath.Program(spec.Argv, spec.Dir, spec.Env)
+		path, err = lookpath.FindExecutable(spec.Argv, spec.Dir, spec.Env)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	read, write, err := os.Pipe()
+	readEnd, writeEnd, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("starting %s: making a pipe: %w", spec.Name, err)
 	}
-	defer write.Close()
+	defer writeEnd.Close()
 	stdin, closeStdin, err := h.openStdin(spec)
 	if err != nil {
-		read.Close()
+		readEnd.Close()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	p, err := h.spawn(path, spec, stdin, write)
+	p, err := h.spawn(path, spec, stdin, writeEnd)
 	if err != nil {
-		read.Close()
+		readEnd.Close()
 		closeStdin()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	h.perProcess.Go(func() { h.captureOutput(p, read, spec.TailBytes) })
-	h.perProcess.Go(func() {
+	h.processGoroutines.Go(func() { h.captureOutput(p, readEnd, spec.OutputTailBytes) })
+	h.processGoroutines.Go(func() {
 		defer closeStdin()
 		p.supervise(spec)
 	})
@@ -190,17 +191,17 @@ func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) 
 	if !spec.OpenStdin {
 		return h.devNull, func() {}, nil
 	}
-	read, write, err := os.Pipe()
+	readEnd, writeEnd, err := os.Pipe()
 	if err != nil {
 		return nil, nil, fmt.Errorf("creating a pipe for stdin: %w", err)
 	}
-	return read, func() {
-		read.Close()
-		write.Close()
+	return readEnd, func() {
+		readEnd.Close()
+		writeEnd.Close()
 	}, nil
 }
 
-// spawn marks the process in its environment and has the forking thread start it.
+// spawn adds the mark to the environment of the process, and has forkLoop start it.
 func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
 	h.mu.Lock()
 	h.startCount++
@@ -215,12 +216,12 @@ func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, 
 	}
 	env = append(env, envStateDir+"="+h.opts.StateDir, envProcessMark+"="+mark)
 	out := make(chan startResult, 1)
-	request := startRequest{path: path, spec: spec, mark: mark, out: out, attr: &syscall.ProcAttr{
+	request := startRequest{path: path, spec: spec, mark: mark, resultCh: out, attr: &syscall.ProcAttr{
 		Dir: spec.Dir, Env: env, Files: []uintptr{stdin.Fd(), output.Fd(), output.Fd()},
 		Sys: sysProcAttr(),
 	}}
 	select {
-	case h.starts <- request:
+	case h.startRequests <- request:
 	case <-h.quit:
 		return nil, ErrClosed
 	}
@@ -239,9 +240,9 @@ func (h *Host) forkLoop() {
 		select {
 		case <-h.quit:
 			return
-		case r := <-h.starts:
+		case r := <-h.startRequests:
 			p, err := h.forkOne(r)
-			r.out <- startResult{process: p, err: err}
+			r.resultCh <- startResult{process: p, err: err}
 		}
 	}
 }
@@ -259,12 +260,12 @@ func (h *Host) forkOne(r startRequest) (*Process, error) {
 		return nil, fmt.Errorf("running %s in %s: %w", r.spec.Argv[0], r.spec.Dir, err)
 	}
 	p := &Process{
-		Name: r.spec.Name, PID: pid, Started: time.Now(), host: h, mark: r.mark,
+		Name: r.spec.Name, PID: pid, StartedAt: time.Now(), host: h, mark: r.mark,
 		exited: make(chan struct{}), done: make(chan struct{}), outputDone: make(chan struct{}),
-		stop: notify.New(), kill: notify.New(),
+		stopRequested: notify.New(), killRequested: notify.New(),
 	}
-	if e, err := readProcess(pid); err == nil {
-		p.startTicks = e.start
+	if info, err := readProcess(pid); err == nil {
+		p.startTicks = info.startTicks
 	}
 	h.running[pid] = p
 	h.liveMarks[p.mark] = true
@@ -310,13 +311,14 @@ func (h *Host) reap() bool {
 	}
 }
 
-// release forgets a process whose shutdown is complete.
-func (h *Host) release(p *Process) {
+// releaseMark unregisters a process whose shutdown is complete, so that sweepLoop kills whatever still has
+// its mark.
+func (h *Host) releaseMark(p *Process) {
 	h.mu.Lock()
 	delete(h.liveMarks, p.mark)
 	removePidFile(h.opts.PidDir, p)
 	h.mu.Unlock()
-	h.sweeps.Send()
+	h.sweepRequested.Send()
 }
 
 // sweepLoop kills what still carries the mark of a released process: anything that the shutdown could not trace,
@@ -326,11 +328,11 @@ func (h *Host) sweepLoop() {
 		select {
 		case <-h.quit:
 			return
-		case <-h.sweeps:
+		case <-h.sweepRequested:
 			for _, pid := range markedPIDs(h.opts.StateDir) {
 				mark := envValue(pid, envProcessMark)
 				h.mu.Lock()
-				if _, ours := h.running[pid]; !ours && !h.liveMarks[mark] && mark != "" {
+				if _, isDirectChild := h.running[pid]; !isDirectChild && !h.liveMarks[mark] && mark != "" {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
 				h.mu.Unlock()
@@ -352,8 +354,8 @@ func (h *Host) Close() error {
 	err := killMarked(h.opts.StateDir, func() bool { return h.reap() })
 	signal.Stop(h.sigchld)
 	close(h.quit)
-	h.workers.Wait()
-	h.perProcess.Wait()
+	h.loops.Wait()
+	h.processGoroutines.Wait()
 	h.devNull.Close()
 	return err
 }
@@ -365,14 +367,14 @@ func (p *Process) Done() <-chan struct{} { return p.done }
 // had the same pid.
 func (p *Process) StartTicks() uint64 { return p.startTicks }
 
-// Tail waits until all output has been read, and returns its last Spec.TailBytes bytes.
-func (p *Process) Tail() []byte {
+// WaitOutputTail waits until all output has been read, and returns its last Spec.OutputTailBytes bytes.
+func (p *Process) WaitOutputTail() []byte {
 	<-p.outputDone
-	return p.tail.snapshot()
+	return p.outputTail.snapshot()
 }
 
-// CurrentTail is like Tail, but returns the output so far without waiting.
-func (p *Process) CurrentTail() []byte { return p.tail.snapshot() }
+// RecentOutput is like WaitOutputTail, but returns the output so far without waiting.
+func (p *Process) RecentOutput() []byte { return p.outputTail.snapshot() }
 
 // ExitCode returns the exit status, or 128 plus the signal number if a signal killed the process. It is valid
 // only after Done is closed.

@@ -47,7 +47,7 @@ var nameCounter atomic.Int64
 // -count.
 func startCommand(t *testing.T, name string, argv ...string) *Process {
 	t.Helper()
-	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testHost.opts.StateDir, Grace: time.Minute})
+	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testHost.opts.StateDir, GracePeriod: time.Minute})
 }
 
 func startSpec(t *testing.T, spec Spec) *Process {
@@ -86,15 +86,15 @@ func TestExitDescription(t *testing.T) {
 func TestProcessIgnoringSIGTERMIsKilledAfterGracePeriod(t *testing.T) {
 	t.Parallel()
 	p := startSpec(t, Spec{
-		Name: "ignores", Dir: t.TempDir(), Grace: 200 * time.Millisecond,
+		Name: "ignores", Dir: t.TempDir(), GracePeriod: 200 * time.Millisecond,
 		Argv: []string{"sh", "-c", "trap '' TERM; echo set; while true; do sleep 1; done"},
 	})
 	waitForLog(t, p.Name, "set")
-	began := time.Now()
+	startedAt := time.Now()
 	p.Stop(nil)
-	if took := time.Since(began); took < 200*time.Millisecond || took > 5*time.Second ||
+	if elapsed := time.Since(startedAt); elapsed < 200*time.Millisecond || elapsed > 5*time.Second ||
 		p.ExitDescription() != "killed by signal: killed" {
-		t.Errorf("%s after %v", p.ExitDescription(), took)
+		t.Errorf("%s after %v", p.ExitDescription(), elapsed)
 	}
 }
 
@@ -113,16 +113,16 @@ func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 	t.Parallel()
 	p := startCommand(t, "named", "sleep", "1000")
 	path := filepath.Join(testHost.opts.PidDir, p.Name+".pid")
-	pid, start, err := readPidFile(path)
-	if err != nil || pid != p.PID || start != p.StartTicks() || start == 0 || !isAlive(pid, start) ||
-		isAlive(pid, start+1) {
-		t.Errorf("pid %d start %d, %v", pid, start, err)
+	pid, startTicks, err := readPidFile(path)
+	if err != nil || pid != p.PID || startTicks != p.StartTicks() || startTicks == 0 || !isAlive(pid, startTicks) ||
+		isAlive(pid, startTicks+1) {
+		t.Errorf("pid %d start %d, %v", pid, startTicks, err)
 	}
 	p.Stop(nil)
 	if _, err := os.Stat(path); err == nil {
 		t.Error("the pid file outlives its process")
 	}
-	if isAlive(pid, start) {
+	if isAlive(pid, startTicks) {
 		t.Error("an exited process is reported as alive")
 	}
 }
@@ -130,8 +130,8 @@ func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 func TestStartExplainsInvalidCommand(t *testing.T) {
 	t.Parallel()
 	dir := testHost.opts.StateDir
-	plain := filepath.Join(dir, "plain")
-	if err := os.WriteFile(plain, nil, 0o600); err != nil {
+	nonExecutable := filepath.Join(dir, "plain")
+	if err := os.WriteFile(nonExecutable, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -178,7 +178,7 @@ func TestReadProcessHandlesParenthesesInName(t *testing.T) {
 	}
 	p := startCommand(t, "odd", program, "1000")
 	s, err := readProcess(p.PID)
-	if err != nil || s.parent != os.Getpid() || s.group != p.PID {
+	if err != nil || s.parentPID != os.Getpid() || s.groupID != p.PID {
 		t.Errorf("%+v, %v", s, err)
 	}
 	p.Stop(nil)
@@ -190,11 +190,11 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 	p := startCommand(t, "family", "sh", "-c", "sleep 1001 & setsid sleep 1002 & (setsid sleep 1003 &) ; echo set; wait")
 	waitForLog(t, p.Name, "set")
 	other := startCommand(t, "unrelated", "sleep", "1001")
-	for _, thorough := range []bool{false, true} {
+	for _, scanAll := range []bool{false, true} {
 		var found []string
 		testkit.Eventually(t, 10*time.Second, "the tree has three sleep processes", func() bool {
 			found = nil
-			for _, pid := range p.TreePIDs(thorough) {
+			for _, pid := range p.TreePIDs(scanAll) {
 				line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 				if number, ok := strings.CutPrefix(string(line), "sleep\x00"); ok {
 					found = append(found, number[:4])
@@ -207,7 +207,7 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 		})
 		slices.Sort(found)
 		if !slices.Equal(found, []string{"1001", "1002", "1003"}) {
-			t.Errorf("thorough %v: found sleeps %v", thorough, found)
+			t.Errorf("thorough %v: found sleeps %v", scanAll, found)
 		}
 	}
 	if state, name := Origin(other.PID); state != testHost.opts.StateDir || name != other.Name {

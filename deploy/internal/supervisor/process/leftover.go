@@ -16,53 +16,54 @@ import (
 // killTimeout is how long to wait for processes to exit after SIGKILL.
 const killTimeout = 5 * time.Second
 
-// killMarked kills the processes that are marked with the state directory until none is left. reap must
-// collect exited children and report whether any remain.
-func killMarked(state string, reap func() bool) error {
+// killMarked kills all processes whose environment marks them as belonging to stateDir, and repeats until
+// none is left. reap must collect exited children and report whether any remain.
+func killMarked(stateDir string, reap func() bool) error {
 	deadline := time.Now().Add(killTimeout)
 	for {
-		left := markedPIDs(state)
-		for _, pid := range left {
+		remainingPIDs := markedPIDs(stateDir)
+		for _, pid := range remainingPIDs {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
-		if children := reap(); len(left) == 0 && !children {
+		if hasChildren := reap(); len(remainingPIDs) == 0 && !hasChildren {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("killing child processes: %v still running after %v", left, killTimeout)
+			return fmt.Errorf("killing child processes: %v still running after %v", remainingPIDs, killTimeout)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
 }
 
 // KillLeftovers kills the processes that an earlier supervisor of the same state directory left behind, and
-// returns their names. It finds them by their marks and by the pid files, which it removes. A pid file also
-// leads to the process's group. The caller must hold the lock of the state directory.
-func KillLeftovers(state, pidDir string) ([]string, error) {
+// returns their names. It finds them by the environment variables that the supervisor gave them, and by the
+// pid files, which it removes. For a pid file it kills the whole process group. The caller must hold the lock
+// of the state directory.
+func KillLeftovers(stateDir, pidDir string) ([]string, error) {
 	entries, err := os.ReadDir(pidDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("reading the pid directory: %w", err)
 	}
-	var found []string
+	var killedNames []string
 	for _, e := range entries {
 		name, ok := strings.CutSuffix(e.Name(), ".pid")
 		if !ok {
 			continue
 		}
 		path := filepath.Join(pidDir, e.Name())
-		if pid, start, err := readPidFile(path); err == nil && isAlive(pid, start) {
-			found = append(found, name)
+		if pid, startTicks, err := readPidFile(path); err == nil && isAlive(pid, startTicks) {
+			killedNames = append(killedNames, name)
 			_ = syscall.Kill(-pid, syscall.SIGKILL)
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		if err := os.Remove(path); err != nil {
-			return found, fmt.Errorf("removing an old pid file: %w", err)
+			return killedNames, fmt.Errorf("removing an old pid file: %w", err)
 		}
 	}
-	for _, pid := range markedPIDs(state) {
-		found = append(found, fmt.Sprintf("process %d of %s", pid, envValue(pid, envProcessMark)))
+	for _, pid := range markedPIDs(stateDir) {
+		killedNames = append(killedNames, fmt.Sprintf("process %d of %s", pid, envValue(pid, envProcessMark)))
 	}
-	return found, killMarked(state, func() bool { return false })
+	return killedNames, killMarked(stateDir, func() bool { return false })
 }
 
 // writePidFile stores the pid and start time of p, which together identify it until the machine reboots.
@@ -74,22 +75,22 @@ func writePidFile(dir string, p *Process) error {
 	return nil
 }
 
-func readPidFile(path string) (pid int, start uint64, err error) {
+func readPidFile(path string) (pid int, startTicks uint64, err error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return 0, 0, err
 	}
-	_, err = fmt.Sscan(string(content), &pid, &start)
+	_, err = fmt.Sscan(string(content), &pid, &startTicks)
 	if err == nil && pid <= 1 {
 		err = fmt.Errorf("invalid pid %d", pid)
 	}
-	return pid, start, err
+	return pid, startTicks, err
 }
 
 // removePidFile removes the pid file of p, unless a newer process of the same name has overwritten it.
 func removePidFile(dir string, p *Process) {
 	path := filepath.Join(dir, p.Name+".pid")
-	if pid, start, err := readPidFile(path); err == nil && pid == p.PID && start == p.startTicks {
+	if pid, startTicks, err := readPidFile(path); err == nil && pid == p.PID && startTicks == p.startTicks {
 		_ = os.Remove(path)
 	}
 }

@@ -20,19 +20,19 @@ const (
 
 // captureOutput copies the output of p to its log until the pipe is closed, or until shortly after p has
 // exited.
-func (h *Host) captureOutput(p *Process, read *os.File, tailBytes int) {
+func (h *Host) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 	defer close(p.outputDone)
-	defer read.Close()
+	defer pipe.Close()
 	if h.opts.Output != nil {
-		h.forwardOutput(p, read)
+		h.forwardOutput(p, pipe)
 		return
 	}
 	log := h.openLog(p.Name)
 	defer h.closeLog(log)
 	log.writeNote("started, pid %d", p.PID)
-	p.tail.setLimit(tailBytes)
-	h.readUntilExit(p, read, func() {
-		_, _ = io.Copy(io.MultiWriter(log, &p.tail), read) // a full disk must not stop a process
+	p.outputTail.setLimit(tailBytes)
+	h.readUntilExit(p, pipe, func() {
+		_, _ = io.Copy(io.MultiWriter(log, &p.outputTail), pipe) // a full disk must not stop a process
 	})
 	<-p.done
 	if p.killReport != "" {
@@ -43,28 +43,28 @@ func (h *Host) captureOutput(p *Process, read *os.File, tailBytes int) {
 
 // readUntilExit calls consume, which must read from the pipe until it gets an error. Reads time out shortly
 // after p has exited.
-func (h *Host) readUntilExit(p *Process, read *os.File, consume func()) {
+func (h *Host) readUntilExit(p *Process, pipe *os.File, consume func()) {
 	stop := make(chan struct{})
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var exitWatcher sync.WaitGroup
+	exitWatcher.Go(func() {
 		select {
 		case <-p.done:
-			_ = read.SetReadDeadline(time.Now().Add(outputDrainTimeout))
+			_ = pipe.SetReadDeadline(time.Now().Add(outputDrainTimeout))
 		case <-stop:
 		}
 	})
 	consume()
 	close(stop)
-	watch.Wait()
+	exitWatcher.Wait()
 }
 
 // maxLineBytes is the length at which lines are split in Options.Output.
 const maxLineBytes = 64 << 10
 
 // forwardOutput copies each line of output to Options.Output, labeled with the process name.
-func (h *Host) forwardOutput(p *Process, read *os.File) {
-	h.readUntilExit(p, read, func() {
-		lines := bufio.NewReaderSize(read, maxLineBytes)
+func (h *Host) forwardOutput(p *Process, pipe *os.File) {
+	h.readUntilExit(p, pipe, func() {
+		lines := bufio.NewReaderSize(pipe, maxLineBytes)
 		for {
 			line, err := lines.ReadSlice('\n')
 			if len(line) > 0 {
@@ -104,8 +104,8 @@ func (t *tailBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.buf = append(t.buf, b[max(0, len(b)-t.limit):]...)
-	if over := len(t.buf) - t.limit; over > 0 {
-		t.buf = t.buf[:copy(t.buf, t.buf[over:])]
+	if excess := len(t.buf) - t.limit; excess > 0 {
+		t.buf = t.buf[:copy(t.buf, t.buf[excess:])]
 	}
 	return len(b), nil
 }
@@ -116,10 +116,10 @@ func (t *tailBuffer) snapshot() []byte {
 	return bytes.Clone(t.buf)
 }
 
-// logFile is the log of one name; successive processes of that name share it.
+// logFile is a rotated log file. Successive processes with the same name share one.
 type logFile struct {
-	path string
-	refs int // guarded by Host.mu
+	path     string
+	refCount int // guarded by Host.mu
 
 	mu   sync.Mutex
 	file *os.File
@@ -134,19 +134,19 @@ func (h *Host) openLog(name string) *logFile {
 		l = &logFile{path: filepath.Join(h.opts.LogDir, name+".log")}
 		h.logs[name] = l
 	}
-	l.refs++
+	l.refCount++
 	return l
 }
 
 func (h *Host) closeLog(l *logFile) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l.refs--
-	if l.refs > 0 {
+	l.refCount--
+	if l.refCount > 0 {
 		return
 	}
-	for name, have := range h.logs {
-		if have == l {
+	for name, candidate := range h.logs {
+		if candidate == l {
 			delete(h.logs, name)
 		}
 	}

@@ -18,9 +18,9 @@ const followInterval = 200 * time.Millisecond
 // ErrNoLog is returned by CopyLog if no log file exists for the name.
 var ErrNoLog = errors.New("there is no log of it")
 
-// CopyLog copies the last lines of the named log to w. If follow is not nil, it then keeps copying new output
-// until follow returns false or ctx is done.
-func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int, follow func() bool) error {
+// CopyLog copies the last lineCount lines of the named log to w. If keepFollowing is not nil, it then keeps
+// copying new output until keepFollowing returns false or ctx is done.
+func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lineCount int, keepFollowing func() bool) error {
 	path := filepath.Join(h.opts.LogDir, name+".log")
 	file, err := os.Open(path)
 	switch {
@@ -30,23 +30,23 @@ func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lines int,
 		return fmt.Errorf("opening a log: %w", err)
 	}
 	defer func() { file.Close() }()
-	if err := seekLastLines(file, lines); err != nil {
+	if err := seekLastLines(file, lineCount); err != nil {
 		return fmt.Errorf("finding the last lines of a log: %w", err)
 	}
 	ticker := time.NewTicker(followInterval)
 	defer ticker.Stop()
 	for {
-		following := follow != nil && follow() // checked before reading, so that the final output is not missed
-		next, err := openIfRotated(file, path)
+		following := keepFollowing != nil && keepFollowing() // checked before reading, so that the final output is not missed
+		newFile, err := openIfRotated(file, path)
 		if err != nil {
 			return err
 		}
 		if _, err := io.Copy(w, file); err != nil {
 			return fmt.Errorf("sending a log: %w", err)
 		}
-		if next != nil { // the log was rotated, so the old file is complete
+		if newFile != nil { // the log was rotated, so the old file is complete
 			file.Close()
-			file = next
+			file = newFile
 			continue
 		}
 		if !following {
@@ -72,29 +72,29 @@ func openIfRotated(file *os.File, path string) (*os.File, error) {
 	if old, err := file.Stat(); err != nil || os.SameFile(old, current) {
 		return nil, err
 	}
-	next, err := os.Open(path)
+	newFile, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	return next, err
+	return newFile, err
 }
 
-// seekLastLines seeks to the start of the last lines of file, but at most 1 MiB back from its end.
-func seekLastLines(file *os.File, lines int) error {
+// seekLastLines seeks to the start of the last lineCount lines of file, but at most 1 MiB back from its end.
+func seekLastLines(file *os.File, lineCount int) error {
 	const maxBytes = 1 << 20
-	end, err := file.Seek(0, io.SeekEnd)
+	fileSize, err := file.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
-	from := max(0, end-maxBytes)
-	tail := make([]byte, end-from)
-	if _, err := file.ReadAt(tail, from); err != nil && err != io.EOF {
+	tailOffset := max(0, fileSize-maxBytes)
+	tail := make([]byte, fileSize-tailOffset)
+	if _, err := file.ReadAt(tail, tailOffset); err != nil && err != io.EOF {
 		return err
 	}
-	at := len(tail)
-	for ; lines > 0 && at > 0; lines-- {
-		at = bytes.LastIndexByte(tail[:at-1], '\n') + 1
+	lineStart := len(tail)
+	for ; lineCount > 0 && lineStart > 0; lineCount-- {
+		lineStart = bytes.LastIndexByte(tail[:lineStart-1], '\n') + 1
 	}
-	_, err = file.Seek(from+int64(at), io.SeekStart)
+	_, err = file.Seek(tailOffset+int64(lineStart), io.SeekStart)
 	return err
 }

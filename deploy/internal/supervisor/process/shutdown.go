@@ -12,37 +12,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// The kernel reports only the exit of a direct child, so a shutdown polls for the others. The interval starts short,
-// because most processes exit at once.
+// The kernel reports only the exit of a direct child, so a shutdown polls for the exit of other descendants.
+// The interval starts short, because most processes exit at once.
 const (
 	minPollInterval = 2 * time.Millisecond
 	maxPollInterval = 50 * time.Millisecond
 )
 
 // Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are
-// still running after Spec.Grace, or when skipGrace is closed, get SIGKILL.
+// still running after Spec.GracePeriod, or when skipGrace is closed, get SIGKILL.
 func (p *Process) Stop(skipGrace <-chan struct{}) {
-	p.stop.Send()
+	p.stopRequested.Send()
 	select {
 	case <-p.done:
 	case <-skipGrace:
-		p.kill.Send()
+		p.killRequested.Send()
 		<-p.done
 	}
 }
 
 // supervise shuts down the process tree once Stop is called or the process exits by itself.
 //
-// The started process is often only a wrapper (sh -c, npm, go run) that exits on SIGTERM while the application is
-// still saving its state. Its exit therefore never shortens the grace period of the others.
+// The started process is often only a wrapper (sh -c, npm, go run) that exits on SIGTERM while the
+// application is still saving its state. The wrapper's exit therefore never shortens the grace period of its
+// descendants.
 func (p *Process) supervise(spec Spec) {
 	select {
-	case <-p.stop:
+	case <-p.stopRequested:
 	case <-p.exited:
 	}
-	t := &tree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, start: p.startTicks}}}
-	if t.terminate(spec.Grace) {
-		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.Grace)
+	t := &processTree{root: p, members: map[int]procInfo{p.PID: {pid: p.PID, startTicks: p.startTicks}}}
+	if t.terminate(spec.GracePeriod) {
+		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.GracePeriod)
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
 			p.host.Notify(spec.Owner, p.killReport)
@@ -51,28 +52,28 @@ func (p *Process) supervise(spec Spec) {
 	t.kill()
 	select {
 	case <-p.exited:
-	case <-p.host.quit: // it cannot be killed, and Close has reported that
+	case <-p.host.quit: // the process survived SIGKILL, which Host.Close reports as an error
 	}
-	p.host.release(p)
+	p.host.releaseMark(p)
 	close(p.done)
 }
 
-// tree tracks a process, its process group and its descendants during a shutdown.
-type tree struct {
+// processTree tracks a process, its process group and its descendants during a shutdown.
+type processTree struct {
 	root    *Process
 	members map[int]procInfo // alive at the last refresh, by pid
-	// groupEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
-	groupEmpty bool
+	// groupIsEmpty is set once the process group is empty. From then on, an unrelated group may reuse its ID.
+	groupIsEmpty bool
 }
 
 // terminate sends SIGTERM and waits for the tree to exit. It reports whether the grace period ran out.
-func (t *tree) terminate(grace time.Duration) (expired bool) {
+func (t *processTree) terminate(grace time.Duration) (graceExpired bool) {
 	if !t.refresh() {
 		return false
 	}
 	unsignaled := maps.Clone(t.members)
-	maps.DeleteFunc(unsignaled, func(_ int, e procInfo) bool { return t.inGroup(e) })
-	if !t.groupEmpty {
+	maps.DeleteFunc(unsignaled, func(_ int, info procInfo) bool { return t.inGroup(info) })
+	if !t.groupIsEmpty {
 		sendTerm(-t.root.PID)
 	}
 	deadline := time.NewTimer(grace)
@@ -81,7 +82,7 @@ func (t *tree) terminate(grace time.Duration) (expired bool) {
 	for interval := minPollInterval; ; interval = min(2*interval, maxPollInterval) {
 		t.signalOrphans(unsignaled)
 		select {
-		case <-t.root.kill:
+		case <-t.root.killRequested:
 			return false
 		case <-t.root.host.closing:
 			return false
@@ -99,11 +100,11 @@ func (t *tree) terminate(grace time.Duration) (expired bool) {
 
 // signalOrphans sends SIGTERM, once, to each process outside the group that has no parent left to stop it.
 // A parent that is still running stops its own children: PostgreSQL, for one, depends on doing that in order.
-func (t *tree) signalOrphans(unsignaled map[int]procInfo) {
-	for pid, before := range unsignaled {
-		e, running := t.members[pid]
-		_, hasParent := t.members[e.parent]
-		if running && e.start == before.start && !hasParent {
+func (t *processTree) signalOrphans(unsignaled map[int]procInfo) {
+	for pid, recorded := range unsignaled {
+		info, running := t.members[pid]
+		_, hasParent := t.members[info.parentPID]
+		if running && info.startTicks == recorded.startTicks && !hasParent {
 			sendTerm(pid)
 			delete(unsignaled, pid)
 		}
@@ -117,10 +118,10 @@ func sendTerm(pid int) {
 }
 
 // kill sends SIGKILL to what is left, and waits a bounded time for it to exit.
-func (t *tree) kill() {
+func (t *processTree) kill() {
 	deadline := time.Now().Add(killTimeout)
-	for (len(t.members) > 0 || !t.groupEmpty) && time.Now().Before(deadline) {
-		if !t.groupEmpty {
+	for (len(t.members) > 0 || !t.groupIsEmpty) && time.Now().Before(deadline) {
+		if !t.groupIsEmpty {
 			_ = syscall.Kill(-t.root.PID, syscall.SIGKILL)
 		}
 		for pid := range t.members {
@@ -131,28 +132,30 @@ func (t *tree) kill() {
 	}
 }
 
-// refresh updates the members, and reports whether anything is still running.
-// Known members are remembered by pid and start time, because a process can leave the group, lose its parent and
-// overwrite the mark in its environment, as servers that set their process title do.
-func (t *tree) refresh() bool {
-	t.groupEmpty = t.groupEmpty || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
-	all := t.root.listCandidates()
+// refresh updates the members, and reports whether any process is still running. Known members are remembered
+// by pid and start time, because a process can leave the group, lose its parent, and overwrite the
+// environment variables that identify it (its mark), as servers that set their process title do.
+func (t *processTree) refresh() bool {
+	t.groupIsEmpty = t.groupIsEmpty || errors.Is(syscall.Kill(-t.root.PID, 0), syscall.ESRCH)
+	candidates := t.root.listPossibleDescendants()
 	for pid := range t.members { // a process that is being reparented can be missing from the candidates
-		if e, err := readProcess(pid); err == nil {
-			all = append(all, e)
+		if info, err := readProcess(pid); err == nil {
+			candidates = append(candidates, info)
 		}
 	}
-	t.members = withDescendants(all, func(e procInfo) bool {
-		before, known := t.members[e.pid]
-		return known && before.start == e.start || t.inGroup(e) || t.root.hasMarked(e.pid)
+	t.members = withDescendants(candidates, func(info procInfo) bool {
+		recorded, known := t.members[info.pid]
+		return known && recorded.startTicks == info.startTicks || t.inGroup(info) || t.root.isMarkedAsDescendant(info.pid)
 	})
-	return len(t.members) > 0 || !t.groupEmpty
+	return len(t.members) > 0 || !t.groupIsEmpty
 }
 
-func (t *tree) inGroup(e procInfo) bool { return !t.groupEmpty && e.group == t.root.PID }
+func (t *processTree) inGroup(info procInfo) bool {
+	return !t.groupIsEmpty && info.groupID == t.root.PID
+}
 
 // String lists the first few members, for example "node (pid 4711), sh (pid 4712)".
-func (t *tree) String() string {
+func (t *processTree) String() string {
 	const maxListed = 3
 	var listed []string
 	for i, pid := range slices.Sorted(maps.Keys(t.members)) {

@@ -10,13 +10,13 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/notice"
 )
 
-// slowSaver is a script that takes 0.2 s after SIGTERM to write the file "saved".
-const slowSaver = `trap 'trap "" TERM; sleep 0.2; echo >saved; exit' TERM; echo set; while :; do sleep 0.05; done`
+// slowShutdownScript is a script that takes 0.2 s after SIGTERM to write the file "saved".
+const slowShutdownScript = `trap 'trap "" TERM; sleep 0.2; echo >saved; exit' TERM; echo set; while :; do sleep 0.05; done`
 
 func startScript(t *testing.T, script string, spec Spec) (p *Process, dir string) {
 	t.Helper()
 	spec.Name, spec.Dir, spec.Argv = "script", t.TempDir(), []string{"sh", "-c", script}
-	if err := os.WriteFile(filepath.Join(spec.Dir, "app.sh"), []byte(slowSaver), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(spec.Dir, "app.sh"), []byte(slowShutdownScript), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p = startSpec(t, spec)
@@ -32,13 +32,13 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 		"in the background":              "sh app.sh & exec sleep 1000",
 		"in a session of its own":        "setsid sh app.sh & wait",
 		"daemonized":                     "(setsid sh app.sh &); exec sleep 1000",
-		"without the mark":               "(env -i PATH=$PATH sh app.sh &); exec sleep 1000",
-		"detached and without the mark":  "env -i PATH=$PATH setsid sh app.sh & wait",
+		"with a cleared environment":     "(env -i PATH=$PATH sh app.sh &); exec sleep 1000",
+		"detached, cleared environment":  "env -i PATH=$PATH setsid sh app.sh & wait",
 		"behind a shell that's detached": `setsid sh -c "sh app.sh; :" & wait`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p, dir := startScript(t, script, Spec{Grace: time.Minute})
+			p, dir := startScript(t, script, Spec{GracePeriod: time.Minute})
 			waitForLog(t, p.Name, "set")
 			p.Stop(nil)
 			if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.killReport != "" {
@@ -51,7 +51,7 @@ func TestEveryProcessGetsTheGracePeriod(t *testing.T) {
 func TestSurvivorsOfACrashStopGracefully(t *testing.T) {
 	t.Parallel()
 	p, dir := startScript(t, "sh app.sh >out & until grep -qs set out; do sleep 0.01; done; exit 3",
-		Spec{Grace: time.Minute})
+		Spec{GracePeriod: time.Minute})
 	waitForExit(t, p)
 	if _, err := os.Stat(filepath.Join(dir, "saved")); err != nil || p.ExitCode() != 3 {
 		t.Errorf("exit code %d; the SIGTERM handler's file: %v", p.ExitCode(), err)
@@ -63,7 +63,7 @@ func TestRunningParentStopsItsDetachedChildrenItself(t *testing.T) {
 	const parent = `trap 'sleep 0.2; kill -USR1 $child; wait $child; exit' TERM
 		setsid sh -c 'trap "echo TERM >>got" TERM; trap "echo USR1 >>got; exit" USR1; echo set; while :; do sleep 0.02; done' &
 		child=$!; wait`
-	p, dir := startScript(t, parent, Spec{Grace: time.Minute})
+	p, dir := startScript(t, parent, Spec{GracePeriod: time.Minute})
 	waitForLog(t, p.Name, "set")
 	p.Stop(nil)
 	if got, _ := os.ReadFile(filepath.Join(dir, "got")); string(got) != "USR1\n" {
@@ -74,17 +74,17 @@ func TestRunningParentStopsItsDetachedChildrenItself(t *testing.T) {
 func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 	t.Parallel()
 	const grace = 300 * time.Millisecond
-	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{Grace: grace})
+	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{GracePeriod: grace})
 	waitForLog(t, p.Name, "set")
-	family := p.TreePIDs(true)
-	began := time.Now()
+	treePIDs := p.TreePIDs(true)
+	startedAt := time.Now()
 	p.Stop(nil)
-	if took := time.Since(began); took < grace {
-		t.Errorf("killed after %v, within the grace period of %v", took, grace)
+	if elapsed := time.Since(startedAt); elapsed < grace {
+		t.Errorf("killed after %v, within the grace period of %v", elapsed, grace)
 	}
-	for _, pid := range family {
-		if e, err := readProcess(pid); err == nil && !e.zombie {
-			t.Errorf("%s (pid %d) is still running", e.name, pid)
+	for _, pid := range treePIDs {
+		if info, err := readProcess(pid); err == nil && !info.isZombie {
+			t.Errorf("%s (pid %d) is still running", info.name, pid)
 		}
 	}
 	if !strings.Contains(p.killReport, "300ms after SIGTERM") ||
@@ -97,7 +97,7 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 
 func TestStopCanSkipGracePeriod(t *testing.T) {
 	t.Parallel()
-	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{Grace: time.Hour})
+	p, _ := startScript(t, `sh -c "trap '' TERM; echo set; exec sleep 1000"; :`, Spec{GracePeriod: time.Hour})
 	waitForLog(t, p.Name, "set")
 	skipGrace := make(chan struct{})
 	close(skipGrace)
@@ -108,7 +108,7 @@ func TestStopCanSkipGracePeriod(t *testing.T) {
 func TestStdin(t *testing.T) {
 	t.Parallel()
 	for open, want := range map[bool]string{false: "exit status 0", true: "exit status 124"} {
-		p, _ := startScript(t, "timeout --foreground 1 cat", Spec{Grace: time.Minute, OpenStdin: open})
+		p, _ := startScript(t, "timeout --foreground 1 cat", Spec{GracePeriod: time.Minute, OpenStdin: open})
 		waitForExit(t, p)
 		if p.ExitDescription() != want {
 			t.Errorf("OpenStdin %t: cat ended with %s, want %s", open, p.ExitDescription(), want)

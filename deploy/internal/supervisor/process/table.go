@@ -10,19 +10,19 @@ import (
 
 // procInfo is an entry of the kernel's process table.
 type procInfo struct {
-	pid, parent, group int
-	name               string // of the executable, possibly truncated
-	start              uint64 // start time; distinguishes processes that had the same pid
-	zombie             bool   // exited, but not yet reaped
+	pid, parentPID, groupID int
+	name                    string // name of the executable, possibly truncated
+	startTicks              uint64 // start time; distinguishes processes that had the same pid
+	isZombie                bool   // exited, but not yet reaped
 
 	// The CPU time of the process, and that of the children it has reaped. Both are set only on Linux.
 	cpuTime, childCPUTime time.Duration
 }
 
 // isAlive reports whether the process with the given pid and start time is still running.
-func isAlive(pid int, start uint64) bool {
-	e, err := readProcess(pid)
-	return err == nil && e.start == start && !e.zombie
+func isAlive(pid int, startTicks uint64) bool {
+	info, err := readProcess(pid)
+	return err == nil && info.startTicks == startTicks && !info.isZombie
 }
 
 // envValue returns a variable of the environment that a process was started with, or "" if it is not set.
@@ -35,11 +35,12 @@ func envValue(pid int, name string) string {
 	return ""
 }
 
-// markedPIDs returns the running processes that are marked with the state directory, except this one.
-func markedPIDs(state string) (found []int) {
-	for _, e := range listProcesses() {
-		if !e.zombie && e.pid != os.Getpid() && envValue(e.pid, envStateDir) == state {
-			found = append(found, e.pid)
+// markedPIDs returns the running processes, except this one, that carry the mark of a supervisor of stateDir.
+// A mark is a pair of environment variables that a supervisor gives each child, and that descendants inherit.
+func markedPIDs(stateDir string) (found []int) {
+	for _, info := range listProcesses() {
+		if !info.isZombie && info.pid != os.Getpid() && envValue(info.pid, envStateDir) == stateDir {
+			found = append(found, info.pid)
 		}
 	}
 	return found
@@ -56,7 +57,9 @@ func (p *Process) TreePIDs(scanAll bool) []int {
 			return pids
 		}
 	}
-	pids := withDescendants(listProcesses(), func(e procInfo) bool { return e.group == p.PID || p.hasMarked(e.pid) })
+	pids := withDescendants(listProcesses(), func(info procInfo) bool {
+		return info.groupID == p.PID || p.isMarkedAsDescendant(info.pid)
+	})
 	pids[p.PID] = procInfo{}
 	return slices.Sorted(maps.Keys(pids))
 }
@@ -64,32 +67,32 @@ func (p *Process) TreePIDs(scanAll bool) []int {
 // withDescendants returns, by pid, the live processes that match and their live descendants.
 func withDescendants(all []procInfo, match func(procInfo) bool) map[int]procInfo {
 	found := map[int]procInfo{}
-	for _, e := range all {
-		if !e.zombie && match(e) {
-			found[e.pid] = e
+	for _, info := range all {
+		if !info.isZombie && match(info) {
+			found[info.pid] = info
 		}
 	}
-	for grown := true; grown; {
-		grown = false
-		for _, e := range all {
-			_, known := found[e.pid]
-			_, parentKnown := found[e.parent]
-			if !known && !e.zombie && parentKnown {
-				found[e.pid], grown = e, true
+	for foundMore := true; foundMore; {
+		foundMore = false
+		for _, info := range all {
+			_, known := found[info.pid]
+			_, parentKnown := found[info.parentPID]
+			if !known && !info.isZombie && parentKnown {
+				found[info.pid], foundMore = info, true
 			}
 		}
 	}
 	return found
 }
 
-// hasMarked reports whether the process pid carries the mark of p.
-func (p *Process) hasMarked(pid int) bool {
+// isMarkedAsDescendant reports whether the process pid carries the mark of p.
+func (p *Process) isMarkedAsDescendant(pid int) bool {
 	return envValue(pid, envProcessMark) == p.mark && envValue(pid, envStateDir) == p.host.opts.StateDir
 }
 
 // Origin returns the state directory and the Spec.Name from the mark of a process. Both are empty if no
 // supervisor started the process or one of its ancestors.
-func Origin(pid int) (state, name string) {
+func Origin(pid int) (stateDir, name string) {
 	name, _, _ = strings.Cut(envValue(pid, envProcessMark), "#")
 	return envValue(pid, envStateDir), name
 }

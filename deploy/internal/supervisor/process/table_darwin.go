@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adoptOrphans does nothing, because macOS reparents orphans to launchd. They are found by their mark
-// instead.
+// adoptOrphans does nothing, because macOS reparents orphans to launchd. Orphans are found by the environment
+// variables that they inherited instead.
 func adoptOrphans() error { return nil }
 
 // sysProcAttr puts a child in its own process group. macOS has no parent-death signal, so the children of a
@@ -30,11 +30,11 @@ func readProcess(pid int) (procInfo, error) {
 }
 
 func procInfoOf(k *unix.KinfoProc) procInfo {
-	began := k.Proc.P_starttime
+	startTime := k.Proc.P_starttime
 	return procInfo{
-		pid: int(k.Proc.P_pid), parent: int(k.Eproc.Ppid), group: int(k.Eproc.Pgid),
-		name:  unix.ByteSliceToString(k.Proc.P_comm[:]),
-		start: uint64(began.Sec)*1_000_000 + uint64(began.Usec), zombie: k.Proc.P_stat == statusZombie,
+		pid: int(k.Proc.P_pid), parentPID: int(k.Eproc.Ppid), groupID: int(k.Eproc.Pgid),
+		name:       unix.ByteSliceToString(k.Proc.P_comm[:]),
+		startTicks: uint64(startTime.Sec)*1_000_000 + uint64(startTime.Usec), isZombie: k.Proc.P_stat == statusZombie,
 	}
 }
 
@@ -56,10 +56,10 @@ func readEnviron(pid int) []string {
 	if err != nil || len(content) < 4 {
 		return nil // the process has exited, or belongs to another user
 	}
-	arguments := binary.NativeEndian.Uint32(content)
+	argCount := binary.NativeEndian.Uint32(content)
 	_, rest, _ := bytes.Cut(content[4:], []byte{0})
 	rest = bytes.TrimLeft(rest, "\x00")
-	for range arguments {
+	for range argCount {
 		_, rest, _ = bytes.Cut(rest, []byte{0})
 	}
 	return strings.Split(string(rest), "\x00")
@@ -69,5 +69,5 @@ func readEnviron(pid int) []string {
 // fallback is cheap.
 func (p *Process) listDescendants() ([]int, bool) { return nil, false }
 
-// listCandidates lists the processes that may belong to p. Orphans go to launchd, so that is all of them.
-func (p *Process) listCandidates() []procInfo { return listProcesses() }
+// listPossibleDescendants lists the processes that may belong to p. Orphans go to launchd, so that is all of them.
+func (p *Process) listPossibleDescendants() []procInfo { return listProcesses() }

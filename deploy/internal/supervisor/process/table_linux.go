@@ -59,9 +59,9 @@ func readStat(proc procfs.Proc) (procInfo, error) {
 		return procInfo{}, err
 	}
 	return procInfo{
-		pid: stat.PID, parent: stat.PPID, group: stat.PGRP, name: stat.Comm, start: stat.Starttime,
+		pid: stat.PID, parentPID: stat.PPID, groupID: stat.PGRP, name: stat.Comm, startTicks: stat.Starttime,
 		// A process whose main thread has exited is shown as a zombie while its other threads still run.
-		zombie:       stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
+		isZombie:     stat.State == "X" || stat.State == "Z" && stat.NumThreads == 1,
 		cpuTime:      time.Duration(stat.UTime+stat.STime) * clockTick,
 		childCPUTime: time.Duration(stat.CUTime+stat.CSTime) * clockTick,
 	}, nil
@@ -99,30 +99,31 @@ func readEnviron(pid int) []string {
 	return env
 }
 
-// listDescendants returns the pids of p and its descendants. Orphaned ones are children of this program that
-// carry the mark of p. It returns false if the kernel does not list children in /proc.
-func (p *Process) listDescendants() (all []int, ok bool) {
-	all = []int{p.PID}
-	own, ok := listChildren(os.Getpid())
+// listDescendants returns the pids of p and its descendants. Orphaned descendants have become children of
+// this program, and are recognized by the environment variables that they inherited from p. It returns false
+// if the kernel does not list children in /proc.
+func (p *Process) listDescendants() (pids []int, ok bool) {
+	pids = []int{p.PID}
+	ourChildren, ok := listChildren(os.Getpid())
 	if !ok {
 		return nil, false
 	}
-	for _, pid := range own {
-		if pid != p.PID && p.hasMarked(pid) {
-			all = append(all, pid)
+	for _, pid := range ourChildren {
+		if pid != p.PID && p.isMarkedAsDescendant(pid) {
+			pids = append(pids, pid)
 		}
 	}
-	for i := 0; i < len(all); i++ {
-		more, _ := listChildren(all[i]) // empty if the process has exited
-		all = append(all, more...)
+	for i := 0; i < len(pids); i++ {
+		children, _ := listChildren(pids[i]) // empty if the process has exited
+		pids = append(pids, children...)
 	}
-	return all, true
+	return pids, true
 }
 
-// listCandidates lists the processes that may belong to p. That is cheaper than listing all processes: as the
-// subreaper, this program is an ancestor of each of them, and the other processes that it started can be
-// skipped.
-func (p *Process) listCandidates() []procInfo {
+// listPossibleDescendants lists the processes that may belong to p. That is cheaper than listing all
+// processes: as the subreaper, this program is an ancestor of every descendant of p, and its other direct
+// children can be skipped.
+func (p *Process) listPossibleDescendants() []procInfo {
 	pids, ok := listChildren(os.Getpid())
 	if !ok {
 		return listProcesses()
@@ -132,34 +133,34 @@ func (p *Process) listCandidates() []procInfo {
 	p.host.mu.Unlock()
 	var all []procInfo
 	for i := 0; i < len(pids); i++ {
-		e, err := readProcess(pids[i])
+		info, err := readProcess(pids[i])
 		if err != nil {
 			continue // it has exited
 		}
-		all = append(all, e)
-		more, _ := listChildren(e.pid)
-		pids = append(pids, more...)
+		all = append(all, info)
+		children, _ := listChildren(info.pid)
+		pids = append(pids, children...)
 	}
 	return all
 }
 
 // listChildren returns the children of a process, or false if they are not available. It parses
 // /proc/PID/task/TID/children itself, because procfs does not expose that file.
-func listChildren(pid int) (all []int, ok bool) {
-	lists, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "children"))
+func listChildren(pid int) (pids []int, ok bool) {
+	childrenFiles, err := filepath.Glob(filepath.Join("/proc", strconv.Itoa(pid), "task", "*", "children"))
 	if err != nil {
 		return nil, false
 	}
-	for _, file := range lists {
+	for _, file := range childrenFiles {
 		content, err := os.ReadFile(file)
 		if err != nil {
 			continue // the thread has exited
 		}
 		for _, field := range strings.Fields(string(content)) {
 			if child, err := strconv.Atoi(field); err == nil {
-				all = append(all, child)
+				pids = append(pids, child)
 			}
 		}
 	}
-	return all, len(lists) > 0
+	return pids, len(childrenFiles) > 0
 }

@@ -7,28 +7,28 @@ import (
 )
 
 // Usage returns the memory in bytes and the CPU time of a single process.
-func Usage(pid int) (memory int64, cpuTime time.Duration, err error) {
-	e, err := readProcess(pid)
+func Usage(pid int) (memoryBytes int64, cpuTime time.Duration, err error) {
+	info, err := readProcess(pid)
 	if err != nil {
 		return 0, 0, err
 	}
-	memory, err = readPSS(pid)
-	return memory, e.cpuTime, err
+	memoryBytes, err = readPSS(pid)
+	return memoryBytes, info.cpuTime, err
 }
 
 // Usage returns the memory in bytes and the CPU time of p and its descendants. The CPU time includes
 // descendants that have exited.
-func (p *Process) Usage() (memory int64, cpuTime time.Duration, err error) {
+func (p *Process) Usage() (memoryBytes int64, cpuTime time.Duration, err error) {
 	for _, pid := range p.TreePIDs(false) {
-		if e, err := readProcess(pid); err == nil {
+		if info, err := readProcess(pid); err == nil {
 			pss, _ := readPSS(pid) // zero if the process has just exited
-			memory, cpuTime = memory+pss, cpuTime+e.cpuTime+e.childCPUTime
+			memoryBytes, cpuTime = memoryBytes+pss, cpuTime+info.cpuTime+info.childCPUTime
 		}
 	}
 	if !isAlive(p.PID, p.startTicks) {
 		return 0, 0, fmt.Errorf("measuring %s: %w", p.Name, os.ErrProcessDone)
 	}
-	return memory, cpuTime, nil
+	return memoryBytes, cpuTime, nil
 }
 
 // readPSS returns the proportional set size of a process in bytes. A page shared by n processes counts 1/n

@@ -7,12 +7,12 @@ import (
 
 func TestUsageCoversDescendantsAndCountsSharedPagesOnce(t *testing.T) {
 	t.Parallel()
-	const allocated = 20_000_000
-	measure := func(name, forks string) (int64, time.Duration) {
+	const allocatedBytes = 20_000_000
+	measure := func(name, forkList string) (int64, time.Duration) {
 		// The outer shell allocates nothing, like npm. The inner one allocates the memory and forks, like
 		// gunicorn.
 		p := startCommand(t, name, "sh", "-c", `(x=$(head -c 20000000 /dev/zero | tr '\0' x)
-			for i in `+forks+`; do (sleep 600; true) & done; echo set; wait); true`)
+			for i in `+forkList+`; do (sleep 600; true) & done; echo set; wait); true`)
 		defer p.Stop(nil)
 		waitForLog(t, p.Name, "set")
 		memory, cpuTime, err := p.Usage()
@@ -21,9 +21,11 @@ func TestUsageCoversDescendantsAndCountsSharedPagesOnce(t *testing.T) {
 		}
 		return memory, cpuTime
 	}
-	one, cpuTime := measure("one-fork", "1")
-	five, _ := measure("five-forks", "1 2 3 4 5")
-	if one < allocated || five < allocated || five > one+allocated/2 || cpuTime <= 0 {
-		t.Errorf("allocated %d bytes: measured %d with one fork and %d with five; CPU time %v", allocated, one, five, cpuTime)
+	memoryWithOneFork, cpuTime := measure("one-fork", "1")
+	memoryWithFiveForks, _ := measure("five-forks", "1 2 3 4 5")
+	if memoryWithOneFork < allocatedBytes || memoryWithFiveForks < allocatedBytes ||
+		memoryWithFiveForks > memoryWithOneFork+allocatedBytes/2 || cpuTime <= 0 {
+		t.Errorf("allocated %d bytes: measured %d with one fork and %d with five; CPU time %v",
+			allocatedBytes, memoryWithOneFork, memoryWithFiveForks, cpuTime)
 	}
 }

@@ -24,16 +24,16 @@ type DiscoveryCache struct {
 	log  *slog.Logger
 
 	mu      sync.Mutex // guards entries
-	entries map[string]discovered
+	entries map[string]discoveryEntry
 }
 
-// discovered is the cache entry of one function.
-type discovered struct {
-	Health string `json:"health,omitempty"` // whether the guessed path /health exists; empty if unknown
-	Port   int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
+// discoveryEntry is the cache entry of one function.
+type discoveryEntry struct {
+	HealthPathState string `json:"health,omitempty"` // whether the default path /health exists; empty if unknown
+	Port            int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
 }
 
-// Values of discovered.Health.
+// Values of discoveryEntry.HealthPathState.
 const (
 	healthPathPresent = "yes"
 	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
@@ -44,18 +44,18 @@ const maxCacheEntries = 1000
 
 // ReadDiscoveryCache loads the cache from path. If the file is missing or invalid, the cache starts empty.
 func ReadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
-	h := &DiscoveryCache{path: path, log: log, entries: map[string]discovered{}}
+	cache := &DiscoveryCache{path: path, log: log, entries: map[string]discoveryEntry{}}
 	content, err := os.ReadFile(path)
 	if err == nil {
-		err = json.Unmarshal(content, &h.entries)
+		err = json.Unmarshal(content, &cache.entries)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("reading discovery cache failed; discovering again", "err", err)
 	}
-	if h.entries == nil {
-		h.entries = map[string]discovered{}
+	if cache.entries == nil {
+		cache.entries = map[string]discoveryEntry{}
 	}
-	return h
+	return cache
 }
 
 // cacheKey identifies a function by its name, directory and command, so that another function of the same
@@ -65,9 +65,9 @@ func cacheKey(fn *manifest.Function) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (c *DiscoveryCache) get(fn *manifest.Function) discovered {
+func (c *DiscoveryCache) get(fn *manifest.Function) discoveryEntry {
 	if c == nil {
-		return discovered{}
+		return discoveryEntry{}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,7 +75,7 @@ func (c *DiscoveryCache) get(fn *manifest.Function) discovered {
 }
 
 // update changes the entry of a function, and saves the file if the entry differs.
-func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discovered)) {
+func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discoveryEntry)) {
 	if c == nil {
 		return
 	}
@@ -88,9 +88,9 @@ func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discovered))
 		return
 	}
 	c.entries[cacheKey(fn)] = after
-	for other := range maps.Keys(c.entries) {
-		if len(c.entries) > maxCacheEntries && other != cacheKey(fn) {
-			delete(c.entries, other)
+	for otherKey := range maps.Keys(c.entries) {
+		if len(c.entries) > maxCacheEntries && otherKey != cacheKey(fn) {
+			delete(c.entries, otherKey)
 		}
 	}
 	if err := c.write(); err != nil {

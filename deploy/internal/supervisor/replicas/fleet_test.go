@@ -27,10 +27,10 @@ import (
 
 // One host for all tests: it reaps every child of this program.
 var (
-	host      *process.Host
-	testDir   string
-	demo      string // the demo function's program
-	testPorts *ports.Range
+	host           *process.Host
+	testDir        string
+	demoExecutable string
+	testPorts      *ports.Range
 )
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
@@ -42,8 +42,9 @@ func testMain(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(testDir)
-	demo = filepath.Join(testDir, "demo-function")
-	if out, err := exec.Command("go", "build", "-o", demo, "../../../local/demo-function").CombinedOutput(); err != nil {
+	demoExecutable = filepath.Join(testDir, "demo-function")
+	if out, err := exec.Command("go", "build", "-o", demoExecutable,
+		"../../../local/demo-function").CombinedOutput(); err != nil {
 		panic(fmt.Sprintf("building the demo function: %v\n%s", err, out))
 	}
 	for _, name := range []string{"pids", "logs"} {
@@ -69,19 +70,19 @@ func testMain(m *testing.M) int {
 
 // fleetFixture is a fleet with one function, and a watch that records the function's states.
 type fleetFixture struct {
-	t     *testing.T
-	fleet *Fleet
-	watch *localapi.Watcher
-	name  string
-	state wire.LocalWorkload
-	seen  []wire.LocalWorkload
+	t            *testing.T
+	fleet        *Fleet
+	watch        *localapi.Watcher
+	functionName string
+	state        wire.LocalWorkload
+	stateHistory []wire.LocalWorkload
 }
 
 // newFixture starts a fleet with one function that runs the demo program. configure may be nil.
 func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fleetFixture {
 	t.Helper()
 	f := manifest.Function{
-		Name: strings.ToLower(fmt.Sprintf("f%x", time.Now().UnixNano())), Command: []string{demo}, Dir: testDir,
+		Name: strings.ToLower(fmt.Sprintf("f%x", time.Now().UnixNano())), Command: []string{demoExecutable}, Dir: testDir,
 		Health: function.Health{Path: "/health", Period: time.Second, Timeout: 2 * time.Second, StartupTimeout: time.Minute},
 		Spec:   function.Specification{ReplicasAtStart: 2, ProbeEarly: true},
 	}
@@ -93,14 +94,14 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 	if configure != nil {
 		configure(&f, &o)
 	}
-	b := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), name: f.Name}
-	b.watch = b.fleet.Watch()
-	for _, line := range b.watch.First {
-		b.applyEvent(line)
+	fixture := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), functionName: f.Name}
+	fixture.watch = fixture.fleet.Watch()
+	for _, line := range fixture.watch.First {
+		fixture.applyEvent(line)
 	}
-	b.fleet.Start()
-	t.Cleanup(b.fleet.Stop)
-	return b
+	fixture.fleet.Start()
+	t.Cleanup(fixture.fleet.Stop)
+	return fixture
 }
 
 func (f *fleetFixture) applyEvent(line []byte) {
@@ -110,23 +111,23 @@ func (f *fleetFixture) applyEvent(line []byte) {
 	}
 	if e.Type == wire.LocalEventWorkload {
 		f.state = *e.Workload
-		f.seen = append(f.seen, f.state)
+		f.stateHistory = append(f.stateHistory, f.state)
 	}
 }
 
-// waitFor applies events until ok accepts the state.
-func (f *fleetFixture) waitFor(what string, ok func(wire.LocalWorkload) bool) {
+// waitFor applies events until the state satisfies condition.
+func (f *fleetFixture) waitFor(description string, condition func(wire.LocalWorkload) bool) {
 	f.t.Helper()
 	deadline := time.After(20 * time.Second)
-	for !ok(f.state) {
+	for !condition(f.state) {
 		select {
 		case line, open := <-f.watch.Next:
 			if !open {
-				f.t.Fatalf("waiting for %s: the watch was cut", what)
+				f.t.Fatalf("waiting for %s: the watch was cut", description)
 			}
 			f.applyEvent(line)
 		case <-deadline:
-			f.t.Fatalf("waiting for %s: the state is %+v", what, f.state)
+			f.t.Fatalf("waiting for %s: the state is %+v", description, f.state)
 		}
 	}
 }
@@ -149,11 +150,11 @@ func exactlyReady(indexes ...string) func(wire.LocalWorkload) bool {
 	}
 }
 
-func (f *fleetFixture) scale(n int, epoch uint64, victims ...string) {
+func (f *fleetFixture) scale(n int, epoch uint64, replicasToStop ...string) {
 	f.t.Helper()
 	_, workloads := f.fleet.Status()
 	scaled, err := f.fleet.Scale(wire.LocalScale{
-		Function: f.name, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: victims,
+		Function: f.functionName, Replicas: n, Epoch: epoch, IfRevision: workloads[0].Revision, Victims: replicasToStop,
 	})
 	if err != nil || scaled.Wanted != n {
 		f.t.Fatalf("scaling to %d: %+v, %v", n, scaled, err)
@@ -162,40 +163,40 @@ func (f *fleetFixture) scale(n int, epoch uint64, victims ...string) {
 
 func TestScaleStopsVictimsThenHighestAndReusesLowestIndex(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, nil)
-	b.scale(3, 1)
-	b.waitFor("three ready", exactlyReady("0", "1", "2"))
-	b.scale(2, 1, "fn-"+b.name+"-0")
-	b.waitFor("the victim gone", exactlyReady("1", "2"))
-	b.scale(3, 1)
-	b.waitFor("the free index reused", exactlyReady("0", "1", "2"))
-	b.scale(1, 1)
-	b.waitFor("the highest gone", exactlyReady("0"))
-	b.scale(0, 1)
-	b.waitFor("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
+	fixture := newFixture(t, nil)
+	fixture.scale(3, 1)
+	fixture.waitFor("three ready", exactlyReady("0", "1", "2"))
+	fixture.scale(2, 1, "fn-"+fixture.functionName+"-0")
+	fixture.waitFor("the victim gone", exactlyReady("1", "2"))
+	fixture.scale(3, 1)
+	fixture.waitFor("the free index reused", exactlyReady("0", "1", "2"))
+	fixture.scale(1, 1)
+	fixture.waitFor("the highest gone", exactlyReady("0"))
+	fixture.scale(0, 1)
+	fixture.waitFor("all gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 && w.Wanted == 0 })
 }
 
 // A replica that started next to its stopping predecessor would read data that has not been saved yet.
 func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, nil)
-	b.scale(1, 1)
-	b.waitFor("ready", exactlyReady("0"))
+	fixture := newFixture(t, nil)
+	fixture.scale(1, 1)
+	fixture.waitFor("ready", exactlyReady("0"))
 	// An open request keeps the stopping process alive.
-	res, err := testkit.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1500&early=1", b.state.Replicas[0].Port))
+	res, err := testkit.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1500&early=1", fixture.state.Replicas[0].Port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	b.scale(0, 1)
-	b.waitFor("stopping", func(w wire.LocalWorkload) bool {
+	fixture.scale(0, 1)
+	fixture.waitFor("stopping", func(w wire.LocalWorkload) bool {
 		return w.Wanted == 0 && len(indexesInState(w, wire.LocalStopping)) == 1
 	})
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("the successors", exactlyReady("0", "1"))
-	for _, w := range b.seen {
+	fixture.waitFor("the successors", exactlyReady("0", "1"))
+	for _, w := range fixture.stateHistory {
 		if len(indexesInState(w, wire.LocalStopping)) > 0 && len(w.Replicas) > 1 {
 			t.Fatalf("a replica started while its predecessor was stopping: %+v", w.Replicas)
 		}
@@ -207,62 +208,64 @@ func TestWakeWaitsForTheStoppingReplica(t *testing.T) {
 
 func TestWakeScalesOnlyFromZero(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, nil)
-	first, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: b.state.Revision})
+	fixture := newFixture(t, nil)
+	first, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName, IfRevision: fixture.state.Revision})
 	if err != nil || first.Wanted != 2 {
 		t.Fatalf("waking: %+v, %v", first, err)
 	}
 	// A second scaler handles the same wake with the old revision. The function is already awake, so it
 	// succeeds.
-	again, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: b.state.Revision})
+	again, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName, IfRevision: fixture.state.Revision})
 	if err != nil || again != first {
 		t.Errorf("waking again: %+v, %v; want %+v", again, err, first)
 	}
-	b.waitFor("ready", exactlyReady("0", "1"))
-	b.scale(0, 1)
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name, IfRevision: first.Revision}); !errors.Is(err,
+	fixture.waitFor("ready", exactlyReady("0", "1"))
+	fixture.scale(0, 1)
+	if _, err := fixture.fleet.Wake(wire.LocalWake{
+		Function: fixture.functionName, IfRevision: first.Revision,
+	}); !errors.Is(err,
 		localapi.ErrConflict) {
 		t.Errorf("waking under an old revision: %v, want a conflict", err)
 	}
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknown) {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknown) {
 		t.Errorf("waking nobody: %v", err)
 	}
 }
 
 func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, nil)
-	b.scale(1, 7)
-	_, workloads := b.fleet.Status()
-	now := workloads[0]
+	fixture := newFixture(t, nil)
+	fixture.scale(1, 7)
+	_, workloads := fixture.fleet.Status()
+	current := workloads[0]
 	for _, c := range []struct {
 		name  string
 		scale wire.LocalScale
 		want  error
 	}{
-		{"epoch below", wire.LocalScale{
-			Function: b.name, Replicas: 0, Epoch: 6, IfRevision: now.Revision,
+		{"stale epoch", wire.LocalScale{
+			Function: fixture.functionName, Replicas: 0, Epoch: 6, IfRevision: current.Revision,
 		}, localapi.ErrEpoch},
-		{"revision before", wire.LocalScale{
-			Function: b.name, Replicas: 0, Epoch: 7, IfRevision: now.Revision - 1,
+		{"stale revision", wire.LocalScale{
+			Function: fixture.functionName, Replicas: 0, Epoch: 7, IfRevision: current.Revision - 1,
 		}, localapi.ErrConflict},
-		{"revision missing", wire.LocalScale{Function: b.name, Replicas: 0, Epoch: 7}, localapi.ErrConflict},
-		{"negative", wire.LocalScale{
-			Function: b.name, Replicas: -1, Epoch: 7, IfRevision: now.Revision,
+		{"revision missing", wire.LocalScale{Function: fixture.functionName, Replicas: 0, Epoch: 7}, localapi.ErrConflict},
+		{"negative replica count", wire.LocalScale{
+			Function: fixture.functionName, Replicas: -1, Epoch: 7, IfRevision: current.Revision,
 		}, localapi.ErrInvalid},
-		{"unknown", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknown},
-		{"epoch above, revision before", wire.LocalScale{
-			Function: b.name, Replicas: 0, Epoch: 9, IfRevision: 1,
+		{"unknown function", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknown},
+		{"newer epoch, stale revision", wire.LocalScale{
+			Function: fixture.functionName, Replicas: 0, Epoch: 9, IfRevision: 1,
 		}, localapi.ErrConflict},
-		{"epoch below the refused one", wire.LocalScale{
-			Function: b.name, Replicas: 0, Epoch: 8, IfRevision: now.Revision,
+		{"epoch older than that of the rejected request", wire.LocalScale{
+			Function: fixture.functionName, Replicas: 0, Epoch: 8, IfRevision: current.Revision,
 		}, localapi.ErrEpoch},
 	} {
-		scaled, err := b.fleet.Scale(c.scale)
+		scaled, err := fixture.fleet.Scale(c.scale)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if !errors.Is(c.want, localapi.ErrUnknown) && (scaled.Wanted != 1 || scaled.Revision != now.Revision) {
+		if !errors.Is(c.want, localapi.ErrUnknown) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
 			t.Errorf("%s: returned %+v, want the current state", c.name, scaled)
 		}
 	}
@@ -270,15 +273,15 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 
 func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasAtStart = 1
 		f.Environment = map[string]string{"START_DELAY_MS": "300"}
 	})
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("ready", exactlyReady("0"))
-	for _, state := range b.seen {
+	fixture.waitFor("ready", exactlyReady("0"))
+	for _, state := range fixture.stateHistory {
 		for _, r := range state.Replicas {
 			if r.State != wire.LocalStarting {
 				continue
@@ -288,10 +291,11 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 			}
 		}
 	}
-	if first := b.seen[2].Replicas[0]; first.Port != 0 {
+	if first := fixture.stateHistory[2].Replicas[0]; first.Port != 0 {
 		t.Errorf("the first event of a replica already has an address: %+v", first)
 	}
-	if r := b.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil || r.Health.Path != "/health" ||
+	if r := fixture.state.Replicas[0]; r.Port == 0 || r.Host != "127.0.0.1" || r.Health == nil ||
+		r.Health.Path != "/health" ||
 		!r.WasReady {
 		t.Errorf("it is ready as %+v", r)
 	}
@@ -301,11 +305,11 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"responds with 503": "/status/503", "responds slowly": "/slow?ms=300"} {
-		b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Health.Path = 1, path })
-		b.waitFor(name+": an address", func(w wire.LocalWorkload) bool {
+		fixture := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin, f.Health.Path = 1, path })
+		fixture.waitFor(name+": an address", func(w wire.LocalWorkload) bool {
 			return len(w.Replicas) == 1 && w.Replicas[0].Port != 0
 		})
-		if r := b.state.Replicas[0]; r.State != wire.LocalStarting || r.Health == nil || r.Health.Path != path {
+		if r := fixture.state.Replicas[0]; r.State != wire.LocalStarting || r.Health == nil || r.Health.Path != path {
 			t.Errorf("%s: published as %+v", name, r)
 		}
 	}
@@ -313,86 +317,87 @@ func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 
 func TestCrashedReplicaRestartsAsNewInstance(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
-	b.waitFor("ready at its minimum", exactlyReady("0"))
-	before := b.state.Replicas[0]
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
+	fixture.waitFor("ready at its minimum", exactlyReady("0"))
+	before := fixture.state.Replicas[0]
 	if err := syscall.Kill(before.PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("back-off", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
-	if r := b.state.Replicas[0]; r.Port != 0 || r.PID != 0 || !strings.Contains(r.Detail, "killed") || r.WasReady {
+	fixture.waitFor("back-off", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
+	if r := fixture.state.Replicas[0]; r.Port != 0 || r.PID != 0 || !strings.Contains(r.Detail, "killed") || r.WasReady {
 		t.Errorf("a dead replica was published as %+v", r)
 	}
-	b.waitFor("ready again", exactlyReady("0"))
-	if after := b.state.Replicas[0]; after.Instance == before.Instance || after.PID == before.PID {
+	fixture.waitFor("ready again", exactlyReady("0"))
+	if after := fixture.state.Replicas[0]; after.Instance == before.Instance || after.PID == before.PID {
 		t.Errorf("the successor %+v looks like %+v", after, before)
 	}
 }
 
 func TestNoRestartLeavesCrashedReplicaDown(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, o *Options) { f.Spec.ReplicasMin, o.NoRestart = 1, true })
-	b.waitFor("ready", exactlyReady("0"))
-	if err := syscall.Kill(b.state.Replicas[0].PID, syscall.SIGKILL); err != nil {
+	fixture := newFixture(t, func(f *manifest.Function, o *Options) { f.Spec.ReplicasMin, o.NoRestart = 1, true })
+	fixture.waitFor("ready", exactlyReady("0"))
+	if err := syscall.Kill(fixture.state.Replicas[0].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("dead", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
-	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "--no-restart") {
+	fixture.waitFor("dead", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
+	if detail := fixture.state.Replicas[0].Detail; !strings.Contains(detail, "--no-restart") {
 		t.Errorf("the reason is %q", detail)
 	}
-	b.scale(0, 1)
-	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	fixture.scale(0, 1)
+	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 }
 
 func TestCrashDetailQuotesLastOutputLine(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "echo starting; echo no such book >&2; exit 3"}
 	})
-	b.waitFor("a crash", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
-	if detail := b.state.Replicas[0].Detail; !strings.HasPrefix(detail, `exit status 3 after "no such book"; crash `) {
+	fixture.waitFor("a crash", func(w wire.LocalWorkload) bool { return len(indexesInState(w, wire.LocalBackoff)) == 1 })
+	if detail := fixture.state.Replicas[0].Detail; !strings.HasPrefix(detail,
+		`exit status 3 after "no such book"; crash `) {
 		t.Errorf("the reason is %q", detail)
 	}
 }
 
 func TestPythonIsUnbufferedByDefault(t *testing.T) {
 	for _, c := range []struct {
-		shell   []string
-		written map[string]string
-		want    string
+		shellEnv    []string
+		manifestEnv map[string]string
+		want        string
 	}{
 		{nil, nil, "PYTHONUNBUFFERED=1"},
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{[]string{"PYTHONUNBUFFERED=1"}, map[string]string{"PYTHONUNBUFFERED": "0"}, "PYTHONUNBUFFERED=0"},
 	} {
-		if got := mergeEnv(c.shell, c.written); !slices.Equal(got, []string{c.want}) {
-			t.Errorf("shell %q, manifest %v: %q, want %s", c.shell, c.written, got, c.want)
+		if got := mergeEnv(c.shellEnv, c.manifestEnv); !slices.Equal(got, []string{c.want}) {
+			t.Errorf("shell %q, manifest %v: %q, want %s", c.shellEnv, c.manifestEnv, got, c.want)
 		}
 	}
 }
 
 func TestStartFailureIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"./nothing-here"}
 	})
-	b.waitFor("the second crash", func(w wire.LocalWorkload) bool {
+	fixture.waitFor("the second crash", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "crash 2")
 	})
-	if !strings.Contains(b.state.Replicas[0].Detail, "nothing-here is not there") {
-		t.Errorf("the reason is %q", b.state.Replicas[0].Detail)
+	if !strings.Contains(fixture.state.Replicas[0].Detail, "nothing-here is not there") {
+		t.Errorf("the reason is %q", fixture.state.Replicas[0].Detail)
 	}
 }
 
 func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command, f.Health.StartupTimeout = 1, []string{"sleep", "1000"}, 300*time.Millisecond
 	})
-	b.waitFor("given up", func(w wire.LocalWorkload) bool {
+	fixture.waitFor("the startup timeout", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "not ready for 300ms")
 	})
-	if detail := b.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") ||
+	if detail := fixture.state.Replicas[0].Detail; !strings.Contains(detail, "start timed out") ||
 		!strings.Contains(detail, "startupTimeoutSeconds") {
 		t.Errorf("the reason does not name the timeout and its setting: %q", detail)
 	}
@@ -400,32 +405,32 @@ func TestAReplicaThatNeverGetsReadyIsReplaced(t *testing.T) {
 
 func TestGrandchildrenDieWithTheirReplica(t *testing.T) {
 	t.Parallel()
-	mark := fmt.Sprint(time.Now().UnixNano())
-	// One in the replica's group and one that left it (setsid).
-	script := "sleep 7" + mark[8:] + " & setsid sleep 8" + mark[8:] + " & exec " + demo
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	uniqueSuffix := fmt.Sprint(time.Now().UnixNano())
+	// Start two grandchildren: one in the replica's process group, and one that leaves it with setsid.
+	script := "sleep 7" + uniqueSuffix[8:] + " & setsid sleep 8" + uniqueSuffix[8:] + " & exec " + demoExecutable
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", script}
 	})
-	b.waitFor("ready", exactlyReady("0"))
-	if n := countSleeps(mark[8:]); n != 2 {
+	fixture.waitFor("ready", exactlyReady("0"))
+	if n := countSleeps(uniqueSuffix[8:]); n != 2 {
 		t.Fatalf("%d grandchildren run, want 2", n)
 	}
-	b.scale(0, 1)
-	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	fixture.scale(0, 1)
+	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 	testkit.Eventually(t, 5*time.Second, "the grandchildren have exited", func() bool {
-		return countSleeps(mark[8:]) == 0
+		return countSleeps(uniqueSuffix[8:]) == 0
 	})
 }
 
-// countSleeps counts the sleep processes whose argument ends with mark. It cannot run ps, because the host
-// reaps every child.
-func countSleeps(mark string) int {
+// countSleeps counts the sleep processes whose argument ends with uniqueSuffix. It cannot run ps, because
+// process.Host reaps every child of this program.
+func countSleeps(uniqueSuffix string) int {
 	found := 0
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, path := range lines {
 		content, _ := os.ReadFile(path)
 		words := strings.Split(strings.TrimRight(string(content), "\x00"), "\x00")
-		if words[0] == "sleep" && strings.HasSuffix(words[len(words)-1], mark) {
+		if words[0] == "sleep" && strings.HasSuffix(words[len(words)-1], uniqueSuffix) {
 			found++
 		}
 	}
@@ -434,13 +439,13 @@ func countSleeps(mark string) int {
 
 func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 		f.Spec.ReplicasMin, f.Shutdown.Path = 1, "/shutdown"
 	})
-	b.waitFor("ready", exactlyReady("0"))
-	name := b.state.Replicas[0].Name
-	b.scale(0, 1)
-	b.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
+	fixture.waitFor("ready", exactlyReady("0"))
+	name := fixture.state.Replicas[0].Name
+	fixture.scale(0, 1)
+	fixture.waitFor("gone", func(w wire.LocalWorkload) bool { return len(w.Replicas) == 0 })
 	var log []byte
 	testkit.Eventually(t, 10*time.Second, "its last line is copied into its log", func() (copied bool) {
 		log, _ = os.ReadFile(filepath.Join(testDir, "logs", name+".log"))
@@ -454,35 +459,39 @@ func TestTheShutdownHookIsPostedBeforeTheSignal(t *testing.T) {
 
 func TestADebugURLGivesOneReplicaThatIsNeverScaled(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
-	b.waitFor("something to point at", exactlyReady("0"))
-	url := fmt.Sprintf("http://127.0.0.1:%d", b.state.Replicas[0].Port)
-	d := newFixture(t, func(f *manifest.Function, _ *Options) { f.Name, f.DebugURL, f.Command = f.Name+"d", url, nil })
-	d.waitFor("the virtual replica ready", func(w wire.LocalWorkload) bool {
-		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady &&
-			w.Replicas[0].Name == d.name+"-debug"
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { f.Spec.ReplicasMin = 1 })
+	fixture.waitFor("the target of the debugUrl to be ready", exactlyReady("0"))
+	url := fmt.Sprintf("http://127.0.0.1:%d", fixture.state.Replicas[0].Port)
+	debugFixture := newFixture(t, func(f *manifest.Function, _ *Options) {
+		f.Name, f.DebugURL, f.Command = f.Name+"d", url, nil
 	})
-	if _, err := d.fleet.Scale(wire.LocalScale{
-		Function: d.name, Replicas: 0, Epoch: 1, IfRevision: d.state.Revision,
+	debugFixture.waitFor("the virtual replica ready", func(w wire.LocalWorkload) bool {
+		return w.Fixed && w.Wanted == 1 && len(w.Replicas) == 1 && w.Replicas[0].State == wire.LocalReady &&
+			w.Replicas[0].Name == debugFixture.functionName+"-debug"
+	})
+	if _, err := debugFixture.fleet.Scale(wire.LocalScale{
+		Function: debugFixture.functionName, Replicas: 0, Epoch: 1, IfRevision: debugFixture.state.Revision,
 	}); !errors.Is(err, localapi.ErrInvalid) {
 		t.Errorf("scaling it: %v", err)
 	}
-	b.scale(0, 1)
-	d.waitFor("its end seen", func(w wire.LocalWorkload) bool { return w.Replicas[0].State == wire.LocalNotReady })
+	fixture.scale(0, 1)
+	debugFixture.waitFor("unready after its target has stopped", func(w wire.LocalWorkload) bool {
+		return w.Replicas[0].State == wire.LocalNotReady
+	})
 }
 
 func TestRevisionIsMonotonicAndUnchangedByNoOpScale(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, nil)
-	b.scale(1, 1)
-	b.waitFor("ready", exactlyReady("0"))
-	before := b.state.Revision
-	b.scale(1, 1)
-	if _, workloads := b.fleet.Status(); workloads[0].Revision != before {
+	fixture := newFixture(t, nil)
+	fixture.scale(1, 1)
+	fixture.waitFor("ready", exactlyReady("0"))
+	before := fixture.state.Revision
+	fixture.scale(1, 1)
+	if _, workloads := fixture.fleet.Status(); workloads[0].Revision != before {
 		t.Errorf("a no-op scale changed the revision from %d to %d", before, workloads[0].Revision)
 	}
 	last := uint64(0)
-	for _, w := range b.seen {
+	for _, w := range fixture.stateHistory {
 		if w.Revision < last {
 			t.Errorf("the revision went from %d to %d", last, w.Revision)
 		}
@@ -496,7 +505,7 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	t.Parallel()
 	startNonListening := func() (*fleetFixture, string) { // also returns the assigned port
 		file := filepath.Join(t.TempDir(), "port")
-		b := newFixture(t, func(f *manifest.Function, _ *Options) {
+		fixture := newFixture(t, func(f *manifest.Function, _ *Options) {
 			f.Spec.ReplicasMin = 1
 			f.Command = []string{"sh", "-c", "echo $PORT >" + file + ".new; mv " + file + ".new " + file + "; exec sleep 1000"}
 			f.Health = function.Health{Period: 100 * time.Millisecond, Timeout: time.Second, StartupTimeout: time.Minute}
@@ -506,7 +515,7 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 			port, _ = os.ReadFile(file)
 			return len(port) > 0
 		})
-		return b, strings.TrimSpace(string(port))
+		return fixture, strings.TrimSpace(string(port))
 	}
 	proxied, port := startNonListening()
 	engine, err := net.Listen("tcp", "127.0.0.1:"+port)
@@ -515,12 +524,12 @@ func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	}
 	defer engine.Close()
 	displaced, port := startNonListening()
-	squatter := newFixture(t, func(f *manifest.Function, _ *Options) {
-		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "PORT=" + port + " exec " + demo}
+	portTaker := newFixture(t, func(f *manifest.Function, _ *Options) {
+		f.Spec.ReplicasMin, f.Command = 1, []string{"sh", "-c", "PORT=" + port + " exec " + demoExecutable}
 	})
-	squatter.waitFor("called where it listens", exactlyReady("0"))
-	if at := squatter.state.Replicas[0]; fmt.Sprint(at.Port) != port || at.PortReason == "" {
-		t.Errorf("it is called at %+v, and listens on %s", at, port)
+	portTaker.waitFor("ready on the port that it took", exactlyReady("0"))
+	if replica := portTaker.state.Replicas[0]; fmt.Sprint(replica.Port) != port || replica.PortReason == "" {
+		t.Errorf("it is called at %+v, and listens on %s", replica, port)
 	}
 	proxied.waitFor("ready through the proxy socket", exactlyReady("0"))
 	displaced.waitFor("the reason", func(w wire.LocalWorkload) bool {

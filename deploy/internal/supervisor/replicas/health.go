@@ -12,8 +12,8 @@ import (
 )
 
 // Probe intervals while a replica is not ready, and the number of consecutive failures that make a ready
-// replica unready. One slow response on a busy laptop is not an outage, but a refused connection counts at
-// once.
+// replica unready. One slow response on a busy laptop is not an outage, but a refused connection makes a
+// replica unready at once.
 const (
 	fastProbeInterval     = 25 * time.Millisecond
 	startupProbeInterval  = 100 * time.Millisecond
@@ -22,51 +22,52 @@ const (
 	failureThreshold      = 3
 )
 
-// healthState derives the readiness of one process from its probe results. It has no clock; callers pass the
-// time.
+// healthState derives the readiness of one process from its probe results. Callers pass in the current time.
 type healthState struct {
-	conf           function.Health
-	guessed        bool      // conf is a guess, because the manifest has no health check
-	confirmed      bool      // the guessed path worked at an earlier start
-	firstRejection time.Time // when the path was first rejected, as with a 404; zero if never
-	periodicOnly   bool      // SlimFaas/ProbeEarly is false: probe once per period from the start, like a kubelet
-	since          time.Time // when the process started or became unready
-	ready          bool
-	wasReady       bool // it has been ready at least once
-	successes      int  // consecutive
-	failures       int  // consecutive
+	check                   function.Health
+	usesDefaultPath         bool      // the manifest has no health check, so /health is tried
+	defaultPathWorkedBefore bool      // /health responded at an earlier start of the function
+	pathFirstRejectedAt     time.Time // when the path was first rejected, as with a 404; zero if never
+	skipFastStartupProbes   bool      // SlimFaas/ProbeEarly is false: probe once per period from the start, like a kubelet
+	notReadySince           time.Time // when the process started or became unready
+	ready                   bool
+	wasEverReady            bool
+	consecutiveSuccesses    int
+	consecutiveFailures     int
 
-	// Used only while the path is guessed.
-	probedAt  time.Time             // start of the last HTTP probe
-	protocols map[int]protocolGuess // by port
+	// These are used only while usesDefaultPath is set.
+	lastHTTPProbeAt time.Time                // start of the last HTTP probe
+	protocolByPort  map[int]protocolEvidence // whether each probed port speaks HTTP/1
 }
 
-// guessedPeriod is the interval between requests for a guessed path once the function is ready. An application
-// with one handler for all paths does real work for each of them.
-const guessedPeriod = 30 * time.Second
+// defaultPathProbeInterval is the interval between requests for the default path once the function is ready.
+// It is long, because an application with one handler for all paths does real work for each request.
+const defaultPathProbeInterval = 30 * time.Second
 
-// dueCheck returns the check to run now. Between two requests for a guessed path, only the port is checked.
-func (h *healthState) dueCheck(now time.Time) function.Health {
-	if h.guessed && h.ready && h.failures == 0 && now.Sub(h.probedAt) < guessedPeriod {
-		return tcpCheck(h.conf)
+// nextCheck returns the check to run now. Between two requests for the default path, only the port is
+// checked.
+func (h *healthState) nextCheck(now time.Time) function.Health {
+	if h.usesDefaultPath && h.ready && h.consecutiveFailures == 0 &&
+		now.Sub(h.lastHTTPProbeAt) < defaultPathProbeInterval {
+		return tcpCheck(h.check)
 	}
-	return h.conf
+	return h.check
 }
 
 // recordResult records a probe result and reports whether readiness changed.
 func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
 	if err == nil {
-		h.successes, h.failures = h.successes+1, 0
-		if h.ready || h.successes < h.conf.SuccessThreshold {
+		h.consecutiveSuccesses, h.consecutiveFailures = h.consecutiveSuccesses+1, 0
+		if h.ready || h.consecutiveSuccesses < h.check.SuccessThreshold {
 			return false
 		}
-		h.ready, h.wasReady = true, true
+		h.ready, h.wasEverReady = true, true
 		return true
 	}
-	h.successes = 0
-	h.failures++
-	if h.ready && (h.failures >= failureThreshold || errors.Is(err, syscall.ECONNREFUSED)) {
-		h.ready, h.since = false, now
+	h.consecutiveSuccesses = 0
+	h.consecutiveFailures++
+	if h.ready && (h.consecutiveFailures >= failureThreshold || errors.Is(err, syscall.ECONNREFUSED)) {
+		h.ready, h.notReadySince = false, now
 		return true
 	}
 	return false
@@ -76,19 +77,19 @@ func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
 // before their routes are registered.
 const missingPathTimeout = 2 * time.Second
 
-// fallBackToTCP switches to a TCP check if the guessed path does not exist, and reports whether it did. Many
+// fallBackToTCP switches to a TCP check if the default path does not exist, and reports whether it did. Many
 // applications, such as Flask's first example, have no /health.
 func (h *healthState) fallBackToTCP(now time.Time, err error) bool {
-	if h.wasReady || !h.guessed || !isPathRejected(err) {
+	if h.wasEverReady || !h.usesDefaultPath || !isPathRejected(err) {
 		return false
 	}
-	if h.firstRejection.IsZero() {
-		h.firstRejection = now
+	if h.pathFirstRejectedAt.IsZero() {
+		h.pathFirstRejectedAt = now
 	}
-	if h.confirmed && now.Sub(h.firstRejection) < missingPathTimeout {
+	if h.defaultPathWorkedBefore && now.Sub(h.pathFirstRejectedAt) < missingPathTimeout {
 		return false
 	}
-	h.conf, h.guessed = tcpCheck(h.conf), false
+	h.check, h.usesDefaultPath = tcpCheck(h.check), false
 	return true
 }
 
@@ -115,7 +116,7 @@ func tcpCheck(conf function.Health) function.Health {
 // isTimedOut reports whether the process has been unready for longer than its startup timeout, and must be
 // replaced.
 func (h *healthState) isTimedOut(now time.Time) bool {
-	return !h.ready && now.Sub(h.since) > h.conf.StartupTimeout
+	return !h.ready && now.Sub(h.notReadySince) > h.check.StartupTimeout
 }
 
 // problemReportDelay is how long a start may take before problems are reported. Most functions respond by
@@ -126,11 +127,11 @@ const problemReportDelay = time.Second
 // or if it is too early to report one.
 func (h *healthState) describeProblem(now time.Time, err error) string {
 	switch {
-	case err == nil || h.wasReady || now.Sub(h.since) < problemReportDelay:
+	case err == nil || h.wasEverReady || now.Sub(h.notReadySince) < problemReportDelay:
 		return ""
 	case probe.IsNotFound(err):
 		return err.Error() + ": name a path that answers in health.path"
-	case h.conf.Path != "" &&
+	case h.check.Path != "" &&
 		(errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) || errors.Is(err, context.DeadlineExceeded)):
 		return err.Error() + "; if this is not an HTTP/1 server, set health: {tcp: true}"
 	}
@@ -141,24 +142,24 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 // fiftieth of the startup time so far, so that polling neither delays a fast start noticeably nor burdens a
 // slow one.
 func (h *healthState) listenPollInterval(now time.Time) time.Duration {
-	const minInterval, usualMax = time.Millisecond, 10 * time.Millisecond
-	if h.periodicOnly {
-		return h.conf.Period
+	const minInterval, usualMaxInterval = time.Millisecond, 10 * time.Millisecond
+	if h.skipFastStartupProbes {
+		return h.check.Period
 	}
-	age := now.Sub(h.since)
-	return max(minInterval, min(age/50, max(usualMax, age/1000)))
+	startupTime := now.Sub(h.notReadySince)
+	return max(minInterval, min(startupTime/50, max(usualMaxInterval, startupTime/1000)))
 }
 
 // probeInterval returns the pause before the next probe.
 func (h *healthState) probeInterval(now time.Time) time.Duration {
 	switch {
-	case h.successes > 0, h.periodicOnly:
-		return h.conf.Period
-	case h.wasReady:
-		return min(h.conf.Period, recoveryProbeInterval)
-	case !h.firstRejection.IsZero():
-		return probe.NotFoundRetryDelay(now.Sub(h.firstRejection), fastProbeInterval)
-	case now.Sub(h.since) < fastProbeWindow:
+	case h.consecutiveSuccesses > 0, h.skipFastStartupProbes:
+		return h.check.Period
+	case h.wasEverReady:
+		return min(h.check.Period, recoveryProbeInterval)
+	case !h.pathFirstRejectedAt.IsZero():
+		return probe.NotFoundRetryDelay(now.Sub(h.pathFirstRejectedAt), fastProbeInterval)
+	case now.Sub(h.notReadySince) < fastProbeWindow:
 		return fastProbeInterval
 	}
 	return startupProbeInterval

@@ -13,31 +13,37 @@ import (
 
 func TestHealthStateTransitions(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
-	slow, refused := errors.New("timeout"), fmt.Errorf("dial: %w", syscall.ECONNREFUSED)
+	startedAt := time.Unix(0, 0)
+	timeoutErr, refusedErr := errors.New("timeout"), fmt.Errorf("dial: %w", syscall.ECONNREFUSED)
 	for _, c := range []struct {
 		name     string
 		results  []error // one second apart
 		ready    bool
 		timedOut bool
 	}{
-		{"not yet", []error{refused, refused}, false, false},
-		{"ready at the first success", []error{refused, nil}, true, false},
-		{"two timeouts are tolerated", []error{nil, slow, slow}, true, false},
-		{"three timeouts make it unready", []error{nil, slow, slow, slow}, false, false},
-		{"a refused connection counts at once", []error{nil, refused}, false, false},
-		{"a success resets the count", []error{nil, slow, slow, nil, slow, slow}, true, false},
-		{"ready again", []error{nil, refused, nil}, true, false},
-		{"never ready for too long", []error{slow, slow, slow, slow, slow, slow}, false, true},
-		{"not ready any more for too long", []error{nil, refused, slow, slow, slow, slow, slow, slow}, false, true},
+		{"not listening yet", []error{refusedErr, refusedErr}, false, false},
+		{"ready at the first success", []error{refusedErr, nil}, true, false},
+		{"two timeouts are tolerated", []error{nil, timeoutErr, timeoutErr}, true, false},
+		{"three timeouts make it unready", []error{nil, timeoutErr, timeoutErr, timeoutErr}, false, false},
+		{"one refused connection makes it unready", []error{nil, refusedErr}, false, false},
+		{"a success resets the count", []error{nil, timeoutErr, timeoutErr, nil, timeoutErr, timeoutErr}, true, false},
+		{"ready again", []error{nil, refusedErr, nil}, true, false},
+		{"never ready for too long", []error{
+			timeoutErr, timeoutErr, timeoutErr, timeoutErr, timeoutErr, timeoutErr,
+		}, false, true},
+		{"not ready any more for too long", []error{
+			nil, refusedErr, timeoutErr, timeoutErr, timeoutErr, timeoutErr, timeoutErr, timeoutErr,
+		}, false, true},
 	} {
-		h := &healthState{conf: function.Health{Period: 3 * time.Second, StartupTimeout: 5 * time.Second}, since: begin}
-		now := begin
+		h := &healthState{
+			check: function.Health{Period: 3 * time.Second, StartupTimeout: 5 * time.Second}, notReadySince: startedAt,
+		}
+		now := startedAt
 		for _, result := range c.results {
 			now = now.Add(time.Second)
-			was := h.ready
-			if changed := h.recordResult(now, result); changed != (h.ready != was) {
-				t.Errorf("%s: says changed %v, ready went from %v to %v", c.name, changed, was, h.ready)
+			wasReady := h.ready
+			if changed := h.recordResult(now, result); changed != (h.ready != wasReady) {
+				t.Errorf("%s: says changed %v, ready went from %v to %v", c.name, changed, wasReady, h.ready)
 			}
 		}
 		if h.ready != c.ready || h.isTimedOut(now) != c.timedOut {
@@ -48,32 +54,32 @@ func TestHealthStateTransitions(t *testing.T) {
 
 func TestSuccessThresholdDelaysReadiness(t *testing.T) {
 	t.Parallel()
-	begin, period := time.Unix(0, 0), 2*time.Second
-	h := &healthState{conf: function.Health{Period: period, SuccessThreshold: 3}, since: begin}
+	startedAt, period := time.Unix(0, 0), 2*time.Second
+	h := &healthState{check: function.Health{Period: period, SuccessThreshold: 3}, notReadySince: startedAt}
 	for i, result := range []error{nil, nil, errors.New("not yet"), nil, nil, nil} {
-		now := begin.Add(time.Duration(i) * time.Second)
+		now := startedAt.Add(time.Duration(i) * time.Second)
 		if changed := h.recordResult(now, result); changed != (i == 5) || h.ready != (i == 5) {
 			t.Errorf("probe %d: changed %v, ready %v", i+1, changed, h.ready)
 		}
-		if pause := h.probeInterval(now); (pause == period) != (result == nil) {
-			t.Errorf("probe %d: next one after %v", i+1, pause)
+		if interval := h.probeInterval(now); (interval == period) != (result == nil) {
+			t.Errorf("probe %d: next one after %v", i+1, interval)
 		}
 	}
-	periodic := &healthState{conf: function.Health{Period: period}, periodicOnly: true, since: begin}
-	periodic.recordResult(begin, errors.New("not yet"))
-	if pause := periodic.probeInterval(begin); pause != period {
-		t.Errorf("without early probes, the interval is %v", pause)
+	periodic := &healthState{check: function.Health{Period: period}, skipFastStartupProbes: true, notReadySince: startedAt}
+	periodic.recordResult(startedAt, errors.New("not yet"))
+	if interval := periodic.probeInterval(startedAt); interval != period {
+		t.Errorf("without early probes, the interval is %v", interval)
 	}
 }
 
 func TestProbeIntervalDependsOnState(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
-	h := &healthState{conf: function.Health{Period: 3 * time.Second}, since: begin}
+	startedAt := time.Unix(0, 0)
+	h := &healthState{check: function.Health{Period: 3 * time.Second}, notReadySince: startedAt}
 	steps := []struct {
-		at   time.Duration
-		err  error
-		want time.Duration
+		sinceStart time.Duration
+		err        error
+		want       time.Duration
 	}{
 		{time.Millisecond, syscall.ECONNREFUSED, fastProbeInterval},
 		{3 * time.Second, syscall.ECONNREFUSED, startupProbeInterval},
@@ -81,23 +87,25 @@ func TestProbeIntervalDependsOnState(t *testing.T) {
 		{7 * time.Second, errors.New("slow"), recoveryProbeInterval},
 	}
 	for _, s := range steps {
-		h.recordResult(begin.Add(s.at), s.err)
-		if got := h.probeInterval(begin.Add(s.at)); got != s.want {
-			t.Errorf("after %v: %v, want %v", s.at, got, s.want)
+		h.recordResult(startedAt.Add(s.sinceStart), s.err)
+		if got := h.probeInterval(startedAt.Add(s.sinceStart)); got != s.want {
+			t.Errorf("after %v: %v, want %v", s.sinceStart, got, s.want)
 		}
 	}
 }
 
 func TestProbesOfMissingPathBackOff(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
-	h := &healthState{conf: function.DefaultHealth(), guessed: true, confirmed: true, since: begin}
+	startedAt := time.Unix(0, 0)
+	h := &healthState{
+		check: function.DefaultHealth(), usesDefaultPath: true, defaultPathWorkedBefore: true, notReadySince: startedAt,
+	}
 	probes := 0
-	for now := begin; ; now = now.Add(h.probeInterval(now)) {
+	for now := startedAt; ; now = now.Add(h.probeInterval(now)) {
 		probes++
 		if h.fallBackToTCP(now, &probe.StatusError{Code: 404}) {
-			if took := now.Sub(begin); took < missingPathTimeout || took > missingPathTimeout*5/4 {
-				t.Errorf("its port is enough after %v", took)
+			if elapsed := now.Sub(startedAt); elapsed < missingPathTimeout || elapsed > missingPathTimeout*5/4 {
+				t.Errorf("its port is enough after %v", elapsed)
 			}
 			break
 		}
@@ -107,49 +115,52 @@ func TestProbesOfMissingPathBackOff(t *testing.T) {
 	}
 }
 
-func TestMissingGuessedPathFallsBackToTCP(t *testing.T) {
+func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
+	startedAt := time.Unix(0, 0)
 	for _, c := range []struct {
-		name               string
-		guessed, confirmed bool
-		status             int
-		probes             int // at 100 ms intervals until the fallback; 0 means never
+		name                              string
+		usesDefaultPath, pathWorkedBefore bool
+		status                            int
+		probes                            int // at 100 ms intervals until the fallback; 0 means never
 	}{
-		{"guessed path is missing", true, false, 404, 1},
-		{"guessed path needs a login", true, false, 401, 1},
-		{"the server takes WebSockets alone", true, false, 426, 1},
-		{"an earlier start had it", true, true, 404, 21},
+		{"default path is missing", true, false, 404, 1},
+		{"default path needs a login", true, false, 401, 1},
+		{"server accepts only WebSockets", true, false, 426, 1},
+		{"default path worked at an earlier start", true, true, 404, 21},
 		{"configured path is missing", false, false, 404, 0},
 		{"server is unhealthy", true, false, 503, 0},
 		{"server is overloaded", true, false, 429, 0},
 	} {
-		h := &healthState{conf: function.DefaultHealth(), guessed: c.guessed, confirmed: c.confirmed, since: begin}
-		if h.fallBackToTCP(begin, syscall.ECONNREFUSED) {
+		h := &healthState{
+			check: function.DefaultHealth(), usesDefaultPath: c.usesDefaultPath, defaultPathWorkedBefore: c.pathWorkedBefore,
+			notReadySince: startedAt,
+		}
+		if h.fallBackToTCP(startedAt, syscall.ECONNREFUSED) {
 			t.Errorf("%s: fell back before any response", c.name)
 		}
 		probes := 0
 		for n := 1; n < 100 && probes == 0; n++ {
-			if h.fallBackToTCP(begin.Add(5*time.Second+time.Duration(n)*100*time.Millisecond),
+			if h.fallBackToTCP(startedAt.Add(5*time.Second+time.Duration(n)*100*time.Millisecond),
 				&probe.StatusError{Code: c.status}) {
 				probes = n
 			}
 		}
-		if probes != c.probes || (h.conf.Path == "") != (c.probes > 0) {
-			t.Errorf("%s: fell back after %d probes, want %d; path is %q", c.name, probes, c.probes, h.conf.Path)
+		if probes != c.probes || (h.check.Path == "") != (c.probes > 0) {
+			t.Errorf("%s: fell back after %d probes, want %d; path is %q", c.name, probes, c.probes, h.check.Path)
 		}
 	}
 }
 
 func TestListenPollIntervalGrowsWithStartupTime(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
-	h := &healthState{since: begin}
+	startedAt := time.Unix(0, 0)
+	h := &healthState{notReadySince: startedAt}
 	polls := 0
-	for now := begin; now.Before(begin.Add(2 * time.Minute)); now = now.Add(h.listenPollInterval(now)) {
+	for now := startedAt; now.Before(startedAt.Add(2 * time.Minute)); now = now.Add(h.listenPollInterval(now)) {
 		polls++
-		if age, pause := now.Sub(begin), h.listenPollInterval(now); pause > max(time.Millisecond, age/50) {
-			t.Fatalf("after %v the pause is %v", age, pause)
+		if age, interval := now.Sub(startedAt), h.listenPollInterval(now); interval > max(time.Millisecond, age/50) {
+			t.Fatalf("after %v the pause is %v", age, interval)
 		}
 	}
 	if polls > 5000 { // each takes about 0.1 ms

@@ -17,17 +17,17 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 	t.Parallel()
 	f := New(Options{Namespace: "test", Host: host, Ports: testPorts, Log: slog.New(slog.DiscardHandler)},
 		[]manifest.Function{
-			{Name: "pinned", Command: []string{demo}, Dir: testDir, Annotations: map[string]string{"A": "b"}},
+			{Name: "pinned", Command: []string{demoExecutable}, Dir: testDir, Annotations: map[string]string{"A": "b"}},
 			{Name: "debugged", DebugURL: "http://127.0.0.1:1"},
 		})
 	t.Cleanup(f.Stop)
 	f.SetComponent(wire.LocalComponent{Name: "queue-0", PID: 41, Alive: true})
 	watch := f.Watch()
 	defer f.Unwatch(watch)
-	all := bytes.NewBuffer(bytes.Join(watch.First, nil))
+	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
 	record := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)
-		fmt.Fprintf(all, "%s %v\n", text, err)
+		fmt.Fprintf(transcript, "%s %v\n", text, err)
 	}
 	record(f.Scale(wire.LocalScale{Function: "pinned", Epoch: 5, IfRevision: 1}))
 	record(f.Scale(wire.LocalScale{Function: "pinned", Epoch: 4, IfRevision: 1}))
@@ -40,8 +40,8 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 	f.Remove([]string{"debugged"}, func() {})
 	record(f.Wake(wire.LocalWake{Function: "pinned", IfRevision: 1}))
 	record(f.Wake(wire.LocalWake{Function: "pinned", IfRevision: 1}))
-	for range 3 { // later events name a process
-		all.Write(<-watch.Next)
+	for range 3 { // later events contain a pid, which varies
+		transcript.Write(<-watch.Next)
 	}
-	testkit.CompareGolden(t, "socket.txt", all.String())
+	testkit.CompareGolden(t, "socket.txt", transcript.String())
 }

@@ -11,25 +11,25 @@ import (
 
 // listenerTracker finds the listening sockets of a process and its descendants.
 type listenerTracker struct {
-	process *process.Process
-	own     map[uint64]bool           // by socket ID
-	foreign map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
+	process        *process.Process
+	ownSocketIDs   map[uint64]bool           // sockets that the process or a descendant has open
+	foreignSockets map[uint64]*foreignSocket // sockets not found in the process tree so far, by ID
 }
 
 // foreignSocket is a listening socket outside the process tree.
 type foreignSocket struct {
-	since  time.Time // when it was first seen; zero if it cannot be a proxy for the process
-	checks int       // how often the process tree was searched for it
+	firstSeenAt      time.Time // zero if the socket is known not to be a proxy for the process
+	ownerSearchCount int       // how many times the process tree was searched for the socket's owner
 
-	scannedAll bool // the last search covered all processes
+	searchedAllProcesses bool // the last search covered all processes
 }
 
 const (
-	// maxOwnerChecks is how often the process tree is searched for a socket. One search can miss a process
+	// maxOwnerSearches is how often the process tree is searched for a socket. One search can miss a process
 	// that is forked meanwhile.
-	maxOwnerChecks = 3
-	// proxySocketDelay is how long a foreign socket must listen before it is accepted as a proxy for the
-	// process.
+	maxOwnerSearches = 3
+	// proxySocketDelay is how long a foreign socket must listen before it is accepted as a proxy that listens
+	// on behalf of the process, as Docker does for a container.
 	proxySocketDelay = 250 * time.Millisecond
 )
 
@@ -39,55 +39,56 @@ const maxClosedSockets = 100
 // newListenerTracker must be called before the process starts, so that it can rule out the sockets that
 // already listen. The tracker is usable even if it returns an error.
 func newListenerTracker() (*listenerTracker, error) {
-	e := &listenerTracker{own: map[uint64]bool{}, foreign: map[uint64]*foreignSocket{}}
-	all, err := ports.ListeningCached(time.Millisecond)
-	for _, s := range all {
-		e.foreign[s.ID] = &foreignSocket{checks: maxOwnerChecks, scannedAll: true}
+	tracker := &listenerTracker{ownSocketIDs: map[uint64]bool{}, foreignSockets: map[uint64]*foreignSocket{}}
+	sockets, err := ports.ListeningCached(time.Millisecond)
+	for _, s := range sockets {
+		tracker.foreignSockets[s.ID] = &foreignSocket{ownerSearchCount: maxOwnerSearches, searchedAllProcesses: true}
 	}
-	return e, err
+	return tracker, err
 }
 
 // scan returns the listening sockets of the process tree, and all others. The socket list may be up to maxAge
-// old. If port is not 0, only new sockets on that port are attributed. scanAll also finds processes that a
-// system service started on behalf of the tree, and takes a few milliseconds.
+// old. If port is not 0, the owner of a new socket is looked up only on that port. scanAll also finds
+// processes that a system service started on behalf of the tree, and takes a few milliseconds.
 func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
-	all, err := ports.ListeningCached(maxAge)
+	sockets, err := ports.ListeningCached(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}
 	var unchecked []ports.Socket
-	for _, s := range all {
-		other := l.foreign[s.ID]
-		if !l.own[s.ID] && (port == 0 || port == s.Port) &&
-			(other == nil || other.checks < maxOwnerChecks || scanAll && !other.scannedAll) {
+	for _, s := range sockets {
+		foreign := l.foreignSockets[s.ID]
+		if !l.ownSocketIDs[s.ID] && (port == 0 || port == s.Port) &&
+			(foreign == nil || foreign.ownerSearchCount < maxOwnerSearches || scanAll && !foreign.searchedAllProcesses) {
 			unchecked = append(unchecked, s)
 		}
 	}
 	if len(unchecked) > 0 {
-		held := ports.HeldBy([]int{l.process.PID}, unchecked)
-		if len(held) < len(unchecked) { // usually the root process itself listens
-			held = append(held, ports.HeldBy(l.process.TreePIDs(scanAll), unchecked)...)
+		heldByTree := ports.HeldBy([]int{l.process.PID}, unchecked)
+		if len(heldByTree) < len(unchecked) {
+			// search the descendants only if needed: usually the root process itself listens
+			heldByTree = append(heldByTree, ports.HeldBy(l.process.TreePIDs(scanAll), unchecked)...)
 		}
 		for _, s := range unchecked {
-			if slices.Contains(held, s) {
-				l.own[s.ID] = true
-				delete(l.foreign, s.ID)
+			if slices.Contains(heldByTree, s) {
+				l.ownSocketIDs[s.ID] = true
+				delete(l.foreignSockets, s.ID)
 				continue
 			}
-			if l.foreign[s.ID] == nil {
-				l.foreign[s.ID] = &foreignSocket{since: time.Now()}
+			if l.foreignSockets[s.ID] == nil {
+				l.foreignSockets[s.ID] = &foreignSocket{firstSeenAt: time.Now()}
 			}
-			l.foreign[s.ID].checks++
-			l.foreign[s.ID].scannedAll = scanAll
+			l.foreignSockets[s.ID].ownerSearchCount++
+			l.foreignSockets[s.ID].searchedAllProcesses = scanAll
 		}
 	}
-	if len(l.foreign) > 2*len(all)+maxClosedSockets {
-		maps.DeleteFunc(l.foreign, func(id uint64, _ *foreignSocket) bool {
-			return !slices.ContainsFunc(all, func(s ports.Socket) bool { return s.ID == id })
+	if len(l.foreignSockets) > 2*len(sockets)+maxClosedSockets {
+		maps.DeleteFunc(l.foreignSockets, func(id uint64, _ *foreignSocket) bool {
+			return !slices.ContainsFunc(sockets, func(s ports.Socket) bool { return s.ID == id })
 		})
 	}
-	for _, s := range all {
-		if l.own[s.ID] {
+	for _, s := range sockets {
+		if l.ownSocketIDs[s.ID] {
 			own = append(own, s)
 		} else {
 			others = append(others, s)
@@ -101,13 +102,14 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 // `docker run -p {port}:80` the engine listens, and some programs hide their open files.
 func (l *listenerTracker) findProxySocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
-		other := l.foreign[s.ID]
-		if s.Port != port || other == nil || other.since.IsZero() || now.Sub(other.since) < proxySocketDelay {
+		foreign := l.foreignSockets[s.ID]
+		if s.Port != port || foreign == nil || foreign.firstSeenAt.IsZero() ||
+			now.Sub(foreign.firstSeenAt) < proxySocketDelay {
 			continue
 		}
 		if pid, _ := ports.Owner(s); pid != 0 {
 			if _, name := process.Origin(pid); name != "" {
-				other.since = time.Time{} // rule it out permanently
+				foreign.firstSeenAt = time.Time{} // another supervised process owns it, so it is no proxy
 				continue
 			}
 		}

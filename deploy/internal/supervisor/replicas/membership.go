@@ -31,7 +31,7 @@ func (f *Fleet) Add(functions []manifest.Function) error {
 		}
 	}
 	for _, fn := range functions {
-		f.startInitial(f.register(fn))
+		f.startInitialReplicas(f.register(fn))
 	}
 	return nil
 }
@@ -60,29 +60,32 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	f.stopInOrder(removed)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.leaving = slices.DeleteFunc(f.leaving, func(w *workload) bool { return slices.Contains(removed, w) })
+	f.removedWorkloads = slices.DeleteFunc(f.removedWorkloads, func(w *workload) bool {
+		return slices.Contains(removed, w)
+	})
 }
 
-// unpublish withdraws a function from the scalers. Its processes keep running. f.mu must be held.
+// unpublish tells the scalers that a function no longer exists. Its processes keep running. f.mu must be
+// held.
 func (f *Fleet) unpublish(w *workload) {
 	w.removed = true
-	f.leaving = append(f.leaving, w)
+	f.removedWorkloads = append(f.removedWorkloads, w)
 	delete(f.workloads, w.fn.Name)
-	f.order = slices.DeleteFunc(f.order, func(name string) bool { return name == w.fn.Name })
-	f.ledger.Delete(w.fn.Name)
+	f.sortedNames = slices.DeleteFunc(f.sortedNames, func(name string) bool { return name == w.fn.Name })
+	f.publisher.Delete(w.fn.Name)
 }
 
 // hasConnections reports whether any replica of the functions has an open connection.
-func (f *Fleet) hasConnections(functions []*workload) bool {
+func (f *Fleet) hasConnections(workloads []*workload) bool {
 	var replicaPorts []int
 	f.mu.Lock()
-	if f.stopping { // the edges have already drained
-		functions = nil
+	if f.stopping { // the whole stack is stopping, and its edges have already finished their calls
+		workloads = nil
 	}
-	for _, w := range functions {
+	for _, w := range workloads {
 		for _, r := range w.activeReplicas() {
-			if r.published.Port > 0 && r.published.PID > 0 { // a debugUrl's process is not stopped
-				replicaPorts = append(replicaPorts, r.published.Port)
+			if r.status.Port > 0 && r.status.PID > 0 { // a function with a debugUrl has no PID and is not stopped
+				replicaPorts = append(replicaPorts, r.status.Port)
 			}
 		}
 	}

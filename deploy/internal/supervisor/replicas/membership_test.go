@@ -17,25 +17,25 @@ import (
 func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	t.Parallel()
 	var other manifest.Function
-	b := newFixture(t, func(f *manifest.Function, _ *Options) { other = *f })
+	fixture := newFixture(t, func(f *manifest.Function, _ *Options) { other = *f })
 	other.Name += "-other"
-	if err := b.fleet.Add([]manifest.Function{other}); err != nil {
+	if err := fixture.fleet.Add([]manifest.Function{other}); err != nil {
 		t.Fatal(err)
 	}
-	b.fleet.Start() // a second Start has no effect
-	if err := b.fleet.Add([]manifest.Function{other}); !errors.Is(err, localapi.ErrConflict) {
+	fixture.fleet.Start() // a second Start has no effect
+	if err := fixture.fleet.Add([]manifest.Function{other}); !errors.Is(err, localapi.ErrConflict) {
 		t.Errorf("added twice: %v", err)
 	}
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); err != nil {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); err != nil {
 		t.Fatal(err)
 	}
-	b.waitFor("ready", func(w wire.LocalWorkload) bool {
+	fixture.waitFor("ready", func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) > 0 && w.Replicas[0].State == wire.LocalReady
 	})
-	url := fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1000", b.state.Replicas[0].Port)
-	callDone, called := make(chan error, 1), make(chan struct{})
+	url := fmt.Sprintf("http://127.0.0.1:%d/slow?ms=1000", fixture.state.Replicas[0].Port)
+	callDone, callStarted := make(chan error, 1), make(chan struct{})
 	go func() {
-		close(called)
+		close(callStarted)
 		resp, err := http.Get(url)
 		if err == nil {
 			_, err = io.Copy(io.Discard, resp.Body)
@@ -43,26 +43,26 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 		}
 		callDone <- err
 	}()
-	<-called
-	b.fleet.Remove([]string{b.name}, func() {
+	<-callStarted
+	fixture.fleet.Remove([]string{fixture.functionName}, func() {
 		testkit.Eventually(t, 10*time.Second, "the call has come", func() bool {
-			return b.fleet.hasConnections(b.fleet.leaving)
+			return fixture.fleet.hasConnections(fixture.fleet.removedWorkloads)
 		})
-		if _, workloads := b.fleet.Status(); len(workloads) != 2 {
+		if _, workloads := fixture.fleet.Status(); len(workloads) != 2 {
 			t.Errorf("while a function leaves, the status has %d functions", len(workloads))
 		}
 	})
 	if err := <-callDone; err != nil {
 		t.Errorf("the call that ran: %v", err)
 	}
-	if _, workloads := b.fleet.Status(); len(workloads) != 1 || workloads[0].Name != other.Name {
+	if _, workloads := fixture.fleet.Status(); len(workloads) != 1 || workloads[0].Name != other.Name {
 		t.Errorf("when it has left there are %+v", workloads)
 	}
-	if _, err := b.fleet.Wake(wire.LocalWake{Function: b.name}); !errors.Is(err, localapi.ErrUnknown) {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); !errors.Is(err, localapi.ErrUnknown) {
 		t.Errorf("waking what has left: %v", err)
 	}
-	other.Name = b.name
-	if err := b.fleet.Add([]manifest.Function{other}); err != nil {
+	other.Name = fixture.functionName
+	if err := fixture.fleet.Add([]manifest.Function{other}); err != nil {
 		t.Errorf("coming back: %v", err)
 	}
 }

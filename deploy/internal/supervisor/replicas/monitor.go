@@ -34,33 +34,34 @@ type monitor struct {
 	replica  *replica
 	health   *healthState
 
-	host       string // the address at which edges reach it
-	port       int    // 0 until the process listens
-	portReason string // for the user: why the port differs from PORT
-	published  bool   // the current address has been published
+	host             string // the address at which edges reach it
+	port             int    // 0 until the process listens
+	portReason       string // explains to the user why the port differs from $PORT
+	addressPublished bool
 
 	// These are set only for a process that the fleet started.
 	listeners *listenerTracker
 	selector  portSelector
 	exited    <-chan struct{}
 
-	announced         bool           // the process was published, possibly without an address
-	nextFullScan      time.Time      // until then, only the expected ports are checked
-	foreign           []ports.Socket // sockets of other processes
-	candidate         ports.Socket   // being probed to see whether it is the right socket; zero if that is known
-	conflict          portConflict   // set when run returns portConflicted
-	suspectedConflict portConflict   // a conflict that the output of the running process points to
-	diagnosedAt       time.Time      // when diagnoseNoPort last computed diagnosis
-	diagnosis         string
+	startPublished bool           // the replica was published as starting, before it had an address
+	nextFullScanAt time.Time      // until then, only the expected ports are checked
+	foreignSockets []ports.Socket // sockets of other processes
+	// a socket that is being probed because it may be the function's HTTP port; zero if none
+	candidateSocket   ports.Socket
+	conflict          portConflict // set when run returns portConflicted
+	suspectedConflict portConflict // a port conflict that the still running process has mentioned in its output
+	diagnosedAt       time.Time    // when noPortDiagnosis was last computed
+	noPortDiagnosis   string
 	lastProblem       string // the startup problem that was published last
 	problemLogged     bool
 
-	direct map[int]bool // cached results of servesDirectly
+	servesDirectlyByPort map[int]bool
 }
 
-// announceDelay is how long a process may take to listen before it is published without an address. Most
+// startPublishDelay is how long a process may take to listen before it is published without an address. Most
 // processes listen sooner, and skipping that extra event gets their address to waiting callers faster.
-const announceDelay = 50 * time.Millisecond
+const startPublishDelay = 50 * time.Millisecond
 
 // pollsPerFullScan is how many polls check only the expected ports before one scans all sockets of the
 // process.
@@ -71,20 +72,21 @@ var errNotListening = fmt.Errorf("it listens nowhere yet: %w", syscall.ECONNREFU
 
 // run monitors the process until it exits, is asked to stop, times out, or runs into a port conflict.
 func (m *monitor) run() monitorResult {
-	ctx, cancel := context.WithCancel(context.Background()) // run waits for its probe, so no parent is needed
+	// run waits for its probe goroutine, so no parent context is needed
+	ctx, cancel := context.WithCancel(context.Background())
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	defer cancel()
 	results := make(chan error, 1)
-	first := time.Duration(0)
+	firstDelay := time.Duration(0)
 	switch {
-	case m.health.conf.None:
-		m.health.ready, m.health.wasReady = true, true
+	case m.health.check.None:
+		m.health.ready, m.health.wasEverReady = true, true
 		m.publishReadiness(nil)
-	case m.health.periodicOnly:
-		first = m.health.conf.Period
+	case m.health.skipFastStartupProbes:
+		firstDelay = m.health.check.Period
 	}
-	timer := time.NewTimer(first)
+	timer := time.NewTimer(firstDelay)
 	defer timer.Stop()
 	probing := false
 	var probedAt time.Time
@@ -104,20 +106,20 @@ func (m *monitor) run() monitorResult {
 			var host string
 			var port int
 			now := time.Now()
-			host, port, err = m.locate(now)
-			if port != 0 && m.health.guessed {
-				err = m.health.protocols[port].cachedError(now)
+			host, port, err = m.findAddress(now)
+			if port != 0 && m.health.usesDefaultPath {
+				err = m.health.protocolByPort[port].cachedError(now)
 			}
 			if port != 0 && err == nil && !m.readyWithoutProbe(now) && m.conflict.port == 0 {
 				probedAt, probedPort = now, port
 				runProbe := m.newProbe(now, host, port)
 				probes.Go(func() {
-					ctx, cancel := context.WithTimeout(ctx, m.health.conf.Timeout)
+					ctx, cancel := context.WithTimeout(ctx, m.health.check.Timeout)
 					defer cancel()
 					results <- runProbe(ctx)
 				})
 				probing = true
-				timer.Reset(fastProbeInterval) // publish the address if the probe is slow, so that edges probe too
+				timer.Reset(fastProbeInterval) // if the probe is slow, the timer publishes the address so that edges can probe too
 				continue
 			}
 		case err = <-results:
@@ -127,142 +129,147 @@ func (m *monitor) run() monitorResult {
 		if m.conflict.port != 0 {
 			return portConflicted
 		}
-		pause, timedOut := m.handleResult(time.Now(), err)
+		delay, timedOut := m.handleResult(time.Now(), err)
 		if timedOut {
 			return readyTimedOut
 		}
-		timer.Reset(pause)
+		timer.Reset(delay)
 	}
 }
 
 // readyWithoutProbe reports whether a listening socket is enough to consider the process ready.
 func (m *monitor) readyWithoutProbe(now time.Time) bool {
-	return m.health.conf.None || m.listeners != nil && m.candidate.Port == 0 && m.health.dueCheck(now).Path == "" &&
-		m.health.conf.Port == 0 && !m.needsHold()
+	return m.health.check.None || m.listeners != nil && m.candidateSocket.Port == 0 &&
+		m.health.nextCheck(now).Path == "" &&
+		m.health.check.Port == 0 && !m.needsForwarderProbe()
 }
 
-// locate returns the address to probe, and adopts it unless it is only a candidate. It returns
-// errNotListening if there is none.
-func (m *monitor) locate(now time.Time) (host string, port int, err error) {
-	m.candidate = ports.Socket{}
+// findAddress returns the address to probe. That becomes the replica's address, unless the socket is only a
+// candidate that a probe must confirm first. It returns errNotListening if there is no address.
+func (m *monitor) findAddress(now time.Time) (host string, port int, err error) {
+	m.candidateSocket = ports.Socket{}
 	if m.listeners == nil {
 		return m.host, m.port, nil
 	}
-	pause := m.health.listenPollInterval(now)
-	if m.port == 0 && !m.health.periodicOnly && now.Before(m.nextFullScan) &&
-		!slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.previous}, func(
+	delay := m.health.listenPollInterval(now)
+	if m.port == 0 && !m.health.skipFastStartupProbes && now.Before(m.nextFullScanAt) &&
+		!slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.lastStartPort}, func(
 			port int,
 		) bool {
 			return port != 0 && ports.MayBeListening(port)
 		}) {
 		return "", 0, errNotListening
 	}
-	m.nextFullScan = now.Add(pollsPerFullScan * pause)
-	expected := 0
-	if m.port != 0 { // it may still open its assigned port
-		expected = m.selector.expectedPort()
+	m.nextFullScanAt = now.Add(pollsPerFullScan * delay)
+	portToWatch := 0
+	if m.port != 0 { // the process listens elsewhere, but may still open the expected port
+		portToWatch = m.selector.expectedPort()
 	}
-	own, others, err := m.listeners.scan(pause/2, expected, m.port == 0 && now.Sub(m.health.since) > problemReportDelay)
+	ownSockets, otherSockets, err := m.listeners.scan(delay/2, portToWatch,
+		m.port == 0 && now.Sub(m.health.notReadySince) > problemReportDelay)
 	if err != nil { // sockets cannot be listed, so assume the expected port
-		own, others = []ports.Socket{{IP: loopback, Port: m.selector.expectedPort()}}, nil
+		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.selector.expectedPort()}}, nil
 	}
-	m.foreign = others
-	c := m.selector.selectSocket(now, own)
-	if c.socket.Port == 0 {
-		if socket, ok := m.listeners.findProxySocket(m.selector.expectedPort(), others, now); ok {
-			c = portChoice{socket, true}
+	m.foreignSockets = otherSockets
+	choice := m.selector.selectSocket(now, ownSockets)
+	if choice.socket.Port == 0 {
+		if socket, ok := m.listeners.findProxySocket(m.selector.expectedPort(), otherSockets, now); ok {
+			choice = portChoice{socket, true}
 		}
 	}
 	switch {
-	case c.socket.Port == 0:
+	case choice.socket.Port == 0:
 		m.port = 0
 		return "", 0, errNotListening
-	case !c.certain:
-		m.candidate = c.socket
-		return c.socket.Host(), c.socket.Port, nil
+	case !choice.isCertain:
+		m.candidateSocket = choice.socket
+		return choice.socket.Host(), choice.socket.Port, nil
 	}
-	return m.switchTo(c.socket)
+	return m.adoptSocket(choice.socket)
 }
 
-// switchTo adopts a socket as the replica's address. It records a conflict instead if an unrelated process
+// adoptSocket adopts a socket as the replica's address. It records a conflict instead if an unrelated process
 // listens on the same address.
-func (m *monitor) switchTo(to ports.Socket) (host string, port int, err error) {
-	host, port = to.Host(), to.Port
+func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err error) {
+	host, port = socket.Host(), socket.Port
 	if host == m.host && port == m.port {
 		return host, port, nil
 	}
-	if i := slices.IndexFunc(m.foreign, to.SharesAddress); i >= 0 {
-		if t := m.fleet.conflictWith(&m.workload.fn, m.foreign[i]); !t.sibling {
-			m.conflict = t
+	if i := slices.IndexFunc(m.foreignSockets, socket.SharesAddress); i >= 0 {
+		if conflict := m.fleet.conflictWith(&m.workload.fn, m.foreignSockets[i]); !conflict.heldBySameFunction {
+			m.conflict = conflict
 			return "", 0, errNotListening
 		}
 	}
-	m.retractOtherProtocol()
-	m.host, m.port, m.portReason, m.published = host, port, "", false
-	if m.listeners != nil && m.selector.declared == 0 && port != m.selector.assigned {
-		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.selector.assigned)
-		if port != m.selector.previous {
+	m.discardNonHTTPDiscovery()
+	m.host, m.port, m.portReason, m.addressPublished = host, port, "", false
+	if m.listeners != nil && m.selector.annotationPort == 0 && port != m.selector.envPort {
+		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.selector.envPort)
+		if port != m.selector.lastStartPort {
 			m.fleet.opts.Log.Info("function ignores PORT; using the port it listens on", "fn", m.workload.fn.Name, "port", port)
 		}
-		m.selector.previous = port
+		m.selector.lastStartPort = port
 	}
 	return host, port, nil
 }
 
 // publishAddress publishes the replica's address and health check, unless that has been done.
 func (m *monitor) publishAddress() {
-	if !m.published && m.port != 0 {
+	if !m.addressPublished && m.port != 0 {
 		m.fleet.updateReplica(m.workload, m.replica, m.fillAddress)
 	}
 }
 
 // fillAddress copies the address and health check into the published state, and marks them as published.
 func (m *monitor) fillAddress(published *wire.LocalReplica) {
-	m.published = true
-	published.Host, published.Port, published.PortReason, published.Health = m.host, m.port, m.portReason, m.edgeProbe()
+	m.addressPublished = true
+	published.Host = m.host
+	published.Port = m.port
+	published.PortReason = m.portReason
+	published.Health = m.healthCheckForEdges()
 }
 
 // handleResult processes the result of a probe, or errNotListening. It returns the pause before the next
 // check, and whether the process has been unready for too long.
-func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, timedOut bool) {
+func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, timedOut bool) {
 	h := m.health
-	if h.conf.None {
+	if h.check.None {
 		m.publishAddress()
 		if m.port == 0 {
 			return h.listenPollInterval(now), false
 		}
-		return h.conf.Period, false
+		return h.check.Period, false
 	}
-	if socket := m.candidate; socket.Port != 0 && !errors.Is(err, errNotListening) {
-		if !isHTTPResponse(err) {
+	if socket := m.candidateSocket; socket.Port != 0 && !errors.Is(err, errNotListening) {
+		if !looksLikeAppPort(err) {
 			m.selector.candidateIndex++
 			return fastProbeInterval, false
 		}
-		m.candidate = ports.Socket{}
-		if _, _, err := m.switchTo(socket); err != nil {
+		m.candidateSocket = ports.Socket{}
+		if _, _, err := m.adoptSocket(socket); err != nil {
 			return fastProbeInterval, false
 		}
 	}
-	if m.acceptOtherProtocol() {
+	if m.useTCPCheckIfNotHTTP() {
 		err = nil
 	}
-	// The port of the previous start may be wrong now.
-	if !h.wasReady && m.port == m.selector.previous && !isHTTPResponse(err) {
-		m.selector.previous = 0
+	// The port that the function used at its last start does not serve HTTP now, so stop preferring it.
+	if !h.wasEverReady && m.port == m.selector.lastStartPort && !looksLikeAppPort(err) {
+		m.selector.lastStartPort = 0
 	}
-	pathMissing := h.guessed && h.firstRejection.IsZero() && probe.IsNotFound(err)
-	switch guessed := h.guessed; {
+	pathMissing := h.usesDefaultPath && h.pathFirstRejectedAt.IsZero() && probe.IsNotFound(err)
+	switch usedDefaultPath := h.usesDefaultPath; {
 	case h.fallBackToTCP(now, err):
 		m.fleet.opts.Log.Info("function has no /health; it is ready when its port is open", "fn", m.workload.fn.Name)
 		m.rememberHealthPath(healthPathAbsent)
 		err = nil
-	case err == nil && guessed && !h.wasReady:
+	case err == nil && usedDefaultPath && !h.wasEverReady:
 		m.rememberHealthPath(healthPathPresent)
 	}
 	switch {
 	case h.recordResult(now, err):
 		m.publishReadiness(err)
-	case pathMissing: // one prober is enough, so withhold the check from edges
+	case pathMissing: // /health may not exist. Only the monitor retries it; edges get no health check.
 		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) {
 			m.fillAddress(published)
 			published.Health = nil
@@ -275,27 +282,27 @@ func (m *monitor) handleResult(now time.Time, err error) (pause time.Duration, t
 		if m.port == 0 || !ports.HasConnections(m.port) {
 			return 0, true
 		}
-		return h.conf.Period, false
+		return h.check.Period, false
 	}
 	if errors.Is(err, errNotListening) {
-		if !m.announced && now.Sub(h.since) > announceDelay {
-			m.fleet.updateReplica(m.workload, m.replica, func(*wire.LocalReplica) { m.announced = true })
+		if !m.startPublished && now.Sub(h.notReadySince) > startPublishDelay {
+			m.fleet.updateReplica(m.workload, m.replica, func(*wire.LocalReplica) { m.startPublished = true })
 		}
 		return h.listenPollInterval(now), false
 	}
 	return h.probeInterval(now), false
 }
 
-// isHTTPResponse reports whether a probe result shows a port that serves callers. A debugger's port responds
-// with 400, and a database does not speak HTTP.
-func isHTTPResponse(err error) bool {
+// looksLikeAppPort reports whether a probe result suggests that the port is the one on which the application
+// serves requests. A debugger's port responds with 400, and a database does not speak HTTP.
+func looksLikeAppPort(err error) bool {
 	var status *probe.StatusError
 	return err == nil || errors.As(err, &status) && status.Code != 400
 }
 
 // rememberHealthPath caches for later starts whether the function serves /health.
-func (m *monitor) rememberHealthPath(health string) {
-	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) { h.Health = health })
+func (m *monitor) rememberHealthPath(pathState string) {
+	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) { h.HealthPathState = pathState })
 }
 
 // publishReadiness publishes that the replica is ready, or the error that made it unready.
@@ -304,16 +311,16 @@ func (m *monitor) publishReadiness(err error) {
 		if m.port != 0 {
 			m.fillAddress(published)
 		}
-		published.WasReady = m.health.wasReady
+		published.WasReady = m.health.wasEverReady
 		published.State, published.Detail = wire.LocalReady, ""
 		if !m.health.ready {
 			published.State, published.Detail = wire.LocalNotReady, err.Error()
 		}
 	})
-	if err == nil && m.listeners != nil && m.selector.declared == 0 && m.port != 0 {
-		m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) {
+	if err == nil && m.listeners != nil && m.selector.annotationPort == 0 && m.port != 0 {
+		m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) {
 			h.Port = m.port
-			if m.port == m.selector.assigned {
+			if m.port == m.selector.envPort {
 				h.Port = 0
 			}
 		})
@@ -323,62 +330,65 @@ func (m *monitor) publishReadiness(err error) {
 // reportStartProblem publishes why a slow start is not finishing. It logs at most one problem per process,
 // and none for a process that just takes a few seconds to listen.
 func (m *monitor) reportStartProblem(now time.Time, err error) {
-	text := m.health.describeProblem(now, err)
-	if errors.Is(err, errNotListening) && text != "" {
-		text = m.diagnoseNoPort(now)
+	problem := m.health.describeProblem(now, err)
+	if errors.Is(err, errNotListening) && problem != "" {
+		problem = m.diagnoseNoPort(now)
 	}
-	// Stay silent about a suspect port, whose protocol is about to be determined.
-	if g := m.health.protocols[m.port]; text == "" || g.isSuspect() && !g.notHTTP {
+	// Report nothing while it is still being determined whether the port speaks HTTP.
+	if evidence := m.health.protocolByPort[m.port]; problem == "" || evidence.mayBeNonHTTP() && !evidence.notHTTP {
 		return
 	}
-	if !m.problemLogged && (text != problemNoPort || now.Sub(m.health.since) > slowStartAfter) {
-		m.problemLogged, m.replica.loggedProblem = true, text
-		m.fleet.opts.Log.Warn("function is not ready yet", "replica", m.replica.name, "reason", text)
+	if !m.problemLogged && (problem != problemNoPort || now.Sub(m.health.notReadySince) > slowStartThreshold) {
+		m.problemLogged, m.replica.loggedProblem = true, problem
+		m.fleet.opts.Log.Warn("function is not ready yet", "replica", m.replica.name, "reason", problem)
 	}
-	if text != m.lastProblem {
-		m.lastProblem = text
-		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { published.Detail = text })
+	if problem != m.lastProblem {
+		m.lastProblem = problem
+		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { published.Detail = problem })
 	}
 }
 
 // problemNoPort is the problem of a process that does not listen yet. Many need seconds for that, so it is
-// logged only after slowStartAfter.
+// logged only after slowStartThreshold.
 const (
-	problemNoPort  = "it listens on no port yet"
-	slowStartAfter = 10 * time.Second
+	problemNoPort      = "it listens on no port yet"
+	slowStartThreshold = 10 * time.Second
 )
 
 // diagnoseNoPort explains to the user why the process has no address yet. It recomputes the explanation at
 // most once a second.
 func (m *monitor) diagnoseNoPort(now time.Time) string {
 	if now.Sub(m.diagnosedAt) < time.Second {
-		return m.diagnosis
+		return m.noPortDiagnosis
 	}
-	m.diagnosedAt, m.diagnosis = now, problemNoPort
-	own, _, err := m.listeners.scan(time.Second, 0, true)
+	m.diagnosedAt, m.noPortDiagnosis = now, problemNoPort
+	ownSockets, _, err := m.listeners.scan(time.Second, 0, true)
 	if err != nil {
-		return m.diagnosis
+		return m.noPortDiagnosis
 	}
-	var open []string
-	for _, s := range own {
-		if port := fmt.Sprint(s.Port); !slices.Contains(open, port) {
-			open = append(open, port)
+	var openPorts []string
+	for _, s := range ownSockets {
+		if port := fmt.Sprint(s.Port); !slices.Contains(openPorts, port) {
+			openPorts = append(openPorts, port)
 		}
 	}
-	t := m.fleet.detectConflict(&m.workload.fn, m.listeners.process.CurrentTail(), len(own) == 0)
-	if t.sibling && strings.HasPrefix(t.holder, m.replica.name+" ") { // it has opened the port since its sockets were read
-		return m.diagnosis
+	conflict := m.fleet.detectConflict(&m.workload.fn, m.listeners.process.RecentOutput(), len(ownSockets) == 0)
+	if conflict.heldBySameFunction && strings.HasPrefix(conflict.holderDescription, m.replica.name+" ") {
+		// the holder is this replica, which opened the port just now
+		return m.noPortDiagnosis
 	}
-	if m.suspectedConflict.port != 0 && t.port == 0 && len(own) == 0 { // some never exit: nodemon waits for a file change
+	// Some programs, such as nodemon, keep running after a failed bind. If the port has become free and the
+	// process still does not listen, report the earlier conflict, so that the process is restarted.
+	if m.suspectedConflict.port != 0 && conflict.port == 0 && len(ownSockets) == 0 {
 		m.conflict = m.suspectedConflict
 	}
-	m.suspectedConflict = t
-	if t.port != 0 {
-		m.diagnosis = t.String()
-	} else if m.selector.declared != 0 && len(open) > 0 {
-		m.diagnosis = fmt.Sprintf(
+	m.suspectedConflict = conflict
+	if conflict.port != 0 {
+		m.noPortDiagnosis = conflict.String()
+	} else if m.selector.annotationPort != 0 && len(openPorts) > 0 {
+		m.noPortDiagnosis = fmt.Sprintf(
 			"it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
-			strings.Join(open, " and "), m.selector.declared, function.AnnotationPort)
+			strings.Join(openPorts, " and "), m.selector.annotationPort, function.AnnotationPort)
 	}
-	return m.diagnosis
+	return m.noPortDiagnosis
 }

@@ -25,27 +25,30 @@ var (
 
 var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 
-// contestedPort infers from a program's output which port it failed to bind, or returns 0. If the output
-// names no port, it tries the command's arguments and then the port of the previous start. noFailure means
-// that the program neither listened nor reported a failure. busy reports whether something listens on a port.
-func contestedPort(output string, noFailure bool, command []string, previous int, busy func(port int) bool) int {
+// inferConflictingPort infers from a program's output which port it failed to bind, or returns 0. If the
+// output names no port, it tries the command's arguments and then lastStartPort. failedSilently means that
+// the program neither listened nor exited with an error status. isBusy reports whether something listens on a
+// port.
+func inferConflictingPort(
+	output string, failedSilently bool, command []string, lastStartPort int, isBusy func(port int) bool,
+) int {
 	output = debuggerLinePattern.ReplaceAllString(output, "")
-	at := portInUsePattern.FindStringIndex(output)
-	if at == nil && noFailure {
-		at = claimsListeningPattern.FindStringIndex(output)
+	match := portInUsePattern.FindStringIndex(output)
+	if match == nil && failedSilently {
+		match = claimsListeningPattern.FindStringIndex(output)
 	}
-	if at == nil {
+	if match == nil {
 		return 0
 	}
-	line := output[strings.LastIndexByte(output[:at[0]], '\n')+1:]
-	matchLine, rest, _ := strings.Cut(line, "\n")
-	texts := append([]string{matchLine, rest}, command...)
-	if previous != 0 {
-		texts = append(texts, strconv.Itoa(previous))
+	line := output[strings.LastIndexByte(output[:match[0]], '\n')+1:]
+	matchLine, followingLines, _ := strings.Cut(line, "\n")
+	textsToSearch := append([]string{matchLine, followingLines}, command...)
+	if lastStartPort != 0 {
+		textsToSearch = append(textsToSearch, strconv.Itoa(lastStartPort))
 	}
-	for _, text := range texts {
+	for _, text := range textsToSearch {
 		for _, word := range portNumberPattern.FindAllString(text, -1) {
-			if port, err := strconv.Atoi(word); err == nil && port < 1<<16 && busy(port) {
+			if port, err := strconv.Atoi(word); err == nil && port < 1<<16 && isBusy(port) {
 				return port
 			}
 		}
@@ -56,50 +59,50 @@ func contestedPort(output string, noFailure bool, command []string, previous int
 // portConflict describes a port that a function needs and another process holds. The zero value means no
 // conflict.
 type portConflict struct {
-	port    int
-	holder  string // describes the holder to the user
-	sibling bool   // the holder is another replica of the same function
+	port               int
+	holderDescription  string // names the process that has the port, for the user
+	heldBySameFunction bool   // another replica of the same function has the port
 }
 
 func (conflict portConflict) String() string {
-	if conflict.sibling {
+	if conflict.heldBySameFunction {
 		return fmt.Sprintf("only one replica can run, for each of them wants port %d, which %s has: "+
-			"let the application listen on the port in PORT", conflict.port, conflict.holder)
+			"let the application listen on the port in PORT", conflict.port, conflict.holderDescription)
 	}
-	return fmt.Sprintf("port %d is taken by %s", conflict.port, conflict.holder)
+	return fmt.Sprintf("port %d is taken by %s", conflict.port, conflict.holderDescription)
 }
 
 // detectConflict checks whether the output of a function's process points to a port that another process
-// holds. noFailure is as for contestedPort.
-func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, noFailure bool) portConflict {
-	all, err := ports.ListeningCached(0)
+// holds. failedSilently means that the process neither listened nor exited with an error status.
+func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilently bool) portConflict {
+	sockets, err := ports.ListeningCached(0)
 	if err != nil {
 		return portConflict{}
 	}
-	busy := func(port int) bool { _, ok := ports.BestOnPort(port, all); return ok }
-	port := contestedPort(string(output), noFailure, fn.Command, f.opts.Discovery.get(fn).Port, busy)
+	busy := func(port int) bool { _, ok := ports.BestOnPort(port, sockets); return ok }
+	port := inferConflictingPort(string(output), failedSilently, fn.Command, f.opts.Discovery.get(fn).Port, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
-		port = f.onlySelfChosenPort()
+		port = f.soleHardcodedPort()
 	}
-	if at, ok := ports.BestOnPort(port, all); ok {
-		return f.conflictWith(fn, at)
+	if socket, ok := ports.BestOnPort(port, sockets); ok {
+		return f.conflictWith(fn, socket)
 	}
 	return portConflict{}
 }
 
-// onlySelfChosenPort returns the port that replicas listen on regardless of PORT, or 0 unless there is
+// soleHardcodedPort returns the port that replicas listen on regardless of PORT, or 0 unless there is
 // exactly one such port.
-func (f *Fleet) onlySelfChosenPort() (port int) {
+func (f *Fleet) soleHardcodedPort() (port int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, w := range f.workloads {
 		for _, r := range w.replicas {
 			switch {
-			case r.published.PortReason == "" || r.published.Port == port:
+			case r.status.PortReason == "" || r.status.Port == port:
 			case port != 0:
 				return 0
 			default:
-				port = r.published.Port
+				port = r.status.Port
 			}
 		}
 	}
@@ -107,39 +110,40 @@ func (f *Fleet) onlySelfChosenPort() (port int) {
 }
 
 // conflictWith returns the conflict between a function and the process that holds a socket.
-func (f *Fleet) conflictWith(fn *manifest.Function, at ports.Socket) portConflict {
-	pid, name := ports.Owner(at)
+func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portConflict {
+	pid, name := ports.Owner(socket)
 	if pid == 0 {
-		return portConflict{port: at.Port, holder: "a program of another user"}
+		return portConflict{port: socket.Port, holderDescription: "a program of another user"}
 	}
-	conflict := portConflict{port: at.Port, holder: fmt.Sprintf("%s (pid %d)", name, pid)}
-	state, process := process.Origin(pid)
+	conflict := portConflict{port: socket.Port, holderDescription: fmt.Sprintf("%s (pid %d)", name, pid)}
+	stateDir, process := process.Origin(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
 		return conflict
 	}
 	function = function[:max(0, strings.LastIndexByte(function, '-'))]
-	conflict.holder = fmt.Sprintf("the function %s (pid %d)", function, pid)
-	if state != f.opts.Host.StateDir() {
-		conflict.holder = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, state, pid)
+	conflict.holderDescription = fmt.Sprintf("the function %s (pid %d)", function, pid)
+	if stateDir != f.opts.Host.StateDir() {
+		conflict.holderDescription = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, stateDir, pid)
 	} else if function == fn.Name {
-		conflict.holder, conflict.sibling = fmt.Sprintf("%s (pid %d)", process, pid), true
+		conflict.holderDescription, conflict.heldBySameFunction = fmt.Sprintf("%s (pid %d)", process, pid), true
 	}
 	return conflict
 }
 
-// A contested port is checked every conflictPollInterval. After conflictTimeout the function is started
-// anyway, in case its output was misread.
+// A port that another process holds is checked every conflictPollInterval. After conflictTimeout the function
+// is started anyway, in case the conflict was wrongly inferred from its output.
 const (
 	conflictPollInterval = 100 * time.Millisecond
 	conflictTimeout      = 5 * time.Minute
 )
 
-// waitForPort waits until a contested port is free, and reports whether the replica was asked to stop
+// waitForPort waits until the conflicting port is free, and reports whether the replica was asked to stop
 // meanwhile.
 func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
 	detail := conflict.String() + "; it starts when the port is free"
-	if r.loggedProblem != conflict.String() { // already logged if the process was slow to exit
+	if r.loggedProblem != conflict.String() {
+		// the monitor has already logged the conflict if the process was slow to exit
 		f.opts.Log.Warn("replica cannot start", "fn", w.fn.Name, "replica", r.name, "reason", detail)
 	}
 	r.loggedProblem = ""
@@ -149,19 +153,19 @@ func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (sto
 			Instance: published.Instance,
 			State:    wire.LocalBackoff,
 			Detail:   detail,
-			Unplaced: true,
+			Unplaced: true, // tells the scaler that more replicas would not help
 		}
 	})
 	ticker := time.NewTicker(conflictPollInterval)
 	defer ticker.Stop()
-	for began := time.Now(); time.Since(began) < conflictTimeout; {
+	for startedAt := time.Now(); time.Since(startedAt) < conflictTimeout; {
 		select {
 		case <-r.stop:
 			return true
 		case <-ticker.C:
 		}
-		if all, err := ports.ListeningCached(conflictPollInterval / 2); err == nil {
-			if _, busy := ports.BestOnPort(conflict.port, all); !busy {
+		if sockets, err := ports.ListeningCached(conflictPollInterval / 2); err == nil {
+			if _, busy := ports.BestOnPort(conflict.port, sockets); !busy {
 				return false
 			}
 		}
@@ -169,18 +173,18 @@ func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (sto
 	return false
 }
 
-// siblingConflict returns a conflict if all replicas of the function need the same port and one of them holds
+// conflictWithOtherReplica returns a conflict if all replicas of the function need the same port and one of them holds
 // it. That saves starting a process only to see it fail.
-func (f *Fleet) siblingConflict(w *workload) portConflict {
+func (f *Fleet) conflictWithOtherReplica(w *workload) portConflict {
 	f.mu.Lock()
 	port := w.fixedPort
 	f.mu.Unlock()
 	if port == 0 {
 		return portConflict{}
 	}
-	if all, err := ports.ListeningCached(0); err == nil {
-		if at, ok := ports.BestOnPort(port, all); ok {
-			if conflict := f.conflictWith(&w.fn, at); conflict.sibling {
+	if sockets, err := ports.ListeningCached(0); err == nil {
+		if socket, ok := ports.BestOnPort(port, sockets); ok {
+			if conflict := f.conflictWith(&w.fn, socket); conflict.heldBySameFunction {
 				return conflict
 			}
 		}
@@ -190,7 +194,7 @@ func (f *Fleet) siblingConflict(w *workload) portConflict {
 
 // rememberFixedPort notes that the replicas of a function all need the same port, if the conflict shows that.
 func (f *Fleet) rememberFixedPort(w *workload, conflict portConflict) {
-	if conflict.sibling {
+	if conflict.heldBySameFunction {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		w.fixedPort = conflict.port

@@ -8,64 +8,64 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// portSelector decides which of a process's sockets receives calls. It has no clock; callers pass the time.
+// portSelector decides which of a process's sockets receives calls. Callers pass in the current time.
 type portSelector struct {
-	assigned    int  // the port in PORT
-	declared    int  // from the annotation SlimFaas/Port; 0 if not set
-	previous    int  // the port that the function chose itself at its last start; 0 if unknown
-	healthPort  int  // a separate port for health checks; 0 if none
-	noHTTPProbe bool // readiness is not checked over HTTP
+	envPort        int  // the port passed to the process in $PORT
+	annotationPort int  // from the annotation SlimFaas/Port; 0 if not set
+	lastStartPort  int  // the port that the function chose itself at its last start; 0 if unknown
+	healthPort     int  // a separate port for health checks; 0 if none
+	noHTTPProbe    bool // readiness is not checked over HTTP
 
-	changedAt      time.Time // when seen last changed
-	seen           []ports.Socket
-	candidateIndex int // which of several ports to probe next
+	socketsChangedAt time.Time // when lastSockets last changed
+	lastSockets      []ports.Socket
+	candidateIndex   int // which of several ports to probe next
 }
 
-// settleTime is how long the sockets of a process that ignores PORT must stay unchanged before one is probed.
+// socketStabilityDelay is how long the sockets of a process that ignores PORT must stay unchanged before one is probed.
 // It may still be opening others.
-const settleTime = 100 * time.Millisecond
+const socketStabilityDelay = 100 * time.Millisecond
 
 // portChoice is the result of selectSocket. The zero value means that there is no suitable socket yet.
 type portChoice struct {
-	socket  ports.Socket
-	certain bool // if false, an HTTP response must confirm the socket
+	socket    ports.Socket
+	isCertain bool // if false, an HTTP response must confirm the socket
 }
 
-// selectSocket chooses among the sockets of the process. If a port is declared, only that one qualifies.
-// Otherwise it prefers the port in PORT, and then the port of the last start. Among other ports the first
-// that responds to HTTP wins, or the oldest if none does.
-func (s *portSelector) selectSocket(now time.Time, own []ports.Socket) portChoice {
-	if s.declared != 0 {
-		at, ok := ports.BestOnPort(s.declared, own)
-		return portChoice{at, ok}
+// selectSocket chooses among the sockets of the process. If the annotation names a port, only that port
+// qualifies. Otherwise it prefers the port in $PORT, and then the port of the last start. Among other ports
+// the first that responds to HTTP wins, or the oldest if none does.
+func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
+	if s.annotationPort != 0 {
+		socket, ok := ports.BestOnPort(s.annotationPort, ownSockets)
+		return portChoice{socket, ok}
 	}
-	for _, port := range []int{s.assigned, s.previous} {
-		if at, ok := ports.BestOnPort(port, own); ok {
-			return portChoice{at, true}
+	for _, port := range []int{s.envPort, s.lastStartPort} {
+		if socket, ok := ports.BestOnPort(port, ownSockets); ok {
+			return portChoice{socket, true}
 		}
 	}
-	if !slices.Equal(own, s.seen) {
-		s.seen, s.changedAt, s.candidateIndex = own, now, 0
+	if !slices.Equal(ownSockets, s.lastSockets) {
+		s.lastSockets, s.socketsChangedAt, s.candidateIndex = ownSockets, now, 0
 	}
-	var open []int
-	for _, socket := range own {
-		if socket.IsDialable() && !slices.Contains(open, socket.Port) {
-			open = append(open, socket.Port)
+	var openPorts []int
+	for _, socket := range ownSockets {
+		if socket.IsDialable() && !slices.Contains(openPorts, socket.Port) {
+			openPorts = append(openPorts, socket.Port)
 		}
 	}
-	if len(open) > 1 {
-		open = slices.DeleteFunc(open, func(port int) bool { return port == s.healthPort })
+	if len(openPorts) > 1 {
+		openPorts = slices.DeleteFunc(openPorts, func(port int) bool { return port == s.healthPort })
 	}
-	if len(open) == 0 || now.Sub(s.changedAt) < settleTime {
+	if len(openPorts) == 0 || now.Sub(s.socketsChangedAt) < socketStabilityDelay {
 		return portChoice{}
 	}
-	gaveUp := now.Sub(s.changedAt) > missingPathTimeout
-	if gaveUp {
+	probingTimedOut := now.Sub(s.socketsChangedAt) > missingPathTimeout
+	if probingTimedOut {
 		s.candidateIndex = 0
 	}
-	at, _ := ports.BestOnPort(open[s.candidateIndex%len(open)], own)
-	return portChoice{at, gaveUp || s.healthPort != 0 || s.noHTTPProbe}
+	socket, _ := ports.BestOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
+	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
 }
 
 // expectedPort returns the port on which the process should listen.
-func (s *portSelector) expectedPort() int { return cmp.Or(s.declared, s.assigned) }
+func (s *portSelector) expectedPort() int { return cmp.Or(s.annotationPort, s.envPort) }

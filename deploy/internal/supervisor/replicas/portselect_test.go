@@ -10,7 +10,7 @@ import (
 
 func TestSelectSocket(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
+	startedAt := time.Unix(0, 0)
 	sockets := func(all ...int) (own []ports.Socket) {
 		for i, port := range all {
 			own = append(own, ports.Socket{ID: uint64(i), IP: netip.IPv6Loopback(), Port: port})
@@ -18,47 +18,50 @@ func TestSelectSocket(t *testing.T) {
 		return own
 	}
 	for _, c := range []struct {
-		name     string
-		selector portSelector
-		own      []ports.Socket
-		after    time.Duration // since the sockets were first seen
-		port     int
-		certain  bool
+		name        string
+		selector    portSelector
+		ownSockets  []ports.Socket
+		elapsed     time.Duration // since the sockets were first seen
+		wantPort    int
+		wantCertain bool
 	}{
-		{"no sockets", portSelector{assigned: 5010}, nil, time.Minute, 0, false},
-		{"the assigned port", portSelector{assigned: 5010}, sockets(3000, 5010), 0, 5010, true},
-		{"the declared port wins", portSelector{assigned: 5010, declared: 3000}, sockets(5010, 3000), 0, 3000, true},
-		{"the declared port is not open", portSelector{assigned: 5010, declared: 3000}, sockets(5010), time.Minute, 0, false},
-		{"the port of the last start", portSelector{assigned: 5010, previous: 3000}, sockets(9229, 3000), 0, 3000, true},
-		{"another port, not settled yet", portSelector{assigned: 5010}, sockets(3000), settleTime / 2, 0, false},
-		{"another port, settled", portSelector{assigned: 5010}, sockets(3000), settleTime, 3000, false},
-		{"two other ports: the first is probed first", portSelector{assigned: 5010}, sockets(3000, 3001), settleTime,
+		{"no sockets", portSelector{envPort: 5010}, nil, time.Minute, 0, false},
+		{"the port in $PORT", portSelector{envPort: 5010}, sockets(3000, 5010), 0, 5010, true},
+		{"the annotation's port wins", portSelector{envPort: 5010, annotationPort: 3000}, sockets(5010, 3000), 0, 3000, true},
+		{"the annotation's port is not open", portSelector{envPort: 5010, annotationPort: 3000}, sockets(5010),
+			time.Minute, 0, false},
+		{"the port of the last start", portSelector{envPort: 5010, lastStartPort: 3000}, sockets(9229, 3000), 0, 3000, true},
+		{"another port, just opened", portSelector{envPort: 5010}, sockets(3000), socketStabilityDelay / 2, 0, false},
+		{"another port, open for a while", portSelector{envPort: 5010}, sockets(3000), socketStabilityDelay, 3000, false},
+		{"two other ports: the first is probed first", portSelector{envPort: 5010}, sockets(3000, 3001), socketStabilityDelay,
 			3000, false},
-		{"and then the second", portSelector{assigned: 5010, candidateIndex: 1}, sockets(3000, 3001), settleTime,
+		{"two other ports: the second is probed next", portSelector{envPort: 5010, candidateIndex: 1}, sockets(3000, 3001),
+			socketStabilityDelay,
 			3001, false},
-		{"neither port has responded", portSelector{assigned: 5010, candidateIndex: 1}, sockets(3000, 3001),
+		{"neither port has responded", portSelector{envPort: 5010, candidateIndex: 1}, sockets(3000, 3001),
 			missingPathTimeout + 1, 3000, true},
-		{"the health port is skipped", portSelector{assigned: 5010, healthPort: 3000}, sockets(3000, 3001),
-			settleTime, 3001, true},
-		{"the health port is the only port", portSelector{assigned: 5010, healthPort: 3000}, sockets(3000),
-			settleTime, 3000, true},
+		{"the health port is skipped", portSelector{envPort: 5010, healthPort: 3000}, sockets(3000, 3001),
+			socketStabilityDelay, 3001, true},
+		{"the health port is the only port", portSelector{envPort: 5010, healthPort: 3000}, sockets(3000),
+			socketStabilityDelay, 3000, true},
 	} {
-		turn := c.selector.candidateIndex
-		c.selector.selectSocket(begin, c.own)
-		c.selector.candidateIndex = turn
-		if got := c.selector.selectSocket(begin.Add(c.after), c.own); got.socket.Port != c.port || got.certain != c.certain {
-			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.port, c.certain)
+		candidateIndex := c.selector.candidateIndex
+		c.selector.selectSocket(startedAt, c.ownSockets)
+		c.selector.candidateIndex = candidateIndex
+		if got := c.selector.selectSocket(startedAt.Add(c.elapsed), c.ownSockets); got.socket.Port != c.wantPort ||
+			got.isCertain != c.wantCertain {
+			t.Errorf("%s: %+v, want port %d, sure %v", c.name, got, c.wantPort, c.wantCertain)
 		}
 	}
 }
 
-func TestContestedPort(t *testing.T) {
+func TestInferConflictingPort(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		program, printed string
-		command          []string
-		previous, want   int
-		noFailure        bool
+		program, output     string
+		command             []string
+		lastStartPort, want int
+		failedSilently      bool
 	}{
 		{"node", `Error: listen EADDRINUSE: address already in use :::3000
     at Server.setupListenHandle [as _listen2] (node:net:1817:16)
@@ -74,13 +77,14 @@ func TestContestedPort(t *testing.T) {
 			[]string{"python3", "-m", "http.server", "8000"}, 0, 8000, false},
 		{"Django", "Error: That port is already in use.\n", []string{"python3", "manage.py", "runserver"}, 8000, 8000, false},
 		{"Express 5", "Example app listening on port 3000\n", nil, 0, 3000, true},
-		{"one that listened before it failed", "Example app listening on port 3000\n", nil, 0, 0, false},
-		{"one whose debugger has no port",
+		{"a crash after listening", "Example app listening on port 3000\n", nil, 0, 0, false},
+		{"only the debugger's port is taken",
 			"Starting inspector on 127.0.0.1:8080 failed: address already in use\nno such module\n", nil, 0, 0, false},
-		{"one that fails otherwise", "cannot open 3000 files\n", nil, 3000, 0, false},
+		{"an unrelated failure", "cannot open 3000 files\n", nil, 3000, 0, false},
 	} {
-		busy := func(port int) bool { return port == 3000 || port == 5000 || port == 8000 || port == 8080 }
-		if got := contestedPort("begins\n"+c.printed, c.noFailure, c.command, c.previous, busy); got != c.want {
+		isBusy := func(port int) bool { return port == 3000 || port == 5000 || port == 8000 || port == 8080 }
+		if got := inferConflictingPort("begins\n"+c.output, c.failedSilently, c.command, c.lastStartPort,
+			isBusy); got != c.want {
 			t.Errorf("%s: %d, want %d", c.program, got, c.want)
 		}
 	}

@@ -14,60 +14,65 @@ import (
 )
 
 const (
-	// closeTolerance is how long a function's own socket may close connections without a response before the
-	// function is taken for a server of another protocol.
-	closeTolerance = 2 * time.Second
-	// holdTime is how long a port forwarder must keep a connection open to show that its target listens.
-	holdTime = 250 * time.Millisecond
+	// nonHTTPDetectionTime is how long a function may keep closing connections without a response before it
+	// is considered not to speak HTTP/1.
+	nonHTTPDetectionTime = 2 * time.Second
+	// minConnectionLifetime is how long a connection to a port forwarder must stay open to show that the
+	// function behind it listens. A forwarder closes the connection if it cannot reach its target.
+	minConnectionLifetime = 250 * time.Millisecond
 )
 
-// protocolGuess collects evidence on whether one port speaks HTTP/1. It has no clock.
+// protocolEvidence collects evidence on whether one port speaks HTTP/1. Callers pass in the current time.
 //
-// Silence is no evidence: a development server may compile for a minute before its first response.
-type protocolGuess struct {
-	spokeHTTP   bool      // final: later errors are those of an HTTP server
-	notHTTP     bool      // final
-	closedSince time.Time // start of the current series of closed connections; zero if there is none
-	retryAt     time.Time // no probe is sent before this time
-	lastErr     error
+// A probe that times out proves nothing: a development server may compile for a minute before its first
+// response.
+type protocolEvidence struct {
+	spokeHTTP         bool      // an HTTP response was received; never reset by later errors
+	notHTTP           bool      // once set, no more HTTP probes are sent to the port
+	closingConnsSince time.Time // start of the current series of closed connections; zero if there is none
+	retryAt           time.Time // no probe is sent before this time
+	lastErr           error
 }
 
-// record takes the result of an HTTP probe. direct is false if a port forwarder may have closed the connection.
-func (g *protocolGuess) record(now time.Time, err error, direct bool) {
-	g.lastErr = err
+// record takes the result of an HTTP probe. isDirect is false if a port forwarder may have closed the
+// connection.
+func (evidence *protocolEvidence) record(now time.Time, err error, isDirect bool) {
+	evidence.lastErr = err
 	var status *probe.StatusError
 	switch {
-	case g.spokeHTTP, err == nil, errors.As(err, &status):
-		*g = protocolGuess{spokeHTTP: true}
+	case evidence.spokeHTTP, err == nil, errors.As(err, &status):
+		*evidence = protocolEvidence{spokeHTTP: true}
 	case errors.Is(err, probe.ErrNotHTTP):
-		g.notHTTP = true
-	case errors.Is(err, probe.ErrClosed) && direct:
-		if g.closedSince.IsZero() {
-			g.closedSince = now
+		evidence.notHTTP = true
+	case errors.Is(err, probe.ErrClosed) && isDirect:
+		if evidence.closingConnsSince.IsZero() {
+			evidence.closingConnsSince = now
 		}
-		// Databases log each HTTP request as an error, so the pauses double.
-		elapsed := now.Sub(g.closedSince)
-		g.notHTTP = elapsed >= closeTolerance
-		g.retryAt = now.Add(min(max(elapsed, fastProbeInterval), closeTolerance-elapsed))
+		// Databases log each HTTP request as an error, so the delay between probes doubles each time.
+		elapsed := now.Sub(evidence.closingConnsSince)
+		evidence.notHTTP = elapsed >= nonHTTPDetectionTime
+		evidence.retryAt = now.Add(min(max(elapsed, fastProbeInterval), nonHTTPDetectionTime-elapsed))
 	default:
-		g.closedSince = time.Time{}
+		evidence.closingConnsSince = time.Time{}
 	}
 }
 
 // cachedError returns the last error if the port must not be sent HTTP now, and nil otherwise.
-func (g protocolGuess) cachedError(now time.Time) error {
-	if g.notHTTP || now.Before(g.retryAt) {
-		return g.lastErr
+func (evidence protocolEvidence) cachedError(now time.Time) error {
+	if evidence.notHTTP || now.Before(evidence.retryAt) {
+		return evidence.lastErr
 	}
 	return nil
 }
 
-// isSuspect reports whether the port appears to speak another protocol.
-func (g protocolGuess) isSuspect() bool { return g.notHTTP || !g.closedSince.IsZero() }
+// mayBeNonHTTP reports whether the port appears to speak another protocol.
+func (evidence protocolEvidence) mayBeNonHTTP() bool {
+	return evidence.notHTTP || !evidence.closingConnsSince.IsZero()
+}
 
-// forwarders are prefixes of the names of programs that listen on behalf of a container or another machine.
+// forwarderPrefixes are prefixes of the names of programs that listen on behalf of a container or another machine.
 // Rootless engines start them as descendants of the function's process.
-var forwarders = []string{
+var forwarderPrefixes = []string{
 	"com.docker.", "conmon", "docker-proxy", "gvproxy", "kubectl", "passt", "pasta", "podman", "rootlesskit",
 	"rootlessport",
 	"slirp4netns", "vpnkit",
@@ -78,109 +83,121 @@ func (m *monitor) servesDirectly(port int) bool {
 	if m.listeners == nil {
 		return false
 	}
-	direct, cached := m.direct[port]
+	isDirect, cached := m.servesDirectlyByPort[port]
 	if cached {
-		return direct
+		return isDirect
 	}
-	all, err := ports.ListeningCached(fastProbeInterval)
+	sockets, err := ports.ListeningCached(fastProbeInterval)
 	if err != nil {
 		return false
 	}
-	i := slices.IndexFunc(all, func(s ports.Socket) bool { return s.Port == port && m.listeners.own[s.ID] })
+	i := slices.IndexFunc(sockets, func(s ports.Socket) bool { return s.Port == port && m.listeners.ownSocketIDs[s.ID] })
 	if i < 0 {
 		return false
 	}
-	direct = len(ports.HeldBy([]int{m.listeners.process.PID}, all[i:i+1])) > 0 && !isForwarder(m.workload.fn.Command[0])
-	if !direct {
-		_, name := ports.Owner(all[i]) // takes milliseconds
-		direct = !isForwarder(name)
+	isDirect = len(ports.HeldBy([]int{m.listeners.process.PID}, sockets[i:i+1])) > 0 &&
+		!isForwarder(m.workload.fn.Command[0])
+	if !isDirect {
+		_, name := ports.Owner(sockets[i]) // slow (milliseconds), so it is tried last
+		isDirect = !isForwarder(name)
 	}
-	if m.direct == nil {
-		m.direct = map[int]bool{}
+	if m.servesDirectlyByPort == nil {
+		m.servesDirectlyByPort = map[int]bool{}
 	}
-	m.direct[port] = direct
-	return direct
+	m.servesDirectlyByPort[port] = isDirect
+	return isDirect
 }
 
 func isForwarder(program string) bool {
 	name := filepath.Base(program)
-	return slices.ContainsFunc(forwarders, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return slices.ContainsFunc(forwarderPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// needsHold reports whether the function's open port, which sufficed at an earlier start, is a port forwarder's
-// and therefore says nothing about the function yet.
-func (m *monitor) needsHold() bool {
-	return m.workload.fn.Guessed && !m.health.guessed && !m.health.wasReady && m.listeners != nil && m.port != 0 &&
+// needsForwarderProbe reports whether a plain TCP readiness check would be unreliable, because the port
+// belongs to a port forwarder, which accepts connections before the function listens. It applies only if the
+// manifest configures no health check (fn.Guessed) and the monitor has fallen back to TCP.
+func (m *monitor) needsForwarderProbe() bool {
+	return m.workload.fn.Guessed && !m.health.usesDefaultPath && !m.health.wasEverReady && m.listeners != nil &&
+		m.port != 0 &&
 		!m.servesDirectly(m.port)
 }
 
-// newProbe returns the probe that is due for an address. The probe may run in another goroutine.
+// newProbe returns a function that runs the next health check against an address. It may be called from
+// another goroutine.
 func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Context) error {
-	if m.needsHold() {
-		return func(ctx context.Context) error { return prober.Hold(ctx, host, port, holdTime) }
+	if m.needsForwarderProbe() {
+		// Hold succeeds if the connection stays open for the given time.
+		return func(ctx context.Context) error { return prober.Hold(ctx, host, port, minConnectionLifetime) }
 	}
-	check := m.health.dueCheck(now)
+	check := m.health.nextCheck(now)
 	return func(ctx context.Context) error { return prober.Probe(ctx, host, port, &check) }
 }
 
-// recordProbe notes the result of a probe of the guessed path that began at the given time.
-func (m *monitor) recordProbe(began time.Time, port int, err error) {
+// recordProbe uses the result of an HTTP probe of the default /health path as evidence of the port's
+// protocol. It ignores other probes.
+func (m *monitor) recordProbe(startedAt time.Time, port int, err error) {
 	h := m.health
-	if !h.guessed || h.dueCheck(began).Path == "" {
+	if !h.usesDefaultPath || h.nextCheck(startedAt).Path == "" {
 		return
 	}
-	h.probedAt = began
-	if h.wasReady {
+	h.lastHTTPProbeAt = startedAt
+	if h.wasEverReady {
 		return
 	}
-	if h.protocols == nil {
-		h.protocols = map[int]protocolGuess{}
+	if h.protocolByPort == nil {
+		h.protocolByPort = map[int]protocolEvidence{}
 	}
-	g := h.protocols[port]
-	suspect := g.isSuspect()
-	g.record(time.Now(), err, errors.Is(err, probe.ErrClosed) && m.servesDirectly(port))
-	h.protocols[port] = g
-	if g.isSuspect() != suspect {
-		m.published = false // edges do not probe a suspect port
+	evidence := h.protocolByPort[port]
+	seemedNonHTTP := evidence.mayBeNonHTTP()
+	evidence.record(time.Now(), err, errors.Is(err, probe.ErrClosed) && m.servesDirectly(port))
+	h.protocolByPort[port] = evidence
+	if evidence.mayBeNonHTTP() != seemedNonHTTP {
+		m.addressPublished = false // publish again, because edges must not probe a port that may not speak HTTP
 	}
 }
 
-// acceptOtherProtocol makes an open port sufficient, now and at later starts, if the function's port has turned
-// out not to speak HTTP/1. It reports whether it did so.
-func (m *monitor) acceptOtherProtocol() bool {
+// useTCPCheckIfNotHTTP switches readiness to a TCP check, now and at later starts, if the function's port has
+// turned out not to speak HTTP/1. It reports whether it switched.
+func (m *monitor) useTCPCheckIfNotHTTP() bool {
 	h := m.health
-	if !h.guessed || h.wasReady || !h.protocols[m.port].notHTTP {
+	if !h.usesDefaultPath || h.wasEverReady || !h.protocolByPort[m.port].notHTTP {
 		return false
 	}
-	if h.confirmed && m.port != m.selector.expectedPort() && m.port != m.fleet.opts.Discovery.get(&m.workload.fn).Port {
-		return false // an HTTP server that opens another port first, such as a debugger's
+	if h.defaultPathWorkedBefore && m.port != m.selector.expectedPort() &&
+		m.port != m.fleet.opts.Discovery.get(&m.workload.fn).Port {
+		return false // the function is known to serve HTTP, so this is an auxiliary port, such as a debugger's
 	}
 	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open",
 		"fn", m.workload.fn.Name, "port", m.port)
-	h.conf, h.guessed = tcpCheck(h.conf), false
+	h.check, h.usesDefaultPath = tcpCheck(h.check), false
 	m.selector.noHTTPProbe = true
 	if m.port != m.selector.expectedPort() {
-		m.selector.previous = m.port
+		m.selector.lastStartPort = m.port
 	}
 	m.rememberHealthPath(healthPathAbsent)
 	return true
 }
 
-// retractOtherProtocol is called before the function moves to another port. If the port that it leaves was
-// accepted without HTTP, that was a side port, and later starts wait for the real one.
-func (m *monitor) retractOtherProtocol() {
-	if m.health.guessed || !m.health.protocols[m.port].notHTTP {
+// discardNonHTTPDiscovery is called before the monitor switches to another port. If the current port was
+// found not to speak HTTP, it was only an auxiliary port, such as a debugger's. The discovery cache is then
+// corrected, so that later starts wait for the HTTP port.
+func (m *monitor) discardNonHTTPDiscovery() {
+	if m.health.usesDefaultPath || !m.health.protocolByPort[m.port].notHTTP {
 		return
 	}
-	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discovered) { *h = discovered{Health: healthPathPresent} })
+	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) {
+		*h = discoveryEntry{HealthPathState: healthPathPresent}
+	})
 }
 
-// edgeProbe returns the probe that edges may send to the replica, or nil if they must wait for our result.
-func (m *monitor) edgeProbe() *function.Health {
+// healthCheckForEdges returns the health check that edges may run against the replica, or nil if they must
+// wait for the monitor to declare it ready.
+func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
-	if h.guessed && !h.wasReady && (!h.confirmed || h.protocols[m.port].isSuspect()) || m.needsHold() {
+	if h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP()) ||
+		m.needsForwarderProbe() {
 		return nil
 	}
-	conf := h.conf
+	conf := h.check
 	return &conf
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestProtocolGuess(t *testing.T) {
+func TestProtocolEvidence(t *testing.T) {
 	t.Parallel()
 	closed, timeout, busy := probe.ErrClosed, context.DeadlineExceeded, &probe.StatusError{Code: 503}
 	for _, c := range []struct {
@@ -31,68 +31,70 @@ func TestProtocolGuess(t *testing.T) {
 		direct  bool
 		notHTTP bool
 	}{
-		{"other bytes", []error{probe.ErrNotHTTP}, true, true},
-		{"other bytes through a forwarder", []error{closed, probe.ErrNotHTTP}, false, true},
-		{"closes for one second", []error{closed, closed}, true, false},
-		{"closes for two seconds", []error{closed, closed, closed}, true, true},
-		{"a forwarder closes", []error{closed, closed, closed, closed}, false, false},
+		{"non-HTTP response", []error{probe.ErrNotHTTP}, true, true},
+		{"non-HTTP response through a forwarder", []error{closed, probe.ErrNotHTTP}, false, true},
+		{"closes connections for one second", []error{closed, closed}, true, false},
+		{"closes connections for two seconds", []error{closed, closed, closed}, true, true},
+		{"a forwarder closes connections", []error{closed, closed, closed, closed}, false, false},
 		{"slow server", []error{timeout, timeout, timeout, timeout}, true, false},
-		{"a timeout ends the series", []error{closed, closed, timeout, closed}, true, false},
+		{"a timeout interrupts the closed connections", []error{closed, closed, timeout, closed}, true, false},
 		{"HTTP server that fails later", []error{busy, closed, closed, closed, probe.ErrNotHTTP}, true, false},
 	} {
-		var g protocolGuess
+		var evidence protocolEvidence
 		for i, err := range c.results {
-			g.record(time.Unix(int64(i), 0), err, c.direct)
+			evidence.record(time.Unix(int64(i), 0), err, c.direct)
 		}
-		if g.notHTTP != c.notHTTP {
-			t.Errorf("%s: notHTTP is %v", c.name, g.notHTTP)
+		if evidence.notHTTP != c.notHTTP {
+			t.Errorf("%s: notHTTP is %v", c.name, evidence.notHTTP)
 		}
 	}
 }
 
 func TestClosingServerGetsFewProbes(t *testing.T) {
 	t.Parallel()
-	var g protocolGuess
-	begin := time.Unix(0, 0)
-	now, probes := begin, 0
-	for ; !g.notHTTP; now = now.Add(fastProbeInterval) {
-		if g.cachedError(now) == nil {
+	var evidence protocolEvidence
+	startedAt := time.Unix(0, 0)
+	now, probes := startedAt, 0
+	for ; !evidence.notHTTP; now = now.Add(fastProbeInterval) {
+		if evidence.cachedError(now) == nil {
 			probes++
-			g.record(now, probe.ErrClosed, true)
+			evidence.record(now, probe.ErrClosed, true)
 		}
 	}
-	if took := now.Sub(begin); probes > 10 || took > closeTolerance+2*fastProbeInterval {
-		t.Errorf("%d probes in %v", probes, took)
+	if elapsed := now.Sub(startedAt); probes > 10 || elapsed > nonHTTPDetectionTime+2*fastProbeInterval {
+		t.Errorf("%d probes in %v", probes, elapsed)
 	}
-	if g.cachedError(now.Add(time.Hour)) == nil {
+	if evidence.cachedError(now.Add(time.Hour)) == nil {
 		t.Error("the port may be sent HTTP again")
 	}
 }
 
-func TestGuessedPathIsRequestedRarely(t *testing.T) {
+func TestDefaultPathIsRequestedRarely(t *testing.T) {
 	t.Parallel()
-	begin := time.Unix(0, 0)
-	h := &healthState{conf: function.DefaultHealth(), guessed: true, since: begin, probedAt: begin}
+	startedAt := time.Unix(0, 0)
+	h := &healthState{
+		check: function.DefaultHealth(), usesDefaultPath: true, notReadySince: startedAt, lastHTTPProbeAt: startedAt,
+	}
 	expect := func(when string, after time.Duration, path string) {
 		t.Helper()
-		if got := h.dueCheck(begin.Add(after)).Path; got != path {
+		if got := h.nextCheck(startedAt.Add(after)).Path; got != path {
 			t.Errorf("%s: path %q, want %q", when, got, path)
 		}
 	}
 	expect("starting", time.Second, "/health")
-	h.recordResult(begin, nil)
-	expect("ready", guessedPeriod-time.Second, "")
-	expect("ready for a period", guessedPeriod, "/health")
-	h.guessed = false
-	expect("named path", time.Second, "/health")
-	h.guessed = true
-	h.recordResult(begin, &probe.StatusError{Code: 503})
+	h.recordResult(startedAt, nil)
+	expect("ready", defaultPathProbeInterval-time.Second, "")
+	expect("ready for a period", defaultPathProbeInterval, "/health")
+	h.usesDefaultPath = false
+	expect("configured path", time.Second, "/health")
+	h.usesDefaultPath = true
+	h.recordResult(startedAt, &probe.StatusError{Code: 503})
 	expect("after a failure", time.Second, "/health")
 }
 
-// testServer is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to LOG for
+// testServerScript is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to LOG for
 // each HTTP request. Port 0 is the one in PORT. With FILE, the port is opened once that file exists.
-const testServer = `
+const testServerScript = `
 import os, socket, sys, threading, time
 def serve(c, port, kind):
     with c:
@@ -110,31 +112,32 @@ for arg in sys.argv[2:]:
     threading.Thread(target=accept, args=(socket.create_server(('127.0.0.1', port)), port, kind)).start()
 `
 
-// startGuessed starts one replica of a command whose health check is guessed.
-func startGuessed(t *testing.T, command []string, configure func(*manifest.Function)) *fleetFixture {
+// startWithoutHealthCheck starts one replica of a function whose manifest configures no health check.
+func startWithoutHealthCheck(t *testing.T, command []string, configure func(*manifest.Function)) *fleetFixture {
 	t.Helper()
 	if _, err := exec.LookPath(command[0]); err != nil {
 		t.Skipf("this test needs %s: %v", command[0], err)
 	}
-	b := newFixture(t, func(f *manifest.Function, o *Options) {
+	fixture := newFixture(t, func(f *manifest.Function, o *Options) {
 		f.Command, f.Guessed = command, true
 		o.Discovery = ReadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)
 		if configure != nil {
 			configure(f)
 		}
 	})
-	b.scale(1, 1)
-	return b
+	fixture.scale(1, 1)
+	return fixture
 }
 
-// startTestServer runs testServer and returns a function that counts its HTTP requests.
+// startTestServer runs testServerScript and returns a function that counts its HTTP requests.
 func startTestServer(
 	t *testing.T, configure func(*manifest.Function), listeners ...string,
 ) (*fleetFixture, func() int) {
 	t.Helper()
 	log := filepath.Join(t.TempDir(), "requests")
-	b := startGuessed(t, append([]string{"python3", "-c", testServer, log}, listeners...), configure)
-	return b, func() int {
+	fixture := startWithoutHealthCheck(t,
+		append([]string{"python3", "-c", testServerScript, log}, listeners...), configure)
+	return fixture, func() int {
 		content, _ := os.ReadFile(log)
 		return bytes.Count(content, []byte("\n"))
 	}
@@ -147,7 +150,7 @@ func (f *fleetFixture) sleepAndWake() {
 	f.scale(1, 1)
 }
 
-func (f *fleetFixture) awaitDetail(text string) {
+func (f *fleetFixture) waitForStatusDetail(text string) {
 	f.t.Helper()
 	f.waitFor(text, func(w wire.LocalWorkload) bool {
 		return len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, text)
@@ -167,27 +170,27 @@ func reservePort(t *testing.T) int {
 func TestOtherProtocolsBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 	t.Parallel()
 	for kind, maxRequests := range map[string]int{"greet": 1, "close": 10} {
-		for _, where := range []string{"PORT", "discovered", "annotation"} {
-			t.Run(kind+"/"+where, func(t *testing.T) {
+		for _, portSource := range []string{"PORT", "discovered", "annotation"} {
+			t.Run(kind+"/"+portSource, func(t *testing.T) {
 				t.Parallel()
 				port := 0
-				if where != "PORT" {
+				if portSource != "PORT" {
 					port = reservePort(t)
 				}
-				b, requests := startTestServer(t, func(f *manifest.Function) {
-					if where == "annotation" {
+				fixture, countRequests := startTestServer(t, func(f *manifest.Function) {
+					if portSource == "annotation" {
 						f.Spec.Port = port
 					}
 				}, fmt.Sprintf("%d:%s", port, kind))
-				b.waitFor("ready", exactlyReady("0"))
-				testkit.Eventually(t, 10*time.Second, "a request is logged", func() bool { return requests() > 0 })
-				first := requests()
-				b.sleepAndWake()
-				b.waitFor("ready again", exactlyReady("0"))
-				if first > maxRequests || requests() != first {
-					t.Errorf("%d requests at the first start, %d after the second", first, requests())
+				fixture.waitFor("ready", exactlyReady("0"))
+				testkit.Eventually(t, 10*time.Second, "a request is logged", func() bool { return countRequests() > 0 })
+				firstStartRequests := countRequests()
+				fixture.sleepAndWake()
+				fixture.waitFor("ready again", exactlyReady("0"))
+				if firstStartRequests > maxRequests || countRequests() != firstStartRequests {
+					t.Errorf("%d requests at the first start, %d after the second", firstStartRequests, countRequests())
 				}
-				for _, state := range b.seen {
+				for _, state := range fixture.stateHistory {
 					for _, r := range state.Replicas {
 						if r.Health != nil && r.Health.Path != "" {
 							t.Fatalf("edges were given an HTTP check: %+v", r)
@@ -202,9 +205,11 @@ func TestOtherProtocolsBecomeReadyAndGetNoMoreHTTP(t *testing.T) {
 func TestRedisBecomesReady(t *testing.T) {
 	t.Parallel()
 	port := reservePort(t)
-	b := startGuessed(t, []string{"redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--save", ""}, nil)
-	b.waitFor("ready", exactlyReady("0"))
-	if got := b.state.Replicas[0].Port; got != port {
+	fixture := startWithoutHealthCheck(t, []string{
+		"redis-server", "--bind", "127.0.0.1", "--port", strconv.Itoa(port), "--save", "",
+	}, nil)
+	fixture.waitFor("ready", exactlyReady("0"))
+	if got := fixture.state.Replicas[0].Port; got != port {
 		t.Errorf("ready on port %d, want %d", got, port)
 	}
 }
@@ -212,43 +217,43 @@ func TestRedisBecomesReady(t *testing.T) {
 func TestHTTPPortIsPreferredToOtherProtocol(t *testing.T) {
 	t.Parallel()
 	other, web := reservePort(t), reservePort(t)
-	b, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", other), fmt.Sprintf("%d:http", web))
-	b.waitFor("ready", exactlyReady("0"))
-	if got := b.state.Replicas[0].Port; got != web {
+	fixture, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", other), fmt.Sprintf("%d:http", web))
+	fixture.waitFor("ready", exactlyReady("0"))
+	if got := fixture.state.Replicas[0].Port; got != web {
 		t.Errorf("ready on port %d, want %d", got, web)
 	}
 }
 
 // A JVM opens its debugger's port long before the HTTP port. That may mislead the first start only.
-func TestSidePortIsNotRemembered(t *testing.T) {
+func TestAuxiliaryPortIsNotRemembered(t *testing.T) {
 	t.Parallel()
-	side, gate := reservePort(t), filepath.Join(t.TempDir(), "gate")
-	b, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", side), "0:http:"+gate)
-	onMainPort := func(w wire.LocalWorkload) bool { return exactlyReady("0")(w) && w.Replicas[0].Port != side }
+	debuggerPort, gateFile := reservePort(t), filepath.Join(t.TempDir(), "gate")
+	fixture, _ := startTestServer(t, nil, fmt.Sprintf("%d:greet", debuggerPort), "0:http:"+gateFile)
+	onMainPort := func(w wire.LocalWorkload) bool { return exactlyReady("0")(w) && w.Replicas[0].Port != debuggerPort }
 	openMainPort := func() {
-		if err := os.WriteFile(gate, nil, 0o600); err != nil {
+		if err := os.WriteFile(gateFile, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b.waitFor("ready on the main port", onMainPort)
+		fixture.waitFor("ready on the main port", onMainPort)
 	}
-	b.waitFor("ready", exactlyReady("0"))
+	fixture.waitFor("ready", exactlyReady("0"))
 	openMainPort()
-	if err := os.Remove(gate); err != nil {
+	if err := os.Remove(gateFile); err != nil {
 		t.Fatal(err)
 	}
-	b.sleepAndWake()
-	b.awaitDetail("does not speak HTTP/1")
+	fixture.sleepAndWake()
+	fixture.waitForStatusDetail("does not speak HTTP/1")
 	openMainPort()
 }
 
 func TestUnreadyServerGetsTCPHint(t *testing.T) {
 	t.Parallel()
-	for kind, guessed := range map[string]bool{"greet": false, "close": false, "silent": true} {
+	for kind, usesDefaultPath := range map[string]bool{"greet": false, "close": false, "silent": true} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			b, _ := startTestServer(t, func(f *manifest.Function) { f.Guessed = guessed }, "0:"+kind)
-			b.awaitDetail("health: {tcp: true}")
-			if state := b.state.Replicas[0].State; state != wire.LocalStarting {
+			fixture, _ := startTestServer(t, func(f *manifest.Function) { f.Guessed = usesDefaultPath }, "0:"+kind)
+			fixture.waitForStatusDetail("health: {tcp: true}")
+			if state := fixture.state.Replicas[0].State; state != wire.LocalStarting {
 				t.Errorf("state is %s", state)
 			}
 		})
@@ -257,14 +262,14 @@ func TestUnreadyServerGetsTCPHint(t *testing.T) {
 
 func TestCatchAllHandlerIsProbedOnce(t *testing.T) {
 	t.Parallel()
-	b, requests := startTestServer(t, func(f *manifest.Function) {
+	fixture, countRequests := startTestServer(t, func(f *manifest.Function) {
 		f.Health.Period, f.Health.Timeout = time.Millisecond, time.Minute
 	}, "0:http")
-	b.waitFor("ready", exactlyReady("0"))
-	// The start of another function lasts for many periods of the first.
+	fixture.waitFor("ready", exactlyReady("0"))
+	// Let time pass: starting a second function takes many health check periods of the first.
 	other, _ := startTestServer(t, nil, "0:close")
 	other.waitFor("ready", exactlyReady("0"))
-	if n := requests(); n != 1 {
+	if n := countRequests(); n != 1 {
 		t.Errorf("%d requests, want 1", n)
 	}
 }
@@ -273,10 +278,12 @@ func TestCatchAllHandlerIsProbedOnce(t *testing.T) {
 func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
 	t.Parallel()
 	port, started := reservePort(t), filepath.Join(t.TempDir(), "started")
-	b := startGuessed(t, []string{"sh", "-c", "touch " + started + "; exec sleep 1000"}, func(f *manifest.Function) {
+	fixture := startWithoutHealthCheck(t, []string{"sh", "-c", "touch " + started + "; exec sleep 1000"}, func(
+		f *manifest.Function,
+	) {
 		f.Spec.Port = port
 	})
-	for _, closeFor := range []time.Duration{closeTolerance + time.Second, 2 * holdTime} {
+	for _, closingPeriod := range []time.Duration{nonHTTPDetectionTime + time.Second, 2 * minConnectionLifetime} {
 		testkit.Eventually(t, 10*time.Second, "the process runs", func() bool { return os.Remove(started) == nil })
 		engine, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
 		if err != nil {
@@ -284,7 +291,7 @@ func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
 		}
 		var greeted atomic.Bool
 		go func() {
-			for listensAt := time.Now().Add(closeFor); ; {
+			for listensAt := time.Now().Add(closingPeriod); ; {
 				conn, err := engine.Accept()
 				if err != nil {
 					return
@@ -296,12 +303,12 @@ func TestForwarderIsNotReadyWhileItCloses(t *testing.T) {
 				_ = conn.Close()
 			}
 		}()
-		b.waitFor("ready", exactlyReady("0"))
+		fixture.waitFor("ready", exactlyReady("0"))
 		if !greeted.Load() {
-			t.Errorf("ready within %v, before the application listened", closeFor)
+			t.Errorf("ready within %v, before the application listened", closingPeriod)
 		}
 		_ = engine.Close()
-		b.sleepAndWake()
+		fixture.sleepAndWake()
 	}
 }
 
@@ -316,8 +323,8 @@ func TestRootlessEnginesAreForwarders(t *testing.T) {
 	if err := os.Symlink(string(python), forwarder); err != nil {
 		t.Fatal(err)
 	}
-	b := startGuessed(t, []string{
-		"sh", "-c", `"$@"; exit`, "sh", forwarder, "-c", testServer, filepath.Join(dir, "log"), "0:close",
+	fixture := startWithoutHealthCheck(t, []string{
+		"sh", "-c", `"$@"; exit`, "sh", forwarder, "-c", testServerScript, filepath.Join(dir, "log"), "0:close",
 	}, nil)
-	b.awaitDetail("health: {tcp: true}")
+	fixture.waitForStatusDetail("health: {tcp: true}")
 }

@@ -34,11 +34,11 @@ const (
 // is asked to stop.
 func (f *Fleet) runReplica(w *workload, r *replica) {
 	defer f.removeReplica(w, r)
-	crashes := 0
+	crashCount := 0
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		outcome := f.runProcess(w, r)
-		if outcome.stopped {
+		if outcome.stopWasRequested {
 			return
 		}
 		if outcome.conflict.port != 0 {
@@ -47,13 +47,13 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			}
 			continue
 		}
-		var lived time.Duration // a process that was never ready has only waited for the startup timeout
+		var uptime time.Duration // stays zero if the process was never ready, so that the backoff is not reset
 		if outcome.wasReady {
-			lived = time.Since(began)
+			uptime = time.Since(startedAt)
 		}
-		crashes = backoff.Crashes(crashes, lived)
-		wait := backoff.Delay(crashes)
-		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashes, wait)
+		crashCount = backoff.Crashes(crashCount, uptime)
+		restartDelay := backoff.Delay(crashCount)
+		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashCount, restartDelay)
 		if f.opts.NoRestart {
 			detail = outcome.reason + "; stays dead (--no-restart)"
 		}
@@ -66,7 +66,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 				Detail:   detail,
 			}
 		})
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(restartDelay)
 		if f.opts.NoRestart {
 			timer.Stop()
 		}
@@ -81,21 +81,21 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 
 // processOutcome describes how one process of a replica ended.
 type processOutcome struct {
-	reason   string
-	wasReady bool
-	stopped  bool // it was asked to stop
-	conflict portConflict
+	reason           string
+	wasReady         bool
+	stopWasRequested bool
+	conflict         portConflict
 }
 
 // runProcess starts one process and monitors it until it has exited.
 func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	select {
 	case <-r.stop:
-		return processOutcome{stopped: true}
+		return processOutcome{stopWasRequested: true}
 	default:
 	}
-	if t := f.siblingConflict(w); t.port != 0 {
-		return processOutcome{conflict: t}
+	if conflict := f.conflictWithOtherReplica(w); conflict.port != 0 {
+		return processOutcome{conflict: conflict}
 	}
 	port, err := f.opts.Ports.Allocate()
 	if err != nil {
@@ -113,37 +113,38 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	listeners.process = p
 	instance := f.newInstanceID(p.PID)
 	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
-	m := f.newMonitor(w, r, p.Started)
+	m := f.newMonitor(w, r, p.StartedAt)
 	m.listeners, m.exited = listeners, p.Done()
 	m.selector = portSelector{
-		assigned: port, declared: w.fn.Spec.Port, previous: f.opts.Discovery.get(&w.fn).Port,
-		healthPort: m.health.conf.Port, noHTTPProbe: m.health.conf.None || m.health.conf.Path == "" && !m.health.guessed,
+		envPort: port, annotationPort: w.fn.Spec.Port, lastStartPort: f.opts.Discovery.get(&w.fn).Port,
+		healthPort:  m.health.check.Port,
+		noHTTPProbe: m.health.check.None || m.health.check.Path == "" && !m.health.usesDefaultPath,
 	}
 	switch m.run() {
 	case stopRequested:
-		f.awaitRequests(m.port, r.drain)
+		f.waitForConnectionsToClose(m.port, r.drainTimeout)
 		f.stopProcess(w.fn, r, p, m.baseURL())
-		return processOutcome{wasReady: m.health.wasReady, stopped: true}
+		return processOutcome{wasReady: m.health.wasEverReady, stopWasRequested: true}
 	case readyTimedOut:
 		p.Stop(f.opts.SkipGrace)
-		reason := timeoutReason(m.health.conf.StartupTimeout, m.health.wasReady, m.lastProblem)
-		return processOutcome{reason: reason, wasReady: m.health.wasReady}
+		reason := timeoutReason(m.health.check.StartupTimeout, m.health.wasEverReady, m.lastProblem)
+		return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
 	case portConflicted:
 		p.Stop(f.opts.SkipGrace)
 		return processOutcome{conflict: m.conflict}
 	}
-	printed := p.Tail()
-	if p.Failed() || len(listeners.own) == 0 {
-		if t := f.detectConflict(&w.fn, printed, !p.Failed()); t.port != 0 {
-			f.rememberFixedPort(w, t)
-			return processOutcome{conflict: t}
+	output := p.WaitOutputTail()
+	if p.Failed() || len(listeners.ownSocketIDs) == 0 {
+		if conflict := f.detectConflict(&w.fn, output, !p.Failed()); conflict.port != 0 {
+			f.rememberFixedPort(w, conflict)
+			return processOutcome{conflict: conflict}
 		}
 	}
 	reason := p.ExitDescription()
-	if errorLine := printable.ErrorLine(string(printed), maxReasonBytes); errorLine != "" {
+	if errorLine := printable.ErrorLine(string(output), maxReasonBytes); errorLine != "" {
 		reason += fmt.Sprintf(" after %q", errorLine)
 	}
-	return processOutcome{reason: reason, wasReady: m.health.wasReady}
+	return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
 }
 
 // timeoutReason explains why SlimFaas stopped a process that was not ready for too long.
@@ -162,22 +163,25 @@ func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) str
 func (f *Fleet) recordStart(r *replica, p *process.Process, published wire.LocalReplica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.published, r.process, r.visible = published, p, true
+	r.status, r.process, r.isPublished = published, p, true
 	if r.stopping {
-		r.published.State = wire.LocalStopping
+		r.status.State = wire.LocalStopping
 	}
 }
 
 // newMonitor returns a monitor that uses the function's health check, refined by what earlier starts
 // discovered.
-func (f *Fleet) newMonitor(w *workload, r *replica, since time.Time) *monitor {
-	h := &healthState{conf: w.fn.Health, guessed: w.fn.Guessed, periodicOnly: !w.fn.Spec.ProbeEarly, since: since}
-	if h.guessed {
-		switch f.opts.Discovery.get(&w.fn).Health {
+func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monitor {
+	h := &healthState{
+		check: w.fn.Health, usesDefaultPath: w.fn.Guessed, skipFastStartupProbes: !w.fn.Spec.ProbeEarly,
+		notReadySince: startedAt,
+	}
+	if h.usesDefaultPath { // fn.Guessed means that the manifest configures no health check
+		switch f.opts.Discovery.get(&w.fn).HealthPathState {
 		case healthPathAbsent:
-			h.conf, h.guessed = tcpCheck(h.conf), false
+			h.check, h.usesDefaultPath = tcpCheck(h.check), false
 		case healthPathPresent:
-			h.confirmed = true
+			h.defaultPathWorkedBefore = true
 		}
 	}
 	return &monitor{fleet: f, workload: w, replica: r, health: h}
@@ -192,15 +196,15 @@ func (m *monitor) baseURL() string {
 }
 
 // stopProcess calls the function's shutdown hook, if it has one, and then stops the process.
-func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, base string) {
+func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, baseURL string) {
 	if fn.Shutdown.Path != "" {
-		// The hook has no caller whose context applies. Its timeout and SkipGrace bound it.
+		// No parent context applies: the hook ends at its own timeout, or when SkipGrace is closed.
 		ctx, cancel := context.WithCancel(context.Background())
 		var hook sync.WaitGroup
 		hookDone := make(chan struct{})
 		hook.Go(func() {
 			defer close(hookDone)
-			if err := postHook(ctx, base+fn.Shutdown.Path, fn.Shutdown.Timeout); err != nil {
+			if err := postHook(ctx, baseURL+fn.Shutdown.Path, fn.Shutdown.Timeout); err != nil {
 				f.opts.Log.Warn("shutdown hook failed", "replica", r.name, "err", err)
 			}
 		})
@@ -215,15 +219,15 @@ func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process
 	p.Stop(f.opts.SkipGrace)
 }
 
-// runDebug monitors the single replica of a function that runs elsewhere, at its debugUrl.
-func (f *Fleet) runDebug(w *workload, r *replica) {
+// monitorDebugReplica monitors the single replica of a function that runs elsewhere, at its debugUrl.
+func (f *Fleet) monitorDebugReplica(w *workload, r *replica) {
 	defer f.removeReplica(w, r)
 	u, err := url.Parse(w.fn.DebugURL)
-	if err != nil { // checked by the manifest
+	if err != nil { // cannot happen: manifest validation has checked the URL
 		f.opts.Log.Error("invalid debugUrl", "fn", w.fn.Name, "err", err)
 		return
 	}
-	port, _ := strconv.Atoi(u.Port()) // checked by the manifest
+	port, _ := strconv.Atoi(u.Port()) // manifest validation has checked the port
 	f.updateReplica(w, r, func(published *wire.LocalReplica) {
 		*published = wire.LocalReplica{
 			Name: r.name, Instance: "debug", Host: u.Hostname(), Port: port,
@@ -242,33 +246,35 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	for i, word := range fn.Command {
 		argv[i] = manifest.Expand(word, port, r.index)
 	}
-	number := strconv.Itoa(port)
-	inherits := f.opts.Environ
+	portText := strconv.Itoa(port)
+	inheritedEnv := f.opts.Environ
 	if fn.Inherits != nil {
-		inherits = fn.Inherits
+		inheritedEnv = fn.Inherits
 	}
-	own, warnings := fn.LoadEnvironment(slices.Concat(inherits, []string{"PORT=" + number, "SLIMFAAS_URL=" + f.opts.URL}))
-	f.opts.Host.NotifyChanged(notice.Function(fn.Name), warnings)
-	env := mergeEnv(inherits,
+	manifestEnv, warnings := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
+		"PORT=" + portText, "SLIMFAAS_URL=" + f.opts.URL,
+	}))
+	f.opts.Host.NotifyNewWarnings(notice.Function(fn.Name), warnings)
+	env := mergeEnv(inheritedEnv,
 		map[string]string{
-			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), number), "SLIMFAAS_URL": f.opts.URL,
+			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), portText), "SLIMFAAS_URL": f.opts.URL,
 		},
-		expandAll(own, port, r.index),
+		expandPlaceholders(manifestEnv, port, r.index),
 		map[string]string{
-			"PORT": number, "SLIMFAAS_PORT": number, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index),
+			"PORT": portText, "SLIMFAAS_PORT": portText, "SLIMFAAS_REPLICA_INDEX": strconv.Itoa(r.index),
 			"SLIMFAAS_FUNCTION": fn.Name,
 		},
 	)
 	return process.Spec{
-		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, TailBytes: outputTailBytes,
-		Owner: notice.Function(fn.Name), Grace: fn.Shutdown.Timeout, OpenStdin: true,
+		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, OutputTailBytes: outputTailBytes,
+		Owner: notice.Function(fn.Name), GracePeriod: fn.Shutdown.Timeout, OpenStdin: true,
 	}
 }
 
-func expandAll(in map[string]string, port, replica int) map[string]string {
+func expandPlaceholders(in map[string]string, port, replicaIndex int) map[string]string {
 	out := make(map[string]string, len(in))
 	for k, v := range in {
-		out[k] = manifest.Expand(v, port, replica)
+		out[k] = manifest.Expand(v, port, replicaIndex)
 	}
 	return out
 }

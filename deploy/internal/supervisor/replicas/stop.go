@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// restartDrain is how long Restart lets open requests finish. It is short, because a developer is waiting, and an
-// event stream or a WebSocket would never finish.
-const restartDrain = time.Second
+// restartDrainTimeout is how long Restart lets open requests finish. It is short, because a developer is
+// waiting, and an event stream or a WebSocket would never finish.
+const restartDrainTimeout = time.Second
 
 // Restart replaces all replicas of a function, including those that are waiting after a crash.
 // New requests wait for the replacements. A sleeping function stays asleep.
@@ -29,18 +29,18 @@ func (f *Fleet) Restart(name string) error {
 		return fmt.Errorf("restarting %s: %w: it runs elsewhere (debugUrl)", name, localapi.ErrInvalid)
 	}
 	for _, r := range w.activeReplicas() {
-		r.drain = restartDrain
+		r.drainTimeout = restartDrainTimeout
 		r.requestStop()
 	}
-	w.replacing = len(w.replicas) > 0
+	w.waitingForOldReplicas = len(w.replicas) > 0
 	f.publish(w)
 	return nil
 }
 
-// awaitRequests waits, for at most limit, until nothing is connected to port. It always pauses once, so that edges
-// can learn that the replica is stopping.
-func (f *Fleet) awaitRequests(port int, limit time.Duration) {
-	for deadline := time.Now().Add(limit); port != 0 && time.Now().Before(deadline); {
+// waitForConnectionsToClose waits until nothing is connected to port, or until the timeout. It always sleeps
+// for one poll interval, so that edges can learn that the replica is stopping.
+func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
+	for deadline := time.Now().Add(timeout); port != 0 && time.Now().Before(deadline); {
 		select {
 		case <-f.opts.SkipGrace:
 			return
@@ -56,21 +56,21 @@ func (f *Fleet) awaitRequests(port int, limit time.Duration) {
 func (f *Fleet) Stop() {
 	f.mu.Lock()
 	f.stopping = true
-	all := slices.Concat(slices.Collect(maps.Values(f.workloads)), f.leaving)
+	all := slices.Concat(slices.Collect(maps.Values(f.workloads)), f.removedWorkloads)
 	f.mu.Unlock()
 	f.stopInOrder(all)
-	f.replicas.Wait()
+	f.replicaGoroutines.Wait()
 }
 
 // stopInOrder shuts down workloads and waits for them. A function stops before its dependencies, because its
 // SIGTERM handler may still need them.
 func (f *Fleet) stopInOrder(workloads []*workload) {
 	for len(workloads) > 0 {
-		var next []*workload
-		next, workloads = splitByDependents(workloads)
+		var batch []*workload
+		batch, workloads = splitByDependents(workloads)
 		var stopping []*replica
 		f.mu.Lock()
-		for _, w := range next {
+		for _, w := range batch {
 			for _, r := range w.activeReplicas() {
 				r.requestStop()
 			}

@@ -12,34 +12,36 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Consumers returns the processes whose resource usage is reported: the supervisor, the components, and the
-// ready replicas.
+// Consumers returns the consumers of CPU and memory whose usage is reported: the supervisor, the components
+// (edge, queue and scaler processes), and the ready replicas.
 func (f *Fleet) Consumers(context.Context) []localapi.Consumer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	all := []localapi.Consumer{componentConsumer(os.Getpid())}
-	for _, c := range f.ledger.Components() {
-		if c.Alive && !strings.HasPrefix(c.Name, "process-") { // skip the manifest's processes
-			all = append(all, componentConsumer(c.PID))
+	sources := []localapi.Consumer{componentUsageSource(os.Getpid())}
+	for _, c := range f.publisher.Components() {
+		if c.Alive && !strings.HasPrefix(c.Name, "process-") {
+			// skip the user's own entries under "processes" in the manifest
+			sources = append(sources, componentUsageSource(c.PID))
 		}
 	}
 	for name, w := range f.workloads {
 		for _, r := range w.replicas {
-			if r.process != nil && r.published.State == wire.LocalReady {
-				all = append(all, newConsumer(r.published.Instance, name, r.process.Usage))
+			if r.process != nil && r.status.State == wire.LocalReady {
+				sources = append(sources, newUsageSource(r.status.Instance, name, r.process.Usage))
 			}
 		}
 	}
-	return all
+	return sources
 }
 
-func componentConsumer(pid int) localapi.Consumer {
-	return newConsumer(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
+func componentUsageSource(pid int) localapi.Consumer {
+	return newUsageSource(strconv.Itoa(pid), "", func() (int64, time.Duration, error) { return process.Usage(pid) })
 }
 
-func newConsumer(id, function string, readUsage func() (int64, time.Duration, error)) localapi.Consumer {
+func newUsageSource(id, function string, readUsage func() (int64, time.Duration, error)) localapi.Consumer {
 	return localapi.Consumer{ID: id, Function: function, Read: func(context.Context) (localapi.Reading, error) {
-		memory, cpuTime, err := readUsage()
-		return localapi.Reading{At: time.Now(), Memory: memory, Processor: cpuTime}, err
+		memoryBytes, cpuTime, err := readUsage()
+		// Reading.Processor is the total CPU time used so far.
+		return localapi.Reading{At: time.Now(), Memory: memoryBytes, Processor: cpuTime}, err
 	}}
 }

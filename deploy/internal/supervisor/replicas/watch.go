@@ -12,42 +12,43 @@ import (
 )
 
 // Watch subscribes to the fleet's events. The caller must call Unwatch.
-func (f *Fleet) Watch() *localapi.Watcher { return f.ledger.Watch() }
+func (f *Fleet) Watch() *localapi.Watcher { return f.publisher.Watch() }
 
 // Unwatch ends a watch.
-func (f *Fleet) Unwatch(w *localapi.Watcher) { f.ledger.Unwatch(w) }
+func (f *Fleet) Unwatch(w *localapi.Watcher) { f.publisher.Unwatch(w) }
 
 // Revision returns the revision of the last event.
-func (f *Fleet) Revision() uint64 { return f.ledger.Revision() }
+func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
 
-// publish writes the whole state of a workload into the ledger, unless the workload was removed. The lock is held.
+// publish sends the whole state of a workload to the watching scalers, unless the workload was removed. f.mu
+// must be held.
 func (f *Fleet) publish(w *workload) {
 	if !w.removed {
-		f.ledger.Publish(f.describeWorkload(w))
-		w.revision = f.ledger.Scaled(w.fn.Name).Revision
+		f.publisher.Publish(f.describeWorkload(w))
+		w.revision = f.publisher.Scaled(w.fn.Name).Revision
 	}
 }
 
 // Output copies the log of a replica to w. All processes of one replica name share a log, so following it
 // continues across sleep and wake.
-func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error {
+func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
 	f.mu.Lock()
-	found := f.workloads[function]
-	first := "fn-" + function + "-0"
-	if found != nil && replica == "" {
-		for _, r := range found.activeReplicas() {
-			first = r.name
+	workload := f.workloads[function]
+	defaultReplica := "fn-" + function + "-0"
+	if workload != nil && replica == "" {
+		for _, r := range workload.activeReplicas() {
+			defaultReplica = r.name
 		}
-		replica = first
+		replica = defaultReplica
 	}
 	f.mu.Unlock()
 	err := process.ErrNoLog
-	if found != nil && isReplicaName(replica, function) {
+	if workload != nil && isReplicaName(replica, function) {
 		var keepFollowing func() bool
 		if follow {
 			keepFollowing = func() bool { return true }
 		}
-		err = f.opts.Host.CopyLog(ctx, w, replica, lines, keepFollowing)
+		err = f.opts.Host.CopyLog(ctx, w, replica, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknown, replica)

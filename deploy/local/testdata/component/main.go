@@ -1,6 +1,6 @@
 // Command component is a stub for edge, queue and scaler in the supervisor's tests. It listens on the
-// configured addresses, reports that it is ready, and leaves a grandchild behind. The real programs are
-// tested in the integration module.
+// configured addresses, reports that it is ready, and starts a child process that outlives it, which the
+// supervisor must clean up. The real programs are tested in the integration module.
 package main
 
 import (
@@ -21,10 +21,10 @@ import (
 
 func main() {
 	sigterm := make(chan os.Signal, 1)
-	signal.Notify(sigterm, syscall.SIGTERM) // before it reports readiness
+	signal.Notify(sigterm, syscall.SIGTERM) // must happen before the stub reports readiness
 	program := strings.ToUpper(filepath.Base(os.Args[0]))
-	if refuses := os.Getenv(program + "_REFUSES"); refuses != "" {
-		fmt.Printf("level=ERROR msg=%q err=%q\n", "stopped by an error", refuses)
+	if startupError := os.Getenv(program + "_REFUSES"); startupError != "" {
+		fmt.Printf("level=ERROR msg=%q err=%q\n", "stopped by an error", startupError)
 		os.Exit(1)
 	}
 	for _, line := range os.Environ() {
@@ -41,13 +41,14 @@ func main() {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "OK") })
 	mux.HandleFunc("/status-functions", listFunctions)
-	for _, use := range []string{"ADMIN", "PUBLIC", "INTERNAL"} {
-		if address := os.Getenv(program + "_" + use + "_ADDRESS"); address != "" {
+	for _, listenerName := range []string{"ADMIN", "PUBLIC", "INTERNAL"} {
+		if address := os.Getenv(program + "_" + listenerName + "_ADDRESS"); address != "" {
 			go func() { panic(http.ListenAndServe(address, mux)) }()
 		}
 	}
 	<-sigterm
-	if f, err := os.OpenFile("order", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err == nil { // in the state directory
+	// Record the order in which the stubs were stopped, in a file of the state directory.
+	if f, err := os.OpenFile("order", os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err == nil {
 		fmt.Fprintln(f, program)
 		f.Close()
 	}
