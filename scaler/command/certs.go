@@ -25,10 +25,10 @@ Settings: SCALER_KUBECONFIG, SCALER_OWN_NAMESPACE, LOG_LEVEL, LOG_FORMAT.
 `
 
 // runCerts implements "scaler certs".
-func runCerts(ctx context.Context, args []string, t program.Terminal) error {
+func runCerts(ctx context.Context, args []string, terminal program.Terminal) error {
 	args = normalizeFlags(args)
 	if len(args) == 0 || slices.Contains([]string{"help", "--help", "-h"}, args[0]) {
-		fmt.Fprint(t.Out, certsUsage)
+		fmt.Fprint(terminal.Out, certsUsage)
 		return nil
 	}
 	var cfg struct {
@@ -38,10 +38,10 @@ func runCerts(ctx context.Context, args []string, t program.Terminal) error {
 			Kubeconfig   string `env:"KUBECONFIG"`
 		}
 	}
-	if _, err := settings.Load(envPrefix, &cfg, t.Environ); err != nil {
+	if _, err := settings.Load(envPrefix, &cfg, terminal.Environ); err != nil {
 		return err
 	}
-	log, err := obs.Logger(t.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.Logger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}

@@ -16,17 +16,18 @@ const nonRootID = 65532
 // process is root, the child runs as nonRootID. defaultEnv supplies the child with variables that this
 // process's environment lacks.
 //
-// When ctx is done the child is stopped first, so that serve sees that no scaler is left and removes the
-// cloned containers.
+// The child runs a scaler, and serve is the Docker agent that the scaler connects to. When ctx is done the
+// child is stopped first, because the agent removes the replica containers that it created only if no scaler
+// is connected.
 func serveWithChild(ctx context.Context, args, defaultEnv []string, serve func(context.Context) error) error {
-	childCtx, stop := context.WithCancel(ctx)
-	defer stop()
+	childCtx, stopChild := context.WithCancel(ctx)
+	defer stopChild()
 	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
 	serveErr := make(chan error, 1)
 	go func() {
 		serveErr <- serve(serveCtx)
-		stop()
+		stopChild()
 	}()
 	command := exec.CommandContext(childCtx, args[0], args[1:]...)
 	command.Env = append(defaultEnv, command.Environ()...)

@@ -32,7 +32,7 @@ type config struct {
 	Docker       dockerConfig
 	Sleep        app.Sleep
 
-	localToken string // authenticates to the agent: bin/local or docker-driver
+	agentToken string // authenticates to the agent that starts replicas: bin/local or docker-driver
 }
 
 type orchestratorConfig struct {
@@ -73,13 +73,13 @@ func (c *orchestratorConfig) Validate() error {
 func (c *config) appOptions() (options app.Options, err error) {
 	options = app.Options{
 		Identity: c.Identity, Listen: c.Listen, Neighbours: c.Neighbours, Sleep: c.Sleep,
-		Local: c.Orchestrator.Kind == kindProcess,
+		ReplicasAreLocal: c.Orchestrator.Kind == kindProcess,
 	}
 
-	if options.Local {
+	if options.ReplicasAreLocal {
 		options.LocalStateDir = filepath.Dir(c.Orchestrator.ProcessSocket)
 	}
-	options.Hosts, err = workload.ParseHostRules(c.Orchestrator.Hosts)
+	options.HostRules, err = workload.ParseHostRules(c.Orchestrator.Hosts)
 	if err != nil {
 		return options, fmt.Errorf("%sHOSTS: %w", envPrefix, err)
 	}
@@ -97,10 +97,10 @@ func (c *config) appOptions() (options app.Options, err error) {
 	var errs []error
 	tokens := map[string]*string{"token-scaler": &options.Token, "token-queue": &options.QueueToken}
 	if c.Orchestrator.Kind != kindKubernetes {
-		tokens[keys.Local] = &c.localToken
+		tokens[keys.Local] = &c.agentToken
 	}
-	for name, value := range tokens {
-		*value, err = secret.Read(c.Identity.SecretsDir, name)
+	for name, token := range tokens {
+		*token, err = secret.Read(c.Identity.SecretsDir, name)
 		errs = append(errs, err)
 	}
 	return options, errors.Join(errs...)
@@ -122,7 +122,7 @@ func (c *config) setOrchestrator(options *app.Options) error {
 		if socket == "" {
 			socket = filepath.Join(c.Docker.Dir, wire.LocalSocket)
 		}
-		options.Orchestrator = agentclient.New(agentclient.Options{Socket: socket, Token: c.localToken, Log: options.Log})
+		options.Orchestrator = agentclient.New(agentclient.Options{Socket: socket, Token: c.agentToken, Log: options.Log})
 		return nil
 	}
 	driver, err := kube.New(kube.Options{
@@ -132,7 +132,7 @@ func (c *config) setOrchestrator(options *app.Options) error {
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", envPrefix, kindKubernetes, err)
 	}
-	options.Orchestrator, options.Namespace, options.Watched = driver, driver.Namespace(), driver.Watched()
-	options.Elect = driver.Elector(options.Name + "_" + rand.Text()).Run
+	options.Orchestrator, options.Namespace, options.WatchedNamespaces = driver, driver.Namespace(), driver.Watched()
+	options.RunElection = driver.Elector(options.Name + "_" + rand.Text()).Run
 	return nil
 }

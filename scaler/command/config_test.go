@@ -51,8 +51,8 @@ func TestHostRulesAcceptCommonSpellings(t *testing.T) {
 		"team-a=*.a.example.com; team-b=shop.example.com", "team-a=*.a.example.com,team-b=https://shop.example.com",
 	} {
 		if options, _, _, err := loadConfig(testEnviron(t, "SCALER_HOSTS="+text)); err != nil ||
-			!reflect.DeepEqual(options.Hosts, want) {
-			t.Errorf("%q: %v, %v", text, options.Hosts, err)
+			!reflect.DeepEqual(options.HostRules, want) {
+			t.Errorf("%q: %v, %v", text, options.HostRules, err)
 		}
 	}
 }
@@ -64,7 +64,7 @@ func TestLoad(t *testing.T) {
 		t.Fatalf("%v, warnings %q", err, warnings)
 	}
 	if options.Name != "scaler-7" || len(options.QueueAPI) != 2 || options.Token != "s" || options.QueueToken != "q" ||
-		cfg.localToken != "l" {
+		cfg.agentToken != "l" {
 		t.Errorf("%+v", options)
 	}
 }
@@ -90,7 +90,7 @@ func TestFlagsWithOneDash(t *testing.T) {
 	t.Parallel()
 	var out, err bytes.Buffer
 	terminal := program.Terminal{Out: &out, Err: &err}
-	if status := scaler.Do(t.Context(), []string{"certs", "-help"}, terminal); status != program.ExitOK ||
+	if status := scalerProgram.Do(t.Context(), []string{"certs", "-help"}, terminal); status != program.ExitOK ||
 		!strings.Contains(out.String(), "scaler certs renew") {
 		t.Errorf("scaler certs -help: %d %s%s", status, out.String(), err.String())
 	}
@@ -105,7 +105,7 @@ func TestFlagsWithOneDash(t *testing.T) {
 		t.Fatal(err)
 	}
 	terminal.Environ = []string{"SCALER_KUBECONFIG=" + kubeconfig, "SCALER_OWN_NAMESPACE=here"}
-	if status := scaler.Do(t.Context(), []string{"certs", "renew", "-force"}, terminal); status != program.ExitError {
+	if status := scalerProgram.Do(t.Context(), []string{"certs", "renew", "-force"}, terminal); status != program.ExitError {
 		t.Errorf("scaler certs renew -force did not ask the cluster: %d %s", status, err.String())
 	}
 }

@@ -35,9 +35,9 @@ type dockerConfig struct {
 }
 
 // runDockerDriver implements "scaler docker-driver".
-func runDockerDriver(ctx context.Context, args []string, t program.Terminal) error {
+func runDockerDriver(ctx context.Context, args []string, terminal program.Terminal) error {
 	if len(args) > 0 && slices.Contains([]string{"help", "--help", "-h"}, args[0]) {
-		fmt.Fprint(t.Out, dockerDriverUsage)
+		fmt.Fprint(terminal.Out, dockerDriverUsage)
 		return nil
 	}
 	var cfg struct {
@@ -49,7 +49,7 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 			Jobs       string   `env:"JOBS_CONFIGURATION" alias:"SlimFaas__JobsConfiguration"`
 		}
 	}
-	warnings, err := settings.Load(envPrefix, &cfg, t.Environ)
+	warnings, err := settings.Load(envPrefix, &cfg, terminal.Environ)
 	if err != nil {
 		return err
 	}
@@ -74,6 +74,7 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 	if err != nil {
 		return err
 	}
+	// The only argument left is "health".
 	if len(args) == 1 {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
@@ -84,11 +85,12 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace",
 			envPrefix, len(cfg.Shared.Namespaces))
 	}
-	log, err := obs.Logger(t.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.Logger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
-	// A child command shares this log, and its scaler already warns about the same settings.
+	// The child command writes to the same log, and the scaler that it runs already warns about the same
+	// settings.
 	if childArgs != nil {
 		log, warnings = log.With("process", "docker-driver"), nil
 	}
@@ -116,7 +118,7 @@ func runDockerDriver(ctx context.Context, args []string, t program.Terminal) err
 // publishedPortsEnv returns the environment variable that tells an edge in this container which host ports
 // are published for it. Only the Docker engine knows them.
 func publishedPortsEnv(ctx context.Context, driver *dockeragent.Driver, log *slog.Logger) []string {
-	// A starting engine responds only once its containers are running.
+	// A Docker engine that is starting responds only once its containers are running, hence the long timeout.
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	ports, err := driver.Published(ctx)

@@ -24,7 +24,7 @@ const usage = `scaler wakes functions, puts them to sleep, and keeps the table o
 Settings are environment variables named SCALER_…; see docs/configuration.md.
 `
 
-var scaler = program.Program[config]{
+var scalerProgram = program.Program[config]{
 	Name: "scaler", Usage: usage, Run: run, Surface: app.Surface,
 	Commands: map[string]func(context.Context, []string, program.Terminal) error{
 		"certs": ignoreCancellation(runCerts), "docker-driver": ignoreCancellation(runDockerDriver),
@@ -34,14 +34,14 @@ var scaler = program.Program[config]{
 }
 
 // Main runs the command line of this process. It does not return.
-func Main() { scaler.Main() }
+func Main() { scalerProgram.Main() }
 
 // ignoreCancellation wraps a command so that it does not return context.Canceled as an error.
 func ignoreCancellation(
 	command func(context.Context, []string, program.Terminal) error,
 ) func(context.Context, []string, program.Terminal) error {
-	return func(ctx context.Context, args []string, t program.Terminal) error {
-		if err := command(ctx, args, t); !errors.Is(err, context.Canceled) {
+	return func(ctx context.Context, args []string, terminal program.Terminal) error {
+		if err := command(ctx, args, terminal); !errors.Is(err, context.Canceled) {
 			return err
 		}
 		return nil

@@ -50,22 +50,22 @@ type Options struct {
 	QueueToken  string // expected from queue nodes
 
 	Orchestrator orchestrator.Orchestrator
-	// Local is true if functions run as processes on this machine.
-	Local bool
-	// LocalStateDir is the local stack's state directory, where the paused functions are listed. It is empty
-	// on other platforms.
+	// ReplicasAreLocal is true if functions run as processes on this machine.
+	ReplicasAreLocal bool
+	// LocalStateDir is the state directory of the local stack (functions run as processes by bin/local). The
+	// scaler writes the list of paused functions there. It is empty on other platforms.
 	LocalStateDir string
 	// Namespace is the namespace that SlimFaas runs in. It is empty if the orchestrator has only one.
 	Namespace string
-	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
-	Watched []string
-	// Hosts restricts which namespaces may use which host names.
-	Hosts workload.HostRules
+	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms.
+	WatchedNamespaces []string
+	// HostRules restricts which namespaces may use which host names.
+	HostRules workload.HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace.
 	NamespacesTrustEachOther bool
-	// Elect runs the orchestrator's own leader election until ctx is done, and calls lead for each term that
+	// RunElection runs the orchestrator's own leader election until ctx is done, and calls lead for each term that
 	// this scaler wins. If it is nil, a lock in the queue is used.
-	Elect func(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error
+	RunElection func(ctx context.Context, lead func(ctx context.Context, term election.Term) error) error
 
 	Log *slog.Logger
 }
@@ -73,19 +73,19 @@ type Options struct {
 // App is one scaler.
 type App struct {
 	Options
-	workloads    *workload.Set
-	loads        *demand.Loads
-	demand       *demand.Queue
-	publisher    *publisher.Publisher
-	queue        *queueclient.Client
-	bus          *nc.Bus
-	waker        *wake.Waker
-	jobs         *jobs.Controller
-	triggers     *triggers.Triggers
-	controller   *controller.Controller
-	api, admin   *serve.Server
-	tls          *tlsconf.Files // nil if internal connections are unencrypted
-	electionHint notify.Signal
+	workloads     *workload.Set
+	loads         *demand.Loads
+	queueDemand   *demand.Queue
+	publisher     *publisher.Publisher
+	queue         *queueclient.Client
+	bus           *nc.Bus
+	waker         *wake.Waker
+	jobs          *jobs.Controller
+	triggers      *triggers.Triggers
+	controller    *controller.Controller
+	api, admin    *serve.Server
+	tls           *tlsconf.Files // nil if internal connections are unencrypted
+	lockMayBeFree notify.Signal
 	// pausesChanged is signalled when the paused functions should be read again.
 	pausesChanged   notify.Signal
 	explainRequests chan explainRequest
@@ -96,18 +96,18 @@ type App struct {
 // New creates a scaler and opens its listeners. Call Run to start it.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
-		Options: options, electionHint: notify.New(), pausesChanged: notify.New(),
+		Options: options, lockMayBeFree: notify.New(), pausesChanged: notify.New(),
 		explainRequests: make(chan explainRequest, explainWorkers), querySlots: make(chan struct{}, maxConcurrentQueries),
 	}
-	links, err := a.loadTLS()
+	tlsConf, err := a.loadTLS()
 	if err != nil {
 		return nil, err
 	}
 	a.workloads = workload.New(time.Now, options.Log)
-	a.workloads.Hosts, a.workloads.NamespacesTrustEachOther = options.Hosts, options.NamespacesTrustEachOther
+	a.workloads.HostRules, a.workloads.NamespacesTrustEachOther = options.HostRules, options.NamespacesTrustEachOther
 	a.workloads.Namespace = options.Namespace
-	a.workloads.RequirePauses()
-	a.loads, a.demand = demand.NewLoads(), demand.NewQueue()
+	a.workloads.MarkPausesUnknown()
+	a.loads, a.queueDemand = demand.NewLoads(), demand.NewQueue()
 
 	// Open the admin listener first, so that readiness probes can connect from the start.
 	a.admin = serve.New(serve.Options{Name: "admin", Log: options.Log, Handler: serve.Admin{
@@ -116,8 +116,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 	if err := a.admin.Listen(ctx, options.AdminAddress); err != nil {
 		return nil, err
 	}
-	logs := rpc.NewLogs(options.Orchestrator)
-	a.api = serve.New(serve.Options{Name: "api", Log: options.Log, TLS: links.api, Handler: http.HandlerFunc(func(
+	logs := rpc.NewLogService(options.Orchestrator)
+	a.api = serve.New(serve.Options{Name: "api", Log: options.Log, TLS: tlsConf.api, Handler: http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
 		rpc.Handler(a.publisher, logs, options.QueueToken).ServeHTTP(w, r)
@@ -126,21 +126,21 @@ func New(ctx context.Context, options Options) (*App, error) {
 		a.admin.Close()
 		return nil, err
 	}
-	advertise, err := advertiseAddress(options.APIAdvertise, a.api.Addr())
+	advertisedAddr, err := advertiseAddress(options.APIAdvertise, a.api.Addr())
 	if err != nil {
 		a.admin.Close()
 		a.api.Close()
 		return nil, err
 	}
-	a.publisher = publisher.New(options.Name, advertise)
+	a.publisher = publisher.New(options.Name, advertisedAddr)
 	a.publisher.OwnNamespace, a.publisher.NamespacesTrustEachOther = options.Namespace, options.NamespacesTrustEachOther
-	a.publisher.Watched = options.Watched
+	a.publisher.WatchedNamespaces = options.WatchedNamespaces
 
 	a.queue = queueclient.New(queueclient.Options{
-		Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: links.queue, Log: options.Log,
+		Endpoints: options.QueueAPI, Token: options.Token, Name: options.Name, TLS: tlsConf.queue, Log: options.Log,
 	})
 	a.bus, err = nc.Connect(ctx, nc.Options{
-		URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: links.queue,
+		URLs: options.BusURLs, Name: options.Name, Role: "scaler", SeedFile: options.BusSeedFile, TLS: tlsConf.queue,
 		Log: options.Log,
 	})
 	if err != nil {
@@ -149,44 +149,44 @@ func New(ctx context.Context, options Options) (*App, error) {
 		return nil, err
 	}
 	a.waker = wake.New(wake.Options{
-		Orchestrator: a.Orchestrator, Workloads: a.workloads, Log: options.Log, Hint: a.publishReplicaHint,
-		Leading: func() bool { return a.controller.Epoch() != 0 },
+		Orchestrator: a.Orchestrator, Workloads: a.workloads, Log: options.Log, PublishHint: a.publishReplicaHint,
+		IsLeading: func() bool { return a.controller.Epoch() != 0 },
 	})
 	a.triggers = triggers.New(triggers.Options{
-		Workloads: a.workloads, BuiltinMetrics: a.builtinMetrics, Local: options.Local,
-		Changed: func() { a.controller.Changed() },
+		Workloads: a.workloads, BuiltinMetrics: a.builtinMetrics, ReplicasAreLocal: options.ReplicasAreLocal,
+		OnReadingsChanged: func() { a.controller.NotifyDemandChanged() },
 	})
-	var mayHaveDemand notify.Signal // only the queue's election has heartbeats
-	if a.Elect == nil {
+	var mayHaveDemand notify.Signal // stays nil unless the queue's election is used, whose heartbeats signal it
+	if a.RunElection == nil {
 		mayHaveDemand = notify.New()
 	}
 	a.controller = controller.New(controller.Options{
-		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.demand,
+		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.queueDemand,
 		Publisher: a.publisher,
-		Bus:       a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, Table: a.queue.PullTable,
-		Log:       options.Log,
-		IdleDrain: options.IdleDrain, ShrinkDrain: options.ShrinkDrain, VanishedBlocks: options.VanishedBlocks,
+		Bus:       a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, ReadTable: a.queue.PullTable,
+		Log:              options.Log,
+		IdleDrainTimeout: options.IdleDrainTimeout, ManualDrainTimeout: options.ManualDrainTimeout, VanishedEdgeGracePeriod: options.VanishedEdgeGracePeriod,
 		MayHaveDemand: mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
-		Runner: runner, Queue: a.queue, Ready: a.isFunctionReady, Wake: a.waker.WakeNow,
+		Runner: runner, Queue: a.queue, IsFunctionReady: a.isFunctionReady, Wake: a.waker.WakeNow,
 		PublishAddresses: a.controller.PublishJobAddresses, Log: options.Log,
 		NamespacesTrustEachOther: options.NamespacesTrustEachOther,
-		Resolve: func(namespace string, dependsOn []string) []string {
-			return a.workloads.View().ResolveDependencies(namespace, dependsOn)
+		ResolveDependencies: func(namespace string, dependsOn []string) []string {
+			return a.workloads.Snapshot().ResolveDependencies(namespace, dependsOn)
 		},
 	}
 	if runner == nil {
-		jobOptions.Unavailable = "jobs cannot be run here yet: send the work as an async call (POST " +
+		jobOptions.UnavailableReason = "jobs cannot be run here yet: send the work as an async call (POST " +
 			"/async-function/{function}), which is kept and tried again"
 	}
 	a.jobs = jobs.New(jobOptions)
-	if a.Elect == nil {
-		a.Elect = election.New(election.Options{
-			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertise, Log: options.Log,
-			Hint:           a.electionHint,
-			HintsAvailable: a.bus.Connected, Demand: mayHaveDemand,
+	if a.RunElection == nil {
+		a.RunElection = election.New(election.Options{
+			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertisedAddr, Log: options.Log,
+			LockMayBeFree:    a.lockMayBeFree,
+			NoticesAvailable: a.bus.Connected, MayHaveDemand: mayHaveDemand,
 		}).Run
 	}
 	return a, nil
@@ -196,7 +196,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 // take over while this one still wakes functions. It then stops its subscriptions, servers and watches, and
 // finally closes the bus.
 func (a *App) Run(ctx context.Context) error {
-	root, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	defer a.bus.Close()
 	defer a.queue.Close()
@@ -204,7 +204,7 @@ func (a *App) Run(ctx context.Context) error {
 	var background sync.WaitGroup
 	startTask := func(name string, run func(context.Context) error) {
 		background.Go(func() {
-			if err := run(root); err != nil && root.Err() == nil {
+			if err := run(runCtx); err != nil && runCtx.Err() == nil {
 				stop(fmt.Errorf("%s: %w", name, err))
 			}
 		})
@@ -227,7 +227,7 @@ func (a *App) Run(ctx context.Context) error {
 		stop(err)
 	}
 
-	electionCtx, resign := context.WithCancel(root)
+	electionCtx, resign := context.WithCancel(runCtx)
 	defer context.AfterFunc(ctx, func() {
 		a.stopping.Store(true)
 		resign()
@@ -239,7 +239,7 @@ func (a *App) Run(ctx context.Context) error {
 	unsubscribe()
 	stop(nil)
 	background.Wait()
-	if cause := context.Cause(root); ctx.Err() == nil && !errors.Is(cause, context.Canceled) {
+	if cause := context.Cause(runCtx); ctx.Err() == nil && !errors.Is(cause, context.Canceled) {
 		return cause
 	}
 	return nil
@@ -248,17 +248,17 @@ func (a *App) Run(ctx context.Context) error {
 // runElection waits for the first sync with the orchestrator, then takes part in leader elections and runs
 // the leader's tasks during each term.
 func (a *App) runElection(ctx context.Context) error {
-	changed := make(chan struct{}, 1)
-	a.workloads.Notify(changed)
-	defer a.workloads.StopNotify(changed)
-	for !a.workloads.View().Synced {
+	workloadsChanged := make(chan struct{}, 1)
+	a.workloads.Notify(workloadsChanged)
+	defer a.workloads.StopNotify(workloadsChanged)
+	for !a.workloads.Snapshot().Synced {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-changed:
+		case <-workloadsChanged:
 		}
 	}
-	return a.Elect(ctx, func(ctx context.Context, term election.Term) error {
+	return a.RunElection(ctx, func(ctx context.Context, term election.Term) error {
 		var tasks sync.WaitGroup
 		defer tasks.Wait()
 		termCtx, stop := context.WithCancel(ctx)
@@ -279,19 +279,19 @@ func (a *App) runElection(ctx context.Context) error {
 
 // mayBePaused reports whether a workload is paused, or may be because the pauses are not known yet.
 func (a *App) mayBePaused(name, namespace string) bool {
-	view := a.workloads.View()
-	return !view.PausesKnown() ||
-		view.Paused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
+	workloads := a.workloads.Snapshot()
+	return !workloads.PausesKnown() ||
+		workloads.IsPaused(&workload.Function{Workload: orchestrator.Workload{Name: name, Namespace: namespace}})
 }
 
 // isFunctionReady reports whether a dependency on the named function is satisfied. An unknown name counts as
 // ready, unless it belongs to workers that have all disconnected.
 func (a *App) isFunctionReady(name string) bool {
-	function, known := a.workloads.View().Functions[name]
+	function, known := a.workloads.Snapshot().Functions[name]
 	if !known {
-		return !a.workloads.IsDeparted(name)
+		return !a.workloads.IsDisconnected(name)
 	}
-	return function.Finished || function.Ready() > 0
+	return function.Finished || function.ReadyReplicas() > 0
 }
 
 // checkReady returns nil once the bus is connected and the orchestrator's state has been read. Otherwise the
@@ -302,7 +302,7 @@ func (a *App) checkReady() error {
 		return errors.New("stopping")
 	case a.bus == nil || !a.bus.Connected():
 		return errors.New("no connection to the bus")
-	case !a.workloads.View().Synced:
+	case !a.workloads.Snapshot().Synced:
 		return errors.New("the orchestrator has not told its state yet")
 	}
 	return nil

@@ -23,8 +23,8 @@ const (
 
 // explainRequest is a request from the bus that is waiting for a worker.
 type explainRequest struct {
-	request *wire.ExplainRequest
-	reply   string
+	request      *wire.ExplainRequest
+	replySubject string
 	// deadline is when the sender gives up. Responding later would only delay other requests.
 	deadline time.Time
 }
@@ -35,7 +35,7 @@ func (a *App) onExplain(msg []byte, reply string) {
 		return
 	}
 	select {
-	case a.explainRequests <- explainRequest{request: request, reply: reply, deadline: time.Now().Add(explainTimeout)}:
+	case a.explainRequests <- explainRequest{request: request, replySubject: reply, deadline: time.Now().Add(explainTimeout)}:
 	default:
 	}
 }
@@ -52,10 +52,11 @@ func (a *App) runExplainWorker(ctx context.Context) error {
 	}
 }
 
-// handleExplain responds to one request on the explain subject, which also carries PromQL queries, restarts
-// and pause checks.
-func (a *App) handleExplain(ctx context.Context, q explainRequest) {
-	ctx, cancel := context.WithDeadline(ctx, q.deadline)
+// handleExplain responds to one request on the bus's explain subject. Besides explanations of functions and
+// jobs, that subject carries PromQL queries, requests for the sample store's statistics, restarts and pause
+// checks.
+func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
+	ctx, cancel := context.WithDeadline(ctx, pending.deadline)
 	defer cancel()
 	if ctx.Err() != nil {
 		return
@@ -63,8 +64,8 @@ func (a *App) handleExplain(ctx context.Context, q explainRequest) {
 	response := &wire.ExplainResponse{}
 	var result any
 	var err error
-	name, isJob := strings.CutPrefix(q.request.GetFunction(), job.TablePrefix)
-	switch query := q.request.GetQuery(); {
+	name, isJob := strings.CutPrefix(pending.request.GetFunction(), job.TablePrefix)
+	switch query := pending.request.GetQuery(); {
 	case query != nil:
 		select {
 		case a.querySlots <- struct{}{}:
@@ -72,22 +73,22 @@ func (a *App) handleExplain(ctx context.Context, q explainRequest) {
 			return
 		}
 		var value float64
-		value, err = a.triggers.Evaluate(ctx, q.request.GetFunction(), query)
+		value, err = a.triggers.Evaluate(ctx, pending.request.GetFunction(), query)
 		<-a.querySlots
 		result, response.Found = map[string]float64{"value": value}, true
 		if err != nil {
 			result, response.Problem = nil, err.Error()
 		}
-	case q.request.GetMetrics():
+	case pending.request.GetMetrics():
 		result, response.Found = a.triggers.StoreStats(), true
 	case isJob:
 		result, response.Found = a.jobs.Explain(name, a.Name)
 	default:
-		if q.request.GetRestart() {
+		if pending.request.GetRestart() {
 			response.Problem, err = a.controller.Restart(ctx, name)
 			response.Restarted = err == nil && response.GetProblem() == ""
 		}
-		if q.request.GetCheckPause() {
+		if pending.request.GetCheckPause() {
 			response.Scaler = a.Name
 			response.Problem, err = a.controller.CheckPause(ctx, name)
 		}
@@ -104,11 +105,11 @@ func (a *App) handleExplain(ctx context.Context, q explainRequest) {
 	if response.Found && result != nil {
 		response.Json, err = json.Marshal(result)
 		if err != nil {
-			a.Log.Error("cannot encode explanation", "fn", q.request.GetFunction(), "err", err)
+			a.Log.Error("cannot encode explanation", "fn", pending.request.GetFunction(), "err", err)
 			return
 		}
 	}
-	if err := a.bus.Respond(q.reply, response); err != nil {
-		a.Log.Debug("explanation not sent", "fn", q.request.GetFunction(), "err", err)
+	if err := a.bus.Respond(pending.replySubject, response); err != nil {
+		a.Log.Debug("explanation not sent", "fn", pending.request.GetFunction(), "err", err)
 	}
 }

@@ -65,11 +65,12 @@ var (
 		[]string{"end"}, nil)
 	passDurationDesc = prometheus.NewDesc("slimfaas_scaler_pass_seconds",
 		"Looks of the leader at everything: how many, and how long together.", nil, nil)
-	longestPassDesc = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds", "The longest of them.", nil, nil)
-	listsDesc       = prometheus.NewDesc("slimfaas_scaler_orchestrator_lists_total",
+	longestPassDesc  = prometheus.NewDesc("slimfaas_scaler_pass_longest_seconds", "The longest of them.", nil, nil)
+	listRequestsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_lists_total",
 		"Listings of all objects asked of Kubernetes: none while its watches hold.", nil, nil)
-	// legacyListsDesc is the former name of listsDesc, which dashboards and alerts may still use.
-	legacyListsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_listingtotal",
+	// legacyListRequestsDesc is the former name of listRequestsDesc, which dashboards and alerts may still
+	// use.
+	legacyListRequestsDesc = prometheus.NewDesc("slimfaas_scaler_orchestrator_listingtotal",
 		"The same as slimfaas_scaler_orchestrator_lists_total, which is the name to use.", nil, nil)
 	busOverrunsDesc = prometheus.NewDesc("slimfaas_bus_overruns_total", "How often a subscription began to drop messages.",
 		nil, nil)
@@ -79,7 +80,7 @@ var (
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{currentReplicasDesc, desiredReplicasDesc, readyReplicasDesc,
 		unreadySecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
-		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listsDesc, legacyListsDesc, busOverrunsDesc} {
+		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listRequestsDesc, legacyListRequestsDesc, busOverrunsDesc} {
 		ch <- desc
 	}
 	for _, desc := range []*prometheus.Desc{
@@ -111,38 +112,38 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	for function, scrapes := range c.app.triggers.ScrapeStats() {
-		buckets, sum := map[float64]uint64{}, uint64(0)
+		buckets, cumulativeCount := map[float64]uint64{}, uint64(0)
 		for i, upperBound := range triggers.ScrapeBuckets {
-			sum += scrapes.Buckets[i]
-			buckets[upperBound] = sum
+			cumulativeCount += scrapes.Buckets[i]
+			buckets[upperBound] = cumulativeCount
 		}
-		ch <- prometheus.MustNewConstHistogram(scrapeDurationDesc, scrapes.Count, scrapes.Seconds, buckets, function)
+		ch <- prometheus.MustNewConstHistogram(scrapeDurationDesc, scrapes.Count, scrapes.TotalSeconds, buckets, function)
 		for reason, n := range scrapes.Failures {
 			counter(scrapeFailuresDesc, n, function, reason)
 		}
-		if !scrapes.LastSuccess.IsZero() {
-			gauge(lastScrapeDesc, float64(scrapes.LastSuccess.Unix()), function)
+		if !scrapes.LastSuccessAt.IsZero() {
+			gauge(lastScrapeDesc, float64(scrapes.LastSuccessAt.Unix()), function)
 		}
 	}
-	leads := 0.0
+	isLeading := 0.0
 	if c.app.controller.Epoch() != 0 {
-		leads = 1
+		isLeading = 1
 	}
-	gauge(leadingDesc, leads)
+	gauge(leadingDesc, isLeading)
 	gauge(epochDesc, float64(c.app.controller.Epoch()))
-	gauge(functionsDesc, float64(len(c.app.workloads.View().Functions)))
+	gauge(functionsDesc, float64(len(c.app.workloads.Snapshot().Functions)))
 	gauge(edgesDesc, float64(len(c.app.loads.Edges())))
 	totals := c.app.controller.Totals()
 	counter(wakeRequestsDesc, c.app.waker.RequestCount())
-	counter(scaleRequestsDesc, totals.Scaled, "done")
-	counter(scaleRequestsDesc, totals.Failed, "failed")
-	counter(drainsDesc, totals.Drained, "stopped")
-	counter(drainsDesc, totals.Cancelled, "cancelled")
+	counter(scaleRequestsDesc, totals.ScaleRequests, "done")
+	counter(scaleRequestsDesc, totals.FailedRequests, "failed")
+	counter(drainsDesc, totals.CompletedDrains, "stopped")
+	counter(drainsDesc, totals.CancelledDrains, "cancelled")
 	ch <- prometheus.MustNewConstSummary(passDurationDesc, totals.Passes, totals.TotalPassTime.Seconds(), nil)
 	gauge(longestPassDesc, totals.LongestPass.Seconds())
-	if o, listing := c.app.Orchestrator.(interface{ Lists() uint64 }); listing {
-		counter(listsDesc, o.Lists())
-		counter(legacyListsDesc, o.Lists())
+	if lister, countsLists := c.app.Orchestrator.(interface{ Lists() uint64 }); countsLists {
+		counter(listRequestsDesc, lister.Lists())
+		counter(legacyListRequestsDesc, lister.Lists())
 	}
 	counter(busOverrunsDesc, c.app.bus.Overruns())
 }
@@ -166,7 +167,7 @@ func (c collector) collectScaling(
 		}
 		usedNames[name] = true
 		valid := 0.0
-		if s.Unknown == "" {
+		if s.UnknownReason == "" {
 			valid = 1
 		} else if direction == "hold" {
 			reason = "missing_metric"

@@ -11,36 +11,38 @@ import (
 )
 
 const (
-	// pausesInterval is how often a standby scaler reads the pauses, in case a hint was lost.
-	pausesInterval = 5 * time.Second
-	// pausesTimeout bounds one read.
-	pausesTimeout        = time.Second
+	// pausesPollInterval is how often a standby scaler reads the pauses, in case a change notice was lost.
+	pausesPollInterval = 5 * time.Second
+	// pausesReadTimeout bounds one read.
+	pausesReadTimeout    = time.Second
 	pausesInitialBackoff = 100 * time.Millisecond
-	// staleReadAfter is how long a new scaler waits for the queue to elect a leader.
-	staleReadAfter = 5 * time.Second
+	// staleReadDelay is how long a new scaler waits for the queue to elect a leader before it accepts
+	// possibly stale pauses from any queue node.
+	staleReadDelay = 5 * time.Second
 )
 
-// watchPauses follows the pauses until ctx ends. Every scaler does, because every scaler wakes functions.
+// watchPauses tracks which functions operators have paused, until ctx ends. Every scaler does so, because
+// every scaler wakes functions and must not wake a paused one.
 func (a *App) watchPauses(ctx context.Context) error {
-	var saved []string
-	started := time.Now()
-	everSaved, retry := false, pausesInitialBackoff
+	var savedPauses []string
+	startedAt := time.Now()
+	everSaved, backoff := false, pausesInitialBackoff
 	for ctx.Err() == nil {
-		err := a.readPauses(ctx, time.Since(started) > staleReadAfter)
+		err := a.readPauses(ctx, time.Since(startedAt) > staleReadDelay)
 		if err != nil {
 			a.Log.Debug("cannot read paused functions; retrying", "err", err)
-			notify.Pause(ctx, retry)
-			retry = min(2*retry, pausesTimeout)
+			notify.Pause(ctx, backoff)
+			backoff = min(2*backoff, pausesReadTimeout)
 			continue
 		}
-		retry = pausesInitialBackoff
-		paused := a.workloads.View().PausedSubjects()
-		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, saved)) {
+		backoff = pausesInitialBackoff
+		paused := a.workloads.Snapshot().PausedSubjects()
+		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
 			err = hold.WritePaused(a.LocalStateDir, paused)
 			if err != nil {
 				a.Log.Warn("the local stack may start paused functions", "err", err)
 			}
-			saved, everSaved = paused, err == nil
+			savedPauses, everSaved = paused, err == nil
 		}
 		a.waitForPauseChange(ctx)
 	}
@@ -50,15 +52,15 @@ func (a *App) watchPauses(ctx context.Context) error {
 // waitForPauseChange blocks until the pauses may have changed. A standby scaler also returns at each poll
 // interval. The leader does not need to, because its controller polls.
 func (a *App) waitForPauseChange(ctx context.Context) {
-	known := a.workloads.View().PausedSubjects()
+	knownPauses := a.workloads.Snapshot().PausedSubjects()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-a.pausesChanged:
 			return
-		case <-time.After(time.Until(notify.AlignedDeadline(pausesInterval))):
-			if a.controller.Epoch() == 0 || !slices.Equal(known, a.workloads.View().PausedSubjects()) {
+		case <-time.After(time.Until(notify.AlignedDeadline(pausesPollInterval))):
+			if a.controller.Epoch() == 0 || !slices.Equal(knownPauses, a.workloads.Snapshot().PausedSubjects()) {
 				return
 			}
 		}
@@ -68,25 +70,26 @@ func (a *App) waitForPauseChange(ctx context.Context) {
 // readPauses reads the pauses from the queue's leader. A scaler that starts while the queue has no majority takes
 // them from any node instead, so that it can still wake functions.
 func (a *App) readPauses(ctx context.Context, allowStale bool) error {
-	read := func(overrides func(context.Context) (*wire.FactsResponse, error), readAt time.Time) error {
-		ctx, cancel := context.WithTimeout(ctx, pausesTimeout)
+	read := func(readOverrides func(context.Context) (*wire.FactsResponse, error), readAt time.Time) error {
+		ctx, cancel := context.WithTimeout(ctx, pausesReadTimeout)
 		defer cancel()
-		facts, err := overrides(ctx)
+		response, err := readOverrides(ctx)
 		if err == nil {
-			a.workloads.SetPauses(readAt, facts.GetOverrides())
+			a.workloads.SetPauses(readAt, response.GetOverrides())
 		}
 		return err
 	}
 	err := read(a.queue.Overrides, time.Now())
-	if err != nil && allowStale && !a.workloads.View().PausesKnown() {
-		_ = read(a.queue.StaleOverrides, time.Time{}) // any read from the leader takes precedence
+	if err != nil && allowStale && !a.workloads.Snapshot().PausesKnown() {
+		_ = read(a.queue.StaleOverrides, time.Time{}) // the zero time lets any later read replace this one
 	}
 	return err
 }
 
-// onTableAsk responds to the leader's table request, so that it learns that this scaler honors pauses.
-func (a *App) onTableAsk(_ []byte, reply string) {
-	err := a.bus.Respond(reply, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
+// onTableAsk responds to the leader's request for function table digests. The response only tells the leader
+// that this scaler supports pauses.
+func (a *App) onTableAsk(_ []byte, replySubject string) {
+	err := a.bus.Respond(replySubject, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
 	if err != nil {
 		a.Log.Debug("response to the leader's table request not sent", "err", err)
 	}

@@ -45,7 +45,7 @@ func (n *Neighbours) Validate() error {
 
 // Sleep holds the timeouts that apply when a function scales down.
 type Sleep struct {
-	IdleDrain      time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"How long a function going to sleep waits for all edges to stop routing; new work cancels the sleep. 0 does not wait."`
-	ShrinkDrain    time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"How long a replica removed by an operator may finish open calls. 0 does not wait."`
-	VanishedBlocks time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long a vanished edge keeps every function from shrinking, unless the orchestrator confirms the edge's death. 0: not at all."`
+	IdleDrainTimeout        time.Duration `env:"IDLE_DRAIN_TIMEOUT" envDefault:"30s" doc:"How long a function going to sleep waits for all edges to stop routing; new work cancels the sleep. 0 does not wait."`
+	ManualDrainTimeout      time.Duration `env:"DRAIN_TIMEOUT" envDefault:"300s" doc:"How long a replica removed by an operator may finish open calls. 0 does not wait."`
+	VanishedEdgeGracePeriod time.Duration `env:"VANISHED_EDGE_BLOCKS" envDefault:"60s" doc:"How long a vanished edge keeps every function from shrinking, unless the orchestrator confirms the edge's death. 0: not at all."`
 }

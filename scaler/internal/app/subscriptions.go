@@ -16,9 +16,9 @@ import (
 
 // subscribe subscribes to all bus subjects that a scaler handles.
 func (a *App) subscribe() (unsubscribe func(), err error) {
-	var stops []func()
+	var unsubscribers []func()
 	unsubscribe = func() {
-		for _, stop := range stops {
+		for _, stop := range unsubscribers {
 			stop()
 		}
 	}
@@ -26,8 +26,8 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		wire.SubjectWake:     a.onWake,
 		wire.SubjectLoad:     a.onLoad,
 		wire.SubjectDemand:   a.onDemand,
-		wire.SubjectFacts:    a.onFacts,
-		wire.SubjectJobs:     func([]byte, string) { a.jobs.Changed() },
+		wire.SubjectFacts:    a.onQueueStateChanged,
+		wire.SubjectJobs:     func([]byte, string) { a.jobs.NotifyQueueChanged() },
 		wire.SubjectExplain:  a.onExplain,
 		wire.SubjectTableAsk: a.onTableAsk,
 	} {
@@ -36,31 +36,32 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 			unsubscribe()
 			return func() {}, err
 		}
-		stops = append(stops, stop)
+		unsubscribers = append(unsubscribers, stop)
 	}
 	stop, err := a.bus.SubscribeShared(wire.SubjectWake, wire.WakeGroup, a.onAssignedWake)
 	if err != nil {
 		unsubscribe()
 		return func() {}, err
 	}
-	stops = append(stops, stop)
+	unsubscribers = append(unsubscribers, stop)
 	return unsubscribe, nil
 }
 
 // decodeMessage unmarshals a bus message and reports whether it is valid. Invalid messages are logged.
-func (a *App) decodeMessage(subject string, msg []byte, into proto.Message) bool {
-	if err := proto.Unmarshal(msg, into); err != nil {
+func (a *App) decodeMessage(subject string, msg []byte, message proto.Message) bool {
+	if err := proto.Unmarshal(msg, message); err != nil {
 		a.Log.Warn("unreadable message on the bus", "subject", subject, "err", err)
 		return false
 	}
 	return true
 }
 
+// onWake handles the copy of a wake that every scaler receives. This scaler acts on it only as a backup.
 func (a *App) onWake(msg []byte, _ string) {
 	var wake wire.Wake
 	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
 		a.waker.WakeAsBackup(wake.GetFunctions())
-		a.controller.Changed()
+		a.controller.NotifyDemandChanged()
 	}
 }
 
@@ -76,50 +77,51 @@ func (a *App) onAssignedWake(msg []byte, _ string) {
 func (a *App) onLoad(msg []byte, _ string) {
 	var report wire.LoadReport
 	if a.decodeMessage(wire.SubjectLoad, msg, &report) && a.loads.Apply(time.Now(), &report) {
-		a.controller.Changed()
+		a.controller.NotifyDemandChanged()
 	}
 }
 
 func (a *App) onDemand(msg []byte, _ string) {
 	var report wire.DemandReport
-	if !a.decodeMessage(wire.SubjectDemand, msg, &report) || !a.demand.Apply(time.Now(), &report) {
+	if !a.decodeMessage(wire.SubjectDemand, msg, &report) || !a.queueDemand.Apply(time.Now(), &report) {
 		return
 	}
 	// Queued calls wake their function, even on a scaler that does not lead.
-	var queued []string
+	var withQueuedCalls []string
 	for _, f := range report.GetFunctions() {
 		if f.GetQueued() > 0 {
-			queued = append(queued, f.GetFunction())
+			withQueuedCalls = append(withQueuedCalls, f.GetFunction())
 		}
 	}
-	if len(queued) > 0 && a.controller.Epoch() > 0 {
-		a.waker.WakeNow(queued)
-	} else if len(queued) > 0 {
-		a.waker.WakeAsBackup(queued)
+	if len(withQueuedCalls) > 0 && a.controller.Epoch() > 0 {
+		a.waker.WakeNow(withQueuedCalls)
+	} else if len(withQueuedCalls) > 0 {
+		a.waker.WakeAsBackup(withQueuedCalls)
 	}
-	a.controller.Changed()
+	a.controller.NotifyDemandChanged()
 }
 
-// onFacts handles the notice that the queue's sessions, locks or overrides have changed.
-func (a *App) onFacts([]byte, string) {
-	a.controller.FactsChanged()
-	a.electionHint.Send()
+// onQueueStateChanged handles the notice that the queue's sessions, locks or overrides have changed.
+func (a *App) onQueueStateChanged([]byte, string) {
+	a.controller.NotifyQueueStateChanged()
+	a.lockMayBeFree.Send()
 	a.pausesChanged.Send()
 }
 
 // builtinMetrics returns the metrics of a function that triggers can use without scraping.
 func (a *App) builtinMetrics(function string) triggers.BuiltinMetrics {
-	counts, queued := a.loads.Counts(time.Now(), function), a.demand.Function(function)
+	counts, asyncCalls := a.loads.Counts(time.Now(), function), a.queueDemand.Function(function)
 	return triggers.BuiltinMetrics{
-		Ready: queued.Queued, InFlight: queued.Running + queued.Awaiting, RetryPending: queued.Waiting,
-		Calls: counts.Calls.Begun, CallSeconds: counts.Calls.Busy.Seconds(),
-		Deliveries: counts.Deliveries.Begun, DeliveriesSeconds: counts.Deliveries.Busy.Seconds(),
+		QueuedCalls: asyncCalls.Queued, RunningCalls: asyncCalls.Running + asyncCalls.AwaitingCallback, DelayedCalls: asyncCalls.Delayed,
+		SyncCallsStarted: counts.SyncCalls.Started, SyncCallSeconds: counts.SyncCalls.BusyTime.Seconds(),
+		DeliveriesStarted: counts.Deliveries.Started, DeliverySeconds: counts.Deliveries.BusyTime.Seconds(),
 	}
 }
 
-// publishReplicaHint sends edges a new replica's address ahead of the leader's function table.
+// publishReplicaHint sends edges a new replica's address, so that they need not wait for the leader's
+// function table.
 func (a *App) publishReplicaHint(function string, f *workload.Function, r *orchestrator.Replica) {
-	message := &wire.ReplicaHint{Function: function, Replica: publisher.Replica(f.Spec, r), Scaler: a.Name}
+	message := &wire.ReplicaHint{Function: function, Replica: publisher.BuildReplica(f.Spec, r), Scaler: a.Name}
 	if err := a.bus.Publish(wire.SubjectReplicaHint, message); err != nil {
 		a.Log.Debug("replica hint not sent", "fn", function, "err", err)
 	}

@@ -27,24 +27,24 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 		return tlsConfigs{}, err
 	}
 	if a.tls != nil {
-		queue := tlsconf.Names("queue")
-		return tlsConfigs{api: a.tls.Server(queue), queue: a.tls.Client(queue)}, nil
+		queuePeers := tlsconf.Names("queue")
+		return tlsConfigs{api: a.tls.Server(queuePeers), queue: a.tls.Client(queuePeers)}, nil
 	}
 	var errs []error
 	if err := serve.RefuseInsecure(a.APIAddress, a.Insecure); err != nil {
 		errs = append(errs, fmt.Errorf("SCALER_API_ADDRESS: %w", err))
 	}
-	exposed := !serve.Loopback(a.APIAddress)
-	for _, raw := range slices.Concat(a.QueueAPI, a.BusURLs) {
-		u, err := url.Parse(strings.TrimSpace(raw))
+	isExposedUnencrypted := !serve.Loopback(a.APIAddress)
+	for _, rawURL := range slices.Concat(a.QueueAPI, a.BusURLs) {
+		u, err := url.Parse(strings.TrimSpace(rawURL))
 		switch {
 		case err != nil || u.Host == "":
-			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", raw))
+			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", rawURL))
 		case u.Scheme == "https" || u.Scheme == "tls":
-			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR", raw))
+			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into SCALER_SECRETS_DIR", rawURL))
 		case serve.Loopback(u.Host):
 		case a.Insecure:
-			exposed = true
+			isExposedUnencrypted = true
 		default:
 			errs = append(errs,
 				fmt.Errorf("refusing to send the scaler's token unencrypted to %s on another machine: "+
@@ -52,7 +52,7 @@ func (a *App) loadTLS() (tlsConfigs, error) {
 					"or allow it with SCALER_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
-	if exposed && len(errs) == 0 {
+	if isExposedUnencrypted && len(errs) == 0 {
 		a.Log.Warn("internal links are not encrypted, and other machines reach them: SCALER_INSECURE allows it")
 	}
 	return tlsConfigs{}, errors.Join(errs...)

@@ -11,28 +11,30 @@ import (
 )
 
 const (
-	// workersLongPoll is how long the queue holds a WatchWorkers request while nothing changes.
-	workersLongPoll = 20 * time.Second
+	// workersLongPollTimeout is how long the queue holds a WatchWorkers request while nothing changes.
+	workersLongPollTimeout = 20 * time.Second
 	// delayPerWorker, times the number of connected workers, is the delay between two requests. It lets
 	// changes accumulate into batches.
 	delayPerWorker = 20 * time.Microsecond
 )
 
-// watchWorkers follows the registrations of workers until ctx ends. Every scaler does, so a new leader knows them.
+// watchWorkers tracks the workers (processes that connect to an edge to serve a function) that are registered
+// in the queue, until ctx ends. Every scaler does so, so that a new leader already knows them.
 func (a *App) watchWorkers(ctx context.Context) error {
-	watch := &wire.WatchWorkersRequest{
-		WaitMs: uint64(workersLongPoll.Milliseconds()), Namespace: a.Namespace, Incremental: true,
+	request := &wire.WatchWorkersRequest{
+		WaitMs: uint64(workersLongPollTimeout.Milliseconds()), Namespace: a.Namespace, Incremental: true,
 	}
 	for ctx.Err() == nil {
-		list, err := a.queue.WatchWorkers(ctx, watch)
+		list, err := a.queue.WatchWorkers(ctx, request)
 		switch {
 		case errors.Is(err, queueclient.ErrLeaderTooOld):
 			notify.Pause(ctx, time.Second)
 		case err != nil:
 			a.Log.Debug("cannot read workers; retrying", "err", err)
 			notify.Pause(ctx, 100*time.Millisecond)
-		case list.GetRevision() != watch.GetKnown() || list.GetPartial(): // a name can expire without a new revision
-			watch.Known = list.GetRevision()
+		// Known is the last revision that this scaler has applied.
+		case list.GetRevision() != request.GetKnown() || list.GetPartial(): // a name can expire without a new revision
+			request.Known = list.GetRevision()
 			a.workloads.UpdateWorkers(list)
 			notify.Pause(ctx, min(time.Duration(a.workloads.ConnectedWorkers())*delayPerWorker, 250*time.Millisecond))
 		}

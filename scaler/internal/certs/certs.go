@@ -29,8 +29,8 @@ const (
 	TLSSecret = "slimfaas-tls"
 )
 
-// QueueNodes is the number of node names in the queue's certificate, starting at slimfaas-queue-0.
-const QueueNodes = 7
+// MaxQueueNodes is the number of node names in the queue's certificate, starting at slimfaas-queue-0.
+const MaxQueueNodes = 7
 
 // SecretStore reads and writes Kubernetes Secrets.
 type SecretStore interface {
@@ -84,7 +84,7 @@ func initOnce(ctx context.Context, store SecretStore, log *slog.Logger) (retry b
 // programs reload them automatically.
 func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, log *slog.Logger) error {
 	dir, exists, err := exportSecrets(ctx, store)
-	defer os.RemoveAll(dir) //nolint:errcheck // a folder of this process
+	defer os.RemoveAll(dir) //nolint:errcheck // temporary directory
 	if err != nil {
 		return err
 	}
@@ -92,20 +92,20 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return fmt.Errorf("the Secrets %s, %s and %s are not all there: run `scaler certs init` first",
 			CASecret, BusSecret, TLSSecret)
 	}
-	issuer, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"),
+	ca, err := tlsconf.LoadAuthority(filepath.Join(dir, keys.AuthorityDir, "ca.crt"),
 		filepath.Join(dir, keys.AuthorityDir, "ca.key"))
 	if err != nil {
 		return err
 	}
-	if issuer.NotAfter().Before(now.Add(2 * keys.CertificateLife)) {
+	if ca.NotAfter().Before(now.Add(2 * keys.CertificateLife)) {
 		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md",
-			CASecret, issuer.NotAfter().Format(time.RFC3339))
+			CASecret, ca.NotAfter().Format(time.RFC3339))
 	}
-	old, version, _, err := store.Secret(ctx, TLSSecret)
+	oldTLSData, version, _, err := store.Secret(ctx, TLSSecret)
 	if err != nil {
 		return err
 	}
-	expiry, err := earliestExpiry(old)
+	expiry, err := earliestExpiry(oldTLSData)
 	if err == nil && expiry.Sub(now) > keys.CertificateLife/3 && !force {
 		log.Info("certificates do not need renewal yet", "until", expiry)
 		return nil
@@ -114,7 +114,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 	if err != nil {
 		return err
 	}
-	updated := maps.Clone(old) // keep what an operator added, such as a bundle of two CAs
+	updated := maps.Clone(oldTLSData) // keep what an operator added, such as a bundle of two CAs
 	for name, content := range generated[TLSSecret] {
 		if name != tlsconf.CAFile {
 			updated[name] = content
@@ -128,22 +128,22 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 }
 
 // earliestExpiry returns the time at which the first of the roles' certificates expires.
-func earliestExpiry(data map[string][]byte) (first time.Time, err error) {
+func earliestExpiry(data map[string][]byte) (earliest time.Time, err error) {
 	for _, role := range roles {
 		expiry, err := parseExpiry(data[role+".crt"])
 		if err != nil {
-			return first, fmt.Errorf("%s.crt: %w", role, err)
+			return earliest, fmt.Errorf("%s.crt: %w", role, err)
 		}
-		if first.IsZero() || expiry.Before(first) {
-			first = expiry
+		if earliest.IsZero() || expiry.Before(earliest) {
+			earliest = expiry
 		}
 	}
-	return first, nil
+	return earliest, nil
 }
 
 // parseExpiry returns the expiry time of a PEM certificate.
-func parseExpiry(text []byte) (time.Time, error) {
-	block, _ := pem.Decode(text)
+func parseExpiry(pemData []byte) (time.Time, error) {
+	block, _ := pem.Decode(pemData)
 	if block == nil {
 		return time.Time{}, errors.New("not a PEM certificate")
 	}
@@ -154,6 +154,7 @@ func parseExpiry(text []byte) (time.Time, error) {
 	return certificate.NotAfter, nil
 }
 
+// roles lists the programs that each get their own certificate.
 var roles = []string{"edge", "queue", "scaler"}
 
 // exportSecrets writes the existing Secrets to a temporary directory, in the layout of package keys. The
@@ -195,31 +196,31 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 	if err := keys.Make(dir); err != nil {
 		return nil, err
 	}
-	var nodes []string
-	for i := range QueueNodes {
-		nodes = append(nodes, fmt.Sprintf("slimfaas-queue-%d", i))
+	var queueNodeNames []string
+	for i := range MaxQueueNodes {
+		queueNodeNames = append(queueNodeNames, fmt.Sprintf("slimfaas-queue-%d", i))
 	}
 	generated := map[string]map[string][]byte{CASecret: {}, BusSecret: {}, TLSSecret: {}}
 	for _, role := range roles {
 		var extraNames []string
 		if role == "queue" {
-			extraNames = nodes
+			extraNames = queueNodeNames
 		}
 		if err := keys.Certify(dir, role, role, extraNames...); err != nil {
 			return nil, err
 		}
-		for from, to := range map[string]string{
+		for fileName, secretKey := range map[string]string{
 			tlsconf.CertFile: role + ".crt", tlsconf.KeyFile: role + ".key", tlsconf.CAFile: tlsconf.CAFile,
 		} {
-			content, err := os.ReadFile(filepath.Join(dir, role, from))
+			content, err := os.ReadFile(filepath.Join(dir, role, fileName))
 			if err != nil {
 				return nil, fmt.Errorf("read a certificate: %w", err)
 			}
-			generated[TLSSecret][to] = content
+			generated[TLSSecret][secretKey] = content
 		}
 	}
-	for secret, from := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir} {
-		entries, err := os.ReadDir(from)
+	for secret, sourceDir := range map[string]string{CASecret: filepath.Join(dir, keys.AuthorityDir), BusSecret: dir} {
+		entries, err := os.ReadDir(sourceDir)
 		if err != nil {
 			return nil, fmt.Errorf("read the secrets: %w", err)
 		}
@@ -227,7 +228,7 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 			if entry.IsDir() || entry.Name() == keys.Local {
 				continue
 			}
-			content, err := os.ReadFile(filepath.Join(from, entry.Name()))
+			content, err := os.ReadFile(filepath.Join(sourceDir, entry.Name()))
 			if err != nil {
 				return nil, fmt.Errorf("read the secrets: %w", err)
 			}

@@ -38,7 +38,7 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 		if !hasValidCertificate(caDir, role, now) || !hasIntactFiles(caDir, role) {
 			var extraNames []string
 			if role == "queue" {
-				for i := range QueueNodes {
+				for i := range MaxQueueNodes {
 					extraNames = append(extraNames, fmt.Sprintf("queue-%d", i))
 				}
 			}
@@ -72,29 +72,29 @@ func hasValidCertificate(caDir, role string, now time.Time) bool {
 	if err != nil {
 		return false
 	}
-	issuer, _ := os.ReadFile(filepath.Join(caDir, role, tlsconf.CAFile))
+	roleCA, _ := os.ReadFile(filepath.Join(caDir, role, tlsconf.CAFile))
 	currentCA, err := os.ReadFile(filepath.Join(caDir, keys.AuthorityDir, "ca.crt"))
-	if err != nil || !bytes.Equal(issuer, currentCA) {
+	if err != nil || !bytes.Equal(roleCA, currentCA) {
 		return false
 	}
 	expiry, err := parseExpiry(certificate)
 	return err == nil && expiry.Sub(now) > keys.CertificateLife/3
 }
 
-// installSecret atomically copies a secret into a program's directory, readable only by owner. The file never
-// appears with a different owner.
-func installSecret(from, dir string, owner int, chown func(path string, uid, gid int) error) error {
-	content, err := os.ReadFile(from)
+// installSecret atomically copies a secret into a program's directory, readable only by the user ownerID. The
+// file never appears with a different owner.
+func installSecret(sourcePath, dir string, ownerID int, chown func(path string, uid, gid int) error) error {
+	content, err := os.ReadFile(sourcePath)
 	if err != nil {
 		return fmt.Errorf("reading a secret: %w", err)
 	}
-	to := filepath.Join(dir, filepath.Base(from))
-	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // its user has to enter; the files are closed
-		return fmt.Errorf("creating the directory of %s: %w", to, err)
+	targetPath := filepath.Join(dir, filepath.Base(sourcePath))
+	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // the program's user must enter it; the files are private
+		return fmt.Errorf("creating the directory of %s: %w", targetPath, err)
 	}
-	return atomicfile.WriteSyncWith(to, content, func(temporary string) error {
-		if err := chown(temporary, owner, owner); err != nil {
-			return fmt.Errorf("giving it to user %d, which needs root and the capability CHOWN: %w", owner, err)
+	return atomicfile.WriteSyncWith(targetPath, content, func(tempPath string) error {
+		if err := chown(tempPath, ownerID, ownerID); err != nil {
+			return fmt.Errorf("giving it to user %d, which needs root and the capability CHOWN: %w", ownerID, err)
 		}
 		return nil
 	})
@@ -110,6 +110,7 @@ func hasIntactFiles(caDir, role string) bool {
 	}
 	hasKey := false
 	for _, entry := range entries {
+		// A .new file is a leftover of an interrupted atomic write
 		if filepath.Ext(entry.Name()) == ".new" {
 			continue
 		}
@@ -117,8 +118,8 @@ func hasIntactFiles(caDir, role string) bool {
 		if err != nil {
 			return false
 		}
-		original, err := secret.Read(caDir, entry.Name())
-		if err == nil && original != value {
+		sharedValue, err := secret.Read(caDir, entry.Name())
+		if err == nil && sharedValue != value {
 			return false
 		}
 		hasKey = hasKey || entry.Name() == tlsconf.KeyFile

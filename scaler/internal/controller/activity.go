@@ -7,9 +7,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// saveActivityAsync persists activity in the background.
-func (t *term) saveActivityAsync(ctx context.Context) {
-	ops, saving := t.unsavedActivity()
+// saveActivityAsync stores in the queue when each function was last active, so that the next leader knows how
+// long each has been idle. It writes in the background.
+func (t *leaderTerm) saveActivityAsync(ctx context.Context) {
+	ops, activeAtByFunction := t.unsavedActivity()
 	if len(ops) == 0 {
 		return
 	}
@@ -17,21 +18,22 @@ func (t *term) saveActivityAsync(ctx context.Context) {
 		if t.writeActivity(ctx, ops) != nil {
 			return
 		}
-		t.deliverResult(ctx, taskResult{savedActivity: saving})
+		t.deliverResult(ctx, taskResult{savedActivity: activeAtByFunction})
 	})
 }
 
-// flushActivity saves activity before the term ends. ctx outlives the term, so persist sets a timeout.
-func (t *term) flushActivity(ctx context.Context, _ time.Time) {
+// flushActivity saves the activity times before this leadership term ends. The caller's ctx outlives the
+// term, so flushActivity sets its own timeout.
+func (t *leaderTerm) flushActivity(ctx context.Context, _ time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, queueTimeout/2)
 	defer cancel()
 	if ops, _ := t.unsavedActivity(); len(ops) > 0 {
-		_ = t.writeActivity(ctx, ops) //nolint:errcheck // logged there
+		_ = t.writeActivity(ctx, ops) //nolint:errcheck // writeActivity logs the error
 	}
 }
 
 // unsavedActivity returns the operations that save the changed activity times, and the times that they save.
-func (t *term) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
+func (t *leaderTerm) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 	const (
 		minChange = time.Second // a smaller change is not saved
 		maxPerOp  = 1000        // activities in one operation
@@ -39,24 +41,24 @@ func (t *term) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 	now := time.Now()
 	var ops []*wire.Op
 	var batch *wire.RecordActivity
-	saving := map[string]time.Time{}
-	for name, at := range t.latestActivity {
-		if at.Sub(t.savedActivity[name]) < minChange {
+	activeAtByFunction := map[string]time.Time{}
+	for name, activeAt := range t.latestActivity {
+		if activeAt.Sub(t.savedActivity[name]) < minChange {
 			continue
 		}
 		if batch == nil || len(batch.Activities) == maxPerOp {
 			batch = &wire.RecordActivity{}
 			ops = append(ops, &wire.Op{Op: &wire.Op_RecordActivity{RecordActivity: batch}})
 		}
-		saving[name] = at
-		age := max(now.Sub(at), 0).Milliseconds()
+		activeAtByFunction[name] = activeAt
+		age := max(now.Sub(activeAt), 0).Milliseconds()
 		//nolint:gosec // not negative
 		batch.Activities = append(batch.Activities, &wire.Activity{Function: name, AgeMs: uint64(age)})
 	}
-	return ops, saving
+	return ops, activeAtByFunction
 }
 
-func (t *term) writeActivity(ctx context.Context, ops []*wire.Op) error {
+func (t *leaderTerm) writeActivity(ctx context.Context, ops []*wire.Op) error {
 	for _, op := range ops {
 		opCtx, cancel := context.WithTimeout(ctx, queueTimeout)
 		_, err := t.Queue.Do(opCtx, op)

@@ -20,7 +20,7 @@ import (
 
 // benchLeader is a leader with 10,000 functions, of which 500 are awake and receive calls.
 type benchLeader struct {
-	*term
+	*leaderTerm
 	sequence uint64
 	passes   []time.Duration
 }
@@ -46,8 +46,8 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 		Bus: nopDeps{}, Waker: nopDeps{},
 		Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
-	leader.Publisher.Begin(1)
-	return &benchLeader{term: &term{
+	leader.Publisher.BeginTerm(1)
+	return &benchLeader{leaderTerm: &leaderTerm{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}}

@@ -3,8 +3,7 @@
 //
 // A term is one period of leadership, identified by an epoch that is higher than all earlier ones. During a
 // term a single goroutine owns all state and runs reconcile passes over all functions. Blocking work runs in
-// the background and reports back to it. A hold is a reason why no function may scale down, such as a missing
-// load report. A victim is a replica that was chosen to stop.
+// the background and reports back to it. A victim is a replica that was chosen to stop.
 package controller
 
 import (
@@ -27,15 +26,16 @@ import (
 )
 
 const (
-	// newLeaderHold is how long a new leader waits before it scales anything down.
-	newLeaderHold = 5 * time.Second
-	// tableAskWindow is how long the leader collects responses when it asks the other programs for their
+	// newLeaderScaleDownDelay is how long a new leader waits before it scales anything down.
+	newLeaderScaleDownDelay = 5 * time.Second
+	// digestRequestTimeout is how long the leader collects responses when it asks the other programs for their
 	// table digests.
-	tableAskWindow = 300 * time.Millisecond
+	digestRequestTimeout = 300 * time.Millisecond
 	// queueStateInterval is how often the queue's state is polled, in case a change notice was lost.
 	queueStateInterval = 5 * time.Second
-	// demandInterval is how often the queue's demand is polled. Without the bus, it is how late a queued call
-	// wakes its function, and makes up most of the 2 s delay allowed in that case (TestChaosB1BusOutage).
+	// demandInterval is how often the queue's demand (its async call counts) is polled. While the bus is
+	// down, only this poll notices a queued call, so the interval must stay well below the 2 s within which
+	// such a call has to wake its function (TestChaosB1BusOutage).
 	demandInterval = time.Second
 	// idleDemandInterval replaces demandInterval while heartbeats report an empty queue.
 	idleDemandInterval = 10 * time.Second
@@ -45,14 +45,14 @@ const (
 	maxQueueStateAge = 15 * time.Second
 	// activitySaveInterval is how often activity is saved in the queue.
 	activitySaveInterval = 5 * time.Second
-	// holdRecheckInterval is how often the leader rechecks what prevents a shrink. Events announce most such
-	// changes, but a few depend on time.
-	holdRecheckInterval = 250 * time.Millisecond
+	// scaleDownRecheckInterval is how often the leader rechecks whether scaling down is still blocked. Events
+	// announce most such changes, but a few depend on time.
+	scaleDownRecheckInterval = 250 * time.Millisecond
 	// busDebounce is how long bus messages are collected so that they share a reconcile pass. The delay also
 	// leaves the CPU to the waker and the orchestrator when a sleeping function is called.
 	busDebounce = 20 * time.Millisecond
-	// maxInitialAnnouncements is the maximum number of records that a new leader announces individually. With
-	// more, the receivers fetch the whole table.
+	// maxInitialAnnouncements is the maximum number of function table records that a new leader announces
+	// individually. With more, the receivers fetch the whole table.
 	maxInitialAnnouncements = 1000
 	// maxPassDelay limits the pause after a costly reconcile pass. At most a fifth of the time is spent
 	// in passes (10,000 functions take 20 ms). Wakes do not wait for the pause.
@@ -61,7 +61,8 @@ const (
 
 // Bus is what a leader needs of the bus.
 type Bus interface {
-	// Publish sends a message to all subscribers. The next digest makes up for a lost message.
+	// Publish sends a message to all subscribers. A lost message does no harm: receivers notice the gap from
+	// the next periodic digest of the function table.
 	Publish(subject string, message proto.Message) error
 	// RequestMany sends a request and returns all responses that arrive within wait.
 	RequestMany(ctx context.Context, subject string, message proto.Message, wait time.Duration) ([][]byte, error)
@@ -71,7 +72,8 @@ type Bus interface {
 type Queue interface {
 	// Do carries out one operation.
 	Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error)
-	// Facts reads sessions, history and overrides, linearizably.
+	// Facts reads the queue's state: sessions, the stored activity times and the operators' overrides,
+	// linearizably.
 	Facts(ctx context.Context) (*wire.FactsResponse, error)
 	// Demand reads the call counts of all functions from the queue's leader.
 	Demand(ctx context.Context) (*wire.DemandReport, error)
@@ -79,22 +81,22 @@ type Queue interface {
 
 // Waker scales functions up from zero.
 type Waker interface {
-	// Raise asks for a function to be woken, and never blocks.
-	Raise(function string)
+	// RequestWake asks for a function to be woken, and never blocks.
+	RequestWake(function string)
 	// LastWakes returns the time of each function's last wake request.
 	LastWakes() map[string]time.Time
-	// Refusals returns, by function, the error with which the orchestrator refused a wake.
-	Refusals() map[string]error
+	// WakeErrors returns, by function, the error with which the orchestrator refused a wake.
+	WakeErrors() map[string]error
 }
 
 // Triggers evaluates the functions' metric queries.
 type Triggers interface {
 	// Readings returns the newest values of a function's triggers, in their order, and never
 	// blocks.
-	Readings(now time.Time, function string, rules *function.Scale) []scale.Reading
+	Readings(now time.Time, function string, rules *function.Scale) []scale.TriggerReading
 }
 
-// Options configure a Controller. All are required but MayHaveDemand.
+// Options configure a Controller. All are required except MayHaveDemand.
 type Options struct {
 	Name         string // of this scaler
 	Orchestrator orchestrator.Orchestrator
@@ -109,39 +111,40 @@ type Options struct {
 	// MayHaveDemand is signalled every demandInterval unless the queue is known to be empty. If it is nil,
 	// demand is always polled at that interval.
 	MayHaveDemand <-chan struct{}
-	// Table reads the function table from a queue node.
-	Table func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
-	Log   *slog.Logger
-	// IdleDrain and ShrinkDrain are how long a drain waits for edges and open work before going on
-	// regardless. IdleDrain is for a function that goes to sleep, where open work cancels the drain
-	// anyway. ShrinkDrain is for a shrink that an operator asked for.
-	IdleDrain   time.Duration
-	ShrinkDrain time.Duration
-	// VanishedBlocks is how long an edge that vanished without notice prevents shrinking.
-	VanishedBlocks time.Duration
+	// ReadTable reads the function table from a queue node.
+	ReadTable func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
+	Log       *slog.Logger
+	// IdleDrainTimeout and ManualDrainTimeout are how long a drain waits for edges and open calls before the
+	// replicas are stopped regardless. The first is for a function that goes to sleep, where open calls
+	// cancel the drain anyway. The second is for a scale-down that an operator asked for.
+	IdleDrainTimeout   time.Duration
+	ManualDrainTimeout time.Duration
+	// VanishedEdgeGracePeriod is how long nothing scales down after an edge's session expired without a clean
+	// shutdown, because that edge may still have calls in progress.
+	VanishedEdgeGracePeriod time.Duration
 }
 
 // Controller acts as the leader for one term at a time. It is safe for concurrent use.
 type Controller struct {
 	Options
-	changed      notify.Signal // load, demand or a wake arrived on the bus
-	factsChanged notify.Signal // the queue's state changed
-	epoch        atomic.Uint64 // of the current term; 0 if not leading
-	lastEpoch    uint64        // highest epoch of any term of this process
-	started      time.Time     // of this process
-	termCalls    chan termCall
-	metrics      atomic.Pointer[[]FunctionMetrics]
-	counters     counters
+	demandChanged     notify.Signal // load, demand or a wake arrived on the bus
+	queueStateChanged notify.Signal // the queue's state changed
+	epoch             atomic.Uint64 // of the current term; 0 if not leading
+	lastEpoch         uint64        // highest epoch of any term of this process
+	processStartedAt  time.Time     // of this process
+	leaderTasks       chan leaderTask
+	metrics           atomic.Pointer[[]FunctionMetrics]
+	counters          counters
 }
 
 type counters struct {
-	scaled, cancelled, drained, failed atomic.Uint64
+	scaleRequests, cancelledDrains, completedDrains, failedRequests atomic.Uint64
 	// The number of reconcile passes, and their total and longest duration.
 	passes, totalPassNanos, longestPassNanos atomic.Uint64
 }
 
-func (c *counters) recordPass(took time.Duration) {
-	ns := uint64(max(took, 0)) //nolint:gosec // not negative
+func (c *counters) recordPass(elapsed time.Duration) {
+	ns := uint64(max(elapsed, 0)) //nolint:gosec // not negative
 	c.passes.Add(1)
 	c.totalPassNanos.Add(ns)
 	for old := c.longestPassNanos.Load(); ns > old &&
@@ -149,20 +152,20 @@ func (c *counters) recordPass(took time.Duration) {
 	}
 }
 
-// New makes a controller without a term.
+// New returns a controller that is not leading yet.
 func New(options Options) *Controller {
 	return &Controller{
-		Options: options, changed: notify.New(), factsChanged: notify.New(), termCalls: make(chan termCall),
-		started: time.Now(),
+		Options: options, demandChanged: notify.New(), queueStateChanged: notify.New(), leaderTasks: make(chan leaderTask),
+		processStartedAt: time.Now(),
 	}
 }
 
-// Changed signals a new load report, demand report or wake. It never blocks. The leader reacts within
+// NotifyDemandChanged signals a new load report, demand report or wake. It never blocks. The leader reacts within
 // busDebounce.
-func (c *Controller) Changed() { c.changed.Send() }
+func (c *Controller) NotifyDemandChanged() { c.demandChanged.Send() }
 
-// FactsChanged signals that the queue's sessions or overrides have changed. It never blocks.
-func (c *Controller) FactsChanged() { c.factsChanged.Send() }
+// NotifyQueueStateChanged signals that the queue's sessions or overrides have changed. It never blocks.
+func (c *Controller) NotifyQueueStateChanged() { c.queueStateChanged.Send() }
 
 // Epoch returns the current term's epoch, or 0 if this scaler is not publishing the table.
 func (c *Controller) Epoch() uint64 { return c.epoch.Load() }

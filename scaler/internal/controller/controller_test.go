@@ -66,7 +66,7 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 			})
 			fx.assertNever("stopped with calls in it", 20*time.Second, func() bool { return fx.wanted("hello") != 3 })
 			if e := fx.explain("hello"); e.Replicas.Draining != 2 ||
-				!strings.Contains(strings.Join(e.Awaited, " "), "open on hello-1") {
+				!strings.Contains(strings.Join(e.WaitingFor, " "), "open on hello-1") {
 				t.Errorf("explain does not say what is awaited: %+v", e)
 			}
 			fx.edges[1].addCalls("hello", "hello-1", -2)
@@ -138,7 +138,7 @@ func TestWakeCancelsDrain(t *testing.T) {
 			fx.edges[1].setMuted(true)
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
 			fx.waker.WakeAsBackup([]string{"hello", "unknown"})
-			fx.leader.Changed()
+			fx.leader.NotifyDemandChanged()
 			fx.waitUntil("ready again", 100*time.Millisecond, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
 	})
@@ -356,7 +356,7 @@ func TestOverrideScalesUpAndDownAndExpires(t *testing.T) {
 				fx.waitUntil("one", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
 			}
 			e := fx.explain("hello")
-			if e.Facts.Override == nil || !strings.Contains(e.Reason, "operator asked for 1") {
+			if e.Inputs.Override == nil || !strings.Contains(e.Reason, "operator asked for 1") {
 				t.Errorf("explain: %+v", e)
 			}
 			fx.waitUntil("asleep after the override expires", 31*time.Second, func() bool { return fx.wanted("hello") == 0 })
@@ -371,15 +371,15 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 		reportDemand := func(sequence uint64, work *wire.FunctionDemand) {
 			work.Function = "hello"
 			fx.demand.Apply(time.Now(), &wire.DemandReport{Term: 2, Sequence: sequence, Functions: []*wire.FunctionDemand{work}})
-			fx.leader.Changed()
+			fx.leader.NotifyDemandChanged()
 		}
 		_ = fx.lead(1, func() {
 			fx.sleep(time.Second)
 			reportDemand(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
 			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
-			if e := fx.explain("hello"); e.Facts.ConcurrencyLimit != 2 ||
-				!strings.HasPrefix(e.AsyncCalls, "2 at once, because it answered 429 (busy) 3s ago") {
-				t.Errorf("explained are %d calls at once: %s", e.Facts.ConcurrencyLimit, e.AsyncCalls)
+			if e := fx.explain("hello"); e.Inputs.ConcurrencyLimit != 2 ||
+				!strings.HasPrefix(e.AsyncLimitNote, "2 at once, because it answered 429 (busy) 3s ago") {
+				t.Errorf("explained are %d calls at once: %s", e.Inputs.ConcurrencyLimit, e.AsyncLimitNote)
 			}
 			fx.assertNever("asleep with a backlog", 40*time.Second, func() bool { return fx.wanted("hello") != 1 })
 			reportDemand(2, &wire.FunctionDemand{Waiting: 1, HasNextTry: true, NextTryInMs: 60_000})
@@ -387,7 +387,7 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 				return fx.wanted("hello") == 0
 			})
 			fx.waitUntil("woken when the call is due", time.Minute, func() bool { return fx.wanted("hello") == 1 })
-			if fx.explain("hello").Facts.Waiting != 1 {
+			if fx.explain("hello").Inputs.Delayed != 1 {
 				t.Error("explain does not show the waiting call")
 			}
 			if took < 10*time.Second {

@@ -102,9 +102,9 @@ func TestBenchFlashCrowd(t *testing.T) {
 			Bus: nopDeps{}, Waker: nopDeps{},
 			Triggers: triggers.New(triggers.Options{}), Orchestrator: l, Log: log,
 		})
-		leader.Publisher.Begin(1)
+		leader.Publisher.BeginTerm(1)
 		leader.Demand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
-		m := &term{
+		m := &leaderTerm{
 			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 			savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 			results: make(chan taskResult),

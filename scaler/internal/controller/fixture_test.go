@@ -71,14 +71,14 @@ func (fx *fixture) resetScaler() {
 	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueue()
 	fx.waker = wake.New(wake.Options{
 		Orchestrator: fx.orchestrator, Workloads: fx.workloads, Log: log,
-		Hint:    func(string, *workload.Function, *orchestrator.Replica) {},
-		Leading: func() bool { return fx.leader.Epoch() != 0 },
+		PublishHint: func(string, *workload.Function, *orchestrator.Replica) {},
+		IsLeading:   func() bool { return fx.leader.Epoch() != 0 },
 	})
 	fx.leader = controller.New(controller.Options{
 		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, Loads: fx.loads, Demand: fx.demand,
 		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker,
-		Triggers: triggers.New(triggers.Options{}), Log: log, Table: fx.pullTable,
-		IdleDrain: 30 * time.Second, ShrinkDrain: 300 * time.Second, VanishedBlocks: 60 * time.Second,
+		Triggers: triggers.New(triggers.Options{}), Log: log, ReadTable: fx.pullTable,
+		IdleDrainTimeout: 30 * time.Second, ManualDrainTimeout: 300 * time.Second, VanishedEdgeGracePeriod: 60 * time.Second,
 	})
 }
 
@@ -363,7 +363,7 @@ func (e *fakeEdge) sendReport(full bool) {
 	}
 	e.mu.Unlock()
 	if e.fixture.loads.Apply(time.Now(), report) {
-		e.fixture.leader.Changed()
+		e.fixture.leader.NotifyDemandChanged()
 	}
 }
 
@@ -450,7 +450,7 @@ func (fx *fixture) setOverride(name string, replicas int, during time.Duration) 
 	fx.queue.mu.Lock()
 	fx.queue.overrides[name] = override{replicas, time.Now().Add(during)}
 	fx.queue.mu.Unlock()
-	fx.leader.FactsChanged()
+	fx.leader.NotifyQueueStateChanged()
 	synctest.Wait()
 }
 
@@ -469,5 +469,5 @@ func (fx *fixture) expireEdge(name string) {
 			e.setIgnoreRecords(true)
 		}
 	}
-	fx.leader.FactsChanged()
+	fx.leader.NotifyQueueStateChanged()
 }

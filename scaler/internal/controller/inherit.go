@@ -9,44 +9,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// inheritTimeout bounds reading the previous leader's table. It is short so that it does not delay a new
-// leader.
+// inheritTimeout bounds reading the previous leader's function table. It is short so that it does not delay a
+// new leader.
 const inheritTimeout = time.Second
 
-// inheritFromTable takes over host name ownership, workers and the keep-awake request from the previous
-// leader's table. This prevents an older function from taking another's host name when the leader changes. If
-// the table cannot be read, names are assigned from what this scaler has seen itself.
-func (t *term) inheritFromTable(ctx context.Context) {
+// inheritFromTable restores three things from the previous leader's function table: which function owns each
+// host name, the functions served by workers, and whether an operator's request to keep every function awake
+// was in force.
+//
+// A host name that two functions declare stays with its current owner. Without the inherited owners, a new
+// leader would give it to the older function. If the table cannot be read, names are assigned from what this
+// scaler has seen itself.
+func (t *leaderTerm) inheritFromTable(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, inheritTimeout)
 	defer cancel()
-	owners := map[string]string{}
-	var workers []*wire.FunctionRecord
-	for page, err := range t.Table(ctx, nil) {
+	functionByHost := map[string]string{}
+	var workerRecords []*wire.FunctionRecord
+	for page, err := range t.ReadTable(ctx, nil) {
 		if err != nil {
 			t.Log.Warn("cannot read host name owners; a contested name may go to the older function", "err", err)
 			return
 		}
 		for _, record := range page.GetRecords() {
 			if record.GetKeepAwake() != wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED {
-				t.followsKeepAwake = true
+				t.inheritedKeepAwake = true
 			}
 			if record.GetKind() == wire.KindWorker {
-				workers = append(workers, record)
+				workerRecords = append(workerRecords, record)
 			}
 			if record.GetDeleted() || !bytes.Contains(record.GetSpecification(), []byte(`"Hosts"`)) {
 				continue // most functions have no host names, and need no decoding
 			}
 			if spec, err := function.Decode(record.GetSpecification()); err == nil {
 				for _, host := range spec.Hosts {
-					owners[host] = record.GetName()
+					functionByHost[host] = record.GetName()
 				}
 			}
 		}
 	}
-	if len(workers) > 0 {
-		t.Workloads.InheritWorkers(workers)
+	if len(workerRecords) > 0 {
+		t.Workloads.InheritWorkers(workerRecords)
 	}
-	if len(owners) > 0 {
-		t.Workloads.InheritHosts(owners)
+	if len(functionByHost) > 0 {
+		t.Workloads.InheritHosts(functionByHost)
 	}
 }

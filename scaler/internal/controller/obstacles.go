@@ -9,34 +9,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// maxObstacles bounds the obstacles listed for a function.
-const maxObstacles = 3
+// maxUnavailableReasons limits the length of the list that unavailableReasons returns.
+const maxUnavailableReasons = 3
 
-// listObstacles explains why no replica of a function takes calls, beyond each replica's own status.
-// The list has refusals to create a replica, and replicas that are reported ready but refuse the
-// edges' connections or cannot be reached. Each sentence says what to configure.
-func (st *functionState) listObstacles(f *workload.Function) (all []string) {
+// unavailableReasons explains to users why no replica of a function accepts calls, beyond each replica's own
+// status. It lists the orchestrator's errors on creating a replica, and the replicas that are reported ready
+// but refuse the edges' connections or cannot be reached. Each sentence says what to configure.
+func (st *functionState) unavailableReasons(f *workload.Function) (reasons []string) {
 	if f.Refusal != "" {
-		all = append(all, f.Refusal)
+		reasons = append(reasons, f.Refusal)
 	}
 	if st.wakeErr != nil && f.Wanted == 0 {
-		all = append(all, st.wakeErr.Error())
+		reasons = append(reasons, st.wakeErr.Error())
 	}
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		if r.Phase != orchestrator.Ready || len(all) >= maxObstacles {
+		if r.Phase != orchestrator.Ready || len(reasons) >= maxUnavailableReasons {
 			continue
 		}
-		if !slices.Contains(st.refusing, r.Name) {
+		if !slices.Contains(st.refusingReplicas, r.Name) {
 			// If another edge has reached the replica and found its backlog full, it is merely busy.
-			if slices.Contains(st.unreachable, r.Name) && !slices.Contains(st.backlogFull, r.Name) {
-				all = append(all, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
+			if slices.Contains(st.unreachableReplicas, r.Name) && !slices.Contains(st.backlogFullReplicas, r.Name) {
+				reasons = append(reasons, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
 					"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
 			}
 			continue
 		}
 		if r.Worker != nil {
-			all = append(all, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has ended, "+
+			reasons = append(reasons, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has ended, "+
 				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.Edge))
 			continue
 		}
@@ -47,10 +47,11 @@ func (st *functionState) listObstacles(f *workload.Function) (all []string) {
 		if r.PortReason != "" {
 			portReason = " (" + r.PortReason + ")"
 		}
-		all = append(all, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
+		exampleAnnotation := function.PortLine(int(port))
+		reasons = append(reasons, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
 			`if its application listens on another port, write that one: %s; `+
 			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0; a network policy or firewall may also reject the edges",
-			r.Name, port, portReason, function.PortLine(int(port))))
+			r.Name, port, portReason, exampleAnnotation))
 	}
-	return all
+	return reasons
 }

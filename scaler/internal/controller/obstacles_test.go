@@ -22,7 +22,7 @@ func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 				t.Helper()
 				fx.waitUntil("obstacle is reported: "+want, time.Second, func() bool {
 					record := strings.Join(fx.lastRecord("f").GetObstacles(), "\n")
-					explained := strings.Join(fx.explain("f").NotReady, "\n")
+					explained := strings.Join(fx.explain("f").NotReadyReasons, "\n")
 					return want == "" && record+explained == "" || want != "" && strings.Contains(record, want) &&
 						strings.Contains(explained, want)
 				})
@@ -38,7 +38,7 @@ func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 					Edge: "edge-1", Incarnation: "1", Sequence: sequence,
 					Functions: []*wire.FunctionLoad{{Function: "f", Refusing: replicas}},
 				})
-				fx.leader.Changed()
+				fx.leader.NotifyDemandChanged()
 			}
 			refuse(1, fx.lastRecord("f").GetReplicas()[0].GetName())
 			waitForObstacle(`SlimFaas/Port: "8080"`)
@@ -55,7 +55,7 @@ func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
 			fx.waitUntil("g is known", time.Second, func() bool { return fx.lastRecord("g") != nil })
 			fx.waker.WakeNow([]string{"g"})
 			fx.waitUntil("the refusal to start g is explained", time.Second, func() bool {
-				return strings.Contains(strings.Join(fx.explain("g").NotReady, "\n"), "label the namespace")
+				return strings.Contains(strings.Join(fx.explain("g").NotReadyReasons, "\n"), "label the namespace")
 			})
 		})
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// supportCheckAttempts is how often the leader asks before it concludes that a silent scaler runs an earlier
-// release.
+// supportCheckAttempts is how often the leader asks the other programs whether they support pauses before it
+// concludes that a scaler that does not respond runs an earlier release.
 const supportCheckAttempts = 4
 
 // Pause describes the pause of a function in an explanation.
@@ -29,31 +29,31 @@ type Pause struct {
 // scaler.
 func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
 	var scalers []string
-	err = c.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
+	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
 	if err != nil || refusal != "" {
 		return refusal, err
 	}
-	return c.findOlderPrograms(ctx, scalers)
+	return c.checkPauseSupport(ctx, scalers)
 }
 
-func (t *term) pauseRefusal(name string) string {
-	f, st := t.Workloads.View().Functions[name], t.states[name]
+func (t *leaderTerm) pauseRefusal(name string) string {
+	f, st := t.Workloads.Snapshot().Functions[name], t.states[name]
 	if f == nil || st == nil || st.input == nil {
-		return t.refuseWorkerName(name) // if empty, the caller reports an unknown function
+		return t.workerFunctionRefusal(name) // if empty, the caller reports an unknown function
 	}
-	if st.input.Broken || st.input.Fixed {
+	if st.input.HasInvalidConfig || st.input.ExternallyManaged {
 		return st.decision.Reason
 	}
 	return f.NoScaleDown
 }
 
 // scalerNames lists the running scalers. On Kubernetes they have no sessions in the queue, so their pods are used.
-func (t *term) scalerNames() []string {
+func (t *leaderTerm) scalerNames() []string {
 	if len(t.queueState.scalers) > 0 {
 		return t.queueState.scalers
 	}
 	var names []string
-	for name, alive := range t.Workloads.View().Components {
+	for name, alive := range t.Workloads.Snapshot().ComponentAlive {
 		if alive && strings.Contains(name, "scaler") {
 			names = append(names, name)
 		}
@@ -61,12 +61,15 @@ func (t *term) scalerNames() []string {
 	return names
 }
 
-// findOlderPrograms returns a refusal if a program would ignore a pause. Edges and queue nodes of earlier releases
-// answer without SupportsPause, and their scalers do not answer at all.
-func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (refusal string, err error) {
-	current := map[string]bool{c.Name: true}
+// checkPauseSupport returns a reason to refuse the pause if an edge, queue node or scaler would ignore it.
+// Edges and queue nodes of earlier releases respond without SupportsPause, and scalers of those releases do
+// not respond at all.
+func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (refusal string, err error) {
+	upToDateScalers := map[string]bool{c.Name: true}
 	for range supportCheckAttempts {
-		responses, err := c.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: c.Name}, tableAskWindow)
+		// A TableAsk requests a digest of the function table from every program. Each digest says whether its
+		// sender supports pauses.
+		responses, err := c.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: c.Name}, digestRequestTimeout)
 		if err != nil {
 			return "", fmt.Errorf("asking which programs support pauses: %w", err)
 		}
@@ -76,16 +79,17 @@ func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (r
 			case proto.Unmarshal(response, &digest) != nil:
 			case !digest.GetSupportsPause():
 				return digest.GetSender() + " is of an earlier release and would ignore the pause; finish the upgrade first", nil
+			// In a response to TableAsk, Leader is the name of the responding scaler.
 			case digest.GetLeader() != "":
-				current[digest.GetLeader()] = true
+				upToDateScalers[digest.GetLeader()] = true
 			}
 		}
-		if len(current) >= len(scalers) {
+		if len(upToDateScalers) >= len(scalers) {
 			return "", nil
 		}
 	}
-	silent := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool { return current[name] })
-	return strings.Join(silent,
+	silentScalers := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool { return upToDateScalers[name] })
+	return strings.Join(silentScalers,
 		", ") + " does not answer, and may be a scaler of an earlier release that would wake it; " +
 		"finish the upgrade first, or try again if that scaler is restarting", nil
 }
@@ -96,35 +100,36 @@ func (c *Controller) findOlderPrograms(ctx context.Context, scalers []string) (r
 // The stored request outlives an uninstall and must not affect the next installation. It therefore applies
 // only if it was made while this process was running, or if the previous leader followed it. The latter is
 // read from the function table, which is kept only in memory and is lost when all programs stop.
-func (t *term) keepAwakeStage(now time.Time) (stage decide.KeepAwake, next time.Time) {
+func (t *leaderTerm) keepAwakeStage(now time.Time) (stage decide.KeepAwakeStage, nextStageAt time.Time) {
 	request := t.queueState.keepAwake
 	switch {
-	case t.queueState.readAt.IsZero() && t.followsKeepAwake:
-		return decide.WakeInOrder, time.Time{}
-	case request == nil || !t.followsKeepAwake && request.since.Before(t.started):
-		return decide.MaySleep, time.Time{}
-	case now.Before(request.orderedUntil):
-		return decide.WakeInOrder, request.orderedUntil
+	case t.queueState.readAt.IsZero() && t.inheritedKeepAwake:
+		return decide.WakeAfterDependencies, time.Time{}
+	case request == nil || !t.inheritedKeepAwake && request.requestedAt.Before(t.processStartedAt):
+		return decide.KeepAwakeOff, time.Time{}
+	case now.Before(request.dependencyWaitEndsAt):
+		return decide.WakeAfterDependencies, request.dependencyWaitEndsAt
 	}
-	return decide.WakeNow, time.Time{}
+	return decide.WakeIgnoringDependencies, time.Time{}
 }
 
-// keepAwakeState returns the function's keep-awake status for its record.
-func (st *functionState) keepAwakeState() wire.KeepAwake {
+// keepAwakeStatus returns the function's keep-awake status for its record.
+func (st *functionState) keepAwakeStatus() wire.KeepAwake {
 	switch {
-	case st.input.KeepAwake == decide.MaySleep:
+	case st.input.KeepAwakeStage == decide.KeepAwakeOff:
 		return wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED
-	case st.input.Paused || st.decision.Kind == decide.Untouched:
+	case st.input.Paused || st.decision.Kind == decide.Unmanaged:
 		return wire.KeepAwake_KEEP_AWAKE_SKIPPED
 	}
 	return wire.KeepAwake_KEEP_AWAKE_KEPT
 }
 
-// allReplicas lists every replica of f, so that a paused function takes no new calls even before its drain begins.
-func allReplicas(f *workload.Function) []drain.Victim {
-	var all []drain.Victim
+// allReplicasAsVictims lists every replica of f as draining, so that a paused function takes no new calls
+// even before its drain begins.
+func allReplicasAsVictims(f *workload.Function) []drain.Victim {
+	var victims []drain.Victim
 	for i := range f.Replicas {
-		all = append(all, drain.Victim{Name: f.Replicas[i].Name, Instance: f.Replicas[i].Instance})
+		victims = append(victims, drain.Victim{Name: f.Replicas[i].Name, Instance: f.Replicas[i].Instance})
 	}
-	return all
+	return victims
 }

@@ -5,16 +5,17 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
-// preventScaleDown overrides any decision that would lower the replicas of a protected workload.
-// The driver refuses such a request anyway; this keeps the replicas from being drained for nothing.
-func (st *functionState) preventScaleDown(f *workload.Function, current int) {
+// preventScaleDown overrides any decision that would lower the replica count of a workload that must not be
+// scaled down, and cancels its restart. The orchestrator's driver refuses such a request anyway; this keeps
+// the replicas from being drained for nothing.
+func (st *functionState) preventScaleDown(f *workload.Function, currentReplicas int) {
 	if f.NoScaleDown == "" {
 		return
 	}
 	st.restart = nil
 	d := &st.decision
-	if d.Replicas < current {
-		d.Replicas, d.Kind = current, decide.Keep
+	if d.Replicas < currentReplicas {
+		d.Replicas, d.Kind = currentReplicas, decide.NoChange
 		d.Reason, d.WhatWouldChangeIt = f.NoScaleDown, "a change of the workload that allows scaling down"
 	}
 }

@@ -35,7 +35,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 					fx.requestRestart("db", why)
 					fx.assertNever("drained", 30*time.Second, func() bool { return fx.recordSummary("db") != "2 READY READY" })
 					e := fx.explain("db")
-					if e.Decision != 2 || !slices.Contains(e.Warnings, why) || fx.lastRecord("db").GetNoScaleDown() != why {
+					if e.DecidedReplicas != 2 || !slices.Contains(e.Warnings, why) || fx.lastRecord("db").GetNoScaleDown() != why {
 						t.Errorf("explained as %+v", e)
 					}
 					fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "" })
@@ -56,7 +56,7 @@ func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T)
 				fx.loads.Apply(time.Now(), &wire.LoadReport{
 					Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load},
 				})
-				fx.leader.Changed()
+				fx.leader.NotifyDemandChanged()
 			}
 			hinted := func() bool {
 				return strings.Contains(strings.Join(fx.lastRecord("f").GetObstacles(), "\n"), "network policy")

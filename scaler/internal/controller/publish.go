@@ -6,20 +6,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (t *term) publishDigest() {
+// publishDigest broadcasts a summary of the function table, from which receivers notice that they have missed
+// a record.
+func (t *leaderTerm) publishDigest() {
 	if digest := t.Publisher.Digest(); digest != nil && t.holdsLock() {
 		t.publish(wire.SubjectDigest, digest)
 	}
 }
 
-func (t *term) publish(subject string, message proto.Message) {
+func (t *leaderTerm) publish(subject string, message proto.Message) {
 	if err := t.Bus.Publish(subject, message); err != nil {
 		t.Log.Debug("publish failed; the next digest will repair it", "subject", subject, "err", err)
 	}
 }
 
 // announceRecord publishes a record's new version, and includes the record if it fits in the message.
-func (t *term) announceRecord(record *wire.FunctionRecord) {
+func (t *leaderTerm) announceRecord(record *wire.FunctionRecord) {
 	message := &wire.RecordAnnouncement{Name: record.GetName(), Version: record.GetVersion()}
 	if proto.Size(record) <= wire.MaxInlineRecord {
 		message.Record = record

@@ -17,43 +17,43 @@ import (
 // queueState is the latest state read from the queue, with times converted to this process's clock.
 type queueState struct {
 	readAt        time.Time // when the read began; zero if never read
-	lastActivity  map[string]time.Time
+	lastActiveAt  map[string]time.Time
 	overrides     map[string]*decide.Override
 	liveEdges     []demand.Edge
-	vanishedEdges map[string]time.Time // when each edge's session expired, by edge name
+	edgeExpiredAt map[string]time.Time // edges whose session expired without a clean shutdown, by name
 	scalers       []string             // with a live session
 	keepAwake     *keepAwakeRequest    // nil if there is no request
 }
 
 // keepAwakeRequest is an operator's request to keep every function awake.
-type keepAwakeRequest struct{ since, orderedUntil time.Time }
+type keepAwakeRequest struct{ requestedAt, dependencyWaitEndsAt time.Time }
 
-// queueSnapshot is a response to Queue.Facts, with the times at which the read began and ended.
+// queueSnapshot is a response to Queue.Facts, with the times at which the read started and ended.
 type queueSnapshot struct {
-	began, ended time.Time
-	response     *wire.FactsResponse
+	readStartedAt, readEndedAt time.Time
+	response                   *wire.FactsResponse
 }
 
 // queuePoller reads the queue's state in the background: on request, on a change notice, and periodically.
 type queuePoller struct {
-	queue     Queue
-	log       *slog.Logger
-	refresh   notify.Signal
-	snapshots chan queueSnapshot
+	queue            Queue
+	log              *slog.Logger
+	refreshRequested notify.Signal
+	snapshots        chan queueSnapshot
 }
 
 func newQueuePoller(queue Queue, log *slog.Logger) *queuePoller {
-	return &queuePoller{queue: queue, log: log, refresh: notify.New(), snapshots: make(chan queueSnapshot)}
+	return &queuePoller{queue: queue, log: log, refreshRequested: notify.New(), snapshots: make(chan queueSnapshot)}
 }
 
-func (p *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
+func (p *queuePoller) run(ctx context.Context, changeNotices <-chan struct{}) {
 	failures := 0
 	for {
-		snapshot := queueSnapshot{began: time.Now()}
+		snapshot := queueSnapshot{readStartedAt: time.Now()}
 		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
 		response, err := p.queue.Facts(requestCtx)
 		cancel()
-		snapshot.ended, snapshot.response = time.Now(), response
+		snapshot.readEndedAt, snapshot.response = time.Now(), response
 		delay := time.Until(notify.AlignedDeadline(queueStateInterval))
 		if err != nil {
 			failures++
@@ -70,15 +70,15 @@ func (p *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 			}
 		}
 		timer := time.NewTimer(delay)
-		refresh, hint := p.refresh, hint
+		refresh, changeNotices := p.refreshRequested, changeNotices
 		if failures > 0 {
-			refresh, hint = nil, nil // retry only after the backoff
+			refresh, changeNotices = nil, nil // retry only after the backoff
 		}
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
 		case <-refresh:
-		case <-hint:
+		case <-changeNotices:
 		}
 		timer.Stop()
 		if ctx.Err() != nil {
@@ -87,74 +87,77 @@ func (p *queuePoller) run(ctx context.Context, hint <-chan struct{}) {
 	}
 }
 
-// applySnapshot makes snapshot the term's queue state, and forgets the load of edges and functions that no
-// longer exist.
-func (t *term) applySnapshot(snapshot queueSnapshot) {
+// applySnapshot makes snapshot the term's queue state, and drops the load reports of edges and functions that
+// no longer exist.
+func (t *leaderTerm) applySnapshot(snapshot queueSnapshot) {
 	t.queueState = newQueueState(snapshot)
-	t.Workloads.SetPauses(snapshot.began, snapshot.response.GetOverrides())
-	live := make(map[demand.Edge]bool, len(t.queueState.liveEdges))
+	t.Workloads.SetPauses(snapshot.readStartedAt, snapshot.response.GetOverrides())
+	isLive := make(map[demand.Edge]bool, len(t.queueState.liveEdges))
 	for _, edge := range t.queueState.liveEdges {
-		live[edge] = true
+		isLive[edge] = true
 	}
-	view := t.Workloads.View()
-	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return live[e] }, func(name string) bool {
-		return view.Functions[name] != nil
+	workloads := t.Workloads.Snapshot()
+	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return isLive[e] }, func(name string) bool {
+		return workloads.Functions[name] != nil
 	})
-	for name, at := range t.queueState.lastActivity {
-		if at.After(t.savedActivity[name]) {
-			t.savedActivity[name] = at
+	for name, activeAt := range t.queueState.lastActiveAt {
+		if activeAt.After(t.savedActivity[name]) {
+			t.savedActivity[name] = activeAt
 		}
 	}
 }
 
 func newQueueState(snapshot queueSnapshot) queueState {
-	now := snapshot.response.GetNowUnixMs()
-	f := queueState{
-		readAt: snapshot.began, lastActivity: make(map[string]time.Time, len(snapshot.response.GetHistory())),
-		overrides: map[string]*decide.Override{}, vanishedEdges: map[string]time.Time{},
+	queueNowMs := snapshot.response.GetNowUnixMs()
+	state := queueState{
+		readAt: snapshot.readStartedAt, lastActiveAt: make(map[string]time.Time, len(snapshot.response.GetHistory())),
+		overrides: map[string]*decide.Override{}, edgeExpiredAt: map[string]time.Time{},
 	}
 	// The queue's clock may differ from ours, so only offsets from its current time are meaningful.
-	toLocal := func(unixMs int64) time.Time { return snapshot.ended.Add(time.Duration(unixMs-now) * time.Millisecond) }
-	for _, last := range snapshot.response.GetHistory() {
-		f.lastActivity[last.GetFunction()] = toLocal(last.GetAtUnixMs())
+	toLocal := func(unixMs int64) time.Time {
+		return snapshot.readEndedAt.Add(time.Duration(unixMs-queueNowMs) * time.Millisecond)
+	}
+	for _, activity := range snapshot.response.GetHistory() {
+		state.lastActiveAt[activity.GetFunction()] = toLocal(activity.GetAtUnixMs())
 	}
 	for _, override := range snapshot.response.GetOverrides() {
-		f.overrides[override.GetFunction()] = &decide.Override{
-			Replicas: int(override.GetReplicas()), Until: toLocal(override.GetUntilUnixMs()),
+		state.overrides[override.GetFunction()] = &decide.Override{
+			Replicas: int(override.GetReplicas()), ExpiresAt: toLocal(override.GetUntilUnixMs()),
 		}
 	}
+	// Package hold decodes the pauses and keep-awake requests that are stored among the overrides.
 	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
-		f.keepAwake = &keepAwakeRequest{
-			since: toLocal(request.Since), orderedUntil: toLocal(request.Since).Add(request.OrderTimeout),
+		state.keepAwake = &keepAwakeRequest{
+			requestedAt: toLocal(request.Since), dependencyWaitEndsAt: toLocal(request.Since).Add(request.OrderTimeout),
 		}
 	}
 	for _, session := range snapshot.response.GetSessions() {
 		switch {
 		case session.GetKind() == wire.SessionKind_SESSION_KIND_SCALER && !session.GetVanished() &&
 			session.GetEndedUnixMs() == 0:
-			f.scalers = append(f.scalers, session.GetName())
+			state.scalers = append(state.scalers, session.GetName())
 		case session.GetKind() != wire.SessionKind_SESSION_KIND_EDGE:
 		case session.GetVanished():
-			f.vanishedEdges[session.GetName()] = toLocal(session.GetEndedUnixMs())
+			state.edgeExpiredAt[session.GetName()] = toLocal(session.GetEndedUnixMs())
 		case session.GetEndedUnixMs() == 0:
-			f.liveEdges = append(f.liveEdges, demand.Edge{Name: session.GetName(), Incarnation: session.GetIncarnation()})
+			state.liveEdges = append(state.liveEdges, demand.Edge{Name: session.GetName(), Incarnation: session.GetIncarnation()})
 		}
 	}
-	return f
+	return state
 }
 
-// scaleDownHold returns why no function may shrink now, or "" if shrinking is allowed.
-func (t *term) scaleDownHold(now time.Time, view *workload.View) string {
+// scaleDownBlocker returns why no function may scale down now, or "" if scaling down is allowed.
+func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapshot) string {
 	switch {
-	case now.Before(t.began.Add(newLeaderHold)):
-		return fmt.Sprintf("a new leader shrinks nothing for %s", newLeaderHold)
+	case now.Before(t.startedAt.Add(newLeaderScaleDownDelay)):
+		return fmt.Sprintf("a new leader shrinks nothing for %s", newLeaderScaleDownDelay)
 	case t.queueState.readAt.IsZero():
 		return "the history is not read yet"
 	case now.Sub(t.queueState.readAt) > maxQueueStateAge:
 		return "the queue cannot be read"
-	case !view.Current:
+	case !workloads.WatchConnected:
 		return "the orchestrator is not being watched"
-	case !t.Demand.Complete():
+	case !t.Demand.HasFullReport():
 		return "the queue has not said what it holds"
 	}
 	reports := map[demand.Edge]demand.EdgeStatus{}
@@ -164,7 +167,7 @@ func (t *term) scaleDownHold(now time.Time, view *workload.View) string {
 	for _, edge := range t.queueState.liveEdges {
 		report, reported := reports[edge]
 		switch {
-		case !reported || !report.Complete:
+		case !reported || !report.HasFullReport:
 			return edge.Name + " has not reported its load"
 		case report.Epoch != t.epoch:
 			return fmt.Sprintf("%s has not reported under epoch %d", edge.Name, t.epoch)
@@ -172,11 +175,11 @@ func (t *term) scaleDownHold(now time.Time, view *workload.View) string {
 			return edge.Name + " is silent"
 		}
 	}
-	for name, at := range t.queueState.vanishedEdges {
-		if alive, known := view.Components[name]; known && !alive {
+	for name, expiredAt := range t.queueState.edgeExpiredAt {
+		if alive, known := workloads.ComponentAlive[name]; known && !alive {
 			continue // the orchestrator reports the edge dead, so the edge has no calls under way
 		}
-		if now.Before(at.Add(t.VanishedBlocks)) {
+		if now.Before(expiredAt.Add(t.VanishedEdgeGracePeriod)) {
 			return name + " vanished and may still have calls"
 		}
 	}

@@ -28,15 +28,15 @@ func (nopDeps) RequestMany(context.Context, string, proto.Message, time.Duration
 	return nil, nil
 }
 
-func (nopDeps) Raise(string) {}
+func (nopDeps) RequestWake(string) {}
 
 func (nopDeps) LastWakes() map[string]time.Time { return nil }
 
-func (nopDeps) Refusals() map[string]error { return nil }
+func (nopDeps) WakeErrors() map[string]error { return nil }
 
 // newReconciledTerm returns a term that has made one pass over n functions with a ready replica each, and its
 // workloads.
-func newReconciledTerm(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
+func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	view := workload.New(time.Now, log)
@@ -57,8 +57,8 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*term, *workload.Set) {
 		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus,
 		Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
-	leader.Publisher.Begin(1)
-	tm := &term{
+	leader.Publisher.BeginTerm(1)
+	tm := &leaderTerm{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}

@@ -10,31 +10,31 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// recordInputs holds the values that a function's last record was built from. While they stay the same, no
-// new record is needed.
+// recordInputs holds the values that a function's last record in the function table was built from. While
+// they stay the same, no new record is needed.
 type recordInputs struct {
-	function *workload.Function
-	reason   string
-	awaited  []string
-	wanted   int
-	draining []drain.Victim
-	version  drain.Version
-	// obstacles explain to users why no replica takes calls.
-	obstacles []string
-	pausedBy  string
-	keepAwake wire.KeepAwake
+	function          *workload.Function
+	reason            string
+	depsBlockingCalls []string
+	requestedReplicas int
+	draining          []drain.Victim
+	version           drain.Version
+	// unavailableReasons explain to users why no replica takes calls.
+	unavailableReasons     []string
+	blockingPausedFunction string
+	keepAwake              wire.KeepAwake
 }
 
 // publishReplicaChanges republishes the functions whose replicas have changed, using the last decision, so
 // that edges learn of a ready or terminating pod before the next pass.
-func (t *term) publishReplicaChanges() {
+func (t *leaderTerm) publishReplicaChanges() {
 	if !t.holdsLock() {
 		return
 	}
-	view := t.Workloads.View()
-	for name, fn := range view.Functions {
+	workloads := t.Workloads.Snapshot()
+	for name, fn := range workloads.Functions {
 		st := t.states[name]
-		if st == nil || st.outcomeUnknown || st.published.function == nil || st.published.function == fn {
+		if st == nil || st.outcomeUnknown || st.lastPublished.function == nil || st.lastPublished.function == fn {
 			continue
 		}
 		if record := t.updateRecord(fn, st); record != nil {
@@ -43,44 +43,45 @@ func (t *term) publishReplicaChanges() {
 	}
 }
 
-// updateRecord builds the function's record and sets it in the table. The result is nil if nothing has
-// changed.
-func (t *term) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
-	wanted := st.currentScale(f).Wanted
-	draining := st.leaving
+// updateRecord builds the function's record and stores it in the function table. It returns nil if nothing
+// has changed.
+func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
+	requestedReplicas := st.currentScale(f).Wanted
+	draining := st.stopping
 	if st.drain != nil {
 		draining = append(slices.Clone(draining), st.drain.Victims...)
-		// Edges repeat a wake until the record wants replicas. Replicas that are draining must not count as
-		// wanted, or the edges would stop asking and the drain would not be cancelled.
-		wanted = min(wanted, st.decision.Replicas)
+		// An edge repeats its wake request until the record shows that replicas are requested. Draining
+		// replicas must not count as requested, or the edges would stop asking and a new call would not
+		// cancel the drain.
+		requestedReplicas = min(requestedReplicas, st.decision.Replicas)
 	}
-	if st.decision.PausedBy == f.Name {
-		draining, wanted = allReplicas(f), 0
+	if st.decision.BlockingPausedFunction == f.Name {
+		draining, requestedReplicas = allReplicasAsVictims(f), 0
 	}
 	inputs := recordInputs{
-		function: f, reason: st.decision.Reason, awaited: st.decision.CallsWaitFor, wanted: wanted, draining: draining,
-		version: st.published.version, obstacles: st.listObstacles(f),
+		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls, requestedReplicas: requestedReplicas, draining: draining,
+		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f),
 	}
-	inputs.pausedBy, inputs.keepAwake = st.decision.PausedBy, st.keepAwakeState()
-	sameObstacles := slices.Equal(st.published.obstacles, inputs.obstacles)
-	if st.published.function == f && st.published.reason == inputs.reason && st.published.wanted == wanted &&
-		st.published.pausedBy == inputs.pausedBy && st.published.keepAwake == inputs.keepAwake &&
-		slices.Equal(st.published.awaited, inputs.awaited) && slices.Equal(st.published.draining, draining) && sameObstacles {
+	inputs.blockingPausedFunction, inputs.keepAwake = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
+	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
+	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason && st.lastPublished.requestedReplicas == requestedReplicas &&
+		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction && st.lastPublished.keepAwake == inputs.keepAwake &&
+		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) && slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
-	if !sameObstacles && len(inputs.obstacles) > 0 {
-		t.Log.Warn("function cannot take calls", "fn", f.Name, "reason", strings.Join(inputs.obstacles, "; "))
+	if !sameUnavailableReasons && len(inputs.unavailableReasons) > 0 {
+		t.Log.Warn("function cannot take calls", "fn", f.Name, "reason", strings.Join(inputs.unavailableReasons, "; "))
 	}
-	next := publisher.Record(f, wanted, inputs.reason, inputs.obstacles, func(name, instance string) bool {
+	newRecord := publisher.BuildRecord(f, requestedReplicas, inputs.reason, inputs.unavailableReasons, func(name, instance string) bool {
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
-	next.Awaited, next.PausedBy, next.KeepAwake = inputs.awaited, inputs.pausedBy, inputs.keepAwake
+	newRecord.Awaited, newRecord.PausedBy, newRecord.KeepAwake = inputs.depsBlockingCalls, inputs.blockingPausedFunction, inputs.keepAwake
 	if subject := t.Workloads.PauseSubject(f); subject != f.Name {
-		next.PauseSubject = subject
+		newRecord.PauseSubject = subject
 	}
-	record, changed := t.Publisher.Set(next)
+	record, changed := t.Publisher.Set(newRecord)
 	inputs.version = drain.Version{Epoch: record.GetVersion().GetEpoch(), Seq: record.GetVersion().GetSeq()}
-	st.published = inputs
+	st.lastPublished = inputs
 	if !changed {
 		return nil
 	}

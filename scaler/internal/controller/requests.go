@@ -17,8 +17,8 @@ const (
 	initialBackoff = 100 * time.Millisecond
 	maxBackoff     = 5 * time.Second
 	// maxRequestsInFlight is the number of concurrent orchestrator requests at which scale-ups start to wait.
-	// The Kubernetes driver sends this many per second, so waking another function is delayed by at most a
-	// second.
+	// The Kubernetes driver is limited to this many requests per second, so a full backlog delays the wake of
+	// another function by at most a second.
 	maxRequestsInFlight = 200
 )
 
@@ -29,21 +29,21 @@ type scaleUp struct {
 	current  orchestrator.Scaled
 }
 
-// taskResult is what a background task reports to the loop.
+// taskResult is what a background task reports to the leader's goroutine.
 type taskResult struct {
-	request       orchestrator.Request
-	from          int // replicas before the request; the watch may show its effect before the response
-	victims       []drain.Victim
-	scaled        orchestrator.Scaled
-	err           error
-	savedActivity map[string]time.Time // set instead of the other fields when activity was saved
+	request        orchestrator.Request
+	replicasBefore int // saved because the watch may show the new count before the response arrives
+	victims        []drain.Victim
+	response       orchestrator.Scaled
+	err            error
+	savedActivity  map[string]time.Time // set instead of the other fields when activity was saved
 }
 
 // planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
 // decided. It returns when to check again, or the zero time.
-func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, st *functionState) time.Time {
+func (t *leaderTerm) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, st *functionState) time.Time {
 	current := st.currentScale(f)
-	target := st.decision.Replicas
+	targetReplicas := st.decision.Replicas
 	if st.requestInFlight {
 		return time.Time{}
 	}
@@ -53,21 +53,22 @@ func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Funct
 		}
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
 		t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-			Function: f.Name, Replicas: max(target, st.drain.Remaining), Victims: stoppableNames(st.drain),
+			Function: f.Name, Replicas: max(targetReplicas, st.drain.RemainingReplicas), Victims: stoppableNames(st.drain),
 			ForceStop: st.restart != nil,
 			Epoch:     t.epoch, IfRevision: current.Revision,
 		})
 		return time.Time{}
 	}
-	if st.decision.Kind == decide.Untouched || target <= current.Wanted || !t.Workloads.View().PausesKnown() {
+	if st.decision.Kind == decide.Unmanaged || targetReplicas <= current.Wanted || !t.Workloads.Snapshot().PausesKnown() {
 		return time.Time{}
 	}
 	if now.Before(st.retryAt) {
 		return st.retryAt
 	}
-	// The waker always waits for dependencies, which a request to keep every function awake may override.
-	if current.Wanted == 0 && target == decide.StartCount(f.Spec) && st.input.KeepAwake == decide.MaySleep {
-		t.Waker.Raise(f.Name)
+	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
+	// wait, so it bypasses the waker.
+	if current.Wanted == 0 && targetReplicas == decide.StartCount(f.Spec) && st.input.KeepAwakeStage == decide.KeepAwakeOff {
+		t.Waker.RequestWake(f.Name)
 		return now.Add(time.Second)
 	}
 	t.scaleUps = append(t.scaleUps, scaleUp{f, st, current})
@@ -77,13 +78,13 @@ func (t *term) planScaleUp(ctx context.Context, now time.Time, f *workload.Funct
 // requestScaleUps asks for the replicas that this pass found missing. Functions with the smallest
 // fraction of their needed replicas come first. Any left waiting are reconsidered when a request
 // ends.
-func (t *term) requestScaleUps(ctx context.Context) {
+func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 	slices.SortStableFunc(t.scaleUps, func(a, b scaleUp) int {
 		return cmp.Compare(a.current.Wanted*b.state.decision.Replicas, b.current.Wanted*a.state.decision.Replicas)
 	})
-	for _, g := range t.scaleUps[:min(len(t.scaleUps), max(maxRequestsInFlight-t.requestsInFlight, 0))] {
-		t.sendScaleRequest(ctx, g.function, g.state, orchestrator.Request{
-			Function: g.function.Name, Replicas: g.state.decision.Replicas, Epoch: t.epoch, IfRevision: g.current.Revision,
+	for _, up := range t.scaleUps[:min(len(t.scaleUps), max(maxRequestsInFlight-t.requestsInFlight, 0))] {
+		t.sendScaleRequest(ctx, up.function, up.state, orchestrator.Request{
+			Function: up.function.Name, Replicas: up.state.decision.Replicas, Epoch: t.epoch, IfRevision: up.current.Revision,
 		})
 	}
 	clear(t.scaleUps)
@@ -91,9 +92,9 @@ func (t *term) requestScaleUps(ctx context.Context) {
 }
 
 // requestScaleDown asks the orchestrator to stop the victims that have finished draining.
-func (t *term) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
+func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-		Function: f.Name, Replicas: st.drain.Remaining, Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
+		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
 		Epoch: t.epoch, IfRevision: st.currentScale(f).Revision,
 	})
 }
@@ -102,15 +103,15 @@ func stoppableNames(d *drain.Drain) []string {
 	if d == nil {
 		return nil
 	}
-	all := make([]string, 0, len(d.Stoppable))
+	names := make([]string, 0, len(d.Stoppable))
 	for _, victim := range d.Stoppable {
-		all = append(all, victim.Name)
+		names = append(names, victim.Name)
 	}
-	return all
+	return names
 }
 
-// sendScaleRequest sends a request in the background, provided that this scaler still holds the lock.
-func (t *term) sendScaleRequest(
+// sendScaleRequest sends a request in the background, provided that this scaler still holds the leader lock.
+func (t *leaderTerm) sendScaleRequest(
 	ctx context.Context, f *workload.Function, st *functionState, request orchestrator.Request,
 ) {
 	if !t.holdsLock() {
@@ -123,17 +124,17 @@ func (t *term) sendScaleRequest(
 	request.Reason = st.decision.Reason
 	st.requestInFlight = true
 	t.requestsInFlight++
-	from := st.currentScale(f).Wanted
-	t.Log.Info("scaling", "fn", f.Name, "from", from, "to", request.Replicas, "victims", request.Victims,
+	replicasBefore := st.currentScale(f).Wanted
+	t.Log.Info("scaling", "fn", f.Name, "from", replicasBefore, "to", request.Replicas, "victims", request.Victims,
 		"reason", st.decision.Reason)
 	t.tasks.Go(func() {
 		scaled, err := t.Orchestrator.Scale(ctx, request)
-		t.deliverResult(ctx, taskResult{request: request, from: from, victims: victims, scaled: scaled, err: err})
+		t.deliverResult(ctx, taskResult{request: request, replicasBefore: replicasBefore, victims: victims, response: scaled, err: err})
 	})
 }
 
-// deliverResult hands a result to the loop, unless the term is over.
-func (t *term) deliverResult(ctx context.Context, result taskResult) {
+// deliverResult sends a result to the leader's goroutine, unless the term is over.
+func (t *leaderTerm) deliverResult(ctx context.Context, result taskResult) {
 	select {
 	case t.results <- result:
 	case <-ctx.Done():
@@ -142,7 +143,7 @@ func (t *term) deliverResult(ctx context.Context, result taskResult) {
 
 // handleReadyResults handles all other results that are ready. With many functions a pass is slow,
 // and handling a single result per pass would allow only a few requests a second.
-func (t *term) handleReadyResults() {
+func (t *leaderTerm) handleReadyResults() {
 	for {
 		select {
 		case result := <-t.results:
@@ -154,11 +155,11 @@ func (t *term) handleReadyResults() {
 }
 
 // handleResult records the outcome of a request.
-func (t *term) handleResult(result taskResult) {
+func (t *leaderTerm) handleResult(result taskResult) {
 	if result.savedActivity != nil {
-		for name, at := range result.savedActivity {
-			if at.After(t.savedActivity[name]) {
-				t.savedActivity[name] = at
+		for name, activeAt := range result.savedActivity {
+			if activeAt.After(t.savedActivity[name]) {
+				t.savedActivity[name] = activeAt
 			}
 		}
 		return
@@ -173,15 +174,15 @@ func (t *term) handleResult(result taskResult) {
 	var conflict *orchestrator.Conflict
 	switch {
 	case result.err == nil:
-		t.counters.scaled.Add(1)
+		t.counters.scaleRequests.Add(1)
 		st.backoff, st.retryAt = 0, time.Time{}
-		st.recordResponse(result.request.IfRevision, result.scaled)
-		if st.scaling != nil && result.request.Replicas != result.from {
-			st.scaling.RecordChange(now, result.from, result.request.Replicas, st.decision.Reason)
+		st.recordResponse(result.request.IfRevision, result.response)
+		if st.scalingHistory != nil && result.request.Replicas != result.replicasBefore {
+			st.scalingHistory.RecordChange(now, result.replicasBefore, result.request.Replicas, st.decision.Reason)
 		}
-		if len(result.victims) > 0 && result.request.Replicas < result.from {
-			t.counters.drained.Add(1)
-			st.leaving, st.leavingSince = append(st.leaving, result.victims...), now
+		if len(result.victims) > 0 && result.request.Replicas < result.replicasBefore {
+			t.counters.completedDrains.Add(1)
+			st.stopping, st.stoppingSince = append(st.stopping, result.victims...), now
 		}
 		st.outcomeUnknown = false
 		if st.drain != nil {
@@ -197,7 +198,7 @@ func (t *term) handleResult(result taskResult) {
 		t.Log.Warn("another leader has contacted the orchestrator", "epoch", t.epoch)
 		t.resignErr = result.err
 	default:
-		t.counters.failed.Add(1)
+		t.counters.failedRequests.Add(1)
 		st.backoff = min(max(2*st.backoff, initialBackoff), maxBackoff)
 		st.retryAt = now.Add(st.backoff)
 		if errors.Is(result.err, orchestrator.ErrUnreachable) && st.drain != nil {

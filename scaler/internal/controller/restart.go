@@ -19,47 +19,47 @@ const restartProgressTimeout = 10 * time.Minute
 // quarter at a time is drained, stopped and replaced while the rest serve calls. All stop at once if there is
 // only one, or if the orchestrator chooses which replicas stop. Calls then wait as in a cold start.
 type restart struct {
-	old          []drain.Victim
-	replicas     int // replica count at the end
-	target       int // replica count after the current drain; -1 if none
-	oldLeft      int // old replicas when the last drain began; 0 before the first
-	allAtOnce    bool
-	lastProgress time.Time // when the last drain began or ended
+	oldReplicas          []drain.Victim
+	finalReplicas        int // replica count at the end
+	batchTarget          int // replica count after the current batch is drained; -1 between batches
+	oldCountAtBatchStart int // 0 before the first batch
+	allAtOnce            bool
+	lastProgressAt       time.Time // when the last drain began or ended
 }
 
-// Restart begins to replace all replicas of a function. refused says why a restart is impossible.
-// refused is empty if the restart has begun, or if there is no replica and the next call starts a
-// new replica anyway. Only the leader restarts.
+// Restart begins to replace all replicas of a function. refusal says why a restart is impossible. It is empty
+// if the restart has begun, or if there is no replica and the next call starts a new one anyway. The error is
+// ErrNotLeading on a standby scaler.
 func (c *Controller) Restart(ctx context.Context, function string) (refusal string, err error) {
-	err = c.runInTerm(ctx, queueSnapshot{}, func(t *term) { refusal = t.beginRestart(time.Now(), function) })
+	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) { refusal = t.beginRestart(time.Now(), function) })
 	return refusal, err
 }
 
-func (t *term) beginRestart(now time.Time, name string) (refusal string) {
-	f, st := t.Workloads.View().Functions[name], t.states[name]
+func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
+	f, st := t.Workloads.Snapshot().Functions[name], t.states[name]
 	if f == nil || st == nil || st.input == nil {
-		return t.refuseWorkerName(name) // if empty, the caller reports an unknown function
+		return t.workerFunctionRefusal(name) // if empty, the caller reports an unknown function
 	}
-	if st.decision.Kind == decide.Untouched {
+	if st.decision.Kind == decide.Unmanaged {
 		return st.decision.Reason
 	}
-	r := &restart{replicas: st.currentScale(f).Wanted, target: -1, lastProgress: now}
+	r := &restart{finalReplicas: st.currentScale(f).Wanted, batchTarget: -1, lastProgressAt: now}
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
 		victim := drain.Victim{Name: replica.Name, Instance: replica.Instance}
-		if replica.Phase != orchestrator.Gone && !slices.Contains(st.leaving, victim) {
-			r.old = append(r.old, victim)
+		if replica.Phase != orchestrator.Gone && !slices.Contains(st.stopping, victim) {
+			r.oldReplicas = append(r.oldReplicas, victim)
 		}
 	}
-	if r.replicas == 0 || len(r.old) == 0 {
+	if r.finalReplicas == 0 || len(r.oldReplicas) == 0 {
 		return ""
 	}
 	if f.NoScaleDown != "" {
 		return "a restart scales it down first, and " + f.NoScaleDown
 	}
-	r.allAtOnce = r.replicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
+	r.allAtOnce = r.finalReplicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
 	st.restart = r
-	t.Log.Info("restarting", "fn", name, "replicas", r.replicas)
+	t.Log.Info("restarting", "fn", name, "replicas", r.finalReplicas)
 	return ""
 }
 
@@ -69,56 +69,56 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	if r == nil {
 		return
 	}
-	asleep := d.Replicas == 0 && (d.Kind == decide.Idle || d.Kind == decide.Operator)
-	if asleep || d.Kind == decide.Untouched || now.Sub(r.lastProgress) > restartProgressTimeout {
+	goesToSleep := d.Replicas == 0 && (d.Kind == decide.IdleScaleDown || d.Kind == decide.ManualOverride)
+	if goesToSleep || d.Kind == decide.Unmanaged || now.Sub(r.lastProgressAt) > restartProgressTimeout {
 		st.restart = nil
 		return
 	}
-	r.replicas = max(r.replicas, d.Replicas)
-	if d.Kind == decide.Idle {
-		r.replicas = d.Replicas
+	r.finalReplicas = max(r.finalReplicas, d.Replicas)
+	if d.Kind == decide.IdleScaleDown {
+		r.finalReplicas = d.Replicas
 	}
-	wanted := st.currentScale(f).Wanted
-	oldLeft, ready := 0, 0
+	requested := st.currentScale(f).Wanted
+	oldCount, newReadyCount := 0, 0
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
 		switch {
 		case replica.Phase == orchestrator.Gone:
-		case r.replaces(drain.Victim{Name: replica.Name, Instance: replica.Instance}):
-			oldLeft++
+		case r.isOldReplica(drain.Victim{Name: replica.Name, Instance: replica.Instance}):
+			oldCount++
 		case replica.Phase == orchestrator.Ready:
-			ready++
+			newReadyCount++
 		}
 	}
-	if r.target >= 0 && (wanted <= r.target || oldLeft == 0) {
-		r.target, r.lastProgress = -1, now
+	if r.batchTarget >= 0 && (requested <= r.batchTarget || oldCount == 0) {
+		r.batchTarget, r.lastProgressAt = -1, now
 	}
 	switch {
-	case oldLeft == 0 && wanted >= r.replicas:
+	case oldCount == 0 && requested >= r.finalReplicas:
 		st.restart = nil
 		return
-	case r.target < 0 && oldLeft > 0 && wanted >= r.replicas && ready >= wanted-oldLeft:
+	case r.batchTarget < 0 && oldCount > 0 && requested >= r.finalReplicas && newReadyCount >= requested-oldCount:
 		// No progress means that the orchestrator stopped other replicas instead of the old ones.
-		r.allAtOnce = r.allAtOnce || r.oldLeft > 0 && oldLeft >= r.oldLeft
-		r.oldLeft, r.lastProgress = oldLeft, now
-		r.target = wanted - min(oldLeft, max(wanted/4, 1))
+		r.allAtOnce = r.allAtOnce || r.oldCountAtBatchStart > 0 && oldCount >= r.oldCountAtBatchStart
+		r.oldCountAtBatchStart, r.lastProgressAt = oldCount, now
+		r.batchTarget = requested - min(oldCount, max(requested/4, 1))
 		if r.allAtOnce {
-			r.target = 0
+			r.batchTarget = 0
 		}
 	}
 	*d = decide.Decision{
-		Replicas: r.replicas, Kind: decide.Raise, Next: d.Next, CallsWaitFor: d.CallsWaitFor, Warnings: d.Warnings,
+		Replicas: r.finalReplicas, Kind: decide.ScaleUp, ReevaluateAt: d.ReevaluateAt, DepsBlockingCalls: d.DepsBlockingCalls, Warnings: d.Warnings,
 		Reason: "an operator restarts it", WhatWouldChangeIt: "new replicas in place of all old ones",
 	}
 	switch {
-	case r.target > 0:
-		d.Replicas, d.Kind = r.target, decide.Operator
-	case r.target == 0: // callers are waiting, so use the shorter idle drain timeout
-		d.Replicas, d.Kind = 0, decide.Idle
+	case r.batchTarget > 0:
+		d.Replicas, d.Kind = r.batchTarget, decide.ManualOverride
+	case r.batchTarget == 0: // callers are waiting, so use the shorter idle drain timeout
+		d.Replicas, d.Kind = 0, decide.IdleScaleDown
 	}
 }
 
-// replaces reports whether the replica is one of the old ones. r may be nil.
-func (r *restart) replaces(victim drain.Victim) bool {
-	return r != nil && slices.Contains(r.old, victim)
+// isOldReplica reports whether the replica is one of the old ones. r may be nil.
+func (r *restart) isOldReplica(victim drain.Victim) bool {
+	return r != nil && slices.Contains(r.oldReplicas, victim)
 }

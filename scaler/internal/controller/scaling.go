@@ -9,38 +9,41 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/demand"
 )
 
-// scalingInputs returns the inputs for scaling f. The result is nil if f has neither Target nor triggers,
-// or sleeps and can be woken only by a call.
-func (t *term) scalingInputs(now time.Time, st *functionState, f *decide.Function, hold string) *decide.Scaling {
+// scalingInputs returns the autoscaler's inputs for f. A non-empty incompleteReason says why the call counts
+// may be too low. The result is nil if f has neither a scaling target nor metric triggers, or sleeps and can
+// be woken only by a call.
+func (t *leaderTerm) scalingInputs(now time.Time, st *functionState, f *decide.Function, incompleteReason string) *decide.Scaling {
 	rules := f.Spec.Scale
 	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
-		st.scaling = nil
+		st.scalingHistory = nil
 		return nil
 	}
-	if st.scaling == nil {
-		st.scaling = &scale.History{}
+	if st.scalingHistory == nil {
+		st.scalingHistory = &scale.History{}
 	}
-	var triggers []scale.Reading
-	if len(rules.Triggers) > 0 && (f.Wanted > 0 || rules.ScaleFromZero) {
+	var triggers []scale.TriggerReading
+	if len(rules.Triggers) > 0 && (f.RequestedReplicas > 0 || rules.ScaleFromZero) {
 		triggers = t.Triggers.Readings(now, f.Name, rules)
 	}
-	if f.Wanted == 0 {
-		st.scaling.Sleep()
+	if f.RequestedReplicas == 0 {
+		st.scalingHistory.ResetForSleep()
 		if len(triggers) == 0 {
 			return nil
 		}
-		return &decide.Scaling{History: st.scaling, Triggers: triggers}
+		return &decide.Scaling{History: st.scalingHistory, Triggers: triggers}
 	}
 	counts := t.Loads.Counts(now, f.Name)
-	var oldest time.Duration
-	if !f.Demand.DueSince.IsZero() {
-		oldest = max(now.Sub(f.Demand.DueSince), 0)
+	var oldestQueuedAge time.Duration
+	if !f.AsyncCalls.OldestDueAt.IsZero() {
+		oldestQueuedAge = max(now.Sub(f.AsyncCalls.OldestDueAt), 0)
 	}
-	toWork := func(c demand.Count, open int) scale.Work { return scale.Work{Begun: c.Begun, Busy: c.Busy, Open: open} }
-	return &decide.Scaling{History: st.scaling, Unknown: hold, Triggers: triggers, Counts: scale.Counts{
-		Calls: toWork(counts.Calls, f.Open.InFlight), Deliveries: toWork(counts.Deliveries, f.Open.Deliveries),
-		Pending: f.Open.Pending, Queued: int(min(f.Demand.Queued, 1<<31)), //nolint:gosec // clamped
-		Oldest: oldest,
+	toCallCounters := func(c demand.CallCounters, open int) scale.CallCounters {
+		return scale.CallCounters{Started: c.Started, BusyTime: c.BusyTime, InProgress: open}
+	}
+	return &decide.Scaling{History: st.scalingHistory, IncompleteReason: incompleteReason, Triggers: triggers, Counts: scale.Counts{
+		SyncCalls: toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight), Deliveries: toCallCounters(counts.Deliveries, f.OpenCalls.Deliveries),
+		Pending: f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)), //nolint:gosec // clamped
+		OldestQueuedAge: oldestQueuedAge,
 	}}
 }
 
@@ -49,35 +52,35 @@ func (t *term) scalingInputs(now time.Time, st *functionState, f *decide.Functio
 func (st *functionState) updateTimeAtMax(now time.Time) time.Duration {
 	d := st.decision.Scaling
 	if d == nil || !slices.ContainsFunc(d.Limits, func(l scale.Limit) bool { return l.Name == "ReplicaMax" }) {
-		st.lastAtMax = time.Time{}
+		st.lastPassAtMaxAt = time.Time{}
 		return st.timeAtMax
 	}
-	if !st.lastAtMax.IsZero() {
-		st.timeAtMax += now.Sub(st.lastAtMax)
+	if !st.lastPassAtMaxAt.IsZero() {
+		st.timeAtMax += now.Sub(st.lastPassAtMaxAt)
 	}
-	st.lastAtMax = now
+	st.lastPassAtMaxAt = now
 	return st.timeAtMax
 }
 
 // Scaling explains the autoscaler's replica count for an awake function.
 type Scaling struct {
-	Wanted    int      `json:"Wanted"`    // what the signals ask for
-	Replicas  int      `json:"Replicas"`  // the count after applying the limits
-	Suggested bool     `json:"Suggested"` // Mode is Suggest: nothing is changed
-	Signals   []Signal `json:"Signals"`
-	Limits    []Limit  `json:"Limits"`
+	Recommended int      `json:"Wanted"`    // what the signals ask for
+	Replicas    int      `json:"Replicas"`  // the count after applying the limits
+	SuggestOnly bool     `json:"Suggested"` // Mode is Suggest: nothing is changed
+	Signals     []Signal `json:"Signals"`
+	Limits      []Limit  `json:"Limits"`
 	// Changes lists the latest changes, oldest first.
 	Changes []Change `json:"Changes"`
 }
 
 // Signal is the replica count that one Target field or trigger recommends.
 type Signal struct {
-	Name     string  `json:"Name"`
-	Value    float64 `json:"Value"`
-	Target   float64 `json:"Target"`
-	Formula  string  `json:"Formula"`
-	Replicas int     `json:"Replicas"`
-	Unknown  string  `json:"Unknown,omitempty"`
+	Name          string  `json:"Name"`
+	Value         float64 `json:"Value"`
+	Target        float64 `json:"Target"`
+	Formula       string  `json:"Formula"`
+	Replicas      int     `json:"Replicas"`
+	UnknownReason string  `json:"Unknown,omitempty"`
 }
 
 // Limit is a rule that changed the recommended replica count.
@@ -101,21 +104,21 @@ func (st *functionState) explainScaling(now time.Time) *Scaling {
 		return nil
 	}
 	s := &Scaling{
-		Wanted: d.Wanted, Replicas: d.Replicas, Suggested: st.input.Spec.Scale.Suggest, Signals: []Signal{},
+		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.input.Spec.Scale.Suggest, Signals: []Signal{},
 		Limits: []Limit{}, Changes: []Change{},
 	}
-	for _, one := range d.Signals {
+	for _, signal := range d.Signals {
 		s.Signals = append(s.Signals, Signal{
-			Name: one.Name, Value: one.Value, Target: one.Target, Formula: one.Formula(), Replicas: one.Replicas,
-			Unknown: one.Unknown,
+			Name: signal.Name, Value: signal.Value, Target: signal.Target, Formula: signal.Formula(), Replicas: signal.Replicas,
+			UnknownReason: signal.UnknownReason,
 		})
 	}
-	for _, one := range d.Limits {
-		s.Limits = append(s.Limits, Limit{Name: one.Name, Replicas: one.Replicas, Description: one.Describe()})
+	for _, limit := range d.Limits {
+		s.Limits = append(s.Limits, Limit{Name: limit.Name, Replicas: limit.Replicas, Description: limit.Describe()})
 	}
-	for _, one := range st.scaling.Changes() {
+	for _, change := range st.scalingHistory.Changes() {
 		s.Changes = append(s.Changes, Change{
-			AgoMs: max(now.Sub(one.At), 0).Milliseconds(), From: one.From, To: one.To, Reason: one.Reason,
+			AgoMs: max(now.Sub(change.At), 0).Milliseconds(), From: change.From, To: change.To, Reason: change.Reason,
 		})
 	}
 	return s

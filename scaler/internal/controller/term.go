@@ -12,14 +12,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// term is a period of leadership. All fields belong to the term's goroutine.
-type term struct {
+// leaderTerm is one period of leadership. All fields belong to the goroutine that runs Lead.
+type leaderTerm struct {
 	*Controller
 	holdsLock        func() bool
 	epoch            uint64
-	began            time.Time
+	startedAt        time.Time
 	queueState       queueState
-	view             *workload.View // as of the last pass
+	lastWorkloads    *workload.Snapshot // as of the last pass
 	states           map[string]*functionState
 	savedActivity    map[string]time.Time // last activity stored in the queue, by function
 	latestActivity   map[string]time.Time // last activity observed, by function
@@ -33,42 +33,43 @@ type term struct {
 	// an equal specification share its memory.
 	workerSpec []byte
 
-	followsKeepAwake bool // the previous leader kept every function awake
+	inheritedKeepAwake bool // the previous leader kept every function awake
 }
 
-// Lead leads until ctx ends, or until another leader has contacted the orchestrator. token is the
-// lock's token. valid reports whether the lock is still held, and is checked before every side effect.
-func (c *Controller) Lead(ctx context.Context, token uint64, valid func() bool) error {
+// Lead leads until ctx ends, or until another leader has contacted the orchestrator. fencingToken comes from
+// the leader lock. holdsLock reports whether that lock is still held, and is checked before every side
+// effect.
+func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock func() bool) error {
 	ctx, cancel := context.WithCancel(ctx)
-	t := &term{
-		Controller: c, holdsLock: valid, began: time.Now(), states: map[string]*functionState{},
+	t := &leaderTerm{
+		Controller: c, holdsLock: holdsLock, startedAt: time.Now(), states: map[string]*functionState{},
 		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{}, results: make(chan taskResult),
 	}
 	defer t.tasks.Wait()
 	defer cancel()
 
-	reader := newQueuePoller(c.Queue, c.Log)
-	t.tasks.Go(func() { reader.run(ctx, c.factsChanged) })
+	poller := newQueuePoller(c.Queue, c.Log)
+	t.tasks.Go(func() { poller.run(ctx, c.queueStateChanged) })
 	t.tasks.Go(func() { t.pollDemand(ctx) })
 
-	changed := make(chan struct{}, 1)
-	c.Workloads.Notify(changed)
-	defer c.Workloads.StopNotify(changed)
-	if !t.waitForSync(ctx, changed) {
+	workloadsChanged := make(chan struct{}, 1)
+	c.Workloads.Notify(workloadsChanged)
+	defer c.Workloads.StopNotify(workloadsChanged)
+	if !t.waitForSync(ctx, workloadsChanged) {
 		return ctx.Err()
 	}
-	t.epoch = t.chooseEpoch(ctx, token)
-	if ctx.Err() != nil || !valid() {
+	t.epoch = t.chooseEpoch(ctx, fencingToken)
+	if ctx.Err() != nil || !holdsLock() {
 		return context.Cause(ctx)
 	}
-	c.Publisher.Begin(t.epoch)
-	defer c.Publisher.End()
-	defer c.Workloads.StopWorkerChanges()
+	c.Publisher.BeginTerm(t.epoch)
+	defer c.Publisher.EndTerm()
+	defer c.Workloads.StopTrackingWorkerChanges()
 	defer c.epoch.Store(0)
 	defer c.metrics.Store(nil)
 	c.Log.Info("publishing the function table", "epoch", t.epoch)
 
-	t.runLoop(ctx, changed, reader)
+	t.runLoop(ctx, workloadsChanged, poller)
 	// Active functions must not look idle to the next leader. flushActivity has its own timeout.
 	t.flushActivity(context.WithoutCancel(ctx), time.Now())
 	if t.resignErr != nil {
@@ -78,37 +79,37 @@ func (c *Controller) Lead(ctx context.Context, token uint64, valid func() bool) 
 }
 
 // runLoop runs a reconcile pass after each event.
-func (t *term) runLoop(ctx context.Context, changed <-chan struct{}, reader *queuePoller) {
-	digest := notify.NewTicker(wire.DigestEvery)
-	defer digest.Stop()
-	save := notify.NewTicker(activitySaveInterval)
-	defer save.Stop()
+func (t *leaderTerm) runLoop(ctx context.Context, workloadsChanged <-chan struct{}, poller *queuePoller) {
+	digestTicker := notify.NewTicker(wire.DigestEvery)
+	defer digestTicker.Stop()
+	saveTicker := notify.NewTicker(activitySaveInterval)
+	defer saveTicker.Stop()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	first := true
+	isFirstPass := true
 	for {
-		began := time.Now()
-		next, reread := t.reconcile(ctx, began, first)
-		t.counters.recordPass(time.Since(began))
-		if first {
-			first = false
+		passStartedAt := time.Now()
+		nextPassAt, refreshQueueState := t.reconcile(ctx, passStartedAt, isFirstPass)
+		t.counters.recordPass(time.Since(passStartedAt))
+		if isFirstPass {
+			isFirstPass = false
 			t.Controller.epoch.Store(t.epoch)
 			t.publishDigest()
 		}
-		if reread {
-			reader.refresh.Send()
+		if refreshQueueState {
+			poller.refreshRequested.Send()
 		}
 		if t.resignErr != nil {
 			return
 		}
-		if t.throttle(ctx, min(4*time.Since(began), maxPassDelay), changed) {
-			next = began // reconcile again at once
+		if t.throttle(ctx, min(4*time.Since(passStartedAt), maxPassDelay), workloadsChanged) {
+			nextPassAt = passStartedAt // reconcile again at once
 		}
-		if latest := began.Add(2 * wire.DigestEvery); next.IsZero() || next.After(latest) {
-			next = latest // the digest ticker triggers a pass before then
+		if deadline := passStartedAt.Add(2 * wire.DigestEvery); nextPassAt.IsZero() || nextPassAt.After(deadline) {
+			nextPassAt = deadline // the digest ticker triggers a pass before then
 		}
-		timer.Reset(max(time.Until(next), time.Millisecond))
-		if !t.waitForEvent(ctx, next, timer, digest.C, save.C, changed, reader) {
+		timer.Reset(max(time.Until(nextPassAt), time.Millisecond))
+		if !t.waitForEvent(ctx, nextPassAt, timer, digestTicker.C, saveTicker.C, workloadsChanged, poller) {
 			return
 		}
 	}
@@ -116,48 +117,48 @@ func (t *term) runLoop(ctx context.Context, changed <-chan struct{}, reader *que
 
 // waitForEvent waits for a reason to reconcile and applies the event to the term's state. It returns false
 // when ctx is done.
-func (t *term) waitForEvent(
-	ctx context.Context, next time.Time, timer *time.Timer, digest, save <-chan time.Time, changed <-chan struct{},
-	reader *queuePoller,
+func (t *leaderTerm) waitForEvent(
+	ctx context.Context, nextPassAt time.Time, timer *time.Timer, digestTicks, saveTicks <-chan time.Time, workloadsChanged <-chan struct{},
+	poller *queuePoller,
 ) bool {
-	busEvents := t.changed
+	busEvents := t.demandChanged
 	for {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-busEvents:
 			busEvents = nil
-			timer.Reset(max(min(time.Until(next), busDebounce), time.Millisecond))
+			timer.Reset(max(min(time.Until(nextPassAt), busDebounce), time.Millisecond))
 			continue
-		case <-changed:
+		case <-workloadsChanged:
 		case <-timer.C:
-		case <-digest:
+		case <-digestTicks:
 			t.publishDigest()
 			t.Publisher.PruneDeletions(time.Now(), wire.DeletionKept)
-		case <-save:
+		case <-saveTicks:
 			t.saveActivityAsync(ctx)
-		case snapshot := <-reader.snapshots:
+		case snapshot := <-poller.snapshots:
 			t.applySnapshot(snapshot)
-		case done := <-t.results:
-			t.handleResult(done)
+		case result := <-t.results:
+			t.handleResult(result)
 			t.handleReadyResults()
-		case call := <-t.termCalls:
-			t.runCalls(ctx, call)
+		case task := <-t.leaderTasks:
+			t.runLeaderTasks(ctx, task)
 			return true
 		}
-		t.runCalls(ctx) // do not let other events starve waiting calls
+		t.runLeaderTasks(ctx) // do not let other events starve waiting tasks
 		return true
 	}
 }
 
-// throttle sleeps for d after an expensive pass, so that the leader does not monopolize the CPU. Replica
+// throttle sleeps for delay after an expensive pass, so that the leader does not monopolize the CPU. Replica
 // changes are cheap to publish and still go out immediately. It reports whether there were any.
-func (t *term) throttle(ctx context.Context, d time.Duration, changed <-chan struct{}) (replicasChanged bool) {
+func (t *leaderTerm) throttle(ctx context.Context, delay time.Duration, workloadsChanged <-chan struct{}) (replicasChanged bool) {
 	const minDelay = 5 * time.Millisecond
-	if d < minDelay {
+	if delay < minDelay {
 		return false
 	}
-	timer := time.NewTimer(d)
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	for {
 		select {
@@ -165,52 +166,53 @@ func (t *term) throttle(ctx context.Context, d time.Duration, changed <-chan str
 			return false
 		case <-timer.C:
 			return replicasChanged
-		case <-changed:
+		case <-workloadsChanged:
 			replicasChanged = true
 			t.publishReplicaChanges()
 		}
 	}
 }
 
-// waitForSync waits for the first complete view of the orchestrator. It returns false if ctx is done first.
-func (t *term) waitForSync(ctx context.Context, changed <-chan struct{}) bool {
-	for !t.Workloads.View().Synced {
+// waitForSync waits for the orchestrator's first complete list of workloads. It returns false if ctx is done
+// first.
+func (t *leaderTerm) waitForSync(ctx context.Context, workloadsChanged <-chan struct{}) bool {
+	for !t.Workloads.Snapshot().Synced {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-changed:
+		case <-workloadsChanged:
 		}
 	}
 	return true
 }
 
-// chooseEpoch returns an epoch above the lock's token and every epoch that other programs report. If an
-// earlier leader published a table, it also inherits state from that table.
-func (t *term) chooseEpoch(ctx context.Context, token uint64) uint64 {
-	seen, tableExists := max(token, t.lastEpoch), false
-	responses, err := t.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: t.Name}, tableAskWindow)
+// chooseEpoch returns an epoch above fencingToken and every epoch that other programs report. If an earlier
+// leader published a function table, it also inherits state from that table.
+func (t *leaderTerm) chooseEpoch(ctx context.Context, fencingToken uint64) uint64 {
+	highestEpoch, tableExists := max(fencingToken, t.lastEpoch), false
+	responses, err := t.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: t.Name}, digestRequestTimeout)
 	if err != nil {
 		t.Log.Warn("cannot request table digests from other programs", "err", err)
 	}
 	for _, response := range responses {
 		var digest wire.TableDigest
 		if err := proto.Unmarshal(response, &digest); err == nil {
-			seen = max(seen, digest.GetVersion().GetEpoch())
+			highestEpoch = max(highestEpoch, digest.GetVersion().GetEpoch())
 			tableExists = tableExists || digest.GetVersion().GetEpoch() > 0
 		}
 	}
 	if tableExists {
 		t.inheritFromTable(ctx)
 	}
-	t.lastEpoch = seen + 1
+	t.lastEpoch = highestEpoch + 1
 	return t.lastEpoch
 }
 
-// pollDemand polls the queue's whole demand. Changes come over the bus, and polling makes up for
-// lost messages.
-func (t *term) pollDemand(ctx context.Context) {
+// pollDemand polls the queue for the async call counts of all functions. Changes come over the bus, and
+// polling makes up for lost messages.
+func (t *leaderTerm) pollDemand(ctx context.Context) {
 	for ctx.Err() == nil {
-		began := time.Now()
+		requestedAt := time.Now()
 		requestCtx, cancel := context.WithTimeout(ctx, queueTimeout)
 		report, err := t.Queue.Demand(requestCtx)
 		cancel()
@@ -218,8 +220,8 @@ func (t *term) pollDemand(ctx context.Context) {
 			notify.Pause(ctx, demandInterval/2)
 			continue
 		}
-		if t.Demand.ApplySnapshot(began, time.Now(), report) {
-			t.Changed()
+		if t.Demand.ApplySnapshot(requestedAt, time.Now(), report) {
+			t.NotifyDemandChanged()
 		}
 		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
 			notify.Pause(ctx, time.Until(notify.AlignedDeadline(demandInterval)))

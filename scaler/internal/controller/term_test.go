@@ -65,8 +65,8 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 						test.during(fx)
 					}
 					fx.assertNever("asleep", idle, asleep(fx))
-					if e := fx.explain("hello"); !strings.Contains(strings.Join(e.Awaited, " "), test.wantHold) {
-						t.Errorf("explain awaits %q, want … %s …", e.Awaited, test.wantHold)
+					if e := fx.explain("hello"); !strings.Contains(strings.Join(e.WaitingFor, " "), test.wantHold) {
+						t.Errorf("explain awaits %q, want … %s …", e.WaitingFor, test.wantHold)
 					}
 					test.after(fx)
 					fx.waitUntil("asleep", 10*time.Second, asleep(fx))

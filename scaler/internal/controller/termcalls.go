@@ -5,58 +5,60 @@ import (
 	"time"
 )
 
-// maxCallsPerBatch limits how many termCalls share one reconcile pass.
-const maxCallsPerBatch = 256
+// maxTasksPerBatch limits how many leaderTasks share one reconcile pass.
+const maxTasksPerBatch = 256
 
-// termCall is a function that another goroutine needs to run on the term's goroutine.
-type termCall struct {
-	// snapshot is applied before do runs. If it is zero, the term's current state is used.
+// leaderTask is a closure that another goroutine needs to run on the leader's goroutine, which owns the
+// term's state.
+type leaderTask struct {
+	// snapshot is a fresh read of the queue's state, applied before run is called. If it is zero, the term's
+	// current state is used.
 	snapshot queueSnapshot
-	do       func(*term)
+	run      func(*leaderTerm)
 	done     chan struct{}
 }
 
-// runInTerm runs do in the term's goroutine and waits for the end. The error is ErrNotLeading if this
-// scaler does not lead, or ctx has ended.
-func (c *Controller) runInTerm(ctx context.Context, snapshot queueSnapshot, do func(*term)) error {
+// runAsLeader calls run on the leader's goroutine and waits for it to return. The error is ErrNotLeading if
+// this scaler does not lead or ctx is done.
+func (c *Controller) runAsLeader(ctx context.Context, snapshot queueSnapshot, run func(*leaderTerm)) error {
 	if c.Epoch() == 0 {
 		return ErrNotLeading
 	}
-	call := termCall{snapshot: snapshot, do: do, done: make(chan struct{})}
+	task := leaderTask{snapshot: snapshot, run: run, done: make(chan struct{})}
 	select {
-	case c.termCalls <- call:
-		<-call.done
+	case c.leaderTasks <- task:
+		<-task.done
 		return nil
 	case <-ctx.Done():
 		return ErrNotLeading
 	}
 }
 
-// runCalls runs the given calls and any that are waiting. They share one reconcile pass, because a busy
-// leader pauses after each pass and could otherwise serve only ten calls a second.
-func (t *term) runCalls(ctx context.Context, calls ...termCall) {
-	for more := true; more && len(calls) < maxCallsPerBatch; {
+// runLeaderTasks runs the given tasks and any that are waiting. They share one reconcile pass, because a busy
+// leader sleeps for up to 100 ms after each pass and could otherwise run only ten tasks a second.
+func (t *leaderTerm) runLeaderTasks(ctx context.Context, tasksSnapshot ...leaderTask) {
+	for more := true; more && len(tasksSnapshot) < maxTasksPerBatch; {
 		select {
-		case call := <-t.termCalls:
-			calls = append(calls, call)
+		case task := <-t.leaderTasks:
+			tasksSnapshot = append(tasksSnapshot, task)
 		default:
 			more = false
 		}
 	}
 	var newest queueSnapshot
-	for _, call := range calls {
-		if call.snapshot.began.After(newest.began) {
-			newest = call.snapshot
+	for _, task := range tasksSnapshot {
+		if task.snapshot.readStartedAt.After(newest.readStartedAt) {
+			newest = task.snapshot
 		}
 	}
-	if newest.began.After(t.queueState.readAt) {
+	if newest.readStartedAt.After(t.queueState.readAt) {
 		t.applySnapshot(newest)
 	}
-	if !newest.began.IsZero() {
+	if !newest.readStartedAt.IsZero() {
 		t.reconcile(ctx, time.Now(), false)
 	}
-	for _, call := range calls {
-		call.do(t)
-		close(call.done)
+	for _, task := range tasksSnapshot {
+		task.run(t)
+		close(task.done)
 	}
 }

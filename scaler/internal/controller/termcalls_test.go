@@ -29,7 +29,7 @@ func TestConcurrentCallsShareReconcilePass(t *testing.T) {
 			fx.sleep(time.Millisecond)
 			for range 50 {
 				callers.Go(func() {
-					if e, _, err := fx.leader.Explain(fx.t.Context(), "hello"); err != nil || e.Decision != 3 {
+					if e, _, err := fx.leader.Explain(fx.t.Context(), "hello"); err != nil || e.DecidedReplicas != 3 {
 						t.Errorf("explained as %+v, %v; want the operator's 3 replicas", e, err)
 					}
 				})

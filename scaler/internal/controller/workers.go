@@ -10,15 +10,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// publishOutsideView updates the records of names that are not in the view, and returns those that changed. A
-// function whose workers have all disconnected keeps its record, so that its calls are still accepted. Any
-// other record is deleted.
-func (t *term) publishOutsideView(now time.Time, view *workload.View) (records []*wire.FunctionRecord) {
+// updateRecordsWithoutWorkload updates the function table's records for names that are missing from
+// workloads, and returns those that changed. A function that is served by workers (processes that connect to
+// an edge) keeps its record after they have all disconnected, so that its calls are still accepted. Any other
+// record is deleted.
+func (t *leaderTerm) updateRecordsWithoutWorkload(now time.Time, workloads *workload.Snapshot) (records []*wire.FunctionRecord) {
 	names := t.Workloads.TakeWorkerChanges()
-	if view != t.view { // only a new view can lack a function
-		t.view = view
+	if workloads != t.lastWorkloads { // a function can disappear only when the snapshot is replaced
+		t.lastWorkloads = workloads
 		for name := range t.states {
-			if view.Functions[name] == nil {
+			if workloads.Functions[name] == nil {
 				names = append(names, name)
 				delete(t.states, name)
 				delete(t.latestActivity, name)
@@ -27,23 +28,24 @@ func (t *term) publishOutsideView(now time.Time, view *workload.View) (records [
 		}
 	}
 	for _, name := range names {
-		if view.Functions[name] != nil {
+		if workloads.Functions[name] != nil {
 			continue
 		}
-		if record := t.publishWorkerName(now, name); record != nil {
+		if record := t.updateWorkerRecord(now, name); record != nil {
 			records = append(records, record)
 		}
 	}
 	return records
 }
 
-// publishWorkerName sets or deletes the record of one name. It returns nil if the record has not changed.
-func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecord {
+// updateWorkerRecord sets the record of a function that is served by workers, or deletes it if there is no
+// such function. It returns nil if the record has not changed.
+func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.FunctionRecord {
 	fn := t.Workloads.WorkerFunction(name)
 	if fn == nil {
 		return t.Publisher.Delete(now, name)
 	}
-	record := publisher.Record(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool { return false })
+	record := publisher.BuildRecord(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool { return false })
 	if bytes.Equal(record.GetSpecification(), t.workerSpec) {
 		record.Specification = t.workerSpec
 	}
@@ -58,12 +60,13 @@ func (t *term) publishWorkerName(now time.Time, name string) *wire.FunctionRecor
 // explainWorkers returns the decision reason that a reconcile pass would give for a function served by
 // workers.
 func explainWorkers(now time.Time, fn *workload.Function) string {
-	f := &decide.Function{Name: fn.Name, Spec: fn.Spec, Fixed: true, FixedBy: fn.FixedBy, Wanted: fn.Wanted}
-	return decide.NewFacts(now, []*decide.Function{f}).Decide(f).Reason
+	f := &decide.Function{Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.FixedBy, RequestedReplicas: fn.Wanted}
+	return decide.NewEvaluator(now, []*decide.Function{f}).Decide(f).Reason
 }
 
-// refuseWorkerName returns why the replicas of a name outside the view cannot be changed, or "" if the name is unknown.
-func (t *term) refuseWorkerName(name string) string {
+// workerFunctionRefusal returns why the replicas of a function that is served by workers cannot be changed,
+// or "" if there is no such function.
+func (t *leaderTerm) workerFunctionRefusal(name string) string {
 	fn := t.Workloads.WorkerFunction(name)
 	if fn == nil {
 		return ""

@@ -13,14 +13,14 @@ import (
 // Kind classifies a decision by its cause.
 type Kind int
 
-// Only Idle, Operator and Load ever lower the replica count.
+// The kinds of decision. Only IdleScaleDown, ManualOverride and Autoscale ever lower the replica count.
 const (
-	Keep      Kind = iota // no change
-	Idle                  // the idle timeout has passed
-	Operator              // an operator pinned the count or paused the function
-	Raise                 // scale up for a wake or for ReplicasMin
-	Untouched             // misconfigured, finished or scaled by something else
-	Load                  // chosen by the autoscaler
+	NoChange       Kind = iota // the function keeps its current replica count
+	IdleScaleDown              // the idle timeout has passed
+	ManualOverride             // an operator pinned the count or paused the function
+	ScaleUp                    // scale up for a wake or for ReplicasMin
+	Unmanaged                  // SlimFaas does not scale it: it is misconfigured, has exited, or is scaled externally
+	Autoscale                  // chosen by the autoscaler
 )
 
 // Decision is how many replicas a function should have.
@@ -31,215 +31,216 @@ type Decision struct {
 	Reason string
 	// WhatWouldChangeIt tells users what would lead to a different decision.
 	WhatWouldChangeIt string
-	// Next is when the passing of time alone may change the decision, or zero if it cannot.
-	Next time.Time
-	// Awaited names the functions that must be ready before this one may start.
-	Awaited []string
-	// CallsWaitFor names dependencies that are still starting. Calls wait for them even though this function
+	// ReevaluateAt is when the passing of time alone may change the decision, or zero if it cannot.
+	ReevaluateAt time.Time
+	// DepsBlockingStart names the functions that must be ready before this one may start.
+	DepsBlockingStart []string
+	// DepsBlockingCalls names dependencies that are still starting. Calls wait for them even though this function
 	// has replicas.
-	CallsWaitFor []string
-	Warnings     []string
-	// PausedBy names the paused function that prevents calls: this one, or a dependency without which it cannot start.
-	PausedBy string
+	DepsBlockingCalls []string
+	Warnings          []string
+	// BlockingPausedFunction names the paused function that prevents calls: this one, or a dependency without which it cannot start.
+	BlockingPausedFunction string
 	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
 	// or is scaled by something else.
 	Scaling *scale.Decision
 }
 
-// Decide returns how many replicas f should have. f must be one of the functions passed to NewFacts.
-func (fa *Facts) Decide(f *Function) Decision {
-	if f.Paused && !f.Broken && !f.Fixed {
+// Decide returns how many replicas f should have. f must be one of the functions passed to NewEvaluator.
+func (ev *Evaluator) Decide(f *Function) Decision {
+	if f.Paused && !f.HasInvalidConfig && !f.ExternallyManaged {
 		return decidePaused(f)
 	}
-	if f.Broken {
+	if f.HasInvalidConfig {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "its annotations have problems, so its replicas stay as they are",
+			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "its annotations have problems, so its replicas stay as they are",
 			WhatWouldChangeIt: "annotations without problems",
 		}
 	}
-	if f.Fixed {
+	if f.ExternallyManaged {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched,
-			Reason: "its replicas belong to someone else (" + cmp.Or(f.FixedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
+			Replicas: f.RequestedReplicas, Kind: Unmanaged,
+			Reason: "its replicas belong to someone else (" + cmp.Or(f.ManagedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
 		}
 	}
-	if f.Finished {
+	if f.ExitedSuccessfully {
 		return Decision{
-			Replicas: f.Wanted, Kind: Untouched, Reason: "it has finished: it ended by itself without an error",
+			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "it has finished: it ended by itself without an error",
 			WhatWouldChangeIt: "its user, who may start it again",
 		}
 	}
-	waiting, warnings := fa.unreadyDependencies(f)
-	startAfter := waiting // what must be ready before f starts
-	switch f.KeepAwake {
-	case WakeInOrder: // waiting for a paused function would leave f at zero after an uninstall
-		startAfter = slices.DeleteFunc(slices.Clone(waiting), func(name string) bool { return fa.byName[name].Paused })
-	case WakeNow:
-		startAfter = nil
+	unreadyDeps, warnings := ev.unreadyDependencies(f)
+	depsBlockingStart := unreadyDeps // what must be ready before f starts
+	switch f.KeepAwakeStage {
+	case WakeAfterDependencies: // waiting for a paused function would leave f at zero after an uninstall
+		depsBlockingStart = slices.DeleteFunc(slices.Clone(unreadyDeps), func(name string) bool { return ev.byName[name].Paused })
+	case WakeIgnoringDependencies:
+		depsBlockingStart = nil
 	}
-	d := fa.decideReplicas(f, startAfter)
-	d.Warnings, d.PausedBy = warnings, fa.pausedDependency(f)
-	for _, name := range waiting {
-		dep := fa.byName[name]
+	d := ev.decideReplicas(f, depsBlockingStart)
+	d.Warnings, d.BlockingPausedFunction = warnings, ev.pausedDependency(f)
+	for _, name := range unreadyDeps {
+		dep := ev.byName[name]
 		switch {
-		case f.Wanted == 0: // it starts after them
-		case dep.Ready > 0, dep.Paused, dep.StoppedByUser && dep.Wanted == 0:
-		case dep.isStartOverdue(fa.now): // the function may do without it
+		case f.RequestedReplicas == 0: // f is asleep, so the dependency delays its start, not its calls
+		case dep.ReadyReplicas > 0, dep.Paused, dep.StoppedByUser && dep.RequestedReplicas == 0:
+		case dep.isStartOverdue(ev.now): // stop holding calls: f may work without the dependency
 		default:
-			d.CallsWaitFor = append(d.CallsWaitFor, name)
-			if dep.Wanted > 0 && !dep.UnreadySince.IsZero() {
-				d.Next = earliest(d.Next, dep.UnreadySince.Add(dep.effectiveStartTimeout()))
+			d.DepsBlockingCalls = append(d.DepsBlockingCalls, name)
+			if dep.RequestedReplicas > 0 && !dep.UnreadySince.IsZero() {
+				d.ReevaluateAt = earliest(d.ReevaluateAt, dep.UnreadySince.Add(dep.effectiveStartTimeout()))
 			}
 		}
 	}
 	// NextScheduled loads a time zone, so skip it when there are no rules.
 	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 {
-		if next, ok := f.Spec.NextScheduled(fa.now); ok {
-			d.Next = earliest(d.Next, next)
+		if next, ok := f.Spec.NextScheduled(ev.now); ok {
+			d.ReevaluateAt = earliest(d.ReevaluateAt, next)
 		}
 	}
-	if f.Autoscaler != "" && d.Replicas != f.Wanted && d.Replicas > 0 && f.Wanted > 0 {
-		d.Reason = fmt.Sprintf("%s scales it while it is awake; otherwise: %s", f.Autoscaler, d.Reason)
-		d.Replicas, d.Kind = f.Wanted, Keep
+	if f.ExternalAutoscaler != "" && d.Replicas != f.RequestedReplicas && d.Replicas > 0 && f.RequestedReplicas > 0 {
+		d.Reason = fmt.Sprintf("%s scales it while it is awake; otherwise: %s", f.ExternalAutoscaler, d.Reason)
+		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
-	if d.Replicas > f.Wanted && f.StartFailure != "" {
-		d.Reason = fmt.Sprintf("wants %d replicas, but a replica cannot be placed: %s", d.Replicas, f.StartFailure)
+	if d.Replicas > f.RequestedReplicas && f.SchedulingFailure != "" {
+		d.Reason = fmt.Sprintf("wants %d replicas, but a replica cannot be placed: %s", d.Replicas, f.SchedulingFailure)
 		d.WhatWouldChangeIt = "room for its replicas"
-		d.Replicas, d.Kind = f.Wanted, Keep
+		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 	}
 	return d
 }
 
-// decideReplicas applies overrides, wakes, the idle timeout and autoscaling, in that order. waiting lists the
-// dependencies that must be ready before f starts.
-func (fa *Facts) decideReplicas(f *Function, waiting []string) Decision {
-	n := fa.needs[f.Name]
-	start, floor := StartCount(f.Spec), f.Spec.ReplicasMin
-	timeout := f.Spec.IdleTimeout(fa.now)
-	idle := !fa.now.Before(n.activity.Add(timeout)) && n.cause == ""
-	needed := n.cause != "" || (n.othersActivity.After(f.PutToSleep) && fa.now.Before(n.othersActivity.Add(timeout)))
+// decideReplicas applies overrides, wakes, the idle timeout and autoscaling, in that order. unreadyDeps lists
+// the dependencies that must be ready before f starts.
+func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision {
+	need := ev.needs[f.Name]
+	startCount, minReplicas := StartCount(f.Spec), f.Spec.ReplicasMin
+	idleTimeout := f.Spec.IdleTimeout(ev.now)
+	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause == ""
+	mustRun := need.cause != "" || (need.wokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.wokenByOthersAt.Add(idleTimeout)))
 
-	if pinned, ok := f.activeOverride(fa.now); ok && (pinned > 0 || f.KeepAwake == MaySleep) {
-		return fa.decideOverride(f, n, pinned, start)
+	if pinnedReplicas, ok := f.activeOverride(ev.now); ok && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) {
+		return ev.decideOverride(f, need, pinnedReplicas, startCount)
 	}
-	if f.StoppedByUser && f.Wanted < max(floor, 1) && fa.workCause(f) == "" {
+	if f.StoppedByUser && f.RequestedReplicas < max(minReplicas, 1) && ev.workCause(f) == "" {
 		return Decision{
-			Replicas: f.Wanted, Reason: "its user stopped it",
+			Replicas: f.RequestedReplicas, Reason: "its user stopped it",
 			WhatWouldChangeIt: "a call, a wake, or its user, who may start it again",
 		}
 	}
-	if f.Wanted < max(floor, 1) && (needed || f.Wanted < floor) {
+	if f.RequestedReplicas < max(minReplicas, 1) && (mustRun || f.RequestedReplicas < minReplicas) {
 		d := Decision{
-			Replicas: floor, Kind: Raise, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", floor),
+			Replicas: minReplicas, Kind: ScaleUp, Reason: fmt.Sprintf("SlimFaas/ReplicasMin is %d", minReplicas),
 			WhatWouldChangeIt: "another ReplicasMin",
 		}
-		if needed {
-			d.Replicas, d.Reason, d.WhatWouldChangeIt = start, fa.awakeReason(n), fa.describeSleep(n, floor, timeout)
-			if _, triggered := f.Triggered(); triggered > 0 && fa.workCause(f) == "" {
-				d.Replicas = max(triggered, floor)
+		if mustRun {
+			d.Replicas, d.Reason, d.WhatWouldChangeIt = startCount, ev.awakeReason(need), ev.describeSleep(need, minReplicas, idleTimeout)
+			if _, triggerReplicas := f.TriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
+				d.Replicas = max(triggerReplicas, minReplicas)
 			}
-			if n.cause == causeDeployed {
-				d.Replicas = max(floor, 1)
+			if need.cause == causeDeployed {
+				d.Replicas = max(minReplicas, 1)
 			}
 		}
-		if len(waiting) > 0 {
-			d.Awaited = waiting
-			d.Reason = fmt.Sprintf("%s, but it depends on %s, not ready yet", d.Reason, strings.Join(waiting, ", "))
-			d.WhatWouldChangeIt = "ready replicas of " + strings.Join(waiting, ", ")
-			d.Replicas, d.Kind = f.Wanted, Keep
+		if len(unreadyDeps) > 0 {
+			d.DepsBlockingStart = unreadyDeps
+			d.Reason = fmt.Sprintf("%s, but it depends on %s, not ready yet", d.Reason, strings.Join(unreadyDeps, ", "))
+			d.WhatWouldChangeIt = "ready replicas of " + strings.Join(unreadyDeps, ", ")
+			d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		}
 		return d
 	}
-	// One replica was started to verify a deployment, and now there are calls.
-	if f.Wanted == 1 && start > 1 && f.isVerifyingDeploy(fa.now) && fa.workCause(f) != "" {
+	// A single replica was started to verify a deployment. Now that calls have arrived, scale to the full
+	// start count.
+	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f) != "" {
 		return Decision{
-			Replicas: start, Kind: Raise, Reason: fa.awakeReason(n), WhatWouldChangeIt: fa.describeSleep(n, floor, timeout),
+			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need), WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
 		}
 	}
-	if idle && f.Wanted > floor {
-		until := latest(n.activity, f.LastWake).Add(max(timeout, f.effectiveStartTimeout()))
+	if isIdle && f.RequestedReplicas > minReplicas {
+		startDeadline := latestTime(need.lastActivityAt, f.LastWakeAt).Add(max(idleTimeout, f.effectiveStartTimeout()))
 		switch {
-		case f.Ready == 0 && fa.now.Before(until):
+		case f.ReadyReplicas == 0 && ev.now.Before(startDeadline):
 			return Decision{
-				Replicas: f.Wanted, Next: until,
+				Replicas: f.RequestedReplicas, ReevaluateAt: startDeadline,
 				Reason:            "it is starting: its idle time begins when a replica is ready",
-				WhatWouldChangeIt: "a ready replica, or none until " + until.UTC().Format(time.RFC3339),
+				WhatWouldChangeIt: "a ready replica, or none until " + startDeadline.UTC().Format(time.RFC3339),
 			}
-		case n.runningDependent != "":
+		case need.runningDependent != "":
 			return Decision{
-				Replicas: f.Wanted, Reason: n.runningDependent + ", which depends on it, has not ended yet",
-				WhatWouldChangeIt: "the end of " + n.runningDependent,
+				Replicas: f.RequestedReplicas, Reason: need.runningDependent + ", which depends on it, has not ended yet",
+				WhatWouldChangeIt: "the end of " + need.runningDependent,
 			}
 		}
 	}
-	attemptDueSoon := f.Demand.Waiting > 0 && !f.Demand.NextAttempt.IsZero() &&
-		fa.now.Add(nextAttemptWindow).After(f.Demand.NextAttempt)
+	attemptDueSoon := f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() &&
+		ev.now.Add(nextAttemptWindow).After(f.AsyncCalls.NextAttemptAt)
 	switch {
-	case idle && f.Wanted > floor && attemptDueSoon:
+	case isIdle && f.RequestedReplicas > minReplicas && attemptDueSoon:
 		return Decision{
-			Replicas: f.Wanted, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call",
-			Next: f.Demand.NextAttempt,
+			Replicas: f.RequestedReplicas, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call",
+			ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
-	case idle && f.Wanted > floor:
+	case isIdle && f.RequestedReplicas > minReplicas:
 		return Decision{
-			Replicas: floor, Kind: Idle, WhatWouldChangeIt: "a call, a queued call or a wake",
-			Reason: fmt.Sprintf("no activity for its idle time of %s", timeout), Next: f.Demand.NextAttempt,
+			Replicas: minReplicas, Kind: IdleScaleDown, WhatWouldChangeIt: "a call, a queued call or a wake",
+			Reason: fmt.Sprintf("no activity for its idle time of %s", idleTimeout), ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
-	case f.Wanted == 0:
+	case f.RequestedReplicas == 0:
 		return Decision{
 			Replicas: 0, Reason: "it sleeps: nobody calls it",
-			WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", Next: f.Demand.NextAttempt,
+			WhatWouldChangeIt: "a call, a queued call, a wake or its schedule", ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
-	case idle:
+	case isIdle:
 		return Decision{
-			Replicas: f.Wanted, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", floor),
-			WhatWouldChangeIt: "another ReplicasMin", Next: f.Demand.NextAttempt,
+			Replicas: f.RequestedReplicas, Reason: fmt.Sprintf("idle, at SlimFaas/ReplicasMin of %d", minReplicas),
+			WhatWouldChangeIt: "another ReplicasMin", ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
 	default:
-		d := Decision{Replicas: f.Wanted, Reason: fa.awakeReason(n), WhatWouldChangeIt: fa.describeSleep(n, floor, timeout)}
-		if n.cause == "" || !f.LastWake.IsZero() {
-			d.Next = latest(n.activity.Add(timeout), f.LastWake.Add(WakeTTL))
+		d := Decision{Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need), WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout)}
+		if need.cause == "" || !f.LastWakeAt.IsZero() {
+			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeAt.Add(WakeTTL))
 		}
-		if f.Demand.NextAttempt.After(fa.now) {
-			d.Next = earliest(d.Next, f.Demand.NextAttempt)
+		if f.AsyncCalls.NextAttemptAt.After(ev.now) {
+			d.ReevaluateAt = earliest(d.ReevaluateAt, f.AsyncCalls.NextAttemptAt)
 		}
-		fa.applyAutoscaling(f, &d)
+		ev.applyAutoscaling(f, &d)
 		return d
 	}
 }
 
-// applyAutoscaling adjusts d to the load of an awake function that has a Target or triggers.
-func (fa *Facts) applyAutoscaling(f *Function, d *Decision) {
-	if f.Scaling == nil || f.Autoscaler != "" {
+// applyAutoscaling adjusts d to the load of an awake function that has a scaling target or metric triggers.
+func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
+	if f.Scaling == nil || f.ExternalAutoscaler != "" {
 		return
 	}
 	in := scale.Input{
-		Now: fa.now, Scale: f.Spec.Scale, Current: f.Wanted, Floor: StartCount(f.Spec), Counts: f.Scaling.Counts,
-		Unknown:  f.Scaling.Unknown,
-		Parallel: f.Spec.NumberParallelRequest, PerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
+		Now: ev.now, Scale: f.Spec.Scale, CurrentReplicas: f.RequestedReplicas, MinReplicas: StartCount(f.Spec), Counts: f.Scaling.Counts,
+		IncompleteReason: f.Scaling.IncompleteReason,
+		MaxAsyncCalls:    f.Spec.NumberParallelRequest, MaxAsyncCallsPerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
 	}
-	scaled := f.Scaling.History.Decide(in)
-	d.Scaling, d.Next = &scaled, earliest(d.Next, scaled.Next)
-	if scaled.Replicas != f.Wanted && !f.Spec.Scale.Suggest {
-		d.Replicas, d.Kind, d.Reason = scaled.Replicas, Load, scaled.Reason
+	autoscaled := f.Scaling.History.Decide(in)
+	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
+	if autoscaled.Replicas != f.RequestedReplicas && !f.Spec.Scale.Suggest {
+		d.Replicas, d.Kind, d.Reason = autoscaled.Replicas, Autoscale, autoscaled.Reason
 		d.WhatWouldChangeIt = "another load"
 	}
 }
 
 // decideOverride returns the decision while an operator's override is active. Pending work takes precedence
 // over an override of zero: the function runs, and returns to zero as soon as the work is done.
-func (fa *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) Decision {
+func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, startCount int) Decision {
 	d := Decision{
-		Replicas: replicas, Kind: Operator, Next: f.Override.Until,
+		Replicas: pinnedReplicas, Kind: ManualOverride, ReevaluateAt: f.Override.ExpiresAt,
 		Reason:            fmt.Sprintf("an operator asked for %d", f.Override.Replicas),
-		WhatWouldChangeIt: "the end of the operator's time at " + f.Override.Until.UTC().Format(time.RFC3339),
+		WhatWouldChangeIt: "the end of the operator's time at " + f.Override.ExpiresAt.UTC().Format(time.RFC3339),
 	}
-	if replicas != f.Override.Replicas {
-		d.Reason += fmt.Sprintf(", the function allows %d", replicas)
+	if pinnedReplicas != f.Override.Replicas {
+		d.Reason += fmt.Sprintf(", the function allows %d", pinnedReplicas)
 	}
-	if replicas == 0 && n.cause != "" {
-		d.Replicas = max(f.Wanted, start)
-		d.Reason += ", but " + n.cause
+	if pinnedReplicas == 0 && need.cause != "" {
+		d.Replicas = max(f.RequestedReplicas, startCount)
+		d.Reason += ", but " + need.cause
 	}
 	return d
 }
@@ -248,27 +249,27 @@ func (fa *Facts) decideOverride(f *Function, n wakeNeed, replicas, start int) De
 const ReasonIdle = "it was active within its idle time"
 
 // awakeReason explains why a function is awake.
-func (fa *Facts) awakeReason(n wakeNeed) string {
+func (ev *Evaluator) awakeReason(need wakeNeed) string {
 	switch {
-	case n.cause != "":
-		return n.cause
-	case n.source != "":
-		return "recent activity of " + n.source
+	case need.cause != "":
+		return need.cause
+	case need.sourceFunction != "":
+		return "recent activity of " + need.sourceFunction
 	default:
 		return ReasonIdle
 	}
 }
 
 // describeSleep explains when an awake function will scale down.
-func (fa *Facts) describeSleep(n wakeNeed, floor int, timeout time.Duration) string {
-	then := fmt.Sprintf("then %d replicas", floor)
-	if floor == 1 {
-		then = "then 1 replica"
+func (ev *Evaluator) describeSleep(need wakeNeed, minReplicas int, idleTimeout time.Duration) string {
+	outcome := fmt.Sprintf("then %d replicas", minReplicas)
+	if minReplicas == 1 {
+		outcome = "then 1 replica"
 	}
-	if n.cause != "" {
-		return fmt.Sprintf("the end of that, and %s without activity: %s", timeout, then)
+	if need.cause != "" {
+		return fmt.Sprintf("the end of that, and %s without activity: %s", idleTimeout, outcome)
 	}
-	return fmt.Sprintf("no activity until %s: %s", n.activity.Add(timeout).UTC().Format(time.RFC3339), then)
+	return fmt.Sprintf("no activity until %s: %s", need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339), outcome)
 }
 
 // earliest returns the earlier of two times, ignoring a zero time.
@@ -279,32 +280,32 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// Activity returns the latest activity of a function or of those that depend on it, or zero if there was
-// none.
-func (fa *Facts) Activity(name string) time.Time { return fa.needs[name].activity }
+// LastActivityAt returns when the named function, or one that depends on it, was last active, or zero if
+// never.
+func (ev *Evaluator) LastActivityAt(name string) time.Time { return ev.needs[name].lastActivityAt }
 
-// StartOrder returns the functions to wake now so that the named one can run: those of it and its transitive
-// dependencies that are asleep and whose own dependencies are ready. It is empty if there is nothing to wake
-// yet.
-func (fa *Facts) StartOrder(name string) []string {
-	f, known := fa.byName[name]
-	if !known || f.Broken || f.Fixed || f.Paused {
+// NextToStart returns the functions to wake now so that the named one can run. The candidates are the
+// function and its transitive dependencies; those that are asleep and whose own dependencies are ready are
+// returned. The result is empty if there is nothing to wake yet.
+func (ev *Evaluator) NextToStart(name string) []string {
+	f, known := ev.byName[name]
+	if !known || f.HasInvalidConfig || f.ExternallyManaged || f.Paused {
 		return nil
 	}
-	var raise []string
-	order := fa.transitiveDependencies(f)
-	if !slices.Contains(order, name) {
-		order = append(order, name)
+	var startable []string
+	candidates := ev.transitiveDependencies(f)
+	if !slices.Contains(candidates, name) {
+		candidates = append(candidates, name)
 	}
-	for _, other := range order {
-		dep := fa.byName[other]
-		if dep.Broken || dep.Fixed || dep.Paused || dep.Wanted > 0 || dep.StartFailure != "" ||
-			(dep.Finished || dep.StoppedByUser) && other != name {
+	for _, candidate := range candidates {
+		dep := ev.byName[candidate]
+		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 || dep.SchedulingFailure != "" ||
+			(dep.ExitedSuccessfully || dep.StoppedByUser) && candidate != name {
 			continue
 		}
-		if waiting, _ := fa.unreadyDependencies(dep); len(waiting) == 0 {
-			raise = append(raise, other)
+		if unreadyDeps, _ := ev.unreadyDependencies(dep); len(unreadyDeps) == 0 {
+			startable = append(startable, candidate)
 		}
 	}
-	return raise
+	return startable
 }

@@ -26,89 +26,89 @@ const nextAttemptWindow = 2 * time.Second
 type Function struct {
 	Name string
 	Spec *function.Specification
-	// Broken is true if the annotations are invalid. The replicas are then left alone.
-	Broken bool
-	// Fixed is true if something else controls the replicas. FixedBy describes it; empty means debugUrl.
-	Fixed   bool
-	FixedBy string
-	// Autoscaler names an external autoscaler, if any, that manages the replicas while there are some.
+	// HasInvalidConfig is true if the annotations are invalid. The replicas are then left alone.
+	HasInvalidConfig bool
+	// ExternallyManaged is true if something else controls the replicas. ManagedBy describes it; empty means debugUrl.
+	ExternallyManaged bool
+	ManagedBy         string
+	// ExternalAutoscaler names an external autoscaler, if any, that manages the replicas while there are some.
 	// SlimFaas then only scales to and from zero.
-	Autoscaler string
+	ExternalAutoscaler string
 
 	// StoppedByUser is true if the function was stopped outside SlimFaas. Only its own calls, a wake or an
 	// operator start it again; rules such as ReplicasMin do not.
 	StoppedByUser bool
-	// Finished is true if the function exited successfully and should stay stopped. Its dependents treat it
-	// as ready. Only a call to it starts it, and only if the orchestrator cannot rule out that it is a
-	// server.
-	Finished bool
+	// ExitedSuccessfully is true if the function ended by itself without an error and should stay stopped.
+	// Its dependents treat it as ready. If the orchestrator cannot tell whether it is a one-off task or a
+	// server, a call to it starts it again.
+	ExitedSuccessfully bool
 
-	Wanted int // replicas asked of the orchestrator
-	Ready  int
-	// Existing counts replicas in any state, including terminating ones.
-	Existing int
-	// ReadySince is when the first replica became ready. It is zero if none is ready or the change was not
-	// observed.
+	RequestedReplicas int // replicas asked of the orchestrator
+	ReadyReplicas     int
+	// ExistingReplicas counts replicas in any state, including terminating ones.
+	ExistingReplicas int
+	// ReadySince is when the first replica became ready. It is zero if none is ready, or if one was already
+	// ready when this scaler began to lead.
 	ReadySince time.Time
 	// UnreadySince is when the function was first seen awake without a ready replica. It is zero if it has
 	// one or is asleep.
 	UnreadySince time.Time
 	// StartTimeout is how long a start may take. Zero means defaultStartTimeout.
 	StartTimeout time.Duration
-	// StartFailure is why the orchestrator cannot schedule a replica, or empty.
-	StartFailure string
+	// SchedulingFailure is why the orchestrator cannot schedule a replica, or empty.
+	SchedulingFailure string
 
-	Open   OpenCalls
-	Demand Demand
+	OpenCalls  OpenCalls
+	AsyncCalls AsyncCalls
 
 	// Scaling holds the autoscaler's inputs, or nil if the function is not autoscaled.
 	Scaling *Scaling
 
-	// Seen is when a function without history was first seen, or when it was last scaled up from zero. It
+	// DiscoveredOrStartedAt is when a function without history was first seen, or when it was last scaled up from zero. It
 	// starts the idle timeout but wakes no other function.
-	Seen time.Time
-	// LastActive is the latest known activity, including the history stored in the queue.
-	LastActive time.Time
-	// LastReported is the latest activity reported to this scaler. Unlike stored history, it also wakes the
+	DiscoveredOrStartedAt time.Time
+	// LastActiveAt is the latest known activity, including the history stored in the queue.
+	LastActiveAt time.Time
+	// LastReportedActiveAt is the latest activity reported to this scaler. Unlike stored history, it also wakes the
 	// function's dependencies.
-	LastReported time.Time
-	// LastWake is when the last wake request arrived.
-	LastWake time.Time
-	// Deployed is when the pod template changed while the function slept. It is reset once the function has
+	LastReportedActiveAt time.Time
+	// LastWakeAt is when the last wake request arrived.
+	LastWakeAt time.Time
+	// DeployedAt is when the pod template changed while the function slept. It is reset once the function has
 	// run and gone back to sleep.
-	Deployed time.Time
-	// Paused is true while an operator holds the function at zero replicas. RaisedWhilePaused is true if
-	// something started it anyway.
-	Paused, RaisedWhilePaused bool
-	// KeepAwake is the stage of an operator's request to keep every function awake.
-	KeepAwake KeepAwake
+	DeployedAt time.Time
+	// Paused is true while an operator holds the function at zero replicas. StartedWhilePaused is true if
+	// something else, such as kubectl, started it anyway.
+	Paused, StartedWhilePaused bool
+	// KeepAwakeStage is the stage of an operator's request to keep every function awake.
+	KeepAwakeStage KeepAwakeStage
 	// Override is the replica count pinned by an operator, or nil.
 	Override *Override
-	// PutToSleep is the last time at which an operator kept it at zero replicas. Earlier activity of other functions
-	// does not wake it.
-	PutToSleep time.Time
+	// ForcedToSleepAt is the last time at which an operator kept the function at zero replicas. Earlier
+	// activity of other functions does not wake it.
+	ForcedToSleepAt time.Time
 }
 
-// Scaling holds the measurements of a function with a Target or triggers.
+// Scaling holds the measurements of a function that has a scaling target or metric triggers.
 type Scaling struct {
-	History  *scale.History
-	Counts   scale.Counts
-	Unknown  string // why Counts is incomplete; empty if it is complete
-	Triggers []scale.Reading
+	History          *scale.History
+	Counts           scale.Counts
+	IncompleteReason string // why Counts is incomplete; empty if it is complete
+	Triggers         []scale.TriggerReading
 }
 
-// Triggered returns the trigger that asks for the most replicas, and that number.
-func (f *Function) Triggered() (trigger string, replicas int) {
-	if f.Scaling == nil || f.Autoscaler != "" {
+// TriggerDemand returns the trigger that asks for the most replicas, and that number.
+func (f *Function) TriggerDemand() (trigger string, replicas int) {
+	if f.Scaling == nil || f.ExternalAutoscaler != "" {
 		return "", 0
 	}
-	return scale.TriggerDemand(f.Spec.Scale, f.Wanted, f.Scaling.Triggers)
+	return scale.TriggerDemand(f.Spec.Scale, f.RequestedReplicas, f.Scaling.Triggers)
 }
 
 // OpenCalls counts the calls in progress or waiting at all edges.
 type OpenCalls struct {
-	InFlight   int // sync calls with a replica
-	Streams    int // of those, streaming or upgraded
+	InFlight   int // sync calls that a replica is serving
+	Streams    int // the InFlight calls that are streaming or upgraded
 	Pending    int // calls that wait for a replica
 	Deliveries int // async attempts and event calls
 }
@@ -118,16 +118,17 @@ func (o OpenCalls) Any() bool {
 	return o.InFlight > 0 || o.Streams > 0 || o.Pending > 0 || o.Deliveries > 0
 }
 
-// Demand counts a function's async calls in the queue.
-type Demand struct {
-	Queued      uint64
-	Running     uint64
-	Awaiting    uint64    // for a callback
-	Waiting     uint64    // for a retry or a delay
-	NextAttempt time.Time // when the first Waiting call is due; zero if none
-	DueSince    time.Time // when the oldest Queued call became due; zero if none or unknown
-	// ConcurrencyLimit is the reduced number of concurrent calls for a function that reported being busy,
-	// most recently with BusyStatus at BusyAt. Zero means the configured limit applies.
+// AsyncCalls counts a function's async calls in the queue, by state.
+type AsyncCalls struct {
+	Queued           uint64
+	Running          uint64
+	AwaitingCallback uint64    // accepted by the function with 202; the result has not been reported yet
+	Delayed          uint64    // not due yet: waiting for a retry or a requested delay
+	NextAttemptAt    time.Time // when the first Delayed call is due; zero if none
+	OldestDueAt      time.Time // when the oldest Queued call became due; zero if none or unknown
+	// ConcurrencyLimit is the reduced number of concurrent calls for a function that reported being busy.
+	// Zero means that the configured limit applies. BusyStatus is the HTTP status of the last busy response,
+	// and BusyAt its time.
 	ConcurrencyLimit, BusyStatus int
 	BusyAt                       time.Time
 }
@@ -135,16 +136,16 @@ type Demand struct {
 // asyncCallsPerReplica returns how many queued calls one replica runs at once.
 func (f *Function) asyncCallsPerReplica() int {
 	configured := f.Spec.NumberParallelRequestPerPod
-	if f.Demand.ConcurrencyLimit == 0 || f.Ready == 0 {
+	if f.AsyncCalls.ConcurrencyLimit == 0 || f.ReadyReplicas == 0 {
 		return configured
 	}
-	return min(configured, max(1, f.Demand.ConcurrencyLimit/f.Ready))
+	return min(configured, max(1, f.AsyncCalls.ConcurrencyLimit/f.ReadyReplicas))
 }
 
 // Override pins a number of replicas for a while.
 type Override struct {
-	Replicas int
-	Until    time.Time
+	Replicas  int
+	ExpiresAt time.Time
 }
 
 func (f *Function) effectiveStartTimeout() time.Duration {
@@ -156,13 +157,13 @@ func (f *Function) effectiveStartTimeout() time.Duration {
 
 // isVerifyingDeploy reports whether the function is to start, or was started, to show that a new pod template works.
 func (f *Function) isVerifyingDeploy(now time.Time) bool {
-	return f.Spec.WakeOnDeploy && !f.Deployed.IsZero() &&
-		(f.Wanted > 0 || now.Before(f.Deployed.Add(f.effectiveStartTimeout())))
+	return f.Spec.WakeOnDeploy && !f.DeployedAt.IsZero() &&
+		(f.RequestedReplicas > 0 || now.Before(f.DeployedAt.Add(f.effectiveStartTimeout())))
 }
 
 // isStartOverdue reports whether the start timeout has passed without a ready replica.
 func (f *Function) isStartOverdue(now time.Time) bool {
-	return f.Wanted > 0 && f.Ready == 0 && !f.UnreadySince.IsZero() &&
+	return f.RequestedReplicas > 0 && f.ReadyReplicas == 0 && !f.UnreadySince.IsZero() &&
 		!now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
 }
 
@@ -177,7 +178,7 @@ func StartCount(spec *function.Specification) int {
 // activeOverride returns the pinned replica count, clamped to the function's limits, if an override is in
 // effect.
 func (f *Function) activeOverride(now time.Time) (int, bool) {
-	if f.Override == nil || !now.Before(f.Override.Until) {
+	if f.Override == nil || !now.Before(f.Override.ExpiresAt) {
 		return 0, false
 	}
 	n := max(f.Override.Replicas, f.Spec.ReplicasMin, 0)

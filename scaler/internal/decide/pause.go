@@ -1,28 +1,29 @@
 package decide
 
-// KeepAwake is the stage of an operator's request to keep every function awake.
-type KeepAwake int
+// KeepAwakeStage is the stage of an operator's request to keep every function awake (slimfaas wake-all).
+type KeepAwakeStage int
 
 // The stages of the request.
 const (
-	MaySleep    KeepAwake = iota // there is no request
-	WakeInOrder                  // functions wait for their dependencies
-	WakeNow                      // the wait for dependencies has timed out
+	KeepAwakeOff             KeepAwakeStage = iota // there is no request
+	WakeAfterDependencies                          // functions wait for their dependencies
+	WakeIgnoringDependencies                       // the wait for dependencies has timed out
 )
 
 const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-all)"
 
-// decidePaused holds a paused function at zero. Open sync calls are left to the drain. Async calls that await their
-// callback have no open connection, so they are waited for here.
+// decidePaused holds a paused function at zero replicas. The controller waits for open sync calls when it
+// drains the replicas. It cannot see async calls that await their callback, because they have no open
+// connection, so the decision keeps the replicas until the started async calls have finished.
 func decidePaused(f *Function) Decision {
 	d := Decision{
-		Kind: Operator, PausedBy: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name,
+		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name,
 	}
-	if f.Wanted > 0 && f.Demand.Running+f.Demand.Awaiting > 0 {
-		d.Replicas, d.Kind = f.Wanted, Keep
+	if f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
+		d.Replicas, d.Kind = f.RequestedReplicas, NoChange
 		d.Reason += "; its running async calls finish first"
 	}
-	if f.RaisedWhilePaused {
+	if f.StartedWhilePaused {
 		d.Warnings = []string{
 			"something started it during the pause, such as kubectl, docker or a scaler of an earlier release; " +
 				"SlimFaas stops it again",
@@ -32,16 +33,16 @@ func decidePaused(f *Function) Decision {
 }
 
 // pausedDependency returns a paused function without which the sleeping function f cannot start, or "".
-func (fa *Facts) pausedDependency(f *Function) string {
-	if !fa.anyPaused || f.Wanted > 0 {
+func (ev *Evaluator) pausedDependency(f *Function) string {
+	if !ev.anyPaused || f.RequestedReplicas > 0 {
 		return ""
 	}
-	waiting, _ := fa.unreadyDependencies(f) // excludes cycles, so the recursion ends
-	for _, name := range waiting {
-		if fa.byName[name].Paused {
+	unreadyDeps, _ := ev.unreadyDependencies(f) // excludes cycles, so the recursion ends
+	for _, name := range unreadyDeps {
+		if ev.byName[name].Paused {
 			return name
 		}
-		if paused := fa.pausedDependency(fa.byName[name]); paused != "" {
+		if paused := ev.pausedDependency(ev.byName[name]); paused != "" {
 			return paused
 		}
 	}

@@ -10,29 +10,29 @@ import (
 func TestNothingWakesPausedFunction(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(*decide.Function){
-		"sync call":   func(f *decide.Function) { f.Open.Pending = 1 },
-		"async call":  func(f *decide.Function) { f.Demand.Queued = 1 },
-		"wake":        func(f *decide.Function) { f.LastWake = noon },
+		"sync call":   func(f *decide.Function) { f.OpenCalls.Pending = 1 },
+		"async call":  func(f *decide.Function) { f.AsyncCalls.Queued = 1 },
+		"wake":        func(f *decide.Function) { f.LastWakeAt = noon },
 		"ReplicasMin": func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
 		"scale": func(f *decide.Function) {
-			f.Override = &decide.Override{Replicas: 3, Until: noon.Add(time.Hour)}
+			f.Override = &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Hour)}
 		},
-		"wake-all":        func(f *decide.Function) { f.KeepAwake = decide.WakeNow },
+		"wake-all":        func(f *decide.Function) { f.KeepAwakeStage = decide.WakeIgnoringDependencies },
 		"any request":     func(f *decide.Function) { f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true },
-		"scaled by hand":  func(f *decide.Function) { f.Wanted, f.Ready, f.Seen = 2, 2, noon },
-		"with autoscaler": func(f *decide.Function) { f.Wanted, f.Autoscaler = 2, "an HPA" },
+		"scaled by hand":  func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas, f.DiscoveredOrStartedAt = 2, 2, noon },
+		"with autoscaler": func(f *decide.Function) { f.RequestedReplicas, f.ExternalAutoscaler = 2, "an HPA" },
 	} {
 		paused := newFunction("api", edit)
 		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
-		dependent := newFunction("web", func(f *decide.Function) { f.Spec.DependsOn, f.Open.Pending = []string{"api"}, 1 })
-		facts := decide.NewFacts(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
-		if d := facts.Decide(paused); d.Replicas != 0 || d.PausedBy != "api" {
+		dependent := newFunction("web", func(f *decide.Function) { f.Spec.DependsOn, f.OpenCalls.Pending = []string{"api"}, 1 })
+		facts := decide.NewEvaluator(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
+		if d := facts.Decide(paused); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
 			t.Errorf("%s: %+v", name, d)
 		}
-		if d := facts.Decide(dependent); d.Replicas != 0 || d.PausedBy != "api" {
+		if d := facts.Decide(dependent); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
 			t.Errorf("%s: the dependent: %+v", name, d)
 		}
-		for _, raised := range append(facts.StartOrder("web"), facts.StartOrder("api")...) {
+		for _, raised := range append(facts.NextToStart("web"), facts.NextToStart("api")...) {
 			if raised != "db" {
 				t.Errorf("%s: a standby scaler would start %s", name, raised)
 			}
@@ -43,18 +43,20 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 func TestPausedFunctionLetsItsDependenciesSleep(t *testing.T) {
 	t.Parallel()
 	paused := newFunction("api", func(f *decide.Function) {
-		f.Paused, f.Demand.Queued, f.Spec.DependsOn = true, 5, []string{"db"}
+		f.Paused, f.AsyncCalls.Queued, f.Spec.DependsOn = true, 5, []string{"db"}
 	})
-	db := newFunction("db", func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 })
-	if d := decide.NewFacts(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
+	db := newFunction("db", func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas = 1, 1 })
+	if d := decide.NewEvaluator(noon, []*decide.Function{paused, db}).Decide(db); d.Replicas != 0 {
 		t.Errorf("%+v", d)
 	}
 }
 
 func TestPauseWaitsForCallbacks(t *testing.T) {
 	t.Parallel()
-	f := newFunction("api", func(f *decide.Function) { f.Paused, f.Wanted, f.Ready, f.Demand.Awaiting = true, 2, 2, 1 })
-	if d := decide.NewFacts(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 || d.PausedBy != "api" {
+	f := newFunction("api", func(f *decide.Function) {
+		f.Paused, f.RequestedReplicas, f.ReadyReplicas, f.AsyncCalls.AwaitingCallback = true, 2, 2, 1
+	})
+	if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 || d.BlockingPausedFunction != "api" {
 		t.Errorf("%+v", d)
 	}
 }
@@ -62,20 +64,20 @@ func TestPauseWaitsForCallbacks(t *testing.T) {
 func TestKeepAwakeRespectsDependenciesUntilItsDeadline(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		stage decide.KeepAwake
+		stage decide.KeepAwakeStage
 		db    func(*decide.Function)
 		want  int
 	}{
-		"dependency starts":           {decide.WakeInOrder, func(f *decide.Function) { f.Wanted = 1 }, 0},
-		"dependency is ready":         {decide.WakeInOrder, func(f *decide.Function) { f.Wanted, f.Ready = 1, 1 }, 2},
-		"dependency is paused":        {decide.WakeInOrder, func(f *decide.Function) { f.Paused = true }, 2},
-		"dependency never gets ready": {decide.WakeNow, func(f *decide.Function) { f.Wanted = 1 }, 2},
+		"dependency starts":           {decide.WakeAfterDependencies, func(f *decide.Function) { f.RequestedReplicas = 1 }, 0},
+		"dependency is ready":         {decide.WakeAfterDependencies, func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas = 1, 1 }, 2},
+		"dependency is paused":        {decide.WakeAfterDependencies, func(f *decide.Function) { f.Paused = true }, 2},
+		"dependency never gets ready": {decide.WakeIgnoringDependencies, func(f *decide.Function) { f.RequestedReplicas = 1 }, 2},
 	} {
 		web := newFunction("web", func(f *decide.Function) {
-			f.KeepAwake, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
-			f.Override = &decide.Override{Until: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
+			f.KeepAwakeStage, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
+			f.Override = &decide.Override{ExpiresAt: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
 		})
-		if d := decide.NewFacts(noon, []*decide.Function{web, newFunction("db", c.db)}).Decide(web); d.Replicas != c.want {
+		if d := decide.NewEvaluator(noon, []*decide.Function{web, newFunction("db", c.db)}).Decide(web); d.Replicas != c.want {
 			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
 		}
 	}

@@ -20,17 +20,17 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 		changes := 0
 		for at := time.Duration(0); at < total; at += step {
 			now := noon.Add(at)
-			f.Open = decide.OpenCalls{}
-			if called := at%period < period/2; called && f.Wanted == 0 {
-				f.Open.Pending = 1
+			f.OpenCalls = decide.OpenCalls{}
+			if called := at%period < period/2; called && f.RequestedReplicas == 0 {
+				f.OpenCalls.Pending = 1
 			} else if called {
-				f.Open.InFlight = 1
+				f.OpenCalls.InFlight = 1
 			}
-			if f.Open.Any() {
-				f.LastActive, f.LastReported = now, now
+			if f.OpenCalls.Any() {
+				f.LastActiveAt, f.LastReportedActiveAt = now, now
 			}
-			if d := decide.NewFacts(now, []*decide.Function{f}).Decide(f); d.Replicas != f.Wanted {
-				f.Wanted, f.Ready = d.Replicas, d.Replicas
+			if d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f); d.Replicas != f.RequestedReplicas {
+				f.RequestedReplicas, f.ReadyReplicas = d.Replicas, d.Replicas
 				changes++
 			}
 		}

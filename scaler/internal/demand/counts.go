@@ -6,80 +6,83 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Count holds the number of calls begun since this scaler started listening, and their total time on
-// replicas, including open calls.
-type Count struct {
-	Begun uint64
-	Busy  time.Duration
+// CallCounters holds the number of calls started since this scaler began to receive reports, and their total
+// time on replicas, including open calls.
+type CallCounters struct {
+	Started  uint64
+	BusyTime time.Duration
 }
 
 // Counts holds one function's counters, summed over all edges. Only the difference between two readings is
 // meaningful.
-type Counts struct{ Calls, Deliveries Count }
+type Counts struct{ SyncCalls, Deliveries CallCounters }
 
-// measurementTime returns when the edge read its counters, on our clock. The edge reports times relative to
-// its start, which is estimated from the report with the least delay.
+// measurementTime returns when the edge read its counters, on this process's clock. An edge reports times as
+// offsets from its own start. Each report gives an estimate of that start which is too late by the network
+// delay, so the earliest estimate is kept.
 func (e *edgeLoad) measurementTime(now time.Time, load *wire.FunctionLoad) time.Time {
 	if load.GetReadAtUs() == 0 {
 		return now
 	}
-	read := microseconds(load.GetReadAtUs())
-	if began := now.Add(-read); e.startedAt.IsZero() || began.Before(e.startedAt) {
-		e.startedAt = began
+	sinceEdgeStart := microseconds(load.GetReadAtUs())
+	if edgeStartedAt := now.Add(-sinceEdgeStart); e.startedAt.IsZero() || edgeStartedAt.Before(e.startedAt) {
+		e.startedAt = edgeStartedAt
 	}
-	return e.startedAt.Add(read)
+	return e.startedAt.Add(sinceEdgeStart)
 }
 
-// accumulate adds the change between an edge's previous report and next to the function's counters.
-func (l *Loads) accumulate(edge *edgeLoad, next *functionLoad) {
-	name := next.load.GetFunction()
-	sum, known := l.sums[name]
-	if !known && len(l.sums) >= maxFunctions {
+// accumulate adds the change between an edge's previous report and its current one to the function's
+// counters.
+func (l *Loads) accumulate(edge *edgeLoad, current *functionLoad) {
+	name := current.load.GetFunction()
+	counts, known := l.callCounts[name]
+	if !known && len(l.callCounts) >= maxFunctions {
 		return
 	}
-	before := edge.functions[name]
+	previous := edge.functions[name]
 	switch {
-	case next.load.GetReadAtUs() == 0: // the previous release reports only gauges, which hold until its next report
-		if before != nil {
-			sum.extrapolate(before, next.at)
+	case current.load.GetReadAtUs() == 0: // edges of the previous release report only open calls, assumed constant between reports
+		if previous != nil {
+			counts.extrapolate(previous, current.measuredAt)
 		}
-	case before != nil:
-		sum.Calls.addDelta(before.load.GetCalls(), next.load.GetCalls())
-		sum.Deliveries.addDelta(before.load.GetWork(), next.load.GetWork())
-	case edge.Complete: // the function was absent from a full report, so its counters were zero
-		sum.Calls.addDelta(nil, next.load.GetCalls())
-		sum.Deliveries.addDelta(nil, next.load.GetWork())
+	case previous != nil:
+		counts.SyncCalls.addDelta(previous.load.GetCalls(), current.load.GetCalls())
+		// The report's Work field holds the counters of deliveries: async attempts and event calls.
+		counts.Deliveries.addDelta(previous.load.GetWork(), current.load.GetWork())
+	case edge.HasFullReport: // the function was absent from a full report, so its counters were zero
+		counts.SyncCalls.addDelta(nil, current.load.GetCalls())
+		counts.Deliveries.addDelta(nil, current.load.GetWork())
 	}
-	l.sums[name] = sum
+	l.callCounts[name] = counts
 }
 
-func (c *Count) addDelta(before, next *wire.WorkCount) {
-	if next.GetBegun() < before.GetBegun() || next.GetBusyUs() < before.GetBusyUs() {
-		return // the edge forgot the function and reset its counters
+func (c *CallCounters) addDelta(previous, current *wire.WorkCount) {
+	if current.GetBegun() < previous.GetBegun() || current.GetBusyUs() < previous.GetBusyUs() {
+		return // the edge dropped its entry for the function, which reset the counters
 	}
-	c.Begun += next.GetBegun() - before.GetBegun()
-	c.Busy += microseconds(next.GetBusyUs() - before.GetBusyUs())
+	c.Started += current.GetBegun() - previous.GetBegun()
+	c.BusyTime += microseconds(current.GetBusyUs() - previous.GetBusyUs())
 }
 
 // extrapolate adds the busy time of the calls that were open in report f, assuming that they still are.
 func (c *Counts) extrapolate(f *functionLoad, now time.Time) {
-	passed := max(now.Sub(f.at), 0)
+	elapsed := max(now.Sub(f.measuredAt), 0)
 	const maxCalls = 1 << 20 // per edge; keeps a nonsensical value from overflowing
-	c.Calls.Busy += time.Duration(min(f.load.GetInFlight(), maxCalls)) * passed
-	c.Deliveries.Busy += time.Duration(min(f.load.GetDeliveries(), maxCalls)) * passed
+	c.SyncCalls.BusyTime += time.Duration(min(f.load.GetInFlight(), maxCalls)) * elapsed
+	c.Deliveries.BusyTime += time.Duration(min(f.load.GetDeliveries(), maxCalls)) * elapsed
 }
 
 // Counts returns a function's counters, extrapolated from the last reports to now.
 func (l *Loads) Counts(now time.Time, function string) Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sum := l.sums[function]
+	counts := l.callCounts[function]
 	for _, edge := range l.edges {
 		if f := edge.functions[function]; f != nil {
-			sum.extrapolate(f, now)
+			counts.extrapolate(f, now)
 		}
 	}
-	return sum
+	return counts
 }
 
 // microseconds converts us to a duration, capped at 100 years to prevent overflow.

@@ -24,8 +24,8 @@ func TestCountsSurviveLostReportsAndRestarts(t *testing.T) {
 	}
 	check := func(second int, begun uint64) {
 		t.Helper()
-		got := loads.Counts(start.Add(time.Duration(second)*time.Second), "f").Calls
-		if want := time.Duration(second) * time.Second; got.Begun != begun || got.Busy != want {
+		got := loads.Counts(start.Add(time.Duration(second)*time.Second), "f").SyncCalls
+		if want := time.Duration(second) * time.Second; got.Started != begun || got.BusyTime != want {
 			t.Errorf("after %d s: %+v, want %d calls and %v", second, got, begun, want)
 		}
 	}
@@ -37,12 +37,12 @@ func TestCountsSurviveLostReportsAndRestarts(t *testing.T) {
 	sendReport("one", 5, 0, false, 0)
 	check(5, 50)
 	loads.Prune(start.Add(20*time.Second), func(demand.Edge) bool { return false }, func(string) bool { return true })
-	if got := loads.Counts(start.Add(time.Minute), "f").Calls; got.Begun != 50 || got.Busy != 5*time.Second {
+	if got := loads.Counts(start.Add(time.Minute), "f").SyncCalls; got.Started != 50 || got.BusyTime != 5*time.Second {
 		t.Errorf("the edge is gone, and what it counted was lost: %+v", got)
 	}
 	sendReport("two", 60, 0, true, 60)
 	sendReport("two", 61, 0, false, 60)
-	if got := loads.Counts(start.Add(61*time.Second), "f").Calls; got.Begun != 60 || got.Busy != 6*time.Second {
+	if got := loads.Counts(start.Add(61*time.Second), "f").SyncCalls; got.Started != 60 || got.BusyTime != 6*time.Second {
 		t.Errorf("a new edge counts from its beginning: %+v", got)
 	}
 }
@@ -56,7 +56,7 @@ func TestCountsFromPreviousRelease(t *testing.T) {
 			Edge: "old", Sequence: uint64(second + 1), Functions: []*wire.FunctionLoad{{Function: "f", InFlight: open}},
 		})
 	}
-	if got := loads.Counts(start.Add(9*time.Second), "f").Calls; got.Busy != 10*time.Second {
-		t.Errorf("4 calls for a second, then 6: %v", got.Busy)
+	if got := loads.Counts(start.Add(9*time.Second), "f").SyncCalls; got.BusyTime != 10*time.Second {
+		t.Errorf("4 calls for a second, then 6: %v", got.BusyTime)
 	}
 }

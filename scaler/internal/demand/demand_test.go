@@ -123,7 +123,7 @@ func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 				loads.Apply(now, r.toWire())
 				loads.Apply(now, r.toWire()) // duplicate
 			}
-			sums := loads.Functions()
+			sums := loads.ByFunction()
 			for name, want := range test.inFlight {
 				if sums[name].InFlight != want {
 					t.Errorf("%s has %d in flight, want %d", name, sums[name].InFlight, want)
@@ -135,7 +135,7 @@ func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 				}
 			}
 			edges := loads.Edges()
-			if got := edges[len(edges)-1]; got.Complete != test.complete || got.Epoch != 4 || !got.ReceivedAt.Equal(now) {
+			if got := edges[len(edges)-1]; got.HasFullReport != test.complete || got.Epoch != 4 || !got.ReceivedAt.Equal(now) {
 				t.Errorf("edge status is %+v", got)
 			}
 		})
@@ -150,19 +150,19 @@ func TestAgesAreConvertedToLocalTime(t *testing.T) {
 		loads.Apply(start, &wire.LoadReport{Edge: "e", Sequence: sequence, Functions: []*wire.FunctionLoad{f}})
 	}
 	apply(1, &wire.FunctionLoad{})
-	if last := loads.Functions()["a"].LastActive; !last.IsZero() {
+	if last := loads.ByFunction()["a"].LastActiveAt; !last.IsZero() {
 		t.Errorf("never active, and last is %v", last)
 	}
 	apply(2, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 3000})
-	if last := loads.Functions()["a"].LastActive; !last.Equal(start.Add(-3 * time.Second)) {
+	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start.Add(-3 * time.Second)) {
 		t.Errorf("last is %v", last)
 	}
 	apply(3, &wire.FunctionLoad{Streams: 1, AgeMs: 3000, ActiveBefore: true})
-	if last := loads.Functions()["a"].LastActive; !last.Equal(start) {
+	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start) {
 		t.Errorf("with an open stream, last is %v", last)
 	}
 	apply(4, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 1 << 63})
-	if last := loads.Functions()["a"].LastActive; !last.Equal(start) {
+	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start) {
 		t.Errorf("an older age moved last to %v", last)
 	}
 }
@@ -174,19 +174,19 @@ func TestPruneRemovesSilentEdgesWithoutSession(t *testing.T) {
 	noneLive := func(demand.Edge) bool { return false }
 	allKnown := func(string) bool { return true }
 	loads.Prune(start.Add(5*time.Second), noneLive, allKnown)
-	if loads.Functions()["a"].InFlight != 1 {
+	if loads.ByFunction()["a"].InFlight != 1 {
 		t.Error("forgotten too early")
 	}
 	loads.Prune(start.Add(time.Hour), func(demand.Edge) bool { return true }, allKnown)
-	if loads.Functions()["a"].InFlight != 1 {
+	if loads.ByFunction()["a"].InFlight != 1 {
 		t.Error("forgotten although its session lives")
 	}
 	loads.Prune(start.Add(time.Hour), noneLive, allKnown)
-	if sum := loads.Functions()["a"]; sum.InFlight != 0 || sum.LastActive.IsZero() {
+	if sum := loads.ByFunction()["a"]; sum.InFlight != 0 || sum.LastActiveAt.IsZero() {
 		t.Errorf("%+v: its load should be gone, its activity not", sum)
 	}
 	loads.Prune(start, noneLive, func(string) bool { return false })
-	if len(loads.Functions()) != 0 {
+	if len(loads.ByFunction()) != 0 {
 		t.Error("a function nobody knows is remembered")
 	}
 }
@@ -198,11 +198,11 @@ func TestDrainReports(t *testing.T) {
 		Function: "a", Draining: []*wire.DrainReport{{Replica: "a-1", Version: &wire.Version{Epoch: 1, Seq: 9}, Open: 2}},
 	}}})
 	edge := demand.Edge{Name: "e", Incarnation: "1"}
-	if version, open, ok := loads.Draining(edge, "a", "a-1"); !ok || open != 2 || version.GetSeq() != 9 {
+	if version, open, ok := loads.DrainReport(edge, "a", "a-1"); !ok || open != 2 || version.GetSeq() != 9 {
 		t.Errorf("got %v, %d, %v", version, open, ok)
 	}
 	for _, unknown := range [][2]string{{"a", "a-2"}, {"b", "a-1"}} {
-		if _, _, ok := loads.Draining(edge, unknown[0], unknown[1]); ok {
+		if _, _, ok := loads.DrainReport(edge, unknown[0], unknown[1]); ok {
 			t.Errorf("%v was never reported", unknown)
 		}
 	}
@@ -221,7 +221,7 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 	q := demand.NewQueue()
 	expect := func(what string, want map[string]uint64) {
 		t.Helper()
-		got := q.Functions()
+		got := q.ByFunction()
 		for name, n := range want {
 			if got[name].Queued != n {
 				t.Errorf("%s: %s has %d queued, want %d", what, name, got[name].Queued, n)
@@ -232,7 +232,7 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 		}
 	}
 	q.Apply(start, demandReport(1, 5, false, map[string]uint64{"a": 1, "b": 1}))
-	if q.Complete() {
+	if q.HasFullReport() {
 		t.Error("complete after only a partial report")
 	}
 	q.Apply(start, demandReport(1, 4, false, map[string]uint64{"a": 9}))
@@ -243,7 +243,7 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 	expect("the old leader's reports are ignored", map[string]uint64{"a": 2, "b": 1})
 	q.Apply(start, demandReport(2, 2, true, map[string]uint64{"a": 3}))
 	expect("a full report from the new leader", map[string]uint64{"a": 3})
-	if !q.Complete() {
+	if !q.HasFullReport() {
 		t.Error("not complete after a full report")
 	}
 	later := start.Add(time.Minute)
@@ -260,10 +260,10 @@ func TestNextAttemptIsConvertedToLocalTime(t *testing.T) {
 	q.Apply(start, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
 		{Function: "a", Waiting: 1, HasNextTry: true, NextTryInMs: 1500}, {Function: "b", Waiting: 1},
 	}})
-	if next := q.Functions()["a"].NextAttempt; !next.Equal(start.Add(1500 * time.Millisecond)) {
+	if next := q.ByFunction()["a"].NextAttemptAt; !next.Equal(start.Add(1500 * time.Millisecond)) {
 		t.Errorf("next attempt at %v", next)
 	}
-	if !q.Functions()["b"].NextAttempt.IsZero() {
+	if !q.ByFunction()["b"].NextAttemptAt.IsZero() {
 		t.Error("got a next attempt, but none was reported")
 	}
 }
@@ -292,7 +292,7 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 			}
 		}
 		loads.Apply(start, testReport{sequence: 31, full: true, parts: 1, inFlight: truth}.toWire())
-		for name, sum := range loads.Functions() {
+		for name, sum := range loads.ByFunction() {
 			if sum.InFlight != int(truth[name]) {
 				t.Fatalf("seed %d: %s has %d, want %d", seed, name, sum.InFlight, truth[name])
 			}

@@ -21,7 +21,8 @@ const (
 	// supersededEdgeTTL is how long an incarnation may be silent before a report from another one of the same
 	// name removes it.
 	supersededEdgeTTL = 3 * time.Second
-	// sessionlessEdgeTTL is how long an edge without a session may be silent before it is removed.
+	// sessionlessEdgeTTL is how long an edge without a live session in the queue may be silent before it is
+	// removed.
 	sessionlessEdgeTTL = 10 * time.Second
 	// MaxReportAge is the age at which an edge counts as silent. Full reports are due every 5 s, so this
 	// allows for one to be lost.
@@ -37,14 +38,14 @@ type Edge struct {
 // Load is the work at all edges for one function.
 type Load struct {
 	InFlight, Streams, Pending, Deliveries int
-	// Refusing names the ready replicas that refuse an edge's connections.
-	Refusing []string
-	// BacklogFull names the ready replicas whose accept backlog is full.
-	BacklogFull []string
-	// Unreachable names the ready replicas that an edge has tried and never managed to connect to.
-	Unreachable []string
-	// LastActive is the latest activity ever reported, or zero.
-	LastActive time.Time
+	// RefusingReplicas names the ready replicas that refuse an edge's connections.
+	RefusingReplicas []string
+	// BacklogFullReplicas names the ready replicas whose accept backlog is full.
+	BacklogFullReplicas []string
+	// UnreachableReplicas names the ready replicas that an edge has tried and never managed to connect to.
+	UnreachableReplicas []string
+	// LastActiveAt is the latest activity ever reported, or zero.
+	LastActiveAt time.Time
 }
 
 // HasOpenCalls reports whether any call is in progress or pending.
@@ -54,18 +55,18 @@ func (l Load) HasOpenCalls() bool {
 
 // EdgeStatus describes how current the reports from one edge are.
 type EdgeStatus struct {
-	Edge       Edge
-	Epoch      uint64
-	ReceivedAt time.Time
-	Complete   bool // a full report has been received
+	Edge          Edge
+	Epoch         uint64 // the highest leader epoch that the edge has reported under
+	ReceivedAt    time.Time
+	HasFullReport bool // a full report has been received
 }
 
 // Loads holds the latest load of every edge. It is safe for concurrent use.
 type Loads struct {
-	mu         sync.Mutex
-	edges      map[Edge]*edgeLoad
-	lastActive map[string]time.Time // by function; includes edges that are gone
-	sums       map[string]Counts    // cumulative counters by function
+	mu           sync.Mutex
+	edges        map[Edge]*edgeLoad
+	lastActiveAt map[string]time.Time // by function; includes edges that are gone
+	callCounts   map[string]Counts    // cumulative counters by function
 }
 
 type edgeLoad struct {
@@ -77,21 +78,21 @@ type edgeLoad struct {
 }
 
 type functionLoad struct {
-	load     *wire.FunctionLoad
-	at       time.Time // when it was measured
-	sequence uint64    // of the report that contained it
+	load       *wire.FunctionLoad
+	measuredAt time.Time // when it was measured
+	sequence   uint64    // of the report that contained it
 }
 
 // fullReport tracks the parts received of a report that covers all functions.
 type fullReport struct {
 	firstSequence uint64
-	parts         uint32
-	received      map[uint32]bool
+	partCount     uint32
+	receivedParts map[uint32]bool
 }
 
 // NewLoads returns an empty Loads.
 func NewLoads() *Loads {
-	return &Loads{edges: map[Edge]*edgeLoad{}, lastActive: map[string]time.Time{}, sums: map[string]Counts{}}
+	return &Loads{edges: map[Edge]*edgeLoad{}, lastActiveAt: map[string]time.Time{}, callCounts: map[string]Counts{}}
 }
 
 // Apply records a report received at now. It returns false if the report was ignored, for example as a
@@ -109,7 +110,7 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		l.edges[key] = edge
 	}
 	sequence := report.GetSequence()
-	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.received[report.GetPart()] &&
+	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.receivedParts[report.GetPart()] &&
 		edge.fullReport.firstSequence == sequence
 	if sequence <= edge.sequence && !isNextPart {
 		return false
@@ -121,12 +122,13 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		if len(edge.functions) >= maxFunctions && edge.functions[function.GetFunction()] == nil {
 			continue
 		}
-		next := &functionLoad{load: function, at: edge.measurementTime(now, function), sequence: sequence}
-		l.accumulate(edge, next)
-		edge.functions[function.GetFunction()] = next
+		current := &functionLoad{load: function, measuredAt: edge.measurementTime(now, function), sequence: sequence}
+		l.accumulate(edge, current)
+		edge.functions[function.GetFunction()] = current
 		switch {
 		case hasOpenCalls(function):
 			l.markActive(function.GetFunction(), now)
+		// The function was active earlier, AgeMs before the report.
 		case function.GetActiveBefore():
 			l.markActive(function.GetFunction(), now.Add(-milliseconds(function.GetAgeMs())))
 		}
@@ -145,61 +147,63 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 // recordPart records one part of a full report. Once all have arrived, functions that none of them listed are
 // removed.
 func (e *edgeLoad) recordPart(sequence uint64, part, parts uint32) {
-	if part == 0 || e.fullReport.parts != parts || e.fullReport.received == nil {
+	if part == 0 || e.fullReport.partCount != parts || e.fullReport.receivedParts == nil {
 		if part != 0 {
 			e.fullReport = fullReport{}
 			return // the first part was lost; wait for the next full report
 		}
-		e.fullReport = fullReport{firstSequence: sequence, parts: parts, received: map[uint32]bool{}}
+		e.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
-	e.fullReport.received[part] = true
-	if uint32(len(e.fullReport.received)) < parts { //nolint:gosec // at most parts
+	e.fullReport.receivedParts[part] = true
+	if uint32(len(e.fullReport.receivedParts)) < parts { //nolint:gosec // at most parts
 		return
 	}
 	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool { return f.sequence < e.fullReport.firstSequence })
-	e.Complete = true
+	e.HasFullReport = true
 }
 
 func (l *Loads) markActive(function string, at time.Time) {
-	if known, ok := l.lastActive[function]; ok {
-		if at.After(known) {
-			l.lastActive[function] = at
+	if previousAt, ok := l.lastActiveAt[function]; ok {
+		if at.After(previousAt) {
+			l.lastActiveAt[function] = at
 		}
 		return
 	}
-	if len(l.lastActive) < maxFunctions {
-		l.lastActive[function] = at
+	if len(l.lastActiveAt) < maxFunctions {
+		l.lastActiveAt[function] = at
 	}
 }
 
-// Functions sums the load of all edges by function.
-func (l *Loads) Functions() map[string]Load {
+// ByFunction sums the load of all edges by function.
+func (l *Loads) ByFunction() map[string]Load {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sums := make(map[string]Load, len(l.lastActive))
-	for name, at := range l.lastActive {
-		sums[name] = Load{LastActive: at}
+	sums := make(map[string]Load, len(l.lastActiveAt))
+	for name, at := range l.lastActiveAt {
+		sums[name] = Load{LastActiveAt: at}
 	}
 	for _, edge := range l.edges {
 		for name, f := range edge.functions {
 			sum := sums[name]
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
+			// "Parked" is the protocol's name for pending calls, which wait for a replica.
 			sum.Pending += int(f.load.GetParked())
 			sum.Deliveries += int(f.load.GetDeliveries())
 			for _, replica := range f.load.GetRefusing() {
-				if !slices.Contains(sum.Refusing, replica) {
-					sum.Refusing = append(sum.Refusing, replica)
+				if !slices.Contains(sum.RefusingReplicas, replica) {
+					sum.RefusingReplicas = append(sum.RefusingReplicas, replica)
 				}
 			}
+			// Full lists the replicas whose accept backlog is full.
 			for _, replica := range f.load.GetFull() {
-				if !slices.Contains(sum.BacklogFull, replica) {
-					sum.BacklogFull = append(sum.BacklogFull, replica)
+				if !slices.Contains(sum.BacklogFullReplicas, replica) {
+					sum.BacklogFullReplicas = append(sum.BacklogFullReplicas, replica)
 				}
 			}
 			for _, replica := range f.load.GetUnreachable() {
-				if !slices.Contains(sum.Unreachable, replica) {
-					sum.Unreachable = append(sum.Unreachable, replica)
+				if !slices.Contains(sum.UnreachableReplicas, replica) {
+					sum.UnreachableReplicas = append(sum.UnreachableReplicas, replica)
 				}
 			}
 			sums[name] = sum
@@ -212,22 +216,22 @@ func (l *Loads) Functions() map[string]Load {
 func (l *Loads) Edges() []EdgeStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	reports := make([]EdgeStatus, 0, len(l.edges))
+	statuses := make([]EdgeStatus, 0, len(l.edges))
 	for _, edge := range l.edges {
-		reports = append(reports, edge.EdgeStatus)
+		statuses = append(statuses, edge.EdgeStatus)
 	}
-	slices.SortFunc(reports, func(a, b EdgeStatus) int {
+	slices.SortFunc(statuses, func(a, b EdgeStatus) int {
 		if a.Edge.Name != b.Edge.Name {
 			return strings.Compare(a.Edge.Name, b.Edge.Name)
 		}
 		return strings.Compare(a.Edge.Incarnation, b.Edge.Incarnation)
 	})
-	return reports
+	return statuses
 }
 
-// Draining returns an edge's report on a draining replica: the record version that it has applied and its
-// open calls. ok is false if there is no such report.
-func (l *Loads) Draining(edge Edge, function, replica string) (version *wire.Version, stillOpen int, ok bool) {
+// DrainReport returns an edge's report on a draining replica: the version of the function's record that the
+// edge has applied, and its open calls to the replica. ok is false if there is no such report.
+func (l *Loads) DrainReport(edge Edge, function, replica string) (version *wire.Version, stillOpen int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	state := l.edges[edge]
@@ -242,33 +246,33 @@ func (l *Loads) Draining(edge Edge, function, replica string) (version *wire.Ver
 	return nil, 0, false
 }
 
-// OpenByReplica returns the open calls on each replica of a function, summed over the edges' last reports.
-func (l *Loads) OpenByReplica(function string) map[string]int {
+// OpenCallsByReplica returns the open calls on each replica of a function, summed over the edges' last reports.
+func (l *Loads) OpenCallsByReplica(function string) map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	open := map[string]int{}
+	openCalls := map[string]int{}
 	for _, edge := range l.edges {
 		if f := edge.functions[function]; f != nil {
-			for _, busy := range f.load.GetBusy() {
-				open[busy.GetReplica()] += int(busy.GetOpen())
+			for _, replica := range f.load.GetBusy() {
+				openCalls[replica.GetReplica()] += int(replica.GetOpen())
 			}
 			for _, draining := range f.load.GetDraining() {
-				open[draining.GetReplica()] += int(draining.GetOpen())
+				openCalls[draining.GetReplica()] += int(draining.GetOpen())
 			}
 		}
 	}
-	return open
+	return openCalls
 }
 
 // Prune removes edges that are silent and no longer live, and functions that are no longer known.
-func (l *Loads) Prune(now time.Time, live func(Edge) bool, known func(string) bool) {
+func (l *Loads) Prune(now time.Time, isLive func(Edge) bool, isKnownFunction func(string) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.edges, func(key Edge, edge *edgeLoad) bool {
-		return now.Sub(edge.ReceivedAt) > sessionlessEdgeTTL && !live(key)
+		return now.Sub(edge.ReceivedAt) > sessionlessEdgeTTL && !isLive(key)
 	})
-	maps.DeleteFunc(l.lastActive, func(name string, _ time.Time) bool { return !known(name) })
-	maps.DeleteFunc(l.sums, func(name string, _ Counts) bool { return !known(name) })
+	maps.DeleteFunc(l.lastActiveAt, func(name string, _ time.Time) bool { return !isKnownFunction(name) })
+	maps.DeleteFunc(l.callCounts, func(name string, _ Counts) bool { return !isKnownFunction(name) })
 }
 
 func hasOpenCalls(f *wire.FunctionLoad) bool {

@@ -26,12 +26,12 @@ func TestHugeValuesDoNotOverflow(t *testing.T) {
 				{Function: "old", ActiveBefore: true, AgeMs: math.MaxUint64},
 			}})
 	}
-	all := loads.Functions()
-	if got := all["f"]; !got.HasOpenCalls() || got.InFlight != edges*math.MaxUint32 || !got.LastActive.Equal(start) {
+	all := loads.ByFunction()
+	if got := all["f"]; !got.HasOpenCalls() || got.InFlight != edges*math.MaxUint32 || !got.LastActiveAt.Equal(start) {
 		t.Errorf("f: %+v", got)
 	}
-	if got := all["old"]; got.HasOpenCalls() || got.LastActive.After(start) ||
-		got.LastActive.Before(start.AddDate(-2, 0, 0)) {
+	if got := all["old"]; got.HasOpenCalls() || got.LastActiveAt.After(start) ||
+		got.LastActiveAt.Before(start.AddDate(-2, 0, 0)) {
 		t.Errorf("old: %+v", got)
 	}
 
@@ -42,14 +42,14 @@ func TestHugeValuesDoNotOverflow(t *testing.T) {
 			HasNextTry: true, NextTryInMs: math.MaxUint64,
 		},
 	}})
-	if got := queue.Functions()["f"]; got.Queued != 1e18 || got.NextAttempt.Before(start) ||
-		got.NextAttempt.After(start.AddDate(2, 0, 0)) {
+	if got := queue.ByFunction()["f"]; got.Queued != 1e18 || got.NextAttemptAt.Before(start) ||
+		got.NextAttemptAt.After(start.AddDate(2, 0, 0)) {
 		t.Errorf("f of the queue: %+v", got)
 	}
 
 	// An empty report from one edge must not clear the load of the others.
 	loads.Apply(start.Add(time.Second), &wire.LoadReport{Edge: "edge-0", Incarnation: "two", Sequence: 1, Full: true})
-	if got := loads.Functions()["f"]; !got.HasOpenCalls() {
+	if got := loads.ByFunction()["f"]; !got.HasOpenCalls() {
 		t.Errorf("f: %+v", got)
 	}
 }

@@ -8,29 +8,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Work counts a function's async calls in the queue. See decide.Demand for the states.
-type Work struct {
-	Queued, Running, Awaiting, Waiting uint64
-	NextAttempt                        time.Time // when the first Waiting call is due; zero if none
-	DueSince                           time.Time // when the oldest Queued call became due; zero if none or unknown
-	ConcurrencyLimit                   int       // reduced limit of a busy function; 0 if not reduced
-	BusyStatus                         int       // HTTP status with which it last reported being busy
-	BusyAt                             time.Time // when it did so
+// AsyncCalls counts a function's async calls in the queue. Queued calls are due, Running ones have an attempt
+// in progress, those AwaitingCallback were accepted with 202, and Delayed ones wait for a retry or a
+// requested delay.
+type AsyncCalls struct {
+	Queued, Running, AwaitingCallback, Delayed uint64
+	NextAttemptAt                              time.Time // when the first Delayed call is due; zero if none
+	OldestDueAt                                time.Time // when the oldest Queued call became due; zero if none or unknown
+	ConcurrencyLimit                           int       // reduced limit of a busy function; 0 if not reduced
+	BusyStatus                                 int       // HTTP status with which it last reported being busy
+	BusyAt                                     time.Time // when it did so
 }
 
-// Queue holds the latest demand reported by the queue's leader. It is safe for concurrent use.
+// Queue holds the latest demand, that is, the async call counts, reported by the queue's leader. It is safe
+// for concurrent use.
 type Queue struct {
-	mu         sync.Mutex
-	term       uint64
-	sequence   uint64
-	complete   bool // a full report has been received, in any Raft term
-	functions  map[string]*queueEntry
-	fullReport fullReport
+	mu            sync.Mutex
+	raftTerm      uint64
+	sequence      uint64
+	hasFullReport bool // a full report has been received, in any Raft term
+	functions     map[string]*queueEntry
+	fullReport    fullReport
 }
 
 type queueEntry struct {
-	work       Work
-	term       uint64
+	calls      AsyncCalls
+	raftTerm   uint64
 	sequence   uint64
 	receivedAt time.Time
 }
@@ -45,14 +48,14 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	term, sequence := report.GetTerm(), report.GetSequence()
-	if term < q.term {
+	if term < q.raftTerm {
 		return false
 	}
-	if term > q.term {
-		q.term, q.sequence, q.fullReport = term, 0, fullReport{}
+	if term > q.raftTerm {
+		q.raftTerm, q.sequence, q.fullReport = term, 0, fullReport{}
 	}
-	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.received != nil &&
-		!q.fullReport.received[report.GetPart()] && q.fullReport.firstSequence == sequence
+	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.receivedParts != nil &&
+		!q.fullReport.receivedParts[report.GetPart()] && q.fullReport.firstSequence == sequence
 	if sequence <= q.sequence && !isNextPart && q.sequence != 0 {
 		return false
 	}
@@ -61,7 +64,7 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 		if len(q.functions) >= maxFunctions && q.functions[f.GetFunction()] == nil {
 			continue
 		}
-		q.functions[f.GetFunction()] = &queueEntry{work: newWork(now, f), term: term, sequence: sequence, receivedAt: now}
+		q.functions[f.GetFunction()] = &queueEntry{calls: newAsyncCalls(now, f), raftTerm: term, sequence: sequence, receivedAt: now}
 	}
 	if report.GetFull() {
 		q.recordPart(term, sequence, report.GetPart(), max(report.GetParts(), 1))
@@ -69,93 +72,98 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 	return true
 }
 
+// recordPart records one part of a full report. Once all have arrived, functions that none of them listed are
+// removed.
 func (q *Queue) recordPart(term, sequence uint64, part, parts uint32) {
-	if part == 0 || q.fullReport.parts != parts || q.fullReport.received == nil {
+	if part == 0 || q.fullReport.partCount != parts || q.fullReport.receivedParts == nil {
 		if part != 0 {
 			q.fullReport = fullReport{}
 			return
 		}
-		q.fullReport = fullReport{firstSequence: sequence, parts: parts, received: map[uint32]bool{}}
+		q.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
-	q.fullReport.received[part] = true
-	if uint32(len(q.fullReport.received)) < parts { //nolint:gosec // at most parts
+	q.fullReport.receivedParts[part] = true
+	if uint32(len(q.fullReport.receivedParts)) < parts { //nolint:gosec // at most parts
 		return
 	}
 	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool {
-		return f.term < term || f.sequence < q.fullReport.firstSequence
+		return f.raftTerm < term || f.sequence < q.fullReport.firstSequence
 	})
-	q.complete = true
+	q.hasFullReport = true
 }
 
-// Functions lists the work by function.
-func (q *Queue) Functions() map[string]Work {
+// ByFunction returns the async calls of every function.
+func (q *Queue) ByFunction() map[string]AsyncCalls {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	all := make(map[string]Work, len(q.functions))
+	byName := make(map[string]AsyncCalls, len(q.functions))
 	for name, f := range q.functions {
-		all[name] = f.work
+		byName[name] = f.calls
 	}
-	return all
+	return byName
 }
 
-// Function is the work of one function.
-func (q *Queue) Function(name string) Work {
+// Function returns the async calls of one function.
+func (q *Queue) Function(name string) AsyncCalls {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if f := q.functions[name]; f != nil {
-		return f.work
+		return f.calls
 	}
-	return Work{}
+	return AsyncCalls{}
 }
 
-// Complete reports whether a full report has been received.
-func (q *Queue) Complete() bool {
+// HasFullReport reports whether a full report has been received.
+func (q *Queue) HasFullReport() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.complete
+	return q.hasFullReport
 }
 
-// ApplySnapshot records a complete report that was requested at began. Entries received since then are newer,
-// and are kept. It reports whether any call count changed.
-func (q *Queue) ApplySnapshot(began, now time.Time, report *wire.DemandReport) (changed bool) {
+// ApplySnapshot records a complete report that was requested at requestedAt. Entries received since then are
+// newer, and are kept. It reports whether any call count changed.
+func (q *Queue) ApplySnapshot(requestedAt, now time.Time, report *wire.DemandReport) (changed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if report.GetTerm() < q.term {
+	if report.GetTerm() < q.raftTerm {
 		return false
 	}
-	before := maps.Clone(q.functions)
-	if report.GetTerm() > q.term {
-		q.term, q.sequence, q.fullReport = report.GetTerm(), 0, fullReport{}
+	previous := maps.Clone(q.functions)
+	if report.GetTerm() > q.raftTerm {
+		q.raftTerm, q.sequence, q.fullReport = report.GetTerm(), 0, fullReport{}
 	}
-	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool { return f.receivedAt.Before(began) })
+	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool { return f.receivedAt.Before(requestedAt) })
 	for _, f := range report.GetFunctions() {
 		if q.functions[f.GetFunction()] == nil && len(q.functions) < maxFunctions {
 			q.functions[f.GetFunction()] = &queueEntry{
-				work: newWork(now, f), term: report.GetTerm(), sequence: q.sequence, receivedAt: now,
+				calls: newAsyncCalls(now, f), raftTerm: report.GetTerm(), sequence: q.sequence, receivedAt: now,
 			}
 		}
 	}
-	changed = !q.complete || !maps.EqualFunc(before, q.functions, func(a, b *queueEntry) bool {
-		return a.work.callCounts() == b.work.callCounts()
+	changed = !q.hasFullReport || !maps.EqualFunc(previous, q.functions, func(a, b *queueEntry) bool {
+		return a.calls.callCounts() == b.calls.callCounts()
 	})
-	q.complete = true
+	q.hasFullReport = true
 	return changed
 }
 
 // callCounts returns the counts without the times, which differ in every report.
-func (w Work) callCounts() [4]uint64 { return [4]uint64{w.Queued, w.Running, w.Awaiting, w.Waiting} }
+func (calls AsyncCalls) callCounts() [4]uint64 {
+	return [4]uint64{calls.Queued, calls.Running, calls.AwaitingCallback, calls.Delayed}
+}
 
-func newWork(now time.Time, f *wire.FunctionDemand) Work {
-	w := Work{Queued: f.GetQueued(), Running: f.GetRunning(), Awaiting: f.GetAwaiting(), Waiting: f.GetWaiting()}
+func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
+	calls := AsyncCalls{Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting()}
 	if f.GetHasNextTry() {
-		w.NextAttempt = now.Add(milliseconds(f.GetNextTryInMs()))
+		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
 	}
 	if f.GetOldestMs() > 0 {
-		w.DueSince = now.Add(-milliseconds(f.GetOldestMs()))
+		calls.OldestDueAt = now.Add(-milliseconds(f.GetOldestMs()))
 	}
+	// AtOnce is the reduced concurrency limit of a function that reported being busy.
 	if f.GetAtOnce() > 0 {
-		w.ConcurrencyLimit, w.BusyStatus = int(f.GetAtOnce()), int(f.GetBusyStatus())
-		w.BusyAt = now.Add(-milliseconds(f.GetBusyAgoMs()))
+		calls.ConcurrencyLimit, calls.BusyStatus = int(f.GetAtOnce()), int(f.GetBusyStatus())
+		calls.BusyAt = now.Add(-milliseconds(f.GetBusyAgoMs()))
 	}
-	return w
+	return calls
 }

@@ -29,20 +29,20 @@ type Replica struct {
 	// Routable is true if an edge may have sent it calls. A replica that never had an address needs no
 	// draining.
 	Routable bool
-	// Open is the number of calls that edges report on it. It is used only to choose victims.
-	Open int
-	// Old is true if a restart is replacing it, so that it is chosen first.
-	Old bool
-	// spared is true if it was a victim earlier and was kept because its calls lasted too long.
-	spared bool
+	// OpenCalls is the number of calls that edges report on it. It is used only to choose victims.
+	OpenCalls int
+	// IsBeingReplaced is true if a restart is replacing it, so that it is chosen first.
+	IsBeingReplaced bool
+	// wasSpared is true if it was a victim earlier and was kept because its calls lasted too long.
+	wasSpared bool
 }
 
 // Drain is the state of a drain in progress. A nil *Drain means there is none.
 type Drain struct {
 	Victims []Victim
-	// Published is the version of the record that marks all victims as draining, or zero until there is one.
-	Published Version
-	Since     time.Time
+	// PublishedVersion is the version of the record that marks all victims as draining, or zero until there is one.
+	PublishedVersion Version
+	StartedAt        time.Time
 	// ChosenAt is when each victim was chosen.
 	ChosenAt map[Victim]time.Time
 	// Spared lists earlier victims that were kept because their calls lasted too long. Other replicas are
@@ -50,39 +50,39 @@ type Drain struct {
 	Spared []Victim
 	// IdleSince is when each victim was first seen without open calls.
 	IdleSince map[Victim]time.Time
-	// Stoppable lists the victims that may be stopped now, and Remaining is the replica count afterwards.
-	// Both are valid when Step returns Stop.
-	Stoppable []Victim
-	Remaining int
+	// Stoppable lists the victims that may be stopped now, and RemainingReplicas is the replica count
+	// afterwards. Both are valid when Step returns Stop.
+	Stoppable         []Victim
+	RemainingReplicas int
 }
 
 // Report is one edge's report on one victim.
 type Report struct {
-	Version Version // of the record that the edge has applied
-	Open    int
-	Known   bool // false if the edge has not reported
+	Version     Version // of the record that the edge has applied
+	OpenCalls   int
+	HasReported bool // false if the edge has not reported
 }
 
 // Input holds the inputs of one step.
 type Input struct {
-	Now      time.Time
-	Target   int // how many replicas were decided
-	Wanted   int // how many the orchestrator was asked for
-	Replicas []Replica
-	// Ordered is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
-	Ordered bool
-	// Together is true if all victims must stop in one request, as when a function goes to sleep. Otherwise
+	Now               time.Time
+	TargetReplicas    int // how many replicas were decided
+	RequestedReplicas int // how many the orchestrator was asked for
+	Replicas          []Replica
+	// StopsByOrdinal is true if the orchestrator always stops the highest ordinals first, as for a StatefulSet.
+	StopsByOrdinal bool
+	// StopAllAtOnce is true if all victims must stop in one request, as when a function goes to sleep. Otherwise
 	// each stops as soon as it is idle.
-	Together bool
-	// Hold is the reason why nothing may scale down now, or empty.
-	Hold string
+	StopAllAtOnce bool
+	// ScaleDownBlocker is the reason why nothing may scale down now, or empty.
+	ScaleDownBlocker string
 	// Timeout is how long to wait for open calls before stopping victims anyway. Zero means no limit.
 	Timeout time.Duration
-	// CallTime is the mean duration of a call, or 0 if unknown.
-	CallTime time.Duration
-	Edges    []string // names of the live edges
-	// Reported returns what an edge reports about a victim.
-	Reported func(edge string, victim Victim) Report
+	// MeanCallDuration is the mean duration of a call, or 0 if unknown.
+	MeanCallDuration time.Duration
+	LiveEdges        []string // names of the live edges
+	// EdgeReport returns what an edge reports about a victim.
+	EdgeReport func(edge string, victim Victim) Report
 	// EdgesReadAt is when the last linearizable read of the live edges began, or zero.
 	EdgesReadAt time.Time
 }
@@ -93,68 +93,68 @@ type Action int
 // Actions.
 const (
 	Wait         Action = iota
-	Publish             // publish the victims as Draining, and note the version in Published
-	RefreshEdges        // reread the live edges: the last read is older than the victims' idleness
+	Publish             // publish the victims as draining, and store the record's version in PublishedVersion
+	RefreshEdges        // reread the live edges: one that started after the last read may be calling a victim
 	Stop                // ask the orchestrator to stop the Stoppable victims
 )
 
 // Step advances a drain. It returns the new state (nil if there is no drain or it was cancelled), the next
 // action, and a description of what the drain is waiting for.
 func Step(d *Drain, in Input) (*Drain, Action, string) {
-	if in.Target >= in.Wanted {
+	if in.TargetReplicas >= in.RequestedReplicas {
 		return nil, Wait, ""
 	}
-	if d == nil && in.Hold != "" {
-		return nil, Wait, in.Hold
+	if d == nil && in.ScaleDownBlocker != "" {
+		return nil, Wait, in.ScaleDownBlocker
 	}
-	next := &Drain{Since: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{}}
-	var chosen []Victim // earlier victims that still exist
+	next := &Drain{StartedAt: in.Now, ChosenAt: map[Victim]time.Time{}, IdleSince: map[Victim]time.Time{}}
+	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
-		next.Since = d.Since
-		chosen = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool { return findReplica(in.Replicas, v) == nil })
-		next.Spared = d.updateSpared(chosen, in)
+		next.StartedAt = d.StartedAt
+		earlierVictims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool { return findReplica(in.Replicas, v) == nil })
+		next.Spared = d.updateSpared(earlierVictims, in)
 	}
 	replicas := slices.Clone(in.Replicas)
 	for i := range replicas {
-		replicas[i].spared = slices.Contains(next.Spared, replicas[i].Victim)
+		replicas[i].wasSpared = slices.Contains(next.Spared, replicas[i].Victim)
 	}
-	next.Victims = Choose(replicas, chosen, in.Target, in.Ordered, in.Now.Sub(next.Since) >= reselectAfter)
+	next.Victims = ChooseVictims(replicas, earlierVictims, in.TargetReplicas, in.StopsByOrdinal, in.Now.Sub(next.StartedAt) >= reselectDelay)
 	for _, victim := range next.Victims {
 		next.ChosenAt[victim] = in.Now
-		if slices.Contains(chosen, victim) {
+		if slices.Contains(earlierVictims, victim) {
 			next.ChosenAt[victim] = d.ChosenAt[victim]
 		}
 	}
-	if d != nil && slices.Equal(next.Victims, chosen) {
-		next.Published = d.Published
+	if d != nil && slices.Equal(next.Victims, earlierVictims) {
+		next.PublishedVersion = d.PublishedVersion
 	}
-	if next.Published == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
+	if next.PublishedVersion == (Version{}) && slices.ContainsFunc(next.Victims, func(v Victim) bool {
 		return findReplica(in.Replicas, v).Routable
 	}) {
 		return next, Publish, "the table"
 	}
-	awaited, fresh := next.findStoppable(d, in)
+	waitingFor, edgeListIsFresh := next.findStoppable(d, in)
 	switch {
-	case awaited != "" && (in.Together || len(next.IdleSince) == 0):
-		return next, Wait, awaited
-	case in.Hold != "":
-		return next, Wait, in.Hold
-	case !fresh && len(next.Stoppable) == 0:
+	case waitingFor != "" && (in.StopAllAtOnce || len(next.IdleSince) == 0):
+		return next, Wait, waitingFor
+	case in.ScaleDownBlocker != "":
+		return next, Wait, in.ScaleDownBlocker
+	case !edgeListIsFresh && len(next.Stoppable) == 0:
 		return next, RefreshEdges, "a fresh list of the live edges"
-	case next.Remaining < in.Wanted && (len(next.Stoppable) > 0 || awaited == ""):
-		return next, Stop, awaited
+	case next.RemainingReplicas < in.RequestedReplicas && (len(next.Stoppable) > 0 || waitingFor == ""):
+		return next, Stop, waitingFor
 	}
-	return next, Wait, awaited
+	return next, Wait, waitingFor
 }
 
 // updateSpared returns d.Spared plus the chosen victims that have been busy for much longer than a typical
 // call, since another replica is likely to drain sooner. Each replica is spared only once, so a drain still
 // ends if all of them have long calls.
-func (d *Drain) updateSpared(chosen []Victim, in Input) []Victim {
+func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 	spared := slices.Clone(d.Spared)
-	for _, victim := range chosen {
+	for _, victim := range earlierVictims {
 		elapsed := in.Now.Sub(d.ChosenAt[victim])
-		if in.CallTime > 0 && elapsed >= max(reselectAfter, 3*in.CallTime) && findReplica(in.Replicas, victim).Open > 0 &&
+		if in.MeanCallDuration > 0 && elapsed >= max(reselectDelay, 3*in.MeanCallDuration) && findReplica(in.Replicas, victim).OpenCalls > 0 &&
 			!slices.Contains(spared, victim) {
 			spared = append(spared, victim)
 		}
@@ -162,54 +162,54 @@ func (d *Drain) updateSpared(chosen []Victim, in Input) []Victim {
 	return spared
 }
 
-// findStoppable sets d.Stoppable, d.IdleSince and d.Remaining, given the previous state before. awaited
-// describes what the first busy victim is waiting for. fresh is false if the live edges must be reread before
-// some victim may stop.
-func (d *Drain) findStoppable(before *Drain, in Input) (awaited string, fresh bool) {
-	fresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.Since)
-	overdue := in.Timeout > 0 && !in.Now.Before(d.Since.Add(in.Timeout))
-	order := slices.Clone(d.Victims)
-	if in.Ordered {
-		slices.SortFunc(order, byIndexDescending)
+// findStoppable sets d.Stoppable, d.IdleSince and d.RemainingReplicas, given the drain's previous state.
+// waitingFor describes what the first busy victim is waiting for. edgeListIsFresh is false if the live edges
+// must be reread before some victim may stop.
+func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edgeListIsFresh bool) {
+	edgeListIsFresh = len(d.Victims) > 0 || !in.EdgesReadAt.Before(d.StartedAt)
+	timedOut := in.Timeout > 0 && !in.Now.Before(d.StartedAt.Add(in.Timeout))
+	sorted := slices.Clone(d.Victims)
+	if in.StopsByOrdinal {
+		slices.SortFunc(sorted, byOrdinalDescending)
 	}
-	for _, victim := range order {
-		if findReplica(in.Replicas, victim).Routable && !overdue {
-			if open := blockingEdge(victim, d.Published, in); open != "" {
-				awaited = cmp.Or(awaited, open)
+	for _, victim := range sorted {
+		if findReplica(in.Replicas, victim).Routable && !timedOut {
+			if blocker := blockingEdge(victim, d.PublishedVersion, in); blocker != "" {
+				waitingFor = cmp.Or(waitingFor, blocker)
 				continue
 			}
 		}
-		since := in.Now
-		if before != nil && !before.IdleSince[victim].IsZero() {
-			since = before.IdleSince[victim]
+		idleSince := in.Now
+		if previous != nil && !previous.IdleSince[victim].IsZero() {
+			idleSince = previous.IdleSince[victim]
 		}
-		d.IdleSince[victim] = since
+		d.IdleSince[victim] = idleSince
 		switch {
-		case awaited != "" && in.Ordered: // the orchestrator would stop the busy replica first
-		case in.EdgesReadAt.Before(since):
-			fresh = false
+		case waitingFor != "" && in.StopsByOrdinal: // the orchestrator would stop the busy replica first
+		case in.EdgesReadAt.Before(idleSince):
+			edgeListIsFresh = false
 		default:
 			d.Stoppable = append(d.Stoppable, victim)
 		}
 	}
-	if in.Together && len(d.Stoppable) < len(d.Victims) {
+	if in.StopAllAtOnce && len(d.Stoppable) < len(d.Victims) {
 		d.Stoppable = nil
 	}
-	d.Remaining = in.Target + len(d.Victims) - len(d.Stoppable)
-	return awaited, fresh
+	d.RemainingReplicas = in.TargetReplicas + len(d.Victims) - len(d.Stoppable)
+	return waitingFor, edgeListIsFresh
 }
 
 // Remainder returns the drain without its Stoppable victims, or nil if none is left.
 func (d *Drain) Remainder() *Drain {
-	rest := *d
-	rest.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
+	remainder := *d
+	remainder.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
 		return slices.Contains(d.Stoppable, v)
 	})
-	rest.Stoppable = nil
-	if len(rest.Victims) == 0 {
+	remainder.Stoppable = nil
+	if len(remainder.Victims) == 0 {
 		return nil
 	}
-	return &rest
+	return &remainder
 }
 
 func findReplica(replicas []Replica, v Victim) *Replica {
@@ -221,51 +221,51 @@ func findReplica(replicas []Replica, v Victim) *Replica {
 
 // blockingEdge describes the first edge that has open calls on a victim or has not acknowledged the drain. It
 // returns "" if there is none.
-func blockingEdge(victim Victim, published Version, in Input) string {
-	for _, edge := range in.Edges {
-		reported := in.Reported(edge, victim)
+func blockingEdge(victim Victim, publishedVersion Version, in Input) string {
+	for _, edge := range in.LiveEdges {
+		report := in.EdgeReport(edge, victim)
 		switch {
-		case !reported.Known || reported.Version.Before(published):
+		case !report.HasReported || report.Version.Before(publishedVersion):
 			return fmt.Sprintf("%s to stop routing to %s", edge, victim.Name)
-		case reported.Open > 0:
-			return fmt.Sprintf("%d open on %s at %s", reported.Open, victim.Name, edge)
+		case report.OpenCalls > 0:
+			return fmt.Sprintf("%d open on %s at %s", report.OpenCalls, victim.Name, edge)
 		}
 	}
 	return ""
 }
 
-// reselectAfter is how long a victim may stay busy before a replica with no calls, or only short ones, may
+// reselectDelay is how long a victim may stay busy before a replica with no calls, or only short ones, may
 // take its place.
-const reselectAfter = 5 * time.Second
+const reselectDelay = 5 * time.Second
 
-// Choose picks victims so that target replicas remain. It prefers old replicas, then earlier victims, then
-// idle replicas, then those with the fewest calls, then the highest ordinal. If late is set, idle replicas
-// come before busy earlier victims, and spared replicas come last. If ordered is set, only the ordinal
-// matters.
-func Choose(replicas []Replica, chosen []Victim, target int, ordered, late bool) []Victim {
-	n := len(replicas) - max(target, 0)
-	if n <= 0 {
+// ChooseVictims picks replicas to stop so that targetReplicas remain. It prefers replicas that a restart is
+// replacing, then earlier victims, then idle replicas, then those with the fewest calls, then the highest
+// ordinal. If mayReselect is set, idle replicas come before busy earlier victims, and spared replicas come
+// last. If byOrdinalOnly is set, only the ordinal matters.
+func ChooseVictims(replicas []Replica, earlierVictims []Victim, targetReplicas int, byOrdinalOnly, mayReselect bool) []Victim {
+	victimCount := len(replicas) - max(targetReplicas, 0)
+	if victimCount <= 0 {
 		return nil
 	}
-	order := slices.Clone(replicas)
-	slices.SortFunc(order, func(a, b Replica) int {
-		if ordered {
-			return byIndexDescending(a.Victim, b.Victim)
+	sorted := slices.Clone(replicas)
+	slices.SortFunc(sorted, func(a, b Replica) int {
+		if byOrdinalOnly {
+			return byOrdinalDescending(a.Victim, b.Victim)
 		}
-		chosenA, chosenB := slices.Contains(chosen, a.Victim), slices.Contains(chosen, b.Victim)
+		chosenA, chosenB := slices.Contains(earlierVictims, a.Victim), slices.Contains(earlierVictims, b.Victim)
 		return cmp.Or(
-			trueFirst(a.Old, b.Old),
-			trueFirst(chosenA && (!late || a.Open == 0), chosenB && (!late || b.Open == 0)),
+			trueFirst(a.IsBeingReplaced, b.IsBeingReplaced),
+			trueFirst(chosenA && (!mayReselect || a.OpenCalls == 0), chosenB && (!mayReselect || b.OpenCalls == 0)),
 			trueFirst(!a.Routable, !b.Routable),
-			trueFirst(a.Open == 0, b.Open == 0),
-			trueFirst(!a.spared, !b.spared),
+			trueFirst(a.OpenCalls == 0, b.OpenCalls == 0),
+			trueFirst(!a.wasSpared, !b.wasSpared),
 			trueFirst(chosenA, chosenB),
-			cmp.Compare(a.Open, b.Open),
-			byIndexDescending(a.Victim, b.Victim),
+			cmp.Compare(a.OpenCalls, b.OpenCalls),
+			byOrdinalDescending(a.Victim, b.Victim),
 		)
 	})
-	victims := make([]Victim, 0, n)
-	for _, replica := range order[:n] {
+	victims := make([]Victim, 0, victimCount)
+	for _, replica := range sorted[:victimCount] {
 		victims = append(victims, replica.Victim)
 	}
 	slices.SortFunc(victims, func(a, b Victim) int {
@@ -274,7 +274,7 @@ func Choose(replicas []Replica, chosen []Victim, target int, ordered, late bool)
 	return victims
 }
 
-func byIndexDescending(a, b Victim) int {
+func byOrdinalDescending(a, b Victim) int {
 	return cmp.Or(-cmp.Compare(ordinal(a.Name), ordinal(b.Name)), -cmp.Compare(a.Name, b.Name),
 		cmp.Compare(a.Instance, b.Instance))
 }

@@ -24,11 +24,11 @@ type script struct {
 func newScript(t *testing.T, wanted int) *script {
 	t.Helper()
 	s := &script{t: t, now: time.Unix(1000, 0), reports: map[string]drain.Report{}}
-	s.in = drain.Input{Wanted: wanted, Timeout: 30 * time.Second, Edges: []string{"edge-0", "edge-1"}}
+	s.in = drain.Input{RequestedReplicas: wanted, Timeout: 30 * time.Second, LiveEdges: []string{"edge-0", "edge-1"}}
 	for i := range wanted {
 		s.in.Replicas = append(s.in.Replicas, drain.Replica{Victim: victim(i), Routable: true})
 	}
-	s.in.Reported = func(edge string, v drain.Victim) drain.Report { return s.reports[edge+"/"+v.Name] }
+	s.in.EdgeReport = func(edge string, v drain.Victim) drain.Report { return s.reports[edge+"/"+v.Name] }
 	return s
 }
 
@@ -38,11 +38,11 @@ func victim(i int) drain.Victim {
 
 func (s *script) after(d time.Duration) *script { s.now = s.now.Add(d); return s }
 
-func (s *script) target(n int) *script { s.in.Target = n; return s }
+func (s *script) target(n int) *script { s.in.TargetReplicas = n; return s }
 
 // edgeReports records an edge's open calls on a victim, for the last published version.
 func (s *script) edgeReports(edge string, v drain.Victim, open int) *script {
-	s.reports[edge+"/"+v.Name] = drain.Report{Version: drain.Version{Epoch: 1, Seq: s.seq}, Open: open, Known: true}
+	s.reports[edge+"/"+v.Name] = drain.Report{Version: drain.Version{Epoch: 1, Seq: s.seq}, OpenCalls: open, HasReported: true}
 	return s
 }
 
@@ -65,7 +65,7 @@ func (s *script) step(want drain.Action, awaited string, victims ...drain.Victim
 	}
 	if got == drain.Publish {
 		s.seq++
-		s.drain.Published = drain.Version{Epoch: 1, Seq: s.seq}
+		s.drain.PublishedVersion = drain.Version{Epoch: 1, Seq: s.seq}
 	}
 	return s
 }
@@ -140,20 +140,20 @@ func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0))
-	s.in.Edges = append(s.in.Edges, "edge-2")
+	s.in.LiveEdges = append(s.in.LiveEdges, "edge-2")
 	s.refreshEdges().step(drain.Wait, "edge-2 to stop routing", victim(0))
 }
 
 func TestHoldBlocksScaleDown(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 1).target(0)
-	s.in.Hold = "history is not read"
+	s.in.ScaleDownBlocker = "history is not read"
 	s.step(drain.Wait, "history is not read")
-	s.in.Hold = ""
+	s.in.ScaleDownBlocker = ""
 	s.step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0)
-	s.in.Hold = "edge-7 vanished"
+	s.in.ScaleDownBlocker = "edge-7 vanished"
 	s.refreshEdges().step(drain.Wait, "edge-7 vanished", victim(0))
-	s.in.Hold = ""
+	s.in.ScaleDownBlocker = ""
 	s.step(drain.Stop, "", victim(0))
 }
 
@@ -187,10 +187,10 @@ func TestMissingReplicasNeedNoVictim(t *testing.T) {
 // expectStopped checks the stoppable victims and the remaining count, and then removes those victims.
 func (s *script) expectStopped(left int, victims ...drain.Victim) *script {
 	s.t.Helper()
-	if s.drain.Remaining != left || !slices.Equal(s.drain.Stoppable, victims) {
-		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.Remaining, victims, left)
+	if s.drain.RemainingReplicas != left || !slices.Equal(s.drain.Stoppable, victims) {
+		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.RemainingReplicas, victims, left)
 	}
-	s.in.Wanted = left
+	s.in.RequestedReplicas = left
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
 		return slices.Contains(victims, r.Victim)
 	})
@@ -203,14 +203,14 @@ func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	s := newScript(t, 4)
 	s.in.Timeout = 0 // as for the autoscaler, which never interrupts a call
 	s.target(1).step(drain.Publish, "", victim(1), victim(2), victim(3))
-	for _, edge := range s.in.Edges {
+	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
 	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).refreshEdges().
 		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(2, victim(1), victim(3)).
 		after(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
-	s.in.Replicas[0].Open = 3 // the remaining replica is busy too
-	s.in.Replicas[1].Open = 1
+	s.in.Replicas[0].OpenCalls = 3 // the remaining replica is busy too
+	s.in.Replicas[1].OpenCalls = 1
 	s.after(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
 		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).refreshEdges().
 		step(drain.Stop, "", victim(2)).expectStopped(1, victim(2))
@@ -220,7 +220,7 @@ func TestIdleReplicaReplacesBusyVictim(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(1).step(drain.Publish, "", victim(1))
 	s.edgeReports("edge-0", victim(1), 1).edgeReports("edge-1", victim(1), 0)
-	s.in.Replicas[1].Open = 1
+	s.in.Replicas[1].OpenCalls = 1
 	s.after(4*time.Second).step(drain.Wait, "1 open", victim(1)).
 		after(time.Second).step(drain.Publish, "", victim(0))
 }
@@ -231,13 +231,13 @@ func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 	s := newScript(t, 3).target(2).step(drain.Publish, "", victim(2))
 	s.in.Timeout = 0
 	for i := range s.in.Replicas {
-		s.in.Replicas[i].Open = 3 - i
+		s.in.Replicas[i].OpenCalls = 3 - i
 	}
 	s.edgeReports("edge-0", victim(2), 1).edgeReports("edge-1", victim(2), 0)
 	s.after(time.Hour).step(drain.Wait, "1 open", victim(2)) // how long a call takes is not known
-	s.in.CallTime = 2 * time.Hour
+	s.in.MeanCallDuration = 2 * time.Hour
 	s.step(drain.Wait, "1 open", victim(2))
-	s.in.CallTime = time.Second
+	s.in.MeanCallDuration = time.Second
 	s.step(drain.Publish, "", victim(1)).edgeReports("edge-0", victim(1), 2).edgeReports("edge-1", victim(1), 0).
 		after(4*time.Second).step(drain.Wait, "2 open", victim(1))
 	// That one's calls last long too. Each replica is spared once, so the last one stays chosen.
@@ -251,13 +251,13 @@ func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 func TestTogetherStopsAllVictimsInOneRequest(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 2).target(0)
-	s.in.Together = true
+	s.in.StopAllAtOnce = true
 	s.step(drain.Publish, "", victim(0), victim(1))
-	for _, edge := range s.in.Edges {
+	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(0), 0).edgeReports(edge, victim(1), 1)
 	}
 	s.refreshEdges().step(drain.Wait, "1 open", victim(0), victim(1))
-	for _, edge := range s.in.Edges {
+	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0)
 	}
 	s.refreshEdges().step(drain.Stop, "", victim(0), victim(1)).expectStopped(0, victim(0), victim(1))
@@ -267,9 +267,9 @@ func TestTogetherStopsAllVictimsInOneRequest(t *testing.T) {
 func TestOrderedDrainBlocksLowerOrdinals(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 4).target(1)
-	s.in.Ordered = true
+	s.in.StopsByOrdinal = true
 	s.step(drain.Publish, "", victim(1), victim(2), victim(3))
-	for _, edge := range s.in.Edges {
+	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
 	s.refreshEdges().step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(3, victim(3)).
@@ -280,9 +280,9 @@ func TestReplicasWithoutCallsAreChosenFirst(t *testing.T) {
 	t.Parallel()
 	var replicas []drain.Replica
 	for i, open := range []int{0, 2, 1, 3} {
-		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true, Open: open})
+		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true, OpenCalls: open})
 	}
-	if got := drain.Choose(replicas, nil, 2, false, false); !slices.Equal(got, []drain.Victim{victim(0), victim(2)}) {
+	if got := drain.ChooseVictims(replicas, nil, 2, false, false); !slices.Equal(got, []drain.Victim{victim(0), victim(2)}) {
 		t.Errorf("chose %v", got)
 	}
 }
@@ -293,11 +293,11 @@ func TestChooseTakesTheHighestIndexByNumber(t *testing.T) {
 	for i := range 12 {
 		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true})
 	}
-	got := drain.Choose(replicas, nil, 10, false, false)
+	got := drain.ChooseVictims(replicas, nil, 10, false, false)
 	if !slices.Equal(got, []drain.Victim{victim(10), victim(11)}) {
 		t.Errorf("chose %v", got)
 	}
-	if got := drain.Choose(replicas, []drain.Victim{victim(3)}, 11, false, false); !slices.Equal(got,
+	if got := drain.ChooseVictims(replicas, []drain.Victim{victim(3)}, 11, false, false); !slices.Equal(got,
 		[]drain.Victim{victim(3)}) {
 		t.Errorf("did not keep the one chosen before: %v", got)
 	}
@@ -308,7 +308,7 @@ func TestOrderedChooseUsesOnlyOrdinal(t *testing.T) {
 	replicas := []drain.Replica{
 		{Victim: victim(0)}, {Victim: victim(1), Routable: true}, {Victim: victim(2), Routable: true},
 	}
-	if got := drain.Choose(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got,
+	if got := drain.ChooseVictims(replicas, []drain.Victim{victim(1)}, 2, true, false); !slices.Equal(got,
 		[]drain.Victim{victim(2)}) {
 		t.Errorf("chose %v", got)
 	}

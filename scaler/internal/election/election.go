@@ -17,12 +17,12 @@ import (
 const (
 	// retryInterval is how often to try for the lock while another scaler holds it.
 	retryInterval = 500 * time.Millisecond
-	// hintedRetryInterval replaces retryInterval while hints are available. The next heartbeat makes up for a
-	// lost hint.
-	hintedRetryInterval = 10 * time.Second
+	// retryIntervalWithNotices replaces retryInterval while the queue's notices of a released lock are being
+	// delivered. The next heartbeat makes up for a lost notice.
+	retryIntervalWithNotices = 10 * time.Second
 	// heartbeatTimeout bounds one heartbeat, so that four fit in a session's TTL.
 	heartbeatTimeout = 2 * time.Second
-	// safetyMargin is how long before the session could expire in the queue that the term ends locally.
+	// safetyMargin is how much earlier a term ends locally than its session could expire in the queue.
 	safetyMargin = 1500 * time.Millisecond
 	// closeTimeout bounds releasing the lock and closing the session.
 	closeTimeout = 2 * time.Second
@@ -36,19 +36,21 @@ type Queue interface {
 	Heartbeat(ctx context.Context, request *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error)
 }
 
-// Options configures an Elector. All fields are required except Hint, HintsAvailable and Demand.
+// Options configures an Elector. All fields are required except LockMayBeFree, NoticesAvailable and
+// MayHaveDemand.
 type Options struct {
 	Queue       Queue
 	Name        string // of this scaler
 	Incarnation string // of this process
 	Address     string // of its API; informational only
 	Log         *slog.Logger
-	// Hint is signalled when the lock may have become free. If it is nil, the elector only polls.
-	Hint <-chan struct{}
-	// HintsAvailable reports whether Hint is currently being delivered. Nil means never.
-	HintsAvailable func() bool
-	// Demand is signalled after each heartbeat, unless the queue reports that no function has calls.
-	Demand notify.Signal
+	// LockMayBeFree is signalled when the lock may have become free. If it is nil, the elector only polls.
+	LockMayBeFree <-chan struct{}
+	// NoticesAvailable reports whether signals on LockMayBeFree are currently being delivered. Nil means
+	// never.
+	NoticesAvailable func() bool
+	// MayHaveDemand is signalled after each heartbeat, unless the queue reports that no function has calls.
+	MayHaveDemand notify.Signal
 }
 
 // Term is one period of leadership.
@@ -69,14 +71,16 @@ func NewTerm(session, token uint64, valid func() bool) Term {
 // Elector takes part in elections.
 type Elector struct {
 	Options
-	lockFree    notify.Signal // signalled by a heartbeat that did not find the lock taken
-	mu          sync.Mutex
-	session     uint64    // 0 if there is none
-	confirmedAt time.Time // send time of the last acknowledged heartbeat
+	heartbeatFoundLockFree notify.Signal
+	mu                     sync.Mutex
+	session                uint64    // 0 if there is none
+	confirmedAt            time.Time // send time of the last acknowledged heartbeat
 }
 
 // New makes an elector.
-func New(options Options) *Elector { return &Elector{Options: options, lockFree: notify.New()} }
+func New(options Options) *Elector {
+	return &Elector{Options: options, heartbeatFoundLockFree: notify.New()}
+}
 
 // ErrResign is returned by a lead function to release the lock and stand for election again.
 var ErrResign = errors.New("the leader resigns")
@@ -103,7 +107,7 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term T
 func (e *Elector) openSession(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*heartbeatTimeout)
 	defer cancel()
-	sent := time.Now()
+	sentAt := time.Now()
 	result, err := e.Queue.Do(ctx, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 		Name: e.Name, Incarnation: e.Incarnation, Kind: wire.SessionKind_SESSION_KIND_SCALER, Address: e.Address,
 	}}})
@@ -113,7 +117,7 @@ func (e *Elector) openSession(ctx context.Context) (uint64, error) {
 	if result.GetCode() != wire.Code_CODE_OK {
 		return 0, fmt.Errorf("open a session: %w: %s %s", errRefused, result.GetCode(), result.GetDetail())
 	}
-	e.confirmSession(result.GetIndex(), sent)
+	e.confirmSession(result.GetIndex(), sentAt)
 	return result.GetIndex(), nil
 }
 
@@ -125,9 +129,9 @@ var (
 // runSession sends heartbeats, competes for the lock and runs terms until the session ends.
 func (e *Elector) runSession(ctx context.Context, session uint64, lead func(context.Context, Term) error) error {
 	sessionCtx, cancel := context.WithCancelCause(ctx)
-	var wait sync.WaitGroup
-	wait.Go(func() { cancel(e.sendHeartbeats(sessionCtx, session)) })
-	defer wait.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { cancel(e.sendHeartbeats(sessionCtx, session)) })
+	defer wg.Wait()
 	defer e.closeSession(ctx, session)
 	defer cancel(nil)
 
@@ -143,8 +147,8 @@ func (e *Elector) runSession(ctx context.Context, session uint64, lead func(cont
 		case held && e.isSessionValid(session):
 			e.runTerm(sessionCtx, session, token, lead)
 			notify.Pause(sessionCtx, retryInterval) // let the other scalers react to the release first
-		case !held && err == nil && e.HintsAvailable != nil && e.HintsAvailable():
-			e.waitForRetry(sessionCtx, time.Until(notify.AlignedDeadline(hintedRetryInterval)), e.lockFree)
+		case !held && err == nil && e.NoticesAvailable != nil && e.NoticesAvailable():
+			e.waitForRetry(sessionCtx, time.Until(notify.AlignedDeadline(retryIntervalWithNotices)), e.heartbeatFoundLockFree)
 		default:
 			e.waitForRetry(sessionCtx, retryInterval, nil)
 		}
@@ -164,8 +168,8 @@ func (e *Elector) runTerm(ctx context.Context, session, token uint64, lead func(
 	expiry = time.AfterFunc(time.Until(e.leaseDeadline()), func() {
 		mu.Lock()
 		defer mu.Unlock()
-		if left := time.Until(e.leaseDeadline()); left > 0 {
-			expiry.Reset(left)
+		if remaining := time.Until(e.leaseDeadline()); remaining > 0 {
+			expiry.Reset(remaining)
 			return
 		}
 		cancel(errors.New("heartbeats unacknowledged for too long: the lock may be lost"))
@@ -213,15 +217,15 @@ func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
 	ticker := notify.NewTicker(wire.HeartbeatEvery)
 	defer ticker.Stop()
 	for {
-		sent := time.Now()
+		sentAt := time.Now()
 		requestCtx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 		response, err := e.Queue.Heartbeat(requestCtx, &wire.HeartbeatRequest{Session: session, Incarnation: e.Incarnation})
 		cancel()
 		if !response.GetLockTaken() {
-			e.lockFree.Send()
+			e.heartbeatFoundLockFree.Send()
 		}
 		if !response.GetNoDemand() {
-			e.Demand.Send()
+			e.MayHaveDemand.Send()
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -229,7 +233,7 @@ func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
 		case err != nil:
 			e.Log.Debug("heartbeat failed", "err", err)
 		case response.GetCode() == wire.Code_CODE_OK:
-			e.confirmSession(session, sent)
+			e.confirmSession(session, sentAt)
 		default:
 			e.confirmSession(0, time.Time{})
 			return fmt.Errorf("heartbeat: %w: %s", errSessionEnded, response.GetCode())
@@ -242,11 +246,11 @@ func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
 	}
 }
 
-func (e *Elector) confirmSession(session uint64, sent time.Time) {
+func (e *Elector) confirmSession(session uint64, sentAt time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if session != e.session || sent.After(e.confirmedAt) {
-		e.session, e.confirmedAt = session, sent
+	if session != e.session || sentAt.After(e.confirmedAt) {
+		e.session, e.confirmedAt = session, sentAt
 	}
 }
 
@@ -259,10 +263,10 @@ func (e *Elector) leaseDeadline() time.Time {
 }
 
 func (e *Elector) isSessionValid(session uint64) bool {
-	until := e.leaseDeadline()
+	deadline := e.leaseDeadline()
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.session == session && time.Now().Before(until)
+	return e.session == session && time.Now().Before(deadline)
 }
 
 // closeSession releases the lock and the session on shutdown, so that another scaler can lead at once.
@@ -292,14 +296,14 @@ func (e *Elector) releaseLock(ctx context.Context, session uint64) {
 	}
 }
 
-// waitForRetry waits for d, a hint, or a signal on extra, which may be nil.
-func (e *Elector) waitForRetry(ctx context.Context, d time.Duration, extra <-chan struct{}) {
-	timer := time.NewTimer(d)
+// waitForRetry waits for delay, or for a signal on LockMayBeFree or on extraSignal, which may be nil.
+func (e *Elector) waitForRetry(ctx context.Context, delay time.Duration, extraSignal <-chan struct{}) {
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 	case <-timer.C:
-	case <-e.Hint:
-	case <-extra:
+	case <-e.LockMayBeFree:
+	case <-extraSignal:
 	}
 }

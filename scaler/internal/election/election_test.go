@@ -200,7 +200,7 @@ func startWithHints(t *testing.T, q election.Queue, name string, connected bool)
 	t.Helper()
 	hint := notify.New()
 	return startCandidateWith(t, election.Options{
-		Queue: q, Name: name, Incarnation: "1", Hint: hint, HintsAvailable: func() bool { return connected },
+		Queue: q, Name: name, Incarnation: "1", LockMayBeFree: hint, NoticesAvailable: func() bool { return connected },
 	}), hint
 }
 
@@ -240,7 +240,7 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, demand := newFakeQueue(), notify.New()
 		q.empty = true
-		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", Demand: demand})
+		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveDemand: demand})
 		advance(time.Second)
 		startWithHints(t, q, "scaler-1", true)
 		advance(time.Minute)

@@ -20,39 +20,39 @@ type runAddresses struct {
 
 // addressesByJob returns the addresses of all active runs, by job name. Runs whose job is no longer
 // configured are omitted.
-func addressesByJob(jobs map[string]orchestrator.Job, seen map[string]orchestrator.Run) map[string]runAddresses {
-	all := map[string]runAddresses{}
-	for name, run := range seen {
-		one, known := jobs[run.Job]
-		if !known || run.Host == "" && !run.AddressPending || run.Phase.Ended() {
+func addressesByJob(jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run) map[string]runAddresses {
+	byJob := map[string]runAddresses{}
+	for name, run := range observedRuns {
+		job, isConfigured := jobs[run.Job]
+		if !isConfigured || run.Host == "" && !run.AddressPending || run.Phase.Ended() {
 			continue
 		}
-		if all[run.Job].addresses == nil {
-			all[run.Job] = runAddresses{namespace: one.Namespace, addresses: map[string]string{}}
+		if byJob[run.Job].addresses == nil {
+			byJob[run.Job] = runAddresses{namespace: job.Namespace, addresses: map[string]string{}}
 		}
-		all[run.Job].addresses[name] = run.Host
+		byJob[run.Job].addresses[name] = run.Host
 	}
-	return all
+	return byJob
 }
 
-// publishAddresses publishes the run addresses that have changed, so that edges give runs the same
-// permissions as the functions in their namespace.
-func (t *term) publishAddresses(
-	ctx context.Context, jobs map[string]orchestrator.Job, seen map[string]orchestrator.Run,
+// publishAddresses publishes the run addresses that have changed, so that edges treat the runs as internal
+// callers, which may call the private functions of their namespace.
+func (t *leaderTerm) publishAddresses(
+	ctx context.Context, jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run,
 ) error {
-	current := addressesByJob(jobs, seen)
-	for name := range t.addresses {
+	current := addressesByJob(jobs, observedRuns)
+	for name := range t.publishedAddresses {
 		if _, ok := current[name]; !ok {
 			current[name] = runAddresses{}
 		}
 	}
-	for name, next := range current {
-		if previous := t.addresses[name]; previous.namespace == next.namespace &&
-			maps.Equal(previous.addresses, next.addresses) {
+	for name, latest := range current {
+		if previous := t.publishedAddresses[name]; previous.namespace == latest.namespace &&
+			maps.Equal(previous.addresses, latest.addresses) {
 			continue
 		}
-		runs := make([]*wire.Replica, 0, len(next.addresses))
-		for run, address := range next.addresses {
+		runs := make([]*wire.Replica, 0, len(latest.addresses))
+		for run, address := range latest.addresses {
 			state := wire.ReplicaState_REPLICA_STATE_READY
 			if address == "" {
 				state = wire.ReplicaState_REPLICA_STATE_STARTING
@@ -60,12 +60,12 @@ func (t *term) publishAddresses(
 			runs = append(runs, &wire.Replica{Name: run, Host: address, State: state})
 		}
 		slices.SortFunc(runs, func(a, b *wire.Replica) int { return cmp.Compare(a.GetName(), b.GetName()) })
-		if err := t.PublishAddresses(ctx, name, next.namespace, runs); err != nil {
+		if err := t.PublishAddresses(ctx, name, latest.namespace, runs); err != nil {
 			return fmt.Errorf("publish run addresses of job %s: %w", name, err)
 		}
-		t.addresses[name] = next
-		if len(next.addresses) == 0 {
-			delete(t.addresses, name)
+		t.publishedAddresses[name] = latest
+		if len(latest.addresses) == 0 {
+			delete(t.publishedAddresses, name)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ import (
 func TestRunAddressesArePublishedOnChange(t *testing.T) {
 	t.Parallel()
 	var published []string
-	tm := &term{addresses: map[string]runAddresses{}, Controller: New(Options{
+	tm := &leaderTerm{publishedAddresses: map[string]runAddresses{}, Controller: New(Options{
 		PublishAddresses: func(_ context.Context, name, namespace string, runs []*wire.Replica) error {
 			for _, run := range runs {
 				namespace += " " + run.GetName() + "=" + run.GetHost()
@@ -74,7 +74,7 @@ func TestConfigurationIncludesNamespaceTrust(t *testing.T) {
 	t.Parallel()
 	for _, trust := range []bool{false, true} {
 		queue := &recordingQueue{}
-		tm := &term{Controller: New(Options{Queue: queue, NamespacesTrustEachOther: trust})}
+		tm := &leaderTerm{Controller: New(Options{Queue: queue, NamespacesTrustEachOther: trust})}
 		if err := tm.sendConfigurations(t.Context(), 1, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -60,7 +60,7 @@ func TestTakeDue(t *testing.T) {
 		for _, d := range missed {
 			parts = append(parts, "-"+d.Instant.Format("02 15:04:05"))
 		}
-		if got := strings.Join(append(parts, calendar.Next().Format("02 15:04:05")), ", "); got != c.want {
+		if got := strings.Join(append(parts, calendar.NextCheckAt().Format("02 15:04:05")), ", "); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -83,8 +83,8 @@ func TestCalendarWithManySchedules(t *testing.T) {
 	calendar.Remove([16]byte{30})
 	calendar.Remove([16]byte{30})
 	fired := map[byte]int{}
-	for calendar.Next().Before(start.Add(2 * time.Hour)) {
-		now := calendar.Next()
+	for calendar.NextCheckAt().Before(start.Add(2 * time.Hour)) {
+		now := calendar.NextCheckAt()
 		due, _ := calendar.TakeDue(now, 1)
 		if len(due) != 1 || !due[0].Instant.Equal(now) || now.Minute() != int(due[0].ID[0]) {
 			t.Fatalf("at %s: %v", now, due)
@@ -105,7 +105,7 @@ func TestCalendarFollowsARewoundSchedule(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if want := parseTime(t, "2026-12-21 12:01:00"); !calendar.Next().Equal(want) || calendar.Len() != 1 {
-		t.Errorf("%d schedules, the next at %s; want one at %s", calendar.Len(), calendar.Next(), want)
+	if want := parseTime(t, "2026-12-21 12:01:00"); !calendar.NextCheckAt().Equal(want) || calendar.Len() != 1 {
+		t.Errorf("%d schedules, the next at %s; want one at %s", calendar.Len(), calendar.NextCheckAt(), want)
 	}
 }

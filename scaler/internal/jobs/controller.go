@@ -31,10 +31,10 @@ const (
 	epochWaitInterval = 100 * time.Millisecond
 	// requestTimeout bounds one request to the queue or to the orchestrator.
 	requestTimeout = 10 * time.Second
-	// maxRequests limits concurrent requests to the orchestrator.
-	maxRequests = 32
-	// queuedAhead is how many queued runs of a job are read beyond its concurrency limit.
-	queuedAhead = 100
+	// maxConcurrentRequests limits concurrent requests to the orchestrator.
+	maxConcurrentRequests = 32
+	// queuedRunsReadAhead is how many queued runs of a job are read beyond its concurrency limit.
+	queuedRunsReadAhead = 100
 )
 
 // Queue is what jobs need of the queue.
@@ -43,19 +43,20 @@ type Queue interface {
 	ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error)
 }
 
-// Options configures a Controller. All fields are required except Unavailable and NamespacesTrustEachOther.
+// Options configures a Controller. All fields are required except UnavailableReason and
+// NamespacesTrustEachOther.
 type Options struct {
-	Runner orchestrator.Runner // nil if jobs cannot run here; Unavailable says why
+	Runner orchestrator.Runner // nil if jobs cannot run here; UnavailableReason says why
 	Queue  Queue
-	// Ready reports whether a function is ready. An unknown function counts as ready.
-	Ready func(function string) bool
-	// Resolve returns the functions that a DependsOn list written in namespace refers to.
-	Resolve func(namespace string, dependsOn []string) []string
+	// IsFunctionReady reports whether a function is ready. An unknown function counts as ready.
+	IsFunctionReady func(function string) bool
+	// ResolveDependencies returns the functions that a DependsOn list written in namespace refers to.
+	ResolveDependencies func(namespace string, dependsOn []string) []string
 	// Wake wakes functions. It is called repeatedly for as long as they are needed.
 	Wake func(functions []string)
 	// PublishAddresses tells edges the addresses of a job's runs. An empty list withdraws them.
-	PublishAddresses func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
-	Unavailable      string // message for callers, with a remedy
+	PublishAddresses  func(ctx context.Context, name, namespace string, runs []*wire.Replica) error
+	UnavailableReason string // message for callers, with a remedy
 	// NamespacesTrustEachOther makes functions and runs of jobs internal callers of the jobs in every namespace.
 	NamespacesTrustEachOther bool
 	Log                      *slog.Logger
@@ -64,18 +65,18 @@ type Options struct {
 // Controller starts and tracks job runs. On a standby scaler it only watches the orchestrator.
 type Controller struct {
 	Options
-	view         *view
+	cache        *orchestratorCache
 	queueChanged notify.Signal
 	lastPass     atomic.Pointer[passResult]
 }
 
 // New makes a controller.
 func New(o Options) *Controller {
-	return &Controller{Options: o, view: newView(), queueChanged: notify.New()}
+	return &Controller{Options: o, cache: newOrchestratorCache(), queueChanged: notify.New()}
 }
 
-// Changed signals that jobs or runs have changed in the queue. It never blocks.
-func (c *Controller) Changed() { c.queueChanged.Send() }
+// NotifyQueueChanged signals that jobs or runs have changed in the queue. It never blocks.
+func (c *Controller) NotifyQueueChanged() { c.queueChanged.Send() }
 
 // Watch follows the orchestrator until ctx ends.
 func (c *Controller) Watch(ctx context.Context) error {
@@ -83,23 +84,23 @@ func (c *Controller) Watch(ctx context.Context) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}
-	return c.Runner.WatchRuns(ctx, c.view)
+	return c.Runner.WatchRuns(ctx, c.cache)
 }
 
-// term is the state of one period of leadership. Its goroutine owns all fields except those guarded by mu.
-type term struct {
+// leaderTerm is the state of one period of leadership. Its goroutine owns all fields except those guarded by mu.
+type leaderTerm struct {
 	*Controller
-	images          map[string]ImageBackoff
-	sentJobsVersion uint64 // the view.jobsVersion last sent to the queue
-	sentUnavailable string // the view.unavailable last sent to the queue
-	waiting         map[string]string
-	runSpecs        map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
-	calendar        Calendar
-	scheduleCursor  uint64                  // position of the last schedule read from the queue
-	blockedInstants map[[16]byte]time.Time  // due instants that could not start a run yet, by schedule ID
-	addresses       map[string]runAddresses // last published, by job
-	requests        sync.WaitGroup
-	slots           chan struct{}
+	imageBackoffs         map[string]ImageBackoff
+	sentJobsVersion       uint64 // the cache's jobsVersion that was last sent to the queue
+	sentUnavailableReason string // the cache's unavailableReason that was last sent to the queue
+	lastWaitReasons       map[string]string
+	runSpecs              map[[16]byte]job.Run // of the runs in the queue's last response, by run ID
+	calendar              Calendar
+	scheduleCursor        uint64                  // position of the last schedule read from the queue
+	blockedInstants       map[[16]byte]time.Time  // due instants that could not start a run yet, by schedule ID
+	publishedAddresses    map[string]runAddresses // last published, by job
+	requests              sync.WaitGroup
+	requestSlots          chan struct{}
 
 	mu       sync.Mutex
 	inFlight map[string]bool // names of runs with a request under way
@@ -108,9 +109,9 @@ type term struct {
 // Lead manages runs until ctx is done. epoch returns the leader's epoch, or 0 until it publishes the function
 // table.
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
-	t := &term{
-		Controller: c, images: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
-		addresses: map[string]runAddresses{}, slots: make(chan struct{}, maxRequests), inFlight: map[string]bool{},
+	t := &leaderTerm{
+		Controller: c, imageBackoffs: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
+		publishedAddresses: map[string]runAddresses{}, requestSlots: make(chan struct{}, maxConcurrentRequests), inFlight: map[string]bool{},
 	}
 	defer t.requests.Wait()
 	timer := time.NewTimer(0)
@@ -121,56 +122,60 @@ func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 			return
 		case <-timer.C:
 		case <-c.queueChanged:
-		case <-c.view.changed:
+		case <-c.cache.changed:
 		}
-		pause := epochWaitInterval
-		if current := epoch(); current != 0 {
-			next, err := t.reconcile(ctx, current)
+		delay := epochWaitInterval
+		if currentEpoch := epoch(); currentEpoch != 0 {
+			nextDelay, err := t.reconcile(ctx, currentEpoch)
 			switch {
 			case err == nil:
-				pause = next
+				delay = nextDelay
 			case ctx.Err() == nil:
 				c.Log.Warn("job reconciliation failed; retrying", "err", err)
-				pause = pollInterval
+				delay = pollInterval
 			}
 		}
-		timer.Reset(pause)
+		timer.Reset(delay)
 	}
 }
 
 // reconcile makes one pass over all jobs, runs and schedules, and returns the longest time to wait before the
 // next.
-func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, error) {
+func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	jobs, seen, jobsVersion, synced := t.view.snapshot()
+	jobs, observedRuns, jobsVersion, synced := t.cache.snapshot()
 	if t.Runner != nil && !synced {
 		return pollInterval, t.reportUnavailable(ctx, epoch) // the first sync triggers another pass
 	}
-	if err := t.publishAddresses(ctx, jobs, seen); err != nil {
+	if err := t.publishAddresses(ctx, jobs, observedRuns); err != nil {
 		return 0, err
 	}
 	if t.sentJobsVersion != jobsVersion || jobsVersion == 0 {
 		if err := t.sendConfigurations(ctx, epoch, jobs); err != nil {
 			return 0, err
 		}
-		t.sentJobsVersion, t.sentUnavailable = max(jobsVersion, 1), ""
+		t.sentJobsVersion, t.sentUnavailableReason = max(jobsVersion, 1), ""
 	}
 	if t.Runner == nil {
 		return time.Minute, nil
 	}
-	facts := Facts{Now: time.Now(), Jobs: map[string]job.Configuration{}, Seen: seen, Ready: t.Ready, Images: t.images}
-	request := &wire.JobWorkRequest{Queued: queuedAhead, SchedulesAfter: t.scheduleCursor}
-	for name, one := range jobs {
-		facts.Jobs[name] = one.Configuration
+	input := PlanInput{Now: time.Now(), Jobs: map[string]job.Configuration{}, ObservedRuns: observedRuns, IsFunctionReady: t.IsFunctionReady, ImageBackoffs: t.imageBackoffs}
+	// Queued is the maximum number of queued runs to return per job.
+	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
+	for name, configured := range jobs {
+		input.Jobs[name] = configured.Configuration
 		//nolint:gosec // at most job.MaxParallel
-		request.Queued = max(request.GetQueued(), uint32(one.Configuration.NumberParallelJob+queuedAhead))
+		request.Queued = max(request.GetQueued(), uint32(configured.Configuration.NumberParallelJob+queuedRunsReadAhead))
 	}
-	for _, run := range seen {
+	// Also lists the runs that the orchestrator has, so that the queue returns their records even if they
+	// have ended.
+	for _, run := range observedRuns {
 		if id, err := uuid.Parse(run.ID); err == nil {
 			request.Also = append(request.Also, id[:])
 		}
 	}
+	// Read lists the runs whose specifications are cached here, so that the queue need not send them again.
 	for id := range t.runSpecs {
 		request.Read = append(request.Read, id[:])
 	}
@@ -178,30 +183,30 @@ func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, erro
 	if err != nil {
 		return 0, fmt.Errorf("read runs from the queue: %w", err)
 	}
-	records, before := map[string]*wire.JobRun{}, t.runSpecs
+	records, cachedSpecs := map[string]*wire.JobRun{}, t.runSpecs
 	t.runSpecs = make(map[[16]byte]job.Run, len(work.GetRuns()))
 	for _, run := range work.GetRuns() {
-		one, err := decodeRun(run, before)
+		decoded, err := decodeRun(run, cachedSpecs)
 		if err != nil {
 			t.Log.Error("skipping unreadable run in the queue", "job", run.GetJob(), "err", err)
 			continue
 		}
-		if !one.SpecMissing {
-			t.runSpecs[one.ID] = one.Spec
+		if !decoded.SpecMissing {
+			t.runSpecs[decoded.ID] = decoded.Spec
 		}
-		one.Spec.DependsOn = t.Resolve(jobs[one.Job].Namespace, one.Spec.DependsOn)
-		facts.Runs = append(facts.Runs, one)
-		records[one.Name] = run
+		decoded.Spec.DependsOn = t.ResolveDependencies(jobs[decoded.Job].Namespace, decoded.Spec.DependsOn)
+		input.Runs = append(input.Runs, decoded)
+		records[decoded.Name] = run
 	}
-	plan := NewPlan(facts)
-	if err := t.executePlan(ctx, epoch, plan, facts, records); err != nil {
+	plan := NewPlan(input)
+	if err := t.executePlan(ctx, epoch, plan, input, records); err != nil {
 		return 0, err
 	}
-	if len(plan.Wake) > 0 {
-		t.Wake(plan.Wake)
+	if len(plan.FunctionsToWake) > 0 {
+		t.Wake(plan.FunctionsToWake)
 	}
-	t.lastPass.Store(&passResult{facts: facts, waiting: plan.Waiting})
-	t.logWaitReasons(plan.Waiting)
+	t.lastPass.Store(&passResult{input: input, waitReasons: plan.WaitReasons})
+	t.logWaitReasons(plan.WaitReasons)
 	if t.loadSchedules(work) {
 		return 0, nil
 	}
@@ -209,74 +214,74 @@ func (t *term) reconcile(ctx context.Context, epoch uint64) (time.Duration, erro
 		return 0, fmt.Errorf("fire due schedules: %w", err)
 	}
 	interval := pollInterval
-	if len(jobs)+len(seen)+len(work.GetRuns()) == 0 {
+	if len(jobs)+len(observedRuns)+len(work.GetRuns()) == 0 {
 		interval = idlePollInterval
 	}
-	pause := time.Until(notify.AlignedDeadline(interval))
-	for _, at := range []time.Time{plan.Next, t.calendar.Next()} {
+	delay := time.Until(notify.AlignedDeadline(interval))
+	for _, at := range []time.Time{plan.ReplanAt, t.calendar.NextCheckAt()} {
 		if !at.IsZero() {
-			pause = max(0, min(pause, time.Until(at)))
+			delay = max(0, min(delay, time.Until(at)))
 		}
 	}
-	return pause, nil
+	return delay, nil
 }
 
 // reportUnavailable tells the queue why the orchestrator cannot run jobs, if it has given a reason.
-func (t *term) reportUnavailable(ctx context.Context, epoch uint64) error {
-	reason := t.view.unavailable()
-	if reason == "" || reason == t.sentUnavailable {
+func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error {
+	reason := t.cache.currentUnavailableReason()
+	if reason == "" || reason == t.sentUnavailableReason {
 		return nil
 	}
-	setup := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, NamespacesApart: !t.NamespacesTrustEachOther}
-	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
+	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, NamespacesApart: !t.NamespacesTrustEachOther}
+	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
 		return fmt.Errorf("report jobs as unavailable: %w", err)
 	}
-	t.sentJobsVersion, t.sentUnavailable = 0, reason
+	t.sentJobsVersion, t.sentUnavailableReason = 0, reason
 	return nil
 }
 
 // sendConfigurations sends the configurations of all jobs to the queue.
-func (t *term) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
-	setup := &wire.JobConfigure{Epoch: epoch, Unavailable: t.Unavailable, NamespacesApart: !t.NamespacesTrustEachOther}
-	size := 0
+func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
+	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: t.UnavailableReason, NamespacesApart: !t.NamespacesTrustEachOther}
+	totalScheduleBytes := 0
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
-		one := jobs[name]
-		schedules, bytes, err := encodeSchedules(name, one.Configuration.Schedules)
+		configured := jobs[name]
+		schedules, scheduleBytes, err := encodeSchedules(name, configured.Configuration.Schedules)
 		if err != nil {
 			return err
 		}
-		size += bytes
-		if size <= maxSchedulesBytes {
-			setup.Schedules = append(setup.Schedules, schedules...)
+		totalScheduleBytes += scheduleBytes
+		if totalScheduleBytes <= maxSchedulesBytes {
+			configure.Schedules = append(configure.Schedules, schedules...)
 		} else {
 			t.Log.Error("job's schedules skipped: total size of all schedules exceeds the limit",
-				"job", name, "bytes", size, "limit", maxSchedulesBytes)
+				"job", name, "bytes", totalScheduleBytes, "limit", maxSchedulesBytes)
 		}
-		one.Configuration.Schedules = nil
-		text, err := json.Marshal(one.Configuration.WithoutValues())
+		configured.Configuration.Schedules = nil
+		encoded, err := json.Marshal(configured.Configuration.WithoutValues())
 		if err != nil {
 			return fmt.Errorf("encode the configuration of job %s: %w", name, err)
 		}
-		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{
-			Name: name, Namespace: one.Namespace, Configuration: text, Problems: one.Problems,
+		configure.Jobs = append(configure.Jobs, &wire.JobConfiguration{
+			Name: name, Namespace: configured.Namespace, Configuration: encoded, Problems: configured.Problems,
 		})
-		for _, problem := range one.Problems {
+		for _, problem := range configured.Problems {
 			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}
 	}
-	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}}); err != nil {
+	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
 		return fmt.Errorf("send job configurations: %w", err)
 	}
 	return nil
 }
 
-// errDeposed means that another scaler leads. The election will end this term.
-var errDeposed = errors.New("another scaler leads")
+// errLeadershipLost means that another scaler leads. The election will end this term.
+var errLeadershipLost = errors.New("another scaler leads")
 
-// applyChanges applies changes in the queue. A change is rejected in its result if the run's state has
-// changed meanwhile, which the next pass sees.
-func (t *term) applyChanges(ctx context.Context, changes ...*wire.JobChange) ([]*wire.OpResult, error) {
-	var all []*wire.OpResult
+// applyChanges applies changes in the queue. If a run's state has changed in the meantime, the result of that
+// change carries an error code, and the next pass sees the new state.
+func (t *leaderTerm) applyChanges(ctx context.Context, changes ...*wire.JobChange) ([]*wire.OpResult, error) {
+	var allResults []*wire.OpResult
 	for batch := range slices.Chunk(changes, wire.MaxBatchOps/2) {
 		results, err := t.Queue.ChangeJobs(ctx, batch)
 		if err != nil {
@@ -284,44 +289,45 @@ func (t *term) applyChanges(ctx context.Context, changes ...*wire.JobChange) ([]
 		}
 		for _, result := range results {
 			if result.GetCode() == wire.Code_CODE_STALE {
-				return nil, errDeposed
+				return nil, errLeadershipLost
 			}
 		}
-		all = append(all, results...)
+		allResults = append(allResults, results...)
 	}
-	return all, nil
+	return allResults, nil
 }
 
 // decodeRun converts the queue's record of a run. specs supplies the specifications that the queue does not
 // send again.
-func decodeRun(run *wire.JobRun, specs map[[16]byte]job.Run) (Run, error) {
+func decodeRun(run *wire.JobRun, cachedSpecs map[[16]byte]job.Run) (Run, error) {
 	id, err := uuid.FromBytes(run.GetId())
 	if err != nil {
 		return Run{}, fmt.Errorf("decode run ID: %w", err)
 	}
-	one := Run{
-		ID: id, Name: job.RunName(run.GetJob(), id), Job: run.GetJob(), Cancel: run.GetCancel(),
+	decoded := Run{
+		ID: id, Name: job.RunName(run.GetJob(), id), Job: run.GetJob(), CancelRequested: run.GetCancel(),
 		EndedAt: time.UnixMilli(run.GetEndedUnixMs()),
 	}
-	one.Ended = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
-	one.Begun = run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN
+	decoded.HasEnded = run.GetState() > wire.JobRunState_JOB_RUN_STATE_BEGUN
+	decoded.HasBegun = run.GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN
+	// A RequestSeq means that the specification is stored separately and is not part of this response.
 	if run.GetRequestSeq() > 0 {
-		spec, known := specs[id]
-		one.Spec, one.SpecMissing = spec, !known
-		return one, nil
+		spec, known := cachedSpecs[id]
+		decoded.Spec, decoded.SpecMissing = spec, !known
+		return decoded, nil
 	}
-	if err := json.Unmarshal(run.GetRequest(), &one.Spec); err != nil {
-		return one, fmt.Errorf("decode run request: %w", err)
+	if err := json.Unmarshal(run.GetRequest(), &decoded.Spec); err != nil {
+		return decoded, fmt.Errorf("decode run request: %w", err)
 	}
-	return one, nil
+	return decoded, nil
 }
 
 // logWaitReasons logs why each run is waiting, whenever the reason changes.
-func (t *term) logWaitReasons(waiting map[string]string) {
-	for name, reason := range waiting {
-		if t.waiting[name] != reason {
+func (t *leaderTerm) logWaitReasons(waitReasons map[string]string) {
+	for name, reason := range waitReasons {
+		if t.lastWaitReasons[name] != reason {
 			t.Log.Debug("run is waiting", "run", name, "reason", reason)
 		}
 	}
-	t.waiting = waiting
+	t.lastWaitReasons = waitReasons
 }

@@ -29,21 +29,21 @@ func TestRunWaitsForDependencyInNamespaceOfJob(t *testing.T) {
 	var woken []string
 	c := New(Options{
 		Runner: idleRunner{}, Queue: &queueWithOneRun{}, PublishAddresses: discardAddresses,
-		Log:     slog.New(slog.DiscardHandler),
-		Resolve: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
-		Ready:   func(name string) bool { return name != "db.shop" },
+		Log:                 slog.New(slog.DiscardHandler),
+		ResolveDependencies: func(namespace string, names []string) []string { return []string{names[0] + "." + namespace} },
+		IsFunctionReady:     func(name string) bool { return name != "db.shop" },
 		Wake: func(names []string) {
 			woken = names
 			cancel()
 		},
 	})
 	configuration := job.Configuration{NumberParallelJob: 1, DependsOn: []string{"db"}}
-	c.view.ResetRuns([]orchestrator.Job{{Name: "report", Namespace: "shop", Configuration: configuration}}, nil)
+	c.cache.ResetRuns([]orchestrator.Job{{Name: "report", Namespace: "shop", Configuration: configuration}}, nil)
 	c.Lead(ctx, func() uint64 { return 1 })
 
 	want := []string{"db.shop"}
 	explanation, _ := c.Explain("report", "scaler-0")
-	if !slices.Equal(woken, want) || !slices.Equal(explanation.Awaited, want) || explanation.Queued != 1 {
+	if !slices.Equal(woken, want) || !slices.Equal(explanation.UnreadyDependencies, want) || explanation.Queued != 1 {
 		t.Errorf("woke %q and explained %+v, want a run that waits for db.shop", woken, explanation)
 	}
 }

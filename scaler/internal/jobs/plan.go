@@ -14,187 +14,187 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// Run is one run as the queue has it.
+// Run is the queue's record of one execution of a job.
 type Run struct {
-	ID          [16]byte
-	Name        string // see job.RunName
-	Job         string
-	Spec        job.Run
-	SpecMissing bool // the queue's response had no space for Spec
-	Begun       bool // begun in the log; holds a concurrency slot until it ends
-	Ended       bool // ended in the log
-	EndedAt     time.Time
-	Cancel      bool // cancellation was requested
+	ID              [16]byte
+	Name            string // see job.RunName
+	Job             string
+	Spec            job.Run
+	SpecMissing     bool // the queue's response had no space for Spec
+	HasBegun        bool // marked as begun in the queue; holds a concurrency slot until it ends
+	HasEnded        bool // marked as ended in the queue
+	EndedAt         time.Time
+	CancelRequested bool
 }
 
-// Facts are what a plan is made from.
-type Facts struct {
+// PlanInput is the state that NewPlan decides from.
+type PlanInput struct {
 	Now time.Time
 	// Runs holds all begun runs, the ended runs that the orchestrator still has, and the oldest queued runs
 	// of each job, in the order they were accepted.
-	Runs []Run
-	Jobs map[string]job.Configuration
-	Seen map[string]orchestrator.Run // what the orchestrator has, by name
-	// Ready reports whether a function is ready. An unknown function counts as ready.
-	Ready func(function string) bool
-	// Images holds the images that recently failed to pull.
-	Images map[string]ImageBackoff
+	Runs         []Run
+	Jobs         map[string]job.Configuration
+	ObservedRuns map[string]orchestrator.Run // what the orchestrator has, by name
+	// IsFunctionReady reports whether a function is ready. An unknown function counts as ready.
+	IsFunctionReady func(function string) bool
+	// ImageBackoffs holds the images that recently failed to pull.
+	ImageBackoffs map[string]ImageBackoff
 }
 
 // ImageBackoff is the retry state of an image that could not be pulled.
 type ImageBackoff struct {
-	Failures int
-	NextAt   time.Time // when one run may try it again
-	Detail   string
+	Failures  int
+	RetryAt   time.Time // when one run may try it again
+	LastError string
 }
 
 // Plan lists the actions of one reconcile pass.
 type Plan struct {
-	Begin   []Run              // mark as begun in the log, then start
-	Start   []Run              // begun in the log but unknown to the orchestrator: start (again)
-	Ended   []orchestrator.Run // record their end in the log
-	Cancel  []Run              // cancelled and no longer running: record that in the log
-	Requeue []Run              // image unavailable: release their slots
-	Drop    []string           // stop and remove from the orchestrator
-	Wake    []string           // functions that runs depend on
-	Waiting map[string]string  // why each queued run does not begin, by run name
-	Next    time.Time          // when to plan again even without an event; zero for never
+	ToBegin         []Run              // mark as begun in the queue, then start
+	ToStart         []Run              // begun in the queue but unknown to the orchestrator: start (again)
+	ToMarkEnded     []orchestrator.Run // ended in the orchestrator
+	ToMarkCancelled []Run              // cancelled and no longer running
+	ToRequeue       []Run              // image unavailable: release their slots
+	ToRemove        []string           // stop and remove from the orchestrator
+	FunctionsToWake []string           // functions that runs depend on
+	WaitReasons     map[string]string  // why each queued run does not begin, by run name
+	ReplanAt        time.Time          // when to plan again even without an event; zero for never
 
 	blockedBy map[string]string // by job: what its first queued run is waiting for
 }
 
-// NewPlan decides what to do with every run. It does not modify f.
-func NewPlan(f Facts) Plan {
-	p := Plan{Waiting: map[string]string{}}
-	slotsUsed, pulling := map[string]int{}, map[string]bool{}
+// NewPlan decides what to do with every run. It does not modify in.
+func NewPlan(in PlanInput) Plan {
+	p := Plan{WaitReasons: map[string]string{}}
+	slotsUsed, imagesInUse := map[string]int{}, map[string]bool{}
 	p.blockedBy = map[string]string{}
-	known := make(map[string]bool, len(f.Runs))
-	for _, run := range f.Runs {
-		known[run.Name] = true
-		if !run.Begun || run.Ended {
+	inQueue := make(map[string]bool, len(in.Runs))
+	for _, run := range in.Runs {
+		inQueue[run.Name] = true
+		if !run.HasBegun || run.HasEnded {
 			continue
 		}
 		slotsUsed[run.Job]++
-		seen, exists := f.Seen[run.Name]
-		if !exists || !seen.Phase.Ended() && !seen.NoImage {
-			pulling[f.imageOf(run)] = true
+		observed, exists := in.ObservedRuns[run.Name]
+		if !exists || !observed.Phase.Ended() && !observed.NoImage {
+			imagesInUse[in.imageOf(run)] = true
 		}
 		p.addWakes(run.Spec.DependsOn)
 	}
-	for _, run := range f.Runs {
+	for _, run := range in.Runs {
 		switch {
-		case run.Ended:
-			p.planEndedRun(f, run)
-		case run.Begun:
-			p.planBegunRun(f, run)
+		case run.HasEnded:
+			p.planEndedRun(in, run)
+		case run.HasBegun:
+			p.planBegunRun(in, run)
 		default:
-			p.planQueuedRun(f, run, slotsUsed, pulling)
+			p.planQueuedRun(in, run, slotsUsed, imagesInUse)
 		}
 	}
-	for name := range f.Seen {
-		if !known[name] {
-			p.Drop = append(p.Drop, name) // the queue has forgotten it
+	for name := range in.ObservedRuns {
+		if !inQueue[name] {
+			p.ToRemove = append(p.ToRemove, name) // the queue no longer has a record of it
 		}
 	}
-	slices.Sort(p.Drop)
+	slices.Sort(p.ToRemove)
 	return p
 }
 
 // imageOf returns the image that a run needs, or "" on a platform without images.
-func (f Facts) imageOf(run Run) string {
+func (in PlanInput) imageOf(run Run) string {
 	if run.Spec.Image != "" {
 		return run.Spec.Image
 	}
-	return f.Jobs[run.Job].Image
+	return in.Jobs[run.Job].Image
 }
 
-// planBegunRun plans for a run that the log marks as begun.
-func (p *Plan) planBegunRun(f Facts, run Run) {
-	seen, exists := f.Seen[run.Name]
+// planBegunRun plans for a run that the queue has marked as begun.
+func (p *Plan) planBegunRun(in PlanInput, run Run) {
+	observed, exists := in.ObservedRuns[run.Name]
 	switch {
-	case exists && seen.Phase.Ended() && run.Cancel, !exists && run.Cancel:
-		p.Cancel = append(p.Cancel, run)
-	case run.Cancel:
-		p.Drop = append(p.Drop, run.Name)
+	case exists && observed.Phase.Ended() && run.CancelRequested, !exists && run.CancelRequested:
+		p.ToMarkCancelled = append(p.ToMarkCancelled, run)
+	case run.CancelRequested:
+		p.ToRemove = append(p.ToRemove, run.Name)
 	case !exists && run.SpecMissing:
 		// A later response will include Spec, once the earlier runs have been read.
 	case !exists:
-		p.Start = append(p.Start, run)
-	case seen.Phase.Ended():
-		p.Ended = append(p.Ended, seen)
-	case seen.NoImage:
-		p.Requeue = append(p.Requeue, run)
+		p.ToStart = append(p.ToStart, run)
+	case observed.Phase.Ended():
+		p.ToMarkEnded = append(p.ToMarkEnded, observed)
+	case observed.NoImage:
+		p.ToRequeue = append(p.ToRequeue, run)
 	}
 }
 
 // planEndedRun removes an ended run from the orchestrator once its retention has passed.
-func (p *Plan) planEndedRun(f Facts, run Run) {
-	if _, exists := f.Seen[run.Name]; !exists {
+func (p *Plan) planEndedRun(in PlanInput, run Run) {
+	if _, exists := in.ObservedRuns[run.Name]; !exists {
 		return
 	}
-	at := run.EndedAt.Add(max(minRetention, time.Duration(run.Spec.TtlSecondsAfterFinished)*time.Second))
-	if f.Now.Before(at) {
-		p.recheckAt(at)
+	removeAt := run.EndedAt.Add(max(minRetention, time.Duration(run.Spec.TtlSecondsAfterFinished)*time.Second))
+	if in.Now.Before(removeAt) {
+		p.recheckAt(removeAt)
 		return
 	}
-	p.Drop = append(p.Drop, run.Name)
+	p.ToRemove = append(p.ToRemove, run.Name)
 }
 
-// minRetention is the minimum time that the orchestrator keeps an ended run. A deposed leader's start request
+// minRetention is the minimum time that the orchestrator keeps an ended run. A former leader's start request
 // may still be in flight, and would start the run again if it had been removed.
 const minRetention = 30 * time.Second
 
 // planQueuedRun begins a queued run, or records why it has to wait.
-func (p *Plan) planQueuedRun(f Facts, run Run, slotsUsed map[string]int, pulling map[string]bool) {
-	configuration, ok := f.Jobs[run.Job]
-	image := f.imageOf(run)
-	backoff, inBackoff := f.Images[image]
+func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, imagesInUse map[string]bool) {
+	configuration, isConfigured := in.Jobs[run.Job]
+	image := in.imageOf(run)
+	backoff, inBackoff := in.ImageBackoffs[image]
 	switch {
-	case !ok:
-		p.Waiting[run.Name] = "there is no configuration of the job any more"
+	case !isConfigured:
+		p.WaitReasons[run.Name] = "there is no configuration of the job any more"
 	case p.blockedBy[run.Job] != "": // later runs of a job do not overtake earlier ones
-		p.Waiting[run.Name] = "the run before it waits: " + p.blockedBy[run.Job]
+		p.WaitReasons[run.Name] = "the run before it waits: " + p.blockedBy[run.Job]
 	case slotsUsed[run.Job] >= configuration.NumberParallelJob:
-		p.Waiting[run.Name] = "as many runs as NumberParallelJob allows have not ended"
-	case inBackoff && f.Now.Before(backoff.NextAt):
-		p.Waiting[run.Name] = "its image cannot be had: " + backoff.Detail
-		p.recheckAt(backoff.NextAt)
-	case inBackoff && pulling[image]:
-		p.Waiting[run.Name] = "another run tries to get its image: " + backoff.Detail
+		p.WaitReasons[run.Name] = "as many runs as NumberParallelJob allows have not ended"
+	case inBackoff && in.Now.Before(backoff.RetryAt):
+		p.WaitReasons[run.Name] = "its image cannot be had: " + backoff.LastError
+		p.recheckAt(backoff.RetryAt)
+	case inBackoff && imagesInUse[image]:
+		p.WaitReasons[run.Name] = "another run tries to get its image: " + backoff.LastError
 	default:
 		for _, function := range run.Spec.DependsOn {
-			if !f.Ready(function) {
-				p.Waiting[run.Name] = "it waits for the function " + function
+			if !in.IsFunctionReady(function) {
+				p.WaitReasons[run.Name] = "it waits for the function " + function
 			}
 		}
 		p.addWakes(run.Spec.DependsOn)
-		p.blockedBy[run.Job] = p.Waiting[run.Name]
+		p.blockedBy[run.Job] = p.WaitReasons[run.Name]
 		if p.blockedBy[run.Job] != "" {
 			return
 		}
 		slotsUsed[run.Job]++
-		pulling[image] = true
-		p.Begin = append(p.Begin, run)
+		imagesInUse[image] = true
+		p.ToBegin = append(p.ToBegin, run)
 	}
 }
 
 func (p *Plan) addWakes(functions []string) {
 	for _, function := range functions {
-		if !slices.Contains(p.Wake, function) {
-			p.Wake = append(p.Wake, function)
+		if !slices.Contains(p.FunctionsToWake, function) {
+			p.FunctionsToWake = append(p.FunctionsToWake, function)
 		}
 	}
 }
 
 func (p *Plan) recheckAt(at time.Time) {
-	if p.Next.IsZero() || at.Before(p.Next) {
-		p.Next = at
+	if p.ReplanAt.IsZero() || at.Before(p.ReplanAt) {
+		p.ReplanAt = at
 	}
 }
 
 // AfterFailure returns the state after another failed pull. The delay starts at 10 s and doubles up to five
 // minutes.
-func (i ImageBackoff) AfterFailure(now time.Time, detail string) ImageBackoff {
-	pause := min(5*time.Minute, 10*time.Second<<min(i.Failures, 5))
-	return ImageBackoff{Failures: i.Failures + 1, NextAt: now.Add(pause), Detail: detail}
+func (b ImageBackoff) AfterFailure(now time.Time, detail string) ImageBackoff {
+	delay := min(5*time.Minute, 10*time.Second<<min(b.Failures, 5))
+	return ImageBackoff{Failures: b.Failures + 1, RetryAt: now.Add(delay), LastError: detail}
 }

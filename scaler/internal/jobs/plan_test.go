@@ -17,29 +17,29 @@ var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
 func formatPlan(p Plan) string {
 	var parts []string
 	add := func(sign, name string) { parts = append(parts, sign+name) }
-	for _, run := range p.Begin {
+	for _, run := range p.ToBegin {
 		add("+", run.Name)
 	}
-	for _, run := range p.Start {
+	for _, run := range p.ToStart {
 		add("?", run.Name)
 	}
-	for _, run := range p.Ended {
+	for _, run := range p.ToMarkEnded {
 		add("=", run.Name)
 	}
-	for _, run := range p.Cancel {
+	for _, run := range p.ToMarkCancelled {
 		add("~", run.Name)
 	}
-	for _, run := range p.Requeue {
+	for _, run := range p.ToRequeue {
 		add("<", run.Name)
 	}
-	for _, name := range p.Drop {
+	for _, name := range p.ToRemove {
 		add("-", name)
 	}
-	for _, name := range p.Wake {
+	for _, name := range p.FunctionsToWake {
 		add("!", name)
 	}
 	for _, name := range slices.Sorted(func(yield func(string) bool) {
-		for name := range p.Waiting {
+		for name := range p.WaitReasons {
 			if !yield(name) {
 				return
 			}
@@ -53,13 +53,13 @@ func formatPlan(p Plan) string {
 func queued(name string) Run {
 	return Run{Name: name, Job: "j", Spec: job.Run{TtlSecondsAfterFinished: 60}}
 }
-func begun(name string) Run { r := queued(name); r.Begun = true; return r }
+func begun(name string) Run { r := queued(name); r.HasBegun = true; return r }
 func ended(name string, ago time.Duration) Run {
 	r := begun(name)
-	r.Ended, r.EndedAt = true, now.Add(-ago)
+	r.HasEnded, r.EndedAt = true, now.Add(-ago)
 	return r
 }
-func cancelled(r Run) Run { r.Cancel = true; return r }
+func cancelled(r Run) Run { r.CancelRequested = true; return r }
 func withDependencies(r Run, functions ...string) Run {
 	r.Spec.DependsOn = functions
 	return r
@@ -105,18 +105,18 @@ func TestPlans(t *testing.T) {
 		{"an unavailable image blocks only the runs that need it", []Run{
 			withImage(queued("a"), "x"), withImage(queued("b"), "y"),
 		}, nil,
-			map[string]ImageBackoff{"x": {Failures: 1, NextAt: now.Add(time.Second)}}, "+b [a]"},
+			map[string]ImageBackoff{"x": {Failures: 1, RetryAt: now.Add(time.Second)}}, "+b [a]"},
 		{"one run tries the image again", []Run{
 			withImage(queued("a"), "x"), withImage(queued("b"), "x"),
-		}, nil, map[string]ImageBackoff{"x": {Failures: 1, NextAt: now}}, "+a [b]"},
+		}, nil, map[string]ImageBackoff{"x": {Failures: 1, RetryAt: now}}, "+a [b]"},
 		{"a job without a configuration waits", []Run{{Name: "a", Job: "gone"}}, nil, nil, "[a]"},
 	} {
-		f := Facts{
-			Now: now, Runs: c.runs, Images: c.images, Jobs: map[string]job.Configuration{"j": {NumberParallelJob: 2}},
-			Seen: map[string]orchestrator.Run{}, Ready: func(function string) bool { return function != "down" },
+		f := PlanInput{
+			Now: now, Runs: c.runs, ImageBackoffs: c.images, Jobs: map[string]job.Configuration{"j": {NumberParallelJob: 2}},
+			ObservedRuns: map[string]orchestrator.Run{}, IsFunctionReady: func(function string) bool { return function != "down" },
 		}
 		for _, run := range c.seen {
-			f.Seen[run.Name] = run
+			f.ObservedRuns[run.Name] = run
 		}
 		if got := formatPlan(NewPlan(f)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
@@ -125,7 +125,7 @@ func TestPlans(t *testing.T) {
 }
 
 func TestViewKeepsJobsWhenWatchIsLost(t *testing.T) {
-	v := newView()
+	v := newOrchestratorCache()
 	v.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
 	v.RunsLost(orchestrator.ErrUnreachable)
 	if jobs, _, _, synced := v.snapshot(); jobs["j"].Name != "j" || synced {
@@ -138,7 +138,7 @@ func TestImageBackoffDoubles(t *testing.T) {
 	var pauses []string
 	for range 7 {
 		image = image.AfterFailure(now, "no such image")
-		pauses = append(pauses, fmt.Sprint(image.NextAt.Sub(now)))
+		pauses = append(pauses, fmt.Sprint(image.RetryAt.Sub(now)))
 	}
 	if got := strings.Join(pauses, " "); got != "10s 20s 40s 1m20s 2m40s 5m0s 5m0s" {
 		t.Error(got)

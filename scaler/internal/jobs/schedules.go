@@ -22,16 +22,17 @@ const (
 
 // loadSchedules adds new schedules to the calendar. It reports whether the queue should be read again at
 // once, because there may be more or because the calendar was reset.
-func (t *term) loadSchedules(work *wire.JobWorkResponse) (more bool) {
-	for _, one := range work.GetSchedules() {
-		t.scheduleCursor = one.GetPlace()
+func (t *leaderTerm) loadSchedules(work *wire.JobWorkResponse) (readAgain bool) {
+	for _, stored := range work.GetSchedules() {
+		// Place is the schedule's position in the queue's list, after which the next read continues.
+		t.scheduleCursor = stored.GetPlace()
 		var schedule job.Schedule
-		err := json.Unmarshal(one.GetSchedule(), &schedule)
-		if err == nil && len(one.GetId()) == len(uuid.UUID{}) {
-			err = t.calendar.Add([16]byte(one.GetId()), one.GetJob(), schedule, time.UnixMilli(one.GetLastUnixMs()))
+		err := json.Unmarshal(stored.GetSchedule(), &schedule)
+		if err == nil && len(stored.GetId()) == len(uuid.UUID{}) {
+			err = t.calendar.Add([16]byte(stored.GetId()), stored.GetJob(), schedule, time.UnixMilli(stored.GetLastUnixMs()))
 		}
 		if err != nil {
-			t.Log.Error("skipping unreadable schedule in the queue", "job", one.GetJob(), "err", err)
+			t.Log.Error("skipping unreadable schedule in the queue", "job", stored.GetJob(), "err", err)
 		}
 	}
 	// The queue does not announce deleted schedules. It refuses to fire them, and they are removed when they
@@ -45,7 +46,7 @@ func (t *term) loadSchedules(work *wire.JobWorkResponse) (more bool) {
 
 // fireDueSchedules creates runs for the schedules that are due. The queue accepts each instant only once, so
 // repeats are safe.
-func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
+func (t *leaderTerm) fireDueSchedules(ctx context.Context, epoch uint64) error {
 	due, missed := t.calendar.TakeDue(time.Now(), maxFiredPerPass)
 	for _, d := range missed {
 		t.Log.Warn("scheduled run skipped: StartingDeadlineSeconds exceeded",
@@ -53,12 +54,12 @@ func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
 	}
 	changes := make([]*wire.JobChange, 0, len(due))
 	for _, d := range due {
-		run, err := uuid.NewV7()
+		runID, err := uuid.NewV7()
 		if err != nil {
 			return fmt.Errorf("generate run ID: %w", err)
 		}
 		changes = append(changes, &wire.JobChange{Change: &wire.JobChange_Fire{Fire: &wire.JobFire{
-			Epoch: epoch, Schedule: d.ID[:], InstantUnixMs: d.Instant.UnixMilli(), Run: &wire.JobSubmit{Id: run[:]},
+			Epoch: epoch, Schedule: d.ID[:], InstantUnixMs: d.Instant.UnixMilli(), Run: &wire.JobSubmit{Id: runID[:]},
 		}}})
 	}
 	results, err := t.applyChanges(ctx, changes...)
@@ -73,7 +74,7 @@ func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
 		case wire.Code_CODE_OK, wire.Code_CODE_CONFLICT: // a conflict: the instant has its run already
 			t.calendar.MarkFired(d)
 			delete(t.blockedInstants, d.ID)
-			t.Changed() // there is a run to begin
+			t.NotifyQueueChanged() // the new run is waiting to be started
 		case wire.Code_CODE_NOT_FOUND:
 			t.calendar.Remove(d.ID)
 			delete(t.blockedInstants, d.ID)
@@ -90,17 +91,17 @@ func (t *term) fireDueSchedules(ctx context.Context, epoch uint64) error {
 
 // encodeSchedules encodes the schedules in a job's configuration. IDs are derived from the content, so an
 // edited entry is a new schedule.
-func encodeSchedules(name string, all []job.Schedule) (schedules []*wire.JobSchedule, size int, err error) {
-	for _, one := range all {
-		text, err := json.Marshal(one)
+func encodeSchedules(jobName string, configured []job.Schedule) (schedules []*wire.JobSchedule, sizeBytes int, err error) {
+	for _, schedule := range configured {
+		encoded, err := json.Marshal(schedule)
 		if err != nil {
-			return nil, 0, fmt.Errorf("encode a schedule of job %s: %w", name, err)
+			return nil, 0, fmt.Errorf("encode a schedule of job %s: %w", jobName, err)
 		}
-		id := sha256.Sum256(append([]byte(name+"\x00"), text...))
+		id := sha256.Sum256(append([]byte(jobName+"\x00"), encoded...))
 		schedules = append(schedules, &wire.JobSchedule{
-			Id: id[:16], Job: name, Schedule: text, LastUnixMs: one.StartUnixMs(),
+			Id: id[:16], Job: jobName, Schedule: encoded, LastUnixMs: schedule.StartUnixMs(),
 		})
-		size += len(name) + len(text) + 64
+		sizeBytes += len(jobName) + len(encoded) + 64
 	}
-	return schedules, size, nil
+	return schedules, sizeBytes, nil
 }

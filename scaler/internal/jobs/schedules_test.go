@@ -105,7 +105,7 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), term)
 			defer cancel()
 			c := New(Options{
-				Runner: idleRunner{}, Queue: queue, Ready: func(string) bool { return true }, Wake: func([]string) {},
+				Runner: idleRunner{}, Queue: queue, IsFunctionReady: func(string) bool { return true }, Wake: func([]string) {},
 				PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler),
 			})
 			var watching sync.WaitGroup

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// view holds the orchestrator's jobs and runs. Every scaler keeps one, so that a new leader is up to date at
-// once.
-type view struct {
+// orchestratorCache holds the jobs and runs that the orchestrator's watch has reported. Every scaler keeps
+// one, so that a new leader is up to date at once.
+type orchestratorCache struct {
 	changed notify.Signal
 
 	mu                sync.Mutex // guards what follows
@@ -22,69 +22,71 @@ type view struct {
 	unavailableReason string // why the orchestrator cannot run jobs, for users
 }
 
-var _ orchestrator.RunSink = (*view)(nil)
+var _ orchestrator.RunSink = (*orchestratorCache)(nil)
 
-func newView() *view {
-	return &view{changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+func newOrchestratorCache() *orchestratorCache {
+	return &orchestratorCache{changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
 }
 
-func (v *view) update(apply func()) {
-	v.mu.Lock()
+func (c *orchestratorCache) update(apply func()) {
+	c.mu.Lock()
 	apply()
-	v.mu.Unlock()
-	v.changed.Send()
+	c.mu.Unlock()
+	c.changed.Send()
 }
 
 // ResetRuns implements orchestrator.RunSink.
-func (v *view) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
-	v.update(func() {
-		clear(v.jobs)
-		clear(v.runs)
+func (c *orchestratorCache) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	c.update(func() {
+		clear(c.jobs)
+		clear(c.runs)
 		for _, job := range jobs {
-			v.jobs[job.Name] = job
+			c.jobs[job.Name] = job
 		}
 		for _, run := range runs {
-			v.runs[run.Name] = run
+			c.runs[run.Name] = run
 		}
-		v.synced, v.unavailableReason = true, ""
-		v.jobsVersion++
+		c.synced, c.unavailableReason = true, ""
+		c.jobsVersion++
 	})
 }
 
 // Job implements orchestrator.RunSink.
-func (v *view) Job(job orchestrator.Job) {
-	v.update(func() { v.jobs[job.Name] = job; v.jobsVersion++ })
+func (c *orchestratorCache) Job(job orchestrator.Job) {
+	c.update(func() { c.jobs[job.Name] = job; c.jobsVersion++ })
 }
 
 // JobDeleted implements orchestrator.RunSink.
-func (v *view) JobDeleted(name string) { v.update(func() { delete(v.jobs, name); v.jobsVersion++ }) }
+func (c *orchestratorCache) JobDeleted(name string) {
+	c.update(func() { delete(c.jobs, name); c.jobsVersion++ })
+}
 
 // Run implements orchestrator.RunSink.
-func (v *view) Run(run orchestrator.Run) { v.update(func() { v.runs[run.Name] = run }) }
+func (c *orchestratorCache) Run(run orchestrator.Run) { c.update(func() { c.runs[run.Name] = run }) }
 
 // RunDeleted implements orchestrator.RunSink.
-func (v *view) RunDeleted(name string) { v.update(func() { delete(v.runs, name) }) }
+func (c *orchestratorCache) RunDeleted(name string) { c.update(func() { delete(c.runs, name) }) }
 
-// RunsLost implements orchestrator.RunSink.
-func (v *view) RunsLost(err error) {
-	v.update(func() {
-		v.synced, v.unavailableReason = false, ""
+// RunsLost implements orchestrator.RunSink. It is called when the watch is disconnected.
+func (c *orchestratorCache) RunsLost(err error) {
+	c.update(func() {
+		c.synced, c.unavailableReason = false, ""
 		if cannotRun := (*orchestrator.CannotRun)(nil); errors.As(err, &cannotRun) {
-			v.unavailableReason = cannotRun.Remedy
+			c.unavailableReason = cannotRun.Remedy
 		}
 	})
 }
 
-// unavailable returns why the orchestrator cannot run jobs, or "" if it can or that is not known yet.
-func (v *view) unavailable() string {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.unavailableReason
+// currentUnavailableReason returns why the orchestrator cannot run jobs, or "" if it can or that is not known yet.
+func (c *orchestratorCache) currentUnavailableReason() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unavailableReason
 }
 
-// snapshot returns a copy of the view. If synced is false the copy is stale, and may lack runs that exist.
-func (v *view) snapshot() (jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return maps.Clone(v.jobs), maps.Clone(v.runs), v.jobsVersion, v.synced
+// snapshot returns a copy of the cache. If synced is false the copy is stale, and may lack runs that exist.
+func (c *orchestratorCache) snapshot() (jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.synced
 }

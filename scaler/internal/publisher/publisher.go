@@ -16,48 +16,51 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Publisher holds the leading scaler's function table. It is empty and ignores changes before Begin and after
-// End. It is safe for concurrent use, but only the leader modifies it.
+// Publisher holds the leading scaler's function table. It is empty and ignores changes before BeginTerm and
+// after EndTerm. It is safe for concurrent use, but only the leader modifies it.
 type Publisher struct {
 	// OwnNamespace is the namespace that SlimFaas runs in. It is empty if the orchestrator does not isolate
-	// namespaces, in which case each record's namespace counts as SlimFaas' own. Set this field and the next
-	// before Begin.
+	// namespaces, in which case each record's namespace counts as SlimFaas' own. Set the exported fields
+	// before BeginTerm.
 	OwnNamespace string
 	// NamespacesTrustEachOther is copied into every record, including those of jobs.
 	NamespacesTrustEachOther bool
-	// Watched lists the watched Kubernetes namespaces, or "*" for all. It is empty on other platforms. Set it
-	// before Begin.
-	Watched []string
+	// WatchedNamespaces lists the watched Kubernetes namespaces, or "*" for all. It is empty on other
+	// platforms.
+	WatchedNamespaces []string
 
-	name string // of this scaler
-	api  string // address from which queue nodes pull the table
+	scalerName string
+	apiAddress string // address from which queue nodes pull the table
 
-	mu      sync.Mutex
-	leading bool
-	epoch   uint64
-	seq     uint64
-	table   *table.Table
-	records map[string]*wire.FunctionRecord // newest by name, deletions included
-	deleted map[string]time.Time            // time of deletion, by name
+	mu        sync.Mutex
+	leading   bool
+	epoch     uint64
+	seq       uint64
+	table     *table.Table
+	records   map[string]*wire.FunctionRecord // newest by name, deletions included
+	deletedAt map[string]time.Time            // time of deletion, by name
 }
 
 // New returns an inactive Publisher for the scaler with the given name and API address.
-func New(name, api string) *Publisher { return &Publisher{name: name, api: api} }
+func New(scalerName, apiAddress string) *Publisher {
+	return &Publisher{scalerName: scalerName, apiAddress: apiAddress}
+}
 
-// Begin starts an empty table for a new epoch.
-func (p *Publisher) Begin(epoch uint64) {
+// BeginTerm starts an empty table for a new epoch.
+func (p *Publisher) BeginTerm(epoch uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.leading, p.epoch, p.seq = true, epoch, 0
-	p.table, p.records, p.deleted = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	// An opaque table stores records without decoding their specifications.
+	p.table, p.records, p.deletedAt = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 	p.table.MarkSynced() // this table is the source of truth
 }
 
-// End discards the table at the end of a term.
-func (p *Publisher) End() {
+// EndTerm discards the table at the end of a term.
+func (p *Publisher) EndTerm() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.leading, p.table, p.records, p.deleted = false, nil, nil, nil
+	p.leading, p.table, p.records, p.deletedAt = false, nil, nil, nil
 }
 
 // Set stores a record. It returns the record with its version, and whether it differs from the previous one.
@@ -69,7 +72,7 @@ func (p *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 	}
 	record.OwnNamespace = cmp.Or(p.OwnNamespace, record.GetNamespace())
 	record.TrustsOtherNamespaces = record.GetTrustsOtherNamespaces() || p.NamespacesTrustEachOther
-	record.Workload = p.workloadOf(record)
+	record.Workload = p.qualifiedWorkloadName(record)
 	old := p.records[record.GetName()]
 	if old != nil {
 		record.Version = old.GetVersion()
@@ -80,20 +83,20 @@ func (p *Publisher) Set(record *wire.FunctionRecord) (*wire.FunctionRecord, bool
 	p.seq++
 	record.Version = &wire.Version{Epoch: p.epoch, Seq: p.seq}
 	p.records[record.GetName()] = record
-	delete(p.deleted, record.GetName())
+	delete(p.deletedAt, record.GetName())
 	p.table.Apply(record)
 	return record, true
 }
 
-// workloadOf returns name.namespace for the record of a Kubernetes workload, and "" for any other record.
-func (p *Publisher) workloadOf(record *wire.FunctionRecord) string {
+// qualifiedWorkloadName returns name.namespace for the record of a Kubernetes workload, and "" for any other record.
+func (p *Publisher) qualifiedWorkloadName(record *wire.FunctionRecord) string {
 	name := record.GetName()
 	switch {
-	case len(p.Watched) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker,
+	case len(p.WatchedNamespaces) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker,
 		strings.HasPrefix(name, job.TablePrefix):
 		return ""
-	case len(p.Watched) == 1 && p.Watched[0] != "*":
-		return name + "." + p.Watched[0]
+	case len(p.WatchedNamespaces) == 1 && p.WatchedNamespaces[0] != "*":
+		return name + "." + p.WatchedNamespaces[0]
 	default:
 		return name
 	}
@@ -112,12 +115,13 @@ func (p *Publisher) Delete(now time.Time, name string) *wire.FunctionRecord {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.leading {
-		p.deleted[name] = now
+		p.deletedAt[name] = now
 	}
 	return tombstone
 }
 
-// Digest returns the table's digest, or nil if this scaler does not lead.
+// Digest returns a summary of the function table, with which receivers check that their copy is current. It
+// returns nil if this scaler does not lead.
 func (p *Publisher) Digest() *wire.TableDigest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -125,48 +129,48 @@ func (p *Publisher) Digest() *wire.TableDigest {
 		return nil
 	}
 	digest := p.table.Digest()
-	p.setOrigin(digest, p.epoch)
+	p.setLeaderInfo(digest, p.epoch)
 	return digest
 }
 
-// setOrigin adds this scaler's identity to a digest, and the epoch, which an empty table would otherwise
+// setLeaderInfo adds this scaler's identity to a digest, and the epoch, which an empty table would otherwise
 // lack.
-func (p *Publisher) setOrigin(digest *wire.TableDigest, epoch uint64) {
+func (p *Publisher) setLeaderInfo(digest *wire.TableDigest, epoch uint64) {
 	if digest.GetVersion().GetEpoch() < epoch {
 		digest.Version = &wire.Version{Epoch: epoch}
 	}
-	digest.Leader, digest.LeaderApi, digest.Sender = p.name, p.api, p.name
-	digest.Namespaces = p.Watched
+	digest.Leader, digest.LeaderApi, digest.Sender = p.scalerName, p.apiAddress, p.scalerName
+	digest.Namespaces = p.WatchedNamespaces
 }
 
-// PruneDeletions drops tombstones older than age.
-func (p *Publisher) PruneDeletions(now time.Time, age time.Duration) {
+// PruneDeletions drops tombstones older than maxAge.
+func (p *Publisher) PruneDeletions(now time.Time, maxAge time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.leading {
 		return
 	}
-	for name, at := range p.deleted {
-		if now.Sub(at) >= age {
-			delete(p.deleted, name)
+	for name, deletedAt := range p.deletedAt {
+		if now.Sub(deletedAt) >= maxAge {
+			delete(p.deletedAt, name)
 			delete(p.records, name)
 		}
 	}
-	p.table.Forget(age)
+	p.table.Forget(maxAge)
 }
 
 // ErrNotLeading is returned by Pages on a scaler that does not lead.
 var ErrNotLeading = errors.New("this scaler does not lead")
 
-// Pages returns a consistent snapshot of the records newer than since, in pages. The first page carries the
-// digest.
-func (p *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
+// Pages returns a consistent snapshot of the records newer than afterVersion, in pages. The first page
+// carries the digest.
+func (p *Publisher) Pages(afterVersion *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.leading {
 		return nil, ErrNotLeading
 	}
-	pages, err := p.table.Pages(since)
+	pages, err := p.table.Pages(afterVersion)
 	if err != nil {
 		return nil, fmt.Errorf("read the table: %w", err)
 	}
@@ -174,7 +178,7 @@ func (p *Publisher) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], er
 	return func(yield func(*wire.PullResponse) bool) {
 		for page := range pages {
 			if page.GetDigest() != nil {
-				p.setOrigin(page.Digest, epoch)
+				p.setLeaderInfo(page.Digest, epoch)
 			}
 			if !yield(page) {
 				return

@@ -117,7 +117,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				Spec:     &caseSpec,
 				Workload: orchestrator.Workload{Name: "f", Kind: "Deployment", Replicas: []orchestrator.Replica{test.replica}},
 			}
-			got := publisher.Record(f, 1, "because", nil, draining).GetReplicas()[0]
+			got := publisher.BuildRecord(f, 1, "because", nil, draining).GetReplicas()[0]
 			test.want.Name, test.want.Instance, test.want.Host = "r", "1", "10.0.0.1"
 			if !proto.Equal(got, test.want) {
 				t.Errorf("got  %v\nwant %v", got, test.want)
@@ -165,7 +165,7 @@ func TestVersionsGrowOnlyWithChanges(t *testing.T) {
 	if _, err := c.Pages(nil); err == nil {
 		t.Error("it can be pulled before the first term")
 	}
-	c.Begin(5)
+	c.BeginTerm(5)
 	a, changed := c.Set(newRecord("a", 1))
 	if !changed || a.GetVersion().GetEpoch() != 5 || a.GetVersion().GetSeq() != 1 {
 		t.Errorf("%v, %v", a, changed)
@@ -179,11 +179,11 @@ func TestVersionsGrowOnlyWithChanges(t *testing.T) {
 	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetSeq() != 3 {
 		t.Errorf("%v, %v", a, changed)
 	}
-	c.Begin(6)
+	c.BeginTerm(6)
 	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetEpoch() != 6 {
 		t.Errorf("a new term must republish every record: %v, %v", a, changed)
 	}
-	c.End()
+	c.EndTerm()
 	if c.Digest() != nil {
 		t.Error("got a digest after the term")
 	}
@@ -193,7 +193,7 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
 	c := publisher.New("scaler-0", "here:1")
-	c.Begin(5)
+	c.BeginTerm(5)
 	for _, name := range []string{"a", "b", "c"} {
 		c.Set(newRecord(name, 1))
 	}
@@ -220,7 +220,7 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 	if !slices.Equal(names, []string{"a", "b"}) {
 		t.Errorf("names %v", names)
 	}
-	c.Begin(9) // a new term without b
+	c.BeginTerm(9) // a new term without b
 	c.Set(newRecord("a", 1))
 	if _, full := pull(t, c, receiver, receiver.Digest().GetVersion()); !full || !receiver.Matches(c.Digest()) {
 		t.Errorf("pull over a change of epoch: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
@@ -233,7 +233,7 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 func TestAnEmptyTableHasAnEpoch(t *testing.T) {
 	t.Parallel()
 	c := publisher.New("scaler-0", "here:1")
-	c.Begin(7)
+	c.BeginTerm(7)
 	if digest := c.Digest(); digest.GetVersion().GetEpoch() != 7 || digest.GetCount() != 0 {
 		t.Errorf("%v", digest)
 	}
@@ -244,7 +244,7 @@ func TestRecordsNameTheNamespaceOfSlimFaas(t *testing.T) {
 	for own, want := range map[string]string{"slimfaas-system": "slimfaas-system", "": "team"} {
 		p := publisher.New("s", "api")
 		p.OwnNamespace, p.NamespacesTrustEachOther = own, own != ""
-		p.Begin(1)
+		p.BeginTerm(1)
 		record, _ := p.Set(&wire.FunctionRecord{Name: "f", Namespace: "team"})
 		if record.GetOwnNamespace() != want || record.GetTrustsOtherNamespaces() != (own != "") {
 			t.Errorf("with %q: %v", own, record)
@@ -267,8 +267,8 @@ func TestRecordsNameTheirKubernetesWorkload(t *testing.T) {
 		{[]string{"shop"}, "job/api", "Job", ""},
 	} {
 		p := publisher.New("s", "api")
-		p.Watched = c.watched
-		p.Begin(1)
+		p.WatchedNamespaces = c.watched
+		p.BeginTerm(1)
 		record, _ := p.Set(&wire.FunctionRecord{Name: c.name, Namespace: "shop", Kind: c.kind})
 		if record.GetWorkload() != c.want || len(p.Digest().GetNamespaces()) != len(c.watched) {
 			t.Errorf("%+v: got %v and %v", c, record, p.Digest())

@@ -1,5 +1,5 @@
-// Package publisher writes the function table. It builds each record, with its version, from the
-// orchestrator's view and the leader's decisions (ADR 4).
+// Package publisher writes the function table, which tells edges where each function's replicas are. It
+// builds each record, with its version, from the orchestrator's state and the leader's decisions (ADR 4).
 package publisher
 
 import (
@@ -11,22 +11,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Record builds a function's record, without a version. wanted is its desired replica count, and obstacles
-// explain why no replica takes calls. draining reports whether a replica must receive no new calls.
-func Record(
-	f *workload.Function, wanted int, reason string, obstacles []string, draining func(name, instance string) bool,
+// BuildRecord builds a function's record, without a version. reason explains requestedReplicas to users, and
+// unavailableReasons explain why no replica accepts calls. isDraining reports whether a replica must receive
+// no new calls.
+func BuildRecord(
+	f *workload.Function, requestedReplicas int, reason string, unavailableReasons []string, isDraining func(name, instance string) bool,
 ) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
-		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(wanted, 1<<20)), //nolint:gosec // bounded
-		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: obstacles,
+		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)), //nolint:gosec // bounded
+		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == decide.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDown,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
 	for i := range f.Replicas {
-		replica := Replica(f.Spec, &f.Replicas[i])
-		if Routable(&f.Replicas[i]) && draining(replica.GetName(), replica.GetInstance()) {
+		replica := BuildReplica(f.Spec, &f.Replicas[i])
+		if IsRoutable(&f.Replicas[i]) && isDraining(replica.GetName(), replica.GetInstance()) {
 			replica.State = wire.ReplicaState_REPLICA_STATE_DRAINING
 		}
 		record.Replicas = append(record.Replicas, replica)
@@ -34,14 +35,14 @@ func Record(
 	return record
 }
 
-// Routable reports whether an edge may have sent calls to a replica: it has an address and has not
+// IsRoutable reports whether an edge may have sent calls to a replica: it has an address and has not
 // terminated.
-func Routable(r *orchestrator.Replica) bool {
+func IsRoutable(r *orchestrator.Replica) bool {
 	return r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Ready
 }
 
-// Replica converts a replica to its form in the function table.
-func Replica(spec *function.Specification, r *orchestrator.Replica) *wire.Replica {
+// BuildReplica converts a replica to its form in the function table.
+func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.Replica {
 	replica := &wire.Replica{
 		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.Detail, Instance: r.Instance,
 		WasReady:      r.WasReady,
@@ -68,24 +69,25 @@ func Replica(spec *function.Specification, r *orchestrator.Replica) *wire.Replic
 
 // orderPorts puts the port that receives calls first: SlimFaas/Port if it is set, otherwise the
 // orchestrator's choice.
-func orderPorts(spec *function.Specification, from []uint32) []uint32 {
+func orderPorts(spec *function.Specification, ports []uint32) []uint32 {
 	if spec.Port <= 0 {
-		return from
+		return ports
 	}
-	first := uint32(spec.Port) //nolint:gosec // 1–65535
-	all := []uint32{first}
-	for _, port := range from {
-		if port != first {
-			all = append(all, port)
+	callPort := uint32(spec.Port) //nolint:gosec // 1–65535
+	ordered := []uint32{callPort}
+	for _, port := range ports {
+		if port != callPort {
+			ordered = append(ordered, port)
 		}
 	}
-	return all
+	return ordered
 }
 
 // selectProbes returns the readiness probe that edges may send to a starting replica, and the startup probe
 // that must pass before it. The function's own health check takes precedence over the orchestrator's probes.
-func selectProbes(spec *function.Specification, r *orchestrator.Replica) (ready, startup *wire.Probe) {
+func selectProbes(spec *function.Specification, r *orchestrator.Replica) (readiness, startup *wire.Probe) {
 	switch {
+	// Without ProbeEarly, edges send no probes and wait for the orchestrator to report the replica ready.
 	case !spec.ProbeEarly:
 		return probe.ToWire(nil), nil
 	case spec.Health != nil:

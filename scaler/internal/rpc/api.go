@@ -15,25 +15,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Table is the source of the function table.
-type Table interface {
-	// Pages returns the records newer than since, or all records if since is nil.
-	Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
+// FunctionTable is the source of the function table.
+type FunctionTable interface {
+	// Pages returns the records newer than afterVersion, or all records if it is nil.
+	Pages(afterVersion *wire.Version) (iter.Seq[*wire.PullResponse], error)
 }
 
+// roleQueue is the role of a caller that presents the queue nodes' token.
 const roleQueue = "queue"
 
 const maxRequestBytes = 64 << 10
 
 // Handler serves TableService and LogService to callers that present the queue's token.
-func Handler(table Table, logs *Logs, queueToken string) http.Handler {
+func Handler(table FunctionTable, logs *LogService, queueToken string) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle(wireconnect.NewTableServiceHandler(&tableService{table: table}, connect.WithReadMaxBytes(maxRequestBytes)))
 	mux.Handle(wireconnect.NewLogServiceHandler(logs, connect.WithReadMaxBytes(maxRequestBytes)))
 	return serve.RequireToken(map[string]string{roleQueue: queueToken}, mux)
 }
 
-type tableService struct{ table Table }
+type tableService struct{ table FunctionTable }
 
 var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 
@@ -41,7 +42,7 @@ var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 func (s *tableService) Pull(
 	ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
 ) error {
-	if serve.Role(ctx) != roleQueue {
+	if callerRole := serve.Role(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes pull the table from a scaler"))
 	}
 	pages, err := s.table.Pages(request.Msg.GetSince())

@@ -27,9 +27,9 @@ func (f *fakeTable) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], er
 	}), f.err
 }
 
-func pull(t *testing.T, table rpc.Table, token string) (records int, err error) {
+func pull(t *testing.T, table rpc.FunctionTable, token string) (records int, err error) {
 	t.Helper()
-	server := httptest.NewServer(rpc.Handler(table, rpc.NewLogs(nil), "queue-token"))
+	server := httptest.NewServer(rpc.Handler(table, rpc.NewLogService(nil), "queue-token"))
 	defer server.Close()
 	request := connect.NewRequest(&wire.PullRequest{Since: &wire.Version{Epoch: 3}})
 	request.Header().Set("Authorization", "Bearer "+token)

@@ -14,50 +14,51 @@ import (
 )
 
 const (
-	// maxReaders limits concurrent log streams, each of which holds a connection to the orchestrator.
-	maxReaders = 100
+	// maxLogStreams limits concurrent log streams, each of which holds a connection to the orchestrator.
+	maxLogStreams = 100
 	// maxLines limits how many past lines a reader may request.
 	maxLines = 10_000
 )
 
-// Logs serves the output of replicas and job runs.
-type Logs struct {
-	printer orchestrator.OutputReader // nil if the orchestrator has no replica logs
-	runner  orchestrator.Runner       // nil if the orchestrator runs no jobs
-	readers chan struct{}
+// LogService serves the output of replicas and job runs.
+type LogService struct {
+	replicaLogs orchestrator.OutputReader // nil if the orchestrator has no replica logs
+	jobRunner   orchestrator.Runner       // nil if the orchestrator runs no jobs
+	// streamSlots is a semaphore with one slot per open log stream.
+	streamSlots chan struct{}
 }
 
-var _ wireconnect.LogServiceHandler = (*Logs)(nil)
+var _ wireconnect.LogServiceHandler = (*LogService)(nil)
 
-// NewLogs returns a Logs that serves whichever logs the orchestrator supports.
-func NewLogs(from orchestrator.Orchestrator) *Logs {
-	printer, _ := from.(orchestrator.OutputReader)
-	runner, _ := from.(orchestrator.Runner)
-	return &Logs{printer: printer, runner: runner, readers: make(chan struct{}, maxReaders)}
+// NewLogService returns a LogService that serves whichever logs the orchestrator supports.
+func NewLogService(driver orchestrator.Orchestrator) *LogService {
+	replicaLogs, _ := driver.(orchestrator.OutputReader)
+	jobRunner, _ := driver.(orchestrator.Runner)
+	return &LogService{replicaLogs: replicaLogs, jobRunner: jobRunner, streamSlots: make(chan struct{}, maxLogStreams)}
 }
 
 // Read implements wireconnect.LogServiceHandler.
-func (l *Logs) Read(
+func (l *LogService) Read(
 	ctx context.Context, request *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
 ) error {
-	if serve.Role(ctx) != roleQueue {
+	if callerRole := serve.Role(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes read logs from a scaler"))
 	}
 	select {
-	case l.readers <- struct{}{}:
-		defer func() { <-l.readers }()
+	case l.streamSlots <- struct{}{}:
+		defer func() { <-l.streamSlots }()
 	default:
 		return connect.NewError(connect.CodeResourceExhausted,
 			errors.New("too many logs are being read at this moment; try again later"))
 	}
 	msg, out := request.Msg, streamWriter{stream}
-	lines := int(min(msg.GetLines(), maxLines))
+	tailLines := int(min(msg.GetLines(), maxLines))
 	err := orchestrator.ErrNotFound
 	switch {
-	case msg.GetFunction() == "" && l.runner != nil:
-		err = l.runner.Output(ctx, out, msg.GetRun(), lines, msg.GetFollow())
-	case msg.GetFunction() != "" && l.printer != nil:
-		err = l.printer.ReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), lines, msg.GetFollow())
+	case msg.GetFunction() == "" && l.jobRunner != nil:
+		err = l.jobRunner.Output(ctx, out, msg.GetRun(), tailLines, msg.GetFollow())
+	case msg.GetFunction() != "" && l.replicaLogs != nil:
+		err = l.replicaLogs.ReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), tailLines, msg.GetFollow())
 	}
 	switch {
 	case err == nil:

@@ -22,54 +22,55 @@ func (t *Triggers) Evaluate(ctx context.Context, function string, request *wire.
 		return 0, err
 	}
 	stores := t.storesFor(function, request.GetSource())
-	at := time.Unix(request.GetAtUnixSeconds(), 0)
+	evalTime := time.Unix(request.GetAtUnixSeconds(), 0)
 	if request.AtUnixSeconds == nil {
-		at = stores.newestSampleTime()
+		evalTime = stores.newestSampleTime()
 	}
-	if at.IsZero() { // nothing is stored, but a query such as 1 + 1 has a value anyway
-		at = time.Now()
+	if evalTime.IsZero() { // nothing is stored, but a query such as 1 + 1 has a value anyway
+		evalTime = time.Now()
 	}
-	value, err := q.evaluate(ctx, stores, defaultInterval, at)
+	value, err := q.evaluate(ctx, stores, defaultInterval, evalTime)
 	if errors.Is(err, errNoData) || err == nil && (math.IsNaN(value) || math.IsInf(value, 0)) {
 		return 0, errNotFinite
 	}
 	return value, err
 }
 
-// storesFor returns the stores of one function, or of all if function is empty.
+// storesFor returns the sample stores of one function, or of all if function is empty. source names an
+// external metrics source, or is empty for the function's own replicas.
 func (t *Triggers) storesFor(function, source string) queryable {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var all queryable
+	var stores queryable
 	for _, name := range slices.Sorted(maps.Keys(t.functions)) { // a fixed lock order prevents deadlocks
 		if s := t.functions[name].snapshot.stores[source]; s != nil && (function == "" || function == name) {
-			all = append(all, s)
+			stores = append(stores, s)
 		}
 	}
-	return all
+	return stores
 }
 
 // newestSampleTime returns the time of the newest sample, or zero if there is none.
 func (q queryable) newestSampleTime() time.Time {
 	defer q.lock()()
-	var newest int64
+	var newestUnixMs int64
 	for _, s := range q {
-		for _, one := range s.series {
-			newest = max(newest, one.points[len(one.points)-1].at)
+		for _, series := range s.series {
+			newestUnixMs = max(newestUnixMs, series.points[len(series.points)-1].unixMs)
 		}
 	}
-	if newest == 0 {
+	if newestUnixMs == 0 {
 		return time.Time{}
 	}
-	return time.UnixMilli(newest)
+	return time.UnixMilli(newestUnixMs)
 }
 
 // StoreStats summarizes the samples in memory. Its JSON form matches SlimFaas for .NET.
 type StoreStats struct {
-	Names      []string `json:"requestedMetricNames"`
-	Timestamps int      `json:"timestampBuckets"`
-	Series     int      `json:"seriesCount"`
-	Samples    int      `json:"totalPoints"`
+	MetricNames    []string `json:"requestedMetricNames"`
+	TimestampCount int      `json:"timestampBuckets"`
+	SeriesCount    int      `json:"seriesCount"`
+	SampleCount    int      `json:"totalPoints"`
 }
 
 // StoreStats counts the samples stored for all triggers.
@@ -79,24 +80,24 @@ func (t *Triggers) StoreStats() StoreStats {
 	names := map[string]bool{}
 	for _, f := range t.functions {
 		stores = slices.AppendSeq(stores, maps.Values(f.snapshot.stores))
-		for _, name := range f.snapshot.names {
+		for _, name := range f.snapshot.metricNames {
 			names[name] = true
 		}
 	}
 	t.mu.Unlock()
-	stats := StoreStats{Names: append([]string{}, slices.Sorted(maps.Keys(names))...)}
-	times := map[int64]bool{}
+	stats := StoreStats{MetricNames: append([]string{}, slices.Sorted(maps.Keys(names))...)}
+	timestamps := map[int64]bool{}
 	for _, s := range stores {
 		s.mu.RLock()
-		stats.Series += len(s.series)
-		stats.Samples += s.points
-		for _, one := range s.series {
-			for _, p := range one.points {
-				times[p.at] = true
+		stats.SeriesCount += len(s.series)
+		stats.SampleCount += s.pointCount
+		for _, series := range s.series {
+			for _, p := range series.points {
+				timestamps[p.unixMs] = true
 			}
 		}
 		s.mu.RUnlock()
 	}
-	stats.Timestamps = len(times)
+	stats.TimestampCount = len(timestamps)
 	return stats
 }

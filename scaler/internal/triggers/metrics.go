@@ -29,42 +29,45 @@ const maxScrapesPerFunction = 16
 // functionMetrics holds the triggers of one function and the samples they need, from its replicas and from
 // external sources.
 type functionMetrics struct {
-	totalPoints *atomic.Int64
-	spec        *function.Specification // that the triggers were compiled from
-	triggers    []trigger
-	feeds       map[string]*feed // by source name; "" is the function itself
-	scrapesMu   sync.Mutex
-	scrapes     ScrapeStats
+	// totalStoredPoints counts the samples stored for all functions, which share one memory limit.
+	totalStoredPoints *atomic.Int64
+	spec              *function.Specification // the specification that the triggers were compiled from
+	triggers          []compiledTrigger
+	jobs              map[string]*scrapeJob // by external source name; the key "" is the function's own replicas
+	scrapeStatsMu     sync.Mutex
+	scrapeStats       ScrapeStats
 }
 
-type trigger struct {
+type compiledTrigger struct {
 	function.Trigger
-	query *query
-	err   error
+	query      *query
+	compileErr error
 }
 
-func newFunctionMetrics(used *atomic.Int64) *functionMetrics {
-	return &functionMetrics{totalPoints: used, feeds: map[string]*feed{}}
+func newFunctionMetrics(totalStoredPoints *atomic.Int64) *functionMetrics {
+	return &functionMetrics{totalStoredPoints: totalStoredPoints, jobs: map[string]*scrapeJob{}}
 }
 
 func (m *functionMetrics) clear() {
-	for name, f := range m.feeds {
-		f.store.clear()
-		delete(m.feeds, name)
+	for name, job := range m.jobs {
+		job.store.clear()
+		delete(m.jobs, name)
 	}
 	m.spec = nil
 }
 
-// feed holds the samples from one place: a function's replicas, or an external source. An origin is one
-// replica or source within a feed; the origin "" stands for the built-in series.
-type feed struct {
-	store    *store
-	wanted   selectors
-	maxRange time.Duration
+// scrapeJob is a group of scrape targets whose samples are stored together, like a job in Prometheus: either
+// all replicas of a function, or one external source. The built-in series, which SlimFaas computes itself,
+// are stored under the target name "".
+type scrapeJob struct {
+	store     *store
+	selectors selectors
+	maxRange  time.Duration
 	// needsScrape is false if the queries use only built-in series.
 	needsScrape bool
-	// firstSuccess and lastSuccess delimit each origin's current run of scrapes without a long gap.
-	firstSuccess, lastSuccess map[string]time.Time
+	// firstSuccessAt and lastSuccessAt are, by target name, the start and end of the current sequence of
+	// successful scrapes without a long gap.
+	firstSuccessAt, lastSuccessAt map[string]time.Time
 	// scrapeProblem describes the failures in the last round of scrapes, or is empty.
 	scrapeProblem string
 }
@@ -75,14 +78,14 @@ func (m *functionMetrics) compileTriggers(f *workload.Function) {
 		return
 	}
 	m.spec, m.triggers = f.Spec, nil
-	for _, one := range m.feeds {
-		one.wanted, one.maxRange, one.needsScrape = selectors{}, 0, false
+	for _, job := range m.jobs {
+		job.selectors, job.maxRange, job.needsScrape = selectors{}, 0, false
 	}
-	for _, one := range f.Spec.Scale.Triggers {
-		compiled := trigger{Trigger: one}
-		compiled.query, compiled.err = compileQuery(one.Query, f.Name, f.Namespace)
-		if compiled.err == nil {
-			m.feedFor(one.Source).addQuery(compiled.query, one.Source != "")
+	for _, trigger := range f.Spec.Scale.Triggers {
+		compiled := compiledTrigger{Trigger: trigger}
+		compiled.query, compiled.compileErr = compileQuery(trigger.Query, f.Name, f.Namespace)
+		if compiled.compileErr == nil {
+			m.jobFor(trigger.Source).addQuery(compiled.query, trigger.Source != "")
 		}
 		m.triggers = append(m.triggers, compiled)
 	}
@@ -90,203 +93,206 @@ func (m *functionMetrics) compileTriggers(f *workload.Function) {
 
 // metricsSnapshot is the part of functionMetrics that other goroutines may read.
 type metricsSnapshot struct {
-	stores  map[string]*store // by source
-	names   []string          // metric names used by the queries
-	scrapes ScrapeStats
+	stores      map[string]*store // by external source name, or "" for the function's replicas
+	metricNames []string          // metric names used by the queries
+	scrapeStats ScrapeStats
 }
 
 func (m *functionMetrics) snapshot() metricsSnapshot {
-	s := metricsSnapshot{stores: make(map[string]*store, len(m.feeds)), scrapes: m.scrapes}
-	s.scrapes.Failures = maps.Clone(m.scrapes.Failures)
-	for source, f := range m.feeds {
-		s.stores[source] = f.store
-		s.names = slices.AppendSeq(s.names, maps.Keys(f.wanted.names))
+	s := metricsSnapshot{stores: make(map[string]*store, len(m.jobs)), scrapeStats: m.scrapeStats}
+	s.scrapeStats.Failures = maps.Clone(m.scrapeStats.Failures)
+	for source, job := range m.jobs {
+		s.stores[source] = job.store
+		s.metricNames = slices.AppendSeq(s.metricNames, maps.Keys(job.selectors.metricNames))
 	}
 	return s
 }
 
-func (m *functionMetrics) feedFor(source string) *feed {
-	f := m.feeds[source]
-	if f == nil {
-		f = &feed{store: newStore(m.totalPoints), firstSuccess: map[string]time.Time{}, lastSuccess: map[string]time.Time{}}
-		m.feeds[source] = f
+func (m *functionMetrics) jobFor(source string) *scrapeJob {
+	job := m.jobs[source]
+	if job == nil {
+		job = &scrapeJob{store: newStore(m.totalStoredPoints), firstSuccessAt: map[string]time.Time{}, lastSuccessAt: map[string]time.Time{}}
+		m.jobs[source] = job
 	}
-	return f
+	return job
 }
 
-func (f *feed) addQuery(q *query, source bool) {
-	f.wanted.add(q)
-	f.maxRange = max(f.maxRange, q.maxRange)
-	f.needsScrape = f.needsScrape || q.needsScrape || source
+func (j *scrapeJob) addQuery(q *query, isExternalSource bool) {
+	j.selectors.add(q)
+	j.maxRange = max(j.maxRange, q.maxRange)
+	j.needsScrape = j.needsScrape || q.needsScrape || isExternalSource
 }
 
-// collectSamples scrapes every feed once. All samples get the timestamp now, so that those of different
+// collectSamples runs every scrape job once. All samples get the timestamp now, so that those of different
 // replicas can be summed.
 func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *Triggers, fn *workload.Function) {
-	period := scrapeInterval(fn.Spec.Scale)
-	ctx, cancel := context.WithTimeout(ctx, min(period, scrapeTimeout))
+	interval := scrapeInterval(fn.Spec.Scale)
+	ctx, cancel := context.WithTimeout(ctx, min(interval, scrapeTimeout))
 	defer cancel()
-	var all sync.WaitGroup
-	for name, f := range m.feeds {
-		if len(f.wanted.all) == 0 {
+	var wg sync.WaitGroup
+	for name, job := range m.jobs {
+		if len(job.selectors.matchers) == 0 {
 			continue
 		}
-		retention := f.maxRange + lookbackIntervals*period
-		var from []endpoint
-		unknown := ""
+		retention := job.maxRange + lookbackIntervals*interval
+		var endpoints []endpoint
+		noEndpointsReason := ""
 		if name != "" {
 			i := slices.IndexFunc(fn.Spec.Scale.Sources, func(s function.Source) bool { return s.Name == name })
-			from = []endpoint{
+			endpoints = []endpoint{
 				{
-					url: fn.Spec.Scale.Sources[i].URL, origin: "the source " + name, extra: []labels.Label{{Name: "job", Value: name}},
+					url: fn.Spec.Scale.Sources[i].URL, targetName: "the source " + name, targetLabels: []labels.Label{{Name: "job", Value: name}},
 				},
 			}
 		} else {
-			f.addBuiltinSamples(now, retention, fn, t.BuiltinMetrics(fn.Name))
-			if f.needsScrape {
-				from, unknown = replicaEndpoints(fn, t.Local)
+			job.addBuiltinSamples(now, retention, fn, t.BuiltinMetrics(fn.Name))
+			if job.needsScrape {
+				endpoints, noEndpointsReason = replicaEndpoints(fn, t.ReplicasAreLocal)
 			}
 		}
-		all.Go(func() { f.scrapeAll(ctx, now, period, retention, m.instrumentedScrape(t.client), from, unknown) })
+		wg.Go(func() {
+			job.scrapeAll(ctx, now, interval, retention, m.instrumentedScrape(t.client), endpoints, noEndpointsReason)
+		})
 	}
-	all.Wait()
+	wg.Wait()
 }
 
 // scrapeFunc scrapes one endpoint.
-type scrapeFunc func(ctx context.Context, from endpoint, wanted selectors) ([]sample, error)
+type scrapeFunc func(ctx context.Context, target endpoint, wanted selectors) ([]sample, error)
 
-// instrumentedScrape returns a scrapeFunc that records its duration and outcome in m.scrapes.
+// instrumentedScrape returns a scrapeFunc that records its duration and outcome in m.scrapeStats.
 func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
-	return func(ctx context.Context, from endpoint, wanted selectors) ([]sample, error) {
-		began := time.Now()
-		samples, err := scrape(ctx, client, from, wanted)
-		m.scrapesMu.Lock()
-		defer m.scrapesMu.Unlock()
-		m.scrapes.add(began, time.Since(began), err)
+	return func(ctx context.Context, target endpoint, wanted selectors) ([]sample, error) {
+		startedAt := time.Now()
+		samples, err := scrape(ctx, client, target, wanted)
+		m.scrapeStatsMu.Lock()
+		defer m.scrapeStatsMu.Unlock()
+		m.scrapeStats.add(startedAt, time.Since(startedAt), err)
 		return samples, err
 	}
 }
 
-// scrapeAll scrapes the endpoints, stores their samples, and drops origins that are gone. unknown is the
-// reason why there are no endpoints, if any.
-func (f *feed) scrapeAll(
-	ctx context.Context, now time.Time, period, retention time.Duration, read scrapeFunc, from []endpoint, unknown string,
+// scrapeAll scrapes the endpoints, stores their samples, and drops the series of targets that are gone.
+// noEndpointsReason says why there are no endpoints, if there are none.
+func (j *scrapeJob) scrapeAll(
+	ctx context.Context, now time.Time, interval, retention time.Duration, scrapeTarget scrapeFunc, endpoints []endpoint, noEndpointsReason string,
 ) {
-	errs := make([]error, len(from))
+	errs := make([]error, len(endpoints))
 	slots := make(chan struct{}, maxScrapesPerFunction)
-	var all sync.WaitGroup
-	for i, one := range from {
+	var wg sync.WaitGroup
+	for i, target := range endpoints {
 		slots <- struct{}{}
-		all.Go(func() {
+		wg.Go(func() {
 			defer func() { <-slots }()
-			samples, err := read(ctx, one, f.wanted)
+			samples, err := scrapeTarget(ctx, target, j.selectors)
 			if err == nil {
-				err = f.store.add(one.origin, now, retention, samples)
+				err = j.store.add(target.targetName, now, retention, samples)
 			}
 			errs[i] = err
 		})
 	}
-	all.Wait()
-	f.scrapeProblem = unknown
-	failed := 0
-	gap := lookbackIntervals * period
-	for i, one := range from {
+	wg.Wait()
+	j.scrapeProblem = noEndpointsReason
+	failedCount := 0
+	maxGap := lookbackIntervals * interval
+	for i, target := range endpoints {
 		if errs[i] != nil {
-			failed++
-			f.scrapeProblem = fmt.Sprintf("%s does not say its metrics: %v", one.origin, errs[i])
+			failedCount++
+			j.scrapeProblem = fmt.Sprintf("%s does not say its metrics: %v", target.targetName, errs[i])
 			continue
 		}
-		if now.Sub(f.lastSuccess[one.origin]) > gap {
-			f.firstSuccess[one.origin] = now
+		if now.Sub(j.lastSuccessAt[target.targetName]) > maxGap {
+			j.firstSuccessAt[target.targetName] = now
 		}
-		f.lastSuccess[one.origin] = now
+		j.lastSuccessAt[target.targetName] = now
 	}
-	if failed > 1 {
-		f.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failed, len(from), f.scrapeProblem)
+	if failedCount > 1 {
+		j.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failedCount, len(endpoints), j.scrapeProblem)
 	}
-	for origin, at := range f.lastSuccess {
-		if now.Sub(at) > gap || origin != "" && !slices.ContainsFunc(from, func(e endpoint) bool {
-			return e.origin == origin
+	for targetName, successAt := range j.lastSuccessAt {
+		if now.Sub(successAt) > maxGap || targetName != "" && !slices.ContainsFunc(endpoints, func(e endpoint) bool {
+			return e.targetName == targetName
 		}) {
-			delete(f.lastSuccess, origin)
-			delete(f.firstSuccess, origin)
+			delete(j.lastSuccessAt, targetName)
+			delete(j.firstSuccessAt, targetName)
 		}
 	}
-	f.store.dropSeries(now.Add(-gap), func(origin string) bool { return !f.lastSuccess[origin].IsZero() })
+	j.store.dropSeries(now.Add(-maxGap), func(targetName string) bool { return !j.lastSuccessAt[targetName].IsZero() })
 }
 
-// addBuiltinSamples adds the built-in series.
-func (f *feed) addBuiltinSamples(now time.Time, retention time.Duration, fn *workload.Function, k BuiltinMetrics) {
+// addBuiltinSamples stores the current values of the built-in series, which SlimFaas computes itself.
+func (j *scrapeJob) addBuiltinSamples(now time.Time, retention time.Duration, fn *workload.Function, builtin BuiltinMetrics) {
 	var samples []sample
-	add := func(name string, value float64, more ...string) {
+	add := func(name string, value float64, extraLabels ...string) {
 		l := labels.FromStrings(append([]string{
 			metricNameLabel, name, "function", fn.Name, "app", fn.Name, "namespace", fn.Namespace, "job", "slimfaas",
-		}, more...)...)
-		if f.wanted.matchesSeries(l) {
+		}, extraLabels...)...)
+		if j.selectors.matchesSeries(l) {
 			samples = append(samples, sample{key: l.String(), labels: func() labels.Labels { return l }, value: value})
 		}
 	}
-	add("slimfaas_function_queue_ready_items", float64(k.Ready))
-	add("slimfaas_function_queue_in_flight_items", float64(k.InFlight))
-	add("slimfaas_function_queue_retry_pending_items", float64(k.RetryPending))
-	add("slimfaas_function_calls_total", float64(k.Calls), "kind", "sync")
-	add("slimfaas_function_calls_total", float64(k.Deliveries), "kind", "async")
-	add("slimfaas_function_call_seconds_total", k.CallSeconds, "kind", "sync")
-	add("slimfaas_function_call_seconds_total", k.DeliveriesSeconds, "kind", "async")
-	if f.store.add("", now, retention, samples) != nil {
+	add("slimfaas_function_queue_ready_items", float64(builtin.QueuedCalls))
+	add("slimfaas_function_queue_in_flight_items", float64(builtin.RunningCalls))
+	add("slimfaas_function_queue_retry_pending_items", float64(builtin.DelayedCalls))
+	add("slimfaas_function_calls_total", float64(builtin.SyncCallsStarted), "kind", "sync")
+	add("slimfaas_function_calls_total", float64(builtin.DeliveriesStarted), "kind", "async")
+	add("slimfaas_function_call_seconds_total", builtin.SyncCallSeconds, "kind", "sync")
+	add("slimfaas_function_call_seconds_total", builtin.DeliverySeconds, "kind", "async")
+	if j.store.add("", now, retention, samples) != nil {
 		return // the store is full, which the scrapes will report
 	}
-	if f.lastSuccess[""].IsZero() {
-		f.firstSuccess[""] = now
+	if j.lastSuccessAt[""].IsZero() {
+		j.firstSuccessAt[""] = now
 	}
-	f.lastSuccess[""] = now
+	j.lastSuccessAt[""] = now
 }
 
 // incompleteReason returns why a query sees only part of its data, or "".
-func (f *feed) incompleteReason(now time.Time, q *query, source bool) string {
-	if (q.needsScrape || source) && f.scrapeProblem != "" {
-		return f.scrapeProblem
+func (j *scrapeJob) incompleteReason(now time.Time, q *query, isExternalSource bool) string {
+	if (q.needsScrape || isExternalSource) && j.scrapeProblem != "" {
+		return j.scrapeProblem
 	}
-	for origin, first := range f.firstSuccess {
-		if now.Sub(first) < q.maxRange && (q.needsScrape || source || origin == "") {
+	for targetName, firstSuccessAt := range j.firstSuccessAt {
+		if now.Sub(firstSuccessAt) < q.maxRange && (q.needsScrape || isExternalSource || targetName == "") {
 			return fmt.Sprintf("it looks back %s, and %s says its metrics for %s",
-				q.maxRange, cmp.Or(origin, "SlimFaas"), now.Sub(first).Round(time.Second))
+				q.maxRange, cmp.Or(targetName, "SlimFaas"), now.Sub(firstSuccessAt).Round(time.Second))
 		}
 	}
 	return ""
 }
 
 // evaluateTriggers evaluates all triggers.
-func (m *functionMetrics) evaluateTriggers(ctx context.Context, now time.Time, period time.Duration) []scale.Reading {
-	readings := make([]scale.Reading, len(m.triggers))
-	for i, one := range m.triggers {
-		readings[i].Trigger = one.Trigger
-		if one.err != nil {
-			readings[i].Unknown = one.err.Error()
+func (m *functionMetrics) evaluateTriggers(ctx context.Context, now time.Time, interval time.Duration) []scale.TriggerReading {
+	readings := make([]scale.TriggerReading, len(m.triggers))
+	for i, trigger := range m.triggers {
+		readings[i].Trigger = trigger.Trigger
+		if trigger.compileErr != nil {
+			readings[i].UnknownReason = trigger.compileErr.Error()
 			continue
 		}
-		f := m.feeds[one.Source]
-		value, err := one.query.evaluate(ctx, queryable{f.store}, period, now)
-		readings[i].Value, readings[i].Partial = value, f.incompleteReason(now, one.query, one.Source != "")
+		job := m.jobs[trigger.Source]
+		value, err := trigger.query.evaluate(ctx, queryable{job.store}, interval, now)
+		readings[i].Value, readings[i].IncompleteReason = value, job.incompleteReason(now, trigger.query, trigger.Source != "")
 		switch {
-		case errors.Is(err, errNoData) && f.scrapeProblem != "":
-			readings[i].Unknown = f.scrapeProblem
+		case errors.Is(err, errNoData) && job.scrapeProblem != "":
+			readings[i].UnknownReason = job.scrapeProblem
 		case err != nil:
-			readings[i].Unknown = err.Error()
+			readings[i].UnknownReason = err.Error()
 		}
 	}
 	return readings
 }
 
 // replicaEndpoints returns the metrics endpoints of a function's ready replicas, according to its
-// prometheus.io annotations. If there are none, unknown says why.
-func replicaEndpoints(f *workload.Function, local bool) (all []endpoint, unknown string) {
+// prometheus.io annotations. If there are none, noEndpointsReason says why. useReplicaPort selects each
+// replica's own port instead of the annotated one, for replicas that are processes on one machine.
+func replicaEndpoints(f *workload.Function, useReplicaPort bool) (endpoints []endpoint, noEndpointsReason string) {
 	annotation := func(name string) string { return strings.TrimSpace(f.Annotations["prometheus.io/"+name]) }
 	if !slices.Contains([]string{"true", "1", "yes"}, strings.ToLower(annotation("scrape"))) {
 		return nil, `its pods are not asked for metrics: write the annotations prometheus.io/scrape: "true" and prometheus.io/port`
 	}
 	port, err := strconv.ParseUint(annotation("port"), 10, 16)
-	if !local && (err != nil || port == 0) {
+	if !useReplicaPort && (err != nil || port == 0) {
 		return nil, "its annotation prometheus.io/port is no port"
 	}
 	path := "/" + strings.TrimPrefix(cmp.Or(annotation("path"), "/metrics"), "/")
@@ -295,22 +301,22 @@ func replicaEndpoints(f *workload.Function, local bool) (all []endpoint, unknown
 		if r.Phase != orchestrator.Ready || r.Host == "" {
 			continue
 		}
-		at := port
-		if local && len(r.Ports) > 0 {
-			at = uint64(r.Ports[0])
+		replicaPort := port
+		if useReplicaPort && len(r.Ports) > 0 {
+			replicaPort = uint64(r.Ports[0])
 		}
-		host := net.JoinHostPort(r.Host, strconv.FormatUint(at, 10))
-		all = append(all, endpoint{
-			url: cmp.Or(strings.ToLower(annotation("scheme")), "http") + "://" + host + path, origin: r.Name,
-			extra: []labels.Label{
+		host := net.JoinHostPort(r.Host, strconv.FormatUint(replicaPort, 10))
+		endpoints = append(endpoints, endpoint{
+			url: cmp.Or(strings.ToLower(annotation("scheme")), "http") + "://" + host + path, targetName: r.Name,
+			targetLabels: []labels.Label{
 				{Name: "pod", Value: r.Name}, {Name: "instance", Value: host}, {Name: "app", Value: f.Name},
 				{Name: "job", Value: f.Name},
 				{Name: "namespace", Value: f.Namespace},
 			},
 		})
 	}
-	if len(all) == 0 {
+	if len(endpoints) == 0 {
 		return nil, "none of its replicas is ready"
 	}
-	return all, ""
+	return endpoints, ""
 }

@@ -88,16 +88,16 @@ func compileQuery(text, function, namespace string) (*query, error) {
 
 // selectorRange returns how far back a selector reads, given the nodes that enclose it.
 func selectorRange(n *parser.VectorSelector, path []parser.Node) time.Duration {
-	back := max(n.OriginalOffset, 0)
+	lookback := max(n.OriginalOffset, 0)
 	for _, parent := range path {
 		switch parent := parent.(type) {
 		case *parser.MatrixSelector:
-			back += parent.Range.Truncate(time.Second)
+			lookback += parent.Range.Truncate(time.Second)
 		case *parser.SubqueryExpr:
-			back += parent.Range + max(parent.OriginalOffset, 0)
+			lookback += parent.Range + max(parent.OriginalOffset, 0)
 		}
 	}
-	return back
+	return lookback
 }
 
 // selectedName returns the metric name that a selector matches exactly, or "" if it can match several.
@@ -123,11 +123,11 @@ func reduceToNumber(expr parser.Expr) parser.Expr {
 		return e
 	case *parser.BinaryExpr:
 		matching := e.VectorMatching
-		explicit := matching != nil &&
+		hasExplicitMatching := matching != nil &&
 			(matching.On || len(matching.MatchingLabels) > 0 || matching.Card != parser.CardOneToOne)
 		switch e.Op {
 		case parser.ADD, parser.SUB, parser.MUL, parser.DIV:
-			if !explicit {
+			if !hasExplicitMatching {
 				e.LHS, e.RHS = reduceToNumber(e.LHS), reduceToNumber(e.RHS)
 				return e
 			}
@@ -149,22 +149,22 @@ var errNoData = errors.New("the query finds no data")
 var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", queryTimeout)
 
 // evaluate returns the query's value at now.
-func (q *query) evaluate(ctx context.Context, in queryable, interval time.Duration, now time.Time) (float64, error) {
-	defer in.lock()()
-	run, err := engine.NewInstantQuery(ctx, in,
+func (q *query) evaluate(ctx context.Context, stores queryable, interval time.Duration, now time.Time) (float64, error) {
+	defer stores.lock()()
+	instantQuery, err := engine.NewInstantQuery(ctx, stores,
 		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)
 	if err != nil {
 		return 0, err
 	}
-	defer run.Close()
-	result := run.Exec(ctx)
+	defer instantQuery.Close()
+	result := instantQuery.Exec(ctx)
 	if result.Err != nil {
-		var many promql.ErrTooManySamples
-		if errors.As(result.Err, &many) || errors.Is(result.Err, errTooManySamples) {
+		var tooManySamples promql.ErrTooManySamples
+		if errors.As(result.Err, &tooManySamples) || errors.Is(result.Err, errTooManySamples) {
 			return 0, errTooManySamples
 		}
-		var late promql.ErrQueryTimeout
-		if errors.As(result.Err, &late) {
+		var timeoutErr promql.ErrQueryTimeout
+		if errors.As(result.Err, &timeoutErr) {
 			return 0, errQueryTimeout
 		}
 		return 0, result.Err

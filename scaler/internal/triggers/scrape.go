@@ -48,11 +48,11 @@ func newClient(allowLoopback bool) *http.Client {
 // checkScrapeAddress rejects link-local addresses, where cloud metadata services expose credentials, and,
 // unless allowLoopback is set, this machine's own addresses.
 func checkScrapeAddress(address string, allowLoopback bool) error {
-	to, err := netip.ParseAddrPort(address)
+	addrPort, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err
 	}
-	ip := to.Addr().Unmap()
+	ip := addrPort.Addr().Unmap()
 	switch {
 	case ip.IsLinkLocalUnicast(), ip.IsMulticast(), ip == netip.MustParseAddr("fd00:ec2::254"):
 		return fmt.Errorf("metrics are not read from %s, which is a link-local address: name the Service or the pod", ip)
@@ -62,16 +62,16 @@ func checkScrapeAddress(address string, allowLoopback bool) error {
 	return nil
 }
 
-// endpoint is where metrics are read.
+// endpoint is one scrape target.
 type endpoint struct {
-	url    string
-	origin string // the replica or source
-	extra  []labels.Label
+	url          string
+	targetName   string // name of the replica or external source
+	targetLabels []labels.Label
 }
 
 // scrape fetches an endpoint and returns the samples that match wanted.
-func scrape(ctx context.Context, client *http.Client, from endpoint, wanted selectors) ([]sample, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, from.url, http.NoBody)
+func scrape(ctx context.Context, client *http.Client, target endpoint, wanted selectors) ([]sample, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.url, http.NoBody)
 	if err != nil {
 		return nil, newScrapeError("invalid_url", "its address cannot be read")
 	}
@@ -81,7 +81,7 @@ func scrape(ctx context.Context, client *http.Client, from endpoint, wanted sele
 	if err != nil {
 		return nil, redactURL(err)
 	}
-	defer response.Body.Close() //nolint:errcheck // it was read
+	defer response.Body.Close() //nolint:errcheck // the body has been read
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
 		return nil, newScrapeError("http_status",
@@ -93,46 +93,46 @@ func scrape(ctx context.Context, client *http.Client, from endpoint, wanted sele
 	if err != nil {
 		return nil, redactURL(err)
 	}
-	return parseSamples(text, response.Header.Get("Content-Type"), from, wanted)
+	return parseSamples(text, response.Header.Get("Content-Type"), target, wanted)
 }
 
 // ScrapeStats counts the scrapes of one function.
 type ScrapeStats struct {
-	Count       uint64
-	Seconds     float64
-	Buckets     [12]uint64        // by ScrapeBuckets, not cumulative
-	Failures    map[string]uint64 // by reason
-	LastSuccess time.Time         // zero if no scrape has succeeded
+	Count         uint64
+	TotalSeconds  float64
+	Buckets       [12]uint64        // by ScrapeBuckets, not cumulative
+	Failures      map[string]uint64 // by reason
+	LastSuccessAt time.Time         // zero if no scrape has succeeded
 }
 
 // ScrapeBuckets are the upper bounds of the histogram, in seconds.
-var ScrapeBuckets = func() (all [12]float64) {
-	for i := range all {
-		all[i] = 0.005 * float64(int(1)<<i)
+var ScrapeBuckets = func() (bounds [12]float64) {
+	for i := range bounds {
+		bounds[i] = 0.005 * float64(int(1)<<i)
 	}
-	return all
+	return bounds
 }()
 
-func (s *ScrapeStats) add(now time.Time, took time.Duration, err error) {
+func (s *ScrapeStats) add(now time.Time, elapsed time.Duration, err error) {
 	s.Count++
-	s.Seconds += took.Seconds()
+	s.TotalSeconds += elapsed.Seconds()
 	for i, upperBound := range ScrapeBuckets {
-		if took.Seconds() <= upperBound {
+		if elapsed.Seconds() <= upperBound {
 			s.Buckets[i]++
 			break
 		}
 	}
 	if err == nil {
-		s.LastSuccess = now
+		s.LastSuccessAt = now
 		return
 	}
 	if s.Failures == nil {
 		s.Failures = map[string]uint64{}
 	}
 	reason := "exception"
-	var f *scrapeError
-	if errors.As(err, &f) {
-		reason = f.reason
+	var scrapeErr *scrapeError
+	if errors.As(err, &scrapeErr) {
+		reason = scrapeErr.reason
 	}
 	s.Failures[reason]++
 }
@@ -160,29 +160,29 @@ func redactURL(err error) error {
 
 // selectors holds the series selectors of all queries on one store.
 type selectors struct {
-	all   [][]*labels.Matcher
-	names map[string]bool
+	matchers    [][]*labels.Matcher
+	metricNames map[string]bool
 	// matchesAnyName is true if a selector has no fixed name, so that every line must be parsed.
 	matchesAnyName bool
 }
 
 func (s *selectors) add(q *query) {
-	for _, one := range q.selectors {
-		s.all = append(s.all, one)
-		if name := selectedName(one); name == "" {
+	for _, selector := range q.selectors {
+		s.matchers = append(s.matchers, selector)
+		if name := selectedName(selector); name == "" {
 			s.matchesAnyName = true
 		} else {
-			if s.names == nil {
-				s.names = map[string]bool{}
+			if s.metricNames == nil {
+				s.metricNames = map[string]bool{}
 			}
-			s.names[name] = true
+			s.metricNames[name] = true
 		}
 	}
 }
 
 func (s selectors) matchesSeries(l labels.Labels) bool {
-	for _, one := range s.all {
-		if matches(l, one) {
+	for _, selector := range s.matchers {
+		if matches(l, selector) {
 			return true
 		}
 	}
@@ -195,39 +195,39 @@ var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, max
 
 // filterLines returns the lines of body whose metric name is selected.
 func (s selectors) filterLines(body io.Reader) ([]byte, error) {
-	var kept []byte
-	in, total := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck // nothing else is in there
-	in.Reset(body)
+	var selectedLines []byte
+	reader, totalBytes := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck // the pool holds only *bufio.Reader
+	reader.Reset(body)
 	defer func() {
-		in.Reset(nil)
-		readerPool.Put(in)
+		reader.Reset(nil)
+		readerPool.Put(reader)
 	}()
 	for {
-		line, err := in.ReadSlice('\n')
-		total += len(line)
+		line, err := reader.ReadSlice('\n')
+		totalBytes += len(line)
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
 			return nil, newScrapeError("response_too_large", "it has a line of more than %d bytes", maxLineBytes)
-		case total > maxBodyBytes:
+		case totalBytes > maxBodyBytes:
 			return nil, newScrapeError("response_too_large", "it has more than %d bytes", maxBodyBytes)
 		case errors.Is(err, io.EOF) && len(line) > 0:
 			return nil, newScrapeError("parse", "it ends in the middle of a line")
 		case errors.Is(err, io.EOF):
-			return kept, nil
+			return selectedLines, nil
 		case err != nil:
 			return nil, err
 		case line[0] == '#', line[0] == '\n':
 			continue
 		}
-		end := bytes.IndexAny(line, "{ \t")
-		if s.matchesAnyName || end == 0 || end > 0 && s.names[string(line[:end])] {
-			kept = append(append(kept, bytes.TrimRight(line, "\r\n")...), '\n')
+		nameEnd := bytes.IndexAny(line, "{ \t")
+		if s.matchesAnyName || nameEnd == 0 || nameEnd > 0 && s.metricNames[string(line[:nameEnd])] {
+			selectedLines = append(append(selectedLines, bytes.TrimRight(line, "\r\n")...), '\n')
 		}
 	}
 }
 
 // parseSamples parses lines of the exposition format.
-func parseSamples(text []byte, contentType string, from endpoint, wanted selectors) ([]sample, error) {
+func parseSamples(text []byte, contentType string, target endpoint, wanted selectors) ([]sample, error) {
 	if bytes.Contains([]byte(contentType), []byte("openmetrics")) {
 		text = append(text, "# EOF\n"...)
 	}
@@ -251,24 +251,24 @@ func parseSamples(text []byte, contentType string, from endpoint, wanted selecto
 		if math.IsNaN(value) || math.IsInf(value, 0) {
 			continue
 		}
-		var own labels.Labels
-		parser.Labels(&own)
-		all := from.addTargetLabels(own)
-		if !wanted.matchesSeries(all) {
+		var exposedLabels labels.Labels
+		parser.Labels(&exposedLabels)
+		seriesLabels := target.addTargetLabels(exposedLabels)
+		if !wanted.matchesSeries(seriesLabels) {
 			continue
 		}
 		if len(samples) == maxSeries {
 			return nil, newScrapeError("response_too_large", "more than %d of its series are asked for", maxSeries)
 		}
-		samples = append(samples, sample{key: string(key), labels: func() labels.Labels { return all }, value: value})
+		samples = append(samples, sample{key: string(key), labels: func() labels.Labels { return seriesLabels }, value: value})
 	}
 }
 
 // addTargetLabels adds the endpoint's labels to a series, without overriding those it already has.
-func (e endpoint) addTargetLabels(own labels.Labels) labels.Labels {
-	b := labels.NewBuilder(own)
-	for _, l := range e.extra {
-		b.Set(l.Name, cmp.Or(own.Get(l.Name), l.Value))
+func (e endpoint) addTargetLabels(exposedLabels labels.Labels) labels.Labels {
+	b := labels.NewBuilder(exposedLabels)
+	for _, l := range e.targetLabels {
+		b.Set(l.Name, cmp.Or(exposedLabels.Get(l.Name), l.Value))
 	}
 	return b.Labels()
 }

@@ -33,110 +33,112 @@ var errTooManySamples = fmt.Errorf("the query reads more than %d samples: use a 
 
 var errStoreFull = errors.New("there are too many series: let the query ask for fewer, by name and by label")
 
-// point is one sample. Times are milliseconds since 1970.
+// point is one stored value of a series.
 type point struct {
-	at    int64
-	value float64
+	unixMs int64
+	value  float64
 }
 
 type series struct {
-	labels labels.Labels
-	origin string
-	points []point
+	labels     labels.Labels
+	targetName string
+	points     []point
 }
 
-// store holds the recent samples of one function or one of its sources. A trigger's query sees only its own
-// store.
+// store holds the recent samples from one function's replicas, or from one of its external sources. A
+// trigger's query sees only its own store.
 type store struct {
-	totalPoints *atomic.Int64 // points of all stores
+	totalStoredPoints *atomic.Int64 // points of all stores
 
-	mu     sync.RWMutex
-	series map[string]*series // by origin and text
-	points int
+	mu         sync.RWMutex
+	series     map[string]*series // by target name and sample.key
+	pointCount int
 }
 
-func newStore(used *atomic.Int64) *store {
-	return &store{totalPoints: used, series: map[string]*series{}}
+func newStore(totalStoredPoints *atomic.Int64) *store {
+	return &store{totalStoredPoints: totalStoredPoints, series: map[string]*series{}}
 }
 
-// sample is what a scrape has read.
+// sample is the value of one series in one scrape.
 type sample struct {
-	key    string // the text of its series
+	key    string // the series' name and labels, as text
 	labels func() labels.Labels
 	value  float64
 }
 
-// add stores all samples of one origin or none of them, because a partial sum would look like low load.
-func (s *store) add(origin string, at time.Time, retention time.Duration, samples []sample) error {
+// add stores all samples of one scrape target or none of them, because a partial sum would look like low
+// load.
+func (s *store) add(targetName string, at time.Time, retention time.Duration, samples []sample) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	newSeries := 0
-	for _, one := range samples {
-		if s.series[origin+"\xff"+one.key] == nil {
+	for _, scraped := range samples {
+		if s.series[targetName+"\xff"+scraped.key] == nil {
 			newSeries++
 		}
 	}
-	if len(s.series)+newSeries > maxSeries || s.points+len(samples) > maxPoints ||
-		s.totalPoints.Load()+int64(len(samples)) > maxTotalPoints {
+	if len(s.series)+newSeries > maxSeries || s.pointCount+len(samples) > maxPoints ||
+		s.totalStoredPoints.Load()+int64(len(samples)) > maxTotalPoints {
 		return errStoreFull
 	}
-	for _, one := range samples {
-		key := origin + "\xff" + one.key
-		kept := s.series[key]
-		if kept == nil {
-			kept = &series{labels: one.labels(), origin: origin}
-			s.series[key] = kept
+	for _, scraped := range samples {
+		key := targetName + "\xff" + scraped.key
+		stored := s.series[key]
+		if stored == nil {
+			stored = &series{labels: scraped.labels(), targetName: targetName}
+			s.series[key] = stored
 		}
-		s.adjustPointCount(kept.add(point{at.UnixMilli(), one.value}, retention))
+		s.adjustPointCount(stored.add(point{at.UnixMilli(), scraped.value}, retention))
 	}
-	s.markStale(origin, at, retention)
+	s.markStale(targetName, at, retention)
 	return nil
 }
 
-// markStale adds a staleness marker, as Prometheus does, to the origin's series that the latest scrape lacks,
+// markStale adds a staleness marker, as Prometheus does, to the target's series that the latest scrape lacks,
 // so that their last value no longer counts.
-func (s *store) markStale(origin string, at time.Time, retention time.Duration) {
+func (s *store) markStale(targetName string, at time.Time, retention time.Duration) {
 	stale := math.Float64frombits(value.StaleNaN)
-	for _, one := range s.series {
-		last := one.points[len(one.points)-1]
-		if one.origin == origin && last.at < at.UnixMilli() && !value.IsStaleNaN(last.value) {
-			s.adjustPointCount(one.add(point{at.UnixMilli(), stale}, retention))
+	for _, stored := range s.series {
+		last := stored.points[len(stored.points)-1]
+		if stored.targetName == targetName && last.unixMs < at.UnixMilli() && !value.IsStaleNaN(last.value) {
+			s.adjustPointCount(stored.add(point{at.UnixMilli(), stale}, retention))
 		}
 	}
 }
 
 func (s *store) adjustPointCount(delta int) {
-	s.points += delta
-	s.totalPoints.Add(int64(delta))
+	s.pointCount += delta
+	s.totalStoredPoints.Add(int64(delta))
 }
 
 // add appends p, drops points older than retention, and returns the change in the number of points.
 func (s *series) add(p point, retention time.Duration) int {
-	before := len(s.points)
-	gap := retention.Milliseconds() / maxPointsPerSeries
+	countBefore := len(s.points)
+	minSpacingMs := retention.Milliseconds() / maxPointsPerSeries
 	switch n := len(s.points); {
-	case n > 0 && p.at < s.points[n-1].at: // the clock was set back
+	case n > 0 && p.unixMs < s.points[n-1].unixMs: // the clock was set back
 		return 0
-	case n > 0 && p.at == s.points[n-1].at, n > 1 && p.at-s.points[n-2].at < gap:
+	case n > 0 && p.unixMs == s.points[n-1].unixMs, n > 1 && p.unixMs-s.points[n-2].unixMs < minSpacingMs:
 		s.points[n-1] = p
 	default:
 		s.points = append(s.points, p)
 	}
-	old := 0
-	for old < len(s.points) && s.points[old].at < p.at-retention.Milliseconds() {
-		old++
+	expired := 0
+	for expired < len(s.points) && s.points[expired].unixMs < p.unixMs-retention.Milliseconds() {
+		expired++
 	}
-	s.points = slices.Delete(s.points, 0, old)
-	return len(s.points) - before
+	s.points = slices.Delete(s.points, 0, expired)
+	return len(s.points) - countBefore
 }
 
-// dropSeries removes the series whose origin keep rejects, and those without a sample since the given time.
-func (s *store) dropSeries(since time.Time, keep func(origin string) bool) {
+// dropSeries removes the series of targets for which keep returns false, and those without a sample since
+// cutoff.
+func (s *store) dropSeries(cutoff time.Time, keep func(targetName string) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, one := range s.series {
-		if !keep(one.origin) || one.points[len(one.points)-1].at < since.UnixMilli() {
-			s.adjustPointCount(-len(one.points))
+	for key, stored := range s.series {
+		if !keep(stored.targetName) || stored.points[len(stored.points)-1].unixMs < cutoff.UnixMilli() {
+			s.adjustPointCount(-len(stored.points))
 			delete(s.series, key)
 		}
 	}
@@ -159,44 +161,44 @@ func (q queryable) lock() (unlock func()) {
 }
 
 // Querier implements storage.Queryable.
-func (q queryable) Querier(from, to int64) (storage.Querier, error) {
-	return &querier{stores: q, from: from, to: to}, nil
+func (q queryable) Querier(minUnixMs, maxUnixMs int64) (storage.Querier, error) {
+	return &querier{stores: q, minUnixMs: minUnixMs, maxUnixMs: maxUnixMs}, nil
 }
 
-// querier reads for one query.
+// querier implements storage.Querier for one query.
 type querier struct {
-	stores      queryable
-	from, to    int64
-	samplesRead int
+	stores               queryable
+	minUnixMs, maxUnixMs int64
+	samplesRead          int
 }
 
 // Select implements storage.Querier.
 func (q *querier) Select(
 	_ context.Context, sorted bool, hints *storage.SelectHints, selector ...*labels.Matcher,
 ) storage.SeriesSet {
-	from, to := q.from, q.to
+	minUnixMs, maxUnixMs := q.minUnixMs, q.maxUnixMs
 	if hints != nil {
-		from, to = hints.Start, hints.End
+		minUnixMs, maxUnixMs = hints.Start, hints.End
 	}
 	found := &seriesSet{index: -1}
 	for _, s := range q.stores {
-		for _, one := range s.series {
-			if !matches(one.labels, selector) {
+		for _, stored := range s.series {
+			if !matches(stored.labels, selector) {
 				continue
 			}
-			first, _ := slices.BinarySearchFunc(one.points, from, func(p point, at int64) int { return int(p.at - at) })
-			last, _ := slices.BinarySearchFunc(one.points, to+1, func(p point, at int64) int { return int(p.at - at) })
+			first, _ := slices.BinarySearchFunc(stored.points, minUnixMs, func(p point, at int64) int { return int(p.unixMs - at) })
+			last, _ := slices.BinarySearchFunc(stored.points, maxUnixMs+1, func(p point, at int64) int { return int(p.unixMs - at) })
 			q.samplesRead += last - first
 			if q.samplesRead > maxSamples {
 				return storage.ErrSeriesSet(errTooManySamples)
 			}
 			if first < last {
-				found.all = append(found.all, seriesView{one.labels, one.points[first:last]})
+				found.series = append(found.series, seriesRange{stored.labels, stored.points[first:last]})
 			}
 		}
 	}
 	if sorted {
-		slices.SortFunc(found.all, func(a, b seriesView) int { return labels.Compare(a.labels, b.labels) })
+		slices.SortFunc(found.series, func(a, b seriesRange) int { return labels.Compare(a.labels, b.labels) })
 	}
 	return found
 }
@@ -228,37 +230,37 @@ func (q *querier) LabelNames(
 func (q *querier) Close() error { return nil }
 
 type seriesSet struct {
-	all   []seriesView
-	index int
+	series []seriesRange
+	index  int
 }
 
-func (s *seriesSet) Next() bool                        { s.index++; return s.index < len(s.all) }
-func (s *seriesSet) At() storage.Series                { return s.all[s.index] }
+func (s *seriesSet) Next() bool                        { s.index++; return s.index < len(s.series) }
+func (s *seriesSet) At() storage.Series                { return s.series[s.index] }
 func (s *seriesSet) Err() error                        { return nil }
 func (s *seriesSet) Warnings() annotations.Annotations { return nil }
 
-// seriesView is the part of a series that a query reads.
-type seriesView struct {
+// seriesRange is the part of a series that a query reads.
+type seriesRange struct {
 	labels labels.Labels
 	points []point
 }
 
-func (v seriesView) Labels() labels.Labels { return v.labels }
+func (v seriesRange) Labels() labels.Labels { return v.labels }
 
-func (v seriesView) Iterator(chunkenc.Iterator) chunkenc.Iterator {
-	return storage.NewListSeriesIterator(samples(v.points))
+func (v seriesRange) Iterator(chunkenc.Iterator) chunkenc.Iterator {
+	return storage.NewListSeriesIterator(pointSamples(v.points))
 }
 
-// samples are points as the engine reads them.
-type samples []point
+// pointSamples adapts points to chunks.Samples, which the PromQL engine reads.
+type pointSamples []point
 
-func (s samples) Get(i int) chunks.Sample { return &s[i] }
-func (s samples) Len() int                { return len(s) }
+func (s pointSamples) Get(i int) chunks.Sample { return &s[i] }
+func (s pointSamples) Len() int                { return len(s) }
 
-func (p *point) T() int64                      { return p.at }
+func (p *point) T() int64                      { return p.unixMs }
 func (p *point) ST() int64                     { return 0 }
 func (p *point) F() float64                    { return p.value }
 func (p *point) H() *histogram.Histogram       { return nil }
 func (p *point) FH() *histogram.FloatHistogram { return nil }
 func (p *point) Type() chunkenc.ValueType      { return chunkenc.ValFloat }
-func (p *point) Copy() chunks.Sample           { return &point{p.at, p.value} }
+func (p *point) Copy() chunks.Sample           { return &point{p.unixMs, p.value} }

@@ -29,77 +29,77 @@ const (
 	lookbackIntervals = 3
 	// tickInterval is how often Run checks which functions are due.
 	tickInterval = 250 * time.Millisecond
-	// queryCostFactor times the duration of a function's queries is the minimum time until its next refresh.
-	// Expensive queries thus use at most a twentieth of a CPU.
+	// queryCostFactor limits the CPU that expensive queries use to a twentieth: a function's next refresh
+	// waits at least this many times as long as its queries took.
 	queryCostFactor = 20
 	// maxConcurrentFunctions limits how many functions are scraped at once. After an election all are due,
 	// and thousands of simultaneous connections would time out on a busy machine.
 	maxConcurrentFunctions = 32
-	// slowScrapeThreshold is the scrape time above which a function uses slowSlots, so that it does not delay
-	// the others.
+	// slowScrapeThreshold is the scrape time above which a function uses slowScrapeSlots, so that it does not
+	// delay the others.
 	slowScrapeThreshold = time.Second
 )
 
 // BuiltinMetrics holds the metrics of a function that need no scrape.
 type BuiltinMetrics struct {
-	Ready, InFlight, RetryPending  uint64 // queued calls: due, running, and waiting for a retry
-	Calls, Deliveries              uint64 // total begun
-	CallSeconds, DeliveriesSeconds float64
+	QueuedCalls, RunningCalls, DelayedCalls uint64 // async calls: due, in progress, and waiting for a retry
+	SyncCallsStarted, DeliveriesStarted     uint64 // cumulative; a delivery is an async attempt or event call
+	SyncCallSeconds, DeliverySeconds        float64
 }
 
-// Options configures Triggers. All fields are required except Local.
+// Options configures Triggers. All fields are required except ReplicasAreLocal.
 type Options struct {
 	Workloads      *workload.Set
 	BuiltinMetrics func(function string) BuiltinMetrics
-	// Changed is called when readings have changed, at most four times a second. It must not block.
-	Changed func()
-	// Local is true if replicas are processes on this machine, each with its own port.
-	Local bool
+	// OnReadingsChanged is called when readings have changed, at most four times a second. It must not block.
+	OnReadingsChanged func()
+	// ReplicasAreLocal is true if replicas are processes on this machine, each with its own port.
+	ReplicasAreLocal bool
 }
 
 // Triggers evaluates the triggers of all functions. It is safe for concurrent use.
 type Triggers struct {
 	Options
-	client          *http.Client
-	totalPoints     atomic.Int64
-	readingsChanged atomic.Bool   // since Changed was called
-	querySlots      chan struct{} // semaphore for queries; leaves half of the CPUs for wakes
-	// fastSlots and slowSlots are semaphores for scraping functions.
-	fastSlots, slowSlots chan struct{}
+	client            *http.Client
+	totalStoredPoints atomic.Int64
+	readingsChanged   atomic.Bool   // since OnReadingsChanged was last called
+	querySlots        chan struct{} // semaphore for queries; leaves half of the CPUs for wakes
+	// fastScrapeSlots and slowScrapeSlots are semaphores that limit how many functions are scraped at once.
+	fastScrapeSlots, slowScrapeSlots chan struct{}
 
-	mu        sync.Mutex
-	view      *workload.View
-	functions map[string]*trackedFunction
+	mu            sync.Mutex
+	lastWorkloads *workload.Snapshot
+	functions     map[string]*trackedFunction
 }
 
 // New returns a Triggers without any samples. Call Run to start scraping.
 func New(options Options) *Triggers {
 	return &Triggers{
-		Options: options, client: newClient(options.Local), functions: map[string]*trackedFunction{},
-		querySlots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		fastSlots:  make(chan struct{}, maxConcurrentFunctions), slowSlots: make(chan struct{}, maxConcurrentFunctions),
+		Options: options, client: newClient(options.ReplicasAreLocal), functions: map[string]*trackedFunction{},
+		querySlots:      make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		fastScrapeSlots: make(chan struct{}, maxConcurrentFunctions), slowScrapeSlots: make(chan struct{}, maxConcurrentFunctions),
 	}
 }
 
 // trackedFunction is the state of a function whose triggers are being evaluated.
 type trackedFunction struct {
-	function    *workload.Function
-	nextRefresh time.Time
-	busy        bool
-	metrics     *functionMetrics // owned by refreshFunction while busy
-	slow        bool             // the last scrape was slow; also owned by refreshFunction
-	readings    []scale.Reading
-	staleAt     time.Time       // when readings expires
-	snapshot    metricsSnapshot // as of the last refresh
+	function          *workload.Function
+	nextRefreshAt     time.Time
+	isRefreshing      bool
+	metrics           *functionMetrics // owned by refreshFunction while isRefreshing
+	lastScrapeWasSlow bool             // also owned by refreshFunction
+	readings          []scale.TriggerReading
+	readingsExpireAt  time.Time
+	snapshot          metricsSnapshot // as of the last refresh
 }
 
 // Run scrapes metrics and evaluates triggers until ctx is done, and then discards all state.
 func (t *Triggers) Run(ctx context.Context) {
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
-	changed := notify.New()
-	t.Workloads.Notify(changed)
-	defer t.Workloads.StopNotify(changed)
+	workloadsChanged := notify.New()
+	t.Workloads.Notify(workloadsChanged)
+	defer t.Workloads.StopNotify(workloadsChanged)
 	var refreshes sync.WaitGroup
 	defer func() {
 		refreshes.Wait()
@@ -109,10 +109,10 @@ func (t *Triggers) Run(ctx context.Context) {
 		for _, f := range t.functions {
 			f.metrics.clear()
 		}
-		t.view, t.functions = nil, map[string]*trackedFunction{}
+		t.lastWorkloads, t.functions = nil, map[string]*trackedFunction{}
 	}()
 	for {
-		due, obsolete := t.takeDue(time.Now())
+		due, obsolete := t.takeDueFunctions(time.Now())
 		for _, f := range due {
 			refreshes.Go(func() { t.refreshFunction(ctx, f) })
 		}
@@ -121,12 +121,12 @@ func (t *Triggers) Run(ctx context.Context) {
 		}
 		idle := t.isIdle() // check first: a refresh sets readingsChanged before it removes its function
 		if t.readingsChanged.Swap(false) || len(obsolete) > 0 {
-			t.Changed()
+			t.OnReadingsChanged()
 		}
 		if idle {
 			select {
 			case <-ctx.Done():
-			case <-changed:
+			case <-workloadsChanged:
 			}
 		}
 		select {
@@ -143,41 +143,42 @@ func (t *Triggers) isIdle() bool {
 	return len(t.functions) == 0
 }
 
-// takeDue returns the functions that are due for a refresh and marks them busy. It also returns the metrics
-// of functions that are no longer tracked.
-func (t *Triggers) takeDue(now time.Time) (due []*trackedFunction, obsolete []*functionMetrics) {
-	view := t.Workloads.View()
+// takeDueFunctions returns the functions that are due for a refresh and marks them as refreshing. It also
+// returns the metrics of functions that are no longer tracked.
+func (t *Triggers) takeDueFunctions(now time.Time) (due []*trackedFunction, obsolete []*functionMetrics) {
+	workloads := t.Workloads.Snapshot()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if view != t.view {
-		obsolete = t.applyView(view)
+	if workloads != t.lastWorkloads {
+		obsolete = t.applyWorkloads(workloads)
 	}
 	for _, f := range t.functions {
-		if f.busy || now.Before(f.nextRefresh) {
+		if f.isRefreshing || now.Before(f.nextRefreshAt) {
 			continue
 		}
-		f.busy = true
+		f.isRefreshing = true
 		due = append(due, f)
 	}
 	return due, obsolete
 }
 
-// applyView updates the tracked functions from a new view, and returns the metrics of those it removed.
-func (t *Triggers) applyView(view *workload.View) (obsolete []*functionMetrics) {
-	t.view = view
-	for name, fn := range view.Functions {
+// applyWorkloads updates the tracked functions from a new snapshot of the workloads, and returns the metrics
+// of those it removed.
+func (t *Triggers) applyWorkloads(workloads *workload.Snapshot) (obsolete []*functionMetrics) {
+	t.lastWorkloads = workloads
+	for name, fn := range workloads.Functions {
 		if !needsTriggers(fn) {
 			continue
 		}
 		f := t.functions[name]
 		if f == nil {
-			f = &trackedFunction{metrics: newFunctionMetrics(&t.totalPoints)}
+			f = &trackedFunction{metrics: newFunctionMetrics(&t.totalStoredPoints)}
 			t.functions[name] = f
 		}
 		f.function = fn
 	}
 	for name, f := range t.functions {
-		if fn := view.Functions[name]; (fn == nil || !needsTriggers(fn)) && !f.busy {
+		if fn := workloads.Functions[name]; (fn == nil || !needsTriggers(fn)) && !f.isRefreshing {
 			obsolete = append(obsolete, f.metrics)
 			delete(t.functions, name)
 		}
@@ -201,6 +202,8 @@ func scrapeInterval(s *function.Scale) time.Duration {
 	return defaultInterval
 }
 
+// scrapeOffset returns a fixed offset within interval, derived from a function's name, that spreads scrapes
+// over time.
 func scrapeOffset(name string, interval time.Duration) time.Duration {
 	h := fnv.New32a()
 	h.Write([]byte(name)) //nolint:errcheck // never fails
@@ -209,9 +212,9 @@ func scrapeOffset(name string, interval time.Duration) time.Duration {
 
 // refreshFunction scrapes one function's metrics and evaluates its triggers.
 func (t *Triggers) refreshFunction(ctx context.Context, f *trackedFunction) {
-	slots := t.fastSlots
-	if f.slow {
-		slots = t.slowSlots
+	slots := t.fastScrapeSlots
+	if f.lastScrapeWasSlow {
+		slots = t.slowScrapeSlots
 	}
 	if !acquireSlot(ctx, slots) {
 		return
@@ -220,17 +223,17 @@ func (t *Triggers) refreshFunction(ctx context.Context, f *trackedFunction) {
 	fn := f.function
 	t.mu.Unlock()
 	interval := scrapeInterval(fn.Spec.Scale)
-	began := time.Now()
+	startedAt := time.Now()
 	f.metrics.compileTriggers(fn)
-	f.metrics.collectSamples(ctx, began, t, fn)
-	f.slow = time.Since(began) > slowScrapeThreshold
+	f.metrics.collectSamples(ctx, startedAt, t, fn)
+	f.lastScrapeWasSlow = time.Since(startedAt) > slowScrapeThreshold
 	<-slots
-	readings, took := t.evaluateInSlot(ctx, f.metrics, began, interval)
-	next := began.Add(max(interval, queryCostFactor*took))
+	readings, queryTime := t.evaluateInSlot(ctx, f.metrics, startedAt, interval)
+	nextRefreshAt := startedAt.Add(max(interval, queryCostFactor*queryTime))
 	if f.readings == nil { // spread out functions that were first scraped together
-		next = began.Add(interval/2 + scrapeOffset(fn.Name, interval))
+		nextRefreshAt = startedAt.Add(interval/2 + scrapeOffset(fn.Name, interval))
 	}
-	if ctx.Err() == nil && !t.storeReadings(f, fn.Name, readings, next, next.Add(lookbackIntervals*interval)) {
+	if ctx.Err() == nil && !t.storeReadings(f, fn.Name, readings, nextRefreshAt, nextRefreshAt.Add(lookbackIntervals*interval)) {
 		f.metrics.clear()
 	}
 }
@@ -246,31 +249,31 @@ func acquireSlot(ctx context.Context, slots chan<- struct{}) bool {
 	}
 }
 
-// evaluateInSlot waits for a query slot and evaluates one function's triggers. took excludes the wait.
+// evaluateInSlot waits for a query slot and evaluates one function's triggers. queryTime excludes the wait.
 func (t *Triggers) evaluateInSlot(
 	ctx context.Context, m *functionMetrics, now time.Time, interval time.Duration,
-) (readings []scale.Reading, took time.Duration) {
+) (readings []scale.TriggerReading, queryTime time.Duration) {
 	if !acquireSlot(ctx, t.querySlots) {
 		return nil, 0
 	}
 	defer func() { <-t.querySlots }()
-	began := time.Now()
+	startedAt := time.Now()
 	readings = m.evaluateTriggers(ctx, now, interval)
-	return readings, time.Since(began)
+	return readings, time.Since(startedAt)
 }
 
 // storeReadings stores the result of a refresh. It returns false if the function is no longer tracked.
 func (t *Triggers) storeReadings(
-	f *trackedFunction, name string, readings []scale.Reading, next, staleAt time.Time,
+	f *trackedFunction, name string, readings []scale.TriggerReading, nextRefreshAt, staleAt time.Time,
 ) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !slices.Equal(f.readings, readings) {
 		t.readingsChanged.Store(true)
 	}
-	f.busy, f.readings, f.nextRefresh, f.staleAt = false, readings, next, staleAt
+	f.isRefreshing, f.readings, f.nextRefreshAt, f.readingsExpireAt = false, readings, nextRefreshAt, staleAt
 	f.snapshot = f.metrics.snapshot()
-	if current := t.view.Functions[name]; current != nil && needsTriggers(current) {
+	if current := t.lastWorkloads.Functions[name]; current != nil && needsTriggers(current) {
 		return true
 	}
 	delete(t.functions, name)
@@ -281,36 +284,36 @@ func (t *Triggers) storeReadings(
 func (t *Triggers) ScrapeStats() map[string]ScrapeStats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := make(map[string]ScrapeStats, len(t.functions))
+	stats := make(map[string]ScrapeStats, len(t.functions))
 	for name, f := range t.functions {
-		if f.snapshot.scrapes.Count > 0 {
-			all[name] = f.snapshot.scrapes
+		if f.snapshot.scrapeStats.Count > 0 {
+			stats[name] = f.snapshot.scrapeStats
 		}
 	}
-	return all
+	return stats
 }
 
 // Readings returns the latest values of a function's triggers, in the order they are configured.
-func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale) []scale.Reading {
+func (t *Triggers) Readings(now time.Time, name string, scaling *function.Scale) []scale.TriggerReading {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.functions[name]
-	unknown := ""
+	unknownReason := ""
 	switch {
 	case f == nil || f.readings == nil:
-		unknown = "its metrics have not been read yet"
-	case now.After(f.staleAt):
-		unknown = "its metrics could not be read in time"
-	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.Reading, trigger function.Trigger) bool {
+		unknownReason = "its metrics have not been read yet"
+	case now.After(f.readingsExpireAt):
+		unknownReason = "its metrics could not be read in time"
+	case slices.EqualFunc(f.readings, scaling.Triggers, func(r scale.TriggerReading, trigger function.Trigger) bool {
 		return r.Trigger == trigger
 	}):
 		return f.readings
 	default:
-		unknown = "it has changed, and was not answered since"
+		unknownReason = "it has changed, and was not answered since"
 	}
-	readings := make([]scale.Reading, len(scaling.Triggers))
+	readings := make([]scale.TriggerReading, len(scaling.Triggers))
 	for i, trigger := range scaling.Triggers {
-		readings[i] = scale.Reading{Trigger: trigger, Unknown: unknown}
+		readings[i] = scale.TriggerReading{Trigger: trigger, UnknownReason: unknownReason}
 	}
 	return readings
 }

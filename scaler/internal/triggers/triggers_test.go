@@ -35,8 +35,8 @@ func newFixture(t *testing.T, local bool) *fixture {
 	w := &fixture{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), changed: notify.New()}
 	w.builtin.Store(&triggers.BuiltinMetrics{})
 	w.triggers = triggers.New(triggers.Options{
-		Workloads: w.view, Local: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() },
-		Changed: w.changed.Send,
+		Workloads: w.view, ReplicasAreLocal: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() },
+		OnReadingsChanged: w.changed.Send,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -73,11 +73,11 @@ func (f *fixture) setFunction(name, scaling string, wanted int, replicas ...stri
 
 // waitForReading waits until the reading of a function's first trigger satisfies cond. It checks only when
 // Triggers calls Changed, so it also verifies that notification.
-func (f *fixture) waitForReading(name, what string, cond func(scale.Reading) bool) scale.Reading {
+func (f *fixture) waitForReading(name, what string, cond func(scale.TriggerReading) bool) scale.TriggerReading {
 	f.t.Helper()
 	deadline := time.After(20 * time.Second)
 	for {
-		one := f.view.View().Functions[name]
+		one := f.view.Snapshot().Functions[name]
 		r := f.triggers.Readings(time.Now(), name, one.Spec.Scale)[0]
 		if cond(r) {
 			return r
@@ -110,15 +110,15 @@ func TestExpositionFormatEdgeCases(t *testing.T) {
 	w.setFunction("f",
 		`{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1,
 		startServer(t, respondWith(page)))
-	w.waitForReading("f", "1.25 + 25 + 2", func(r scale.Reading) bool { return r.Value == 28.25 && r.Partial == "" })
+	w.waitForReading("f", "1.25 + 25 + 2", func(r scale.TriggerReading) bool { return r.Value == 28.25 && r.IncompleteReason == "" })
 	evaluate := func(query string, function string) (float64, error) {
 		return w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: query})
 	}
 	if value, err := evaluate("last", "f"); value != 2 || err != nil { // evaluated at the time of the newest sample
 		t.Errorf("last is %v %v", value, err)
 	}
-	if kept := w.triggers.StoreStats(); kept.Series != 3 ||
-		!slices.Equal(kept.Names, []string{"last", "metric_one", "metric_two"}) {
+	if kept := w.triggers.StoreStats(); kept.SeriesCount != 3 ||
+		!slices.Equal(kept.MetricNames, []string{"last", "metric_one", "metric_two"}) {
 		t.Errorf("%+v", kept)
 	}
 }
@@ -129,7 +129,7 @@ func TestEvaluateOneFunctionOrAll(t *testing.T) {
 	for name, page := range map[string]string{"api-a": "work 4\n", "api-b": "work 9\n"} {
 		w.setFunction(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1,
 			startServer(t, respondWith(page)))
-		w.waitForReading(name, "its page is read", func(r scale.Reading) bool { return r.Value > 0 })
+		w.waitForReading(name, "its page is read", func(r scale.TriggerReading) bool { return r.Value > 0 })
 	}
 	for function, want := range map[string]float64{"": 13, "api-a": 4, "api-b": 9} {
 		if value, err := w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want ||
@@ -156,29 +156,29 @@ func TestReplicaMetricsAreSummed(t *testing.T) {
 	})
 	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2,
 		startServer(t, good), second)
-	w.waitForReading("f", "the sum of both", func(r scale.Reading) bool {
-		return r.Value == 8 && r.Unknown+r.Partial == ""
+	w.waitForReading("f", "the sum of both", func(r scale.TriggerReading) bool {
+		return r.Value == 8 && r.UnknownReason+r.IncompleteReason == ""
 	})
 	broken.Store(true)
-	w.waitForReading("f", "one is missing, and named", func(r scale.Reading) bool {
-		return r.Unknown == "" && strings.Contains(r.Partial, "f-1 does not say its metrics: it answers 500")
+	w.waitForReading("f", "one is missing, and named", func(r scale.TriggerReading) bool {
+		return r.UnknownReason == "" && strings.Contains(r.IncompleteReason, "f-1 does not say its metrics: it answers 500")
 	})
 	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
-	w.waitForReading("f", "nothing is known of one that sleeps", func(r scale.Reading) bool { return r.Unknown != "" })
+	w.waitForReading("f", "nothing is known of one that sleeps", func(r scale.TriggerReading) bool { return r.UnknownReason != "" })
 }
 
 // This is the trigger from the demo of SlimFaas for .NET. It reads a built-in gauge.
 func TestBuiltinQueueMetricTrigger(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, true)
-	w.builtin.Store(&triggers.BuiltinMetrics{Ready: 25})
+	w.builtin.Store(&triggers.BuiltinMetrics{QueuedCalls: 25})
 	w.setFunction("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
 		"Query":"max_over_time(slimfaas_function_queue_ready_items{function=\"fibonacci1\"}[2s])"}]}`, 1)
-	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.Reading) bool {
-		return r.Value == 25 && r.Unknown == ""
+	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.TriggerReading) bool {
+		return r.Value == 25 && r.UnknownReason == ""
 	})
-	w.waitForReading("fibonacci1", "its range is covered", func(r scale.Reading) bool {
-		return r.Value == 25 && r.Partial == ""
+	w.waitForReading("fibonacci1", "its range is covered", func(r scale.TriggerReading) bool {
+		return r.Value == 25 && r.IncompleteReason == ""
 	})
 }
 
@@ -188,14 +188,14 @@ func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
 	lag := startServer(t, respondWith("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
 	w.setFunction("f", `{`+everySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+lag+`/x"}],
 		"Triggers":[{"Query":"lag","Threshold":10,"Source":"kafka"},{"Query":"lag","Threshold":10}]}`, 0)
-	r := w.waitForReading("f", "the lag of all topics", func(r scale.Reading) bool {
-		return r.Value == 42 && r.Partial == ""
+	r := w.waitForReading("f", "the lag of all topics", func(r scale.TriggerReading) bool {
+		return r.Value == 42 && r.IncompleteReason == ""
 	})
-	one := w.view.View().Functions["f"].Spec.Scale
-	if by, n := scale.TriggerDemand(one, 0, []scale.Reading{r}); n != 5 || by != "lag" {
+	one := w.view.Snapshot().Functions["f"].Spec.Scale
+	if by, n := scale.TriggerDemand(one, 0, []scale.TriggerReading{r}); n != 5 || by != "lag" {
 		t.Errorf("%q asks for %d replicas, want 5", by, n)
 	}
-	if own := w.triggers.Readings(time.Now(), "f", one)[1]; own.Unknown == "" {
+	if own := w.triggers.Readings(time.Now(), "f", one)[1]; own.UnknownReason == "" {
 		t.Errorf("its own metrics are those of the source: %+v", own)
 	}
 }
@@ -246,23 +246,23 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 	}
 	w.setFunction("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1,
 		startServer(t, respondWith("")))
-	two := w.waitForReading("good", "it has a value", func(r scale.Reading) bool {
-		return r.Value == 2 && r.Unknown == ""
+	two := w.waitForReading("good", "it has a value", func(r scale.TriggerReading) bool {
+		return r.Value == 2 && r.UnknownReason == ""
 	})
 	var good scale.History
 	if d := good.Decide(scale.Input{
-		Now: time.Now(), Scale: w.view.View().Functions["good"].Spec.Scale, Current: 1, Triggers: []scale.Reading{two},
+		Now: time.Now(), Scale: w.view.Snapshot().Functions["good"].Spec.Scale, CurrentReplicas: 1, Triggers: []scale.TriggerReading{two},
 	}); d.Replicas != 2 {
 		t.Errorf("the good function gets %d replicas, want 2: %+v", d.Replicas, d)
 	}
 	for what, one := range bad {
-		r := w.waitForReading(names[what], what, func(r scale.Reading) bool {
-			return strings.Contains(r.Unknown, one.want) || r.Value != 0
+		r := w.waitForReading(names[what], what, func(r scale.TriggerReading) bool {
+			return strings.Contains(r.UnknownReason, one.want) || r.Value != 0
 		})
 		var history scale.History
-		rules := w.view.View().Functions[names[what]].Spec.Scale
+		rules := w.view.Snapshot().Functions[names[what]].Spec.Scale
 		if d := history.Decide(scale.Input{
-			Now: time.Now(), Scale: rules, Current: 7, Triggers: []scale.Reading{r},
+			Now: time.Now(), Scale: rules, CurrentReplicas: 7, Triggers: []scale.TriggerReading{r},
 		}); d.Replicas != 7 {
 			t.Errorf("%s: 7 replicas become %d: %+v", what, d.Replicas, r)
 		}
@@ -302,7 +302,7 @@ func TestConcurrentScrapesAreLimited(t *testing.T) {
 		w.setFunction(fmt.Sprintf("f%d", i), `{"Triggers":[{"Query":"m","Threshold":1}]}`, 1, replica)
 	}
 	for i := range functions {
-		w.waitForReading(fmt.Sprintf("f%d", i), "it is read", func(r scale.Reading) bool { return r.Value == 1 })
+		w.waitForReading(fmt.Sprintf("f%d", i), "it is read", func(r scale.TriggerReading) bool { return r.Value == 1 })
 	}
 	if n := peak.Load(); n != limit {
 		t.Errorf("%d functions were read at one time, want %d", n, limit)
@@ -322,8 +322,8 @@ func TestLoopbackIsNotScraped(t *testing.T) {
 		name := fmt.Sprintf("f%d", i)
 		w.setFunction(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
-		w.waitForReading(name, host, func(r scale.Reading) bool {
-			return strings.Contains(r.Unknown, "metrics are not read from")
+		w.waitForReading(name, host, func(r scale.TriggerReading) bool {
+			return strings.Contains(r.UnknownReason, "metrics are not read from")
 		})
 	}
 }

@@ -16,186 +16,193 @@ import (
 // deltaReporter remembers the last values sent to the queue, and emits an entry for each change. It is safe
 // for concurrent use.
 type deltaReporter struct {
-	emit func(time.Time, *wire.StatsEntry)
-	view func() *workload.View
+	emit      func(time.Time, *wire.StatsEntry)
+	workloads func() *workload.Snapshot
 
-	mu           sync.Mutex                // guards the fields below
-	functions    map[string]*functionState // nil until the first report of a term
-	ownSamples   samples                   // usage of SlimFaas' own programs
-	measuredAt   time.Time
-	levelChanged bool // since the last report
+	mu              sync.Mutex                // guards the fields below
+	functions       map[string]*functionState // nil until the first report of a term
+	systemSamples   usageSamples              // usage of SlimFaas' own programs
+	measuredAt      time.Time
+	replicasChanged bool // since the last report
 }
 
 type functionState struct {
-	workload  *workload.Function
-	level     *wire.StatsLevel
-	wokenAt   time.Time // zero unless a cold start is in progress
-	changedAt time.Time
-	samples   samples
+	workload         *workload.Function
+	reportedReplicas *wire.StatsLevel
+	wokenAt          time.Time // zero unless a cold start is in progress
+	changedAt        time.Time
+	samples          usageSamples
 }
 
 // reset forgets what was sent, so that the next reportChanges sends everything.
 func (r *deltaReporter) reset() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.functions, r.ownSamples = nil, samples{}
+	r.functions, r.systemSamples = nil, usageSamples{}
 }
 
-// reportChanges emits the changes of all functions, and returns the number of functions. A finished function
-// is not asleep, so it is reported as removed.
+// reportChanges emits the changes of all functions, and returns the number of functions. A function that has
+// exited for good is reported as removed, so that it does not count as scaled to zero.
 func (r *deltaReporter) reportChanges(now time.Time) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := r.view().Functions
+	functions := r.workloads().Functions
 	if r.functions == nil {
-		r.reportTermStart(now, all)
+		r.reportTermStart(now, functions)
 	}
-	for name, seen := range all {
-		if !seen.Finished {
-			r.reportFunction(now, name, seen)
+	for name, current := range functions {
+		if !current.Finished {
+			r.reportFunction(now, name, current)
 		}
 	}
 	for name, f := range r.functions {
-		if seen := all[name]; seen == nil || seen.Finished {
+		if current := functions[name]; current == nil || current.Finished {
 			r.reportSamples(now, name, &f.samples)
 			r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Gone{Gone: true}})
 			delete(r.functions, name)
 		}
 	}
-	return len(all)
+	return len(functions)
 }
 
-func (r *deltaReporter) reportTermStart(now time.Time, all map[string]*workload.Function) {
-	r.functions = make(map[string]*functionState, len(all))
-	beginning := &wire.StatsBeginning{}
-	for name, seen := range all {
-		if !seen.Finished {
-			beginning.Functions = append(beginning.Functions, crc32.ChecksumIEEE([]byte(name)))
+// reportTermStart emits the entry that opens a leadership term. It lists the existing functions by the CRC-32
+// of their names.
+func (r *deltaReporter) reportTermStart(now time.Time, functions map[string]*workload.Function) {
+	r.functions = make(map[string]*functionState, len(functions))
+	termStart := &wire.StatsBeginning{}
+	for name, current := range functions {
+		if !current.Finished {
+			termStart.Functions = append(termStart.Functions, crc32.ChecksumIEEE([]byte(name)))
 		}
 	}
-	r.emit(now, &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: beginning}})
+	r.emit(now, &wire.StatsEntry{What: &wire.StatsEntry_Begins{Begins: termStart}})
 }
 
-func (r *deltaReporter) reportFunction(now time.Time, name string, seen *workload.Function) {
+func (r *deltaReporter) reportFunction(now time.Time, name string, current *workload.Function) {
 	f := r.functions[name]
 	switch {
 	case f == nil:
 		f = &functionState{}
 		r.functions[name] = f
-	case f.workload == seen:
+	case f.workload == current:
 		return
-	case seen.Wanted == 0:
+	case current.Wanted == 0:
 		f.wokenAt = time.Time{}
-	case !seen.RaisedAt.Equal(f.workload.RaisedAt):
-		f.wokenAt = seen.RaisedAt
+	case !current.ScaledFromZeroAt.Equal(f.workload.ScaledFromZeroAt):
+		f.wokenAt = current.ScaledFromZeroAt
 	}
-	f.workload, f.changedAt = seen, now
-	level := &wire.StatsLevel{
-		Replicas: uint32(seen.Wanted), Namespace: seen.Namespace,
-		ReplicasAtStart: uint32(max(1, seen.Spec.ReplicasAtStart, seen.Spec.ReplicasMin)),
+	f.workload, f.changedAt = current, now
+	// A StatsLevel is a function's requested replica count, with the count that it has when it is awake.
+	replicas := &wire.StatsLevel{
+		Replicas: uint32(current.Wanted), Namespace: current.Namespace,
+		ReplicasAtStart: uint32(max(1, current.Spec.ReplicasAtStart, current.Spec.ReplicasMin)),
 	}
-	if !proto.Equal(level, f.level) {
-		f.level, r.levelChanged = level, true
-		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: level}})
+	if !proto.Equal(replicas, f.reportedReplicas) {
+		f.reportedReplicas, r.replicasChanged = replicas, true
+		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: replicas}})
 	}
-	if !f.wokenAt.IsZero() && seen.Ready() > 0 {
-		took := float32(now.Sub(f.wokenAt).Seconds())
-		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_WakeSeconds{WakeSeconds: took}})
+	if !f.wokenAt.IsZero() && current.ReadyReplicas() > 0 {
+		coldStartSeconds := float32(now.Sub(f.wokenAt).Seconds())
+		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_WakeSeconds{WakeSeconds: coldStartSeconds}})
 		f.wokenAt = time.Time{}
 	}
 }
 
-// recordUsage records a measurement. Scaling to zero saves only the CPU time of an idle replica, so CPU usage
-// counts only if the function had no calls or starts since the previous measurement.
-func (r *deltaReporter) recordUsage(now time.Time, used orchestrator.Usage, loads map[string]demand.Load) {
+// recordUsage records a measurement of CPU and memory. The statistics estimate what scaling to zero saves,
+// which is only the CPU time of an idle replica. CPU usage therefore counts only if the function had no calls
+// or starts since the previous measurement.
+func (r *deltaReporter) recordUsage(now time.Time, measurement orchestrator.Usage, loads map[string]demand.Load) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, f := range r.functions {
-		use, known := used.Replicas[f.workload.Key]
-		if !known {
+		resources, isMeasured := measurement.Replicas[f.workload.Key]
+		if !isMeasured {
 			continue
 		}
 		load := loads[name]
-		if !use.Requested && (load.HasOpenCalls() || load.LastActive.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
-			use.Cores = -1
+		// Requested marks values taken from the pod's resource requests instead of measured. Negative Cores
+		// means unknown.
+		if !resources.Requested && (load.HasOpenCalls() || load.LastActiveAt.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
+			resources.Cores = -1
 		}
-		f.samples.add(use)
+		f.samples.add(resources)
 	}
-	if used.Own != (orchestrator.Resources{}) {
-		r.ownSamples.add(used.Own)
+	// Own is the usage of SlimFaas' own programs.
+	if measurement.Own != (orchestrator.Resources{}) {
+		r.systemSamples.add(measurement.Own)
 	}
 	r.measuredAt = now
 }
 
-// finishReport adds the pending measurements to a report. They are sent along with other changes, and on
-// their own only if they are significant. last marks the term's final report.
-func (r *deltaReporter) finishReport(now time.Time, last bool) {
+// finishReport adds the pending measurements to a report. They are sent along with replica changes, and on
+// their own only if needsReport is set. isFinalReport marks the last report of the leadership term.
+func (r *deltaReporter) finishReport(now time.Time, isFinalReport bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, f := range r.functions {
-		if r.levelChanged || last || f.samples.significant {
+		if r.replicasChanged || isFinalReport || f.samples.needsReport {
 			r.reportSamples(now, name, &f.samples)
 		}
 	}
-	if r.levelChanged || last || r.ownSamples.significant {
-		r.reportSamples(now, "", &r.ownSamples)
+	if r.replicasChanged || isFinalReport || r.systemSamples.needsReport {
+		r.reportSamples(now, "", &r.systemSamples)
 	}
-	r.levelChanged = false
-	if last {
+	r.replicasChanged = false
+	if isFinalReport {
 		r.emit(now, &wire.StatsEntry{What: &wire.StatsEntry_Ends{Ends: true}})
 	}
 }
 
-func (r *deltaReporter) reportSamples(now time.Time, name string, s *samples) {
-	if use := s.takeMeans(); use != nil {
-		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Use{Use: use}})
+func (r *deltaReporter) reportSamples(now time.Time, name string, s *usageSamples) {
+	if resources := s.takeMeans(); resources != nil {
+		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Use{Use: resources}})
 	}
 }
 
-// samples accumulates the measurements that have not been sent yet.
-type samples struct {
+// usageSamples accumulates the measurements that have not been sent yet.
+type usageSamples struct {
 	bytes, microcores meanAccumulator
-	last              orchestrator.Resources
-	significant       bool // a value is known for the first time, or a resource request changed
+	lastSample        orchestrator.Resources
+	needsReport       bool // a value is known for the first time, or a resource request changed
 }
 
-func (s *samples) add(use orchestrator.Resources) {
-	if use.Requested {
-		if use == s.last {
+func (s *usageSamples) add(resources orchestrator.Resources) {
+	if resources.Requested {
+		if resources == s.lastSample {
 			return
 		}
-		*s = samples{}
+		*s = usageSamples{}
 	}
-	s.last, s.significant = use, s.significant || !s.bytes.known || use.Cores >= 0 && !s.microcores.known
-	s.bytes.add(use.Memory)
-	if use.Cores >= 0 {
-		s.microcores.add(int64(use.Cores * 1e6))
+	s.lastSample, s.needsReport = resources, s.needsReport || !s.bytes.everSampled || resources.Cores >= 0 && !s.microcores.everSampled
+	s.bytes.add(resources.Memory)
+	if resources.Cores >= 0 {
+		s.microcores.add(int64(resources.Cores * 1e6))
 	}
 }
 
 // takeMeans returns the means and starts over. It returns nil if there are no samples.
-func (s *samples) takeMeans() *wire.StatsUse {
-	s.significant = false
-	if s.bytes.n == 0 {
+func (s *usageSamples) takeMeans() *wire.StatsUse {
+	s.needsReport = false
+	if s.bytes.count == 0 {
 		return nil
 	}
 	return &wire.StatsUse{
-		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.last.Requested,
-		KeepsMemory: s.last.KeepsMemory,
+		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.lastSample.Requested,
+		KeepsMemory: s.lastSample.KeepsMemory,
 	}
 }
 
 type meanAccumulator struct {
-	total, n int64
-	known    bool // there has been a sample
+	total, count int64
+	everSampled  bool // there has been a sample
 }
 
 func (a *meanAccumulator) add(value int64) {
-	*a = meanAccumulator{total: a.total + value, n: a.n + 1, known: true}
+	*a = meanAccumulator{total: a.total + value, count: a.count + 1, everSampled: true}
 }
 
 func (a *meanAccumulator) takeMean() *wire.StatsMean {
-	mean := &wire.StatsMean{Value: a.total / max(1, a.n), Samples: a.n}
-	a.total, a.n = 0, 0
+	mean := &wire.StatsMean{Value: a.total / max(1, a.count), Samples: a.count}
+	a.total, a.count = 0, 0
 	return mean
 }

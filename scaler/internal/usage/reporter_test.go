@@ -30,7 +30,7 @@ func TestOnlyChangesAreReported(t *testing.T) {
 	set := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
 	var emitted []string
 	reporter := &deltaReporter{
-		view: set.View, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) },
+		workloads: set.Snapshot, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) },
 	}
 	setReplicas := func(wanted int, replicas ...orchestrator.Replica) func() {
 		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }

@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// After a change and measureDelay, usage is measured every burstInterval for burstDuration. Otherwise it
-	// is measured every steadyInterval.
+	// A change of the workloads starts a burst of measurements: after measureDelay, usage is measured every
+	// burstInterval for burstDuration. Otherwise it is measured every steadyInterval.
 	measureDelay   = 2 * time.Second
 	burstInterval  = 5 * time.Second
 	burstDuration  = time.Minute
 	steadyInterval = 5 * time.Minute
 	measureTimeout = 30 * time.Second
-	// maxEmptyMeasurements is how many consecutive measurements without a replica end a burst early. Two are
-	// needed to compute the usage of SlimFaas' own programs.
+	// maxEmptyMeasurements is how many consecutive measurements without a replica end a burst early. It is 2
+	// because the CPU usage of SlimFaas' own programs is computed from the difference between two
+	// measurements.
 	maxEmptyMeasurements = 2
 	// delayPerFunction, times the number of functions, is the pause after each scan. It keeps scanning
 	// thousands of functions cheap.
@@ -42,31 +43,32 @@ type Options struct {
 
 // Run watches the functions during one term of the leading scaler, until ctx ends.
 func Run(ctx context.Context, o Options) {
-	changed, measure := notify.New(), notify.New()
-	o.Workloads.Notify(changed)
-	defer o.Workloads.StopNotify(changed)
-	reporter := &deltaReporter{emit: o.Outbox.Add, view: o.Workloads.View}
+	workloadsChanged, measureRequested := notify.New(), notify.New()
+	o.Workloads.Notify(workloadsChanged)
+	defer o.Workloads.StopNotify(workloadsChanged)
+	reporter := &deltaReporter{emit: o.Outbox.Add, workloads: o.Workloads.Snapshot}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() {
-		o.Outbox.Run(ctx, func(now time.Time, last bool) {
+		o.Outbox.Run(ctx, func(now time.Time, isFinalReport bool) {
+			// Lost reports that entries may not have reached the queue, so everything is sent again.
 			if o.Outbox.Lost() {
 				reporter.reset()
-				measure.Send()
+				measureRequested.Send()
 			}
 			reporter.reportChanges(now)
-			reporter.finishReport(now, last)
+			reporter.finishReport(now, isFinalReport)
 		})
 	})
 	if o.Meter != nil {
-		tasks.Go(func() { o.measureLoop(ctx, reporter, measure) })
+		tasks.Go(func() { o.measureLoop(ctx, reporter, measureRequested) })
 	}
 	for {
-		functions := reporter.reportChanges(time.Now())
-		measure.Send()
-		notify.Pause(ctx, time.Duration(functions)*delayPerFunction)
+		functionCount := reporter.reportChanges(time.Now())
+		measureRequested.Send()
+		notify.Pause(ctx, time.Duration(functionCount)*delayPerFunction)
 		select {
-		case <-changed:
+		case <-workloadsChanged:
 		case <-ctx.Done():
 			return
 		}
@@ -74,35 +76,35 @@ func Run(ctx context.Context, o Options) {
 }
 
 // measureLoop measures usage frequently after a change, and rarely otherwise.
-func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, changed notify.Signal) {
-	var until time.Time
-	empty := 0
+func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, measureRequested notify.Signal) {
+	var burstEndsAt time.Time
+	emptyMeasurements := 0
 	for {
-		pause := steadyInterval
-		if time.Now().Before(until) && empty < maxEmptyMeasurements {
-			pause = burstInterval
+		delay := steadyInterval
+		if time.Now().Before(burstEndsAt) && emptyMeasurements < maxEmptyMeasurements {
+			delay = burstInterval
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(pause):
-		case <-changed:
-			until, empty = time.Now().Add(burstDuration), 0
+		case <-time.After(delay):
+		case <-measureRequested:
+			burstEndsAt, emptyMeasurements = time.Now().Add(burstDuration), 0
 			if !notify.Pause(ctx, measureDelay) {
 				return
 			}
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, measureTimeout)
-		used, err := o.Meter.Usage(requestCtx)
+		measurement, err := o.Meter.Usage(requestCtx)
 		cancel()
 		if err != nil {
 			o.Log.Debug("cannot read replica usage from the orchestrator", "err", err)
 			continue
 		}
-		empty++
-		if len(used.Replicas) > 0 {
-			empty = 0
+		emptyMeasurements++
+		if len(measurement.Replicas) > 0 {
+			emptyMeasurements = 0
 		}
-		reporter.recordUsage(time.Now(), used, o.Loads.Functions())
+		reporter.recordUsage(time.Now(), measurement, o.Loads.ByFunction())
 	}
 }

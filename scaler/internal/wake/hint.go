@@ -21,12 +21,13 @@ var hintSchedule = []time.Duration{
 	0, 50 * time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second,
 }
 
-// hintSender sends edges the addresses of newly woken replicas, in case no leader is publishing them. It is
+// hintSender sends hints: messages that give edges the address of a newly woken replica. The leader publishes
+// addresses in the function table, so only a standby scaler sends hints, in case there is no leader. It is
 // not safe for concurrent use.
 type hintSender struct {
-	waker     *Waker
-	until     map[string]time.Time // by function
-	published map[hintKey]*hintProgress
+	waker         *Waker
+	hintDeadlines map[string]time.Time // when to stop sending hints, by function
+	progress      map[hintKey]*hintProgress
 }
 
 // hintKey identifies one phase of one incarnation of a replica.
@@ -35,34 +36,35 @@ type hintKey struct {
 	phase                       orchestrator.Phase
 }
 
+// hintProgress is how far one hint has advanced through hintSchedule.
 type hintProgress struct {
-	since time.Time
-	sent  int
+	startedAt time.Time
+	stepsDone int
 }
 
 func newHintSender(w *Waker) *hintSender {
-	return &hintSender{waker: w, until: map[string]time.Time{}, published: map[hintKey]*hintProgress{}}
+	return &hintSender{waker: w, hintDeadlines: map[string]time.Time{}, progress: map[hintKey]*hintProgress{}}
 }
 
 // track starts sending hints for a function that was woken.
 func (s *hintSender) track(function string, now time.Time) {
-	if _, known := s.until[function]; known || len(s.until) < maxHintedFunctions {
-		s.until[function] = now.Add(hintDuration)
+	if _, isTracked := s.hintDeadlines[function]; isTracked || len(s.hintDeadlines) < maxHintedFunctions {
+		s.hintDeadlines[function] = now.Add(hintDuration)
 	}
 }
 
 // sendDue sends the hints that are due, and returns the longest time to wait before the next call.
-func (s *hintSender) sendDue(now time.Time, view *workload.View) time.Duration {
-	if len(s.until) == 0 {
+func (s *hintSender) sendDue(now time.Time, workloads *workload.Snapshot) time.Duration {
+	if len(s.hintDeadlines) == 0 {
 		return time.Hour
 	}
-	next := hintDuration
-	leading := s.waker.Leading()
-	present := map[hintKey]bool{}
-	for name, until := range s.until {
-		f := view.Functions[name]
-		if f == nil || now.After(until) {
-			delete(s.until, name)
+	nextDelay := hintDuration
+	isLeading := s.waker.IsLeading()
+	currentKeys := map[hintKey]bool{}
+	for name, deadline := range s.hintDeadlines {
+		f := workloads.Functions[name]
+		if f == nil || now.After(deadline) {
+			delete(s.hintDeadlines, name)
 			continue
 		}
 		for i := range f.Replicas {
@@ -71,23 +73,23 @@ func (s *hintSender) sendDue(now time.Time, view *workload.View) time.Duration {
 				continue
 			}
 			key := hintKey{name, replica.Name, replica.Instance, replica.Phase}
-			present[key] = true
-			progress := s.published[key]
+			currentKeys[key] = true
+			progress := s.progress[key]
 			if progress == nil {
-				progress = &hintProgress{since: now}
-				s.published[key] = progress
+				progress = &hintProgress{startedAt: now}
+				s.progress[key] = progress
 			}
-			for progress.sent < len(hintSchedule) && now.Sub(progress.since) >= hintSchedule[progress.sent] {
-				if !leading {
-					s.waker.Hint(name, f, replica)
+			for progress.stepsDone < len(hintSchedule) && now.Sub(progress.startedAt) >= hintSchedule[progress.stepsDone] {
+				if !isLeading {
+					s.waker.PublishHint(name, f, replica)
 				}
-				progress.sent++
+				progress.stepsDone++
 			}
-			if progress.sent < len(hintSchedule) {
-				next = min(next, progress.since.Add(hintSchedule[progress.sent]).Sub(now))
+			if progress.stepsDone < len(hintSchedule) {
+				nextDelay = min(nextDelay, progress.startedAt.Add(hintSchedule[progress.stepsDone]).Sub(now))
 			}
 		}
 	}
-	maps.DeleteFunc(s.published, func(key hintKey, _ *hintProgress) bool { return !present[key] })
-	return max(next, time.Millisecond)
+	maps.DeleteFunc(s.progress, func(key hintKey, _ *hintProgress) bool { return !currentKeys[key] })
+	return max(nextDelay, time.Millisecond)
 }

@@ -1,7 +1,7 @@
-// Package wake scales functions up from zero, which it calls raising them. This needs no leader: a raise is
+// Package wake scales functions up from zero. This needs no leader: a wake request to the orchestrator is
 // idempotent, never lowers the count, and has the orchestrator's revision as its precondition. The bus
-// assigns each wake request to one scaler, which acts at once. The others receive it too, and act as backups
-// if the orchestrator does not show the change soon (ADR 25).
+// assigns each wake to one scaler, which acts at once. The others receive it too, and act as backups if the
+// orchestrator does not show the change soon (ADR 25).
 package wake
 
 import (
@@ -24,13 +24,14 @@ const (
 	// sooner, and would slow down other clients. With 64, an API server on two cores took 4 s for each of 500
 	// requests, and the Lease was lost.
 	maxConcurrentWakes = 8
-	// watchLagTimeout is how long the watch may take to show a successful raise before the request is
-	// repeated.
+	// watchLagTimeout is how long the orchestrator's watch may take to show a successful wake before the
+	// request is repeated.
 	watchLagTimeout = time.Second
-	// assigneeHeadStart is how long a backup waits for the assigned scaler's raise to show.
+	// assigneeHeadStart is how long a backup scaler waits for the assigned scaler's wake to take effect.
 	assigneeHeadStart = 30 * time.Millisecond
-	// userStopLag is how long the watch may take to show that a user stopped a function. A wake that recent
-	// may come from a call made after the stop.
+	// userStopLag is how long the orchestrator's watch may take to show that a user stopped a function. A
+	// wake that is younger than this may come from a call made after the stop, so the stop does not cancel
+	// it.
 	userStopLag = 250 * time.Millisecond
 	// wakeRetention is how long wake times and refusals are kept.
 	wakeRetention = time.Minute
@@ -43,41 +44,41 @@ const (
 type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	Workloads    *workload.Set
-	// Hint publishes the address of one new replica.
-	Hint func(function string, f *workload.Function, r *orchestrator.Replica)
-	// Leading reports whether this scaler leads, in which case its records make hints unnecessary.
-	Leading func() bool
-	Log     *slog.Logger
+	// PublishHint publishes the address of one new replica.
+	PublishHint func(function string, f *workload.Function, r *orchestrator.Replica)
+	// IsLeading reports whether this scaler leads, in which case its function table makes hints unnecessary.
+	IsLeading func() bool
+	Log       *slog.Logger
 }
 
-// Waker scales functions up from zero. WakeAsBackup, WakeNow and Raise never block.
+// Waker scales functions up from zero. WakeAsBackup, WakeNow and RequestWake never block.
 type Waker struct {
 	Options
-	signal notify.Signal
+	workAvailable notify.Signal
 
 	mu              sync.Mutex
 	pending         map[string]*pendingWake // by function
-	lastWake        map[string]time.Time
-	refused         map[string]refusal // by function
-	requests        uint64             // requests made to the orchestrator
-	watchGeneration int                // the last workload.View.Connected seen
+	lastWakeAt      map[string]time.Time
+	lastRefusal     map[string]refusal // by function
+	requestCount    uint64             // requests made to the orchestrator
+	watchGeneration int                // the last workload.Snapshot.WatchGeneration seen
 }
 
 // pendingWake is the state of one function that is being woken.
 type pendingWake struct {
 	expiresAt         time.Time
-	actAt             time.Time // end of another scaler's head start; zero if not requested since it was last up
-	assigned          bool      // the bus assigned the wake to this scaler
+	sendAt            time.Time // when to send the request; zero if no wake has arrived since the function was last awake
+	assignedToSelf    bool      // the bus assigned the wake to this scaler
 	inFlight          bool
-	wasUp             bool                  // the function has been up since the wake and the last request
+	wasAwake          bool                  // the function has had replicas since the wake and the last request
 	succeededAt       time.Time             // of the last successful request, or zero
 	succeededRevision orchestrator.Revision // what the watch showed at that time
 	retryAt           time.Time
 	backoff           time.Duration
-	revision          orchestrator.Revision // from a conflict response, newer than the watch; may be empty
+	conflictRevision  orchestrator.Revision // from a conflict response, newer than the watch; may be empty
 }
 
-// refusal is the orchestrator's last refusal to raise a function.
+// refusal is the orchestrator's last refusal to wake a function.
 type refusal struct {
 	err error
 	at  time.Time
@@ -85,37 +86,36 @@ type refusal struct {
 
 // isOverruledByStop reports whether the user stopped the function after the wake, which cancels the wake.
 func (w *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
-	return w.wasUp && !w.inFlight && f.Wanted == 0 && f.StoppedByUser &&
+	return w.wasAwake && !w.inFlight && f.Wanted == 0 && f.StoppedByUser &&
 		now.Sub(w.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
-// isFulfilled reports whether the function has been up since it was last wanted, so that a later stop must
-// not be undone. A wake from the bus still lasts for WakeTTL, because its call may have arrived during the
-// stop.
-func (w *pendingWake) isFulfilled(lastWake, now time.Time) bool {
-	return w.wasUp && !w.inFlight && !now.Before(lastWake.Add(decide.WakeTTL))
+// isFulfilled reports whether the function has been awake since the wake, so that a later stop must not be
+// undone. A wake from the bus still lasts for WakeTTL, because its call may have arrived during the stop.
+func (w *pendingWake) isFulfilled(lastWakeAt, now time.Time) bool {
+	return w.wasAwake && !w.inFlight && !now.Before(lastWakeAt.Add(decide.WakeTTL))
 }
 
 // comparePriority orders wakes when there are too many to send at once. Those assigned to this scaler come
 // first, oldest first. The rest follow newest first, since their own scalers will reach those last.
-func (w *pendingWake) comparePriority(b *pendingWake) int {
+func (w *pendingWake) comparePriority(other *pendingWake) int {
 	switch {
-	case w.assigned != b.assigned && w.assigned:
+	case w.assignedToSelf != other.assignedToSelf && w.assignedToSelf:
 		return -1
-	case w.assigned != b.assigned:
+	case w.assignedToSelf != other.assignedToSelf:
 		return 1
-	case w.assigned:
-		return w.actAt.Compare(b.actAt)
+	case w.assignedToSelf:
+		return w.sendAt.Compare(other.sendAt)
 	default:
-		return b.actAt.Compare(w.actAt)
+		return other.sendAt.Compare(w.sendAt)
 	}
 }
 
 // New makes a waker; Run does the work.
 func New(options Options) *Waker {
 	return &Waker{
-		Options: options, signal: notify.New(),
-		pending: map[string]*pendingWake{}, lastWake: map[string]time.Time{}, refused: map[string]refusal{},
+		Options: options, workAvailable: notify.New(),
+		pending: map[string]*pendingWake{}, lastWakeAt: map[string]time.Time{}, lastRefusal: map[string]refusal{},
 	}
 }
 
@@ -126,79 +126,79 @@ func (w *Waker) WakeAsBackup(functions []string) { w.recordWakes(functions, assi
 // WakeNow handles a wake that is assigned to this scaler.
 func (w *Waker) WakeNow(functions []string) { w.recordWakes(functions, 0) }
 
-func (w *Waker) recordWakes(functions []string, delay time.Duration) {
+func (w *Waker) recordWakes(functions []string, headStart time.Duration) {
 	now := time.Now()
-	view := w.Workloads.View()
+	workloads := w.Workloads.Snapshot()
 	w.mu.Lock()
 	for _, name := range functions {
-		if f := view.Functions[name]; f != nil && len(f.Problems) == 0 && !view.Paused(f) {
-			w.lastWake[f.Name] = now
-			w.addPending(f.Name, now, delay)
+		if f := workloads.Functions[name]; f != nil && len(f.Problems) == 0 && !workloads.IsPaused(f) {
+			w.lastWakeAt[f.Name] = now
+			w.addPending(f.Name, now, headStart)
 		}
 	}
 	w.mu.Unlock()
-	w.signal.Send()
+	w.workAvailable.Send()
 }
 
 // Raise wakes a function on the leader's decision. If a wake request is already pending, the assigned scaler
 // keeps its head start.
-func (w *Waker) Raise(function string) {
+func (w *Waker) RequestWake(function string) {
 	w.mu.Lock()
 	now := time.Now()
-	if pw := w.pending[function]; pw == nil || pw.actAt.IsZero() {
+	if pw := w.pending[function]; pw == nil || pw.sendAt.IsZero() {
 		w.addPending(function, now, 0)
 	} else {
 		pw.expiresAt = now.Add(decide.WakeTTL)
 	}
-	w.pending[function].wasUp = false
+	w.pending[function].wasAwake = false
 	w.mu.Unlock()
-	w.signal.Send()
+	w.workAvailable.Send()
 }
 
-// addPending records that a function should be raised after delay. The caller holds mu.
-func (w *Waker) addPending(function string, now time.Time, delay time.Duration) {
+// addPending records that a function should be woken once headStart has passed. The caller holds mu.
+func (w *Waker) addPending(function string, now time.Time, headStart time.Duration) {
 	pw := w.pending[function]
 	if pw == nil {
 		pw = &pendingWake{}
 		w.pending[function] = pw
 	}
-	if act := now.Add(delay); pw.actAt.IsZero() || act.Before(pw.actAt) {
-		pw.assigned = delay == 0 && (pw.actAt.IsZero() || now.Before(pw.actAt)) // a repetition changes nothing
-		pw.actAt = act
+	if sendAt := now.Add(headStart); pw.sendAt.IsZero() || sendAt.Before(pw.sendAt) {
+		pw.assignedToSelf = headStart == 0 && (pw.sendAt.IsZero() || now.Before(pw.sendAt)) // a repetition changes nothing
+		pw.sendAt = sendAt
 	}
 	pw.expiresAt = now.Add(decide.WakeTTL)
 }
 
 // LastWakes returns the time of each function's last wake request, except those cancelled by a user's stop.
 func (w *Waker) LastWakes() map[string]time.Time {
-	now, view := time.Now(), w.Workloads.View()
+	now, workloads := time.Now(), w.Workloads.Snapshot()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.dropCancelled(view, now)
-	return maps.Clone(w.lastWake)
+	w.dropCancelled(workloads, now)
+	return maps.Clone(w.lastWakeAt)
 }
 
-// Refusals returns, by function, the error with which the orchestrator refused a raise within the last
+// WakeErrors returns, by function, the error with which the orchestrator refused a wake within the last
 // minute.
-func (w *Waker) Refusals() map[string]error {
+func (w *Waker) WakeErrors() map[string]error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.refused) == 0 {
+	if len(w.lastRefusal) == 0 {
 		return nil
 	}
-	all := make(map[string]error, len(w.refused))
-	for name, r := range w.refused {
-		all[name] = r.err
+	errs := make(map[string]error, len(w.lastRefusal))
+	for name, r := range w.lastRefusal {
+		errs[name] = r.err
 	}
-	return all
+	return errs
 }
 
 // dropCancelled drops wakes that a user's stop or a pause has ended. The caller holds mu.
-func (w *Waker) dropCancelled(view *workload.View, now time.Time) {
+func (w *Waker) dropCancelled(workloads *workload.Snapshot, now time.Time) {
 	for name, pw := range w.pending {
-		if f := view.Functions[name]; f != nil && (pw.isOverruledByStop(f, now) || view.Paused(f) && !pw.inFlight) {
+		if f := workloads.Functions[name]; f != nil && (pw.isOverruledByStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
 			delete(w.pending, name)
-			delete(w.lastWake, name)
+			delete(w.lastWakeAt, name)
 		}
 	}
 }
@@ -207,30 +207,30 @@ func (w *Waker) dropCancelled(view *workload.View, now time.Time) {
 func (w *Waker) RequestCount() uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.requests
+	return w.requestCount
 }
 
-// Run raises functions until ctx is done, and then waits for the requests in flight.
+// Run wakes functions until ctx is done, and then waits for the requests in flight.
 func (w *Waker) Run(ctx context.Context) error {
-	changed := make(chan struct{}, 1)
-	w.Workloads.Notify(changed)
-	defer w.Workloads.StopNotify(changed)
-	var wait sync.WaitGroup
-	defer wait.Wait()
+	workloadsChanged := make(chan struct{}, 1)
+	w.Workloads.Notify(workloadsChanged)
+	defer w.Workloads.StopNotify(workloadsChanged)
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	slots := make(chan struct{}, maxConcurrentWakes)
 	hints := newHintSender(w)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
 		now := time.Now()
-		next := w.startDueWakes(ctx, now, &wait, slots, hints)
-		next = min(next, hints.sendDue(now, w.Workloads.View()))
-		timer.Reset(next)
+		nextDelay := w.startDueWakes(ctx, now, &wg, slots, hints)
+		nextDelay = min(nextDelay, hints.sendDue(now, w.Workloads.Snapshot()))
+		timer.Reset(nextDelay)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-w.signal:
-		case <-changed:
+		case <-w.workAvailable:
+		case <-workloadsChanged:
 		case <-timer.C:
 		}
 	}
@@ -238,98 +238,98 @@ func (w *Waker) Run(ctx context.Context) error {
 
 // startDueWakes starts the requests that are due, and returns the longest time to wait before the next call.
 func (w *Waker) startDueWakes(
-	ctx context.Context, now time.Time, wait *sync.WaitGroup, slots chan struct{}, hints *hintSender,
+	ctx context.Context, now time.Time, wg *sync.WaitGroup, slots chan struct{}, hints *hintSender,
 ) time.Duration {
-	view := w.Workloads.View()
+	workloads := w.Workloads.Snapshot()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	next := time.Hour
-	if view.Connected != w.watchGeneration { // the watch has reconnected, so retry without backoff
-		w.watchGeneration = view.Connected
+	nextDelay := time.Hour
+	if workloads.WatchGeneration != w.watchGeneration { // the watch has reconnected, so retry without backoff
+		w.watchGeneration = workloads.WatchGeneration
 		for _, pw := range w.pending {
 			pw.retryAt, pw.backoff = time.Time{}, 0
 		}
 	}
-	w.dropCancelled(view, now)
-	maps.DeleteFunc(w.lastWake, func(_ string, at time.Time) bool { return now.Sub(at) > wakeRetention })
-	maps.DeleteFunc(w.refused, func(_ string, r refusal) bool { return now.Sub(r.at) > wakeRetention })
-	order := map[string]bool{}
+	w.dropCancelled(workloads, now)
+	maps.DeleteFunc(w.lastWakeAt, func(_ string, at time.Time) bool { return now.Sub(at) > wakeRetention })
+	maps.DeleteFunc(w.lastRefusal, func(_ string, r refusal) bool { return now.Sub(r.at) > wakeRetention })
+	toWake := map[string]bool{}
 	for name, pw := range w.pending {
 		if now.After(pw.expiresAt) && !pw.inFlight {
 			delete(w.pending, name)
 			continue
 		}
-		next = min(next, pw.expiresAt.Sub(now)+time.Millisecond)
-		f := view.Functions[name]
+		nextDelay = min(nextDelay, pw.expiresAt.Sub(now)+time.Millisecond)
+		f := workloads.Functions[name]
 		if f == nil {
 			continue
 		}
 		if f.Wanted > 0 {
-			pw.actAt, pw.wasUp = time.Time{}, true
+			pw.sendAt, pw.wasAwake = time.Time{}, true
 			hints.track(name, now)
 			continue
 		}
-		if pw.isFulfilled(w.lastWake[name], now) {
+		if pw.isFulfilled(w.lastWakeAt[name], now) {
 			delete(w.pending, name)
 			continue
 		}
-		if now.Before(pw.actAt) {
-			next = min(next, pw.actAt.Sub(now))
+		if now.Before(pw.sendAt) {
+			nextDelay = min(nextDelay, pw.sendAt.Sub(now))
 			continue
 		}
 		if pw.inFlight || len(slots) == cap(slots) { // a finishing request triggers another call
 			continue
 		}
-		for _, raise := range startOrder(now, view, name) {
-			order[raise] = true
+		for _, startable := range nextToStart(now, workloads, name) {
+			toWake[startable] = true
 		}
 	}
-	for name := range order {
+	for name := range toWake {
 		if w.pending[name] == nil {
 			w.pending[name] = &pendingWake{expiresAt: now.Add(decide.WakeTTL)}
 		}
 	}
-	for _, name := range slices.SortedFunc(maps.Keys(order), func(a, b string) int {
+	for _, name := range slices.SortedFunc(maps.Keys(toWake), func(a, b string) int {
 		return w.pending[a].comparePriority(w.pending[b])
 	}) {
 		pw := w.pending[name]
-		ready := pw.retryAt
-		if !pw.succeededAt.IsZero() && pw.succeededRevision == view.Functions[name].Revision {
-			ready = pw.succeededAt.Add(watchLagTimeout)
+		earliestSendAt := pw.retryAt
+		if !pw.succeededAt.IsZero() && pw.succeededRevision == workloads.Functions[name].Revision {
+			earliestSendAt = pw.succeededAt.Add(watchLagTimeout)
 		}
-		if pw.inFlight || now.Before(ready) {
-			next = min(next, max(ready.Sub(now), time.Millisecond))
+		if pw.inFlight || now.Before(earliestSendAt) {
+			nextDelay = min(nextDelay, max(earliestSendAt.Sub(now), time.Millisecond))
 			continue
 		}
 		select {
 		case slots <- struct{}{}:
 		default:
-			return next // a finishing request triggers another call
+			return nextDelay // a finishing request triggers another call
 		}
-		pw.inFlight, pw.wasUp = true, false
-		w.requests++
-		f := view.Functions[name]
+		pw.inFlight, pw.wasAwake = true, false
+		w.requestCount++
+		f := workloads.Functions[name]
 		revision := f.Revision
-		if pw.revision != "" {
-			revision = pw.revision
+		if pw.conflictRevision != "" {
+			revision = pw.conflictRevision
 		}
-		wait.Go(func() {
+		wg.Go(func() {
 			w.sendWake(ctx, f, revision)
 			<-slots
-			w.signal.Send()
+			w.workAvailable.Send()
 		})
 	}
-	return next
+	return nextDelay
 }
 
 // sendWake sends one request to the orchestrator and records the outcome.
 func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
-	began := time.Now()
-	scaled, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.StartCount(f.Spec))
+	startedAt := time.Now()
+	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.StartCount(f.Spec))
 	var conflict *orchestrator.Conflict
 	if errors.As(err, &conflict) {
-		scaled = conflict.Current
-		if scaled.Wanted > 0 {
+		response = conflict.Current
+		if response.Wanted > 0 {
 			err = nil // another scaler was faster
 		}
 	}
@@ -342,12 +342,12 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 	}
 	pw.inFlight = false
 	if err == nil {
-		pw.succeededAt, pw.succeededRevision, pw.backoff, pw.revision = now, f.Revision, 0, ""
-		delete(w.refused, f.Name)
+		pw.succeededAt, pw.succeededRevision, pw.backoff, pw.conflictRevision = now, f.Revision, 0, ""
+		delete(w.lastRefusal, f.Name)
 	} else {
-		pw.revision = scaled.Revision
+		pw.conflictRevision = response.Revision
 		if errors.Is(err, orchestrator.ErrRefused) {
-			w.refused[f.Name] = refusal{err, now}
+			w.lastRefusal[f.Name] = refusal{err, now}
 		}
 		if conflict == nil {
 			pw.backoff = min(max(2*pw.backoff, initialBackoff), maxBackoff)
@@ -356,32 +356,33 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 	}
 	w.mu.Unlock()
 	if err == nil {
-		w.Log.Info("raised", "fn", f.Name, "replicas", scaled.Wanted, "took", now.Sub(began))
+		w.Log.Info("raised", "fn", f.Name, "replicas", response.Wanted, "took", now.Sub(startedAt))
 	} else if ctx.Err() == nil {
 		w.Log.Warn("wake request failed; will retry", "fn", f.Name, "err", err)
 	}
 }
 
-// startOrder lists what to raise so that a function can run. It considers only the function and at what it depends on.
-func startOrder(now time.Time, view *workload.View, name string) []string {
-	if !view.PausesKnown() {
+// nextToStart lists the functions to wake now so that the named one can run: itself, or its sleeping
+// dependencies first.
+func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []string {
+	if !workloads.PausesKnown() {
 		return nil
 	}
 	var functions []*decide.Function
-	seen := map[string]bool{}
-	for next := []string{name}; len(next) > 0; next = next[1:] {
-		f := view.Functions[next[0]]
-		if f == nil || seen[f.Name] {
+	visited := map[string]bool{}
+	for toVisit := []string{name}; len(toVisit) > 0; toVisit = toVisit[1:] {
+		f := workloads.Functions[toVisit[0]]
+		if f == nil || visited[f.Name] {
 			continue
 		}
-		seen[f.Name] = true
+		visited[f.Name] = true
 		functions = append(functions, &decide.Function{
-			Name: f.Name, Spec: f.Spec, Broken: len(f.Problems) > 0, Fixed: f.Fixed, FixedBy: f.FixedBy,
-			Autoscaler:    f.Autoscaler,
-			StoppedByUser: f.StoppedByUser, Finished: f.Finished, Paused: view.Paused(f),
-			Wanted: f.Wanted, Ready: f.Ready(), StartFailure: f.StartFailure(),
+			Name: f.Name, Spec: f.Spec, HasInvalidConfig: len(f.Problems) > 0, ExternallyManaged: f.Fixed, ManagedBy: f.FixedBy,
+			ExternalAutoscaler: f.Autoscaler,
+			StoppedByUser:      f.StoppedByUser, ExitedSuccessfully: f.Finished, Paused: workloads.IsPaused(f),
+			RequestedReplicas: f.Wanted, ReadyReplicas: f.ReadyReplicas(), SchedulingFailure: f.SchedulingFailure(),
 		})
-		next = append(next, f.Spec.DependsOn...)
+		toVisit = append(toVisit, f.Spec.DependsOn...)
 	}
-	return decide.NewFacts(now, functions).StartOrder(name)
+	return decide.NewEvaluator(now, functions).NextToStart(name)
 }

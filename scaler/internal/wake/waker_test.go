@@ -38,8 +38,8 @@ func runWithFixture(t *testing.T, test func(*fixture)) {
 		for range 2 {
 			view := workload.New(time.Now, slog.New(slog.DiscardHandler))
 			waker := wake.New(wake.Options{
-				Orchestrator: fx.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), Leading: fx.leading.Load,
-				Hint: func(function string, _ *workload.Function, r *orchestrator.Replica) {
+				Orchestrator: fx.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), IsLeading: fx.leading.Load,
+				PublishHint: func(function string, _ *workload.Function, r *orchestrator.Replica) {
 					fx.mu.Lock()
 					defer fx.mu.Unlock()
 					state := "starting"
@@ -140,7 +140,7 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	t.Parallel()
 	for name, afterWake := range map[string]func(*wake.Waker){
 		"nobody leads":     func(*wake.Waker) {},
-		"the backup leads": func(leader *wake.Waker) { leader.Raise("hello") },
+		"the backup leads": func(leader *wake.Waker) { leader.RequestWake("hello") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -10,43 +10,45 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxRecent is how many departed names stay in the view without being needed, and so keep their metrics and statistics.
-const maxRecent = 32
+// maxRecentDisconnected is how many disconnected functions stay in the Snapshot even though nothing depends
+// on them, and so keep their metrics and statistics.
+const maxRecentDisconnected = 32
 
-// departedNames holds the departed functions: those whose workers have all disconnected. There can be tens of
-// thousands and they need no decisions, so they stay out of the view, which every reconcile pass reads in
-// full. The leader publishes each one once, when TakeWorkerChanges reports it.
-type departedNames struct {
-	records    map[string]*wire.WorkerFunction
-	lastSpec   []byte          // of the record stored last; equal specifications share its memory
-	recent     []string        // departed or recalled last, oldest first
-	nextExpiry int64           // no record expires before this time, in Unix milliseconds
-	shadowed   map[string]bool // names that are a workload's name.namespace, as of the last view
-	namespace  string          // of all functions if the orchestrator has only one, as of the last view
-	changed    map[string]bool // since the last TakeWorkerChanges; nil if changes are not tracked
+// disconnectedFunctions holds the functions that are served by workers (processes that connect to an edge),
+// and whose workers have all disconnected. There can be tens of thousands and they need no scaling decisions,
+// so most stay out of the Snapshot, which every reconcile pass reads in full. The leader publishes each one
+// once, when TakeWorkerChanges reports it.
+type disconnectedFunctions struct {
+	records          map[string]*wire.WorkerFunction
+	lastSpec         []byte          // of the record stored last; equal specifications share its memory
+	recentNames      []string        // most recently disconnected or asked for, oldest first
+	nextExpiryUnixMs int64           // no record expires before this time
+	shadowedNames    map[string]bool // names that equal a workload's name.namespace, which takes precedence
+	namespace        string          // of all workloads, if the orchestrator has only one
+	changedNames     map[string]bool // since the last TakeWorkerChanges; nil if changes are not tracked
 }
 
-func (d *departedNames) markChanged(name string) {
-	if d.changed != nil {
-		d.changed[name] = true
+func (d *disconnectedFunctions) markChanged(name string) {
+	if d.changedNames != nil {
+		d.changedNames[name] = true
 	}
 }
 
-func (d *departedNames) markAllChanged() {
+func (d *disconnectedFunctions) markAllChanged() {
 	for name := range d.records {
 		d.markChanged(name)
 	}
 }
 
-func (d *departedNames) markRecent(name string) {
-	d.recent = append(slices.DeleteFunc(d.recent, func(other string) bool { return other == name }), name)
-	if len(d.recent) > maxRecent {
-		d.recent = slices.Delete(d.recent, 0, 1)
+func (d *disconnectedFunctions) markRecent(name string) {
+	d.recentNames = append(slices.DeleteFunc(d.recentNames, func(other string) bool { return other == name }), name)
+	if len(d.recentNames) > maxRecentDisconnected {
+		d.recentNames = slices.Delete(d.recentNames, 0, 1)
 	}
 }
 
 // put stores a record, and reports whether it is new or differs.
-func (d *departedNames) put(record *wire.WorkerFunction) bool {
+func (d *disconnectedFunctions) put(record *wire.WorkerFunction) bool {
 	name, old := record.GetName(), d.records[record.GetName()]
 	if old != nil && old.GetUntilUnixMs() == record.GetUntilUnixMs() && old.GetNamespace() == record.GetNamespace() &&
 		old.GetMaxMessage() == record.GetMaxMessage() && slices.Equal(old.GetSpecification(), record.GetSpecification()) {
@@ -62,133 +64,135 @@ func (d *departedNames) put(record *wire.WorkerFunction) bool {
 		Name: name, Namespace: record.GetNamespace(), Specification: d.lastSpec,
 		UntilUnixMs: record.GetUntilUnixMs(), MaxMessage: record.GetMaxMessage(),
 	}
-	d.records[name], d.nextExpiry = record, min(d.nextExpiry, record.GetUntilUnixMs())
+	d.records[name], d.nextExpiryUnixMs = record, min(d.nextExpiryUnixMs, record.GetUntilUnixMs())
 	d.markChanged(name)
 	d.markRecent(name)
 	return true
 }
 
-// expired returns the names whose time is up. It reads all records only when one of them may have expired.
-func (d *departedNames) expired(nowUnixMs int64) (names []string) {
-	if nowUnixMs == 0 || nowUnixMs < d.nextExpiry {
+// expiredNames returns the names whose records have expired. It reads all records only when one of them may
+// have.
+func (d *disconnectedFunctions) expiredNames(nowUnixMs int64) (names []string) {
+	if nowUnixMs == 0 || nowUnixMs < d.nextExpiryUnixMs {
 		return nil
 	}
-	d.nextExpiry = math.MaxInt64
+	d.nextExpiryUnixMs = math.MaxInt64
 	for name, record := range d.records {
-		if until := record.GetUntilUnixMs(); until <= nowUnixMs {
+		if expiresAtUnixMs := record.GetUntilUnixMs(); expiresAtUnixMs <= nowUnixMs {
 			names = append(names, name)
 		} else {
-			d.nextExpiry = min(d.nextExpiry, until)
+			d.nextExpiryUnixMs = min(d.nextExpiryUnixMs, expiresAtUnixMs)
 		}
 	}
 	return names
 }
 
-// updateFromWorkloads recomputes namespace and shadowed from the workloads of a new view.
-func (d *departedNames) updateFromWorkloads(workloads map[string]*Function) {
+// updateFromWorkloads recomputes namespace and shadowedNames from the workloads of a new Snapshot.
+func (d *disconnectedFunctions) updateFromWorkloads(workloads map[string]*Function) {
 	namespace, shadowed := "", map[string]bool{}
-	for name, one := range workloads {
-		namespace = max(namespace, one.Namespace)
-		if record := d.records[name+"."+one.Namespace]; record != nil {
+	for name, fn := range workloads {
+		namespace = max(namespace, fn.Namespace)
+		if record := d.records[name+"."+fn.Namespace]; record != nil {
 			shadowed[record.GetName()] = true
 		}
 	}
-	if !maps.Equal(d.shadowed, shadowed) {
-		for name := range d.shadowed {
+	if !maps.Equal(d.shadowedNames, shadowed) {
+		for name := range d.shadowedNames {
 			d.markChanged(name)
 		}
 		for name := range shadowed {
 			d.markChanged(name)
 		}
 	}
-	d.namespace, d.shadowed = namespace, shadowed
+	d.namespace, d.shadowedNames = namespace, shadowed
 }
 
-// loadDeparted makes f.idle hold the departed names that belong in the view: the recent ones, and those that a function
-// depends on. The caller holds mu.
-func (s *Set) loadDeparted(workloads map[string]*Function) {
-	idle := map[string]*Function{}
-	load := func(names []string) {
+// selectDisconnected sets s.visibleDisconnected to the disconnected functions that belong in the Snapshot:
+// the recent ones, and those that another function depends on. The caller holds mu.
+func (s *Set) selectDisconnected(workloads map[string]*Function) {
+	selected := map[string]*Function{}
+	selectNames := func(names []string) {
 		for _, name := range names {
-			if record := s.departed.records[name]; record != nil {
-				idle[name] = s.idle[name]
-				if idle[name] == nil {
-					idle[name] = s.newWorkerFunction(record, nil)
+			if record := s.disconnected.records[name]; record != nil {
+				selected[name] = s.visibleDisconnected[name]
+				if selected[name] == nil {
+					selected[name] = s.newWorkerFunction(record, nil)
 				}
 			}
 		}
 	}
-	load(s.departed.recent)
-	for _, functions := range []map[string]*Function{workloads, s.workers} {
-		for _, one := range functions {
-			load(one.Spec.DependsOn)
+	selectNames(s.disconnected.recentNames)
+	for _, functions := range []map[string]*Function{workloads, s.workerFunctions} {
+		for _, fn := range functions {
+			selectNames(fn.Spec.DependsOn)
 		}
 	}
-	s.idle = idle
+	s.visibleDisconnected = selected
 }
 
-// Recall brings a departed name back into the view for a while. Other names are ignored.
-func (s *Set) Recall(name string) {
+// IncludeDisconnected brings a disconnected function back into the Snapshot, until more recent ones displace
+// it. Other names are ignored.
+func (s *Set) IncludeDisconnected(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.departed.records[name] != nil && s.idle[name] == nil {
-		s.departed.markRecent(name)
-		s.invalidateView()
+	if s.disconnected.records[name] != nil && s.visibleDisconnected[name] == nil {
+		s.disconnected.markRecent(name)
+		s.invalidateSnapshot()
 	}
 }
 
-// IsDeparted reports whether all workers of a function have left.
-func (s *Set) IsDeparted(name string) bool {
+// IsDisconnected reports whether name is a function whose workers have all disconnected.
+func (s *Set) IsDisconnected(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.departed.records[name] != nil
+	return s.disconnected.records[name] != nil
 }
 
-// TakeWorkerChanges returns the departed names that were added, changed or removed since the last call. The first call,
-// and the first after StopWorkerChanges, returns all departed names.
+// TakeWorkerChanges returns the names of the disconnected functions that were added, changed or removed since
+// the last call. The first call, and the first after StopTrackingWorkerChanges, returns all of them.
 func (s *Set) TakeWorkerChanges() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.departed.changed == nil {
-		s.departed.changed = map[string]bool{}
-		s.departed.markAllChanged()
+	if s.disconnected.changedNames == nil {
+		s.disconnected.changedNames = map[string]bool{}
+		s.disconnected.markAllChanged()
 	}
-	if len(s.departed.changed) == 0 {
+	if len(s.disconnected.changedNames) == 0 {
 		return nil
 	}
-	names := slices.Collect(maps.Keys(s.departed.changed))
-	s.departed.changed = map[string]bool{}
+	names := slices.Collect(maps.Keys(s.disconnected.changedNames))
+	s.disconnected.changedNames = map[string]bool{}
 	return names
 }
 
-// StopWorkerChanges stops collecting changes for TakeWorkerChanges.
-func (s *Set) StopWorkerChanges() {
+// StopTrackingWorkerChanges stops collecting changes for TakeWorkerChanges.
+func (s *Set) StopTrackingWorkerChanges() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.departed.changed = nil
+	s.disconnected.changedNames = nil
 }
 
-// WorkerFunction returns the function of workers with this name, whether or not it is in the view. It returns nil if
-// there is none, or if a workload has the name as name.namespace.
+// WorkerFunction returns the named function that is served by workers, whether or not it is in the Snapshot.
+// It returns nil if there is none, or if the name equals a workload's name.namespace.
 func (s *Set) WorkerFunction(name string) *Function {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.view == nil {
-		s.view = s.buildView()
+	if s.snapshot == nil {
+		s.snapshot = s.buildSnapshot()
 	}
-	one := cmp.Or(s.workers[name], s.idle[name])
-	if record := s.departed.records[name]; one == nil && record != nil {
-		one = s.newWorkerFunction(record, nil)
+	fn := cmp.Or(s.workerFunctions[name], s.visibleDisconnected[name])
+	if record := s.disconnected.records[name]; fn == nil && record != nil {
+		fn = s.newWorkerFunction(record, nil)
 	}
-	if one == nil || isAliasOfWorkload(s.view.Functions, name) {
+	if fn == nil || isAliasOfWorkload(s.snapshot.Functions, name) {
 		return nil
 	}
-	return s.withWorkloadNamespace(one)
+	return s.withWorkloadNamespace(fn)
 }
 
 // isAliasOfWorkload reports whether name is a workload's name.namespace.
 func isAliasOfWorkload(functions map[string]*Function, name string) bool {
 	dot := strings.LastIndexByte(name, '.')
-	other := functions[name[:max(dot, 0)]]
-	return other != nil && other.Kind != wire.KindWorker && other.Namespace == name[dot+1:]
+	candidate := functions[name[:max(dot, 0)]]
+	return candidate != nil && candidate.Kind != wire.KindWorker && candidate.Namespace == name[dot+1:]
 }

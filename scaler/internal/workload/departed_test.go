@@ -28,7 +28,7 @@ func setWithDepartedNames() *workload.Set {
 
 func wantWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
 	t.Helper()
-	set.View()
+	set.Snapshot()
 	got := set.TakeWorkerChanges()
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
@@ -38,10 +38,10 @@ func wantWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
 
 func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 	set := setWithDepartedNames()
-	if n, changes := len(set.View().Functions), len(set.TakeWorkerChanges()); n > 50 || changes != 1000 {
+	if n, changes := len(set.Snapshot().Functions), len(set.TakeWorkerChanges()); n > 50 || changes != 1000 {
 		t.Errorf("%d functions in the view, %d changes", n, changes)
 	}
-	if f := set.WorkerFunction("old-0"); f == nil || f.Kind != wire.KindWorker || !set.IsDeparted("old-0") {
+	if f := set.WorkerFunction("old-0"); f == nil || f.Kind != wire.KindWorker || !set.IsDisconnected("old-0") {
 		t.Errorf("old-0 is %+v", f)
 	}
 	set.UpdateWorkers(&wire.WatchWorkersResponse{
@@ -51,11 +51,11 @@ func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 	})
 	wantWorkerChanges(t, set, "new", "old-0", "old-1", "old-7")
 	if set.WorkerFunction("old-1") != nil || set.WorkerFunction("old-7") != nil || set.WorkerFunction("old-2") == nil ||
-		set.View().Functions["old-8"].Ready() != 1 || set.IsDeparted("old-8") {
+		set.Snapshot().Functions["old-8"].ReadyReplicas() != 1 || set.IsDisconnected("old-8") {
 		t.Error("the partial list was not applied")
 	}
 	set.UpdateWorkers(&wire.WatchWorkersResponse{})
-	if n, changes := len(set.View().Functions), len(set.TakeWorkerChanges()); n != 1 || changes != 998 {
+	if n, changes := len(set.Snapshot().Functions), len(set.TakeWorkerChanges()); n != 1 || changes != 998 {
 		t.Errorf("after an empty list: %d functions in the view, %d changes", n, changes)
 	}
 }
@@ -65,8 +65,8 @@ func TestDepartedNamesAreInViewWhenNeeded(t *testing.T) {
 	set.Workload(orchestrator.Workload{
 		Key: "app", Name: "app", Namespace: "team", Annotations: map[string]string{"SlimFaas/DependsOn": "old-1"},
 	})
-	set.Recall("old-2")
-	if all := set.View().Functions; all["old-1"] == nil || all["old-2"] == nil || all["old-3"] != nil {
+	set.IncludeDisconnected("old-2")
+	if all := set.Snapshot().Functions; all["old-1"] == nil || all["old-2"] == nil || all["old-3"] != nil {
 		t.Errorf("the dependency is %v, the recalled name %v, another %v", all["old-1"], all["old-2"], all["old-3"])
 	}
 }

@@ -10,7 +10,7 @@ import (
 // ResolveDependencies returns the keys in v.Functions of the names in a DependsOn list that was written in namespace.
 // As in cluster DNS, a short name means that namespace, and name.namespace is always valid.
 // A name that matches no function is returned unchanged. The argument is not modified.
-func (v *View) ResolveDependencies(namespace string, names []string) []string {
+func (v *Snapshot) ResolveDependencies(namespace string, names []string) []string {
 	var keys []string
 	for _, name := range names {
 		key := v.resolveDependency(namespace, name)
@@ -21,7 +21,7 @@ func (v *View) ResolveDependencies(namespace string, names []string) []string {
 	return keys
 }
 
-func (v *View) resolveDependency(namespace, name string) string {
+func (v *Snapshot) resolveDependency(namespace, name string) string {
 	dot := strings.LastIndexByte(name, '.') // a namespace has no dot, but a workload's name may
 	if dot >= 0 {
 		if key, ok := v.findWorkload(name[dot+1:], name[:dot]); ok {
@@ -35,7 +35,7 @@ func (v *View) resolveDependency(namespace, name string) string {
 }
 
 // findWorkload returns the key of a workload, which includes the namespace only if several are watched.
-func (v *View) findWorkload(namespace, name string) (key string, ok bool) {
+func (v *Snapshot) findWorkload(namespace, name string) (key string, ok bool) {
 	for _, key := range []string{name + "." + namespace, name} {
 		f := v.Functions[key]
 		if f != nil && f.Namespace == namespace && f.Kind != wire.KindWorker {
@@ -46,14 +46,14 @@ func (v *View) findWorkload(namespace, name string) (key string, ok bool) {
 }
 
 // qualifyDependencies rewrites every DependsOn list to keys of v.Functions, so that readers need not resolve names.
-func (v *View) qualifyDependencies() {
+func (v *Snapshot) qualifyDependencies() {
 	for key, f := range v.Functions {
 		resolved := v.ResolveDependencies(f.Namespace, f.Spec.DependsOn)
 		if slices.Equal(resolved, f.Spec.DependsOn) {
 			continue
 		}
-		changed, spec := *f, *f.Spec
-		spec.DependsOn, changed.Spec = resolved, &spec
-		v.Functions[key] = &changed
+		updated, spec := *f, *f.Spec
+		spec.DependsOn, updated.Spec = resolved, &spec
+		v.Functions[key] = &updated
 	}
 }

@@ -37,7 +37,7 @@ func TestDependsOnResolvesInOwnNamespace(t *testing.T) {
 	} {
 		set, _ := newSet()
 		set.Reset(append(slices.Clone(c.others), inNamespace("shop", "web", c.dependsOn)), nil)
-		if got := strings.Join(set.View().Functions["web"].Spec.DependsOn, ","); got != c.want {
+		if got := strings.Join(set.Snapshot().Functions["web"].Spec.DependsOn, ","); got != c.want {
 			t.Errorf("DependsOn %q resolved to %q, want %q", c.dependsOn, got, c.want)
 		}
 	}
@@ -47,9 +47,9 @@ func TestDependencyThatAppearsLaterIsResolved(t *testing.T) {
 	t.Parallel()
 	set, _ := newSet()
 	set.Reset([]orchestrator.Workload{inNamespace("shop", "web.shop", "db")}, nil)
-	before := set.View()
+	before := set.Snapshot()
 	set.Workload(inNamespace("shop", "db.shop", ""))
-	if got := set.View().Functions["web.shop"].Spec.DependsOn; !slices.Equal(got, []string{"db.shop"}) {
+	if got := set.Snapshot().Functions["web.shop"].Spec.DependsOn; !slices.Equal(got, []string{"db.shop"}) {
 		t.Errorf("DependsOn = %q, want db.shop", got)
 	}
 	if got := before.Functions["web.shop"].Spec.DependsOn; !slices.Equal(got, []string{"db"}) {

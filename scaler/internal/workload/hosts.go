@@ -22,9 +22,9 @@ type hostRule struct{ namespace, pattern string }
 func ParseHostRules(items []string) (HostRules, error) {
 	var rules HostRules
 	for _, item := range items {
-		namespace, written, _ := strings.Cut(item, "=")
+		namespace, hostText, _ := strings.Cut(item, "=")
 		namespace = strings.TrimSpace(namespace)
-		pattern, ok := typed.Host(written)
+		pattern, ok := typed.Host(hostText)
 		if !ok || namespace == "" || strings.ContainsAny(namespace, " ;,") {
 			return rules, fmt.Errorf("%q: expected namespace=host, as in team-a=*.a.example.com or team-b=shop.example.com",
 				item)
@@ -38,7 +38,7 @@ func ParseHostRules(items []string) (HostRules, error) {
 // only its own hosts. Any other may use hosts that no rule covers. A wildcard requires permission for every
 // name that it matches.
 func (r HostRules) refusalReason(namespace, host string) string {
-	hasOwnRules, taken := false, ""
+	hasOwnRules, conflictingRule := false, ""
 	for _, rule := range r.rules {
 		switch covers := rule.pattern == host || function.HostCovers(rule.pattern, host); {
 		case covers && rule.namespace == namespace:
@@ -46,12 +46,12 @@ func (r HostRules) refusalReason(namespace, host string) string {
 		case rule.namespace == namespace:
 			hasOwnRules = true
 		case covers || function.HostCovers(host, rule.pattern):
-			taken = rule.pattern + " to the namespace " + rule.namespace
+			conflictingRule = rule.pattern + " to the namespace " + rule.namespace
 		}
 	}
 	switch {
-	case taken != "":
-		return "the operator gave " + taken + " (SCALER_HOSTS)"
+	case conflictingRule != "":
+		return "the operator gave " + conflictingRule + " (SCALER_HOSTS)"
 	case hasOwnRules:
 		return "it is none of those that the operator gave to the namespace " + namespace + " (SCALER_HOSTS)"
 	}
@@ -62,48 +62,48 @@ func (r HostRules) refusalReason(namespace, host string) string {
 // function owns the name. Each removal becomes a warning, and the function stays reachable by its other names
 // and under /function/.
 //
-// previous and the result map host names to their owners. An owner keeps its name, since otherwise any older
-// function could take it. A free name goes to the oldest function that claims it.
-func (r HostRules) assignHosts(functions map[string]*Function, previous map[string]string) (owners map[string]string) {
-	var all []*Function
+// previousOwners and the result map host names to the functions that own them. An owner keeps its name, since
+// otherwise any older function could take it. A free name goes to the oldest function that claims it.
+func (r HostRules) assignHosts(functions map[string]*Function, previousOwners map[string]string) (owners map[string]string) {
+	var claimants []*Function
 	for _, f := range functions {
 		if len(f.Spec.Hosts) > 0 {
-			all = append(all, f)
+			claimants = append(claimants, f)
 		}
 	}
-	slices.SortFunc(all, func(a, b *Function) int {
+	slices.SortFunc(claimants, func(a, b *Function) int {
 		return cmp.Or(a.createdAt().Compare(b.createdAt()), cmp.Compare(a.Name, b.Name))
 	})
 	owners = map[string]string{}
 	retainedOwner := func(host string) string {
-		f := functions[previous[host]]
+		f := functions[previousOwners[host]]
 		if f == nil || !slices.Contains(f.Spec.Hosts, host) || r.refusalReason(f.Namespace, host) != "" {
 			return ""
 		}
 		return f.Name
 	}
-	for _, f := range all {
-		var kept, refused []string
+	for _, f := range claimants {
+		var keptHosts, warnings []string
 		for _, host := range f.Spec.Hosts {
 			reason := r.refusalReason(f.Namespace, host)
 			if owner := cmp.Or(retainedOwner(host), owners[host], f.Name); reason == "" && owner != f.Name {
 				reason = "it belongs to " + owner + ", which had it first"
 			}
 			if reason != "" {
-				refused = append(refused,
+				warnings = append(warnings,
 					fmt.Sprintf("%s: the name %q is ignored: %s", function.AnnotationHost, host, reason))
 				continue
 			}
 			owners[host] = f.Name
-			kept = append(kept, host)
+			keptHosts = append(keptHosts, host)
 		}
-		if len(refused) == 0 {
+		if len(warnings) == 0 {
 			continue
 		}
-		changed, spec := *f, *f.Spec
-		spec.Hosts = kept
-		changed.Spec, changed.Warnings = &spec, append(slices.Clone(f.Warnings), refused...)
-		functions[f.Name] = &changed
+		updated, spec := *f, *f.Spec
+		spec.Hosts = keptHosts
+		updated.Spec, updated.Warnings = &spec, append(slices.Clone(f.Warnings), warnings...)
+		functions[f.Name] = &updated
 	}
 	return owners
 }

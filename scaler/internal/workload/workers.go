@@ -11,30 +11,31 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// UpdateWorkers applies the queue's list of the functions that workers serve, or its changes if the list is partial. No
-// orchestrator knows these functions, and no scaler scales them.
+// UpdateWorkers applies the queue's list of the functions that are served by workers: processes that connect
+// to an edge themselves. A partial list holds only the changes. No orchestrator knows these functions, and no
+// scaler scales them.
 func (s *Set) UpdateWorkers(list *wire.WatchWorkersResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.applyWorkers(list) {
-		s.invalidateView()
+	if s.applyWorkerList(list) {
+		s.invalidateSnapshot()
 	}
 }
 
 // ConnectedWorkers returns the number of workers of all functions.
-func (s *Set) ConnectedWorkers() (n int) {
+func (s *Set) ConnectedWorkers() (count int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, fn := range s.workers {
-		n += fn.Wanted
+	for _, fn := range s.workerFunctions {
+		count += fn.Wanted
 	}
-	return n
+	return count
 }
 
-// applyWorkers applies a list and reports whether anything has changed. The caller holds mu.
-func (s *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
-	if s.workers == nil {
-		s.workers = map[string]*Function{}
+// applyWorkerList applies a list and reports whether anything has changed. The caller holds mu.
+func (s *Set) applyWorkerList(list *wire.WatchWorkersResponse) (changed bool) {
+	if s.workerFunctions == nil {
+		s.workerFunctions = map[string]*Function{}
 	}
 	workers := map[string][]*wire.Worker{}
 	for _, w := range list.GetWorkers() {
@@ -42,59 +43,59 @@ func (s *Set) applyWorkers(list *wire.WatchWorkersResponse) (changed bool) {
 	}
 	removed := list.GetRemoved()
 	if !list.GetPartial() {
-		removed = s.unlistedWorkers(list)
+		removed = s.unlistedFunctions(list)
 	}
 	for _, record := range list.GetFunctions() {
-		changed = s.putWorkers(record, workers[record.GetName()]) || changed
+		changed = s.putWorkerFunction(record, workers[record.GetName()]) || changed
 	}
-	for _, name := range slices.Concat(removed, s.departed.expired(list.GetNowUnixMs())) {
-		delete(s.workers, name)
-		delete(s.departed.records, name)
-		s.departed.markChanged(name)
+	for _, name := range slices.Concat(removed, s.disconnected.expiredNames(list.GetNowUnixMs())) {
+		delete(s.workerFunctions, name)
+		delete(s.disconnected.records, name)
+		s.disconnected.markChanged(name)
 		changed = true
 	}
 	return changed
 }
 
-// unlistedWorkers returns the known names that a complete list lacks.
-func (s *Set) unlistedWorkers(list *wire.WatchWorkersResponse) []string {
+// unlistedFunctions returns the known names that a complete list lacks.
+func (s *Set) unlistedFunctions(list *wire.WatchWorkersResponse) []string {
 	listed := make(map[string]bool, len(list.GetFunctions()))
 	for _, record := range list.GetFunctions() {
 		listed[record.GetName()] = true
 	}
-	known := slices.AppendSeq(slices.Collect(maps.Keys(s.workers)), maps.Keys(s.departed.records))
-	return slices.DeleteFunc(known, func(name string) bool { return listed[name] })
+	knownNames := slices.AppendSeq(slices.Collect(maps.Keys(s.workerFunctions)), maps.Keys(s.disconnected.records))
+	return slices.DeleteFunc(knownNames, func(name string) bool { return listed[name] })
 }
 
-// putWorkers stores one function with all of its workers, and reports whether it has changed.
-func (s *Set) putWorkers(record *wire.WorkerFunction, workers []*wire.Worker) bool {
+// putWorkerFunction stores one function with all of its workers, and reports whether it has changed.
+func (s *Set) putWorkerFunction(record *wire.WorkerFunction, workers []*wire.Worker) bool {
 	name := record.GetName()
 	if len(workers) == 0 {
-		if !s.departed.put(record) {
+		if !s.disconnected.put(record) {
 			return false
 		}
-		delete(s.workers, name)
-		delete(s.idle, name)
+		delete(s.workerFunctions, name)
+		delete(s.visibleDisconnected, name)
 		return true
 	}
-	delete(s.departed.records, name)
+	delete(s.disconnected.records, name)
 	fn := s.withWorkloadNamespace(s.newWorkerFunction(record, workers))
-	if old := s.workers[name]; old != nil {
-		fn.FirstSeen = old.FirstSeen
+	if old := s.workerFunctions[name]; old != nil {
+		fn.FirstSeenAt = old.FirstSeenAt
 		if reflect.DeepEqual(old, fn) {
 			return false // keep the old pointer, so that the leader builds no new record
 		}
 	}
-	s.workers[name] = fn
+	s.workerFunctions[name] = fn
 	return true
 }
 
-// InheritWorkers takes the workers from the previous leader's table, unless the queue has already reported
-// them. Otherwise a new leader would delete their functions while the queue has no majority.
+// InheritWorkers takes the workers from the previous leader's function table, unless the queue has already
+// reported them. Otherwise a new leader would delete their functions while the queue has no majority.
 func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.workers != nil {
+	if s.workerFunctions != nil {
 		return
 	}
 	list := &wire.WatchWorkersResponse{}
@@ -109,8 +110,8 @@ func (s *Set) InheritWorkers(records []*wire.FunctionRecord) {
 			Name: record.GetName(), Namespace: record.GetNamespace(), Specification: record.GetSpecification(),
 		})
 	}
-	s.applyWorkers(list)
-	s.view = nil
+	s.applyWorkerList(list)
+	s.snapshot = nil
 }
 
 // newWorkerFunction builds the Function for a registration and its connected workers.
@@ -121,7 +122,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), Wanted: len(workers),
 			Fixed: true, FixedBy: "workers, which dial in",
 		},
-		FirstSeen: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
+		FirstSeenAt: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
 	}
 	if len(workers) == 0 {
 		fn.FixedBy += "; none is connected"
@@ -131,10 +132,11 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		spec.DefaultVisibility, fn.Problems = function.Private, []string{err.Error()}
 	}
 	slices.SortFunc(workers, func(a, b *wire.Worker) int { return cmp.Compare(a.GetId(), b.GetId()) })
-	smallest := record.GetMaxMessage()
+	// The function's message size limit is the smallest among its workers.
+	maxMessageBytes := record.GetMaxMessage()
 	for i, w := range workers {
-		if i == 0 || w.GetMaxMessage() < smallest {
-			smallest = w.GetMaxMessage()
+		if i == 0 || w.GetMaxMessage() < maxMessageBytes {
+			maxMessageBytes = w.GetMaxMessage()
 		}
 		r := orchestrator.Replica{
 			Name: wire.WorkerName(w.GetId()), Instance: w.GetId(), Phase: orchestrator.Ready, WasReady: true,
@@ -145,21 +147,21 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}
-	spec.MaxMessage = cmp.Or(int64(smallest), spec.MaxMessage) //nolint:gosec // edges bound the size
+	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) //nolint:gosec // edges bound the size
 	fn.Spec = &spec
 	return fn
 }
 
-// addWorkers adds the functions served by workers to a view's functions. A workload takes precedence for its
-// name and for name.namespace. The caller holds mu.
-func (s *Set) addWorkers(functions map[string]*Function) {
-	before := s.departed.namespace
-	s.departed.updateFromWorkloads(functions)
-	if s.Namespace == "" && s.departed.namespace != before {
-		s.departed.markAllChanged()
+// addWorkerFunctions adds the functions served by workers to a Snapshot's functions. A workload takes
+// precedence for its name and for name.namespace. The caller holds mu.
+func (s *Set) addWorkerFunctions(functions map[string]*Function) {
+	previousNamespace := s.disconnected.namespace
+	s.disconnected.updateFromWorkloads(functions)
+	if s.Namespace == "" && s.disconnected.namespace != previousNamespace {
+		s.disconnected.markAllChanged()
 	}
-	s.loadDeparted(functions)
-	for _, group := range []map[string]*Function{s.workers, s.idle} {
+	s.selectDisconnected(functions)
+	for _, group := range []map[string]*Function{s.workerFunctions, s.visibleDisconnected} {
 		for name, fn := range group {
 			if functions[name] == nil && !isAliasOfWorkload(functions, name) {
 				group[name] = s.withWorkloadNamespace(fn)
@@ -169,13 +171,13 @@ func (s *Set) addWorkers(functions map[string]*Function) {
 	}
 }
 
-// withWorkloadNamespace returns the function in the namespace of the workloads, if the orchestrator has a
-// single namespace.
+// withWorkloadNamespace returns fn, or a copy that is moved into the workloads' namespace if the orchestrator
+// has only one.
 func (s *Set) withWorkloadNamespace(fn *Function) *Function {
-	if s.Namespace != "" || fn.Namespace == s.departed.namespace {
+	if s.Namespace != "" || fn.Namespace == s.disconnected.namespace {
 		return fn
 	}
-	placed := *fn
-	placed.Namespace = s.departed.namespace
-	return &placed
+	moved := *fn
+	moved.Namespace = s.disconnected.namespace
+	return &moved
 }

@@ -33,17 +33,17 @@ func TestWorkerFunctionsDoNotShadowWorkloads(t *testing.T) {
 	for own, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
 		set, list := newSetAndWorkerList(own)
 		set.UpdateWorkers(list)
-		view := set.View()
+		view := set.Snapshot()
 		f := view.Functions["thumbs"]
 		if len(view.Functions) != 2 || view.Functions["shop"].Kind != "StatefulSet" {
 			t.Errorf("the functions are %v", view.Functions)
 		}
-		if !f.Fixed || f.Wanted != 2 || f.Ready() != 1 || f.Spec.MaxMessage != 5 || f.Namespace != want ||
+		if !f.Fixed || f.Wanted != 2 || f.ReadyReplicas() != 1 || f.Spec.MaxMessage != 5 || f.Namespace != want ||
 			f.TrustsOtherNamespaces != (own == "") {
 			t.Errorf("with the namespace %q: %+v", own, f)
 		}
 		set.UpdateWorkers(list)
-		if set.View() != view {
+		if set.Snapshot() != view {
 			t.Error("the same workers make a new view")
 		}
 	}
@@ -51,7 +51,7 @@ func TestWorkerFunctionsDoNotShadowWorkloads(t *testing.T) {
 
 func TestInheritedWorkersLastUntilQueueResponds(t *testing.T) {
 	record := func(set *workload.Set) *wire.FunctionRecord {
-		return publisher.Record(set.View().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
+		return publisher.BuildRecord(set.Snapshot().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
 	}
 	before, list := newSetAndWorkerList("slimfaas")
 	before.UpdateWorkers(list)
@@ -62,7 +62,7 @@ func TestInheritedWorkersLastUntilQueueResponds(t *testing.T) {
 	}
 	after.UpdateWorkers(&wire.WatchWorkersResponse{})
 	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
-	if after.View().Functions["thumbs"] != nil {
+	if after.Snapshot().Functions["thumbs"] != nil {
 		t.Error("the inherited table took precedence over the queue")
 	}
 }

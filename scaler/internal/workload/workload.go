@@ -1,5 +1,6 @@
-// Package workload keeps the scaler's current view of all functions: the orchestrator's workloads, with their
-// annotations parsed once, and the functions that workers serve.
+// Package workload keeps the scaler's current state of all functions: the orchestrator's workloads, with
+// their annotations parsed once, and the functions that are served by workers (processes that connect to an
+// edge).
 package workload
 
 import (
@@ -21,30 +22,30 @@ type Function struct {
 	Spec     *function.Specification // never nil; with Problems it holds what could be read
 	Problems []string                // from its annotations and from the orchestrator
 	Warnings []string                // of its annotations
-	// FirstSeen is when this scaler first saw it.
-	FirstSeen time.Time
-	// RaisedAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
+	// FirstSeenAt is when this scaler first saw it.
+	FirstSeenAt time.Time
+	// ScaledFromZeroAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
 	// happened.
-	RaisedAt time.Time
-	// Deployed is when its pod template changed while it slept. It is zero again once it has run and gone
+	ScaledFromZeroAt time.Time
+	// DeployedAt is when its pod template changed while it slept. It is zero again once it has run and gone
 	// back to sleep.
-	Deployed time.Time
+	DeployedAt time.Time
 	// TrustsOtherNamespaces makes replicas in other namespaces internal callers of this function.
 	TrustsOtherNamespaces bool
-	// Appeared is true if it was created after this scaler's first sync.
-	Appeared bool
+	// CreatedAfterSync is true if it was created after this scaler's first sync.
+	CreatedAfterSync bool
 }
 
 // createdAt returns the workload's creation time, or when it was first seen if the orchestrator gives none.
 func (f *Function) createdAt() time.Time {
 	if f.Created.IsZero() {
-		return f.FirstSeen
+		return f.FirstSeenAt
 	}
 	return f.Created
 }
 
-// Ready counts the replicas the orchestrator calls ready.
-func (f *Function) Ready() int { return f.countInPhase(orchestrator.Ready) }
+// ReadyReplicas counts the replicas the orchestrator calls ready.
+func (f *Function) ReadyReplicas() int { return f.countInPhase(orchestrator.Ready) }
 
 // countInPhase counts the replicas in any of the phases.
 func (f *Function) countInPhase(phases ...orchestrator.Phase) int {
@@ -57,8 +58,8 @@ func (f *Function) countInPhase(phases ...orchestrator.Phase) int {
 	return n
 }
 
-// Existing counts the replicas that have not ended, including terminating ones.
-func (f *Function) Existing() int {
+// ExistingReplicas counts the replicas that have not ended, including terminating ones.
+func (f *Function) ExistingReplicas() int {
 	n := 0
 	for i := range f.Replicas {
 		if r := &f.Replicas[i]; r.Phase != orchestrator.Gone || r.Host != "" {
@@ -68,8 +69,8 @@ func (f *Function) Existing() int {
 	return n
 }
 
-// StartFailure returns why a replica cannot be scheduled, or "".
-func (f *Function) StartFailure() string {
+// SchedulingFailure returns why a replica cannot be scheduled, or "".
+func (f *Function) SchedulingFailure() string {
 	for i := range f.Replicas {
 		if f.Replicas[i].Unschedulable {
 			return cmp.Or(f.Replicas[i].Detail, "it cannot be placed")
@@ -78,22 +79,22 @@ func (f *Function) StartFailure() string {
 	return ""
 }
 
-// View is an immutable snapshot of all functions.
-type View struct {
-	Functions  map[string]*Function // by name; see takesPrecedence for duplicates
-	Components map[string]bool      // whether each of SlimFaas' own processes is alive
-	Synced     bool                 // a complete listing has been received
-	Current    bool                 // the orchestrator is being watched now
-	Connected  int                  // how many times the watch has connected
+// Snapshot is an immutable snapshot of all functions.
+type Snapshot struct {
+	Functions       map[string]*Function // by name; see takesPrecedence for duplicates
+	ComponentAlive  map[string]bool      // whether each of SlimFaas' own processes is alive
+	Synced          bool                 // a complete listing has been received
+	WatchConnected  bool                 // the orchestrator is being watched now
+	WatchGeneration int                  // how many times the watch has connected
 
-	pauses pauses
+	pauses pauseState
 }
 
 // Set collects updates from the orchestrator and the queue, and builds Views from them. It implements
 // orchestrator.Sink and is safe for concurrent use.
 type Set struct {
-	// Hosts restricts the use of host names. Set it before the first View.
-	Hosts HostRules
+	// HostRules restricts the use of host names. Set it before the first View.
+	HostRules HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace. Set it before
 	// the first workload.
 	NamespacesTrustEachOther bool
@@ -104,21 +105,21 @@ type Set struct {
 	now func() time.Time
 	log *slog.Logger
 
-	mu         sync.Mutex
-	byKey      map[string]*Function
-	workers    map[string]*Function // functions with connected workers, by name; nil until first reported
-	idle       map[string]*Function // the departed names that are in the view
-	departed   departedNames
-	components map[string]bool
-	synced     bool
-	current    bool
-	resets     int
-	view       *View // nil if it must be rebuilt
+	mu                  sync.Mutex
+	byKey               map[string]*Function
+	workerFunctions     map[string]*Function // functions with connected workers, by name; nil until first reported
+	visibleDisconnected map[string]*Function // the disconnected functions that are in the Snapshot
+	disconnected        disconnectedFunctions
+	componentAlive      map[string]bool
+	synced              bool
+	watchConnected      bool
+	watchGeneration     int
+	snapshot            *Snapshot // nil if it must be rebuilt
 	// hostOwners maps each host name to its function, as of the last view.
 	hostOwners map[string]string
 	watchers   []notify.Signal
 
-	pauses       pauses
+	pauses       pauseState
 	pausesReadAt time.Time
 }
 
@@ -126,7 +127,7 @@ var _ orchestrator.Sink = (*Set)(nil)
 
 // New returns an empty Set.
 func New(now func() time.Time, log *slog.Logger) *Set {
-	return &Set{now: now, log: log, byKey: map[string]*Function{}, components: map[string]bool{}}
+	return &Set{now: now, log: log, byKey: map[string]*Function{}, componentAlive: map[string]bool{}}
 }
 
 // Notify registers a channel of capacity 1 that is signalled, without blocking, after each change.
@@ -143,49 +144,49 @@ func (s *Set) StopNotify(changed notify.Signal) {
 	s.watchers = slices.DeleteFunc(s.watchers, func(c notify.Signal) bool { return c == changed })
 }
 
-// View returns the current view.
-func (s *Set) View() *View {
+// Snapshot returns the current view.
+func (s *Set) Snapshot() *Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.view == nil {
-		s.view = s.buildView()
+	if s.snapshot == nil {
+		s.snapshot = s.buildSnapshot()
 	}
-	return s.view
+	return s.snapshot
 }
 
-// InheritHosts sets the owner of each host name from the previous leader's table, so that owners keep their
-// names.
+// InheritHosts sets the owner of each host name from the previous leader's function table, so that owners
+// keep their names.
 func (s *Set) InheritHosts(owners map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.hostOwners, s.view = owners, nil
+	s.hostOwners, s.snapshot = owners, nil
 }
 
-func (s *Set) buildView() *View {
-	view := &View{
-		Functions: make(map[string]*Function, len(s.byKey)), Components: maps.Clone(s.components), Synced: s.synced,
-		Current: s.current, Connected: s.resets,
+func (s *Set) buildSnapshot() *Snapshot {
+	snapshot := &Snapshot{
+		Functions: make(map[string]*Function, len(s.byKey)), ComponentAlive: maps.Clone(s.componentAlive), Synced: s.synced,
+		WatchConnected: s.watchConnected, WatchGeneration: s.watchGeneration,
 		pauses: s.pauses,
 	}
 	for _, fn := range s.byKey {
-		other := view.Functions[fn.Name]
+		other := snapshot.Functions[fn.Name]
 		if other == nil {
-			view.Functions[fn.Name] = fn
+			snapshot.Functions[fn.Name] = fn
 			continue
 		}
 		winner, loser := fn, other
 		if takesPrecedence(other, fn) {
 			winner, loser = other, fn
 		}
-		marked := *winner
-		marked.Warnings = append(slices.Clone(winner.Warnings),
+		withWarning := *winner
+		withWarning.Warnings = append(slices.Clone(winner.Warnings),
 			"a "+loser.Kind+" of the same name ("+loser.Key+") is ignored: the first of a name counts")
-		view.Functions[fn.Name] = &marked
+		snapshot.Functions[fn.Name] = &withWarning
 	}
-	s.addWorkers(view.Functions)
-	view.qualifyDependencies()
-	s.hostOwners = s.Hosts.assignHosts(view.Functions, s.hostOwners)
-	return view
+	s.addWorkerFunctions(snapshot.Functions)
+	snapshot.qualifyDependencies()
+	s.hostOwners = s.HostRules.assignHosts(snapshot.Functions, s.hostOwners)
+	return snapshot
 }
 
 // takesPrecedence reports whether a wins over b, a workload of the same name. A Deployment wins, and
@@ -194,8 +195,8 @@ func takesPrecedence(a, b *Function) bool {
 	if (a.Kind == "Deployment") != (b.Kind == "Deployment") {
 		return a.Kind == "Deployment"
 	}
-	if !a.FirstSeen.Equal(b.FirstSeen) {
-		return a.FirstSeen.Before(b.FirstSeen)
+	if !a.FirstSeenAt.Equal(b.FirstSeenAt) {
+		return a.FirstSeenAt.Before(b.FirstSeenAt)
 	}
 	return a.Key < b.Key
 }
@@ -209,13 +210,13 @@ func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	for i := range workloads {
 		s.byKey[workloads[i].Key] = s.newFunction(old[workloads[i].Key], workloads[i])
 	}
-	s.components = make(map[string]bool, len(components))
+	s.componentAlive = make(map[string]bool, len(components))
 	for _, component := range components {
-		s.components[component.Name] = component.Alive
+		s.componentAlive[component.Name] = component.Alive
 	}
-	s.synced, s.current = true, true
-	s.resets++
-	s.invalidateView()
+	s.synced, s.watchConnected = true, true
+	s.watchGeneration++
+	s.invalidateSnapshot()
 }
 
 // Workload implements orchestrator.Sink.
@@ -223,7 +224,7 @@ func (s *Set) Workload(workload orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byKey[workload.Key] = s.newFunction(s.byKey[workload.Key], workload)
-	s.invalidateView()
+	s.invalidateSnapshot()
 }
 
 // Deleted implements orchestrator.Sink.
@@ -231,46 +232,47 @@ func (s *Set) Deleted(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byKey, key)
-	s.invalidateView()
+	s.invalidateSnapshot()
 }
 
 // Component implements orchestrator.Sink.
 func (s *Set) Component(component orchestrator.Component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.components[component.Name] = component.Alive
-	s.invalidateView()
+	s.componentAlive[component.Name] = component.Alive
+	s.invalidateSnapshot()
 }
 
-// Lost implements orchestrator.Sink.
+// Lost implements orchestrator.Sink. It is called when the orchestrator's watch is disconnected.
 func (s *Set) Lost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current = false
-	s.invalidateView()
+	s.watchConnected = false
+	s.invalidateSnapshot()
 }
 
 // newFunction builds the Function for a workload. old is its previous value, or nil.
 func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Function {
 	fn := &Function{Workload: workload, TrustsOtherNamespaces: s.NamespacesTrustEachOther}
 	if old != nil {
-		fn.FirstSeen, fn.Appeared, fn.RaisedAt = old.FirstSeen, old.Appeared, old.RaisedAt
+		fn.FirstSeenAt, fn.CreatedAfterSync, fn.ScaledFromZeroAt = old.FirstSeenAt, old.CreatedAfterSync, old.ScaledFromZeroAt
 		if old.Wanted == 0 && workload.Wanted > 0 {
-			fn.RaisedAt = s.now()
+			fn.ScaledFromZeroAt = s.now()
 		}
 		switch {
+		// It has run and gone back to sleep, so DeployedAt is reset
 		case old.Wanted > 0 && workload.Wanted == 0:
 		case workload.Wanted == 0 && old.TemplateHash != workload.TemplateHash:
-			fn.Deployed = s.now()
+			fn.DeployedAt = s.now()
 		default:
-			fn.Deployed = old.Deployed
+			fn.DeployedAt = old.DeployedAt
 		}
 		if maps.Equal(old.Annotations, workload.Annotations) && slices.Equal(old.Workload.Problems, workload.Problems) {
 			fn.Spec, fn.Problems, fn.Warnings = old.Spec, old.Problems, old.Warnings
 			return fn
 		}
 	} else {
-		fn.FirstSeen, fn.Appeared = s.now(), s.synced
+		fn.FirstSeenAt, fn.CreatedAfterSync = s.now(), s.synced
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
 	fn.Spec = &spec
@@ -285,9 +287,9 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	return fn
 }
 
-// invalidateView discards the cached view and notifies the watchers. The caller holds mu.
-func (s *Set) invalidateView() {
-	s.view = nil
+// invalidateSnapshot discards the cached view and notifies the watchers. The caller holds mu.
+func (s *Set) invalidateSnapshot() {
+	s.snapshot = nil
 	for _, watcher := range s.watchers {
 		watcher.Send()
 	}

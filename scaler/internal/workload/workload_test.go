@@ -31,27 +31,27 @@ func newSet() (*workload.Set, *fakeClock) {
 func TestFirstSeenIsRemembered(t *testing.T) {
 	t.Parallel()
 	workloads, c := newSet()
-	if workloads.View().Synced {
+	if workloads.Snapshot().Synced {
 		t.Error("synced before the first Reset")
 	}
 	workloads.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
 	c.now = c.now.Add(time.Minute)
 	workloads.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
 	workloads.Workload(newWorkload("new"))
-	view := workloads.View()
-	if old := view.Functions["old"]; old.Appeared || old.FirstSeen != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
+	view := workloads.Snapshot()
+	if old := view.Functions["old"]; old.CreatedAfterSync || old.FirstSeenAt != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
 		t.Errorf("old: %+v", old)
 	}
-	if fresh := view.Functions["new"]; !fresh.Appeared || fresh.FirstSeen != c.now {
+	if fresh := view.Functions["new"]; !fresh.CreatedAfterSync || fresh.FirstSeenAt != c.now {
 		t.Errorf("new: %+v", fresh)
 	}
 	workloads.Deleted("old")
-	if workloads.View().Functions["old"] != nil {
+	if workloads.Snapshot().Functions["old"] != nil {
 		t.Error("deleted, and still there")
 	}
 	c.now = c.now.Add(time.Minute)
 	workloads.Workload(newWorkload("old"))
-	if old := workloads.View().Functions["old"]; !old.Appeared || old.FirstSeen != c.now {
+	if old := workloads.Snapshot().Functions["old"]; !old.CreatedAfterSync || old.FirstSeenAt != c.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
 }
@@ -62,15 +62,15 @@ func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")},
 		[]orchestrator.Component{{Name: "edge-0", Alive: true}})
 	workloads.Lost(errors.New("gone"))
-	if view := workloads.View(); view.Current || !view.Synced || len(view.Functions) != 2 {
+	if view := workloads.Snapshot(); view.WatchConnected || !view.Synced || len(view.Functions) != 2 {
 		t.Errorf("after a loss: %+v", view)
 	}
 	workloads.Reset([]orchestrator.Workload{newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
-	view := workloads.View()
-	if !view.Current || view.Functions["a"] != nil || view.Functions["b"] == nil || view.Functions["b"].Appeared {
+	view := workloads.Snapshot()
+	if !view.WatchConnected || view.Functions["a"] != nil || view.Functions["b"] == nil || view.Functions["b"].CreatedAfterSync {
 		t.Errorf("after the reset: %+v", view)
 	}
-	if alive, known := view.Components["edge-0"]; !known || alive {
+	if alive, known := view.ComponentAlive["edge-0"]; !known || alive {
 		t.Error("the component's death is not known")
 	}
 }
@@ -82,7 +82,7 @@ func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 		newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"),
 		newWorkload("No"),
 	}, nil)
-	view := workloads.View()
+	view := workloads.Snapshot()
 	if n := len(view.Functions["bad"].Problems); n != 2 {
 		t.Errorf("%d problems, want both: %v", n, view.Functions["bad"].Problems)
 	}
@@ -105,12 +105,12 @@ func TestDeploymentWinsNameConflict(t *testing.T) {
 	for _, order := range [][]orchestrator.Workload{{set, deployment}, {deployment, set}} {
 		workloads, _ := newSet()
 		workloads.Reset(order, nil)
-		twin := workloads.View().Functions["twin"]
+		twin := workloads.Snapshot().Functions["twin"]
 		if twin.Kind != "Deployment" || !strings.Contains(strings.Join(twin.Warnings, " "), "set/twin") {
 			t.Errorf("%s counts, warnings %q", twin.Kind, twin.Warnings)
 		}
 		workloads.Deleted("deployment/twin")
-		if twin := workloads.View().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" || len(twin.Warnings) != 0 {
+		if twin := workloads.Snapshot().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" || len(twin.Warnings) != 0 {
 			t.Errorf("the other one takes its place: %+v", twin)
 		}
 	}

@@ -9,29 +9,30 @@ import (
 
 // History is the state that one function's decisions carry over time. The zero value is ready to use.
 type History struct {
-	started bool
-	current sample
-	samples []sample // one per second, oldest first
-	// lastIncomplete is when the counts were last incomplete. An average that spans this time may be too low.
-	lastIncomplete time.Time
+	hasEvaluated bool
+	latestSample sample
+	samples      []sample // one per second, oldest first
+	// lastIncompleteAt is when the counts were last incomplete. An average that spans this time may be too low.
+	lastIncompleteAt time.Time
 	// The last known mean durations of all calls and of queued calls.
 	meanCallSeconds, meanDeliverySeconds float64
-	// low and high hold the recommendations that may still be the minimum or maximum of their stabilization
-	// window, oldest first.
-	low, high []recommendation
-	changes   []Change
-	suggested int // the last result in Suggest mode
+	// scaleUpWindow and scaleDownWindow hold the recommendations within each stabilization window, oldest
+	// first. They keep only those that may still become the window's minimum (for scaling up) or maximum (for
+	// scaling down).
+	scaleUpWindow, scaleDownWindow []recommendation
+	changes                        []Change
+	lastSuggestedReplicas          int // the last result in Suggest mode, where decisions are shown but not applied
 }
 
-// Sleep resets the history when the function goes to sleep. It keeps the mean call durations and the list of
+// ResetForSleep resets the history when the function goes to sleep. It keeps the mean call durations and the list of
 // changes.
-func (h *History) Sleep() {
+func (h *History) ResetForSleep() {
 	*h = History{meanCallSeconds: h.meanCallSeconds, meanDeliverySeconds: h.meanDeliverySeconds, changes: h.changes}
 }
 
-// CallTime returns the mean duration of a call. It is 0 if no call has ended yet or the function scales only
+// MeanCallDuration returns the mean duration of a call. It is 0 if no call has ended yet or the function scales only
 // on triggers.
-func (h *History) CallTime() time.Duration {
+func (h *History) MeanCallDuration() time.Duration {
 	return time.Duration(h.meanCallSeconds * float64(time.Second))
 }
 
@@ -63,108 +64,109 @@ func (h *History) RecordChange(now time.Time, from, to int, reason string) {
 func (h *History) Changes() []Change { return h.changes[max(len(h.changes)-MaxListedChanges, 0):] }
 
 // recordRecommendation adds the signals' recommendations to the scale-up and scale-down windows.
-func (h *History) recordRecommendation(now time.Time, up, down int, b function.Behavior) {
-	for len(h.low) > 0 && h.low[len(h.low)-1].replicas >= up {
-		h.low = h.low[:len(h.low)-1]
+func (h *History) recordRecommendation(now time.Time, scaleUpReplicas, scaleDownReplicas int, behavior function.Behavior) {
+	for len(h.scaleUpWindow) > 0 && h.scaleUpWindow[len(h.scaleUpWindow)-1].replicas >= scaleUpReplicas {
+		h.scaleUpWindow = h.scaleUpWindow[:len(h.scaleUpWindow)-1]
 	}
-	for len(h.high) > 0 && h.high[len(h.high)-1].replicas <= down {
-		h.high = h.high[:len(h.high)-1]
+	for len(h.scaleDownWindow) > 0 && h.scaleDownWindow[len(h.scaleDownWindow)-1].replicas <= scaleDownReplicas {
+		h.scaleDownWindow = h.scaleDownWindow[:len(h.scaleDownWindow)-1]
 	}
-	h.low = trimToWindow(append(h.low, recommendation{now, up}), now, b.ScaleUp)
-	h.high = trimToWindow(append(h.high, recommendation{now, down}), now, b.ScaleDown)
+	h.scaleUpWindow = trimToWindow(append(h.scaleUpWindow, recommendation{now, scaleUpReplicas}), now, behavior.ScaleUp)
+	h.scaleDownWindow = trimToWindow(append(h.scaleDownWindow, recommendation{now, scaleDownReplicas}), now, behavior.ScaleDown)
 }
 
 // trimToWindow drops recommendations older than the stabilization window, but always keeps the newest.
-func trimToWindow(all []recommendation, now time.Time, d function.ScaleDirection) []recommendation {
-	for len(all) > 1 && now.Sub(all[0].at) >= seconds(d.StabilizationWindowSeconds) {
-		all = all[1:]
+func trimToWindow(window []recommendation, now time.Time, direction function.ScaleDirection) []recommendation {
+	for len(window) > 1 && now.Sub(window[0].at) >= seconds(direction.StabilizationWindowSeconds) {
+		window = window[1:]
 	}
-	return all
+	return window
 }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
 // applyStabilization scales up only to the lowest recommendation in the scale-up window, and down only to the
 // highest in the scale-down window.
-func (h *History) applyStabilization(d *Decision, in Input, up, down int) int {
-	lowest, highest := h.low[0], h.high[0]
-	n, asked := min(max(in.Current, lowest.replicas), highest.replicas), min(max(in.Current, up), down)
-	if n < asked {
+func (h *History) applyStabilization(d *Decision, in Input, scaleUpReplicas, scaleDownReplicas int) int {
+	lowest, highest := h.scaleUpWindow[0], h.scaleDownWindow[0]
+	n, unstabilized := min(max(in.CurrentReplicas, lowest.replicas), highest.replicas), min(max(in.CurrentReplicas, scaleUpReplicas), scaleDownReplicas)
+	if n < unstabilized {
 		d.addLimit("StabilizationWindowSeconds", n, "%d were enough at %s",
 			lowest.replicas, lowest.at.UTC().Format("15:04:05 UTC"))
 	}
-	if n > asked {
+	if n > unstabilized {
 		d.addLimit("StabilizationWindowSeconds", n, "%d were needed at %s",
 			highest.replicas, highest.at.UTC().Format("15:04:05 UTC"))
 	}
 	return n
 }
 
-// applyPolicies limits the change to n by the rate policies of its direction.
-func (h *History) applyPolicies(d *Decision, in Input, n int) int {
-	direction, grows := in.Scale.Behavior.ScaleDown, n > in.Current
-	if grows {
+// applyPolicies limits the change from the current to the desired replica count by the rate policies for that
+// direction, and returns the allowed count.
+func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
+	direction, isScaleUp := in.Scale.Behavior.ScaleDown, desired > in.CurrentReplicas
+	if isScaleUp {
 		direction = in.Scale.Behavior.ScaleUp
 	}
-	if n == in.Current || len(direction.Policies) == 0 && direction.SelectPolicy != "Disabled" {
-		return n
+	if desired == in.CurrentReplicas || len(direction.Policies) == 0 && direction.SelectPolicy != "Disabled" {
+		return desired
 	}
-	var chosen function.Policy
-	allowed, name := in.Current, "SelectPolicy Disabled"
+	var chosenPolicy function.Policy
+	allowed, limitName := in.CurrentReplicas, "SelectPolicy Disabled"
 	if direction.SelectPolicy != "Disabled" {
-		name = "policies without a value"
+		limitName = "policies without a value"
 		// Unless SelectPolicy says otherwise, the largest allowed change applies when scaling up, and the
 		// smallest when scaling down.
-		largest := direction.SelectPolicy == "Max" || direction.SelectPolicy == "" && grows
-		first := true
+		preferLargestChange := direction.SelectPolicy == "Max" || direction.SelectPolicy == "" && isScaleUp
+		noPolicyYet := true
 		for _, policy := range direction.Policies {
 			if policy.Value <= 0 {
 				continue
 			}
-			to := h.policyLimit(in, policy, grows)
-			change, best := distance(to, in.Current), distance(allowed, in.Current)
-			if first || largest && change > best || !largest && change < best {
-				allowed, chosen = to, policy
+			limit := h.replicasAllowedByPolicy(in, policy, isScaleUp)
+			change, chosenChange := distance(limit, in.CurrentReplicas), distance(allowed, in.CurrentReplicas)
+			if noPolicyYet || preferLargestChange && change > chosenChange || !preferLargestChange && change < chosenChange {
+				allowed, chosenPolicy = limit, policy
 			}
-			first = false
+			noPolicyYet = false
 		}
-		if !first {
-			name = fmt.Sprintf("%s %d per %d s", chosen.Type, chosen.Value, chosen.PeriodSeconds)
+		if !noPolicyYet {
+			limitName = fmt.Sprintf("%s %d per %d s", chosenPolicy.Type, chosenPolicy.Value, chosenPolicy.PeriodSeconds)
 		}
 	}
-	if grows && n <= allowed || !grows && n >= allowed {
-		return n
+	if isScaleUp && desired <= allowed || !isScaleUp && desired >= allowed {
+		return desired
 	}
 	format := "%d wanted, %d allowed"
 	for _, change := range h.changes { // more is allowed once the oldest change leaves the period
-		if end := change.At.Add(seconds(chosen.PeriodSeconds)); end.After(in.Now) {
+		if end := change.At.Add(seconds(chosenPolicy.PeriodSeconds)); end.After(in.Now) {
 			format += ", more at " + end.UTC().Format(time.TimeOnly)
 			break
 		}
 	}
-	d.addLimit(name, allowed, format, n, allowed)
+	d.addLimit(limitName, allowed, format, desired, allowed)
 	return allowed
 }
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// policyLimit returns the furthest replica count that a policy allows, relative to the count at the start of
+// replicasAllowedByPolicy returns the furthest replica count that a policy allows, relative to the count at the start of
 // its period.
-func (h *History) policyLimit(in Input, p function.Policy, grows bool) int {
-	start := in.Current
+func (h *History) replicasAllowedByPolicy(in Input, p function.Policy, isScaleUp bool) int {
+	periodStartReplicas := in.CurrentReplicas
 	for _, change := range h.changes {
 		if in.Now.Sub(change.At) < seconds(p.PeriodSeconds) {
-			start -= change.To - change.From
+			periodStartReplicas -= change.To - change.From
 		}
 	}
 	switch {
-	case grows && p.Type == "Pods":
-		return max(start+p.Value, in.Current)
-	case grows:
-		return max((start*(100+p.Value)+99)/100, in.Current)
+	case isScaleUp && p.Type == "Pods":
+		return max(periodStartReplicas+p.Value, in.CurrentReplicas)
+	case isScaleUp:
+		return max((periodStartReplicas*(100+p.Value)+99)/100, in.CurrentReplicas)
 	case p.Type == "Pods":
-		return max(min(start-p.Value, in.Current), 0)
+		return max(min(periodStartReplicas-p.Value, in.CurrentReplicas), 0)
 	default:
-		return max(min(start*(100-min(p.Value, 100))/100, in.Current), 0)
+		return max(min(periodStartReplicas*(100-min(p.Value, 100))/100, in.CurrentReplicas), 0)
 	}
 }

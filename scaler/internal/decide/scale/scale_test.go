@@ -95,8 +95,8 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 			for i, l := range tt.steps {
 				now = now.Add(time.Duration(l.afterSeconds) * time.Second)
 				d := history.Decide(scale.Input{
-					Now: now, Scale: &function.Scale{Behavior: tt.behavior}, Current: current,
-					Triggers: []scale.Reading{{Trigger: trigger, Value: l.value}},
+					Now: now, Scale: &function.Scale{Behavior: tt.behavior}, CurrentReplicas: current,
+					Triggers: []scale.TriggerReading{{Trigger: trigger, Value: l.value}},
 				})
 				if d.Replicas != l.want {
 					t.Fatalf("step %d: %d → %d, want %d (%s)", i, current, d.Replicas, l.want, d.Reason)
@@ -113,22 +113,22 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 // Cases J6 and J8 are ported from the tests of SlimFaas for .NET.
 func TestHighestTriggerWins(t *testing.T) {
 	t.Parallel()
-	reading := func(value, threshold float64) scale.Reading {
-		return scale.Reading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: threshold}, Value: value}
+	reading := func(value, threshold float64) scale.TriggerReading {
+		return scale.TriggerReading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: threshold}, Value: value}
 	}
 	ten := 10
 	for name, tt := range map[string]struct {
 		replicaMax *int
-		readings   []scale.Reading
+		readings   []scale.TriggerReading
 		want       int
 	}{
-		"J6: no more than ReplicaMax": {&ten, []scale.Reading{reading(100, 1)}, 10},
-		"J8: two triggers":            {nil, []scale.Reading{reading(10, 10), reading(30, 10)}, 9},
-		"J8: in the other order":      {nil, []scale.Reading{reading(30, 10), reading(10, 10)}, 9},
+		"J6: no more than ReplicaMax": {&ten, []scale.TriggerReading{reading(100, 1)}, 10},
+		"J8: two triggers":            {nil, []scale.TriggerReading{reading(10, 10), reading(30, 10)}, 9},
+		"J8: in the other order":      {nil, []scale.TriggerReading{reading(30, 10), reading(10, 10)}, 9},
 	} {
 		var history scale.History
 		d := history.Decide(scale.Input{
-			Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, Current: 3, Triggers: tt.readings,
+			Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, CurrentReplicas: 3, Triggers: tt.readings,
 		})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
@@ -139,25 +139,25 @@ func TestHighestTriggerWins(t *testing.T) {
 // Missing trigger values and incomplete call counts may raise the replica count but never lower it.
 func TestIncompleteDataNeverScalesDown(t *testing.T) {
 	t.Parallel()
-	reading := func(value float64, unknown string) scale.Reading {
-		return scale.Reading{
-			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, Unknown: unknown,
+	reading := func(value float64, unknown string) scale.TriggerReading {
+		return scale.TriggerReading{
+			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, UnknownReason: unknown,
 		}
 	}
 	for name, tt := range map[string]struct {
-		readings []scale.Reading
+		readings []scale.TriggerReading
 		want     int
 	}{
-		"a low value and a missing one":     {[]scale.Reading{reading(0.2, ""), reading(0, "no data")}, 5},
-		"a high value and a missing one":    {[]scale.Reading{reading(2, ""), reading(0, "no data")}, 10},
-		"NaN":                               {[]scale.Reading{reading(math.NaN(), "")}, 5},
-		"infinite":                          {[]scale.Reading{reading(math.Inf(1), "")}, 5},
-		"negative":                          {[]scale.Reading{reading(-1, "")}, 5},
+		"a low value and a missing one":     {[]scale.TriggerReading{reading(0.2, ""), reading(0, "no data")}, 5},
+		"a high value and a missing one":    {[]scale.TriggerReading{reading(2, ""), reading(0, "no data")}, 10},
+		"NaN":                               {[]scale.TriggerReading{reading(math.NaN(), "")}, 5},
+		"infinite":                          {[]scale.TriggerReading{reading(math.Inf(1), "")}, 5},
+		"negative":                          {[]scale.TriggerReading{reading(-1, "")}, 5},
 		"no triggers":                       {nil, 5},
-		"a value of 0 is known, and counts": {[]scale.Reading{reading(0, "")}, 0},
+		"a value of 0 is known, and counts": {[]scale.TriggerReading{reading(0, "")}, 0},
 	} {
 		var history scale.History
-		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{}, Current: 5, Triggers: tt.readings})
+		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{}, CurrentReplicas: 5, Triggers: tt.readings})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
@@ -242,17 +242,17 @@ type scaledFunction struct {
 // replaced.
 func (f *scaledFunction) runSecond(ended, open int) {
 	f.elapsed += time.Second
-	f.counts.Calls.Begun += uint64(max(ended+open-f.counts.Calls.Open, 0))
-	f.counts.Calls.Open = open
-	f.counts.Calls.Busy += time.Duration(open) * time.Second
+	f.counts.SyncCalls.Started += uint64(max(ended+open-f.counts.SyncCalls.InProgress, 0))
+	f.counts.SyncCalls.InProgress = open
+	f.counts.SyncCalls.BusyTime += time.Duration(open) * time.Second
 	f.decide()
 }
 
 func (f *scaledFunction) decide() {
 	now := noon.Add(f.elapsed)
 	f.last = f.history.Decide(scale.Input{
-		Now: now, Scale: f.scale, Current: f.current, Floor: 1, Counts: f.counts, Unknown: f.unknown, Parallel: 100,
-		PerReplica: 10,
+		Now: now, Scale: f.scale, CurrentReplicas: f.current, MinReplicas: 1, Counts: f.counts, IncompleteReason: f.unknown, MaxAsyncCalls: 100,
+		MaxAsyncCallsPerReplica: 10,
 	})
 	if f.last.Replicas != f.current {
 		f.history.RecordChange(now, f.current, f.last.Replicas, f.last.Reason)
@@ -313,8 +313,8 @@ func TestQueueSeconds(t *testing.T) {
 	f.counts.Queued = 1000
 	for range 10 { // ten calls run, each takes half a second: 20 end in a second, and as many arrive
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.Work{
-			Begun: f.counts.Deliveries.Begun + 20, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second,
+		f.counts.Deliveries = scale.CallCounters{
+			Started: f.counts.Deliveries.Started + 20, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second,
 		}
 		f.decide()
 	}
@@ -336,7 +336,7 @@ func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	peak := 0
 	for range 100 {
-		f.counts.Calls = scale.Work{Begun: 64 * uint64(1+f.elapsed/(500*time.Millisecond)), Open: 64, Busy: 64 * f.elapsed}
+		f.counts.SyncCalls = scale.CallCounters{Started: 64 * uint64(1+f.elapsed/(500*time.Millisecond)), InProgress: 64, BusyTime: 64 * f.elapsed}
 		f.decide()
 		peak = max(peak, f.current)
 		f.elapsed += 100 * time.Millisecond
@@ -353,7 +353,7 @@ func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 	f.counts.Queued = 50
 	for range 31 {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.Work{Begun: 10, Open: 10, Busy: f.counts.Deliveries.Busy + 10*time.Second}
+		f.counts.Deliveries = scale.CallCounters{Started: 10, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second}
 		f.decide()
 	}
 	// 50 ÷ 60 s × 30 s are 25 calls at one time, and a replica runs ten.
@@ -365,11 +365,11 @@ func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	t.Parallel()
 	f := scaledFunction{current: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
-	f.counts.Queued, f.counts.Oldest = 1, 11*time.Second
+	f.counts.Queued, f.counts.OldestQueuedAge = 1, 11*time.Second
 	step := func() {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.Work{
-			Begun: f.counts.Deliveries.Begun + 1, Open: 1, Busy: f.counts.Deliveries.Busy + time.Second,
+		f.counts.Deliveries = scale.CallCounters{
+			Started: f.counts.Deliveries.Started + 1, InProgress: 1, BusyTime: f.counts.Deliveries.BusyTime + time.Second,
 		}
 		f.decide()
 	}
@@ -379,7 +379,7 @@ func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	if formula := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(formula, "waited for 11s") {
 		t.Errorf("%d replicas, want 5: %s", f.current, formula)
 	}
-	f.counts.Oldest = time.Second
+	f.counts.OldestQueuedAge = time.Second
 	for range 61 {
 		step()
 	}
@@ -420,17 +420,17 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 		reference := referenceHPA{rules: rules, minReplicas: floor}
 		for range 2 + random.IntN(10) {
 			now = now.Add(time.Duration(1+random.IntN(40)) * time.Second)
-			var readings []scale.Reading
+			var readings []scale.TriggerReading
 			for range 1 + random.IntN(2) {
-				readings = append(readings, scale.Reading{
+				readings = append(readings, scale.TriggerReading{
 					Trigger: function.Trigger{
 						Query: "q", MetricType: []string{"Value", "AverageValue"}[random.IntN(2)],
 						Threshold: float64(1 + random.IntN(20)),
 					},
-					Value: float64(random.IntN(300)), Unknown: []string{"", "", "", "", "no data"}[random.IntN(5)],
+					Value: float64(random.IntN(300)), UnknownReason: []string{"", "", "", "", "no data"}[random.IntN(5)],
 				})
 			}
-			d := history.Decide(scale.Input{Now: now, Scale: rules, Current: current, Floor: floor, Triggers: readings})
+			d := history.Decide(scale.Input{Now: now, Scale: rules, CurrentReplicas: current, MinReplicas: floor, Triggers: readings})
 			want := reference.decide(now, current, readings)
 			if d.Replicas != want {
 				t.Fatalf("history %d: %d → %d, want %d\n%+v\n%+v", number, current, d.Replicas, want, readings, rules.Behavior)
@@ -453,14 +453,14 @@ type referenceHPA struct {
 	changes         []scale.Change
 }
 
-func (h *referenceHPA) decide(now time.Time, current int, readings []scale.Reading) int {
+func (h *referenceHPA) decide(now time.Time, current int, readings []scale.TriggerReading) int {
 	if h.recommendations == nil {
 		h.recommendations = []scale.Change{{At: now, To: current}}
 	}
 	up, down := h.rules.Behavior.ScaleUp, h.rules.Behavior.ScaleDown
 	highest, unknown := 0, false
 	for _, r := range readings {
-		if r.Unknown != "" {
+		if r.UnknownReason != "" {
 			unknown = true
 			continue
 		}

@@ -16,9 +16,9 @@ const (
 	minWindow = 5 * time.Second
 	// minObservation is how much time must be observed before there is any average.
 	minObservation = 500 * time.Millisecond
-	// precision allows for measurement error: eight calls that are always open may read as 8.001, which must
+	// measurementTolerance allows for measurement error: eight calls that are always open may read as 8.001, which must
 	// not add a replica.
-	precision = 0.001
+	measurementTolerance = 0.001
 	// scaleDownHeadroom is the factor of spare capacity that must remain after a scale-down.
 	scaleDownHeadroom = 1.1
 )
@@ -26,29 +26,29 @@ const (
 // sample is a reading of the call counters.
 type sample struct {
 	at         time.Time
-	calls      Work
-	deliveries Work
+	calls      CallCounters
+	deliveries CallCounters
 	pending    int
 	queued     int
 }
 
 func (h *History) addSample(now time.Time, c Counts) {
-	h.current = sample{at: now, calls: c.Calls, deliveries: c.Deliveries, pending: c.Pending, queued: c.Queued}
+	h.latestSample = sample{at: now, calls: c.SyncCalls, deliveries: c.Deliveries, pending: c.Pending, queued: c.Queued}
 	if n := len(h.samples); n > 0 && now.Sub(h.samples[n-1].at) < EvalInterval {
 		return
 	}
-	old := 0 // keep one sample older than maxWindow as the window's start
-	for old+1 < len(h.samples) && now.Sub(h.samples[old+1].at) >= maxWindow {
-		old++
+	expired := 0 // keep one sample older than maxWindow as the window's start
+	for expired+1 < len(h.samples) && now.Sub(h.samples[expired+1].at) >= maxWindow {
+		expired++
 	}
-	h.samples = append(h.samples[:0], h.samples[old:]...)
-	h.samples = append(h.samples, h.current)
+	h.samples = append(h.samples[:0], h.samples[expired:]...)
+	h.samples = append(h.samples, h.latestSample)
 }
 
 // sampleBefore returns the newest sample that is at least window old, or else the oldest sample.
 func (h *History) sampleBefore(window time.Duration) sample {
 	for i := len(h.samples) - 1; i > 0; i-- {
-		if h.current.at.Sub(h.samples[i].at) >= window {
+		if h.latestSample.at.Sub(h.samples[i].at) >= window {
 			return h.samples[i]
 		}
 	}
@@ -57,88 +57,89 @@ func (h *History) sampleBefore(window time.Duration) sample {
 
 // load is the measured load from one kind of call.
 type load struct {
-	window      time.Duration // the time averaged over; 0 if too little was observed
-	busy        float64       // mean number of open calls
-	openSeconds float64       // mean age of the open calls, if none has ended yet
-	rate        float64       // arrivals per second
-	meanSeconds float64       // mean call duration; 0 if none has ended yet
-	open        int           // calls open or waiting now
-	// unknown is set if the averaging window has not been fully observed.
-	unknown string
+	window             time.Duration // the time averaged over; 0 if too little was observed
+	meanOpenCalls      float64       // mean number of open calls
+	meanOpenAgeSeconds float64       // mean age of the open calls, if none has ended yet
+	callsPerSecond     float64       // arrivals per second
+	meanCallSeconds    float64       // mean call duration; 0 if none has ended yet
+	currentCalls       int           // calls open or waiting now
+	// unknownReason is set if the averaging window has not been fully observed.
+	unknownReason string
 }
 
 // neededConcurrency returns the concurrency at which no call has to wait.
 func (l load) neededConcurrency() float64 {
-	if l.meanSeconds == 0 {
-		return max(l.busy, float64(l.open)) // until a duration is known, each call needs its own slot
+	if l.meanCallSeconds == 0 {
+		return max(l.meanOpenCalls, float64(l.currentCalls)) // until a duration is known, each call needs its own slot
 	}
-	return max(l.busy, l.rate*l.meanSeconds)
+	return max(l.meanOpenCalls, l.callsPerSecond*l.meanCallSeconds)
 }
 
 func (l load) describeConcurrency() string {
 	switch {
-	case l.meanSeconds == 0 && float64(l.open) > l.busy:
-		return fmt.Sprintf("%d calls are open or wait, and none has ended yet", l.open)
-	case l.rate*l.meanSeconds > l.busy:
-		return fmt.Sprintf("%.4g calls/s × %.3g s", l.rate, l.meanSeconds)
+	case l.meanCallSeconds == 0 && float64(l.currentCalls) > l.meanOpenCalls:
+		return fmt.Sprintf("%d calls are open or wait, and none has ended yet", l.currentCalls)
+	case l.callsPerSecond*l.meanCallSeconds > l.meanOpenCalls:
+		return fmt.Sprintf("%.4g calls/s × %.3g s", l.callsPerSecond, l.meanCallSeconds)
 	default:
-		return fmt.Sprintf("%.4g calls open on average over %s", l.busy, l.window.Round(time.Second))
+		return fmt.Sprintf("%.4g calls open on average over %s", l.meanOpenCalls, l.window.Round(time.Second))
 	}
 }
 
 func (l load) describeRate() string {
-	return fmt.Sprintf("%.4g calls/s on average over %s", l.rate, l.window.Round(time.Second))
+	return fmt.Sprintf("%.4g calls/s on average over %s", l.callsPerSecond, l.window.Round(time.Second))
 }
 
-// measureLoad computes the load from the kind of call that work and waiting select. It updates *mean, the
-// mean call duration in seconds, which keeps its value while no call ends.
-func (h *History) measureLoad(mean *float64, work func(sample) Work, waiting func(sample) int) load {
-	now := work(h.current)
-	l := load{open: now.Open + waiting(h.current)}
-	ended := func(w Work) float64 { return float64(w.Begun) - float64(w.Open) }
-	oldest := work(h.sampleBefore(maxWindow))
-	if ended(now) > ended(oldest) {
+// measureLoad computes the load from one kind of call. countersOf and waitingOf extract that kind's counters
+// and its number of waiting calls from a sample. It updates *meanCallSeconds, which keeps its value while no
+// call ends.
+func (h *History) measureLoad(meanCallSeconds *float64, countersOf func(sample) CallCounters, waitingOf func(sample) int) load {
+	latest := countersOf(h.latestSample)
+	l := load{currentCalls: latest.InProgress + waitingOf(h.latestSample)}
+	endedCalls := func(w CallCounters) float64 { return float64(w.Started) - float64(w.InProgress) }
+	oldest := countersOf(h.sampleBefore(maxWindow))
+	if endedCalls(latest) > endedCalls(oldest) {
 		// Open calls are half done on average, so each start and each end counts as half a call.
-		halves := ended(now) - ended(oldest) + float64(now.Begun) - float64(oldest.Begun)
-		*mean = max((now.Busy-oldest.Busy).Seconds(), 0) / (halves / 2)
+		startsAndEnds := endedCalls(latest) - endedCalls(oldest) + float64(latest.Started) - float64(oldest.Started)
+		*meanCallSeconds = max((latest.BusyTime-oldest.BusyTime).Seconds(), 0) / (startsAndEnds / 2)
 	}
-	l.meanSeconds = *mean
-	if l.meanSeconds == 0 && now.Open > 0 {
-		l.openSeconds = max((now.Busy-oldest.Busy).Seconds(), 0) / float64(now.Open)
+	l.meanCallSeconds = *meanCallSeconds
+	if l.meanCallSeconds == 0 && latest.InProgress > 0 {
+		l.meanOpenAgeSeconds = max((latest.BusyTime-oldest.BusyTime).Seconds(), 0) / float64(latest.InProgress)
 	}
-	window := time.Duration(min(max(2*l.meanSeconds, minWindow.Seconds()), maxWindow.Seconds()) * float64(time.Second))
-	from := h.sampleBefore(window)
-	seen := h.current.at.Sub(from.at)
-	if seen < window || h.current.at.Sub(h.lastIncomplete) < window {
-		l.unknown = "its calls have not been counted for long enough"
+	window := time.Duration(min(max(2*l.meanCallSeconds, minWindow.Seconds()), maxWindow.Seconds()) * float64(time.Second))
+	windowStart := h.sampleBefore(window)
+	observedTime := h.latestSample.at.Sub(windowStart.at)
+	if observedTime < window || h.latestSample.at.Sub(h.lastIncompleteAt) < window {
+		l.unknownReason = "its calls have not been counted for long enough"
 	}
-	if seen < minObservation {
+	if observedTime < minObservation {
 		return l
 	}
-	then := work(from)
-	l.window = seen
-	l.busy = max((now.Busy-then.Busy).Seconds(), 0) / seen.Seconds()
-	l.rate = max(float64(now.Begun)-float64(then.Begun)+float64(waiting(h.current)-waiting(from)), 0) / seen.Seconds()
+	startCounters := countersOf(windowStart)
+	l.window = observedTime
+	l.meanOpenCalls = max((latest.BusyTime-startCounters.BusyTime).Seconds(), 0) / observedTime.Seconds()
+	l.callsPerSecond = max(float64(latest.Started)-float64(startCounters.Started)+float64(waitingOf(h.latestSample)-waitingOf(windowStart)), 0) / observedTime.Seconds()
 	return l
 }
 
 func (h *History) computeSignals(in Input) []Signal {
 	var signals []Signal
-	if t := in.Scale.Target; t != nil {
-		all := h.measureLoad(&h.meanCallSeconds, func(s sample) Work {
+	if target := in.Scale.Target; target != nil {
+		totalLoad := h.measureLoad(&h.meanCallSeconds, func(s sample) CallCounters {
 			return s.calls.plus(s.deliveries)
 		}, func(s sample) int { return s.pending })
-		unknown := cmp.Or(in.Unknown, all.unknown)
-		if t.Concurrency > 0 {
+		unknownReason := cmp.Or(in.IncompleteReason, totalLoad.unknownReason)
+		if target.Concurrency > 0 {
 			signals = append(signals,
-				targetSignal("Concurrency", all.neededConcurrency(), t.Concurrency, all.describeConcurrency, unknown))
+				targetSignal("Concurrency", totalLoad.neededConcurrency(), target.Concurrency, totalLoad.describeConcurrency, unknownReason))
 		}
-		if t.RequestsPerSecond > 0 {
+		if target.RequestsPerSecond > 0 {
 			signals = append(signals,
-				targetSignal("RequestsPerSecond", all.rate, t.RequestsPerSecond, all.describeRate, unknown))
+				targetSignal("RequestsPerSecond", totalLoad.callsPerSecond, target.RequestsPerSecond, totalLoad.describeRate, unknownReason))
 		}
-		if t.QueueSeconds > 0 {
-			signals = append(signals, h.queueSignal(in, t.QueueSeconds))
+		if target.QueueSeconds > 0 {
+			signals = append(signals, h.queueSignal(in, target.QueueSeconds))
 		}
 	}
 	for _, reading := range in.Triggers {
@@ -147,47 +148,47 @@ func (h *History) computeSignals(in Input) []Signal {
 	return signals
 }
 
-func (w Work) plus(other Work) Work {
-	return Work{Begun: w.Begun + other.Begun, Open: w.Open + other.Open, Busy: w.Busy + other.Busy}
+func (w CallCounters) plus(other CallCounters) CallCounters {
+	return CallCounters{Started: w.Started + other.Started, InProgress: w.InProgress + other.InProgress, BusyTime: w.BusyTime + other.BusyTime}
 }
 
-func targetSignal(name string, value, targetSignal float64, describe func() string, unknown string) Signal {
-	exact := value / targetSignal * (1 - precision)
+func targetSignal(name string, value, targetSignal float64, describe func() string, unknownReason string) Signal {
+	exactReplicas := value / targetSignal * (1 - measurementTolerance)
 	return Signal{
-		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exact),
-		ScaleDownFloor: ceilReplicas(exact * scaleDownHeadroom), Unknown: unknown,
+		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exactReplicas),
+		ScaleDownFloor: ceilReplicas(exactReplicas * scaleDownHeadroom), UnknownReason: unknownReason,
 		Formula: func() string {
 			return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", describe(), targetSignal, value/targetSignal)
 		},
 	}
 }
 
-// queueSignal recommends enough replicas to clear the backlog within the given seconds while new calls keep
+// queueSignal recommends enough replicas to clear the backlog within targetSeconds while new calls keep
 // arriving.
-func (h *History) queueSignal(in Input, seconds float64) Signal {
-	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) Work { return s.deliveries }, func(s sample) int {
+func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
+	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) CallCounters { return s.deliveries }, func(s sample) int {
 		return s.queued
 	})
 	backlog := float64(in.Counts.Queued)
-	mean := max(l.meanSeconds, l.openSeconds)
-	slots := l.rate*mean + backlog*mean/seconds
+	callSeconds := max(l.meanCallSeconds, l.meanOpenAgeSeconds)
+	neededConcurrency := l.callsPerSecond*callSeconds + backlog*callSeconds/targetSeconds
 	describe := func() string {
-		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s", l.rate, backlog, seconds, mean)
+		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s", l.callsPerSecond, backlog, targetSeconds, callSeconds)
 	}
-	if limit := float64(in.Parallel); limit > 0 && slots > limit {
-		slots = limit
-		unlimited := describe
+	if limit := float64(in.MaxAsyncCalls); limit > 0 && neededConcurrency > limit {
+		neededConcurrency = limit
+		describeUnlimited := describe
 		describe = func() string {
-			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,", unlimited(), in.Parallel)
+			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,", describeUnlimited(), in.MaxAsyncCalls)
 		}
 	}
-	s := targetSignal("QueueSeconds", slots, float64(max(in.PerReplica, 1)), describe, cmp.Or(in.Unknown, l.unknown))
-	s.Value, s.Target = backlog, seconds
-	if late := in.Counts.Oldest; late.Seconds() > seconds { // fewer replicas cannot be enough
-		s.ScaleDownFloor = max(s.ScaleDownFloor, in.Current)
+	s := targetSignal("QueueSeconds", neededConcurrency, float64(max(in.MaxAsyncCallsPerReplica, 1)), describe, cmp.Or(in.IncompleteReason, l.unknownReason))
+	s.Value, s.Target = backlog, targetSeconds
+	if oldestAge := in.Counts.OldestQueuedAge; oldestAge.Seconds() > targetSeconds { // the target is already missed, so do not scale down
+		s.ScaleDownFloor = max(s.ScaleDownFloor, in.CurrentReplicas)
 		formula := s.Formula
 		s.Formula = func() string {
-			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(), late.Round(time.Second))
+			return fmt.Sprintf("%s; the oldest call has waited for %s", formula(), oldestAge.Round(time.Second))
 		}
 	}
 	return s
@@ -195,49 +196,49 @@ func (h *History) queueSignal(in Input, seconds float64) Signal {
 
 // triggerSignal applies the formula of the Kubernetes HPA to a trigger's value and the requested replica
 // count.
-func triggerSignal(in Input, r Reading) Signal {
-	t := r.Trigger
-	s := Signal{Name: t.MetricName, Metric: t.MetricName, Value: r.Value, Target: t.Threshold, Unknown: r.Unknown}
+func triggerSignal(in Input, r TriggerReading) Signal {
+	trigger := r.Trigger
+	s := Signal{Name: trigger.MetricName, Metric: trigger.MetricName, Value: r.Value, Target: trigger.Threshold, UnknownReason: r.UnknownReason}
 	if s.Name == "" {
-		s.Name = t.Query
+		s.Name = trigger.Query
 	}
 	switch {
-	case s.Unknown != "":
-	case !(t.Threshold > 0):
-		s.Unknown = "its threshold is not above 0"
+	case s.UnknownReason != "":
+	case !(trigger.Threshold > 0):
+		s.UnknownReason = "its threshold is not above 0"
 	case math.IsNaN(r.Value) || math.IsInf(r.Value, 0) || r.Value < 0:
-		s.Unknown = fmt.Sprintf("its value is %v", r.Value)
+		s.UnknownReason = fmt.Sprintf("its value is %v", r.Value)
 	}
-	if s.Unknown != "" {
+	if s.UnknownReason != "" {
 		s.Value = 0
 		s.Formula = func() string { return "" }
 		return s
 	}
-	count, ratio := max(in.Current, 1), 0.0
-	if t.MetricType == "Value" {
-		ratio = r.Value / t.Threshold
-		s.Replicas = ceilReplicas(float64(count) * r.Value / t.Threshold)
+	replicas, ratio := max(in.CurrentReplicas, 1), 0.0
+	if trigger.MetricType == "Value" {
+		ratio = r.Value / trigger.Threshold
+		s.Replicas = ceilReplicas(float64(replicas) * r.Value / trigger.Threshold)
 	} else {
-		ratio = r.Value / (t.Threshold * float64(count))
-		s.Replicas = ceilReplicas(r.Value / t.Threshold)
+		ratio = r.Value / (trigger.Threshold * float64(replicas))
+		s.Replicas = ceilReplicas(r.Value / trigger.Threshold)
 	}
-	b := in.Scale.Behavior
-	withinTolerance := in.Current > 0 && ratio >= 1-b.ScaleDown.Tolerance && ratio <= 1+b.ScaleUp.Tolerance
+	behavior := in.Scale.Behavior
+	withinTolerance := in.CurrentReplicas > 0 && ratio >= 1-behavior.ScaleDown.Tolerance && ratio <= 1+behavior.ScaleUp.Tolerance
 	if withinTolerance {
-		s.Replicas = in.Current
+		s.Replicas = in.CurrentReplicas
 	}
 	// Ignore an absurd value. Scaling towards it would take all capacity from the other functions.
 	if s.Replicas >= maxRecommendation {
 		s.Replicas = 0
-		s.Unknown = fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
+		s.UnknownReason = fmt.Sprintf("its value is %.4g, which asks for more than %d replicas", r.Value, maxRecommendation)
 		s.Formula = func() string { return "" }
 		return s
 	}
-	s.ScaleDownFloor, s.Unknown = s.Replicas, r.Partial
+	s.ScaleDownFloor, s.UnknownReason = s.Replicas, r.IncompleteReason
 	s.Formula = func() string {
-		text := fmt.Sprintf("%.4g ÷ %.4g", r.Value, t.Threshold)
-		if t.MetricType == "Value" {
-			text = fmt.Sprintf("%d replicas × %s", count, text)
+		text := fmt.Sprintf("%.4g ÷ %.4g", r.Value, trigger.Threshold)
+		if trigger.MetricType == "Value" {
+			text = fmt.Sprintf("%d replicas × %s", replicas, text)
 		}
 		if withinTolerance {
 			text += " is within the Tolerance"
@@ -250,17 +251,17 @@ func triggerSignal(in Input, r Reading) Signal {
 // TriggerDemand returns the trigger that asks for the most replicas, and that number. A missing value from
 // the function's own metrics does not keep it awake, because only an awake function exposes them. An
 // unreadable external source keeps the current count.
-func TriggerDemand(rules *function.Scale, current int, triggers []Reading) (name string, replicas int) {
+func TriggerDemand(rules *function.Scale, currentReplicas int, triggers []TriggerReading) (name string, replicas int) {
 	if rules.Suggest {
 		return "", 0
 	}
 	for _, r := range triggers {
-		if current == 0 && (!rules.ScaleFromZero || r.Trigger.Source == "") {
+		if currentReplicas == 0 && (!rules.ScaleFromZero || r.Trigger.Source == "") {
 			continue
 		}
-		s := triggerSignal(Input{Scale: rules, Current: current}, r)
-		if r.Unknown != "" && r.Trigger.Source != "" && r.Trigger.Threshold > 0 {
-			s.Replicas = current
+		s := triggerSignal(Input{Scale: rules, CurrentReplicas: currentReplicas}, r)
+		if r.UnknownReason != "" && r.Trigger.Source != "" && r.Trigger.Threshold > 0 {
+			s.Replicas = currentReplicas
 		}
 		if s.Replicas > replicas {
 			name, replicas = s.Name, s.Replicas

@@ -224,10 +224,10 @@ func ourAlgorithm() algorithm {
 	return func(s simState) int {
 		now := noon.Add(time.Duration(s.at * float64(time.Second)))
 		d := history.Decide(scale.Input{
-			Now: now, Scale: spec.Scale, Current: s.requested, Floor: 1,
+			Now: now, Scale: spec.Scale, CurrentReplicas: s.requested, MinReplicas: 1,
 			Counts: scale.Counts{
-				Calls:   scale.Work{Begun: uint64(s.begun), Open: s.open, Busy: time.Duration(s.busy * float64(time.Second))},
-				Pending: s.waiting,
+				SyncCalls: scale.CallCounters{Started: uint64(s.begun), InProgress: s.open, BusyTime: time.Duration(s.busy * float64(time.Second))},
+				Pending:   s.waiting,
 			},
 		})
 		if d.Replicas != s.requested {
