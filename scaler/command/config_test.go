@@ -71,7 +71,7 @@ func TestLoad(t *testing.T) {
 
 func TestInvalidSettingIsNamedInError(t *testing.T) {
 	t.Parallel()
-	for set, want := range map[string]string{
+	for setting, want := range map[string]string{
 		"SCALER_ORCHESTRATOR=mesos":        "expected process, docker or kubernetes",
 		"SCALER_ORCHESTRATOR=nomad":        "expected process",
 		"SCALER_PROCESS_SOCKET=":           "SCALER_PROCESS_SOCKET",
@@ -80,19 +80,19 @@ func TestInvalidSettingIsNamedInError(t *testing.T) {
 		"SCALER_DRAIN_TIMEOUT=soon":        "SCALER_DRAIN_TIMEOUT",
 		"SCALER_SECRETS_DIR=/nonexistent/": "token-scaler",
 	} {
-		if _, _, _, err := loadConfig(testEnviron(t, set)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: got %v, want an error with %q", set, err, want)
+		if _, _, _, err := loadConfig(testEnviron(t, setting)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want an error with %q", setting, err, want)
 		}
 	}
 }
 
 func TestFlagsWithOneDash(t *testing.T) {
 	t.Parallel()
-	var out, err bytes.Buffer
-	terminal := program.Terminal{Out: &out, Err: &err}
+	var stdout, stderr bytes.Buffer
+	terminal := program.Terminal{Out: &stdout, Err: &stderr}
 	if status := scalerProgram.Do(t.Context(), []string{"certs", "-help"}, terminal); status != program.ExitOK ||
-		!strings.Contains(out.String(), "scaler certs renew") {
-		t.Errorf("scaler certs -help: %d %s%s", status, out.String(), err.String())
+		!strings.Contains(stdout.String(), "scaler certs renew") {
+		t.Errorf("scaler certs -help: %d %s%s", status, stdout.String(), stderr.String())
 	}
 	cluster := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "nothing is allowed here", http.StatusForbidden)
@@ -105,7 +105,8 @@ func TestFlagsWithOneDash(t *testing.T) {
 		t.Fatal(err)
 	}
 	terminal.Environ = []string{"SCALER_KUBECONFIG=" + kubeconfig, "SCALER_OWN_NAMESPACE=here"}
-	if status := scalerProgram.Do(t.Context(), []string{"certs", "renew", "-force"}, terminal); status != program.ExitError {
-		t.Errorf("scaler certs renew -force did not ask the cluster: %d %s", status, err.String())
+	if status := scalerProgram.Do(t.Context(), []string{"certs", "renew", "-force"},
+		terminal); status != program.ExitError {
+		t.Errorf("scaler certs renew -force did not ask the cluster: %d %s", status, stderr.String())
 	}
 }

@@ -165,8 +165,9 @@ func New(ctx context.Context, options Options) (*App, error) {
 		Publisher: a.publisher,
 		Bus:       a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, ReadTable: a.queue.PullTable,
 		Log:              options.Log,
-		IdleDrainTimeout: options.IdleDrainTimeout, ManualDrainTimeout: options.ManualDrainTimeout, VanishedEdgeGracePeriod: options.VanishedEdgeGracePeriod,
-		MayHaveDemand: mayHaveDemand,
+		IdleDrainTimeout: options.IdleDrainTimeout, ManualDrainTimeout: options.ManualDrainTimeout,
+		VanishedEdgeGracePeriod: options.VanishedEdgeGracePeriod,
+		MayHaveDemand:           mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
@@ -184,7 +185,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.jobs = jobs.New(jobOptions)
 	if a.RunElection == nil {
 		a.RunElection = election.New(election.Options{
-			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertisedAddr, Log: options.Log,
+			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertisedAddr,
+			Log:              options.Log,
 			LockMayBeFree:    a.lockMayBeFree,
 			NoticesAvailable: a.bus.Connected, MayHaveDemand: mayHaveDemand,
 		}).Run

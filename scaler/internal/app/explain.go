@@ -35,7 +35,9 @@ func (a *App) onExplain(msg []byte, reply string) {
 		return
 	}
 	select {
-	case a.explainRequests <- explainRequest{request: request, replySubject: reply, deadline: time.Now().Add(explainTimeout)}:
+	case a.explainRequests <- explainRequest{
+		request: request, replySubject: reply, deadline: time.Now().Add(explainTimeout),
+	}:
 	default:
 	}
 }

@@ -80,7 +80,8 @@ var (
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{currentReplicasDesc, desiredReplicasDesc, readyReplicasDesc,
 		unreadySecondsDesc, leadingDesc, epochDesc, functionsDesc, edgesDesc, wakeRequestsDesc,
-		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listRequestsDesc, legacyListRequestsDesc, busOverrunsDesc} {
+		scaleRequestsDesc, drainsDesc, passDurationDesc, longestPassDesc, listRequestsDesc, legacyListRequestsDesc,
+		busOverrunsDesc} {
 		ch <- desc
 	}
 	for _, desc := range []*prometheus.Desc{

@@ -112,7 +112,8 @@ func (a *App) onQueueStateChanged([]byte, string) {
 func (a *App) builtinMetrics(function string) triggers.BuiltinMetrics {
 	counts, asyncCalls := a.loads.Counts(time.Now(), function), a.queueDemand.Function(function)
 	return triggers.BuiltinMetrics{
-		QueuedCalls: asyncCalls.Queued, RunningCalls: asyncCalls.Running + asyncCalls.AwaitingCallback, DelayedCalls: asyncCalls.Delayed,
+		QueuedCalls: asyncCalls.Queued, RunningCalls: asyncCalls.Running + asyncCalls.AwaitingCallback,
+		DelayedCalls:     asyncCalls.Delayed,
 		SyncCallsStarted: counts.SyncCalls.Started, SyncCallSeconds: counts.SyncCalls.BusyTime.Seconds(),
 		DeliveriesStarted: counts.Deliveries.Started, DeliverySeconds: counts.Deliveries.BusyTime.Seconds(),
 	}

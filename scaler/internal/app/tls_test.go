@@ -12,18 +12,18 @@ import (
 func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 	t.Parallel()
 	scalerCertDir, edgeCertDir := t.TempDir(), t.TempDir()
-	a, err := tlsconf.NewAuthority(time.Hour)
+	ca, err := tlsconf.NewAuthority(time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for dir, name := range map[string]string{scalerCertDir: "scaler", edgeCertDir: "edge"} {
-		if err := a.Write(dir, nil, time.Now().Add(time.Hour), name); err != nil {
+		if err := ca.Write(dir, nil, time.Now().Add(time.Hour), name); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for what, c := range map[string]struct {
+	for caseName, c := range map[string]struct {
 		options Options
-		want    string // substring of the error; empty for success
+		wantErr string // substring of the error; empty for success
 	}{
 		"loopback": {Options{
 			Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{QueueAPI: []string{"http://127.0.0.1:1"}},
@@ -36,7 +36,7 @@ func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 		"remote bus": {Options{
 			Listen: Listen{APIAddress: "127.0.0.1:1"}, Neighbours: Neighbours{BusURLs: []string{"nats://queue-0:1"}},
 		}, "refusing to send"},
-		"allowed": {Options{
+		"remote with Insecure": {Options{
 			Listen: Listen{APIAddress: ":1", Insecure: true}, Neighbours: Neighbours{QueueAPI: []string{"http://queue-0:1"}},
 		}, ""},
 		"certified": {Options{
@@ -52,11 +52,11 @@ func TestRemoteConnectionsNeedTLSOrInsecure(t *testing.T) {
 	} {
 		c.options.Log = slog.New(slog.DiscardHandler)
 		got, err := (&App{Options: c.options}).loadTLS()
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v, expected %q", what, err, c.want)
+		if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: %v, expected %q", caseName, err, c.wantErr)
 		}
-		if encrypted := got.api != nil && got.queue != nil; encrypted != (what == "certified") {
-			t.Errorf("%s: %+v", what, got)
+		if encrypted := got.api != nil && got.queue != nil; encrypted != (caseName == "certified") {
+			t.Errorf("%s: %+v", caseName, got)
 		}
 	}
 }

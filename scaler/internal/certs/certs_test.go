@@ -58,11 +58,11 @@ func (s *fakeSecretStore) ReplaceSecret(_ context.Context, name, version string,
 
 var discardLog = slog.New(slog.DiscardHandler)
 
-func parseCertificate(t *testing.T, raw []byte) *x509.Certificate {
+func parseCertificate(t *testing.T, pemData []byte) *x509.Certificate {
 	t.Helper()
-	block, _ := pem.Decode(raw)
+	block, _ := pem.Decode(pemData)
 	if block == nil {
-		t.Fatalf("no certificate: %q", raw)
+		t.Fatalf("no certificate: %q", pemData)
 	}
 	c, err := x509.ParseCertificate(block.Bytes)
 	if err != nil {
@@ -74,15 +74,15 @@ func parseCertificate(t *testing.T, raw []byte) *x509.Certificate {
 func TestInitIsIdempotent(t *testing.T) {
 	t.Parallel()
 	store := newFakeSecretStore()
-	var work sync.WaitGroup
-	for range 3 { // a Job that was started again while the first still runs
-		work.Go(func() {
+	var wg sync.WaitGroup
+	for range 3 { // as when a Kubernetes Job is restarted while its first pod still runs
+		wg.Go(func() {
 			if err := certs.Init(t.Context(), store, discardLog); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	work.Wait()
+	wg.Wait()
 	for name, want := range map[string][]string{
 		certs.CASecret: {"ca.crt", "ca.key"},
 		certs.BusSecret: {
@@ -97,13 +97,13 @@ func TestInitIsIdempotent(t *testing.T) {
 		}
 	}
 	ca := parseCertificate(t, store.secrets[certs.CASecret]["ca.crt"])
-	queue := parseCertificate(t, store.secrets[certs.TLSSecret]["queue.crt"])
-	if err := queue.CheckSignatureFrom(ca); err != nil {
+	queueCert := parseCertificate(t, store.secrets[certs.TLSSecret]["queue.crt"])
+	if err := queueCert.CheckSignatureFrom(ca); err != nil {
 		t.Errorf("the stored CA did not issue the stored certificate: %v", err)
 	}
 	for _, name := range []string{"queue", "slimfaas-queue-0", "slimfaas-queue-6"} {
-		if !slices.Contains(queue.DNSNames, name) {
-			t.Errorf("the queue's certificate carries %v", queue.DNSNames)
+		if !slices.Contains(queueCert.DNSNames, name) {
+			t.Errorf("the queue's certificate carries %v", queueCert.DNSNames)
 		}
 	}
 	before := maps.Clone(store.secrets[certs.TLSSecret])
@@ -111,7 +111,7 @@ func TestInitIsIdempotent(t *testing.T) {
 		!bytes.Equal(before["edge.key"], store.secrets[certs.TLSSecret]["edge.key"]) {
 		t.Errorf("a second run changed something: %v", err)
 	}
-	delete(store.secrets, certs.TLSSecret) // a half-done first run
+	delete(store.secrets, certs.TLSSecret) // as if the first run had been interrupted
 	if err := certs.Init(t.Context(), store, discardLog); err != nil {
 		t.Fatal(err)
 	}
@@ -133,15 +133,15 @@ func TestRenewKeepsCA(t *testing.T) {
 	store.secrets[certs.TLSSecret]["ca.crt"] = bundle
 	before := maps.Clone(store.secrets[certs.TLSSecret])
 	for _, step := range []struct {
-		elapsed time.Duration
-		force   bool
-		changes bool
+		elapsed     time.Duration
+		force       bool
+		wantRenewed bool
 	}{{0, false, false}, {200 * 24 * time.Hour, false, false}, {300 * 24 * time.Hour, false, true}, {0, true, true}} {
 		if err := certs.Renew(t.Context(), store, time.Now().Add(step.elapsed), step.force, discardLog); err != nil {
 			t.Fatal(err)
 		}
 		after := store.secrets[certs.TLSSecret]
-		if changed := !bytes.Equal(after["edge.crt"], before["edge.crt"]); changed != step.changes {
+		if changed := !bytes.Equal(after["edge.crt"], before["edge.crt"]); changed != step.wantRenewed {
 			t.Errorf("%+v: changed %v", step, changed)
 		}
 		if !bytes.Equal(after["ca.crt"], bundle) {

@@ -14,13 +14,13 @@ import (
 func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	owners := map[string]int{}
+	uidByPath := map[string]int{}
 	chown := func(path string, uid, _ int) error {
 		name, _ := filepath.Rel(dir, path)
-		owners[name] = uid
+		uidByPath[name] = uid
 		return nil
 	}
-	initAt := func(now time.Time) string {
+	initAndReadQueueCert := func(now time.Time) string {
 		t.Helper()
 		if err := certs.InitDirs(dir, now, chown, discardLog); err != nil {
 			t.Fatal(err)
@@ -37,17 +37,18 @@ func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 		return string(certificate)
 	}
 	now := time.Now()
-	first := initAt(now)
-	if initAt(now.Add(keys.CertificateLife/2)) != first {
+	firstCert := initAndReadQueueCert(now)
+	if initAndReadQueueCert(now.Add(keys.CertificateLife/2)) != firstCert {
 		t.Error("a certificate was replaced halfway through its lifetime")
 	}
-	if initAt(now.Add(keys.CertificateLife*3/4)) == first {
+	if initAndReadQueueCert(now.Add(keys.CertificateLife*3/4)) == firstCert {
 		t.Error("a certificate close to expiry was not replaced")
 	}
-	if uid, ok := owners["edge/tls.key.new"]; uid != 65532 || !ok {
+	// Files are chowned under their temporary name, which ends in .new.
+	if uid, ok := uidByPath["edge/tls.key.new"]; uid != 65532 || !ok {
 		t.Errorf("the edge's key belongs to user %d (%v)", uid, ok)
 	}
-	if uid, ok := owners["docker-driver/token-local.new"]; uid != 0 || !ok {
+	if uid, ok := uidByPath["docker-driver/token-local.new"]; uid != 0 || !ok {
 		t.Errorf("the token of docker-driver belongs to user %d (%v)", uid, ok)
 	}
 	if entries, err := os.ReadDir(filepath.Join(dir, "docker-driver")); err != nil || len(entries) != 1 {

@@ -15,27 +15,27 @@ import (
 func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	run := func() error {
+	initDirs := func() error {
 		return certs.InitDirs(dir, time.Now(), func(string, int, int) error { return nil }, discardLog)
 	}
-	if err := run(); err != nil {
+	if err := initDirs(); err != nil {
 		t.Fatal(err)
 	}
-	seeds, _ := filepath.Glob(filepath.Join(dir, "*", "bus-edge.seed"))
-	keys, _ := filepath.Glob(filepath.Join(dir, "*", "edge", "tls.key"))
-	if len(seeds) != 2 || len(keys) != 1 {
-		t.Fatalf("found %v and %v", seeds, keys)
+	seedPaths, _ := filepath.Glob(filepath.Join(dir, "*", "bus-edge.seed"))
+	keyPaths, _ := filepath.Glob(filepath.Join(dir, "*", "edge", "tls.key"))
+	if len(seedPaths) != 2 || len(keyPaths) != 1 {
+		t.Fatalf("found %v and %v", seedPaths, keyPaths)
 	}
-	for i, path := range append(seeds, keys...) {
+	for i, path := range append(seedPaths, keyPaths...) {
 		if err := os.WriteFile(path, make([]byte, i), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := run(); err != nil {
+		if err := initDirs(); err != nil {
 			if !strings.Contains(err.Error(), "delete "+path) {
 				t.Fatalf("no remedy for %s: %v", path, err)
 			}
 			_ = os.Remove(path)
-			if err := run(); err != nil {
+			if err := initDirs(); err != nil {
 				t.Fatalf("after deleting %s: %v", path, err)
 			}
 		}
@@ -43,7 +43,7 @@ func TestEmptySecretIsRepairedOrExplained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, other := range seeds {
+		for _, other := range seedPaths {
 			if value, _ := secret.Read(filepath.Dir(other), "bus-edge.seed"); value != seed {
 				t.Errorf("after %s was emptied, %s differs from the edge's seed", path, other)
 			}

@@ -12,7 +12,7 @@ import (
 func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
-		bad := map[string]string{ // rule to expected problem text
+		wantProblemByRule := map[string]string{
 			`{"Target":{"Concurrency":0}}`:                                   "Target.Concurrency",
 			`{"Target":{"Concurrency":-1}}`:                                  "Target.Concurrency",
 			`{"Target":{"Concurrency":1e999}}`:                               "Target.Concurrency",
@@ -20,33 +20,33 @@ func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 			`{"Target":{"Concurrency":1}`:                                    "SlimFaas/Scale",
 			`{"ReplicaMax":99999999999999999999,"Target":{"Concurrency":1}}`: "ReplicaMax",
 		}
-		names := map[string]string{}
-		add := func(name, rule string) {
+		functionByRule := map[string]string{}
+		addFunction := func(name, rule string) {
 			fx.orchestrator.Add(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
 			fx.scaleDirectly(name, 2)
 		}
-		for rule := range bad {
-			names[rule] = fmt.Sprintf("bad-%d", len(names))
-			add(names[rule], rule)
+		for rule := range wantProblemByRule {
+			functionByRule[rule] = fmt.Sprintf("bad-%d", len(functionByRule))
+			addFunction(functionByRule[rule], rule)
 		}
-		add("vast", `{"Target":{"Concurrency":1e308}}`)
-		add("good", `{"Target":{"Concurrency":1}}`)
-		_ = fx.lead(1, func() {
+		addFunction("vast", `{"Target":{"Concurrency":1e308}}`)
+		addFunction("good", `{"Target":{"Concurrency":1}}`)
+		_ = fx.runAsLeader(1, func() {
 			fx.edges[0].addCalls("vast", "vast-0", 8)
 			fx.edges[0].addCalls("good", "good-0", 8)
-			for _, name := range names {
+			for _, name := range functionByRule {
 				fx.edges[0].addCalls(name, name+"-0", 8)
 			}
-			fx.waitUntil("the good one grows", 20*time.Second, func() bool { return fx.wanted("good") == 8 })
+			fx.waitUntil("the good one grows", 20*time.Second, func() bool { return fx.requestedReplicas("good") == 8 })
 			fx.sleep(2 * time.Minute)
-			for rule, want := range bad {
-				e := fx.explain(names[rule])
-				if fx.wanted(names[rule]) != 2 || !strings.Contains(strings.Join(e.Problems, "\n"), want) {
-					t.Errorf("%s: %d replicas, %+v", rule, fx.wanted(names[rule]), e)
+			for rule, want := range wantProblemByRule {
+				e := fx.explain(functionByRule[rule])
+				if fx.requestedReplicas(functionByRule[rule]) != 2 || !strings.Contains(strings.Join(e.Problems, "\n"), want) {
+					t.Errorf("%s: %d replicas, %+v", rule, fx.requestedReplicas(functionByRule[rule]), e)
 				}
 			}
-			if fx.wanted("vast") != 2 || fx.wanted("good") != 8 {
-				t.Errorf("vast has %d replicas, good has %d", fx.wanted("vast"), fx.wanted("good"))
+			if fx.requestedReplicas("vast") != 2 || fx.requestedReplicas("good") != 8 {
+				t.Errorf("vast has %d replicas, good has %d", fx.requestedReplicas("vast"), fx.requestedReplicas("good"))
 			}
 		})
 	})

@@ -21,15 +21,15 @@ import (
 // benchLeader is a leader with 10,000 functions, of which 500 are awake and receive calls.
 type benchLeader struct {
 	*leaderTerm
-	sequence uint64
-	passes   []time.Duration
+	sequence      uint64
+	passDurations []time.Duration
 }
 
 const benchFunctions, benchActiveFunctions = 10_000, 500
 
 func newBenchLeader(annotations map[string]string) *benchLeader {
 	log := slog.New(slog.DiscardHandler)
-	view := workload.New(time.Now, log)
+	workloadSet := workload.New(time.Now, log)
 	workloads := make([]orchestrator.Workload, benchFunctions)
 	for i := range workloads {
 		name := fmt.Sprintf("function-%d", i)
@@ -40,9 +40,9 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 			}
 		}
 	}
-	view.Reset(workloads, nil)
+	workloadSet.Reset(workloads, nil)
 	leader := New(Options{
-		Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
+		Workloads: workloadSet, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
 		Bus: nopDeps{}, Waker: nopDeps{},
 		Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
@@ -64,9 +64,9 @@ func (l *benchLeader) runSecond(t *testing.T, now time.Time) {
 		})
 	}
 	l.Loads.Apply(now, report)
-	began := time.Now()
+	startedAt := time.Now()
 	l.reconcile(t.Context(), now, l.sequence == 1)
-	l.passes = append(l.passes, time.Since(began))
+	l.passDurations = append(l.passDurations, time.Since(startedAt))
 }
 
 // TestBenchPassWithTargets measures the time and memory that Target rules on 10,000 functions cost the
@@ -80,7 +80,7 @@ func TestBenchPassWithTargets(t *testing.T) {
 		return m.HeapAlloc
 	}
 	now := time.Now()
-	leaders, heaps := [2]*benchLeader{}, [2]uint64{}
+	leaders, heapBytes := [2]*benchLeader{}, [2]uint64{}
 	for i, annotations := range []map[string]string{{"SlimFaas/Function": "true"}, {
 		"SlimFaas/Function": "true",
 		"SlimFaas/Scale":    `{"ReplicaMax":20,"Target":{"Concurrency":8,"RequestsPerSecond":500,"QueueSeconds":10}}`,
@@ -90,8 +90,8 @@ func TestBenchPassWithTargets(t *testing.T) {
 		for second := range 70 { // longer than the autoscaler keeps samples
 			leaders[i].runSecond(t, now.Add(time.Duration(second)*time.Second))
 		}
-		heaps[i] = heapInUse() - before
-		leaders[i].passes = nil
+		heapBytes[i] = heapInUse() - before
+		leaders[i].passDurations = nil
 	}
 	for second := range seconds {
 		for i := range leaders {
@@ -99,23 +99,26 @@ func TestBenchPassWithTargets(t *testing.T) {
 		}
 	}
 	for i := range leaders {
-		slices.Sort(leaders[i].passes)
+		slices.Sort(leaders[i].passDurations)
 	}
 	if d := leaders[1].states["function-0"].decision; d.Scaling == nil || d.Replicas != 1 {
 		t.Fatalf("the Target was not applied: %+v", d)
 	}
-	reportFigure := func(name string, ours, without, value, limit float64, unit string) {
+	// checkAndPrint prints one result in the format of the benchmark report, and fails the test if measured
+	// exceeds limit.
+	checkAndPrint := func(name string, ours, baseline, measured, limit float64, unit string) {
 		verdict := "ok"
-		if value > limit {
+		if measured > limit {
 			verdict = "short"
 			t.Fail()
 		}
 		fmt.Printf("figure %s ours=%.2f%s without-targets=%.2f%s value=%.2f bar=<=%.2f %s\n",
-			name, ours, unit, without, unit, value, limit, verdict)
+			name, ours, unit, baseline, unit, measured, limit, verdict)
 	}
-	ms := func(i, at int) float64 { return leaders[i].passes[at].Seconds() * 1000 }
-	fmt.Printf("median pass: %.2f ms with targets, %.2f ms without\n", ms(1, seconds/2), ms(0, seconds/2))
-	reportFigure("scale-longest-pass", ms(1, seconds-1), ms(0, seconds-1), ms(1, seconds-1)/ms(0, seconds-1), 1.5, "ms")
-	with, without := float64(heaps[1])/(1<<20), float64(heaps[0])/(1<<20)
-	reportFigure("scale-memory", with, without, with-without, 20, "MiB")
+	passMillis := func(i, rank int) float64 { return leaders[i].passDurations[rank].Seconds() * 1000 }
+	fmt.Printf("median pass: %.2f ms with targets, %.2f ms without\n", passMillis(1, seconds/2), passMillis(0, seconds/2))
+	checkAndPrint("scale-longest-pass", passMillis(1, seconds-1), passMillis(0, seconds-1),
+		passMillis(1, seconds-1)/passMillis(0, seconds-1), 1.5, "ms")
+	withTargetsMiB, withoutTargetsMiB := float64(heapBytes[1])/(1<<20), float64(heapBytes[0])/(1<<20)
+	checkAndPrint("scale-memory", withTargetsMiB, withoutTargetsMiB, withTargetsMiB-withoutTargetsMiB, 20, "MiB")
 }

@@ -23,23 +23,23 @@ func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
-			if fx.wanted("hello") != 0 {
+			if fx.requestedReplicas("hello") != 0 {
 				t.Fatal("discovering a function must not wake it")
 			}
 			fx.edges[0].addPending("hello", 1)
-			fx.waitUntil("woken", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("woken", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("published as ready", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 			fx.edges[0].addPending("hello", -1)
 			fx.edges[0].addCalls("hello", "hello-0", 1)
-			fx.assertNever("put to sleep with a call in it", 30*time.Second, func() bool {
+			fx.assertNever("scaled down with an open call", 30*time.Second, func() bool {
 				return fx.recordSummary("hello") != "1 READY"
 			})
 			fx.edges[0].addCalls("hello", "hello-0", -1)
-			took := fx.waitUntil("asleep", 12*time.Second, func() bool { return fx.wanted("hello") == 0 })
-			if took < 10*time.Second || took > 10100*time.Millisecond {
-				t.Errorf("it slept after %s, not after 10 s", took)
+			elapsed := fx.waitUntil("asleep", 12*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
+			if elapsed < 10*time.Second || elapsed > 10100*time.Millisecond {
+				t.Errorf("it slept after %s, not after 10 s", elapsed)
 			}
 			fx.waitUntil("published as asleep", time.Second, func() bool { return fx.recordSummary("hello") == "0 " })
 		})
@@ -54,7 +54,7 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 3)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 3) // has the most calls, so it stays
 			fx.edges[1].addCalls("hello", "hello-1", 2)
@@ -64,18 +64,20 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 			fx.waitUntil("victims draining", time.Second, func() bool {
 				return fx.recordSummary("hello") == "1 READY DRAINING DRAINING"
 			})
-			fx.assertNever("stopped with calls in it", 20*time.Second, func() bool { return fx.wanted("hello") != 3 })
+			fx.assertNever("stopped with open calls", 20*time.Second, func() bool { return fx.requestedReplicas("hello") != 3 })
 			if e := fx.explain("hello"); e.Replicas.Draining != 2 ||
 				!strings.Contains(strings.Join(e.WaitingFor, " "), "open on hello-1") {
 				t.Errorf("explain does not say what is awaited: %+v", e)
 			}
 			fx.edges[1].addCalls("hello", "hello-1", -2)
 			fx.waitUntil("one stopped, although the other still has a call", 100*time.Millisecond, func() bool {
-				return fx.wanted("hello") == 2
+				return fx.requestedReplicas("hello") == 2
 			})
-			fx.assertNever("stopped with a call in it", 10*time.Second, func() bool { return fx.wanted("hello") != 2 })
+			fx.assertNever("stopped with an open call", 10*time.Second, func() bool {
+				return fx.requestedReplicas("hello") != 2
+			})
 			fx.edges[1].addCalls("hello", "hello-2", -1)
-			fx.waitUntil("stopped", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("stopped", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("published", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
 		if got := fx.orchestrator.Log(); !slices.Equal(got[len(got)-2:],
@@ -90,15 +92,17 @@ func TestOperatorScaleDownEndsAtDrainTimeout(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 2)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 2)
 			fx.edges[0].addCalls("hello", "hello-1", 1)
 			fx.sleep(6 * time.Second)
 			fx.setOverride("hello", 1, time.Hour)
-			took := fx.waitUntil("stopped with its call", 400*time.Second, func() bool { return fx.wanted("hello") == 1 })
-			if took < 299*time.Second || took > 302*time.Second {
-				t.Errorf("after %s, not after 300 s", took)
+			elapsed := fx.waitUntil("stopped despite its open call", 400*time.Second, func() bool {
+				return fx.requestedReplicas("hello") == 1
+			})
+			if elapsed < 299*time.Second || elapsed > 302*time.Second {
+				t.Errorf("after %s, not after 300 s", elapsed)
 			}
 		})
 	})
@@ -109,20 +113,20 @@ func TestCallCancelsDrain(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true) // the edge applies the drain but does not report, so the drain waits
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
-			draining := fx.lastRecord("hello").GetVersion().GetSeq()
+			drainingSeq := fx.lastRecord("hello").GetVersion().GetSeq()
 			fx.edges[0].addPending("hello", 1)
 			fx.waitUntil("ready again", 100*time.Millisecond, func() bool { return fx.recordSummary("hello") == "1 READY" })
-			if fx.lastRecord("hello").GetVersion().GetSeq() <= draining {
+			if fx.lastRecord("hello").GetVersion().GetSeq() <= drainingSeq {
 				t.Error("Ready must have a higher version than Draining")
 			}
 			fx.edges[1].setMuted(false)
 			fx.edges[0].addPending("hello", -1)
-			fx.waitUntil("asleep in the end", 20*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			fx.waitUntil("asleep in the end", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 		})
 	})
 }
@@ -132,7 +136,7 @@ func TestWakeCancelsDrain(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true)
@@ -149,11 +153,11 @@ func TestCallAfterScaleToZeroCausesColdStart(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.waitUntil("asleep", 20*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			fx.waitUntil("asleep", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 			fx.edges[0].addPending("hello", 1)
-			fx.waitUntil("awake", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("awake", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("ready", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
 	})
@@ -167,13 +171,13 @@ func TestLateScaleResponseDoesNotHideWake(t *testing.T) {
 		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.waitUntil("asleep", 20*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			fx.waitUntil("asleep", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 			fx.waker.WakeAsBackup([]string{"hello"})
-			fx.waitUntil("awake", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("awake", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
-			fx.waitUntil("asleep again", 20*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			fx.waitUntil("asleep again", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 		})
 	})
 }
@@ -185,10 +189,10 @@ func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
 		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 3)
-			fx.waitUntil("grown", 10*time.Second, func() bool { return fx.wanted("hello") == 3 })
+			fx.waitUntil("scaled up", 10*time.Second, func() bool { return fx.requestedReplicas("hello") == 3 })
 			fx.sleep(time.Second)
 			if e := fx.explain("hello"); e.Scaling == nil || len(e.Scaling.Changes) != 1 || e.Scaling.Changes[0].From != 1 ||
 				e.Scaling.Changes[0].To != 3 {
@@ -203,15 +207,15 @@ func TestChangedTargetAppliesWithinASecond(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":4}}`})
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addCalls("hello", "hello-0", 4)
 			fx.sleep(20 * time.Second)
-			if n := fx.wanted("hello"); n != 1 {
+			if n := fx.requestedReplicas("hello"); n != 1 {
 				t.Fatalf("4 calls, 4 for each replica: it has %d", n)
 			}
 			fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
-			fx.waitUntil("a replica for each call", time.Second, func() bool { return fx.wanted("hello") == 4 })
+			fx.waitUntil("a replica for each call", time.Second, func() bool { return fx.requestedReplicas("hello") == 4 })
 		})
 	})
 }
@@ -219,56 +223,56 @@ func TestChangedTargetAppliesWithinASecond(t *testing.T) {
 // All functions get more calls at once, and the orchestrator takes a second to respond.
 func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 	t.Parallel()
-	const smallDeficit, largeDeficit, maxInFlight = 190, 30, 200
+	const smallDeficitCount, largeDeficitCount, maxInFlight = 190, 30, 200
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.ScaleResponseDelay = time.Second
-		names := make([]string, 0, smallDeficit+largeDeficit)
-		for i := range smallDeficit + largeDeficit {
+		names := make([]string, 0, smallDeficitCount+largeDeficitCount)
+		for i := range smallDeficitCount + largeDeficitCount {
 			name := fmt.Sprintf("a-near-%03d", i)
-			if i >= smallDeficit {
+			if i >= smallDeficitCount {
 				name = fmt.Sprintf("b-far-%03d", i)
 			}
 			names = append(names, name)
 			fx.orchestrator.Add(name, map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 		}
-		var raise sync.WaitGroup
+		var wg sync.WaitGroup
 		for _, name := range names {
-			raise.Go(func() {
+			wg.Go(func() {
 				if _, err := fx.orchestrator.Scale(fx.t.Context(),
 					orchestrator.Request{Function: name, Replicas: 1, IfRevision: fx.orchestrator.Get(name).Revision}); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		raise.Wait()
-		before := len(fx.orchestrator.Log())
-		_ = fx.lead(1, func() {
+		wg.Wait()
+		requestsBefore := len(fx.orchestrator.Log())
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(10 * time.Second)
 			fx.edges[0].mu.Lock()
 			for i, name := range names {
 				calls := 2
-				if i >= smallDeficit {
+				if i >= smallDeficitCount {
 					calls = 10
 				}
-				fx.edges[0].open[name] = map[string]int{name + "-0": calls}
+				fx.edges[0].openCalls[name] = map[string]int{name + "-0": calls}
 			}
 			fx.edges[0].mu.Unlock()
 			fx.edges[0].sendReport(false)
 			fx.waitUntil("the first requests are sent", 10*time.Second, func() bool {
-				return len(fx.orchestrator.Log()) > before
+				return len(fx.orchestrator.Log()) > requestsBefore
 			})
 			fx.sleep(500 * time.Millisecond)
-			first := fx.orchestrator.Log()[before:]
-			if len(first) != maxInFlight {
-				t.Errorf("%d requests at one time, want %d", len(first), maxInFlight)
+			firstRequests := fx.orchestrator.Log()[requestsBefore:]
+			if len(firstRequests) != maxInFlight {
+				t.Errorf("%d requests at one time, want %d", len(firstRequests), maxInFlight)
 			}
 			// The requests are concurrent, so their order is arbitrary.
-			if n := strings.Count(strings.Join(first, " "), "b-far"); n != largeDeficit {
-				t.Errorf("%d of the %d functions that lack most are among the first", n, largeDeficit)
+			if n := strings.Count(strings.Join(firstRequests, " "), "b-far"); n != largeDeficitCount {
+				t.Errorf("%d of the %d functions that lack most are among the first", n, largeDeficitCount)
 			}
 			fx.waitUntil("all have what they need", 20*time.Second, func() bool {
-				return !slices.ContainsFunc(names, func(name string) bool { return fx.wanted(name) < 2 })
+				return !slices.ContainsFunc(names, func(name string) bool { return fx.requestedReplicas(name) < 2 })
 			})
 		})
 	})
@@ -279,13 +283,13 @@ func TestVanishedEdgeBlocksScaleDownForAMinute(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		fx.queue.history["hello"] = time.Now().Add(-time.Hour)
+		fx.queue.lastActiveAt["hello"] = time.Now().Add(-time.Hour)
 		fx.expireEdge("edge-1")
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			took := fx.waitUntil("asleep", 2*time.Minute, func() bool { return fx.wanted("hello") == 0 })
-			if took < 58*time.Second || took > 66*time.Second {
-				t.Errorf("after %s, not after a minute", took)
+			elapsed := fx.waitUntil("asleep", 2*time.Minute, func() bool { return fx.requestedReplicas("hello") == 0 })
+			if elapsed < 58*time.Second || elapsed > 66*time.Second {
+				t.Errorf("after %s, not after a minute", elapsed)
 			}
 		})
 	})
@@ -296,19 +300,23 @@ func TestDiscoveryCountsAsActivityAndIsPersisted(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("old", idleTimeout10s)
 		fx.scaleDirectly("old", 1)
-		fx.queue.history["again"] = time.Now().Add(-time.Hour)
-		_ = fx.lead(1, func() {
+		fx.queue.lastActiveAt["again"] = time.Now().Add(-time.Hour)
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.waitUntil("the function without history is asleep", 11*time.Second, func() bool { return fx.wanted("old") == 0 })
+			fx.waitUntil("the function without history is asleep", 11*time.Second, func() bool {
+				return fx.requestedReplicas("old") == 0
+			})
 			// A function that reappears starts its idle timeout now, whatever its stored history says.
 			fx.orchestrator.Add("again", idleTimeout10s)
 			if _, err := fx.orchestrator.Wake(t.Context(), "again", "", 1); err != nil {
 				t.Fatal(err)
 			}
-			fx.assertNever("killed at once", 9*time.Second, func() bool { return fx.wanted("again") != 1 })
-			fx.waitUntil("asleep", 3*time.Second, func() bool { return fx.wanted("again") == 0 })
+			fx.assertNever("scaled down before its idle timeout", 9*time.Second, func() bool {
+				return fx.requestedReplicas("again") != 1
+			})
+			fx.waitUntil("asleep", 3*time.Second, func() bool { return fx.requestedReplicas("again") == 0 })
 		})
-		if age := time.Since(fx.queue.history["old"]); age > time.Minute {
+		if age := time.Since(fx.queue.lastActiveAt["old"]); age > time.Minute {
 			t.Errorf("the discovery time was not persisted: history is %s old", age)
 		}
 	})
@@ -319,7 +327,7 @@ func TestActivityIsPersistedSparingly(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(10 * time.Second)
 			before := fx.queue.operationCount()
@@ -345,21 +353,23 @@ func TestOverrideScalesUpAndDownAndExpires(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
 			for range 5 {
 				fx.setOverride("hello", 3, 20*time.Second)
-				fx.waitUntil("three", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 3 })
+				fx.waitUntil("three replicas", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 3 })
 				fx.waitUntil("ready", time.Second, func() bool { return fx.recordSummary("hello") == "3 READY READY READY" })
 				fx.setOverride("hello", 1, 20*time.Second)
-				fx.waitUntil("one", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+				fx.waitUntil("one replica", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			}
 			e := fx.explain("hello")
 			if e.Inputs.Override == nil || !strings.Contains(e.Reason, "operator asked for 1") {
 				t.Errorf("explain: %+v", e)
 			}
-			fx.waitUntil("asleep after the override expires", 31*time.Second, func() bool { return fx.wanted("hello") == 0 })
+			fx.waitUntil("asleep after the override expires", 31*time.Second, func() bool {
+				return fx.requestedReplicas("hello") == 0
+			})
 		})
 	})
 }
@@ -368,30 +378,34 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
-		reportDemand := func(sequence uint64, work *wire.FunctionDemand) {
-			work.Function = "hello"
-			fx.demand.Apply(time.Now(), &wire.DemandReport{Term: 2, Sequence: sequence, Functions: []*wire.FunctionDemand{work}})
+		reportDemand := func(sequence uint64, calls *wire.FunctionDemand) {
+			calls.Function = "hello"
+			fx.demand.Apply(time.Now(), &wire.DemandReport{
+				Term: 2, Sequence: sequence, Functions: []*wire.FunctionDemand{calls},
+			})
 			fx.leader.NotifyDemandChanged()
 		}
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			reportDemand(1, &wire.FunctionDemand{Queued: 3, AtOnce: 2, BusyStatus: 429, BusyAgoMs: 3000})
-			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("woken by queued calls alone", 100*time.Millisecond, func() bool {
+				return fx.requestedReplicas("hello") == 1
+			})
 			if e := fx.explain("hello"); e.Inputs.ConcurrencyLimit != 2 ||
 				!strings.HasPrefix(e.AsyncLimitNote, "2 at once, because it answered 429 (busy) 3s ago") {
 				t.Errorf("explained are %d calls at once: %s", e.Inputs.ConcurrencyLimit, e.AsyncLimitNote)
 			}
-			fx.assertNever("asleep with a backlog", 40*time.Second, func() bool { return fx.wanted("hello") != 1 })
+			fx.assertNever("asleep with a backlog", 40*time.Second, func() bool { return fx.requestedReplicas("hello") != 1 })
 			reportDemand(2, &wire.FunctionDemand{Waiting: 1, HasNextTry: true, NextTryInMs: 60_000})
-			took := fx.waitUntil("asleep while a call waits long", 15*time.Second, func() bool {
-				return fx.wanted("hello") == 0
+			elapsed := fx.waitUntil("asleep while the only call is delayed", 15*time.Second, func() bool {
+				return fx.requestedReplicas("hello") == 0
 			})
-			fx.waitUntil("woken when the call is due", time.Minute, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("woken when the call is due", time.Minute, func() bool { return fx.requestedReplicas("hello") == 1 })
 			if fx.explain("hello").Inputs.Delayed != 1 {
 				t.Error("explain does not show the waiting call")
 			}
-			if took < 10*time.Second {
-				t.Errorf("asleep %s after the work ended", took)
+			if elapsed < 10*time.Second {
+				t.Errorf("asleep %s after the work ended", elapsed)
 			}
 		})
 	})
@@ -401,14 +415,16 @@ func TestQueuedCallsWakeWithoutTheBus(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(10 * time.Second)
 			fx.queue.mu.Lock()
 			fx.queue.demand = &wire.DemandReport{
 				Term: 1, Full: true, Parts: 1, Functions: []*wire.FunctionDemand{{Function: "hello", Queued: 1}},
 			}
 			fx.queue.mu.Unlock()
-			fx.waitUntil("woken by polling the queue", 1100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("woken by polling the queue", 1100*time.Millisecond, func() bool {
+				return fx.requestedReplicas("hello") == 1
+			})
 		})
 	})
 }
@@ -419,18 +435,20 @@ func TestEmptyQueueIsPolledOnlyAfterDemandSignal(t *testing.T) {
 		mayHaveDemand := make(chan struct{}, 1)
 		fx.leader.MayHaveDemand = mayHaveDemand
 		fx.orchestrator.Add("hello", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(11 * time.Second)
 			fx.queue.mu.Lock()
 			calls := &wire.FunctionDemand{Function: "hello", Queued: 1}
 			fx.queue.demand = &wire.DemandReport{Term: 1, Functions: []*wire.FunctionDemand{calls}}
 			fx.queue.mu.Unlock()
 			fx.sleep(3 * time.Second)
-			if fx.wanted("hello") != 0 {
+			if fx.requestedReplicas("hello") != 0 {
 				fx.t.Error("the empty queue is read each second")
 			}
 			mayHaveDemand <- struct{}{}
-			fx.waitUntil("woken after the signal", 100*time.Millisecond, func() bool { return fx.wanted("hello") == 1 })
+			fx.waitUntil("woken after the signal", 100*time.Millisecond, func() bool {
+				return fx.requestedReplicas("hello") == 1
+			})
 		})
 	})
 }
@@ -445,21 +463,21 @@ func TestDependenciesStartFirst(t *testing.T) {
 			"SlimFaas/DependsOn": "disk", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
 		})
 		fx.orchestrator.Add("disk", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.edges[0].addPending("shop", 1)
-			fx.waitUntil("shop up", time.Second, func() bool { return fx.wanted("shop") == 1 })
+			fx.waitUntil("shop up", time.Second, func() bool { return fx.requestedReplicas("shop") == 1 })
 			if got := fx.orchestrator.Log(); !slices.Equal(got, []string{"wake disk 1", "wake db 1", "wake shop 1"}) {
 				t.Errorf("started in the order %v", got)
 			}
 			fx.edges[0].addPending("shop", -1)
 			fx.edges[0].addCalls("shop", "shop-0", 1)
 			fx.assertNever("a dependency asleep", 30*time.Second, func() bool {
-				return fx.wanted("db") != 1 || fx.wanted("disk") != 1
+				return fx.requestedReplicas("db") != 1 || fx.requestedReplicas("disk") != 1
 			})
 			fx.edges[0].addCalls("shop", "shop-0", -1)
 			fx.waitUntil("all asleep", 12*time.Second, func() bool {
-				return fx.wanted("shop")+fx.wanted("db")+fx.wanted("disk") == 0
+				return fx.requestedReplicas("shop")+fx.requestedReplicas("db")+fx.requestedReplicas("disk") == 0
 			})
 		})
 	})
@@ -467,30 +485,30 @@ func TestDependenciesStartFirst(t *testing.T) {
 
 func TestLostScaleResponseIsResolved(t *testing.T) {
 	t.Parallel()
-	for name, carriedOut := range map[string]bool{"carried out": true, "not carried out": false} {
-		for again, comesBack := range map[string]bool{"and a call comes": true, "and nothing comes": false} {
-			t.Run(name+" "+again, func(t *testing.T) {
+	for name, tookEffect := range map[string]bool{"request took effect": true, "request had no effect": false} {
+		for callCase, callArrives := range map[string]bool{"and a call arrives": true, "and no call arrives": false} {
+			t.Run(name+" "+callCase, func(t *testing.T) {
 				t.Parallel()
 				runWithFixture(t, twoEdges, func(fx *fixture) {
 					fx.orchestrator.Add("hello", idleTimeout10s)
 					fx.scaleDirectly("hello", 1)
-					_ = fx.lead(1, func() {
+					_ = fx.runAsLeader(1, func() {
 						fx.sendFullReports()
-						var failed atomic.Int32
-						fx.orchestrator.Fail(func(what string, done bool) error {
-							if strings.HasPrefix(what, "scale") && done == carriedOut && failed.Load() < 3 {
-								failed.Add(1)
+						var failureCount atomic.Int32
+						fx.orchestrator.Fail(func(request string, afterEffect bool) error {
+							if strings.HasPrefix(request, "scale") && afterEffect == tookEffect && failureCount.Load() < 3 {
+								failureCount.Add(1)
 								return orchestrator.ErrUnreachable
 							}
 							return nil
 						})
-						fx.waitUntil("the request", 20*time.Second, func() bool { return failed.Load() > 0 })
-						if comesBack {
+						fx.waitUntil("the scale-down request fails", 20*time.Second, func() bool { return failureCount.Load() > 0 })
+						if callArrives {
 							fx.edges[0].addPending("hello", 1)
 							fx.waitUntil("a ready replica", 10*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 							fx.assertNever("flapping", 5*time.Second, func() bool { return fx.recordSummary("hello") != "1 READY" })
 						} else {
-							fx.waitUntil("asleep", 10*time.Second, func() bool { return fx.wanted("hello") == 0 })
+							fx.waitUntil("asleep", 10*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 							fx.waitUntil("published", 10*time.Second, func() bool { return fx.recordSummary("hello") == "0 " })
 						}
 					})
@@ -500,17 +518,19 @@ func TestLostScaleResponseIsResolved(t *testing.T) {
 	}
 }
 
-func TestBrokenFunctionDoesNotAffectOthers(t *testing.T) {
+func TestMisconfiguredFunctionDoesNotAffectOthers(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("good", idleTimeout10s)
 		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "many"})
 		fx.scaleDirectly("good", 1)
 		fx.scaleDirectly("bad", 2)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.waitUntil("the good one asleep", 20*time.Second, func() bool { return fx.wanted("good") == 0 })
-			if fx.wanted("bad") != 2 {
+			fx.waitUntil("the valid function is asleep", 20*time.Second, func() bool {
+				return fx.requestedReplicas("good") == 0
+			})
+			if fx.requestedReplicas("bad") != 2 {
 				t.Error("the broken one was touched")
 			}
 			if record := fx.lastRecord("bad"); len(record.GetProblems()) != 1 ||
@@ -521,7 +541,9 @@ func TestBrokenFunctionDoesNotAffectOthers(t *testing.T) {
 				t.Errorf("explain: %+v", e)
 			}
 			fx.orchestrator.Add("bad", idleTimeout10s)
-			fx.waitUntil("the repaired one asleep", 20*time.Second, func() bool { return fx.wanted("bad") == 0 })
+			fx.waitUntil("the corrected function is asleep", 20*time.Second, func() bool {
+				return fx.requestedReplicas("bad") == 0
+			})
 		})
 	})
 }
@@ -531,7 +553,7 @@ func TestDeletedFunctionGetsTombstone(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.orchestrator.Add("other", idleTimeout10s)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			fx.orchestrator.Remove("hello")
 			fx.waitUntil("published as deleted", 100*time.Millisecond, func() bool {
@@ -560,7 +582,7 @@ func TestRecordsDoNotChangeWithTheNumberOfCalls(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(10 * time.Second)
 			fx.mu.Lock()

@@ -34,25 +34,25 @@ type scaleEvent struct {
 // rateLimitedOrchestrator is a fake orchestrator with the Kubernetes driver's rate limit.
 type rateLimitedOrchestrator struct {
 	orchestrator.Orchestrator // nil: only Scale is called
-	limit                     flowcontrol.RateLimiter
+	limiter                   flowcontrol.RateLimiter
 	workloads                 *workload.Set
 
-	mu      sync.Mutex // guards the fields below
-	known   map[string]orchestrator.Workload
-	changes []scaleEvent
+	mu             sync.Mutex // guards the fields below
+	workloadByName map[string]orchestrator.Workload
+	changes        []scaleEvent
 }
 
-func (l *rateLimitedOrchestrator) Scale(
+func (driver *rateLimitedOrchestrator) Scale(
 	ctx context.Context, request orchestrator.Request,
 ) (orchestrator.Scaled, error) {
-	if err := l.limit.Wait(ctx); err != nil {
+	if err := driver.limiter.Wait(ctx); err != nil {
 		return orchestrator.Scaled{}, err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	wl := l.known[request.Function]
-	l.changes = append(l.changes, scaleEvent{time.Now(), request.Function, wl.Wanted, request.Replicas})
-	wl.Wanted, wl.Revision = request.Replicas, orchestrator.Revision(strconv.Itoa(len(l.changes)))
+	driver.mu.Lock()
+	defer driver.mu.Unlock()
+	wl := driver.workloadByName[request.Function]
+	driver.changes = append(driver.changes, scaleEvent{time.Now(), request.Function, wl.Wanted, request.Replicas})
+	wl.Wanted, wl.Revision = request.Replicas, orchestrator.Revision(strconv.Itoa(len(driver.changes)))
 	wl.Replicas = slices.DeleteFunc(slices.Clone(wl.Replicas), func(r orchestrator.Replica) bool {
 		return slices.Contains(request.Victims, r.Name)
 	})
@@ -62,8 +62,8 @@ func (l *rateLimitedOrchestrator) Scale(
 			wl.Replicas = append(wl.Replicas, r)
 		}
 	}
-	l.known[request.Function] = wl
-	l.workloads.Workload(wl)
+	driver.workloadByName[request.Function] = wl
+	driver.workloads.Workload(wl)
 	return orchestrator.Scaled{Wanted: wl.Wanted, Revision: wl.Revision}, nil
 }
 
@@ -73,120 +73,125 @@ func (l *rateLimitedOrchestrator) Scale(
 func TestBenchFlashCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const (
-			hour, crowdAt, crowdEnds   = time.Hour, 30 * time.Minute, 40 * time.Minute
-			perReplica                 = 10                                       // calls
+			hour, crowdStart, crowdEnd = time.Hour, 30 * time.Minute, 40 * time.Minute
+			callsPerReplica            = 10
 			busyInterval, idleInterval = 500 * time.Millisecond, 10 * time.Second // between passes
 		)
-		need := func(i int) int { return 2 << (i % 4) }
+		replicasNeeded := func(i int) int { return 2 << (i % 4) }
 		log := slog.New(slog.DiscardHandler)
-		view := workload.New(time.Now, log)
-		l := &rateLimitedOrchestrator{
-			limit: flowcontrol.NewTokenBucketRateLimiter(kube.ScaleQPS, kube.ScaleBurst), workloads: view,
-			known: map[string]orchestrator.Workload{},
+		workloadSet := workload.New(time.Now, log)
+		driver := &rateLimitedOrchestrator{
+			limiter: flowcontrol.NewTokenBucketRateLimiter(kube.ScaleQPS, kube.ScaleBurst), workloads: workloadSet,
+			workloadByName: map[string]orchestrator.Workload{},
 		}
-		names, all := make([]string, benchFunctions), make([]orchestrator.Workload, benchFunctions)
+		names, workloads := make([]string, benchFunctions), make([]orchestrator.Workload, benchFunctions)
 		for i := range names {
 			names[i] = fmt.Sprintf("function-%04d", i)
-			all[i] = orchestrator.Workload{
+			workloads[i] = orchestrator.Workload{
 				Key: names[i], Name: names[i], Kind: "Deployment", Wanted: 1,
 				Replicas: []orchestrator.Replica{{Name: names[i] + "-0", Phase: orchestrator.Ready}},
 				Annotations: map[string]string{
-					"SlimFaas/Function": "true", "SlimFaas/Scale": fmt.Sprintf(`{"Target":{"Concurrency":%d}}`, perReplica),
+					"SlimFaas/Function": "true", "SlimFaas/Scale": fmt.Sprintf(`{"Target":{"Concurrency":%d}}`, callsPerReplica),
 				},
 			}
-			l.known[names[i]] = all[i]
+			driver.workloadByName[names[i]] = workloads[i]
 		}
-		view.Reset(all, nil)
+		workloadSet.Reset(workloads, nil)
 		leader := New(Options{
-			Workloads: view, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
+			Workloads: workloadSet, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
 			Bus: nopDeps{}, Waker: nopDeps{},
-			Triggers: triggers.New(triggers.Options{}), Orchestrator: l, Log: log,
+			Triggers: triggers.New(triggers.Options{}), Orchestrator: driver, Log: log,
 		})
 		leader.Publisher.BeginTerm(1)
 		leader.Demand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
-		m := &leaderTerm{
+		term := &leaderTerm{
 			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 			savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 			results: make(chan taskResult),
 		}
-		began, reported, changed := time.Now(), time.Time{}, time.Time{}
+		startedAt, lastReportAt, lastBusyAt := time.Now(), time.Time{}, time.Time{}
 		time.Sleep(time.Second)
-		used := make([]time.Duration, benchFunctions) // time that calls were open, summed
-		for sequence := uint64(0); time.Since(began) < hour; {
+		busyTime := make([]time.Duration, benchFunctions) // time that calls were open, summed
+		for sequence := uint64(0); time.Since(startedAt) < hour; {
 			now := time.Now()
-			at := now.Sub(began)
-			if at >= crowdAt-idleInterval && at < crowdAt+time.Minute ||
-				at >= crowdEnds-idleInterval && at < crowdEnds+2*time.Minute || m.requestsInFlight > 0 {
-				changed = now
+			elapsed := now.Sub(startedAt)
+			if elapsed >= crowdStart-idleInterval && elapsed < crowdStart+time.Minute ||
+				elapsed >= crowdEnd-idleInterval && elapsed < crowdEnd+2*time.Minute || term.requestsInFlight > 0 {
+				lastBusyAt = now
 			}
-			pause := idleInterval
-			if now.Sub(changed) < 10*time.Second {
-				pause = busyInterval
+			passInterval := idleInterval
+			if now.Sub(lastBusyAt) < 10*time.Second {
+				passInterval = busyInterval
 			}
-			if sequence == 0 || now.Sub(reported) >= time.Second {
+			if sequence == 0 || now.Sub(lastReportAt) >= time.Second {
 				sequence++
 				report := &wire.LoadReport{Edge: "edge-0", Incarnation: "1", Sequence: sequence, Full: true, Parts: 1, Epoch: 1}
 				for i, name := range names {
-					open := perReplica / 2
-					if at >= crowdAt && at < crowdEnds {
-						open = perReplica * need(i)
+					open := callsPerReplica / 2
+					if elapsed >= crowdStart && elapsed < crowdEnd {
+						open = callsPerReplica * replicasNeeded(i)
 					}
-					if !reported.IsZero() {
-						used[i] += time.Duration(open) * now.Sub(reported)
+					if !lastReportAt.IsZero() {
+						busyTime[i] += time.Duration(open) * now.Sub(lastReportAt)
 					}
 					report.Functions = append(report.Functions, &wire.FunctionLoad{
-						Function: name, InFlight: uint32(open), ReadAtUs: uint64(at.Microseconds()),
-						Calls: &wire.WorkCount{Begun: uint64(used[i] / (100 * time.Millisecond)), BusyUs: uint64(used[i].Microseconds())},
+						Function: name, InFlight: uint32(open), ReadAtUs: uint64(elapsed.Microseconds()),
+						Calls: &wire.WorkCount{
+							Begun: uint64(busyTime[i] / (100 * time.Millisecond)), BusyUs: uint64(busyTime[i].Microseconds()),
+						},
 					})
 				}
-				m.Loads.Apply(now, report)
-				reported = now
+				term.Loads.Apply(now, report)
+				lastReportAt = now
 			}
-			m.queueState = queueState{readAt: now}
-			m.handleReadyResults()
-			m.reconcile(t.Context(), now, sequence == 1)
-			time.Sleep(pause)
+			term.queueState = queueState{readAt: now}
+			term.handleReadyResults()
+			term.reconcile(t.Context(), now, sequence == 1)
+			time.Sleep(passInterval)
 			synctest.Wait()
 		}
-		m.handleReadyResults()
-		reportCrowdResults(t, l, began.Add(crowdAt), began.Add(crowdEnds), names, need)
+		term.handleReadyResults()
+		reportCrowdResults(t, driver, startedAt.Add(crowdStart), startedAt.Add(crowdEnd), names, replicasNeeded)
 	})
 }
 
 // reportCrowdResults checks and prints the request rate, and how long functions waited for replicas.
 func reportCrowdResults(
-	t *testing.T, l *rateLimitedOrchestrator, begins, ends time.Time, names []string, need func(i int) int,
+	t *testing.T, driver *rateLimitedOrchestrator, crowdStartAt, crowdEndAt time.Time, names []string, replicasNeeded func(
+		i int,
+	) int,
 ) {
 	t.Helper()
-	maxPerMinute, first, served := 0, map[string]time.Duration{}, map[string]time.Duration{}
-	oldest := 0
-	for i, c := range l.changes {
-		for c.at.Sub(l.changes[oldest].at) > time.Minute {
-			oldest++
+	maxPerMinute, firstChangeAfter, lastChangeAfter := 0, map[string]time.Duration{}, map[string]time.Duration{}
+	windowStart := 0
+	for i, c := range driver.changes {
+		for c.at.Sub(driver.changes[windowStart].at) > time.Minute {
+			windowStart++
 		}
-		maxPerMinute = max(maxPerMinute, i-oldest+1)
-		if c.at.Before(begins) {
+		maxPerMinute = max(maxPerMinute, i-windowStart+1)
+		if c.at.Before(crowdStartAt) {
 			t.Fatalf("changed without a reason: %+v", c)
 		}
-		if _, known := first[c.function]; !known {
-			first[c.function] = c.at.Sub(begins)
+		if _, known := firstChangeAfter[c.function]; !known {
+			firstChangeAfter[c.function] = c.at.Sub(crowdStartAt)
 		}
-		if c.at.Before(ends) {
-			served[c.function] = c.at.Sub(begins)
+		if c.at.Before(crowdEndAt) {
+			lastChangeAfter[c.function] = c.at.Sub(crowdStartAt)
 		}
 	}
-	waits := map[int][]time.Duration{} // time to the first scale-up, by replicas needed
-	last := time.Duration(0)
+	waitsByNeed := map[int][]time.Duration{} // time to the first scale-up, by replicas needed
+	slowest := time.Duration(0)
 	for i, name := range names {
-		if l.known[name].Wanted != 1 || served[name] == 0 {
-			t.Fatalf("%s has %d replicas at the end, and got more after %s", name, l.known[name].Wanted, served[name])
+		if driver.workloadByName[name].Wanted != 1 || lastChangeAfter[name] == 0 {
+			t.Fatalf("%s has %d replicas at the end, and got more after %s",
+				name, driver.workloadByName[name].Wanted, lastChangeAfter[name])
 		}
-		waits[need(i)] = append(waits[need(i)], first[name])
-		last = max(last, served[name])
+		waitsByNeed[replicasNeeded(i)] = append(waitsByNeed[replicasNeeded(i)], firstChangeAfter[name])
+		slowest = max(slowest, lastChangeAfter[name])
 	}
 	median := func(n int) float64 {
-		slices.Sort(waits[n])
-		return waits[n][len(waits[n])/2].Seconds()
+		slices.Sort(waitsByNeed[n])
+		return waitsByNeed[n][len(waitsByNeed[n])/2].Seconds()
 	}
 	rate, limit := float64(maxPerMinute)/60, kube.ScaleQPS+kube.ScaleBurst/60.0
 	verdict := func(ok bool) string {
@@ -202,5 +207,5 @@ func reportCrowdResults(
 		median(16), median(8), median(4), median(2),
 		verdict(median(16) < median(8) && median(8) < median(4) && median(4) < median(2)))
 	fmt.Printf("all functions had what they need after %s, with %d requests in the hour\n",
-		last.Round(time.Second), len(l.changes))
+		slowest.Round(time.Second), len(driver.changes))
 }

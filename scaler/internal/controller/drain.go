@@ -14,7 +14,9 @@ import (
 
 // advanceDrain starts, advances or cancels the drain of the replicas that the function's decision removes,
 // and returns what to do next. A non-empty scaleDownBlocker is the reason why nothing may scale down now.
-func (t *leaderTerm) advanceDrain(now time.Time, f *workload.Function, st *functionState, scaleDownBlocker string) drain.Action {
+func (t *leaderTerm) advanceDrain(
+	now time.Time, f *workload.Function, st *functionState, scaleDownBlocker string,
+) drain.Action {
 	currentScale := st.currentScale(f)
 	st.preventScaleDown(f, currentScale.Wanted)
 	st.pruneStoppingReplicas(now, f, currentScale)
@@ -41,9 +43,11 @@ func (t *leaderTerm) advanceDrain(now time.Time, f *workload.Function, st *funct
 	previousDrain := st.drain
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
-		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.Wanted, Replicas: t.drainCandidates(f, st, currentScale),
+		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.Wanted,
+		Replicas:       t.drainCandidates(f, st, currentScale),
 		StopsByOrdinal: f.Kind == "StatefulSet",
-		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker, Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
+		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
+		Timeout: t.drainTimeout(st), MeanCallDuration: meanCallDuration,
 		LiveEdges: t.liveEdgeNames(), EdgeReport: t.drainReportLookup(f.Name), EdgesReadAt: t.queueState.readAt,
 	})
 	if previousDrain != nil && st.drain == nil {
@@ -92,7 +96,9 @@ func (t *leaderTerm) drainDeadline(st *functionState) time.Time {
 
 // drainCandidates returns the replicas that exist and were not asked to stop. The list is needed only
 // for a shrink, and is nil otherwise.
-func (t *leaderTerm) drainCandidates(f *workload.Function, st *functionState, currentScale orchestrator.Scaled) []drain.Replica {
+func (t *leaderTerm) drainCandidates(
+	f *workload.Function, st *functionState, currentScale orchestrator.Scaled,
+) []drain.Replica {
 	if st.decision.Replicas >= currentScale.Wanted {
 		return nil
 	}
@@ -105,7 +111,8 @@ func (t *leaderTerm) drainCandidates(f *workload.Function, st *functionState, cu
 			continue
 		}
 		candidates = append(candidates, drain.Replica{
-			Victim: victim, Routable: publisher.IsRoutable(r), OpenCalls: openCalls[r.Name], IsBeingReplaced: st.restart.isOldReplica(victim),
+			Victim: victim, Routable: publisher.IsRoutable(r), OpenCalls: openCalls[r.Name],
+			IsBeingReplaced: st.restart.isOldReplica(victim),
 		})
 	}
 	return candidates
@@ -128,7 +135,9 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 			return drain.Report{}
 		}
 		version, openCalls, ok := t.Loads.DrainReport(t.queueState.liveEdges[i], function, victim.Name)
-		return drain.Report{Version: drain.Version{Epoch: version.GetEpoch(), Seq: version.GetSeq()}, OpenCalls: openCalls, HasReported: ok}
+		return drain.Report{
+			Version: drain.Version{Epoch: version.GetEpoch(), Seq: version.GetSeq()}, OpenCalls: openCalls, HasReported: ok,
+		}
 	}
 }
 
@@ -152,7 +161,8 @@ func (st *functionState) pruneStoppingReplicas(now time.Time, f *workload.Functi
 		}
 	}
 	if st.lastResponse == nil && !st.requestInFlight && !st.outcomeUnknown {
-		if surplus := max(existingCount-currentScale.Wanted, 0); surplus < len(stillRunning) && now.Sub(st.stoppingSince) > stopGracePeriod {
+		if surplus := max(existingCount-currentScale.Wanted, 0); surplus < len(stillRunning) &&
+			now.Sub(st.stoppingSince) > stopGracePeriod {
 			stillRunning = stillRunning[:surplus]
 		}
 		st.stopping = stillRunning

@@ -129,7 +129,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		Inputs: DecisionInputs{
 			InFlight: input.OpenCalls.InFlight, Streams: input.OpenCalls.Streams, Pending: input.OpenCalls.Pending,
 			Deliveries: input.OpenCalls.Deliveries,
-			Queued:     input.AsyncCalls.Queued, Running: input.AsyncCalls.Running, AwaitingCallback: input.AsyncCalls.AwaitingCallback,
+			Queued:     input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
+			AwaitingCallback:   input.AsyncCalls.AwaitingCallback,
 			Delayed:            input.AsyncCalls.Delayed,
 			IdleTimeoutSeconds: int(f.Spec.IdleTimeout(now) / time.Second),
 			ReplicasMin:        f.Spec.ReplicasMin, ReplicasAtStart: f.Spec.ReplicasAtStart,
@@ -174,7 +175,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Inputs.QueueReadAgoMs = millisPtr(now.Sub(t.queueState.readAt))
 	}
 	if input.Override != nil && now.Before(input.Override.ExpiresAt) {
-		e.Inputs.Override = &Override{Replicas: input.Override.Replicas, RemainingMs: input.Override.ExpiresAt.Sub(now).Milliseconds()}
+		e.Inputs.Override = &Override{
+			Replicas: input.Override.Replicas, RemainingMs: input.Override.ExpiresAt.Sub(now).Milliseconds(),
+		}
 	}
 	return e, true
 }
@@ -263,8 +266,9 @@ type Totals struct {
 // Totals returns the totals of all terms of this process.
 func (c *Controller) Totals() Totals {
 	return Totals{
-		ScaleRequests: c.counters.scaleRequests.Load(), CompletedDrains: c.counters.completedDrains.Load(), CancelledDrains: c.counters.cancelledDrains.Load(),
-		FailedRequests: c.counters.failedRequests.Load(),
+		ScaleRequests: c.counters.scaleRequests.Load(), CompletedDrains: c.counters.completedDrains.Load(),
+		CancelledDrains: c.counters.cancelledDrains.Load(),
+		FailedRequests:  c.counters.failedRequests.Load(),
 		//nolint:gosec // of durations
 		Passes: c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()),
 		LongestPass: time.Duration(c.counters.longestPassNanos.Load()),

@@ -38,7 +38,7 @@ type fixture struct {
 	mu          sync.Mutex
 	records     []*wire.FunctionRecord
 	digests     []*wire.TableDigest
-	peerDigests []*wire.TableDigest // responses to TableAsk
+	peerDigests []*wire.TableDigest // the other programs' responses to the leader's request for table digests
 
 	workloads *workload.Set
 	loads     *demand.Loads
@@ -53,7 +53,7 @@ func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		fx := &fixture{
 			t: t, orchestrator: orchestratortest.NewFake(),
-			queue: &fakeQueue{history: map[string]time.Time{}, overrides: map[string]override{}},
+			queue: &fakeQueue{lastActiveAt: map[string]time.Time{}, overrides: map[string]override{}},
 		}
 		fx.orchestrator.StartTime = 100 * time.Millisecond
 		for _, name := range edges {
@@ -82,23 +82,23 @@ func (fx *fixture) resetScaler() {
 	})
 }
 
-// lead runs the scaler as leader, with the edges reporting periodically, until body returns.
-func (fx *fixture) lead(token uint64, body func()) error {
+// runAsLeader runs the scaler as leader, with the edges reporting periodically, until body returns.
+func (fx *fixture) runAsLeader(token uint64, body func()) error {
 	fx.t.Helper()
 	ctx, cancel := context.WithCancel(fx.t.Context())
-	var wait sync.WaitGroup
+	var wg sync.WaitGroup
 	var leadErr error
-	wait.Go(func() { _ = fx.orchestrator.Watch(ctx, fx.workloads) })
-	wait.Go(func() { _ = fx.waker.Run(ctx) })
-	wait.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
-	wait.Go(func() {
-		full := time.NewTicker(wire.FullReportEvery)
-		defer full.Stop()
+	wg.Go(func() { _ = fx.orchestrator.Watch(ctx, fx.workloads) })
+	wg.Go(func() { _ = fx.waker.Run(ctx) })
+	wg.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
+	wg.Go(func() {
+		fullReportTicker := time.NewTicker(wire.FullReportEvery)
+		defer fullReportTicker.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case <-full.C:
+			case <-fullReportTicker.C:
 				fx.sendFullReports()
 			}
 		}
@@ -106,7 +106,7 @@ func (fx *fixture) lead(token uint64, body func()) error {
 	synctest.Wait()
 	body()
 	cancel()
-	wait.Wait()
+	wg.Wait()
 	return leadErr
 }
 
@@ -122,32 +122,32 @@ func (fx *fixture) sleep(d time.Duration) {
 	synctest.Wait()
 }
 
-// waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
+// expiresAt advances the fake clock until cond is true, and returns how long that took. It fails the test
 // after timeout.
-func (fx *fixture) waitUntil(what string, timeout time.Duration, cond func() bool) time.Duration {
+func (fx *fixture) waitUntil(description string, timeout time.Duration, cond func() bool) time.Duration {
 	fx.t.Helper()
-	began := time.Now()
+	startedAt := time.Now()
 	for !cond() {
-		if time.Since(began) > timeout {
-			fx.t.Fatalf("%s: not within %s; requests so far %v", what, timeout, fx.orchestrator.Log())
+		if time.Since(startedAt) > timeout {
+			fx.t.Fatalf("%s: not within %s; requests so far %v", description, timeout, fx.orchestrator.Log())
 		}
 		fx.sleep(10 * time.Millisecond)
 	}
-	return time.Since(began)
+	return time.Since(startedAt)
 }
 
 // assertNever fails the test if cond becomes true within the given time.
-func (fx *fixture) assertNever(what string, during time.Duration, cond func() bool) {
+func (fx *fixture) assertNever(description string, duration time.Duration, cond func() bool) {
 	fx.t.Helper()
-	for began := time.Now(); time.Since(began) < during; {
+	for startedAt := time.Now(); time.Since(startedAt) < duration; {
 		if cond() {
-			fx.t.Fatalf("%s, after %s; requests %v", what, time.Since(began), fx.orchestrator.Log())
+			fx.t.Fatalf("%s, after %s; requests %v", description, time.Since(startedAt), fx.orchestrator.Log())
 		}
 		fx.sleep(50 * time.Millisecond)
 	}
 }
 
-func (fx *fixture) wanted(name string) int { return fx.orchestrator.Get(name).Wanted }
+func (fx *fixture) requestedReplicas(name string) int { return fx.orchestrator.Get(name).Wanted }
 
 // lastRecord returns the last record announced for a function.
 func (fx *fixture) lastRecord(name string) *wire.FunctionRecord {
@@ -161,8 +161,8 @@ func (fx *fixture) lastRecord(name string) *wire.FunctionRecord {
 	return nil
 }
 
-// recordSummary returns the wanted count and replica states of a function's last record, such as "1 READY
-// DRAINING".
+// recordSummary returns the requested replica count and the replica states in a function's last record, such
+// as "1 READY DRAINING".
 func (fx *fixture) recordSummary(name string) string {
 	record := fx.lastRecord(name)
 	if record == nil {
@@ -220,8 +220,8 @@ func (b fakeBus) Publish(subject string, message proto.Message) error {
 	return nil
 }
 
-func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wait time.Duration) ([][]byte, error) {
-	timer := time.NewTimer(wait)
+func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wg time.Duration) ([][]byte, error) {
+	timer := time.NewTimer(wg)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -240,7 +240,8 @@ func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wai
 	return responses, nil
 }
 
-// pullTable plays a queue node's copy of the table: it returns every announced record, newest last.
+// pullTable stands in for a queue node's copy of the function table: it returns every announced record,
+// newest last.
 func (fx *fixture) pullTable(context.Context, *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	fx.mu.Lock()
 	defer fx.mu.Unlock()
@@ -256,20 +257,20 @@ type fakeEdge struct {
 	ignoreRecords bool
 	muted         bool // sends no reports
 
-	mu         sync.Mutex
-	sequence   uint64
-	epoch      uint64
-	table      map[string]*wire.FunctionRecord
-	open       map[string]map[string]int // by function and replica
-	pending    map[string]int
-	lastActive map[string]time.Time
+	mu           sync.Mutex
+	sequence     uint64
+	epoch        uint64
+	records      map[string]*wire.FunctionRecord
+	openCalls    map[string]map[string]int // by function and replica
+	pendingCalls map[string]int
+	lastActiveAt map[string]time.Time
 }
 
 func (fx *fixture) addEdge(name string) *fakeEdge {
 	e := &fakeEdge{
-		fixture: fx, name: name, incarnation: "1", table: map[string]*wire.FunctionRecord{},
-		open:    map[string]map[string]int{},
-		pending: map[string]int{}, lastActive: map[string]time.Time{},
+		fixture: fx, name: name, incarnation: "1", records: map[string]*wire.FunctionRecord{},
+		openCalls:    map[string]map[string]int{},
+		pendingCalls: map[string]int{}, lastActiveAt: map[string]time.Time{},
 	}
 	fx.edges = append(fx.edges, e)
 	fx.queue.mu.Lock()
@@ -286,7 +287,7 @@ func (e *fakeEdge) applyRecord(record *wire.FunctionRecord) {
 		e.mu.Unlock()
 		return
 	}
-	e.table[record.GetName()] = record
+	e.records[record.GetName()] = record
 	e.epoch = max(e.epoch, record.GetVersion().GetEpoch())
 	e.mu.Unlock()
 	e.sendReport(false)
@@ -304,20 +305,20 @@ func (e *fakeEdge) setIgnoreRecords(ignore bool) {
 	e.ignoreRecords = ignore
 }
 
-func (e *fakeEdge) forgetActivity() {
+func (e *fakeEdge) clearActivity() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	clear(e.lastActive)
+	clear(e.lastActiveAt)
 }
 
 // addCalls opens n calls on a replica, or ends them if n is negative.
 func (e *fakeEdge) addCalls(function, replica string, n int) {
 	e.mu.Lock()
-	if e.open[function] == nil {
-		e.open[function] = map[string]int{}
+	if e.openCalls[function] == nil {
+		e.openCalls[function] = map[string]int{}
 	}
-	e.open[function][replica] += n
-	e.lastActive[function] = time.Now()
+	e.openCalls[function][replica] += n
+	e.lastActiveAt[function] = time.Now()
 	e.mu.Unlock()
 	e.sendReport(false)
 }
@@ -325,8 +326,8 @@ func (e *fakeEdge) addCalls(function, replica string, n int) {
 // addPending adds n calls that wait for a replica, or removes them if n is negative.
 func (e *fakeEdge) addPending(function string, n int) {
 	e.mu.Lock()
-	e.pending[function] += n
-	e.lastActive[function] = time.Now()
+	e.pendingCalls[function] += n
+	e.lastActiveAt[function] = time.Now()
 	e.mu.Unlock()
 	e.sendReport(false)
 }
@@ -342,20 +343,21 @@ func (e *fakeEdge) sendReport(full bool) {
 	report := &wire.LoadReport{
 		Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1,
 	}
-	for name, record := range e.table {
-		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pending[name])}
-		for _, open := range e.open[name] {
+	for name, record := range e.records {
+		// "Parked" is the protocol's name for pending calls.
+		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pendingCalls[name])}
+		for _, open := range e.openCalls[name] {
 			load.InFlight += uint32(open)
 		}
-		if at, ok := e.lastActive[name]; ok {
+		if at, ok := e.lastActiveAt[name]; ok {
 			load.ActiveBefore, load.AgeMs = true, uint64(time.Since(at).Milliseconds())
 		}
 		for _, replica := range record.GetReplicas() {
 			if replica.GetState() == wire.ReplicaState_REPLICA_STATE_DRAINING {
 				load.Draining = append(load.Draining, &wire.DrainReport{
-					Replica: replica.GetName(), Version: record.GetVersion(), Open: uint32(e.open[name][replica.GetName()]),
+					Replica: replica.GetName(), Version: record.GetVersion(), Open: uint32(e.openCalls[name][replica.GetName()]),
 				})
-			} else if open := e.open[name][replica.GetName()]; open > 0 {
+			} else if open := e.openCalls[name][replica.GetName()]; open > 0 {
 				load.Busy = append(load.Busy, &wire.BusyReplica{Replica: replica.GetName(), Open: uint32(open)})
 			}
 		}
@@ -369,41 +371,41 @@ func (e *fakeEdge) sendReport(full bool) {
 
 // fakeQueue implements controller.Queue in memory.
 type fakeQueue struct {
-	mu        sync.Mutex
-	down      bool
-	sessions  []*wire.Session
-	history   map[string]time.Time
-	overrides map[string]override
-	demand    *wire.DemandReport
-	recorded  int // operations that recorded activity
+	mu           sync.Mutex
+	unavailable  bool
+	sessions     []*wire.Session
+	lastActiveAt map[string]time.Time
+	overrides    map[string]override
+	demand       *wire.DemandReport
+	operations   int // number of successful calls of Do
 }
 
 type override struct {
 	replicas  int
-	waitUntil time.Time
+	expiresAt time.Time
 }
 
-func (q *fakeQueue) setDown(down bool) {
+func (q *fakeQueue) setUnavailable(down bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.down = down
+	q.unavailable = down
 }
 
 func (q *fakeQueue) operationCount() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.recorded
+	return q.operations
 }
 
 func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.down {
+	if q.unavailable {
 		return nil, context.DeadlineExceeded
 	}
-	q.recorded++
+	q.operations++
 	for _, activity := range op.GetRecordActivity().GetActivities() {
-		q.history[activity.GetFunction()] = time.Now().Add(-time.Duration(activity.GetAgeMs()) * time.Millisecond)
+		q.lastActiveAt[activity.GetFunction()] = time.Now().Add(-time.Duration(activity.GetAgeMs()) * time.Millisecond)
 	}
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 }
@@ -414,20 +416,20 @@ const queueClockSkew = 42 * time.Hour
 func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.down {
+	if q.unavailable {
 		return nil, context.DeadlineExceeded
 	}
-	unix := func(at time.Time) int64 { return at.Add(queueClockSkew).UnixMilli() }
-	response := &wire.FactsResponse{NowUnixMs: unix(time.Now())}
+	queueUnixMs := func(at time.Time) int64 { return at.Add(queueClockSkew).UnixMilli() }
+	response := &wire.FactsResponse{NowUnixMs: queueUnixMs(time.Now())}
 	for _, session := range q.sessions {
 		response.Sessions = append(response.Sessions, proto.CloneOf(session))
 	}
-	for name, at := range q.history {
-		response.History = append(response.History, &wire.LastActivity{Function: name, AtUnixMs: unix(at)})
+	for name, at := range q.lastActiveAt {
+		response.History = append(response.History, &wire.LastActivity{Function: name, AtUnixMs: queueUnixMs(at)})
 	}
 	for name, o := range q.overrides {
 		response.Overrides = append(response.Overrides, &wire.Override{
-			Function: name, Replicas: int32(o.replicas), UntilUnixMs: unix(o.waitUntil),
+			Function: name, Replicas: int32(o.replicas), UntilUnixMs: queueUnixMs(o.expiresAt),
 		})
 	}
 	return response, nil
@@ -436,7 +438,7 @@ func (q *fakeQueue) Facts(context.Context) (*wire.FactsResponse, error) {
 func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.down {
+	if q.unavailable {
 		return nil, context.DeadlineExceeded
 	}
 	if q.demand == nil {
@@ -446,9 +448,9 @@ func (q *fakeQueue) Demand(context.Context) (*wire.DemandReport, error) {
 }
 
 // setOverride pins a replica count, as PUT /scale does.
-func (fx *fixture) setOverride(name string, replicas int, during time.Duration) {
+func (fx *fixture) setOverride(name string, replicas int, duration time.Duration) {
 	fx.queue.mu.Lock()
-	fx.queue.overrides[name] = override{replicas, time.Now().Add(during)}
+	fx.queue.overrides[name] = override{replicas, time.Now().Add(duration)}
 	fx.queue.mu.Unlock()
 	fx.leader.NotifyQueueStateChanged()
 	synctest.Wait()

@@ -12,42 +12,43 @@ import (
 
 // Refusals by the orchestrator, and refused connections that only edges see, appear in the function's record
 // and explanation for as long as they last.
-func TestObstaclesAppearInRecordAndExplanation(t *testing.T) {
+func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
 		fx.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("f is ready", 2*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
-			waitForObstacle := func(want string) {
+			waitForReason := func(want string) {
 				t.Helper()
-				fx.waitUntil("obstacle is reported: "+want, time.Second, func() bool {
-					record := strings.Join(fx.lastRecord("f").GetObstacles(), "\n")
-					explained := strings.Join(fx.explain("f").NotReadyReasons, "\n")
-					return want == "" && record+explained == "" || want != "" && strings.Contains(record, want) &&
-						strings.Contains(explained, want)
+				fx.waitUntil("reason is reported: "+want, time.Second, func() bool {
+					// Obstacles is the record's list of reasons why no replica accepts calls.
+					inRecord := strings.Join(fx.lastRecord("f").GetObstacles(), "\n")
+					inExplanation := strings.Join(fx.explain("f").NotReadyReasons, "\n")
+					return want == "" && inRecord+inExplanation == "" || want != "" && strings.Contains(inRecord, want) &&
+						strings.Contains(inExplanation, want)
 				})
 			}
-			waitForObstacle("")
+			waitForReason("")
 			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "no pod can be made: exceeded quota" })
-			waitForObstacle("exceeded quota")
+			waitForReason("exceeded quota")
 			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "" })
-			waitForObstacle("")
+			waitForReason("")
 
-			refuse := func(sequence uint64, replicas ...string) {
+			reportRefusingReplicas := func(sequence uint64, replicas ...string) {
 				fx.loads.Apply(time.Now(), &wire.LoadReport{
 					Edge: "edge-1", Incarnation: "1", Sequence: sequence,
 					Functions: []*wire.FunctionLoad{{Function: "f", Refusing: replicas}},
 				})
 				fx.leader.NotifyDemandChanged()
 			}
-			refuse(1, fx.lastRecord("f").GetReplicas()[0].GetName())
-			waitForObstacle(`SlimFaas/Port: "8080"`)
-			refuse(2)
-			waitForObstacle("")
+			reportRefusingReplicas(1, fx.lastRecord("f").GetReplicas()[0].GetName())
+			waitForReason(`SlimFaas/Port: "8080"`)
+			reportRefusingReplicas(2)
+			waitForReason("")
 
 			fx.orchestrator.Add("g", nil)
-			fx.orchestrator.Fail(func(what string, _ bool) error {
-				if strings.HasPrefix(what, "wake g") {
+			fx.orchestrator.Fail(func(request string, _ bool) error {
+				if strings.HasPrefix(request, "wake g") {
 					return fmt.Errorf("%w: label the namespace", orchestrator.ErrRefused)
 				}
 				return nil

@@ -19,14 +19,16 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 		})
 		fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Autoscaler, f.AutoscalerMin = hpa, 2 })
 		fx.scaleDirectly("f", 2)
-		_ = fx.lead(1, func() {
-			expectScaledBy := func(by string, replicas int) {
+		_ = fx.runAsLeader(1, func() {
+			expectScaledBy := func(autoscaler string, replicas int) {
 				t.Helper()
-				fx.assertNever("scaled despite "+by, 2*time.Minute, func() bool { return fx.wanted("f") != replicas })
+				fx.assertNever("scaled despite "+autoscaler, 2*time.Minute, func() bool {
+					return fx.requestedReplicas("f") != replicas
+				})
 				e := fx.explain("f")
-				if !strings.HasPrefix(e.ScaledBy, by) || e.Scaling != nil ||
+				if !strings.HasPrefix(e.ScaledBy, autoscaler) || e.Scaling != nil ||
 					!strings.Contains(strings.Join(e.Warnings, "\n"), "SlimFaas/Scale has no effect") {
-					t.Errorf("explain does not name %s: %+v", by, e)
+					t.Errorf("explain does not name %s: %+v", autoscaler, e)
 				}
 			}
 			fx.edges[0].addCalls("f", "f-0", 8)
@@ -40,7 +42,9 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 			fx.edges[0].addCalls("f", "f-0", 8)
 			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
 			// Eight calls plus 10% headroom need nine replicas.
-			fx.waitUntil("without an owner, SlimFaas scales it", 3*time.Minute, func() bool { return fx.wanted("f") == 9 })
+			fx.waitUntil("without an external autoscaler, SlimFaas scales it", 3*time.Minute, func() bool {
+				return fx.requestedReplicas("f") == 9
+			})
 			if e := fx.explain("f"); e.ScaledBy != "" || e.Scaling == nil {
 				t.Errorf("explain: %+v", e)
 			}

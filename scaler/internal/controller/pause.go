@@ -29,7 +29,9 @@ type Pause struct {
 // scaler.
 func (c *Controller) CheckPause(ctx context.Context, function string) (refusal string, err error) {
 	var scalers []string
-	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) { refusal, scalers = t.pauseRefusal(function), t.scalerNames() })
+	err = c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
+		refusal, scalers = t.pauseRefusal(function), t.scalerNames()
+	})
 	if err != nil || refusal != "" {
 		return refusal, err
 	}
@@ -88,7 +90,9 @@ func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (r
 			return "", nil
 		}
 	}
-	silentScalers := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool { return upToDateScalers[name] })
+	silentScalers := slices.DeleteFunc(slices.Sorted(slices.Values(scalers)), func(name string) bool {
+		return upToDateScalers[name]
+	})
 	return strings.Join(silentScalers,
 		", ") + " does not answer, and may be a scaler of an earlier release that would wake it; " +
 		"finish the upgrade first, or try again if that scaler is restarting", nil

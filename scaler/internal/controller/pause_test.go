@@ -12,15 +12,16 @@ import (
 
 // applyOverrideOp stores the override of a SetScale operation in the fake queue.
 func (fx *fixture) applyOverrideOp(op *wire.Op) {
-	set := op.GetSetScale()
-	fx.setOverride(set.GetFunction(), int(set.GetReplicas()), time.Duration(set.GetForMs())*time.Millisecond)
+	setScale := op.GetSetScale()
+	fx.setOverride(setScale.GetFunction(), int(setScale.GetReplicas()),
+		time.Duration(setScale.GetForMs())*time.Millisecond)
 }
 
 func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("db", map[string]string{"SlimFaas/ReplicasMin": "2"})
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("ready", time.Minute, func() bool { return fx.recordSummary("db") == "2 READY READY" })
 			fx.applyOverrideOp(hold.PauseOp("db"))
 			fx.waitUntil("stopped", time.Minute, func() bool { return fx.explain("db").Pause.Stopped })
@@ -28,18 +29,19 @@ func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 			if _, err := fx.orchestrator.Wake(fx.t.Context(), "db", "", 1); err != nil {
 				t.Error(err)
 			}
-			fx.waitUntil("stopped again", time.Minute, func() bool { return fx.wanted("db") == 0 })
+			fx.waitUntil("stopped again", time.Minute, func() bool { return fx.requestedReplicas("db") == 0 })
 			if e := fx.explain("db"); len(e.Warnings) != 1 || !strings.Contains(e.Warnings[0], "during the pause") {
 				t.Errorf("warnings: %q", e.Warnings)
 			}
-			fx.assertNever("started", time.Minute, func() bool { return fx.wanted("db") > 0 })
+			fx.assertNever("started", time.Minute, func() bool { return fx.requestedReplicas("db") > 0 })
 		})
 	})
 }
 
 func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 	t.Parallel()
-	for want, prepare := range map[string]func(*fixture){
+	// Each key is part of the expected refusal. The empty key is the case in which the pause is allowed.
+	for wantRefusal, prepare := range map[string]func(*fixture){
 		"": func(fx *fixture) {
 			fx.orchestrator.SetComponent("slimfaas-scaler-b", true)
 			fx.peerDigests = []*wire.TableDigest{
@@ -59,11 +61,11 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 			fx.orchestrator.Add("db", nil)
 			fx.orchestrator.SetComponent("scaler-0", true)
 			prepare(fx)
-			_ = fx.lead(1, func() {
+			_ = fx.runAsLeader(1, func() {
 				fx.sleep(time.Second)
 				refusal, err := fx.leader.CheckPause(fx.t.Context(), "db")
-				if err != nil || !strings.Contains(refusal, want) || want == "" && refusal != "" {
-					t.Errorf("want %q, got %q, %v", want, refusal, err)
+				if err != nil || !strings.Contains(refusal, wantRefusal) || wantRefusal == "" && refusal != "" {
+					t.Errorf("want %q, got %q, %v", wantRefusal, refusal, err)
 				}
 			})
 		})
@@ -76,12 +78,12 @@ func TestChangedTemplateStartsSleepingFunctionOnce(t *testing.T) {
 		fx.orchestrator.Add("api", map[string]string{
 			"SlimFaas/WakeOnDeploy": "true", "SlimFaas/ReplicasAtStart": "3", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
 		})
-		_ = fx.lead(1, func() {
-			fx.assertNever("started without a change", 10*time.Second, func() bool { return fx.wanted("api") > 0 })
+		_ = fx.runAsLeader(1, func() {
+			fx.assertNever("started without a change", 10*time.Second, func() bool { return fx.requestedReplicas("api") > 0 })
 			fx.orchestrator.Edit("api", func(f *orchestrator.Workload) { f.TemplateHash = "new" })
 			fx.waitUntil("one replica runs", 2*time.Second, func() bool { return fx.recordSummary("api") == "1 READY" })
-			fx.waitUntil("asleep again", time.Minute, func() bool { return fx.wanted("api") == 0 })
-			fx.assertNever("started again", time.Minute, func() bool { return fx.wanted("api") > 0 })
+			fx.waitUntil("asleep again", time.Minute, func() bool { return fx.requestedReplicas("api") == 0 })
+			fx.assertNever("started again", time.Minute, func() bool { return fx.requestedReplicas("api") > 0 })
 		})
 	})
 }

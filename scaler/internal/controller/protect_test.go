@@ -12,7 +12,7 @@ import (
 
 func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 	t.Parallel()
-	const why = "its volumes would be deleted"
+	const protectionReason = "its volumes would be deleted"
 	for name, annotations := range map[string]map[string]string{
 		"idle": {"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "3"},
 		"load": {
@@ -25,21 +25,22 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 			runWithFixture(t, twoEdges, func(fx *fixture) {
 				fx.orchestrator.Add("db", annotations)
 				fx.scaleDirectly("db", 2)
-				fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = why })
-				_ = fx.lead(1, func() {
+				fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = protectionReason })
+				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(time.Second)
 					if name == "operator" {
 						fx.setOverride("db", 0, time.Hour)
 					}
-					fx.requestRestart("db", why)
+					fx.requestRestart("db", protectionReason)
 					fx.assertNever("drained", 30*time.Second, func() bool { return fx.recordSummary("db") != "2 READY READY" })
 					e := fx.explain("db")
-					if e.DecidedReplicas != 2 || !slices.Contains(e.Warnings, why) || fx.lastRecord("db").GetNoScaleDown() != why {
+					if e.DecidedReplicas != 2 || !slices.Contains(e.Warnings, protectionReason) ||
+						fx.lastRecord("db").GetNoScaleDown() != protectionReason {
 						t.Errorf("explained as %+v", e)
 					}
 					fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "" })
-					fx.waitUntil("scaled down once allowed", 10*time.Minute, func() bool { return fx.wanted("db") < 2 })
+					fx.waitUntil("scaled down once allowed", 10*time.Minute, func() bool { return fx.requestedReplicas("db") < 2 })
 				})
 			})
 		})
@@ -50,21 +51,22 @@ func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T)
 	t.Parallel()
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
 		fx.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("f is ready", 2*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
-			report := func(edge string, load *wire.FunctionLoad) {
+			reportLoad := func(edge string, load *wire.FunctionLoad) {
 				fx.loads.Apply(time.Now(), &wire.LoadReport{
 					Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load},
 				})
 				fx.leader.NotifyDemandChanged()
 			}
-			hinted := func() bool {
+			suggestsNetworkPolicy := func() bool {
 				return strings.Contains(strings.Join(fx.lastRecord("f").GetObstacles(), "\n"), "network policy")
 			}
-			report("edge-1", &wire.FunctionLoad{Function: "f", Unreachable: []string{"f-0"}})
-			fx.waitUntil("the hint appears", time.Second, hinted)
-			report("edge-2", &wire.FunctionLoad{Function: "f", Full: []string{"f-0"}})
-			fx.waitUntil("the hint disappears", time.Second, func() bool { return !hinted() })
+			reportLoad("edge-1", &wire.FunctionLoad{Function: "f", Unreachable: []string{"f-0"}})
+			fx.waitUntil("the hint appears", time.Second, suggestsNetworkPolicy)
+			// Full means that the edge reached the replica and found its accept backlog full.
+			reportLoad("edge-2", &wire.FunctionLoad{Function: "f", Full: []string{"f-0"}})
+			fx.waitUntil("the hint disappears", time.Second, func() bool { return !suggestsNetworkPolicy() })
 		})
 	})
 }

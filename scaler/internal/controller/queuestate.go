@@ -140,7 +140,9 @@ func newQueueState(snapshot queueSnapshot) queueState {
 		case session.GetVanished():
 			state.edgeExpiredAt[session.GetName()] = toLocal(session.GetEndedUnixMs())
 		case session.GetEndedUnixMs() == 0:
-			state.liveEdges = append(state.liveEdges, demand.Edge{Name: session.GetName(), Incarnation: session.GetIncarnation()})
+			state.liveEdges = append(state.liveEdges, demand.Edge{
+				Name: session.GetName(), Incarnation: session.GetIncarnation(),
+			})
 		}
 	}
 	return state

@@ -64,7 +64,9 @@ type FunctionMetrics struct {
 
 // reconcile makes one pass over all functions and acts on the decisions. It returns the latest time for the
 // next pass (zero if there is none), and whether the queue's state should be read again.
-func (t *leaderTerm) reconcile(ctx context.Context, now time.Time, isFirstPass bool) (nextPassAt time.Time, refreshQueueState bool) {
+func (t *leaderTerm) reconcile(
+	ctx context.Context, now time.Time, isFirstPass bool,
+) (nextPassAt time.Time, refreshQueueState bool) {
 	workloads := t.Workloads.Snapshot()
 	scaleDownBlocker := t.scaleDownBlocker(now, workloads)
 	functions := t.decisionInputs(now, workloads, scaleDownBlocker)
@@ -100,8 +102,9 @@ func (t *leaderTerm) reconcile(ctx context.Context, now time.Time, isFirstPass b
 			nextPassAt = earliestAfter(nextPassAt, t.planScaleUp(ctx, now, fn, st), now)
 		}
 		metrics = append(metrics, FunctionMetrics{
-			Function: input.Name, Current: input.RequestedReplicas, Desired: st.decision.Replicas, Ready: input.ReadyReplicas, UnreadySince: input.UnreadySince,
-			Scaling: st.decision.Scaling, TimeAtMax: st.updateTimeAtMax(now),
+			Function: input.Name, Current: input.RequestedReplicas, Desired: st.decision.Replicas, Ready: input.ReadyReplicas,
+			UnreadySince: input.UnreadySince,
+			Scaling:      st.decision.Scaling, TimeAtMax: st.updateTimeAtMax(now),
 		})
 	}
 	t.requestScaleUps(ctx)
@@ -128,8 +131,13 @@ func earliestAfter(a, b, now time.Time) time.Time {
 
 // decisionInputs gathers the inputs for package decide, sorted by function name. scaleDownBlocker is why
 // nothing may scale down now, or "".
-func (t *leaderTerm) decisionInputs(now time.Time, workloads *workload.Snapshot, scaleDownBlocker string) []*decide.Function {
-	loads, asyncCalls, lastWakeAt, wakeErrors := t.Loads.ByFunction(), t.Demand.ByFunction(), t.Waker.LastWakes(), t.Waker.WakeErrors()
+func (t *leaderTerm) decisionInputs(
+	now time.Time, workloads *workload.Snapshot, scaleDownBlocker string,
+) []*decide.Function {
+	loads := t.Loads.ByFunction()
+	asyncCalls := t.Demand.ByFunction()
+	lastWakeAt := t.Waker.LastWakes()
+	wakeErrors := t.Waker.WakeErrors()
 	inputs := make([]*decide.Function, 0, len(workloads.Functions))
 	keepAwake, _ := t.keepAwakeStage(now)
 	for name, fn := range workloads.Functions {
@@ -139,13 +147,17 @@ func (t *leaderTerm) decisionInputs(now time.Time, workloads *workload.Snapshot,
 			t.states[name] = st
 		}
 		load, inQueue := loads[name], asyncCalls[name]
-		st.refusingReplicas, st.backlogFullReplicas, st.wakeErr = load.RefusingReplicas, load.BacklogFullReplicas, wakeErrors[name]
+		st.refusingReplicas = load.RefusingReplicas
+		st.backlogFullReplicas = load.BacklogFullReplicas
+		st.wakeErr = wakeErrors[name]
 		st.unreachableReplicas = load.UnreachableReplicas
 		input := &decide.Function{
-			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.Problems) > 0, ExternallyManaged: fn.Fixed, ManagedBy: fn.FixedBy,
+			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.Problems) > 0, ExternallyManaged: fn.Fixed,
+			ManagedBy:          fn.FixedBy,
 			ExternalAutoscaler: fn.Autoscaler,
 			StoppedByUser:      fn.StoppedByUser, ExitedSuccessfully: fn.Finished,
-			RequestedReplicas: st.currentScale(fn).Wanted, ReadyReplicas: fn.ReadyReplicas(), ExistingReplicas: fn.ExistingReplicas(), SchedulingFailure: fn.SchedulingFailure(),
+			RequestedReplicas: st.currentScale(fn).Wanted, ReadyReplicas: fn.ReadyReplicas(),
+			ExistingReplicas: fn.ExistingReplicas(), SchedulingFailure: fn.SchedulingFailure(),
 			OpenCalls: decide.OpenCalls{
 				InFlight: load.InFlight, Streams: load.Streams, Pending: load.Pending, Deliveries: load.Deliveries,
 			},
@@ -155,7 +167,9 @@ func (t *leaderTerm) decisionInputs(now time.Time, workloads *workload.Snapshot,
 			DeployedAt: fn.DeployedAt,
 		}
 		pausedSince, paused := workloads.PausedSince(fn)
-		input.Paused, input.StartedWhilePaused, input.KeepAwakeStage = paused, paused && fn.ScaledFromZeroAt.After(pausedSince), keepAwake
+		input.Paused = paused
+		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
+		input.KeepAwakeStage = keepAwake
 		if input.StartedWhilePaused && st.input != nil && st.input.RequestedReplicas == 0 && input.RequestedReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
 		}
@@ -192,7 +206,8 @@ func (t *leaderTerm) decisionInputs(now time.Time, workloads *workload.Snapshot,
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
 		// idle time.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.ScaledFromZeroAt)
-		if activeAt := maxTime(input.LastActiveAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() && activeAt.After(t.latestActivity[name]) {
+		if activeAt := maxTime(input.LastActiveAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() &&
+			activeAt.After(t.latestActivity[name]) {
 			t.latestActivity[name] = activeAt
 		}
 		inputs = append(inputs, input)

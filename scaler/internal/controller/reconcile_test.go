@@ -39,7 +39,7 @@ func (nopDeps) WakeErrors() map[string]error { return nil }
 func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	view := workload.New(time.Now, log)
+	workloadSet := workload.New(time.Now, log)
 	var workloads []orchestrator.Workload
 	report := &wire.LoadReport{Edge: "edge-0", Sequence: 1, Full: true, Parts: 1}
 	for i := range n {
@@ -50,28 +50,28 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set
 		})
 		report.Functions = append(report.Functions, &wire.FunctionLoad{Function: name, InFlight: 1})
 	}
-	view.Reset(workloads, nil)
+	workloadSet.Reset(workloads, nil)
 	loads := demand.NewLoads()
 	loads.Apply(time.Now(), report)
 	leader := New(Options{
-		Workloads: view, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus,
+		Workloads: workloadSet, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus,
 		Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.BeginTerm(1)
-	tm := &leaderTerm{
+	term := &leaderTerm{
 		Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 		savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
 	}
-	tm.reconcile(t.Context(), time.Now(), true)
-	return tm, view
+	term.reconcile(t.Context(), time.Now(), true)
+	return term, workloadSet
 }
 
 // BenchmarkPass measures a pass over 10,000 unchanged functions, which is the most that one load report can
 // cost.
 func BenchmarkPass(b *testing.B) {
-	tm, _ := newReconciledTerm(b, 10_000, nopDeps{})
+	term, _ := newReconciledTerm(b, 10_000, nopDeps{})
 	for b.Loop() {
-		tm.reconcile(b.Context(), time.Now(), false)
+		term.reconcile(b.Context(), time.Now(), false)
 	}
 }
 
@@ -91,20 +91,20 @@ func (b *recordingBus) Publish(_ string, m proto.Message) error {
 func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 	t.Parallel()
 	bus := &recordingBus{}
-	tm, view := newReconciledTerm(t, 1000, bus)
+	term, workloadSet := newReconciledTerm(t, 1000, bus)
 	bus.names = nil
-	view.Workload(orchestrator.Workload{
+	workloadSet.Workload(orchestrator.Workload{
 		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1,
 		Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
 	})
-	tm.publishReplicaChanges()
+	term.publishReplicaChanges()
 	if !slices.Equal(bus.names, []string{"function-7"}) {
 		t.Errorf("published %v", bus.names)
 	}
-	tm.publishReplicaChanges()
-	tm.holdsLock = func() bool { return false }
-	view.Workload(orchestrator.Workload{Key: "function-8", Name: "function-8", Kind: "Deployment", Wanted: 1})
-	tm.publishReplicaChanges()
+	term.publishReplicaChanges()
+	term.holdsLock = func() bool { return false }
+	workloadSet.Workload(orchestrator.Workload{Key: "function-8", Name: "function-8", Kind: "Deployment", Wanted: 1})
+	term.publishReplicaChanges()
 	if len(bus.names) != 1 {
 		t.Errorf("published %v: twice, or after the term ended", bus.names)
 	}
@@ -112,34 +112,34 @@ func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 
 func TestMetricsReportUnreadySince(t *testing.T) {
 	t.Parallel()
-	tm, view := newReconciledTerm(t, 1, nopDeps{})
-	if f := tm.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
+	term, workloadSet := newReconciledTerm(t, 1, nopDeps{})
+	if f := term.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
 		t.Errorf("a ready function: %+v", f)
 	}
-	view.Reset([]orchestrator.Workload{{Key: "function-0", Name: "function-0", Kind: "Deployment", Wanted: 1}}, nil)
-	began := time.Now()
-	for _, later := range []time.Duration{0, time.Minute} {
-		tm.reconcile(t.Context(), began.Add(later), false)
+	workloadSet.Reset([]orchestrator.Workload{{Key: "function-0", Name: "function-0", Kind: "Deployment", Wanted: 1}}, nil)
+	lostAt := time.Now()
+	for _, offset := range []time.Duration{0, time.Minute} {
+		term.reconcile(t.Context(), lostAt.Add(offset), false)
 	}
-	if f := tm.FunctionMetrics()[0]; !f.UnreadySince.Equal(began) {
-		t.Errorf("it lost its replica at %v: %+v", began, f)
+	if f := term.FunctionMetrics()[0]; !f.UnreadySince.Equal(lostAt) {
+		t.Errorf("it lost its replica at %v: %+v", lostAt, f)
 	}
 }
 
 func TestAllReadyResultsAreHandledTogether(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		tm, _ := newReconciledTerm(t, 100, nopDeps{})
-		tm.results = make(chan taskResult)
-		for name := range tm.states {
-			tm.requestsInFlight++
-			tm.tasks.Go(func() { tm.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
+		term, _ := newReconciledTerm(t, 100, nopDeps{})
+		term.results = make(chan taskResult)
+		for name := range term.states {
+			term.requestsInFlight++
+			term.tasks.Go(func() { term.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
 		}
 		synctest.Wait()
-		tm.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil,
+		term.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil,
 			newQueuePoller(nil, nil))
-		if tm.requestsInFlight != 0 {
-			t.Errorf("%d of 100 finished requests are still counted as in flight", tm.requestsInFlight)
+		if term.requestsInFlight != 0 {
+			t.Errorf("%d of 100 finished requests are still counted as in flight", term.requestsInFlight)
 		}
 	})
 }

@@ -59,23 +59,31 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		draining, requestedReplicas = allReplicasAsVictims(f), 0
 	}
 	inputs := recordInputs{
-		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls, requestedReplicas: requestedReplicas, draining: draining,
+		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
+		requestedReplicas: requestedReplicas, draining: draining,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f),
 	}
 	inputs.blockingPausedFunction, inputs.keepAwake = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
-	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason && st.lastPublished.requestedReplicas == requestedReplicas &&
-		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction && st.lastPublished.keepAwake == inputs.keepAwake &&
-		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) && slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
+	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason &&
+		st.lastPublished.requestedReplicas == requestedReplicas &&
+		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
+		st.lastPublished.keepAwake == inputs.keepAwake &&
+		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
+		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
 	}
 	if !sameUnavailableReasons && len(inputs.unavailableReasons) > 0 {
 		t.Log.Warn("function cannot take calls", "fn", f.Name, "reason", strings.Join(inputs.unavailableReasons, "; "))
 	}
-	newRecord := publisher.BuildRecord(f, requestedReplicas, inputs.reason, inputs.unavailableReasons, func(name, instance string) bool {
+	newRecord := publisher.BuildRecord(f, requestedReplicas, inputs.reason, inputs.unavailableReasons, func(
+		name, instance string,
+	) bool {
 		return slices.Contains(draining, drain.Victim{Name: name, Instance: instance})
 	})
-	newRecord.Awaited, newRecord.PausedBy, newRecord.KeepAwake = inputs.depsBlockingCalls, inputs.blockingPausedFunction, inputs.keepAwake
+	newRecord.Awaited = inputs.depsBlockingCalls
+	newRecord.PausedBy = inputs.blockingPausedFunction
+	newRecord.KeepAwake = inputs.keepAwake
 	if subject := t.Workloads.PauseSubject(f); subject != f.Name {
 		newRecord.PauseSubject = subject
 	}

@@ -41,7 +41,9 @@ type taskResult struct {
 
 // planScaleUp wakes a function, or queues a scale-up for requestScaleUps, if it has fewer replicas than
 // decided. It returns when to check again, or the zero time.
-func (t *leaderTerm) planScaleUp(ctx context.Context, now time.Time, f *workload.Function, st *functionState) time.Time {
+func (t *leaderTerm) planScaleUp(
+	ctx context.Context, now time.Time, f *workload.Function, st *functionState,
+) time.Time {
 	current := st.currentScale(f)
 	targetReplicas := st.decision.Replicas
 	if st.requestInFlight {
@@ -67,7 +69,8 @@ func (t *leaderTerm) planScaleUp(ctx context.Context, now time.Time, f *workload
 	}
 	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
 	// wait, so it bypasses the waker.
-	if current.Wanted == 0 && targetReplicas == decide.StartCount(f.Spec) && st.input.KeepAwakeStage == decide.KeepAwakeOff {
+	if current.Wanted == 0 && targetReplicas == decide.StartCount(f.Spec) &&
+		st.input.KeepAwakeStage == decide.KeepAwakeOff {
 		t.Waker.RequestWake(f.Name)
 		return now.Add(time.Second)
 	}
@@ -94,8 +97,9 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 // requestScaleDown asks the orchestrator to stop the victims that have finished draining.
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.Request{
-		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain), ForceStop: st.restart != nil,
-		Epoch: t.epoch, IfRevision: st.currentScale(f).Revision,
+		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain),
+		ForceStop: st.restart != nil,
+		Epoch:     t.epoch, IfRevision: st.currentScale(f).Revision,
 	})
 }
 
@@ -129,7 +133,9 @@ func (t *leaderTerm) sendScaleRequest(
 		"reason", st.decision.Reason)
 	t.tasks.Go(func() {
 		scaled, err := t.Orchestrator.Scale(ctx, request)
-		t.deliverResult(ctx, taskResult{request: request, replicasBefore: replicasBefore, victims: victims, response: scaled, err: err})
+		t.deliverResult(ctx, taskResult{
+			request: request, replicasBefore: replicasBefore, victims: victims, response: scaled, err: err,
+		})
 	})
 }
 

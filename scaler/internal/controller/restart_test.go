@@ -10,18 +10,18 @@ import (
 
 func (fx *fixture) requestRestart(name, wantRefusal string) {
 	fx.t.Helper()
-	if why, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(why, wantRefusal) ||
-		(why == "") != (wantRefusal == "") {
-		fx.t.Fatalf("restart %s: %q, %v", name, why, err)
+	if refusal, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(refusal, wantRefusal) ||
+		(refusal == "") != (wantRefusal == "") {
+		fx.t.Fatalf("restart %s: %q, %v", name, refusal, err)
 	}
 }
 
 // replicaInstances returns "name instance" for each of a function's replicas.
-func (fx *fixture) replicaInstances(name string) (all []string) {
+func (fx *fixture) replicaInstances(name string) (instances []string) {
 	for _, r := range fx.orchestrator.Get(name).Replicas {
-		all = append(all, r.Name+" "+r.Instance)
+		instances = append(instances, r.Name+" "+r.Instance)
 	}
-	return all
+	return instances
 }
 
 func TestRestartDrainsSingleReplica(t *testing.T) {
@@ -29,22 +29,24 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
-			old := fx.replicaInstances("hello")
+			oldInstances := fx.replicaInstances("hello")
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.requestRestart("hello", "")
 			fx.waitUntil("draining", time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
 			fx.edges[1].addPending("hello", 1)
-			fx.assertNever("stopped with a call in it", 10*time.Second, func() bool { return fx.wanted("hello") != 1 })
+			fx.assertNever("stopped with an open call", 10*time.Second, func() bool {
+				return fx.requestedReplicas("hello") != 1
+			})
 			if e := fx.explain("hello"); !e.Restarting || !strings.Contains(e.Reason, "restarts") {
 				t.Errorf("explained as %+v", e)
 			}
 			fx.edges[0].addCalls("hello", "hello-0", -1)
-			fx.waitUntil("new", time.Second, func() bool {
+			fx.waitUntil("replica replaced", time.Second, func() bool {
 				current := fx.replicaInstances("hello")
-				return len(current) == 1 && current[0] != old[0] && fx.recordSummary("hello") == "1 READY"
+				return len(current) == 1 && current[0] != oldInstances[0] && fx.recordSummary("hello") == "1 READY"
 			})
 			fx.edges[1].addPending("hello", -1)
 			if fx.explain("hello").Restarting {
@@ -62,26 +64,28 @@ func TestRestartIsRolling(t *testing.T) {
 		fx.orchestrator.Add("asleep", nil)
 		fx.orchestrator.Add("broken", map[string]string{"SlimFaas/ReplicasMin": "x"})
 		fx.scaleDirectly("hello", 8)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
 			fx.requestRestart("asleep", "")
 			fx.requestRestart("broken", "problems")
-			old := fx.replicaInstances("hello")
+			oldInstances := fx.replicaInstances("hello")
 			fx.requestRestart("hello", "")
 			minReady := 8
-			fx.waitUntil("all are new", time.Minute, func() bool {
+			fx.waitUntil("all replicas replaced", time.Minute, func() bool {
 				minReady = min(minReady, strings.Count(fx.recordSummary("hello"), "READY"))
 				return !fx.explain("hello").Restarting
 			})
 			current := fx.replicaInstances("hello")
-			if len(current) != 8 || slices.ContainsFunc(current, func(one string) bool { return slices.Contains(old, one) }) {
-				t.Errorf("there are %q, there were %q", current, old)
+			if len(current) != 8 || slices.ContainsFunc(current, func(instance string) bool {
+				return slices.Contains(oldInstances, instance)
+			}) {
+				t.Errorf("there are %q, there were %q", current, oldInstances)
 			}
 			if minReady < 6 {
 				t.Errorf("only %d replicas were ready during the restart", minReady)
 			}
-			if fx.wanted("asleep") != 0 {
+			if fx.requestedReplicas("asleep") != 0 {
 				t.Error("a restart woke a function")
 			}
 		})
@@ -97,15 +101,17 @@ func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 		fx.orchestrator.IgnoreVictims = true
 		fx.orchestrator.Add("hello", nil)
 		fx.scaleDirectly("hello", 4)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
-			old := fx.replicaInstances("hello")
+			oldInstances := fx.replicaInstances("hello")
 			fx.requestRestart("hello", "")
-			fx.waitUntil("all are new", time.Minute, func() bool { return !fx.explain("hello").Restarting })
+			fx.waitUntil("all replicas replaced", time.Minute, func() bool { return !fx.explain("hello").Restarting })
 			current := fx.replicaInstances("hello")
-			if len(current) != 4 || slices.ContainsFunc(current, func(one string) bool { return slices.Contains(old, one) }) {
-				t.Errorf("there are %q, there were %q", current, old)
+			if len(current) != 4 || slices.ContainsFunc(current, func(instance string) bool {
+				return slices.Contains(oldInstances, instance)
+			}) {
+				t.Errorf("there are %q, there were %q", current, oldInstances)
 			}
 		})
 	})

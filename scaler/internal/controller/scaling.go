@@ -12,7 +12,9 @@ import (
 // scalingInputs returns the autoscaler's inputs for f. A non-empty incompleteReason says why the call counts
 // may be too low. The result is nil if f has neither a scaling target nor metric triggers, or sleeps and can
 // be woken only by a call.
-func (t *leaderTerm) scalingInputs(now time.Time, st *functionState, f *decide.Function, incompleteReason string) *decide.Scaling {
+func (t *leaderTerm) scalingInputs(
+	now time.Time, st *functionState, f *decide.Function, incompleteReason string,
+) *decide.Scaling {
 	rules := f.Spec.Scale
 	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
 		st.scalingHistory = nil
@@ -40,11 +42,13 @@ func (t *leaderTerm) scalingInputs(now time.Time, st *functionState, f *decide.F
 	toCallCounters := func(c demand.CallCounters, open int) scale.CallCounters {
 		return scale.CallCounters{Started: c.Started, BusyTime: c.BusyTime, InProgress: open}
 	}
-	return &decide.Scaling{History: st.scalingHistory, IncompleteReason: incompleteReason, Triggers: triggers, Counts: scale.Counts{
-		SyncCalls: toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight), Deliveries: toCallCounters(counts.Deliveries, f.OpenCalls.Deliveries),
-		Pending: f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)), //nolint:gosec // clamped
-		OldestQueuedAge: oldestQueuedAge,
-	}}
+	return &decide.Scaling{History: st.scalingHistory, IncompleteReason: incompleteReason, Triggers: triggers,
+		Counts: scale.Counts{
+			SyncCalls:  toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight),
+			Deliveries: toCallCounters(counts.Deliveries, f.OpenCalls.Deliveries),
+			Pending:    f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)), //nolint:gosec // clamped
+			OldestQueuedAge: oldestQueuedAge,
+		}}
 }
 
 // updateTimeAtMax updates and returns the total time in this term for which the function has wanted more than
@@ -104,8 +108,9 @@ func (st *functionState) explainScaling(now time.Time) *Scaling {
 		return nil
 	}
 	s := &Scaling{
-		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.input.Spec.Scale.Suggest, Signals: []Signal{},
-		Limits: []Limit{}, Changes: []Change{},
+		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.input.Spec.Scale.Suggest,
+		Signals: []Signal{},
+		Limits:  []Limit{}, Changes: []Change{},
 	}
 	for _, signal := range d.Signals {
 		s.Signals = append(s.Signals, Signal{

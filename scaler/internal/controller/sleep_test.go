@@ -5,16 +5,18 @@ import (
 	"time"
 )
 
+// An override of zero replicas (slimfaas sleep) directly follows a restart, scale or wake command. Nothing
+// left over from that command may start the function again.
 func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 	t.Parallel()
 	for name, command := range map[string]func(fx *fixture){
 		"restart": func(fx *fixture) {
 			fx.scaleDirectly("hello", 1)
-			old := fx.replicaInstances("hello")
+			oldInstances := fx.replicaInstances("hello")
 			fx.requestRestart("hello", "")
 			fx.waitUntil("replaced", 2*time.Second, func() bool {
-				now := fx.replicaInstances("hello")
-				return len(now) == 1 && now[0] != old[0]
+				current := fx.replicaInstances("hello")
+				return len(current) == 1 && current[0] != oldInstances[0]
 			})
 		},
 		"scale": func(fx *fixture) { fx.setOverride("hello", 1, time.Minute) },
@@ -24,16 +26,16 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, twoEdges, func(fx *fixture) {
 				fx.orchestrator.Add("hello", nil)
-				_ = fx.lead(1, func() {
+				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(6 * time.Second)
 					command(fx)
 					fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
-					raises := fx.waker.RequestCount()
+					wakesBefore := fx.waker.RequestCount()
 					fx.setOverride("hello", 0, 10*time.Second)
 					fx.sleep(30 * time.Second)
-					if n := fx.waker.RequestCount() - raises; n != 0 || fx.wanted("hello") != 0 {
-						t.Errorf("%d starts after sleep, %d replicas", n, fx.wanted("hello"))
+					if n := fx.waker.RequestCount() - wakesBefore; n != 0 || fx.requestedReplicas("hello") != 0 {
+						t.Errorf("%d starts after sleep, %d replicas", n, fx.requestedReplicas("hello"))
 					}
 				})
 			})
@@ -46,15 +48,19 @@ func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("store", nil)
 		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
 			fx.waker.WakeNow([]string{"shop"})
 			fx.waitUntil("ready", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
 			fx.setOverride("shop", 0, 10*time.Second)
 			fx.setOverride("store", 0, 10*time.Second)
-			fx.waitUntil("asleep", 5*time.Second, func() bool { return fx.wanted("shop")+fx.wanted("store") == 0 })
-			fx.assertNever("woken by earlier activity", 30*time.Second, func() bool { return fx.wanted("store") != 0 })
+			fx.waitUntil("asleep", 5*time.Second, func() bool {
+				return fx.requestedReplicas("shop")+fx.requestedReplicas("store") == 0
+			})
+			fx.assertNever("woken by earlier activity", 30*time.Second, func() bool {
+				return fx.requestedReplicas("store") != 0
+			})
 			fx.waker.WakeNow([]string{"shop"})
 			fx.waitUntil("ready again", 2*time.Second, func() bool { return fx.recordSummary("shop") == "1 READY" })
 		})

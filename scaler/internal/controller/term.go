@@ -118,7 +118,8 @@ func (t *leaderTerm) runLoop(ctx context.Context, workloadsChanged <-chan struct
 // waitForEvent waits for a reason to reconcile and applies the event to the term's state. It returns false
 // when ctx is done.
 func (t *leaderTerm) waitForEvent(
-	ctx context.Context, nextPassAt time.Time, timer *time.Timer, digestTicks, saveTicks <-chan time.Time, workloadsChanged <-chan struct{},
+	ctx context.Context, nextPassAt time.Time, timer *time.Timer, digestTicks, saveTicks <-chan time.Time,
+	workloadsChanged <-chan struct{},
 	poller *queuePoller,
 ) bool {
 	busEvents := t.demandChanged
@@ -153,7 +154,9 @@ func (t *leaderTerm) waitForEvent(
 
 // throttle sleeps for delay after an expensive pass, so that the leader does not monopolize the CPU. Replica
 // changes are cheap to publish and still go out immediately. It reports whether there were any.
-func (t *leaderTerm) throttle(ctx context.Context, delay time.Duration, workloadsChanged <-chan struct{}) (replicasChanged bool) {
+func (t *leaderTerm) throttle(
+	ctx context.Context, delay time.Duration, workloadsChanged <-chan struct{},
+) (replicasChanged bool) {
 	const minDelay = 5 * time.Millisecond
 	if delay < minDelay {
 		return false

@@ -12,43 +12,43 @@ import (
 
 func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 	t.Parallel()
-	const idle = 20 * time.Second
+	const idleFor = 20 * time.Second
 	prepare := func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		fx.queue.history["hello"] = time.Now().Add(-time.Hour)
+		fx.queue.lastActiveAt["hello"] = time.Now().Add(-time.Hour)
 	}
-	asleep := func(fx *fixture) func() bool { return func() bool { return fx.wanted("hello") == 0 } }
+	isAsleep := func(fx *fixture) func() bool { return func() bool { return fx.requestedReplicas("hello") == 0 } }
 	tests := map[string]struct {
-		before   func(*fixture)
-		during   func(*fixture)
-		wantHold string
-		after    func(*fixture)
+		beforeTerm  func(*fixture)
+		duringTerm  func(*fixture)
+		wantBlocker string
+		unblock     func(*fixture)
 	}{
 		"the queue cannot be read": {
-			before: func(fx *fixture) { fx.queue.setDown(true) }, wantHold: "history",
-			after: func(fx *fixture) { fx.queue.setDown(false) },
+			beforeTerm: func(fx *fixture) { fx.queue.setUnavailable(true) }, wantBlocker: "history",
+			unblock: func(fx *fixture) { fx.queue.setUnavailable(false) },
 		},
 		"a live edge does not report": {
-			before: func(fx *fixture) { fx.edges[1].setMuted(true) }, wantHold: "edge-1 has not reported",
-			after: func(fx *fixture) { fx.edges[1].setMuted(false); fx.sendFullReports() },
+			beforeTerm: func(fx *fixture) { fx.edges[1].setMuted(true) }, wantBlocker: "edge-1 has not reported",
+			unblock: func(fx *fixture) { fx.edges[1].setMuted(false); fx.sendFullReports() },
 		},
 		"a live edge has not applied the new table": {
-			before: func(fx *fixture) { fx.edges[1].setIgnoreRecords(true) }, wantHold: "under epoch",
-			after: func(fx *fixture) {
+			beforeTerm: func(fx *fixture) { fx.edges[1].setIgnoreRecords(true) }, wantBlocker: "under epoch",
+			unblock: func(fx *fixture) {
 				fx.edges[1].setIgnoreRecords(false)
 				fx.edges[1].applyRecord(fx.lastRecord("hello"))
 				fx.sendFullReports()
 			},
 		},
 		"an edge vanished a moment ago": {
-			before: func(fx *fixture) { fx.expireEdge("edge-1") }, wantHold: "edge-1 vanished",
-			after: func(fx *fixture) { fx.orchestrator.SetComponent("edge-1", false) },
+			beforeTerm: func(fx *fixture) { fx.expireEdge("edge-1") }, wantBlocker: "edge-1 vanished",
+			unblock: func(fx *fixture) { fx.orchestrator.SetComponent("edge-1", false) },
 		},
 		"the orchestrator is unreachable": {
-			during:   func(fx *fixture) { fx.workloads.Lost(errors.New("gone")) },
-			wantHold: "orchestrator is not being watched",
-			after:    func(fx *fixture) { fx.orchestrator.Interrupt() },
+			duringTerm:  func(fx *fixture) { fx.workloads.Lost(errors.New("gone")) },
+			wantBlocker: "orchestrator is not being watched",
+			unblock:     func(fx *fixture) { fx.orchestrator.Interrupt() },
 		},
 	}
 	for name, test := range tests {
@@ -56,20 +56,20 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, twoEdges, func(fx *fixture) {
 				prepare(fx)
-				if test.before != nil {
-					test.before(fx)
+				if test.beforeTerm != nil {
+					test.beforeTerm(fx)
 				}
-				_ = fx.lead(1, func() {
+				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
-					if test.during != nil {
-						test.during(fx)
+					if test.duringTerm != nil {
+						test.duringTerm(fx)
 					}
-					fx.assertNever("asleep", idle, asleep(fx))
-					if e := fx.explain("hello"); !strings.Contains(strings.Join(e.WaitingFor, " "), test.wantHold) {
-						t.Errorf("explain awaits %q, want … %s …", e.WaitingFor, test.wantHold)
+					fx.assertNever("asleep", idleFor, isAsleep(fx))
+					if e := fx.explain("hello"); !strings.Contains(strings.Join(e.WaitingFor, " "), test.wantBlocker) {
+						t.Errorf("explain awaits %q, want … %s …", e.WaitingFor, test.wantBlocker)
 					}
-					test.after(fx)
-					fx.waitUntil("asleep", 10*time.Second, asleep(fx))
+					test.unblock(fx)
+					fx.waitUntil("asleep", 10*time.Second, isAsleep(fx))
 				})
 			})
 		})
@@ -81,20 +81,20 @@ func TestFailoverKeepsActiveFunctionAwake(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(8 * time.Second)
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.edges[0].addCalls("hello", "hello-0", -1)
 			fx.sleep(6 * time.Second) // the activity was persisted meanwhile
 		})
-		fx.edges[0].forgetActivity() // as if the edge had restarted
+		fx.edges[0].clearActivity() // as if the edge had restarted
 		fx.resetScaler()
-		_ = fx.lead(2, func() {
+		_ = fx.runAsLeader(2, func() {
 			fx.sendFullReports()
-			took := fx.waitUntil("asleep", 10*time.Second, func() bool { return fx.wanted("hello") == 0 })
-			if took < 3*time.Second {
-				t.Errorf("it slept %s after the takeover: 6 s + that is less than its 10 s", took)
+			elapsed := fx.waitUntil("asleep", 10*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
+			if elapsed < 3*time.Second {
+				t.Errorf("it slept %s after the takeover: 6 s + that is less than its 10 s", elapsed)
 			}
 		})
 	})
@@ -105,7 +105,7 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 2)
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			fx.sendFullReports()
 			fx.edges[1].setMuted(true)
@@ -115,7 +115,7 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 		fx.peerDigests = []*wire.TableDigest{{Version: &wire.Version{Epoch: 17}}, {Version: &wire.Version{Epoch: 3}}}
 		fx.mu.Unlock()
 		fx.resetScaler()
-		_ = fx.lead(5, func() {
+		_ = fx.runAsLeader(5, func() {
 			fx.waitUntil("republished under the new epoch", time.Second, func() bool {
 				return fx.lastRecord("hello").GetVersion().GetEpoch() == 18
 			})
@@ -138,7 +138,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 			orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
-		err := fx.lead(1, func() {
+		err := fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(20 * time.Second)
 			if fx.leader.Epoch() != 0 {
@@ -148,7 +148,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 		if !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("the term ended with %v", err)
 		}
-		if fx.wanted("hello") != 1 {
+		if fx.requestedReplicas("hello") != 1 {
 			t.Error("a stale leader scaled")
 		}
 	})
@@ -157,7 +157,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 func TestDigestIsPublishedEverySecond(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, nil, func(fx *fixture) {
-		_ = fx.lead(41, func() {
+		_ = fx.runAsLeader(41, func() {
 			fx.sleep(10*time.Second + 500*time.Millisecond)
 			fx.mu.Lock()
 			defer fx.mu.Unlock()
@@ -173,27 +173,28 @@ func TestDigestIsPublishedEverySecond(t *testing.T) {
 	})
 }
 
-// Otherwise an older function could take another's host name at the next change of leader.
+// A new leader keeps each host name with its owner. Otherwise an older function that declares the same name
+// would take it at every change of leader.
 func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, nil, func(fx *fixture) {
-		wants := map[string]string{"SlimFaas/Host": "shop.example.com"}
-		fx.orchestrator.Add("shop", wants)
+		hostAnnotation := map[string]string{"SlimFaas/Host": "shop.example.com"}
+		fx.orchestrator.Add("shop", hostAnnotation)
 		fx.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.Created = time.Now() })
-		_ = fx.lead(1, func() { fx.sleep(time.Second) })
+		_ = fx.runAsLeader(1, func() { fx.sleep(time.Second) })
 
-		fx.orchestrator.Add("older", wants)
+		fx.orchestrator.Add("older", hostAnnotation)
 		fx.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.Created = time.Now().Add(-time.Hour) })
 		fx.mu.Lock()
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
 		fx.mu.Unlock()
 		fx.resetScaler()
-		_ = fx.lead(2, func() { fx.sleep(time.Second) })
-		for name, has := range map[string]bool{"shop": true, "older": false} {
+		_ = fx.runAsLeader(2, func() { fx.sleep(time.Second) })
+		for name, wantHost := range map[string]bool{"shop": true, "older": false} {
 			record := fx.lastRecord(name)
-			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != has ||
+			if got := strings.Contains(string(record.GetSpecification()), "shop.example.com"); got != wantHost ||
 				len(record.GetProblems()) > 0 {
-				t.Errorf("%s has the name: %v, want %v; problems %q", name, got, has, record.GetProblems())
+				t.Errorf("%s has the name: %v, want %v; problems %q", name, got, wantHost, record.GetProblems())
 			}
 		}
 	})

@@ -8,14 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// A busy leader pauses after each pass. With one pass per call, twenty callers would exceed an edge's
-// timeout.
-func TestConcurrentCallsShareReconcilePass(t *testing.T) {
+// A busy leader sleeps for up to 100 ms after each reconcile pass. If each Explain request needed its own
+// pass, twenty concurrent requests would exceed the two seconds that an edge waits for a response.
+func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.blockJobRecords = make(chan struct{})
-		_ = fx.lead(1, func() {
+		_ = fx.runAsLeader(1, func() {
 			fx.sleep(6 * time.Second)
 			var callers sync.WaitGroup
 			callers.Go(func() {
@@ -35,10 +35,10 @@ func TestConcurrentCallsShareReconcilePass(t *testing.T) {
 				})
 			}
 			fx.sleep(time.Millisecond)
-			before := fx.leader.Totals().Passes
+			passesBefore := fx.leader.Totals().Passes
 			close(fx.blockJobRecords)
 			callers.Wait()
-			if passes := fx.leader.Totals().Passes - before; passes > 10 {
+			if passes := fx.leader.Totals().Passes - passesBefore; passes > 10 {
 				t.Errorf("50 calls took %d passes", passes)
 			}
 		})

@@ -30,8 +30,9 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 		if !slices.Contains(st.refusingReplicas, r.Name) {
 			// If another edge has reached the replica and found its backlog full, it is merely busy.
 			if slices.Contains(st.unreachableReplicas, r.Name) && !slices.Contains(st.backlogFullReplicas, r.Name) {
-				reasons = append(reasons, r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
-					"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
+				reasons = append(reasons,
+					r.Name+" is ready but unreachable: it has never accepted a connection from an edge that tried; "+
+						"check that no network policy or firewall blocks traffic from the edges to "+r.Host)
 			}
 			continue
 		}

@@ -14,7 +14,9 @@ import (
 // workloads, and returns those that changed. A function that is served by workers (processes that connect to
 // an edge) keeps its record after they have all disconnected, so that its calls are still accepted. Any other
 // record is deleted.
-func (t *leaderTerm) updateRecordsWithoutWorkload(now time.Time, workloads *workload.Snapshot) (records []*wire.FunctionRecord) {
+func (t *leaderTerm) updateRecordsWithoutWorkload(
+	now time.Time, workloads *workload.Snapshot,
+) (records []*wire.FunctionRecord) {
 	names := t.Workloads.TakeWorkerChanges()
 	if workloads != t.lastWorkloads { // a function can disappear only when the snapshot is replaced
 		t.lastWorkloads = workloads
@@ -45,7 +47,9 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 	if fn == nil {
 		return t.Publisher.Delete(now, name)
 	}
-	record := publisher.BuildRecord(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool { return false })
+	record := publisher.BuildRecord(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool {
+		return false
+	})
 	if bytes.Equal(record.GetSpecification(), t.workerSpec) {
 		record.Specification = t.workerSpec
 	}
@@ -60,7 +64,9 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 // explainWorkers returns the decision reason that a reconcile pass would give for a function served by
 // workers.
 func explainWorkers(now time.Time, fn *workload.Function) string {
-	f := &decide.Function{Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.FixedBy, RequestedReplicas: fn.Wanted}
+	f := &decide.Function{
+		Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.FixedBy, RequestedReplicas: fn.Wanted,
+	}
 	return decide.NewEvaluator(now, []*decide.Function{f}).Decide(f).Reason
 }
 

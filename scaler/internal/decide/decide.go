@@ -39,7 +39,8 @@ type Decision struct {
 	// has replicas.
 	DepsBlockingCalls []string
 	Warnings          []string
-	// BlockingPausedFunction names the paused function that prevents calls: this one, or a dependency without which it cannot start.
+	// BlockingPausedFunction names the paused function that prevents calls: this one, or a dependency without
+	// which it cannot start.
 	BlockingPausedFunction string
 	// Scaling is the autoscaler's decision. It is nil if the function is asleep, has no Target or triggers,
 	// or is scaled by something else.
@@ -53,14 +54,16 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 	}
 	if f.HasInvalidConfig {
 		return Decision{
-			Replicas: f.RequestedReplicas, Kind: Unmanaged, Reason: "its annotations have problems, so its replicas stay as they are",
+			Replicas: f.RequestedReplicas, Kind: Unmanaged,
+			Reason:            "its annotations have problems, so its replicas stay as they are",
 			WhatWouldChangeIt: "annotations without problems",
 		}
 	}
 	if f.ExternallyManaged {
 		return Decision{
 			Replicas: f.RequestedReplicas, Kind: Unmanaged,
-			Reason: "its replicas belong to someone else (" + cmp.Or(f.ManagedBy, "debugUrl") + ")", WhatWouldChangeIt: "nothing",
+			Reason:            "its replicas belong to someone else (" + cmp.Or(f.ManagedBy, "debugUrl") + ")",
+			WhatWouldChangeIt: "nothing",
 		}
 	}
 	if f.ExitedSuccessfully {
@@ -73,7 +76,9 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 	depsBlockingStart := unreadyDeps // what must be ready before f starts
 	switch f.KeepAwakeStage {
 	case WakeAfterDependencies: // waiting for a paused function would leave f at zero after an uninstall
-		depsBlockingStart = slices.DeleteFunc(slices.Clone(unreadyDeps), func(name string) bool { return ev.byName[name].Paused })
+		depsBlockingStart = slices.DeleteFunc(slices.Clone(unreadyDeps), func(name string) bool {
+			return ev.byName[name].Paused
+		})
 	case WakeIgnoringDependencies:
 		depsBlockingStart = nil
 	}
@@ -117,7 +122,8 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	startCount, minReplicas := StartCount(f.Spec), f.Spec.ReplicasMin
 	idleTimeout := f.Spec.IdleTimeout(ev.now)
 	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause == ""
-	mustRun := need.cause != "" || (need.wokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.wokenByOthersAt.Add(idleTimeout)))
+	mustRun := need.cause != "" ||
+		(need.wokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.wokenByOthersAt.Add(idleTimeout)))
 
 	if pinnedReplicas, ok := f.activeOverride(ev.now); ok && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) {
 		return ev.decideOverride(f, need, pinnedReplicas, startCount)
@@ -134,7 +140,9 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			WhatWouldChangeIt: "another ReplicasMin",
 		}
 		if mustRun {
-			d.Replicas, d.Reason, d.WhatWouldChangeIt = startCount, ev.awakeReason(need), ev.describeSleep(need, minReplicas, idleTimeout)
+			d.Replicas = startCount
+			d.Reason = ev.awakeReason(need)
+			d.WhatWouldChangeIt = ev.describeSleep(need, minReplicas, idleTimeout)
 			if _, triggerReplicas := f.TriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
 				d.Replicas = max(triggerReplicas, minReplicas)
 			}
@@ -154,7 +162,8 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	// start count.
 	if f.RequestedReplicas == 1 && startCount > 1 && f.isVerifyingDeploy(ev.now) && ev.workCause(f) != "" {
 		return Decision{
-			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need), WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
+			Replicas: startCount, Kind: ScaleUp, Reason: ev.awakeReason(need),
+			WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
 		}
 	}
 	if isIdle && f.RequestedReplicas > minReplicas {
@@ -178,8 +187,9 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 	switch {
 	case isIdle && f.RequestedReplicas > minReplicas && attemptDueSoon:
 		return Decision{
-			Replicas: f.RequestedReplicas, Reason: "a waiting call is due in a moment", WhatWouldChangeIt: "the end of that call",
-			ReevaluateAt: f.AsyncCalls.NextAttemptAt,
+			Replicas: f.RequestedReplicas, Reason: "a waiting call is due in a moment",
+			WhatWouldChangeIt: "the end of that call",
+			ReevaluateAt:      f.AsyncCalls.NextAttemptAt,
 		}
 	case isIdle && f.RequestedReplicas > minReplicas:
 		return Decision{
@@ -197,7 +207,10 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			WhatWouldChangeIt: "another ReplicasMin", ReevaluateAt: f.AsyncCalls.NextAttemptAt,
 		}
 	default:
-		d := Decision{Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need), WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout)}
+		d := Decision{
+			Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need),
+			WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
+		}
 		if need.cause == "" || !f.LastWakeAt.IsZero() {
 			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeAt.Add(WakeTTL))
 		}
@@ -215,9 +228,11 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 		return
 	}
 	in := scale.Input{
-		Now: ev.now, Scale: f.Spec.Scale, CurrentReplicas: f.RequestedReplicas, MinReplicas: StartCount(f.Spec), Counts: f.Scaling.Counts,
+		Now: ev.now, Scale: f.Spec.Scale, CurrentReplicas: f.RequestedReplicas, MinReplicas: StartCount(f.Spec),
+		Counts:           f.Scaling.Counts,
 		IncompleteReason: f.Scaling.IncompleteReason,
-		MaxAsyncCalls:    f.Spec.NumberParallelRequest, MaxAsyncCallsPerReplica: f.asyncCallsPerReplica(), Triggers: f.Scaling.Triggers,
+		MaxAsyncCalls:    f.Spec.NumberParallelRequest, MaxAsyncCallsPerReplica: f.asyncCallsPerReplica(),
+		Triggers: f.Scaling.Triggers,
 	}
 	autoscaled := f.Scaling.History.Decide(in)
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
@@ -269,7 +284,8 @@ func (ev *Evaluator) describeSleep(need wakeNeed, minReplicas int, idleTimeout t
 	if need.cause != "" {
 		return fmt.Sprintf("the end of that, and %s without activity: %s", idleTimeout, outcome)
 	}
-	return fmt.Sprintf("no activity until %s: %s", need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339), outcome)
+	return fmt.Sprintf("no activity until %s: %s",
+		need.lastActivityAt.Add(idleTimeout).UTC().Format(time.RFC3339), outcome)
 }
 
 // earliest returns the earlier of two times, ignoring a zero time.
@@ -299,7 +315,8 @@ func (ev *Evaluator) NextToStart(name string) []string {
 	}
 	for _, candidate := range candidates {
 		dep := ev.byName[candidate]
-		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 || dep.SchedulingFailure != "" ||
+		if dep.HasInvalidConfig || dep.ExternallyManaged || dep.Paused || dep.RequestedReplicas > 0 ||
+			dep.SchedulingFailure != "" ||
 			(dep.ExitedSuccessfully || dep.StoppedByUser) && candidate != name {
 			continue
 		}

@@ -10,23 +10,29 @@ import (
 func TestWakeOnDeployStartsOneReplica(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		edit func(*decide.Function)
-		want int
+		edit         func(*decide.Function)
+		wantReplicas int
 	}{
-		"changed while asleep":   {func(*decide.Function) {}, 1},
-		"without the annotation": {func(f *decide.Function) { f.Spec.WakeOnDeploy = false }, 0},
-		"paused":                 {func(f *decide.Function) { f.Paused = true }, 0},
-		"long ago":               {func(f *decide.Function) { f.DeployedAt = ago(time.Hour) }, 0},
-		"starting":               {func(f *decide.Function) { f.RequestedReplicas, f.DiscoveredOrStartedAt = 1, ago(time.Minute) }, 1},
-		"then called":            {func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas, f.OpenCalls.InFlight = 1, 1, 1 }, 3},
-		"then idle":              {func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas, f.ReadySince = 1, 1, ago(time.Minute) }, 0},
+		"template changed while asleep": {func(*decide.Function) {}, 1},
+		"without the annotation":        {func(f *decide.Function) { f.Spec.WakeOnDeploy = false }, 0},
+		"paused":                        {func(f *decide.Function) { f.Paused = true }, 0},
+		"template changed an hour ago":  {func(f *decide.Function) { f.DeployedAt = ago(time.Hour) }, 0},
+		"verification replica is starting": {func(f *decide.Function) {
+			f.RequestedReplicas, f.DiscoveredOrStartedAt = 1, ago(time.Minute)
+		}, 1},
+		"a call scales up to ReplicasAtStart": {func(f *decide.Function) {
+			f.RequestedReplicas, f.ReadyReplicas, f.OpenCalls.InFlight = 1, 1, 1
+		}, 3},
+		"sleeps again after the idle timeout": {func(f *decide.Function) {
+			f.RequestedReplicas, f.ReadyReplicas, f.ReadySince = 1, 1, ago(time.Minute)
+		}, 0},
 	} {
 		f := newFunction("api", func(f *decide.Function) {
 			f.Spec.WakeOnDeploy, f.Spec.ReplicasAtStart, f.DeployedAt = true, 3, ago(time.Second)
 			c.edit(f)
 		})
-		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != c.want {
-			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
+		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != c.wantReplicas {
+			t.Errorf("%s: want %d replicas, got %+v", name, c.wantReplicas, d)
 		}
 	}
 }

@@ -49,7 +49,8 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest && !f.Paused {
 			need := evaluator.needs[f.Name]
 			if anyFunctionNeed.sourceFunction != f.Name {
-				need.merge(anyFunctionNeed.sourceFunction, anyFunctionNeed, "it starts as soon as any function has work, and "+anyFunctionNeed.sourceFunction+" has")
+				need.merge(anyFunctionNeed.sourceFunction, anyFunctionNeed,
+					"it starts as soon as any function has work, and "+anyFunctionNeed.sourceFunction+" has")
 			}
 			evaluator.needs[f.Name] = need
 		}
@@ -64,7 +65,8 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 		return wakeNeed{}
 	}
 	n := wakeNeed{
-		cause: ev.wakeCause(f), lastActivityAt: latestTime(f.DiscoveredOrStartedAt, f.LastActiveAt, f.LastWakeAt, f.ReadySince),
+		cause:               ev.wakeCause(f),
+		lastActivityAt:      latestTime(f.DiscoveredOrStartedAt, f.LastActiveAt, f.LastWakeAt, f.ReadySince),
 		wakesDependenciesAt: latestTime(f.LastReportedActiveAt, f.LastWakeAt),
 	}
 	if n.cause != "" {
@@ -75,7 +77,8 @@ func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 		return n
 	}
 	if scheduledWakeAt, ok := f.Spec.LastWake(ev.now); ok {
-		n.lastActivityAt, n.wakesDependenciesAt = latestTime(n.lastActivityAt, scheduledWakeAt), latestTime(n.wakesDependenciesAt, scheduledWakeAt)
+		n.lastActivityAt, n.wakesDependenciesAt = latestTime(n.lastActivityAt,
+			scheduledWakeAt), latestTime(n.wakesDependenciesAt, scheduledWakeAt)
 		if ev.now.Before(scheduledWakeAt.Add(f.Spec.IdleTimeout(ev.now))) {
 			n.cause = "its schedule woke it"
 		}

@@ -17,7 +17,8 @@ const causeKeepAwake = "an operator keeps every function awake (slimfaas wake-al
 // connection, so the decision keeps the replicas until the started async calls have finished.
 func decidePaused(f *Function) Decision {
 	d := Decision{
-		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it", WhatWouldChangeIt: "slimfaas resume " + f.Name,
+		Kind: ManualOverride, BlockingPausedFunction: f.Name, Reason: "an operator paused it",
+		WhatWouldChangeIt: "slimfaas resume " + f.Name,
 	}
 	if f.RequestedReplicas > 0 && f.AsyncCalls.Running+f.AsyncCalls.AwaitingCallback > 0 {
 		d.Replicas, d.Kind = f.RequestedReplicas, NoChange

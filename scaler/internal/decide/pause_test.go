@@ -14,27 +14,35 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 		"async call":  func(f *decide.Function) { f.AsyncCalls.Queued = 1 },
 		"wake":        func(f *decide.Function) { f.LastWakeAt = noon },
 		"ReplicasMin": func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
-		"scale": func(f *decide.Function) {
+		"operator override": func(f *decide.Function) {
 			f.Override = &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Hour)}
 		},
-		"wake-all":        func(f *decide.Function) { f.KeepAwakeStage = decide.WakeIgnoringDependencies },
-		"any request":     func(f *decide.Function) { f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true },
-		"scaled by hand":  func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas, f.DiscoveredOrStartedAt = 2, 2, noon },
-		"with autoscaler": func(f *decide.Function) { f.RequestedReplicas, f.ExternalAutoscaler = 2, "an HPA" },
+		"wake-all": func(f *decide.Function) { f.KeepAwakeStage = decide.WakeIgnoringDependencies },
+		"starts with any other function": func(f *decide.Function) {
+			f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true
+		},
+		"scaled by hand": func(f *decide.Function) {
+			f.RequestedReplicas, f.ReadyReplicas, f.DiscoveredOrStartedAt = 2, 2, noon
+		},
+		"with autoscaler": func(f *decide.Function) {
+			f.RequestedReplicas, f.ExternalAutoscaler = 2, "an HPA"
+		},
 	} {
 		paused := newFunction("api", edit)
 		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
-		dependent := newFunction("web", func(f *decide.Function) { f.Spec.DependsOn, f.OpenCalls.Pending = []string{"api"}, 1 })
-		facts := decide.NewEvaluator(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
-		if d := facts.Decide(paused); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
+		dependent := newFunction("web", func(f *decide.Function) {
+			f.Spec.DependsOn, f.OpenCalls.Pending = []string{"api"}, 1
+		})
+		evaluator := decide.NewEvaluator(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
+		if d := evaluator.Decide(paused); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
 			t.Errorf("%s: %+v", name, d)
 		}
-		if d := facts.Decide(dependent); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
+		if d := evaluator.Decide(dependent); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
 			t.Errorf("%s: the dependent: %+v", name, d)
 		}
-		for _, raised := range append(facts.NextToStart("web"), facts.NextToStart("api")...) {
-			if raised != "db" {
-				t.Errorf("%s: a standby scaler would start %s", name, raised)
+		for _, toStart := range append(evaluator.NextToStart("web"), evaluator.NextToStart("api")...) {
+			if toStart != "db" {
+				t.Errorf("%s: a standby scaler would start %s", name, toStart)
 			}
 		}
 	}
@@ -56,29 +64,39 @@ func TestPauseWaitsForCallbacks(t *testing.T) {
 	f := newFunction("api", func(f *decide.Function) {
 		f.Paused, f.RequestedReplicas, f.ReadyReplicas, f.AsyncCalls.AwaitingCallback = true, 2, 2, 1
 	})
-	if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 || d.BlockingPausedFunction != "api" {
+	if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != 2 ||
+		d.BlockingPausedFunction != "api" {
 		t.Errorf("%+v", d)
 	}
 }
 
-func TestKeepAwakeRespectsDependenciesUntilItsDeadline(t *testing.T) {
+// A request to keep every function awake (slimfaas wake-all) first wakes functions after their dependencies.
+// Once that wait has timed out, it enters the second stage and wakes them regardless.
+func TestKeepAwakeWaitsForDependenciesOnlyInFirstStage(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		stage decide.KeepAwakeStage
-		db    func(*decide.Function)
-		want  int
+		stage        decide.KeepAwakeStage
+		editDB       func(*decide.Function)
+		wantReplicas int
 	}{
-		"dependency starts":           {decide.WakeAfterDependencies, func(f *decide.Function) { f.RequestedReplicas = 1 }, 0},
-		"dependency is ready":         {decide.WakeAfterDependencies, func(f *decide.Function) { f.RequestedReplicas, f.ReadyReplicas = 1, 1 }, 2},
-		"dependency is paused":        {decide.WakeAfterDependencies, func(f *decide.Function) { f.Paused = true }, 2},
-		"dependency never gets ready": {decide.WakeIgnoringDependencies, func(f *decide.Function) { f.RequestedReplicas = 1 }, 2},
+		"dependency starts": {decide.WakeAfterDependencies, func(f *decide.Function) {
+			f.RequestedReplicas = 1
+		}, 0},
+		"dependency is ready": {decide.WakeAfterDependencies, func(f *decide.Function) {
+			f.RequestedReplicas, f.ReadyReplicas = 1, 1
+		}, 2},
+		"dependency is paused": {decide.WakeAfterDependencies, func(f *decide.Function) { f.Paused = true }, 2},
+		"dependency never gets ready": {decide.WakeIgnoringDependencies, func(f *decide.Function) {
+			f.RequestedReplicas = 1
+		}, 2},
 	} {
 		web := newFunction("web", func(f *decide.Function) {
 			f.KeepAwakeStage, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
 			f.Override = &decide.Override{ExpiresAt: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
 		})
-		if d := decide.NewEvaluator(noon, []*decide.Function{web, newFunction("db", c.db)}).Decide(web); d.Replicas != c.want {
-			t.Errorf("%s: want %d replicas, got %+v", name, c.want, d)
+		if d := decide.NewEvaluator(noon,
+			[]*decide.Function{web, newFunction("db", c.editDB)}).Decide(web); d.Replicas != c.wantReplicas {
+			t.Errorf("%s: want %d replicas, got %+v", name, c.wantReplicas, d)
 		}
 	}
 }

@@ -12,47 +12,55 @@ import (
 // A trigger with a value above 0 keeps its function awake, and one with an external source may also wake it.
 func TestTriggersAndSleep(t *testing.T) {
 	t.Parallel()
-	own := function.Trigger{MetricType: "AverageValue", MetricName: "own", Query: "q", Threshold: 10}
-	source := own
-	source.MetricName, source.Source = "lag", "kafka"
+	replicaTrigger := function.Trigger{MetricType: "AverageValue", MetricName: "own", Query: "q", Threshold: 10}
+	externalTrigger := replicaTrigger
+	externalTrigger.MetricName, externalTrigger.Source = "lag", "kafka"
 	two := 2
 	for name, tt := range map[string]struct {
-		wanted   int
-		rules    function.Scale
-		reading  scale.TriggerReading
-		owner    string
-		replicas int
+		currentReplicas    int
+		rules              function.Scale
+		reading            scale.TriggerReading
+		externalAutoscaler string
+		wantReplicas       int
 	}{
-		"a value keeps it awake":     {1, function.Scale{}, scale.TriggerReading{Trigger: own, Value: 5}, "", 1},
-		"a value of 0 lets it sleep": {1, function.Scale{}, scale.TriggerReading{Trigger: own}, "", 0},
+		"a positive trigger value keeps it awake": {1, function.Scale{},
+			scale.TriggerReading{Trigger: replicaTrigger, Value: 5}, "", 1},
+		"a value of 0 lets it sleep": {1, function.Scale{},
+			scale.TriggerReading{Trigger: replicaTrigger}, "", 0},
 		"its own metrics are missing: it sleeps": {1, function.Scale{},
-			scale.TriggerReading{Trigger: own, UnknownReason: "no data"}, "", 0},
-		"a source is missing: it stays": {3, function.Scale{},
-			scale.TriggerReading{Trigger: source, UnknownReason: "no data"}, "", 3},
-		"a source does not wake it": {0, function.Scale{}, scale.TriggerReading{Trigger: source, Value: 45}, "", 0},
-		"a source wakes it to what it asks for": {0, function.Scale{ScaleFromZero: true},
-			scale.TriggerReading{Trigger: source, Value: 45}, "", 5},
+			scale.TriggerReading{Trigger: replicaTrigger, UnknownReason: "no data"}, "", 0},
+		"an unreadable external source keeps the replica count": {3, function.Scale{},
+			scale.TriggerReading{Trigger: externalTrigger, UnknownReason: "no data"}, "", 3},
+		"an external source does not wake it without ScaleFromZero": {0, function.Scale{},
+			scale.TriggerReading{Trigger: externalTrigger, Value: 45}, "", 0},
+		"an external source wakes it to the computed count": {0, function.Scale{ScaleFromZero: true},
+			scale.TriggerReading{Trigger: externalTrigger, Value: 45}, "", 5},
 		"a source wakes it to at most ReplicaMax": {0, function.Scale{ScaleFromZero: true, ReplicaMax: &two},
-			scale.TriggerReading{Trigger: source, Value: 45}, "", 2},
+			scale.TriggerReading{Trigger: externalTrigger, Value: 45}, "", 2},
 		"its own metrics do not wake it": {0, function.Scale{ScaleFromZero: true},
-			scale.TriggerReading{Trigger: own, Value: 45}, "", 0},
-		"a missing source does not wake it": {0, function.Scale{ScaleFromZero: true},
-			scale.TriggerReading{Trigger: source, UnknownReason: "no data"}, "", 0},
-		"a suggestion wakes nobody": {0, function.Scale{ScaleFromZero: true, Suggest: true},
-			scale.TriggerReading{Trigger: source, Value: 45}, "", 0},
-		"an autoscaler owns it, and it sleeps": {3, function.Scale{}, scale.TriggerReading{Trigger: own, Value: 45},
+			scale.TriggerReading{Trigger: replicaTrigger, Value: 45}, "", 0},
+		"an unreadable external source does not wake it": {0, function.Scale{ScaleFromZero: true},
+			scale.TriggerReading{Trigger: externalTrigger, UnknownReason: "no data"}, "", 0},
+		"Suggest mode does not wake it": {0, function.Scale{ScaleFromZero: true, Suggest: true},
+			scale.TriggerReading{Trigger: externalTrigger, Value: 45}, "", 0},
+		"with an external autoscaler, triggers do not keep it awake": {3, function.Scale{},
+			scale.TriggerReading{Trigger: replicaTrigger, Value: 45},
 			"an HPA", 0},
-		"an autoscaler owns it, and no source wakes": {0, function.Scale{ScaleFromZero: true},
-			scale.TriggerReading{Trigger: source, Value: 45}, "an HPA", 0},
+		"with an external autoscaler, triggers do not wake it": {0, function.Scale{ScaleFromZero: true},
+			scale.TriggerReading{Trigger: externalTrigger, Value: 45}, "an HPA", 0},
 	} {
 		rules := tt.rules
 		rules.Triggers = []function.Trigger{tt.reading.Trigger}
 		f := newFunction("f", func(f *decide.Function) {
-			f.RequestedReplicas, f.ReadyReplicas, f.LastActiveAt, f.ExternalAutoscaler, f.Spec.Scale = tt.wanted, tt.wanted, ago(time.Hour), tt.owner, &rules
+			f.RequestedReplicas = tt.currentReplicas
+			f.ReadyReplicas = tt.currentReplicas
+			f.LastActiveAt = ago(time.Hour)
+			f.ExternalAutoscaler = tt.externalAutoscaler
+			f.Spec.Scale = &rules
 			f.Scaling = &decide.Scaling{History: &scale.History{}, Triggers: []scale.TriggerReading{tt.reading}}
 		})
-		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != tt.replicas {
-			t.Errorf("%s: %d replicas, want %d (%s)", name, d.Replicas, tt.replicas, d.Reason)
+		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != tt.wantReplicas {
+			t.Errorf("%s: %d replicas, want %d (%s)", name, d.Replicas, tt.wantReplicas, d.Reason)
 		}
 	}
 }
@@ -64,8 +72,8 @@ func TestAutoscalingPrecedence(t *testing.T) {
 		edit func(*decide.Function)
 		want int
 	}{
-		"it follows its calls": {func(*decide.Function) {}, 3},
-		"not without a Target": {func(f *decide.Function) { f.Scaling = nil }, 1},
+		"scales to the open calls":        {func(*decide.Function) {}, 3},
+		"does not scale without a Target": {func(f *decide.Function) { f.Scaling = nil }, 1},
 		"an override takes precedence": {func(f *decide.Function) {
 			f.Override = &decide.Override{Replicas: 2, ExpiresAt: noon.Add(time.Hour)}
 		}, 2},
@@ -84,8 +92,10 @@ func TestAutoscalingPrecedence(t *testing.T) {
 			f := newFunction("f", func(f *decide.Function) {
 				f.RequestedReplicas, f.ReadyReplicas, f.OpenCalls.InFlight, f.LastActiveAt = 1, 1, 12, now
 				f.Spec.Scale = &function.Scale{Target: &function.Target{Concurrency: 4}}
-				busy := scale.CallCounters{Started: uint64(12 + 12*second), InProgress: 12, BusyTime: time.Duration(12*second) * time.Second}
-				f.Scaling = &decide.Scaling{History: &history, Counts: scale.Counts{SyncCalls: busy}}
+				counters := scale.CallCounters{
+					Started: uint64(12 + 12*second), InProgress: 12, BusyTime: time.Duration(12*second) * time.Second,
+				}
+				f.Scaling = &decide.Scaling{History: &history, Counts: scale.Counts{SyncCalls: counters}}
 				tt.edit(f)
 			})
 			d = decide.NewEvaluator(now, []*decide.Function{f}).Decide(f)

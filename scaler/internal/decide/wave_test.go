@@ -13,17 +13,17 @@ import (
 func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 	testkit.Sequential(t)
 	t.Parallel()
-	const idle, total, step = 10 * time.Second, 10 * time.Minute, 250 * time.Millisecond
+	const idleTimeout, testDuration, step = 10 * time.Second, 10 * time.Minute, 250 * time.Millisecond
 	for seconds := range 120 {
 		period := time.Duration(seconds+1) * time.Second
 		f := newFunction("wave", nil)
 		changes := 0
-		for at := time.Duration(0); at < total; at += step {
-			now := noon.Add(at)
+		for elapsed := time.Duration(0); elapsed < testDuration; elapsed += step {
+			now := noon.Add(elapsed)
 			f.OpenCalls = decide.OpenCalls{}
-			if called := at%period < period/2; called && f.RequestedReplicas == 0 {
+			if hasCalls := elapsed%period < period/2; hasCalls && f.RequestedReplicas == 0 {
 				f.OpenCalls.Pending = 1
-			} else if called {
+			} else if hasCalls {
 				f.OpenCalls.InFlight = 1
 			}
 			if f.OpenCalls.Any() {
@@ -35,10 +35,10 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 			}
 		}
 		maxChanges := 1 // it wakes once, and the pauses are too short for it to sleep
-		if period/2+step > idle {
-			maxChanges = 2 * int((total+period-1)/period)
+		if period/2+step > idleTimeout {
+			maxChanges = 2 * int((testDuration+period-1)/period)
 		}
-		if changes > maxChanges || changes > 2*int(total/idle) {
+		if changes > maxChanges || changes > 2*int(testDuration/idleTimeout) {
 			t.Errorf("period %v: %d changes in ten minutes, want %d at most", period, changes, maxChanges)
 		}
 	}

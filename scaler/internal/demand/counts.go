@@ -41,7 +41,8 @@ func (l *Loads) accumulate(edge *edgeLoad, current *functionLoad) {
 	}
 	previous := edge.functions[name]
 	switch {
-	case current.load.GetReadAtUs() == 0: // edges of the previous release report only open calls, assumed constant between reports
+	case current.load.GetReadAtUs() == 0:
+		// edges of the previous release report only open calls, assumed constant between reports
 		if previous != nil {
 			counts.extrapolate(previous, current.measuredAt)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-var start = time.Unix(1000, 0)
+var startTime = time.Unix(1000, 0)
 
 type testReport struct {
 	sequence    uint64
@@ -17,7 +17,7 @@ type testReport struct {
 	part, parts uint32
 	inFlight    map[string]uint32
 	incarnation string
-	after       time.Duration
+	delayBefore time.Duration
 }
 
 func (r testReport) toWire() *wire.LoadReport {
@@ -37,43 +37,43 @@ func (r testReport) toWire() *wire.LoadReport {
 func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 	t.Parallel()
 	tests := map[string]struct {
-		reports  []testReport
-		inFlight map[string]int
-		complete bool
+		reports        []testReport
+		wantInFlight   map[string]int
+		wantFullReport bool
 	}{
 		"a change of one function leaves the others": {
 			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}}, {sequence: 2, inFlight: map[string]uint32{"a": 3}},
 			},
-			inFlight: map[string]int{"a": 3, "b": 2},
+			wantInFlight: map[string]int{"a": 3, "b": 2},
 		},
 		"an older report is ignored": {
 			reports: []testReport{
 				{sequence: 2, inFlight: map[string]uint32{"a": 3}}, {sequence: 1, inFlight: map[string]uint32{"a": 1, "b": 2}},
 			},
-			inFlight: map[string]int{"a": 3},
+			wantInFlight: map[string]int{"a": 3},
 		},
 		"a full report clears functions that it omits": {
 			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 2, full: true, parts: 1, inFlight: map[string]uint32{"b": 1}},
 			},
-			inFlight: map[string]int{"b": 1}, complete: true,
+			wantInFlight: map[string]int{"b": 1}, wantFullReport: true,
 		},
-		"a full report in parts counts when all are there": {
+		"a full report is complete once all its parts have arrived": {
 			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"old": 1}},
 				{sequence: 2, full: true, part: 0, parts: 2, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
-			inFlight: map[string]int{"a": 1, "b": 1}, complete: true,
+			wantInFlight: map[string]int{"a": 1, "b": 1}, wantFullReport: true,
 		},
 		"parts may share one sequence": {
 			reports: []testReport{
 				{sequence: 2, full: true, part: 0, parts: 2, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 2, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
-			inFlight: map[string]int{"a": 1, "b": 1}, complete: true,
+			wantInFlight: map[string]int{"a": 1, "b": 1}, wantFullReport: true,
 		},
 		"a lost part keeps earlier entries": {
 			reports: []testReport{
@@ -81,14 +81,14 @@ func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 				{sequence: 2, full: true, part: 0, parts: 3, inFlight: map[string]uint32{"a": 1}},
 				{sequence: 4, full: true, part: 2, parts: 3, inFlight: map[string]uint32{"c": 1}},
 			},
-			inFlight: map[string]int{"old": 1, "a": 1, "c": 1},
+			wantInFlight: map[string]int{"old": 1, "a": 1, "c": 1},
 		},
 		"a full report without its first part is incomplete": {
 			reports: []testReport{
 				{sequence: 1, inFlight: map[string]uint32{"old": 1}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
-			inFlight: map[string]int{"old": 1, "b": 1},
+			wantInFlight: map[string]int{"old": 1, "b": 1},
 		},
 		"a change between the parts survives": {
 			reports: []testReport{
@@ -96,46 +96,47 @@ func TestLoadsHandleLostAndReorderedReports(t *testing.T) {
 				{sequence: 2, inFlight: map[string]uint32{"c": 7}},
 				{sequence: 3, full: true, part: 1, parts: 2, inFlight: map[string]uint32{"b": 1}},
 			},
-			inFlight: map[string]int{"a": 1, "b": 1, "c": 7}, complete: true,
+			wantInFlight: map[string]int{"a": 1, "b": 1, "c": 7}, wantFullReport: true,
 		},
 		"a new incarnation adds to a recently active one": {
 			reports: []testReport{
 				{sequence: 9, inFlight: map[string]uint32{"a": 1}},
-				{sequence: 1, incarnation: "two", after: time.Second, inFlight: map[string]uint32{"a": 2}},
+				{sequence: 1, incarnation: "two", delayBefore: time.Second, inFlight: map[string]uint32{"a": 2}},
 			},
-			inFlight: map[string]int{"a": 3},
+			wantInFlight: map[string]int{"a": 3},
 		},
-		"a silent incarnation is superseded": {
+		"a new incarnation replaces one that has been silent": {
 			reports: []testReport{
 				{sequence: 9, inFlight: map[string]uint32{"a": 1}},
-				{sequence: 1, incarnation: "two", after: 4 * time.Second, inFlight: map[string]uint32{"a": 2}},
+				{sequence: 1, incarnation: "two", delayBefore: 4 * time.Second, inFlight: map[string]uint32{"a": 2}},
 			},
-			inFlight: map[string]int{"a": 2},
+			wantInFlight: map[string]int{"a": 2},
 		},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			loads := demand.NewLoads()
-			now := start
+			now := startTime
 			for _, r := range test.reports {
-				now = now.Add(r.after)
+				now = now.Add(r.delayBefore)
 				loads.Apply(now, r.toWire())
 				loads.Apply(now, r.toWire()) // duplicate
 			}
 			sums := loads.ByFunction()
-			for name, want := range test.inFlight {
+			for name, want := range test.wantInFlight {
 				if sums[name].InFlight != want {
 					t.Errorf("%s has %d in flight, want %d", name, sums[name].InFlight, want)
 				}
 			}
 			for name, sum := range sums {
-				if sum.InFlight != test.inFlight[name] {
-					t.Errorf("%s has %d in flight, want %d", name, sum.InFlight, test.inFlight[name])
+				if sum.InFlight != test.wantInFlight[name] {
+					t.Errorf("%s has %d in flight, want %d", name, sum.InFlight, test.wantInFlight[name])
 				}
 			}
 			edges := loads.Edges()
-			if got := edges[len(edges)-1]; got.HasFullReport != test.complete || got.Epoch != 4 || !got.ReceivedAt.Equal(now) {
+			if got := edges[len(edges)-1]; got.HasFullReport != test.wantFullReport || got.Epoch != 4 ||
+				!got.ReceivedAt.Equal(now) {
 				t.Errorf("edge status is %+v", got)
 			}
 		})
@@ -147,45 +148,45 @@ func TestAgesAreConvertedToLocalTime(t *testing.T) {
 	loads := demand.NewLoads()
 	apply := func(sequence uint64, f *wire.FunctionLoad) {
 		f.Function = "a"
-		loads.Apply(start, &wire.LoadReport{Edge: "e", Sequence: sequence, Functions: []*wire.FunctionLoad{f}})
+		loads.Apply(startTime, &wire.LoadReport{Edge: "e", Sequence: sequence, Functions: []*wire.FunctionLoad{f}})
 	}
 	apply(1, &wire.FunctionLoad{})
-	if last := loads.ByFunction()["a"].LastActiveAt; !last.IsZero() {
-		t.Errorf("never active, and last is %v", last)
+	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.IsZero() {
+		t.Errorf("never active, and last is %v", lastActiveAt)
 	}
 	apply(2, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 3000})
-	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start.Add(-3 * time.Second)) {
-		t.Errorf("last is %v", last)
+	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime.Add(-3 * time.Second)) {
+		t.Errorf("last is %v", lastActiveAt)
 	}
 	apply(3, &wire.FunctionLoad{Streams: 1, AgeMs: 3000, ActiveBefore: true})
-	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start) {
-		t.Errorf("with an open stream, last is %v", last)
+	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime) {
+		t.Errorf("with an open stream, last is %v", lastActiveAt)
 	}
 	apply(4, &wire.FunctionLoad{ActiveBefore: true, AgeMs: 1 << 63})
-	if last := loads.ByFunction()["a"].LastActiveAt; !last.Equal(start) {
-		t.Errorf("an older age moved last to %v", last)
+	if lastActiveAt := loads.ByFunction()["a"].LastActiveAt; !lastActiveAt.Equal(startTime) {
+		t.Errorf("an older age moved last to %v", lastActiveAt)
 	}
 }
 
 func TestPruneRemovesSilentEdgesWithoutSession(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
-	loads.Apply(start, testReport{sequence: 1, inFlight: map[string]uint32{"a": 1}}.toWire())
+	loads.Apply(startTime, testReport{sequence: 1, inFlight: map[string]uint32{"a": 1}}.toWire())
 	noneLive := func(demand.Edge) bool { return false }
 	allKnown := func(string) bool { return true }
-	loads.Prune(start.Add(5*time.Second), noneLive, allKnown)
+	loads.Prune(startTime.Add(5*time.Second), noneLive, allKnown)
 	if loads.ByFunction()["a"].InFlight != 1 {
 		t.Error("forgotten too early")
 	}
-	loads.Prune(start.Add(time.Hour), func(demand.Edge) bool { return true }, allKnown)
+	loads.Prune(startTime.Add(time.Hour), func(demand.Edge) bool { return true }, allKnown)
 	if loads.ByFunction()["a"].InFlight != 1 {
 		t.Error("forgotten although its session lives")
 	}
-	loads.Prune(start.Add(time.Hour), noneLive, allKnown)
+	loads.Prune(startTime.Add(time.Hour), noneLive, allKnown)
 	if sum := loads.ByFunction()["a"]; sum.InFlight != 0 || sum.LastActiveAt.IsZero() {
 		t.Errorf("%+v: its load should be gone, its activity not", sum)
 	}
-	loads.Prune(start, noneLive, func(string) bool { return false })
+	loads.Prune(startTime, noneLive, func(string) bool { return false })
 	if len(loads.ByFunction()) != 0 {
 		t.Error("a function nobody knows is remembered")
 	}
@@ -194,16 +195,16 @@ func TestPruneRemovesSilentEdgesWithoutSession(t *testing.T) {
 func TestDrainReports(t *testing.T) {
 	t.Parallel()
 	loads := demand.NewLoads()
-	loads.Apply(start, &wire.LoadReport{Edge: "e", Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{{
+	loads.Apply(startTime, &wire.LoadReport{Edge: "e", Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{{
 		Function: "a", Draining: []*wire.DrainReport{{Replica: "a-1", Version: &wire.Version{Epoch: 1, Seq: 9}, Open: 2}},
 	}}})
 	edge := demand.Edge{Name: "e", Incarnation: "1"}
 	if version, open, ok := loads.DrainReport(edge, "a", "a-1"); !ok || open != 2 || version.GetSeq() != 9 {
 		t.Errorf("got %v, %d, %v", version, open, ok)
 	}
-	for _, unknown := range [][2]string{{"a", "a-2"}, {"b", "a-1"}} {
-		if _, _, ok := loads.DrainReport(edge, unknown[0], unknown[1]); ok {
-			t.Errorf("%v was never reported", unknown)
+	for _, unreported := range [][2]string{{"a", "a-2"}, {"b", "a-1"}} {
+		if _, _, ok := loads.DrainReport(edge, unreported[0], unreported[1]); ok {
+			t.Errorf("%v was never reported", unreported)
 		}
 	}
 }
@@ -219,48 +220,48 @@ func demandReport(term, sequence uint64, full bool, functions map[string]uint64)
 func TestDemandFollowsTheNewestLeader(t *testing.T) {
 	t.Parallel()
 	q := demand.NewQueue()
-	expect := func(what string, want map[string]uint64) {
+	expectQueued := func(stepName string, want map[string]uint64) {
 		t.Helper()
 		got := q.ByFunction()
 		for name, n := range want {
 			if got[name].Queued != n {
-				t.Errorf("%s: %s has %d queued, want %d", what, name, got[name].Queued, n)
+				t.Errorf("%s: %s has %d queued, want %d", stepName, name, got[name].Queued, n)
 			}
 		}
 		if len(got) != len(want) {
-			t.Errorf("%s: %v, want %v", what, got, want)
+			t.Errorf("%s: %v, want %v", stepName, got, want)
 		}
 	}
-	q.Apply(start, demandReport(1, 5, false, map[string]uint64{"a": 1, "b": 1}))
+	q.Apply(startTime, demandReport(1, 5, false, map[string]uint64{"a": 1, "b": 1}))
 	if q.HasFullReport() {
 		t.Error("complete after only a partial report")
 	}
-	q.Apply(start, demandReport(1, 4, false, map[string]uint64{"a": 9}))
-	expect("an older report", map[string]uint64{"a": 1, "b": 1})
-	q.Apply(start, demandReport(2, 1, false, map[string]uint64{"a": 2}))
-	expect("a new leader's change leaves what the old one said", map[string]uint64{"a": 2, "b": 1})
-	q.Apply(start, demandReport(1, 6, true, map[string]uint64{"z": 1}))
-	expect("the old leader's reports are ignored", map[string]uint64{"a": 2, "b": 1})
-	q.Apply(start, demandReport(2, 2, true, map[string]uint64{"a": 3}))
-	expect("a full report from the new leader", map[string]uint64{"a": 3})
+	q.Apply(startTime, demandReport(1, 4, false, map[string]uint64{"a": 9}))
+	expectQueued("an older report", map[string]uint64{"a": 1, "b": 1})
+	q.Apply(startTime, demandReport(2, 1, false, map[string]uint64{"a": 2}))
+	expectQueued("a new leader's change leaves what the old one said", map[string]uint64{"a": 2, "b": 1})
+	q.Apply(startTime, demandReport(1, 6, true, map[string]uint64{"z": 1}))
+	expectQueued("the old leader's reports are ignored", map[string]uint64{"a": 2, "b": 1})
+	q.Apply(startTime, demandReport(2, 2, true, map[string]uint64{"a": 3}))
+	expectQueued("a full report from the new leader", map[string]uint64{"a": 3})
 	if !q.HasFullReport() {
 		t.Error("not complete after a full report")
 	}
-	later := start.Add(time.Minute)
+	later := startTime.Add(time.Minute)
 	q.Apply(later.Add(time.Second), demandReport(2, 3, false, map[string]uint64{"new": 1}))
 	q.ApplySnapshot(later, later.Add(2*time.Second), demandReport(2, 0, true, map[string]uint64{"c": 1, "new": 7}))
-	expect("a snapshot replaces entries from before its request", map[string]uint64{"c": 1, "new": 1})
+	expectQueued("a snapshot replaces entries from before its request", map[string]uint64{"c": 1, "new": 1})
 	q.ApplySnapshot(later, later, demandReport(1, 0, true, nil))
-	expect("a snapshot from an old leader", map[string]uint64{"c": 1, "new": 1})
+	expectQueued("a snapshot from an old leader", map[string]uint64{"c": 1, "new": 1})
 }
 
 func TestNextAttemptIsConvertedToLocalTime(t *testing.T) {
 	t.Parallel()
 	q := demand.NewQueue()
-	q.Apply(start, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
+	q.Apply(startTime, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
 		{Function: "a", Waiting: 1, HasNextTry: true, NextTryInMs: 1500}, {Function: "b", Waiting: 1},
 	}})
-	if next := q.ByFunction()["a"].NextAttemptAt; !next.Equal(start.Add(1500 * time.Millisecond)) {
+	if next := q.ByFunction()["a"].NextAttemptAt; !next.Equal(startTime.Add(1500 * time.Millisecond)) {
 		t.Errorf("next attempt at %v", next)
 	}
 	if !q.ByFunction()["b"].NextAttemptAt.IsZero() {
@@ -273,14 +274,14 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		truth := map[string]uint32{}
+		actualInFlight := map[string]uint32{}
 		var reports []*wire.LoadReport
 		for sequence := uint64(1); sequence <= 30; sequence++ {
 			name := string(rune('a' + random.IntN(6)))
-			truth[name] = uint32(random.IntN(3))
-			r := testReport{sequence: sequence, inFlight: map[string]uint32{name: truth[name]}}
+			actualInFlight[name] = uint32(random.IntN(3))
+			r := testReport{sequence: sequence, inFlight: map[string]uint32{name: actualInFlight[name]}}
 			if random.IntN(5) == 0 {
-				r.full, r.parts, r.inFlight = true, 1, truth
+				r.full, r.parts, r.inFlight = true, 1, actualInFlight
 			}
 			reports = append(reports, r.toWire())
 		}
@@ -288,13 +289,13 @@ func TestAnyHistoryConvergesWithAFullReport(t *testing.T) {
 		loads := demand.NewLoads()
 		for _, r := range reports {
 			if random.IntN(4) > 0 {
-				loads.Apply(start, r)
+				loads.Apply(startTime, r)
 			}
 		}
-		loads.Apply(start, testReport{sequence: 31, full: true, parts: 1, inFlight: truth}.toWire())
+		loads.Apply(startTime, testReport{sequence: 31, full: true, parts: 1, inFlight: actualInFlight}.toWire())
 		for name, sum := range loads.ByFunction() {
-			if sum.InFlight != int(truth[name]) {
-				t.Fatalf("seed %d: %s has %d, want %d", seed, name, sum.InFlight, truth[name])
+			if sum.InFlight != int(actualInFlight[name]) {
+				t.Fatalf("seed %d: %s has %d, want %d", seed, name, sum.InFlight, actualInFlight[name])
 			}
 		}
 	}

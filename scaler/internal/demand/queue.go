@@ -64,7 +64,9 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 		if len(q.functions) >= maxFunctions && q.functions[f.GetFunction()] == nil {
 			continue
 		}
-		q.functions[f.GetFunction()] = &queueEntry{calls: newAsyncCalls(now, f), raftTerm: term, sequence: sequence, receivedAt: now}
+		q.functions[f.GetFunction()] = &queueEntry{
+			calls: newAsyncCalls(now, f), raftTerm: term, sequence: sequence, receivedAt: now,
+		}
 	}
 	if report.GetFull() {
 		q.recordPart(term, sequence, report.GetPart(), max(report.GetParts(), 1))
@@ -153,7 +155,9 @@ func (calls AsyncCalls) callCounts() [4]uint64 {
 }
 
 func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
-	calls := AsyncCalls{Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting()}
+	calls := AsyncCalls{
+		Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting(),
+	}
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
 	}

@@ -111,14 +111,17 @@ func Step(d *Drain, in Input) (*Drain, Action, string) {
 	var earlierVictims []Victim // earlier victims that still exist
 	if d != nil {
 		next.StartedAt = d.StartedAt
-		earlierVictims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool { return findReplica(in.Replicas, v) == nil })
+		earlierVictims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
+			return findReplica(in.Replicas, v) == nil
+		})
 		next.Spared = d.updateSpared(earlierVictims, in)
 	}
 	replicas := slices.Clone(in.Replicas)
 	for i := range replicas {
 		replicas[i].wasSpared = slices.Contains(next.Spared, replicas[i].Victim)
 	}
-	next.Victims = ChooseVictims(replicas, earlierVictims, in.TargetReplicas, in.StopsByOrdinal, in.Now.Sub(next.StartedAt) >= reselectDelay)
+	next.Victims = ChooseVictims(replicas, earlierVictims, in.TargetReplicas, in.StopsByOrdinal,
+		in.Now.Sub(next.StartedAt) >= reselectDelay)
 	for _, victim := range next.Victims {
 		next.ChosenAt[victim] = in.Now
 		if slices.Contains(earlierVictims, victim) {
@@ -154,7 +157,8 @@ func (d *Drain) updateSpared(earlierVictims []Victim, in Input) []Victim {
 	spared := slices.Clone(d.Spared)
 	for _, victim := range earlierVictims {
 		elapsed := in.Now.Sub(d.ChosenAt[victim])
-		if in.MeanCallDuration > 0 && elapsed >= max(reselectDelay, 3*in.MeanCallDuration) && findReplica(in.Replicas, victim).OpenCalls > 0 &&
+		if in.MeanCallDuration > 0 && elapsed >= max(reselectDelay, 3*in.MeanCallDuration) &&
+			findReplica(in.Replicas, victim).OpenCalls > 0 &&
 			!slices.Contains(spared, victim) {
 			spared = append(spared, victim)
 		}
@@ -242,7 +246,9 @@ const reselectDelay = 5 * time.Second
 // replacing, then earlier victims, then idle replicas, then those with the fewest calls, then the highest
 // ordinal. If mayReselect is set, idle replicas come before busy earlier victims, and spared replicas come
 // last. If byOrdinalOnly is set, only the ordinal matters.
-func ChooseVictims(replicas []Replica, earlierVictims []Victim, targetReplicas int, byOrdinalOnly, mayReselect bool) []Victim {
+func ChooseVictims(
+	replicas []Replica, earlierVictims []Victim, targetReplicas int, byOrdinalOnly, mayReselect bool,
+) []Victim {
 	victimCount := len(replicas) - max(targetReplicas, 0)
 	if victimCount <= 0 {
 		return nil

@@ -13,66 +13,69 @@ import (
 // script drives a drain through chained calls, each of which changes an input or runs a step and checks the
 // result.
 type script struct {
-	t       *testing.T
-	now     time.Time
-	drain   *drain.Drain
-	in      drain.Input
-	reports map[string]drain.Report // by edge and victim
-	seq     uint64
+	t            *testing.T
+	now          time.Time
+	drain        *drain.Drain
+	in           drain.Input
+	reports      map[string]drain.Report // by edge and victim
+	publishedSeq uint64
 }
 
-func newScript(t *testing.T, wanted int) *script {
+func newScript(t *testing.T, replicaCount int) *script {
 	t.Helper()
 	s := &script{t: t, now: time.Unix(1000, 0), reports: map[string]drain.Report{}}
-	s.in = drain.Input{RequestedReplicas: wanted, Timeout: 30 * time.Second, LiveEdges: []string{"edge-0", "edge-1"}}
-	for i := range wanted {
+	s.in = drain.Input{RequestedReplicas: replicaCount, Timeout: 30 * time.Second, LiveEdges: []string{"edge-0", "edge-1"}}
+	for i := range replicaCount {
 		s.in.Replicas = append(s.in.Replicas, drain.Replica{Victim: victim(i), Routable: true})
 	}
 	s.in.EdgeReport = func(edge string, v drain.Victim) drain.Report { return s.reports[edge+"/"+v.Name] }
 	return s
 }
 
+// victim returns the identity of replica i. A victim is a replica that is chosen to stop.
 func victim(i int) drain.Victim {
 	return drain.Victim{Name: fmt.Sprintf("fn-hello-%d", i), Instance: "1"}
 }
 
-func (s *script) after(d time.Duration) *script { s.now = s.now.Add(d); return s }
+func (s *script) advanceClock(d time.Duration) *script { s.now = s.now.Add(d); return s }
 
-func (s *script) target(n int) *script { s.in.TargetReplicas = n; return s }
+func (s *script) setTarget(n int) *script { s.in.TargetReplicas = n; return s }
 
 // edgeReports records an edge's open calls on a victim, for the last published version.
-func (s *script) edgeReports(edge string, v drain.Victim, open int) *script {
-	s.reports[edge+"/"+v.Name] = drain.Report{Version: drain.Version{Epoch: 1, Seq: s.seq}, OpenCalls: open, HasReported: true}
+func (s *script) edgeReports(edge string, v drain.Victim, openCalls int) *script {
+	s.reports[edge+"/"+v.Name] = drain.Report{
+		Version: drain.Version{Epoch: 1, Seq: s.publishedSeq}, OpenCalls: openCalls, HasReported: true,
+	}
 	return s
 }
 
 // step runs drain.Step and checks its action, description and victims. It carries out a Publish action.
-func (s *script) step(want drain.Action, awaited string, victims ...drain.Victim) *script {
+func (s *script) step(wantAction drain.Action, wantWaitingFor string, victims ...drain.Victim) *script {
 	s.t.Helper()
 	s.in.Now = s.now
 	var got drain.Action
 	var description string
 	s.drain, got, description = drain.Step(s.drain, s.in)
-	if got != want || !strings.Contains(description, awaited) {
-		s.t.Fatalf("step says %d, awaiting %q; want %d, … %s …", got, description, want, awaited)
+	if got != wantAction || !strings.Contains(description, wantWaitingFor) {
+		s.t.Fatalf("step says %d, awaiting %q; want %d, … %s …", got, description, wantAction, wantWaitingFor)
 	}
-	var have []drain.Victim
+	var gotVictims []drain.Victim
 	if s.drain != nil {
-		have = s.drain.Victims
+		gotVictims = s.drain.Victims
 	}
-	if !slices.Equal(have, victims) {
-		s.t.Fatalf("victims are %v, want %v", have, victims)
+	if !slices.Equal(gotVictims, victims) {
+		s.t.Fatalf("victims are %v, want %v", gotVictims, victims)
 	}
 	if got == drain.Publish {
-		s.seq++
-		s.drain.PublishedVersion = drain.Version{Epoch: 1, Seq: s.seq}
+		s.publishedSeq++
+		s.drain.PublishedVersion = drain.Version{Epoch: 1, Seq: s.publishedSeq}
 	}
 	return s
 }
 
 func TestDrainToZeroWaitsForEveryEdge(t *testing.T) {
 	t.Parallel()
-	newScript(t, 1).target(0).
+	newScript(t, 1).setTarget(0).
 		step(drain.Publish, "the table", victim(0)).
 		step(drain.Wait, "edge-0 to stop routing", victim(0)).
 		edgeReports("edge-0", victim(0), 0).
@@ -89,13 +92,13 @@ func (s *script) refreshEdges() *script { s.in.EdgesReadAt = s.now; return s }
 
 func TestActivityCancelsADrain(t *testing.T) {
 	t.Parallel()
-	newScript(t, 1).target(0).
+	newScript(t, 1).setTarget(0).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0)).
-		target(1).
+		setTarget(1).
 		step(drain.Wait, ""). // cancelled: no victims
-		target(0).
+		setTarget(0).
 		step(drain.Publish, "", victim(0)).
 		// Reports about the cancelled drain do not count for this one.
 		step(drain.Wait, "edge-0 to stop routing", victim(0))
@@ -103,19 +106,19 @@ func TestActivityCancelsADrain(t *testing.T) {
 
 func TestReportForLaterVersionCounts(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).target(0).step(drain.Publish, "", victim(0))
-	s.seq += 5
+	s := newScript(t, 1).setTarget(0).step(drain.Publish, "", victim(0))
+	s.publishedSeq += 5
 	s.edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).step(drain.RefreshEdges, "", victim(0))
 }
 
 func TestTimeoutEndsDrain(t *testing.T) {
 	t.Parallel()
-	newScript(t, 2).target(1).
+	newScript(t, 2).setTarget(1).
 		step(drain.Publish, "", victim(1)).
 		edgeReports("edge-0", victim(1), 1).
-		after(30*time.Second-1).
+		advanceClock(30*time.Second-1).
 		step(drain.Wait, "1 open", victim(1)).
-		after(1).
+		advanceClock(1).
 		step(drain.RefreshEdges, "", victim(1)).
 		refreshEdges().
 		step(drain.Stop, "", victim(1))
@@ -123,20 +126,20 @@ func TestTimeoutEndsDrain(t *testing.T) {
 
 func TestEdgesAreRereadAfterVictimBecomesIdle(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).target(0).refreshEdges().after(time.Second).
+	s := newScript(t, 1).setTarget(0).refreshEdges().advanceClock(time.Second).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0)).
 		refreshEdges()
-	s.after(time.Second).edgeReports("edge-1", victim(0), 1).
+	s.advanceClock(time.Second).edgeReports("edge-1", victim(0), 1).
 		step(drain.Wait, "1 open", victim(0)).
-		after(time.Second).edgeReports("edge-1", victim(0), 0).
+		advanceClock(time.Second).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0))
 }
 
 func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).target(0).
+	s := newScript(t, 1).setTarget(0).
 		step(drain.Publish, "", victim(0)).
 		edgeReports("edge-0", victim(0), 0).edgeReports("edge-1", victim(0), 0).
 		step(drain.RefreshEdges, "", victim(0))
@@ -144,9 +147,9 @@ func TestDrainWaitsForNewlyDiscoveredEdge(t *testing.T) {
 	s.refreshEdges().step(drain.Wait, "edge-2 to stop routing", victim(0))
 }
 
-func TestHoldBlocksScaleDown(t *testing.T) {
+func TestScaleDownBlockerPreventsStop(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 1).target(0)
+	s := newScript(t, 1).setTarget(0)
 	s.in.ScaleDownBlocker = "history is not read"
 	s.step(drain.Wait, "history is not read")
 	s.in.ScaleDownBlocker = ""
@@ -159,38 +162,39 @@ func TestHoldBlocksScaleDown(t *testing.T) {
 
 func TestChangedTargetKeepsExistingVictims(t *testing.T) {
 	t.Parallel()
-	newScript(t, 3).target(1).
+	newScript(t, 3).setTarget(1).
 		step(drain.Publish, "", victim(1), victim(2)).
 		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).
-		target(2).
+		setTarget(2).
 		step(drain.Publish, "", victim(2)).
 		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).
 		step(drain.RefreshEdges, "", victim(2)).
-		target(0).
+		setTarget(0).
 		step(drain.Publish, "", victim(0), victim(1), victim(2))
 }
 
 func TestReplicasWithoutAddressNeedNoDrain(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 2).target(1)
+	s := newScript(t, 2).setTarget(1)
 	s.in.Replicas[0].Routable = false
 	s.step(drain.RefreshEdges, "", victim(0)).refreshEdges().step(drain.Stop, "", victim(0))
 }
 
 func TestMissingReplicasNeedNoVictim(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 3).target(1)
+	s := newScript(t, 3).setTarget(1)
 	s.in.Replicas = s.in.Replicas[:1]
 	s.step(drain.RefreshEdges, "").refreshEdges().step(drain.Stop, "")
 }
 
 // expectStopped checks the stoppable victims and the remaining count, and then removes those victims.
-func (s *script) expectStopped(left int, victims ...drain.Victim) *script {
+func (s *script) expectStopped(wantRemaining int, victims ...drain.Victim) *script {
 	s.t.Helper()
-	if s.drain.RemainingReplicas != left || !slices.Equal(s.drain.Stoppable, victims) {
-		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.RemainingReplicas, victims, left)
+	if s.drain.RemainingReplicas != wantRemaining || !slices.Equal(s.drain.Stoppable, victims) {
+		s.t.Fatalf("%v go and %d remain, want %v and %d", s.drain.Stoppable, s.drain.RemainingReplicas, victims,
+			wantRemaining)
 	}
-	s.in.RequestedReplicas = left
+	s.in.RequestedReplicas = wantRemaining
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
 		return slices.Contains(victims, r.Victim)
 	})
@@ -202,55 +206,56 @@ func TestLongCallDoesNotBlockOtherVictims(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, 4)
 	s.in.Timeout = 0 // as for the autoscaler, which never interrupts a call
-	s.target(1).step(drain.Publish, "", victim(1), victim(2), victim(3))
+	s.setTarget(1).step(drain.Publish, "", victim(1), victim(2), victim(3))
 	for _, edge := range s.in.LiveEdges {
 		s.edgeReports(edge, victim(1), 0).edgeReports(edge, victim(2), 1).edgeReports(edge, victim(3), 0)
 	}
 	s.step(drain.RefreshEdges, "live edges", victim(1), victim(2), victim(3)).refreshEdges().
 		step(drain.Stop, "1 open on fn-hello-2", victim(1), victim(2), victim(3)).expectStopped(2, victim(1), victim(3)).
-		after(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
+		advanceClock(time.Second).step(drain.Wait, "1 open on fn-hello-2", victim(2))
 	s.in.Replicas[0].OpenCalls = 3 // the remaining replica is busy too
 	s.in.Replicas[1].OpenCalls = 1
-	s.after(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
+	s.advanceClock(10*time.Hour).step(drain.Wait, "1 open on fn-hello-2", victim(2)).
 		edgeReports("edge-0", victim(2), 0).edgeReports("edge-1", victim(2), 0).refreshEdges().
 		step(drain.Stop, "", victim(2)).expectStopped(1, victim(2))
 }
 
 func TestIdleReplicaReplacesBusyVictim(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 2).target(1).step(drain.Publish, "", victim(1))
+	s := newScript(t, 2).setTarget(1).step(drain.Publish, "", victim(1))
 	s.edgeReports("edge-0", victim(1), 1).edgeReports("edge-1", victim(1), 0)
 	s.in.Replicas[1].OpenCalls = 1
-	s.after(4*time.Second).step(drain.Wait, "1 open", victim(1)).
-		after(time.Second).step(drain.Publish, "", victim(0))
+	s.advanceClock(4*time.Second).step(drain.Wait, "1 open", victim(1)).
+		advanceClock(time.Second).step(drain.Publish, "", victim(0))
 }
 
 // All replicas are busy. A victim with a long call is kept, and a replica with short calls is chosen instead.
 func TestVictimWithLongCallIsSparedOnce(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 3).target(2).step(drain.Publish, "", victim(2))
+	s := newScript(t, 3).setTarget(2).step(drain.Publish, "", victim(2))
 	s.in.Timeout = 0
 	for i := range s.in.Replicas {
 		s.in.Replicas[i].OpenCalls = 3 - i
 	}
 	s.edgeReports("edge-0", victim(2), 1).edgeReports("edge-1", victim(2), 0)
-	s.after(time.Hour).step(drain.Wait, "1 open", victim(2)) // how long a call takes is not known
+	s.advanceClock(time.Hour).step(drain.Wait, "1 open", victim(2)) // how long a call takes is not known
 	s.in.MeanCallDuration = 2 * time.Hour
 	s.step(drain.Wait, "1 open", victim(2))
 	s.in.MeanCallDuration = time.Second
 	s.step(drain.Publish, "", victim(1)).edgeReports("edge-0", victim(1), 2).edgeReports("edge-1", victim(1), 0).
-		after(4*time.Second).step(drain.Wait, "2 open", victim(1))
-	// That one's calls last long too. Each replica is spared once, so the last one stays chosen.
-	s.after(time.Second).step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0), 3).edgeReports("edge-1",
+		advanceClock(4*time.Second).step(drain.Wait, "2 open", victim(1))
+	// The new victim's calls last long too. Each replica is spared only once, so the last one stays chosen.
+	s.advanceClock(time.Second).step(drain.Publish, "", victim(0)).edgeReports("edge-0", victim(0),
+		3).edgeReports("edge-1",
 		victim(0), 0).
-		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
-		after(time.Hour).step(drain.Wait, "3 open", victim(0)).
+		advanceClock(time.Hour).step(drain.Wait, "3 open", victim(0)).
+		advanceClock(time.Hour).step(drain.Wait, "3 open", victim(0)).
 		edgeReports("edge-0", victim(0), 0).refreshEdges().step(drain.Stop, "", victim(0)).expectStopped(2, victim(0))
 }
 
-func TestTogetherStopsAllVictimsInOneRequest(t *testing.T) {
+func TestStopAllAtOnceWaitsForEveryVictim(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 2).target(0)
+	s := newScript(t, 2).setTarget(0)
 	s.in.StopAllAtOnce = true
 	s.step(drain.Publish, "", victim(0), victim(1))
 	for _, edge := range s.in.LiveEdges {
@@ -266,7 +271,7 @@ func TestTogetherStopsAllVictimsInOneRequest(t *testing.T) {
 // A StatefulSet always stops its highest ordinal first, whether or not it is busy.
 func TestOrderedDrainBlocksLowerOrdinals(t *testing.T) {
 	t.Parallel()
-	s := newScript(t, 4).target(1)
+	s := newScript(t, 4).setTarget(1)
 	s.in.StopsByOrdinal = true
 	s.step(drain.Publish, "", victim(1), victim(2), victim(3))
 	for _, edge := range s.in.LiveEdges {
@@ -279,10 +284,11 @@ func TestOrderedDrainBlocksLowerOrdinals(t *testing.T) {
 func TestReplicasWithoutCallsAreChosenFirst(t *testing.T) {
 	t.Parallel()
 	var replicas []drain.Replica
-	for i, open := range []int{0, 2, 1, 3} {
-		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true, OpenCalls: open})
+	for i, openCalls := range []int{0, 2, 1, 3} {
+		replicas = append(replicas, drain.Replica{Victim: victim(i), Routable: true, OpenCalls: openCalls})
 	}
-	if got := drain.ChooseVictims(replicas, nil, 2, false, false); !slices.Equal(got, []drain.Victim{victim(0), victim(2)}) {
+	if got := drain.ChooseVictims(replicas, nil, 2, false, false); !slices.Equal(got,
+		[]drain.Victim{victim(0), victim(2)}) {
 		t.Errorf("chose %v", got)
 	}
 }

@@ -21,16 +21,16 @@ type fakeQueue struct {
 	mu         sync.Mutex
 	down       bool
 	oldRelease bool // heartbeat responses lack LockTaken
-	empty      bool // heartbeats say that no function has calls
-	index      uint64
+	hasNoCalls bool // heartbeats say that no function has calls
+	logIndex   uint64
 	sessions   map[uint64]*session
-	holder     uint64
+	lockHolder uint64
 	token      uint64
 }
 
 type session struct {
 	name, incarnation string
-	lastHeartbeat     time.Time
+	lastHeartbeatAt   time.Time
 }
 
 func newFakeQueue() *fakeQueue { return &fakeQueue{sessions: map[uint64]*session{}} }
@@ -44,7 +44,7 @@ func (q *fakeQueue) setDown(down bool) {
 // expireSessions ends the sessions whose TTL has passed. The caller holds mu.
 func (q *fakeQueue) expireSessions() {
 	for id, s := range q.sessions {
-		if time.Since(s.lastHeartbeat) >= wire.ScalerSessionTTL {
+		if time.Since(s.lastHeartbeatAt) >= wire.ScalerSessionTTL {
 			q.endSession(id)
 		}
 	}
@@ -52,8 +52,8 @@ func (q *fakeQueue) expireSessions() {
 
 func (q *fakeQueue) endSession(id uint64) {
 	delete(q.sessions, id)
-	if q.holder == id {
-		q.holder = 0
+	if q.lockHolder == id {
+		q.lockHolder = 0
 	}
 }
 
@@ -64,7 +64,7 @@ func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 		return nil, errDown
 	}
 	q.expireSessions()
-	q.index++
+	q.logIndex++
 	switch op := op.GetOp().(type) {
 	case *wire.Op_OpenSession:
 		for id, s := range q.sessions {
@@ -75,28 +75,28 @@ func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 				q.endSession(id)
 			}
 		}
-		q.sessions[q.index] = &session{op.OpenSession.GetName(), op.OpenSession.GetIncarnation(), time.Now()}
-		return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.index}, nil
+		q.sessions[q.logIndex] = &session{op.OpenSession.GetName(), op.OpenSession.GetIncarnation(), time.Now()}
+		return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.logIndex}, nil
 	case *wire.Op_CloseSession:
 		q.endSession(op.CloseSession.GetSession())
 	case *wire.Op_ReleaseLock:
-		if q.holder == op.ReleaseLock.GetSession() {
-			q.holder = 0
+		if q.lockHolder == op.ReleaseLock.GetSession() {
+			q.lockHolder = 0
 		}
 	case *wire.Op_AcquireLock:
 		id := op.AcquireLock.GetSession()
 		if q.sessions[id] == nil {
 			return &wire.OpResult{Code: wire.Code_CODE_STALE}, nil
 		}
-		if q.holder == 0 {
-			q.holder, q.token = id, q.index
+		if q.lockHolder == 0 {
+			q.lockHolder, q.token = id, q.logIndex
 		}
-		if q.holder != id {
+		if q.lockHolder != id {
 			return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil
 		}
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.token}, nil
 	}
-	return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.index}, nil
+	return &wire.OpResult{Code: wire.Code_CODE_OK, Index: q.logIndex}, nil
 }
 
 func (q *fakeQueue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
@@ -110,21 +110,22 @@ func (q *fakeQueue) Heartbeat(_ context.Context, r *wire.HeartbeatRequest) (*wir
 	if s == nil || s.incarnation != r.GetIncarnation() {
 		return &wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}, nil
 	}
-	s.lastHeartbeat = time.Now()
+	s.lastHeartbeatAt = time.Now()
 	return &wire.HeartbeatResponse{
-		Code: wire.Code_CODE_OK, NoDemand: q.empty, LockTaken: !q.oldRelease && q.holder != 0 && q.holder != r.GetSession(),
+		Code: wire.Code_CODE_OK, NoDemand: q.hasNoCalls,
+		LockTaken: !q.oldRelease && q.lockHolder != 0 && q.lockHolder != r.GetSession(),
 	}, nil
 }
 
 // candidate is a running elector. It records whether it leads, and the tokens of its terms.
 type candidate struct {
-	name   string
-	stop   context.CancelFunc
-	ended  chan struct{}
-	mu     sync.Mutex
-	leads  bool
-	terms  []uint64
-	resign chan error
+	name       string
+	stop       context.CancelFunc
+	done       chan struct{}
+	mu         sync.Mutex
+	leads      bool
+	termTokens []uint64
+	resign     chan error
 }
 
 func (c *candidate) isLeading() bool {
@@ -142,29 +143,29 @@ func startCandidateWith(t *testing.T, options election.Options) *candidate {
 	t.Helper()
 	options.Log = slog.New(slog.DiscardHandler)
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &candidate{name: options.Name, stop: cancel, ended: make(chan struct{}), resign: make(chan error)}
+	c := &candidate{name: options.Name, stop: cancel, done: make(chan struct{}), resign: make(chan error)}
 	elector := election.New(options)
 	go func() {
-		defer close(s.ended)
+		defer close(c.done)
 		_ = elector.Run(ctx, func(ctx context.Context, term election.Term) error {
-			s.mu.Lock()
-			s.leads, s.terms = true, append(s.terms, term.Token)
-			s.mu.Unlock()
+			c.mu.Lock()
+			c.leads, c.termTokens = true, append(c.termTokens, term.Token)
+			c.mu.Unlock()
 			defer func() {
-				s.mu.Lock()
-				s.leads = false
-				s.mu.Unlock()
+				c.mu.Lock()
+				c.leads = false
+				c.mu.Unlock()
 			}()
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case err := <-s.resign:
+			case err := <-c.resign:
 				return err
 			}
 		})
 	}()
-	t.Cleanup(func() { cancel(); <-s.ended })
-	return s
+	t.Cleanup(func() { cancel(); <-c.done })
+	return c
 }
 
 func advance(d time.Duration) {
@@ -184,52 +185,53 @@ func TestStandbyTakesOverWhenLeaderStops(t *testing.T) {
 			t.Fatalf("a leads: %v, b leads: %v", a.isLeading(), b.isLeading())
 		}
 		a.stop()
-		<-a.ended
+		<-a.done
 		advance(600 * time.Millisecond)
 		if !b.isLeading() {
 			t.Error("the lock was given back, and nobody leads 600 ms later")
 		}
-		if b.terms[0] <= a.terms[0] {
-			t.Errorf("the tokens must grow: %v, then %v", a.terms, b.terms)
+		if b.termTokens[0] <= a.termTokens[0] {
+			t.Errorf("the tokens must grow: %v, then %v", a.termTokens, b.termTokens)
 		}
 	})
 }
 
-// startWithHints starts a candidate that relies on hints if connected is true.
-func startWithHints(t *testing.T, q election.Queue, name string, connected bool) (*candidate, notify.Signal) {
+// startWithLockNotices starts a candidate that, if busConnected is true, relies on notices that the lock may
+// be free. It returns the signal that delivers them.
+func startWithLockNotices(t *testing.T, q election.Queue, name string, connected bool) (*candidate, notify.Signal) {
 	t.Helper()
-	hint := notify.New()
+	lockNotice := notify.New()
 	return startCandidateWith(t, election.Options{
-		Queue: q, Name: name, Incarnation: "1", LockMayBeFree: hint, NoticesAvailable: func() bool { return connected },
-	}), hint
+		Queue: q, Name: name, Incarnation: "1", LockMayBeFree: lockNotice, NoticesAvailable: func() bool { return connected },
+	}), lockNotice
 }
 
 func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 	t.Parallel()
-	for what, x := range map[string]struct {
-		connected, hintSent, older bool
-		within                     time.Duration
+	for caseName, tc := range map[string]struct {
+		busConnected, noticeSent, oldQueueRelease bool
+		maxDelay                                  time.Duration
 	}{
-		"with a hint":                         {true, true, false, 0},
-		"without the bus":                     {false, false, false, 500 * time.Millisecond},
-		"with a lost hint":                    {true, false, false, time.Second},
-		"with a lost hint and an older queue": {true, false, true, time.Second},
+		"with a notice":      {true, true, false, 0},
+		"without the bus":    {false, false, false, 500 * time.Millisecond},
+		"with a lost notice": {true, false, false, time.Second},
+		"with a lost notice and a queue of an earlier release": {true, false, true, time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := newFakeQueue()
-			q.oldRelease = x.older
+			q.oldRelease = tc.oldQueueRelease
 			a := startCandidate(t, q, "scaler-0", "1")
 			advance(time.Second)
-			b, hint := startWithHints(t, q, "scaler-1", x.connected)
+			b, lockNotice := startWithLockNotices(t, q, "scaler-1", tc.busConnected)
 			advance(time.Minute)
 			a.stop()
-			<-a.ended
-			if x.hintSent {
-				hint.Send()
+			<-a.done
+			if tc.noticeSent {
+				lockNotice.Send()
 			}
-			advance(x.within)
+			advance(tc.maxDelay)
 			if !b.isLeading() {
-				t.Errorf("%s: nobody leads after %v", what, x.within)
+				t.Errorf("%s: nobody leads after %v", caseName, tc.maxDelay)
 			}
 		})
 	}
@@ -239,16 +241,16 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q, demand := newFakeQueue(), notify.New()
-		q.empty = true
+		q.hasNoCalls = true
 		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveDemand: demand})
 		advance(time.Second)
-		startWithHints(t, q, "scaler-1", true)
+		startWithLockNotices(t, q, "scaler-1", true)
 		advance(time.Minute)
 		q.mu.Lock()
-		if q.index > 12 || len(demand) > 0 {
-			t.Errorf("%d operations in a minute, and %d signals of demand", q.index, len(demand))
+		if q.logIndex > 12 || len(demand) > 0 {
+			t.Errorf("%d operations in a minute, and %d signals of demand", q.logIndex, len(demand))
 		}
-		q.empty = false
+		q.hasNoCalls = false
 		q.mu.Unlock()
 		advance(wire.HeartbeatEvery)
 		if len(demand) == 0 {
@@ -260,9 +262,9 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 func TestResignedLeaderDoesNotReacquireAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		a, hint := startWithHints(t, newFakeQueue(), "scaler-0", true)
+		a, lockNotice := startWithLockNotices(t, newFakeQueue(), "scaler-0", true)
 		advance(time.Second)
-		hint.Send()
+		lockNotice.Send()
 		a.resign <- election.ErrResign
 		advance(400 * time.Millisecond)
 		if a.isLeading() {
@@ -271,27 +273,27 @@ func TestResignedLeaderDoesNotReacquireAtOnce(t *testing.T) {
 	})
 }
 
-// partitionedQueue makes one scaler's requests hang while cut is set.
+// partitionedQueue makes one scaler's requests hang while partitioned is set.
 type partitionedQueue struct {
 	*fakeQueue
-	mu  sync.Mutex
-	cut bool
+	mu          sync.Mutex
+	partitioned bool
 }
 
-func (q *partitionedQueue) isCut() bool {
+func (q *partitionedQueue) isPartitioned() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.cut
+	return q.partitioned
 }
 
-func (q *partitionedQueue) setCut(cut bool) {
+func (q *partitionedQueue) setPartitioned(cut bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.cut = cut
+	q.partitioned = cut
 }
 
 func (q *partitionedQueue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	if q.isCut() {
+	if q.isPartitioned() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -299,7 +301,7 @@ func (q *partitionedQueue) Do(ctx context.Context, op *wire.Op) (*wire.OpResult,
 }
 
 func (q *partitionedQueue) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
-	if q.isCut() {
+	if q.isPartitioned() {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
@@ -315,24 +317,24 @@ func TestPartitionedLeaderStopsBeforeAnotherStarts(t *testing.T) {
 		advance(time.Second)
 		b := startCandidate(t, q, "scaler-1", "1")
 		advance(5500 * time.Millisecond)
-		link.setCut(true)
-		stopped := time.Duration(-1)
-		for began := time.Now(); time.Since(began) < 12*time.Second; {
+		link.setPartitioned(true)
+		stoppedAfter := time.Duration(-1)
+		for partitionedAt := time.Now(); time.Since(partitionedAt) < 12*time.Second; {
 			advance(10 * time.Millisecond)
 			if a.isLeading() && b.isLeading() {
-				t.Fatalf("two lead, %s after the cut", time.Since(began))
+				t.Fatalf("two lead, %s after the cut", time.Since(partitionedAt))
 			}
-			if stopped < 0 && !a.isLeading() {
-				stopped = time.Since(began)
+			if stoppedAfter < 0 && !a.isLeading() {
+				stoppedAfter = time.Since(partitionedAt)
 			}
 		}
 		if !b.isLeading() {
 			t.Error("nobody took over within 12 s")
 		}
-		if stopped > wire.ScalerSessionTTL {
-			t.Errorf("it led for %s after the cut", stopped)
+		if stoppedAfter > wire.ScalerSessionTTL {
+			t.Errorf("it led for %s after the cut", stoppedAfter)
 		}
-		link.setCut(false)
+		link.setPartitioned(false)
 		advance(10 * time.Second)
 		if a.isLeading() || !b.isLeading() {
 			t.Error("the one that was cut off took the lead from the other")
@@ -373,7 +375,7 @@ func TestRestartedLeaderTakesLockAtOnce(t *testing.T) {
 		link := &partitionedQueue{fakeQueue: q}
 		dead := startCandidate(t, link, "scaler-0", "1")
 		advance(time.Second)
-		link.setCut(true) // like kill -9: the lock is not released
+		link.setPartitioned(true) // like kill -9: the lock is not released
 		restarted := startCandidate(t, q, "scaler-0", "2")
 		advance(100 * time.Millisecond)
 		if !restarted.isLeading() {
@@ -394,8 +396,8 @@ func TestAResignedLeaderRunsAgain(t *testing.T) {
 		advance(time.Second)
 		a.resign <- election.ErrResign
 		advance(time.Second)
-		if !a.isLeading() || len(a.terms) != 2 || a.terms[1] <= a.terms[0] {
-			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.isLeading(), a.terms)
+		if !a.isLeading() || len(a.termTokens) != 2 || a.termTokens[1] <= a.termTokens[0] {
+			t.Errorf("leading %v, terms %v: want a second term with a higher token", a.isLeading(), a.termTokens)
 		}
 	})
 }

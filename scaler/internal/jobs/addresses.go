@@ -20,7 +20,9 @@ type runAddresses struct {
 
 // addressesByJob returns the addresses of all active runs, by job name. Runs whose job is no longer
 // configured are omitted.
-func addressesByJob(jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run) map[string]runAddresses {
+func addressesByJob(
+	jobs map[string]orchestrator.Job, observedRuns map[string]orchestrator.Run,
+) map[string]runAddresses {
 	byJob := map[string]runAddresses{}
 	for name, run := range observedRuns {
 		job, isConfigured := jobs[run.Job]

@@ -12,7 +12,7 @@ import (
 func TestRunAddressesArePublishedOnChange(t *testing.T) {
 	t.Parallel()
 	var published []string
-	tm := &leaderTerm{publishedAddresses: map[string]runAddresses{}, Controller: New(Options{
+	term := &leaderTerm{publishedAddresses: map[string]runAddresses{}, Controller: New(Options{
 		PublishAddresses: func(_ context.Context, name, namespace string, runs []*wire.Replica) error {
 			for _, run := range runs {
 				namespace += " " + run.GetName() + "=" + run.GetHost()
@@ -22,7 +22,7 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 		},
 	})}
 	jobs := map[string]orchestrator.Job{"report": {Name: "report", Namespace: "shop"}}
-	run := func(name, host string, phase orchestrator.RunPhase) orchestrator.Run {
+	newRun := func(name, host string, phase orchestrator.RunPhase) orchestrator.Run {
 		return orchestrator.Run{Name: name, Job: "report", Host: host, Phase: phase}
 	}
 	for i, c := range []struct {
@@ -30,26 +30,26 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 		want []string
 	}{
 		{nil, nil},
-		{[]orchestrator.Run{run("a", "", orchestrator.RunPending)}, nil},
+		{[]orchestrator.Run{newRun("a", "", orchestrator.RunPending)}, nil},
 		// A run may make calls before its address is known.
 		{[]orchestrator.Run{{Name: "a", Job: "report", AddressPending: true}}, []string{"report: shop a="}},
-		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunPending)}, []string{"report: shop a=10.0.0.1"}},
-		{[]orchestrator.Run{run("a", "10.0.0.1", orchestrator.RunRunning)}, nil}, // unchanged
+		{[]orchestrator.Run{newRun("a", "10.0.0.1", orchestrator.RunPending)}, []string{"report: shop a=10.0.0.1"}},
+		{[]orchestrator.Run{newRun("a", "10.0.0.1", orchestrator.RunRunning)}, nil}, // unchanged
 		{[]orchestrator.Run{
-			run("a", "10.0.0.1", orchestrator.RunRunning), run("b", "10.0.0.2", orchestrator.RunRunning),
+			newRun("a", "10.0.0.1", orchestrator.RunRunning), newRun("b", "10.0.0.2", orchestrator.RunRunning),
 		}, []string{"report: shop a=10.0.0.1 b=10.0.0.2"}},
 		{[]orchestrator.Run{
-			run("a", "10.0.0.1", orchestrator.RunSucceeded), run("b", "10.0.0.2", orchestrator.RunRunning),
+			newRun("a", "10.0.0.1", orchestrator.RunSucceeded), newRun("b", "10.0.0.2", orchestrator.RunRunning),
 		}, []string{"report: shop b=10.0.0.2"}},
 		{nil, []string{"report: "}},
 		{nil, nil},
 	} {
-		seen := map[string]orchestrator.Run{}
+		observedRuns := map[string]orchestrator.Run{}
 		for _, r := range c.runs {
-			seen[r.Name] = r
+			observedRuns[r.Name] = r
 		}
 		published = nil
-		if err := tm.publishAddresses(t.Context(), jobs, seen); err != nil {
+		if err := term.publishAddresses(t.Context(), jobs, observedRuns); err != nil {
 			t.Fatal(err)
 		}
 		if !slices.Equal(published, c.want) {
@@ -61,11 +61,11 @@ func TestRunAddressesArePublishedOnChange(t *testing.T) {
 // recordingQueue records the last job configuration that it received.
 type recordingQueue struct {
 	Queue
-	setup *wire.JobConfigure
+	lastConfigure *wire.JobConfigure
 }
 
 func (q *recordingQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
-	q.setup = changes[0].GetConfigure()
+	q.lastConfigure = changes[0].GetConfigure()
 	return []*wire.OpResult{{Code: wire.Code_CODE_OK}}, nil
 }
 
@@ -74,12 +74,12 @@ func TestConfigurationIncludesNamespaceTrust(t *testing.T) {
 	t.Parallel()
 	for _, trust := range []bool{false, true} {
 		queue := &recordingQueue{}
-		tm := &leaderTerm{Controller: New(Options{Queue: queue, NamespacesTrustEachOther: trust})}
-		if err := tm.sendConfigurations(t.Context(), 1, nil); err != nil {
+		term := &leaderTerm{Controller: New(Options{Queue: queue, NamespacesTrustEachOther: trust})}
+		if err := term.sendConfigurations(t.Context(), 1, nil); err != nil {
 			t.Fatal(err)
 		}
-		if queue.setup.GetNamespacesApart() == trust {
-			t.Errorf("with trust=%v the queue received %v", trust, queue.setup)
+		if queue.lastConfigure.GetNamespacesApart() == trust {
+			t.Errorf("with trust=%v the queue received %v", trust, queue.lastConfigure)
 		}
 	}
 }

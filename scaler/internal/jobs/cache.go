@@ -25,7 +25,9 @@ type orchestratorCache struct {
 var _ orchestrator.RunSink = (*orchestratorCache)(nil)
 
 func newOrchestratorCache() *orchestratorCache {
-	return &orchestratorCache{changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{}}
+	return &orchestratorCache{
+		changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+	}
 }
 
 func (c *orchestratorCache) update(apply func()) {

@@ -62,7 +62,10 @@ func (c *Calendar) Add(id [16]byte, jobName string, schedule job.Schedule, handl
 	if c.entries == nil {
 		c.entries = map[[16]byte]*calendarEntry{}
 	}
-	e := &calendarEntry{id: id, job: jobName, schedule: cronSchedule, handledThrough: handledThrough, checkAt: nextInstant(cronSchedule, handledThrough)}
+	e := &calendarEntry{
+		id: id, job: jobName, schedule: cronSchedule, handledThrough: handledThrough,
+		checkAt: nextInstant(cronSchedule, handledThrough),
+	}
 	if schedule.StartingDeadlineSeconds != nil {
 		e.startingDeadline = time.Duration(*schedule.StartingDeadlineSeconds) * time.Second
 	}

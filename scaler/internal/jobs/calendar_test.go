@@ -18,21 +18,23 @@ func parseTime(t *testing.T, text string) time.Time {
 	return at
 }
 
-// Each want lists the instants that are due (+) or missed (-), followed by the result of Next, as "day time".
+// Each want lists the instants that are due (+) or missed (-), followed by the result of NextCheckAt, as "day
+// time".
 func TestTakeDue(t *testing.T) {
 	hour := 3600
 	for _, c := range []struct {
-		name      string
-		schedule  job.Schedule
-		last, now string
-		want      string
+		name                string
+		schedule            job.Schedule
+		handledThrough, now string
+		want                string
 	}{
-		{"not yet", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 11:59:59", "21 12:00:00"},
+		{"not due yet", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 11:59:59", "21 12:00:00"},
 		{"exactly now", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-20 12:00:00", "2026-12-21 12:00:00",
 			"+21 12:00:00, 21 12:00:01"},
-		{"the instant of last has run", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00", "2026-12-21 12:00:00",
+		{"an instant that was already handled is not due", job.Schedule{Schedule: "0 12 * * *"}, "2026-12-21 12:00:00",
+			"2026-12-21 12:00:00",
 			"22 12:00:00"},
-		{"of many that were missed the latest runs", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00",
+		{"only the latest of many missed instants is due", job.Schedule{Schedule: "*/5 * * * *"}, "2026-11-20 12:00:00",
 			"2026-12-21 12:04:10", "+21 12:00:00, 21 12:04:35"},
 		{"a late instant is retried with a growing delay", job.Schedule{Schedule: "0 0 * * *"}, "2026-12-20 00:00:00",
 			"2026-12-21 12:00:00", "+21 00:00:00, 21 12:01:00"},
@@ -40,16 +42,19 @@ func TestTakeDue(t *testing.T) {
 			"2026-12-21 13:00:00", "+21 12:00:00, 21 13:01:00"},
 		{"past the deadline", job.Schedule{Schedule: "0 12 * * *", StartingDeadlineSeconds: &hour}, "2026-12-20 12:00:00",
 			"2026-12-21 13:00:01", "-21 12:00:00, 22 12:00:00"},
-		{"of many the latest is within the deadline", job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour},
+		{"the latest of many missed instants is within the deadline",
+			job.Schedule{Schedule: "0 * * * *", StartingDeadlineSeconds: &hour},
 			"2026-12-01 12:00:00", "2026-12-21 12:30:00", "+21 12:00:00, 21 12:31:00"},
-		{"one that has not begun", job.Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00", "2026-12-21 12:00:00",
+		{"a schedule that starts in the future", job.Schedule{Schedule: "* * * * *"}, "2026-12-24 18:00:00",
+			"2026-12-21 12:00:00",
 			"24 18:01:00"},
-		{"in its zone", job.Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00",
+		{"a schedule with a time zone", job.Schedule{Schedule: "0 8 * * *", TimeZone: "Europe/Paris"}, "2026-12-20 12:00:00",
 			"2026-12-21 07:00:00", "+21 07:00:00, 21 07:00:01"},
-		{"none for years", job.Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00", "2096-12-21 00:00:00", "01 00:00:00"},
+		{"no instant for years: checked again after one year", job.Schedule{Schedule: "0 0 29 2 *"}, "2096-02-29 00:00:00",
+			"2096-12-21 00:00:00", "01 00:00:00"},
 	} {
 		var calendar Calendar
-		if err := calendar.Add([16]byte{1}, "j", c.schedule, parseTime(t, c.last)); err != nil {
+		if err := calendar.Add([16]byte{1}, "j", c.schedule, parseTime(t, c.handledThrough)); err != nil {
 			t.Fatal(err)
 		}
 		due, missed := calendar.TakeDue(parseTime(t, c.now), 10)
@@ -82,19 +87,19 @@ func TestCalendarWithManySchedules(t *testing.T) {
 	}
 	calendar.Remove([16]byte{30})
 	calendar.Remove([16]byte{30})
-	fired := map[byte]int{}
+	firedCount := map[byte]int{}
 	for calendar.NextCheckAt().Before(start.Add(2 * time.Hour)) {
 		now := calendar.NextCheckAt()
 		due, _ := calendar.TakeDue(now, 1)
 		if len(due) != 1 || !due[0].Instant.Equal(now) || now.Minute() != int(due[0].ID[0]) {
 			t.Fatalf("at %s: %v", now, due)
 		}
-		fired[due[0].ID[0]]++
+		firedCount[due[0].ID[0]]++
 		calendar.MarkFired(due[0])
 		calendar.MarkFired(due[0])
 	}
-	if len(fired) != 59 || fired[30] != 0 || fired[1] != 2 || calendar.Len() != 59 {
-		t.Errorf("%d are left, fired were %v", calendar.Len(), fired)
+	if len(firedCount) != 59 || firedCount[30] != 0 || firedCount[1] != 2 || calendar.Len() != 59 {
+		t.Errorf("%d are left, fired were %v", calendar.Len(), firedCount)
 	}
 }
 

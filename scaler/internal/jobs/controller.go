@@ -111,7 +111,8 @@ type leaderTerm struct {
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 	t := &leaderTerm{
 		Controller: c, imageBackoffs: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
-		publishedAddresses: map[string]runAddresses{}, requestSlots: make(chan struct{}, maxConcurrentRequests), inFlight: map[string]bool{},
+		publishedAddresses: map[string]runAddresses{}, requestSlots: make(chan struct{}, maxConcurrentRequests),
+		inFlight: map[string]bool{},
 	}
 	defer t.requests.Wait()
 	timer := time.NewTimer(0)
@@ -160,7 +161,10 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if t.Runner == nil {
 		return time.Minute, nil
 	}
-	input := PlanInput{Now: time.Now(), Jobs: map[string]job.Configuration{}, ObservedRuns: observedRuns, IsFunctionReady: t.IsFunctionReady, ImageBackoffs: t.imageBackoffs}
+	input := PlanInput{
+		Now: time.Now(), Jobs: map[string]job.Configuration{}, ObservedRuns: observedRuns,
+		IsFunctionReady: t.IsFunctionReady, ImageBackoffs: t.imageBackoffs,
+	}
 	// Queued is the maximum number of queued runs to return per job.
 	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
 	for name, configured := range jobs {
@@ -233,7 +237,8 @@ func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error 
 		return nil
 	}
 	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: reason, NamespacesApart: !t.NamespacesTrustEachOther}
-	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
+	if _, err := t.applyChanges(ctx,
+		&wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
 		return fmt.Errorf("report jobs as unavailable: %w", err)
 	}
 	t.sentJobsVersion, t.sentUnavailableReason = 0, reason
@@ -242,7 +247,9 @@ func (t *leaderTerm) reportUnavailable(ctx context.Context, epoch uint64) error 
 
 // sendConfigurations sends the configurations of all jobs to the queue.
 func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs map[string]orchestrator.Job) error {
-	configure := &wire.JobConfigure{Epoch: epoch, Unavailable: t.UnavailableReason, NamespacesApart: !t.NamespacesTrustEachOther}
+	configure := &wire.JobConfigure{
+		Epoch: epoch, Unavailable: t.UnavailableReason, NamespacesApart: !t.NamespacesTrustEachOther,
+	}
 	totalScheduleBytes := 0
 	for _, name := range slices.Sorted(maps.Keys(jobs)) {
 		configured := jobs[name]
@@ -269,7 +276,8 @@ func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs 
 			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}
 	}
-	if _, err := t.applyChanges(ctx, &wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
+	if _, err := t.applyChanges(ctx,
+		&wire.JobChange{Change: &wire.JobChange_Configure{Configure: configure}}); err != nil {
 		return fmt.Errorf("send job configurations: %w", err)
 	}
 	return nil

@@ -47,7 +47,8 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	e = Explanation{
 		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob,
 		DependsOn:           append([]string{}, configured.Configuration.DependsOn...),
-		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...), Leader: leader,
+		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...),
+		Leader: leader,
 	}
 	for _, function := range c.ResolveDependencies(configured.Namespace, e.DependsOn) {
 		if !c.IsFunctionReady(function) {
@@ -62,7 +63,9 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 		if run.Job != name || run.HasEnded {
 			continue
 		}
-		explained := ExplainedRun{ID: uuid.UUID(run.ID).String(), Name: run.Name, State: "Queued", Reason: lastPass.waitReasons[run.Name]}
+		explained := ExplainedRun{
+			ID: uuid.UUID(run.ID).String(), Name: run.Name, State: "Queued", Reason: lastPass.waitReasons[run.Name],
+		}
 		if run.HasBegun {
 			explained.State, explained.Reason = "Running", observedRuns[run.Name].Detail
 			running = append(running, explained)

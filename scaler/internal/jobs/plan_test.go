@@ -13,7 +13,9 @@ import (
 
 var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
 
-// formatPlan renders a plan on one line: +Begin ?Start =Ended ~Cancel <Requeue -Drop !Wake [Waiting].
+// formatPlan renders a plan on one line. Each name has a prefix for its list: + ToBegin, ? ToStart, =
+// ToMarkEnded, ~ ToMarkCancelled, < ToRequeue, - ToRemove and ! FunctionsToWake. Waiting runs are in
+// brackets.
 func formatPlan(p Plan) string {
 	var parts []string
 	add := func(sign, name string) { parts = append(parts, sign+name) }
@@ -50,12 +52,12 @@ func formatPlan(p Plan) string {
 	return strings.Join(parts, " ")
 }
 
-func queued(name string) Run {
+func queuedRun(name string) Run {
 	return Run{Name: name, Job: "j", Spec: job.Run{TtlSecondsAfterFinished: 60}}
 }
-func begun(name string) Run { r := queued(name); r.HasBegun = true; return r }
-func ended(name string, ago time.Duration) Run {
-	r := begun(name)
+func begunRun(name string) Run { r := queuedRun(name); r.HasBegun = true; return r }
+func endedRun(name string, ago time.Duration) Run {
+	r := begunRun(name)
 	r.HasEnded, r.EndedAt = true, now.Add(-ago)
 	return r
 }
@@ -66,7 +68,7 @@ func withDependencies(r Run, functions ...string) Run {
 }
 func withImage(r Run, image string) Run { r.Spec.Image = image; return r }
 
-func observed(name string, phase orchestrator.RunPhase) orchestrator.Run {
+func observedRun(name string, phase orchestrator.RunPhase) orchestrator.Run {
 	return orchestrator.Run{Name: name, Phase: phase}
 }
 
@@ -74,73 +76,78 @@ func TestPlans(t *testing.T) {
 	const running, failed = orchestrator.RunRunning, orchestrator.RunFailed
 	noImage := orchestrator.Run{Name: "a", NoImage: true}
 	for _, c := range []struct {
-		name   string
-		runs   []Run
-		seen   []orchestrator.Run
-		images map[string]ImageBackoff
-		want   string
+		name          string
+		runs          []Run
+		observed      []orchestrator.Run
+		imageBackoffs map[string]ImageBackoff
+		want          string
 	}{
-		{"two may run at once", []Run{queued("a"), queued("b"), queued("c")}, nil, nil, "+a +b [c]"},
-		{"a run holds its slot until its end is in the log", []Run{begun("a"), begun("b"), queued("c")}, []orchestrator.Run{
-			observed("a", failed), observed("b", running),
-		}, nil, "=a [c]"},
+		{"two may run at once", []Run{queuedRun("a"), queuedRun("b"), queuedRun("c")}, nil, nil, "+a +b [c]"},
+		{"a run holds its slot until the queue records its end", []Run{begunRun("a"), begunRun("b"), queuedRun("c")},
+			[]orchestrator.Run{
+				observedRun("a", failed), observedRun("b", running),
+			}, nil, "=a [c]"},
 		{"a begun run unknown to the orchestrator is started again",
-			[]Run{begun("a"), begun("b")}, []orchestrator.Run{observed("b", running)}, nil, "?a"},
+			[]Run{begunRun("a"), begunRun("b")}, []orchestrator.Run{observedRun("b", running)}, nil, "?a"},
 		{"an ended run is kept for its TTL", []Run{
-			ended("a", 59*time.Second), ended("b", 61*time.Second),
-		}, []orchestrator.Run{observed("a", failed), observed("b", failed)}, nil, "-b"},
-		{"what the queue has forgotten is dropped", nil, []orchestrator.Run{observed("a", running)}, nil, "-a"},
-		{"a cancelled run is ended first",
-			[]Run{cancelled(begun("a"))}, []orchestrator.Run{observed("a", running)}, nil, "-a"},
-		{"a cancelled run is recorded once it has stopped", []Run{cancelled(begun("a")), cancelled(begun("b"))},
-			[]orchestrator.Run{observed("b", failed)}, nil, "~a ~b"},
-		{"a dependency is woken and waited for", []Run{withDependencies(queued("a"), "up", "down")}, nil, nil,
+			endedRun("a", 59*time.Second), endedRun("b", 61*time.Second),
+		}, []orchestrator.Run{observedRun("a", failed), observedRun("b", failed)}, nil, "-b"},
+		{"a run unknown to the queue is removed", nil, []orchestrator.Run{observedRun("a", running)}, nil, "-a"},
+		{"a cancelled run is stopped first",
+			[]Run{cancelled(begunRun("a"))}, []orchestrator.Run{observedRun("a", running)}, nil, "-a"},
+		{"a cancelled run is recorded once it has stopped", []Run{cancelled(begunRun("a")), cancelled(begunRun("b"))},
+			[]orchestrator.Run{observedRun("b", failed)}, nil, "~a ~b"},
+		{"a dependency is woken and waited for", []Run{withDependencies(queuedRun("a"), "up", "down")}, nil, nil,
 			"!up !down [a]"},
-		{"a run waiting for a dependency is not overtaken", []Run{withDependencies(queued("a"), "down"), queued("b")}, nil,
+		{"a run waiting for a dependency is not overtaken", []Run{
+			withDependencies(queuedRun("a"), "down"), queuedRun("b"),
+		}, nil,
 			nil, "!down [a] [b]"},
 		{"a run keeps its dependencies awake",
-			[]Run{withDependencies(begun("a"), "up")}, []orchestrator.Run{observed("a", running)}, nil, "!up"},
-		{"a run without its image releases its slot", []Run{begun("a"), queued("b")}, []orchestrator.Run{noImage},
+			[]Run{withDependencies(begunRun("a"), "up")}, []orchestrator.Run{observedRun("a", running)}, nil, "!up"},
+		{"a run without its image releases its slot", []Run{begunRun("a"), queuedRun("b")}, []orchestrator.Run{noImage},
 			nil, "+b <a"},
 		{"an unavailable image blocks only the runs that need it", []Run{
-			withImage(queued("a"), "x"), withImage(queued("b"), "y"),
+			withImage(queuedRun("a"), "x"), withImage(queuedRun("b"), "y"),
 		}, nil,
 			map[string]ImageBackoff{"x": {Failures: 1, RetryAt: now.Add(time.Second)}}, "+b [a]"},
 		{"one run tries the image again", []Run{
-			withImage(queued("a"), "x"), withImage(queued("b"), "x"),
+			withImage(queuedRun("a"), "x"), withImage(queuedRun("b"), "x"),
 		}, nil, map[string]ImageBackoff{"x": {Failures: 1, RetryAt: now}}, "+a [b]"},
 		{"a job without a configuration waits", []Run{{Name: "a", Job: "gone"}}, nil, nil, "[a]"},
 	} {
-		f := PlanInput{
-			Now: now, Runs: c.runs, ImageBackoffs: c.images, Jobs: map[string]job.Configuration{"j": {NumberParallelJob: 2}},
-			ObservedRuns: map[string]orchestrator.Run{}, IsFunctionReady: func(function string) bool { return function != "down" },
+		input := PlanInput{
+			Now: now, Runs: c.runs, ImageBackoffs: c.imageBackoffs,
+			Jobs:            map[string]job.Configuration{"j": {NumberParallelJob: 2}},
+			ObservedRuns:    map[string]orchestrator.Run{},
+			IsFunctionReady: func(function string) bool { return function != "down" },
 		}
-		for _, run := range c.seen {
-			f.ObservedRuns[run.Name] = run
+		for _, run := range c.observed {
+			input.ObservedRuns[run.Name] = run
 		}
-		if got := formatPlan(NewPlan(f)); got != c.want {
+		if got := formatPlan(NewPlan(input)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-func TestViewKeepsJobsWhenWatchIsLost(t *testing.T) {
-	v := newOrchestratorCache()
-	v.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
-	v.RunsLost(orchestrator.ErrUnreachable)
-	if jobs, _, _, synced := v.snapshot(); jobs["j"].Name != "j" || synced {
+func TestCacheKeepsJobsWhenWatchIsLost(t *testing.T) {
+	cache := newOrchestratorCache()
+	cache.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
+	cache.RunsLost(orchestrator.ErrUnreachable)
+	if jobs, _, _, synced := cache.snapshot(); jobs["j"].Name != "j" || synced {
 		t.Errorf("jobs %v, synced %t", jobs, synced)
 	}
 }
 
 func TestImageBackoffDoubles(t *testing.T) {
-	var image ImageBackoff
-	var pauses []string
+	var backoff ImageBackoff
+	var delays []string
 	for range 7 {
-		image = image.AfterFailure(now, "no such image")
-		pauses = append(pauses, fmt.Sprint(image.RetryAt.Sub(now)))
+		backoff = backoff.AfterFailure(now, "no such image")
+		delays = append(delays, fmt.Sprint(backoff.RetryAt.Sub(now)))
 	}
-	if got := strings.Join(pauses, " "); got != "10s 20s 40s 1m20s 2m40s 5m0s 5m0s" {
+	if got := strings.Join(delays, " "); got != "10s 20s 40s 1m20s 2m40s 5m0s 5m0s" {
 		t.Error(got)
 	}
 }

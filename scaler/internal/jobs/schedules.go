@@ -91,7 +91,9 @@ func (t *leaderTerm) fireDueSchedules(ctx context.Context, epoch uint64) error {
 
 // encodeSchedules encodes the schedules in a job's configuration. IDs are derived from the content, so an
 // edited entry is a new schedule.
-func encodeSchedules(jobName string, configured []job.Schedule) (schedules []*wire.JobSchedule, sizeBytes int, err error) {
+func encodeSchedules(
+	jobName string, configured []job.Schedule,
+) (schedules []*wire.JobSchedule, sizeBytes int, err error) {
 	for _, schedule := range configured {
 		encoded, err := json.Marshal(schedule)
 		if err != nil {

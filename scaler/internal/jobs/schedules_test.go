@@ -17,14 +17,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fakeQueue stores schedules like the real queue: it refuses an instant that is not after the last one fired.
+// fakeQueue stores schedules like the real queue. Firing a schedule creates a run for one instant, and is
+// refused unless that instant is after the last one fired.
 type fakeQueue struct {
-	mu        sync.Mutex
-	schedules []*wire.JobSchedule
-	full      bool // refuse to create runs
-	failFires int  // number of fire requests that fail; the last of them still takes effect
+	mu          sync.Mutex
+	schedules   []*wire.JobSchedule
+	full        bool // refuse to create runs
+	firesToFail int  // number of fire requests that fail; the last of them still takes effect
+	// fired lists the runs created, as "<schedule number> of <instant> at <time of firing>".
 	fired     []string
-	reads     int
+	readCount int
 }
 
 func (q *fakeQueue) addSchedule(schedule string) {
@@ -43,13 +45,13 @@ func (q *fakeQueue) addSchedule(schedule string) {
 func (q *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.reads++
+	q.readCount++
 	response := &wire.JobWorkResponse{ScheduleCount: uint64(len(q.schedules))}
-	for _, one := range q.schedules {
-		if one.GetPlace() > r.GetSchedulesAfter() {
+	for _, schedule := range q.schedules {
+		if schedule.GetPlace() > r.GetSchedulesAfter() {
 			response.Schedules = append(response.Schedules, &wire.JobSchedule{
-				Id: one.GetId(), Job: one.GetJob(), Schedule: one.GetSchedule(), Place: one.GetPlace(),
-				LastUnixMs: one.GetLastUnixMs(),
+				Id: schedule.GetId(), Job: schedule.GetJob(), Schedule: schedule.GetSchedule(), Place: schedule.GetPlace(),
+				LastUnixMs: schedule.GetLastUnixMs(),
 			})
 		}
 	}
@@ -59,10 +61,10 @@ func (q *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.Jo
 func (q *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (results []*wire.OpResult, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	fires := len(changes) > 0 && changes[0].GetFire() != nil
-	if fires && q.failFires > 0 {
-		q.failFires--
-		if q.failFires > 0 {
+	isFire := len(changes) > 0 && changes[0].GetFire() != nil
+	if isFire && q.firesToFail > 0 {
+		q.firesToFail--
+		if q.firesToFail > 0 {
 			return nil, errors.New("no leader")
 		}
 		defer func() { results, err = nil, errors.New("the leader died") }()
@@ -70,16 +72,17 @@ func (q *fakeQueue) ChangeJobs(_ context.Context, changes []*wire.JobChange) (re
 	for _, change := range changes {
 		code := wire.Code_CODE_OK
 		if fire := change.GetFire(); fire != nil {
-			one := q.schedules[fire.GetSchedule()[15]-1]
+			schedule := q.schedules[fire.GetSchedule()[15]-1]
 			switch {
-			case fire.GetInstantUnixMs() <= one.GetLastUnixMs():
+			case fire.GetInstantUnixMs() <= schedule.GetLastUnixMs():
 				code = wire.Code_CODE_CONFLICT
 			case q.full:
 				code = wire.Code_CODE_FULL
 			default:
-				one.LastUnixMs = fire.GetInstantUnixMs()
+				schedule.LastUnixMs = fire.GetInstantUnixMs()
 				q.fired = append(q.fired, fmt.Sprintf("%d of %s at %s",
-					one.GetPlace(), time.UnixMilli(one.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format("15:04:05")))
+					schedule.GetPlace(), time.UnixMilli(schedule.GetLastUnixMs()).UTC().Format("15:04"), time.Now().UTC().Format(
+						"15:04:05")))
 			}
 		}
 		results = append(results, &wire.OpResult{Code: code})
@@ -101,17 +104,17 @@ func (idleRunner) WatchRuns(ctx context.Context, sink orchestrator.RunSink) erro
 func TestLeadersFireEachInstantOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the fake clock starts at midnight
 		queue := &fakeQueue{}
-		lead := func(epoch uint64, term time.Duration) {
-			ctx, cancel := context.WithTimeout(t.Context(), term)
+		lead := func(epoch uint64, termDuration time.Duration) {
+			ctx, cancel := context.WithTimeout(t.Context(), termDuration)
 			defer cancel()
 			c := New(Options{
 				Runner: idleRunner{}, Queue: queue, IsFunctionReady: func(string) bool { return true }, Wake: func([]string) {},
 				PublishAddresses: discardAddresses, Log: slog.New(slog.DiscardHandler),
 			})
-			var watching sync.WaitGroup
-			watching.Go(func() { _ = c.Watch(ctx) })
+			var wg sync.WaitGroup
+			wg.Go(func() { _ = c.Watch(ctx) })
 			c.Lead(ctx, func() uint64 { return epoch })
-			watching.Wait()
+			wg.Wait()
 		}
 		queue.addSchedule("* * * * *")
 		queue.addSchedule("*/3 * * * *")
@@ -123,7 +126,7 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 		queue.full = false
 		lead(4, time.Second)
 		time.Sleep(14*time.Hour + 49*time.Minute + 29*time.Second) // it is 15:00 now
-		queue.failFires = 2
+		queue.firesToFail = 2
 		lead(5, 10*time.Second)
 
 		slices.Sort(queue.fired)
@@ -135,8 +138,8 @@ func TestLeadersFireEachInstantOnce(t *testing.T) {
 		if !slices.Equal(queue.fired, want) {
 			t.Errorf("fired were %q, want %q", queue.fired, want)
 		}
-		if maxReads := 8 * 60 * 2; queue.reads > maxReads {
-			t.Errorf("the queue was asked %d times in %d s", queue.reads, maxReads/2)
+		if maxReads := 8 * 60 * 2; queue.readCount > maxReads {
+			t.Errorf("the queue was asked %d times in %d s", queue.readCount, maxReads/2)
 		}
 	})
 }

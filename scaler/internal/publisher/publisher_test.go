@@ -18,14 +18,14 @@ import (
 func TestRecordConvertsReplicas(t *testing.T) {
 	t.Parallel()
 	spec := function.Default()
-	none := func(string, string) bool { return false }
+	neverDraining := func(string, string) bool { return false }
 	replica := func(phase orchestrator.Phase) orchestrator.Replica {
 		return orchestrator.Replica{
 			Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase, Health: &function.Health{},
 		}
 	}
 	tests := map[string]struct {
-		spec     func(*function.Specification)
+		editSpec func(*function.Specification)
 		replica  orchestrator.Replica
 		draining func(string, string) bool
 		want     *wire.Replica
@@ -45,8 +45,8 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: "/health"},
 			},
 		},
-		"no early probe when the function says so": {
-			spec: func(s *function.Specification) { s.ProbeEarly = false },
+		"no probe if ProbeEarly is off": {
+			editSpec: func(s *function.Specification) { s.ProbeEarly = false },
 			replica: func() orchestrator.Replica {
 				r := replica(orchestrator.Starting)
 				r.Health = &function.Health{Path: "/health"}
@@ -57,7 +57,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},
 			},
 		},
-		"no early probe when an edge could not repeat it": {
+		"no probe if the replica has none that an edge can send": {
 			replica: func() orchestrator.Replica { r := replica(orchestrator.Starting); r.Health = nil; return r }(),
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81},
@@ -72,7 +72,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 			},
 		},
 		"the configured port comes first": {
-			spec: func(s *function.Specification) { s.Port = 81 }, replica: replica(orchestrator.Ready),
+			editSpec: func(s *function.Specification) { s.Port = 81 }, replica: replica(orchestrator.Ready),
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_READY, Ports: []uint32{81, 80},
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},
@@ -106,10 +106,10 @@ func TestRecordConvertsReplicas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			caseSpec := spec
-			if test.spec != nil {
-				test.spec(&caseSpec)
+			if test.editSpec != nil {
+				test.editSpec(&caseSpec)
 			}
-			draining := none
+			draining := neverDraining
 			if test.draining != nil {
 				draining = test.draining
 			}
@@ -131,9 +131,9 @@ func newRecord(name string, wanted int32) *wire.FunctionRecord {
 }
 
 // pull copies everything newer than a version into a table, as a receiver does.
-func pull(t *testing.T, c *publisher.Publisher, into *table.Table, since *wire.Version) (*wire.TableDigest, bool) {
+func pull(t *testing.T, p *publisher.Publisher, receiver *table.Table, since *wire.Version) (*wire.TableDigest, bool) {
 	t.Helper()
-	pages, err := c.Pages(since)
+	pages, err := p.Pages(since)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,10 +147,10 @@ func pull(t *testing.T, c *publisher.Publisher, into *table.Table, since *wire.V
 		records = append(records, page.GetRecords()...)
 	}
 	if full {
-		into.ReplaceAll(records, digest.GetVersion())
+		receiver.ReplaceAll(records, digest.GetVersion())
 	} else {
 		for _, r := range records {
-			into.Apply(r)
+			receiver.Apply(r)
 		}
 	}
 	return digest, full
@@ -158,33 +158,33 @@ func pull(t *testing.T, c *publisher.Publisher, into *table.Table, since *wire.V
 
 func TestVersionsGrowOnlyWithChanges(t *testing.T) {
 	t.Parallel()
-	c := publisher.New("scaler-0", "here:1")
-	if c.Digest() != nil {
+	p := publisher.New("scaler-0", "here:1")
+	if p.Digest() != nil {
 		t.Error("got a digest before the first term")
 	}
-	if _, err := c.Pages(nil); err == nil {
+	if _, err := p.Pages(nil); err == nil {
 		t.Error("it can be pulled before the first term")
 	}
-	c.BeginTerm(5)
-	a, changed := c.Set(newRecord("a", 1))
+	p.BeginTerm(5)
+	a, changed := p.Set(newRecord("a", 1))
 	if !changed || a.GetVersion().GetEpoch() != 5 || a.GetVersion().GetSeq() != 1 {
 		t.Errorf("%v, %v", a, changed)
 	}
-	if again, changed := c.Set(newRecord("a", 1)); changed || again.GetVersion().GetSeq() != 1 {
+	if again, changed := p.Set(newRecord("a", 1)); changed || again.GetVersion().GetSeq() != 1 {
 		t.Errorf("the same again: %v, %v", again, changed)
 	}
-	if b, _ := c.Set(newRecord("b", 1)); b.GetVersion().GetSeq() != 2 {
+	if b, _ := p.Set(newRecord("b", 1)); b.GetVersion().GetSeq() != 2 {
 		t.Errorf("seq counts over all records: %v", b)
 	}
-	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetSeq() != 3 {
+	if a, changed := p.Set(newRecord("a", 2)); !changed || a.GetVersion().GetSeq() != 3 {
 		t.Errorf("%v, %v", a, changed)
 	}
-	c.BeginTerm(6)
-	if a, changed := c.Set(newRecord("a", 2)); !changed || a.GetVersion().GetEpoch() != 6 {
+	p.BeginTerm(6)
+	if a, changed := p.Set(newRecord("a", 2)); !changed || a.GetVersion().GetEpoch() != 6 {
 		t.Errorf("a new term must republish every record: %v, %v", a, changed)
 	}
-	c.EndTerm()
-	if c.Digest() != nil {
+	p.EndTerm()
+	if p.Digest() != nil {
 		t.Error("got a digest after the term")
 	}
 }
@@ -192,26 +192,26 @@ func TestVersionsGrowOnlyWithChanges(t *testing.T) {
 func TestPulledTableMatchesDigest(t *testing.T) {
 	t.Parallel()
 	now := time.Unix(1000, 0)
-	c := publisher.New("scaler-0", "here:1")
-	c.BeginTerm(5)
+	p := publisher.New("scaler-0", "here:1")
+	p.BeginTerm(5)
 	for _, name := range []string{"a", "b", "c"} {
-		c.Set(newRecord(name, 1))
+		p.Set(newRecord(name, 1))
 	}
 	receiver := table.New()
-	digest, full := pull(t, c, receiver, nil)
-	if !full || !receiver.Matches(c.Digest()) || digest.GetLeader() != "scaler-0" || digest.GetLeaderApi() != "here:1" {
+	digest, full := pull(t, p, receiver, nil)
+	if !full || !receiver.Matches(p.Digest()) || digest.GetLeader() != "scaler-0" || digest.GetLeaderApi() != "here:1" {
 		t.Errorf("first pull: full %v, digest %v", full, digest)
 	}
 	since := receiver.Digest().GetVersion()
-	c.Set(newRecord("b", 2))
-	if gone := c.Delete(now, "c"); !gone.GetDeleted() {
-		t.Errorf("deletion: %v", gone)
+	p.Set(newRecord("b", 2))
+	if tombstone := p.Delete(now, "c"); !tombstone.GetDeleted() {
+		t.Errorf("deletion: %v", tombstone)
 	}
-	if c.Delete(now, "c") != nil {
+	if p.Delete(now, "c") != nil {
 		t.Error("deleted twice")
 	}
-	if _, full := pull(t, c, receiver, since); full || !receiver.Matches(c.Digest()) {
-		t.Errorf("incremental pull: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
+	if _, full := pull(t, p, receiver, since); full || !receiver.Matches(p.Digest()) {
+		t.Errorf("incremental pull: full %v, %v, want %v", full, receiver.Digest(), p.Digest())
 	}
 	var names []string
 	for _, e := range receiver.All() {
@@ -220,10 +220,10 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 	if !slices.Equal(names, []string{"a", "b"}) {
 		t.Errorf("names %v", names)
 	}
-	c.BeginTerm(9) // a new term without b
-	c.Set(newRecord("a", 1))
-	if _, full := pull(t, c, receiver, receiver.Digest().GetVersion()); !full || !receiver.Matches(c.Digest()) {
-		t.Errorf("pull over a change of epoch: full %v, %v, want %v", full, receiver.Digest(), c.Digest())
+	p.BeginTerm(9) // a new term without b
+	p.Set(newRecord("a", 1))
+	if _, full := pull(t, p, receiver, receiver.Digest().GetVersion()); !full || !receiver.Matches(p.Digest()) {
+		t.Errorf("pull over a change of epoch: full %v, %v, want %v", full, receiver.Digest(), p.Digest())
 	}
 	if _, ok := receiver.Get("b"); ok {
 		t.Error("a record unknown to the new leader survived")
@@ -232,22 +232,22 @@ func TestPulledTableMatchesDigest(t *testing.T) {
 
 func TestAnEmptyTableHasAnEpoch(t *testing.T) {
 	t.Parallel()
-	c := publisher.New("scaler-0", "here:1")
-	c.BeginTerm(7)
-	if digest := c.Digest(); digest.GetVersion().GetEpoch() != 7 || digest.GetCount() != 0 {
+	p := publisher.New("scaler-0", "here:1")
+	p.BeginTerm(7)
+	if digest := p.Digest(); digest.GetVersion().GetEpoch() != 7 || digest.GetCount() != 0 {
 		t.Errorf("%v", digest)
 	}
 }
 
 func TestRecordsNameTheNamespaceOfSlimFaas(t *testing.T) {
 	t.Parallel()
-	for own, want := range map[string]string{"slimfaas-system": "slimfaas-system", "": "team"} {
+	for ownNamespace, want := range map[string]string{"slimfaas-system": "slimfaas-system", "": "team"} {
 		p := publisher.New("s", "api")
-		p.OwnNamespace, p.NamespacesTrustEachOther = own, own != ""
+		p.OwnNamespace, p.NamespacesTrustEachOther = ownNamespace, ownNamespace != ""
 		p.BeginTerm(1)
 		record, _ := p.Set(&wire.FunctionRecord{Name: "f", Namespace: "team"})
-		if record.GetOwnNamespace() != want || record.GetTrustsOtherNamespaces() != (own != "") {
-			t.Errorf("with %q: %v", own, record)
+		if record.GetOwnNamespace() != want || record.GetTrustsOtherNamespaces() != (ownNamespace != "") {
+			t.Errorf("with %q: %v", ownNamespace, record)
 		}
 	}
 }

@@ -15,10 +15,13 @@ import (
 // unavailableReasons explain why no replica accepts calls. isDraining reports whether a replica must receive
 // no new calls.
 func BuildRecord(
-	f *workload.Function, requestedReplicas int, reason string, unavailableReasons []string, isDraining func(name, instance string) bool,
+	f *workload.Function, requestedReplicas int, reason string, unavailableReasons []string, isDraining func(
+		name, instance string,
+	) bool,
 ) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
-		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)), //nolint:gosec // bounded
+		//nolint:gosec // bounded
+		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)),
 		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == decide.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,

@@ -16,18 +16,18 @@ import (
 )
 
 type fakeTable struct {
-	err   error
-	since *wire.Version
+	err            error
+	requestedSince *wire.Version
 }
 
 func (f *fakeTable) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
-	f.since = since
+	f.requestedSince = since
 	return slices.Values([]*wire.PullResponse{
 		{Digest: &wire.TableDigest{Leader: "scaler-0"}, Full: true}, {Records: []*wire.FunctionRecord{{Name: "a"}}},
 	}), f.err
 }
 
-func pull(t *testing.T, table rpc.FunctionTable, token string) (records int, err error) {
+func pullTable(t *testing.T, table rpc.FunctionTable, token string) (recordCount int, err error) {
 	t.Helper()
 	server := httptest.NewServer(rpc.Handler(table, rpc.NewLogService(nil), "queue-token"))
 	defer server.Close()
@@ -39,23 +39,24 @@ func pull(t *testing.T, table rpc.FunctionTable, token string) (records int, err
 	}
 	defer stream.Close()
 	for stream.Receive() {
-		records += len(stream.Msg().GetRecords())
+		recordCount += len(stream.Msg().GetRecords())
 	}
-	return records, stream.Err()
+	return recordCount, stream.Err()
 }
 
 func TestPull(t *testing.T) {
 	t.Parallel()
 	table := &fakeTable{}
-	if records, err := pull(t, table, "queue-token"); err != nil || records != 1 || table.since.GetEpoch() != 3 {
-		t.Errorf("%d records, since %v, %v", records, table.since, err)
+	if recordCount, err := pullTable(t, table, "queue-token"); err != nil || recordCount != 1 ||
+		table.requestedSince.GetEpoch() != 3 {
+		t.Errorf("%d records, since %v, %v", recordCount, table.requestedSince, err)
 	}
-	if _, err := pull(t, &fakeTable{err: errors.New("this scaler does not lead")},
+	if _, err := pullTable(t, &fakeTable{err: errors.New("this scaler does not lead")},
 		"queue-token"); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("not leading: %v", err)
 	}
 	for _, token := range []string{"", "edge-token"} {
-		if _, err := pull(t, table, token); connect.CodeOf(err) != connect.CodeUnauthenticated {
+		if _, err := pullTable(t, table, token); connect.CodeOf(err) != connect.CodeUnauthenticated {
 			t.Errorf("token %q: %v", token, err)
 		}
 	}

@@ -111,7 +111,9 @@ func (m *functionMetrics) snapshot() metricsSnapshot {
 func (m *functionMetrics) jobFor(source string) *scrapeJob {
 	job := m.jobs[source]
 	if job == nil {
-		job = &scrapeJob{store: newStore(m.totalStoredPoints), firstSuccessAt: map[string]time.Time{}, lastSuccessAt: map[string]time.Time{}}
+		job = &scrapeJob{
+			store: newStore(m.totalStoredPoints), firstSuccessAt: map[string]time.Time{}, lastSuccessAt: map[string]time.Time{},
+		}
 		m.jobs[source] = job
 	}
 	return job
@@ -141,7 +143,8 @@ func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *
 			i := slices.IndexFunc(fn.Spec.Scale.Sources, func(s function.Source) bool { return s.Name == name })
 			endpoints = []endpoint{
 				{
-					url: fn.Spec.Scale.Sources[i].URL, targetName: "the source " + name, targetLabels: []labels.Label{{Name: "job", Value: name}},
+					url: fn.Spec.Scale.Sources[i].URL, targetName: "the source " + name,
+					targetLabels: []labels.Label{{Name: "job", Value: name}},
 				},
 			}
 		} else {
@@ -175,7 +178,8 @@ func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
 // scrapeAll scrapes the endpoints, stores their samples, and drops the series of targets that are gone.
 // noEndpointsReason says why there are no endpoints, if there are none.
 func (j *scrapeJob) scrapeAll(
-	ctx context.Context, now time.Time, interval, retention time.Duration, scrapeTarget scrapeFunc, endpoints []endpoint, noEndpointsReason string,
+	ctx context.Context, now time.Time, interval, retention time.Duration, scrapeTarget scrapeFunc, endpoints []endpoint,
+	noEndpointsReason string,
 ) {
 	errs := make([]error, len(endpoints))
 	slots := make(chan struct{}, maxScrapesPerFunction)
@@ -207,7 +211,8 @@ func (j *scrapeJob) scrapeAll(
 		j.lastSuccessAt[target.targetName] = now
 	}
 	if failedCount > 1 {
-		j.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s", failedCount, len(endpoints), j.scrapeProblem)
+		j.scrapeProblem = fmt.Sprintf("%d of %d replicas do not say their metrics. %s",
+			failedCount, len(endpoints), j.scrapeProblem)
 	}
 	for targetName, successAt := range j.lastSuccessAt {
 		if now.Sub(successAt) > maxGap || targetName != "" && !slices.ContainsFunc(endpoints, func(e endpoint) bool {
@@ -221,7 +226,9 @@ func (j *scrapeJob) scrapeAll(
 }
 
 // addBuiltinSamples stores the current values of the built-in series, which SlimFaas computes itself.
-func (j *scrapeJob) addBuiltinSamples(now time.Time, retention time.Duration, fn *workload.Function, builtin BuiltinMetrics) {
+func (j *scrapeJob) addBuiltinSamples(
+	now time.Time, retention time.Duration, fn *workload.Function, builtin BuiltinMetrics,
+) {
 	var samples []sample
 	add := func(name string, value float64, extraLabels ...string) {
 		l := labels.FromStrings(append([]string{
@@ -262,7 +269,9 @@ func (j *scrapeJob) incompleteReason(now time.Time, q *query, isExternalSource b
 }
 
 // evaluateTriggers evaluates all triggers.
-func (m *functionMetrics) evaluateTriggers(ctx context.Context, now time.Time, interval time.Duration) []scale.TriggerReading {
+func (m *functionMetrics) evaluateTriggers(
+	ctx context.Context, now time.Time, interval time.Duration,
+) []scale.TriggerReading {
 	readings := make([]scale.TriggerReading, len(m.triggers))
 	for i, trigger := range m.triggers {
 		readings[i].Trigger = trigger.Trigger
@@ -272,7 +281,8 @@ func (m *functionMetrics) evaluateTriggers(ctx context.Context, now time.Time, i
 		}
 		job := m.jobs[trigger.Source]
 		value, err := trigger.query.evaluate(ctx, queryable{job.store}, interval, now)
-		readings[i].Value, readings[i].IncompleteReason = value, job.incompleteReason(now, trigger.query, trigger.Source != "")
+		readings[i].Value, readings[i].IncompleteReason = value, job.incompleteReason(now, trigger.query,
+			trigger.Source != "")
 		switch {
 		case errors.Is(err, errNoData) && job.scrapeProblem != "":
 			readings[i].UnknownReason = job.scrapeProblem

@@ -149,7 +149,9 @@ var errNoData = errors.New("the query finds no data")
 var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter range, or fewer series", queryTimeout)
 
 // evaluate returns the query's value at now.
-func (q *query) evaluate(ctx context.Context, stores queryable, interval time.Duration, now time.Time) (float64, error) {
+func (q *query) evaluate(
+	ctx context.Context, stores queryable, interval time.Duration, now time.Time,
+) (float64, error) {
 	defer stores.lock()()
 	instantQuery, err := engine.NewInstantQuery(ctx, stores,
 		promql.NewPrometheusQueryOpts(false, lookbackIntervals*interval), q.text, now)

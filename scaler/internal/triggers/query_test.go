@@ -25,8 +25,8 @@ func storeOf(t *testing.T, lines ...string) *store {
 		l = labels.NewBuilder(l).Set("pod", string(rune('a'+i))).Labels()
 		for field := range strings.FieldsSeq(points) {
 			second, value, _ := strings.Cut(field, ":")
-			one := []sample{{key: line, labels: func() labels.Labels { return l }, value: parseNumber(t, value)}}
-			if err := s.add(string(rune('a'+i)), time.Unix(int64(parseNumber(t, second)), 0), time.Hour, one); err != nil {
+			samples := []sample{{key: line, labels: func() labels.Labels { return l }, value: parseNumber(t, value)}}
+			if err := s.add(string(rune('a'+i)), time.Unix(int64(parseNumber(t, second)), 0), time.Hour, samples); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -56,13 +56,13 @@ func TestVanishedSeriesIsStale(t *testing.T) {
 	t.Parallel()
 	s := newStore(&atomic.Int64{})
 	scrape := func(second int64, worker string, jobs float64) {
-		one := []sample{
+		samples := []sample{
 			{
 				key: worker, value: jobs,
 				labels: func() labels.Labels { return labels.FromStrings("__name__", "jobs_open", "worker", worker) },
 			},
 		}
-		if err := s.add("pod", time.Unix(second, 0), time.Hour, one); err != nil {
+		if err := s.add("pod", time.Unix(second, 0), time.Hour, samples); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -78,57 +78,59 @@ func TestVanishedSeriesIsStale(t *testing.T) {
 	if got := sum(106); got != 10 {
 		t.Errorf("%v jobs are open, want the 10 of the newest scrape", got)
 	}
-	scrape(110, "a", 3) // and it comes back
+	scrape(110, "a", 3) // series a reappears
 	if got := sum(111); got != 3 {
 		t.Errorf("%v jobs are open, want 3", got)
 	}
 }
 
-// The cases come from the guide of SlimFaas for .NET and, if named K and a number, from its tests.
+// The cases come from the guide of SlimFaas for .NET and, if they have a number such as K5, from its tests.
 func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 	t.Parallel()
 	counters := []string{`m{job="a"} 100:10 160:40`, `m{job="a"} 100:4 160:10`}
-	resets := []string{`m{job="a"} 100:50 160:10`, `m{job="a"} 100:20 160:38`}
+	resetCounters := []string{`m{job="a"} 100:50 160:10`, `m{job="a"} 100:20 160:38`}
 	gauges := []string{`m{job="a"} 100:9`, `m{job="b"} 120:4`}
 	for name, tt := range map[string]struct {
-		series []string
-		query  string
-		now    int64
-		want   float64 // NaN: no data
+		series     []string
+		query      string
+		evalSecond int64
+		want       float64 // NaN: no data
 	}{
-		"K1, product first": {gauges, `1 + 2 * 3`, 120, 7},
-		"K1, parentheses":   {gauges, `(1 + 2) * 3`, 120, 9},
-		"K1, quotient":      {gauges, `10 / 2 + 5`, 120, 10},
-		"K1, both":          {gauges, `10 / (2 + 3)`, 120, 2},
-		"K2":                {gauges, `1 / 0`, 120, math.Inf(1)},
-		"K2, no number":     {gauges, `0 / 0`, 120, math.NaN()},
-		"K3, a difference":  {nil, `1 + 1`, 120, 2},
-		"K5":                {counters, `sum(rate(m{job="a"}[1m]))`, 160, 0.6},
-		"K5, without sum":   {counters, `rate(m{job="a"}[1m])`, 160, 0.6},
-		"K6":                {resets, `sum(rate(m[1m]))`, 160, 28.0 / 60},
-		"K7":                {append([]string{`m{job="b"} 130:9`}, resets...), `avg(rate(m[1m]))`, 160, 14.0 / 60},
-		"K9, anchored": {[]string{
+		"K1, product first":             {gauges, `1 + 2 * 3`, 120, 7},
+		"K1, parentheses":               {gauges, `(1 + 2) * 3`, 120, 9},
+		"K1, quotient":                  {gauges, `10 / 2 + 5`, 120, 10},
+		"K1, quotient with parentheses": {gauges, `10 / (2 + 3)`, 120, 2},
+		"K2, division by zero":          {gauges, `1 / 0`, 120, math.Inf(1)},
+		"K2, zero divided by zero":      {gauges, `0 / 0`, 120, math.NaN()},
+		"K3, no series needed":          {nil, `1 + 1`, 120, 2},
+		"K5, sum of rates":              {counters, `sum(rate(m{job="a"}[1m]))`, 160, 0.6},
+		"K5, without sum":               {counters, `rate(m{job="a"}[1m])`, 160, 0.6},
+		"K6, counter reset":             {resetCounters, `sum(rate(m[1m]))`, 160, 28.0 / 60},
+		"K7, average skips a series with one sample": {append([]string{`m{job="b"} 130:9`}, resetCounters...),
+			`avg(rate(m[1m]))`, 160, 14.0 / 60},
+		"K9, a regexp is anchored": {[]string{
 			`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`,
 		}, `sum(m{job=~"web"})`, 100, 1},
-		"K9, a beginning": {[]string{
+		"K9, a regexp matches a prefix": {[]string{
 			`m{job="web"} 100:1`, `m{job="web-api"} 100:2`, `m{job="db"} 100:4`,
 		}, `sum(m{job=~"web.*"})`, 100, 3},
 		"K12, min": {[]string{`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`}, `min(m)`, 100, .5},
 		"K12, max by": {[]string{
 			`m{le=".5"} 100:.5`, `m{le="1"} 100:1`, `m{le="1.5"} 100:1.5`,
 		}, `max by (le) (m)`, 100, 3},
-		"K10, both are new": {gauges, `m`, 129, 13},
-		"K10, one is old":   {gauges, `m`, 131, 4},
-		"K13": {[]string{`b{le="+Inf"} 100:0 160:9`}, `histogram_quantile(0.9, sum by (le) (rate(b[1m])))`,
+		"K10, both series are recent":                {gauges, `m`, 129, 13},
+		"K10, one series is older than the lookback": {gauges, `m`, 131, 4},
+		"K13, histogram with only +Inf": {[]string{`b{le="+Inf"} 100:0 160:9`},
+			`histogram_quantile(0.9, sum by (le) (rate(b[1m])))`,
 			160, math.NaN()},
-		"K14, an hour":         {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[1h])`, 3600, 1},
-		"K14, in seconds":      {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[3600s])`, 3600, 1},
-		"K14, half an hour":    {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[30m])`, 3600, math.NaN()},
-		"the maximum, not sum": {gauges, `max_over_time(m[30s])`, 129, 9},
-		"each side is summed": {[]string{
+		"K14, an hour":      {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[1h])`, 3600, 1},
+		"K14, in seconds":   {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[3600s])`, 3600, 1},
+		"K14, half an hour": {[]string{`m{a="b"} 0:0 3600:3600`}, `rate(m[30m])`, 3600, math.NaN()},
+		"max_over_time takes the maximum of all series": {gauges, `max_over_time(m[30s])`, 129, 9},
+		"each operand is summed first": {[]string{
 			`a{p="1"} 100:1`, `a{p="2"} 100:1`, `b{p="1"} 100:1`, `b{p="2"} 100:19`,
 		}, `a / b`, 100, 0.1},
-		"but not with on": {[]string{
+		"operands are not summed first with on()": {[]string{
 			`a{p="1"} 100:1`, `a{p="2"} 100:2`, `b{p="1"} 100:1`, `b{p="2"} 100:4`,
 		}, `a / on(p) b`, 100, 1.5},
 		"${app}": {[]string{`m{app="shop"} 100:3`, `m{app="other"} 100:4`}, `sum(m{app="${app}"})`, 100, 3},
@@ -139,7 +141,8 @@ func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			value, err := q.evaluate(t.Context(), queryable{storeOf(t, tt.series...)}, 10*time.Second, time.Unix(tt.now, 0))
+			value, err := q.evaluate(t.Context(), queryable{storeOf(t, tt.series...)}, 10*time.Second,
+				time.Unix(tt.evalSecond, 0))
 			if errors.Is(err, errNoData) {
 				value = math.NaN()
 			} else if err != nil {
@@ -178,11 +181,11 @@ func TestExpensiveQueryIsRefused(t *testing.T) {
 	s := newStore(&atomic.Int64{})
 	for i := range 2000 {
 		l := labels.FromStrings(metricNameLabel, "m", "pod", time.Duration(i).String())
-		one := &series{labels: l}
+		stored := &series{labels: l}
 		for second := range 360 {
-			one.points = append(one.points, point{int64(second) * 1000, 1})
+			stored.points = append(stored.points, point{int64(second) * 1000, 1})
 		}
-		s.series[l.String()] = one
+		s.series[l.String()] = stored
 	}
 	q, err := compileQuery(`sum(rate(m[1h]))`, "f", "d")
 	if err != nil {

@@ -260,7 +260,9 @@ func parseSamples(text []byte, contentType string, target endpoint, wanted selec
 		if len(samples) == maxSeries {
 			return nil, newScrapeError("response_too_large", "more than %d of its series are asked for", maxSeries)
 		}
-		samples = append(samples, sample{key: string(key), labels: func() labels.Labels { return seriesLabels }, value: value})
+		samples = append(samples, sample{key: string(key), labels: func() labels.Labels {
+			return seriesLabels
+		}, value: value})
 	}
 }
 

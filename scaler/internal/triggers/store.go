@@ -186,8 +186,12 @@ func (q *querier) Select(
 			if !matches(stored.labels, selector) {
 				continue
 			}
-			first, _ := slices.BinarySearchFunc(stored.points, minUnixMs, func(p point, at int64) int { return int(p.unixMs - at) })
-			last, _ := slices.BinarySearchFunc(stored.points, maxUnixMs+1, func(p point, at int64) int { return int(p.unixMs - at) })
+			first, _ := slices.BinarySearchFunc(stored.points, minUnixMs, func(p point, at int64) int {
+				return int(p.unixMs - at)
+			})
+			last, _ := slices.BinarySearchFunc(stored.points, maxUnixMs+1, func(p point, at int64) int {
+				return int(p.unixMs - at)
+			})
 			q.samplesRead += last - first
 			if q.samplesRead > maxSamples {
 				return storage.ErrSeriesSet(errTooManySamples)

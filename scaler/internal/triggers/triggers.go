@@ -77,7 +77,8 @@ func New(options Options) *Triggers {
 	return &Triggers{
 		Options: options, client: newClient(options.ReplicasAreLocal), functions: map[string]*trackedFunction{},
 		querySlots:      make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		fastScrapeSlots: make(chan struct{}, maxConcurrentFunctions), slowScrapeSlots: make(chan struct{}, maxConcurrentFunctions),
+		fastScrapeSlots: make(chan struct{}, maxConcurrentFunctions),
+		slowScrapeSlots: make(chan struct{}, maxConcurrentFunctions),
 	}
 }
 
@@ -233,7 +234,8 @@ func (t *Triggers) refreshFunction(ctx context.Context, f *trackedFunction) {
 	if f.readings == nil { // spread out functions that were first scraped together
 		nextRefreshAt = startedAt.Add(interval/2 + scrapeOffset(fn.Name, interval))
 	}
-	if ctx.Err() == nil && !t.storeReadings(f, fn.Name, readings, nextRefreshAt, nextRefreshAt.Add(lookbackIntervals*interval)) {
+	if ctx.Err() == nil && !t.storeReadings(f, fn.Name, readings, nextRefreshAt,
+		nextRefreshAt.Add(lookbackIntervals*interval)) {
 		f.metrics.clear()
 	}
 }

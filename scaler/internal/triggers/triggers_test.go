@@ -24,36 +24,38 @@ import (
 
 // fixture runs Triggers over functions whose replicas are test servers.
 type fixture struct {
-	t        *testing.T
-	view     *workload.Set
-	triggers *triggers.Triggers
-	builtin  atomic.Pointer[triggers.BuiltinMetrics]
-	changed  notify.Signal
+	t               *testing.T
+	workloads       *workload.Set
+	triggers        *triggers.Triggers
+	builtin         atomic.Pointer[triggers.BuiltinMetrics]
+	readingsChanged notify.Signal
 }
 
-func newFixture(t *testing.T, local bool) *fixture {
-	w := &fixture{t: t, view: workload.New(time.Now, slog.New(slog.DiscardHandler)), changed: notify.New()}
-	w.builtin.Store(&triggers.BuiltinMetrics{})
-	w.triggers = triggers.New(triggers.Options{
-		Workloads: w.view, ReplicasAreLocal: local, BuiltinMetrics: func(string) triggers.BuiltinMetrics { return *w.builtin.Load() },
-		OnReadingsChanged: w.changed.Send,
+func newFixture(t *testing.T, replicasAreLocal bool) *fixture {
+	fx := &fixture{t: t, workloads: workload.New(time.Now, slog.New(slog.DiscardHandler)), readingsChanged: notify.New()}
+	fx.builtin.Store(&triggers.BuiltinMetrics{})
+	fx.triggers = triggers.New(triggers.Options{
+		Workloads: fx.workloads, ReplicasAreLocal: replicasAreLocal,
+		BuiltinMetrics:    func(string) triggers.BuiltinMetrics { return *fx.builtin.Load() },
+		OnReadingsChanged: fx.readingsChanged.Send,
 	})
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		w.triggers.Run(ctx)
+		defer close(done)
+		fx.triggers.Run(ctx)
 	}()
-	t.Cleanup(func() { cancel(); <-ended })
-	return w
+	t.Cleanup(func() { cancel(); <-done })
+	return fx
 }
 
 // setFunction adds or replaces a function with the given SlimFaas/Scale annotation and one replica at each
 // address.
-func (f *fixture) setFunction(name, scaling string, wanted int, replicas ...string) {
-	one := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: wanted,
+func (f *fixture) setFunction(name, scaleAnnotation string, requestedReplicas int, replicas ...string) {
+	wl := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: requestedReplicas,
 		Annotations: map[string]string{
-			"SlimFaas/Function": "true", "SlimFaas/Scale": scaling, "prometheus.io/scrape": "true", "prometheus.io/port": "9090",
+			"SlimFaas/Function": "true", "SlimFaas/Scale": scaleAnnotation, "prometheus.io/scrape": "true",
+			"prometheus.io/port": "9090",
 		}}
 	for i, address := range replicas {
 		host, port, err := net.SplitHostPort(address)
@@ -64,28 +66,28 @@ func (f *fixture) setFunction(name, scaling string, wanted int, replicas ...stri
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		one.Replicas = append(one.Replicas, orchestrator.Replica{
+		wl.Replicas = append(wl.Replicas, orchestrator.Replica{
 			Name: fmt.Sprintf("%s-%d", name, i), Host: host, Ports: []uint32{uint32(number)}, Phase: orchestrator.Ready,
 		})
 	}
-	f.view.Workload(one)
+	f.workloads.Workload(wl)
 }
 
 // waitForReading waits until the reading of a function's first trigger satisfies cond. It checks only when
-// Triggers calls Changed, so it also verifies that notification.
-func (f *fixture) waitForReading(name, what string, cond func(scale.TriggerReading) bool) scale.TriggerReading {
+// Triggers calls OnReadingsChanged, so it also verifies that notification.
+func (f *fixture) waitForReading(name, description string, cond func(scale.TriggerReading) bool) scale.TriggerReading {
 	f.t.Helper()
 	deadline := time.After(20 * time.Second)
 	for {
-		one := f.view.Snapshot().Functions[name]
-		r := f.triggers.Readings(time.Now(), name, one.Spec.Scale)[0]
+		fn := f.workloads.Snapshot().Functions[name]
+		r := f.triggers.Readings(time.Now(), name, fn.Spec.Scale)[0]
 		if cond(r) {
 			return r
 		}
 		select {
-		case <-f.changed:
+		case <-f.readingsChanged:
 		case <-deadline:
-			f.t.Fatalf("%s: timed out waiting for %q: %+v", name, what, r)
+			f.t.Fatalf("%s: timed out waiting for %q: %+v", name, description, r)
 		}
 	}
 }
@@ -100,121 +102,127 @@ func respondWith(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, text) }
 }
 
-const everySecond = `"ScrapeIntervalMilliseconds":1000,`
+const scrapeEverySecond = `"ScrapeIntervalMilliseconds":1000,`
 
 func TestExpositionFormatEdgeCases(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	page := "# a comment\r\nmetric_one +1.25 1731200000\r\n\nmetric_two{label=\"a\\\"}b\",zone=\"é\"} -2.5e1\nlast 1\n" +
+	fx := newFixture(t, true)
+	metricsText := "# a comment\r\nmetric_one +1.25 1731200000\r\n\n" +
+		"metric_two{label=\"a\\\"}b\",zone=\"é\"} -2.5e1\nlast 1\n" +
 		"last 2\nlast{a=\"b\"} NaN\nlast{a=\"c\"} +Inf\n"
-	w.setFunction("f",
-		`{`+everySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1,
-		startServer(t, respondWith(page)))
-	w.waitForReading("f", "1.25 + 25 + 2", func(r scale.TriggerReading) bool { return r.Value == 28.25 && r.IncompleteReason == "" })
+	fx.setFunction("f",
+		`{`+scrapeEverySecond+`"Triggers":[{"Threshold":1,"Query":"metric_one - metric_two{zone=\"é\"} + last"}]}`, 1,
+		startServer(t, respondWith(metricsText)))
+	fx.waitForReading("f", "1.25 + 25 + 2", func(r scale.TriggerReading) bool {
+		return r.Value == 28.25 && r.IncompleteReason == ""
+	})
 	evaluate := func(query string, function string) (float64, error) {
-		return w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: query})
+		return fx.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: query})
 	}
 	if value, err := evaluate("last", "f"); value != 2 || err != nil { // evaluated at the time of the newest sample
 		t.Errorf("last is %v %v", value, err)
 	}
-	if kept := w.triggers.StoreStats(); kept.SeriesCount != 3 ||
-		!slices.Equal(kept.MetricNames, []string{"last", "metric_one", "metric_two"}) {
-		t.Errorf("%+v", kept)
+	if stats := fx.triggers.StoreStats(); stats.SeriesCount != 3 ||
+		!slices.Equal(stats.MetricNames, []string{"last", "metric_one", "metric_two"}) {
+		t.Errorf("%+v", stats)
 	}
 }
 
 func TestEvaluateOneFunctionOrAll(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	for name, page := range map[string]string{"api-a": "work 4\n", "api-b": "work 9\n"} {
-		w.setFunction(name, `{`+everySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1,
-			startServer(t, respondWith(page)))
-		w.waitForReading(name, "its page is read", func(r scale.TriggerReading) bool { return r.Value > 0 })
+	fx := newFixture(t, true)
+	for name, metricsText := range map[string]string{"api-a": "work 4\n", "api-b": "work 9\n"} {
+		fx.setFunction(name, `{`+scrapeEverySecond+`"Triggers":[{"Query":"work","Threshold":1}]}`, 1,
+			startServer(t, respondWith(metricsText)))
+		fx.waitForReading(name, "its page is read", func(r scale.TriggerReading) bool { return r.Value > 0 })
 	}
 	for function, want := range map[string]float64{"": 13, "api-a": 4, "api-b": 9} {
-		if value, err := w.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want ||
+		if value, err := fx.triggers.Evaluate(t.Context(), function, &wire.MetricsQuery{Query: "sum(work)"}); value != want ||
 			err != nil {
 			t.Errorf("the work of %q is %v %v, want %v", function, value, err, want)
 		}
 	}
-	if value, err := w.triggers.Evaluate(t.Context(), "api-c", &wire.MetricsQuery{Query: "sum(work)"}); err == nil {
+	if value, err := fx.triggers.Evaluate(t.Context(), "api-c", &wire.MetricsQuery{Query: "sum(work)"}); err == nil {
 		t.Errorf("a function without metrics has work: %v", value)
 	}
 }
 
 func TestReplicaMetricsAreSummed(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	good := respondWith("# TYPE jobs gauge\njobs{kind=\"a\"} 4\nother 7\n")
-	var broken atomic.Bool
-	second := startServer(t, func(rw http.ResponseWriter, r *http.Request) {
-		if broken.Load() {
+	fx := newFixture(t, true)
+	serveMetrics := respondWith("# TYPE jobs gauge\njobs{kind=\"a\"} 4\nother 7\n")
+	var secondFails atomic.Bool
+	secondAddr := startServer(t, func(rw http.ResponseWriter, r *http.Request) {
+		if secondFails.Load() {
 			rw.WriteHeader(http.StatusInternalServerError)
 			return
 		}
-		good(rw, r)
+		serveMetrics(rw, r)
 	})
-	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2,
-		startServer(t, good), second)
-	w.waitForReading("f", "the sum of both", func(r scale.TriggerReading) bool {
+	fx.setFunction("f", `{`+scrapeEverySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 2,
+		startServer(t, serveMetrics), secondAddr)
+	fx.waitForReading("f", "the sum of both", func(r scale.TriggerReading) bool {
 		return r.Value == 8 && r.UnknownReason+r.IncompleteReason == ""
 	})
-	broken.Store(true)
-	w.waitForReading("f", "one is missing, and named", func(r scale.TriggerReading) bool {
+	secondFails.Store(true)
+	fx.waitForReading("f", "the failing replica is named", func(r scale.TriggerReading) bool {
 		return r.UnknownReason == "" && strings.Contains(r.IncompleteReason, "f-1 does not say its metrics: it answers 500")
 	})
-	w.setFunction("f", `{`+everySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
-	w.waitForReading("f", "nothing is known of one that sleeps", func(r scale.TriggerReading) bool { return r.UnknownReason != "" })
+	fx.setFunction("f", `{`+scrapeEverySecond+`"Triggers":[{"Query":"sum(jobs)","Threshold":2}]}`, 0)
+	fx.waitForReading("f", "a sleeping function has no value", func(r scale.TriggerReading) bool {
+		return r.UnknownReason != ""
+	})
 }
 
 // This is the trigger from the demo of SlimFaas for .NET. It reads a built-in gauge.
 func TestBuiltinQueueMetricTrigger(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	w.builtin.Store(&triggers.BuiltinMetrics{QueuedCalls: 25})
-	w.setFunction("fibonacci1", `{`+everySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
+	fx := newFixture(t, true)
+	fx.builtin.Store(&triggers.BuiltinMetrics{QueuedCalls: 25})
+	fx.setFunction("fibonacci1", `{`+scrapeEverySecond+`"Triggers":[{"MetricType":"Value","Threshold":10,
 		"Query":"max_over_time(slimfaas_function_queue_ready_items{function=\"fibonacci1\"}[2s])"}]}`, 1)
-	w.waitForReading("fibonacci1", "it reads the queue", func(r scale.TriggerReading) bool {
+	fx.waitForReading("fibonacci1", "it reads the queue", func(r scale.TriggerReading) bool {
 		return r.Value == 25 && r.UnknownReason == ""
 	})
-	w.waitForReading("fibonacci1", "its range is covered", func(r scale.TriggerReading) bool {
+	fx.waitForReading("fibonacci1", "its range is covered", func(r scale.TriggerReading) bool {
 		return r.Value == 25 && r.IncompleteReason == ""
 	})
 }
 
 func TestExternalSourceWakesAndIsIsolated(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	lag := startServer(t, respondWith("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
-	w.setFunction("f", `{`+everySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+lag+`/x"}],
+	fx := newFixture(t, true)
+	sourceAddr := startServer(t, respondWith("lag{topic=\"a\"} 12\nlag{topic=\"b\"} 30\n"))
+	fx.setFunction("f",
+		`{`+scrapeEverySecond+`"ScaleFromZero":true,"Sources":[{"Name":"kafka","Url":"http://`+sourceAddr+`/x"}],
 		"Triggers":[{"Query":"lag","Threshold":10,"Source":"kafka"},{"Query":"lag","Threshold":10}]}`, 0)
-	r := w.waitForReading("f", "the lag of all topics", func(r scale.TriggerReading) bool {
+	r := fx.waitForReading("f", "the lag of all topics", func(r scale.TriggerReading) bool {
 		return r.Value == 42 && r.IncompleteReason == ""
 	})
-	one := w.view.Snapshot().Functions["f"].Spec.Scale
-	if by, n := scale.TriggerDemand(one, 0, []scale.TriggerReading{r}); n != 5 || by != "lag" {
-		t.Errorf("%q asks for %d replicas, want 5", by, n)
+	rules := fx.workloads.Snapshot().Functions["f"].Spec.Scale
+	if trigger, n := scale.TriggerDemand(rules, 0, []scale.TriggerReading{r}); n != 5 || trigger != "lag" {
+		t.Errorf("%q asks for %d replicas, want 5", trigger, n)
 	}
-	if own := w.triggers.Readings(time.Now(), "f", one)[1]; own.UnknownReason == "" {
-		t.Errorf("its own metrics are those of the source: %+v", own)
+	if replicaReading := fx.triggers.Readings(time.Now(), "f", rules)[1]; replicaReading.UnknownReason == "" {
+		t.Errorf("its own metrics are those of the source: %+v", replicaReading)
 	}
 }
 
 // Each bad function gets a reading that explains why it has no value, while a good function still gets one.
 func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, true)
-	var sent atomic.Int64
-	bad := map[string]struct {
-		handler http.HandlerFunc
-		query   string
-		want    string
+	fx := newFixture(t, true)
+	var bytesSent atomic.Int64
+	badCases := map[string]struct {
+		handler    http.HandlerFunc
+		query      string
+		wantReason string
 	}{
 		"a gigabyte": {func(rw http.ResponseWriter, _ *http.Request) {
 			line := []byte(strings.Repeat("x", 1000) + " 1\n")
 			for range 1 << 20 {
 				n, err := rw.Write(line)
-				sent.Add(int64(n))
+				bytesSent.Add(int64(n))
 				if err != nil {
 					return
 				}
@@ -238,36 +246,37 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 	}
 	i := 0
 	names := map[string]string{}
-	for what, one := range bad {
+	for caseName, c := range badCases {
 		i++
-		names[what] = fmt.Sprintf("bad-%d", i)
-		w.setFunction(names[what], `{`+everySecond+`"Triggers":[{"Query":"`+one.query+`","Threshold":1}]}`, 1,
-			startServer(t, one.handler))
+		names[caseName] = fmt.Sprintf("bad-%d", i)
+		fx.setFunction(names[caseName], `{`+scrapeEverySecond+`"Triggers":[{"Query":"`+c.query+`","Threshold":1}]}`, 1,
+			startServer(t, c.handler))
 	}
-	w.setFunction("good", `{`+everySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1,
+	fx.setFunction("good", `{`+scrapeEverySecond+`"Triggers":[{"Query":"2","Threshold":1,"MetricType":"Value"}]}`, 1,
 		startServer(t, respondWith("")))
-	two := w.waitForReading("good", "it has a value", func(r scale.TriggerReading) bool {
+	goodReading := fx.waitForReading("good", "it has a value", func(r scale.TriggerReading) bool {
 		return r.Value == 2 && r.UnknownReason == ""
 	})
-	var good scale.History
-	if d := good.Decide(scale.Input{
-		Now: time.Now(), Scale: w.view.Snapshot().Functions["good"].Spec.Scale, CurrentReplicas: 1, Triggers: []scale.TriggerReading{two},
+	var goodHistory scale.History
+	if d := goodHistory.Decide(scale.Input{
+		Now: time.Now(), Scale: fx.workloads.Snapshot().Functions["good"].Spec.Scale, CurrentReplicas: 1,
+		Triggers: []scale.TriggerReading{goodReading},
 	}); d.Replicas != 2 {
 		t.Errorf("the good function gets %d replicas, want 2: %+v", d.Replicas, d)
 	}
-	for what, one := range bad {
-		r := w.waitForReading(names[what], what, func(r scale.TriggerReading) bool {
-			return strings.Contains(r.UnknownReason, one.want) || r.Value != 0
+	for caseName, c := range badCases {
+		r := fx.waitForReading(names[caseName], caseName, func(r scale.TriggerReading) bool {
+			return strings.Contains(r.UnknownReason, c.wantReason) || r.Value != 0
 		})
 		var history scale.History
-		rules := w.view.Snapshot().Functions[names[what]].Spec.Scale
+		rules := fx.workloads.Snapshot().Functions[names[caseName]].Spec.Scale
 		if d := history.Decide(scale.Input{
 			Now: time.Now(), Scale: rules, CurrentReplicas: 7, Triggers: []scale.TriggerReading{r},
 		}); d.Replicas != 7 {
-			t.Errorf("%s: 7 replicas become %d: %+v", what, d.Replicas, r)
+			t.Errorf("%s: 7 replicas become %d: %+v", caseName, d.Replicas, r)
 		}
 	}
-	if n := sent.Load(); n > 200<<20 {
+	if n := bytesSent.Load(); n > 200<<20 {
 		t.Errorf("%d bytes of the gigabyte were read", n)
 	}
 }
@@ -282,27 +291,27 @@ func writeSeries(rw http.ResponseWriter, n int) {
 func TestConcurrentScrapesAreLimited(t *testing.T) {
 	t.Parallel()
 	const functions, limit = 100, 32
-	w := newFixture(t, true)
-	var begun, open, peak atomic.Int64
+	fx := newFixture(t, true)
+	var startedScrapes, openScrapes, peak atomic.Int64
 	release := make(chan struct{})
 	replica := startServer(t, func(rw http.ResponseWriter, _ *http.Request) {
-		defer open.Add(-1)
-		for n := open.Add(1); ; {
+		defer openScrapes.Add(-1)
+		for n := openScrapes.Add(1); ; {
 			if old := peak.Load(); n <= old || peak.CompareAndSwap(old, n) {
 				break
 			}
 		}
-		if begun.Add(1) == limit {
+		if startedScrapes.Add(1) == limit {
 			time.AfterFunc(300*time.Millisecond, func() { close(release) }) // time for excess scrapes to arrive
 		}
 		<-release
 		fmt.Fprintln(rw, "m 1")
 	})
 	for i := range functions {
-		w.setFunction(fmt.Sprintf("f%d", i), `{"Triggers":[{"Query":"m","Threshold":1}]}`, 1, replica)
+		fx.setFunction(fmt.Sprintf("f%d", i), `{"Triggers":[{"Query":"m","Threshold":1}]}`, 1, replica)
 	}
 	for i := range functions {
-		w.waitForReading(fmt.Sprintf("f%d", i), "it is read", func(r scale.TriggerReading) bool { return r.Value == 1 })
+		fx.waitForReading(fmt.Sprintf("f%d", i), "it is read", func(r scale.TriggerReading) bool { return r.Value == 1 })
 	}
 	if n := peak.Load(); n != limit {
 		t.Errorf("%d functions were read at one time, want %d", n, limit)
@@ -312,17 +321,17 @@ func TestConcurrentScrapesAreLimited(t *testing.T) {
 // In a cluster, loopback is the scaler's own machine, and link-local addresses expose cloud credentials.
 func TestLoopbackIsNotScraped(t *testing.T) {
 	t.Parallel()
-	w := newFixture(t, false)
-	here := startServer(t, respondWith("m 1\n"))
-	_, port, err := net.SplitHostPort(here)
+	fx := newFixture(t, false)
+	localAddr := startServer(t, respondWith("m 1\n"))
+	_, port, err := net.SplitHostPort(localAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, host := range []string{"127.0.0.1", "localhost", "0.0.0.0", "[::1]", "[::ffff:127.0.0.1]"} {
 		name := fmt.Sprintf("f%d", i)
-		w.setFunction(name, `{`+everySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
+		fx.setFunction(name, `{`+scrapeEverySecond+`"Sources":[{"Name":"s","Url":"http://`+host+`:`+port+`/"}],
 			"Triggers":[{"Query":"m","Threshold":1,"Source":"s"}]}`, 1)
-		w.waitForReading(name, host, func(r scale.TriggerReading) bool {
+		fx.waitForReading(name, host, func(r scale.TriggerReading) bool {
 			return strings.Contains(r.UnknownReason, "metrics are not read from")
 		})
 	}

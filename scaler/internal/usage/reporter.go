@@ -122,7 +122,8 @@ func (r *deltaReporter) recordUsage(now time.Time, measurement orchestrator.Usag
 		load := loads[name]
 		// Requested marks values taken from the pod's resource requests instead of measured. Negative Cores
 		// means unknown.
-		if !resources.Requested && (load.HasOpenCalls() || load.LastActiveAt.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
+		if !resources.Requested &&
+			(load.HasOpenCalls() || load.LastActiveAt.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
 			resources.Cores = -1
 		}
 		f.samples.add(resources)
@@ -173,7 +174,8 @@ func (s *usageSamples) add(resources orchestrator.Resources) {
 		}
 		*s = usageSamples{}
 	}
-	s.lastSample, s.needsReport = resources, s.needsReport || !s.bytes.everSampled || resources.Cores >= 0 && !s.microcores.everSampled
+	s.lastSample, s.needsReport = resources, s.needsReport || !s.bytes.everSampled ||
+		resources.Cores >= 0 && !s.microcores.everSampled
 	s.bytes.add(resources.Memory)
 	if resources.Cores >= 0 {
 		s.microcores.add(int64(resources.Cores * 1e6))

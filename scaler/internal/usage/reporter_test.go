@@ -13,36 +13,41 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// formatEntry renders a statistics entry. Level is a replica count and Use the memory and CPU of a replica.
+// Other kinds appear by name: Begins and Ends delimit a leadership term, and Gone removes a function.
 func formatEntry(e *wire.StatsEntry) string {
-	switch what := e.GetWhat().(type) {
+	switch kind := e.GetWhat().(type) {
 	case *wire.StatsEntry_Level:
-		return fmt.Sprint(what.Level.GetReplicas(), " replicas")
+		return fmt.Sprint(kind.Level.GetReplicas(), " replicas")
 	case *wire.StatsEntry_WakeSeconds:
-		return fmt.Sprint("woke in ", what.WakeSeconds)
+		return fmt.Sprint("woke in ", kind.WakeSeconds)
 	case *wire.StatsEntry_Use:
-		return fmt.Sprint("uses ", what.Use.GetBytes().GetValue(), " and ", what.Use.GetMicrocores().GetValue())
+		return fmt.Sprint("uses ", kind.Use.GetBytes().GetValue(), " and ", kind.Use.GetMicrocores().GetValue())
 	}
 	return strings.TrimPrefix(fmt.Sprintf("%T", e.GetWhat()), "*wire.StatsEntry_")
 }
 
 func TestOnlyChangesAreReported(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	set := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
+	workloads := workload.New(func() time.Time { return now }, slog.New(slog.DiscardHandler))
 	var emitted []string
 	reporter := &deltaReporter{
-		workloads: set.Snapshot, emit: func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) },
+		workloads: workloads.Snapshot,
+		emit:      func(_ time.Time, e *wire.StatsEntry) { emitted = append(emitted, formatEntry(e)) },
 	}
-	setReplicas := func(wanted int, replicas ...orchestrator.Replica) func() {
-		return func() { set.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: wanted, Replicas: replicas}) }
-	}
-	measure := func(use orchestrator.Resources, calls int) func() {
+	setReplicas := func(requested int, replicas ...orchestrator.Replica) func() {
 		return func() {
-			used := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{"key": use}}
-			reporter.recordUsage(now, used, map[string]demand.Load{"f": {InFlight: calls}})
+			workloads.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: requested, Replicas: replicas})
+		}
+	}
+	measure := func(resources orchestrator.Resources, openCalls int) func() {
+		return func() {
+			measurement := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{"key": resources}}
+			reporter.recordUsage(now, measurement, map[string]demand.Load{"f": {InFlight: openCalls}})
 		}
 	}
 	for _, step := range []struct {
-		what string
+		name string
 		do   func()
 		want string
 	}{
@@ -59,7 +64,7 @@ func TestOnlyChangesAreReported(t *testing.T) {
 			"uses 7 and 1000000"},
 		{"the same resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 0), ""},
 		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
-		{"the function is deleted", func() { set.Deleted("key") }, "Gone"},
+		{"the function is deleted", func() { workloads.Deleted("key") }, "Gone"},
 		{"the term ends", func() { reporter.finishReport(now, true) }, "Ends"},
 	} {
 		now, emitted = now.Add(3*time.Second), nil
@@ -67,7 +72,7 @@ func TestOnlyChangesAreReported(t *testing.T) {
 		reporter.reportChanges(now)
 		reporter.finishReport(now, false)
 		if got := strings.Join(emitted, ", "); got != step.want {
-			t.Errorf("%s: %q, want %q", step.what, got, step.want)
+			t.Errorf("%s: %q, want %q", step.name, got, step.want)
 		}
 	}
 }

@@ -25,15 +25,15 @@ func (m *countingMeter) Usage(context.Context) (orchestrator.Usage, error) {
 
 func TestMeasurementBurstEndsEarlyWithoutReplicas(t *testing.T) {
 	t.Parallel()
-	for want, replicas := range map[int32]map[string]orchestrator.Resources{2: nil, 13: {"f": {Memory: 1}}} {
+	for wantMeasurements, replicas := range map[int32]map[string]orchestrator.Resources{2: nil, 13: {"f": {Memory: 1}}} {
 		synctest.Test(t, func(t *testing.T) {
-			meter, changed := &countingMeter{replicas: replicas}, notify.New()
-			go Options{Meter: meter, Loads: &demand.Loads{}}.measureLoop(t.Context(), &deltaReporter{}, changed)
+			meter, measureRequested := &countingMeter{replicas: replicas}, notify.New()
+			go Options{Meter: meter, Loads: &demand.Loads{}}.measureLoop(t.Context(), &deltaReporter{}, measureRequested)
 			for range 2 {
-				changed.Send()
+				measureRequested.Send()
 				<-time.After(2 * burstDuration)
-				if got := meter.calls.Swap(0); got != want {
-					t.Errorf("%d measurements with %d replicas, want %d", got, len(replicas), want)
+				if got := meter.calls.Swap(0); got != wantMeasurements {
+					t.Errorf("%d measurements with %d replicas, want %d", got, len(replicas), wantMeasurements)
 				}
 			}
 		})

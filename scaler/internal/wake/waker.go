@@ -196,7 +196,8 @@ func (w *Waker) WakeErrors() map[string]error {
 // dropCancelled drops wakes that a user's stop or a pause has ended. The caller holds mu.
 func (w *Waker) dropCancelled(workloads *workload.Snapshot, now time.Time) {
 	for name, pw := range w.pending {
-		if f := workloads.Functions[name]; f != nil && (pw.isOverruledByStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
+		if f := workloads.Functions[name]; f != nil &&
+			(pw.isOverruledByStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
 			delete(w.pending, name)
 			delete(w.lastWakeAt, name)
 		}

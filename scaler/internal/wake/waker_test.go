@@ -25,7 +25,8 @@ type fixture struct {
 	wakers       []*wake.Waker
 	leading      atomic.Bool
 	mu           sync.Mutex
-	hints        []string
+	// hints are the replica addresses that the wakers sent to edges, as "function replica state".
+	hints []string
 }
 
 func runWithFixture(t *testing.T, test func(*fixture)) {
@@ -34,11 +35,11 @@ func runWithFixture(t *testing.T, test func(*fixture)) {
 		ctx, cancel := context.WithCancel(t.Context())
 		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
 		fx.orchestrator.StartTime = 100 * time.Millisecond
-		var wait sync.WaitGroup
+		var wg sync.WaitGroup
 		for range 2 {
-			view := workload.New(time.Now, slog.New(slog.DiscardHandler))
+			workloads := workload.New(time.Now, slog.New(slog.DiscardHandler))
 			waker := wake.New(wake.Options{
-				Orchestrator: fx.orchestrator, Workloads: view, Log: slog.New(slog.DiscardHandler), IsLeading: fx.leading.Load,
+				Orchestrator: fx.orchestrator, Workloads: workloads, Log: slog.New(slog.DiscardHandler), IsLeading: fx.leading.Load,
 				PublishHint: func(function string, _ *workload.Function, r *orchestrator.Replica) {
 					fx.mu.Lock()
 					defer fx.mu.Unlock()
@@ -50,13 +51,13 @@ func runWithFixture(t *testing.T, test func(*fixture)) {
 				},
 			})
 			fx.wakers = append(fx.wakers, waker)
-			wait.Go(func() { _ = fx.orchestrator.Watch(ctx, view) })
-			wait.Go(func() { _ = waker.Run(ctx) })
+			wg.Go(func() { _ = fx.orchestrator.Watch(ctx, workloads) })
+			wg.Go(func() { _ = waker.Run(ctx) })
 		}
 		synctest.Wait()
 		test(fx)
 		cancel()
-		wait.Wait()
+		wg.Wait()
 	})
 }
 
@@ -99,7 +100,7 @@ func TestAssignedScalerWakesImmediately(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
-		fx.broadcastWake("hello") // no time passes in here
+		fx.broadcastWake("hello") // the fake clock does not advance
 		fx.expectRequests("wake hello 1")
 		fx.sleep(time.Second)
 		if requests := fx.wakers[0].RequestCount(); requests != 0 {
@@ -147,22 +148,22 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 			runWithFixture(t, func(fx *fixture) {
 				fx.orchestrator.Add("hello", nil)
 				fx.sleep(time.Millisecond)
-				var log []string
+				var wantRequests []string
 				for range 2 { // and a second time after it has slept
 					fx.wakers[0].WakeAsBackup([]string{"hello"})
 					afterWake(fx.wakers[0])
 					fx.sleep(29 * time.Millisecond)
-					fx.expectRequests(log...)
+					fx.expectRequests(wantRequests...)
 					fx.sleep(time.Millisecond)
-					log = append(log, "wake hello 1")
-					fx.expectRequests(log...)
+					wantRequests = append(wantRequests, "wake hello 1")
+					fx.expectRequests(wantRequests...)
 					fx.sleep(10 * time.Second) // let the wake expire
 					f := fx.orchestrator.Get("hello")
 					if _, err := fx.orchestrator.Scale(t.Context(),
 						orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
-					log = append(log, "scale hello 0 []")
+					wantRequests = append(wantRequests, "scale hello 0 []")
 					fx.sleep(2 * time.Second)
 				}
 			})
@@ -170,7 +171,7 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	}
 }
 
-func TestUnknownAndBrokenFunctionsAreIgnored(t *testing.T) {
+func TestUnknownAndMisconfiguredFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
@@ -239,8 +240,8 @@ func TestFailedWakeIsRetried(t *testing.T) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
 		var failures atomic.Int32
-		fx.orchestrator.Fail(func(_ string, done bool) error {
-			if !done && failures.Add(1) <= 4 {
+		fx.orchestrator.Fail(func(_ string, afterEffect bool) error {
+			if !afterEffect && failures.Add(1) <= 4 {
 				return orchestrator.ErrUnreachable
 			}
 			return nil
@@ -272,7 +273,7 @@ func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
-		fx.orchestrator.Interrupt() // the views are stale for a moment
+		fx.orchestrator.Interrupt() // the scalers' snapshots are stale for a moment
 		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
 		fx.broadcastWake("hello")
 		fx.sleep(time.Second)
@@ -309,8 +310,8 @@ func TestUserStopCancelsEarlierWake(t *testing.T) {
 		fx.sleep(time.Second)
 		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
 		synctest.Wait()
-		if woken := fx.wakers[0].LastWakes(); len(woken) != 0 {
-			t.Errorf("still woken: %v", woken)
+		if lastWakes := fx.wakers[0].LastWakes(); len(lastWakes) != 0 {
+			t.Errorf("still woken: %v", lastWakes)
 		}
 		fx.sleep(5 * time.Second)
 		fx.expectRequests("wake hello 1")

@@ -11,22 +11,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func departedRecord(name string, until int64) *wire.WorkerFunction {
-	return &wire.WorkerFunction{Name: name, UntilUnixMs: until, Specification: function.Encode(function.Default())}
+func newWorkerRecord(name string, expiresAtUnixMs int64) *wire.WorkerFunction {
+	return &wire.WorkerFunction{
+		Name: name, UntilUnixMs: expiresAtUnixMs, Specification: function.Encode(function.Default()),
+	}
 }
 
-// setWithDepartedNames has the workload shop and the departed names old-0 to old-999, which expire in that order.
-func setWithDepartedNames() *workload.Set {
+// newSetWithDisconnected returns a Set with the workload shop and the functions old-0 to old-999, whose
+// workers have all disconnected and whose records expire in that order.
+func newSetWithDisconnected() *workload.Set {
 	set, _ := newSetAndWorkerList("slimfaas")
 	list := &wire.WatchWorkersResponse{NowUnixMs: 1}
 	for i := range 1000 {
-		list.Functions = append(list.Functions, departedRecord(fmt.Sprint("old-", i), int64(100+i)))
+		list.Functions = append(list.Functions, newWorkerRecord(fmt.Sprint("old-", i), int64(100+i)))
 	}
 	set.UpdateWorkers(list)
 	return set
 }
 
-func wantWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
+func expectWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
 	t.Helper()
 	set.Snapshot()
 	got := set.TakeWorkerChanges()
@@ -36,8 +39,8 @@ func wantWorkerChanges(t *testing.T, set *workload.Set, want ...string) {
 	}
 }
 
-func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
-	set := setWithDepartedNames()
+func TestDisconnectedFunctionsAreReportedOnceAndLeftOutOfSnapshot(t *testing.T) {
+	set := newSetWithDisconnected()
 	if n, changes := len(set.Snapshot().Functions), len(set.TakeWorkerChanges()); n > 50 || changes != 1000 {
 		t.Errorf("%d functions in the view, %d changes", n, changes)
 	}
@@ -46,10 +49,10 @@ func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 	}
 	set.UpdateWorkers(&wire.WatchWorkersResponse{
 		Partial: true, NowUnixMs: 101, Removed: []string{"old-7"},
-		Functions: []*wire.WorkerFunction{departedRecord("new", 5000), departedRecord("old-8", 0)},
+		Functions: []*wire.WorkerFunction{newWorkerRecord("new", 5000), newWorkerRecord("old-8", 0)},
 		Workers:   []*wire.Worker{{Id: "a", Function: "old-8"}},
 	})
-	wantWorkerChanges(t, set, "new", "old-0", "old-1", "old-7")
+	expectWorkerChanges(t, set, "new", "old-0", "old-1", "old-7")
 	if set.WorkerFunction("old-1") != nil || set.WorkerFunction("old-7") != nil || set.WorkerFunction("old-2") == nil ||
 		set.Snapshot().Functions["old-8"].ReadyReplicas() != 1 || set.IsDisconnected("old-8") {
 		t.Error("the partial list was not applied")
@@ -60,30 +63,32 @@ func TestDepartedNamesAreReportedOnceAndStayOutOfView(t *testing.T) {
 	}
 }
 
-func TestDepartedNamesAreInViewWhenNeeded(t *testing.T) {
-	set := setWithDepartedNames()
+func TestDisconnectedFunctionsAreInSnapshotWhenNeeded(t *testing.T) {
+	set := newSetWithDisconnected()
 	set.Workload(orchestrator.Workload{
 		Key: "app", Name: "app", Namespace: "team", Annotations: map[string]string{"SlimFaas/DependsOn": "old-1"},
 	})
 	set.IncludeDisconnected("old-2")
-	if all := set.Snapshot().Functions; all["old-1"] == nil || all["old-2"] == nil || all["old-3"] != nil {
-		t.Errorf("the dependency is %v, the recalled name %v, another %v", all["old-1"], all["old-2"], all["old-3"])
+	if functions := set.Snapshot().Functions; functions["old-1"] == nil || functions["old-2"] == nil ||
+		functions["old-3"] != nil {
+		t.Errorf("the dependency is %v, the recalled name %v, another %v",
+			functions["old-1"], functions["old-2"], functions["old-3"])
 	}
 }
 
-func TestWorkloadShadowsDepartedNameWithNamespace(t *testing.T) {
-	set := setWithDepartedNames()
+func TestQualifiedWorkloadNameShadowsDisconnectedFunction(t *testing.T) {
+	set := newSetWithDisconnected()
 	set.UpdateWorkers(&wire.WatchWorkersResponse{
-		Partial: true, Functions: []*wire.WorkerFunction{departedRecord("app.team", 5000)},
+		Partial: true, Functions: []*wire.WorkerFunction{newWorkerRecord("app.team", 5000)},
 	})
 	set.TakeWorkerChanges()
 	set.Workload(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
-	wantWorkerChanges(t, set, "app.team")
+	expectWorkerChanges(t, set, "app.team")
 	if set.WorkerFunction("app.team") != nil {
 		t.Error("the departed name hides the workload")
 	}
 	set.Deleted("app")
-	wantWorkerChanges(t, set, "app.team")
+	expectWorkerChanges(t, set, "app.team")
 	if set.WorkerFunction("app.team") == nil {
 		t.Error("the departed name did not return")
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
 )
 
-func inNamespace(namespace, key, dependsOn string) orchestrator.Workload {
+func workloadInNamespace(namespace, key, dependsOn string) orchestrator.Workload {
 	w := newWorkload(key, "SlimFaas/DependsOn", dependsOn)
 	w.Namespace = namespace
 	return w
@@ -16,27 +16,29 @@ func inNamespace(namespace, key, dependsOn string) orchestrator.Workload {
 
 func TestDependsOnResolvesInOwnNamespace(t *testing.T) {
 	t.Parallel()
-	several := []orchestrator.Workload{
-		inNamespace("shop", "db.shop", ""), inNamespace("blog", "db.blog", ""),
-		inNamespace("blog", "cache.blog", ""), inNamespace("shop", "api.v2.shop", ""),
+	severalNamespaces := []orchestrator.Workload{
+		workloadInNamespace("shop", "db.shop", ""), workloadInNamespace("blog", "db.blog", ""),
+		workloadInNamespace("blog", "cache.blog", ""), workloadInNamespace("shop", "api.v2.shop", ""),
 	}
-	single := []orchestrator.Workload{inNamespace("shop", "db", ""), inNamespace("shop", "api.v2", "")}
+	singleNamespace := []orchestrator.Workload{
+		workloadInNamespace("shop", "db", ""), workloadInNamespace("shop", "api.v2", ""),
+	}
 	for _, c := range []struct {
-		others          []orchestrator.Workload
+		otherWorkloads  []orchestrator.Workload
 		dependsOn, want string
 	}{
-		{several, "db", "db.shop"},
-		{several, "db.blog", "db.blog"},
-		{several, "db,db.shop", "db.shop"},
-		{several, "cache", "cache"}, // never another namespace's
-		{several, "api.v2", "api.v2.shop"},
-		{single, "db", "db"},
-		{single, "db.shop,api.v2.shop", "db,api.v2"},
-		{single, "api.v2", "api.v2"},
-		{single, "db.blog", "db.blog"},
+		{severalNamespaces, "db", "db.shop"},
+		{severalNamespaces, "db.blog", "db.blog"},
+		{severalNamespaces, "db,db.shop", "db.shop"},
+		{severalNamespaces, "cache", "cache"}, // a short name never resolves to another namespace
+		{severalNamespaces, "api.v2", "api.v2.shop"},
+		{singleNamespace, "db", "db"},
+		{singleNamespace, "db.shop,api.v2.shop", "db,api.v2"},
+		{singleNamespace, "api.v2", "api.v2"},
+		{singleNamespace, "db.blog", "db.blog"},
 	} {
 		set, _ := newSet()
-		set.Reset(append(slices.Clone(c.others), inNamespace("shop", "web", c.dependsOn)), nil)
+		set.Reset(append(slices.Clone(c.otherWorkloads), workloadInNamespace("shop", "web", c.dependsOn)), nil)
 		if got := strings.Join(set.Snapshot().Functions["web"].Spec.DependsOn, ","); got != c.want {
 			t.Errorf("DependsOn %q resolved to %q, want %q", c.dependsOn, got, c.want)
 		}
@@ -46,9 +48,9 @@ func TestDependsOnResolvesInOwnNamespace(t *testing.T) {
 func TestDependencyThatAppearsLaterIsResolved(t *testing.T) {
 	t.Parallel()
 	set, _ := newSet()
-	set.Reset([]orchestrator.Workload{inNamespace("shop", "web.shop", "db")}, nil)
+	set.Reset([]orchestrator.Workload{workloadInNamespace("shop", "web.shop", "db")}, nil)
 	before := set.Snapshot()
-	set.Workload(inNamespace("shop", "db.shop", ""))
+	set.Workload(workloadInNamespace("shop", "db.shop", ""))
 	if got := set.Snapshot().Functions["web.shop"].Spec.DependsOn; !slices.Equal(got, []string{"db.shop"}) {
 		t.Errorf("DependsOn = %q, want db.shop", got)
 	}

@@ -64,7 +64,9 @@ func (r HostRules) refusalReason(namespace, host string) string {
 //
 // previousOwners and the result map host names to the functions that own them. An owner keeps its name, since
 // otherwise any older function could take it. A free name goes to the oldest function that claims it.
-func (r HostRules) assignHosts(functions map[string]*Function, previousOwners map[string]string) (owners map[string]string) {
+func (r HostRules) assignHosts(
+	functions map[string]*Function, previousOwners map[string]string,
+) (owners map[string]string) {
 	var claimants []*Function
 	for _, f := range functions {
 		if len(f.Spec.Hosts) > 0 {

@@ -39,8 +39,8 @@ func TestHostNameHasOneOwner(t *testing.T) {
 		{"team-b", "*.shop.example.com", false}, // owning a name does not include its subdomains
 		{"team-c", "*.example.org", true},
 	} {
-		if why := rules.refusalReason(c.namespace, c.host); (why == "") != c.allowed {
-			t.Errorf("%s wants %s: %q", c.namespace, c.host, why)
+		if reason := rules.refusalReason(c.namespace, c.host); (reason == "") != c.allowed {
+			t.Errorf("%s wants %s: %q", c.namespace, c.host, reason)
 		}
 	}
 	for _, item := range []string{
@@ -80,7 +80,7 @@ func TestHostNameHasOneOwner(t *testing.T) {
 	}
 	// An older function cannot take a name from its owner, unless the owner is gone or no longer claims it.
 	for _, c := range []struct {
-		why, owner, want string
+		name, previousOwner, want string
 	}{
 		{"newer has it", "newer", "newer"}, {"the owner is gone", "gone", "older"},
 		{"the owner does not want it", "shop", "older"},
@@ -90,10 +90,10 @@ func TestHostNameHasOneOwner(t *testing.T) {
 			"newer": newFunction("newer", "team-d", time.Minute, "free.example.org"),
 			"shop":  newFunction("shop", "team-b", time.Second, "shop.example.com"),
 		}
-		owners["free.example.org"] = c.owner
+		owners["free.example.org"] = c.previousOwner
 		if got := rules.assignHosts(functions, owners)["free.example.org"]; got != c.want ||
 			len(functions[c.want].Warnings) > 0 {
-			t.Errorf("%s: %s has the name, want %s", c.why, got, c.want)
+			t.Errorf("%s: %s has the name, want %s", c.name, got, c.want)
 		}
 	}
 }

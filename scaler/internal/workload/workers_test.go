@@ -30,39 +30,41 @@ func newSetAndWorkerList(namespace string) (*workload.Set, *wire.WatchWorkersRes
 }
 
 func TestWorkerFunctionsDoNotShadowWorkloads(t *testing.T) {
-	for own, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
-		set, list := newSetAndWorkerList(own)
+	for ownNamespace, want := range map[string]string{"slimfaas": "slimfaas", "": "team"} {
+		set, list := newSetAndWorkerList(ownNamespace)
 		set.UpdateWorkers(list)
-		view := set.Snapshot()
-		f := view.Functions["thumbs"]
-		if len(view.Functions) != 2 || view.Functions["shop"].Kind != "StatefulSet" {
-			t.Errorf("the functions are %v", view.Functions)
+		snapshot := set.Snapshot()
+		f := snapshot.Functions["thumbs"]
+		if len(snapshot.Functions) != 2 || snapshot.Functions["shop"].Kind != "StatefulSet" {
+			t.Errorf("the functions are %v", snapshot.Functions)
 		}
 		if !f.Fixed || f.Wanted != 2 || f.ReadyReplicas() != 1 || f.Spec.MaxMessage != 5 || f.Namespace != want ||
-			f.TrustsOtherNamespaces != (own == "") {
-			t.Errorf("with the namespace %q: %+v", own, f)
+			f.TrustsOtherNamespaces != (ownNamespace == "") {
+			t.Errorf("with the namespace %q: %+v", ownNamespace, f)
 		}
 		set.UpdateWorkers(list)
-		if set.Snapshot() != view {
+		if set.Snapshot() != snapshot {
 			t.Error("the same workers make a new view")
 		}
 	}
 }
 
 func TestInheritedWorkersLastUntilQueueResponds(t *testing.T) {
-	record := func(set *workload.Set) *wire.FunctionRecord {
-		return publisher.BuildRecord(set.Snapshot().Functions["thumbs"], 2, "", nil, func(string, string) bool { return false })
+	buildRecord := func(set *workload.Set) *wire.FunctionRecord {
+		return publisher.BuildRecord(set.Snapshot().Functions["thumbs"], 2, "", nil, func(string, string) bool {
+			return false
+		})
 	}
-	before, list := newSetAndWorkerList("slimfaas")
-	before.UpdateWorkers(list)
-	after, _ := newSetAndWorkerList("slimfaas")
-	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
-	if !proto.Equal(record(after), record(before)) {
-		t.Errorf("inherited %v, want %v", record(after), record(before))
+	oldLeader, list := newSetAndWorkerList("slimfaas")
+	oldLeader.UpdateWorkers(list)
+	newLeader, _ := newSetAndWorkerList("slimfaas")
+	newLeader.InheritWorkers([]*wire.FunctionRecord{buildRecord(oldLeader)})
+	if !proto.Equal(buildRecord(newLeader), buildRecord(oldLeader)) {
+		t.Errorf("inherited %v, want %v", buildRecord(newLeader), buildRecord(oldLeader))
 	}
-	after.UpdateWorkers(&wire.WatchWorkersResponse{})
-	after.InheritWorkers([]*wire.FunctionRecord{record(before)})
-	if after.Snapshot().Functions["thumbs"] != nil {
+	newLeader.UpdateWorkers(&wire.WatchWorkersResponse{})
+	newLeader.InheritWorkers([]*wire.FunctionRecord{buildRecord(oldLeader)})
+	if newLeader.Snapshot().Functions["thumbs"] != nil {
 		t.Error("the inherited table took precedence over the queue")
 	}
 }

@@ -115,7 +115,7 @@ type Set struct {
 	watchConnected      bool
 	watchGeneration     int
 	snapshot            *Snapshot // nil if it must be rebuilt
-	// hostOwners maps each host name to its function, as of the last view.
+	// hostOwners maps each host name to its function, as of the last Snapshot.
 	hostOwners map[string]string
 	watchers   []notify.Signal
 
@@ -144,7 +144,7 @@ func (s *Set) StopNotify(changed notify.Signal) {
 	s.watchers = slices.DeleteFunc(s.watchers, func(c notify.Signal) bool { return c == changed })
 }
 
-// Snapshot returns the current view.
+// Snapshot returns the current state of all functions.
 func (s *Set) Snapshot() *Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -287,7 +287,7 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	return fn
 }
 
-// invalidateSnapshot discards the cached view and notifies the watchers. The caller holds mu.
+// invalidateSnapshot discards the cached Snapshot and notifies the watchers. The caller holds mu.
 func (s *Set) invalidateSnapshot() {
 	s.snapshot = nil
 	for _, watcher := range s.watchers {

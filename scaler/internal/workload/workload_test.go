@@ -24,34 +24,35 @@ func newWorkload(name string, annotations ...string) orchestrator.Workload {
 type fakeClock struct{ now time.Time }
 
 func newSet() (*workload.Set, *fakeClock) {
-	c := &fakeClock{time.Unix(1000, 0)}
-	return workload.New(func() time.Time { return c.now }, slog.New(slog.DiscardHandler)), c
+	clock := &fakeClock{time.Unix(1000, 0)}
+	return workload.New(func() time.Time { return clock.now }, slog.New(slog.DiscardHandler)), clock
 }
 
 func TestFirstSeenIsRemembered(t *testing.T) {
 	t.Parallel()
-	workloads, c := newSet()
+	workloads, clock := newSet()
 	if workloads.Snapshot().Synced {
 		t.Error("synced before the first Reset")
 	}
 	workloads.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
-	c.now = c.now.Add(time.Minute)
+	clock.now = clock.now.Add(time.Minute)
 	workloads.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
 	workloads.Workload(newWorkload("new"))
-	view := workloads.Snapshot()
-	if old := view.Functions["old"]; old.CreatedAfterSync || old.FirstSeenAt != time.Unix(1000, 0) || old.Spec.ReplicasMin != 1 {
+	snapshot := workloads.Snapshot()
+	if old := snapshot.Functions["old"]; old.CreatedAfterSync || old.FirstSeenAt != time.Unix(1000, 0) ||
+		old.Spec.ReplicasMin != 1 {
 		t.Errorf("old: %+v", old)
 	}
-	if fresh := view.Functions["new"]; !fresh.CreatedAfterSync || fresh.FirstSeenAt != c.now {
+	if fresh := snapshot.Functions["new"]; !fresh.CreatedAfterSync || fresh.FirstSeenAt != clock.now {
 		t.Errorf("new: %+v", fresh)
 	}
 	workloads.Deleted("old")
 	if workloads.Snapshot().Functions["old"] != nil {
 		t.Error("deleted, and still there")
 	}
-	c.now = c.now.Add(time.Minute)
+	clock.now = clock.now.Add(time.Minute)
 	workloads.Workload(newWorkload("old"))
-	if old := workloads.Snapshot().Functions["old"]; !old.CreatedAfterSync || old.FirstSeenAt != c.now {
+	if old := workloads.Snapshot().Functions["old"]; !old.CreatedAfterSync || old.FirstSeenAt != clock.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
 }
@@ -62,15 +63,16 @@ func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")},
 		[]orchestrator.Component{{Name: "edge-0", Alive: true}})
 	workloads.Lost(errors.New("gone"))
-	if view := workloads.Snapshot(); view.WatchConnected || !view.Synced || len(view.Functions) != 2 {
-		t.Errorf("after a loss: %+v", view)
+	if snapshot := workloads.Snapshot(); snapshot.WatchConnected || !snapshot.Synced || len(snapshot.Functions) != 2 {
+		t.Errorf("after a loss: %+v", snapshot)
 	}
 	workloads.Reset([]orchestrator.Workload{newWorkload("b")}, []orchestrator.Component{{Name: "edge-0", Alive: false}})
-	view := workloads.Snapshot()
-	if !view.WatchConnected || view.Functions["a"] != nil || view.Functions["b"] == nil || view.Functions["b"].CreatedAfterSync {
-		t.Errorf("after the reset: %+v", view)
+	snapshot := workloads.Snapshot()
+	if !snapshot.WatchConnected || snapshot.Functions["a"] != nil || snapshot.Functions["b"] == nil ||
+		snapshot.Functions["b"].CreatedAfterSync {
+		t.Errorf("after the reset: %+v", snapshot)
 	}
-	if alive, known := view.ComponentAlive["edge-0"]; !known || alive {
+	if alive, known := snapshot.ComponentAlive["edge-0"]; !known || alive {
 		t.Error("the component's death is not known")
 	}
 }
@@ -82,27 +84,27 @@ func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 		newWorkload("bad", "SlimFaas/ReplicasMin", "x", "SlimFaas/Configuration", "{"), newWorkload("good"),
 		newWorkload("No"),
 	}, nil)
-	view := workloads.Snapshot()
-	if n := len(view.Functions["bad"].Problems); n != 2 {
-		t.Errorf("%d problems, want both: %v", n, view.Functions["bad"].Problems)
+	snapshot := workloads.Snapshot()
+	if n := len(snapshot.Functions["bad"].Problems); n != 2 {
+		t.Errorf("%d problems, want both: %v", n, snapshot.Functions["bad"].Problems)
 	}
-	if len(view.Functions["good"].Problems) != 0 {
+	if len(snapshot.Functions["good"].Problems) != 0 {
 		t.Error("the good one has problems")
 	}
-	if len(view.Functions["No"].Problems) != 1 {
-		t.Errorf("a name that cannot be called: %v", view.Functions["No"].Problems)
+	if len(snapshot.Functions["No"].Problems) != 1 {
+		t.Errorf("a name that cannot be called: %v", snapshot.Functions["No"].Problems)
 	}
-	if view.Functions["bad"].Spec == nil {
+	if snapshot.Functions["bad"].Spec == nil {
 		t.Error("a broken function has a nil Spec")
 	}
 }
 
 func TestDeploymentWinsNameConflict(t *testing.T) {
 	t.Parallel()
-	set, deployment := newWorkload("twin"), newWorkload("twin")
-	set.Key, set.Kind = "set/twin", "StatefulSet"
+	statefulSet, deployment := newWorkload("twin"), newWorkload("twin")
+	statefulSet.Key, statefulSet.Kind = "set/twin", "StatefulSet"
 	deployment.Key = "deployment/twin"
-	for _, order := range [][]orchestrator.Workload{{set, deployment}, {deployment, set}} {
+	for _, order := range [][]orchestrator.Workload{{statefulSet, deployment}, {deployment, statefulSet}} {
 		workloads, _ := newSet()
 		workloads.Reset(order, nil)
 		twin := workloads.Snapshot().Functions["twin"]
@@ -110,7 +112,8 @@ func TestDeploymentWinsNameConflict(t *testing.T) {
 			t.Errorf("%s counts, warnings %q", twin.Kind, twin.Warnings)
 		}
 		workloads.Deleted("deployment/twin")
-		if twin := workloads.Snapshot().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" || len(twin.Warnings) != 0 {
+		if twin := workloads.Snapshot().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" ||
+			len(twin.Warnings) != 0 {
 			t.Errorf("the other one takes its place: %+v", twin)
 		}
 	}
@@ -121,7 +124,7 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 	workloads, _ := newSet()
 	changed := make(chan struct{}, 1)
 	workloads.Notify(changed)
-	for what, change := range map[string]func(){
+	for name, change := range map[string]func(){
 		"reset":     func() { workloads.Reset(nil, nil) },
 		"workload":  func() { workloads.Workload(newWorkload("a")); workloads.Workload(newWorkload("b")) },
 		"deleted":   func() { workloads.Deleted("a") },
@@ -132,7 +135,7 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 		select {
 		case <-changed:
 		default:
-			t.Errorf("no notification for %s", what)
+			t.Errorf("no notification for %s", name)
 		}
 	}
 	workloads.StopNotify(changed)

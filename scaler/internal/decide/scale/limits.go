@@ -64,7 +64,9 @@ func (h *History) RecordChange(now time.Time, from, to int, reason string) {
 func (h *History) Changes() []Change { return h.changes[max(len(h.changes)-MaxListedChanges, 0):] }
 
 // recordRecommendation adds the signals' recommendations to the scale-up and scale-down windows.
-func (h *History) recordRecommendation(now time.Time, scaleUpReplicas, scaleDownReplicas int, behavior function.Behavior) {
+func (h *History) recordRecommendation(
+	now time.Time, scaleUpReplicas, scaleDownReplicas int, behavior function.Behavior,
+) {
 	for len(h.scaleUpWindow) > 0 && h.scaleUpWindow[len(h.scaleUpWindow)-1].replicas >= scaleUpReplicas {
 		h.scaleUpWindow = h.scaleUpWindow[:len(h.scaleUpWindow)-1]
 	}
@@ -72,7 +74,8 @@ func (h *History) recordRecommendation(now time.Time, scaleUpReplicas, scaleDown
 		h.scaleDownWindow = h.scaleDownWindow[:len(h.scaleDownWindow)-1]
 	}
 	h.scaleUpWindow = trimToWindow(append(h.scaleUpWindow, recommendation{now, scaleUpReplicas}), now, behavior.ScaleUp)
-	h.scaleDownWindow = trimToWindow(append(h.scaleDownWindow, recommendation{now, scaleDownReplicas}), now, behavior.ScaleDown)
+	h.scaleDownWindow = trimToWindow(append(h.scaleDownWindow, recommendation{now, scaleDownReplicas}), now,
+		behavior.ScaleDown)
 }
 
 // trimToWindow drops recommendations older than the stabilization window, but always keeps the newest.
@@ -89,7 +92,8 @@ func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 // highest in the scale-down window.
 func (h *History) applyStabilization(d *Decision, in Input, scaleUpReplicas, scaleDownReplicas int) int {
 	lowest, highest := h.scaleUpWindow[0], h.scaleDownWindow[0]
-	n, unstabilized := min(max(in.CurrentReplicas, lowest.replicas), highest.replicas), min(max(in.CurrentReplicas, scaleUpReplicas), scaleDownReplicas)
+	n := min(max(in.CurrentReplicas, lowest.replicas), highest.replicas)
+	unstabilized := min(max(in.CurrentReplicas, scaleUpReplicas), scaleDownReplicas)
 	if n < unstabilized {
 		d.addLimit("StabilizationWindowSeconds", n, "%d were enough at %s",
 			lowest.replicas, lowest.at.UTC().Format("15:04:05 UTC"))
@@ -150,8 +154,8 @@ func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
 
 func distance(a, b int) int { return max(a-b, b-a) }
 
-// replicasAllowedByPolicy returns the furthest replica count that a policy allows, relative to the count at the start of
-// its period.
+// replicasAllowedByPolicy returns the furthest replica count that a policy allows, relative to the count at
+// the start of its period.
 func (h *History) replicasAllowedByPolicy(in Input, p function.Policy, isScaleUp bool) int {
 	periodStartReplicas := in.CurrentReplicas
 	for _, change := range h.changes {

@@ -14,15 +14,15 @@ import (
 
 var noon = time.Date(2026, 3, 10, 12, 0, 0, 0, time.UTC)
 
-// scriptStep advances the clock by afterSeconds, gives the trigger a value, and expects want replicas.
+// scriptStep advances the clock by afterSeconds, gives the trigger a value, and expects wantReplicas.
 type scriptStep struct {
 	afterSeconds int
 	value        float64
-	want         int
+	wantReplicas int
 }
 
-// TestPublishedExamplesOfTheHPA checks the examples from the Kubernetes documentation and KEP-853. Cases
-// named J and a number are ported from the tests of SlimFaas for .NET.
+// TestPublishedExamplesOfTheHPA checks the examples from the Kubernetes documentation and KEP-853. Cases with
+// a number such as J2 are ported from the tests of SlimFaas for .NET.
 func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	t.Parallel()
 	pods := func(n, seconds int) function.Policy {
@@ -31,20 +31,22 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 	percent := func(n, seconds int) function.Policy {
 		return function.Policy{Type: "Percent", Value: n, PeriodSeconds: seconds}
 	}
-	up := func(p ...function.Policy) function.Behavior {
+	scaleUpBy := func(p ...function.Policy) function.Behavior {
 		return function.Behavior{ScaleUp: function.ScaleDirection{Policies: p}}
 	}
-	down := func(choice string, window int, p ...function.Policy) function.Behavior {
+	scaleDownBy := func(selectPolicy string, windowSeconds int, p ...function.Policy) function.Behavior {
 		return function.Behavior{
-			ScaleDown: function.ScaleDirection{SelectPolicy: choice, StabilizationWindowSeconds: window, Policies: p},
+			ScaleDown: function.ScaleDirection{
+				SelectPolicy: selectPolicy, StabilizationWindowSeconds: windowSeconds, Policies: p,
+			},
 		}
 	}
 	tests := map[string]struct {
-		kind      string
-		threshold float64
-		initial   int
-		behavior  function.Behavior
-		steps     []scriptStep
+		metricType      string
+		threshold       float64
+		initialReplicas int
+		behavior        function.Behavior
+		steps           []scriptStep
 	}{
 		"twice the value, twice the replicas": {"Value", 100, 3, function.Behavior{}, []scriptStep{{0, 200, 6}}},
 		"half the value, half the replicas":   {"Value", 100, 6, function.Behavior{}, []scriptStep{{0, 50, 3}}},
@@ -52,54 +54,58 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 			ScaleUp: function.ScaleDirection{Tolerance: 0.1},
 		},
 			[]scriptStep{{0, 109, 20}, {1, 111, 23}}},
-		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, down("Max", 0, pods(4, 60), percent(10, 60)),
+		"80 to 10 by 4 pods or 10 % each time": {"AverageValue", 1, 80, scaleDownBy("Max", 0, pods(4, 60), percent(10, 60)),
 			[]scriptStep{
 				{0, 10, 72}, {60, 10, 64}, {60, 10, 57}, {60, 10, 51},
 				{60, 10, 45}, {60, 10, 40}, {60, 10, 36}, {60, 10, 32},
 			}},
-		"as fast as possible: 900 % a minute": {"AverageValue", 1, 1, up(percent(900, 60)), []scriptStep{
+		"as fast as possible: 900 % a minute": {"AverageValue", 1, 1, scaleUpBy(percent(900, 60)), []scriptStep{
 			{0, 5000, 10}, {30, 5000, 10}, {30, 5000, 100}, {60, 5000, 1000},
 			{60, 5000, 5000},
 		}},
-		"one pod in ten minutes": {"AverageValue", 1, 1, up(pods(1, 600)),
+		"one pod in ten minutes": {"AverageValue", 1, 1, scaleUpBy(pods(1, 600)),
 			[]scriptStep{{0, 10, 2}, {599, 10, 2}, {1, 10, 3}, {600, 10, 4}}},
-		"Disabled never shrinks": {"AverageValue", 1, 10, down("Disabled", 0), []scriptStep{{0, 1, 10}, {600, 1, 10}}},
-		"the highest of the last five minutes": {"AverageValue", 1, 10, down("", 300), []scriptStep{
+		"Disabled never shrinks": {"AverageValue", 1, 10, scaleDownBy("Disabled", 0), []scriptStep{{0, 1, 10}, {600, 1, 10}}},
+		"the highest of the last five minutes": {"AverageValue", 1, 10, scaleDownBy("", 300), []scriptStep{
 			{0, 9, 10}, {100, 7, 10}, {100, 5, 10}, {100, 4, 7},
 			{100, 4, 5},
 		}},
-		"J2":                            {"Value", 10, 5, function.Behavior{}, []scriptStep{{0, 10, 5}}},
-		"J3":                            {"Value", 10, 3, function.Behavior{}, []scriptStep{{0, 20, 6}}},
-		"J4":                            {"Value", 10, 10, function.Behavior{}, []scriptStep{{0, 5, 5}}},
+		"J2: value at the threshold":    {"Value", 10, 5, function.Behavior{}, []scriptStep{{0, 10, 5}}},
+		"J3: value above the threshold": {"Value", 10, 3, function.Behavior{}, []scriptStep{{0, 20, 6}}},
+		"J4: value below the threshold": {"Value", 10, 10, function.Behavior{}, []scriptStep{{0, 5, 5}}},
 		"J7, AverageValue":              {"AverageValue", 20, 2, function.Behavior{}, []scriptStep{{0, 100, 5}}},
 		"J7, Value":                     {"Value", 20, 2, function.Behavior{}, []scriptStep{{0, 100, 10}}},
-		"J10":                           {"Value", 10, 10, up(percent(50, 30), pods(3, 30)), []scriptStep{{0, 30, 15}}},
-		"J11: policies without a value": {"Value", 10, 10, up(percent(0, 30), pods(0, 30)), []scriptStep{{0, 30, 10}}},
-		"J14":                           {"Value", 10, 5, down("", 300), []scriptStep{{0, 20, 10}, {10, 1, 10}, {390, 1, 1}}},
-		"J19": {"Value", 1, 3, down("", 0, pods(1, 15)),
+		"J10: the largest scale-up policy applies": {"Value", 10, 10, scaleUpBy(percent(50, 30), pods(3, 30)),
+			[]scriptStep{{0, 30, 15}}},
+		"J11: policies without a value": {"Value", 10, 10, scaleUpBy(percent(0, 30), pods(0, 30)),
+			[]scriptStep{{0, 30, 10}}},
+		"J14: the window delays a scale-down": {"Value", 10, 5, scaleDownBy("", 300),
+			[]scriptStep{{0, 20, 10}, {10, 1, 10}, {390, 1, 1}}},
+		"J19: down one pod at a time to zero": {"Value", 1, 3, scaleDownBy("", 0, pods(1, 15)),
 			[]scriptStep{{0, 0, 2}, {30, 0, 1}, {30, 0, 0}}},
-		"J20": {"AverageValue", 20, 1, up(pods(1, 30)),
+		"J20: a policy waits for its period": {"AverageValue", 20, 1, scaleUpBy(pods(1, 30)),
 			[]scriptStep{{0, 100, 2}, {2, 100, 2}, {29, 100, 3}}},
-		"J22": {"AverageValue", 1, 2, up(pods(3, 60)), []scriptStep{{0, 10, 5}}},
-		"down, the smallest of all policies": {"AverageValue", 1, 80, down("", 0, pods(4, 60), percent(10, 60)),
+		"J22: a Pods policy limits a scale-up": {"AverageValue", 1, 2, scaleUpBy(pods(3, 60)), []scriptStep{{0, 10, 5}}},
+		"the smallest scale-down policy applies by default": {"AverageValue", 1, 80,
+			scaleDownBy("", 0, pods(4, 60), percent(10, 60)),
 			[]scriptStep{{0, 10, 76}}},
-		"an absurd value is ignored": {"AverageValue", 1e-300, 3, up(pods(4, 15)),
+		"an absurd value is ignored": {"AverageValue", 1e-300, 3, scaleUpBy(pods(4, 15)),
 			[]scriptStep{{0, 1e308, 3}, {60, 1e308, 3}}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var history scale.History
-			now, current := noon, tt.initial
-			trigger := function.Trigger{MetricType: tt.kind, Query: "q", Threshold: tt.threshold}
-			for i, l := range tt.steps {
-				now = now.Add(time.Duration(l.afterSeconds) * time.Second)
+			now, current := noon, tt.initialReplicas
+			trigger := function.Trigger{MetricType: tt.metricType, Query: "q", Threshold: tt.threshold}
+			for i, step := range tt.steps {
+				now = now.Add(time.Duration(step.afterSeconds) * time.Second)
 				d := history.Decide(scale.Input{
 					Now: now, Scale: &function.Scale{Behavior: tt.behavior}, CurrentReplicas: current,
-					Triggers: []scale.TriggerReading{{Trigger: trigger, Value: l.value}},
+					Triggers: []scale.TriggerReading{{Trigger: trigger, Value: step.value}},
 				})
-				if d.Replicas != l.want {
-					t.Fatalf("step %d: %d → %d, want %d (%s)", i, current, d.Replicas, l.want, d.Reason)
+				if d.Replicas != step.wantReplicas {
+					t.Fatalf("step %d: %d → %d, want %d (%s)", i, current, d.Replicas, step.wantReplicas, d.Reason)
 				}
 				if d.Replicas != current {
 					history.RecordChange(now, current, d.Replicas, d.Reason)
@@ -114,7 +120,9 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 func TestHighestTriggerWins(t *testing.T) {
 	t.Parallel()
 	reading := func(value, threshold float64) scale.TriggerReading {
-		return scale.TriggerReading{Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: threshold}, Value: value}
+		return scale.TriggerReading{
+			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: threshold}, Value: value,
+		}
 	}
 	ten := 10
 	for name, tt := range map[string]struct {
@@ -139,9 +147,9 @@ func TestHighestTriggerWins(t *testing.T) {
 // Missing trigger values and incomplete call counts may raise the replica count but never lower it.
 func TestIncompleteDataNeverScalesDown(t *testing.T) {
 	t.Parallel()
-	reading := func(value float64, unknown string) scale.TriggerReading {
+	reading := func(value float64, unknownReason string) scale.TriggerReading {
 		return scale.TriggerReading{
-			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, UnknownReason: unknown,
+			Trigger: function.Trigger{MetricType: "Value", Query: "q", Threshold: 1}, Value: value, UnknownReason: unknownReason,
 		}
 	}
 	for name, tt := range map[string]struct {
@@ -163,19 +171,19 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 		}
 	}
 	f := scaledFunction{
-		current: 5, unknown: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`),
+		replicas: 5, incompleteReason: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`),
 	}
 	for range 200 {
 		f.runSecond(1, 0)
 	}
-	if f.current != 5 {
-		t.Errorf("it has %d replicas, although one edge is silent", f.current)
+	if f.replicas != 5 {
+		t.Errorf("it has %d replicas, although one edge is silent", f.replicas)
 	}
 	for range 3 {
 		f.runSecond(10, 80)
 	}
-	if f.current <= 5 {
-		t.Errorf("it has %d replicas: what is known may raise them", f.current)
+	if f.replicas <= 5 {
+		t.Errorf("it has %d replicas: what is known may raise them", f.replicas)
 	}
 }
 
@@ -183,18 +191,18 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 func TestGapInCountsIsNotLowLoad(t *testing.T) {
 	t.Parallel()
 	f := scaledFunction{
-		current: 8, scale: parseScale(t,
+		replicas: 8, scale: parseScale(t,
 			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
 	}
-	f.unknown = "edge-0 has not reported"
+	f.incompleteReason = "edge-0 has not reported"
 	for range 30 {
 		f.runSecond(0, 0)
 	}
-	f.unknown = ""
+	f.incompleteReason = ""
 	for second := range 20 {
 		f.runSecond(64, 64)
-		if f.current < 8 {
-			t.Fatalf("%d s after all is known it has %d replicas for 64 calls: %+v", second, f.current, f.last)
+		if f.replicas < 8 {
+			t.Fatalf("%d s after all is known it has %d replicas for 64 calls: %+v", second, f.replicas, f.lastDecision)
 		}
 	}
 }
@@ -203,18 +211,18 @@ func TestGapInCountsIsNotLowLoad(t *testing.T) {
 func TestNoScaleDownBeforeFullAveragingWindow(t *testing.T) {
 	t.Parallel()
 	f := scaledFunction{
-		current: 8, scale: parseScale(t,
+		replicas: 8, scale: parseScale(t,
 			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
 	}
 	for second := range 5 {
 		f.runSecond(8, 8)
-		if f.current != 8 {
-			t.Fatalf("after %d s it has %d replicas", second, f.current)
+		if f.replicas != 8 {
+			t.Fatalf("after %d s it has %d replicas", second, f.replicas)
 		}
 	}
 	f.runSecond(8, 8)
-	if f.current == 8 {
-		t.Errorf("after 5 s it still has 8 replicas for 8 calls: %+v", f.last)
+	if f.replicas == 8 {
+		t.Errorf("after 5 s it still has 8 replicas for 8 calls: %+v", f.lastDecision)
 	}
 }
 
@@ -229,64 +237,64 @@ func parseScale(t *testing.T, text string) *function.Scale {
 
 // scaledFunction simulates a function whose replica count follows every decision.
 type scaledFunction struct {
-	scale   *function.Scale
-	unknown string
-	history scale.History
-	elapsed time.Duration
-	current int
-	counts  scale.Counts
-	last    scale.Decision
+	scale            *function.Scale
+	incompleteReason string
+	history          scale.History
+	elapsed          time.Duration
+	replicas         int
+	counts           scale.Counts
+	lastDecision     scale.Decision
 }
 
-// runSecond simulates one second in which open calls are in progress, and ended calls finish and are
-// replaced.
-func (f *scaledFunction) runSecond(ended, open int) {
+// runSecond simulates one second in which openCalls are in progress, and finishedCalls end and are replaced.
+func (f *scaledFunction) runSecond(finishedCalls, openCalls int) {
 	f.elapsed += time.Second
-	f.counts.SyncCalls.Started += uint64(max(ended+open-f.counts.SyncCalls.InProgress, 0))
-	f.counts.SyncCalls.InProgress = open
-	f.counts.SyncCalls.BusyTime += time.Duration(open) * time.Second
+	f.counts.SyncCalls.Started += uint64(max(finishedCalls+openCalls-f.counts.SyncCalls.InProgress, 0))
+	f.counts.SyncCalls.InProgress = openCalls
+	f.counts.SyncCalls.BusyTime += time.Duration(openCalls) * time.Second
 	f.decide()
 }
 
 func (f *scaledFunction) decide() {
 	now := noon.Add(f.elapsed)
-	f.last = f.history.Decide(scale.Input{
-		Now: now, Scale: f.scale, CurrentReplicas: f.current, MinReplicas: 1, Counts: f.counts, IncompleteReason: f.unknown, MaxAsyncCalls: 100,
+	f.lastDecision = f.history.Decide(scale.Input{
+		Now: now, Scale: f.scale, CurrentReplicas: f.replicas, MinReplicas: 1, Counts: f.counts,
+		IncompleteReason: f.incompleteReason, MaxAsyncCalls: 100,
 		MaxAsyncCallsPerReplica: 10,
 	})
-	if f.last.Replicas != f.current {
-		f.history.RecordChange(now, f.current, f.last.Replicas, f.last.Reason)
+	if f.lastDecision.Replicas != f.replicas {
+		f.history.RecordChange(now, f.replicas, f.lastDecision.Replicas, f.lastDecision.Reason)
 	}
-	f.current = f.last.Replicas
+	f.replicas = f.lastDecision.Replicas
 }
 
 func TestConcurrencyTargetAndFormula(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	for range 100 {
 		f.runSecond(8, 8)
 	}
-	if f.current != 1 {
-		t.Errorf("8 calls, 8 for each replica: %d replicas", f.current)
+	if f.replicas != 1 {
+		t.Errorf("8 calls, 8 for each replica: %d replicas", f.replicas)
 	}
 	f.runSecond(8, 36)
 	for range 5 {
 		f.runSecond(36, 36)
 	}
-	if formula := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(formula, "÷ 8 = 4.") {
-		t.Errorf("36 calls, 8 for each replica: %d replicas, %s", f.current, formula)
+	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 5 || !strings.Contains(formula, "÷ 8 = 4.") {
+		t.Errorf("36 calls, 8 for each replica: %d replicas, %s", f.replicas, formula)
 	}
 	for range 59 {
 		f.runSecond(8, 8)
 	}
-	if f.current != 5 {
-		t.Errorf("it has %d replicas: a minute is not over", f.current)
+	if f.replicas != 5 {
+		t.Errorf("it has %d replicas: a minute is not over", f.replicas)
 	}
 	for range 10 {
 		f.runSecond(8, 8)
 	}
-	if f.current != 2 {
-		t.Errorf("it has %d replicas: 8 calls plus headroom need two", f.current)
+	if f.replicas != 2 {
+		t.Errorf("it has %d replicas: 8 calls plus headroom need two", f.replicas)
 	}
 	if changes := f.history.Changes(); changes[len(changes)-1].To != 2 {
 		t.Errorf("changes: %+v", changes)
@@ -296,20 +304,20 @@ func TestConcurrencyTargetAndFormula(t *testing.T) {
 // This is a short version of `make bench-scale`.
 func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 	t.Parallel()
-	for _, slow := range []int{0, 2} {
-		trace := traces[slow]
-		trace.seconds = 400
-		our, peer := simulate(trace, 1, 1, ourAlgorithm()), simulate(trace, 1, 2, knativeAlgorithm())
-		if needed := 500 * 0.2 / targetConcurrency; our.podSeconds > peer.podSeconds ||
-			float64(our.maxReplicas) > 2.5*needed || our.maxReplicas < int(needed) {
-			t.Errorf("%s: ours %+v, Knative's %+v", trace.name, our, peer)
+	for _, traceIndex := range []int{0, 2} {
+		trace := traces[traceIndex]
+		trace.durationSeconds = 400
+		ours, knative := simulate(trace, 1, 1, ourAlgorithm()), simulate(trace, 1, 2, knativeAlgorithm())
+		if neededReplicas := 500 * 0.2 / targetConcurrency; ours.podSeconds > knative.podSeconds ||
+			float64(ours.maxReplicas) > 2.5*neededReplicas || ours.maxReplicas < int(neededReplicas) {
+			t.Errorf("%s: ours %+v, Knative's %+v", trace.name, ours, knative)
 		}
 	}
 }
 
 func TestQueueSeconds(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued = 1000
 	for range 10 { // ten calls run, each takes half a second: 20 end in a second, and as many arrive
 		f.elapsed += time.Second
@@ -319,26 +327,28 @@ func TestQueueSeconds(t *testing.T) {
 		f.decide()
 	}
 	// (20 + 1000 ÷ 10) × 0.5 s are 60 calls at one time, and a replica runs ten.
-	if formula := f.last.Signals[0].Formula(); f.current != 6 {
-		t.Errorf("%d replicas, want 6: %s", f.current, formula)
+	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 6 {
+		t.Errorf("%d replicas, want 6: %s", f.replicas, formula)
 	}
 	f.counts.Queued = 100_000
 	f.decide()
-	if formula := f.last.Signals[0].Formula(); f.current != 10 ||
+	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 10 ||
 		!strings.Contains(formula, "NumberParallelRequest lets 100 run") {
-		t.Errorf("%d replicas, want 10: %s", f.current, formula)
+		t.Errorf("%d replicas, want 10: %s", f.replicas, formula)
 	}
 }
 
 // 64 callers arrive at once, and each repeats a call that takes half a second.
 func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	peak := 0
 	for range 100 {
-		f.counts.SyncCalls = scale.CallCounters{Started: 64 * uint64(1+f.elapsed/(500*time.Millisecond)), InProgress: 64, BusyTime: 64 * f.elapsed}
+		f.counts.SyncCalls = scale.CallCounters{
+			Started: 64 * uint64(1+f.elapsed/(500*time.Millisecond)), InProgress: 64, BusyTime: 64 * f.elapsed,
+		}
 		f.decide()
-		peak = max(peak, f.current)
+		peak = max(peak, f.replicas)
 		f.elapsed += 100 * time.Millisecond
 	}
 	if peak > 12 {
@@ -349,22 +359,24 @@ func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 // Ten calls run that take minutes. Their duration so far already shows that one replica is too few.
 func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":60}}`)}
+	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":60}}`)}
 	f.counts.Queued = 50
 	for range 31 {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.CallCounters{Started: 10, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second}
+		f.counts.Deliveries = scale.CallCounters{
+			Started: 10, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second,
+		}
 		f.decide()
 	}
 	// 50 ÷ 60 s × 30 s are 25 calls at one time, and a replica runs ten.
-	if formula := f.last.Signals[0].Formula(); f.current != 3 || !strings.Contains(formula, "× 30 s") {
-		t.Errorf("%d replicas, want 3: %s", f.current, formula)
+	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 3 || !strings.Contains(formula, "× 30 s") {
+		t.Errorf("%d replicas, want 3: %s", f.replicas, formula)
 	}
 }
 
 func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{current: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := scaledFunction{replicas: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued, f.counts.OldestQueuedAge = 1, 11*time.Second
 	step := func() {
 		f.elapsed += time.Second
@@ -376,20 +388,20 @@ func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	for range 100 {
 		step()
 	}
-	if formula := f.last.Signals[0].Formula(); f.current != 5 || !strings.Contains(formula, "waited for 11s") {
-		t.Errorf("%d replicas, want 5: %s", f.current, formula)
+	if formula := f.lastDecision.Signals[0].Formula(); f.replicas != 5 || !strings.Contains(formula, "waited for 11s") {
+		t.Errorf("%d replicas, want 5: %s", f.replicas, formula)
 	}
 	f.counts.OldestQueuedAge = time.Second
 	for range 61 {
 		step()
 	}
-	if f.current != 1 {
-		t.Errorf("%d replicas, want 1: %+v", f.current, f.last)
+	if f.replicas != 1 {
+		t.Errorf("%d replicas, want 1: %+v", f.replicas, f.lastDecision)
 	}
 }
 
-// randomHistories is the number of cases to generate. `make bench-scale` raises it to 100,000.
-var randomHistories = 20_000
+// randomHistoryCount is the number of cases to generate. `make bench-scale` raises it to 100,000.
+var randomHistoryCount = 20_000
 
 // TestRandomHistoriesMatchReferenceHPA compares our limits with a naive implementation of the HPA's rules.
 func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
@@ -410,14 +422,14 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 		}
 		return d
 	}
-	for number := range randomHistories {
+	for caseIndex := range randomHistoryCount {
 		replicaMax := 1 + random.IntN(100)
 		rules := &function.Scale{
 			Behavior: function.Behavior{ScaleUp: direction(), ScaleDown: direction()}, ReplicaMax: &replicaMax,
 		}
-		floor, current, now := random.IntN(min(replicaMax, 4)+1), 1+random.IntN(replicaMax), noon
+		minReplicas, current, now := random.IntN(min(replicaMax, 4)+1), 1+random.IntN(replicaMax), noon
 		var history scale.History
-		reference := referenceHPA{rules: rules, minReplicas: floor}
+		reference := referenceHPA{rules: rules, minReplicas: minReplicas}
 		for range 2 + random.IntN(10) {
 			now = now.Add(time.Duration(1+random.IntN(40)) * time.Second)
 			var readings []scale.TriggerReading
@@ -430,10 +442,12 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 					Value: float64(random.IntN(300)), UnknownReason: []string{"", "", "", "", "no data"}[random.IntN(5)],
 				})
 			}
-			d := history.Decide(scale.Input{Now: now, Scale: rules, CurrentReplicas: current, MinReplicas: floor, Triggers: readings})
+			d := history.Decide(scale.Input{
+				Now: now, Scale: rules, CurrentReplicas: current, MinReplicas: minReplicas, Triggers: readings,
+			})
 			want := reference.decide(now, current, readings)
 			if d.Replicas != want {
-				t.Fatalf("history %d: %d → %d, want %d\n%+v\n%+v", number, current, d.Replicas, want, readings, rules.Behavior)
+				t.Fatalf("history %d: %d → %d, want %d\n%+v\n%+v", caseIndex, current, d.Replicas, want, readings, rules.Behavior)
 			}
 			if want != current {
 				history.RecordChange(now, current, want, "")
@@ -458,17 +472,17 @@ func (h *referenceHPA) decide(now time.Time, current int, readings []scale.Trigg
 		h.recommendations = []scale.Change{{At: now, To: current}}
 	}
 	up, down := h.rules.Behavior.ScaleUp, h.rules.Behavior.ScaleDown
-	highest, unknown := 0, false
+	highest, anyUnknown := 0, false
 	for _, r := range readings {
 		if r.UnknownReason != "" {
-			unknown = true
+			anyUnknown = true
 			continue
 		}
-		times := 1.0
+		multiplier := 1.0
 		if r.Trigger.MetricType == "Value" {
-			times = float64(max(current, 1))
+			multiplier = float64(max(current, 1))
 		}
-		proposal := int(math.Ceil(times * r.Value / r.Trigger.Threshold))
+		proposal := int(math.Ceil(multiplier * r.Value / r.Trigger.Threshold))
 		ratio := r.Value / r.Trigger.Threshold
 		if r.Trigger.MetricType != "Value" {
 			ratio = r.Value / (r.Trigger.Threshold * float64(max(current, 1)))
@@ -479,7 +493,7 @@ func (h *referenceHPA) decide(now time.Time, current int, readings []scale.Trigg
 		highest = max(highest, proposal)
 	}
 	n := current
-	if !unknown || highest >= current {
+	if !anyUnknown || highest >= current {
 		h.recommendations = append(h.recommendations, scale.Change{At: now, To: highest})
 		lowestUp, highestDown := highest, highest
 		for _, r := range h.recommendations {
@@ -493,15 +507,15 @@ func (h *referenceHPA) decide(now time.Time, current int, readings []scale.Trigg
 		}
 		n = min(max(current, lowestUp), highestDown)
 		if n > current {
-			n = min(n, h.allowed(now, current, up, 1))
+			n = min(n, h.policyLimit(now, current, up, 1))
 		} else if n < current {
-			n = max(n, h.allowed(now, current, down, -1))
+			n = max(n, h.policyLimit(now, current, down, -1))
 		}
 	}
 	return max(min(n, max(*h.rules.ReplicaMax, h.minReplicas)), h.minReplicas)
 }
 
-func (h *referenceHPA) allowed(now time.Time, current int, d function.ScaleDirection, sign int) int {
+func (h *referenceHPA) policyLimit(now time.Time, current int, d function.ScaleDirection, sign int) int {
 	if d.SelectPolicy == "Disabled" {
 		return current
 	}

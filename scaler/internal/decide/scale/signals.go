@@ -93,7 +93,9 @@ func (l load) describeRate() string {
 // measureLoad computes the load from one kind of call. countersOf and waitingOf extract that kind's counters
 // and its number of waiting calls from a sample. It updates *meanCallSeconds, which keeps its value while no
 // call ends.
-func (h *History) measureLoad(meanCallSeconds *float64, countersOf func(sample) CallCounters, waitingOf func(sample) int) load {
+func (h *History) measureLoad(
+	meanCallSeconds *float64, countersOf func(sample) CallCounters, waitingOf func(sample) int,
+) load {
 	latest := countersOf(h.latestSample)
 	l := load{currentCalls: latest.InProgress + waitingOf(h.latestSample)}
 	endedCalls := func(w CallCounters) float64 { return float64(w.Started) - float64(w.InProgress) }
@@ -119,7 +121,8 @@ func (h *History) measureLoad(meanCallSeconds *float64, countersOf func(sample) 
 	startCounters := countersOf(windowStart)
 	l.window = observedTime
 	l.meanOpenCalls = max((latest.BusyTime-startCounters.BusyTime).Seconds(), 0) / observedTime.Seconds()
-	l.callsPerSecond = max(float64(latest.Started)-float64(startCounters.Started)+float64(waitingOf(h.latestSample)-waitingOf(windowStart)), 0) / observedTime.Seconds()
+	l.callsPerSecond = max(float64(latest.Started)-float64(startCounters.Started)+
+		float64(waitingOf(h.latestSample)-waitingOf(windowStart)), 0) / observedTime.Seconds()
 	return l
 }
 
@@ -132,11 +135,13 @@ func (h *History) computeSignals(in Input) []Signal {
 		unknownReason := cmp.Or(in.IncompleteReason, totalLoad.unknownReason)
 		if target.Concurrency > 0 {
 			signals = append(signals,
-				targetSignal("Concurrency", totalLoad.neededConcurrency(), target.Concurrency, totalLoad.describeConcurrency, unknownReason))
+				targetSignal("Concurrency", totalLoad.neededConcurrency(), target.Concurrency, totalLoad.describeConcurrency,
+					unknownReason))
 		}
 		if target.RequestsPerSecond > 0 {
 			signals = append(signals,
-				targetSignal("RequestsPerSecond", totalLoad.callsPerSecond, target.RequestsPerSecond, totalLoad.describeRate, unknownReason))
+				targetSignal("RequestsPerSecond", totalLoad.callsPerSecond, target.RequestsPerSecond, totalLoad.describeRate,
+					unknownReason))
 		}
 		if target.QueueSeconds > 0 {
 			signals = append(signals, h.queueSignal(in, target.QueueSeconds))
@@ -149,16 +154,19 @@ func (h *History) computeSignals(in Input) []Signal {
 }
 
 func (w CallCounters) plus(other CallCounters) CallCounters {
-	return CallCounters{Started: w.Started + other.Started, InProgress: w.InProgress + other.InProgress, BusyTime: w.BusyTime + other.BusyTime}
+	return CallCounters{
+		Started: w.Started + other.Started, InProgress: w.InProgress + other.InProgress,
+		BusyTime: w.BusyTime + other.BusyTime,
+	}
 }
 
-func targetSignal(name string, value, targetSignal float64, describe func() string, unknownReason string) Signal {
-	exactReplicas := value / targetSignal * (1 - measurementTolerance)
+func targetSignal(name string, value, target float64, describe func() string, unknownReason string) Signal {
+	exactReplicas := value / target * (1 - measurementTolerance)
 	return Signal{
-		Name: name, Metric: name, Value: value, Target: targetSignal, Replicas: ceilReplicas(exactReplicas),
+		Name: name, Metric: name, Value: value, Target: target, Replicas: ceilReplicas(exactReplicas),
 		ScaleDownFloor: ceilReplicas(exactReplicas * scaleDownHeadroom), UnknownReason: unknownReason,
 		Formula: func() string {
-			return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", describe(), targetSignal, value/targetSignal)
+			return fmt.Sprintf("%s ÷ %.4g = %.3g replicas", describe(), target, value/target)
 		},
 	}
 }
@@ -173,18 +181,22 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 	callSeconds := max(l.meanCallSeconds, l.meanOpenAgeSeconds)
 	neededConcurrency := l.callsPerSecond*callSeconds + backlog*callSeconds/targetSeconds
 	describe := func() string {
-		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s", l.callsPerSecond, backlog, targetSeconds, callSeconds)
+		return fmt.Sprintf("(%.4g calls/s + %.4g due ÷ %.4g s) × %.3g s",
+			l.callsPerSecond, backlog, targetSeconds, callSeconds)
 	}
 	if limit := float64(in.MaxAsyncCalls); limit > 0 && neededConcurrency > limit {
 		neededConcurrency = limit
 		describeUnlimited := describe
 		describe = func() string {
-			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,", describeUnlimited(), in.MaxAsyncCalls)
+			return fmt.Sprintf("%s, of which NumberParallelRequest lets %d run at one time,",
+				describeUnlimited(), in.MaxAsyncCalls)
 		}
 	}
-	s := targetSignal("QueueSeconds", neededConcurrency, float64(max(in.MaxAsyncCallsPerReplica, 1)), describe, cmp.Or(in.IncompleteReason, l.unknownReason))
+	s := targetSignal("QueueSeconds", neededConcurrency, float64(max(in.MaxAsyncCallsPerReplica, 1)), describe,
+		cmp.Or(in.IncompleteReason, l.unknownReason))
 	s.Value, s.Target = backlog, targetSeconds
-	if oldestAge := in.Counts.OldestQueuedAge; oldestAge.Seconds() > targetSeconds { // the target is already missed, so do not scale down
+	if oldestAge := in.Counts.OldestQueuedAge; oldestAge.Seconds() > targetSeconds {
+		// the target is already missed, so do not scale down
 		s.ScaleDownFloor = max(s.ScaleDownFloor, in.CurrentReplicas)
 		formula := s.Formula
 		s.Formula = func() string {
@@ -198,7 +210,10 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 // count.
 func triggerSignal(in Input, r TriggerReading) Signal {
 	trigger := r.Trigger
-	s := Signal{Name: trigger.MetricName, Metric: trigger.MetricName, Value: r.Value, Target: trigger.Threshold, UnknownReason: r.UnknownReason}
+	s := Signal{
+		Name: trigger.MetricName, Metric: trigger.MetricName, Value: r.Value, Target: trigger.Threshold,
+		UnknownReason: r.UnknownReason,
+	}
 	if s.Name == "" {
 		s.Name = trigger.Query
 	}
@@ -223,7 +238,8 @@ func triggerSignal(in Input, r TriggerReading) Signal {
 		s.Replicas = ceilReplicas(r.Value / trigger.Threshold)
 	}
 	behavior := in.Scale.Behavior
-	withinTolerance := in.CurrentReplicas > 0 && ratio >= 1-behavior.ScaleDown.Tolerance && ratio <= 1+behavior.ScaleUp.Tolerance
+	withinTolerance := in.CurrentReplicas > 0 && ratio >= 1-behavior.ScaleDown.Tolerance &&
+		ratio <= 1+behavior.ScaleUp.Tolerance
 	if withinTolerance {
 		s.Replicas = in.CurrentReplicas
 	}

@@ -12,14 +12,14 @@ import (
 
 // trace describes a simulated load: the arrival rate and duration of calls over time.
 type trace struct {
-	name         string
-	seconds      float64
-	rate         func(at float64) float64 // calls or batches in a second
-	maxRate      float64
-	batchSize    int
-	meanSeconds  func(at float64) float64
-	spread       float64 // sigma of log-normal call durations; 0 for exponential
-	startSeconds float64 // seconds until a replica is ready
+	name                string
+	durationSeconds     float64
+	arrivalRate         func(at float64) float64 // calls, or batches of calls, per second
+	maxRate             float64
+	batchSize           int
+	meanCallSeconds     func(at float64) float64
+	durationSigma       float64 // sigma of log-normal call durations; 0 for exponential
+	replicaStartSeconds float64 // seconds until a replica is ready
 }
 
 const (
@@ -40,156 +40,175 @@ func plateau(low, high float64) func(float64) float64 {
 }
 
 var traces = []trace{
-	{name: "tenfold", seconds: 1200, rate: plateau(50, 500), maxRate: 500, meanSeconds: constant(0.2), startSeconds: 2},
 	{
-		name: "more-by-half", seconds: 1200, rate: plateau(500, 800), maxRate: 800, meanSeconds: constant(0.2),
-		startSeconds: 2,
+		name: "tenfold", durationSeconds: 1200, arrivalRate: plateau(50, 500), maxRate: 500, meanCallSeconds: constant(0.2),
+		replicaStartSeconds: 2,
 	},
 	{
-		name: "tenfold-slow-start", seconds: 1200, rate: plateau(50, 500), maxRate: 500, meanSeconds: constant(0.2),
-		startSeconds: 20,
+		name: "more-by-half", durationSeconds: 1200, arrivalRate: plateau(500, 800), maxRate: 800,
+		meanCallSeconds:     constant(0.2),
+		replicaStartSeconds: 2,
 	},
-	{name: "peaks", seconds: 1200, rate: func(at float64) float64 {
+	{
+		name: "tenfold-slow-start", durationSeconds: 1200, arrivalRate: plateau(50, 500), maxRate: 500,
+		meanCallSeconds:     constant(0.2),
+		replicaStartSeconds: 20,
+	},
+	{name: "peaks", durationSeconds: 1200, arrivalRate: func(at float64) float64 {
 		if math.Mod(at, 60) < 10 {
 			return 600
 		}
 		return 100
-	}, maxRate: 600, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "sine", seconds: 3600, rate: func(at float64) float64 {
+	}, maxRate: 600, meanCallSeconds: constant(0.2), replicaStartSeconds: 2},
+	{name: "sine", durationSeconds: 3600, arrivalRate: func(at float64) float64 {
 		return 300 + 250*math.Sin(2*math.Pi*at/1200)
-	}, maxRate: 550, meanSeconds: constant(0.2), startSeconds: 2},
-	{name: "constant", seconds: 3600, rate: constant(350), maxRate: 350, meanSeconds: constant(0.2), startSeconds: 2},
+	}, maxRate: 550, meanCallSeconds: constant(0.2), replicaStartSeconds: 2},
 	{
-		name: "batches", seconds: 3600, rate: constant(35), maxRate: 35, batchSize: 10, meanSeconds: constant(0.2),
-		startSeconds: 2,
-	},
-	{name: "small", seconds: 3600, rate: constant(30), maxRate: 30, meanSeconds: constant(0.2), startSeconds: 2},
-	{
-		name: "uneven-times", seconds: 3600, rate: constant(350), maxRate: 350, meanSeconds: constant(0.2), spread: 1.5,
-		startSeconds: 2,
+		name: "constant", durationSeconds: 3600, arrivalRate: constant(350), maxRate: 350, meanCallSeconds: constant(0.2),
+		replicaStartSeconds: 2,
 	},
 	{
-		name: "slower-calls", seconds: 1200, rate: constant(200), maxRate: 200, meanSeconds: plateau(0.2, 0.8),
-		startSeconds: 2,
+		name: "batches", durationSeconds: 3600, arrivalRate: constant(35), maxRate: 35, batchSize: 10,
+		meanCallSeconds:     constant(0.2),
+		replicaStartSeconds: 2,
 	},
-	{name: "long-calls", seconds: 1800, rate: plateau(1, 5), maxRate: 5, meanSeconds: constant(20), startSeconds: 2},
+	{
+		name: "small", durationSeconds: 3600, arrivalRate: constant(30), maxRate: 30, meanCallSeconds: constant(0.2),
+		replicaStartSeconds: 2,
+	},
+	{
+		name: "uneven-times", durationSeconds: 3600, arrivalRate: constant(350), maxRate: 350,
+		meanCallSeconds: constant(0.2), durationSigma: 1.5,
+		replicaStartSeconds: 2,
+	},
+	{
+		name: "slower-calls", durationSeconds: 1200, arrivalRate: constant(200), maxRate: 200,
+		meanCallSeconds:     plateau(0.2, 0.8),
+		replicaStartSeconds: 2,
+	},
+	{
+		name: "long-calls", durationSeconds: 1800, arrivalRate: plateau(1, 5), maxRate: 5, meanCallSeconds: constant(20),
+		replicaStartSeconds: 2,
+	},
 }
 
 // outcome is the result of one algorithm on one trace. reversals counts switches between scaling up and
 // scaling down.
 type outcome struct {
-	podSeconds             float64
-	calls, waited          int
-	reversals, maxReplicas int
+	podSeconds                  float64
+	callCount, delayedCallCount int
+	reversals, maxReplicas      int
 }
 
-// simState is what an algorithm may observe. busy is the total call-seconds on replicas; busyAndWaiting adds
-// the time that calls spent waiting.
+// simState is what an algorithm may observe. busySeconds is the total time that calls have spent on replicas;
+// busyAndWaitingSeconds adds the time that they spent waiting.
 type simState struct {
-	at                   float64
-	requested, ready     int
-	begun                int
-	open, waiting        int
-	busy, busyAndWaiting float64
+	nowSeconds                         float64
+	requestedReplicas, readyReplicas   int
+	startedCalls                       int
+	openCalls, waitingCalls            int
+	busySeconds, busyAndWaitingSeconds float64
 }
 
 // algorithm returns the number of replicas to request.
 type algorithm func(simState) int
 
 // simulate runs a trace in virtual time. The calls depend on the seed alone.
-func simulate(t trace, seed uint64, interval float64, decide algorithm) outcome {
+func simulate(load trace, seed uint64, interval float64, decide algorithm) outcome {
 	random := rand.New(rand.NewPCG(seed, 1))
-	var o outcome
+	var result outcome
 	s := simState{
-		requested: max(1, int(math.Ceil(t.rate(0)*float64(max(t.batchSize, 1))*t.meanSeconds(0)/targetConcurrency))),
+		requestedReplicas: max(1,
+			int(math.Ceil(load.arrivalRate(0)*float64(max(load.batchSize, 1))*load.meanCallSeconds(0)/targetConcurrency))),
 	}
-	s.ready = s.requested
-	var starting []float64 // times at which starting replicas become ready
-	var ends timeHeap
+	s.readyReplicas = s.requestedReplicas
+	var readyTimes []float64 // times at which starting replicas become ready
+	var callEndTimes timeHeap
 	var waiting []call
 	direction := 0
 
-	arrival := func(from float64) float64 {
+	nextArrivalAfter := func(from float64) float64 {
 		for {
-			from += random.ExpFloat64() / t.maxRate
-			if random.Float64()*t.maxRate < t.rate(from) {
+			from += random.ExpFloat64() / load.maxRate
+			if random.Float64()*load.maxRate < load.arrivalRate(from) {
 				return from
 			}
 		}
 	}
 	advance := func(to float64) {
-		d := to - s.at
-		s.busy += d * float64(s.open)
-		s.busyAndWaiting += d * float64(s.open+len(waiting))
+		d := to - s.nowSeconds
+		s.busySeconds += d * float64(s.openCalls)
+		s.busyAndWaitingSeconds += d * float64(s.openCalls+len(waiting))
 		// Replicas that are still draining count too.
-		o.podSeconds += d * float64(max(s.requested, (s.open+slotsPerReplica-1)/slotsPerReplica))
-		s.at = to
+		result.podSeconds += d * float64(max(s.requestedReplicas, (s.openCalls+slotsPerReplica-1)/slotsPerReplica))
+		s.nowSeconds = to
 	}
-	begin := func() {
-		for len(waiting) > 0 && s.open < s.ready*slotsPerReplica {
-			if s.at-waiting[0].at > 0.01 {
-				o.waited++
+	startWaitingCalls := func() {
+		for len(waiting) > 0 && s.openCalls < s.readyReplicas*slotsPerReplica {
+			if s.nowSeconds-waiting[0].arrivedAt > 0.01 {
+				result.delayedCallCount++
 			}
-			heap.Push(&ends, s.at+waiting[0].duration)
+			heap.Push(&callEndTimes, s.nowSeconds+waiting[0].duration)
 			waiting = waiting[1:]
-			s.open++
-			s.begun++
+			s.openCalls++
+			s.startedCalls++
 		}
 	}
-	next, nextDecision := arrival(0), interval
+	nextArrival, nextDecision := nextArrivalAfter(0), interval
 	for {
-		at := min(next, nextDecision)
-		if len(ends) > 0 {
-			at = min(at, ends[0])
+		at := min(nextArrival, nextDecision)
+		if len(callEndTimes) > 0 {
+			at = min(at, callEndTimes[0])
 		}
-		if len(starting) > 0 {
-			at = min(at, starting[0])
+		if len(readyTimes) > 0 {
+			at = min(at, readyTimes[0])
 		}
-		if at > t.seconds {
-			advance(t.seconds)
-			o.waited += len(waiting)
-			return o
+		if at > load.durationSeconds {
+			advance(load.durationSeconds)
+			result.delayedCallCount += len(waiting)
+			return result
 		}
 		advance(at)
 		switch {
-		case len(ends) > 0 && at == ends[0]:
-			heap.Pop(&ends)
-			s.open--
-		case len(starting) > 0 && at == starting[0]:
-			starting = starting[1:]
-			s.ready++
-		case at == next:
-			for range max(t.batchSize, 1) {
-				takes := random.ExpFloat64() * t.meanSeconds(at)
-				if t.spread > 0 {
-					takes = t.meanSeconds(at) * math.Exp(t.spread*random.NormFloat64()-t.spread*t.spread/2)
+		case len(callEndTimes) > 0 && at == callEndTimes[0]:
+			heap.Pop(&callEndTimes)
+			s.openCalls--
+		case len(readyTimes) > 0 && at == readyTimes[0]:
+			readyTimes = readyTimes[1:]
+			s.readyReplicas++
+		case at == nextArrival:
+			for range max(load.batchSize, 1) {
+				duration := random.ExpFloat64() * load.meanCallSeconds(at)
+				if load.durationSigma > 0 {
+					duration = load.meanCallSeconds(at) * math.Exp(
+						load.durationSigma*random.NormFloat64()-load.durationSigma*load.durationSigma/2)
 				}
-				waiting = append(waiting, call{at, takes})
-				o.calls++
+				waiting = append(waiting, call{at, duration})
+				result.callCount++
 			}
-			next = arrival(at)
+			nextArrival = nextArrivalAfter(at)
 		default:
 			nextDecision += interval
-			s.waiting = len(waiting)
+			s.waitingCalls = len(waiting)
 			n := max(decide(s), 1)
-			for range n - s.requested {
-				starting = append(starting, at+t.startSeconds)
+			for range n - s.requestedReplicas {
+				readyTimes = append(readyTimes, at+load.replicaStartSeconds)
 			}
-			if n < s.requested {
-				unready := min(s.requested-n, len(starting))
-				starting = starting[:len(starting)-unready]
-				s.ready -= s.requested - n - unready
+			if n < s.requestedReplicas {
+				unready := min(s.requestedReplicas-n, len(readyTimes))
+				readyTimes = readyTimes[:len(readyTimes)-unready]
+				s.readyReplicas -= s.requestedReplicas - n - unready
 			}
-			if now := sign(n - s.requested); now != 0 {
-				if direction != 0 && now != direction {
-					o.reversals++
+			if newDirection := sign(n - s.requestedReplicas); newDirection != 0 {
+				if direction != 0 && newDirection != direction {
+					result.reversals++
 				}
-				direction = now
+				direction = newDirection
 			}
-			s.requested = n
-			o.maxReplicas = max(o.maxReplicas, n)
+			s.requestedReplicas = n
+			result.maxReplicas = max(result.maxReplicas, n)
 		}
-		begin()
+		startWaitingCalls()
 	}
 }
 
@@ -203,7 +222,7 @@ func sign(n int) int {
 	return 0
 }
 
-type call struct{ at, duration float64 }
+type call struct{ arrivedAt, duration float64 }
 
 type timeHeap []float64
 
@@ -222,16 +241,19 @@ func ourAlgorithm() algorithm {
 	spec, _ := function.Parse("f", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":7}}`})
 	var history scale.History
 	return func(s simState) int {
-		now := noon.Add(time.Duration(s.at * float64(time.Second)))
+		now := noon.Add(time.Duration(s.nowSeconds * float64(time.Second)))
 		d := history.Decide(scale.Input{
-			Now: now, Scale: spec.Scale, CurrentReplicas: s.requested, MinReplicas: 1,
+			Now: now, Scale: spec.Scale, CurrentReplicas: s.requestedReplicas, MinReplicas: 1,
 			Counts: scale.Counts{
-				SyncCalls: scale.CallCounters{Started: uint64(s.begun), InProgress: s.open, BusyTime: time.Duration(s.busy * float64(time.Second))},
-				Pending:   s.waiting,
+				SyncCalls: scale.CallCounters{
+					Started: uint64(s.startedCalls), InProgress: s.openCalls,
+					BusyTime: time.Duration(s.busySeconds * float64(time.Second)),
+				},
+				Pending: s.waitingCalls,
 			},
 		})
-		if d.Replicas != s.requested {
-			history.RecordChange(now, s.requested, d.Replicas, d.Reason)
+		if d.Replicas != s.requestedReplicas {
+			history.RecordChange(now, s.requestedReplicas, d.Replicas, d.Reason)
 		}
 		return d.Replicas
 	}
@@ -240,31 +262,31 @@ func ourAlgorithm() algorithm {
 // knativeAlgorithm is Knative's autoscaler with its defaults: a 60 s average, and a 6 s panic average that
 // takes over when it asks for twice the replicas. Both include waiting calls.
 func knativeAlgorithm() algorithm {
-	var seen []float64 // samples of busyAndWaiting, every two seconds
+	var samples []float64 // of busyAndWaitingSeconds, one every two seconds
 	panicUntil := -1.0
 	return func(s simState) int {
-		average := func(window float64) int {
-			from := max(len(seen)-int(window/2), 0)
-			then := 0.0
-			if len(seen) > 0 {
-				then = seen[from]
+		replicasForWindow := func(window float64) int {
+			from := max(len(samples)-int(window/2), 0)
+			startValue := 0.0
+			if len(samples) > 0 {
+				startValue = samples[from]
 			}
-			covered := min(window, s.at)
-			return int(math.Ceil((s.busyAndWaiting - then) / covered / targetConcurrency))
+			coveredSeconds := min(window, s.nowSeconds)
+			return int(math.Ceil((s.busyAndWaitingSeconds - startValue) / coveredSeconds / targetConcurrency))
 		}
-		if len(seen) == 0 {
-			seen = append(seen, 0)
+		if len(samples) == 0 {
+			samples = append(samples, 0)
 		}
-		ready := max(s.ready, 1)
-		stable, fast := average(60), average(6)
-		seen = append(seen, s.busyAndWaiting)
-		if float64(fast)/float64(ready) >= 2 {
-			panicUntil = s.at + 60
+		ready := max(s.readyReplicas, 1)
+		stableReplicas, panicReplicas := replicasForWindow(60), replicasForWindow(6)
+		samples = append(samples, s.busyAndWaitingSeconds)
+		if float64(panicReplicas)/float64(ready) >= 2 {
+			panicUntil = s.nowSeconds + 60
 		}
-		bound := func(n int) int { return min(max(n, ready/2), 1000*ready) }
-		if s.at < panicUntil {
-			return max(s.requested, bound(stable), bound(fast))
+		limitRate := func(n int) int { return min(max(n, ready/2), 1000*ready) }
+		if s.nowSeconds < panicUntil {
+			return max(s.requestedReplicas, limitRate(stableReplicas), limitRate(panicReplicas))
 		}
-		return bound(stable)
+		return limitRate(stableReplicas)
 	}
 }
