@@ -109,7 +109,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		if f.Scaling != nil {
 			c.collectScaling(f, gauge)
-			ch <- prometheus.MustNewConstMetric(timeAtMaxDesc, prometheus.CounterValue, f.TimeAtMax.Seconds(), f.Function)
+			ch <- prometheus.MustNewConstMetric(timeAtMaxDesc, prometheus.CounterValue, f.TimeAtReplicaMax.Seconds(), f.Function)
 		}
 	}
 	for function, scrapes := range c.app.triggers.ScrapeStats() {

@@ -38,6 +38,7 @@ func (a *App) watchPauses(ctx context.Context) error {
 		backoff = pausesInitialBackoff
 		paused := a.workloads.Snapshot().PausedSubjects()
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
+			// The local stack reads this list so that it does not start paused functions itself.
 			err = hold.WritePaused(a.LocalStateDir, paused)
 			if err != nil {
 				a.Log.Warn("the local stack may start paused functions", "err", err)

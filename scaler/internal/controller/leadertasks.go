@@ -36,28 +36,28 @@ func (c *Controller) runAsLeader(ctx context.Context, snapshot queueSnapshot, ru
 
 // runLeaderTasks runs the given tasks and any that are waiting. They share one reconcile pass, because a busy
 // leader sleeps for up to 100 ms after each pass and could otherwise run only ten tasks a second.
-func (t *leaderTerm) runLeaderTasks(ctx context.Context, tasksSnapshot ...leaderTask) {
-	for more := true; more && len(tasksSnapshot) < maxTasksPerBatch; {
+func (t *leaderTerm) runLeaderTasks(ctx context.Context, tasks ...leaderTask) {
+	for moreWaiting := true; moreWaiting && len(tasks) < maxTasksPerBatch; {
 		select {
 		case task := <-t.leaderTasks:
-			tasksSnapshot = append(tasksSnapshot, task)
+			tasks = append(tasks, task)
 		default:
-			more = false
+			moreWaiting = false
 		}
 	}
-	var newest queueSnapshot
-	for _, task := range tasksSnapshot {
-		if task.snapshot.readStartedAt.After(newest.readStartedAt) {
-			newest = task.snapshot
+	var newestSnapshot queueSnapshot
+	for _, task := range tasks {
+		if task.snapshot.readStartedAt.After(newestSnapshot.readStartedAt) {
+			newestSnapshot = task.snapshot
 		}
 	}
-	if newest.readStartedAt.After(t.queueState.readAt) {
-		t.applySnapshot(newest)
+	if newestSnapshot.readStartedAt.After(t.queueState.readAt) {
+		t.applySnapshot(newestSnapshot)
 	}
-	if !newest.readStartedAt.IsZero() {
+	if !newestSnapshot.readStartedAt.IsZero() {
 		t.reconcile(ctx, time.Now(), false)
 	}
-	for _, task := range tasksSnapshot {
+	for _, task := range tasks {
 		task.run(t)
 		close(task.done)
 	}

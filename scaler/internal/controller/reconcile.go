@@ -38,8 +38,8 @@ type functionState struct {
 	staleRevisions []orchestrator.Revision
 
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
-	timeAtMax           time.Duration  // total time limited by ReplicaMax
-	lastPassAtMaxAt     time.Time      // time of the last pass if ReplicaMax applied in it, else zero
+	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax
+	lastCappedAt        time.Time      // time of the last pass if ReplicaMax applied in it, else zero
 	restart             *restart       // nil unless a restart is in progress
 	decision            decide.Decision
 	input               *decide.Function
@@ -56,10 +56,10 @@ type FunctionMetrics struct {
 	Function                string
 	Current, Desired, Ready int
 	UnreadySince            time.Time // since when replicas have been wanted but none is ready
-	// Scaling is the last autoscaling decision, or nil. TimeAtMax is the total time for which ReplicaMax has
+	// Scaling is the last autoscaling decision, or nil. TimeAtReplicaMax is the total time for which ReplicaMax has
 	// limited the function.
-	Scaling   *scale.Decision
-	TimeAtMax time.Duration
+	Scaling          *scale.Decision
+	TimeAtReplicaMax time.Duration
 }
 
 // reconcile makes one pass over all functions and acts on the decisions. It returns the latest time for the
@@ -104,7 +104,7 @@ func (t *leaderTerm) reconcile(
 		metrics = append(metrics, FunctionMetrics{
 			Function: input.Name, Current: input.RequestedReplicas, Desired: st.decision.Replicas, Ready: input.ReadyReplicas,
 			UnreadySince: input.UnreadySince,
-			Scaling:      st.decision.Scaling, TimeAtMax: st.updateTimeAtMax(now),
+			Scaling:      st.decision.Scaling, TimeAtReplicaMax: st.updateTimeAtReplicaMax(now),
 		})
 	}
 	t.requestScaleUps(ctx)
@@ -146,7 +146,7 @@ func (t *leaderTerm) decisionInputs(
 			st = &functionState{}
 			t.states[name] = st
 		}
-		load, inQueue := loads[name], asyncCalls[name]
+		load, calls := loads[name], asyncCalls[name]
 		st.refusingReplicas = load.RefusingReplicas
 		st.backlogFullReplicas = load.BacklogFullReplicas
 		st.wakeErr = wakeErrors[name]
@@ -161,7 +161,7 @@ func (t *leaderTerm) decisionInputs(
 			OpenCalls: decide.OpenCalls{
 				InFlight: load.InFlight, Streams: load.Streams, Pending: load.Pending, Deliveries: load.Deliveries,
 			},
-			AsyncCalls: decide.AsyncCalls(inQueue),
+			AsyncCalls: decide.AsyncCalls(calls),
 			LastWakeAt: lastWakeAt[name],
 			Override:   t.queueState.overrides[name],
 			DeployedAt: fn.DeployedAt,
@@ -191,7 +191,7 @@ func (t *leaderTerm) decisionInputs(
 		st.wasReconciled, input.ReadySince = true, st.readySince
 		input.Scaling = t.scalingInputs(now, st, input, scaleDownBlocker)
 		_, triggerReplicas := input.TriggerDemand()
-		if hasWork := load.HasOpenCalls() || inQueue.Queued+inQueue.Running+inQueue.AwaitingCallback > 0 ||
+		if hasWork := load.HasOpenCalls() || calls.Queued+calls.Running+calls.AwaitingCallback > 0 ||
 			triggerReplicas > 0; hasWork || st.hadWork {
 			st.lastActiveAt, st.hadWork = now, hasWork // work that has just ended counts as activity until now
 		}

@@ -51,19 +51,19 @@ func (t *leaderTerm) scalingInputs(
 		}}
 }
 
-// updateTimeAtMax updates and returns the total time in this term for which the function has wanted more than
+// updateTimeAtReplicaMax updates and returns the total time in this term for which the function has wanted more than
 // ReplicaMax.
-func (st *functionState) updateTimeAtMax(now time.Time) time.Duration {
+func (st *functionState) updateTimeAtReplicaMax(now time.Time) time.Duration {
 	d := st.decision.Scaling
 	if d == nil || !slices.ContainsFunc(d.Limits, func(l scale.Limit) bool { return l.Name == "ReplicaMax" }) {
-		st.lastPassAtMaxAt = time.Time{}
-		return st.timeAtMax
+		st.lastCappedAt = time.Time{}
+		return st.timeAtReplicaMax
 	}
-	if !st.lastPassAtMaxAt.IsZero() {
-		st.timeAtMax += now.Sub(st.lastPassAtMaxAt)
+	if !st.lastCappedAt.IsZero() {
+		st.timeAtReplicaMax += now.Sub(st.lastCappedAt)
 	}
-	st.lastPassAtMaxAt = now
-	return st.timeAtMax
+	st.lastCappedAt = now
+	return st.timeAtReplicaMax
 }
 
 // Scaling explains the autoscaler's replica count for an awake function.

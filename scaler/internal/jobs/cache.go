@@ -87,7 +87,9 @@ func (c *orchestratorCache) currentUnavailableReason() string {
 }
 
 // snapshot returns a copy of the cache. If synced is false the copy is stale, and may lack runs that exist.
-func (c *orchestratorCache) snapshot() (jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool) {
+func (c *orchestratorCache) snapshot() (
+	jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool,
+) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.synced

@@ -161,13 +161,13 @@ func (m *functionMetrics) collectSamples(ctx context.Context, now time.Time, t *
 }
 
 // scrapeFunc scrapes one endpoint.
-type scrapeFunc func(ctx context.Context, target endpoint, wanted selectors) ([]sample, error)
+type scrapeFunc func(ctx context.Context, target endpoint, neededSeries selectors) ([]sample, error)
 
 // instrumentedScrape returns a scrapeFunc that records its duration and outcome in m.scrapeStats.
 func (m *functionMetrics) instrumentedScrape(client *http.Client) scrapeFunc {
-	return func(ctx context.Context, target endpoint, wanted selectors) ([]sample, error) {
+	return func(ctx context.Context, target endpoint, neededSeries selectors) ([]sample, error) {
 		startedAt := time.Now()
-		samples, err := scrape(ctx, client, target, wanted)
+		samples, err := scrape(ctx, client, target, neededSeries)
 		m.scrapeStatsMu.Lock()
 		defer m.scrapeStatsMu.Unlock()
 		m.scrapeStats.add(startedAt, time.Since(startedAt), err)

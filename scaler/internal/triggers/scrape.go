@@ -69,8 +69,8 @@ type endpoint struct {
 	targetLabels []labels.Label
 }
 
-// scrape fetches an endpoint and returns the samples that match wanted.
-func scrape(ctx context.Context, client *http.Client, target endpoint, wanted selectors) ([]sample, error) {
+// scrape fetches an endpoint and returns the samples that match neededSeries.
+func scrape(ctx context.Context, client *http.Client, target endpoint, neededSeries selectors) ([]sample, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target.url, http.NoBody)
 	if err != nil {
 		return nil, newScrapeError("invalid_url", "its address cannot be read")
@@ -89,11 +89,11 @@ func scrape(ctx context.Context, client *http.Client, target endpoint, wanted se
 	case response.StatusCode != http.StatusOK:
 		return nil, newScrapeError("http_status", "it answers %d", response.StatusCode)
 	}
-	text, err := wanted.filterLines(response.Body)
+	text, err := neededSeries.filterLines(response.Body)
 	if err != nil {
 		return nil, redactURL(err)
 	}
-	return parseSamples(text, response.Header.Get("Content-Type"), target, wanted)
+	return parseSamples(text, response.Header.Get("Content-Type"), target, neededSeries)
 }
 
 // ScrapeStats counts the scrapes of one function.
@@ -227,7 +227,7 @@ func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 }
 
 // parseSamples parses lines of the exposition format.
-func parseSamples(text []byte, contentType string, target endpoint, wanted selectors) ([]sample, error) {
+func parseSamples(text []byte, contentType string, target endpoint, neededSeries selectors) ([]sample, error) {
 	if bytes.Contains([]byte(contentType), []byte("openmetrics")) {
 		text = append(text, "# EOF\n"...)
 	}
@@ -254,7 +254,7 @@ func parseSamples(text []byte, contentType string, target endpoint, wanted selec
 		var exposedLabels labels.Labels
 		parser.Labels(&exposedLabels)
 		seriesLabels := target.addTargetLabels(exposedLabels)
-		if !wanted.matchesSeries(seriesLabels) {
+		if !neededSeries.matchesSeries(seriesLabels) {
 			continue
 		}
 		if len(samples) == maxSeries {

@@ -34,6 +34,7 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	}
 	s.pausesReadAt = readAt
 	pausedAt := map[string]time.Time{}
+	// Package hold decodes the pauses that are stored among the overrides.
 	for subject := range hold.ActivePauses(overrides) {
 		learnedAt, known := s.pauses.pausedAt[subject]
 		if !known {
