@@ -1,0 +1,96 @@
+package jobs
+
+import (
+	"errors"
+	"maps"
+	"sync"
+
+	"github.com/slimfaas/slimfaas/scaler/internal/orchestrator"
+	"github.com/slimfaas/slimfaas/shared/notify"
+)
+
+// orchestratorCache holds the jobs and runs that the orchestrator's watch has reported. Every scaler keeps
+// one, so that a new leader is up to date at once.
+type orchestratorCache struct {
+	changed notify.Signal
+
+	mu                sync.Mutex // guards what follows
+	synced            bool
+	jobs              map[string]orchestrator.Job
+	runs              map[string]orchestrator.Run
+	jobsVersion       uint64 // incremented whenever jobs changes
+	unavailableReason string // why the orchestrator cannot run jobs, for users
+}
+
+var _ orchestrator.RunSink = (*orchestratorCache)(nil)
+
+func newOrchestratorCache() *orchestratorCache {
+	return &orchestratorCache{
+		changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+	}
+}
+
+func (c *orchestratorCache) update(apply func()) {
+	c.mu.Lock()
+	apply()
+	c.mu.Unlock()
+	c.changed.Send()
+}
+
+// ResetRuns implements orchestrator.RunSink.
+func (c *orchestratorCache) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run) {
+	c.update(func() {
+		clear(c.jobs)
+		clear(c.runs)
+		for _, job := range jobs {
+			c.jobs[job.Name] = job
+		}
+		for _, run := range runs {
+			c.runs[run.Name] = run
+		}
+		c.synced, c.unavailableReason = true, ""
+		c.jobsVersion++
+	})
+}
+
+// Job implements orchestrator.RunSink.
+func (c *orchestratorCache) Job(job orchestrator.Job) {
+	c.update(func() { c.jobs[job.Name] = job; c.jobsVersion++ })
+}
+
+// JobDeleted implements orchestrator.RunSink.
+func (c *orchestratorCache) JobDeleted(name string) {
+	c.update(func() { delete(c.jobs, name); c.jobsVersion++ })
+}
+
+// Run implements orchestrator.RunSink.
+func (c *orchestratorCache) Run(run orchestrator.Run) { c.update(func() { c.runs[run.Name] = run }) }
+
+// RunDeleted implements orchestrator.RunSink.
+func (c *orchestratorCache) RunDeleted(name string) { c.update(func() { delete(c.runs, name) }) }
+
+// RunsLost implements orchestrator.RunSink. It is called when the watch is disconnected.
+func (c *orchestratorCache) RunsLost(err error) {
+	c.update(func() {
+		c.synced, c.unavailableReason = false, ""
+		if cannotRun := (*orchestrator.CannotRun)(nil); errors.As(err, &cannotRun) {
+			c.unavailableReason = cannotRun.Remedy
+		}
+	})
+}
+
+// currentUnavailableReason returns why the orchestrator cannot run jobs, or "" if it can or that is not known yet.
+func (c *orchestratorCache) currentUnavailableReason() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unavailableReason
+}
+
+// snapshot returns a copy of the cache. If synced is false the copy is stale, and may lack runs that exist.
+func (c *orchestratorCache) snapshot() (
+	jobs map[string]orchestrator.Job, runs map[string]orchestrator.Run, jobsVersion uint64, synced bool,
+) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.synced
+}
