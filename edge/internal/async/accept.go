@@ -58,11 +58,12 @@ func (e *RefusedError) Code() wire.Code { return e.code }
 // Reason identifies the limit that was reached if the queue is full.
 func (e *RefusedError) Reason() wire.Reason { return e.reason }
 
-// OutcomeUnknown reports whether the call was submitted and may have been committed. If not, it does not
-// exist.
+// OutcomeUnknown reports whether the call was submitted and may have been committed. If it returns false, the
+// call is certain not to be stored.
 func (e *RefusedError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
-// Accepter stores async calls whose body fits into a single operation.
+// Accepter stores async calls whose body fits into a single queue operation (wire.Op). Uploader stores larger
+// ones.
 type Accepter struct {
 	Submit SubmitFunc
 	// Deliverer, if not nil, lets the queue return a call's first attempt in its response when the call need
@@ -74,14 +75,14 @@ type Accepter struct {
 // AcceptTimeout. Any error after the ID was generated is a *RefusedError. If the idempotency key was already
 // used for the same request, Accept stores nothing and returns the ID of the first call.
 func (a Accepter) Accept(
-	ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
+	ctx context.Context, function string, request *wire.StoredRequest, opts message.CallOptions,
 ) (string, error) {
 	id, err := callid.New()
 	if err != nil {
 		return "", err
 	}
-	refuse := func(code wire.Code, unknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, outcomeUnknown: unknown, err: err}
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
+		return "", &RefusedError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	payload, err := proto.Marshal(request)
 	if err != nil {
@@ -91,43 +92,46 @@ func (a Accepter) Accept(
 		return refuse(wire.Code_CODE_TOO_LARGE, false,
 			fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
 	}
-	accept := newAccept(id, function, payload, o)
-	if o.IdempotencyKey != "" {
+	accept := newAccept(id, function, payload, opts)
+	if opts.IdempotencyKey != "" {
 		hash := message.Fingerprint(request)
-		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.IdempotencyKey, hash[:], o.Caller[:]
+		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
 	return a.submitAccept(ctx, id, accept)
 }
 
-func newAccept(id callid.ID, function string, payload []byte, o message.CallOptions) *wire.Accept {
+func newAccept(id callid.ID, function string, payload []byte, opts message.CallOptions) *wire.Accept {
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
-		DelayMs: ceilMilliseconds(o.Delay), MaxAgeMs: ceilMilliseconds(o.MaxAge),
-		KeepResultMs: ceilMilliseconds(o.KeepResult),
-		CallerKind:   o.From, Workload: o.Workload,
+		DelayMs: ceilMilliseconds(opts.Delay), MaxAgeMs: ceilMilliseconds(opts.MaxAge),
+		KeepResultMs: ceilMilliseconds(opts.KeepResult),
+		// From is the class of the caller, which selects the queue quota that the call counts against.
+		CallerKind: opts.From, Workload: opts.Workload,
 	}
 }
 
 // submitAccept submits accept to the queue, and converts the outcome to a call ID or a *RefusedError.
 func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
-	refuse := func(code wire.Code, unknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, outcomeUnknown: unknown, err: err}
+	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
+		return "", &RefusedError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
+		// With a nonzero RunSession, this edge offers to make the call's first attempt itself.
 		accept.RunSession = a.Deliverer.ExpectFirstAttempt(id)
 	}
 	if accept.GetRunSession() != 0 {
-		// Keep waiting even if the caller disconnects. The response may carry an attempt, and the queue would
-		// need two heartbeats to notice that it was lost.
-		ctx = a.Deliverer.acceptTimeouts.contextFor(AcceptTimeout)
+		// Keep waiting even if the caller disconnects. The response may assign the first attempt to this
+		// edge, and if it went unread, the queue would need two heartbeats to notice that nobody makes that
+		// attempt.
+		ctx = a.Deliverer.acceptTimeouts.contextWithTimeout(AcceptTimeout)
 	} else {
-		bounded, cancel := context.WithTimeout(ctx, AcceptTimeout)
+		timeoutCtx, cancel := context.WithTimeout(ctx, AcceptTimeout)
 		defer cancel()
-		ctx = bounded
+		ctx = timeoutCtx
 	}
 	result, err := a.Submit(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
 	if session := accept.GetRunSession(); session != 0 {
-		attempt := result.GetRun()
+		attempt := result.GetRun() // the first attempt, if the queue assigned it to this edge
 		if attempt != nil {
 			attempt.Payload, attempt.Size = accept.GetPayload(), uint64(len(accept.GetPayload()))
 		}
@@ -144,8 +148,9 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 	}
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_OK:
-		if first := result.GetId(); len(first) == len(id) {
-			id = callid.ID(first)
+		// After a repeated idempotency key, the result carries the ID of the original call.
+		if originalID := result.GetId(); len(originalID) == len(id) {
+			id = callid.ID(originalID)
 		}
 		return id.String(), nil
 	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,

@@ -20,38 +20,38 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 	t.Parallel()
 	q := newFakeQueue(t)
 	var got *wire.Accept
-	var frames int
+	var frameCount int
 	q.submit = func(op *wire.Op) (*wire.OpResult, error) {
 		if a := op.GetAccept(); a != nil {
 			got = a
 		} else {
 			got.Payload = append(got.Payload, op.GetAcceptFrame().GetData()...)
-			frames++
+			frameCount++
 		}
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Index: 7}, nil
 	}
 	for _, size := range []int{0, 10, wire.MaxFrame, 1 << 20} {
-		frames = 0
+		frameCount = 0
 		request := &wire.StoredRequest{
 			Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size),
 			Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}},
 		}
-		text, err := Accepter{Submit: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
+		idText, err := Accepter{Submit: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, err := callid.Parse(text)
+		id, err := callid.Parse(idText)
 		if err != nil || string(got.GetId()) != string(id[:]) || got.GetFunction() != "f" ||
 			got.GetSize() != uint64(len(got.GetPayload())) {
-			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", text, err, got.GetFunction(), len(got.GetPayload()),
+			t.Errorf("id %q (%v), accept of %q, %d of %d bytes", idText, err, got.GetFunction(), len(got.GetPayload()),
 				got.GetSize())
 		}
-		var back wire.StoredRequest
-		if err := proto.Unmarshal(got.GetPayload(), &back); err != nil || !proto.Equal(&back, request) {
-			t.Errorf("%d bytes came back as %v: %v", size, back.GetPath(), err)
+		var decoded wire.StoredRequest
+		if err := proto.Unmarshal(got.GetPayload(), &decoded); err != nil || !proto.Equal(&decoded, request) {
+			t.Errorf("%d bytes came back as %v: %v", size, decoded.GetPath(), err)
 		}
-		if large := size >= wire.MaxFrame; large != (frames > 0) {
-			t.Errorf("%d bytes travelled in %d further frames", size, frames)
+		if needsFrames := size >= wire.MaxFrame; needsFrames != (frameCount > 0) {
+			t.Errorf("%d bytes travelled in %d further frames", size, frameCount)
 		}
 	}
 }
@@ -59,16 +59,16 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 func TestAcceptForwardsCallOptions(t *testing.T) {
 	t.Parallel()
 	var got *wire.Accept
-	first, _ := callid.New()
+	originalID, _ := callid.New()
 	a := Accepter{Submit: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 		got = op.GetAccept()
-		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: first[:]}, nil
+		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil
 	}}
 	id, err := a.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{
 		Delay: time.Nanosecond, MaxAge: time.Hour, KeepResult: 90 * time.Second, IdempotencyKey: "k",
 	})
-	if err != nil || id != first.String() {
-		t.Errorf("id %s (%v), want that of the first call, %s", id, err, first)
+	if err != nil || id != originalID.String() {
+		t.Errorf("id %s (%v), want that of the first call, %s", id, err, originalID)
 	}
 	if got.GetDelayMs() != 1 || got.GetMaxAgeMs() != 3_600_000 || got.GetKeepResultMs() != 90_000 ||
 		got.GetIdempotencyKey() != "k" {
@@ -85,36 +85,37 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 	respondWith := func(code wire.Code) SubmitFunc {
 		return func(context.Context, *wire.Op) (*wire.OpResult, error) { return &wire.OpResult{Code: code}, nil }
 	}
-	fail := func(err error) SubmitFunc {
+	failWith := func(err error) SubmitFunc {
 		return func(context.Context, *wire.Op) (*wire.OpResult, error) { return nil, err }
 	}
 	for name, c := range map[string]struct {
-		do      SubmitFunc
-		code    wire.Code
-		unknown bool
+		submit             SubmitFunc
+		code               wire.Code
+		wantOutcomeUnknown bool
 	}{
-		"full":                {respondWith(wire.Code_CODE_FULL), wire.Code_CODE_FULL, false},
-		"too large":           {respondWith(wire.Code_CODE_TOO_LARGE), wire.Code_CODE_TOO_LARGE, false},
-		"unavailable":         {respondWith(wire.Code_CODE_UNAVAILABLE), wire.Code_CODE_UNAVAILABLE, false},
-		"a key reused":        {respondWith(wire.Code_CODE_CONFLICT), wire.Code_CODE_CONFLICT, false},
-		"invalid":             {respondWith(wire.Code_CODE_INVALID), wire.Code_CODE_INVALID, false},
-		"unknown":             {respondWith(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
-		"internal error":      {respondWith(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},
-		"future code":         {respondWith(wire.Code(99)), wire.Code(99), true},
-		"client: not sent":    {fail(fmt.Errorf("x: %w", queueclient.ErrNotHandedOver)), wire.Code_CODE_UNAVAILABLE, false},
-		"client: no leader":   {fail(queueclient.ErrNoLeader), wire.Code_CODE_UNAVAILABLE, false},
-		"client: full":        {fail(queueclient.ErrFull), wire.Code_CODE_FULL, false},
-		"client: unknown":     {fail(fmt.Errorf("x: %w", queueclient.ErrUnknown)), wire.Code_CODE_UNKNOWN, true},
-		"client: other error": {fail(errFake), wire.Code_CODE_UNKNOWN, true},
+		"full":                    {respondWith(wire.Code_CODE_FULL), wire.Code_CODE_FULL, false},
+		"too large":               {respondWith(wire.Code_CODE_TOO_LARGE), wire.Code_CODE_TOO_LARGE, false},
+		"unavailable":             {respondWith(wire.Code_CODE_UNAVAILABLE), wire.Code_CODE_UNAVAILABLE, false},
+		"idempotency key reused":  {respondWith(wire.Code_CODE_CONFLICT), wire.Code_CODE_CONFLICT, false},
+		"invalid":                 {respondWith(wire.Code_CODE_INVALID), wire.Code_CODE_INVALID, false},
+		"outcome unknown":         {respondWith(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
+		"internal error":          {respondWith(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},
+		"code of a newer release": {respondWith(wire.Code(99)), wire.Code(99), true},
+		"client: not sent": {failWith(fmt.Errorf("x: %w", queueclient.ErrNotHandedOver)),
+			wire.Code_CODE_UNAVAILABLE, false},
+		"client: no leader":   {failWith(queueclient.ErrNoLeader), wire.Code_CODE_UNAVAILABLE, false},
+		"client: full":        {failWith(queueclient.ErrFull), wire.Code_CODE_FULL, false},
+		"client: unknown":     {failWith(fmt.Errorf("x: %w", queueclient.ErrUnknown)), wire.Code_CODE_UNKNOWN, true},
+		"client: other error": {failWith(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
-		_, err := Accepter{Submit: c.do}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
+		_, err := Accepter{Submit: c.submit}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
 		var refused *RefusedError
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if _, bad := callid.Parse(refused.ID()); refused.Code() != c.code ||
-			refused.OutcomeUnknown() != c.unknown || bad != nil {
+		if _, idErr := callid.Parse(refused.ID()); refused.Code() != c.code ||
+			refused.OutcomeUnknown() != c.wantOutcomeUnknown || idErr != nil {
 			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.OutcomeUnknown(), refused.ID())
 		}
 	}

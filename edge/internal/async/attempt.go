@@ -11,11 +11,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// attemptKey identifies one attempt. Two attempts of a call can be held briefly, if the new one is granted
-// before the old one is withdrawn.
+// attemptKey identifies one attempt of a call. The edge can briefly track two attempts of the same call, if
+// the queue assigns the new one before it withdraws the old one.
 type attemptKey struct {
 	id    callid.ID
-	fence uint64
+	fence uint64 // fencing token, with which the queue rejects the results of superseded attempts
 }
 
 func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
@@ -25,46 +25,49 @@ func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
 	return attemptKey{id: callid.ID(id), fence: fence}, true
 }
 
-// attempt is the state of one attempt, from its grant to the acknowledgement of its result.
+// attempt is the state of one attempt, from the message with which the queue assigns it to this edge (the
+// grant) until the queue acknowledges its result.
 type attempt struct {
 	attemptKey
-	grant  *wire.Grant // its payload is cleared when the attempt starts
-	size   int64       // payload size, counted in Deliverer.heldBytes until there is a result
-	buffer []byte      // the partial payload, while frames arrive
+	grant          *wire.Grant // its payload is cleared when the attempt starts
+	payloadSize    int64       // counted in Deliverer.payloadBytes until there is a result
+	partialPayload []byte      // non-nil while the frames of a large payload are arriving
 	// deadline is counted from the arrival of the grant. cancel is nil until the attempt starts.
 	deadline       time.Time
 	cancel         context.CancelFunc
-	result         *wire.TryResult      // set once, and sent on every connection until it is acknowledged
-	responseMemory *message.Reservation // accounts for the response in result; nil if none is kept
+	result         *wire.TryResult      // set once, and resent on each new stream until acknowledged
+	responseMemory *message.Reservation // memory for the response stored in result; may be nil
 }
 
-// isAssembling reports whether frames of the payload are still missing.
-func (a *attempt) isAssembling() bool { return a.result == nil && a.buffer != nil }
+// isPayloadIncomplete reports whether frames of the payload are still missing.
+func (a *attempt) isPayloadIncomplete() bool { return a.result == nil && a.partialPayload != nil }
 
-// newHeartbeat summarizes the held attempts by count and hash, as wire.HeldHeartbeat defines. With withList,
-// it also lists them.
-func newHeartbeat(held map[attemptKey]*attempt, expected map[callid.ID]struct{}, withList bool) *wire.HeldHeartbeat {
-	beat := &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: withList}
-	for k := range held {
-		beat.Hash += k.hash()
+// newHeartbeat returns a heartbeat with the count and combined hash of the edge's attempts, which the queue
+// compares with its own. If withList is set, the heartbeat also lists the attempts.
+func newHeartbeat(
+	attempts map[attemptKey]*attempt, expectedFirstAttempts map[callid.ID]struct{}, withList bool,
+) *wire.HeldHeartbeat {
+	heartbeat := &wire.HeldHeartbeat{Count: uint32(len(attempts)), Listed: withList}
+	for k := range attempts {
+		heartbeat.Hash += k.hash()
 	}
 	if withList {
-		beat.Held = listHeld(held, expected)
+		heartbeat.Held = listAttempts(attempts, expectedFirstAttempts)
 	}
-	return beat
+	return heartbeat
 }
 
-// listHeld lists the held attempts. Calls whose first attempt may arrive at any moment are included with
-// fence 0.
-func listHeld(held map[attemptKey]*attempt, expected map[callid.ID]struct{}) []*wire.Held {
-	out := make([]*wire.Held, 0, len(held)+len(expected))
-	for id := range expected {
-		out = append(out, &wire.Held{Id: id[:]})
+// listAttempts lists the attempts for the queue. It includes, with fence 0, the calls that this edge is
+// submitting and whose first attempt may come back in the queue's response.
+func listAttempts(attempts map[attemptKey]*attempt, expectedFirstAttempts map[callid.ID]struct{}) []*wire.Held {
+	list := make([]*wire.Held, 0, len(attempts)+len(expectedFirstAttempts))
+	for id := range expectedFirstAttempts {
+		list = append(list, &wire.Held{Id: id[:]})
 	}
-	for k := range held {
-		out = append(out, &wire.Held{Id: k.id[:], Fence: k.fence})
+	for k := range attempts {
+		list = append(list, &wire.Held{Id: k.id[:], Fence: k.fence})
 	}
-	return out
+	return list
 }
 
 func (k attemptKey) hash() uint64 {

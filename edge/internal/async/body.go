@@ -34,17 +34,18 @@ type storedBody struct {
 	err error
 }
 
-// newStoredBody returns the body of a call that was uploaded in parts, or nil if the body is in the grant's
-// payload.
-func (d *Deliverer) newStoredBody(g *wire.Grant) *storedBody {
-	if g.GetBodySize() == 0 {
+// newStoredBody returns the body of a call that was uploaded to the queue in parts. It returns nil for a
+// small body, which arrives inline in the grant (the queue's assignment of an attempt to this edge).
+func (d *Deliverer) newStoredBody(grant *wire.Grant) *storedBody {
+	if grant.GetBodySize() == 0 {
 		return nil
 	}
 	s := &storedBody{}
-	s.Body = upstream.Body{Size: int64(g.GetBodySize()), Open: func(ctx context.Context) io.ReadCloser {
+	s.Body = upstream.Body{Size: int64(grant.GetBodySize()), Open: func(ctx context.Context) io.ReadCloser {
 		return &checksumReader{
-			body: s, chunks: d.opts.ReadBody(ctx, g.GetId(), g.GetFence(), g.GetBodySize()), remaining: g.GetBodySize(),
-			wantSum: g.GetBodySum(),
+			errSink: s, chunks: d.opts.ReadBody(ctx, grant.GetId(), grant.GetFence(), grant.GetBodySize()),
+			remainingBytes:   grant.GetBodySize(),
+			expectedChecksum: grant.GetBodySum(),
 		}
 	}}
 	return s
@@ -61,7 +62,7 @@ func (s *storedBody) upstreamBody() *upstream.Body {
 // explainBodyFailure reports whether an attempt failed because its body could not be read. If so, it logs the
 // failure and returns the reason to store with the attempt.
 func (d *Deliverer) explainBodyFailure(ctx context.Context, a *attempt, body *storedBody) (reason string, ok bool) {
-	err := body.readErr()
+	err := body.readError()
 	switch {
 	case err == nil, ctx.Err() != nil: // cancellation also fails the read
 		return "", false
@@ -86,7 +87,7 @@ func (s *storedBody) setErr(err error) {
 	s.err = err
 }
 
-func (s *storedBody) readErr() error {
+func (s *storedBody) readError() error {
 	if s == nil {
 		return nil
 	}
@@ -98,49 +99,49 @@ func (s *storedBody) readErr() error {
 // NewChecksumReader returns a reader for size bytes from chunks. If their CRC-32C is not sum, it returns an
 // error instead of the last chunk.
 func NewChecksumReader(chunks ChunkReader, size uint64, sum uint32) io.ReadCloser {
-	return &checksumReader{body: &storedBody{}, chunks: chunks, remaining: size, wantSum: sum}
+	return &checksumReader{errSink: &storedBody{}, chunks: chunks, remainingBytes: size, expectedChecksum: sum}
 }
 
 // checksumReader verifies the checksum of a body before it returns the last chunk. A corrupt body thus
 // reaches the function as a truncated request, never as a complete one.
 type checksumReader struct {
-	body      *storedBody
-	chunks    ChunkReader
-	chunk     []byte
-	remaining uint64 // bytes not yet received from chunks
-	sum       uint32
-	wantSum   uint32
+	errSink          *storedBody // records read errors
+	chunks           ChunkReader
+	unreadChunk      []byte
+	remainingBytes   uint64 // bytes not yet received from chunks
+	checksum         uint32
+	expectedChecksum uint32
 }
 
 // Read implements io.Reader.
 func (r *checksumReader) Read(p []byte) (int, error) {
-	for len(r.chunk) == 0 {
-		if r.remaining == 0 {
+	for len(r.unreadChunk) == 0 {
+		if r.remainingBytes == 0 {
 			return 0, io.EOF
 		}
 		chunk, err := r.chunks.Next()
-		if err == nil && uint64(len(chunk)) > r.remaining {
-			err = fmt.Errorf("received %d bytes, but only %d remain", len(chunk), r.remaining)
+		if err == nil && uint64(len(chunk)) > r.remainingBytes {
+			err = fmt.Errorf("received %d bytes, but only %d remain", len(chunk), r.remainingBytes)
 		}
 		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("the stored body ended %d bytes early: %w", r.remaining, io.ErrUnexpectedEOF)
+			err = fmt.Errorf("the stored body ended %d bytes early: %w", r.remainingBytes, io.ErrUnexpectedEOF)
 		}
 		if err != nil {
-			r.body.setErr(err)
+			r.errSink.setErr(err)
 			return 0, err
 		}
-		r.chunk = chunk
-		r.remaining -= uint64(len(chunk))
-		r.sum = crc32.Update(r.sum, castagnoli, chunk)
-		if r.remaining == 0 && r.sum != r.wantSum {
-			r.body.setErr(errChecksum)
-			r.chunk = nil
-			r.remaining = 1 // a later Read must not report io.EOF
+		r.unreadChunk = chunk
+		r.remainingBytes -= uint64(len(chunk))
+		r.checksum = crc32.Update(r.checksum, castagnoli, chunk)
+		if r.remainingBytes == 0 && r.checksum != r.expectedChecksum {
+			r.errSink.setErr(errChecksum)
+			r.unreadChunk = nil
+			r.remainingBytes = 1 // a later Read must not report io.EOF
 			return 0, errChecksum
 		}
 	}
-	n := copy(p, r.chunk)
-	r.chunk = r.chunk[n:]
+	n := copy(p, r.unreadChunk)
+	r.unreadChunk = r.unreadChunk[n:]
 	return n, nil
 }
 

@@ -24,21 +24,23 @@ import (
 )
 
 const (
-	// handshakeTimeout is how long the leader may take to send its welcome. After that, the edge tries
-	// another node.
+	// handshakeTimeout is how long the queue's leader may take to respond to the edge's hello, the first
+	// message of a stream, with a welcome. After that, the edge tries another node.
 	handshakeTimeout = 3 * time.Second
 	// reconnectDelay is the pause between two connections, unless another node is known to be the leader.
-	// Options.Open adds its own backoff after repeated failures.
+	// Options.OpenStream adds its own backoff after repeated failures.
 	reconnectDelay = 50 * time.Millisecond
 	// shutdownStepTimeout limits each of two waits at shutdown: for acknowledgements, and for the session to
 	// close.
 	shutdownStepTimeout = 2 * time.Second
-	// maxPendingRejections limits the rejected grants that wait to be reported. Further ones are dropped; the
-	// leader learns from the heartbeat that they are not held.
+	// maxPendingRejections limits how many rejections of grants (attempts that the leader assigned to this
+	// edge) may wait to be sent. Further rejections are dropped; the leader learns from the heartbeat that
+	// the edge does not have these attempts.
 	maxPendingRejections = 1024
 )
 
-// Stream is an open Deliver stream. The bidirectional stream of package connect implements it.
+// Stream is an open stream of the Deliver RPC, as implemented by connect.BidiStreamForClient. A DeliverUp
+// message goes from the edge to the queue's leader, and a DeliverDown message the other way.
 type Stream interface {
 	Send(*wire.DeliverUp) error
 	Receive() (*wire.DeliverDown, error)
@@ -48,75 +50,79 @@ type Stream interface {
 
 // Options configures a Deliverer. A field is required unless its comment explains the zero value.
 type Options struct {
-	Name    string
+	Name/*→EdgeName*/ string
 	Address string // this edge's address, for display only; may be empty
-	// MaxHeld is how many attempts may be held at once. With 0, the edge keeps its session but delivers
-	// nothing.
-	MaxHeld uint32
-	// MaxBytes is the approximate memory limit for the payloads of held attempts. Above three quarters of it,
-	// the edge asks for no more attempts. Responses that are kept for callers may use the same amount again.
-	MaxBytes int64
+	// MaxAttempts is how many attempts the edge may hold at once. An attempt is held from its assignment
+	// until the queue acknowledges its result. With 0, the edge keeps its session but delivers nothing.
+	MaxHeld/*→MaxAttempts*/ uint32
+	// MaxPayloadBytes is the approximate memory limit for the payloads of held attempts. Above three quarters
+	// of it, the edge asks for no more attempts. Function responses that are stored for callers to fetch
+	// later have a separate budget of the same size.
+	MaxBytes/*→MaxPayloadBytes*/ int64
 	// DrainTimeout is how long shutdown waits for running attempts.
 	DrainTimeout time.Duration
-	// Open opens a stream to the queue's leader and returns it with the node's name. It backs off when
-	// earlier streams ended without a welcome.
-	Open func(context.Context) (Stream, string, error)
+	// OpenStream opens a stream to the queue's leader and returns it with the node's name. It backs off when
+	// earlier streams ended before the handshake was complete.
+	Open/*→OpenStream*/ func(context.Context) (Stream, string, error)
 	// Submit submits an operation to the queue's leader.
 	Submit SubmitFunc
-	// ReadBody streams the body of a call that was uploaded in parts from the queue's leader, until ctx is
-	// canceled.
-	ReadBody  func(ctx context.Context, id []byte, fence, size uint64) ChunkReader
-	Replicas  *replica.Set
-	Transport upstream.Transport // reaches the replicas
-	Log       *slog.Logger
-	Tracer    *tracing.Tracer // nil disables tracing
-	Recent    *recent.Log     // records recent attempts
+	// ReadBody streams a large request body, which was uploaded in parts, from the queue's leader until ctx
+	// is canceled. fence is the fencing token of the attempt that needs the body.
+	ReadBody                              func(ctx context.Context, id []byte, fence, size uint64) ChunkReader
+	Replicas                              *replica.Set
+	Transport                             upstream.Transport // reaches the replicas
+	Log                                   *slog.Logger
+	Tracer                                *tracing.Tracer // nil disables tracing
+	Recent/*→RecentAttempts*/ *recent.Log // records recent attempts
 }
 
 // Deliverer maintains this edge's session with the queue, and makes the attempts that the queue grants to it.
 // Create it with New and call Run once.
 type Deliverer struct {
-	opts           Options
-	incarnation    string
-	transport      message.Transport
-	responseBudget *message.Budget // memory for kept responses, until the queue has stored them
-	attempts       sync.WaitGroup
+	opts              Options
+	incarnation       string
+	transport         message.Transport
+	responseBudget    *message.Budget // memory for kept responses, until the queue has stored them
+	attemptGoroutines sync.WaitGroup
 
-	acceptTimeouts sharedTimeout   // for accepts whose response may carry the first attempt
-	mu             sync.Mutex      // guards the fields below; never held across I/O
-	attemptCtx     context.Context // parent of every attempt's context; set by Run
-	held           map[attemptKey]*attempt
-	expected       map[callid.ID]struct{} // accepts in flight whose response may carry the first attempt
-	heldBytes      int64                  // payload size of the held attempts
-	unsent         []*attempt             // attempts whose result is still to be sent on this connection
-	toResend       []*attempt             // results that the leader could not record; resent with the next heartbeat
-	rejections     []*wire.TryResult      // unsent results for grants that were rejected, and so never held
-	session        uint64                 // 0 until the first welcome
-	sessionOpened  chan struct{}          // closed by the first welcome
-	conn           *connection            // nil while disconnected
-	draining       bool
-	allReleased    chan struct{}                         // during a drain, closed once no attempt is held
-	recordWatchers map[string]map[notify.Signal]struct{} // attempts that wait for a function's record to change
+	acceptTimeouts        timeoutContextCache // for submissions whose response may carry the first attempt
+	mu                    sync.Mutex          // guards the fields below; never held across I/O
+	attemptCtx            context.Context     // parent of every attempt's context; set by Run
+	heldAttempts          map[attemptKey]*attempt
+	expectedFirstAttempts map[callid.ID]struct{} // calls being submitted whose response may carry the first attempt
+	payloadBytes          int64                  // payload size of the held attempts
+	unsentResults         []*attempt             // attempts whose result is still to be sent on this connection
+	// results that the leader could not record; resent with the next heartbeat
+	resultsToResend []*attempt
+	rejections      []*wire.TryResult // unsent results for grants that were rejected, and so never held
+	session         uint64            // 0 until the first welcome
+	sessionOpened   chan struct{}     // closed by the first welcome
+	conn            *connection       // nil while disconnected
+	draining        bool
+	drained         chan struct{} // during a drain, closed once no attempt is held
+	// by function; signaled when its function table entry changes
+	functionWatchers map[string]map[notify.Signal]struct{}
 }
 
 // connection is the state of one stream to the leader.
 type connection struct {
-	node          string
+	nodeName      string
 	stream        Stream
-	wake          notify.Signal // wakes writeLoop
-	slotsVersion  atomic.Uint64 // version of the last applied assignment of concurrency slots
+	wakeWriter    notify.Signal // wakes writeLoop
+	slotsVersion  atomic.Uint64 // version of the last applied assignment of sync call concurrency slots
 	listRequested bool          // guarded by Deliverer.mu; the leader wants the list of held attempts
 	sentCapacity  uint32        // guarded by Deliverer.mu; the capacity last sent to the leader
 }
 
-// New returns a Deliverer with a new incarnation.
+// New returns a Deliverer with a new incarnation ID; see Incarnation.
 func New(opts Options) *Deliverer {
 	return &Deliverer{
 		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix,
 		transport:      message.Transport{Upstream: opts.Transport},
 		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
-		sessionOpened:  make(chan struct{}), held: map[attemptKey]*attempt{}, expected: map[callid.ID]struct{}{},
-		recordWatchers: map[string]map[notify.Signal]struct{}{},
+		sessionOpened:  make(chan struct{}), heldAttempts: map[attemptKey]*attempt{},
+		expectedFirstAttempts: map[callid.ID]struct{}{},
+		functionWatchers:      map[string]map[notify.Signal]struct{}{},
 	}
 }
 
@@ -137,19 +143,19 @@ func (d *Deliverer) Session(ctx context.Context) (uint64, error) {
 
 // State is a snapshot of a Deliverer, for status pages and metrics.
 type State struct {
-	Session uint64 // 0 if there is none yet
-	Node    string // the connected queue node; empty while disconnected
-	Held    int    // number of held attempts
-	Bytes   int64  // size of their payloads
+	Session                   uint64 // 0 if there is none yet
+	Node                      string // the connected queue node; empty while disconnected
+	Held/*→HeldAttempts*/ int // number of held attempts
+	PayloadBytes              int64 // size of their payloads
 }
 
 // State returns the current state.
 func (d *Deliverer) State() State {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := State{Session: d.session, Held: len(d.held), Bytes: d.heldBytes}
+	s := State{Session: d.session, Held: len(d.heldAttempts), PayloadBytes: d.payloadBytes}
 	if d.conn != nil {
-		s.Node = d.conn.node
+		s.Node = d.conn.nodeName
 	}
 	return s
 }
@@ -167,8 +173,8 @@ func (d *Deliverer) Run(ctx context.Context) error {
 	d.attemptCtx = attemptCtx
 	d.mu.Unlock()
 
-	var stopper sync.WaitGroup
-	stopper.Go(func() {
+	var drainGoroutine sync.WaitGroup
+	drainGoroutine.Go(func() {
 		<-ctx.Done()
 		d.drain(func() { cancelAttempts(errStopped) })
 		cancelStream()
@@ -183,10 +189,10 @@ func (d *Deliverer) Run(ctx context.Context) error {
 			waitForClose(streamCtx.Done(), reconnectDelay)
 		}
 	}
-	stopper.Wait()
+	drainGoroutine.Wait()
 	d.closeSession(context.WithoutCancel(ctx))
 	cancelAttempts(errStopped)
-	d.attempts.Wait()
+	d.attemptGoroutines.Wait()
 	return nil
 }
 
@@ -218,18 +224,18 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 	if err := stream.Send(hello); err != nil {
 		return fmt.Errorf("sending hello to %s: %w", node, err)
 	}
-	first, err := stream.Receive()
+	firstMessage, err := stream.Receive()
 	if err != nil {
 		return fmt.Errorf("waiting for the welcome of %s: %w", node, err)
 	}
 	handshakeTimer.Stop()
-	if first.GetNotLeader() != nil {
+	if firstMessage.GetNotLeader() != nil {
 		return errNotLeader
 	}
-	if first.GetWelcome() == nil {
-		return fmt.Errorf("node %s began with %T instead of a welcome", node, first.GetDown())
+	if firstMessage.GetWelcome() == nil {
+		return fmt.Errorf("node %s began with %T instead of a welcome", node, firstMessage.GetDown())
 	}
-	d.handleWelcome(c, first.GetWelcome())
+	d.handleWelcome(c, firstMessage.GetWelcome())
 	defer d.clearConnection()
 
 	var writer sync.WaitGroup
@@ -240,14 +246,14 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 	defer writer.Wait()
 	defer cancel()
 	for {
-		down, err := stream.Receive()
+		received, err := stream.Receive()
 		if err != nil {
 			return fmt.Errorf("reading from %s: %w", node, err)
 		}
-		if down.GetNotLeader() != nil {
+		if received.GetNotLeader() != nil {
 			return errNotLeader
 		}
-		d.handleMessage(c, down)
+		d.handleMessage(c, received)
 	}
 }
 
@@ -256,21 +262,22 @@ func (d *Deliverer) runConnection(streamCtx context.Context) error {
 func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wire.DeliverUp) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, a := range d.held {
-		if a.isAssembling() {
+	for _, a := range d.heldAttempts {
+		if a.isPayloadIncomplete() {
 			d.setResultLocked(a, releasedResult(a, "the stream broke while the request came"))
 		}
 	}
-	d.unsent, d.toResend = nil, nil // all results are sent again
-	for _, a := range d.held {
+	d.unsentResults, d.resultsToResend = nil, nil // all results are sent again
+	for _, a := range d.heldAttempts {
 		if a.result != nil {
-			d.unsent = append(d.unsent, a)
+			d.unsentResults = append(d.unsentResults, a)
 		}
 	}
-	c := &connection{node: node, stream: stream, wake: notify.New(), sentCapacity: d.capacityLocked()}
+	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.New(), sentCapacity: d.capacityLocked()}
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
 		Name: d.opts.Name, Incarnation: d.incarnation, Address: d.opts.Address,
-		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listHeld(d.held, d.expected),
+		// Held tells the leader which attempts this edge still has from earlier streams.
+		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listAttempts(d.heldAttempts, d.expectedFirstAttempts),
 		Slots: &wire.SlotReport{Functions: d.opts.Replicas.SlotReport(true)},
 	}}}
 }
@@ -281,17 +288,17 @@ func (d *Deliverer) handleWelcome(c *connection, w *wire.Welcome) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.session != 0 && d.session != w.GetSession() {
-		d.opts.Log.Warn("queue session lost; dropping held attempts", "session", d.session, "held", len(d.held))
-		for _, a := range d.held {
-			d.dropLocked(a)
+		d.opts.Log.Warn("queue session lost; dropping held attempts", "session", d.session, "held", len(d.heldAttempts))
+		for _, a := range d.heldAttempts {
+			d.dropAttemptLocked(a)
 		}
-		d.rejections, d.unsent, d.toResend = nil, nil, nil
+		d.rejections, d.unsentResults, d.resultsToResend = nil, nil, nil
 	}
 	if d.session == 0 {
 		close(d.sessionOpened)
 	}
 	d.session, d.conn = w.GetSession(), c
-	d.opts.Log.Info("session with the queue established", "session", d.session, "node", c.node)
+	d.opts.Log.Info("session with the queue established", "session", d.session, "node", c.nodeName)
 }
 
 func (d *Deliverer) clearConnection() {
@@ -311,8 +318,8 @@ func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
 		if report := d.slotReport(c, heartbeatDue); report != nil {
 			messages = append(messages, report)
 		}
-		for _, up := range messages {
-			if c.stream.Send(up) != nil {
+		for _, outgoing := range messages {
+			if c.stream.Send(outgoing) != nil {
 				return // the read loop reports the error
 			}
 		}
@@ -322,7 +329,7 @@ func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
 			return
 		case <-tick.C:
 			heartbeatDue = true
-		case <-c.wake:
+		case <-c.wakeWriter:
 		}
 	}
 }
@@ -332,19 +339,21 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var messages []*wire.DeliverUp
-	if want := d.capacityLocked(); want != c.sentCapacity {
-		c.sentCapacity = want
-		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: want}}})
+	if capacity := d.capacityLocked(); capacity != c.sentCapacity {
+		c.sentCapacity = capacity
+		messages = append(messages, &wire.DeliverUp{
+			Up: &wire.DeliverUp_Capacity{Capacity: &wire.Capacity{MaxHeld: capacity}},
+		})
 	}
 	if heartbeatDue {
-		d.unsent, d.toResend = append(d.unsent, d.toResend...), nil
+		d.unsentResults, d.resultsToResend = append(d.unsentResults, d.resultsToResend...), nil
 	}
-	for _, a := range d.unsent {
-		if d.held[a.attemptKey] == a {
+	for _, a := range d.unsentResults {
+		if d.heldAttempts[a.attemptKey] == a {
 			messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: a.result}})
 		}
 	}
-	d.unsent = nil
+	d.unsentResults = nil
 	for _, r := range d.rejections {
 		messages = append(messages, &wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: r}})
 	}
@@ -353,21 +362,23 @@ func (d *Deliverer) takePendingMessages(c *connection, heartbeatDue, withList bo
 	if heartbeatDue || withList {
 		c.listRequested = false
 		messages = append(messages, &wire.DeliverUp{
-			Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.held, d.expected, withList)},
+			Up: &wire.DeliverUp_Heartbeat{Heartbeat: newHeartbeat(d.heldAttempts, d.expectedFirstAttempts, withList)},
 		})
 	}
 	return messages
 }
 
-// slotReport returns the report on this edge's concurrency slots for sync calls (ADR 19), or nil if there is
-// nothing to report. Unless full is set, it covers only changes.
-func (d *Deliverer) slotReport(c *connection, full bool) *wire.DeliverUp {
-	applied := c.slotsVersion.Load() // read first, so that the report is at least as new
-	functions := d.opts.Replicas.SlotReport(full)
+// slotReport returns a message with the concurrency slots for sync calls that this edge has and needs (ADR
+// 19), or nil if there is nothing to report. It covers only changes, unless includeUnchanged is set.
+func (d *Deliverer) slotReport(c *connection, includeUnchanged bool) *wire.DeliverUp {
+	appliedVersion := c.slotsVersion.Load() // read before the slots, so that they reflect at least this version
+	functions := d.opts.Replicas.SlotReport(includeUnchanged)
 	if len(functions) == 0 {
 		return nil
 	}
-	return &wire.DeliverUp{Up: &wire.DeliverUp_Slots{Slots: &wire.SlotReport{Applied: applied, Functions: functions}}}
+	return &wire.DeliverUp{
+		Up: &wire.DeliverUp_Slots{Slots: &wire.SlotReport{Applied: appliedVersion, Functions: functions}},
+	}
 }
 
 // NotifySlotsChanged schedules a report of the edge's concurrency slots.
@@ -382,8 +393,8 @@ func (d *Deliverer) capacityLocked() uint32 {
 	switch {
 	case d.draining:
 		return 0
-	case d.heldBytes > d.opts.MaxBytes/4*3:
-		return min(d.opts.MaxHeld, uint32(len(d.held)))
+	case d.payloadBytes > d.opts.MaxBytes/4*3:
+		return min(d.opts.MaxHeld, uint32(len(d.heldAttempts)))
 	}
 	return d.opts.MaxHeld
 }
@@ -393,7 +404,7 @@ func (d *Deliverer) wakeWriterLocked() {
 	if d.conn == nil {
 		return
 	}
-	d.conn.wake.Send()
+	d.conn.wakeWriter.Send()
 }
 
 // drain waits until all held attempts have finished and been acknowledged, within the timeouts. It calls
@@ -401,39 +412,39 @@ func (d *Deliverer) wakeWriterLocked() {
 func (d *Deliverer) drain(cancelAttempts func()) {
 	d.mu.Lock()
 	d.draining = true
-	d.allReleased = make(chan struct{})
-	allReleased := d.allReleased
-	for _, a := range d.held {
-		if a.isAssembling() {
+	d.drained = make(chan struct{})
+	drained := d.drained
+	for _, a := range d.heldAttempts {
+		if a.isPayloadIncomplete() {
 			d.setResultLocked(a, releasedResult(a, "the edge takes no more calls"))
 		}
 	}
-	if len(d.held) == 0 {
-		close(d.allReleased)
-		d.allReleased = nil
+	if len(d.heldAttempts) == 0 {
+		close(d.drained)
+		d.drained = nil
 	}
 	d.wakeWriterLocked()
 	d.mu.Unlock()
 
-	idle := make(chan struct{})
+	attemptsDone := make(chan struct{})
 	var waiter sync.WaitGroup
 	waiter.Go(func() {
-		d.attempts.Wait()
-		close(idle)
+		d.attemptGoroutines.Wait()
+		close(attemptsDone)
 	})
-	if !waitForClose(idle, d.opts.DrainTimeout) {
+	if !waitForClose(attemptsDone, d.opts.DrainTimeout) {
 		d.opts.Log.Warn("drain timed out; canceling running attempts", "after", d.opts.DrainTimeout)
 	}
 	cancelAttempts()
 	waiter.Wait()
-	if !waitForClose(allReleased, shutdownStepTimeout) {
+	if !waitForClose(drained, shutdownStepTimeout) {
 		d.opts.Log.Warn("results not acknowledged before shutdown", "held", d.State().Held)
 	}
 }
 
 // closeSession tells the queue that this edge has shut down cleanly, because an edge that merely disappears
-// delays the scale-down of functions. No stream may be open or be opened afterwards: its hello would reopen
-// the session.
+// delays the scale-down of functions. No stream may be open or be opened afterwards, because a handshake
+// would reopen the session.
 func (d *Deliverer) closeSession(ctx context.Context) {
 	session := d.State().Session
 	if session == 0 {

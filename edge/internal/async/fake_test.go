@@ -32,25 +32,25 @@ const testTimeout = 10 * time.Second
 // fakeQueue is a queue leader that the test controls.
 type fakeQueue struct {
 	wireconnect.UnimplementedQueueServiceHandler
-	t       *testing.T
-	url     string
-	server  *httptest.Server
-	streams chan *fakeStream
-	submit  func(*wire.Op) (*wire.OpResult, error) // an error fails the whole RPC
-	read    func(*wire.ReadPayloadRequest, func([]byte) error) error
+	t           *testing.T
+	url         string
+	server      *httptest.Server
+	streams     chan *fakeStream
+	submit      func(*wire.Op) (*wire.OpResult, error) // an error fails the whole RPC
+	readPayload func(*wire.ReadPayloadRequest, func([]byte) error) error
 }
 
-// fakeStream is the leader's end of one Deliver stream.
+// fakeStream is the leader's end of one Deliver stream, on which it assigns attempts to the edge.
 type fakeStream struct {
-	t          *testing.T
-	hello      *wire.Hello
-	up         chan *wire.DeliverUp
-	mu         sync.Mutex // serializes Send, and prevents it after the handler has returned
-	finished   bool
-	conn       *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
-	disconnect chan struct{}
-	once       sync.Once
-	edgeClosed chan struct{}
+	t               *testing.T
+	hello           *wire.Hello
+	fromEdge        chan *wire.DeliverUp
+	mu              sync.Mutex // serializes Send, and prevents it after the handler has returned
+	handlerReturned bool
+	conn            *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]
+	disconnect      chan struct{}
+	disconnectOnce  sync.Once
+	edgeClosed      chan struct{}
 }
 
 func newFakeQueue(t *testing.T) *fakeQueue {
@@ -101,16 +101,17 @@ func (q *fakeQueue) Submit(
 func (q *fakeQueue) ReadPayload(
 	_ context.Context, r *connect.Request[wire.ReadPayloadRequest], s *connect.ServerStream[wire.ReadPayloadResponse],
 ) error {
-	return q.read(r.Msg, func(data []byte) error { return s.Send(&wire.ReadPayloadResponse{Data: data}) })
+	return q.readPayload(r.Msg, func(data []byte) error { return s.Send(&wire.ReadPayloadResponse{Data: data}) })
 }
 
 func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	first, err := conn.Receive()
+	firstMessage, err := conn.Receive()
 	if err != nil {
 		return err
 	}
 	s := &fakeStream{
-		t: q.t, hello: first.GetHello(), up: make(chan *wire.DeliverUp, 64), conn: conn, disconnect: make(chan struct{}),
+		t: q.t, hello: firstMessage.GetHello(), fromEdge: make(chan *wire.DeliverUp, 64), conn: conn,
+		disconnect: make(chan struct{}),
 		edgeClosed: make(chan struct{}),
 	}
 	q.streams <- s
@@ -123,7 +124,7 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 				return
 			}
 			select {
-			case s.up <- up:
+			case s.fromEdge <- up:
 			case <-ctx.Done():
 				return
 			}
@@ -136,7 +137,7 @@ func (q *fakeQueue) Deliver(ctx context.Context, conn *connect.BidiStream[wire.D
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.finished = true
+	s.handlerReturned = true
 	return connect.NewError(connect.CodeUnavailable, errors.New("cut by the test"))
 }
 
@@ -153,7 +154,8 @@ func (q *fakeQueue) nextStream() *fakeStream {
 	}
 }
 
-// sendWelcome responds to the edge's hello.
+// sendWelcome completes the handshake: it responds to the edge's first message, the hello, with the session
+// ID.
 func (s *fakeStream) sendWelcome(session uint64) *fakeStream {
 	s.sendMessage(&wire.DeliverDown{
 		Down: &wire.DeliverDown_Welcome{Welcome: &wire.Welcome{Session: session, TtlMs: 4000, Node: "queue-0"}},
@@ -165,7 +167,7 @@ func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.finished {
+	if s.handlerReturned {
 		return // the stream is closed
 	}
 	if err := s.conn.Send(m); err != nil {
@@ -173,7 +175,7 @@ func (s *fakeStream) sendMessage(m *wire.DeliverDown) {
 	}
 }
 
-func (s *fakeStream) closeStream() { s.once.Do(func() { close(s.disconnect) }) }
+func (s *fakeStream) closeStream() { s.disconnectOnce.Do(func() { close(s.disconnect) }) }
 
 func (s *fakeStream) sendAck(r *wire.TryResult, code wire.Code) {
 	s.sendMessage(&wire.DeliverDown{
@@ -185,19 +187,18 @@ func (s *fakeStream) sendGrant(g *wire.Grant) {
 	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_Grant{Grant: g}})
 }
 
-// awaitMessage discards messages from the edge until pick accepts one, and returns the value that pick
-// extracted.
-func awaitMessage[T any](s *fakeStream, what string, pick func(*wire.DeliverUp) (T, bool)) T {
+// awaitMessage discards messages from the edge until extract accepts one, and returns the extracted value.
+func awaitMessage[T any](s *fakeStream, description string, extract func(*wire.DeliverUp) (T, bool)) T {
 	s.t.Helper()
 	timeout := time.After(testTimeout)
 	for {
 		select {
-		case up := <-s.up:
-			if got, ok := pick(up); ok {
+		case up := <-s.fromEdge:
+			if got, ok := extract(up); ok {
 				return got
 			}
 		case <-timeout:
-			s.t.Fatalf("the edge sent no %s", what)
+			s.t.Fatalf("the edge sent no %s", description)
 		}
 	}
 }
@@ -209,10 +210,10 @@ func (s *fakeStream) awaitResult() *wire.TryResult {
 	})
 }
 
-func (s *fakeStream) awaitHeartbeat(ok func(*wire.HeldHeartbeat) bool) *wire.HeldHeartbeat {
+func (s *fakeStream) awaitHeartbeat(matches func(*wire.HeldHeartbeat) bool) *wire.HeldHeartbeat {
 	s.t.Helper()
 	return awaitMessage(s, "heartbeat as expected", func(up *wire.DeliverUp) (*wire.HeldHeartbeat, bool) {
-		return up.GetHeartbeat(), up.GetHeartbeat() != nil && ok(up.GetHeartbeat())
+		return up.GetHeartbeat(), up.GetHeartbeat() != nil && matches(up.GetHeartbeat())
 	})
 }
 
@@ -226,11 +227,11 @@ func (s *fakeStream) awaitCapacity() uint32 {
 // testEdge is a Deliverer that runs against a fakeQueue.
 type testEdge struct {
 	*Deliverer
-	q    *fakeQueue
-	set  *replica.Set
-	stop context.CancelFunc
-	done chan struct{}
-	seq  uint64
+	queue     *fakeQueue
+	replicas  *replica.Set
+	stop      context.CancelFunc
+	stopped   chan struct{}
+	recordSeq uint64
 }
 
 func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdge {
@@ -250,11 +251,11 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 	for _, f := range overrides {
 		f(&o)
 	}
-	e := &testEdge{Deliverer: New(o), q: q, set: set, done: make(chan struct{})}
+	e := &testEdge{Deliverer: New(o), queue: q, replicas: set, stopped: make(chan struct{})}
 	ctx, stop := context.WithCancel(t.Context())
 	e.stop = stop
 	go func() {
-		defer close(e.done)
+		defer close(e.stopped)
 		if err := e.Run(ctx); err != nil {
 			t.Errorf("run: %v", err)
 		}
@@ -262,7 +263,7 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 	t.Cleanup(func() {
 		stop()
 		select {
-		case <-e.done:
+		case <-e.stopped:
 		case <-time.After(3 * testTimeout):
 			t.Error("the deliverer did not stop")
 		}
@@ -273,24 +274,25 @@ func startEdge(t *testing.T, q *fakeQueue, overrides ...func(*Options)) *testEdg
 // startReplica serves handler as "r", the only replica of function "f".
 func (e *testEdge) startReplica(handler http.HandlerFunc) {
 	server := httptest.NewServer(handler)
-	e.q.t.Cleanup(server.Close)
+	e.queue.t.Cleanup(server.Close)
 	e.setReplica(server.Listener.Addr().String(), wire.ReplicaState_REPLICA_STATE_READY)
 }
 
 func (e *testEdge) setReplica(address string, state wire.ReplicaState) {
-	e.seq++
+	e.recordSeq++
 	host, port, _ := net.SplitHostPort(address)
-	number, _ := strconv.Atoi(port)
-	e.set.Apply(&wire.FunctionRecord{
-		Name: "f", Version: &wire.Version{Epoch: 1, Seq: e.seq}, Wanted: 1,
-		Replicas: []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(number)}, State: state}},
+	portNumber, _ := strconv.Atoi(port)
+	e.replicas.Apply(&wire.FunctionRecord{
+		Name: "f", Version: &wire.Version{Epoch: 1, Seq: e.recordSeq}, Wanted: 1,
+		Replicas: []*wire.Replica{{Name: "r", Instance: "1", Host: host, Ports: []uint32{uint32(portNumber)}, State: state}},
 	}, &function.Specification{})
 	e.OnFunctionChanged("f")
 }
 
 func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// newGrant returns a grant for the first of three attempts of a new call to function "f".
+// newGrant returns the message that assigns the first of three attempts of a new call to the edge. The call
+// is for function "f", and fence is the attempt's fencing token.
 func newGrant(t *testing.T, fence uint64, request *wire.StoredRequest) *wire.Grant {
 	t.Helper()
 	id, err := callid.New()
@@ -326,16 +328,16 @@ func checkResult(
 const (
 	outcomeResponded  = wire.TryOutcome_TRY_OUTCOME_ANSWERED
 	outcomeNoResponse = wire.TryOutcome_TRY_OUTCOME_NO_ANSWER
-	outcomeReleased   = wire.TryOutcome_TRY_OUTCOME_RELEASED
+	outcomeReleased   = wire.TryOutcome_TRY_OUTCOME_RELEASED // nothing was sent; the attempt is given back to the queue
 )
 
-func mustReceive[T any](t *testing.T, what string, c <-chan T) T {
+func mustReceive[T any](t *testing.T, description string, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
 	case <-time.After(testTimeout):
-		t.Fatalf("timed out waiting for %s", what)
+		t.Fatalf("timed out waiting for %s", description)
 		panic("unreachable")
 	}
 }

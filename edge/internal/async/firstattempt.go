@@ -5,31 +5,33 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ExpectFirstAttempt announces that a call is about to be submitted, and that this edge can make its first
-// attempt directly from memory. It returns the session to name in the accept. It returns 0 and does nothing
-// if the edge has no capacity or no stream.
+// ExpectFirstAttempt records that a call is about to be submitted to the queue, and that this edge can make
+// the call's first attempt directly from memory. It returns the session ID to put into
+// wire.Accept.RunSession. It returns 0 and does nothing if the edge has no capacity or is not connected to
+// the queue.
 //
-// Until ResolveFirstAttempt, the call appears in the list of held attempts, so that the queue does not
-// consider the attempt lost while the response is in transit.
+// Until ResolveFirstAttempt is called, the edge includes the call when it lists its attempts for the queue,
+// so that the queue does not consider the attempt lost while its response to the submission is in transit.
 func (d *Deliverer) ExpectFirstAttempt(id callid.ID) (session uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.conn == nil || d.draining || d.capacityLocked() < d.opts.MaxHeld ||
-		len(d.held)+len(d.expected) >= int(d.opts.MaxHeld) {
+		len(d.heldAttempts)+len(d.expectedFirstAttempts) >= int(d.opts.MaxHeld) {
 		return 0
 	}
-	d.expected[id] = struct{}{}
+	d.expectedFirstAttempts[id] = struct{}{}
 	return d.session
 }
 
-// ResolveFirstAttempt completes an ExpectFirstAttempt that returned session. attempt is the grant from the
-// queue's response, or nil. It is handled like a grant that arrived on the stream.
-func (d *Deliverer) ResolveFirstAttempt(id callid.ID, session uint64, attempt *wire.Grant) {
+// ResolveFirstAttempt must be called with the result of each ExpectFirstAttempt that returned a session. If
+// the queue's response assigned the first attempt to this edge, grant is that assignment and the attempt
+// starts. Otherwise grant is nil.
+func (d *Deliverer) ResolveFirstAttempt(id callid.ID, session uint64, grant *wire.Grant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	delete(d.expected, id)
-	if attempt == nil || session != d.session { // the queue has reassigned the old session's attempts
+	delete(d.expectedFirstAttempts, id)
+	if grant == nil || session != d.session { // the queue has reassigned the old session's attempts
 		return
 	}
-	d.holdLocked(attempt)
+	d.admitGrantLocked(grant)
 }

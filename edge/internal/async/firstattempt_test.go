@@ -10,10 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// grantOnAccept makes q send each accept to accepts, and respond with the first attempt that grantFor
-// returns.
-func grantOnAccept(q *fakeQueue, accepts chan<- *wire.Accept, grantFor func(*wire.Accept) *wire.Grant) {
-	q.submit = func(op *wire.Op) (*wire.OpResult, error) {
+// grantOnAccept makes the fake queue pass each submitted call to accepts, and respond with the grant (the
+// assignment of the first attempt to the edge) that grantFor returns. An edge offers to make that attempt by
+// setting RunSession.
+func grantOnAccept(queue *fakeQueue, accepts chan<- *wire.Accept, grantFor func(*wire.Accept) *wire.Grant) {
+	queue.submit = func(op *wire.Op) (*wire.OpResult, error) {
 		r := &wire.OpResult{Code: wire.Code_CODE_OK, Index: 7}
 		if a := op.GetAccept(); a != nil {
 			accepts <- a
@@ -31,23 +32,23 @@ func firstAttemptGrant(a *wire.Accept) *wire.Grant {
 
 func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	t.Parallel()
-	q := newFakeQueue(t)
+	queue := newFakeQueue(t)
 	accepts := make(chan *wire.Accept, 1)
-	grantOnAccept(q, accepts, firstAttemptGrant)
-	e := startEdge(t, q)
+	grantOnAccept(queue, accepts, firstAttemptGrant)
+	edge := startEdge(t, queue)
 	calls := make(chan string, 1)
-	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
+	edge.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		calls <- r.Method + r.RequestURI + string(body) + r.Header.Get("SlimFaas-Element-Id") +
 			r.Header.Get("SlimFaas-Try-Number")
 	})
-	s := q.nextStream().sendWelcome(5)
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	// A payload that fits into the accept, and one that needs frames.
-	for _, body := range []int{4, wire.MaxFrame + 10} {
+	stream := queue.nextStream().sendWelcome(5)
+	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	// One body that fits into a single message, and one that must be split into frames.
+	for _, bodySize := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
-		request.Body = make([]byte, body)
-		id, err := Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}.Accept(t.Context(), "f", request,
+		request.Body = make([]byte, bodySize)
+		id, err := Accepter{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}.Accept(t.Context(), "f", request,
 			message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -58,41 +59,41 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 		if got, want := mustReceive(t, "call", calls), "POST/x"+string(request.GetBody())+id+"0"; got != want {
 			t.Errorf("the function got %d bytes, want %d", len(got), len(want))
 		}
-		r := s.awaitResult()
+		r := stream.awaitResult()
 		parsed, _ := callid.Parse(id)
 		checkResult(t, r, &wire.Grant{Id: parsed[:], Fence: 7}, outcomeResponded, 200, "")
-		s.sendAck(r, wire.Code_CODE_OK)
+		stream.sendAck(r, wire.Code_CODE_OK)
 	}
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
-	if len(e.expected) != 0 {
-		t.Errorf("%d calls are still expected", len(e.expected))
+	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
+	if len(edge.expectedFirstAttempts) != 0 {
+		t.Errorf("%d calls are still expected", len(edge.expectedFirstAttempts))
 	}
 }
 
 func TestExpectedCallIsListedAsHeld(t *testing.T) {
 	t.Parallel()
-	q := newFakeQueue(t)
-	e := startEdge(t, q)
-	s := q.nextStream().sendWelcome(5)
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	queue := newFakeQueue(t)
+	edge := startEdge(t, queue)
+	stream := queue.nextStream().sendWelcome(5)
+	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
 	id, _ := callid.New()
-	if session := e.ExpectFirstAttempt(id); session != 5 {
+	if session := edge.ExpectFirstAttempt(id); session != 5 {
 		t.Fatalf("session %d", session)
 	}
-	s.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
-	h := s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	stream.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
+	h := stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
 	if h.GetCount() != 0 || h.GetHash() != 0 || len(h.GetHeld()) != 1 ||
 		string(h.GetHeld()[0].GetId()) != string(id[:]) || h.GetHeld()[0].GetFence() != 0 {
 		t.Errorf("%v", h)
 	}
-	s.closeStream()
-	reconnected := q.nextStream()
+	stream.closeStream()
+	reconnected := queue.nextStream()
 	if list := reconnected.hello.GetHeld(); len(list) != 1 || list[0].GetFence() != 0 {
 		t.Errorf("the hello lists %v", list)
 	}
 	reconnected.sendWelcome(6) // a new session: the grants of the old one were reassigned
 	reconnected.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	e.ResolveFirstAttempt(id, 5, &wire.Grant{Id: id[:], Function: "f", Fence: 9, Replica: "r"})
+	edge.ResolveFirstAttempt(id, 5, &wire.Grant{Id: id[:], Function: "f", Fence: 9, Replica: "r"})
 	reconnected.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
 	if h := reconnected.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() }); len(h.GetHeld()) != 0 {
 		t.Errorf("an attempt of the lost session is still held: %v", h)
@@ -101,38 +102,39 @@ func TestExpectedCallIsListedAsHeld(t *testing.T) {
 
 func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 	t.Parallel()
-	q := newFakeQueue(t)
+	queue := newFakeQueue(t)
 	accepts := make(chan *wire.Accept, 1)
-	grantOnAccept(q, accepts, func(a *wire.Accept) *wire.Grant {
+	grantOnAccept(queue, accepts, func(a *wire.Accept) *wire.Grant {
 		if a.GetRunSession() != 0 {
 			return firstAttemptGrant(a)
 		}
 		return nil
 	})
-	e := startEdge(t, q, func(o *Options) { o.MaxHeld = 1 })
-	accept := func(o message.CallOptions) uint64 {
+	edge := startEdge(t, queue, func(o *Options) { o.MaxHeld = 1 })
+	acceptAndGetOfferedSession := func(o message.CallOptions) uint64 {
 		t.Helper()
-		if _, err := (Accepter{Submit: q.newClient().Do, Deliverer: e.Deliverer}).Accept(t.Context(), "f", postRequest("/"),
+		if _, err := (Accepter{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}).Accept(t.Context(), "f",
+			postRequest("/"),
 			o); err != nil {
 			t.Fatal(err)
 		}
 		return mustReceive(t, "accept", accepts).GetRunSession()
 	}
-	if got := accept(message.CallOptions{}); got != 0 {
+	if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 0 {
 		t.Errorf("without a stream: session %d", got)
 	}
-	s := q.nextStream().sendWelcome(5)
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	if got := accept(message.CallOptions{Delay: 1e9}); got != 0 {
+	stream := queue.nextStream().sendWelcome(5)
+	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
+	if got := acceptAndGetOfferedSession(message.CallOptions{Delay: 1e9}); got != 0 {
 		t.Errorf("a delayed call: session %d", got)
 	}
-	block := make(chan struct{})
-	defer close(block)
-	e.startReplica(func(http.ResponseWriter, *http.Request) { <-block })
-	if got := accept(message.CallOptions{}); got != 5 {
+	unblock := make(chan struct{})
+	defer close(unblock)
+	edge.startReplica(func(http.ResponseWriter, *http.Request) { <-unblock })
+	if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 5 {
 		t.Errorf("session %d, want 5", got)
 	}
-	if got := accept(message.CallOptions{}); got != 0 {
+	if got := acceptAndGetOfferedSession(message.CallOptions{}); got != 0 {
 		t.Errorf("edge at capacity: session %d", got)
 	}
 }

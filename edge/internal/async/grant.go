@@ -9,9 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// handleMessage handles one message from the leader.
-func (d *Deliverer) handleMessage(c *connection, down *wire.DeliverDown) {
-	switch m := down.GetDown().(type) {
+// handleMessage handles one message from the queue's leader. A grant assigns one attempt of a call to this
+// edge, grant frames carry the rest of a large payload, and a withdrawal revokes a grant.
+func (d *Deliverer) handleMessage(c *connection, received *wire.DeliverDown) {
+	switch m := received.GetDown().(type) {
 	case *wire.DeliverDown_Grant:
 		d.handleGrant(m.Grant)
 	case *wire.DeliverDown_GrantFrame:
@@ -20,12 +21,12 @@ func (d *Deliverer) handleMessage(c *connection, down *wire.DeliverDown) {
 		d.handleWithdraw(m.Withdraw)
 	case *wire.DeliverDown_ResultAck:
 		d.handleResultAck(m.ResultAck)
-	case *wire.DeliverDown_ListHeld:
+	case *wire.DeliverDown_ListHeld: // the leader asks for the list of this edge's attempts
 		d.mu.Lock()
 		c.listRequested = true
 		d.wakeWriterLocked()
 		d.mu.Unlock()
-	case *wire.DeliverDown_Slots:
+	case *wire.DeliverDown_Slots: // a new assignment of concurrency slots for sync calls
 		d.opts.Replicas.ApplySlotOrder(m.Slots)
 		c.slotsVersion.Store(m.Slots.GetVersion())
 	case *wire.DeliverDown_Welcome:
@@ -33,96 +34,97 @@ func (d *Deliverer) handleMessage(c *connection, down *wire.DeliverDown) {
 	}
 }
 
-func (d *Deliverer) handleGrant(g *wire.Grant) {
+func (d *Deliverer) handleGrant(grant *wire.Grant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.holdLocked(g)
+	d.admitGrantLocked(grant)
 }
 
-// holdLocked accepts or rejects a grant, and starts the attempt if its payload is complete. d.mu must be
-// held.
-func (d *Deliverer) holdLocked(g *wire.Grant) {
-	k, ok := newAttemptKey(g.GetId(), g.GetFence())
+// admitGrantLocked adds the granted attempt to d.heldAttempts, or rejects it. An admitted attempt starts at
+// once if its payload is complete. d.mu must be held.
+func (d *Deliverer) admitGrantLocked(grant *wire.Grant) {
+	key, ok := newAttemptKey(grant.GetId(), grant.GetFence())
 	if !ok {
-		d.opts.Log.Error("received a grant with an invalid call ID", "fn", g.GetFunction())
+		d.opts.Log.Error("received a grant with an invalid call ID", "fn", grant.GetFunction())
 		return
 	}
-	if a := d.held[k]; a != nil { // duplicate grant: resend the result, but do not repeat the attempt
+	if a := d.heldAttempts[key]; a != nil { // duplicate grant: resend the result, but do not repeat the attempt
 		if a.result != nil {
-			d.unsent = append(d.unsent, a)
+			d.unsentResults = append(d.unsentResults, a)
 			d.wakeWriterLocked()
 		}
 		return
 	}
-	a := &attempt{attemptKey: k, grant: g, size: int64(max(g.GetSize(), uint64(len(g.GetPayload()))))}
-	complete := int64(len(g.GetPayload())) == a.size
-	if g.GetBodySize() > 0 { // the body is streamed from the queue during the attempt
-		a.size, complete = int64(len(g.GetPayload()))+streamedBodyMemory, true
+	a := &attempt{attemptKey: key, grant: grant, payloadSize: int64(max(grant.GetSize(), uint64(len(grant.GetPayload()))))}
+	hasFullPayload := int64(len(grant.GetPayload())) == a.payloadSize
+	if grant.GetBodySize() > 0 { // the body is streamed from the queue during the attempt
+		a.payloadSize, hasFullPayload = int64(len(grant.GetPayload()))+streamedBodyMemory, true
 	}
 	switch {
 	case d.draining || d.opts.MaxHeld == 0:
-		d.rejectLocked(releasedResult(a, "the edge takes no more calls"))
+		d.rejectGrantLocked(releasedResult(a, "the edge takes no more calls"))
 		return
-	case len(d.held) >= 2*int(d.opts.MaxHeld): // the leader is ignoring our capacity
-		d.rejectLocked(releasedResult(a, "the edge holds too many calls"))
+	case len(d.heldAttempts) >= 2*int(d.opts.MaxHeld): // the leader is ignoring our capacity
+		d.rejectGrantLocked(releasedResult(a, "the edge holds too many calls"))
 		return
-	case a.size > wire.MaxPayload+streamedBodyMemory || a.size > wire.MaxPayload && g.GetBodySize() == 0:
-		d.rejectLocked(noResponseResult(a, "the stored request is larger than an edge takes"))
-		return
-	}
-	a.deadline = time.Now().Add(attemptTimeout(g))
-	d.held[k] = a
-	d.heldBytes += a.size
-	if !complete {
-		a.buffer = append(make([]byte, 0, a.size), g.GetPayload()...)
-		g.Payload = nil
+	case a.payloadSize > wire.MaxPayload+streamedBodyMemory || a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
+		d.rejectGrantLocked(noResponseResult(a, "the stored request is larger than an edge takes"))
 		return
 	}
-	d.startLocked(a)
+	a.deadline = time.Now().Add(attemptTimeout(grant))
+	d.heldAttempts[key] = a
+	d.payloadBytes += a.payloadSize
+	if !hasFullPayload {
+		a.partialPayload = append(make([]byte, 0, a.payloadSize), grant.GetPayload()...)
+		grant.Payload = nil
+		return
+	}
+	d.startAttemptLocked(a)
 }
 
 // handleGrantFrame appends a frame to the payload of its attempt, and starts the attempt after the last
 // frame.
-func (d *Deliverer) handleGrantFrame(f *wire.GrantFrame) {
-	k, _ := newAttemptKey(f.GetId(), f.GetFence())
+func (d *Deliverer) handleGrantFrame(frame *wire.GrantFrame) {
+	key, _ := newAttemptKey(frame.GetId(), frame.GetFence())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a := d.held[k]
-	if a == nil || !a.isAssembling() {
+	a := d.heldAttempts[key]
+	if a == nil || !a.isPayloadIncomplete() {
 		return // the grant was withdrawn, rejected or a duplicate
 	}
-	if f.GetOffset() != uint64(len(a.buffer)) || int64(len(a.buffer)+len(f.GetData())) > a.size {
+	if frame.GetOffset() != uint64(len(a.partialPayload)) ||
+		int64(len(a.partialPayload)+len(frame.GetData())) > a.payloadSize {
 		d.setResultLocked(a, releasedResult(a, "the pieces of the request do not fit together"))
 		return
 	}
-	a.buffer = append(a.buffer, f.GetData()...)
-	if int64(len(a.buffer)) == a.size {
-		a.grant.Payload, a.buffer = a.buffer, nil
-		d.startLocked(a)
+	a.partialPayload = append(a.partialPayload, frame.GetData()...)
+	if int64(len(a.partialPayload)) == a.payloadSize {
+		a.grant.Payload, a.partialPayload = a.partialPayload, nil
+		d.startAttemptLocked(a)
 	}
 }
 
-// startLocked runs the attempt in a new goroutine. d.mu must be held.
-func (d *Deliverer) startLocked(a *attempt) {
+// startAttemptLocked runs the attempt in a new goroutine. d.mu must be held.
+func (d *Deliverer) startAttemptLocked(a *attempt) {
 	payload := a.grant.GetPayload()
 	a.grant.Payload = nil
 	if d.capacityLocked() < d.opts.MaxHeld {
-		d.wakeWriterLocked() // payload memory is low: report the reduced capacity
+		d.wakeWriterLocked() // little payload memory is left: report the reduced capacity
 	}
 	ctx, cancel := context.WithDeadline(d.attemptCtx, a.deadline)
 	a.cancel = cancel
-	d.attempts.Go(func() {
+	d.attemptGoroutines.Go(func() {
 		defer cancel()
-		var memory *message.Reservation
-		if a.grant.GetKeepResult() {
-			memory, _ = d.responseBudget.Reserve(quota.Caller{}) // cannot fail: the budget limits only bytes
+		var responseMemory *message.Reservation
+		if a.grant.GetKeepResult() { // the caller wants to fetch the function's response later
+			responseMemory, _ = d.responseBudget.Reserve(quota.Caller{}) // cannot fail: the budget limits only bytes
 		}
-		result := d.runAttempt(ctx, a, payload, memory)
+		result := d.runAttempt(ctx, a, payload, responseMemory)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		a.responseMemory = memory
+		a.responseMemory = responseMemory
 		d.setResultLocked(a, result)
-		if d.held[a.attemptKey] != a {
+		if d.heldAttempts[a.attemptKey] != a {
 			a.releaseResponseMemory()
 		}
 	})
@@ -131,13 +133,13 @@ func (d *Deliverer) startLocked(a *attempt) {
 // setResultLocked records the result of an attempt, which is then sent until it is acknowledged. d.mu must be
 // held.
 func (d *Deliverer) setResultLocked(a *attempt, result *wire.TryResult) {
-	if d.held[a.attemptKey] != a || a.result != nil {
+	if d.heldAttempts[a.attemptKey] != a || a.result != nil {
 		return // withdrawn, or its session has expired: the result is not needed
 	}
-	a.result, a.buffer = result, nil
-	d.heldBytes -= a.size
-	a.size = 0
-	d.unsent = append(d.unsent, a)
+	a.result, a.partialPayload = result, nil
+	d.payloadBytes -= a.payloadSize
+	a.payloadSize = 0
+	d.unsentResults = append(d.unsentResults, a)
 	d.wakeWriterLocked()
 }
 
@@ -148,62 +150,63 @@ func (a *attempt) releaseResponseMemory() {
 	}
 }
 
-// rejectLocked queues the result for a grant that is not held. d.mu must be held.
-func (d *Deliverer) rejectLocked(result *wire.TryResult) {
+// rejectGrantLocked schedules result to be sent for a grant that was not admitted. d.mu must be held.
+func (d *Deliverer) rejectGrantLocked(result *wire.TryResult) {
 	if len(d.rejections) < maxPendingRejections {
 		d.rejections = append(d.rejections, result)
 		d.wakeWriterLocked()
 	}
 }
 
-// dropLocked cancels an attempt and stops holding it. d.mu must be held.
-func (d *Deliverer) dropLocked(a *attempt) {
+// dropAttemptLocked cancels an attempt and removes it from d.heldAttempts. d.mu must be held.
+func (d *Deliverer) dropAttemptLocked(a *attempt) {
 	if a.cancel != nil {
 		a.cancel()
 	}
-	d.heldBytes -= a.size
-	a.size = 0
+	d.payloadBytes -= a.payloadSize
+	a.payloadSize = 0
 	a.releaseResponseMemory()
-	delete(d.held, a.attemptKey)
-	if len(d.held) == 0 && d.allReleased != nil {
-		close(d.allReleased)
-		d.allReleased = nil
+	delete(d.heldAttempts, a.attemptKey)
+	if len(d.heldAttempts) == 0 && d.drained != nil {
+		close(d.drained)
+		d.drained = nil
 	}
 }
 
-func (d *Deliverer) handleWithdraw(w *wire.Withdraw) {
-	k, _ := newAttemptKey(w.GetId(), w.GetFence())
+func (d *Deliverer) handleWithdraw(withdrawal *wire.Withdraw) {
+	key, _ := newAttemptKey(withdrawal.GetId(), withdrawal.GetFence())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if a := d.held[k]; a != nil {
-		d.opts.Log.Info("attempt withdrawn", "call", k.id.String(), "fn", a.grant.GetFunction(), "reason", w.GetReason())
-		d.dropLocked(a)
+	if a := d.heldAttempts[key]; a != nil {
+		d.opts.Log.Info("attempt withdrawn", "call", key.id.String(), "fn", a.grant.GetFunction(),
+			"reason", withdrawal.GetReason())
+		d.dropAttemptLocked(a)
 	}
 }
 
 // handleResultAck drops an attempt whose result is durable or no longer needed. After a temporary error, it
 // schedules the result to be sent again.
 func (d *Deliverer) handleResultAck(ack *wire.ResultAck) {
-	k, _ := newAttemptKey(ack.GetId(), ack.GetFence())
+	key, _ := newAttemptKey(ack.GetId(), ack.GetFence())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	a := d.held[k]
+	a := d.heldAttempts[key]
 	if a == nil {
 		return
 	}
 	switch ack.GetCode() {
 	case wire.Code_CODE_OK:
 	case wire.Code_CODE_STALE, wire.Code_CODE_NOT_FOUND:
-		d.opts.Log.Info("attempt result is no longer needed", "call", k.id.String(), "fn", a.grant.GetFunction(),
+		d.opts.Log.Info("attempt result is no longer needed", "call", key.id.String(), "fn", a.grant.GetFunction(),
 			"code", ack.GetCode().String())
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL:
 		if a.result != nil {
-			d.toResend = append(d.toResend, a)
+			d.resultsToResend = append(d.resultsToResend, a)
 		}
 		return
 	default:
-		d.opts.Log.Error("the queue refused a result", "call", k.id.String(), "fn", a.grant.GetFunction(),
+		d.opts.Log.Error("the queue refused a result", "call", key.id.String(), "fn", a.grant.GetFunction(),
 			"code", ack.GetCode().String())
 	}
-	d.dropLocked(a)
+	d.dropAttemptLocked(a)
 }

@@ -15,9 +15,9 @@ import (
 
 func TestResultIncludesResponseWhenRequested(t *testing.T) {
 	t.Parallel()
-	q := newFakeQueue(t)
-	e := startEdge(t, q)
-	e.startReplica(func(w http.ResponseWriter, r *http.Request) {
+	queue := newFakeQueue(t)
+	edge := startEdge(t, queue)
+	edge.startReplica(func(w http.ResponseWriter, r *http.Request) {
 		size, _ := strconv.Atoi(r.URL.Path[1:])
 		w.Header().Set("X-Function", "f")
 		w.Header().Set("SlimFaas-Forged", "x")
@@ -33,11 +33,11 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 		}
 		_, _ = w.Write(bytes.Repeat([]byte("x"), size))
 	})
-	s := q.nextStream().sendWelcome(1)
+	stream := queue.nextStream().sendWelcome(1)
 	for i, c := range []struct {
-		path, query    string
-		keep, complete bool
-		size           int
+		path, query                string
+		keepResult, wantBodyStored bool
+		wantBodySize               int
 	}{
 		{"/5", "", false, false, 0},
 		{"/5", "", true, true, 5},
@@ -51,34 +51,37 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 	} {
 		request := postRequest(c.path)
 		request.Query = c.query
-		g := newGrant(t, uint64(i+1), request)
-		g.KeepResult = c.keep
-		s.sendGrant(g)
-		r := s.awaitResult()
-		if r.GetStatus() != 200 || (len(r.GetAnswer()) > 0) != c.keep {
+		grant := newGrant(t, uint64(i+1), request)
+		grant.KeepResult = c.keepResult
+		stream.sendGrant(grant)
+		r := stream.awaitResult()
+		if r.GetStatus() != 200 || (len(r.GetAnswer()) > 0) != c.keepResult {
 			t.Fatalf("%s %s: status %d, stored response of %d bytes", c.path, c.query, r.GetStatus(), len(r.GetAnswer()))
 		}
-		if c.keep {
-			var a wire.StoredAnswer
-			if err := proto.Unmarshal(r.GetAnswer(), &a); err != nil {
+		if c.keepResult {
+			var stored wire.StoredAnswer
+			if err := proto.Unmarshal(r.GetAnswer(), &stored); err != nil {
 				t.Fatal(err)
 			}
-			if a.GetStatus() != 200 || len(a.GetBody()) != c.size || (a.GetOmitted() == "") != c.complete {
-				t.Errorf("%s %s: status %d, %d bytes, omitted %q", c.path, c.query, a.GetStatus(), len(a.GetBody()), a.GetOmitted())
+			if stored.GetStatus() != 200 || len(stored.GetBody()) != c.wantBodySize ||
+				(stored.GetOmitted() == "") != c.wantBodyStored {
+				t.Errorf("%s %s: status %d, %d bytes, omitted %q", c.path, c.query, stored.GetStatus(), len(stored.GetBody()),
+					stored.GetOmitted())
 			}
-			forged, original := false, false
-			for _, h := range a.GetHeaders() {
-				forged, original = forged || h.GetName() == "Slimfaas-Forged", original || h.GetName() == "X-Function"
+			hasReservedHeader, hasFunctionHeader := false, false
+			for _, h := range stored.GetHeaders() {
+				hasReservedHeader = hasReservedHeader || h.GetName() == "Slimfaas-Forged"
+				hasFunctionHeader = hasFunctionHeader || h.GetName() == "X-Function"
 			}
-			if forged || !original {
-				t.Errorf("headers %v", a.GetHeaders())
+			if hasReservedHeader || !hasFunctionHeader {
+				t.Errorf("headers %v", stored.GetHeaders())
 			}
 		}
-		s.sendAck(r, wire.Code_CODE_OK)
+		stream.sendAck(r, wire.Code_CODE_OK)
 	}
-	s.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
-	memory, err := e.responseBudget.Reserve(quota.Caller{})
-	if err != nil || memory.Grow(e.opts.MaxBytes) != nil {
+	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
+	reservation, err := edge.responseBudget.Reserve(quota.Caller{})
+	if err != nil || reservation.Grow(edge.opts.MaxBytes) != nil {
 		t.Error("the memory of kept responses was not released")
 	}
 }

@@ -24,65 +24,67 @@ import (
 )
 
 const (
-	// maxTableLag is how long an attempt waits for a function record that the leader may have seen before
-	// this edge.
-	maxTableLag = 250 * time.Millisecond
-	// fallbackTimeout limits an attempt whose grant has no deadline.
-	fallbackTimeout = 120 * time.Second
+	// maxFunctionTableLag is how long an attempt waits for this edge's function table to list its replica as
+	// ready. The queue's leader, which chose the replica, may have seen that update before this edge.
+	maxFunctionTableLag = 250 * time.Millisecond
+	// defaultAttemptTimeout limits an attempt if the queue's assignment (the grant) sets no timeout.
+	defaultAttemptTimeout = 120 * time.Second
 	// maxRetryAfter is the longest delay that a function may request with Retry-After.
 	maxRetryAfter = time.Hour
 )
 
-func attemptTimeout(g *wire.Grant) time.Duration {
-	if g.GetDeadlineMs() == 0 {
-		return fallbackTimeout
+func attemptTimeout(grant *wire.Grant) time.Duration {
+	if grant.GetDeadlineMs() == 0 {
+		return defaultAttemptTimeout
 	}
-	return time.Duration(min(g.GetDeadlineMs(), uint64(24*time.Hour/time.Millisecond))) * time.Millisecond
+	return time.Duration(min(grant.GetDeadlineMs(), uint64(24*time.Hour/time.Millisecond))) * time.Millisecond
 }
 
-// runAttempt sends the call to its replica and returns the result. If memory is not nil, the result includes
-// the function's response, which is charged to memory.
+// runAttempt sends the call to its replica and returns the result. If responseMemory is not nil, the result
+// includes the function's response, whose size is added to that reservation.
 func (d *Deliverer) runAttempt(
-	ctx context.Context, a *attempt, payload []byte, memory *message.Reservation,
+	ctx context.Context, a *attempt, payload []byte, responseMemory *message.Reservation,
 ) *wire.TryResult {
-	g := a.grant
-	lease, ok := d.reserveReplica(ctx, g.GetFunction(), g.GetReplica())
+	grant := a.grant
+	lease, ok := d.reserveReplica(ctx, grant.GetFunction(), grant.GetReplica())
 	if !ok {
 		return releasedResult(a, "the replica takes no calls as this edge sees it")
 	}
 	defer lease.End()
-	// Just after the watched namespaces have changed, the name may refer to a different workload here than in
-	// the queue.
-	wanted, known := g.GetWorkload(), lease.Function.Record().GetWorkload()
-	if wanted != "" && known != "" && wanted != known {
+	// Just after the set of watched namespaces has changed, the function name may refer to a different
+	// Kubernetes workload on this edge than it did when the call was accepted.
+	acceptedWorkload, currentWorkload := grant.GetWorkload(), lease.Function.Record().GetWorkload()
+	if acceptedWorkload != "" && currentWorkload != "" && acceptedWorkload != currentWorkload {
 		return releasedResult(a, "the function is another workload as this edge sees it")
 	}
 	var request wire.StoredRequest
 	if err := proto.Unmarshal(payload, &request); err != nil {
-		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", g.GetFunction(), "err", err)
+		d.opts.Log.Error("stored request cannot be read", "call", a.id.String(), "fn", grant.GetFunction(), "err", err)
 		return noResponseResult(a, "the stored request cannot be read")
 	}
-	number := max(g.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
-	extra := http.Header{
-		message.HeaderElementID:  {a.id.String()},
-		message.HeaderLastTry:    {strconv.FormatBool(g.GetMaxTries() > 0 && g.GetTryNumber() >= g.GetMaxTries())},
-		message.HeaderTryNumber:  {strconv.FormatUint(uint64(number), 10)},
+	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
+	extraHeaders := http.Header{
+		message.HeaderElementID: {a.id.String()},
+		message.HeaderLastTry: {strconv.FormatBool(grant.GetMaxTries() > 0 &&
+			grant.GetTryNumber() >= grant.GetMaxTries())},
+		message.HeaderTryNumber:  {strconv.FormatUint(uint64(attemptIndex), 10)},
 		message.HeaderAcceptedAt: {strconv.FormatInt(a.id.Time().UnixMilli(), 10)},
 	}
-	traced, span := d.opts.Tracer.StartAttempt(ctx, &request, g.GetFunction(), g.GetReplica(), a.id.String(), number)
-	maps.Copy(extra, traced)
-	began := time.Now()
-	result := d.sendRequest(ctx, a, lease, &request, extra, memory)
-	took := time.Since(began)
-	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), took)
+	traceHeaders, span := d.opts.Tracer.StartAttempt(ctx, &request, grant.GetFunction(), grant.GetReplica(),
+		a.id.String(), attemptIndex)
+	maps.Copy(extraHeaders, traceHeaders)
+	startedAt := time.Now()
+	result := d.sendRequest(ctx, a, lease, &request, extraHeaders, responseMemory)
+	duration := time.Since(startedAt)
+	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), duration)
 	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
-		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), took)
+		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), duration)
 	}
 	d.opts.Recent.Add(&wire.Attempt{
-		Function: g.GetFunction(), Call: slices.Clone(a.id[:]), Replica: g.GetReplica(), Number: number + 1,
-		BeganUnixMs: began.UnixMilli(),
+		Function: grant.GetFunction(), Call: slices.Clone(a.id[:]), Replica: grant.GetReplica(), Number: attemptIndex + 1,
+		BeganUnixMs: startedAt.UnixMilli(),
 		//nolint:gosec // not negative
-		TookMs: uint64(took.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
+		TookMs: uint64(duration.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
 	})
 	span.End(result.GetStatus(), result.GetError())
 	return result
@@ -90,12 +92,13 @@ func (d *Deliverer) runAttempt(
 
 // sendRequest sends the request to the leased replica and converts the outcome to a result.
 func (d *Deliverer) sendRequest(
-	ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extra http.Header,
-	memory *message.Reservation,
+	ctx context.Context, a *attempt, lease *replica.Lease, request *wire.StoredRequest, extraHeaders http.Header,
+	responseMemory *message.Reservation,
 ) *wire.TryResult {
-	g := a.grant
-	body := d.newStoredBody(g)
-	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extra, memory)
+	grant := a.grant
+	body := d.newStoredBody(grant)
+	resp, err := d.transport.SendCall(ctx, message.TargetOf(lease), request, body.upstreamBody(), extraHeaders,
+		responseMemory)
 	if err != nil {
 		if reason, ok := d.explainBodyFailure(ctx, a, body); ok {
 			return noResponseResult(a, reason)
@@ -113,7 +116,7 @@ func (d *Deliverer) sendRequest(
 		if errors.Is(context.Cause(ctx), errStopped) {
 			return noResponseResult(a, errStopped.Error())
 		}
-		return noResponseResult(a, message.DescribeError(err, attemptTimeout(g), "DefaultAsync"))
+		return noResponseResult(a, message.DescribeError(err, attemptTimeout(grant), "DefaultAsync"))
 	}
 	lease.MarkResponded()
 	result := newResult(a, wire.TryOutcome_TRY_OUTCOME_ANSWERED, "")
@@ -132,18 +135,18 @@ func (d *Deliverer) sendRequest(
 }
 
 // reserveReplica leases the named replica for an attempt. If this edge does not see the replica as ready yet,
-// it waits up to maxTableLag, unless the replica is draining or gone.
-func (d *Deliverer) reserveReplica(ctx context.Context, function, name string) (*replica.Lease, bool) {
+// it waits up to maxFunctionTableLag, unless the replica is draining or gone.
+func (d *Deliverer) reserveReplica(ctx context.Context, function, replicaName string) (*replica.Lease, bool) {
 	changed, stop := d.watchFunction(function)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, maxTableLag)
+	ctx, cancel := context.WithTimeout(ctx, maxFunctionTableLag)
 	defer cancel()
 	for {
 		if f, ok := d.opts.Replicas.Get(function); ok {
-			if lease, ok := f.Reserve(name, load.Delivery); ok {
+			if lease, ok := f.Reserve(replicaName, load.Delivery); ok {
 				return lease, true
 			}
-			if isDrainingOrGone(f, name) {
+			if isDrainingOrGone(f, replicaName) {
 				return nil, false
 			}
 		}
@@ -155,20 +158,21 @@ func (d *Deliverer) reserveReplica(ctx context.Context, function, name string) (
 	}
 }
 
-func isDrainingOrGone(f *replica.Function, name string) bool {
+func isDrainingOrGone(f *replica.Function, replicaName string) bool {
 	for _, r := range f.Replicas() {
-		if r.Name == name {
+		if r.Name == replicaName {
 			return r.State == wire.ReplicaState_REPLICA_STATE_DRAINING || r.State == wire.ReplicaState_REPLICA_STATE_GONE
 		}
 	}
 	return false
 }
 
-// OnFunctionChanged wakes the attempts that wait for a new record of the function. It never blocks.
+// OnFunctionChanged wakes the attempts that wait for the function's entry in the function table to change. It
+// never blocks.
 func (d *Deliverer) OnFunctionChanged(function string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for c := range d.recordWatchers[function] {
+	for c := range d.functionWatchers[function] {
 		c.Send()
 	}
 }
@@ -177,16 +181,16 @@ func (d *Deliverer) watchFunction(function string) (changed <-chan struct{}, sto
 	c := notify.New()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.recordWatchers[function] == nil {
-		d.recordWatchers[function] = map[notify.Signal]struct{}{}
+	if d.functionWatchers[function] == nil {
+		d.functionWatchers[function] = map[notify.Signal]struct{}{}
 	}
-	d.recordWatchers[function][c] = struct{}{}
+	d.functionWatchers[function][c] = struct{}{}
 	return c, func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		delete(d.recordWatchers[function], c)
-		if len(d.recordWatchers[function]) == 0 {
-			delete(d.recordWatchers, function)
+		delete(d.functionWatchers[function], c)
+		if len(d.functionWatchers[function]) == 0 {
+			delete(d.functionWatchers, function)
 		}
 	}
 }
@@ -195,8 +199,8 @@ func newResult(a *attempt, outcome wire.TryOutcome, reason string) *wire.TryResu
 	return &wire.TryResult{Id: a.id[:], Fence: a.fence, Outcome: outcome, Error: reason}
 }
 
-// releasedResult returns the result of an attempt for which nothing was sent. It does not count against the
-// call's maximum number of attempts.
+// releasedResult returns a result that gives the attempt back to the queue because nothing was sent to the
+// function. It does not count against the call's maximum number of attempts.
 func releasedResult(a *attempt, reason string) *wire.TryResult {
 	return newResult(a, wire.TryOutcome_TRY_OUTCOME_RELEASED, reason)
 }
@@ -215,8 +219,8 @@ func parseRetryAfter(value string, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
 		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
 	}
-	if at, err := http.ParseTime(value); err == nil {
-		return min(max(at.Sub(now), 0), maxRetryAfter)
+	if retryAt, err := http.ParseTime(value); err == nil {
+		return min(max(retryAt.Sub(now), 0), maxRetryAfter)
 	}
 	return 0
 }

@@ -20,12 +20,12 @@ import (
 )
 
 const (
-	// partsPerUpload is how many parts of one upload are in flight: while one is written to disk, the next is
+	// maxPartsInFlightPerUpload is how many parts of one upload are in flight: while one is written to disk, the next is
 	// sent.
-	partsPerUpload = 2
-	// partsPerEdge is the same limit for all uploads of this edge together. Any other operation that the edge
+	maxPartsInFlightPerUpload = 2
+	// maxPartsInFlightPerEdge is the same limit for all uploads of this edge together. Any other operation that the edge
 	// submits thus waits behind at most this many parts.
-	partsPerEdge = 2
+	maxPartsInFlightPerEdge = 2
 	// partSubmitTimeout limits the submission of one part, including leader changes.
 	partSubmitTimeout = 20 * time.Second
 	// partReadTimeout is how long a caller may take to send one part. It must stay below the 60 s after which
@@ -38,9 +38,9 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Uploader stores files, and calls whose body is too large for one operation. It submits the body in parts
-// while the caller is still sending, and then an accept that refers to the parts. Without that accept, no
-// call exists.
+// Uploader stores files, and calls whose body is too large for one queue operation. It submits the body in
+// parts while the caller is still sending. For a call, it then submits a wire.Accept operation that refers to
+// the parts; only that operation creates the call.
 type Uploader struct {
 	// Submit submits an operation to the queue's leader.
 	Submit SubmitFunc
@@ -52,7 +52,7 @@ type Uploader struct {
 
 // NewUploader returns an Uploader.
 func NewUploader(submit SubmitFunc, session func(context.Context) (uint64, error)) *Uploader {
-	return &Uploader{Submit: submit, Session: session, partSlots: make(chan struct{}, partsPerEdge)}
+	return &Uploader{Submit: submit, Session: session, partSlots: make(chan struct{}, maxPartsInFlightPerEdge)}
 }
 
 // Body is a request body that is read as it arrives. SetReadTimeout limits the total time of the reads that
@@ -65,7 +65,7 @@ type Body interface {
 // Accept is like Accepter.Accept, but reads the request body from body. If reading fails, it returns that
 // error and no call is stored.
 func (u *Uploader) Accept(
-	ctx context.Context, function string, request *wire.StoredRequest, body Body, o message.CallOptions,
+	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts message.CallOptions,
 ) (string, error) {
 	id, err := callid.New()
 	if err != nil {
@@ -87,24 +87,24 @@ func (u *Uploader) Accept(
 			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
 		}
 	}
-	x := &upload{Uploader: u, id: id, session: session, callerKind: o.From, sum: crc32.New(castagnoli)}
-	if o.IdempotencyKey != "" {
-		x.hash = sha256.New()
+	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.From, checksum: crc32.New(castagnoli)}
+	if opts.IdempotencyKey != "" {
+		up.bodyHash = sha256.New()
 	}
-	if err := x.sendParts(ctx, body); err != nil {
-		x.abortUpload(ctx)
+	if err := up.sendParts(ctx, body); err != nil {
+		up.abortUpload(ctx)
 		return "", err
 	}
-	accept := newAccept(id, function, payload, o)
-	accept.Parts, accept.BodySize, accept.BodySum = x.partCount, x.size, x.sum.Sum32()
-	if o.IdempotencyKey != "" {
-		hash := message.FingerprintStreamed(request, x.size, [sha256.Size]byte(x.hash.Sum(nil)))
-		accept.IdempotencyKey, accept.RequestHash, accept.Caller = o.IdempotencyKey, hash[:], o.Caller[:]
+	accept := newAccept(id, function, payload, opts)
+	accept.Parts, accept.BodySize, accept.BodySum = up.partCount, up.bytesRead, up.checksum.Sum32()
+	if opts.IdempotencyKey != "" {
+		hash := message.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
+		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
 	callID, err := Accepter{Submit: u.Submit}.submitAccept(ctx, id, accept)
 	var refused *RefusedError
 	if errors.As(err, &refused) && !refused.outcomeUnknown {
-		x.abortUpload(ctx)
+		up.abortUpload(ctx)
 	}
 	return callID, err
 }
@@ -112,33 +112,34 @@ func (u *Uploader) Accept(
 // ErrQueueFull means that the queue has no space for the next part of a file.
 var ErrQueueFull = errors.New("the queue has no room for the file")
 
-// UploadFile uploads body in parts and then calls finish, which must create the file from them. Parts that
-// finish has not used are dropped. If hashed is set, the upload includes the hash that an idempotency key
-// needs. The error is ErrQueueFull (with the size so far), a *RefusedError, or a read error.
+// UploadFile uploads body in parts and then calls createFile, which must tell the queue to create the file
+// from them. Parts that remain unused are dropped. If needsHash is set, the upload includes the SHA-256 of
+// the body, which is needed with an idempotency key. The error is ErrQueueFull (with the size so far), a
+// *RefusedError, or a read error.
 func (u *Uploader) UploadFile(
-	ctx context.Context, body Body, hashed bool, finish func(*wire.DataUpload),
+	ctx context.Context, body Body, needsHash bool, createFile func(*wire.DataUpload),
 ) (size uint64, err error) {
 	id, err := callid.New()
 	if err != nil {
 		return 0, err
 	}
-	x := &upload{Uploader: u, id: id, isFile: true, sum: crc32.New(castagnoli)}
-	if hashed {
-		x.hash = sha256.New()
+	up := &upload{Uploader: u, id: id, isFile: true, checksum: crc32.New(castagnoli)}
+	if needsHash {
+		up.bodyHash = sha256.New()
 	}
-	defer x.abortUpload(ctx)
-	err = x.sendParts(ctx, body)
+	defer up.abortUpload(ctx)
+	err = up.sendParts(ctx, body)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.code == wire.Code_CODE_FULL {
-		return x.size, ErrQueueFull
+		return up.bytesRead, ErrQueueFull
 	} else if err != nil {
-		return x.size, err
+		return up.bytesRead, err
 	}
-	uploaded := &wire.DataUpload{Id: id[:], Size: x.size, Sum: x.sum.Sum32()}
-	if hashed {
-		uploaded.Hash = x.hash.Sum(nil)
+	uploaded := &wire.DataUpload{Id: id[:], Size: up.bytesRead, Sum: up.checksum.Sum32()}
+	if needsHash {
+		uploaded.Hash = up.bodyHash.Sum(nil)
 	}
-	finish(uploaded)
-	return x.size, nil
+	createFile(uploaded)
+	return up.bytesRead, nil
 }
 
 func (u *Uploader) awaitSession(ctx context.Context) (uint64, error) {
@@ -155,19 +156,19 @@ type upload struct {
 	session    uint64
 	callerKind wire.CallerKind // selects the quota that the upload counts against
 	partCount  uint32          // parts read so far
-	size       uint64
-	sum        hash.Hash32
-	hash       hash.Hash // SHA-256 of the body; nil if not needed
+	bytesRead  uint64
+	checksum   hash.Hash32
+	bodyHash   hash.Hash // SHA-256 of the body; nil if not needed
 }
 
 // sendParts reads body to its end and submits it in parts. It returns once the queue has stored all parts or,
 // after a failure, once no part is in flight.
 func (u *upload) sendParts(ctx context.Context, body Body) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var sending sync.WaitGroup
-	defer sending.Wait()
+	var partGoroutines sync.WaitGroup
+	defer partGoroutines.Wait()
 	defer cancel(nil)
-	slots := make(chan struct{}, partsPerUpload)
+	slots := make(chan struct{}, maxPartsInFlightPerUpload)
 	previousStored := make(chan struct{}) // closed when the queue has stored the previous part
 	close(previousStored)
 	for {
@@ -176,36 +177,36 @@ func (u *upload) sendParts(ctx context.Context, body Body) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		data := make([]byte, wire.PartSize) // not reused, because the client retains it
+		data := make([]byte, wire.PartSize) // not reused, because the queue client retains it
 		body.SetReadTimeout(partReadTimeout)
 		n, err := readPart(data, body)
 		if cause := context.Cause(ctx); cause != nil {
 			return cause // a part was refused during the read; that error came first
 		}
-		last := errors.Is(err, io.EOF)
-		if err != nil && !last {
+		isLastPart := errors.Is(err, io.EOF)
+		if err != nil && !isLastPart {
 			return fmt.Errorf("reading the body of upload %s: %w", u.id, err)
 		}
 		data = data[:n]
 		if n > 0 {
-			number, previous, done := u.partCount, previousStored, make(chan struct{})
+			partNumber, predecessorStored, stored := u.partCount, previousStored, make(chan struct{})
 			u.partCount++
-			u.size += uint64(n)
-			_, _ = u.sum.Write(data) // a hash never fails
-			if u.hash != nil {
-				_, _ = u.hash.Write(data)
+			u.bytesRead += uint64(n)
+			_, _ = u.checksum.Write(data) // a hash never fails
+			if u.bodyHash != nil {
+				_, _ = u.bodyHash.Write(data)
 			}
-			previousStored = done
-			sending.Go(func() {
+			previousStored = stored
+			partGoroutines.Go(func() {
 				defer func() { <-slots }()
-				if err := u.putPart(ctx, number, data, previous); err != nil {
+				if err := u.storePart(ctx, partNumber, data, predecessorStored); err != nil {
 					cancel(err)
 					return
 				}
-				close(done)
+				close(stored)
 			})
 		}
-		if last {
+		if isLastPart {
 			select {
 			case <-previousStored:
 				return nil
@@ -220,30 +221,31 @@ func (u *upload) sendParts(ctx context.Context, body Body) error {
 // truncated body (io.ErrUnexpectedEOF).
 func readPart(data []byte, body io.Reader) (n int, err error) {
 	for n < len(data) && err == nil {
-		var more int
-		more, err = body.Read(data[n:])
-		n += more
+		var bytesRead int
+		bytesRead, err = body.Read(data[n:])
+		n += bytesRead
 	}
 	return n, err
 }
 
-// putPart submits one part. If the queue rejects it because it overtook the previous part, putPart waits for
+// storePart submits one part. If the queue rejects it because it overtook the previous part, storePart waits for
 // previousStored and submits it again. The error is a *RefusedError.
-func (u *upload) putPart(ctx context.Context, number uint32, data []byte, previousStored <-chan struct{}) error {
+func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, previousStored <-chan struct{}) error {
 	ctx, stop := context.WithTimeout(ctx, partSubmitTimeout)
 	defer stop()
-	for inOrder := number == 0; ; {
+	for isPreviousStored := partNumber == 0; ; {
 		result, err := u.submitPart(ctx, &wire.Op{Op: &wire.Op_PutPart{PutPart: &wire.PutPart{
-			Id: u.id[:], Number: number, Data: data, Session: u.session, CallerKind: u.callerKind, File: u.isFile,
+			Id: u.id[:], Number: partNumber, Data: data, Session: u.session, CallerKind: u.callerKind, File: u.isFile,
 		}}})
 		code := result.GetCode()
 		switch {
 		case err == nil && code == wire.Code_CODE_OK:
 			return nil
-		case !inOrder && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrUnknown)) && ctx.Err() == nil:
+		case !isPreviousStored && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrUnknown)) &&
+			ctx.Err() == nil:
 			select {
 			case <-previousStored:
-				inOrder = true
+				isPreviousStored = true
 				continue
 			case <-ctx.Done():
 			}
@@ -251,11 +253,11 @@ func (u *upload) putPart(ctx context.Context, number uint32, data []byte, previo
 			continue // keep waiting for a leader until partSubmitTimeout
 		}
 		refusal := &RefusedError{
-			id: u.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", number, err),
+			id: u.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", partNumber, err),
 		}
 		switch {
 		case err == nil:
-			refusal.err = fmt.Errorf("part %d of the body: the queue answered %v: %s", number, code, result.GetDetail())
+			refusal.err = fmt.Errorf("part %d of the body: the queue answered %v: %s", partNumber, code, result.GetDetail())
 			if code == wire.Code_CODE_FULL {
 				refusal.code = code
 			}

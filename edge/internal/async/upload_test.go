@@ -24,12 +24,12 @@ import (
 
 // fakeUploadQueue stores the parts of one upload, by the same rules as the queue's state machine.
 type fakeUploadQueue struct {
-	mu         sync.Mutex
-	stored     []byte
-	nextPart   uint32
-	outOfOrder int // parts rejected because their predecessor was missing
-	accept     *wire.Accept
-	dropped    int
+	mu              sync.Mutex
+	stored          []byte
+	nextPart        uint32
+	outOfOrderParts int // parts rejected because their predecessor was missing
+	accept          *wire.Accept
+	dropCount       int
 	// intercept, if set, sees each operation first. If it returns nil, nil, the operation is handled
 	// normally.
 	intercept func(*wire.Op) (*wire.OpResult, error)
@@ -47,7 +47,7 @@ func (q *fakeUploadQueue) submit(_ context.Context, op *wire.Op) (*wire.OpResult
 	case op.GetPutPart() != nil:
 		part := op.GetPutPart()
 		if part.GetNumber() > q.nextPart {
-			q.outOfOrder++
+			q.outOfOrderParts++
 			return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil
 		}
 		if part.GetNumber() == q.nextPart {
@@ -57,7 +57,7 @@ func (q *fakeUploadQueue) submit(_ context.Context, op *wire.Op) (*wire.OpResult
 	case op.GetAccept() != nil:
 		q.accept = op.GetAccept()
 	case op.GetDropUpload() != nil:
-		q.dropped++
+		q.dropCount++
 	}
 	return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 }
@@ -86,24 +86,24 @@ func patternBytes(n int) []byte {
 func TestUploadStoresCompleteBody(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{1, wire.PartSize, wire.PartSize + 1, 5 * wire.PartSize, 7*wire.PartSize - 1} {
-		p := &fakeUploadQueue{}
+		queue := &fakeUploadQueue{}
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		text, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", request,
+		idText, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", request,
 			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", KeepResult: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, _ := callid.Parse(text)
-		want := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
-		a := p.accept
-		if !bytes.Equal(p.stored, sent) || a.GetParts() != p.nextPart || a.GetBodySize() != uint64(size) ||
+		id, _ := callid.Parse(idText)
+		wantFingerprint := message.FingerprintStreamed(request, uint64(size), sha256.Sum256(sent))
+		a := queue.accept
+		if !bytes.Equal(queue.stored, sent) || a.GetParts() != queue.nextPart || a.GetBodySize() != uint64(size) ||
 			a.GetBodySum() != crc32.Checksum(sent, castagnoli) ||
 			!bytes.Equal(a.GetId(), id[:]) || a.GetKeepResultMs() == 0 || a.GetIdempotencyKey() != "k" ||
-			!bytes.Equal(a.GetRequestHash(), want[:]) {
-			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(p.stored), p.nextPart, a)
+			!bytes.Equal(a.GetRequestHash(), wantFingerprint[:]) {
+			t.Errorf("%d bytes: %d in %d parts, accept %v", size, len(queue.stored), queue.nextPart, a)
 		}
-		if p.dropped != 0 {
+		if queue.dropCount != 0 {
 			t.Error("an accepted upload was dropped")
 		}
 	}
@@ -114,38 +114,38 @@ func TestOutOfOrderPartIsResent(t *testing.T) {
 	t.Parallel()
 	// The client reports ErrUnknown if a retried part is rejected.
 	for _, rejectErr := range []error{nil, queueclient.ErrUnknown} {
-		p := &fakeUploadQueue{}
-		overtaken := make(chan struct{})
+		queue := &fakeUploadQueue{}
+		secondPartArrived := make(chan struct{})
 		var once sync.Once
-		p.intercept = func(op *wire.Op) (*wire.OpResult, error) {
+		queue.intercept = func(op *wire.Op) (*wire.OpResult, error) {
 			switch part := op.GetPutPart(); {
 			case part == nil:
 			case part.GetNumber() == 0:
-				<-overtaken
+				<-secondPartArrived
 			case part.GetNumber() == 1:
-				first := false
-				once.Do(func() { first = true })
-				if first {
-					defer close(overtaken)
+				isFirstSubmission := false
+				once.Do(func() { isFirstSubmission = true })
+				if isFirstSubmission {
+					defer close(secondPartArrived)
 					return &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, rejectErr
 				}
 			}
 			return nil, nil
 		}
 		sent := patternBytes(4 * wire.PartSize)
-		if _, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
-			testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(p.stored, sent) {
-			t.Errorf("%d bytes of %d: %v", len(p.stored), len(sent), err)
+		if _, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+			testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(queue.stored, sent) {
+			t.Errorf("%d bytes of %d: %v", len(queue.stored), len(sent), err)
 		}
 	}
 }
 
 func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 	t.Parallel()
-	p := &fakeUploadQueue{}
+	queue := &fakeUploadQueue{}
 	var inFlight, peak int
 	var mu sync.Mutex
-	p.intercept = func(op *wire.Op) (*wire.OpResult, error) {
+	queue.intercept = func(op *wire.Op) (*wire.OpResult, error) {
 		if op.GetPutPart() == nil {
 			return nil, nil
 		}
@@ -160,7 +160,7 @@ func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 		}()
 		return &wire.OpResult{Code: wire.Code_CODE_OK}, nil
 	}
-	u := NewUploader(p.submit, fixedSession)
+	u := NewUploader(queue.submit, fixedSession)
 	var uploads sync.WaitGroup
 	for range 5 {
 		uploads.Go(func() {
@@ -171,15 +171,15 @@ func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 		})
 	}
 	uploads.Wait()
-	if peak > partsPerEdge {
-		t.Errorf("%d parts were in flight, want at most %d", peak, partsPerEdge)
+	if peak > maxPartsInFlightPerEdge {
+		t.Errorf("%d parts were in flight, want at most %d", peak, maxPartsInFlightPerEdge)
 	}
 }
 
 // When a part fails, no call is created and the queue is told to drop the upload.
 func TestFailedUploadIsAborted(t *testing.T) {
 	t.Parallel()
-	broken := errors.New("read failed")
+	errRead := errors.New("read failed")
 	failPart := func(number uint32, r *wire.OpResult, err error) func(*wire.Op) (*wire.OpResult, error) {
 		return func(op *wire.Op) (*wire.OpResult, error) {
 			if op.GetPutPart() != nil && op.GetPutPart().GetNumber() == number {
@@ -188,38 +188,40 @@ func TestFailedUploadIsAborted(t *testing.T) {
 			return nil, nil
 		}
 	}
-	body := func() io.Reader { return bytes.NewReader(patternBytes(3 * wire.PartSize)) }
+	newBody := func() io.Reader { return bytes.NewReader(patternBytes(3 * wire.PartSize)) }
 	for name, c := range map[string]struct {
 		body      io.Reader
 		intercept func(*wire.Op) (*wire.OpResult, error)
 		session   func(context.Context) (uint64, error)
 		code      wire.Code // 0 means that the read error is expected
-		drops     int
+		wantDrops int
 	}{
-		"read fails midway": {io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(broken)),
+		"read fails midway": {io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(errRead)),
 			nil, fixedSession, 0, 1},
-		"first read fails": {iotest.ErrReader(broken), nil, fixedSession, 0, 0},
-		"queue full": {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), fixedSession,
+		"first read fails": {iotest.ErrReader(errRead), nil, fixedSession, 0, 0},
+		"queue full": {newBody(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_FULL}, nil), fixedSession,
 			wire.Code_CODE_FULL, 1},
-		"client buffer full": {body(), failPart(1, nil, queueclient.ErrFull), fixedSession, wire.Code_CODE_FULL, 1},
-		"session expired": {body(), failPart(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), fixedSession,
+		"client buffer full": {newBody(), failPart(1, nil, queueclient.ErrFull), fixedSession, wire.Code_CODE_FULL, 1},
+		"session expired": {newBody(), failPart(0, &wire.OpResult{Code: wire.Code_CODE_STALE}, nil), fixedSession,
 			wire.Code_CODE_UNAVAILABLE, 1},
-		"dropped meanwhile": {body(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil), fixedSession,
+		"queue has dropped the upload": {newBody(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil),
+			fixedSession,
 			wire.Code_CODE_UNAVAILABLE, 1},
-		"unknown":    {body(), failPart(0, nil, queueclient.ErrUnknown), fixedSession, wire.Code_CODE_UNAVAILABLE, 1},
-		"no session": {body(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
+		"outcome of a part unknown": {newBody(), failPart(0, nil, queueclient.ErrUnknown), fixedSession,
+			wire.Code_CODE_UNAVAILABLE, 1},
+		"no session": {newBody(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
 	} {
-		p := &fakeUploadQueue{intercept: c.intercept}
-		_, err := NewUploader(p.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body},
+		queue := &fakeUploadQueue{intercept: c.intercept}
+		_, err := NewUploader(queue.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body},
 			message.CallOptions{})
 		var refused *RefusedError
 		switch isRefused := errors.As(err, &refused); {
-		case c.code == 0 && (isRefused || !errors.Is(err, broken)), c.code != 0 &&
+		case c.code == 0 && (isRefused || !errors.Is(err, errRead)), c.code != 0 &&
 			(!isRefused || refused.Code() != c.code || refused.OutcomeUnknown()):
 			t.Errorf("%s: %v", name, err)
 		}
-		if p.dropped != c.drops || p.accept != nil {
-			t.Errorf("%s: %d drops, accept %v", name, p.dropped, p.accept)
+		if queue.dropCount != c.wantDrops || queue.accept != nil {
+			t.Errorf("%s: %d drops, accept %v", name, queue.dropCount, queue.accept)
 		}
 	}
 }
@@ -228,116 +230,119 @@ func TestFailedUploadIsAborted(t *testing.T) {
 func TestUploadIsAbortedWhenCallerDisconnects(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
-	p := &fakeUploadQueue{}
-	from, to := io.Pipe()
+	queue := &fakeUploadQueue{}
+	bodyReader, bodyWriter := io.Pipe()
 	go func() {
-		_, _ = to.Write(patternBytes(2 * wire.PartSize))
+		_, _ = bodyWriter.Write(patternBytes(2 * wire.PartSize))
 		cancel()
-		_ = to.CloseWithError(context.Canceled)
+		_ = bodyWriter.CloseWithError(context.Canceled)
 	}()
-	if _, err := NewUploader(p.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{from},
-		message.CallOptions{}); err == nil || p.dropped != 1 {
-		t.Errorf("%v, %d drops", err, p.dropped)
+	if _, err := NewUploader(queue.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{bodyReader},
+		message.CallOptions{}); err == nil || queue.dropCount != 1 {
+		t.Errorf("%v, %d drops", err, queue.dropCount)
 	}
 }
 
-// An accept with an unknown outcome may still be committed, so its parts must stay.
+// If the final operation, which creates the call, has an unknown outcome, it may still be committed, so the
+// uploaded parts must stay.
 func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		result  *wire.OpResult
-		err     error
-		unknown bool
+		result             *wire.OpResult
+		err                error
+		wantOutcomeUnknown bool
 	}{
 		{&wire.OpResult{Code: wire.Code_CODE_FULL}, nil, false}, {&wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil, false},
 		{nil, queueclient.ErrNoLeader, false}, {nil, queueclient.ErrUnknown, true},
 	} {
-		p := &fakeUploadQueue{intercept: func(op *wire.Op) (*wire.OpResult, error) {
+		queue := &fakeUploadQueue{intercept: func(op *wire.Op) (*wire.OpResult, error) {
 			if op.GetAccept() != nil {
 				return c.result, c.err
 			}
 			return nil, nil
 		}}
-		_, err := NewUploader(p.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+		_, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
 			testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
 		var refused *RefusedError
-		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.unknown || (p.dropped == 0) != c.unknown {
-			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, p.dropped)
+		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.wantOutcomeUnknown ||
+			(queue.dropCount == 0) != c.wantOutcomeUnknown {
+			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, queue.dropCount)
 		}
 	}
 }
 
-// grantWithStoredBody returns a grant whose body must be streamed from the queue.
+// grantWithStoredBody returns the assignment of an attempt whose body must be streamed from the queue.
 func grantWithStoredBody(t *testing.T, fence uint64, body []byte) *wire.Grant {
-	g := newGrant(t, fence, &wire.StoredRequest{Method: "POST", Path: "/in"})
-	g.BodySize, g.BodySum = uint64(len(body)), crc32.Checksum(body, castagnoli)
-	g.Size += g.GetBodySize()
-	return g
+	grant := newGrant(t, fence, &wire.StoredRequest{Method: "POST", Path: "/in"})
+	grant.BodySize, grant.BodySum = uint64(len(body)), crc32.Checksum(body, castagnoli)
+	grant.Size += grant.GetBodySize()
+	return grant
 }
 
 func TestStoredBodyIsStreamedAndResumed(t *testing.T) {
 	t.Parallel()
 	q := newFakeQueue(t)
 	sent := patternBytes(3*wire.PartSize + 7)
-	broke := false
-	q.read = func(r *wire.ReadPayloadRequest, send func([]byte) error) error {
+	hasFailedOnce := false
+	q.readPayload = func(r *wire.ReadPayloadRequest, send func([]byte) error) error {
 		for piece := range slices.Chunk(sent[r.GetOffset():], wire.MaxFrame) {
 			if err := send(piece); err != nil {
 				return err
 			}
-			if !broke {
-				broke = true
+			if !hasFailedOnce {
+				hasFailedOnce = true
 				return errFake // the leader fails; the next read resumes at the offset reached
 			}
 		}
 		return nil
 	}
-	e := startEdge(t, q)
-	type seen struct {
+	edge := startEdge(t, q)
+	type receivedBody struct {
 		length int64
 		body   []byte
 		err    error
 	}
-	got := make(chan seen, 1)
-	e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
+	got := make(chan receivedBody, 1)
+	edge.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
-		got <- seen{r.ContentLength, body, err}
+		got <- receivedBody{r.ContentLength, body, err}
 	})
-	s := q.nextStream().sendWelcome(1)
-	g := grantWithStoredBody(t, 1, sent)
-	s.sendGrant(g)
-	if x := mustReceive(t, "the body", got); x.err != nil || x.length != int64(len(sent)) || !bytes.Equal(x.body, sent) {
-		t.Errorf("%d bytes, length %d, %v", len(x.body), x.length, x.err)
+	stream := q.nextStream().sendWelcome(1)
+	grant := grantWithStoredBody(t, 1, sent)
+	stream.sendGrant(grant)
+	if received := mustReceive(t, "the body", got); received.err != nil || received.length != int64(len(sent)) ||
+		!bytes.Equal(received.body, sent) {
+		t.Errorf("%d bytes, length %d, %v", len(received.body), received.length, received.err)
 	}
-	checkResult(t, s.awaitResult(), g, outcomeResponded, 200, "")
+	checkResult(t, stream.awaitResult(), grant, outcomeResponded, 200, "")
 }
 
 // A function must never mistake a corrupt or truncated body for a complete one.
 func TestCorruptOrTruncatedBodyAbortsRequest(t *testing.T) {
 	t.Parallel()
 	sent := patternBytes(2 * wire.PartSize)
-	wrong := bytes.Clone(sent)
-	wrong[len(wrong)-1]++
+	corrupted := bytes.Clone(sent)
+	corrupted[len(corrupted)-1]++
 	for reason, read := range map[string]func(*wire.ReadPayloadRequest, func([]byte) error) error{
 		errChecksum.Error(): func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
-			return errors.Join(send(wrong[:wire.PartSize]), send(wrong[wire.PartSize:]))
+			return errors.Join(send(corrupted[:wire.PartSize]), send(corrupted[wire.PartSize:]))
 		},
 		"the stored body could not be read to its end": func(_ *wire.ReadPayloadRequest, send func([]byte) error) error {
 			return errors.Join(send(sent[:wire.PartSize]), connect.NewError(connect.CodeNotFound, errFake))
 		},
 	} {
 		q := newFakeQueue(t)
-		q.read = read
-		e := startEdge(t, q)
+		q.readPayload = read
+		edge := startEdge(t, q)
 		readErrs := make(chan error, 1)
-		e.startReplica(func(_ http.ResponseWriter, r *http.Request) {
+		edge.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 			_, err := io.Copy(io.Discard, r.Body)
 			readErrs <- err
 		})
-		s := q.nextStream().sendWelcome(1)
-		g := grantWithStoredBody(t, 1, sent)
-		s.sendGrant(g)
-		checkResult(t, s.awaitResult(), g, outcomeNoResponse, 0, reason)
+		stream := q.nextStream().sendWelcome(1)
+		grant := grantWithStoredBody(t, 1, sent)
+		stream.sendGrant(grant)
+		checkResult(t, stream.awaitResult(), grant, outcomeNoResponse, 0, reason)
 		if err := mustReceive(t, "the end of the request", readErrs); err == nil {
 			t.Errorf("%s: the function read the body without an error", reason)
 		}
@@ -347,18 +352,18 @@ func TestCorruptOrTruncatedBodyAbortsRequest(t *testing.T) {
 // net/http reports a truncated body as io.ErrUnexpectedEOF.
 func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	t.Parallel()
-	broken := func() Body {
+	newTruncatedBody := func() Body {
 		return testBody{io.MultiReader(bytes.NewReader(patternBytes(wire.PartSize+5)), iotest.ErrReader(io.ErrUnexpectedEOF))}
 	}
-	p := &fakeUploadQueue{}
-	u := NewUploader(p.submit, fixedSession)
-	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, broken(), message.CallOptions{}); err == nil {
-		t.Errorf("the call was accepted: %v", p.accept)
+	queue := &fakeUploadQueue{}
+	u := NewUploader(queue.submit, fixedSession)
+	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, newTruncatedBody(), message.CallOptions{}); err == nil {
+		t.Errorf("the call was accepted: %v", queue.accept)
 	}
-	_, err := u.UploadFile(t.Context(), broken(), false, func(uploaded *wire.DataUpload) {
+	_, err := u.UploadFile(t.Context(), newTruncatedBody(), false, func(uploaded *wire.DataUpload) {
 		t.Errorf("a file was created: %v", uploaded)
 	})
-	if !errors.Is(err, io.ErrUnexpectedEOF) || p.dropped != 2 {
-		t.Errorf("%d uploads were dropped: %v", p.dropped, err)
+	if !errors.Is(err, io.ErrUnexpectedEOF) || queue.dropCount != 2 {
+		t.Errorf("%d uploads were dropped: %v", queue.dropCount, err)
 	}
 }

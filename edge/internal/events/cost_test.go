@@ -12,15 +12,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// publishAmong returns a function that publishes an event with one subscriber, in a table with the given
-// number of other functions. The subscriber has no replica, so no time is spent on calls.
-func publishAmong(tb testing.TB, others int) func() {
-	set := replica.NewSet(load.NewTracker())
-	for i := range others + 1 {
+// newPublishFunc returns a function that publishes an event with one subscriber. The function table also
+// holds otherFunctions unrelated functions. The subscriber has no replica, so no time is spent on calls.
+func newPublishFunc(tb testing.TB, otherFunctions int) func() {
+	functions := replica.NewSet(load.NewTracker())
+	for i := range otherFunctions + 1 {
 		spec := subscriberSpec(noRetries, publicEvent(fmt.Sprint("event-", i)))
-		set.Apply(&wire.FunctionRecord{Name: fmt.Sprint("fn-", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &spec)
+		functions.Apply(&wire.FunctionRecord{Name: fmt.Sprint("fn-", i), Version: &wire.Version{Epoch: 1, Seq: 1}}, &spec)
 	}
-	p := NewPublisher(Options{Functions: set, Log: slog.New(slog.DiscardHandler)})
+	p := NewPublisher(Options{Functions: functions, Log: slog.New(slog.DiscardHandler)})
 	tb.Cleanup(p.Close)
 	request := &wire.StoredRequest{Method: http.MethodPost}
 	return func() {
@@ -33,9 +33,9 @@ func publishAmong(tb testing.TB, others int) func() {
 }
 
 func BenchmarkPublishAmongOtherFunctions(b *testing.B) {
-	for _, others := range []int{0, 200, 2000, 20_000} {
-		b.Run(fmt.Sprint(others), func(b *testing.B) {
-			publish := publishAmong(b, others)
+	for _, otherFunctions := range []int{0, 200, 2000, 20_000} {
+		b.Run(fmt.Sprint(otherFunctions), func(b *testing.B) {
+			publish := newPublishFunc(b, otherFunctions)
 			b.ReportAllocs()
 			for b.Loop() {
 				publish()
@@ -46,8 +46,9 @@ func BenchmarkPublishAmongOtherFunctions(b *testing.B) {
 
 // Listing all functions would allocate. Unlike time, allocations can be measured reliably on a busy machine.
 func TestPublishDoesNotListOtherFunctions(t *testing.T) {
-	alone, crowded := testing.AllocsPerRun(200, publishAmong(t, 0)), testing.AllocsPerRun(200, publishAmong(t, 2000))
-	if crowded > alone+2 {
-		t.Errorf("an event takes %v allocations beside 2,000 other functions, and %v alone", crowded, alone)
+	allocsAlone := testing.AllocsPerRun(200, newPublishFunc(t, 0))
+	allocsWithOthers := testing.AllocsPerRun(200, newPublishFunc(t, 2000))
+	if allocsWithOthers > allocsAlone+2 {
+		t.Errorf("an event takes %v allocations beside 2,000 other functions, and %v alone", allocsWithOthers, allocsAlone)
 	}
 }

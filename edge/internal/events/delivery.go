@@ -19,49 +19,52 @@ import (
 type delivery struct {
 	publisher        *Publisher
 	fn               *replica.Function // nil if this edge does not know the function; run is then not called
-	function         string
-	replica          string
-	event            string
+	functionName     string
+	replicaName      string
+	eventName        string
 	retry            retryPolicy
-	slots            chan struct{} // semaphore that limits the event's concurrent calls
+	callSlots        chan struct{} // semaphore that limits the event's concurrent calls
 	request          *wire.StoredRequest
 	stripCredentials bool // do not forward the publisher's credentials
-	public           bool // external workers may get the event
+	isPublicEvent    bool // external workers may get the event
 	result           *wire.EventResult
 }
 
 func newDelivery(
-	p *Publisher, f *replica.Function, function, name string, retry retryPolicy, slots chan struct{},
+	p *Publisher, f *replica.Function, function, replicaName string, retry retryPolicy, slots chan struct{},
 	request *wire.StoredRequest,
 ) *delivery {
 	return &delivery{
-		publisher: p, fn: f, function: function, replica: name, retry: retry, slots: slots, request: request,
-		result: &wire.EventResult{Function: function, Replica: name},
+		publisher: p, fn: f, functionName: function, replicaName: replicaName, retry: retry, callSlots: slots,
+		request: request,
+		result:  &wire.EventResult{Function: function, Replica: replicaName},
 	}
 }
 
-// retryPolicy describes the attempts for one replica: a first one, and a retry after each of delays. timeout
-// applies to each attempt.
+// retryPolicy describes the attempts for one replica: a first attempt, and then one retry per element of
+// delays.
 type retryPolicy struct {
-	timeout  time.Duration
-	delays   []time.Duration
-	statuses []uint32 // statuses that cause a retry; 504 also covers timeouts
+	attemptTimeout    time.Duration
+	delays            []time.Duration
+	retryableStatuses []uint32 // a timeout is treated as 504
 }
 
 func retryPolicyFromConfig(c function.RetryConfiguration) retryPolicy {
-	r := retryPolicy{timeout: time.Duration(max(1, c.HttpTimeout)) * time.Second}
+	r := retryPolicy{attemptTimeout: time.Duration(max(1, c.HttpTimeout)) * time.Second}
 	for _, seconds := range c.TimeoutRetries {
 		r.delays = append(r.delays, time.Duration(seconds)*time.Second)
 	}
 	for _, status := range c.HttpStatusRetries {
-		r.statuses = append(r.statuses, uint32(status))
+		r.retryableStatuses = append(r.retryableStatuses, uint32(status))
 	}
 	return r
 }
 
-// retryPolicyFromTarget returns the policy that another edge sent with a share.
+// retryPolicyFromTarget returns the policy that another edge sent when it delegated deliveries to this edge.
 func retryPolicyFromTarget(t *wire.EventTarget) retryPolicy {
-	r := retryPolicy{timeout: max(time.Second, durationFromMs(t.GetTimeoutMs())), statuses: t.GetRetryStatuses()}
+	r := retryPolicy{
+		attemptTimeout: max(time.Second, durationFromMs(t.GetTimeoutMs())), retryableStatuses: t.GetRetryStatuses(),
+	}
 	for _, ms := range t.GetRetryDelaysMs() {
 		r.delays = append(r.delays, durationFromMs(ms))
 	}
@@ -75,17 +78,17 @@ func durationFromMs(ms uint64) time.Duration {
 // run calls the replica and retries according to the policy. Each attempt gets the full timeout, whereas
 // SlimFaas for .NET applies one timeout to all attempts together.
 func (d *delivery) run(ctx context.Context) {
-	began := time.Now()
-	defer func() { d.result.DurationMs = uint64(time.Since(began).Milliseconds()) }()
+	startedAt := time.Now()
+	defer func() { d.result.DurationMs = uint64(time.Since(startedAt).Milliseconds()) }()
 	for i := 0; ; i++ {
 		select {
-		case d.slots <- struct{}{}:
+		case d.callSlots <- struct{}{}:
 		case <-ctx.Done():
 			d.result.Error = errClosed.Error()
 			return
 		}
 		retryable := d.runAttempt(ctx)
-		<-d.slots
+		<-d.callSlots
 		if !retryable || i >= len(d.retry.delays) {
 			return
 		}
@@ -106,16 +109,16 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 // runAttempt calls the replica once and reports whether the call may be retried. As in SlimFaas for .NET, a
 // timeout counts as status 504. A connection failure is always retryable.
 func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
-	lease, ok := d.fn.ReserveForEvent(d.replica)
+	lease, ok := d.fn.ReserveForEvent(d.replicaName)
 	if !ok {
 		d.result.Error = "the replica is not ready any more"
 		return false
 	}
 	defer lease.End()
-	ctx, cancel := context.WithTimeout(ctx, d.retry.timeout)
+	ctx, cancel := context.WithTimeout(ctx, d.retry.attemptTimeout)
 	defer cancel()
 	d.result.Tries++
-	began := time.Now()
+	startedAt := time.Now()
 	resp, err := d.publisher.transport.SendEvent(ctx, message.TargetOf(lease), d.outgoingRequest(),
 		d.workerHeaders(lease.Replica))
 	if lease.IsWorker() && resp.Status == message.StatusEventWithheld {
@@ -123,7 +126,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		return false
 	}
 	// The status is 0 if there was no response.
-	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(began))
+	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(startedAt))
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.fn.Outcomes.Record(resp.Status)
 	}
@@ -133,20 +136,20 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
 			d.result.Error = "the worker answers no ping, and its backlog of events is full"
 		}
-		return slices.Contains(d.retry.statuses, uint32(resp.Status))
+		return slices.Contains(d.retry.retryableStatuses, uint32(resp.Status))
 	}
 	return d.recordFailure(ctx, lease, err)
 }
 
 // recordFailure records why there was no response, and reports whether the call may be retried.
 func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
-	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retry.timeout, "DefaultPublish")
+	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retry.attemptTimeout, "DefaultPublish")
 	if message.IsDialError(err) {
 		lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		return true
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return slices.Contains(d.retry.statuses, 504)
+		return slices.Contains(d.retry.retryableStatuses, 504)
 	}
 	return ctx.Err() == nil
 }

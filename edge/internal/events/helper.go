@@ -8,45 +8,48 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// This file implements the helper's side of a shared event. The edge that received a large event, the origin,
+// splits its calls into subsets (shares) and offers each to another edge, a helper. The helper acknowledges
+// the offer, waits for the origin's begin message, makes the calls and reports their results.
 const (
 	// maxPendingOffers limits the shares of other edges that wait for their begin message, and
 	// maxRunningShares those that are being delivered.
 	maxPendingOffers = 64
 	maxRunningShares = 64
-	// offerTTL is how long an offer waits for its begin message. A later begin is ignored, because the origin
-	// may already have taken the share back.
+	// offerTTL is how long an offer waits for its begin message. A later begin message is ignored, because
+	// the origin may already be making the calls itself.
 	offerTTL = wire.EventHelperTimeout / 2
 	// helperReportInterval is the longest time between two replies of a helper, which shows the origin that
 	// it is alive.
 	helperReportInterval = wire.EventHelperTimeout / 4
-	// resultsPerMessage keeps a reply below wire.MaxBusMessage, given names under 254 bytes and errors under
-	// 301.
-	resultsPerMessage = 64
+	// maxResultsPerReply keeps a reply below wire.MaxBusMessage, assuming that function and replica names
+	// have at most 253 bytes and error texts at most 300.
+	maxResultsPerReply = 64
 )
 
-// offer is a share that this edge has acknowledged, and that waits for its begin message.
-type offer struct {
-	share      *wire.EventShare
-	reply      string
-	receivedAt time.Time
+// shareOffer is a share that this edge has acknowledged, and that waits for its begin message.
+type shareOffer struct {
+	share        *wire.EventShare
+	replySubject string
+	receivedAt   time.Time
 }
 
-// HandleShare handles a bus message from an edge that wants help with an event: either the offer of a share,
-// or the message to begin it. reply is the subject on which that edge listens. HandleShare does not block.
-func (p *Publisher) HandleShare(m *wire.EventShare, reply string) {
+// HandleShare handles a bus message from an origin: either the offer of a share, or the message to begin it.
+// replySubject is the subject on which the origin listens. HandleShare does not block.
+func (p *Publisher) HandleShare(m *wire.EventShare, replySubject string) {
 	if m.GetBegin() {
 		p.startShare(string(m.GetId()))
 		return
 	}
-	if !p.acceptOffer(m, reply) {
-		p.replyToOrigin(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge, Refused: true})
+	if !p.acceptOffer(m, replySubject) {
+		p.replyToOrigin(replySubject, &wire.EventShareReply{Edge: p.opts.Roster.Edge, Refused: true})
 		return
 	}
-	p.replyToOrigin(reply, &wire.EventShareReply{Edge: p.opts.Roster.Edge})
+	p.replyToOrigin(replySubject, &wire.EventShareReply{Edge: p.opts.Roster.Edge})
 }
 
 // acceptOffer stores an offer and reports whether this edge has capacity for it.
-func (p *Publisher) acceptOffer(m *wire.EventShare, reply string) bool {
+func (p *Publisher) acceptOffer(m *wire.EventShare, replySubject string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id, o := range p.offers {
@@ -57,7 +60,7 @@ func (p *Publisher) acceptOffer(m *wire.EventShare, reply string) bool {
 	if p.closed || len(p.offers) >= maxPendingOffers || p.runningShares >= maxRunningShares {
 		return false
 	}
-	p.offers[string(m.GetId())] = offer{m, reply, time.Now()}
+	p.offers[string(m.GetId())] = shareOffer{m, replySubject, time.Now()}
 	return true
 }
 
@@ -74,38 +77,38 @@ func (p *Publisher) startShare(id string) {
 	if !ok {
 		return
 	}
-	ctx, done, ok := p.trackEvent(context.Background())
-	release := func() {
+	ctx, untrack, ok := p.trackEvent(context.Background())
+	decrementRunning := func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.runningShares--
 	}
 	if !ok { // closed meanwhile: the origin times out and makes the calls itself
-		release()
+		decrementRunning()
 		return
 	}
 	go func() {
-		defer done()
-		defer release()
+		defer untrack()
+		defer decrementRunning()
 		p.runShare(ctx, o)
 	}()
 }
 
 // runShare makes the calls of a share and reports each result to the origin.
-func (p *Publisher) runShare(ctx context.Context, o offer) {
+func (p *Publisher) runShare(ctx context.Context, o shareOffer) {
 	slots := make(chan struct{}, max(1, p.opts.Concurrency))
-	results := make(chan *wire.EventResult, resultsPerMessage)
-	var calls sync.WaitGroup
-	remaining := 0
+	results := make(chan *wire.EventResult, maxResultsPerReply)
+	var callGoroutines sync.WaitGroup
+	pendingResults := 0
 	for _, t := range o.share.GetTargets() {
-		f, known := p.opts.Functions.Get(t.GetFunction())
+		f, isKnownFunction := p.opts.Functions.Get(t.GetFunction())
 		for _, name := range t.GetReplicas() {
-			remaining++
+			pendingResults++
 			d := newDelivery(p, f, t.GetFunction(), name, retryPolicyFromTarget(t), slots, o.share.GetRequest())
-			d.event = o.share.GetEvent()
+			d.eventName = o.share.GetEvent()
 			d.stripCredentials = t.GetWithoutCredentials()
-			calls.Go(func() {
-				if known {
+			callGoroutines.Go(func() {
+				if isKnownFunction {
 					d.run(ctx)
 				}
 				results <- d.result
@@ -114,30 +117,30 @@ func (p *Publisher) runShare(ctx context.Context, o offer) {
 	}
 	tick := time.NewTicker(helperReportInterval)
 	defer tick.Stop()
-	for remaining > 0 {
+	for pendingResults > 0 {
 		reply := &wire.EventShareReply{Edge: p.opts.Roster.Edge}
 		select {
 		case r := <-results:
 			reply.Results = append(reply.Results, r)
-			for more := true; more && len(reply.Results) < resultsPerMessage; {
+			for hasMore := true; hasMore && len(reply.Results) < maxResultsPerReply; {
 				select {
 				case r := <-results:
 					reply.Results = append(reply.Results, r)
 				default:
-					more = false
+					hasMore = false
 				}
 			}
-			remaining -= len(reply.Results)
+			pendingResults -= len(reply.Results)
 		case <-tick.C:
 		}
-		p.replyToOrigin(o.reply, reply)
+		p.replyToOrigin(o.replySubject, reply)
 	}
-	calls.Wait()
+	callGoroutines.Wait()
 }
 
 // replyToOrigin sends m to the edge that offered a share. If the reply is lost, that edge times out.
-func (p *Publisher) replyToOrigin(reply string, m *wire.EventShareReply) {
-	if err := p.opts.Bus.Respond(reply, m); err != nil {
+func (p *Publisher) replyToOrigin(replySubject string, m *wire.EventShareReply) {
+	if err := p.opts.Bus.Respond(replySubject, m); err != nil {
 		p.opts.Log.Debug("reply to a shared event not sent", "err", err)
 	}
 }

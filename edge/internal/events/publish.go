@@ -33,51 +33,53 @@ type Options struct {
 	Transport upstream.Transport
 	// Wake wakes a function. It returns when a replica can be called, or with an error after timeout.
 	Wake func(ctx context.Context, f *replica.Function, timeout time.Duration) error
-	// Concurrency limits the concurrent calls that this edge makes for one event or one share. A delivery
+	// MaxConcurrentCalls limits the concurrent calls that this edge makes for one event or one share. A delivery
 	// that is waiting to retry does not count.
-	Concurrency int
-	// Bus and Roster are needed to share large events. Without a Bus, this edge makes all calls.
+	Concurrency/*→MaxConcurrentCalls*/ int
+	// Bus and Roster, which lists the other edges, are needed to share large events. Without a Bus, this edge
+	// makes all calls.
 	Bus    Bus
 	Roster *Roster
 	// DrainTimeout is how long Close waits for running deliveries.
-	DrainTimeout time.Duration
-	Recent       *recent.Log // records recent deliveries
-	Log          *slog.Logger
+	DrainTimeout                            time.Duration
+	Recent/*→RecentDeliveries*/ *recent.Log // records recent deliveries
+	Log                                     *slog.Logger
 }
 
 // Publisher delivers events. It is safe for concurrent use, and must be closed.
 type Publisher struct {
-	opts      Options
-	transport message.Transport
-	running   sync.WaitGroup
-	shares    struct{ completed, declined, timedOut atomic.Uint64 }
-	published struct{ delivered, failed, noRecipients atomic.Uint64 }
+	opts          Options
+	transport     message.Transport
+	runningEvents sync.WaitGroup
+	shareCounts   struct{ completed, declined, timedOut atomic.Uint64 }
+	eventCounts   struct{ delivered, failed, noRecipients atomic.Uint64 }
 
-	mu              sync.Mutex // guards the fields below
-	cancels         map[uint64]context.CancelFunc
-	lastEventNumber uint64
-	closed          bool
-	offers          map[string]offer // by share ID
-	runningShares   int              // shares of other edges that this edge is delivering
+	mu                  sync.Mutex // guards the fields below
+	cancelByEventNumber map[uint64]context.CancelFunc
+	lastEventNumber     uint64
+	closed              bool
+	offers              map[string]shareOffer // shares offered to this edge and not yet begun, by share ID
+	runningShares       int                   // shares of other edges that this edge is delivering
 }
 
 // ShareCounts returns how many of this edge's shares a helper has completed, declined, or stopped reporting
 // on.
-func (p *Publisher) ShareCounts() (helped, declined, silent uint64) {
-	return p.shares.completed.Load(), p.shares.declined.Load(), p.shares.timedOut.Load()
+func (p *Publisher) ShareCounts() (completed, declined, timedOut uint64) {
+	return p.shareCounts.completed.Load(), p.shareCounts.declined.Load(), p.shareCounts.timedOut.Load()
 }
 
 // EventCounts returns how many events were delivered to every replica, failed for at least one, or found no
 // ready replica.
 func (p *Publisher) EventCounts() (delivered, failed, noRecipients uint64) {
-	return p.published.delivered.Load(), p.published.failed.Load(), p.published.noRecipients.Load()
+	return p.eventCounts.delivered.Load(), p.eventCounts.failed.Load(), p.eventCounts.noRecipients.Load()
 }
 
 // NewPublisher returns a Publisher.
 func NewPublisher(opts Options) *Publisher {
 	return &Publisher{
-		opts: opts, transport: message.Transport{Upstream: opts.Transport}, cancels: map[uint64]context.CancelFunc{},
-		offers: map[string]offer{},
+		opts: opts, transport: message.Transport{Upstream: opts.Transport},
+		cancelByEventNumber: map[uint64]context.CancelFunc{},
+		offers:              map[string]shareOffer{},
 	}
 }
 
@@ -91,24 +93,24 @@ var errClosed = errors.New("the edge is stopping")
 // immediately if none was started. If forwardCredentials is set, every subscriber gets the publisher's
 // Authorization and Cookie headers; see credentialsFilter.
 func (p *Publisher) Publish(
-	ctx context.Context, event string, from access.Caller, forwardCredentials bool, request *wire.StoredRequest,
+	ctx context.Context, event string, caller access.Caller, forwardCredentials bool, request *wire.StoredRequest,
 	onDone func(),
 ) (report <-chan []*wire.EventResult, permitted bool, err error) {
-	subscribers := p.permittedSubscribers(event, from)
+	subscribers := p.permittedSubscribers(event, caller)
 	if len(subscribers) == 0 {
 		onDone()
 		return nil, false, nil
 	}
-	ctx, done, ok := p.trackEvent(ctx)
+	ctx, untrack, ok := p.trackEvent(ctx)
 	if !ok {
 		onDone()
 		return nil, true, errClosed
 	}
 	results := make(chan []*wire.EventResult, 1)
 	go func() {
-		defer done()
+		defer untrack()
 		defer onDone()
-		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(from, forwardCredentials))
+		results <- p.deliverEvent(ctx, event, subscribers, request, p.credentialsFilter(caller, forwardCredentials))
 	}()
 	return results, true, nil
 }
@@ -125,14 +127,14 @@ func (p *Publisher) trackEvent(ctx context.Context) (context.Context, func(), bo
 	}
 	p.lastEventNumber++
 	number := p.lastEventNumber
-	p.cancels[number] = cancel
-	p.running.Add(1)
+	p.cancelByEventNumber[number] = cancel
+	p.runningEvents.Add(1)
 	return ctx, func() {
-		defer p.running.Done()
+		defer p.runningEvents.Done()
 		cancel()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		delete(p.cancels, number)
+		delete(p.cancelByEventNumber, number)
 	}, true
 }
 
@@ -144,32 +146,33 @@ func (p *Publisher) Close() {
 	drainTimer := time.AfterFunc(p.opts.DrainTimeout, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.opts.Log.Warn("drain timed out; canceling running events", "after", p.opts.DrainTimeout, "events", len(p.cancels))
-		for _, cancel := range p.cancels {
+		p.opts.Log.Warn("drain timed out; canceling running events",
+			"after", p.opts.DrainTimeout, "events", len(p.cancelByEventNumber))
+		for _, cancel := range p.cancelByEventNumber {
 			cancel()
 		}
 	})
-	p.running.Wait()
+	p.runningEvents.Wait()
 	drainTimer.Stop()
 }
 
 // permittedSubscribers returns the subscribers of the event that the caller may reach, sorted by name.
-func (p *Publisher) permittedSubscribers(event string, from access.Caller) []*replica.Function {
+func (p *Publisher) permittedSubscribers(event string, caller access.Caller) []*replica.Function {
 	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
-		return !ok || !f.AcceptsEventsFrom(from.Addr) ||
-			subscription.Visibility != function.Public && !from.Internal && (from.FromWebPage || !f.Trusts(from.Addr))
+		return !ok || !f.AcceptsEventsFrom(caller.Addr) ||
+			subscription.Visibility != function.Public && !caller.Internal && (caller.FromWebPage || !f.Trusts(caller.Addr))
 	})
 }
 
 // credentialsFilter returns a function that reports whether a subscriber gets the publisher's Authorization
 // and Cookie headers. Subscribers in the publisher's namespace do, because they need to check them. All
-// subscribers do if there is only one namespace, or if everywhere is set.
-func (p *Publisher) credentialsFilter(from access.Caller, everywhere bool) func(*replica.Function) bool {
-	if everywhere || !p.opts.Functions.HasMultipleNamespaces() {
+// subscribers do if there is only one namespace, or if forwardToAll is set.
+func (p *Publisher) credentialsFilter(caller access.Caller, forwardToAll bool) func(*replica.Function) bool {
+	if forwardToAll || !p.opts.Functions.HasMultipleNamespaces() {
 		return func(*replica.Function) bool { return true }
 	}
-	return func(f *replica.Function) bool { return f.SharesNamespaceWith(from.Addr) }
+	return func(f *replica.Function) bool { return f.SharesNamespaceWith(caller.Addr) }
 }
 
 // deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with
@@ -179,60 +182,61 @@ func (p *Publisher) deliverEvent(
 		*replica.Function,
 	) bool,
 ) []*wire.EventResult {
-	slots := make(chan struct{}, max(1, p.opts.Concurrency))
-	bySubscriber := make([][]*wire.EventResult, len(subscribers)) // each element is written by one goroutine
-	public := isPublic(event, subscribers)
-	deliveries := func(i int, f *replica.Function) (all []*delivery) {
+	callSlots := make(chan struct{}, max(1, p.opts.Concurrency))
+	resultsBySubscriber := make([][]*wire.EventResult, len(subscribers)) // each element is written by one goroutine
+	isPublicEvent := isPublicToAllSubscribers(event, subscribers)
+	newDeliveries := func(i int, f *replica.Function) (deliveries []*delivery) {
 		retry := retryPolicyFromConfig(f.Spec().Configuration.DefaultPublish)
 		for _, r := range f.EventTargets() {
-			d := newDelivery(p, f, f.Name(), r.Name, retry, slots, request)
-			d.event, d.stripCredentials, d.public = event, !getsCredentials(f), public
-			bySubscriber[i], all = append(bySubscriber[i], d.result), append(all, d)
+			d := newDelivery(p, f, f.Name(), r.Name, retry, callSlots, request)
+			d.eventName, d.stripCredentials, d.isPublicEvent = event, !getsCredentials(f), isPublicEvent
+			resultsBySubscriber[i], deliveries = append(resultsBySubscriber[i], d.result), append(deliveries, d)
 		}
-		return all
+		return deliveries
 	}
-	var calls sync.WaitGroup
-	call := func(all []*delivery) {
-		for _, d := range all {
-			calls.Go(func() { d.run(ctx) })
+	var callGoroutines sync.WaitGroup
+	startDeliveries := func(deliveries []*delivery) {
+		for _, d := range deliveries {
+			callGoroutines.Go(func() { d.run(ctx) })
 		}
 	}
-	var ready []*delivery
+	var shareable []*delivery
 	for i, f := range subscribers {
-		if f.HasWorkers() { // never shared: a share does not say whether the event is public
-			call(deliveries(i, f))
+		if f.HasWorkers() { // never shared, because the offer message cannot tell a helper whether the event is public
+			startDeliveries(newDeliveries(i, f))
 			continue
 		}
 		if !f.Spec().EventsWake || len(f.Ready()) > 0 {
-			ready = append(ready, deliveries(i, f)...)
+			shareable = append(shareable, newDeliveries(i, f)...)
 			continue
 		}
-		calls.Go(func() {
-			began := time.Now()
+		callGoroutines.Go(func() {
+			startedAt := time.Now()
 			timeout := time.Duration(max(1, f.Spec().Configuration.DefaultPublish.HttpTimeout)) * time.Second
 			if err := p.opts.Wake(ctx, f, timeout); err != nil {
-				bySubscriber[i] = []*wire.EventResult{
-					{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(began).Milliseconds())},
+				resultsBySubscriber[i] = []*wire.EventResult{
+					{Function: f.Name(), Error: err.Error(), DurationMs: uint64(time.Since(startedAt).Milliseconds())},
 				}
 				return
 			}
-			call(deliveries(i, f))
+			startDeliveries(newDeliveries(i, f))
 		})
 	}
-	local, shares := p.splitDeliveries(event, ready, request)
+	local, shares := p.splitDeliveries(event, shareable, request)
 	for _, s := range shares {
-		calls.Go(func() { call(p.delegateShare(ctx, s)) })
+		callGoroutines.Go(func() { startDeliveries(p.delegateShare(ctx, s)) })
 	}
-	call(local)
-	calls.Wait()
-	results := slices.Concat([]*wire.EventResult{}, slices.Concat(bySubscriber...)) // so that the report is never null
+	startDeliveries(local)
+	callGoroutines.Wait()
+	// so that the report is never null
+	results := slices.Concat([]*wire.EventResult{}, slices.Concat(resultsBySubscriber...))
 	results = slices.DeleteFunc(results, p.isWithheld)
 	p.recordOutcome(event, results)
 	return results
 }
 
-// recordOutcome counts a finished event. If deliveries failed, it logs one line with the details of the
-// first.
+// recordOutcome counts a finished event. If any deliveries failed, it logs one line with the details of the
+// first failure.
 func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
 	p.opts.Recent.AddEvent(event, time.Now().UnixMilli(), results)
 	var failed []*wire.EventResult
@@ -243,13 +247,14 @@ func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
 	}
 	switch {
 	case len(results) == 0:
-		p.published.noRecipients.Add(1)
+		p.eventCounts.noRecipients.Add(1)
 	case len(failed) == 0:
-		p.published.delivered.Add(1)
+		p.eventCounts.delivered.Add(1)
 	default:
-		p.published.failed.Add(1)
-		first := failed[0]
+		p.eventCounts.failed.Add(1)
+		firstFailure := failed[0]
 		p.opts.Log.Info("event not delivered everywhere", "event", event, "replicas", len(results), "failed", len(failed),
-			"fn", first.Function, "replica", first.Replica, "status", first.Status, "tries", first.Tries, "reason", first.Error)
+			"fn", firstFailure.Function, "replica", firstFailure.Replica, "status", firstFailure.Status,
+			"tries", firstFailure.Tries, "reason", firstFailure.Error)
 	}
 }

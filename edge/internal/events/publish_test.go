@@ -24,11 +24,11 @@ import (
 
 // fixture is a Publisher whose subscribers are test servers.
 type fixture struct {
-	t         *testing.T
-	set       *replica.Set
-	publisher *Publisher
-	seq       uint64
-	doneCalls atomic.Int32
+	t           *testing.T
+	functions   *replica.Set
+	publisher   *Publisher
+	recordSeq   uint64
+	onDoneCount atomic.Int32
 }
 
 func newPool(t *testing.T) *upstream.Pool {
@@ -39,19 +39,21 @@ func newPool(t *testing.T) *upstream.Pool {
 
 func newFixture(t *testing.T, concurrency int) *fixture {
 	set := replica.NewSet(load.NewTracker())
-	b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
+	fx := &fixture{t: t, functions: set, publisher: NewPublisher(Options{
 		Functions: set, Transport: newPool(t), Concurrency: concurrency, DrainTimeout: 5 * time.Second,
 		Log: slog.New(slog.DiscardHandler),
 	})}
-	t.Cleanup(b.publisher.Close)
-	return b
+	t.Cleanup(fx.publisher.Close)
+	return fx
 }
 
 // addFunction adds a function with one replica per handler. A nil handler stands for a replica that is still
 // starting.
 func (f *fixture) addFunction(name string, spec function.Specification, replicas ...http.HandlerFunc) {
-	f.seq++
-	record := &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: 1, Seq: f.seq}, Wanted: int32(len(replicas))}
+	f.recordSeq++
+	record := &wire.FunctionRecord{
+		Name: name, Version: &wire.Version{Epoch: 1, Seq: f.recordSeq}, Wanted: int32(len(replicas)),
+	}
 	for i, handler := range replicas {
 		state := wire.ReplicaState_REPLICA_STATE_READY
 		if handler == nil {
@@ -64,13 +66,13 @@ func (f *fixture) addFunction(name string, spec function.Specification, replicas
 		f.t.Cleanup(server.Close)
 		record.Replicas = append(record.Replicas, newReplica(fmt.Sprintf("fn-%s-%d", name, i), server.Listener.Addr(), state))
 	}
-	f.set.Apply(record, &spec)
+	f.functions.Apply(record, &spec)
 }
 
 func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Replica {
 	host, port, _ := net.SplitHostPort(address.String())
-	number, _ := strconv.Atoi(port)
-	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(number)}, State: state, Instance: "1"}
+	portNumber, _ := strconv.Atoi(port)
+	return &wire.Replica{Name: name, Host: host, Ports: []uint32{uint32(portNumber)}, State: state, Instance: "1"}
 }
 
 func (f *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
@@ -78,7 +80,7 @@ func (f *fixture) mustPublish(event string, internal bool) (<-chan []*wire.Event
 	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{Internal: internal}, false,
 		&wire.StoredRequest{
 			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
-		}, func() { f.doneCalls.Add(1) })
+		}, func() { f.onDoneCount.Add(1) })
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -104,10 +106,10 @@ func privateEvent(name string) function.Subscription {
 
 func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 64)
+	fx := newFixture(t, 64)
 	var mu sync.Mutex
 	calls := map[string]int{}
-	count := func(name string) http.HandlerFunc {
+	countingHandler := func(name string) http.HandlerFunc {
 		return func(_ http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			mu.Lock()
@@ -115,11 +117,12 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 			calls[name+" "+r.Method+" "+r.RequestURI+" "+string(body)]++
 		}
 	}
-	b.addFunction("one", subscriberSpec(noRetries, publicEvent("reload")), count("one-0"), count("one-1"), nil)
-	b.addFunction("two", subscriberSpec(noRetries, publicEvent("other"), publicEvent("reload")), count("two-0"))
-	b.addFunction("other-case", subscriberSpec(noRetries, publicEvent("Reload")), count("other-case-0"))
-	b.addFunction("asleep", subscriberSpec(noRetries, publicEvent("reload")))
-	report, permitted := b.mustPublish("reload", false)
+	fx.addFunction("one", subscriberSpec(noRetries, publicEvent("reload")), countingHandler("one-0"),
+		countingHandler("one-1"), nil)
+	fx.addFunction("two", subscriberSpec(noRetries, publicEvent("other"), publicEvent("reload")), countingHandler("two-0"))
+	fx.addFunction("other-case", subscriberSpec(noRetries, publicEvent("Reload")), countingHandler("other-case-0"))
+	fx.addFunction("asleep", subscriberSpec(noRetries, publicEvent("reload")))
+	report, permitted := fx.mustPublish("reload", false)
 	if !permitted {
 		t.Fatal("no subscriber")
 	}
@@ -138,33 +141,34 @@ func TestEachReadyReplicaOfEachSubscriberIsCalledOnce(t *testing.T) {
 			t.Errorf("%s was not called once: %v", name, calls)
 		}
 	}
-	if len(calls) != 3 || b.doneCalls.Load() != 1 {
-		t.Errorf("calls %v, onDone called %d times", calls, b.doneCalls.Load())
+	if len(calls) != 3 || fx.onDoneCount.Load() != 1 {
+		t.Errorf("calls %v, onDone called %d times", calls, fx.onDoneCount.Load())
 	}
 }
 
 func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 1)
-	b.addFunction("private-first", subscriberSpec(noRetries, privateEvent("a"), publicEvent("a"), privateEvent("b")), func(
-		http.ResponseWriter, *http.Request,
-	) {
-	})
-	b.addFunction("public-first", subscriberSpec(noRetries, publicEvent("c"), privateEvent("c")), func(
+	fx := newFixture(t, 1)
+	fx.addFunction("private-first",
+		subscriberSpec(noRetries, privateEvent("a"), publicEvent("a"), privateEvent("b")), func(
+			http.ResponseWriter, *http.Request,
+		) {
+		})
+	fx.addFunction("public-first", subscriberSpec(noRetries, publicEvent("c"), privateEvent("c")), func(
 		http.ResponseWriter, *http.Request,
 	) {
 	})
 	for _, c := range []struct {
-		event    string
-		internal bool
-		want     bool
+		event            string
+		isInternalCaller bool
+		wantPermitted    bool
 	}{
 		{"a", false, false}, {"a", true, true}, {"b", false, false}, {"b", true, true}, {"c", false, true},
 		{"c", true, true}, {"d", true, false},
 	} {
-		report, permitted := b.mustPublish(c.event, c.internal)
-		if permitted != c.want {
-			t.Errorf("event %s, internal %v: permitted %v", c.event, c.internal, permitted)
+		report, permitted := fx.mustPublish(c.event, c.isInternalCaller)
+		if permitted != c.wantPermitted {
+			t.Errorf("event %s, internal %v: permitted %v", c.event, c.isInternalCaller, permitted)
 		}
 		if permitted {
 			if got := len(<-report); got != 1 {
@@ -172,14 +176,14 @@ func TestFirstSubscriptionDeterminesVisibility(t *testing.T) {
 			}
 		}
 	}
-	if b.doneCalls.Load() != 7 {
-		t.Errorf("onDone called %d times", b.doneCalls.Load())
+	if fx.onDoneCount.Load() != 7 {
+		t.Errorf("onDone called %d times", fx.onDoneCount.Load())
 	}
 }
 
 func TestRetriesFollowDefaultPublish(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 64)
+	fx := newFixture(t, 64)
 	retry := function.RetryConfiguration{
 		HttpTimeout: 1, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503}, HttpStatusSuccess: []int{303, 409},
 	}
@@ -194,10 +198,10 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 		_, _ = io.Copy(io.Discard, r.Body) // the server notices a disconnect only after the body is read
 		<-r.Context().Done()
 	}
-	b.addFunction("f", subscriberSpec(retry, publicEvent("e")), respondWith(503, 200), respondWith(503),
+	fx.addFunction("f", subscriberSpec(retry, publicEvent("e")), respondWith(503, 200), respondWith(503),
 		respondWith(404), abort, hang, respondWith(200),
 		respondWith(302), respondWith(303), respondWith(409))
-	report, _ := b.mustPublish("e", false)
+	report, _ := fx.mustPublish("e", false)
 	got := <-report
 	for i, want := range []struct {
 		status, tries uint32
@@ -216,15 +220,15 @@ func TestRetriesFollowDefaultPublish(t *testing.T) {
 
 func TestHangingReplicaDoesNotDelayOtherReplicas(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 2)
+	fx := newFixture(t, 2)
 	release := make(chan struct{})
 	served := make(chan string, 8)
-	quick := func(name string) http.HandlerFunc {
+	fastHandler := func(name string) http.HandlerFunc {
 		return func(http.ResponseWriter, *http.Request) { served <- name }
 	}
-	b.addFunction("f", subscriberSpec(function.RetryConfiguration{HttpTimeout: 30}, publicEvent("e")),
-		func(http.ResponseWriter, *http.Request) { <-release }, quick("1"), quick("2"), quick("3"))
-	report, _ := b.mustPublish("e", false)
+	fx.addFunction("f", subscriberSpec(function.RetryConfiguration{HttpTimeout: 30}, publicEvent("e")),
+		func(http.ResponseWriter, *http.Request) { <-release }, fastHandler("1"), fastHandler("2"), fastHandler("3"))
+	report, _ := fx.mustPublish("e", false)
 	for range 3 {
 		<-served // while the first still hangs
 	}
@@ -241,55 +245,56 @@ func TestHangingReplicaDoesNotDelayOtherReplicas(t *testing.T) {
 
 func TestDrainingReplicaIsNotRetried(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 1)
+	fx := newFixture(t, 1)
 	var calls atomic.Int32
 	spec := subscriberSpec(function.RetryConfiguration{
 		HttpTimeout: 5, TimeoutRetries: []int{0, 0}, HttpStatusRetries: []int{503},
 	}, publicEvent("e"))
-	b.addFunction("f", spec, func(w http.ResponseWriter, _ *http.Request) {
+	fx.addFunction("f", spec, func(w http.ResponseWriter, _ *http.Request) {
 		calls.Add(1)
-		f, _ := b.set.Get("f")
+		f, _ := fx.functions.Get("f")
 		old := f.Record().GetReplicas()[0]
-		b.set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 100}, Replicas: []*wire.Replica{{
-			Name: old.GetName(), Instance: old.GetInstance(), Host: old.GetHost(), Ports: old.GetPorts(),
-			State: wire.ReplicaState_REPLICA_STATE_DRAINING,
-		}}}, &spec)
+		fx.functions.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 100},
+			Replicas: []*wire.Replica{{
+				Name: old.GetName(), Instance: old.GetInstance(), Host: old.GetHost(), Ports: old.GetPorts(),
+				State: wire.ReplicaState_REPLICA_STATE_DRAINING,
+			}}}, &spec)
 		w.WriteHeader(http.StatusServiceUnavailable)
 	})
-	report, _ := b.mustPublish("e", false)
+	report, _ := fx.mustPublish("e", false)
 	got := (<-report)[0]
 	if calls.Load() != 1 || got.Tries != 1 || got.Status != 503 || got.Error != "the replica is not ready any more" {
 		t.Errorf("%d calls, %v", calls.Load(), got)
 	}
-	f, _ := b.set.Get("f")
-	if open := f.Draining()[0].GetOpen(); open != 0 {
-		t.Errorf("%d calls still counted on the draining replica", open)
+	f, _ := fx.functions.Get("f")
+	if openCalls := f.Draining()[0].GetOpen(); openCalls != 0 {
+		t.Errorf("%d calls still counted on the draining replica", openCalls)
 	}
 }
 
 func TestClosedPublisherRejectsEvents(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 1)
-	b.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
-	b.publisher.Close()
-	_, permitted, err := b.publisher.Publish(t.Context(), "e", access.Caller{}, false,
-		&wire.StoredRequest{Method: "GET"}, func() { b.doneCalls.Add(1) })
-	if err == nil || !permitted || b.doneCalls.Load() != 1 {
-		t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, b.doneCalls.Load())
+	fx := newFixture(t, 1)
+	fx.addFunction("f", subscriberSpec(noRetries, publicEvent("e")), func(http.ResponseWriter, *http.Request) {})
+	fx.publisher.Close()
+	_, permitted, err := fx.publisher.Publish(t.Context(), "e", access.Caller{}, false,
+		&wire.StoredRequest{Method: "GET"}, func() { fx.onDoneCount.Add(1) })
+	if err == nil || !permitted || fx.onDoneCount.Load() != 1 {
+		t.Errorf("err %v, permitted %v, onDone called %d times", err, permitted, fx.onDoneCount.Load())
 	}
 }
 
 func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 	t.Parallel()
-	b := newFixture(t, 64)
+	fx := newFixture(t, 64)
 	var called atomic.Int32
 	spec := subscriberSpec(noRetries, publicEvent("e"))
-	wakes := spec
-	wakes.EventsWake = true
-	b.addFunction("asleep", spec)
-	b.addFunction("wakes", wakes)
-	b.addFunction("broken", wakes)
-	b.publisher.opts.Wake = func(_ context.Context, f *replica.Function, timeout time.Duration) error {
+	wakeOnEventSpec := spec
+	wakeOnEventSpec.EventsWake = true
+	fx.addFunction("asleep", spec)
+	fx.addFunction("wakes", wakeOnEventSpec)
+	fx.addFunction("broken", wakeOnEventSpec)
+	fx.publisher.opts.Wake = func(_ context.Context, f *replica.Function, timeout time.Duration) error {
 		if timeout != 5*time.Second {
 			t.Errorf("wake timeout is %v", timeout)
 		}
@@ -298,13 +303,13 @@ func TestSleepingSubscriberIsWokenOnlyWithEventsWake(t *testing.T) {
 		}
 		server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { called.Add(1) }))
 		t.Cleanup(server.Close)
-		b.set.Apply(&wire.FunctionRecord{
+		fx.functions.Apply(&wire.FunctionRecord{
 			Name: "wakes", Version: &wire.Version{Epoch: 1, Seq: 100}, Wanted: 1,
 			Replicas: []*wire.Replica{newReplica("fn-wakes-0", server.Listener.Addr(), wire.ReplicaState_REPLICA_STATE_READY)},
-		}, &wakes)
+		}, &wakeOnEventSpec)
 		return nil
 	}
-	report, permitted := b.mustPublish("e", false)
+	report, permitted := fx.mustPublish("e", false)
 	if !permitted {
 		t.Fatal("not permitted")
 	}

@@ -12,16 +12,16 @@ import (
 // maxPeers limits the number of other edges in a Roster.
 const maxPeers = 1024
 
-// Roster tracks the other edges that can help with an event, by the hellos they publish on the bus. It is
-// safe for concurrent use.
+// Roster tracks the other live edges, to which this edge can delegate part of an event's deliveries. Each
+// edge announces itself with a periodic hello message on the bus. A Roster is safe for concurrent use.
 type Roster struct {
-	// Edge and Incarnation identify this edge.
+	// Edge is this edge's name, and Incarnation an ID that changes with each restart.
 	Edge, Incarnation string
 	// Publish publishes a hello on the bus.
 	Publish func(*wire.EdgeHello) error
 
-	mu    sync.Mutex
-	peers map[string]time.Time // time of the last hello, by incarnation
+	mu          sync.Mutex
+	lastHelloAt map[string]time.Time // by incarnation of the other edge
 }
 
 // Run publishes a hello every second until ctx is canceled, and then announces that this edge is leaving.
@@ -41,22 +41,22 @@ func (r *Roster) Run(ctx context.Context) {
 }
 
 // HandleHello records a hello from the bus. It ignores this edge's own.
-func (r *Roster) HandleHello(m *wire.EdgeHello) {
+func (r *Roster) HandleHello(hello *wire.EdgeHello) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if m.GetLeaving() {
-		delete(r.peers, m.GetIncarnation())
+	if hello.GetLeaving() {
+		delete(r.lastHelloAt, hello.GetIncarnation())
 		return
 	}
-	if m.GetIncarnation() == "" || m.GetIncarnation() == r.Incarnation {
+	if hello.GetIncarnation() == "" || hello.GetIncarnation() == r.Incarnation {
 		return
 	}
 	r.expirePeersLocked()
-	if r.peers == nil {
-		r.peers = map[string]time.Time{}
+	if r.lastHelloAt == nil {
+		r.lastHelloAt = map[string]time.Time{}
 	}
-	if _, known := r.peers[m.GetIncarnation()]; known || len(r.peers) < maxPeers {
-		r.peers[m.GetIncarnation()] = time.Now()
+	if _, isKnown := r.lastHelloAt[hello.GetIncarnation()]; isKnown || len(r.lastHelloAt) < maxPeers {
+		r.lastHelloAt[hello.GetIncarnation()] = time.Now()
 	}
 }
 
@@ -65,17 +65,17 @@ func (r *Roster) Peers() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.expirePeersLocked()
-	peers := make([]string, 0, len(r.peers))
-	for p := range r.peers {
-		peers = append(peers, p)
+	peers := make([]string, 0, len(r.lastHelloAt))
+	for incarnation := range r.lastHelloAt {
+		peers = append(peers, incarnation)
 	}
 	return peers
 }
 
 func (r *Roster) expirePeersLocked() {
-	for p, lastSeen := range r.peers {
-		if time.Since(lastSeen) > wire.EdgeHelloTTL {
-			delete(r.peers, p)
+	for incarnation, lastSeenAt := range r.lastHelloAt {
+		if time.Since(lastSeenAt) > wire.EdgeHelloTTL {
+			delete(r.lastHelloAt, incarnation)
 		}
 	}
 }

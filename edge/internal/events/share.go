@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Limits on sharing the calls of an event with other edges.
+// Limits on sharing the calls of an event with other edges. The edge that received the event is the origin.
+// It gives a subset of the calls (a share) to each of several other edges (the helpers).
 const (
 	// minCallsToShare is the number of calls below which the origin delivers an event alone.
 	minCallsToShare = 32
@@ -21,17 +22,18 @@ const (
 	minCallsPerShare = 16
 	// maxHelpers limits the other edges that help with one event.
 	maxHelpers = 15
-	// maxSharedBody and maxSharedRequest limit what is sent over the bus, in bytes. A larger request is not shared.
-	maxSharedBody    = 32 << 10
-	maxSharedRequest = 40 << 10
+	// maxSharedBodyBytes and maxSharedRequestBytes limit what is sent over the bus, in bytes. A larger
+	// request is not shared.
+	maxSharedBodyBytes    = 32 << 10
+	maxSharedRequestBytes = 40 << 10
 	// maxShareBytes limits the message of one share. A larger share is split in two.
 	maxShareBytes = wire.MaxBusMessage - 1<<10
 )
 
 // Bus is the part of the bus client that sharing needs.
 type Bus interface {
-	// Converse sends m as a request and passes each reply to handle, one at a time and in order, until stop
-	// is called.
+	// RequestStream sends m as a request and passes each reply to handle, one at a time and in order, until
+	// stop is called.
 	RequestStream(subject string, m proto.Message, handle func(reply []byte, err error)) (stop func(), err error)
 	Publish(subject string, m proto.Message) error
 	Respond(reply string, m proto.Message) error
@@ -39,37 +41,38 @@ type Bus interface {
 
 // share is a subset of an event's calls that is offered to another edge, together with the offer message.
 type share struct {
-	helper  string // incarnation of that edge
-	calls   []*delivery
-	message *wire.EventShare
+	helperIncarnation string // incarnation of that edge
+	calls             []*delivery
+	offer             *wire.EventShare
 }
 
 // planShares divides the calls of one event evenly between this edge and the helpers. Calls that do not fit
 // into a bus message stay local. It sends nothing.
 func planShares(
-	calls []*delivery, helpers []string, event, origin string, request *wire.StoredRequest,
+	calls []*delivery, helpers []string, event, originEdge string, request *wire.StoredRequest,
 ) (local []*delivery, shares []*share) {
 	helpers = helpers[:min(len(helpers), maxHelpers, len(calls)/minCallsPerShare)]
-	if len(calls) < minCallsToShare || len(helpers) == 0 || len(request.GetBody()) > maxSharedBody ||
-		proto.Size(request) > maxSharedRequest {
+	if len(calls) < minCallsToShare || len(helpers) == 0 || len(request.GetBody()) > maxSharedBodyBytes ||
+		proto.Size(request) > maxSharedRequestBytes {
 		return calls, nil
 	}
-	parts := len(helpers) + 1
-	boundary := func(i int) int { return i * len(calls) / parts }
+	edgeCount := len(helpers) + 1
+	boundary := func(i int) int { return i * len(calls) / edgeCount }
 	local = calls[:boundary(1):boundary(1)]
 	for i, helper := range helpers {
-		todo := [][]*delivery{calls[boundary(i+1):boundary(i+2)]}
-		for len(todo) > 0 {
-			part := todo[0]
-			todo = todo[1:]
-			m := &wire.EventShare{Taker: origin, Event: event, Request: request, Targets: groupByFunction(part)}
+		unassigned := [][]*delivery{calls[boundary(i+1):boundary(i+2)]}
+		for len(unassigned) > 0 {
+			part := unassigned[0]
+			unassigned = unassigned[1:]
+			// Taker is the name of the origin.
+			m := &wire.EventShare{Taker: originEdge, Event: event, Request: request, Targets: groupByFunction(part)}
 			switch {
 			case proto.Size(m) <= maxShareBytes:
-				shares = append(shares, &share{helper: helper, calls: part, message: m})
+				shares = append(shares, &share{helperIncarnation: helper, calls: part, offer: m})
 			case len(part) == 1:
 				local = append(local, part[0])
 			default:
-				todo = append(todo, part[:len(part)/2], part[len(part)/2:])
+				unassigned = append(unassigned, part[:len(part)/2], part[len(part)/2:])
 			}
 		}
 	}
@@ -77,22 +80,23 @@ func planShares(
 }
 
 // groupByFunction converts calls, which are ordered by function, to one target per function.
-func groupByFunction(calls []*delivery) (all []*wire.EventTarget) {
+func groupByFunction(calls []*delivery) (targets []*wire.EventTarget) {
 	for i, d := range calls {
-		if i == 0 || calls[i-1].function != d.function {
+		if i == 0 || calls[i-1].functionName != d.functionName {
 			t := &wire.EventTarget{
-				Function: d.function, TimeoutMs: uint64(d.retry.timeout.Milliseconds()), RetryStatuses: d.retry.statuses,
+				Function: d.functionName, TimeoutMs: uint64(d.retry.attemptTimeout.Milliseconds()),
+				RetryStatuses:      d.retry.retryableStatuses,
 				WithoutCredentials: d.stripCredentials,
 			}
 			for _, delay := range d.retry.delays {
 				t.RetryDelaysMs = append(t.RetryDelaysMs, uint64(delay.Milliseconds()))
 			}
-			all = append(all, t)
+			targets = append(targets, t)
 		}
-		last := all[len(all)-1]
-		last.Replicas = append(last.Replicas, d.replica)
+		lastTarget := targets[len(targets)-1]
+		lastTarget.Replicas = append(lastTarget.Replicas, d.replicaName)
 	}
-	return all
+	return targets
 }
 
 // splitDeliveries picks helpers at random, and returns the calls that stay local and the shares for the
@@ -120,53 +124,53 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 	}
 	replies, done := make(chan busReply, 16), make(chan struct{})
 	defer close(done)
-	s.message.Id = make([]byte, 16)
-	_, _ = rand.Read(s.message.Id) // never fails (crypto/rand)
-	subject := wire.SubjectEventShare + "." + s.helper
-	stop, err := p.opts.Bus.RequestStream(subject, s.message, func(raw []byte, err error) {
+	s.offer.Id = make([]byte, 16)
+	_, _ = rand.Read(s.offer.Id) // never fails (crypto/rand)
+	subject := wire.SubjectEventShare + "." + s.helperIncarnation
+	stop, err := p.opts.Bus.RequestStream(subject, s.offer, func(raw []byte, err error) {
 		select {
 		case replies <- busReply{raw, err}:
 		case <-done:
 		}
 	})
 	if err != nil {
-		return p.takeBackShare(s, err)
+		return p.reclaimShare(s, err)
 	}
 	defer stop()
 
 	pending := make(map[[2]string]*delivery, len(s.calls))
 	for _, d := range s.calls {
-		pending[[2]string{d.function, d.replica}] = d
+		pending[[2]string{d.functionName, d.replicaName}] = d
 	}
-	begun := false
+	helperStarted := false
 	timeout := time.NewTimer(wire.EventAckWithin)
 	defer timeout.Stop()
 	for len(pending) > 0 {
 		var reply wire.EventShareReply
 		select {
-		case a := <-replies:
-			err := a.err
+		case received := <-replies:
+			err := received.err
 			if err == nil {
-				err = proto.Unmarshal(a.raw, &reply)
+				err = proto.Unmarshal(received.raw, &reply)
 			}
-			if err == nil && !begun {
+			if err == nil && !helperStarted {
 				if reply.GetRefused() {
 					err = errRefused
 				} else {
-					err = p.opts.Bus.Publish(subject, &wire.EventShare{Id: s.message.GetId(), Begin: true})
+					err = p.opts.Bus.Publish(subject, &wire.EventShare{Id: s.offer.GetId(), Begin: true})
 				}
 			}
-			if err != nil && !begun {
-				return p.takeBackShare(s, err)
+			if err != nil && !helperStarted {
+				return p.reclaimShare(s, err)
 			}
-			begun = true
+			helperStarted = true
 		case <-timeout.C:
-			if !begun {
-				return p.takeBackShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckWithin))
+			if !helperStarted {
+				return p.reclaimShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckWithin))
 			}
-			p.shares.timedOut.Add(1)
+			p.shareCounts.timedOut.Add(1)
 			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls",
-				"helper", s.helper, "calls", len(pending))
+				"helper", s.helperIncarnation, "calls", len(pending))
 			return appendPending(undelivered, pending)
 		case <-ctx.Done():
 			return appendPending(undelivered, pending)
@@ -189,17 +193,17 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			d.result.DurationMs = r.GetDurationMs()
 		}
 	}
-	p.shares.completed.Add(1)
+	p.shareCounts.completed.Add(1)
 	return undelivered
 }
 
 var errRefused = errors.New("refused")
 
-// takeBackShare counts a share that its helper did not accept, and returns all its calls.
-func (p *Publisher) takeBackShare(s *share, err error) []*delivery {
-	p.shares.declined.Add(1)
+// reclaimShare counts a share that its helper did not accept, and returns all its calls.
+func (p *Publisher) reclaimShare(s *share, err error) []*delivery {
+	p.shareCounts.declined.Add(1)
 	p.opts.Log.Debug("helper edge did not accept its share of an event",
-		"helper", s.helper, "calls", len(s.calls), "err", err)
+		"helper", s.helperIncarnation, "calls", len(s.calls), "err", err)
 	return s.calls
 }
 

@@ -19,14 +19,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fakeBus is an in-memory Bus between the edges of a test.
+// fakeBus is an in-memory Bus between the edges of a test. The edge that receives a large event (the origin)
+// offers a subset of its calls (a share) to each other edge (a helper), and then tells the helper to begin.
 type fakeBus struct {
 	mu          sync.Mutex
-	edges       map[string]*Publisher // by incarnation
+	publishers  map[string]*Publisher // by incarnation
 	inboxes     map[string]chan []byte
 	beforeReply func(n int) // if set, called before the nth reply to a request is delivered, from 0
-	next        int
-	sent        atomic.Int32 // messages sent by origins
+	lastInboxID int
+	sentCount   atomic.Int32 // counts offers and begin messages, but not replies
 }
 
 func (b *fakeBus) Publish(subject string, m proto.Message) error {
@@ -34,23 +35,23 @@ func (b *fakeBus) Publish(subject string, m proto.Message) error {
 	return nil
 }
 
-func (b *fakeBus) routeToEdge(subject string, m proto.Message, reply string) {
-	b.sent.Add(1)
+func (b *fakeBus) routeToEdge(subject string, m proto.Message, replySubject string) {
+	b.sentCount.Add(1)
 	b.mu.Lock()
-	to := b.edges[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
+	publisher := b.publishers[strings.TrimPrefix(subject, wire.SubjectEventShare+".")]
 	b.mu.Unlock()
-	if to != nil {
-		to.HandleShare(proto.Clone(m).(*wire.EventShare), reply)
+	if publisher != nil {
+		publisher.HandleShare(proto.Clone(m).(*wire.EventShare), replySubject)
 	}
 }
 
-func (b *fakeBus) Respond(reply string, m proto.Message) error {
+func (b *fakeBus) Respond(replySubject string, m proto.Message) error {
 	raw, err := proto.Marshal(m)
 	if err != nil {
 		return err
 	}
 	b.mu.Lock()
-	inbox := b.inboxes[reply]
+	inbox := b.inboxes[replySubject]
 	b.mu.Unlock()
 	inbox <- raw
 	return nil
@@ -58,10 +59,10 @@ func (b *fakeBus) Respond(reply string, m proto.Message) error {
 
 func (b *fakeBus) RequestStream(subject string, m proto.Message, handle func([]byte, error)) (func(), error) {
 	b.mu.Lock()
-	b.next++
-	reply := fmt.Sprint(b.next)
+	b.lastInboxID++
+	replySubject := fmt.Sprint(b.lastInboxID)
 	inbox, stopped := make(chan []byte, 1000), make(chan struct{})
-	b.inboxes[reply] = inbox
+	b.inboxes[replySubject] = inbox
 	b.mu.Unlock()
 	go func() {
 		for n := 0; ; n++ {
@@ -76,24 +77,25 @@ func (b *fakeBus) RequestStream(subject string, m proto.Message, handle func([]b
 			}
 		}
 	}()
-	b.routeToEdge(subject, m, reply)
+	b.routeToEdge(subject, m, replySubject)
 	return func() { close(stopped) }, nil
 }
 
-// testCluster is a set of edges that share one function, whose replicas count their calls.
+// testCluster is a set of edges with one subscribing function, whose replicas count their calls. Every
+// seventh replica fails its first call.
 type testCluster struct {
 	*fakeBus
-	edges  []*fixture
-	counts []atomic.Int32
+	edges           []*fixture
+	callsPerReplica []atomic.Int32
 }
 
 func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
-	x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{}}
-	c := &testCluster{fakeBus: x, counts: make([]atomic.Int32, replicas)}
+	bus := &fakeBus{publishers: map[string]*Publisher{}, inboxes: map[string]chan []byte{}}
+	c := &testCluster{fakeBus: bus, callsPerReplica: make([]atomic.Int32, replicas)}
 	var records []*wire.Replica
 	for i := range replicas {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			if c.counts[i].Add(1) == 1 && i%7 == 3 {
+			if c.callsPerReplica[i].Add(1) == 1 && i%7 == 3 {
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 		}))
@@ -114,13 +116,13 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 		set.Apply(&wire.FunctionRecord{
 			Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records,
 		}, &spec)
-		b := &fixture{t: t, set: set, publisher: NewPublisher(Options{
+		edge := &fixture{t: t, functions: set, publisher: NewPublisher(Options{
 			Functions: set, Transport: newPool(t), Concurrency: 16, DrainTimeout: 5 * time.Second,
-			Log: slog.New(slog.DiscardHandler), Bus: x, Roster: rosters[i],
+			Log: slog.New(slog.DiscardHandler), Bus: bus, Roster: rosters[i],
 		})}
-		t.Cleanup(b.publisher.Close)
-		c.edges = append(c.edges, b)
-		x.edges[rosters[i].Incarnation] = b.publisher
+		t.Cleanup(edge.publisher.Close)
+		c.edges = append(c.edges, edge)
+		bus.publishers[rosters[i].Incarnation] = edge.publisher
 	}
 	return c
 }
@@ -128,7 +130,7 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 // checkDeliveredOnce checks that results has every replica in order, and that each was called once.
 func (c *testCluster) checkDeliveredOnce(t *testing.T, results []*wire.EventResult) {
 	t.Helper()
-	if len(results) != len(c.counts) {
+	if len(results) != len(c.callsPerReplica) {
 		t.Fatalf("%d results", len(results))
 	}
 	for i, r := range results {
@@ -139,7 +141,7 @@ func (c *testCluster) checkDeliveredOnce(t *testing.T, results []*wire.EventResu
 		if r.Replica != fmt.Sprintf("fn-f-%d", i) || r.Tries != 1 || r.Status != want || (want == 200) != (r.Error == "") {
 			t.Errorf("result %d: %v", i, r)
 		}
-		if n := c.counts[i].Load(); n != 1 {
+		if n := c.callsPerReplica[i].Load(); n != 1 {
 			t.Errorf("replica %d was called %d times", i, n)
 		}
 	}
@@ -154,7 +156,7 @@ func TestLargeEventIsShared(t *testing.T) {
 		timedOut != 0 {
 		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
 	}
-	if n := c.sent.Load(); n != 4 { // two offers and two begin messages
+	if n := c.sentCount.Load(); n != 4 { // two offers and two begin messages
 		t.Errorf("%d messages", n)
 	}
 }
@@ -164,7 +166,7 @@ func TestSmallEventIsNotShared(t *testing.T) {
 	c := newTestCluster(t, 3, 31)
 	report, _ := c.edges[0].mustPublish("e", false)
 	c.checkDeliveredOnce(t, <-report)
-	if n := c.sent.Load(); n != 0 {
+	if n := c.sentCount.Load(); n != 0 {
 		t.Errorf("%d messages", n)
 	}
 }
@@ -172,16 +174,16 @@ func TestSmallEventIsNotShared(t *testing.T) {
 func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 	t.Parallel()
 	for name, breakHelper := range map[string]func(c *testCluster){
-		"stopping": func(c *testCluster) { c.edges[1].publisher.Close() },
-		"gone":     func(c *testCluster) { delete(c.fakeBus.edges, "i1") },
+		"helper is shutting down": func(c *testCluster) { c.edges[1].publisher.Close() },
+		"helper is unreachable":   func(c *testCluster) { delete(c.fakeBus.publishers, "i1") },
 		"acknowledges too late": func(c *testCluster) {
 			c.beforeReply = func(int) { time.Sleep(wire.EventAckWithin + 100*time.Millisecond) }
 		},
-		"busy":             func(c *testCluster) { c.edges[1].publisher.runningShares = maxRunningShares },
-		"function unknown": func(c *testCluster) { *c.edges[1].set = *replica.NewSet(load.NewTracker()) },
+		"helper is at capacity": func(c *testCluster) { c.edges[1].publisher.runningShares = maxRunningShares },
+		"function unknown":      func(c *testCluster) { *c.edges[1].functions = *replica.NewSet(load.NewTracker()) },
 		"sees no replicas": func(c *testCluster) {
 			spec := subscriberSpec(noRetries, publicEvent("e"))
-			c.edges[1].set.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 2}}, &spec)
+			c.edges[1].functions.Apply(&wire.FunctionRecord{Name: "f", Version: &wire.Version{Epoch: 1, Seq: 2}}, &spec)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -198,11 +200,11 @@ func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, 60)
-	dead := make(chan struct{})
-	t.Cleanup(func() { close(dead) })
+	testDone := make(chan struct{})
+	t.Cleanup(func() { close(testDone) })
 	c.beforeReply = func(n int) {
 		if n == 2 { // after the acknowledgement and some results
-			<-dead
+			<-testDone
 		}
 	}
 	report, _ := c.edges[0].mustPublish("e", false)
@@ -210,7 +212,7 @@ func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 		if r.GetTries() == 0 {
 			t.Errorf("replica %d was not called: %v", i, r)
 		}
-		n := c.counts[i].Load()
+		n := c.callsPerReplica[i].Load()
 		if n < 1 || n > 2 || n == 2 && i < 30 { // the origin delivers the first half itself
 			t.Errorf("replica %d was called %d times", i, n)
 		}
@@ -224,29 +226,29 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set := replica.NewSet(load.NewTracker())
-		x := &fakeBus{edges: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
+		bus := &fakeBus{publishers: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
 		p := NewPublisher(Options{
-			Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: x,
+			Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: bus,
 			Roster: &Roster{},
 		})
 		defer p.Close()
 		offer := &wire.EventShare{Id: []byte("1"), Targets: []*wire.EventTarget{{Function: "f", Replicas: []string{"a"}}}}
-		begin := &wire.EventShare{Id: []byte("1"), Begin: true}
+		beginMessage := &wire.EventShare{Id: []byte("1"), Begin: true}
 		checkReplies := func(want int) {
 			t.Helper()
 			synctest.Wait()
-			if got := len(x.inboxes["box"]); got != want {
+			if got := len(bus.inboxes["box"]); got != want {
 				t.Errorf("%d replies, want %d", got, want)
 			}
 		}
 		p.HandleShare(offer, "box")
 		time.Sleep(offerTTL + time.Millisecond)
-		p.HandleShare(begin, "")
+		p.HandleShare(beginMessage, "")
 		checkReplies(1)
 		p.HandleShare(offer, "box")
-		p.HandleShare(begin, "")
+		p.HandleShare(beginMessage, "")
 		checkReplies(3) // a second acknowledgement and a result
-		p.HandleShare(begin, "")
+		p.HandleShare(beginMessage, "")
 		checkReplies(3)
 		for range maxPendingOffers + 1 {
 			offer.Id = append(offer.Id, 'x')
@@ -264,14 +266,14 @@ func TestPlanSharesCoversEachCallOnceWithinSizeLimit(t *testing.T) {
 	for _, c := range []struct{ calls, helpers, body, header, wantShares int }{
 		{31, 9, 0, 0, 0}, {32, 0, 0, 0, 0}, {32, 9, 0, 0, 2}, {100, 2, 0, 0, 2}, {1000, 2, 1 << 10, 0, 2},
 		{1000, 40, 0, 0, 15},
-		{100, 2, maxSharedBody + 1, 0, 0}, {100, 2, maxSharedBody, 0, 2},
-		{100, 2, maxSharedBody, maxSharedRequest - maxSharedBody + 1, 0},
-		{4000, 2, maxSharedBody, 0, 4},
+		{100, 2, maxSharedBodyBytes + 1, 0, 0}, {100, 2, maxSharedBodyBytes, 0, 2},
+		{100, 2, maxSharedBodyBytes, maxSharedRequestBytes - maxSharedBodyBytes + 1, 0},
+		{4000, 2, maxSharedBodyBytes, 0, 4},
 	} {
-		var all []*delivery
+		var deliveries []*delivery
 		for i := range c.calls {
-			all = append(all, &delivery{
-				function: fmt.Sprintf("function-%d", i/50), replica: fmt.Sprintf("function-%d-replica-%d", i/50, i%50),
+			deliveries = append(deliveries, &delivery{
+				functionName: fmt.Sprintf("function-%d", i/50), replicaName: fmt.Sprintf("function-%d-replica-%d", i/50, i%50),
 			})
 		}
 		helpers := make([]string, c.helpers)
@@ -281,32 +283,32 @@ func TestPlanSharesCoversEachCallOnceWithinSizeLimit(t *testing.T) {
 		request := &wire.StoredRequest{
 			Body: make([]byte, c.body), Headers: []*wire.Header{{Name: "X", Values: []string{strings.Repeat("x", c.header)}}},
 		}
-		local, shares := planShares(all, helpers, "e", "edge-0", request)
-		seen := map[*delivery]int{}
+		local, shares := planShares(deliveries, helpers, "e", "edge-0", request)
+		assignCount := map[*delivery]int{}
 		for _, d := range local {
-			seen[d]++
+			assignCount[d]++
 		}
 		for _, s := range shares {
-			if size := proto.Size(s.message); size > maxShareBytes {
+			if size := proto.Size(s.offer); size > maxShareBytes {
 				t.Errorf("%v: a message of %d bytes", c, size)
 			}
 			replicas := 0
-			for _, target := range s.message.Targets {
+			for _, target := range s.offer.Targets {
 				replicas += len(target.Replicas)
 			}
 			if replicas != len(s.calls) {
 				t.Errorf("%v: %d replicas for %d calls", c, replicas, len(s.calls))
 			}
 			for _, d := range s.calls {
-				seen[d]++
+				assignCount[d]++
 			}
 		}
-		if len(shares) != c.wantShares || len(seen) != len(all) {
-			t.Errorf("%v: %d shares, %d of %d calls", c, len(shares), len(seen), len(all))
+		if len(shares) != c.wantShares || len(assignCount) != len(deliveries) {
+			t.Errorf("%v: %d shares, %d of %d calls", c, len(shares), len(assignCount), len(deliveries))
 		}
-		for d, n := range seen {
+		for d, n := range assignCount {
 			if n != 1 {
-				t.Errorf("%v: %s is in %d parts", c, d.replica, n)
+				t.Errorf("%v: %s is in %d parts", c, d.replicaName, n)
 			}
 		}
 	}

@@ -14,32 +14,33 @@ import (
 
 // MaxWorkerMessage returns the largest message size, in bytes, that all workers receiving this event accept.
 // It returns 0 if no worker receives it.
-func (p *Publisher) MaxWorkerMessage(event string, from access.Caller) (limit int64) {
-	for _, f := range p.permittedSubscribers(event, from) {
-		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (limit == 0 || workerLimit < limit) &&
+func (p *Publisher) MaxWorkerMessage(event string, caller access.Caller) (maxBytes int64) {
+	for _, f := range p.permittedSubscribers(event, caller) {
+		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (maxBytes == 0 || workerLimit < maxBytes) &&
 			len(f.EventTargets()) > 0 {
-			limit = workerLimit
+			maxBytes = workerLimit
 		}
 	}
-	return limit
+	return maxBytes
 }
 
 // workerHeaders returns the internal headers that mark a request to a worker as an event, because the worker
 // protocol has a separate message type for events. It returns nil for other replicas.
-func (d *delivery) workerHeaders(to *replica.Replica) http.Header {
-	if !to.IsWorker() {
+func (d *delivery) workerHeaders(target *replica.Replica) http.Header {
+	if !target.IsWorker() {
 		return nil
 	}
-	headers := http.Header{message.HeaderEvent: {url.QueryEscape(d.event)}}
-	if d.public {
+	headers := http.Header{message.HeaderEvent: {url.QueryEscape(d.eventName)}}
+	if d.isPublicEvent {
 		headers.Set(message.HeaderEventPublic, "true")
 	}
 	return headers
 }
 
-// isPublic reports whether external workers may get an event that reaches these subscribers. A worker chooses the
-// visibility of its own subscription, so one private subscription of any function makes the event private.
-func isPublic(event string, subscribers []*replica.Function) bool {
+// isPublicToAllSubscribers reports whether every subscription to the event is public. Only then may external
+// workers (those admitted without credentials) get the event. A worker chooses the visibility of its own
+// subscription, so checking only that subscription would let it read any private event.
+func isPublicToAllSubscribers(event string, subscribers []*replica.Function) bool {
 	return !slices.ContainsFunc(subscribers, func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
 		return !ok || subscription.Visibility != function.Public

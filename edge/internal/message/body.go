@@ -14,34 +14,34 @@ import (
 // Errors returned by ReadBody and by a Budget.
 var (
 	ErrTooLarge    = errors.New("the request body is over the limit")
-	ErrFull        = errors.New("too many requests are being taken at this moment")
+	ErrFull        = /*→ErrBudgetExhausted*/ errors.New("too many requests are being taken at this moment")
 	ErrCallerQuota = errors.New("this caller has as many requests being taken as one may")
 )
 
 // bodyIdleTimeout is how long a caller may pause in the middle of its body before the request fails.
 const bodyIdleTimeout = time.Minute
 
-// readStep is the initial size of a body buffer, in bytes. Buffers grow as data arrives, so a large
-// Content-Length alone reserves no memory.
-const readStep = 64 << 10
+// bufferGrowthBytes is the initial size of a body buffer, and the usual amount by which it grows. Buffers
+// grow as data arrives, so a large Content-Length alone reserves no memory.
+const bufferGrowthBytes = 64 << 10
 
 // Budget limits the number of requests held in memory and the size of their bodies, in total and per caller.
 // Create it with NewBudget.
 type Budget struct {
-	calls, bytes *quota.Pool
+	requests, bytes *quota.Pool
 }
 
-// NewBudget returns a Budget for maxCalls concurrent requests with maxBytes of body in total. rule sets the
-// part that one caller may use.
-func NewBudget(maxCalls, maxBytes int64, rule quota.Rule) *Budget {
+// NewBudget returns a Budget for maxRequests concurrent requests with maxBytes of body in total.
+// perCallerRule sets the fraction that one caller may use.
+func NewBudget(maxRequests, maxBytes int64, perCallerRule quota.Rule) *Budget {
 	return &Budget{
-		calls: quota.NewPool("requests being taken", maxCalls, rule),
-		bytes: quota.NewPool("bytes being taken", maxBytes, rule),
+		requests: quota.NewPool("requests being taken", maxRequests, perCallerRule),
+		bytes:    quota.NewPool("bytes being taken", maxBytes, perCallerRule),
 	}
 }
 
 // InFlight returns the number of requests that hold a Reservation.
-func (b *Budget) InFlight() int64 { return b.calls.Held() }
+func (b *Budget) InFlight() int64 { return b.requests.Held() }
 
 // Reservation is the part of a Budget that one request uses. It must be released, and is not safe for
 // concurrent use.
@@ -51,11 +51,11 @@ type Reservation struct {
 	bytes  int64
 }
 
-// Reserve admits one request. It returns ErrFull if the budget is exhausted, or ErrCallerQuota if the
-// caller's part is.
+// Reserve admits one request. It returns ErrBudgetExhausted if the whole budget is in use, or ErrCallerQuota
+// if the caller has used up its own quota.
 func (b *Budget) Reserve(caller quota.Caller) (*Reservation, error) {
-	if err := b.calls.Take(caller, 1); err != nil {
-		return nil, budgetError(err)
+	if err := b.requests.Take(caller, 1); err != nil {
+		return nil, toBudgetError(err)
 	}
 	return &Reservation{budget: b, caller: caller}, nil
 }
@@ -63,13 +63,13 @@ func (b *Budget) Reserve(caller quota.Caller) (*Reservation, error) {
 // Grow adds n bytes to the reservation. It fails with the same errors as Reserve, and then adds nothing.
 func (r *Reservation) Grow(n int64) error {
 	if err := r.budget.bytes.Take(r.caller, n); err != nil {
-		return budgetError(err)
+		return toBudgetError(err)
 	}
 	r.bytes += n
 	return nil
 }
 
-func budgetError(err error) error {
+func toBudgetError(err error) error {
 	if errors.Is(err, quota.ErrCallerLimit) {
 		return ErrCallerQuota
 	}
@@ -82,52 +82,52 @@ func (r *Reservation) Release() {
 		return
 	}
 	r.budget.bytes.Release(r.caller, r.bytes)
-	r.budget.calls.Release(r.caller, 1)
+	r.budget.requests.Release(r.caller, 1)
 	r.budget = nil
 }
 
-// ReadBody reads the whole body of r, up to limit bytes, and charges it to memory. After an error, the
-// connection is closed once the response is sent, so that the rest of the body is never read.
-func ReadBody(w http.ResponseWriter, r *http.Request, limit int64, memory *Reservation) ([]byte, error) {
+// ReadBody reads the whole body of r, up to maxBytes, and adds its size to the reservation. After an error,
+// the connection is closed once the response is sent, so that the rest of the body is never read.
+func ReadBody(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Reservation) ([]byte, error) {
 	if r.Body == nil || r.Body == http.NoBody || r.ContentLength == 0 {
 		return nil, nil
 	}
-	if r.ContentLength > limit {
+	if r.ContentLength > maxBytes {
 		w.Header().Set("Connection", "close")
 		return nil, ErrTooLarge
 	}
-	body, err := readAllWithinBudget(w, r, limit, memory)
+	body, err := readAllWithinBudget(w, r, maxBytes, memory)
 	if err != nil {
 		w.Header().Set("Connection", "close")
 	}
 	return body, err
 }
 
-// ReadOrStreamBody is like ReadBody for a body of at most inline bytes. For a larger one, up to limit, it
-// returns a BodyStream that yields the body from its first byte.
+// ReadOrStreamBody is like ReadBody for a body of at most maxInlineBytes. For a larger body, up to maxBytes,
+// it returns a BodyStream that yields the body from its first byte.
 func ReadOrStreamBody(
-	w http.ResponseWriter, r *http.Request, inline, limit int64, memory *Reservation,
+	w http.ResponseWriter, r *http.Request, maxInlineBytes, maxBytes int64, memory *Reservation,
 ) ([]byte, *BodyStream, error) {
-	if inline >= limit || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= inline {
-		body, err := ReadBody(w, r, limit, memory)
+	if maxInlineBytes >= maxBytes || r.Body == nil || r.ContentLength >= 0 && r.ContentLength <= maxInlineBytes {
+		body, err := ReadBody(w, r, maxBytes, memory)
 		return body, nil, err
 	}
-	if r.ContentLength > limit {
+	if r.ContentLength > maxBytes {
 		w.Header().Set("Connection", "close")
 		return nil, nil, ErrTooLarge
 	}
-	stream := newBodyStream(w, r, limit)
-	if r.ContentLength > inline {
+	stream := newBodyStream(w, r, maxBytes)
+	if r.ContentLength > maxInlineBytes {
 		return nil, stream, nil
 	}
 	var body []byte
-	for int64(len(body)) <= inline {
+	for int64(len(body)) <= maxInlineBytes {
 		if len(body) == cap(body) {
-			if err := memory.Grow(readStep); err != nil {
+			if err := memory.Grow(bufferGrowthBytes); err != nil {
 				stream.Close()
 				return nil, nil, stream.closeAfterResponse(err)
 			}
-			body = append(make([]byte, 0, cap(body)+readStep), body...)
+			body = append(make([]byte, 0, cap(body)+bufferGrowthBytes), body...)
 		}
 		n, err := stream.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
@@ -147,18 +147,19 @@ func ReadOrStreamBody(
 // BodyStream reads a request body as it arrives. Read fails with ErrTooLarge over the limit, and with another
 // error if the body is truncated or arrives too slowly.
 type BodyStream struct {
-	w         http.ResponseWriter
-	control   *http.ResponseController
-	source    io.Reader
-	buffered  []byte    // read from source, but not yet returned
-	deadline  time.Time // set by SetReadTimeout; zero if there is none
-	began     time.Time
-	bytesRead int64
+	w          http.ResponseWriter
+	controller *http.ResponseController
+	source     io.Reader
+	buffered   []byte    // read from source, but not yet returned
+	deadline   time.Time // set by SetReadTimeout; zero if there is none
+	startedAt  time.Time
+	bytesRead  int64
 }
 
-func newBodyStream(w http.ResponseWriter, r *http.Request, limit int64) *BodyStream {
+func newBodyStream(w http.ResponseWriter, r *http.Request, maxBytes int64) *BodyStream {
 	return &BodyStream{
-		w: w, control: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, limit), began: time.Now(),
+		w: w, controller: http.NewResponseController(w), source: http.MaxBytesReader(w, r.Body, maxBytes),
+		startedAt: time.Now(),
 	}
 }
 
@@ -176,11 +177,11 @@ func (s *BodyStream) Read(p []byte) (int, error) {
 		}
 		return n, nil
 	}
-	deadline := bodyrate.Deadline(s.began, time.Now(), s.bytesRead, bodyIdleTimeout)
+	deadline := bodyrate.Deadline(s.startedAt, time.Now(), s.bytesRead, bodyIdleTimeout)
 	if !s.deadline.IsZero() && s.deadline.Before(deadline) {
 		deadline = s.deadline
 	}
-	_ = s.control.SetReadDeadline(deadline)
+	_ = s.controller.SetReadDeadline(deadline)
 	n, err := s.source.Read(p)
 	s.bytesRead += int64(n)
 	var tooLarge *http.MaxBytesError
@@ -205,25 +206,25 @@ func (s *BodyStream) closeAfterResponse(err error) error {
 func (s *BodyStream) Abandon() { _ = s.closeAfterResponse(nil) }
 
 // Close clears the read deadline, so that net/http can detect a disconnect of the caller again.
-func (s *BodyStream) Close() { _ = s.control.SetReadDeadline(time.Time{}) }
+func (s *BodyStream) Close() { _ = s.controller.SetReadDeadline(time.Time{}) }
 
-func readAllWithinBudget(w http.ResponseWriter, r *http.Request, limit int64, memory *Reservation) ([]byte, error) {
+func readAllWithinBudget(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Reservation) ([]byte, error) {
 	control := http.NewResponseController(w)
 	// Clear the deadline, so that net/http can detect a disconnect again. Test writers may not support
 	// deadlines.
 	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
-	source := http.MaxBytesReader(w, r.Body, limit)
+	source := http.MaxBytesReader(w, r.Body, maxBytes)
 	var body []byte
 	for began := time.Now(); ; {
 		if len(body) == cap(body) {
-			step := int64(readStep)
+			growBy := int64(bufferGrowthBytes)
 			if r.ContentLength > 0 { // one spare byte for the read that returns io.EOF
-				step = min(max(step, int64(cap(body))), r.ContentLength+1-int64(cap(body)))
+				growBy = min(max(growBy, int64(cap(body))), r.ContentLength+1-int64(cap(body)))
 			}
-			if err := memory.Grow(step); err != nil {
+			if err := memory.Grow(growBy); err != nil {
 				return nil, err
 			}
-			body = append(make([]byte, 0, int64(cap(body))+step), body...)
+			body = append(make([]byte, 0, int64(cap(body))+growBy), body...)
 		}
 		_ = control.SetReadDeadline(bodyrate.Deadline(began, time.Now(), int64(len(body)), bodyIdleTimeout))
 		n, err := source.Read(body[len(body):cap(body)])

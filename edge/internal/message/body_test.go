@@ -17,10 +17,10 @@ import (
 )
 
 // infiniteReader never ends, and counts the bytes read from it.
-type infiniteReader struct{ read atomic.Int64 }
+type infiniteReader struct{ bytesRead atomic.Int64 }
 
 func (r *infiniteReader) Read(p []byte) (int, error) {
-	r.read.Add(int64(len(p)))
+	r.bytesRead.Add(int64(len(p)))
 	return len(p), nil
 }
 
@@ -35,13 +35,13 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 		chunked bool
 		want    error
 	}{
-		"empty":             {0, false, nil},
-		"empty, chunked":    {0, true, nil},
-		"small":             {10, false, nil},
-		"the limit":         {limit, false, nil},
-		"the limit chunked": {limit, true, nil},
-		"one more":          {limit + 1, false, ErrTooLarge},
-		"one more, chunked": {limit + 1, true, ErrTooLarge},
+		"empty":                   {0, false, nil},
+		"empty, chunked":          {0, true, nil},
+		"small":                   {10, false, nil},
+		"at the limit":            {limit, false, nil},
+		"at the limit, chunked":   {limit, true, nil},
+		"over the limit":          {limit + 1, false, ErrTooLarge},
+		"over the limit, chunked": {limit + 1, true, ErrTooLarge},
 	} {
 		for _, method := range []string{"POST", "GET", "DELETE"} {
 			sent := bytes.Repeat([]byte("x"), int(c.size))
@@ -50,17 +50,17 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 			if c.chunked {
 				r.ContentLength = -1
 			}
-			budget := NewBudget(1, limit+2*readStep, noCallerLimit)
-			memory, err := budget.Reserve(quota.Caller{})
+			budget := NewBudget(1, limit+2*bufferGrowthBytes, noCallerLimit)
+			reservation, err := budget.Reserve(quota.Caller{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			body, err := ReadBody(httptest.NewRecorder(), r, limit, memory)
+			body, err := ReadBody(httptest.NewRecorder(), r, limit, reservation)
 			if !errors.Is(err, c.want) || err == nil && !bytes.Equal(body, sent) {
 				t.Errorf("%s %s: %d bytes, %v; want %v", method, name, len(body), err, c.want)
 			}
-			memory.Release()
-			if budget.bytes.Held() != 0 || budget.calls.Held() != 0 {
+			reservation.Release()
+			if budget.bytes.Held() != 0 || budget.requests.Held() != 0 {
 				t.Errorf("%s %s: the reservation was not fully released", method, name)
 			}
 		}
@@ -71,18 +71,20 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 // needed to find that out.
 func TestReadOrStreamBody(t *testing.T) {
 	t.Parallel()
-	const inline, limit = 100 << 10, 400 << 10
+	const maxInline, limit = 100 << 10, 400 << 10
 	for name, c := range map[string]struct {
-		size     int64
-		chunked  bool
-		streamed bool
-		err      error // from ReadOrStreamBody, or from reading the stream
+		size       int64
+		chunked    bool
+		wantStream bool
+		err        error // from ReadOrStreamBody, or from reading the stream
 	}{
 		"empty": {0, false, false, nil}, "empty, chunked": {0, true, false, nil},
-		"inline": {inline, false, false, nil}, "inline, chunked": {inline, true, false, nil},
-		"more": {inline + 1, false, true, nil}, "more, chunked": {inline + 1, true, true, nil},
-		"the limit": {limit, false, true, nil}, "the limit, chunked": {limit, true, true, nil},
-		"over": {limit + 1, false, false, ErrTooLarge}, "over, chunked": {limit + 1, true, true, ErrTooLarge},
+		"inline": {maxInline, false, false, nil}, "inline, chunked": {maxInline, true, false, nil},
+		"over the inline limit":          {maxInline + 1, false, true, nil},
+		"over the inline limit, chunked": {maxInline + 1, true, true, nil},
+		"the limit":                      {limit, false, true, nil}, "the limit, chunked": {limit, true, true, nil},
+		"over the limit":          {limit + 1, false, false, ErrTooLarge},
+		"over the limit, chunked": {limit + 1, true, true, ErrTooLarge},
 	} {
 		sent := make([]byte, c.size)
 		for i := range sent {
@@ -97,11 +99,11 @@ func TestReadOrStreamBody(t *testing.T) {
 		if c.chunked {
 			r.ContentLength = -1
 		}
-		budget := NewBudget(1, inline+2*readStep, noCallerLimit)
-		memory, _ := budget.Reserve(quota.Caller{})
+		budget := NewBudget(1, maxInline+2*bufferGrowthBytes, noCallerLimit)
+		reservation, _ := budget.Reserve(quota.Caller{})
 		w := httptest.NewRecorder()
-		body, stream, err := ReadOrStreamBody(w, r, inline, limit, memory)
-		if (stream != nil) != c.streamed {
+		body, stream, err := ReadOrStreamBody(w, r, maxInline, limit, reservation)
+		if (stream != nil) != c.wantStream {
 			t.Errorf("%s: streamed %v, %v", name, stream != nil, err)
 			continue
 		}
@@ -116,11 +118,11 @@ func TestReadOrStreamBody(t *testing.T) {
 		if !errors.Is(err, c.err) || err == nil && !bytes.Equal(body, sent) {
 			t.Errorf("%s: %d bytes, %v; want %v", name, len(body), err, c.err)
 		}
-		if read := int(c.size) + limit - source.Len(); read > limit+64<<10 {
-			t.Errorf("%s: %d bytes were read of at most %d", name, read, limit)
+		if bytesRead := int(c.size) + limit - source.Len(); bytesRead > limit+64<<10 {
+			t.Errorf("%s: %d bytes were read of at most %d", name, bytesRead, limit)
 		}
-		if closes := w.Header().Get("Connection") == "close"; closes != (c.err != nil) {
-			t.Errorf("%s: connection closes: %v", name, closes)
+		if closesConnection := w.Header().Get("Connection") == "close"; closesConnection != (c.err != nil) {
+			t.Errorf("%s: connection closes: %v", name, closesConnection)
 		}
 	}
 }
@@ -135,13 +137,13 @@ func TestStreamedBodyHasDistinctFingerprint(t *testing.T) {
 	}
 	other := sum
 	other[0]++
-	for what, same := range map[string]bool{
+	for variant, collides := range map[string]bool{
 		"inline": first == Fingerprint(r), "another body": first == FingerprintStreamed(r, 4, other),
 		"another length": first == FingerprintStreamed(r, 5, sum),
 		"another path":   first == FingerprintStreamed(&wire.StoredRequest{Method: "POST", Path: "/x"}, 4, sum),
 	} {
-		if same {
-			t.Error("one fingerprint for " + what)
+		if collides {
+			t.Error("one fingerprint for " + variant)
 		}
 	}
 }
@@ -149,14 +151,14 @@ func TestStreamedBodyHasDistinctFingerprint(t *testing.T) {
 func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 	t.Parallel()
 	const limit = 1 << 20
-	from := &infiniteReader{}
-	r := httptest.NewRequest("POST", "/", from)
+	source := &infiniteReader{}
+	r := httptest.NewRequest("POST", "/", source)
 	r.ContentLength = -1
-	memory, _ := NewBudget(1, 1<<30, noCallerLimit).Reserve(quota.Caller{})
-	if _, err := ReadBody(httptest.NewRecorder(), r, limit, memory); !errors.Is(err, ErrTooLarge) {
+	reservation, _ := NewBudget(1, 1<<30, noCallerLimit).Reserve(quota.Caller{})
+	if _, err := ReadBody(httptest.NewRecorder(), r, limit, reservation); !errors.Is(err, ErrTooLarge) {
 		t.Fatal(err)
 	}
-	if n := from.read.Load(); n > limit+64<<10 {
+	if n := source.bytesRead.Load(); n > limit+64<<10 {
 		t.Errorf("%d bytes were read", n)
 	}
 }
@@ -164,28 +166,28 @@ func TestBodyStopsReadingAtTheLimit(t *testing.T) {
 func TestBudgetIsShared(t *testing.T) {
 	t.Parallel()
 	budget := NewBudget(2, 100, noCallerLimit)
-	one, err := budget.Reserve(quota.Caller{})
+	firstReservation, err := budget.Reserve(quota.Caller{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	two, err := budget.Reserve(quota.Caller{})
+	secondReservation, err := budget.Reserve(quota.Caller{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, err := budget.Reserve(quota.Caller{}); !errors.Is(err, ErrFull) {
 		t.Errorf("third reservation with a limit of two: %v", err)
 	}
-	if err := one.Grow(60); err != nil {
+	if err := firstReservation.Grow(60); err != nil {
 		t.Error(err)
 	}
 	r := httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, 50)))
-	if _, err := ReadBody(httptest.NewRecorder(), r, 100, two); !errors.Is(err, ErrFull) {
+	if _, err := ReadBody(httptest.NewRecorder(), r, 100, secondReservation); !errors.Is(err, ErrFull) {
 		t.Errorf("110 bytes of 100: %v", err)
 	}
-	one.Release()
-	one.Release()
+	firstReservation.Release()
+	firstReservation.Release()
 	r = httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, 50)))
-	if _, err := ReadBody(httptest.NewRecorder(), r, 100, two); err != nil {
+	if _, err := ReadBody(httptest.NewRecorder(), r, 100, secondReservation); err != nil {
 		t.Error(err)
 	}
 }
@@ -193,8 +195,8 @@ func TestBudgetIsShared(t *testing.T) {
 func TestReadBodyWorksWithoutDeadlineSupport(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder() // has no SetReadDeadline
-	memory, _ := NewBudget(1, 10, noCallerLimit).Reserve(quota.Caller{})
-	body, err := ReadBody(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, memory)
+	reservation, _ := NewBudget(1, 10, noCallerLimit).Reserve(quota.Caller{})
+	body, err := ReadBody(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader([]byte("x"))), 10, reservation)
 	if err != nil || string(body) != "x" {
 		t.Errorf("%q %v", body, err)
 	}

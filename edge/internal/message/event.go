@@ -2,11 +2,12 @@ package message
 
 import "net/http"
 
-// HeaderEventPublic is "true" on an event that external workers may get. An event without it is private.
+// HeaderEventPublic is "true" on an event that may be delivered to external workers, which are those that
+// connected from outside without credentials. An event without this header is private.
 const HeaderEventPublic = "Slimfaas-Event-Public"
 
-// A worker never responds to an event. The edge that holds its connection responds on its behalf, with these
-// statuses.
+// A worker (a replica that connects to an edge by WebSocket) never responds to an event. The edge to which it
+// is connected responds on its behalf, with these statuses.
 const (
 	// StatusEventSent means that the event was written to the worker's connection.
 	StatusEventSent = http.StatusNoContent

@@ -15,15 +15,15 @@ type Limit struct {
 
 // SyncLimit returns the body limit of a sync call: the function's limit if it is positive, and otherwise the
 // edge's.
-func SyncLimit(function, edge int64) Limit {
-	if function > 0 {
-		return Limit{function, "SlimFaas/MaxBodySize of this function"}
+func SyncLimit(functionLimit, edgeLimit int64) Limit {
+	if functionLimit > 0 {
+		return Limit{functionLimit, "SlimFaas/MaxBodySize of this function"}
 	}
-	return Limit{edge, "EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize for one function"}
+	return Limit{edgeLimit, "EDGE_MAX_BODY_BYTES, or SlimFaas/MaxBodySize for one function"}
 }
 
-// TooLarge returns the error response for a body over the limit.
-func (l Limit) TooLarge() problem.Problem {
+// TooLargeProblem returns the error response for a body over the limit.
+func (l Limit) TooLarge /*→TooLargeProblem*/ () problem.Problem {
 	detail := fmt.Sprintf("A body may have %d bytes here", l.Bytes)
 	if l.Setting != "" {
 		detail += " (" + l.Setting + ")"

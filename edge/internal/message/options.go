@@ -24,14 +24,16 @@ const (
 
 // CallOptions are the options of an async call. The zero value selects the defaults.
 type CallOptions struct {
-	Delay          time.Duration // delay before the first attempt
-	MaxAge         time.Duration // age of the call after which no attempt starts
-	KeepResult     time.Duration // how long the function's response is stored
-	IdempotencyKey string
-	// From selects the queue quota that the call counts against. Caller scopes IdempotencyKey to one caller.
-	From   wire.CallerKind
+	Delay                                  time.Duration // delay before the first attempt
+	MaxAge                                 time.Duration // age of the call after which no attempt starts
+	KeepResult/*→ResultTTL*/ time.Duration // how long the function's response is stored
+	IdempotencyKey                         string
+	// CallerKind is the class of the caller, and selects the queue quota that the call counts against. Caller
+	// scopes IdempotencyKey to one caller.
+	From/*→CallerKind*/ wire.CallerKind
 	Caller Caller
-	// Workload is the Kubernetes workload for which the call is accepted, as in wire.FunctionRecord.
+	// Workload identifies the Kubernetes workload behind the function name when the call is accepted, so that
+	// the call is not delivered to another workload that later takes the name.
 	Workload string
 }
 
@@ -40,37 +42,37 @@ type Caller [8]byte
 
 // ParseCallOptions reads the options from the headers of a call. The text of an error is meant for the
 // caller.
-func ParseCallOptions(h http.Header) (o CallOptions, err error) {
+func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 	var errs []error
-	for _, x := range []struct {
+	for _, option := range []struct {
 		name, displayName string
-		to                *time.Duration
+		dest              *time.Duration
 		minimum, maximum  time.Duration
 	}{
-		{HeaderDelay, "SlimFaas-Delay", &o.Delay, 0, wire.MaxDelay},
-		{HeaderMaxAge, "SlimFaas-Max-Age", &o.MaxAge, time.Millisecond, wire.MaxAge},
-		{HeaderKeepResult, "SlimFaas-Keep-Result", &o.KeepResult, time.Millisecond, wire.MaxKeepResult},
+		{HeaderDelay, "SlimFaas-Delay", &opts.Delay, 0, wire.MaxDelay},
+		{HeaderMaxAge, "SlimFaas-Max-Age", &opts.MaxAge, time.Millisecond, wire.MaxAge},
+		{HeaderKeepResult, "SlimFaas-Keep-Result", &opts.KeepResult, time.Millisecond, wire.MaxKeepResult},
 	} {
-		values := h[x.name]
+		values := h[option.name]
 		if len(values) == 0 {
 			continue
 		}
 		d, ok := parseDuration(values[0])
-		if len(values) > 1 || !ok || d < x.minimum || d > x.maximum {
+		if len(values) > 1 || !ok || d < option.minimum || d > option.maximum {
 			errs = append(errs, fmt.Errorf("%s is one duration such as 90s or 1h30m, or whole seconds, from %s to %s",
-				x.displayName, x.minimum, x.maximum))
+				option.displayName, option.minimum, option.maximum))
 		}
-		*x.to = d
+		*option.dest = d
 	}
 	if values := h[HeaderIdempotencyKey]; len(values) > 0 {
-		o.IdempotencyKey = values[0]
-		if len(values) > 1 || o.IdempotencyKey == "" || len(o.IdempotencyKey) > wire.MaxIdempotencyKey ||
-			!utf8.ValidString(o.IdempotencyKey) {
+		opts.IdempotencyKey = values[0]
+		if len(values) > 1 || opts.IdempotencyKey == "" || len(opts.IdempotencyKey) > wire.MaxIdempotencyKey ||
+			!utf8.ValidString(opts.IdempotencyKey) {
 			errs = append(errs,
 				fmt.Errorf("%s is one value of 1 to %d bytes of UTF-8", HeaderIdempotencyKey, wire.MaxIdempotencyKey))
 		}
 	}
-	return o, errors.Join(errs...)
+	return opts, errors.Join(errs...)
 }
 
 func parseDuration(text string) (time.Duration, bool) {
@@ -85,22 +87,22 @@ func parseDuration(text string) (time.Duration, bool) {
 // covers the method, path, query, Content-Type, Content-Encoding and body. Other headers, such as dates,
 // traces and tokens, may change between retries and are ignored.
 func Fingerprint(r *wire.StoredRequest) [wire.RequestHashSize]byte {
-	h, write := hashRequestHead(r)
+	h, write := hashRequestMetadata(r)
 	write(r.GetBody())
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
 
 // FingerprintStreamed is like Fingerprint for a request whose body was streamed, so that only its size and
 // SHA-256 are known. The result never equals the Fingerprint of a request with an inline body.
-func FingerprintStreamed(r *wire.StoredRequest, size uint64, body [sha256.Size]byte) [wire.RequestHashSize]byte {
-	h, write := hashRequestHead(r)
+func FingerprintStreamed(r *wire.StoredRequest, size uint64, bodyHash [sha256.Size]byte) [wire.RequestHashSize]byte {
+	h, write := hashRequestMetadata(r)
 	write([]byte("body elsewhere"))
-	write(binary.BigEndian.AppendUint64(body[:], size))
+	write(binary.BigEndian.AppendUint64(bodyHash[:], size))
 	return [wire.RequestHashSize]byte(h.Sum(nil))
 }
 
-// hashRequestHead hashes the parts of r other than the body. write adds a length-prefixed value to h.
-func hashRequestHead(r *wire.StoredRequest) (h hash.Hash, write func([]byte)) {
+// hashRequestMetadata hashes the parts of r other than the body. write adds a length-prefixed value to h.
+func hashRequestMetadata(r *wire.StoredRequest) (h hash.Hash, write func([]byte)) {
 	h = sha256.New()
 	write = func(part []byte) {
 		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part)))) // a hash never fails

@@ -9,36 +9,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxRedirectDisplay limits the length of a redirect's location in reports, in bytes.
-const maxRedirectDisplay = 100
+// maxDisplayedLocationBytes limits the length of a redirect's location in reports, in bytes.
+const maxDisplayedLocationBytes = 100
 
 // redirect is the location of a 3xx response, resolved against the URL that the function saw.
 type redirect struct {
 	*url.URL
-	sameFunction bool // the location points to the function itself
+	isSameFunction bool // the location points to the function itself
 }
 
 // parseRedirect returns the location of a 3xx response. ok is false if it is missing or invalid.
-func (v *requestView) parseRedirect(resp *http.Response) (to redirect, ok bool) {
-	location := resp.Header.Get("Location")
-	if location == "" {
-		return to, false
+func (o *outboundRequest) parseRedirect(resp *http.Response) (location redirect, ok bool) {
+	locationHeader := resp.Header.Get("Location")
+	if locationHeader == "" {
+		return location, false
 	}
-	path, _, _ := strings.Cut(v.path, "?")
+	path, _, _ := strings.Cut(o.path, "?")
 	requestURL, err := url.ParseRequestURI(path)
 	if err != nil {
 		requestURL = &url.URL{Path: "/"}
 	}
-	requestURL.Scheme, requestURL.Host = "http", v.host
-	to.URL, err = requestURL.Parse(location)
+	requestURL.Scheme, requestURL.Host = "http", o.host
+	location.URL, err = requestURL.Parse(locationHeader)
 	if err != nil {
-		return to, false
+		return location, false
 	}
-	for _, host := range []string{v.host, v.rewriter.Replica, v.rewriter.Host, v.forwardedHost} {
-		to.sameFunction = to.sameFunction || host != "" && strings.EqualFold(trimDefaultPort(to.Host), trimDefaultPort(host))
+	for _, host := range []string{o.host, o.locationRewriter.Replica, o.locationRewriter.Host, o.forwardedHost} {
+		location.isSameFunction = location.isSameFunction ||
+			host != "" && strings.EqualFold(trimDefaultPort(location.Host), trimDefaultPort(host))
 	}
-	to.sameFunction = to.sameFunction && (to.Scheme == "http" || to.Scheme == "https")
-	return to, true
+	location.isSameFunction = location.isSameFunction && (location.Scheme == "http" || location.Scheme == "https")
+	return location, true
 }
 
 // trimDefaultPort removes the port 80 or 443 from host.
@@ -48,19 +49,19 @@ func trimDefaultPort(host string) string {
 
 // String returns the location for display. It omits the query, which may contain secrets.
 func (r redirect) String() string {
-	location := r.EscapedPath()
-	if !r.sameFunction {
-		location = r.Scheme + "://" + r.Host + location
+	text := r.EscapedPath()
+	if !r.isSameFunction {
+		text = r.Scheme + "://" + r.Host + text
 	}
-	if len(location) > maxRedirectDisplay {
-		location = location[:maxRedirectDisplay] + "…"
+	if len(text) > maxDisplayedLocationBytes {
+		text = text[:maxDisplayedLocationBytes] + "…"
 	}
-	return strings.ToValidUTF8(location, "?")
+	return strings.ToValidUTF8(text, "?")
 }
 
-// mayRepeat reports whether a redirect asks for the same request at another location. 303, and in practice
+// redirectAsksForRepeat reports whether a redirect asks for the same request at another location. 303, and in practice
 // 302 after a POST, mean that the work is done and point to its result (RFC 9110, 15.4).
-func mayRepeat(status int, method string) bool {
+func redirectAsksForRepeat(status int, method string) bool {
 	switch status {
 	case http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
 		return true
@@ -70,21 +71,21 @@ func mayRepeat(status int, method string) bool {
 	return false
 }
 
-// followSlashRedirect returns the view for repeating the request, if the redirect only adds or removes a
-// trailing slash. Otherwise it returns nil. It never follows a second redirect, nor one from a public path to
-// a private one, for which the caller was not authorized.
-func (v *requestView) followSlashRedirect(
-	to redirect, status int, spec *function.Specification, stored *wire.StoredRequest,
-) *requestView {
-	if !mayRepeat(status, stored.GetMethod()) || v.followedRedirect || !to.sameFunction {
+// followSlashRedirect returns the request to send next if the redirect only adds or removes a trailing slash.
+// Otherwise it returns nil. It never follows a second redirect, nor a redirect from a public path to a
+// private path, for which the caller was not authorized.
+func (o *outboundRequest) followSlashRedirect(
+	location redirect, status int, spec *function.Specification, stored *wire.StoredRequest,
+) *outboundRequest {
+	if !redirectAsksForRepeat(status, stored.GetMethod()) || o.followedRedirect || !location.isSameFunction {
 		return nil
 	}
-	path, emptyQuery := strings.CutSuffix(v.path, "?") // an empty query is preserved
+	path, hasEmptyQuery := strings.CutSuffix(o.path, "?") // an empty query is preserved
 	path = toggleTrailingSlash(path)
-	redirectPath := to.EscapedPath()
-	if path == "" || !equalUnescaped(to.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
+	redirectPath := location.EscapedPath()
+	if path == "" || !equalUnescaped(location.RawQuery, stored.GetQuery(), url.QueryUnescape) ||
 		!equalUnescaped(redirectPath, path, url.PathUnescape) &&
-			!equalUnescaped(redirectPath, strings.TrimSuffix(v.forwardedPrefix, "/")+path, url.PathUnescape) {
+			!equalUnescaped(redirectPath, strings.TrimSuffix(o.forwardedPrefix, "/")+path, url.PathUnescape) {
 		return nil
 	}
 	originalPath, _ := strings.CutSuffix(stored.GetPath(), "?")
@@ -92,9 +93,9 @@ func (v *requestView) followSlashRedirect(
 		spec.PathVisibility(toggleTrailingSlash(originalPath)) != function.Public {
 		return nil
 	}
-	next := *v
+	next := *o
 	next.path, next.followedRedirect = path, true
-	if emptyQuery {
+	if hasEmptyQuery {
 		next.path += "?"
 	}
 	return &next
@@ -102,8 +103,8 @@ func (v *requestView) followSlashRedirect(
 
 // toggleTrailingSlash removes the trailing slash of path, or adds one if there is none.
 func toggleTrailingSlash(path string) string {
-	if without, had := strings.CutSuffix(path, "/"); had {
-		return without
+	if trimmed, hadSlash := strings.CutSuffix(path, "/"); hadSlash {
+		return trimmed
 	}
 	return path + "/"
 }
@@ -113,7 +114,7 @@ func equalUnescaped(a, b string, unescape func(string) (string, error)) bool {
 	if a == b {
 		return true
 	}
-	plainA, errA := unescape(a)
-	plainB, errB := unescape(b)
-	return errA == nil && errB == nil && plainA == plainB
+	unescapedA, errA := unescape(a)
+	unescapedB, errB := unescape(b)
+	return errA == nil && errB == nil && unescapedA == unescapedB
 }

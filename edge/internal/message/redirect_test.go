@@ -16,15 +16,15 @@ import (
 func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 	t.Parallel()
 	privateRule := function.PathRule{Path: "/admin/x/", Visibility: function.Private}
-	keepPrefix := &function.Specification{KeepPrefix: true}
-	ownHost := &function.Specification{Hosts: []string{"shop.example.com"}}
+	keepPrefixSpec := &function.Specification{KeepPrefix: true}
+	customHostSpec := &function.Specification{Hosts: []string{"shop.example.com"}}
 	var status int
 	var location string // REPLICA stands for the address of the function
-	var seen []string
+	var receivedRequests []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		seen = append(seen, r.Method+" "+r.RequestURI+" "+string(body))
-		if len(seen) == 1 {
+		receivedRequests = append(receivedRequests, r.Method+" "+r.RequestURI+" "+string(body))
+		if len(receivedRequests) == 1 {
 			w.Header().Set("Location", strings.ReplaceAll(location, "REPLICA", r.Host))
 			w.WriteHeader(status)
 		}
@@ -32,83 +32,85 @@ func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 	defer server.Close()
 	transport := newTestTransport(t)
 	for name, c := range map[string]struct {
-		spec       *function.Specification // nil means no annotations
-		path       string                  // with its query
-		status     int                     // 0 means 308
-		location   string
-		followedTo string // target of the second request; empty if there is none
-		reported   string // expected Response.Redirect
+		spec             *function.Specification // nil means no annotations
+		path             string                  // with its query
+		status           int                     // 0 means 308
+		location         string
+		wantSecondTarget string // target of the second request; empty if there is none
+		wantRedirect     string // expected Response.Redirect
 	}{
-		"adds a slash":           {path: "/hook", location: "/hook/", followedTo: "/hook/"},
-		"removes a slash":        {path: "/hook/", location: "/hook", followedTo: "/hook"},
-		"301":                    {path: "/hook", status: 301, location: "/hook/", followedTo: "/hook/"},
-		"302":                    {path: "/hook", status: 302, location: "/hook/", reported: "/hook/"},
-		"303":                    {path: "/hook", status: 303, location: "/hook/", reported: "/hook/"},
-		"307":                    {path: "/hook", status: 307, location: "/hook/", followedTo: "/hook/"},
-		"300 leaves a choice":    {path: "/hook", status: 300, location: "/hook/", reported: "/hook/"},
-		"with the query":         {path: "/hook?a=%20b&c", location: "/hook/?a=+b&c", followedTo: "/hook/?a=%20b&c"},
-		"with an empty query":    {path: "/hook?", location: "/hook/", followedTo: "/hook/?"},
-		"without the query":      {path: "/hook?a=1", location: "/hook/", reported: "/hook/"},
-		"with another query":     {path: "/hook?a=1", location: "/hook/?a=2", reported: "/hook/"},
-		"relative":               {path: "/a/hook", location: "hook/", followedTo: "/a/hook/"},
-		"escaped in another way": {path: "/caf%c3%a9%2F1", location: "/caf%C3%A9%2f1/", followedTo: "/caf%c3%a9%2F1/"},
-		"by its own address":     {path: "/hook", location: "http://REPLICA/hook/", followedTo: "/hook/"},
-		"by the public host name": {
-			path: "/hook", location: "https://EDGE.example:443/hook/", followedTo: "/hook/",
+		"adds a slash":           {path: "/hook", location: "/hook/", wantSecondTarget: "/hook/"},
+		"removes a slash":        {path: "/hook/", location: "/hook", wantSecondTarget: "/hook"},
+		"301":                    {path: "/hook", status: 301, location: "/hook/", wantSecondTarget: "/hook/"},
+		"302":                    {path: "/hook", status: 302, location: "/hook/", wantRedirect: "/hook/"},
+		"303":                    {path: "/hook", status: 303, location: "/hook/", wantRedirect: "/hook/"},
+		"307":                    {path: "/hook", status: 307, location: "/hook/", wantSecondTarget: "/hook/"},
+		"300 is not followed":    {path: "/hook", status: 300, location: "/hook/", wantRedirect: "/hook/"},
+		"with the query":         {path: "/hook?a=%20b&c", location: "/hook/?a=+b&c", wantSecondTarget: "/hook/?a=%20b&c"},
+		"with an empty query":    {path: "/hook?", location: "/hook/", wantSecondTarget: "/hook/?"},
+		"without the query":      {path: "/hook?a=1", location: "/hook/", wantRedirect: "/hook/"},
+		"with another query":     {path: "/hook?a=1", location: "/hook/?a=2", wantRedirect: "/hook/"},
+		"relative":               {path: "/a/hook", location: "hook/", wantSecondTarget: "/a/hook/"},
+		"escaped in another way": {path: "/caf%c3%a9%2F1", location: "/caf%C3%A9%2f1/", wantSecondTarget: "/caf%c3%a9%2F1/"},
+		"to the replica address": {path: "/hook", location: "http://REPLICA/hook/", wantSecondTarget: "/hook/"},
+		"to the public host name": {
+			path: "/hook", location: "https://EDGE.example:443/hook/", wantSecondTarget: "/hook/",
 		},
-		"with X-Forwarded-Prefix": {path: "/hook", location: "http://edge.example/function/f/hook/", followedTo: "/hook/"},
+		"with X-Forwarded-Prefix": {
+			path: "/hook", location: "http://edge.example/function/f/hook/", wantSecondTarget: "/hook/",
+		},
 		"with KeepPrefix": {
-			spec: keepPrefix, path: "/hook", location: "/function/f/hook/", followedTo: "/function/f/hook/",
+			spec: keepPrefixSpec, path: "/hook", location: "/function/f/hook/", wantSecondTarget: "/function/f/hook/",
 		},
 		"with a custom host": {
-			spec: ownHost, path: "/hook", location: "https://shop.example.com/hook/", followedTo: "/hook/",
+			spec: customHostSpec, path: "/hook", location: "https://shop.example.com/hook/", wantSecondTarget: "/hook/",
 		},
-		"from the root path": {path: "/", location: "/function/f", reported: "/function/f"},
-		"to the same path":   {path: "/hook", location: "/hook", reported: "/hook"},
-		"to a login":         {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", reported: "/login"},
+		"from the root path": {path: "/", location: "/function/f", wantRedirect: "/function/f"},
+		"to the same path":   {path: "/hook", location: "/hook", wantRedirect: "/hook"},
+		"to a login":         {path: "/hook", status: 302, location: "/login?next=/hook&secret=1", wantRedirect: "/login"},
 		"to another host": {
-			path: "/hook", location: "https://me:secret@sso.example/hook/", reported: "https://sso.example/hook/",
+			path: "/hook", location: "https://me:secret@sso.example/hook/", wantRedirect: "https://sso.example/hook/",
 		},
-		"to a file": {path: "/hook", location: "file://REPLICA/hook/", reported: "file://REPLICA/hook/"},
-		"to a path that is private": {
+		"to a file": {path: "/hook", location: "file://REPLICA/hook/", wantRedirect: "file://REPLICA/hook/"},
+		"to a path with the same visibility": {
 			spec: &function.Specification{
 				PathsStartWithVisibility: []function.PathRule{{Path: "/admin/x", Visibility: function.Public}, privateRule},
 				DefaultVisibility:        function.Private,
 			},
-			path: "/admin/x/", location: "/admin/x", followedTo: "/admin/x",
+			path: "/admin/x/", location: "/admin/x", wantSecondTarget: "/admin/x",
 		},
 		"from a public path to a private one": {
 			spec: &function.Specification{
 				DefaultVisibility:        function.Private,
 				PathsStartWithVisibility: []function.PathRule{{Path: "/docs/", Visibility: function.Public}},
 			},
-			path: "/docs/", location: "/docs", reported: "/docs",
+			path: "/docs/", location: "/docs", wantRedirect: "/docs",
 		},
 		"no location":      {path: "/hook", status: 304},
 		"invalid location": {path: "/hook", location: "http://[/hook/"},
 		"long location": {
 			path: "/hook", location: "/" + strings.Repeat("x", 200),
-			reported: "/" + strings.Repeat("x", maxRedirectDisplay-1) + "…",
+			wantRedirect: "/" + strings.Repeat("x", maxDisplayedLocationBytes-1) + "…",
 		},
 	} {
-		seen, status, location = nil, c.status, c.location
+		receivedRequests, status, location = nil, c.status, c.location
 		if status == 0 {
 			status = http.StatusPermanentRedirect
 		}
 		address := server.Listener.Addr().String()
-		to := targetAt(address)
+		target := targetAt(address)
 		if c.spec != nil {
-			to.Spec = c.spec
+			target.Spec = c.spec
 		}
 		path, query, _ := strings.Cut(c.path, "?")
 		if strings.HasSuffix(c.path, "?") {
 			path = c.path // as NewStoredRequest stores it
 		}
 		host, prefix := "edge.example", "/function/f"
-		if c.spec == ownHost {
-			host, prefix = ownHost.Hosts[0], "/"
+		if c.spec == customHostSpec {
+			host, prefix = customHostSpec.Hosts[0], "/"
 		}
-		resp, err := transport.SendEvent(t.Context(), to, &wire.StoredRequest{
+		resp, err := transport.SendEvent(t.Context(), target, &wire.StoredRequest{
 			Method: "PUT", Path: path, Query: query, Body: []byte("body"), Headers: []*wire.Header{
 				{Name: "Host", Values: []string{host}}, {Name: "X-Forwarded-Host", Values: []string{host}},
 				{Name: "X-Forwarded-Prefix", Values: []string{prefix}},
@@ -118,13 +120,13 @@ func TestOnlyTrailingSlashRedirectsAreFollowed(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		want, times, reported := status, 1, strings.ReplaceAll(c.reported, "REPLICA", address)
-		if c.followedTo != "" {
-			want, times = http.StatusOK, 2
+		wantStatus, wantRequests, wantRedirect := status, 1, strings.ReplaceAll(c.wantRedirect, "REPLICA", address)
+		if c.wantSecondTarget != "" {
+			wantStatus, wantRequests = http.StatusOK, 2
 		}
-		if resp.Status != want || resp.Redirect != reported || len(seen) != times ||
-			seen[times-1] != "PUT "+c.followedTo+" body" && c.followedTo != "" {
-			t.Errorf("%s: status %d, redirected to %q, the function got %q", name, resp.Status, resp.Redirect, seen)
+		if resp.Status != wantStatus || resp.Redirect != wantRedirect || len(receivedRequests) != wantRequests ||
+			receivedRequests[wantRequests-1] != "PUT "+c.wantSecondTarget+" body" && c.wantSecondTarget != "" {
+			t.Errorf("%s: status %d, redirected to %q, the function got %q", name, resp.Status, resp.Redirect, receivedRequests)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// A redirect is not followed if its status implies that the function has done the work: 303, 302 after a
+// method other than GET or HEAD, or a status that is configured as a success.
 func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 	t.Parallel()
 	var requests atomic.Int32
@@ -21,15 +23,15 @@ func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 		w.WriteHeader(status)
 	}))
 	defer server.Close()
-	to := targetAt(server.Listener.Addr().String())
-	to.Spec = &function.Specification{}
-	to.Spec.Configuration.DefaultAsync.HttpStatusSuccess = []int{307}
-	to.Spec.Configuration.DefaultPublish.HttpStatusSuccess = []int{308}
+	target := targetAt(server.Listener.Addr().String())
+	target.Spec = &function.Specification{}
+	target.Spec.Configuration.DefaultAsync.HttpStatusSuccess = []int{307}
+	target.Spec.Configuration.DefaultPublish.HttpStatusSuccess = []int{308}
 	transport := newTestTransport(t)
 	for _, c := range []struct {
-		method       string
-		status       int
-		async, event int32 // requests that the function gets
+		method                              string
+		status                              int
+		wantCallRequests, wantEventRequests int32 // how many requests the function gets
 	}{
 		{"POST", 301, 2, 2},
 		{"GET", 302, 2, 2},
@@ -43,16 +45,16 @@ func TestRedirectNeverRepeatsFinishedWork(t *testing.T) {
 		{"POST", 308, 2, 1},
 	} {
 		request := &wire.StoredRequest{Method: c.method, Path: "/orders", Query: strconv.Itoa(c.status)}
-		if _, err := transport.SendCall(t.Context(), to, request, nil, nil, nil); err != nil {
+		if _, err := transport.SendCall(t.Context(), target, request, nil, nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		async := requests.Swap(0)
-		if _, err := transport.SendEvent(t.Context(), to, request, nil); err != nil {
+		callRequests := requests.Swap(0)
+		if _, err := transport.SendEvent(t.Context(), target, request, nil); err != nil {
 			t.Fatal(err)
 		}
-		if event := requests.Swap(0); async != c.async || event != c.event {
+		if eventRequests := requests.Swap(0); callRequests != c.wantCallRequests || eventRequests != c.wantEventRequests {
 			t.Errorf("%s, %d: %d requests for a call and %d for an event, want %d and %d",
-				c.method, c.status, async, event, c.async, c.event)
+				c.method, c.status, callRequests, eventRequests, c.wantCallRequests, c.wantEventRequests)
 		}
 	}
 }

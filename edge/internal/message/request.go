@@ -33,24 +33,25 @@ const (
 // HeaderEvent carries the query-escaped name of an event on its way to a worker.
 const HeaderEvent = "Slimfaas-Event"
 
-// hostField stores the caller's Host among the stored headers. It cannot clash, because net/http removes Host
+// hostHeaderName stores the caller's Host among the stored headers. It cannot clash, because net/http removes Host
 // from Request.Header.
-const hostField = "Host"
+const hostHeaderName = "Host"
 
-// NewStoredRequest converts a request whose body has been read. path and query are raw, and path is the part
-// after the function's name. The forwarding headers that describe the caller are fixed here, by the same
-// rules as for sync calls. The path and Host that the function sees are decided only when the request is
-// sent.
+// NewStoredRequest converts a request whose body has been read. path and query are still percent-encoded.
+// routePrefix is the part of the URL path that selected the function, and path is the remainder. viaProxy
+// means that the request came through a trusted proxy. The X-Forwarded-* headers are computed here, by the
+// same rules as for sync calls, but the path and Host that the function sees are decided only when the
+// request is sent.
 func NewStoredRequest(
-	r *http.Request, path, query string, body []byte, prefix string, viaProxy bool,
+	r *http.Request, path, query string, body []byte, routePrefix string, viaProxy bool,
 ) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
 	request := header.Request{
-		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: prefix,
+		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: routePrefix,
 	}
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {
-		fields.add(hostField, r.Host)
+		fields.add(hostHeaderName, r.Host)
 	}
 	request.Fields(func(name, value string) {
 		if name != "Expect" { // the body has been read
@@ -101,14 +102,14 @@ func (h *headerBuilder) sortedHeaders() []*wire.Header {
 
 // storableResponseHeaders returns the end-to-end headers of a function's response, sorted by name.
 func storableResponseHeaders(h http.Header) []*wire.Header {
-	var kept []*wire.Header
+	var storable []*wire.Header
 	for _, name := range slices.Sorted(maps.Keys(h)) {
 		if !header.IsHopByHop(name) && !header.IsReserved(name) && !header.ContainsToken(h["Connection"], name) &&
 			name != "Content-Length" {
-			kept = append(kept, &wire.Header{Name: name, Values: h[name]})
+			storable = append(storable, &wire.Header{Name: name, Values: h[name]})
 		}
 	}
-	return kept
+	return storable
 }
 
 // WithoutCredentials returns a shallow copy of stored without the Authorization and Cookie headers.
@@ -126,8 +127,8 @@ type Target struct {
 	Function string
 	Spec     *function.Specification
 	Address  string // host:port
-	// Known, if not nil, reports whether the replica may still be called.
-	Known interface{ Usable() bool }
+	// ReplicaStatus, if not nil, reports whether the replica may still be called.
+	ReplicaStatus interface{ Usable() bool }
 	// OnConnect, if not nil, is called when the replica has accepted the connection.
 	OnConnect func()
 }
@@ -135,45 +136,44 @@ type Target struct {
 // TargetOf returns the Target for the replica of a lease.
 func TargetOf(lease *replica.Lease) Target {
 	return Target{
-		Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, Known: lease.Replica,
+		Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, ReplicaStatus: lease.Replica,
 		OnConnect: lease.MarkReached,
 	}
 }
 
-// requestView is a stored request's host and path as the function sees them, together with the public
-// location under which the caller reaches the function.
-type requestView struct {
+// outboundRequest holds the host, path and forwarding data with which a stored request is sent to a replica.
+type outboundRequest struct {
 	host, path       string
 	forwardedPrefix  string // X-Forwarded-Prefix; empty if there is none
 	forwardedHost    string // X-Forwarded-Host; empty if there is none
 	followedRedirect bool   // path is the result of a trailing-slash redirect
-	rewriter         header.LocationRewriter
+	locationRewriter header.LocationRewriter
 }
 
-// newView computes the view from the function's current annotations, not those at the time of the accept. A
-// call that failed because of a missing annotation thus succeeds when it is redriven.
-func (to Target) newView(stored *wire.StoredRequest) *requestView {
-	callerHost, forwardedPrefix := headerValue(stored, hostField), headerValue(stored, "X-Forwarded-Prefix")
+// newOutboundRequest applies the function's current annotations, not those from when the call was accepted. A
+// call that failed because of a missing annotation thus succeeds when an operator retries it.
+func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest {
+	callerHost, forwardedPrefix := headerValue(stored, hostHeaderName), headerValue(stored, "X-Forwarded-Prefix")
 	prefix := ""
-	if to.Spec.OwnsHost(callerHost) {
+	if t.Spec.OwnsHost(callerHost) {
 		prefix = header.Root
 	}
-	s := &requestView{
-		host: header.Host(to.Spec, callerHost, to.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
+	o := &outboundRequest{
+		host: header.Host(t.Spec, callerHost, t.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
 	}
-	s.forwardedHost = headerValue(stored, "X-Forwarded-Host")
-	if !strings.HasPrefix(s.path, "/") {
-		s.path = "/" + s.path
+	o.forwardedHost = headerValue(stored, "X-Forwarded-Host")
+	if !strings.HasPrefix(o.path, "/") {
+		o.path = "/" + o.path
 	}
-	if seen, _ := header.UpstreamPath(to.Spec, to.Function, prefix, s.path); seen != s.path {
-		s.forwardedPrefix = strings.TrimSuffix(forwardedPrefix, seen[:len(seen)-len(s.path)])
-		s.path = seen
+	if upstreamPath, _ := header.UpstreamPath(t.Spec, t.Function, prefix, o.path); upstreamPath != o.path {
+		o.forwardedPrefix = strings.TrimSuffix(forwardedPrefix, upstreamPath[:len(upstreamPath)-len(o.path)])
+		o.path = upstreamPath
 	}
-	s.rewriter = header.LocationRewriter{Replica: to.Address, Host: callerHost, FixPaths: to.Spec.FixPaths}
-	if s.forwardedPrefix != header.Root {
-		s.rewriter.Prefix = s.forwardedPrefix
+	o.locationRewriter = header.LocationRewriter{Replica: t.Address, Host: callerHost, FixPaths: t.Spec.FixPaths}
+	if o.forwardedPrefix != header.Root {
+		o.locationRewriter.Prefix = o.forwardedPrefix
 	}
-	return s
+	return o
 }
 
 func headerValue(stored *wire.StoredRequest, name string) string {
@@ -185,30 +185,32 @@ func headerValue(stored *wire.StoredRequest, name string) string {
 	return ""
 }
 
-// buildHead returns the request line and header for the replica. Path and query are sent byte for byte.
-// Fields in extra override those of the stored request.
-func (v *requestView) buildHead(stored *wire.StoredRequest, extra http.Header) upstream.RequestHeader {
-	target := v.path
+// buildRequestHeader returns the request line and header for the replica. Path and query are sent byte for
+// byte. Fields in extraHeaders override those of the stored request.
+func (o *outboundRequest) buildRequestHeader(
+	stored *wire.StoredRequest, extraHeaders http.Header,
+) upstream.RequestHeader {
+	target := o.path
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
 	}
-	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: v.host, Fields: func(
+	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: o.host, Fields: func(
 		yield func(name, value string),
 	) {
 		for _, h := range stored.GetHeaders() {
 			name := textproto.CanonicalMIMEHeaderKey(h.GetName())
-			if header.IsHopByHop(name) || name == hostField || name == "Content-Length" || name == "X-Forwarded-Prefix" ||
-				extra[name] != nil {
+			if header.IsHopByHop(name) || name == hostHeaderName || name == "Content-Length" || name == "X-Forwarded-Prefix" ||
+				extraHeaders[name] != nil {
 				continue
 			}
 			for _, value := range h.GetValues() {
 				yield(name, value)
 			}
 		}
-		if v.forwardedPrefix != "" {
-			yield("X-Forwarded-Prefix", v.forwardedPrefix)
+		if o.forwardedPrefix != "" {
+			yield("X-Forwarded-Prefix", o.forwardedPrefix)
 		}
-		for name, values := range extra {
+		for name, values := range extraHeaders {
 			for _, value := range values {
 				yield(name, value)
 			}

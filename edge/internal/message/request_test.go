@@ -20,11 +20,11 @@ import (
 )
 
 func headersOf(stored *wire.StoredRequest) http.Header {
-	all := http.Header{}
+	headers := http.Header{}
 	for _, h := range stored.GetHeaders() {
-		all[h.GetName()] = h.GetValues()
+		headers[h.GetName()] = h.GetValues()
 	}
-	return all
+	return headers
 }
 
 func TestNewStoredRequestDropsHopByHopAndForgedHeaders(t *testing.T) {
@@ -127,11 +127,11 @@ func marshalRoundTrip(t *testing.T, request *wire.StoredRequest) *wire.StoredReq
 	if err != nil {
 		t.Fatal(err)
 	}
-	again := &wire.StoredRequest{}
-	if err := proto.Unmarshal(raw, again); err != nil {
+	decoded := &wire.StoredRequest{}
+	if err := proto.Unmarshal(raw, decoded); err != nil {
 		t.Fatal(err)
 	}
-	return again
+	return decoded
 }
 
 func TestMethodBodyAndHeadersArrive(t *testing.T) {
@@ -185,7 +185,7 @@ func TestUnsafeRequestIsNotReplayedOnReusedConnection(t *testing.T) {
 		{Method: "POST", Path: "/", Headers: []*wire.Header{{Name: "x-idempotency-key", Values: []string{"k"}}}},
 		{Method: "PUT", Path: "/", Body: []byte("body")},
 	} {
-		seen, address := startDroppingServer(t)
+		receivedMethods, address := startServerClosingOnSecondRequest(t)
 		transport := newTestTransport(t)
 		if _, err := transport.SendEvent(t.Context(), targetAt(address),
 			&wire.StoredRequest{Method: "POST", Path: "/first"}, nil); err != nil {
@@ -195,21 +195,21 @@ func TestUnsafeRequestIsNotReplayedOnReusedConnection(t *testing.T) {
 		if err == nil {
 			t.Errorf("%s: got a response that the server never sent", stored.GetMethod())
 		}
-		if n := len(seen); n != 2 {
+		if n := len(receivedMethods); n != 2 {
 			t.Errorf("%s: %d requests arrived, want the first and one more", stored.GetMethod(), n)
 		}
 	}
 }
 
-// startDroppingServer starts a server that responds to the first request on each connection, and closes the
-// connection after reading the second. seen receives the method of each request.
-func startDroppingServer(t *testing.T) (seen chan string, address string) {
+// startServerClosingOnSecondRequest starts a server that responds to the first request on each connection,
+// and closes the connection after reading the second. receivedMethods gets the method of each request.
+func startServerClosingOnSecondRequest(t *testing.T) (receivedMethods chan string, address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = listener.Close() })
-	seen = make(chan string, 16)
+	receivedMethods = make(chan string, 16)
 	go func() {
 		for {
 			conn, err := listener.Accept()
@@ -218,14 +218,14 @@ func startDroppingServer(t *testing.T) (seen chan string, address string) {
 			}
 			go func() {
 				defer func() { _ = conn.Close() }()
-				in := bufio.NewReader(conn)
+				reader := bufio.NewReader(conn)
 				for i := range 2 {
-					r, err := http.ReadRequest(in)
+					r, err := http.ReadRequest(reader)
 					if err != nil {
 						return
 					}
 					_, _ = io.Copy(io.Discard, r.Body)
-					seen <- r.Method
+					receivedMethods <- r.Method
 					if i == 0 {
 						_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 					}
@@ -233,7 +233,7 @@ func startDroppingServer(t *testing.T) (seen chan string, address string) {
 			}()
 		}
 	}()
-	return seen, listener.Addr().String()
+	return receivedMethods, listener.Addr().String()
 }
 
 func TestDescribeErrorForDialFailures(t *testing.T) {
@@ -244,11 +244,13 @@ func TestDescribeErrorForDialFailures(t *testing.T) {
 	if text := DescribeError(err, 0, "DefaultAsync"); text != "connection refused" || !IsDialError(err) {
 		t.Errorf("%q for %v", text, err)
 	}
-	// Without the check of the address, this request would reach the test's own server.
+	// The transport must refuse to dial 0.0.0.0. If it did dial, the request would reach the test's own
+	// server.
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
-	forbidden := strings.Replace(server.Listener.Addr().String(), "127.0.0.1", "0.0.0.0", 1)
-	_, err = transport.SendEvent(t.Context(), targetAt(forbidden), &wire.StoredRequest{Method: "GET", Path: "/"}, nil)
+	forbiddenAddress := strings.Replace(server.Listener.Addr().String(), "127.0.0.1", "0.0.0.0", 1)
+	_, err = transport.SendEvent(t.Context(), targetAt(forbiddenAddress),
+		&wire.StoredRequest{Method: "GET", Path: "/"}, nil)
 	if err == nil || !IsDialError(err) {
 		t.Errorf("a forbidden address was dialed: %v", err)
 	}

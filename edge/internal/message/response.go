@@ -11,28 +11,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// toStoredResponse reads resp so that the caller can fetch it later. If the body cannot be stored completely,
-// it is omitted and Omitted gives the reason.
-func toStoredResponse(resp *http.Response, memory *Reservation) *wire.StoredAnswer {
-	s := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: storableResponseHeaders(resp.Header)}
-	switch body, err := readResponseBody(resp, memory); {
+// toStoredResponse reads a function's response to an async call into the form in which the queue stores it
+// for the caller to fetch later. If the body cannot be stored completely, it is left out and the Omitted
+// field gives the reason.
+func toStoredResponse(resp *http.Response, reservation *Reservation) *wire.StoredAnswer {
+	stored := &wire.StoredAnswer{Status: uint32(resp.StatusCode), Headers: storableResponseHeaders(resp.Header)}
+	switch body, err := readResponseBody(resp, reservation); {
 	case errors.Is(err, ErrTooLarge):
-		s.Omitted = "it was larger than is kept (1 MiB)"
+		stored.Omitted = "it was larger than is kept (1 MiB)"
 	case errors.Is(err, ErrFull):
-		s.Omitted = "the edge that took it had no memory left for answers at that moment"
+		stored.Omitted = "the edge that took it had no memory left for answers at that moment"
 	case err != nil:
-		s.Omitted = "it broke off"
+		stored.Omitted = "it broke off"
 	default:
-		s.Body = body
+		stored.Body = body
 	}
-	if s.Omitted == "" && proto.Size(s) > wire.MaxPayload {
-		s.Body, s.Omitted = nil, "with its headers it was larger than is kept"
+	if stored.Omitted == "" && proto.Size(stored) > wire.MaxPayload {
+		stored.Body, stored.Omitted = nil, "with its headers it was larger than is kept"
 	}
-	return s
+	return stored
 }
 
-// readResponseBody reads at most wire.MaxAnswerBody bytes, and charges the buffer to memory as it grows.
-func readResponseBody(resp *http.Response, memory *Reservation) ([]byte, error) {
+// readResponseBody reads at most wire.MaxAnswerBody bytes, and grows the memory reservation along with its
+// buffer.
+func readResponseBody(resp *http.Response, reservation *Reservation) ([]byte, error) {
 	if resp.ContentLength > wire.MaxAnswerBody && resp.Body != http.NoBody {
 		return nil, ErrTooLarge
 	}
@@ -42,11 +44,11 @@ func readResponseBody(resp *http.Response, memory *Reservation) ([]byte, error) 
 			if len(body) > wire.MaxAnswerBody {
 				return nil, ErrTooLarge
 			}
-			step := min(max(resp.ContentLength, readStep), wire.MaxAnswerBody-int64(len(body))) + 1
-			if err := memory.Grow(step); err != nil {
+			growBy := min(max(resp.ContentLength, bufferGrowthBytes), wire.MaxAnswerBody-int64(len(body))) + 1
+			if err := reservation.Grow(growBy); err != nil {
 				return nil, err
 			}
-			body = append(make([]byte, 0, int64(len(body))+step), body...)
+			body = append(make([]byte, 0, int64(len(body))+growBy), body...)
 		}
 		n, err := resp.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]

@@ -37,31 +37,32 @@ type Response struct {
 	Stored *wire.StoredAnswer
 }
 
-// SendEvent sends an event's request to a replica and waits for the response, of whose body it discards up to
-// 1 MiB. Only the response header matters: a body that is truncated or outlasts ctx is not an error. Fields
-// in extra, which may be nil, override those of the request and keep their case.
+// SendEvent sends an event's request to a replica and waits for the response. Only the response header
+// matters: up to 1 MiB of the body is read and discarded, and a body that is truncated or outlasts ctx is not
+// an error. Fields in extraHeaders, which may be nil, override those of the request and keep their case.
 //
 // If the function redirects to the same path with a trailing slash added or removed, the request is repeated
-// there with its method and body, and the second response is returned. A status that DefaultPublish lists as
-// a success is never followed.
+// there with its method and body, and the second response is returned. A redirect is not followed if the
+// function's DefaultPublish configuration lists its status as a success.
 func (t Transport) SendEvent(
-	ctx context.Context, to Target, request *wire.StoredRequest, extra http.Header,
+	ctx context.Context, target Target, request *wire.StoredRequest, extra http.Header,
 ) (Response, error) {
-	s := t.newSendState(&to, request, extra)
-	s.successStatuses = to.Spec.Configuration.DefaultPublish.HttpStatusSuccess
+	s := t.newSendState(&target, request, extra)
+	s.successStatuses = target.Spec.Configuration.DefaultPublish.HttpStatusSuccess
 	err := s.run(ctx)
 	return s.response, err
 }
 
-// SendCall is like SendEvent for an async call, so DefaultAsync lists the success statuses. If body is not
-// nil, it replaces the request's body. If memory is not nil, the response is stored with a body of up to
-// wire.MaxAnswerBody bytes, which stay charged to memory.
+// SendCall is like SendEvent for an async call, and takes the success statuses from the function's
+// DefaultAsync configuration. If body is not nil, it replaces the request's body. If responseMemory is not
+// nil, Response.Stored holds the response with a body of up to wire.MaxAnswerBody bytes, which are added to
+// that reservation.
 func (t Transport) SendCall(
-	ctx context.Context, to Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header,
+	ctx context.Context, target Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header,
 	memory *Reservation,
 ) (resp Response, err error) {
-	s := t.newSendState(&to, request, extra)
-	s.memory, s.successStatuses = memory, to.Spec.Configuration.DefaultAsync.HttpStatusSuccess
+	s := t.newSendState(&target, request, extra)
+	s.responseMemory, s.successStatuses = memory, target.Spec.Configuration.DefaultAsync.HttpStatusSuccess
 	if body != nil {
 		s.body = *body
 	}
@@ -69,45 +70,46 @@ func (t Transport) SendCall(
 	return s.response, err
 }
 
-// sendState is the state of one request in flight. It lives on the heap because each call of an event runs in
-// a new goroutine, whose stack would otherwise have to grow once more.
+// sendState is the state of one request in flight. It is allocated on the heap to keep stack frames small:
+// each delivery of an event runs in a new goroutine, and growing that goroutine's stack is costly.
 type sendState struct {
 	transport       upstream.Transport
 	spec            *function.Specification
 	peer            upstream.Peer
-	request         *wire.StoredRequest
-	extra           http.Header
-	head            upstream.RequestHeader
+	storedRequest   *wire.StoredRequest
+	extraHeaders    http.Header
+	requestHeader   upstream.RequestHeader
 	body            upstream.Body
-	memory          *Reservation
-	successStatuses []int        // statuses that mean the work is done; never followed as redirects
-	view            *requestView // the view being sent
+	responseMemory  *Reservation
+	successStatuses []int // statuses that mean the work is done; never followed as redirects
+	currentRequest  *outboundRequest
 	response        Response
-	nextView        *requestView // the view to send next; nil when done
+	nextRequest     *outboundRequest // nil when there is nothing more to send
 }
 
-func (t Transport) newSendState(to *Target, request *wire.StoredRequest, extra http.Header) *sendState {
+func (t Transport) newSendState(target *Target, request *wire.StoredRequest, extra http.Header) *sendState {
 	return &sendState{
-		transport: t.Upstream, spec: to.Spec,
-		peer:    upstream.Peer{Address: to.Address, Status: to.Known, OnConnect: to.OnConnect},
-		request: request, extra: extra,
-		body: upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()}, nextView: to.newView(request),
+		transport: t.Upstream, spec: target.Spec,
+		peer:          upstream.Peer{Address: target.Address, Status: target.ReplicaStatus, OnConnect: target.OnConnect},
+		storedRequest: request, extraHeaders: extra,
+		body:        upstream.Body{Size: int64(len(request.GetBody())), Bytes: request.GetBody()},
+		nextRequest: target.newOutboundRequest(request),
 	}
 }
 
 // run sends the request, and repeats it once after a trailing-slash redirect.
 func (s *sendState) run(ctx context.Context) (err error) {
-	for err == nil && s.nextView != nil {
-		s.advanceView()
-		err = upstream.RoundTrip(ctx, s.transport, s.peer, s.head, s.body, s.handleResponse)
+	for err == nil && s.nextRequest != nil {
+		s.advanceToNextRequest()
+		err = upstream.RoundTrip(ctx, s.transport, s.peer, s.requestHeader, s.body, s.handleResponse)
 	}
 	return err
 }
 
-// advanceView makes nextView the current view.
-func (s *sendState) advanceView() {
-	s.view, s.nextView = s.nextView, nil
-	s.head = s.view.buildHead(s.request, s.extra)
+// advanceToNextRequest makes nextRequest the current request and builds its header.
+func (s *sendState) advanceToNextRequest() {
+	s.currentRequest, s.nextRequest = s.nextRequest, nil
+	s.requestHeader = s.currentRequest.buildRequestHeader(s.storedRequest, s.extraHeaders)
 }
 
 func (s *sendState) handleResponse(resp *http.Response) {
@@ -115,38 +117,38 @@ func (s *sendState) handleResponse(resp *http.Response) {
 	if resp.StatusCode >= 300 && resp.StatusCode <= 399 {
 		s.handleRedirect(resp)
 	}
-	if s.memory != nil && s.nextView == nil {
-		s.view.rewriter.Rewrite(resp.Header)
-		s.response.Stored = toStoredResponse(resp, s.memory)
+	if s.responseMemory != nil && s.nextRequest == nil {
+		s.currentRequest.locationRewriter.Rewrite(resp.Header)
+		s.response.Stored = toStoredResponse(resp, s.responseMemory)
 		return
 	}
 	_, _ = io.CopyN(io.Discard, resp.Body, maxDiscardBytes)
 }
 
 func (s *sendState) handleRedirect(resp *http.Response) {
-	location, ok := s.view.parseRedirect(resp)
+	location, ok := s.currentRequest.parseRedirect(resp)
 	if !ok {
 		return
 	}
 	s.response.Redirect = location.String()
 	if !slices.Contains(s.successStatuses, resp.StatusCode) {
-		s.nextView = s.view.followSlashRedirect(location, resp.StatusCode, s.spec, s.request)
+		s.nextRequest = s.currentRequest.followSlashRedirect(location, resp.StatusCode, s.spec, s.storedRequest)
 	}
 }
 
 // DescribeError returns a short description of why a request got no response. It contains no addresses and is
-// fit to be stored and shown to users. timeout is the timeout that applied, and section names the part of
-// SlimFaas/Configuration that sets it.
-func DescribeError(err error, timeout time.Duration, section string) string {
-	var dns *net.DNSError
-	var op *net.OpError
+// fit to be stored and shown to users. timeout is the timeout that applied, and configSection names the
+// section of the SlimFaas/Configuration annotation that sets it, such as "DefaultAsync".
+func DescribeError(err error, timeout time.Duration, configSection string) string {
+	var dnsErr *net.DNSError
+	var opErr *net.OpError
 	switch {
 	// Checked first, because it also matches DeadlineExceeded.
-	case errors.As(err, &op) && op.Op == "dial" && op.Timeout():
+	case errors.As(err, &opErr) && opErr.Op == "dial" && opErr.Timeout():
 		return "the replica was ready, and took no connection in time: " +
 			"it does fewer things at once than it gets calls (SlimFaas/NumberParallelRequestPerPod)"
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, section)
+		return fmt.Sprintf("no answer within %s (%s.HttpTimeout of SlimFaas/Configuration)", timeout, configSection)
 	case errors.Is(err, context.Canceled):
 		return "the try was cancelled"
 	case errors.Is(err, syscall.ECONNREFUSED):
@@ -155,12 +157,12 @@ func DescribeError(err error, timeout time.Duration, section string) string {
 		return "connection reset by the function"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "the function closed the connection without an answer"
-	case errors.As(err, &dns):
+	case errors.As(err, &dnsErr):
 		return "the replica's host name was not found"
 	}
-	var wrapped *url.Error
-	if errors.As(err, &wrapped) {
-		err = wrapped.Err
+	var urlErr *url.Error
+	if errors.As(err, &urlErr) {
+		err = urlErr.Err
 	}
 	text := err.Error()
 	// Truncation can split a rune, and protobuf strings must be valid UTF-8.

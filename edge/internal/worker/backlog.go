@@ -13,21 +13,21 @@ import (
 // Events that a worker is not reading wait in its writer's queue, the backlog. A blocked worker thus receives
 // them late but in order, and their publishers need not wait.
 const (
-	// maxBacklog limits the queued events of one worker, and maxTotalBacklog those of all workers, in bytes.
-	maxBacklog      = 8 << 20
-	maxTotalBacklog = 64 << 20
-	// eventOverhead is added to the size of each queued event, in bytes.
-	eventOverhead = 1 << 10
-	// eventWriteWait is how long a publisher waits for the write before it is told that the event is queued.
-	eventWriteWait = time.Second
+	// maxBacklogBytes limits the queued events of one worker, and maxTotalBacklogBytes those of all workers, in bytes.
+	maxBacklogBytes      = 8 << 20
+	maxTotalBacklogBytes = 64 << 20
+	// eventOverheadBytes is added to the size of each queued event, in bytes.
+	eventOverheadBytes = 1 << 10
+	// eventWriteTimeout is how long a publisher waits for the write before it is told that the event is queued.
+	eventWriteTimeout = time.Second
 )
 
 // reserveBacklog counts an event of this size against both limits. It reports whether the event fits.
 func (c *conn) reserveBacklog(size int64) bool {
-	if !addUpTo(&c.backlogBytes, size, maxBacklog) {
+	if !tryAddWithinLimit(&c.backlogBytes, size, maxBacklogBytes) {
 		return false
 	}
-	if !addUpTo(&c.hub.backlogBytes, size, maxTotalBacklog) {
+	if !tryAddWithinLimit(&c.hub.backlogBytes, size, maxTotalBacklogBytes) {
 		c.backlogBytes.Add(-size)
 		return false
 	}
@@ -40,11 +40,11 @@ func (c *conn) releaseBacklog(size int64) {
 	c.backlogBytes.Add(-size)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dispatchLocked() // other events may be waiting for space, or a draining connection for its last event
+	c.dispatchWaitingCallsLocked() // other events may be waiting for space, or a draining connection for its last event
 }
 
-// addUpTo adds n to a counter unless that would exceed the limit, and reports whether it did.
-func addUpTo(counter *atomic.Int64, n, limit int64) bool {
+// tryAddWithinLimit adds n to a counter unless that would exceed the limit, and reports whether it did.
+func tryAddWithinLimit(counter *atomic.Int64, n, limit int64) bool {
 	for {
 		old := counter.Load()
 		if old+n > limit {
@@ -56,8 +56,8 @@ func addUpTo(counter *atomic.Int64, n, limit int64) bool {
 	}
 }
 
-// nextStateChange returns a channel that is closed when the worker's backlog, phase or responsiveness may
-// have changed.
+// nextStateChange returns a channel that is closed when the size of the backlog, the connection's lifecycle
+// phase, or whether the worker responds to pings may have changed.
 func (c *conn) nextStateChange() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,12 +67,12 @@ func (c *conn) nextStateChange() <-chan struct{} {
 	return c.stateChanged
 }
 
-// offerToBacklog queues an event. If the backlog is full, it rejects the event for an unresponsive worker and
+// tryQueueEvent queues an event. If the backlog is full, it rejects the event for an unresponsive worker and
 // waits for space otherwise. It returns false if the event does not fit even though the backlog is empty; the
 // event must then be written while its publisher waits.
-func (ca *call) offerToBacklog(body []byte) (handled bool) {
+func (ca *call) tryQueueEvent(body []byte) (handled bool) {
 	c := ca.conn
-	size := int64(len(ca.prefix)+len(body)) + eventOverhead
+	size := int64(len(ca.messagePrefix)+len(body)) + eventOverheadBytes
 	for !c.reserveBacklog(size) {
 		changed := c.nextStateChange()
 		switch {
@@ -92,18 +92,18 @@ func (ca *call) offerToBacklog(body []byte) (handled bool) {
 	return true
 }
 
-// queueEvent passes an event, for which size bytes are reserved, to the writer. The event outlives the
-// exchange.
+// queueEvent passes an event, for which size bytes are reserved, to the connection's writer. The event stays
+// queued even after its publisher has received a response and ca has ended.
 func (ca *call) queueEvent(body []byte, size int64) {
 	c := ca.conn
 	if c.unresponsive.Load() {
 		ca.respondWithStatus(message.StatusEventQueued)
 	}
-	slow := time.AfterFunc(eventWriteWait, func() { ca.respondWithStatus(message.StatusEventQueued) })
-	c.out.send(outgoingMessage{
-		messageType: websocket.TextMessage, prefix: ca.prefix, body: body, base64Body: true,
+	queuedResponseTimer := time.AfterFunc(eventWriteTimeout, func() { ca.respondWithStatus(message.StatusEventQueued) })
+	c.writer.send(outgoingMessage{
+		messageType: websocket.TextMessage, payload: ca.messagePrefix, trailingBody: body, encodeBodyAsBase64: true,
 		onWritten: func(err error) {
-			slow.Stop()
+			queuedResponseTimer.Stop()
 			c.releaseBacklog(size)
 			if err == nil {
 				ca.respondWithStatus(message.StatusEventSent)

@@ -27,17 +27,18 @@ import (
 // Errors for a call that gets no response, or an incomplete one.
 // Their text can reach users as the error of an attempt.
 var (
-	errNotAccepted    = errors.New("the worker takes no calls")
-	errDisconnected   = fmt.Errorf("the worker's connection has ended: %w", io.ErrUnexpectedEOF)
-	errWorkerCanceled = errors.New("the worker has given the call up")
-	errNoResponse     = errors.New("the worker has ended the call without a status")
-	errSuperseded     = errors.New("the worker got a later attempt of the call")
-	errAborted        = errors.New("the call was broken off")
+	errWorkerNotAccepting = errors.New("the worker takes no calls")
+	errDisconnected       = fmt.Errorf("the worker's connection has ended: %w", io.ErrUnexpectedEOF)
+	errWorkerCanceled     = errors.New("the worker has given the call up")
+	errNoResponse         = errors.New("the worker has ended the call without a status")
+	errSuperseded         = errors.New("the worker got a later attempt of the call")
+	errAborted            = errors.New("the call was broken off")
 )
 
-// abandonedCallGrace is how long a call keeps its slot after its caller has gone away. The handler may still
-// be running, and not every worker client reports when such a handler returns.
-const abandonedCallGrace = 5 * time.Second
+// abandonedCallGracePeriod is how long a call keeps one of the worker's concurrency slots after its caller
+// has gone away. The worker's handler may still be running, and not every client library reports when such a
+// handler returns.
+const abandonedCallGracePeriod = 5 * time.Second
 
 // callKind distinguishes the three forms in which a worker receives a request.
 type callKind int
@@ -50,38 +51,38 @@ const (
 
 // call is one request to a worker that is connected to this edge. It implements upstream.Exchange.
 type call struct {
-	conn     *conn
-	ctx      context.Context // canceled by Done or Close
-	cancel   context.CancelFunc
-	admitted chan bool // receives one value: whether the call may be sent to the worker
+	conn      *conn
+	ctx       context.Context // canceled by Done or Close
+	cancel    context.CancelFunc
+	admission chan bool // receives one value: whether the call may be sent to the worker
 
 	// Send sets these fields before it enqueues the call.
-	kind   callKind
-	id     string
-	method string
-	prefix protocol.MessagePrefix
-	// withheld is set for a private event to an external worker.
-	withheld bool
+	kind          callKind
+	id            string
+	method        string
+	messagePrefix protocol.MessagePrefix
+	// isWithheldEvent is set for a private event addressed to an external worker, which must not receive it.
+	isWithheldEvent bool
 
-	deadline      time.Time
-	sending       sync.Mutex  // held by Send, which Close interrupts
-	sent          atomic.Bool // at least the start of the request was handed to the writer
-	fullySent     atomic.Bool // the end of the request was handed to the writer too
-	responseSpool *spool      // buffers the response body
+	responseDeadline time.Time
+	sendMu           sync.Mutex  // held by Send, which Close interrupts
+	requestStarted   atomic.Bool // at least the start of the request was queued for writing
+	requestComplete  atomic.Bool // the end of the request was queued for writing too
+	responseSpool    *spool      // buffers the response body
 
-	mu       sync.Mutex
-	settled  chan struct{} // closed when response or failure is set
-	response *http.Response
-	failure  error
+	mu           sync.Mutex
+	outcomeReady chan struct{} // closed when response or failure is set
+	response     *http.Response
+	failure      error
 }
 
 func (c *conn) newCall() *call {
-	x := &call{
-		conn: c, admitted: make(chan bool, 1), settled: make(chan struct{}),
+	ca := &call{
+		conn: c, admission: make(chan bool, 1), outcomeReady: make(chan struct{}),
 		responseSpool: c.hub.spools.newSpool(),
 	}
-	x.ctx, x.cancel = context.WithCancel(context.Background())
-	return x
+	ca.ctx, ca.cancel = context.WithCancel(context.Background())
+	return ca
 }
 
 // buildRequest converts h to the worker protocol, and sets the call's kind, ID and message prefix. The kind
@@ -97,7 +98,8 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 			}
 		})
 	}
-	// If the caller's host is not preserved, Host is the worker's address.
+	// Unless the caller's Host is preserved, h.Host is the worker's internal address, which contains "@" and
+	// is not passed on.
 	if h.Host != "" && !strings.Contains(h.Host, "@") {
 		r.Headers["Host"] = []string{h.Host}
 	}
@@ -108,13 +110,14 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	ca.id = internalHeader.Get(message.HeaderElementID)
 	if ca.id != "" {
 		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
-		ca.kind, ca.prefix = kindAsync, r.AsyncPrefix(ca.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
+		ca.kind = kindAsync
+		ca.messagePrefix = r.AsyncPrefix(ca.id, attempt, internalHeader.Get(message.HeaderLastTry) == "true")
 	} else if name, _ := url.QueryUnescape(internalHeader.Get(message.HeaderEvent)); name != "" {
 		if ca.conn.isExternal() {
-			ca.withheld = internalHeader.Get(message.HeaderEventPublic) != "true"
+			ca.isWithheldEvent = internalHeader.Get(message.HeaderEventPublic) != "true"
 			removeCredentials(r)
 		}
-		ca.kind, ca.prefix = kindEvent, r.EventPrefix(newID(), name)
+		ca.kind, ca.messagePrefix = kindEvent, r.EventPrefix(newID(), name)
 	} else {
 		ca.id = uuid.NewString()
 	}
@@ -124,17 +127,17 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 // Send implements upstream.Exchange. It waits for a concurrency slot. If the worker disconnects or drains in
 // the meantime, Send reports that nothing was sent, so the call can go to another replica.
 func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
-	ca.sending.Lock()
-	defer ca.sending.Unlock()
+	ca.sendMu.Lock()
+	defer ca.sendMu.Unlock()
 	if ca.ctx.Err() != nil {
 		return false, errAborted
 	}
 	request := ca.buildRequest(&h)
-	if ca.withheld {
+	if ca.isWithheldEvent {
 		ca.respondWithStatus(message.StatusEventWithheld)
 		return true, nil
 	}
-	if ca.kind != kindSync && (h.Length < 0 || ca.prefix.MessageSize(h.Length) > ca.conn.maxMessage) {
+	if ca.kind != kindSync && (h.Length < 0 || ca.messagePrefix.MessageSize(h.Length) > ca.conn.maxMessageBytes) {
 		ca.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
 		return true, nil
 	}
@@ -144,11 +147,11 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	inline := h.Length == 0 || h.Body != nil
+	hasFullBody := h.Length == 0 || h.Body != nil
 	switch {
 	case ca.kind == kindSync:
-		ca.startSyncCall(request, h.Body, inline)
-	case inline:
+		ca.startSyncCall(request, h.Body, hasFullBody)
+	case hasFullBody:
 		ca.sendMessage(h.Body, 0)
 	}
 	return true, nil
@@ -157,14 +160,14 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 // acquireSlot waits until the call may be sent to the worker.
 func (ca *call) acquireSlot() (err error) {
 	if !ca.conn.enqueueCall(ca) {
-		return errNotAccepted
+		return errWorkerNotAccepting
 	}
 	select {
-	case ok := <-ca.admitted:
+	case ok := <-ca.admission:
 		if ok {
 			return nil
 		}
-		return errNotAccepted
+		return errWorkerNotAccepting
 	case <-ca.ctx.Done():
 		err = errAborted
 	case <-ca.deadlineChan():
@@ -176,50 +179,53 @@ func (ca *call) acquireSlot() (err error) {
 
 // deadlineChan returns a channel that receives at the call's deadline, or nil if there is no deadline.
 func (ca *call) deadlineChan() <-chan time.Time {
-	if ca.deadline.IsZero() {
+	if ca.responseDeadline.IsZero() {
 		return nil
 	}
-	return time.After(time.Until(ca.deadline))
+	return time.After(time.Until(ca.responseDeadline))
 }
 
 func (ca *call) newFrame(t protocol.FrameType, payload []byte) outgoingMessage {
 	f := protocol.Frame{Type: t, ID: ca.id, Length: int64(len(payload))}
 	return outgoingMessage{
-		messageType: websocket.BinaryMessage, prefix: f.Append(make([]byte, 0, protocol.FrameHeaderSize)), body: payload,
+		messageType: websocket.BinaryMessage, payload: f.Append(make([]byte, 0, protocol.FrameHeaderSize)),
+		trailingBody: payload,
 	}
 }
 
-// startSyncCall sends the first frames of a sync call. If inline is set, body is complete and the request is
-// ended too.
-func (ca *call) startSyncCall(request protocol.Request, body []byte, inline bool) {
+// startSyncCall sends the first frames of a sync call. If hasFullBody is set, body is the whole body and the
+// frame that ends the request is sent too.
+func (ca *call) startSyncCall(request protocol.Request, body []byte, hasFullBody bool) {
 	frames := append(make([]outgoingMessage, 0, 3), outgoingMessage{
-		messageType: websocket.BinaryMessage, prefix: request.StartFrame(ca.id),
+		messageType: websocket.BinaryMessage, payload: request.StartFrame(ca.id),
 	})
 	body = append([]byte(nil), body...) // the caller reuses its buffer when the call ends
 	for ; len(body) > 0; body = body[min(len(body), chunkSize):] {
 		frames = append(frames, ca.newFrame(protocol.RequestChunk, body[:min(len(body), chunkSize)]))
 	}
-	if inline {
+	if hasFullBody {
 		frames = append(frames, ca.newFrame(protocol.RequestEnd, nil))
 	}
-	ca.sent.Store(true)
-	ca.fullySent.Store(inline)
-	ca.conn.out.send(frames...)
+	ca.requestStarted.Store(true)
+	ca.requestComplete.Store(hasFullBody)
+	ca.conn.writer.send(frames...)
 }
 
-// sendMessage sends an async call or an event as one text message. reserved is the number of bytes that body
-// holds in Hub.largeBodies; they are released when the message has been written or added to the backlog.
-func (ca *call) sendMessage(body []byte, reserved int64) {
-	ca.sent.Store(true)
-	ca.fullySent.Store(true)
-	if ca.kind == kindEvent && ca.offerToBacklog(body) {
-		ca.conn.hub.largeBodies.Release(reserved)
+// sendMessage sends an async call or an event as one text message. reservedBytes were acquired for body from
+// the semaphore Hub.largeBodyBytes; they are released when the message has been written or added to the event
+// backlog.
+func (ca *call) sendMessage(body []byte, reservedBytes int64) {
+	ca.requestStarted.Store(true)
+	ca.requestComplete.Store(true)
+	if ca.kind == kindEvent && ca.tryQueueEvent(body) {
+		ca.conn.hub.largeBodyBytes.Release(reservedBytes)
 		return
 	}
-	ca.conn.out.send(outgoingMessage{
-		messageType: websocket.TextMessage, prefix: ca.prefix, body: body, base64Body: true, ctx: ca.ctx,
+	ca.conn.writer.send(outgoingMessage{
+		messageType: websocket.TextMessage, payload: ca.messagePrefix, trailingBody: body,
+		encodeBodyAsBase64: true, ctx: ca.ctx,
 		onWritten: func(err error) {
-			ca.conn.hub.largeBodies.Release(reserved)
+			ca.conn.hub.largeBodyBytes.Release(reservedBytes)
 			if err != nil {
 				ca.fail(errDisconnected)
 			} else if ca.kind == kindEvent {
@@ -231,41 +237,41 @@ func (ca *call) sendMessage(body []byte, reserved int64) {
 
 // SendBody implements upstream.Exchange.
 func (ca *call) SendBody(body io.Reader, length int64) (readErr, writeErr error) {
-	if ca.isSettled() && !ca.sent.Load() {
+	if ca.hasOutcome() && !ca.requestStarted.Load() {
 		return nil, errAborted
 	}
 	if ca.kind == kindSync {
 		return ca.streamBody(body, length)
 	}
 	// Read the whole body first: a message that is cut short would break the connection.
-	reserved := length
+	reservedBytes := length
 	if length <= protocol.MinMessageLimit {
-		reserved = 0 // small bodies are bounded by the limits on concurrent attempts and events
-	} else if err := ca.conn.hub.largeBodies.Acquire(ca.ctx, reserved); err != nil {
+		reservedBytes = 0 // small bodies are bounded by the limits on concurrent attempts and events
+	} else if err := ca.conn.hub.largeBodyBytes.Acquire(ca.ctx, reservedBytes); err != nil {
 		return nil, errAborted
 	}
 	buffered := make([]byte, length)
 	if _, err := io.ReadFull(body, buffered); err != nil {
-		ca.conn.hub.largeBodies.Release(reserved)
+		ca.conn.hub.largeBodyBytes.Release(reservedBytes)
 		return fmt.Errorf("reading the body: %w", err), nil
 	}
-	ca.sendMessage(buffered, reserved)
+	ca.sendMessage(buffered, reservedBytes)
 	return nil, nil
 }
 
 // streamBody sends the body of a sync call. Only one chunk is queued at a time, so other calls are not
 // starved.
 func (ca *call) streamBody(body io.Reader, length int64) (readErr, writeErr error) {
-	buffer, written := chunkPool.Get().(*[chunkSize]byte), make(chan error, 1)
-	for sent := int64(0); ; {
+	buffer, writeResult := chunkPool.Get().(*[chunkSize]byte), make(chan error, 1)
+	for bytesSent := int64(0); ; {
 		n, err := body.Read(buffer[:])
-		sent += int64(n)
+		bytesSent += int64(n)
 		if n > 0 {
 			chunk := ca.newFrame(protocol.RequestChunk, buffer[:n])
-			chunk.ctx, chunk.onWritten = ca.ctx, func(err error) { written <- err }
-			ca.conn.out.send(chunk)
+			chunk.ctx, chunk.onWritten = ca.ctx, func(err error) { writeResult <- err }
+			ca.conn.writer.send(chunk)
 			select {
-			case writeErr = <-written:
+			case writeErr = <-writeResult:
 			case <-ca.ctx.Done():
 				writeErr = errAborted
 			}
@@ -280,69 +286,70 @@ func (ca *call) streamBody(body io.Reader, length int64) (readErr, writeErr erro
 		if err != io.EOF { //nolint:errorlint // readers do not wrap EOF
 			return err, nil
 		}
-		if sent < length {
+		if bytesSent < length {
 			return io.ErrUnexpectedEOF, nil
 		}
-		ca.fullySent.Store(true)
-		ca.conn.out.send(ca.newFrame(protocol.RequestEnd, nil))
+		ca.requestComplete.Store(true)
+		ca.conn.writer.send(ca.newFrame(protocol.RequestEnd, nil))
 		return nil, nil
 	}
 }
 
-// settle sets the outcome of the call, a response or a failure. Only the first outcome counts, and settle
-// reports whether this was the first.
-func (ca *call) settle(response *http.Response, failure error) bool {
+// setOutcome passes the response header or a failure to the caller that waits in ReadResponse. The response
+// body may still be streaming afterwards. Only the first call has an effect, and setOutcome reports whether
+// this was the first.
+func (ca *call) setOutcome(response *http.Response, failure error) bool {
 	ca.mu.Lock()
 	defer ca.mu.Unlock()
-	if ca.isSettled() {
+	if ca.hasOutcome() {
 		return false
 	}
 	ca.response, ca.failure = response, failure
-	close(ca.settled)
+	close(ca.outcomeReady)
 	return true
 }
 
-func (ca *call) isSettled() bool {
+func (ca *call) hasOutcome() bool {
 	select {
-	case <-ca.settled:
+	case <-ca.outcomeReady:
 		return true
 	default:
 		return false
 	}
 }
 
-// respondWithStatus settles the call with a response that has no body. It returns false if the call was
-// already settled.
+// respondWithStatus sets the outcome to a response without a body. It returns false if the call already had
+// an outcome.
 func (ca *call) respondWithStatus(status int) bool {
-	return ca.settle(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
+	return ca.setOutcome(&http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody}, nil)
 }
 
-// fail settles the call with err, or truncates its response body with err if the response has begun.
+// fail sets the outcome to err, or truncates the response body with err if the response has begun.
 func (ca *call) fail(err error) {
-	ca.settle(nil, err)
+	ca.setOutcome(nil, err)
 	ca.responseSpool.closeWithError(err)
 }
 
 // SetResponseDeadline implements upstream.Exchange. The deadline applies to the response header. After that, the
 // function's timeout limits each pause in the body.
 func (ca *call) SetResponseDeadline(_, deadline time.Time) error {
-	ca.deadline = deadline
+	ca.responseDeadline = deadline
 	return nil
 }
 
 // ReadResponse implements upstream.Exchange.
 func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 	select {
-	case <-ca.settled:
+	case <-ca.outcomeReady:
 	case <-ca.deadlineChan():
 		ca.fail(os.ErrDeadlineExceeded)
 	}
 	if ca.failure != nil {
 		return nil, ca.failure
 	}
-	if body, ok := ca.response.Body.(*responseBody); ok && body.remaining < 0 {
-		if n, endErr := ca.responseSpool.unread(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
-			body.remaining, ca.response.ContentLength = n, n
+	if body, ok := ca.response.Body.(*responseBody); ok && body.remainingBytes < 0 {
+		if n, endErr := ca.responseSpool.unreadBytes(); endErr == io.EOF { //nolint:errorlint // the spool does not wrap EOF
+			body.remainingBytes, ca.response.ContentLength = n, n
 			ca.response.Header.Set("Content-Length", strconv.FormatInt(n, 10))
 		}
 	}
@@ -350,11 +357,11 @@ func (ca *call) ReadResponse(func(*http.Response)) (*http.Response, error) {
 }
 
 // NothingReceived implements upstream.Exchange.
-func (ca *call) NothingReceived() bool { return !ca.isSettled() || ca.response == nil }
+func (ca *call) NothingReceived() bool { return !ca.hasOutcome() || ca.response == nil }
 
 // Buffered implements upstream.Exchange.
 func (ca *call) Buffered() int {
-	n, _ := ca.responseSpool.unread()
+	n, _ := ca.responseSpool.unreadBytes()
 	return int(min(n, spoolMemoryBytes))
 }
 
@@ -362,7 +369,7 @@ func (ca *call) Buffered() int {
 func (*call) Detach() (net.Conn, []byte) { return nil, nil }
 
 // Done implements upstream.Exchange.
-func (ca *call) Done(*http.Response) { ca.endExchange(!ca.fullySent.Load()) }
+func (ca *call) Done(*http.Response) { ca.endExchange(!ca.requestComplete.Load()) }
 
 // Close implements upstream.Exchange.
 func (ca *call) Close() error {
@@ -382,23 +389,23 @@ func (ca *call) endExchange(sendCancel bool) {
 	}
 	ca.fail(errAborted)
 	ca.responseSpool.discard(errAborted)
-	ca.sending.Lock()
-	defer ca.sending.Unlock()
+	ca.sendMu.Lock()
+	defer ca.sendMu.Unlock()
 	ca.conn.abandonCall(ca, sendCancel)
 }
 
 // abandonCall frees the slot of a call that the edge has ended but the worker has not: immediately if nothing
-// was sent to the worker, and otherwise after abandonedCallGrace.
-func (c *conn) abandonCall(x *call, sendCancel bool) {
-	if c.findCall(x.id, x.kind) != x {
+// was sent to the worker, and otherwise after abandonedCallGracePeriod.
+func (c *conn) abandonCall(ca *call, sendCancel bool) {
+	if c.findCall(ca.id, ca.kind) != ca {
 		return
 	}
-	if !x.sent.Load() {
-		c.releaseCall(x)
+	if !ca.requestStarted.Load() {
+		c.releaseCall(ca)
 		return
 	}
-	if sendCancel && x.kind == kindSync {
-		c.out.send(x.newFrame(protocol.Cancel, nil))
+	if sendCancel && ca.kind == kindSync {
+		c.writer.send(ca.newFrame(protocol.Cancel, nil))
 	}
-	time.AfterFunc(abandonedCallGrace, func() { c.releaseCall(x) })
+	time.AfterFunc(abandonedCallGracePeriod, func() { c.releaseCall(ca) })
 }

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// closeLinger is how long a connection stays open after its close frame, so that the worker can read the
+	// closeLingerTimeout is how long a connection stays open after its close frame, so that the worker can read the
 	// frame.
-	closeLinger = time.Second
+	closeLingerTimeout = time.Second
 	// maxPendingResults limits the async results of one worker that are in flight to the queue.
 	maxPendingResults = 32
 )
@@ -34,49 +34,51 @@ const (
 	phaseClosed
 )
 
-// conn is the connection of one worker. It is read only by the goroutine that runs serve.
+// conn is the WebSocket connection of one worker. Only the goroutine that runs serve reads from the socket.
 type conn struct {
-	hub        *Hub
-	id         string
-	identity   Identity
-	maxMessage int64
-	ws         *websocket.Conn
-	out        writer
-	ctx        context.Context // canceled on entering phaseClosed
-	cancel     context.CancelFunc
+	hub             *Hub
+	id              string
+	identity        Identity
+	maxMessageBytes int64
+	ws              *websocket.Conn
+	writer          writer
+	ctx             context.Context // canceled on entering phaseClosed
+	cancel          context.CancelFunc
 
-	verdicts      chan verdict  // the queue's verdict on the initial registration
-	listedInTable notify.Signal // signaled when this edge's function table lists the worker
-	resultSlots   chan struct{} // semaphore for results in flight to the queue
-	resultSenders sync.WaitGroup
-	sawActivity   atomic.Bool // something was received since the last checkHealth
-	unresponsive  atomic.Bool // pings are unanswered; written with mu held
-	pings         pingTracker // used only by Hub.monitorConns
+	registrationVerdicts  chan registrationVerdict // whether the queue accepted the initial registration
+	listedInFunctionTable notify.Signal            // signaled when this edge's function table lists the worker
+	resultSlots           chan struct{}            // semaphore for results in flight to the queue
+	resultSenders         sync.WaitGroup
+	sawActivity           atomic.Bool // something was received since the last checkHealth
+	unresponsive          atomic.Bool // pings are unanswered; written with mu held
+	pings                 pingTracker // used only by Hub.monitorConns
 
 	backlogBytes   atomic.Int64 // size of the events that wait to be written
 	warnLostEvents sync.Once
 
-	// mu guards the fields below. The first group is set during registration and is constant from phaseActive on.
+	// mu guards the fields below. The fields from function to asyncTimeout are set during registration and
+	// are constant from phaseActive on.
 	mu sync.Mutex
 
 	function                  *wire.WorkerFunction
-	external                  bool // admitted only by EDGE_WORKERS_OPEN
+	external                  bool // admitted only because EDGE_WORKERS_OPEN is set
 	maxCalls                  int  // number of concurrency slots
 	syncTimeout, asyncTimeout time.Duration
 
 	phase        phase
-	session      uint64           // session under which the queue registered the worker; 0 if none yet
-	calls        map[string]*call // calls that hold a slot, by the ID that the worker sees
-	waiting      []*call          // calls that wait for a slot, oldest first
-	stateChanged chan struct{}    // closed by the next dispatchLocked; nil if there is no waiter
+	session      uint64           // the edge's queue session when the worker was registered; 0 if none yet
+	activeCalls  map[string]*call // calls that hold a slot, by the ID that the worker sees
+	waitingCalls []*call          // calls that wait for a slot, oldest first
+	stateChanged chan struct{}    // closed by the next dispatchWaitingCallsLocked; nil if nobody waits
 	drainTimer   *time.Timer      // runs forceDrain after Options.DrainTimeout
 }
 
-func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, maxMessage int64) *conn {
+func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, maxMessageBytes int64) *conn {
 	c := &conn{
-		hub: h, id: newID(), identity: identity, maxMessage: maxMessage, ws: ws, out: writer{ws: ws, socket: s},
-		verdicts: make(chan verdict, 1), listedInTable: notify.New(), resultSlots: make(chan struct{}, maxPendingResults),
-		calls: map[string]*call{}, external: identity.AllowExternal,
+		hub: h, id: newID(), identity: identity, maxMessageBytes: maxMessageBytes, ws: ws, writer: writer{ws: ws, socket: s},
+		registrationVerdicts: make(chan registrationVerdict, 1), listedInFunctionTable: notify.New(),
+		resultSlots: make(chan struct{}, maxPendingResults),
+		activeCalls: map[string]*call{}, external: identity.AllowExternal,
 	}
 	c.ctx, c.cancel = context.WithCancel(h.ctx)
 	return c
@@ -85,13 +87,13 @@ func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, m
 // serve reads the connection until it ends, and then releases its resources.
 func (c *conn) serve() {
 	err := c.readLoop()
-	if f, ok := errors.AsType[closeError](err); ok {
-		c.close(f.code, f.reason)
-		_ = c.out.socket.SetReadDeadline(time.Time{})
-		_, _ = io.Copy(io.Discard, c.out.socket) // closing with unread data resets TCP and loses the close frame
+	if closeErr, ok := errors.AsType[closeError](err); ok {
+		c.close(closeErr.code, closeErr.reason)
+		_ = c.writer.socket.SetReadDeadline(time.Time{})
+		_, _ = io.Copy(io.Discard, c.writer.socket) // closing with unread data resets TCP and loses the close frame
 	}
 	c.close(0, "")
-	_ = c.out.socket.Close()
+	_ = c.writer.socket.Close()
 	if c.function != nil {
 		c.hub.Log.Debug("worker disconnected", "fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "err", err)
 	}
@@ -102,91 +104,92 @@ func (c *conn) serve() {
 	c.hub.ConnLimit.Release(c.identity.QuotaCaller, 1)
 }
 
-// acceptsLocked reports whether the worker accepts new calls of kind k, now or once it is registered. An
-// unresponsive worker still accepts events, because no other worker can receive them on its behalf. c.mu must
-// be held.
-func (c *conn) acceptsLocked(k callKind) bool {
-	return c.phase < phaseDraining && (k == kindEvent || !c.unresponsive.Load())
+// acceptsCallsLocked reports whether the worker accepts new calls of the given kind, now or once it is
+// registered. An unresponsive worker still accepts events, because no other worker can receive them on its
+// behalf. c.mu must be held.
+func (c *conn) acceptsCallsLocked(kind callKind) bool {
+	return c.phase < phaseDraining && (kind == kindEvent || !c.unresponsive.Load())
 }
 
-// enqueueCall queues x for a concurrency slot; the decision arrives on x.admitted. It returns false if the
+// enqueueCall queues ca for a concurrency slot; the decision arrives on ca.admission. It returns false if the
 // worker accepts no calls of that kind.
-func (c *conn) enqueueCall(x *call) bool {
+func (c *conn) enqueueCall(ca *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.acceptsLocked(x.kind) {
+	if !c.acceptsCallsLocked(ca.kind) {
 		return false
 	}
-	if x.kind == kindEvent && c.phase == phaseActive {
-		x.admitted <- true
+	if ca.kind == kindEvent && c.phase == phaseActive {
+		ca.admission <- true
 		return true
 	}
-	c.waiting = append(c.waiting, x)
-	c.dispatchLocked()
+	c.waitingCalls = append(c.waitingCalls, ca)
+	c.dispatchWaitingCallsLocked()
 	return true
 }
 
-// dispatchLocked must be called after each change of state. It gives free slots to waiting calls, or rejects
-// them if the worker no longer accepts calls. It closes a draining connection after its last call and event.
-// c.mu must be held.
-func (c *conn) dispatchLocked() {
+// dispatchWaitingCallsLocked must be called after each change of state. It gives free slots to waiting calls,
+// or rejects them if the worker no longer accepts calls. It closes a draining connection after its last call
+// and event. c.mu must be held.
+func (c *conn) dispatchWaitingCallsLocked() {
 	if c.stateChanged != nil {
 		close(c.stateChanged)
 		c.stateChanged = nil
 	}
-	for len(c.waiting) > 0 {
-		x := c.waiting[0]
-		accepted := c.acceptsLocked(x.kind)
-		if accepted && (c.phase == phaseRegistering || x.kind != kindEvent && len(c.calls) >= c.maxCalls) {
+	for len(c.waitingCalls) > 0 {
+		ca := c.waitingCalls[0]
+		accepted := c.acceptsCallsLocked(ca.kind)
+		if accepted && (c.phase == phaseRegistering || ca.kind != kindEvent && len(c.activeCalls) >= c.maxCalls) {
 			return
 		}
-		c.waiting[0], c.waiting = nil, c.waiting[1:]
-		if accepted && x.kind != kindEvent {
-			if previous := c.calls[x.id]; previous != nil {
-				previous.fail(errSuperseded) // an earlier attempt of the same async call
+		c.waitingCalls[0], c.waitingCalls = nil, c.waitingCalls[1:]
+		if accepted && ca.kind != kindEvent {
+			if earlierAttempt := c.activeCalls[ca.id]; earlierAttempt != nil {
+				earlierAttempt.fail(errSuperseded) // an earlier attempt of the same async call
 			}
-			c.calls[x.id] = x
-			x.responseSpool.function = c.function.GetName()
+			c.activeCalls[ca.id] = ca
+			ca.responseSpool.functionName = c.function.GetName()
 		}
-		x.admitted <- accepted
+		ca.admission <- accepted
 	}
-	if c.phase == phaseDraining && len(c.calls) == 0 && c.backlogBytes.Load() == 0 {
+	if c.phase == phaseDraining && len(c.activeCalls) == 0 && c.backlogBytes.Load() == 0 {
 		c.closeLocked(websocket.CloseGoingAway, "connect again")
 	}
 }
 
-// releaseCall frees the slot of x, or removes x from the waiting calls. It is idempotent.
-func (c *conn) releaseCall(x *call) {
+// releaseCall frees the slot of ca, or removes ca from the waiting calls. It is idempotent.
+func (c *conn) releaseCall(ca *call) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.calls[x.id] == x {
-		delete(c.calls, x.id)
-	} else if i := slices.Index(c.waiting, x); i >= 0 {
-		c.waiting = slices.Delete(c.waiting, i, i+1)
+	if c.activeCalls[ca.id] == ca {
+		delete(c.activeCalls, ca.id)
+	} else if i := slices.Index(c.waitingCalls, ca); i >= 0 {
+		c.waitingCalls = slices.Delete(c.waitingCalls, i, i+1)
 	}
-	c.dispatchLocked()
+	c.dispatchWaitingCallsLocked()
 }
 
 // hasOtherCalls reports whether more than one call is open or waiting for a slot.
 func (c *conn) hasOtherCalls() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.calls)+len(c.waiting) > 1
+	return len(c.activeCalls)+len(c.waitingCalls) > 1
 }
 
-// isExternal reports whether the worker was admitted only by EDGE_WORKERS_OPEN.
+// isExternal reports whether the worker has no permission for its function name, and was admitted only
+// because the setting EDGE_WORKERS_OPEN is on.
 func (c *conn) isExternal() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.external
 }
 
-// findCall returns the call of kind k that holds a slot under id, or nil.
-func (c *conn) findCall(id string, k callKind) *call {
+// findCall returns the active call with the given ID and kind, or nil.
+func (c *conn) findCall(id string, kind callKind) *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if x := c.calls[id]; x != nil && x.kind == k {
-		return x
+	if ca := c.activeCalls[id]; ca != nil && ca.kind == kind {
+		return ca
 	}
 	return nil
 }
@@ -202,20 +205,20 @@ func (c *conn) startDrain() {
 	case phaseActive:
 		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
 		c.hub.scheduleLeave(c.id)
-		c.dispatchLocked()
+		c.dispatchWaitingCallsLocked()
 	case phaseDraining, phaseClosed:
 	}
 }
 
-// forceDrain closes a draining connection that still has open calls. The protocol does not show whether a
-// handler has returned 202 for an async call, so each open async call is reported as accepted. The queue then
-// waits for its result, which may arrive over the worker's next connection.
+// forceDrain closes a draining connection that still has open calls. The worker protocol does not show
+// whether a handler is still running or has returned 202 and will report later, so each open async call gets
+// the status 202. The queue then waits for its result, which may arrive over the worker's next connection.
 func (c *conn) forceDrain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, x := range c.calls {
-		if x.kind == kindAsync && x.sent.Load() {
-			x.respondWithStatus(http.StatusAccepted)
+	for _, ca := range c.activeCalls {
+		if ca.kind == kindAsync && ca.requestStarted.Load() {
+			ca.respondWithStatus(http.StatusAccepted)
 		}
 	}
 	c.closeLocked(websocket.CloseGoingAway, "connect again")
@@ -240,10 +243,10 @@ func (c *conn) closeLocked(code int, reason string) {
 		c.drainTimer.Stop()
 	}
 	c.cancel()
-	for _, x := range c.calls {
-		x.fail(errDisconnected)
+	for _, ca := range c.activeCalls {
+		ca.fail(errDisconnected)
 	}
-	clear(c.calls)
-	c.dispatchLocked()
-	c.out.close(code, reason)
+	clear(c.activeCalls)
+	c.dispatchWaitingCallsLocked()
+	c.writer.close(code, reason)
 }

@@ -18,34 +18,34 @@ import (
 // startEdgeWithWorker returns an edge that does not check the health of its workers, and one registered worker.
 func startEdgeWithWorker(t *testing.T, slots int) (*testEdge, *fakeWorker) {
 	t.Helper()
-	e := newTestEdge(t, testTimeout)
-	e.startWithoutMonitor()
-	return e, e.mustConnectWorker(slots)
+	edge := newTestEdge(t, testTimeout)
+	edge.startWithoutMonitor()
+	return edge, edge.mustConnectWorker(slots)
 }
 
 func TestConcurrentCallsShareSlotsAndGetTheirOwnResponse(t *testing.T) {
 	t.Parallel()
 	const slots, calls = 3, 18
-	_, w := startEdgeWithWorker(t, slots)
+	_, worker := startEdgeWithWorker(t, slots)
 	// Each call's path is the status that it expects.
 	results := map[int]<-chan callResult{}
 	for i := range calls {
 		status := 400 + i
-		results[status] = w.startCall([]callKind{kindSync, kindAsync}[i%2], strconv.Itoa(status))
+		results[status] = worker.startCall([]callKind{kindSync, kindAsync}[i%2], strconv.Itoa(status))
 	}
 	for remaining := calls; remaining > 0; remaining -= slots {
-		w.awaitSlots(t, slots, remaining-slots)
+		worker.awaitCallCounts(t, slots, remaining-slots)
 		var batch []workerRequest
 		for range slots {
-			batch = append(batch, mustReceive(t, "a request", w.requests))
+			batch = append(batch, mustReceive(t, "a request", worker.requests))
 		}
-		if extra := len(w.requests); extra > 0 {
+		if extra := len(worker.requests); extra > 0 {
 			t.Fatalf("the worker got %d requests beyond its %d slots", extra, slots)
 		}
 		var handlers sync.WaitGroup
 		for _, request := range batch {
 			status, _ := strconv.Atoi(request.path)
-			handlers.Go(func() { w.respond(request, status) })
+			handlers.Go(func() { worker.respond(request, status) })
 		}
 		mustFinish(t, "the handlers", &handlers)
 	}
@@ -54,74 +54,74 @@ func TestConcurrentCallsShareSlotsAndGetTheirOwnResponse(t *testing.T) {
 			t.Errorf("got %+v, want status %d", got, status)
 		}
 	}
-	w.awaitSlots(t, 0, 0)
+	worker.awaitCallCounts(t, 0, 0)
 }
 
 func TestWaitingCallsGetSlotsInOrder(t *testing.T) {
 	t.Parallel()
 	const calls = 4
-	_, w := startEdgeWithWorker(t, 1)
+	_, worker := startEdgeWithWorker(t, 1)
 	for i := range calls {
-		w.startCall(kindSync, strconv.Itoa(i))
-		w.awaitSlots(t, 1, i)
+		worker.startCall(kindSync, strconv.Itoa(i))
+		worker.awaitCallCounts(t, 1, i)
 	}
 	for i := range calls {
-		request := mustReceive(t, "a request", w.requests)
+		request := mustReceive(t, "a request", worker.requests)
 		if request.path != strconv.Itoa(i) {
 			t.Errorf("request %d is for call %s", i, request.path)
 		}
-		w.respond(request, http.StatusOK)
+		worker.respond(request, http.StatusOK)
 	}
-	w.awaitSlots(t, 0, 0)
+	worker.awaitCallCounts(t, 0, 0)
 }
 
 func TestDuplicateResultCompletesCallOnceAndFreesOneSlot(t *testing.T) {
 	t.Parallel()
-	e, w := startEdgeWithWorker(t, 1)
-	first := w.startCall(kindAsync, "first")
-	request := mustReceive(t, "the request", w.requests)
-	w.startCall(kindAsync, "second")
-	w.startCall(kindAsync, "third")
-	w.awaitSlots(t, 1, 2)
+	edge, worker := startEdgeWithWorker(t, 1)
+	first := worker.startCall(kindAsync, "first")
+	request := mustReceive(t, "the request", worker.requests)
+	worker.startCall(kindAsync, "second")
+	worker.startCall(kindAsync, "third")
+	worker.awaitCallCounts(t, 1, 2)
 
-	w.respond(request, http.StatusOK)
-	w.respond(request, http.StatusInternalServerError)
+	worker.respond(request, http.StatusOK)
+	worker.respond(request, http.StatusInternalServerError)
 	if got := mustReceive(t, "the response", first); got.status != http.StatusOK {
 		t.Errorf("got %+v, want the first result", got)
 	}
-	// No attempt waits for the duplicate, so the queue gets to decide about it.
-	if got := mustReceive(t, "the duplicate", e.queue.results); got.GetStatus() != http.StatusInternalServerError {
+	// No attempt waits for the second result, so the edge forwards it to the queue.
+	if got := mustReceive(t, "the duplicate", edge.queue.results); got.GetStatus() != http.StatusInternalServerError {
 		t.Errorf("the queue got %v, want the second result", got)
 	}
-	w.awaitSlots(t, 1, 1)
+	worker.awaitCallCounts(t, 1, 1)
 }
 
 // A result must reach either the attempt or the queue, but never both, when it races with the end of the attempt.
 func TestResultRacingWithAbortIsDeliveredExactlyOnce(t *testing.T) {
 	t.Parallel()
 	const rounds = 100
-	e, w := startEdgeWithWorker(t, 1)
-	toQueue := 0
+	edge, worker := startEdgeWithWorker(t, 1)
+	abortedCount := 0
 	for range rounds {
-		x, result := w.conn.newCall(), make(chan callResult, 1)
-		go func() { result <- runCall(x, kindAsync, "a") }()
-		request := mustReceive(t, "the request", w.requests)
+		ca, result := worker.conn.newCall(), make(chan callResult, 1)
+		go func() { result <- runCall(ca, kindAsync, "a") }()
+		request := mustReceive(t, "the request", worker.requests)
 		var racers sync.WaitGroup
-		racers.Go(func() { w.respond(request, http.StatusOK) })
-		racers.Go(func() { _ = x.Close() })
+		racers.Go(func() { worker.respond(request, http.StatusOK) })
+		racers.Go(func() { _ = ca.Close() })
 		mustFinish(t, "the result and the abort", &racers)
 		switch got := mustReceive(t, "the end of the call", result); {
 		case errors.Is(got.err, errAborted):
-			toQueue++
+			abortedCount++
 		case got.status != http.StatusOK:
 			t.Fatalf("got %+v, want status 200 or %v", got, errAborted)
 		}
 	}
-	w.awaitSlots(t, 0, 0)
-	_ = w.ws.Close()
-	e.checkAllReleased() // also waits for the results in flight
-	if got := len(e.queue.results); got != toQueue {
-		t.Errorf("the queue got %d results for %d aborted attempts", got, toQueue)
+	worker.awaitCallCounts(t, 0, 0)
+	_ = worker.ws.Close()
+	edge.awaitNoLeaks() // also waits for the results in flight
+	if got := len(edge.queue.results); got != abortedCount {
+		t.Errorf("the queue got %d results for %d aborted attempts", got, abortedCount)
 	}
 }
 
@@ -129,110 +129,111 @@ func TestResultRacingWithAbortIsDeliveredExactlyOnce(t *testing.T) {
 func TestAbortedCallsDoNotLeakSlots(t *testing.T) {
 	t.Parallel()
 	const slots = 2
-	_, w := startEdgeWithWorker(t, slots)
-	go w.respondToAll()
+	_, worker := startEdgeWithWorker(t, slots)
+	go worker.respondToAll()
 	var callers sync.WaitGroup
-	var previous atomic.Pointer[call]
+	var previousCall atomic.Pointer[call]
 	for range 8 {
 		callers.Go(func() {
 			for n := range 50 {
-				x := w.conn.newCall()
-				if other := previous.Swap(x); other != nil && n%2 == 0 {
+				ca := worker.conn.newCall()
+				if other := previousCall.Swap(ca); other != nil && n%2 == 0 {
 					_ = other.Close()
 				}
-				if got := runCall(x, kindSync, "a"); got.err != nil && !errors.Is(got.err, errAborted) {
+				if got := runCall(ca, kindSync, "a"); got.err != nil && !errors.Is(got.err, errAborted) {
 					t.Errorf("got %+v, want a response or %v", got, errAborted)
 				}
 			}
 		})
 	}
 	mustFinish(t, "the calls", &callers)
-	w.awaitSlots(t, 0, 0)
+	worker.awaitCallCounts(t, 0, 0)
 }
 
-// The handler may still be running, so the worker must not get another call in its place.
+// The worker's handler may still be running after an abort, so its concurrency slot must not go to another
+// call yet.
 func TestAbortedCallKeepsSlotUntilWorkerResponds(t *testing.T) {
 	t.Parallel()
-	_, w := startEdgeWithWorker(t, 1)
-	x := w.conn.newCall()
-	go runCall(x, kindSync, "aborted")
-	request := mustReceive(t, "the request", w.requests)
-	next := w.startCall(kindSync, "next")
-	w.awaitSlots(t, 1, 1)
+	_, worker := startEdgeWithWorker(t, 1)
+	ca := worker.conn.newCall()
+	go runCall(ca, kindSync, "aborted")
+	request := mustReceive(t, "the request", worker.requests)
+	next := worker.startCall(kindSync, "next")
+	worker.awaitCallCounts(t, 1, 1)
 
-	_ = x.Close()
-	if w.conn.findCall(request.id, kindSync) != x {
+	_ = ca.Close()
+	if worker.conn.findCall(request.id, kindSync) != ca {
 		t.Error("the aborted call lost its slot while the handler was running")
 	}
-	w.respond(request, http.StatusOK)
-	w.respond(mustReceive(t, "the next request", w.requests), http.StatusOK)
+	worker.respond(request, http.StatusOK)
+	worker.respond(mustReceive(t, "the next request", worker.requests), http.StatusOK)
 	if got := mustReceive(t, "the next call", next); got.body != "next" {
 		t.Errorf("next call: got %+v, want its own response", got)
 	}
-	w.awaitSlots(t, 0, 0)
+	worker.awaitCallCounts(t, 0, 0)
 }
 
 func TestDisconnectFailsOpenCallsAndRejectsWaitingOnes(t *testing.T) {
 	t.Parallel()
-	e, w := startEdgeWithWorker(t, 2)
-	open := []<-chan callResult{w.startCall(kindSync, "s"), w.startCall(kindAsync, "a")}
-	mustReceive(t, "the first request", w.requests)
-	mustReceive(t, "the second request", w.requests)
-	waiting := []<-chan callResult{w.startCall(kindSync, "s"), w.startCall(kindAsync, "a")}
-	w.awaitSlots(t, 2, 2)
+	edge, worker := startEdgeWithWorker(t, 2)
+	openCalls := []<-chan callResult{worker.startCall(kindSync, "s"), worker.startCall(kindAsync, "a")}
+	mustReceive(t, "the first request", worker.requests)
+	mustReceive(t, "the second request", worker.requests)
+	waitingCalls := []<-chan callResult{worker.startCall(kindSync, "s"), worker.startCall(kindAsync, "a")}
+	worker.awaitCallCounts(t, 2, 2)
 
-	_ = w.ws.Close()
-	for _, result := range open {
+	_ = worker.ws.Close()
+	for _, result := range openCalls {
 		if got := mustReceive(t, "an open call", result); !got.sent || !errors.Is(got.err, errDisconnected) {
 			t.Errorf("open call: got %+v, want %v", got, errDisconnected)
 		}
 	}
 	// An unsent call can safely go to another replica.
-	for _, result := range append(waiting, w.startCall(kindEvent, "late")) {
-		if got := mustReceive(t, "a waiting call", result); got.sent || !errors.Is(got.err, errNotAccepted) {
+	for _, result := range append(waitingCalls, worker.startCall(kindEvent, "late")) {
+		if got := mustReceive(t, "a waiting call", result); got.sent || !errors.Is(got.err, errWorkerNotAccepting) {
 			t.Errorf("waiting call: got %+v, want it rejected and unsent", got)
 		}
 	}
-	w.awaitSlots(t, 0, 0)
-	e.checkAllReleased()
+	worker.awaitCallCounts(t, 0, 0)
+	edge.awaitNoLeaks()
 }
 
 func TestUnresponsiveWorkerGetsOnlyEventsUntilItRecovers(t *testing.T) {
 	t.Parallel()
-	e, w := startEdgeWithWorker(t, 1)
-	open := w.startCall(kindSync, "open")
-	request := mustReceive(t, "the request", w.requests)
-	waiting := w.startCall(kindSync, "waiting")
-	w.awaitSlots(t, 1, 1)
+	edge, worker := startEdgeWithWorker(t, 1)
+	openCall := worker.startCall(kindSync, "open")
+	request := mustReceive(t, "the request", worker.requests)
+	waitingCall := worker.startCall(kindSync, "waiting")
+	worker.awaitCallCounts(t, 1, 1)
 
 	// The second check sends a ping, and the third finds it unanswered.
 	now := time.Now()
-	for _, elapsed := range []time.Duration{0, busyPingInterval, busyPingInterval + unresponsiveAfter} {
-		w.conn.checkHealth(now.Add(elapsed), testSession)
+	for _, elapsed := range []time.Duration{0, busyPingInterval, busyPingInterval + unresponsiveTimeout} {
+		worker.conn.checkHealth(now.Add(elapsed), testSession)
 	}
-	if got := mustReceive(t, "the waiting call", waiting); got.sent || !errors.Is(got.err, errNotAccepted) {
+	if got := mustReceive(t, "the waiting call", waitingCall); got.sent || !errors.Is(got.err, errWorkerNotAccepting) {
 		t.Errorf("waiting call: got %+v, want it rejected and unsent", got)
 	}
-	if got := mustReceive(t, "the event", w.startCall(kindEvent, "event")); got.status != message.StatusEventQueued {
+	if got := mustReceive(t, "the event", worker.startCall(kindEvent, "event")); got.status != message.StatusEventQueued {
 		t.Errorf("event: got %+v, want it queued", got)
 	}
-	if got := mustReceive(t, "the queued event", w.requests); got.kind != kindEvent {
+	if got := mustReceive(t, "the queued event", worker.requests); got.kind != kindEvent {
 		t.Errorf("the worker got %+v, want the event", got)
 	}
 	testkit.Eventually(t, testTimeout, "the queue knows that the worker is unresponsive", func() bool {
-		return e.queue.isUnresponsive(w.conn.id)
+		return edge.queue.isUnresponsive(worker.conn.id)
 	})
 
-	w.send(websocket.PongMessage, nil)
+	worker.send(websocket.PongMessage, nil)
 	testkit.Eventually(t, testTimeout, "the queue knows that the worker has recovered", func() bool {
-		return !e.queue.isUnresponsive(w.conn.id)
+		return !edge.queue.isUnresponsive(worker.conn.id)
 	})
-	w.respond(request, http.StatusOK)
-	go w.respondToAll()
-	for _, result := range []<-chan callResult{open, w.startCall(kindAsync, "new")} {
+	worker.respond(request, http.StatusOK)
+	go worker.respondToAll()
+	for _, result := range []<-chan callResult{openCall, worker.startCall(kindAsync, "new")} {
 		if got := mustReceive(t, "a response", result); got.err != nil || got.status != http.StatusOK {
 			t.Errorf("after the recovery: got %+v, want status 200", got)
 		}
 	}
-	w.awaitSlots(t, 0, 0)
+	worker.awaitCallCounts(t, 0, 0)
 }

@@ -6,26 +6,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// A worker that was admitted only by EDGE_WORKERS_OPEN is external. Only the edge that holds its connection
-// knows that, so that edge enforces the rules, whichever edge received the event: an external worker gets
-// only events that the publishing edge has marked as public, and gets them without credentials.
+// A worker is external if it has no permission for its function name and was admitted only because the
+// setting EDGE_WORKERS_OPEN is on. An external worker gets only events that the publishing edge has marked as
+// public, and gets them without credentials. The edge to which the worker is connected enforces these rules,
+// because no other edge knows that the worker is external.
 
-// authorize decides whether the caller may register name, and whether it is then an external worker. If it
-// may not, refusal gives the reason.
-func (i Identity) authorize(names Names, name string) (external bool, refusal string) {
+// authorize decides whether the caller may register functionName, and whether it is then an external worker.
+// If it may not, refusalReason is not empty.
+func (i Identity) authorize(allowedNames Names, functionName string) (isExternal bool, refusalReason string) {
 	if i.Holder == "" {
 		return i.AllowExternal, ""
 	}
-	refusal = names.checkAllowed(i.Holder, name)
-	if refusal != "" && i.AllowExternal {
+	refusalReason = allowedNames.refusalReason(i.Holder, functionName)
+	if refusalReason != "" && i.AllowExternal {
 		return true, ""
 	}
-	return false, refusal
+	return false, refusalReason
 }
 
-// quotaHolder returns the value of wire.WorkerFunction.Holder, the party whose quota the registered name
-// counts against.
-func (i Identity) quotaHolder() string {
+// nameQuotaOwner returns the party against whose quota of function names the registration counts: the owner
+// of the API key, all external workers together, or "" for an internal caller, which the queue counts by
+// namespace.
+func (i Identity) nameQuotaOwner() string {
 	switch {
 	case i.Holder != "":
 		return "key:" + i.Holder

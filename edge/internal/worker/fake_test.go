@@ -80,7 +80,7 @@ func (q *fakeQueue) workerCount() int {
 func (q *fakeQueue) isUnresponsive(id string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.workers[id].GetSilent()
+	return q.workers[id].GetSilent() // Silent means that the worker does not respond to pings
 }
 
 // testEdge is a Hub that accepts workers on a loopback port.
@@ -128,8 +128,8 @@ func (e *testEdge) startWithoutMonitor() {
 	e.t.Cleanup(loop.Wait)
 }
 
-// checkAllReleased waits until no connection, registration or backlog is left.
-func (e *testEdge) checkAllReleased() {
+// awaitNoLeaks waits until no connection, registration or backlog is left.
+func (e *testEdge) awaitNoLeaks() {
 	e.t.Helper()
 	testkit.Eventually(e.t, testTimeout, "all connections are released", func() bool {
 		return e.hub.ConnCount() == 0 && e.hub.ConnLimit.Held() == 0
@@ -264,13 +264,14 @@ func (w *fakeWorker) send(messageType int, data []byte) {
 	_ = w.ws.WriteMessage(messageType, data)
 }
 
-// awaitSlots waits until the given numbers of calls hold a slot and wait for one.
-func (w *fakeWorker) awaitSlots(t *testing.T, holding, waiting int) {
+// awaitCallCounts waits until the worker has the given numbers of active calls, which hold a concurrency
+// slot, and of calls that wait for a slot.
+func (w *fakeWorker) awaitCallCounts(t *testing.T, active, waiting int) {
 	t.Helper()
-	testkit.Eventually(t, testTimeout, fmt.Sprintf("%d calls hold a slot and %d wait", holding, waiting), func() bool {
+	testkit.Eventually(t, testTimeout, fmt.Sprintf("%d calls hold a slot and %d wait", active, waiting), func() bool {
 		w.conn.mu.Lock()
 		defer w.conn.mu.Unlock()
-		return len(w.conn.calls) == holding && len(w.conn.waiting) == waiting
+		return len(w.conn.activeCalls) == active && len(w.conn.waitingCalls) == waiting
 	})
 }
 
@@ -282,14 +283,16 @@ type callResult struct {
 	err    error
 }
 
-// runCall sends x as a request of the given kind for path, and reads the whole response.
-func runCall(x *call, kind callKind, path string) callResult {
-	defer x.Close()
-	sent, err := x.Send(upstream.RequestHeader{Method: http.MethodPost, Target: "/" + path, Fields: kindHeader(kind)})
+// runCall sends ca as a request of the given kind for path, and reads the whole response.
+func runCall(ca *call, kind callKind, path string) callResult {
+	defer ca.Close()
+	sent, err := ca.Send(upstream.RequestHeader{
+		Method: http.MethodPost, Target: "/" + path, Fields: headerFieldsForKind(kind),
+	})
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}
-	resp, err := x.ReadResponse(nil) // ending the call frees the body
+	resp, err := ca.ReadResponse(nil) // ending the call frees the body
 	if err != nil {
 		return callResult{sent: sent, err: err}
 	}
@@ -297,8 +300,8 @@ func runCall(x *call, kind callKind, path string) callResult {
 	return callResult{sent: sent, status: resp.StatusCode, body: string(body), err: err}
 }
 
-// kindHeader returns the internal header that marks a request as an async call or an event.
-func kindHeader(kind callKind) func(yield func(name, value string)) {
+// headerFieldsForKind returns the internal header that marks a request as an async call or an event.
+func headerFieldsForKind(kind callKind) func(yield func(name, value string)) {
 	return func(yield func(name, value string)) {
 		switch kind {
 		case kindAsync:
@@ -317,24 +320,24 @@ func (w *fakeWorker) startCall(kind callKind, path string) <-chan callResult {
 	return result
 }
 
-func mustReceive[T any](t *testing.T, what string, c <-chan T) T {
+func mustReceive[T any](t *testing.T, description string, c <-chan T) T {
 	t.Helper()
 	select {
 	case v := <-c:
 		return v
 	case <-time.After(testTimeout):
-		t.Fatalf("timed out waiting for %s", what)
+		t.Fatalf("timed out waiting for %s", description)
 		panic("unreachable")
 	}
 }
 
 // mustFinish waits for wg, and fails the test instead of hanging if its goroutines are deadlocked.
-func mustFinish(t *testing.T, what string, wg *sync.WaitGroup) {
+func mustFinish(t *testing.T, description string, wg *sync.WaitGroup) {
 	t.Helper()
 	done := make(chan struct{})
 	go func() {
 		wg.Wait()
 		close(done)
 	}()
-	mustReceive(t, what, done)
+	mustReceive(t, description, done)
 }

@@ -14,10 +14,10 @@ import (
 // process. In both cases it gets no new calls, and its events are queued. Only TCP tells the two apart: the
 // host of a blocked worker still acknowledges the pings.
 const (
-	busyPingInterval  = time.Second      // inactivity after which a worker with calls is pinged
-	idlePingInterval  = 15 * time.Second // inactivity after which any other worker is pinged
-	unresponsiveAfter = 3 * time.Second  // time without a pong until the worker gets no new calls
-	unreachableAfter  = 10 * time.Second // time without a pong until a TCP-unreachable worker is closed
+	busyPingInterval    = time.Second      // inactivity after which a worker with calls is pinged
+	idlePingInterval    = 15 * time.Second // inactivity after which any other worker is pinged
+	unresponsiveTimeout = 3 * time.Second  // time without a pong until the worker gets no new calls
+	unreachableTimeout  = 10 * time.Second // time without a pong until a TCP-unreachable worker is closed
 	// minPongTimeout is how long an unresponsive but reachable worker keeps its connection. If the function's
 	// sync or async timeout is longer, that applies instead.
 	minPongTimeout = 2 * time.Minute
@@ -25,27 +25,27 @@ const (
 
 // pingTracker decides when a worker is pinged. It does not read the clock.
 type pingTracker struct {
-	lastActivity    time.Time
-	firstUnanswered time.Time // when the oldest unanswered ping was sent; zero if there is none
-	lastPing        time.Time
+	lastActivityAt        time.Time
+	firstUnansweredPingAt time.Time // zero if no ping is unanswered
+	lastPingAt            time.Time
 }
 
 // tick is called about once a second. It reports whether to send a ping now, and how long a ping has been
-// unanswered. busy means that the worker has open calls or queued events.
-func (p *pingTracker) tick(now time.Time, sawActivity, busy bool) (ping bool, unanswered time.Duration) {
-	if sawActivity || p.lastActivity.IsZero() {
-		*p = pingTracker{lastActivity: now}
+// unanswered. isBusy means that the worker has open calls or queued events.
+func (p *pingTracker) tick(now time.Time, sawActivity, isBusy bool) (shouldPing bool, unansweredFor time.Duration) {
+	if sawActivity || p.lastActivityAt.IsZero() {
+		*p = pingTracker{lastActivityAt: now}
 	}
-	switch idle := now.Sub(p.lastActivity); {
-	case !p.firstUnanswered.IsZero():
-		ping, unanswered = now.Sub(p.lastPing) >= unresponsiveAfter, now.Sub(p.firstUnanswered)
-	case idle >= idlePingInterval || busy && idle >= busyPingInterval:
-		ping, p.firstUnanswered = true, now
+	switch idleFor := now.Sub(p.lastActivityAt); {
+	case !p.firstUnansweredPingAt.IsZero():
+		shouldPing, unansweredFor = now.Sub(p.lastPingAt) >= unresponsiveTimeout, now.Sub(p.firstUnansweredPingAt)
+	case idleFor >= idlePingInterval || isBusy && idleFor >= busyPingInterval:
+		shouldPing, p.firstUnansweredPingAt = true, now
 	}
-	if ping {
-		p.lastPing = now
+	if shouldPing {
+		p.lastPingAt = now
 	}
-	return ping, unanswered
+	return shouldPing, unansweredFor
 }
 
 // monitorConns checks every connection once a second until ctx is canceled. It sleeps while there are no
@@ -53,10 +53,10 @@ func (p *pingTracker) tick(now time.Time, sawActivity, busy bool) (ping bool, un
 func (h *Hub) monitorConns(ctx context.Context) {
 	for notify.Pause(ctx, time.Until(notify.AlignedDeadline(time.Second))) {
 		conns := h.allConns()
-		session, _ := h.Session()
+		currentSession, _ := h.Session()
 		now := time.Now()
 		for _, c := range conns {
-			c.checkHealth(now, session)
+			c.checkHealth(now, currentSession)
 		}
 		if len(conns) == 0 {
 			select {
@@ -67,35 +67,35 @@ func (h *Hub) monitorConns(ctx context.Context) {
 	}
 }
 
-// checkHealth renews the registration after a change of session, drains the worker if its permissions may
-// have changed, and pings it. Depending on how long pings go unanswered, it marks the worker unresponsive or
-// closes it.
-func (c *conn) checkHealth(now time.Time, session uint64) {
+// checkHealth registers the worker again if the edge has a new session with the queue, drains the worker if
+// its permissions may have changed, and pings it. Depending on how long pings go unanswered, it marks the
+// worker unresponsive or closes the connection.
+func (c *conn) checkHealth(now time.Time, currentSession uint64) {
 	c.mu.Lock()
-	phase, busy, registeredSession := c.phase, len(c.calls) > 0 || c.backlogBytes.Load() > 0, c.session
+	phase, isBusy, registeredSession := c.phase, len(c.activeCalls) > 0 || c.backlogBytes.Load() > 0, c.session
 	c.mu.Unlock()
 	if phase == phaseRegistering || phase == phaseClosed {
 		return
 	}
-	if registeredSession != session {
+	if registeredSession != currentSession {
 		c.hub.scheduleJoin(c) // the registration expired with the old session
 	}
 	if c.identity.Outdated != nil && c.identity.Outdated() {
 		c.startDrain()
 	}
-	received, progressed := c.sawActivity.Swap(false), c.out.socket.peerMadeProgress.Swap(false)
-	ping, unanswered := c.pings.tick(now, received || progressed, busy)
-	if ping {
-		c.out.sendControl(websocket.PingMessage, "")
+	receivedData, workerReadData := c.sawActivity.Swap(false), c.writer.socket.peerMadeProgress.Swap(false)
+	shouldPing, unansweredFor := c.pings.tick(now, receivedData || workerReadData, isBusy)
+	if shouldPing {
+		c.writer.sendControl(websocket.PingMessage, "")
 	}
 	pongTimeout := max(minPongTimeout, c.syncTimeout, c.asyncTimeout)
-	if unanswered >= pongTimeout || unanswered >= unreachableAfter && isPeerUnreachable(c.out.socket.Conn) {
+	if unansweredFor >= pongTimeout || unansweredFor >= unreachableTimeout && isPeerUnreachable(c.writer.socket.Conn) {
 		c.hub.Log.Warn("closing the connection of an unresponsive worker",
-			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unanswered.Round(time.Second))
+			"fn", c.function.GetName(), "replica", wire.WorkerName(c.id), "after", unansweredFor.Round(time.Second))
 		c.close(websocket.CloseGoingAway, "no pong came")
 		return
 	}
-	c.setUnresponsive(unanswered >= unresponsiveAfter)
+	c.setUnresponsive(unansweredFor >= unresponsiveTimeout)
 }
 
 // recordActivity notes that something was received from the worker.
@@ -113,5 +113,5 @@ func (c *conn) setUnresponsive(unresponsive bool) {
 	defer c.mu.Unlock()
 	c.unresponsive.Store(unresponsive)
 	c.hub.scheduleJoin(c)
-	c.dispatchLocked()
+	c.dispatchWaitingCallsLocked()
 }

@@ -6,24 +6,27 @@ import (
 	"time"
 )
 
+// A worker that never responds is first pinged after 15 s if it is idle, or after 1 s if it has calls, and
+// then every 3 s.
 func TestPingSchedule(t *testing.T) {
-	for busy, want := range map[bool][]int{false: {15, 18}, true: {1, 4, 7, 10, 13, 16, 19}} {
-		var p pingTracker
-		var pinged []int
-		var unanswered time.Duration
-		at := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
+	for isBusy, wantPingSeconds := range map[bool][]int{false: {15, 18}, true: {1, 4, 7, 10, 13, 16, 19}} {
+		var tracker pingTracker
+		var pingSeconds []int
+		var unansweredFor time.Duration
+		timeAtSecond := func(second int) time.Time { return time.Unix(int64(1000+second), 0) }
 		for second := range 21 {
-			var ping bool
-			ping, unanswered = p.tick(at(second), false, busy)
-			if ping {
-				pinged = append(pinged, second)
+			var shouldPing bool
+			shouldPing, unansweredFor = tracker.tick(timeAtSecond(second), false, isBusy)
+			if shouldPing {
+				pingSeconds = append(pingSeconds, second)
 			}
 		}
-		if !slices.Equal(pinged, want) || unanswered != at(20).Sub(at(want[0])) {
-			t.Errorf("busy %t: pinged at %v, unanswered for %v", busy, pinged, unanswered)
+		if !slices.Equal(pingSeconds, wantPingSeconds) ||
+			unansweredFor != timeAtSecond(20).Sub(timeAtSecond(wantPingSeconds[0])) {
+			t.Errorf("busy %t: pinged at %v, unanswered for %v", isBusy, pingSeconds, unansweredFor)
 		}
-		if ping, unanswered := p.tick(at(21), true, busy); ping || unanswered != 0 {
-			t.Errorf("after a pong: ping %t, %v", ping, unanswered)
+		if shouldPing, unansweredFor := tracker.tick(timeAtSecond(21), true, isBusy); shouldPing || unansweredFor != 0 {
+			t.Errorf("after a pong: ping %t, %v", shouldPing, unansweredFor)
 		}
 	}
 }

@@ -38,9 +38,9 @@ import (
 )
 
 const (
-	// maxMessageCeiling is the largest effective value of the maxMessage query parameter, in bytes. It also
+	// maxMessageLimitBytes is the largest effective value of the maxMessageBytes query parameter, in bytes. It also
 	// limits the total size of the large async call and event bodies that are in memory at one time.
-	maxMessageCeiling = 96 << 20
+	maxMessageLimitBytes = 96 << 20
 	// maxSpoolBytes limits the total size of the temporary files that buffer unread responses.
 	maxSpoolBytes = 1 << 30
 )
@@ -57,10 +57,10 @@ type Options struct {
 	// Session returns the ID of the edge's latest session with the queue, and whether the edge is connected
 	// to the leader.
 	Session func() (id uint64, connected bool)
-	// Address returns the host:port at which other edges reach this edge's PeerHandler, or "" if they cannot.
-	Address func(context.Context) (string, error)
-	// Names lists the function names that the holder of each API key may register.
-	Names Names
+	// PeerAddress returns the host:port at which other edges reach this edge's PeerHandler, or "" if they cannot.
+	Address/*→PeerAddress*/ func(context.Context) (string, error)
+	// AllowedNames lists the function names that the owner of each API key may register.
+	Names/*→AllowedNames*/ Names
 	// ConnLimit limits the number of worker connections, in total and per caller.
 	ConnLimit *quota.Pool
 	// DrainTimeout is how long a worker's open calls may continue once the worker has to disconnect.
@@ -73,14 +73,15 @@ type Identity struct {
 	// Namespace is the namespace of the function or job that has the caller's address. Empty means the
 	// namespace of SlimFaas itself.
 	Namespace string
-	// Holder is the name of the API key's holder, and restricts the caller to that holder's entries in
-	// Options.Names. If it is empty, the caller may register any name.
-	Holder string
-	// AllowExternal admits the caller as an external worker for names that it could not register otherwise.
+	// KeyOwner is the name of the API key's owner, and restricts the caller to the function names that
+	// Options.AllowedNames lists for that owner. If it is empty, the caller may register any name.
+	Holder/*→KeyOwner*/ string
+	// AllowExternal lets the caller register function names for which it has no permission. It is then an
+	// external worker, which gets neither private events nor the credentials of publishers.
 	AllowExternal bool
-	// Outdated reports whether the caller's permissions may have changed, so that it must reconnect. It may
+	// PermissionsChanged reports whether the caller's permissions may have changed, so that it must reconnect. It may
 	// be nil.
-	Outdated func() bool
+	Outdated/*→PermissionsChanged*/ func() bool
 	// QuotaCaller identifies the caller in Options.ConnLimit.
 	QuotaCaller quota.Caller
 }
@@ -90,34 +91,35 @@ type Identity struct {
 type Hub struct {
 	Options
 	upgrader       websocket.Upgrader
-	largeBodies    *semaphore.Weighted // bytes of large async call and event bodies in memory
+	largeBodyBytes *semaphore.Weighted // bytes of large async call and event bodies in memory
 	spools         spoolSpace
 	backlogBytes   atomic.Int64    // size of the event backlogs of all workers
 	ctx            context.Context // canceled when Run has finished draining
 	cancel         context.CancelFunc
-	serving        sync.WaitGroup // connections, and their results in flight to the queue
+	connGoroutines sync.WaitGroup // also covers async results that are being sent to the queue
 	changesPending notify.Signal  // wakes syncRegistrations
 	connAdded      notify.Signal  // wakes monitorConns
 
-	mu            sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
-	conns         map[string]*conn
-	pendingJoins  map[*conn]struct{}  // workers to register or update in the next request
-	pendingLeaves map[string]struct{} // IDs of workers to unregister in the next request
-	listed        map[string][]*conn  // this edge's workers in the function table, by function name
-	standby       map[*conn]struct{}  // workers whose function name a workload has taken
-	draining      bool
+	mu               sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
+	conns            map[string]*conn
+	pendingJoins     map[*conn]struct{}  // workers to register or update in the next request
+	pendingLeaves    map[string]struct{} // IDs of workers to unregister in the next request
+	listedByFunction map[string][]*conn  // this edge's workers in the function table, by function name
+	standbyConns     map[*conn]struct{}  // workers that wait because a workload has taken their function name
+	draining         bool
 }
 
 // NewHub returns a Hub without workers.
 func NewHub(o Options) *Hub {
 	h := &Hub{
-		Options: o, spools: spoolSpace{log: o.Log}, largeBodies: semaphore.NewWeighted(maxMessageCeiling),
+		Options: o, spools: spoolSpace{log: o.Log}, largeBodyBytes: semaphore.NewWeighted(maxMessageLimitBytes),
 		changesPending: notify.New(), connAdded: notify.New(),
 		conns: map[string]*conn{}, pendingJoins: map[*conn]struct{}{}, pendingLeaves: map[string]struct{}{},
-		listed: map[string][]*conn{}, standby: map[*conn]struct{}{},
+		listedByFunction: map[string][]*conn{}, standbyConns: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
-			ReadBufferSize: 4 << 10, WriteBufferSize: chunkSize, WriteBufferPool: &sync.Pool{}, HandshakeTimeout: closeLinger,
-			CheckOrigin: func(*http.Request) bool { return true }, // the access rules have already checked the origin
+			ReadBufferSize: 4 << 10, WriteBufferSize: chunkSize, WriteBufferPool: &sync.Pool{},
+			HandshakeTimeout: closeLingerTimeout,
+			CheckOrigin:      func(*http.Request) bool { return true }, // the access rules have already checked the origin
 			Error: func(w http.ResponseWriter, _ *http.Request, status int, reason error) {
 				problem.Write(w, problem.Problem{Type: problem.TypeInvalid, Status: status, Detail: reason.Error()})
 			},
@@ -148,18 +150,18 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 		problem.Write(w, p)
 		return
 	}
-	hijack := &hijacker{ResponseWriter: w}
-	ws, err := h.upgrader.Upgrade(hijack, r, nil)
+	wrapper := &hijacker{ResponseWriter: w}
+	ws, err := h.upgrader.Upgrade(wrapper, r, nil)
 	if err != nil { // Upgrade has written the error response
 		h.ConnLimit.Release(identity.QuotaCaller, 1)
 		return
 	}
-	c := newConn(h, ws, hijack.socket, identity, maxMessage)
+	c := newConn(h, ws, wrapper.socket, identity, maxMessage)
 	h.mu.Lock()
 	draining := h.draining
 	if !draining {
 		h.conns[c.id] = c
-		h.serving.Go(c.serve)
+		h.connGoroutines.Go(c.serve)
 	}
 	h.mu.Unlock()
 	h.connAdded.Send()
@@ -169,7 +171,7 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 	}
 }
 
-// parseMaxMessage parses the maxMessage query parameter, with which a worker states the largest message it
+// parseMaxMessage parses the maxMessageBytes query parameter, with which a worker states the largest message it
 // accepts.
 func parseMaxMessage(text string) (int64, error) {
 	if text == "" {
@@ -179,7 +181,7 @@ func parseMaxMessage(text string) (int64, error) {
 	if err != nil || size < protocol.MinMessageLimit {
 		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.MinMessageLimit)
 	}
-	return min(size, maxMessageCeiling), nil
+	return min(size, maxMessageLimitBytes), nil
 }
 
 // hijacker wraps the hijacked connection in a bufferedSocket before the WebSocket library gets it.
@@ -193,7 +195,7 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("hijacking the connection: %w", err)
 	}
-	limitUnsent(raw)
+	limitUnsentBytes(raw)
 	h.socket = &bufferedSocket{Conn: raw}
 	return h.socket, buffers, nil
 }
@@ -238,8 +240,8 @@ func (h *Hub) Run(ctx context.Context) {
 	for _, c := range h.allConns() {
 		c.startDrain()
 	}
-	defer time.AfterFunc(h.DrainTimeout+closeLinger, h.cancel).Stop()
-	h.serving.Wait()
+	defer time.AfterFunc(h.DrainTimeout+closeLingerTimeout, h.cancel).Stop()
+	h.connGoroutines.Wait()
 	h.cancel()
 	loops.Wait()
 	h.flushLeaves(context.WithoutCancel(ctx))

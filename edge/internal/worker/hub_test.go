@@ -18,74 +18,74 @@ import (
 func TestConcurrentRegistrationsAndDisconnectsLeakNothing(t *testing.T) {
 	t.Parallel()
 	const workers = 40
-	e := newTestEdge(t, testTimeout)
-	e.start()
+	edge := newTestEdge(t, testTimeout)
+	edge.start()
 	registered := make(chan *fakeWorker, workers)
 	var dialers sync.WaitGroup
 	for i := range workers {
 		dialers.Go(func() {
-			w, err := e.dialWorker(1)
+			worker, err := edge.dialWorker(1)
 			if err != nil {
 				t.Error(err)
 				return
 			}
 			if i%2 == 0 {
-				_ = w.ws.Close()
+				_ = worker.ws.Close()
 				return
 			}
-			if err := w.awaitRegistration(e.hub); err != nil {
+			if err := worker.awaitRegistration(edge.hub); err != nil {
 				t.Error(err)
 			}
-			registered <- w
+			registered <- worker
 		})
 	}
 	mustFinish(t, "the registrations", &dialers)
 	close(registered)
 	testkit.Eventually(t, testTimeout, "only the connected workers are registered", func() bool {
-		return e.hub.ConnCount() == workers/2 && e.queue.workerCount() == workers/2
+		return edge.hub.ConnCount() == workers/2 && edge.queue.workerCount() == workers/2
 	})
-	for w := range registered {
-		dialers.Go(func() { _ = w.ws.Close() })
+	for worker := range registered {
+		dialers.Go(func() { _ = worker.ws.Close() })
 	}
 	mustFinish(t, "the disconnects", &dialers)
-	e.checkAllReleased()
+	edge.awaitNoLeaks()
 }
 
 func TestShutdownFinishesOpenCallsAndRejectsWaitingOnes(t *testing.T) {
 	t.Parallel()
-	e := newTestEdge(t, time.Hour)
-	stop, stopped := e.start()
-	w := e.mustConnectWorker(1)
-	open := w.startCall(kindSync, "open")
-	request := mustReceive(t, "the request", w.requests)
-	waiting := w.startCall(kindSync, "waiting")
-	w.awaitSlots(t, 1, 1)
+	edge := newTestEdge(t, time.Hour)
+	stop, stopped := edge.start()
+	worker := edge.mustConnectWorker(1)
+	openCall := worker.startCall(kindSync, "open")
+	request := mustReceive(t, "the request", worker.requests)
+	waitingCall := worker.startCall(kindSync, "waiting")
+	worker.awaitCallCounts(t, 1, 1)
 
 	stop()
-	if got := mustReceive(t, "the waiting call", waiting); got.sent || !errors.Is(got.err, errNotAccepted) {
+	if got := mustReceive(t, "the waiting call", waitingCall); got.sent || !errors.Is(got.err, errWorkerNotAccepting) {
 		t.Errorf("waiting call: got %+v, want it rejected and unsent", got)
 	}
-	w.respond(request, http.StatusOK)
-	if got := mustReceive(t, "the open call", open); got.err != nil || got.body != "open" {
+	worker.respond(request, http.StatusOK)
+	if got := mustReceive(t, "the open call", openCall); got.err != nil || got.body != "open" {
 		t.Errorf("open call: got %+v, want its response", got)
 	}
-	mustReceive(t, "the end of the connection", w.requests)
-	if !websocket.IsCloseError(w.readErr, websocket.CloseGoingAway) {
-		t.Errorf("connection ended with %v, want a request to reconnect", w.readErr)
+	mustReceive(t, "the end of the connection", worker.requests)
+	if !websocket.IsCloseError(worker.readErr, websocket.CloseGoingAway) {
+		t.Errorf("connection ended with %v, want a request to reconnect", worker.readErr)
 	}
 	mustReceive(t, "Run to return", stopped)
-	e.checkAllReleased()
+	edge.awaitNoLeaks()
 }
 
 // The result of an async call may still arrive over the worker's next connection, so the call must not fail.
 func TestDrainTimeoutAcceptsAsyncCallsAndFailsSyncCalls(t *testing.T) {
 	t.Parallel()
-	e := newTestEdge(t, time.Millisecond)
-	stop, stopped := e.start()
-	w := e.mustConnectWorker(2)
-	asyncCall, syncCall := w.startCall(kindAsync, "a"), w.startCall(kindSync, "s")
-	mustReceive(t, "the first request", w.requests)
-	mustReceive(t, "the second request", w.requests)
+	edge := newTestEdge(t, time.Millisecond)
+	stop, stopped := edge.start()
+	worker := edge.mustConnectWorker(2)
+	asyncCall, syncCall := worker.startCall(kindAsync, "a"), worker.startCall(kindSync, "s")
+	mustReceive(t, "the first request", worker.requests)
+	mustReceive(t, "the second request", worker.requests)
 
 	stop()
 	if got := mustReceive(t, "the async call", asyncCall); got.status != http.StatusAccepted {
@@ -95,60 +95,61 @@ func TestDrainTimeoutAcceptsAsyncCallsAndFailsSyncCalls(t *testing.T) {
 		t.Errorf("sync call: got %+v, want %v", got, errDisconnected)
 	}
 	mustReceive(t, "Run to return", stopped)
-	e.checkAllReleased()
+	edge.awaitNoLeaks()
 }
 
-// This test mixes all operations that take the locks of a connection and the hub. It is most useful with -race.
+// This test concurrently runs every operation that takes the lock of a connection or of the hub. It is most
+// useful with -race.
 func TestEveryCallEndsDuringDisconnectsAndShutdown(t *testing.T) {
 	t.Parallel()
 	const workers, callersPerWorker, responsesBeforeClose = 4, 6, 20
-	e := newTestEdge(t, time.Hour)
-	stop, stopped := e.start()
-	var all []*fakeWorker
-	var traffic, warmUp sync.WaitGroup
+	edge := newTestEdge(t, time.Hour)
+	stop, stopped := edge.start()
+	var allWorkers []*fakeWorker
+	var traffic, allWorkersResponding sync.WaitGroup
 	for range workers {
-		w := e.mustConnectWorker(2)
-		all = append(all, w)
-		traffic.Go(w.respondToAll)
-		warmUp.Add(1)
+		worker := edge.mustConnectWorker(2)
+		allWorkers = append(allWorkers, worker)
+		traffic.Go(worker.respondToAll)
+		allWorkersResponding.Add(1)
 		var responses atomic.Int32
 		for caller := range callersPerWorker {
 			kind := []callKind{kindSync, kindAsync, kindEvent}[caller%3]
 			traffic.Go(func() {
-				for n := 0; w.conn.ctx.Err() == nil; n++ {
+				for n := 0; worker.conn.ctx.Err() == nil; n++ {
 					path := strconv.Itoa(caller) + "-" + strconv.Itoa(n)
-					got := runCall(w.conn.newCall(), kind, path)
+					got := runCall(worker.conn.newCall(), kind, path)
 					switch {
-					case errors.Is(got.err, errNotAccepted):
+					case errors.Is(got.err, errWorkerNotAccepting):
 						// Rejection is immediate, so wait for a change instead of spinning.
 						select {
-						case <-w.conn.nextStateChange():
-						case <-w.conn.ctx.Done():
+						case <-worker.conn.nextStateChange():
+						case <-worker.conn.ctx.Done():
 						}
 					case errors.Is(got.err, errDisconnected):
 					case got.err != nil, kind == kindSync && got.body != path:
 						t.Errorf("call %s: got %+v", path, got)
 						return
 					case kind != kindEvent && responses.Add(1) == responsesBeforeClose:
-						warmUp.Done()
+						allWorkersResponding.Done()
 					case n%5 == 0:
-						w.conn.setUnresponsive(true)
-						w.conn.setUnresponsive(false)
+						worker.conn.setUnresponsive(true)
+						worker.conn.setUnresponsive(false)
 					}
 				}
 			})
 		}
 	}
-	mustFinish(t, "responses from every worker", &warmUp)
+	mustFinish(t, "responses from every worker", &allWorkersResponding)
 
-	traffic.Go(func() { _ = all[0].ws.Close() })
-	traffic.Go(func() { all[1].conn.close(websocket.CloseGoingAway, "closed by the test") })
-	traffic.Go(all[2].conn.startDrain)
+	traffic.Go(func() { _ = allWorkers[0].ws.Close() })
+	traffic.Go(func() { allWorkers[1].conn.close(websocket.CloseGoingAway, "closed by the test") })
+	traffic.Go(allWorkers[2].conn.startDrain)
 	stop()
 	mustFinish(t, "all calls to end", &traffic)
 	mustReceive(t, "Run to return", stopped)
-	for _, w := range all {
-		w.awaitSlots(t, 0, 0)
+	for _, worker := range allWorkers {
+		worker.awaitCallCounts(t, 0, 0)
 	}
-	e.checkAllReleased()
+	edge.awaitNoLeaks()
 }

@@ -7,12 +7,12 @@ func TestNamesRestrictEachKeyHolder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for c, want := range map[[2]string]bool{
+	for ownerAndName, wantAllowed := range map[[2]string]bool{
 		{"partner", "billing"}: true, {"partner", "billing2"}: false, {"partner", "reports-a"}: true,
 		{"partner", "reports"}: false, {"all", "a"}: true, {"other", "billing"}: false,
 	} {
-		if refusal := names.checkAllowed(c[0], c[1]); (refusal == "") != want {
-			t.Errorf("%q: %q", c, refusal)
+		if refusal := names.refusalReason(ownerAndName[0], ownerAndName[1]); (refusal == "") != wantAllowed {
+			t.Errorf("%q: %q", ownerAndName, refusal)
 		}
 	}
 	for _, invalid := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {

@@ -19,45 +19,45 @@ import (
 // An edge relays a call to another edge as a request for /{worker ID}, with the method, header and body of
 // the call. Callers and workers cannot set the header fields below, because their names are reserved.
 const (
-	headerToken   = "Slimfaas-Edge-Token"
-	headerTarget  = "Slimfaas-Asked"   // the call's host and target; escaped, as a target may hold any bytes
-	headerStreams = "Slimfaas-Streams" // the body is sent only after a 102 response has accepted the call
-	headerOutcome = "Slimfaas-Outcome" // absent if the call never reached the worker
+	headerToken        = "Slimfaas-Edge-Token"
+	headerTarget       = "Slimfaas-Asked"   // the call's host and target; escaped, as a target may hold any bytes
+	headerStreamedBody = "Slimfaas-Streams" // the body is sent only after a 102 response has accepted the call
+	headerOutcome      = "Slimfaas-Outcome" // one of the outcomes below; absent if the call never reached the worker
 
-	outcomeResponded    = "answered"
-	outcomeDisconnected = "gone"
-	outcomeInvalid      = "invalid"
-	outcomeFailed       = "failed"
+	outcomeResponded       = "answered"
+	outcomeDisconnected    = "gone"
+	outcomeInvalidResponse = "invalid"
+	outcomeWorkerCanceled  = "failed"
 )
 
 // PeerHandler returns the handler for calls that other edges relay to this edge's workers. Those edges have
 // already authorized the callers, and authenticate themselves with token.
 func (h *Hub) PeerHandler(token string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		control := http.NewResponseController(w)
-		_ = control.EnableFullDuplex() // fails only for a wrapped writer
+		controller := http.NewResponseController(w)
+		_ = controller.EnableFullDuplex() // fails only for a wrapped writer
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get(headerToken)), []byte(token)) != 1 {
 			rejectPeerRequest(w, http.StatusUnauthorized, "This port is for edges. Call functions at the public port.")
 			return
 		}
-		call, err := parsePeerRequest(r)
+		requestHeader, err := parsePeerRequest(r)
 		c := h.connByID(strings.TrimPrefix(r.URL.Path, "/"))
 		if err != nil || c == nil {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker is not at this edge.")
 			return
 		}
-		x := c.newCall()
-		defer x.endExchange(true)
-		defer context.AfterFunc(r.Context(), func() { _ = x.Close() })()
-		if _, err := x.Send(call); err != nil {
+		ca := c.newCall()
+		defer ca.endExchange(true)
+		defer context.AfterFunc(r.Context(), func() { _ = ca.Close() })()
+		if _, err := ca.Send(requestHeader); err != nil {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker takes no calls.")
 			return
 		}
-		if call.Body == nil && call.Length != 0 {
+		if requestHeader.Body == nil && requestHeader.Length != 0 {
 			w.WriteHeader(http.StatusProcessing)
-			defer startUpload(x, r, control)()
+			defer startUpload(ca, r, controller)()
 		}
-		relayResponse(w, control, x)
+		relayResponse(w, controller, ca)
 	})
 }
 
@@ -80,7 +80,7 @@ func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 		}
 	}}
 	h.Host, h.Target, _ = strings.Cut(target, " ")
-	if err == nil && h.Length > 0 && r.Header.Get(headerStreams) == "" {
+	if err == nil && h.Length > 0 && r.Header.Get(headerStreamedBody) == "" {
 		h.Body = make([]byte, min(h.Length, protocol.MinMessageLimit))
 		_, err = io.ReadFull(r.Body, h.Body)
 	}
@@ -89,61 +89,61 @@ func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 
 // startUpload copies the request body to the worker in the background. The handler must call stop before it
 // returns, because net/http forbids reading the body after that.
-func startUpload(x *call, r *http.Request, control *http.ResponseController) (stop func()) {
+func startUpload(ca *call, r *http.Request, controller *http.ResponseController) (stop func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if readErr, _ := x.SendBody(r.Body, r.ContentLength); readErr != nil {
-			_ = x.Close()
+		if readErr, _ := ca.SendBody(r.Body, r.ContentLength); readErr != nil {
+			_ = ca.Close()
 		}
 	}()
 	return func() {
-		if x.fullySent.Load() {
+		if ca.requestComplete.Load() {
 			<-done
 			return
 		}
 		// The response came before the end of the request body. The other edge closes the connection once it
 		// has the response.
-		_ = x.Close()
-		_ = control.Flush()
-		_ = control.SetReadDeadline(time.Now().Add(closeLinger))
+		_ = ca.Close()
+		_ = controller.Flush()
+		_ = controller.SetReadDeadline(time.Now().Add(closeLingerTimeout))
 		<-done
 	}
 }
 
 // relayResponse streams the worker's response to the other edge.
-func relayResponse(w http.ResponseWriter, control *http.ResponseController, x *call) {
-	resp, err := x.ReadResponse(nil) //nolint:bodyclose // the end of the call frees the body
+func relayResponse(w http.ResponseWriter, controller *http.ResponseController, ca *call) {
+	resp, err := ca.ReadResponse(nil) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
-		outcome := outcomeFailed
+		outcome := outcomeWorkerCanceled
 		if errors.Is(err, errDisconnected) {
 			outcome = outcomeDisconnected
 		} else if errors.Is(err, upstream.ErrInvalidResponse) {
-			outcome = outcomeInvalid
+			outcome = outcomeInvalidResponse
 		}
 		w.Header().Set(headerOutcome, outcome)
 		rejectPeerRequest(w, http.StatusBadGateway, err.Error())
 		return
 	}
-	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // or net/http adds them
+	w.Header()["Content-Type"], w.Header()["Date"] = nil, nil // nil values stop net/http from adding these headers
 	maps.Copy(w.Header(), resp.Header)
 	w.Header().Set(headerOutcome, outcomeResponded)
 	w.WriteHeader(resp.StatusCode)
 	buffer := chunkPool.Get().(*[chunkSize]byte)
 	defer chunkPool.Put(buffer)
-	for remaining := resp.ContentLength; remaining != 0 && resp.Body != http.NoBody; {
-		if unread, endErr := x.responseSpool.unread(); unread == 0 && endErr == nil {
-			_ = control.Flush() // on failure, the next write fails too
+	for remainingBytes := resp.ContentLength; remainingBytes != 0 && resp.Body != http.NoBody; {
+		if unreadBytes, endErr := ca.responseSpool.unreadBytes(); unreadBytes == 0 && endErr == nil {
+			_ = controller.Flush() // on failure, the next write fails too
 		}
 		n, err := resp.Body.Read(buffer[:])
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if _, writeErr := w.Write(buffer[:n]); err != nil || writeErr != nil {
-			_ = control.Flush()
+			_ = controller.Flush()
 			panic(http.ErrAbortHandler) // the other edge must see that the response was truncated
 		}
-		remaining -= int64(n)
+		remainingBytes -= int64(n)
 	}
-	x.Done(resp)
+	ca.Done(resp)
 }

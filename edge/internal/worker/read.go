@@ -17,9 +17,9 @@ import (
 const (
 	// registrationTimeout is how long a new connection may take to send its registration.
 	registrationTimeout = 10 * time.Second
-	// maxBinaryMessage is the size limit of a worker's binary messages, in bytes. They are streamed, never
+	// maxBinaryMessageBytes is the size limit of a worker's binary messages, in bytes. They are streamed, never
 	// buffered whole.
-	maxBinaryMessage = 512 << 20
+	maxBinaryMessageBytes = 512 << 20
 	// chunkSize is how many bytes of a body are read or written at a time.
 	chunkSize = 32 << 10
 )
@@ -40,7 +40,7 @@ func (c *conn) readLoop() error {
 	c.ws.SetPongHandler(func(string) error { c.recordActivity(); return nil })
 	c.ws.SetPingHandler(func(data string) error {
 		c.recordActivity()
-		c.out.sendControl(websocket.PongMessage, data)
+		c.writer.sendControl(websocket.PongMessage, data)
 		return nil
 	})
 	_ = c.ws.SetReadDeadline(time.Now().Add(registrationTimeout)) // fails on a closed connection, as the read does
@@ -82,62 +82,63 @@ func (c *conn) handleText(r io.Reader) error {
 		return c.handleRegister(m)
 	case c.function == nil: // ignored: nothing may be sent before the response to the registration
 	case m.Type == protocol.Register:
-		c.out.sendReply(m.Refuse(protocol.RefusalAlreadyRegistered))
+		c.writer.sendReply(m.RefuseReply(protocol.RefusalAlreadyRegistered))
 	case m.Type == protocol.Ping:
-		c.out.sendReply(m.Pong())
+		c.writer.sendReply(m.PongReply())
 	case m.Type == protocol.AsyncResult:
-		c.handleResult(m)
+		c.handleAsyncResult(m)
 	}
 	return nil
 }
 
 // handleRegister processes the connection's first registration, and responds once the queue has decided.
 func (c *conn) handleRegister(m protocol.Message) error {
-	var refusal, retryReason string
-	r, err := protocol.ParseRegistration(m.Payload)
+	var permanentRefusal, retryReason string
+	registration, err := protocol.ParseRegistration(m.Payload)
 	if err != nil {
-		refusal = err.Error()
+		permanentRefusal = err.Error()
 	} else {
-		refusal, retryReason = c.admit(r)
+		permanentRefusal, retryReason = c.register(registration)
 	}
 	switch {
-	case refusal != "":
-		c.hub.Log.Info("worker registration refused", "reason", refusal)
-		c.out.sendReply(m.Refuse(refusal))
+	case permanentRefusal != "":
+		c.hub.Log.Info("worker registration refused", "reason", permanentRefusal)
+		c.writer.sendReply(m.RefuseReply(permanentRefusal))
 		return closeError{websocket.ClosePolicyViolation, "the registration was refused"}
 	case retryReason != "":
-		c.hub.Log.Info("worker registration deferred; the worker must retry", "fn", r.Name, "reason", retryReason)
+		c.hub.Log.Info("worker registration deferred; the worker must retry", "fn", registration.Name, "reason", retryReason)
 		return closeError{websocket.CloseTryAgainLater, retryReason}
 	}
-	for _, warning := range r.Warnings {
-		c.hub.Log.Warn("part of the worker configuration is ignored", "fn", r.Name, "warning", warning)
+	for _, warning := range registration.Warnings {
+		c.hub.Log.Warn("part of the worker configuration is ignored", "fn", registration.Name, "warning", warning)
 	}
-	c.hub.Log.Info("worker registered", "fn", r.Name, "replica", wire.WorkerName(c.id),
+	c.hub.Log.Info("worker registered", "fn", registration.Name, "replica", wire.WorkerName(c.id),
 		"holder", c.identity.Holder, "external", c.isExternal())
-	c.ws.SetReadLimit(maxBinaryMessage)
+	c.ws.SetReadLimit(maxBinaryMessageBytes)
 	_ = c.ws.SetReadDeadline(time.Time{}) // fails on a closed connection, as the next read does
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase == phaseRegistering {
-		c.out.sendReply(m.Accept(c.id))
+		c.writer.sendReply(m.AcceptReply(c.id))
 		c.phase = phaseActive
-		c.dispatchLocked()
+		c.dispatchWaitingCallsLocked()
 	}
 	return nil
 }
 
-// handleResult passes the result of an async call to the waiting attempt, or to the queue if there is none.
-func (c *conn) handleResult(m protocol.Message) {
+// handleAsyncResult passes the result of an async call to the attempt that waits for it. If there is no such
+// attempt, for example because the worker has reconnected, it sends the result directly to the queue.
+func (c *conn) handleAsyncResult(m protocol.Message) {
 	id, status, ok := m.ParseResult()
 	if !ok {
 		return
 	}
-	x := c.findCall(id, kindAsync)
-	if x == nil || !x.respondWithStatus(status) {
+	ca := c.findCall(id, kindAsync)
+	if ca == nil || !ca.respondWithStatus(status) {
 		c.submitResult(id, status)
 	}
-	if x != nil {
-		c.releaseCall(x)
+	if ca != nil {
+		c.releaseCall(ca)
 	}
 }
 
@@ -147,32 +148,34 @@ func (c *conn) handleBinary(r io.Reader) error {
 	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return nil // the frame is too short; the next read reports a broken connection
 	}
-	f := protocol.ParseFrame(&header)
-	if f.Length > maxBinaryMessage || f.Type == protocol.ResponseStart && f.Length > protocol.MaxTextSize {
+	frame := protocol.ParseFrame(&header)
+	if frame.Length > maxBinaryMessageBytes ||
+		frame.Type == protocol.ResponseStart && frame.Length > protocol.MaxTextSize {
 		return closeError{websocket.CloseMessageTooBig, "a frame is too large"}
 	}
-	x := c.findCall(f.ID, kindSync)
-	var start []byte
-	err := c.readPayload(r, f.Length, func(p []byte) {
+	ca := c.findCall(frame.ID, kindSync)
+	var responseHeaderJSON []byte
+	err := c.readPayload(r, frame.Length, func(p []byte) {
 		switch {
-		case x == nil:
-		case f.Type == protocol.ResponseStart:
-			start = append(start, p...)
-		case f.Type == protocol.ResponseChunk:
-			x.responseSpool.write(c.ctx, p, c.hasOtherCalls)
+		case ca == nil:
+		case frame.Type == protocol.ResponseStart:
+			responseHeaderJSON = append(responseHeaderJSON, p...)
+		case frame.Type == protocol.ResponseChunk:
+			ca.responseSpool.write(c.ctx, p, c.hasOtherCalls)
 		}
 	})
 	switch {
-	case err != nil || x == nil:
-	case f.Type == protocol.ResponseStart:
-		x.startResponse(start)
-	case f.Type == protocol.ResponseEnd:
-		x.responseSpool.closeWithError(io.EOF)
-		x.fail(errNoResponse)
-		c.releaseCall(x)
-	case f.Type == protocol.Cancel:
-		x.fail(errWorkerCanceled)
-		c.releaseCall(x)
+	case err != nil || ca == nil:
+	case frame.Type == protocol.ResponseStart:
+		ca.startResponse(responseHeaderJSON)
+	case frame.Type == protocol.ResponseEnd:
+		ca.responseSpool.closeWithError(io.EOF)
+		// This has no effect if the worker has sent a response header.
+		ca.fail(errNoResponse)
+		c.releaseCall(ca)
+	case frame.Type == protocol.Cancel:
+		ca.fail(errWorkerCanceled)
+		c.releaseCall(ca)
 	}
 	return err
 }

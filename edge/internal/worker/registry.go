@@ -19,37 +19,37 @@ import (
 const (
 	// queueTimeout limits one request to the queue, including the wait for a leader.
 	queueTimeout = 5 * time.Second
-	// listingTimeout is how long a newly registered worker may take to appear in this edge's function table.
-	listingTimeout = 5 * time.Second
+	// functionTableTimeout is how long a newly registered worker may take to appear in this edge's function table.
+	functionTableTimeout = 5 * time.Second
 	// retryInterval is the pause before a request to the queue is retried.
 	retryInterval = 250 * time.Millisecond
 	// resultTimeout is how long the submission of a result is retried while the queue is unavailable.
 	resultTimeout = time.Minute
 )
 
-// verdict is the queue's decision on a registration. If code is WORKER_VERDICT_UNSPECIFIED, there is no
-// decision yet and retryReason says why.
-type verdict struct {
+// registrationVerdict is the queue's decision on a worker's registration. If code is
+// WORKER_VERDICT_UNSPECIFIED, there is no decision yet and retryReason says why.
+type registrationVerdict struct {
 	code        wire.WorkerVerdict
 	retryReason string
 }
 
-// admit authorizes the worker, registers it with the queue, and waits until this edge's function table lists
-// it. On success both results are empty. Otherwise refusal explains a permanent failure, or retryReason a
-// temporary one.
-func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
-	external, refusal := c.identity.authorize(c.hub.Names, r.Name)
-	if refusal != "" {
-		return refusal, ""
+// register authorizes the worker, registers it with the queue, and waits until this edge's function table
+// lists it. On success both results are empty. Otherwise permanentRefusal explains a permanent failure, or
+// retryReason a temporary one.
+func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason string) {
+	isExternal, permanentRefusal := c.identity.authorize(c.hub.Names, r.Name)
+	if permanentRefusal != "" {
+		return permanentRefusal, ""
 	}
-	if external {
+	if isExternal {
 		c.warnPrivateSubscriptions(r)
 	}
 	c.mu.Lock()
-	c.external = external
+	c.external = isExternal
 	c.function = &wire.WorkerFunction{
 		Name: r.Name, Namespace: c.identity.Namespace, Specification: function.Encode(r.Spec), Fingerprint: r.Fingerprint,
-		Holder: c.identity.quotaHolder(),
+		Holder: c.identity.nameQuotaOwner(),
 	}
 	c.maxCalls = r.Spec.NumberParallelRequestPerPod
 	c.syncTimeout = time.Duration(max(1, r.Spec.Configuration.DefaultSync.HttpTimeout)) * time.Second
@@ -57,13 +57,15 @@ func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
 	c.mu.Unlock()
 	v := c.requestVerdict()
 	if v.code == wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION && notify.Pause(c.ctx, 2*retryInterval) {
-		v = c.requestVerdict() // the last worker with the old configuration may have just left another edge
+		// The verdict means that the function's other workers have a different configuration. Ask once more,
+		// because the last of them may have just left another edge.
+		v = c.requestVerdict()
 	}
 	switch v.code {
 	case wire.WorkerVerdict_WORKER_VERDICT_REGISTERED:
-	case wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD:
+	case wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD: // a Kubernetes workload has this name
 		return fmt.Sprintf(protocol.RefusalWorkloadExists, r.OriginalName), ""
-	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
+	case wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS: // calls for a deleted workload of this name remain
 		return fmt.Sprintf(protocol.RefusalWorkloadExists,
 			r.OriginalName) + " It is absent, but its async calls or dead letters are still " +
 			"stored. Choose another name, or have an operator cancel the calls and purge the dead letters.", ""
@@ -75,10 +77,10 @@ func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
 	default:
 		return "", v.retryReason + "; try again"
 	}
-	timeout := time.NewTimer(listingTimeout)
+	timeout := time.NewTimer(functionTableTimeout)
 	defer timeout.Stop()
 	select {
-	case <-c.listedInTable:
+	case <-c.listedInFunctionTable:
 		return "", ""
 	case <-timeout.C:
 	case <-c.ctx.Done():
@@ -87,18 +89,18 @@ func (c *conn) admit(r *protocol.Registration) (refusal, retryReason string) {
 }
 
 // requestVerdict submits the registration of a new worker and waits for the queue's verdict.
-func (c *conn) requestVerdict() verdict {
+func (c *conn) requestVerdict() registrationVerdict {
 	c.hub.scheduleJoin(c)
 	select {
-	case v := <-c.verdicts:
+	case v := <-c.registrationVerdicts:
 		return v
 	case <-c.ctx.Done():
-		return verdict{retryReason: "this edge stops"}
+		return registrationVerdict{retryReason: "this edge stops"}
 	}
 }
 
-// scheduleJoin adds c to the next request to the queue. The request carries the state that c has when it is
-// sent.
+// scheduleJoin adds a join, which registers the worker or updates its status, to the next request to the
+// queue. The request carries the state that c has when it is sent.
 func (h *Hub) scheduleJoin(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -106,7 +108,7 @@ func (h *Hub) scheduleJoin(c *conn) {
 	h.changesPending.Send()
 }
 
-// scheduleLeave adds the removal of a worker to the next request to the queue.
+// scheduleLeave adds a leave, which unregisters the worker, to the next request to the queue.
 func (h *Hub) scheduleLeave(id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,41 +125,42 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 		return
 	}
 	session, _ := h.Session()
-	var listed []*conn
+	var listedConns []*conn
 	for _, r := range record.GetReplicas() {
 		if r.GetWorker().GetSession() != session {
 			continue
 		}
 		if c := h.connByID(r.GetInstance()); c != nil {
-			c.listedInTable.Send()
-			listed = append(listed, c)
+			c.listedInFunctionTable.Send()
+			listedConns = append(listedConns, c)
 		} else {
 			h.scheduleLeave(r.GetInstance())
 		}
 	}
-	h.updateStandby(record, listed)
+	h.updateStandby(record, listedConns)
 }
 
 // syncRegistrations sends pending joins and leaves to the queue until ctx is canceled. Only one request is in
 // flight at a time, which preserves their order; the next batch accumulates meanwhile.
 func (h *Hub) syncRegistrations(ctx context.Context) {
-	var retry <-chan time.Time
+	var standbyRetry <-chan time.Time
 	for ctx.Err() == nil {
-		if retry == nil && h.hasStandby() {
-			retry = time.After(standbyInterval)
+		if standbyRetry == nil && h.hasStandby() {
+			standbyRetry = time.After(standbyRetryInterval)
 		}
 		select {
 		case <-h.changesPending:
-		case <-retry:
-			retry = nil
+		case <-standbyRetry:
+			standbyRetry = nil
 			h.retryStandby()
 		case <-ctx.Done():
 			return
 		}
-		change, joining := h.takeBatch()
-		if len(joining)+len(change.GetLeaves()) == 0 {
+		change, joiningConns := h.takeBatch()
+		if len(joiningConns)+len(change.GetLeaves()) == 0 {
 			continue
 		}
+		// NotNow, in the response, is the reason why the workers must try again later.
 		resp, err := h.sendBatch(ctx, change)
 		switch {
 		case errors.Is(err, queueclient.ErrLeaderTooOld):
@@ -171,15 +174,15 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 				h.scheduleLeave(id)
 			}
 		}
-		backOff := err != nil
-		for i, c := range joining {
-			v := verdict{retryReason: resp.GetNotNow()}
+		shouldBackOff := err != nil
+		for i, c := range joiningConns {
+			v := registrationVerdict{retryReason: resp.GetNotNow()}
 			if i < len(resp.GetVerdicts()) {
 				v.code = resp.GetVerdicts()[i]
 			}
-			backOff = c.applyVerdict(v, change.GetSession()) || backOff
+			shouldBackOff = c.applyVerdict(v, change.GetSession()) || shouldBackOff
 		}
-		if backOff {
+		if shouldBackOff {
 			notify.Pause(ctx, retryInterval)
 		}
 		h.changesPending.Send() // more may be pending than fit into one request
@@ -189,7 +192,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 // flushLeaves sends the leaves that are still pending at shutdown. The end of the session would also
 // unregister these workers, but the session lasts until all other requests of the edge have finished.
 func (h *Hub) flushLeaves(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, closeLinger)
+	ctx, cancel := context.WithTimeout(ctx, closeLingerTimeout)
 	defer cancel()
 	for change, _ := h.takeBatch(); len(change.GetLeaves()) > 0; change, _ = h.takeBatch() {
 		if _, err := h.sendBatch(ctx, change); err != nil {
@@ -198,9 +201,9 @@ func (h *Hub) flushLeaves(ctx context.Context) {
 	}
 }
 
-// takeBatch removes as many pending changes as fit into one request. joining holds the connection of each
-// join in change, in the same order.
-func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joining []*conn) {
+// takeBatch removes as many pending changes as fit into one request. joiningConns holds the connection of
+// each join in change, in the same order.
+func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joiningConns []*conn) {
 	change = &wire.ChangeWorkersRequest{}
 	var batch []*conn
 	h.mu.Lock()
@@ -222,10 +225,10 @@ func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joining []*conn) {
 		if size > wire.MaxBatchBytes {
 			h.scheduleJoin(c)
 		} else if j := c.joinRequest(); j != nil {
-			change.Joins, joining, size = append(change.Joins, j), append(joining, c), size+proto.Size(j)
+			change.Joins, joiningConns, size = append(change.Joins, j), append(joiningConns, c), size+proto.Size(j)
 		}
 	}
-	return change, joining
+	return change, joiningConns
 }
 
 // sendBatch waits until the edge has a session with the queue, and then sends change.
@@ -256,35 +259,38 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	if c.phase >= phaseDraining {
 		return nil
 	}
+	// Silent means that the worker does not respond to pings.
 	return &wire.WorkerJoin{Function: c.function, Worker: &wire.Worker{
 		Id: c.id, Function: c.function.GetName(), Silent: c.unresponsive.Load(),
-		MaxMessage: uint64(c.maxMessage), //nolint:gosec // the value is not negative
+		MaxMessage: uint64(c.maxMessageBytes), //nolint:gosec // the value is not negative
 	}}
 }
 
 // applyVerdict acts on the queue's verdict. It reports whether the registration was scheduled for a retry.
-func (c *conn) applyVerdict(v verdict, session uint64) (retry bool) {
-	registered := v.code == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
+func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bool) {
+	isRegistered := v.code == wire.WorkerVerdict_WORKER_VERDICT_REGISTERED
 	c.mu.Lock()
-	first, phase := c.session == 0, c.phase
-	if registered {
+	isFirstRegistration, phase := c.session == 0, c.phase
+	if isRegistered {
 		c.session = session
 	}
 	c.mu.Unlock()
 	switch {
 	case phase >= phaseDraining:
-		if registered {
+		if isRegistered {
 			c.hub.scheduleLeave(c.id)
 		}
-	case first:
-		c.verdicts <- v // buffered, and requestVerdict is waiting
+	case isFirstRegistration:
+		c.registrationVerdicts <- v // buffered, and requestVerdict is waiting
 	case v.code == wire.WorkerVerdict_WORKER_VERDICT_UNSPECIFIED:
 		c.hub.scheduleJoin(c)
 		return true
 	case v.code == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD, v.code == wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
 		c.hub.putOnStandby(c)
-	case !registered:
-		c.startDrain() // other workers took the name while this edge had no session; a reconnect gets the refusal
+	case !isRegistered:
+		// Other workers took the name while this edge had no session. The worker is told so when it
+		// reconnects.
+		c.startDrain()
 	}
 	return false
 }

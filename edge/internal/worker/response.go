@@ -13,30 +13,30 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/worker/protocol"
 )
 
-// startResponse settles a sync call with the status and header in payload. A second ResponseStart frame is
-// ignored.
+// startResponse parses the status and header in the payload of a ResponseStart frame, and passes the response
+// to the waiting caller while its body is still to arrive. A second ResponseStart frame is ignored.
 func (ca *call) startResponse(payload []byte) {
 	response, err := parseResponseHeader(payload) //nolint:bodyclose // the end of the call frees the body
 	if err != nil {
-		ca.settle(nil, fmt.Errorf("%w: %w", upstream.ErrInvalidResponse, err))
+		ca.setOutcome(nil, fmt.Errorf("%w: %w", upstream.ErrInvalidResponse, err))
 		return
 	}
 	if status := response.StatusCode; ca.method != http.MethodHead &&
 		status != http.StatusNoContent && status != http.StatusNotModified {
-		response.Body = &responseBody{call: ca, remaining: response.ContentLength}
+		response.Body = &responseBody{call: ca, remainingBytes: response.ContentLength}
 	}
-	ca.settle(response, nil)
+	ca.setOutcome(response, nil)
 }
 
 // parseResponseHeader converts the payload of a ResponseStart frame to a response without a body, and checks
 // that its header is valid HTTP.
 func parseResponseHeader(payload []byte) (*http.Response, error) {
-	start, err := protocol.ParseResponseHeader(payload)
+	parsed, err := protocol.ParseResponseHeader(payload)
 	if err != nil {
 		return nil, err
 	}
-	r := &http.Response{StatusCode: start.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
-	for name, values := range start.Headers {
+	r := &http.Response{StatusCode: parsed.StatusCode, Header: http.Header{}, Body: http.NoBody, ContentLength: -1}
+	for name, values := range parsed.Headers {
 		for _, value := range values {
 			if !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 				return nil, fmt.Errorf("the header field %.100q has characters that HTTP does not allow", name)
@@ -57,22 +57,23 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 	return r, nil
 }
 
-// responseBody reads the body of a worker's response from the call's spool.
+// responseBody reads the body of a worker's response from the call's spool, the buffer that the connection's
+// reader fills.
 type responseBody struct {
-	call      *call
-	remaining int64 // unread bytes of the announced Content-Length; negative if unknown
+	call           *call
+	remainingBytes int64 // unread bytes of the announced Content-Length; negative if unknown
 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
-	if b.remaining == 0 {
+	if b.remainingBytes == 0 {
 		return 0, io.EOF
 	}
-	if b.remaining > 0 {
-		p = p[:min(int64(len(p)), b.remaining)]
+	if b.remainingBytes > 0 {
+		p = p[:min(int64(len(p)), b.remainingBytes)]
 	}
 	n, err := b.call.responseSpool.read(p, b.call.conn.syncTimeout)
-	if b.remaining > 0 {
-		b.remaining -= int64(n)
+	if b.remainingBytes > 0 {
+		b.remainingBytes -= int64(n)
 		if err == io.EOF { //nolint:errorlint // the spool does not wrap EOF
 			err = io.ErrUnexpectedEOF
 		}
@@ -80,5 +81,5 @@ func (b *responseBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close implements io.Closer. It does nothing, because ending the exchange frees the spool.
+// Close implements io.Closer. It does nothing, because the spool is freed when the call ends.
 func (*responseBody) Close() error { return nil }

@@ -8,30 +8,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxUnsent limits the unsent bytes in the kernel's socket buffer. Without a limit they grow to several MiB,
+// maxUnsentBytes limits the unsent bytes in the kernel's socket buffer. Without a limit they grow to several MiB,
 // and delay any ping or pong behind them. Bytes in flight do not count, so fast links stay fast.
-const maxUnsent = 64 << 10
+const maxUnsentBytes = 64 << 10
 
-// limitUnsent applies maxUnsent to a connection, where the kernel supports that.
-func limitUnsent(c net.Conn) {
-	withSocket(c, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsent) })
+// limitUnsentBytes applies maxUnsentBytes to a connection, where the kernel supports that.
+func limitUnsentBytes(c net.Conn) {
+	withSocketFD(c, func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxUnsentBytes) })
 }
 
 // isPeerUnreachable reports whether the remote host has failed to acknowledge several TCP retransmissions or
 // probes in a row.
-func isPeerUnreachable(c net.Conn) (lost bool) {
+func isPeerUnreachable(c net.Conn) (unreachable bool) {
 	const maxUnacked = 3
-	withSocket(c, func(fd int) {
+	withSocketFD(c, func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		lost = err == nil && max(info.Retransmits, info.Probes) >= maxUnacked
+		unreachable = err == nil && max(info.Retransmits, info.Probes) >= maxUnacked
 	})
-	return lost
+	return unreachable
 }
 
-// withSocket calls f with the file descriptor of c, unless c has none or is closed.
-func withSocket(c net.Conn, f func(fd int)) {
-	if secure, ok := c.(*tls.Conn); ok {
-		c = secure.NetConn()
+// withSocketFD calls f with the file descriptor of c, unless c has none or is closed.
+func withSocketFD(c net.Conn, f func(fd int)) {
+	if tlsConn, ok := c.(*tls.Conn); ok {
+		c = tlsConn.NetConn()
 	}
 	tcp, ok := c.(syscall.Conn)
 	if !ok {

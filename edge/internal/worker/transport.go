@@ -21,8 +21,8 @@ const rejectionBackoff = 100 * time.Millisecond
 // or an ordinary replica. It implements upstream.Transport and is safe for concurrent use.
 type Transport struct {
 	Hub *Hub
-	// Direct reaches the replicas that listen on a port, and Peers reaches other edges.
-	Direct, Peers upstream.Transport
+	// Replicas reaches the replicas that listen on a port, and Peers reaches other edges.
+	Direct /*→Replicas*/, Peers upstream.Transport
 	// Token is the shared secret with which edges authenticate to each other.
 	Token string
 
@@ -32,31 +32,34 @@ type Transport struct {
 	backoffUntil map[string]time.Time // by worker ID; see rejectionBackoff
 }
 
-// ForEvents returns a transport for events. Unlike c, it also reaches unresponsive workers.
+// ForEvents returns a transport for events. Unlike tr, it also reaches workers that do not respond to pings,
+// whose events are queued.
 func (tr *Transport) ForEvents() *Transport {
 	return &Transport{Hub: tr.Hub, Direct: tr.Direct, Peers: tr.Peers, Token: tr.Token, kind: kindEvent}
 }
 
 // Open implements upstream.Transport.
-func (tr *Transport) Open(ctx context.Context, address string, want upstream.ReusePolicy) (upstream.Exchange, error) {
-	id, edge, isWorker := replica.ParseWorkerAddress(address)
+func (tr *Transport) Open(
+	ctx context.Context, address string, reusePolicy upstream.ReusePolicy,
+) (upstream.Exchange, error) {
+	id, edgeAddress, isWorker := replica.ParseWorkerAddress(address)
 	if !isWorker {
-		return tr.Direct.Open(ctx, address, want)
+		return tr.Direct.Open(ctx, address, reusePolicy)
 	}
-	if local := tr.Hub.connByID(id); local != nil {
-		return local.openCall(tr.kind)
+	if localConn := tr.Hub.connByID(id); localConn != nil {
+		return localConn.openCall(tr.kind)
 	}
-	if edge == "" || tr.isBackingOff(id) {
-		return nil, upstream.NewDialError(errNotAccepted)
+	if edgeAddress == "" || tr.isBackingOff(id) {
+		return nil, upstream.NewDialError(errWorkerNotAccepting)
 	}
-	if want == upstream.ReuseIfReliable {
-		want = upstream.ReuseAny // an edge does not close idle connections unexpectedly
+	if reusePolicy == upstream.ReuseIfReliable {
+		reusePolicy = upstream.ReuseAny // an edge does not close idle connections unexpectedly
 	}
-	x, err := tr.Peers.Open(ctx, edge, want)
+	exchange, err := tr.Peers.Open(ctx, edgeAddress, reusePolicy)
 	if err != nil {
 		return nil, err
 	}
-	return &relayedCall{Exchange: x, transport: tr, workerID: id, responded: make(chan struct{})}, nil
+	return &relayedCall{Exchange: exchange, transport: tr, workerID: id, responseReady: make(chan struct{})}, nil
 }
 
 // RoundTripGRPC implements upstream.Transport. Workers do not support gRPC.
@@ -67,11 +70,11 @@ func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error
 	return tr.Direct.RoundTripGRPC(request)
 }
 
-func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
+func (c *conn) openCall(kind callKind) (upstream.Exchange, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.acceptsLocked(k) {
-		return nil, upstream.NewDialError(errNotAccepted)
+	if !c.acceptsCallsLocked(kind) {
+		return nil, upstream.NewDialError(errWorkerNotAccepting)
 	}
 	return c.newCall(), nil
 }
@@ -79,8 +82,8 @@ func (c *conn) openCall(k callKind) (upstream.Exchange, error) {
 func (tr *Transport) isBackingOff(id string) bool {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	until, ok := tr.backoffUntil[id]
-	return ok && time.Now().Before(until)
+	backoffEndsAt, ok := tr.backoffUntil[id]
+	return ok && time.Now().Before(backoffEndsAt)
 }
 
 func (tr *Transport) startBackoff(id string) {
@@ -90,7 +93,7 @@ func (tr *Transport) startBackoff(id string) {
 	if tr.backoffUntil == nil {
 		tr.backoffUntil = map[string]time.Time{}
 	}
-	maps.DeleteFunc(tr.backoffUntil, func(_ string, until time.Time) bool { return now.After(until) })
+	maps.DeleteFunc(tr.backoffUntil, func(_ string, backoffEndsAt time.Time) bool { return now.After(backoffEndsAt) })
 	tr.backoffUntil[id] = now.Add(rejectionBackoff)
 }
 
@@ -100,21 +103,21 @@ type relayedCall struct {
 	transport *Transport
 	workerID  string
 
-	responded chan struct{} // closed when response or failure is set
-	response  *http.Response
-	failure   error
+	responseReady chan struct{} // closed when response or failure is set
+	response      *http.Response
+	failure       error
 }
 
 // Send implements upstream.Exchange. It returns only once the other edge has reported whether the worker
 // accepts the call, so that a rejected call can go to another worker with its body unread.
 func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
-	streams, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
+	hasStreamedBody, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
 	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+c.workerID, "edge", "", nil
 	h.Fields = func(yield func(name, value string)) {
 		yield(headerToken, c.transport.Token)
 		yield(headerTarget, url.QueryEscape(target))
-		if streams {
-			yield(headerStreams, "true")
+		if hasStreamedBody {
+			yield(headerStreamedBody, "true")
 		}
 		if fields == nil {
 			return
@@ -129,18 +132,18 @@ func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 	if err != nil {
 		return sent, err
 	}
-	if streams {
+	if hasStreamedBody {
 		accepted := make(chan struct{})
 		go c.awaitResponse(sync.OnceFunc(func() { close(accepted) }))
 		select {
 		case <-accepted:
 			return true, nil
-		case <-c.responded:
+		case <-c.responseReady:
 		}
 	} else {
 		c.awaitResponse(func() {})
 	}
-	if errors.Is(c.failure, errNotAccepted) {
+	if errors.Is(c.failure, errWorkerNotAccepting) {
 		c.transport.startBackoff(c.workerID)
 		return false, c.failure
 	}
@@ -150,8 +153,8 @@ func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
 // awaitResponse reads the response header from the other edge. It calls onAccepted for each informational
 // response.
 func (c *relayedCall) awaitResponse(onAccepted func()) {
-	defer close(c.responded)
-	//nolint:bodyclose // the caller of Answer gets the body
+	defer close(c.responseReady)
+	//nolint:bodyclose // the caller of ReadResponse closes the body
 	c.response, c.failure = c.Exchange.ReadResponse(func(*http.Response) { onAccepted() })
 	if c.failure != nil {
 		return
@@ -161,18 +164,18 @@ func (c *relayedCall) awaitResponse(onAccepted func()) {
 		delete(c.response.Header, headerOutcome)
 	case outcomeDisconnected:
 		c.failure = errDisconnected
-	case outcomeInvalid:
+	case outcomeInvalidResponse:
 		c.failure = fmt.Errorf("the worker's edge has read the answer: %w", upstream.ErrInvalidResponse)
-	case outcomeFailed:
+	case outcomeWorkerCanceled:
 		c.failure = errWorkerCanceled
 	default: // the response comes from the other edge itself, not from the worker
-		c.failure = errNotAccepted
+		c.failure = errWorkerNotAccepting
 	}
 }
 
 // ReadResponse implements upstream.Exchange.
 func (c *relayedCall) ReadResponse(func(*http.Response)) (*http.Response, error) {
-	<-c.responded
+	<-c.responseReady
 	if c.failure != nil {
 		return nil, c.failure
 	}

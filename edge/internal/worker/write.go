@@ -15,27 +15,28 @@ import (
 )
 
 const (
-	// maxQueuedForReply is the queue length from which replies are dropped. It protects against a worker that
+	// replyDropQueueLength is the queue length from which replies are dropped. It protects against a worker that
 	// keeps sending requests without reading.
-	maxQueuedForReply = 1024
-	// maxCloseReason is the maximum length of the reason in a close frame, in bytes.
-	maxCloseReason = 123
+	replyDropQueueLength = 1024
+	// maxCloseReasonBytes is the maximum length of the reason in a close frame, in bytes.
+	maxCloseReasonBytes = 123
 	// blockedWriteThreshold is the duration from which a large write is assumed to have waited for the worker
 	// to read.
 	blockedWriteThreshold = 50 * time.Millisecond
 )
 
-// outgoingMessage is one WebSocket message for the worker: prefix, followed by body.
+// outgoingMessage is one WebSocket message for the worker. It consists of payload, followed by trailingBody
+// if there is one. The two are separate so that a large request body need not be copied.
 type outgoingMessage struct {
-	messageType int // a message type of package websocket
-	prefix      []byte
-	body        []byte
-	// base64Body means that prefix is a protocol.MessagePrefix: body is written in base64, followed by
-	// protocol.MessageSuffix.
-	base64Body bool
+	messageType  int // a message type of package websocket
+	payload      []byte
+	trailingBody []byte
+	// encodeBodyAsBase64 means that payload is the start of a JSON message (a protocol.MessagePrefix):
+	// trailingBody is written in base64, followed by protocol.MessageSuffix.
+	encodeBodyAsBase64 bool
 	// ctx, if not nil, lets the writer skip the message once it is canceled.
 	ctx context.Context
-	// onWritten, if not nil, is called exactly once, when the writer no longer needs body.
+	// onWritten, if not nil, is called exactly once, when the writer no longer needs trailingBody.
 	onWritten func(error)
 }
 
@@ -46,11 +47,11 @@ type writer struct {
 	ws     *websocket.Conn
 	socket *bufferedSocket
 
-	mu         sync.Mutex
-	queue      []outgoingMessage
-	ping, pong *string // payloads of pending control frames, which bypass the queue; nil if none
-	running    bool
-	closed     bool
+	mu                       sync.Mutex
+	queue                    []outgoingMessage
+	pendingPing, pendingPong *string // payloads of control frames, which bypass the queue; nil if none
+	running                  bool
+	closed                   bool
 }
 
 // send queues messages so that no other message comes between them.
@@ -59,7 +60,7 @@ func (w *writer) send(messages ...outgoingMessage) {
 	closed := w.closed
 	if !closed {
 		w.queue = append(w.queue, messages...)
-		w.startLocked()
+		w.startGoroutineLocked()
 	}
 	w.mu.Unlock()
 	for _, m := range messages {
@@ -72,10 +73,10 @@ func (w *writer) send(messages ...outgoingMessage) {
 // sendReply queues the reply to a text message, or drops it if the queue is too long.
 func (w *writer) sendReply(text []byte) {
 	w.mu.Lock()
-	full := len(w.queue) >= maxQueuedForReply
+	isQueueFull := len(w.queue) >= replyDropQueueLength
 	w.mu.Unlock()
-	if !full {
-		w.send(outgoingMessage{messageType: websocket.TextMessage, prefix: text})
+	if !isQueueFull {
+		w.send(outgoingMessage{messageType: websocket.TextMessage, payload: text})
 	}
 }
 
@@ -84,29 +85,29 @@ func (w *writer) sendControl(messageType int, data string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if messageType == websocket.PingMessage {
-		w.ping = &data
+		w.pendingPing = &data
 	} else {
-		w.pong = &data
+		w.pendingPong = &data
 	}
-	w.startLocked()
+	w.startGoroutineLocked()
 }
 
 // close makes the writer reject further messages. It queues a close frame unless code is 0, and closes the
-// socket after closeLinger.
+// socket after closeLingerTimeout.
 func (w *writer) close(code int, reason string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
 	if code != 0 {
-		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxCloseReason)])
-		w.queue = append(w.queue, outgoingMessage{messageType: websocket.CloseMessage, prefix: frame})
-		w.startLocked()
+		frame := websocket.FormatCloseMessage(code, reason[:min(len(reason), maxCloseReasonBytes)])
+		w.queue = append(w.queue, outgoingMessage{messageType: websocket.CloseMessage, payload: frame})
+		w.startGoroutineLocked()
 	}
-	time.AfterFunc(closeLinger, func() { _ = w.socket.Close() })
+	time.AfterFunc(closeLingerTimeout, func() { _ = w.socket.Close() })
 }
 
-// startLocked starts the writing goroutine unless it is running. w.mu must be held.
-func (w *writer) startLocked() {
+// startGoroutineLocked starts the writing goroutine unless it is running. w.mu must be held.
+func (w *writer) startGoroutineLocked() {
 	if !w.running {
 		w.running = true
 		go w.run()
@@ -118,7 +119,7 @@ func (w *writer) run() {
 		w.mu.Lock()
 		batch := w.queue
 		w.queue = nil
-		if len(batch) == 0 && w.ping == nil && w.pong == nil {
+		if len(batch) == 0 && w.pendingPing == nil && w.pendingPong == nil {
 			w.running = false
 			w.mu.Unlock()
 			return
@@ -126,20 +127,20 @@ func (w *writer) run() {
 		w.mu.Unlock()
 		w.socket.startBuffering()
 		w.writeControlFrames()
-		failures := make([]error, len(batch))
+		writeErrs := make([]error, len(batch))
 		for i := range batch {
-			failures[i] = w.writeMessage(&batch[i])
+			writeErrs[i] = w.writeMessage(&batch[i])
 		}
 		flushErr := w.socket.flush()
 		if flushErr != nil {
 			_ = w.socket.Close() // makes the reader fail, which cleans up the connection
 		}
 		for i, m := range batch {
-			if failures[i] == nil {
-				failures[i] = flushErr
+			if writeErrs[i] == nil {
+				writeErrs[i] = flushErr
 			}
 			if m.onWritten != nil {
-				m.onWritten(failures[i])
+				m.onWritten(writeErrs[i])
 			}
 			if m.messageType == websocket.CloseMessage {
 				w.socket.closeWrite()
@@ -151,8 +152,8 @@ func (w *writer) run() {
 // writeControlFrames writes the pending ping and pong. If that fails, the next write reports the error.
 func (w *writer) writeControlFrames() {
 	w.mu.Lock()
-	ping, pong := w.ping, w.pong
-	w.ping, w.pong = nil, nil
+	ping, pong := w.pendingPing, w.pendingPong
+	w.pendingPing, w.pendingPong = nil, nil
 	w.mu.Unlock()
 	if pong != nil {
 		_ = w.ws.WriteControl(websocket.PongMessage, []byte(*pong), time.Time{})
@@ -168,22 +169,23 @@ func (w *writer) writeMessage(m *outgoingMessage) error {
 		return m.ctx.Err()
 	}
 	if m.messageType == websocket.CloseMessage {
-		return w.ws.WriteControl(m.messageType, m.prefix, time.Time{})
+		return w.ws.WriteControl(m.messageType, m.payload, time.Time{})
 	}
 	message, err := w.ws.NextWriter(m.messageType)
 	if err != nil {
 		return err
 	}
-	_, _ = message.Write(m.prefix) // the library keeps the first error for Close
+	_, _ = message.Write(m.payload) // the library keeps the first error for Close
 	body := message
-	if m.base64Body {
+	if m.encodeBodyAsBase64 {
 		body = base64.NewEncoder(base64.StdEncoding, message)
 	}
-	for rest := m.body; len(rest) > 0 && err == nil; rest = rest[min(len(rest), chunkSize):] {
-		_, err = body.Write(rest[:min(len(rest), chunkSize)])
+	for unwritten := m.trailingBody; len(unwritten) > 0 && err == nil; unwritten = unwritten[min(len(unwritten),
+		chunkSize):] {
+		_, err = body.Write(unwritten[:min(len(unwritten), chunkSize)])
 		w.writeControlFrames()
 	}
-	if m.base64Body {
+	if m.encodeBodyAsBase64 {
 		_ = body.Close()
 		_, _ = io.WriteString(message, protocol.MessageSuffix)
 	}
@@ -197,10 +199,10 @@ type bufferedSocket struct {
 	// slow link this shows that the worker is alive while a ping is still in transit.
 	peerMadeProgress atomic.Bool
 
-	mu       sync.Mutex       // held during writes to Conn
-	buf      *[chunkSize]byte // nil unless buffering
-	buffered int              // bytes used in buf
-	err      error            // first write error
+	mu            sync.Mutex       // held during writes to Conn
+	buf           *[chunkSize]byte // nil unless buffering
+	bufferedBytes int              // bytes used in buf
+	err           error            // first write error
 }
 
 // startBuffering buffers the following writes until flush.
@@ -213,13 +215,13 @@ func (s *bufferedSocket) startBuffering() {
 func (s *bufferedSocket) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.buffered+len(p) > chunkSize {
+	if s.bufferedBytes+len(p) > chunkSize {
 		s.flushLocked()
 	}
 	switch {
 	case s.err != nil:
 	case s.buf != nil && len(p) <= chunkSize:
-		s.buffered += copy(s.buf[s.buffered:], p)
+		s.bufferedBytes += copy(s.buf[s.bufferedBytes:], p)
 	default:
 		s.writeThrough(p)
 	}
@@ -231,19 +233,19 @@ func (s *bufferedSocket) Write(p []byte) (int, error) {
 
 // writeThrough writes p directly to the connection. s.mu must be held.
 func (s *bufferedSocket) writeThrough(p []byte) {
-	began := time.Now()
+	startedAt := time.Now()
 	_, s.err = s.Conn.Write(p)
-	if s.err == nil && len(p) >= chunkSize/2 && time.Since(began) >= blockedWriteThreshold {
+	if s.err == nil && len(p) >= chunkSize/2 && time.Since(startedAt) >= blockedWriteThreshold {
 		s.peerMadeProgress.Store(true)
 	}
 }
 
 // flushLocked writes the buffered bytes. s.mu must be held.
 func (s *bufferedSocket) flushLocked() {
-	if s.buffered > 0 && s.err == nil {
-		s.writeThrough(s.buf[:s.buffered])
+	if s.bufferedBytes > 0 && s.err == nil {
+		s.writeThrough(s.buf[:s.bufferedBytes])
 	}
-	s.buffered = 0
+	s.bufferedBytes = 0
 }
 
 // flush writes the buffered bytes and stops buffering.
@@ -258,7 +260,7 @@ func (s *bufferedSocket) flush() error {
 
 // closeWrite half-closes the connection. The Python client waits for that before it reconnects.
 func (s *bufferedSocket) closeWrite() {
-	if half, ok := s.Conn.(interface{ CloseWrite() error }); ok {
-		_ = half.CloseWrite() // the socket is closed after closeLinger in any case
+	if halfCloser, ok := s.Conn.(interface{ CloseWrite() error }); ok {
+		_ = halfCloser.CloseWrite() // the socket is closed after closeLingerTimeout in any case
 	}
 }

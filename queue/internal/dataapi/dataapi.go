@@ -31,25 +31,29 @@ import (
 // Node is the part of the Raft node that the Service uses. See rpc.Node for details.
 type Node interface {
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
-	// ReadBarrier returns once View reflects everything that was committed before the call.
+	// ReadBarrier returns once View reflects everything that was committed before the call. It fails on a
+	// node that is not the leader.
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
 	Part(seq uint64, number uint32) ([]byte, error)
-	// Refusal explains why no calls are accepted (the disk is nearly full), or returns "" if they are.
+	// Refusal explains why no async calls are accepted (the disk is nearly full), or returns "" if they are.
 	Refusal() string
-	// Room returns how many more bytes the disk can take before calls are refused.
+	// AvailableBytes returns how many more bytes the disk can take before async calls are refused.
 	AvailableBytes() int64
+	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every queue
+	// node supports, or 0 if some node does not have that state machine.
 	KindVersion(kind string) uint8
-	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
+	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, so that no ETag
+	// is issued twice. It is 0 if there is no such minimum.
 	SequenceFloor() uint64
 }
 
 // Limits configures a Service.
 type Limits struct {
-	Bytes      uint64        // total size of all items
-	Keys       uint64        // number of idempotency keys; 0 means no limit
-	UploadIdle time.Duration // how long an upload may go without a part; 0 selects the maximum
+	Bytes/*→MaxBytes*/ uint64                      // total size of all items
+	Keys/*→MaxIdempotencyKeys*/ uint64             // number of idempotency keys; 0 means no limit
+	UploadIdle/*→UploadIdleTimeout*/ time.Duration // how long an upload may go without a part; 0 selects the maximum
 }
 
 // Service serves the /data API. Call OnApplied with each applied change, and run RunSweeper while the node is
@@ -62,7 +66,7 @@ type Service struct {
 	readers  readerTracker
 	pacer    expiryPacer
 
-	lastRefused atomic.Pointer[refusedWrite] // the last write refused for lack of capacity
+	lastRefusedWrite atomic.Pointer[refusedWrite] // the last write refused for lack of capacity
 
 	nextSweepUnixMs atomic.Int64  // when RunSweeper wakes next
 	sweepNow        notify.Signal // wakes RunSweeper before that
@@ -70,8 +74,8 @@ type Service struct {
 
 // New returns a Service.
 func New(node Node, limits Limits, log *slog.Logger) *Service {
-	if limits.UploadIdle <= 0 || limits.UploadIdle > maxUploadIdle {
-		limits.UploadIdle = maxUploadIdle
+	if limits.UploadIdle <= 0 || limits.UploadIdle > maxUploadIdleTimeout {
+		limits.UploadIdle = maxUploadIdleTimeout
 	}
 	return &Service{node: node, limits: limits, log: log, sweepNow: notify.New()}
 }
@@ -80,10 +84,10 @@ func New(node Node, limits Limits, log *slog.Logger) *Service {
 type dataRequest struct {
 	*wire.DataRequest
 	service *Service
-	id      string
+	itemID  string
 	query   data.Query
 	w       httpapi.Recorder
-	file    *wire.StoredFile // set if the edge must stream the body with ReadFile
+	file    *wire.StoredFile // set if the edge must stream the body with Service.ReadFile
 }
 
 // problemError is an error that is sent to the caller as a problem response.
@@ -100,22 +104,22 @@ func badRequestf(format string, args ...any) error {
 	})
 }
 
-// legacyError is sent as a 400 whose body is a JSON string, as in SlimFaas for .NET.
-type legacyError string
+// jsonStringError is sent as a 400 whose body is a JSON string, as in SlimFaas for .NET.
+type jsonStringError string
 
-func (e legacyError) Error() string { return string(e) }
+func (e jsonStringError) Error() string { return string(e) }
 
-// Read serves a GET, or a trial, which checks whether a write would be accepted. An error comes from
-// Node.ReadBarrier or from ctx.
+// Read serves a GET, or a dry run (DataRequest.Trial) that checks whether a write would be accepted. An error
+// comes from Node.ReadBarrier or from ctx.
 func (s *Service) Read(ctx context.Context, req *wire.DataRequest) (*wire.DataResponse, error) {
 	r := s.newRequest(req)
-	barrier := func() error { return s.node.ReadBarrier(ctx) }
-	err := r.checkTableSupported(barrier)
+	readBarrier := func() error { return s.node.ReadBarrier(ctx) }
+	err := r.checkTableSupported(readBarrier)
 	switch {
 	case err != nil:
 	case r.GetTrial():
-		err = r.serveTrial(barrier)
-	case r.id == "":
+		err = r.serveDryRun(readBarrier)
+	case r.itemID == "":
 		err = r.serveList(ctx)
 	default:
 		err = r.serveItem(ctx)
@@ -125,17 +129,17 @@ func (s *Service) Read(ctx context.Context, req *wire.DataRequest) (*wire.DataRe
 
 func (s *Service) newRequest(req *wire.DataRequest) *dataRequest {
 	return &dataRequest{
-		DataRequest: req, service: s, id: string(req.GetId()), query: data.ParseQuery(string(req.GetQuery())),
+		DataRequest: req, service: s, itemID: string(req.GetId()), query: data.ParseQuery(string(req.GetQuery())),
 		w: httpapi.NewRecorder(),
 	}
 }
 
-// buildResponse returns the response after a handler has returned err. A problemError or legacyError becomes
-// the response; any other error is returned.
+// buildResponse returns the response after a handler has returned err. A problemError or jsonStringError
+// becomes the response; any other error is returned.
 func (r *dataRequest) buildResponse(err error) (*wire.DataResponse, error) {
 	if problemErr, ok := errors.AsType[*problemError](err); ok {
 		data.WriteProblem(r.w, problem.Problem(*problemErr))
-	} else if text, ok := errors.AsType[legacyError](err); ok {
+	} else if text, ok := errors.AsType[jsonStringError](err); ok {
 		data.WriteText(r.w, http.StatusBadRequest, string(text))
 	} else if err != nil {
 		return nil, err
@@ -143,15 +147,15 @@ func (r *dataRequest) buildResponse(err error) (*wire.DataResponse, error) {
 	return &wire.DataResponse{Answer: r.w.Response, File: r.file}, nil
 }
 
-// checkTableSupported refuses the request if its table is unknown, or if a queue node does not support data
-// yet.
-func (r *dataRequest) checkTableSupported(barrier func() error) error {
+// checkTableSupported refuses the request if it names none of the three tables, or if a queue node runs a
+// release without the /data API.
+func (r *dataRequest) checkTableSupported(readBarrier func() error) error {
 	t := r.GetTable()
 	if t >= wire.DataTable_DATA_TABLE_SETS && t <= wire.DataTable_DATA_TABLE_FILES &&
 		r.service.node.KindVersion(datafsm.Kind.Name) > 0 {
 		return nil
 	}
-	if err := barrier(); err != nil { // a follower must redirect, not refuse
+	if err := readBarrier(); err != nil { // a follower must redirect, not refuse
 		return err
 	}
 	return newProblemError(data.Unavailable(data.ReasonOutdatedQueue))
@@ -164,15 +168,15 @@ func (s *Service) allNodesSupport(version uint8) bool {
 
 // checkID refuses an ID that is malformed or reserved.
 func (r *dataRequest) checkID() error {
-	reserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.Reserved(r.id)
+	isReserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.Reserved(r.itemID)
 	switch {
-	case !data.ValidID(r.id):
+	case !data.ValidID(r.itemID):
 		r.w.Header().Set(data.HeaderDetail, data.IDRule)
-		return legacyError(data.InvalidID)
-	case reserved && r.GetMethod() == http.MethodPost:
+		return jsonStringError(data.InvalidID)
+	case isReserved && r.GetMethod() == http.MethodPost:
 		r.w.Header().Set(data.HeaderDetail, "Ids of the form sf-internal-*-internal are reserved.")
-		return legacyError(data.InvalidID)
-	case reserved:
+		return jsonStringError(data.InvalidID)
+	case isReserved:
 		return newProblemError(data.NotFound())
 	}
 	return nil
@@ -189,13 +193,13 @@ func (s *Service) viewState(read func(*datafsm.State)) {
 	s.node.View(func(m *fsm.Machine) { read(fsm.StateOf[*datafsm.State](m)) })
 }
 
-// capacity returns how many bytes data may use in total, given that it uses used now. Data gets at most half
-// of the disk space that calls leave free.
-func (s *Service) capacity(used uint64) uint64 {
+// capacityBytes returns how many bytes all items may use in total, given that they use usedBytes now. They
+// get at most half of the disk space that async calls leave free.
+func (s *Service) capacityBytes(usedBytes uint64) uint64 {
 	if s.node.Refusal() != "" {
 		return 0
 	}
-	return min(s.limits.Bytes, (used+uint64(s.node.AvailableBytes()))/2)
+	return min(s.limits.Bytes, (usedBytes+uint64(s.node.AvailableBytes()))/2)
 }
 
 func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
@@ -217,10 +221,10 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 			continue
 		}
 		switch change := changes[i].Kind.Event.(type) {
-		case datafsm.Changed:
+		case datafsm.Changed: // the table and key of an item that has changed
 			s.pacer.recordChange()
 			s.watchers.wake(change)
-		case datafsm.ExpiryScheduled:
+		case datafsm.ExpiryScheduled: // an item's expiry time, in Unix milliseconds
 			s.pacer.recordChange()
 			if int64(change) < s.nextSweepUnixMs.Load() {
 				s.sweepNow.Send()
@@ -231,13 +235,13 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 
 // Summary returns the size of each table and the items that expire next.
 func (s *Service) Summary(m *fsm.Machine) data.Summary {
-	const endingSoon = 10
+	const maxExpiringItems = 10
 	state := fsm.StateOf[*datafsm.State](m)
 	summary := data.Summary{UsedBytes: state.UsedBytes(), LimitBytes: s.limits.Bytes, EndingSoon: []data.ExpiringItem{}}
 	summary.Sets.Count, summary.Sets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_SETS)
 	summary.Hashsets.Count, summary.Hashsets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_HASHSETS)
 	summary.Files.Count, summary.Files.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_FILES)
-	for _, e := range state.ExpiringSoon(endingSoon, time.Now().UnixMilli()) {
+	for _, e := range state.ExpiringSoon(maxExpiringItems, time.Now().UnixMilli()) {
 		summary.EndingSoon = append(summary.EndingSoon, data.ExpiringItem{
 			Table: data.TableName(e.Table), Namespace: e.Namespace, ID: e.ID, Bytes: e.Size,
 			EndsAt: time.UnixMilli(e.ExpiresAtMs).UTC(),

@@ -5,38 +5,39 @@ import (
 	"strings"
 )
 
-// A file's Content-Encoding is stored as the last parameter of its content type. The stored format is thus
-// unchanged, so a release without support for encodings still replays the log to the same state, and serves a
-// valid Content-Type.
+// A file's Content-Encoding is stored as the last parameter of its content type, instead of in a field of its
+// own. An older release without support for encodings therefore still replays the Raft log to the same state,
+// and serves a valid Content-Type.
 const (
-	encodingParameter = `; slimfaas-content-encoding="`
-	maxEncodingBytes  = 100
+	encodingParameterPrefix = `; slimfaas-content-encoding="`
+	maxEncodingBytes        = 100
 )
 
-// encodingList matches a list of content codings in the sense of RFC 9110.
-var encodingList = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z, \t]*$")
+// encodingListPattern matches a list of content codings in the sense of RFC 9110.
+var encodingListPattern = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z, \t]*$")
 
 func isValidEncoding(encoding string) bool {
-	return len(encoding) <= maxEncodingBytes && encodingList.MatchString(encoding)
+	return len(encoding) <= maxEncodingBytes && encodingListPattern.MatchString(encoding)
 }
 
-// joinEncoding returns the content type to store for a file with a valid encoding, which may be empty.
+// joinEncoding returns the content type to store for a file, with encoding appended as a parameter. encoding
+// must be valid or empty.
 func joinEncoding(contentType, encoding string) string {
 	if encoding == "" || strings.EqualFold(encoding, "identity") {
 		return contentType
 	}
-	return contentType + encodingParameter + encoding + `"`
+	return contentType + encodingParameterPrefix + encoding + `"`
 }
 
 // splitEncoding reverses joinEncoding.
-func splitEncoding(stored string) (contentType, encoding string) {
-	i := strings.LastIndex(stored, encodingParameter)
+func splitEncoding(storedContentType string) (contentType, encoding string) {
+	i := strings.LastIndex(storedContentType, encodingParameterPrefix)
 	if i < 0 {
-		return stored, ""
+		return storedContentType, ""
 	}
-	encoding, closed := strings.CutSuffix(stored[i+len(encodingParameter):], `"`)
-	if !closed || !isValidEncoding(encoding) {
-		return stored, ""
+	encoding, hasClosingQuote := strings.CutSuffix(storedContentType[i+len(encodingParameterPrefix):], `"`)
+	if !hasClosingQuote || !isValidEncoding(encoding) {
+		return storedContentType, ""
 	}
-	return stored[:i], encoding
+	return storedContentType[:i], encoding
 }

@@ -9,14 +9,14 @@ import (
 	"unicode/utf8"
 )
 
-// fileName returns the file name in a Content-Disposition, or "" if there is none. It accepts what clients send in
+// parseFileName returns the file name in a Content-Disposition, or "" if there is none. It accepts what clients send in
 // practice, beyond RFC 6266: names without quotes, in Latin-1, or escaped by JavaScript's encodeURIComponent.
-func fileName(disposition string) string {
-	_, strict, _ := mime.ParseMediaType(disposition)
+func parseFileName(disposition string) string {
+	_, strictParams, _ := mime.ParseMediaType(disposition)
 	name := cmp.Or(
-		decodeExtendedValue(lenientParameter(disposition, "filename*")),
-		strict["filename"],
-		lenientParameter(disposition, "filename"),
+		decodeExtendedValue(parseParameterLeniently(disposition, "filename*")),
+		strictParams["filename"],
+		parseParameterLeniently(disposition, "filename"),
 	)
 	if !utf8.ValidString(name) {
 		name = decodeLatin1(name)
@@ -29,25 +29,26 @@ func fileName(disposition string) string {
 	}, name)
 }
 
-// lenientParameter returns a parameter's value without quotes. It ends at the next semicolon outside of quotes.
-func lenientParameter(disposition, name string) string {
-	quoted, escaped := false, false
+// parseParameterLeniently returns the value of the named parameter, without quotes. The value ends at the
+// next semicolon outside of quotes.
+func parseParameterLeniently(disposition, name string) string {
+	inQuotes, afterBackslash := false, false
 	start := 0
 	for i, c := range disposition + ";" {
 		switch {
-		case i == len(disposition) || c == ';' && !quoted:
+		case i == len(disposition) || c == ';' && !inQuotes:
 			key, value, _ := strings.Cut(disposition[start:i], "=")
 			words := strings.Fields(key) // the semicolon after "attachment" may be missing
 			if len(words) > 0 && strings.EqualFold(words[len(words)-1], name) {
 				return strings.Trim(value, `" `)
 			}
 			start = i + 1
-		case escaped:
-			escaped = false
+		case afterBackslash:
+			afterBackslash = false
 		case c == '\\':
-			escaped = quoted
+			afterBackslash = inQuotes
 		case c == '"':
-			quoted = !quoted
+			inQuotes = !inQuotes
 		}
 	}
 	return ""

@@ -18,7 +18,7 @@ func TestOrdinaryFileNamesAreKept(t *testing.T) {
 		`attachment; filename="a\"; filename*=UTF-8''b"`:                   `a"; filename*=UTF-8''b`,
 		`attachment; name=a`:                                               "",
 	} {
-		if got := fileName(disposition); got != want {
+		if got := parseFileName(disposition); got != want {
 			t.Errorf("%s names %q, want %q", disposition, got, want)
 		}
 	}

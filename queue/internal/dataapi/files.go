@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxUploadIdle ensures that the parts from a dead edge are dropped within a minute. It must exceed the
-	// 45 s that a live edge gives a caller for each part.
-	maxUploadIdle = 55 * time.Second
+	// maxUploadIdleTimeout is the longest time that an upload may go without a new part. It ensures that the
+	// parts from a dead edge are dropped within a minute, and must exceed the 45 s that a live edge gives a
+	// caller for each part.
+	maxUploadIdleTimeout = 55 * time.Second
 	// readerGracePeriod is how long the parts of a file are kept for an edge that is about to start or resume
 	// reading.
 	readerGracePeriod = 10 * time.Second
@@ -24,23 +25,23 @@ const (
 // ErrFileGone means that the parts of a file have been freed.
 var ErrFileGone = errors.New("the parts of the file are gone")
 
-// PutPart returns the command that stores one part of a file.
-func (s *Service) PutPart(p *wire.PutPart) (raftcmd.Command, error) {
+// PutPartCommand returns the command that stores one part of a file.
+func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 	now := time.Now()
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
 		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
 	}}}
 	s.viewState(func(state *datafsm.State) {
-		c.MaxBytes = s.capacity(state.UsedBytes())
+		c.MaxBytes = s.capacityBytes(state.UsedBytes())
 		if state.UsedBytes()+wire.PartSize > c.MaxBytes {
-			s.pacer.recordFull(now)
+			s.pacer.recordStoreFull(now)
 		}
 	})
 	return toRaftCommand(c)
 }
 
-// DropUpload returns the command that discards the parts of an abandoned upload.
-func DropUpload(id []byte) (raftcmd.Command, error) {
+// DropUploadCommand returns the command that discards the parts of an abandoned upload.
+func DropUploadCommand(id []byte) (raftcmd.Command, error) {
 	return toRaftCommand(&wire.DataCommand{Command: &wire.DataCommand_DropUpload{DropUpload: id}})
 }
 
@@ -48,7 +49,7 @@ func DropUpload(id []byte) (raftcmd.Command, error) {
 // read them.
 func (s *Service) pinFile(key datafsm.Changed, item *datafsm.Item) error {
 	s.readers.expectReader(item.Seq, time.Now())
-	if s.getItem(key).ETag != item.ETag { // retired before it was pinned, so it may have been freed
+	if s.getItem(key).ETag != item.ETag { // replaced or deleted before it was pinned, so its parts may have been freed
 		return ErrFileGone
 	}
 	return nil
@@ -66,14 +67,14 @@ func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send fu
 	}()
 	for offset := r.GetOffset(); offset < r.GetSize(); {
 		part, err := s.node.Part(r.GetSeq(), uint32(offset/wire.PartSize))
-		skip := offset % wire.PartSize
-		if err != nil || skip >= uint64(len(part)) {
+		offsetInPart := offset % wire.PartSize
+		if err != nil || offsetInPart >= uint64(len(part)) {
 			return fmt.Errorf("reading at byte %d: %w", offset, errors.Join(ErrFileGone, err))
 		}
-		if err := send(part[skip:]); err != nil {
+		if err := send(part[offsetInPart:]); err != nil {
 			return err
 		}
-		offset += uint64(len(part)) - skip
+		offset += uint64(len(part)) - offsetInPart
 	}
 	return nil
 }
@@ -87,13 +88,13 @@ type readerTracker struct {
 }
 
 type fileReaders struct {
-	open          int       // streams in progress
-	expected      int       // readers that are about to start
-	expectedUntil time.Time // when the expected readers are given up on
+	openStreams          int
+	expectedReaders      int       // readers that are about to start
+	expectationExpiresAt time.Time // after this, expectedReaders no longer protect the file
 }
 
-// updateFile applies change to the readers of one file, creating and deleting its entry as needed.
-func (r *readerTracker) updateFile(seq uint64, change func(*fileReaders)) {
+// updateFile applies update to the readers of one file, creating and deleting its entry as needed.
+func (r *readerTracker) updateFile(seq uint64, update func(*fileReaders)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bySeq == nil {
@@ -103,37 +104,40 @@ func (r *readerTracker) updateFile(seq uint64, change func(*fileReaders)) {
 		r.bySeq[seq] = &fileReaders{}
 	}
 	file := r.bySeq[seq]
-	change(file)
-	if file.open == 0 && file.expected == 0 {
+	update(file)
+	if file.openStreams == 0 && file.expectedReaders == 0 {
 		delete(r.bySeq, seq)
 	}
 }
 
 func (r *readerTracker) expectReader(seq uint64, now time.Time) {
 	r.updateFile(seq, func(file *fileReaders) {
-		file.expected, file.expectedUntil = file.expected+1, now.Add(readerGracePeriod)
+		file.expectedReaders, file.expectationExpiresAt = file.expectedReaders+1, now.Add(readerGracePeriod)
 	})
 }
 
 func (r *readerTracker) beginRead(seq uint64) {
-	r.updateFile(seq, func(file *fileReaders) { file.open, file.expected = file.open+1, max(file.expected-1, 0) })
+	r.updateFile(seq, func(file *fileReaders) {
+		file.openStreams, file.expectedReaders = file.openStreams+1, max(file.expectedReaders-1, 0)
+	})
 }
 
-// endRead records the end of a stream. After an incomplete one, the edge is expected to resume.
-func (r *readerTracker) endRead(seq uint64, complete bool, now time.Time) {
-	if !complete {
+// endRead records the end of a stream. If the stream broke off, the edge is expected to resume reading.
+func (r *readerTracker) endRead(seq uint64, readToEnd bool, now time.Time) {
+	if !readToEnd {
 		r.expectReader(seq, now)
 	}
-	r.updateFile(seq, func(file *fileReaders) { file.open-- })
+	r.updateFile(seq, func(file *fileReaders) { file.openStreams-- })
 }
 
-// filesInUse returns the files that have open or expected readers, and forgets the others.
+// filesInUse returns the sequence numbers of the files that have open streams or expected readers, and
+// deletes the entries of the others.
 func (r *readerTracker) filesInUse(now time.Time) map[uint64]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	inUse := make(map[uint64]bool, len(r.bySeq))
 	for seq, file := range r.bySeq {
-		if file.open > 0 || now.Before(file.expectedUntil) {
+		if file.openStreams > 0 || now.Before(file.expectationExpiresAt) {
 			inUse[seq] = true
 		} else {
 			delete(r.bySeq, seq)

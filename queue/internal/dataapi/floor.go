@@ -10,8 +10,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pendingFloor returns the node's sequence floor if the state is still below it, and otherwise 0.
-func (s *Service) pendingFloor() uint64 {
+// uncommittedSequenceFloor returns the node's sequence floor if the replicated state's counter is still below
+// it, and otherwise 0. ETags come from that counter. A restore from a backup sets the counter back, so the
+// restored node gets a floor, a minimum for the counter, that keeps ETags from being issued twice.
+func (s *Service) uncommittedSequenceFloor() uint64 {
 	floor := s.node.SequenceFloor()
 	if floor == 0 {
 		return 0
@@ -24,10 +26,11 @@ func (s *Service) pendingFloor() uint64 {
 	return floor
 }
 
-// raiseSequence commits the node's sequence floor to the state, once every member can apply it. Writes carry
-// the floor until then, but the next leader may be a node that was added after the restore and has none.
-func (s *Service) raiseSequence(ctx context.Context) {
-	for floor := s.pendingFloor(); floor != 0; floor = s.pendingFloor() {
+// commitSequenceFloor raises the replicated counter to the node's sequence floor, once every member supports
+// that command. Each write carries the floor as well, but that is not enough: if no write happens, the next
+// leader may be a node that was added after the restore and does not know the floor.
+func (s *Service) commitSequenceFloor(ctx context.Context) {
+	for floor := s.uncommittedSequenceFloor(); floor != 0; floor = s.uncommittedSequenceFloor() {
 		if s.allNodesSupport(datafsm.Version2) {
 			_, err := s.proposeCommands(ctx, time.Now(), []*wire.DataCommand{{SequenceFloor: floor}})
 			if err == nil {

@@ -16,26 +16,31 @@ const (
 	refusalReportPeriod = time.Minute
 )
 
-// refusedWrite is a write that only an emptier store would have accepted.
+// refusedWrite is a write that was refused because the store was too full, although it would fit into an
+// empty store.
 type refusedWrite struct {
-	at    time.Time
-	bytes uint64
+	refusedAt time.Time
+	bytes     uint64
 }
 
 // FullStore describes the store if it is full or nearly full, and otherwise returns nil.
 func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
-	var used uint64
-	s.viewState(func(state *datafsm.State) { used = state.UsedBytes() })
-	if used == 0 { // an empty store is not full, even if its capacity is 0
+	var usedBytes uint64
+	s.viewState(func(state *datafsm.State) { usedBytes = state.UsedBytes() })
+	if usedBytes == 0 { // an empty store is not full, even if its capacity is 0
 		return nil
 	}
-	capacity, needed := s.capacity(used), datafsm.ChargedBytes(0)
-	if last := s.lastRefused.Load(); last != nil && now.Sub(last.at) < refusalReportPeriod {
-		needed = last.bytes
+	// ChargedBytes(0) is what even an empty item counts against the capacity.
+	capacity, neededBytes := s.capacityBytes(usedBytes), datafsm.ChargedBytes(0)
+	if lastRefused := s.lastRefusedWrite.Load(); lastRefused != nil &&
+		now.Sub(lastRefused.refusedAt) < refusalReportPeriod {
+		neededBytes = lastRefused.bytes
 	}
-	refusing := used+needed > capacity
-	if !refusing && used < capacity/100*nearlyFullPercent {
+	isRefusingWrites := usedBytes+neededBytes > capacity
+	if !isRefusingWrites && usedBytes < capacity/100*nearlyFullPercent {
 		return nil
 	}
-	return &wire.FullDataStore{CapacityBytes: capacity, LimitedByDisk: capacity < s.limits.Bytes, Refusing: refusing}
+	return &wire.FullDataStore{
+		CapacityBytes: capacity, LimitedByDisk: capacity < s.limits.Bytes, Refusing: isRefusingWrites,
+	}
 }

@@ -16,32 +16,34 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxListSize limits the entries in one response.
-const maxListSize = 10_000
+// maxListEntries limits the entries in one response.
+const maxListEntries = 10_000
 
-// serveList responds with the IDs of a table and their expiry times. Pages are ordered by ID. SlimFaas for
-// .NET has no pages and orders values by expiry, so a list requested without parameters is sorted that way.
+// serveList responds with the IDs of the items in one table (sets, hashsets or files) and their expiry times.
+// Pages are ordered by ID. SlimFaas for .NET has no pages and orders values by expiry, so a list requested
+// without parameters is sorted that way.
 func (r *dataRequest) serveList(ctx context.Context) error {
-	limit := maxListSize
+	limit := maxListEntries
 	if text := r.query["limit"]; text != "" {
 		var err error
 		limit, err = strconv.Atoi(text)
 		if err != nil || limit < 1 {
-			return badRequestf("limit is a whole number from 1 to %d.", maxListSize)
+			return badRequestf("limit is a whole number from 1 to %d.", maxListEntries)
 		}
-		limit = min(limit, maxListSize)
+		limit = min(limit, maxListEntries)
 	}
 	if err := r.service.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	type entry struct {
-		id  string
-		end int64
+		id          string
+		expiresAtMs int64
 	}
 	var entries []entry
 	r.service.viewState(func(state *datafsm.State) {
-		now := time.Now().UnixMilli()
-		for id, expiresAt := range state.List(r.GetTable(), r.GetNamespace(), r.query["prefix"], r.query["after"], now) {
+		nowUnixMs := time.Now().UnixMilli()
+		for id, expiresAt := range state.List(r.GetTable(), r.GetNamespace(), r.query["prefix"],
+			r.query["after"], nowUnixMs) {
 			if len(entries) == limit {
 				r.setNextLink(entries[limit-1].id)
 				break
@@ -49,20 +51,22 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 			entries = append(entries, entry{id, expiresAt})
 		}
 	})
-	paged := r.query["prefix"]+r.query["after"]+r.query["limit"] != ""
-	if !paged && r.GetTable() != wire.DataTable_DATA_TABLE_FILES {
-		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.end, b.end) })
+	isPaged := r.query["prefix"]+r.query["after"]+r.query["limit"] != ""
+	if !isPaged && r.GetTable() != wire.DataTable_DATA_TABLE_FILES {
+		slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.expiresAtMs, b.expiresAtMs) })
 	}
-	all := make([]data.Listed, len(entries))
-	for i, l := range entries {
-		all[i].ID = l.id
-		if l.end != 0 {
-			all[i].Ticks = new(data.Ticks(l.end))
+	// The expiry time is given in .NET ticks. As in SlimFaas for .NET, "never" is null for a hashset and -1
+	// otherwise.
+	listed := make([]data.Listed, len(entries))
+	for i, e := range entries {
+		listed[i].ID = e.id
+		if e.expiresAtMs != 0 {
+			listed[i].Ticks = new(data.Ticks(e.expiresAtMs))
 		} else if r.GetTable() != wire.DataTable_DATA_TABLE_HASHSETS {
-			all[i].Ticks = new(int64(-1))
+			listed[i].Ticks = new(int64(-1))
 		}
 	}
-	body, err := json.Marshal(all)
+	body, err := json.Marshal(listed)
 	if err != nil {
 		return fmt.Errorf("encoding a list: %w", err)
 	}
@@ -73,8 +77,8 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 	return nil
 }
 
-func (r *dataRequest) setNextLink(last string) {
-	next := url.Values{"after": {last}}
+func (r *dataRequest) setNextLink(lastID string) {
+	next := url.Values{"after": {lastID}}
 	for _, name := range []string{"prefix", "limit", "namespace"} {
 		if value := r.query[name]; value != "" {
 			next.Set(name, value)

@@ -17,18 +17,18 @@ import (
 // writableNode is a localNode that accepts writes.
 type writableNode struct {
 	localNode
-	version uint8
-	floor   uint64
+	commandVersion uint8
+	sequenceFloor  uint64
 }
 
-func (n *writableNode) KindVersion(string) uint8 { return n.version }
-func (n *writableNode) SequenceFloor() uint64    { return n.floor }
+func (n *writableNode) KindVersion(string) uint8 { return n.commandVersion }
+func (n *writableNode) SequenceFloor() uint64    { return n.sequenceFloor }
 func (*writableNode) Refusal() string            { return "" }
 func (*writableNode) AvailableBytes() int64      { return 1 << 40 }
 
 func newWritableService(capacity uint64) (*writableNode, *Service) {
 	node := &writableNode{
-		localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, version: datafsm.Version2,
+		localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, commandVersion: datafsm.Version2,
 	}
 	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
 }
@@ -52,14 +52,16 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	return results[0].Index
 }
 
+// After a restore from a backup, new ETags must exceed the sequence floor. The floor applies only once every
+// queue node supports the command version that carries it.
 func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 	t.Parallel()
 	node, s := newWritableService(1 << 20)
-	node.version, node.floor = 1, 1000
+	node.commandVersion, node.sequenceFloor = 1, 1000
 	if etag := writeValue(t, s, "a", 1); etag != 1 {
 		t.Errorf("with an older member, the ETag is %d, want 1", etag)
 	}
-	node.version = datafsm.Version2
+	node.commandVersion = datafsm.Version2
 	for _, want := range []uint64{1001, 1002} {
 		if etag := writeValue(t, s, "a", 1); etag != want {
 			t.Errorf("the ETag is %d, want %d", etag, want)
@@ -70,9 +72,9 @@ func TestSequenceFloorWaitsForAllMembers(t *testing.T) {
 func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	t.Parallel()
 	node, s := newWritableService(1 << 20)
-	node.floor = 1000
-	s.raiseSequence(t.Context())
-	s.raiseSequence(t.Context())
+	node.sequenceFloor = 1000
+	s.commitSequenceFloor(t.Context())
+	s.commitSequenceFloor(t.Context())
 	if node.machine.Sequence() != 1000 || node.machine.Applied() != 1 {
 		t.Errorf("the sequence is %d after %d entries", node.machine.Sequence(), node.machine.Applied())
 	}
@@ -82,22 +84,22 @@ func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 	t.Parallel()
 	_, s := newWritableService(100_000)
 	for i, step := range []struct {
-		id             string
-		size           int
-		later          time.Duration
-		full, refusing bool
+		id                       string
+		size                     int
+		checkAfter               time.Duration
+		wantReport, wantRefusing bool
 	}{
 		{id: "a", size: 60_000},
 		{id: "b", size: 200_000}, // too large even for an empty store
-		{id: "b", size: 50_000, full: true, refusing: true},
-		{id: "b", size: 50_000, later: refusalReportPeriod},
+		{id: "b", size: 50_000, wantReport: true, wantRefusing: true},
+		{id: "b", size: 50_000, checkAfter: refusalReportPeriod},
 		{id: "a", size: 40_000}, // the refused write would fit now
-		{id: "a", size: 96_000, later: refusalReportPeriod, full: true},
-		{id: "a", size: 99_500, later: refusalReportPeriod, full: true, refusing: true},
+		{id: "a", size: 96_000, checkAfter: refusalReportPeriod, wantReport: true},
+		{id: "a", size: 99_500, checkAfter: refusalReportPeriod, wantReport: true, wantRefusing: true},
 	} {
 		writeValue(t, s, step.id, step.size)
-		got := s.FullStore(time.Now().Add(step.later))
-		if (got != nil) != step.full || got.GetRefusing() != step.refusing || got.GetLimitedByDisk() {
+		got := s.FullStore(time.Now().Add(step.checkAfter))
+		if (got != nil) != step.wantReport || got.GetRefusing() != step.wantRefusing || got.GetLimitedByDisk() {
 			t.Errorf("step %d, %+v: got %v", i, step, got)
 		}
 	}

@@ -7,23 +7,23 @@ import (
 
 func TestExpiryIsSlowUnlessWritesNeedSpace(t *testing.T) {
 	t.Parallel()
-	var p expiryPacer
+	var pacer expiryPacer
 	now := time.UnixMilli(1_800_000_000_000)
-	checkBatch := func(what string, changes int, after time.Duration, want uint32) {
+	checkBatchSize := func(scenario string, writeCount int, elapsed time.Duration, want uint32) {
 		t.Helper()
-		for range changes {
-			p.recordChange()
+		for range writeCount {
+			pacer.recordChange()
 		}
-		if got := p.nextBatchSize(now.Add(after)); got != want {
-			t.Errorf("%s: batch size %d, want %d", what, got, want)
+		if got := pacer.nextBatchSize(now.Add(elapsed)); got != want {
+			t.Errorf("%s: batch size %d, want %d", scenario, got, want)
 		}
 	}
-	checkBatch("without writes", 0, 0, minExpireBatch)
-	checkBatch("after 100 writes", 100, 0, minExpireBatch+100)
-	checkBatch("idle again", 0, 0, minExpireBatch)
-	checkBatch("after a flood of writes", 100_000, 0, maxExpireBatch)
-	p.recordFull(now)
-	checkBatch("after a refusal", 0, urgentPeriod-time.Millisecond, maxExpireBatch)
-	checkBatch("long after a refusal", 0, urgentPeriod, minExpireBatch)
-	checkBatch("after the clock has jumped back", 0, -time.Hour, minExpireBatch)
+	checkBatchSize("without writes", 0, 0, minExpireBatchSize)
+	checkBatchSize("after 100 writes", 100, 0, minExpireBatchSize+100)
+	checkBatchSize("idle again", 0, 0, minExpireBatchSize)
+	checkBatchSize("after a flood of writes", 100_000, 0, maxExpireBatchSize)
+	pacer.recordStoreFull(now)
+	checkBatchSize("after a refusal", 0, fastExpiryPeriod-time.Millisecond, maxExpireBatchSize)
+	checkBatchSize("long after a refusal", 0, fastExpiryPeriod, minExpireBatchSize)
+	checkBatchSize("after the clock has jumped back", 0, -time.Hour, minExpireBatchSize)
 }

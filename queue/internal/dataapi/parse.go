@@ -28,42 +28,46 @@ const (
 	digestBytes = 16
 )
 
-// parseWrite converts the request to a write. now is in Unix milliseconds.
-func (r *dataRequest) parseWrite(now int64) (w *wire.DataWrite, err error) {
+// parseWrite converts the request to a write. r.GetCount() is the name of a counter operation, such as
+// "incr", or "" for other writes.
+func (r *dataRequest) parseWrite(nowUnixMs int64) (w *wire.DataWrite, err error) {
 	w = &wire.DataWrite{Table: r.GetTable(), Namespace: r.GetNamespace()}
 	if strings.Contains(r.GetCount(), "by") && r.query["by"] == "" {
-		return nil, legacyError(data.MissingBy)
+		return nil, jsonStringError(data.MissingBy)
 	}
-	requestedID := r.id
-	if r.id == "" && r.GetMethod() == http.MethodPost && r.GetCount() == "" {
+	requestedID := r.itemID
+	if r.itemID == "" && r.GetMethod() == http.MethodPost && r.GetCount() == "" {
 		var random [16]byte
 		_, _ = rand.Read(random[:]) // never fails
-		r.id = hex.EncodeToString(random[:])
+		r.itemID = hex.EncodeToString(random[:])
 	}
 	if err := r.checkID(); err != nil {
 		return nil, err
 	}
-	w.Id = r.id
-	if err := r.parseChange(w, now); err != nil {
+	w.Id = r.itemID
+	if err := r.parseOperation(w, nowUnixMs); err != nil {
 		return nil, err
 	}
 	if err := r.parseTTLMode(w); err != nil {
 		return nil, err
 	}
-	var matchOK, noneOK bool
-	w.IfMatch, matchOK = parseETags(r.GetIfMatch())
-	w.IfNoneMatch, noneOK = parseETags(r.GetIfNoneMatch())
-	if !matchOK || !noneOK {
+	var ifMatchOK, ifNoneMatchOK bool
+	w.IfMatch, ifMatchOK = parseETags(r.GetIfMatch())
+	w.IfNoneMatch, ifNoneMatchOK = parseETags(r.GetIfNoneMatch())
+	if !ifMatchOK || !ifNoneMatchOK {
 		return nil, badRequestf(`If-Match and If-None-Match take * or the ETag of an earlier answer, such as "17".`)
 	}
 	if key := r.GetIdempotencyKey(); key != "" {
+		// Digest identifies the idempotency key, and Request detects its reuse for a different write.
 		w.Key = &wire.DataKey{
 			Digest: digestOf(r.GetTable(), r.GetNamespace(), requestedID, key),
 			Request: digestOf(r.GetMethod(), r.GetCount(), r.query["ttl"], r.query["by"], r.GetIfMatch(), r.GetIfNoneMatch(),
 				w.GetContentType(), r.GetContentDisposition(), r.bodyHash()),
-			EndUnixMs: now + idempotencyKeyTTL.Milliseconds(), MaxKeys: r.service.limits.Keys,
+			EndUnixMs: nowUnixMs + idempotencyKeyTTL.Milliseconds(), MaxKeys: r.service.limits.Keys,
 		}
-		if w.GetKeepEnd() { // only here, so that other digests match those of earlier releases
+		if w.GetKeepEnd() {
+			// KeepEnd is ttlMode=create. It is hashed only when set, so that the digests of all other writes
+			// match those of earlier releases.
 			w.Key.Request = digestOf(w.Key.GetRequest(), "create")
 		}
 	}
@@ -79,15 +83,15 @@ func (r *dataRequest) parseTTLMode(w *wire.DataWrite) error {
 		if r.GetCount() == "" || w.GetEndUnixMs() == 0 {
 			return badRequestf("ttlMode=create needs a counter and a ttl, as in /data/sets/ID/incr?ttl=60000&ttlMode=create.")
 		}
-		w.KeepEnd = true
+		w.KeepEnd = true // an existing counter keeps its expiry time
 		return nil
 	}
 	return badRequestf(
 		"ttlMode is reset (each write sets the TTL) or create (only the write that creates the counter does).")
 }
 
-// addEncoding stores the Content-Encoding with a file. While an older node is a member, the encoding is
-// dropped, as that node would do if it were the leader.
+// addEncoding stores the Content-Encoding with a file. While any queue node runs a release without support
+// for encodings, the encoding is dropped, as that node would do if it were the leader.
 func (r *dataRequest) addEncoding(w *wire.DataWrite) error {
 	encoding := string(r.GetContentEncoding())
 	if w.GetContentType() == "" || encoding == "" || !r.service.allNodesSupport(datafsm.Version2) {
@@ -114,8 +118,8 @@ func (r *dataRequest) bodyHash() []byte {
 	return sum[:]
 }
 
-// parseChange sets the operation and the expiry time of w.
-func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
+// parseOperation sets the operation and the expiry time of w.
+func (r *dataRequest) parseOperation(w *wire.DataWrite, nowUnixMs int64) error {
 	if r.GetMethod() == http.MethodDelete {
 		w.Change = &wire.DataWrite_Delete{Delete: true}
 		return nil
@@ -126,12 +130,12 @@ func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 		case err != nil:
 			return badRequestf("ttl is a whole number of milliseconds, such as 600000 for ten minutes.")
 		case ttl <= 0 && r.GetCount() != "":
-			return legacyError(data.InvalidTTL)
+			return jsonStringError(data.InvalidTTL)
 		case ttl <= 0: // expires immediately
 			w.Change = &wire.DataWrite_Delete{Delete: true}
 			return nil
 		}
-		w.EndUnixMs = now + min(ttl, data.MaxExpiryUnixMs-now)
+		w.EndUnixMs = nowUnixMs + min(ttl, data.MaxExpiryUnixMs-nowUnixMs)
 	}
 	switch {
 	case r.GetCount() != "":
@@ -145,7 +149,7 @@ func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 		return nil
 	}
 	w.ContentType = cmp.Or(string(r.GetContentType()), "application/octet-stream")
-	w.Name = fileName(string(r.GetContentDisposition()))
+	w.Name = parseFileName(string(r.GetContentDisposition()))
 	if !utf8.ValidString(w.ContentType) || len(w.ContentType)+len(w.Name) > maxFileMetadataBytes {
 		return badRequestf("Content-Type and the name of the file are UTF-8, and have at most %d bytes.",
 			maxFileMetadataBytes)
@@ -154,12 +158,12 @@ func (r *dataRequest) parseChange(w *wire.DataWrite, now int64) error {
 }
 
 func (r *dataRequest) parseCounterOp(w *wire.DataWrite) error {
-	text, by := r.query["by"], int64(1)
+	text, amount := r.query["by"], int64(1)
 	switch r.GetCount() {
 	case "incr", "decr":
 	case "incrby", "decrby":
 		var err error
-		by, err = strconv.ParseInt(text, 10, 64)
+		amount, err = strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			return badRequestf("by is a whole number within 64 bits. incrbyfloat takes decimals.")
 		}
@@ -175,9 +179,9 @@ func (r *dataRequest) parseCounterOp(w *wire.DataWrite) error {
 		return newProblemError(p)
 	}
 	if strings.HasPrefix(r.GetCount(), "incr") {
-		w.Change = &wire.DataWrite_Add{Add: by}
+		w.Change = &wire.DataWrite_Add{Add: amount}
 	} else {
-		w.Change = &wire.DataWrite_Subtract{Subtract: by}
+		w.Change = &wire.DataWrite_Subtract{Subtract: amount}
 	}
 	return nil
 }

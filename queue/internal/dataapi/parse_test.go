@@ -15,6 +15,7 @@ import (
 
 func TestParseETags(t *testing.T) {
 	t.Parallel()
+	// Each expectation is: whether the header is *, the parsed ETags, and whether all values were valid.
 	for line, want := range map[string]string{
 		`*`: "true [] true", `"17"`: "false [17] true", `W/"17", "18"`: "false [17 18] true", `17`: "false [17] true",
 		`"*"`: "false [] false", ``: "false [] false", `"abc", "4"`: "false [4] false", `"-1"`: "false [] false",
@@ -36,7 +37,7 @@ func TestFileNameAndContentDisposition(t *testing.T) {
 		`filename=été.pdf`:                                               "été.pdf",
 		`attachment; filename*=UTF-8''a%0D%0AX-Evil%3A%201`:              "aX-Evil: 1",
 	} {
-		if got := fileName(disposition); got != want {
+		if got := parseFileName(disposition); got != want {
 			t.Errorf("%s names %q, want %q", disposition, got, want)
 		}
 	}
@@ -50,9 +51,9 @@ func TestFileNameAndContentDisposition(t *testing.T) {
 func FuzzParseWrite(f *testing.F) {
 	f.Add("POST", "a", "", "ttl=9223372036854775807", `"1"`, "text/plain", `attachment; filename="a b.txt"`)
 	f.Add("POST", "a", "incrbyfloat", "BY=1.5&ttl=%zz", `*`, "\xff", "filename=\xff\"")
-	f.Fuzz(func(t *testing.T, method, id, count, query, tag, contentType, disposition string) {
+	f.Fuzz(func(t *testing.T, method, id, counterOp, query, tag, contentType, disposition string) {
 		r := (&Service{}).newRequest(&wire.DataRequest{
-			Method: method, Table: wire.DataTable_DATA_TABLE_FILES, Id: []byte(id), Count: count, Query: []byte(query),
+			Method: method, Table: wire.DataTable_DATA_TABLE_FILES, Id: []byte(id), Count: counterOp, Query: []byte(query),
 			IfMatch: [][]byte{[]byte(tag)}, ContentType: []byte(contentType), ContentDisposition: []byte(disposition),
 			IdempotencyKey: "key",
 		})
@@ -69,7 +70,8 @@ func FuzzParseWrite(f *testing.F) {
 		}
 		if name := w.GetName(); name != "" {
 			header := contentDisposition(name)
-			if _, back, err := mime.ParseMediaType(header); err != nil || back["filename"] != name || !utf8.ValidString(header) {
+			if _, params, err := mime.ParseMediaType(header); err != nil || params["filename"] != name ||
+				!utf8.ValidString(header) {
 				t.Fatalf("%q comes back as %s: %v", name, header, err)
 			}
 		}
@@ -78,29 +80,30 @@ func FuzzParseWrite(f *testing.F) {
 
 func TestFileIsInUseWhileReadersAreOpenOrExpected(t *testing.T) {
 	t.Parallel()
-	var r readerTracker
+	var tracker readerTracker
 	now := time.Unix(1000, 0)
-	checkInUse := func(what string, after time.Duration, want bool) {
+	checkInUse := func(scenario string, elapsed time.Duration, want bool) {
 		t.Helper()
-		if got := r.filesInUse(now.Add(after))[7]; got != want {
-			t.Errorf("%s: in use is %t", what, got)
+		if got := tracker.filesInUse(now.Add(elapsed))[7]; got != want {
+			t.Errorf("%s: in use is %t", scenario, got)
 		}
 	}
-	r.expectReader(7, now)
-	r.expectReader(7, now)
-	r.beginRead(7)
-	r.endRead(7, true, now)
+	// All calls are for the same file, whose sequence number is 7.
+	tracker.expectReader(7, now)
+	tracker.expectReader(7, now)
+	tracker.beginRead(7)
+	tracker.endRead(7, true, now)
 	checkInUse("the second reader has not come yet", readerGracePeriod/2, true)
-	r.beginRead(7)
+	tracker.beginRead(7)
 	checkInUse("a slow reader", time.Hour, true)
-	r.endRead(7, false, now)
+	tracker.endRead(7, false, now)
 	checkInUse("the stream broke", readerGracePeriod/2, true)
-	r.beginRead(7)
-	r.endRead(7, true, now)
+	tracker.beginRead(7)
+	tracker.endRead(7, true, now)
 	checkInUse("all have read", 0, false)
-	r.expectReader(7, now)
+	tracker.expectReader(7, now)
 	checkInUse("a reader never came", readerGracePeriod, false)
-	if len(r.bySeq) > 0 {
-		t.Errorf("%d files are remembered", len(r.bySeq))
+	if len(tracker.bySeq) > 0 {
+		t.Errorf("%d files are remembered", len(tracker.bySeq))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxWait limits the duration of a long poll.
-const maxWait = time.Minute
+// maxLongPollDuration limits the duration of a long poll.
+const maxLongPollDuration = time.Minute
 
 // serveItem responds with a value or a file. If the request has a wait time, it is a long poll: with
 // If-None-Match it waits until the response would not be a 304, and without it until the item exists.
@@ -25,22 +25,24 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		return err
 	}
 	s := r.service
-	key := datafsm.Changed{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.id)}
+	key := datafsm.Changed{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.itemID)}
 	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // a cache may hold another server's ETag
 	ifMatch, _ := parseETags(r.GetIfMatch())
-	deadline := time.Now().Add(time.Duration(min(r.GetWaitMs(), uint64(maxWait.Milliseconds()))) * time.Millisecond)
+	deadline := time.Now().Add(
+		time.Duration(min(r.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))) * time.Millisecond)
 	if err := s.node.ReadBarrier(ctx); err != nil {
 		return err
 	}
+	// An ETag of 0 means that the item does not exist.
 	item := s.getItem(key)
 	for {
-		unchanged := datafsm.Matches(ifNoneMatch, item.ETag)
-		if (unchanged || ifNoneMatch == nil && item.ETag == 0) && time.Now().Before(deadline) {
-			next, err := s.awaitChange(ctx, key, &item, deadline)
+		isNotModified := datafsm.Matches(ifNoneMatch, item.ETag)
+		if (isNotModified || ifNoneMatch == nil && item.ETag == 0) && time.Now().Before(deadline) {
+			current, err := s.awaitChange(ctx, key, &item, deadline)
 			if err != nil {
 				return err
 			}
-			item = next
+			item = current
 			continue
 		}
 		if item.ETag == 0 {
@@ -51,7 +53,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 			return preconditionFailed(item.ETag)
 		}
 		r.w.Header().Set("Cache-Control", "private, no-cache")
-		if unchanged {
+		if isNotModified {
 			r.w.WriteHeader(http.StatusNotModified)
 			return nil
 		}
@@ -61,10 +63,10 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		}
 		// A write may have removed the content since getItem. Retry if the item has changed.
 		clear(r.w.Header())
-		before := item.ETag
+		previousETag := item.ETag
 		item = s.getItem(key)
-		if item.ETag == before {
-			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.id, "err", err)
+		if item.ETag == previousETag {
+			s.log.Error("reading stored data failed", "table", data.TableName(key.Table), "id", r.itemID, "err", err)
 			return newProblemError(problem.FromCode(wire.Code_CODE_INTERNAL,
 				"The queue cannot read the content. Its log says why."))
 		}
@@ -74,7 +76,8 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	}
 }
 
-// getItem returns the current item, or the zero Item if there is none.
+// getItem returns the current item, or the zero Item if there is none. A datafsm.Changed serves as the key,
+// because it consists of an item's table and key.
 func (s *Service) getItem(key datafsm.Changed) (item datafsm.Item) {
 	s.viewState(func(state *datafsm.State) { item, _ = state.Get(key.Table, key.Key, time.Now().UnixMilli()) })
 	return item
@@ -85,12 +88,12 @@ func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err
 	header, isFile := r.w.Header(), key.Table == wire.DataTable_DATA_TABLE_FILES
 	var body []byte
 	switch {
-	case item.Parts > 0:
+	case item.Parts > 0: // a large file, which the edge streams separately
 		if err := r.service.pinFile(key, item); err != nil {
 			return err
 		}
 		r.file = &wire.StoredFile{Seq: item.Seq, Size: item.Size, Sum: item.Checksum}
-	case item.Seq != 0:
+	case item.Seq != 0: // the content is on disk, under this sequence number
 		body, err = r.service.node.Payload(item.Seq)
 		if err != nil {
 			return err
@@ -107,7 +110,7 @@ func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err
 		if encoding != "" {
 			header.Set("Content-Encoding", encoding)
 		}
-		header.Set("Content-Disposition", contentDisposition(cmp.Or(name, r.id)))
+		header.Set("Content-Disposition", contentDisposition(cmp.Or(name, r.itemID)))
 		header.Set("Content-Security-Policy", "sandbox") // stored HTML must not run in the edge's origin
 	}
 	r.w.WriteHeader(http.StatusOK)
@@ -117,14 +120,15 @@ func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err
 
 // contentDisposition returns the Content-Disposition for a download, with the name in both forms of RFC 6266.
 func contentDisposition(name string) string {
-	ascii := strings.Map(func(c rune) rune {
+	asciiName := strings.Map(func(c rune) rune {
 		if c < ' ' || c > '~' || c == '"' || c == '\\' {
 			return '_'
 		}
 		return c
 	}, name)
-	if !data.ValidID(ascii) {
-		ascii = `"` + ascii + `"`
+	if !data.ValidID(asciiName) {
+		asciiName = `"` + asciiName + `"`
 	}
-	return "attachment; filename=" + ascii + "; filename*=UTF-8''" + strings.ReplaceAll(url.QueryEscape(name), "+", "%20")
+	return "attachment; filename=" + asciiName + "; filename*=UTF-8''" + strings.ReplaceAll(url.QueryEscape(name), "+",
+		"%20")
 }

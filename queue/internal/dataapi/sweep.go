@@ -17,11 +17,12 @@ import (
 const (
 	// minSweepInterval lets items that expire in quick succession share a log entry.
 	minSweepInterval = 100 * time.Millisecond
-	// retryInterval is the delay before a failed proposal, or a retired file that has readers, is tried
-	// again.
+	// retryInterval is the delay before the sweeper retries a failed proposal, or checks again whether a
+	// retired file still has readers. A retired file has been replaced or deleted, but its parts are still
+	// stored.
 	retryInterval = time.Second
-	// maxFreesPerEntry limits the retired files that one log entry frees.
-	maxFreesPerEntry = 64
+	// maxFilesFreedPerEntry limits the retired files that one log entry frees.
+	maxFilesFreedPerEntry = 64
 	// maxSweepInterval limits the delay that a clock jump can cause.
 	maxSweepInterval = time.Minute
 )
@@ -31,21 +32,21 @@ const (
 func (s *Service) RunSweeper(ctx context.Context) {
 	defer s.watchers.wakeAll() // lets long polls notice the loss of leadership
 	defer s.nextSweepUnixMs.Store(0)
-	var raising sync.WaitGroup
-	defer raising.Wait()
-	raising.Go(func() { s.raiseSequence(ctx) })
-	var hasData bool // if so, readers of the previous leader may resume here
+	var floorGoroutine sync.WaitGroup
+	defer floorGoroutine.Wait()
+	floorGoroutine.Go(func() { s.commitSequenceFloor(ctx) })
+	var hasData bool // if so, edges may resume here the reads that they began on the previous leader
 	s.viewState(func(state *datafsm.State) { hasData = state.UsedBytes() > 0 })
-	freeFrom := time.Now()
+	freeNotBefore := time.Now()
 	if hasData {
-		freeFrom = freeFrom.Add(readerGracePeriod)
+		freeNotBefore = freeNotBefore.Add(readerGracePeriod)
 	}
 	for {
 		s.nextSweepUnixMs.Store(math.MaxInt64) // any change during the sweep triggers another one
 		var timer <-chan time.Time
-		if next := s.sweep(ctx, freeFrom); !next.IsZero() {
-			s.nextSweepUnixMs.Store(next.UnixMilli())
-			timer = time.After(min(time.Until(next), maxSweepInterval))
+		if nextSweepAt := s.sweep(ctx, freeNotBefore); !nextSweepAt.IsZero() {
+			s.nextSweepUnixMs.Store(nextSweepAt.UnixMilli())
+			timer = time.After(min(time.Until(nextSweepAt), maxSweepInterval))
 		}
 		select {
 		case <-timer:
@@ -58,44 +59,45 @@ func (s *Service) RunSweeper(ctx context.Context) {
 	}
 }
 
-// sweep removes what can be removed now, but frees no files before freeFrom. It returns the time of the next
-// sweep, or the zero time if only a change makes one necessary. Each log entry both frees retired files and
-// expires items, so that neither starves the other.
-func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time) {
+// sweep removes what can be removed now, but frees no files before freeNotBefore. It returns the time of the
+// next sweep, or the zero time if only a change makes one necessary. Each log entry both frees retired files
+// and expires items, so that neither starves the other.
+func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweepAt time.Time) {
 	for {
-		var nextExpiry int64
+		var nextExpiryUnixMs int64
 		var hasExpiry bool
-		var retired []uint64
+		var retiredFiles []uint64
 		s.viewState(func(state *datafsm.State) {
-			nextExpiry, hasExpiry = state.NextExpiry()
-			retired = slices.Collect(state.Retired)
+			nextExpiryUnixMs, hasExpiry = state.NextExpiry()
+			retiredFiles = slices.Collect(state.Retired)
 		})
 		now := time.Now()
-		inUse := s.readers.filesInUse(now) // must follow viewState; see pinFile
+		// after viewState, so that a reader that saw the file before it was retired is counted
+		inUse := s.readers.filesInUse(now)
 		var commands []*wire.DataCommand
-		for _, seq := range retired {
-			if !inUse[seq] && !now.Before(freeFrom) && len(commands) < maxFreesPerEntry {
+		for _, seq := range retiredFiles {
+			if !inUse[seq] && !now.Before(freeNotBefore) && len(commands) < maxFilesFreedPerEntry {
 				commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
 			}
 		}
-		frees := len(commands)
+		freeCount := len(commands)
 		switch {
-		case hasExpiry && nextExpiry <= now.UnixMilli():
+		case hasExpiry && nextExpiryUnixMs <= now.UnixMilli():
 			commands = append(commands, &wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: s.pacer.nextBatchSize(now)}})
-		case frees > 0:
-		case len(retired) > 0 && (!hasExpiry || nextExpiry > now.Add(retryInterval).UnixMilli()):
+		case freeCount > 0:
+		case len(retiredFiles) > 0 && (!hasExpiry || nextExpiryUnixMs > now.Add(retryInterval).UnixMilli()):
 			return now.Add(retryInterval)
 		case hasExpiry:
-			return time.UnixMilli(nextExpiry)
+			return time.UnixMilli(nextExpiryUnixMs)
 		default:
 			return time.Time{}
 		}
-		last, err := s.proposeCommands(ctx, now, commands)
+		lastResult, err := s.proposeCommands(ctx, now, commands)
 		if err != nil {
 			s.log.Debug("removing expired data failed; retrying later", "err", err)
 			return now.Add(retryInterval)
 		}
-		if frees == 0 && !last.More || !notify.Pause(ctx, expireBatchPause) {
+		if freeCount == 0 && !lastResult.More || !notify.Pause(ctx, expireBatchPause) {
 			return now
 		}
 	}
@@ -103,10 +105,10 @@ func (s *Service) sweep(ctx context.Context, freeFrom time.Time) (next time.Time
 
 // proposeCommands commits the commands in one log entry, and returns the result of the last one.
 func (s *Service) proposeCommands(
-	ctx context.Context, now time.Time, all []*wire.DataCommand,
-) (last fsm.Result, err error) {
-	commands := make([]raftcmd.Command, len(all))
-	for i, c := range all {
+	ctx context.Context, now time.Time, dataCommands []*wire.DataCommand,
+) (lastResult fsm.Result, err error) {
+	commands := make([]raftcmd.Command, len(dataCommands))
+	for i, c := range dataCommands {
 		c.NowUnixMs = now.UnixMilli()
 		commands[i], err = toRaftCommand(c)
 		if err != nil {

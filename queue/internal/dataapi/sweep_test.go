@@ -28,24 +28,26 @@ func (n *localNode) Propose(_ context.Context, commands []raftcmd.Command) ([]fs
 	return results, n.machine.Applied(), nil
 }
 
+// The sweeper frees the parts of replaced files in batches. An expired value must be removed along with the
+// first batch, not after the last.
 func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 	t.Parallel()
 	node := &localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}
 	s := New(node, Limits{}, slog.New(slog.DiscardHandler))
-	past := time.Now().Add(-time.Minute)
+	oneMinuteAgo := time.Now().Add(-time.Minute)
 	apply := func(c *wire.DataCommand) {
 		t.Helper()
 		c.MaxBytes = 1 << 30
-		result, err := s.proposeCommands(t.Context(), past, []*wire.DataCommand{c})
+		result, err := s.proposeCommands(t.Context(), oneMinuteAgo, []*wire.DataCommand{c})
 		if err != nil || result.Code != fsm.OK {
 			t.Fatalf("%v: %+v, %v", c, result, err)
 		}
 	}
-	const versions = 3 * maxFreesPerEntry
-	for i := range versions + 1 {
+	const replacedVersions = 3 * maxFilesFreedPerEntry
+	for i := range replacedVersions + 1 {
 		id := fmt.Appendf(nil, "%016d", i)
 		apply(&wire.DataCommand{Command: &wire.DataCommand_Part{Part: &wire.DataPart{
-			Id: id, Data: []byte("x"), EndUnixMs: past.Add(time.Hour).UnixMilli(),
+			Id: id, Data: []byte("x"), EndUnixMs: oneMinuteAgo.Add(time.Hour).UnixMilli(),
 		}}})
 		apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: &wire.DataWrite{
 			Table: wire.DataTable_DATA_TABLE_FILES, Id: "frame",
@@ -53,19 +55,19 @@ func TestSweepBatchesFreesWithoutStarvingExpiry(t *testing.T) {
 		}}})
 	}
 	apply(&wire.DataCommand{Command: &wire.DataCommand_Write{Write: &wire.DataWrite{
-		Table: wire.DataTable_DATA_TABLE_SETS, Id: "short", EndUnixMs: past.Add(time.Second).UnixMilli(),
+		Table: wire.DataTable_DATA_TABLE_SETS, Id: "short", EndUnixMs: oneMinuteAgo.Add(time.Second).UnixMilli(),
 		Change: &wire.DataWrite_Body{Body: []byte("x")},
 	}}})
 
-	state, entries := fsm.StateOf[*datafsm.State](node.machine), 0
+	state, logEntries := fsm.StateOf[*datafsm.State](node.machine), 0
 	node.onApplied = func() {
-		entries++
-		if values, _ := state.TableSize(wire.DataTable_DATA_TABLE_SETS); values > 0 {
-			t.Errorf("the expired value is still there after entry %d", entries)
+		logEntries++
+		if valueCount, _ := state.TableSize(wire.DataTable_DATA_TABLE_SETS); valueCount > 0 {
+			t.Errorf("the expired value is still there after entry %d", logEntries)
 		}
 	}
-	s.sweep(t.Context(), past)
-	if entries != versions/maxFreesPerEntry || state.UsedBytes() > 2*datafsm.ChargedBytes(1) {
-		t.Errorf("after %d entries, %d bytes are used", entries, state.UsedBytes())
+	s.sweep(t.Context(), oneMinuteAgo)
+	if logEntries != replacedVersions/maxFilesFreedPerEntry || state.UsedBytes() > 2*datafsm.ChargedBytes(1) {
+		t.Errorf("after %d entries, %d bytes are used", logEntries, state.UsedBytes())
 	}
 }

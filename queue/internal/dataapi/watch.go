@@ -48,40 +48,41 @@ func (s *Service) awaitChange(
 	return s.getItem(key), nil
 }
 
-// watchSet holds the pending long polls, by the item that they wait for. The zero value is ready to use.
+// watchSet holds the pending long polls, by the item that they wait for. A datafsm.Changed serves as the key,
+// because it consists of an item's table and key. The zero value is ready to use.
 type watchSet struct {
-	mu      sync.Mutex // guards the fields below, and watch.waiting
-	byKey   map[datafsm.Changed]*watch
-	waiting int
+	mu           sync.Mutex // guards the fields below, and itemWatch.waiterCount
+	byKey        map[datafsm.Changed]*itemWatch
+	totalWaiters int
 }
 
-type watch struct {
-	changed chan struct{} // closed on the next change
-	waiting int
+type itemWatch struct {
+	changed     chan struct{} // closed on the next change
+	waiterCount int
 }
 
 func (w *watchSet) register(key datafsm.Changed) (changed <-chan struct{}, unregister func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiting >= maxLongPolls {
+	if w.totalWaiters >= maxLongPolls {
 		return nil, nil, false
 	}
 	entry := w.byKey[key]
 	if entry == nil {
 		if w.byKey == nil {
-			w.byKey = map[datafsm.Changed]*watch{}
+			w.byKey = map[datafsm.Changed]*itemWatch{}
 		}
-		entry = &watch{changed: make(chan struct{})}
+		entry = &itemWatch{changed: make(chan struct{})}
 		w.byKey[key] = entry
 	}
-	w.waiting++
-	entry.waiting++
+	w.totalWaiters++
+	entry.waiterCount++
 	return entry.changed, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.waiting--
-		entry.waiting--
-		if entry.waiting == 0 && w.byKey[key] == entry {
+		w.totalWaiters--
+		entry.waiterCount--
+		if entry.waiterCount == 0 && w.byKey[key] == entry {
 			delete(w.byKey, key)
 		}
 	}, true

@@ -13,21 +13,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxRetryWait is how soon an item must expire for a refused write to be told to retry.
-const maxRetryWait = time.Minute
+// maxSuggestedRetryDelay decides the response to a write that does not fit. If an item expires within this
+// time, the caller is told to retry; otherwise the write is refused for good.
+const maxSuggestedRetryDelay = time.Minute
 
-// Write is a validated write. Propose its Command, and pass the result to Response.
-type Write struct {
+// PreparedWrite is a validated write. Propose its Command, and pass the result to Response.
+type PreparedWrite struct {
 	Command        raftcmd.Command
 	request        *dataRequest
 	size, capacity uint64
 }
 
-// Prepare validates a write. It returns either the Write or the response that refuses it. barrier must act
-// like Node.ReadBarrier, and is the only source of errors.
-func (s *Service) Prepare(req *wire.DataRequest, barrier func() error) (*Write, *wire.DataResponse, error) {
+// Prepare validates a write. It returns either the PreparedWrite or the response that refuses it. readBarrier
+// must act like Node.ReadBarrier, and is the only source of errors.
+func (s *Service) Prepare(req *wire.DataRequest, readBarrier func() error) (*PreparedWrite, *wire.DataResponse, error) {
 	r := s.newRequest(req)
-	w, err := r.prepareWrite(barrier)
+	w, err := r.prepareWrite(readBarrier)
 	if err != nil {
 		refusal, err := r.buildResponse(err)
 		return nil, refusal, err
@@ -35,39 +36,39 @@ func (s *Service) Prepare(req *wire.DataRequest, barrier func() error) (*Write, 
 	return w, nil, nil
 }
 
-func (r *dataRequest) prepareWrite(barrier func() error) (*Write, error) {
-	if err := r.checkTableSupported(barrier); err != nil {
+func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, error) {
+	if err := r.checkTableSupported(readBarrier); err != nil {
 		return nil, err
 	}
-	s, now := r.service, time.Now().UnixMilli()
-	write, err := r.parseWrite(now)
+	s, nowUnixMs := r.service, time.Now().UnixMilli()
+	write, err := r.parseWrite(nowUnixMs)
 	if err != nil {
 		return nil, err
 	}
 	if err := r.addEncoding(write); err != nil {
 		return nil, err
 	}
-	var floor uint64
+	var sequenceFloor uint64
 	if s.allNodesSupport(datafsm.Version2) {
-		floor = s.pendingFloor()
-	} else if write.GetKeepEnd() {
-		if err := barrier(); err != nil { // a follower redirects instead
+		sequenceFloor = s.uncommittedSequenceFloor()
+	} else if write.GetKeepEnd() { // ttlMode=create
+		if err := readBarrier(); err != nil { // a follower redirects instead
 			return nil, err
 		}
 		return nil, newProblemError(data.Unavailable(
 			"a queue node runs an older release, which does not support ttlMode. Finish the upgrade of the queue nodes."))
 	}
-	w := &Write{request: r, size: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
+	w := &PreparedWrite{request: r, size: max(uint64(len(write.GetBody())), write.GetUpload().GetSize())}
 	_, hasBody := write.GetChange().(*wire.DataWrite_Body)
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
-			w.capacity = s.capacity(state.UsedBytes())
+			w.capacity = s.capacityBytes(state.UsedBytes())
 			fits = !hasBody && !r.GetTrial() || state.Fits(write, w.size, w.capacity)
 		})
 		return fits
 	}
-	if !fits() { // keep a body that does not fit out of the log
-		if err := barrier(); err != nil {
+	if !fits() { // keep a body that does not fit out of the Raft log
+		if err := readBarrier(); err != nil {
 			return nil, err
 		}
 		if !fits() {
@@ -75,15 +76,16 @@ func (r *dataRequest) prepareWrite(barrier func() error) (*Write, error) {
 		}
 	}
 	w.Command, err = toRaftCommand(&wire.DataCommand{
-		NowUnixMs: now, MaxBytes: w.capacity, SequenceFloor: floor, Command: &wire.DataCommand_Write{Write: write},
+		NowUnixMs: nowUnixMs, MaxBytes: w.capacity, SequenceFloor: sequenceFloor,
+		Command: &wire.DataCommand_Write{Write: write},
 	})
 	return w, err
 }
 
-// serveTrial responds with whether a write would be accepted, so that an edge can ask before it uploads the
-// parts.
-func (r *dataRequest) serveTrial(barrier func() error) error {
-	if err := barrier(); err != nil {
+// serveDryRun responds with whether a write would be accepted (DataRequest.Trial), so that an edge can ask
+// before it uploads the parts of a large file.
+func (r *dataRequest) serveDryRun(readBarrier func() error) error {
+	if err := readBarrier(); err != nil {
 		return err
 	}
 	if _, err := r.prepareWrite(func() error { return nil }); err != nil {
@@ -94,9 +96,9 @@ func (r *dataRequest) serveTrial(barrier func() error) error {
 }
 
 // Response returns the response for the result of w.Command.
-func (w *Write) Response(result fsm.Result) *wire.DataResponse {
+func (w *PreparedWrite) Response(result fsm.Result) *wire.DataResponse {
 	r := w.request
-	r.setETag(result.Index)
+	r.setETag(result.Index) // for a data command, Index holds the item's ETag
 	var err error
 	switch {
 	case result.Code == fsm.OK:
@@ -105,7 +107,7 @@ func (w *Write) Response(result fsm.Result) *wire.DataResponse {
 		err = r.service.storeFullError(w.size, w.capacity)
 	default:
 		if result.Detail == datafsm.DetailTooManyKeys {
-			r.service.pacer.recordFull(time.Now())
+			r.service.pacer.recordStoreFull(time.Now())
 		}
 		err = errorForResult(result)
 	}
@@ -113,22 +115,22 @@ func (w *Write) Response(result fsm.Result) *wire.DataResponse {
 	return response
 }
 
-// writeSuccess responds to a successful write. text is the ID, or the value of a counter.
-func (r *dataRequest) writeSuccess(text string) {
-	count := r.GetCount()
-	if by := r.query["by"]; (count == "incr" || count == "decr") && by != "" && by != "1" {
+// writeSuccess responds to a successful write. idOrValue is the item's ID, or the new value of a counter.
+func (r *dataRequest) writeSuccess(idOrValue string) {
+	counterOp := r.GetCount()
+	if by := r.query["by"]; (counterOp == "incr" || counterOp == "decr") && by != "" && by != "1" {
 		// SlimFaas for .NET ignores by here, and its clients must keep working.
-		r.w.Header().Set("Warning", fmt.Sprintf(`299 - "%[1]s ignores by and counts 1. Use %[1]sby."`, count))
+		r.w.Header().Set("Warning", fmt.Sprintf(`299 - "%[1]s ignores by and counts 1. Use %[1]sby."`, counterOp))
 	}
 	switch {
 	case r.GetMethod() == http.MethodDelete:
 		r.w.WriteHeader(http.StatusNoContent)
-	case count != "" || r.GetTable() == wire.DataTable_DATA_TABLE_FILES:
+	case counterOp != "" || r.GetTable() == wire.DataTable_DATA_TABLE_FILES:
 		r.w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		r.w.WriteHeader(http.StatusOK)
-		r.w.Response.Body = []byte(text)
+		r.w.Response.Body = []byte(idOrValue)
 	default:
-		data.WriteText(r.w, http.StatusOK, text)
+		data.WriteText(r.w, http.StatusOK, idOrValue)
 	}
 }
 
@@ -173,18 +175,18 @@ func preconditionFailed(etag uint64) error {
 // storeFullError returns the error for a write that does not fit, which tells the caller whether a retry may
 // help. It also speeds up the removal of expired items.
 func (s *Service) storeFullError(size, capacity uint64) error {
-	s.pacer.recordFull(time.Now())
+	s.pacer.recordStoreFull(time.Now())
 	if datafsm.ChargedBytes(size) <= capacity {
-		s.lastRefused.Store(&refusedWrite{at: time.Now(), bytes: datafsm.ChargedBytes(size)})
+		s.lastRefusedWrite.Store(&refusedWrite{refusedAt: time.Now(), bytes: datafsm.ChargedBytes(size)})
 	}
-	var nextExpiry int64
+	var nextExpiryUnixMs int64
 	var hasExpiry bool
-	s.viewState(func(state *datafsm.State) { nextExpiry, hasExpiry = state.NextReclaimTime() })
+	s.viewState(func(state *datafsm.State) { nextExpiryUnixMs, hasExpiry = state.NextReclaimTime() })
 	reason := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", capacity)
 	if capacity < s.limits.Bytes {
 		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
-	if wait := time.Until(time.UnixMilli(nextExpiry)); hasExpiry && wait <= maxRetryWait &&
+	if wait := time.Until(time.UnixMilli(nextExpiryUnixMs)); hasExpiry && wait <= maxSuggestedRetryDelay &&
 		datafsm.ChargedBytes(size) <= capacity {
 		return newProblemError(data.Busy(reason+". Something ends soon, so send the write again.", max(wait, time.Second)))
 	}

@@ -18,8 +18,8 @@ import (
 // MaxPageSize is the largest number of calls in one page.
 const MaxPageSize = 1000
 
-// ErrAfterUnknown means that the call given as a page's cursor is not in the list.
-var ErrAfterUnknown = newRouteError(wire.Code_CODE_NOT_FOUND,
+// ErrUnknownCursor means that the call given as a page's cursor is not in the list.
+var ErrUnknownCursor = newRouteError(wire.Code_CODE_NOT_FOUND,
 	"The call in after is not known (any more). Begin again from the oldest, without after.")
 
 // Page selects one page of a list of calls.
@@ -28,8 +28,9 @@ type Page struct {
 	Limit uint32     // 0 selects the default
 }
 
-// CallStore lists and changes the stored calls. In RedriveDead and PurgeDead, a zero id selects all dead
-// letters of the function.
+// CallStore lists and changes the stored calls. CancelWaiting cancels calls that have no attempt in progress.
+// RedriveDead puts dead letters back into the queue, and PurgeDead deletes them; for both, a zero id selects
+// all dead letters of the function.
 type CallStore interface {
 	ListUnfinished(context.Context, fsm.Selection, Page) ([]*wire.Call, error)
 	CancelWaiting(context.Context, fsm.Selection, Page) (count uint64, err error)
@@ -38,7 +39,9 @@ type CallStore interface {
 	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 }
 
-// statesByName maps the values of the state parameter to the states of unfinished calls.
+// statesByName maps the values of the state parameter to the states of unfinished calls. A Queued call has
+// had no attempt yet, a Waiting call waits for a retry, and an Awaiting call waits for the function's
+// callback.
 var statesByName = map[string][]fsm.State{
 	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.Awaiting}, "waiting": {fsm.Waiting},
 }
@@ -46,9 +49,9 @@ var statesByName = map[string][]fsm.State{
 func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
 
 func (r request) parseSelection() (fsm.Selection, Page, error) {
-	states, known := statesByName[r.stateParam()]
+	states, isKnownState := statesByName[r.stateParam()]
 	page, err := r.parsePage()
-	if !known {
+	if !isKnownState {
 		err = badRequest("state is Queued, Running or Waiting, or Dead to list the calls of a function that failed.")
 	}
 	return fsm.Selection{Function: r.function, States: states}, page, err
@@ -56,13 +59,13 @@ func (r request) parseSelection() (fsm.Selection, Page, error) {
 
 func (r request) listCalls(ctx context.Context) (any, error) {
 	if r.stateParam() == "dead" {
-		return r.listDead(ctx)
+		return r.listDeadLetters(ctx)
 	}
 	selection, page, err := r.parseSelection()
 	if err != nil {
 		return nil, err
 	}
-	return toCallLines(r.ListUnfinished(ctx, selection, page))
+	return toCallSummaries(r.ListUnfinished(ctx, selection, page))
 }
 
 func (r request) cancelCalls(ctx context.Context) (any, error) {
@@ -81,7 +84,7 @@ func (r request) cancelCalls(ctx context.Context) (any, error) {
 	}{count}, err
 }
 
-func (r request) listDead(ctx context.Context) (any, error) {
+func (r request) listDeadLetters(ctx context.Context) (any, error) {
 	if r.function == "" {
 		return nil, badRequest("Say whose dead calls: GET /async-calls?state=Dead&function=name.")
 	}
@@ -90,29 +93,29 @@ func (r request) listDead(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	calls, err := r.ListDeadLetters(ctx, r.function, page)
-	if errors.Is(err, ErrAfterUnknown) {
+	if errors.Is(err, ErrUnknownCursor) {
 		err = newRouteError(wire.Code_CODE_NOT_FOUND,
 			"The call in after is no dead call of "+r.function+" (any more). Begin again from the newest, without after.")
 	}
-	return toCallLines(calls, err)
+	return toCallSummaries(calls, err)
 }
 
-type deadCount struct {
+type deadLetterCount struct {
 	Function string `json:"Function"`
 	Dead     int    `json:"Dead"`
 }
 
-// countDead lists the functions that have dead letters, including functions that no longer exist.
-func (r request) countDead(ctx context.Context) (any, error) {
-	all := []deadCount{}
+// countDeadLetters lists the functions that have dead letters, including functions that no longer exist.
+func (r request) countDeadLetters(ctx context.Context) (any, error) {
+	counts := []deadLetterCount{}
 	err := r.Read(ctx, func(m *fsm.Machine) {
 		for _, f := range m.Counters() {
 			if f.DeadLetters > 0 {
-				all = append(all, deadCount{r.PublicName(f.Function), f.DeadLetters})
+				counts = append(counts, deadLetterCount{r.PublicName(f.Function), f.DeadLetters})
 			}
 		}
 	})
-	return all, err
+	return counts, err
 }
 
 func (r request) redriveDead(ctx context.Context) (any, error) {
@@ -137,8 +140,8 @@ func (r request) purgeDead(ctx context.Context) (any, error) {
 	}{count}, err
 }
 
-// misdirected responds with 405 to a POST that lacks the /redrive suffix.
-func (request) misdirected(context.Context) (any, error) {
+// rejectPostWithoutRedrive responds with 405 to a POST that lacks the /redrive suffix.
+func (request) rejectPostWithoutRedrive(context.Context) (any, error) {
 	return nil, &routeError{allow: "GET, DELETE", Problem: problem.Problem{
 		Status: http.StatusMethodNotAllowed, Type: "urn:slimfaas:method-not-allowed", Title: "Method not allowed",
 		Detail: "GET lists dead calls, DELETE forgets them; " +
@@ -173,10 +176,10 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 	return raftcmd.ID(id), nil
 }
 
-func toCallLines(calls []*wire.Call, err error) (any, error) {
-	all := make([]callview.Line, len(calls))
+func toCallSummaries(calls []*wire.Call, err error) (any, error) {
+	lines := make([]callview.Line, len(calls))
 	for i, c := range calls {
-		all[i] = callview.LineOf(callid.ID(c.GetId()), c)
+		lines[i] = callview.LineOf(callid.ID(c.GetId()), c)
 	}
-	return all, err
+	return lines, err
 }

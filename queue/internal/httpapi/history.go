@@ -15,7 +15,7 @@ import (
 // statsQuery selects a part of the statistics.
 type statsQuery struct {
 	function  string // empty selects all functions
-	window    statsfsm.Range
+	timeRange statsfsm.Range
 	nowUnixMs int64
 }
 
@@ -24,21 +24,21 @@ type statsQuery struct {
 func (r request) readStats(
 	ctx context.Context, defaultRange statsfsm.Range, read func(*statsfsm.State, statsQuery),
 ) (statsQuery, error) {
-	query := statsQuery{function: r.function, window: defaultRange}
+	query := statsQuery{function: r.function, timeRange: defaultRange}
 	switch strings.ToLower(r.query.Get("range")) {
 	case "":
 	case "hour":
-		query.window = statsfsm.Hour
+		query.timeRange = statsfsm.Hour
 	case "week":
-		query.window = statsfsm.Week
+		query.timeRange = statsfsm.Week
 	default:
 		return query, badRequest("range is hour or week.")
 	}
-	known := false
+	isKnownFunction := false
 	if err := r.Read(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
 		query.nowUnixMs = max(time.Now().UnixMilli(), m.Now())
-		known = query.function == "" || state.HasFunction(query.function)
+		isKnownFunction = query.function == "" || state.HasFunction(query.function)
 		read(state, query)
 	}); err != nil {
 		return query, err
@@ -46,44 +46,48 @@ func (r request) readStats(
 	if reason := r.StatsUnavailable(); reason != "" {
 		return query, newRouteError(wire.Code_CODE_CONFLICT, reason)
 	}
-	if !known {
+	if !isKnownFunction {
 		return query, newRouteError(wire.Code_CODE_NOT_FOUND, "The statistics have no function "+query.function+".")
 	}
 	return query, nil
 }
 
-func (q statsQuery) period(since int64) stats.Period {
-	return stats.Period{Range: q.window.String(), Now: q.nowUnixMs, Since: since}
+func (q statsQuery) period(dataStartUnixMs int64) stats.Period {
+	return stats.Period{Range: q.timeRange.String(), Now: q.nowUnixMs, Since: dataStartUnixMs}
 }
 
-// getHistory serves GET /history: the figures for each time step of the range.
+// getHistory serves GET /history: calls, errors, wakes and replicas for each time step of the last hour or
+// week.
 func (r request) getHistory(ctx context.Context) (any, error) {
 	var steps []statsfsm.Sums
-	var since int64
+	var dataStartUnixMs int64
 	query, err := r.readStats(ctx, statsfsm.Hour, func(s *statsfsm.State, query statsQuery) {
-		steps, since = s.Steps(query.function, query.window, query.nowUnixMs)
+		steps, dataStartUnixMs = s.Steps(query.function, query.timeRange, query.nowUnixMs)
 	})
 	if err != nil {
 		return nil, err
 	}
-	h := stats.History{Period: query.period(since), From: query.window.From(query.nowUnixMs), Step: query.window.Step()}
+	history := stats.History{
+		Period: query.period(dataStartUnixMs), From: query.timeRange.From(query.nowUnixMs), Step: query.timeRange.Step(),
+	}
 	var total statsfsm.Sums
 	for i, sums := range steps {
-		stepStart := h.From + int64(i)*h.Step
-		f := figuresOf(sums, min(stepStart+h.Step, h.Now)-max(stepStart, since))
-		h.Calls, h.Errors, h.CallMs = append(h.Calls, f.Calls), append(h.Errors, f.Errors), append(h.CallMs, f.CallMs)
-		h.Wakes, h.WakeMs = append(h.Wakes, f.Wakes), append(h.WakeMs, f.WakeMs)
-		h.Replicas = append(h.Replicas, f.Replicas)
+		stepStart := history.From + int64(i)*history.Step
+		stepStats := toCountsAndAverages(sums, min(stepStart+history.Step, history.Now)-max(stepStart, dataStartUnixMs))
+		history.Calls, history.Errors, history.CallMs = append(history.Calls, stepStats.Calls), append(history.Errors,
+			stepStats.Errors), append(history.CallMs, stepStats.CallMs)
+		history.Wakes, history.WakeMs = append(history.Wakes, stepStats.Wakes), append(history.WakeMs, stepStats.WakeMs)
+		history.Replicas = append(history.Replicas, stepStats.Replicas)
 		total.Add(sums)
 	}
-	h.Total = figuresOf(total, h.Now-since)
-	return h, nil
+	history.Total = toCountsAndAverages(total, history.Now-dataStartUnixMs)
+	return history, nil
 }
 
-// figuresOf converts sums that cover ms milliseconds to counts and averages.
-func figuresOf(s statsfsm.Sums, ms int64) stats.Figures {
+// toCountsAndAverages converts sums that were collected over durationMs to the values that the API reports.
+func toCountsAndAverages(s statsfsm.Sums, durationMs int64) stats.Figures {
 	return stats.Figures{
-		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: roundedMean(float64(s.ReplicaMs), float64(ms)),
+		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: roundedMean(float64(s.ReplicaMs), float64(durationMs)),
 		CallMs: roundedMean(1000*s.CallSeconds, float64(s.Calls)), WakeMs: roundedMean(1000*s.WakeSeconds, float64(s.Wakes)),
 	}
 }

@@ -30,13 +30,15 @@ type Queue interface {
 	CallStore
 	// Read calls read with a state that includes everything committed so far.
 	Read(ctx context.Context, read func(*fsm.Machine)) error
-	// PublicName converts a stored name to the function name that operators see.
-	PublicName(stored string) string
+	// PublicName converts the name under which a function's calls are stored, which may include a namespace,
+	// to the function name that operators see.
+	PublicName(storedName string) string
 	// StatsUnavailable returns a message that explains why no statistics are kept, or "" if they are.
 	StatsUnavailable() string
 	// DataSummary summarizes the stored values and files.
 	DataSummary(*fsm.Machine) data.Summary
-	// ForgetWorkerNames removes names of departed workers.
+	// ForgetWorkerNames deletes function names that workers registered and that have no connected worker any
+	// more.
 	ForgetWorkerNames(ctx context.Context, names []string) error
 }
 
@@ -52,7 +54,7 @@ type route struct {
 	// handle returns the value to send as JSON. A *routeError is sent as a problem response. Any other error
 	// fails the RPC, so that the edge can try another node.
 	handle func(request, context.Context) (any, error)
-	// responseType is a zero value of the response's type, for Surface.
+	// responseType is a zero value of the response's type, which the function Surface inspects.
 	responseType any
 }
 
@@ -60,10 +62,10 @@ var routes = map[string]route{
 	"GET /async-calls":              {request.listCalls, []callview.Line{}},
 	"DELETE /async-calls":           {request.cancelCalls, struct{ Cancelled uint64 }{}},
 	"GET /data":                     {request.summarizeData, data.Summary{}},
-	"GET /dead-letters":             {request.countDead, []deadCount{}},
-	"GET /dead-letters/{}":          {request.listDead, []callview.Line{}},
+	"GET /dead-letters":             {request.countDeadLetters, []deadLetterCount{}},
+	"GET /dead-letters/{}":          {request.listDeadLetters, []callview.Line{}},
 	"DELETE /dead-letters/{}":       {request.purgeDead, struct{ Purged uint64 }{}},
-	"POST /dead-letters/{}":         {request.misdirected, nil},
+	"POST /dead-letters/{}":         {request.rejectPostWithoutRedrive, nil},
 	"POST /dead-letters/{}/redrive": {request.redriveDead, struct{ Redriven uint64 }{}},
 	"GET /history":                  {request.getHistory, stats.History{}},
 	"GET /history/{}":               {request.getHistory, stats.History{}},
@@ -73,14 +75,15 @@ var routes = map[string]route{
 	"DELETE /workers/{}":            {request.forgetWorkerNames, forgottenNames{}},
 }
 
-// Surface lists the JSON fields of all responses, for the inventory of the public API in package surface.
-func Surface() (facts []string) {
+// Surface returns one line for each JSON field of each response. Package surface collects such lines into an
+// inventory of the public API, to detect accidental changes.
+func Surface() (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		if responseType := routes[name].responseType; responseType != nil {
-			facts = append(facts, surface.JSON("json "+name, responseType)...)
+			lines = append(lines, surface.JSON("json "+name, responseType)...)
 		}
 	}
-	return append(facts, surface.JSON("json GET /data/sets", []data.Listed{})...)
+	return append(lines, surface.JSON("json GET /data/sets", []data.Listed{})...)
 }
 
 // routeError is an error that is sent to the caller as a problem response.
@@ -129,7 +132,8 @@ func dispatch(ctx context.Context, q Queue, req *wire.AskRequest) (any, error) {
 	route := routes[req.GetMethod()+" "+path].handle
 	query, err := url.ParseQuery(string(req.GetQuery()))
 	switch {
-	// The edge forwards any path below a function name.
+	// Only operators may use these routes. The edge forwards any path below a function name, so an unknown
+	// path there is the caller's mistake and not a route of a newer release.
 	case !req.GetOperator(), route == nil && strings.Contains(path, "{}/"):
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND,
 			"There is nothing at this path, or it is not for this caller. GET /status-functions lists the functions.")

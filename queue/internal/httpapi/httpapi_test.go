@@ -22,7 +22,7 @@ func (emptyQueue) Read(_ context.Context, read func(*fsm.Machine)) error {
 }
 
 func TestServeStatusAndBody(t *testing.T) {
-	ask := func(request string, operator bool) (*wire.AskResponse, error) {
+	serveRequest := func(request string, operator bool) (*wire.AskResponse, error) {
 		method, target, _ := strings.Cut(request, " ")
 		route, query, _ := strings.Cut(target, "?")
 		r := &wire.AskRequest{Method: method, Route: []byte(route), Query: []byte(query), Operator: operator}
@@ -32,10 +32,10 @@ func TestServeStatusAndBody(t *testing.T) {
 		return Serve(t.Context(), emptyQueue{}, r)
 	}
 	for _, c := range []struct {
-		target   string
-		operator bool
-		status   uint32
-		wantBody string
+		target     string
+		isOperator bool
+		status     uint32
+		wantBody   string
 	}{
 		{"GET /history?range=Week", true, 200, `"Step":600000`},
 		{"GET /savings", true, 200, `"Functions":[]`},
@@ -44,48 +44,54 @@ func TestServeStatusAndBody(t *testing.T) {
 		{"GET /history?range=year", true, 400, "hour or week"},
 		{"DELETE /dead-letters/{}?id=00000000-0000-0000-0000-000000000000", true, 400, "Leave id out"},
 	} {
-		got, err := ask(c.target, c.operator)
+		got, err := serveRequest(c.target, c.isOperator)
 		if err != nil || got.GetStatus() != c.status || !strings.Contains(string(got.GetBody()), c.wantBody) ||
 			strings.Contains(got.GetHeader()["Content-Type"], "problem") != (c.status != 200) {
 			t.Errorf("%+v: %v, %v", c, got, err)
 		}
 	}
-	_, err := ask("GET /of-a-later-release", true)
+	_, err := serveRequest("GET /of-a-later-release", true)
 	if !errors.Is(err, ErrNoRoute) {
 		t.Errorf("a route of a later release: %v", err)
 	}
 }
 
 func TestSavingsAddUp(t *testing.T) {
-	const week = 7 * 86400_000
-	function := func(name, namespace string, since, awake, replicas int64, use *wire.StatsUse) statsfsm.SleepSummary {
+	const weekMs = 7 * 86400_000
+	// Watched is the interval in which the function existed, and Level its replica settings.
+	newSummary := func(
+		name, namespace string, createdAfterMs, awakeMs, replicas int64, usage *wire.StatsUse,
+	) statsfsm.SleepSummary {
 		return statsfsm.SleepSummary{
-			Name: name, Watched: [][2]int64{{week + since, 2 * week}}, AwakeMs: awake, ReplicaMs: awake * replicas,
-			Level: &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: use,
+			Name: name, Watched: [][2]int64{{weekMs + createdAfterMs, 2 * weekMs}}, AwakeMs: awakeMs,
+			ReplicaMs: awakeMs * replicas,
+			Level:     &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: usage,
 		}
 	}
-	use := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
-	paused := &wire.StatsUse{Bytes: use.GetBytes(), KeepsMemory: true}
-	query := statsQuery{window: statsfsm.Week, nowUnixMs: 2 * week}
-	s := computeSavings(query, []statsfsm.SleepSummary{
-		function("shop", "a", 0, week/10, 2, use), // saves 1.8 replicas
-		function("new", "b", week/2, 0, 0, use),   // saves 1 replica, averaged over the week
-		function("paused", "b", 0, 0, 0, paused),
-		function("unknown", "b", 0, 0, 0, nil),
-	}, use, true)
-	if want := "Asleep 97 % of the last week; 2.8 GB of memory and 1.4 cores free on average."; s.Text != want {
-		t.Errorf("%q, want %q", s.Text, want)
+	// Requested means that the values are Kubernetes resource requests, not measurements.
+	usage := &wire.StatsUse{Bytes: &wire.StatsMean{Value: 1e9}, Microcores: &wire.StatsMean{Value: 5e5}, Requested: true}
+	pausedUsage := &wire.StatsUse{Bytes: usage.GetBytes(), KeepsMemory: true}
+	query := statsQuery{timeRange: statsfsm.Week, nowUnixMs: 2 * weekMs}
+	savings := computeSavings(query, []statsfsm.SleepSummary{
+		newSummary("shop", "a", 0, weekMs/10, 2, usage), // saves 1.8 replicas
+		newSummary("new", "b", weekMs/2, 0, 0, usage),   // saves 1 replica, averaged over the week
+		newSummary("paused", "b", 0, 0, 0, pausedUsage),
+		newSummary("unknown", "b", 0, 0, 0, nil),
+	}, usage, true)
+	if want := "Asleep 97 % of the last week; 2.8 GB of memory and 1.4 cores free on average."; savings.Text != want {
+		t.Errorf("%q, want %q", savings.Text, want)
 	}
-	if len(s.Functions) != 4 || s.Namespaces[0].Memory != 1.8e9 || s.Namespaces[1].Memory != 1e9 {
-		t.Errorf("%+v", s)
+	if len(savings.Functions) != 4 || savings.Namespaces[0].Memory != 1.8e9 || savings.Namespaces[1].Memory != 1e9 {
+		t.Errorf("%+v", savings)
 	}
 	for _, want := range []string{"what others request", "1 of 4 functions", "paused", "itself requests 1 GB"} {
-		if !strings.Contains(s.Basis, want) {
-			t.Errorf("%q lacks %q", s.Basis, want)
+		if !strings.Contains(savings.Basis, want) {
+			t.Errorf("%q lacks %q", savings.Basis, want)
 		}
 	}
-	s = computeSavings(query, []statsfsm.SleepSummary{function("busy", "", 0, week, 4, use)}, nil, false)
-	if want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."; s.Text != want {
-		t.Errorf("%q, want %q", s.Text, want)
+	savings = computeSavings(query, []statsfsm.SleepSummary{newSummary("busy", "", 0, weekMs, 4, usage)}, nil, false)
+	want := "Asleep 0 % of the last week; further replicas took 2 GB of memory and 1 core on average."
+	if savings.Text != want {
+		t.Errorf("%q, want %q", savings.Text, want)
 	}
 }

@@ -15,101 +15,103 @@ import (
 
 // getSavings serves GET /savings: the resources that scaling to zero has saved.
 func (r request) getSavings(ctx context.Context) (any, error) {
-	var sleeps []statsfsm.SleepSummary
-	var own *wire.StatsUse
+	var summaries []statsfsm.SleepSummary
+	var systemUsage *wire.StatsUse
 	query, err := r.readStats(ctx, statsfsm.Week, func(s *statsfsm.State, query statsQuery) {
-		sleeps, own = s.SleepSummaries(query.function, query.window, query.nowUnixMs), s.SystemUse()
+		summaries, systemUsage = s.SleepSummaries(query.function, query.timeRange, query.nowUnixMs), s.SystemUse()
 	})
 	if err != nil {
 		return nil, err
 	}
-	return computeSavings(query, sleeps, own, !r.query.Has("total")), nil
+	return computeSavings(query, summaries, systemUsage, !r.query.Has("total")), nil
 }
 
-// computeSavings totals the savings of the functions in sleeps. own is the resource use of SlimFaas itself.
-// All averages are over the time in which any of the functions existed, so that the breakdown adds up to the
-// total.
+// computeSavings totals the savings of the functions in summaries. systemUsage is the CPU and memory of
+// SlimFaas itself. All averages are over the time in which any of the functions existed, so that the
+// breakdown adds up to the total.
 func computeSavings(
-	query statsQuery, sleeps []statsfsm.SleepSummary, own *wire.StatsUse, withBreakdown bool,
+	query statsQuery, summaries []statsfsm.SleepSummary, systemUsage *wire.StatsUse, withBreakdown bool,
 ) stats.Savings {
-	slices.SortFunc(sleeps, func(a, b statsfsm.SleepSummary) int { return cmp.Compare(a.Name, b.Name) })
-	since, ms := observedSpan(sleeps)
+	slices.SortFunc(summaries, func(a, b statsfsm.SleepSummary) int { return cmp.Compare(a.Name, b.Name) })
+	startUnixMs, observedMs := observedSpan(summaries)
 	s := stats.Savings{
-		Period: query.period(cmp.Or(since, query.nowUnixMs)), Total: averageSaving(sleeps, ms), Own: resourcesOf(own),
+		Period: query.period(cmp.Or(startUnixMs, query.nowUnixMs)), Total: averageSaving(summaries, observedMs),
+		Own:        resourcesOf(systemUsage),
 		Namespaces: []stats.Saving{}, Functions: []stats.Saving{},
 	}
-	s.Text, s.Basis = summaryText(s), basisText(s, sleeps)
+	s.Text, s.Basis = summaryText(s), methodologyText(s, summaries)
 	if !withBreakdown {
 		return s
 	}
 	namespaces := map[string][]statsfsm.SleepSummary{}
-	for i, f := range sleeps {
-		line := averageSaving(sleeps[i:i+1], ms)
-		line.Name, line.Namespace = f.Name, f.Level.GetNamespace()
-		s.Functions, namespaces[line.Namespace] = append(s.Functions, line), append(namespaces[line.Namespace], f)
+	for i, f := range summaries {
+		saving := averageSaving(summaries[i:i+1], observedMs)
+		// Level is the function's last reported replica state.
+		saving.Name, saving.Namespace = f.Name, f.Level.GetNamespace()
+		s.Functions, namespaces[saving.Namespace] = append(s.Functions, saving), append(namespaces[saving.Namespace], f)
 	}
 	for _, name := range slices.Sorted(maps.Keys(namespaces)) {
-		line := averageSaving(namespaces[name], ms)
-		line.Name, line.Namespace = name, name
-		s.Namespaces = append(s.Namespaces, line)
+		saving := averageSaving(namespaces[name], observedMs)
+		saving.Name, saving.Namespace = name, name
+		s.Namespaces = append(s.Namespaces, saving)
 	}
 	return s
 }
 
 // observedSpan returns since when, and for how many milliseconds in total, at least one of the functions
 // existed.
-func observedSpan(sleeps []statsfsm.SleepSummary) (since, ms int64) {
+func observedSpan(summaries []statsfsm.SleepSummary) (startUnixMs, observedMs int64) {
 	var spans [][2]int64
-	for _, f := range sleeps {
-		spans = append(spans, f.Watched...)
+	for _, f := range summaries {
+		spans = append(spans, f.Watched...) // the start and end of each interval in which the function existed
 	}
 	slices.SortFunc(spans, func(a, b [2]int64) int { return cmp.Compare(a[0], b[0]) })
-	var end int64
+	var coveredUntilMs int64
 	for _, span := range spans {
-		ms += max(0, span[1]-max(span[0], end))
-		since, end = cmp.Or(since, span[0]), max(end, span[1])
+		observedMs += max(0, span[1]-max(span[0], coveredUntilMs))
+		startUnixMs, coveredUntilMs = cmp.Or(startUnixMs, span[0]), max(coveredUntilMs, span[1])
 	}
-	return since, ms
+	return startUnixMs, observedMs
 }
 
-// averageSaving returns what the functions saved compared with running ReplicasAtStart replicas all the time,
-// averaged over periodMs.
-func averageSaving(sleeps []statsfsm.SleepSummary, periodMs int64) (s stats.Saving) {
-	var existed, asleep, replicas, memory, cores float64
-	for i, f := range sleeps {
-		_, ms := observedSpan(sleeps[i : i+1])
-		atStart, perReplica := int64(f.Level.GetReplicasAtStart()), resourcesOf(f.Use)
-		savedReplicaMs := float64(atStart*ms - f.ReplicaMs)
-		existed += float64(ms)
-		asleep += float64(max(0, ms-f.AwakeMs))
-		replicas += float64(f.ReplicaMs)
-		cores += savedReplicaMs * perReplica.Cores
-		if !f.Use.GetKeepsMemory() {
-			memory += savedReplicaMs * float64(perReplica.Memory)
+// averageSaving returns what the functions saved, averaged over periodMs. The baseline is that each function
+// always runs the number of replicas with which it wakes, ReplicasAtStart.
+func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.Saving) {
+	var existedMs, asleepMs, replicaMs, savedByteMs, savedCoreMs float64
+	for i, f := range summaries {
+		_, observedMs := observedSpan(summaries[i : i+1])
+		replicasAtStart, perReplica := int64(f.Level.GetReplicasAtStart()), resourcesOf(f.Use)
+		savedReplicaMs := float64(replicasAtStart*observedMs - f.ReplicaMs)
+		existedMs += float64(observedMs)
+		asleepMs += float64(max(0, observedMs-f.AwakeMs))
+		replicaMs += float64(f.ReplicaMs)
+		savedCoreMs += savedReplicaMs * perReplica.Cores
+		if !f.Use.GetKeepsMemory() { // a replica that sleeps by being paused frees no memory
+			savedByteMs += savedReplicaMs * float64(perReplica.Memory)
 		}
-		s.ReplicasAtStart += atStart
+		s.ReplicasAtStart += replicasAtStart
 		s.Source = cmp.Or(s.Source, perReplica.Source)
 		if perReplica.Source != "" && perReplica.Source != s.Source {
 			s.Source = stats.Mixed
 		}
-		if len(sleeps) == 1 {
+		if len(summaries) == 1 {
 			s.ReplicaMemory, s.ReplicaCores = perReplica.Memory, perReplica.Cores
 		}
 	}
-	_, ms := observedSpan(sleeps)
-	s.Seconds = float64(ms) / 1000
-	s.Asleep = roundedMean(asleep, existed)
-	s.Replicas = roundedMean(replicas, float64(periodMs))
-	s.Memory, s.Cores = int64(roundedMean(memory, float64(periodMs))), roundedMean(cores, float64(periodMs))
+	_, observedMs := observedSpan(summaries)
+	s.Seconds = float64(observedMs) / 1000
+	s.Asleep = roundedMean(asleepMs, existedMs)
+	s.Replicas = roundedMean(replicaMs, float64(periodMs))
+	s.Memory, s.Cores = int64(roundedMean(savedByteMs, float64(periodMs))), roundedMean(savedCoreMs, float64(periodMs))
 	return s
 }
 
-func resourcesOf(use *wire.StatsUse) stats.Resources {
-	r := stats.Resources{Memory: use.GetBytes().GetValue(), Cores: float64(use.GetMicrocores().GetValue()) / 1e6}
+func resourcesOf(usage *wire.StatsUse) stats.Resources {
+	r := stats.Resources{Memory: usage.GetBytes().GetValue(), Cores: float64(usage.GetMicrocores().GetValue()) / 1e6}
 	switch {
-	case use.GetRequested():
+	case usage.GetRequested(): // the values are Kubernetes resource requests, not measurements
 		r.Source = stats.Requests
-	case use != nil:
+	case usage != nil:
 		r.Source = stats.Measured
 	}
 	return r
@@ -120,11 +122,11 @@ func summaryText(s stats.Savings) string {
 		return "No function has been watched yet."
 	}
 	text := fmt.Sprintf("Asleep %s of %s", stats.Percent(s.Total.Asleep), s.Describe())
-	if free := formatResources(s.Total.Memory, s.Total.Cores); free != "" {
-		text += "; " + free + " free on average"
+	if freedText := formatResources(s.Total.Memory, s.Total.Cores); freedText != "" {
+		text += "; " + freedText + " free on average"
 	}
-	if taken := formatResources(-s.Total.Memory, -s.Total.Cores); taken != "" {
-		text += "; further replicas took " + taken + " on average"
+	if extraText := formatResources(-s.Total.Memory, -s.Total.Cores); extraText != "" {
+		text += "; further replicas took " + extraText + " on average"
 	}
 	return text + "."
 }
@@ -152,29 +154,30 @@ var sourceTexts = map[string]string{
 	"":             "What a replica uses is not known yet.",
 }
 
-// basisText explains to the reader where the figures in s come from.
-func basisText(s stats.Savings, sleeps []statsfsm.SleepSummary) string {
+// methodologyText explains to the user how the numbers in s were obtained.
+func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string {
 	sentences := []string{sourceTexts[s.Total.Source]}
-	var unknown, paused int
-	for _, f := range sleeps {
+	var unknownUsageCount, pausedCount int
+	for _, f := range summaries {
 		if f.Use == nil {
-			unknown++
+			unknownUsageCount++
 		} else if f.Use.GetKeepsMemory() {
-			paused++
+			pausedCount++
 		}
 	}
-	if unknown < len(sleeps) {
+	if unknownUsageCount < len(summaries) {
 		sentences = append(sentences, "They compare with ReplicasAtStart replicas that never sleep.")
 	}
-	if unknown > 0 && unknown < len(sleeps) {
-		sentences = append(sentences, fmt.Sprintf("The use of %d of %d functions is not known.", unknown, len(sleeps)))
+	if unknownUsageCount > 0 && unknownUsageCount < len(summaries) {
+		sentences = append(sentences,
+			fmt.Sprintf("The use of %d of %d functions is not known.", unknownUsageCount, len(summaries)))
 	}
-	if paused > 0 {
+	if pausedCount > 0 {
 		sentences = append(sentences, "A paused container keeps its memory.")
 	}
-	if own := formatResources(s.Own.Memory, s.Own.Cores); own != "" {
+	if systemUsageText := formatResources(s.Own.Memory, s.Own.Cores); systemUsageText != "" {
 		verb := map[string]string{stats.Measured: "uses", stats.Requests: "requests"}[s.Own.Source]
-		sentences = append(sentences, "SlimFaas itself "+verb+" "+own+".")
+		sentences = append(sentences, "SlimFaas itself "+verb+" "+systemUsageText+".")
 	}
 	return strings.Join(sentences, " ")
 }

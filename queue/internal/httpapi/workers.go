@@ -12,16 +12,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// workerName is one element of GET /workers.
+// workerName describes a function name that workers have registered. It is one element of GET /workers.
 type workerName struct {
-	Name    string `json:"Name"`
-	Holder  string `json:"Holder"`  // the party whose quota the name counts against
-	Workers int    `json:"Workers"` // currently connected
-	// HasCalls is set if unfinished calls or dead letters are stored under the name.
-	HasCalls bool `json:"HasCalls"`
+	Name             string `json:"Name"`
+	QuotaOwner       string `json:"Holder"` // the party whose quota the name counts against
+	ConnectedWorkers int    `json:"Workers"`
+	// HasStoredCalls is set if unfinished calls or dead letters are stored under the name.
+	HasStoredCalls bool `json:"HasCalls"`
 }
 
-// forgottenNames is the response to DELETE /workers/{name}.
+// forgottenNames is the response to DELETE /workers/{name}. It counts the names that were deleted and kept.
 type forgottenNames struct {
 	Forgotten int `json:"Forgotten"`
 	Kept      int `json:"Kept"` // names that match, but have workers or stored calls
@@ -30,7 +30,7 @@ type forgottenNames struct {
 // findWorkerNames returns the worker names that match the name in the request, sorted. A trailing * matches
 // any suffix.
 func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
-	prefix, wildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
+	prefix, isWildcard := strings.CutSuffix(strings.ToLower(cmp.Or(r.function, "*")), "*")
 	if strings.Contains(prefix, "*") {
 		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")
 	}
@@ -38,7 +38,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 	err := r.Read(ctx, func(m *fsm.Machine) {
 		for entry := range fsm.StateOf[*workerfsm.State](m).Functions() {
 			name := entry.Record.GetName()
-			if name == prefix || wildcard && strings.HasPrefix(name, prefix) {
+			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
 				names = append(names, workerName{
 					name, workerfsm.QuotaOwner(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name),
 				})
@@ -51,6 +51,8 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 
 func (r request) listWorkerNames(ctx context.Context) (any, error) { return r.findWorkerNames(ctx) }
 
+// forgetWorkerNames serves DELETE /workers/{name}. It deletes the matching names that have neither connected
+// workers nor stored calls.
 func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
 	if r.function == "" {
 		return nil, badRequest("Name what to forget, as in DELETE /workers/reports-*.")
@@ -64,18 +66,18 @@ func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
 	case len(names) == 0:
 		return nil, newRouteError(wire.Code_CODE_NOT_FOUND, fmt.Sprintf(
 			"No worker has registered the name %q. `slimfaas workers list` shows the names.", r.function))
-	case names[0].Workers > 0:
+	case names[0].ConnectedWorkers > 0:
 		return nil, newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"Workers of %s are connected. Stop them first.", names[0].Name))
-	case names[0].HasCalls:
+	case names[0].HasStoredCalls:
 		return nil, newRouteError(wire.Code_CODE_CONFLICT, fmt.Sprintf(
 			"Async calls of %s are stored. Cancel them and purge its dead letters first.", names[0].Name))
 	}
-	var forget []string
+	var toDelete []string
 	for _, name := range names {
-		if name.Workers == 0 && !name.HasCalls {
-			forget = append(forget, name.Name)
+		if name.ConnectedWorkers == 0 && !name.HasStoredCalls {
+			toDelete = append(toDelete, name.Name)
 		}
 	}
-	return forgottenNames{Forgotten: len(forget), Kept: len(names) - len(forget)}, r.ForgetWorkerNames(ctx, forget)
+	return forgottenNames{Forgotten: len(toDelete), Kept: len(names) - len(toDelete)}, r.ForgetWorkerNames(ctx, toDelete)
 }

@@ -10,10 +10,12 @@ import (
 )
 
 var (
-	dataItems = prometheus.NewDesc("slimfaas_data_items", "Values or files that are stored.", []string{"table"}, nil)
-	dataBytes = prometheus.NewDesc("slimfaas_data_bytes", "Bytes of these values or files.", []string{"table"}, nil)
-	dataUsed  = newDesc("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
-	dataKeys  = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
+	dataItems = prometheus.NewDesc("slimfaas_data_items", "Values or files that are stored.",
+		[]string{"table"}, nil)
+	dataBytes = prometheus.NewDesc("slimfaas_data_bytes", "Bytes of these values or files.",
+		[]string{"table"}, nil)
+	dataUsedBytes       = newDesc("slimfaas_data_used_bytes", "Bytes that count against QUEUE_STORE_BYTES.")
+	dataIdempotencyKeys = newDesc("slimfaas_data_idempotency_keys", "Idempotency keys of writes that are remembered.")
 )
 
 // collectData returns the metrics of stored values and files.
@@ -25,10 +27,11 @@ func collectData(m *fsm.Machine) []prometheus.Metric {
 	gauge := func(d *prometheus.Desc, v uint64, labels ...string) prometheus.Metric {
 		return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
-	all := []prometheus.Metric{gauge(dataUsed, state.UsedBytes()), gauge(dataKeys, state.KeyCount())}
-	for t := wire.DataTable_DATA_TABLE_SETS; t <= wire.DataTable_DATA_TABLE_FILES; t++ {
-		count, size := state.TableSize(t)
-		all = append(all, gauge(dataItems, count, data.TableName(t)), gauge(dataBytes, size, data.TableName(t)))
+	metrics := []prometheus.Metric{gauge(dataUsedBytes, state.UsedBytes()), gauge(dataIdempotencyKeys, state.KeyCount())}
+	for dataTable := wire.DataTable_DATA_TABLE_SETS; dataTable <= wire.DataTable_DATA_TABLE_FILES; dataTable++ {
+		count, size := state.TableSize(dataTable)
+		metrics = append(metrics, gauge(dataItems, count, data.TableName(dataTable)),
+			gauge(dataBytes, size, data.TableName(dataTable)))
 	}
-	return all
+	return metrics
 }

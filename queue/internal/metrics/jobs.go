@@ -12,8 +12,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxSchedules limits how many schedules get their own series. Later ones are omitted.
-const maxSchedules = 1_000
+// maxScheduleSeries limits how many schedules get their own series. Later ones are omitted.
+const maxScheduleSeries = 1_000
 
 func newJobDesc(name, help string) *prometheus.Desc {
 	return prometheus.NewDesc(name, help, []string{"job"}, nil)
@@ -24,84 +24,89 @@ func newScheduleDesc(name, help string) *prometheus.Desc {
 		[]string{"job", "schedule", "id"}, nil)
 }
 
-// For each job, accepted + fired = succeeded + failed + cancelled + queued + running.
+// A run is one execution of a job. For each job, the exported series satisfy accepted + fired = succeeded +
+// failed + cancelled + queued + running, where accepted runs were requested by callers and fired runs were
+// started by schedules.
 var (
-	runsAccepted  = newJobDesc("slimfaas_job_accepted_total", "Runs that requests have asked for.")
-	runsFired     = newJobDesc("slimfaas_job_fired_total", "Runs that schedules have started.")
-	runsSucceeded = newJobDesc("slimfaas_job_succeeded_total", "Runs that succeeded.")
-	runsFailed    = newJobDesc("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
-	runsCancelled = newJobDesc("slimfaas_job_cancelled_total", "Runs that were cancelled.")
-	runsQueued    = newJobDesc("slimfaas_job_queued", "Runs that wait for a place, their dependencies or their image.")
-	runsRunning   = newJobDesc("slimfaas_job_running",
+	runsAccepted          = newJobDesc("slimfaas_job_accepted_total", "Runs that requests have asked for.")
+	runsStartedBySchedule = newJobDesc("slimfaas_job_fired_total", "Runs that schedules have started.")
+	runsSucceeded         = newJobDesc("slimfaas_job_succeeded_total", "Runs that succeeded.")
+	runsFailed            = newJobDesc("slimfaas_job_failed_total", "Runs that failed, after all their attempts.")
+	runsCancelled         = newJobDesc("slimfaas_job_cancelled_total", "Runs that were cancelled.")
+	runsQueued            = newJobDesc("slimfaas_job_queued",
+		"Runs that wait for a place, their dependencies or their image.")
+	runsRunning = newJobDesc("slimfaas_job_running",
 		"Runs that have one of the job's places: from before they start until their end is known.")
-	runsWait = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
+	runWaitSeconds = newJobDesc("slimfaas_job_wait_seconds", "How long runs have waited until their first attempt began.")
 
-	lastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds",
+	scheduleLastSuccess = newScheduleDesc("slimfaas_job_schedule_last_success_timestamp_seconds",
 		"When a run of the schedule succeeded last; 0: never.")
-	overdue = newScheduleDesc("slimfaas_job_schedule_overdue_seconds",
+	scheduleOverdue = newScheduleDesc("slimfaas_job_schedule_overdue_seconds",
 		"For how long a run of the schedule should have succeeded; 0: the latest has, or goes on.")
 
 	jobDescs = []*prometheus.Desc{
-		runsAccepted, runsFired, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning, runsWait,
-		lastSuccess, overdue,
+		runsAccepted, runsStartedBySchedule, runsSucceeded, runsFailed, runsCancelled, runsQueued, runsRunning,
+		runWaitSeconds,
+		scheduleLastSuccess, scheduleOverdue,
 	}
 )
 
-// jobSnapshot is a copy of the jobs' state, taken in one view of the state machine.
+// jobSnapshot is a consistent copy of the jobs' state.
 type jobSnapshot struct {
-	counts    map[string]jobCount
+	counts    map[string]runCounts
 	schedules []scheduleSnapshot
 }
 
-type jobCount struct {
+type runCounts struct {
 	jobfsm.Counts
 	queued, running int
 }
 
 type scheduleSnapshot struct {
-	job, id                     string
-	definition                  []byte // JSON
-	succeededUnixMs, doneUnixMs int64  // when the last successful run ended, and when it was due
-	running                     bool
+	job, id                                    string
+	definition                                 []byte // JSON
+	lastSuccessEndUnixMs, lastSuccessDueUnixMs int64
+	isRunning                                  bool
 }
 
 // snapshotJobs copies the counters of all jobs and, if withSchedules is set, the state of the schedules.
-func snapshotJobs(m *fsm.Machine, withSchedules bool) (f jobSnapshot) {
-	f.counts = map[string]jobCount{}
+func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
+	snapshot.counts = map[string]runCounts{}
 	state := fsm.StateOf[*jobfsm.State](m)
 	if state == nil {
-		return f
+		return snapshot
 	}
 	for _, jobConfig := range state.Configured().GetJobs() {
-		f.counts[jobConfig.GetName()] = jobCount{} // start counters at 0, so that the first increase is visible
+		snapshot.counts[jobConfig.GetName()] = runCounts{} // start counters at 0, so that the first increase is visible
 	}
 	for name, j := range state.Jobs() {
-		f.counts[name] = jobCount{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
+		snapshot.counts[name] = runCounts{Counts: j.Counts, queued: len(j.Queued), running: len(j.Active)}
 	}
 	if !withSchedules {
-		return f
+		return snapshot
 	}
-	for _, sched := range state.Schedules()[:min(maxSchedules, len(state.Schedules()))] {
-		f.schedules = append(f.schedules, scheduleSnapshot{
+	for _, sched := range state.Schedules()[:min(maxScheduleSeries, len(state.Schedules()))] {
+		snapshot.schedules = append(snapshot.schedules, scheduleSnapshot{
 			job: sched.GetJob(), id: hex.EncodeToString(sched.GetId()), definition: sched.GetSchedule(),
-			succeededUnixMs: sched.GetSucceededUnixMs(), doneUnixMs: sched.GetDoneUnixMs(),
-			running: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
+			lastSuccessEndUnixMs: sched.GetSucceededUnixMs(), lastSuccessDueUnixMs: sched.GetDoneUnixMs(),
+			isRunning: state.LastRun(sched).GetState() == wire.JobRunState_JOB_RUN_STATE_BEGUN,
 		})
 	}
-	return f
+	return snapshot
 }
 
 func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 	for name, c := range s.counts {
+		// Counts.Accepted includes the runs that schedules started, but the metric does not.
 		for d, n := range map[*prometheus.Desc]uint64{
-			runsAccepted: c.Accepted - c.Fired, runsFired: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed,
+			runsAccepted: c.Accepted - c.Fired, runsStartedBySchedule: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed,
 			runsCancelled: c.Cancelled,
 		} {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
 		}
 		out <- prometheus.MustNewConstMetric(runsQueued, prometheus.GaugeValue, float64(c.queued), name)
 		out <- prometheus.MustNewConstMetric(runsRunning, prometheus.GaugeValue, float64(c.running), name)
-		out <- prometheus.MustNewConstSummary(runsWait, c.Started, float64(c.WaitedMs)/1000, nil, name)
+		out <- prometheus.MustNewConstSummary(runWaitSeconds, c.Started, float64(c.WaitedMs)/1000, nil, name)
 	}
 	for i := range s.schedules {
 		sched := &s.schedules[i]
@@ -110,14 +115,15 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 			continue // it was valid when it was accepted
 		}
 		overdueSeconds := 0.0
-		if due, err := schedule.Check(); err == nil && !sched.running {
-			if next := due.Next(time.UnixMilli(sched.doneUnixMs)); !next.IsZero() {
-				overdueSeconds = max(0, now.Sub(next).Seconds())
+		if cronSchedule, err := schedule.Check(); err == nil && !sched.isRunning {
+			if nextDueAt := cronSchedule.Next(time.UnixMilli(sched.lastSuccessDueUnixMs)); !nextDueAt.IsZero() {
+				overdueSeconds = max(0, now.Sub(nextDueAt).Seconds())
 			}
 		}
-		out <- prometheus.MustNewConstMetric(lastSuccess, prometheus.GaugeValue, float64(sched.succeededUnixMs)/1000,
+		out <- prometheus.MustNewConstMetric(scheduleLastSuccess, prometheus.GaugeValue,
+			float64(sched.lastSuccessEndUnixMs)/1000,
 			sched.job, schedule.Schedule, sched.id)
-		out <- prometheus.MustNewConstMetric(overdue, prometheus.GaugeValue, overdueSeconds, sched.job,
+		out <- prometheus.MustNewConstMetric(scheduleOverdue, prometheus.GaugeValue, overdueSeconds, sched.job,
 			schedule.Schedule, sched.id)
 	}
 }

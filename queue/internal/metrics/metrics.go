@@ -1,5 +1,5 @@
 // Package metrics exports the state of a queue node to Prometheus. Related values are consistent: the
-// counters of all calls, and the Raft index at which they hold, come from a single view of the state machine.
+// counters of all calls, and the Raft index at which they hold, are read from the state machine in one step.
 package metrics
 
 import (
@@ -17,19 +17,24 @@ import (
 
 // Node is the part of the Raft node that the Collector reads.
 type Node interface {
+	// View calls read with the state machine, which does not change meanwhile.
 	View(read func(*fsm.Machine))
 	IsLeader() bool
 	Leader() string
 	Term() uint64
+	// Commit returns the Raft commit index.
 	Commit() uint64
 	// Skews returns the offset of each other node's clock from this node's, by node name.
 	Skews() map[string]time.Duration
 	// SkewedClocks returns the members whose clocks are too far off for them to become the leader.
 	SkewedClocks() map[string]time.Duration
 	Name() string
+	// Disk returns the usage of the data disk, how critical that usage is, and the size in bytes of the
+	// reserve file that is deleted when the disk fills up.
 	Disk() (space disk.Space, level disk.Level, ballast int64)
-	// Hanging returns the duration of a disk write that is taking too long, or 0 if there is none.
+	// WriteStall returns the duration of a disk write that is taking too long, or 0 if there is none.
 	WriteStall() time.Duration
+	// Votes reports whether this node takes part in elections, and describes its membership status.
 	Votes() (votes bool, standing string)
 	// StateSize returns the size of the state file and the free space within it, in bytes.
 	StateSize() (file, free int64)
@@ -42,8 +47,8 @@ type Sources struct {
 	Node       Node
 	Dispatcher interface {
 		Stats() dispatch.Stats
-		// Oldest returns how long the oldest due call of each function has waited. It returns nil on a
-		// follower.
+		// LongestWaits returns how long the oldest call of each function has been ready for an attempt
+		// without getting one. It returns nil on a follower.
 		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
 	Log interface{ LogStats() raftnode.LogStats }
@@ -52,6 +57,7 @@ type Sources struct {
 		Clients() int
 		SlowConsumers() int64
 	}
+	// Client is this node's bus client. Overruns counts how often it was too slow to read its messages.
 	Client interface{ Overruns() uint64 }
 	Table  Table
 	Names  *naming.Resolver
@@ -81,16 +87,17 @@ func newDesc(name, help string) *prometheus.Desc { return prometheus.NewDesc(nam
 // For each function, at slimfaas_queue_applied_index:
 // accepted + redriven = succeeded + dead + cancelled + queued + running + waiting.
 var (
-	accepted  = newFunctionDesc("slimfaas_async_accepted_total", "Calls accepted.")
-	redriven  = newFunctionDesc("slimfaas_async_redriven_total", "Dead calls put back into the queue.")
-	succeeded = newFunctionDesc("slimfaas_async_succeeded_total", "Calls that succeeded.")
-	dead      = newFunctionDesc("slimfaas_async_dead_total", "Calls that failed for good.")
-	cancelled = newFunctionDesc("slimfaas_async_cancelled_total", "Calls that were cancelled.")
-	queued    = newFunctionDesc("slimfaas_async_queued", "Calls that wait for their first try.")
-	running   = newFunctionDesc("slimfaas_async_running", "Calls being tried, those awaiting a callback included.")
-	waiting   = newFunctionDesc("slimfaas_async_waiting", "Calls that wait for a retry.")
+	callsAccepted     = newFunctionDesc("slimfaas_async_accepted_total", "Calls accepted.")
+	callsRedriven     = newFunctionDesc("slimfaas_async_redriven_total", "Dead calls put back into the queue.")
+	callsSucceeded    = newFunctionDesc("slimfaas_async_succeeded_total", "Calls that succeeded.")
+	callsDeadLettered = newFunctionDesc("slimfaas_async_dead_total", "Calls that failed for good.")
+	callsCancelled    = newFunctionDesc("slimfaas_async_cancelled_total", "Calls that were cancelled.")
+	callsQueued       = newFunctionDesc("slimfaas_async_queued", "Calls that wait for their first try.")
+	callsRunning      = newFunctionDesc("slimfaas_async_running",
+		"Calls being tried, those awaiting a callback included.")
+	callsWaitingForRetry = newFunctionDesc("slimfaas_async_waiting", "Calls that wait for a retry.")
 
-	oldestDue = newFunctionDesc("slimfaas_async_oldest_due_seconds",
+	oldestDueCallSeconds = newFunctionDesc("slimfaas_async_oldest_due_seconds",
 		"For how long the oldest call has been due that waits for a try; 0: none waits. Only the node that leads has it.")
 
 	// These names are those of SlimFaas for .NET.
@@ -109,7 +116,7 @@ var (
 		"Size of the state's file. It does not shrink while the node runs.")
 	logPayloadBytes = newDesc("slimfaas_queue_log_payload_bytes",
 		"Payloads of calls that lie in the Raft log only: it is kept for them.")
-	stateFree       = newDesc("slimfaas_queue_state_file_free_bytes", "What of the state's file is free to be used again.")
+	stateFreeBytes  = newDesc("slimfaas_queue_state_file_free_bytes", "What of the state's file is free to be used again.")
 	callsInMemory   = prometheus.NewDesc("slimfaas_queue_calls", "Calls in memory.", []string{"kind"}, nil)
 	idempotencyKeys = newDesc("slimfaas_queue_idempotency_keys", "Idempotency keys remembered.")
 	uploads         = newDesc("slimfaas_queue_uploads", "Bodies on their way whose calls are not accepted yet.")
@@ -124,31 +131,32 @@ var (
 	logSeconds = newDesc("slimfaas_raft_log_append_seconds_total",
 		"Seconds this node spent in commits of its Raft log, fsyncs included.")
 
-	isLeader       = newDesc("slimfaas_queue_leader", "1 on the node that leads.")
-	term           = newDesc("slimfaas_queue_term", "Raft term.")
-	commitIndex    = newDesc("slimfaas_queue_commit_index", "Raft index a majority has, as far as this node knows.")
-	slotsInUse     = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
-	grantsProposed = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
-	directAttempts = newDesc("slimfaas_queue_direct_tries_total",
+	isLeader    = newDesc("slimfaas_queue_leader", "1 on the node that leads.")
+	term        = newDesc("slimfaas_queue_term", "Raft term.")
+	commitIndex = newDesc("slimfaas_queue_commit_index",
+		"Raft index a majority has, as far as this node knows.")
+	slotsInUse              = newDesc("slimfaas_queue_run_slots", "Run slots in use; 0 on a node that does not lead.")
+	grantsProposed          = newDesc("slimfaas_queue_grants_proposed", "Grants under way into the log.")
+	attemptsGrantedOnAccept = newDesc("slimfaas_queue_direct_tries_total",
 		"First tries that went with the accept of their call, by this node as leader: "+
 			"those calls took two operations of the log and not three.")
-	edgeStreams = newDesc("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
-	tableSynced = newDesc("slimfaas_queue_table_synced",
+	edgeStreams         = newDesc("slimfaas_queue_edge_streams", "Edges with an open delivery stream to this node.")
+	functionTableSynced = newDesc("slimfaas_queue_table_synced",
 		"1 when this node has had the whole function table; without it nothing is delivered.")
 
 	clockSkew = prometheus.NewDesc("slimfaas_queue_clock_skew_seconds",
 		"How far another node's wall clock is ahead of this one's.", []string{"peer"}, nil)
 
-	clockTrusted = prometheus.NewDesc("slimfaas_queue_clock_trusted",
+	clockWithinTolerance = prometheus.NewDesc("slimfaas_queue_clock_trusted",
 		"1 if this node's clock is close enough to the other nodes' for it to lead.", nil, nil)
 
-	diskUsed  = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
-	diskLevel = newDesc("slimfaas_queue_disk_level",
+	diskUsedRatio = newDesc("slimfaas_queue_disk_used_ratio", "Share of the data directory's disk that is in use.")
+	diskLevel     = newDesc("slimfaas_queue_disk_level",
 		"0 room, 1 accepts are refused, 2 another node should lead, 3 the log does not grow.")
-	ballast      = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
-	writeHanging = newDesc("slimfaas_queue_write_hanging_seconds",
+	diskReserveBytes  = newDesc("slimfaas_queue_disk_ballast_bytes", "Space set aside for a disk that fills up.")
+	writeStallSeconds = newDesc("slimfaas_queue_write_hanging_seconds",
 		"How long a write to the data directory has been taking too long; 0: none.")
-	votes = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
+	isVoter = newDesc("slimfaas_queue_votes", "1 when this node takes part in elections.")
 
 	busPeers         = newDesc("slimfaas_bus_peers", "Nodes with an open route to this one.")
 	busClients       = newDesc("slimfaas_bus_clients", "Open client connections of this node's bus.")
@@ -159,15 +167,16 @@ var (
 // Describe implements prometheus.Collector.
 func (Collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		accepted, redriven, succeeded, dead, cancelled, queued, running, waiting, oldestDue, deadLetters, readyItems,
+		callsAccepted, callsRedriven, callsSucceeded, callsDeadLettered, callsCancelled, callsQueued, callsRunning,
+		callsWaitingForRetry, oldestDueCallSeconds, deadLetters, readyItems,
 		inFlightItems, retryItems,
-		appliedIndex, stateHash, stateBytes, stateFree, logPayloadBytes, callsInMemory, idempotencyKeys, uploads,
+		appliedIndex, stateHash, stateBytes, stateFreeBytes, logPayloadBytes, callsInMemory, idempotencyKeys, uploads,
 		uploadBytes, sessions, isLeader, term, commitIndex, slotsInUse, grantsProposed, edgeStreams,
-		directAttempts, tableSynced,
+		attemptsGrantedOnAccept, functionTableSynced,
 		logAppends, logFsyncs, logEntries, logBytes, logSeconds,
-		clockSkew, clockTrusted, diskUsed, diskLevel, ballast, writeHanging, votes,
+		clockSkew, clockWithinTolerance, diskUsedRatio, diskLevel, diskReserveBytes, writeStallSeconds, isVoter,
 		busPeers, busClients, busSlowConsumers, busOverruns,
-		dataItems, dataBytes, dataUsed, dataKeys,
+		dataItems, dataBytes, dataUsedBytes, dataIdempotencyKeys,
 	} {
 		out <- d
 	}
@@ -192,7 +201,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var oldestWait map[string]time.Duration
 	var jobState jobSnapshot
 	var dataMetrics []prometheus.Metric
-	now, leader := time.Now(), c.sources.Node.IsLeader()
+	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
 		c.sources.Names.Load(m)
 		index, hash, functions = m.Applied(), m.Hash(), m.Counters()
@@ -200,7 +209,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		keyCount = m.KeyCount()
 		uploadCount, uploadSize = m.UploadSizes()
 		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
-		jobState, dataMetrics = snapshotJobs(m, leader), collectData(m)
+		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), collectData(m)
 		for _, s := range m.Sessions() {
 			if !s.Expired {
 				liveSessions++
@@ -209,26 +218,27 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	})
 	gauge(appliedIndex, float64(index))
 	gauge(stateHash, float64(hash>>12))
-	file, free := c.sources.Node.StateSize()
-	gauge(stateBytes, float64(file))
-	gauge(stateFree, float64(free))
+	fileBytes, freeBytes := c.sources.Node.StateSize()
+	gauge(stateBytes, float64(fileBytes))
+	gauge(stateFreeBytes, float64(freeBytes))
 	gauge(logPayloadBytes, float64(c.sources.Node.PayloadsInLog()))
 	oldestWait = c.usePublicNames(functions, oldestWait)
 	for _, f := range append(functions, c.functionsWithoutCalls(functions)...) {
-		counter(accepted, f.Accepted, f.Function)
-		counter(redriven, f.Redriven, f.Function)
-		counter(succeeded, f.Succeeded, f.Function)
-		counter(dead, f.Dead, f.Function)
-		counter(cancelled, f.Cancelled, f.Function)
+		counter(callsAccepted, f.Accepted, f.Function)
+		counter(callsRedriven, f.Redriven, f.Function)
+		counter(callsSucceeded, f.Succeeded, f.Function)
+		counter(callsDeadLettered, f.Dead, f.Function)
+		counter(callsCancelled, f.Cancelled, f.Function)
 		if f.Counters == (fsm.Counters{}) {
 			continue
 		}
-		gauge(queued, float64(f.Queued), f.Function)
-		gauge(running, float64(f.Running+f.Awaiting), f.Function)
-		gauge(waiting, float64(f.Waiting), f.Function)
+		// Awaiting calls have had a 202 response and wait for the function's callback.
+		gauge(callsQueued, float64(f.Queued), f.Function)
+		gauge(callsRunning, float64(f.Running+f.Awaiting), f.Function)
+		gauge(callsWaitingForRetry, float64(f.Waiting), f.Function)
 		gauge(deadLetters, float64(f.DeadLetters), f.Function)
 		if oldestWait != nil {
-			gauge(oldestDue, oldestWait[f.Function].Seconds(), f.Function)
+			gauge(oldestDueCallSeconds, oldestWait[f.Function].Seconds(), f.Function)
 		}
 		gauge(readyItems, float64(f.Queued), f.Function)
 		gauge(inFlightItems, float64(f.Running+f.Awaiting), f.Function)
@@ -255,44 +265,44 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(logSeconds, prometheus.CounterValue, logStats.Spent.Seconds())
 
 	stats := c.sources.Dispatcher.Stats()
-	gauge(isLeader, boolToFloat(leader))
+	gauge(isLeader, boolToFloat(nodeIsLeader))
 	gauge(term, float64(c.sources.Node.Term()))
 	gauge(commitIndex, float64(c.sources.Node.Commit()))
-	gauge(slotsInUse, float64(stats.Runs))
+	gauge(slotsInUse, float64(stats.Runs)) // attempts in progress
 	gauge(grantsProposed, float64(stats.Granting))
 	gauge(edgeStreams, float64(stats.Streams))
-	counter(directAttempts, stats.Direct)
-	gauge(tableSynced, boolToFloat(c.sources.Table.Synced()))
+	counter(attemptsGrantedOnAccept, stats.Direct)
+	gauge(functionTableSynced, boolToFloat(c.sources.Table.Synced()))
 	for peer, d := range c.sources.Node.Skews() {
 		gauge(clockSkew, d.Seconds(), peer)
 	}
-	gauge(clockTrusted, boolToFloat(c.sources.Node.SkewedClocks()[c.sources.Node.Name()] == 0))
+	gauge(clockWithinTolerance, boolToFloat(c.sources.Node.SkewedClocks()[c.sources.Node.Name()] == 0))
 	space, level, ballastBytes := c.sources.Node.Disk()
-	gauge(diskUsed, space.Used/100)
+	gauge(diskUsedRatio, space.Used/100)
 	gauge(diskLevel, float64(level))
-	gauge(ballast, float64(ballastBytes))
-	gauge(writeHanging, c.sources.Node.WriteStall().Seconds())
+	gauge(diskReserveBytes, float64(ballastBytes))
+	gauge(writeStallSeconds, c.sources.Node.WriteStall().Seconds())
 	voting, _ := c.sources.Node.Votes()
-	gauge(votes, boolToFloat(voting))
+	gauge(isVoter, boolToFloat(voting))
 	gauge(busPeers, float64(len(c.sources.Bus.Peers())))
 	gauge(busClients, float64(c.sources.Bus.Clients()))
 	counter(busSlowConsumers, uint64(max(0, c.sources.Bus.SlowConsumers())))
 	counter(busOverruns, c.sources.Client.Overruns())
 }
 
-// usePublicNames replaces the stored names in functions with public ones, and returns oldestWait keyed by the
-// new names. Two deleted functions may have the same public name. Only the first keeps it, because a
-// duplicate series would fail the scrape.
+// usePublicNames replaces the names in functions, which are those under which calls are stored, with the
+// names that operators see. It returns oldestWait keyed by the new names. Two deleted functions may have the
+// same public name. Only the first keeps it, because a duplicate series would fail the scrape.
 func (c Collector) usePublicNames(
 	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
 ) map[string]time.Duration {
-	if !c.sources.Names.HasHome() {
+	if !c.sources.Names.HasHome() { // SlimFaas's own namespace is not recorded, so the two kinds of name are the same
 		return oldestWait
 	}
 	renamed := make(map[string]time.Duration, len(functions))
 	for i, f := range functions {
 		name := c.sources.Names.Public(f.Function)
-		for _, taken := renamed[name]; taken; _, taken = renamed[name] {
+		for _, isTaken := renamed[name]; isTaken; _, isTaken = renamed[name] {
 			name += "@"
 		}
 		functions[i].Function, renamed[name] = name, oldestWait[f.Function]
@@ -303,22 +313,22 @@ func (c Collector) usePublicNames(
 	return renamed
 }
 
-// functionsWithoutCalls returns zero counters for the functions in the table that have never had a call.
-// Prometheus sees no increase in a counter that first appears above 0, so the alert for dead letters would
-// miss each function's first ones. Gauges need no such baseline and are omitted: 2,000 functions without
-// calls thus take 10,000 series per node instead of 22,000.
-func (c Collector) functionsWithoutCalls(known []fsm.FunctionCounters) []fsm.FunctionCounters {
-	used := make(map[string]struct{}, len(known))
-	for _, f := range known {
-		used[f.Function] = struct{}{}
+// functionsWithoutCalls returns zero counters for the functions in the function table that have never had a
+// call. Prometheus sees no increase in a counter that first appears above 0, so the alert for dead letters
+// would miss each function's first dead letters. Gauges need no such baseline and are omitted: 2,000
+// functions without calls thus take 10,000 series per node instead of 22,000.
+func (c Collector) functionsWithoutCalls(withCalls []fsm.FunctionCounters) []fsm.FunctionCounters {
+	hasCalls := make(map[string]struct{}, len(withCalls))
+	for _, f := range withCalls {
+		hasCalls[f.Function] = struct{}{}
 	}
-	var all []fsm.FunctionCounters
+	var zeroCounters []fsm.FunctionCounters
 	for _, e := range c.sources.Table.All() {
-		if _, ok := used[e.Record.GetName()]; !ok {
-			all = append(all, fsm.FunctionCounters{Function: e.Record.GetName()})
+		if _, ok := hasCalls[e.Record.GetName()]; !ok {
+			zeroCounters = append(zeroCounters, fsm.FunctionCounters{Function: e.Record.GetName()})
 		}
 	}
-	return all
+	return zeroCounters
 }
 
 func boolToFloat(b bool) float64 {

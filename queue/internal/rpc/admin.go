@@ -37,13 +37,13 @@ const (
 // ErrMembershipChanged means that a change was based on an outdated membership, and was not applied.
 var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
-// Membership is a node's view of the cluster's Raft configuration.
+// Membership is the cluster's Raft configuration, as one node knows it.
 type Membership struct {
-	Members     []*wire.Member
-	Version     uint64        // changes with every configuration; 0 if none is known
-	Pending     bool          // not yet known to be committed
-	Leading     bool          // this node is the leader
-	LastContact time.Duration // since the leader was last heard from; negative if never
+	Members                    []*wire.Member
+	Version                    uint64 // changes with every configuration; 0 if none is known
+	Pending/*→IsPending*/ bool // not yet known to be committed
+	Leading/*→IsLeader*/ bool
+	LastContact/*→SinceLeaderContact*/ time.Duration // negative if the leader was never heard from
 }
 
 // ChangeKind is the type of a membership change.
@@ -141,16 +141,17 @@ func (a *Admin) AddMember(
 	if err := validateMember(requested); err != nil {
 		return nil, connect.NewError(connect.CodeInvalidArgument, err)
 	}
-	for _, x := range m.Members {
+	for _, existing := range m.Members {
 		switch {
-		case x.GetName() == requested.GetName() && x.GetRaftAddress() == requested.GetRaftAddress():
+		case existing.GetName() == requested.GetName() && existing.GetRaftAddress() == requested.GetRaftAddress():
 			return unchangedResponse(m)
-		case x.GetName() == requested.GetName():
+		case existing.GetName() == requested.GetName():
 			return nil, connect.NewError(connect.CodeFailedPrecondition,
-				fmt.Errorf("%s is a member at %s: a node in another place needs another name", x.GetName(), x.GetRaftAddress()))
-		case x.GetRaftAddress() == requested.GetRaftAddress():
+				fmt.Errorf("%s is a member at %s: a node in another place needs another name",
+					existing.GetName(), existing.GetRaftAddress()))
+		case existing.GetRaftAddress() == requested.GetRaftAddress():
 			return nil, connect.NewError(connect.CodeFailedPrecondition,
-				fmt.Errorf("%s is the address of %s", x.GetRaftAddress(), x.GetName()))
+				fmt.Errorf("%s is the address of %s", existing.GetRaftAddress(), existing.GetName()))
 		}
 	}
 	if len(m.Members) >= maxMembers {
@@ -161,7 +162,7 @@ func (a *Admin) AddMember(
 }
 
 func validateMember(m *wire.Member) error {
-	if m.GetName() == "" || len(m.GetName()) > maxName || strings.ContainsAny(m.GetName(), ",= ") {
+	if m.GetName() == "" || len(m.GetName()) > maxNameBytes || strings.ContainsAny(m.GetName(), ",= ") {
 		return fmt.Errorf("%q is no name of a member", m.GetName())
 	}
 	for _, address := range []string{m.GetRaftAddress(), m.GetApiAddress(), m.GetRoutesAddress()} {
@@ -197,10 +198,10 @@ func (a *Admin) PromoteMember(
 // checkCaughtUp returns an error unless member keeps up with the log. It polls the member itself, because the
 // Raft library does not expose a follower's progress.
 func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
-	pause := time.NewTicker(catchUpInterval)
-	defer pause.Stop()
+	ticker := time.NewTicker(catchUpInterval)
+	defer ticker.Stop()
 	for range catchUpChecks {
-		own := a.config.Node.Cluster()
+		leaderStatus := a.config.Node.Cluster()
 		status, err := a.queryMember(ctx, member)
 		if err != nil {
 			return err
@@ -209,14 +210,14 @@ func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 		if status.GetLeader() != a.config.Name {
 			return fmt.Errorf("%s follows %q, not %s", member.GetName(), status.GetLeader(), a.config.Name)
 		}
-		if lag := int64(own.GetCommitIndex()) - int64(status.GetCommitIndex()); lag > maxCatchUpLag {
+		if lag := int64(leaderStatus.GetCommitIndex()) - int64(status.GetCommitIndex()); lag > maxCatchUpLag {
 			return fmt.Errorf("%s is %d entries behind", member.GetName(), lag)
 		}
-		if lag := int64(own.GetCommitIndex()) - int64(status.GetAppliedIndex()); lag > maxCatchUpLag {
+		if lag := int64(leaderStatus.GetCommitIndex()) - int64(status.GetAppliedIndex()); lag > maxCatchUpLag {
 			return fmt.Errorf("%s has %d entries still to apply", member.GetName(), lag)
 		}
 		select {
-		case <-pause.C:
+		case <-ticker.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -224,7 +225,7 @@ func (a *Admin) checkCaughtUp(ctx context.Context, member *wire.Member) error {
 	return nil
 }
 
-// queryMember fetches a member's view of the cluster, and verifies that the expected node responded.
+// queryMember fetches a member's cluster status, and verifies that the expected node responded.
 func (a *Admin) queryMember(ctx context.Context, member *wire.Member) (*wire.ClusterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerQueryTimeout)
 	defer cancel()
@@ -263,12 +264,12 @@ func (a *Admin) RemoveMember(
 	return a.applyChange(ctx, Change{Kind: Remove, Member: member, Version: r.Msg.GetConfigurationVersion()})
 }
 
-// checkQuorumWithout returns an error if the voters other than without have no live majority.
-func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, without string) error {
+// checkQuorumWithout returns an error if the voters other than excludedName have no live majority.
+func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, excludedName string) error {
 	voters, alive := 0, 0
 	var unreachable []error
 	for _, m := range members {
-		if !m.GetVoter() || m.GetName() == without {
+		if !m.GetVoter() || m.GetName() == excludedName {
 			continue
 		}
 		voters++
@@ -284,29 +285,29 @@ func (a *Admin) checkQuorumWithout(ctx context.Context, members []*wire.Member, 
 		return nil
 	}
 	return fmt.Errorf("without %s only %d of %d voters would be alive: %w",
-		without, alive, voters, errors.Join(unreachable...))
+		excludedName, alive, voters, errors.Join(unreachable...))
 }
 
 // Transfer transfers the leadership to another voter.
 func (a *Admin) Transfer(
 	ctx context.Context, r *connect.Request[wire.TransferRequest],
 ) (*connect.Response[wire.TransferResponse], error) {
-	m, to := a.config.Cluster.Membership(), r.Msg.GetTo()
+	m, targetName := a.config.Cluster.Membership(), r.Msg.GetTo()
 	if !m.Leading {
 		return nil, a.config.NotLeader()
 	}
-	if to == a.config.Name {
+	if targetName == a.config.Name {
 		return connect.NewResponse(&wire.TransferResponse{}), nil
 	}
-	if member := findMember(m.Members, to); to != "" && (member == nil || !member.GetVoter()) {
-		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no voter", to))
+	if member := findMember(m.Members, targetName); targetName != "" && (member == nil || !member.GetVoter()) {
+		return nil, connect.NewError(connect.CodeFailedPrecondition, fmt.Errorf("%s is no voter", targetName))
 	}
 	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
-	if err := a.config.Cluster.TransferTo(ctx, to); err != nil {
+	if err := a.config.Cluster.TransferTo(ctx, targetName); err != nil {
 		return nil, a.toRPCError(err)
 	}
-	a.config.Log.Info("leadership transferred", "to", to)
+	a.config.Log.Info("leadership transferred", "to", targetName)
 	return connect.NewResponse(&wire.TransferResponse{}), nil
 }
 
@@ -314,24 +315,25 @@ func (a *Admin) Transfer(
 func (a *Admin) Backup(
 	ctx context.Context, _ *connect.Request[wire.BackupRequest], out *connect.ServerStream[wire.BackupResponse],
 ) error {
-	state, err := a.config.Cluster.Backup(ctx)
+	snapshot, err := a.config.Cluster.Backup(ctx)
 	if err != nil {
 		return a.toRPCError(err)
 	}
-	defer func() { _ = state.Close() }() // read-only
+	defer func() { _ = snapshot.Close() }() // read-only
 	header := &wire.BackupHeader{
-		Node: a.config.Name, Version: a.config.Version, Index: state.Index, Term: state.Term, Size: uint64(state.Size),
+		Node: a.config.Name, Version: a.config.Version, Index: snapshot.Index, Term: snapshot.Term,
+		Size:          uint64(snapshot.Size),
 		CreatedUnixMs: time.Now().UnixMilli(),
 	}
 	a.config.Node.View(func(m *fsm.Machine) { header.Installation = m.Installation() })
 	if err := out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_Header{Header: header}}); err != nil {
 		return err
 	}
-	sum, buffer := sha256.New(), make([]byte, backupChunkSize)
+	hasher, buffer := sha256.New(), make([]byte, backupChunkSize)
 	for {
-		n, err := io.ReadFull(state, buffer)
+		n, err := io.ReadFull(snapshot, buffer)
 		if n > 0 {
-			sum.Write(buffer[:n])
+			hasher.Write(buffer[:n])
 			if err := out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_Data{Data: buffer[:n]}}); err != nil {
 				return err
 			}
@@ -343,8 +345,8 @@ func (a *Admin) Backup(
 			return connect.NewError(connect.CodeInternal, fmt.Errorf("reading the snapshot: %w", err))
 		}
 	}
-	a.config.Log.Info("backup sent", "idx", state.Index, "bytes", state.Size)
-	return out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_End{End: &wire.BackupEnd{Sha256: sum.Sum(nil)}}})
+	a.config.Log.Info("backup sent", "idx", snapshot.Index, "bytes", snapshot.Size)
+	return out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_End{End: &wire.BackupEnd{Sha256: hasher.Sum(nil)}}})
 }
 
 func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wire.ChangeResponse], error) {
@@ -357,9 +359,9 @@ func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wi
 	if err := a.config.Cluster.Change(ctx, c); err != nil {
 		return nil, a.toRPCError(err)
 	}
-	after := a.config.Cluster.Membership()
-	a.config.Log.Info("membership changed", "kind", c.Kind, "member", c.Member.GetName(), "version", after.Version)
-	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: after.Version}), nil
+	updated := a.config.Cluster.Membership()
+	a.config.Log.Info("membership changed", "kind", c.Kind, "member", c.Member.GetName(), "version", updated.Version)
+	return connect.NewResponse(&wire.ChangeResponse{ConfigurationVersion: updated.Version}), nil
 }
 
 func unchangedResponse(m Membership) (*connect.Response[wire.ChangeResponse], error) {

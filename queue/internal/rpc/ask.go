@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask serves an operator's HTTP request that an edge has forwarded; see package httpapi.
+// Ask serves an operator's HTTP request that an edge has forwarded to the queue's leader. Package httpapi has
+// the routes.
 func (s *Server) Ask(
 	ctx context.Context, r *connect.Request[wire.AskRequest],
 ) (*connect.Response[wire.AskResponse], error) {
@@ -28,7 +29,8 @@ func (s *Server) Ask(
 // leaderAPI implements httpapi.Queue. Its methods return RPC errors.
 type leaderAPI struct{ *Server }
 
-// Read calls read with a state that includes everything committed so far.
+// Read calls read with a state machine that includes everything committed so far. It fails unless this node
+// is the leader.
 func (l leaderAPI) Read(ctx context.Context, read func(*fsm.Machine)) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -14,19 +14,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// putPart proposes one part of an upload: of a file, or of the body of a call that is accepted later.
-func (su *submission) putPart(p *wire.PutPart, i int) {
-	id, ok := su.parseID(p.GetId(), i, 1)
+// addPutPart adds the command that stores one part of an upload to the batch. The upload is either a file, or
+// the large body of a call that is submitted once all parts are stored.
+func (su *submission) addPutPart(p *wire.PutPart, opIndex int) {
+	id, ok := su.parseID(p.GetId(), opIndex, 1)
 	if !ok {
 		return
 	}
 	if n := len(p.GetData()); n == 0 || n > wire.PartSize {
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID,
+			fmt.Sprintf("part has %d bytes, 1 to %d are allowed", n, wire.PartSize))
 		return
 	}
 	if p.GetFile() {
-		c, err := su.server.data.PutPart(p)
-		su.proposeFileCommand(i, c, err)
+		c, err := su.server.data.PutPartCommand(p)
+		su.addFileCommand(opIndex, c, err)
 		return
 	}
 	part := raftcmd.PutPart{
@@ -34,22 +36,23 @@ func (su *submission) putPart(p *wire.PutPart, i int) {
 		MaxUploads: maxUploads,
 	}
 	if c := &su.server.config; p.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-		// Apply the quota, or anonymous callers could block all uploads with bodies that they never finish.
+		// Apply the quota for external callers without an API key. Otherwise they could block all uploads
+		// with bodies that they never finish.
 		part.MaxBytes, part.MaxUploads = cmp.Or(c.quotaOf(part.MaxBytes), part.MaxBytes), cmp.Or(c.quotaOf(part.MaxUploads),
 			part.MaxUploads)
 	}
-	su.addCommand(part, commandOrigin{first: i, count: 1})
+	su.addCommand(part, commandOrigin{firstOp: opIndex, opCount: 1})
 }
 
-func (su *submission) dropUpload(d *wire.DropUpload, i int) {
-	id, ok := su.parseID(d.GetId(), i, 1)
+func (su *submission) addDropUpload(d *wire.DropUpload, opIndex int) {
+	id, ok := su.parseID(d.GetId(), opIndex, 1)
 	switch {
 	case !ok:
 	case d.GetFile():
-		c, err := dataapi.DropUpload(d.GetId())
-		su.proposeFileCommand(i, c, err)
+		c, err := dataapi.DropUploadCommand(d.GetId())
+		su.addFileCommand(opIndex, c, err)
 	default:
-		su.addCommand(raftcmd.DropUpload{ID: id}, commandOrigin{first: i, count: 1})
+		su.addCommand(raftcmd.DropUpload{ID: id}, commandOrigin{firstOp: opIndex, opCount: 1})
 	}
 }
 
@@ -57,10 +60,10 @@ var errAttemptNotRunning = connect.NewError(connect.CodeNotFound,
 	errors.New("no try of this call with this fence is under way, or it has no body of its own"))
 
 // ReadPayload streams the body of a running attempt. It reads a part only after sending the previous one, so
-// only one is in memory however slow the function is. The stream fails when the attempt ends.
+// only one part is in memory however slow the function is. The stream fails when the attempt ends.
 //
-// No read barrier is needed: if the fence matches, this node has applied the attempt's grant, and a body
-// never changes.
+// The read need not confirm the leadership first. The request names the attempt by its fence (a fencing
+// token). If that matches, this node has applied the start of the attempt, and a body never changes.
 func (s *Server) ReadPayload(
 	ctx context.Context, r *connect.Request[wire.ReadPayloadRequest],
 	stream *connect.ServerStream[wire.ReadPayloadResponse],
@@ -81,7 +84,7 @@ func (s *Server) ReadPayload(
 		return connect.NewError(connect.CodeInvalidArgument,
 			fmt.Errorf("offset %d is behind the body's %d bytes", offset, body.Size))
 	}
-	skip := offset % uint64(body.PartSize)
+	offsetInPart := offset % uint64(body.PartSize)
 	for n := uint32(offset / uint64(body.PartSize)); n < body.Parts; n++ {
 		if ctx.Err() != nil {
 			return connect.NewError(connect.CodeCanceled, ctx.Err())
@@ -95,13 +98,13 @@ func (s *Server) ReadPayload(
 			return connect.NewError(connect.CodeInternal,
 				errors.New("a part of the body cannot be read; the reason is in the log of this node"))
 		}
-		if skip >= uint64(len(data)) {
+		if offsetInPart >= uint64(len(data)) {
 			return connect.NewError(connect.CodeInternal, fmt.Errorf("part %d has %d bytes, too few", n, len(data)))
 		}
-		if err := stream.Send(&wire.ReadPayloadResponse{Data: data[skip:]}); err != nil {
+		if err := stream.Send(&wire.ReadPayloadResponse{Data: data[offsetInPart:]}); err != nil {
 			return err
 		}
-		skip = 0
+		offsetInPart = 0
 	}
 	return nil
 }

@@ -19,27 +19,27 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// buildJobCallback returns the async call that reports the end of a run to the job's callback function, or
-// nil if there is none to make. final is the run's final state; fields that it lacks are taken from the
-// stored run.
+// buildJobCallback returns the async call that reports the end of a run (one execution of a job) to the job's
+// callback function, or nil if there is none to make. finalState describes how the run ended; fields that it
+// lacks are taken from the stored run.
 //
 // A node that has just started may not know all runs and functions yet. buildJobCallback waits until it does,
 // because the end of a run is written only once and a callback missed then is lost. An error means that this
 // node is not the leader, or did not receive the function table in time.
-func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wire.JobCallback, error) {
+func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) (*wire.JobCallback, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	catalog, run := s.lookupRun(final.GetId())
-	if run == nil && len(final.GetId()) > 0 || !s.config.Table.Synced() {
+	jobCatalog, run := s.lookupRun(finalState.GetId())
+	if run == nil && len(finalState.GetId()) > 0 || !s.config.Table.Synced() {
 		if err := s.config.Node.ReadBarrier(ctx); err != nil {
 			return nil, err
 		}
-		catalog, run = s.lookupRun(final.GetId())
+		jobCatalog, run = s.lookupRun(finalState.GetId())
 	}
 	if run == nil {
 		return nil, nil
 	}
-	target, err := callbackTargetOf(catalog, run.GetJob())
+	target, err := parseCallbackTarget(jobCatalog, run.GetJob())
 	if err != nil || target.function == "" {
 		if err != nil {
 			s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
@@ -54,16 +54,18 @@ func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wir
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		return nil, nil // a wrong annotation must not keep the run from ending
 	}
-	name, err = s.storedName(ctx, name, "")
+	name, err = s.storageNameForNewCall(ctx, name, "")
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	run.State, run.Detail, run.Output = final.GetState(), final.GetDetail(), final.GetOutput()
-	if final.GetAttempts() > 0 {
-		run.BegunUnixMs, run.Attempts, run.ExitCode = final.GetBegunUnixMs(), final.GetAttempts(), final.GetExitCode()
+	run.State, run.Detail, run.Output = finalState.GetState(), finalState.GetDetail(), finalState.GetOutput()
+	if finalState.GetAttempts() > 0 {
+		run.BegunUnixMs = finalState.GetBegunUnixMs()
+		run.Attempts = finalState.GetAttempts()
+		run.ExitCode = finalState.GetExitCode()
 	}
-	run.EndedUnixMs = final.GetEndedUnixMs()
+	run.EndedUnixMs = finalState.GetEndedUnixMs()
 	if run.GetEndedUnixMs() == 0 {
 		run.EndedUnixMs = now.UnixMilli()
 	}
@@ -83,13 +85,13 @@ func (s *Server) buildJobCallback(ctx context.Context, final *wire.JobRun) (*wir
 }
 
 // lookupRun returns the job configurations, and a copy of the run or nil if this node does not know it.
-func (s *Server) lookupRun(id []byte) (catalog *wire.JobConfigure, run *wire.JobRun) {
+func (s *Server) lookupRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
-			catalog, run = state.Configured(), runSummary(state.Run(raftcmd.ID(id)))
+			jobCatalog, run = state.Configured(), runSummary(state.Run(raftcmd.ID(id)))
 		}
 	})
-	return catalog, run
+	return jobCatalog, run
 }
 
 // newCallID returns a UUIDv7, like the call IDs that edges generate.
@@ -103,10 +105,10 @@ func newCallID(now time.Time) (id raftcmd.ID) {
 // callbackTarget is the function and path that are called when a run of a job ends. namespace is the job's.
 type callbackTarget struct{ function, path, namespace string }
 
-// callbackTargetOf parses the JobCallbackFunction of the named job. If there is none, the result's function
+// parseCallbackTarget parses the JobCallbackFunction of the named job. If there is none, the result's function
 // is empty.
-func callbackTargetOf(catalog *wire.JobConfigure, name string) (w callbackTarget, err error) {
-	for _, jobConfig := range catalog.GetJobs() {
+func parseCallbackTarget(jobCatalog *wire.JobConfigure, name string) (target callbackTarget, err error) {
+	for _, jobConfig := range jobCatalog.GetJobs() {
 		if jobConfig.GetName() != name {
 			continue
 		}
@@ -114,24 +116,24 @@ func callbackTargetOf(catalog *wire.JobConfigure, name string) (w callbackTarget
 			JobCallbackFunction string `json:"JobCallbackFunction"`
 		}
 		if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
-			return w, fmt.Errorf("read the configuration of job %s: %w", name, err)
+			return target, fmt.Errorf("read the configuration of job %s: %w", name, err)
 		}
 		function, path, _ := strings.Cut(configuration.JobCallbackFunction, "/")
 		return callbackTarget{function, "/" + path, jobConfig.GetNamespace()}, nil
 	}
-	return w, nil
+	return target, nil
 }
 
-// resolveCallbackFunction returns the table name of a job's callback function. The function must be in the
-// job's namespace, or trust other namespaces.
-func (s *Server) resolveCallbackFunction(w callbackTarget) (name string, err error) {
-	for _, candidate := range []string{w.function, w.function + "." + w.namespace} {
+// resolveCallbackFunction returns the name of a job's callback function in the function table. The function
+// must be in the job's namespace, or trust other namespaces.
+func (s *Server) resolveCallbackFunction(target callbackTarget) (name string, err error) {
+	for _, candidate := range []string{target.function, target.function + "." + target.namespace} {
 		if entry, found := s.config.Table.Get(candidate); found {
-			if record := entry.Record; record.GetNamespace() == w.namespace || record.GetTrustsOtherNamespaces() {
+			if record := entry.Record; record.GetNamespace() == target.namespace || record.GetTrustsOtherNamespaces() {
 				return record.GetName(), nil
 			}
 		}
 	}
 	return "", fmt.Errorf("%s names %s, and there is no such function that this job may call",
-		job.AnnotationCallbackFunction, w.function)
+		job.AnnotationCallbackFunction, target.function)
 }

@@ -14,22 +14,22 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// newLeaderNode is a node that has just become the leader. It sees the committed state only after a
+// freshlyElectedNode is a node that has just become the leader. It sees the committed state only after a
 // ReadBarrier.
-type newLeaderNode struct {
+type freshlyElectedNode struct {
 	Node
-	machine, committed *fsm.Machine
+	visible, committed *fsm.Machine
 }
 
-func (n *newLeaderNode) View(read func(*fsm.Machine)) { read(n.machine) }
+func (n *freshlyElectedNode) View(read func(*fsm.Machine)) { read(n.visible) }
 
-func (n *newLeaderNode) ReadBarrier(context.Context) error {
-	n.machine = n.committed
+func (n *freshlyElectedNode) ReadBarrier(context.Context) error {
+	n.visible = n.committed
 	return nil
 }
 
-// A new leader may know neither the run nor the function table yet. If it did not wait for both, the callback
-// would be lost.
+// A newly elected leader may know neither the job's run nor the function table yet. If it did not wait for
+// both, the call that reports the end of the run would be lost.
 func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		committed := fsm.New(jobfsm.Kind)
@@ -54,7 +54,7 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 
 		functions := table.New()
 		s := &Server{
-			config: Config{Node: &newLeaderNode{machine: fsm.New(jobfsm.Kind), committed: committed}, Table: functions},
+			config: Config{Node: &freshlyElectedNode{visible: fsm.New(jobfsm.Kind), committed: committed}, Table: functions},
 		}
 		go func() {
 			time.Sleep(time.Second) // fake time; the function table arrives late

@@ -25,34 +25,34 @@ func (l leaderAPI) ListUnfinished(
 	ctx context.Context, selection fsm.Selection, page httpapi.Page,
 ) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) ([]fsm.Call, bool) {
-		last, found := m.Call(page.After)
+		cursorCall, found := m.Call(page.After)
 		if !found && page.After != (raftcmd.ID{}) {
 			return nil, false
 		}
-		selection.Function, selection.After = l.config.Names.Parse(m, selection.Function), last.Seq
+		selection.Function, selection.After = l.config.Names.Parse(m, selection.Function), cursorCall.Seq
 		return m.Select(selection, pageSize(page.Limit)), true
 	})
 }
 
-// listPage describes the calls that choose returns. choose reports found as false if the page's cursor is
-// unknown.
+// listPage returns the calls that selectCalls picks, converted for a list response. selectCalls reports found
+// as false if the page's cursor is unknown.
 func (l leaderAPI) listPage(
-	ctx context.Context, choose func(*fsm.Machine) (_ []fsm.Call, found bool),
+	ctx context.Context, selectCalls func(*fsm.Machine) (_ []fsm.Call, found bool),
 ) ([]*wire.Call, error) {
 	var calls []fsm.Call
 	var found bool
-	if err := l.Read(ctx, func(m *fsm.Machine) { calls, found = choose(m) }); err != nil {
+	if err := l.Read(ctx, func(m *fsm.Machine) { calls, found = selectCalls(m) }); err != nil {
 		return nil, err
 	}
 	if !found {
-		return nil, httpapi.ErrAfterUnknown
+		return nil, httpapi.ErrUnknownCursor
 	}
 	return l.describeCalls(calls), nil
 }
 
-// CancelWaiting cancels the selected calls of one function that are currently queued or waiting, and returns their
-// number. A call whose attempt starts in the meantime is not canceled.
-func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, which httpapi.Page) (uint64, error) {
+// CancelWaiting cancels the selected calls of one function that wait for their first attempt or for a retry,
+// and returns their number. A call whose attempt starts in the meantime is not canceled.
+func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, bounds httpapi.Page) (uint64, error) {
 	if selection.Function == "" || slices.Contains(selection.States, fsm.Running) {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
 			errors.New("only calls of one function that wait can be cancelled"))
@@ -60,36 +60,38 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, w
 	if selection.States == nil {
 		selection.States = []fsm.State{fsm.Queued, fsm.Waiting}
 	}
-	function, after, remaining := selection.Function, which.After, int(which.Limit)
-	if remaining == 0 {
-		remaining = math.MaxInt
+	function, cursorID, remainingCalls := selection.Function, bounds.After, int(bounds.Limit)
+	if remainingCalls == 0 {
+		remainingCalls = math.MaxInt
 	}
 	var cursorErr error
-	count, err := l.runInBatches(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
+	count, err := l.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
+		// UpTo is 0 only in the first batch, which sets it to the newest call so that later arrivals are not
+		// canceled.
 		if selection.UpTo == 0 {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
 		}
-		var page []fsm.Call
-		limit := min(remaining, cancelBatchSize)
+		var batch []fsm.Call
+		limit := min(remainingCalls, cancelBatchSize)
 		l.config.Node.View(func(m *fsm.Machine) {
 			if selection.UpTo == 0 {
-				last, ok := m.Call(after)
-				if !ok && after != (raftcmd.ID{}) {
-					cursorErr = httpapi.ErrAfterUnknown
+				cursorCall, ok := m.Call(cursorID)
+				if !ok && cursorID != (raftcmd.ID{}) {
+					cursorErr = httpapi.ErrUnknownCursor
 					return
 				}
 				selection.Function = l.config.Names.Parse(m, function)
-				selection.After, selection.UpTo = last.Seq, m.LastSeq()
+				selection.After, selection.UpTo = cursorCall.Seq, m.LastSeq()
 			}
-			page = m.Select(selection, limit)
+			batch = m.Select(selection, limit)
 		})
-		if len(page) == 0 {
+		if len(batch) == 0 {
 			return 0, false, nil
 		}
-		commands := make([]raftcmd.Command, len(page))
-		for i, c := range page {
+		commands := make([]raftcmd.Command, len(batch))
+		for i, c := range batch {
 			commands[i] = raftcmd.Cancel{ID: c.ID}
 		}
 		results, _, err := l.config.Node.Propose(ctx, commands)
@@ -98,29 +100,29 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, w
 		}
 		for _, r := range results {
 			if r.Code == fsm.OK {
-				done++
+				processed++
 			}
 		}
-		selection.After = page[len(page)-1].Seq
-		remaining -= len(page)
-		return done, len(page) == limit && remaining > 0, nil
+		selection.After = batch[len(batch)-1].Seq
+		remainingCalls -= len(batch)
+		return processed, len(batch) == limit && remainingCalls > 0, nil
 	})
 	return count, cmp.Or(err, cursorErr)
 }
 
-// runInBatches calls step until it reports no more work, and returns the sum of its counts. The error
+// runInBatches calls runBatch until it reports no more work, and returns the sum of its counts. The error
 // redirects to the leader only if nothing has been proposed yet, so that a client never repeats partial work
 // unknowingly.
 func (s *Server) runInBatches(
-	ctx context.Context, step func(context.Context) (done uint64, more bool, err error),
+	ctx context.Context, runBatch func(context.Context) (processed uint64, hasMore bool, err error),
 ) (count uint64, err error) {
 	for {
-		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
-		done, more, err := step(bounded)
+		batchCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		processed, hasMore, err := runBatch(batchCtx)
 		cancel()
-		count += done
+		count += processed
 		switch {
-		case err == nil && !more:
+		case err == nil && !hasMore:
 			return count, nil
 		case err == nil:
 		case count == 0 && !errors.Is(err, ErrUnknown) && !errors.Is(err, context.DeadlineExceeded) &&

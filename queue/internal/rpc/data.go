@@ -26,10 +26,10 @@ func (s *Server) ReadData(
 	return connect.NewResponse(resp), nil
 }
 
-// writeData adds a write of the /data API to the batch, or refuses it.
-func (su *submission) writeData(ctx context.Context, r *wire.DataRequest, i int) error {
+// addDataWrite adds a write of the /data API to the batch, or refuses it.
+func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opIndex int) error {
 	if reason := su.logFullReason(); reason != "" {
-		su.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
+		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: diskFullResponse(reason)}
 		return nil
 	}
 	write, refusal, err := su.server.data.Prepare(r, func() error {
@@ -43,27 +43,27 @@ func (su *submission) writeData(ctx context.Context, r *wire.DataRequest, i int)
 	case err != nil:
 		return err
 	case refusal != nil:
-		su.results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
+		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
 	default:
-		su.addCommand(write.Command, commandOrigin{first: i, count: 1, write: write})
+		su.addCommand(write.Command, commandOrigin{firstOp: opIndex, opCount: 1, write: write})
 	}
 	return nil
 }
 
-// logFullReason returns Node.LogFull, evaluated once per batch. On a follower it returns "", so that the
-// client is redirected whatever the state of the disk.
+// logFullReason returns why full disks keep the Raft log from growing, or "". It asks the node once per
+// batch. On a follower it returns "", so that the client is redirected whatever the state of the disk.
 func (su *submission) logFullReason() string {
 	if !su.logFullChecked {
 		su.logFullChecked = true
 		if reason := su.server.config.Node.LogFull(); reason != "" && su.server.config.Node.IsLeader() {
-			su.cachedLogFull = reason
+			su.cachedLogFullReason = reason
 		}
 	}
-	return su.cachedLogFull
+	return su.cachedLogFullReason
 }
 
-// diskFullResponse returns the response that refuses a write immediately. The edge would otherwise retry the
-// write and then blame a missing majority.
+// diskFullResponse returns the response that refuses a write because the disk is full. Without it, the edge
+// would retry the write until its timeout and then wrongly report that the queue has no quorum.
 func diskFullResponse(reason string) *wire.DataResponse {
 	w := httpapi.NewRecorder()
 	data.WriteProblem(w, data.Unavailable(reason+". Free or add disk space, then send the write again."))
@@ -92,15 +92,16 @@ func (s *Server) RunDataSweeper(ctx context.Context) { s.data.RunSweeper(ctx) }
 // DataSummary summarizes the stored values and files.
 func (l leaderAPI) DataSummary(m *fsm.Machine) data.Summary { return l.data.Summary(m) }
 
-// proposeFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
+// addFileCommand adds a command of a file upload to the batch. If err is not nil, it refuses the
 // operation instead.
-func (su *submission) proposeFileCommand(i int, c raftcmd.Command, err error) {
+func (su *submission) addFileCommand(opIndex int, c raftcmd.Command, err error) {
 	switch {
 	case err != nil:
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, err.Error())
-	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0: // an older member would block the whole batch
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, err.Error())
+	case su.server.config.Node.KindVersion(datafsm.Kind.Name) == 0:
+		// a node whose release has no /data API would make the whole batch fail
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, data.ReasonOutdatedQueue)
 	default:
-		su.addCommand(c, commandOrigin{first: i, count: 1})
+		su.addCommand(c, commandOrigin{firstOp: opIndex, opCount: 1})
 	}
 }

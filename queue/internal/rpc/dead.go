@@ -45,50 +45,52 @@ func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page ht
 	})
 }
 
-// RedriveDead puts the dead letter id back into the queue, or all of the function's if id is zero.
+// RedriveDead puts the dead letter with the given ID back into the queue, or all dead letters of the function
+// if id is zero.
 func (l leaderAPI) RedriveDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
 	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Redrive{DeadLetterSelector: d}
 	})
 }
 
-// PurgeDead deletes the dead letter id, or all of the function's if id is zero.
+// PurgeDead deletes the dead letter with the given ID, or all dead letters of the function if id is zero.
 func (l leaderAPI) PurgeDead(ctx context.Context, function string, id raftcmd.ID) (uint64, error) {
 	return l.applyToDeadLetters(ctx, function, id, func(d raftcmd.DeadLetterSelector) raftcmd.Command {
 		return raftcmd.Purge{DeadLetterSelector: d}
 	})
 }
 
-// applyToDeadLetters proposes commands in batches until all selected calls that are dead now have been
-// processed.
+// applyToDeadLetters proposes the commands that newCommand builds, in batches, until all selected dead
+// letters have been processed. Calls that become dead letters in the meantime are left alone.
 func (s *Server) applyToDeadLetters(
 	ctx context.Context, function string, id raftcmd.ID, newCommand func(raftcmd.DeadLetterSelector) raftcmd.Command,
 ) (count uint64, err error) {
-	if function == "" || len(function) > maxName {
+	if function == "" || len(function) > maxNameBytes {
 		return 0, connect.NewError(connect.CodeInvalidArgument,
-			fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxName))
+			fmt.Errorf("function has %d bytes, 1 to %d are allowed", len(function), maxNameBytes))
 	}
-	which := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
-	return s.runInBatches(ctx, func(ctx context.Context) (done uint64, more bool, err error) {
-		if which.Function == "" {
+	selector := raftcmd.DeadLetterSelector{ID: id, Limit: deadLetterBatchSize}
+	return s.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
+		if selector.Function == "" {
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
-			which.Function = cmp.Or(s.resolveStoredName(function), function)
+			selector.Function = cmp.Or(s.resolveStorageName(function), function)
 		}
-		if which.ID == (raftcmd.ID{}) && which.MaxFinishOrder == 0 {
+		// In the first batch, limit the selection to the dead letters that exist now.
+		if selector.ID == (raftcmd.ID{}) && selector.MaxFinishOrder == 0 {
 			s.config.Node.View(func(m *fsm.Machine) {
-				calls, _ := m.DeadLettersOf(which.Function, raftcmd.ID{})
+				calls, _ := m.DeadLettersOf(selector.Function, raftcmd.ID{})
 				for newest := range calls {
-					which.MaxFinishOrder = newest.FinishOrder
+					selector.MaxFinishOrder = newest.FinishOrder
 					return
 				}
 			})
-			if which.MaxFinishOrder == 0 {
+			if selector.MaxFinishOrder == 0 {
 				return 0, false, nil // no dead letters
 			}
 		}
-		results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{newCommand(which)})
+		results, _, err := s.config.Node.Propose(ctx, []raftcmd.Command{newCommand(selector)})
 		if err != nil {
 			return 0, false, err
 		}

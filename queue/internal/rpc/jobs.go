@@ -22,19 +22,20 @@ import (
 )
 
 const (
-	// maxRuns limits the unfinished runs of all jobs together.
-	maxRuns = 500_000
+	// maxUnfinishedRuns limits the unfinished runs of all jobs together. A run is one execution of a job.
+	maxUnfinishedRuns = 500_000
 	// defaultListedRuns is the number of runs listed if the caller sets no limit, and maxListedRuns the
 	// largest limit.
 	defaultListedRuns, maxListedRuns = 1_000, 10_000
-	// maxQueuedWork limits the queued runs of one job that are reported to the scaler.
-	maxQueuedWork = job.MaxParallel
+	// maxQueuedRunsPerJobForScaler limits the queued runs of one job that are reported to the scaler.
+	maxQueuedRunsPerJobForScaler = job.MaxParallel
 )
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
-// Change applies a batch of changes to jobs. Edges submit and cancel runs, and put and drop schedules.
-// Scalers make all other changes.
+// Change applies a batch of changes to jobs. Edges submit and cancel runs, and create (Put) and delete (Drop)
+// schedules. Scalers publish the job configurations (Configure), start the run of a due schedule (Fire), and
+// report the progress of runs (Begin, Report).
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {
@@ -45,7 +46,7 @@ func (s *Server) Change(
 			fmt.Errorf("a request has 1 to %d changes", wire.MaxBatchOps))
 	}
 	for _, change := range changes {
-		if required := roleOfJobChange(change); required != role {
+		if requiredRole := roleOfJobChange(change); requiredRole != role {
 			return nil, connect.NewError(connect.CodePermissionDenied,
 				fmt.Errorf("role %s may not ask for %T", role, change.GetChange()))
 		}
@@ -57,12 +58,12 @@ func (s *Server) Change(
 	var commands []raftcmd.Command
 	var changeIndexes []int
 	for i, change := range changes {
-		refused, err := s.admitJobChange(ctx, change)
+		refusal, err := s.admitJobChange(ctx, change)
 		if err != nil {
 			return nil, s.toRPCError(err)
 		}
-		if refused != nil {
-			results[i] = refused
+		if refusal != nil {
+			results[i] = refusal
 			continue
 		}
 		c, err := jobfsm.Command(change)
@@ -75,14 +76,14 @@ func (s *Server) Change(
 	if len(commands) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		applied, _, err := s.config.Node.Propose(ctx, commands)
+		commandResults, _, err := s.config.Node.Propose(ctx, commands)
 		if errors.Is(err, ErrUnknown) {
 			return nil, connect.NewError(connect.CodeUnknown, err)
 		}
 		if err != nil {
 			return nil, s.toRPCError(err)
 		}
-		for i, result := range applied {
+		for i, result := range commandResults {
 			results[changeIndexes[i]] = &wire.OpResult{
 				Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:],
 			}
@@ -109,10 +110,10 @@ func refusalf(code wire.Code, detail string, args ...any) *wire.OpResult {
 
 // admitJobChange validates a change and fills in the fields that the log entry needs. If both results are
 // nil, the change may be proposed. An error fails the whole request.
-func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (refused *wire.OpResult, err error) {
+func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (refusal *wire.OpResult, err error) {
 	switch change := change.GetChange().(type) {
 	case *wire.JobChange_Submit:
-		return s.admitSubmit(change.Submit), nil
+		return s.admitRunSubmission(change.Submit), nil
 	case *wire.JobChange_Cancel:
 		if !s.canSeeRun(change.Cancel.GetId(), change.Cancel.GetJob(), principalOf(change.Cancel)) {
 			return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such run"), nil
@@ -127,16 +128,16 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 			change.Report.Callback, err = s.buildJobCallback(ctx, change.Report.GetRun())
 		}
 	case *wire.JobChange_Put:
-		return s.admitPut(change.Put), nil
+		return s.admitSchedulePut(change.Put), nil
 	case *wire.JobChange_Drop:
-		return s.admitDrop(change.Drop), nil
+		return s.admitScheduleDeletion(change.Drop), nil
 	case *wire.JobChange_Fire:
-		return s.admitFire(ctx, change.Fire)
+		return s.admitScheduledRun(ctx, change.Fire)
 	}
 	return nil, err
 }
 
-func (s *Server) admitSubmit(submit *wire.JobSubmit) (refused *wire.OpResult) {
+func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpResult) {
 	if len(submit.GetRequest()) > job.MaxRequest {
 		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d",
 			len(submit.GetRequest()), job.MaxRequest)
@@ -145,29 +146,31 @@ func (s *Server) admitSubmit(submit *wire.JobSubmit) (refused *wire.OpResult) {
 	if err != nil {
 		return refusalf(wire.Code_CODE_INVALID, "%v", err)
 	}
-	catalog, refused := s.usableJobCatalog()
-	if refused != nil {
-		return refused
+	catalog, refusal := s.usableJobCatalog()
+	if refusal != nil {
+		return refusal
 	}
 	kind, visible := principalOf(submit).accessTo(catalog, findJobConfig(catalog, submit.GetJob()))
 	if !visible {
 		return jobNotFound(submit.GetJob())
 	}
+	// Neighbor, the caller's namespaces, was needed only for the access check and is kept out of the Raft
+	// log.
 	submit.CallerKind, submit.Neighbor = kind, nil
-	return s.admitRun(catalog, submit, request, jobCallerOf(kind))
+	return s.admitRun(catalog, submit, request, jobPermissionsOf(kind))
 }
 
 // admitRun checks a request against the job's configuration and the quotas. On success, it replaces
 // submit.Request with the resulting run.
 func (s *Server) admitRun(
 	catalog *wire.JobConfigure, submit *wire.JobSubmit, request job.Request, caller job.Caller,
-) (refused *wire.OpResult) {
-	name, _, run, refused := buildRun(catalog, submit.GetJob(), request, caller)
-	if refused != nil {
-		return refused
+) (refusal *wire.OpResult) {
+	name, _, run, refusal := buildRun(catalog, submit.GetJob(), request, caller)
+	if refusal != nil {
+		return refusal
 	}
-	if full := s.checkRunQuota(name, submit.GetCallerKind()); full != nil {
-		return full
+	if quotaRefusal := s.checkRunQuota(name, submit.GetCallerKind()); quotaRefusal != nil {
+		return quotaRefusal
 	}
 	submit.Job = name
 	text, err := json.Marshal(run)
@@ -178,7 +181,7 @@ func (s *Server) admitRun(
 	return nil
 }
 
-const olderNodeDetail = "a queue node runs an older release, which knows no jobs. " +
+const jobsUnsupportedDetail = "a queue node runs an older release, which knows no jobs. " +
 	"They work when all queue nodes are upgraded"
 
 // jobCatalog returns the job configurations that the leading scaler has published, or nil if it has not yet.
@@ -195,22 +198,23 @@ func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
 // installation become ready with the function table, and the scaler publishes the jobs just after that.
 func (s *Server) awaitJobCatalog(ctx context.Context) {
 	const timeout, interval = time.Second, 10 * time.Millisecond
+	// KindVersion is 0 if some queue node does not support jobs.
 	if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
 		return
 	}
-	for began := time.Now(); s.jobCatalog() == nil && time.Since(began) < timeout && notify.Pause(ctx, interval); {
+	for startedAt := time.Now(); s.jobCatalog() == nil && time.Since(startedAt) < timeout && notify.Pause(ctx, interval); {
 	}
 }
 
 // usableJobCatalog returns the job configurations, or the reason why no run or schedule can be accepted now.
-func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refused *wire.OpResult) {
+func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.OpResult) {
 	if reason := s.config.Node.Refusal(); reason != "" {
 		return nil, &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_DISK, Detail: reason}
 	}
 	catalog = s.jobCatalog()
 	switch {
 	case s.config.Node.KindVersion(jobfsm.Kind.Name) == 0:
-		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, olderNodeDetail)
+		return nil, refusalf(wire.Code_CODE_UNAVAILABLE, jobsUnsupportedDetail)
 	case catalog == nil:
 		return nil, refusalf(wire.Code_CODE_UNAVAILABLE,
 			"no scaler has said yet which jobs there are; try again in some seconds")
@@ -224,7 +228,7 @@ func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refused *wire.O
 // configuration and the run, or a refusal.
 func buildRun(
 	catalog *wire.JobConfigure, requestedName string, request job.Request, caller job.Caller,
-) (name string, c job.Configuration, run job.Run, refused *wire.OpResult) {
+) (name string, c job.Configuration, run job.Run, refusal *wire.OpResult) {
 	name, c, err := parseJobConfig(catalog, requestedName)
 	if err != nil {
 		return "", c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
@@ -267,39 +271,40 @@ func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Config
 	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
 		return "", configuration, fmt.Errorf("the configuration of job %s cannot be read: %w", jobConfig.GetName(), err)
 	}
-	complete, _ := configuration.Complete() // it was validated when it was written
-	return jobConfig.GetName(), complete, nil
+	withDefaults, _ := configuration.Complete() // it was validated when it was written
+	return jobConfig.GetName(), withDefaults, nil
 }
 
-// checkRunQuota returns a refusal if another run would exceed maxRuns, the job's quota, or the quota of
-// anonymous external callers.
+// checkRunQuota returns a refusal if another run would exceed maxUnfinishedRuns, the job's quota, or the
+// quota of anonymous external callers.
 func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult {
-	quota := maxRuns
+	quota := maxUnfinishedRuns
 	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
-		quota = maxRuns / 100 * int(percent)
+		quota = maxUnfinishedRuns / 100 * int(percent)
 	}
-	var all, ofJob, outside int
+	var totalRuns, runsOfJob, anonymousRuns int
 	s.config.Node.View(func(m *fsm.Machine) {
-		for other, j := range fsm.StateOf[*jobfsm.State](m).Jobs() {
-			all += j.Unfinished()
-			outside += j.External
-			if other == name {
-				ofJob = j.Unfinished()
+		for jobName, j := range fsm.StateOf[*jobfsm.State](m).Jobs() {
+			totalRuns += j.Unfinished()
+			anonymousRuns += j.External
+			if jobName == name {
+				runsOfJob = j.Unfinished()
 			}
 		}
 	})
 	switch {
-	case all >= maxRuns:
-		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", all, maxRuns)
-	case ofJob >= quota:
+	case totalRuns >= maxUnfinishedRuns:
+		return refusalf(wire.Code_CODE_FULL, "%d runs have not ended, the limit is %d", totalRuns, maxUnfinishedRuns)
+	case runsOfJob >= quota:
 		return &wire.OpResult{
 			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
-			Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", ofJob, name, quota),
+			Detail: fmt.Sprintf("%d runs of job %s have not ended, the limit is %d", runsOfJob, name, quota),
 		}
-	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && outside >= quota:
+	case kind == wire.CallerKind_CALLER_KIND_OUTSIDE && anonymousRuns >= quota:
 		return &wire.OpResult{
 			Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
-			Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d", outside, quota),
+			Detail: fmt.Sprintf("%d runs of callers from outside without a key have not ended, the limit is %d",
+				anonymousRuns, quota),
 		}
 	}
 	return nil
@@ -330,9 +335,9 @@ func (s *Server) GetRun(
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
 		err = s.readJobs(ctx, func(state *jobfsm.State) {
 			run = nil
-			if known := state.Run(id); known != nil && visibleJobName(state.Configured(), r.Msg.GetJob(),
-				principalOf(r.Msg)) == known.GetJob() {
-				run = runSummary(known)
+			if storedRun := state.Run(id); storedRun != nil && visibleJobName(state.Configured(), r.Msg.GetJob(),
+				principalOf(r.Msg)) == storedRun.GetJob() {
+				run = runSummary(storedRun)
 			}
 		})
 		return run == nil || run.GetEndedUnixMs() != 0, err
@@ -350,8 +355,8 @@ func (s *Server) GetRun(
 	return connect.NewResponse(&wire.GetJobRunResponse{Run: run}), nil
 }
 
-// readJobs calls read with the jobs' state after a read barrier. It does not call read if there is no such
-// state yet.
+// readJobs confirms the leadership and calls read with the up-to-date state of the jobs. It does not call
+// read if there is no such state yet.
 func (s *Server) readJobs(ctx context.Context, read func(*jobfsm.State)) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -405,9 +410,10 @@ func (s *Server) ListRuns(
 		if j == nil {
 			return
 		}
-		past := slices.Concat(lastN(j.Active, limit), lastN(j.Finished, limit))
-		slices.SortFunc(past, func(a, b *wire.JobRun) int { return compareRunOrder(b, a) })
-		resp.Runs = runSummaries(slices.Concat(past[:min(limit, len(past))], j.Queued[:min(limit, len(j.Queued))]))
+		startedRuns := slices.Concat(lastN(j.Active, limit), lastN(j.Finished, limit))
+		slices.SortFunc(startedRuns, func(a, b *wire.JobRun) int { return compareRunOrder(b, a) })
+		resp.Runs = runSummaries(slices.Concat(startedRuns[:min(limit, len(startedRuns))],
+			j.Queued[:min(limit, len(j.Queued))]))
 		resp.Queued = uint64(len(j.Queued))
 	})
 	if err != nil {
@@ -416,6 +422,7 @@ func (s *Server) ListRuns(
 	return connect.NewResponse(resp), nil
 }
 
+// compareRunOrder orders runs by Place, the sequence number that a run gets when it is accepted.
 func compareRunOrder(a, b *wire.JobRun) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) }
 
 func lastN(list []*wire.JobRun, n int) []*wire.JobRun { return list[max(0, len(list)-n):] }
@@ -433,7 +440,7 @@ func (s *Server) ListJobs(
 			resp.Unavailable = "no scaler has said yet which jobs there are"
 		}
 		if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
-			resp.Unavailable = olderNodeDetail
+			resp.Unavailable = jobsUnsupportedDetail
 		}
 		schedules := statusSchedulesByJob(state)
 		for _, jobConfig := range catalog.GetJobs() {
@@ -453,7 +460,7 @@ func (s *Server) ListJobs(
 	}
 	for _, status := range resp.GetJobs() {
 		fillScheduleDetails(catalog, status.GetSchedules())
-		target, err := callbackTargetOf(catalog, status.GetJob().GetName())
+		target, err := parseCallbackTarget(catalog, status.GetJob().GetName())
 		if err == nil && target.function != "" && s.config.Table.Synced() {
 			_, err = s.resolveCallbackFunction(target)
 		}

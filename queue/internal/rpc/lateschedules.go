@@ -20,61 +20,64 @@ const maxLateSchedules = 1000
 // scheduleProgress is the state of a schedule, copied out of the state machine.
 type scheduleProgress struct {
 	scheduleCursor
-	job        string
-	definition []byte // JSON
-	running    bool
-	failure    string // why the latest run failed; empty if it did not
+	job           string
+	definition    []byte // JSON
+	isRunning     bool
+	failureReason string // why the latest run failed; empty if it did not
 }
 
 // scheduleCursor identifies a schedule and the latest due time whose run succeeded. Together they determine
 // the next due time.
 type scheduleCursor struct {
-	id                raftcmd.ID
-	lastSuccessUnixMs int64
+	id                   raftcmd.ID
+	lastSuccessDueUnixMs int64
 }
 
 // lateSchedules returns the schedules that have become due and not succeeded since. The edges decide which of
 // them to report as a health issue.
 func (s *Server) lateSchedules(now time.Time) []*wire.LateSchedule {
-	var all []scheduleProgress
+	var progressList []scheduleProgress
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
-			all = collectProgress(state.Schedules(), state.Jobs())
+			progressList = collectProgress(state.Schedules(), state.Jobs())
 		}
 	})
-	return s.dueTimes.findLate(all, now)
+	return s.scheduleDueTimes.findLate(progressList, now)
 }
 
-func collectProgress(schedules []*wire.JobSchedule, runs map[string]*jobfsm.Job) []scheduleProgress {
-	lastEnded, running, seen := map[string]*wire.JobRun{}, map[string]bool{}, map[string]bool{}
-	all := make([]scheduleProgress, len(schedules))
+// collectProgress copies the state of each schedule. In a schedule, LastUnixMs is the latest due time for
+// which a run was started, and DoneUnixMs the latest whose run succeeded. In a run, InstantUnixMs is its due
+// time.
+func collectProgress(schedules []*wire.JobSchedule, jobs map[string]*jobfsm.Job) []scheduleProgress {
+	lastFinishedRun, hasActiveRun, isJobScanned := map[string]*wire.JobRun{}, map[string]bool{}, map[string]bool{}
+	progressList := make([]scheduleProgress, len(schedules))
 	for i, schedule := range schedules {
-		name, doneUnixMs := schedule.GetJob(), schedule.GetDoneUnixMs()
-		if j := runs[name]; j != nil && schedule.GetLastUnixMs() > doneUnixMs && !seen[name] {
-			seen[name] = true
+		name, lastSuccessDueUnixMs := schedule.GetJob(), schedule.GetDoneUnixMs()
+		if j := jobs[name]; j != nil && schedule.GetLastUnixMs() > lastSuccessDueUnixMs && !isJobScanned[name] {
+			isJobScanned[name] = true
 			for _, run := range j.Active {
-				running[string(run.GetSchedule())] = true
+				hasActiveRun[string(run.GetSchedule())] = true
 			}
 			for _, run := range j.Finished {
-				if run.GetInstantUnixMs() > lastEnded[string(run.GetSchedule())].GetInstantUnixMs() {
-					lastEnded[string(run.GetSchedule())] = run
+				if run.GetInstantUnixMs() > lastFinishedRun[string(run.GetSchedule())].GetInstantUnixMs() {
+					lastFinishedRun[string(run.GetSchedule())] = run
 				}
 			}
 		}
-		all[i] = scheduleProgress{
-			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), doneUnixMs}, job: name,
+		progressList[i] = scheduleProgress{
+			scheduleCursor: scheduleCursor{raftcmd.ID(schedule.GetId()), lastSuccessDueUnixMs}, job: name,
 			definition: schedule.GetSchedule(),
-			running:    running[string(schedule.GetId())],
+			isRunning:  hasActiveRun[string(schedule.GetId())],
 		}
-		if run := lastEnded[string(schedule.GetId())]; run.GetInstantUnixMs() > doneUnixMs {
-			all[i].failure = cmp.Or(run.GetDetail(), strings.ToLower(job.StateOf(run)))
+		if run := lastFinishedRun[string(schedule.GetId())]; run.GetInstantUnixMs() > lastSuccessDueUnixMs {
+			progressList[i].failureReason = cmp.Or(run.GetDetail(), strings.ToLower(job.StateOf(run)))
 		}
 	}
-	return all
+	return progressList
 }
 
-// dueTimeCache caches the next due time of each schedule. Every open dashboard asks twice a second, and there
-// may be 20,000 schedules to parse.
+// dueTimeCache caches the next due time of each schedule. Every open dashboard asks for the late schedules
+// twice a second, and there may be 20,000 schedules to parse.
 type dueTimeCache struct {
 	mu      sync.Mutex
 	entries map[scheduleCursor]dueTime // the schedules seen by the last findLate
@@ -82,35 +85,35 @@ type dueTimeCache struct {
 
 type dueTime struct {
 	cronSpec string
-	at       time.Time // zero if the schedule is never due
+	dueAt    time.Time // zero if the schedule is never due
 }
 
 // findLate returns the overdue schedules: first those whose run failed, then the others, most overdue first.
-func (c *dueTimeCache) findLate(all []scheduleProgress, now time.Time) []*wire.LateSchedule {
+func (c *dueTimeCache) findLate(progressList []scheduleProgress, now time.Time) []*wire.LateSchedule {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := make(map[scheduleCursor]dueTime, len(all))
+	newEntries := make(map[scheduleCursor]dueTime, len(progressList))
 	var failed, others []*wire.LateSchedule
-	for _, progress := range all {
+	for _, progress := range progressList {
 		next, ok := c.entries[progress.scheduleCursor]
 		if !ok {
 			next = progress.nextDueTime()
 		}
-		known[progress.scheduleCursor] = next
-		if next.at.IsZero() || next.at.After(now) {
+		newEntries[progress.scheduleCursor] = next
+		if next.dueAt.IsZero() || next.dueAt.After(now) {
 			continue
 		}
 		late := &wire.LateSchedule{
-			Job: progress.job, Schedule: next.cronSpec, OverdueMs: uint64(now.Sub(next.at).Milliseconds()),
-			Running: progress.running, Failure: progress.failure,
+			Job: progress.job, Schedule: next.cronSpec, OverdueMs: uint64(now.Sub(next.dueAt).Milliseconds()),
+			Running: progress.isRunning, Failure: progress.failureReason,
 		}
-		if progress.failure != "" {
+		if progress.failureReason != "" {
 			failed = append(failed, late)
 		} else {
 			others = append(others, late)
 		}
 	}
-	c.entries = known
+	c.entries = newEntries
 	slices.SortStableFunc(others, func(a, b *wire.LateSchedule) int {
 		return cmp.Compare(b.GetOverdueMs(), a.GetOverdueMs())
 	})
@@ -123,9 +126,9 @@ func (s scheduleProgress) nextDueTime() dueTime {
 	if err != nil {
 		return dueTime{} // it was valid when it was accepted
 	}
-	due, err := schedule.Check()
+	cronSchedule, err := schedule.Check()
 	if err != nil {
 		return dueTime{}
 	}
-	return dueTime{cronSpec: schedule.Schedule, at: due.Next(time.UnixMilli(s.lastSuccessUnixMs))}
+	return dueTime{cronSpec: schedule.Schedule, dueAt: cronSchedule.Next(time.UnixMilli(s.lastSuccessDueUnixMs))}
 }

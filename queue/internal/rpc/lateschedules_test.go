@@ -9,36 +9,41 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
+// In a schedule, LastUnixMs is the latest due time for which a run was started, and DoneUnixMs the latest
+// whose run succeeded. In a run, InstantUnixMs is its due time.
 func TestScheduleIsLateUntilRunSucceeds(t *testing.T) {
 	t.Parallel()
-	hour := func(n int) int64 { return time.Date(2026, 1, 1, n, 0, 0, 0, time.UTC).UnixMilli() }
+	unixMsAtHour := func(n int) int64 { return time.Date(2026, 1, 1, n, 0, 0, 0, time.UTC).UnixMilli() }
 	schedule := &wire.JobSchedule{
 		Id: []byte("0123456789abcdef"), Job: "backup", Schedule: []byte(`{"Schedule":"0 * * * *"}`),
-		LastUnixMs: hour(0), DoneUnixMs: hour(0),
+		LastUnixMs: unixMsAtHour(0), DoneUnixMs: unixMsAtHour(0),
 	}
-	runs := &jobfsm.Job{Finished: []*wire.JobRun{{Detail: "started by a person"}}}
+	jobState := &jobfsm.Job{Finished: []*wire.JobRun{{Detail: "started by a person"}}}
 	var cache dueTimeCache
-	checkLate := func(at int, want string) {
+	checkLate := func(hourOfDay int, want string) {
 		t.Helper()
-		got, all := "", collectProgress([]*wire.JobSchedule{schedule}, map[string]*jobfsm.Job{"backup": runs})
-		for _, l := range cache.findLate(all, time.UnixMilli(hour(at)).Add(time.Minute)) {
-			got += fmt.Sprintf("%d min, running %t, %q", l.GetOverdueMs()/60000, l.GetRunning(), l.GetFailure())
+		got, progress := "", collectProgress([]*wire.JobSchedule{schedule}, map[string]*jobfsm.Job{"backup": jobState})
+		for _, late := range cache.findLate(progress, time.UnixMilli(unixMsAtHour(hourOfDay)).Add(time.Minute)) {
+			got += fmt.Sprintf("%d min, running %t, %q", late.GetOverdueMs()/60000, late.GetRunning(), late.GetFailure())
 		}
 		if got != want {
-			t.Errorf("at %d:01: %s, want %s", at, got, want)
+			t.Errorf("at %d:01: %s, want %s", hourOfDay, got, want)
 		}
 	}
 	checkLate(0, "")
 	checkLate(1, `1 min, running false, ""`)
-	schedule.LastUnixMs = hour(1)
-	runs.Finished = append(runs.Finished, &wire.JobRun{
-		Schedule: schedule.GetId(), InstantUnixMs: hour(1), Detail: "status 1",
+	schedule.LastUnixMs = unixMsAtHour(1)
+	jobState.Finished = append(jobState.Finished, &wire.JobRun{
+		Schedule: schedule.GetId(), InstantUnixMs: unixMsAtHour(1), Detail: "status 1",
 	})
 	checkLate(1, `1 min, running false, "status 1"`)
-	schedule.LastUnixMs, runs.Active = hour(2), []*wire.JobRun{{Schedule: schedule.GetId(), InstantUnixMs: hour(2)}}
+	schedule.LastUnixMs, jobState.Active = unixMsAtHour(2), []*wire.JobRun{
+		{Schedule: schedule.GetId(), InstantUnixMs: unixMsAtHour(2)},
+	}
 	checkLate(2, `61 min, running true, "status 1"`)
-	schedule.DoneUnixMs, runs.Finished, runs.Active = hour(2), append(runs.Finished, runs.Active...), nil
+	schedule.DoneUnixMs, jobState.Finished, jobState.Active = unixMsAtHour(2), append(jobState.Finished,
+		jobState.Active...), nil
 	checkLate(2, "")
-	schedule.LastUnixMs = hour(3)
+	schedule.LastUnixMs = unixMsAtHour(3)
 	checkLate(3, `1 min, running false, ""`)
 }

@@ -13,43 +13,44 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// This file has the RPCs for dead letters and call lists that edges of older releases use instead of Ask.
+// This file has the RPCs with which edges of older releases list and change calls and dead letters. Current
+// edges forward the operator's HTTP request with the Ask RPC instead.
 
 // ListCalls lists unfinished calls, oldest first.
 func (s *Server) ListCalls(
 	ctx context.Context, r *connect.Request[wire.ListCallsRequest],
 ) (*connect.Response[wire.ListCallsResponse], error) {
-	selection, page, err := selectionOf(r.Msg)
+	selection, page, err := parseSelection(r.Msg)
 	if err != nil {
 		return nil, err
 	}
 	calls, err := leaderAPI{s}.ListUnfinished(ctx, selection, page)
-	return pageResponse(&wire.ListCallsResponse{Calls: calls, Code: pageCode(err)}, err)
+	return pageResponse(&wire.ListCallsResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
 }
 
-// CancelCalls cancels the calls of a function that are currently queued or waiting.
+// CancelCalls cancels the calls of a function that wait for their first attempt or for a retry.
 func (s *Server) CancelCalls(
 	ctx context.Context, r *connect.Request[wire.CancelCallsRequest],
 ) (*connect.Response[wire.CancelCallsResponse], error) {
-	selection, page, err := selectionOf(r.Msg)
+	selection, page, err := parseSelection(r.Msg)
 	if err != nil {
 		return nil, err
 	}
 	count, err := leaderAPI{s}.CancelWaiting(ctx, selection, page)
-	return pageResponse(&wire.CancelCallsResponse{Count: count, Code: pageCode(err)}, err)
+	return pageResponse(&wire.CancelCallsResponse{Count: count, Code: cursorStatusCode(err)}, err)
 }
 
 // ListDead lists dead letters, newest first.
 func (s *Server) ListDead(
 	ctx context.Context, r *connect.Request[wire.ListDeadRequest],
 ) (*connect.Response[wire.ListDeadResponse], error) {
-	after, err := parseOptionalCallID(r.Msg.GetAfter())
+	cursorID, err := parseOptionalCallID(r.Msg.GetAfter())
 	if err != nil {
 		return nil, err
 	}
 	calls, err := leaderAPI{s}.ListDeadLetters(ctx, r.Msg.GetFunction(),
-		httpapi.Page{After: after, Limit: r.Msg.GetLimit()})
-	return pageResponse(&wire.ListDeadResponse{Calls: calls, Code: pageCode(err)}, err)
+		httpapi.Page{After: cursorID, Limit: r.Msg.GetLimit()})
+	return pageResponse(&wire.ListDeadResponse{Calls: calls, Code: cursorStatusCode(err)}, err)
 }
 
 // Redrive puts dead letters back into the queue.
@@ -84,19 +85,20 @@ type selectionRequest interface {
 	GetAfter() []byte
 }
 
-func selectionOf(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
-	after, err := parseOptionalCallID(r.GetAfter())
+func parseSelection(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
+	cursorID, err := parseOptionalCallID(r.GetAfter())
 	selection := fsm.Selection{Function: r.GetFunction()}
 	switch state := r.GetState(); state {
 	case wire.CallState_CALL_STATE_UNSPECIFIED:
-	case wire.CallState_CALL_STATE_RUNNING, wire.CallState_CALL_STATE_AWAITING: // users see both as running
+	case wire.CallState_CALL_STATE_RUNNING, wire.CallState_CALL_STATE_AWAITING:
+		// Awaiting means waiting for the function's callback; users see both as running
 		selection.States = []fsm.State{fsm.Running, fsm.Awaiting}
 	case wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING:
 		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers
 	default:
 		err = connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("calls in state %v have ended", state))
 	}
-	return selection, httpapi.Page{After: after, Limit: r.GetLimit()}, err
+	return selection, httpapi.Page{After: cursorID, Limit: r.GetLimit()}, err
 }
 
 // parseOptionalCallID is like parseCallID, but returns the zero ID for empty input.
@@ -107,17 +109,17 @@ func parseOptionalCallID(raw []byte) (raftcmd.ID, error) {
 	return parseCallID(raw)
 }
 
-func pageCode(err error) wire.Code {
-	if errors.Is(err, httpapi.ErrAfterUnknown) {
+func cursorStatusCode(err error) wire.Code {
+	if errors.Is(err, httpapi.ErrUnknownCursor) {
 		return wire.Code_CODE_NOT_FOUND
 	}
 	return wire.Code_CODE_OK
 }
 
-// pageResponse returns msg unless err is a failure. ErrAfterUnknown is not one, because msg reports it in its
-// code.
+// pageResponse returns msg unless err is a failure. An unknown page cursor does not count as a failure,
+// because msg reports it in its Code field.
 func pageResponse[T any](msg *T, err error) (*connect.Response[T], error) {
-	if err != nil && !errors.Is(err, httpapi.ErrAfterUnknown) {
+	if err != nil && !errors.Is(err, httpapi.ErrUnknownCursor) {
 		return nil, err
 	}
 	return connect.NewResponse(msg), nil

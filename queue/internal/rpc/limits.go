@@ -8,50 +8,54 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// admission decides which accepts of a batch fit within the queue's limits and quotas. It counts the state
-// machine's usage plus the batch so far, so two concurrent batches can exceed a limit by their own size.
-type admission struct {
+// quotaChecker decides which new calls (raftcmd.Accept commands) of a batch fit within the queue's limits and
+// quotas. It counts the state machine's usage plus the batch so far, so two concurrent batches can exceed a
+// limit by their own size.
+type quotaChecker struct {
 	machine *fsm.Machine
 	config  *Config
 
-	quota fsm.Usage            // for each function, and for all anonymous external callers together
-	added map[string]fsm.Usage // by this batch so far, per function
-	total fsm.Usage
-	// outside is the usage of anonymous external callers, over all functions.
-	outside fsm.Usage
+	quota           fsm.Usage            // for each function, and for all anonymous external callers together
+	addedByFunction map[string]fsm.Usage // by this batch so far, per function
+	totalUsage      fsm.Usage
+	// anonymousUsage is the usage of anonymous external callers, over all functions.
+	anonymousUsage fsm.Usage
 }
 
-// refuseOverQuota removes the accepts that exceed a limit from the batch. Duplicates of stored calls stay,
+// refuseOverQuota removes the new calls that exceed a limit from the batch. Duplicates of stored calls stay,
 // because they enqueue nothing.
 func (su *submission) refuseOverQuota() {
 	freeBytes := su.server.config.Node.AvailableBytes()
 	su.server.config.Node.View(func(m *fsm.Machine) {
-		a := admission{machine: m, config: &su.server.config, total: m.TotalUsage(), outside: m.ExternalUsage()}
-		a.quota = a.computeQuota(freeBytes)
-		if a.fitsEveryLimit(su.commands) {
+		checker := quotaChecker{
+			machine: m, config: &su.server.config, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
+		}
+		checker.quota = checker.computeQuota(freeBytes)
+		if checker.fitsEveryLimit(su.commands) {
 			return
 		}
-		a.added = map[string]fsm.Usage{}
-		kept, refused := 0, false
+		checker.addedByFunction = map[string]fsm.Usage{}
+		keptCount, previousWasRefused := 0, false
 		for i, c := range su.commands {
-			if su.origins[i].reservation != nil && refused { // a grant whose accept was just refused
+			if su.origins[i].reservation != nil && previousWasRefused {
+				// the command that would start the first attempt of the call that was just refused
 				su.releaseReservation(&su.origins[i])
 				continue
 			}
-			refused = false
-			if reason, detail := a.checkCommand(c); detail != "" {
-				o := su.origins[i]
-				su.refuseOps(o.first, o.count, wire.Code_CODE_FULL, detail)
-				for j := range o.count {
-					su.results[o.first+j].Reason = reason
+			previousWasRefused = false
+			if reason, detail := checker.checkCommand(c); detail != "" {
+				origin := su.origins[i]
+				su.refuseOps(origin.firstOp, origin.opCount, wire.Code_CODE_FULL, detail)
+				for j := range origin.opCount {
+					su.results[origin.firstOp+j].Reason = reason
 				}
-				refused = true
+				previousWasRefused = true
 				continue
 			}
-			su.commands[kept], su.origins[kept] = c, su.origins[i]
-			kept++
+			su.commands[keptCount], su.origins[keptCount] = c, su.origins[i]
+			keptCount++
 		}
-		su.commands, su.origins = su.commands[:kept], su.origins[:kept]
+		su.commands, su.origins = su.commands[:keptCount], su.origins[:keptCount]
 	})
 }
 
@@ -65,22 +69,22 @@ func (c *Config) quotaOf(limit uint64) uint64 {
 
 // computeQuota returns the quota in calls, keys and bytes. The byte quota is a percentage of the space
 // available to calls, which is what they use already plus freeBytes.
-func (a *admission) computeQuota(freeBytes int64) fsm.Usage {
-	part := a.config.quotaOf
+func (a *quotaChecker) computeQuota(freeBytes int64) fsm.Usage {
+	quotaOf := a.config.quotaOf
 	return fsm.Usage{
-		Calls: part(a.config.MaxUnfinished), Keys: part(a.config.MaxKeys),
-		Bytes: part(a.total.Bytes + uint64(max(freeBytes, 1))),
+		Calls: quotaOf(a.config.MaxUnfinished), Keys: quotaOf(a.config.MaxKeys),
+		Bytes: quotaOf(a.totalUsage.Bytes + uint64(max(freeBytes, 1))),
 	}
 }
 
 // CheckResultQuota returns the reason why a response of the given size cannot be stored for c, or "" if it
 // can. Stored responses may use at most half of a quota, so that callers who keep all results can still
-// submit calls. percent is Config.SharePercent, and freeBytes is Node.Room.
-func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, bytes uint64) string {
+// submit calls. percent is Config.SharePercent, and freeBytes is Node.AvailableBytes.
+func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Call, responseBytes uint64) string {
 	if freeBytes <= 0 {
 		return "the disk of the queue is nearly full"
 	}
-	a := admission{config: &Config{SharePercent: percent}, total: m.TotalUsage()}
+	a := quotaChecker{config: &Config{SharePercent: percent}, totalUsage: m.TotalUsage()}
 	quota := a.computeQuota(freeBytes)
 	functionQuota := quota
 	if c.External {
@@ -89,9 +93,9 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 	switch {
 	case quota.Bytes == 0:
 		return ""
-	case m.UsageOf(c.Function).ResponseBytes+bytes > functionQuota.Bytes/2:
+	case m.UsageOf(c.Function).ResponseBytes+responseBytes > functionQuota.Bytes/2:
 		return "the kept results of " + c.Function + " take as much of the queue as they may (QUEUE_SHARE_PERCENT)"
-	case c.External && m.ExternalUsage().ResponseBytes+bytes > quota.Bytes/2:
+	case c.External && m.ExternalUsage().ResponseBytes+responseBytes > quota.Bytes/2:
 		return "the kept results of callers from outside without a key take as much of the queue as they may " +
 			"(QUEUE_SHARE_PERCENT)"
 	default:
@@ -100,7 +104,7 @@ func CheckResultQuota(m *fsm.Machine, percent uint64, freeBytes int64, c fsm.Cal
 }
 
 // anonymousLimit returns a function's limit for anonymous external calls. The last tenth of the quota is
-// reserved for functions and key holders, so anonymous callers cannot shut them out.
+// reserved for other functions and for callers with an API key, so anonymous callers cannot shut them out.
 func anonymousLimit(quota fsm.Usage) fsm.Usage {
 	return fsm.Usage{
 		Calls: quota.Calls - quota.Calls/10, Bytes: quota.Bytes - quota.Bytes/10, Keys: quota.Keys - quota.Keys/10,
@@ -109,9 +113,9 @@ func anonymousLimit(quota fsm.Usage) fsm.Usage {
 
 // fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
 // call needs a check of its own.
-func (a *admission) fitsEveryLimit(commands []raftcmd.Command) bool {
-	fits := func(held, more, limit uint64) bool { return limit == 0 || held+more <= limit }
-	n, bytes := uint64(len(commands)), uint64(0)
+func (a *quotaChecker) fitsEveryLimit(commands []raftcmd.Command) bool {
+	fits := func(used, additional, limit uint64) bool { return limit == 0 || used+additional <= limit }
+	commandCount, bytes := uint64(len(commands)), uint64(0)
 	if a.quota.Bytes > 0 {
 		for _, c := range commands {
 			if accept, ok := c.(raftcmd.Accept); ok {
@@ -120,61 +124,63 @@ func (a *admission) fitsEveryLimit(commands []raftcmd.Command) bool {
 		}
 	}
 	strictest := anonymousLimit(a.quota)
-	return fits(a.total.Calls, n, a.config.MaxUnfinished) && fits(a.total.Calls, n, strictest.Calls) &&
-		fits(a.total.Bytes, bytes, strictest.Bytes) && fits(a.total.Keys, 2*n, strictest.Keys)
+	return fits(a.totalUsage.Calls, commandCount, a.config.MaxUnfinished) &&
+		fits(a.totalUsage.Calls, commandCount, strictest.Calls) &&
+		fits(a.totalUsage.Bytes, bytes, strictest.Bytes) && fits(a.totalUsage.Keys, 2*commandCount, strictest.Keys)
 }
 
 // checkCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
 // admitted.
-func (a *admission) checkCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
+func (a *quotaChecker) checkCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
 	limit := a.config.MaxUnfinished
-	full := limit > 0 && a.total.Calls >= limit
-	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && full { // refuse before the caller uploads the rest
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
+	isQueueFull := limit > 0 && a.totalUsage.Calls >= limit
+	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && isQueueFull { // refuse before the caller uploads the rest
+		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.totalUsage.Calls, limit)
 	}
 	accept, ok := c.(raftcmd.Accept)
 	if !ok || a.machine.IsDuplicate(accept) {
 		return 0, ""
 	}
-	if full {
-		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.total.Calls, limit)
+	if isQueueFull {
+		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.totalUsage.Calls, limit)
 	}
-	more := fsm.Usage{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
+	additional := fsm.Usage{Calls: 1, Bytes: uint64(len(accept.Payload)) + accept.Body.Size}
 	if accept.Key != "" {
-		more.Keys = 1
+		additional.Keys = 1
 	}
-	added := addHoldings(a.added[accept.Function], more)
+	added := addUsage(a.addedByFunction[accept.Function], additional)
 	quota := a.quota
 	if accept.External {
 		quota = anonymousLimit(quota)
 	}
-	if what := describeExceededQuota(addHoldings(a.machine.UsageOf(accept.Function), added), more, quota); what != "" {
-		return wire.Reason_REASON_FUNCTION, fmt.Sprintf("function %s has %s", accept.Function, what)
+	if exceeded := describeExceededQuota(addUsage(a.machine.UsageOf(accept.Function), added), additional,
+		quota); exceeded != "" {
+		return wire.Reason_REASON_FUNCTION, fmt.Sprintf("function %s has %s", accept.Function, exceeded)
 	}
 	if accept.External {
-		if what := describeExceededQuota(addHoldings(a.outside, more), more, a.quota); what != "" {
-			return wire.Reason_REASON_OUTSIDE, "callers from outside without a key have " + what
+		if exceeded := describeExceededQuota(addUsage(a.anonymousUsage, additional), additional, a.quota); exceeded != "" {
+			return wire.Reason_REASON_OUTSIDE, "callers from outside without a key have " + exceeded
 		}
-		a.outside = addHoldings(a.outside, more)
+		a.anonymousUsage = addUsage(a.anonymousUsage, additional)
 	}
-	a.added[accept.Function] = added
-	a.total = addHoldings(a.total, more)
+	a.addedByFunction[accept.Function] = added
+	a.totalUsage = addUsage(a.totalUsage, additional)
 	return 0, ""
 }
 
-func addHoldings(a, b fsm.Usage) fsm.Usage {
+func addUsage(a, b fsm.Usage) fsm.Usage {
 	return fsm.Usage{Calls: a.Calls + b.Calls, Bytes: a.Bytes + b.Bytes, Keys: a.Keys + b.Keys}
 }
 
-// describeExceededQuota names the quota that usage exceeds, or returns "". more is the new call's part of
-// usage; a call without an idempotency key is not held to the key quota.
-func describeExceededQuota(usage, more, quota fsm.Usage) string {
+// describeExceededQuota names the quota that usage exceeds, or returns "". additional is the new call's part
+// of usage; the key quota does not apply to a call without an idempotency key.
+func describeExceededQuota(usage, additional, quota fsm.Usage) string {
 	switch {
 	case quota.Calls > 0 && usage.Calls > quota.Calls:
 		return fmt.Sprintf("as many calls in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Calls)
 	case quota.Bytes > 0 && usage.Bytes > quota.Bytes:
 		return fmt.Sprintf("as many bytes in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Bytes)
-	case quota.Keys > 0 && more.Keys > 0 && usage.Keys > quota.Keys:
+	case quota.Keys > 0 && additional.Keys > 0 && usage.Keys > quota.Keys:
 		return fmt.Sprintf("as many idempotency keys in the queue as they may (%d, QUEUE_SHARE_PERCENT)", quota.Keys)
 	default:
 		return ""

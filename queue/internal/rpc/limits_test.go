@@ -15,34 +15,34 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 	t.Parallel()
 	const freeBytes = 1000 // bytes, with nothing in the queue
 	m := fsm.New()
-	index, held := uint64(0), int64(0)
+	raftIndex, usedBytes := uint64(0), int64(0)
 	tryAccept := func(function string, outside bool, size int) (reason wire.Reason, detail string) {
 		c := raftcmd.Accept{
-			ID: raftcmd.ID{byte(index + 1)}, Function: function, Payload: make([]byte, size), External: outside,
+			ID: raftcmd.ID{byte(raftIndex + 1)}, Function: function, Payload: make([]byte, size), External: outside,
 		}
-		a := admission{
-			machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), outside: m.ExternalUsage(),
-			added: map[string]fsm.Usage{},
+		checker := quotaChecker{
+			machine: m, config: &Config{SharePercent: 50}, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
+			addedByFunction: map[string]fsm.Usage{},
 		}
-		a.quota = a.computeQuota(freeBytes - held)
-		passedFastCheck := a.fitsEveryLimit([]raftcmd.Command{c})
-		reason, detail = a.checkCommand(c)
+		checker.quota = checker.computeQuota(freeBytes - usedBytes)
+		passedFastCheck := checker.fitsEveryLimit([]raftcmd.Command{c})
+		reason, detail = checker.checkCommand(c)
 		if detail != "" {
 			if passedFastCheck {
 				t.Errorf("%d bytes of %s passed fitsEveryLimit but were refused", size, function)
 			}
 			return reason, detail
 		}
-		index++
-		held += int64(size)
-		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{c}})
+		raftIndex++
+		usedBytes += int64(size)
+		m.Apply(raftIndex, raftcmd.Batch{Commands: []raftcmd.Command{c}})
 		return 0, ""
 	}
-	for _, x := range []struct {
-		function string
-		outside  bool
-		size     int
-		refused  wire.Reason
+	for _, tc := range []struct {
+		function    string
+		isAnonymous bool
+		size        int
+		wantReason  wire.Reason
 	}{
 		{"video", true, 400, 0},
 		{"video", true, 51, wire.Reason_REASON_FUNCTION}, // anonymous callers cannot use the last tenth
@@ -53,21 +53,22 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 		{"video", false, 50, 0},
 		{"shop", false, 400, 0},
 	} {
-		if reason, detail := tryAccept(x.function, x.outside, x.size); reason != x.refused ||
+		if reason, detail := tryAccept(tc.function, tc.isAnonymous, tc.size); reason != tc.wantReason ||
 			(detail != "") != (reason != 0) || detail != "" && !strings.Contains(detail, "bytes") {
-			t.Errorf("%d bytes of %s, outside %v: %v %q, want %v", x.size, x.function, x.outside, reason, detail, x.refused)
+			t.Errorf("%d bytes of %s, outside %v: %v %q, want %v", tc.size, tc.function, tc.isAnonymous, reason, detail,
+				tc.wantReason)
 		}
 	}
 	// An uploaded body counts too, and so do earlier accepts of the same batch.
-	a := admission{
-		machine: m, config: &Config{SharePercent: 50}, total: m.TotalUsage(), added: map[string]fsm.Usage{},
+	checker := quotaChecker{
+		machine: m, config: &Config{SharePercent: 50}, totalUsage: m.TotalUsage(), addedByFunction: map[string]fsm.Usage{},
 		quota: fsm.Usage{Bytes: 500},
 	}
 	large := raftcmd.Accept{Function: "new", Body: raftcmd.Body{Parts: 1, Size: 300}}
-	if _, detail := a.checkCommand(large); detail != "" {
+	if _, detail := checker.checkCommand(large); detail != "" {
 		t.Error(detail)
 	}
-	if _, detail := a.checkCommand(large); detail == "" {
+	if _, detail := checker.checkCommand(large); detail == "" {
 		t.Error("one batch exceeded the quota")
 	}
 }
@@ -77,32 +78,32 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 	t.Parallel()
 	const freeBytes = 1000 // bytes, with nothing in the queue
 	m := fsm.New()
-	index, held := uint64(0), int64(0)
+	raftIndex, usedBytes := uint64(0), int64(0)
 	m.Apply(1, raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.OpenSession{Name: "edge"}}})
 	tryKeepResult := func(function string, outside bool, size int) string {
-		id := raftcmd.ID{byte(index + 1)}
-		index += 3
-		m.Apply(index, raftcmd.Batch{Commands: []raftcmd.Command{
+		id := raftcmd.ID{byte(raftIndex + 1)}
+		raftIndex += 3
+		m.Apply(raftIndex, raftcmd.Batch{Commands: []raftcmd.Command{
 			raftcmd.Accept{
 				ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000},
 			},
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
 		call, _ := m.Call(id)
-		if detail := CheckResultQuota(m, 50, freeBytes-held, call, uint64(size)); detail != "" {
+		if detail := CheckResultQuota(m, 50, freeBytes-usedBytes, call, uint64(size)); detail != "" {
 			return detail
 		}
-		held += int64(size)
-		m.Apply(index+1, raftcmd.Batch{Commands: []raftcmd.Command{
+		usedBytes += int64(size)
+		m.Apply(raftIndex+1, raftcmd.Batch{Commands: []raftcmd.Command{
 			raftcmd.Finish{ID: id, Fence: call.Fence, Outcome: raftcmd.OutcomeSucceeded, Response: make([]byte, size)},
 		}})
 		return ""
 	}
-	for _, x := range []struct {
-		function string
-		outside  bool
-		size     int
-		detail   string
+	for _, tc := range []struct {
+		function    string
+		isAnonymous bool
+		size        int
+		wantDetail  string
 	}{
 		{"video", true, 226, "the kept results of video"}, // anonymous callers cannot use the last tenth
 		{"video", true, 225, ""},
@@ -112,9 +113,9 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		{"video", false, 25, ""},
 		{"shop", false, 250, ""},
 	} {
-		if detail := tryKeepResult(x.function, x.outside, x.size); (detail == "") != (x.detail == "") ||
-			!strings.Contains(detail, x.detail) {
-			t.Errorf("%d bytes of %s, outside %v: %q, want %q", x.size, x.function, x.outside, detail, x.detail)
+		if detail := tryKeepResult(tc.function, tc.isAnonymous, tc.size); (detail == "") != (tc.wantDetail == "") ||
+			!strings.Contains(detail, tc.wantDetail) {
+			t.Errorf("%d bytes of %s, outside %v: %q, want %q", tc.size, tc.function, tc.isAnonymous, detail, tc.wantDetail)
 		}
 	}
 	if detail := CheckResultQuota(m, 100, 0, fsm.Call{Function: "shop"}, 1); !strings.Contains(detail, "disk") {
@@ -124,10 +125,11 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		t.Errorf("without a quota: %q", detail)
 	}
 	// Kept results count toward the queue's bytes until they expire.
-	if all := m.TotalUsage(); all.Bytes != 525 || all.ResponseBytes != 525 {
-		t.Errorf("all calls hold %+v", all)
+	if totalUsage := m.TotalUsage(); totalUsage.Bytes != 525 || totalUsage.ResponseBytes != 525 {
+		t.Errorf("all calls hold %+v", totalUsage)
 	}
-	m.Apply(index+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
+	// Forget is the garbage collection command.
+	m.Apply(raftIndex+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
 	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 ||
 		m.UsageOf("video").ResponseBytes != 0 {
 		t.Errorf("after expiry, calls hold %+v", m.TotalUsage())

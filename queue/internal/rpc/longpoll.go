@@ -15,13 +15,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// longPoll calls check until it reports that the call or run id has finished, or until waitMs have passed.
-// Between checks, it sleeps until OnApplied signals id.
+// longPoll calls check until it reports that the async call or job run with the given ID has finished, or
+// until waitMs have passed. Between checks, it sleeps until OnApplied sees that ID finish.
 func (s *Server) longPoll(
 	ctx context.Context, id raftcmd.ID, waitMs uint64, check func() (finished bool, err error),
 ) error {
-	wait := time.Duration(min(waitMs, uint64(maxWait/time.Millisecond))) * time.Millisecond
-	var ended <-chan struct{}
+	wait := time.Duration(min(waitMs, uint64(maxLongPollDuration/time.Millisecond))) * time.Millisecond
+	var finishedSignal <-chan struct{}
 	if wait > 0 {
 		// Register before the first check, so that no signal is missed.
 		wakeups, stop, ok := s.waiters.add(id)
@@ -29,29 +29,30 @@ func (s *Server) longPoll(
 			return connect.NewError(connect.CodeResourceExhausted, errors.New("too many wait for an end; ask without a wait"))
 		}
 		defer stop()
-		ended = wakeups
+		finishedSignal = wakeups
 	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	for last := wait == 0; ; {
+	for isLastCheck := wait == 0; ; {
 		finished, err := check()
 		if err != nil {
 			return s.toRPCError(err)
 		}
-		if finished || last {
+		if finished || isLastCheck {
 			return nil
 		}
 		select {
-		case <-ended:
+		case <-finishedSignal:
 		case <-timer.C:
-			last = true
+			isLastCheck = true
 		case <-ctx.Done():
 			return s.toRPCError(ctx.Err())
 		}
 	}
 }
 
-// OnApplied wakes the long polls for the calls and runs that changes have finished. It does not block.
+// OnApplied is called with the changes of each applied Raft entry, and wakes the long polls for the calls and
+// runs that have finished. It does not block.
 func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
 	s.data.OnApplied(changes)
 	if changes == nil { // a snapshot was restored, so anything may have finished
@@ -62,7 +63,7 @@ func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
 		if c.Topic == fsm.TopicCall && c.Call.FinishedUnixMs != 0 {
 			s.waiters.wake(c.Call.ID)
 		}
-		if c.Topic == fsm.TopicKind {
+		if c.Topic == fsm.TopicKind { // a change in a pluggable state machine, such as that of jobs
 			if run, ok := c.Kind.Event.(jobfsm.Changed); ok && run.Finished {
 				s.waiters.wake(run.ID)
 			}
@@ -70,38 +71,38 @@ func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
 	}
 }
 
-// waiters holds the pending long polls, by the ID of the call or run that they wait for.
-type waiters struct {
+// longPollWaiters holds the pending long polls, by the ID of the call or run that they wait for.
+type longPollWaiters struct {
 	mu    sync.Mutex // guards the fields below
 	byID  map[raftcmd.ID][]notify.Signal
 	count int
 }
 
-func (w *waiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func(), ok bool) {
+func (w *longPollWaiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.count >= maxWaiters {
+	if w.count >= maxLongPolls {
 		return nil, nil, false
 	}
-	c := notify.New()
-	w.byID[id] = append(w.byID[id], c)
+	signal := notify.New()
+	w.byID[id] = append(w.byID[id], signal)
 	w.count++
-	return c, func() { w.remove(id, c) }, true
+	return signal, func() { w.remove(id, signal) }, true
 }
 
-func (w *waiters) remove(id raftcmd.ID, c notify.Signal) {
+func (w *longPollWaiters) remove(id raftcmd.ID, signal notify.Signal) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	rest := slices.DeleteFunc(w.byID[id], func(x notify.Signal) bool { return x == c })
-	if len(rest) == 0 {
+	remaining := slices.DeleteFunc(w.byID[id], func(x notify.Signal) bool { return x == signal })
+	if len(remaining) == 0 {
 		delete(w.byID, id)
 	} else {
-		w.byID[id] = rest
+		w.byID[id] = remaining
 	}
 	w.count--
 }
 
-func (w *waiters) wake(id raftcmd.ID) {
+func (w *longPollWaiters) wake(id raftcmd.ID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.byID[id] {
@@ -109,7 +110,7 @@ func (w *waiters) wake(id raftcmd.ID) {
 	}
 }
 
-func (w *waiters) wakeAll() {
+func (w *longPollWaiters) wakeAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, list := range w.byID {

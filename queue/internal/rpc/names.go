@@ -6,9 +6,11 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/fsm"
 )
 
-// storedName returns the name under which a new call of a function is stored. workload is the function's
-// workload in the sender's table; if it is empty, this node's table is used.
-func (s *Server) storedName(ctx context.Context, function, workload string) (string, error) {
+// storageNameForNewCall returns the name under which a new call of a function is stored. That name can
+// include the namespace, so that stored calls stay with their workload when the function's public name
+// changes. workload is "name.namespace" according to the sender; if it is empty, this node's function table
+// is used.
+func (s *Server) storageNameForNewCall(ctx context.Context, function, workload string) (string, error) {
 	if workload == "" {
 		e, ok := s.config.Table.Get(function)
 		if !ok {
@@ -17,7 +19,8 @@ func (s *Server) storedName(ctx context.Context, function, workload string) (str
 		workload = e.Record.GetWorkload()
 	}
 	if workload != "" && !s.config.Names.HasHome() {
-		// A node that is about to become leader may not have applied the record of the home namespace yet.
+		// Storage names depend on which namespace is SlimFaas's own (the home namespace). A node that is
+		// about to become leader may not have applied the Raft entry that records it yet.
 		err := s.config.Node.ReadBarrier(ctx)
 		if err != nil {
 			return "", err
@@ -27,11 +30,11 @@ func (s *Server) storedName(ctx context.Context, function, workload string) (str
 	return s.config.Names.Stored(function, workload), nil
 }
 
-// resolveStoredName returns the stored name for a function name that an operator or an edge has given.
-func (s *Server) resolveStoredName(function string) (stored string) {
-	s.config.Node.View(func(m *fsm.Machine) { stored = s.config.Names.Parse(m, function) })
-	return stored
+// resolveStorageName returns the storage name for a function name that an operator or an edge has given.
+func (s *Server) resolveStorageName(function string) (storageName string) {
+	s.config.Node.View(func(m *fsm.Machine) { storageName = s.config.Names.Parse(m, function) })
+	return storageName
 }
 
-// PublicName converts a stored name to the function name that operators see.
-func (l leaderAPI) PublicName(stored string) string { return l.config.Names.Public(stored) }
+// PublicName converts a storage name to the function name that operators see.
+func (l leaderAPI) PublicName(storageName string) string { return l.config.Names.Public(storageName) }

@@ -9,8 +9,8 @@ import (
 
 // principal is the caller of a request about jobs, as identified by the edge that received it.
 type principal struct {
-	kind     wire.CallerKind
-	neighbor *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
+	kind           wire.CallerKind
+	namespaceScope *wire.JobNeighbor // the caller's namespaces; if nil, kind applies in every namespace
 }
 
 func principalOf(request interface {
@@ -26,20 +26,23 @@ func principalOf(request interface {
 func (p principal) accessTo(
 	catalog *wire.JobConfigure, jobConfig *wire.JobConfiguration,
 ) (kind wire.CallerKind, visible bool) {
-	if p.neighbor == nil || !catalog.GetNamespacesApart() ||
-		jobConfig != nil && slices.Contains(p.neighbor.GetNamespaces(), jobConfig.GetNamespace()) {
+	// NamespacesApart means that namespaces are isolated from each other.
+	if p.namespaceScope == nil || !catalog.GetNamespacesApart() ||
+		jobConfig != nil && slices.Contains(p.namespaceScope.GetNamespaces(), jobConfig.GetNamespace()) {
 		return p.kind, true
 	}
+	// The caller belongs to other namespaces than the job, so it counts as external. Elsewhere is its kind
+	// outside its own namespaces, and LockedOut means that it has no access there at all.
 	kind = wire.CallerKind_CALLER_KIND_OUTSIDE
-	if p.neighbor.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
-		kind = p.neighbor.GetElsewhere()
+	if p.namespaceScope.GetElsewhere() == wire.CallerKind_CALLER_KIND_KEY {
+		kind = p.namespaceScope.GetElsewhere()
 	}
-	return kind, !p.neighbor.GetLockedOut()
+	return kind, !p.namespaceScope.GetLockedOut()
 }
 
-// jobCallerOf maps a caller kind to its permissions for jobs. An API key grants access to the edge, but not
+// jobPermissionsOf maps a caller kind to its permissions for jobs. An API key grants access to the edge, but not
 // to private jobs.
-func jobCallerOf(kind wire.CallerKind) job.Caller {
+func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 	switch kind {
 	case wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY:
 		return job.Outside
@@ -48,26 +51,27 @@ func jobCallerOf(kind wire.CallerKind) job.Caller {
 	}
 }
 
-// visibleJobName returns the name of the configuration that applies to the job name, which may be
+// visibleJobName returns the name of the job configuration that applies to name: name itself, or the fallback
 // job.Default. It returns "" if there is none or the caller may not see it.
 func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
-	found, configuration, err := parseJobConfig(catalog, name)
+	resolvedName, configuration, err := parseJobConfig(catalog, name)
 	if err != nil {
 		return ""
 	}
 	kind, visible := caller.accessTo(catalog, findJobConfig(catalog, name))
-	if !visible || configuration.Visibility == job.Private && jobCallerOf(kind) == job.Outside {
+	if !visible || configuration.Visibility == job.Private && jobPermissionsOf(kind) == job.Outside {
 		return ""
 	}
-	return found
+	return resolvedName
 }
 
 // canSeeSchedule reports whether the caller sees schedule when it asks for the job requestedName.
 // resolvedName is the result of visibleJobName. It may be empty, because a schedule outlives its job and
-// internal callers can still delete it.
+// internal callers can still delete it. Schedules that come from a job's configuration (Configured) are never
+// shown here.
 //
-// Anonymous external callers see only the schedules of such callers, because the others hold data that
-// internal callers wrote.
+// Anonymous external callers see only schedules that anonymous callers created, because other schedules may
+// contain private data.
 func (p principal) canSeeSchedule(
 	catalog *wire.JobConfigure, schedule *wire.JobSchedule, requestedName, resolvedName string,
 ) bool {
@@ -79,6 +83,6 @@ func (p principal) canSeeSchedule(
 		jobConfig = nil // the job is gone, so its namespace is unknown
 	}
 	kind, visible := p.accessTo(catalog, jobConfig)
-	return visible && (resolvedName != "" || jobCallerOf(kind) != job.Outside) &&
+	return visible && (resolvedName != "" || jobPermissionsOf(kind) != job.Outside) &&
 		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
 }

@@ -9,12 +9,12 @@ import (
 
 const (
 	internalCaller  = wire.CallerKind_CALLER_KIND_INTERNAL
-	keyHolder       = wire.CallerKind_CALLER_KIND_KEY
+	apiKeyCaller    = wire.CallerKind_CALLER_KIND_KEY
 	anonymousCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
 )
 
-// twoTeamCatalog returns a catalog in which each of two namespaces has a private and a public job.
-func twoTeamCatalog(t *testing.T) *wire.JobConfigure {
+// newTwoNamespaceCatalog returns a catalog in which each of two namespaces has a private and a public job.
+func newTwoNamespaceCatalog(t *testing.T) *wire.JobConfigure {
 	t.Helper()
 	catalog := newJobCatalog(t, map[string]job.Configuration{
 		"a-private": {Image: "i"}, "a-public": {Image: "i", Visibility: job.Public},
@@ -23,52 +23,53 @@ func twoTeamCatalog(t *testing.T) *wire.JobConfigure {
 	for _, jobConfig := range catalog.GetJobs() {
 		jobConfig.Namespace = "team-" + jobConfig.GetName()[:1]
 	}
-	catalog.NamespacesApart = true
+	catalog.NamespacesApart = true // isolate the namespaces from each other
 	return catalog
 }
 
 // As with functions, a caller that is internal by its address is internal only for the jobs of its own
-// namespace.
+// namespace. A JobNeighbor lists the caller's namespaces. Its Elsewhere is the caller's kind in all others,
+// and LockedOut denies it access there.
 func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 	t.Parallel()
-	catalog := twoTeamCatalog(t)
+	catalog := newTwoNamespaceCatalog(t)
 	inTeamA := func(n *wire.JobNeighbor) principal {
 		n.Namespaces = []string{"team-a"}
 		return principal{internalCaller, n}
 	}
 	for name, c := range map[string]struct {
-		caller             principal
-		sharedTrust        bool // the namespaces trust each other, or the scaler is of an older release
-		privateA, privateB bool
-		publicB            bool
-		countsAs           wire.CallerKind // classification for b-public
+		caller                     principal
+		namespacesNotIsolated      bool // the namespaces trust each other, or the scaler is of an older release
+		seesPrivateA, seesPrivateB bool
+		seesPublicB                bool
+		wantKindInTeamB            wire.CallerKind
 	}{
 		"an operator":                 {principal{kind: internalCaller}, false, true, true, true, internalCaller},
 		"an edge of an older release": {principal{}, false, true, true, true, wire.CallerKind_CALLER_KIND_UNSPECIFIED},
 		"an anonymous caller":         {principal{kind: anonymousCaller}, false, false, false, true, anonymousCaller},
-		"a key holder":                {principal{kind: keyHolder}, false, false, false, true, keyHolder},
+		"a key holder":                {principal{kind: apiKeyCaller}, false, false, false, true, apiKeyCaller},
 		"a function": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller}), false, true, false,
 			true, anonymousCaller},
-		"a function with a key": {inTeamA(&wire.JobNeighbor{Elsewhere: keyHolder}), false, true, false,
-			true, keyHolder},
+		"a function with a key": {inTeamA(&wire.JobNeighbor{Elsewhere: apiKeyCaller}), false, true, false,
+			true, apiKeyCaller},
 		"a function without a required key": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}),
 			false, true, false, false, anonymousCaller},
 		"a function with Elsewhere unset": {inTeamA(&wire.JobNeighbor{}), false, true, false, true, anonymousCaller},
 		"a function with shared trust": {inTeamA(&wire.JobNeighbor{Elsewhere: anonymousCaller, LockedOut: true}), true,
 			true, true, true, internalCaller},
-		"a replica that ended a moment ago": {principal{
+		"an internal address without a namespace": {principal{
 			internalCaller, &wire.JobNeighbor{Elsewhere: anonymousCaller},
 		}, false, false, false, true, anonymousCaller},
 	} {
-		catalog.NamespacesApart = !c.sharedTrust
+		catalog.NamespacesApart = !c.namespacesNotIsolated
 		for job, want := range map[string]bool{
-			"a-private": c.privateA, "a-public": true, "b-private": c.privateB, "b-public": c.publicB,
+			"a-private": c.seesPrivateA, "a-public": true, "b-private": c.seesPrivateB, "b-public": c.seesPublicB,
 		} {
 			if got := visibleJobName(catalog, job, c.caller) == job; got != want {
 				t.Errorf("%s sees %s: %v", name, job, got)
 			}
 		}
-		if kind, _ := c.caller.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.countsAs {
+		if kind, _ := c.caller.accessTo(catalog, findJobConfig(catalog, "b-public")); kind != c.wantKindInTeamB {
 			t.Errorf("%s counts as %v", name, kind)
 		}
 	}
@@ -76,11 +77,11 @@ func TestJobVisibilityDependsOnCallerAndNamespace(t *testing.T) {
 
 func TestScheduleVisibility(t *testing.T) {
 	t.Parallel()
-	catalog := twoTeamCatalog(t)
+	catalog := newTwoNamespaceCatalog(t)
 	catalog.Jobs = append(catalog.Jobs,
 		newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
 	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
-	neighbor := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
+	teamACaller := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
 	for _, c := range []struct {
 		job           string
 		creator       wire.CallerKind
@@ -89,21 +90,21 @@ func TestScheduleVisibility(t *testing.T) {
 		want          bool
 	}{
 		{"a-public", internalCaller, "a-public", principal{kind: internalCaller}, true},
-		{"a-public", internalCaller, "a-public", principal{kind: keyHolder}, true},
+		{"a-public", internalCaller, "a-public", principal{kind: apiKeyCaller}, true},
 		{"a-public", internalCaller, "a-public", principal{kind: anonymousCaller}, false},
 		{"a-public", anonymousCaller, "a-public", principal{kind: anonymousCaller}, true},
 		{"a-public", anonymousCaller, "a-public", principal{kind: internalCaller}, true},
 		{"a-public", internalCaller, "b-public", principal{kind: internalCaller}, false},
 		// The job has become private.
 		{"a-private", anonymousCaller, "a-private", principal{kind: anonymousCaller}, false},
-		{"a-private", keyHolder, "a-private", principal{kind: keyHolder}, false},
-		{"a-private", internalCaller, "a-private", neighbor, true},
-		{"b-private", internalCaller, "b-private", neighbor, false},
-		{"b-public", internalCaller, "b-public", neighbor, false}, // like any anonymous caller
-		{"b-public", anonymousCaller, "b-public", neighbor, true},
+		{"a-private", apiKeyCaller, "a-private", principal{kind: apiKeyCaller}, false},
+		{"a-private", internalCaller, "a-private", teamACaller, true},
+		{"b-private", internalCaller, "b-private", teamACaller, false},
+		{"b-public", internalCaller, "b-public", teamACaller, false}, // like any anonymous caller
+		{"b-public", anonymousCaller, "b-public", teamACaller, true},
 		{job.Default, internalCaller, "rose", principal{kind: internalCaller}, true},
 		{"gone", internalCaller, "gone", principal{kind: internalCaller}, true},
-		{"gone", internalCaller, "gone", neighbor, false}, // the job's namespace is unknown
+		{"gone", internalCaller, "gone", teamACaller, false}, // the job's namespace is unknown
 	} {
 		schedule := &wire.JobSchedule{Job: c.job, CallerKind: c.creator}
 		if got := c.caller.canSeeSchedule(catalog, schedule, c.requestedName,
@@ -117,7 +118,7 @@ func TestScheduleVisibility(t *testing.T) {
 	}
 	catalog.Jobs = catalog.GetJobs()[:4] // remove job.Default
 	for caller, want := range map[principal]bool{
-		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: keyHolder}: false, neighbor: false,
+		{kind: internalCaller}: true, {kind: anonymousCaller}: false, {kind: apiKeyCaller}: false, teamACaller: false,
 	} {
 		if got := caller.canSeeSchedule(catalog, &wire.JobSchedule{Job: "gone", CallerKind: anonymousCaller}, "gone",
 			""); got != want {

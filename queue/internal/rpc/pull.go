@@ -19,7 +19,7 @@ import (
 const (
 	pullDialTimeout  = 500 * time.Millisecond
 	pullPingInterval = time.Second      // idle time before a ping, and the timeout of that ping
-	pullIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would wake both programs
+	pullIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would cost CPU at both ends
 )
 
 // Puller is this node's client for other programs. It fetches the function table from the leading scaler or,
@@ -28,32 +28,37 @@ type Puller struct {
 	client *http.Client
 	token  string
 	scheme string // http:// or https://
-	// leader returns the host:port of the leading scaler's API, or "" if none is known.
-	leader       func() string
-	peers        func() []string // current host:port of the other nodes' APIs
-	nextPeer     int             // index of the peer to try next
-	failedSource string          // the source of the last Pull, if that failed
+	// leaderAddress returns the host:port of the leading scaler's API, or "" if none is known.
+	leaderAddress func() string
+	peerAddresses func() []string // current host:port of the other nodes' APIs
+	nextPeerIndex int             // index of the peer to try next
+	failedSource  string          // the source of the last Pull, if that failed
 }
 
-// NewPuller returns a Puller that authenticates with token. If secure is nil, it does not use TLS.
-func NewPuller(token string, secure *tls.Config, leader func() string, peers func() []string) *Puller {
+// NewPuller returns a Puller that authenticates with token. If tlsConfig is nil, it does not use TLS.
+func NewPuller(
+	token string, tlsConfig *tls.Config, leaderAddress func() string, peerAddresses func() []string,
+) *Puller {
 	var protocols http.Protocols
-	protocols.SetHTTP2(secure != nil)
-	protocols.SetUnencryptedHTTP2(secure == nil)
+	protocols.SetHTTP2(tlsConfig != nil)
+	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
 	scheme := "http://"
-	if secure != nil {
+	if tlsConfig != nil {
 		scheme = "https://"
 	}
 	transport := &http.Transport{
 		Protocols:   &protocols,
 		DialContext: (&net.Dialer{Timeout: pullDialTimeout}).DialContext,
 		// Cloned because the transport adds HTTP/2 settings to it.
-		TLSClientConfig:     secure.Clone(),
+		TLSClientConfig:     tlsConfig.Clone(),
 		TLSHandshakeTimeout: pullDialTimeout + pullPingInterval,
 		IdleConnTimeout:     pullIdleTimeout,
 		HTTP2:               &http.HTTP2Config{SendPingTimeout: pullPingInterval, PingTimeout: pullPingInterval},
 	}
-	return &Puller{client: &http.Client{Transport: transport}, token: token, scheme: scheme, leader: leader, peers: peers}
+	return &Puller{
+		client: &http.Client{Transport: transport}, token: token, scheme: scheme, leaderAddress: leaderAddress,
+		peerAddresses: peerAddresses,
+	}
 }
 
 // Close closes idle connections.
@@ -61,13 +66,13 @@ func (p *Puller) Close() { p.client.CloseIdleConnections() }
 
 // Pull yields the pages of the function table from one source. After a failure, the next call tries another
 // source.
-func (p *Puller) Pull(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+func (p *Puller) Pull(ctx context.Context, sinceVersion *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
-		source := p.leader()
+		source := p.leaderAddress()
 		if source == "" || source == p.failedSource {
-			if peers := p.peers(); len(peers) > 0 {
-				source = peers[p.nextPeer%len(peers)]
-				p.nextPeer++
+			if peers := p.peerAddresses(); len(peers) > 0 {
+				source = peers[p.nextPeerIndex%len(peers)]
+				p.nextPeerIndex++
 			}
 		}
 		p.failedSource = ""
@@ -75,7 +80,7 @@ func (p *Puller) Pull(ctx context.Context, since *wire.Version) iter.Seq2[*wire.
 			yield(nil, errors.New("no scaler leads, as far as this node knows"))
 			return
 		}
-		if err := p.pullFrom(ctx, source, since, yield); err != nil {
+		if err := p.pullFrom(ctx, source, sinceVersion, yield); err != nil {
 			p.failedSource = source
 			yield(nil, fmt.Errorf("pulling from %s: %w", source, err))
 		}
@@ -84,9 +89,9 @@ func (p *Puller) Pull(ctx context.Context, since *wire.Version) iter.Seq2[*wire.
 
 // pullFrom passes the pages from source to yield until yield returns false.
 func (p *Puller) pullFrom(
-	ctx context.Context, source string, since *wire.Version, yield func(*wire.PullResponse, error) bool,
+	ctx context.Context, source string, sinceVersion *wire.Version, yield func(*wire.PullResponse, error) bool,
 ) error {
-	request := connect.NewRequest(&wire.PullRequest{Since: since})
+	request := connect.NewRequest(&wire.PullRequest{Since: sinceVersion})
 	request.Header().Set("Authorization", "Bearer "+p.token)
 	stream, err := wireconnect.NewTableServiceClient(p.client, p.scheme+source).Pull(ctx, request)
 	if err != nil {
@@ -102,12 +107,14 @@ func (p *Puller) pullFrom(
 }
 
 // Read streams a log from the leading scaler to send.
-func (p *Puller) Read(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
-	source := p.leader()
+func (p *Puller) Read(
+	ctx context.Context, logRequest *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error,
+) error {
+	source := p.leaderAddress()
 	if source == "" {
 		return connect.NewError(connect.CodeUnavailable, errors.New("no scaler leads, as far as this node knows"))
 	}
-	request := connect.NewRequest(what)
+	request := connect.NewRequest(logRequest)
 	request.Header().Set("Authorization", "Bearer "+p.token)
 	stream, err := wireconnect.NewLogServiceClient(p.client, p.scheme+source).Read(ctx, request)
 	if err != nil {
@@ -122,7 +129,8 @@ func (p *Puller) Read(ctx context.Context, what *wire.ReadLogRequest, send func(
 	return stream.Err()
 }
 
-// Cluster returns another node's view of the cluster. address is the host:port of its API.
+// Cluster returns the members and the leader as another node knows them. address is the host:port of that
+// node's API.
 func (p *Puller) Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error) {
 	request := connect.NewRequest(&wire.ClusterRequest{})
 	request.Header().Set("Authorization", "Bearer "+p.token)

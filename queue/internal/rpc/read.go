@@ -22,15 +22,15 @@ func (s *Server) GetCall(
 	}
 	id := raftcmd.ID(r.Msg.GetId())
 	var call fsm.Call
-	var known bool
+	var exists bool
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
-		call, known, err = s.lookupCall(ctx, id)
-		return !known || call.FinishedUnixMs != 0, err
+		call, exists, err = s.lookupCall(ctx, id)
+		return !exists || call.FinishedUnixMs != 0, err
 	})
 	if err != nil {
 		return nil, err
 	}
-	if !known {
+	if !exists {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	resp := &wire.GetCallResponse{Call: s.describeCall(call)}
@@ -63,17 +63,18 @@ const (
 
 // describeCalls converts calls for a list, each with a preview of its request.
 func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
-	all := make([]*wire.Call, len(calls))
-	remaining := maxListReadBytes
+	described := make([]*wire.Call, len(calls))
+	remainingBytes := maxListReadBytes
 	for i, c := range calls {
-		all[i] = s.describeCall(c)
-		remaining -= int(c.Size)
-		if remaining >= 0 {
+		described[i] = s.describeCall(c)
+		remainingBytes -= int(c.Size)
+		if remainingBytes >= 0 {
 			request := s.loadRequest(c)
-			all[i].Beginning = request[:min(len(request), requestPreviewBytes)]
+			// Beginning is the preview: the first bytes of the encoded request.
+			described[i].Beginning = request[:min(len(request), requestPreviewBytes)]
 		}
 	}
-	return all
+	return described
 }
 
 func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok bool, err error) {
@@ -87,10 +88,10 @@ func (s *Server) lookupCall(ctx context.Context, id raftcmd.ID) (c fsm.Call, ok 
 }
 
 func (s *Server) describeCall(c fsm.Call) *wire.Call {
-	attempts := c.MaxAttempts
-	if attempts == 0 {
+	maxAttempts := c.MaxAttempts
+	if maxAttempts == 0 {
 		if e, ok := s.config.Names.Lookup(c.Function); ok { // no attempt yet, so use the current configuration
-			attempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
+			maxAttempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
 	size := uint64(c.Size)
@@ -99,7 +100,7 @@ func (s *Server) describeCall(c fsm.Call) *wire.Call {
 	}
 	return &wire.Call{
 		Id: c.ID[:], Function: s.config.Names.Public(c.Function), State: wire.CallState(c.State), Tries: c.Attempts,
-		MaxTries:       attempts,
+		MaxTries:       maxAttempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
 	}
@@ -128,7 +129,8 @@ func (s *Server) GetResult(
 	if err != nil {
 		var current fsm.Call
 		s.config.Node.View(func(m *fsm.Machine) { current, _ = m.Call(id) })
-		if current.ResponseSeq == call.ResponseSeq { // the response did not just expire
+		if current.ResponseSeq == call.ResponseSeq {
+			// the response has not expired in the meantime, so this is a real failure
 			s.config.Log.Error("reading a stored response failed", "id", id.String(), "err", err)
 			return nil, connect.NewError(connect.CodeInternal, errors.New("the kept answer cannot be read"))
 		}

@@ -37,8 +37,8 @@ func roleOfOp(op *wire.Op) string {
 }
 
 // roleOfSession returns the role that opens sessions of kind k, or "" if k is unknown.
-func roleOfSession(k wire.SessionKind) string {
-	switch k {
+func roleOfSession(kind wire.SessionKind) string {
+	switch kind {
 	case wire.SessionKind_SESSION_KIND_EDGE:
 		return RoleEdge
 	case wire.SessionKind_SESSION_KIND_SCALER:
@@ -52,34 +52,35 @@ func roleOfSession(k wire.SessionKind) string {
 // rejected, because no SlimFaas program sends such a batch.
 func authorizeOps(role string, ops []*wire.Op) error {
 	for _, op := range ops {
-		if required := roleOfOp(op); required != "" && required != role {
+		if requiredRole := roleOfOp(op); requiredRole != "" && requiredRole != role {
 			return connect.NewError(connect.CodePermissionDenied,
-				fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), required))
+				fmt.Errorf("role %s may not ask for %T, which is for the role %s", role, op.GetOp(), requiredRole))
 		}
 	}
 	return nil
 }
 
-// ownsSession reports whether the caller opened the session: it has the role for the session's kind and knows
-// the incarnation. It returns true for an unknown session, which the state machine then reports.
+// ownsSession reports whether the caller opened the session: it has the role for the session's kind, and
+// knows the incarnation, the secret ID of the process that opened it. It returns true for an unknown session,
+// for which the state machine then returns an error.
 func (su *submission) ownsSession(c *wire.CloseSession) bool {
-	owned := true
+	isOwner := true
 	su.server.config.Node.View(func(m *fsm.Machine) {
 		if s, ok := m.Session(c.GetSession()); ok {
-			owned = roleOfSession(wire.SessionKind(s.Kind)) == su.role && s.Incarnation == c.GetIncarnation()
+			isOwner = roleOfSession(wire.SessionKind(s.Kind)) == su.role && s.Incarnation == c.GetIncarnation()
 		}
 	})
-	return owned
+	return isOwner
 }
 
-// isSessionNameTaken reports whether a live session of another kind has the name. Opening the new session
-// would end that one.
-func (su *submission) isSessionNameTaken(o *wire.OpenSession) (taken bool) {
+// isSessionNameTaken reports whether a live session of another kind (edge or scaler) has the requested name.
+// Opening the new session would end the existing one.
+func (su *submission) isSessionNameTaken(request *wire.OpenSession) (isTaken bool) {
 	su.server.config.Node.View(func(m *fsm.Machine) {
-		s, ok := m.SessionNamed(o.GetName())
-		taken = ok && !s.Expired && wire.SessionKind(s.Kind) != o.GetKind()
+		s, ok := m.SessionNamed(request.GetName())
+		isTaken = ok && !s.Expired && wire.SessionKind(s.Kind) != request.GetKind()
 	})
-	return taken
+	return isTaken
 }
 
 // roleInterceptor rejects calls of procedures that rolesByProcedure does not allow for the client's role.

@@ -24,21 +24,22 @@ const (
 	maxSchedules = 20_000
 	// maxStatusSchedules limits the schedules that are listed with a job's status.
 	maxStatusSchedules = 100
-	// maxScheduleBytes limits the total size of the schedules in one response to the scaler.
-	maxScheduleBytes = 1 << 20
+	// maxSchedulePageBytes limits the total size of the schedules in one response to the scaler.
+	maxSchedulePageBytes = 1 << 20
 )
 
-// admitPut validates new schedules, including the runs that they will start, and converts them to their
+// admitSchedulePut validates new schedules, including the runs that they will start, and converts them to their
 // stored form.
-func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
-	catalog, refused := s.usableJobCatalog()
-	if refused != nil {
-		return refused
+func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
+	catalog, refusal := s.usableJobCatalog()
+	if refusal != nil {
+		return refusal
 	}
+	// The optional key names a set of schedules, which a later put with the same key replaces as a whole.
 	key := put.GetKey()
 	put.Key = nil
 	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionKeys {
-		key = nil // the caller can tell from the result
+		key = nil // an older node does not support keys; the result shows the caller that it was ignored
 	}
 	if len(key) != 0 && len(key) != len(job.KeyOf("", "")) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
@@ -63,21 +64,21 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 		if !visible {
 			return jobNotFound(sched.GetJob())
 		}
-		name, configuration, _, refused := buildRun(catalog, sched.GetJob(), schedule.Request, jobCallerOf(kind))
-		if refused != nil {
-			return refused
+		name, configuration, _, refusal := buildRun(catalog, sched.GetJob(), schedule.Request, jobPermissionsOf(kind))
+		if refusal != nil {
+			return refusal
 		}
 		stored := &wire.JobSchedule{
 			Id: sched.GetId(), Job: name, LastUnixMs: schedule.StartUnixMs(), CallerKind: kind, Key: key,
 		}
-		schedule.Since = "" // now stored as LastUnixMs
+		schedule.Since = "" // the start time is now stored as LastUnixMs, the latest due time that counts as handled
 		stored.Schedule, err = json.Marshal(configuration.StripDefaults(schedule))
 		if err != nil {
 			return refusalf(wire.Code_CODE_INTERNAL, "encode the schedule: %v", err)
 		}
 		put.Schedules[i] = stored
 	}
-	put.Neighbor = nil
+	put.Neighbor = nil               // the caller's namespaces were needed only for the access check
 	var existing []*wire.JobSchedule // copies of the schedules under the same key
 	if len(key) > 0 {
 		s.config.Node.View(func(m *fsm.Machine) {
@@ -93,7 +94,7 @@ func (s *Server) admitPut(put *wire.JobPut) (refused *wire.OpResult) {
 // linkReplacedSchedules sets Replaces on each new schedule that has the same job, time zone and cron
 // expression as an existing one under the same key. The new schedule then continues where the old one
 // stopped, so that no due time is repeated or lost.
-func linkReplacedSchedules(put, existing []*wire.JobSchedule) {
+func linkReplacedSchedules(newSchedules, existing []*wire.JobSchedule) {
 	timingKey := func(sched *wire.JobSchedule) string {
 		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err != nil {
@@ -105,17 +106,19 @@ func linkReplacedSchedules(put, existing []*wire.JobSchedule) {
 		return func(sched *wire.JobSchedule) bool { return bytes.Equal(sched.GetId(), id) }
 	}
 	unmatched := slices.Clone(existing)
-	for _, sched := range put {
+	for _, sched := range newSchedules {
 		unmatched = slices.DeleteFunc(unmatched, hasID(sched.GetId()))
 	}
-	for _, sched := range put {
+	for _, sched := range newSchedules {
 		if sched.GetLastUnixMs() > 0 || slices.ContainsFunc(existing, hasID(sched.GetId())) {
 			continue
 		}
-		wanted := timingKey(sched)
-		if at := slices.IndexFunc(unmatched, func(old *wire.JobSchedule) bool { return timingKey(old) == wanted }); at >= 0 {
-			sched.Replaces = unmatched[at].GetId()
-			unmatched = slices.Delete(unmatched, at, at+1)
+		newTiming := timingKey(sched)
+		if matchIndex := slices.IndexFunc(unmatched, func(old *wire.JobSchedule) bool {
+			return timingKey(old) == newTiming
+		}); matchIndex >= 0 {
+			sched.Replaces = unmatched[matchIndex].GetId()
+			unmatched = slices.Delete(unmatched, matchIndex, matchIndex+1)
 		}
 	}
 }
@@ -127,75 +130,79 @@ func (s *Server) checkScheduleQuota(added, replaced []*wire.JobSchedule) *wire.O
 	if percent := s.config.SharePercent; percent > 0 && percent < 100 {
 		quota = maxSchedules / 100 * int(percent)
 	}
-	var all, outside int
-	ofJob := map[string]int{}
-	count := func(sched *wire.JobSchedule, n int) {
+	var totalCount, anonymousCount int
+	countByJob := map[string]int{}
+	addToCounts := func(sched *wire.JobSchedule, n int) {
 		if sched.GetConfigured() {
 			return
 		}
-		all += n
-		ofJob[sched.GetJob()] += n
+		totalCount += n
+		countByJob[sched.GetJob()] += n
 		if sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-			outside += n
+			anonymousCount += n
 		}
 	}
 	s.config.Node.View(func(m *fsm.Machine) {
 		for _, sched := range fsm.StateOf[*jobfsm.State](m).Schedules() {
-			count(sched, 1)
+			addToCounts(sched, 1)
 		}
 	})
 	for _, sched := range added {
-		count(sched, 1)
+		addToCounts(sched, 1)
 	}
 	for _, sched := range replaced {
-		count(sched, -1)
+		addToCounts(sched, -1)
 	}
-	if all > maxSchedules {
-		return refusalf(wire.Code_CODE_FULL, "there would be %d schedules, the limit is %d", all, maxSchedules)
+	if totalCount > maxSchedules {
+		return refusalf(wire.Code_CODE_FULL, "there would be %d schedules, the limit is %d", totalCount, maxSchedules)
 	}
 	for _, sched := range added {
 		switch name := sched.GetJob(); {
-		case ofJob[name] > quota:
+		case countByJob[name] > quota:
 			return &wire.OpResult{
 				Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_FUNCTION,
-				Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, ofJob[name], quota),
+				Detail: fmt.Sprintf("job %s would have %d schedules, the limit is %d", name, countByJob[name], quota),
 			}
-		case sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && outside > quota:
+		case sched.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE && anonymousCount > quota:
 			return &wire.OpResult{
 				Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_OUTSIDE,
-				Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d", outside, quota),
+				Detail: fmt.Sprintf("callers from outside without a key would have %d schedules, the limit is %d",
+					anonymousCount, quota),
 			}
 		}
 	}
 	return nil
 }
 
-func (s *Server) admitDrop(drop *wire.JobDrop) (refused *wire.OpResult) {
-	found := false
+func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResult) {
+	isVisible := false
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
 			catalog, caller := state.Configured(), principalOf(drop)
-			found = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(),
+			isVisible = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(),
 				visibleJobName(catalog, drop.GetJob(), caller))
 		}
 	})
-	if !found {
+	if !isVisible {
 		return refusalf(wire.Code_CODE_NOT_FOUND, "there is no such schedule")
 	}
 	return nil
 }
 
-// admitFire builds the run that a due schedule starts, from the job's current configuration. Refusing here
-// saves a log entry; the state machine repeats the checks.
-func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wire.OpResult, err error) {
+// admitScheduledRun builds the run that a due schedule starts, from the job's current configuration. In fire,
+// InstantUnixMs is the due time. The state machine repeats the checks, but refusing here saves a Raft log
+// entry.
+func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (refusal *wire.OpResult, err error) {
 	var sched *wire.JobSchedule
 	var previousRun []byte
-	busy := false
+	previousIsUnfinished := false
 	s.config.Node.View(func(m *fsm.Machine) {
 		state := fsm.StateOf[*jobfsm.State](m)
-		if found := state.Schedule(fire.GetSchedule()); found != nil {
-			sched, previousRun, busy = publicScheduleCopy(found), found.GetLastRun(), state.HasUnfinishedRun(found)
+		if stored := state.Schedule(fire.GetSchedule()); stored != nil {
+			sched = publicScheduleCopy(stored)
+			previousRun = stored.GetLastRun()
+			previousIsUnfinished = state.HasUnfinishedRun(stored)
 		}
 	})
 	switch {
@@ -211,7 +218,7 @@ func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wi
 	fire.Callback = nil
 	switch schedule.ConcurrencyPolicy {
 	case job.Forbid:
-		if busy {
+		if previousIsUnfinished {
 			return refusalf(wire.Code_CODE_FULL, "the run before has not ended"), nil
 		}
 		fire.Concurrency = wire.JobConcurrency_JOB_CONCURRENCY_FORBID
@@ -224,19 +231,19 @@ func (s *Server) admitFire(ctx context.Context, fire *wire.JobFire) (refused *wi
 			return nil, err
 		}
 	}
-	catalog, refused := s.usableJobCatalog()
-	if refused != nil {
-		return refused, nil
+	catalog, refusal := s.usableJobCatalog()
+	if refusal != nil {
+		return refusal, nil
 	}
 	fire.Run = &wire.JobSubmit{Id: fire.GetRun().GetId(), Job: sched.GetJob(), CallerKind: sched.GetCallerKind()}
-	refused = s.admitRun(catalog, fire.GetRun(), schedule.Request, scheduleCaller(sched))
+	refusal = s.admitRun(catalog, fire.GetRun(), schedule.Request, scheduleCaller(sched))
 	switch {
-	case refused.GetCode() == wire.Code_CODE_NOT_FOUND:
-		refused.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
-	case refused == nil && fire.GetRun().GetJob() != sched.GetJob():
+	case refusal.GetCode() == wire.Code_CODE_NOT_FOUND:
+		refusal.Code = wire.Code_CODE_UNAVAILABLE // the schedule exists, and its job may come back
+	case refusal == nil && fire.GetRun().GetJob() != sched.GetJob():
 		return refusalf(wire.Code_CODE_UNAVAILABLE, "%s", missingJobDetail(sched)), nil
 	}
-	return refused, nil
+	return refusal, nil
 }
 
 // missingJobDetail returns the message for a schedule whose job no longer exists. Such a schedule does not
@@ -245,17 +252,19 @@ func missingJobDetail(sched *wire.JobSchedule) string {
 	return "there is no job " + sched.GetJob() + " any more"
 }
 
+// scheduleCaller returns the permissions with which a schedule starts runs. Configured means that the
+// schedule comes from the job's configuration, not from an API caller.
 func scheduleCaller(sched *wire.JobSchedule) job.Caller {
 	if sched.GetConfigured() {
 		return job.Owner
 	}
-	return jobCallerOf(sched.GetCallerKind())
+	return jobPermissionsOf(sched.GetCallerKind())
 }
 
-// schedulePage returns copies of the first schedules of all, up to about maxScheduleBytes.
-func schedulePage(all []*wire.JobSchedule) (page []*wire.JobSchedule) {
-	for size := 0; len(page) < len(all) && size < maxScheduleBytes; {
-		sched := all[len(page)]
+// schedulePage returns copies of as many leading schedules as fit into about maxSchedulePageBytes.
+func schedulePage(schedules []*wire.JobSchedule) (page []*wire.JobSchedule) {
+	for size := 0; len(page) < len(schedules) && size < maxSchedulePageBytes; {
+		sched := schedules[len(page)]
 		size += len(sched.GetSchedule())
 		page = append(page, &wire.JobSchedule{
 			Id: sched.GetId(), Job: sched.GetJob(), Schedule: sched.GetSchedule(), LastUnixMs: sched.GetLastUnixMs(),
@@ -279,15 +288,15 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 	configurations := map[string]job.Configuration{}
 	for _, sched := range schedules {
 		name := sched.GetJob()
-		configuration, known := configurations[name]
-		if !known {
-			if found, parsed, err := parseJobConfig(catalog, name); err == nil && found == name {
+		configuration, isCached := configurations[name]
+		if !isCached {
+			if resolvedName, parsed, err := parseJobConfig(catalog, name); err == nil && resolvedName == name {
 				configuration = parsed
 			}
 			configurations[name] = configuration
 		}
 		schedule, err := job.ParseSchedule(sched.GetSchedule())
-		if err == nil && configuration.NumberParallelJob == 0 {
+		if err == nil && configuration.NumberParallelJob == 0 { // only the zero Configuration has 0 here
 			err = errors.New(missingJobDetail(sched))
 		}
 		if err == nil {

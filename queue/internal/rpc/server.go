@@ -32,28 +32,31 @@ import (
 const (
 	// requestTimeout limits every request except long polls and streams.
 	requestTimeout = 5 * time.Second
-	// maxWait limits the duration of a long poll.
-	maxWait = 60 * time.Second
-	// maxWaiters limits the number of concurrent long polls.
-	maxWaiters = 10_000
-	// maxOps limits the operations of one Submit: a full batch, plus the frames of one large accept.
-	maxOps = 2 * wire.MaxBatchOps
-	// maxRequestSize limits a request, in bytes. It fits a full batch or one accept with the largest payload.
-	maxRequestSize = wire.MaxPayload + wire.MaxBatchBytes
+	// maxLongPollDuration limits the duration of a long poll.
+	maxLongPollDuration = 60 * time.Second
+	// maxLongPolls limits the number of concurrent long polls.
+	maxLongPolls = 10_000
+	// maxOpsPerSubmit limits the operations of one Submit: a full batch, plus the frames into which the
+	// payload of one large call is split.
+	maxOpsPerSubmit = 2 * wire.MaxBatchOps
+	// maxRequestBytes limits the size of a request. It fits a full batch or one call with the largest
+	// payload.
+	maxRequestBytes = wire.MaxPayload + wire.MaxBatchBytes
 	// maxUploads limits the uploads in progress over all edges, because each has a record in memory.
 	maxUploads = 4096
-	// maxName limits the name of a function, session or lock, in bytes.
-	maxName = 253
-	// maxStoredName allows for a namespace after the name of a function.
-	maxStoredName = 2 * maxName
+	// maxNameBytes limits the name of a function, session or lock, in bytes.
+	maxNameBytes = 253
+	// maxStorageNameBytes limits the name under which a function's calls are stored, which may include a
+	// namespace.
+	maxStorageNameBytes = 2 * maxNameBytes
 )
 
 // Errors of a proposal or a read. Any other error also means that nothing was proposed.
 var (
 	// ErrNotLeader means that this node is not the leader, and that nothing was proposed.
 	ErrNotLeader = errors.New("node does not lead")
-	// ErrUnknown means that the commands were proposed, and may or may not have been committed.
-	ErrUnknown = errors.New("outcome unknown")
+	// ErrOutcomeUnknown means that the commands were proposed, and may or may not have been committed.
+	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("outcome unknown")
 )
 
 // Node is the part of the Raft node that the Server uses.
@@ -72,18 +75,19 @@ type Node interface {
 	Refusal() string
 	// LogFull returns a message that explains why full disks prevent all writes, or "" if the log can grow.
 	LogFull() string
-	// Room returns how many more bytes this node's disk can take before calls are refused.
+	// AvailableBytes returns how many more bytes this node's disk can take before calls are refused.
 	AvailableBytes() int64
 	// Encoding returns the newest command encoding that every member can read.
 	Encoding() byte
-	// KindVersion returns the newest version of a kind's commands that every member can read, or 0 if a
-	// member does not know the kind.
+	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every member
+	// can read, or 0 if a member does not have that state machine.
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
 	// Part reads one part of the body stored under a sequence number.
 	Part(seq uint64, number uint32) ([]byte, error)
-	// Cluster returns this node's view of the members and the leader. It leaves Installation unset.
+	// Cluster returns the members and the leader as this node knows them. It leaves the Installation field
+	// unset.
 	Cluster() *wire.ClusterResponse
 	// IsLeader reports whether this node believes that it is the leader.
 	IsLeader() bool
@@ -98,16 +102,19 @@ type Dispatcher interface {
 	) error
 	// Heartbeat renews a session, and reports whether it is still live.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
-	// Callback and Result return the command that finishes the current attempt of a call, for a function's callback
-	// and for a worker's result respectively.
+	// Callback and WorkerResult return the command that finishes the current attempt of a call, for a
+	// function's callback and for a worker's result respectively.
 	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
 	WorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
+	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
+	// replica counts.
 	Demand() (*wire.DemandReport, error)
 	IsIdle() bool
 	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
-	// nil if the call has to wait in the queue. A reservation must be passed to Settle, with the result of
-	// its grant or nil.
+	// nil if the call has to wait in the queue. Every reservation must be passed to Settle.
 	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
+	// Settle ends a reservation. granted is the result of the command that starts the attempt, or nil if that
+	// was not committed. If the attempt has started, Settle returns the grant, which assigns it to the edge.
 	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
 }
 
@@ -121,17 +128,17 @@ type Config struct {
 	Tokens     map[string]string // by role
 	// WorkerFunctionRetention is how long a function stays in the table after its last worker has left.
 	WorkerFunctionRetention time.Duration
-	// MaxDepartedNames limits, per key holder, the function names that are retained without workers. 0 means
-	// no limit.
+	// MaxDepartedNames limits, per API key owner, the function names that are retained after their last
+	// worker has left. 0 means no limit.
 	MaxDepartedNames int
-	// MaxUnfinished limits the unfinished calls of all functions together. 0 means no limit.
-	MaxUnfinished uint64
+	// MaxUnfinishedCalls limits the unfinished calls of all functions together. 0 means no limit.
+	MaxUnfinished/*→MaxUnfinishedCalls*/ uint64
 	// SharePercent is the quota, as a percentage of the queue's calls, bytes and idempotency keys, of each
 	// function and of all anonymous external callers together. 0 and 100 mean no quota.
 	SharePercent uint64
-	// MaxKeys limits the stored idempotency keys; beyond it, accepts with a new key are refused. 0 means no
-	// limit.
-	MaxKeys uint64
+	// MaxIdempotencyKeys limits the stored idempotency keys; beyond it, calls with a new key are refused. 0
+	// means no limit.
+	MaxKeys/*→MaxIdempotencyKeys*/ uint64
 	// MaxUploadBytes limits the total size of uploaded bodies whose calls are not accepted yet. 0 means no
 	// limit.
 	MaxUploadBytes uint64
@@ -140,19 +147,19 @@ type Config struct {
 	// Data holds the limits for values and files.
 	Data dataapi.Limits
 	// ReadLog streams a log from the leading scaler; see Puller.
-	ReadLog func(ctx context.Context, what *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
+	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
 	Log     *slog.Logger
 }
 
 // Server implements the RPC services of one node, except for the AdminService.
 type Server struct {
 	config  Config
-	waiters waiters
+	waiters longPollWaiters
 	data    *dataapi.Service
 
-	dueTimes       dueTimeCache
-	workerWatchers workerWatchers
-	names          workerNames
+	scheduleDueTimes dueTimeCache
+	workerWatchers   workerWatchers
+	workerNames      workerNameTracker
 }
 
 var (
@@ -163,8 +170,8 @@ var (
 // New returns a Server. The node must be set up to call its OnApplied method.
 func New(c Config) *Server {
 	return &Server{
-		config: c, waiters: waiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
-		names: workerNames{claimed: notify.New()},
+		config: c, waiters: longPollWaiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
+		workerNames: workerNameTracker{claimAdded: notify.New()},
 	}
 }
 
@@ -172,7 +179,7 @@ func New(c Config) *Server {
 func (s *Server) Handler(admin *Admin) http.Handler {
 	options := []connect.HandlerOption{
 		connect.WithCodec(wire.Codec{}),
-		connect.WithReadMaxBytes(maxRequestSize),
+		connect.WithReadMaxBytes(maxRequestBytes),
 		connect.WithCompression("gzip", nil, nil), // off: payloads are opaque and the network is local
 		connect.WithInterceptors(roleInterceptor{}),
 	}
@@ -186,7 +193,7 @@ func (s *Server) Handler(admin *Admin) http.Handler {
 	mux.Handle(wireconnect.NewDataServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewStatsServiceHandler(s, options...))
 	mux.Handle(wireconnect.NewAdminServiceHandler(admin, options...))
-	return serve.RequireToken(s.config.Tokens, withAbort(mux))
+	return serve.RequireToken(s.config.Tokens, withAbortFunc(mux))
 }
 
 // NotLeader returns the error that redirects a client to the leader. It also tells the client that nothing

@@ -15,9 +15,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// statsBudget returns how many bytes statistics may use. It shrinks with the free disk space, and reaches 0
+// statsBudgetBytes returns how many bytes statistics may use. It shrinks with the free disk space, and reaches 0
 // before any call is refused.
-func (s *Server) statsBudget() int64 {
+func (s *Server) statsBudgetBytes() int64 {
 	const freeSpaceDivisor = 8
 	if s.config.Node.Refusal() != "" {
 		return 0
@@ -30,7 +30,7 @@ func (l leaderAPI) StatsUnavailable() string {
 	switch {
 	case l.config.StatsBytes == 0:
 		return "The queue keeps no statistics, because QUEUE_STATS_BYTES is 0."
-	case l.statsBudget() == 0:
+	case l.statsBudgetBytes() == 0:
 		return "The queue keeps no statistics while its disk is nearly full. Give the disk more room."
 	case l.config.Node.KindVersion(statsfsm.Kind.Name) == 0:
 		return "The queue keeps statistics when all its nodes run this release. Finish the upgrade."
@@ -38,7 +38,9 @@ func (l leaderAPI) StatsUnavailable() string {
 	return ""
 }
 
-// HandIn adds a report from an edge or a scaler to the statistics.
+// HandIn is the RPC with which an edge or a scaler submits a report for the usage statistics. In the
+// response, BeginAnew tells the sender that the queue has lost its earlier reports, so it must start again
+// with its full state.
 func (s *Server) HandIn(
 	ctx context.Context, r *connect.Request[wire.StatsReport],
 ) (*connect.Response[wire.StatsReceipt], error) {
@@ -46,16 +48,17 @@ func (s *Server) HandIn(
 	if err := validateStatsReport(serve.Role(ctx), report); err != nil {
 		return nil, err
 	}
-	var empty bool
+	var hasNoStats bool
 	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) {
-		empty = fsm.StateOf[*statsfsm.State](m).IsEmpty()
+		hasNoStats = fsm.StateOf[*statsfsm.State](m).IsEmpty()
 	}); err != nil {
 		return nil, err
 	}
-	report.Room = s.statsBudget()
+	// Room is the storage budget in bytes. With 0, the state machine deletes all statistics.
+	report.Room = s.statsBudgetBytes()
 	if report.Room == 0 {
 		report.Entries = nil
-		if empty { // write nothing, so that older releases can still read the log
+		if hasNoStats { // write nothing, so that releases without statistics can still read the Raft log
 			return connect.NewResponse(&wire.StatsReceipt{BeginAnew: s.config.StatsBytes > 0}), nil
 		}
 	}
@@ -86,7 +89,7 @@ func validateStatsReport(role string, report *wire.StatsReport) error {
 	}
 	for _, e := range report.GetEntries() {
 		// A name may include its namespace.
-		if len(e.GetFunction()) > 2*maxName || len(e.GetLevel().GetNamespace()) > maxName {
+		if len(e.GetFunction()) > 2*maxNameBytes || len(e.GetLevel().GetNamespace()) > maxNameBytes {
 			return connect.NewError(connect.CodeInvalidArgument, errors.New("a name in the report is too long"))
 		}
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Facts returns a consistent snapshot of the sessions, locks, last activity of functions and scale overrides.
+// Facts is the RPC that returns a consistent snapshot of the sessions, the locks, the time of each function's
+// last activity, and the manual scale overrides.
 func (s *Server) Facts(
 	ctx context.Context, r *connect.Request[wire.FactsRequest],
 ) (*connect.Response[wire.FactsResponse], error) {
@@ -25,44 +26,47 @@ func (s *Server) Facts(
 		}
 	}
 	role := serve.Role(ctx)
-	facts := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
+	resp := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
 	s.config.Node.View(func(m *fsm.Machine) {
-		facts.AppliedIndex = m.Applied()
-		for _, x := range m.Overrides() {
-			if x.UntilUnixMs > facts.GetNowUnixMs() {
-				facts.Overrides = append(facts.Overrides, &wire.Override{
-					Function: x.Function, Replicas: x.Replicas, UntilUnixMs: x.UntilUnixMs,
+		resp.AppliedIndex = m.Applied()
+		for _, override := range m.Overrides() {
+			if override.UntilUnixMs > resp.GetNowUnixMs() {
+				resp.Overrides = append(resp.Overrides, &wire.Override{
+					Function: override.Function, Replicas: override.Replicas, UntilUnixMs: override.UntilUnixMs,
 				})
 			}
 		}
 		if r.Msg.GetOverridesOnly() {
 			return
 		}
-		names := map[uint64]string{}
-		for _, x := range m.Sessions() {
-			names[x.ID] = x.Name
-			incarnation := x.Incarnation
-			if role != RoleScaler || x.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
-				incarnation = "" // secret, as it can close the session; scalers need it to match edges' load reports
+		sessionNames := map[uint64]string{}
+		for _, session := range m.Sessions() {
+			sessionNames[session.ID] = session.Name
+			incarnation := session.Incarnation
+			if role != RoleScaler || session.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE) {
+				// The incarnation, the ID of the session's process, is secret because it allows closing the
+				// session. Scalers get those of edges, to match them with the edges' load reports.
+				incarnation = ""
 			}
-			facts.Sessions = append(facts.Sessions, &wire.Session{
-				Id: x.ID, Name: x.Name, Incarnation: incarnation, Kind: wire.SessionKind(x.Kind), Address: x.Address,
-				Vanished: x.Expired, EndedUnixMs: x.EndedUnixMs,
+			resp.Sessions = append(resp.Sessions, &wire.Session{
+				Id: session.ID, Name: session.Name, Incarnation: incarnation, Kind: wire.SessionKind(session.Kind),
+				Address:  session.Address,
+				Vanished: session.Expired, EndedUnixMs: session.EndedUnixMs,
 			})
 		}
-		for _, x := range m.Locks() {
-			facts.Locks = append(facts.Locks, &wire.Lock{
-				Name: x.Name, Session: x.Session, Token: x.Token, Holder: names[x.Session],
+		for _, lock := range m.Locks() {
+			resp.Locks = append(resp.Locks, &wire.Lock{
+				Name: lock.Name, Session: lock.Session, Token: lock.Token, Holder: sessionNames[lock.Session],
 			})
 		}
-		for _, x := range m.Activities() {
-			facts.History = append(facts.History, &wire.LastActivity{Function: x.Function, AtUnixMs: x.AtUnixMs})
+		for _, activity := range m.Activities() {
+			resp.History = append(resp.History, &wire.LastActivity{Function: activity.Function, AtUnixMs: activity.AtUnixMs})
 		}
 	})
-	return connect.NewResponse(facts), nil
+	return connect.NewResponse(resp), nil
 }
 
-// Demand reports the demand of every function that has calls.
+// Demand reports the numbers of queued and running calls of every function that has any.
 func (s *Server) Demand(
 	_ context.Context, r *connect.Request[wire.DemandRequest],
 ) (*connect.Response[wire.DemandReport], error) {
@@ -70,14 +74,15 @@ func (s *Server) Demand(
 	if err != nil {
 		return nil, s.NotLeader()
 	}
-	if r.Msg.GetWithTrouble() {
+	if r.Msg.GetWithTrouble() { // the caller wants to detect health issues
 		s.addHealthDetails(report)
 	}
 	return connect.NewResponse(report), nil
 }
 
-// addHealthDetails adds what health checks need to report: the members, late schedules, a full data store,
-// unwatched functions and dead letters. It adds an entry for each function that has only dead letters.
+// addHealthDetails adds to the report what health checks need: the members, late schedules, whether the data
+// store is full, the functions that have calls in a namespace that is no longer watched, and the counts of
+// dead letters. It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
 	report.FullDataStore = s.data.FullStore(time.Now())
@@ -113,11 +118,11 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 func (s *Server) Heartbeat(
 	_ context.Context, r *connect.Request[wire.HeartbeatRequest],
 ) (*connect.Response[wire.HeartbeatResponse], error) {
-	live, err := s.config.Dispatcher.Heartbeat(r.Msg.GetSession(), r.Msg.GetIncarnation())
+	isLive, err := s.config.Dispatcher.Heartbeat(r.Msg.GetSession(), r.Msg.GetIncarnation())
 	if err != nil {
 		return nil, s.NotLeader()
 	}
-	if !live {
+	if !isLive {
 		return connect.NewResponse(&wire.HeartbeatResponse{Code: wire.Code_CODE_STALE}), nil
 	}
 	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
@@ -126,7 +131,7 @@ func (s *Server) Heartbeat(
 	return connect.NewResponse(resp), nil
 }
 
-// Cluster returns this node's view of the cluster. It needs no leader.
+// Cluster returns the members and the leader as this node knows them. It needs no leader.
 func (s *Server) Cluster(
 	context.Context, *connect.Request[wire.ClusterRequest],
 ) (*connect.Response[wire.ClusterResponse], error) {

@@ -10,25 +10,26 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-type abortKey struct{}
+type abortFuncKey struct{}
 
-// withAbort puts a function into the request's context with which a handler can interrupt its own blocked
+// withAbortFunc puts a function into the request's context with which a handler can interrupt its own blocked
 // reads and writes. The RPC library has no way to do that.
-func withAbort(next http.Handler) http.Handler {
+func withAbortFunc(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		controller := http.NewResponseController(w)
 		abort := func() {
-			past := time.Unix(1, 0)
-			_ = controller.SetReadDeadline(past)
-			_ = controller.SetWriteDeadline(past)
+			expiredDeadline := time.Unix(1, 0)
+			_ = controller.SetReadDeadline(expiredDeadline)
+			_ = controller.SetWriteDeadline(expiredDeadline)
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), abortKey{}, abort)))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), abortFuncKey{}, abort)))
 	})
 }
 
-// Deliver serves an edge's delivery stream by passing it to the dispatcher.
+// Deliver serves the stream on which the leader assigns attempts of async calls to an edge (DeliverDown) and
+// the edge reports their results (DeliverUp). The dispatcher does the work.
 func (s *Server) Deliver(ctx context.Context, stream *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error {
-	abort, ok := ctx.Value(abortKey{}).(func())
+	abort, ok := ctx.Value(abortFuncKey{}).(func())
 	if !ok {
 		abort = func() {}
 	}

@@ -23,8 +23,9 @@ func (s *Server) Submit(
 	ctx context.Context, r *connect.Request[wire.SubmitRequest],
 ) (*connect.Response[wire.SubmitResponse], error) {
 	ops := r.Msg.GetOps()
-	if len(ops) > maxOps {
-		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("%d operations, more than %d", len(ops), maxOps))
+	if len(ops) > maxOpsPerSubmit {
+		return nil, connect.NewError(connect.CodeInvalidArgument,
+			fmt.Errorf("%d operations, more than %d", len(ops), maxOpsPerSubmit))
 	}
 	role := serve.Role(ctx)
 	if err := authorizeOps(role, ops); err != nil {
@@ -32,38 +33,38 @@ func (s *Server) Submit(
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	b := submission{
+	batch := submission{
 		server: s, role: role, now: time.Now(), results: make([]*wire.OpResult, len(ops)),
 		commands: make([]raftcmd.Command, 0, len(ops)), origins: make([]commandOrigin, 0, len(ops)),
 	}
-	defer b.releaseReservations()
+	defer batch.releaseReservations()
 	for i := 0; i < len(ops); {
-		n, err := b.addOp(ctx, ops, i)
+		n, err := batch.addOp(ctx, ops, i)
 		if err != nil {
 			return nil, s.toRPCError(err)
 		}
 		i += n
 	}
-	b.refuseOverQuota()
-	if len(b.commands) > 0 {
-		results, index, err := s.config.Node.Propose(ctx, b.commands)
+	batch.refuseOverQuota()
+	if len(batch.commands) > 0 {
+		results, index, err := s.config.Node.Propose(ctx, batch.commands)
 		switch {
 		case err == nil:
-			b.setResults(results, index)
+			batch.setResults(results, index)
 		case errors.Is(err, ErrUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
-			b.failProposed(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
+			batch.failProposedOps(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
 		case errors.Is(err, ErrNotLeader):
 			return nil, s.NotLeader()
 		default:
-			s.config.Log.Warn("proposal refused", "ops", len(b.commands), "err", err)
-			b.failProposed(wire.Code_CODE_UNAVAILABLE, err.Error())
+			s.config.Log.Warn("proposal refused", "ops", len(batch.commands), "err", err)
+			batch.failProposedOps(wire.Code_CODE_UNAVAILABLE, err.Error())
 		}
 	}
-	return connect.NewResponse(&wire.SubmitResponse{Results: b.results}), nil
+	return connect.NewResponse(&wire.SubmitResponse{Results: batch.results}), nil
 }
 
-// submission is the state of one Submit request. Its methods take the index i of an operation, and either add
-// a command for it or store its refusal in results.
+// submission is the state of one Submit request. Its methods take the index of an operation, and either add a
+// command for that operation or store its refusal in results.
 type submission struct {
 	server      *Server
 	role        string // the client's role
@@ -76,80 +77,81 @@ type submission struct {
 
 	barrierDone bool // a read barrier has confirmed the leadership
 
-	stateUnixMs    int64 // caches stateTime
-	logFullChecked bool  // cachedLogFull is set
-	cachedLogFull  string
+	stateUnixMs         int64 // caches stateClockUnixMs
+	logFullChecked      bool  // cachedLogFullReason is set
+	cachedLogFullReason string
 }
 
-// commandOrigin is the range of operations that a command stems from. An accept and its frames are several
-// operations; the grant that accompanies an accept has count 0.
+// commandOrigin is the range of operations that a command stems from. An accept, which submits a new call,
+// spans several operations if the rest of its payload follows in frames. It may be accompanied by a grant,
+// the command that starts the call's first attempt; that grant has opCount 0.
 type commandOrigin struct {
-	first, count int
-	isCallback   bool
-	reservation  *dispatch.Reservation // for a grant, until it is settled
-	write        *dataapi.Write
+	firstOp, opCount int
+	isCallback       bool
+	reservation      *dispatch.Reservation // for a grant, until it is passed to Dispatcher.Settle
+	write            *dataapi.PreparedWrite
 }
 
-// addOp turns the operation at i into a command or a refusal. It returns how many operations it consumed,
-// which is more than 1 for an accept with frames.
-func (su *submission) addOp(ctx context.Context, ops []*wire.Op, i int) (n int, err error) {
-	switch op := ops[i].GetOp().(type) {
+// addOp turns the operation at opIndex into a command or a refusal. It returns how many operations it
+// consumed, which is more than 1 for an accept with frames.
+func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (consumed int, err error) {
+	switch op := ops[opIndex].GetOp().(type) {
 	case *wire.Op_Accept:
-		stored, err := su.server.storedName(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
+		storageName, err := su.server.storageNameForNewCall(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
 		if err != nil {
 			return 0, err
 		}
-		return su.addAccept(op.Accept, stored, ops, i), nil
+		return su.addAccept(op.Accept, storageName, ops, opIndex), nil
 	case *wire.Op_AcceptFrame:
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
-		su.putPart(op.PutPart, i)
+		su.addPutPart(op.PutPart, opIndex)
 	case *wire.Op_DropUpload:
-		su.dropUpload(op.DropUpload, i)
+		su.addDropUpload(op.DropUpload, opIndex)
 	case *wire.Op_WriteData:
-		return 1, su.writeData(ctx, op.WriteData, i)
+		return 1, su.addDataWrite(ctx, op.WriteData, opIndex)
 	case *wire.Op_Callback:
-		return 1, su.addCallback(ctx, op.Callback, i)
+		return 1, su.addCallback(ctx, op.Callback, opIndex)
 	case *wire.Op_Cancel:
-		if id, ok := su.parseID(op.Cancel.GetId(), i, 1); ok {
-			su.addCommand(raftcmd.Cancel{ID: id}, commandOrigin{first: i, count: 1})
+		if id, ok := su.parseID(op.Cancel.GetId(), opIndex, 1); ok {
+			su.addCommand(raftcmd.Cancel{ID: id}, commandOrigin{firstOp: opIndex, opCount: 1})
 		}
 	case *wire.Op_OpenSession:
 		o := op.OpenSession
 		if o.GetKind() != wire.SessionKind_SESSION_KIND_EDGE && o.GetKind() != wire.SessionKind_SESSION_KIND_SCALER {
-			su.refuseOps(i, 1, wire.Code_CODE_INVALID, "session needs a kind")
+			su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "session needs a kind")
 			break
 		}
-		if su.checkName("session", o.GetName(), i) && su.checkName("incarnation", o.GetIncarnation(), i) &&
-			su.checkLength("address", o.GetAddress(), i) {
+		if su.checkName("session", o.GetName(), opIndex) && su.checkName("incarnation", o.GetIncarnation(), opIndex) &&
+			su.checkLength("address", o.GetAddress(), opIndex) {
 			if su.isSessionNameTaken(o) {
-				su.refuseOps(i, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
+				su.refuseOps(opIndex, 1, wire.Code_CODE_CONFLICT, "the name is that of a live session of another kind")
 				break
 			}
 			su.addCommand(raftcmd.OpenSession{
 				Name: o.GetName(), Incarnation: o.GetIncarnation(), Kind: uint8(o.GetKind()), Address: o.GetAddress(),
-			}, commandOrigin{first: i, count: 1})
+			}, commandOrigin{firstOp: opIndex, opCount: 1})
 		}
 	case *wire.Op_CloseSession:
 		if !su.ownsSession(op.CloseSession) {
-			su.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND,
+			su.refuseOps(opIndex, 1, wire.Code_CODE_NOT_FOUND,
 				"the caller has no such session: a session is closed by who opened it, with its incarnation")
 			break
 		}
-		su.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{first: i, count: 1})
+		su.addCommand(raftcmd.EndSession{Session: op.CloseSession.GetSession()}, commandOrigin{firstOp: opIndex, opCount: 1})
 	case *wire.Op_AcquireLock:
-		return 1, su.acquireLock(ctx, op.AcquireLock, i)
+		return 1, su.addAcquireLock(ctx, op.AcquireLock, opIndex)
 	case *wire.Op_ReleaseLock:
-		if su.checkName("lock", op.ReleaseLock.GetLock(), i) {
+		if su.checkName("lock", op.ReleaseLock.GetLock(), opIndex) {
 			su.addCommand(raftcmd.ReleaseLock{Lock: op.ReleaseLock.GetLock(), Session: op.ReleaseLock.GetSession()},
-				commandOrigin{first: i, count: 1})
+				commandOrigin{firstOp: opIndex, opCount: 1})
 		}
 	case *wire.Op_RecordActivity:
-		su.addActivity(op.RecordActivity, i)
+		su.addActivity(op.RecordActivity, opIndex)
 	case *wire.Op_SetScale:
-		su.addScaleOverride(op.SetScale, i)
+		su.addScaleOverride(op.SetScale, opIndex)
 	default:
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "operation is empty, or not known to this node")
 	}
 	return 1, nil
 }
@@ -159,78 +161,80 @@ func (su *submission) addCommand(c raftcmd.Command, o commandOrigin) {
 	su.origins = append(su.origins, o)
 }
 
-func (su *submission) refuseOps(i, count int, code wire.Code, detail string) {
+func (su *submission) refuseOps(opIndex, count int, code wire.Code, detail string) {
 	for j := range count {
-		su.results[i+j] = &wire.OpResult{Code: code, Detail: detail}
+		su.results[opIndex+j] = &wire.OpResult{Code: code, Detail: detail}
 	}
 }
 
-// parseID converts raw to a call ID. If it is malformed, parseID refuses count operations from i on.
-func (su *submission) parseID(raw []byte, i, count int) (id raftcmd.ID, ok bool) {
+// parseID converts raw to a call ID. If it is malformed, parseID refuses count operations, starting at
+// opIndex.
+func (su *submission) parseID(raw []byte, opIndex, count int) (id raftcmd.ID, ok bool) {
 	if len(raw) != len(id) {
-		su.refuseOps(i, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
+		su.refuseOps(opIndex, count, wire.Code_CODE_INVALID, fmt.Sprintf("id has %d bytes, want %d", len(raw), len(id)))
 		return id, false
 	}
 	return raftcmd.ID(raw), true
 }
 
-// checkName reports whether value is a valid name, and refuses operation i if not.
-func (su *submission) checkName(what, value string, i int) bool {
+// checkName reports whether value is a valid name, and refuses the operation if not.
+func (su *submission) checkName(what, value string, opIndex int) bool {
 	if value == "" {
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID, what+" is empty")
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, what+" is empty")
 		return false
 	}
-	return su.checkLength(what, value, i)
+	return su.checkLength(what, value, opIndex)
 }
 
-// checkLength reports whether value is at most maxName bytes long, and refuses operation i if not.
-func (su *submission) checkLength(what, value string, i int) bool {
-	if len(value) > maxName {
-		su.refuseOps(i, 1, wire.Code_CODE_INVALID,
-			fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxName))
+// checkLength reports whether value is at most maxNameBytes long, and refuses the operation if not.
+func (su *submission) checkLength(what, value string, opIndex int) bool {
+	if len(value) > maxNameBytes {
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID,
+			fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxNameBytes))
 		return false
 	}
 	return true
 }
 
 // addAccept adds an accept together with the frames that follow it, and returns the number of operations
-// consumed. stored is the function name under which the call is stored.
-func (su *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i int) (n int) {
-	n = 1
-	for i+n < len(ops) && bytes.Equal(ops[i+n].GetAcceptFrame().GetId(), a.GetId()) && ops[i+n].GetAcceptFrame() != nil {
-		n++
+// consumed. storageName is the function name under which the call is stored.
+func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.Op, opIndex int) (consumed int) {
+	consumed = 1
+	for opIndex+consumed < len(ops) && bytes.Equal(ops[opIndex+consumed].GetAcceptFrame().GetId(), a.GetId()) &&
+		ops[opIndex+consumed].GetAcceptFrame() != nil {
+		consumed++
 	}
-	id, ok := su.parseID(a.GetId(), i, n)
+	id, ok := su.parseID(a.GetId(), opIndex, consumed)
 	if !ok {
-		return n
+		return consumed
 	}
 	refuse := func(code wire.Code, detail string) int {
-		su.refuseOps(i, n, code, detail)
-		return n
+		su.refuseOps(opIndex, consumed, code, detail)
+		return consumed
 	}
 	switch {
 	case a.GetFunction() == "":
 		return refuse(wire.Code_CODE_INVALID, "function is empty")
-	case len(a.GetFunction()) > maxName:
+	case len(a.GetFunction()) > maxNameBytes:
 		return refuse(wire.Code_CODE_INVALID,
-			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxName))
-	case stored == "" || len(stored) > maxStoredName:
+			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxNameBytes))
+	case storageName == "" || len(storageName) > maxStorageNameBytes:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
-	case su.refuseIfDiskFull(id, i, n):
-		return n
+	case su.refuseIfDiskFull(id, opIndex, consumed):
+		return consumed
 	case max(a.GetSize(), uint64(len(a.GetPayload()))) > wire.MaxPayload:
 		return refuse(wire.Code_CODE_TOO_LARGE, fmt.Sprintf("payload has %d bytes, at most %d are allowed",
 			max(a.GetSize(), uint64(len(a.GetPayload()))), wire.MaxPayload))
 	}
-	options, invalid := su.acceptOptions(a)
-	if invalid != "" {
-		return refuse(wire.Code_CODE_INVALID, invalid)
+	options, invalidReason := su.acceptOptions(a)
+	if invalidReason != "" {
+		return refuse(wire.Code_CODE_INVALID, invalidReason)
 	}
 	payload := a.GetPayload()
-	if n > 1 {
+	if consumed > 1 {
 		payload = make([]byte, 0, a.GetSize())
 		payload = append(payload, a.GetPayload()...)
-		for _, op := range ops[i+1 : i+n] {
+		for _, op := range ops[opIndex+1 : opIndex+consumed] {
 			f := op.GetAcceptFrame()
 			if f.GetOffset() != uint64(len(payload)) || uint64(len(payload)+len(f.GetData())) > a.GetSize() {
 				return refuse(wire.Code_CODE_INVALID, "frames do not add up to the payload")
@@ -246,20 +250,22 @@ func (su *submission) addAccept(a *wire.Accept, stored string, ops []*wire.Op, i
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
-	accept := raftcmd.Accept{ID: id, Function: stored, Payload: payload, AcceptOptions: options, Body: body}
+	accept := raftcmd.Accept{ID: id, Function: storageName, Payload: payload, AcceptOptions: options, Body: body}
 	if su.server.config.Node.Encoding() >= raftcmd.VersionCallers {
+		// every node can read the fields that describe the caller
 		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
 			copy(accept.Caller[:], a.GetCaller())
 		}
 	}
-	su.addCommand(accept, commandOrigin{first: i, count: n})
+	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
+	// A nonzero RunSession means that the submitting edge offers to make the first attempt itself.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if reservation := su.server.config.Dispatcher.Reserve(id, stored, a.GetRunSession()); reservation != nil {
-			su.addCommand(reservation.Grant(), commandOrigin{first: i, reservation: reservation})
+		if reservation := su.server.config.Dispatcher.Reserve(id, storageName, a.GetRunSession()); reservation != nil {
+			su.addCommand(reservation.Grant(), commandOrigin{firstOp: opIndex, reservation: reservation})
 		}
 	}
-	return n
+	return consumed
 }
 
 // releaseReservations releases the slots of grants that were not proposed, or whose outcome is unknown.
@@ -277,46 +283,47 @@ func (su *submission) releaseReservation(o *commandOrigin) {
 }
 
 // acceptOptions validates the caller's options and converts durations to times on this leader's clock.
-// invalid is empty on success, and otherwise the reason.
-func (su *submission) acceptOptions(a *wire.Accept) (o raftcmd.AcceptOptions, invalid string) {
-	for _, x := range []struct {
-		what  string
-		ms    uint64
-		limit time.Duration
+// invalidReason is empty on success.
+func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptions, invalidReason string) {
+	for _, option := range []struct {
+		fieldName string
+		ms        uint64
+		limit     time.Duration
 	}{
 		{"delay", a.GetDelayMs(), wire.MaxDelay}, {"max age", a.GetMaxAgeMs(), wire.MaxAge},
 		{"keep result", a.GetKeepResultMs(), wire.MaxKeepResult},
 	} {
-		if x.ms > uint64(x.limit.Milliseconds()) {
-			return o, fmt.Sprintf("%s is %d ms, at most %s is allowed", x.what, x.ms, x.limit)
+		if option.ms > uint64(option.limit.Milliseconds()) {
+			return options, fmt.Sprintf("%s is %d ms, at most %s is allowed", option.fieldName, option.ms, option.limit)
 		}
 	}
 	now := su.now.UnixMilli()
 	if ms := a.GetDelayMs(); ms > 0 {
-		o.NotBeforeUnixMs = su.stateTime() + int64(ms)
+		options.NotBeforeUnixMs = su.stateClockUnixMs() + int64(ms)
 	}
 	if ms := a.GetMaxAgeMs(); ms > 0 {
-		o.ExpireUnixMs = now + int64(ms)
+		options.ExpireUnixMs = now + int64(ms)
 	}
-	o.KeepResultMs = a.GetKeepResultMs()
+	options.KeepResultMs = a.GetKeepResultMs()
 	key := a.GetIdempotencyKey()
 	switch {
 	case key == "":
-		return o, ""
+		return options, ""
 	case len(key) > wire.MaxIdempotencyKey:
-		return o, fmt.Sprintf("idempotency key has %d bytes, at most %d are allowed", len(key), wire.MaxIdempotencyKey)
-	case len(a.GetRequestHash()) != len(o.RequestHash):
-		return o, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(o.RequestHash))
+		return options, fmt.Sprintf("idempotency key has %d bytes, at most %d are allowed", len(key), wire.MaxIdempotencyKey)
+	case len(a.GetRequestHash()) != len(options.RequestHash):
+		return options, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(options.RequestHash))
 	}
-	o.Key, o.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
-	o.KeyUntilUnixMs, o.MaxKeys = su.stateTime()+wire.IdempotencyWindow.Milliseconds(), su.server.config.MaxKeys
-	return o, ""
+	options.Key, options.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
+	options.KeyUntilUnixMs = su.stateClockUnixMs() + wire.IdempotencyWindow.Milliseconds()
+	options.MaxKeys = su.server.config.MaxKeys
+	return options, ""
 }
 
-// stateTime returns the time, in Unix milliseconds, against which the state machine will compare delays and
-// idempotency keys. It is later than the wall clock if a previous leader's clock was ahead, until the state's
-// clock is rewound.
-func (su *submission) stateTime() int64 {
+// stateClockUnixMs returns the time against which the state machine will compare delays and the expiry of
+// idempotency keys. The state machine has its own clock, which follows the timestamps in the Raft log. If a
+// previous leader's clock was ahead, that clock is later than the wall clock until the leader corrects it.
+func (su *submission) stateClockUnixMs() int64 {
 	if su.stateUnixMs == 0 {
 		su.server.config.Node.View(func(m *fsm.Machine) { su.stateUnixMs = max(m.Now(), su.now.UnixMilli()) })
 	}
@@ -325,7 +332,7 @@ func (su *submission) stateTime() int64 {
 
 // refuseIfDiskFull refuses an accept while the disk is nearly full, and reports whether it did. A call that
 // is already stored passes, so that its retry is still confirmed.
-func (su *submission) refuseIfDiskFull(id raftcmd.ID, i, count int) bool {
+func (su *submission) refuseIfDiskFull(id raftcmd.ID, opIndex, count int) bool {
 	if !su.diskChecked { // once per batch, because it checks the disks of all members
 		su.diskChecked, su.diskRefusal = true, su.server.config.Node.Refusal()
 	}
@@ -333,78 +340,79 @@ func (su *submission) refuseIfDiskFull(id raftcmd.ID, i, count int) bool {
 	if detail == "" {
 		return false
 	}
-	known := false
-	su.server.config.Node.View(func(m *fsm.Machine) { _, known = m.Call(id) })
-	if known {
+	isStored := false
+	su.server.config.Node.View(func(m *fsm.Machine) { _, isStored = m.Call(id) })
+	if isStored {
 		return false
 	}
-	su.refuseOps(i, count, wire.Code_CODE_FULL, detail)
+	su.refuseOps(opIndex, count, wire.Code_CODE_FULL, detail)
 	for j := range count {
-		su.results[i+j].Reason = wire.Reason_REASON_DISK
+		su.results[opIndex+j].Reason = wire.Reason_REASON_DISK
 	}
 	return true
 }
 
 // addCallback adds the command that finishes the attempt a callback refers to. Before it reports that there
 // is no such attempt, it confirms the leadership with a read barrier.
-func (su *submission) addCallback(ctx context.Context, c *wire.Callback, i int) error {
-	id, ok := su.parseID(c.GetId(), i, 1)
+func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex int) error {
+	id, ok := su.parseID(c.GetId(), opIndex, 1)
 	if !ok {
 		return nil
 	}
-	dispatcher, stored := su.server.config.Dispatcher, su.server.resolveStoredName(c.GetFunction())
-	f, found, err := dispatcher.Callback(id, stored, c.GetSuccess())
+	dispatcher, storageName := su.server.config.Dispatcher, su.server.resolveStorageName(c.GetFunction())
+	finish, found, err := dispatcher.Callback(id, storageName, c.GetSuccess())
 	if err == nil && !found {
 		if err := su.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		f, found, err = dispatcher.Callback(id, su.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
+		finish, found, err = dispatcher.Callback(id, su.server.resolveStorageName(c.GetFunction()), c.GetSuccess())
 	}
 	if err != nil {
 		return ErrNotLeader
 	}
 	if !found {
-		su.refuseOps(i, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
+		su.refuseOps(opIndex, 1, wire.Code_CODE_NOT_FOUND, noAttemptDetail)
 		return nil
 	}
-	su.addCommand(f, commandOrigin{first: i, count: 1, isCallback: true})
+	su.addCommand(finish, commandOrigin{firstOp: opIndex, opCount: 1, isCallback: true})
 	return nil
 }
 
 const noAttemptDetail = "no try of this call of this function is under way"
 
-func (su *submission) addActivity(a *wire.RecordActivity, i int) {
+func (su *submission) addActivity(a *wire.RecordActivity, opIndex int) {
 	list := make([]raftcmd.Activity, 0, len(a.GetActivities()))
-	for _, x := range a.GetActivities() {
-		if !su.checkName("function", x.GetFunction(), i) {
+	for _, activity := range a.GetActivities() {
+		if !su.checkName("function", activity.GetFunction(), opIndex) {
 			return
 		}
-		age := time.Duration(min(x.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
-		list = append(list, raftcmd.Activity{Function: x.GetFunction(), AtUnixMs: su.now.Add(-age).UnixMilli()})
+		age := time.Duration(min(activity.GetAgeMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
+		list = append(list, raftcmd.Activity{Function: activity.GetFunction(), AtUnixMs: su.now.Add(-age).UnixMilli()})
 	}
-	su.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{first: i, count: 1})
+	su.addCommand(raftcmd.RecordActivity{Activities: list}, commandOrigin{firstOp: opIndex, opCount: 1})
 }
 
-func (su *submission) addScaleOverride(o *wire.SetScale, i int) {
-	if !su.checkName("function", o.GetFunction(), i) {
+func (su *submission) addScaleOverride(o *wire.SetScale, opIndex int) {
+	if !su.checkName("function", o.GetFunction(), opIndex) {
 		return
 	}
-	length := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
+	duration := time.Duration(min(o.GetForMs(), uint64(10*365*24*time.Hour/time.Millisecond))) * time.Millisecond
 	su.addCommand(raftcmd.SetOverride{
-		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: su.now.Add(length).UnixMilli(),
-	}, commandOrigin{first: i, count: 1})
+		Function: o.GetFunction(), Replicas: o.GetReplicas(), UntilUnixMs: su.now.Add(duration).UnixMilli(),
+	}, commandOrigin{firstOp: opIndex, opCount: 1})
 }
 
 // setResults maps the results of the committed commands back to their operations.
 func (su *submission) setResults(results []fsm.Result, index uint64) {
-	slab := make([]wire.OpResult, len(su.origins)) // one allocation for all results
+	opResults := make([]wire.OpResult, len(su.origins)) // one allocation for all results
 	for i, o := range su.origins {
 		if o.reservation != nil {
 			su.origins[i].reservation = nil
-			su.results[o.first].Run = su.server.config.Dispatcher.Settle(o.reservation, &results[i])
+			// Run returns the first attempt to the submitting edge.
+			su.results[o.firstOp].Run = su.server.config.Dispatcher.Settle(o.reservation, &results[i])
 			continue
 		}
-		r := &slab[i]
+		r := &opResults[i]
 		r.Code, r.Detail, r.Repeated = toWireCode(results[i].Code), results[i].Detail, results[i].Repeated
 		if r.GetCode() == wire.Code_CODE_OK {
 			r.Index = index
@@ -422,15 +430,15 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 		if o.isCallback && r.GetCode() == wire.Code_CODE_STALE {
 			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail
 		}
-		for j := range o.count {
-			su.results[o.first+j] = r
+		for j := range o.opCount {
+			su.results[o.firstOp+j] = r
 		}
 	}
 }
 
-func (su *submission) failProposed(c wire.Code, detail string) {
+func (su *submission) failProposedOps(c wire.Code, detail string) {
 	for _, o := range su.origins {
-		su.refuseOps(o.first, o.count, c, detail)
+		su.refuseOps(o.firstOp, o.opCount, c, detail)
 	}
 }
 

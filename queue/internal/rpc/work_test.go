@@ -8,12 +8,12 @@ import (
 
 func TestInlineRunRequestIsSentToScaler(t *testing.T) {
 	run := runForScaler(&wire.JobRun{Id: []byte("0123456789abcdef"), Request: []byte(`{"Args":["a"]}`)})
-	remaining := maxWorkRequestBytes
-	if err := (&Server{}).fillRequests([]*wire.JobRun{run}, nil, &remaining); err != nil {
+	remainingBytes := maxRunPayloadBytesPerResponse
+	if err := (&Server{}).loadRunPayloads([]*wire.JobRun{run}, nil, &remainingBytes); err != nil {
 		t.Fatal(err)
 	}
 	if string(run.GetRequest()) != `{"Args":["a"]}` || run.GetRequestSeq() != 0 ||
-		remaining != maxWorkRequestBytes-len(run.GetRequest()) {
-		t.Errorf("the scaler gets request %q, and %d bytes remain", run.GetRequest(), remaining)
+		remainingBytes != maxRunPayloadBytesPerResponse-len(run.GetRequest()) {
+		t.Errorf("the scaler gets request %q, and %d bytes remain", run.GetRequest(), remainingBytes)
 	}
 }

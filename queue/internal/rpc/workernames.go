@@ -17,108 +17,113 @@ import (
 // a scan.
 const minNameScanInterval = time.Second
 
-// workerNames is the leader's unreplicated state about the function names of workers. A name is departed when
-// its last worker has left, and claimed when a workload takes it.
-type workerNames struct {
-	claimed notify.Signal // signaled when claims grows
+// workerNameTracker is the leader's unreplicated state about the function names that workers have registered.
+// A name is departed when its last worker has left, and claimed when a workload, such as a Kubernetes
+// Deployment, takes it.
+type workerNameTracker struct {
+	claimAdded notify.Signal // signaled when claimedNames grows
 
-	mu     sync.Mutex
-	claims map[string]bool // names claimed since the last check; nil unless this node is the leader
-	full   map[string]bool // holders whose departed names exceed the cap and cannot be evicted
+	mu              sync.Mutex
+	claimedNames    map[string]bool // names claimed since the last check; nil unless this node is the leader
+	ownersOverQuota map[string]bool // quota owners with too many departed names, none of which can be evicted
 }
 
 // recordClaim notes that a workload has the name.
-func (n *workerNames) recordClaim(name string) {
+func (n *workerNameTracker) recordClaim(name string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.claims != nil {
-		n.claims[name] = true
-		n.claimed.Send()
+	if n.claimedNames != nil {
+		n.claimedNames[name] = true
+		n.claimAdded.Send()
 	}
 }
 
 // swapClaims replaces the recorded claims and returns the previous ones.
-func (n *workerNames) swapClaims(next map[string]bool) map[string]bool {
+func (n *workerNameTracker) swapClaims(next map[string]bool) map[string]bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	claims := n.claims
-	n.claims = next
+	claims := n.claimedNames
+	n.claimedNames = next
 	return claims
 }
 
-func (n *workerNames) setFull(holders map[string]bool) {
+func (n *workerNameTracker) setOwnersOverQuota(owners map[string]bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.full = holders
+	n.ownersOverQuota = owners
 }
 
-func (n *workerNames) isFull(holder string) bool {
+func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.full[holder]
+	return n.ownersOverQuota[owner]
 }
 
 // OnFunctionChanged must be called for each change to the function table. It never blocks.
 func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
-		s.names.recordClaim(e.Record.GetName())
-		s.names.recordClaim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
+		s.workerNames.recordClaim(e.Record.GetName())
+		s.workerNames.recordClaim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
 	}
 }
 
 // releaseClaimedNames unregisters workers as soon as a workload takes their name, until ctx is canceled.
-// Otherwise the workers would get the workload's stored calls once it is removed.
+// Otherwise the workers would get the workload's stored calls once the workload is removed.
 func (s *Server) releaseClaimedNames(ctx context.Context) {
-	s.names.swapClaims(map[string]bool{})
-	defer s.names.swapClaims(nil)
+	s.workerNames.swapClaims(map[string]bool{})
+	defer s.workerNames.swapClaims(nil)
 	s.config.Node.View(s.config.Names.Load)
 	for _, e := range s.config.Table.All() {
 		s.OnFunctionChanged(e)
 	}
 	for {
 		select {
-		case <-s.names.claimed:
+		case <-s.workerNames.claimAdded:
 		case <-ctx.Done():
 			return
 		}
-		claims := s.names.swapClaims(map[string]bool{})
-		var release *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { release = fsm.StateOf[*workerfsm.State](m).ReleaseNamesCommand(claims) })
-		if release == nil {
+		claims := s.workerNames.swapClaims(map[string]bool{})
+		var releaseCommand *wire.WorkerCommand
+		s.config.Node.View(func(m *fsm.Machine) {
+			releaseCommand = fsm.StateOf[*workerfsm.State](m).ReleaseNamesCommand(claims)
+		})
+		if releaseCommand == nil {
 			continue
 		}
-		_, err := s.proposeWorkers(ctx, release)
+		_, err := s.proposeWorkerCommands(ctx, releaseCommand)
 		if err != nil {
 			s.config.Log.Debug("releasing worker names failed; retrying", "err", err)
 			notify.Pause(ctx, maxWatchGap)
 		} else {
-			s.config.Log.Info("worker names taken over by workloads", "names", release.GetForget())
+			s.config.Log.Info("worker names taken over by workloads", "names", releaseCommand.GetForget())
 		}
-		for _, name := range release.GetForget() {
-			s.names.recordClaim(name) // check again: a worker may have joined in between
+		// Forget lists the names that the command deletes.
+		for _, name := range releaseCommand.GetForget() {
+			s.workerNames.recordClaim(name) // check again: a worker may have joined in between
 		}
 	}
 }
 
-// expireWorkerNames deletes departed names that have expired or exceed the cap, until ctx is canceled.
+// expireWorkerNames deletes departed names that have expired or exceed Config.MaxDepartedNames, until ctx is
+// canceled.
 func (s *Server) expireWorkerNames(ctx context.Context) {
-	defer s.names.setFull(nil)
+	defer s.workerNames.setOwnersOverQuota(nil)
 	for ctx.Err() == nil {
 		changed, _ := s.workerWatchers.nextChange()
-		var forget []string
-		var full map[string]bool
+		var toDelete []string
+		var ownersOverQuota map[string]bool
 		var rescan <-chan time.Time
 		s.config.Node.View(func(m *fsm.Machine) {
 			if !fsm.StateOf[*workerfsm.State](m).IsEmpty() {
 				rescan = time.After(nameExpiryInterval)
 			}
-			forget = workerfsm.ExpiredNames(m, time.Now().UnixMilli())
-			var evict []string
-			evict, full = workerfsm.Evictions(m, s.config.MaxDepartedNames)
-			forget = append(forget, evict...)
+			toDelete = workerfsm.ExpiredNames(m, time.Now().UnixMilli())
+			var toEvict []string
+			toEvict, ownersOverQuota = workerfsm.Evictions(m, s.config.MaxDepartedNames)
+			toDelete = append(toDelete, toEvict...)
 		})
-		s.names.setFull(full)
-		err := leaderAPI{s}.ForgetWorkerNames(ctx, forget)
+		s.workerNames.setOwnersOverQuota(ownersOverQuota)
+		err := leaderAPI{s}.ForgetWorkerNames(ctx, toDelete)
 		if err != nil {
 			s.config.Log.Debug("deleting departed worker names failed; retrying", "err", err)
 		}
@@ -134,7 +139,7 @@ func (s *Server) expireWorkerNames(ctx context.Context) {
 // ForgetWorkerNames deletes departed names. A name that has gained a worker in the meantime stays.
 func (l leaderAPI) ForgetWorkerNames(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, wire.MaxWorkerChanges) {
-		_, err := l.proposeWorkers(ctx, &wire.WorkerCommand{Forget: chunk})
+		_, err := l.proposeWorkerCommands(ctx, &wire.WorkerCommand{Forget: chunk})
 		if err != nil {
 			return l.toRPCError(err)
 		}

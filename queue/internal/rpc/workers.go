@@ -16,7 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers and removes workers of one edge.
+// ChangeWorkers registers (joins) and removes (leaves) workers of one edge. The response has one verdict per
+// join. For a join without a verdict, its NotNow field gives the reason why the worker must retry later.
 func (s *Server) ChangeWorkers(
 	ctx context.Context, r *connect.Request[wire.ChangeWorkersRequest],
 ) (*connect.Response[wire.ChangeWorkersResponse], error) {
@@ -32,11 +33,11 @@ func (s *Server) ChangeWorkers(
 	plan := workerPlan{server: s, session: change.GetSession()}
 	plan.response.Verdicts = make([]wire.WorkerVerdict, len(change.GetJoins()))
 	if len(change.GetJoins()) > 0 {
-		plan.namespace, plan.watched = s.workerWatchers.awaitWatcher(ctx)
+		plan.homeNamespace, plan.scalerIsWatching = s.workerWatchers.awaitWatcher(ctx)
 	}
 	s.config.Node.View(func(m *fsm.Machine) { plan.build(m, change) })
 	if len(plan.commands) > 0 {
-		results, err := s.proposeWorkers(ctx, plan.commands...)
+		results, err := s.proposeWorkerCommands(ctx, plan.commands...)
 		if err != nil {
 			return nil, s.toRPCError(err)
 		}
@@ -61,7 +62,7 @@ func validateWorkerChanges(change *wire.ChangeWorkersRequest) error {
 	for _, j := range change.GetJoins() {
 		w, f := j.GetWorker(), j.GetFunction()
 		if w == nil || !function.ValidName(f.GetName()) ||
-			max(len(w.GetId()), len(w.GetEdge()), len(f.GetNamespace())) > maxName {
+			max(len(w.GetId()), len(w.GetEdge()), len(f.GetNamespace())) > maxNameBytes {
 			return errors.New("a worker or its function has no proper name")
 		}
 	}
@@ -70,10 +71,10 @@ func validateWorkerChanges(change *wire.ChangeWorkersRequest) error {
 
 // workerPlan holds the commands and verdicts that the leader derives from one ChangeWorkers request.
 type workerPlan struct {
-	server    *Server
-	session   uint64
-	namespace string // the namespace of SlimFaas; empty if there is only one
-	watched   bool   // a scaler is watching for changes
+	server           *Server
+	session          uint64
+	homeNamespace    string // the namespace SlimFaas runs in; empty unless it manages several namespaces
+	scalerIsWatching bool   // a scaler is polling for changes to workers
 
 	response    wire.ChangeWorkersResponse
 	commands    []*wire.WorkerCommand // the joins come last
@@ -95,51 +96,54 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 	if removals != nil {
 		p.commands = append(p.commands, removals)
 	}
-	blocker := p.registrationBlocker(m)
+	retryReason := p.reasonToRetryLater(m)
 	for i, j := range change.GetJoins() {
-		known, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
-		if p.namespace == "" || f.GetNamespace() == p.namespace {
+		registered, f := state.Worker(j.GetWorker().GetId()), j.GetFunction()
+		if p.homeNamespace == "" || f.GetNamespace() == p.homeNamespace {
 			f.Namespace = ""
 		}
-		taken, isNew := p.server.isWorkloadName(f.GetName()), !state.Has(f.GetName())
-		taken = taken || isNew && p.server.config.Names.IsOwnShortName(f.GetName())
+		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.Has(f.GetName())
+		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsOwnShortName(f.GetName())
 		switch {
-		case known != nil && known.GetSession() == p.session && !taken: // an update of its responsiveness
-		case blocker != "":
-			p.response.NotNow = blocker
+		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
+			// already registered in this session: the join only updates the worker's status, so it needs no
+			// checks
+		case retryReason != "":
+			p.response.NotNow = retryReason
 			continue
-		case taken:
-			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD
+		case isNameTaken:
+			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD // refused: a workload has the name
 			continue
-		case isNew && workerfsm.HasStoredCalls(m, f.GetName()):
+		case isNewName && workerfsm.HasStoredCalls(m, f.GetName()):
 			p.response.Verdicts[i] = wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS
-			// For edges that do not know the verdict.
+			// Edges of older releases do not know this verdict, and show the reason instead.
 			p.response.NotNow = "calls of a workload are stored under the name"
 			continue
-		case isNew && p.server.names.isFull(workerfsm.QuotaOwner(f)):
+		case isNewName && p.server.workerNames.isOverDepartedNameQuota(workerfsm.QuotaOwner(f)):
 			p.response.NotNow = "too many departed names have stored calls (QUEUE_MAX_DEPARTED_NAMES)"
 			continue
 		}
+		// CallsWait tells the state machine that unfinished calls are stored under the name.
 		j.Worker.Session, j.CallsWait = p.session, m.CountersOf(f.GetName()).Unfinished() > 0
 		p.commands, p.joinIndexes = append(p.commands, &wire.WorkerCommand{Join: j}), append(p.joinIndexes, i)
 	}
 }
 
-// registrationBlocker returns the reason why no new worker can register at the moment, or "".
-func (p *workerPlan) registrationBlocker(m *fsm.Machine) string {
+// reasonToRetryLater returns the reason why no new worker can register at the moment, or "".
+func (p *workerPlan) reasonToRetryLater(m *fsm.Machine) string {
 	if p.server.config.Node.KindVersion(workerfsm.Kind.Name) == 0 {
 		return "a queue node runs an older release"
 	}
 	for _, s := range m.Sessions() {
-		edge := wire.SessionKind(s.Kind) == wire.SessionKind_SESSION_KIND_EDGE
-		if edge && !s.Expired && !strings.HasSuffix(s.Incarnation, wire.WorkerSupportSuffix) {
+		isEdge := wire.SessionKind(s.Kind) == wire.SessionKind_SESSION_KIND_EDGE
+		if isEdge && !s.Expired && !strings.HasSuffix(s.Incarnation, wire.WorkerSupportSuffix) {
 			return "an edge runs an older release"
 		}
 	}
-	switch s, known := m.Session(p.session); {
-	case !known || s.Expired:
+	switch s, sessionExists := m.Session(p.session); {
+	case !sessionExists || s.Expired:
 		return "the edge has no session with the queue"
-	case !p.watched || !p.server.config.Table.Synced():
+	case !p.scalerIsWatching || !p.server.config.Table.Synced():
 		return "no scaler of this release runs"
 	}
 	return ""
@@ -159,10 +163,12 @@ func (s *Server) isWorkloadName(name string) bool {
 	return ok && e.Record.GetNamespace() == name[dot+1:]
 }
 
-func (s *Server) proposeWorkers(ctx context.Context, all ...*wire.WorkerCommand) ([]fsm.Result, error) {
-	commands := make([]raftcmd.Command, len(all))
-	for i, c := range all {
-		c.KeepMs = s.config.WorkerFunctionRetention.Milliseconds()
+func (s *Server) proposeWorkerCommands(
+	ctx context.Context, workerCommands ...*wire.WorkerCommand,
+) ([]fsm.Result, error) {
+	commands := make([]raftcmd.Command, len(workerCommands))
+	for i, c := range workerCommands {
+		c.KeepMs = s.config.WorkerFunctionRetention.Milliseconds() // how long a function outlives its last worker
 		body, err := proto.Marshal(c)
 		if err != nil {
 			return nil, fmt.Errorf("encoding a change of workers: %w", err)
@@ -192,13 +198,13 @@ func (s *Server) EndWorkerCall(
 	if !call.WasAttemptedBy(result.GetFunction()) {
 		return resp, nil
 	}
-	finish, running, err := s.config.Dispatcher.WorkerResult(id, result.GetFunction(), result.GetStatus())
+	finish, isRunning, err := s.config.Dispatcher.WorkerResult(id, result.GetFunction(), result.GetStatus())
 	switch {
 	case err != nil:
 		return nil, s.NotLeader()
 	case finish.Outcome == raftcmd.OutcomeSucceeded:
-		_, err = s.proposeWorkers(ctx, &wire.WorkerCommand{Succeeded: result})
-	case running && finish.Outcome != raftcmd.OutcomeAwaiting:
+		_, err = s.proposeWorkerCommands(ctx, &wire.WorkerCommand{Succeeded: result})
+	case isRunning && finish.Outcome != raftcmd.OutcomeAwaiting:
 		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{finish})
 	}
 	if err != nil {

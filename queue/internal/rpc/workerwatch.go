@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// maxWatchGap is how long a scaler may take between two calls of WatchWorkers, or to find a new leader.
+	// maxWatchGap is the longest expected pause between two WatchWorkers calls of a live scaler, including
+	// the time to find a new queue leader.
 	maxWatchGap = time.Second
 	// nameExpiryInterval is how often the leader scans for expired worker names, while there are any.
 	nameExpiryInterval = 5 * time.Second
@@ -23,13 +24,13 @@ const (
 // workerWatchers tracks the scalers that long-poll WatchWorkers, and broadcasts changes to them and to the
 // leader's own loops. The zero value is ready to use.
 type workerWatchers struct {
-	mu           sync.Mutex
-	active       int           // watches in progress
-	lastResponse time.Time     // when the last watch returned
-	namespace    string        // the namespace of SlimFaas, as reported by scalers
-	changed      chan struct{} // closed on the next change; nil if there is no waiter
-	leading      bool
-	stopping     bool
+	mu             sync.Mutex
+	activeWatches  int
+	lastResponseAt time.Time     // when the last watch returned
+	namespace      string        // the namespace of SlimFaas, as reported by scalers
+	changed        chan struct{} // closed on the next change; nil if there is no waiter
+	isLeader       bool
+	isStopping     bool
 }
 
 // updateAndNotify calls f with the lock held, and then wakes all waiters.
@@ -44,25 +45,25 @@ func (w *workerWatchers) updateAndNotify(f func()) {
 }
 
 // nextChange returns a channel that is closed on the next change, and whether this node still serves watches.
-func (w *workerWatchers) nextChange() (changed <-chan struct{}, serving bool) {
+func (w *workerWatchers) nextChange() (changed <-chan struct{}, isServing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.changed == nil {
 		w.changed = make(chan struct{})
 	}
-	return w.changed, w.leading && !w.stopping
+	return w.changed, w.isLeader && !w.isStopping
 }
 
 // awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchGap for one.
-func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, watched bool) {
+func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, isWatching bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWatchGap)
 	defer cancel()
 	for {
 		changed, _ := w.nextChange()
 		w.mu.Lock()
-		namespace, watched = w.namespace, w.active > 0 || time.Since(w.lastResponse) < maxWatchGap
+		namespace, isWatching = w.namespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchGap
 		w.mu.Unlock()
-		if watched {
+		if isWatching {
 			return namespace, true
 		}
 		select {
@@ -87,25 +88,25 @@ func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
 
 // Drain ends the watches of scalers. It is called when the node shuts down.
 func (s *Server) Drain() {
-	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.stopping = true })
+	s.workerWatchers.updateAndNotify(func() { s.workerWatchers.isStopping = true })
 }
 
-// LeadWorkers unregisters the workers of edges whose session has ended, and manages worker names. It must run
+// ManageWorkersAsLeader unregisters the workers of edges whose session has ended, and manages worker names. It must run
 // while this node is the leader, and returns when ctx is canceled.
-func (s *Server) LeadWorkers(ctx context.Context) {
+func (s *Server) LeadWorkers /*→ManageWorkersAsLeader*/ (ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	w := &s.workerWatchers
-	w.updateAndNotify(func() { w.leading = true })
-	defer w.updateAndNotify(func() { w.leading = false })
+	w.updateAndNotify(func() { w.isLeader = true })
+	defer w.updateAndNotify(func() { w.isLeader = false })
 	tasks.Go(func() { s.releaseClaimedNames(ctx) })
 	tasks.Go(func() { s.expireWorkerNames(ctx) })
 	for ctx.Err() == nil {
 		changed, _ := w.nextChange()
-		var orphans *wire.WorkerCommand
-		s.config.Node.View(func(m *fsm.Machine) { orphans = workerfsm.RemoveOrphansCommand(m) })
-		if orphans != nil {
-			if _, err := s.proposeWorkers(ctx, orphans); err != nil {
+		var removeOrphans *wire.WorkerCommand
+		s.config.Node.View(func(m *fsm.Machine) { removeOrphans = workerfsm.RemoveOrphansCommand(m) })
+		if removeOrphans != nil {
+			if _, err := s.proposeWorkerCommands(ctx, removeOrphans); err != nil {
 				s.config.Log.Debug("removing orphaned workers failed; retrying", "err", err)
 				notify.Pause(ctx, maxWatchGap)
 			}
@@ -127,25 +128,26 @@ func (s *Server) WatchWorkers(
 		return nil, err
 	}
 	w := &s.workerWatchers
-	w.updateAndNotify(func() { w.active, w.namespace = w.active+1, r.Msg.GetNamespace() })
+	w.updateAndNotify(func() { w.activeWatches, w.namespace = w.activeWatches+1, r.Msg.GetNamespace() })
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.active--
+		w.activeWatches--
 		if ctx.Err() == nil { // a scaler that has disconnected will not poll again
-			w.lastResponse = time.Now()
+			w.lastResponseAt = time.Now()
 		}
 	}()
-	wait := min(r.Msg.GetWaitMs(), uint64(maxWait.Milliseconds()))
-	timeout := time.NewTimer(time.Duration(wait) * time.Millisecond) //nolint:gosec // the wait is bounded
+	waitMs := min(r.Msg.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))
+	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond) //nolint:gosec // the wait is bounded
 	defer timeout.Stop()
 	for {
-		changed, serving := w.nextChange()
-		if !serving {
+		changed, isServing := w.nextChange()
+		if !isServing {
 			return nil, s.NotLeader()
 		}
 		var list *wire.WatchWorkersResponse
 		s.config.Node.View(func(m *fsm.Machine) {
+			// Known is the revision of the worker list that the scaler already has.
 			state := fsm.StateOf[*workerfsm.State](m)
 			if r.Msg.GetIncremental() {
 				list = state.Changes(time.Now().UnixMilli(), r.Msg.GetKnown())

@@ -28,34 +28,34 @@ const (
 const (
 	// FrameHeaderSize is the number of bytes that precede a frame's payload.
 	FrameHeaderSize = 42
-	idSize          = 36
-	flagLast        = 1
+	callIDSize      = 36
+	flagLastFrame   = 1
 )
 
 // Frame is the header of a binary message.
 type Frame struct {
 	Type   FrameType
-	ID     string
-	Length int64 // payload length, as announced by the sender
+	ID     string // ID of the sync call
+	Length int64  // payload length, as announced by the sender
 }
 
 // ParseFrame decodes the header of a binary message.
 func ParseFrame(b *[FrameHeaderSize]byte) Frame {
 	return Frame{
-		Type: FrameType(b[0]), ID: string(bytes.TrimRight(b[1:1+idSize], " ")),
-		Length: int64(binary.BigEndian.Uint32(b[2+idSize:])),
+		Type: FrameType(b[0]), ID: string(bytes.TrimRight(b[1:1+callIDSize], " ")),
+		Length: int64(binary.BigEndian.Uint32(b[2+callIDSize:])),
 	}
 }
 
 // Append appends the encoded header to b. f.ID must not exceed 36 bytes.
 func (f Frame) Append(b []byte) []byte {
 	b = append(append(b, byte(f.Type)), f.ID...)
-	for range idSize - len(f.ID) {
+	for range callIDSize - len(f.ID) {
 		b = append(b, ' ')
 	}
 	flags := byte(0)
 	if f.Type == RequestEnd || f.Type == ResponseEnd {
-		flags = flagLast
+		flags = flagLastFrame
 	}
 	return binary.BigEndian.AppendUint32(append(b, flags), uint32(f.Length)) //nolint:gosec // frames are small
 }
@@ -79,12 +79,12 @@ func (v *headerValues) UnmarshalJSON(b []byte) error {
 
 // ParseResponseHeader decodes the payload of a ResponseStart frame. The status defaults to 200.
 func ParseResponseHeader(payload []byte) (ResponseHeader, error) {
-	a := ResponseHeader{StatusCode: 200}
-	if err := json.Unmarshal(payload, &a); err != nil {
-		return a, fmt.Errorf("reading status and headers: %w", err)
+	header := ResponseHeader{StatusCode: 200}
+	if err := json.Unmarshal(payload, &header); err != nil {
+		return header, fmt.Errorf("reading status and headers: %w", err)
 	}
-	if a.StatusCode < 200 || a.StatusCode > 999 {
-		return a, fmt.Errorf("status %d is not a final status", a.StatusCode)
+	if header.StatusCode < 200 || header.StatusCode > 999 {
+		return header, fmt.Errorf("status %d is not a final status", header.StatusCode)
 	}
-	return a, nil
+	return header, nil
 }

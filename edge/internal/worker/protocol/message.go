@@ -14,7 +14,7 @@ type Type int
 // The types of text messages.
 const (
 	Register Type = iota
-	Registered
+	RegisterResponse
 	AsyncCall
 	AsyncResult
 	Event
@@ -27,8 +27,9 @@ const (
 const (
 	// MaxTextSize is the size limit, in bytes, of a worker's text messages and of its response headers.
 	MaxTextSize = 64 << 10
-	// MinMessageLimit is the message size that every client accepts, in bytes.
-	MinMessageLimit = 1 << 20
+	// DefaultMaxMessageSize is the message size, in bytes, that every client accepts. A worker may announce a
+	// larger limit, but not a smaller one.
+	MinMessageLimit = /*→DefaultMaxMessageSize*/ 1 << 20
 	// maxDepth limits the nesting of a worker's JSON.
 	maxDepth = 32
 	// maxCorrelationIDLength limits the correlationId, in bytes, because replies echo it.
@@ -59,28 +60,28 @@ func ParseMessage(text []byte) (Message, error) {
 }
 
 // nestingDepth returns the maximum nesting depth of text, which must be valid JSON.
-func nestingDepth(text []byte) (deepest int) {
-	level, quoted := 0, false
+func nestingDepth(text []byte) (maxLevel int) {
+	level, inString := 0, false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\':
 			i++
 		case c == '"':
-			quoted = !quoted
-		case quoted:
+			inString = !inString
+		case inString:
 		case c == '{' || c == '[':
 			level++
-			deepest = max(deepest, level)
+			maxLevel = max(maxLevel, level)
 		case c == '}' || c == ']':
 			level--
 		}
 	}
-	return deepest
+	return maxLevel
 }
 
 // ParseResult decodes the payload of an AsyncResult message into the call's ID and status. ok is false if the
 // payload is malformed or the status is not a final one.
-func (m Message) ParseResult() (call string, status int, ok bool) {
+func (m Message) ParseResult() (callID string, status int, ok bool) {
 	r := struct {
 		ElementID  string `json:"ElementID"`
 		StatusCode int    `json:"StatusCode"`
@@ -89,17 +90,17 @@ func (m Message) ParseResult() (call string, status int, ok bool) {
 	return strings.ToLower(r.ElementID), r.StatusCode, err == nil && r.StatusCode >= 200 && r.StatusCode <= 999
 }
 
-func encodeMessage(t Type, correlation string, payload any) []byte {
+func encodeMessage(t Type, correlationID string, payload any) []byte {
 	text, _ := json.Marshal(struct { // strings and numbers cannot fail
 		Type          Type   `json:"type"`
 		CorrelationID string `json:"correlationId"`
 		Payload       any    `json:"payload"`
-	}{t, correlation, payload})
+	}{t, correlationID, payload})
 	return text
 }
 
-// Pong returns the reply to a Ping message.
-func (m Message) Pong() []byte { return encodeMessage(Pong, m.CorrelationID, nil) }
+// PongReply returns the reply to a Ping message.
+func (m Message) PongReply() []byte { return encodeMessage(Pong, m.CorrelationID, nil) }
 
 type registerResponse struct {
 	Success      bool    `json:"success"`
@@ -107,14 +108,14 @@ type registerResponse struct {
 	ConnectionID string  `json:"connectionId"`
 }
 
-// Accept returns the successful reply to a Register message. id is the connection's ID.
-func (m Message) Accept(id string) []byte {
-	return encodeMessage(Registered, m.CorrelationID, registerResponse{Success: true, ConnectionID: id})
+// AcceptReply returns the successful reply to a Register message. id is the connection's ID.
+func (m Message) AcceptReply(id string) []byte {
+	return encodeMessage(RegisterResponse, m.CorrelationID, registerResponse{Success: true, ConnectionID: id})
 }
 
-// Refuse returns the negative reply to a Register message. Clients treat it as permanent and do not retry.
-func (m Message) Refuse(reason string) []byte {
-	return encodeMessage(Registered, m.CorrelationID, registerResponse{Error: &reason})
+// RefuseReply returns the negative reply to a Register message. Clients treat it as permanent and do not retry.
+func (m Message) RefuseReply(reason string) []byte {
+	return encodeMessage(RegisterResponse, m.CorrelationID, registerResponse{Error: &reason})
 }
 
 // Request holds the request fields that sync calls, async calls and events have in common.
@@ -129,8 +130,8 @@ type Request struct {
 // slash, and the query is raw and keeps its question mark.
 func NewRequest(method, target string) Request {
 	r := Request{Method: method, Path: strings.TrimPrefix(target, "/"), Headers: map[string][]string{}}
-	if mark := strings.IndexByte(r.Path, '?'); mark >= 0 {
-		r.Path, r.Query = r.Path[:mark], r.Path[mark:]
+	if queryStart := strings.IndexByte(r.Path, '?'); queryStart >= 0 {
+		r.Path, r.Query = r.Path[:queryStart], r.Path[queryStart:]
 	}
 	r.Path = decodePath(r.Path)
 	return r
@@ -151,19 +152,19 @@ type MessagePrefix []byte
 const MessageSuffix = `"}}`
 
 // MessageSize returns the size of the complete message for a body of the given length.
-func (p MessagePrefix) MessageSize(body int64) int64 {
-	return int64(len(p) + base64.StdEncoding.EncodedLen(int(body)) + len(MessageSuffix))
+func (p MessagePrefix) MessageSize(bodySize int64) int64 {
+	return int64(len(p) + base64.StdEncoding.EncodedLen(int(bodySize)) + len(MessageSuffix))
 }
 
 // AsyncPrefix returns the message prefix for an async call. Attempts are numbered from 0.
-func (r Request) AsyncPrefix(call string, attempt int, last bool) MessagePrefix {
-	return encodePrefix(AsyncCall, call, struct {
+func (r Request) AsyncPrefix(callID string, attempt int, isLastAttempt bool) MessagePrefix {
+	return encodePrefix(AsyncCall, callID, struct {
 		ElementID string `json:"elementId"`
 		Request
 		IsLastTry bool   `json:"isLastTry"`
 		TryNumber int    `json:"tryNumber"`
 		Body      string `json:"body"`
-	}{ElementID: call, Request: r, IsLastTry: last, TryNumber: attempt})
+	}{ElementID: callID, Request: r, IsLastTry: isLastAttempt, TryNumber: attempt})
 }
 
 // EventPrefix returns the message prefix for an event.
@@ -175,17 +176,17 @@ func (r Request) EventPrefix(id, name string) MessagePrefix {
 	}{EventName: name, Request: r})
 }
 
-func encodePrefix(t Type, correlation string, payload any) MessagePrefix {
-	text := encodeMessage(t, correlation, payload)
+func encodePrefix(t Type, correlationID string, payload any) MessagePrefix {
+	text := encodeMessage(t, correlationID, payload)
 	return text[:len(text)-len(MessageSuffix)]
 }
 
-// MaxBodySize returns a body size that is certain to fit into a message of maxMessage bytes, together with
+// MaxBodySize returns a body size that is certain to fit into a message of maxMessageBytes, together with
 // the given host, target and headers.
-func MaxBodySize(maxMessage int64, host, target string, headers map[string][]string) int64 {
+func MaxBodySize(maxMessageBytes int64, host, target string, headers map[string][]string) int64 {
 	const overhead = 2 << 10 // the message's JSON fields, and the header fields that an edge adds
 	request := NewRequest("", target)
 	request.Headers["Host"] = []string{host, host}
 	encodedHeaders, _ := json.Marshal(headers)
-	return max(0, maxMessage-overhead-int64(len(request.StartFrame(""))+len(encodedHeaders))) / 4 * 3
+	return max(0, maxMessageBytes-overhead-int64(len(request.StartFrame(""))+len(encodedHeaders))) / 4 * 3
 }

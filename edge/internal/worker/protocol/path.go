@@ -6,8 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// decodePath decodes the percent escapes of a path once, as Kestrel does for SlimFaas for .NET. %2F stays, so that it
-// does not become a separator. Malformed escapes stay too, and so do those that are not UTF-8, which JSON cannot carry.
+// decodePath decodes the percent escapes of a path once, as the web server of SlimFaas for .NET (Kestrel)
+// does. %2F is left encoded, so that it does not become a separator. Malformed escapes are left too, and so
+// are escapes that do not form valid UTF-8, which JSON cannot carry.
 func decodePath(path string) string {
 	if !strings.Contains(path, "%") {
 		return path
@@ -29,11 +30,11 @@ func decodePath(path string) string {
 // decodeEscapedRune decodes the percent-encoded rune at the start of s, and returns it with its length in s.
 // The length is 0 if s does not start with one.
 func decodeEscapedRune(s string) (r rune, size int) {
-	const escape = len("%00")
+	const escapeLen = len("%00")
 	var raw [utf8.UTFMax]byte
 	n := 0
-	for ; n < len(raw) && len(s) >= escape && s[0] == '%'; n, s = n+1, s[escape:] {
-		if _, err := hex.Decode(raw[n:], []byte(s[1:escape])); err != nil {
+	for ; n < len(raw) && len(s) >= escapeLen && s[0] == '%'; n, s = n+1, s[escapeLen:] {
+		if _, err := hex.Decode(raw[n:], []byte(s[1:escapeLen])); err != nil {
 			break
 		}
 	}
@@ -41,5 +42,5 @@ func decodeEscapedRune(s string) (r rune, size int) {
 	if r == utf8.RuneError && size <= 1 {
 		return 0, 0
 	}
-	return r, size * escape
+	return r, size * escapeLen
 }

@@ -8,7 +8,7 @@ import (
 )
 
 func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
-	for target, want := range map[string][2]string{
+	for target, wantPathAndQuery := range map[string][2]string{
 		"/users/jos%C3%A9%40example.com": {"users/josé@example.com", ""},
 		"/a%2Fb%2fc/d":                   {"a%2Fb%2fc/d", ""},
 		"/%2541%20+":                     {"%41 +", ""},
@@ -18,13 +18,13 @@ func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
 		"/%F0%9F%98%80%EF%BF%BD":         {"😀\uFFFD", ""},
 		"/100%/%zz/%4":                   {"100%/%zz/%4", ""},
 	} {
-		if r := NewRequest("GET", target); r.Path != want[0] || r.Query != want[1] {
-			t.Errorf("%s: path %q and query %q, want %q", target, r.Path, r.Query, want)
+		if r := NewRequest("GET", target); r.Path != wantPathAndQuery[0] || r.Query != wantPathAndQuery[1] {
+			t.Errorf("%s: path %q and query %q, want %q", target, r.Path, r.Query, wantPathAndQuery)
 		}
 	}
 }
 
-// A decoded character can take more bytes in JSON than its escape.
+// A decoded character can take more bytes in JSON than its percent escape did: %3C becomes \u003c.
 func TestMaxBodySizeAccountsForDecodedPath(t *testing.T) {
 	target := "/" + strings.Repeat("%3C", 2000)
 	maxBody := MaxBodySize(MinMessageLimit, "", target, nil)

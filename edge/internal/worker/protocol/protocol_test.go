@@ -54,13 +54,13 @@ func TestUnrecognizedValuesFailClosed(t *testing.T) {
 func TestNestedConfigurationIsApplied(t *testing.T) {
 	r := mustParseRegistration(t, `{"configuration":
 		"{\"DefaultAsync\":{\"HttpTimeout\":7,\"WaitForCallback\":false,\"HttpStatusSuccess\":[202,404]}}"}`)
-	async := r.Spec.Configuration.DefaultAsync
-	if r.Name != "my-job" || async.HttpTimeout != 7 || async.NoCallback ||
-		!reflect.DeepEqual(async.HttpStatusSuccess, []int{404}) {
-		t.Errorf("%s has %+v", r.Name, async)
+	asyncConfig := r.Spec.Configuration.DefaultAsync
+	if r.Name != "my-job" || asyncConfig.HttpTimeout != 7 || asyncConfig.NoCallback ||
+		!reflect.DeepEqual(asyncConfig.HttpStatusSuccess, []int{404}) {
+		t.Errorf("%s has %+v", r.Name, asyncConfig)
 	}
-	if free := mustParseRegistration(t, `{"configuration":"version 2"}`); len(free.Warnings) > 0 {
-		t.Errorf("free text: %q", free.Warnings)
+	if freeText := mustParseRegistration(t, `{"configuration":"version 2"}`); len(freeText.Warnings) > 0 {
+		t.Errorf("free text: %q", freeText.Warnings)
 	}
 	if broken := mustParseRegistration(t, `{"configuration":"{oops"}`); len(broken.Warnings) == 0 {
 		t.Error("broken JSON gets no warning")
@@ -68,7 +68,7 @@ func TestNestedConfigurationIsApplied(t *testing.T) {
 }
 
 func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
-	seen := map[string]string{}
+	configByFingerprint := map[string]string{}
 	for _, configuration := range []string{
 		`{}`, `{"dependsOn":["a"]}`, `{"subscribeEvents":["a"]}`, `{"subscribeEvents":[{"name":"a","visibility":1}]}`,
 		`{"defaultVisibility":1}`, `{"defaultTrust":1}`, `{"pathsStartWithVisibility":{"a":0}}`,
@@ -76,11 +76,11 @@ func TestFingerprintCoversAllSettingsButIgnoresOrder(t *testing.T) {
 		`{"numberParallelRequest":1}`, `{"numberParallelRequestPerPod":1}`,
 		`{"replicasStartAsSoonAsOneFunctionRetrieveARequest":true}`,
 	} {
-		sum := string(mustParseRegistration(t, configuration).Fingerprint)
-		if other, duplicate := seen[sum]; duplicate {
+		fingerprint := string(mustParseRegistration(t, configuration).Fingerprint)
+		if other, duplicate := configByFingerprint[fingerprint]; duplicate {
 			t.Errorf("%s equals %s", configuration, other)
 		}
-		seen[sum] = configuration
+		configByFingerprint[fingerprint] = configuration
 	}
 	a := mustParseRegistration(t,
 		`{"dependsOn":["a","b"],"subscribeEvents":["a","b"],"pathsStartWithVisibility":{"a":0,"b":1}}`)
@@ -112,22 +112,22 @@ func FuzzParseWorkerMessages(f *testing.F) {
 	f.Add([]byte(`{"type":3,"payload":{"elementId":"a\"[","statusCode":200}}`))
 	f.Add([]byte(`{"statusCode":200,"headers":{"A":["b"],"C":"d"}}`))
 	f.Add(Frame{Type: ResponseEnd, ID: "a", Length: 7}.Append(nil))
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) >= FrameHeaderSize {
-			frame := ParseFrame((*[FrameHeaderSize]byte)(b))
-			if again := ParseFrame((*[FrameHeaderSize]byte)(frame.Append(nil))); again != frame {
-				t.Errorf("%+v is written as %+v", frame, again)
+	f.Fuzz(func(t *testing.T, input []byte) {
+		if len(input) >= FrameHeaderSize {
+			frame := ParseFrame((*[FrameHeaderSize]byte)(input))
+			if reparsed := ParseFrame((*[FrameHeaderSize]byte)(frame.Append(nil))); reparsed != frame {
+				t.Errorf("%+v is written as %+v", frame, reparsed)
 			}
 		}
-		if a, err := ParseResponseHeader(b); err == nil && (a.StatusCode < 200 || a.StatusCode > 999) {
-			t.Errorf("status %d", a.StatusCode)
+		if header, err := ParseResponseHeader(input); err == nil && (header.StatusCode < 200 || header.StatusCode > 999) {
+			t.Errorf("status %d", header.StatusCode)
 		}
-		m, err := ParseMessage(b)
+		m, err := ParseMessage(input)
 		if err != nil {
 			return
 		}
-		if _, status, ok := m.ParseResult(); ok && status < 200 || !json.Valid(m.Pong()) {
-			t.Errorf("status %d, pong %s", status, m.Pong())
+		if _, status, ok := m.ParseResult(); ok && status < 200 || !json.Valid(m.PongReply()) {
+			t.Errorf("status %d, pong %s", status, m.PongReply())
 		}
 		if r, err := ParseRegistration(m.Payload); err == nil {
 			if _, err := function.Decode(function.Encode(r.Spec)); err != nil || !function.ValidName(r.Name) {

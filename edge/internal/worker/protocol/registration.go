@@ -60,18 +60,19 @@ func (v *enumValue) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// isRestrictive reports whether w is anything other than the permissive value, which has the given name or
-// the number 0. An unrecognized value thus fails closed. If w is empty, the result is ifUnset.
-func (v enumValue) isRestrictive(permissive string, ifUnset bool) bool {
+// isRestrictive reports whether v is anything other than the enum's permissive value, which is written as
+// permissiveName or as the number 0. An unrecognized value thus fails closed. If v is empty, the result is
+// defaultValue.
+func (v enumValue) isRestrictive(permissiveName string, defaultValue bool) bool {
 	text := strings.TrimSpace(string(v))
 	if text == "" {
-		return ifUnset
+		return defaultValue
 	}
-	return text != "0" && !strings.EqualFold(text, permissive)
+	return text != "0" && !strings.EqualFold(text, permissiveName)
 }
 
-func (v enumValue) toVisibility(ifUnset function.Visibility) function.Visibility {
-	if v.isRestrictive("Public", ifUnset != function.Public) {
+func (v enumValue) toVisibility(defaultValue function.Visibility) function.Visibility {
+	if v.isRestrictive("Public", defaultValue != function.Public) {
 		return function.Private
 	}
 	return function.Public
@@ -89,8 +90,8 @@ func (r *visibilityRule) UnmarshalJSON(b []byte) error {
 	if b[0] == '"' {
 		return json.Unmarshal(b, &r.Name)
 	}
-	type plain visibilityRule
-	return json.Unmarshal(b, (*plain)(r))
+	type withoutUnmarshaler visibilityRule
+	return json.Unmarshal(b, (*withoutUnmarshaler)(r))
 }
 
 // pathRules is an ordered list of rules for paths. Older clients send a JSON object, whose field order is
@@ -120,15 +121,15 @@ func (r *pathRules) UnmarshalJSON(b []byte) error {
 //
 //nolint:staticcheck,revive // refusals are sentences
 func ParseRegistration(payload []byte) (*Registration, error) {
-	var p struct {
+	var request struct {
 		FunctionName  string        `json:"FunctionName"`
 		Configuration configuration `json:"Configuration"`
 	}
-	c, defaults := &p.Configuration, function.Default()
+	c, defaults := &request.Configuration, function.Default()
 	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // the default is 10
 	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) //nolint:gosec // the default is 10
-	err := json.Unmarshal(payload, &p)
-	r := &Registration{OriginalName: strings.TrimSpace(p.FunctionName)}
+	err := json.Unmarshal(payload, &request)
+	r := &Registration{OriginalName: strings.TrimSpace(request.FunctionName)}
 	r.Name = strings.ToLower(r.OriginalName)
 	switch typeErr, _ := errors.AsType[*json.UnmarshalTypeError](err); {
 	case r.Name == "":
@@ -159,10 +160,13 @@ func (r *Registration) buildSpec(c *configuration) {
 	}
 	spec, problems := function.Parse(r.Name, annotations)
 	r.Warnings = append(problems.Strings(), function.Warnings(r.Name, annotations)...)
-	// A 202 from a worker always means that the result follows later, and SlimFaas never starts a worker.
-	async := &spec.Configuration.DefaultAsync
-	async.NoCallback = false
-	async.HttpStatusSuccess = slices.DeleteFunc(async.HttpStatusSuccess, func(status int) bool { return status == 202 })
+	// Override the settings that do not apply to workers. A 202 from a worker always means that the result
+	// follows later, so it is not a success. SlimFaas never starts or probes a worker.
+	asyncConfig := &spec.Configuration.DefaultAsync
+	asyncConfig.NoCallback = false
+	asyncConfig.HttpStatusSuccess = slices.DeleteFunc(asyncConfig.HttpStatusSuccess, func(status int) bool {
+		return status == 202
+	})
 	spec.ReplicasAtStart, spec.ProbeEarly, spec.PreserveHost = 0, false, true
 
 	spec.NumberParallelRequest = int(c.NumberParallelRequest)
@@ -208,8 +212,8 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 	for _, e := range events {
 		_, _ = fmt.Fprintf(h, " event %q %d", e.Name, e.Visibility)
 	}
-	for _, p := range paths {
-		_, _ = fmt.Fprintf(h, " path %q %d", p.Path, p.Visibility)
+	for _, request := range paths {
+		_, _ = fmt.Fprintf(h, " path %q %d", request.Path, request.Visibility)
 	}
 	return h.Sum(nil)
 }
