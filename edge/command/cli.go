@@ -10,42 +10,45 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-// clientCommands returns the subcommands that talk to a running edge. They are those of the slimfaas CLI,
-// which is not available inside an edge's container.
+// clientCommands returns the subcommands that send requests to a running edge. The edge binary repeats these
+// commands of the slimfaas CLI, because its container image does not include that CLI.
 func clientCommands() map[string]func(context.Context, []string, program.Terminal) error {
-	runClient := func(ctx context.Context, args []string, t program.Terminal) error {
-		root := cli.New("edge", "", func(context.Context) (*cli.Edge, error) { return defaultEdge(t.Environ) })
-		return cli.Run(ctx, root, args, t)
+	runClient := func(ctx context.Context, args []string, terminal program.Terminal) error {
+		root := cli.New("edge", "", func(context.Context) (*cli.Edge, error) {
+			return newDefaultEdgeClient(terminal.Environ)
+		})
+		return cli.Run(ctx, root, args, terminal)
 	}
 	commands := map[string]func(context.Context, []string, program.Terminal) error{
 		"pre-uninstall": preUninstall,
-		"status": func(ctx context.Context, args []string, t program.Terminal) error {
-			return runClient(ctx, append([]string{"ls", "--json"}, args...), t)
+		"status": func(ctx context.Context, args []string, terminal program.Terminal) error {
+			return runClient(ctx, append([]string{"ls", "--json"}, args...), terminal)
 		},
 	}
 	for _, command := range cli.New("edge", "", nil).Commands() {
-		commands[command.Name()] = func(ctx context.Context, args []string, t program.Terminal) error {
-			return runClient(ctx, append([]string{command.Name()}, args...), t)
+		commands[command.Name()] = func(ctx context.Context, args []string, terminal program.Terminal) error {
+			return runClient(ctx, append([]string{command.Name()}, args...), terminal)
 		}
 	}
 	return commands
 }
 
-// defaultEdge returns a client for the edge at SLIMFAAS_URL, or else for the internal listener of the edge on
-// this machine, where loopback callers are operators.
-func defaultEdge(environ []string) (*cli.Edge, error) {
-	address, key := cli.EdgeFromEnv(environ)
+// newDefaultEdgeClient returns a client for the edge at SLIMFAAS_URL. If that variable is not set, the client connects
+// to the internal listener of the edge on this machine, which grants operator permissions to loopback
+// callers.
+func newDefaultEdgeClient(environ []string) (*cli.Edge, error) {
+	address, apiKey := cli.EdgeFromEnv(environ)
 	if address != "" {
-		return cli.NewEdge(address, key, nil)
+		return cli.NewEdge(address, apiKey, nil)
 	}
 	var cfg config
 	_, _ = settings.Load(envPrefix, &cfg, environ) // errors in other settings do not matter here
-	host, port, err := net.SplitHostPort(cfg.Listen.Internal)
+	host, port, err := net.SplitHostPort(cfg.Listen.InternalAddress)
 	if err != nil {
-		return nil, fmt.Errorf("reading EDGE_INTERNAL_ADDRESS=%q: %w", cfg.Listen.Internal, err)
+		return nil, fmt.Errorf("reading EDGE_INTERNAL_ADDRESS=%q: %w", cfg.Listen.InternalAddress, err)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "127.0.0.1"
 	}
-	return cli.NewEdge("http://"+net.JoinHostPort(host, port), key, nil)
+	return cli.NewEdge("http://"+net.JoinHostPort(host, port), apiKey, nil)
 }

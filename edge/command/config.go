@@ -12,12 +12,13 @@ import (
 
 const envPrefix = "EDGE_"
 
-// config holds all settings of the edge. Package app declares most of them.
+// config holds all settings of the edge, in groups that package app mostly declares. The group Neighbor
+// configures the connections to the queue nodes and the message bus.
 type config struct {
 	Log      settings.Log
 	Identity identityConfig
 	Listen   app.Listen
-	Neighbor app.Links
+	Neighbor app.QueueLinks
 	Access   app.Access
 	Traffic  app.Traffic
 	Sync     app.Sync
@@ -31,40 +32,41 @@ type identityConfig struct {
 	Name string `env:"NAME" doc:"Unique name of this edge, and of its session in the queue. Empty: the host name."`
 }
 
-// options converts the settings to app.Options, and adds what is read from the machine: its host name, its
+// appOptions converts the settings to app.Options, and adds what is read from the machine: its host name, its
 // default gateway and its Kubernetes namespace.
-func (c *config) options() (app.Options, error) {
-	o := app.Options{
+func (c *config) appOptions() (app.Options, error) {
+	options := app.Options{
 		Name: c.Identity.Name, Listen: c.Listen, Links: c.Neighbor, Access: c.Access, Traffic: c.Traffic,
 		Sync: c.Sync, Async: c.Async, Data: c.Data, Workers: c.Workers, Drain: c.Drain,
 	}
-	if o.Name == "" {
+	if options.Name == "" {
 		host, err := os.Hostname()
 		if err != nil {
-			return o, fmt.Errorf("reading the host name as the default for EDGE_NAME: %w", err)
+			return options, fmt.Errorf("reading the host name as the default for EDGE_NAME: %w", err)
 		}
-		o.Name = host
+		options.Name = host
 	}
-	operators, err := parseOperatorNetworks(c.Access.OperatorCIDRs)
+	operatorNetworks, err := parseOperatorNetworks(c.Access.OperatorCIDRs)
 	if err != nil {
-		return o, err
+		return options, err
 	}
-	resolv, _ := os.ReadFile("/etc/resolv.conf") // optional: it only adds host names
-	ownHosts := serviceNames(string(resolv))
+	// The error is ignored, because the file is only a source of additional host names for this edge.
+	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
+	ownHosts := serviceNames(string(resolvConf))
 	for _, value := range c.Access.OwnHosts {
 		host, ok := function.ParseOwnHost(value)
 		if !ok {
-			return o, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com",
+			return options, fmt.Errorf("reading %sOWN_HOSTS: %q: expected the names of hosts, as in edge.example.com",
 				envPrefix, value)
 		}
 		ownHosts = append(ownHosts, host)
 	}
 	if c.Access.StrictOrigins {
-		ownHosts = nil // each function declares its own host names
+		ownHosts = nil // with strict origins, each function's annotations list the host names instead
 	}
-	o.Rules = access.Rules{
+	options.AccessRules = access.Rules{
 		TrustedProxies: c.Access.TrustedProxies, InternalNetworks: c.Access.InternalCIDRs,
-		OperatorNetworks: operators, OperatorsOnPublic: c.Listen.InternalOnPublic, OwnHosts: ownHosts,
+		OperatorNetworks: operatorNetworks, OperatorsOnPublic: c.Listen.OperatorRoutesOnPublic, EdgeHostNames: ownHosts,
 	}
-	return o, nil
+	return options, nil
 }

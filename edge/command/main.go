@@ -29,23 +29,23 @@ The commands that ask are those of ` + "`slimfaas`" +
 is taken from SLIMFAAS_API_KEY.
 `
 
-var edge = program.Program[config]{
+var edgeProgram = program.Program[config]{
 	Name: "edge", Usage: usage, Run: run, Commands: clientCommands(), Surface: listSurface,
 	Log:   func(c *config) *settings.Log { return &c.Log },
-	Admin: func(c *config) string { return c.Listen.Admin },
+	Admin: func(c *config) string { return c.Listen.AdminAddress },
 }
 
 // Main runs the command line of this process. It does not return.
-func Main() { edge.Main() }
+func Main() { edgeProgram.Main() }
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
 	defer heap.HoldFloor()()
-	o, err := cfg.options()
+	options, err := cfg.appOptions()
 	if err != nil {
 		return err
 	}
 	if warning := internalCIDRsWarning(cfg.Access); warning != "" {
 		log.Warn("configuration", "warning", warning)
 	}
-	return app.Run(ctx, o, log)
+	return app.Run(ctx, options, log)
 }

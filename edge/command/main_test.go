@@ -18,7 +18,7 @@ import (
 
 // runCommand runs the edge's command line and returns its exit code.
 func runCommand(args, environ []string, in io.Reader, out, err io.Writer) int {
-	return edge.Do(context.Background(), args, program.Terminal{Environ: environ, In: in, Out: out, Err: err})
+	return edgeProgram.Do(context.Background(), args, program.Terminal{Environ: environ, In: in, Out: out, Err: err})
 }
 
 func TestCommands(t *testing.T) {
@@ -77,28 +77,29 @@ func TestClientUsesURLAndKeyFromEnvironment(t *testing.T) {
 	}
 }
 
-// All errors are reported at once. Unencrypted links to other machines require EDGE_INSECURE.
+// The edge must report all configuration errors at once, and must refuse unencrypted connections to a queue
+// on another machine unless EDGE_INSECURE is set.
 func TestInvalidConfigurationIsReported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		environ []string
 		want    []string
 	}{
-		"nothing set": {nil, []string{"EDGE_QUEUE_API", "EDGE_BUS_URLS"}},
-		"no network": {[]string{
+		"required settings missing": {nil, []string{"EDGE_QUEUE_API", "EDGE_BUS_URLS"}},
+		"invalid trusted proxy and zero limit": {[]string{
 			"SlimFaas__TrustedProxies__0=a-proxy", "EDGE_PARKED_TOTAL=0",
 		}, []string{`SlimFaas__TrustedProxies=\"a-proxy\"`, "EDGE_PARKED_TOTAL"}},
-		"a host with a path": {[]string{
+		"host name with a path": {[]string{
 			"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1",
 			"EDGE_OWN_HOSTS=https://edge.example.com/faas",
 		}, []string{"EDGE_OWN_HOSTS", "edge.example.com/faas"}},
-		"TLS without files": {[]string{
+		"TLS URLs without certificates": {[]string{
 			"EDGE_QUEUE_API=https://127.0.0.1:3263", "EDGE_BUS_URLS=tls://127.0.0.1:4222",
 		}, []string{"https://127.0.0.1:3263 asks for TLS", "tls://127.0.0.1:4222 asks for TLS"}},
-		"other machines": {[]string{
+		"remote queue without TLS": {[]string{
 			"EDGE_QUEUE_API=http://queue-0:3263", "EDGE_BUS_URLS=nats://10.0.0.1:4222",
 		}, []string{"queue-0:3263", "10.0.0.1:4222", "EDGE_INSECURE"}},
-		"no such secrets": {[]string{
+		"missing secrets directory": {[]string{
 			"EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1", "EDGE_SECRETS_DIR=/nowhere",
 		}, []string{"token-edge"}},
 	} {
@@ -117,19 +118,20 @@ func TestInvalidConfigurationIsReported(t *testing.T) {
 func TestOwnHostsAcceptURLsAndPorts(t *testing.T) {
 	t.Parallel()
 	c := config{Access: app.Access{OwnHosts: []string{"https://Edge.example.com/", "faas.example.com:8443"}}}
-	o, err := c.options()
-	if err != nil || !slices.Contains(o.Rules.OwnHosts, "edge.example.com") ||
-		!slices.Contains(o.Rules.OwnHosts, "faas.example.com") {
-		t.Errorf("%q, %v", o.Rules.OwnHosts, err)
+	o, err := c.appOptions()
+	if err != nil || !slices.Contains(o.AccessRules.EdgeHostNames, "edge.example.com") ||
+		!slices.Contains(o.AccessRules.EdgeHostNames, "faas.example.com") {
+		t.Errorf("%q, %v", o.AccessRules.EdgeHostNames, err)
 	}
 }
 
-// In earlier releases, EDGE_INTERNAL_CIDRS granted operator permissions. The warning names its replacement.
+// In earlier releases, EDGE_INTERNAL_CIDRS granted operator permissions. A configuration that may still rely
+// on that must log a warning that names EDGE_OPERATOR_CIDRS.
 func TestInternalCIDRsWithoutOperatorsLogsWarning(t *testing.T) {
 	t.Parallel()
-	for environ, warned := range map[string]bool{
+	for environ, wantWarning := range map[string]bool{
 		"":                                false,
-		"EDGE_INTERNAL_CIDRS=127.0.0.0/8": false, // loopback does not depend on it
+		"EDGE_INTERNAL_CIDRS=127.0.0.0/8": false, // loopback callers are operators anyway
 		"EDGE_INTERNAL_CIDRS=127.0.0.0/8,10.1.0.0/16":                          true,
 		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_CIDRS=10.1.2.3":         false,
 		"EDGE_INTERNAL_CIDRS=10.1.0.0/16 EDGE_OPERATOR_KEYS_FILE=/nowhere/key": false,
@@ -137,10 +139,11 @@ func TestInternalCIDRsWithoutOperatorsLogsWarning(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel() // the warning is logged before the edge listens
 		var out, err bytes.Buffer
-		all := append(strings.Fields(environ), "EDGE_QUEUE_API=http://127.0.0.1:1", "EDGE_BUS_URLS=nats://127.0.0.1:1",
+		fullEnviron := append(strings.Fields(environ), "EDGE_QUEUE_API=http://127.0.0.1:1",
+			"EDGE_BUS_URLS=nats://127.0.0.1:1",
 			"EDGE_PUBLIC_ADDRESS=127.0.0.1:0", "EDGE_INTERNAL_ADDRESS=127.0.0.1:0", "EDGE_ADMIN_ADDRESS=127.0.0.1:0")
-		edge.Do(ctx, nil, program.Terminal{Environ: all, Out: &out, Err: &err})
-		if got := strings.Contains(err.String(), "EDGE_OPERATOR_CIDRS names the networks of operators"); got != warned {
+		edgeProgram.Do(ctx, nil, program.Terminal{Environ: fullEnviron, Out: &out, Err: &err})
+		if got := strings.Contains(err.String(), "EDGE_OPERATOR_CIDRS names the networks of operators"); got != wantWarning {
 			t.Errorf("%s: warned is %v:\n%s", environ, got, err.String())
 		}
 	}

@@ -15,18 +15,18 @@ import (
 const gatewayKeyword = "gateway"
 
 // parseOperatorNetworks parses the items of EDGE_OPERATOR_CIDRS: addresses, CIDR prefixes, or gatewayKeyword.
-func parseOperatorNetworks(items []string) (all []netip.Prefix, err error) {
+func parseOperatorNetworks(items []string) (networks []netip.Prefix, err error) {
 	for _, item := range items {
 		if strings.EqualFold(item, gatewayKeyword) {
-			routes, err := os.ReadFile("/proc/net/route")
+			routeTable, err := os.ReadFile("/proc/net/route")
 			if err != nil {
 				return nil, fmt.Errorf("reading the default gateway for EDGE_OPERATOR_CIDRS: %w", err)
 			}
-			gateway, err := defaultGateway(string(routes))
+			gateway, err := defaultGateway(string(routeTable))
 			if err != nil {
 				return nil, fmt.Errorf("EDGE_OPERATOR_CIDRS names the default gateway: %w", err)
 			}
-			all = append(all, netip.PrefixFrom(gateway, gateway.BitLen()))
+			networks = append(networks, netip.PrefixFrom(gateway, gateway.BitLen()))
 			continue
 		}
 		network, err := netip.ParsePrefix(item)
@@ -37,25 +37,25 @@ func parseOperatorNetworks(items []string) (all []netip.Prefix, err error) {
 			return nil, fmt.Errorf(
 				"EDGE_OPERATOR_CIDRS: %q: expected an address, a network such as 10.1.0.0/16, or the word %s", item, gatewayKeyword)
 		}
-		all = append(all, network)
+		networks = append(networks, network)
 	}
-	return all, nil
+	return networks, nil
 }
 
 // defaultGateway extracts the default gateway from the content of /proc/net/route, whose addresses are
 // hexadecimal in host byte order.
-func defaultGateway(routes string) (netip.Addr, error) {
-	for line := range strings.Lines(routes) {
+func defaultGateway(routeTable string) (netip.Addr, error) {
+	for line := range strings.Lines(routeTable) {
 		fields := strings.Fields(line) // Iface Destination Gateway Flags RefCnt Use Metric Mask …
 		if len(fields) < 8 || fields[1] != "00000000" || fields[7] != "00000000" {
 			continue
 		}
-		raw, err := hex.DecodeString(fields[2])
-		if err != nil || len(raw) != 4 {
+		gatewayBytes, err := hex.DecodeString(fields[2])
+		if err != nil || len(gatewayBytes) != 4 {
 			return netip.Addr{}, fmt.Errorf("invalid route %q", line)
 		}
-		slices.Reverse(raw) // all platforms that we build for are little endian
-		address, _ := netip.AddrFromSlice(raw)
+		slices.Reverse(gatewayBytes) // all platforms that we build for are little endian
+		address, _ := netip.AddrFromSlice(gatewayBytes)
 		return address, nil
 	}
 	return netip.Addr{}, errors.New("no default route")
@@ -73,8 +73,8 @@ func serviceNames(resolvConf string) (names []string) {
 		if len(fields) < 2 || fields[0] != "search" {
 			continue
 		}
-		namespace, rest, _ := strings.Cut(fields[1], ".")
-		if !strings.HasPrefix(rest, "svc.") {
+		namespace, clusterDomain, _ := strings.Cut(fields[1], ".")
+		if !strings.HasPrefix(clusterDomain, "svc.") {
 			continue
 		}
 		for _, service := range edgeServices {

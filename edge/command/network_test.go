@@ -8,13 +8,13 @@ import (
 
 func TestDefaultGatewayAndOperatorNetworks(t *testing.T) {
 	t.Parallel()
-	const head = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
-	routes := head + "eth0\t000013AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n" +
+	const headerLine = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
+	routes := headerLine + "eth0\t000013AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n" +
 		"eth0\t00000000\t010013AC\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
 	if got, err := defaultGateway(routes); err != nil || got.String() != "172.19.0.1" {
 		t.Errorf("%v, %v", got, err)
 	}
-	if got, err := defaultGateway(head); err == nil {
+	if got, err := defaultGateway(headerLine); err == nil {
 		t.Errorf("a gateway without a route: %v", got)
 	}
 	if got, err := parseOperatorNetworks([]string{"10.0.0.0/8", "::1"}); err != nil || len(got) != 2 ||

@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/obs"
 )
 
-// listSurface lists the edge's routes, JSON fields and metrics, for the compatibility check of package
-// surface.
+// listSurface lists the edge's public interface: its routes, JSON fields and metrics. Package surface
+// compares this list between releases to detect incompatible changes.
 func listSurface() []string {
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
 		obs.Surface(obs.Registry("edge"), &metrics.Collector{}, metrics.NewWakes(),

@@ -29,11 +29,12 @@ Does what wake-all does, for an uninstall hook. It needs no running edge and no 
 EDGE_QUEUE_API and EDGE_SECRETS_DIR. It reports what went wrong, but always exits with 0.
 `
 
-// preUninstall runs edge pre-uninstall. It never returns an error, because that would block the uninstall.
-func preUninstall(ctx context.Context, args []string, t program.Terminal) error {
+// preUninstall implements the command "edge pre-uninstall", which wakes all functions so that none is left at
+// zero replicas. It never returns an error, because that would block the uninstall.
+func preUninstall(ctx context.Context, args []string, terminal program.Terminal) error {
 	flags := flag.NewFlagSet("pre-uninstall", flag.ContinueOnError)
-	flags.SetOutput(t.Err)
-	flags.Usage = func() { fmt.Fprint(t.Out, preUninstallUsage) }
+	flags.SetOutput(terminal.Err)
+	flags.Usage = func() { fmt.Fprint(terminal.Out, preUninstallUsage) }
 	timeout := flags.Duration("timeout", cli.DefaultWakeAllTimeout, "")
 	err := flags.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {
@@ -41,20 +42,20 @@ func preUninstall(ctx context.Context, args []string, t program.Terminal) error 
 	}
 	if err != nil || *timeout <= 0 {
 		*timeout = cli.DefaultWakeAllTimeout
-		fmt.Fprintf(t.Err, "invalid arguments; using a timeout of %s\n", *timeout)
+		fmt.Fprintf(terminal.Err, "invalid arguments; using a timeout of %s\n", *timeout)
 	}
-	err = wakeAllThroughQueue(ctx, *timeout, t)
+	err = wakeAllThroughQueue(ctx, *timeout, terminal)
 	if err != nil {
-		fmt.Fprintf(t.Err, "%v\nThe uninstall goes on. Scale workloads that remain at 0 replicas yourself.\n", err)
+		fmt.Fprintf(terminal.Err, "%v\nThe uninstall goes on. Scale workloads that remain at 0 replicas yourself.\n", err)
 	}
 	return nil
 }
 
-func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, t program.Terminal) error {
+func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, terminal program.Terminal) error {
 	deadline := time.Now().Add(timeout)
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	queue, err := dialQueue(t)
+	queue, err := dialQueue(terminal)
 	if err != nil {
 		return err
 	}
@@ -68,29 +69,29 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, t program.T
 			return fmt.Errorf("the queue did not record the request to wake all functions: %w", errors.Join(err, ctx.Err()))
 		}
 	}
-	return cli.WaitUntilAwake(ctx, t.Out, func(ctx context.Context) (hold.Progress, error) {
-		return readProgress(ctx, queue)
+	return cli.WaitUntilAwake(ctx, terminal.Out, func(ctx context.Context) (hold.Progress, error) {
+		return readWakeProgress(ctx, queue)
 	})
 }
 
-// dialQueue returns a client with an edge's credentials.
-func dialQueue(t program.Terminal) (*queueclient.Client, error) {
+// dialQueue returns a queue client that authenticates with the edge's token and TLS certificate.
+func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 	var cfg config
-	_, _ = settings.Load(envPrefix, &cfg, t.Environ) // the settings that only a running edge needs may be missing
+	_, _ = settings.Load(envPrefix, &cfg, terminal.Environ) // the settings that only a running edge needs may be missing
 	links := cfg.Neighbor
-	if len(links.QueueAPI) == 0 {
+	if len(links.QueueAPIURLs) == 0 {
 		return nil, fmt.Errorf("%sQUEUE_API is empty: set it as for the edges", envPrefix)
 	}
-	log := slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelError}))
-	files, err := tlsconf.Open(links.SecretsDir, log, "edge")
+	log := slog.New(slog.NewTextHandler(terminal.Err, &slog.HandlerOptions{Level: slog.LevelError}))
+	tlsFiles, err := tlsconf.Open(links.SecretsDir, log, "edge")
 	if err != nil {
 		return nil, err
 	}
 	var tlsConfig *tls.Config
-	if files != nil {
-		tlsConfig = files.Client(tlsconf.Names("queue"))
+	if tlsFiles != nil {
+		tlsConfig = tlsFiles.Client(tlsconf.Names("queue"))
 	}
-	_, err = app.CheckLinks(links, files != nil)
+	_, err = app.CheckLinks(links, tlsFiles != nil)
 	if err != nil {
 		return nil, err
 	}
@@ -102,26 +103,27 @@ func dialQueue(t program.Terminal) (*queueclient.Client, error) {
 		}
 	}
 	return queueclient.New(queueclient.Options{
-		Endpoints: links.QueueAPI, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log,
+		Endpoints: links.QueueAPIURLs, Token: token, Name: "pre-uninstall", TLS: tlsConfig, Log: log,
 	}), nil
 }
 
-// readProgress reads a queue node's copy of the function table.
-func readProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, error) {
+// readWakeProgress reports how many functions are awake, according to a queue node's copy of the function
+// table.
+func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Progress, error) {
 	var records []*wire.FunctionRecord
-	published := false
+	tableIsPublished := false
 	for page, err := range queue.PullTable(ctx, nil) {
 		if err != nil {
 			return hold.Progress{}, err
 		}
-		published = published || page.GetDigest().GetVersion().GetEpoch() > 0
+		tableIsPublished = tableIsPublished || page.GetDigest().GetVersion().GetEpoch() > 0
 		for _, record := range page.GetRecords() {
 			if !strings.HasPrefix(record.GetName(), job.TablePrefix) {
 				records = append(records, record)
 			}
 		}
 	}
-	if !published {
+	if !tableIsPublished {
 		return hold.Progress{}, errors.New("no scaler has published the list of functions")
 	}
 	return hold.ProgressOf(records), nil

@@ -25,15 +25,15 @@ type Rules struct {
 	// OperatorsOnPublic makes loopback callers operators on the public listener too, if InternalNetworks
 	// includes loopback.
 	OperatorsOnPublic bool
-	// OwnHosts are additional host names of this edge, in lower case. See Identify for the names that need no
-	// configuration.
-	OwnHosts []string
+	// EdgeHostNames are additional host names of this edge, in lower case. See Identify for the names that
+	// need no configuration.
+	EdgeHostNames []string
 }
 
 // Request holds the parts of an HTTP request that the rules depend on.
 type Request struct {
-	// Peer is the address at the other end of the connection.
-	Peer netip.Addr
+	// PeerAddr is the address at the other end of the connection.
+	PeerAddr netip.Addr
 	// ForwardedFor holds the values of X-Forwarded-For, in order.
 	ForwardedFor []string
 	// Host is the Host header.
@@ -52,43 +52,47 @@ type Caller struct {
 	// Addr is the client's address after trusted proxies have been resolved. It is the zero Addr if a trusted
 	// proxy reported an invalid address.
 	Addr netip.Addr
-	// ViaProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
-	ViaProxy bool
-	// FromWebPage is true if the request comes, or may come, from a web page. Its address then grants
-	// nothing, even if it is a replica's.
+	// ViaTrustedProxy is true if the peer is a trusted proxy, whose X-Forwarded-* headers are passed on.
+	ViaTrustedProxy bool
+	// FromWebPage is true if the request comes, or may come, from a web page. The caller then gets no
+	// permissions from its address, even if a function's replica has the same address.
 	FromWebPage bool
-	// Internal is true if the caller is internal to every function, either by configuration or as a loopback
-	// caller on the internal listener. Replicas are internal only to their own namespace, which package
-	// httpapi checks once the function is known.
-	Internal bool
-	// Operator is true if the caller's address makes it an operator. Package httpapi checks operator keys.
-	Operator bool
+	// IsInternal is true if the caller may call every private function, because it is in InternalNetworks or
+	// is a loopback caller on the internal listener. A function's replica is not covered by this field: it
+	// may call only the private functions of its own namespace, which package httpapi checks once the called
+	// function is known.
+	Internal/*→IsInternal*/ bool
+	// IsOperator is true if the caller's address makes it an operator. Package httpapi also sets it for
+	// callers that present an operator's API key.
+	IsOperator bool
 }
 
 // Identify returns the caller of a request and its permissions.
 //
 // Loopback and the configured networks grant permissions only if the Host header names this edge: as an IP
-// address, localhost or a subdomain of it, a single label, a cluster name, or one of OwnHosts. This defends
-// against DNS rebinding, where a page points its own host name at the edge and nothing else in its GET
-// requests gives it away. On a laptop, replicas share the loopback address with the browser, so a loopback
-// request with any other host name is treated as coming from a web page.
+// address, localhost or a subdomain of it, a name without dots, the DNS name of a Kubernetes Service, or one
+// of EdgeHostNames. This defends against DNS rebinding, where a web page makes its own host name resolve to
+// the edge, so that the Host header is the only sign that a request comes from that page. On a laptop,
+// replicas share the loopback address with the browser, so a loopback request with any other host name is
+// treated as coming from a web page.
 func (r Rules) Identify(request Request) Caller {
-	c := r.resolveForwardedFor(request.Peer, request.ForwardedFor)
-	loopback, namesEdge := c.Addr.IsLoopback(), r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, c.Addr)
-	operator := request.OnInternalListener && (loopback || anyPrefixContains(r.OperatorNetworks, c.Addr))
-	c.FromWebPage = isFromWebPage(request) || loopback && !namesEdge ||
-		IsUnattributedBrowser(request) && (!operator || isLoopbackAlias(request.Host))
-	if c.FromWebPage || !namesEdge || !c.Addr.IsValid() {
-		return c
+	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
+	isLoopback := caller.Addr.IsLoopback()
+	hostNamesEdge := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
+	hasOperatorAddress := request.OnInternalListener && (isLoopback || anyPrefixContains(r.OperatorNetworks, caller.Addr))
+	caller.FromWebPage = isFromWebPage(request) || isLoopback && !hostNamesEdge ||
+		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
+	if caller.FromWebPage || !hostNamesEdge || !caller.Addr.IsValid() {
+		return caller
 	}
-	configured := anyPrefixContains(r.InternalNetworks, c.Addr)
-	c.Internal = configured || request.OnInternalListener && loopback
+	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
+	caller.Internal = inInternalNetwork || request.OnInternalListener && isLoopback
 	if request.OnInternalListener {
-		c.Operator = operator
+		caller.IsOperator = hasOperatorAddress
 	} else {
-		c.Operator = r.OperatorsOnPublic && loopback && configured
+		caller.IsOperator = r.OperatorsOnPublic && isLoopback && inInternalNetwork
 	}
-	return c
+	return caller
 }
 
 // IsSharedAddress reports whether many callers may share an address, because it is a trusted proxy or in an
@@ -97,28 +101,29 @@ func (r Rules) IsSharedAddress(addr netip.Addr) bool {
 	return anyPrefixContains(r.TrustedProxies, addr) || anyPrefixContains(r.InternalNetworks, addr)
 }
 
-// IsUnattributedBrowser reports whether a request comes from a browser that does not identify the page behind
-// it. Browsers send Sec-Fetch-Site only over TLS and to localhost (Fetch Metadata, "set the Fetch metadata
-// headers for a request"), and Origin only with some requests, so a frame or image of any page may have
-// caused it. The User-Agent of every browser starts with Mozilla. So does that of PowerShell, which is
-// excluded.
-func IsUnattributedBrowser(r Request) bool {
+// IsBrowserWithoutOrigin reports whether a request comes from a browser and has neither Sec-Fetch-Site nor
+// Origin. Such a request may have been caused by a frame or image of any web page, because browsers send
+// Sec-Fetch-Site only over TLS and to localhost (Fetch Metadata, "set the Fetch metadata headers for a
+// request"), and Origin only with some requests. A browser is recognized by a User-Agent that starts with
+// "Mozilla/". PowerShell uses that prefix too, and is excluded.
+func IsBrowserWithoutOrigin(r Request) bool {
 	return r.FetchSite == "" && r.Origin == "" && strings.HasPrefix(r.UserAgent, "Mozilla/") &&
 		!strings.Contains(r.UserAgent, "PowerShell/")
 }
 
 // isLoopbackAlias reports whether a Host header is an address such as 0.0.0.0, which reaches the browser's
-// own machine although browsers do not treat it as loopback. Any page can send unattributed requests there,
-// and the dashboard's port is well known.
+// own machine although browsers do not treat it as loopback. Browsers omit Sec-Fetch-Site for such addresses,
+// so any web page could use one to reach the dashboard's well-known port without being recognized.
 func isLoopbackAlias(host string) bool {
 	a, err := netip.ParseAddr(strings.Trim(function.HostName(host), "[]"))
 	return err == nil && (a.IsUnspecified() || a.Is4In6())
 }
 
-// isFromWebPage reports whether the request's headers show that a web page sent it. Same-origin requests on
-// the internal listener are exempt, because they come from the dashboard. On the public listener they are
-// not, because it serves the functions' pages. The address bar sends Sec-Fetch-Site: none, and other programs
-// send neither header.
+// isFromWebPage reports whether the request's Sec-Fetch-Site or Origin header shows that a web page sent it.
+// Same-origin requests on the internal listener do not count, because they come from the dashboard.
+// Same-origin requests on the public listener do count, because they come from pages that functions serve. A
+// URL typed into the address bar has Sec-Fetch-Site: none, and clients other than browsers send neither
+// header.
 func isFromWebPage(r Request) bool {
 	switch r.FetchSite {
 	case "cross-site", "same-site":
@@ -142,14 +147,15 @@ func (r Rules) isTrustedHost(host string) bool {
 	return name == "" || strings.HasSuffix(name, ".localhost") || r.IsEdgeHost(host)
 }
 
-// imitatesClusterName reports whether a request may come from a page whose host name only looks like a Service's.
-// Clusters choose their domain, so any name with ".svc." counts as the edge's, but anybody can register
-// a.svc.example.org and point it at the edge. Such a name is not trusted from a browser or from this machine.
+// imitatesClusterName reports whether a request may come from a web page whose host name only looks like that
+// of a Kubernetes Service. Each cluster chooses its own DNS domain, so IsEdgeHost accepts any name that
+// contains ".svc.", but anybody can register a.svc.example.org and point it at the edge. Such a name is
+// therefore not trusted if the request comes from a browser or from this machine.
 func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 	name := function.HostName(request.Host)
 	_, domain, found := strings.Cut(name, ".svc.")
 	if !found || strings.HasSuffix(domain, ".local") || strings.HasSuffix(name, ".localhost") ||
-		slices.Contains(r.OwnHosts, name) {
+		slices.Contains(r.EdgeHostNames, name) {
 		return false
 	}
 	// Sidecar proxies connect from other loopback addresses, such as 127.0.0.6.
@@ -157,11 +163,11 @@ func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 	return fromThisMachine || strings.HasPrefix(request.UserAgent, "Mozilla/")
 }
 
-// IsEdgeHost reports whether a Host header names the edge itself, so that no function can claim it with
-// SlimFaas/Host.
+// IsEdgeHost reports whether a Host header names the edge itself. No function can claim such a name with the
+// annotation SlimFaas/Host.
 func (r Rules) IsEdgeHost(host string) bool {
 	name := function.HostName(host)
-	return function.ReservedHost(name) || slices.Contains(r.OwnHosts, name)
+	return function.ReservedHost(name) || slices.Contains(r.EdgeHostNames, name)
 }
 
 // TrustsProxy reports whether a is the address of a trusted proxy.
@@ -172,53 +178,53 @@ func (r Rules) TrustsProxy(a netip.Addr) bool {
 // resolveForwardedFor finds the client address by walking X-Forwarded-For from right to left, for as long as
 // the current address is a trusted proxy. values are the header's values, in order.
 func (r Rules) resolveForwardedFor(peer netip.Addr, values []string) Caller {
-	c := Caller{Addr: normalizeAddr(peer)}
-	c.ViaProxy = anyPrefixContains(r.TrustedProxies, c.Addr)
-	if !c.ViaProxy {
-		return c
+	caller := Caller{Addr: normalizeAddr(peer)}
+	caller.ViaTrustedProxy = anyPrefixContains(r.TrustedProxies, caller.Addr)
+	if !caller.ViaTrustedProxy {
+		return caller
 	}
 	for i := len(values) - 1; i >= 0; i-- {
 		line := values[i]
-		for more := true; more; {
-			var token string
-			if cut := strings.LastIndexByte(line, ','); cut < 0 {
-				token, more = line, false
+		for hasMoreEntries := true; hasMoreEntries; {
+			var entry string
+			if lastComma := strings.LastIndexByte(line, ','); lastComma < 0 {
+				entry, hasMoreEntries = line, false
 			} else {
-				token, line = line[cut+1:], line[:cut]
+				entry, line = line[lastComma+1:], line[:lastComma]
 			}
-			token = strings.TrimSpace(token)
-			if token == "" {
+			entry = strings.TrimSpace(entry)
+			if entry == "" {
 				continue
 			}
-			c.Addr = parseForwardedAddr(token)
-			if !anyPrefixContains(r.TrustedProxies, c.Addr) {
-				return c
+			caller.Addr = parseForwardedAddr(entry)
+			if !anyPrefixContains(r.TrustedProxies, caller.Addr) {
+				return caller
 			}
 		}
 	}
-	return c
+	return caller
 }
 
 // ParsePeer returns the IP address of a host:port string, or the zero Addr if it has none.
-func ParsePeer(remote string) netip.Addr {
-	ap, err := netip.ParseAddrPort(remote)
+func ParsePeer(remoteAddr string) netip.Addr {
+	addrPort, err := netip.ParseAddrPort(remoteAddr)
 	if err != nil {
 		return netip.Addr{}
 	}
-	return normalizeAddr(ap.Addr())
+	return normalizeAddr(addrPort.Addr())
 }
 
 // parseForwardedAddr parses an address as proxies write it: bare, in brackets, or with a port. Anything else,
 // such as "unknown" or "_hidden", yields the zero Addr, which has no permissions.
-func parseForwardedAddr(token string) netip.Addr {
-	if a, err := netip.ParseAddr(token); err == nil {
+func parseForwardedAddr(entry string) netip.Addr {
+	if a, err := netip.ParseAddr(entry); err == nil {
 		return normalizeAddr(a)
 	}
-	if ap, err := netip.ParseAddrPort(token); err == nil {
-		return normalizeAddr(ap.Addr())
+	if addrPort, err := netip.ParseAddrPort(entry); err == nil {
+		return normalizeAddr(addrPort.Addr())
 	}
-	if strings.HasPrefix(token, "[") && strings.HasSuffix(token, "]") {
-		if a, err := netip.ParseAddr(token[1 : len(token)-1]); err == nil {
+	if strings.HasPrefix(entry, "[") && strings.HasSuffix(entry, "]") {
+		if a, err := netip.ParseAddr(entry[1 : len(entry)-1]); err == nil {
 			return normalizeAddr(a)
 		}
 	}

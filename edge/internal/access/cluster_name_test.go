@@ -5,13 +5,14 @@ import (
 	"testing"
 )
 
-func TestRegistrableClusterNameGivesPagesNoPermissions(t *testing.T) {
+func TestLookalikeServiceNameGivesBrowsersNoPermissions(t *testing.T) {
 	rules := Rules{
-		OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, OwnHosts: []string{"edge.svc.corp.example"},
+		OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+		EdgeHostNames:    []string{"edge.svc.corp.example"},
 	}
 	for _, c := range []struct {
-		peer, host, agent string
-		operator          bool
+		peer, host, userAgent string
+		wantOperator          bool
 	}{
 		{"127.0.0.1", "a.svc.example.org:30031", "Mozilla/5.0", false},
 		{"::1", "a.svc.example.org", "set by the page", false},
@@ -22,10 +23,10 @@ func TestRegistrableClusterNameGivesPagesNoPermissions(t *testing.T) {
 		{"127.0.0.1", "edge.svc.corp.example", "Mozilla/5.0", true},
 	} {
 		got := rules.Identify(Request{
-			Peer: netip.MustParseAddr(c.peer), OnInternalListener: true, Host: c.host, UserAgent: c.agent,
+			PeerAddr: netip.MustParseAddr(c.peer), OnInternalListener: true, Host: c.host, UserAgent: c.userAgent,
 		})
-		if got.Operator != c.operator {
-			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.agent, got.Operator, c.operator)
+		if got.IsOperator != c.wantOperator {
+			t.Errorf("%s from %s as %q: operator is %t, want %t", c.host, c.peer, c.userAgent, got.IsOperator, c.wantOperator)
 		}
 	}
 }

@@ -5,23 +5,23 @@ import (
 	"strings"
 )
 
-// Programs lists parts of User-Agent headers that identify programs, although the header begins with
-// Mozilla/ like a browser's. Case is ignored.
-type Programs []string
+// NonBrowserAgents lists User-Agent substrings of clients that are not browsers, although their User-Agent
+// begins with "Mozilla/" like a browser's. Case is ignored.
+type NonBrowserAgents []string
 
-// Match reports whether a User-Agent header is that of a listed program.
-func (p Programs) Match(agent string) bool {
-	return slices.ContainsFunc(p, func(part string) bool {
-		return strings.Contains(strings.ToLower(agent), strings.ToLower(part))
+// Match reports whether userAgent contains one of the listed substrings.
+func (p NonBrowserAgents) Match(userAgent string) bool {
+	return slices.ContainsFunc(p, func(substring string) bool {
+		return strings.Contains(strings.ToLower(userAgent), strings.ToLower(substring))
 	})
 }
 
-// MatchesBrowser reports whether the list would take a common browser for a program.
-func (p Programs) MatchesBrowser() bool {
-	return slices.ContainsFunc(browserAgents, p.Match)
+// MatchesBrowser reports whether the list is so broad that it also matches a common browser.
+func (p NonBrowserAgents) MatchesBrowser() bool {
+	return slices.ContainsFunc(commonBrowserAgents, p.Match)
 }
 
-var browserAgents = []string{
+var commonBrowserAgents = []string{
 	"Mozilla/5.0 (Windows NT 10.0; Win64; x64) AppleWebKit/537.36 (KHTML, " +
 		"like Gecko) Chrome/140.0.0.0 Safari/537.36 Edg/140.0.0.0",
 	"Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Mobile Safari/537.36",

@@ -34,16 +34,16 @@ const (
 	maxKeyLength = 512
 )
 
-// holdersByHash maps the SHA-256 hash of each key to its holder. Looking up hashes keeps the timing from
-// revealing anything about the keys.
+// holdersByHash maps the SHA-256 hash of each key to the name of its holder. Keys are looked up by hash, so
+// that the duration of a lookup reveals nothing about them.
 type holdersByHash map[[sha256.Size]byte]string
 
 // Keys holds the keys of one file. It is safe for concurrent use. A nil *Keys accepts no key.
 type Keys struct {
-	file    string
-	log     *slog.Logger
-	current atomic.Pointer[holdersByHash]
-	content string // the file as last loaded; used only by reload
+	path          string
+	log           *slog.Logger
+	holders       atomic.Pointer[holdersByHash]
+	loadedContent string // the file as last loaded; used only by reload
 }
 
 // Open loads a key file. If file is empty, it returns nil and no error.
@@ -51,55 +51,55 @@ func Open(file string, log *slog.Logger) (*Keys, error) {
 	if file == "" {
 		return nil, nil
 	}
-	k := &Keys{file: file, log: log}
+	k := &Keys{path: file, log: log}
 	if _, err := k.reload(); err != nil {
 		return nil, err
 	}
-	log.Info("API keys loaded", "file", file, "keys", len(*k.current.Load()))
+	log.Info("API keys loaded", "file", file, "keys", len(*k.holders.Load()))
 	return k, nil
 }
 
 func (k *Keys) reload() (changed bool, err error) {
-	raw, err := os.ReadFile(k.file)
+	raw, err := os.ReadFile(k.path)
 	if err != nil {
 		return false, fmt.Errorf("reading API keys: %w", err)
 	}
-	if k.current.Load() != nil && string(raw) == k.content {
+	if k.holders.Load() != nil && string(raw) == k.loadedContent {
 		return false, nil
 	}
-	next, notes, err := parse(string(raw))
+	holders, diagnostics, err := parse(string(raw))
 	if err != nil {
-		return false, fmt.Errorf("reading API keys: %s: %w", k.file, err)
+		return false, fmt.Errorf("reading API keys: %s: %w", k.path, err)
 	}
-	for _, text := range notes.warnings {
-		k.log.Warn("suspicious line in the API key file", "file", k.file, "text", text)
+	for _, text := range diagnostics.warnings {
+		k.log.Warn("suspicious line in the API key file", "file", k.path, "text", text)
 	}
-	for _, text := range notes.skipped {
-		k.log.Error("invalid line in the API key file is skipped", "file", k.file, "text", text)
+	for _, text := range diagnostics.skipReasons {
+		k.log.Error("invalid line in the API key file is skipped", "file", k.path, "text", text)
 	}
-	k.current.Store(&next)
-	k.content = string(raw)
+	k.holders.Store(&holders)
+	k.loadedContent = string(raw)
 	return true, nil
 }
 
-// lineNotes are messages about lines that do not make the file unusable.
-type lineNotes struct {
-	warnings []string // the line is used, but was probably meant otherwise
-	skipped  []string // the line is invalid, but earlier releases accepted it, so it must not prevent a start
+// lineDiagnostics are messages about lines that do not make the file unusable.
+type lineDiagnostics struct {
+	warnings    []string // for lines that are used, but probably contain a mistake
+	skipReasons []string // for invalid lines that earlier releases accepted, which must not prevent a start
 }
 
-// parse parses the content of a key file. Messages give only the line number, because what looks like a name
-// may be a key.
-func parse(content string) (all holdersByHash, notes lineNotes, err error) {
-	all = holdersByHash{}
-	lines := map[[sha256.Size]byte]int{}
+// parse parses the content of a key file. Errors and diagnostics identify a line by its number and never
+// quote it, because even its first field may be a secret key.
+func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, err error) {
+	holders = holdersByHash{}
+	lineNumberByHash := map[[sha256.Size]byte]int{}
 	var errs []error
-	n := 0
+	lineNumber := 0
 	addError := func(text string, args ...any) {
-		errs = append(errs, fmt.Errorf("line %d: "+text, append([]any{n}, args...)...))
+		errs = append(errs, fmt.Errorf("line %d: "+text, append([]any{lineNumber}, args...)...))
 	}
 	for line := range strings.Lines(typed.NormalizeFile(content)) {
-		n++
+		lineNumber++
 		fields := strings.Fields(line)
 		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
 			continue
@@ -109,51 +109,51 @@ func parse(content string) (all holdersByHash, notes lineNotes, err error) {
 			continue
 		}
 		name, key := typed.Text(strings.TrimSuffix(fields[0], ":")), typed.Text(fields[1])
-		sum := sha256.Sum256([]byte(key))
-		digits, hashed := cutHashPrefix(key)
+		keyHash := sha256.Sum256([]byte(key))
+		hexHash, isHashed := cutHashPrefix(key)
 		switch {
 		case isHash(name) || name == "":
 			addError("expected the name of a holder first, and then a key or sha256: and its hash")
 			continue
-		case hashed && !isHash(digits):
+		case isHashed && !isHash(hexHash):
 			addError("expected 64 hexadecimal digits behind sha256:")
 			continue
-		case hashed:
-			_, _ = hex.Decode(sum[:], []byte(digits))
+		case isHashed:
+			_, _ = hex.Decode(keyHash[:], []byte(hexHash))
 		case len(key) < minKeyLength:
 			addError("the key has %d characters, expected at least %d, behind the name of its holder", len(key), minKeyLength)
 			continue
 		}
-		name = holderName(name)
-		if problem := checkEntry(fields[0], name, key); problem != "" {
-			notes.skipped = append(notes.skipped, fmt.Sprintf("line %d: %s", n, problem))
+		name = trimHolderName(name)
+		if problem := entrySkipReason(fields[0], name, key); problem != "" {
+			diagnostics.skipReasons = append(diagnostics.skipReasons, fmt.Sprintf("line %d: %s", lineNumber, problem))
 			continue
 		}
 		if isHash(key) {
-			notes.warnings = append(notes.warnings,
+			diagnostics.warnings = append(diagnostics.warnings,
 				fmt.Sprintf("line %d: 64 hexadecimal digits are taken for a key; "+
-					"if they are the SHA-256 of one, write sha256: before them", n))
+					"if they are the SHA-256 of one, write sha256: before them", lineNumber))
 		}
-		if other, duplicate := all[sum]; duplicate && other != name {
-			addError("the key is that of another holder in line %d, too", lines[sum])
+		if otherHolder, duplicate := holders[keyHash]; duplicate && otherHolder != name {
+			addError("the key is that of another holder in line %d, too", lineNumberByHash[keyHash])
 			continue
 		}
-		all[sum], lines[sum] = name, n
+		holders[keyHash], lineNumberByHash[keyHash] = name, lineNumber
 	}
-	if len(errs) == 0 && len(all) == 0 && len(notes.skipped) == 0 {
+	if len(errs) == 0 && len(holders) == 0 && len(diagnostics.skipReasons) == 0 {
 		errs = append(errs, errors.New(
 			"there is no key in it: add a line with a name and a key (openssl rand -hex 24), or unset EDGE_API_KEYS_FILE"))
 	}
-	return all, notes, errors.Join(errs...)
+	return holders, diagnostics, errors.Join(errs...)
 }
 
 // cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
-func cutHashPrefix(key string) (digits string, ok bool) {
-	at := strings.IndexAny(key, ":=")
-	if at < 0 || typed.Enum(key[:at], "sha256", "sha-256") < 0 {
+func cutHashPrefix(key string) (hexHash string, ok bool) {
+	separatorIndex := strings.IndexAny(key, ":=")
+	if separatorIndex < 0 || typed.Enum(key[:separatorIndex], "sha256", "sha-256") < 0 {
 		return "", false
 	}
-	return key[at+1:], true
+	return key[separatorIndex+1:], true
 }
 
 func isHash(text string) bool {
@@ -173,29 +173,29 @@ func (k *Keys) Run(ctx context.Context) error {
 func (k *Keys) reloadAndLog() error {
 	changed, err := k.reload()
 	if changed {
-		k.log.Info("API keys reloaded", "keys", len(*k.current.Load()))
+		k.log.Info("API keys reloaded", "keys", len(*k.holders.Load()))
 	}
 	return err
 }
 
-// Extract returns the holder of the key in Header or in Authorization: Bearer. It also removes every known
-// key from Authorization, whether or not the route requires one, so that no function sees keys that grant
-// access to others.
-func (k *Keys) Extract(h http.Header) (name string, ok bool) {
+// ExtractHolder returns the name of the holder of the API key that the request presents in Header or in
+// Authorization: Bearer. It also deletes every known key from Authorization, whether or not the route
+// requires one, so that a function never receives a key with which it could call other functions.
+func (k *Keys) ExtractHolder(h http.Header) (name string, ok bool) {
 	if k == nil {
 		return "", false
 	}
-	if values := h[Header]; len(values) == 1 { // the proxy strips this header
+	if values := h[Header]; len(values) == 1 { // not deleted here, because the proxy never forwards this header
 		name, ok = k.lookupHolder(values[0])
 	}
-	credentials := h["Authorization"]
-	for i := len(credentials) - 1; i >= 0; i-- {
-		scheme, token, _ := strings.Cut(strings.TrimSpace(credentials[i]), " ")
+	authorizations := h["Authorization"]
+	for i := len(authorizations) - 1; i >= 0; i-- {
+		scheme, token, _ := strings.Cut(strings.TrimSpace(authorizations[i]), " ")
 		if !strings.EqualFold(scheme, "Bearer") {
 			continue
 		}
-		holder, known := k.lookupHolder(strings.TrimSpace(token))
-		if !known {
+		holder, isKnown := k.lookupHolder(strings.TrimSpace(token))
+		if !isKnown {
 			continue
 		}
 		if !ok {
@@ -217,11 +217,11 @@ func (k *Keys) Version() Version {
 	if k == nil {
 		return Version{}
 	}
-	return Version{k.current.Load()}
+	return Version{k.holders.Load()}
 }
 
-// Holder returns the name of a key's holder, or "" if the key is unknown.
-func (k *Keys) Holder(key string) (name string) {
+// HolderOf returns the name of a key's holder, or "" if the key is unknown.
+func (k *Keys) HolderOf(key string) (name string) {
 	if k != nil && key != "" {
 		name, _ = k.lookupHolder(key)
 	}
@@ -232,11 +232,12 @@ func (k *Keys) lookupHolder(key string) (name string, ok bool) {
 	if len(key) > maxKeyLength {
 		return "", false
 	}
-	name, ok = (*k.current.Load())[sha256.Sum256([]byte(key))]
+	name, ok = (*k.holders.Load())[sha256.Sum256([]byte(key))]
 	return name, ok
 }
 
-// IsAllowed reports whether the named holder is in the allowed list. An empty list allows every holder.
-func IsAllowed(name string, allowed []string) bool {
-	return len(allowed) == 0 || slices.Contains(allowed, name)
+// IsHolderAllowed reports whether the named key holder is in allowedHolders. An empty list allows every
+// holder.
+func IsHolderAllowed(name string, allowedHolders []string) bool {
+	return len(allowedHolders) == 0 || slices.Contains(allowedHolders, name)
 }

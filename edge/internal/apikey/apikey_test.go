@@ -39,21 +39,27 @@ func TestExtractReadsBothHeaders(t *testing.T) {
 		want               string // the holder, or empty
 		keepsAuthorization bool
 	}{
-		"header":           {http.Header{Header: {ciKey}}, "ci", false},
-		"hashed":           {http.Header{Header: {"hashed-key-of-a-partner"}}, "partner", false},
-		"bearer":           {http.Header{"Authorization": {"bearer " + ciKey}}, "ci", false},
-		"the function's":   {http.Header{Header: {ciKey}, "Authorization": {"Bearer of-the-function"}}, "ci", true},
-		"both ways":        {http.Header{Header: {ciKey}, "Authorization": {"BEARER  " + ciKey}}, "ci", false},
-		"among others":     {http.Header{"Authorization": {"Bearer " + ciKey, "Basic x", "Bearer " + ciKey}}, "ci", true},
-		"unknown":          {http.Header{"Authorization": {"Bearer 0123456789abcdeF"}}, "", true},
-		"the hash":         {http.Header{Header: {"sha256:" + hex.EncodeToString(sum[:])}}, "", false},
-		"basic":            {http.Header{"Authorization": {"Basic " + ciKey}}, "", true},
-		"two":              {http.Header{Header: {ciKey, ciKey}}, "", false},
-		"none":             {http.Header{}, "", false},
-		"empty":            {http.Header{Header: {""}}, "", false},
-		"larger than keys": {http.Header{Header: {strings.Repeat("a", maxKeyLength+1)}}, "", false},
+		"key header":           {http.Header{Header: {ciKey}}, "ci", false},
+		"key stored as a hash": {http.Header{Header: {"hashed-key-of-a-partner"}}, "partner", false},
+		"bearer token":         {http.Header{"Authorization": {"bearer " + ciKey}}, "ci", false},
+		"function's own bearer token is kept": {http.Header{
+			Header: {ciKey}, "Authorization": {"Bearer of-the-function"},
+		}, "ci", true},
+		"key in both headers": {http.Header{
+			Header: {ciKey}, "Authorization": {"BEARER  " + ciKey},
+		}, "ci", false},
+		"key among other credentials": {http.Header{
+			"Authorization": {"Bearer " + ciKey, "Basic x", "Bearer " + ciKey},
+		}, "ci", true},
+		"unknown key":               {http.Header{"Authorization": {"Bearer 0123456789abcdeF"}}, "", true},
+		"hash presented as the key": {http.Header{Header: {"sha256:" + hex.EncodeToString(sum[:])}}, "", false},
+		"Basic scheme is ignored":   {http.Header{"Authorization": {"Basic " + ciKey}}, "", true},
+		"repeated key header":       {http.Header{Header: {ciKey, ciKey}}, "", false},
+		"no key":                    {http.Header{}, "", false},
+		"empty key":                 {http.Header{Header: {""}}, "", false},
+		"oversized key":             {http.Header{Header: {strings.Repeat("a", maxKeyLength+1)}}, "", false},
 	} {
-		got, ok := keys.Extract(c.header)
+		got, ok := keys.ExtractHolder(c.header)
 		if got != c.want || ok != (c.want != "") {
 			t.Errorf("%s: %q, %v", name, got, ok)
 		}
@@ -64,7 +70,7 @@ func TestExtractReadsBothHeaders(t *testing.T) {
 			t.Errorf("%s: Authorization stays: %v", name, keepsAuthorization)
 		}
 	}
-	if _, ok := (*Keys)(nil).Extract(http.Header{Header: {ciKey}}); ok {
+	if _, ok := (*Keys)(nil).ExtractHolder(http.Header{Header: {ciKey}}); ok {
 		t.Error("without a file there is a holder")
 	}
 }
@@ -84,7 +90,7 @@ func TestReloadKeepsPreviousKeysOnError(t *testing.T) {
 	} {
 		writeFile(t, file, step.content)
 		_ = keys.reloadAndLog()
-		if got, _ := keys.Extract(http.Header{Header: {step.key}}); got != step.want {
+		if got, _ := keys.ExtractHolder(http.Header{Header: {step.key}}); got != step.want {
 			t.Errorf("with %q, %q is of %q", step.content, step.key, got)
 		}
 	}
@@ -99,7 +105,7 @@ func TestErrorsNameLineButNotKey(t *testing.T) {
 		"\nci tooshort\n":                    "line 2: the key has 8 characters",
 		"ci two words-and-more-than-16\n":    "line 1",
 		"ci sha256:abc\n":                    "64 hexadecimal",
-		ciKey + " ci\n":                      "line 1: the key has 2 characters", // swapped
+		ciKey + " ci\n":                      "line 1: the key has 2 characters", // name and key swapped
 		ciHash + "  -\n":                     "line 1: expected the name",        // from sha256sum
 		ciHash + "  keys-of-the-ci.txt\n":    "line 1: expected the name",
 		"a " + ciKey + "\nb " + ciKey + "\n": "line 2: the key is that of another holder in line 1",
@@ -127,23 +133,23 @@ func TestParseAcceptsCommonEncodingsAndSpellings(t *testing.T) {
 		"\ufeffci " + ciKey + "\r\n", "ci: " + ciKey, "ci \"" + ciKey + "\"", "\tci\t'" + ciKey + "'\n",
 		"ci SHA256:" + strings.ToUpper(ciHash), "ci sha256=" + ciHash, "ci sha-256:" + ciHash, "ci \"sha256:" + ciHash + "\"",
 	} {
-		all, notes, err := parse(content)
-		if err != nil || len(notes.warnings)+len(notes.skipped) > 0 || len(all) != 1 ||
-			all[sha256.Sum256([]byte(ciKey))] != "ci" {
-			t.Errorf("%q: %d keys, %q, %v", content, len(all), notes, err)
+		holders, diagnostics, err := parse(content)
+		if err != nil || len(diagnostics.warnings)+len(diagnostics.skipReasons) > 0 || len(holders) != 1 ||
+			holders[sha256.Sum256([]byte(ciKey))] != "ci" {
+			t.Errorf("%q: %d keys, %q, %v", content, len(holders), diagnostics, err)
 		}
 	}
-	all, notes, err := parse("ci " + ciHash)
-	if err != nil || len(notes.warnings) != 1 || strings.Contains(notes.warnings[0], ciHash) ||
-		all[sha256.Sum256([]byte(ciHash))] != "ci" {
-		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(all), notes, err)
+	holders, diagnostics, err := parse("ci " + ciHash)
+	if err != nil || len(diagnostics.warnings) != 1 || strings.Contains(diagnostics.warnings[0], ciHash) ||
+		holders[sha256.Sum256([]byte(ciHash))] != "ci" {
+		t.Errorf("64 hexadecimal digits: %d keys, %q, %v", len(holders), diagnostics, err)
 	}
 }
 
 // No error or warning may quote a secret from the file, however malformed the file is.
 func TestMessagesNeverLeakKeys(t *testing.T) {
 	t.Parallel()
-	parts := []string{
+	fragments := []string{
 		"ci", "ci:", ciKey, ciHash, "sha256:" + ciHash, "sha256:" + ciHash[:40], "short-secret", "sha256$" + ciHash, ",",
 		"-", "#", " ", "\t", "\r\n", "\n", "\ufeff", "\"", "=", ":",
 	}
@@ -151,10 +157,10 @@ func TestMessagesNeverLeakKeys(t *testing.T) {
 	for range 2_000 {
 		var content strings.Builder
 		for range random.IntN(12) {
-			content.WriteString(parts[random.IntN(len(parts))] + []string{"", " "}[random.IntN(2)])
+			content.WriteString(fragments[random.IntN(len(fragments))] + []string{"", " "}[random.IntN(2)])
 		}
-		_, notes, err := parse(content.String())
-		messages := fmt.Sprint(notes, err)
+		_, diagnostics, err := parse(content.String())
+		messages := fmt.Sprint(diagnostics, err)
 		for _, secret := range []string{ciKey, ciHash[:40], "short-secret"} {
 			if strings.Contains(messages, secret) {
 				t.Fatalf("%q: %s", content.String(), messages)

@@ -37,8 +37,8 @@ func TestHashesAreNeverPlainKeys(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		if holder := keys.Holder(strings.Fields(line)[1]); holder != "" || keys.Holder(ciKey) != "ci" {
-			t.Errorf("%s: the value is a key of %q, and ci's key is of %q", line, holder, keys.Holder(ciKey))
+		if holder := keys.HolderOf(strings.Fields(line)[1]); holder != "" || keys.HolderOf(ciKey) != "ci" {
+			t.Errorf("%s: the value is a key of %q, and ci's key is of %q", line, holder, keys.HolderOf(ciKey))
 		}
 		if text := log.String(); !strings.Contains(text, "level=ERROR") || !strings.Contains(text, "line 2") ||
 			strings.Contains(text, ciHash[:22]) {
@@ -52,12 +52,12 @@ func TestFileWithOnlySkippedLinesAcceptsNoKey(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys")
 	writeFile(t, file, "partner sha256$"+ciHash+"\n")
 	keys, err := Open(file, slog.New(slog.DiscardHandler))
-	if err != nil || keys == nil || keys.Holder("sha256$"+ciHash) != "" {
+	if err != nil || keys == nil || keys.HolderOf("sha256$"+ciHash) != "" {
 		t.Errorf("keys %v, error %v", keys, err)
 	}
 }
 
-func TestGeneratedKeysStayKeys(t *testing.T) {
+func TestRandomKeysAreNotMistakenForHashes(t *testing.T) {
 	t.Parallel()
 	keys := []string{
 		"sk_live_" + ciHash, "shared-secret-of-the-ci", "hashAAAAAAAAAAAAAAAAAA==", "pa$$word:with-punctuation",
@@ -71,9 +71,9 @@ func TestGeneratedKeysStayKeys(t *testing.T) {
 			base64.RawURLEncoding.EncodeToString(raw))
 	}
 	for _, key := range keys {
-		all, notes, err := parse("ci " + key)
-		if err != nil || len(all) != 1 {
-			t.Errorf("%s: %v, %v", key, notes.skipped, err)
+		holders, diagnostics, err := parse("ci " + key)
+		if err != nil || len(holders) != 1 {
+			t.Errorf("%s: %v, %v", key, diagnostics.skipReasons, err)
 		}
 	}
 }
@@ -81,11 +81,11 @@ func TestGeneratedKeysStayKeys(t *testing.T) {
 func TestSeparatorIsNotPartOfTheHolder(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"partner,", "partner;", `"partner",`, `"partner,"`, "partner:"} {
-		all, _, err := parse(name + " " + ciKey)
-		if err != nil || len(all) != 1 {
-			t.Fatalf("%s: %d keys, %v", name, len(all), err)
+		holders, _, err := parse(name + " " + ciKey)
+		if err != nil || len(holders) != 1 {
+			t.Fatalf("%s: %d keys, %v", name, len(holders), err)
 		}
-		for _, holder := range all {
+		for _, holder := range holders {
 			if holder != "partner" {
 				t.Errorf("%s: the holder is %q", name, holder)
 			}

@@ -52,17 +52,17 @@ import (
 
 // Options configures an edge. It holds the settings, and values derived from them and from the machine.
 type Options struct {
-	Name    string
-	Listen  Listen
-	Links   Links
-	Access  Access
-	Traffic Traffic
-	Sync    Sync
-	Async   Async
-	Data    Data
-	Workers Workers
-	Drain   Drain
-	Rules   access.Rules // classifies callers as external, internal or operator
+	Name        string
+	Listen      Listen
+	Links       QueueLinks
+	Access      Access
+	Traffic     Traffic
+	Sync        Sync
+	Async       Async
+	Data        Data
+	Workers     Workers
+	Drain       Drain
+	AccessRules access.Rules // classifies callers as external, internal or operator
 }
 
 // App is one edge. Call New, Listen, Run and Close once each, in this order.
@@ -70,44 +70,44 @@ type App struct {
 	options Options
 	log     *slog.Logger
 
-	loads          *load.Tracker
+	loadTracker    *load.Tracker
 	functions      *replica.Set
-	table          *table.Table
-	follower       *table.Follower
-	client         *queueclient.Client
+	functionTable  *table.Table
+	tableFollower  *table.Follower
+	queueClient    *queueclient.Client
 	bus            *nc.Bus
-	tlsFiles       *tlsconf.Files  // nil if links to the queue are not encrypted
+	tlsFiles       *tlsconf.Files  // nil if connections to the queue are not encrypted
 	publicCert     *tlsconf.Site   // nil if the public listener has no TLS
-	keys           *apikey.Keys    // nil if callers' API keys are not configured
+	callerKeys     *apikey.Keys    // nil if callers' API keys are not configured
 	operatorKeys   *apikey.Keys    // nil if operators' API keys are not configured
 	tracer         *tracing.Tracer // nil if tracing is off
-	shed           *shed.Shedder   // nil if load shedding is off
-	proxyCheck     proxyCheck
-	wakes          *metrics.Wakes
+	loadShedder    *shed.Shedder   // nil if load shedding is off
+	proxyCheck     proxyOverlapWarner
+	wakeMetrics    *metrics.Wakes
 	waker          *wake.Waker
-	reporter       *load.Reporter
-	upstream       *upstream.Pool // connections to replicas
+	loadReporter   *load.Reporter
+	replicaPool    *upstream.Pool // connections to replicas
 	forwarder      *proxy.Forwarder
-	deliverer      *async.Deliverer
-	publisher      *events.Publisher
-	roster         *events.Roster
+	asyncDeliverer *async.Deliverer
+	eventPublisher *events.Publisher
+	edgeRoster     *events.Roster
 	recentAttempts *recent.Log
 	waitingPage    call.WaitingPage
-	feed           *dashboard.Feed
-	checker        *dashboard.Checker
-	workers        *worker.Hub
+	dashboardFeed  *dashboard.Feed
+	healthChecker  *dashboard.HealthChecker
+	workerHub      *worker.Hub
 	peerPool       *upstream.Pool         // connections to other edges
-	advertisedAddr atomic.Pointer[string] // cached result of peerAddress
+	advertisedAddr atomic.Pointer[string] // cached result of advertisedPeerAddress
 
-	public, internal, admin  *serve.Server
-	workerServer, peerServer *serve.Server // for workers, and for other edges that call them
-	stopping                 atomic.Bool
-	shutdown                 chan struct{} // closed when the edge stops accepting requests
+	publicServer, internalServer, adminServer *serve.Server
+	workerServer, peerServer                  *serve.Server // for workers, and for other edges that call them
+	isStopping                                atomic.Bool
+	shutdown                                  chan struct{} // closed when the edge stops accepting requests
 }
 
 // Run creates an edge, runs it until ctx is done, and shuts it down gracefully.
-func Run(ctx context.Context, o Options, log *slog.Logger) error {
-	a, err := New(ctx, o, log)
+func Run(ctx context.Context, options Options, log *slog.Logger) error {
+	a, err := New(ctx, options, log)
 	if err != nil {
 		return err
 	}
@@ -119,94 +119,96 @@ func Run(ctx context.Context, o Options, log *slog.Logger) error {
 }
 
 // New creates an edge. It only starts connecting to the bus, and does not wait for that connection.
-func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
-	o.Listen.MaxConnections = fitConnectionLimit(o.Listen.MaxConnections, openFileLimit(), log)
+func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
+	options.Listen.MaxConnections = fitConnectionLimit(options.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
-		options: o, log: log.With("edge", o.Name), loads: load.NewTracker(), table: table.New(),
-		recentAttempts: &recent.Log{Edge: o.Name},
+		options: options, log: log.With("edge", options.Name), loadTracker: load.NewTracker(), functionTable: table.New(),
+		recentAttempts: &recent.Log{Edge: options.Name},
 		shutdown:       make(chan struct{}),
 	}
-	a.proxyCheck = proxyCheck{rules: o.Rules, log: a.log}
+	a.proxyCheck = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
 	var err error
-	a.tlsFiles, err = tlsconf.Open(o.Links.SecretsDir, a.log, "edge")
+	a.tlsFiles, err = tlsconf.Open(options.Links.SecretsDir, a.log, "edge")
 	if err != nil {
 		return nil, err
 	}
-	a.publicCert, err = tlsconf.OpenSite(o.Listen.TLSCertFile, o.Listen.TLSKeyFile, a.log)
+	a.publicCert, err = tlsconf.OpenSite(options.Listen.TLSCertFile, options.Listen.TLSKeyFile, a.log)
 	if err != nil {
 		return nil, err
 	}
-	a.keys, err = apikey.Open(o.Access.KeysFile, a.log)
+	a.callerKeys, err = apikey.Open(options.Access.KeysFile, a.log)
 	if err != nil {
 		return nil, err
 	}
-	a.operatorKeys, err = apikey.Open(o.Access.OperatorKeysFile, a.log)
+	a.operatorKeys, err = apikey.Open(options.Access.OperatorKeysFile, a.log)
 	if err != nil {
 		return nil, err
 	}
-	a.waitingPage, err = call.ReadWaitingPage(o.Sync.WaitingPage)
+	a.waitingPage, err = call.ReadWaitingPage(options.Sync.WaitingPageFile)
 	if err != nil {
 		return nil, err
 	}
 	if err := a.checkLinks(); err != nil {
 		return nil, err
 	}
-	a.tracer = tracing.New(ctx, o.Name, obs.Version, os.Getenv, a.log)
+	a.tracer = tracing.New(ctx, options.Name, obs.Version, os.Getenv, a.log)
 	var queueTLS *tls.Config
 	if a.tlsFiles != nil {
 		queueTLS = a.tlsFiles.Client(tlsconf.Names("queue"))
 	}
-	var token, seed string
-	if o.Links.SecretsDir != "" {
-		token, err = secret.Read(o.Links.SecretsDir, "token-edge")
+	var token, busSeedFile string
+	if options.Links.SecretsDir != "" {
+		token, err = secret.Read(options.Links.SecretsDir, "token-edge")
 		if err != nil {
 			return nil, err
 		}
-		seed = filepath.Join(o.Links.SecretsDir, "bus-edge.seed")
+		busSeedFile = filepath.Join(options.Links.SecretsDir, "bus-edge.seed")
 	}
 	bus, err := nc.Connect(ctx, nc.Options{
-		URLs: o.Links.BusURLs, Name: o.Name, Role: "edge", SeedFile: seed, TLS: queueTLS, Log: a.log,
+		URLs: options.Links.BusURLs, Name: options.Name, Role: "edge", SeedFile: busSeedFile, TLS: queueTLS, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.bus = bus
-	a.client = queueclient.New(queueclient.Options{
-		Endpoints: o.Links.QueueAPI, Token: token, Name: o.Name, TLS: queueTLS, Log: a.log,
+	a.queueClient = queueclient.New(queueclient.Options{
+		Endpoints: options.Links.QueueAPIURLs, Token: token, Name: options.Name, TLS: queueTLS, Log: a.log,
 	})
-	a.functions = replica.NewSet(a.loads)
-	a.upstream = upstream.New()
+	a.functions = replica.NewSet(a.loadTracker)
+	a.replicaPool = upstream.New()
 	transport, err := a.setUpWorkers(token)
 	if err != nil {
 		return nil, err
 	}
 	a.forwarder = proxy.New(transport, a.log)
-	a.forwarder.CallerIdleTimeout = o.Sync.callerIdleTimeout()
-	a.wakes = metrics.NewWakes()
+	a.forwarder.CallerIdleTimeout = options.Sync.effectiveCallerIdleTimeout()
+	a.wakeMetrics = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
-		Name: o.Name, Epoch: a.functions.Epoch, MaxPerFunction: o.Sync.MaxPendingPerFunction,
-		MaxTotal: o.Sync.MaxPendingTotal, Rule: a.quotaRule(),
-		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakes.Observe,
+		Name: options.Name, Epoch: a.functions.Epoch, MaxPerFunction: options.Sync.MaxPendingPerFunction,
+		MaxTotal: options.Sync.MaxPendingTotal, Rule: a.callerQuotaRule(),
+		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakeMetrics.Observe,
 	})
 	a.functions.OnAvailable = a.waker.Recheck
-	a.deliverer = async.New(async.Options{
-		Name: o.Name, Address: o.Listen.Internal, MaxHeld: o.Async.deliveryLimit(), MaxBytes: o.Async.MaxDeliveryBytes,
-		DrainTimeout: o.Drain.Timeout,
+	a.asyncDeliverer = async.New(async.Options{
+		Name: options.Name, Address: options.Listen.InternalAddress, MaxHeld: options.Async.deliveryLimit(),
+		MaxBytes:     options.Async.MaxDeliveryBytes,
+		DrainTimeout: options.Drain.Timeout,
 		Open:         a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions,
 		Transport: transport, Log: a.log,
 		Tracer: a.tracer, Recent: a.recentAttempts,
 	})
-	a.functions.SlotsChanged = a.deliverer.NotifySlotsChanged
-	a.roster = &events.Roster{
-		Edge: o.Name, Incarnation: a.deliverer.Incarnation(),
+	a.functions.SlotsChanged = a.asyncDeliverer.NotifySlotsChanged
+	a.edgeRoster = &events.Roster{
+		Edge: options.Name, Incarnation: a.asyncDeliverer.Incarnation(),
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
-	a.publisher = events.NewPublisher(events.Options{
-		Functions: a.functions, Transport: transport.ForEvents(), Wake: a.wakeAndWait, Concurrency: o.Async.EventConcurrency,
-		Bus: a.bus, Roster: a.roster, DrainTimeout: o.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
+	a.eventPublisher = events.NewPublisher(events.Options{
+		Functions: a.functions, Transport: transport.ForEvents(), Wake: a.wakeAndWait,
+		Concurrency: options.Async.EventConcurrency,
+		Bus:         a.bus, Roster: a.edgeRoster, DrainTimeout: options.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
 	})
-	a.reporter = &load.Reporter{
-		Tracker: a.loads, Edge: o.Name, Incarnation: a.deliverer.Incarnation(), Epoch: a.functions.Epoch,
+	a.loadReporter = &load.Reporter{
+		Tracker: a.loadTracker, Edge: options.Name, Incarnation: a.asyncDeliverer.Incarnation(), Epoch: a.functions.Epoch,
 		Draining: func(name string) []*wire.DrainReport {
 			if f, ok := a.functions.Get(name); ok {
 				return f.Draining()
@@ -251,28 +253,32 @@ func New(ctx context.Context, o Options, log *slog.Logger) (*App, error) {
 		},
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
-	a.table.OnChange(a.applyRecord)
-	a.follower = &table.Follower{Table: a.table, Bus: a.bus, Name: o.Name, Pull: a.client.PullTable, Log: a.log}
+	a.functionTable.OnChange(a.applyRecord)
+	a.tableFollower = &table.Follower{
+		Table: a.functionTable, Bus: a.bus, Name: options.Name, Pull: a.queueClient.PullTable, Log: a.log,
+	}
 	collector := a.newCollector()
-	a.checker = dashboard.NewChecker(a.newCollector())
-	a.feed = dashboard.NewFeed(collector.Collect, collector.Poll)
+	a.healthChecker = dashboard.NewHealthChecker(a.newCollector())
+	a.dashboardFeed = dashboard.NewFeed(collector.Collect, collector.Poll)
 	a.buildServers()
 	return a, nil
 }
 
 // newCollector returns a dashboard collector. A collector is stateful, so each consumer needs its own.
 func (a *App) newCollector() *dashboard.Collector {
-	o := a.options
+	options := a.options
 	return &dashboard.Collector{
-		Edge: o.Name, Version: obs.Version, Functions: a.functions, Synced: a.table.Synced, Digest: a.tableDigest,
-		OtherEdges: a.roster.Peers, Demand: a.client.DemandWithHealth, Cluster: a.client.Cluster,
-		TypicalStart: a.waker.TypicalStart,
-		StartedAt:    time.Now(),
-		SubscribeLoads: func(handle func(*wire.LoadReport)) (stop func()) {
+		Edge: options.Name, Version: obs.Version, Functions: a.functions, FunctionTableSynced: a.functionTable.Synced,
+		FunctionTableDigest: a.tableDigest,
+		OtherEdgeIDs:        a.edgeRoster.Peers, FetchQueueStats: a.queueClient.DemandWithHealth,
+		FetchQueueMembers: a.queueClient.Cluster,
+		TypicalStartTime:  a.waker.TypicalStart,
+		StartedAt:         time.Now(),
+		SubscribeLoadReports: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
 		// the collector retries
-		RequestLoads: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: o.Name}) },
+		RequestLoadReports: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: options.Name}) },
 	}
 }
 
@@ -286,116 +292,116 @@ func (a *App) wakeAndWait(ctx context.Context, f *replica.Function, timeout time
 	return nil
 }
 
-// applyRecord passes a changed function record to the edge's components. The table calls it in the order of
-// the changes.
+// applyRecord passes a changed entry of the function table to the edge's components. The function table calls
+// it once for each change, in order.
 func (a *App) applyRecord(e *table.Entry) {
-	before := a.functions.Epoch()
+	previousEpoch := a.functions.Epoch()
 	a.functions.Apply(e.Record, e.Spec)
-	a.deliverer.OnFunctionChanged(e.Record.GetName())
-	a.workers.OnRecordChanged(e.Record)
-	a.proxyCheck.checkRecord(e.Record)
+	a.asyncDeliverer.OnFunctionChanged(e.Record.GetName())
+	a.workerHub.OnRecordChanged(e.Record)
+	a.proxyCheck.warnIfReplicaIsProxy(e.Record)
 	if e.Err != nil {
 		a.log.Warn("invalid function specification; using defaults", "fn", e.Record.GetName(), "err", e.Err)
 	}
-	if a.functions.Epoch() != before {
-		a.loads.RequestFullReport() // a new leading scaler waits for a report from every edge
+	if a.functions.Epoch() != previousEpoch {
+		a.loadTracker.RequestFullReport() // a new epoch means a new leading scaler, which needs every edge's load
 	}
 }
 
-// quotaRule returns the share of each limited resource that one caller may use.
-func (a *App) quotaRule() quota.Rule {
-	return quota.Rule{Percent: a.options.Listen.CallerPercent, Log: a.log}
+// callerQuotaRule returns the share of each limited resource that one caller may use.
+func (a *App) callerQuotaRule() quota.Rule {
+	return quota.Rule{Percent: a.options.Listen.MaxPercentPerCaller, Log: a.log}
 }
 
 // Run serves until ctx is done or a component fails, and then shuts down in this order:
 //  1. Fail the readiness check, and wait for load balancers to notice.
 //  2. Stop accepting connections, and drain requests and workers.
 //  3. Finish delivering events.
-//  4. Finish async deliveries and end the queue session. The session must last until now, because it keeps
-//     scalers from stopping replicas that this edge is still calling.
+//  4. Finish async deliveries and end this edge's session with the queue. The session must last until now,
+//     because scalers do not stop a replica that an edge with a live session is still calling.
 //  5. Send a final load report.
 //  6. Stop the background tasks. Close disconnects from the bus last.
 func (a *App) Run(ctx context.Context) error {
-	a.log.Info("edge running", "public", a.public.Addr().String(), "internal", a.internal.Addr().String(),
-		"admin", a.admin.Addr().String())
+	a.log.Info("edge running", "public", a.publicServer.Addr().String(), "internal", a.internalServer.Addr().String(),
+		"admin", a.adminServer.Addr().String())
 	// The components outlive ctx, but only for the duration of the shutdown steps below, which all have
 	// timeouts.
-	lifetime, stopAll := context.WithCancel(context.WithoutCancel(ctx))
+	lifetimeCtx, stopAll := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopAll()
-	serving, stopServing := context.WithCancel(lifetime)
-	delivering, stopDelivering := context.WithCancel(lifetime)
-	reporting, stopReporting := context.WithCancel(lifetime)
+	servingCtx, stopServing := context.WithCancel(lifetimeCtx)
+	deliveringCtx, stopDelivering := context.WithCancel(lifetimeCtx)
+	reportingCtx, stopReporting := context.WithCancel(lifetimeCtx)
 	defer stopServing()
 	defer stopDelivering()
 	defer stopReporting()
 
-	background, backgroundCtx := errgroup.WithContext(lifetime)
-	var traffic, delivery, report errgroup.Group
-	supervise := func(g *errgroup.Group, f func() error) {
+	backgroundTasks, backgroundCtx := errgroup.WithContext(lifetimeCtx)
+	var servingTasks, deliveryTasks, reportingTasks errgroup.Group
+	goStopOnError := func(g *errgroup.Group, f func() error) {
 		g.Go(func() error {
 			err := f()
-			if err != nil && !a.stopping.Load() {
-				background.Go(func() error { return err }) // triggers the shutdown
+			if err != nil && !a.isStopping.Load() {
+				backgroundTasks.Go(func() error { return err }) // triggers the shutdown
 			}
 			return err
 		})
 	}
 	defer a.subscribeAll()()
-	background.Go(func() error { return a.follower.Run(backgroundCtx) })
-	background.Go(func() error { a.waker.Run(backgroundCtx); return nil })
-	background.Go(func() error { a.checker.Run(backgroundCtx); return nil })
+	backgroundTasks.Go(func() error { return a.tableFollower.Run(backgroundCtx) })
+	backgroundTasks.Go(func() error { a.waker.Run(backgroundCtx); return nil })
+	backgroundTasks.Go(func() error { a.healthChecker.Run(backgroundCtx); return nil })
 	if a.tlsFiles != nil {
-		background.Go(func() error { return a.tlsFiles.Run(backgroundCtx) })
+		backgroundTasks.Go(func() error { return a.tlsFiles.Run(backgroundCtx) })
 	}
 	if a.publicCert != nil {
-		background.Go(func() error { return a.publicCert.Run(backgroundCtx) })
+		backgroundTasks.Go(func() error { return a.publicCert.Run(backgroundCtx) })
 	}
-	if a.shed != nil {
-		background.Go(func() error { return a.shed.Run(backgroundCtx) })
+	if a.loadShedder != nil {
+		backgroundTasks.Go(func() error { return a.loadShedder.Run(backgroundCtx) })
 	}
-	for _, keys := range []*apikey.Keys{a.keys, a.operatorKeys} {
+	for _, keys := range []*apikey.Keys{a.callerKeys, a.operatorKeys} {
 		if keys != nil {
-			background.Go(func() error { return keys.Run(backgroundCtx) })
+			backgroundTasks.Go(func() error { return keys.Run(backgroundCtx) })
 		}
 	}
-	background.Go(func() error { return a.admin.Run(backgroundCtx, time.Second) })
+	backgroundTasks.Go(func() error { return a.adminServer.Run(backgroundCtx, time.Second) })
 	if a.workerServer.Addr() != nil {
-		supervise(&traffic, func() error { return a.workerServer.Run(serving, time.Second) })
+		goStopOnError(&servingTasks, func() error { return a.workerServer.Run(servingCtx, time.Second) })
 	}
 	if a.peerServer.Addr() != nil {
-		supervise(&delivery, func() error { return a.peerServer.Run(delivering, a.options.Drain.Timeout) })
+		goStopOnError(&deliveryTasks, func() error { return a.peerServer.Run(deliveringCtx, a.options.Drain.Timeout) })
 	}
-	supervise(&traffic, func() error { a.workers.Run(serving); return nil })
-	report.Go(func() error {
-		statsreport.Run(reporting, a.functions, stats.NewOutbox(a.client.SubmitStats, a.bus, a.log))
+	goStopOnError(&servingTasks, func() error { a.workerHub.Run(servingCtx); return nil })
+	reportingTasks.Go(func() error {
+		statsreport.Run(reportingCtx, a.functions, stats.NewOutbox(a.queueClient.SubmitStats, a.bus, a.log))
 		return nil
 	})
-	supervise(&report, func() error { a.reporter.Run(reporting); return nil })
-	supervise(&traffic, func() error { a.roster.Run(serving); return nil })
-	supervise(&traffic, func() error { a.feed.Run(serving); return nil })
-	supervise(&delivery, func() error { return a.deliverer.Run(delivering) })
-	supervise(&traffic, func() error { return a.public.Run(serving, a.options.Drain.Timeout) })
-	supervise(&traffic, func() error { return a.internal.Run(serving, a.options.Drain.Timeout) })
+	goStopOnError(&reportingTasks, func() error { a.loadReporter.Run(reportingCtx); return nil })
+	goStopOnError(&servingTasks, func() error { a.edgeRoster.Run(servingCtx); return nil })
+	goStopOnError(&servingTasks, func() error { a.dashboardFeed.Run(servingCtx); return nil })
+	goStopOnError(&deliveryTasks, func() error { return a.asyncDeliverer.Run(deliveringCtx) })
+	goStopOnError(&servingTasks, func() error { return a.publicServer.Run(servingCtx, a.options.Drain.Timeout) })
+	goStopOnError(&servingTasks, func() error { return a.internalServer.Run(servingCtx, a.options.Drain.Timeout) })
 
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
 	case <-backgroundCtx.Done():
 	}
-	a.stopping.Store(true)
+	a.isStopping.Store(true)
 	if a.options.Drain.Delay > 0 {
 		notify.Pause(backgroundCtx, a.options.Drain.Delay)
 	}
 	close(a.shutdown)
 	stopServing()
-	err := traffic.Wait()
-	a.publisher.Close()
+	err := servingTasks.Wait()
+	a.eventPublisher.Close()
 	stopDelivering()
-	err = errors.Join(err, delivery.Wait())
+	err = errors.Join(err, deliveryTasks.Wait())
 	stopReporting()
-	_ = report.Wait()
+	_ = reportingTasks.Wait()
 	stopAll()
-	if failure := background.Wait(); failure != nil {
+	if failure := backgroundTasks.Wait(); failure != nil {
 		return errors.Join(failure, err)
 	}
 	if err != nil { // the shutdown was requested, so an incomplete drain is not a failure
@@ -405,27 +411,27 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
-// subscribeAll subscribes to the bus subjects that the edge needs, apart from those of the function table.
-// stop unsubscribes.
+// subscribeAll subscribes to the bus subjects that the edge needs, and returns a function that unsubscribes.
+// Updates of the function table are not included, because tableFollower has its own subscriptions.
 func (a *App) subscribeAll() (stop func()) {
-	stops := []func(){
+	unsubscribeFuncs := []func(){
 		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.AddHint(m) }),
-		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.roster.HandleHello(m) }),
+		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.edgeRoster.HandleHello(m) }),
 		subscribe(a, wire.SubjectLoadAsk, func(m *wire.LoadAsk, _ string) {
 			if m.GetEdge() != a.options.Name {
-				a.loads.RequestFullReport()
+				a.loadTracker.RequestFullReport()
 			}
 		}),
-		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, reply string) {
+		subscribe(a, wire.SubjectAttempts, func(m *wire.AttemptsAsk, replySubject string) {
 			if m.GetEdge() != a.options.Name {
-				_ = a.bus.Respond(reply, a.recentAttempts.Find(m)) // best effort
+				_ = a.bus.Respond(replySubject, a.recentAttempts.Find(m)) // best effort
 			}
 		}),
-		subscribe(a, wire.SubjectEventShare+"."+a.roster.Incarnation, a.publisher.HandleShare),
-		a.bus.OnReconnect(a.loads.RequestFullReport), // scalers may have missed reports
+		subscribe(a, wire.SubjectEventShare+"."+a.edgeRoster.Incarnation, a.eventPublisher.HandleShare),
+		a.bus.OnReconnect(a.loadTracker.RequestFullReport), // scalers may have missed reports
 	}
 	return func() {
-		for _, stop := range stops {
+		for _, stop := range unsubscribeFuncs {
 			stop()
 		}
 	}
@@ -435,17 +441,17 @@ func (a *App) subscribeAll() (stop func()) {
 func subscribe[M any, P interface {
 	*M
 	proto.Message
-}](a *App, subject string, handle func(m P, reply string),
+}](a *App, subject string, handle func(m P, replySubject string),
 ) (stop func()) {
-	stop, err := a.bus.Subscribe(subject, func(raw []byte, reply string) {
+	stop, err := a.bus.Subscribe(subject, func(raw []byte, replySubject string) {
 		m := P(new(M))
 		if err := proto.Unmarshal(raw, m); err != nil {
 			a.log.Warn("invalid bus message", "subject", subject, "err", err)
 			return
 		}
-		handle(m, reply)
+		handle(m, replySubject)
 	})
-	if err != nil { // happens only if the connection is closed, which the table's follower reports too
+	if err != nil { // only if the bus connection is closed, in which case tableFollower fails too
 		a.log.Error("bus subscription failed", "subject", subject, "err", err)
 		return func() {}
 	}
@@ -455,10 +461,10 @@ func subscribe[M any, P interface {
 // Close releases the resources that New and Listen acquired. Call it after Run has returned.
 func (a *App) Close() {
 	a.bus.Close()
-	a.client.Close()
-	a.upstream.Close()
+	a.queueClient.Close()
+	a.replicaPool.Close()
 	a.peerPool.Close()
-	for _, s := range []*serve.Server{a.public, a.internal, a.workerServer, a.peerServer, a.admin} {
+	for _, s := range []*serve.Server{a.publicServer, a.internalServer, a.workerServer, a.peerServer, a.adminServer} {
 		s.Close()
 	}
 	if err := a.tracer.Close(); err != nil {
@@ -467,18 +473,18 @@ func (a *App) Close() {
 }
 
 func (a *App) submitOp(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
-	return a.client.Do(ctx, op)
+	return a.queueClient.Do(ctx, op)
 }
 
 func (a *App) openDeliveryStream(ctx context.Context) (async.Stream, string, error) {
-	return a.client.Deliver(ctx)
+	return a.queueClient.Deliver(ctx)
 }
 
 func (a *App) readBody(ctx context.Context, id []byte, fence, size uint64) async.ChunkReader {
-	return a.client.ReadBody(ctx, id, fence, size)
+	return a.queueClient.ReadBody(ctx, id, fence, size)
 }
 
-func (a *App) busRequest(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
+func (a *App) requestOnBus(ctx context.Context, subject string, m proto.Message) ([]byte, error) {
 	return a.bus.Request(ctx, subject, m)
 }
 
@@ -487,16 +493,17 @@ func (a *App) busRequest(ctx context.Context, subject string, m proto.Message) (
 func (a *App) requestFromOtherEdges(
 	ctx context.Context, subject string, m proto.Message, timeout time.Duration,
 ) ([][]byte, error) {
-	if len(a.roster.Peers()) == 0 {
+	if len(a.edgeRoster.Peers()) == 0 {
 		return nil, nil
 	}
 	return a.bus.RequestMany(ctx, subject, m, timeout)
 }
 
-// tableDigest returns the digest of this edge's function table, with the leading scaler if one is known.
+// tableDigest returns the version and checksum of this edge's function table, together with the name and
+// address of the leading scaler if one is known.
 func (a *App) tableDigest() *wire.TableDigest {
-	d := a.table.Digest()
-	if leader := a.follower.Leader(); leader != nil {
+	d := a.functionTable.Digest()
+	if leader := a.tableFollower.Leader(); leader != nil {
 		d.Leader, d.LeaderApi = leader.GetLeader(), leader.GetLeaderApi()
 	}
 	return d
@@ -505,28 +512,29 @@ func (a *App) tableDigest() *wire.TableDigest {
 // checkLinks refuses to send the token and bus traffic unencrypted to another machine, unless EDGE_INSECURE
 // is set.
 func (a *App) checkLinks() error {
-	exposed, err := CheckLinks(a.options.Links, a.tlsFiles != nil)
-	if exposed && err == nil {
+	sendsPlaintextRemotely, err := CheckLinks(a.options.Links, a.tlsFiles != nil)
+	if sendsPlaintextRemotely && err == nil {
 		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
 	}
 	return err
 }
 
-// CheckLinks returns an error if a link to the queue is not allowed. exposed reports whether an unencrypted
-// link leaves this machine.
-func CheckLinks(links Links, encrypted bool) (exposed bool, err error) {
+// CheckLinks validates the URLs of the queue nodes and the bus. It returns an error if one is malformed, or
+// would be used without TLS although TLS is required. sendsPlaintextRemotely is true if EDGE_INSECURE has
+// allowed an unencrypted connection to another machine.
+func CheckLinks(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool, err error) {
 	var errs []error
-	for _, raw := range slices.Concat(links.QueueAPI, links.BusURLs) {
+	for _, raw := range slices.Concat(links.QueueAPIURLs, links.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(raw))
 		switch {
 		case err != nil || u.Host == "":
 			errs = append(errs, fmt.Errorf("reading the address %q: expected scheme://host:port", raw))
-		case encrypted:
+		case hasTLS:
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
 		case serve.Loopback(u.Host):
 		case links.Insecure:
-			exposed = true
+			sendsPlaintextRemotely = true
 		default:
 			errs = append(errs,
 				fmt.Errorf("refusing to send the edge's token unencrypted to %s on another machine: "+
@@ -534,5 +542,5 @@ func CheckLinks(links Links, encrypted bool) (exposed bool, err error) {
 					"or allow it with EDGE_INSECURE=true where the network is trusted", u.Host))
 		}
 	}
-	return exposed, errors.Join(errs...)
+	return sendsPlaintextRemotely, errors.Join(errs...)
 }

@@ -24,15 +24,19 @@ import (
 
 func testOptions(t *testing.T) app.Options {
 	t.Helper()
-	unreachable := unusedAddress(t)
+	unreachableAddr := unusedAddress(t)
 	return app.Options{
-		Name:   "edge-0",
-		Listen: app.Listen{Public: "127.0.0.1:0", Internal: "127.0.0.1:0", Admin: "127.0.0.1:0", PublicMetrics: true},
-		Links:  app.Links{QueueAPI: []string{"http://" + unreachable}, BusURLs: []string{"nats://" + unreachable}},
-		Access: app.Access{CorsAllow: "*"},
-		Sync:   app.Sync{MaxBody: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10},
+		Name: "edge-0",
+		Listen: app.Listen{
+			PublicAddress: "127.0.0.1:0", InternalAddress: "127.0.0.1:0", AdminAddress: "127.0.0.1:0", PublicMetrics: true,
+		},
+		Links: app.QueueLinks{
+			QueueAPIURLs: []string{"http://" + unreachableAddr}, BusURLs: []string{"nats://" + unreachableAddr},
+		},
+		Access: app.Access{CorsAllowOrigin: "*"},
+		Sync:   app.Sync{MaxBodyBytes: 1 << 20, MaxPendingPerFunction: 10, MaxPendingTotal: 10},
 		Async: app.Async{
-			Deliver: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBody: 1 << 20, MaxSubmissions: 10,
+			EnableDelivery: true, MaxDeliveries: 10, MaxDeliveryBytes: 1 << 20, MaxBodyBytes: 1 << 20, MaxSubmissions: 10,
 			MaxSubmissionBytes: 1 << 20, EventConcurrency: 10,
 		},
 		Drain: app.Drain{Timeout: time.Second},
@@ -69,8 +73,8 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.Close)
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
 	public, admin := "http://"+a.PublicAddr().String(), "http://"+a.AdminAddr().String()
 	for url, want := range map[string]string{
 		public + "/health":           "200 OK",
@@ -92,7 +96,7 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 	}
 	cancel()
 	select {
-	case err := <-ended:
+	case err := <-runResult:
 		if err != nil {
 			t.Errorf("stopped with %v", err)
 		}
@@ -105,9 +109,9 @@ func TestEdgeRunsWithoutQueue(t *testing.T) {
 // HTTP/2.
 func TestOversizedHeaderGets431(t *testing.T) {
 	t.Parallel()
-	o := testOptions(t)
-	o.Listen.MaxHeaderBytes, o.Listen.MaxURIBytes = 32<<10, 16<<10
-	a, err := app.New(t.Context(), o, slog.New(slog.DiscardHandler))
+	options := testOptions(t)
+	options.Listen.MaxHeaderBytes, options.Listen.MaxURIBytes = 32<<10, 16<<10
+	a, err := app.New(t.Context(), options, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,8 +120,8 @@ func TestOversizedHeaderGets431(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
 	for _, http2 := range []bool{false, true} {
 		var protocols http.Protocols
 		protocols.SetHTTP1(!http2)
@@ -140,7 +144,7 @@ func TestOversizedHeaderGets431(t *testing.T) {
 		client.CloseIdleConnections()
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-runResult; err != nil {
 		t.Errorf("stopped with %v", err)
 	}
 }
@@ -168,16 +172,16 @@ func TestHeaderLimitSettings(t *testing.T) {
 // without that listener.
 func TestEdgeStartsWhenWorkerAddressIsInUse(t *testing.T) {
 	t.Parallel()
-	other, err := net.Listen("tcp", "127.0.0.1:0")
+	occupyingListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer other.Close()
-	o := testOptions(t)
-	o.Listen.WebSocket = other.Addr().String()
+	defer occupyingListener.Close()
+	options := testOptions(t)
+	options.Listen.WebSocketAddress = occupyingListener.Addr().String()
 	ctx, cancel := context.WithCancel(t.Context())
 	var log strings.Builder
-	a, err := app.New(ctx, o, slog.New(slog.NewTextHandler(&log, nil)))
+	a, err := app.New(ctx, options, slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,13 +192,13 @@ func TestEdgeStartsWhenWorkerAddressIsInUse(t *testing.T) {
 	if !strings.Contains(log.String(), "EDGE_WEBSOCKET_ADDRESS") {
 		t.Errorf("the log does not say what to do: %s", log.String())
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
 	if code, _ := get(t, "http://"+a.PublicAddr().String()+"/health"); code != http.StatusOK {
 		t.Errorf("it answers %d", code)
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-runResult; err != nil {
 		t.Errorf("stopped with %v", err)
 	}
 }
@@ -211,14 +215,15 @@ func TestPublicListenerTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := testOptions(t)
-	o.Listen.TLSCertFile, o.Listen.TLSKeyFile = filepath.Join(t.TempDir(), "crt"), filepath.Join(t.TempDir(), "key")
-	if err := errors.Join(os.WriteFile(o.Listen.TLSCertFile, certificate, 0o600),
-		os.WriteFile(o.Listen.TLSKeyFile, key, 0o600)); err != nil {
+	options := testOptions(t)
+	options.Listen.TLSCertFile = filepath.Join(t.TempDir(), "crt")
+	options.Listen.TLSKeyFile = filepath.Join(t.TempDir(), "key")
+	if err := errors.Join(os.WriteFile(options.Listen.TLSCertFile, certificate, 0o600),
+		os.WriteFile(options.Listen.TLSKeyFile, key, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	a, err := app.New(ctx, o, slog.New(slog.DiscardHandler))
+	a, err := app.New(ctx, options, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,15 +231,15 @@ func TestPublicListenerTLS(t *testing.T) {
 	if err := a.Listen(ctx); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
-	t.Cleanup(func() { cancel(); <-ended })
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
+	t.Cleanup(func() { cancel(); <-runResult })
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca.PEM())
-	for _, h2 := range []bool{false, true} {
+	for _, useHTTP2 := range []bool{false, true} {
 		transport := &http.Transport{
 			TLSClientConfig:   &tls.Config{RootCAs: roots, ServerName: "edge.example", MinVersion: tls.VersionTLS12},
-			ForceAttemptHTTP2: h2,
+			ForceAttemptHTTP2: useHTTP2,
 		}
 		resp, err := (&http.Client{Transport: transport}).Get("https://" + a.PublicAddr().String() + "/health")
 		if err != nil {
@@ -242,8 +247,8 @@ func TestPublicListenerTLS(t *testing.T) {
 		}
 		_ = resp.Body.Close()
 		transport.CloseIdleConnections()
-		if resp.StatusCode != 200 || (resp.ProtoMajor == 2) != h2 {
-			t.Errorf("HTTP/2 %v: %s %s", h2, resp.Proto, resp.Status)
+		if resp.StatusCode != 200 || (resp.ProtoMajor == 2) != useHTTP2 {
+			t.Errorf("HTTP/2 %v: %s %s", useHTTP2, resp.Proto, resp.Status)
 		}
 	}
 	if code, _ := get(t, "http://"+a.PublicAddr().String()+"/health"); code != 400 {

@@ -19,17 +19,17 @@ func openFileLimit() int {
 	return int(min(limit.Cur, math.MaxInt32))
 }
 
-// fitConnectionLimit lowers EDGE_MAX_CONNECTIONS to what the open file limit allows, and logs a warning if it
-// does. It leaves a third of the descriptors for connections to functions: only a running call needs one,
-// while idle callers and those that wait for a cold start do not. Zero, which means no limit, is returned
-// unchanged.
-func fitConnectionLimit(wanted, openFiles int, log *slog.Logger) int {
-	possible := max(1, (openFiles-min(reservedDescriptors, openFiles/2))/3*2)
-	if wanted <= possible {
-		return wanted
+// fitConnectionLimit lowers configuredLimit (EDGE_MAX_CONNECTIONS) to what the open file limit allows, and
+// logs a warning if it does. Callers' connections get two thirds of the descriptors. One third is enough for
+// connections to functions, because idle callers and callers that wait for a cold start do not need one. A
+// configuredLimit of zero means no limit, and is returned unchanged.
+func fitConnectionLimit(configuredLimit, maxOpenFiles int, log *slog.Logger) int {
+	affordableLimit := max(1, (maxOpenFiles-min(reservedDescriptors, maxOpenFiles/2))/3*2)
+	if configuredLimit <= affordableLimit {
+		return configuredLimit
 	}
 	log.Warn("the limit of open files is too low for EDGE_MAX_CONNECTIONS, so fewer connections are allowed; "+
 		"raise it with ulimit -n, or with LimitNOFILE for systemd",
-		"open_files", openFiles, "needed", (wanted+1)/2*3+reservedDescriptors, "max_connections", possible)
-	return possible
+		"open_files", maxOpenFiles, "needed", (configuredLimit+1)/2*3+reservedDescriptors, "max_connections", affordableLimit)
+	return affordableLimit
 }

@@ -33,165 +33,182 @@ import (
 // buildServers creates the HTTP API, registers its handlers and metrics, and creates the servers for the
 // listeners.
 func (a *App) buildServers() {
-	o := a.options
-	rule := a.quotaRule()
-	uploads := message.NewBudget(o.Async.Uploads, 0, rule)
+	options := a.options
+	quotaRule := a.callerQuotaRule()
+	uploadBudget := message.NewBudget(options.Async.MaxUploads, 0, quotaRule)
 	requestCounts := &counters.Requests{}
-	var loops *eventloop.Loops // nil if the event loop is disabled or unsupported
+	var eventLoops *eventloop.Loops // nil if the event loop is disabled or unsupported
 	registry := obs.Registry("edge")
 	registry.MustRegister(&metrics.Collector{
 		Functions: a.functions, BusConnected: a.bus.Connected, BusOverruns: a.bus.Overruns,
-		Delivery:       func() (uint64, int) { s := a.deliverer.State(); return s.Session, s.Held },
-		Uploads:        uploads.InFlight,
-		Conns:          func() (int, uint64) { return a.public.Conns() },
-		EventLoopCalls: func() uint64 { return loops.CompletedCalls() },
-		Shed:           func() uint64 { return a.shed.RejectedCount() },
+		Delivery:       func() (uint64, int) { s := a.asyncDeliverer.State(); return s.Session, s.Held },
+		Uploads:        uploadBudget.InFlight,
+		Conns:          func() (int, uint64) { return a.publicServer.Conns() },
+		EventLoopCalls: func() uint64 { return eventLoops.CompletedCalls() },
+		Shed:           func() uint64 { return a.loadShedder.RejectedCount() },
 		Requests:       requestCounts,
-		Events:         a.publisher.EventCounts,
-		Shares:         a.publisher.ShareCounts,
+		Events:         a.eventPublisher.EventCounts,
+		Shares:         a.eventPublisher.ShareCounts,
 	})
-	registry.MustRegister(a.wakes, metrics.HealthCollector(a.checker.Issues), metrics.Workers(a.workers.ConnCount))
+	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),
+		metrics.Workers(a.workerHub.ConnCount))
 	metricsHandler := obs.Handler(registry, a.log)
 
-	if o.Traffic.ShedLoad {
-		a.shed = shed.New(o.Traffic.shedRule(), func(refusing bool, percent float64) {
-			a.log.Warn("CPU load shedding changed", "refusing", refusing, "percent", math.Round(percent))
+	if options.Traffic.ShedLoad {
+		a.loadShedder = shed.New(options.Traffic.shedRule(), func(isShedding bool, cpuPercent float64) {
+			a.log.Warn("CPU load shedding changed", "refusing", isShedding, "percent", math.Round(cpuPercent))
 		})
 	}
 	var accessLog *accesslog.Log
-	if o.Traffic.AccessLog {
-		accessLog = accesslog.New(a.log, o.Traffic.AccessLogPerSecond)
+	if options.Traffic.AccessLog {
+		accessLog = accesslog.New(a.log, options.Traffic.AccessLogPerSecond)
 	}
 	api := httpapi.New(httpapi.Options{
-		Functions: a.functions, Access: o.Rules, Cors: validate.NewCors(o.Access.CorsAllow), Keys: a.keys,
-		OperatorKeys: a.operatorKeys, Limits: o.Listen.requestLimits(), MaxBody: o.Sync.MaxBody,
-		InternalOnPublic: o.Listen.InternalOnPublic,
-		Synced:           a.table.Synced, AwaitSynced: a.table.WaitSynced, AccessLog: accessLog, Shed: a.shed,
+		Functions: a.functions, Access: options.AccessRules, Cors: validate.NewCors(options.Access.CorsAllowOrigin),
+		Keys:         a.callerKeys,
+		OperatorKeys: a.operatorKeys, Limits: options.Listen.requestLimits(), MaxBody: options.Sync.MaxBodyBytes,
+		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
+		Synced:                 a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
+		AccessLog: accessLog, Shed: a.loadShedder,
 		Tracer:   a.tracer,
 		Requests: requestCounts, Logger: a.log,
-		HealthIssues:  a.checker.Issues,
-		StrictOrigins: o.Access.StrictOrigins, CorsIsDefault: !o.Access.corsGiven, ProgramAgents: o.Access.ProgramAgents,
-		Published: published.Parse(o.Listen.Published), PublicPort: o.Listen.publicPort(), PublicTLS: a.publicCert != nil,
+		HealthIssues:  a.healthChecker.Issues,
+		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
+		NonBrowserAgents: options.Access.NonBrowserAgents,
+		PublishedPorts:   published.Parse(options.Listen.PublishedPorts), PublicPort: options.Listen.publicPort(),
+		PublicTLS: a.publicCert != nil,
 	})
-	calls := &call.Handler{
+	syncHandler := &call.Handler{
 		Waker: a.waker, Forwarder: a.forwarder,
-		Upgraded: quota.NewPool("upgraded connections", int64(o.Listen.MaxUpgraded), rule),
-		Enqueue:  api.Handler(route.AsyncFunction), WaitingPage: a.waitingPage,
+		Upgraded:     quota.NewPool("upgraded connections", int64(options.Listen.MaxUpgradedConns), quotaRule),
+		EnqueueAsync: api.HandlerFor(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
-	api.HandleSync(calls.Serve)
-	api.HandleWake(a.waker.Wake, calls.Await)
+	api.HandleSync(syncHandler.Serve)
+	api.HandleWake(a.waker.Wake, syncHandler.ServeAwaitReady)
 	api.HandleStatusStream(httpapi.StatusStream{
-		Lengths: dashboard.NewLengths(a.client.Demand).Read, Shutdown: a.shutdown,
-		Viewers: quota.NewPool("status streams", int64(o.Listen.MaxPolls), rule),
+		QueueLengths: dashboard.NewQueueLengthReader(a.queueClient.Demand).Read, Shutdown: a.shutdown,
+		StreamSlots: quota.NewPool("status streams", int64(options.Listen.MaxLongPolls), quotaRule),
 	})
 	api.HandleHome(obs.Describe("edge"))
-	if o.Listen.Dashboard {
-		api.HandleDashboard(httpapi.Dashboard{Follow: a.feed.Follow, InternalAddr: func() net.Addr {
-			return a.internal.Addr()
+	if options.Listen.EnableDashboard {
+		api.HandleDashboard(httpapi.DashboardRoutes{StreamEvents: a.dashboardFeed.Follow, InternalAddr: func() net.Addr {
+			return a.internalServer.Addr()
 		}})
 	}
-	budget := message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule)
-	accepter := async.Accepter{Submit: a.submitOp, Deliverer: a.deliverer}
+	submissionBudget := message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule)
+	accepter := async.Accepter{Submit: a.submitOp, Deliverer: a.asyncDeliverer}
 	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) {
-		return a.deliverer.Session(ctx)
+		return a.asyncDeliverer.Session(ctx)
 	})
-	polls := quota.NewPool("requests that wait for calls", int64(o.Listen.MaxPolls), rule)
-	api.HandleAsync(httpapi.Async{
-		Accept: accepter.Accept,
-		AcceptLarge: func(
-			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions,
+	longPollSlots := quota.NewPool("requests that wait for calls", int64(options.Listen.MaxLongPolls), quotaRule)
+	api.HandleAsync(httpapi.AsyncRoutes{
+		Enqueue: accepter.Accept,
+		EnqueueStreamed: func(
+			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
+			options message.CallOptions,
 		) (string, error) {
-			return uploader.Accept(ctx, function, request, body, o)
+			return uploader.Accept(ctx, function, request, body, options)
 		},
-		Do: a.submitOp, GetCall: a.client.GetCall, GetResult: a.client.GetResult,
-		Polls: polls, Budget: budget, Uploads: uploads, MaxBody: o.Async.MaxBody,
-		MaxKeylessDelay: o.Access.MaxKeylessDelay, Log: a.log,
+		SubmitOp: a.submitOp, GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult,
+		LongPollSlots: longPollSlots, SubmissionBudget: submissionBudget, UploadBudget: uploadBudget,
+		MaxBodyBytes:    options.Async.MaxBodyBytes,
+		MaxKeylessDelay: options.Access.MaxKeylessDelay, Log: a.log,
 	})
-	publicData := o.Data.isPublic(a.log)
-	if publicData {
+	dataIsPublic := options.Data.isPublic(a.log)
+	if dataIsPublic {
 		a.log.Warn("data is public: every caller of the public listener may read and write /data, "+
 			"with a key if EDGE_API_KEYS_FILE is set; "+
-			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.keys != nil)
+			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.callerKeys != nil)
 	}
-	api.HandleData(httpapi.Data{
-		Public: publicData, Ask: a.client.AskData, Upload: uploader.UploadFile,
-		DownloadRange: a.client.ReadFileRange,
+	api.HandleData(httpapi.DataRoutes{
+		IsPublic: dataIsPublic, SendToQueue: a.queueClient.AskData, Upload: uploader.UploadFile,
+		DownloadRange: a.queueClient.ReadFileRange,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
-			return async.NewChecksumReader(a.client.ReadFile(ctx, file), file.GetSize(), file.GetSum())
+			return async.NewChecksumReader(a.queueClient.ReadFile(ctx, file), file.GetSize(), file.GetSum())
 		},
-		Values:    message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
-		Files:     message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule),
-		Uploads:   quota.NewPool("files that go up", o.Data.Transfers, rule),
-		Downloads: quota.NewPool("files that go down", o.Data.Transfers, rule),
-		Polls:     polls, Shutdown: a.shutdown, Log: a.log,
+		ValueBudget:   message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
+		FileBudget:    message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
+		UploadSlots:   quota.NewPool("files that go up", options.Data.MaxFileTransfers, quotaRule),
+		DownloadSlots: quota.NewPool("files that go down", options.Data.MaxFileTransfers, quotaRule),
+		LongPollSlots: longPollSlots, Shutdown: a.shutdown, Log: a.log,
 	})
-	api.HandleJobs(httpapi.Jobs{
-		Change: a.client.ChangeJobs, GetRun: a.client.GetJobRun, ListRuns: a.client.ListJobRuns, List: a.client.ListJobs,
-		ListSchedules: a.client.ListJobSchedules, Polls: polls, Log: a.log,
+	api.HandleJobs(httpapi.JobRoutes{
+		ApplyChanges: a.queueClient.ChangeJobs, GetRun: a.queueClient.GetJobRun, ListRuns: a.queueClient.ListJobRuns,
+		ListJobs:      a.queueClient.ListJobs,
+		ListSchedules: a.queueClient.ListJobSchedules, LongPollSlots: longPollSlots, Log: a.log,
 	})
-	api.HandleLogs(httpapi.Logs{
-		Read: a.client.ReadLog, GetRun: a.client.GetJobRun, Polls: polls, Shutdown: a.shutdown, Log: a.log,
+	api.HandleLogs(httpapi.LogRoutes{
+		ReadLog: a.queueClient.ReadLog, GetRun: a.queueClient.GetJobRun, ReaderSlots: longPollSlots,
+		Shutdown: a.shutdown, Log: a.log,
 	})
-	api.HandleEvents(httpapi.Events{
-		Publish: a.publisher.Publish, MaxMessage: a.publisher.MaxWorkerMessage,
-		Budget: message.NewBudget(o.Async.MaxSubmissions, o.Async.MaxSubmissionBytes, rule), MaxBody: o.Async.EventMaxBody,
+	api.HandleEvents(httpapi.EventRoutes{
+		Publish: a.eventPublisher.Publish, MaxWorkerMessageBytes: a.eventPublisher.MaxWorkerMessage,
+		Budget:       message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
+		MaxBodyBytes: options.Async.MaxEventBodyBytes,
 	})
-	api.HandleOperator(httpapi.Operator{
-		BusRequest: a.busRequest, Do: a.submitOp, Cluster: a.client.Cluster, ReadState: a.client.Facts, Digest: a.tableDigest,
-		MaxReplicas: o.Async.MaxReplicas, Log: a.log,
-		Calls: httpapi.Calls{Get: a.client.GetCall, Result: a.client.GetResult},
-		CollectAttempts: func(ctx context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return a.recentAttempts.Gather(ctx, ask, a.requestFromOtherEdges)
+	api.HandleOperator(httpapi.OperatorRoutes{
+		BusRequest: a.requestOnBus, SubmitOp: a.submitOp, FetchQueueMembers: a.queueClient.Cluster,
+		FetchQueueState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
+		MaxReplicas: options.Async.MaxManualReplicas, Log: a.log,
+		CallReader: httpapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
+		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
+			return a.recentAttempts.Gather(ctx, query, a.requestFromOtherEdges)
 		},
 	})
-	api.HandleQueue(httpapi.Queue{Ask: a.client.Ask, Log: a.log, FlushStats: func(ctx context.Context) {
-		statsreport.FlushAll(ctx, a.bus, len(a.roster.Peers())+2) // plus this edge and the leading scaler
+	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.Ask, Log: a.log, FlushStats: func(
+		ctx context.Context,
+	) {
+		statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // the 2 are this edge and the leading scaler
 	}})
-	if o.Listen.PublicMetrics {
+	if options.Listen.PublicMetrics {
 		api.HandleHealth(a.checkReady, metricsHandler)
 	} else {
 		api.HandleHealth(a.checkReady, nil)
 	}
-	public := serve.Options{
-		Name: "public", Handler: markActive(api.Public()), Log: a.log, MaxConns: o.Listen.MaxConnections,
-		IdleTimeout: o.Listen.IdleTimeout,
-		// Package validate enforces the header and URI limits separately. The server allows twice their sum,
-		// so that callers get our error: that of net/http does not name the limit, and closes HTTP/2
-		// connections.
-		MaxHeaderBytes: 2 * (o.Listen.MaxHeaderBytes + o.Listen.MaxURIBytes),
-		PeerSilence:    o.Sync.callerIdleTimeout(),
+	publicOptions := serve.Options{
+		Name: "public", Handler: markActive(api.Public()), Log: a.log, MaxConns: options.Listen.MaxConnections,
+		IdleTimeout: options.Listen.IdleTimeout,
+		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
+		// well above them, so that an oversized request gets the edge's error response. The response of
+		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.
+		MaxHeaderBytes: 2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
+		PeerSilence:    options.Sync.effectiveCallerIdleTimeout(),
 	}
-	if o.Listen.MaxConnections > 0 {
-		public.MaxPerAddress = int(rule.CallerLimit(int64(o.Listen.MaxConnections)))
-		public.Unlimited = o.Rules.IsSharedAddress
+	if options.Listen.MaxConnections > 0 {
+		publicOptions.MaxPerAddress = int(quotaRule.CallerLimit(int64(options.Listen.MaxConnections)))
+		publicOptions.Unlimited = options.AccessRules.IsSharedAddress
 	}
-	internal := public
-	internal.Name, internal.Handler = "internal", markActive(api.Internal())
-	internal.MaxConns, internal.MaxPerAddress = 0, 0
-	public.Plain = o.Listen.FastPath
-	if o.Listen.EventLoop {
-		loops = eventloop.New(eventloop.Options{API: api, Calls: calls, Pool: a.upstream, Log: a.log})
+	internalOptions := publicOptions
+	internalOptions.Name, internalOptions.Handler = "internal", markActive(api.InternalHandler())
+	internalOptions.MaxConns, internalOptions.MaxPerAddress = 0, 0
+	publicOptions.Plain = options.Listen.FastPath
+	if options.Listen.EventLoop {
+		eventLoops = eventloop.New(eventloop.Options{API: api, Calls: syncHandler, Pool: a.replicaPool, Log: a.log})
 	}
-	if loops != nil {
-		public.Parking = loops
+	if eventLoops != nil {
+		publicOptions.Parking = eventLoops
 	}
 	if a.publicCert != nil {
-		public.TLS = a.publicCert.Config()
+		publicOptions.TLS = a.publicCert.Config()
 	}
-	a.public, a.internal = serve.New(public), serve.New(internal)
-	workerOptions := httpapi.Workers{Accept: a.workers.Accept, Open: o.Workers.Open, OnPublic: o.Workers.OnPublic}
+	a.publicServer, a.internalServer = serve.New(publicOptions), serve.New(internalOptions)
+	workerRoutes := httpapi.WorkerRoutes{
+		Accept: a.workerHub.Accept, AllowAnyone: options.Workers.AllowAnyone,
+		OnPublicListener: options.Workers.OnPublicListener,
+	}
 	a.workerServer = serve.New(serve.Options{
-		Name: "websocket", Handler: api.HandleWorkers(workerOptions), Log: a.log, HTTP1Only: true, TLS: public.TLS,
-		MaxConns: public.MaxConns, MaxPerAddress: public.MaxPerAddress, Unlimited: public.Unlimited,
+		Name: "websocket", Handler: api.HandleWorkers(workerRoutes), Log: a.log, HTTP1Only: true, TLS: publicOptions.TLS,
+		MaxConns: publicOptions.MaxConns, MaxPerAddress: publicOptions.MaxPerAddress, Unlimited: publicOptions.Unlimited,
 	})
-	a.admin = serve.New(serve.Options{
+	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Handler: serve.Admin{
-			Ready: a.checkReady, Metrics: metricsHandler, Profile: o.Listen.Profile,
+			Ready: a.checkReady, Metrics: metricsHandler, Profile: options.Listen.EnablePprof,
 		}.Handler(), Log: a.log, HTTP1Only: true,
 	})
 }
 
-// markActive tells package rest on each request that the process is busy, which ends its idle mode.
+// markActive wraps next so that each request ends the process's idle mode, in which package rest lowers
+// GOMAXPROCS to 1.
 func markActive(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest.MarkActive()
@@ -199,8 +216,9 @@ func markActive(next http.Handler) http.Handler {
 	})
 }
 
-// Listen opens the listeners. It is not an error if the workers' address is in use: earlier releases had no
-// such listener, so two edges on one machine may have the same setting.
+// Listen opens the listeners. If the address of the workers' WebSocket listener is in use, it only logs a
+// warning: earlier releases had no such listener, so two existing edges on one machine may both have the
+// default address.
 func (a *App) Listen(ctx context.Context) error {
 	var workerErr error
 	if address := a.options.webSocketAddress(); address != "" {
@@ -214,27 +232,27 @@ func (a *App) Listen(ctx context.Context) error {
 	return errors.Join(
 		workerErr,
 		a.listenForPeers(ctx),
-		a.public.Listen(ctx, a.options.Listen.Public),
-		a.internal.Listen(ctx, a.options.Listen.Internal),
-		a.admin.Listen(ctx, a.options.Listen.Admin),
+		a.publicServer.Listen(ctx, a.options.Listen.PublicAddress),
+		a.internalServer.Listen(ctx, a.options.Listen.InternalAddress),
+		a.adminServer.Listen(ctx, a.options.Listen.AdminAddress),
 	)
 }
 
 // PublicAddr returns the address of the public listener.
-func (a *App) PublicAddr() net.Addr { return a.public.Addr() }
+func (a *App) PublicAddr() net.Addr { return a.publicServer.Addr() }
 
 // InternalAddr returns the address of the internal listener.
-func (a *App) InternalAddr() net.Addr { return a.internal.Addr() }
+func (a *App) InternalAddr() net.Addr { return a.internalServer.Addr() }
 
 // AdminAddr returns the address of the admin listener.
-func (a *App) AdminAddr() net.Addr { return a.admin.Addr() }
+func (a *App) AdminAddr() net.Addr { return a.adminServer.Addr() }
 
 // checkReady returns nil if the edge is ready for requests, and the reason otherwise.
 func (a *App) checkReady() error {
 	switch {
-	case a.stopping.Load():
+	case a.isStopping.Load():
 		return errors.New("stopping")
-	case !a.table.Synced():
+	case !a.functionTable.Synced():
 		return errors.New("the function table has not been read yet: no queue node has it, or none can be reached")
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-func TestProgramUserAgentsMustNotMatchBrowsers(t *testing.T) {
+func TestNonBrowserAgentsSettingMustNotMatchBrowsers(t *testing.T) {
 	t.Parallel()
 	for value, valid := range map[string]bool{
 		"billing/, reports": true, "Mozilla/5.0 (compatible; billing/1.0)": true,

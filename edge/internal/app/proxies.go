@@ -9,28 +9,28 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// proxyCheck warns if a replica has the address of a trusted proxy. Such a replica can impersonate any caller
+// proxyOverlapWarner warns if a replica has the address of a trusted proxy. Such a replica can impersonate any caller
 // with X-Forwarded-For, and so call any private function. This happens when EDGE_TRUSTED_PROXIES lists the
 // pod network instead of the proxy's own address.
-type proxyCheck struct {
-	rules  access.Rules
-	log    *slog.Logger
-	warned atomic.Bool // one warning is enough, since the setting cannot change at run time
+type proxyOverlapWarner struct {
+	rules     access.Rules
+	log       *slog.Logger
+	hasWarned atomic.Bool // one warning is enough, since the setting cannot change at run time
 }
 
-// checkRecord warns about the first replica in record that is also a trusted proxy. It ignores loopback,
-// which a proxy and the functions share on a laptop.
-func (c *proxyCheck) checkRecord(record *wire.FunctionRecord) {
-	if len(c.rules.TrustedProxies) == 0 || c.warned.Load() {
+// warnIfReplicaIsProxy warns about the first replica of a function whose address is also that of a trusted
+// proxy. It ignores loopback addresses, because on a laptop the proxy and all functions share them.
+func (w *proxyOverlapWarner) warnIfReplicaIsProxy(record *wire.FunctionRecord) {
+	if len(w.rules.TrustedProxies) == 0 || w.hasWarned.Load() {
 		return
 	}
 	for _, replica := range record.GetReplicas() {
 		address, err := netip.ParseAddr(replica.GetHost())
-		if err != nil || address.IsLoopback() || !c.rules.TrustsProxy(address) {
+		if err != nil || address.IsLoopback() || !w.rules.TrustsProxy(address) {
 			continue
 		}
-		if c.warned.CompareAndSwap(false, true) {
-			c.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; "+
+		if w.hasWarned.CompareAndSwap(false, true) {
+			w.log.Warn("a function can pretend to be any caller, because its address is in EDGE_TRUSTED_PROXIES; "+
 				"name the addresses of proxies only",
 				"fn", record.GetName(), "replica", replica.GetName(), "address", address.String())
 		}

@@ -24,12 +24,13 @@ func TestReplicaInTrustedProxiesIsLoggedOnce(t *testing.T) {
 		records []*wire.FunctionRecord
 		want    string // expected in the log line; empty if nothing is logged
 	}{
-		{"every pod is trusted", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{
+		{"pod network listed as trusted proxies", []string{"10.0.0.0/8"}, []*wire.FunctionRecord{
 			newRecord("asleep", ""), newRecord("shop", "10.244.1.7"), newRecord("shop", "10.244.1.8"),
 		}, "fn=shop"},
-		{"the proxy alone is trusted",
+		{"only the proxy's address is listed",
 			[]string{"10.244.1.6/32"}, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
-		{"a proxy of a laptop", []string{"127.0.0.1/32"}, []*wire.FunctionRecord{newRecord("shop", "127.0.0.1")}, ""},
+		{"proxy and replica share loopback",
+			[]string{"127.0.0.1/32"}, []*wire.FunctionRecord{newRecord("shop", "127.0.0.1")}, ""},
 		{"no proxy", nil, []*wire.FunctionRecord{newRecord("shop", "10.244.1.7")}, ""},
 	} {
 		var out bytes.Buffer
@@ -37,9 +38,9 @@ func TestReplicaInTrustedProxiesIsLoggedOnce(t *testing.T) {
 		for _, proxy := range c.proxies {
 			rules.TrustedProxies = append(rules.TrustedProxies, netip.MustParsePrefix(proxy))
 		}
-		check := proxyCheck{rules: rules, log: slog.New(slog.NewTextHandler(&out, nil))}
+		warner := proxyOverlapWarner{rules: rules, log: slog.New(slog.NewTextHandler(&out, nil))}
 		for _, record := range c.records {
-			check.checkRecord(record)
+			warner.warnIfReplicaIsProxy(record)
 		}
 		lines := strings.Count(out.String(), "\n")
 		if c.want == "" && lines != 0 || c.want != "" && (lines != 1 || !strings.Contains(out.String(), c.want)) {

@@ -16,10 +16,10 @@ import (
 func TestPublicDataIsLoggedAtStart(t *testing.T) {
 	t.Parallel()
 	for visibility, want := range map[string]bool{"Public": true, "Private": false} {
-		o := testOptions(t)
-		o.Data.Visibility = visibility
+		options := testOptions(t)
+		options.Data.Visibility = visibility
 		var out bytes.Buffer
-		a, err := app.New(t.Context(), o, slog.New(slog.NewTextHandler(&out, nil)))
+		a, err := app.New(t.Context(), options, slog.New(slog.NewTextHandler(&out, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -30,22 +30,22 @@ func TestPublicDataIsLoggedAtStart(t *testing.T) {
 	}
 }
 
-func TestExplicitWildcardOpensPublicDataToPages(t *testing.T) {
+func TestPublicDataAllowsAnyOriginOnlyIfConfiguredExplicitly(t *testing.T) {
 	t.Parallel()
-	allowed := map[string]string{
+	wantAllowOriginBySetting := map[string]string{
 		"OTHER=1": "", "EDGE_CORS_ALLOW_ORIGIN=": "", "EDGE_CORS_ALLOW_ORIGIN=*": "*", "SlimFaas__CorsAllowOrigin=*": "*",
 	}
 	urls := map[string]string{} // all edges start first, so that their waits for a function table overlap
-	for variable := range allowed {
-		o := testOptions(t)
-		o.Data.Visibility = "Public"
-		if _, err := settings.Load("EDGE_", &o.Access, []string{variable}); err != nil {
+	for setting := range wantAllowOriginBySetting {
+		options := testOptions(t)
+		options.Data.Visibility = "Public"
+		if _, err := settings.Load("EDGE_", &options.Access, []string{setting}); err != nil {
 			t.Fatal(err)
 		}
-		urls[variable] = startEdge(t, o)
+		urls[setting] = startEdge(t, options)
 	}
-	for variable, want := range allowed {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, urls[variable]+"/data/sets/a", nil)
+	for setting, want := range wantAllowOriginBySetting {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodOptions, urls[setting]+"/data/sets/a", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,17 +56,17 @@ func TestExplicitWildcardOpensPublicDataToPages(t *testing.T) {
 		}
 		response.Body.Close()
 		if got := response.Header.Get("Access-Control-Allow-Origin"); got != want {
-			t.Errorf("%s: Access-Control-Allow-Origin = %q, want %q", variable, got, want)
+			t.Errorf("%s: Access-Control-Allow-Origin = %q, want %q", setting, got, want)
 		}
 	}
 }
 
 // startEdge runs an edge until the test ends, and returns the URL of its public listener.
-func startEdge(t *testing.T, o app.Options) string {
+func startEdge(t *testing.T, options app.Options) string {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	a, err := app.New(ctx, o, slog.New(slog.DiscardHandler))
+	a, err := app.New(ctx, options, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,10 +74,10 @@ func startEdge(t *testing.T, o app.Options) string {
 	if err := a.Listen(ctx); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
 	t.Cleanup(func() {
-		if err := <-ended; err != nil {
+		if err := <-runResult; err != nil {
 			t.Errorf("the edge stopped with %v", err)
 		}
 	})

@@ -19,63 +19,66 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// Workers holds the settings for workers: who may connect, and how other edges reach the workers of this
+// Workers holds the settings for workers, which are processes that connect to an edge by WebSocket to receive
+// a function's calls. The settings control who may connect, and how other edges reach the workers of this
 // edge.
 type Workers struct {
-	Names       []string `env:"WORKERS" doc:"Names that workers with a key may register, comma list of holder=name: partner=billing,partner=reports-*."`
-	Open        bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let everybody register any free name, and get its calls and public events."`
-	OnPublic    bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Answer /ws on the public listener, too."`
-	MaxWorkers  int      `env:"MAX_WORKERS" envDefault:"10000" doc:"Workers that may be connected; more is 503."`
-	Port        string   `env:"WEBSOCKET_PORT" alias:"SlimFaas__WebSocketPort" doc:"Replaces the port of EDGE_WEBSOCKET_ADDRESS. 0: nothing listens."`
-	PeerAddress string   `env:"PEER_ADDRESS" envDefault:":5004" doc:"Address at which other edges reach this edge's workers. A single edge needs none: write none."`
+	AllowedNames     []string `env:"WORKERS" doc:"Names that workers with a key may register, comma list of holder=name: partner=billing,partner=reports-*."`
+	AllowAnyone      bool     `env:"WORKERS_OPEN" envDefault:"false" doc:"Let everybody register any free name, and get its calls and public events."`
+	OnPublicListener bool     `env:"WORKERS_ON_PUBLIC" envDefault:"false" doc:"Answer /ws on the public listener, too."`
+	MaxWorkers       int      `env:"MAX_WORKERS" envDefault:"10000" doc:"Workers that may be connected; more is 503."`
+	WebSocketPort    string   `env:"WEBSOCKET_PORT" alias:"SlimFaas__WebSocketPort" doc:"Replaces the port of EDGE_WEBSOCKET_ADDRESS. 0: nothing listens."`
+	PeerAddress      string   `env:"PEER_ADDRESS" envDefault:":5004" doc:"Address at which other edges reach this edge's workers. A single edge needs none: write none."`
 }
 
 // Validate implements settings.Validator.
 func (w *Workers) Validate() error {
 	errs := []error{requirePositive(map[string]int64{"MAX_WORKERS": int64(w.MaxWorkers)})}
-	if _, err := worker.ParseNames(w.Names); err != nil {
+	if _, err := worker.ParseNames(w.AllowedNames); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_WORKERS: %w", err))
 	}
-	if _, err := strconv.ParseUint(w.Port, 10, 16); w.Port != "" && err != nil {
-		errs = append(errs, fmt.Errorf("EDGE_WEBSOCKET_PORT=%s: expected a port, or 0", w.Port))
+	if _, err := strconv.ParseUint(w.WebSocketPort, 10, 16); w.WebSocketPort != "" && err != nil {
+		errs = append(errs, fmt.Errorf("EDGE_WEBSOCKET_PORT=%s: expected a port, or 0", w.WebSocketPort))
 	}
 	return errors.Join(errs...)
 }
 
 // webSocketAddress returns the address of the workers' listener, or "" if it is disabled.
-func (o *Options) webSocketAddress() string {
-	host, _, err := net.SplitHostPort(o.Listen.WebSocket)
+func (options *Options) webSocketAddress() string {
+	host, _, err := net.SplitHostPort(options.Listen.WebSocketAddress)
 	switch {
-	case o.Listen.WebSocket == "none" || o.Workers.Port == "0":
+	case options.Listen.WebSocketAddress == "none" || options.Workers.WebSocketPort == "0":
 		return ""
-	case o.Workers.Port != "" && err == nil:
-		return net.JoinHostPort(host, o.Workers.Port)
+	case options.Workers.WebSocketPort != "" && err == nil:
+		return net.JoinHostPort(host, options.Workers.WebSocketPort)
 	}
-	return o.Listen.WebSocket
+	return options.Listen.WebSocketAddress
 }
 
-// maxPeerHeaderBytes limits the header of a call between edges. It fits a caller's largest header with an
-// escaped target.
+// maxPeerHeaderBytes limits the size of the request header when one edge forwards a call to another. It is
+// large enough for the largest header that a caller may send, plus the caller's URL in escaped form.
 const maxPeerHeaderBytes = 256 << 10
 
-// setUpWorkers creates the worker hub and the server for calls from other edges. It returns the transport
-// that reaches both workers and ordinary replicas.
+// setUpWorkers creates the hub that holds the workers' connections, and the server that accepts calls for
+// these workers from other edges. It returns the transport that reaches both workers and ordinary replicas.
 func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
-	o := a.options
-	names, err := worker.ParseNames(o.Workers.Names)
+	options := a.options
+	allowedNames, err := worker.ParseNames(options.Workers.AllowedNames)
 	if err != nil {
 		return nil, fmt.Errorf("reading EDGE_WORKERS: %w", err)
 	}
-	if o.Workers.Open {
+	if options.Workers.AllowAnyone {
 		a.log.Warn("EDGE_WORKERS_OPEN is set: anyone may register as a worker and receive the calls of an unused name")
 	}
-	a.workers = worker.NewHub(worker.Options{
-		Queue: a.client, Address: a.peerAddress, Names: names, DrainTimeout: o.Drain.Timeout, Log: a.log,
-		ConnLimit: quota.NewPool("workers", int64(o.Workers.MaxWorkers), a.quotaRule()),
-		Session:   func() (uint64, bool) { s := a.deliverer.State(); return s.Session, s.Node != "" },
+	a.workerHub = worker.NewHub(worker.Options{
+		Queue: a.queueClient, Address: a.advertisedPeerAddress, Names: allowedNames,
+		DrainTimeout: options.Drain.Timeout, Log: a.log,
+		ConnLimit: quota.NewPool("workers", int64(options.Workers.MaxWorkers), a.callerQuotaRule()),
+		Session:   func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.Node != "" },
 	})
 	serverOptions := serve.Options{
-		Name: "peers", Handler: a.workers.PeerHandler(token), Log: a.log, HTTP1Only: true, MaxHeaderBytes: maxPeerHeaderBytes,
+		Name: "peers", Handler: a.workerHub.PeerHandler(token), Log: a.log, HTTP1Only: true,
+		MaxHeaderBytes: maxPeerHeaderBytes,
 	}
 	poolOptions := upstream.Options{MaxIdle: 512, IdleTimeout: serve.IdleTimeout / 2, MaxHeader: maxPeerHeaderBytes}
 	if a.tlsFiles != nil {
@@ -83,12 +86,12 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		poolOptions.TLS = a.tlsFiles.Client(tlsconf.Names("edge"))
 	}
 	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
-	return &worker.Transport{Hub: a.workers, Direct: a.upstream, Peers: a.peerPool, Token: token}, nil
+	return &worker.Transport{Hub: a.workerHub, Direct: a.replicaPool, Peers: a.peerPool, Token: token}, nil
 }
 
 // listenForPeers opens the listener for other edges. Without TLS it binds to loopback, unless EDGE_INSECURE
-// is set. If the port is in use, it picks a free one: earlier releases had no such listener, so two edges on
-// one machine may have the same setting.
+// is set. If the port is in use, it picks a free one: earlier releases had no such listener, so two existing
+// edges on one machine may both have the default port.
 func (a *App) listenForPeers(ctx context.Context) error {
 	address := a.options.Workers.PeerAddress
 	if address == "" || address == "none" {
@@ -99,7 +102,7 @@ func (a *App) listenForPeers(ctx context.Context) error {
 		return fmt.Errorf("reading EDGE_PEER_ADDRESS: %w", err)
 	}
 	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.Loopback(address) {
-		host = "127.0.0.1" // the queue is on this machine, so all edges are
+		host = "127.0.0.1" // checkLinks allows only a local queue in this case, so all edges are local too
 	}
 	err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port))
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -109,20 +112,20 @@ func (a *App) listenForPeers(ctx context.Context) error {
 	return err
 }
 
-// peerAddress returns the address at which other edges reach this edge. If the listener is bound to all
+// advertisedPeerAddress returns the address at which other edges reach this edge. If the listener is bound to all
 // interfaces, that is the local address from which this edge reaches the queue.
-func (a *App) peerAddress(ctx context.Context) (string, error) {
-	if known := a.advertisedAddr.Load(); known != nil {
-		return *known, nil
+func (a *App) advertisedPeerAddress(ctx context.Context) (string, error) {
+	if cached := a.advertisedAddr.Load(); cached != nil {
+		return *cached, nil
 	}
 	if a.peerServer.Addr() == nil {
 		return "", nil
 	}
 	addrPort, err := netip.ParseAddrPort(a.peerServer.Addr().String())
 	if err == nil && addrPort.Addr().IsUnspecified() {
-		var local netip.Addr
-		local, err = localAddressTowards(ctx, a.options.Links.QueueAPI)
-		addrPort = netip.AddrPortFrom(local, addrPort.Port())
+		var localAddr netip.Addr
+		localAddr, err = localAddressTowards(ctx, a.options.Links.QueueAPIURLs)
+		addrPort = netip.AddrPortFrom(localAddr, addrPort.Port())
 	}
 	if err != nil {
 		return "", fmt.Errorf("finding this edge's address; write it into EDGE_PEER_ADDRESS: %w", err)
@@ -146,9 +149,9 @@ func localAddressTowards(ctx context.Context, urls []string) (netip.Addr, error)
 			errs = append(errs, err)
 			continue
 		}
-		local := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+		localAddr := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 		_ = conn.Close()
-		return local, nil
+		return localAddr, nil
 	}
 	return netip.Addr{}, errors.Join(errs...)
 }

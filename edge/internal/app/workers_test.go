@@ -16,14 +16,14 @@ import (
 // environ.
 func startEdgeForWorkers(t *testing.T, address string, environ ...string) {
 	t.Helper()
-	o := testOptions(t)
-	o.Listen.WebSocket = address
+	options := testOptions(t)
+	options.Listen.WebSocketAddress = address
 	environ = append(environ, "EDGE_WORKERS_OPEN=true", "EDGE_PEER_ADDRESS=none")
-	if _, err := settings.Load("EDGE_", &o.Workers, environ); err != nil {
+	if _, err := settings.Load("EDGE_", &options.Workers, environ); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	a, err := app.New(ctx, o, slog.New(slog.DiscardHandler))
+	a, err := app.New(ctx, options, slog.New(slog.DiscardHandler))
 	if err == nil {
 		err = a.Listen(ctx)
 	}
@@ -31,11 +31,11 @@ func startEdgeForWorkers(t *testing.T, address string, environ ...string) {
 		cancel()
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- a.Run(ctx) }()
+	runResult := make(chan error, 1)
+	go func() { runResult <- a.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		<-ended
+		<-runResult
 		a.Close()
 	})
 }
@@ -62,12 +62,12 @@ func dialWebSocket(t *testing.T, address string) (status int) {
 
 func TestWebSocketPortAliasMovesOrDisablesListener(t *testing.T) {
 	t.Parallel()
-	free := testkit.FreeAddresses(t, 3)
-	_, port, _ := net.SplitHostPort(free[1])
-	startEdgeForWorkers(t, free[0], "SlimFaas__WebSocketPort="+port)
-	startEdgeForWorkers(t, free[2], "SlimFaas__WebSocketPort=0")
+	freeAddrs := testkit.FreeAddresses(t, 3)
+	_, port, _ := net.SplitHostPort(freeAddrs[1])
+	startEdgeForWorkers(t, freeAddrs[0], "SlimFaas__WebSocketPort="+port)
+	startEdgeForWorkers(t, freeAddrs[2], "SlimFaas__WebSocketPort=0")
 	for i, want := range []int{0, http.StatusSwitchingProtocols, 0} {
-		if got := dialWebSocket(t, free[i]); got != want {
+		if got := dialWebSocket(t, freeAddrs[i]); got != want {
 			t.Errorf("address %d answers %d, want %d", i, got, want)
 		}
 	}

@@ -18,28 +18,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// affinityCookie holds the token of the caller's replica (SlimFaas/SessionAffinity: cookie).
+// affinityCookie is the name of the cookie that binds a caller to a replica. Its value is a replicaToken. It
+// is used if the annotation SlimFaas/SessionAffinity is "cookie".
 const affinityCookie = "slimfaas-replica"
 
-// With header affinity, the edge prefixes the application's header value with a token and tokenSeparator.
+// With header affinity, the function names its sessions in a header of its own. The edge prefixes that
+// header's value with a replicaToken and tokenSeparator in responses, and removes the prefix from requests.
 const (
 	tokenLength    = 16
 	tokenSeparator = "~"
 )
 
-// replicaToken identifies one incarnation of a replica without revealing its name. Every edge computes the
-// same token, so edges need no shared state.
+// replicaToken returns an opaque ID of a replica, which changes when the replica restarts and does not reveal
+// its name. Every edge computes the same token, so edges need no shared state.
 func replicaToken(f *replica.Function, r *replica.Replica) string {
-	sum := fnv.New64a()
-	_, _ = sum.Write([]byte(f.Name() + "\x00" + r.IncarnationKey())) // a hash never fails
-	return hex.EncodeToString(sum.Sum(nil))
+	hasher := fnv.New64a()
+	_, _ = hasher.Write([]byte(f.Name() + "\x00" + r.IncarnationKey())) // a hash never fails
+	return hex.EncodeToString(hasher.Sum(nil))
 }
 
 // affinity implements SlimFaas/SessionAffinity for one call. A nil affinity means that any replica will do.
 type affinity struct {
-	kind       string // "cookie", "header" or "client"
-	headerName string
-	token      string // as sent by the caller; may be empty
+	mode         string // "cookie", "header", or "client" for affinity by IP address
+	headerName   string
+	replicaToken string // as sent by the caller; may be empty
 }
 
 // parseAffinity reads the caller's token, and returns nil if the function has no session affinity. It strips
@@ -49,16 +51,16 @@ func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 		return nil
 	}
 	kind, header, _ := strings.Cut(spec.SessionAffinity, ":")
-	a := &affinity{kind: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
+	a := &affinity{mode: kind, headerName: textproto.CanonicalMIMEHeaderKey(header)}
 	switch kind {
 	case "cookie":
 		if cookie, err := r.Cookie(affinityCookie); err == nil {
-			a.token = cookie.Value
+			a.replicaToken = cookie.Value
 		}
 	case "header":
 		token, value, ok := strings.Cut(r.Header.Get(a.headerName), tokenSeparator)
 		if ok && len(token) == tokenLength {
-			a.token = token
+			a.replicaToken = token
 			r.Header[a.headerName] = []string{value}
 		}
 	}
@@ -66,16 +68,16 @@ func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 }
 
 // pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
-func (a *affinity) pickReplica(in *httpapi.Request) *replica.Replica {
-	var best *replica.Replica
+func (a *affinity) pickReplica(info *httpapi.Request) *replica.Replica {
+	var bestReplica *replica.Replica
 	var bestRank string
-	for _, r := range in.Function.Replicas() {
+	for _, r := range info.Function.Replicas() {
 		if !r.Usable() {
 			continue
 		}
-		token := replicaToken(in.Function, r)
-		if a.kind != "client" {
-			if token == a.token {
+		token := replicaToken(info.Function, r)
+		if a.mode != "client" {
+			if token == a.replicaToken {
 				return r
 			}
 			continue
@@ -83,12 +85,12 @@ func (a *affinity) pickReplica(in *httpapi.Request) *replica.Replica {
 		// Rendezvous hashing: the highest hash of caller and replica wins, so a new replica moves only the
 		// callers for whom it ranks highest. Addresses differ only in their last characters, so the hash must
 		// mix well.
-		sum := sha256.Sum256([]byte(token + in.Caller.Addr.String()))
-		if rank := string(sum[:]); best == nil || rank > bestRank {
-			best, bestRank = r, rank
+		sum := sha256.Sum256([]byte(token + info.Caller.Addr.String()))
+		if rank := string(sum[:]); bestReplica == nil || rank > bestRank {
+			bestReplica, bestRank = r, rank
 		}
 	}
-	return best
+	return bestReplica
 }
 
 // reservePollInterval is the interval between attempts to reserve a replica that is at its concurrency limit.
@@ -97,20 +99,20 @@ const reservePollInterval = 20 * time.Millisecond
 // leaseReplica leases the caller's replica, waiting up to timeout if it is at its concurrency limit. It
 // returns false if there is no such replica, it goes away, or the wait ends.
 func (a *affinity) leaseReplica(
-	ctx context.Context, in *httpapi.Request, timeout time.Duration,
+	ctx context.Context, info *httpapi.Request, timeout time.Duration,
 ) (*replica.Lease, bool) {
 	if a == nil {
 		return nil, false
 	}
-	for began := time.Now(); ; {
-		target := a.pickReplica(in)
-		if target == nil || len(in.Function.PendingDependencies()) > 0 {
-			return nil, false // the call waits like any other
+	for startedAt := time.Now(); ; {
+		target := a.pickReplica(info)
+		if target == nil || len(info.Function.PendingDependencies()) > 0 {
+			return nil, false // the call falls back to waiting for any replica
 		}
-		if lease, ok := in.Function.Reserve(target.Name, load.Sync); ok {
+		if lease, ok := info.Function.Reserve(target.Name, load.Sync); ok {
 			return lease, true
 		}
-		if time.Since(began) >= timeout {
+		if time.Since(startedAt) >= timeout {
 			return nil, false
 		}
 		if !notify.Pause(ctx, reservePollInterval) {
@@ -121,28 +123,28 @@ func (a *affinity) leaseReplica(
 
 // responseHook returns a function that adds the token of the responding replica to the response header, or
 // nil if no token is needed.
-func (a *affinity) responseHook(r *http.Request, in *httpapi.Request) func(*replica.Replica, http.Header) {
-	if a == nil || a.kind == "client" {
+func (a *affinity) responseHook(r *http.Request, info *httpapi.Request) func(*replica.Replica, http.Header) {
+	if a == nil || a.mode == "client" {
 		return nil
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a
 	// proxy.
-	proxyPrefix := (&header.Request{Header: r.Header, Proxied: in.Caller.ViaProxy}).ProxyPrefix()
-	return func(responder *replica.Replica, response http.Header) {
-		token := replicaToken(in.Function, responder)
-		if a.kind == "header" {
-			if value := response.Get(a.headerName); value != "" {
-				response[a.headerName] = []string{token + tokenSeparator + value}
+	proxyPrefix := (&header.Request{Header: r.Header, Proxied: info.Caller.ViaTrustedProxy}).ProxyPrefix()
+	return func(responder *replica.Replica, responseHeader http.Header) {
+		token := replicaToken(info.Function, responder)
+		if a.mode == "header" {
+			if value := responseHeader.Get(a.headerName); value != "" {
+				responseHeader[a.headerName] = []string{token + tokenSeparator + value}
 			}
 			return
 		}
-		if token == a.token {
+		if token == a.replicaToken {
 			return
 		}
 		cookie := http.Cookie{ //nolint:gosec // a Secure cookie would not be sent back over plain HTTP
-			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, in.Prefix()), HttpOnly: true,
+			Name: affinityCookie, Value: token, Path: header.JoinPrefix(proxyPrefix, info.ForwardedPrefix()), HttpOnly: true,
 			Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode,
 		}
-		response["Set-Cookie"] = append(response["Set-Cookie"], cookie.String())
+		responseHeader["Set-Cookie"] = append(responseHeader["Set-Cookie"], cookie.String())
 	}
 }

@@ -25,17 +25,19 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 	}, &function.Specification{})
 	f, _ := functions.Get("web")
 	for _, c := range []struct {
-		proxied bool
-		want    string
+		viaTrustedProxy bool
+		want            string
 	}{{true, "/apps/function/web"}, {false, "/function/web"}} {
 		r := httptest.NewRequest(http.MethodGet, "/function/web/x", nil)
 		r.Header.Set("X-Forwarded-Prefix", "/apps")
-		in := &httpapi.Request{Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaProxy: c.proxied}}
+		info := &httpapi.Request{
+			Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaTrustedProxy: c.viaTrustedProxy},
+		}
 		response := http.Header{}
-		(&affinity{kind: "cookie"}).responseHook(r, in)(f.Replicas()[0], response)
+		(&affinity{mode: "cookie"}).responseHook(r, info)(f.Replicas()[0], response)
 		cookies := (&http.Response{Header: response}).Cookies()
 		if len(cookies) != 1 || cookies[0].Path != c.want {
-			t.Errorf("by a trusted proxy %v: %v, want the path %s", c.proxied, response, c.want)
+			t.Errorf("by a trusted proxy %v: %v, want the path %s", c.viaTrustedProxy, response, c.want)
 		}
 	}
 }

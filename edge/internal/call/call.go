@@ -1,6 +1,7 @@
-// Package call implements sync calls. It picks a replica, waking the function first if necessary, and streams
-// the request and the response through package proxy. If no replica becomes ready in time, the caller gets an
-// error, a waiting page (for browsers), or has the call enqueued (Prefer: respond-async).
+// Package call implements synchronous (sync) calls, in which the caller waits for the function's response. It
+// picks a replica, waking the function first if necessary, and streams the request and the response through
+// package proxy. If no replica becomes ready in time, the caller gets an error, a waiting page (for
+// browsers), or has the call enqueued (Prefer: respond-async).
 //
 // A non-waking request is one that matches SlimFaas/NoWakePaths or SlimFaas/NoWakeUserAgents. It neither
 // wakes the function nor keeps it awake.
@@ -34,69 +35,72 @@ const defaultTimeout = 120 * time.Second
 type Handler struct {
 	Waker     *wake.Waker
 	Forwarder *proxy.Forwarder
-	// Upgraded limits the open upgraded connections (WebSocket and the like).
-	Upgraded *quota.Pool
-	// Enqueue submits the request as an async call.
-	Enqueue httpapi.Handler
+	// UpgradeSlots limits the open upgraded connections (WebSocket and the like).
+	Upgraded/*→UpgradeSlots*/ *quota.Pool
+	// EnqueueAsync submits the request as an async call.
+	EnqueueAsync httpapi.Handler
 	// WaitingPage is shown to browsers while a function starts.
 	WaitingPage WaitingPage
 }
 
 // Serve makes a sync call. It is an httpapi.Handler.
-func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
+func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
 	if r.Header["Upgrade"] != nil {
-		if !h.acquireUpgradeSlot(w, in) {
+		if !h.acquireUpgradeSlot(w, info) {
 			return
 		}
-		defer h.Upgraded.Release(in.QuotaKey(), 1)
+		defer h.Upgraded.Release(info.QuotaKey(), 1)
 	}
-	timeout := callTimeout(in.Function.Spec())
-	if !shouldWake(r, in) {
-		h.serveWithoutWake(w, r, in, timeout)
+	timeout := callTimeout(info.Function.Spec())
+	if !shouldWake(r, info) {
+		h.serveWithoutWake(w, r, info, timeout)
 		return
 	}
-	h.serveAndWake(w, r, in, waitPolicyFor(r, in, timeout))
+	h.serveAndWake(w, r, info, waitPolicyFor(r, info, timeout))
 }
 
-// TryBegin is the non-blocking counterpart of Serve for the event loop. If a replica is available now and the
-// response can be relayed unchanged, it returns a call that holds a lease on that replica. Otherwise it
-// returns false, and the request must go to Serve.
-func (h *Handler) TryBegin(r *http.Request, in *httpapi.Request) (proxy.Call, bool) {
-	policy := waitPolicyFor(r, in, callTimeout(in.Function.Spec()))
-	if r.Header["Upgrade"] != nil || !shouldWake(r, in) || policy.showPage {
+// TryBeginCall is the non-blocking counterpart of Serve. It is for package eventloop, which proxies simple
+// requests without a goroutine per connection. If a replica is available now and the response can be relayed
+// unchanged, it returns a call that has reserved (leased) that replica. Otherwise it returns false, and the
+// request must go to Serve.
+func (h *Handler) TryBegin /*→TryBeginCall*/ (r *http.Request, info *httpapi.Request) (proxy.Call, bool) {
+	policy := waitPolicyFor(r, info, callTimeout(info.Function.Spec()))
+	if r.Header["Upgrade"] != nil || !shouldWake(r, info) || policy.showWaitingPage {
 		return proxy.Call{}, false
 	}
 	var lease *replica.Lease
 	var ok bool
-	sticky := parseAffinity(r, in.Function.Spec())
-	if sticky == nil {
-		lease, ok = wake.TryAcquire(in.Function)
+	sessionAffinity := parseAffinity(r, info.Function.Spec())
+	if sessionAffinity == nil {
+		lease, ok = wake.TryAcquire(info.Function)
 	} else {
-		in.MarkModified() // the affinity token may have been removed from the header
-		lease, ok = sticky.leaseReplica(r.Context(), in, 0)
+		info.MarkModified() // the affinity token may have been removed from the header
+		lease, ok = sessionAffinity.leaseReplica(r.Context(), info, 0)
 	}
 	if !ok {
 		return proxy.Call{}, false
 	}
-	return newProxyCall(r, in, in.Start, lease, policy.timeout, sticky), true
+	return newProxyCall(r, info, info.Start, lease, policy.callTimeout, sessionAffinity), true
 }
 
-// Continue finishes a call that TryBegin started, on a goroutine that may block.
-func (h *Handler) Continue(w http.ResponseWriter, r *http.Request, in *httpapi.Request, call proxy.Call) {
-	h.forwardWithFailover(w, r, in, load.Sync, call)
+// ContinueCall finishes a call that TryBeginCall started, on a goroutine that may block.
+func (h *Handler) Continue /*→ContinueCall*/ (
+	w http.ResponseWriter, r *http.Request, info *httpapi.Request, call proxy.Call,
+) {
+	h.forwardWithFailover(w, r, info, load.Sync, call)
 }
 
 // shouldWake reports whether a request wakes its function and keeps it awake.
-func shouldWake(r *http.Request, in *httpapi.Request) bool {
-	kind := r.Method
+func shouldWake(r *http.Request, info *httpapi.Request) bool {
+	loadKind := r.Method
 	if r.Header["Upgrade"] != nil {
-		kind = function.KindWebSocket
+		loadKind = function.KindWebSocket
 	}
-	agent := ""
-	if agents := r.Header["User-Agent"]; len(agents) > 0 {
-		agent = agents[0]
+	userAgent := ""
+	if userAgents := r.Header["User-Agent"]; len(userAgents) > 0 {
+		userAgent = userAgents[0]
 	}
-	return in.Function.Spec().Wakes(kind, in.Rest, agent)
+	return info.Function.Spec().Wakes(loadKind, info.Rest, userAgent)
 }
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
@@ -110,25 +114,25 @@ func callTimeout(spec *function.Specification) time.Duration {
 
 // waitPolicy describes how long a call waits for a replica, and what the caller gets if none becomes ready.
 type waitPolicy struct {
-	timeout      time.Duration // the function's timeout
-	maxWait      time.Duration // how long this call waits for a replica
-	explicitWait bool          // maxWait comes from Prefer: wait
-	respondAsync bool          // enqueue the call if the wait expires
-	showPage     bool          // show the waiting page if the wait expires
+	callTimeout     time.Duration // the function's timeout
+	maxWait         time.Duration // how long this call waits for a replica
+	hasPreferWait   bool          // maxWait comes from Prefer: wait
+	respondAsync    bool          // enqueue the call if the wait expires
+	showWaitingPage bool          // show the waiting page if the wait expires
 }
 
-func waitPolicyFor(r *http.Request, in *httpapi.Request, timeout time.Duration) waitPolicy {
+func waitPolicyFor(r *http.Request, info *httpapi.Request, timeout time.Duration) waitPolicy {
 	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
 	policy := waitPolicy{
-		timeout: timeout, maxWait: timeout, respondAsync: prefer.Async,
-		showPage: in.Function.Spec().WaitingPage && httpapi.WantsPage(r),
+		callTimeout: timeout, maxWait: timeout, respondAsync: prefer.RespondAsync,
+		showWaitingPage: info.Function.Spec().WaitingPage && httpapi.WantsHTMLPage(r),
 	}
 	switch {
 	case prefer.HasWait:
-		policy.maxWait, policy.explicitWait = preferredWait(prefer, timeout), true
-	case prefer.Async:
+		policy.maxWait, policy.hasPreferWait = preferredWait(prefer, timeout), true
+	case prefer.RespondAsync:
 		policy.maxWait = 0
-	case policy.showPage:
+	case policy.showWaitingPage:
 		policy.maxWait = min(timeout, waitingPageDelay)
 	}
 	return policy
@@ -143,78 +147,81 @@ func preferredWait(prefer httpapi.Preferences, timeout time.Duration) time.Durat
 }
 
 // serveAndWake serves a request that wakes its function and keeps it awake.
-func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy) {
-	if policy.showPage {
+func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *httpapi.Request, policy waitPolicy) {
+	if policy.showWaitingPage {
 		w = &startupErrorWriter{
-			ResponseWriter: w, function: in.Function, writePage: func(w http.ResponseWriter) { h.writeWaitingPage(w, in) },
+			ResponseWriter: w, function: info.Function,
+			writeWaitingPage: func(w http.ResponseWriter) { h.writeWaitingPage(w, info) },
 		}
 	}
-	sticky := parseAffinity(r, in.Function.Spec())
-	if lease, ok := sticky.leaseReplica(r.Context(), in, policy.maxWait); ok {
-		h.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
+	sessionAffinity := parseAffinity(r, info.Function.Spec())
+	if lease, ok := sessionAffinity.leaseReplica(r.Context(), info, policy.maxWait); ok {
+		h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
 		return
 	}
 	acquire := h.Waker.Acquire
-	if policy.explicitWait {
+	if policy.hasPreferWait {
 		acquire = h.Waker.AcquireDespiteCrashLoop
 	}
-	lease, waited, err := acquire(r.Context(), in.Function, in.QuotaKey(), policy.maxWait)
+	lease, waitTimes, err := acquire(r.Context(), info.Function, info.QuotaKey(), policy.maxWait)
 	if err != nil {
-		h.handleNoReplica(w, r, in, policy, err)
+		h.handleNoReplica(w, r, info, policy, err)
 		return
 	}
-	if waited != (replica.WaitTimes{}) {
-		w.Header().Set("Server-Timing", waited.ServerTiming())
+	if waitTimes != (replica.WaitTimes{}) {
+		w.Header().Set("Server-Timing", waitTimes.ServerTiming())
 		tracing.RecordWait(r.Context(),
-			tracing.Phase{Name: "wake", Duration: waited.Wake},
-			tracing.Phase{Name: "start", Duration: waited.Start},
-			tracing.Phase{Name: "probe", Duration: waited.Probe})
+			tracing.Phase{Name: "wake", Duration: waitTimes.Wake},
+			tracing.Phase{Name: "start", Duration: waitTimes.Start},
+			tracing.Phase{Name: "probe", Duration: waitTimes.Probe})
 	}
-	h.forwardCall(w, r, in, lease, load.Sync, policy.timeout, sticky)
+	h.forwardCall(w, r, info, lease, load.Sync, policy.callTimeout, sessionAffinity)
 }
 
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
 // waiting page, or reports the error.
 func (h *Handler) handleNoReplica(
-	w http.ResponseWriter, r *http.Request, in *httpapi.Request, policy waitPolicy, err error,
+	w http.ResponseWriter, r *http.Request, info *httpapi.Request, policy waitPolicy, err error,
 ) {
-	crashes := errors.Is(err, replica.ErrCrashLoop)
-	notReady := crashes || errors.Is(err, replica.ErrWaitTimeout)
+	isCrashLooping := errors.Is(err, replica.ErrCrashLoop)
+	isNotReady := isCrashLooping || errors.Is(err, replica.ErrWaitTimeout)
 	if policy.respondAsync &&
-		(notReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
-		// The edge has applied the preference. A function that saw the header might respond with 202 too,
-		// which for an async call would mean that a callback follows.
+		(isNotReady || errors.Is(err, replica.ErrTooManyPending) || errors.Is(err, replica.ErrPaused)) {
+		// The edge has applied the preference, so the function must not see it. Otherwise the function might
+		// respond with 202, and the queue would take that as the promise of a later callback and keep the
+		// call open.
 		r.Header.Del("Prefer")
 		w.Header().Set("Preference-Applied", "respond-async")
-		in.ExpectedUnavailable = true
-		h.Enqueue(w, r, in)
+		info.ExpectedUnavailable = true
+		h.EnqueueAsync(w, r, info)
 		return
 	}
-	returnsEarly := notReady && (crashes || policy.maxWait < policy.timeout)
-	if returnsEarly {
-		in.ExpectedUnavailable = !crashes && len(in.Function.Ready()) == 0
-		h.Waker.Wake(in.Function) // keep starting the function, because the caller will retry
+	gaveUpBeforeTimeout := isNotReady && (isCrashLooping || policy.maxWait < policy.callTimeout)
+	if gaveUpBeforeTimeout {
+		info.ExpectedUnavailable = !isCrashLooping && len(info.Function.Ready()) == 0
+		h.Waker.Wake(info.Function) // keep starting the function, because the caller will retry
 	}
-	if policy.showPage && (returnsEarly || errors.Is(err, replica.ErrInvalidConfig)) {
-		h.writeWaitingPage(w, in)
+	if policy.showWaitingPage && (gaveUpBeforeTimeout || errors.Is(err, replica.ErrInvalidConfig)) {
+		h.writeWaitingPage(w, info)
 		return
 	}
-	h.writeNoReplicaError(w, in, policy.maxWait, err)
+	h.writeNoReplicaError(w, info, policy.maxWait, err)
 }
 
-func (h *Handler) writeWaitingPage(w http.ResponseWriter, in *httpapi.Request) {
-	in.ExpectedUnavailable = true
-	h.WaitingPage.write(w, in.Function, h.Waker.TypicalStart(in.Function), in.Caller.Internal)
+func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.Request) {
+	info.ExpectedUnavailable = true
+	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStart(info.Function), info.Caller.Internal)
 }
 
-// Await responds with 204 once a replica of the function is ready, or with an error if wait expires first.
-func (h *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Request, wait time.Duration) {
-	if len(in.Function.Ready()) == 0 {
-		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), in.Function, in.QuotaKey(), wait)
+// ServeAwaitReady responds with 204 once a replica of the function is ready, or with an error if wait expires
+// first.
+func (h *Handler) ServeAwaitReady(w http.ResponseWriter, r *http.Request, info *httpapi.Request, wait time.Duration) {
+	if len(info.Function.Ready()) == 0 {
+		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
-		} else if len(in.Function.Ready()) == 0 { // otherwise replicas are ready, but all busy
-			h.writeNoReplicaError(w, in, wait, err)
+		} else if len(info.Function.Ready()) == 0 { // if a replica is ready, the error only means that it is busy
+			h.writeNoReplicaError(w, info, wait, err)
 			return
 		}
 	}
@@ -223,8 +230,8 @@ func (h *Handler) Await(w http.ResponseWriter, r *http.Request, in *httpapi.Requ
 
 // acquireUpgradeSlot takes a slot for an upgraded connection, or refuses the request and returns false. These
 // connections are limited because they last as long as their callers like.
-func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request) bool {
-	switch err := h.Upgraded.Take(in.QuotaKey(), 1); {
+func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Request) bool {
+	switch err := h.Upgraded.Take(info.QuotaKey(), 1); {
 	case err == nil:
 		return true
 	case errors.Is(err, quota.ErrCallerLimit):
@@ -240,83 +247,88 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, in *httpapi.Request)
 }
 
 // serveWithoutWake serves a non-waking request.
-func (h *Handler) serveWithoutWake(w http.ResponseWriter, r *http.Request, in *httpapi.Request, timeout time.Duration) {
-	lease, ok := in.Function.Choose(load.NonWaking, nil)
-	if !ok && in.Function.PausedBy() != "" {
-		h.writeNoReplicaError(w, in, 0, replica.ErrPaused)
+func (h *Handler) serveWithoutWake(
+	w http.ResponseWriter, r *http.Request, info *httpapi.Request, timeout time.Duration,
+) {
+	lease, ok := info.Function.Choose(load.NonWaking, nil)
+	if !ok && info.Function.PausedBy() != "" {
+		h.writeNoReplicaError(w, info, 0, replica.ErrPaused)
 		return
 	}
-	if !ok && in.Function.HasFullBacklog() {
-		lease, ok = h.awaitFreeReplica(r.Context(), in.Function)
+	if !ok && info.Function.HasFullBacklog() {
+		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
 		if !ok {
-			problem.Write(w, proxy.DialTimedOut(in.Function))
+			problem.Write(w, proxy.DialTimedOut(info.Function))
 			return
 		}
 	}
-	if !ok && hasConcurrencyLimit(in.Function) {
-		problem.Write(w, concurrencyLimitProblem(in.Function))
+	if !ok && hasConcurrencyLimit(info.Function) {
+		problem.Write(w, concurrencyLimitProblem(info.Function))
 		return
 	}
 	if !ok {
-		in.ExpectedUnavailable = true
-		writeAsleep(w, r, in.Function)
+		info.ExpectedUnavailable = true
+		writeAsleepResponse(w, r, info.Function)
 		return
 	}
-	h.forwardCall(w, r, in, lease, load.NonWaking, timeout, nil)
+	h.forwardCall(w, r, info, lease, load.NonWaking, timeout, nil)
 }
 
-// forwardCall proxies the request, starting with the replica that is leased by first.
+// forwardCall proxies the request, starting with the replica of firstLease.
 func (h *Handler) forwardCall(
-	w http.ResponseWriter, r *http.Request, in *httpapi.Request,
-	first *replica.Lease, kind load.Kind, timeout time.Duration, sticky *affinity,
+	w http.ResponseWriter, r *http.Request, info *httpapi.Request,
+	firstLease *replica.Lease, loadKind load.Kind, timeout time.Duration, sessionAffinity *affinity,
 ) {
-	h.forwardWithFailover(w, r, in, kind, newProxyCall(r, in, time.Now(), first, timeout, sticky))
+	h.forwardWithFailover(w, r, info, loadKind, newProxyCall(r, info, time.Now(), firstLease, timeout, sessionAffinity))
 }
 
 // newProxyCall builds the proxy's description of a call whose first replica is already leased.
 func newProxyCall(
-	r *http.Request, in *httpapi.Request, began time.Time, first *replica.Lease, timeout time.Duration, sticky *affinity,
+	r *http.Request, info *httpapi.Request, startedAt time.Time, firstLease *replica.Lease, timeout time.Duration,
+	sessionAffinity *affinity,
 ) proxy.Call {
 	retryTimeout := timeout // bounds the wait for another replica, or for a retry
 	if prefer := httpapi.ParsePreferences(r.Header["Prefer"]); prefer.HasWait {
 		retryTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
-		Path: in.Rest, Query: in.Query, ForceQuery: in.HasQuery, Prefix: in.Prefix(),
-		Start: began, First: first,
+		Path: info.Rest, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
+		Start: startedAt, First: firstLease,
 		ConnectTimeout: retryTimeout,
 		HeaderTimeout:  timeout,
-		KeepForwarded:  in.Caller.ViaProxy,
-		StreamIdle:     in.Function.Spec().StreamIdleTimeout,
-		OnResponse:     sticky.responseHook(r, in),
-		Internal:       in.Caller.Internal,
-		Truncated:      &in.ResponseAborted,
+		KeepForwarded:  info.Caller.ViaTrustedProxy,
+		StreamIdle:     info.Function.Spec().StreamIdleTimeout,
+		OnResponse:     sessionAffinity.responseHook(r, info),
+		Internal:       info.Caller.Internal,
+		Truncated:      &info.ResponseAborted,
 	}
 }
 
-// forwardWithFailover proxies a call. It fails over to other replicas as long as none has received any of the
-// request.
+// forwardWithFailover proxies a call. If a replica fails before it has received any part of the request, the
+// call is retried on another replica.
 func (h *Handler) forwardWithFailover(
-	w http.ResponseWriter, r *http.Request, in *httpapi.Request, kind load.Kind, call proxy.Call,
+	w http.ResponseWriter, r *http.Request, info *httpapi.Request, loadKind load.Kind, call proxy.Call,
 ) {
-	began, retryTimeout := call.Start, call.ConnectTimeout
-	next := func(tried func(*replica.Replica) bool) (*replica.Lease, bool) { return in.Function.Choose(kind, tried) }
+	startedAt, retryTimeout := call.Start, call.ConnectTimeout
+	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
+		return info.Function.Choose(loadKind, wasTried)
+	}
 	wait := func() (*replica.Lease, bool) {
-		if kind != load.Sync {
-			return h.awaitFreeReplica(r.Context(), in.Function)
+		if loadKind != load.Sync {
+			return h.awaitFreeReplica(r.Context(), info.Function)
 		}
-		usable := len(in.Function.PendingDependencies()) == 0 &&
-			slices.ContainsFunc(in.Function.Replicas(), (*replica.Replica).Usable)
-		if usable && (time.Since(began) >= retryTimeout ||
-			!in.Function.HasFullBacklog() && !h.waitForRestart(r.Context(), in)) {
+		hasUsableReplica := len(info.Function.PendingDependencies()) == 0 &&
+			slices.ContainsFunc(info.Function.Replicas(), (*replica.Replica).Usable)
+		if hasUsableReplica && (time.Since(startedAt) >= retryTimeout ||
+			!info.Function.HasFullBacklog() && !h.waitForRestart(r.Context(), info)) {
 			return nil, false // all replicas were tried
 		}
-		// The replicas that refused the connection are gone or were never ready, or a replica is busy. Wait
-		// for a replica as a new call would.
-		lease, _, err := h.Waker.Acquire(r.Context(), in.Function, in.QuotaKey(), retryTimeout-time.Since(began))
+		// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
+		// In both cases a replica may become available, so wait for one as a new call would.
+		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), retryTimeout-time.Since(startedAt))
 		return lease, err == nil
 	}
-	call.Next, call.Wait = next, wait
+	call.Next, call.Wait = leaseNextReplica, wait
 	h.Forwarder.Serve(w, r, call)
 }
 
@@ -326,10 +338,10 @@ const (
 	nonWakingPollInterval = 20 * time.Millisecond
 )
 
-// awaitFreeReplica polls for a replica on behalf of a non-waking request. The request is not counted as
-// pending, because pending requests wake the function.
+// awaitFreeReplica polls until a replica can accept a non-waking request, or nonWakingTimeout expires. It
+// does not use the Waker, because requests that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for began := time.Now(); f.HasFullBacklog() && time.Since(began) < nonWakingTimeout &&
+	for startedAt := time.Now(); f.HasFullBacklog() && time.Since(startedAt) < nonWakingTimeout &&
 		notify.Pause(ctx, nonWakingPollInterval); {
 		if lease, ok := f.Choose(load.NonWaking, nil); ok {
 			return lease, true
@@ -344,11 +356,11 @@ const reconnectDelay = 100 * time.Millisecond
 // waitForRestart waits briefly for a function whose replicas all refuse connections because they are
 // restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
 // false if no restart is expected or too many requests are already pending.
-func (h *Handler) waitForRestart(ctx context.Context, in *httpapi.Request) bool {
-	if !in.Function.MayBeRestarting() {
+func (h *Handler) waitForRestart(ctx context.Context, info *httpapi.Request) bool {
+	if !info.Function.MayBeRestarting() {
 		return false
 	}
-	release, err := h.Waker.ReservePending(in.QuotaKey())
+	release, err := h.Waker.ReservePending(info.QuotaKey())
 	if err != nil {
 		return false
 	}

@@ -17,21 +17,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// maxRetryAfter caps Retry-After, because an estimate from earlier starts is only a guess.
+// maxRetryAfter caps the Retry-After header. Its value is estimated from the duration of the function's
+// earlier starts, which may be far too long.
 const maxRetryAfter = time.Minute
 
 // crashRetryAfter is the Retry-After for a function in a crash loop, whose restarts are about 30 seconds
 // apart.
 const crashRetryAfter = 30 * time.Second
 
-// writeNoReplicaError explains why a call got no replica. waited is how long the caller waited.
-func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request, waited time.Duration, err error) {
-	f := in.Function
+// writeNoReplicaError writes the error response for a call that got no replica after waiting for
+// waitDuration.
+func (h *Handler) writeNoReplicaError(
+	w http.ResponseWriter, info *httpapi.Request, waitDuration time.Duration, err error,
+) {
+	f := info.Function
 	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
-	remaining, known := h.Waker.EstimateRemaining(f)
+	remainingStartTime, hasEstimate := h.Waker.EstimateRemaining(f)
 	retryAfter := func(fallback time.Duration) time.Duration {
-		if known {
-			return min(max(remaining, time.Second), maxRetryAfter)
+		if hasEstimate {
+			return min(max(remainingStartTime, time.Second), maxRetryAfter)
 		}
 		return fallback
 	}
@@ -49,8 +53,8 @@ func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		p.Detail = "As many requests as may wait for a replica of " + f.Name() +
 			" do (EDGE_PARKED_PER_FUNCTION, EDGE_PARKED_TOTAL)."
 	case errors.Is(err, replica.ErrPaused):
-		in.ExpectedUnavailable = true
-		p = httpapi.PausedProblem(f, in)
+		info.ExpectedUnavailable = true
+		p = httpapi.PausedProblem(f, info)
 	case errors.Is(err, replica.ErrInvalidConfig):
 		p.Type, p.Title = "urn:slimfaas:broken-function", "The function is not started"
 		p.Detail = "The annotations of " + f.Name() + " are invalid, so it is not started. GET /explain/" + f.Name() +
@@ -59,7 +63,7 @@ func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
 			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
-		if in.Caller.Internal {
+		if info.Caller.Internal {
 			p.Detail += f.Diagnosis()
 		}
 	case hasConcurrencyLimit(f):
@@ -68,16 +72,16 @@ func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 		p = proxy.DialTimedOut(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
-		limit := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"
-		if in.Family == route.WakeFunction {
-			limit = "?wait="
+		timeoutSource := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"
+		if info.Family == route.WakeFunction {
+			timeoutSource = "?wait="
 		}
-		p.Detail = "No replica of " + f.Name() + " was ready within " + waited.String() + " (" + limit +
+		p.Detail = "No replica of " + f.Name() + " was ready within " + waitDuration.String() + " (" + timeoutSource +
 			"). GET /explain/" + f.Name() + " says what is awaited."
-		if in.Caller.Internal { // external callers get no details about the deployment
+		if info.Caller.Internal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
-			if awaited := f.PendingDependencies(); len(awaited) > 0 {
-				p.Detail += " It depends on " + strings.Join(awaited, ", ") + ", not ready yet."
+			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {
+				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + ", not ready yet."
 			}
 		}
 	}
@@ -87,10 +91,11 @@ func (h *Handler) writeNoReplicaError(w http.ResponseWriter, in *httpapi.Request
 // headerAsleep marks a response that the edge sent on behalf of a sleeping function.
 const headerAsleep = "SlimFaas-Asleep"
 
-// writeAsleep responds to a non-waking request for a function without a ready replica. Configured uptime
-// monitors get a success status if the function is healthy. All other callers get 503, so that crawlers and
-// caches store only the function's own pages.
-func writeAsleep(w http.ResponseWriter, r *http.Request, f *replica.Function) {
+// writeAsleepResponse responds to a non-waking request for a function without a ready replica. If the
+// function is able to start, requests that its annotations identify as uptime monitors get a success status.
+// All other requests get 503, so that crawlers and caches do not store this response as the function's
+// content.
+func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
 	title, message := "The function sleeps", " sleeps, and starts when it is called.\n"
 	if f.Record().GetWanted() > 0 {

@@ -21,46 +21,49 @@ func TestMonitorGetsSuccessForHealthySleepingFunction(t *testing.T) {
 		t.Fatal(problems)
 	}
 	seq := uint64(0)
-	put := func(record *wire.FunctionRecord) *replica.Function {
+	applyRecord := func(record *wire.FunctionRecord) *replica.Function {
 		seq++
 		record.Name, record.Version = "app", &wire.Version{Epoch: 1, Seq: seq}
 		set.Apply(record, &spec)
 		f, _ := set.Get("app")
 		return f
 	}
-	check := func(f *replica.Function, method, agent string, want int) {
+	wantStatus := func(f *replica.Function, method, agent string, want int) {
 		t.Helper()
 		r := httptest.NewRequest(method, "/", nil)
 		r.Header.Set("User-Agent", agent)
 		w := httptest.NewRecorder()
-		writeAsleep(w, r, f)
+		writeAsleepResponse(w, r, f)
 		if markedAsleep := w.Header().Get("SlimFaas-Asleep") == "true"; w.Code != want || markedAsleep != (want < 300) {
 			t.Errorf("%s by %s: %d %v, want %d", method, agent, w.Code, w.Header(), want)
 		}
-		if has := w.Body.Len() > 0; has != (want != 204) {
+		if hasBody := w.Body.Len() > 0; hasBody != (want != 204) {
 			t.Errorf("%s by %s has the body %q", method, agent, w.Body)
 		}
 	}
-	const monitor = "Mozilla/5.0+(compatible; UptimeRobot/2.0)"
-	f := put(&wire.FunctionRecord{})
-	check(f, "GET", monitor, 200)
-	check(f, "HEAD", monitor, 200)
-	check(f, "POST", monitor, 503)
-	check(f, "GET", "pinger", 204)
-	check(f, "GET", "Googlebot", 503)
+	const monitorAgent = "Mozilla/5.0+(compatible; UptimeRobot/2.0)"
+	f := applyRecord(&wire.FunctionRecord{})
+	wantStatus(f, "GET", monitorAgent, 200)
+	wantStatus(f, "HEAD", monitorAgent, 200)
+	wantStatus(f, "POST", monitorAgent, 503)
+	wantStatus(f, "GET", "pinger", 204)
+	wantStatus(f, "GET", "Googlebot", 503)
 
 	oneReplica := func(state wire.ReplicaState, detail string) []*wire.Replica {
 		return []*wire.Replica{{Name: "app-0", Instance: detail, State: state, Detail: detail}}
 	}
-	check(put(&wire.FunctionRecord{Problems: []string{"SlimFaas/Port"}}), "GET", monitor, 503)
-	check(put(&wire.FunctionRecord{Obstacles: []string{"no quota"}}), "GET", monitor, 503)
-	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}), "GET",
-		monitor, 200)
-	check(put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3")}),
-		"GET", monitor, 503)
-	check(put(&wire.FunctionRecord{}), "GET", monitor, 503) // scaled to zero after a failed start
-	put(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_READY, "")})
-	check(put(&wire.FunctionRecord{}), "GET", monitor, 200)
+	wantStatus(applyRecord(&wire.FunctionRecord{Problems: []string{"SlimFaas/Port"}}), "GET", monitorAgent, 503)
+	wantStatus(applyRecord(&wire.FunctionRecord{Obstacles: []string{"no quota"}}), "GET", monitorAgent, 503)
+	wantStatus(applyRecord(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_STARTING, "")}),
+		"GET",
+		monitorAgent, 200)
+	wantStatus(applyRecord(&wire.FunctionRecord{
+		Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_PENDING, "exit 1; crash 3"),
+	}),
+		"GET", monitorAgent, 503)
+	wantStatus(applyRecord(&wire.FunctionRecord{}), "GET", monitorAgent, 503) // scaled to zero after a failed start
+	applyRecord(&wire.FunctionRecord{Replicas: oneReplica(wire.ReplicaState_REPLICA_STATE_READY, "")})
+	wantStatus(applyRecord(&wire.FunctionRecord{}), "GET", monitorAgent, 200)
 	if w := function.Warnings("app", map[string]string{"SlimFaas/NoWakeUserAgents": "a=200"}); len(w) > 0 {
 		t.Error(strings.Join(w, "; "))
 	}

@@ -20,12 +20,12 @@ const waitingPageDelay = 700 * time.Millisecond
 
 // WaitingPage renders the page that browsers get while a function starts. The zero value renders the built-in
 // page.
-type WaitingPage struct{ custom *template.Template }
+type WaitingPage struct{ customTemplate *template.Template }
 
 // WaitingPageData is the data that is available to a custom waiting page template.
 type WaitingPageData struct {
 	Function string
-	Seconds  int    // typical start time, or 0 if unknown
+	Seconds  int    // typical duration of a cold start, or 0 if unknown
 	Fails    bool   // the function fails to start
 	Reason   string // why the start fails; empty unless the caller is internal
 }
@@ -36,14 +36,14 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 	if file == "" {
 		return p, nil
 	}
-	p.custom, err = template.ParseFiles(file)
+	p.customTemplate, err = template.ParseFiles(file)
 	if err != nil {
 		return p, fmt.Errorf("reading EDGE_WAITING_PAGE_FILE: %w", err)
 	}
 	for _, w := range []WaitingPageData{
 		{Function: "f"}, {Function: "f", Seconds: 2}, {Function: "f", Fails: true, Reason: "why"},
 	} {
-		if err := p.custom.Execute(io.Discard, w); err != nil {
+		if err := p.customTemplate.Execute(io.Discard, w); err != nil {
 			return p, fmt.Errorf("the template in EDGE_WAITING_PAGE_FILE asks for something that is not there: %w", err)
 		}
 	}
@@ -51,25 +51,27 @@ func ReadWaitingPage(file string) (p WaitingPage, err error) {
 }
 
 // write sends the page, which reloads every second until the function responds. The 503 status keeps it out
-// of caches and search engines. typical is the function's usual start time, or 0 if unknown. showReason must
-// be true only for callers who may learn why a start fails.
-func (p WaitingPage) write(w http.ResponseWriter, f *replica.Function, typical time.Duration, showReason bool) {
+// of caches and search engines. typicalStartTime is 0 if unknown. showReason must be true only for callers
+// who may learn why a start fails.
+func (p WaitingPage) write(
+	w http.ResponseWriter, f *replica.Function, typicalStartTime time.Duration, showReason bool,
+) {
 	httpapi.SetPageHeaders(w)
 	h := w.Header()
 	h.Set("Retry-After", "1")
 	h.Set("Refresh", "1")
 	data := WaitingPageData{Function: f.Name(), Fails: f.FailsToStart()}
-	if seconds := math.Round(typical.Seconds()); seconds > 1 && !data.Fails {
+	if seconds := math.Round(typicalStartTime.Seconds()); seconds > 1 && !data.Fails {
 		data.Seconds = int(seconds)
 	}
 	if data.Fails && showReason {
 		data.Reason = strings.TrimSpace(f.Diagnosis())
 	}
-	if p.custom != nil {
+	if p.customTemplate != nil {
 		h.Set("Content-Security-Policy",
 			"default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:; frame-ancestors 'none'")
 		w.WriteHeader(http.StatusServiceUnavailable)
-		_ = p.custom.Execute(w, data) // the template was tested at startup; an error can no longer be reported
+		_ = p.customTemplate.Execute(w, data) // ReadWaitingPage has tested the template, and the status is already sent
 		return
 	}
 	w.WriteHeader(http.StatusServiceUnavailable)
@@ -87,7 +89,7 @@ func renderBuiltinPage(data WaitingPageData) string {
 			text += " " + data.Reason
 		}
 	}
-	return httpapi.PageHead(title, `<meta http-equiv="refresh" content="1">`) +
+	return httpapi.HTMLPageStart(title, `<meta http-equiv="refresh" content="1">`) +
 		"<p><strong>" + html.EscapeString(data.Function) + "</strong>" + html.EscapeString(text) +
 		" This page loads again by itself.</p></body></html>\n"
 }
@@ -100,10 +102,10 @@ const startupGracePeriod = 5 * time.Second
 // page.
 type startupErrorWriter struct {
 	http.ResponseWriter
-	function    *replica.Function
-	writePage   func(http.ResponseWriter)
-	wroteHeader bool
-	replaced    bool
+	function         *replica.Function
+	writeWaitingPage func(http.ResponseWriter)
+	wroteHeader      bool
+	responseReplaced bool
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -113,18 +115,18 @@ func (w *startupErrorWriter) WriteHeader(status int) {
 		return
 	}
 	w.wroteHeader = true
-	w.replaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
+	w.responseReplaced = (status == http.StatusNotFound || status >= http.StatusInternalServerError) &&
 		w.function.WokeWithin(startupGracePeriod)
-	if !w.replaced {
+	if !w.responseReplaced {
 		w.ResponseWriter.WriteHeader(status)
 		return
 	}
 	clear(w.Header())
-	w.writePage(w.ResponseWriter)
+	w.writeWaitingPage(w.ResponseWriter)
 }
 
 func (w *startupErrorWriter) Write(p []byte) (int, error) {
-	if w.replaced {
+	if w.responseReplaced {
 		return len(p), nil // discard the replaced response's body
 	}
 	w.wroteHeader = true

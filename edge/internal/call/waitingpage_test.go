@@ -22,13 +22,13 @@ func TestWaitingPage(t *testing.T) {
 		{Name: "bad-0", State: wire.ReplicaState_REPLICA_STATE_STARTING, Detail: "CrashLoopBackOff: no <key>"},
 	}}, &function.Specification{})
 	var page WaitingPage
-	show := func(name string, typical time.Duration, showReason bool) (*httptest.ResponseRecorder, string) {
+	renderPage := func(name string, typicalStartTime time.Duration, showReason bool) (*httptest.ResponseRecorder, string) {
 		f, _ := set.Get(name)
 		w := httptest.NewRecorder()
-		page.write(w, f, typical, showReason)
+		page.write(w, f, typicalStartTime, showReason)
 		return w, w.Body.String()
 	}
-	w, body := show("<f>", 0, false)
+	w, body := renderPage("<f>", 0, false)
 	if w.Code != 503 || !strings.Contains(body, "&lt;f&gt; is waking") || strings.Contains(body, "<f>") ||
 		strings.Contains(body, "takes") {
 		t.Errorf("%d %s", w.Code, body)
@@ -37,14 +37,14 @@ func TestWaitingPage(t *testing.T) {
 		!strings.HasPrefix(h.Get("Content-Type"), "text/html") {
 		t.Errorf("%v", h)
 	}
-	if _, body := show("<f>", 5600*time.Millisecond, false); !strings.Contains(body, "That takes about 6 seconds.") {
+	if _, body := renderPage("<f>", 5600*time.Millisecond, false); !strings.Contains(body, "That takes about 6 seconds.") {
 		t.Errorf("how long it takes: %s", body)
 	}
-	if _, body := show("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") ||
+	if _, body := renderPage("bad", time.Minute, false); !strings.Contains(body, "</strong> does not start.") ||
 		strings.Contains(body, "Crash") || strings.Contains(body, "takes") {
 		t.Errorf("page for an external caller: %s", body)
 	}
-	if _, body := show("bad", time.Minute, true); !strings.Contains(body, "CrashLoopBackOff: no &lt;key&gt;") {
+	if _, body := renderPage("bad", time.Minute, true); !strings.Contains(body, "CrashLoopBackOff: no &lt;key&gt;") {
 		t.Errorf("page for an internal caller: %s", body)
 	}
 
@@ -60,11 +60,11 @@ func TestWaitingPage(t *testing.T) {
 		"<h1>{{.Function}}</h1>{{if .Fails}}no: {{.Reason}}{{else}}in {{.Seconds}} s{{end}}"); err != nil {
 		t.Fatal(err)
 	}
-	if w, body := show("<f>", 3*time.Second, false); body != "<h1>&lt;f&gt;</h1>in 3 s" || w.Code != 503 ||
+	if w, body := renderPage("<f>", 3*time.Second, false); body != "<h1>&lt;f&gt;</h1>in 3 s" || w.Code != 503 ||
 		w.Header().Get("Refresh") != "1" {
 		t.Errorf("custom page: %d %s", w.Code, body)
 	}
-	if _, body := show("bad", 0, true); body != "<h1>bad</h1>no: What is known: CrashLoopBackOff: no &lt;key&gt;." {
+	if _, body := renderPage("bad", 0, true); body != "<h1>bad</h1>no: What is known: CrashLoopBackOff: no &lt;key&gt;." {
 		t.Errorf("custom page for a failing function: %s", body)
 	}
 	for _, invalid := range []string{"{{if}}", "{{.Pods}}"} {

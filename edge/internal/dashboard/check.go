@@ -13,7 +13,8 @@ import (
 const (
 	// checkCacheTTL is how long the result of a check is reused, so that many requests cost no more than one.
 	checkCacheTTL = time.Second
-	// maxStaleCheckAge is how long an old result may stand in for a check that takes too long.
+	// maxStaleCheckAge is the maximum age of a previous result that Issues returns if the running check has
+	// not finished in time.
 	maxStaleCheckAge = 5 * time.Minute
 	// The other edges are asked for their load reports up to maxReportRequests times, waiting reportTimeout
 	// each time.
@@ -21,43 +22,43 @@ const (
 	reportTimeout     = 200 * time.Millisecond
 )
 
-// Checker finds health issues on demand, for one-off callers such as a metrics scrape or slimfaas ls.
-type Checker struct {
-	collector *Collector
-	requested notify.Signal
+// HealthChecker finds health issues on demand, for one-off callers such as a metrics scrape or slimfaas ls.
+type HealthChecker struct {
+	collector      *Collector
+	checkRequested notify.Signal
 
 	mu        sync.Mutex // guards the fields below
 	issues    []health.Issue
 	checkedAt time.Time
-	done      chan struct{} // closed when the running check ends; nil if none is running
+	checkDone chan struct{} // closed when the running check ends; nil if none is running
 }
 
-// NewChecker returns a Checker. The collector must not be used by anything else.
-func NewChecker(collector *Collector) *Checker {
-	return &Checker{collector: collector, requested: notify.New()}
+// NewHealthChecker returns a HealthChecker. The collector must not be used by anything else.
+func NewHealthChecker(collector *Collector) *HealthChecker {
+	return &HealthChecker{collector: collector, checkRequested: notify.New()}
 }
 
 // Run performs the requested checks until ctx is done.
-func (c *Checker) Run(ctx context.Context) {
+func (c *HealthChecker) Run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.requested:
+		case <-c.checkRequested:
 		}
 		c.collector.pollOnce(ctx)
 		issues := c.collector.Collect(time.Now()).allIssues
 		c.mu.Lock()
-		close(c.done)
-		c.issues, c.checkedAt, c.done = issues, time.Now(), nil
+		close(c.checkDone)
+		c.issues, c.checkedAt, c.checkDone = issues, time.Now(), nil
 		c.mu.Unlock()
 	}
 }
 
-// Issues returns the current health issues, in the order of health.Find. If ctx is done before the check
-// finishes, it returns the previous result, and the check continues for the next caller. known is false if
-// there is no recent result.
-func (c *Checker) Issues(ctx context.Context) (issues []health.Issue, known bool) {
+// Issues returns the current health issues, most severe first. If ctx is done before the check finishes, it
+// returns the previous result, and the check continues for the next caller. ok is false if there is no recent
+// result.
+func (c *HealthChecker) Issues(ctx context.Context) (issues []health.Issue, ok bool) {
 	if done := c.startCheck(); done != nil {
 		select {
 		case <-done:
@@ -74,36 +75,36 @@ func (c *Checker) Issues(ctx context.Context) (issues []health.Issue, known bool
 
 // startCheck starts a check unless one is running, and returns a channel that is closed when it ends. It
 // returns nil if the last result is still fresh.
-func (c *Checker) startCheck() <-chan struct{} {
+func (c *HealthChecker) startCheck() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.done == nil && time.Since(c.checkedAt) > checkCacheTTL {
-		c.done = make(chan struct{})
-		c.requested.Send()
+	if c.checkDone == nil && time.Since(c.checkedAt) > checkCacheTTL {
+		c.checkDone = make(chan struct{})
+		c.checkRequested.Send()
 	}
-	return c.done
+	return c.checkDone
 }
 
 // pollOnce queries the queue and the other edges once, and waits for their responses.
-func (co *Collector) pollOnce(ctx context.Context) {
-	var queue sync.WaitGroup
-	queue.Go(func() { co.pollQueue(ctx) })
-	defer queue.Wait()
-	co.peers.reset()
-	others := co.OtherEdges()
-	if len(others) == 0 {
+func (c *Collector) pollOnce(ctx context.Context) {
+	var queuePoll sync.WaitGroup
+	queuePoll.Go(func() { c.pollQueue(ctx) })
+	defer queuePoll.Wait()
+	c.peerLoads.reset()
+	otherEdges := c.OtherEdgeIDs()
+	if len(otherEdges) == 0 {
 		return
 	}
 	waitCtx, stopWaiting := context.WithCancel(ctx)
 	defer stopWaiting()
-	defer co.SubscribeLoads(func(m *wire.LoadReport) {
-		co.peers.applyReport(time.Now(), m)
-		if !co.peers.lacksFullReport(others) {
+	defer c.SubscribeLoadReports(func(m *wire.LoadReport) {
+		c.peerLoads.applyReport(time.Now(), m)
+		if !c.peerLoads.lacksFullReport(otherEdges) {
 			stopWaiting()
 		}
 	})()
 	for range maxReportRequests {
-		co.RequestLoads()
+		c.RequestLoadReports()
 		if !notify.Pause(waitCtx, reportTimeout) {
 			return
 		}

@@ -19,28 +19,28 @@ import (
 func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := newCollector()
+		collector := newCollector()
 		var requests atomic.Int32
-		l.Cluster = func(ctx context.Context) (*wire.ClusterResponse, error) {
+		collector.FetchQueueMembers = func(ctx context.Context) (*wire.ClusterResponse, error) {
 			requests.Add(1)
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		checker := dashboard.NewChecker(l)
+		checker := dashboard.NewHealthChecker(collector)
 		go checker.Run(t.Context())
 		scrape := func() (series int) {
-			all, began := make(chan prometheus.Metric, 100), time.Now()
-			metrics.HealthCollector(checker.Issues).Collect(all)
-			if time.Since(began) > 250*time.Millisecond {
-				t.Errorf("a scrape took %s", time.Since(began))
+			scraped, startedAt := make(chan prometheus.Metric, 100), time.Now()
+			metrics.HealthCollector(checker.Issues).Collect(scraped)
+			if time.Since(startedAt) > 250*time.Millisecond {
+				t.Errorf("a scrape took %s", time.Since(startedAt))
 			}
-			return len(all)
+			return len(scraped)
 		}
 		if series := scrape() + scrape(); series != 0 {
 			t.Errorf("%d series before anything is known", series)
 		}
-		if found, _ := checker.Issues(t.Context()); len(found) != 1 || found[0].Kind != health.NoLeader {
-			t.Errorf("a caller that waits got %+v", found)
+		if issues, _ := checker.Issues(t.Context()); len(issues) != 1 || issues[0].Kind != health.NoQueueLeader {
+			t.Errorf("a caller that waits got %+v", issues)
 		}
 		time.Sleep(time.Minute)
 		if n := requests.Load(); n != 1 {
@@ -55,27 +55,27 @@ func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 func TestStartIssuesFollowFunctionRecords(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := newCollector(&wire.FunctionRecord{Name: "f"})
+		collector := newCollector(&wire.FunctionRecord{Name: "f"})
 		const startingState = wire.ReplicaState_REPLICA_STATE_STARTING
-		starting := replicas(startingState)
-		crashed := replicas(startingState)
-		ready := replicas(wire.ReplicaState_REPLICA_STATE_READY)
+		starting := replicasInStates(startingState)
+		crashed := replicasInStates(startingState)
+		ready := replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
 		crashed[0].Detail = "crash 1"
 		for i, step := range []struct {
 			replicas []*wire.Replica
 			seconds  time.Duration
 			want     health.Kind
 		}{
-			{starting, 20, health.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // the usual start now takes 20 s
+			{starting, 20, health.SlowStart}, {ready, 1, ""}, {nil, 1, ""}, // teaches the edge that a start takes 20 s
 			{crashed, 1, health.Crashing}, {starting, 600, health.Crashing}, {ready, 1, ""}, {nil, 1, ""},
 			{starting, 39, ""}, {starting, 2, health.SlowStart}, {nil, 0, ""},
 		} {
-			l.Functions.Apply(&wire.FunctionRecord{
+			collector.Functions.Apply(&wire.FunctionRecord{
 				Name: "f", Version: &wire.Version{Epoch: 2, Seq: uint64(i)},
 				Wanted: int32(len(step.replicas)), Replicas: step.replicas,
 			}, &function.Specification{})
 			time.Sleep(step.seconds * time.Second)
-			if got := l.Collect(time.Now()).Functions[0].Issue; got != step.want {
+			if got := collector.Collect(time.Now()).Functions[0].IssueKind; got != step.want {
 				t.Errorf("step %d: %q, want %q", i, got, step.want)
 			}
 		}

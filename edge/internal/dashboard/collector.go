@@ -25,178 +25,186 @@ const (
 // Collector builds snapshots from the state of this edge, the other edges and the queue. Set the exported
 // fields, then pass Collect and Poll to NewFeed.
 type Collector struct {
-	Edge, Version string
-	StartedAt     time.Time // when this edge started
-	Functions     *replica.Set
-	Synced        func() bool
-	// Digest returns the function table's digest, which names the leading scaler.
-	Digest func() *wire.TableDigest
-	// OtherEdges returns the incarnation IDs of the other edges.
-	OtherEdges func() []string
-	// SubscribeLoads passes the edges' load reports to handle until stop is called. RequestLoads asks the
-	// other edges to send a full report.
-	SubscribeLoads func(handle func(*wire.LoadReport)) (stop func())
-	RequestLoads   func()
-	// TypicalStart returns a function's usual cold start time, or 0 if unknown.
-	TypicalStart func(*replica.Function) time.Duration
-	// Demand and Cluster query the queue. The demand report must include dead letters and the age of waiting
-	// calls.
-	Demand  func(context.Context) (*wire.DemandReport, error)
-	Cluster func(context.Context) (*wire.ClusterResponse, error)
+	Edge, Version       string
+	StartedAt           time.Time // when this edge started
+	Functions           *replica.Set
+	FunctionTableSynced func() bool
+	// FunctionTableDigest returns the summary of this edge's function table, which includes the name of the
+	// leading scaler.
+	FunctionTableDigest func() *wire.TableDigest
+	// OtherEdgeIDs returns the IDs of the other edges. An edge gets a new ID each time that it starts.
+	OtherEdgeIDs func() []string
+	// SubscribeLoadReports passes the edges' load reports to handle until stop is called. RequestLoadReports
+	// asks the other edges to report the load of all functions, not only what has changed.
+	SubscribeLoadReports func(handle func(*wire.LoadReport)) (stop func())
+	RequestLoadReports   func()
+	// TypicalStartTime returns a function's usual cold start time, or 0 if unknown.
+	TypicalStartTime func(*replica.Function) time.Duration
+	// FetchQueueStats returns the queue's statistics of async calls by function, which must include dead
+	// letters and the age of waiting calls. FetchQueueMembers returns the queue's nodes and its leader.
+	FetchQueueStats   func(context.Context) (*wire.DemandReport, error)
+	FetchQueueMembers func(context.Context) (*wire.ClusterResponse, error)
 
 	sampledAt  time.Time // when callCounts was last updated
 	callCounts map[string]*counterHistory
 
-	peers peerLoads
+	peerLoads peerLoads
 
-	mu          sync.Mutex // guards the fields below, which Poll writes
-	polledAt    time.Time  // when the last request to the queue ended
-	backlogs    map[string]backlog
-	queueLeader string
-	queueNodes  int
-	// demand is the latest report from the queue's leader, received at demandAt.
-	demand   *wire.DemandReport
-	demandAt time.Time
+	mu             sync.Mutex // guards the fields below, which Poll writes
+	queuePolledAt  time.Time  // when the last request to the queue ended
+	backlogs       map[string]backlog
+	queueLeader    string
+	queueNodeCount int
+	// queueStats is the latest result of FetchQueueStats, received at queueStatsAt.
+	queueStats   *wire.DemandReport
+	queueStatsAt time.Time
 }
 
 // backlog counts the async calls of one function by state.
 type backlog struct {
-	queued, dead      uint64
-	running, awaiting uint64    // awaiting calls wait for their callback
-	oldestDue         time.Time // when the oldest deliverable call began to wait; zero if there is none
+	queued, deadLetters       uint64
+	running, awaitingCallback uint64    // awaitingCallback: the function responded with 202 and will report later
+	oldestDueAt               time.Time // when the oldest deliverable call began to wait; zero if there is none
 }
 
 // Collect takes a snapshot. It must be called from only one goroutine.
-func (co *Collector) Collect(now time.Time) Snapshot {
-	co.mu.Lock()
-	backlogs, system := co.backlogs, System{
-		QueueLeader: co.queueLeader, QueueNodes: co.queueNodes, QueuePolled: now.Sub(co.polledAt) < maxQueueDataAge,
+func (c *Collector) Collect(now time.Time) Snapshot {
+	c.mu.Lock()
+	backlogs, system := c.backlogs, System{
+		QueueLeader: c.queueLeader, QueueNodeCount: c.queueNodeCount,
+		QueuePollIsRecent: now.Sub(c.queuePolledAt) < maxQueueDataAge,
 	}
-	demand := co.demand
-	if system.QueueLeader == "" || now.Sub(co.demandAt) > maxQueueDataAge {
+	demand := c.queueStats
+	if system.QueueLeader == "" || now.Sub(c.queueStatsAt) > maxQueueDataAge {
 		demand = nil
 	}
-	co.mu.Unlock()
-	if !system.QueuePolled { // the data is left over from earlier viewers
+	c.mu.Unlock()
+	if !system.QueuePollIsRecent { // stale, because polling stops while nobody views the dashboard
 		backlogs = nil
 	}
-	others := co.OtherEdges()
-	system.Edge, system.Version, system.Edges = co.Edge, co.Version, len(others)+1
-	system.ScalerLeader, system.Synced = co.Digest().GetLeader(), co.Synced()
-	all := co.Functions.All()
-	co.sampleCallCounts(all, now)
-	snapshot := Snapshot{Now: now.UnixMilli(), System: system, Functions: make([]Function, 0, len(all))}
-	input := co.systemHealthInput(system, demand, now)
-	input.Functions = make([]health.Function, 0, len(all))
-	for _, f := range all {
-		row := Describe(f)
-		total := co.localLoad(f, now)
-		co.peers.addTo(&total, now, others, row.Name)
-		row.InFlight, row.Pending = total.inFlight, total.pending
-		row.Calls, row.Errors = roundToTenths(total.calls), roundToTenths(total.errors)
-		w := backlogs[row.Name]
-		row.Queued, row.DeadLetters, row.OldestDueAt = w.queued, w.dead, unixMilliOrZero(w.oldestDue)
+	otherEdges := c.OtherEdgeIDs()
+	system.EdgeName, system.Version, system.EdgeCount = c.Edge, c.Version, len(otherEdges)+1
+	system.ScalerLeader, system.FunctionTableSynced = c.FunctionTableDigest().GetLeader(), c.FunctionTableSynced()
+	functions := c.Functions.All()
+	c.sampleCallCounts(functions, now)
+	snapshot := Snapshot{NowUnixMs: now.UnixMilli(), System: system, Functions: make([]FunctionRow, 0, len(functions))}
+	healthInput := c.systemHealthInput(system, demand, now)
+	healthInput.Functions = make([]health.Function, 0, len(functions))
+	for _, f := range functions {
+		row := DescribeFunction(f)
+		totalLoad := c.localLoad(f, now)
+		c.peerLoads.addLoadTo(&totalLoad, now, otherEdges, row.Name)
+		row.InFlight, row.PendingRequests = totalLoad.inFlight, totalLoad.pendingRequests
+		row.CallsPerSecond = roundToTenths(totalLoad.callsPerSecond)
+		row.ErrorsPerSecond = roundToTenths(totalLoad.errorsPerSecond)
+		asyncCalls := backlogs[row.Name]
+		row.QueuedCalls = asyncCalls.queued
+		row.DeadLetters = asyncCalls.deadLetters
+		row.OldestDueAt = unixMilliOrZero(asyncCalls.oldestDueAt)
 		switch {
 		case row.State == Starting:
-			row.TypicalStartMs = co.TypicalStart(f).Round(100 * time.Millisecond).Milliseconds()
-		case row.State == Ready && row.Idle && !total.incomplete &&
-			total.inFlight+total.pending == 0 && row.Calls == 0 && row.Queued == 0:
-			row.SleepsAt = unixMilliOrZero(predictSleep(f, total.lastActive, now))
+			row.TypicalStartMs = c.TypicalStartTime(f).Round(100 * time.Millisecond).Milliseconds()
+		case row.State == Ready && row.IsIdle && !totalLoad.isIncomplete &&
+			totalLoad.inFlight+totalLoad.pendingRequests == 0 && row.CallsPerSecond == 0 && row.QueuedCalls == 0:
+			row.SleepsAt = unixMilliOrZero(predictSleepTime(f, totalLoad.lastActiveAt, now))
 		}
 		snapshot.Functions = append(snapshot.Functions, row)
-		input.Functions = append(input.Functions, functionHealthInput(f, &total, w, demand != nil))
+		healthInput.Functions = append(healthInput.Functions, functionHealthInput(f, &totalLoad, asyncCalls, demand != nil))
 	}
-	snapshot.addIssues(input, now)
+	snapshot.addHealthIssues(healthInput, now)
 	return snapshot
 }
 
-// Poll keeps the data from the queue and the other edges up to date until ctx is done. Run it while there are
-// viewers.
-func (co *Collector) Poll(ctx context.Context) {
-	co.peers.reset()
-	defer co.SubscribeLoads(func(m *wire.LoadReport) { co.peers.applyReport(time.Now(), m) })()
+// Poll keeps the data from the queue and the other edges up to date until ctx is done. Run it while someone
+// views the dashboard.
+func (c *Collector) Poll(ctx context.Context) {
+	c.peerLoads.reset()
+	defer c.SubscribeLoadReports(func(m *wire.LoadReport) { c.peerLoads.applyReport(time.Now(), m) })()
 	for {
-		if co.peers.lacksFullReport(co.OtherEdges()) {
-			co.RequestLoads()
+		if c.peerLoads.lacksFullReport(c.OtherEdgeIDs()) {
+			c.RequestLoadReports()
 		}
-		co.pollQueue(ctx)
+		c.pollQueue(ctx)
 		if !notify.Pause(ctx, queuePollInterval) {
 			return
 		}
 	}
 }
 
-func (co *Collector) pollQueue(parent context.Context) {
+func (c *Collector) pollQueue(parent context.Context) {
 	ctx, cancel := context.WithTimeout(parent, queueTimeout)
 	defer cancel()
-	cluster, err := co.Cluster(ctx)
+	cluster, err := c.FetchQueueMembers(ctx)
 	if err != nil {
 		cluster = &wire.ClusterResponse{}
 	}
 	var demand *wire.DemandReport
 	if cluster.GetLeader() != "" {
-		demand, err = co.Demand(ctx)
+		demand, err = c.FetchQueueStats(ctx)
 	}
-	if parent.Err() != nil { // the last viewer has left, which says nothing about the queue
+	if parent.Err() != nil { // polling was stopped, so an error does not mean that the queue is down
 		return
 	}
-	co.mu.Lock()
-	defer co.mu.Unlock()
-	co.polledAt, co.queueLeader = time.Now(), cluster.GetLeader()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queuePolledAt, c.queueLeader = time.Now(), cluster.GetLeader()
 	if n := len(cluster.GetMembers()); n > 0 {
-		co.queueNodes = n
+		c.queueNodeCount = n
 	}
 	if err == nil && demand != nil { // keep the previous counts while the queue is unreachable
-		co.backlogs = toBacklogs(demand, co.backlogs, co.polledAt)
-		co.demand, co.demandAt = demand, co.polledAt
+		c.backlogs = toBacklogs(demand, c.backlogs, c.queuePolledAt)
+		c.queueStats, c.queueStatsAt = demand, c.queuePolledAt
 	}
 }
 
-// toBacklogs converts a demand report to backlogs by function. It keeps the previous oldestDue if the new one
-// is nearly the same, so that the value does not jitter.
-func toBacklogs(demand *wire.DemandReport, previous map[string]backlog, now time.Time) map[string]backlog {
+// toBacklogs converts the queue's statistics to backlogs by function name. Calls that wait for a retry or a
+// delay (GetWaiting) are counted as queued. It keeps the previous oldestDueAt if the new value is nearly the
+// same, so that the displayed time does not jitter.
+func toBacklogs(demand *wire.DemandReport, previousBacklogs map[string]backlog, now time.Time) map[string]backlog {
 	const tolerance = 2 * time.Second // allows for varying network latency
-	all := make(map[string]backlog, len(demand.GetFunctions()))
-	for _, d := range demand.GetFunctions() {
-		w := backlog{queued: d.GetQueued() + d.GetWaiting(), dead: d.GetDead()}
-		w.running, w.awaiting = d.GetRunning(), d.GetAwaiting()
-		if ms := d.GetOldestMs(); ms > 0 {
-			w.oldestDue = now.Add(-time.Duration(ms) * time.Millisecond)
-			if old := previous[d.GetFunction()].oldestDue; w.oldestDue.Sub(old).Abs() < tolerance {
-				w.oldestDue = old
+	functions := make(map[string]backlog, len(demand.GetFunctions()))
+	for _, stats := range demand.GetFunctions() {
+		asyncCalls := backlog{queued: stats.GetQueued() + stats.GetWaiting(), deadLetters: stats.GetDead()}
+		asyncCalls.running, asyncCalls.awaitingCallback = stats.GetRunning(), stats.GetAwaiting()
+		if ms := stats.GetOldestMs(); ms > 0 {
+			asyncCalls.oldestDueAt = now.Add(-time.Duration(ms) * time.Millisecond)
+			if previousDueAt := previousBacklogs[stats.GetFunction()].oldestDueAt; asyncCalls.oldestDueAt.Sub(
+				previousDueAt).Abs() < tolerance {
+				asyncCalls.oldestDueAt = previousDueAt
 			}
 		}
-		all[d.GetFunction()] = w
+		functions[stats.GetFunction()] = asyncCalls
 	}
-	return all
+	return functions
 }
 
-// Describe returns the parts of a function's row that follow from its record: its state, the reason, and its
-// replica counts.
-func Describe(f *replica.Function) Function {
+// DescribeFunction returns the parts of a dashboard row that follow from the function table: the function's
+// state, the reason for it, and the replica counts. In the function's record, Problems are errors in its
+// annotations, and Obstacles are the reasons why no replica accepts calls.
+func DescribeFunction(f *replica.Function) FunctionRow {
 	record := f.Record()
-	row := Function{Name: f.Name(), Wanted: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
+	row := FunctionRow{Name: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(), Paused: f.Paused()}
 	var starting, draining int
-	crashes := slices.ContainsFunc(record.GetObstacles(), replica.IsCrashDetail)
+	isCrashing := slices.ContainsFunc(record.GetObstacles(), replica.IsCrashDetail)
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_READY:
-			row.Running++
+			row.ReadyReplicas++
 		case wire.ReplicaState_REPLICA_STATE_DRAINING:
 			draining++
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
 			starting++
-			crashes = crashes || replica.IsCrashDetail(r.GetDetail())
+			isCrashing = isCrashing || replica.IsCrashDetail(r.GetDetail())
 		}
 	}
 	switch {
 	case len(record.GetProblems()) > 0:
 		row.State, row.Reason = Broken, strings.Join(record.GetProblems(), "; ")
-	case row.Running > 0:
+	case row.ReadyReplicas > 0:
 		row.State = Ready
-	case crashes:
+	case isCrashing:
 		row.State = Crashing
-	case row.Wanted > 0 || starting > 0:
+	case row.DesiredReplicas > 0 || starting > 0:
 		row.State = Starting
 	case draining > 0:
 		row.State = Draining
@@ -204,64 +212,65 @@ func Describe(f *replica.Function) Function {
 		row.State = Asleep
 	}
 	if row.State == Crashing || row.State == Starting {
-		if details := startObstacles(record); len(details) > 0 {
+		if details := notReadyReasons(record); len(details) > 0 {
 			row.Reason = details[0]
 		}
 	}
-	row.Idle = isIdle(record) && row.Reason == record.GetReason()
+	row.IsIdle = isIdle(record) && row.Reason == record.GetReason()
 	return row
 }
 
-// isIdle reports whether only the idle timeout keeps a function awake. Scalers of release 175a176 do not set
-// the Idle field, but always send the reason below. Newer scalers may reword it.
+// isIdle reports whether a function is awake only because its idle timeout has not expired yet. Scalers of
+// releases up to commit 175a176 do not set the Idle field, so they are recognized by their reason text.
 func isIdle(record *wire.FunctionRecord) bool {
 	return record.GetIdle() || record.GetReason() == "it was active within its idle time"
 }
 
-// predictSleep returns when the function will scale to zero if it gets no more calls, or the zero time if
+// predictSleepTime returns when the function will scale to zero if it gets no more calls, or the zero time if
 // that is unknown.
-func predictSleep(f *replica.Function, lastActive, now time.Time) time.Time {
-	if lastActive.IsZero() || f.Spec().ReplicasMin > 0 {
+func predictSleepTime(f *replica.Function, lastActiveAt, now time.Time) time.Time {
+	if lastActiveAt.IsZero() || f.Spec().ReplicasMin > 0 {
 		return time.Time{}
 	}
-	at := lastActive.Add(f.Spec().IdleTimeout(now)).Round(time.Second)
-	if at.Before(now) {
+	sleepsAt := lastActiveAt.Add(f.Spec().IdleTimeout(now)).Round(time.Second)
+	if sleepsAt.Before(now) {
 		return time.Time{}
 	}
-	return at
+	return sleepsAt
 }
 
-// localLoad returns the load of a function on this edge.
-func (co *Collector) localLoad(f *replica.Function, now time.Time) (s loadTotal) {
-	figures := f.Load().Counts()
-	s.inFlight, s.pending = figures.InFlight+figures.Deliveries, figures.Pending
-	s.outcomes, s.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
-	if c := co.callCounts[f.Name()]; c != nil {
-		s.calls, s.errors = c.rate()
+// localLoad returns the load of a function on this edge. Its in-flight count is the sum of sync calls and of
+// deliveries, which are attempts of async calls and events.
+func (c *Collector) localLoad(f *replica.Function, now time.Time) (total loadTotal) {
+	counts := f.Load().Counts()
+	total.inFlight, total.pendingRequests = counts.InFlight+counts.Deliveries, counts.Pending
+	total.recentCalls, total.pendingSince = f.Outcomes.Snapshot(now), f.Load().PendingSince()
+	if history := c.callCounts[f.Name()]; history != nil {
+		total.callsPerSecond, total.errorsPerSecond = history.ratesPerSecond()
 	}
-	if since, ok := f.Load().IdleFor(); ok {
-		s.lastActive = now.Add(-since)
+	if idleDuration, ok := f.Load().IdleFor(); ok {
+		total.lastActiveAt = now.Add(-idleDuration)
 	}
-	return s
+	return total
 }
 
 // sampleCallCounts records each function's call counters, at most once per sampleInterval.
-func (co *Collector) sampleCallCounts(all []*replica.Function, now time.Time) {
-	switch age := now.Sub(co.sampledAt); {
+func (c *Collector) sampleCallCounts(functions []*replica.Function, now time.Time) {
+	switch age := now.Sub(c.sampledAt); {
 	case age < sampleInterval:
 		return
 	case age > rateWindowSamples*sampleInterval: // the samples are stale
-		co.callCounts = make(map[string]*counterHistory, len(all))
+		c.callCounts = make(map[string]*counterHistory, len(functions))
 	}
-	co.sampledAt = now
-	for _, f := range all {
+	c.sampledAt = now
+	for _, f := range functions {
 		n, failed := f.Calls.Totals()
-		c := co.callCounts[f.Name()]
-		if c == nil {
-			c = &counterHistory{}
-			co.callCounts[f.Name()] = c
+		history := c.callCounts[f.Name()]
+		if history == nil {
+			history = &counterHistory{}
+			c.callCounts[f.Name()] = history
 		}
-		c.add(counterSample{at: time.Duration(now.UnixNano()), ended: n, failed: failed})
+		history.add(counterSample{timestamp: time.Duration(now.UnixNano()), finishedCalls: n, failedCalls: failed})
 	}
 }
 

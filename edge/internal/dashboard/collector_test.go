@@ -16,7 +16,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func replicas(states ...wire.ReplicaState) (all []*wire.Replica) {
+func replicasInStates(states ...wire.ReplicaState) (all []*wire.Replica) {
 	for _, s := range states {
 		all = append(all, &wire.Replica{Name: s.String(), Host: "10.0.0.1", Ports: []uint32{1}, State: s})
 	}
@@ -24,20 +24,20 @@ func replicas(states ...wire.ReplicaState) (all []*wire.Replica) {
 }
 
 func newCollector(records ...*wire.FunctionRecord) *dashboard.Collector {
-	l := &dashboard.Collector{
-		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), Synced: func() bool { return true },
-		OtherEdges:     func() []string { return nil },
-		SubscribeLoads: func(func(*wire.LoadReport)) func() { return func() {} }, RequestLoads: func() {},
-		TypicalStart: func(*replica.Function) time.Duration { return 0 },
-		Digest:       func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
-		Demand:       func(context.Context) (*wire.DemandReport, error) { return nil, errors.New("nobody leads") },
-		Cluster:      func(context.Context) (*wire.ClusterResponse, error) { return nil, errors.New("away") },
+	collector := &dashboard.Collector{
+		Edge: "edge-0", Functions: replica.NewSet(load.NewTracker()), FunctionTableSynced: func() bool { return true },
+		OtherEdgeIDs:         func() []string { return nil },
+		SubscribeLoadReports: func(func(*wire.LoadReport)) func() { return func() {} }, RequestLoadReports: func() {},
+		TypicalStartTime:    func(*replica.Function) time.Duration { return 0 },
+		FunctionTableDigest: func() *wire.TableDigest { return &wire.TableDigest{Leader: "scaler-0"} },
+		FetchQueueStats:     func(context.Context) (*wire.DemandReport, error) { return nil, errors.New("nobody leads") },
+		FetchQueueMembers:   func(context.Context) (*wire.ClusterResponse, error) { return nil, errors.New("away") },
 	}
 	for i, r := range records {
 		r.Version = &wire.Version{Epoch: 1, Seq: uint64(i + 1)}
-		l.Functions.Apply(r, &function.Specification{TimeoutSecondBeforeSetReplicasMin: 30})
+		collector.Functions.Apply(r, &function.Specification{TimeoutSecondBeforeSetReplicasMin: 30})
 	}
-	return l
+	return collector
 }
 
 func TestStatesOfFunctions(t *testing.T) {
@@ -46,37 +46,41 @@ func TestStatesOfFunctions(t *testing.T) {
 		pending, starting, ready = wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING, wire.ReplicaState_REPLICA_STATE_READY
 		draining                 = wire.ReplicaState_REPLICA_STATE_DRAINING
 	)
-	crashing := replicas(pending)
+	crashing := replicasInStates(pending)
 	crashing[0].Detail = "back-off: CrashLoopBackOff"
 	for name, c := range map[string]struct {
-		record *wire.FunctionRecord
-		state  dashboard.State
-		why    string
+		record     *wire.FunctionRecord
+		state      dashboard.State
+		wantReason string
 	}{
-		"asleep": {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
-		"raised": {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
+		"asleep":                     {&wire.FunctionRecord{Reason: "it sleeps"}, dashboard.Asleep, "it sleeps"},
+		"wanted, but no replica yet": {&wire.FunctionRecord{Wanted: 1, Reason: "called"}, dashboard.Starting, "called"},
 		"starting": {&wire.FunctionRecord{
-			Wanted: 1, Reason: "called", Replicas: replicas(starting),
+			Wanted: 1, Reason: "called", Replicas: replicasInStates(starting),
 		}, dashboard.Starting, "called"},
-		"waiting": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Awaited: []string{"db"}}, dashboard.Starting,
+		"waiting for a dependency": {&wire.FunctionRecord{
+			Wanted: 1, Reason: "called", Awaited: []string{"db"},
+		}, dashboard.Starting,
 			"it waits for db"},
 		"ready": {&wire.FunctionRecord{
-			Wanted: 2, Reason: "called", Replicas: replicas(starting, ready),
+			Wanted: 2, Reason: "called", Replicas: replicasInStates(starting, ready),
 		}, dashboard.Ready, "called"},
-		"draining": {&wire.FunctionRecord{Reason: "idle", Replicas: replicas(draining)}, dashboard.Draining, "idle"},
+		"draining": {&wire.FunctionRecord{Reason: "idle", Replicas: replicasInStates(draining)}, dashboard.Draining, "idle"},
 		"crashing": {&wire.FunctionRecord{Wanted: 1, Reason: "called", Replicas: crashing}, dashboard.Crashing,
 			"back-off: CrashLoopBackOff"},
-		"misspelt": {&wire.FunctionRecord{
-			Problems: []string{"<img src=x>"}, Replicas: replicas(ready),
+		"invalid annotations": {&wire.FunctionRecord{
+			Problems: []string{"<img src=x>"}, Replicas: replicasInStates(ready),
 		}, dashboard.Broken, "<img src=x>"},
-		"unplaced": {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting,
+		"unschedulable": {&wire.FunctionRecord{Wanted: 1, Obstacles: []string{"no node has room"}}, dashboard.Starting,
 			"no node has room"},
-		"one of 10": {&wire.FunctionRecord{Wanted: 10, Replicas: append(replicas(ready), crashing...)}, dashboard.Ready, ""},
+		"one ready and one crashing replica": {&wire.FunctionRecord{
+			Wanted: 10, Replicas: append(replicasInStates(ready), crashing...),
+		}, dashboard.Ready, ""},
 	} {
 		c.record.Name = name
 		got := newCollector(c.record).Collect(time.Now()).Functions[0]
-		if got.State != c.state || got.Reason != c.why {
-			t.Errorf("%s: %s because %q, want %s because %q", name, got.State, got.Reason, c.state, c.why)
+		if got.State != c.state || got.Reason != c.wantReason {
+			t.Errorf("%s: %s because %q, want %s because %q", name, got.State, got.Reason, c.state, c.wantReason)
 		}
 	}
 }
@@ -87,13 +91,13 @@ func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 		record *wire.FunctionRecord
 		idle   bool
 	}{
-		"field":          {&wire.FunctionRecord{Reason: "any words", Idle: true}, true},
-		"older scaler":   {&wire.FunctionRecord{Reason: "it was active within its idle time"}, true},
-		"another reason": {&wire.FunctionRecord{Reason: "called"}, false},
+		"Idle field is set":                       {&wire.FunctionRecord{Reason: "any words", Idle: true}, true},
+		"older scaler sends only the reason text": {&wire.FunctionRecord{Reason: "it was active within its idle time"}, true},
+		"awake for another reason":                {&wire.FunctionRecord{Reason: "called"}, false},
 	} {
-		c.record.Name, c.record.Wanted, c.record.Replicas = name, 1, replicas(wire.ReplicaState_REPLICA_STATE_READY)
-		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.Idle != c.idle {
-			t.Errorf("%s: idle is %v, want %v", name, got.Idle, c.idle)
+		c.record.Name, c.record.Wanted, c.record.Replicas = name, 1, replicasInStates(wire.ReplicaState_REPLICA_STATE_READY)
+		if got := newCollector(c.record).Collect(time.Now()).Functions[0]; got.IsIdle != c.idle {
+			t.Errorf("%s: idle is %v, want %v", name, got.IsIdle, c.idle)
 		}
 	}
 }
@@ -101,33 +105,34 @@ func TestIdleIsDetectedWithOldAndNewScalers(t *testing.T) {
 func TestCallRatesAndPredictedSleep(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := newCollector(&wire.FunctionRecord{
-			Name: "f", Wanted: 1, Idle: true, Replicas: replicas(wire.ReplicaState_REPLICA_STATE_READY),
+		collector := newCollector(&wire.FunctionRecord{
+			Name: "f", Wanted: 1, Idle: true, Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
-		f, _ := l.Functions.Get("f")
-		l.Collect(time.Now())
+		f, _ := collector.Functions.Get("f")
+		collector.Collect(time.Now())
 		for i := range 50 {
 			end := f.Load().BeginPending()
 			f.Calls.Count(counters.Sync, []counters.Class{counters.Successful, counters.ServerError}[i%2], time.Millisecond)
 			end()
 			time.Sleep(100 * time.Millisecond)
-			l.Collect(time.Now())
+			collector.Collect(time.Now())
 		}
-		got := l.Collect(time.Now()).Functions[0]
-		if got.Calls != 10 || got.Errors != 5 || got.SleepsAt != 0 {
+		got := collector.Collect(time.Now()).Functions[0]
+		if got.CallsPerSecond != 10 || got.ErrorsPerSecond != 5 || got.SleepsAt != 0 {
 			t.Errorf("while it is called: %+v", got)
 		}
-		var next int64
+		var lastSleepsAt int64
 		for range 10 {
 			time.Sleep(time.Second)
-			got = l.Collect(time.Now()).Functions[0]
-			if next != 0 && got.SleepsAt != next {
-				t.Errorf("the time of its sleep moves from %d to %d", next, got.SleepsAt)
+			got = collector.Collect(time.Now()).Functions[0]
+			if lastSleepsAt != 0 && got.SleepsAt != lastSleepsAt {
+				t.Errorf("the time of its sleep moves from %d to %d", lastSleepsAt, got.SleepsAt)
 			}
-			next = got.SleepsAt
+			lastSleepsAt = got.SleepsAt
 		}
-		if left := time.Until(time.UnixMilli(next)); got.Calls != 0 || left < 18*time.Second || left > 21*time.Second {
-			t.Errorf("10 s later %+v, which sleeps in %v", got, left)
+		if timeUntilSleep := time.Until(time.UnixMilli(lastSleepsAt)); got.CallsPerSecond != 0 ||
+			timeUntilSleep < 18*time.Second || timeUntilSleep > 21*time.Second {
+			t.Errorf("10 s later %+v, which sleeps in %v", got, timeUntilSleep)
 		}
 	})
 }
@@ -135,40 +140,40 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 func TestSnapshotIncludesQueueState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := newCollector(&wire.FunctionRecord{Name: "f"})
+		collector := newCollector(&wire.FunctionRecord{Name: "f"})
 		var leader atomic.Value
 		leader.Store("")
-		began := time.Now()
-		l.Cluster = func(context.Context) (*wire.ClusterResponse, error) {
+		startedAt := time.Now()
+		collector.FetchQueueMembers = func(context.Context) (*wire.ClusterResponse, error) {
 			return &wire.ClusterResponse{Leader: leader.Load().(string), Members: []*wire.Member{{}, {}, {}}}, nil
 		}
-		l.Demand = func(context.Context) (*wire.DemandReport, error) {
+		collector.FetchQueueStats = func(context.Context) (*wire.DemandReport, error) {
 			return &wire.DemandReport{
 				Functions: []*wire.FunctionDemand{
-					{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(began).Milliseconds())},
+					{Function: "f", Queued: 2, Waiting: 3, Dead: 7, OldestMs: uint64(time.Since(startedAt).Milliseconds())},
 				},
 			}, nil
 		}
 		nextSnapshot := func() dashboard.Snapshot {
 			time.Sleep(600 * time.Millisecond)
 			synctest.Wait()
-			return l.Collect(time.Now())
+			return collector.Collect(time.Now())
 		}
-		if s := l.Collect(time.Now()).System; s.QueuePolled {
+		if s := collector.Collect(time.Now()).System; s.QueuePollIsRecent {
 			t.Errorf("before the first answer: %+v", s)
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go l.Poll(ctx)
-		if s := nextSnapshot().System; !s.QueuePolled || s.QueueLeader != "" || s.QueueNodes != 3 ||
-			s.ScalerLeader != "scaler-0" || s.Edges != 1 {
+		go collector.Poll(ctx)
+		if s := nextSnapshot().System; !s.QueuePollIsRecent || s.QueueLeader != "" || s.QueueNodeCount != 3 ||
+			s.ScalerLeader != "scaler-0" || s.EdgeCount != 1 {
 			t.Errorf("without a leader: %+v", s)
 		}
 		leader.Store("queue-1")
 		for range 3 {
-			if p := nextSnapshot(); p.System.QueueLeader != "queue-1" || p.Functions[0].Queued != 5 ||
-				p.Functions[0].DeadLetters != 7 || p.Functions[0].OldestDueAt != began.UnixMilli() {
-				t.Errorf("with a leader: %+v", p)
+			if snapshot := nextSnapshot(); snapshot.System.QueueLeader != "queue-1" || snapshot.Functions[0].QueuedCalls != 5 ||
+				snapshot.Functions[0].DeadLetters != 7 || snapshot.Functions[0].OldestDueAt != startedAt.UnixMilli() {
+				t.Errorf("with a leader: %+v", snapshot)
 			}
 		}
 	})
@@ -176,77 +181,78 @@ func TestSnapshotIncludesQueueState(t *testing.T) {
 
 // fakePeer is another edge that publishes load reports, as package load does.
 type fakePeer struct {
-	name     string
-	sequence uint64
-	ended    uint64
-	began    time.Time
-	publish  func(*wire.LoadReport)
+	name          string
+	sequence      uint64
+	finishedCalls uint64
+	startedAt     time.Time
+	publish       func(*wire.LoadReport)
 }
 
-func (p *fakePeer) report(full bool, open uint32, ended uint64) {
-	p.sequence++
-	p.ended += ended
-	m := &wire.LoadReport{Edge: p.name, Incarnation: p.name, Sequence: p.sequence, Full: full,
+func (snapshot *fakePeer) publishReport(full bool, inFlight uint32, ended uint64) {
+	snapshot.sequence++
+	snapshot.finishedCalls += ended
+	m := &wire.LoadReport{Edge: snapshot.name, Incarnation: snapshot.name, Sequence: snapshot.sequence, Full: full,
 		Functions: []*wire.FunctionLoad{{
-			Function: "f", InFlight: open, ActiveBefore: p.ended > 0, Ended: p.ended, Failed: p.ended / 2,
-			ReadAtUs: uint64(time.Since(p.began).Microseconds()),
+			Function: "f", InFlight: inFlight, ActiveBefore: snapshot.finishedCalls > 0, Ended: snapshot.finishedCalls,
+			Failed:   snapshot.finishedCalls / 2,
+			ReadAtUs: uint64(time.Since(snapshot.startedAt).Microseconds()),
 		}}}
 	if full {
 		m.Parts = 1
 	}
-	p.publish(m)
+	snapshot.publish(m)
 }
 
 func TestLoadIsSummedAcrossEdges(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := newCollector(&wire.FunctionRecord{
-			Name: "f", Wanted: 1, Idle: true, Replicas: replicas(wire.ReplicaState_REPLICA_STATE_READY),
+		collector := newCollector(&wire.FunctionRecord{
+			Name: "f", Wanted: 1, Idle: true, Replicas: replicasInStates(wire.ReplicaState_REPLICA_STATE_READY),
 		})
-		one, two := &fakePeer{name: "one", began: time.Now(), ended: 1000}, &fakePeer{
-			name: "two", began: time.Now(), ended: 70,
+		peer1, peer2 := &fakePeer{name: "one", startedAt: time.Now(), finishedCalls: 1000}, &fakePeer{
+			name: "two", startedAt: time.Now(), finishedCalls: 70,
 		}
 		subscriptions, loadRequests := 0, 0
-		l.OtherEdges = func() []string { return []string{"one", "two"} }
-		l.SubscribeLoads = func(handle func(*wire.LoadReport)) func() {
+		collector.OtherEdgeIDs = func() []string { return []string{"one", "two"} }
+		collector.SubscribeLoadReports = func(handle func(*wire.LoadReport)) func() {
 			subscriptions++
-			one.publish, two.publish = handle, handle
+			peer1.publish, peer2.publish = handle, handle
 			return func() { subscriptions-- }
 		}
-		l.RequestLoads = func() { loadRequests++ }
+		collector.RequestLoadReports = func() { loadRequests++ }
 		ctx, stop := context.WithCancel(t.Context())
-		go l.Poll(ctx)
+		go collector.Poll(ctx)
 		synctest.Wait()
 		if subscriptions != 1 || loadRequests != 1 {
 			t.Fatalf("%d subscriptions and %d load requests, want 1 of each", subscriptions, loadRequests)
 		}
-		one.report(true, 1, 0)
-		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 1 || f.SleepsAt != 0 || f.Calls != 0 {
+		peer1.publishReport(true, 1, 0)
+		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 1 || f.SleepsAt != 0 || f.CallsPerSecond != 0 {
 			t.Errorf("with a report from one of two edges: %+v", f)
 		}
 		for range 5 {
-			two.report(two.sequence == 0, 2, 10)
-			one.report(false, 1, 4)
+			peer2.publishReport(peer2.sequence == 0, 2, 10)
+			peer1.publishReport(false, 1, 4)
 			time.Sleep(time.Second)
 		}
-		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 3 || f.Calls != 14 ||
-			f.Errors != 7 || f.SleepsAt != 0 {
+		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 3 || f.CallsPerSecond != 14 ||
+			f.ErrorsPerSecond != 7 || f.SleepsAt != 0 {
 			t.Errorf("with both: %+v", f)
 		}
-		one.report(false, 0, 0)
+		peer1.publishReport(false, 0, 0)
 		time.Sleep(time.Second)
-		two.report(false, 0, 0)
+		peer2.publishReport(false, 0, 0)
 		idleSince := time.Now()
 		time.Sleep(5 * time.Second)
-		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 0 || f.Calls != 0 ||
+		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 0 || f.CallsPerSecond != 0 ||
 			f.SleepsAt != idleSince.Add(30*time.Second).Round(time.Second).UnixMilli() {
 			t.Errorf("after 5 s without calls: %+v, idle since %v", f, idleSince)
 		}
 		// A function that is absent from a full report has no load on that edge.
-		two.report(false, 5, 0)
-		two.sequence++
-		two.publish(&wire.LoadReport{Edge: "two", Incarnation: "two", Sequence: two.sequence, Full: true, Parts: 1})
-		if f := l.Collect(time.Now()).Functions[0]; f.InFlight != 0 {
+		peer2.publishReport(false, 5, 0)
+		peer2.sequence++
+		peer2.publish(&wire.LoadReport{Edge: "two", Incarnation: "two", Sequence: peer2.sequence, Full: true, Parts: 1})
+		if f := collector.Collect(time.Now()).Functions[0]; f.InFlight != 0 {
 			t.Errorf("after a full report: %+v", f)
 		}
 		stop()

@@ -1,7 +1,7 @@
 // Package dashboard produces the data for the edge's dashboard. A Collector builds snapshots of all
-// functions, and a Feed streams them to viewers as server-sent events: first a full snapshot, then deltas. A
-// Checker uses the same data to report health issues to one-off callers. Nothing is collected while nobody is
-// watching.
+// functions, and a Feed streams them as server-sent events to viewers, the browsers that show the dashboard:
+// first a full snapshot, then deltas. A HealthChecker uses the same data to report health issues to one-off
+// callers. Nothing is collected while there are no viewers.
 package dashboard
 
 import (
@@ -28,33 +28,33 @@ var ErrShutdown = errors.New("the edge is shutting down")
 
 // Feed broadcasts one stream of server-sent events to all viewers. Create it with NewFeed.
 type Feed struct {
-	collect     func(now time.Time) Snapshot
-	poll        func(context.Context) // fetches what collect needs; runs while there are viewers
-	firstViewer notify.Signal         // signaled when the number of viewers rises from zero
-	done        chan struct{}         // closed when Run ends
+	collect           func(now time.Time) Snapshot
+	poll              func(context.Context) // fetches what collect needs; runs while there are viewers
+	firstViewerJoined notify.Signal         // signaled when the number of viewers rises from zero
+	done              chan struct{}         // closed when Run ends
 
-	mu      sync.Mutex // guards the fields below
-	viewers int
-	newest  *frame
+	mu          sync.Mutex // guards the fields below
+	viewerCount int
+	latestFrame *frame
 }
 
-// frame is one message, encoded once for all viewers.
+// frame is one update of the dashboard, encoded once for all viewers.
 type frame struct {
-	number uint64
-	delta  []byte        // for viewers that have the previous frame
-	full   func() []byte // for all other viewers; nil until there is a snapshot
-	next   chan struct{} // closed when there is a newer frame
+	sequence      uint64
+	deltaEvent    []byte        // for viewers that have received the previous frame
+	snapshotEvent func() []byte // for all other viewers; nil until there is a snapshot
+	superseded    chan struct{} // closed when there is a newer frame
 }
 
 // NewFeed returns a feed of the snapshots from collect, which it calls from one goroutine. While there are
 // viewers, poll runs concurrently.
 func NewFeed(collect func(now time.Time) Snapshot, poll func(context.Context)) *Feed {
 	return &Feed{
-		collect:     collect,
-		poll:        poll,
-		firstViewer: notify.New(),
-		done:        make(chan struct{}),
-		newest:      &frame{next: make(chan struct{})},
+		collect:           collect,
+		poll:              poll,
+		firstViewerJoined: notify.New(),
+		done:              make(chan struct{}),
+		latestFrame:       &frame{superseded: make(chan struct{})},
 	}
 }
 
@@ -65,7 +65,7 @@ func (f *Feed) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-f.firstViewer:
+		case <-f.firstViewerJoined:
 			f.publishWhileWatched(ctx)
 		}
 	}
@@ -80,24 +80,24 @@ func (f *Feed) publishWhileWatched(ctx context.Context) {
 	defer stopPolling()
 	tick := time.NewTicker(snapshotInterval)
 	defer tick.Stop()
-	var last Snapshot
-	var sentAt time.Time
+	var lastSnapshot Snapshot
+	var lastSentAt time.Time
 	for f.hasViewers() {
 		now := time.Now()
 		snapshot := f.collect(now)
-		change, changed := snapshot.diff(last)
-		if changed || now.Sub(sentAt) >= pingInterval {
-			name := "change"
+		changes, changed := snapshot.diff(lastSnapshot)
+		if changed || now.Sub(lastSentAt) >= pingInterval {
+			eventName := "change"
 			if !changed {
-				name = "ping"
+				eventName = "ping"
 			}
-			f.publishFrame(encodeEvent(name, change), func() []byte { return encodeEvent("whole", snapshot) })
-			last, sentAt = snapshot, now
+			f.publishFrame(encodeEvent(eventName, changes), func() []byte { return encodeEvent("whole", snapshot) })
+			lastSnapshot, lastSentAt = snapshot, now
 		}
 		select {
 		case <-tick.C:
-		case <-f.firstViewer: // all viewers left and a new one arrived, who needs a frame now
-			sentAt = time.Time{}
+		case <-f.firstViewerJoined: // the viewers were replaced since the last tick; the new one needs a frame now
+			lastSentAt = time.Time{}
 		case <-ctx.Done():
 			return
 		}
@@ -107,15 +107,18 @@ func (f *Feed) publishWhileWatched(ctx context.Context) {
 func (f *Feed) hasViewers() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.viewers > 0
+	return f.viewerCount > 0
 }
 
-func (f *Feed) publishFrame(change []byte, full func() []byte) {
+func (f *Feed) publishFrame(changes []byte, full func() []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	old := f.newest
-	f.newest = &frame{number: old.number + 1, delta: change, full: sync.OnceValue(full), next: make(chan struct{})}
-	close(old.next)
+	previousFrame := f.latestFrame
+	f.latestFrame = &frame{
+		sequence: previousFrame.sequence + 1, deltaEvent: changes, snapshotEvent: sync.OnceValue(full),
+		superseded: make(chan struct{}),
+	}
+	close(previousFrame.superseded)
 }
 
 // Follow calls write with each message until ctx is done, write fails or the edge shuts down. A viewer that
@@ -123,23 +126,23 @@ func (f *Feed) publishFrame(change []byte, full func() []byte) {
 func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
 	f.addViewer()
 	defer f.removeViewer()
-	var seen uint64
+	var lastSentSequence uint64
 	for {
 		f.mu.Lock()
-		newest := f.newest
+		newest := f.latestFrame
 		f.mu.Unlock()
-		if newest.full != nil && newest.number != seen {
-			message := newest.delta
-			if seen == 0 || newest.number != seen+1 {
-				message = newest.full()
+		if newest.snapshotEvent != nil && newest.sequence != lastSentSequence {
+			message := newest.deltaEvent
+			if lastSentSequence == 0 || newest.sequence != lastSentSequence+1 {
+				message = newest.snapshotEvent()
 			}
 			if err := write(message); err != nil {
 				return fmt.Errorf("writing to a viewer: %w", err)
 			}
-			seen = newest.number
+			lastSentSequence = newest.sequence
 		}
 		select {
-		case <-newest.next:
+		case <-newest.superseded:
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-f.done:
@@ -151,23 +154,23 @@ func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
 func (f *Feed) addViewer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.viewers == 0 { // the last frame is stale
-		f.newest = &frame{number: f.newest.number + 1, next: make(chan struct{})}
-		f.firstViewer.Send()
+	if f.viewerCount == 0 { // nothing was published while there were no viewers, so discard the last frame
+		f.latestFrame = &frame{sequence: f.latestFrame.sequence + 1, superseded: make(chan struct{})}
+		f.firstViewerJoined.Send()
 	}
-	f.viewers++
+	f.viewerCount++
 }
 
 func (f *Feed) removeViewer() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.viewers--
+	f.viewerCount--
 }
 
 // encodeEvent encodes a server-sent event. Compact JSON has no line breaks, so it fits in one data line.
-func encodeEvent(name string, data any) []byte {
+func encodeEvent(eventName string, data any) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(&b, "event: %s\ndata: ", name)
+	fmt.Fprintf(&b, "event: %s\ndata: ", eventName)
 	body, err := json.Marshal(data)
 	if err != nil { // a bug; the dashboard will report a broken stream
 		return []byte(": " + err.Error() + "\n\n")

@@ -16,47 +16,49 @@ import (
 
 // feedFixture is a feed whose functions the test controls.
 type feedFixture struct {
-	feed      *dashboard.Feed
-	functions atomic.Pointer[[]dashboard.Function]
-	snapshots atomic.Int64
-	pollers   atomic.Int64 // currently running
+	feed          *dashboard.Feed
+	functions     atomic.Pointer[[]dashboard.FunctionRow]
+	snapshotCount atomic.Int64
+	activePollers atomic.Int64 // currently running
 }
 
 // runWithFeed runs f in a synctest bubble with a running feed.
-func runWithFeed(t *testing.T, f func(t *testing.T, s *feedFixture)) {
+func runWithFeed(t *testing.T, f func(t *testing.T, fixture *feedFixture)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := &feedFixture{}
-		s.setFunctions(dashboard.Function{Name: "a"}, dashboard.Function{Name: "b"})
-		s.feed = dashboard.NewFeed(func(now time.Time) dashboard.Snapshot {
-			s.snapshots.Add(1)
-			return dashboard.Snapshot{Now: now.UnixMilli(), Functions: *s.functions.Load()}
+		fixture := &feedFixture{}
+		fixture.setFunctions(dashboard.FunctionRow{Name: "a"}, dashboard.FunctionRow{Name: "b"})
+		fixture.feed = dashboard.NewFeed(func(now time.Time) dashboard.Snapshot {
+			fixture.snapshotCount.Add(1)
+			return dashboard.Snapshot{NowUnixMs: now.UnixMilli(), Functions: *fixture.functions.Load()}
 		}, func(ctx context.Context) {
-			s.pollers.Add(1)
-			defer s.pollers.Add(-1)
+			fixture.activePollers.Add(1)
+			defer fixture.activePollers.Add(-1)
 			<-ctx.Done()
 		})
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go s.feed.Run(ctx)
-		f(t, s)
+		go fixture.feed.Run(ctx)
+		f(t, fixture)
 	})
 }
 
-func (f *feedFixture) setFunctions(all ...dashboard.Function) { f.functions.Store(&all) }
+func (f *feedFixture) setFunctions(all ...dashboard.FunctionRow) { f.functions.Store(&all) }
 
 // viewer collects the messages of a feed. It blocks after the first one until unblock is closed.
 type viewer struct {
-	got     chan []byte
-	unblock chan struct{}
-	cancel  context.CancelFunc
-	result  chan error
+	messages chan []byte
+	unblock  chan struct{}
+	cancel   context.CancelFunc
+	result   chan error
 }
 
 func (f *feedFixture) addViewer(t *testing.T) *viewer {
 	ctx, cancel := context.WithCancel(t.Context())
-	v := &viewer{got: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, result: make(chan error, 1)}
+	v := &viewer{
+		messages: make(chan []byte, 1000), unblock: make(chan struct{}), cancel: cancel, result: make(chan error, 1),
+	}
 	close(v.unblock)
 	f.follow(ctx, v)
 	return v
@@ -65,7 +67,7 @@ func (f *feedFixture) addViewer(t *testing.T) *viewer {
 func (f *feedFixture) follow(ctx context.Context, v *viewer) {
 	go func() {
 		v.result <- f.feed.Follow(ctx, func(message []byte) error {
-			v.got <- message
+			v.messages <- message
 			<-v.unblock
 			return nil
 		})
@@ -77,7 +79,7 @@ func (v *viewer) takeEvents() (all []string) {
 	synctest.Wait()
 	for {
 		select {
-		case message := <-v.got:
+		case message := <-v.messages:
 			all = append(all, string(message))
 		default:
 			return all
@@ -95,27 +97,27 @@ func eventNames(messages []string) string {
 }
 
 func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
-	runWithFeed(t, func(t *testing.T, s *feedFixture) {
+	runWithFeed(t, func(t *testing.T, fixture *feedFixture) {
 		time.Sleep(time.Minute) // fake time
-		if s.snapshots.Load() != 0 || s.pollers.Load() != 0 {
-			t.Fatalf("%d snapshots and %d pollers without a viewer", s.snapshots.Load(), s.pollers.Load())
+		if fixture.snapshotCount.Load() != 0 || fixture.activePollers.Load() != 0 {
+			t.Fatalf("%d snapshots and %d pollers without a viewer", fixture.snapshotCount.Load(), fixture.activePollers.Load())
 		}
-		v := s.addViewer(t)
+		v := fixture.addViewer(t)
 		first := v.takeEvents()
-		if s.pollers.Load() != 1 {
-			t.Errorf("%d pollers with one viewer, want 1", s.pollers.Load())
+		if fixture.activePollers.Load() != 1 {
+			t.Errorf("%d pollers with one viewer, want 1", fixture.activePollers.Load())
 		}
 		if len(first) != 1 || !strings.HasPrefix(first[0], "event: whole\n") || !strings.Contains(first[0], `"Name":"b"`) {
 			t.Fatalf("first came %q", first)
 		}
-		s.setFunctions(dashboard.Function{Name: "a"}, dashboard.Function{Name: "c", State: dashboard.Ready})
+		fixture.setFunctions(dashboard.FunctionRow{Name: "a"}, dashboard.FunctionRow{Name: "c", State: dashboard.Ready})
 		time.Sleep(300 * time.Millisecond)
 		changes := v.takeEvents()
 		if len(changes) != 1 {
 			t.Fatalf("a change made %q", changes)
 		}
 		var c struct {
-			Functions []dashboard.Function
+			Functions []dashboard.FunctionRow
 			Gone      []string
 		}
 		_, data, _ := strings.Cut(changes[0], "data: ")
@@ -129,7 +131,7 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 		}
 		before := len(v.takeEvents())
 		for i := range 2000 {
-			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)})
+			fixture.setFunctions(dashboard.FunctionRow{Name: "a", ReadyReplicas: int32(i)})
 			time.Sleep(time.Millisecond)
 		}
 		if n := len(v.takeEvents()) - before; n < 7 || n > 9 {
@@ -140,24 +142,24 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)
-		snapshots := s.snapshots.Load()
+		snapshots := fixture.snapshotCount.Load()
 		time.Sleep(time.Minute)
-		if s.snapshots.Load() != snapshots || s.pollers.Load() != 0 {
+		if fixture.snapshotCount.Load() != snapshots || fixture.activePollers.Load() != 0 {
 			t.Error("the feed is still collecting without a viewer")
 		}
 	})
 }
 
 func TestAllViewersGetTheSameBytes(t *testing.T) {
-	runWithFeed(t, func(t *testing.T, s *feedFixture) {
-		one, two := s.addViewer(t), s.addViewer(t)
+	runWithFeed(t, func(t *testing.T, fixture *feedFixture) {
+		viewer1, viewer2 := fixture.addViewer(t), fixture.addViewer(t)
 		synctest.Wait()
-		<-one.got
-		<-two.got
-		s.setFunctions(dashboard.Function{Name: "a", Running: 1})
+		<-viewer1.messages
+		<-viewer2.messages
+		fixture.setFunctions(dashboard.FunctionRow{Name: "a", ReadyReplicas: 1})
 		time.Sleep(300 * time.Millisecond)
 		synctest.Wait()
-		a, b := <-one.got, <-two.got
+		a, b := <-viewer1.messages, <-viewer2.messages
 		if &a[0] != &b[0] || !bytes.HasPrefix(a, []byte("event: change")) {
 			t.Errorf("%s and %s", a, b)
 		}
@@ -165,12 +167,12 @@ func TestAllViewersGetTheSameBytes(t *testing.T) {
 }
 
 func TestASlowViewerGetsTheNewestState(t *testing.T) {
-	runWithFeed(t, func(t *testing.T, s *feedFixture) {
-		slow := &viewer{got: make(chan []byte, 1000), unblock: make(chan struct{}), result: make(chan error, 1)}
-		s.follow(t.Context(), slow)
+	runWithFeed(t, func(t *testing.T, fixture *feedFixture) {
+		slow := &viewer{messages: make(chan []byte, 1000), unblock: make(chan struct{}), result: make(chan error, 1)}
+		fixture.follow(t.Context(), slow)
 		synctest.Wait()
 		for i := range 100 {
-			s.setFunctions(dashboard.Function{Name: "a", Running: int32(i)})
+			fixture.setFunctions(dashboard.FunctionRow{Name: "a", ReadyReplicas: int32(i)})
 			time.Sleep(250 * time.Millisecond)
 		}
 		if got := eventNames(slow.takeEvents()); got != "whole" {
@@ -181,7 +183,7 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 			!strings.Contains(got[0], `"Running":99`) {
 			t.Errorf("then came %q", got)
 		}
-		s.setFunctions(dashboard.Function{Name: "a"})
+		fixture.setFunctions(dashboard.FunctionRow{Name: "a"})
 		time.Sleep(300 * time.Millisecond)
 		if got := eventNames(slow.takeEvents()); got != "change" {
 			t.Errorf("and then %q", got)
@@ -190,13 +192,13 @@ func TestASlowViewerGetsTheNewestState(t *testing.T) {
 }
 
 func TestNewViewerGetsNoStaleSnapshot(t *testing.T) {
-	runWithFeed(t, func(t *testing.T, s *feedFixture) {
-		first := s.addViewer(t)
+	runWithFeed(t, func(t *testing.T, fixture *feedFixture) {
+		first := fixture.addViewer(t)
 		synctest.Wait()
 		first.cancel()
 		<-first.result
-		s.setFunctions(dashboard.Function{Name: "new"})
-		if got := s.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) ||
+		fixture.setFunctions(dashboard.FunctionRow{Name: "new"})
+		if got := fixture.addViewer(t).takeEvents(); len(got) != 1 || !strings.Contains(got[0], `"new"`) ||
 			strings.Contains(got[0], `"Name":"a"`) {
 			t.Errorf("got %q", got)
 		}
@@ -211,11 +213,11 @@ func TestShutdownEndsStreams(t *testing.T) {
 		}, func(context.Context) {})
 		ctx, stop := context.WithCancel(t.Context())
 		go feed.Run(ctx)
-		ended := make(chan error)
-		go func() { ended <- feed.Follow(t.Context(), func([]byte) error { return nil }) }()
+		followResult := make(chan error)
+		go func() { followResult <- feed.Follow(t.Context(), func([]byte) error { return nil }) }()
 		synctest.Wait()
 		stop()
-		if err := <-ended; !errors.Is(err, dashboard.ErrShutdown) {
+		if err := <-followResult; !errors.Is(err, dashboard.ErrShutdown) {
 			t.Error(err)
 		}
 	})

@@ -9,87 +9,93 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// scalerDiscoveryTimeout is how long a newly started edge may take to receive a digest from the leading
-// scaler.
+// scalerDiscoveryTimeout is how long a newly started edge waits to hear from the leading scaler before it
+// reports that there is none. That scaler broadcasts a digest of the function table every wire.DigestEvery.
 const scalerDiscoveryTimeout = 3 * wire.DigestEvery
 
-// systemHealthInput returns the system-wide input for health.Find. demand is the queue's current report, or
-// nil.
-func (co *Collector) systemHealthInput(system System, demand *wire.DemandReport, now time.Time) health.Input {
+// systemHealthInput returns the system-wide input for health.Find. queueStats is nil if the queue has not
+// responded recently.
+func (c *Collector) systemHealthInput(system System, queueStats *wire.DemandReport, now time.Time) health.Input {
 	input := health.Input{
-		NoTable: !system.Synced, NoLeader: system.QueuePolled && system.QueueLeader == "",
-		NoScaler:  system.ScalerLeader == "" && now.Sub(co.StartedAt) > scalerDiscoveryTimeout,
-		Unwatched: demand.GetUnwatched(),
+		FunctionTableNotSynced: !system.FunctionTableSynced,
+		NoQueueLeader:          system.QueuePollIsRecent && system.QueueLeader == "",
+		NoLeadingScaler:        system.ScalerLeader == "" && now.Sub(c.StartedAt) > scalerDiscoveryTimeout,
+		UnwatchedFunctions:     queueStats.GetUnwatched(),
 	}
-	for _, m := range demand.GetMembers() {
-		input.Nodes = append(input.Nodes, health.Node{
-			Name: m.GetName(), Voter: m.GetVoter(), SinceContact: time.Duration(m.GetSilentMs()) * time.Millisecond,
+	for _, m := range queueStats.GetMembers() {
+		input.QueueNodes = append(input.QueueNodes, health.Node{
+			Name: m.GetName(), IsVoter: m.GetVoter(), TimeSinceContact: time.Duration(m.GetSilentMs()) * time.Millisecond,
 			ClockSkew: time.Duration(m.GetClockSkewMs()) * time.Millisecond,
 		})
 	}
-	if store := demand.GetFullDataStore(); store != nil {
+	if store := queueStats.GetFullDataStore(); store != nil {
 		input.FullStore = &health.FullStore{
-			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), Refusing: store.GetRefusing(),
+			CapacityBytes: store.GetCapacityBytes(), LimitedByDisk: store.GetLimitedByDisk(), RefusesWrites: store.GetRefusing(),
 		}
 	}
-	for _, s := range demand.GetLateSchedules() {
-		input.Schedules = append(input.Schedules, health.LateSchedule{
-			Job: s.GetJob(), Schedule: s.GetSchedule(), Running: s.GetRunning(), Failure: s.GetFailure(),
-			Overdue: time.Duration(s.GetOverdueMs()) * time.Millisecond,
+	for _, s := range queueStats.GetLateSchedules() {
+		input.LateSchedules = append(input.LateSchedules, health.LateSchedule{
+			Job: s.GetJob(), Schedule: s.GetSchedule(), HasActiveRun: s.GetRunning(), LastFailure: s.GetFailure(),
+			OverdueBy: time.Duration(s.GetOverdueMs()) * time.Millisecond,
 		})
 	}
 	return input
 }
 
 // functionHealthInput returns one function's input for health.Find.
-func functionHealthInput(f *replica.Function, total *loadTotal, async backlog, backlogIsCurrent bool) health.Function {
+func functionHealthInput(
+	f *replica.Function, totalLoad *loadTotal, asyncCalls backlog, backlogIsCurrent bool,
+) health.Function {
 	record, history := f.Record(), f.StartHistory()
 	input := health.Function{
-		Name: f.Name(), Problems: strings.Join(record.GetProblems(), "; "), Crash: history.Crash,
-		StartingSince: history.StartingSince, UsualStart: history.TypicalStart, ReadySince: history.ReadySince,
-		StartSeen: history.StartSeen, Calls: total.outcomes, PendingSince: total.pendingSince,
-		Running: async.running, AwaitingCallback: async.awaiting, DeadLetters: async.dead,
+		Name: f.Name(), AnnotationErrors: strings.Join(record.GetProblems(), "; "), CrashMessage: history.Crash,
+		StartingSince: history.StartingSince, TypicalStartTime: history.TypicalStart, ReadySince: history.ReadySince,
+		StartWasObserved: history.StartSeen, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
+		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
+		DeadLetters: asyncCalls.deadLetters,
 	}
-	if all := startObstacles(record); len(all) > 0 {
-		input.Obstacle = all[0]
+	if reasons := notReadyReasons(record); len(reasons) > 0 {
+		input.NotReadyReason = reasons[0]
 	}
 	switch {
 	case !history.StartingSince.IsZero() && len(f.Ready()) > 0:
 		input.StartingSince = time.Time{} // a replica may serve sync calls before the orchestrator reports it ready
-	case f.PausedBy() != "": // async calls are meant to wait
-	case backlogIsCurrent && !total.incomplete: // otherwise this edge may have missed that calls are being delivered
-		input.DueSince = async.oldestDue
+	case f.PausedBy() != "": // no issue: the async calls of a paused function are meant to wait
+	case backlogIsCurrent && !totalLoad.isIncomplete:
+		// with partial data, a moving queue could be mistaken for a stuck one
+		input.OldestAsyncDueAt = asyncCalls.oldestDueAt
 	}
 	return input
 }
 
-// startObstacles returns the reasons why a function's replicas are not ready, as reported by the orchestrator
-// and the scaler.
-func startObstacles(record *wire.FunctionRecord) (all []string) {
+// notReadyReasons returns the reasons why a function's replicas are not ready: the orchestrator's message for
+// each starting replica, the scaler's diagnoses (Obstacles), and the dependencies that are not ready
+// (Awaited).
+func notReadyReasons(record *wire.FunctionRecord) (reasons []string) {
 	for _, r := range record.GetReplicas() {
 		switch r.GetState() {
 		case wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING:
-			if text := r.GetDetail(); text != "" {
-				all = append(all, text)
+			if detail := r.GetDetail(); detail != "" {
+				reasons = append(reasons, detail)
 			}
 		}
 	}
-	all = append(all, record.GetObstacles()...)
-	if awaited := record.GetAwaited(); len(awaited) > 0 {
-		all = append(all, "it waits for "+strings.Join(awaited, ", "))
+	reasons = append(reasons, record.GetObstacles()...)
+	if unreadyDependencies := record.GetAwaited(); len(unreadyDependencies) > 0 {
+		reasons = append(reasons, "it waits for "+strings.Join(unreadyDependencies, ", "))
 	}
-	return all
+	return reasons
 }
 
-// addIssues runs the health checks and adds their results to the snapshot.
-func (s *Snapshot) addIssues(input health.Input, now time.Time) {
+// addHealthIssues runs the health checks and adds their results to the snapshot.
+func (s *Snapshot) addHealthIssues(input health.Input, now time.Time) {
 	s.allIssues = health.Find(input, now)
 	s.Issues = health.Summarize(s.allIssues)
-	worst := health.WorstByFunction(s.allIssues)
+	worstIssues := health.WorstByFunction(s.allIssues)
 	for i := range s.Functions {
 		row := &s.Functions[i]
-		if issue, has := worst[row.Name]; has {
-			row.Issue, row.IssueText = issue.Kind, issue.Text
+		if issue, ok := worstIssues[row.Name]; ok {
+			row.IssueKind, row.IssueText = issue.Kind, issue.Text
 		}
 	}
 }

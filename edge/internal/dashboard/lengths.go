@@ -9,48 +9,49 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// minLengthsInterval is the minimum interval between requests to the queue, however many callers there are.
-const minLengthsInterval = 100 * time.Millisecond
+// minFetchInterval is the minimum interval between requests to the queue, however many callers there are.
+const minFetchInterval = 100 * time.Millisecond
 
-// Lengths reports the number of unfinished async calls of each function. Concurrent callers share requests to
-// the queue.
-type Lengths struct {
-	demand func(context.Context) (*wire.DemandReport, error)
-	lock   chan struct{} // a cancellable mutex for the fields below
+// QueueLengthReader reports the number of unfinished async calls of each function: those that are queued,
+// running, awaiting a callback, or waiting for a retry or delay. Concurrent callers share requests to the
+// queue.
+type QueueLengthReader struct {
+	fetchQueueStats func(context.Context) (*wire.DemandReport, error)
+	lock            chan struct{} // a cancellable mutex for the fields below
 
-	requestedAt time.Time         // when the last request started
-	last        map[string]uint64 // its result, or nil if it failed
+	lastRequestedAt time.Time         // when the last request started
+	lastLengths     map[string]uint64 // its result, or nil if it failed
 }
 
-// NewLengths returns a Lengths that queries the queue with demand.
-func NewLengths(demand func(context.Context) (*wire.DemandReport, error)) *Lengths {
-	return &Lengths{demand: demand, lock: make(chan struct{}, 1)}
+// NewQueueLengthReader returns a QueueLengthReader that queries the queue with fetchQueueStats.
+func NewQueueLengthReader(fetchQueueStats func(context.Context) (*wire.DemandReport, error)) *QueueLengthReader {
+	return &QueueLengthReader{fetchQueueStats: fetchQueueStats, lock: make(chan struct{}, 1)}
 }
 
 // Read returns the queue lengths by function, from a request that started after Read was called. Functions
 // without calls are omitted. The caller must not modify the result.
-func (l *Lengths) Read(ctx context.Context) (map[string]uint64, error) {
-	began := time.Now()
+func (r *QueueLengthReader) Read(ctx context.Context) (map[string]uint64, error) {
+	calledAt := time.Now()
 	select {
-	case l.lock <- struct{}{}:
-		defer func() { <-l.lock }()
+	case r.lock <- struct{}{}:
+		defer func() { <-r.lock }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("waiting for the lengths of queues: %w", ctx.Err())
 	}
-	if l.last != nil && l.requestedAt.After(began) {
-		return l.last, nil
+	if r.lastLengths != nil && r.lastRequestedAt.After(calledAt) {
+		return r.lastLengths, nil
 	}
-	if !notify.Pause(ctx, minLengthsInterval-time.Since(l.requestedAt)) {
+	if !notify.Pause(ctx, minFetchInterval-time.Since(r.lastRequestedAt)) {
 		return nil, fmt.Errorf("waiting for the lengths of queues: %w", ctx.Err())
 	}
-	l.requestedAt, l.last = time.Now(), nil
-	report, err := l.demand(ctx)
+	r.lastRequestedAt, r.lastLengths = time.Now(), nil
+	report, err := r.fetchQueueStats(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("asking for the lengths of queues: %w", err)
 	}
-	l.last = make(map[string]uint64, len(report.GetFunctions()))
-	for _, d := range report.GetFunctions() {
-		l.last[d.GetFunction()] = d.GetQueued() + d.GetRunning() + d.GetAwaiting() + d.GetWaiting()
+	r.lastLengths = make(map[string]uint64, len(report.GetFunctions()))
+	for _, stats := range report.GetFunctions() {
+		r.lastLengths[stats.GetFunction()] = stats.GetQueued() + stats.GetRunning() + stats.GetAwaiting() + stats.GetWaiting()
 	}
-	return l.last, nil
+	return r.lastLengths, nil
 }

@@ -16,21 +16,21 @@ func TestLengthsAreSharedAndNeverStale(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var accepted, requests atomic.Uint64
-		lengths := dashboard.NewLengths(func(context.Context) (*wire.DemandReport, error) {
+		lengths := dashboard.NewQueueLengthReader(func(context.Context) (*wire.DemandReport, error) {
 			requests.Add(1)
-			demand := &wire.FunctionDemand{
+			stats := &wire.FunctionDemand{
 				Function: "f", Queued: accepted.Load(), Running: 1, Awaiting: 2, Waiting: 4, Dead: 8,
 			}
 			<-time.After(30 * time.Millisecond)
-			return &wire.DemandReport{Functions: []*wire.FunctionDemand{demand}}, nil
+			return &wire.DemandReport{Functions: []*wire.FunctionDemand{stats}}, nil
 		})
 		var readers sync.WaitGroup
-		for range 1000 { // in one second
+		for range 1000 { // start 1000 readers over one second
 			<-time.After(time.Millisecond)
-			own := accepted.Add(1)
+			acceptedSoFar := accepted.Add(1)
 			readers.Go(func() {
-				if got, err := lengths.Read(t.Context()); err != nil || got["f"] < own+7 || got["f"] > 1007 {
-					t.Errorf("after call %d: %v, %v", own, got, err)
+				if got, err := lengths.Read(t.Context()); err != nil || got["f"] < acceptedSoFar+7 || got["f"] > 1007 {
+					t.Errorf("after call %d: %v, %v", acceptedSoFar, got, err)
 				}
 			})
 		}

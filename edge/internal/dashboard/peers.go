@@ -21,15 +21,15 @@ const (
 // peerLoads is safe for concurrent use.
 type peerLoads struct {
 	mu    sync.Mutex
-	edges map[string]*peerEdge // by incarnation
+	edges map[string]*peerEdge // by incarnation, the ID that an edge gets each time that it starts
 }
 
 // peerEdge is the known load of one other edge.
 type peerEdge struct {
-	sequence uint64 // of its last report
-	parts    uint32 // parts received of the current full report
-	complete bool   // a full report has arrived, so absent functions have no load
-	loads    map[string]*reportedLoad
+	lastSequence    uint64 // of its last report
+	partsReceived   uint32 // of the full report that is currently arriving
+	hasFullReport   bool   // a full report has arrived, so absent functions have no load
+	loadsByFunction map[string]*reportedLoad
 }
 
 // reportedLoad is the load of one function on one other edge.
@@ -48,108 +48,116 @@ func (p *peerLoads) reset() {
 }
 
 // applyReport records a load report from the bus.
-func (p *peerLoads) applyReport(now time.Time, m *wire.LoadReport) {
+func (p *peerLoads) applyReport(now time.Time, report *wire.LoadReport) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	edge := p.edges[m.GetIncarnation()]
+	edge := p.edges[report.GetIncarnation()]
 	if edge == nil {
 		if p.edges == nil || len(p.edges) >= maxPeers {
 			return
 		}
-		edge = &peerEdge{loads: map[string]*reportedLoad{}}
-		p.edges[m.GetIncarnation()] = edge
+		edge = &peerEdge{loadsByFunction: map[string]*reportedLoad{}}
+		p.edges[report.GetIncarnation()] = edge
 	}
-	if m.GetSequence() <= edge.sequence {
+	if report.GetSequence() <= edge.lastSequence {
 		return
 	}
-	edge.sequence = m.GetSequence()
-	for _, load := range m.GetFunctions() {
-		w := edge.loads[load.GetFunction()]
+	edge.lastSequence = report.GetSequence()
+	for _, load := range report.GetFunctions() {
+		reported := edge.loadsByFunction[load.GetFunction()]
 		//nolint:gosec // an overflow only distorts the displayed rate
 		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond
-		if w == nil {
-			w = &reportedLoad{}
-			if edge.complete { // the function had no calls before
-				w.callCounts.add(counterSample{at: sampledAt - sampleInterval})
+		if reported == nil {
+			reported = &reportedLoad{}
+			if edge.hasFullReport { // absent from the full report, so the function's counters were zero until now
+				reported.callCounts.add(counterSample{timestamp: sampledAt - sampleInterval})
 			}
-			edge.loads[load.GetFunction()] = w
+			edge.loadsByFunction[load.GetFunction()] = reported
 		}
-		w.sequence, w.receivedAt, w.load = m.GetSequence(), now, load
-		w.callCounts.add(counterSample{at: sampledAt, ended: load.GetEnded(), failed: load.GetFailed()})
+		reported.sequence, reported.receivedAt, reported.load = report.GetSequence(), now, load
+		reported.callCounts.add(counterSample{
+			timestamp: sampledAt, finishedCalls: load.GetEnded(), failedCalls: load.GetFailed(),
+		})
 	}
-	if m.GetFull() {
-		edge.trackFullReport(m)
+	if report.GetFull() {
+		edge.trackFullReport(report)
 	}
 }
 
 // trackFullReport counts the parts of a full report. After the last part, it removes the functions that no
 // part mentioned.
-func (e *peerEdge) trackFullReport(m *wire.LoadReport) {
-	if m.GetPart() == 0 {
-		e.parts = 0
+func (e *peerEdge) trackFullReport(report *wire.LoadReport) {
+	if report.GetPart() == 0 {
+		e.partsReceived = 0
 	}
-	e.parts++
-	if m.GetPart()+1 != m.GetParts() || e.parts != m.GetParts() {
+	e.partsReceived++
+	if report.GetPart()+1 != report.GetParts() || e.partsReceived != report.GetParts() {
 		return
 	}
-	e.complete = true
-	first := m.GetSequence() - uint64(m.GetPart())
-	for name, w := range e.loads {
-		if w.sequence < first {
-			delete(e.loads, name)
+	e.hasFullReport = true
+	firstPartSequence := report.GetSequence() - uint64(report.GetPart())
+	for name, reported := range e.loadsByFunction {
+		if reported.sequence < firstPartSequence {
+			delete(e.loadsByFunction, name)
 		}
 	}
 }
 
 // loadTotal is the load of one function, summed over several edges.
 type loadTotal struct {
-	inFlight, pending int64
-	calls, errors     float64   // per second
-	lastActive        time.Time // when the last call ended; zero if there was none
-	incomplete        bool      // some edge has not sent a full report yet
-	outcomes          health.Calls
-	pendingSince      time.Time // the earliest time since which pending requests have made no progress, or zero
+	inFlight, pendingRequests       int64
+	callsPerSecond, errorsPerSecond float64   // per second
+	lastActiveAt                    time.Time // when the last call ended; zero if there was none
+	isIncomplete                    bool      // some edge has not sent a full report yet
+	recentCalls                     health.Calls
+	// since when pending requests have waited without progress; zero if none wait
+	pendingSince time.Time
 }
 
-// addTo adds a function's load on the given edges to s.
-func (p *peerLoads) addTo(s *loadTotal, now time.Time, incarnations []string, function string) {
+// addLoadTo adds a function's load on the given edges to total. In a load report, Deliveries are the async
+// calls and events in progress, Parked are the requests that wait for a replica, and AgeMs is the time since
+// the last call finished, which is valid only if ActiveBefore is set.
+func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string, function string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, incarnation := range incarnations {
-		edge := p.edges[incarnation]
-		if edge == nil || !edge.complete {
-			s.incomplete = true
+	for _, edgeID := range edgeIDs {
+		edge := p.edges[edgeID]
+		if edge == nil || !edge.hasFullReport {
+			total.isIncomplete = true
 			continue
 		}
-		w := edge.loads[function]
-		if w == nil {
+		reported := edge.loadsByFunction[function]
+		if reported == nil {
 			continue
 		}
-		s.inFlight += int64(w.load.GetInFlight()) + int64(w.load.GetDeliveries())
-		s.pending += int64(w.load.GetParked())
-		s.outcomes.Add(load.DecodeOutcomes(w.load, w.receivedAt, now))
-		if at := load.ReportedPendingSince(w.load, w.receivedAt); !at.IsZero() &&
-			(s.pendingSince.IsZero() || at.Before(s.pendingSince)) {
-			s.pendingSince = at
+		total.inFlight += int64(reported.load.GetInFlight()) + int64(reported.load.GetDeliveries())
+		total.pendingRequests += int64(reported.load.GetParked())
+		total.recentCalls.Add(load.DecodeOutcomes(reported.load, reported.receivedAt, now))
+		if at := load.ReportedPendingSince(reported.load, reported.receivedAt); !at.IsZero() &&
+			(total.pendingSince.IsZero() || at.Before(total.pendingSince)) {
+			total.pendingSince = at
 		}
-		if now.Sub(w.receivedAt) < rateWindowSamples*sampleInterval { // edges stop reporting idle functions
-			calls, errors := w.callCounts.rate()
-			s.calls, s.errors = s.calls+calls, s.errors+errors
+		if now.Sub(reported.receivedAt) < rateWindowSamples*sampleInterval {
+			// an older report means no calls: edges omit idle functions
+			calls, errors := reported.callCounts.ratesPerSecond()
+			total.callsPerSecond, total.errorsPerSecond = total.callsPerSecond+calls, total.errorsPerSecond+errors
 		}
-		if age := w.load.GetAgeMs(); w.load.GetActiveBefore() && age < uint64(maxActivityAge/time.Millisecond) {
+		if idleMs := reported.load.GetAgeMs(); reported.load.GetActiveBefore() &&
+			idleMs < uint64(maxActivityAge/time.Millisecond) {
 			//nolint:gosec // checked above
-			if end := w.receivedAt.Add(-time.Duration(age) * time.Millisecond); end.After(s.lastActive) {
-				s.lastActive = end
+			if lastActiveAt := reported.receivedAt.Add(-time.Duration(idleMs) * time.Millisecond); lastActiveAt.After(
+				total.lastActiveAt) {
+				total.lastActiveAt = lastActiveAt
 			}
 		}
 	}
 }
 
 // lacksFullReport reports whether any of the given edges has not sent a full report yet.
-func (p *peerLoads) lacksFullReport(incarnations []string) bool {
-	var s loadTotal
-	p.addTo(&s, time.Time{}, incarnations, "")
-	return s.incomplete
+func (p *peerLoads) lacksFullReport(edgeIDs []string) bool {
+	var total loadTotal
+	p.addLoadTo(&total, time.Time{}, edgeIDs, "")
+	return total.isIncomplete
 }
 
 const (
@@ -160,36 +168,43 @@ const (
 
 // counterSample is a sample of a function's counters of finished and failed calls.
 type counterSample struct {
-	at            time.Duration // since an arbitrary origin
-	ended, failed uint64
+	timestamp                  time.Duration // since an arbitrary origin
+	finishedCalls, failedCalls uint64
 }
 
 // counterHistory holds the most recent samples, oldest first.
 type counterHistory []counterSample
 
-func (c *counterHistory) add(r counterSample) {
-	all := *c
-	n := len(all)
+func (c *counterHistory) add(sample counterSample) {
+	samples := *c
+	n := len(samples)
 	switch {
-	case n == 0 || r.ended < all[n-1].ended || r.at < all[n-1].at: // the first sample, or the counter was reset
-		all = counterHistory{r}
-	case r.at-all[n-1].at > rateWindowSamples*sampleInterval:
+	case n == 0 || sample.finishedCalls < samples[n-1].finishedCalls || sample.timestamp < samples[n-1].timestamp:
+		// the first sample, or the counter was reset
+		samples = counterHistory{sample}
+	case sample.timestamp-samples[n-1].timestamp > rateWindowSamples*sampleInterval:
 		// a gap in the reports means that no calls ended until recently
-		all = counterHistory{{at: r.at - sampleInterval, ended: all[n-1].ended, failed: all[n-1].failed}, r}
-	case n > 1 && r.at-all[n-2].at < sampleInterval:
-		all[n-1] = r
+		samples = counterHistory{
+			{
+				timestamp: sample.timestamp - sampleInterval, finishedCalls: samples[n-1].finishedCalls,
+				failedCalls: samples[n-1].failedCalls,
+			}, sample,
+		}
+	case n > 1 && sample.timestamp-samples[n-2].timestamp < sampleInterval:
+		samples[n-1] = sample
 	default:
-		all = append(all, r)
+		samples = append(samples, sample)
 	}
-	*c = all[max(0, len(all)-rateWindowSamples-1):]
+	*c = samples[max(0, len(samples)-rateWindowSamples-1):]
 }
 
-// rate returns the recent rates per second of finished and failed calls.
-func (c counterHistory) rate() (calls, errors float64) {
+// ratesPerSecond returns the recent rates per second of finished and failed calls.
+func (c counterHistory) ratesPerSecond() (calls, errors float64) {
 	if len(c) < 2 {
 		return 0, 0
 	}
-	first, last := c[0], c[len(c)-1]
-	seconds := max(last.at-first.at, sampleInterval).Seconds()
-	return float64(last.ended-first.ended) / seconds, float64(max(last.failed, first.failed)-first.failed) / seconds
+	firstPartSequence, last := c[0], c[len(c)-1]
+	seconds := max(last.timestamp-firstPartSequence.timestamp, sampleInterval).Seconds()
+	return float64(last.finishedCalls-firstPartSequence.finishedCalls) / seconds,
+		float64(max(last.failedCalls, firstPartSequence.failedCalls)-firstPartSequence.failedCalls) / seconds
 }

@@ -20,17 +20,19 @@ const (
 	Asleep   State = "Asleep"
 )
 
-// Function is one row of the dashboard's table.
-type Function struct {
+// FunctionRow is one row of the dashboard's table.
+type FunctionRow struct {
 	Name   string `json:"Name"`
 	State  State  `json:"State"`
 	Reason string `json:"Why"`
-	// Paused is true while an operator holds the function at zero replicas. State is then Asleep or Draining.
+	// Paused is true while an operator has forced the function to zero replicas. State is then Asleep or
+	// Draining.
 	Paused bool `json:"Paused,omitempty"`
-	// Idle is true if the function is awake only because its idle timeout has not expired.
-	Idle bool `json:"Idle,omitempty"`
-	// Issue and IssueText describe the function's most severe health issue. They are empty if it is healthy.
-	Issue     health.Kind `json:"Trouble,omitempty"`
+	// IsIdle is true if the function is awake only because its idle timeout has not expired.
+	IsIdle bool `json:"Idle,omitempty"`
+	// IssueKind and IssueText describe the function's most severe health issue. They are empty if it is
+	// healthy.
+	IssueKind health.Kind `json:"Trouble,omitempty"`
 	IssueText string      `json:"TroubleText,omitempty"`
 	// SleepsAt is when the function will scale to zero if it gets no more calls, in Unix milliseconds. It is
 	// 0 if that will not happen or is unknown.
@@ -38,18 +40,18 @@ type Function struct {
 	// TypicalStartMs is the usual cold start time. It is set only while the function starts, and only if this
 	// edge has seen a start before.
 	TypicalStartMs int64 `json:"Takes,omitempty"`
-	// Running is the number of ready replicas, and Wanted the desired number.
-	Running int32 `json:"Running"`
-	Wanted  int32 `json:"Wanted"`
-	// InFlight counts the calls in progress, and Pending the requests that wait for a replica, across all
-	// edges.
-	InFlight int64 `json:"InFlight,omitempty"`
-	Pending  int64 `json:"Parked,omitempty"`
-	// Calls and Errors are the rates per second of finished and failed calls, across all edges.
-	Calls  float64 `json:"Calls,omitempty"`
-	Errors float64 `json:"Errors,omitempty"`
-	// Queued counts the async calls that wait for their first attempt or for a retry.
-	Queued uint64 `json:"Queued,omitempty"`
+	// ReadyReplicas and DesiredReplicas are the actual and the target number of replicas.
+	ReadyReplicas   int32 `json:"Running"`
+	DesiredReplicas int32 `json:"Wanted"`
+	// InFlight counts the calls in progress, and PendingRequests the requests that wait for a replica, across
+	// all edges.
+	InFlight        int64 `json:"InFlight,omitempty"`
+	PendingRequests int64 `json:"Parked,omitempty"`
+	// CallsPerSecond and ErrorsPerSecond are the rates of finished and failed calls, across all edges.
+	CallsPerSecond  float64 `json:"Calls,omitempty"`
+	ErrorsPerSecond float64 `json:"Errors,omitempty"`
+	// QueuedCalls counts the async calls that wait for their first attempt or for a retry.
+	QueuedCalls uint64 `json:"Queued,omitempty"`
 	// OldestDueAt is when the oldest deliverable async call began to wait, in Unix milliseconds, or 0 if
 	// there is none.
 	OldestDueAt int64 `json:"WaitsSince,omitempty"`
@@ -59,63 +61,64 @@ type Function struct {
 
 // System describes the installation as a whole.
 type System struct {
-	Edge         string `json:"Edge"`
-	Version      string `json:"Version"`
-	Edges        int    `json:"Edges"`  // the number of edges, including this one
-	ScalerLeader string `json:"Scaler"` // empty if unknown
-	QueueLeader  string `json:"Queue"`  // empty if unknown
-	QueuePolled  bool   `json:"Asked"`  // QueueLeader is current
-	QueueNodes   int    `json:"Nodes"`
-	Synced       bool   `json:"Synced"` // the edge has the complete function table
+	EdgeName            string `json:"Edge"`
+	Version             string `json:"Version"`
+	EdgeCount           int    `json:"Edges"`  // the number of edges, including this one
+	ScalerLeader        string `json:"Scaler"` // empty if unknown
+	QueueLeader         string `json:"Queue"`  // empty if unknown
+	QueuePollIsRecent   bool   `json:"Asked"`  // if false, QueueLeader may be stale
+	QueueNodeCount      int    `json:"Nodes"`
+	FunctionTableSynced bool   `json:"Synced"` // the edge has the complete function table
 }
 
 // Snapshot is the state of the installation at one moment. Functions is sorted by name.
 type Snapshot struct {
-	Now       int64          `json:"Now"` // Unix milliseconds, to correct the viewer's clock
+	NowUnixMs int64          `json:"Now"` // lets the browser correct for its own clock's offset
 	System    System         `json:"System"`
 	Issues    []health.Issue `json:"Troubles"` // one per kind, most severe first
-	Functions []Function     `json:"Functions"`
+	Functions []FunctionRow  `json:"Functions"`
 
-	allIssues []health.Issue // before they are merged by kind
+	allIssues []health.Issue // every issue; Issues merges those of one kind
 }
 
-// delta is the difference between two snapshots.
-type delta struct {
-	Now       int64      `json:"Now"`
-	System    *System    `json:"System,omitempty"`
-	Functions []Function `json:"Functions,omitempty"` // added or changed
-	Removed   []string   `json:"Gone,omitempty"`
+// snapshotDelta is the difference between two snapshots.
+type snapshotDelta struct {
+	NowUnixMs        int64         `json:"Now"`
+	System           *System       `json:"System,omitempty"`
+	ChangedFunctions []FunctionRow `json:"Functions,omitempty"` // added or changed
+	RemovedFunctions []string      `json:"Gone,omitempty"`
 	// Issues is the complete, possibly empty list if it has changed, and nil otherwise.
 	Issues []health.Issue `json:"Troubles,omitzero"`
 }
 
 // diff returns the changes since an earlier snapshot. changed is false if only the time differs.
-func (s Snapshot) diff(last Snapshot) (c delta, changed bool) {
-	c.Now = s.Now
-	if s.System != last.System {
-		c.System = &s.System
+func (s Snapshot) diff(earlier Snapshot) (delta snapshotDelta, changed bool) {
+	delta.NowUnixMs = s.NowUnixMs
+	if s.System != earlier.System {
+		delta.System = &s.System
 	}
-	if !slices.Equal(s.Issues, last.Issues) {
-		c.Issues = append([]health.Issue{}, s.Issues...)
+	if !slices.Equal(s.Issues, earlier.Issues) {
+		delta.Issues = append([]health.Issue{}, s.Issues...)
 	}
-	old := last.Functions
-	for _, f := range s.Functions {
-		for len(old) > 0 && old[0].Name < f.Name {
-			c.Removed, old = append(c.Removed, old[0].Name), old[1:]
+	earlierRows := earlier.Functions
+	for _, row := range s.Functions {
+		for len(earlierRows) > 0 && earlierRows[0].Name < row.Name {
+			delta.RemovedFunctions, earlierRows = append(delta.RemovedFunctions, earlierRows[0].Name), earlierRows[1:]
 		}
-		if len(old) > 0 && old[0].Name == f.Name {
-			previous := old[0]
-			old = old[1:]
-			if previous == f {
+		if len(earlierRows) > 0 && earlierRows[0].Name == row.Name {
+			earlierRow := earlierRows[0]
+			earlierRows = earlierRows[1:]
+			if earlierRow == row {
 				continue
 			}
 		}
-		c.Functions = append(c.Functions, f)
+		delta.ChangedFunctions = append(delta.ChangedFunctions, row)
 	}
-	for _, f := range old {
-		c.Removed = append(c.Removed, f.Name)
+	for _, row := range earlierRows {
+		delta.RemovedFunctions = append(delta.RemovedFunctions, row.Name)
 	}
-	return c, c.System != nil || c.Issues != nil || len(c.Functions) > 0 || len(c.Removed) > 0
+	return delta, delta.System != nil || delta.Issues != nil || len(delta.ChangedFunctions) > 0 ||
+		len(delta.RemovedFunctions) > 0
 }
 
 func unixMilliOrZero(t time.Time) int64 {

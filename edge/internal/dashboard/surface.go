@@ -2,7 +2,9 @@ package dashboard
 
 import "github.com/slimfaas/slimfaas/shared/surface"
 
-// Surface lists the JSON fields of the event stream, for the compatibility check of package surface.
+// Surface lists the JSON fields of the dashboard's event stream. Package surface compares this list between
+// releases to detect incompatible changes.
 func Surface() []string {
-	return append(surface.JSON("json GET /live whole", Snapshot{}), surface.JSON("json GET /live change", delta{})...)
+	return append(surface.JSON("json GET /live whole", Snapshot{}),
+		surface.JSON("json GET /live change", snapshotDelta{})...)
 }

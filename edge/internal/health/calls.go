@@ -9,31 +9,34 @@ import (
 const (
 	// RecentCallCount is the number of most recent calls from which the failure rate is computed.
 	RecentCallCount = 20
-	// RateWindow replaces RecentCallCount for a function that finishes more than busyThreshold calls in this
-	// time. The last 20 calls of a busy function cover only an instant on one edge, so the issue would flap.
+	// RateWindow is the period over which the failure rate is computed for a busy function, one that finishes
+	// more than busyCallCount calls in this period. The last RecentCallCount calls of such a function cover
+	// only an instant, so a rate based on them would raise and clear the issue in quick succession.
 	RateWindow    = 4 * time.Second
-	busyThreshold = 2 * RecentCallCount
-	// The issue clears failureExpiry after the last failure. It clears after only recoveryDelay if the
-	// function has been restarted since, or recoverySuccesses calls have succeeded.
-	failureExpiry     = time.Minute
-	recoveryDelay     = 5 * time.Second
-	recoverySuccesses = 5
+	busyCallCount = 2 * RecentCallCount
+	// The issue about failing calls is cleared failureExpiry after the last failure. It is cleared sooner,
+	// after recoveryDelay, if the function has restarted or recoverySuccessCount calls have succeeded since
+	// that failure.
+	failureExpiry        = time.Minute
+	recoveryDelay        = 5 * time.Second
+	recoverySuccessCount = 5
 )
 
 // Call is the outcome of a finished call.
 type Call struct {
-	At     time.Time
+	At/*→FinishedAt*/ time.Time
 	Failed bool
 	Status int // set if Failed; 0 means that there was no complete response
 }
 
-// Calls summarizes the recent calls of a function, on one edge or several.
-type Calls struct {
-	Last          []Call // up to RecentCallCount per edge, each edge's oldest first
-	Ended, Failed uint64 // within RateWindow
+// RecentCalls summarizes the recent calls of a function, on one edge or several.
+type Calls /*→RecentCalls*/ struct {
+	// up to RecentCallCount per edge, each edge's oldest first
+	Last/*→Latest*/ []Call
+	Ended /*→FinishedInWindow*/, Failed/*→FailedInWindow*/ uint64 // counts of calls within the last RateWindow
 
-	LastAttemptAt   time.Time     // when the last attempt of an async call ended
-	AttemptDuration time.Duration // how long the slower successful attempts take
+	LastAttemptAt                                         time.Time // when the last attempt of an async call ended
+	AttemptDuration/*→SlowAttemptDuration*/ time.Duration // how long the slower successful attempts take
 }
 
 // Add merges the calls of another edge into c.
@@ -48,39 +51,41 @@ func hasFailed(c Call) bool { return c.Failed }
 
 // checkFailingCalls detects a function that fails more than a fifth of its calls.
 func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
-	c := f.Calls
+	c := f.RecentCalls
 	if c.Failed == 0 && !slices.ContainsFunc(c.Last, hasFailed) {
 		return Issue{}, false
 	}
-	last := slices.SortedStableFunc(slices.Values(c.Last), func(a, b Call) int { return a.At.Compare(b.At) })
-	slices.Reverse(last)
-	newest := slices.IndexFunc(last, hasFailed)
+	newestFirst := slices.SortedStableFunc(slices.Values(c.Last), func(a, b Call) int { return a.At.Compare(b.At) })
+	slices.Reverse(newestFirst)
+	newestFailureIndex := slices.IndexFunc(newestFirst, hasFailed)
 	issue := Issue{
-		Kind: Failing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.", Remedy: f.logsHint(),
+		Kind: CallsFailing, Severity: Critical, Reason: "The calls got a status from 500 on, or no answer.",
+		Remedy: f.logsHint(),
 	}
-	if newest >= 0 {
-		issue.Reason = last[newest].describeFailure() + quoteDetail(" What is known: ", f.Obstacle)
+	if newestFailureIndex >= 0 {
+		issue.Reason = newestFirst[newestFailureIndex].describeFailure() + formatDetail(" What is known: ", f.NotReadyReason)
 	}
-	if c.Ended > busyThreshold {
-		share := (c.Failed*RecentCallCount + c.Ended - 1) / c.Ended // rounded up
-		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, share, RecentCallCount)
+	if c.Ended > busyCallCount {
+		scaledFailures := (c.Failed*RecentCallCount + c.Ended - 1) / c.Ended // failures per RecentCallCount calls, rounded up
+		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, scaledFailures, RecentCallCount)
 		return issue, 5*c.Failed > c.Ended
 	}
-	considered, failed := min(len(last), RecentCallCount), 0
-	for _, call := range last[:considered] {
+	sampleSize, failureCount := min(len(newestFirst), RecentCallCount), 0
+	for _, call := range newestFirst[:sampleSize] {
 		if call.Failed {
-			failed++
+			failureCount++
 		}
 	}
-	if failed < 2 || 5*failed <= considered { // a single failure is never an issue
+	if failureCount < 2 || 5*failureCount <= sampleSize { // a single failure is never an issue
 		return Issue{}, false
 	}
 	expiry := failureExpiry
-	if newest >= recoverySuccesses || f.StartSeen && f.ReadySince.After(last[newest].At) {
+	if newestFailureIndex >= recoverySuccessCount ||
+		f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].At) {
 		expiry = recoveryDelay
 	}
-	issue.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failed, considered)
-	return issue, !isOlderThan(last[newest].At, expiry, now)
+	issue.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failureCount, sampleSize)
+	return issue, !isOlderThan(newestFirst[newestFailureIndex].At, expiry, now)
 }
 
 func (c Call) describeFailure() string {

@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// findClockSkew reports the queue nodes whose clocks the cluster does not trust.
+// findClockSkew reports the queue nodes whose clocks differ too much from those of the other nodes.
 func findClockSkew(nodes []Node) []Issue {
-	var names []string
+	var skewedNodes []string
 	var skew time.Duration
 	for _, n := range nodes {
 		if n.ClockSkew != 0 {
-			names, skew = append(names, n.Name), n.ClockSkew
+			skewedNodes, skew = append(skewedNodes, n.Name), n.ClockSkew
 		}
 	}
-	if len(names) == 0 {
+	if len(skewedNodes) == 0 {
 		return nil
 	}
 	direction := "ahead"
 	if skew < 0 {
 		direction = "behind"
 	}
-	text := fmt.Sprintf("The clock of the queue node %s is %s.", names[0], direction)
-	if len(names) > 1 {
-		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", joinNames(names))
+	text := fmt.Sprintf("The clock of the queue node %s is %s.", skewedNodes[0], direction)
+	if len(skewedNodes) > 1 {
+		text = fmt.Sprintf("The clocks of the queue nodes %s differ from the others.", joinNames(skewedNodes))
 	}
 	return []Issue{{
 		Kind: ClockSkew, Severity: Warning, Text: text,

@@ -15,8 +15,8 @@ func TestClockSkewNamesTheNodes(t *testing.T) {
 	} {
 		nodes := []Node{{Name: "a"}, {Name: "b", ClockSkew: skews[0]}, {Name: "c", ClockSkew: skews[1]}}
 		got := ""
-		for _, found := range Find(Input{Nodes: nodes}, time.Time{}) {
-			got += found.Text
+		for _, issue := range Find(Input{QueueNodes: nodes}, time.Time{}) {
+			got += issue.Text
 		}
 		if got != want {
 			t.Errorf("skews %v: got %q, want %q", skews, got, want)

@@ -9,14 +9,14 @@ import (
 // joinNames formats a non-empty list as "a, b and c", and abbreviates long lists.
 func joinNames(names []string) string {
 	const maxNames = 3
-	last := len(names) - 1
+	lastIndex := len(names) - 1
 	switch {
-	case last == 0:
+	case lastIndex == 0:
 		return names[0]
-	case last > maxNames:
+	case lastIndex > maxNames:
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
-	return strings.Join(names[:last], ", ") + " and " + names[last]
+	return strings.Join(names[:lastIndex], ", ") + " and " + names[lastIndex]
 }
 
 // formatDuration formats a duration in whole minutes or seconds.
@@ -30,9 +30,9 @@ func formatDuration(d time.Duration) string {
 	return "less than a second"
 }
 
-// quoteDetail returns a sentence made of prefix and a message from another program, which it truncates if
-// necessary. It returns "" if detail is empty.
-func quoteDetail(prefix, detail string) string {
+// formatDetail returns a sentence made of prefix and detail, which is a message from another component such
+// as the orchestrator. It truncates a long detail, and returns "" if detail is empty.
+func formatDetail(prefix, detail string) string {
 	const maxBytes = 400
 	switch {
 	case detail == "":

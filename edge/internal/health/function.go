@@ -8,36 +8,37 @@ import (
 )
 
 const (
-	// A start is slow after twice its usual duration, but no sooner than startSlack past it. If no start has
-	// been seen yet, the limit is firstStartLimit.
-	startSlack      = 4 * time.Second
-	firstStartLimit = 10 * time.Second
-	// Waiting calls are stuck after stallThreshold without progress, or after callbackStallThreshold if
-	// earlier calls are waiting for their callbacks.
+	// A start is slow once it exceeds its typical duration by that duration again, or by minStartOverrun if
+	// that is more. If the typical duration is not known yet, a start is slow after firstStartThreshold.
+	minStartOverrun     = 4 * time.Second
+	firstStartThreshold = 10 * time.Second
+	// Waiting calls are stuck after stallThreshold without progress. The longer callbackStallThreshold
+	// applies if earlier async calls have got a 202 response, and keep their slots until the function reports
+	// their result by callback.
 	stallThreshold         = 10 * time.Second
 	callbackStallThreshold = 5 * time.Minute
 )
 
-// Function is the state of a function across all edges and the queue. A zero time means that the condition
-// does not hold.
+// Function is the state of a function across all edges and the queue. Each time field gives the moment when a
+// condition began, and is zero if that condition is not true now.
 type Function struct {
-	Name     string
-	Problems string // errors in its annotations
-	Crash    string // the message about a replica that crashed and is not ready again
-	Obstacle string // any other reason why replicas are not ready
+	Name             string
+	AnnotationErrors string // empty if the annotations are valid
+	CrashMessage     string // why a replica crashed; empty if none did, or it is ready again
+	NotReadyReason   string // any other reason why replicas are not ready
 
-	StartingSince time.Time     // the function should be awake, but no replica is ready
-	UsualStart    time.Duration // 0 if no start has been seen
-	ReadySince    time.Time
-	StartSeen     bool // if false, the function may have been ready long before ReadySince
+	StartingSince    time.Time     // the function should be awake, but no replica is ready
+	TypicalStartTime time.Duration // 0 if no start has been seen
+	ReadySince       time.Time
+	StartWasObserved bool // if false, the function may have been ready long before ReadySince
 
-	Calls Calls
+	RecentCalls Calls
 
-	PendingSince     time.Time // requests are waiting for a replica, and none has got one since
-	DueSince         time.Time // when the oldest deliverable async call began to wait
-	Running          uint64    // async calls in progress
-	AwaitingCallback uint64    // async calls
-	DeadLetters      uint64
+	PendingSince      time.Time // requests wait for a replica, and none has obtained one since this time
+	OldestAsyncDueAt  time.Time // when the oldest deliverable async call began to wait
+	RunningAsyncCalls uint64    // async calls in progress
+	AwaitingCallback  uint64    // async calls whose result the function has yet to report
+	DeadLetters       uint64
 }
 
 var functionChecks = []func(*Function, time.Time) (Issue, bool){
@@ -49,12 +50,12 @@ func (f *Function) logsHint() string {
 }
 
 func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
-	if f.Crash == "" {
+	if f.CrashMessage == "" {
 		return Issue{}, false
 	}
 	issue := Issue{
 		Kind: Crashing, Severity: Critical, Text: f.Name + " crashes.",
-		Reason: quoteDetail("A replica failed: ", f.Crash), Remedy: f.logsHint(),
+		Reason: formatDetail("A replica failed: ", f.CrashMessage), Remedy: f.logsHint(),
 	}
 	if !f.ReadySince.IsZero() {
 		issue.Severity, issue.Text = Warning, "A replica of "+f.Name+" crashes."
@@ -63,57 +64,58 @@ func checkCrashing(f *Function, _ time.Time) (Issue, bool) {
 }
 
 func checkInvalidAnnotations(f *Function, _ time.Time) (Issue, bool) {
-	if f.Problems == "" {
+	if f.AnnotationErrors == "" {
 		return Issue{}, false
 	}
 	return Issue{
-		Kind: Broken, Severity: Critical, Text: f.Name + " has a mistake in its annotations.",
-		Reason: quoteDetail("", f.Problems),
+		Kind: InvalidAnnotations, Severity: Critical, Text: f.Name + " has a mistake in its annotations.",
+		Reason: formatDetail("", f.AnnotationErrors),
 		Remedy: fmt.Sprintf("Correct the annotations. `slimfaas explain %s` lists all mistakes.", f.Name),
 	}, true
 }
 
 func checkSlowStart(f *Function, now time.Time) (Issue, bool) {
-	limit := firstStartLimit
-	if f.UsualStart > 0 {
-		limit = f.UsualStart + max(f.UsualStart, startSlack)
+	threshold := firstStartThreshold
+	if f.TypicalStartTime > 0 {
+		threshold = f.TypicalStartTime + max(f.TypicalStartTime, minStartOverrun)
 	}
-	if f.Crash != "" || f.Problems != "" || !isOlderThan(f.StartingSince, limit, now) {
+	if f.CrashMessage != "" || f.AnnotationErrors != "" || !isOlderThan(f.StartingSince, threshold, now) {
 		return Issue{}, false
 	}
 	issue := Issue{
 		Kind: SlowStart, Severity: Warning, Text: f.Name + " takes long to start.",
-		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(limit)),
+		Reason: fmt.Sprintf("No replica is ready after %s.", formatDuration(threshold)),
 		Remedy: fmt.Sprintf("`slimfaas explain %s` says what is awaited. %s", f.Name, f.logsHint()),
 	}
-	if f.UsualStart > 0 {
+	if f.TypicalStartTime > 0 {
 		issue.Text = f.Name + " takes longer than usual to start."
-		issue.Reason += fmt.Sprintf(" A start usually takes %s.", formatDuration(f.UsualStart))
+		issue.Reason += fmt.Sprintf(" A start usually takes %s.", formatDuration(f.TypicalStartTime))
 	}
 	if !f.PendingSince.IsZero() {
 		issue.Severity, issue.Reason = Critical, "Callers wait. "+issue.Reason
 	}
-	issue.Reason += quoteDetail(" What is known: ", f.Obstacle)
+	issue.Reason += formatDetail(" What is known: ", f.NotReadyReason)
 	return issue, true
 }
 
-// checkStuckCalls detects waiting calls that make no progress. Calls that wait for a start are left to
-// checkSlowStart, and a long queue that is moving is healthy.
+// checkStuckCalls detects waiting calls that make no progress. It ignores a function that is starting, which
+// checkSlowStart covers. A long queue is not an issue as long as calls keep finishing.
 func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
-	if !f.StartingSince.IsZero() || f.Problems != "" {
+	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
-	limit := max(stallThreshold, 2*f.Calls.AttemptDuration)
+	threshold := max(stallThreshold, 2*f.RecentCalls.AttemptDuration)
 	if f.AwaitingCallback > 0 {
-		limit = max(limit, callbackStallThreshold)
+		threshold = max(threshold, callbackStallThreshold)
 	}
-	issue := Issue{Kind: Stuck, Severity: Warning}
+	issue := Issue{Kind: CallsStuck, Severity: Warning}
 	switch {
 	case !f.PendingSince.IsZero() && isOlderThan(latest(f.PendingSince, f.ReadySince), stallThreshold, now):
 		issue.Severity, issue.Reason = Critical, fmt.Sprintf("No caller who waits has got a replica for %s.",
 			formatDuration(stallThreshold))
-	case !f.DueSince.IsZero() && isOlderThan(latest(f.DueSince, f.ReadySince, f.Calls.LastAttemptAt), limit, now):
-		issue.Reason = fmt.Sprintf("No async call has ended for %s.", formatDuration(limit))
+	case !f.OldestAsyncDueAt.IsZero() &&
+		isOlderThan(latest(f.OldestAsyncDueAt, f.ReadySince, f.RecentCalls.LastAttemptAt), threshold, now):
+		issue.Reason = fmt.Sprintf("No async call has ended for %s.", formatDuration(threshold))
 	default:
 		return Issue{}, false
 	}
@@ -123,13 +125,13 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 		cause = " Nobody starts a replica."
 	case issue.Severity == Warning && f.AwaitingCallback > 0:
 		cause = " Earlier calls wait for their callbacks."
-	case issue.Severity == Warning && f.Running == 0:
+	case issue.Severity == Warning && f.RunningAsyncCalls == 0:
 		cause = " No edge delivers the calls."
 	default:
 		cause = " Earlier calls hold all places."
 	}
 	issue.Text = "Calls of " + f.Name + " wait and do not move."
-	issue.Reason += cmp.Or(quoteDetail(" What is known: ", f.Obstacle), cause)
+	issue.Reason += cmp.Or(formatDetail(" What is known: ", f.NotReadyReason), cause)
 	issue.Remedy = fmt.Sprintf("`slimfaas explain %[1]s` says what runs. "+
 		"`slimfaas restart %[1]s` replaces replicas that hang.", f.Name)
 	return issue, true
@@ -139,22 +141,22 @@ func checkDeadLetters(f *Function, _ time.Time) (Issue, bool) {
 	if f.DeadLetters == 0 {
 		return Issue{}, false
 	}
-	calls := "calls"
+	noun := "calls"
 	if f.DeadLetters == 1 {
-		calls = "call"
+		noun = "call"
 	}
 	return Issue{
-		Kind: DeadLetters, Severity: Warning, deadLetters: f.DeadLetters,
-		Text:   fmt.Sprintf("%d %s of %s failed for good.", f.DeadLetters, calls, f.Name),
-		Reason: fmt.Sprintf("The queue keeps the %s.", calls),
+		Kind: DeadLetters, Severity: Warning, deadLetterCount: f.DeadLetters,
+		Text:   fmt.Sprintf("%d %s of %s failed for good.", f.DeadLetters, noun, f.Name),
+		Reason: fmt.Sprintf("The queue keeps the %s.", noun),
 		Remedy: fmt.Sprintf("`slimfaas dead-letters list %[1]s` says why. "+
-			"`slimfaas dead-letters redrive %[1]s` sends the %[2]s again.", f.Name, calls),
+			"`slimfaas dead-letters redrive %[1]s` sends the %[2]s again.", f.Name, noun),
 	}, true
 }
 
-// isOlderThan reports whether since is set and lies more than limit before now.
-func isOlderThan(since time.Time, limit time.Duration, now time.Time) bool {
-	return !since.IsZero() && now.Sub(since) > limit
+// isOlderThan reports whether t is not zero and lies more than threshold before now.
+func isOlderThan(t time.Time, threshold time.Duration, now time.Time) bool {
+	return !t.IsZero() && now.Sub(t) > threshold
 }
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -14,26 +14,28 @@ type Kind string
 
 // The kinds of issue. docs/observability.md describes when each is raised and cleared.
 const (
-	NoTable     Kind = "no-table"
-	NoLeader    Kind = "no-leader"
-	NoScaler    Kind = "no-scaler"
-	Crashing    Kind = "crashing"
-	Broken      Kind = "broken"
-	Failing     Kind = "failing"
-	SlowStart   Kind = "slow-start"
-	Stuck       Kind = "stuck"
-	NodeDown    Kind = "node-away"
-	ClockSkew   Kind = "clock-skew"
-	Schedule    Kind = "schedule"
-	DeadLetters Kind = "dead-letters"
-	StoreFull   Kind = "store-full"
-	Unwatched   Kind = "unwatched"
+	FunctionTableNotSynced Kind = "no-table"
+	NoQueueLeader          Kind = "no-leader"
+	NoLeadingScaler        Kind = "no-scaler"
+	Crashing               Kind = "crashing"
+	InvalidAnnotations     Kind = "broken"
+	CallsFailing           Kind = "failing"
+	SlowStart              Kind = "slow-start"
+	CallsStuck             Kind = "stuck"
+	NodeDown               Kind = "node-away"
+	ClockSkew              Kind = "clock-skew"
+	ScheduleFailing        Kind = "schedule"
+	DeadLetters            Kind = "dead-letters"
+	StoreFull              Kind = "store-full"
+	NamespaceNotWatched    Kind = "unwatched"
 )
 
-// Kinds lists all kinds, most severe first. A cause comes before its consequences.
-var Kinds = []Kind{
-	NoTable, NoLeader, NoScaler, Crashing, Broken, Failing, SlowStart, Stuck, NodeDown, ClockSkew, Schedule, DeadLetters,
-	StoreFull, Unwatched,
+// KindsBySeverity lists all kinds, most severe first. If one kind of issue can cause another, it is listed
+// first.
+var Kinds = /*→KindsBySeverity*/ []Kind{
+	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
+	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, DeadLetters,
+	StoreFull, NamespaceNotWatched,
 }
 
 // Severity is how serious an issue is.
@@ -45,8 +47,8 @@ const (
 	Warning  Severity = "warn"
 )
 
-// Issue is one health problem. Its texts contain no running timers, because a screen reader would announce
-// every change.
+// Issue is one health problem. Its texts never include an elapsed time that keeps changing, because the
+// dashboard shows them in a region where a screen reader announces every change.
 type Issue struct {
 	Kind     Kind     `json:"Kind"`
 	Severity Severity `json:"Tone"`
@@ -58,53 +60,52 @@ type Issue struct {
 	Reason string `json:"Why"`
 	Remedy string `json:"Do"`
 
-	deadLetters uint64 // the count, for the kind DeadLetters
+	deadLetterCount uint64 // set only for the kind DeadLetters
 }
 
 // Input is the observed state that Find examines. Unknown values are left zero, and the zero Input is
 // healthy.
 type Input struct {
-	// The edge has no function table, the queue has no leader, or no scaler is leading.
-	NoTable, NoLeader, NoScaler bool
+	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler bool
 
-	Nodes     []Node
-	Schedules []LateSchedule
-	Functions []Function
-	FullStore *FullStore // nil if the data store has capacity
-	Unwatched []string   // functions whose calls wait for a namespace that is not watched
+	QueueNodes         []Node
+	LateSchedules      []LateSchedule
+	Functions          []Function
+	FullStore          *FullStore // nil if the data store has capacity
+	UnwatchedFunctions []string   // have queued calls, but are in a namespace that no scaler watches
 }
 
 // Find returns all issues, most severe first. A function or job has at most one issue of each kind.
 func Find(input Input, now time.Time) []Issue {
-	found := slices.Concat(findMissingComponents(input), findDownNodes(input.Nodes), findClockSkew(input.Nodes),
-		findFailingSchedules(input.Schedules))
+	issues := slices.Concat(findMissingComponents(input), findDownNodes(input.QueueNodes), findClockSkew(input.QueueNodes),
+		findFailingSchedules(input.LateSchedules))
 	for i := range input.Functions {
 		f := &input.Functions[i]
 		for _, check := range functionChecks {
 			if issue, ok := check(f, now); ok {
 				issue.Function = f.Name
-				found = append(found, issue)
+				issues = append(issues, issue)
 			}
 		}
 	}
-	found = append(found, findFullStore(input.FullStore)...)
-	found = append(found, findUnwatched(input.Unwatched)...)
-	slices.SortStableFunc(found, func(a, b Issue) int { return cmp.Compare(a.rank(), b.rank()) })
-	return found
+	issues = append(issues, findFullStore(input.FullStore)...)
+	issues = append(issues, findUnwatchedNamespaces(input.UnwatchedFunctions)...)
+	slices.SortStableFunc(issues, func(a, b Issue) int { return cmp.Compare(a.sortRank(), b.sortRank()) })
+	return issues
 }
 
-func (issue Issue) rank() int {
+func (issue Issue) sortRank() int {
 	if issue.Severity == Critical {
 		return slices.Index(Kinds, issue.Kind)
 	}
 	return len(Kinds) + slices.Index(Kinds, issue.Kind)
 }
 
-// WorstByFunction returns the most severe issue of each function that has any. found must be in the order of
-// Find.
-func WorstByFunction(found []Issue) map[string]Issue {
+// WorstByFunction returns the most severe issue of each function that has any. issues must be sorted most
+// severe first, as Find returns them.
+func WorstByFunction(issues []Issue) map[string]Issue {
 	worst := map[string]Issue{}
-	for _, issue := range slices.Backward(found) {
+	for _, issue := range slices.Backward(issues) {
 		if issue.Function != "" {
 			worst[issue.Function] = issue
 		}

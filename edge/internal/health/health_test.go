@@ -9,13 +9,13 @@ import (
 
 var now = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-func ago(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
+func secondsAgo(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
 
-// callsAgo returns calls that ended the given number of seconds ago, merged with others. In calls, x is a
-// failure and a dot is a success, oldest first.
-func callsAgo(seconds time.Duration, calls string, others ...Calls) (c Calls) {
-	for _, call := range calls {
-		c.Last = append(c.Last, Call{At: ago(seconds), Failed: call == 'x', Status: 500})
+// callsFinishedAgo returns calls that finished the given number of seconds ago, merged with others. pattern
+// has one character per call, oldest first: x is a failure and a dot is a success.
+func callsFinishedAgo(seconds time.Duration, pattern string, others ...Calls) (c Calls) {
+	for _, call := range pattern {
+		c.Last = append(c.Last, Call{At: secondsAgo(seconds), Failed: call == 'x', Status: 500})
 	}
 	for _, other := range others {
 		c.Add(other)
@@ -27,11 +27,11 @@ func callsAgo(seconds time.Duration, calls string, others ...Calls) (c Calls) {
 // empty, there must be none.
 func wantIssue(t *testing.T, name string, input Input, want string) {
 	t.Helper()
-	found := Summarize(Find(input, now))
-	if len(found) != min(len(want), 1) {
-		t.Errorf("%s: %+v, want %q", name, found, want)
+	issues := Summarize(Find(input, now))
+	if len(issues) != min(len(want), 1) {
+		t.Errorf("%s: %+v, want %q", name, issues, want)
 	}
-	for _, issue := range found {
+	for _, issue := range issues {
 		if !strings.Contains(fmt.Sprint(issue.Severity, ": ", issue.Text, " ", issue.Reason), want) || issue.Remedy == "" {
 			t.Errorf("%s: %+v, want %q", name, issue, want)
 		}
@@ -40,54 +40,90 @@ func wantIssue(t *testing.T, name string, input Input, want string) {
 
 func TestFailingCalls(t *testing.T) {
 	t.Parallel()
-	good := strings.Repeat(".", 20)
+	twentySuccesses := strings.Repeat(".", 20)
 	for name, c := range map[string]struct {
 		calls Calls
 		want  string
 	}{
-		"a fifth":               {callsAgo(0, good[4:]+"xxxx"), ""},
-		"more":                  {callsAgo(0, good[5:]+"xxxxx"), "bad: f fails 5 of its last 20 calls."},
-		"one":                   {callsAgo(0, "x"), ""},
-		"all of few":            {callsAgo(59, "xx"), "2 of its last 2 calls. The last call that failed got the"},
-		"no more calls":         {callsAgo(61, "xx"), ""},
-		"on two edges":          {callsAgo(1, "xxx", callsAgo(2, "xxx"), callsAgo(3, good)), "6 of its last 20"},
-		"well on another edge":  {callsAgo(2, "xxxxxx", callsAgo(1, good)), ""},
-		"five good ones":        {callsAgo(4, "xxxxxx....."), "6 of its last 11"},
-		"five good ones, later": {callsAgo(6, "xxxxxx....."), ""},
-		"busy and lucky":        {callsAgo(0, good, Calls{Ended: 1000, Failed: 201}), "5 of every 20"},
-		"busy and unlucky":      {callsAgo(0, "xxxxx", Calls{Ended: 1000, Failed: 50}), ""},
+		"exactly a fifth failed": {callsFinishedAgo(0, twentySuccesses[4:]+"xxxx"), ""},
+		"more than a fifth failed": {callsFinishedAgo(0, twentySuccesses[5:]+"xxxxx"),
+			"bad: f fails 5 of its last 20 calls."},
+		"single failure": {callsFinishedAgo(0, "x"), ""},
+		"both of two calls failed": {callsFinishedAgo(59, "xx"),
+			"2 of its last 2 calls. The last call that failed got the"},
+		"failures older than a minute": {callsFinishedAgo(61, "xx"), ""},
+		"failures on two edges add up": {callsFinishedAgo(1, "xxx", callsFinishedAgo(2, "xxx"),
+			callsFinishedAgo(3, twentySuccesses)), "6 of its last 20"},
+		"newer successes on another edge": {callsFinishedAgo(2, "xxxxxx", callsFinishedAgo(1, twentySuccesses)),
+			""},
+		"five successes, before the recovery delay": {callsFinishedAgo(4, "xxxxxx....."), "6 of its last 11"},
+		"five successes, after the recovery delay":  {callsFinishedAgo(6, "xxxxxx....."), ""},
+		"busy: high failure rate, last calls fine": {callsFinishedAgo(0, twentySuccesses, Calls{Ended: 1000, Failed: 201}),
+			"5 of every 20"},
+		"busy: low failure rate, last calls failed": {callsFinishedAgo(0, "xxxxx", Calls{Ended: 1000, Failed: 50}), ""},
 	} {
-		wantIssue(t, name, Input{Functions: []Function{{Name: "f", Calls: c.calls}}}, c.want)
+		wantIssue(t, name, Input{Functions: []Function{{Name: "f", RecentCalls: c.calls}}}, c.want)
 	}
 }
 
 func TestFunctionIssues(t *testing.T) {
 	t.Parallel()
-	long := ago(900)
+	longAgo := secondsAgo(900)
 	for name, c := range map[string]struct {
 		f    Function
 		want string
 	}{
-		"asleep":         {Function{}, ""},
-		"started anew":   {Function{Calls: callsAgo(6, "xxx"), ReadySince: ago(1), StartSeen: true}, ""},
-		"a new edge":     {Function{Calls: callsAgo(6, "xxx"), ReadySince: ago(1)}, "fails 3 of"},
-		"a first start":  {Function{StartingSince: ago(10)}, ""},
-		"a caller hangs": {Function{StartingSince: ago(11), PendingSince: ago(11)}, "bad: f takes long to start."},
-		"always slow":    {Function{StartingSince: ago(119), UsualStart: time.Minute, DueSince: ago(119)}, ""},
-		"slower":         {Function{StartingSince: ago(6), UsualStart: time.Second}, "usually takes 1 s."},
-		"no room":        {Function{StartingSince: long, Obstacle: "no room"}, "What is known: no room."},
-		"crashes":        {Function{StartingSince: long, Crash: "status 1"}, "bad: f crashes."},
-		"one of several": {Function{ReadySince: long, Crash: "status 1"}, "warn: A replica of f crashes."},
-		"misspelt":       {Function{Problems: strings.Repeat("€", 999), DueSince: long}, "€ …"},
-		"stands":         {Function{ReadySince: long, DueSince: ago(11), Running: 1}, "hold all places"},
-		"undelivered":    {Function{ReadySince: long, DueSince: ago(11)}, "No edge delivers"},
-		"not woken":      {Function{PendingSince: ago(11)}, "Nobody starts a replica."},
-		"just woken":     {Function{ReadySince: ago(1), DueSince: long, PendingSince: long}, ""},
-		"moves":          {Function{DueSince: long, Calls: Calls{LastAttemptAt: ago(9)}}, ""},
-		"long calls":     {Function{DueSince: ago(100), Calls: Calls{AttemptDuration: time.Minute}}, ""},
-		"calls back":     {Function{DueSince: ago(100), AwaitingCallback: 1}, ""},
-		"never does":     {Function{ReadySince: long, DueSince: long, AwaitingCallback: 1}, "for their callbacks"},
-		"dead":           {Function{DeadLetters: 1}, "1 call of f failed for good. The queue keeps the call."},
+		"asleep": {Function{}, ""},
+		"restarted since the failures": {Function{
+			RecentCalls: callsFinishedAgo(6, "xxx"), ReadySince: secondsAgo(1), StartWasObserved: true,
+		}, ""},
+		"ready, but no restart observed": {Function{
+			RecentCalls: callsFinishedAgo(6, "xxx"), ReadySince: secondsAgo(1),
+		}, "fails 3 of"},
+		"first start within the threshold": {Function{StartingSince: secondsAgo(10)}, ""},
+		"slow start with a pending request": {Function{
+			StartingSince: secondsAgo(11), PendingSince: secondsAgo(11),
+		}, "bad: f takes long to start."},
+		"start under twice its typical time": {Function{
+			StartingSince: secondsAgo(119), TypicalStartTime: time.Minute, OldestAsyncDueAt: secondsAgo(119),
+		}, ""},
+		"start far over its typical time": {Function{
+			StartingSince: secondsAgo(6), TypicalStartTime: time.Second,
+		}, "usually takes 1 s."},
+		"slow start with a known reason": {Function{
+			StartingSince: longAgo, NotReadyReason: "no room",
+		}, "What is known: no room."},
+		"crash with no ready replica": {Function{
+			StartingSince: longAgo, CrashMessage: "status 1",
+		}, "bad: f crashes."},
+		"crash with another replica ready": {Function{
+			ReadySince: longAgo, CrashMessage: "status 1",
+		}, "warn: A replica of f crashes."},
+		"long annotation error is truncated": {Function{
+			AnnotationErrors: strings.Repeat("€", 999), OldestAsyncDueAt: longAgo,
+		}, "€ …"},
+		"async calls stuck behind a running call": {Function{
+			ReadySince: longAgo, OldestAsyncDueAt: secondsAgo(11), RunningAsyncCalls: 1,
+		}, "hold all places"},
+		"async calls stuck with none running": {Function{
+			ReadySince: longAgo, OldestAsyncDueAt: secondsAgo(11),
+		}, "No edge delivers"},
+		"pending request, but no start": {Function{PendingSince: secondsAgo(11)}, "Nobody starts a replica."},
+		"old calls, but only just ready": {Function{
+			ReadySince: secondsAgo(1), OldestAsyncDueAt: longAgo, PendingSince: longAgo,
+		}, ""},
+		"old calls, but a recent attempt": {Function{
+			OldestAsyncDueAt: longAgo, RecentCalls: Calls{LastAttemptAt: secondsAgo(9)},
+		}, ""},
+		"slow attempts raise the threshold": {Function{
+			OldestAsyncDueAt: secondsAgo(100), RecentCalls: Calls{AttemptDuration: time.Minute},
+		}, ""},
+		"callback awaited briefly": {Function{OldestAsyncDueAt: secondsAgo(100), AwaitingCallback: 1}, ""},
+		"callback awaited too long": {Function{
+			ReadySince: longAgo, OldestAsyncDueAt: longAgo, AwaitingCallback: 1,
+		}, "for their callbacks"},
+		"one dead letter": {Function{DeadLetters: 1},
+			"1 call of f failed for good. The queue keeps the call."},
 	} {
 		c.f.Name = "f"
 		wantIssue(t, name, Input{Functions: []Function{c.f}}, c.want)
@@ -96,26 +132,32 @@ func TestFunctionIssues(t *testing.T) {
 
 func TestSystemIssues(t *testing.T) {
 	t.Parallel()
-	nodes := func(silent time.Duration) Input {
-		return Input{Nodes: []Node{{"a", true, 0, 0}, {"b", true, time.Second, 0}, {"c", true, silent, 0}}}
+	inputWithThreeNodes := func(timeSinceContact time.Duration) Input {
+		return Input{QueueNodes: []Node{{"a", true, 0, 0}, {"b", true, time.Second, 0}, {"c", true, timeSinceContact, 0}}}
 	}
-	late := func(s LateSchedule) Input { return Input{Schedules: []LateSchedule{s, s}} }
-	wantIssue(t, "all nodes", nodes(2*time.Second), "")
-	wantIssue(t, "two nodes", nodes(4*time.Second), "node c is away. 2 of 3 nodes answer, and the queue needs 2.")
-	wantIssue(t, "just due", late(LateSchedule{Overdue: time.Second}), "")
-	wantIssue(t, "a long run", late(LateSchedule{Overdue: time.Hour, Running: true}), "")
-	wantIssue(t, "no run", late(LateSchedule{Overdue: time.Hour}), "no run goes on")
-	wantIssue(t, "runs again", late(LateSchedule{Job: "j", Running: true, Failure: "1"}), "warn: A schedule of the job j")
+	inputWithLateSchedule := func(s LateSchedule) Input { return Input{LateSchedules: []LateSchedule{s, s}} }
+	wantIssue(t, "all nodes reachable", inputWithThreeNodes(2*time.Second), "")
+	wantIssue(t, "one node unreachable",
+		inputWithThreeNodes(4*time.Second), "node c is away. 2 of 3 nodes answer, and the queue needs 2.")
+	wantIssue(t, "schedule only just overdue", inputWithLateSchedule(LateSchedule{OverdueBy: time.Second}), "")
+	wantIssue(t, "overdue schedule with an active run",
+		inputWithLateSchedule(LateSchedule{OverdueBy: time.Hour, HasActiveRun: true}), "")
+	wantIssue(t, "overdue schedule without a run", inputWithLateSchedule(LateSchedule{OverdueBy: time.Hour}),
+		"no run goes on")
+	wantIssue(t, "new run after a failed one",
+		inputWithLateSchedule(LateSchedule{Job: "j", HasActiveRun: true, LastFailure: "1"}), "warn: A schedule of the job j")
 }
 
 func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
 	t.Parallel()
-	input := Input{NoLeader: true}
+	input := Input{NoQueueLeader: true}
 	for i := range 2000 {
-		input.Functions = append(input.Functions, Function{Name: fmt.Sprint("f", i), DeadLetters: 2, Crash: "status 1"})
+		input.Functions = append(input.Functions, Function{
+			Name: fmt.Sprint("f", i), DeadLetters: 2, CrashMessage: "status 1",
+		})
 	}
-	found, texts := Find(input, now), ""
-	for _, issue := range Summarize(found) {
+	issues, texts := Find(input, now), ""
+	for _, issue := range Summarize(issues) {
 		texts += issue.Text + " "
 		if len(issue.Reason) > 200 {
 			t.Errorf("a long reason: %s", issue.Reason)
@@ -124,7 +166,7 @@ func TestSummarizeMergesIssuesMostSevereFirst(t *testing.T) {
 	if texts != "The queue has no leader. 2000 functions crash. 4000 calls of 2000 functions failed for good. " {
 		t.Error(texts)
 	}
-	if worst := WorstByFunction(found); len(worst) != 2000 || worst["f7"].Text != "f7 crashes." {
+	if worst := WorstByFunction(issues); len(worst) != 2000 || worst["f7"].Text != "f7 crashes." {
 		t.Errorf("%d functions have issues, and f7 has %+v", len(worst), worst["f7"])
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-func TestUnwatchedCallsAreOneProblem(t *testing.T) {
+func TestFunctionsInUnwatchedNamespacesAreOneIssue(t *testing.T) {
 	t.Parallel()
-	found := Summarize(Find(Input{Unwatched: []string{"api.x", "db.x"}}, time.Now()))
-	if len(found) != 1 || found[0].Kind != Unwatched || !strings.Contains(found[0].Text, "api.x and db.x") ||
-		!strings.Contains(found[0].Remedy, "slimfaas calls api.x") {
-		t.Errorf("got %+v", found)
+	issues := Summarize(Find(Input{UnwatchedFunctions: []string{"api.x", "db.x"}}, time.Now()))
+	if len(issues) != 1 || issues[0].Kind != NamespaceNotWatched || !strings.Contains(issues[0].Text, "api.x and db.x") ||
+		!strings.Contains(issues[0].Remedy, "slimfaas calls api.x") {
+		t.Errorf("got %+v", issues)
 	}
 }

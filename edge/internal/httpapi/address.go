@@ -13,29 +13,31 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// redirectToDashboard redirects a browser on this machine from the public listener to the dashboard, and
-// returns false for any other caller. The redirect grants no permission, because the internal listener
-// authorizes each request itself.
-func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, in *Request) bool {
+// redirectToDashboard redirects a browser on this machine from the public listener to the dashboard. For any
+// other caller it writes nothing and returns false. The redirect grants no permission, because the internal
+// listener authorizes each request itself.
+func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *Request) bool {
 	internalAddr, ok := a.dashboard.InternalAddr().(*net.TCPAddr)
-	if !ok || in.Caller.ViaProxy {
+	if !ok || info.Caller.ViaTrustedProxy {
 		return false
 	}
-	port := a.Published[internalAddr.Port]
-	internalCaller := a.Access.Identify(access.Request{Peer: in.Caller.Addr, Host: r.Host, OnInternalListener: true})
+	dashboardPort := a.PublishedPorts[internalAddr.Port]
+	callerOnInternalListener := a.Access.Identify(access.Request{
+		PeerAddr: info.Caller.Addr, Host: r.Host, OnInternalListener: true,
+	})
 	switch {
-	case in.Caller.Operator && in.Caller.Addr.IsLoopback():
-		port = cmp.Or(port, internalAddr.Port)
-	case port == 0 || !usesLoopbackHost(r) || !internalCaller.Operator:
+	case info.Caller.IsOperator && info.Caller.Addr.IsLoopback():
+		dashboardPort = cmp.Or(dashboardPort, internalAddr.Port)
+	case dashboardPort == 0 || !usesLoopbackHost(r) || !callerOnInternalListener.IsOperator:
 		return false
 	}
 	host := function.HostName(r.Host)
-	if host == "[::1]" && (a.Published[internalAddr.Port] > 0 || internalAddr.IP.To4() != nil) {
-		// the dashboard is IPv4-only
+	if host == "[::1]" && (a.PublishedPorts[internalAddr.Port] > 0 || internalAddr.IP.To4() != nil) {
+		// The dashboard's port is published or bound only for IPv4.
 		host = "127.0.0.1"
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	address := "http://" + host + ":" + strconv.Itoa(port) + "/"
+	address := "http://" + host + ":" + strconv.Itoa(dashboardPort) + "/"
 	http.Redirect(w, r, address, http.StatusTemporaryRedirect) //nolint:gosec // the host is one of this edge's own names
 	return true
 }
@@ -49,13 +51,13 @@ func usesLoopbackHost(r *http.Request) bool {
 
 // publicAddress is the address at which users reach a function, as far as the edge knows.
 type publicAddress struct {
-	Port int    `json:"Port,omitempty"` // the published port of the public listener
-	Host string `json:"Host,omitempty"` // the function's own host name
+	Port int    `json:"Port,omitempty"` // the public listener's port as seen from outside its container
+	Host string `json:"Host,omitempty"` // from the annotation SlimFaas/Host
 	TLS  bool   `json:"TLS,omitempty"`  // the port serves HTTPS
 }
 
 func (a *API) publicAddress(f *replica.Function) publicAddress {
-	address := publicAddress{Port: a.Published[a.PublicPort], TLS: a.PublicTLS}
+	address := publicAddress{Port: a.PublishedPorts[a.PublicPort], TLS: a.PublicTLS}
 	hosts := f.Spec().Hosts
 	if i := slices.IndexFunc(hosts, func(host string) bool { return !strings.HasPrefix(host, "*") }); i >= 0 {
 		address.Host = hosts[i]

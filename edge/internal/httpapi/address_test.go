@@ -12,8 +12,8 @@ import (
 func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 	t.Parallel()
 	const gateway = "172.18.0.1:4000"
-	b := setupDashboard(t)
-	b.api.Access = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	fx := newDashboardFixture(t)
+	fx.api.Access = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	for _, c := range []struct {
 		dashboardPort                   int
 		peer, host, forwarded, location string
@@ -27,13 +27,13 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 		{30031, gateway, "127.0.0.1:30021", "203.0.113.5", ""},
 		{30031, externalPeer, "localhost:30021", "", ""},
 	} {
-		b.api.Published = published.Ports{5001: c.dashboardPort}
+		fx.api.PublishedPorts = published.Ports{5001: c.dashboardPort}
 		get := func(path string) *httptest.ResponseRecorder {
 			r, w := httptest.NewRequest("GET", path, nil), httptest.NewRecorder()
 			r.RemoteAddr, r.Host = c.peer, c.host
 			r.Header.Set("Accept", "text/html")
 			r.Header.Set("X-Forwarded-For", c.forwarded)
-			b.api.Public().ServeHTTP(w, r)
+			fx.api.Public().ServeHTTP(w, r)
 			return w
 		}
 		if w := get("/"); w.Header().Get("Location") != c.location || (w.Code == 200) != (c.location == "") {

@@ -10,7 +10,7 @@
 //  5. The handler of the route's family writes the response.
 //  6. record.go counts and logs the request, and ends its span (endRequest).
 //
-// The event loop runs the same checks through admit.go.
+// Package eventloop, the fast path for simple sync calls, runs the same checks through admit.go.
 //
 // # Where to find a handler
 //
@@ -50,88 +50,90 @@ import (
 // Options configure the API.
 type Options struct {
 	Functions *replica.Set
-	Access    access.Rules
-	Cors      validate.Cors
-	// ProgramAgents identifies clients that are authorized by their address even though their User-Agent
+	Access/*→AccessRules*/ access.Rules
+	Cors validate.Cors
+	// NonBrowserAgents identifies clients that are authorized by their address even though their User-Agent
 	// looks like a browser's.
-	ProgramAgents access.Programs
-	// CorsIsDefault is true if the operator has not configured Cors. The default does not apply to public
-	// data.
+	NonBrowserAgents access.NonBrowserAgents
+	// CorsIsDefault is true if the operator has not configured Cors. The default policy allows every origin,
+	// so it is not applied to the /data routes when they are open to external callers.
 	CorsIsDefault bool
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
 	// Limits bounds the size of a request's header and URI.
 	Limits validate.Limits
-	// MaxBody is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
+	// MaxBodyBytes is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
 	// 413.
-	MaxBody int64
-	// Keys are the callers' API keys. If nil, no key is required, except by functions that demand a
-	// key themselves: these functions then cannot be called from outside.
-	Keys *apikey.Keys
+	MaxBody/*→MaxBodyBytes*/ int64
+	// CallerKeys are the callers' API keys. If it is nil, the edge's routes require no key, and external
+	// callers cannot call a function that requires one with SlimFaas/RequireKey.
+	Keys/*→CallerKeys*/ *apikey.Keys
 	// OperatorKeys are the operators' API keys. It may be nil.
 	OperatorKeys *apikey.Keys
-	// AccessLog logs each request. Shed refuses requests to the public listener during CPU overload. Either
-	// may be nil.
+	// AccessLog logs each request. LoadShedder refuses requests to the public listener during CPU overload.
+	// Either may be nil.
 	AccessLog *accesslog.Log
-	Shed      *shed.Shedder
+	Shed/*→LoadShedder*/ *shed.Shedder
 	// Logger receives warnings about the edge's configuration. It may be nil.
 	Logger *slog.Logger
 	// Tracer creates a span for each request. It may be nil.
 	Tracer *tracing.Tracer
-	// Requests counts requests for the metrics. It may be nil.
-	Requests *counters.Requests
+	// RequestCounters counts requests for the metrics. It may be nil.
+	Requests/*→RequestCounters*/ *counters.Requests
 	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
 	// are reported.
-	HealthIssues func(ctx context.Context) (found []health.Issue, known bool)
-	// InternalOnPublic serves the operator routes on the public listener too.
-	InternalOnPublic bool
-	// Synced reports whether the edge has received a complete function table. Until then, an unknown function
-	// gets 503 instead of 404.
-	Synced func() bool
-	// AwaitSynced blocks until Synced is true or ctx is done. If it is nil, requests do not wait.
-	AwaitSynced func(ctx context.Context) error
+	HealthIssues func(ctx context.Context) (issues []health.Issue, ok bool)
+	// OperatorRoutesOnPublic serves the operator routes on the public listener too.
+	OperatorRoutesOnPublic bool
+	// FunctionTableSynced reports whether the edge has received the complete function table, which is the
+	// scaler's list of all functions and their replicas. Until then, an unknown function gets 503 instead of
+	// 404.
+	Synced/*→FunctionTableSynced*/ func() bool
+	// AwaitFunctionTable blocks until FunctionTableSynced is true or ctx is done. If it is nil, requests do
+	// not wait.
+	AwaitFunctionTable func(ctx context.Context) error
 
-	// Published maps the listeners' ports to the ports that users connect to. PublicPort is the port of the
-	// public listener, and PublicTLS is true if that listener serves HTTPS.
-	Published  published.Ports
-	PublicPort int
-	PublicTLS  bool
+	// PublishedPorts maps the listeners' ports to the ports that users connect to from outside a container.
+	// PublicPort is the port of the public listener, and PublicTLS is true if that listener serves HTTPS.
+	PublishedPorts published.Ports
+	PublicPort     int
+	PublicTLS      bool
 }
 
 // A Handler responds to the authorized requests of one route family.
-type Handler func(w http.ResponseWriter, r *http.Request, in *Request)
+type Handler func(w http.ResponseWriter, r *http.Request, info *Request)
 
 // API dispatches requests. Set all handlers before the first request.
 type API struct {
 	Options
-	handlers      [route.Home + 1]Handler
-	bodyLimits    map[route.Family]message.Limit // for families with their own body limit
-	startedAt     time.Time
-	tableWaiters  atomic.Int64 // requests blocked in awaitTable
-	jobRunWaiters atomic.Int64 // requests blocked in awaitJobRunAddress
-	dashboard     *Dashboard   // nil if the dashboard is disabled
-	dataIsPublic  bool
+	handlers             [route.Home + 1]Handler
+	bodyLimits           map[route.Family]message.Limit // for families with their own body limit
+	startedAt            time.Time
+	functionTableWaiters atomic.Int64     // number of requests blocked in awaitFunctionTable
+	jobRunWaiters        atomic.Int64     // number of requests blocked in awaitJobRunAddress
+	dashboard            *DashboardRoutes // nil if the dashboard is disabled
+	dataIsPublic         bool
 
 	proxyWarner untrustedProxyWarner
 }
 
-// New returns an API with handlers for the families that need only the function table. Handle adds
-// the others.
-func New(o Options) *API {
-	a := &API{Options: o, bodyLimits: map[route.Family]message.Limit{}, startedAt: time.Now()}
-	a.proxyWarner.log = o.Logger
+// New returns an API that serves only the status routes, and 501 for unimplemented routes. The Handle methods
+// add the other routes.
+func New(options Options) *API {
+	a := &API{Options: options, bodyLimits: map[route.Family]message.Limit{}, startedAt: time.Now()}
+	a.proxyWarner.log = options.Logger
 	a.Handle(route.StatusFunction, a.serveFunctionStatus)
 	a.Handle(route.StatusFunctions, a.serveFunctionList)
-	a.Handle(route.NotBuilt, serveNotBuilt)
+	a.Handle(route.NotBuilt, serveNotImplemented)
 	return a
 }
 
 // Handle sets the handler of a family.
-func (a *API) Handle(f route.Family, h Handler) { a.handlers[f] = h }
+func (a *API) Handle(family route.Family, h Handler) { a.handlers[family] = h }
 
-// Handler returns a handler that delegates to the family's handler, which is looked up at each
-// request.
-func (a *API) Handler(f route.Family) Handler {
-	return func(w http.ResponseWriter, r *http.Request, in *Request) { a.handlers[f](w, r, in) }
+// HandlerFor returns a handler that delegates to the family's handler. That handler is looked up for each
+// request, so it may be registered later.
+func (a *API) HandlerFor(family route.Family) Handler {
+	return func(w http.ResponseWriter, r *http.Request, info *Request) { a.handlers[family](w, r, info) }
 }

@@ -38,55 +38,56 @@ const (
 
 // fixture is an API with a few functions and stub handlers that record their calls.
 type fixture struct {
-	api       *httpapi.API
-	functions *replica.Set
-	synced    bool
-	woken     []string
-	called    []string // function and path of each sync call
+	api                 *httpapi.API
+	functions           *replica.Set
+	functionTableSynced bool
+	wokenFunctions      []string
+	syncCalls           []string // function and path of each sync call
 }
 
-func setup(t testing.TB) *fixture {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	b := &fixture{functions: replica.NewSet(load.NewTracker()), synced: true}
-	put := b.addFunction
+	fx := &fixture{functions: replica.NewSet(load.NewTracker()), functionTableSynced: true}
+	addFunction := fx.addFunction
 	ready := &wire.Replica{Name: "r", Host: "10.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY}
-	put("fibonacci", function.Specification{PathsStartWithVisibility: []function.PathRule{
+	addFunction("fibonacci", function.Specification{PathsStartWithVisibility: []function.PathRule{
 		{Path: "/compute", Visibility: function.Public}, {Path: "/private", Visibility: function.Private},
 		{Path: "/noprefix", Visibility: function.Public}, {Path: "/Admin", Visibility: function.Private},
 	}}, &wire.FunctionRecord{Namespace: "default", Wanted: 2, Kind: "Deployment", Replicas: []*wire.Replica{
 		ready, {Name: "s", Host: "10.0.0.2", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_STARTING},
 	}})
-	put("secret", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
+	addFunction("secret", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
 		Kind: "StatefulSet", Namespace: "default",
 	})
-	put("shady", function.Specification{DefaultTrust: function.Untrusted}, &wire.FunctionRecord{Replicas: []*wire.Replica{
-		{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
-	}})
-	put("my.dotted", function.Specification{}, &wire.FunctionRecord{})
-	b.api = httpapi.New(httpapi.Options{
-		Functions: b.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100,
+	addFunction("shady", function.Specification{DefaultTrust: function.Untrusted},
+		&wire.FunctionRecord{Replicas: []*wire.Replica{
+			{Name: "u", Host: "10.0.0.9", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY},
+		}})
+	addFunction("my.dotted", function.Specification{}, &wire.FunctionRecord{})
+	fx.api = httpapi.New(httpapi.Options{
+		Functions: fx.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100,
 		Cors:   validate.NewCors("*"),
 		Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
-		Synced: func() bool { return b.synced },
+		Synced: func() bool { return fx.functionTableSynced },
 	})
-	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
-		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
+		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Rest)
 		_, _ = io.WriteString(w, "called")
 	})
-	b.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 		_, _ = io.WriteString(w, "cluster")
 	})
-	b.api.HandleWake(func(f *replica.Function) { b.woken = append(b.woken, f.Name()) },
-		func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request, wait time.Duration) {
-			_, _ = fmt.Fprint(w, in.Function.Name(), " ", wait)
+	fx.api.HandleWake(func(f *replica.Function) { fx.wokenFunctions = append(fx.wokenFunctions, f.Name()) },
+		func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request, wait time.Duration) {
+			_, _ = fmt.Fprint(w, info.Function.Name(), " ", wait)
 		})
-	b.api.HandleHealth(func() error {
-		if !b.synced {
+	fx.api.HandleHealth(func() error {
+		if !fx.functionTableSynced {
 			return io.EOF
 		}
 		return nil
 	}, http.NotFoundHandler())
-	return b
+	return fx
 }
 
 // addFunction adds a function to the function table.
@@ -122,13 +123,13 @@ func doRequest(h http.Handler, peer, method, target string, headers ...string) *
 // No spelling of a private path makes it reachable for an external caller.
 func TestAccessByCallerAndPath(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.addFunction("remote", function.Specification{DefaultVisibility: function.Private},
+	fx := newFixture(t)
+	fx.addFunction("remote", function.Specification{DefaultVisibility: function.Private},
 		&wire.FunctionRecord{Namespace: "elsewhere"})
-	b.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
+	fx.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
 		Namespace: "elsewhere", TrustsOtherNamespaces: true,
 	})
-	public, internal := b.api.Public(), b.api.Internal()
+	public, internal := fx.api.Public(), fx.api.InternalHandler()
 	for _, c := range []struct {
 		peer, method, target string
 		headers              []string
@@ -162,11 +163,11 @@ func TestAccessByCallerAndPath(t *testing.T) {
 			"X-Forwarded-For: 127.0.0.1", "Forwarded: for=10.0.0.1", "X-Real-IP: 10.0.0.1",
 		}, 404},
 		{internalPeer, "GET", "/function/secret", nil, 200},
-		{internalPeer, "GET", "/function/remote", nil, 404}, // of another namespace
+		{internalPeer, "GET", "/function/remote", nil, 404}, // private function of another namespace
 		{internalPeer, "GET", "/function/open", nil, 200},
-		// a browser in a replica
+		// A browser that runs inside a replica is not internal.
 		{internalPeer, "GET", "/function/secret", []string{"Sec-Fetch-Site: cross-site"}, 404},
-		// no Sec-Fetch-Site over HTTP
+		// Over plain HTTP, such a browser is recognized only by its User-Agent.
 		{internalPeer, "GET", "/function/secret", []string{
 			"User-Agent: Mozilla/5.0 (X11; Linux x86_64) HeadlessChrome/149.0",
 		}, 404},
@@ -202,8 +203,8 @@ func TestAccessByCallerAndPath(t *testing.T) {
 			t.Errorf("/function/secret on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
-	b.api.InternalOnPublic, b.api.Access.OperatorsOnPublic = true, true
-	b.api.Access.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	fx.api.OperatorRoutesOnPublic, fx.api.Access.OperatorsOnPublic = true, true
+	fx.api.Access.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200} {
 		if w := doRequest(public, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the public listener for %s: %d, want %d", peer, w.Code, status)
@@ -222,14 +223,14 @@ func TestAccessByCallerAndPath(t *testing.T) {
 // permissions.
 func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	fx := newFixture(t)
 	for name, c := range map[string]struct {
-		listener http.Handler
-		sandbox  bool
-	}{"internal": {b.api.Internal(), true}, "public": {b.api.Public(), false}} {
+		listener    http.Handler
+		wantSandbox bool
+	}{"internal": {fx.api.InternalHandler(), true}, "public": {fx.api.Public(), false}} {
 		w := doRequest(c.listener, loopbackPeer, "GET", "/function/fibonacci/compute")
 		policy := w.Header().Get("Content-Security-Policy")
-		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.sandbox ||
+		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.wantSandbox ||
 			strings.Contains(policy, "allow-same-origin") {
 			t.Errorf("%s listener: %d, policy %q", name, w.Code, policy)
 		}
@@ -238,18 +239,18 @@ func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 
 func TestPathIsForwardedUnchanged(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	doRequest(b.api.Public(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
-	if len(b.called) != 1 || b.called[0] != "fibonacci /a//b/../c%2Fd/" {
-		t.Errorf("%q", b.called)
+	fx := newFixture(t)
+	doRequest(fx.api.Public(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
+	if len(fx.syncCalls) != 1 || fx.syncCalls[0] != "fibonacci /a//b/../c%2Fd/" {
+		t.Errorf("%q", fx.syncCalls)
 	}
 }
 
 // As in SlimFaas for .NET, GET wakes a function too.
 func TestStatusAndWake(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	public := b.api.Public()
+	fx := newFixture(t)
+	public := fx.api.Public()
 	w := doRequest(public, externalPeer, "GET", "/status-function/fibonacci")
 	if want := `{"NumberReady":1,"NumberRequested":2,"PodType":"Deployment","Visibility":"Public","Name":"fibonacci"}`; w.Body.String() != want ||
 		w.Header().Get("Content-Type") != "application/json; charset=utf-8" {
@@ -286,8 +287,8 @@ func TestStatusAndWake(t *testing.T) {
 	if w := doRequest(public, externalPeer, "POST", "/wake-functions"); w.Code != 204 {
 		t.Errorf("waking all: %d", w.Code)
 	}
-	if len(b.woken) != 7 {
-		t.Errorf("woken %q", b.woken)
+	if len(fx.wokenFunctions) != 7 {
+		t.Errorf("woken %q", fx.wokenFunctions)
 	}
 	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool {
 		return true
@@ -300,43 +301,44 @@ func TestStatusAndWake(t *testing.T) {
 func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		var read atomic.Bool
-		after := 4 * time.Second
+		var tableSynced atomic.Bool
+		syncDelay := 4 * time.Second
 		set := replica.NewSet(load.NewTracker())
 		api := httpapi.New(httpapi.Options{
-			Functions: set, MaxBody: 1, Synced: read.Load,
-			AwaitSynced: func(ctx context.Context) error {
+			Functions: set, MaxBody: 1, Synced: tableSynced.Load,
+			AwaitFunctionTable: func(ctx context.Context) error {
 				select {
-				case <-time.After(after):
+				case <-time.After(syncDelay):
 					set.Apply(&wire.FunctionRecord{
 						Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1},
 					}, &function.Specification{Hosts: []string{"f.example"}})
-					read.Store(true)
+					tableSynced.Store(true)
 				case <-ctx.Done():
 				}
 				return ctx.Err()
 			},
 		})
 		var called []string
-		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
-			called = append(called, in.Rest)
+		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
+			called = append(called, info.Rest)
 		})
 		api.HandleHealth(func() error { return io.EOF }, http.NotFoundHandler())
-		began := time.Now()
-		if w := doRequest(api.Public(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(began) != 0 {
-			t.Errorf("/ready: %d after %v", w.Code, time.Since(began))
+		startedAt := time.Now()
+		if w := doRequest(api.Public(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(startedAt) != 0 {
+			t.Errorf("/ready: %d after %v", w.Code, time.Since(startedAt))
 		}
-		if w := doRequest(api.Public(), externalPeer, "GET", "/function/f/x"); w.Code != 200 || time.Since(began) != after {
-			t.Errorf("in time: %d after %v", w.Code, time.Since(began))
+		if w := doRequest(api.Public(), externalPeer, "GET", "/function/f/x"); w.Code != 200 ||
+			time.Since(startedAt) != syncDelay {
+			t.Errorf("in time: %d after %v", w.Code, time.Since(startedAt))
 		}
-		read.Store(false)
-		after, began = time.Minute, time.Now()
+		tableSynced.Store(false)
+		syncDelay, startedAt = time.Minute, time.Now()
 		for _, wantWait := range []time.Duration{time.Second, 0} { // the wait ends 5 s after startup
 			if w := doRequest(api.Public(), externalPeer, "GET", "/function/g/x"); w.Code != 503 ||
-				time.Since(began) != wantWait {
-				t.Errorf("too late: %d after %v", w.Code, time.Since(began))
+				time.Since(startedAt) != wantWait {
+				t.Errorf("too late: %d after %v", w.Code, time.Since(startedAt))
 			}
-			began = time.Now()
+			startedAt = time.Now()
 		}
 		if len(called) != 1 {
 			t.Errorf("called %q", called)
@@ -346,18 +348,18 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 
 func TestChunkedRequestClosesConnection(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	fx := newFixture(t)
 	const chunked = "Transfer-Encoding: chunked"
 	for _, c := range []struct {
-		headers []string
-		closes  bool
+		headers   []string
+		wantClose bool
 	}{
 		{nil, false}, {[]string{"Content-Length: 0"}, false}, {[]string{chunked}, true},
 		{[]string{"Content-Length: 4", chunked}, true},
 	} {
 		for _, target := range []string{"/function/fibonacci/x", "/nowhere", "/ready"} {
-			if w := doRequest(b.api.Public(), externalPeer, "POST", target,
-				c.headers...); (w.Header().Get("Connection") == "close") != c.closes {
+			if w := doRequest(fx.api.Public(), externalPeer, "POST", target,
+				c.headers...); (w.Header().Get("Connection") == "close") != c.wantClose {
 				t.Errorf("%s with %q: Connection: %q", target, c.headers, w.Header().Get("Connection"))
 			}
 		}
@@ -366,9 +368,9 @@ func TestChunkedRequestClosesConnection(t *testing.T) {
 
 func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.synced = false
-	public := b.api.Public()
+	fx := newFixture(t)
+	fx.functionTableSynced = false
+	public := fx.api.Public()
 	for _, target := range []string{"/function/wrong/x", "/wake-function/wrong", "/status-function/wrong"} {
 		if w := doRequest(public, externalPeer, "GET", target); w.Code != 503 || w.Header().Get("Retry-After") == "" {
 			t.Errorf("%s: got %d, want 503 with Retry-After", target, w.Code)
@@ -380,7 +382,7 @@ func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 	if w := doRequest(public, externalPeer, "GET", "/health"); w.Code != 200 || w.Body.String() != "OK" {
 		t.Errorf("health: %d %s", w.Code, w.Body)
 	}
-	b.synced = true
+	fx.functionTableSynced = true
 	if w := doRequest(public, externalPeer, "POST", "/READY"); w.Code != 200 || w.Body.String() != "READY" {
 		t.Errorf("ready: %d %s", w.Code, w.Body)
 	}
@@ -390,11 +392,11 @@ func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 // and in place of its own errors.
 func TestPreflights(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.addFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
-	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
-		b.called = append(b.called, r.Method+" "+in.Rest)
-		if in.Rest == "/speaks" {
+	fx := newFixture(t)
+	fx.addFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
+		fx.syncCalls = append(fx.syncCalls, r.Method+" "+info.Rest)
+		if info.Rest == "/speaks" {
 			w.Header().Set("Access-Control-Allow-Origin", "https://a")
 			w.Header().Set("Access-Control-Allow-Credentials", "true")
 			w.WriteHeader(http.StatusOK)
@@ -412,32 +414,32 @@ func TestPreflights(t *testing.T) {
 		{"/async-function/fibonacci/x", "204", "*", "", ""},
 		{"/cluster", "204", "", "", ""},
 	} {
-		b.called = nil
-		w := doRequest(b.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
+		fx.syncCalls = nil
+		w := doRequest(fx.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
 			"Access-Control-Request-Method: PUT")
 		h := w.Header()
 		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin ||
 			h.Get("Access-Control-Allow-Credentials") != c.credentials ||
-			strings.Join(b.called, ",") != c.called {
-			t.Errorf("%s: %d %v, called %q", c.target, w.Code, h, b.called)
+			strings.Join(fx.syncCalls, ",") != c.called {
+			t.Errorf("%s: %d %v, called %q", c.target, w.Code, h, fx.syncCalls)
 		}
 		if w.Code == 204 &&
 			(w.Body.Len() > 0 || h.Get("X-Its") != "" || c.origin != "" && h.Get("Access-Control-Allow-Methods") != "PUT") {
 			t.Errorf("%s: %v %q", c.target, h, w.Body)
 		}
 	}
-	if w := doRequest(b.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
+	if w := doRequest(fx.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" ||
-		len(b.called) > 0 {
-		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, b.called)
+		len(fx.syncCalls) > 0 {
+		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, fx.syncCalls)
 	}
 }
 
 func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.addHooksFunction()
-	public := b.api.Public()
+	fx := newFixture(t)
+	fx.addHooksFunction()
+	public := fx.api.Public()
 	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT")
 	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" ||
@@ -456,8 +458,8 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 		!strings.Contains(w.Body.String(), "200 bytes here (SlimFaas/MaxBodySize") {
 		t.Errorf("declared length over the function's limit: %d %s", w.Code, w.Body)
 	}
-	if len(b.called) != 0 {
-		t.Errorf("a function was called: %q", b.called)
+	if len(fx.syncCalls) != 0 {
+		t.Errorf("a function was called: %q", fx.syncCalls)
 	}
 	if w := doRequest(public, externalPeer, "POST", "/function/hooks/x", "Content-Length: 200"); w.Code != 200 {
 		t.Errorf("the function's body limit does not override the edge's: %d", w.Code)
@@ -470,13 +472,13 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 // SlimFaas/AsyncPaths turns a request into an async call, but only if it uses the function's own host name.
 func TestAsyncPathsAreEnqueued(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.addHooksFunction()
-	b.api.HandleAsync(httpapi.Async{
-		Accept: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
+	fx := newFixture(t)
+	fx.addHooksFunction()
+	fx.api.HandleAsync(httpapi.AsyncRoutes{
+		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
 			return "id", nil
 		},
-		Budget: message.NewBudget(10, 1<<20, quota.Rule{Percent: 100}), MaxBody: 1 << 20,
+		SubmissionBudget: message.NewBudget(10, 1<<20, quota.Rule{Percent: 100}), MaxBodyBytes: 1 << 20,
 	})
 	const called, enqueued = "called", ""
 	for _, c := range []struct {
@@ -500,7 +502,7 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		if w := doRequest(b.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
+		if w := doRequest(fx.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
 			w.Body.String() != c.body {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.body)
 		}
@@ -511,8 +513,8 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 // behavior.
 func TestRawRequests(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	srv := httptest.NewServer(b.api.Public())
+	fx := newFixture(t)
+	srv := httptest.NewServer(fx.api.Public())
 	defer srv.Close()
 	for _, c := range []struct {
 		request string
@@ -548,11 +550,11 @@ func TestRawRequests(t *testing.T) {
 	}
 }
 
-// A browser may give a script the response that it cached for an image, and image requests have no Origin
-// header.
+// A browser may cache the response to an image request, which has no Origin, and reuse it for a cross-origin
+// script request. That response therefore needs CORS headers too.
 func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 	t.Parallel()
-	w := doRequest(setup(t).api.Public(), externalPeer, "GET", "/function/fibonacci/x")
+	w := doRequest(newFixture(t).api.Public(), externalPeer, "GET", "/function/fibonacci/x")
 	if w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
@@ -560,7 +562,7 @@ func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 
 func TestStatusRoutesSupportHEAD(t *testing.T) {
 	t.Parallel()
-	public := setup(t).api.Public()
+	public := newFixture(t).api.Public()
 	for _, path := range []string{"/status-functions", "/status-function/fibonacci"} {
 		if w := doRequest(public, externalPeer, "HEAD", path); w.Code != http.StatusOK {
 			t.Errorf("HEAD %s: %d", path, w.Code)

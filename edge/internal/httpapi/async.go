@@ -22,60 +22,63 @@ import (
 )
 
 const (
-	// maxWait caps the ?wait= parameter of long-polling requests.
-	maxWait = 60 * time.Second
+	// maxLongPollWait caps the ?wait= parameter of long-polling requests.
+	maxLongPollWait = 60 * time.Second
 	// queueTimeout is the timeout for requests to the queue, such as callbacks and reads. It does not apply
 	// to submitting a call.
 	queueTimeout = 5 * time.Second
-	// headerOutcome repeats the "outcome" field of a failed submission, for callers that get no body (HEAD).
+	// headerOutcome tells the caller of a failed submission whether the call was enqueued: "none" means that
+	// it was not, and "unknown" that it may have been. The error body has the same value, but a response to
+	// HEAD has no body.
 	headerOutcome = "Outcome"
 )
 
-// Async holds the dependencies of the routes for async calls.
-type Async struct {
-	// Accept enqueues a call and returns its ID once the call is durable. The error may be an AcceptError.
-	Accept func(
-		ctx context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
+// AsyncRoutes serves the routes for async calls, and holds their dependencies.
+type AsyncRoutes struct {
+	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an AcceptError.
+	Enqueue func(
+		ctx context.Context, function string, request *wire.StoredRequest, routes message.CallOptions,
 	) (id string, err error)
-	// AcceptLarge is like Accept, but reads the request's body from body. It may also return the
-	// errors of message.Body.
-	AcceptLarge func(
-		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream, o message.CallOptions,
+	// EnqueueStreamed is like Enqueue for a large body, which it streams to the queue. It may also return an
+	// error from reading body.
+	EnqueueStreamed func(
+		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
+		routes message.CallOptions,
 	) (id string, err error)
-	// Do submits an operation to the queue's leader.
-	Do func(context.Context, *wire.Op) (*wire.OpResult, error)
+	// SubmitOp submits a state change, such as a cancellation, to the queue's leader.
+	SubmitOp func(context.Context, *wire.Op) (*wire.OpResult, error)
 	// GetCall reads the state of a call, and GetResult reads the function's stored response.
 	GetCall   func(context.Context, *wire.GetCallRequest) (*wire.GetCallResponse, error)
 	GetResult func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
-	// Polls limits the number of requests that wait for a call to finish.
-	Polls *quota.Pool
-	// Budget limits the calls that are being submitted at one time. Uploads limits how many of them may have
-	// a streamed body. MaxBody is the maximum body size in bytes.
-	Budget, Uploads *message.Budget
-	MaxBody         int64
+	// LongPollSlots limits the number of requests that wait for a call to finish.
+	LongPollSlots *quota.Pool
+	// SubmissionBudget limits the number and memory of the calls that are being submitted at one time.
+	// UploadBudget limits how many of them may have a streamed body.
+	SubmissionBudget, UploadBudget *message.Budget
+	MaxBodyBytes                   int64
 	// MaxKeylessDelay is the maximum SlimFaas-Delay for an external caller without an API key, if keys are
 	// configured. Zero means the same limit as for other callers.
-	MaxKeylessDelay time.Duration
-	Log             *slog.Logger
-	warnings        *throttledLog
-	api             *API
-	maxInlineBody   int64 // in bytes; larger bodies are streamed to the queue
+	MaxKeylessDelay    time.Duration
+	Log                *slog.Logger
+	warnings           *throttledLog
+	api                *API
+	maxInlineBodyBytes int64 // in bytes; larger bodies are streamed to the queue
 }
 
 // throttledLog logs at most one warning a second, with the number of suppressed ones. It is for errors that
 // may occur thousands of times a second.
 type throttledLog struct {
-	last       atomic.Int64 // unix nanoseconds
-	suppressed atomic.Int64
+	lastLoggedAt    atomic.Int64 // unix nanoseconds
+	suppressedCount atomic.Int64
 }
 
 func (l *throttledLog) warn(log *slog.Logger, text string, err error) {
-	now, last := time.Now().UnixNano(), l.last.Load()
-	if now-last < int64(time.Second) || !l.last.CompareAndSwap(last, now) {
-		l.suppressed.Add(1)
+	now, last := time.Now().UnixNano(), l.lastLoggedAt.Load()
+	if now-last < int64(time.Second) || !l.lastLoggedAt.CompareAndSwap(last, now) {
+		l.suppressedCount.Add(1)
 		return
 	}
-	log.Warn(text, "err", err, "more", l.suppressed.Swap(0)) //nolint:sloglint // the callers' texts are constants
+	log.Warn(text, "err", err, "more", l.suppressedCount.Swap(0)) //nolint:sloglint // the callers' texts are constants
 }
 
 // AcceptError is the error for a call whose acceptance the queue did not confirm.
@@ -83,25 +86,25 @@ type AcceptError interface {
 	error
 	ID() string
 	Code() wire.Code
-	// Unknown reports whether the call was handed to the queue and may have been committed.
+	// OutcomeUnknown reports whether the call was sent to the queue and may have been committed.
 	OutcomeUnknown() bool
 }
 
 // HandleAsync registers /async-function, /async-function-callback and /async-calls/{id}.
-func (a *API) HandleAsync(o Async) {
-	o.warnings, o.api, o.maxInlineBody = &throttledLog{}, a, inlineBodyLimit(a.Limits)
-	a.bodyLimits[route.AsyncFunction] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_MAX_ASYNC_BODY"}
-	a.Handle(route.AsyncFunction, o.serveSubmit)
-	a.Handle(route.AsyncCallback, o.serveCallback)
-	a.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a *API) HandleAsync(routes AsyncRoutes) {
+	routes.warnings, routes.api, routes.maxInlineBodyBytes = &throttledLog{}, a, inlineBodyLimit(a.Limits)
+	a.bodyLimits[route.AsyncFunction] = message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"}
+	a.Handle(route.AsyncFunction, routes.serveSubmit)
+	a.Handle(route.AsyncCallback, routes.serveCallback)
+	a.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, info *Request) {
 		if r.Method == http.MethodDelete {
-			a.serveCancelCall(o, w, r, in)
+			a.serveCancelCall(routes, w, r, info)
 			return
 		}
-		a.serveCallStatus(o, w, r, in)
+		a.serveCallStatus(routes, w, r, info)
 	})
-	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		a.serveCallResult(o, w, r, in)
+	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		a.serveCallResult(routes, w, r, info)
 	})
 }
 
@@ -113,54 +116,55 @@ func inlineBodyLimit(limits validate.Limits) int64 {
 }
 
 // serveSubmit enqueues the request as an async call.
-func (a Async) serveSubmit(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *Request) {
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil {
-		badRequest(w, err.Error())
+		writeBadRequest(w, err.Error())
 		return
 	}
-	options.From, options.Caller = a.api.classifyCaller(r, in)
-	options.Workload = in.Function.Record().GetWorkload()
-	if !a.checkDelay(w, options) || !checkCallFitsWorkers(w, r, in) {
+	options.From, options.Caller = a.api.classifyCaller(r, info)
+	options.Workload = info.Function.Record().GetWorkload()
+	if !a.checkDelayAllowed(w, options) || !checkCallFitsWorkers(w, r, info) {
 		return
 	}
-	share, err := a.Budget.Reserve(in.QuotaKey())
+	reservation, err := a.SubmissionBudget.Reserve(info.QuotaKey())
 	if err != nil {
-		refuseBody(w, r, err, in.bodyLimit)
+		refuseBody(w, r, err, info.bodyLimit)
 		return
 	}
-	defer share.Release()
+	defer reservation.Release()
 	serve.IgnoreDisconnect(r) // a call sent to the queue is accepted even if the caller disconnects
-	body, rest, err := message.ReadOrStreamBody(w, r, a.maxInlineBody, in.bodyLimit.Bytes, share)
+	body, bodyStream, err := message.ReadOrStreamBody(w, r, a.maxInlineBodyBytes, info.bodyLimit.Bytes, reservation)
 	switch {
 	case err != nil:
-		refuseBody(w, r, err, in.bodyLimit)
+		refuseBody(w, r, err, info.bodyLimit)
 		return
-	case rest != nil:
-		a.submitLargeBody(w, r, in, rest, options)
+	case bodyStream != nil:
+		a.submitLargeBody(w, r, info, bodyStream, options)
 		return
 	}
-	id, err := a.Accept(r.Context(), in.Function.Name(),
-		message.NewStoredRequest(r, in.Rest, in.Query, body, in.Prefix(), in.Caller.ViaProxy), options)
+	id, err := a.Enqueue(r.Context(), info.Function.Name(),
+		message.NewStoredRequest(r, info.Rest, info.Query, body, info.ForwardedPrefix(),
+			info.Caller.ViaTrustedProxy), options)
 	if err != nil {
 		a.writeAcceptError(w, err, options.IdempotencyKey != "")
 		return
 	}
-	writeAccepted(w, in, id)
+	writeAccepted(w, info, id)
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
-func writeAccepted(w http.ResponseWriter, in *Request, id string) {
+func writeAccepted(w http.ResponseWriter, info *Request, id string) {
 	w.Header()[message.HeaderElementID] = []string{id}
-	w.WriteHeader(cmp.Or(in.AcceptedStatus, http.StatusAccepted))
+	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
-func (a Async) submitLargeBody(
-	w http.ResponseWriter, r *http.Request, in *Request, body *message.BodyStream, options message.CallOptions,
+func (a AsyncRoutes) submitLargeBody(
+	w http.ResponseWriter, r *http.Request, info *Request, body *message.BodyStream, options message.CallOptions,
 ) {
 	defer body.Close()
-	uploadSlot, err := a.Uploads.Reserve(in.QuotaKey())
+	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
 	if errors.Is(err, message.ErrCallerQuota) {
 		body.Abandon()
 		RefuseOverQuota(w, "bodies over 1 MiB being taken")
@@ -177,44 +181,44 @@ func (a Async) submitLargeBody(
 		return
 	}
 	defer uploadSlot.Release()
-	id, err := a.AcceptLarge(r.Context(), in.Function.Name(),
-		message.NewStoredRequest(r, in.Rest, in.Query, nil, in.Prefix(), in.Caller.ViaProxy), body, options)
-	var refusal AcceptError
+	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(),
+		message.NewStoredRequest(r, info.Rest, info.Query, nil, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy),
+		body, options)
+	var acceptErr AcceptError
 	switch {
 	case err == nil:
-		writeAccepted(w, in, id)
-	case errors.As(err, &refusal):
+		writeAccepted(w, info, id)
+	case errors.As(err, &acceptErr):
 		body.Abandon()
 		a.writeAcceptError(w, err, options.IdempotencyKey != "")
 	default:
 		body.Abandon()
-		refuseBody(w, r, err, in.bodyLimit)
+		refuseBody(w, r, err, info.bodyLimit)
 	}
 }
 
-// writeAcceptError tells the caller whether a call that failed with err was enqueued, and how to retry. keyed
-// is true if the call had an idempotency key.
-func (a Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
-	var refusal AcceptError
-	if !errors.As(err, &refusal) {
+// writeAcceptError tells the caller whether a call that failed with err was enqueued, and how to retry.
+func (a AsyncRoutes) writeAcceptError(w http.ResponseWriter, err error, hasIdempotencyKey bool) {
+	var acceptErr AcceptError
+	if !errors.As(err, &acceptErr) {
 		a.Log.Error("accepting a call", "err", err)
 		problem.Write(w,
 			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
 		return
 	}
-	code, outcome := refusal.Code(), "none"
+	code, outcome := acceptErr.Code(), "none"
 	detail := "Nothing was enqueued: the queue has no majority or cannot be reached. Send the call again."
 	switch {
-	case refusal.OutcomeUnknown():
+	case acceptErr.OutcomeUnknown():
 		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
 		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" +
-			refusal.ID() + " tells; sending it again may run it twice."
-		if keyed {
+			acceptErr.ID() + " tells; sending it again may run it twice."
+		if hasIdempotencyKey {
 			detail = "The call was handed to the queue, and whether it is enqueued is not known. Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
 		}
-		w.Header()[message.HeaderElementID] = []string{refusal.ID()}
+		w.Header()[message.HeaderElementID] = []string{acceptErr.ID()}
 	case code == wire.Code_CODE_FULL:
-		detail = queueFullDetail(refusal, keyed)
+		detail = queueFullDetail(acceptErr, hasIdempotencyKey)
 	case code == wire.Code_CODE_TOO_LARGE:
 		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a " +
 			"body of up to 1 MiB, 256 KiB beside a larger one)."
@@ -241,21 +245,22 @@ func (a Async) writeAcceptError(w http.ResponseWriter, err error, keyed bool) {
 	problem.Write(w, p)
 }
 
-// serveCallback completes a call whose function responded with 202. Like SlimFaas for .NET, it responds with
-// 200 whether or not the call exists.
-func (a Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request) {
-	id, err := callid.Parse(in.Params[0])
+// serveCallback serves /async-function-callback/{function}/{id}/{status}, where a function reports the result
+// of an async call to which it has responded with 202. Like SlimFaas for .NET, it responds with 200 whether
+// or not the call exists.
+func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info *Request) {
+	id, err := callid.Parse(info.Params[0])
 	if err != nil {
 		refuseInvalidCallID(w)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	result, err := a.Do(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
-		Id: id[:], Function: in.Function.Name(), Success: strings.EqualFold(in.Params[1], "success"),
+	result, err := a.SubmitOp(ctx, &wire.Op{Op: &wire.Op_Callback{Callback: &wire.Callback{
+		Id: id[:], Function: info.Function.Name(), Success: strings.EqualFold(info.Params[1], "success"),
 	}}})
 	if err != nil {
-		a.Log.Warn("callback not recorded", "call", id.String(), "fn", in.Function.Name(), "err", err)
+		a.Log.Warn("callback not recorded", "call", id.String(), "fn", info.Function.Name(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not confirm the callback. Send it again; a second one changes nothing."))
 		return
@@ -263,69 +268,69 @@ func (a Async) serveCallback(w http.ResponseWriter, r *http.Request, in *Request
 	switch code := result.GetCode(); code {
 	case wire.Code_CODE_UNAVAILABLE, wire.Code_CODE_UNKNOWN, wire.Code_CODE_FULL, wire.Code_CODE_INTERNAL,
 		wire.Code_CODE_INVALID:
-		a.Log.Warn("callback refused", "call", id.String(), "fn", in.Function.Name(), "code", code.String(),
+		a.Log.Warn("callback refused", "call", id.String(), "fn", info.Function.Name(), "code", code.String(),
 			"detail", result.GetDetail())
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"The queue did not record the callback. Send it again; a second one changes nothing."))
-	default: // recorded, or the call is unknown, finished or another function's
+	default: // recorded, or ignored because the call is unknown, finished or belongs to another function
 		w.WriteHeader(http.StatusOK)
 	}
 }
 
-// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the function with an
-// empty path.
-func (a *API) serveCallStatus(o Async, w http.ResponseWriter, r *http.Request, in *Request) {
-	id, err := callid.Parse(in.Name)
+// serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the root path of the
+// call's function.
+func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound()) // no call has such an id
 		return
 	}
-	wait, release, ok := beginLongPoll(w, in, o.Polls, "calls")
+	wait, release, ok := beginLongPoll(w, info, routes.LongPollSlots, "calls")
 	if !ok {
 		return
 	}
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	response, err := o.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
+	response, err := routes.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WaitMs: uint64(wait.Milliseconds())})
 	if err != nil {
 		if r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
-		o.Log.Warn("reading a call", "call", id.String(), "err", err)
+		routes.Log.Warn("reading a call", "call", id.String(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
 		return
 	}
-	c := response.GetCall()
-	if c == nil {
+	call := response.GetCall()
+	if call == nil {
 		Refuse(w, validate.NotFound())
 		return
 	}
-	if a.checkCallAccess(w, in, c.GetFunction()) {
-		WriteJSON(w, callview.StatusOf(id, c))
+	if a.checkCallAccess(w, info, call.GetFunction()) {
+		WriteJSON(w, callview.StatusOf(id, call))
 	}
 }
 
 // checkCallAccess reports whether the caller may access the async calls of a function. If not, it responds as
 // if the call did not exist.
-func (a *API) checkCallAccess(w http.ResponseWriter, in *Request, function string) bool {
-	if !a.allowsCallOf(function, in) {
-		dropCORS(w.Header())
+func (a *API) checkCallAccess(w http.ResponseWriter, info *Request, function string) bool {
+	if !a.exceptionCoversFunction(function, info) {
+		deleteCORSHeaders(w.Header())
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	f, known := a.Find(function)
+	f, exists := a.FindFunction(function)
 	switch {
-	case known && in.MayCall(f, ""):
-		return a.checkAPIKey(w, in, f) // reading a call needs the same key as making the call
-	case in.Caller.Internal:
+	case exists && info.MayCall(f, ""):
+		return a.checkAPIKey(w, info, f) // reading a call needs the same key as making the call
+	case info.Caller.Internal:
 		return true
-	case !known && !a.Synced():
-		refuseNotSynced(w)
+	case !exists && !a.Synced():
+		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}
 	return false
 }
 
-func refuseInvalidCallID(w http.ResponseWriter) { badRequest(w, callid.ErrInvalid.Error()+".") }
+func refuseInvalidCallID(w http.ResponseWriter) { writeBadRequest(w, callid.ErrInvalid.Error()+".") }

@@ -31,121 +31,123 @@ const callID = "01990000-0000-7000-8000-00000000abcd"
 
 // fakeAcceptError implements httpapi.AcceptError.
 type fakeAcceptError struct {
-	code    wire.Code
-	unknown bool
+	code           wire.Code
+	outcomeUnknown bool
 }
 
 func (e fakeAcceptError) Error() string        { return "made up" }
 func (e fakeAcceptError) ID() string           { return callID }
 func (e fakeAcceptError) Code() wire.Code      { return e.code }
-func (e fakeAcceptError) OutcomeUnknown() bool { return e.unknown }
+func (e fakeAcceptError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
 // asyncFixture is an API with a fake queue.
 type asyncFixture struct {
 	*fixture
-	accepted       []*wire.StoredRequest
-	options        message.CallOptions // of the last accept
-	names          []string
-	acceptErr      error
-	onAccept       func() // if set, runs inside Accept and AcceptLarge
-	ops            []*wire.Op
-	result         *wire.OpResult
-	doErr          error
-	lastGetCall    *wire.GetCallRequest
-	call           *wire.Call
-	callErr        error
-	storedResponse *wire.StoredAnswer
-	streamed       int64 // bytes of the last large body
+	accepted          []*wire.StoredRequest
+	lastOptions       message.CallOptions
+	acceptedFunctions []string
+	acceptErr         error
+	onAccept          func() // if set, runs inside Enqueue and EnqueueStreamed
+	ops               []*wire.Op
+	opResult          *wire.OpResult
+	submitOpErr       error
+	lastGetCall       *wire.GetCallRequest
+	call              *wire.Call
+	getCallErr        error
+	storedResponse    *wire.StoredAnswer
+	streamedBytes     int64 // bytes of the last large body
 }
 
-func setupAsync(t *testing.T) *asyncFixture {
+func newAsyncFixture(t *testing.T) *asyncFixture {
 	t.Helper()
-	b := &asyncFixture{fixture: setup(t), result: &wire.OpResult{Code: wire.Code_CODE_OK}}
-	b.api.MaxBody = 10 << 20
-	b.api.HandleAsync(httpapi.Async{
+	fx := &asyncFixture{fixture: newFixture(t), opResult: &wire.OpResult{Code: wire.Code_CODE_OK}}
+	fx.api.MaxBody = 10 << 20
+	fx.api.HandleAsync(httpapi.AsyncRoutes{
 		MaxKeylessDelay: time.Hour,
-		Accept: func(_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions) (string, error) {
-			b.options = o
-			if b.onAccept != nil {
-				b.onAccept()
+		Enqueue: func(
+			_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
+		) (string, error) {
+			fx.lastOptions = o
+			if fx.onAccept != nil {
+				fx.onAccept()
 				return callID, nil
 			}
-			if b.acceptErr != nil {
-				return "", b.acceptErr
+			if fx.acceptErr != nil {
+				return "", fx.acceptErr
 			}
-			b.names, b.accepted = append(b.names, function), append(b.accepted, request)
+			fx.acceptedFunctions, fx.accepted = append(fx.acceptedFunctions, function), append(fx.accepted, request)
 			return callID, nil
 		},
-		AcceptLarge: func(
+		EnqueueStreamed: func(
 			_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions,
 		) (string, error) {
-			if b.onAccept != nil {
-				b.onAccept()
+			if fx.onAccept != nil {
+				fx.onAccept()
 				return callID, nil
 			}
 			n, err := io.Copy(io.Discard, body)
 			if err != nil {
 				return "", fmt.Errorf("reading it: %w", err)
 			}
-			if b.acceptErr != nil {
-				return "", b.acceptErr
+			if fx.acceptErr != nil {
+				return "", fx.acceptErr
 			}
-			b.accepted, b.streamed = append(b.accepted, request), n
+			fx.accepted, fx.streamedBytes = append(fx.accepted, request), n
 			return callID, nil
 		},
-		Do: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
-			b.ops = append(b.ops, op)
-			return b.result, b.doErr
+		SubmitOp: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+			fx.ops = append(fx.ops, op)
+			return fx.opResult, fx.submitOpErr
 		},
 		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-			b.lastGetCall = r
-			return &wire.GetCallResponse{Call: b.call}, b.callErr
+			fx.lastGetCall = r
+			return &wire.GetCallResponse{Call: fx.call}, fx.getCallErr
 		},
 		GetResult: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
-			r := &wire.GetResultResponse{Call: b.call}
-			if b.storedResponse != nil {
-				r.Answer, _ = proto.Marshal(b.storedResponse)
+			r := &wire.GetResultResponse{Call: fx.call}
+			if fx.storedResponse != nil {
+				r.Answer, _ = proto.Marshal(fx.storedResponse)
 			}
-			return r, b.callErr
+			return r, fx.getCallErr
 		},
-		Budget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}),
-		Polls:  quota.NewPool("polls", 100, quota.Rule{Percent: 100}), Uploads: message.NewBudget(2, 0,
-			quota.Rule{Percent: 100}), MaxBody: maxAsyncBody, Log: slog.New(slog.DiscardHandler),
+		SubmissionBudget: message.NewBudget(4, 8<<20, quota.Rule{Percent: 100}),
+		LongPollSlots:    quota.NewPool("polls", 100, quota.Rule{Percent: 100}), UploadBudget: message.NewBudget(2, 0,
+			quota.Rule{Percent: 100}), MaxBodyBytes: maxAsyncBody, Log: slog.New(slog.DiscardHandler),
 	})
-	return b
+	return fx
 }
 
-// elementID reads the call ID header with its exact capitalization, which older clients rely on.
-func elementID(w *httptest.ResponseRecorder) string {
+// callIDHeader reads the call ID header with its exact capitalization, which older clients rely on.
+func callIDHeader(w *httptest.ResponseRecorder) string {
 	return strings.Join(map[string][]string(w.Header())[message.HeaderElementID], ",")
 }
 
 // wantProblem checks that w is a SlimFaas problem response with the given status, and returns its fields.
-func wantProblem(t *testing.T, what string, w *httptest.ResponseRecorder, status int) map[string]any {
+func wantProblem(t *testing.T, caseName string, w *httptest.ResponseRecorder, status int) map[string]any {
 	t.Helper()
 	var p map[string]any
 	if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != status ||
 		w.Header().Get("Content-Type") != "application/problem+json" ||
 		p["status"] != float64(status) || !strings.HasPrefix(p["type"].(string), "urn:slimfaas:") || p["detail"] == "" {
-		t.Errorf("%s: status %d, want %d; %s %s", what, w.Code, status, w.Header().Get("Content-Type"), w.Body)
+		t.Errorf("%s: status %d, want %d; %s %s", caseName, w.Code, status, w.Header().Get("Content-Type"), w.Body)
 	}
 	return p
 }
 
 func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		r := httptest.NewRequest(method, "/ASYNC-function/fibonacci/a%2Fb/?x=%20", strings.NewReader("the body"))
 		r.RemoteAddr = externalPeer
 		r.Header.Set("Accept", "text/x")
 		r.Header.Set("Slimfaas-Element-Id", "forged")
 		w := httptest.NewRecorder()
-		b.api.Public().ServeHTTP(w, r)
-		if w.Code != http.StatusAccepted || elementID(w) != callID || w.Body.Len() != 0 {
+		fx.api.Public().ServeHTTP(w, r)
+		if w.Code != http.StatusAccepted || callIDHeader(w) != callID || w.Body.Len() != 0 {
 			t.Fatalf("%s: %d %v %s", method, w.Code, w.Header(), w.Body)
 		}
-		got := b.accepted[len(b.accepted)-1]
+		got := fx.accepted[len(fx.accepted)-1]
 		if got.GetMethod() != method || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=%20" ||
 			string(got.GetBody()) != "the body" {
 			t.Errorf("%s: stored %v", method, got)
@@ -163,17 +165,17 @@ func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 
 func TestAsyncCallsUseSyncAccessRules(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	for target, want := range map[string]int{
 		"/async-function/fibonacci/x": 202, "/async-function/fibonacci": 202, "/async-function/fibonacci/private": 404,
 		"/async-function/fibonacci//PRIVATE/x": 404,
 		"/async-function/fibonacci/%61dmin":    404, "/async-function/secret/x": 404, "/async-function/wrong": 404,
 	} {
-		if got := doRequest(b.api.Public(), externalPeer, "POST", target); got.Code != want {
+		if got := doRequest(fx.api.Public(), externalPeer, "POST", target); got.Code != want {
 			t.Errorf("%s from outside: %d, want %d", target, got.Code, want)
 		}
 	}
-	if got := doRequest(b.api.Public(), internalPeer, "POST", "/async-function/secret/x"); got.Code != 202 {
+	if got := doRequest(fx.api.Public(), internalPeer, "POST", "/async-function/secret/x"); got.Code != 202 {
 		t.Errorf("from inside: %d", got.Code)
 	}
 }
@@ -181,81 +183,84 @@ func TestAsyncCallsUseSyncAccessRules(t *testing.T) {
 func TestAcceptErrorsReportOutcome(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		err     error
-		status  int
-		outcome string
-		retry   bool
+		err            error
+		status         int
+		outcome        string
+		wantRetryAfter bool
 	}{
-		"none":         {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
-		"unknown":      {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
-		"a bug there":  {fakeAcceptError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
-		"full":         {fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none", true},
-		"too large":    {fakeAcceptError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
-		"not accepted": {fakeAcceptError{wire.Code_CODE_INVALID, false}, 500, "none", false},
+		"none":                        {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
+		"unknown":                     {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
+		"internal error in the queue": {fakeAcceptError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
+		"full":                        {fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none", true},
+		"too large":                   {fakeAcceptError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
+		"rejected as invalid":         {fakeAcceptError{wire.Code_CODE_INVALID, false}, 500, "none", false},
 	} {
-		b := setupAsync(t)
-		b.acceptErr = c.err
-		w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
+		fx := newAsyncFixture(t)
+		fx.acceptErr = c.err
+		w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
 		p := wantProblem(t, name, w, c.status)
 		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome ||
-			(w.Header().Get("Retry-After") != "") != c.retry {
+			(w.Header().Get("Retry-After") != "") != c.wantRetryAfter {
 			t.Errorf("%s: outcome %v, headers %v", name, p["outcome"], w.Header())
 		}
-		if id := elementID(w); (c.outcome == "unknown") != (id == callID) {
+		if id := callIDHeader(w); (c.outcome == "unknown") != (id == callID) {
 			t.Errorf("%s: id %v", name, id)
 		}
 	}
-	b := setupAsync(t)
-	b.acceptErr = io.ErrUnexpectedEOF
-	wantProblem(t, "no id was minted", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"), 500)
+	fx := newAsyncFixture(t)
+	fx.acceptErr = io.ErrUnexpectedEOF
+	wantProblem(t, "error that is not an AcceptError",
+		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"), 500)
 }
 
 func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
-	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
+	fx := newAsyncFixture(t)
+	w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
 	want := message.CallOptions{
 		Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, IdempotencyKey: "order 17",
 	}
-	b.options.From, b.options.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
-	if w.Code != 202 || b.options != want {
-		t.Errorf("%d, options %+v", w.Code, b.options)
+	fx.lastOptions.From, fx.lastOptions.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
+	if w.Code != 202 || fx.lastOptions != want {
+		t.Errorf("%d, options %+v", w.Code, fx.lastOptions)
 	}
-	for _, h := range b.accepted[0].GetHeaders() { // only Idempotency-Key is forwarded to the function
+	for _, h := range fx.accepted[0].GetHeaders() { // only Idempotency-Key is forwarded to the function
 		if strings.HasPrefix(strings.ToLower(h.GetName()), "slimfaas-") {
 			t.Errorf("the function would get %s", h.GetName())
 		}
 	}
-	doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
-	b.options.From, b.options.Caller = 0, message.Caller{}
-	if b.options != (message.CallOptions{}) {
-		t.Errorf("nothing asked for: %+v", b.options)
+	doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
+	fx.lastOptions.From, fx.lastOptions.Caller = 0, message.Caller{}
+	if fx.lastOptions != (message.CallOptions{}) {
+		t.Errorf("nothing asked for: %+v", fx.lastOptions)
 	}
-	acceptedBefore := len(b.accepted)
-	for _, bad := range []string{
+	acceptedBefore := len(fx.accepted)
+	for _, invalidHeader := range []string{
 		"Idempotency-Key: ", "Idempotency-Key: " + strings.Repeat("k", 201), "Idempotency-Key: a\r\nIdempotency-Key: b",
 		"SlimFaas-Delay: soon", "SlimFaas-Delay: -1s", "SlimFaas-Delay: 721h", "SlimFaas-Max-Age: 0",
 		"SlimFaas-Max-Age: 8761h",
 		"SlimFaas-Keep-Result: 0s", "SlimFaas-Keep-Result: 169h", "SlimFaas-Delay: 1s\r\nSlimFaas-Delay: 2s",
 	} {
-		name, _, _ := strings.Cut(bad, ":")
-		p := wantProblem(t, bad, doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", bad), 400)
+		name, _, _ := strings.Cut(invalidHeader, ":")
+		p := wantProblem(t, invalidHeader,
+			doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci", invalidHeader), 400)
 		if detail, _ := p["detail"].(string); !strings.Contains(detail, name) {
 			t.Errorf("%s is not named: %v", name, p["detail"])
 		}
 	}
-	if len(b.accepted) != acceptedBefore {
+	if len(fx.accepted) != acceptedBefore {
 		t.Error("something was enqueued")
 	}
-	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
-	if p := wantProblem(t, "key reused", doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
+	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
+	if p := wantProblem(t, "key reused", doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: k"), 422); p["outcome"] != "none" {
 		t.Errorf("%v", p)
 	}
-	b.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
-	w = doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
-	if p := wantProblem(t, "full of keys", w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") ||
+	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
+	w = doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
+	if p := wantProblem(t, "queue full, with an idempotency key",
+		w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") ||
 		w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
 	}
@@ -263,45 +268,45 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 
 func TestCancel(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	cancel := func(peer string) *httptest.ResponseRecorder {
-		return doRequest(b.api.Public(), peer, "DELETE", "/async-calls/"+callID)
+		return doRequest(fx.api.Public(), peer, "DELETE", "/async-calls/"+callID)
 	}
 	wantProblem(t, "unknown", cancel(externalPeer), 404)
-	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "DELETE", "/async-calls/17"), 404)
-	b.call = &wire.Call{Function: "secret"}
-	wantProblem(t, "of a private function, from outside", cancel(externalPeer), 404)
-	if len(b.ops) != 0 {
+	wantProblem(t, "malformed call ID", doRequest(fx.api.Public(), externalPeer, "DELETE", "/async-calls/17"), 404)
+	fx.call = &wire.Call{Function: "secret"}
+	wantProblem(t, "external caller, private function", cancel(externalPeer), 404)
+	if len(fx.ops) != 0 {
 		t.Fatal("the queue was asked to cancel what the caller may not see")
 	}
-	b.call.Function = "fibonacci"
-	if w := cancel(externalPeer); w.Code != 204 || len(b.ops) != 1 || b.ops[0].GetCancel() == nil {
-		t.Errorf("%d, %v", w.Code, b.ops)
+	fx.call.Function = "fibonacci"
+	if w := cancel(externalPeer); w.Code != 204 || len(fx.ops) != 1 || fx.ops[0].GetCancel() == nil {
+		t.Errorf("%d, %v", w.Code, fx.ops)
 	}
 	for code, status := range map[wire.Code]int{
 		wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500,
 	} {
-		b.result = &wire.OpResult{Code: code}
+		fx.opResult = &wire.OpResult{Code: code}
 		wantProblem(t, code.String(), cancel(externalPeer), status)
 	}
-	b.doErr = errors.New("gone")
+	fx.submitOpErr = errors.New("gone")
 	wantProblem(t, "not confirmed", cancel(externalPeer), 503)
-	b.callErr = errors.New("gone")
+	fx.getCallErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", cancel(externalPeer), 503)
 }
 
 func TestResult(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	result := func(peer string) *httptest.ResponseRecorder {
-		return doRequest(b.api.Public(), peer, "GET", "/async-calls/"+callID+"/result")
+		return doRequest(fx.api.Public(), peer, "GET", "/async-calls/"+callID+"/result")
 	}
 	wantProblem(t, "unknown", result(externalPeer), 404)
-	b.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
-	wantProblem(t, "while it runs", result(externalPeer), 409)
-	b.call.State, b.call.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
-	wantProblem(t, "not kept", result(externalPeer), 404)
-	b.storedResponse = &wire.StoredAnswer{
+	fx.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
+	wantProblem(t, "call still running", result(externalPeer), 409)
+	fx.call.State, fx.call.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
+	wantProblem(t, "response not stored", result(externalPeer), 404)
+	fx.storedResponse = &wire.StoredAnswer{
 		Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello"),
 	}
 	w := result(externalPeer)
@@ -309,55 +314,56 @@ func TestResult(t *testing.T) {
 		len(w.Header()["Content-Type"]) != 0 {
 		t.Errorf("%d %v %q", w.Code, w.Header(), w.Body)
 	}
-	b.storedResponse.Headers = []*wire.Header{{Name: "Content-Security-Policy", Values: []string{"script-src *"}}}
-	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/result")
+	fx.storedResponse.Headers = []*wire.Header{{Name: "Content-Security-Policy", Values: []string{"script-src *"}}}
+	w = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/async-calls/"+callID+"/result")
 	if policies := w.Header()["Content-Security-Policy"]; len(policies) != 2 ||
 		!strings.HasPrefix(policies[1], "sandbox") || strings.Contains(policies[1], "same-origin") {
 		t.Errorf("a page in a result runs in the origin of the internal listener: %q", policies)
 	}
-	b.storedResponse.Status = 204
+	fx.storedResponse.Status = 204
 	if w := result(externalPeer); w.Code != 204 || w.Body.Len() != 0 {
 		t.Errorf("%d %q", w.Code, w.Body)
 	}
-	b.storedResponse = &wire.StoredAnswer{Status: 200, Omitted: "it was larger"}
+	fx.storedResponse = &wire.StoredAnswer{Status: 200, Omitted: "it was larger"}
 	if p := wantProblem(t, "omitted", result(externalPeer), 404); !strings.Contains(p["detail"].(string),
 		"it was larger") {
 		t.Errorf("%v", p)
 	}
-	b.call.Function = "secret"
-	wantProblem(t, "of a private function, from outside", result(externalPeer), 404)
-	b.callErr = errors.New("gone")
+	fx.call.Function = "secret"
+	wantProblem(t, "external caller, private function", result(externalPeer), 404)
+	fx.getCallErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", result(externalPeer), 503)
 }
 
 func TestAsyncBodiesAreBounded(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	send := func(size int, chunked bool) *httptest.ResponseRecorder {
-		r := httptest.NewRequest("POST", "/async-function/fibonacci", io.LimitReader(zeros{}, int64(size)))
+		r := httptest.NewRequest("POST", "/async-function/fibonacci", io.LimitReader(endlessReader{}, int64(size)))
 		r.RemoteAddr = externalPeer
 		r.ContentLength = int64(size)
 		if chunked {
 			r.ContentLength = -1
 		}
 		w := httptest.NewRecorder()
-		b.api.Public().ServeHTTP(w, r)
+		fx.api.Public().ServeHTTP(w, r)
 		return w
 	}
 	for _, chunked := range []bool{false, true} {
-		if w := send(1<<20, chunked); w.Code != 202 || b.streamed != 0 ||
-			len(b.accepted[len(b.accepted)-1].GetBody()) != 1<<20 {
-			t.Errorf("1 MiB, chunked %v: %d %s, %d streamed", chunked, w.Code, w.Body, b.streamed)
+		if w := send(1<<20, chunked); w.Code != 202 || fx.streamedBytes != 0 ||
+			len(fx.accepted[len(fx.accepted)-1].GetBody()) != 1<<20 {
+			t.Errorf("1 MiB, chunked %v: %d %s, %d streamed", chunked, w.Code, w.Body, fx.streamedBytes)
 		}
 		for _, size := range []int{1<<20 + 1, maxAsyncBody} {
-			if w := send(size, chunked); w.Code != 202 || elementID(w) != callID || b.streamed != int64(size) ||
-				len(b.accepted[len(b.accepted)-1].GetBody()) != 0 {
-				t.Errorf("%d bytes, chunked %v: %d %s, %d streamed", size, chunked, w.Code, w.Body, b.streamed)
+			if w := send(size, chunked); w.Code != 202 || callIDHeader(w) != callID || fx.streamedBytes != int64(size) ||
+				len(fx.accepted[len(fx.accepted)-1].GetBody()) != 0 {
+				t.Errorf("%d bytes, chunked %v: %d %s, %d streamed", size, chunked, w.Code, w.Body, fx.streamedBytes)
 			}
-			b.streamed = 0
+			fx.streamedBytes = 0
 		}
 		w := send(maxAsyncBody+1, chunked)
-		if p := wantProblem(t, "one byte more", w, 413); !strings.Contains(fmt.Sprint(p["detail"]), "(EDGE_MAX_ASYNC_BODY)") {
+		if p := wantProblem(t, "one byte over the limit", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
+			"(EDGE_MAX_ASYNC_BODY)") {
 			t.Errorf("the setting is not named: %v", p)
 		}
 		if w.Header().Get("Connection") != "close" {
@@ -369,15 +375,15 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 // Errors for a streamed body are reported like those for a small one, and the rest of the body is not read.
 func TestLargeBodyErrorsAreReported(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
-	send := func(from io.Reader) *httptest.ResponseRecorder {
-		r := httptest.NewRequest("POST", "/async-function/fibonacci", from)
+	fx := newAsyncFixture(t)
+	send := func(body io.Reader) *httptest.ResponseRecorder {
+		r := httptest.NewRequest("POST", "/async-function/fibonacci", body)
 		r.RemoteAddr, r.ContentLength = externalPeer, 2<<20
 		w := httptest.NewRecorder()
-		b.api.Public().ServeHTTP(w, r)
+		fx.api.Public().ServeHTTP(w, r)
 		return w
 	}
-	twoMiB := func() io.Reader { return io.LimitReader(zeros{}, 2<<20) }
+	twoMiB := func() io.Reader { return io.LimitReader(endlessReader{}, 2<<20) }
 	for _, c := range []struct {
 		fakeAcceptError
 		status  int
@@ -387,19 +393,19 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 		{fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"},
 		{fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
 	} {
-		b.acceptErr = c.fakeAcceptError
+		fx.acceptErr = c.fakeAcceptError
 		w := send(twoMiB())
 		if p := wantProblem(t, "refused", w, c.status); p["outcome"] != c.outcome || w.Header().Get("Retry-After") == "" ||
 			w.Header().Get("Connection") != "close" {
 			t.Errorf("%v: %v %v", c.fakeAcceptError, p, w.Header())
 		}
 	}
-	b.acceptErr = nil
-	wantProblem(t, "broken off",
+	fx.acceptErr = nil
+	wantProblem(t, "body ends prematurely",
 		send(io.MultiReader(strings.NewReader("begin"), iotest.ErrReader(io.ErrUnexpectedEOF))), 400)
 
 	release, entered := make(chan struct{}), make(chan struct{}, 2)
-	b.onAccept = func() {
+	fx.onAccept = func() {
 		entered <- struct{}{}
 		<-release
 	}
@@ -413,7 +419,7 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 		<-entered
 	}
 	w := send(iotest.ErrReader(errors.New("nobody is to read this")))
-	if p := wantProblem(t, "a third upload of two", w, 503); p["outcome"] != "none" ||
+	if p := wantProblem(t, "upload over the limit of two", w, 503); p["outcome"] != "none" ||
 		w.Header().Get("Retry-After") == "" || w.Header().Get("Connection") != "close" {
 		t.Errorf("%v %v", p, w.Header())
 	}
@@ -421,35 +427,36 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 	uploads.Wait()
 }
 
-type zeros struct{}
+type endlessReader struct{}
 
-func (zeros) Read(p []byte) (int, error) { return len(p), nil }
+func (endlessReader) Read(p []byte) (int, error) { return len(p), nil }
 
 func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	release, entered := make(chan struct{}), make(chan struct{}, 4)
-	b.onAccept = func() {
+	fx.onAccept = func() {
 		entered <- struct{}{}
 		<-release
 	}
 	var calls sync.WaitGroup
 	for range 4 {
 		calls.Go(func() {
-			if w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
+			if w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 		})
 		<-entered
 	}
-	w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
-	if p := wantProblem(t, "a fifth of four", w, 429); p["outcome"] != "none" || w.Header().Get("Retry-After") == "" {
+	w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
+	if p := wantProblem(t, "submission over the limit of four", w, 429); p["outcome"] != "none" ||
+		w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
 	}
 	close(release)
 	calls.Wait()
-	b.onAccept = nil
-	if w := doRequest(b.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
+	fx.onAccept = nil
+	if w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 		t.Errorf("afterwards: %d", w.Code)
 	}
 }
@@ -457,51 +464,51 @@ func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 func TestCallback(t *testing.T) {
 	t.Parallel()
 	const path = "/async-function-callback/fibonacci/" + callID
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	for status, want := range map[string]bool{
 		"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false,
 	} {
-		w := doRequest(b.api.Public(), externalPeer, "POST", path+"/"+status)
-		c := b.ops[len(b.ops)-1].GetCallback()
+		w := doRequest(fx.api.Public(), externalPeer, "POST", path+"/"+status)
+		c := fx.ops[len(fx.ops)-1].GetCallback()
 		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" ||
 			callid.ID(c.GetId()).String() != callID {
 			t.Errorf("%s: %d %s, %v", status, w.Code, w.Body, c)
 		}
 	}
 	for _, code := range []wire.Code{wire.Code_CODE_NOT_FOUND, wire.Code_CODE_STALE, wire.Code_CODE_CONFLICT} {
-		b.result = &wire.OpResult{Code: code}
-		if w := doRequest(b.api.Public(), externalPeer, "POST", path+"/success"); w.Code != 200 {
+		fx.opResult = &wire.OpResult{Code: code}
+		if w := doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"); w.Code != 200 {
 			t.Errorf("%v: %d", code, w.Code)
 		}
 	}
-	b.result = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
-	wantProblem(t, "queue refuses", doRequest(b.api.Public(), externalPeer, "POST", path+"/success"), 503)
-	b.doErr = errors.New("gone")
-	wantProblem(t, "queue unavailable", doRequest(b.api.Public(), externalPeer, "POST", path+"/success"), 503)
-	opsBefore := len(b.ops)
-	wantProblem(t, "no id",
-		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
-	wantProblem(t, "wrong method", doRequest(b.api.Public(), externalPeer, "GET", path+"/success"), 405)
+	fx.opResult = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
+	wantProblem(t, "queue refuses", doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"), 503)
+	fx.submitOpErr = errors.New("gone")
+	wantProblem(t, "queue unavailable", doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"), 503)
+	opsBefore := len(fx.ops)
+	wantProblem(t, "malformed call ID",
+		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
+	wantProblem(t, "wrong method", doRequest(fx.api.Public(), externalPeer, "GET", path+"/success"), 405)
 	wantProblem(t, "private",
-		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
+		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
 	wantProblem(t, "unknown function",
-		doRequest(b.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
-	if len(b.ops) != opsBefore {
+		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
+	if len(fx.ops) != opsBefore {
 		t.Error("a refused callback was sent to the queue")
 	}
 }
 
 func TestAsyncCallStatus(t *testing.T) {
 	t.Parallel()
-	b := setupAsync(t)
+	fx := newAsyncFixture(t)
 	get := func(peer, query string) *httptest.ResponseRecorder {
-		return doRequest(b.api.Public(), peer, "GET", "/async-calls/"+callID+query)
+		return doRequest(fx.api.Public(), peer, "GET", "/async-calls/"+callID+query)
 	}
 	wantProblem(t, "unknown", get(externalPeer, ""), 404)
-	wantProblem(t, "no id", doRequest(b.api.Public(), externalPeer, "GET", "/async-calls/17"), 404)
+	wantProblem(t, "malformed call ID", doRequest(fx.api.Public(), externalPeer, "GET", "/async-calls/17"), 404)
 
 	at := time.Date(2026, 2, 3, 4, 5, 6, 7_000_000, time.UTC).UnixMilli()
-	b.call = &wire.Call{
+	fx.call = &wire.Call{
 		Function: "fibonacci", State: wire.CallState_CALL_STATE_AWAITING, Tries: 1, MaxTries: 4, EnqueuedUnixMs: at,
 		StartedUnixMs: at + 1000,
 	}
@@ -517,11 +524,11 @@ func TestAsyncCallStatus(t *testing.T) {
 		wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded", wire.CallState_CALL_STATE_DEAD: "Dead",
 		wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 	} {
-		b.call.State = state
-		b.call.LastStatus = 503
-		b.call.LastError = "status 503"
-		b.call.NextTryUnixMs = at
-		b.call.FinishedUnixMs = at
+		fx.call.State = state
+		fx.call.LastStatus = 503
+		fx.call.LastError = "status 503"
+		fx.call.NextTryUnixMs = at
+		fx.call.FinishedUnixMs = at
 		var got map[string]any
 		if err := json.Unmarshal(get(externalPeer, "").Body.Bytes(), &got); err != nil || got["State"] != name ||
 			got["LastStatus"] != 503.0 ||
@@ -532,20 +539,20 @@ func TestAsyncCallStatus(t *testing.T) {
 	for query, want := range map[string]uint64{
 		"": 0, "?wait=30s": 30_000, "?wait=500ms": 500, "?wait=7": 7000, "?wait=5m": 60_000, "?wait=0": 0,
 	} {
-		if got := get(externalPeer, query); got.Code != 200 || b.lastGetCall.GetWaitMs() != want {
-			t.Errorf("%q: %d, waits %d ms, want %d", query, got.Code, b.lastGetCall.GetWaitMs(), want)
+		if got := get(externalPeer, query); got.Code != 200 || fx.lastGetCall.GetWaitMs() != want {
+			t.Errorf("%q: %d, waits %d ms, want %d", query, got.Code, fx.lastGetCall.GetWaitMs(), want)
 		}
 	}
 	for _, query := range []string{"?wait=soon", "?wait=-1s", "?wait=%zz"} {
 		wantProblem(t, query, get(externalPeer, query), 400)
 	}
-	b.call.Function = "secret"
-	wantProblem(t, "of a private function, from outside", get(externalPeer, ""), 404)
+	fx.call.Function = "secret"
+	wantProblem(t, "external caller, private function", get(externalPeer, ""), 404)
 	if got := get(internalPeer, ""); got.Code != 200 {
 		t.Errorf("of a private function, from inside: %d", got.Code)
 	}
-	b.call.Function = "forgotten"
-	wantProblem(t, "of a function that is gone, from outside", get(externalPeer, ""), 404)
-	b.callErr = errors.New("gone")
+	fx.call.Function = "forgotten"
+	wantProblem(t, "external caller, deleted function", get(externalPeer, ""), 404)
+	fx.getCallErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", get(externalPeer, ""), 503)
 }

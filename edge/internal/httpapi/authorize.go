@@ -18,60 +18,61 @@ import (
 // page run scripts, but in an opaque origin.
 const sandboxPolicy = "sandbox allow-scripts allow-forms"
 
-// authorize reports whether a resolved request may proceed to its handler. If not, it has written the
-// refusal.
-func (a *API) authorize(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	rt, onInternalListener := &in.Route, in.OnInternalListener
-	if rt.Family.IsOperatorOnly() && (!in.Caller.Operator || !onInternalListener && !a.InternalOnPublic) {
+// authorize reports whether a request, whose route and caller are already in info, may proceed to its
+// handler. If not, it has written the error response.
+func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *Request) bool {
+	requestRoute, onInternalListener := &info.Route, info.OnInternalListener
+	if requestRoute.Family.IsOperatorOnly() &&
+		(!info.Caller.IsOperator || !onInternalListener && !a.OperatorRoutesOnPublic) {
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	if rt.Family.CallsFunction() {
-		f, ok := a.Find(rt.Name)
-		if (!ok || !in.MayCall(f, rt.Rest)) && a.awaitJobRunAddress(r, in) {
-			f, ok = a.Find(rt.Name)
+	if requestRoute.Family.CallsFunction() {
+		f, ok := a.FindFunction(requestRoute.Name)
+		if (!ok || !info.MayCall(f, requestRoute.Rest)) && a.awaitJobRunAddress(r, info) {
+			f, ok = a.FindFunction(requestRoute.Name)
 		}
 		switch {
 		case !ok && !a.Synced():
-			refuseNotSynced(w)
+			refuseFunctionTableNotSynced(w)
 			return false
-		case !ok || !in.MayCall(f, rt.Rest):
+		case !ok || !info.MayCall(f, requestRoute.Rest):
 			Refuse(w, validate.NotFound())
 			return false
 		}
-		in.Function = f
+		info.Function = f
 		if r.Header["Origin"] == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-			a.corsOf(f).AddCacheHeaders(w.Header())
+			a.corsPolicyOf(f).AddHeadersForCaches(w.Header())
 		}
 		if onInternalListener {
-			// A function's page must not share this listener's origin, because pages of this origin have
-			// operator permissions.
+			// Without the sandbox, a page served by the function would share the dashboard's origin, and its
+			// scripts could use the operator routes.
 			w.Header().Set("Content-Security-Policy", sandboxPolicy)
 		}
-		if rt.ByHostName {
-			in.AcceptedStatus = f.Spec().AsyncStatus(r.Method, rt.Rest, rt.Query, r.Header)
-			if in.AcceptedStatus != 0 {
-				in.Family = route.AsyncFunction
+		if requestRoute.RoutedByHost {
+			info.AcceptedStatus = f.Spec().AsyncStatus(r.Method, requestRoute.Rest, requestRoute.Query, r.Header)
+			if info.AcceptedStatus != 0 {
+				info.Family = route.AsyncFunction
 			}
 		}
 	}
-	if !a.checkAPIKey(w, in, in.Function) || dataTables[rt.Family] != 0 && !a.authorizeData(w, r, in) {
+	if !a.checkAPIKey(w, info, info.Function) || dataTables[requestRoute.Family] != 0 && !a.authorizeData(w, r, info) {
 		return false
 	}
-	if !a.limitBody(w, r, in) {
+	if !a.enforceBodyLimit(w, r, info) {
 		return false
 	}
-	if a.handlers[in.Family] == nil {
+	if a.handlers[info.Family] == nil {
 		Refuse(w, validate.NotFound())
 		return false
 	}
-	warnIfIdempotencyKeyIgnored(w, r, in)
+	warnIfIdempotencyKeyIgnored(w, r, info)
 	return true
 }
 
-// Find looks up a function by its exact name, then as name.namespace, and then as a short name in SlimFaas's
-// own namespace. Functions that are served by workers are matched case-insensitively.
-func (a *API) Find(name string) (*replica.Function, bool) {
+// FindFunction looks up a function by its exact name, then as name.namespace, and then as a short name in
+// SlimFaas's own namespace. Functions that are served by WebSocket workers are matched case-insensitively.
+func (a *API) FindFunction(name string) (*replica.Function, bool) {
 	if f, ok := a.Functions.Get(name); ok {
 		return f, true
 	}
@@ -88,30 +89,32 @@ func (a *API) Find(name string) (*replica.Function, bool) {
 }
 
 // MayCall reports whether the caller may call the given path of the function. The path is not decoded.
-func (in *Request) MayCall(f *replica.Function, path string) bool {
-	return f.Spec().PathVisibility(path) == function.Public || in.isInternalTo(f)
+func (info *Request) MayCall(f *replica.Function, path string) bool {
+	return f.Spec().PathVisibility(path) == function.Public || info.isInternalTo(f)
 }
 
-// isInternal reports whether the caller is internal to f and so needs no key. If the request is about
-// no function, being internal to any function is enough.
-func (a *API) isInternal(in *Request, f *replica.Function) bool {
-	if f == nil && in.Family == route.WakeFunction {
-		f, _ = a.Find(in.Name)
+// isInternal reports whether the caller is internal to f, which means that it may call f's private paths and
+// needs no API key. If the request concerns no particular function, f is nil, and being internal to any
+// function is enough.
+func (a *API) isInternal(info *Request, f *replica.Function) bool {
+	if f == nil && info.Family == route.WakeFunction {
+		f, _ = a.FindFunction(info.Name)
 	}
 	if f != nil {
-		return in.isInternalTo(f)
+		return info.isInternalTo(f)
 	}
-	return in.Caller.Internal || !in.Caller.FromWebPage && a.Functions.Trusts(in.Caller.Addr)
+	return info.Caller.Internal || !info.Caller.FromWebPage && a.Functions.Trusts(info.Caller.Addr)
 }
 
 // isInternalTo reports whether the caller is internal to the function, either by configuration or because it
 // is a replica that the function trusts.
-func (in *Request) isInternalTo(f *replica.Function) bool {
-	return in.Caller.Internal || !in.Caller.FromWebPage && f.Trusts(in.Caller.Addr)
+func (info *Request) isInternalTo(f *replica.Function) bool {
+	return info.Caller.Internal || !info.Caller.FromWebPage && f.Trusts(info.Caller.Addr)
 }
 
-// A job run's address may reach the function table a second after its process has started, or several seconds
-// on a busy Kubernetes node.
+// A job's process is recognized as an internal caller by its IP address. That address may reach the function
+// table a second after the process has started, or several seconds on a busy Kubernetes node, so its first
+// requests wait.
 const (
 	jobRunWaitTimeout = 5 * time.Second
 	maxJobRunWaiters  = 100
@@ -120,8 +123,9 @@ const (
 // awaitJobRunAddress delays a refusal while the caller might be a job run whose address is not in the
 // function table yet, and reports whether it waited. The wait does not depend on whether the function exists,
 // so its duration reveals nothing to an external caller.
-func (a *API) awaitJobRunAddress(r *http.Request, in *Request) bool {
-	if in.Caller.Internal || in.Caller.FromWebPage || in.Caller.ViaProxy || !a.Functions.MayBeNewRun(in.Caller.Addr) {
+func (a *API) awaitJobRunAddress(r *http.Request, info *Request) bool {
+	if info.Caller.Internal || info.Caller.FromWebPage || info.Caller.ViaTrustedProxy ||
+		!a.Functions.MayBeNewRun(info.Caller.Addr) {
 		return false
 	}
 	defer a.jobRunWaiters.Add(-1)
@@ -130,39 +134,39 @@ func (a *API) awaitJobRunAddress(r *http.Request, in *Request) bool {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), jobRunWaitTimeout)
 	defer cancel()
-	a.Functions.WaitForRunAddress(ctx, in.Caller.Addr)
+	a.Functions.WaitForRunAddress(ctx, info.Caller.Addr)
 	return true
 }
 
 // checkAPIKey reports whether the caller has the required API key, and refuses the request if not. f is the
 // function that the request concerns, or nil.
-func (a *API) checkAPIKey(w http.ResponseWriter, in *Request, f *replica.Function) bool {
-	var holders []string
-	needed := in.Family.RequiresKey() && a.Keys != nil
+func (a *API) checkAPIKey(w http.ResponseWriter, info *Request, f *replica.Function) bool {
+	var allowedHolders []string
+	keyIsRequired := info.Family.RequiresKey() && a.Keys != nil
 	if f != nil && f.Spec().RequireKey {
-		needed, holders = true, f.Spec().KeyHolders
+		keyIsRequired, allowedHolders = true, f.Spec().KeyHolders
 	}
-	if !needed || in.Preflight || a.isInternal(in, f) { // browsers send no key with a preflight
+	if !keyIsRequired || info.IsPreflight || a.isInternal(info, f) { // browsers send no key with a preflight
 		return true
 	}
-	known := in.KeyHolder != ""
-	if known && apikey.IsAllowed(in.KeyHolder, holders) {
+	keyIsKnown := info.KeyHolder != ""
+	if keyIsKnown && apikey.IsHolderAllowed(info.KeyHolder, allowedHolders) {
 		return true
 	}
-	refuseKey(w, known)
+	refuseAPIKey(w, keyIsKnown)
 	return false
 }
 
-// refuseKey responds with 401 to a caller without a valid key, or with 403 if the key is known but does not
-// grant access to the function.
-func refuseKey(w http.ResponseWriter, known bool) {
+// refuseAPIKey responds with 401 to a caller without a valid key, or with 403 if the key is known but does
+// not grant access to the function.
+func refuseAPIKey(w http.ResponseWriter, keyIsKnown bool) {
 	p := problem.Problem{
 		Status: http.StatusUnauthorized, Type: "urn:slimfaas:key-required", Title: "A key is required",
 		Detail: "Show one in the header SlimFaas-Api-Key, or as Authorization: Bearer. " +
 			"Keys are given by whoever runs this SlimFaas (EDGE_API_KEYS_FILE).",
 	}
 	switch {
-	case known:
+	case keyIsKnown:
 		p.Status, p.Type, p.Title = http.StatusForbidden, "urn:slimfaas:key-not-for-this", "The key does not open this"
 		p.Detail = "The function is for holders of other keys (SlimFaas/RequireKey)."
 	default:

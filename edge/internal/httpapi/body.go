@@ -11,36 +11,38 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// limitBody limits how much of the request body can be read. If Content-Length already exceeds the limit, it
+// enforceBodyLimit limits how much of the request body can be read. If Content-Length already exceeds the limit, it
 // refuses the request and returns false.
-func (a *API) limitBody(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	functionLimit := int64(0)
-	if in.Function != nil {
-		functionLimit = in.Function.Spec().MaxBodySize
+func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Request) bool {
+	functionMaxBytes := int64(0)
+	if info.Function != nil {
+		functionMaxBytes = info.Function.Spec().MaxBodySize
 	}
-	in.bodyLimit = message.SyncLimit(functionLimit, a.MaxBody)
-	if l, ok := a.bodyLimits[in.Family]; ok && l.Bytes < in.bodyLimit.Bytes {
-		in.bodyLimit = l
+	info.bodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBody)
+	if familyLimit, ok := a.bodyLimits[info.Family]; ok && familyLimit.Bytes < info.bodyLimit.Bytes {
+		info.bodyLimit = familyLimit
 	}
-	maxBytes := in.bodyLimit.Bytes
+	maxBytes := info.bodyLimit.Bytes
 	if r.ContentLength > maxBytes {
 		if r.ProtoMajor == 1 {
 			w.Header().Set("Connection", "close") // otherwise net/http would drain the body
 		}
-		problem.Write(w, in.bodyLimit.TooLarge())
+		problem.Write(w, info.bodyLimit.TooLarge())
 		return false
 	}
 	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
 		// MaxBytesReader needs the server's own writer to close the connection when the limit is exceeded.
-		r.Body = http.MaxBytesReader(in.writer.ResponseWriter, r.Body, maxBytes)
+		r.Body = http.MaxBytesReader(info.writer.ResponseWriter, r.Body, maxBytes)
 	}
 	return true
 }
 
-// readBody reads the request body, subject to limit and to the caller's share of the memory budget. On
-// failure it writes the error response and returns false.
-func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share *message.Reservation) ([]byte, bool) {
-	body, err := message.ReadBody(w, r, limit.Bytes, share)
+// readBody reads the request body up to limit, and charges its size to reservation, the request's part of the
+// edge's memory budget. On failure it writes the error response and returns false.
+func readBody(
+	w http.ResponseWriter, r *http.Request, limit message.Limit, reservation *message.Reservation,
+) ([]byte, bool) {
+	body, err := message.ReadBody(w, r, limit.Bytes, reservation)
 	if err != nil {
 		refuseBody(w, r, err, limit)
 		return nil, false
@@ -48,7 +50,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit message.Limit, share
 	return body, true
 }
 
-// refuseBody writes the response for an error from reading or budgeting a request body.
+// refuseBody writes the response for an error from reading a request body, or from reserving memory for it.
 func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge):

@@ -12,48 +12,52 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// classifyCaller returns the kind of caller, which selects the queue quota that a call counts against, and
-// the ID that scopes its idempotency keys. The ID is a hash of the API key's holder, or else of the
-// Authorization header, or else of the address.
-func (a *API) classifyCaller(r *http.Request, in *Request) (kind wire.CallerKind, id message.Caller) {
-	identity := []string{"caller", quota.CallerOf(in.KeyHolder, in.Caller.Addr).Name()}
-	if credentials := r.Header["Authorization"]; in.KeyHolder == "" && len(credentials) > 0 {
-		identity = append([]string{"authorization"}, credentials...)
+// classifyCaller returns whether the caller is internal, has an API key, or is external without a key. This
+// kind selects the queue quota that a call counts against. It also returns a caller ID, which keeps the
+// idempotency keys of different callers apart. The ID is a hash of the name of the API key's holder, or else
+// of the Authorization header, or else of the address.
+func (a *API) classifyCaller(r *http.Request, info *Request) (kind wire.CallerKind, id message.Caller) {
+	identityParts := []string{"caller", quota.CallerOf(info.KeyHolder, info.Caller.Addr).Name()}
+	if authorizations := r.Header["Authorization"]; info.KeyHolder == "" && len(authorizations) > 0 {
+		identityParts = append([]string{"authorization"}, authorizations...)
 	}
 	switch {
-	case a.isInternal(in, nil):
+	case a.isInternal(info, nil):
 		kind = wire.CallerKind_CALLER_KIND_INTERNAL
-	case in.KeyHolder != "":
+	case info.KeyHolder != "":
 		kind = wire.CallerKind_CALLER_KIND_KEY
 	default:
 		kind = wire.CallerKind_CALLER_KIND_OUTSIDE
 	}
-	sum := sha256.Sum256([]byte(strings.Join(identity, "\x00")))
+	sum := sha256.Sum256([]byte(strings.Join(identityParts, "\x00")))
 	copy(id[:], sum[:])
 	return kind, id
 }
 
-// namespaceTrust lists the namespaces in which the caller is internal because of its address, and its kind in
-// all others. The queue makes the final decision, because only it knows the namespace of each job. kind comes
-// from classifyCaller. A nil result means that kind applies in every namespace.
-func (a *API) namespaceTrust(in *Request, kind wire.CallerKind) *wire.JobNeighbor {
-	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || in.Caller.Internal {
+// namespaceTrust describes a caller that is internal only to some namespaces, such as a function's replica.
+// Only the queue knows each job's namespace, so the edge sends this description and the queue decides on
+// access. The result lists the Namespaces in which the caller is internal, the caller's kind in all others
+// (Elsewhere), and whether it lacks an API key that is required there (LockedOut). It is nil if kind, which
+// comes from classifyCaller, applies in every namespace.
+func (a *API) namespaceTrust(info *Request, kind wire.CallerKind) *wire.JobNeighbor {
+	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || info.Caller.Internal {
 		return nil
 	}
-	neighbor := &wire.JobNeighbor{
-		Namespaces: a.Functions.TrustedIn(in.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE,
+	trust := &wire.JobNeighbor{
+		Namespaces: a.Functions.TrustedIn(info.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE,
 	}
-	if in.KeyHolder != "" {
-		neighbor.Elsewhere = wire.CallerKind_CALLER_KIND_KEY
+	if info.KeyHolder != "" {
+		trust.Elsewhere = wire.CallerKind_CALLER_KIND_KEY
 	} else {
-		neighbor.LockedOut = a.Keys != nil && in.Family.RequiresKey()
+		trust.LockedOut = a.Keys != nil && info.Family.RequiresKey()
 	}
-	return neighbor
+	return trust
 }
 
-// checkDelay reports whether the caller may delay a call for so long, and refuses the request if not. If API
-// keys are configured, callers without one must not be able to occupy the queue for a month.
-func (a Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bool {
+// checkDelayAllowed reports whether the caller may request options.Delay, and refuses the request if not. If
+// API keys are configured, callers without one are limited to MaxKeylessDelay, so that they cannot fill the
+// queue with calls that are not due for weeks.
+func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.CallOptions) bool {
 	if a.api.Keys == nil || a.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE ||
 		options.Delay <= a.MaxKeylessDelay {
 		return true
@@ -66,9 +70,8 @@ func (a Async) checkDelay(w http.ResponseWriter, options message.CallOptions) bo
 	return false
 }
 
-// queueFullDetail returns the problem detail for a call that the queue rejected as full. keyed is true if the
-// call had an idempotency key.
-func queueFullDetail(err error, keyed bool) string {
+// queueFullDetail returns the error message for a call that the queue rejected because it is full.
+func queueFullDetail(err error, hasIdempotencyKey bool) string {
 	reason := wire.Reason_REASON_UNSPECIFIED
 	if r, ok := err.(interface{ Reason() wire.Reason }); ok { //nolint:errorlint // already unwrapped
 		reason = r.Reason()
@@ -79,11 +82,11 @@ func queueFullDetail(err error, keyed bool) string {
 		text = "the function has as much in the queue as one function may (QUEUE_SHARE_PERCENT)"
 	case reason == wire.Reason_REASON_OUTSIDE:
 		text = "callers without a key have as much in the queue as they may together (QUEUE_SHARE_PERCENT)"
-	case keyed:
+	case hasIdempotencyKey:
 		text = "the queue is full, or remembers as many idempotency keys as it may"
 	}
 	text = "Nothing was enqueued: " + text + ". Send the call again later"
-	if keyed {
+	if hasIdempotencyKey {
 		text += ", or without " + message.HeaderIdempotencyKey
 	}
 	return text + "."

@@ -13,7 +13,7 @@ type clusterStatus struct {
 	Installation string        `json:"Installation"`
 	Queue        clusterQueue  `json:"Queue"`
 	Scaler       clusterScaler `json:"Scaler"`
-	Edges        []clusterEdge `json:"Edges"` // null if the sessions could not be read
+	Edges        []clusterEdge `json:"Edges"` // null if the queue's list of connected edges could not be read
 }
 
 type clusterQueue struct {
@@ -29,12 +29,12 @@ type clusterMember struct {
 	Name        string `json:"Name"`
 	RaftAddress string `json:"RaftAddress"`
 	APIAddress  string `json:"ApiAddress"`
-	Voter       bool   `json:"Voter"`
+	IsVoter     bool   `json:"Voter"`
 }
 
 type clusterScaler struct {
-	Leader string `json:"Leader"` // empty if no scaler holds the lock or sends digests
-	Epoch  uint64 `json:"Epoch"`  // of this edge's function table
+	Leader string `json:"Leader"` // empty if no leading scaler is known
+	Epoch  uint64 `json:"Epoch"`  // the term of the scaler that wrote this edge's function table
 }
 
 type clusterEdge struct {
@@ -43,45 +43,52 @@ type clusterEdge struct {
 	Address string `json:"Address"`
 }
 
-func (o Operator) serveCluster(w http.ResponseWriter, r *http.Request) {
+func (o OperatorRoutes) serveCluster(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	c, err := o.Cluster(ctx)
+	membership, err := o.FetchQueueMembers(ctx)
 	if err != nil {
 		o.Log.Warn("reading the cluster", "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"No queue node answered. Sync calls to replicas that run go on without the queue."))
 		return
 	}
-	digest := o.Digest() // on Kubernetes, scalers elect by Lease, so only the digest names the leader
-	s := clusterStatus{
-		Installation: c.GetInstallation(),
+	// The summary of the function table names the scaler that published it. On Kubernetes this is the only
+	// source for the leader, because scalers there elect it with a Lease and not with the queue's lock.
+	digest := o.FunctionTableDigest()
+	status := clusterStatus{
+		Installation: membership.GetInstallation(),
 		Queue: clusterQueue{
-			Node: c.GetNode(), Leader: c.GetLeader(), Term: c.GetTerm(),
-			AppliedIndex: c.GetAppliedIndex(), CommitIndex: c.GetCommitIndex(), Members: []clusterMember{},
+			Node: membership.GetNode(), Leader: membership.GetLeader(), Term: membership.GetTerm(),
+			AppliedIndex: membership.GetAppliedIndex(), CommitIndex: membership.GetCommitIndex(), Members: []clusterMember{},
 		},
 		Scaler: clusterScaler{Leader: digest.GetLeader(), Epoch: digest.GetVersion().GetEpoch()},
 	}
-	for _, m := range c.GetMembers() {
-		s.Queue.Members = append(s.Queue.Members, clusterMember{
-			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(), Voter: m.GetVoter(),
+	for _, member := range membership.GetMembers() {
+		status.Queue.Members = append(status.Queue.Members, clusterMember{
+			Name: member.GetName(), RaftAddress: member.GetRaftAddress(), APIAddress: member.GetApiAddress(),
+			IsVoter: member.GetVoter(),
 		})
 	}
-	// Sessions and locks cannot be read without a queue leader, but the member list is still useful.
-	if state, err := o.ReadState(ctx); err != nil {
+	// Each edge has a session in the queue, and the leading scaler may hold a lock there. Neither can be read
+	// while the queue has no leader, but the member list is still useful then.
+	if state, err := o.FetchQueueState(ctx); err != nil {
 		o.Log.Warn("reading sessions and locks", "err", err)
 	} else {
-		s.Edges = []clusterEdge{}
-		for _, x := range state.GetSessions() {
-			if x.GetKind() == wire.SessionKind_SESSION_KIND_EDGE && !x.GetVanished() && x.GetEndedUnixMs() == 0 {
-				s.Edges = append(s.Edges, clusterEdge{Name: x.GetName(), Session: x.GetId(), Address: x.GetAddress()})
+		status.Edges = []clusterEdge{}
+		for _, session := range state.GetSessions() {
+			if session.GetKind() == wire.SessionKind_SESSION_KIND_EDGE && !session.GetVanished() &&
+				session.GetEndedUnixMs() == 0 {
+				status.Edges = append(status.Edges, clusterEdge{
+					Name: session.GetName(), Session: session.GetId(), Address: session.GetAddress(),
+				})
 			}
 		}
-		for _, l := range state.GetLocks() {
-			if l.GetName() == wire.ScalerLock {
-				s.Scaler.Leader = l.GetHolder()
+		for _, lock := range state.GetLocks() {
+			if lock.GetName() == wire.ScalerLock {
+				status.Scaler.Leader = lock.GetHolder()
 			}
 		}
 	}
-	WriteJSON(w, s)
+	WriteJSON(w, status)
 }

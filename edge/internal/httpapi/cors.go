@@ -9,46 +9,48 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// handleCORS adds the CORS response headers. A preflight request for a function is forwarded like any call:
-// in.Preflight is then set, and the response must be written to out. handleCORS responds to all other
-// preflight requests itself and returns done.
-func (a *API) handleCORS(w http.ResponseWriter, r *http.Request, in *Request) (out http.ResponseWriter, done bool) {
+// handleCORS adds the CORS response headers, and returns the writer to use for the response. A preflight
+// request for a function is forwarded like any call, and info.IsPreflight is set. handleCORS responds to all
+// other preflight requests itself, and then returns true.
+func (a *API) handleCORS(
+	w http.ResponseWriter, r *http.Request, info *Request,
+) (responseWriter http.ResponseWriter, responded bool) {
 	if r.Header["Origin"] == nil {
 		return w, false
 	}
-	a.awaitTable(r) // the table has the functions' host names
-	rt, policy := a.peekRoute(r, in), a.Cors
+	a.awaitFunctionTable(r) // routing by host name needs the function table
+	requestRoute, policy := a.peekRoute(r, info), a.Cors
 	switch {
-	case a.dataIsPublic && dataTables[rt.Family] != 0:
+	case a.dataIsPublic && dataTables[requestRoute.Family] != 0:
 		policy = a.publicDataCors()
 	case a.StrictOrigins:
-		policy = a.strictCors(r, in, rt)
+		policy = a.strictCors(r, info, requestRoute)
 	}
-	headers, preflight := policy.ResponseHeaders(r.Method, r.Header)
-	if rt.Family.ForbidsCrossOrigin() {
+	headers, isPreflight := policy.ResponseHeaders(r.Method, r.Header)
+	if requestRoute.Family.ForbidsCrossOrigin() {
 		headers = nil // pages of other origins may not use these routes
 	}
-	if preflight && rt.Family == route.Function && r.ContentLength == 0 {
-		in.Preflight = true
-		return &preflightWriter{ResponseWriter: w, edgeHeaders: headers}, false
+	if isPreflight && requestRoute.Family == route.Function && r.ContentLength == 0 {
+		info.IsPreflight = true
+		return &preflightWriter{ResponseWriter: w, fallbackHeaders: headers}, false
 	}
-	if preflight && a.StrictOrigins && len(headers) == 0 && !rt.Family.ForbidsCrossOrigin() {
+	if isPreflight && a.StrictOrigins && len(headers) == 0 && !requestRoute.Family.ForbidsCrossOrigin() {
 		Refuse(w, validate.OriginNotAllowed())
 		return w, true
 	}
 	for _, h := range headers {
 		w.Header().Add(h.Name, h.Value)
 	}
-	if preflight {
+	if isPreflight {
 		w.WriteHeader(http.StatusNoContent)
 	}
-	return w, preflight
+	return w, isPreflight
 }
 
 // peekRoute returns the route of a request that has not been validated yet.
-func (a *API) peekRoute(r *http.Request, in *Request) route.Route {
-	if owner := a.hostOwner(r, a.identifyCaller(r, in), in.OnInternalListener); owner != "" {
-		return route.ParseForHost(owner, r.RequestURI)
+func (a *API) peekRoute(r *http.Request, info *Request) route.Route {
+	if functionName := a.functionForHost(r, a.identifyCaller(r, info), info.OnInternalListener); functionName != "" {
+		return route.ParseForHost(functionName, r.RequestURI)
 	}
 	return route.Parse(r.RequestURI)
 }
@@ -59,41 +61,43 @@ func isSameOrigin(r *http.Request) bool {
 	return authority != "" && strings.EqualFold(authority, r.Host)
 }
 
-// dropCORS removes the CORS headers that the edge has added to a response.
-func dropCORS(header http.Header) {
+// deleteCORSHeaders removes the CORS headers that the edge has added to a response.
+func deleteCORSHeaders(header http.Header) {
 	maps.DeleteFunc(header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 }
 
 // preflightWriter passes a function's preflight response through if it has Access-Control-Allow-Origin, which
-// shows that the function handles CORS itself. Otherwise it sends the edge's own preflight response, for two
-// reasons. Many functions do not support preflight requests and respond with 404 or 405. And the edge's
-// errors (function asleep, key missing) should go to the actual request, whose response scripts can read.
+// shows that the function handles CORS itself. Otherwise it sends the edge's own successful preflight
+// response, for two reasons. First, many functions do not support preflight requests and respond with 404 or
+// 405. Second, scripts cannot read a failed preflight response, so an error of the edge (function asleep, key
+// missing) is more useful as the response to the actual request that follows.
 type preflightWriter struct {
 	http.ResponseWriter
-	edgeHeaders []validate.Header // empty if the origin is not allowed; nothing is replaced then
-	replaced    bool
+	fallbackHeaders  []validate.Header // empty if the origin is not allowed; nothing is replaced then
+	responseReplaced bool
 }
 
 func (p *preflightWriter) WriteHeader(status int) {
 	header := p.Header()
-	if _, handlesCORS := header["Access-Control-Allow-Origin"]; status < 200 || handlesCORS || len(p.edgeHeaders) == 0 {
+	if _, handlesCORS := header["Access-Control-Allow-Origin"]; status < 200 || handlesCORS ||
+		len(p.fallbackHeaders) == 0 {
 		p.ResponseWriter.WriteHeader(status)
 		return
 	}
-	p.replaced = true
+	p.responseReplaced = true
 	for name := range header {
 		if name != "Connection" { // this header decides whether the connection stays open
 			delete(header, name)
 		}
 	}
-	for _, h := range p.edgeHeaders {
+	for _, h := range p.fallbackHeaders {
 		header.Add(h.Name, h.Value)
 	}
 	p.ResponseWriter.WriteHeader(http.StatusNoContent)
 }
 
 func (p *preflightWriter) Write(b []byte) (int, error) {
-	if p.replaced {
+	if p.responseReplaced {
 		return len(b), nil
 	}
 	return p.ResponseWriter.Write(b)

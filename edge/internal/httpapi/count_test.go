@@ -12,21 +12,21 @@ import (
 )
 
 // readCounts returns the request counts of the function fibonacci, and those of all routes.
-func readCounts(t *testing.T, b *fixture, requests *counters.Requests) (function, all map[string]uint64) {
+func readCounts(t *testing.T, fx *fixture, requests *counters.Requests) (function, all map[string]uint64) {
 	t.Helper()
 	function, all = map[string]uint64{}, map[string]uint64{}
-	f, _ := b.functions.Get("fibonacci")
+	f, _ := fx.functions.Get("fibonacci")
 	for kind, calls := range f.Calls.ByKind {
-		for _, figures := range calls.Stats() {
-			if figures.Count > 0 {
-				function[kind.String()+" "+figures.Class.String()] += figures.Count
+		for _, stats := range calls.Stats() {
+			if stats.Count > 0 {
+				function[kind.String()+" "+stats.Class.String()] += stats.Count
 			}
 		}
 	}
-	for line := range requests.All {
-		for _, figures := range line.Calls.Stats() {
-			if figures.Count > 0 {
-				all[line.Method+" "+line.Endpoint+" "+figures.Class.String()] += figures.Count
+	for routeCounters := range requests.All {
+		for _, stats := range routeCounters.Calls.Stats() {
+			if stats.Count > 0 {
+				all[routeCounters.Method+" "+routeCounters.Endpoint+" "+stats.Class.String()] += stats.Count
 			}
 		}
 	}
@@ -35,11 +35,11 @@ func readCounts(t *testing.T, b *fixture, requests *counters.Requests) (function
 
 func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	b := newFixture(t)
 	requests := &counters.Requests{}
 	b.api.Requests = requests
-	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, in *httpapi.Request) {
-		switch in.Rest {
+	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
+		switch info.Rest {
 		case "/compute/silent", "/compute/upgraded":
 		case "/compute/early":
 			w.WriteHeader(http.StatusEarlyHints)
@@ -72,10 +72,10 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	function, all := readCounts(t, b, requests)
 	const endpoint = " /function/{functionName}/{**functionPath} "
 	for name, c := range map[string]struct{ got, want map[string]uint64 }{
-		"of the function": {function, map[string]uint64{
+		"function counters": {function, map[string]uint64{
 			"sync 1xx": 1, "sync 2xx": 1, "sync 4xx": 1, "sync 5xx": 1, "sync aborted": 1,
 		}},
-		"of all": {all, map[string]uint64{
+		"route counters": {all, map[string]uint64{
 			"GET" + endpoint + "1xx": 1, "GET" + endpoint + "2xx": 1, "GET" + endpoint + "4xx": 3,
 			"POST" + endpoint + "5xx": 1, "GET" + endpoint + "aborted": 1, "GET  4xx": 1,
 		}},
@@ -93,12 +93,12 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 
 // BenchmarkRequest measures the API's overhead for a sync call, without a connection or a function.
 func BenchmarkRequest(b *testing.B) {
-	bundle := setup(b)
-	bundle.api.Requests = &counters.Requests{}
-	bundle.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx := newFixture(b)
+	fx.api.Requests = &counters.Requests{}
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	})
-	api := bundle.api.Public()
+	api := fx.api.Public()
 	b.ReportAllocs()
 	r := httptest.NewRequest("GET", "/function/fibonacci/compute/x", nil)
 	w := discardWriter{}

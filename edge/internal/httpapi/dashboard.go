@@ -20,45 +20,45 @@ const streamWriteTimeout = 20 * time.Second
 // errFirstMessageSent ends the stream for a request with ?once.
 var errFirstMessageSent = errors.New("only one message was requested")
 
-// Dashboard holds the dependencies of the dashboard's routes.
-type Dashboard struct {
-	// Follow calls write with each message, until ctx ends or write fails.
-	Follow func(ctx context.Context, write func([]byte) error) error
+// DashboardRoutes serves the dashboard's routes, and holds their dependencies.
+type DashboardRoutes struct {
+	// StreamEvents calls write with each encoded server-sent event, until ctx is done or write fails.
+	StreamEvents func(ctx context.Context, write func([]byte) error) error
 	// InternalAddr returns the address of the internal listener, which serves the dashboard.
 	InternalAddr func() net.Addr
 }
 
 // HandleDashboard registers the event stream at /live and the static files at /front. The dashboard itself is
 // then served at / on the internal listener.
-func (a *API) HandleDashboard(f Dashboard) {
-	a.dashboard = &f
-	a.Handle(route.Live, f.serveStream)
-	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		if !in.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(in.Rest, "/")) {
+func (a *API) HandleDashboard(routes DashboardRoutes) {
+	a.dashboard = &routes
+	a.Handle(route.DashboardStream, routes.serveStream)
+	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		if !info.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(info.Rest, "/")) {
 			Refuse(w, validate.NotFound())
 		}
 	})
 }
 
-func (d *Dashboard) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
+func (d *DashboardRoutes) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
-	once := r.URL.Query().Has("once")
-	control := http.NewResponseController(w)
-	_ = d.Follow(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
-		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
+	sendOnlyOne := r.URL.Query().Has("once")
+	controller := http.NewResponseController(w)
+	_ = d.StreamEvents(r.Context(), func(message []byte) error { // returns on disconnect or shutdown
+		if err := controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
 			!errors.Is(err, http.ErrNotSupported) {
 			return err
 		}
 		if _, err := w.Write(message); err != nil {
 			return err
 		}
-		if once {
+		if sendOnlyOne {
 			return errFirstMessageSent
 		}
-		return control.Flush()
+		return controller.Flush()
 	})
-	_ = control.SetWriteDeadline(time.Time{}) // the connection may be reused
+	_ = controller.SetWriteDeadline(time.Time{}) // the connection may be reused
 }

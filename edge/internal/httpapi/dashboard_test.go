@@ -11,12 +11,12 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 )
 
-func setupDashboard(t *testing.T) *fixture {
+func newDashboardFixture(t *testing.T) *fixture {
 	t.Helper()
-	b := setup(t)
-	b.api.HandleHome("edge 1.2.3")
-	b.api.HandleDashboard(httpapi.Dashboard{
-		Follow: func(_ context.Context, write func([]byte) error) error {
+	fx := newFixture(t)
+	fx.api.HandleHome("edge 1.2.3")
+	fx.api.HandleDashboard(httpapi.DashboardRoutes{
+		StreamEvents: func(_ context.Context, write func([]byte) error) error {
 			if err := write([]byte("event: whole\n\n")); err != nil {
 				return err
 			}
@@ -24,45 +24,45 @@ func setupDashboard(t *testing.T) *fixture {
 		},
 		InternalAddr: func() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5001} },
 	})
-	return b
+	return fx
 }
 
 func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 	t.Parallel()
-	b := setupDashboard(t)
-	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live")
+	fx := newDashboardFixture(t)
+	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live")
 	if w.Code != 200 || w.Header().Get("Content-Type") != "text/event-stream" ||
 		w.Body.String() != "event: whole\n\nevent: ping\n\n" || !w.Flushed {
 		t.Errorf("an operator gets %d %v %s", w.Code, w.Header(), w.Body)
 	}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live?once"); w.Code != 200 ||
+	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live?once"); w.Code != 200 ||
 		w.Body.String() != "event: whole\n\n" {
 		t.Errorf("an operator who wants one message gets %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: same-origin",
+	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live", "Sec-Fetch-Site: same-origin",
 		"Referer: http://e/"); w.Code != 200 {
 		t.Errorf("the page gets %d", w.Code)
 	}
-	for who, w := range map[string]int{
-		"an external caller": doRequest(b.api.Internal(), externalPeer, "GET", "/live").Code,
-		"a function":         doRequest(b.api.Internal(), internalPeer, "GET", "/live").Code,
-		"a page of another site": doRequest(b.api.Internal(), loopbackPeer, "GET", "/live",
+	for caller, w := range map[string]int{
+		"an external caller": doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/live").Code,
+		"a function":         doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/live").Code,
+		"a page of another site": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live",
 			"Sec-Fetch-Site: cross-site").Code,
-		"a page of a function": doRequest(b.api.Internal(), loopbackPeer, "GET", "/live", "Origin: null",
+		"a function's sandboxed page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live", "Origin: null",
 			"Sec-Fetch-Site: cross-site").Code,
-		"a page with a rebound host name": doRequest(b.api.Internal(), loopbackPeer, "GET", "http://evil.example/live").Code,
-		"the public listener":             doRequest(b.api.Public(), loopbackPeer, "GET", "/live").Code,
+		"a DNS rebinding page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "http://evil.example/live").Code,
+		"the public listener":  doRequest(fx.api.Public(), loopbackPeer, "GET", "/live").Code,
 	} {
 		if w != 404 {
-			t.Errorf("%s gets %d", who, w)
+			t.Errorf("%s gets %d", caller, w)
 		}
 	}
 }
 
 func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 	t.Parallel()
-	b := setupDashboard(t)
-	w := doRequest(b.api.Internal(), externalPeer, "GET", "/", "Accept: text/html", "Sec-Fetch-Site: cross-site",
+	fx := newDashboardFixture(t)
+	w := doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/", "Accept: text/html", "Sec-Fetch-Site: cross-site",
 		"Sec-Fetch-Mode: navigate")
 	page := w.Body.String()
 	if w.Code != 200 || !strings.Contains(page, `src="front/app.js"`) || strings.Contains(page, "fibonacci") ||
@@ -75,7 +75,7 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 	for _, path := range []string{
 		"/", "/front/app.js", "/front/worker.js", "/front/style.css", "/front/preact-htm.js", "/front/icon.svg",
 	} {
-		w := doRequest(b.api.Internal(), loopbackPeer, "GET", path, "Accept: text/html")
+		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path, "Accept: text/html")
 		policy := w.Header().Get("Content-Security-Policy")
 		for _, part := range []string{
 			"default-src 'none'", "script-src 'self'", "frame-ancestors 'none'", "require-trusted-types-for 'script'",
@@ -84,17 +84,17 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 				t.Errorf("%s: %d, and its policy is %q", path, w.Code, policy)
 			}
 		}
-		if again := doRequest(b.api.Internal(), loopbackPeer, "GET", path, "Accept: text/html",
-			"If-None-Match: "+w.Header().Get("Etag")); again.Code != 304 {
-			t.Errorf("%s is sent again: %d", path, again.Code)
+		if revalidated := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path, "Accept: text/html",
+			"If-None-Match: "+w.Header().Get("Etag")); revalidated.Code != 304 {
+			t.Errorf("%s is sent again: %d", path, revalidated.Code)
 		}
 	}
 	for _, path := range []string{"/front/", "/front/nothing.js", "/front/../front.go", "/front/page/app.js"} {
-		if w := doRequest(b.api.Internal(), loopbackPeer, "GET", path); w.Code != 404 {
+		if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", path); w.Code != 404 {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}
-	if w := doRequest(b.api.Public(), externalPeer, "GET", "/front/app.js"); w.Code != 404 {
+	if w := doRequest(fx.api.Public(), externalPeer, "GET", "/front/app.js"); w.Code != 404 {
 		t.Errorf("the public listener has the page's files: %d", w.Code)
 	}
 }
@@ -103,21 +103,21 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 // of functions.
 func TestPublicRootRedirectsLocalOperatorsToDashboard(t *testing.T) {
 	t.Parallel()
-	b := setupDashboard(t)
-	if w := doRequest(b.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
+	fx := newDashboardFixture(t)
+	if w := doRequest(fx.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
 		strings.Contains(w.Body.String(), "1.2.3") {
 		t.Errorf("without OperatorsOnPublic: %d %s", w.Code, w.Body)
 	}
-	b.api.Access = access.Rules{
+	fx.api.Access = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	w := doRequest(b.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html")
+	w := doRequest(fx.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html")
 	if w.Code != 307 || w.Header().Get("Location") != "http://e:5001/" {
 		t.Errorf("a person on this machine gets %d %v", w.Code, w.Header())
 	}
 	for _, w := range []string{
-		doRequest(b.api.Public(), loopbackPeer, "GET", "/").Body.String(), // a program
-		doRequest(b.api.Public(), externalPeer, "GET", "/", "Accept: text/html").Body.String(),
+		doRequest(fx.api.Public(), loopbackPeer, "GET", "/").Body.String(), // not a browser
+		doRequest(fx.api.Public(), externalPeer, "GET", "/", "Accept: text/html").Body.String(),
 	} {
 		if !strings.Contains(w, "fibonacci") {
 			t.Errorf("got %s", w)

@@ -29,31 +29,34 @@ const (
 	// dataTimeout is the timeout for a request to the queue. It covers the wait for a leader and the leader's
 	// own write timeout.
 	dataTimeout = 8 * time.Second
-	// maxUnbudgetedResponse is the size in bytes up to which a response fits into the socket buffers, and so
+	// maxUnbudgetedResponseBytes is the size in bytes up to which a response fits into the socket buffers, and so
 	// is not charged to the memory budget.
-	maxUnbudgetedResponse = 16 << 10
+	maxUnbudgetedResponseBytes = 16 << 10
 	// dataWriteTimeout is how long a caller may take to read a value, or one chunk of a file.
 	dataWriteTimeout = time.Minute
 )
 
-// Data holds the dependencies of the /data routes.
-type Data struct {
-	Public bool // external callers may use /data
-	Ask    func(context.Context, *wire.DataRequest) (*wire.DataResponse, error)
-	// Upload streams a file to the queue and calls finish once all parts are stored. See async.Uploader.File.
+// DataRoutes serves the /data routes, which store values and files in the queue, and holds their
+// dependencies.
+type DataRoutes struct {
+	IsPublic    bool // external callers may use /data
+	SendToQueue func(context.Context, *wire.DataRequest) (*wire.DataResponse, error)
+	// Upload streams a file to the queue in parts, and calls finish once all parts are stored. It computes a
+	// hash of the content if hashed is true, and returns the number of bytes read.
 	Upload   func(ctx context.Context, body async.Body, hashed bool, finish func(*wire.DataUpload)) (uint64, error)
 	Download func(context.Context, *wire.StoredFile) io.ReadCloser
 	// DownloadRange reads a part of a file.
 	DownloadRange func(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser
-	// Values and Files limit the concurrent requests and the memory for their bodies. Uploads and Downloads
-	// limit the concurrent transfers of streamed files, and Polls the requests that wait for a change.
-	Values, Files             *message.Budget
-	Uploads, Downloads, Polls *quota.Pool
-	Shutdown                  <-chan struct{} // closed when the edge shuts down
-	Log                       *slog.Logger
-	warnings                  *throttledLog
-	watches                   *watchSet
-	largeResponses            *sync.Map // the set of large responses that are being sent
+	// ValueBudget and FileBudget limit the concurrent requests and the memory for their bodies. UploadSlots
+	// and DownloadSlots limit the concurrent transfers of streamed files, and LongPollSlots the requests that
+	// wait for a change.
+	ValueBudget, FileBudget                   *message.Budget
+	UploadSlots, DownloadSlots, LongPollSlots *quota.Pool
+	Shutdown                                  <-chan struct{} // closed when the edge shuts down
+	Log                                       *slog.Logger
+	warnings                                  *throttledLog
+	watches                                   *watchSet
+	largeResponses                            *sync.Map // responses in transit that are already charged to a memory budget
 }
 
 // dataTables maps each /data route family to its table in the queue. It is zero for other families.
@@ -65,64 +68,67 @@ var dataTables = [route.Home + 1]wire.DataTable{
 }
 
 // HandleData registers /data/sets, /data/hashsets and /data/files.
-func (a *API) HandleData(o Data) {
-	o.warnings, o.watches, o.largeResponses = &throttledLog{}, &watchSet{byVersion: map[valueVersion]*watch{}}, &sync.Map{}
-	a.dataIsPublic = o.Public
+func (a *API) HandleData(routes DataRoutes) {
+	routes.warnings = &throttledLog{}
+	routes.watches = &watchSet{byVersion: map[valueVersion]*watch{}}
+	routes.largeResponses = &sync.Map{}
+	a.dataIsPublic = routes.IsPublic
 	for family, table := range dataTables {
 		if table != 0 {
-			a.Handle(route.Family(family), o.serve)
+			a.Handle(route.Family(family), routes.serve)
 		}
 	}
 }
 
-// authorizeData reports whether the caller may use /data, and sets in.dataNamespace. If not, it has written
+// authorizeData reports whether the caller may use /data, and sets info.dataNamespace. If not, it has written
 // the refusal.
-func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, in *Request) bool {
+func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Request) bool {
 	if !a.dataIsPublic && !a.Synced() { // the function table maps callers to namespaces
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 		return false
 	}
-	if a.dataIsPublic && !a.checkDataOrigin(w, r, in) {
+	if a.dataIsPublic && !a.checkDataOrigin(w, r, info) {
 		return false
 	}
-	internal := a.isInternal(in, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, in) && a.isInternal(in, nil)
+	isInternal := a.isInternal(info, nil) || !a.dataIsPublic && a.awaitJobRunAddress(r, info) && a.isInternal(info, nil)
 	switch {
-	case !a.dataIsPublic && !internal:
+	case !a.dataIsPublic && !isInternal:
 		problem.Write(w, data.NotFound())
 		return false
-	case !internal && a.Keys != nil && in.KeyHolder == "":
-		refuseKey(w, false)
+	case !isInternal && a.Keys != nil && info.KeyHolder == "":
+		refuseAPIKey(w, false)
 		return false
 	}
-	known := true
-	if !a.dataIsPublic && !in.Caller.FromWebPage {
-		in.dataNamespace, known = a.Functions.DataNamespaceOf(in.Caller.Addr)
+	namespaceIsKnown := true
+	if !a.dataIsPublic && !info.Caller.FromWebPage {
+		info.dataNamespace, namespaceIsKnown = a.Functions.DataNamespaceOf(info.Caller.Addr)
 	}
-	switch requested := data.ParseQuery(in.Query)["namespace"]; {
-	case requested == "":
-	case !in.Caller.Internal && (!internal || !slices.Contains(a.Functions.TrustedIn(in.Caller.Addr), requested)):
+	switch requestedNamespace := data.ParseQuery(info.Query)["namespace"]; {
+	case requestedNamespace == "":
+	case !info.Caller.Internal &&
+		(!isInternal || !slices.Contains(a.Functions.TrustedIn(info.Caller.Addr), requestedNamespace)):
 		problem.Write(w, data.NotFound())
 		return false
-	case !in.Caller.Internal: // a replica requested its own namespace
-	case !function.ValidName(requested):
-		badRequest(w, "namespace is the name of a namespace, such as team-a.")
+	case !info.Caller.Internal: // allowed: a replica requested a namespace that trusts it
+	case !function.ValidName(requestedNamespace):
+		writeBadRequest(w, "namespace is the name of a namespace, such as team-a.")
 		return false
 	default:
-		in.dataNamespace, known = a.Functions.ResolveDataNamespace(requested)
+		info.dataNamespace, namespaceIsKnown = a.Functions.ResolveDataNamespace(requestedNamespace)
 	}
-	if !known {
+	if !namespaceIsKnown {
 		data.WriteProblem(w, data.Unavailable("the function table does not tell the namespace of this request yet. "+
 			"The table tells when a function exists and the scalers run this release."))
 	}
-	return known
+	return namespaceIsKnown
 }
 
 // parseDataRequest builds the request for the queue, without a body. It returns nil after refusing an invalid
 // request.
-func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire.DataRequest {
+func parseDataRequest(w http.ResponseWriter, r *http.Request, info *Request) *wire.DataRequest {
 	request := &wire.DataRequest{
-		Method: r.Method, Table: dataTables[in.Family], Namespace: in.dataNamespace, Id: []byte(in.Name),
-		Query: []byte(in.Query), IfMatch: toByteSlices(r.Header["If-Match"]),
+		Method: r.Method, Table: dataTables[info.Family], Namespace: info.dataNamespace, Id: []byte(info.Name),
+		Query: []byte(info.Query), IfMatch: toByteSlices(r.Header["If-Match"]),
 		IfNoneMatch: toByteSlices(r.Header["If-None-Match"]),
 	}
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
@@ -131,17 +137,17 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire
 	}
 	switch {
 	case r.Method == http.MethodPut:
-		if !data.ValidID(in.Name) {
+		if !data.ValidID(info.Name) {
 			refuseInvalidDataID(w)
 			return nil
 		}
 		request.Method = http.MethodPost
-	case in.Family == route.Counter:
-		request.Count = strings.ToLower(strings.ToValidUTF8(in.Params[0], "?"))
+	case info.Family == route.Counter:
+		request.Count = strings.ToLower(strings.ToValidUTF8(info.Params[0], "?"))
 	case r.Method == http.MethodPost:
-		id := in.Name
+		id := info.Name
 		if strings.TrimSpace(id) == "" {
-			id = data.ParseQuery(in.Query)["id"]
+			id = data.ParseQuery(info.Query)["id"]
 		}
 		if id != "" && !data.ValidID(id) {
 			refuseInvalidDataID(w)
@@ -152,7 +158,7 @@ func parseDataRequest(w http.ResponseWriter, r *http.Request, in *Request) *wire
 	if keys := r.Header[message.HeaderIdempotencyKey]; keys != nil {
 		options, err := message.ParseCallOptions(http.Header{message.HeaderIdempotencyKey: keys})
 		if err != nil {
-			badRequest(w, err.Error()+".")
+			writeBadRequest(w, err.Error()+".")
 			return nil
 		}
 		request.IdempotencyKey = options.IdempotencyKey
@@ -166,15 +172,15 @@ func refuseInvalidDataID(w http.ResponseWriter) {
 	data.WriteInvalidID(w)
 }
 
-func toByteSlices(values []string) (all [][]byte) {
+func toByteSlices(values []string) (byteSlices [][]byte) {
 	for _, value := range values {
-		all = append(all, []byte(value))
+		byteSlices = append(byteSlices, []byte(value))
 	}
-	return all
+	return byteSlices
 }
 
-func (d Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
-	request := parseDataRequest(w, r, in)
+func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *Request) {
+	request := parseDataRequest(w, r, info)
 	if request == nil {
 		return
 	}
@@ -182,49 +188,49 @@ func (d Data) serve(w http.ResponseWriter, r *http.Request, in *Request) {
 		w.Header().Set("Access-Control-Expose-Headers",
 			"ETag, Link, Retry-After, Outcome, Content-Disposition, Content-Range, Accept-Ranges, "+data.HeaderDetail)
 	}
-	var changed *wire.DataResponse
-	if request.GetMethod() == http.MethodGet && in.Name != "" {
+	var longPollResponse *wire.DataResponse
+	if request.GetMethod() == http.MethodGet && info.Name != "" {
 		var ok bool
-		changed, ok = d.waitForChange(w, r, in, request)
+		longPollResponse, ok = d.waitForChange(w, r, info, request)
 		if !ok {
 			return
 		}
 	}
-	budget := d.Values
-	if in.Family == route.Files || r.Method == http.MethodPut {
-		budget = d.Files
+	budget := d.ValueBudget
+	if info.Family == route.Files || r.Method == http.MethodPut {
+		budget = d.FileBudget
 	}
-	share, err := budget.Reserve(in.QuotaKey())
+	reservation, err := budget.Reserve(info.QuotaKey())
 	if err != nil {
-		refuseData(w, r, in, err)
+		refuseDataBody(w, r, info, err)
 		return
 	}
-	defer share.Release()
+	defer reservation.Release()
 	switch {
-	case changed != nil:
-		d.writeResponse(w, r, in, changed, share)
+	case longPollResponse != nil:
+		d.writeResponse(w, r, info, longPollResponse, reservation)
 		return
-	case r.Method == http.MethodPost && in.Family == route.Files, r.Method == http.MethodPut:
-		d.putFile(w, r, in, request, share)
+	case r.Method == http.MethodPost && info.Family == route.Files, r.Method == http.MethodPut:
+		d.putFile(w, r, info, request, reservation)
 		return
-	case r.Method == http.MethodPost && in.Family != route.Counter:
+	case r.Method == http.MethodPost && info.Family != route.Counter:
 		serve.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
-		request.Body, err = message.ReadBody(w, r, min(data.MaxValue, in.bodyLimit.Bytes), share)
+		request.Body, err = message.ReadBody(w, r, min(data.MaxValue, info.bodyLimit.Bytes), reservation)
 		if err != nil {
-			refuseData(w, r, in, err)
+			refuseDataBody(w, r, info, err)
 			return
 		}
 	}
 	if response := d.queryLeader(w, r, request); response != nil {
-		d.writeResponse(w, r, in, response, share)
+		d.writeResponse(w, r, info, response, reservation)
 	}
 }
 
 // queryLeader sends a request to the queue's leader. On failure it writes the error response and returns nil.
-func (d Data) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
+func (d DataRoutes) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
 	ctx, cancel := context.WithTimeout(r.Context(), dataTimeout)
 	defer cancel()
-	response, err := d.Ask(ctx, request)
+	response, err := d.SendToQueue(ctx, request)
 	if err != nil {
 		d.writeQueueError(w, r, request, err)
 		return nil
@@ -232,7 +238,7 @@ func (d Data) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.
 	return response
 }
 
-func (d Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
+func (d DataRoutes) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
 	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
 	switch {
 	case errors.Is(err, queueclient.ErrUnknown):
@@ -248,31 +254,33 @@ func (d Data) writeQueueError(w http.ResponseWriter, r *http.Request, request *w
 	data.WriteProblem(w, p)
 }
 
-// writeResponse relays the leader's response. A large body is charged to share while the caller reads it.
-func (d Data) writeResponse(
-	w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse, share *message.Reservation,
+// writeResponse relays the response of the queue's leader. A large body is charged to reservation, the
+// request's part of the memory budget, for as long as the caller takes to read it.
+func (d DataRoutes) writeResponse(
+	w http.ResponseWriter, r *http.Request, info *Request, response *wire.DataResponse, reservation *message.Reservation,
 ) {
 	if response.GetFile() != nil {
-		share.Release()
-		d.sendFile(w, r, in, response)
+		reservation.Release()
+		d.sendFile(w, r, info, response)
 		return
 	}
 	reply := response.GetAnswer()
 	size := len(reply.GetBody())
-	if size > maxUnbudgetedResponse {
-		if _, counted := d.largeResponses.LoadOrStore(reply, nil); !counted { // long polls share one response
+	if size > maxUnbudgetedResponseBytes {
+		if _, alreadyCharged := d.largeResponses.LoadOrStore(reply, nil); !alreadyCharged {
+			// several long polls may share one response
 			defer d.largeResponses.Delete(reply)
-			if err := share.Grow(int64(size)); err != nil {
-				refuseData(w, r, in, err)
+			if err := reservation.Grow(int64(size)); err != nil {
+				refuseDataBody(w, r, info, err)
 				return
 			}
 		}
-		control := http.NewResponseController(w)
-		_ = control.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
-		defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+		controller := http.NewResponseController(w)
+		_ = controller.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
+		defer func() { _ = controller.SetWriteDeadline(time.Time{}) }()
 	}
 	if reply.GetStatus() == http.StatusOK {
-		if in.Family == route.File {
+		if info.Family == route.File {
 			sendSmallFile(w, r, reply)
 			return
 		}
@@ -281,16 +289,17 @@ func (d Data) writeResponse(
 	relayResponse(w, reply)
 }
 
-// refuseData writes the response for an error from reading or budgeting the body of a /data request.
-func refuseData(w http.ResponseWriter, r *http.Request, in *Request, err error) {
+// refuseDataBody writes the response for an error from reading the body of a /data request, or from reserving
+// memory for it.
+func refuseDataBody(w http.ResponseWriter, r *http.Request, info *Request, err error) {
 	switch {
-	case errors.Is(err, message.ErrTooLarge) && dataTables[in.Family] != wire.DataTable_DATA_TABLE_FILES:
+	case errors.Is(err, message.ErrTooLarge) && dataTables[info.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
 			"A value may have %d bytes, and no setting raises this limit. POST /data/files takes up to EDGE_MAX_BODY_BYTES.",
-			min(data.MaxValue, in.bodyLimit.Bytes))))
+			min(data.MaxValue, info.bodyLimit.Bytes))))
 	case errors.Is(err, message.ErrFull):
 		data.WriteProblem(w, data.Busy("this edge holds as many requests about data as it may. Ask again.", time.Second))
 	default:
-		refuseBody(w, r, err, in.bodyLimit)
+		refuseBody(w, r, err, info.bodyLimit)
 	}
 }

@@ -16,15 +16,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// handleData registers the /data routes with a fake queue that echoes the namespace of each request, or
-// returns failure.
-func (f *fixture) handleData(public bool, failure error) {
+// handleData registers the /data routes with a fake queue. If queueErr is nil, the queue responds with "of:"
+// and the namespace of the request.
+func (f *fixture) handleData(public bool, queueErr error) {
 	rule := quota.Rule{Percent: 100}
-	f.api.HandleData(httpapi.Data{
-		Public: public, Log: slog.New(slog.DiscardHandler),
-		Values: message.NewBudget(10, 1<<20, rule), Files: message.NewBudget(10, 1<<20, rule),
-		Ask: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
-			return &wire.DataResponse{Answer: &wire.AskResponse{Status: 200, Body: []byte("of:" + r.GetNamespace())}}, failure
+	f.api.HandleData(httpapi.DataRoutes{
+		IsPublic: public, Log: slog.New(slog.DiscardHandler),
+		ValueBudget: message.NewBudget(10, 1<<20, rule), FileBudget: message.NewBudget(10, 1<<20, rule),
+		SendToQueue: func(_ context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
+			return &wire.DataResponse{Answer: &wire.AskResponse{Status: 200, Body: []byte("of:" + r.GetNamespace())}}, queueErr
 		},
 	})
 }
@@ -32,67 +32,67 @@ func (f *fixture) handleData(public bool, failure error) {
 func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
 	const (
-		peerInA, peerInHome, peerTrustingAll, peerOfOlderScaler, peerInTwoNamespaces = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
-		key                                                                          = "SlimFaas-Api-Key: " +
+		peerInNamespaceA, peerInOwnNamespace, peerTrustingAll, peerOfOlderScaler, peerInTwoNamespaces = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
+		keyHeader                                                                                     = "SlimFaas-Api-Key: " +
 			"0123456789abcdef0123"
-		page = "Sec-Fetch-Site: cross-site"
+		crossSiteHeader = "Sec-Fetch-Site: cross-site"
 	)
 	for _, c := range []struct {
-		public, keys        bool
-		peer, query, header string
-		want                string
+		dataIsPublic, keysConfigured bool
+		peer, query, header          string
+		want                         string
 	}{
 		{peer: externalPeer, want: "404"},
-		{peer: externalPeer, keys: true, header: key, want: "404"},
+		{peer: externalPeer, keysConfigured: true, header: keyHeader, want: "404"},
 		{peer: externalPeer, query: "namespace=a", want: "404"},
 		{peer: untrustedPeer, want: "404"},
-		{peer: peerInA, want: "of:a"},
-		{peer: peerInA, keys: true, want: "of:a"},
-		{peer: peerInA, header: page, want: "404"},
-		{peer: peerInA, query: "namespace=a", want: "of:a"},
-		{peer: peerInA, query: "namespace=b", want: "404"},
-		{peer: peerInA, query: "NameSpace=home", want: "404"},
-		{peer: peerInHome, want: "of:"},
-		{peer: peerInHome, query: "namespace=a", want: "404"},
+		{peer: peerInNamespaceA, want: "of:a"},
+		{peer: peerInNamespaceA, keysConfigured: true, want: "of:a"},
+		{peer: peerInNamespaceA, header: crossSiteHeader, want: "404"},
+		{peer: peerInNamespaceA, query: "namespace=a", want: "of:a"},
+		{peer: peerInNamespaceA, query: "namespace=b", want: "404"},
+		{peer: peerInNamespaceA, query: "NameSpace=home", want: "404"},
+		{peer: peerInOwnNamespace, want: "of:"},
+		{peer: peerInOwnNamespace, query: "namespace=a", want: "404"},
 		{peer: peerTrustingAll, want: "of:"},
 		{peer: peerOfOlderScaler, want: "503"},
 		{peer: peerInTwoNamespaces, want: "503"},
 		{peer: loopbackPeer, want: "of:"},
-		{peer: loopbackPeer, header: page, want: "404"},
+		{peer: loopbackPeer, header: crossSiteHeader, want: "404"},
 		{peer: loopbackPeer, query: "namespace=a", want: "of:a"},
 		{peer: loopbackPeer, query: "namespace=home", want: "of:"},
 		{peer: loopbackPeer, query: "namespace=a%00b", want: "400"},
-		{public: true, peer: externalPeer, want: "of:"},
-		{public: true, peer: externalPeer, header: page, want: "of:"},
-		{public: true, peer: externalPeer, query: "namespace=a", want: "404"},
-		{public: true, peer: externalPeer, keys: true, want: "401"},
-		{public: true, peer: externalPeer, keys: true, header: key, want: "of:"},
-		{public: true, peer: externalPeer, keys: true, header: key, query: "namespace=a", want: "404"},
-		{public: true, peer: peerInA, keys: true, want: "of:"},
-		{public: true, peer: loopbackPeer, query: "namespace=a", want: "of:a"},
+		{dataIsPublic: true, peer: externalPeer, want: "of:"},
+		{dataIsPublic: true, peer: externalPeer, header: crossSiteHeader, want: "of:"},
+		{dataIsPublic: true, peer: externalPeer, query: "namespace=a", want: "404"},
+		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, want: "401"},
+		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, header: keyHeader, want: "of:"},
+		{dataIsPublic: true, peer: externalPeer, keysConfigured: true, header: keyHeader, query: "namespace=a", want: "404"},
+		{dataIsPublic: true, peer: peerInNamespaceA, keysConfigured: true, want: "of:"},
+		{dataIsPublic: true, peer: loopbackPeer, query: "namespace=a", want: "of:a"},
 	} {
-		b := setup(t)
+		fx := newFixture(t)
 		for i, f := range []struct {
 			host   string
 			record *wire.FunctionRecord
 		}{
-			{peerInA, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
-			{peerInHome, &wire.FunctionRecord{Namespace: "home", OwnNamespace: "home"}},
+			{peerInNamespaceA, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
+			{peerInOwnNamespace, &wire.FunctionRecord{Namespace: "home", OwnNamespace: "home"}},
 			{peerTrustingAll, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home", TrustsOtherNamespaces: true}},
 			{peerOfOlderScaler, &wire.FunctionRecord{Namespace: "home"}},
 			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "a", OwnNamespace: "home"}},
 			{peerInTwoNamespaces, &wire.FunctionRecord{Namespace: "b", OwnNamespace: "home"}},
 		} {
 			f.record.Replicas = []*wire.Replica{{Name: "r", Host: f.host, State: wire.ReplicaState_REPLICA_STATE_READY}}
-			b.addFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
+			fx.addFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
 		}
-		if c.keys {
-			b.api.Keys = loadKeys(t, "ci 0123456789abcdef0123\n")
+		if c.keysConfigured {
+			fx.api.Keys = loadKeys(t, "ci 0123456789abcdef0123\n")
 		}
-		b.handleData(c.public, nil)
-		listener, peer := b.api.Public(), strings.TrimSuffix(c.peer, ":4000")+":4000"
+		fx.handleData(c.dataIsPublic, nil)
+		listener, peer := fx.api.Public(), strings.TrimSuffix(c.peer, ":4000")+":4000"
 		if c.peer == loopbackPeer {
-			listener = b.api.Internal()
+			listener = fx.api.InternalHandler()
 		}
 		for _, request := range []string{
 			"GET /data/sets", "GET /data/sets/a", "POST /data/sets", "POST /DATA/Sets/a/", "DELETE /data/sets/a",
@@ -116,7 +116,7 @@ func TestDataNamespaceByCaller(t *testing.T) {
 
 func TestFailedDataWriteReportsOutcome(t *testing.T) {
 	t.Parallel()
-	for failure, want := range map[error]struct {
+	for queueErr, want := range map[error]struct {
 		status          int
 		outcome, detail string
 	}{
@@ -125,12 +125,12 @@ func TestFailedDataWriteReportsOutcome(t *testing.T) {
 		queueclient.ErrLeaderTooOld: {503, "none", "older release"},
 		queueclient.ErrFull:         {429, "none", "SlimData is busy"},
 	} {
-		b := setup(t)
-		b.handleData(true, failure)
-		w := doRequest(b.api.Public(), externalPeer, "POST", "/data/sets/a/incr")
+		fx := newFixture(t)
+		fx.handleData(true, queueErr)
+		w := doRequest(fx.api.Public(), externalPeer, "POST", "/data/sets/a/incr")
 		if body := w.Body.String(); w.Code != want.status || w.Header().Get("Outcome") != want.outcome ||
 			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.detail) {
-			t.Errorf("%v: %d %s", failure, w.Code, body)
+			t.Errorf("%v: %d %s", queueErr, w.Code, body)
 		}
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route/validate"
 )
 
-// publicDataCors returns the CORS policy for public data. The default of EDGE_CORS_ALLOW_ORIGIN does not
-// apply, because any site could then use a visitor's browser to read and change the data of an edge on the
-// visitor's machine or network.
+// publicDataCors returns the CORS policy for the /data routes when they are open to external callers. The
+// default of EDGE_CORS_ALLOW_ORIGIN, which allows every origin, does not apply. Otherwise any site could use
+// a visitor's browser to read and change the data of an edge on the visitor's machine or network.
 func (a *API) publicDataCors() validate.Cors {
 	switch {
 	case a.StrictOrigins:
-		return commonCors(a.declaredFunctions())
+		return intersectCors(a.annotatedFunctions())
 	case a.CorsIsDefault:
 		return validate.Cors{}
 	}
@@ -23,13 +23,14 @@ func (a *API) publicDataCors() validate.Cors {
 // checkDataOrigin refuses a request for public data from a page whose origin is not allowed, and
 // reports whether the request may go on. Omitting the CORS headers would not be enough, because
 // browsers send a simple POST without a preflight.
-func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	if !isCrossOrigin(r, in) {
+func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, info *Request) bool {
+	if !isCrossOrigin(r, info) {
 		return true
 	}
 	origin, policy := r.Header.Get("Origin"), a.publicDataCors()
-	// Browsers do not name the origin that loads an image or a script.
-	if policy.Allows(origin) || origin == "" && policy.AllowsSome() {
+	// Browsers send no Origin when a page loads an image or a script. The page cannot be identified then, so
+	// such a request is allowed if the policy allows any other origin at all.
+	if policy.Allows(origin) || origin == "" && policy.AllowsAtLeastOneOrigin() {
 		return true
 	}
 	Refuse(w, validate.Refusal{
@@ -40,14 +41,15 @@ func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, in *Reques
 }
 
 // isCrossOrigin reports whether a page of another origin makes the request. Following a link does not count.
-func isCrossOrigin(r *http.Request, in *Request) bool {
-	site, origin := r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
+func isCrossOrigin(r *http.Request, info *Request) bool {
+	fetchSite, origin := r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
 	if origin == "" {
-		return (site == "cross-site" || site == "same-site") && !isNavigation(r.Header)
+		return (fetchSite == "cross-site" || fetchSite == "same-site") && !isNavigation(r.Header)
 	}
-	if site == "same-origin" || isSameOrigin(r) {
+	if fetchSite == "same-origin" || isSameOrigin(r) {
 		return false
 	}
-	_, authority, _ := strings.Cut(origin, "://")
-	return !in.Caller.ViaProxy || authority == "" || !strings.EqualFold(authority, r.Header.Get("X-Forwarded-Host"))
+	_, originHost, _ := strings.Cut(origin, "://")
+	return !info.Caller.ViaTrustedProxy || originHost == "" ||
+		!strings.EqualFold(originHost, r.Header.Get("X-Forwarded-Host"))
 }

@@ -12,24 +12,24 @@ import (
 func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		setting        string // empty: the default
-		scripts, loads bool   // whether foreignOrigin may fetch, and load an image
+		corsAllowOrigin        string // empty: the default
+		mayFetch, mayLoadImage bool   // what a page of foreignOrigin may do
 	}{
 		{"", false, false}, {"*", true, true}, {foreignOrigin, true, true}, {"http://other.example", false, true},
 	} {
 		for _, strict := range []bool{false, true} {
-			b := setup(t)
+			fx := newFixture(t)
 			switch {
 			case strict:
-				b = setupStrict(t).fixture
-				b.declare(t, "shop", function.AnnotationCorsAllowOrigin, c.setting)
-			case c.setting == "":
-				b.api.CorsIsDefault = true
+				fx = newStrictFixture(t).fixture
+				fx.addAnnotatedFunction(t, "shop", function.AnnotationCorsAllowOrigin, c.corsAllowOrigin)
+			case c.corsAllowOrigin == "":
+				fx.api.CorsIsDefault = true
 			default:
-				b.api.Cors = validate.NewCors(c.setting)
+				fx.api.Cors = validate.NewCors(c.corsAllowOrigin)
 			}
-			b.handleData(true, nil)
-			h := b.api.Public()
+			fx.handleData(true, nil)
+			h := fx.api.Public()
 			check := func(allowed bool, peer, method string, headers ...string) {
 				t.Helper()
 				r := localRequest("localhost", method+" /data/sets/a", headers...)
@@ -38,23 +38,23 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 				h.ServeHTTP(w, r)
 				if allowed && w.Code != http.StatusOK || !allowed && (w.Code != http.StatusForbidden || hasCORS(w)) {
 					t.Errorf("%q, strict %v: %s %q: got %d %v, want allowed = %v",
-						c.setting, strict, method, headers, w.Code, w.Header(), allowed)
+						c.corsAllowOrigin, strict, method, headers, w.Code, w.Header(), allowed)
 				}
 			}
-			check(c.scripts, externalPeer, "GET", "Origin: "+foreignOrigin)
-			check(c.scripts, externalPeer, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
-			check(c.scripts, externalPeer, "POST", "Origin: "+foreignOrigin, navigate)
-			check(c.setting == "*", externalPeer, "POST", "Origin: null")
-			check(c.loads, externalPeer, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
+			check(c.mayFetch, externalPeer, "GET", "Origin: "+foreignOrigin)
+			check(c.mayFetch, externalPeer, "POST", "Origin: "+foreignOrigin, "X-Forwarded-Host: page.example")
+			check(c.mayFetch, externalPeer, "POST", "Origin: "+foreignOrigin, navigationHeader)
+			check(c.corsAllowOrigin == "*", externalPeer, "POST", "Origin: null")
+			check(c.mayLoadImage, externalPeer, "GET", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Mode: no-cors")
 			check(true, externalPeer, "POST")
-			check(true, externalPeer, "GET", "Sec-Fetch-Site: cross-site", navigate)
+			check(true, externalPeer, "GET", "Sec-Fetch-Site: cross-site", navigationHeader)
 			check(true, externalPeer, "POST", "Origin: http://localhost")
 			check(true, externalPeer, "POST", "Origin: https://proxied.example", "Sec-Fetch-Site: same-origin")
 			if !strict {
 				check(true, proxyPeer, "POST", "Origin: http://proxied.example", "X-Forwarded-Host: proxied.example")
 			}
-			if w := preflight(h, "localhost", "DELETE /data/sets/a"); hasCORS(w) != c.scripts {
-				t.Errorf("%q, strict %v: preflight: got %v", c.setting, strict, w.Header())
+			if w := sendPreflight(h, "localhost", "DELETE /data/sets/a"); hasCORS(w) != c.mayFetch {
+				t.Errorf("%q, strict %v: preflight: got %v", c.corsAllowOrigin, strict, w.Header())
 			}
 		}
 	}

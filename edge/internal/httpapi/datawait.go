@@ -11,12 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// waitForChange blocks until the value changes, if the request has ?wait=. A nil response means that the
-// current value should be read. ok is false if an error response has been written.
-func (d Data) waitForChange(
-	w http.ResponseWriter, r *http.Request, in *Request, request *wire.DataRequest,
+// waitForChange implements long polling: if the request has ?wait=, it blocks until the stored value changes.
+// A nil response means that no change was seen, and the value should be read normally. ok is false if an
+// error response has been written.
+func (d DataRoutes) waitForChange(
+	w http.ResponseWriter, r *http.Request, info *Request, request *wire.DataRequest,
 ) (response *wire.DataResponse, ok bool) {
-	wait, release, ok := beginLongPoll(w, in, d.Polls, "data")
+	wait, release, ok := beginLongPoll(w, info, d.LongPollSlots, "data")
 	if !ok {
 		return nil, false
 	}
@@ -34,11 +35,11 @@ func (d Data) waitForChange(
 		}
 	}()
 	var err error
-	if in.Family != route.File && waitsForOneVersion(request) {
+	if info.Family != route.File && hasSingleIfNoneMatch(request) {
 		response, err = d.waitOnSharedWatch(ctx, request, wait)
 	} else {
 		request.WaitMs = uint64(wait.Milliseconds())
-		response, err = d.Ask(ctx, request)
+		response, err = d.SendToQueue(ctx, request)
 		request.WaitMs = 0
 	}
 	if err != nil && (r.Context().Err() != nil || ctx.Err() == nil) {
@@ -48,28 +49,29 @@ func (d Data) waitForChange(
 	return response, true
 }
 
-// waitsForOneVersion reports whether the request's only precondition is If-None-Match with a single ETag.
-func waitsForOneVersion(request *wire.DataRequest) bool {
-	tags := request.GetIfNoneMatch()
-	return len(tags) == 1 && !bytes.ContainsAny(tags[0], "*,") && request.GetIfMatch() == nil
+// hasSingleIfNoneMatch reports whether the request's only precondition is If-None-Match with a single ETag.
+func hasSingleIfNoneMatch(request *wire.DataRequest) bool {
+	etags := request.GetIfNoneMatch()
+	return len(etags) == 1 && !bytes.ContainsAny(etags[0], "*,") && request.GetIfMatch() == nil
 }
 
-// waitOnSharedWatch shares one long poll to the queue among all requests that wait for the same version to be
-// replaced. Each request first confirms that this version is still current. Versions are never reused, so the
-// shared response is then newer than the request. A nil response means that the wait timed out.
-func (d Data) waitOnSharedWatch(
+// waitOnSharedWatch lets all requests that wait for the same version of a value to be replaced share one long
+// poll to the queue. Each request first confirms with the queue that this version is still current. Because
+// versions are never reused, any change that the shared poll reports happened after that confirmation, so no
+// request gets a stale value. A nil response means that the wait timed out.
+func (d DataRoutes) waitOnSharedWatch(
 	ctx context.Context, request *wire.DataRequest, wait time.Duration,
 ) (*wire.DataResponse, error) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
-	if response, err := d.Ask(ctx, request); err != nil || !isNotModified(response) {
+	if response, err := d.SendToQueue(ctx, request); err != nil || !isNotModified(response) {
 		return response, err
 	}
-	shared, leave := d.watches.join(ctx, d, request)
+	sharedWatch, leave := d.watches.join(ctx, d, request)
 	defer leave()
 	select {
-	case <-shared.done:
-		return shared.response, shared.err
+	case <-sharedWatch.done:
+		return sharedWatch.response, sharedWatch.err
 	case <-timer.C:
 	case <-ctx.Done():
 	}
@@ -88,52 +90,54 @@ type valueVersion struct {
 
 // watchSet holds the long polls to the queue that are in progress, one for each version.
 type watchSet struct {
-	mu        sync.Mutex // guards byVersion and watch.waiters
+	mu        sync.Mutex // guards byVersion and watch.waiterCount
 	byVersion map[valueVersion]*watch
 }
 
 // watch is one shared long poll. It runs until the version is replaced or the last waiter has left.
 type watch struct {
-	waiters  int
-	cancel   context.CancelFunc
-	done     chan struct{} // closed once response and err are set
-	response *wire.DataResponse
-	err      error
+	waiterCount int
+	cancel      context.CancelFunc
+	done        chan struct{} // closed once response and err are set
+	response    *wire.DataResponse
+	err         error
 }
 
 // join adds a waiter to the watch for the request's version, and starts the watch if there is none.
-func (s *watchSet) join(ctx context.Context, o Data, request *wire.DataRequest) (entry *watch, leave func()) {
+func (s *watchSet) join(
+	ctx context.Context, routes DataRoutes, request *wire.DataRequest,
+) (sharedWatch *watch, leave func()) {
 	key := valueVersion{
 		request.GetTable(), request.GetNamespace(), string(request.GetId()), string(request.GetIfNoneMatch()[0]),
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	entry = s.byVersion[key]
-	if entry == nil {
+	sharedWatch = s.byVersion[key]
+	if sharedWatch == nil {
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		entry = &watch{cancel: cancel, done: make(chan struct{})}
-		s.byVersion[key] = entry
-		go entry.run(ctx, o, &wire.DataRequest{
+		sharedWatch = &watch{cancel: cancel, done: make(chan struct{})}
+		s.byVersion[key] = sharedWatch
+		go sharedWatch.run(ctx, routes, &wire.DataRequest{
 			Method: http.MethodGet, Table: key.table, Namespace: key.namespace, Id: request.GetId(),
 			IfNoneMatch: request.GetIfNoneMatch(),
 		})
 	}
-	entry.waiters++
-	return entry, func() {
+	sharedWatch.waiterCount++
+	return sharedWatch, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		entry.waiters--
-		if entry.waiters == 0 {
-			entry.cancel()
+		sharedWatch.waiterCount--
+		if sharedWatch.waiterCount == 0 {
+			sharedWatch.cancel()
 			delete(s.byVersion, key)
 		}
 	}
 }
 
-func (w *watch) run(ctx context.Context, o Data, request *wire.DataRequest) {
+func (w *watch) run(ctx context.Context, routes DataRoutes, request *wire.DataRequest) {
 	defer close(w.done)
-	for again := true; again; again = w.err == nil && isNotModified(w.response) {
-		request.WaitMs = uint64(maxWait.Milliseconds())
-		w.response, w.err = o.Ask(ctx, request)
+	for unchanged := true; unchanged; unchanged = w.err == nil && isNotModified(w.response) {
+		request.WaitMs = uint64(maxLongPollWait.Milliseconds())
+		w.response, w.err = routes.SendToQueue(ctx, request)
 	}
 }

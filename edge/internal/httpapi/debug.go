@@ -10,11 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// serveDebug serves /debug/store and /debug/promql/eval, which inspect the metrics that scaling triggers
-// read, as in SlimFaas for .NET. The leading scaler holds these metrics.
-func (a *API) serveDebug(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
+// serveDebug serves /debug/store and /debug/promql/eval, as in SlimFaas for .NET. They show the metrics that
+// are scraped from functions for autoscaling. The leading scaler stores these metrics, and serves them
+// through the same bus request as /explain.
+func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
 	request := &wire.ExplainRequest{}
-	switch what := strings.Trim(strings.ToLower(in.Rest), "/"); {
+	switch what := strings.Trim(strings.ToLower(info.Rest), "/"); {
 	case what == "store" && r.Method == http.MethodGet:
 		request.Metrics = true
 	case what == "promql/eval" && r.Method == http.MethodPost:
@@ -33,14 +34,14 @@ func (a *API) serveDebug(o Operator, w http.ResponseWriter, r *http.Request, in 
 			return
 		}
 		if body.Deployment != "" {
-			request.Function = a.fullName(body.Deployment)
+			request.Function = a.canonicalFunctionName(body.Deployment)
 		}
 		request.Query = &wire.MetricsQuery{Query: body.Query, Source: body.Source, AtUnixSeconds: body.NowUnixSeconds}
 	default:
 		Refuse(w, validate.NotFound())
 		return
 	}
-	response, err := o.askScaler(r.Context(), request)
+	response, err := o.queryLeadingScaler(r.Context(), request)
 	switch {
 	case err != nil || !response.GetFound():
 		o.Log.Warn("metrics request to the scaler failed", "err", err)

@@ -16,74 +16,75 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// maxDisplayedBody is how many bytes of a body are shown to an operator.
-const maxDisplayedBody = 64 << 10
+// maxDisplayedBodyBytes is how many bytes of a body are shown to an operator.
+const maxDisplayedBodyBytes = 64 << 10
 
-// Calls is the part of the queue's client that reads one call.
-type Calls struct {
-	Get    func(context.Context, *wire.GetCallRequest) (*wire.GetCallResponse, error)
-	Result func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
+// CallReader is the part of the queue's client that reads one call.
+type CallReader struct {
+	GetCall   func(context.Context, *wire.GetCallRequest) (*wire.GetCallResponse, error)
+	GetResult func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error)
 }
 
-// callDetails is the response of /async-calls/{id}/details.
+// callDetails is the response of /async-calls/{id}/details. The embedded callview.Line is the call's summary,
+// as shown in lists of calls.
 type callDetails struct {
 	callview.Line
-	Request  *messageView  `json:"Request"`  // null if no longer stored
-	Response *messageView  `json:"Answer"`   // null if not stored
-	Attempts []attemptView `json:"Attempts"` // those that the edges remember, newest first
+	Request  *messageJSON  `json:"Request"`  // null if no longer stored
+	Response *messageJSON  `json:"Answer"`   // null if not stored
+	Attempts []attemptJSON `json:"Attempts"` // newest first; edges keep only recent ones
 }
 
-// messageView is a stored HTTP request or response, rendered as text.
-type messageView struct {
-	Line    string   `json:"Line"`    // the start line, without the HTTP version
-	Headers []string `json:"Headers"` // "name: value"
-	Body    string   `json:"Body"`
-	Omitted string   `json:"Omitted,omitempty"` // why the body is missing or truncated
+// messageJSON is a stored HTTP request or response, rendered as text.
+type messageJSON struct {
+	StartLine      string   `json:"Line"`    // the start line, without the HTTP version
+	Headers        []string `json:"Headers"` // "name: value"
+	Body           string   `json:"Body"`
+	OmissionReason string   `json:"Omitted,omitempty"` // why the body is missing or truncated
 }
 
-// attemptView describes one delivery attempt of an async call or an event.
-type attemptView struct {
+// attemptJSON describes one delivery attempt of an async call or an event.
+type attemptJSON struct {
 	Event      string  `json:"Event,omitempty"`
-	Call       string  `json:"Call,omitempty"` // the call's id
+	CallID     string  `json:"Call,omitempty"`
 	Edge       string  `json:"Edge"`
 	Replica    string  `json:"Replica"`
-	Number     uint32  `json:"Number"` // for a call, the attempt's number; for an event, the count of attempts
-	At         *string `json:"At"`
+	Number     uint32  `json:"Number"` // a call's attempt number, or an event's total attempts
+	StartedAt  *string `json:"At"`
 	DurationMs uint64  `json:"DurationMs"`
 	Status     uint32  `json:"Status"` // 0 if there was no response
 	Error      string  `json:"Error,omitempty"`
 }
 
-func (o Operator) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []attemptView {
-	all, err := o.CollectAttempts(ctx, query)
+func (o OperatorRoutes) listAttempts(ctx context.Context, query *wire.AttemptsAsk) []attemptJSON {
+	attempts, err := o.CollectAttempts(ctx, query)
 	if err != nil {
 		o.Log.Warn("attempts of some edges could not be collected", "err", err)
 	}
-	views := []attemptView{}
-	for _, a := range all {
-		line := attemptView{
+	entries := []attemptJSON{}
+	for _, a := range attempts {
+		line := attemptJSON{
 			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(),
-			At:         callview.FormatTime(a.GetBeganUnixMs()),
+			StartedAt:  callview.FormatTime(a.GetBeganUnixMs()),
 			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {
-			line.Call = callid.ID(id).String()
+			line.CallID = callid.ID(id).String()
 		}
-		views = append(views, line)
+		entries = append(entries, line)
 	}
-	return views
+	return entries
 }
 
 // serveCallDetails serves /async-calls/{id}/details.
-func (o Operator) serveCallDetails(w http.ResponseWriter, r *http.Request, in *Request) {
-	id, err := callid.Parse(in.Name)
+func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request, info *Request) {
+	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	response, err := o.Calls.Get(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
+	response, err := o.CallReader.GetCall(ctx, &wire.GetCallRequest{Id: id[:], WithRequest: true})
 	if err != nil {
 		o.Log.Warn("reading a call", "call", id.String(), "err", err)
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "The queue did not answer. Ask again."))
@@ -94,29 +95,32 @@ func (o Operator) serveCallDetails(w http.ResponseWriter, r *http.Request, in *R
 		Refuse(w, validate.NotFound())
 		return
 	}
-	d := callDetails{Line: callview.LineOf(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
+	details := callDetails{Line: callview.LineOf(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
 	var request wire.StoredRequest
 	if raw := response.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
-		d.Request = newMessageView(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()),
+		details.Request = newMessageJSON(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()),
 			request.GetHeaders(), request.GetBody(), "")
 		if call.GetSize() > uint64(len(raw)) {
-			d.Request.Omitted = "the body came in parts, and is not shown"
+			details.Request.OmissionReason = "the body came in parts, and is not shown"
 		}
-		d.Method, d.Path = request.GetMethod(), joinPathAndQuery(request.GetPath(), request.GetQuery())
+		details.Method, details.Path = request.GetMethod(), joinPathAndQuery(request.GetPath(), request.GetQuery())
 	}
-	if result, err := o.Calls.Result(ctx, &wire.GetResultRequest{Id: id[:]}); err == nil && len(result.GetAnswer()) > 0 {
-		var stored wire.StoredAnswer
-		if proto.Unmarshal(result.GetAnswer(), &stored) == nil {
-			line := strings.TrimSpace(fmt.Sprint(stored.GetStatus(), " ", http.StatusText(int(stored.GetStatus()))))
-			d.Response = newMessageView(line, stored.GetHeaders(), stored.GetBody(), stored.GetOmitted())
+	if result, err := o.CallReader.GetResult(ctx, &wire.GetResultRequest{Id: id[:]}); err == nil &&
+		len(result.GetAnswer()) > 0 {
+		var storedResponse wire.StoredAnswer
+		if proto.Unmarshal(result.GetAnswer(), &storedResponse) == nil {
+			line := strings.TrimSpace(fmt.Sprint(storedResponse.GetStatus(), " ",
+				http.StatusText(int(storedResponse.GetStatus()))))
+			details.Response = newMessageJSON(line, storedResponse.GetHeaders(), storedResponse.GetBody(),
+				storedResponse.GetOmitted())
 		}
 	}
-	WriteJSON(w, d)
+	WriteJSON(w, details)
 }
 
-// newMessageView renders a message as text. It redacts credentials, which are not needed to diagnose a call.
-func newMessageView(line string, headers []*wire.Header, body []byte, omitted string) *messageView {
-	m := &messageView{Line: line, Headers: []string{}, Omitted: omitted}
+// newMessageJSON renders a message as text. It redacts credentials, which are not needed to diagnose a call.
+func newMessageJSON(startLine string, headers []*wire.Header, body []byte, omissionReason string) *messageJSON {
+	m := &messageJSON{StartLine: startLine, Headers: []string{}, OmissionReason: omissionReason}
 	for _, h := range headers {
 		for _, value := range h.GetValues() {
 			switch http.CanonicalHeaderKey(h.GetName()) {
@@ -127,18 +131,18 @@ func newMessageView(line string, headers []*wire.Header, body []byte, omitted st
 		}
 	}
 	size := len(body)
-	if size > maxDisplayedBody {
-		body = body[:maxDisplayedBody]
+	if size > maxDisplayedBodyBytes {
+		body = body[:maxDisplayedBodyBytes]
 		if last, n := utf8.DecodeLastRune(body); last == utf8.RuneError && n == 1 { // truncated in mid-character
 			for len(body) > 1 && !utf8.RuneStart(body[len(body)-1]) {
 				body = body[:len(body)-1]
 			}
 			body = body[:len(body)-1]
 		}
-		m.Omitted = fmt.Sprintf("this is the beginning of %d bytes", size)
+		m.OmissionReason = fmt.Sprintf("this is the beginning of %d bytes", size)
 	}
 	if !utf8.Valid(body) {
-		m.Omitted = fmt.Sprintf("the body has %d bytes that are no text", size)
+		m.OmissionReason = fmt.Sprintf("the body has %d bytes that are no text", size)
 		return m
 	}
 	m.Body = string(body)
@@ -152,32 +156,33 @@ func joinPathAndQuery(path, query string) string {
 	return path + "?" + query
 }
 
-// activity is the response of /activity/{function}.
-type activity struct {
-	Replicas      []replicaView `json:"Replicas"`
+// activityResponse is the response of /activity/{function}.
+type activityResponse struct {
+	Replicas      []replicaJSON `json:"Replicas"`
 	Subscriptions []string      `json:"Hears"`  // event names
-	Events        []attemptView `json:"Events"` // recent deliveries, newest first, as in Calls
-	Calls         []attemptView `json:"Calls"`
-	Public        publicAddress `json:"Public"`
+	EventAttempts []attemptJSON `json:"Events"` // recent, newest first; likewise CallAttempts
+	CallAttempts  []attemptJSON `json:"Calls"`
+	PublicAddress publicAddress `json:"Public"`
 }
 
-func (a *API) serveActivity(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.findOrRefuse(w, in)
+func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return
 	}
-	result := activity{
-		Replicas: localViewOf(f).Replicas, Subscriptions: []string{}, Events: []attemptView{}, Calls: []attemptView{},
+	result := activityResponse{
+		Replicas: localFunctionStateOf(f).Replicas, Subscriptions: []string{}, EventAttempts: []attemptJSON{},
+		CallAttempts: []attemptJSON{},
 	}
-	result.Public = a.publicAddress(f)
+	result.PublicAddress = a.publicAddress(f)
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}
 	for _, line := range o.listAttempts(r.Context(), &wire.AttemptsAsk{Function: f.Name()}) {
 		if line.Event != "" {
-			result.Events = append(result.Events, line)
+			result.EventAttempts = append(result.EventAttempts, line)
 		} else {
-			result.Calls = append(result.Calls, line)
+			result.CallAttempts = append(result.CallAttempts, line)
 		}
 	}
 	WriteJSON(w, result)

@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// responseWriter is the innermost writer of every request. It records the response for the access
-// log, and renders the edge's errors as HTML for browser navigations.
+// responseWriter wraps the HTTP server's writer for every request. It records the response's status and size
+// for the access log, and renders the edge's errors as HTML if a browser will display them.
 type responseWriter struct {
 	accesslog.Writer
 	requestHeader http.Header
@@ -27,8 +27,9 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 		return nil, false
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")
-	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'") // frames may show the page
-	return errorPage(p), true
+	// no frame-ancestors: a frame may show the error
+	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+	return renderErrorPage(p), true
 }
 
 // isNavigation reports whether a browser will show the response as a document.
@@ -42,9 +43,9 @@ func isNavigation(header http.Header) bool {
 	return header.Get("Upgrade-Insecure-Requests") == "1" && acceptsHTML(header)
 }
 
-func errorPage(p problem.Problem) []byte {
+func renderErrorPage(p problem.Problem) []byte {
 	var b strings.Builder
-	b.WriteString(PageHead(fmt.Sprintf("%d %s", p.Status, p.Title), ""))
+	b.WriteString(HTMLPageStart(fmt.Sprintf("%d %s", p.Status, p.Title), ""))
 	fmt.Fprintf(&b, "<main><h1>%s</h1>\n", html.EscapeString(p.Title))
 	if p.Detail != "" {
 		fmt.Fprintf(&b, "<p style=\"white-space:pre-wrap;overflow-wrap:anywhere\">%s</p>\n", html.EscapeString(p.Detail))
@@ -57,11 +58,12 @@ func errorPage(p problem.Problem) []byte {
 	return []byte(b.String())
 }
 
-// writeEncoded sends a response from SlimFaas whose body is already encoded. If it is an error, either a
-// problem or a JSON string such as "Invalid id.", a browser navigation gets the HTML error page instead.
-func writeEncoded(w http.ResponseWriter, status int, body []byte) {
-	if p, ok := decodeError(status, body); ok {
-		if page, rendered := problem.Render(w, p); rendered {
+// writeEncodedResponse sends a response that a SlimFaas component has already encoded as JSON. An error body
+// is either an RFC 9457 problem or a JSON string such as "Invalid id.". If a browser would display such an
+// error, it gets the HTML error page instead.
+func writeEncodedResponse(w http.ResponseWriter, status int, body []byte) {
+	if p, ok := decodeErrorBody(status, body); ok {
+		if page, isHTML := problem.Render(w, p); isHTML {
 			body = page
 		}
 	}
@@ -69,7 +71,7 @@ func writeEncoded(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body) // fails only if the caller is gone
 }
 
-func decodeError(status int, body []byte) (p problem.Problem, ok bool) {
+func decodeErrorBody(status int, body []byte) (p problem.Problem, ok bool) {
 	if status < http.StatusBadRequest {
 		return p, false
 	}

@@ -15,19 +15,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const navigate = "Sec-Fetch-Mode: navigate"
+const navigationHeader = "Sec-Fetch-Mode: navigate"
 
 func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 	t.Parallel()
 	const browserAccept = "Accept: text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
-	b := setup(t)
+	fx := newFixture(t)
 	for name, c := range map[string]struct {
 		method  string
 		headers []string
 		page    bool
 	}{
-		"navigation":                 {"GET", []string{navigate, browserAccept}, true},
-		"form":                       {"POST", []string{navigate, browserAccept, "Origin: http://e"}, true},
+		"navigation":                 {"GET", []string{navigationHeader, browserAccept}, true},
+		"form":                       {"POST", []string{navigationHeader, browserAccept, "Origin: http://e"}, true},
 		"navigation over plain HTTP": {"GET", []string{"Upgrade-Insecure-Requests: 1", browserAccept}, true},
 		"fetch": {"GET", []string{
 			"Sec-Fetch-Mode: cors", "Upgrade-Insecure-Requests: 1", browserAccept,
@@ -38,7 +38,7 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 			"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2",
 		}, false},
 	} {
-		w := doRequest(b.api.Public(), externalPeer, c.method, "/function/nothing/", c.headers...)
+		w := doRequest(fx.api.Public(), externalPeer, c.method, "/function/nothing/", c.headers...)
 		want := problem.ContentType
 		if c.page {
 			want = "text/html; charset=utf-8"
@@ -55,14 +55,14 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 
 func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx := newFixture(t)
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		problem.Write(w, problem.Problem{
 			Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second,
 		})
 	})
-	w := doRequest(b.api.Public(), externalPeer, "GET", "/function/fibonacci/", navigate)
+	w := doRequest(fx.api.Public(), externalPeer, "GET", "/function/fibonacci/", navigationHeader)
 	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
 		w.Header().Get("Cache-Control") != "no-store" || w.Header().Get("Refresh") != "" {
 		t.Errorf("got %d %v", w.Code, w.Header())
@@ -76,36 +76,36 @@ func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 
 func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 	t.Parallel()
-	const encoded = `{"type":"urn:slimfaas:invalid","title":"Malformed","status":400,"detail":"limit is a number"}`
-	b := setup(t)
-	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	const problemJSON = `{"type":"urn:slimfaas:invalid","title":"Malformed","status":400,"detail":"limit is a number"}`
+	fx := newFixture(t)
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 		w.Header().Set("Content-Type", problem.ContentType)
 		w.WriteHeader(http.StatusBadRequest)
-		_, _ = io.WriteString(w, encoded)
+		_, _ = io.WriteString(w, problemJSON)
 	})
-	relayed := encoded
-	b.api.HandleQueue(httpapi.Queue{
+	queueResponseBody := problemJSON
+	fx.api.HandleQueue(httpapi.QueueRoutes{
 		Log: slog.New(slog.DiscardHandler),
-		Ask: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
+		SendToLeader: func(context.Context, *wire.AskRequest) (*wire.AskResponse, error) {
 			return &wire.AskResponse{
-				Status: 400, Header: map[string]string{"Content-Type": problem.ContentType}, Body: []byte(relayed),
+				Status: 400, Header: map[string]string{"Content-Type": problem.ContentType}, Body: []byte(queueResponseBody),
 			}, nil
 		},
 	})
-	h := b.api.Internal()
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 ||
+	h := fx.api.InternalHandler()
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
 		!strings.Contains(w.Body.String(), ">limit is a number</p>") {
 		t.Errorf("an error of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters"); w.Body.String() != encoded {
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters"); w.Body.String() != problemJSON {
 		t.Errorf("an error of the queue for a program: got %s", w.Body)
 	}
-	relayed = `"Invalid id."`
-	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigate); w.Code != 400 ||
+	queueResponseBody = `"Invalid id."`
+	if w := doRequest(h, loopbackPeer, "GET", "/dead-letters", navigationHeader); w.Code != 400 ||
 		!strings.Contains(w.Body.String(), ">Invalid id.</p>") {
 		t.Errorf("a JSON string of the queue for a browser: got %d %s", w.Code, w.Body)
 	}
-	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigate); w.Body.String() != encoded ||
+	if w := doRequest(h, loopbackPeer, "GET", "/function/fibonacci/", navigationHeader); w.Body.String() != problemJSON ||
 		w.Header()["Vary"] != nil {
 		t.Errorf("an error of a function: got %v %s", w.Header(), w.Body)
 	}

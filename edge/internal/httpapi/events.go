@@ -17,31 +17,32 @@ import (
 // namespaces.
 const headerForwardCredentials = "Slimfaas-Forward-Credentials"
 
-// Events holds the dependencies of /publish-event.
-type Events struct {
-	// Publish starts delivering an event, and sends the results on report. permitted is false if the caller
-	// may not reach any subscriber. release is called once, when the request is no longer needed.
+// EventRoutes serves /publish-event, and holds its dependencies.
+type EventRoutes struct {
+	// Publish starts delivering an event, and sends the result for each replica on resultsCh. permitted is
+	// false if the publisher may not reach any subscriber. release is called once, when the request's memory
+	// is no longer needed.
 	Publish func(
-		ctx context.Context, event string, from access.Caller, credentials bool, request *wire.StoredRequest, release func(),
-	) (report <-chan []*wire.EventResult, permitted bool, err error)
-	// MaxMessage returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
+		ctx context.Context, event string, publisher access.Caller, forwardCredentials bool, request *wire.StoredRequest,
+		release func(),
+	) (resultsCh <-chan []*wire.EventResult, permitted bool, err error)
+	// MaxWorkerMessageBytes returns the size in bytes of the largest message that the subscribed workers accept, or 0 if
 	// no worker subscribes.
-	MaxMessage func(event string, from access.Caller) int64
-	// Budget limits the events that are being delivered at one time. MaxBody is the maximum body size in
-	// bytes.
-	Budget  *message.Budget
-	MaxBody int64
+	MaxWorkerMessageBytes func(event string, publisher access.Caller) int64
+	// Budget limits the number and memory of the events that are being delivered at one time.
+	Budget       *message.Budget
+	MaxBodyBytes int64
 }
 
 // HandleEvents registers /publish-event.
-func (a *API) HandleEvents(o Events) {
-	a.bodyLimits[route.PublishEvent] = message.Limit{Bytes: o.MaxBody, Setting: "EDGE_EVENT_MAX_BODY_BYTES"}
-	a.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a *API) HandleEvents(routes EventRoutes) {
+	a.bodyLimits[route.PublishEvent] = message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"}
+	a.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *Request) {
 		if !a.Synced() {
-			refuseNotSynced(w)
+			refuseFunctionTableNotSynced(w)
 			return
 		}
-		o.servePublish(w, r, in)
+		routes.servePublish(w, r, info)
 	})
 }
 
@@ -50,25 +51,26 @@ type eventResult struct {
 	Function   string `json:"Function"`
 	Replica    string `json:"Replica"`
 	Status     uint32 `json:"Status"` // 0 if there was no response
-	Tries      uint32 `json:"Tries"`
+	Attempts   uint32 `json:"Tries"`
 	Error      string `json:"Error"` // empty if delivered
 	DurationMs uint64 `json:"DurationMs"`
 }
 
-func (e Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request) {
-	share, err := e.Budget.Reserve(in.QuotaKey())
+func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *Request) {
+	reservation, err := e.Budget.Reserve(info.QuotaKey())
 	if err != nil {
-		refuseBody(w, r, err, in.bodyLimit)
+		refuseBody(w, r, err, info.bodyLimit)
 		return
 	}
-	body, ok := readBody(w, r, in.bodyLimit, share)
-	if !ok || !e.checkEventFitsWorkers(w, r, in, int64(len(body))) {
-		share.Release()
+	body, ok := readBody(w, r, info.bodyLimit, reservation)
+	if !ok || !e.checkEventFitsWorkers(w, r, info, int64(len(body))) {
+		reservation.Release()
 		return
 	}
-	request := message.NewStoredRequest(r, in.Rest, in.Query, body, "", in.Caller.ViaProxy)
-	credentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
-	report, permitted, err := e.Publish(r.Context(), in.Name, in.Caller, credentials, request, share.Release)
+	request := message.NewStoredRequest(r, info.Rest, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	forwardCredentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
+	resultsCh, permitted, err := e.Publish(r.Context(), info.Name, info.Caller, forwardCredentials, request,
+		reservation.Release)
 	switch {
 	case err != nil:
 		problem.Write(w,
@@ -80,19 +82,20 @@ func (e Events) servePublish(w http.ResponseWriter, r *http.Request, in *Request
 	}
 	var results []*wire.EventResult
 	select {
-	case results = <-report:
+	case results = <-resultsCh:
 	case <-r.Context().Done(): // the caller disconnected; delivery continues
 		panic(http.ErrAbortHandler)
 	}
-	if !ParsePreferences(r.Header["Prefer"]).Representation {
+	if !ParsePreferences(r.Header["Prefer"]).ReturnRepresentation {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
 	entries := make([]eventResult, len(results))
-	for i, x := range results {
+	for i, result := range results {
 		entries[i] = eventResult{
-			Function: x.GetFunction(), Replica: x.GetReplica(), Status: x.GetStatus(), Tries: x.GetTries(),
-			Error: x.GetError(), DurationMs: x.GetDurationMs(),
+			Function: result.GetFunction(), Replica: result.GetReplica(), Status: result.GetStatus(),
+			Attempts: result.GetTries(),
+			Error:    result.GetError(), DurationMs: result.GetDurationMs(),
 		}
 	}
 	w.Header().Set("Preference-Applied", "return=representation")

@@ -21,60 +21,61 @@ type eventsFixture struct {
 	*fixture
 	published    []*wire.StoredRequest
 	publishCalls int
-	err          error
+	publishErr   error
 }
 
-func setupEvents(t *testing.T) *eventsFixture {
+func newEventsFixture(t *testing.T) *eventsFixture {
 	t.Helper()
-	b := &eventsFixture{fixture: setup(t)}
-	b.api.MaxBody = 1 << 20
-	b.api.HandleEvents(httpapi.Events{
+	fx := &eventsFixture{fixture: newFixture(t)}
+	fx.api.MaxBody = 1 << 20
+	fx.api.HandleEvents(httpapi.EventRoutes{
 		Publish: func(
-			_ context.Context, event string, from access.Caller, _ bool, request *wire.StoredRequest, release func(),
+			_ context.Context, event string, publisher access.Caller, _ bool, request *wire.StoredRequest, release func(),
 		) (<-chan []*wire.EventResult, bool, error) {
 			defer release()
-			b.publishCalls++
-			if event != "reload" && (event != "inside" || !from.Internal && !b.functions.Trusts(from.Addr)) {
+			fx.publishCalls++
+			if event != "reload" && (event != "inside" || !publisher.Internal && !fx.functions.Trusts(publisher.Addr)) {
 				return nil, false, nil
 			}
-			b.published = append(b.published, request)
+			fx.published = append(fx.published, request)
 			report := make(chan []*wire.EventResult, 1)
 			report <- []*wire.EventResult{
 				{Function: "f", Replica: "fn-f-0", Status: 200, Tries: 2, DurationMs: 12},
 				{Function: "f", Replica: "fn-f-1", Tries: 1, Error: "connection refused"},
 			}
-			return report, true, b.err
+			return report, true, fx.publishErr
 		},
-		Budget: message.NewBudget(1, 1<<20, quota.Rule{Percent: 100}), MaxBody: 1000,
+		Budget: message.NewBudget(1, 1<<20, quota.Rule{Percent: 100}), MaxBodyBytes: 1000,
 	})
-	return b
+	return fx
 }
 
 func TestPublishResponses(t *testing.T) {
 	t.Parallel()
-	b := setupEvents(t)
+	fx := newEventsFixture(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		for _, target := range []string{"/publish-event/reload", "/publish-event/reload/a%2Fb/?x=1"} {
-			if w := doRequest(b.api.Public(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
+			if w := doRequest(fx.api.Public(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
 				t.Errorf("%s %s: %d %s", method, target, w.Code, w.Body)
 			}
 		}
 	}
-	if got := b.published[1]; got.GetMethod() != "GET" || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=1" {
+	if got := fx.published[1]; got.GetMethod() != "GET" || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=1" {
 		t.Errorf("published %v", got)
 	}
-	wantProblem(t, "unknown", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/toto"), 404)
-	wantProblem(t, "another case", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/Reload"), 404)
-	wantProblem(t, "private, from outside",
-		doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
-	if w := doRequest(b.api.Public(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
+	wantProblem(t, "unknown", doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/toto"), 404)
+	wantProblem(t, "event name in different letter case",
+		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/Reload"), 404)
+	wantProblem(t, "private event, external caller",
+		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
+	if w := doRequest(fx.api.Public(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
 		t.Errorf("private, from inside: %d", w.Code)
 	}
 	for preference, want := range map[string]int{
 		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200,
 		"return=minimal": 204, "representation": 204,
 	} {
-		w := doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
+		w := doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
 		if w.Code != want {
 			t.Errorf("Prefer: %s: %d, want %d", preference, w.Code, want)
 		}
@@ -85,17 +86,18 @@ func TestPublishResponses(t *testing.T) {
 	r := httptest.NewRequest("POST", "/publish-event/reload", strings.NewReader(strings.Repeat("x", 1001)))
 	r.RemoteAddr = externalPeer
 	w := httptest.NewRecorder()
-	before := b.publishCalls
-	b.api.Public().ServeHTTP(w, r)
+	before := fx.publishCalls
+	fx.api.Public().ServeHTTP(w, r)
 	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
 		"(EDGE_EVENT_MAX_BODY_BYTES)") {
 		t.Errorf("the setting is not named: %v", p)
 	}
-	if b.publishCalls != before {
+	if fx.publishCalls != before {
 		t.Error("a body over the limit was published")
 	}
-	b.err = errors.New("stopping")
-	wantProblem(t, "stopping", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
-	b.synced = false
-	wantProblem(t, "no table yet", doRequest(b.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
+	fx.publishErr = errors.New("stopping")
+	wantProblem(t, "stopping", doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
+	fx.functionTableSynced = false
+	wantProblem(t, "function table not synced",
+		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// selectFileRange applies the request's Range header to full, the leader's 200 response for a file of the
-// given size. It returns the status and header to send, and the byte range of the body. If the range is not
-// satisfiable, it responds with 416 and returns false.
+// selectFileRange applies the request's Range header to fullResponse, the queue's 200 response for a whole
+// file of the given size. It returns the status and header to send, and the byte range of the body. If the
+// range is not satisfiable, it responds with 416 and returns false.
 func selectFileRange(
-	w http.ResponseWriter, r *http.Request, full *wire.AskResponse, size uint64,
+	w http.ResponseWriter, r *http.Request, fullResponse *wire.AskResponse, size uint64,
 ) (*wire.AskResponse, data.Range, bool) {
-	part, status := data.Range{Length: size}, http.StatusOK
+	byteRange, status := data.Range{Length: size}, http.StatusOK
 	if r.Method == http.MethodGet {
-		part, status = data.SelectRange(r.Header, full.GetHeader()["Etag"], size)
+		byteRange, status = data.SelectRange(r.Header, fullResponse.GetHeader()["Etag"], size)
 	}
 	if status == http.StatusRequestedRangeNotSatisfiable {
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", size))
@@ -31,53 +31,53 @@ func selectFileRange(
 			Type: "urn:slimfaas:range-not-satisfiable", Title: "Range not satisfiable", Status: status,
 			Detail: fmt.Sprintf("The file has %d bytes, and none of them is in the range.", size),
 		})
-		return nil, part, false
+		return nil, byteRange, false
 	}
-	header := map[string]string{"Accept-Ranges": "bytes", "Content-Length": strconv.FormatUint(part.Length, 10)}
-	maps.Copy(header, full.GetHeader())
+	header := map[string]string{"Accept-Ranges": "bytes", "Content-Length": strconv.FormatUint(byteRange.Length, 10)}
+	maps.Copy(header, fullResponse.GetHeader())
 	if status == http.StatusPartialContent {
-		header["Content-Range"] = fmt.Sprintf("bytes %d-%d/%d", part.Offset, part.Offset+part.Length-1, size)
+		header["Content-Range"] = fmt.Sprintf("bytes %d-%d/%d", byteRange.Offset, byteRange.Offset+byteRange.Length-1, size)
 	}
-	return &wire.AskResponse{Status: uint32(status), Header: header}, part, true //nolint:gosec // a status is small
+	return &wire.AskResponse{Status: uint32(status), Header: header}, byteRange, true //nolint:gosec // a status is small
 }
 
-// sendSmallFile responds with a file that came inside the leader's response.
-func sendSmallFile(w http.ResponseWriter, r *http.Request, full *wire.AskResponse) {
-	reply, part, ok := selectFileRange(w, r, full, uint64(len(full.GetBody())))
+// sendSmallFile responds with a file that is small enough to be included in the queue's response.
+func sendSmallFile(w http.ResponseWriter, r *http.Request, fullResponse *wire.AskResponse) {
+	reply, byteRange, ok := selectFileRange(w, r, fullResponse, uint64(len(fullResponse.GetBody())))
 	if !ok {
 		return
 	}
 	if r.Method != http.MethodHead {
-		reply.Body = full.GetBody()[part.Offset:][:part.Length]
+		reply.Body = fullResponse.GetBody()[byteRange.Offset:][:byteRange.Length]
 	}
 	relayResponse(w, reply)
 }
 
-// sendFile streams a file from the queue. If a part cannot be read, it aborts the response so that the caller
-// notices.
-func (d Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, response *wire.DataResponse) {
-	stored := response.GetFile()
-	reply, part, ok := selectFileRange(w, r, response.GetAnswer(), stored.GetSize())
+// sendFile streams a file from the queue. If reading fails midway, it aborts the response so that the caller
+// notices that the file is incomplete.
+func (d DataRoutes) sendFile(w http.ResponseWriter, r *http.Request, info *Request, response *wire.DataResponse) {
+	storedFile := response.GetFile()
+	reply, byteRange, ok := selectFileRange(w, r, response.GetAnswer(), storedFile.GetSize())
 	if !ok || r.Method == http.MethodHead {
-		d.releaseFile(r.Context(), stored)
+		d.unpinFile(r.Context(), storedFile)
 		if ok {
 			relayResponse(w, reply)
 		}
 		return
 	}
-	if !acquireTransferSlot(w, in, d.Downloads) {
+	if !acquireTransferSlot(w, info, d.DownloadSlots) {
 		return
 	}
-	defer d.Downloads.Release(in.QuotaKey(), 1)
+	defer d.DownloadSlots.Release(info.QuotaKey(), 1)
 	var file io.ReadCloser
-	if part.Length == stored.GetSize() {
-		file = d.Download(r.Context(), stored)
+	if byteRange.Length == storedFile.GetSize() {
+		file = d.Download(r.Context(), storedFile)
 	} else {
-		file = d.DownloadRange(r.Context(), stored, part.Offset, part.Length)
+		file = d.DownloadRange(r.Context(), storedFile, byteRange.Offset, byteRange.Length)
 	}
 	defer file.Close()
-	control := http.NewResponseController(w)
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
+	controller := http.NewResponseController(w)
+	defer func() { _ = controller.SetWriteDeadline(time.Time{}) }()
 	relayResponse(w, reply)
 	chunk := make([]byte, wire.PartSize/4)
 	for {
@@ -91,17 +91,18 @@ func (d Data) sendFile(w http.ResponseWriter, r *http.Request, in *Request, resp
 			}
 			panic(http.ErrAbortHandler)
 		}
-		_ = control.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
+		_ = controller.SetWriteDeadline(time.Now().Add(dataWriteTimeout)) // test writers do not support deadlines
 		if _, err := w.Write(chunk[:n]); err != nil {
 			panic(http.ErrAbortHandler) // the caller has gone
 		}
 	}
 }
 
-// releaseFile tells the leader that no download follows, by reading the last byte. The leader would otherwise keep this
-// version of the file for some seconds, and polling a file that is often replaced would fill the store.
-func (d Data) releaseFile(ctx context.Context, stored *wire.StoredFile) {
-	last := d.DownloadRange(ctx, stored, stored.GetSize()-1, 1)
-	defer last.Close()
-	_, _ = io.Copy(io.Discard, last) // after a failure, the version is only kept longer
+// unpinFile tells the queue that a file will not be downloaded after all. After a lookup, the queue keeps
+// that version of the file for some seconds or until its last byte has been read, so unpinFile reads the last
+// byte. Without this, HEAD requests for a file that is often replaced would fill the store with old versions.
+func (d DataRoutes) unpinFile(ctx context.Context, storedFile *wire.StoredFile) {
+	lastByte := d.DownloadRange(ctx, storedFile, storedFile.GetSize()-1, 1)
+	defer lastByte.Close()
+	_, _ = io.Copy(io.Discard, lastByte) // on failure, the queue just keeps the version until its timeout
 }

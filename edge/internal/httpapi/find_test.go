@@ -9,7 +9,7 @@ import (
 
 func TestShortNameMeansOwnNamespace(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	fx := newFixture(t)
 	for name, record := range map[string]*wire.FunctionRecord{
 		"api.own":    {Workload: "api.own", Namespace: "own"},
 		"api.shop":   {Workload: "api.shop", Namespace: "shop"},
@@ -19,14 +19,14 @@ func TestShortNameMeansOwnNamespace(t *testing.T) {
 		"worker.own": {Kind: wire.KindWorker, Namespace: "own"},
 	} {
 		record.OwnNamespace = "own"
-		b.addFunction(name, function.Specification{}, record)
+		fx.addFunction(name, function.Specification{}, record)
 	}
 	for name, want := range map[string]string{
 		"api": "api.own", "api.own": "api.own", "api.shop": "api.shop", "v1.api": "v1.api.own",
 		"cart": "", "dotted": "", "worker": "",
 	} {
 		got := ""
-		if f, ok := b.api.Find(name); ok {
+		if f, ok := fx.api.FindFunction(name); ok {
 			got = f.Name()
 		}
 		if got != want {

@@ -7,12 +7,12 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/route"
 )
 
-// HandleHealth registers /health and /ready, which respond as in SlimFaas for .NET. ready returns nil if the
-// edge is ready. If metrics is not nil, it serves /metrics.
-func (a *API) HandleHealth(ready func() error, metrics http.Handler) {
+// HandleHealth registers /health and /ready, which respond as in SlimFaas for .NET. checkReady returns nil if
+// the edge is ready. If metrics is not nil, it is registered for /metrics.
+func (a *API) HandleHealth(checkReady func() error, metrics http.Handler) {
 	a.Handle(route.Health, func(w http.ResponseWriter, _ *http.Request, _ *Request) { writeText(w, http.StatusOK, "OK") })
 	a.Handle(route.Ready, func(w http.ResponseWriter, _ *http.Request, _ *Request) {
-		if ready() != nil { // only the admin listener gives the reason
+		if checkReady() != nil { // the error is not shown to public callers; the admin listener's /ready shows it
 			writeText(w, http.StatusServiceUnavailable, "NOT_READY")
 			return
 		}

@@ -8,26 +8,27 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/health"
 )
 
-// healthCheckTimeout is long enough to detect that the queue is not responding.
+// healthCheckTimeout limits the wait for the health issues. It exceeds the health checker's own timeout for
+// the queue, so that an unresponsive queue is reported as an issue.
 const healthCheckTimeout = 3 * time.Second
 
-// addHealthIssues adds the health issues to the response of GET /?troubles, if the caller may use the
-// operator routes.
-func (a *API) addHealthIssues(h *homeResponse, r *http.Request, in *Request) {
-	if a.HealthIssues == nil || !in.Caller.Operator || !in.OnInternalListener && !a.InternalOnPublic ||
+// addHealthIssues adds the health issues to the response of GET /, if the request has the query parameter
+// "troubles" and the caller may use the operator routes.
+func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *Request) {
+	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
 		!r.URL.Query().Has("troubles") {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), healthCheckTimeout)
 	defer cancel()
-	issues, known := a.HealthIssues(ctx)
-	if !known {
+	issues, ok := a.HealthIssues(ctx)
+	if !ok {
 		return
 	}
-	h.Issues = health.Summarize(issues)
-	worst := health.WorstByFunction(issues)
-	for i := range h.Functions {
-		entry := &h.Functions[i]
-		entry.Issue, entry.IssueText = worst[entry.Name].Kind, worst[entry.Name].Text
+	response.Issues = health.Summarize(issues)
+	worstIssues := health.WorstByFunction(issues)
+	for i := range response.Functions {
+		entry := &response.Functions[i]
+		entry.IssueKind, entry.IssueText = worstIssues[entry.Name].Kind, worstIssues[entry.Name].Text
 	}
 }

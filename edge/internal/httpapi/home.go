@@ -24,17 +24,17 @@ type homeResponse struct {
 
 type homeFunction struct {
 	functionStatus
-	State  string `json:"State"`            // Ready, Starting or Asleep; any dashboard.State if Reason is set
+	State  string `json:"State"`            // Ready, Starting or Asleep; privileged callers get a dashboard.State
 	Reason string `json:"Reason"`           // explains the desired replica count; empty if hidden from the caller
-	Paused bool   `json:"Paused,omitempty"` // hidden together with Reason
+	Paused bool   `json:"Paused,omitempty"` // false if hidden from the caller
 
-	Issue     health.Kind `json:"Trouble,omitempty"` // the most severe health issue
+	IssueKind health.Kind `json:"Trouble,omitempty"` // the most severe health issue
 	IssueText string      `json:"TroubleText,omitempty"`
 }
 
 type homeLink struct {
-	Path  string `json:"Path"`
-	About string `json:"About"`
+	Path        string `json:"Path"`
+	Description string `json:"About"`
 }
 
 var homeLinks = []homeLink{
@@ -44,7 +44,7 @@ var homeLinks = []homeLink{
 	{"/ready", "whether it should be sent requests"},
 }
 
-func coarseState(f *replica.Function, s functionStatus) string {
+func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
 	switch {
 	case s.NumberReady > 0:
 		return "Ready"
@@ -54,18 +54,18 @@ func coarseState(f *replica.Function, s functionStatus) string {
 	return "Asleep"
 }
 
-// maySeeDetails reports whether the caller may see the version and the reasons for scaling decisions.
-// External callers see at / only what /status-functions shows.
-func (in *Request) maySeeDetails() bool {
-	return in.OnInternalListener || in.Caller.Internal || in.Caller.Operator
+// maySeeDetails reports whether the caller may see the edge's version and the reasons for scaling decisions.
+// To an external caller, GET / reveals no more than /status-functions does.
+func (info *Request) maySeeDetails() bool {
+	return info.OnInternalListener || info.Caller.Internal || info.Caller.IsOperator
 }
 
 // homeEntry returns the entry for f, with only the details that the caller may see.
-func (in *Request) homeEntry(f *replica.Function) homeFunction {
-	s := in.statusFor(f)
-	entry := homeFunction{functionStatus: s, State: coarseState(f, s)}
-	if in.maySeeDetails() && in.maySeeReplicaCount(f) || in.isInternalTo(f) {
-		row := dashboard.Describe(f)
+func (info *Request) homeEntry(f *replica.Function) homeFunction {
+	s := info.visibleStatus(f)
+	entry := homeFunction{functionStatus: s, State: stateFromReplicaCounts(f, s)}
+	if info.maySeeDetails() && info.maySeeReplicaCount(f) || info.isInternalTo(f) {
+		row := dashboard.DescribeFunction(f)
 		entry.State, entry.Reason, entry.Paused = string(row.State), row.Reason, row.Paused
 	}
 	return entry
@@ -84,49 +84,49 @@ func startingReplicas(f *replica.Function) (names []string) {
 // HandleHome registers GET /, an overview of the installation as HTML or JSON. On the internal listener,
 // browsers get the dashboard instead.
 func (a *API) HandleHome(version string) {
-	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		wantsPage := WantsPage(r)
+	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		wantsPage := WantsHTMLPage(r)
 		if wantsPage && a.dashboard != nil {
-			if in.OnInternalListener && assets.Serve(w, r, "index.html") ||
-				!in.OnInternalListener && a.redirectToDashboard(w, r, in) {
+			if info.OnInternalListener && assets.Serve(w, r, "index.html") ||
+				!info.OnInternalListener && a.redirectToDashboard(w, r, info) {
 				return
 			}
 		}
-		h := homeResponse{Functions: []homeFunction{}, Links: []homeLink{}}
-		if in.maySeeDetails() {
-			h.Version = version
+		response := homeResponse{Functions: []homeFunction{}, Links: []homeLink{}}
+		if info.maySeeDetails() {
+			response.Version = version
 		}
 		for _, f := range a.Functions.All() {
-			h.Functions = append(h.Functions, in.homeEntry(f))
+			response.Functions = append(response.Functions, info.homeEntry(f))
 		}
 		for _, link := range homeLinks {
 			if a.handlers[route.Parse(link.Path).Family] != nil { // metrics can be turned off
-				h.Links = append(h.Links, link)
+				response.Links = append(response.Links, link)
 			}
 		}
 		if !wantsPage {
-			a.addHealthIssues(&h, r, in)
-			WriteJSON(w, h)
+			a.addHealthIssues(&response, r, info)
+			WriteJSON(w, response)
 			return
 		}
 		SetPageHeaders(w)
-		_, _ = w.Write([]byte(h.renderHTML())) // fails only if the caller is gone
+		_, _ = w.Write([]byte(response.renderHTML())) // fails only if the caller is gone
 	})
 }
 
-func (h homeResponse) renderHTML() string {
+func (response homeResponse) renderHTML() string {
 	var b strings.Builder
-	b.WriteString(PageHead("SlimFaas", ""))
+	b.WriteString(HTMLPageStart("SlimFaas", ""))
 	b.WriteString("<h1>SlimFaas</h1>\n")
-	if h.Version != "" {
-		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(h.Version))
+	if response.Version != "" {
+		fmt.Fprintf(&b, "<p>%s</p>\n", html.EscapeString(response.Version))
 	}
-	if len(h.Functions) == 0 {
+	if len(response.Functions) == 0 {
 		b.WriteString(
 			"<p>There is no function yet: give a deployment the annotation <code>SlimFaas/Function: \"true\"</code>.</p>\n")
 	} else {
 		b.WriteString("<table><tr><th>function<th>state<th>replicas<th>visibility<th>why</tr>\n")
-		for _, f := range h.Functions {
+		for _, f := range response.Functions {
 			name := html.EscapeString(f.Name)
 			fmt.Fprintf(&b, "<tr><td>%s<td>%s<td>%d of %d<td>%s<td>%s</tr>\n", name, f.State, f.NumberReady, f.NumberRequested,
 				html.EscapeString(f.Visibility), html.EscapeString(f.Reason))
@@ -135,8 +135,8 @@ func (h homeResponse) renderHTML() string {
 			"queue a call at <code>/async-function/{name}/…</code>.</p>\n")
 	}
 	b.WriteString("<ul>")
-	for _, l := range h.Links {
-		fmt.Fprintf(&b, `<li><a href="%s">%s</a> %s`, l.Path, l.Path, html.EscapeString(l.About))
+	for _, l := range response.Links {
+		fmt.Fprintf(&b, `<li><a href="%s">%s</a> %s`, l.Path, l.Path, html.EscapeString(l.Description))
 	}
 	b.WriteString("</ul></body></html>\n")
 	return b.String()

@@ -11,9 +11,9 @@ import (
 
 func TestHomeListsFunctionsAndLinks(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.api.HandleHome("edge <1>")
-	b.functions.Apply(&wire.FunctionRecord{
+	fx := newFixture(t)
+	fx.api.HandleHome("edge <1>")
+	fx.functions.Apply(&wire.FunctionRecord{
 		Name: "mistaken", Version: &wire.Version{Epoch: 1, Seq: 1}, Problems: []string{"its <annotations>"},
 	}, &function.Specification{})
 	var home struct {
@@ -24,7 +24,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		}
 		Links []struct{ Path string }
 	}
-	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/", "Accept: */*")
+	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/", "Accept: */*")
 	if err := json.Unmarshal(w.Body.Bytes(), &home); err != nil || w.Code != 200 {
 		t.Fatal(w.Code, err)
 	}
@@ -36,7 +36,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		states["secret"] != "Asleep" || states["mistaken"] != "Broken" {
 		t.Errorf("%s", w.Body)
 	}
-	w = doRequest(b.api.Internal(), loopbackPeer, "GET", "/", "Accept: text/html")
+	w = doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/", "Accept: text/html")
 	page := w.Body.String()
 	if !strings.HasPrefix(w.Header().Get("Content-Type"), "text/html") ||
 		!strings.Contains(page, "<td>fibonacci<td>Ready<td>1 of 2") ||
@@ -44,7 +44,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		t.Errorf("%v %s", w.Header(), page)
 	}
 	for _, accept := range []string{"*/*", "text/html"} {
-		w := doRequest(b.api.Public(), externalPeer, "GET", "/", "Accept: "+accept)
+		w := doRequest(fx.api.Public(), externalPeer, "GET", "/", "Accept: "+accept)
 		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") ||
 			strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") ||
 			strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
@@ -52,7 +52,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		}
 	}
 	for _, l := range home.Links {
-		if w := doRequest(b.api.Public(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
+		if w := doRequest(fx.api.Public(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
 			t.Errorf("the link %s leads to %d", l.Path, w.Code)
 		}
 	}
@@ -62,8 +62,8 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 // operators see everything.
 func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.api.HandleHome("edge")
+	fx := newFixture(t)
+	fx.api.HandleHome("edge")
 	private, err := function.Parse("vault", map[string]string{"SlimFaas/DefaultVisibility": "Private"})
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 			Name: name, Host: "10.0.3.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
 		})
 	}
-	b.functions.Apply(record, &private)
+	fx.functions.Apply(record, &private)
 	for peer, want := range map[string]struct {
 		status, home string
 	}{
@@ -93,11 +93,11 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		for path, part := range map[string]string{
 			"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home,
 		} {
-			if w := doRequest(b.api.Public(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
+			if w := doRequest(fx.api.Public(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
 				t.Errorf("%s reads at %s: %s\nwant in it: %s", peer, path, w.Body, part)
 			}
 		}
-		if w := doRequest(b.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
+		if w := doRequest(fx.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
 			"x: not a number") != (peer == internalPeer) {
 			t.Errorf("%s reads on the page: %s", peer, w.Body)
 		}

@@ -10,38 +10,38 @@ import (
 // callerIdentity is the result of applying the access rules to a request's caller and host name.
 type callerIdentity struct {
 	host       string
-	isEdgeHost bool // host names the edge itself, so no function can own it
+	isEdgeHost bool // host names the edge itself, so it never routes to a function
 	caller     access.Caller
 }
 
 // identifyCaller determines who the caller is and which host name the caller used. For most requests both
 // depend only on the connection and Host, so the result is cached for the connection's next
 // request.
-func (a *API) identifyCaller(r *http.Request, in *Request) *callerIdentity {
-	forwarded, site, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
+func (a *API) identifyCaller(r *http.Request, info *Request) *callerIdentity {
+	forwardedFor, fetchSite, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	request := access.Request{
-		ForwardedFor: forwarded, Host: r.Host, FetchSite: firstValue(site), Origin: firstValue(origin),
-		UserAgent: firstValue(r.Header["User-Agent"]), OnInternalListener: in.OnInternalListener,
+		ForwardedFor: forwardedFor, Host: r.Host, FetchSite: firstValue(fetchSite), Origin: firstValue(origin),
+		UserAgent: firstValue(r.Header["User-Agent"]), OnInternalListener: info.OnInternalListener,
 	}
-	if a.ProgramAgents.Match(request.UserAgent) {
+	if a.NonBrowserAgents.Match(request.UserAgent) {
 		request.UserAgent = ""
 	}
-	cacheable := len(forwarded)+len(site)+len(origin) == 0 && !access.IsUnattributedBrowser(request)
+	isCacheable := len(forwardedFor)+len(fetchSite)+len(origin) == 0 && !access.IsBrowserWithoutOrigin(request)
 	rules := a.Access
-	if in.exception.host != "" { // valid for this request's route only, so it must not be cached
-		rules.OwnHosts, cacheable = []string{in.exception.host}, false
+	if info.strictException.host != "" { // annotations allow this host name for this route only, so do not cache
+		rules.EdgeHostNames, isCacheable = []string{info.strictException.host}, false
 	}
-	memo := serve.ConnCache(r)
-	if cacheable && memo != nil {
-		if last, ok := memo.Load().(*callerIdentity); ok && last.host == r.Host {
-			return last
+	connCache := serve.ConnCache(r)
+	if isCacheable && connCache != nil {
+		if cached, ok := connCache.Load().(*callerIdentity); ok && cached.host == r.Host {
+			return cached
 		}
 	}
-	request.Peer = access.ParsePeer(r.RemoteAddr)
+	request.PeerAddr = access.ParsePeer(r.RemoteAddr)
 	identity := &callerIdentity{host: r.Host, isEdgeHost: rules.IsEdgeHost(r.Host), caller: rules.Identify(request)}
-	a.proxyWarner.checkRequest(r, &identity.caller)
-	if cacheable && memo != nil {
-		memo.Store(identity)
+	a.proxyWarner.warnIfForwardedByUntrusted(r, &identity.caller)
+	if isCacheable && connCache != nil {
+		connCache.Store(identity)
 	}
 	return identity
 }

@@ -22,60 +22,61 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Jobs holds the dependencies of the routes for jobs and schedules. The functions are those of the queue
-// client.
-type Jobs struct {
-	Change   func(context.Context, []*wire.JobChange) ([]*wire.OpResult, error)
-	GetRun   func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
-	ListRuns func(context.Context, *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error)
-	List     func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error)
+// JobRoutes serves the routes for jobs and their schedules, and holds their dependencies. A run is one
+// execution of a job. The function fields are methods of the queue client.
+type JobRoutes struct {
+	ApplyChanges func(context.Context, []*wire.JobChange) ([]*wire.OpResult, error)
+	GetRun       func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
+	ListRuns     func(context.Context, *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error)
+	ListJobs     func(context.Context, *wire.ListJobsRequest) (*wire.ListJobsResponse, error)
 	// ListSchedules lists the schedules of a job.
 	ListSchedules func(context.Context, *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error)
-	Polls         *quota.Pool // limits the requests that wait for a run to finish
+	LongPollSlots *quota.Pool // limits the requests that wait for a run to finish
 	Log           *slog.Logger
 	api           *API
 }
 
 // HandleJobs registers /job, /jobs/status and /job-schedules.
-func (a *API) HandleJobs(o Jobs) {
-	o.api = a
-	a.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		name, err := job.ParseName(in.Name)
+func (a *API) HandleJobs(routes JobRoutes) {
+	routes.api = a
+	a.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		jobName, err := job.ParseName(info.Name)
 		switch {
 		case err != nil:
-			badRequest(w, "The "+err.Error()+".")
+			writeBadRequest(w, "The "+err.Error()+".")
 		case r.Method == http.MethodPost:
-			o.submitRun(w, r, in, name)
+			routes.submitRun(w, r, info, jobName)
 		default:
-			o.listRuns(w, r, in, name)
+			routes.listRuns(w, r, info, jobName)
 		}
 	})
-	a.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		name, err := job.ParseName(in.Name)
+	a.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		jobName, err := job.ParseName(info.Name)
 		if err != nil {
-			badRequest(w, "The "+err.Error()+".")
+			writeBadRequest(w, "The "+err.Error()+".")
 			return
 		}
-		id, err := callid.Parse(in.Params[0])
+		id, err := callid.Parse(info.Params[0])
 		switch {
 		case err != nil:
 			Refuse(w, validate.NotFound()) // no run has such an id
 		case r.Method == http.MethodDelete:
-			o.cancelRun(w, r, in, name, id)
+			routes.cancelRun(w, r, info, jobName, id)
 		default:
-			o.serveRunStatus(w, r, in, name, id)
+			routes.serveRunStatus(w, r, info, jobName, id)
 		}
 	})
-	a.Handle(route.JobsStatus, o.serveJobsStatus)
-	o.handleSchedules()
+	a.Handle(route.JobsStatus, routes.serveJobsStatus)
+	routes.handleSchedules()
 }
 
 // readJSONBody reads a JSON request body. On failure it writes the error response, which may quote example,
 // and returns false.
 func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body []byte, ok bool) {
-	// A web page can send other content types without a CORS preflight, and must not be able to start a job
-	// on a visitor's laptop.
-	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || kind != "application/json" {
+	// Require application/json, for which browsers send a CORS preflight. They send other content types
+	// without one, so any web page could otherwise start a job on its visitor's laptop.
+	if mediaType, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil ||
+		mediaType != "application/json" {
 		Refuse(w, validate.Refusal{
 			Status: http.StatusUnsupportedMediaType, Type: "not-json", Title: "The body has to be JSON",
 			Detail: "Send Content-Type: application/json, and a body such as " + example + ".",
@@ -83,27 +84,27 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 		return nil, false
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, job.MaxRequest))
-	var large *http.MaxBytesError
-	if errors.As(err, &large) {
+	var tooLargeErr *http.MaxBytesError
+	if errors.As(err, &tooLargeErr) {
 		problem.Write(w, message.Limit{Bytes: job.MaxRequest}.TooLarge())
 		return nil, false
 	}
 	if err != nil {
-		badRequest(w, "The body broke off; nothing was done with it.")
+		writeBadRequest(w, "The body broke off; nothing was done with it.")
 		return nil, false
 	}
 	return body, true
 }
 
 // submitRun enqueues a run. The queue validates the request against the job's configuration.
-func (j Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
 	body, ok := readJSONBody(w, r, `{"Args":["42"]} or {}`)
 	if !ok {
 		return
 	}
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.KeepResult != 0 {
-		badRequest(w, "Of the headers for async calls a job knows Idempotency-Key only, one value of at most 200 bytes.")
+		writeBadRequest(w, "Of the headers for async calls a job knows Idempotency-Key only, one value of at most 200 bytes.")
 		return
 	}
 	id, err := callid.New()
@@ -111,9 +112,9 @@ func (j Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 		j.writeQueueError(w, "", err)
 		return
 	}
-	submit := &wire.JobSubmit{Id: id[:], Job: name, Request: body}
-	kind, callerID := j.api.classifyCaller(r, in)
-	submit.CallerKind, submit.Neighbor = kind, j.api.namespaceTrust(in, kind)
+	submit := &wire.JobSubmit{Id: id[:], Job: jobName, Request: body}
+	kind, callerID := j.api.classifyCaller(r, info)
+	submit.CallerKind, submit.Neighbor = kind, j.api.namespaceTrust(info, kind)
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
 		submit.IdempotencyKey = options.IdempotencyKey
@@ -140,17 +141,17 @@ func (j Jobs) submitRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 		}
 		w.Header()[message.HeaderElementID] = []string{id.String()}
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
-		w.Header().Set("Location", "/job/"+name+"/"+id.String())
+		w.Header().Set("Location", "/job/"+jobName+"/"+id.String())
 		w.WriteHeader(http.StatusAccepted)
 		_, _ = io.WriteString(w, `{"Id":"`+id.String()+`"}`) // fails only if the caller is gone
 	}
 }
 
 // applyChange submits one change to the queue and returns its result.
-func (j Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
+func (j JobRoutes) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResult, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	results, err := j.Change(ctx, []*wire.JobChange{change})
+	results, err := j.ApplyChanges(ctx, []*wire.JobChange{change})
 	if err != nil {
 		return nil, err
 	}
@@ -160,9 +161,9 @@ func (j Jobs) applyChange(r *http.Request, change *wire.JobChange) (*wire.OpResu
 	return results[0], nil
 }
 
-// writeQueueError responds to a request to the queue that failed with err. id is the ID of a run that may
-// have been accepted nevertheless, or empty.
-func (j Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
+// writeQueueError writes the error response after a request to the queue has failed with err. id is the ID of
+// a run that the queue may have accepted nevertheless, or empty.
+func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) {
 	j.Log.Warn("job request to the queue failed", "err", err)
 	if errors.Is(err, queueclient.ErrLeaderTooOld) {
 		problem.Write(w,
@@ -183,16 +184,16 @@ func (j Jobs) writeQueueError(w http.ResponseWriter, id string, err error) {
 	problem.Write(w, p)
 }
 
-func (j Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := j.api.classifyCaller(r, in)
+func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Cancel{
-			Cancel: &wire.JobCancel{Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)},
+			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)},
 		},
 	})
 	switch {
 	case err != nil:
-		j.refuseDeletion(w, err)
+		j.writeUnconfirmedDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
@@ -202,17 +203,18 @@ func (j Jobs) cancelRun(w http.ResponseWriter, r *http.Request, in *Request, nam
 	}
 }
 
-func (j Jobs) serveRunStatus(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	wait, release, ok := beginLongPoll(w, in, j.Polls, "runs")
+func (j JobRoutes) serveRunStatus(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+	wait, release, ok := beginLongPoll(w, info, j.LongPollSlots, "runs")
 	if !ok {
 		return
 	}
 	defer release()
 	ctx, cancel := context.WithTimeout(r.Context(), wait+queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, in)
+	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.GetRun(ctx, &wire.GetJobRunRequest{
-		Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind), WaitMs: uint64(wait.Milliseconds()),
+		Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
+		WaitMs: uint64(wait.Milliseconds()),
 	})
 	if err != nil {
 		if r.Context().Err() != nil {
@@ -227,7 +229,7 @@ func (j Jobs) serveRunStatus(w http.ResponseWriter, r *http.Request, in *Request
 		return
 	}
 	status := job.StatusOf(run)
-	if !in.Caller.Operator {
+	if !info.Caller.IsOperator {
 		status.Output = nil
 	}
 	WriteJSON(w, status)
@@ -246,19 +248,19 @@ type listedRun struct {
 // dotNetTicks converts Unix milliseconds to .NET ticks, which are 100 ns intervals since the year 1. Zero
 // stays zero.
 func dotNetTicks(unixMs int64) int64 {
-	const atUnixEpoch = 621_355_968_000_000_000
+	const ticksAtUnixEpoch = 621_355_968_000_000_000
 	if unixMs == 0 {
 		return 0
 	}
-	return atUnixEpoch + unixMs*int64(time.Millisecond/100)
+	return ticksAtUnixEpoch + unixMs*int64(time.Millisecond/100)
 }
 
-func (j Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, in)
+	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.ListRuns(ctx, &wire.ListJobRunsRequest{
-		Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind),
+		Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
 	})
 	switch {
 	case err != nil:
@@ -269,7 +271,7 @@ func (j Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 		return
 	}
 	list := make([]listedRun, 0, len(response.GetRuns()))
-	started, queued := 0, 0
+	startedCount, queuedCount := 0, 0
 	for _, run := range response.GetRuns() {
 		item := listedRun{
 			Name: job.RunName(run.GetJob(), callid.ID(run.GetId())), Status: job.StateOf(run),
@@ -277,11 +279,11 @@ func (j Jobs) listRuns(w http.ResponseWriter, r *http.Request, in *Request, name
 			InQueueTimestamp: dotNetTicks(run.GetQueuedUnixMs()), StartTimestamp: dotNetTicks(run.GetBegunUnixMs()),
 		}
 		if run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED {
-			item.PositionInQueue, item.StartTimestamp = queued, -1
-			queued++
+			item.PositionInQueue, item.StartTimestamp = queuedCount, -1
+			queuedCount++
 		} else {
-			started++
-			item.PositionInQueue = -started
+			startedCount++
+			item.PositionInQueue = -startedCount
 		}
 		list = append(list, item)
 	}
@@ -311,11 +313,11 @@ type runningJob struct {
 	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
-func (j Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Request) {
+func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, in)
-	response, err := j.List(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)})
+	kind, _ := j.api.classifyCaller(r, info)
+	response, err := j.ListJobs(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)})
 	switch {
 	case err != nil:
 		j.writeQueueError(w, "", err)
@@ -351,8 +353,8 @@ func (j Jobs) serveJobsStatus(w http.ResponseWriter, r *http.Request, in *Reques
 	WriteJSON(w, list)
 }
 
-// refuseDeletion responds to a DELETE that the queue did not confirm.
-func (j Jobs) refuseDeletion(w http.ResponseWriter, err error) {
+// writeUnconfirmedDeletion writes the error response for a DELETE that the queue did not confirm.
+func (j JobRoutes) writeUnconfirmedDeletion(w http.ResponseWriter, err error) {
 	if errors.Is(err, queueclient.ErrNotHandedOver) {
 		j.writeQueueError(w, "", err)
 		return

@@ -29,7 +29,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 	}
 	var received jobRequest
 	record := func(request jobRequest) error { received = request; return errors.New("enough") }
-	b := setup(t)
+	fx := newFixture(t)
 	send := func(h http.Handler, peer, method, path, body, header string) *httptest.ResponseRecorder {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 		name, value, _ := strings.Cut(header, ": ")
@@ -38,9 +38,9 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		h.ServeHTTP(w, r)
 		return w
 	}
-	b.api.HandleJobs(httpapi.Jobs{
+	fx.api.HandleJobs(httpapi.JobRoutes{
 		Log: slog.New(slog.DiscardHandler),
-		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			switch change := changes[0].GetChange().(type) {
 			case *wire.JobChange_Submit:
 				return nil, record(change.Submit)
@@ -61,7 +61,7 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		ListRuns: func(_ context.Context, r *wire.ListJobRunsRequest) (*wire.ListJobRunsResponse, error) {
 			return nil, record(r)
 		},
-		List: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
+		ListJobs: func(_ context.Context, r *wire.ListJobsRequest) (*wire.ListJobsResponse, error) {
 			return nil, record(r)
 		},
 		ListSchedules: func(_ context.Context, r *wire.ListJobSchedulesRequest) (*wire.ListJobSchedulesResponse, error) {
@@ -69,12 +69,12 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		},
 	})
 	const (
-		inside, outside, key = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY
-		id, keyHeader, page  = "01890000-0000-7000-8000-000000000000", "Slimfaas-Api-Key: the-key-of-the-ci", "Sec-Fetch-Site: cross-site"
+		kindInternal, kindExternal, kindWithKey = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY
+		id, keyHeader, crossSiteHeader          = "01890000-0000-7000-8000-000000000000", "Slimfaas-Api-Key: the-key-of-the-ci", "Sec-Fetch-Site: cross-site"
 	)
 	for _, route := range []struct {
 		method, path, body string
-		keyed              bool
+		requiresKey        bool
 	}{
 		{"POST", "/job/report", `{}`, true}, {"GET", "/job/report", "", true}, {"GET", "/job/report/" + id, "", true},
 		{"DELETE", "/job/report/" + id, "", true},
@@ -83,21 +83,25 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		{"DELETE", "/job-schedules/report/" + id, "", true},
 	} {
 		for _, c := range []struct {
-			peer, header string
-			keys         *apikey.Keys
-			kind         wire.CallerKind
-			neighbor     *wire.JobNeighbor
+			peer, header       string
+			keys               *apikey.Keys
+			kind               wire.CallerKind
+			wantNamespaceTrust *wire.JobNeighbor
 		}{
-			{externalPeer, "X: y", nil, outside, nil}, {externalPeer, keyHeader, keys, key, nil},
-			{internalPeer, page, nil, outside, nil},
-			{internalPeer, "X: y", nil, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: outside}},
-			{internalPeer, "X: y", keys, inside, &wire.JobNeighbor{
-				Namespaces: []string{"default"}, Elsewhere: outside, LockedOut: route.keyed,
+			{externalPeer, "X: y", nil, kindExternal, nil}, {externalPeer, keyHeader, keys, kindWithKey, nil},
+			{internalPeer, crossSiteHeader, nil, kindExternal, nil},
+			{internalPeer, "X: y", nil, kindInternal, &wire.JobNeighbor{
+				Namespaces: []string{"default"}, Elsewhere: kindExternal,
 			}},
-			{internalPeer, keyHeader, keys, inside, &wire.JobNeighbor{Namespaces: []string{"default"}, Elsewhere: key}},
+			{internalPeer, "X: y", keys, kindInternal, &wire.JobNeighbor{
+				Namespaces: []string{"default"}, Elsewhere: kindExternal, LockedOut: route.requiresKey,
+			}},
+			{internalPeer, keyHeader, keys, kindInternal, &wire.JobNeighbor{
+				Namespaces: []string{"default"}, Elsewhere: kindWithKey,
+			}},
 		} {
-			received, b.api.Keys = nil, c.keys
-			w := send(b.api.Public(), c.peer, route.method, route.path, route.body, c.header)
+			received, fx.api.Keys = nil, c.keys
+			w := send(fx.api.Public(), c.peer, route.method, route.path, route.body, c.header)
 			if received == nil {
 				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s",
 					route.method, route.path, c.peer, c.header, w.Code, w.Body)
@@ -107,16 +111,17 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 				t.Errorf("%s %s failed in the queue: got %s, want outcome-unknown", route.method, route.path, w.Body)
 			}
 			got := received.GetNeighbor()
-			if received.GetCallerKind() != c.kind || (got == nil) != (c.neighbor == nil) ||
-				!slices.Equal(got.GetNamespaces(), c.neighbor.GetNamespaces()) ||
-				got.GetElsewhere() != c.neighbor.GetElsewhere() || got.GetLockedOut() != c.neighbor.GetLockedOut() {
+			if received.GetCallerKind() != c.kind || (got == nil) != (c.wantNamespaceTrust == nil) ||
+				!slices.Equal(got.GetNamespaces(), c.wantNamespaceTrust.GetNamespaces()) ||
+				got.GetElsewhere() != c.wantNamespaceTrust.GetElsewhere() ||
+				got.GetLockedOut() != c.wantNamespaceTrust.GetLockedOut() {
 				t.Errorf("%s %s from %s with %q: the queue was told %v, want %v %v",
-					route.method, route.path, c.peer, c.header, received, c.kind, c.neighbor)
+					route.method, route.path, c.peer, c.header, received, c.kind, c.wantNamespaceTrust)
 			}
 		}
 	}
-	send(b.api.Internal(), loopbackPeer, "GET", "/jobs/status", "", "X: y")
-	if received.GetCallerKind() != inside || received.GetNeighbor() != nil {
+	send(fx.api.InternalHandler(), loopbackPeer, "GET", "/jobs/status", "", "X: y")
+	if received.GetCallerKind() != kindInternal || received.GetNeighbor() != nil {
 		t.Errorf("an operator: the queue was told %v", received)
 	}
 }
@@ -126,48 +131,49 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := setup(t)
+		fx := newFixture(t)
 		seq := uint64(0)
 		setRun := func(name, address string, state wire.ReplicaState) {
 			seq++
-			b.functions.Apply(&wire.FunctionRecord{
+			fx.functions.Apply(&wire.FunctionRecord{
 				Name: "job/report", Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: seq},
 				Replicas: []*wire.Replica{{Name: name, Host: address, State: state}},
 			}, &function.Specification{})
 		}
 		type result struct {
-			status int
-			after  time.Duration
+			status  int
+			elapsed time.Duration
 		}
 		send := func(peer, path string, headers ...string) <-chan result {
-			results, began := make(chan result, 1), time.Now()
+			results, startedAt := make(chan result, 1), time.Now()
 			go func() {
-				results <- result{doRequest(b.api.Public(), peer, "GET", path, headers...).Code, time.Since(began)}
+				results <- result{doRequest(fx.api.Public(), peer, "GET", path, headers...).Code, time.Since(startedAt)}
 			}()
 			return results
 		}
-		const run = "10.0.0.77:1"
+		const runPeer = "10.0.0.77:1"
 		if got := <-send(externalPeer, "/function/secret"); got != (result{404, 0}) {
 			t.Errorf("an external caller waits although no run is starting: %v", got)
 		}
 		setRun("one", "", wire.ReplicaState_REPLICA_STATE_STARTING)
-		first := send(run, "/function/secret")
-		unknown := send(run, "/function/wrong")
+		first := send(runPeer, "/function/secret")
+		unknown := send(runPeer, "/function/wrong")
 		external := send(externalPeer, "/function/secret")
 		time.Sleep(time.Second)
 		setRun("one", "10.0.0.77", wire.ReplicaState_REPLICA_STATE_READY)
-		for what, c := range map[string]struct {
+		for caseName, c := range map[string]struct {
 			got  <-chan result
 			want result
 		}{
-			"the run": {first, result{200, time.Second}}, "its other call": {unknown, result{404, time.Second}},
-			"an external caller": {external, result{404, time.Second}},
+			"the job run": {first, result{200, time.Second}},
+			"the job run calling an unknown function": {unknown, result{404, time.Second}},
+			"an external caller":                      {external, result{404, time.Second}},
 		} {
 			if got := <-c.got; got != c.want {
-				t.Errorf("%s: %v, want %v", what, got, c.want)
+				t.Errorf("%s: %v, want %v", caseName, got, c.want)
 			}
 		}
-		setRun("another", "", wire.ReplicaState_REPLICA_STATE_STARTING) // its address never comes
+		setRun("another", "", wire.ReplicaState_REPLICA_STATE_STARTING) // this run never gets an address
 		pending := map[string]<-chan result{}
 		for _, path := range []string{"/function/secret", "/function/wrong", "/function/fibonacci/private"} {
 			pending[path] = send(externalPeer, path)
@@ -178,7 +184,7 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 			}
 		}
 		for peer, header := range map[string]string{
-			untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", run: "Sec-Fetch-Site: cross-site",
+			untrustedPeer: "X: y", proxyPeer: "X-Forwarded-For: 203.0.113.5", runPeer: "Sec-Fetch-Site: cross-site",
 		} {
 			if got := <-send(peer, "/function/secret", header); got != (result{404, 0}) {
 				t.Errorf("%s, which cannot be a starting run: %v", peer, got)

@@ -34,7 +34,7 @@ func loadKeys(t *testing.T, lines string) *apikey.Keys {
 func TestAPIKeyRequirements(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
-	const ci, partner, bearer, unknown = "SlimFaas-Api-Key: the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-a-partner",
+	const ciKeyHeader, partnerKeyHeader, bearer, unknownKeyHeader = "SlimFaas-Api-Key: the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-a-partner",
 		"Authorization: Bearer the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-nobody"
 	for _, c := range []struct {
 		keys                 *apikey.Keys
@@ -43,37 +43,37 @@ func TestAPIKeyRequirements(t *testing.T) {
 	}{
 		{nil, externalPeer, "/wake-function/fibonacci", "", 204},
 		{nil, externalPeer, "/function/keyed/x", "", 401},
-		{nil, externalPeer, "/function/keyed/x", ci, 401},
+		{nil, externalPeer, "/function/keyed/x", ciKeyHeader, 401},
 		{nil, internalPeer, "/function/keyed/x", "", 200},
 		{keys, externalPeer, "/wake-function/fibonacci", "", 401},
-		{keys, externalPeer, "/wake-functions", unknown, 401},
-		{keys, externalPeer, "/wake-functions", ci, 204},
+		{keys, externalPeer, "/wake-functions", unknownKeyHeader, 401},
+		{keys, externalPeer, "/wake-functions", ciKeyHeader, 204},
 		{keys, externalPeer, "/wake-function/fibonacci", bearer, 204},
 		{keys, internalPeer, "/wake-function/fibonacci", "", 204},
 		{keys, externalPeer, "/publish-event/e", "", 401},
-		{keys, externalPeer, "/publish-event/e", partner, 200},
+		{keys, externalPeer, "/publish-event/e", partnerKeyHeader, 200},
 		{keys, externalPeer, "/function/fibonacci/x", "", 200},
 		{keys, externalPeer, "/function/keyed/x", "", 401},
 		{keys, externalPeer, "/function/keyed/x", bearer, 200},
-		{keys, externalPeer, "/function/partners/x", ci, 403},
-		{keys, externalPeer, "/function/partners/x", partner, 200},
+		{keys, externalPeer, "/function/partners/x", ciKeyHeader, 403},
+		{keys, externalPeer, "/function/partners/x", partnerKeyHeader, 200},
 		{keys, externalPeer, "/function/nothing/x", "", 404},
 		{keys, externalPeer, "/status-functions", "", 200},
 	} {
-		b := setup(t)
-		b.api.Keys = c.keys
-		b.api.Handle(route.PublishEvent, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		fx := newFixture(t)
+		fx.api.Keys = c.keys
+		fx.api.Handle(route.PublishEvent, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 			_, _ = io.WriteString(w, "published")
 		})
 		for name, holders := range map[string][]string{"keyed": nil, "partners": {"partner"}} {
-			b.functions.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}},
+			fx.functions.Apply(&wire.FunctionRecord{Name: name, Namespace: "default", Version: &wire.Version{Epoch: 1, Seq: 1}},
 				&function.Specification{RequireKey: true, KeyHolders: holders})
 		}
 		var headers []string
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		w := doRequest(b.api.Public(), c.peer, "GET", c.target, headers...)
+		w := doRequest(fx.api.Public(), c.peer, "GET", c.target, headers...)
 		if w.Code != c.status {
 			t.Errorf("%s from %s with %q and keys %v: %d, want %d", c.target, c.peer, c.header, c.keys != nil, w.Code, c.status)
 		}
@@ -83,14 +83,14 @@ func TestAPIKeyRequirements(t *testing.T) {
 	}
 }
 
-// Otherwise a public function could collect the keys that grant access to other functions.
+// If keys were forwarded, a public function could collect them and use them to call other functions.
 func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.api.Keys, b.api.OperatorKeys = loadKeys(t, "ci the-key-of-the-ci\n"), loadKeys(t, "root the-key-of-an-operator\n")
-	var seen []string
-	b.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) {
-		seen = r.Header["Authorization"]
+	fx := newFixture(t)
+	fx.api.Keys, fx.api.OperatorKeys = loadKeys(t, "ci the-key-of-the-ci\n"), loadKeys(t, "root the-key-of-an-operator\n")
+	var forwardedAuthorization []string
+	fx.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) {
+		forwardedAuthorization = r.Header["Authorization"]
 	})
 	for _, peer := range []string{externalPeer, internalPeer} {
 		for header, want := range map[string][]string{
@@ -98,9 +98,10 @@ func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 			"Authorization: Bearer the-key-of-an-operator": nil,
 			"Authorization: Bearer its-own-token":          {"Bearer its-own-token"},
 		} {
-			if w := doRequest(b.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 ||
-				!slices.Equal(seen, want) {
-				t.Errorf("from %s with %q: %d, and the function sees %q, want %q", peer, header, w.Code, seen, want)
+			if w := doRequest(fx.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 ||
+				!slices.Equal(forwardedAuthorization, want) {
+				t.Errorf("from %s with %q: %d, and the function sees %q, want %q",
+					peer, header, w.Code, forwardedAuthorization, want)
 			}
 		}
 	}
@@ -109,64 +110,65 @@ func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
-	b := setupAsync(t)
-	b.api.Keys = keys
+	fx := newAsyncFixture(t)
+	fx.api.Keys = keys
 	send := func(peer string, headers ...string) message.CallOptions {
 		t.Helper()
-		if w := doRequest(b.api.Public(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
+		if w := doRequest(fx.api.Public(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
 			t.Fatalf("from %s with %q: %d %s", peer, headers, w.Code, w.Body)
 		}
-		return b.options
+		return fx.lastOptions
 	}
-	const ci, alice, bob = "SlimFaas-Api-Key: the-key-of-the-ci", "Authorization: Basic alice", "Authorization: Basic bob"
+	const ciKeyHeader, alice, bob = "SlimFaas-Api-Key: the-key-of-the-ci", "Authorization: Basic alice", "Authorization: Basic bob"
 	for _, c := range []struct {
 		peer, header string
 		want         wire.CallerKind
 	}{
 		{externalPeer, "X: y", wire.CallerKind_CALLER_KIND_OUTSIDE},
 		{externalPeer, alice, wire.CallerKind_CALLER_KIND_OUTSIDE},
-		{externalPeer, ci, wire.CallerKind_CALLER_KIND_KEY}, {internalPeer, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
+		{externalPeer, ciKeyHeader, wire.CallerKind_CALLER_KIND_KEY},
+		{internalPeer, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
 		{internalPeer, "Origin: https://elsewhere.example", wire.CallerKind_CALLER_KIND_OUTSIDE},
 	} {
 		if got := send(c.peer, c.header).From; got != c.want {
 			t.Errorf("from %s with %q: %v, want %v", c.peer, c.header, got, c.want)
 		}
 	}
-	checkSameCaller := func(what string, same bool, first, second message.CallOptions) {
+	checkSameCaller := func(caseName string, same bool, first, second message.CallOptions) {
 		t.Helper()
 		if (first.Caller == second.Caller) != same {
-			t.Errorf("%s: one caller is %v, want %v", what, !same, same)
+			t.Errorf("%s: one caller is %v, want %v", caseName, !same, same)
 		}
 	}
-	const elsewhere = "192.0.2.77:5"
+	const otherPeer = "192.0.2.77:5"
 	checkSameCaller("one address", true, send(externalPeer), send(externalPeer))
-	checkSameCaller("two addresses", false, send(externalPeer), send(elsewhere))
-	checkSameCaller("one network of IPv6", true, send("[2001:db8::1]:5"), send("[2001:db8::2]:5"))
-	checkSameCaller("two networks of IPv6", false, send("[2001:db8::1]:5"), send("[2001:db8:0:1::1]:5"))
-	checkSameCaller("one key from two addresses", true, send(externalPeer, ci), send(elsewhere, ci))
+	checkSameCaller("two addresses", false, send(externalPeer), send(otherPeer))
+	checkSameCaller("same IPv6 /64", true, send("[2001:db8::1]:5"), send("[2001:db8::2]:5"))
+	checkSameCaller("different IPv6 /64s", false, send("[2001:db8::1]:5"), send("[2001:db8:0:1::1]:5"))
+	checkSameCaller("one key from two addresses", true, send(externalPeer, ciKeyHeader), send(otherPeer, ciKeyHeader))
 	checkSameCaller("two keys",
-		false, send(externalPeer, ci), send(externalPeer, "Authorization: Bearer the-key-of-a-partner"))
-	checkSameCaller("one name from two addresses", true, send(externalPeer, alice), send(elsewhere, alice))
-	checkSameCaller("two names from one address", false, send(externalPeer, alice), send(externalPeer, bob))
+		false, send(externalPeer, ciKeyHeader), send(externalPeer, "Authorization: Bearer the-key-of-a-partner"))
+	checkSameCaller("same Authorization from two addresses", true, send(externalPeer, alice), send(otherPeer, alice))
+	checkSameCaller("different Authorization from one address", false, send(externalPeer, alice), send(externalPeer, bob))
 }
 
 func TestDelayIsLimitedWithoutAPIKey(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\n")
-	const hour, month, ci = "SlimFaas-Delay: 1h", "SlimFaas-Delay: 720h", "SlimFaas-Api-Key: the-key-of-the-ci"
+	const delayOneHour, delayOneMonth, ciKeyHeader = "SlimFaas-Delay: 1h", "SlimFaas-Delay: 720h", "SlimFaas-Api-Key: the-key-of-the-ci"
 	for _, c := range []struct {
 		keys    *apikey.Keys
 		peer    string
 		headers []string
 		status  int
 	}{
-		{nil, externalPeer, []string{month}, 202}, {keys, externalPeer, []string{hour}, 202},
-		{keys, externalPeer, []string{month}, 403},
-		{keys, externalPeer, []string{month, ci}, 202}, {keys, internalPeer, []string{month}, 202},
+		{nil, externalPeer, []string{delayOneMonth}, 202}, {keys, externalPeer, []string{delayOneHour}, 202},
+		{keys, externalPeer, []string{delayOneMonth}, 403},
+		{keys, externalPeer, []string{delayOneMonth, ciKeyHeader}, 202}, {keys, internalPeer, []string{delayOneMonth}, 202},
 	} {
-		b := setupAsync(t)
-		b.api.Keys = c.keys
-		if w := doRequest(b.api.Public(), c.peer, "POST", "/async-function/fibonacci/x", c.headers...); w.Code != c.status {
+		fx := newAsyncFixture(t)
+		fx.api.Keys = c.keys
+		if w := doRequest(fx.api.Public(), c.peer, "POST", "/async-function/fibonacci/x", c.headers...); w.Code != c.status {
 			t.Errorf("%q from %s, keys %v: %d, want %d", c.headers, c.peer, c.keys != nil, w.Code, c.status)
 		}
 	}

@@ -28,13 +28,14 @@ import (
 )
 
 const (
-	// defaultTail is how many of the last lines are shown by default. maxTail is the maximum.
-	defaultTail, maxTail = 100, 10_000
+	// defaultTailLines is how many of a log's last lines are shown without ?tail=, and maxTailLines is the
+	// largest value of that parameter.
+	defaultTailLines, maxTailLines = 100, 10_000
 	// maxMergedReplicas is the maximum number of replicas whose logs are merged into one response.
 	maxMergedReplicas = 32
-	// maxBufferedLine is how many bytes of an unterminated line are buffered when logs are merged. Longer
+	// maxBufferedLineBytes is how many bytes of an unterminated line are buffered when logs are merged. Longer
 	// lines are split.
-	maxBufferedLine = 16 << 10
+	maxBufferedLineBytes = 16 << 10
 	// logHeaderDelay is how long a followed log may be silent before the response header is sent anyway, to
 	// tell the client that streaming has started.
 	logHeaderDelay = time.Second
@@ -42,81 +43,81 @@ const (
 	runPollInterval = 250 * time.Millisecond
 )
 
-// Logs holds the dependencies of the routes that stream the output of functions and job runs.
-type Logs struct {
-	Read     func(ctx context.Context, what *wire.ReadLogRequest, w io.Writer) error
-	GetRun   func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
-	Polls    *quota.Pool   // limits concurrent readers
-	Shutdown chan struct{} // closed when the edge shuts down, which ends all streams
-	Log      *slog.Logger
+// LogRoutes serves the routes that stream the output of functions and job runs, and holds their dependencies.
+type LogRoutes struct {
+	ReadLog     func(ctx context.Context, request *wire.ReadLogRequest, w io.Writer) error
+	GetRun      func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
+	ReaderSlots *quota.Pool   // limits concurrent readers
+	Shutdown    chan struct{} // closed when the edge shuts down, which ends all streams
+	Log         *slog.Logger
 }
 
 // HandleLogs registers the operator routes GET /logs/{function} and GET /job/{name}/{id}/logs.
-func (a *API) HandleLogs(o Logs) {
-	a.Handle(route.Logs, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		o.serve(w, r, in, func(ctx context.Context, opts logQuery, out *logStream) error {
-			return a.streamFunctionLogs(ctx, o, in.Name, opts, out)
+func (a *API) HandleLogs(routes LogRoutes) {
+	a.Handle(route.Logs, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		routes.serve(w, r, info, func(ctx context.Context, params logQuery, out *logStream) error {
+			return a.streamFunctionLogs(ctx, routes, info.Name, params, out)
 		})
 	})
-	a.Handle(route.JobLogs, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		o.serve(w, r, in, func(ctx context.Context, opts logQuery, out *logStream) error {
-			return o.streamRunLogs(ctx, in.Name, in.Params[0], opts, out)
+	a.Handle(route.JobLogs, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		routes.serve(w, r, info, func(ctx context.Context, params logQuery, out *logStream) error {
+			return routes.streamRunLogs(ctx, info.Name, info.Params[0], params, out)
 		})
 	})
 }
 
 // logQuery holds the query parameters of a log request.
 type logQuery struct {
-	replica string
-	lines   uint32
-	follow  bool
+	replicaName string
+	tailLines   uint32
+	follow      bool
 }
 
-func parseLogQuery(query string) (opts logQuery, err error) {
+func parseLogQuery(query string) (params logQuery, err error) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return opts, errors.New("the query cannot be read")
+		return params, errors.New("the query cannot be read")
 	}
-	opts.replica, opts.lines = values.Get("replica"), defaultTail
+	params.replicaName, params.tailLines = values.Get("replica"), defaultTailLines
 	if text := values.Get("tail"); text != "" {
 		lines, err := strconv.ParseUint(text, 10, 32)
-		if err != nil || lines > maxTail {
-			return opts, fmt.Errorf("tail is a number of lines, from 0 to %d", maxTail)
+		if err != nil || lines > maxTailLines {
+			return params, fmt.Errorf("tail is a number of lines, from 0 to %d", maxTailLines)
 		}
-		opts.lines = uint32(lines)
+		params.tailLines = uint32(lines)
 	}
-	if text, present := values["follow"]; present && text[0] != "" { // `?follow` and `?follow=` mean true, too
-		opts.follow, err = strconv.ParseBool(text[0])
+	if text, hasFollow := values["follow"]; hasFollow && text[0] != "" { // `?follow` and `?follow=` mean true, too
+		params.follow, err = strconv.ParseBool(text[0])
 		if err != nil {
-			return opts, errors.New("follow is true or false")
+			return params, errors.New("follow is true or false")
 		}
 	} else {
-		opts.follow = present
+		params.follow = hasFollow
 	}
-	return opts, nil
+	return params, nil
 }
 
 // errLogSourceNotFound means that the function or job run does not exist.
 var errLogSourceNotFound = errors.New("not found")
 
 // serve parses the query and streams the output of read to the caller.
-func (l Logs) serve(
-	w http.ResponseWriter, r *http.Request, in *Request, read func(context.Context, logQuery, *logStream) error,
+func (l LogRoutes) serve(
+	w http.ResponseWriter, r *http.Request, info *Request, read func(context.Context, logQuery, *logStream) error,
 ) {
-	opts, err := parseLogQuery(in.Query)
+	params, err := parseLogQuery(info.Query)
 	if err != nil {
-		badRequest(w, err.Error()+".")
+		writeBadRequest(w, err.Error()+".")
 		return
 	}
-	if err := l.Polls.Take(in.QuotaKey(), 1); err != nil {
+	if err := l.ReaderSlots.Take(info.QuotaKey(), 1); err != nil {
 		RefuseOverQuota(w, "requests that wait for something")
 		return
 	}
-	defer l.Polls.Release(in.QuotaKey(), 1)
+	defer l.ReaderSlots.Release(info.QuotaKey(), 1)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	out := &logStream{w: w, control: http.NewResponseController(w)}
-	if opts.follow {
+	out := &logStream{w: w, controller: http.NewResponseController(w)}
+	if params.follow {
 		headerTimer := time.AfterFunc(logHeaderDelay, out.flushHeader)
 		defer headerTimer.Stop()
 		ended := make(chan struct{})
@@ -129,18 +130,18 @@ func (l Logs) serve(
 			}
 		}()
 	}
-	err = read(ctx, opts, out)
+	err = read(ctx, params, out)
 	if !out.close() { // nothing has been sent yet
 		l.writeResultWithoutOutput(w, err)
 		return
 	}
 	if err != nil && ctx.Err() == nil {
 		l.Log.Warn("log stream interrupted", "path", r.URL.Path, "err", err)
-		panic(http.ErrAbortHandler) // shows the reader that the log is incomplete
+		panic(http.ErrAbortHandler) // aborting the response tells the client that the log is incomplete
 	}
 }
 
-func (l Logs) writeResultWithoutOutput(w http.ResponseWriter, err error) {
+func (l LogRoutes) writeResultWithoutOutput(w http.ResponseWriter, err error) {
 	switch {
 	case err == nil:
 		setLogHeaders(w)
@@ -179,33 +180,35 @@ func setLogHeaders(w http.ResponseWriter) {
 }
 
 // streamFunctionLogs writes the output of one replica, or of all replicas, to out.
-func (a *API) streamFunctionLogs(ctx context.Context, o Logs, name string, opts logQuery, out *logStream) error {
-	f, ok := a.Find(name)
+func (a *API) streamFunctionLogs(
+	ctx context.Context, routes LogRoutes, name string, params logQuery, out *logStream,
+) error {
+	f, ok := a.FindFunction(name)
 	if !ok {
 		return errLogSourceNotFound
 	}
-	if opts.replica == everyReplica {
-		if opts.follow {
-			return a.followAllReplicas(ctx, o, f.Name(), opts.lines, out)
+	if params.replicaName == allReplicas {
+		if params.follow {
+			return a.followAllReplicas(ctx, routes, f.Name(), params.tailLines, out)
 		}
-		opts.replica = ""
+		params.replicaName = ""
 	}
-	names := []string{opts.replica}
-	if all := f.Record().GetReplicas(); opts.replica == "" && len(all) > 0 {
+	names := []string{params.replicaName}
+	if replicas := f.Record().GetReplicas(); params.replicaName == "" && len(replicas) > 0 {
 		names = names[:0]
-		for _, r := range all[max(0, len(all)-maxMergedReplicas):] {
+		for _, r := range replicas[max(0, len(replicas)-maxMergedReplicas):] {
 			names = append(names, r.GetName())
 		}
 	}
 	var readers errgroup.Group
 	for _, replica := range names {
-		what := &wire.ReadLogRequest{Function: f.Name(), Replica: replica, Lines: opts.lines, Follow: opts.follow}
+		request := &wire.ReadLogRequest{Function: f.Name(), Replica: replica, Lines: params.tailLines, Follow: params.follow}
 		if len(names) == 1 {
-			return o.Read(ctx, what, &printable.Writer{W: out})
+			return routes.ReadLog(ctx, request, &printable.Writer{W: out})
 		}
 		readers.Go(func() error {
-			lines := &linePrefixer{dst: out, name: replica}
-			err := o.Read(ctx, what, &printable.Writer{W: lines})
+			lines := &linePrefixer{dst: out, replicaName: replica}
+			err := routes.ReadLog(ctx, request, &printable.Writer{W: lines})
 			if errors.Is(err, queueclient.ErrNoLog) {
 				err = nil // the replica has gone meanwhile
 			}
@@ -217,15 +220,15 @@ func (a *API) streamFunctionLogs(ctx context.Context, o Logs, name string, opts 
 
 // linePrefixer is a writer that emits complete lines, each prefixed with a replica's name.
 type linePrefixer struct {
-	dst  io.Writer
-	name string
-	buf  []byte
+	dst         io.Writer
+	replicaName string
+	buf         []byte
 }
 
 func (p *linePrefixer) Write(text []byte) (int, error) {
 	p.buf = append(p.buf, text...)
 	end := bytes.LastIndexByte(p.buf, '\n') + 1
-	if len(p.buf)-end > maxBufferedLine {
+	if len(p.buf)-end > maxBufferedLineBytes {
 		end = len(p.buf)
 	}
 	if err := p.writeLines(end); err != nil {
@@ -244,7 +247,7 @@ func (p *linePrefixer) writeLines(end int) error {
 	}
 	var lines bytes.Buffer
 	for line := range bytes.Lines(p.buf[:end]) {
-		fmt.Fprintf(&lines, "%s | %s\n", p.name, bytes.TrimSuffix(line, []byte("\n")))
+		fmt.Fprintf(&lines, "%s | %s\n", p.replicaName, bytes.TrimSuffix(line, []byte("\n")))
 	}
 	p.buf = append(p.buf[:0], p.buf[end:]...)
 	_, err := p.dst.Write(lines.Bytes())
@@ -253,7 +256,7 @@ func (p *linePrefixer) writeLines(end int) error {
 
 // streamRunLogs writes the output of a job run to out. When following a queued run, it waits for the run to
 // start.
-func (l Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQuery, out *logStream) error {
+func (l LogRoutes) streamRunLogs(ctx context.Context, name, runID string, params logQuery, out *logStream) error {
 	id, err := callid.Parse(runID)
 	if err != nil {
 		return errLogSourceNotFound // no run has such an id
@@ -269,43 +272,45 @@ func (l Logs) streamRunLogs(ctx context.Context, name, runID string, opts logQue
 		}
 		ended := run.GetEndedUnixMs() > 0
 		if run.GetState() != wire.JobRunState_JOB_RUN_STATE_QUEUED {
-			what := &wire.ReadLogRequest{Run: job.RunName(run.GetJob(), id), Lines: opts.lines, Follow: opts.follow && !ended}
-			err = l.Read(ctx, what, &printable.Writer{W: out})
+			request := &wire.ReadLogRequest{
+				Run: job.RunName(run.GetJob(), id), Lines: params.tailLines, Follow: params.follow && !ended,
+			}
+			err = l.ReadLog(ctx, request, &printable.Writer{W: out})
 		}
 		switch {
 		case out.hasOutput():
 			return err
 		case ended && len(run.GetOutput()) > 0: // the queue keeps the tail of a finished run's output
-			_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), opts.lines))))
+			_, err := io.WriteString(out, printable.String(string(lastLines(run.GetOutput(), params.tailLines))))
 			return err
 		case errors.Is(err, queueclient.ErrNoLog): // the run has not started, or ended without output
 		case err != nil:
 			return err
 		}
-		if ended || !opts.follow {
+		if ended || !params.follow {
 			return nil
 		}
 	}
 }
 
 func lastLines(text []byte, lines uint32) []byte {
-	at := len(text)
-	for ; lines > 0 && at > 0; lines-- {
-		at = bytes.LastIndexByte(text[:at-1], '\n') + 1
+	startIndex := len(text)
+	for ; lines > 0 && startIndex > 0; lines-- {
+		startIndex = bytes.LastIndexByte(text[:startIndex-1], '\n') + 1
 	}
-	return text[at:]
+	return text[startIndex:]
 }
 
 // logStream is the body of a streaming log response. It sends the response header on the first write, and is
 // safe for concurrent use.
 type logStream struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
+	w          http.ResponseWriter
+	controller *http.ResponseController
 
-	mu         sync.Mutex // guards the fields below, and w until close
-	headerSent bool
-	closed     bool
-	written    int
+	mu           sync.Mutex // guards the fields below, and w until close
+	headerSent   bool
+	closed       bool
+	bytesWritten int
 }
 
 // flushHeader sends the response header, unless it has been sent or the stream is closed.
@@ -314,7 +319,7 @@ func (l *logStream) flushHeader() {
 	defer l.mu.Unlock()
 	if !l.headerSent && !l.closed {
 		l.writeHeaderLocked()
-		_ = l.control.Flush() // the next write detects a disconnected client
+		_ = l.controller.Flush() // the next write detects a disconnected client
 	}
 }
 
@@ -331,30 +336,31 @@ func (l *logStream) Write(text []byte) (int, error) {
 	if !l.headerSent {
 		l.writeHeaderLocked()
 	}
-	l.written += len(text)
-	if err := l.control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
+	l.bytesWritten += len(text)
+	if err := l.controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
 		!errors.Is(err, http.ErrNotSupported) {
 		return 0, err
 	}
 	n, err := l.w.Write(text)
 	if err == nil {
-		err = l.control.Flush()
+		err = l.controller.Flush()
 	}
-	_ = l.control.SetWriteDeadline(time.Time{}) // over HTTP/2, the deadline would end an idle stream
+	_ = l.controller.SetWriteDeadline(time.Time{}) // over HTTP/2, the deadline would end an idle stream
 	return n, err
 }
 
 func (l *logStream) hasOutput() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.written > 0
+	return l.bytesWritten > 0
 }
 
-// close reports whether the response header has been sent, and keeps flushHeader from sending it later.
+// close ends the stream, after which flushHeader does nothing. It reports whether the response header has
+// been sent.
 func (l *logStream) close() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
-	_ = l.control.SetWriteDeadline(time.Time{}) // the connection may be reused
+	_ = l.controller.SetWriteDeadline(time.Time{}) // the connection may be reused
 	return l.headerSent
 }

@@ -21,7 +21,7 @@ func (d *deadlineRecorder) SetWriteDeadline(at time.Time) error {
 func TestIdleLogStreamHasNoWriteDeadline(t *testing.T) {
 	t.Parallel()
 	w := &deadlineRecorder{ResponseRecorder: httptest.NewRecorder()}
-	log := &logStream{w: w, control: http.NewResponseController(w), headerSent: true}
+	log := &logStream{w: w, controller: http.NewResponseController(w), headerSent: true}
 	if _, err := log.Write([]byte("a line\n")); err != nil || !w.deadline.IsZero() {
 		t.Errorf("after a line the deadline is %v (%v)", w.deadline, err)
 	}

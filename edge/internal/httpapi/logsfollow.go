@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	// everyReplica, as the replica parameter, selects all replicas, including those that start later.
-	everyReplica = "*"
+	// allReplicas is the value of ?replica= that selects all replicas, including those that start later.
+	allReplicas = "*"
 	// replicaPollInterval is the interval for checking the function table for new replicas.
 	replicaPollInterval = 500 * time.Millisecond
 )
 
 // replicaTail follows the output of one replica.
 type replicaTail struct {
-	lastSeen *wire.Replica // the table's entry at the last check
-	stop     context.CancelFunc
-	done     chan struct{}
+	lastRecord *wire.Replica // the replica's entry in the function table at the last poll
+	stop       context.CancelFunc
+	done       chan struct{}
 	// hasOutput may be read only after done is closed.
 	hasOutput bool
 	out       io.Writer
@@ -46,61 +46,63 @@ func (r *replicaTail) isDone() bool {
 	}
 }
 
-// needsRestart reports whether the tail has ended and must be started again. With the local supervisor and
-// Docker, a tail survives restarts of the replica. On Kubernetes it ends with the container, and there is
-// nothing to read before the container runs.
+// needsRestart reports whether the tail has ended and must be started again. If replicas run as local
+// processes or in Docker, a tail survives restarts of the replica. On Kubernetes a tail ends with the
+// container, and ends at once if the container is not running yet.
 func (r *replicaTail) needsRestart(current *wire.Replica) bool {
 	if !r.isDone() {
 		return false
 	}
-	recovered := isReady(current) && !isReady(r.lastSeen)
-	return !r.hasOutput || recovered || current.GetInstance() != r.lastSeen.GetInstance()
+	becameReady := isReady(current) && !isReady(r.lastRecord)
+	return !r.hasOutput || becameReady || current.GetInstance() != r.lastRecord.GetInstance()
 }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
 
 // followAllReplicas streams the output of a function's replicas as they start and stop. It returns when ctx
 // is done, the function is deleted, or a tail fails.
-func (a *API) followAllReplicas(ctx context.Context, o Logs, name string, lines uint32, out io.Writer) error {
+func (a *API) followAllReplicas(
+	ctx context.Context, routes LogRoutes, name string, tailLines uint32, out io.Writer,
+) error {
 	var readers sync.WaitGroup
 	defer readers.Wait()
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
+	ctx, cancelWithError := context.WithCancelCause(ctx)
+	defer cancelWithError(nil)
 	startTail := func(r *wire.Replica) *replicaTail {
 		ctx, stop := context.WithCancel(ctx)
-		f := &replicaTail{stop: stop, done: make(chan struct{}), out: out}
+		tail := &replicaTail{stop: stop, done: make(chan struct{}), out: out}
 		readers.Go(func() {
-			defer close(f.done)
+			defer close(tail.done)
 			defer stop()
-			named := &linePrefixer{dst: f, name: r.GetName()}
-			what := &wire.ReadLogRequest{Function: name, Replica: r.GetName(), Lines: lines, Follow: true}
-			err := o.Read(ctx, what, &printable.Writer{W: named})
-			err = cmp.Or(named.flush(), err)
-			notStartedYet := !f.hasOutput && !isReady(r) && !errors.Is(err, queueclient.ErrLogRefused)
+			prefixer := &linePrefixer{dst: tail, replicaName: r.GetName()}
+			request := &wire.ReadLogRequest{Function: name, Replica: r.GetName(), Lines: tailLines, Follow: true}
+			err := routes.ReadLog(ctx, request, &printable.Writer{W: prefixer})
+			err = cmp.Or(prefixer.flush(), err)
+			notStartedYet := !tail.hasOutput && !isReady(r) && !errors.Is(err, queueclient.ErrLogRefused)
 			if err != nil && ctx.Err() == nil && !notStartedYet && !errors.Is(err, queueclient.ErrNoLog) {
-				fail(err)
+				cancelWithError(err)
 			}
 		})
-		return f
+		return tail
 	}
 	tails := map[string]*replicaTail{}
 	for {
-		function, ok := a.Find(name)
+		function, ok := a.FindFunction(name)
 		if !ok {
 			return nil
 		}
 		replicas := function.Record().GetReplicas()
 		replicas = replicas[max(0, len(replicas)-maxMergedReplicas):]
 		for _, r := range replicas {
-			if f := tails[r.GetName()]; f == nil || f.needsRestart(r) {
+			if tail := tails[r.GetName()]; tail == nil || tail.needsRestart(r) {
 				tails[r.GetName()] = startTail(r)
 			}
-			tails[r.GetName()].lastSeen = r
+			tails[r.GetName()].lastRecord = r
 		}
-		for replica, f := range tails { // a removed replica may return, so keep its tail if possible
-			removed := !slices.Contains(replicas, f.lastSeen)
-			if removed && (f.isDone() || len(tails) > maxMergedReplicas) {
-				f.stop()
+		for replica, tail := range tails { // keep a removed replica's running tail, as the replica may return
+			wasRemoved := !slices.Contains(replicas, tail.lastRecord)
+			if wasRemoved && (tail.isDone() || len(tails) > maxMergedReplicas) {
+				tail.stop()
 				delete(tails, replica)
 			}
 		}

@@ -10,32 +10,32 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/limit/quota"
 )
 
-// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request takes a slot in
-// polls, which release returns. what names the awaited things for the error response. ok is false if the
-// request has been refused.
+// beginLongPoll parses ?wait= and returns how long the request may wait. A waiting request occupies one of
+// slots until release is called. resourceName is a plural such as "calls" that says, in an error response,
+// what the request waits for. ok is false if the request has been refused.
 func beginLongPoll(
-	w http.ResponseWriter, in *Request, polls *quota.Pool, what string,
+	w http.ResponseWriter, info *Request, slots *quota.Pool, resourceName string,
 ) (wait time.Duration, release func(), ok bool) {
-	wait, ok = parseWait(in.Query)
+	wait, ok = parseWait(info.Query)
 	if !ok {
-		badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		writeBadRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
 		return 0, nil, false
 	}
 	if wait == 0 {
 		return 0, func() {}, true
 	}
-	switch err := polls.Take(in.QuotaKey(), 1); {
+	switch err := slots.Take(info.QuotaKey(), 1); {
 	case errors.Is(err, quota.ErrCallerLimit):
-		RefuseOverQuota(w, "requests that wait for "+what)
+		RefuseOverQuota(w, "requests that wait for "+resourceName)
 		return 0, nil, false
 	case err != nil:
 		return 0, func() {}, true // no free slot: respond at once, and the caller polls again
 	}
-	return wait, func() { polls.Release(in.QuotaKey(), 1) }, true
+	return wait, func() { slots.Release(info.QuotaKey(), 1) }, true
 }
 
 // parseWait parses ?wait=, which is a duration or a number of seconds. It returns zero if the parameter is
-// absent, and at most maxWait.
+// absent, and at most maxLongPollWait.
 func parseWait(query string) (time.Duration, bool) {
 	values, err := url.ParseQuery(query)
 	if err != nil {
@@ -46,8 +46,8 @@ func parseWait(query string) (time.Duration, bool) {
 		return 0, true
 	}
 	if seconds, err := strconv.ParseUint(text, 10, 16); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxWait), true
+		return min(time.Duration(seconds)*time.Second, maxLongPollWait), true
 	}
 	wait, err := time.ParseDuration(text)
-	return min(wait, maxWait), err == nil && wait >= 0
+	return min(wait, maxLongPollWait), err == nil && wait >= 0
 }

@@ -2,9 +2,9 @@ package httpapi
 
 import "net/http"
 
-// notBuiltDetails maps the first path segment of each unimplemented route of SlimFaas for .NET to a message
+// notImplementedMessages maps the first path segment of each unimplemented route of SlimFaas for .NET to a message
 // that names an alternative.
-var notBuiltDetails = map[string]string{
+var notImplementedMessages = map[string]string{
 	"data": "Dead letters are at /dead-letters/{function} of the internal port. " +
 		"Durable streams of events are not built yet.",
 	"publish-stream": "Durable streams of events are not built yet. POST /publish-event/{event} reaches every replica " +
@@ -20,6 +20,6 @@ var notBuiltDetails = map[string]string{
 		"internal port shows what one function prints.",
 }
 
-func serveNotBuilt(w http.ResponseWriter, _ *http.Request, in *Request) {
-	NotImplemented(w, notBuiltDetails[in.Name])
+func serveNotImplemented(w http.ResponseWriter, _ *http.Request, info *Request) {
+	WriteNotImplemented(w, notImplementedMessages[info.Name])
 }

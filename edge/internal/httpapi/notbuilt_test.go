@@ -12,9 +12,9 @@ import (
 // workers' listener.
 func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
-	b.addHooksFunction()
-	workerListener := b.api.HandleWorkers(httpapi.Workers{})
+	fx := newFixture(t)
+	fx.addHooksFunction()
+	workerListener := fx.api.HandleWorkers(httpapi.WorkerRoutes{})
 	for request, want := range map[string]string{
 		"GET /data/streams/orders":          "not built yet",
 		"GET /Data/dead-letters/fibonacci":  "/dead-letters/{function}",
@@ -25,7 +25,7 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 		"GET /status-logs-stream?source=a":  "/logs/{function}",
 	} {
 		method, target, _ := strings.Cut(request, " ")
-		for port, handler := range map[string]http.Handler{"public": b.api.Public(), "WebSocket": workerListener} {
+		for port, handler := range map[string]http.Handler{"public": fx.api.Public(), "WebSocket": workerListener} {
 			w := doRequest(handler, externalPeer, method, target)
 			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" ||
 				!strings.Contains(w.Body.String(), want) {
@@ -37,16 +37,16 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 	if w := doRequest(workerListener, externalPeer, "GET", "/function/fibonacci/"); w.Code != http.StatusNotFound {
 		t.Errorf("a call on the port of WebSocket clients: %d %s", w.Code, w.Body)
 	}
-	if len(b.called) > 0 {
-		t.Errorf("functions were called: %q", b.called)
+	if len(fx.syncCalls) > 0 {
+		t.Errorf("functions were called: %q", fx.syncCalls)
 	}
 
 	// Under a function's own host name, all paths go to the function.
-	if w := doRequest(b.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK ||
-		len(b.called) != 1 || b.called[0] != "hooks /data/sets" {
-		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, b.called)
+	if w := doRequest(fx.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK ||
+		len(fx.syncCalls) != 1 || fx.syncCalls[0] != "hooks /data/sets" {
+		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, fx.syncCalls)
 	}
-	if w := doRequest(b.api.Public(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
+	if w := doRequest(fx.api.Public(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
 		t.Errorf("unknown path: %d", w.Code)
 	}
 }

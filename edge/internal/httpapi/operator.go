@@ -21,27 +21,30 @@ import (
 const (
 	// scalerTimeout is the timeout for a request to the leading scaler.
 	scalerTimeout = 2 * time.Second
-	// defaultScaleDuration applies if PUT /scale has no ForSeconds, and maxScaleDuration is the largest
-	// allowed value.
+	// defaultScaleDuration is how long a replica count set by PUT /scale stays in effect if the request has
+	// no ForSeconds. maxScaleDuration is the longest that a request may ask for.
 	defaultScaleDuration = 60 * time.Second
 	maxScaleDuration     = 30 * 24 * time.Hour
-	maxScaleBody         = 4 << 10 // bytes
+	maxScaleBodyBytes    = 4 << 10 // bytes
 )
 
-// Operator holds the dependencies of the operator routes.
-type Operator struct {
+// OperatorRoutes serves the routes with which an administrator (operator) inspects and controls the
+// installation, and holds their dependencies.
+type OperatorRoutes struct {
 	// BusRequest sends a request on the bus and returns the first reply, or an error if ctx is done first.
 	BusRequest func(ctx context.Context, subject string, m proto.Message) ([]byte, error)
-	// Do submits an operation to the queue's leader. Cluster returns the queue's membership, and ReadState its
-	// sessions, locks and scaling overrides.
-	Do        func(context.Context, *wire.Op) (*wire.OpResult, error)
-	Cluster   func(context.Context) (*wire.ClusterResponse, error)
-	ReadState func(context.Context) (*wire.FactsResponse, error)
-	// Digest returns the digest of this edge's function table.
-	Digest func() *wire.TableDigest
+	// SubmitOp submits a state change to the queue's leader. FetchQueueMembers returns the queue's nodes.
+	// FetchQueueState returns the sessions of connected edges and scalers, the locks, and operators' scaling
+	// overrides.
+	SubmitOp          func(context.Context, *wire.Op) (*wire.OpResult, error)
+	FetchQueueMembers func(context.Context) (*wire.ClusterResponse, error)
+	FetchQueueState   func(context.Context) (*wire.FactsResponse, error)
+	// FunctionTableDigest returns the summary of this edge's function table: its version and the leading
+	// scaler.
+	FunctionTableDigest func() *wire.TableDigest
 	// MaxReplicas limits PUT /scale for functions that set no ReplicaMax. Zero means no limit.
 	MaxReplicas int
-	Calls       Calls
+	CallReader  CallReader
 	// CollectAttempts asks all edges for their recent delivery attempts. If it returns an error, the list is
 	// incomplete.
 	CollectAttempts func(context.Context, *wire.AttemptsAsk) ([]*wire.Attempt, error)
@@ -50,40 +53,42 @@ type Operator struct {
 
 // HandleOperator registers /explain, /debug, /scale, /restart, /pause, /keep-awake, /cluster, /activity and
 // /async-calls/{id}/details.
-func (a *API) HandleOperator(o Operator) {
-	a.Handle(route.Explain, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		a.serveExplain(o, w, r, a.fullName(in.Name))
+func (a *API) HandleOperator(o OperatorRoutes) {
+	a.Handle(route.Explain, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		a.serveExplain(o, w, r, a.canonicalFunctionName(info.Name))
 	})
-	a.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		name, err := job.ParseName(in.Params[0])
-		if in.Name+"/" != job.TablePrefix || err != nil {
+	a.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		name, err := job.ParseName(info.Params[0])
+		if info.Name+"/" != job.TablePrefix || err != nil {
 			Refuse(w, validate.NotFound())
 			return
 		}
 		a.serveExplain(o, w, r, job.TablePrefix+name)
 	})
-	a.Handle(route.Scale, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveScale(o, w, r, in) })
-	a.Handle(route.Restart, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveRestart(o, w, r, in) })
-	a.Handle(route.Pause, func(w http.ResponseWriter, r *http.Request, in *Request) { a.servePause(o, w, r, in) })
+	a.Handle(route.Scale, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveScale(o, w, r, info) })
+	a.Handle(route.Restart, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveRestart(o, w, r, info) })
+	a.Handle(route.Pause, func(w http.ResponseWriter, r *http.Request, info *Request) { a.servePause(o, w, r, info) })
 	a.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *Request) { a.serveKeepAwake(o, w, r) })
-	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveDebug(o, w, r, in) })
+	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveDebug(o, w, r, info) })
 	a.Handle(route.Cluster, func(w http.ResponseWriter, r *http.Request, _ *Request) { o.serveCluster(w, r) })
-	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		o.serveCallDetails(w, r, in)
+	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		o.serveCallDetails(w, r, info)
 	})
-	a.Handle(route.Activity, func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveActivity(o, w, r, in) })
+	a.Handle(route.Activity, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		a.serveActivity(o, w, r, info)
+	})
 }
 
-// fullName returns the function's key in the table, or name itself if this edge does not know the
-// function.
-func (a *API) fullName(name string) string {
-	if f, ok := a.Find(name); ok {
+// canonicalFunctionName returns the name under which the function table lists a function, or name itself if
+// this edge does not know the function.
+func (a *API) canonicalFunctionName(name string) string {
+	if f, ok := a.FindFunction(name); ok {
 		return f.Name()
 	}
 	return name
 }
 
-func (a *API) serveExplain(o Operator, w http.ResponseWriter, r *http.Request, name string) {
+func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Request, name string) {
 	response, err := o.requestExplanation(r.Context(), name)
 	switch {
 	case err == nil && response.GetFound():
@@ -96,7 +101,7 @@ func (a *API) serveExplain(o Operator, w http.ResponseWriter, r *http.Request, n
 		Refuse(w, validate.NotFound())
 	default:
 		o.Log.Warn("explain request to the scaler failed", "fn", name, "err", err)
-		f, ok := a.Find(name)
+		f, ok := a.FindFunction(name)
 		if !ok && a.Synced() && !strings.HasPrefix(name, job.TablePrefix) {
 			Refuse(w, validate.NotFound())
 			return
@@ -105,17 +110,19 @@ func (a *API) serveExplain(o Operator, w http.ResponseWriter, r *http.Request, n
 			". What this edge knows itself is in Known; calls to replicas that run go on.")
 		p.Title = "No scaler leads"
 		if ok {
-			p.Extra = map[string]any{"Known": localViewOf(f)}
+			p.Extra = map[string]any{"Known": localFunctionStateOf(f)}
 		}
 		problem.Write(w, p)
 	}
 }
 
-func (o Operator) requestExplanation(ctx context.Context, name string) (*wire.ExplainResponse, error) {
-	return o.askScaler(ctx, &wire.ExplainRequest{Function: name})
+func (o OperatorRoutes) requestExplanation(ctx context.Context, name string) (*wire.ExplainResponse, error) {
+	return o.queryLeadingScaler(ctx, &wire.ExplainRequest{Function: name})
 }
 
-func (o Operator) askScaler(ctx context.Context, request *wire.ExplainRequest) (*wire.ExplainResponse, error) {
+func (o OperatorRoutes) queryLeadingScaler(
+	ctx context.Context, request *wire.ExplainRequest,
+) (*wire.ExplainResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, scalerTimeout)
 	defer cancel()
 	data, err := o.BusRequest(ctx, wire.SubjectExplain, request)
@@ -129,57 +136,59 @@ func (o Operator) askScaler(ctx context.Context, request *wire.ExplainRequest) (
 	return response, nil
 }
 
-// localView is the state of a function according to this edge's function table. It is returned when no scaler
-// responds.
-type localView struct {
-	Function string        `json:"Function"`
-	Wanted   int32         `json:"Wanted"`
-	Reason   string        `json:"Reason"`
-	Epoch    uint64        `json:"Epoch"`
-	Seq      uint64        `json:"Seq"`
-	Replicas []replicaView `json:"Replicas"`
-	Problems []string      `json:"Problems"`
+// localFunctionState is the state of a function according to this edge's function table. It is returned when
+// no scaler responds. Epoch and Seq are the version of the function's entry: the leading scaler's term, and a
+// sequence number.
+type localFunctionState struct {
+	Function         string        `json:"Function"`
+	DesiredReplicas  int32         `json:"Wanted"`
+	Reason           string        `json:"Reason"`
+	Epoch            uint64        `json:"Epoch"`
+	Seq              uint64        `json:"Seq"`
+	Replicas         []replicaJSON `json:"Replicas"`
+	AnnotationErrors []string      `json:"Problems"`
 }
 
-type replicaView struct {
-	Name   string `json:"Name"`
-	State  string `json:"State"`
-	Detail string `json:"Detail"`
-	Usable bool   `json:"Usable"` // this edge would send calls to it now
+type replicaJSON struct {
+	Name         string `json:"Name"`
+	State        string `json:"State"`
+	Detail       string `json:"Detail"`
+	AcceptsCalls bool   `json:"Usable"` // this edge would send calls to it now
 }
 
-var replicaStates = map[wire.ReplicaState]string{
+var replicaStateNames = map[wire.ReplicaState]string{
 	wire.ReplicaState_REPLICA_STATE_PENDING: "Pending", wire.ReplicaState_REPLICA_STATE_STARTING: "Starting",
 	wire.ReplicaState_REPLICA_STATE_READY:    "Ready",
 	wire.ReplicaState_REPLICA_STATE_DRAINING: "Draining", wire.ReplicaState_REPLICA_STATE_GONE: "Gone",
 }
 
-func localViewOf(f *replica.Function) localView {
-	rec := f.Record()
-	usable := map[string]bool{}
+func localFunctionStateOf(f *replica.Function) localFunctionState {
+	record := f.Record()
+	acceptsCalls := map[string]bool{}
 	for _, r := range f.Ready() {
-		usable[r.Name] = true
+		acceptsCalls[r.Name] = true
 	}
-	k := localView{
-		Function: f.Name(), Wanted: rec.GetWanted(), Reason: rec.GetReason(),
-		Epoch: rec.GetVersion().GetEpoch(), Seq: rec.GetVersion().GetSeq(),
-		Replicas: []replicaView{}, Problems: append([]string{}, rec.GetProblems()...),
+	state := localFunctionState{
+		Function: f.Name(), DesiredReplicas: record.GetWanted(), Reason: record.GetReason(),
+		Epoch: record.GetVersion().GetEpoch(), Seq: record.GetVersion().GetSeq(),
+		Replicas: []replicaJSON{}, AnnotationErrors: append([]string{}, record.GetProblems()...),
 	}
-	for _, r := range rec.GetReplicas() {
-		k.Replicas = append(k.Replicas, replicaView{
-			Name: r.GetName(), State: replicaStates[r.GetState()], Detail: r.GetDetail(), Usable: usable[r.GetName()],
+	for _, r := range record.GetReplicas() {
+		state.Replicas = append(state.Replicas, replicaJSON{
+			Name: r.GetName(), State: replicaStateNames[r.GetState()], Detail: r.GetDetail(),
+			AcceptsCalls: acceptsCalls[r.GetName()],
 		})
 	}
-	return k
+	return state
 }
 
-// findOrRefuse returns the function that the request names. If there is none, it writes the error response.
-func (a *API) findOrRefuse(w http.ResponseWriter, in *Request) (f *replica.Function, ok bool) {
-	f, ok = a.Find(in.Name)
+// findFunctionOrRefuse returns the function that the request names. If there is none, it writes the error response.
+func (a *API) findFunctionOrRefuse(w http.ResponseWriter, info *Request) (f *replica.Function, ok bool) {
+	f, ok = a.FindFunction(info.Name)
 	switch {
 	case ok:
 	case !a.Synced():
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}

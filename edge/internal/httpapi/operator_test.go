@@ -26,55 +26,55 @@ type operatorFixture struct {
 	onRestart       func(*wire.ExplainResponse) // modifies the response to a restart
 	metricsRequest  *wire.ExplainRequest        // the last one received
 	metricsResponse *wire.ExplainResponse
-	scaled          []*wire.SetScale
-	doErr           error
+	scaleOps        []*wire.SetScale
+	submitOpErr     error
 	clusterErr      error
 	stateErr        error
 	queueRequest    *wire.AskRequest // the last one received
-	askErr          error
-	request         *wire.StoredRequest // returned for /details
+	sendToLeaderErr error
+	storedRequest   *wire.StoredRequest // returned for /details
 }
 
-func setupOperator(t *testing.T) *operatorFixture {
+func newOperatorFixture(t *testing.T) *operatorFixture {
 	t.Helper()
-	b := &operatorFixture{fixture: setup(t)}
-	b.api.InternalOnPublic = true
-	b.api.MaxBody = 1 << 20
-	b.explain = func(name string) (*wire.ExplainResponse, error) {
+	fx := &operatorFixture{fixture: newFixture(t)}
+	fx.api.OperatorRoutesOnPublic = true
+	fx.api.MaxBody = 1 << 20
+	fx.explain = func(name string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Found: name == "fibonacci", Json: []byte(`{"Function":"` + name + `"}`)}, nil
 	}
 	maxReplicas := 5
-	b.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
+	fx.functions.Apply(&wire.FunctionRecord{Name: "limited", Version: &wire.Version{Epoch: 1, Seq: 1}},
 		&function.Specification{ReplicasMin: 2, Scale: &function.Scale{ReplicaMax: &maxReplicas}})
-	b.api.HandleOperator(httpapi.Operator{
+	fx.api.HandleOperator(httpapi.OperatorRoutes{
 		BusRequest: func(_ context.Context, subject string, m proto.Message) ([]byte, error) {
 			if subject != wire.SubjectExplain {
 				t.Errorf("asked on %s", subject)
 			}
 			request := m.(*wire.ExplainRequest)
 			if request.GetQuery() != nil || request.GetMetrics() {
-				b.metricsRequest = request
-				return proto.Marshal(b.metricsResponse)
+				fx.metricsRequest = request
+				return proto.Marshal(fx.metricsResponse)
 			}
-			response, err := b.explain(request.GetFunction())
+			response, err := fx.explain(request.GetFunction())
 			if err != nil {
 				return nil, err
 			}
 			if request.GetRestart() {
-				b.onRestart(response)
+				fx.onRestart(response)
 			}
 			return proto.Marshal(response)
 		},
-		Do: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
-			b.scaled = append(b.scaled, op.GetSetScale())
-			return &wire.OpResult{Code: wire.Code_CODE_OK}, b.doErr
+		SubmitOp: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+			fx.scaleOps = append(fx.scaleOps, op.GetSetScale())
+			return &wire.OpResult{Code: wire.Code_CODE_OK}, fx.submitOpErr
 		},
-		Cluster: func(context.Context) (*wire.ClusterResponse, error) {
+		FetchQueueMembers: func(context.Context) (*wire.ClusterResponse, error) {
 			return &wire.ClusterResponse{
 				Node: "queue-1", Leader: "queue-0", AppliedIndex: 9, Members: []*wire.Member{{Name: "queue-0", Voter: true}},
-			}, b.clusterErr
+			}, fx.clusterErr
 		},
-		ReadState: func(context.Context) (*wire.FactsResponse, error) {
+		FetchQueueState: func(context.Context) (*wire.FactsResponse, error) {
 			return &wire.FactsResponse{
 				Sessions: []*wire.Session{
 					{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE},
@@ -82,51 +82,51 @@ func setupOperator(t *testing.T) *operatorFixture {
 					{Id: 5, Name: "edge-1", Kind: wire.SessionKind_SESSION_KIND_EDGE, Vanished: true, EndedUnixMs: 1},
 				},
 				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
-			}, b.stateErr
+			}, fx.stateErr
 		},
-		Digest: func() *wire.TableDigest {
+		FunctionTableDigest: func() *wire.TableDigest {
 			return &wire.TableDigest{Version: &wire.Version{Epoch: 6}, Leader: "scaler-with-lease"}
 		},
 		MaxReplicas: 64, Log: slog.New(slog.DiscardHandler),
 		CollectAttempts: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return []*wire.Attempt{
 				{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500},
-			}, b.stateErr
+			}, fx.stateErr
 		},
-		Calls: httpapi.Calls{
-			Get: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
-				request, err := proto.Marshal(b.request)
+		CallReader: httpapi.CallReader{
+			GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
+				request, err := proto.Marshal(fx.storedRequest)
 				return &wire.GetCallResponse{Request: request, Call: &wire.Call{
 					Id: r.GetId(), Function: "fibonacci", State: wire.CallState_CALL_STATE_DEAD, Size: uint64(len(request)),
 				}}, err
 			},
-			Result: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
+			GetResult: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
 				response, err := proto.Marshal(&wire.StoredAnswer{Status: 500, Body: []byte{0xff}})
 				return &wire.GetResultResponse{Answer: response}, err
 			},
 		},
 	})
-	b.api.HandleQueue(httpapi.Queue{
+	fx.api.HandleQueue(httpapi.QueueRoutes{
 		FlushStats: func(context.Context) {}, Log: slog.New(slog.DiscardHandler),
-		Ask: func(_ context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
-			b.queueRequest = r
-			return &wire.AskResponse{Status: 200}, b.askErr
+		SendToLeader: func(_ context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
+			fx.queueRequest = r
+			return &wire.AskResponse{Status: 200}, fx.sendToLeaderErr
 		},
 	})
-	return b
+	return fx
 }
 
-func (f *operatorFixture) scale(peer, name, body string) *httptest.ResponseRecorder {
+func (f *operatorFixture) putScale(peer, name, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest("PUT", "/scale/"+name, strings.NewReader(body))
 	r.RemoteAddr, r.Host = peer, "e"
 	w := httptest.NewRecorder()
-	f.api.Internal().ServeHTTP(w, r)
+	f.api.InternalHandler().ServeHTTP(w, r)
 	return w
 }
 
 func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
+	fx := newOperatorFixture(t)
 	for _, c := range []struct{ method, target string }{
 		{"GET", "/explain/fibonacci"}, {"GET", "/cluster"}, {"GET", "/dead-letters/fibonacci"},
 		{"POST", "/dead-letters/fibonacci/redrive"}, {"DELETE", "/dead-letters/fibonacci?id=" + callID},
@@ -135,13 +135,13 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
 		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
-		wantProblem(t, c.target+" from outside", doRequest(b.api.Public(), externalPeer, c.method, c.target), 404)
-		if got := doRequest(b.api.Internal(), loopbackPeer, c.method, c.target); got.Code != 200 {
+		wantProblem(t, c.target+" from outside", doRequest(fx.api.Public(), externalPeer, c.method, c.target), 404)
+		if got := doRequest(fx.api.InternalHandler(), loopbackPeer, c.method, c.target); got.Code != 200 {
 			t.Errorf("%s %s from inside: %d", c.method, c.target, got.Code)
 		}
 	}
-	wantProblem(t, "scale from outside", b.scale(externalPeer, "fibonacci", `{"Replicas":1}`), 404)
-	if len(b.scaled) != 0 {
+	wantProblem(t, "scale from outside", fx.putScale(externalPeer, "fibonacci", `{"Replicas":1}`), 404)
+	if len(fx.scaleOps) != 0 {
 		t.Error("an external caller scaled a function")
 	}
 }
@@ -149,24 +149,24 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 // TestDebug checks that the /debug routes behave as in SlimFaas for .NET.
 func TestDebug(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
-	b.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"value":4}`)}
+	fx := newOperatorFixture(t)
+	fx.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"value":4}`)}
 	eval := func(body string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/debug/promql/eval", strings.NewReader(body))
 		r.RemoteAddr, r.Host = loopbackPeer, "e"
-		b.api.Internal().ServeHTTP(w, r)
+		fx.api.InternalHandler().ServeHTTP(w, r)
 		return w
 	}
 	if w := eval(`{"query":"sum(foo)","nowUnixSeconds":160,"deployment":"fibonacci"}`); w.Code != 200 ||
 		w.Body.String() != `{"value":4}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if q := b.metricsRequest.GetQuery(); b.metricsRequest.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" ||
+	if q := fx.metricsRequest.GetQuery(); fx.metricsRequest.GetFunction() != "fibonacci" || q.GetQuery() != "sum(foo)" ||
 		q.GetAtUnixSeconds() != 160 {
-		t.Errorf("the scaler was asked %v", b.metricsRequest)
+		t.Errorf("the scaler was asked %v", fx.metricsRequest)
 	}
-	b.metricsResponse = &wire.ExplainResponse{Found: true, Problem: "parse error"}
+	fx.metricsResponse = &wire.ExplainResponse{Found: true, Problem: "parse error"}
 	for body, want := range map[string]string{
 		`{"query":""}`: "query is required", `{}`: "query is required", `{`: "the body is no JSON",
 		`{"query":"sum("}`: "parse error",
@@ -175,30 +175,30 @@ func TestDebug(t *testing.T) {
 			t.Errorf("%s: %d %s, want %s", body, w.Code, w.Body, want)
 		}
 	}
-	b.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
-	if w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 ||
+	fx.metricsResponse = &wire.ExplainResponse{Found: true, Json: []byte(`{"seriesCount":0}`)}
+	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/store"); w.Code != 200 ||
 		w.Body.String() != `{"seriesCount":0}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "unknown path", doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/other"), 404)
-	wantProblem(t, "an external caller", doRequest(b.api.Public(), externalPeer, "GET", "/debug/store"), 404)
-	b.metricsResponse = &wire.ExplainResponse{}
+	wantProblem(t, "unknown path", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/other"), 404)
+	wantProblem(t, "an external caller", doRequest(fx.api.Public(), externalPeer, "GET", "/debug/store"), 404)
+	fx.metricsResponse = &wire.ExplainResponse{}
 	wantProblem(t, "the scaler does not support the request",
-		doRequest(b.api.Internal(), loopbackPeer, "GET", "/debug/store"), 503)
+		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/store"), 503)
 }
 
 // This test checks only the forwarding. The responses are tested with a real queue in the integration suite.
 func TestRoutesForwardedToQueue(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
+	fx := newOperatorFixture(t)
 	for target, want := range map[string]string{
 		"/dead-letters/fibonacci.default/?limit=5": "/dead-letters/{} fibonacci limit=5",
 		"/dead-letters/long-gone/redrive":          "/dead-letters/{}/redrive long-gone ",
 		"/async-calls?function=fibonacci.default":  "/async-calls fibonacci function=fibonacci.default",
 	} {
-		doRequest(b.api.Internal(), loopbackPeer, "GET", target)
-		if got := fmt.Sprintf("%s %s %s", b.queueRequest.GetRoute(), b.queueRequest.GetFunction(),
-			b.queueRequest.GetQuery()); got != want {
+		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", target)
+		if got := fmt.Sprintf("%s %s %s", fx.queueRequest.GetRoute(), fx.queueRequest.GetFunction(),
+			fx.queueRequest.GetQuery()); got != want {
 			t.Errorf("%s: %q, want %q", target, got, want)
 		}
 	}
@@ -211,8 +211,9 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		{queueclient.ErrLeaderTooOld, "GET", "unavailable", "older release"},
 		{queueclient.ErrUnknown, "DELETE", "outcome-unknown", "perhaps all"},
 	} {
-		b.askErr = c.err
-		p := wantProblem(t, c.method, doRequest(b.api.Internal(), loopbackPeer, c.method, "/dead-letters/fibonacci"), 503)
+		fx.sendToLeaderErr = c.err
+		p := wantProblem(t, c.method,
+			doRequest(fx.api.InternalHandler(), loopbackPeer, c.method, "/dead-letters/fibonacci"), 503)
 		if p["type"] != "urn:slimfaas:"+c.kind || !strings.Contains(fmt.Sprint(p["detail"]), c.detail) {
 			t.Errorf("%+v: %v", c, p)
 		}
@@ -221,48 +222,51 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
-	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci.default")
+	fx := newOperatorFixture(t)
+	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/fibonacci.default")
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` ||
 		!strings.HasPrefix(w.Header().Get("Content-Type"), "application/json") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	wantProblem(t, "unknown to the scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
+	wantProblem(t, "unknown to the scaler",
+		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 404)
 
-	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	b.functions.Apply(&wire.FunctionRecord{
+	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
+	fx.functions.Apply(&wire.FunctionRecord{
 		Name: "broken", Version: &wire.Version{Epoch: 1, Seq: 2}, Problems: []string{"ReplicasMin: a number"}, Reason: "why",
 	}, &function.Specification{})
-	p := wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/broken"), 503)
-	known, _ := p["Known"].(map[string]any)
-	if known["Reason"] != "why" || known["Problems"].([]any)[0] != "ReplicasMin: a number" ||
-		len(known["Replicas"].([]any)) != 0 {
-		t.Errorf("known %v", known)
+	p := wantProblem(t, "no scaler", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/broken"), 503)
+	localState, _ := p["Known"].(map[string]any)
+	if localState["Reason"] != "why" || localState["Problems"].([]any)[0] != "ReplicasMin: a number" ||
+		len(localState["Replicas"].([]any)) != 0 {
+		t.Errorf("known %v", localState)
 	}
-	p = wantProblem(t, "no scaler", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/fibonacci"), 503)
+	p = wantProblem(t, "no scaler", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/fibonacci"), 503)
 	replicas := p["Known"].(map[string]any)["Replicas"].([]any)
 	if first := replicas[0].(map[string]any); first["State"] != "Ready" || first["Usable"] != true ||
 		replicas[1].(map[string]any)["State"] != "Starting" {
 		t.Errorf("replicas %v", replicas)
 	}
-	wantProblem(t, "no scaler and unknown here", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 404)
-	b.synced = false
-	wantProblem(t, "no scaler and no table", doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/wrong"), 503)
+	wantProblem(t, "no scaler, unknown function",
+		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 404)
+	fx.functionTableSynced = false
+	wantProblem(t, "no scaler, function table not synced",
+		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/wrong"), 503)
 }
 
 func TestScale(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
-	w := b.scale(loopbackPeer, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
+	fx := newOperatorFixture(t)
+	w := fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":3,"ForSeconds":120}`)
 	if w.Code != 200 || w.Body.String() != `{"Function":"fibonacci"}` {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if got := b.scaled[0]; got.GetFunction() != "fibonacci" || got.GetReplicas() != 3 || got.GetForMs() != 120_000 {
+	if got := fx.scaleOps[0]; got.GetFunction() != "fibonacci" || got.GetReplicas() != 3 || got.GetForMs() != 120_000 {
 		t.Errorf("scaled %v", got)
 	}
-	b.scale(loopbackPeer, "fibonacci", `{"Replicas":0}`)
-	if b.scaled[1].GetForMs() != 60_000 {
-		t.Errorf("without ForSeconds: %v", b.scaled[1])
+	fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":0}`)
+	if fx.scaleOps[1].GetForMs() != 60_000 {
+		t.Errorf("without ForSeconds: %v", fx.scaleOps[1])
 	}
 	for _, body := range []string{
 		`{"Replicas":`, ``, `[]`, `null`, `{}`, `{"Replicas":-1}`, `{"Replicas":65}`,
@@ -271,26 +275,26 @@ func TestScale(t *testing.T) {
 		`{"Replcas":1}`, `{"Replicas":1,"Extra":1}`, `{"Replicas":1} {}`, `{"Replicas":1}x`,
 		`{"Replicas":1,` + strings.Repeat(" ", 5000) + `"ForSeconds":1}`,
 	} {
-		wantProblem(t, body[:min(len(body), 60)], b.scale(loopbackPeer, "fibonacci", body), 400)
+		wantProblem(t, body[:min(len(body), 60)], fx.putScale(loopbackPeer, "fibonacci", body), 400)
 	}
-	wantProblem(t, "below ReplicasMin", b.scale(loopbackPeer, "limited", `{"Replicas":1}`), 400)
-	wantProblem(t, "above ReplicaMax", b.scale(loopbackPeer, "limited", `{"Replicas":6}`), 400)
-	wantProblem(t, "unknown", b.scale(loopbackPeer, "wrong", `{"Replicas":1}`), 404)
-	if len(b.scaled) != 2 {
-		t.Errorf("got %d scale commands, want 2", len(b.scaled))
+	wantProblem(t, "below ReplicasMin", fx.putScale(loopbackPeer, "limited", `{"Replicas":1}`), 400)
+	wantProblem(t, "above ReplicaMax", fx.putScale(loopbackPeer, "limited", `{"Replicas":6}`), 400)
+	wantProblem(t, "unknown", fx.putScale(loopbackPeer, "wrong", `{"Replicas":1}`), 404)
+	if len(fx.scaleOps) != 2 {
+		t.Errorf("got %d scale commands, want 2", len(fx.scaleOps))
 	}
-	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
-	if w := b.scale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 ||
+	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody answered") }
+	if w := fx.putScale(loopbackPeer, "limited", `{"Replicas":5}`); w.Code != 200 ||
 		!strings.Contains(w.Body.String(), `"Function":"limited"`) {
 		t.Errorf("recorded, but no scaler leads: %d %s", w.Code, w.Body)
 	}
-	b.doErr = errors.New("gone")
-	wantProblem(t, "queue unavailable", b.scale(loopbackPeer, "fibonacci", `{"Replicas":1}`), 503)
+	fx.submitOpErr = errors.New("gone")
+	wantProblem(t, "queue unavailable", fx.putScale(loopbackPeer, "fibonacci", `{"Replicas":1}`), 503)
 }
 
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
+	fx := newOperatorFixture(t)
 	type response struct {
 		Queue struct {
 			Leader       string
@@ -306,36 +310,36 @@ func TestCluster(t *testing.T) {
 			Session uint64
 		}
 	}
-	read := func() (a response) {
-		w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster")
-		if err := json.Unmarshal(w.Body.Bytes(), &a); err != nil || w.Code != 200 {
+	getCluster := func() (cluster response) {
+		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster")
+		if err := json.Unmarshal(w.Body.Bytes(), &cluster); err != nil || w.Code != 200 {
 			t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 		}
-		return a
+		return cluster
 	}
-	a := read()
-	if a.Queue.Leader != "queue-0" || a.Queue.AppliedIndex != 9 || len(a.Queue.Members) != 1 ||
-		a.Scaler.Leader != "scaler-0" || a.Scaler.Epoch != 6 ||
-		len(a.Edges) != 1 || a.Edges[0].Name != "edge-0" || a.Edges[0].Session != 3 {
-		t.Errorf("cluster %+v", a)
+	cluster := getCluster()
+	if cluster.Queue.Leader != "queue-0" || cluster.Queue.AppliedIndex != 9 || len(cluster.Queue.Members) != 1 ||
+		cluster.Scaler.Leader != "scaler-0" || cluster.Scaler.Epoch != 6 ||
+		len(cluster.Edges) != 1 || cluster.Edges[0].Name != "edge-0" || cluster.Edges[0].Session != 3 {
+		t.Errorf("cluster %+v", cluster)
 	}
-	b.stateErr = errors.New("no leader")
-	a = read()
-	if a.Edges != nil || a.Queue.Leader != "queue-0" {
-		t.Errorf("without facts: %+v", a)
+	fx.stateErr = errors.New("no leader")
+	cluster = getCluster()
+	if cluster.Edges != nil || cluster.Queue.Leader != "queue-0" {
+		t.Errorf("without facts: %+v", cluster)
 	}
-	b.clusterErr = errors.New("nobody")
-	wantProblem(t, "no node", doRequest(b.api.Internal(), loopbackPeer, "GET", "/cluster"), 503)
+	fx.clusterErr = errors.New("nobody")
+	wantProblem(t, "no queue node reachable", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster"), 503)
 }
 
 func TestCallDetails(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
-	b.request = &wire.StoredRequest{
+	fx := newOperatorFixture(t)
+	fx.storedRequest = &wire.StoredRequest{
 		Method: "POST", Path: "/<b>", Query: "x=1", Body: []byte("<script>" + strings.Repeat("é", 40<<10)),
 		Headers: []*wire.Header{{Name: "Accept", Values: []string{"a", "b"}}, {Name: "Cookie", Values: []string{"secret"}}},
 	}
-	got := doRequest(b.api.Internal(), loopbackPeer, "GET", "/async-calls/"+callID+"/details")
+	got := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/async-calls/"+callID+"/details")
 	type messageView struct {
 		Line, Body, Omitted string
 		Headers             []string
@@ -368,8 +372,8 @@ func TestCallDetails(t *testing.T) {
 	if strings.Contains(got.Body.String(), "secret") {
 		t.Error("a credential is shown")
 	}
-	b.request = nil
-	if got := doRequest(b.api.Internal(), loopbackPeer, "GET",
+	fx.storedRequest = nil
+	if got := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET",
 		"/async-calls/"+callID+"/details").Body.String(); !strings.Contains(got, `"Request":null`) {
 		t.Errorf("without a request: %s", got)
 	}
@@ -378,14 +382,14 @@ func TestCallDetails(t *testing.T) {
 
 func TestRestartIsDelegatedToScaler(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
+	fx := newOperatorFixture(t)
 	for name, c := range map[string]struct {
 		function string
 		scaler   func(*wire.ExplainResponse)
 		status   int
 		detail   string
 	}{
-		"begun": {"fibonacci", func(r *wire.ExplainResponse) {
+		"restart started": {"fibonacci", func(r *wire.ExplainResponse) {
 			r.Restarted = true
 		}, 200, `{"Function":"fibonacci"}`},
 		"refused": {"fibonacci", func(r *wire.ExplainResponse) {
@@ -394,17 +398,17 @@ func TestRestartIsDelegatedToScaler(t *testing.T) {
 		"an old scaler":  {"fibonacci", func(*wire.ExplainResponse) {}, 501, "older release"},
 		"not a function": {"nope", nil, 404, "not-found"},
 	} {
-		b.onRestart = c.scaler
-		w := doRequest(b.api.Internal(), loopbackPeer, "POST", "/restart/"+c.function)
+		fx.onRestart = c.scaler
+		w := doRequest(fx.api.InternalHandler(), loopbackPeer, "POST", "/restart/"+c.function)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.detail) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
-	if w := doRequest(b.api.Public(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
+	if w := doRequest(fx.api.Public(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}
-	b.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }
-	if w := doRequest(b.api.Internal(), loopbackPeer, "POST", "/restart/fibonacci"); w.Code != 503 {
+	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }
+	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "POST", "/restart/fibonacci"); w.Code != 503 {
 		t.Errorf("without a leader: %d %s", w.Code, w.Body)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// WantsPage reports whether the response will be shown in a browser window.
-func WantsPage(r *http.Request) bool {
+// WantsHTMLPage reports whether the response will be shown in a browser window.
+func WantsHTMLPage(r *http.Request) bool {
 	if r.Method != http.MethodGet || r.Header.Get("Upgrade") != "" {
 		return false
 	}
@@ -20,9 +20,9 @@ func WantsPage(r *http.Request) bool {
 // acceptsHTML reports whether the Accept header names text/html.
 func acceptsHTML(header http.Header) bool {
 	for _, line := range header["Accept"] {
-		for media := range strings.SplitSeq(line, ",") {
-			media, _, _ = strings.Cut(media, ";")
-			if strings.EqualFold(strings.TrimSpace(media), "text/html") {
+		for mediaType := range strings.SplitSeq(line, ",") {
+			mediaType, _, _ = strings.Cut(mediaType, ";")
+			if strings.EqualFold(strings.TrimSpace(mediaType), "text/html") {
 				return true
 			}
 		}
@@ -40,9 +40,9 @@ func SetPageHeaders(w http.ResponseWriter) {
 	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
 }
 
-// PageHead returns the start of an HTML page, up to the body tag. extraHead is inserted unescaped into the
+// HTMLPageStart returns the start of an HTML page, up to the body tag. extraHead is inserted unescaped into the
 // head element.
-func PageHead(title, extraHead string) string {
+func HTMLPageStart(title, extraHead string) string {
 	return `<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">` + extraHead + `
 <title>` + html.EscapeString(title) + `</title>

@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/httpapi"
 )
 
-func TestWantsPage(t *testing.T) {
+func TestWantsHTMLPage(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		method string
@@ -28,7 +28,7 @@ func TestWantsPage(t *testing.T) {
 		for k, v := range c.header {
 			r.Header[k] = v
 		}
-		if got := httpapi.WantsPage(r); got != c.want {
+		if got := httpapi.WantsHTMLPage(r); got != c.want {
 			t.Errorf("%s %v: %v", c.method, c.header, got)
 		}
 	}

@@ -18,27 +18,28 @@ import (
 )
 
 const (
-	// A response to /pause waits up to recordTimeout until this edge's function table shows the change.
-	recordTimeout      = 2 * time.Second
-	recordPollInterval = 10 * time.Millisecond
+	// A response to /pause waits up to pauseVisibleTimeout until this edge's function table shows the change.
+	pauseVisibleTimeout      = 2 * time.Second
+	pauseVisiblePollInterval = 10 * time.Millisecond
 
 	defaultKeepAwakeSeconds = 90
 	maxKeepAwakeSeconds     = 24 * 60 * 60
 )
 
-// PausedProblem is the response to a request that would need a paused function.
-func PausedProblem(f *replica.Function, in *Request) problem.Problem {
+// PausedProblem is the error response to a request for a function that is paused, or depends on a paused
+// function.
+func PausedProblem(f *replica.Function, info *Request) problem.Problem {
 	p := problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "The function is paused",
 		Detail: "An operator has paused " + f.Name() +
 			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
-	if by := f.PausedBy(); by != "" && by != f.Name() {
-		if !in.Caller.Internal && !in.Caller.Operator { // external callers do not learn the names of dependencies
-			by = "another function"
+	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
+		if !info.Caller.Internal && !info.Caller.IsOperator { // external callers do not learn the names of dependencies
+			pausedFunction = "another function"
 		}
 		p.Title = "A dependency is paused"
-		p.Detail = f.Name() + " cannot start: it depends on " + by + ", which an operator has paused."
+		p.Detail = f.Name() + " cannot start: it depends on " + pausedFunction + ", which an operator has paused."
 	}
 	return p
 }
@@ -52,40 +53,40 @@ func refusePaused(w http.ResponseWriter, f *replica.Function) {
 }
 
 // servePause serves PUT and DELETE /pause/{function}. Both are idempotent.
-func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.findOrRefuse(w, in)
+func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return
 	}
-	pause := r.Method == http.MethodPut
-	if pause && !o.checkPausable(w, r, f) {
+	wantsPause := r.Method == http.MethodPut
+	if wantsPause && !o.checkPausable(w, r, f) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	state, err := o.ReadState(ctx)
+	state, err := o.FetchQueueState(ctx)
 	if err != nil {
-		o.refuseUnconfirmed(w, err)
+		o.writeUnconfirmedChange(w, err)
 		return
 	}
-	subject := cmp.Or(f.Record().GetPauseSubject(), f.Name())
-	current, paused := hold.ActivePauses(state.GetOverrides())[subject]
+	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
+	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
 	var ops []*wire.Op
 	switch {
-	case pause && !paused:
-		ops = append(ops, hold.PauseOp(subject))
-	case !pause && paused:
-		ops = hold.ResumeOps(current)
+	case wantsPause && !isPaused:
+		ops = append(ops, hold.PauseOp(pauseKey))
+	case !wantsPause && isPaused:
+		ops = hold.ResumeOps(activePause)
 	}
 	if !o.applyOverrides(ctx, w, ops...) {
 		return
 	}
-	o.Log.Info("operator paused or resumed a function", "fn", f.Name(), "paused", pause)
-	ctx, cancel = context.WithTimeout(r.Context(), recordTimeout)
+	o.Log.Info("operator paused or resumed a function", "fn", f.Name(), "paused", wantsPause)
+	ctx, cancel = context.WithTimeout(r.Context(), pauseVisibleTimeout)
 	defer cancel()
-	for f.Paused() != pause {
-		if !notify.Pause(ctx, recordPollInterval) {
-			w.WriteHeader(http.StatusAccepted) // stored; the next leading scaler will apply it
+	for f.Paused() != wantsPause {
+		if !notify.Pause(ctx, pauseVisiblePollInterval) {
+			w.WriteHeader(http.StatusAccepted) // stored, but no scaler has applied it yet
 			return
 		}
 	}
@@ -93,10 +94,11 @@ func (a *API) servePause(o Operator, w http.ResponseWriter, r *http.Request, in 
 }
 
 // checkPausable asks the leading scaler whether it would honor a pause. If not, it writes the error response
-// and returns false.
-func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
-	response, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
-	refusal := response.GetProblem()
+// and returns false. A scaler that is too old to support pausing leaves the Scaler field of its response
+// empty.
+func (o OperatorRoutes) checkPausable(w http.ResponseWriter, r *http.Request, f *replica.Function) bool {
+	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), CheckPause: true})
+	refusalReason := response.GetProblem()
 	switch {
 	case err != nil:
 		o.Log.Warn("pause check by the scaler failed", "fn", f.Name(), "err", err)
@@ -109,13 +111,13 @@ func (o Operator) checkPausable(w http.ResponseWriter, r *http.Request, f *repli
 		Refuse(w, validate.NotFound())
 		return false
 	case response.GetScaler() == "":
-		refusal = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"
-	case refusal == "":
+		refusalReason = "the leading scaler is of an earlier release and would wake it; finish the upgrade first"
+	case refusalReason == "":
 		return true
 	}
 	problem.Write(w, problem.Problem{
 		Status: http.StatusConflict, Type: "urn:slimfaas:not-paused", Title: "The function cannot be paused",
-		Detail: f.Name() + " cannot be paused: " + refusal + ".",
+		Detail: f.Name() + " cannot be paused: " + refusalReason + ".",
 	})
 	return false
 }
@@ -127,7 +129,7 @@ type keepAwakeRequest struct {
 
 // serveKeepAwake serves /keep-awake. PUT wakes every function and keeps it awake, GET reports the progress,
 // and DELETE lets functions sleep again.
-func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request) {
+func (a *API) serveKeepAwake(o OperatorRoutes, w http.ResponseWriter, r *http.Request) {
 	op := hold.AllowSleepOp()
 	switch r.Method {
 	case http.MethodGet:
@@ -135,12 +137,12 @@ func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request)
 		return
 	case http.MethodPut:
 		request := keepAwakeRequest{TimeoutSeconds: defaultKeepAwakeSeconds}
-		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBody))
+		decoder := json.NewDecoder(io.LimitReader(r.Body, maxScaleBodyBytes))
 		decoder.DisallowUnknownFields()
 		err := decoder.Decode(&request)
 		if err != nil && !errors.Is(err, io.EOF) || decoder.More() || request.TimeoutSeconds < 1 ||
 			request.TimeoutSeconds > maxKeepAwakeSeconds {
-			badRequest(w, `The body is empty or {"TimeoutSeconds":90}, with a timeout between 1 second and 24 hours.`)
+			writeBadRequest(w, `The body is empty or {"TimeoutSeconds":90}, with a timeout between 1 second and 24 hours.`)
 			return
 		}
 		op = hold.KeepAwakeOp(time.Duration(request.TimeoutSeconds) * time.Second)
@@ -155,7 +157,7 @@ func (a *API) serveKeepAwake(o Operator, w http.ResponseWriter, r *http.Request)
 
 func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
 	if !a.Synced() {
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 		return
 	}
 	var records []*wire.FunctionRecord
@@ -167,22 +169,22 @@ func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
 
 // applyOverrides submits operations on scaling overrides (pause, keep-awake) to the queue, in order. If one
 // fails, it writes the error response and returns false.
-func (o Operator) applyOverrides(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
+func (o OperatorRoutes) applyOverrides(ctx context.Context, w http.ResponseWriter, ops ...*wire.Op) bool {
 	for _, op := range ops {
-		result, err := o.Do(ctx, op)
+		result, err := o.SubmitOp(ctx, op)
 		// CODE_NOT_FOUND means that the override to remove is already gone.
 		if err == nil && result.GetCode() != wire.Code_CODE_OK && result.GetCode() != wire.Code_CODE_NOT_FOUND {
 			err = errors.New(result.GetCode().String() + ": " + result.GetDetail())
 		}
 		if err != nil {
-			o.refuseUnconfirmed(w, err)
+			o.writeUnconfirmedChange(w, err)
 			return false
 		}
 	}
 	return true
 }
 
-func (o Operator) refuseUnconfirmed(w http.ResponseWriter, err error) {
+func (o OperatorRoutes) writeUnconfirmedChange(w http.ResponseWriter, err error) {
 	o.Log.Warn("operator request not stored", "err", err)
 	problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 		"The queue did not confirm the change. It is safe to repeat the request."))

@@ -6,16 +6,17 @@ import (
 	"time"
 )
 
-// maxPreferredWait caps Prefer: wait. No request waits longer than this anyway.
+// maxPreferredWait caps the value of Prefer: wait when it is parsed. The handlers apply their own, lower
+// limits.
 const maxPreferredWait = 24 * time.Hour
 
 // Preferences are the parts of a Prefer header (RFC 7240) that an edge honours. Unknown preferences
 // are ignored, as the RFC asks.
 type Preferences struct {
-	// Representation is true for return=representation.
-	Representation bool
-	// Async is true for respond-async.
-	Async bool
+	// ReturnRepresentation is true for return=representation.
+	ReturnRepresentation bool
+	// RespondAsync is true for respond-async.
+	RespondAsync bool
 	// Wait is the value of wait=N, and HasWait is true if it was given.
 	Wait    time.Duration
 	HasWait bool
@@ -23,20 +24,20 @@ type Preferences struct {
 
 // ParsePreferences parses the values of a Prefer header. If a preference appears twice, the first takes
 // precedence.
-func ParsePreferences(lines []string) Preferences {
+func ParsePreferences(headerValues []string) Preferences {
 	var p Preferences
 	sawReturn := false
-	for _, line := range lines {
+	for _, line := range headerValues {
 		for preference := range strings.SplitSeq(line, ",") {
-			preference, _, _ = strings.Cut(preference, ";") // parameters
+			preference, _, _ = strings.Cut(preference, ";") // drop the preference's parameters
 			name, value, _ := strings.Cut(preference, "=")
 			value = strings.Trim(strings.TrimSpace(value), `"`)
 			switch strings.ToLower(strings.TrimSpace(name)) {
 			case "return":
-				p.Representation = p.Representation || !sawReturn && strings.EqualFold(value, "representation")
+				p.ReturnRepresentation = p.ReturnRepresentation || !sawReturn && strings.EqualFold(value, "representation")
 				sawReturn = true
 			case "respond-async":
-				p.Async = true
+				p.RespondAsync = true
 			case "wait":
 				if seconds, err := strconv.ParseUint(value, 10, 31); err == nil && !p.HasWait {
 					p.Wait, p.HasWait = min(time.Duration(seconds)*time.Second, maxPreferredWait), true

@@ -12,12 +12,12 @@ func TestPreferences(t *testing.T) {
 		want  Preferences
 	}{
 		{nil, Preferences{}},
-		{[]string{"return=representation"}, Preferences{Representation: true}},
-		{[]string{`Return = "Representation"; x=1`}, Preferences{Representation: true}},
+		{[]string{"return=representation"}, Preferences{ReturnRepresentation: true}},
+		{[]string{`Return = "Representation"; x=1`}, Preferences{ReturnRepresentation: true}},
 		{[]string{"return=minimal, return=representation"}, Preferences{}},
 		{[]string{"return=minimal"}, Preferences{}},
-		{[]string{"respond-async, wait=10"}, Preferences{Async: true, Wait: 10 * time.Second, HasWait: true}},
-		{[]string{"handling=lenient", "RESPOND-ASYNC"}, Preferences{Async: true}},
+		{[]string{"respond-async, wait=10"}, Preferences{RespondAsync: true, Wait: 10 * time.Second, HasWait: true}},
+		{[]string{"handling=lenient", "RESPOND-ASYNC"}, Preferences{RespondAsync: true}},
 		{[]string{"wait=0"}, Preferences{HasWait: true}},
 		{[]string{"wait=2, wait=7"}, Preferences{Wait: 2 * time.Second, HasWait: true}},
 		{[]string{"wait=-1, wait=1.5, wait=soon, wait", "wait=99999999999"}, Preferences{}},

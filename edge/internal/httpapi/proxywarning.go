@@ -9,21 +9,23 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/proxy/header"
 )
 
-// untrustedProxyWarner logs one warning the first time that a forwarding header is stripped because its
-// sender is not a trusted proxy. Behind an unlisted proxy, applications see the proxy's address for every
-// caller, and only this warning explains why. A proxy sends such headers with every request, so it is enough
-// to check the requests whose caller identity is not cached. Warm calls cost nothing extra.
+// untrustedProxyWarner logs one warning the first time that a forwarding header, such as X-Forwarded-For, is
+// stripped because its sender is not a trusted proxy. Behind an unlisted proxy, applications see the proxy's
+// address for every caller, and only this warning explains why.
+//
+// A proxy sends such headers with every request, so checking some requests is enough. identifyCaller skips
+// the check when it has cached the connection's caller, which keeps the cost off most requests.
 type untrustedProxyWarner struct {
-	log    *slog.Logger
-	warned atomic.Bool
+	log       *slog.Logger
+	hasWarned atomic.Bool
 }
 
-func (u *untrustedProxyWarner) checkRequest(r *http.Request, caller *access.Caller) {
-	if u.warned.Load() || caller.ViaProxy || u.log == nil {
+func (u *untrustedProxyWarner) warnIfForwardedByUntrusted(r *http.Request, caller *access.Caller) {
+	if u.hasWarned.Load() || caller.ViaTrustedProxy || u.log == nil {
 		return
 	}
 	for name := range r.Header {
-		if header.IsProxyOnly(name) && u.warned.CompareAndSwap(false, true) {
+		if header.IsProxyOnly(name) && u.hasWarned.CompareAndSwap(false, true) {
 			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
 				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
 		}

@@ -18,7 +18,7 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		peer, header string
-		logged       bool
+		wantWarning  bool
 	}{
 		{externalPeer, "X-Forwarded-For: 198.51.100.1", true},
 		{externalPeer, "X-Forwarded-Port: 443", true},
@@ -37,11 +37,11 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 			doRequest(api.Public(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
 		}
 		want := 0
-		if c.logged {
+		if c.wantWarning {
 			want = 1
 		}
 		if got := strings.Count(log.String(), "EDGE_TRUSTED_PROXIES"); got != want ||
-			c.logged && !strings.Contains(log.String(), "caller=203.0.113.5") {
+			c.wantWarning && !strings.Contains(log.String(), "caller=203.0.113.5") {
 			t.Errorf("%s from %s: logged %d times, want %d: %s", c.header, c.peer, got, want, &log)
 		}
 	}

@@ -11,41 +11,42 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/counters"
 )
 
-// endRequest counts and logs a request, and ends its span. completed is false if the response was aborted.
-func (a *API) endRequest(r *http.Request, in *Request, completed bool) {
-	a.countRequest(r, in, time.Since(in.Start), completed)
+// endRequest counts and logs a request, and ends its tracing span. responseCompleted is false if the response
+// was aborted.
+func (a *API) endRequest(r *http.Request, info *Request, responseCompleted bool) {
+	a.countRequest(r, info, time.Since(info.Start), responseCompleted)
 	if a.AccessLog == nil && a.Tracer == nil {
 		return
 	}
-	a.logRequest(r, in, !completed)
-	name := ""
-	if in.Function != nil {
-		name = in.Function.Name()
+	a.logRequest(r, info, !responseCompleted)
+	functionName := ""
+	if info.Function != nil {
+		functionName = info.Function.Name()
 	}
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	in.span.End(path, name, in.writer.Status, !completed)
+	info.span.End(path, functionName, info.writer.Status, !responseCompleted)
 }
 
 // countRequest updates the request metrics. Like SlimFaas for .NET, it skips monitoring requests and requests
-// that were shed.
-func (a *API) countRequest(r *http.Request, in *Request, duration time.Duration, completed bool) {
-	if a.Requests == nil || in.wasShed || isMonitoringRoute(in.Family) {
+// that were refused because of CPU overload.
+func (a *API) countRequest(r *http.Request, info *Request, duration time.Duration, responseCompleted bool) {
+	if a.Requests == nil || info.wasShed || isMonitoringRoute(info.Family) {
 		return
 	}
-	class := counters.ClassOf(in.writer.Status)
+	statusClass := counters.ClassOf(info.writer.Status)
 	switch {
-	case !completed:
-		class = counters.Aborted
-	case in.writer.Status != 0:
+	case !responseCompleted:
+		statusClass = counters.Aborted
+	case info.writer.Status != 0:
 	case r.Header["Upgrade"] != nil:
-		class = counters.Informational // the connection was hijacked
+		statusClass = counters.Informational // the connection was hijacked
 	default:
-		class = counters.Successful // net/http answers 200 if a handler writes nothing
+		statusClass = counters.Successful // net/http answers 200 if a handler writes nothing
 	}
-	a.Requests.Count(in.Family, r.Method, class, duration)
-	if in.Function != nil && in.Family == route.Function {
-		in.Function.Calls.Count(counters.Sync, class, duration)
-		in.recordOutcome(duration, completed)
+	a.Requests.Count(info.Family, r.Method, statusClass, duration)
+	if info.Function != nil && info.Family == route.Function {
+		info.Function.Calls.Count(counters.Sync, statusClass, duration)
+		info.recordOutcome(duration, responseCompleted)
 	}
 }
 
@@ -56,38 +57,39 @@ func isMonitoringRoute(f route.Family) bool {
 }
 
 // logRequest writes a request to the access log.
-func (a *API) logRequest(r *http.Request, in *Request, aborted bool) {
-	if a.AccessLog == nil || isMonitoringRoute(in.Family) {
+func (a *API) logRequest(r *http.Request, info *Request, aborted bool) {
+	if a.AccessLog == nil || isMonitoringRoute(info.Family) {
 		return
 	}
-	e := accesslog.Entry{
-		Start: in.Start, Method: r.Method, UserAgent: r.UserAgent(), Status: in.writer.Status, Bytes: in.writer.Bytes,
+	entry := accesslog.Entry{
+		Start: info.Start, Method: r.Method, UserAgent: r.UserAgent(), Status: info.writer.Status, Bytes: info.writer.Bytes,
 		Aborted: aborted, Trace: accesslog.TraceID(r.Header.Get("Traceparent")),
 	}
-	e.Path, _, _ = strings.Cut(r.RequestURI, "?")
-	if in.Caller.Addr.IsValid() {
-		e.Caller = in.Caller.Addr.String()
+	entry.Path, _, _ = strings.Cut(r.RequestURI, "?")
+	if info.Caller.Addr.IsValid() {
+		entry.Caller = info.Caller.Addr.String()
 	}
-	if in.Function != nil {
-		e.Function = in.Function.Name()
+	if info.Function != nil {
+		entry.Function = info.Function.Name()
 	}
-	a.AccessLog.Write(e)
+	a.AccessLog.Write(entry)
 }
 
 // abandonedCallThreshold is how long a caller must have waited for its disconnect to count as a failed call.
 // A caller that disconnects earlier is assumed to have lost interest.
 const abandonedCallThreshold = 4 * time.Second
 
-// recordOutcome records the result of a sync call for the detection of health issues. completed is false if
-// the response was aborted. Status 0 stands for a missing or incomplete response.
-func (in *Request) recordOutcome(duration time.Duration, completed bool) {
-	outcomes := &in.Function.Outcomes
+// recordOutcome records the status of a sync call, from which package health computes the function's failure
+// rate. responseCompleted is false if the response was aborted. A missing or incomplete response is recorded
+// as status 0.
+func (info *Request) recordOutcome(duration time.Duration, responseCompleted bool) {
+	outcomes := &info.Function.Outcomes
 	switch {
-	case in.ExpectedUnavailable:
-	case in.ResponseAborted:
+	case info.ExpectedUnavailable:
+	case info.ResponseAborted:
 		outcomes.Record(0)
-	case completed || in.writer.Status != 0: // a caller that leaves a stream or WebSocket did get a response
-		outcomes.Record(cmp.Or(in.writer.Status, http.StatusOK))
+	case responseCompleted || info.writer.Status != 0: // a caller that leaves a stream or WebSocket did get a response
+		outcomes.Record(cmp.Or(info.writer.Status, http.StatusOK))
 	case duration > abandonedCallThreshold:
 		outcomes.Record(0)
 	}

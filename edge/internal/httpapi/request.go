@@ -11,11 +11,10 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/telemetry/tracing"
 )
 
-// Request holds what the API has determined about an HTTP request: its route, its caller and its function.
-type Request struct {
+// RequestInfo holds what the API has determined about an HTTP request: its route, its caller and its function.
+type Request /*→RequestInfo*/ struct {
 	route.Route
-	// Function is set for route families that call a function. The caller is allowed to see the
-	// function.
+	// Function is set for routes that call a function, once the caller has been authorized to call it.
 	Function *replica.Function
 	// OnInternalListener is true if the request arrived on the internal listener.
 	OnInternalListener bool
@@ -23,35 +22,35 @@ type Request struct {
 	Caller access.Caller
 	// KeyHolder is the name under which the caller's API key is listed, or empty if no valid key was sent.
 	KeyHolder string
-	// Preflight is true for a CORS preflight request that is forwarded to the function.
-	Preflight bool
+	// IsPreflight is true for a CORS preflight request that is forwarded to the function.
+	IsPreflight bool
 	// AcceptedStatus is the response status for an accepted async call. Zero means 202.
 	AcceptedStatus int
 	// ExpectedUnavailable is true if the edge responded in place of a sleeping or starting function, as the
-	// caller or the function's configuration requested. Such a call does not count as a failure.
-	// ResponseAborted is true if the function did not finish its response. Neither can be told from the
-	// status.
+	// caller or the function's configuration requested. Such a call does not count as a failure, whatever its
+	// status. ResponseAborted is true if the function did not finish its response, which counts as a failure
+	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
-	// Start is the time at which the request was read.
-	Start time.Time
+	// ReceivedAt is the time at which the request was read.
+	Start/*→ReceivedAt*/ time.Time
 
-	inputs    resolveInputs
-	reusable  bool // AdmitAgain may reuse the result of resolveRequest
-	span      tracing.RequestSpan
-	bodyLimit message.Limit
-	writer    responseWriter // wraps the ResponseWriter; is a field to save an allocation
-	wasShed   bool           // the request was refused because of CPU overload
+	resolvedWith resolveInputs
+	isReusable   bool // an identical next request on the connection may reuse this route and caller
+	span         tracing.RequestSpan
+	bodyLimit    message.Limit
+	writer       responseWriter // wraps the server's writer; stored by value to save an allocation
+	wasShed      bool           // the request was refused because of CPU overload
 
-	exception exception // set only with StrictOrigins
+	strictException strictException // the host name or origin that annotations allowed; see Options.StrictOrigins
 
 	dataNamespace string // the namespace of /data requests; empty means SlimFaas's own
 }
 
 // QuotaKey returns the identity to which per-caller limits apply. Internal callers get the zero value, which
 // has no per-caller limit.
-func (in *Request) QuotaKey() quota.Caller {
-	if in.Caller.Internal {
+func (info *Request) QuotaKey() quota.Caller {
+	if info.Caller.Internal {
 		return quota.Caller{}
 	}
-	return quota.CallerOf(in.KeyHolder, in.Caller.Addr)
+	return quota.CallerOf(info.KeyHolder, info.Caller.Addr)
 }

@@ -16,90 +16,92 @@ import (
 // resolveInputs is everything that the result of resolveRequest depends on, apart from the request and its
 // connection. A cached result is valid as long as these inputs compare equal.
 type resolveInputs struct {
-	identity           *callerIdentity
-	hostOwner          string
-	keys, operatorKeys apikey.Version
+	identity                 *callerIdentity
+	hostFunction             string
+	callerKeys, operatorKeys apikey.Version
 }
 
-func (a *API) currentInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
+func (a *API) currentResolveInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
 	return resolveInputs{
-		identity, a.hostOwner(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version(),
+		identity, a.functionForHost(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version(),
 	}
 }
 
-// resolveRequest determines the caller and the route, and returns the writer to use for the response. It
-// returns nil if it has already responded. The event loop reuses the result for identical requests, as long
-// as the resolveInputs are unchanged and the edge is not shedding load.
-func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, in *Request) http.ResponseWriter {
-	onInternalListener := in.OnInternalListener
-	if offered := r.Header["Upgrade"]; offered != nil {
-		r.Header["Upgrade"] = header.FilterUpgrades(offered)
+// resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
+// the response. It returns nil if it has already responded. AdmitRepeatedCall reuses the result for identical
+// requests, as long as the resolveInputs are unchanged and the edge is not shedding load.
+func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Request) http.ResponseWriter {
+	onInternalListener := info.OnInternalListener
+	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
+		r.Header["Upgrade"] = header.FilterUpgrades(offeredProtocols)
 		if len(r.Header["Upgrade"]) == 0 {
 			delete(r.Header, "Upgrade")
 		}
 	}
-	// RFC 9112 §6.1: a connection that has carried both framings must not carry another request,
-	// because a proxy in front may disagree about where this request ends. net/http does not report
-	// whether there was a Content-Length too.
+	// RFC 9112 §6.1: after a request with both Transfer-Encoding and Content-Length, the connection must be
+	// closed, because a proxy in front may disagree about where the request ends. net/http does not report
+	// whether there was a Content-Length, so close after every request with Transfer-Encoding.
 	if r.ProtoMajor == 1 && len(r.TransferEncoding) > 0 {
 		w.Header().Set("Connection", "close")
 	}
-	if a.StrictOrigins && !a.checkHost(w, r, in) {
+	if a.StrictOrigins && !a.checkHostAllowed(w, r, info) {
 		return nil
 	}
-	w, done := a.handleCORS(w, r, in)
-	if done {
+	w, responded := a.handleCORS(w, r, info)
+	if responded {
 		return nil
 	}
 	if !onInternalListener && a.refuseIfOverloaded(w, r) {
-		in.wasShed = true
+		info.wasShed = true
 		return nil
 	}
-	a.awaitTable(r)
-	identity := a.identifyCaller(r, in)
-	in.inputs = a.currentInputs(r, identity, onInternalListener)
-	head := validate.Request{Method: r.Method, Target: r.RequestURI, Header: r.Header, HostOwner: in.inputs.hostOwner}
-	rt, refused := validate.Check(head, a.Limits)
-	if a.StrictOrigins && a.refuseUnknownApplication(w, r, in, rt) {
+	a.awaitFunctionTable(r)
+	identity := a.identifyCaller(r, info)
+	info.resolvedWith = a.currentResolveInputs(r, identity, onInternalListener)
+	requestHead := validate.Request{
+		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: info.resolvedWith.hostFunction,
+	}
+	requestRoute, refusal := validate.Check(requestHead, a.Limits)
+	if a.StrictOrigins && a.refuseUnknownLocalhostName(w, r, info, requestRoute) {
 		return nil
 	}
-	if refused.Status != 0 {
-		Refuse(w, refused)
+	if refusal.Status != 0 {
+		Refuse(w, refusal)
 		return nil
 	}
-	in.Route = rt
-	in.Caller = identity.caller
-	in.KeyHolder, _ = a.Keys.Extract(r.Header)
-	if _, operator := a.OperatorKeys.Extract(r.Header); operator {
-		in.Caller.Operator, in.Caller.Internal = true, true
+	info.Route = requestRoute
+	info.Caller = identity.caller
+	info.KeyHolder, _ = a.Keys.ExtractHolder(r.Header)
+	if _, hasOperatorKey := a.OperatorKeys.ExtractHolder(r.Header); hasOperatorKey {
+		info.Caller.IsOperator, info.Caller.Internal = true, true
 	}
 	return w
 }
 
-// refuseIfOverloaded responds with 429 while the edge is shedding load, and reports whether it did. The title
-// matches that of SlimFaas for .NET.
+// refuseIfOverloaded responds with 429 while the edge is shedding load, and reports whether it did. The
+// error's title is the message that SlimFaas for .NET sends.
 func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	after, refuses := a.Shed.ShouldReject(path)
-	if refuses {
+	retryAfter, shouldReject := a.Shed.ShouldReject(path)
+	if shouldReject {
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.",
-			Status: http.StatusTooManyRequests, RetryAfter: after,
+			Status: http.StatusTooManyRequests, RetryAfter: retryAfter,
 			Detail: "This edge uses more of its processors than EDGE_RATE_LIMIT_CPU_HIGH allows; " +
 				"nothing was done with the request.",
 		})
 	}
-	return refuses
+	return shouldReject
 }
 
-// hostOwner returns the name of the function that owns the request's host name (SlimFaas/Host), or "". Host
+// functionForHost returns the name of the function that owns the request's host name (SlimFaas/Host), or "". Host
 // names do not route to functions on the internal listener.
-func (a *API) hostOwner(r *http.Request, identity *callerIdentity, onInternalListener bool) string {
+func (a *API) functionForHost(r *http.Request, identity *callerIdentity, onInternalListener bool) string {
 	if onInternalListener || identity.isEdgeHost {
 		return ""
 	}
 	name, _ := a.Functions.ByHost(r.Host)
-	if name != "" && a.StrictOrigins && a.isReservedForEdge(name, r.Host) {
+	if name != "" && a.StrictOrigins && a.isListedInOwnHosts(name, r.Host) {
 		return ""
 	}
 	return name
@@ -108,27 +110,27 @@ func (a *API) hostOwner(r *http.Request, identity *callerIdentity, onInternalLis
 // An edge receives the function table within milliseconds of starting, but a load balancer without health
 // checks may send requests even earlier.
 const (
-	tableWaitTimeout = 5 * time.Second // measured from the start of the edge
-	maxTableWaiters  = 1000
+	functionTableWaitTimeout = 5 * time.Second // measured from the start of the edge
+	maxFunctionTableWaiters  = 1000
 )
 
-// awaitTable blocks until a starting edge has the function table. Monitoring requests do not wait.
-func (a *API) awaitTable(r *http.Request) {
-	if a.Synced() || a.AwaitSynced == nil {
+// awaitFunctionTable blocks until a starting edge has the function table. Monitoring requests do not wait.
+func (a *API) awaitFunctionTable(r *http.Request) {
+	if a.Synced() || a.AwaitFunctionTable == nil {
 		return
 	}
-	left := tableWaitTimeout - time.Since(a.startedAt)
-	if left <= 0 {
+	remaining := functionTableWaitTimeout - time.Since(a.startedAt)
+	if remaining <= 0 {
 		return
 	}
 	if isMonitoringRoute(route.Parse(r.RequestURI).Family) {
 		return
 	}
-	defer a.tableWaiters.Add(-1)
-	if a.tableWaiters.Add(1) > maxTableWaiters {
+	defer a.functionTableWaiters.Add(-1)
+	if a.functionTableWaiters.Add(1) > maxFunctionTableWaiters {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), left)
+	ctx, cancel := context.WithTimeout(r.Context(), remaining)
 	defer cancel()
-	_ = a.AwaitSynced(ctx) // Synced reports the outcome
+	_ = a.AwaitFunctionTable(ctx) // after a timeout, later steps see that FunctionTableSynced is false
 }

@@ -8,10 +8,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// serveRestart serves /restart/{function}. The leading scaler starts replacing all replicas of the function,
-// and responds as for /explain. The explanation reports Restarting until all replicas have been replaced.
-func (a *API) serveRestart(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.findOrRefuse(w, in)
+// serveRestart serves /restart/{function}. It asks the leading scaler to start replacing all replicas of the
+// function, and returns the same JSON as /explain/{function}. That JSON has the field Restarting until all
+// replicas have been replaced.
+func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return
 	}
@@ -19,7 +20,7 @@ func (a *API) serveRestart(o Operator, w http.ResponseWriter, r *http.Request, i
 		refusePaused(w, f)
 		return
 	}
-	response, err := o.askScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), Restart: true})
+	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), Restart: true})
 	switch {
 	case err != nil:
 		o.Log.Warn("restart request to the scaler failed", "fn", f.Name(), "err", err)
@@ -36,7 +37,7 @@ func (a *API) serveRestart(o Operator, w http.ResponseWriter, r *http.Request, i
 			Detail: "Nothing was done with the replicas of " + f.Name() + ": " + response.GetProblem() + ".",
 		})
 	case !response.GetRestarted():
-		NotImplemented(w, "The scaler that leads is of an older release, and cannot restart functions. Update it first.")
+		WriteNotImplemented(w, "The scaler that leads is of an older release, and cannot restart functions. Update it first.")
 	default:
 		o.Log.Info("operator restarted a function", "fn", f.Name())
 		writeRawJSON(w, response.GetJson())

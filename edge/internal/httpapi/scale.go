@@ -17,14 +17,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// scaleRequest is the body of PUT /scale.
+// scaleRequest is the body of PUT /scale, which sets a function's replica count for a limited time.
 type scaleRequest struct {
 	Replicas   *int32 `json:"Replicas"`
 	ForSeconds *int64 `json:"ForSeconds"`
 }
 
-func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in *Request) {
-	f, ok := a.findOrRefuse(w, in)
+func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return
 	}
@@ -48,7 +48,7 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	result, err := o.Do(ctx, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
+	result, err := o.SubmitOp(ctx, &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
 		Function: f.Name(), Replicas: replicas, ForMs: uint64(duration.Milliseconds()),
 	}}})
 	if err != nil || result.GetCode() != wire.Code_CODE_OK {
@@ -59,9 +59,9 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 	}
 	o.Log.Info("operator scaled a function", "fn", f.Name(), "replicas", replicas, "for", duration)
 	response, err := o.requestExplanation(r.Context(), f.Name())
-	if err != nil || !response.GetFound() { // the request is stored anyway, for the next leading scaler
+	if err != nil || !response.GetFound() { // not a failure: the request is stored, and a scaler will apply it
 		o.Log.Warn("explain request to the scaler failed", "fn", f.Name(), "err", err)
-		WriteJSON(w, localViewOf(f))
+		WriteJSON(w, localFunctionStateOf(f))
 		return
 	}
 	writeRawJSON(w, response.GetJson())
@@ -72,12 +72,12 @@ func (a *API) serveScale(o Operator, w http.ResponseWriter, r *http.Request, in 
 func parseScaleRequest(
 	r *http.Request, f *replica.Function, maxReplicas int,
 ) (replicas int32, duration time.Duration, err error) {
-	data, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBody+1))
-	if err != nil || len(data) > maxScaleBody {
-		return 0, 0, fmt.Errorf("the body is a JSON object of at most %d bytes", maxScaleBody)
+	body, err := io.ReadAll(io.LimitReader(r.Body, maxScaleBodyBytes+1))
+	if err != nil || len(body) > maxScaleBodyBytes {
+		return 0, 0, fmt.Errorf("the body is a JSON object of at most %d bytes", maxScaleBodyBytes)
 	}
 	var request scaleRequest
-	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&request); err != nil {
 		return 0, 0, fmt.Errorf(`the body is {"Replicas":n,"ForSeconds":60}: %w`, err)
@@ -97,21 +97,22 @@ func parseScaleRequest(
 		duration = time.Duration(*request.ForSeconds) * time.Second
 	}
 	spec := f.Spec()
-	minReplicas, limit := spec.ReplicasMin, "any number"
+	minReplicas, maxReplicasText := spec.ReplicasMin, "any number"
 	if spec.Scale != nil && spec.Scale.ReplicaMax != nil {
 		maxReplicas = *spec.Scale.ReplicaMax
 	}
 	if maxReplicas > 0 {
-		limit = strconv.Itoa(maxReplicas)
+		maxReplicasText = strconv.Itoa(maxReplicas)
 	}
 	if *request.Replicas == 0 && minReplicas > 0 {
 		return 0, 0, fmt.Errorf("%s has at least %d replicas (SlimFaas/ReplicasMin); "+
 			"POST /restart/%[1]s replaces them by new ones", f.Name(), minReplicas)
 	}
-	if n := int(*request.Replicas); n < max(minReplicas, 0) || maxReplicas > 0 && n > maxReplicas {
+	if requestedReplicas := int(*request.Replicas); requestedReplicas < max(minReplicas, 0) ||
+		maxReplicas > 0 && requestedReplicas > maxReplicas {
 		//nolint:staticcheck // as above
 		return 0, 0, fmt.Errorf("Replicas is %d, from %d (ReplicasMin) to %s is possible for %s",
-			n, minReplicas, limit, f.Name())
+			requestedReplicas, minReplicas, maxReplicasText, f.Name())
 	}
 	return *request.Replicas, duration, nil
 }

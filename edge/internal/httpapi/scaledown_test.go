@@ -11,33 +11,34 @@ import (
 
 func TestScaleRefusesToLowerProtectedFunction(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
+	fx := newOperatorFixture(t)
 	record := &wire.FunctionRecord{
 		Name: "db", Version: &wire.Version{Epoch: 1, Seq: 2}, Wanted: 2, NoScaleDown: "its volumes would be deleted",
 	}
-	b.functions.Apply(record, &function.Specification{})
+	fx.functions.Apply(record, &function.Specification{})
 	for _, body := range []string{`{"Replicas":0}`, `{"Replicas":1}`} {
-		w := b.scale(loopbackPeer, "db", body)
-		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDown()) || len(b.scaled) > 0 {
-			t.Errorf("%s: %d %s; stored %v", body, w.Code, w.Body, b.scaled)
+		w := fx.putScale(loopbackPeer, "db", body)
+		if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), record.GetNoScaleDown()) ||
+			len(fx.scaleOps) > 0 {
+			t.Errorf("%s: %d %s; stored %v", body, w.Code, w.Body, fx.scaleOps)
 		}
 	}
-	if w := b.scale(loopbackPeer, "db", `{"Replicas":3}`); w.Code != http.StatusOK {
+	if w := fx.putScale(loopbackPeer, "db", `{"Replicas":3}`); w.Code != http.StatusOK {
 		t.Errorf("scaling up: %d %s", w.Code, w.Body)
 	}
 }
 
 func TestExplainReportsWhyWorkloadIsNotAFunction(t *testing.T) {
 	t.Parallel()
-	b := setupOperator(t)
-	b.explain = func(string) (*wire.ExplainResponse, error) {
+	fx := newOperatorFixture(t)
+	fx.explain = func(string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Problem: "Rollout shop/web cannot be scaled"}, nil
 	}
-	w := doRequest(b.api.Internal(), loopbackPeer, "GET", "/explain/web")
+	w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/explain/web")
 	if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "Rollout shop/web") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	w = doRequest(b.api.Public(), externalPeer, "GET", "/explain/web")
+	w = doRequest(fx.api.Public(), externalPeer, "GET", "/explain/web")
 	if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "Rollout") {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}

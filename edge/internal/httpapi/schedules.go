@@ -20,30 +20,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (j Jobs) handleSchedules() {
-	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		name, err := job.ParseName(in.Name)
+func (j JobRoutes) handleSchedules() {
+	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		jobName, err := job.ParseName(info.Name)
 		switch {
 		case err != nil:
-			badRequest(w, "The "+err.Error()+".")
+			writeBadRequest(w, "The "+err.Error()+".")
 		case r.Method == http.MethodPost:
-			j.putSchedules(w, r, in, name)
+			j.putSchedules(w, r, info, jobName)
 		default:
-			j.listSchedules(w, r, in, name)
+			j.listSchedules(w, r, info, jobName)
 		}
 	})
-	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		name, err := job.ParseName(in.Name)
+	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		jobName, err := job.ParseName(info.Name)
 		if err != nil {
-			badRequest(w, "The "+err.Error()+".")
+			writeBadRequest(w, "The "+err.Error()+".")
 			return
 		}
-		id, err := callid.Parse(in.Params[0])
+		id, err := callid.Parse(info.Params[0])
 		if err != nil {
 			Refuse(w, validate.NotFound()) // no schedule has such an id
 			return
 		}
-		j.deleteSchedule(w, r, in, name, id)
+		j.deleteSchedule(w, r, info, jobName, id)
 	})
 }
 
@@ -53,41 +53,41 @@ type scheduleID struct {
 
 // putSchedules atomically adds a schedule or a list of schedules. With an idempotency key, they replace any
 // schedules that were stored under the same key.
-func (j Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
 	body, ok := readJSONBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
 	if !ok {
 		return
 	}
 	schedules, isList, err := job.ParseSchedules(body)
 	if err != nil {
-		refuseSchedule(w, err)
+		refuseInvalidSchedule(w, err)
 		return
 	}
 	options, err := message.ParseCallOptions(http.Header{
 		message.HeaderIdempotencyKey: r.Header[message.HeaderIdempotencyKey],
 	})
 	if err != nil {
-		badRequest(w, "Nothing was scheduled: "+err.Error()+".")
+		writeBadRequest(w, "Nothing was scheduled: "+err.Error()+".")
 		return
 	}
-	kind, _ := j.api.classifyCaller(r, in)
-	put, err := newJobPut(name, options.IdempotencyKey, schedules)
+	kind, _ := j.api.classifyCaller(r, info)
+	putChange, err := newJobPut(jobName, options.IdempotencyKey, schedules)
 	if err != nil {
 		j.writeQueueError(w, "", err)
 		return
 	}
-	put.Neighbor = j.api.namespaceTrust(in, kind)
+	putChange.Neighbor = j.api.namespaceTrust(info, kind)
 	ids := make([]scheduleID, 0, len(schedules))
-	for _, entry := range put.GetSchedules() {
+	for _, entry := range putChange.GetSchedules() {
 		entry.CallerKind = kind
 		ids = append(ids, scheduleID{callid.ID(entry.GetId()).String()})
 	}
-	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: put}})
+	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: putChange}})
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrNotHandedOver):
 		j.Log.Warn("schedule request to the queue failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNKNOWN,
-			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+name+" tells.")
+			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+jobName+" tells.")
 		p.Extra = map[string]any{"outcome": "unknown", "ids": ids}
 		problem.Write(w, p)
 	case err != nil:
@@ -95,7 +95,8 @@ func (j Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 	case result.GetCode() != wire.Code_CODE_OK:
 		problem.Write(w, problem.FromCode(result.GetCode(), "Nothing was scheduled: "+result.GetDetail()+"."))
 	default:
-		if first := put.GetSchedules()[0].GetId(); options.IdempotencyKey != "" && !bytes.Equal(result.GetId(), first) {
+		if firstID := putChange.GetSchedules()[0].GetId(); options.IdempotencyKey != "" &&
+			!bytes.Equal(result.GetId(), firstID) {
 			addWarning(w, "a queue node runs an older release, which does not keep the Idempotency-Key: "+
 				"with another body it makes one more schedule")
 		}
@@ -109,48 +110,48 @@ func (j Jobs) putSchedules(w http.ResponseWriter, r *http.Request, in *Request, 
 	}
 }
 
-// newJobPut builds the change that puts a job's schedules. Without an idempotency key the ids are new.
-// With a key, the same schedules always get the same ids.
-func newJobPut(name, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut, error) {
-	put := &wire.JobPut{}
-	key := job.KeyOf(name, idempotencyKey)
+// newJobPut builds the queue command that stores a job's schedules. Without an idempotency key, each schedule
+// gets a new ID. With a key, the IDs are derived from the key and the content, so a retry gets the same IDs.
+func newJobPut(jobName, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut, error) {
+	putChange := &wire.JobPut{}
+	key := job.KeyOf(jobName, idempotencyKey)
 	if idempotencyKey != "" {
-		put.Key = key[:]
+		putChange.Key = key[:]
 	}
 	for i, schedule := range schedules {
-		text, err := json.Marshal(schedule)
+		encoded, err := json.Marshal(schedule)
 		if err != nil {
 			return nil, fmt.Errorf("encode a schedule: %w", err)
 		}
-		id := callid.ID(job.KeyedID(key, i, text))
+		id := callid.ID(job.KeyedID(key, i, encoded))
 		if idempotencyKey == "" {
 			id, err = callid.New()
 			if err != nil {
 				return nil, err
 			}
 		}
-		put.Schedules = append(put.Schedules, &wire.JobSchedule{Id: id[:], Job: name, Schedule: text})
+		putChange.Schedules = append(putChange.Schedules, &wire.JobSchedule{Id: id[:], Job: jobName, Schedule: encoded})
 	}
-	return put, nil
+	return putChange, nil
 }
 
-func writeCreated(w http.ResponseWriter, what any) {
-	text, err := json.Marshal(what)
-	if err != nil { // IDs are plain strings
+func writeCreated(w http.ResponseWriter, body any) {
+	encoded, err := json.Marshal(body)
+	if err != nil { // cannot happen: the callers pass only structs of strings
 		panic(err)
 	}
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.WriteHeader(http.StatusCreated)
-	_, _ = w.Write(text) // fails only if the caller is gone
+	_, _ = w.Write(encoded) // fails only if the caller is gone
 }
 
-// refuseSchedule responds with 400 to an invalid schedule. For an unknown time zone, it adds the fields that
+// refuseInvalidSchedule responds with 400 to an invalid schedule. For an unknown time zone, it adds the fields that
 // clients of SlimFaas for .NET read.
-func refuseSchedule(w http.ResponseWriter, err error) {
+func refuseInvalidSchedule(w http.ResponseWriter, err error) {
 	p := problem.FromCode(wire.Code_CODE_INVALID, "Nothing was scheduled: "+err.Error()+".")
-	if zone := (*cron.ZoneError)(nil); errors.As(err, &zone) {
+	if zoneErr := (*cron.ZoneError)(nil); errors.As(err, &zoneErr) {
 		p.Extra = map[string]any{
-			"error": "invalid_timezone", "message": "The timezone '" + zone.Zone + "' is not a valid IANA timezone.",
+			"error": "invalid_timezone", "message": "The timezone '" + zoneErr.Zone + "' is not a valid IANA timezone.",
 		}
 	}
 	problem.Write(w, p)
@@ -174,16 +175,16 @@ type listedSchedule struct {
 	ConcurrencyPolicy       job.ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
 	StartingDeadlineSeconds *int                  `json:"StartingDeadlineSeconds,omitempty"`
 	Since                   string                `json:"Since,omitempty"`
-	// why the schedule could not start a run now
+	// Problem explains why the schedule is currently unable to start a run. It is empty otherwise.
 	Problem string `json:"Problem,omitempty"`
 }
 
-func (j Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request, name string) {
+func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	kind, _ := j.api.classifyCaller(r, in)
+	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
-		Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind),
+		Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
 	})
 	switch {
 	case err != nil:
@@ -195,34 +196,38 @@ func (j Jobs) listSchedules(w http.ResponseWriter, r *http.Request, in *Request,
 	}
 	list := make([]listedSchedule, 0, len(response.GetSchedules()))
 	for _, entry := range response.GetSchedules() {
-		s, err := job.ParseSchedule(entry.GetSchedule())
+		schedule, err := job.ParseSchedule(entry.GetSchedule())
 		if err != nil {
 			j.Log.Error("invalid stored schedule", "job", entry.GetJob(), "err", err)
 			continue
 		}
 		list = append(list, listedSchedule{
-			ID: callid.ID(entry.GetId()).String(), Schedule: s.Schedule, Args: append([]string{}, s.Args...), Image: s.Image,
-			BackoffLimit: s.BackoffLimit, TtlSecondsAfterFinished: s.TtlSecondsAfterFinished, RestartPolicy: s.RestartPolicy,
-			Resources:             s.Resources,
-			ActiveDeadlineSeconds: s.ActiveDeadlineSeconds,
-			Environments:          s.Environments, DependsOn: append([]string{}, s.DependsOn...), TimeZone: s.TimeZone,
-			ConcurrencyPolicy: s.ConcurrencyPolicy, StartingDeadlineSeconds: s.StartingDeadlineSeconds, Since: s.Since,
+			ID: callid.ID(entry.GetId()).String(), Schedule: schedule.Schedule, Args: append([]string{}, schedule.Args...),
+			Image:        schedule.Image,
+			BackoffLimit: schedule.BackoffLimit, TtlSecondsAfterFinished: schedule.TtlSecondsAfterFinished,
+			RestartPolicy:         schedule.RestartPolicy,
+			Resources:             schedule.Resources,
+			ActiveDeadlineSeconds: schedule.ActiveDeadlineSeconds,
+			Environments:          schedule.Environments, DependsOn: append([]string{}, schedule.DependsOn...),
+			TimeZone:          schedule.TimeZone,
+			ConcurrencyPolicy: schedule.ConcurrencyPolicy, StartingDeadlineSeconds: schedule.StartingDeadlineSeconds,
+			Since:   schedule.Since,
 			Problem: entry.GetProblem(),
 		})
 	}
 	WriteJSON(w, list)
 }
 
-func (j Jobs) deleteSchedule(w http.ResponseWriter, r *http.Request, in *Request, name string, id callid.ID) {
-	kind, _ := j.api.classifyCaller(r, in)
+func (j JobRoutes) deleteSchedule(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{
-			Drop: &wire.JobDrop{Id: id[:], Job: name, CallerKind: kind, Neighbor: j.api.namespaceTrust(in, kind)},
+			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)},
 		},
 	})
 	switch {
 	case err != nil:
-		j.refuseDeletion(w, err)
+		j.writeUnconfirmedDeletion(w, err)
 	case result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		Refuse(w, validate.NotFound())
 	case result.GetCode() != wire.Code_CODE_OK:
@@ -251,23 +256,23 @@ func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSche
 		if entry.GetConfigured() {
 			item.ID = item.ID[:8]
 		}
-		s, err := job.ParseSchedule(entry.GetSchedule())
+		schedule, err := job.ParseSchedule(entry.GetSchedule())
 		if err == nil {
-			item.Schedule, item.Image, item.Resources, item.DependsOn = s.Schedule, s.Image, s.Resources,
-				append(item.DependsOn, s.DependsOn...)
+			item.Schedule, item.Image, item.Resources, item.DependsOn = schedule.Schedule, schedule.Image, schedule.Resources,
+				append(item.DependsOn, schedule.DependsOn...)
 		}
 		if item.Image == "" {
 			item.Image = configuration.Image
 		}
-		if s.TimeZone != "" {
-			item.TimeZone = &s.TimeZone
+		if schedule.TimeZone != "" {
+			item.TimeZone = &schedule.TimeZone
 		}
-		if cronSchedule, err := s.Check(); err == nil {
-			after := time.Now()
-			if last := time.UnixMilli(entry.GetLastUnixMs()); last.After(after) {
-				after = last
+		if cronSchedule, err := schedule.Check(); err == nil {
+			searchFrom := time.Now()
+			if lastFiredAt := time.UnixMilli(entry.GetLastUnixMs()); lastFiredAt.After(searchFrom) {
+				searchFrom = lastFiredAt
 			}
-			if next := cronSchedule.Next(after); !next.IsZero() {
+			if next := cronSchedule.Next(searchFrom); !next.IsZero() {
 				item.NextExecutionTimestamp = new(next.Unix())
 			}
 		}

@@ -20,61 +20,62 @@ type functionStatus struct {
 	Name            string `json:"Name"`
 }
 
-func statusOf(f *replica.Function) functionStatus {
-	rec := f.Record()
-	s := functionStatus{
-		NumberRequested: int(rec.GetWanted()), PodType: rec.GetKind(),
+func fullStatus(f *replica.Function) functionStatus {
+	record := f.Record()
+	status := functionStatus{
+		NumberRequested: int(record.GetWanted()), PodType: record.GetKind(),
 		Visibility: f.Spec().DefaultVisibility.String(), Name: f.Name(),
 	}
-	if s.PodType == "" {
-		s.PodType = "Deployment"
+	if status.PodType == "" {
+		status.PodType = "Deployment"
 	}
-	for _, r := range rec.GetReplicas() {
+	for _, r := range record.GetReplicas() {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY {
-			s.NumberReady++
+			status.NumberReady++
 		}
 	}
-	return s
+	return status
 }
 
-// maySeeReplicaCount reports whether the caller may see how many replicas a function has, and why.
-func (in *Request) maySeeReplicaCount(f *replica.Function) bool {
-	return f.Spec().DefaultVisibility == function.Public || in.Caller.Operator || in.isInternalTo(f)
+// maySeeReplicaCount reports whether the caller may see how many replicas a function has, and the reason for
+// that number.
+func (info *Request) maySeeReplicaCount(f *replica.Function) bool {
+	return f.Spec().DefaultVisibility == function.Public || info.Caller.IsOperator || info.isInternalTo(f)
 }
 
-// statusFor returns the status of a function as the caller may see it. For a private function, an external
-// caller sees 1 replica (awake) or 0 instead of the real count. That much must be shown, because pages that
-// use the planet-saver library of SlimFaas for .NET wake every listed function and wait until each has a
-// replica.
-func (in *Request) statusFor(f *replica.Function) functionStatus {
-	s := statusOf(f)
-	if !in.maySeeReplicaCount(f) {
-		s.NumberReady, s.NumberRequested = min(s.NumberReady, 1), min(s.NumberRequested, 1)
+// visibleStatus returns the status of a function as the caller may see it. For a private function, an
+// external caller sees 1 replica (awake) or 0 instead of the real count. The function cannot be hidden
+// completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
+// listed function and wait until each has a replica.
+func (info *Request) visibleStatus(f *replica.Function) functionStatus {
+	status := fullStatus(f)
+	if !info.maySeeReplicaCount(f) {
+		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
 	}
-	return s
+	return status
 }
 
-func (a *API) serveFunctionStatus(w http.ResponseWriter, _ *http.Request, in *Request) {
-	f, ok := a.Find(in.Name)
+func (a *API) serveFunctionStatus(w http.ResponseWriter, _ *http.Request, info *Request) {
+	f, ok := a.FindFunction(info.Name)
 	switch {
 	case ok:
-		WriteJSON(w, in.statusFor(f))
+		WriteJSON(w, info.visibleStatus(f))
 	case !a.Synced():
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}
 }
 
-func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, in *Request) {
-	// Omit functions whose workers have all disconnected: they cannot be woken, and pages wait until every
-	// listed function is ready.
-	all := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
+func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, info *Request) {
+	// Omit functions that are served by WebSocket workers but have none connected. They cannot be woken, so a
+	// web page that waits until every listed function is ready would wait forever.
+	functions := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {
 		return f.HasWorkers() && len(f.Replicas()) == 0
 	})
-	list := make([]functionStatus, len(all)) // an empty list is [], never null
-	for i, f := range all {
-		list[i] = in.statusFor(f)
+	list := make([]functionStatus, len(functions)) // an empty list is [], never null
+	for i, f := range functions {
+		list[i] = info.visibleStatus(f)
 	}
 	WriteJSON(w, list)
 }

@@ -17,17 +17,18 @@ import (
 )
 
 const (
-	// stateInterval is the interval between events of the status stream.
-	stateInterval = time.Second
+	// stateEventInterval is the interval between events of the status stream.
+	stateEventInterval = time.Second
 	// queueLengthTimeout is how long an event waits for the queue lengths.
 	queueLengthTimeout = 900 * time.Millisecond
 )
 
 // StatusStream holds the dependencies of GET /status-functions-stream.
 type StatusStream struct {
-	// Lengths returns the number of unfinished async calls of each function. Viewers limits the open streams.
-	Lengths func(context.Context) (map[string]uint64, error)
-	Viewers *quota.Pool
+	// QueueLengths returns the number of unfinished async calls of each function. StreamSlots limits the open
+	// streams.
+	QueueLengths func(context.Context) (map[string]uint64, error)
+	StreamSlots  *quota.Pool
 	// Shutdown is closed when the edge shuts down, which ends all streams.
 	Shutdown <-chan struct{}
 }
@@ -66,13 +67,13 @@ type queueState struct {
 }
 
 // HandleStatusStream registers GET /status-functions-stream.
-func (a *API) HandleStatusStream(s StatusStream) {
-	a.Handle(route.StatusStream, func(w http.ResponseWriter, r *http.Request, in *Request) {
+func (a *API) HandleStatusStream(stream StatusStream) {
+	a.Handle(route.StatusStream, func(w http.ResponseWriter, r *http.Request, info *Request) {
 		if !a.Synced() {
-			refuseNotSynced(w)
+			refuseFunctionTableNotSynced(w)
 			return
 		}
-		if err := s.Viewers.Take(in.QuotaKey(), 1); err != nil {
+		if err := stream.StreamSlots.Take(info.QuotaKey(), 1); err != nil {
 			problem.Write(w, problem.Problem{
 				Status: http.StatusTooManyRequests, Type: problem.TypeFull, Title: "Too many status stream clients.",
 				Detail:     "As many streams are open as EDGE_MAX_POLLS allows, for this caller or for all. Close one.",
@@ -80,71 +81,71 @@ func (a *API) HandleStatusStream(s StatusStream) {
 			})
 			return
 		}
-		defer s.Viewers.Release(in.QuotaKey(), 1)
-		a.streamStates(r.Context(), w, in, s)
+		defer stream.StreamSlots.Release(info.QuotaKey(), 1)
+		a.streamStates(r.Context(), w, info, stream)
 	})
 }
 
 // streamStates writes an event immediately and then every second, until the caller disconnects or the edge
 // shuts down.
-func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, in *Request, s StatusStream) {
+func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, info *Request, stream StatusStream) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache")
 	h.Set("X-Accel-Buffering", "no") // disable buffering in nginx
-	control := http.NewResponseController(w)
-	defer func() { _ = control.SetWriteDeadline(time.Time{}) }() // the connection may be reused
-	tick := time.NewTicker(stateInterval)
+	controller := http.NewResponseController(w)
+	defer func() { _ = controller.SetWriteDeadline(time.Time{}) }() // the connection may be reused
+	tick := time.NewTicker(stateEventInterval)
 	defer tick.Stop()
 	for {
-		data, _ := json.Marshal(a.stateFor(ctx, in, s)) // numbers and strings always encode
-		if err := control.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
+		data, _ := json.Marshal(a.visibleState(ctx, info, stream)) // numbers and strings always encode
+		if err := controller.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil &&
 			!errors.Is(err, http.ErrNotSupported) {
 			return
 		}
-		if _, err := fmt.Fprintf(w, "event: state\ndata: %s\n\n", data); err != nil || control.Flush() != nil {
+		if _, err := fmt.Fprintf(w, "event: state\ndata: %s\n\n", data); err != nil || controller.Flush() != nil {
 			return
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
-		case <-s.Shutdown:
+		case <-stream.Shutdown:
 			return
 		}
 	}
 }
 
-// stateFor returns the current state as the caller may see it. An external caller sees only what
+// visibleState returns the current state as the caller may see it. An external caller sees only what
 // /status-functions shows. If the queue does not respond, Queues is empty, because a stale or zero length
 // would suggest that the work is done.
-func (a *API) stateFor(ctx context.Context, in *Request, s StatusStream) stateEvent {
-	all := a.Functions.All()
-	maySeeDetails := func(f *replica.Function) bool { return in.Caller.Operator || in.isInternalTo(f) }
-	var lengths map[string]uint64
-	known := false
-	if slices.ContainsFunc(all, maySeeDetails) {
+func (a *API) visibleState(ctx context.Context, info *Request, stream StatusStream) stateEvent {
+	functions := a.Functions.All()
+	maySeeDetails := func(f *replica.Function) bool { return info.Caller.IsOperator || info.isInternalTo(f) }
+	var queueLengths map[string]uint64
+	hasQueueLengths := false
+	if slices.ContainsFunc(functions, maySeeDetails) {
 		ctx, cancel := context.WithTimeout(ctx, queueLengthTimeout)
 		defer cancel()
 		var err error
-		lengths, err = s.Lengths(ctx)
-		known = err == nil
+		queueLengths, err = stream.QueueLengths(ctx)
+		hasQueueLengths = err == nil
 	}
-	event := stateEvent{Functions: make([]functionState, len(all)), Queues: []queueState{}}
-	for i, f := range all {
-		event.Functions[i].functionStatus = in.statusFor(f)
+	event := stateEvent{Functions: make([]functionState, len(functions)), Queues: []queueState{}}
+	for i, f := range functions {
+		event.Functions[i].functionStatus = info.visibleStatus(f)
 		if !maySeeDetails(f) {
 			continue
 		}
-		event.Functions[i].functionDetails = detailsOf(f)
-		if known {
-			event.Queues = append(event.Queues, queueState{Name: f.Name(), Length: lengths[f.Name()]})
+		event.Functions[i].functionDetails = functionDetailsOf(f)
+		if hasQueueLengths {
+			event.Queues = append(event.Queues, queueState{Name: f.Name(), Length: queueLengths[f.Name()]})
 		}
 	}
 	return event
 }
 
-func detailsOf(f *replica.Function) *functionDetails {
+func functionDetailsOf(f *replica.Function) *functionDetails {
 	spec := f.Spec()
 	details := &functionDetails{
 		Trust: spec.DefaultTrust.String(), ReplicasMin: spec.ReplicasMin, ReplicasAtStart: spec.ReplicasAtStart,

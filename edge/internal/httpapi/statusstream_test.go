@@ -18,57 +18,59 @@ import (
 // readStateEvents opens the status stream, shuts the edge down after 2.5 seconds, and returns the data of the
 // events received. It also checks that a second stream exceeds the limit.
 func readStateEvents(
-	t *testing.T, peer string, lengths func(context.Context) (map[string]uint64, error),
-) (b *fixture, all []string) {
+	t *testing.T, peer string, queueLengths func(context.Context) (map[string]uint64, error),
+) (fx *fixture, events []string) {
 	t.Helper()
-	b = setup(t)
+	fx = newFixture(t)
 	shutdown := make(chan struct{})
-	viewers := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
-	b.api.HandleStatusStream(httpapi.StatusStream{Lengths: lengths, Viewers: viewers, Shutdown: shutdown})
-	var other sync.WaitGroup
-	other.Go(func() {
+	streamSlots := quota.NewPool("streams", 1, quota.Rule{Percent: 100, Log: slog.New(slog.DiscardHandler)})
+	fx.api.HandleStatusStream(httpapi.StatusStream{
+		QueueLengths: queueLengths, StreamSlots: streamSlots, Shutdown: shutdown,
+	})
+	var secondClient sync.WaitGroup
+	secondClient.Go(func() {
 		defer close(shutdown)
 		<-time.After(2500 * time.Millisecond)
-		if w := doRequest(b.api.Public(), peer, "GET", "/status-functions-stream"); w.Code != http.StatusTooManyRequests {
+		if w := doRequest(fx.api.Public(), peer, "GET", "/status-functions-stream"); w.Code != http.StatusTooManyRequests {
 			t.Errorf("one stream too many: %d", w.Code)
 		}
 	})
-	w := doRequest(b.api.Public(), peer, "GET", "/status-functions-stream?activity=false")
-	other.Wait()
+	w := doRequest(fx.api.Public(), peer, "GET", "/status-functions-stream?activity=false")
+	secondClient.Wait()
 	for event := range strings.SplitSeq(strings.TrimSuffix(w.Body.String(), "\n\n"), "\n\n") {
 		data, ok := strings.CutPrefix(event, "event: state\ndata: ")
 		if !ok || w.Header().Get("Content-Type") != "text/event-stream" {
 			t.Fatalf("%d %v: %q", w.Code, w.Header(), event)
 		}
-		all = append(all, data)
+		events = append(events, data)
 	}
-	if len(all) != 3 {
-		t.Fatalf("%d events, want one at once and one each second: %q", len(all), all)
+	if len(events) != 3 {
+		t.Fatalf("%d events, want one at once and one each second: %q", len(events), events)
 	}
-	return b, all
+	return fx, events
 }
 
 func TestStatusStreamShowsQueuesAndPodsToInternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		requests := uint64(0)
-		_, all := readStateEvents(t, internalPeer, func(context.Context) (map[string]uint64, error) {
+		_, events := readStateEvents(t, internalPeer, func(context.Context) (map[string]uint64, error) {
 			requests++
 			if requests == 3 {
 				return nil, io.EOF
 			}
 			return map[string]uint64{"fibonacci": requests, "shady": 7}, nil
 		})
-		for i, want := range []string{ // shady is in another namespace
+		for i, want := range []string{ // the function "shady" is in another namespace, so its queue is hidden
 			`"Queues":[{"Name":"fibonacci","Length":1},{"Name":"secret","Length":0}]}`,
 			`"Queues":[{"Name":"fibonacci","Length":2},{"Name":"secret","Length":0}]}`,
 			`"Queues":[]}`,
 		} {
 			pods := `"Pods":[{"Name":"r","Status":"Running","Ready":true},` +
 				`{"Name":"s","Status":"Starting","Ready":false}]`
-			if !strings.HasSuffix(all[i], want) || !strings.Contains(all[i], pods) ||
-				strings.Contains(all[i], "10.0.0.") {
-				t.Errorf("event %d: %s, want %s at the end", i, all[i], want)
+			if !strings.HasSuffix(events[i], want) || !strings.Contains(events[i], pods) ||
+				strings.Contains(events[i], "10.0.0.") {
+				t.Errorf("event %d: %s, want %s at the end", i, events[i], want)
 			}
 		}
 	})
@@ -77,13 +79,13 @@ func TestStatusStreamShowsQueuesAndPodsToInternalCallers(t *testing.T) {
 func TestStatusStreamShowsOnlyStatusListToExternalCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, all := readStateEvents(t, externalPeer, func(context.Context) (map[string]uint64, error) {
+		fx, events := readStateEvents(t, externalPeer, func(context.Context) (map[string]uint64, error) {
 			t.Error("an external caller caused a request to the queue")
 			return nil, io.EOF
 		})
-		list := doRequest(b.api.Public(), externalPeer, "GET", "/status-functions").Body.String()
-		if want := `{"Functions":` + list + `,"Queues":[]}`; all[0] != want {
-			t.Errorf("%s, want %s", all[0], want)
+		list := doRequest(fx.api.Public(), externalPeer, "GET", "/status-functions").Body.String()
+		if want := `{"Functions":` + list + `,"Queues":[]}`; events[0] != want {
+			t.Errorf("%s, want %s", events[0], want)
 		}
 	})
 }

@@ -11,18 +11,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// This file implements Options.StrictOrigins, which slimfaas up enables. Several project directories may
-// share one edge there. A host name or an origin is allowed for a request only if every function that the
-// request can affect allows it, so one project cannot expose the functions of another.
+// This file implements Options.StrictOrigins, which the local development command "slimfaas up" enables. In
+// this mode the edge refuses unknown host names and cross-origin requests, unless functions allow them with
+// the annotations SlimFaas/OwnHosts and SlimFaas/CorsAllowOrigin. Several projects may share the edge, so a
+// host name or an origin is accepted only if every function that the request can affect allows it. One
+// project thus cannot expose the functions of another.
 
-// exception holds the host name and the foreign origin for which annotations admitted a request.
-// A field is empty if no exception was made.
-type exception struct {
+// strictException holds a request's host name and origin if strict mode would refuse them, and only
+// annotations allow them. A field is empty if the request needs no exception for it.
+type strictException struct {
 	host, origin string
 }
 
-// allowedBy reports whether a function's annotations cover the exception.
-func (e exception) allowedBy(f *replica.Function) bool {
+// allowedBy reports whether a function's annotations allow the host name and the origin.
+func (e strictException) allowedBy(f *replica.Function) bool {
 	spec := f.Spec()
 	if e.host != "" && !slices.Contains(spec.OwnHosts, e.host) {
 		return false
@@ -30,8 +32,8 @@ func (e exception) allowedBy(f *replica.Function) bool {
 	return e.origin == "" || validate.NewCors(spec.CorsAllowOrigin).Allows(e.origin)
 }
 
-// allowedByAll reports whether there are functions, and all of them allow the exception.
-func (e exception) allowedByAll(functions []*replica.Function) bool {
+// allowedByAll reports whether functions is not empty, and all of them allow the exception.
+func (e strictException) allowedByAll(functions []*replica.Function) bool {
 	for _, f := range functions {
 		if !e.allowedBy(f) {
 			return false
@@ -40,55 +42,55 @@ func (e exception) allowedByAll(functions []*replica.Function) bool {
 	return len(functions) > 0
 }
 
-// checkHost refuses a request with an unknown host name, and reports whether the request may go on.
-func (a *API) checkHost(w http.ResponseWriter, r *http.Request, in *Request) bool {
+// checkHostAllowed refuses a request with an unknown host name, and reports whether the request may go on.
+func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Request) bool {
 	name := function.HostName(r.Host)
-	if validate.IsLocalHost(name) {
+	if validate.IsRebindingSafeHost(name) {
 		return true
 	}
-	a.awaitTable(r)
-	rt := a.peekRoute(r, in)
+	a.awaitFunctionTable(r)
+	requestRoute := a.peekRoute(r, info)
 	switch {
-	case rt.ByHostName:
+	case requestRoute.RoutedByHost:
 		return true
-	case a.allowsHost(rt, name):
-		in.exception.host = name
+	case a.allowsHost(requestRoute, name):
+		info.strictException.host = name
 		return true
 	case !a.Synced():
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.HostNotAllowed(name))
 	}
 	return false
 }
 
-// isReservedForEdge reports whether the named function leaves a host name to the edge (SlimFaas/OwnHosts),
-// although its SlimFaas/Host covers the name.
-func (a *API) isReservedForEdge(name, host string) bool {
+// isListedInOwnHosts reports whether the named function lists a host name in SlimFaas/OwnHosts. Requests for
+// such a name go to the edge's own routes, even if the function's SlimFaas/Host matches the name.
+func (a *API) isListedInOwnHosts(name, host string) bool {
 	f, ok := a.Functions.Get(name)
 	return ok && slices.Contains(f.Spec().OwnHosts, function.HostName(host))
 }
 
 // strictCors returns the CORS policy for a request with an Origin header.
-func (a *API) strictCors(r *http.Request, in *Request, rt route.Route) validate.Cors {
+func (a *API) strictCors(r *http.Request, info *Request, requestRoute route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
-	policy := commonCors(a.functionsInScope(rt, exception{origin: origin}))
+	policy := intersectCors(a.functionsThatMustAllow(requestRoute, strictException{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {
-		in.exception.origin = origin
+		info.strictException.origin = origin
 	}
 	return policy
 }
 
-// corsOf returns the CORS policy for a function's routes.
-func (a *API) corsOf(f *replica.Function) validate.Cors {
+// corsPolicyOf returns the CORS policy for a function's routes.
+func (a *API) corsPolicyOf(f *replica.Function) validate.Cors {
 	if !a.StrictOrigins {
 		return a.Cors
 	}
-	return commonCors(a.governingFunctions(f))
+	return intersectCors(a.functionsControllingAccess(f))
 }
 
-// commonCors returns the policy that allows the origins which all the functions allow.
-func commonCors(functions []*replica.Function) validate.Cors {
+// intersectCors returns the policy that allows the origins which all the functions allow.
+func intersectCors(functions []*replica.Function) validate.Cors {
 	if len(functions) == 0 {
 		return validate.Cors{}
 	}
@@ -99,50 +101,55 @@ func commonCors(functions []*replica.Function) validate.Cors {
 	return policy
 }
 
-// allowsHost reports whether a route may be used under a host name that is not known otherwise.
-func (a *API) allowsHost(rt route.Route, name string) bool {
-	e := exception{host: name}
-	return e.allowedByAll(a.functionsInScope(rt, e))
+// allowsHost reports whether annotations allow a route to be used under a host name that is neither local nor
+// claimed by a function.
+func (a *API) allowsHost(requestRoute route.Route, name string) bool {
+	e := strictException{host: name}
+	return e.allowedByAll(a.functionsThatMustAllow(requestRoute, e))
 }
 
-// functionsInScope returns the functions that all have to allow an exception on a route.
-func (a *API) functionsInScope(rt route.Route, e exception) []*replica.Function {
-	switch rt.Family {
+// functionsThatMustAllow returns the functions that all have to allow an exception on a route.
+func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictException) []*replica.Function {
+	switch requestRoute.Family {
 	case route.Unknown, route.Health, route.Ready, route.AsyncCall, route.AsyncResult:
-		// Any one function is enough, because these routes reveal nothing. The function of an async call is
-		// known only after the queue has responded, so checkCallAccess checks again.
-		return slices.DeleteFunc(a.declaredFunctions(), func(f *replica.Function) bool { return !e.allowedBy(f) })
+		// These routes reveal nothing about a function by themselves, so it is enough that any one function
+		// allows the exception. The function that an async call belongs to is known only after the queue has
+		// responded, so checkCallAccess checks that function later.
+		return slices.DeleteFunc(a.annotatedFunctions(), func(f *replica.Function) bool { return !e.allowedBy(f) })
 	case route.PublishEvent:
-		if subscribers := a.subscribersOf(rt.Name); len(subscribers) > 0 {
-			return a.governingFunctions(subscribers...)
+		if subscribers := a.subscribersOf(requestRoute.Name); len(subscribers) > 0 {
+			return a.functionsControllingAccess(subscribers...)
 		}
 	}
-	if f, ok := a.Find(rt.Name); ok && rt.Family.NamesFunction() {
-		return a.governingFunctions(f)
+	if f, ok := a.FindFunction(requestRoute.Name); ok && requestRoute.Family.NamesFunction() {
+		return a.functionsControllingAccess(f)
 	}
-	return a.declaredFunctions()
+	return a.annotatedFunctions()
 }
 
-// allowsCallOf reports whether the request's exception, if any, covers the calls of the named function.
-func (a *API) allowsCallOf(name string, in *Request) bool {
-	if in.exception == (exception{}) {
+// exceptionCoversFunction reports whether the request needs no exception, or the annotations that control
+// access to the named function allow its exception.
+func (a *API) exceptionCoversFunction(name string, info *Request) bool {
+	if info.strictException == (strictException{}) {
 		return true
 	}
-	f, ok := a.Find(name)
-	return ok && in.exception.allowedByAll(a.governingFunctions(f))
+	f, ok := a.FindFunction(name)
+	return ok && info.strictException.allowedByAll(a.functionsControllingAccess(f))
 }
 
-// governingFunctions returns the functions whose annotations control access to the given ones. Workers have
-// no annotations and belong to no project, so all declared functions govern them.
-func (a *API) governingFunctions(functions ...*replica.Function) []*replica.Function {
+// functionsControllingAccess returns the functions whose annotations control access to the given ones. These
+// are normally the given functions themselves. A function that is served by WebSocket workers has no
+// annotations and belongs to no project, so access to it needs the consent of all annotated functions.
+func (a *API) functionsControllingAccess(functions ...*replica.Function) []*replica.Function {
 	if slices.ContainsFunc(functions, (*replica.Function).HasWorkers) {
-		return a.declaredFunctions()
+		return a.annotatedFunctions()
 	}
 	return functions
 }
 
-// declaredFunctions returns all functions except those of workers.
-func (a *API) declaredFunctions() []*replica.Function {
+// annotatedFunctions returns the functions that are declared by annotations, which excludes those that
+// WebSocket workers register.
+func (a *API) annotatedFunctions() []*replica.Function {
 	return slices.DeleteFunc(a.Functions.All(), (*replica.Function).HasWorkers)
 }
 
@@ -153,11 +160,13 @@ func (a *API) subscribersOf(event string) []*replica.Function {
 	})
 }
 
-// refuseUnknownApplication responds with 404 and a hint to a request that looks for an application
-// under a NAME.localhost that no function has. It reports whether it has responded. The edge's
-// routes other than / keep working under such a name.
-func (a *API) refuseUnknownApplication(w http.ResponseWriter, r *http.Request, in *Request, rt route.Route) bool {
-	if in.OnInternalListener || rt.Family != route.Home && rt.Family != route.Unknown {
+// refuseUnknownLocalhostName responds with 404 and a hint to a request for NAME.localhost if no function has
+// that host name. It reports whether it has responded. The edge's routes other than / keep working under such
+// a name.
+func (a *API) refuseUnknownLocalhostName(
+	w http.ResponseWriter, r *http.Request, info *Request, requestRoute route.Route,
+) bool {
+	if info.OnInternalListener || requestRoute.Family != route.Home && requestRoute.Family != route.Unknown {
 		return false
 	}
 	name := function.HostName(r.Host)
@@ -165,20 +174,20 @@ func (a *API) refuseUnknownApplication(w http.ResponseWriter, r *http.Request, i
 		return false
 	}
 	if !a.Synced() {
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 		return true
 	}
-	refused := validate.NotFound()
-	refused.Detail = "No running application has the host name " + name + ". " + a.hostHint(name)
-	Refuse(w, refused)
+	refusal := validate.NotFound()
+	refusal.Detail = "No running application has the host name " + name + ". " + a.unknownHostHint(name)
+	Refuse(w, refusal)
 	return true
 }
 
-// hostHint says how to make an unknown host name work.
-func (a *API) hostHint(name string) string {
-	for _, parent, ok := strings.Cut(name, "."); ok; _, parent, ok = strings.Cut(parent, ".") {
-		if owner, owned := a.Functions.ByHost(parent); owned {
-			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parent + `".`
+// unknownHostHint returns advice for the user on how to make an unknown host name work.
+func (a *API) unknownHostHint(name string) string {
+	for _, parentDomain, ok := strings.Cut(name, "."); ok; _, parentDomain, ok = strings.Cut(parentDomain, ".") {
+		if owner, isClaimed := a.Functions.ByHost(parentDomain); isClaimed {
+			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parentDomain + `".`
 		}
 	}
 	return "Run `slimfaas up` in the application's folder, or give the name to a function with the annotation " +

@@ -24,34 +24,34 @@ const (
 	foreignHost   = "faas.example"
 )
 
-// setupStrict returns an API that is configured as under `slimfaas up`, without functions. Routes
+// newStrictFixture returns an API that is configured as under `slimfaas up`, without functions. Routes
 // whose handlers need more than a function table respond with 200.
-func setupStrict(t *testing.T) *asyncFixture {
+func newStrictFixture(t *testing.T) *asyncFixture {
 	t.Helper()
-	b := setupAsync(t)
-	b.functions = replica.NewSet(load.NewTracker())
-	b.api.Functions, b.api.StrictOrigins, b.api.InternalOnPublic = b.functions, true, true
-	b.api.Access = access.Rules{
+	fx := newAsyncFixture(t)
+	fx.functions = replica.NewSet(load.NewTracker())
+	fx.api.Functions, fx.api.StrictOrigins, fx.api.OperatorRoutesOnPublic = fx.functions, true, true
+	fx.api.Access = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	b.api.HandleHome("test")
-	b.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, in *httpapi.Request) {
-		b.called = append(b.called, in.Function.Name()+" "+in.Rest)
+	fx.api.HandleHome("test")
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
+		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Rest)
 		w.WriteHeader(http.StatusOK)
 	})
 	for _, family := range []route.Family{
-		route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.Live,
+		route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.DashboardStream,
 	} {
-		b.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		fx.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
 			_, _ = io.WriteString(w, "ok")
 		})
 	}
-	return b
+	return fx
 }
 
-// declare adds a function that has the host name NAME.localhost and subscribes to the events NAME
+// addAnnotatedFunction adds a function that has the host name NAME.localhost and subscribes to the events NAME
 // and "all". annotations alternate between keys and values.
-func (f *fixture) declare(t *testing.T, name string, annotations ...string) {
+func (f *fixture) addAnnotatedFunction(t *testing.T, name string, annotations ...string) {
 	t.Helper()
 	all := map[string]string{
 		function.AnnotationHost: name + ".localhost", function.AnnotationSubscribeEvents: name + ",all",
@@ -84,7 +84,7 @@ func sendLocal(h http.Handler, host, line string, headers ...string) *httptest.R
 	return w
 }
 
-func preflight(h http.Handler, host, line string) *httptest.ResponseRecorder {
+func sendPreflight(h http.Handler, host, line string) *httptest.ResponseRecorder {
 	method, target, _ := strings.Cut(line, " ")
 	return sendLocal(h, host, "OPTIONS "+target, "Origin: "+foreignOrigin, "Access-Control-Request-Method: "+method)
 }
@@ -93,36 +93,39 @@ func hasCORS(w *httptest.ResponseRecorder) bool {
 	return strings.Contains(fmt.Sprint(w.Header()), "Access-Control-")
 }
 
-// routesOf lists the routes that concern one function and that pages may use.
-func routesOf(name string) []string {
+// requestLinesFor returns a method and path for each route that concerns only the named function and allows
+// cross-origin use.
+func requestLinesFor(name string) []string {
 	return []string{
 		"GET /function/" + name + "/x", "POST /async-function/" + name + "/x", "POST /wake-function/" + name,
 		"GET /status-function/" + name, "POST /publish-event/" + name,
 	}
 }
 
-// sharedRoutes concern several functions, and pages may use them.
-var sharedRoutes = []string{
+// multiFunctionRequestLines has a method and path for each route that concerns several functions and allows
+// cross-origin use.
+var multiFunctionRequestLines = []string{
 	"GET /", "GET /status-functions", "POST /wake-functions", "POST /publish-event/all", "GET /metrics",
 }
 
 func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
-	b.declare(t, "shop")
-	b.call = &wire.Call{Function: "shop"}
-	lines := append(routesOf("shop"), sharedRoutes...)
+	fx := newStrictFixture(t)
+	fx.addAnnotatedFunction(t, "shop")
+	fx.call = &wire.Call{Function: "shop"}
+	lines := append(requestLinesFor("shop"), multiFunctionRequestLines...)
 	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws",
 		"GET /health",
 		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
 	listeners := map[string]http.Handler{
-		"public": b.api.Public(), "internal": b.api.Internal(), "workers": b.api.HandleWorkers(httpapi.Workers{}),
+		"public": fx.api.Public(), "internal": fx.api.InternalHandler(),
+		"workers": fx.api.HandleWorkers(httpapi.WorkerRoutes{}),
 	}
 	for listener, h := range listeners {
 		for _, line := range lines {
 			for _, host := range []string{"127.0.0.1:30021", "shop.localhost:30021", "nope.localhost", foreignHost} {
 				for _, w := range []*httptest.ResponseRecorder{
-					sendLocal(h, host, line), sendLocal(h, host, line, "Origin: "+foreignOrigin), preflight(h, host, line),
+					sendLocal(h, host, line), sendLocal(h, host, line, "Origin: "+foreignOrigin), sendPreflight(h, host, line),
 				} {
 					if hasCORS(w) {
 						t.Errorf("%s listener, %s, %s: got CORS headers: %v", listener, host, line, w.Header())
@@ -138,15 +141,15 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 
 func TestStrictRefusalsNameTheSettings(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
-	b.declare(t, "shop")
-	host := wantProblem(t, "host", sendLocal(b.api.Public(), foreignHost, "GET /function/shop/"), http.StatusForbidden)
+	fx := newStrictFixture(t)
+	fx.addAnnotatedFunction(t, "shop")
+	host := wantProblem(t, "host", sendLocal(fx.api.Public(), foreignHost, "GET /function/shop/"), http.StatusForbidden)
 	for _, want := range []string{foreignHost, "SlimFaas/Host", "EDGE_OWN_HOSTS", "EDGE_CORS_ALLOW_ORIGIN"} {
 		if !strings.Contains(fmt.Sprint(host["detail"]), want) {
 			t.Errorf("%q lacks %s", host["detail"], want)
 		}
 	}
-	origin := wantProblem(t, "origin", preflight(b.api.Public(), "localhost", "PUT /async-function/shop/"),
+	origin := wantProblem(t, "origin", sendPreflight(fx.api.Public(), "localhost", "PUT /async-function/shop/"),
 		http.StatusForbidden)
 	if !strings.Contains(fmt.Sprint(origin["detail"]), "EDGE_CORS_ALLOW_ORIGIN") {
 		t.Errorf("%q lacks the setting", origin["detail"])
@@ -156,13 +159,13 @@ func TestStrictRefusalsNameTheSettings(t *testing.T) {
 func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 	t.Parallel()
 	for _, allowed := range []string{"*", foreignOrigin} {
-		b := setupStrict(t)
+		fx := newStrictFixture(t)
 		check := func(lines []string, want string) {
 			t.Helper()
 			for _, line := range lines {
 				for _, w := range []*httptest.ResponseRecorder{
-					sendLocal(b.api.Public(), "localhost", line, "Origin: "+foreignOrigin),
-					preflight(b.api.Public(), "localhost", line),
+					sendLocal(fx.api.Public(), "localhost", line, "Origin: "+foreignOrigin),
+					sendPreflight(fx.api.Public(), "localhost", line),
 				} {
 					if got := w.Header().Get("Access-Control-Allow-Origin"); got != want {
 						t.Errorf("%s with %q allowed: Access-Control-Allow-Origin = %q, want %q", line, allowed, got, want)
@@ -170,22 +173,22 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 				}
 			}
 		}
-		b.declare(t, "open", function.AnnotationCorsAllowOrigin, allowed)
-		b.addFunction("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
-		check(append(sharedRoutes, "GET /function/worker/"), allowed)
+		fx.addAnnotatedFunction(t, "open", function.AnnotationCorsAllowOrigin, allowed)
+		fx.addFunction("worker", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
+		check(append(multiFunctionRequestLines, "GET /function/worker/"), allowed)
 
-		b.declare(t, "closed")
-		b.declare(t, "picky", function.AnnotationCorsAllowOrigin, "http://other.example")
-		check(routesOf("open"), allowed)
-		check(routesOf("closed"), "")
-		check(routesOf("picky"), "")
-		check(append(sharedRoutes, "GET /function/worker/"), "")
+		fx.addAnnotatedFunction(t, "closed")
+		fx.addAnnotatedFunction(t, "picky", function.AnnotationCorsAllowOrigin, "http://other.example")
+		check(requestLinesFor("open"), allowed)
+		check(requestLinesFor("closed"), "")
+		check(requestLinesFor("picky"), "")
+		check(append(multiFunctionRequestLines, "GET /function/worker/"), "")
 	}
 }
 
 func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
+	fx := newStrictFixture(t)
 	check := func(h http.Handler, allowed bool, lines ...string) {
 		t.Helper()
 		for _, line := range lines {
@@ -195,33 +198,34 @@ func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 			}
 		}
 	}
-	public, internal := b.api.Public(), b.api.Internal()
-	// The function is private, and its wildcard covers the name. SlimFaas/OwnHosts still reserves the name
-	// for the edge.
-	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
+	public, internal := fx.api.Public(), fx.api.InternalHandler()
+	// The function's wildcard host *.example matches foreignHost, but SlimFaas/OwnHosts takes precedence, so
+	// requests for that name reach the edge's own routes.
+	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
 		function.AnnotationDefaultVisibility, "Private")
 	check(public, true, "GET /status-functions", "GET /cluster", "POST /job/j", "GET /data/sets")
 	check(internal, true, "GET /live")
 
-	b.declare(t, "closed")
-	check(public, true, append(routesOf("open"), "GET /logs/open", "GET /dead-letters/open", "GET /health")...)
-	check(public, false, append(routesOf("closed"), "GET /logs/closed", "GET /dead-letters/closed")...)
+	fx.addAnnotatedFunction(t, "closed")
+	check(public, true, append(requestLinesFor("open"), "GET /logs/open", "GET /dead-letters/open", "GET /health")...)
+	check(public, false, append(requestLinesFor("closed"), "GET /logs/closed", "GET /dead-letters/closed")...)
 	check(public, false,
-		append(sharedRoutes, "GET /cluster", "POST /job/j", "GET /data/sets", "GET /dead-letters?function=closed")...)
+		append(multiFunctionRequestLines, "GET /cluster", "POST /job/j", "GET /data/sets",
+			"GET /dead-letters?function=closed")...)
 	check(internal, false, "GET /live", "GET /function/closed/")
-	if strings.Join(b.called, "|") != "open /x" {
-		t.Errorf("functions got %q, want only the call of open", b.called)
+	if strings.Join(fx.syncCalls, "|") != "open /x" {
+		t.Errorf("functions got %q, want only the call of open", fx.syncCalls)
 	}
 }
 
 func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
-	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
-	b.declare(t, "closed")
-	h := b.api.Public()
+	fx := newStrictFixture(t)
+	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
+	fx.addAnnotatedFunction(t, "closed")
+	h := fx.api.Public()
 	for name, allowed := range map[string]bool{"open": true, "closed": false, "departed": false} {
-		b.call, b.ops = &wire.Call{Function: name}, nil
+		fx.call, fx.ops = &wire.Call{Function: name}, nil
 		for _, line := range []string{"GET /async-calls/" + callID, "DELETE /async-calls/" + callID} {
 			if w := sendLocal(h, foreignHost, line); (w.Code < 300) != allowed {
 				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
@@ -231,11 +235,11 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
 			}
 		}
-		if cancelled := len(b.ops) > 0; cancelled != allowed {
+		if cancelled := len(fx.ops) > 0; cancelled != allowed {
 			t.Errorf("call of %s: cancelled = %v", name, cancelled)
 		}
 	}
-	b.call = &wire.Call{Function: "closed"}
+	fx.call = &wire.Call{Function: "closed"}
 	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID,
 		"Origin: http://localhost:1"); w.Code != http.StatusNoContent {
 		t.Errorf("a page of the edge's own origin: got %d %s", w.Code, w.Body)
@@ -244,34 +248,34 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 
 func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
-	b.declare(t, "open", function.AnnotationOwnHosts, foreignHost)
-	ended, cancel := context.WithCancel(t.Context())
+	fx := newStrictFixture(t)
+	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost)
+	cancelledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, c := range []struct {
-		request         *http.Request
-		admitted, again bool
+		request                 *http.Request
+		admitted, admittedAgain bool
 	}{
 		{localRequest("open.localhost", "POST /"), true, true},
 		{localRequest("other.example", "POST /function/open/"), false, false},
 		{localRequest(foreignHost, "POST /function/open/"), true, false},
 		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true, false},
 	} {
-		var in httpapi.Request
-		r := b.api.Admit(httptest.NewRecorder(), c.request.WithContext(ended), &in)
-		again := r != nil && b.api.AdmitAgain(httptest.NewRecorder(), r, &in)
-		if (r != nil) != c.admitted || again != c.again {
+		var info httpapi.Request
+		r := fx.api.Admit(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
+		again := r != nil && fx.api.AdmitAgain(httptest.NewRecorder(), r, &info)
+		if (r != nil) != c.admitted || again != c.admittedAgain {
 			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v",
-				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.again)
+				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.admittedAgain)
 		}
 	}
 }
 
 func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 	t.Parallel()
-	b := setupStrict(t)
-	b.declare(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
-	h := b.api.Public()
+	fx := newStrictFixture(t)
+	fx.addAnnotatedFunction(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
+	h := fx.api.Public()
 	for host, hint := range map[string]string{
 		"nope.localhost:30021": "slimfaas up", "acme.my-app.localhost": `SlimFaas/Host: "*.my-app.localhost"`,
 		"a.b.my-app.localhost": `"*.my-app.localhost"`,
@@ -282,7 +286,7 @@ func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 				t.Errorf("%s %s: %q lacks %q", host, line, p["detail"], hint)
 			}
 		}
-		for _, line := range append(routesOf("my-app"), "GET /status-functions", "GET /cluster") {
+		for _, line := range append(requestLinesFor("my-app"), "GET /status-functions", "GET /cluster") {
 			if w := sendLocal(h, host, line); w.Code >= 300 {
 				t.Errorf("%s %s: got %d %s", host, line, w.Code, w.Body)
 			}
@@ -293,7 +297,7 @@ func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 			t.Errorf("GET / at %s: got %d", host, w.Code)
 		}
 	}
-	b.api.StrictOrigins = false
+	fx.api.StrictOrigins = false
 	if w := sendLocal(h, "nope.localhost", "GET /"); w.Code != http.StatusOK {
 		t.Errorf("GET / without StrictOrigins: got %d", w.Code)
 	}

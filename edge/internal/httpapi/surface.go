@@ -10,8 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// responseTypes maps each route to a value of its JSON response type. The scaler and the queue list their
-// own.
+// responseTypes maps each route to a value of its JSON response type. It omits the responses that the edge
+// only relays from the scaler or the queue, because those programs list their own types.
 var responseTypes = map[string]any{
 	"GET /":                          homeResponse{},
 	"GET /status-functions":          []functionStatus{},
@@ -19,7 +19,7 @@ var responseTypes = map[string]any{
 	"GET /status-function/{}":        functionStatus{},
 	"GET /async-calls/{}":            callview.Status{},
 	"GET /async-calls/{}/details":    callDetails{},
-	"GET /activity/{}":               activity{},
+	"GET /activity/{}":               activityResponse{},
 	"GET /keep-awake":                hold.Progress{},
 	"GET /cluster":                   clusterStatus{},
 	"POST /publish-event/{}/…":       []eventResult{},
@@ -30,7 +30,7 @@ var responseTypes = map[string]any{
 	"POST /job/{}":                   scheduleID{},
 	"GET /job-schedules/{}":          []listedSchedule{},
 	"POST /job-schedules/{}":         scheduleID{},
-	"PUT /scale/{} without a scaler": localView{},
+	"PUT /scale/{} without a scaler": localFunctionState{},
 }
 
 // requestTypes maps each route to a value of its JSON request type.
@@ -41,7 +41,8 @@ var requestTypes = map[string]any{
 	"POST /job-schedules/{}": job.Schedule{},
 }
 
-// Surface lists the JSON fields of requests and responses, for the compatibility check of package surface.
+// Surface lists the JSON fields of requests and responses. Package surface compares this list between
+// releases to detect incompatible changes.
 func Surface() (lines []string) {
 	for _, route := range slices.Sorted(maps.Keys(responseTypes)) {
 		lines = append(lines, surface.JSON("json "+route, responseTypes[route])...)

@@ -2,6 +2,6 @@ package httpapi
 
 import "github.com/slimfaas/slimfaas/edge/internal/route"
 
-// HandleSync registers serve for sync calls, which arrive at /function/{name} or at a function's own host name.
-// Package call implements serve: it picks a replica and proxies the request, so there is nothing to decode here.
-func (a *API) HandleSync(serve Handler) { a.Handle(route.Function, serve) }
+// HandleSync registers the handler for synchronous calls, which arrive at /function/{name} or at a function's
+// own host name. Package call provides the handler.
+func (a *API) HandleSync(handler Handler) { a.Handle(route.Function, handler) }

@@ -10,37 +10,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// HandleWake registers /wake-function and /wake-functions. wake must not block, and coalesces repeated calls.
-// For a request with ?wait=, await writes the response once a replica of in.Function is ready or the wait has
-// expired.
+// HandleWake registers /wake-function and /wake-functions. startWake asks for a function to be scaled up from
+// zero; it must not block, and must tolerate repeated calls. For a request with ?wait=, respondWhenReady
+// writes the response once a replica of info.Function is ready or the wait has expired.
 func (a *API) HandleWake(
-	wake func(*replica.Function), await func(w http.ResponseWriter, r *http.Request, in *Request, wait time.Duration),
+	startWake func(*replica.Function), respondWhenReady func(
+		w http.ResponseWriter, r *http.Request, info *Request, wait time.Duration,
+	),
 ) {
-	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, in *Request) {
-		wait, validWait := parseWait(in.Query)
-		f, ok := a.Find(in.Name)
+	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		wait, waitIsValid := parseWait(info.Query)
+		f, ok := a.FindFunction(info.Name)
 		switch {
-		case ok && !validWait:
-			badRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
+		case ok && !waitIsValid:
+			writeBadRequest(w, "wait is a duration of at most 60s, such as 30s or 500ms.")
 		case ok && f.PausedBy() != "":
-			problem.Write(w, PausedProblem(f, in))
+			problem.Write(w, PausedProblem(f, info))
 		case ok:
-			wake(f)
+			startWake(f)
 			if wait > 0 {
-				in.Function = f
-				await(w, r, in, wait)
+				info.Function = f
+				respondWhenReady(w, r, info, wait)
 				return
 			}
 			w.WriteHeader(http.StatusNoContent)
 		case !a.Synced():
-			refuseNotSynced(w)
+			refuseFunctionTableNotSynced(w)
 		default:
 			Refuse(w, validate.NotFound())
 		}
 	})
 	a.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *Request) {
 		for _, f := range a.Functions.All() {
-			wake(f)
+			startWake(f)
 		}
 		w.WriteHeader(http.StatusNoContent)
 	})

@@ -15,7 +15,7 @@ import (
 func addWarning(w http.ResponseWriter, format string, args ...any) {
 	text := strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || r == '"' || r == '\\' {
-			return '?' // part of the text comes from the caller
+			return '?' // the text may quote the request, so keep the header valid
 		}
 		return r
 	}, fmt.Sprintf(format, args...))
@@ -23,12 +23,13 @@ func addWarning(w http.ResponseWriter, format string, args ...any) {
 }
 
 // warnIfIdempotencyKeyIgnored adds a warning if the request has an Idempotency-Key that the route ignores,
-// and the caller might rely on it. The key of a sync call is left to the function.
-func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, in *Request) {
+// and the caller might rely on it. Sync calls get no warning, because the header is forwarded to the
+// function.
+func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *Request) {
 	if r.Header[message.HeaderIdempotencyKey] == nil {
 		return
 	}
-	switch in.Family { // all other families ignore the key
+	switch info.Family { // these cases need no warning, or a special one
 	case route.Function, route.AsyncFunction, route.NotBuilt, route.Health, route.Ready:
 		return
 	case route.Job, route.JobSchedules:
@@ -44,13 +45,13 @@ func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, in *Req
 	}
 }
 
-// warnOfUnknownField adds a warning if a JSON body has a field that schema lacks. schema is a pointer to
-// decode into.
-func warnOfUnknownField(w http.ResponseWriter, body []byte, schema any) {
+// warnOfUnknownField decodes a JSON body into target, which must be a pointer, and adds a warning if the body
+// has a field that target lacks.
+func warnOfUnknownField(w http.ResponseWriter, body []byte, target any) {
 	decoder := json.NewDecoder(strings.NewReader(string(body)))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(schema); err != nil {
-		if _, field, unknown := strings.Cut(err.Error(), "unknown field "); unknown {
+	if err := decoder.Decode(target); err != nil {
+		if _, field, isUnknownField := strings.Cut(err.Error(), "unknown field "); isUnknownField {
 			addWarning(w, "the member %s is not known and was ignored", strings.Trim(field, `"`))
 		}
 	}

@@ -15,16 +15,16 @@ import (
 // There is no warning if the route honors the key, or forwards it to the function.
 func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 	t.Parallel()
-	b := setup(t)
+	fx := newFixture(t)
 	queueStoresKeys := true
-	var put *wire.JobPut
-	b.api.HandleJobs(httpapi.Jobs{
+	var lastPut *wire.JobPut
+	fx.api.HandleJobs(httpapi.JobRoutes{
 		Log: slog.New(slog.DiscardHandler),
-		Change: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
+		ApplyChanges: func(_ context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error) {
 			result := &wire.OpResult{Code: wire.Code_CODE_OK, Id: make([]byte, 16)}
-			put = changes[0].GetPut()
-			if put != nil && queueStoresKeys {
-				result.Id = put.GetSchedules()[0].GetId()
+			lastPut = changes[0].GetPut()
+			if lastPut != nil && queueStoresKeys {
+				result.Id = lastPut.GetSchedules()[0].GetId()
 			}
 			return []*wire.OpResult{result}, nil
 		},
@@ -36,7 +36,7 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 			r.Header["Idempotency-Key"] = keys
 		}
 		w := httptest.NewRecorder()
-		b.api.Internal().ServeHTTP(w, r)
+		fx.api.InternalHandler().ServeHTTP(w, r)
 		return w
 	}
 	const schedule, id = `{"Schedule":"0 0 * * *"}`, "01890000-0000-7000-8000-000000000000"
@@ -62,11 +62,11 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		t.Errorf("without a key there is the warning %s", w.Header().Get("Warning"))
 	}
 
-	first := send("POST", "/job-schedules/report", schedule, "k").Body.String()
+	firstResponse := send("POST", "/job-schedules/report", schedule, "k").Body.String()
 	for _, c := range []struct {
 		path, body string
 		keys       []string
-		same       bool
+		wantSameID bool
 	}{
 		{"/job-schedules/report", ` {"Schedule" : "0 0 * * *"}`, []string{"k"}, true},
 		{"/job-schedules/report", schedule, []string{"other"}, false},
@@ -75,9 +75,10 @@ func TestIgnoredIdempotencyKeyAddsWarning(t *testing.T) {
 		{"/job-schedules/report", schedule, nil, false},
 	} {
 		w := send("POST", c.path, c.body, c.keys...)
-		keyed := len(put.GetKey()) == 16
-		if w.Code != http.StatusCreated || (w.Body.String() == first) != c.same || (len(c.keys) > 0) != keyed {
-			t.Errorf("%s %s under %q: %d %s, and the first was %s", c.path, c.body, c.keys, w.Code, w.Body, first)
+		sentKeyToQueue := len(lastPut.GetKey()) == 16
+		if w.Code != http.StatusCreated || (w.Body.String() == firstResponse) != c.wantSameID ||
+			(len(c.keys) > 0) != sentKeyToQueue {
+			t.Errorf("%s %s under %q: %d %s, and the first was %s", c.path, c.body, c.keys, w.Code, w.Body, firstResponse)
 		}
 	}
 	w := send("POST", "/job-schedules/report", schedule, "a", "b")

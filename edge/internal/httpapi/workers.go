@@ -13,32 +13,35 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// Workers holds the dependencies of /ws, where workers connect.
-type Workers struct {
+// WorkerRoutes holds the dependencies of /ws. A worker is a process that connects there by WebSocket, and
+// registers a function name to receive that function's calls.
+type WorkerRoutes struct {
 	// Accept takes over the connection of an authorized worker.
 	Accept func(http.ResponseWriter, *http.Request, worker.Identity)
-	// Open lets anyone register any name. A worker that is admitted only by this setting counts as external.
-	Open bool
-	// OnPublic serves /ws on the public and internal listeners too.
-	OnPublic bool
+	// AllowAnyone lets anyone register any name. A worker that is admitted only by this setting counts as external.
+	AllowAnyone bool
+	// OnPublicListener serves /ws on the public and internal listeners too.
+	OnPublicListener bool
 }
 
 // HandleWorkers registers /ws, and returns the handler for the workers' own listener.
-func (a *API) HandleWorkers(o Workers) http.Handler {
-	connect := func(w http.ResponseWriter, r *http.Request, in *Request) { a.serveWorkerConnect(o, w, r, in) }
-	if o.OnPublic {
-		a.Handle(route.Worker, connect)
+func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
+	serveConnect := func(w http.ResponseWriter, r *http.Request, info *Request) {
+		a.serveWorkerConnect(routes, w, r, info)
+	}
+	if routes.OnPublicListener {
+		a.Handle(route.Worker, serveConnect)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		in := &Request{}
-		a.runHandler(a.beginRequest(w, r, in, false), in, func(w http.ResponseWriter, r *http.Request, in *Request) {
-			w = a.resolveRequest(w, r, in)
+		info := &Request{}
+		a.runHandler(a.beginRequest(w, r, info, false), info, func(w http.ResponseWriter, r *http.Request, info *Request) {
+			w = a.resolveRequest(w, r, info)
 			switch {
 			case w == nil:
-			case in.Family == route.Worker:
-				connect(w, r, in)
-			case in.Family == route.NotBuilt:
-				serveNotBuilt(w, r, in)
+			case info.Family == route.Worker:
+				serveConnect(w, r, info)
+			case info.Family == route.NotBuilt:
+				serveNotImplemented(w, r, info)
 			default:
 				Refuse(w, validate.NotFound())
 			}
@@ -46,38 +49,40 @@ func (a *API) HandleWorkers(o Workers) http.Handler {
 	})
 }
 
-// serveWorkerConnect authenticates a worker and passes its connection to o.Accept. The check matters because
-// a worker receives the calls of the name that it registers, including the callers' credentials.
-func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Request, in *Request) {
+// serveWorkerConnect authenticates a worker and passes its connection to routes.Accept. The check matters
+// because a worker receives the calls of the name that it registers, including the callers' credentials.
+func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
 	if !worker.IsUpgradeRequest(r) {
-		badRequest(w, "Expected a WebSocket request.")
+		writeBadRequest(w, "Expected a WebSocket request.")
 		return
 	}
 	// WebSocket clients often cannot set headers, so the key may be in the URL.
 	_, password, _ := r.BasicAuth()
-	in.KeyHolder = cmp.Or(in.KeyHolder, a.Keys.Holder(password), a.Keys.Holder(r.URL.Query().Get("key")))
-	if in.KeyHolder == "" {
-		a.awaitJobRunAddress(r, in)
+	info.KeyHolder = cmp.Or(info.KeyHolder, a.Keys.HolderOf(password), a.Keys.HolderOf(r.URL.Query().Get("key")))
+	if info.KeyHolder == "" {
+		a.awaitJobRunAddress(r, info)
 	}
-	caller := in.Caller
-	var namespaces []string
+	caller := info.Caller
+	var trustedNamespaces []string
 	if !caller.FromWebPage {
-		namespaces = a.Functions.TrustedIn(caller.Addr)
+		trustedNamespaces = a.Functions.TrustedIn(caller.Addr)
 	}
-	applicant, keysVersion := worker.Identity{QuotaCaller: in.QuotaKey()}, in.inputs.keys
+	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.resolvedWith.callerKeys
 	switch {
-	case len(namespaces) > 0:
-		applicant = worker.Identity{Namespace: namespaces[0]}
+	case len(trustedNamespaces) > 0:
+		identity = worker.Identity{Namespace: trustedNamespaces[0]}
 	case caller.Internal:
-	case in.KeyHolder != "":
-		applicant.Holder, applicant.AllowExternal = in.KeyHolder, o.Open
-		applicant.Outdated = func() bool { return a.Keys.Version() != keysVersion }
-	case o.Open:
-		applicant.AllowExternal = true
-		// A trusted replica can connect before the table has its address. It must not stay external.
-		applicant.Outdated = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
+	case info.KeyHolder != "":
+		identity.Holder, identity.AllowExternal = info.KeyHolder, routes.AllowAnyone
+		identity.Outdated = func() bool { return a.Keys.Version() != keysVersion }
+	case routes.AllowAnyone:
+		identity.AllowExternal = true
+		// A trusted replica may connect before the function table has its address, and is then taken for
+		// external. Once its address is known, this identity is outdated, so that the worker is authenticated
+		// again.
+		identity.Outdated = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
 	case !a.Synced():
-		refuseNotSynced(w)
+		refuseFunctionTableNotSynced(w)
 		return
 	default:
 		w.Header().Set("WWW-Authenticate", `Bearer realm="slimfaas"`)
@@ -88,31 +93,31 @@ func (a *API) serveWorkerConnect(o Workers, w http.ResponseWriter, r *http.Reque
 		})
 		return
 	}
-	o.Accept(w, r, applicant)
+	routes.Accept(w, r, identity)
 }
 
-// workerBodyLimit returns the body limit for r, given that the whole request must fit into a message of
-// maxMessage bytes.
-func workerBodyLimit(maxMessage int64, r *http.Request) message.Limit {
+// workerBodyLimit returns the body limit for r, given that the whole request must fit into a WebSocket
+// message of maxMessageBytes.
+func workerBodyLimit(maxMessageBytes int64, r *http.Request) message.Limit {
 	return message.Limit{
-		Bytes: protocol.MaxBodySize(maxMessage, r.Host, r.RequestURI, r.Header),
+		Bytes: protocol.MaxBodySize(maxMessageBytes, r.Host, r.RequestURI, r.Header),
 		Setting: fmt.Sprintf("a worker takes messages of %d bytes; "+
-			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", maxMessage),
+			"if its client takes more, say so with ?maxMessage=BYTES in the worker's URL", maxMessageBytes),
 	}
 }
 
 // checkCallFitsWorkers lowers the body limit of an async call to what the function's workers accept. If
 // Content-Length exceeds it, it refuses the request and returns false.
-func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) bool {
-	maxMessage := in.Function.Spec().MaxMessage
-	if maxMessage == 0 {
+func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *Request) bool {
+	maxMessageBytes := info.Function.Spec().MaxMessage
+	if maxMessageBytes == 0 {
 		return true
 	}
-	if limit := workerBodyLimit(maxMessage, r); limit.Bytes < in.bodyLimit.Bytes {
-		in.bodyLimit = limit
+	if limit := workerBodyLimit(maxMessageBytes, r); limit.Bytes < info.bodyLimit.Bytes {
+		info.bodyLimit = limit
 	}
-	if r.ContentLength > in.bodyLimit.Bytes {
-		problem.Write(w, in.bodyLimit.TooLarge())
+	if r.ContentLength > info.bodyLimit.Bytes {
+		problem.Write(w, info.bodyLimit.TooLarge())
 		return false
 	}
 	return true
@@ -120,12 +125,14 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request) b
 
 // checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
 // case.
-func (e Events) checkEventFitsWorkers(w http.ResponseWriter, r *http.Request, in *Request, size int64) bool {
-	if size < protocol.MinMessageLimit/4 || e.MaxMessage == nil {
+func (e EventRoutes) checkEventFitsWorkers(
+	w http.ResponseWriter, r *http.Request, info *Request, bodyBytes int64,
+) bool {
+	if bodyBytes < protocol.MinMessageLimit/4 || e.MaxWorkerMessageBytes == nil {
 		return true
 	}
-	maxMessage := e.MaxMessage(in.Name, in.Caller)
-	if limit := workerBodyLimit(maxMessage, r); maxMessage > 0 && size > limit.Bytes {
+	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, info.Caller)
+	if limit := workerBodyLimit(maxMessageBytes, r); maxMessageBytes > 0 && bodyBytes > limit.Bytes {
 		problem.Write(w, limit.TooLarge())
 		return false
 	}

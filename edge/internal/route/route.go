@@ -14,7 +14,7 @@ import (
 // Family identifies a group of routes that share a handler.
 type Family uint8
 
-// The route families. See patterns for their paths. Unknown gets 404.
+// The route families. See patterns for their paths. A request of the family Unknown gets 404.
 const (
 	Unknown Family = iota
 	Function
@@ -46,22 +46,22 @@ const (
 	Health
 	Ready
 	Metrics
-	Job           // list or submit the runs of a job
-	JobRun        // read or cancel one run
-	JobSchedules  // list or add the schedules of a job
-	JobSchedule   // delete one schedule
-	JobsStatus    // list all jobs
-	JobLogs       // the output of one run
-	Logs          // the output of a function
-	ExplainJob    // why a job's runs are waiting; Name is "job", and Params[0] the job's name
-	Live          // the dashboard's event stream
-	Debug         // the metrics that scaling triggers read; Rest selects the operation
-	DashboardFile // the dashboard's static files; Rest is the file name
-	Worker        // the WebSocket endpoint for workers
-	Data          // usage of the data store
-	Sets          // list or create values
-	Set           // one value
-	Counter       // increment or decrement a value; Params[0] is the operation
+	Job             // list or submit the runs of a job
+	JobRun          // read or cancel one run
+	JobSchedules    // list or add the schedules of a job
+	JobSchedule     // delete one schedule
+	JobsStatus      // list all jobs
+	JobLogs         // the output of one run
+	Logs            // the output of a function
+	ExplainJob      // why a job's runs are waiting; Name is "job", and Params[0] the job's name
+	DashboardStream // the dashboard's event stream
+	Debug           // the metrics that scaling triggers read; Subpath selects the operation
+	DashboardFile   // the dashboard's static files; Subpath is the file name
+	Worker          // the WebSocket endpoint for workers
+	DataUsage       // usage of the data store
+	Sets            // /data/sets, a key-value store: list or create values
+	Set             // one value of /data/sets
+	Counter         // increment or decrement a value; Params[0] is the operation
 	Hashsets
 	Hashset
 	Files
@@ -77,193 +77,204 @@ type Route struct {
 	Name string
 	// Params are the remaining decoded parameters, such as the ID and status of a callback.
 	Params []string
-	// Rest is the raw path after the name, with a leading slash. It is the path that the function receives.
-	Rest string
+	// Subpath is the raw path after the name, with a leading slash. It is the path that the function receives.
+	Rest/*→Subpath*/ string
 	// Query is the raw query without the question mark. HasQuery is true if the target had one, even with an
 	// empty query.
 	Query    string
 	HasQuery bool
-	// ByHostName is true if the request was routed by a function's own host name (SlimFaas/Host).
-	ByHostName bool
+	// RoutedByHost is true if the request was routed by a function's own host name (SlimFaas/Host).
+	RoutedByHost bool
 
-	path string // as sent
+	rawPath string // as sent
 }
 
-// pattern describes the paths and access rules of a family. A path consists of literal, second, params
-// parameter segments and suffix, in this order. If tail is set, anything may follow.
+// pattern describes the paths and access rules of a family. A matching path has these segments, in order: the
+// fixed segment literal, the fixed segment second, as many variable segments as params says, and the fixed
+// segment suffix. If tail is true, any further path may follow, and becomes Route.Subpath.
 type pattern struct {
-	family         Family
-	endpoint       string // the label in metrics; as in SlimFaas for .NET where that has the route
-	literal        string
-	second         string // an optional second literal segment
-	params         int
-	suffix         string // an optional literal segment after the parameters
-	tail           bool
-	exact          bool // no trailing slash tolerated
-	methods        []string
-	anyOtherMethod bool // also allow unlisted methods, except CONNECT and TRACE
-	operator       bool // operators only
-	queue          bool // forwarded to the queue's leader
-	function       bool // Name is a function, whose path visibility controls access
-	private        bool // never send CORS headers
-	keyed          bool // external callers need an API key, if keys are configured
-	data           bool // EDGE_DATA_VISIBILITY controls access
+	family          Family
+	metricsLabel    string // the path template, spelled as in SlimFaas for .NET if that has the route
+	literal         string
+	second          string // an optional second literal segment
+	params          int
+	suffix          string // an optional literal segment after the parameters
+	tail            bool
+	noTrailingSlash bool
+	methods         []string
+	anyOtherMethod  bool // also allow unlisted methods, except CONNECT and TRACE
+	operator        bool // operators only
+	servedByQueue   bool // forwarded to the queue's leader
+	callsFunction   bool // Name is a function, whose path visibility controls access
+	noCORS          bool // never send CORS headers
+	requiresKey     bool // external callers need an API key, if keys are configured
+	accessesData    bool // EDGE_DATA_VISIBILITY controls access
 }
 
 var (
-	anyMethod = []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"}
-	get       = []string{"GET"}
-	getOrHead = []string{"GET", "HEAD"} // monitors use HEAD; it is pointless for streams and logs
+	commonMethods = []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"}
+	getOnly       = []string{"GET"}
+	getOrHead     = []string{"GET", "HEAD"} // monitors use HEAD; it is pointless for streams and logs
 )
 
 // patterns are tried in order, and the first match wins.
 var patterns = []pattern{
 	{
-		family: Function, endpoint: "/function/{functionName}/{**functionPath}", literal: "function", params: 1, tail: true,
-		methods: anyMethod, anyOtherMethod: true, function: true,
+		family: Function, metricsLabel: "/function/{functionName}/{**functionPath}", literal: "function",
+		params: 1, tail: true,
+		methods: commonMethods, anyOtherMethod: true, callsFunction: true,
 	},
 	{
-		family: AsyncFunction, endpoint: "/async-function/{functionName}/{**functionPath}", literal: "async-function",
-		params: 1, tail: true, methods: anyMethod, anyOtherMethod: true, function: true,
+		family: AsyncFunction, metricsLabel: "/async-function/{functionName}/{**functionPath}", literal: "async-function",
+		params: 1, tail: true, methods: commonMethods, anyOtherMethod: true, callsFunction: true,
 	},
 	{
-		family: AsyncCallback, endpoint: "/async-function-callback/{functionName}/{elementId}/{status}",
-		literal: "async-function-callback", params: 3, methods: []string{"POST"}, function: true,
+		family: AsyncCallback, metricsLabel: "/async-function-callback/{functionName}/{elementId}/{status}",
+		literal: "async-function-callback", params: 3, methods: []string{"POST"}, callsFunction: true,
 	},
 	{
-		family: PublishEvent, endpoint: "/publish-event/{eventName}/{**functionPath}", literal: "publish-event", params: 1,
-		tail: true, methods: anyMethod, anyOtherMethod: true, keyed: true,
+		family: PublishEvent, metricsLabel: "/publish-event/{eventName}/{**functionPath}",
+		literal: "publish-event", params: 1,
+		tail: true, methods: commonMethods, anyOtherMethod: true, requiresKey: true,
 	},
 	{
-		family: WakeFunction, endpoint: "/wake-function/{functionName}", literal: "wake-function", params: 1,
-		methods: []string{"GET", "POST"}, keyed: true,
+		family: WakeFunction, metricsLabel: "/wake-function/{functionName}", literal: "wake-function", params: 1,
+		methods: []string{"GET", "POST"}, requiresKey: true,
 	},
 	{
-		family: WakeFunctions, endpoint: "/wake-functions", literal: "wake-functions",
-		methods: []string{"GET", "POST"}, keyed: true,
+		family: WakeFunctions, metricsLabel: "/wake-functions", literal: "wake-functions",
+		methods: []string{"GET", "POST"}, requiresKey: true,
 	},
 	{
-		family: StatusFunction, endpoint: "/status-function/{functionName}", literal: "status-function", params: 1,
+		family: StatusFunction, metricsLabel: "/status-function/{functionName}", literal: "status-function", params: 1,
 		methods: getOrHead,
 	},
-	{family: StatusFunctions, endpoint: "/status-functions", literal: "status-functions", methods: getOrHead},
-	{family: StatusStream, endpoint: "/status-functions-stream", literal: "status-functions-stream", methods: get},
+	{family: StatusFunctions, metricsLabel: "/status-functions", literal: "status-functions", methods: getOrHead},
+	{family: StatusStream, metricsLabel: "/status-functions-stream", literal: "status-functions-stream", methods: getOnly},
 	{
-		family: AsyncResult, endpoint: "/async-calls/{elementId}/result", literal: "async-calls", params: 1,
-		suffix: "result", methods: get,
+		family: AsyncResult, metricsLabel: "/async-calls/{elementId}/result", literal: "async-calls", params: 1,
+		suffix: "result", methods: getOnly,
 	},
 	{
-		family: AsyncDetails, endpoint: "/async-calls/{elementId}/details", literal: "async-calls", params: 1,
-		suffix: "details", methods: get, operator: true,
+		family: AsyncDetails, metricsLabel: "/async-calls/{elementId}/details", literal: "async-calls", params: 1,
+		suffix: "details", methods: getOnly, operator: true,
 	},
 	{
-		family: AsyncCall, endpoint: "/async-calls/{elementId}", literal: "async-calls", params: 1,
+		family: AsyncCall, metricsLabel: "/async-calls/{elementId}", literal: "async-calls", params: 1,
 		methods: []string{"GET", "DELETE"},
 	},
-	{family: AsyncCalls, endpoint: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},
-		operator: true, queue: true},
+	{family: AsyncCalls, metricsLabel: "/async-calls", literal: "async-calls", methods: []string{"GET", "DELETE"},
+		operator: true, servedByQueue: true},
 	{
-		family: ExplainJob, endpoint: "/explain/job/{functionName}", literal: "explain", params: 2, methods: get,
+		family: ExplainJob, metricsLabel: "/explain/job/{functionName}", literal: "explain", params: 2, methods: getOnly,
 		operator: true,
 	},
 	{
-		family: Explain, endpoint: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead,
+		family: Explain, metricsLabel: "/explain/{functionName}", literal: "explain", params: 1, methods: getOrHead,
 		operator: true,
 	},
-	{family: Logs, endpoint: "/logs/{functionName}", literal: "logs", params: 1, methods: get, operator: true},
+	{family: Logs, metricsLabel: "/logs/{functionName}", literal: "logs", params: 1, methods: getOnly, operator: true},
 	{
-		family: Scale, endpoint: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"},
-		operator: true,
-	},
-	{
-		family: Restart, endpoint: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"},
+		family: Scale, metricsLabel: "/scale/{functionName}", literal: "scale", params: 1, methods: []string{"PUT"},
 		operator: true,
 	},
 	{
-		family: Pause, endpoint: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"},
+		family: Restart, metricsLabel: "/restart/{functionName}", literal: "restart", params: 1, methods: []string{"POST"},
 		operator: true,
 	},
 	{
-		family: KeepAwake, endpoint: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"},
+		family: Pause, metricsLabel: "/pause/{functionName}", literal: "pause", params: 1, methods: []string{"PUT", "DELETE"},
 		operator: true,
 	},
-	{family: Cluster, endpoint: "/cluster", literal: "cluster", methods: getOrHead, operator: true},
-	{family: DeadLetters, endpoint: "/dead-letters/{functionName}/{**path}", literal: "dead-letters",
+	{
+		family: KeepAwake, metricsLabel: "/keep-awake", literal: "keep-awake", methods: []string{"GET", "PUT", "DELETE"},
+		operator: true,
+	},
+	{family: Cluster, metricsLabel: "/cluster", literal: "cluster", methods: getOrHead, operator: true},
+	{family: DeadLetters, metricsLabel: "/dead-letters/{functionName}/{**path}", literal: "dead-letters",
 		params: 1, tail: true,
-		methods: []string{"GET", "POST", "DELETE"}, operator: true, queue: true},
-	{family: Activity, endpoint: "/activity/{functionName}", literal: "activity", params: 1, methods: get, operator: true},
+		methods: []string{"GET", "POST", "DELETE"}, operator: true, servedByQueue: true},
+	{
+		family: Activity, metricsLabel: "/activity/{functionName}", literal: "activity", params: 1, methods: getOnly,
+		operator: true,
+	},
 	ofQueue(AllDeadLetters, "dead-letters", 0),
 	ofQueue(WorkerNames, "workers", 0),
-	{family: WorkerName, endpoint: "/workers/{functionName}", literal: "workers", params: 1, methods: []string{"DELETE"},
-		operator: true, queue: true},
+	{family: WorkerName, metricsLabel: "/workers/{functionName}", literal: "workers", params: 1,
+		methods:  []string{"DELETE"},
+		operator: true, servedByQueue: true},
 	ofQueue(History, "history", 0), ofQueue(History, "history", 1),
 	ofQueue(Savings, "savings", 0), ofQueue(Savings, "savings", 1),
 	{
-		family: Debug, endpoint: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"},
+		family: Debug, metricsLabel: "/debug/{**path}", literal: "debug", tail: true, methods: []string{"GET", "POST"},
 		operator: true,
 	},
-	{family: Live, endpoint: "/live", literal: "live", methods: get, operator: true},
-	{family: DashboardFile, endpoint: "/front/{**path}", literal: "front", tail: true, methods: getOrHead, private: true},
-	{family: Worker, endpoint: "/ws", literal: "ws", methods: get, private: true},
-	{family: Health, literal: "health", exact: true, methods: anyMethod},
-	{family: Ready, literal: "ready", exact: true, methods: anyMethod},
+	{family: DashboardStream, metricsLabel: "/live", literal: "live", methods: getOnly, operator: true},
+	{
+		family: DashboardFile, metricsLabel: "/front/{**path}", literal: "front", tail: true, methods: getOrHead,
+		noCORS: true,
+	},
+	{family: Worker, metricsLabel: "/ws", literal: "ws", methods: getOnly, noCORS: true},
+	{family: Health, literal: "health", noTrailingSlash: true, methods: commonMethods},
+	{family: Ready, literal: "ready", noTrailingSlash: true, methods: commonMethods},
 	{family: Metrics, literal: "metrics", methods: getOrHead},
 	{
-		family: JobLogs, endpoint: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2, suffix: "logs",
-		methods: get, operator: true,
+		family: JobLogs, metricsLabel: "/job/{functionName}/{elementId}/logs", literal: "job", params: 2, suffix: "logs",
+		methods: getOnly, operator: true,
 	},
 	{
-		family: JobRun, endpoint: "/job/{functionName}/{elementId}", literal: "job", params: 2,
-		methods: []string{"GET", "DELETE"}, keyed: true, private: true,
+		family: JobRun, metricsLabel: "/job/{functionName}/{elementId}", literal: "job", params: 2,
+		methods: []string{"GET", "DELETE"}, requiresKey: true, noCORS: true,
 	},
 	{
-		family: Job, endpoint: "/job/{functionName}", literal: "job", params: 1, methods: []string{"GET", "POST"},
-		keyed: true, private: true,
+		family: Job, metricsLabel: "/job/{functionName}", literal: "job", params: 1, methods: []string{"GET", "POST"},
+		requiresKey: true, noCORS: true,
 	},
 	{
-		family: JobSchedule, endpoint: "/job-schedules/{functionName}/{id}", literal: "job-schedules", params: 2,
-		methods: []string{"DELETE"}, keyed: true, private: true,
+		family: JobSchedule, metricsLabel: "/job-schedules/{functionName}/{id}", literal: "job-schedules", params: 2,
+		methods: []string{"DELETE"}, requiresKey: true, noCORS: true,
 	},
 	{
-		family: JobSchedules, endpoint: "/job-schedules/{functionName}", literal: "job-schedules", params: 1,
-		methods: []string{"GET", "POST"}, keyed: true, private: true,
+		family: JobSchedules, metricsLabel: "/job-schedules/{functionName}", literal: "job-schedules", params: 1,
+		methods: []string{"GET", "POST"}, requiresKey: true, noCORS: true,
 	},
-	{family: JobsStatus, endpoint: "/jobs/status", literal: "jobs", suffix: "status", methods: get, private: true},
-	{family: JobsStatus, endpoint: "/jobs/status", literal: "status-jobs", methods: get, private: true},
-	ofQueue(Data, "data", 0),
+	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "jobs", suffix: "status", methods: getOnly, noCORS: true},
+	{family: JobsStatus, metricsLabel: "/jobs/status", literal: "status-jobs", methods: getOnly, noCORS: true},
+	ofQueue(DataUsage, "data", 0),
 	ofData(Sets, "sets", 0, "GET", "POST"), ofData(Set, "sets", 1, "GET", "POST", "DELETE"),
 	ofData(Counter, "sets", 2, "POST"),
 	ofData(Hashsets, "hashsets", 0, "GET", "POST"), ofData(Hashset, "hashsets", 1, "GET", "DELETE"),
 	ofData(Files, "files", 0, "GET", "POST"), ofData(File, "files", 1, "GET", "HEAD", "PUT", "DELETE"),
-	{family: NotBuilt, literal: "data", second: "dead-letters", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "data", second: "streams", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "publish-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-data-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-scaling-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-log-sources", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: NotBuilt, literal: "status-logs-stream", methods: anyMethod, anyOtherMethod: true, tail: true},
-	{family: Home, endpoint: "/", literal: "", exact: true, methods: getOrHead},
+	{family: NotBuilt, literal: "data", second: "dead-letters", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "data", second: "streams", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "publish-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-data-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-scaling-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-log-sources", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: NotBuilt, literal: "status-logs-stream", methods: commonMethods, anyOtherMethod: true, tail: true},
+	{family: Home, metricsLabel: "/", literal: "", noTrailingSlash: true, methods: getOrHead},
 }
 
-// ofQueue returns the pattern of a read-only operator route that the queue serves. It covers all functions if
-// params is 0, and one function if params is 1.
+// ofQueue returns the pattern of a read-only operator route that the queue serves. With params 0 the route
+// reports on all functions, and with params 1 on the function that the parameter names.
 func ofQueue(family Family, literal string, params int) pattern {
 	return pattern{
-		family: family, endpoint: "/" + literal, literal: literal, params: params, methods: get, operator: true, queue: true,
+		family: family, metricsLabel: "/" + literal, literal: literal, params: params, methods: getOnly, operator: true,
+		servedByQueue: true,
 	}
 }
 
-// ofData returns the pattern of a /data route. It addresses the whole table if params is 0, one item if 1,
-// and a counter operation if 2.
+// ofData returns the pattern of a route under /data/{table}. With params 0 the route addresses the whole
+// table, with 1 an item in it, and with 2 an operation on an item that is a counter.
 func ofData(family Family, table string, params int, methods ...string) pattern {
 	return pattern{
-		family: family, endpoint: "/data/" + table + [...]string{"", "/{id}", "/{id}/{operation}"}[params],
-		literal: "data", second: table, params: params, methods: methods, data: true,
+		family: family, metricsLabel: "/data/" + table + [...]string{"", "/{id}", "/{id}/{operation}"}[params],
+		literal: "data", second: table, params: params, methods: methods, accessesData: true,
 	}
 }
 
-// byFamily maps each family to its pattern. The pattern of Unknown allows no method.
-var byFamily = func() (all [Home + 1]pattern) {
+// patternByFamily maps each family to its pattern. The pattern of Unknown allows no method.
+var patternByFamily = func() (all [Home + 1]pattern) {
 	for _, p := range patterns {
 		all[p.family] = p
 	}
@@ -272,47 +283,49 @@ var byFamily = func() (all [Home + 1]pattern) {
 
 // QueueFamilies iterates over the families that the queue's leader serves.
 func QueueFamilies(yield func(Family) bool) {
-	for _, p := range byFamily {
-		if p.queue && !yield(p.family) {
+	for _, p := range patternByFamily {
+		if p.servedByQueue && !yield(p.family) {
 			return
 		}
 	}
 }
 
-// Literal is the first segment of the family's paths.
-func (f Family) Literal() string { return byFamily[f].literal }
+// FirstSegment is the first segment of the family's paths.
+func (f Family) FirstSegment() string { return patternByFamily[f].literal }
 
-// AllowsMethod reports whether the family accepts a method. Functions accept every method, including WebDAV,
-// PURGE and QUERY. The exceptions are CONNECT, which is for proxies, and TRACE, which would reveal cookies to
-// scripts.
+// AllowsMethod reports whether the family accepts a method. Routes that call a function accept every method,
+// including WebDAV, PURGE and QUERY. The exceptions are CONNECT, which is for proxies, and TRACE, which would
+// reveal cookies to scripts.
 func (f Family) AllowsMethod(method string) bool {
-	p := &byFamily[f]
+	p := &patternByFamily[f]
 	return slices.Contains(p.methods, method) || p.anyOtherMethod && method != "CONNECT" && method != "TRACE"
 }
 
 // Methods returns the methods for an Allow header, which omit the uncommon ones that functions accept. It
 // returns nil for Unknown.
-func (f Family) Methods() []string { return byFamily[f].methods }
+func (f Family) Methods() []string { return patternByFamily[f].methods }
 
 // IsOperatorOnly reports whether only operators may use the family.
-func (f Family) IsOperatorOnly() bool { return byFamily[f].operator }
+func (f Family) IsOperatorOnly() bool { return patternByFamily[f].operator }
 
 // ForbidsCrossOrigin reports whether the family's responses must never have CORS headers.
-func (f Family) ForbidsCrossOrigin() bool { return byFamily[f].operator || byFamily[f].private }
+func (f Family) ForbidsCrossOrigin() bool {
+	return patternByFamily[f].operator || patternByFamily[f].noCORS
+}
 
 // RequiresKey reports whether external callers need an API key, if the edge has keys.
-func (f Family) RequiresKey() bool { return byFamily[f].keyed }
+func (f Family) RequiresKey() bool { return patternByFamily[f].requiresKey }
 
 // Endpoint returns the family's path template for metrics, such as /function/{functionName}/{**functionPath}.
 // It is empty for monitoring and unimplemented routes.
-func (f Family) Endpoint() string { return byFamily[f].endpoint }
+func (f Family) Endpoint() string { return patternByFamily[f].metricsLabel }
 
-// CallsFunction reports whether Route.Name is a function to call, so that its path visibility controls
-// access.
-func (f Family) CallsFunction() bool { return byFamily[f].function }
+// CallsFunction reports whether the family's routes call the function in Route.Name. Access then depends on
+// whether that function declares the requested path public or private.
+func (f Family) CallsFunction() bool { return patternByFamily[f].callsFunction }
 
-// NamesFunction reports whether the family's routes concern only the function in Route.Name, where
-// they have a name.
+// NamesFunction reports whether a non-empty Route.Name in this family is the name of a function, and the
+// request concerns only that function.
 func (f Family) NamesFunction() bool {
 	switch f {
 	case WakeFunction, StatusFunction, Explain, Logs, Scale, Restart, Pause, DeadLetters, Activity, History, Savings:
@@ -328,17 +341,17 @@ func Parse(target string) Route {
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
-	literal, rest, _ := cutSegment(path[1:])
+	literal, remainingPath, _ := cutSegment(path[1:])
 	for i := range patterns {
 		p := &patterns[i]
 		if !strings.EqualFold(literal, p.literal) {
 			continue
 		}
-		r, ok := p.match(path, rest)
+		r, ok := p.match(path, remainingPath)
 		if !ok {
 			continue
 		}
-		r.Family, r.Query, r.HasQuery, r.path = p.family, query, hasQuery, path
+		r.Family, r.Query, r.HasQuery, r.rawPath = p.family, query, hasQuery, path
 		if p.family == NotBuilt {
 			r.Name = p.literal
 		}
@@ -354,38 +367,39 @@ func ParseForHost(function, target string) Route {
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
-	return Route{Family: Function, Name: function, Rest: path, Query: query, HasQuery: hasQuery, ByHostName: true}
+	return Route{Family: Function, Name: function, Rest: path, Query: query, HasQuery: hasQuery, RoutedByHost: true}
 }
 
-// Prefix returns the part of the caller's path that precedes Rest, for X-Forwarded-Prefix.
-func (r Route) Prefix() string {
-	if r.ByHostName {
+// ForwardedPrefix returns the part of the caller's path that precedes Subpath, for X-Forwarded-Prefix.
+func (r Route) ForwardedPrefix() string {
+	if r.RoutedByHost {
 		return "/"
 	}
-	const start = "/function/"
-	if end := len(start) + len(r.Name); len(r.path) >= end && r.path[:len(start)] == start &&
-		r.path[len(start):end] == r.Name {
-		return r.path[:end] // avoids an allocation
+	const functionPrefix = "/function/"
+	if end := len(functionPrefix) + len(r.Name); len(r.rawPath) >= end &&
+		r.rawPath[:len(functionPrefix)] == functionPrefix &&
+		r.rawPath[len(functionPrefix):end] == r.Name {
+		return r.rawPath[:end] // avoids an allocation
 	}
-	return start + r.Name
+	return functionPrefix + r.Name
 }
 
-// match matches a path whose first segment equals p.literal. rest is the path after that segment and its
-// slash.
-func (p *pattern) match(path, rest string) (Route, bool) {
-	if p.exact {
+// match matches a path whose first segment equals p.literal. remainingPath is the path after that segment and
+// its slash.
+func (p *pattern) match(path, remainingPath string) (Route, bool) {
+	if p.noTrailingSlash {
 		return Route{}, len(path) == len(p.literal)+1
 	}
 	if p.second != "" {
 		var second string
-		second, rest, _ = cutSegment(rest)
+		second, remainingPath, _ = cutSegment(remainingPath)
 		if !strings.EqualFold(second, p.second) {
 			return Route{}, false
 		}
 	}
-	var names [3]string
+	var paramValues [3]string
 	for i := range p.params {
-		segment, after, more := cutSegment(rest)
+		segment, after, hasSlash := cutSegment(remainingPath)
 		name, err := segment, error(nil)
 		if strings.IndexByte(segment, '%') >= 0 {
 			name, err = url.PathUnescape(segment)
@@ -393,39 +407,39 @@ func (p *pattern) match(path, rest string) (Route, bool) {
 		if err != nil || name == "" || strings.ContainsRune(name, 0) {
 			return Route{}, false
 		}
-		names[i] = name
-		rest = after
-		if more {
-			rest = "/" + after
+		paramValues[i] = name
+		remainingPath = after
+		if hasSlash {
+			remainingPath = "/" + after
 		}
 		if i+1 < p.params || p.suffix != "" {
-			rest = strings.TrimPrefix(rest, "/")
+			remainingPath = strings.TrimPrefix(remainingPath, "/")
 		}
 	}
 	var r Route
 	if p.suffix != "" {
 		var segment string
-		segment, rest, _ = cutSegment(rest)
+		segment, remainingPath, _ = cutSegment(remainingPath)
 		if !strings.EqualFold(segment, p.suffix) {
 			return Route{}, false
 		}
 	}
-	r.Name = names[0]
+	r.Name = paramValues[0]
 	if p.params > 1 {
-		r.Params = slices.Clone(names[1:p.params])
+		r.Params = slices.Clone(paramValues[1:p.params])
 	}
 	if p.tail {
-		r.Rest = rest
-		if rest == "" {
+		r.Rest = remainingPath
+		if remainingPath == "" {
 			r.Rest = "/"
 		}
 		return r, true
 	}
-	return r, rest == "" || rest == "/"
+	return r, remainingPath == "" || remainingPath == "/"
 }
 
-// cutSegment splits s at the first slash. more reports whether there was one.
-func cutSegment(s string) (segment, after string, more bool) { return strings.Cut(s, "/") }
+// cutSegment splits s at the first slash.
+func cutSegment(s string) (segment, after string, hasSlash bool) { return strings.Cut(s, "/") }
 
 // toOriginForm turns `http://host/path` into `/path`.
 func toOriginForm(target string) string {

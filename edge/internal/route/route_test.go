@@ -11,11 +11,11 @@ import (
 func TestParse(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		target string
-		family route.Family
-		name   string
-		rest   string
-		query  string
+		target  string
+		family  route.Family
+		name    string
+		subpath string
+		query   string
 	}{
 		{"/function/fib", route.Function, "fib", "/", ""},
 		{"/function/fib/", route.Function, "fib", "/", ""},
@@ -85,21 +85,21 @@ func TestParse(t *testing.T) {
 		if c.family == route.Unknown {
 			continue
 		}
-		if got.Name != c.name || got.Rest != c.rest || got.Query != c.query {
+		if got.Name != c.name || got.Rest != c.subpath || got.Query != c.query {
 			t.Errorf("%s: name %q rest %q query %q, want %q %q %q",
-				c.target, got.Name, got.Rest, got.Query, c.name, c.rest, c.query)
+				c.target, got.Name, got.Rest, got.Query, c.name, c.subpath, c.query)
 		}
 	}
-	cb := route.Parse("/async-function-callback/fib/0190/SUCCESS")
-	if len(cb.Params) != 2 || cb.Params[0] != "0190" || cb.Params[1] != "SUCCESS" {
-		t.Errorf("callback parameters %v", cb.Params)
+	callback := route.Parse("/async-function-callback/fib/0190/SUCCESS")
+	if len(callback.Params) != 2 || callback.Params[0] != "0190" || callback.Params[1] != "SUCCESS" {
+		t.Errorf("callback parameters %v", callback.Params)
 	}
 	if !route.Parse("/function/fib?").HasQuery || route.Parse("/function/fib").HasQuery {
 		t.Error("HasQuery does not reflect the question mark")
 	}
 }
 
-// FuzzParse checks that Parse never panics, and that Rest is a suffix of the original path.
+// FuzzParse checks that Parse never panics, and that Subpath is a suffix of the original path.
 func FuzzParse(f *testing.F) {
 	for _, s := range []string{"/function/fib/a?b", "http://x/function/f", "/async-calls/x/result", "//", "/function/%"} {
 		f.Add(s)
@@ -119,21 +119,21 @@ func FuzzParse(f *testing.F) {
 func TestParseForHost(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Route{
-		"/": {Family: route.Function, Name: "f", Rest: "/", ByHostName: true},
+		"/": {Family: route.Function, Name: "f", Rest: "/", RoutedByHost: true},
 		"/metrics?a=%2F": {
-			Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, ByHostName: true,
+			Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, RoutedByHost: true,
 		},
 		"//function/other/x?": {
-			Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, ByHostName: true,
+			Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, RoutedByHost: true,
 		},
-		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", ByHostName: true},
+		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", RoutedByHost: true},
 		"x":                         {},
 	} {
 		if got := route.ParseForHost("f", target); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", target, got, want)
 		}
 	}
-	if a, b := route.ParseForHost("f", "/").Prefix(), route.Parse("/function/f/x").Prefix(); a != "/" ||
+	if a, b := route.ParseForHost("f", "/").ForwardedPrefix(), route.Parse("/function/f/x").ForwardedPrefix(); a != "/" ||
 		b != "/function/f" {
 		t.Errorf("prefixes %s, %s", a, b)
 	}

@@ -2,7 +2,8 @@ package route
 
 import "strings"
 
-// Surface lists the implemented routes and who may call them, for the compatibility check of package surface.
+// Surface lists the implemented routes and who may call them. Package surface compares this list between
+// releases to detect incompatible changes.
 func Surface() (lines []string) {
 	for i := range patterns {
 		p := &patterns[i]
@@ -14,16 +15,17 @@ func Surface() (lines []string) {
 			methods = append([]string{"*"}, methods...)
 		}
 		for _, method := range methods {
-			lines = append(lines, "route "+method+" "+p.pathTemplate()+" | "+p.audience())
+			lines = append(lines, "route "+method+" "+p.pathTemplate()+" | "+p.allowedCallers())
 		}
-		if p.endpoint != "" {
-			lines = append(lines, "endpoint "+p.endpoint)
+		if p.metricsLabel != "" {
+			lines = append(lines, "endpoint "+p.metricsLabel)
 		}
 	}
 	return lines
 }
 
-// pathTemplate returns the pattern's path, with {} for each parameter and … for a tail.
+// pathTemplate returns the pattern's path, with {} for each parameter, and a final /… if any subpath may
+// follow.
 func (p *pattern) pathTemplate() string {
 	path := "/" + p.literal
 	if p.second != "" {
@@ -39,15 +41,15 @@ func (p *pattern) pathTemplate() string {
 	return path
 }
 
-func (p *pattern) audience() string {
+func (p *pattern) allowedCallers() string {
 	switch {
 	case p.operator:
 		return "operators"
-	case p.keyed:
+	case p.requiresKey:
 		return "callers with a key, where keys are asked for"
-	case p.data:
+	case p.accessesData:
 		return "callers who may use data"
-	case p.function:
+	case p.callsFunction:
 		return "callers of the function"
 	}
 	return "everybody"

@@ -1,5 +1,5 @@
-// Package assets embeds and serves the dashboard's static files. They contain no data, so anyone may read
-// them.
+// Package assets embeds and serves the dashboard's static files. They contain no information about the
+// installation, so they are served without authorization.
 package assets
 
 import (
@@ -14,42 +14,42 @@ import (
 )
 
 //go:embed page
-var embedded embed.FS
+var pageFS embed.FS
 
-// contentSecurityPolicy restricts the dashboard to its own scripts, styles and edge. It also forbids turning
-// strings into scripts, and showing the dashboard in a frame.
+// contentSecurityPolicy lets the dashboard load resources from, and connect to, only the edge that served it.
+// It also forbids evaluating strings as scripts (Trusted Types), and showing the dashboard in a frame.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
 	"img-src 'self'; worker-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 
-type file struct {
+type staticFile struct {
 	body []byte
 	etag string
 }
 
-var files = loadFiles()
+var filesByName = loadFiles()
 
-func loadFiles() map[string]file {
-	all := map[string]file{}
-	err := fs.WalkDir(embedded, ".", func(name string, entry fs.DirEntry, err error) error {
+func loadFiles() map[string]staticFile {
+	byName := map[string]staticFile{}
+	err := fs.WalkDir(pageFS, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		body, err := embedded.ReadFile(name)
+		body, err := pageFS.ReadFile(name)
 		sum := sha256.Sum256(body)
-		all[path.Base(name)] = file{body: body, etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
+		byName[path.Base(name)] = staticFile{body: body, etag: `"` + hex.EncodeToString(sum[:8]) + `"`}
 		return err
 	})
 	if err != nil {
 		panic(err) // embedded files are always readable
 	}
-	return all
+	return byName
 }
 
 // Serve responds with the named file, and returns false if there is no such file. The dashboard's page is
 // index.html.
 func Serve(w http.ResponseWriter, r *http.Request, name string) bool {
-	f, ok := files[name]
+	f, ok := filesByName[name]
 	if !ok {
 		return false
 	}

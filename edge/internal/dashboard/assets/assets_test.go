@@ -26,7 +26,7 @@ func TestCompressedSizeLimit(t *testing.T) {
 			continue
 		}
 		zip := gzip.NewWriter(&compressed)
-		if _, err := zip.Write(get(t, entry.Name())); err != nil || zip.Close() != nil {
+		if _, err := zip.Write(fetchAsset(t, entry.Name())); err != nil || zip.Close() != nil {
 			t.Fatal(err)
 		}
 	}
@@ -41,15 +41,15 @@ func TestIndexPreloadsExactlyStaticImports(t *testing.T) {
 	imports := regexp.MustCompile(`(?m)^import .* from "\./(.+)";$`)
 	want := []string{"app.js"}
 	for i := 0; i < len(want); i++ {
-		for _, found := range imports.FindAllSubmatch(get(t, want[i]), -1) {
-			if name := string(found[1]); !slices.Contains(want, name) {
+		for _, match := range imports.FindAllSubmatch(fetchAsset(t, want[i]), -1) {
+			if name := string(match[1]); !slices.Contains(want, name) {
 				want = append(want, name)
 			}
 		}
 	}
 	var preloaded []string
-	for _, found := range regexp.MustCompile(`"front/(.+\.js)"`).FindAllSubmatch(get(t, "index.html"), -1) {
-		preloaded = append(preloaded, string(found[1]))
+	for _, match := range regexp.MustCompile(`"front/(.+\.js)"`).FindAllSubmatch(fetchAsset(t, "index.html"), -1) {
+		preloaded = append(preloaded, string(match[1]))
 	}
 	slices.Sort(want)
 	slices.Sort(preloaded)
@@ -58,7 +58,7 @@ func TestIndexPreloadsExactlyStaticImports(t *testing.T) {
 	}
 }
 
-func get(t *testing.T, name string) []byte {
+func fetchAsset(t *testing.T, name string) []byte {
 	t.Helper()
 	w := httptest.NewRecorder()
 	if !assets.Serve(w, httptest.NewRequest("GET", "/", nil), name) || w.Code != 200 {

@@ -13,15 +13,15 @@ type Cors struct {
 
 // NewCors parses "*" or a comma-separated list of origins. Unlike SlimFaas for .NET, it trims spaces around
 // the items.
-func NewCors(allow string) Cors {
-	if strings.TrimSpace(allow) == "*" {
+func NewCors(allowedOrigins string) Cors {
+	if strings.TrimSpace(allowedOrigins) == "*" {
 		return Cors{allowAll: true}
 	}
 	var c Cors
-	for o := range strings.SplitSeq(allow, ",") {
-		o = strings.TrimSpace(o)
-		if o != "" {
-			c.origins = append(c.origins, strings.TrimSuffix(o, "/"))
+	for origin := range strings.SplitSeq(allowedOrigins, ",") {
+		origin = strings.TrimSpace(origin)
+		if origin != "" {
+			c.origins = append(c.origins, strings.TrimSuffix(origin, "/"))
 		}
 	}
 	return c
@@ -30,60 +30,60 @@ func NewCors(allow string) Cors {
 // Allows reports whether pages of the origin may read responses.
 func (c Cors) Allows(origin string) bool { return c.allowAll || slices.Contains(c.origins, origin) }
 
-// AllowsSome reports whether the policy allows at least one origin.
-func (c Cors) AllowsSome() bool { return c.allowAll || len(c.origins) > 0 }
+// AllowsAtLeastOneOrigin reports whether the policy allows at least one origin.
+func (c Cors) AllowsAtLeastOneOrigin() bool { return c.allowAll || len(c.origins) > 0 }
 
 // Intersect returns the policy that allows the origins which both c and other allow.
 func (c Cors) Intersect(other Cors) Cors {
 	if c.allowAll {
 		return other
 	}
-	denied := func(origin string) bool { return !other.Allows(origin) }
-	return Cors{origins: slices.DeleteFunc(slices.Clone(c.origins), denied)}
+	isDenied := func(origin string) bool { return !other.Allows(origin) }
+	return Cors{origins: slices.DeleteFunc(slices.Clone(c.origins), isDenied)}
 }
 
 // exposedHeaders lists the edge's own response headers that cross-origin scripts may read, in addition to the
 // CORS-safelisted ones.
 const exposedHeaders = "SlimFaas-Element-Id, Retry-After, Preference-Applied, Server-Timing"
 
-// AddCacheHeaders adds CORS headers to the response to a request without an Origin. Browsers and proxies may
-// cache the response to an image request and later give it to a script (Fetch, "CORS protocol and HTTP
-// caches").
-func (c Cors) AddCacheHeaders(header map[string][]string) {
+// AddHeadersForCaches adds CORS headers to the response to a request without an Origin. That request does not
+// need them, but a browser or proxy may cache the response and reuse it for a cross-origin request that does
+// (Fetch standard, "CORS protocol and HTTP caches").
+func (c Cors) AddHeadersForCaches(header map[string][]string) {
 	switch {
 	case c.allowAll:
-		header["Access-Control-Allow-Origin"] = anyOrigin
+		header["Access-Control-Allow-Origin"] = wildcardOriginValue
 	case len(c.origins) > 0:
 		header["Vary"] = append(header["Vary"], "Origin")
 	}
 }
 
-// anyOrigin is shared by many responses, and must not be modified.
-var anyOrigin = []string{"*"}
+// wildcardOriginValue is shared by many responses, and must not be modified.
+var wildcardOriginValue = []string{"*"}
 
 // Header is one response header.
 type Header struct{ Name, Value string }
 
 // ResponseHeaders returns the CORS response headers for a request, and reports whether the request is a
 // preflight. It returns no Access-Control headers if the request has no Origin or the origin is not allowed.
-func (c Cors) ResponseHeaders(method string, header map[string][]string) (headers []Header, preflight bool) {
+func (c Cors) ResponseHeaders(method string, header map[string][]string) (headers []Header, isPreflight bool) {
 	origin := firstValue(header, "Origin")
 	if origin == "" {
 		return nil, false
 	}
 	requestedMethod := firstValue(header, "Access-Control-Request-Method")
-	preflight = method == "OPTIONS" && requestedMethod != ""
+	isPreflight = method == "OPTIONS" && requestedMethod != ""
 	switch {
 	case c.allowAll:
 		headers = append(headers, Header{"Access-Control-Allow-Origin", "*"})
 	case slices.Contains(c.origins, origin):
 		headers = append(headers, Header{"Access-Control-Allow-Origin", origin}, Header{"Vary", "Origin"})
-	case len(c.origins) > 0 && !preflight:
+	case len(c.origins) > 0 && !isPreflight:
 		return []Header{{"Vary", "Origin"}}, false
 	default:
-		return nil, preflight
+		return nil, isPreflight
 	}
-	if preflight {
+	if isPreflight {
 		headers = append(headers, Header{"Access-Control-Allow-Methods", requestedMethod})
 		if names := strings.Join(header["Access-Control-Request-Headers"], ", "); names != "" {
 			headers = append(headers, Header{"Access-Control-Allow-Headers", names})

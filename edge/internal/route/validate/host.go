@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// IsLocalHost reports whether a host name is safe from DNS rebinding, because no web site can
-// control what it resolves to. These are IP addresses, localhost and its subdomains (RFC 6761), and
-// the names under which containers reach their host, such as host.docker.internal. An empty name
-// is safe too, since browsers always send one. name must be in the form of function.HostName.
-func IsLocalHost(name string) bool {
+// IsRebindingSafeHost reports whether a host name is safe from DNS rebinding, because no web site can control
+// what it resolves to. Safe names are IP addresses, localhost and its subdomains (RFC 6761), and the names
+// under which containers reach their host, such as host.docker.internal. An empty name is safe too, since
+// browsers always send one. name must be in lower case and have no port, as returned by function.HostName.
+func IsRebindingSafeHost(name string) bool {
 	if name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {
 		return true
 	}
@@ -33,17 +33,18 @@ func HostNotAllowed(name string) Refusal {
 		Detail: "The host name " + name + " is not allowed here, which protects local applications from other web sites. " +
 			"Use NAME.localhost or 127.0.0.1, or give the name to one function with the annotation SlimFaas/Host. " +
 			"To trust the name like localhost for a folder's functions, set EDGE_OWN_HOSTS for that folder's `slimfaas up`. " +
-			"Pages of other origins also need EDGE_CORS_ALLOW_ORIGIN. " + sharedRoutes,
+			"Pages of other origins also need EDGE_CORS_ALLOW_ORIGIN. " + sharedRoutesHint,
 	}
 }
 
-// OriginNotAllowed is the refusal of a CORS preflight that the edge would have to approve itself.
+// OriginNotAllowed is the refusal of a CORS preflight request from an origin that is not allowed. It applies
+// to the edge's own routes; preflight requests for a function are forwarded to that function.
 func OriginNotAllowed() Refusal {
 	return Refusal{
 		Status: 403, Type: "origin-not-allowed", Title: "Origin not allowed",
 		Detail: "Pages of other origins may not use this route. To allow them for a folder's functions, " +
-			"set EDGE_CORS_ALLOW_ORIGIN to the page's origin for that folder's `slimfaas up`. " + sharedRoutes,
+			"set EDGE_CORS_ALLOW_ORIGIN to the page's origin for that folder's `slimfaas up`. " + sharedRoutesHint,
 	}
 }
 
-const sharedRoutes = "Routes that belong to no single function need the setting in every running folder."
+const sharedRoutesHint = "Routes that belong to no single function need the setting in every running folder."

@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-func TestIsLocalHost(t *testing.T) {
+func TestIsRebindingSafeHost(t *testing.T) {
 	t.Parallel()
 	for want, hosts := range map[bool][]string{
 		true: {
@@ -20,7 +20,7 @@ func TestIsLocalHost(t *testing.T) {
 		},
 	} {
 		for _, host := range hosts {
-			if got := validate.IsLocalHost(function.HostName(host)); got != want {
+			if got := validate.IsRebindingSafeHost(function.HostName(host)); got != want {
 				t.Errorf("IsLocalHost(%q) = %v, want %v", host, got, want)
 			}
 		}

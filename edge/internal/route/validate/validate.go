@@ -16,8 +16,8 @@ const MaxHeaders = 100
 
 // Limits holds the size limits of a request, in bytes. Zero means no limit.
 type Limits struct {
-	Header int // names and values together
-	URI    int // path and query, as sent
+	Header/*→MaxHeaderBytes*/ int // names and values together
+	URI/*→MaxURIBytes*/ int       // path and query, as sent
 }
 
 // Request holds the parts of an HTTP request that Check inspects.
@@ -25,9 +25,10 @@ type Request struct {
 	Method string
 	Target string              // the request target as sent
 	Header map[string][]string // canonical names
-	// HostOwner is the function that owns the request's host name. If it is empty, the target selects the
-	// route.
-	HostOwner string
+	// HostFunction is the name of the function that has claimed the request's host name with the annotation
+	// SlimFaas/Host. The request then goes to that function whatever its path. If it is empty, Target selects
+	// the route.
+	HostFunction string
 }
 
 // Refusal describes why a request is rejected, in the terms of a problem+json response. The zero value means
@@ -42,19 +43,19 @@ type Refusal struct {
 
 // Check validates a request and returns its route. If the Refusal is zero, the route exists and allows the
 // method.
-func Check(h Request, limits Limits) (route.Route, Refusal) {
-	if refused := checkSize(h, limits); refused.Status != 0 {
-		return route.Route{}, refused
+func Check(request Request, limits Limits) (route.Route, Refusal) {
+	if refusal := checkSize(request, limits); refusal.Status != 0 {
+		return route.Route{}, refusal
 	}
-	if strings.ContainsRune(h.Target, 0) {
+	if strings.ContainsRune(request.Target, 0) {
 		return route.Route{}, badRequest("the request target contains a NUL")
 	}
-	r := route.Parse(h.Target)
-	if h.HostOwner != "" {
-		r = route.ParseForHost(h.HostOwner, h.Target)
+	r := route.Parse(request.Target)
+	if request.HostFunction != "" {
+		r = route.ParseForHost(request.HostFunction, request.Target)
 	}
-	if h.Method == "CONNECT" || h.Target == "*" {
-		return r, methodNotAllowed(h.Method, route.Function.Methods())
+	if request.Method == "CONNECT" || request.Target == "*" {
+		return r, methodNotAllowed(request.Method, route.Function.Methods())
 	}
 	if r.Family == route.Unknown {
 		return r, NotFound()
@@ -62,14 +63,14 @@ func Check(h Request, limits Limits) (route.Route, Refusal) {
 	if r.Family.CallsFunction() && !function.ValidName(strings.ToLower(r.Name)) { // worker names are case-insensitive
 		return r, NotFound()
 	}
-	if r.Family.AllowsMethod(h.Method) {
+	if r.Family.AllowsMethod(request.Method) {
 		return r, Refusal{}
 	}
-	refused := methodNotAllowed(h.Method, r.Family.Methods())
-	if r.Family == route.Counter { // repeats data.IDRule, which a package without I/O must not import
-		refused.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
+	refusal := methodNotAllowed(request.Method, r.Family.Methods())
+	if r.Family == route.Counter { // the text below duplicates data.IDRule, whose package does I/O
+		refusal.Detail += " An id cannot contain a slash. An id has 1 to 200 letters, digits, dots, underscores and hyphens."
 	}
-	return r, refused
+	return r, refusal
 }
 
 // NotFound returns the refusal for anything that does not exist or that the caller may not see. The two cases
@@ -85,28 +86,28 @@ func badRequest(detail string) Refusal {
 	return Refusal{Status: 400, Type: "bad-request", Title: "Bad request", Detail: detail}
 }
 
-func methodNotAllowed(m string, allow []string) Refusal {
+func methodNotAllowed(method string, allowedMethods []string) Refusal {
 	return Refusal{
-		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allow,
-		Detail: m + " is not answered here; " + strings.Join(allow, ", ") + " is.",
+		Status: 405, Type: "method-not-allowed", Title: "Method not allowed", Allow: allowedMethods,
+		Detail: method + " is not answered here; " + strings.Join(allowedMethods, ", ") + " is.",
 	}
 }
 
-func checkSize(h Request, limits Limits) Refusal {
-	if limits.URI > 0 && len(h.Target) > limits.URI {
+func checkSize(request Request, limits Limits) Refusal {
+	if limits.URI > 0 && len(request.Target) > limits.URI {
 		return Refusal{
 			Status: 414, Type: "uri-too-long", Title: "URI too long",
 			Detail: fmt.Sprintf("Path and query may have %d bytes together (EDGE_MAX_URI_BYTES).", limits.URI),
 		}
 	}
-	count, bytes := 0, 0
-	for name, values := range h.Header {
+	fieldCount, headerBytes := 0, 0
+	for name, values := range request.Header {
 		for _, v := range values {
-			count++
-			bytes += len(name) + len(v)
+			fieldCount++
+			headerBytes += len(name) + len(v)
 		}
 	}
-	if count > MaxHeaders || limits.Header > 0 && bytes > limits.Header {
+	if fieldCount > MaxHeaders || limits.Header > 0 && headerBytes > limits.Header {
 		return Refusal{
 			Status: 431, Type: "headers-too-large", Title: "Request header fields too large",
 			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).",

@@ -15,8 +15,8 @@ var limits = validate.Limits{Header: 16 << 10, URI: 12 << 10}
 
 func TestCheck(t *testing.T) {
 	t.Parallel()
-	many := map[string][]string{"X": slices.Repeat([]string{"v"}, 101)}
-	big := map[string][]string{"X": {strings.Repeat("v", 16<<10)}}
+	tooManyHeaders := map[string][]string{"X": slices.Repeat([]string{"v"}, 101)}
+	oversizedHeader := map[string][]string{"X": {strings.Repeat("v", 16<<10)}}
 	for _, c := range []struct {
 		method, target string
 		header         map[string][]string
@@ -54,8 +54,8 @@ func TestCheck(t *testing.T) {
 		{"GET", "/function/fib/" + strings.Repeat("a", 8000), nil, 0},
 		{"GET", "/function/fib/" + strings.Repeat("a", limits.URI), nil, 414},
 		{"GET", "/function/fib?" + strings.Repeat("a", limits.URI), nil, 414},
-		{"GET", "/function/fib", many, 431},
-		{"GET", "/function/fib", big, 431},
+		{"GET", "/function/fib", tooManyHeaders, 431},
+		{"GET", "/function/fib", oversizedHeader, 431},
 		{"GET", "/async-function-callback/fib/1/success", nil, 405},
 		{"GET", "/wake-function/fib", nil, 0},
 		{"DELETE", "/wake-function/fib", nil, 405},
@@ -64,14 +64,14 @@ func TestCheck(t *testing.T) {
 		{"POST", "/", nil, 405},
 		{"GET", "/index.html", nil, 404},
 	} {
-		r, refused := validate.Check(validate.Request{Method: c.method, Target: c.target, Header: c.header}, limits)
-		if refused.Status != c.status {
-			t.Errorf("%s %.60q: %d %s, want %d", c.method, c.target, refused.Status, refused.Detail, c.status)
+		r, refusal := validate.Check(validate.Request{Method: c.method, Target: c.target, Header: c.header}, limits)
+		if refusal.Status != c.status {
+			t.Errorf("%s %.60q: %d %s, want %d", c.method, c.target, refusal.Status, refusal.Detail, c.status)
 		}
-		if refused.Status == 405 && len(refused.Allow) == 0 {
+		if refusal.Status == 405 && len(refusal.Allow) == 0 {
 			t.Errorf("%s %s: 405 without Allow", c.method, c.target)
 		}
-		if refused.Status == 0 && r.Family == route.Unknown {
+		if refusal.Status == 0 && r.Family == route.Unknown {
 			t.Errorf("%s %s: accepted without a route", c.method, c.target)
 		}
 	}
@@ -97,12 +97,12 @@ func TestCrossOrigin(t *testing.T) {
 			"Access-Control-Allow-Origin=* Access-Control-Allow-Methods=PUT Access-Control-Allow-Headers=x-one, x-two", true,
 		},
 		{"plain OPTIONS is forwarded", "*", "OPTIONS", simpleHeader, "Access-Control-Allow-Origin=*" + exposed, false},
-		{"listed", "https://b.example, https://a.example/",
+		{"listed origin", "https://b.example, https://a.example/",
 			"GET", simpleHeader, "Access-Control-Allow-Origin=https://a.example Vary=Origin" + exposed, false},
 		{"not listed, but caches must vary by origin", "https://b.example", "GET", simpleHeader, "Vary=Origin", false},
 		{"an unlisted preflight is still a preflight", "https://b.example", "OPTIONS", preflightHeader, "", true},
 		{"no origin", "*", "GET", nil, "", false},
-		{"nobody", "", "OPTIONS", preflightHeader, "", true},
+		{"empty policy allows no origin", "", "OPTIONS", preflightHeader, "", true},
 	} {
 		headers, preflight := validate.NewCors(c.allow).ResponseHeaders(c.method, c.header)
 		var got []string
@@ -115,8 +115,9 @@ func TestCrossOrigin(t *testing.T) {
 	}
 }
 
-// A browser may later give a script the response that it cached for an image.
-func TestAddCacheHeaders(t *testing.T) {
+// A browser may cache the response to an image request, which has no Origin, and reuse it for a cross-origin
+// script request. That response therefore needs CORS headers too.
+func TestAddHeadersForCaches(t *testing.T) {
 	t.Parallel()
 	for allow, want := range map[string]string{
 		"*":                 "map[Access-Control-Allow-Origin:[*]]",
@@ -127,7 +128,7 @@ func TestAddCacheHeaders(t *testing.T) {
 		if strings.HasPrefix(allow, "https") {
 			header["Vary"] = []string{"Accept"}
 		}
-		validate.NewCors(allow).AddCacheHeaders(header)
+		validate.NewCors(allow).AddHeadersForCaches(header)
 		if got := fmt.Sprint(header); got != want {
 			t.Errorf("%q: %s, want %s", allow, got, want)
 		}
@@ -145,34 +146,34 @@ func FuzzCheck(f *testing.F) {
 		f.Add(s[0], s[1], s[2], s[3], "")
 	}
 	f.Add("GET", "/a//../b", "X", "y", "own")
-	f.Fuzz(func(t *testing.T, verb, target, name, value, hostOwner string) {
-		if hostOwner != "" && !function.ValidName(hostOwner) { // the function table has only valid names
+	f.Fuzz(func(t *testing.T, method, target, name, value, hostFunction string) {
+		if hostFunction != "" && !function.ValidName(hostFunction) { // the function table has only valid names
 			t.Skip()
 		}
 		header := map[string][]string{name: {value}}
-		r, refused := validate.Check(validate.Request{
-			Method: verb, Target: target, Header: header, HostOwner: hostOwner,
+		r, refusal := validate.Check(validate.Request{
+			Method: method, Target: target, Header: header, HostFunction: hostFunction,
 		}, limits)
-		if refused.Status != 0 {
-			if refused.Status < 400 || refused.Status > 499 || refused.Type == "" || refused.Detail == "" ||
-				(refused.Status == 405) != (refused.Allow != nil) {
-				t.Errorf("%q %q: incomplete refusal: %+v", verb, target, refused)
+		if refusal.Status != 0 {
+			if refusal.Status < 400 || refusal.Status > 499 || refusal.Type == "" || refusal.Detail == "" ||
+				(refusal.Status == 405) != (refusal.Allow != nil) {
+				t.Errorf("%q %q: incomplete refusal: %+v", method, target, refusal)
 			}
 			return
 		}
 		_, query, _ := strings.Cut(target, "?")
 		switch {
-		case !r.Family.AllowsMethod(verb) || verb == "TRACE" || verb == "CONNECT":
-			t.Errorf("%q %q: %v does not allow the method", verb, target, r.Family)
+		case !r.Family.AllowsMethod(method) || method == "TRACE" || method == "CONNECT":
+			t.Errorf("%q %q: %v does not allow the method", method, target, r.Family)
 		case len(target) > limits.URI || len(name)+len(value) > limits.Header:
-			t.Errorf("%q %.80q: over the limits", verb, target)
+			t.Errorf("%q %.80q: over the limits", method, target)
 		case strings.ContainsRune(target, 0):
-			t.Errorf("%q %q: a NUL", verb, target)
+			t.Errorf("%q %q: a NUL", method, target)
 		case r.Family.CallsFunction() &&
 			(r.Name == "" || strings.Trim(r.Name, "abcdefghijklmnopqrstuvwxyz0123456789-._") != ""):
-			t.Errorf("%q %q: a function named %q", verb, target, r.Name)
+			t.Errorf("%q %q: a function named %q", method, target, r.Name)
 		case r.Query != query:
-			t.Errorf("%q %q: query %q", verb, target, r.Query)
+			t.Errorf("%q %q: query %q", method, target, r.Query)
 		}
 	})
 }
