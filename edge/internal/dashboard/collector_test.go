@@ -43,8 +43,10 @@ func newCollector(records ...*wire.FunctionRecord) *dashboard.Collector {
 func TestStatesOfFunctions(t *testing.T) {
 	t.Parallel()
 	const (
-		pending, starting, ready = wire.ReplicaState_REPLICA_STATE_PENDING, wire.ReplicaState_REPLICA_STATE_STARTING, wire.ReplicaState_REPLICA_STATE_READY
-		draining                 = wire.ReplicaState_REPLICA_STATE_DRAINING
+		pending  = wire.ReplicaState_REPLICA_STATE_PENDING
+		starting = wire.ReplicaState_REPLICA_STATE_STARTING
+		ready    = wire.ReplicaState_REPLICA_STATE_READY
+		draining = wire.ReplicaState_REPLICA_STATE_DRAINING
 	)
 	crashing := replicasInStates(pending)
 	crashing[0].Detail = "back-off: CrashLoopBackOff"

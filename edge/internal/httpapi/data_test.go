@@ -32,8 +32,12 @@ func (f *fixture) handleData(public bool, queueErr error) {
 func TestDataNamespaceByCaller(t *testing.T) {
 	t.Parallel()
 	const (
-		peerInNamespaceA, peerInOwnNamespace, peerTrustingAll, peerOfOlderScaler, peerInTwoNamespaces = "10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4", "10.1.0.5"
-		keyHeader                                                                                     = "SlimFaas-Api-Key: " +
+		peerInNamespaceA    = "10.1.0.1"
+		peerInOwnNamespace  = "10.1.0.2"
+		peerTrustingAll     = "10.1.0.3"
+		peerOfOlderScaler   = "10.1.0.4"
+		peerInTwoNamespaces = "10.1.0.5"
+		keyHeader           = "SlimFaas-Api-Key: " +
 			"0123456789abcdef0123"
 		crossSiteHeader = "Sec-Fetch-Site: cross-site"
 	)

@@ -69,8 +69,12 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 		},
 	})
 	const (
-		kindInternal, kindExternal, kindWithKey = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY
-		id, keyHeader, crossSiteHeader          = "01890000-0000-7000-8000-000000000000", "Slimfaas-Api-Key: the-key-of-the-ci", "Sec-Fetch-Site: cross-site"
+		kindInternal    = wire.CallerKind_CALLER_KIND_INTERNAL
+		kindExternal    = wire.CallerKind_CALLER_KIND_OUTSIDE
+		kindWithKey     = wire.CallerKind_CALLER_KIND_KEY
+		id              = "01890000-0000-7000-8000-000000000000"
+		keyHeader       = "Slimfaas-Api-Key: the-key-of-the-ci"
+		crossSiteHeader = "Sec-Fetch-Site: cross-site"
 	)
 	for _, route := range []struct {
 		method, path, body string

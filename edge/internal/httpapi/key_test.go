@@ -34,8 +34,12 @@ func loadKeys(t *testing.T, lines string) *apikey.Keys {
 func TestAPIKeyRequirements(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
-	const ciKeyHeader, partnerKeyHeader, bearer, unknownKeyHeader = "SlimFaas-Api-Key: the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-a-partner",
-		"Authorization: Bearer the-key-of-the-ci", "SlimFaas-Api-Key: the-key-of-nobody"
+	const (
+		ciKeyHeader      = "SlimFaas-Api-Key: the-key-of-the-ci"
+		partnerKeyHeader = "SlimFaas-Api-Key: the-key-of-a-partner"
+		bearer           = "Authorization: Bearer the-key-of-the-ci"
+		unknownKeyHeader = "SlimFaas-Api-Key: the-key-of-nobody"
+	)
 	for _, c := range []struct {
 		keys                 *apikey.Keys
 		peer, target, header string
@@ -119,7 +123,11 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 		}
 		return fx.lastOptions
 	}
-	const ciKeyHeader, alice, bob = "SlimFaas-Api-Key: the-key-of-the-ci", "Authorization: Basic alice", "Authorization: Basic bob"
+	const (
+		ciKeyHeader = "SlimFaas-Api-Key: the-key-of-the-ci"
+		alice       = "Authorization: Basic alice"
+		bob         = "Authorization: Basic bob"
+	)
 	for _, c := range []struct {
 		peer, header string
 		want         wire.CallerKind
@@ -155,7 +163,11 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 func TestDelayIsLimitedWithoutAPIKey(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\n")
-	const delayOneHour, delayOneMonth, ciKeyHeader = "SlimFaas-Delay: 1h", "SlimFaas-Delay: 720h", "SlimFaas-Api-Key: the-key-of-the-ci"
+	const (
+		delayOneHour  = "SlimFaas-Delay: 1h"
+		delayOneMonth = "SlimFaas-Delay: 720h"
+		ciKeyHeader   = "SlimFaas-Api-Key: the-key-of-the-ci"
+	)
 	for _, c := range []struct {
 		keys    *apikey.Keys
 		peer    string
