@@ -15,9 +15,10 @@ import (
 	"time"
 )
 
-// BusLinks is a set of proxies between the edges and scalers and the NATS bus. It can disconnect the bus, and
-// it can drop, duplicate and reorder published messages. The queue nodes use in-process clients, so their
-// messages pass a proxy only on the way to a subscriber.
+// BusLinks is a set of fault-injecting TCP proxies through which the edges and scalers reach the NATS bus,
+// which is embedded in the queue nodes. It can disconnect the bus, and it can drop, duplicate and reorder
+// published messages. The queue nodes publish in-process, so their messages pass a proxy only on the way to a
+// subscriber.
 type BusLinks struct {
 	listeners []net.Listener // one per queue node, in order
 	ctx       context.Context
@@ -28,24 +29,24 @@ type BusLinks struct {
 	// the next message.
 	Lost, Doubled, Reordered atomic.Int64
 
-	mu      sync.Mutex // guards the fields below
-	cluster *Cluster
-	cut     bool
-	pairs   map[net.Conn]net.Conn
-	faults  MessageFaults
+	mu                 sync.Mutex // guards the fields below
+	cluster            *Cluster
+	isCut              bool
+	serverConnByClient map[net.Conn]net.Conn
+	faults             MessageFaults
 }
 
 // MessageFaults gives the probability, from 0 to 1, that a message is dropped, duplicated or reordered. The
 // zero value injects no faults.
 type MessageFaults struct{ Lose, Double, Reorder float64 }
 
-// NewBusLinks starts one proxy for the bus of each of the nodes queue-0 to queue-(nodes-1). Pass the result
-// of Prelude to the cluster's edge and scaler, and call Attach before running the cluster.
-func NewBusLinks(t testing.TB, nodes int) *BusLinks {
+// NewBusLinks starts one proxy for the NATS server of each queue node. Set the result of Prelude in
+// Options.Prelude for "edge" and "scaler", and call Attach before running the cluster.
+func NewBusLinks(t testing.TB, nodeCount int) *BusLinks {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	b := &BusLinks{ctx: ctx, cancel: cancel, pairs: map[net.Conn]net.Conn{}}
-	for i := range nodes {
+	b := &BusLinks{ctx: ctx, cancel: cancel, serverConnByClient: map[net.Conn]net.Conn{}}
+	for i := range nodeCount {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatalf("listening in front of the bus: %v", err)
@@ -72,14 +73,14 @@ func NewBusLinks(t testing.TB, nodes int) *BusLinks {
 	return b
 }
 
-// Prelude returns a shell prelude that points a program at the proxies. prefix is the prefix of the program's
-// environment variables: EDGE or SCALER.
-func (b *BusLinks) Prelude(prefix string) string {
+// Prelude returns shell code that runs before a program starts and points it at the proxies. envPrefix is the
+// prefix of the program's environment variables: EDGE or SCALER.
+func (b *BusLinks) Prelude(envPrefix string) string {
 	urls := make([]string, 0, len(b.listeners))
 	for _, l := range b.listeners {
 		urls = append(urls, "nats://"+l.Addr().String())
 	}
-	return fmt.Sprintf("%s_BUS_URLS=%s; export %s_BUS_URLS", prefix, strings.Join(urls, ","), prefix)
+	return fmt.Sprintf("%s_BUS_URLS=%s; export %s_BUS_URLS", envPrefix, strings.Join(urls, ","), envPrefix)
 }
 
 // Attach sets the cluster whose bus the proxies forward to. Call it before the cluster runs.
@@ -93,8 +94,8 @@ func (b *BusLinks) Attach(c *Cluster) {
 func (b *BusLinks) Cut() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cut = true
-	for client, server := range b.pairs {
+	b.isCut = true
+	for client, server := range b.serverConnByClient {
 		_, _ = client.Close(), server.Close()
 	}
 }
@@ -103,20 +104,20 @@ func (b *BusLinks) Cut() {
 func (b *BusLinks) Heal() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cut = false
+	b.isCut = false
 }
 
-// InjectFaults applies h to all messages from now on.
-func (b *BusLinks) InjectFaults(h MessageFaults) {
+// InjectFaults applies faults to all messages from now on.
+func (b *BusLinks) InjectFaults(faults MessageFaults) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.faults = h
+	b.faults = faults
 }
 
 func (b *BusLinks) proxyConn(client net.Conn, node string) {
 	defer client.Close()
 	b.mu.Lock()
-	c, cut := b.cluster, b.cut
+	c, cut := b.cluster, b.isCut
 	b.mu.Unlock()
 	if c == nil || cut {
 		return
@@ -128,13 +129,13 @@ func (b *BusLinks) proxyConn(client net.Conn, node string) {
 	}
 	defer server.Close()
 	b.mu.Lock()
-	b.pairs[client] = server
-	cut = b.cut
+	b.serverConnByClient[client] = server
+	cut = b.isCut
 	b.mu.Unlock()
 	defer func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		delete(b.pairs, client)
+		delete(b.serverConnByClient, client)
 	}()
 	if cut {
 		return
@@ -147,63 +148,63 @@ func (b *BusLinks) proxyConn(client net.Conn, node string) {
 
 // relayMessages copies the NATS protocol in one direction. Faults are applied to SlimFaas messages only: PUB
 // from clients and MSG from servers.
-func (b *BusLinks) relayMessages(to io.Writer, from io.Reader) {
-	lines := bufio.NewReaderSize(from, 64<<10)
-	var held []byte
+func (b *BusLinks) relayMessages(dst io.Writer, src io.Reader) {
+	reader := bufio.NewReaderSize(src, 64<<10)
+	var delayedMessage []byte
 	for {
-		line, err := lines.ReadBytes('\n')
+		line, err := reader.ReadBytes('\n')
 		if err != nil {
 			return
 		}
 		fields := strings.Fields(string(line))
 		if len(fields) < 3 || fields[0] != "PUB" && fields[0] != "MSG" {
-			if _, err := to.Write(line); err != nil {
+			if _, err := dst.Write(line); err != nil {
 				return
 			}
 			continue
 		}
-		size, err := strconv.Atoi(fields[len(fields)-1])
+		payloadSize, err := strconv.Atoi(fields[len(fields)-1])
 		if err != nil {
 			return
 		}
-		message := append(line, make([]byte, size+2)...)
-		if _, err := io.ReadFull(lines, message[len(message)-size-2:]); err != nil {
+		message := append(line, make([]byte, payloadSize+2)...)
+		if _, err := io.ReadFull(reader, message[len(message)-payloadSize-2:]); err != nil {
 			return
 		}
-		out := [][]byte{message}
+		messagesToSend := [][]byte{message}
 		if strings.HasPrefix(fields[1], "slimfaas.") {
-			out = b.applyFaults(message, &held)
+			messagesToSend = b.applyFaults(message, &delayedMessage)
 		}
-		for _, m := range out {
-			if _, err := to.Write(m); err != nil {
+		for _, m := range messagesToSend {
+			if _, err := dst.Write(m); err != nil {
 				return
 			}
 		}
 	}
 }
 
-// applyFaults returns the messages to send in place of message. held stores a message that is being delayed
-// until after the next one.
-func (b *BusLinks) applyFaults(message []byte, held *[]byte) (out [][]byte) {
+// applyFaults returns the messages to send in place of message. To reorder a message, it stores it in
+// delayedMessage and sends it after the next one.
+func (b *BusLinks) applyFaults(message []byte, delayedMessage *[]byte) (messagesToSend [][]byte) {
 	b.mu.Lock()
-	h := b.faults
+	faults := b.faults
 	b.mu.Unlock()
-	before := *held
-	*held = nil
+	previouslyDelayed := *delayedMessage
+	*delayedMessage = nil
 	switch p := rand.Float64(); {
-	case p < h.Lose:
+	case p < faults.Lose:
 		b.Lost.Add(1)
-	case p < h.Lose+h.Double:
+	case p < faults.Lose+faults.Double:
 		b.Doubled.Add(1)
-		out = append(out, message, message)
-	case p < h.Lose+h.Double+h.Reorder && before == nil:
+		messagesToSend = append(messagesToSend, message, message)
+	case p < faults.Lose+faults.Double+faults.Reorder && previouslyDelayed == nil:
 		b.Reordered.Add(1)
-		*held = message
+		*delayedMessage = message
 	default:
-		out = append(out, message)
+		messagesToSend = append(messagesToSend, message)
 	}
-	if before != nil {
-		out = append(out, before)
+	if previouslyDelayed != nil {
+		messagesToSend = append(messagesToSend, previouslyDelayed)
 	}
-	return out
+	return messagesToSend
 }

@@ -1,5 +1,5 @@
 // Package cluster runs a SlimFaas stack of real processes for a test, and lets the test kill, pause and query
-// them.
+// them. A stack consists of edges (the proxies), scalers, queue nodes and the replicas of its functions.
 //
 // The stack is started by bin/local, the local supervisor. The package uses only what a user of the local
 // stack can see: the command line, the HTTP API, and the files ports.json and pids/ in the state directory.
@@ -36,16 +36,16 @@ type Options struct {
 	// Functions is the `functions:` section of the manifest, in YAML, indented by two spaces.
 	Functions string
 	Queues    int      // number of queue nodes; 0 means 3
-	Edges     int      // 0 means 1
-	Scalers   int      // 0 means 1
+	Edges     int      // number of edges; 0 means 1
+	Scalers   int      // number of scalers; 0 means 1
 	Ports     int      // number of ports reserved for function replicas; 0 means 200
 	FirstPort int      // first replica port; 0 picks a range that no other cluster uses
 	NoRestart bool     // do not restart processes that exit
 	Env       []string // environment of bin/local, which passes on EDGE_*, QUEUE_* and SCALER_*
 	State     string   // state directory; empty means a temporary directory
-	Before    []string // manifests that are loaded first; the generated manifest overrides them
+	Before    []string // paths of base manifests, which the generated manifest overrides
 	Extra     string   // additional top-level YAML sections of the manifest
-	Programs  string   // directory of the binaries, such as another commit's; empty means Bin()
+	Programs  string   // directory of the binaries, such as an older release's; empty means Bin()
 	// Prelude maps a program (queue, edge or scaler) to shell commands that run in its process just before it
 	// starts. Tests use it to change the environment, for example to insert a proxy. See RewriteEnv.
 	Prelude map[string]string
@@ -59,18 +59,18 @@ type Cluster struct {
 
 // stack is the state that all handles on one stack share.
 type stack struct {
-	opts       Options
-	State      string
-	manifest   string
-	port       int
-	cmd        *exec.Cmd
-	exited     chan struct{}
-	mu         sync.Mutex
-	output     bytes.Buffer   // guarded by mu
-	startTimes map[int]string // every pid seen so far; guarded by mu
+	opts             Options
+	State            string // path of the state directory
+	manifestPath     string
+	firstEdgePort    int
+	supervisorCmd    *exec.Cmd
+	supervisorExited chan struct{}
+	mu               sync.Mutex
+	output           bytes.Buffer   // guarded by mu
+	startTimeByPID   map[int]string // kernel start time of every process seen so far; guarded by mu
 	// ReadyAfter is how long the most recent start took until the stack reported ready.
 	ReadyAfter time.Duration
-	bin        string // directory of the prelude wrappers; see binaryDir
+	wrapperDir string // directory of the scripts that run Options.Prelude
 }
 
 // raceReportPrefix is the name, in the state directory, of the files to which the race detector writes its
@@ -122,7 +122,7 @@ func New(t testing.TB, opts Options) *Cluster {
 	if opts.Queues == 0 {
 		opts.Queues = 3
 	}
-	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTimes: map[int]string{}}}
+	c := &Cluster{t: t, stack: &stack{opts: opts, State: opts.State, startTimeByPID: map[int]string{}}}
 	if c.State == "" {
 		//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
 		dir, err := os.MkdirTemp("", "slimfaas-test-")
@@ -141,15 +141,15 @@ func New(t testing.TB, opts Options) *Cluster {
 	if opts.Ports == 0 {
 		opts.Ports = 200
 	}
-	from := opts.FirstPort
-	if from == 0 {
-		from = FreeRange(t, opts.Ports)
+	firstReplicaPort := opts.FirstPort
+	if firstReplicaPort == 0 {
+		firstReplicaPort = FreeRange(t, opts.Ports)
 	}
-	// The edges' ports are reserved second, because a large replica range starts again at the lowest port.
-	// Each edge serves its dashboard on its own port plus ten.
-	c.port = FreeRange(t, opts.Edges+max(10, opts.Edges))
-	c.manifest = filepath.Join(c.State, "manifest.yaml")
-	text := fmt.Sprintf(`schemaVersion: 1
+	// The edges' ports are reserved after the replicas' ports, because reserving a large range makes the
+	// search start again at the lowest port. Each edge also needs its own port plus ten, for its dashboard.
+	c.firstEdgePort = FreeRange(t, opts.Edges+max(10, opts.Edges))
+	c.manifestPath = filepath.Join(c.State, "manifest.yaml")
+	manifestYAML := fmt.Sprintf(`schemaVersion: 1
 name: integration
 cluster:
   nodes: %d
@@ -161,8 +161,9 @@ processPorts:
   to: %d
 functions:
 %s
-%s`, opts.Queues, opts.Edges, opts.Scalers, c.port, from, from+opts.Ports-1, opts.Functions, opts.Extra)
-	if err := os.WriteFile(c.manifest, []byte(text), 0o600); err != nil {
+%s`, opts.Queues, opts.Edges, opts.Scalers, c.firstEdgePort, firstReplicaPort, firstReplicaPort+opts.Ports-1,
+		opts.Functions, opts.Extra)
+	if err := os.WriteFile(c.manifestPath, []byte(manifestYAML), 0o600); err != nil {
 		t.Fatalf("writing the manifest: %v", err)
 	}
 	t.Cleanup(func() {
@@ -186,55 +187,55 @@ func (c *Cluster) Env() []string {
 // With returns a handle on the same stack that reports failures to t, typically a subtest.
 func (c *Cluster) With(t testing.TB) *Cluster { return &Cluster{t: t, stack: c.stack} }
 
-// Run starts bin/local on the prepared state directory and waits for ready.
+// Run starts bin/local on the prepared state directory and waits until it reports that the stack is ready.
 func (c *Cluster) Run() {
 	c.t.Helper()
 	var args []string
-	for _, f := range append(slices.Clone(c.opts.Before), c.manifest) {
+	for _, f := range append(slices.Clone(c.opts.Before), c.manifestPath) {
 		args = append(args, "-f", f)
 	}
 	args = append(args, "--state", c.State)
 	if c.opts.NoRestart {
 		args = append(args, "--no-restart")
 	}
-	c.cmd = exec.Command(filepath.Join(c.binaryDir(), "local"), args...)
+	c.supervisorCmd = exec.Command(filepath.Join(c.ensureBinaryDir(), "local"), args...)
 	// By default the stack listens on loopback only. Some tests need to call it from an external address.
-	c.cmd.Env = append(append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0"), c.opts.Env...)
+	c.supervisorCmd.Env = append(append(c.Env(), "EDGE_PUBLIC_ADDRESS=:0"), c.opts.Env...)
 	// Stop the stack if the test binary is killed.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	out, err := c.cmd.StdoutPipe()
+	c.supervisorCmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
+	out, err := c.supervisorCmd.StdoutPipe()
 	if err != nil {
 		c.t.Fatalf("piping bin/local: %v", err)
 	}
-	c.cmd.Stderr = c.cmd.Stdout
-	start := time.Now()
-	if err := c.cmd.Start(); err != nil {
+	c.supervisorCmd.Stderr = c.supervisorCmd.Stdout
+	startedAt := time.Now()
+	if err := c.supervisorCmd.Start(); err != nil {
 		c.t.Fatalf("starting bin/local: %v", err)
 	}
 	ready := make(chan struct{})
 	exited := make(chan struct{})
-	c.exited = exited
+	c.supervisorExited = exited
 	go func() {
 		defer close(exited)
 		lines := bufio.NewScanner(out)
 		lines.Buffer(nil, 1<<20)
-		announced := false
+		readyReported := false
 		for lines.Scan() {
 			c.mu.Lock()
 			c.output.Write(lines.Bytes())
 			c.output.WriteByte('\n')
 			c.mu.Unlock()
-			if !announced && strings.HasPrefix(lines.Text(), "ready http") {
-				announced = true
+			if !readyReported && strings.HasPrefix(lines.Text(), "ready http") {
+				readyReported = true
 				close(ready)
 			}
 		}
-		_ = c.cmd.Wait()
+		_ = c.supervisorCmd.Wait()
 	}()
 	select {
 	case <-ready:
-		c.ReadyAfter = time.Since(start)
-		c.rememberProcesses()
+		c.ReadyAfter = time.Since(startedAt)
+		c.trackProcesses()
 	case <-exited:
 		c.t.Fatalf("bin/local ended before it was ready:\n%s", c.Output())
 	case <-time.After(60 * time.Second):
@@ -244,27 +245,27 @@ func (c *Cluster) Run() {
 
 // Stop sends sig to bin/local and waits for it to exit. It does nothing if bin/local is not running.
 func (c *Cluster) Stop(sig syscall.Signal) {
-	if c.cmd == nil || c.cmd.Process == nil {
+	if c.supervisorCmd == nil || c.supervisorCmd.Process == nil {
 		return
 	}
 	select {
-	case <-c.exited:
+	case <-c.supervisorExited:
 		return
 	default:
 	}
-	c.rememberProcesses()
-	_ = c.cmd.Process.Signal(sig)
+	c.trackProcesses()
+	_ = c.supervisorCmd.Process.Signal(sig)
 	select {
-	case <-c.exited:
+	case <-c.supervisorExited:
 	case <-time.After(40 * time.Second):
 		c.t.Errorf("bin/local did not end within 40 s of %v", sig)
-		_ = c.cmd.Process.Kill()
-		<-c.exited
+		_ = c.supervisorCmd.Process.Kill()
+		<-c.supervisorExited
 	}
 }
 
 // SupervisorPID returns the pid of bin/local.
-func (c *Cluster) SupervisorPID() int { return c.cmd.Process.Pid }
+func (c *Cluster) SupervisorPID() int { return c.supervisorCmd.Process.Pid }
 
 // Output returns what bin/local has printed so far.
 func (c *Cluster) Output() string {
@@ -273,8 +274,10 @@ func (c *Cluster) Output() string {
 	return c.output.String()
 }
 
-// URL returns the base URL of edge n.
-func (c *Cluster) URL(n int) string { return fmt.Sprintf("http://127.0.0.1:%d", c.port+n) }
+// URL returns the base URL of an edge.
+func (c *Cluster) URL(edgeIndex int) string {
+	return fmt.Sprintf("http://127.0.0.1:%d", c.firstEdgePort+edgeIndex)
+}
 
 // Ports returns the contents of ports.json: the port numbers by process name and listener name.
 func (c *Cluster) Ports() map[string]map[string]int {
@@ -327,7 +330,7 @@ func (c *Cluster) Replicas(function string) int { return len(c.Names("fn-" + fun
 // Signal sends a signal to a process of the stack by name.
 func (c *Cluster) Signal(name string, sig syscall.Signal) {
 	c.t.Helper()
-	c.rememberProcesses()
+	c.trackProcesses()
 	pid := c.PID(name)
 	if pid == 0 {
 		c.t.Fatalf("no process %s to send %v to", name, sig)
@@ -345,7 +348,7 @@ func (c *Cluster) Kill(name string) {
 	_, start := readProcStat(pid)
 	c.Signal(name, syscall.SIGKILL)
 	c.Eventually(10*time.Second, name+" is gone", func() error {
-		if _, now := readProcStat(pid); now == start {
+		if _, currentStart := readProcStat(pid); currentStart == start {
 			return errors.New("still there")
 		}
 		return nil
@@ -367,10 +370,10 @@ type Info struct {
 	Edges []struct{ Name string }
 }
 
-// Info fetches /cluster from edge n.
-func (c *Cluster) Info(n int) (Info, error) {
+// Info fetches /cluster from an edge.
+func (c *Cluster) Info(edgeIndex int) (Info, error) {
 	var info Info
-	status, body, err := c.Get(n, "/cluster")
+	status, body, err := c.Get(edgeIndex, "/cluster")
 	if err != nil {
 		return info, err
 	}
@@ -380,12 +383,13 @@ func (c *Cluster) Info(n int) (Info, error) {
 	return info, json.Unmarshal(body, &info)
 }
 
-// QueueLeader waits until edge n reports a queue leader that is running, and returns its name.
-func (c *Cluster) QueueLeader(n int) string {
+// QueueLeader waits until the given edge reports a queue leader that is running, and returns the leader's
+// name.
+func (c *Cluster) QueueLeader(edgeIndex int) string {
 	c.t.Helper()
 	var leader string
 	c.Eventually(15*time.Second, "a queue leader", func() error {
-		info, err := c.Info(n)
+		info, err := c.Info(edgeIndex)
 		if err == nil && (info.Queue.Leader == "" || c.PID(info.Queue.Leader) == 0) {
 			err = fmt.Errorf("leader %q", info.Queue.Leader)
 		}
@@ -395,12 +399,13 @@ func (c *Cluster) QueueLeader(n int) string {
 	return leader
 }
 
-// ScalerLeader waits until edge n reports a leading scaler that is running, and returns its name.
-func (c *Cluster) ScalerLeader(n int) string {
+// ScalerLeader waits until the given edge reports a leading scaler that is running, and returns the scaler's
+// name.
+func (c *Cluster) ScalerLeader(edgeIndex int) string {
 	c.t.Helper()
 	var leader string
 	c.Eventually(20*time.Second, "a scaler leader", func() error {
-		info, err := c.Info(n)
+		info, err := c.Info(edgeIndex)
 		if err == nil && (info.Scaler.Leader == "" || c.PID(info.Scaler.Leader) == 0) {
 			err = fmt.Errorf("leader %q", info.Scaler.Leader)
 		}
@@ -410,20 +415,22 @@ func (c *Cluster) ScalerLeader(n int) string {
 	return leader
 }
 
-// Get sends a GET request to edge n and returns the response's status and body.
-func (c *Cluster) Get(n int, path string) (int, []byte, error) {
-	return c.Do(n, http.MethodGet, path, nil, nil)
+// Get sends a GET request to an edge and returns the response's status and body.
+func (c *Cluster) Get(edgeIndex int, path string) (int, []byte, error) {
+	return c.Do(edgeIndex, http.MethodGet, path, nil, nil)
 }
 
-// Do sends a request to edge n and returns the response's status and body.
-func (c *Cluster) Do(n int, method, path string, header http.Header, body []byte) (int, []byte, error) {
-	status, _, respBody, err := c.Send(n, method, path, header, body)
+// Do sends a request to an edge and returns the response's status and body.
+func (c *Cluster) Do(edgeIndex int, method, path string, header http.Header, body []byte) (int, []byte, error) {
+	status, _, respBody, err := c.Send(edgeIndex, method, path, header, body)
 	return status, respBody, err
 }
 
 // Send is like Do but also returns the response header.
-func (c *Cluster) Send(n int, method, path string, header http.Header, body []byte) (int, http.Header, []byte, error) {
-	req, err := http.NewRequestWithContext(c.t.Context(), method, c.URL(n)+path, bytes.NewReader(body))
+func (c *Cluster) Send(
+	edgeIndex int, method, path string, header http.Header, body []byte,
+) (int, http.Header, []byte, error) {
+	req, err := http.NewRequestWithContext(c.t.Context(), method, c.URL(edgeIndex)+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, nil, err
 	}
@@ -439,27 +446,27 @@ func (c *Cluster) Send(n int, method, path string, header http.Header, body []by
 	return res.StatusCode, res.Header, respBody, err
 }
 
-// Eventually polls check until it returns nil, and fails the test if that takes longer than limit. what
-// describes the awaited condition.
-func (c *Cluster) Eventually(limit time.Duration, what string, check func() error) {
+// Eventually polls check until it returns nil, and fails the test if that takes longer than timeout.
+// description names the awaited condition in the failure message.
+func (c *Cluster) Eventually(timeout time.Duration, description string, check func() error) {
 	c.t.Helper()
-	if err := Poll(c.t.Context(), limit, check); err != nil {
-		c.t.Fatalf("%s did not hold within %v: %v", what, limit, err)
+	if err := Poll(c.t.Context(), timeout, check); err != nil {
+		c.t.Fatalf("%s did not hold within %v: %v", description, timeout, err)
 	}
 }
 
 // Poll is testkit.Poll at an interval that suits real processes.
-func Poll(ctx context.Context, limit time.Duration, check func() error) error {
-	return testkit.Poll(ctx, limit, 20*time.Millisecond, check)
+func Poll(ctx context.Context, timeout time.Duration, check func() error) error {
+	return testkit.Poll(ctx, timeout, 20*time.Millisecond, check)
 }
 
-// CheckNothingLeft fails the test if any process that the cluster was seen to run is still alive.
+// CheckNothingLeft fails the test if any process that has belonged to the stack is still alive.
 func (c *Cluster) CheckNothingLeft() {
 	c.t.Helper()
 	err := Poll(context.Background(), 5*time.Second, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		for pid, start := range c.startTimes {
+		for pid, start := range c.startTimeByPID {
 			if startTime(pid) == start {
 				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 				return fmt.Errorf("process %d survived: %s", pid, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))
@@ -484,34 +491,34 @@ func (c *Cluster) checkRaces() {
 	}
 }
 
-// rememberProcesses records all running processes for CheckNothingLeft.
-func (c *Cluster) rememberProcesses() {
+// trackProcesses records all running processes for CheckNothingLeft.
+func (c *Cluster) trackProcesses() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range c.Names("") {
-		c.rememberProcess(c.PID(name))
+		c.trackProcess(c.PID(name))
 	}
 }
 
-// rememberProcess records a process and its start time, unless it has already exited. The caller must hold
+// trackProcess records a process and its start time, unless it has already exited. The caller must hold
 // c.mu.
-func (c *Cluster) rememberProcess(pid int) {
+func (c *Cluster) trackProcess(pid int) {
 	if start := startTime(pid); start != "" {
-		c.startTimes[pid] = start
+		c.startTimeByPID[pid] = start
 	}
 }
 
-// dumpLogs prints the end of every log file after a failure. Job runs can number thousands, so only the first
-// ten are included.
+// dumpLogs prints the end of every log file after a failure. Each run of a job has its own log and there can
+// be thousands, so only the first ten of those are included.
 func (c *Cluster) dumpLogs() {
 	c.t.Logf("bin/local printed:\n%s", lastLines(c.Output(), 40))
 	files, _ := filepath.Glob(filepath.Join(c.State, "logs", "*.log"))
-	runs := 0
+	jobLogCount := 0
 	files = slices.DeleteFunc(files, func(file string) bool {
 		if strings.Contains(file, "-slimfaas-job-") {
-			runs++
+			jobLogCount++
 		}
-		return runs > 10 && strings.Contains(file, "-slimfaas-job-")
+		return jobLogCount > 10 && strings.Contains(file, "-slimfaas-job-")
 	})
 	for _, f := range files {
 		raw, err := os.ReadFile(f)
@@ -528,9 +535,9 @@ func (c *Cluster) dumpLogs() {
 	}
 }
 
-func lastLines(text string, lines int) string {
-	all := strings.Split(strings.TrimRight(text, "\n"), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
+func lastLines(text string, count int) string {
+	allLines := strings.Split(strings.TrimRight(text, "\n"), "\n")
+	return strings.Join(allLines[max(0, len(allLines)-count):], "\n")
 }
 
 // startTime returns the kernel's start time of a process, which together with the pid identifies the process
@@ -543,7 +550,8 @@ func startTime(pid int) string {
 	return start
 }
 
-// readProcStat returns fields 3 and 22 of /proc/PID/stat. Both are empty if the process does not exist.
+// readProcStat returns a process's state letter and start time, fields 3 and 22 of /proc/PID/stat. Both are
+// empty if the process does not exist.
 func readProcStat(pid int) (state, start string) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -566,12 +574,12 @@ func StartedAt(pid int) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	up, err := strconv.ParseFloat(strings.Fields(string(raw))[0], 64)
+	uptimeSeconds, err := strconv.ParseFloat(strings.Fields(string(raw))[0], 64)
 	if err != nil {
 		return time.Time{}, err
 	}
-	boot := time.Now().Add(-time.Duration(up * float64(time.Second)))
-	return boot.Add(time.Duration(ticks) * 10 * time.Millisecond), nil
+	bootedAt := time.Now().Add(-time.Duration(uptimeSeconds * float64(time.Second)))
+	return bootedAt.Add(time.Duration(ticks) * 10 * time.Millisecond), nil
 }
 
 // CheckAlive fails the test if any of the named processes is not running.

@@ -24,10 +24,10 @@ import (
 // Node is an RPC client for a single queue node. It neither follows the leader nor retries, so a test can
 // check what that particular node returns. Its errors are transport errors or an *RPCError.
 type Node struct {
-	Name  string
-	url   string
-	token string
-	http  *http.Client
+	Name       string
+	url        string
+	token      string
+	httpClient *http.Client
 }
 
 // RPCError is an error response from a queue node.
@@ -44,7 +44,7 @@ func (c *Cluster) Node(name string) *Node {
 	// Use one connection per request. A connection that was open while the node was paused would delay the
 	// next request.
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: (&net.Dialer{Timeout: time.Second}).DialContext}
-	return &Node{Name: name, url: c.apiURL(name), token: c.Token("edge"), http: &http.Client{Transport: transport}}
+	return &Node{Name: name, url: c.apiURL(name), token: c.Token("edge"), httpClient: &http.Client{Transport: transport}}
 }
 
 func (c *Cluster) apiURL(node string) string {
@@ -71,13 +71,13 @@ func (c *Cluster) Queues() []string {
 }
 
 // Client returns a queue client like the one that edges use. It is closed when the test ends.
-func (c *Cluster) Client(o queueclient.Options) *queueclient.Client {
+func (c *Cluster) Client(opts queueclient.Options) *queueclient.Client {
 	c.t.Helper()
 	for _, name := range c.Queues() {
-		o.Endpoints = append(o.Endpoints, c.apiURL(name))
+		opts.Endpoints = append(opts.Endpoints, c.apiURL(name))
 	}
-	o.Token = c.Token("edge")
-	client := queueclient.New(o)
+	opts.Token = c.Token("edge")
+	client := queueclient.New(opts)
 	c.t.Cleanup(client.Close)
 	return client
 }
@@ -103,15 +103,15 @@ func (n *Node) GetCall(ctx context.Context, id []byte) (*wire.Call, error) {
 	return resp.GetCall(), err
 }
 
-// Cluster returns this node's view of the cluster.
+// Cluster returns the cluster status (leader, term and members) as this node knows it.
 func (n *Node) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	var resp wire.ClusterResponse
 	err := n.call(ctx, wireconnect.QueueServiceClusterProcedure, &wire.ClusterRequest{}, &resp)
 	return &resp, err
 }
 
-func (n *Node) call(ctx context.Context, procedure string, in, out proto.Message) error {
-	body, err := proto.Marshal(in)
+func (n *Node) call(ctx context.Context, procedure string, request, response proto.Message) error {
+	body, err := proto.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("encoding a request: %w", err)
 	}
@@ -121,7 +121,7 @@ func (n *Node) call(ctx context.Context, procedure string, in, out proto.Message
 	}
 	req.Header.Set("Content-Type", "application/proto")
 	req.Header.Set("Authorization", "Bearer "+n.token)
-	res, err := n.http.Do(req)
+	res, err := n.httpClient.Do(req)
 	if err != nil {
 		return fmt.Errorf("calling %s: %w", n.Name, err)
 	}
@@ -135,13 +135,13 @@ func (n *Node) call(ctx context.Context, procedure string, in, out proto.Message
 		_ = json.Unmarshal(respBody, rpcErr) // if the body is not JSON, only the status is set
 		return rpcErr
 	}
-	return proto.Unmarshal(respBody, out)
+	return proto.Unmarshal(respBody, response)
 }
 
-// Counters reads the metrics of all queue nodes, one after the other, so they may be at different indexes.
-// With Options.NoRestart, nodes that are not running are skipped.
+// Counters reads the metrics of all queue nodes, one after the other, so the nodes may have applied different
+// Raft indexes. With Options.NoRestart, nodes that are not running are skipped.
 func (c *Cluster) Counters() ([]history.Counters, error) {
-	var all []history.Counters
+	var nodeCounters []history.Counters
 	for _, name := range c.Queues() {
 		if c.opts.NoRestart && c.PID(name) == 0 {
 			continue
@@ -155,53 +155,55 @@ func (c *Cluster) Counters() ([]history.Counters, error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, counters)
+		nodeCounters = append(nodeCounters, counters)
 	}
-	return all, nil
+	return nodeCounters, nil
 }
 
 // WaitForAgreement waits until all queue nodes are running, follow the same leader, and have the same state
 // at the same applied index. It returns their counters.
-func (c *Cluster) WaitForAgreement(limit time.Duration) []history.Counters {
+func (c *Cluster) WaitForAgreement(timeout time.Duration) []history.Counters {
 	c.t.Helper()
-	var all []history.Counters
-	c.Eventually(limit, "all nodes agree at one index", func() error {
+	var nodeCounters []history.Counters
+	c.Eventually(timeout, "all nodes agree at one index", func() error {
 		if _, err := c.LeaderView(); err != nil {
 			return err
 		}
 		var err error
-		all, err = c.Counters()
+		nodeCounters, err = c.Counters()
 		if err != nil {
 			return err
 		}
-		return history.CheckAgreement(all)
+		return history.CheckAgreement(nodeCounters)
 	})
-	return all
+	return nodeCounters
 }
 
-// LeaderView returns the leader's view of the cluster. It returns an error unless all queue nodes are running
-// and report the same leader and term.
+// LeaderView returns the cluster status that the Raft leader reports. It returns an error unless all queue
+// nodes are running and report the same leader and term.
 func (c *Cluster) LeaderView() (*wire.ClusterResponse, error) {
-	var leaderView *wire.ClusterResponse
+	var leaderStatus *wire.ClusterResponse
 	for _, name := range c.Queues() {
 		if c.PID(name) == 0 {
 			return nil, fmt.Errorf("%s is not running", name)
 		}
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
-		view, err := c.Node(name).Cluster(ctx)
+		nodeStatus, err := c.Node(name).Cluster(ctx)
 		cancel()
 		switch {
 		case err != nil:
 			return nil, err
-		case view.GetLeader() == "":
+		case nodeStatus.GetLeader() == "":
 			return nil, fmt.Errorf("%s knows no leader", name)
-		case leaderView != nil && (view.GetLeader() != leaderView.GetLeader() || view.GetTerm() != leaderView.GetTerm()):
+		case leaderStatus != nil &&
+			(nodeStatus.GetLeader() != leaderStatus.GetLeader() || nodeStatus.GetTerm() != leaderStatus.GetTerm()):
 			return nil, fmt.Errorf("%s follows %s in term %d, %s follows %s in term %d",
-				view.GetNode(), view.GetLeader(), view.GetTerm(), leaderView.GetNode(), leaderView.GetLeader(),
-				leaderView.GetTerm())
-		case leaderView == nil || view.GetNode() == view.GetLeader():
-			leaderView = view
+				nodeStatus.GetNode(), nodeStatus.GetLeader(), nodeStatus.GetTerm(), leaderStatus.GetNode(),
+				leaderStatus.GetLeader(),
+				leaderStatus.GetTerm())
+		case leaderStatus == nil || nodeStatus.GetNode() == nodeStatus.GetLeader():
+			leaderStatus = nodeStatus
 		}
 	}
-	return leaderView, nil
+	return leaderStatus, nil
 }

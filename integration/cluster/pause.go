@@ -15,10 +15,11 @@ import (
 func (c *Cluster) Pause(name string) (resume func()) {
 	c.t.Helper()
 	pid := c.PID(name)
-	start := startTime(pid)
+	originalStartTime := startTime(pid)
 	c.Signal(name, syscall.SIGSTOP)
 	resume = sync.OnceFunc(func() {
-		if startTime(pid) == start {
+		// A different start time means that the process has exited and its pid may have been reused.
+		if startTime(pid) == originalStartTime {
 			_ = syscall.Kill(pid, syscall.SIGCONT)
 		}
 	})
@@ -32,12 +33,13 @@ func (c *Cluster) Pause(name string) (resume func()) {
 func checkThreadsStopped(pid int) error {
 	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // empty if the process has exited
 	for _, thread := range threads {
-		id, err := strconv.Atoi(thread.Name())
+		threadID, err := strconv.Atoi(thread.Name())
 		if err != nil {
 			return fmt.Errorf("listing the threads of process %d: %w", pid, err)
 		}
-		if state, _ := readProcStat(id); !slices.Contains([]string{"T", "t", "Z", "X", ""}, state) {
-			return fmt.Errorf("thread %d is in state %s", id, state)
+		// T and t are stopped threads; Z, X and "" are threads that have exited.
+		if state, _ := readProcStat(threadID); !slices.Contains([]string{"T", "t", "Z", "X", ""}, state) {
+			return fmt.Errorf("thread %d is in state %s", threadID, state)
 		}
 	}
 	return nil

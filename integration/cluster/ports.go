@@ -8,49 +8,51 @@ import (
 	"testing"
 )
 
-// Tests use ports below the range from which a local stack picks its own. Otherwise a stack could take a port
-// that another test has reserved but is not listening on yet.
+// Tests use ports below the range from which the local supervisor (bin/local) picks ports for its processes.
+// Otherwise it could take a port that another test has reserved but is not listening on yet.
 const (
-	lowestPort     = 11000
-	firstStackPort = 20700
+	lowestPort          = 11000
+	firstSupervisorPort = 20700
 	// The kernel picks the ports of outgoing connections above this one.
 	firstEphemeralPort = 32000
 )
 
 var (
-	rangeMu       sync.Mutex
-	rangeNext     = lowestPort + os.Getpid()%32*250
-	reservedPorts = map[int]bool{} // ports of the tests that are still running
+	portsMu sync.Mutex
+	// The starting point depends on the pid, so that concurrent test binaries search different ports.
+	nextCandidatePort = lowestPort + os.Getpid()%32*250
+	reservedPorts     = map[int]bool{} // ports of the tests that are still running
 )
 
-// FreeRange reserves n consecutive ports until the test ends, and returns the first. The ports have no
-// listener and are not reserved by another test in this process.
-func FreeRange(t testing.TB, n int) int {
+// ReservePortRange reserves count consecutive ports until the test ends, and returns the first. The ports
+// have no listener and are not reserved by another test in this process.
+func FreeRange /*→ReservePortRange*/ (t testing.TB, count int) int {
 	t.Helper()
-	rangeMu.Lock()
-	defer rangeMu.Unlock()
-	lowest, limit := lowestPort, firstStackPort
-	if n > (limit-lowestPort)/2 {
-		// A test that needs this many ports runs alone. Leave some low ports for its edges.
-		lowest, limit = lowestPort+500, firstEphemeralPort
+	portsMu.Lock()
+	defer portsMu.Unlock()
+	minPort, portLimit := lowestPort, firstSupervisorPort
+	if count > (portLimit-lowestPort)/2 {
+		// A test that needs this many ports runs alone, so it may use the supervisor's range too. The lowest
+		// 500 ports are left for the listeners of its edges.
+		minPort, portLimit = lowestPort+500, firstEphemeralPort
 	}
 search:
 	for range 30_000 {
-		from := rangeNext
-		if from < lowest || from+n > limit {
-			from = lowest
+		firstPort := nextCandidatePort
+		if firstPort < minPort || firstPort+count > portLimit {
+			firstPort = minPort
 		}
-		for p := from; p < from+n; p++ {
+		for p := firstPort; p < firstPort+count; p++ {
 			if reservedPorts[p] || !isPortFree(p) {
-				rangeNext = p + 1
+				nextCandidatePort = p + 1
 				continue search
 			}
 		}
-		rangeNext = from + n
-		reservePorts(t, from, n)
-		return from
+		nextCandidatePort = firstPort + count
+		markPortsReserved(t, firstPort, count)
+		return firstPort
 	}
-	t.Fatalf("no %d consecutive free ports", n)
+	t.Fatalf("no %d consecutive free ports", count)
 	return 0
 }
 
@@ -62,15 +64,15 @@ func isPortFree(port int) bool {
 	return err == nil
 }
 
-// reservePorts marks n ports as taken until the test ends. The caller must hold rangeMu.
-func reservePorts(t testing.TB, from, n int) {
-	for p := from; p < from+n; p++ {
+// markPortsReserved marks count ports as taken until the test ends. The caller must hold portsMu.
+func markPortsReserved(t testing.TB, firstPort, count int) {
+	for p := firstPort; p < firstPort+count; p++ {
 		reservedPorts[p] = true
 	}
 	t.Cleanup(func() {
-		rangeMu.Lock()
-		defer rangeMu.Unlock()
-		for p := from; p < from+n; p++ {
+		portsMu.Lock()
+		defer portsMu.Unlock()
+		for p := firstPort; p < firstPort+count; p++ {
 			delete(reservedPorts, p)
 		}
 	})

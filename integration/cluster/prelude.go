@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// binaryDir returns the directory of the programs under test.
+// binaryDir returns the directory of the programs under test: the one that Options.Programs names, or the
+// default.
 func (o Options) binaryDir() string {
 	if o.Programs != "" {
 		return o.Programs
@@ -15,45 +16,50 @@ func (o Options) binaryDir() string {
 	return Bin()
 }
 
-// binaryDir returns the directory from which the stack is started. If there are preludes, it creates a
-// directory in which each program with a prelude is a wrapper script. The script ends in exec, so the program
-// keeps the pid and the parent that the supervisor expects.
-func (c *Cluster) binaryDir() string {
+// ensureBinaryDir returns the directory from which the programs are started.
+//
+// Options.Prelude maps a program's name to a pre-exec script: shell code that runs just before the program.
+// If there are any, ensureBinaryDir creates a directory in which each such program is replaced by a wrapper.
+// The wrapper runs the script and then calls exec, so the program keeps the pid and the parent that the
+// supervisor expects.
+func (c *Cluster) ensureBinaryDir() string {
 	if len(c.opts.Prelude) == 0 {
 		return c.opts.binaryDir()
 	}
-	if c.bin != "" {
-		return c.bin
+	if c.wrapperDir != "" {
+		return c.wrapperDir
 	}
-	dir := filepath.Join(c.State, "bin")
+	stateDir := c.State
+	dir := filepath.Join(stateDir, "bin")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		c.t.Fatalf("making a directory for programs: %v", err)
 	}
 	for _, program := range []string{"local", "queue", "edge", "scaler"} {
-		from, to := filepath.Join(c.opts.binaryDir(), program), filepath.Join(dir, program)
-		prelude, wrapped := c.opts.Prelude[program]
+		realBinary, wrapperPath := filepath.Join(c.opts.binaryDir(), program), filepath.Join(dir, program)
+		preExecScript, hasScript := c.opts.Prelude[program]
 		var err error
-		if wrapped {
-			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", prelude, from)
-			err = os.WriteFile(to, []byte(script), 0o700)
+		if hasScript {
+			script := fmt.Sprintf("#!/bin/sh\n%s\nexec %s \"$@\"\n", preExecScript, realBinary)
+			err = os.WriteFile(wrapperPath, []byte(script), 0o700)
 		} else if program == "local" { // copied, because it finds the other programs next to its own file
 			var content []byte
-			content, err = os.ReadFile(from)
+			content, err = os.ReadFile(realBinary)
 			if err == nil {
-				err = os.WriteFile(to, content, 0o700)
+				err = os.WriteFile(wrapperPath, content, 0o700)
 			}
 		} else {
-			err = os.Symlink(from, to)
+			err = os.Symlink(realBinary, wrapperPath)
 		}
 		if err != nil {
 			c.t.Fatalf("preparing %s: %v", program, err)
 		}
 	}
-	c.bin = dir
+	c.wrapperDir = dir
 	return dir
 }
 
-// RewriteEnv returns a prelude that rewrites an environment variable with sed expressions.
+// RewriteEnv returns a pre-exec script, for Options.Prelude, that rewrites an environment variable with sed
+// expressions.
 func RewriteEnv(variable string, expressions ...string) string {
 	quoted := make([]string, 0, len(expressions))
 	for _, e := range expressions {

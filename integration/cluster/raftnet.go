@@ -28,22 +28,22 @@ type RaftNet struct {
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 
-	mu      sync.Mutex         // guards the fields below
-	cluster *Cluster           // nil until Attach
-	cuts    map[[2]string]bool // keyed by {from, to}
-	changed chan struct{}      // closed and replaced when cuts change
+	mu            sync.Mutex         // guards the fields below
+	cluster       *Cluster           // nil until Attach
+	cutDirections map[[2]string]bool // keyed by {from, to}
+	cutsChanged   chan struct{}      // closed and replaced when cuts change
 }
 
-// NewRaftNet starts one proxy for each of the nodes queue-0 to queue-(nodes-1). Pass the result of Prelude to
-// the cluster's queue program, and call Attach before running the cluster.
-func NewRaftNet(t testing.TB, nodes int) *RaftNet {
+// NewRaftNet starts one proxy for each queue node. Set the result of Prelude as Options.Prelude["queue"], and
+// call Attach before running the cluster.
+func NewRaftNet(t testing.TB, nodeCount int) *RaftNet {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	r := &RaftNet{
-		t: t, listeners: map[string]net.Listener{}, ctx: ctx, cancel: cancel, cuts: map[[2]string]bool{},
-		changed: make(chan struct{}),
+		t: t, listeners: map[string]net.Listener{}, ctx: ctx, cancel: cancel, cutDirections: map[[2]string]bool{},
+		cutsChanged: make(chan struct{}),
 	}
-	for i := range nodes {
+	for i := range nodeCount {
 		name := fmt.Sprintf("queue-%d", i)
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
@@ -62,8 +62,8 @@ func NewRaftNet(t testing.TB, nodes int) *RaftNet {
 	return r
 }
 
-// Prelude returns a shell prelude for the queue program that replaces every member's Raft address with that
-// of its proxy. The address on which the node itself listens is unchanged.
+// Prelude returns shell code that runs before a queue node starts and replaces every member's Raft address
+// with that of its proxy. The address on which the node itself listens is unchanged.
 func (r *RaftNet) Prelude() string {
 	var expressions []string
 	for name, l := range r.listeners {
@@ -81,28 +81,30 @@ func (r *RaftNet) Attach(c *Cluster) {
 }
 
 // Cut blocks traffic from one node to another. The opposite direction stays open.
-func (r *RaftNet) Cut(from, to string) { r.updateCuts(func() { r.cuts[[2]string{from, to}] = true }) }
+func (r *RaftNet) Cut(from, to string) {
+	r.updateCuts(func() { r.cutDirections[[2]string{from, to}] = true })
+}
 
 // Isolate blocks traffic between node and all other nodes, in both directions.
 func (r *RaftNet) Isolate(node string) {
 	r.updateCuts(func() {
 		for other := range r.listeners {
 			if other != node {
-				r.cuts[[2]string{node, other}], r.cuts[[2]string{other, node}] = true, true
+				r.cutDirections[[2]string{node, other}], r.cutDirections[[2]string{other, node}] = true, true
 			}
 		}
 	})
 }
 
 // Heal removes all cuts.
-func (r *RaftNet) Heal() { r.updateCuts(func() { clear(r.cuts) }) }
+func (r *RaftNet) Heal() { r.updateCuts(func() { clear(r.cutDirections) }) }
 
 func (r *RaftNet) updateCuts(change func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	change()
-	close(r.changed)
-	r.changed = make(chan struct{})
+	close(r.cutsChanged)
+	r.cutsChanged = make(chan struct{})
 }
 
 // waitUntilConnected blocks until none of the directions is cut. It returns false if the RaftNet has been
@@ -110,12 +112,12 @@ func (r *RaftNet) updateCuts(change func()) {
 func (r *RaftNet) waitUntilConnected(directions ...[2]string) bool {
 	for {
 		r.mu.Lock()
-		changed, cut := r.changed, false
-		for _, w := range directions {
-			cut = cut || r.cuts[w]
+		changed, isCut := r.cutsChanged, false
+		for _, direction := range directions {
+			isCut = isCut || r.cutDirections[direction]
 		}
 		r.mu.Unlock()
-		if !cut {
+		if !isCut {
 			return r.ctx.Err() == nil
 		}
 		select {
@@ -126,17 +128,17 @@ func (r *RaftNet) waitUntilConnected(directions ...[2]string) bool {
 	}
 }
 
-func (r *RaftNet) acceptLoop(to string, l net.Listener) {
+func (r *RaftNet) acceptLoop(targetNode string, l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
 			return
 		}
-		r.wg.Go(func() { r.proxyConn(conn, to) })
+		r.wg.Go(func() { r.proxyConn(conn, targetNode) })
 	}
 }
 
-func (r *RaftNet) proxyConn(conn net.Conn, to string) {
+func (r *RaftNet) proxyConn(conn net.Conn, targetNode string) {
 	defer conn.Close()
 	r.mu.Lock()
 	c := r.cluster
@@ -144,17 +146,17 @@ func (r *RaftNet) proxyConn(conn net.Conn, to string) {
 	if c == nil {
 		return
 	}
-	from, err := findDialingNode(c, conn)
+	sourceNode, err := findDialingNode(c, conn)
 	if err != nil {
 		return // the dialer has already closed the connection
 	}
-	outbound, inbound := [2]string{from, to}, [2]string{to, from}
-	start := time.Now()
-	if !r.waitUntilConnected(outbound, inbound) || time.Since(start) > 100*time.Millisecond {
+	outbound, inbound := [2]string{sourceNode, targetNode}, [2]string{targetNode, sourceNode}
+	acceptedAt := time.Now()
+	if !r.waitUntilConnected(outbound, inbound) || time.Since(acceptedAt) > 100*time.Millisecond {
 		return // simulate a lost handshake; the node dials again
 	}
 	target, err := (&net.Dialer{Timeout: time.Second}).DialContext(r.ctx, "tcp",
-		fmt.Sprintf("127.0.0.1:%d", c.Ports()[to]["raft"]))
+		fmt.Sprintf("127.0.0.1:%d", c.Ports()[targetNode]["raft"]))
 	if err != nil {
 		return
 	}
@@ -168,21 +170,21 @@ func (r *RaftNet) proxyConn(conn net.Conn, to string) {
 
 // relayBytes copies in one direction until the source is closed. During a cut it also holds back bytes that
 // it has already read.
-func (r *RaftNet) relayBytes(to, from net.Conn, direction [2]string) {
+func (r *RaftNet) relayBytes(dst, src net.Conn, direction [2]string) {
 	buffer := make([]byte, 64<<10)
 	for {
-		n, err := from.Read(buffer)
+		n, err := src.Read(buffer)
 		if !r.waitUntilConnected(direction) {
 			return
 		}
 		if n > 0 {
-			if _, err := to.Write(buffer[:n]); err != nil {
-				_ = from.Close()
+			if _, err := dst.Write(buffer[:n]); err != nil {
+				_ = src.Close()
 				return
 			}
 		}
 		if err != nil {
-			_ = to.Close()
+			_ = dst.Close()
 			return
 		}
 	}
@@ -190,11 +192,11 @@ func (r *RaftNet) relayBytes(to, from net.Conn, direction [2]string) {
 
 // findDialingNode returns the name of the queue node that owns the other end of a loopback connection.
 func findDialingNode(c *Cluster, conn net.Conn) (string, error) {
-	peer, ok := conn.RemoteAddr().(*net.TCPAddr)
+	dialerAddr, ok := conn.RemoteAddr().(*net.TCPAddr)
 	if !ok {
 		return "", errors.New("not TCP")
 	}
-	self, ok := conn.LocalAddr().(*net.TCPAddr)
+	proxyAddr, ok := conn.LocalAddr().(*net.TCPAddr)
 	if !ok {
 		return "", errors.New("not TCP")
 	}
@@ -202,21 +204,23 @@ func findDialingNode(c *Cluster, conn net.Conn) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	local, remote := fmt.Sprintf(":%04X", peer.Port), fmt.Sprintf(":%04X", self.Port)
-	inode := ""
+	dialerPortSuffix, proxyPortSuffix := fmt.Sprintf(":%04X", dialerAddr.Port), fmt.Sprintf(":%04X", proxyAddr.Port)
+	socketLink := ""
 	for line := range strings.Lines(string(raw)) {
-		f := strings.Fields(line)
-		if len(f) > 9 && strings.HasSuffix(f[1], local) && strings.HasSuffix(f[2], remote) {
-			inode = "socket:[" + f[9] + "]"
+		// Columns 1, 2 and 9 are the local address, the remote address and the socket's inode.
+		columns := strings.Fields(line)
+		if len(columns) > 9 && strings.HasSuffix(columns[1], dialerPortSuffix) &&
+			strings.HasSuffix(columns[2], proxyPortSuffix) {
+			socketLink = "socket:[" + columns[9] + "]"
 		}
 	}
 	for _, name := range c.Queues() {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", c.PID(name)))
-		for _, f := range files {
-			if to, err := os.Readlink(f); err == nil && to == inode {
+		for _, fdPath := range files {
+			if linkTarget, err := os.Readlink(fdPath); err == nil && linkTarget == socketLink {
 				return name, nil
 			}
 		}
 	}
-	return "", fmt.Errorf("no queue node owns %s", inode)
+	return "", fmt.Errorf("no queue node owns %s", socketLink)
 }

@@ -1,5 +1,5 @@
-// Package dialin implements a worker for tests. A worker is a function that dials in to an edge over a
-// WebSocket instead of listening on a port.
+// Package dialin implements a worker for tests. A worker is a function that dials in to an edge (the SlimFaas
+// proxy) over a WebSocket instead of listening on a port.
 //
 // The worker imitates the WebSocket clients of SlimFaas for .NET, including their weaknesses: it gives up
 // permanently after a rejected registration, disconnects when a message exceeds its size limit, and loses a
@@ -22,7 +22,8 @@ import (
 // Config configures a worker.
 type Config struct {
 	// URL returns the address to dial. It is called before each connection.
-	URL  func() string
+	URL func() string
+	// Name is the function name under which the worker registers.
 	Name string
 	// Configuration is the JSON value of the registration's "configuration" field. If empty, the field is
 	// omitted.
@@ -42,7 +43,8 @@ type Config struct {
 	Sync  func(*Exchange)
 }
 
-// Call is an async call, an event, or the request line and header of a sync call.
+// Call is an async call, an event, or the request line and header of a sync call. ElementID is the id of an
+// async call.
 type Call struct {
 	ElementID, EventName, Method, Path, Query string
 	Headers                                   map[string][]string
@@ -59,8 +61,8 @@ type History struct {
 	Refusal    string          // error of a rejected registration, which stops the worker
 	Closes     []int           // close code of each finished connection; 1006 means no close frame
 	Gaps       []time.Duration // time from each close with code 1001 to the next registration
-	Pongs      int
-	Faults     []string // protocol violations by the edge that would break a real client
+	Pongs      int             // number of JSON pong messages received
+	Faults     []string        // protocol violations by the edge that would break a real client
 }
 
 // Worker is a running worker. It reconnects until its registration is rejected or it is stopped.
@@ -70,9 +72,9 @@ type Worker struct {
 	// process.
 	Blocked sync.Mutex
 
-	conn atomic.Pointer[wsConn]
-	stop context.CancelFunc
-	done chan struct{}
+	conn   atomic.Pointer[wsConn]
+	cancel context.CancelFunc
+	done   chan struct{}
 
 	mu          sync.Mutex
 	history     History
@@ -85,29 +87,31 @@ type wsConn struct {
 	writeMu sync.Mutex
 }
 
-func (c *wsConn) send(kind int, message []byte) error {
+func (c *wsConn) send(messageType int, message []byte) error {
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
-	return c.WriteMessage(kind, message)
+	return c.WriteMessage(messageType, message)
 }
 
-func (c *wsConn) sendText(kind int, id, payload string) error {
+func (c *wsConn) sendText(envelopeType int, correlationID, payload string) error {
 	return c.send(websocket.TextMessage,
-		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, kind, id, payload))
+		fmt.Appendf(nil, `{"type":%d,"correlationId":%q,"payload":%s}`, envelopeType, correlationID, payload))
 }
 
-func (c *wsConn) sendResult(id string, status int) error {
-	return c.sendText(3, id, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, id, status))
+func (c *wsConn) sendResult(callID string, status int) error {
+	const typeAsyncResult = 3
+	return c.sendText(typeAsyncResult, callID, fmt.Sprintf(`{"elementId":%q,"statusCode":%d}`, callID, status))
 }
 
 // Start starts a worker. The caller must call Stop.
 func Start(c Config) *Worker {
 	ctx, stop := context.WithCancel(context.Background())
-	w := &Worker{Config: c, stop: stop, done: make(chan struct{})}
+	w := &Worker{Config: c, cancel: stop, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		for ctx.Err() == nil && w.History().Refusal == "" {
-			if code := w.connect(ctx); code == websocket.CloseNormalClosure || code == websocket.CloseGoingAway {
+			if closeCode := w.connectAndServe(ctx); closeCode == websocket.CloseNormalClosure ||
+				closeCode == websocket.CloseGoingAway {
 				continue
 			}
 			select {
@@ -121,14 +125,14 @@ func Start(c Config) *Worker {
 
 // Stop closes the connection with code 1000 and waits for the worker to exit.
 func (w *Worker) Stop() {
-	w.stop()
+	w.cancel()
 	<-w.done
 }
 
 // Drop closes the connection without a close frame. The worker then reconnects.
 func (w *Worker) Drop() {
-	if l := w.conn.Load(); l != nil {
-		_ = l.Close()
+	if conn := w.conn.Load(); conn != nil {
+		_ = conn.Close()
 	}
 }
 
@@ -136,10 +140,14 @@ func (w *Worker) Drop() {
 func (w *Worker) Socket() *net.TCPConn { return w.conn.Load().NetConn().(*net.TCPConn) }
 
 // Send writes a WebSocket message on the current connection.
-func (w *Worker) Send(kind int, message []byte) error { return w.conn.Load().send(kind, message) }
+func (w *Worker) Send(messageType int, message []byte) error {
+	return w.conn.Load().send(messageType, message)
+}
 
 // Callback sends the result of an async call on the current connection.
-func (w *Worker) Callback(id string, status int) error { return w.conn.Load().sendResult(id, status) }
+func (w *Worker) Callback(callID string, status int) error {
+	return w.conn.Load().sendResult(callID, status)
+}
 
 // History returns a snapshot of the worker's history.
 func (w *Worker) History() History {
@@ -148,10 +156,10 @@ func (w *Worker) History() History {
 	return w.history
 }
 
-func (w *Worker) updateHistory(change func(*History)) {
+func (w *Worker) updateHistory(update func(*History)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	change(&w.history)
+	update(&w.history)
 }
 
 func (w *Worker) recordFault(format string, args ...any) {
@@ -160,8 +168,8 @@ func (w *Worker) recordFault(format string, args ...any) {
 
 var writeBufferPool sync.Pool
 
-// connect dials and serves one connection. It returns the close code, or 0 if the dial failed.
-func (w *Worker) connect(ctx context.Context) (code int) {
+// connectAndServe dials and serves one connection. It returns the close code, or 0 if the dial failed.
+func (w *Worker) connectAndServe(ctx context.Context) (closeCode int) {
 	url := w.URL()
 	dialer := websocket.Dialer{
 		NetDialContext:   (&net.Dialer{LocalAddr: &net.TCPAddr{IP: w.From}}).DialContext,
@@ -173,33 +181,33 @@ func (w *Worker) connect(ctx context.Context) (code int) {
 	}
 	defer func() { _ = ws.Close() }()
 	defer context.AfterFunc(ctx, func() {
-		bye := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
-		_ = ws.WriteControl(websocket.CloseMessage, bye, time.Now().Add(time.Second))
+		closeFrame := websocket.FormatCloseMessage(websocket.CloseNormalClosure, "")
+		_ = ws.WriteControl(websocket.CloseMessage, closeFrame, time.Now().Add(time.Second))
 		_ = ws.Close()
 	})()
 	ws.SetReadLimit(max(w.MaxMessage, 1<<20))
 	ws.SetCloseHandler(func(int, string) error { return nil }) // the .NET client does not echo close frames
-	pong := ws.PingHandler()
+	sendPong := ws.PingHandler()
 	ws.SetPingHandler(func(data string) error {
 		w.waitUntilUnblocked()
-		return pong(data)
+		return sendPong(data)
 	})
-	l := &wsConn{Conn: ws}
-	w.conn.Store(l)
-	err = w.serve(l, url)
-	code = websocket.CloseAbnormalClosure
-	if closed, ok := errors.AsType[*websocket.CloseError](err); ok {
-		code = closed.Code
+	conn := &wsConn{Conn: ws}
+	w.conn.Store(conn)
+	err = w.serve(conn, url)
+	closeCode = websocket.CloseAbnormalClosure
+	if closeErr, ok := errors.AsType[*websocket.CloseError](err); ok {
+		closeCode = closeErr.Code
 	} else if errors.Is(err, websocket.ErrReadLimit) {
 		w.recordFault("a message was too large")
 	}
 	w.updateHistory(func(h *History) {
-		h.Connected, h.Closes = false, append(h.Closes, code)
-		if code == websocket.CloseGoingAway {
+		h.Connected, h.Closes = false, append(h.Closes, closeCode)
+		if closeCode == websocket.CloseGoingAway {
 			w.goingAwayAt = time.Now()
 		}
 	})
-	return code
+	return closeCode
 }
 
 func (w *Worker) waitUntilUnblocked() {
@@ -208,7 +216,8 @@ func (w *Worker) waitUntilUnblocked() {
 }
 
 // envelope is a JSON message from the edge. Type is 1 for the response to a registration, 2 for an async
-// call, 4 for an event and 6 for a pong.
+// call, 4 for an event and 6 for a pong. The worker itself sends 0 to register and 3 for the result of an
+// async call.
 type envelope struct {
 	Type    int
 	Payload struct {
@@ -218,50 +227,50 @@ type envelope struct {
 	}
 }
 
-func (w *Worker) serve(l *wsConn, url string) error {
+func (w *Worker) serve(conn *wsConn, url string) error {
 	payload := fmt.Sprintf(`{"functionName":%q}`, w.Name)
 	if w.Configuration != "" {
 		payload = fmt.Sprintf(`{"functionName":%q,"configuration":%s}`, w.Name, w.Configuration)
 	}
-	exchanges, registered := map[string]*Exchange{}, false
+	exchanges, isRegistered := map[string]*Exchange{}, false
 	defer func() {
-		for _, x := range exchanges {
-			x.appendBody(nil)
+		for _, exchange := range exchanges {
+			exchange.appendBody(nil)
 		}
 	}()
-	_ = l.sendText(0, "c1", payload) // register; a failure shows up in the next read
+	_ = conn.sendText(0, "c1", payload) // register; a failure shows up in the next read
 	for {
-		kind, message, err := l.ReadMessage()
+		messageType, message, err := conn.ReadMessage()
 		if err != nil {
 			return err
 		}
 		w.waitUntilUnblocked()
-		m := envelope{Type: -1}
-		if kind == websocket.TextMessage {
-			if err := json.Unmarshal(message, &m); err != nil {
+		msg := envelope{Type: -1}
+		if messageType == websocket.TextMessage {
+			if err := json.Unmarshal(message, &msg); err != nil {
 				w.recordFault("invalid JSON: %v", err)
 			}
 		}
 		switch {
-		case !registered && m.Type != 1:
+		case !isRegistered && msg.Type != 1:
 			w.recordFault("a message arrived before the response to the registration")
-		case !registered && !m.Payload.Success:
-			w.updateHistory(func(h *History) { h.Refusal = m.Payload.Error })
+		case !isRegistered && !msg.Payload.Success:
+			w.updateHistory(func(h *History) { h.Refusal = msg.Payload.Error })
 			return nil
-		case !registered:
-			registered = true
-			w.recordRegistration(url, m.Payload.ConnectionID)
-		case kind == websocket.BinaryMessage:
+		case !isRegistered:
+			isRegistered = true
+			w.recordRegistration(url, msg.Payload.ConnectionID)
+		case messageType == websocket.BinaryMessage:
 			w.handleFrame(message, exchanges)
 		default:
-			w.handleText(l, &m)
+			w.handleText(conn, &msg)
 		}
 	}
 }
 
-func (w *Worker) recordRegistration(url, id string) {
-	if len(id) != 32 {
-		w.recordFault("the connectionId is %q", id)
+func (w *Worker) recordRegistration(url, connectionID string) {
+	if len(connectionID) != 32 {
+		w.recordFault("the connectionId is %q", connectionID)
 	}
 	w.updateHistory(func(h *History) {
 		h.Registered, h.Connected, h.URL = h.Registered+1, true, url
@@ -271,10 +280,10 @@ func (w *Worker) recordRegistration(url, id string) {
 	})
 }
 
-func (w *Worker) handleText(l *wsConn, m *envelope) {
-	call := m.Payload.Call
-	switch m.Type {
-	case 2:
+func (w *Worker) handleText(conn *wsConn, msg *envelope) {
+	call := msg.Payload.Call
+	switch msg.Type {
+	case 2: // async call
 		if call.ElementID == "" || call.Method == "" || call.Headers == nil {
 			w.recordFault("an async call lacks a field: %+v", call)
 		}
@@ -284,14 +293,14 @@ func (w *Worker) handleText(l *wsConn, m *envelope) {
 				status = w.Async(call)
 			}
 			if status != 202 {
-				_ = l.sendResult(call.ElementID, status) // the result is lost if the connection is gone
+				_ = conn.sendResult(call.ElementID, status) // the result is lost if the connection is gone
 			}
 		}()
-	case 4:
+	case 4: // event
 		if w.Event != nil {
 			go w.Event(call)
 		}
-	case 6:
+	case 6: // pong
 		w.updateHistory(func(h *History) { h.Pongs++ })
 	}
 }

@@ -10,18 +10,19 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// Exchange is a sync call in progress. The handler reads the request body from it and writes the response
-// body to it.
+// Exchange is a synchronous HTTP call in progress on a worker's WebSocket. The handler reads the request body
+// from it and writes the response body to it.
 type Exchange struct {
 	Call
 	// Cancelled is closed when the edge has cancelled the call.
 	Cancelled chan struct{}
-	// Mute omits the frame that ends the response, as older clients do after a failure.
+	// Mute, if set by the handler, suppresses the frame that ends the response. This imitates older client
+	// libraries, which send none after a handler has failed.
 	Mute bool
 
-	worker  *Worker
-	id      string
-	started bool
+	worker          *Worker
+	callID          string
+	responseStarted bool
 
 	mu          sync.Mutex
 	bodyChanged *sync.Cond
@@ -29,15 +30,15 @@ type Exchange struct {
 	bodyEnded   bool
 }
 
-// Frame encodes a binary message: the kind, a call id of 36 bytes, a flag byte, the payload's length and the
-// payload. The kinds 0x10, 0x11 and 0x12 are the start, a chunk and the end of a request; 0x20, 0x21 and 0x22
-// are the same for a response; 0x30 cancels the call.
-func Frame(kind byte, id string, payload []byte) []byte {
-	frame := fmt.Appendf(append(make([]byte, 0, 42+len(payload)), kind), "%-36s\x00", id)
-	if kind == 0x22 {
+// Frame encodes a binary message: the frame type, a call id of 36 bytes, a byte that is 1 in the last frame
+// of a body, the payload's length in 4 bytes, and the payload. The types 0x10, 0x11 and 0x12 are the start, a
+// chunk and the end of a request; 0x20, 0x21 and 0x22 are the same for a response; 0x30 cancels the call.
+func Frame(frameType byte, callID string, payload []byte) []byte {
+	frame := fmt.Appendf(append(make([]byte, 0, 42+len(payload)), frameType), "%-36s\x00", callID)
+	if frameType == 0x22 {
 		frame[37] = 1
 	}
-	// the frames of tests are small
+	// Test payloads are small, so the length fits in a uint32.
 	return append(binary.BigEndian.AppendUint32(frame, uint32(len(payload))), payload...)
 }
 
@@ -49,29 +50,29 @@ func (w *Worker) handleFrame(message []byte, exchanges map[string]*Exchange) {
 	}
 	id, payload := string(message[1:37]), message[42:]
 	switch x := exchanges[id]; {
-	case message[0] == 0x10:
-		x = &Exchange{worker: w, id: id, Cancelled: make(chan struct{})}
+	case message[0] == 0x10: // start of a request
+		x = &Exchange{worker: w, callID: id, Cancelled: make(chan struct{})}
 		x.bodyChanged, exchanges[id] = sync.NewCond(&x.mu), x
 		if err := json.Unmarshal(payload, &x.Call); err != nil {
 			w.recordFault("invalid JSON in the start frame of a call: %v", err)
 		}
-		go x.run()
-	case x == nil:
-	case message[0] == 0x11:
+		go x.runHandler()
+	case x == nil: // unknown or finished call
+	case message[0] == 0x11: // chunk of the request body
 		x.appendBody(payload)
-	case message[0] == 0x30:
+	case message[0] == 0x30: // cancellation
 		close(x.Cancelled)
 		delete(exchanges, id)
 		x.appendBody(nil)
-	default:
+	default: // end of the request
 		x.appendBody(nil)
-		if x.Path != "wait" { // only calls to "wait" are kept, so that they can be cancelled
+		if x.Path != "wait" { // tests cancel calls to the path "wait" later, so those stay in the map
 			delete(exchanges, id)
 		}
 	}
 }
 
-func (x *Exchange) run() {
+func (x *Exchange) runHandler() {
 	if x.worker.Sync == nil {
 		x.Start(500, "{}")
 	} else {
@@ -113,14 +114,14 @@ func (x *Exchange) Read(p []byte) (int, error) {
 }
 
 // Send writes a frame for this call on the worker's current connection, which may be newer than the call.
-func (x *Exchange) Send(kind byte, payload []byte) error {
-	return x.worker.Send(websocket.BinaryMessage, Frame(kind, x.id, payload))
+func (x *Exchange) Send(frameType byte, payload []byte) error {
+	return x.worker.Send(websocket.BinaryMessage, Frame(frameType, x.callID, payload))
 }
 
 // Start sends the response's status and its headers, given as JSON. Calls after the first do nothing.
 func (x *Exchange) Start(status int, headers string) {
-	if !x.started {
-		x.started = true
+	if !x.responseStarted {
+		x.responseStarted = true
 		_ = x.Send(0x20, fmt.Appendf(nil, `{"statusCode":%d,"headers":%s}`, status, headers))
 	}
 }

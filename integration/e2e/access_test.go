@@ -17,7 +17,7 @@ import (
 // status.
 func sendRawRequest(t *testing.T, address, method, target string, header ...string) int {
 	t.Helper()
-	return harness.RawStatus(t, address,
+	return harness.SendRawRequest(t, address,
 		fmt.Sprintf("%s %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: 0\r\n%s\r\n",
 			method, target, strings.Join(append(header, ""), "\r\n")))
 }
@@ -173,22 +173,22 @@ func TestInvalidAnnotationAffectsOnlyItsFunction(t *testing.T) {
 
 func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
 	runOnSharedCluster(t, []harness.Function{{Name: "idle"}}, func(c *cluster.Cluster, _ harness.Records) {
-		harness.WantProblem(t, c, "GET", "/function/unknown/x", nil, nil, 404)
-		harness.WantProblem(t, c, "POST", "/async-function/unknown/x", nil, nil, 404)
-		harness.WantProblem(t, c, "POST", "/wake-function/unknown", nil, nil, 404)
-		harness.WantProblem(t, c, "GET", "/status-function/unknown", nil, nil, 404)
-		harness.WantProblem(t, c, "GET", "/explain/unknown", nil, nil, 404)
-		harness.WantProblem(t, c, "GET", "/async-calls/01890000-0000-7000-8000-000000000000", nil, nil, 404)
-		harness.WantProblem(t, c, "GET", "/async-calls/not-an-id", nil, nil, 404)
-		harness.WantProblem(t, c, "GET", "/no/such/route", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/function/unknown/x", nil, nil, 404)
+		harness.ExpectProblem(t, c, "POST", "/async-function/unknown/x", nil, nil, 404)
+		harness.ExpectProblem(t, c, "POST", "/wake-function/unknown", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/status-function/unknown", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/explain/unknown", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/async-calls/01890000-0000-7000-8000-000000000000", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/async-calls/not-an-id", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/no/such/route", nil, nil, 404)
 		json := http.Header{"Content-Type": {"application/json"}}
-		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":`), 400)
-		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
-		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
-		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
-		harness.WantProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
-		harness.WantProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
-		harness.WantProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
+		harness.ExpectProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
 		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/",
 			"X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
 			t.Errorf("headers over the limit: %d, want 431", got)

@@ -110,7 +110,7 @@ func (c *sessionClient) call(ctx context.Context, url string) error {
 // its replica is ready, and adding a replica may not move a caller that sends a cookie or session header.
 func TestChaosSessions(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	if !chaos.Full {
+	if !chaos.IsFullSize {
 		t.Skip("runs with make chaos")
 	}
 	const replicas = 5
@@ -126,7 +126,7 @@ func TestChaosSessions(t *testing.T) {
 	for name, kind := range kinds {
 		harness.WaitForReadyReplicas(c, name, replicas)
 		urls := []string{c.URL(0) + "/function/" + name + "/x", c.URL(1) + "/function/" + name + "/x"}
-		clients := make([]*sessionClient, chaos.Size(100, 1000))
+		clients := make([]*sessionClient, chaos.ChooseSize(100, 1000))
 		forEachClient := func(visit func(*sessionClient) error) {
 			var callers sync.WaitGroup
 			for first := range 32 {

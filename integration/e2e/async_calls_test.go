@@ -68,7 +68,7 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	if s := async.CallStatus(cancelled); s.State != "Cancelled" {
 		t.Errorf("cancelled: %+v", s)
 	}
-	async.WaitForEnd(delayed, "Succeeded")
+	async.WaitForFinalState(delayed, "Succeeded")
 	first := async.Records.Requests(t, async.Function)[0]
 	if took := time.UnixMilli(first.AtMs).Sub(start); took < 2900*time.Millisecond || took > 8*time.Second {
 		t.Errorf("the delayed call ran after %v, want 3 s", took)
@@ -76,14 +76,14 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	running := async.Submit(async.Function, "running", "&ms=3000", nil)
 	async.Cluster.Eventually(10*time.Second, "it runs", func() error {
 		if async.CallStatus(running).State != "Running" {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
 	for path, status := range map[string]int{running: 409, "01990000-0000-7000-8000-00000000abcd": 404, "17": 404} {
-		harness.WantProblem(t, async.Cluster, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
+		harness.ExpectProblem(t, async.Cluster, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
 	}
-	async.WaitForEnd(running, "Succeeded")
+	async.WaitForFinalState(running, "Succeeded")
 	if n := async.DeliveryCount(async.Function, "cancelled"); n != 0 {
 		t.Errorf("the cancelled call ran %d times", n)
 	}
@@ -103,7 +103,7 @@ func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 			t.Fatalf("one request under one key got ids %q", ids)
 		}
 	}
-	async.WaitForEnd(ids[0], "Succeeded")
+	async.WaitForFinalState(ids[0], "Succeeded")
 	if status, id, _ := async.Send(async.Function, "same", "", key); status != 202 || id != ids[0] {
 		t.Errorf("a repeat after the end: %d %s", status, id)
 	}
@@ -124,7 +124,7 @@ func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 		map[string]string{"Idempotency-Key": "c"}); status != 429 || p.Outcome != "none" {
 		t.Errorf("a key beyond the limit: %d %+v", status, p)
 	}
-	async.WaitForEnd(async.Submit(async.Function, "unkeyed", "", nil), "Succeeded")
+	async.WaitForFinalState(async.Submit(async.Function, "unkeyed", "", nil), "Succeeded")
 	if n := async.DeliveryCount(async.Function, "same"); n != 1 {
 		t.Errorf("the call ran %d times", n)
 	}
@@ -145,8 +145,8 @@ func testKeptResult(t *testing.T, async harness.AsyncClient) {
 	bad := async.Submit(async.Function, "bad", "&status=404", keep)
 	slow := async.Submit(async.Function, "slow", "&ms=2000", keep)
 	plain := async.Submit(async.Function, "plain", "", nil)
-	harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slow+"/result", nil, nil, 409)
-	async.WaitForEnd(id, "Succeeded")
+	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slow+"/result", nil, nil, 409)
+	async.WaitForFinalState(id, "Succeeded")
 	result := func(id string) (int, http.Header, []byte) {
 		status, header, body, err := async.Cluster.Send(0, http.MethodGet, "/async-calls/"+id+"/result", nil, nil)
 		if err != nil {
@@ -158,22 +158,22 @@ func testKeptResult(t *testing.T, async harness.AsyncClient) {
 		!strings.HasPrefix(string(body), "0 ") {
 		t.Errorf("result: %d %v %q", status, header, body)
 	}
-	async.WaitForEnd(large, "Succeeded")
+	async.WaitForFinalState(large, "Succeeded")
 	if status, header, body := result(large); status != 200 || len(body) != 1<<20 ||
 		header.Get("Content-Type") != "application/octet-stream" {
 		t.Errorf("result of 1 MiB: %d %v, %d bytes", status, header, len(body))
 	}
-	async.WaitForEnd(larger, "Succeeded")
-	if p := harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil,
+	async.WaitForFinalState(larger, "Succeeded")
+	if p := harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil,
 		404); !strings.Contains(p.Detail, "1 MiB") {
 		t.Errorf("one byte more: %+v", p)
 	}
-	async.WaitForEnd(bad, "Dead")
+	async.WaitForFinalState(bad, "Dead")
 	if status, _, _ := result(bad); status != 404 || async.CallStatus(bad).State != "Dead" {
 		t.Errorf("result of a dead call: %d", status)
 	}
-	async.WaitForEnd(plain, "Succeeded")
-	harness.WantProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+plain+"/result", nil, nil, 404)
+	async.WaitForFinalState(plain, "Succeeded")
+	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+plain+"/result", nil, nil, 404)
 	async.Cluster.Kill(async.Cluster.QueueLeader(0))
 	async.Cluster.Eventually(15*time.Second, "the next leader has the result", func() error {
 		if status, _, body := result(large); status != 200 || len(body) != 1<<20 {
@@ -187,14 +187,14 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	// Three calls become dead letters: one exceeds its maximum age before it is due, one is rejected, and one
 	// fails twice.
 	aged := async.Submit(async.Function, "aged", "", map[string]string{"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s"})
-	if s := async.WaitForEnd(aged, "Dead"); s.Tries != 0 || s.LastError == nil ||
+	if s := async.WaitForFinalState(aged, "Dead"); s.Tries != 0 || s.LastError == nil ||
 		!strings.Contains(*s.LastError, "expired") {
 		t.Errorf("expired call: %+v", s)
 	}
 	refused := async.Submit(async.Function, "refused", "&first=400", nil)
-	async.WaitForEnd(refused, "Dead")
+	async.WaitForFinalState(refused, "Dead")
 	failing := async.Submit(async.Function, "failing", "&status=500", nil)
-	if s := async.WaitForEnd(failing, "Dead"); s.Tries != 2 {
+	if s := async.WaitForFinalState(failing, "Dead"); s.Tries != 2 {
 		t.Errorf("failing: %+v", s)
 	}
 	var list []harness.CallStatus
@@ -212,14 +212,14 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 		"/dead-letters/"+async.Function+"/redrive?id="+refused)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	if s := async.WaitForEnd(refused, "Succeeded"); s.Tries != 1 {
+	if s := async.WaitForFinalState(refused, "Succeeded"); s.Tries != 1 {
 		t.Errorf("redriven: %+v", s)
 	}
 	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive")["Redriven"]; n != 2 {
 		t.Errorf("redriven %d", n)
 	}
-	async.WaitForEnd(aged, "Succeeded") // a redrive ignores the maximum age
-	if s := async.WaitForEnd(failing, "Dead"); s.Tries != 2 {
+	async.WaitForFinalState(aged, "Succeeded") // a redrive ignores the maximum age
+	if s := async.WaitForFinalState(failing, "Dead"); s.Tries != 2 {
 		t.Errorf("redriven and dead again: %+v", s)
 	}
 	if n := async.AdminRequest(http.MethodDelete, "/dead-letters/"+async.Function)["Purged"]; n != 1 {
@@ -238,7 +238,7 @@ func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 func testRetryAfter(t *testing.T, async harness.AsyncClient) {
 	for _, status := range []string{"429", "503"} {
 		id := async.Submit(async.Function, status, "&after=3&first="+status, nil)
-		s := async.WaitForEnd(id, "Succeeded")
+		s := async.WaitForFinalState(id, "Succeeded")
 		if s.Tries != 1 {
 			t.Errorf("%s with Retry-After used up an attempt: %+v", status, s)
 		}

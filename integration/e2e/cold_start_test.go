@@ -60,7 +60,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 		}
 		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
 			if len(rec.All(t, "hurried")) == 0 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
@@ -88,7 +88,7 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 
 		monitor := http.Header{"User-Agent": {"Some-Monitor/1"}}
 		for path, header := range map[string]http.Header{"/function/watched/live": nil, "/function/watched/": monitor} {
-			p := harness.WantProblem(t, c, "GET", path, header, nil, 503)
+			p := harness.ExpectProblem(t, c, "GET", path, header, nil, 503)
 			if p.Type != "urn:slimfaas:asleep" || !strings.Contains(p.Detail, "NoWake") {
 				t.Errorf("%s asleep: %+v", path, p)
 			}
@@ -109,9 +109,9 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			if status, _, body, _ := send("GET", "/function/watched/", monitor, ""); status != 200 && status != 503 {
 				t.Errorf("%d %s", status, body)
 			}
-			return harness.CheckAsleep(c, "watched")()
+			return harness.AsleepCondition(c, "watched")()
 		})
-		if cut := rec.Interrupted(t, "watched"); len(cut) > 0 {
+		if cut := rec.InterruptedRequests(t, "watched"); len(cut) > 0 {
 			t.Errorf("stopped with a call in flight: %+v", cut)
 		}
 	})
@@ -126,18 +126,18 @@ func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
 		c *cluster.Cluster, _ harness.Records,
 	) {
 		start := time.Now()
-		p := harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		p := harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
 		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second ||
 			!strings.Contains(p.Detail, "no-such-host.invalid") {
 			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
 		}
 		start = time.Now()
-		harness.WantProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
+		harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
 		if took := time.Since(start); took > 2*time.Second {
 			t.Errorf("the next caller waited %v", took)
 		}
 		start = time.Now()
-		harness.WantProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
+		harness.ExpectProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
 		if took := time.Since(start); took < 3*time.Second {
 			t.Errorf("a caller with wait=3 waited %v", took)
 		}

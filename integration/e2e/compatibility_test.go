@@ -84,7 +84,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		go func() {
 			_ = cluster.Poll(t.Context(), 10*time.Second, func() error {
 				if !strings.HasPrefix(lastRequest().URI, "/abort") {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -101,7 +101,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 					return nil
 				}
 			}
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		})
 	})
 	t.Run("A22 path and query arrive as they were sent (quirk fixed)", func(t *testing.T) {
@@ -329,7 +329,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			t.Errorf("waiting for it: %d %s, %v", status, body, err)
 		}
 		harness.WaitForReadyReplicas(c, "sleeper", 1)
-		harness.WantProblem(t, c, "POST", "/wake-function/wrong", nil, nil, 404)
+		harness.ExpectProblem(t, c, "POST", "/wake-function/wrong", nil, nil, 404)
 		if n := c.Replicas("sleeper"); n != 1 {
 			t.Errorf("%d replicas after three wakes", n)
 		}
@@ -347,7 +347,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		if want := `{"NumberReady":1,"NumberRequested":1,"PodType":"Deployment","Visibility":"Public","Name":"other"}`; strings.TrimSpace(string(body)) != want {
 			t.Errorf("status-function: %s, want %s", body, want)
 		}
-		harness.WantProblem(t, c, "GET", "/status-function/wrong", nil, nil, 404)
+		harness.ExpectProblem(t, c, "GET", "/status-function/wrong", nil, nil, 404)
 		_, body, err = c.Get(0, "/status-functions?level=detailed")
 		var all []map[string]any
 		if err != nil || json.Unmarshal(body, &all) != nil || len(all) != functions {
@@ -431,7 +431,7 @@ func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 			t.Errorf("a function in a ring of dependencies: %v", err)
 		}
 		for _, f := range []string{"front", "middle", "base"} {
-			c.Eventually(30*time.Second, f+" sleeps", harness.CheckAsleep(c, f))
+			c.Eventually(30*time.Second, f+" sleeps", harness.AsleepCondition(c, f))
 		}
 	})
 }

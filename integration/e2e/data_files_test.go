@@ -23,17 +23,17 @@ func testLargeFiles(data harness.DataClient) {
 		for _, length := range []int64{size, -1} {
 			b := harness.RandomBody{Key: "large", Size: size, Seed: uint64(i) + uint64(length)}
 			data.MustPutFile(b, length, "")
-			other.WantFile(b, nil)
+			other.ExpectFile(b, nil)
 		}
 	}
-	data.Want("DELETE files/large", "", 204, "")
+	data.Expect("DELETE files/large", "", 204, "")
 
-	conn := data.StartUpload("broken", 3<<19)
+	conn := data.StartPartialUpload("broken", 3<<19)
 	data.WaitForUsedBytes(20*time.Second, 3<<19, storeCapacity)
-	data.WantList("GET files?prefix=broken", "")
+	data.ExpectList("GET files?prefix=broken", "")
 	_ = conn.(*net.TCPConn).CloseWrite()
 	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
-	data.Want("GET files/broken", "", 404, harness.AnyBody)
+	data.Expect("GET files/broken", "", 404, harness.AnyBody)
 }
 
 func testStoreCapacity(data harness.DataClient) {
@@ -44,14 +44,14 @@ func testStoreCapacity(data harness.DataClient) {
 	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
 		// Delete the counter from the docs/data.md example. It expires soon, which would turn the 413 into a
 		// 429.
-		data.Want("DELETE sets/visits", "", 204, "")
-		if got := data.EarlyUploadStatus("second", size); got != http.StatusRequestEntityTooLarge {
+		data.Expect("DELETE sets/visits", "", 204, "")
+		if got := data.UploadStatusBeforeBody("second", size); got != http.StatusRequestEntityTooLarge {
 			return fmt.Errorf("%d", got)
 		}
 		return nil
 	})
-	data.Want("POST sets/soon?ttl=50000", "x", 200, harness.AnyBody)
-	if got := data.EarlyUploadStatus("second", size); got != http.StatusTooManyRequests {
+	data.Expect("POST sets/soon?ttl=50000", "x", 200, harness.AnyBody)
+	if got := data.UploadStatusBeforeBody("second", size); got != http.StatusTooManyRequests {
 		data.T.Errorf("a file that may fit after an expiry: %d", got)
 	}
 	for i := 0; ; i++ {
@@ -71,7 +71,7 @@ func testStoreCapacity(data harness.DataClient) {
 		large); status != 202 {
 		data.T.Errorf("an async call beside a full store: %d %s %v", status, respBody, err)
 	}
-	data.WantFile(first, func() { data.Want("DELETE files/first", "", 204, "") })
+	data.ExpectFile(first, func() { data.Expect("DELETE files/first", "", 204, "") })
 	data.WaitForUsedBytes(20*time.Second, 0, storeCapacity-size)
 	waitForFullStoreProblem(data, false)
 	data.MustPutFile(second, -1, "")

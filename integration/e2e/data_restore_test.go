@@ -23,7 +23,7 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 			harness.LimitedParallel(t)
 			c := cluster.Start(t, cluster.Options{Queues: nodes, Functions: "  {}"})
 			data, admin, names := harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewQueueAdmin(t, c), c.Queues()
-			kept := data.MustWrite("POST sets/config", "first").ETag()
+			kept := data.WriteWithRetry("POST sets/config", "first").ETag()
 			backup, lagging := filepath.Join(t.TempDir(), "backup"), t.TempDir()
 			installation := regexp.MustCompile(`installation (\w+)`).FindStringSubmatch(admin.MustRun("backup", backup))[1]
 			if command == "recover" {
@@ -33,7 +33,7 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 				}
 				c.Run()
 			}
-			lost := data.MustWrite("POST sets/config", "lost").ETag()
+			lost := data.WriteWithRetry("POST sets/config", "lost").ETag()
 			for round := range 2 {
 				c.Stop(syscall.SIGTERM)
 				for _, name := range names {
@@ -47,21 +47,21 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 					}
 					cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
 					cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir,
-						"QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
+						"QUEUE_MEMBERS="+strings.Join(admin.MemberEntries, ","))
 					if out, err := cmd.CombinedOutput(); err != nil {
 						t.Fatalf("%s: %v: %s", command, err, out)
 					}
 				}
 				c.Run()
 				// The condition also shows that stored values keep their ETags.
-				next := data.MustWrite("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, kept)).ETag()
+				next := data.WriteWithRetry("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, kept)).ETag()
 				if next <= lost {
 					t.Errorf("round %d: the ETag is %d, and a lost write had %d", round, next, lost)
 				}
-				data.Want("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lost))
+				data.Expect("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lost))
 				file := harness.RandomContent(300_000)
-				lost = data.Want("PUT files/large", file, 200, "large").ETag()
-				data.Want("GET files/large", "", 200, file)
+				lost = data.Expect("PUT files/large", file, 200, "large").ETag()
+				data.Expect("GET files/large", "", 200, file)
 				c.WaitForAgreement(30 * time.Second)
 			}
 		})

@@ -69,34 +69,34 @@ func testDotNetTourScript(data harness.DataClient) {
 		}
 		return id
 	}
-	set := generatedID(data.Want("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
-	other.Want("GET sets/"+set, "", 200, "tour value")
-	data.Want("POST sets/T-value", "ready", 200, `"T-value"`)
-	other.Want("GET sets", "", 200, harness.AnyBody)
+	set := generatedID(data.Expect("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
+	other.Expect("GET sets/"+set, "", 200, "tour value")
+	data.Expect("POST sets/T-value", "ready", 200, `"T-value"`)
+	other.Expect("GET sets", "", 200, harness.AnyBody)
 	for _, step := range [][2]string{{"incr", "1"}, {"incrby?by=10", "11"}, {"decr", "10"}, {"decrby?by=2", "8"}} {
-		data.Want("POST sets/T-count/"+step[0], "", 200, step[1])
+		data.Expect("POST sets/T-count/"+step[0], "", 200, step[1])
 	}
-	data.Want("POST sets/T-decimal/incrbyfloat?by=1.25", "", 200, "1.25")
-	data.Want("POST sets/T-value/incr", "", 409, `"title":"Key/value command failed"`)
-	data.Want("POST sets/T-count/incrby", "", 400, `"Missing by."`)
-	data.Want("POST sets/T-count/incr?ttl=0", "", 400, `"Invalid ttl."`)
+	data.Expect("POST sets/T-decimal/incrbyfloat?by=1.25", "", 200, "1.25")
+	data.Expect("POST sets/T-value/incr", "", 409, `"title":"Key/value command failed"`)
+	data.Expect("POST sets/T-count/incrby", "", 400, `"Missing by."`)
+	data.Expect("POST sets/T-count/incr?ttl=0", "", 400, `"Invalid ttl."`)
 	start := time.Now()
-	data.Want("POST sets/T-ttl?ttl=1500", "short", 200, `"T-ttl"`)
+	data.Expect("POST sets/T-ttl?ttl=1500", "short", 200, `"T-ttl"`)
 	if got := other.Do("GET sets/T-ttl", ""); got.Body != "short" && time.Since(start) < 1500*time.Millisecond {
 		data.T.Errorf("before its expiry: %v", got)
 	}
 	other.WaitForExpiry("sets/T-ttl")
-	hashset := generatedID(data.Want("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
-	other.Want("GET hashsets/"+hashset, "", 200, "hashset sample")
-	other.Want("GET sets/"+hashset, "", 404, harness.AnyBody)
-	other.WantList("GET hashsets?prefix="+hashset, hashset+"=later")
-	file := data.Want("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
-	other.Want("GET files/"+file, "", 200, "a text")
-	other.WantList("GET files?prefix="+file, file+"=later")
+	hashset := generatedID(data.Expect("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
+	other.Expect("GET hashsets/"+hashset, "", 200, "hashset sample")
+	other.Expect("GET sets/"+hashset, "", 404, harness.AnyBody)
+	other.ExpectList("GET hashsets?prefix="+hashset, hashset+"=later")
+	file := data.Expect("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
+	other.Expect("GET files/"+file, "", 200, "a text")
+	other.ExpectList("GET files?prefix="+file, file+"=later")
 	for _, path := range []string{"sets/" + set, "hashsets/" + hashset, "files/" + file} {
-		data.Want("DELETE "+path, "", 204, "")
-		other.Want("GET "+path, "", 404, "Nothing has this id")
-		data.Want("DELETE "+path, "", 204, "")
+		data.Expect("DELETE "+path, "", 204, "")
+		other.Expect("GET "+path, "", 404, "Nothing has this id")
+		data.Expect("DELETE "+path, "", 204, "")
 	}
 }
 
@@ -105,11 +105,11 @@ func testListOrder(data harness.DataClient) {
 		"sets": "b=-1 d=-1 c=later a=later", "hashsets": "b=null d=null c=later a=later",
 		"files": "a=later b=-1 c=later d=-1",
 	} {
-		data.Want("GET "+table, "", 200, "[]")
+		data.Expect("GET "+table, "", 200, "[]")
 		for _, query := range []string{"id=d", "id=a&ttl=900000", "id=b", "id=c&ttl=300000", "id=e&ttl=0"} {
-			data.Want("POST "+table+"?"+query, "x", 200, harness.AnyBody)
+			data.Expect("POST "+table+"?"+query, "x", 200, harness.AnyBody)
 		}
-		data.WantList("GET "+table, want)
+		data.ExpectList("GET "+table, want)
 		first, link := data.List("GET " + table + "?limit=3")
 		next := regexp.MustCompile(`^</data/(.*)>; rel="next"$`).FindStringSubmatch(link)
 		if next == nil {
@@ -123,56 +123,56 @@ func testListOrder(data harness.DataClient) {
 }
 
 func testValuesKeepBytesAndTTL(data harness.DataClient) {
-	data.Want("POST sets?id=element1&ttl=123000", "hello", 200, `"element1"`)
-	data.WantList("GET sets?prefix=element1", "element1=later")
+	data.Expect("POST sets?id=element1&ttl=123000", "hello", 200, `"element1"`)
+	data.ExpectList("GET sets?prefix=element1", "element1=later")
 	for _, value := range []string{"", "\x00\xff\n", "007", strings.Repeat("v", 1<<20)} {
-		data.Want("POST sets/element1", value, 200, `"element1"`, "Content-Type: text/html")
-		if got := data.Want("GET sets/element1",
+		data.Expect("POST sets/element1", value, 200, `"element1"`, "Content-Type: text/html")
+		if got := data.Expect("GET sets/element1",
 			"", 200, value); got.Header.Get("Content-Type") != "application/octet-stream" {
 			data.T.Errorf("a value has the headers %v", got.Header)
 		}
 	}
-	data.WantList("GET sets?prefix=element1", "element1=-1")
-	data.Want("POST sets/element1?ttl=9223372036854775807", "x", 200, harness.AnyBody)
-	data.Want("GET sets?prefix=element1", "", 200, `[{"id":"element1","expireAtUtcTicks":3155378975999990000}]`)
-	data.Want("POST sets/element1?ttl=-1", "x", 200, `"element1"`)
-	data.Want("GET sets/element1", "", 404, harness.AnyBody)
-	if got := data.Want("POST sets?id=%20", "x", 200, harness.AnyBody); len(got.Body) != 34 {
+	data.ExpectList("GET sets?prefix=element1", "element1=-1")
+	data.Expect("POST sets/element1?ttl=9223372036854775807", "x", 200, harness.AnyBody)
+	data.Expect("GET sets?prefix=element1", "", 200, `[{"id":"element1","expireAtUtcTicks":3155378975999990000}]`)
+	data.Expect("POST sets/element1?ttl=-1", "x", 200, `"element1"`)
+	data.Expect("GET sets/element1", "", 404, harness.AnyBody)
+	if got := data.Expect("POST sets?id=%20", "x", 200, harness.AnyBody); len(got.Body) != 34 {
 		data.T.Errorf("a blank id: %v", got)
 	}
 }
 
 func testCounters(data harness.DataClient) {
-	data.Want("POST sets/c-12", "12", 200, harness.AnyBody)
-	data.Want("POST sets/c-12/decrby?by=5", "", 200, "7")
-	data.Want("POST sets/c-12/incrbyfloat?by=1.5", "ignored", 200, "8.5")
-	data.Want("GET sets/c-12", "", 200, "8.5")
-	data.Want("POST sets/c-12/incr", "", 409, "Value is not an integer.")
-	data.Want("POST sets/c-new/decrby?by=3", "", 200, "-3")
+	data.Expect("POST sets/c-12", "12", 200, harness.AnyBody)
+	data.Expect("POST sets/c-12/decrby?by=5", "", 200, "7")
+	data.Expect("POST sets/c-12/incrbyfloat?by=1.5", "ignored", 200, "8.5")
+	data.Expect("GET sets/c-12", "", 200, "8.5")
+	data.Expect("POST sets/c-12/incr", "", 409, "Value is not an integer.")
+	data.Expect("POST sets/c-new/decrby?by=3", "", 200, "-3")
 	for value, refusal := range map[string]string{
 		"nope": "Value is not an integer.", " 1": "Value is not an integer.", "": "Value is not an integer.",
 		"9223372036854775807": "Integer increment overflow.",
 	} {
-		before := data.Want("POST sets/c-bad?ttl=600000", value, 200, harness.AnyBody)
-		data.Want("POST sets/c-bad/incr?ttl=1", "", 409, refusal)
-		if after := data.Want("GET sets/c-bad", "", 200, value); after.ETag() != before.ETag() {
+		before := data.Expect("POST sets/c-bad?ttl=600000", value, 200, harness.AnyBody)
+		data.Expect("POST sets/c-bad/incr?ttl=1", "", 409, refusal)
+		if after := data.Expect("GET sets/c-bad", "", 200, value); after.ETag() != before.ETag() {
 			data.T.Errorf("a refused count has changed %q", value)
 		}
 	}
-	data.Want("POST sets/c-end?ttl=600000", "41", 200, harness.AnyBody)
-	data.Want("POST sets/c-end/incr", "", 200, "42")
-	data.WantList("GET sets?prefix=c-end", "c-end=later")
-	data.Want("POST sets/c-end/incr?ttl=1", "", 200, "43")
+	data.Expect("POST sets/c-end?ttl=600000", "41", 200, harness.AnyBody)
+	data.Expect("POST sets/c-end/incr", "", 200, "42")
+	data.ExpectList("GET sets?prefix=c-end", "c-end=later")
+	data.Expect("POST sets/c-end/incr?ttl=1", "", 200, "43")
 	data.WaitForExpiry("sets/c-end")
-	data.Want("POST sets/c-end/incr", "", 200, "1")
-	data.WantList("GET sets?prefix=c-end", "c-end=-1")
+	data.Expect("POST sets/c-end/incr", "", 200, "1")
+	data.ExpectList("GET sets?prefix=c-end", "c-end=-1")
 
 	var results sync.Map
 	var callers sync.WaitGroup
 	for edge := range 2 {
 		callers.Go(func() {
 			for range 20 {
-				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Want("POST sets/c-both/incr",
+				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Expect("POST sets/c-both/incr",
 					"", 200, harness.AnyBody)
 				if _, twice := results.LoadOrStore(got.Body, true); twice {
 					data.T.Errorf("two calls made %s", got.Body)
@@ -181,18 +181,18 @@ func testCounters(data harness.DataClient) {
 		})
 	}
 	callers.Wait()
-	data.Want("GET sets/c-both", "", 200, "40")
+	data.Expect("GET sets/c-both", "", 200, "40")
 }
 
 func testInvalidDataRequests(data harness.DataClient) {
 	long := strings.Repeat("x", 201)
-	data.Want("POST sets/"+long[1:], "x", 200, harness.AnyBody)
+	data.Expect("POST sets/"+long[1:], "x", 200, harness.AnyBody)
 	for _, id := range []string{long, "a%2Fb", "a%20b", "%C3%A9"} {
 		for _, request := range []string{
 			"POST sets/%s", "POST sets?id=%s", "GET sets/%s", "DELETE sets/%s", "POST sets/%s/incr", "POST hashsets?id=%s",
 			"GET hashsets/%s", "POST files?id=%s", "GET files/%s", "DELETE files/%s",
 		} {
-			data.Want(fmt.Sprintf(request, id), "", 400, `"Invalid id."`)
+			data.Expect(fmt.Sprintf(request, id), "", 400, `"Invalid id."`)
 		}
 	}
 	address := strings.TrimPrefix(data.Cluster.URL(0), "http://")
@@ -202,7 +202,7 @@ func testInvalidDataRequests(data harness.DataClient) {
 	} {
 		path, length, _ := strings.Cut(target, " ")
 		head := fmt.Sprintf("POST /data/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %s\r\n\r\n", path, length)
-		if got := harness.RawStatus(data.T, address, head); got != status {
+		if got := harness.SendRawRequest(data.T, address, head); got != status {
 			data.T.Errorf("%.40s, before the body is sent: %d, want %d", target, got, status)
 		}
 	}
@@ -213,35 +213,35 @@ func testInvalidDataRequests(data harness.DataClient) {
 		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit is", "GET sets/a?wait=soon": "wait is",
 		"POST files?id=sf-internal-x-internal": `"Invalid id."`,
 	} {
-		data.Want(request, "", 400, names)
+		data.Expect(request, "", 400, names)
 	}
-	data.Want("POST sets/a", "", 400, "If-None-Match", `If-None-Match: "*"`)
-	data.Want("POST sets/large", strings.Repeat("x", 1<<20+1), 413, "1048576 bytes")
-	data.Want("GET files/sf-internal-x-internal", "", 404, harness.AnyBody)
-	data.Want("DELETE files/sf-internal-x-internal", "", 404, harness.AnyBody)
-	data.Want("POST sets/a/multiply", "", 404, "incrbyfloat")
+	data.Expect("POST sets/a", "", 400, "If-None-Match", `If-None-Match: "*"`)
+	data.Expect("POST sets/large", strings.Repeat("x", 1<<20+1), 413, "1048576 bytes")
+	data.Expect("GET files/sf-internal-x-internal", "", 404, harness.AnyBody)
+	data.Expect("DELETE files/sf-internal-x-internal", "", 404, harness.AnyBody)
+	data.Expect("POST sets/a/multiply", "", 404, "incrbyfloat")
 	for _, request := range []string{"PUT sets/a", "HEAD sets/a", "DELETE sets", "GET sets/a/incr", "POST files/a"} {
-		data.Want(request, "", 405, harness.AnyBody)
+		data.Expect(request, "", 405, harness.AnyBody)
 	}
 }
 
 func testConditionalRequests(data harness.DataClient) {
 	for _, table := range []string{"sets", "hashsets", "files"} {
 		write, path := "POST "+table+"?id=guarded", table+"/guarded"
-		data.Want(write, "no", 412, "nothing has this id", "If-Match: *")
-		first := data.Want(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
-		if got := data.Want(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != first {
+		data.Expect(write, "no", 412, "nothing has this id", "If-Match: *")
+		first := data.Expect(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
+		if got := data.Expect(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != first {
 			data.T.Errorf("%s: the 412 has the ETag %q, want %s", table, got.Header.Get("ETag"), first)
 		}
-		data.Want("GET "+path, "", 304, "", "If-None-Match: "+first)
-		second := data.Want(write, "second", 200, harness.AnyBody, "If-Match: "+first)
-		data.Want(write, "no", 412, harness.AnyBody, "If-Match: "+first)
-		data.Want("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+first)
-		if got := data.Want("GET "+path, "", 200, "second", "If-None-Match: "+first); got.ETag() != second.ETag() {
+		data.Expect("GET "+path, "", 304, "", "If-None-Match: "+first)
+		second := data.Expect(write, "second", 200, harness.AnyBody, "If-Match: "+first)
+		data.Expect(write, "no", 412, harness.AnyBody, "If-Match: "+first)
+		data.Expect("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+first)
+		if got := data.Expect("GET "+path, "", 200, "second", "If-None-Match: "+first); got.ETag() != second.ETag() {
 			data.T.Errorf("%s: the ETag %d was written, and %d is read", table, second.ETag(), got.ETag())
 		}
-		data.Want("DELETE "+path, "", 204, "", "If-Match: "+second.Header.Get("ETag"))
-		if third := data.Want(write, "third", 200, harness.AnyBody, "If-None-Match: *"); third.ETag() <= second.ETag() {
+		data.Expect("DELETE "+path, "", 204, "", "If-Match: "+second.Header.Get("ETag"))
+		if third := data.Expect(write, "third", 200, harness.AnyBody, "If-None-Match: *"); third.ETag() <= second.ETag() {
 			data.T.Errorf("%s: the ETag %d follows %d", table, third.ETag(), second.ETag())
 		}
 	}
@@ -252,16 +252,16 @@ func testDataIdempotencyKeys(data harness.DataClient) {
 	for request, body := range map[string]string{
 		"POST sets/once/incr": "", "POST sets": "x", "POST files": strings.Repeat("f", 300<<10),
 	} {
-		first := data.Want(request, body, 200, harness.AnyBody, "Idempotency-Key: k")
-		if again := other.Want(request, body, 200, first.Body, "Idempotency-Key: k"); again.ETag() != first.ETag() {
+		first := data.Expect(request, body, 200, harness.AnyBody, "Idempotency-Key: k")
+		if again := other.Expect(request, body, 200, first.Body, "Idempotency-Key: k"); again.ETag() != first.ETag() {
 			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), again.ETag())
 		}
-		data.Want(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
+		data.Expect(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
 	}
-	data.Want("POST files", strings.Repeat("g", 300<<10), 422, "another write", "Idempotency-Key: k")
-	data.Want("GET sets/once", "", 200, "1")
+	data.Expect("POST files", strings.Repeat("g", 300<<10), 422, "another write", "Idempotency-Key: k")
+	data.Expect("GET sets/once", "", 200, "1")
 	for range 2 { // a retry after a lost response must still get the lock
-		data.Want("POST sets/once-lock", "me", 200, harness.AnyBody, "Idempotency-Key: k", "If-None-Match: *")
+		data.Expect("POST sets/once-lock", "me", 200, harness.AnyBody, "Idempotency-Key: k", "If-None-Match: *")
 	}
 }
 
@@ -274,17 +274,17 @@ func testLongPolls(data harness.DataClient) {
 		changed := make(chan harness.DataResponse, 1)
 		time.AfterFunc(300*time.Millisecond, func() { changed <- data.Do(change, body) })
 		start := time.Now()
-		other.Want("GET sets/awaited?wait=60s", "", status, text, headers...)
+		other.Expect("GET sets/awaited?wait=60s", "", status, text, headers...)
 		if took := time.Since(start); took > 20*time.Second {
 			data.T.Errorf("after %s the long poll returned in %v", change, took)
 		}
 		return <-changed
 	}
 	ifNoneMatch := func(got harness.DataResponse) string { return "If-None-Match: " + got.Header.Get("ETag") }
-	other.Want("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
+	other.Expect("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
 	last := pollDuring("POST sets/awaited", "first", 200, "first")
 	start := time.Now()
-	other.Want("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(last))
+	other.Expect("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(last))
 	if time.Since(start) < 390*time.Millisecond {
 		data.T.Errorf("a wait of 400 ms took %v", time.Since(start))
 	}
@@ -293,12 +293,12 @@ func testLongPolls(data harness.DataClient) {
 	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(last)
 	waiters.Go(func() { other.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
 	for range 3 {
-		waiters.Go(func() { other.Want("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
+		waiters.Go(func() { other.Expect("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
 	}
 	last = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
 	waiters.Wait()
 	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
-	last = data.Want("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
+	last = data.Expect("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
 	pollDuring("GET sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
 }
 
@@ -320,8 +320,8 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 			},
 		},
 	} {
-		data.Want("POST files?id=named", c.body, 200, "named", c.headers...)
-		header := data.Want("GET files/named", "", 200, c.body).Header
+		data.Expect("POST files?id=named", c.body, 200, "named", c.headers...)
+		header := data.Expect("GET files/named", "", 200, c.body).Header
 		if header.Get("Content-Type") != c.contentType || header.Get("Content-Disposition") != c.disposition ||
 			header.Get("Content-Length") != strconv.Itoa(len(c.body)) || header.Get("Content-Security-Policy") != "sandbox" {
 			data.T.Errorf("%q has the headers %v", c.body, header)
@@ -330,15 +330,15 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 }
 
 func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
-	data.Want("POST sets/secret", "x", 200, harness.AnyBody)
-	missing := data.Want("GET sets/no-secret", "", 404, harness.AnyBody)
+	data.Expect("POST sets/secret", "x", 200, harness.AnyBody)
+	missing := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody)
 	for _, externalHeader := range []string{"X-Forwarded-For: 203.0.113.9", "Sec-Fetch-Site: cross-site"} {
 		for _, request := range []string{"GET sets/secret", "DELETE sets/secret", "POST hashsets", "GET files/a%20b"} {
-			data.Want(request, "", 404, missing.Body, externalHeader)
+			data.Expect(request, "", 404, missing.Body, externalHeader)
 		}
-		data.Want("GET ", "", 404, harness.AnyBody, externalHeader)
+		data.Expect("GET ", "", 404, harness.AnyBody, externalHeader)
 	}
-	data.Want("GET sets/secret", "", 200, "x")
+	data.Expect("GET sets/secret", "", 200, "x")
 }
 
 // testDataDocExamples runs the commands of docs/data.md in a shell. A comment after a command gives the start
@@ -394,7 +394,7 @@ func testDataCLI(data harness.DataClient) {
 	if got := cli.Run("data get typed-3 --file", 0, "line"); got != strings.TrimSpace(content) {
 		data.T.Errorf("the file has %d bytes of %d", len(got), len(content))
 	}
-	if header := data.Want("GET files/typed-3",
+	if header := data.Expect("GET files/typed-3",
 		"", 200, content).Header; header.Get("Content-Type") != "application/json" ||
 		!strings.Contains(header.Get("Content-Disposition"), "notes.json") {
 		data.T.Errorf("the file has the headers %v", header)
@@ -406,17 +406,17 @@ func testDataCLI(data harness.DataClient) {
 }
 
 func testReadsWriteNoLogEntries(data harness.DataClient) {
-	data.Want("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
+	data.Expect("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
 	const reads = 30
 	leader := data.Cluster.QueueLeader(0)
-	before := harness.NodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
+	before := harness.QueueNodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
 	for range reads {
 		for _, request := range []string{"GET sets/a", "GET files/read", "GET hashsets"} {
-			data.Want(request, "", 200, harness.AnyBody)
+			data.Expect(request, "", 200, harness.AnyBody)
 		}
 	}
 	// Statistics and expiring values cause a few entries.
-	if entries := harness.NodeMetric(data.T, data.Cluster, leader,
+	if entries := harness.QueueNodeMetric(data.T, data.Cluster, leader,
 		"slimfaas_raft_log_entries_total") - before; entries >= reads/2 {
 		data.T.Errorf("%d reads of each kind made %.0f entries", reads, entries)
 	}

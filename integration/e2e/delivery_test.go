@@ -59,7 +59,7 @@ func TestAcceptedCallsSurviveRepeatedKills(t *testing.T) {
 			t.Logf("round %d: killed %s at %v", round, name, time.Since(start).Round(time.Millisecond))
 			c.Eventually(15*time.Second, name+" is back", func() error {
 				if c.PID(name) == 0 {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -100,7 +100,7 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 	c.Kill("edge-0")
 	c.Eventually(20*time.Second, "a second delivery starts", func() error {
 		if len(rec.Requests(t, "work")) <= calls {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
@@ -163,7 +163,7 @@ func TestQueuedCallsWakeFunctionAndKeepItAwake(t *testing.T) {
 			}
 			return nil
 		})
-		c.Eventually(20*time.Second, "the backlog's function sleeps again", harness.CheckAsleep(c, "backlog"))
-		c.Eventually(20*time.Second, "the retry's function sleeps again", harness.CheckAsleep(c, "retry"))
+		c.Eventually(20*time.Second, "the backlog's function sleeps again", harness.AsleepCondition(c, "backlog"))
+		c.Eventually(20*time.Second, "the retry's function sleeps again", harness.AsleepCondition(c, "retry"))
 	})
 }

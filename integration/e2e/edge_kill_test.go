@@ -18,7 +18,7 @@ import (
 // accepted call must be executed, and callers of the other edge must see no errors.
 func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	kills, inFlight, perSecond := chaos.Size(1, 5), chaos.Size(60, 500), chaos.Size(50, 100)
+	kills, inFlight, perSecond := chaos.ChooseSize(1, 5), chaos.ChooseSize(60, 500), chaos.ChooseSize(50, 100)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
@@ -79,7 +79,7 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 			})
 		}
 		c.Eventually(20*time.Second, "the calls are in flight", func() error {
-			running, err := harness.EdgeMetric(c, "slimfaas_edge_in_flight")
+			running, err := harness.SumEdgeMetric(c, "slimfaas_edge_in_flight")
 			if err == nil && running < float64(inFlight)*9/10 {
 				err = fmt.Errorf("%.0f of %d are", running, inFlight)
 			}

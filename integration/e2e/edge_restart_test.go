@@ -56,7 +56,7 @@ func TestChaosEdgeRollingRestart(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if cut := rec.Interrupted(t, "work"); len(cut) > 0 {
+	if cut := rec.InterruptedRequests(t, "work"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
 	}
 }

@@ -22,7 +22,7 @@ import (
 // the time is compared with that of one process that posts to them directly.
 func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	replicas, rounds := chaos.Size(48, 1000), chaos.Size(3, 7)
+	replicas, rounds := chaos.ChooseSize(48, 1000), chaos.ChooseSize(3, 7)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 3, Ports: max(200, 2*replicas), Functions: rec.FunctionsYAML(
 		harness.Function{
@@ -77,12 +77,12 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		return count
 	}
 	c.Eventually(10*time.Second, "the edges know of each other", func() error {
-		before, err := harness.EdgeMetric(c, `slimfaas_edge_event_shares_total`)
+		before, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err != nil {
 			return err
 		}
 		publish(t, "first", 0)
-		after, err := harness.EdgeMetric(c, `slimfaas_edge_event_shares_total`)
+		after, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err == nil && after < before+2 {
 			err = fmt.Errorf("%.0f shares", after-before)
 		}
@@ -119,13 +119,13 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 
 	// An edge makes 64 calls at a time, so the killed edge's share takes ms milliseconds, or five times that
 	// at full size.
-	ms := chaos.Size(300, 1500)
+	ms := chaos.ChooseSize(300, 1500)
 	died := make(chan struct{})
 	go func() {
 		defer close(died)
 		c.Eventually(10*time.Second, "the event is in flight", func() error {
 			if len(calls(t, "killed")) < replicas/2 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})

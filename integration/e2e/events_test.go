@@ -80,11 +80,11 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			if got := len(rec.Requests(t, "one")) - before; got != 2 {
 				t.Errorf("%d replicas got it, want 2", got)
 			}
-			harness.WantProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
+			harness.ExpectProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
 		})
 		t.Run("no subscriber is 404 (C4)", func(t *testing.T) {
-			harness.WantProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
-			harness.WantProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
+			harness.ExpectProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
+			harness.ExpectProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
 		})
 		t.Run("subscribers at zero get nothing (C7)", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/lonely", nil, nil)

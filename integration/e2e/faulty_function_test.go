@@ -151,7 +151,7 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 	}
 	otherFunctionP99 := func() time.Duration {
 		var took []time.Duration
-		for range chaos.Size(50, 1000) {
+		for range chaos.ChooseSize(50, 1000) {
 			start := time.Now()
 			status, body, err := c.Get(0, "/function/echo/")
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
@@ -164,7 +164,7 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 	undisturbed := otherFunctionP99()
 	var wg sync.WaitGroup
 	for _, path := range []string{"never", "header-slowly"} {
-		for range chaos.Size(4, 50) {
+		for range chaos.ChooseSize(4, 50) {
 			wg.Go(func() {
 				status, body, took, err := get(path)
 				if err != nil || status != http.StatusGatewayTimeout || !strings.Contains(body, "urn:slimfaas:") {
@@ -178,7 +178,7 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 	wg.Wait()
 	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 
-	for range chaos.Size(10, 1000) {
+	for range chaos.ChooseSize(10, 1000) {
 		for path, want := range map[string]func(status int, body string, err error) bool{
 			"dies-before":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
 			"dies-in-head":        func(status int, _ string, err error) bool { return err == nil && status == 502 },
@@ -208,7 +208,7 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 
 	// When the caller of a stream disconnects, the function's connection must be closed immediately.
 	disconnectsBefore := function.disconnects.Load()
-	streams := chaos.Size(20, 200)
+	streams := chaos.ChooseSize(20, 200)
 	streamCtx, cancel := context.WithCancel(t.Context())
 	var streaming atomic.Int64
 	for range streams {
@@ -232,16 +232,16 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 	}
 	c.Eventually(10*time.Second, "all stream", func() error {
 		if streaming.Load() < int64(streams) {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
 	pid := c.PID("edge-0")
 	before := harness.ResidentMiB(t, pid)
-	if chaos.Full {
+	if chaos.IsFullSize {
 		harness.Sleep(time.Minute)
 	}
-	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
+	if now := harness.ResidentMiB(t, pid); chaos.IsFullSize && now > before+20 {
 		t.Errorf("%d streams: %.0f MiB, %.0f before", streams, now, before)
 	}
 	cancel()
@@ -261,7 +261,7 @@ func checkNoneInFlight(c *cluster.Cluster) error {
 	for _, gauge := range []string{
 		`slimfaas_edge_in_flight{function="misbehaving"}`, `slimfaas_edge_streams{function="misbehaving"}`,
 	} {
-		if n, err := harness.EdgeMetric(c, gauge); err != nil || n != 0 {
+		if n, err := harness.SumEdgeMetric(c, gauge); err != nil || n != 0 {
 			return fmt.Errorf("%s %v, %w", gauge, n, err)
 		}
 	}

@@ -28,7 +28,7 @@ func waitForDelivery(large harness.LargeBodyClient, b harness.RandomBody) (r har
 				return nil
 			}
 		}
-		return harness.ErrNotYet
+		return harness.ErrConditionNotMet
 	})
 	if want := b.Digest(); r.Body != want {
 		large.T.Errorf("%s: the function got %s, want %s", b.Key, r.Body, want)
@@ -48,7 +48,7 @@ func waitForDeliveryStart(large harness.LargeBodyClient, key string) {
 		}) {
 			return nil
 		}
-		return harness.ErrNotYet
+		return harness.ErrConditionNotMet
 	})
 }
 
@@ -168,7 +168,7 @@ func testConcurrentLargeBodies(large harness.LargeBodyClient) {
 	stop := make(chan struct{})
 	var watching sync.WaitGroup
 	peaks := map[string]int{}
-	watching.Go(func() { large.WatchMemory(peaks, stop) })
+	watching.Go(func() { large.TrackPeakMemory(peaks, stop) })
 	var latencies []time.Duration
 	watching.Go(func() { latencies = measureSmallCalls(large, stop) })
 

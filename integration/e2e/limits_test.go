@@ -91,7 +91,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 		from := done[edge].Load()
 		c.Eventually(30*time.Second, fmt.Sprintf("calls through edge-%d continue", edge), func() error {
 			if done[edge].Load() < from+20 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
@@ -103,7 +103,7 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	waitForProgress(1)
 	c.Eventually(20*time.Second, "the queue leads again", func() error {
 		if c.QueueLeader(0) == "" {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})

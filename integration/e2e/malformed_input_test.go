@@ -53,7 +53,7 @@ func TestChaosInput(t *testing.T) {
 			testSlowHeaders(t, c.With(t), chaos)
 		})
 		t.Run("E4SlowBodiesAndReaders", func(t *testing.T) {
-			if !chaos.Full {
+			if !chaos.IsFullSize {
 				t.Skip("a minute and more, and 1 GiB: the limits have tests of their own in edge/internal/proxy")
 			}
 			t.Parallel()
@@ -91,7 +91,7 @@ func TestChaosInput(t *testing.T) {
 
 func edgeGoroutines(t *testing.T, c *cluster.Cluster) float64 {
 	t.Helper()
-	n, err := harness.EdgeMetric(c, "go_goroutines")
+	n, err := harness.SumEdgeMetric(c, "go_goroutines")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 			}
 		})
 	}
-	total := chaos.Size(400, 10_000)
+	total := chaos.ChooseSize(400, 10_000)
 	for i := range total {
 		id := fmt.Sprintf("id%016x", chaos.Uint64()) // long enough that no mutation yields another id
 		request := fmt.Sprintf(malformedRequests[i%len(malformedRequests)], id)
@@ -285,7 +285,7 @@ func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
 // timeout, and that other callers are unaffected.
 func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	const limit = 5 * time.Second // serve.HeaderTimeout
-	conns := harness.OpenConnections(t, c, chaos.Size(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
+	conns := harness.OpenConnections(t, c, chaos.ChooseSize(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
 	start := time.Now()
 	var open atomic.Int64
 	open.Store(int64(len(conns)))
@@ -323,7 +323,7 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	wg.Wait()
 	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile",
 		len(conns), late.Load(), limit+time.Second, calls)
-	if late.Load() > 0 && chaos.Full {
+	if late.Load() > 0 && chaos.IsFullSize {
 		t.Errorf("%d were closed late", late.Load())
 	}
 }
@@ -348,7 +348,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 			t.Errorf("disconnected with %q, want %q", raw, respBody)
 		}
 	}
-	slow := harness.OpenConnections(t, c, chaos.Size(50, 500),
+	slow := harness.OpenConnections(t, c, chaos.ChooseSize(50, 500),
 		"POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
 	stop := make(chan struct{})
 	wg.Go(func() {
@@ -369,7 +369,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 	for _, conn := range slow {
 		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
 	}
-	for _, conn := range harness.OpenConnections(t, c, chaos.Size(10, 100),
+	for _, conn := range harness.OpenConnections(t, c, chaos.ChooseSize(10, 100),
 		"GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
 		closing.Go(func() {
 			harness.Sleep(stalled + 10*time.Second) // read nothing
@@ -434,7 +434,7 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	)
 	// The HPACK encoding of GET http://e/.
 	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
-	total := chaos.Size(4000, 50_000)
+	total := chaos.ChooseSize(4000, 50_000)
 	for name, flood := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
@@ -489,7 +489,7 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 // testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
 // replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
 func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
-	total := chaos.Size(1500, 10_000)
+	total := chaos.ChooseSize(1500, 10_000)
 	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: total}}
 	defer client.CloseIdleConnections()
 	var ok, rejected, other atomic.Int64
@@ -555,7 +555,7 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 	before := harness.ResidentMiB(t, pid)
 	series := countEdgeSeries(t, c)
 	var wg sync.WaitGroup
-	total := chaos.Size(2000, 100_000)
+	total := chaos.ChooseSize(2000, 100_000)
 	for w := range 8 {
 		wg.Go(func() {
 			for i := w; i < total; i += 8 {
@@ -570,7 +570,7 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 	if now := countEdgeSeries(t, c); now > series+10 {
 		t.Errorf("%d metric series after %d unknown names, %d before", now, total, series)
 	}
-	if now := harness.ResidentMiB(t, pid); chaos.Full && now > before+20 {
+	if now := harness.ResidentMiB(t, pid); chaos.IsFullSize && now > before+20 {
 		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, total, before)
 	}
 }

@@ -19,13 +19,13 @@ import (
 // Restart backoff limits the number of replacements here; `make e2e-kube-full` does 20 rollouts.
 func TestChaosHundredThousandCalls(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	if !chaos.Full {
+	if !chaos.IsFullSize {
 		t.Skip("six minutes: each change has a small test of its own")
 	}
-	scaleRounds := chaos.Size(0, 20)
-	replacements := chaos.Size(0, 5)
-	edgeRestarts := chaos.Size(0, 20)
-	minCalls := chaos.Size(0, 101_000)
+	scaleRounds := chaos.ChooseSize(0, 20)
+	replacements := chaos.ChooseSize(0, 5)
+	edgeRestarts := chaos.ChooseSize(0, 20)
+	minCalls := chaos.ChooseSize(0, 101_000)
 	const perSecond, replicas = 300, 4
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
@@ -91,7 +91,7 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(60*time.Second, name+" is replaced", func() error {
 				if now := c.PID(name); now == before || c.Replicas("work") < replicas {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -112,7 +112,7 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	if all.failed > 0 {
 		t.Errorf("%d of %d calls failed, the first: %v", all.failed, all.sent, all.first)
 	}
-	if cut := rec.Interrupted(t, "work"); len(cut) > 0 {
+	if cut := rec.InterruptedRequests(t, "work"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
 	}
 }

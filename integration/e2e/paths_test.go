@@ -62,7 +62,7 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 			for j, name := range nameSpellings {
 				for k, rest := range suffixSpellings {
 					unusualParts := min(i, 1) + min(j, 1) + min(k, 1)
-					if chaos.Full || unusualParts <= 1 || chaos.IntN(20) == 0 {
+					if chaos.IsFullSize || unusualParts <= 1 || chaos.IntN(20) == 0 {
 						calls = append(calls, &call{route: route, name: name, rest: rest})
 					}
 				}
@@ -164,11 +164,11 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec ha
 	}
 	for _, host := range []string{"169.254.169.254", "127.0.0.1:1", "vault", "doors.svc", "[::1]", "evil.example"} {
 		// Send a single Host header that names a foreign host.
-		if got := harness.RawStatus(t, address,
+		if got := harness.SendRawRequest(t, address,
 			"GET /function/doors/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 200 {
 			t.Errorf("Host %s: %d, want 200: the Host header must not affect routing", host, got)
 		}
-		if got := harness.RawStatus(t, address,
+		if got := harness.SendRawRequest(t, address,
 			"GET http://"+host+"/function/vault/host HTTP/1.1\r\nHost: "+host+"\r\nConnection: close\r\n\r\n"); got != 404 {
 			t.Errorf("Host %s: the private function returned %d, want 404", host, got)
 		}

@@ -21,11 +21,11 @@ import (
 func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
 	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
 	functions := []harness.Function{
-		{Name: "texted", Env: slowRoutes, Health: "contains: routes are up"},
-		{Name: "counted", Env: slowRoutes, Health: "successThreshold: 4, periodSeconds: 1"},
-		{Name: "redirects", Health: `path: "/?status=302"`},
-		{Name: "tcponly", Health: "tcp: true"},
-		{Name: "unasked", Health: "none: true"},
+		{Name: "texted", Env: slowRoutes, HealthCheckYAML: "contains: routes are up"},
+		{Name: "counted", Env: slowRoutes, HealthCheckYAML: "successThreshold: 4, periodSeconds: 1"},
+		{Name: "redirects", HealthCheckYAML: `path: "/?status=302"`},
+		{Name: "tcponly", HealthCheckYAML: "tcp: true"},
+		{Name: "unasked", HealthCheckYAML: "none: true"},
 	}
 	page := harness.Function{Name: "lateroutes", Env: slowRoutes, Annotations: map[string]string{"WaitingPage": "true"}}
 	runOnSharedCluster(t, append(functions, page), func(c *cluster.Cluster, _ harness.Records) {
@@ -97,7 +97,7 @@ func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		c.Eventually(90*time.Second, "it sleeps with an open stream", harness.CheckAsleep(c, "silent"))
+		c.Eventually(90*time.Second, "it sleeps with an open stream", harness.AsleepCondition(c, "silent"))
 	})
 }
 
@@ -120,7 +120,7 @@ func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle 
 		harness.Sleep(time.Duration(seconds) * time.Second)
 	}
 	succeededAt := time.Now()
-	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", harness.CheckAsleep(c, name))
+	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", harness.AsleepCondition(c, name))
 	if slept := time.Since(succeededAt); slept < idle {
 		t.Errorf("%s slept %v after its last call", name, slept)
 	}
@@ -132,7 +132,7 @@ func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle 
 // lost.
 func TestChaosColdCalls(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	if !chaos.Full {
+	if !chaos.IsFullSize {
 		t.Skip("runs with make chaos")
 	}
 	const functions = 10
@@ -148,16 +148,16 @@ func TestChaosColdCalls(t *testing.T) {
 			health = "successThreshold: 4, periodSeconds: 1"
 		}
 		all = append(all, harness.Function{
-			Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, Health: health,
+			Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, HealthCheckYAML: health,
 		})
 	}
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(all...)})
 	var callers sync.WaitGroup
 	for i := range functions {
 		callers.Go(func() {
-			for round := range chaos.Size(1, 5) {
+			for round := range chaos.ChooseSize(1, 5) {
 				name := fmt.Sprintf("late-%d", i)
-				c.Eventually(time.Minute, "it sleeps", harness.CheckAsleep(c, name))
+				c.Eventually(time.Minute, "it sleeps", harness.AsleepCondition(c, name))
 				if status, body, err := c.Get(0, "/function/"+name+"/x"); err != nil || status != 200 {
 					t.Errorf("round %d, %s: %d %s, %v", round, name, status, body, err)
 				}

@@ -19,7 +19,7 @@ const jobWithCallback = `jobs:
 // trailing slash is followed with the same request.
 func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
 	login := async.Submit(async.Function, "login", "&first=302&location=/login%3Fnext=x", nil)
-	s := async.WaitForEnd(login, "Dead")
+	s := async.WaitForFinalState(login, "Dead")
 	if s.Tries != 1 || s.LastStatus == nil || *s.LastStatus != 302 || s.LastError == nil ||
 		!strings.Contains(*s.LastError, "redirected to /login:") ||
 		!strings.Contains(*s.LastError, "DefaultAsync.HttpStatusSuccess") {
@@ -28,14 +28,14 @@ func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
 	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+login)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	async.WaitForEnd(login, "Succeeded")
+	async.WaitForFinalState(login, "Succeeded")
 
 	status, header, body, err := async.Cluster.Send(0, http.MethodPut,
 		"/async-function/"+async.Function+"/hooks/slashed?key=slash", nil, []byte("paid"))
 	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		t.Fatal(err)
 	}
-	if s := async.WaitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
+	if s := async.WaitForFinalState(header.Get("SlimFaas-Element-Id"), "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
 		t.Errorf("with another slash: %+v", s)
 	}
 	jobs := harness.JobClient{T: t, Cluster: async.Cluster}

@@ -18,7 +18,7 @@ import (
 // been sent.
 func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	replicas, kills := chaos.Size(4, 20), chaos.Size(4, 100) // restart backoff limits the kills per replica
+	replicas, kills := chaos.ChooseSize(4, 20), chaos.ChooseSize(4, 100) // restart backoff limits the kills per replica
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "mortal", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
@@ -56,7 +56,7 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 					failed.Add(1)
 					t.Errorf("call %d: %v %v", calls.Load(), res, err)
 				}
-				if !chaos.Full {
+				if !chaos.IsFullSize {
 					harness.Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
 				}
 			}

@@ -71,7 +71,7 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records,
 			return err
 		}
 		if err := json.Unmarshal(body, &explanation); err != nil || explanation.Restarting {
-			return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
+			return fmt.Errorf("%w: %s", harness.ErrConditionNotMet, body)
 		}
 		return nil
 	})
@@ -87,7 +87,7 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records,
 			t.Errorf("process %d responds, and was there before the restart: %v", pid, old)
 		}
 	}
-	if cut := rec.Interrupted(t, name); len(cut) > 0 {
+	if cut := rec.InterruptedRequests(t, name); len(cut) > 0 {
 		t.Errorf("stopped with calls in flight: %+v", cut)
 	}
 }

@@ -57,12 +57,12 @@ func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("short call: %v", err)
 		}
-		c.Eventually(20*time.Second, "the short one sleeps", harness.CheckAsleep(c, "short"))
+		c.Eventually(20*time.Second, "the short one sleeps", harness.AsleepCondition(c, "short"))
 		t.Logf("short slept %v after the start of the test", time.Since(start).Round(100*time.Millisecond))
 		wg.Wait()
 		for _, f := range []string{"slow", "stream", "async"} {
-			c.Eventually(20*time.Second, f+" sleeps after its work", harness.CheckAsleep(c, f))
-			if cut := rec.Interrupted(t, f); len(cut) > 0 {
+			c.Eventually(20*time.Second, f+" sleeps after its work", harness.AsleepCondition(c, f))
+			if cut := rec.InterruptedRequests(t, f); len(cut) > 0 {
 				t.Errorf("%s was stopped with a call in flight: %+v", f, cut)
 			}
 		}
@@ -117,7 +117,7 @@ func scaleUpAndDown(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	if r.failed > 0 {
 		t.Errorf("%d of %d calls failed, the first: %v", r.failed, r.sent, r.first)
 	}
-	if cut := rec.Interrupted(t, "scaled"); len(cut) > 0 {
+	if cut := rec.InterruptedRequests(t, "scaled"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted: %+v", len(cut), cut[0])
 	}
 	t.Logf("%d calls, 20 rounds in %v", r.sent, time.Since(start).Round(time.Second))
@@ -186,7 +186,7 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 		c.Eventually(25*time.Second, "one replica for few calls", hasReplicas(func(n int) bool { return n == 1 }))
 		close(stopLowLoad)
 		calls.Wait()
-		if cut := rec.Interrupted(t, "target"); len(cut) > 0 {
+		if cut := rec.InterruptedRequests(t, "target"); len(cut) > 0 {
 			t.Errorf("%d calls were interrupted: %+v", len(cut), cut[0])
 		}
 	})

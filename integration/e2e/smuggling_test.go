@@ -412,7 +412,7 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 		})
 	}
 	total := 0
-	for range chaos.Size(1, 20) {
+	for range chaos.ChooseSize(1, 20) {
 		for _, parser := range p.names {
 			for _, s := range smugglingCases() {
 				id := fmt.Sprintf("i%016xz", chaos.Uint64())

@@ -64,10 +64,10 @@ func medianUsage(all []resourceUsage) resourceUsage {
 // skipped.
 func TestChaosSoak(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	if !chaos.Full {
+	if !chaos.IsFullSize {
 		t.Skip("ten minutes long: make chaos RUN='^TestChaosSoak$'")
 	}
-	minutes := chaos.Size(0, 10)
+	minutes := chaos.ChooseSize(0, 10)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Scalers: 2, Env: []string{"QUEUE_HISTORY_COUNT=2000"},

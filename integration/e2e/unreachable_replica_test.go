@@ -68,7 +68,7 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 				return err
 			}
 			if !strings.Contains(string(body), "refuses connections to its port "+wrongPort) {
-				return fmt.Errorf("%w: %s", harness.ErrNotYet, body)
+				return fmt.Errorf("%w: %s", harness.ErrConditionNotMet, body)
 			}
 			return nil
 		})

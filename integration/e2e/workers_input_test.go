@@ -25,12 +25,14 @@ func testRejectedRegistrations(w harness.WorkerCluster) {
 		w.T.Errorf("a limit that is no number: %d", status)
 	}
 	const first = `{"dependsOn":["a","b"],"subscribeEvents":[{"name":"x"},{"name":"y"}],"numberParallelRequest":4}`
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "twins", Configuration: first})
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "twins", Configuration: first})
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(1), Name: "TWINS",
+		URL: w.RoundRobinURLs(1), Name: "TWINS",
 		Configuration: `{"dependsOn":["b","a"],"subscribeEvents":["y","x"],"numberParallelRequest":4}`,
 	})
-	w.WantRejected(dialin.Config{URL: w.EdgeURLs(2), Name: "Twins", Configuration: strings.Replace(first, "4", "5", 1)},
+	w.ExpectRejection(dialin.Config{
+		URL: w.RoundRobinURLs(2), Name: "Twins", Configuration: strings.Replace(first, "4", "5", 1),
+	},
 		"Function 'Twins' already has registered clients with a different configuration. All WebSocket clients")
 	for name, want := range map[string]string{
 		" ":                    "Invalid register payload: functionName is required.",
@@ -38,18 +40,18 @@ func testRejectedRegistrations(w harness.WorkerCluster) {
 		"deployed.integration": "is already declared as a Kubernetes deployment",
 		"my job":               "may have letters, digits",
 	} {
-		w.WantRejected(dialin.Config{URL: w.EdgeURLs(1), Name: name}, want)
+		w.ExpectRejection(dialin.Config{URL: w.RoundRobinURLs(1), Name: name}, want)
 	}
 	ws := w.RegisterRaw("once")
 	got := harness.SendAndReceive(ws, harness.RegisterMessage("twice"))
 	if !strings.Contains(got, `"success":false,"error":"This connection is already registered."`) {
 		w.T.Errorf("a second registration: %s", got)
 	}
-	w.WantStatus(0, http.MethodGet, "/status-function/twice", nil, 404)
+	w.ExpectStatus(0, http.MethodGet, "/status-function/twice", nil, 404)
 }
 
 func testInvalidWorkerMessages(w harness.WorkerCluster) {
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "bystander", Sync: harness.EchoHandler})
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bystander", Sync: harness.EchoHandler})
 	ws := w.RegisterRaw("sloppy")
 	for _, frame := range [][]byte{
 		{}, {0x21, 'a'}, dialin.Frame(0x21, "nobody", []byte("a")), dialin.Frame(0x77, "", nil),
@@ -85,7 +87,7 @@ func testInvalidWorkerMessages(w harness.WorkerCluster) {
 		if harness.SendAndReceive(ws, "") != c.want {
 			w.T.Errorf("%s: %s, want %s", what, harness.SendAndReceive(ws, ""), c.want)
 		}
-		w.WantStatus(0, http.MethodGet, "/function/bystander/", nil, 200)
+		w.ExpectStatus(0, http.MethodGet, "/function/bystander/", nil, 200)
 	}
 }
 
@@ -100,17 +102,17 @@ func testRegistrationTimeout(w harness.WorkerCluster) {
 func testWorkerMessageSizeLimit(w harness.WorkerCluster) {
 	sizes := make(chan int, 10)
 	config := dialin.Config{
-		URL: w.EdgeURLs(0), Name: "narrow", Configuration: `{"subscribeEvents":["heavy"]}`,
+		URL: w.RoundRobinURLs(0), Name: "narrow", Configuration: `{"subscribeEvents":["heavy"]}`,
 		Async: func(c dialin.Call) int { sizes <- len(c.Body); return 200 },
 		Event: func(c dialin.Call) { sizes <- len(c.Body) },
 	}
 	older := w.StartWorker(config)
 	for path, status := range map[string]int{"/async-function/narrow/": 202, "/publish-event/heavy/": 204} {
-		_, got := w.WantStatus(1, http.MethodPost, path, make([]byte, 900_000), 413)
+		_, got := w.ExpectStatus(1, http.MethodPost, path, make([]byte, 900_000), 413)
 		if !strings.Contains(got, "1048576") || !strings.Contains(got, "?maxMessage=") {
 			w.T.Errorf("%s: %s", path, got)
 		}
-		w.WantStatus(1, http.MethodPost, path, make([]byte, 780_000), status)
+		w.ExpectStatus(1, http.MethodPost, path, make([]byte, 780_000), status)
 		if harness.Receive(w.T, sizes) != 780_000 {
 			w.T.Errorf("%s: the body is not whole", path)
 		}
@@ -129,7 +131,9 @@ func testWorkerMessageSizeLimit(w harness.WorkerCluster) {
 }
 
 func testExternalWorkers(w harness.WorkerCluster, keys string) {
-	basic := http.Header{"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("x:"+harness.PartnerKey))}}
+	basic := http.Header{
+		"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("x:"+harness.PartnerAPIKey))},
+	}
 	for _, c := range []struct {
 		what, query string
 		from        net.IP
@@ -140,8 +144,8 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 		{"a wrong key", "?key=0123456789abcdef0123", harness.ExternalIP, nil, 401},
 		{"a page on this machine", "", nil, http.Header{"Origin": {"https://example.org"}}, 401},
 		{"a key as password", "", harness.ExternalIP, basic, 101},
-		{"a key in our header", "", harness.ExternalIP, http.Header{"SlimFaas-Api-Key": {harness.PartnerKey}}, 101},
-		{"a bearer", "", harness.ExternalIP, http.Header{"Authorization": {"Bearer " + harness.PartnerKey}}, 101},
+		{"a key in our header", "", harness.ExternalIP, http.Header{"SlimFaas-Api-Key": {harness.PartnerAPIKey}}, 101},
+		{"a bearer", "", harness.ExternalIP, http.Header{"Authorization": {"Bearer " + harness.PartnerAPIKey}}, 101},
 	} {
 		if _, status := w.DialWebSocket(w.WorkerURL(0)+c.query, c.from, c.header); status != c.want {
 			w.T.Errorf("%s: %d, want %d", c.what, status, c.want)
@@ -153,13 +157,13 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 			URL: func() string { return url }, From: harness.ExternalIP, Name: name, Sync: harness.EchoHandler,
 		}
 	}
-	w.WantRejected(configWithKey(harness.PartnerKey, "payroll"), "may register only billing, reports-*")
-	w.WantRejected(configWithKey(ciKey, "billing"), "may register no name")
-	w.StartWorker(configWithKey(harness.PartnerKey, "Reports-2"))
-	config := configWithKey(harness.PartnerKey, "billing")
+	w.ExpectRejection(configWithKey(harness.PartnerAPIKey, "payroll"), "may register only billing, reports-*")
+	w.ExpectRejection(configWithKey(ciKey, "billing"), "may register no name")
+	w.StartWorker(configWithKey(harness.PartnerAPIKey, "Reports-2"))
+	config := configWithKey(harness.PartnerAPIKey, "billing")
 	config.Configuration = `{"defaultVisibility":"Privat","pathsStartWithVisibility":{"/open":"Public"}}`
 	partner := w.StartWorker(config)
-	w.WantStatus(0, http.MethodGet, "/function/billing/", nil, 200)
+	w.ExpectStatus(0, http.MethodGet, "/function/billing/", nil, 200)
 	external := http.Client{Transport: &http.Transport{
 		DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: harness.ExternalIP}}).DialContext, DisableKeepAlives: true,
 	}}
@@ -177,7 +181,7 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 	})
 	w.WaitForReadyWorkers("billing", harness.Exactly(0))
 	for _, name := range w.Cluster.Names("") {
-		if strings.Contains(w.Cluster.Log(name), harness.PartnerKey) {
+		if strings.Contains(w.Cluster.Log(name), harness.PartnerAPIKey) {
 			w.T.Errorf("the log of %s has the key", name)
 		}
 	}

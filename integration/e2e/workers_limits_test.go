@@ -42,7 +42,7 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 			harness.Sleep(2 * time.Millisecond)
 		}
 		w.StartWorker(dialin.Config{
-			URL: w.EdgeURLs(i), Name: "limited",
+			URL: w.RoundRobinURLs(i), Name: "limited",
 			Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
 			Sync:          func(*dialin.Exchange) { work() },
 			Async: func(dialin.Call) int {
@@ -55,7 +55,7 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 		})
 	}
 	w.WaitForReadyWorkers("limited", harness.Exactly(3))
-	calls := harness.NewChaos(w.T).Size(100, 1000)
+	calls := harness.NewChaos(w.T).ChooseSize(100, 1000)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer release()
@@ -71,7 +71,7 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 	waitUntil := func(what string, cond func() bool) {
 		w.Cluster.Eventually(harness.WorkerTimeout, what, func() error {
 			if !cond() {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
@@ -98,7 +98,7 @@ func startWorkerPair(
 	held, release := context.WithCancel(w.T.Context())
 	entered, firstCalls := make(chan struct{}, 10), &atomic.Int64{}
 	first = w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstCalls.Add(1) },
+		URL: w.RoundRobinURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstCalls.Add(1) },
 		Async: func(dialin.Call) int {
 			firstCalls.Add(1)
 			entered <- struct{}{}
@@ -108,7 +108,9 @@ func startWorkerPair(
 	})
 	id = w.Enqueue(1, name+"/", nil)
 	harness.Receive(w.T, entered)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(dialin.Call) int {
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(
+		dialin.Call,
+	) int {
 		return 201
 	}})
 	w.WaitForReadyWorkers(name, harness.Exactly(2))
@@ -123,10 +125,10 @@ func testBlockedWorker(w harness.WorkerCluster) {
 	unblock := sync.OnceFunc(first.Blocked.Unlock)
 	defer unblock()
 	// Longer than the timeout for a dead connection.
-	deadline := time.Now().Add(time.Duration(harness.NewChaos(w.T).Size(14, 60)) * time.Second)
+	deadline := time.Now().Add(time.Duration(harness.NewChaos(w.T).ChooseSize(14, 60)) * time.Second)
 	w.WaitForReadyWorkers("blocked", harness.Exactly(1))
 	for edge := 0; edge < 3 || time.Now().Before(deadline); edge++ {
-		w.WantStatus(edge%3, http.MethodPost, "/function/blocked/", nil, 200)
+		w.ExpectStatus(edge%3, http.MethodPost, "/function/blocked/", nil, 200)
 		w.WaitForCallState(w.Enqueue(edge%3, "blocked/", nil), "Succeeded")
 		harness.Sleep(250 * time.Millisecond)
 	}

@@ -26,7 +26,7 @@ import (
 // other.
 func TestWorkers(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
-	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerKey+"\nci "+ciKey+"\n"), 0o600))
+	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerAPIKey+"\nci "+ciKey+"\n"), 0o600))
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 3, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "deployed"}),
 		Env: []string{
@@ -60,7 +60,7 @@ func TestWorkers(t *testing.T) {
 }
 
 func testWorkerSyncCalls(w harness.WorkerCluster) {
-	worker := w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "Mirror", Sync: func(x *dialin.Exchange) {
+	worker := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "Mirror", Sync: func(x *dialin.Exchange) {
 		body, _ := io.ReadAll(x)
 		x.Start(201, `{"x-seen":["a","b"],"Content-Type":"text/plain","SlimFaas-Outcome":["gone"]}`)
 		_, _ = fmt.Fprintf(x, "%s %s %s %q %q %s",
@@ -68,16 +68,16 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 	}})
 	for edge := range 3 {
 		host := strings.TrimPrefix(w.Cluster.URL(edge), "http://")
-		header, got := w.WantStatus(edge, http.MethodGet, "/function/MIRROR/api/do?a=b", nil, 201)
+		header, got := w.ExpectStatus(edge, http.MethodGet, "/function/MIRROR/api/do?a=b", nil, 201)
 		if want := fmt.Sprintf(`GET api/do ?a=b [] [%q] `, host); got != want ||
 			!slices.Equal(header["X-Seen"], []string{"a", "b"}) || header.Get("Content-Type") != "text/plain" {
 			w.T.Errorf("edge %d: %q with %v, want %q", edge, got, header, want)
 		}
-		_, got = w.WantStatus(edge, http.MethodPost, "/function/mirror", []byte("cat"), 201)
+		_, got = w.ExpectStatus(edge, http.MethodPost, "/function/mirror", []byte("cat"), 201)
 		if got != fmt.Sprintf(`POST   ["3"] [%q] cat`, host) {
 			w.T.Errorf("edge %d: %q", edge, got)
 		}
-		w.WantStatus(edge, http.MethodHead, "/function/mirror/", nil, 201)
+		w.ExpectStatus(edge, http.MethodHead, "/function/mirror/", nil, 201)
 		// A caller cannot make a sync call look like an async call.
 		forged := http.Header{"SlimFaas-Element-Id": {"x"}, "Slimfaas-Event": {"x"}}
 		if status, body, err := w.Cluster.Do(edge, http.MethodGet, "/function/mirror/", forged, nil); status != 201 {
@@ -86,8 +86,8 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 	}
 	harness.Must(w.T, worker.Send(websocket.TextMessage, []byte(`{"type":5,"correlationId":"p","payload":null}`)))
 	w.WaitForWorker(worker, "the ping gets a response", func(h dialin.History) bool { return h.Pongs == 1 })
-	w.WantStatus(1, http.MethodPost, "/wake-function/mirror", nil, http.StatusNoContent)
-	if _, got := w.WantStatus(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "which dial in") {
+	w.ExpectStatus(1, http.MethodPost, "/wake-function/mirror", nil, http.StatusNoContent)
+	if _, got := w.ExpectStatus(1, http.MethodGet, "/explain/mirror", nil, 200); !strings.Contains(got, "which dial in") {
 		w.T.Errorf("explain: %s", got)
 	}
 	if out, err := harness.RunEdgeClient(w.T, w.Cluster.URL(2), "", "ls"); err != nil || !strings.Contains(out, "mirror") {
@@ -97,14 +97,14 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 	w.StartWorker(dialin.Config{URL: func() string {
 		return "ws" + w.Cluster.URL(1)[len("http"):] + "/ws"
 	}, Name: "entry"})
-	w.WantStatus(0, http.MethodGet, "/function/entry/", nil, 500)
+	w.ExpectStatus(0, http.MethodGet, "/function/entry/", nil, 500)
 }
 
 func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 	calls, events := make(chan dialin.Call, 10), make(chan dialin.Call, 10)
 	for edge := range 2 {
 		w.StartWorker(dialin.Config{
-			URL: w.EdgeURLs(edge), Name: "later", Event: func(c dialin.Call) { events <- c },
+			URL: w.RoundRobinURLs(edge), Name: "later", Event: func(c dialin.Call) { events <- c },
 			Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[0]}}`, `"subscribeEvents":["a b,c"]`),
 			Async: func(c dialin.Call) int {
 				calls <- c
@@ -121,7 +121,7 @@ func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 			w.T.Errorf("edge %d: the worker got %.300s", edge, fmt.Sprintf("%+v", c))
 		}
 		w.WaitForCallState(id, "Succeeded")
-		w.WantStatus(edge, http.MethodPost, "/publish-event/a%20b,c/x?y", body, http.StatusNoContent)
+		w.ExpectStatus(edge, http.MethodPost, "/publish-event/a%20b,c/x?y", body, http.StatusNoContent)
 		for range 2 {
 			e := harness.Receive(w.T, events)
 			if e.EventName != "a b,c" || e.Path != "x" || e.Query != "?y" || !bytes.Equal(e.Body, body) {
@@ -144,11 +144,11 @@ func testWorkerAsyncCallsAndEvents(w harness.WorkerCluster) {
 func testWorkerCallbacks(w harness.WorkerCluster) {
 	calls := make(chan dialin.Call, 10)
 	worker := w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0, 1), Name: "patient",
+		URL: w.RoundRobinURLs(0, 1), Name: "patient",
 		Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[3600]}}`),
 		Async:         func(c dialin.Call) int { calls <- c; return 202 },
 	})
-	unrelated := w.StartWorker(dialin.Config{URL: w.EdgeURLs(2), Name: "meddler"})
+	unrelated := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(2), Name: "meddler"})
 	same := w.Enqueue(2, "patient/", nil)
 	harness.Must(w.T, worker.Callback(harness.Receive(w.T, calls).ElementID, 200))
 	w.WaitForCallState(same, "Succeeded")
@@ -168,14 +168,14 @@ func testWorkerCallbacks(w harness.WorkerCluster) {
 	// While the attempt is running on one worker, another connection reports its failure.
 	failed := w.Enqueue(2, "patient/", nil)
 	harness.Receive(w.T, calls)
-	other := w.StartWorker(dialin.Config{URL: w.EdgeURLs(2), Name: "patient", Configuration: worker.Configuration})
+	other := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(2), Name: "patient", Configuration: worker.Configuration})
 	harness.Must(w.T, other.Callback(failed, 404))
 	w.WaitForCallState(failed, "Dead")
 }
 
 func testWorkerLargeBodies(w harness.WorkerCluster) {
 	waits := make(chan *dialin.Exchange, 1)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
 		switch x.Path {
 		case "wait":
 			waits <- x
@@ -201,7 +201,7 @@ func testWorkerLargeBodies(w harness.WorkerCluster) {
 	for edge := range 2 {
 		address := strings.TrimPrefix(w.Cluster.URL(edge), "http://")
 		unfinished := "POST /function/bulk/early HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nabc"
-		if status := harness.RawStatus(w.T, address, unfinished); status != 403 {
+		if status := harness.SendRawRequest(w.T, address, unfinished); status != 403 {
 			w.T.Errorf("edge %d: a response before the end of the body is %d", edge, status)
 		}
 		caller := harness.DialRaw(w.T, address, "GET /function/bulk/wait HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -215,7 +215,7 @@ func testWorkerLargeBodies(w harness.WorkerCluster) {
 // beyond the timeout.
 func testWorkerBrokenResponses(w harness.WorkerCluster) {
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0), Name: "shaky", Configuration: harness.WorkerConfig(`{"DefaultSync":{"HttpTimeout":3}}`),
+		URL: w.RoundRobinURLs(0), Name: "shaky", Configuration: harness.WorkerConfig(`{"DefaultSync":{"HttpTimeout":3}}`),
 		Sync: func(x *dialin.Exchange) {
 			x.Mute = true
 			switch x.Path {
@@ -256,9 +256,9 @@ func testWorkerBrokenResponses(w harness.WorkerCluster) {
 // testCallsWaitForAbsentWorker checks that calls wait for the next worker, which may have a different
 // configuration.
 func testCallsWaitForAbsentWorker(w harness.WorkerCluster) {
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "absent"}).Stop()
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "absent"}).Stop()
 	w.WaitForReadyWorkers("absent", harness.Exactly(0))
-	if _, list := w.WantStatus(1, http.MethodGet, "/status-functions", nil, 200); strings.Contains(list, "absent") {
+	if _, list := w.ExpectStatus(1, http.MethodGet, "/status-functions", nil, 200); strings.Contains(list, "absent") {
 		w.T.Errorf("a function that cannot be woken is listed, so a client would wait for it: %s", list)
 	}
 	id, result := w.Enqueue(1, "absent/", nil), make(chan string, 1)
@@ -268,12 +268,12 @@ func testCallsWaitForAbsentWorker(w harness.WorkerCluster) {
 	}()
 	w.Cluster.Eventually(harness.WorkerTimeout, "the sync call waits", func() error {
 		if _, body, _ := w.Cluster.Get(1, "/metrics"); !strings.Contains(string(body), `parked{function="absent"} 1`) {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(2), Name: "absent", Configuration: `{"numberParallelRequest":3}`,
+		URL: w.RoundRobinURLs(2), Name: "absent", Configuration: `{"numberParallelRequest":3}`,
 		Sync: harness.EchoHandler, Async: func(dialin.Call) int { return 200 },
 	})
 	if got := harness.Receive(w.T, result); got != "200 back <nil>" {
@@ -287,12 +287,12 @@ func testJobRunAsWorker(w harness.WorkerCluster) {
 	jobs.WaitForJob("batch")
 	run := jobs.StartRun("batch", `{"Args":["--ws-mode"]}`)
 	w.WaitForReadyWorkers("fibonacci-batch-ws", harness.Exactly(1))
-	_, got := w.WantStatus(1, http.MethodPost, "/function/fibonacci-batch-ws/", []byte(`{"n":10}`), 200)
+	_, got := w.ExpectStatus(1, http.MethodPost, "/function/fibonacci-batch-ws/", []byte(`{"n":10}`), 200)
 	if !strings.Contains(got, `"fibonacci":55`) {
 		w.T.Errorf("the demo returned %s", got)
 	}
 	w.WaitForCallState(w.Enqueue(2, "fibonacci-batch-ws/", []byte("10")), "Succeeded")
-	w.WantStatus(2, http.MethodPost, "/publish-event/fibo-public/", []byte("hello"), http.StatusNoContent)
+	w.ExpectStatus(2, http.MethodPost, "/publish-event/fibo-public/", []byte("hello"), http.StatusNoContent)
 	w.Cluster.Eventually(harness.WorkerTimeout, "the run prints the event", func() error {
 		_, log, err := w.Cluster.Get(0, "/job/batch/"+run+"/logs")
 		if !strings.Contains(string(log), "event fibo-public: hello") {

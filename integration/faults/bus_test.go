@@ -44,7 +44,7 @@ func TestChaosB1BusOutage(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	rec := harness.NewRecords(t)
 	sleeper := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "600"}
-	rounds := chaos.Size(2, 20)
+	rounds := chaos.ChooseSize(2, 20)
 	functions := []harness.Function{{Name: "warm", Annotations: map[string]string{"ReplicasMin": "1"}}}
 	for i := range 2*rounds + 1 {
 		functions = append(functions, harness.Function{Name: fmt.Sprintf("cold%d", i), Annotations: sleeper})
@@ -62,7 +62,7 @@ func TestChaosB1BusOutage(t *testing.T) {
 		}
 		c.Eventually(20*time.Second, name+" has its call", func() error {
 			if len(rec.Requests(t, name)) == 0 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
@@ -103,8 +103,8 @@ func TestChaosB1BusOutage(t *testing.T) {
 		// Vary the phase within the poll interval.
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, time.Second))
 	}
-	if chaos.Full { // outlast every session and digest timeout
-		harness.Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.Size(100, 100)) / 100)))
+	if chaos.IsFullSize { // outlast every session and digest timeout
+		harness.Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.ChooseSize(100, 100)) / 100)))
 	}
 	links.Heal()
 	harness.Sleep(2 * time.Second)
@@ -140,7 +140,7 @@ func TestChaosB2UnreliableBus(t *testing.T) {
 	))
 	links.InjectFaults(cluster.MessageFaults{Lose: 0.3, Double: 0.3, Reorder: 0.3})
 	var ledger history.Ledger
-	for round := range chaos.Size(1, 20) {
+	for round := range chaos.ChooseSize(1, 20) {
 		for i := range 100 {
 			ledger.Add(harness.Enqueue(c, i%2, "work", fmt.Sprintf("%d-%d", round, i), "&ms=5"))
 		}
@@ -149,14 +149,14 @@ func TestChaosB2UnreliableBus(t *testing.T) {
 			t.Errorf("a cold call: %v", err)
 		}
 		c.Eventually(30*time.Second, "both sleep again", func() error {
-			return errors.Join(harness.CheckAsleep(c, "work")(), harness.CheckAsleep(c, "cold")())
+			return errors.Join(harness.AsleepCondition(c, "work")(), harness.AsleepCondition(c, "cold")())
 		})
 	}
 	report := harness.CheckLedger(t, c, rec, "work", &ledger)
 	if report.Again > 0 {
 		t.Errorf("%d deliveries were repeated although no process died", report.Again)
 	}
-	if cut := rec.Interrupted(t, "work"); len(cut) > 0 {
+	if cut := rec.InterruptedRequests(t, "work"); len(cut) > 0 {
 		t.Errorf("%d calls were interrupted by a sleep", len(cut))
 	}
 	t.Logf("%d messages lost, %d doubled, %d reordered", links.Lost.Load(), links.Doubled.Load(), links.Reordered.Load())
@@ -261,7 +261,7 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 	harness.WaitForReadyReplicas(c, "work", 1)
 	harness.WaitForReadyReplicas(c, "poison", 1)
 	var ledger history.Ledger
-	poisoned := chaos.Size(2, 50)
+	poisoned := chaos.ChooseSize(2, 50)
 	var ids []string
 	for i := range poisoned {
 		a := harness.Enqueue(c, 1, "poison", fmt.Sprintf("%d-0", i), "&die=1&ms=20")
@@ -270,7 +270,7 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 		}
 		ids = append(ids, a.ID)
 	}
-	deaths := chaos.Size(2, 50)
+	deaths := chaos.ChooseSize(2, 50)
 	for i := range deaths {
 		for j := range 20 {
 			ledger.Add(harness.Enqueue(c, 1, "work", fmt.Sprintf("%d-%d", i, j), "&ms=400"))
@@ -278,7 +278,7 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 		before := len(rec.Requests(t, "work"))
 		c.Eventually(45*time.Second, "calls are in flight", func() error { // restart backoff can reach 30 s
 			if len(rec.Requests(t, "work")) < before+1 && before < 20*(i+1) {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})

@@ -17,14 +17,14 @@ import (
 func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 	harness.LimitedParallel(t)
 	const skewed = "queue-0"
-	programs := harness.NewQueueBinaries(t)
+	programs := harness.NewQueueBinarySelector(t)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Prelude:   map[string]string{"queue": programs.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
-	data.Want("POST sets/week?ttl=604800000", "x", http.StatusOK, harness.AnyBody)
+	data.Expect("POST sets/week?ttl=604800000", "x", http.StatusOK, harness.AnyBody)
 
 	const problem = "The clock of the queue node queue-0 is ahead."
 	c.Eventually(30*time.Second, "ls reports the skew", func() error {
@@ -32,7 +32,7 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 		ls.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))
 		out, _ := ls.CombinedOutput() // the exit code may be nonzero because of the problem
 		if !strings.Contains(string(out), problem) {
-			return fmt.Errorf("%w: %s", harness.ErrNotYet, out)
+			return fmt.Errorf("%w: %s", harness.ErrConditionNotMet, out)
 		}
 		return nil
 	})
@@ -47,11 +47,11 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 
 	for range 2 {
 		c.Kill(harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())
-		if call := harness.CheckDelaysWork(t, c, "key"); time.Until(call.EnqueuedAt) > time.Minute {
+		if call := harness.CheckDelayedCalls(t, c, "key"); time.Until(call.EnqueuedAt) > time.Minute {
 			t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 		}
 	}
-	data.Want("GET sets/week", "", http.StatusOK, "x")
+	data.Expect("GET sets/week", "", http.StatusOK, "x")
 	c.WaitForAgreement(30 * time.Second)
 	if log := c.Log(skewed); !strings.Contains(log, "clocks of two nodes differ") || strings.Contains(log, "dispatching") {
 		t.Errorf("the skewed node should warn, and never dispatch:\n%s", log)
@@ -60,10 +60,10 @@ func TestSkewedQueueNodeIsReportedAndDoesNotLead(t *testing.T) {
 
 func TestSingleNodeRecoversFromClockThatWasAhead(t *testing.T) {
 	harness.LimitedParallel(t)
-	programs := harness.NewQueueBinaries(t)
+	programs := harness.NewQueueBinarySelector(t)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), "queue-0")
 	c := cluster.Start(t, cluster.Options{
-		Queues: 1, Prelude: map[string]string{"queue": programs.Prelude()},
+		Queues: 1, Prelude: map[string]string{"queue": programs.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Extra:     "jobs:\n  hello:\n    command: [echo, hello]\n    annotations: {SlimFaas/Job: \"true\"}\n",
 	})
@@ -74,8 +74,8 @@ func TestSingleNodeRecoversFromClockThatWasAhead(t *testing.T) {
 	soon, later := harness.EnqueueWork(c, "3s", ""), harness.EnqueueWork(c, "1h", "early")
 
 	programs.Use("", "queue-0")
-	harness.RestartNode(c, "queue-0")
-	if call := harness.CheckDelaysWork(t, c, "late"); time.Until(call.EnqueuedAt) > time.Minute {
+	harness.RestartQueueNode(c, "queue-0")
+	if call := harness.CheckDelayedCalls(t, c, "late"); time.Until(call.EnqueuedAt) > time.Minute {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
 	harness.WaitForCallState(c, soon, "Succeeded")
@@ -84,15 +84,15 @@ func TestSingleNodeRecoversFromClockThatWasAhead(t *testing.T) {
 		t.Errorf("the idempotency key gave the calls %s and %s", later, again)
 	}
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
-	data.Want("POST sets/long?ttl=3600000", "x", http.StatusOK, harness.AnyBody)
-	data.Want("POST sets/short?ttl=500", "x", http.StatusOK, harness.AnyBody)
+	data.Expect("POST sets/long?ttl=3600000", "x", http.StatusOK, harness.AnyBody)
+	data.Expect("POST sets/short?ttl=500", "x", http.StatusOK, harness.AnyBody)
 	data.WaitForExpiry("sets/short")
-	data.Want("GET sets/long", "", http.StatusOK, "x")
+	data.Expect("GET sets/long", "", http.StatusOK, "x")
 	if os.Getenv("SLIMFAAS_FULL") == "1" { // the next due time is up to a minute away
 		c.Eventually(90*time.Second, "the schedule starts a run", func() error {
 			_, body, err := c.Get(0, "/job/hello")
 			if err == nil && !strings.Contains(string(body), "Succeeded") {
-				err = fmt.Errorf("%w: %s", harness.ErrNotYet, body)
+				err = fmt.Errorf("%w: %s", harness.ErrConditionNotMet, body)
 			}
 			return err
 		})

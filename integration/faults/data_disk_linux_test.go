@@ -25,7 +25,7 @@ func TestDataWritesReportFullDisk(t *testing.T) {
 	testkit.NewFragileDisk(t, dir)
 	c := cluster.Start(t, cluster.Options{State: state, Queues: 1, Functions: "  {}"})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
-	data.Want("POST sets/kept", "x", http.StatusOK, harness.AnyBody)
+	data.Expect("POST sets/kept", "x", http.StatusOK, harness.AnyBody)
 
 	filler, err := os.Create(filepath.Join(dir, "filler"))
 	harness.Must(t, err)
@@ -39,17 +39,17 @@ func TestDataWritesReportFullDisk(t *testing.T) {
 			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, size))
 		}
 		if got := data.Do("DELETE sets/other", ""); !strings.Contains(got.Body, "the disk of the queue node queue-0 is") {
-			return fmt.Errorf("%w: %v", harness.ErrNotYet, got)
+			return fmt.Errorf("%w: %v", harness.ErrConditionNotMet, got)
 		}
 		return nil
 	})
-	data.Want("POST sets/counter/incr", "", http.StatusServiceUnavailable, "% full")
-	data.Want("GET sets/kept", "", http.StatusOK, "x")
+	data.Expect("POST sets/counter/incr", "", http.StatusServiceUnavailable, "% full")
+	data.Expect("GET sets/kept", "", http.StatusOK, "x")
 
 	harness.Must(t, filler.Truncate(0))
 	c.Eventually(30*time.Second, "writes work again", func() error {
 		if got := data.Do("POST sets/counter/incr", ""); got.Body != "1" {
-			return fmt.Errorf("%w: %v", harness.ErrNotYet, got)
+			return fmt.Errorf("%w: %v", harness.ErrConditionNotMet, got)
 		}
 		return nil
 	})

@@ -39,9 +39,9 @@ func testReplacedVersionsAreFreed(data harness.DataClient) {
 	for range 16 {
 		writers.Go(func() {
 			for range versions / 16 {
-				data.Want("PUT files/frame", content, 200, "frame")
-				data.Want("HEAD files/frame", "", 200, "")
-				data.Want("GET files/frame", "", 206, content[:1], "Range: bytes=0-0")
+				data.Expect("PUT files/frame", content, 200, "frame")
+				data.Expect("HEAD files/frame", "", 200, "")
+				data.Expect("GET files/frame", "", 206, content[:1], "Range: bytes=0-0")
 			}
 		})
 	}
@@ -72,12 +72,12 @@ func testCurlUploadsAndResumes(data harness.DataClient) {
 func testInvalidIDErrorsStateTheRule(data harness.DataClient) {
 	const rule = "An id has 1 to 200 letters, digits, dots, underscores and hyphens."
 	for _, request := range []string{"POST sets/user:1", "GET sets/user:1", "PUT files/user:1", "PUT files/%20"} {
-		if got := data.Want(request, "", 400, `"Invalid id."`); got.Header.Get("SlimFaas-Detail") != rule {
+		if got := data.Expect(request, "", 400, `"Invalid id."`); got.Header.Get("SlimFaas-Detail") != rule {
 			data.T.Errorf("%s: %v", request, got.Header)
 		}
 	}
-	data.Want("POST sets/user/1", "", 404, rule)
-	data.Want("GET sets/user/1", "", 405, rule)
+	data.Expect("POST sets/user/1", "", 404, rule)
+	data.Expect("GET sets/user/1", "", 405, rule)
 }
 
 func testFilesKeepContentEncoding(data harness.DataClient) {
@@ -85,9 +85,9 @@ func testFilesKeepContentEncoding(data harness.DataClient) {
 	for _, size := range []int{100, 600_000} {
 		content := harness.RandomContent(size)
 		packed := harness.Gzipped(content)
-		data.Want("PUT files/packed", packed, 200, "packed", plain, "Content-Encoding: gzip")
-		data.WantEncoding("packed", packed, "gzip")
-		data.Want("GET files/packed", "", 416, "none of them", "Range: bytes=9999999-")
+		data.Expect("PUT files/packed", packed, 200, "packed", plain, "Content-Encoding: gzip")
+		data.ExpectEncoding("packed", packed, "gzip")
+		data.Expect("GET files/packed", "", 416, "none of them", "Range: bytes=9999999-")
 		if _, err := exec.LookPath("curl"); err == nil {
 			url := data.Cluster.URL(data.Edge) + "/data/files/packed"
 			out, err := exec.CommandContext(data.T.Context(), "curl", "-fsS", "--compressed", url).Output()
@@ -96,36 +96,36 @@ func testFilesKeepContentEncoding(data harness.DataClient) {
 			}
 		}
 	}
-	data.Want("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: gzip", "Content-Encoding: br")
-	data.WantEncoding("packed", "bytes", "gzip, br")
-	data.Want("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: identity")
-	data.WantEncoding("packed", "bytes", "")
-	data.Want("PUT files/packed", "bytes", 400, "Content-Encoding is a list", `Content-Encoding: "gzip"`)
+	data.Expect("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: gzip", "Content-Encoding: br")
+	data.ExpectEncoding("packed", "bytes", "gzip, br")
+	data.Expect("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: identity")
+	data.ExpectEncoding("packed", "bytes", "")
+	data.Expect("PUT files/packed", "bytes", 400, "Content-Encoding is a list", `Content-Encoding: "gzip"`)
 }
 
 func testCounterOptions(data harness.DataClient) {
-	expiry := func() string { return data.Want("GET sets?prefix=window", "", 200, harness.AnyBody).Body }
-	data.Want("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1", "Idempotency-Key: a")
+	expiry := func() string { return data.Expect("GET sets?prefix=window", "", 200, harness.AnyBody).Body }
+	data.Expect("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1", "Idempotency-Key: a")
 	created := expiry()
-	data.Want("POST sets/window/incrby?by=2&ttl=900000&ttlMode=create", "", 200, "3")
+	data.Expect("POST sets/window/incrby?by=2&ttl=900000&ttlMode=create", "", 200, "3")
 	if got := expiry(); got != created || strings.Contains(got, ":-1") {
 		data.T.Errorf("the counter was created as %s, and is now %s", created, got)
 	}
-	data.Want("POST sets/window/incr?ttl=600000", "", 422, harness.AnyBody, "Idempotency-Key: a")
-	data.Want("POST sets/window/incr?ttl=1&ttlMode=reset", "", 200, "4")
+	data.Expect("POST sets/window/incr?ttl=600000", "", 422, harness.AnyBody, "Idempotency-Key: a")
+	data.Expect("POST sets/window/incr?ttl=1&ttlMode=reset", "", 200, "4")
 	data.WaitForExpiry("sets/window")
-	data.Want("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1")
-	data.WantList("GET sets?prefix=window", "window=later")
+	data.Expect("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1")
+	data.ExpectList("GET sets?prefix=window", "window=later")
 
-	data.Want("POST sets/window/incr?ttlMode=create", "", 400, "needs a counter and a ttl")
-	data.Want("POST sets/window?ttl=1000&ttlMode=create", "1", 400, "needs a counter and a ttl")
-	data.Want("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode is reset")
+	data.Expect("POST sets/window/incr?ttlMode=create", "", 400, "needs a counter and a ttl")
+	data.Expect("POST sets/window?ttl=1000&ttlMode=create", "1", 400, "needs a counter and a ttl")
+	data.Expect("POST sets/window/incr?ttl=1000&ttlMode=nx", "", 400, "ttlMode is reset")
 
-	if got := data.Want("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"),
+	if got := data.Expect("POST sets/window/incr?by=5", "", 200, "2"); !strings.Contains(got.Header.Get("Warning"),
 		"Use incrby") {
 		data.T.Errorf("incr ignores by without a warning: %v", got.Header)
 	}
-	if got := data.Want("POST sets/window/incrby?by=5", "", 200, "7"); got.Header.Get("Warning") != "" {
+	if got := data.Expect("POST sets/window/incrby?by=5", "", 200, "7"); got.Header.Get("Warning") != "" {
 		data.T.Errorf("incrby warns: %v", got.Header)
 	}
 }

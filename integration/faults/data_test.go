@@ -110,13 +110,13 @@ func randomAccess(data harness.DataClient, values *history.Values, seen map[stri
 // keys.
 func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet) {
 	chaos := harness.NewChaos(t)
-	values, increments := history.NewValues(), int64(chaos.Size(1500, 100_000))
+	values, increments := history.NewValues(), int64(chaos.ChooseSize(1500, 100_000))
 	faultPhase, done := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer done()
 	var requests, unknowns, started atomic.Int64
-	interval := time.Duration(chaos.Size(200, 50)) * time.Millisecond
+	interval := time.Duration(chaos.ChooseSize(200, 50)) * time.Millisecond
 	for client := range 64 {
 		data, seen := harness.DataClient{T: t, Cluster: c, Edge: client % dataEdges}, map[string]uint64{}
 		clients.Go(func() {
@@ -137,13 +137,13 @@ func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.R
 					}
 				}
 				if faultPhase.Err() == nil { // spread the increments over the fault phase
-					harness.Sleep(rand.N(time.Duration(chaos.Size(1000, 70)) * time.Millisecond))
+					harness.Sleep(rand.N(time.Duration(chaos.ChooseSize(1000, 70)) * time.Millisecond))
 				}
 			}
 		})
 	}
-	faultDuration := time.Duration(chaos.Size(3, 10)) * time.Second
-	for fault := range chaos.Size(3, 9) {
+	faultDuration := time.Duration(chaos.ChooseSize(3, 10)) * time.Second
+	for fault := range chaos.ChooseSize(3, 9) {
 		harness.Sleep(time.Second)
 		switch leader := harness.WaitForHealthyQueue(c, time.Minute).GetLeader(); fault % 3 {
 		case 0:
@@ -164,7 +164,7 @@ func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.R
 	clients.Wait()
 	t.Logf("figure data: %d requests, %d of unknown outcome; %d of %d increments began during the faults",
 		requests.Load(), unknowns.Load(), during, increments)
-	harness.DataClient{T: t, Cluster: c, Edge: 0}.Want("GET sets/counted", "", 200, fmt.Sprint(increments))
+	harness.DataClient{T: t, Cluster: c, Edge: 0}.Expect("GET sets/counted", "", 200, fmt.Sprint(increments))
 	if err := values.Linearizable(); err != nil {
 		t.Error(err)
 	}
@@ -182,7 +182,7 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 	var mu sync.Mutex // guards leases and lastRejected
 	var leases []lease
 	lastRejected := map[uint64]time.Time{} // by holder's ETag: when the last rejected request was sent
-	want := harness.NewChaos(t).Size(9, 150)
+	want := harness.NewChaos(t).ChooseSize(9, 150)
 	var holders sync.WaitGroup
 	for holder := range 6 {
 		data := harness.DataClient{T: t, Cluster: c, Edge: holder % dataEdges}
@@ -231,16 +231,16 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 func testDownloadSurvivesReplaceAndFailover(data harness.DataClient) {
 	old := harness.RandomBody{Key: "read", Size: 24 << 20, Seed: 1}
 	data.MustPutFile(old, old.Size, "")
-	first := data.Want("POST sets/awaited", "first", 200, harness.AnyBody)
+	first := data.Expect("POST sets/awaited", "first", 200, harness.AnyBody)
 	waited := make(chan harness.DataResponse, 1)
 	go func() { waited <- data.Do("GET sets/awaited?wait=60s", "", "If-None-Match: "+first.Header.Get("ETag")) }()
-	data.WantFile(old, func() {
-		data.Want("POST files?id=read", "new", 200, "read")
+	data.ExpectFile(old, func() {
+		data.Expect("POST files?id=read", "new", 200, "read")
 		data.Cluster.Kill(harness.WaitForHealthyQueue(data.Cluster, time.Minute).GetLeader())
 		harness.WaitForHealthyQueue(data.Cluster, time.Minute)
 	})
-	data.Want("GET files/read", "", 200, "new")
-	data.Want("POST sets/awaited", "second", 200, harness.AnyBody, "Idempotency-Key: second")
+	data.Expect("GET files/read", "", 200, "new")
+	data.Expect("POST sets/awaited", "second", 200, harness.AnyBody, "Idempotency-Key: second")
 	// If the election takes more than 2 s on a busy machine, the response is 503.
 	if got := <-waited; got.Body != "second" && got.Status != http.StatusServiceUnavailable {
 		data.T.Errorf("the waiter got %v", got)
@@ -248,7 +248,7 @@ func testDownloadSurvivesReplaceAndFailover(data harness.DataClient) {
 }
 
 func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
-	data.Want("POST sets/old", "old", 200, harness.AnyBody, "Idempotency-Key: old")
+	data.Expect("POST sets/old", "old", 200, harness.AnyBody, "Idempotency-Key: old")
 	leader := harness.WaitForHealthyQueue(data.Cluster, time.Minute).GetLeader()
 	var resumes []func()
 	for _, node := range data.Cluster.Queues() {
@@ -258,7 +258,7 @@ func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
 	}
 	var asking sync.WaitGroup
 	for _, request := range []string{"GET sets/old", "GET sets", "GET files/read", "POST sets/old/incr"} {
-		asking.Go(func() { data.Want(request, "", 503, "SlimData is unavailable") })
+		asking.Go(func() { data.Expect(request, "", 503, "SlimData is unavailable") })
 	}
 	asking.Wait()
 	for _, resume := range resumes {
@@ -271,7 +271,7 @@ func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
 // Every acknowledged write must still be there.
 func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
-	values, files, largest := chaos.Size(100, 1000), chaos.Size(3, 20), int64(chaos.Size(3, 50))
+	values, files, largest := chaos.ChooseSize(100, 1000), chaos.ChooseSize(3, 20), int64(chaos.ChooseSize(3, 50))
 	var outcomes sync.Map // RandomBody → whether it was acknowledged; unknown outcomes are omitted
 	var writers sync.WaitGroup
 	write := func(
@@ -321,7 +321,7 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(time.Minute, "the queue is back", func() error {
 		if info, err := c.LeaderView(); err != nil || float64(info.GetCommitIndex()) <= before {
-			return fmt.Errorf("%v: %w", info, harness.ErrNotYet)
+			return fmt.Errorf("%v: %w", info, harness.ErrConditionNotMet)
 		}
 		return nil
 	})
@@ -331,13 +331,13 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		for edge := range dataEdges {
 			switch data := (harness.DataClient{T: t, Cluster: c, Edge: edge}); {
 			case acknowledged == false && isFile:
-				data.Want("GET files/"+b.Key, "", 404, harness.AnyBody)
+				data.Expect("GET files/"+b.Key, "", 404, harness.AnyBody)
 			case acknowledged == false:
-				data.Want("GET sets/"+b.Key, "", 404, harness.AnyBody)
+				data.Expect("GET sets/"+b.Key, "", 404, harness.AnyBody)
 			case isFile:
-				data.WantFile(b, nil)
+				data.ExpectFile(b, nil)
 			default:
-				data.Want("GET sets/"+b.Key, "", 200, b.Text())
+				data.Expect("GET sets/"+b.Key, "", 200, b.Text())
 			}
 		}
 		if acknowledged == false {
@@ -351,9 +351,9 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	capacity := chaos.Size(16, 256) * 1e6
+	capacity := chaos.ChooseSize(16, 256) * 1e6
 	environment := []string{fmt.Sprint("QUEUE_STORE_BYTES=", capacity), "EDGE_MAX_CONNECTIONS=20000"}
-	if !chaos.Full {
+	if !chaos.IsFullSize {
 		environment = append(environment, "QUEUE_UPLOAD_IDLE=5s", "EDGE_FILE_TRANSFERS=8")
 	}
 	c := cluster.Start(t, cluster.Options{
@@ -362,26 +362,26 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 
 	abandoning := harness.DataClient{T: t, Cluster: c, Edge: 1}
-	for i := range chaos.Size(100, 10_000) {
-		abandoning.StartUpload(fmt.Sprint("left-", i), 300<<10)
+	for i := range chaos.ChooseSize(100, 10_000) {
+		abandoning.StartPartialUpload(fmt.Sprint("left-", i), 300<<10)
 		if i == 10 {
 			data.WaitForUsedBytes(time.Minute, 256<<10, float64(capacity))
 		}
 	}
 	harness.LargeBodyClient{T: t, Cluster: c}.Submit(1,
 		harness.RandomBody{Key: "beside", Size: 3 << 20, Seed: 1}, 3<<20, "")
-	abandoning.Want("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
-	abandoning.WantList("GET files", "")
+	abandoning.Expect("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
+	abandoning.ExpectList("GET files", "")
 	c.Kill("edge-1") // so that the edge cannot discard the parts itself
 	killed := time.Now()
 	data.WaitForUsedBytes(time.Minute, 0, 0)
 	t.Logf("figure files: the parts of a dead edge were gone after %v", time.Since(killed).Round(time.Second))
 
-	size, files := int64(capacity/16), chaos.Size(48, 250)
+	size, files := int64(capacity/16), chaos.ChooseSize(48, 250)
 	largest, retries := int64(0), 0
 	for i := 0; i < files && !t.Failed(); {
 		b := harness.RandomBody{Key: fmt.Sprint("passes-", i), Size: size, Seed: uint64(i)}
-		switch got := data.PutFile(b, size, fmt.Sprint("&ttl=", chaos.Size(500, 3000))); got.Status {
+		switch got := data.PutFile(b, size, fmt.Sprint("&ttl=", chaos.ChooseSize(500, 3000))); got.Status {
 		case http.StatusOK:
 			i++
 		case http.StatusTooManyRequests, 0: // an early response may be lost with the connection
@@ -404,7 +404,8 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 		t.Errorf("a node's directory had %d bytes", largest)
 	}
 	// A small run does not fill the log, so check page reuse through the size of the state file.
-	if used := harness.NodeMetric(t, c, "queue-0", "slimfaas_queue_state_file_bytes"); used > float64(capacity)*2+16e6 {
+	if used := harness.QueueNodeMetric(t, c, "queue-0",
+		"slimfaas_queue_state_file_bytes"); used > float64(capacity)*2+16e6 {
 		t.Errorf("the state file has %.0f bytes", used)
 	}
 }

@@ -19,7 +19,7 @@ func TestChaosDependenciesStopAfterTheirDependents(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	const pairs = 20
 	recordExit := map[string]string{"RECORD_END": "1"}
-	rounds := chaos.Size(1, 5)
+	rounds := chaos.ChooseSize(1, 5)
 	idle := func() string { return strconv.Itoa(1 + chaos.IntN(8)) }
 	var functions []harness.Function
 	for i := range pairs {
@@ -53,7 +53,7 @@ func TestChaosDependenciesStopAfterTheirDependents(t *testing.T) {
 	}
 	callers.Wait()
 	for i := 1; i < pairs; i++ {
-		c.Eventually(time.Minute, "the pair sleeps", harness.CheckAsleep(c, fmt.Sprintf("db-%d", i)))
+		c.Eventually(time.Minute, "the pair sleeps", harness.AsleepCondition(c, fmt.Sprintf("db-%d", i)))
 	}
 	slept := 0
 	for i := range pairs {

@@ -33,7 +33,7 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	var gaps []time.Duration
-	for i := range chaos.Size(1, 50) {
+	for i := range chaos.ChooseSize(1, 50) {
 		victim := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		if i%2 == 1 {
 			victim = c.Queues()[chaos.IntN(len(c.Queues()))]
@@ -43,7 +43,7 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 		injectFsyncError(t, c, victim)
 		c.Eventually(20*time.Second, victim+" has started again", func() error {
 			if now := c.PID(victim); now == 0 || now == pid {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
@@ -72,7 +72,7 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 	})
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	var gaps []time.Duration
-	for range chaos.Size(1, 50) {
+	for range chaos.ChooseSize(1, 50) {
 		harness.WaitForHealthyQueue(c, 20*time.Second)
 		harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second)) // load before the fault
 		before, at := len(c.Log("queue-0")), load.rec.Now()
@@ -80,7 +80,7 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 		// Poll often, so that the failure is short.
 		err := testkit.Poll(t.Context(), 10*time.Second, time.Millisecond, func() error {
 			if !strings.Contains(c.Log("queue-0")[before:], "queue node failed") {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})

@@ -147,7 +147,7 @@ func workFunctionYAML(rec harness.Records) string {
 func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float64) {
 	t.Helper()
 	c.Eventually(30*time.Second, fmt.Sprintf("disk level %g on %s", want, node), func() error {
-		if got := harness.NodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
+		if got := harness.QueueNodeMetric(t, c, node, "slimfaas_queue_disk_level"); got != want {
 			return fmt.Errorf("level %g", got)
 		}
 		return nil
@@ -173,14 +173,14 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 
 	fillDisk(t, nodeDir(c, leader), 87)
 	waitForDiskLevel(t, c, leader, 1)
-	p := harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	p := harness.ExpectProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	if p.Outcome != "none" {
 		t.Errorf("a call refused for the disk reports outcome %q", p.Outcome)
 	}
 	fillDisk(t, nodeDir(c, leader), 92)
 	c.Eventually(10*time.Second, "another node leads", func() error {
 		if got := c.QueueLeader(0); got == leader {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
@@ -215,7 +215,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	for _, name := range names {
 		waitForDiskLevel(t, c, name, 1)
 	}
-	harness.WantProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
+	harness.ExpectProblem(t, c, http.MethodPost, "/async-function/work/full", nil, nil, http.StatusTooManyRequests)
 	for _, name := range names {
 		fillDisk(t, nodeDir(c, name), 0)
 	}
@@ -274,7 +274,7 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	}
 	mustRun(t, "fsfreeze", "-u", nodeDir(c, leader))
 	c.Eventually(20*time.Second, "the old leader follows", func() error {
-		if got := harness.NodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
+		if got := harness.QueueNodeMetric(t, c, leader, "slimfaas_queue_write_hanging_seconds"); got != 0 {
 			return fmt.Errorf("hanging for %g s", got)
 		}
 		status, body, err := adminGet(c, leader, "/ready")
@@ -385,8 +385,8 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 			return nil
 		})
 		c.Eventually(60*time.Second, fault.name+": rejoined", func() error {
-			if harness.NodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
-				return harness.ErrNotYet
+			if harness.QueueNodeMetric(t, c, victim, "slimfaas_queue_votes") != 1 {
+				return harness.ErrConditionNotMet
 			}
 			status, body, err := adminGet(c, victim, "/ready")
 			return harness.CheckStatus(status, http.StatusOK, body, err)

@@ -31,7 +31,7 @@ func TestEventLoopServesWarmCallsUnlessDisabled(t *testing.T) {
 				}
 				_, metrics, err := c.Get(0, "/metrics")
 				if found := loopCalls.FindSubmatch(metrics); found == nil || (string(found[1]) != "0") != wantLoop {
-					return fmt.Errorf("%w: %q", errors.Join(harness.ErrNotYet, err), found)
+					return fmt.Errorf("%w: %q", errors.Join(harness.ErrConditionNotMet, err), found)
 				}
 				return nil
 			})

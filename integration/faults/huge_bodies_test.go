@@ -49,7 +49,7 @@ func peakMemoryMiB(t *testing.T, pid int, reset bool) float64 {
 func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	size := int64(chaos.Size(24, 1024)) << 20
+	size := int64(chaos.ChooseSize(24, 1024)) << 20
 	var got atomic.Pointer[string]
 	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/down" {
@@ -58,7 +58,7 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 			}
 			body := harness.NewPatternReader(size)
 			_, _ = io.Copy(w, body)
-			sum := hex.EncodeToString(body.Sum.Sum(nil))
+			sum := hex.EncodeToString(body.Hash.Sum(nil))
 			got.Store(&sum)
 			return
 		}
@@ -114,7 +114,7 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 			if err != nil || resp.StatusCode != http.StatusOK {
 				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, read, err)
 			}
-			want := hex.EncodeToString(sent.Sum.Sum(nil))
+			want := hex.EncodeToString(sent.Hash.Sum(nil))
 			if !tc.up {
 				want = hex.EncodeToString(received.Sum(nil))
 				if read != size {
@@ -123,14 +123,14 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 			}
 			c.Eventually(10*time.Second, "the function has processed the whole body", func() error {
 				if sum := got.Load(); sum == nil || *sum != want {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
 			after := peakMemoryMiB(t, pid, false)
 			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f",
 				tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
-			if chaos.Full && after > before+50 {
+			if chaos.IsFullSize && after > before+50 {
 				t.Errorf("the edge took %.0f MiB more", after-before)
 			}
 		})

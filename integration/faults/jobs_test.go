@@ -23,7 +23,7 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	const parallel = 5
-	runs, kills := chaos.Size(60, 5000), chaos.Size(4, 100)
+	runs, kills := chaos.ChooseSize(60, 5000), chaos.ChooseSize(4, 100)
 	runLog := harness.NewRunLog(t)
 	rec := harness.NewRecords(t)
 	callback := harness.Function{Name: "told", Annotations: map[string]string{"NumberParallelRequest": "20"}}
@@ -192,7 +192,7 @@ func TestRunResultSurvivesScalerOutage(t *testing.T) {
 	}
 	c.Eventually(20*time.Second, "its process has exited", func() error {
 		if len(c.Names(run.Name)) > 0 {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
@@ -211,7 +211,7 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	const count = 100
-	rounds := chaos.Size(2, 20)
+	rounds := chaos.ChooseSize(2, 20)
 	runLog := harness.NewRunLog(t)
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: runLog.JobYAML(5)})
 	jobs := harness.JobClient{T: t, Cluster: c}
@@ -229,11 +229,11 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 		}
 		cron, since := harness.ScheduleDueNow()
 		minute := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
-		if chaos.Full {
+		if chaos.IsFullSize {
 			cron, since = harness.CronForMinute(minute.UTC()), ""
 		}
 		for part := range 4 {
-			if part == 2 && !chaos.Full { // the leader is about to start the runs scheduled so far
+			if part == 2 && !chaos.IsFullSize { // the leader is about to start the runs scheduled so far
 				injectFault()
 			}
 			schedules := make([]string, count/4)
@@ -246,7 +246,7 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 				t.Fatalf("scheduling: %d", status)
 			}
 		}
-		if chaos.Full {
+		if chaos.IsFullSize {
 			harness.Sleep(time.Until(minute) + chaos.RandomDuration(-2*time.Second, 500*time.Millisecond))
 			injectFault()
 		}

@@ -60,7 +60,7 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 		c.Kill(name)
 		c.Eventually(5*time.Second, name+" runs again", func() error {
 			if c.PID(name) == 0 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})

@@ -71,7 +71,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	}()
 	c.Eventually(time.Minute, "the call has begun", func() error {
 		if len(rec.Requests(t, "store")) == 0 {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
@@ -118,7 +118,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 			}
 			if calls.GetJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove ||
 				strings.Contains(e.Reason, reason) != wanted {
-				return fmt.Errorf("%w: %+v", harness.ErrNotYet, e)
+				return fmt.Errorf("%w: %+v", harness.ErrConditionNotMet, e)
 			}
 			epoch = e.Epoch
 			return nil
@@ -145,7 +145,7 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	}
 
 	runOperatorCommand(t, c, "resume", "store")
-	if s := calls.WaitForEnd(id, "Succeeded"); s.Tries != 1 {
+	if s := calls.WaitForFinalState(id, "Succeeded"); s.Tries != 1 {
 		t.Errorf("the call that waited: %+v", s)
 	}
 	status, body, err := c.Get(0, "/function/shop/")

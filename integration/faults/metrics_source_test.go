@@ -40,7 +40,7 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 	harness.WaitForReplicas(c, function, harness.Exactly(8))
 
 	faultDuration := 8 * time.Second // treating unknown as zero would scale down after 5 s
-	if chaos.Full {
+	if chaos.IsFullSize {
 		faultDuration = 2 * time.Minute
 	}
 	for _, fault := range []struct {

@@ -121,15 +121,15 @@ func TestOperateResizesQueueAndReplacesNodesUnderLoad(t *testing.T) {
 	load := startProducer(c, 3)
 	one, two := admin.StartNewNode("queue-1"), admin.StartNewNode("queue-2")
 	admin.MustRun("add", one, two)
-	admin.WantVoters("queue-0", "queue-1", "queue-2")
+	admin.ExpectVoters("queue-0", "queue-1", "queue-2")
 	three, four := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
 	admin.MustRun("add", three, four)
-	admin.WantVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
+	admin.ExpectVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	admin.MustRun("transfer", "--to", "queue-3") // the edge must follow to a node that is not in its configuration
 	admin.MustRun("remove", "queue-3", "queue-1")
 	admin.StopNode("queue-3")
 	admin.StopNode("queue-1")
-	admin.WantVoters("queue-0", "queue-2", "queue-4")
+	admin.ExpectVoters("queue-0", "queue-2", "queue-4")
 
 	rounds := 2 // a leader and a dead follower
 	if os.Getenv("SLIMFAAS_FULL") != "" {
@@ -195,7 +195,7 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 			}
 			cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), "restore", file)
 			cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir,
-				"QUEUE_MEMBERS="+strings.Join(admin.Members, ","))
+				"QUEUE_MEMBERS="+strings.Join(admin.MemberEntries, ","))
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("restore: %v %s", err, out)
 			}

@@ -293,7 +293,7 @@ func (l *queueLoad) waitForAck(after time.Duration, limit time.Duration) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.ackTimes) == 0 || l.ackTimes[len(l.ackTimes)-1] <= after {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})

@@ -26,14 +26,14 @@ func TestOperateAddedNodesSurviveKillsAndRejoin(t *testing.T) {
 
 	const victim = "queue-2"
 	admin.KillNode(victim)
-	harness.Must(t, os.RemoveAll(admin.AddedNodes[victim].Dir))
+	harness.Must(t, os.RemoveAll(admin.AddedNodes[victim].DataDir))
 	logOffset := len(admin.NodeLog(victim))
 	admin.LaunchNode(victim)
 	installation := admin.Status().Installation
 	if output := admin.WaitForExit(victim, logOffset); !strings.Contains(output, "queue rejoin "+installation) {
 		t.Errorf("a voter without its directory, with QUEUE_JOIN, reports: %s", output)
 	}
-	harness.Must(t, admin.RunOffline(victim, "rejoin", installation))
+	harness.Must(t, admin.RunOnDataDir(victim, "rejoin", installation))
 	admin.LaunchNode(victim)
 	admin.WaitUntilVoting(victim)
 	c.Kill("queue-0") // the two added nodes form the majority
@@ -42,10 +42,10 @@ func TestOperateAddedNodesSurviveKillsAndRejoin(t *testing.T) {
 	three, four := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
 	admin.MustRun("add", three, four)
 	admin.KillNode("queue-4")
-	harness.Must(t, os.RemoveAll(admin.AddedNodes["queue-4"].Dir))
+	harness.Must(t, os.RemoveAll(admin.AddedNodes["queue-4"].DataDir))
 	admin.MustRun("remove", "queue-4", "--allow-even") // a dead node whose directory is gone
 	admin.MustRun("remove", "queue-3")
-	admin.WantVoters("queue-0", "queue-1", "queue-2")
+	admin.ExpectVoters("queue-0", "queue-1", "queue-2")
 	admin.KillNode("queue-1") // while the removed node is still running
 	admin.LaunchNode("queue-1")
 	admin.WaitUntilVoting("queue-1")

@@ -53,7 +53,7 @@ func TestChaosQueue(t *testing.T) {
 // loadRate returns the operations per second of the queue load: the documented rate at full size, and
 // otherwise a rate that the race detector can sustain.
 func loadRate(chaos harness.Chaos) int {
-	if chaos.Full {
+	if chaos.IsFullSize {
 		return 1200
 	}
 	return 300
@@ -64,7 +64,7 @@ func testLeaderKilled(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
 	var gaps []time.Duration
-	for range chaos.Size(2, 200) {
+	for range chaos.ChooseSize(2, 200) {
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		harness.Sleep(chaos.RandomDuration(300*time.Millisecond, 1200*time.Millisecond)) // load before the fault
 		at := load.rec.Now()
@@ -83,7 +83,7 @@ func testNodesKilled(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
 	for _, part := range []struct{ victims, runs int }{
-		{1, chaos.Size(1, 200)}, {2, chaos.Size(1, 50)}, {3, chaos.Size(1, 50)},
+		{1, chaos.ChooseSize(1, 200)}, {2, chaos.ChooseSize(1, 50)}, {3, chaos.ChooseSize(1, 50)},
 	} {
 		var recoveryTimes []time.Duration
 		for range part.runs {
@@ -110,10 +110,10 @@ func testLeaderPaused(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 	longest := 4 * time.Second
-	if chaos.Full {
+	if chaos.IsFullSize {
 		longest = 15 * time.Second
 	}
-	for range chaos.Size(2, 100) {
+	for range chaos.ChooseSize(2, 100) {
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
 		stop := load.startStaleReadProbe(leader)
@@ -149,7 +149,7 @@ func TestChaosQ4Partitions(t *testing.T) {
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 
 	var gaps, acknowledged []time.Duration
-	for range chaos.Size(1, 100) {
+	for range chaos.ChooseSize(1, 100) {
 		before := harness.WaitForHealthyQueue(c, 20*time.Second)
 		leader := before.GetLeader()
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
@@ -176,7 +176,7 @@ func TestChaosQ4Partitions(t *testing.T) {
 	chaos.CheckDuration(t, "q4_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
 	gaps = nil
-	for range chaos.Size(2, 100) { // about 50 in each direction
+	for range chaos.ChooseSize(2, 100) { // about 50 in each direction
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		other := c.Queues()[chaos.IntN(3)]
 		for other == leader {
@@ -196,7 +196,7 @@ func TestChaosQ4Partitions(t *testing.T) {
 	chaos.CheckDuration(t, "q4_one_way_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
 	gaps = nil
-	for range chaos.Size(1, 50) {
+	for range chaos.ChooseSize(1, 50) {
 		harness.WaitForHealthyQueue(c, 20*time.Second)
 		order := chaos.Perm(3)
 		a, b := c.Queues()[order[0]], c.Queues()[order[1]]
@@ -210,7 +210,7 @@ func TestChaosQ4Partitions(t *testing.T) {
 	}
 	chaos.CheckDuration(t, "q4_bridge_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
 
-	for range chaos.Size(2, 120) { // flap once a second
+	for range chaos.ChooseSize(2, 120) { // flap once a second
 		network.Isolate(c.Queues()[chaos.IntN(3)])
 		harness.Sleep(500 * time.Millisecond)
 		network.Heal()
@@ -286,7 +286,7 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 		}
 	}
 	var gaps []time.Duration
-	for range chaos.Size(1, 20) {
+	for range chaos.ChooseSize(1, 20) {
 		for _, name := range c.Queues() {
 			harness.WaitForHealthyQueue(c, 20*time.Second)
 			harness.Sleep(500 * time.Millisecond)
@@ -294,7 +294,7 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(20*time.Second, name+" has started again", func() error {
 				if now := c.PID(name); now == 0 || now == pid {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -315,7 +315,7 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	const clients = 16
-	function, calls := newUndeliveredFunction(), int64(chaos.Size(200, 10_000))
+	function, calls := newUndeliveredFunction(), int64(chaos.ChooseSize(200, 10_000))
 	var ledger history.Ledger
 	var next, unknown, repeated atomic.Int64
 	var wg sync.WaitGroup

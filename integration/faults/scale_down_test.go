@@ -43,15 +43,15 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 		})
 	})
 	for _, function := range []string{"mixed", "single"} {
-		if cut := rec.Interrupted(t, function); len(cut) > 0 {
+		if cut := rec.InterruptedRequests(t, function); len(cut) > 0 {
 			t.Errorf("%d calls of %s were interrupted: %+v", len(cut), function, cut[0])
 		}
 	}
 }
 
 func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	rounds, longest := chaos.Size(1, 20), 4*time.Second
-	if chaos.Full {
+	rounds, longest := chaos.ChooseSize(1, 20), 4*time.Second
+	if chaos.IsFullSize {
 		longest = 20 * time.Second
 	}
 	randomLength := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
@@ -78,7 +78,7 @@ func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos harness.
 // not delay the stop of other replicas.
 func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	callLength := 20 * time.Second
-	if chaos.Full {
+	if chaos.IsFullSize {
 		callLength = 10 * time.Minute
 	}
 	short := harness.NewCallerPool(c, 2, "single", 200)

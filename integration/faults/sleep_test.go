@@ -90,7 +90,7 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 	}
 	wg.Wait()
 	for _, f := range []string{"busy", "drained"} {
-		if cut := rec.Interrupted(t, f); len(cut) > 0 {
+		if cut := rec.InterruptedRequests(t, f); len(cut) > 0 {
 			t.Errorf("%s was stopped with calls in flight: %+v", f, cut)
 		}
 	}
@@ -99,7 +99,7 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 		t.Errorf("a call after the takeovers: %v", err)
 	}
 	c.Eventually(60*time.Second, "one replica at last", replicas(1))
-	c.Eventually(60*time.Second, "it sleeps after its timeout", harness.CheckAsleep(c, "awake"))
+	c.Eventually(60*time.Second, "it sleeps after its timeout", harness.AsleepCondition(c, "awake"))
 	if took := time.Since(start); took < idle {
 		t.Errorf("asleep after %v, timeout %v", took, idle)
 	}
@@ -147,8 +147,8 @@ func TestBurstsAroundDrainLoseNoCall(t *testing.T) {
 	wg.Wait()
 	starts := 0
 	for _, f := range list {
-		c.Eventually(20*time.Second, f.Name+" sleeps", harness.CheckAsleep(c, f.Name))
-		if cut := rec.Interrupted(t, f.Name); len(cut) > 0 {
+		c.Eventually(20*time.Second, f.Name+" sleeps", harness.AsleepCondition(c, f.Name))
+		if cut := rec.InterruptedRequests(t, f.Name); len(cut) > 0 {
 			t.Errorf("%s: a replica was stopped with %d calls in flight: %+v", f.Name, len(cut), cut[0])
 		}
 		for _, r := range rec.All(t, f.Name) {

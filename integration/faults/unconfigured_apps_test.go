@@ -77,7 +77,7 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 
 	wantResponse("newer", "/", "Directory listing")
 	wantResponse("files", "/", "Directory listing")
-	c.Eventually(30*time.Second, "it sleeps", harness.CheckAsleep(c, "files"))
+	c.Eventually(30*time.Second, "it sleeps", harness.AsleepCondition(c, "files"))
 	c.Stop(syscall.SIGTERM)
 	c.Run()
 	wantResponse("files", "/", "Directory listing")

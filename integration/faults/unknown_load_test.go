@@ -70,7 +70,7 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		}
 	})
 	holdFault := func(duration time.Duration) {
-		if chaos.Full {
+		if chaos.IsFullSize {
 			duration = 2 * time.Minute
 		}
 		harness.Sleep(duration)

@@ -39,7 +39,7 @@ func publish(
 func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 	harness.LimitedParallel(t)
 	keys := filepath.Join(t.TempDir(), "keys")
-	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerKey+"\n"), 0o600))
+	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerAPIKey+"\n"), 0o600))
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}",
 		Env: []string{
@@ -53,10 +53,10 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 		events                  chan dialin.Call
 	}{
 		{name: "inside", visibility: "Private", internal: true},
-		{name: "billing", visibility: "Private", query: "?key=" + harness.PartnerKey},
+		{name: "billing", visibility: "Private", query: "?key=" + harness.PartnerAPIKey},
 		{name: "asks-private", visibility: "Private", external: true},
 		{name: "asks-public", visibility: "Public", external: true},
-		{name: "not-listed", visibility: "Public", query: "?key=" + harness.PartnerKey, external: true},
+		{name: "not-listed", visibility: "Public", query: "?key=" + harness.PartnerAPIKey, external: true},
 	}
 	calls := make(chan dialin.Call, 10)
 	for i := range workers {

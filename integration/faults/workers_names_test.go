@@ -41,8 +41,8 @@ func registerAndDisconnect(w harness.WorkerCluster, url, name string) error {
 func TestDepartedWorkerNamesAreCappedAndCanBeForgotten(t *testing.T) {
 	harness.LimitedParallel(t)
 	harness.WorkerCluster{
-		T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: harness.CappedNamesEnv(t)}),
-	}.CheckCapAndForget()
+		T: t, Cluster: cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Env: harness.DepartedNameLimitEnv(t)}),
+	}.CheckNameLimitAndForgetCommand()
 }
 
 // TestChaosDepartedWorkerNames measures the scaler's cost of names whose workers have all disconnected. The
@@ -50,7 +50,7 @@ func TestDepartedWorkerNamesAreCappedAndCanBeForgotten(t *testing.T) {
 func TestChaosDepartedWorkerNames(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	names, probes := chaos.Size(300, 20_000), chaos.Size(10, 400)
+	names, probes := chaos.ChooseSize(300, 20_000), chaos.ChooseSize(10, 400)
 	w := harness.WorkerCluster{
 		T: t, Cluster: cluster.Start(t, cluster.Options{
 			Queues: 1, Functions: "  {}", Env: []string{"QUEUE_MAX_DEPARTED_NAMES=0"},
@@ -102,10 +102,10 @@ func TestChaosDepartedWorkerNames(t *testing.T) {
 	harness.Must(t, registerAndDisconnect(w, url, "probe"))
 	waitForAllNames()
 	call := w.Enqueue(0, "r0/", nil)
-	if _, got := w.WantStatus(0, http.MethodGet, "/explain/r1", nil, 200); !strings.Contains(got, "none is connected") {
+	if _, got := w.ExpectStatus(0, http.MethodGet, "/explain/r1", nil, 200); !strings.Contains(got, "none is connected") {
 		t.Errorf("explain: %s", got)
 	}
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "r0", Async: func(dialin.Call) int { return 200 }})
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "r0", Async: func(dialin.Call) int { return 200 }})
 	w.WaitForCallState(call, "Succeeded")
 	checkMemory("workers_departed_new_scaler_mib")
 }

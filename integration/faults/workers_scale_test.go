@@ -47,14 +47,14 @@ func TestChaosWorkersAtScale(t *testing.T) {
 func checkMeasurement(chaos harness.Chaos, t *testing.T, what string, got float64, bar string, ok bool) {
 	t.Helper()
 	t.Logf("figure %s %.2f (want %s)", what, got, bar)
-	if chaos.Full && !ok {
+	if chaos.IsFullSize && !ok {
 		t.Errorf("%s is %.2f, want %s", what, got, bar)
 	}
 }
 
 func testWorkerBodiesAreStreamed(w harness.WorkerCluster, chaos harness.Chaos) {
-	size, written := int64(chaos.Size(60, 200))*1e6, make(chan struct{}, 1)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
+	size, written := int64(chaos.ChooseSize(60, 200))*1e6, make(chan struct{}, 1)
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
 		if x.Path == "slow" {
 			_, _ = x.Write(make([]byte, 50e6))
 			written <- struct{}{}
@@ -67,14 +67,14 @@ func testWorkerBodiesAreStreamed(w harness.WorkerCluster, chaos harness.Chaos) {
 	resp := w.Post(1, "/function/bulk/", sent)
 	copied, err := io.Copy(got, resp.Body)
 	_ = resp.Body.Close()
-	if err != nil || !slices.Equal(got.Sum(nil), sent.Sum.Sum(nil)) {
+	if err != nil || !slices.Equal(got.Sum(nil), sent.Hash.Sum(nil)) {
 		w.T.Errorf("%d of %d bytes came back: %v", copied, size, err)
 	}
 	median := func() time.Duration {
 		var all []time.Duration
 		for range 300 {
 			start := time.Now()
-			w.WantStatus(0, http.MethodGet, "/function/bulk/", nil, 200)
+			w.ExpectStatus(0, http.MethodGet, "/function/bulk/", nil, 200)
 			all = append(all, time.Since(start))
 		}
 		return testkit.Percentile(all, 50)
@@ -100,9 +100,10 @@ func testWorkerBodiesAreStreamed(w harness.WorkerCluster, chaos harness.Chaos) {
 func testWorkerThroughput(w harness.WorkerCluster, chaos harness.Chaos, respBody []byte, httpCalls *atomic.Int64) {
 	var workerCalls atomic.Int64
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0), Name: "dials", Configuration: `{"numberParallelRequest":32,"numberParallelRequestPerPod":32}`,
-		Sync:  func(x *dialin.Exchange) { workerCalls.Add(1); _, _ = x.Write(respBody) },
-		Async: func(dialin.Call) int { workerCalls.Add(1); return 200 },
+		URL: w.RoundRobinURLs(0), Name: "dials",
+		Configuration: `{"numberParallelRequest":32,"numberParallelRequestPerPod":32}`,
+		Sync:          func(x *dialin.Exchange) { workerCalls.Add(1); _, _ = x.Write(respBody) },
+		Async:         func(dialin.Call) int { workerCalls.Add(1); return 200 },
 	})
 	contenders := []struct {
 		edge   int
@@ -115,11 +116,11 @@ func testWorkerThroughput(w harness.WorkerCluster, chaos harness.Chaos, respBody
 		{1, "/function/dials/", 200, &workerCalls, 0},
 		{0, "/async-function/listens/", 202, httpCalls, 0}, {0, "/async-function/dials/", 202, &workerCalls, 0},
 	}
-	for range chaos.Size(1, 5) { // alternate, because noise from other processes lasts for seconds
+	for range chaos.ChooseSize(1, 5) { // alternate, because noise from other processes lasts for seconds
 		for i := range contenders {
 			c := &contenders[i]
 			start, before := time.Now(), c.ran.Load()
-			calls := callDuring(32, chaos.Size(300, 4000), func(int) {
+			calls := callDuring(32, chaos.ChooseSize(300, 4000), func(int) {
 				if status, body, err := w.Cluster.Get(c.edge, c.path); status != c.status {
 					w.T.Errorf("%s: %d %s %v", c.path, status, body, err)
 				}
@@ -127,7 +128,7 @@ func testWorkerThroughput(w harness.WorkerCluster, chaos harness.Chaos, respBody
 			// A timeout only makes the measured time longer.
 			_ = testkit.Poll(w.T.Context(), harness.WorkerTimeout-time.Since(start), time.Millisecond, func() error {
 				if c.ran.Load()-before < int64(calls) {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -151,19 +152,21 @@ func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 		var all []*dialin.Worker
 		for i := range count {
 			all = append(all, w.DialWorker(dialin.Config{
-				URL: w.EdgeURLs(edges...), Name: fmt.Sprint("crowd-", i%functions),
+				URL: w.RoundRobinURLs(edges...), Name: fmt.Sprint("crowd-", i%functions),
 				Configuration: `{"subscribeEvents":["roll"]}`,
-				Pause:         time.Duration(chaos.Size(100, 5000)) * time.Millisecond, Event: func(dialin.Call) { events.Add(1) },
+				Pause:         time.Duration(chaos.ChooseSize(100, 5000)) * time.Millisecond, Event: func(dialin.Call) {
+					events.Add(1)
+				},
 			}))
 		}
 		for _, worker := range all {
 			w.WaitForWorker(worker, "the worker is registered", func(h dialin.History) bool { return h.Connected })
 		}
 	}
-	idle, moving, pid := chaos.Size(200, 5000), chaos.Size(50, 1000), w.Cluster.PID("edge-2")
+	idle, moving, pid := chaos.ChooseSize(200, 5000), chaos.ChooseSize(50, 1000), w.Cluster.PID("edge-2")
 	before := harness.ResidentMiB(w.T, pid)
 	join(idle, 2)
-	window, used := time.Duration(chaos.Size(1, 30))*time.Second, harness.MustCPUTime(w.T, []int{pid})
+	window, used := time.Duration(chaos.ChooseSize(1, 30))*time.Second, harness.MustCPUTime(w.T, []int{pid})
 	harness.Sleep(window)
 	percent := 100 * float64(harness.MustCPUTime(w.T, []int{pid})-used) / float64(window)
 	checkMeasurement(chaos, w.T, "workers_idle_percent", percent, "≤ 5", percent <= 5)
@@ -186,7 +189,7 @@ func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 		start := time.Now()
 		w.Cluster.Signal("edge-1", syscall.SIGKILL)
 		w.Cluster.Eventually(harness.WorkerTimeout, "the workers are at another edge", func() error {
-			if count, err := harness.EdgeMetric(w.Cluster, "slimfaas_edge_workers"); int(count) < moving {
+			if count, err := harness.SumEdgeMetric(w.Cluster, "slimfaas_edge_workers"); int(count) < moving {
 				return fmt.Errorf("%v workers %w", count, err)
 			}
 			return nil
@@ -194,7 +197,7 @@ func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 		for i := range functions {
 			w.WaitForReadyWorkers(fmt.Sprint("crowd-", i), harness.Exactly((idle+moving)/functions))
 		}
-		w.WantStatus(0, http.MethodPost, "/publish-event/roll/", nil, http.StatusNoContent)
+		w.ExpectStatus(0, http.MethodPost, "/publish-event/roll/", nil, http.StatusNoContent)
 		w.Cluster.Eventually(harness.WorkerTimeout, "every worker is called", func() error {
 			if got := int(events.Load()); got != idle+moving {
 				return fmt.Errorf("%d of %d", got, idle+moving)

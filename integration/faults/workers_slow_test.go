@@ -30,7 +30,7 @@ func TestWorkersWithSlowPeers(t *testing.T) {
 
 func testSlowCallerDoesNotStallWorker(w harness.WorkerCluster) {
 	written := make(chan struct{}, 1)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
 		if x.Path == "large" {
 			for range 256 {
 				_, _ = x.Write(make([]byte, 256<<10))
@@ -41,7 +41,7 @@ func testSlowCallerDoesNotStallWorker(w harness.WorkerCluster) {
 	for edge := range 2 {
 		slow := w.Post(edge, "/function/reports/large", nil)
 		harness.Receive(w.T, written) // although the caller reads nothing
-		w.WantStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
+		w.ExpectStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
 		if n, err := io.Copy(io.Discard, slow.Body); err == nil {
 			w.T.Errorf("edge %d: the slow caller takes %d bytes for the whole response", edge, n)
 		}
@@ -92,14 +92,14 @@ func testPongOvertakesLargeBody(w harness.WorkerCluster) {
 func testWorkerGetsDecodedPath(w harness.WorkerCluster) {
 	calls := make(chan dialin.Call, 1)
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
+		URL: w.RoundRobinURLs(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
 		Sync:  func(x *dialin.Exchange) { calls <- x.Call },
 		Async: func(c dialin.Call) int { calls <- c; return 200 },
 		Event: func(c dialin.Call) { calls <- c },
 	})
 	for edge := range 2 {
 		for route, status := range map[string]int{"function": 200, "async-function": 202, "publish-event": 204} {
-			w.WantStatus(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
+			w.ExpectStatus(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
 			if c := harness.Receive(w.T, calls); c.Path != "josé%2Fa%41" || c.Query != "?q=%20" {
 				w.T.Errorf("edge %d, %s: path %q, query %q", edge, route, c.Path, c.Query)
 			}

@@ -38,8 +38,9 @@ func TestDeferredWorkerCallSurvivesEdgeDrain(t *testing.T) {
 	})}
 	calls := make(chan dialin.Call, 10)
 	worker := w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(1, 0), Name: "slow", Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[0]}}`),
-		Async: func(c dialin.Call) int { calls <- c; return 202 },
+		URL: w.RoundRobinURLs(1, 0), Name: "slow",
+		Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[0]}}`),
+		Async:         func(c dialin.Call) int { calls <- c; return 202 },
 	})
 	id := w.Enqueue(0, "slow/", nil)
 	harness.Receive(t, calls)
@@ -76,13 +77,13 @@ func callDuring(callers, minCalls int, call func(number int), injectFaults func(
 func testWorkersSurviveEdgeRestarts(w harness.WorkerCluster, chaos harness.Chaos) {
 	var workers []*dialin.Worker
 	for i := range 4 {
-		url := w.EdgeURLs(i%3, (i+1)%3, (i+2)%3)
+		url := w.RoundRobinURLs(i%3, (i+1)%3, (i+2)%3)
 		worker := w.StartWorker(dialin.Config{URL: url, Name: "steady", Sync: harness.EchoHandler, Pause: 5 * time.Second})
 		workers = append(workers, worker)
 	}
 	// Imitate a load balancer, which sends no new calls to an edge that is shutting down.
 	var inUse [3]sync.RWMutex
-	total := callDuring(8, chaos.Size(500, 20_000), func(number int) {
+	total := callDuring(8, chaos.ChooseSize(500, 20_000), func(number int) {
 		edge := number % 3
 		for !inUse[edge].TryRLock() {
 			edge = (edge + 1) % 3
@@ -97,7 +98,7 @@ func testWorkersSurviveEdgeRestarts(w harness.WorkerCluster, chaos harness.Chaos
 			w.T.Errorf("call %d at edge %d: %d %.300s %v", number, edge, status, respBody, err)
 		}
 	}, func() {
-		for round := range chaos.Size(3, 18) {
+		for round := range chaos.ChooseSize(3, 18) {
 			func() {
 				inUse[round%3].Lock()
 				defer inUse[round%3].Unlock()
@@ -126,7 +127,7 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 	var workers []*dialin.Worker
 	for i := range 10 {
 		workers = append(workers, w.StartWorker(dialin.Config{
-			URL: w.EdgeURLs(i%3, (i+1)%3, (i+2)%3), Name: "tough",
+			URL: w.RoundRobinURLs(i%3, (i+1)%3, (i+2)%3), Name: "tough",
 			Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[1,1,1,1,1,1,1,1]}}`,
 				fmt.Sprintf(`"numberParallelRequest":%d`, concurrency)),
 			Async: func(c dialin.Call) int {
@@ -157,7 +158,7 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 		func() { signalIfRunning(syscall.SIGTERM, edge()) },
 		func() { signalIfRunning(syscall.SIGKILL, "scaler-0", "scaler-1") },
 	}
-	callDuring(16, chaos.Size(500, 20_000), func(number int) {
+	callDuring(16, chaos.ChooseSize(500, 20_000), func(number int) {
 		defer harness.Sleep(40 * time.Millisecond)
 		status, header, _, _ := w.Cluster.Send(number%3, http.MethodPost, "/async-function/tough/", nil, nil)
 		if status == http.StatusAccepted {
@@ -166,7 +167,7 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 			accepted[header.Get("SlimFaas-Element-Id")] = true
 		}
 	}, func() {
-		for round := range chaos.Size(5, 35) {
+		for round := range chaos.ChooseSize(5, 35) {
 			faults[round%len(faults)]()
 			harness.Sleep(2 * time.Second)
 		}
@@ -201,25 +202,27 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 // testWorkersWithoutScalers checks that, without a scaler, connected workers still get calls and new workers
 // are asked to try again later.
 func testWorkersWithoutScalers(w harness.WorkerCluster) {
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "warm", Sync: harness.EchoHandler, Async: func(dialin.Call) int {
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "warm", Sync: harness.EchoHandler, Async: func(
+		dialin.Call,
+	) int {
 		return 200
 	}})
 	w.Cluster.Eventually(harness.WorkerTimeout, "both scalers run", func() error {
 		if w.Cluster.PID("scaler-0") == 0 || w.Cluster.PID("scaler-1") == 0 {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
 	resumeFirst, resumeSecond := w.Cluster.Pause("scaler-0"), w.Cluster.Pause("scaler-1")
 	resume := func() { resumeFirst(); resumeSecond() }
 	defer resume()
-	late := w.DialWorker(dialin.Config{URL: w.EdgeURLs(1), Name: "warm", Sync: harness.EchoHandler})
+	late := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(1), Name: "warm", Sync: harness.EchoHandler})
 	h := w.WaitForWorker(late, "it gets a response", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
 	if h.Registered > 0 || h.Refusal != "" || h.Closes[0] != websocket.CloseTryAgainLater {
 		w.T.Errorf("without scalers a new worker has %+v", h)
 	}
 	for edge := range 3 {
-		w.WantStatus(edge, http.MethodGet, "/function/warm/", nil, 200)
+		w.ExpectStatus(edge, http.MethodGet, "/function/warm/", nil, 200)
 		w.WaitForCallState(w.Enqueue(edge, "warm/", nil), "Succeeded")
 	}
 	resume()

@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// CallStatus is an async call as returned by /async-calls and /dead-letters.
+// CallStatus is an async call as returned by /async-calls and /dead-letters. Tries is the number of delivery
+// attempts so far, and LastStatus and LastError describe the most recent one.
 type CallStatus struct {
 	ID         string `json:"Id"`
 	Function   string
@@ -22,7 +23,8 @@ type CallStatus struct {
 	LastError  *string
 }
 
-// AsyncClient submits async calls to recorder functions through edge 0 and inspects their state.
+// AsyncClient submits async calls through the first edge and inspects their state. The called functions run
+// the recorder, a test server that logs every request to Records.
 type AsyncClient struct {
 	T        *testing.T
 	Cluster  *cluster.Cluster
@@ -30,9 +32,12 @@ type AsyncClient struct {
 	Function string // the function that this test or subtest uses
 }
 
-// Send submits an async call identified by key. query is appended to the URL, so it must start with "&". It
-// returns the response status, the call's id, and the problem if the call was rejected.
-func (a AsyncClient) Send(function, key, query string, header map[string]string) (status int, id string, p Problem) {
+// Send submits an async call. key is a label, chosen by the test, that identifies the call in the function's
+// records. query is appended to the URL, so it must start with "&". Send returns the response status, the
+// call's id, and the error body if the call was rejected.
+func (a AsyncClient) Send(
+	function, key, query string, header map[string]string,
+) (status int, id string, problem Problem) {
 	a.T.Helper()
 	h := http.Header{}
 	for k, v := range header {
@@ -43,16 +48,16 @@ func (a AsyncClient) Send(function, key, query string, header map[string]string)
 	if err != nil {
 		a.T.Fatalf("call %s: %v", key, err)
 	}
-	_ = json.Unmarshal(body, &p)
-	return status, respHeader.Get("SlimFaas-Element-Id"), p
+	_ = json.Unmarshal(body, &problem)
+	return status, respHeader.Get("SlimFaas-Element-Id"), problem
 }
 
-// Submit is like send but fails the test unless the call is accepted.
+// Submit is like Send but fails the test unless the call is accepted.
 func (a AsyncClient) Submit(function, key, query string, header map[string]string) (id string) {
 	a.T.Helper()
-	status, id, p := a.Send(function, key, query, header)
+	status, id, problem := a.Send(function, key, query, header)
 	if status != http.StatusAccepted || id == "" {
-		a.T.Fatalf("call %s: %d %+v", key, status, p)
+		a.T.Fatalf("call %s: %d %+v", key, status, problem)
 	}
 	return id
 }
@@ -82,8 +87,8 @@ func (a AsyncClient) CallStatus(id string) (s CallStatus) {
 	return s
 }
 
-// WaitForEnd long-polls until a call has finished, and checks that it has the given state.
-func (a AsyncClient) WaitForEnd(id, state string) (s CallStatus) {
+// WaitForFinalState long-polls until a call has finished, and checks that it has the given state.
+func (a AsyncClient) WaitForFinalState(id, state string) (s CallStatus) {
 	a.T.Helper()
 	if status := a.GetJSON("/async-calls/"+id+"?wait=30s", &s); status != http.StatusOK || s.State != state {
 		a.T.Fatalf("call %s: %d %+v, want %s", id, status, s, state)
@@ -91,14 +96,15 @@ func (a AsyncClient) WaitForEnd(id, state string) (s CallStatus) {
 	return s
 }
 
-// AdminRequest sends an operator request, such as a redrive, and returns the counts in its response.
-func (a AsyncClient) AdminRequest(method, path string) (count map[string]int) {
+// AdminRequest sends an operator request, such as one that requeues dead letters. It returns the JSON
+// response, which holds the numbers of affected calls.
+func (a AsyncClient) AdminRequest(method, path string) (counts map[string]int) {
 	a.T.Helper()
 	status, body, err := a.Cluster.Do(0, method, path, nil, nil)
-	if err != nil || status != http.StatusOK || json.Unmarshal(body, &count) != nil {
+	if err != nil || status != http.StatusOK || json.Unmarshal(body, &counts) != nil {
 		a.T.Fatalf("%s %s: %d %s %v", method, path, status, body, err)
 	}
-	return count
+	return counts
 }
 
 // DeliveryCount returns how many times the function has received the call with this key.
@@ -111,8 +117,9 @@ func (a AsyncClient) DeliveryCount(function, key string) (n int) {
 	return n
 }
 
-// WaitForCounts waits until every queue node reports the counters want for the function, and they balance.
-func (a AsyncClient) WaitForCounts(function string, want history.Counts) {
+// WaitForCounts waits until every queue node reports wantCounts for the function, and those counters account
+// for every accepted call.
+func (a AsyncClient) WaitForCounts(function string, wantCounts history.Counts) {
 	a.T.Helper()
 	a.Cluster.Eventually(10*time.Second, "the counters of every node", func() error {
 		nodes, err := a.Cluster.Counters()
@@ -120,8 +127,8 @@ func (a AsyncClient) WaitForCounts(function string, want history.Counts) {
 			return err
 		}
 		for _, node := range nodes {
-			if got := node.Functions[function]; !got.IsConserved() || got != want {
-				return fmt.Errorf("%s: %+v, want %+v", node.Node, got, want)
+			if got := node.Functions[function]; !got.IsConserved() || got != wantCounts {
+				return fmt.Errorf("%s: %+v, want %+v", node.Node, got, wantCounts)
 			}
 		}
 		return nil

@@ -12,10 +12,10 @@ import (
 // Balancer is a minimal round-robin TCP load balancer. It forwards each connection to the next target that
 // accepts it, and knows nothing about readiness or HTTP.
 type Balancer struct {
-	listener net.Listener
-	targets  []string
-	next     atomic.Uint32
-	conns    sync.WaitGroup
+	listener          net.Listener
+	targets           []string
+	roundRobinCounter atomic.Uint32
+	goroutines        sync.WaitGroup
 }
 
 // StartBalancer starts a Balancer for the given host:port targets. It runs until the test ends.
@@ -26,10 +26,10 @@ func StartBalancer(t *testing.T, targets ...string) *Balancer {
 		t.Fatal(err)
 	}
 	b := &Balancer{listener: l, targets: targets}
-	b.conns.Go(b.acceptLoop)
+	b.goroutines.Go(b.acceptLoop)
 	t.Cleanup(func() {
 		_ = l.Close()
-		b.conns.Wait()
+		b.goroutines.Wait()
 	})
 	return b
 }
@@ -39,29 +39,29 @@ func (b *Balancer) URL() string { return "http://" + b.listener.Addr().String() 
 
 func (b *Balancer) acceptLoop() {
 	for {
-		in, err := b.listener.Accept()
+		client, err := b.listener.Accept()
 		if err != nil {
 			return
 		}
-		b.conns.Go(func() { b.proxyConn(in) })
+		b.goroutines.Go(func() { b.proxyConn(client) })
 	}
 }
 
-func (b *Balancer) proxyConn(in net.Conn) {
-	defer in.Close()
+func (b *Balancer) proxyConn(client net.Conn) {
+	defer client.Close()
 	for range 2 * len(b.targets) {
-		out, err := net.DialTimeout("tcp", b.targets[int(b.next.Add(1))%len(b.targets)], time.Second)
+		backend, err := net.DialTimeout("tcp", b.targets[int(b.roundRobinCounter.Add(1))%len(b.targets)], time.Second)
 		if err != nil {
 			continue
 		}
-		defer out.Close()
+		defer backend.Close()
 		var wg sync.WaitGroup
-		relay := func(to, from net.Conn) {
-			_, _ = io.Copy(to, from)
-			_ = to.(*net.TCPConn).CloseWrite() // pass a half-close on
+		relay := func(dst, src net.Conn) {
+			_, _ = io.Copy(dst, src)
+			_ = dst.(*net.TCPConn).CloseWrite() // propagate the half-close
 		}
-		wg.Go(func() { relay(out, in) })
-		wg.Go(func() { relay(in, out) })
+		wg.Go(func() { relay(backend, client) })
+		wg.Go(func() { relay(client, backend) })
 		wg.Wait()
 		return
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// RandomBody describes a reproducible pseudo-random request body. The key identifies it in requests and
-// records.
+// RandomBody describes a reproducible pseudo-random request body of Size bytes. Key is a label that
+// identifies the body in requests and in the function's records.
 type RandomBody struct {
 	Key  string
 	Size int64
@@ -35,11 +35,12 @@ func (b RandomBody) Reader() io.Reader {
 
 // Text returns the whole body as a string.
 func (b RandomBody) Text() string {
-	all, _ := io.ReadAll(b.Reader()) // cannot fail
-	return string(all)
+	content, _ := io.ReadAll(b.Reader()) // cannot fail
+	return string(content)
 }
 
-// Digest returns the SHA-256 and length of the body, in the format that the recorder writes.
+// Digest returns the SHA-256 and length of the body, in the format in which the test function
+// (integration/recorder) logs the bodies that it receives.
 func (b RandomBody) Digest() string {
 	sum := sha256.New()
 	_, _ = io.Copy(sum, b.Reader())
@@ -53,17 +54,17 @@ type LargeBodyClient struct {
 	Records Records
 }
 
-// Post submits an async call for b with the content read from src. A length of -1 sends it chunked. header
-// holds alternating names and values.
+// Post submits an async call for b with the content read from src. A contentLength of -1 selects chunked
+// encoding. header holds alternating names and values.
 func (l LargeBodyClient) Post(
-	ctx context.Context, edge int, b RandomBody, src io.Reader, length int64, query string, header ...string,
+	ctx context.Context, edge int, b RandomBody, src io.Reader, contentLength int64, query string, header ...string,
 ) (status int, id string, respBody string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost,
 		l.Cluster.URL(edge)+"/async-function/large/in?hash=1&key="+b.Key+query, src)
 	if err != nil {
 		return 0, "", "", err
 	}
-	req.ContentLength = length
+	req.ContentLength = contentLength
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
@@ -77,9 +78,11 @@ func (l LargeBodyClient) Post(
 }
 
 // Submit posts b, checks that it is accepted, and returns the call's id.
-func (l LargeBodyClient) Submit(edge int, b RandomBody, length int64, query string, header ...string) (id string) {
+func (l LargeBodyClient) Submit(
+	edge int, b RandomBody, contentLength int64, query string, header ...string,
+) (id string) {
 	l.T.Helper()
-	status, id, respBody, err := l.Post(l.T.Context(), edge, b, b.Reader(), length, query, header...)
+	status, id, respBody, err := l.Post(l.T.Context(), edge, b, b.Reader(), contentLength, query, header...)
 	if err != nil || status != http.StatusAccepted {
 		l.T.Errorf("%s: %d %s %v", b.Key, status, respBody, err)
 	}
@@ -89,21 +92,20 @@ func (l LargeBodyClient) Submit(edge int, b RandomBody, length int64, query stri
 // WaitForSuccess waits for a call to finish and checks that it succeeded.
 func (l LargeBodyClient) WaitForSuccess(id string) (s CallStatus) {
 	l.T.Helper()
-	return AsyncClient{l.T, l.Cluster, l.Records, "large"}.WaitForEnd(id, "Succeeded")
+	return AsyncClient{l.T, l.Cluster, l.Records, "large"}.WaitForFinalState(id, "Succeeded")
 }
 
-// WatchMemory records the peak anonymous memory of each queue node and edge in peaks, in MiB, until stop is
-// closed.
-func (l LargeBodyClient) WatchMemory(peaks map[string]int, stop <-chan struct{}) {
+// TrackPeakMemory records the peak anonymous memory of each queue node and edge until stop is closed.
+func (l LargeBodyClient) TrackPeakMemory(peakMiBByProcess map[string]int, stop <-chan struct{}) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
 		for _, name := range append(l.Cluster.Queues(), "edge-0", "edge-1") {
 			raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", l.Cluster.PID(name)))
-			_, rest, _ := strings.Cut(string(raw), "RssAnon:")
-			if fields := strings.Fields(rest); len(fields) > 0 {
+			_, afterLabel, _ := strings.Cut(string(raw), "RssAnon:")
+			if fields := strings.Fields(afterLabel); len(fields) > 0 {
 				kib, _ := strconv.Atoi(fields[0])
-				peaks[name] = max(peaks[name], kib>>10)
+				peakMiBByProcess[name] = max(peakMiBByProcess[name], kib>>10)
 			}
 		}
 		select {
@@ -117,26 +119,26 @@ func (l LargeBodyClient) WatchMemory(peaks map[string]int, stop <-chan struct{})
 // PatternReader generates a body of any size without holding it in memory, and hashes the bytes that it
 // returns.
 type PatternReader struct {
-	remaining int64
-	nextByte  byte
-	Sum       hash.Hash
+	remainingBytes int64
+	nextByte       byte
+	Hash           hash.Hash
 }
 
 // NewPatternReader returns a reader of size bytes.
 func NewPatternReader(size int64) *PatternReader {
-	return &PatternReader{remaining: size, Sum: sha256.New()}
+	return &PatternReader{remainingBytes: size, Hash: sha256.New()}
 }
 
-func (p *PatternReader) Read(into []byte) (int, error) {
-	if p.remaining == 0 {
+func (p *PatternReader) Read(buf []byte) (int, error) {
+	if p.remainingBytes == 0 {
 		return 0, io.EOF
 	}
-	n := min(int64(len(into)), p.remaining, 64<<10)
+	n := min(int64(len(buf)), p.remainingBytes, 64<<10)
 	for i := range n {
-		into[i] = p.nextByte
+		buf[i] = p.nextByte
 		p.nextByte++
 	}
-	p.remaining -= n
-	p.Sum.Write(into[:n])
+	p.remainingBytes -= n
+	p.Hash.Write(buf[:n])
 	return int(n), nil
 }

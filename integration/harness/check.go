@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// ErrNotYet is returned by a polled check whose condition does not hold yet.
-var ErrNotYet = errors.New("not yet")
+// ErrConditionNotMet is returned by a polled check whose condition does not hold yet.
+var ErrConditionNotMet = errors.New("not yet")
 
 // Sleep pauses in order to shape load, such as a client's think time or the duration of a fault. Do not use
 // it to wait for the system to reach a state; use Cluster.Eventually for that.
@@ -21,11 +21,12 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// Receive returns the next value from a channel, or fails the test after WorkerTimeout.
-func Receive[T any](t *testing.T, from <-chan T) (v T) {
+// Receive returns the next value from a channel. It fails the test if none arrives within WorkerTimeout, a
+// generous limit that also suits tests without workers.
+func Receive[T any](t *testing.T, ch <-chan T) (v T) {
 	t.Helper()
 	select {
-	case v = <-from:
+	case v = <-ch:
 	case <-time.After(WorkerTimeout):
 		t.Fatal("timed out waiting for a value on the channel")
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// RunEdgeClient runs a client command of bin/edge against url, with an optional API key, and returns its
-// output.
-func RunEdgeClient(t *testing.T, url, key string, args ...string) (string, error) {
+// RunEdgeClient runs one of the bin/edge subcommands that call a running edge, such as `workers list`,
+// against url. apiKey may be empty. It returns the command's output.
+func RunEdgeClient(t *testing.T, url, apiKey string, args ...string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "edge"), args...)
-	cmd.Env = append(os.Environ(), "SLIMFAAS_URL="+url, "SLIMFAAS_API_KEY="+key)
+	cmd.Env = append(os.Environ(), "SLIMFAAS_URL="+url, "SLIMFAAS_API_KEY="+apiKey)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -34,15 +34,15 @@ func RunEdgeCommand(t *testing.T, env []string, args ...string) (string, error) 
 	return string(out), err
 }
 
-// CLI runs bin/slimfaas in the directory where a stack was started. No environment variable points to the
-// stack, so the command has to discover it.
+// CLI runs bin/slimfaas in the directory where a stack (the edges, scalers and queue nodes of one
+// installation) was started. No environment variable points to the stack, so the command has to discover it.
 type CLI struct {
 	t   *testing.T
 	Dir string
 }
 
-// NewCLI returns a CLI whose working directory contains the cluster's state under .slimfaas, as after `make
-// run`.
+// NewCLI returns a CLI whose working directory links to the cluster's state directory under .slimfaas, which
+// is where `make run` puts it.
 func NewCLI(t *testing.T, c *cluster.Cluster) CLI {
 	t.Helper()
 	dir := t.TempDir()
@@ -57,17 +57,17 @@ func NewCLI(t *testing.T, c *cluster.Cluster) CLI {
 
 // Run runs a command line, checks its exit status, and checks that stdout or stderr contains wantOutput. It
 // returns stdout.
-func (c CLI) Run(line string, status int, wantOutput string) string {
+func (c CLI) Run(commandLine string, wantExitCode int, wantOutput string) string {
 	c.t.Helper()
-	command := exec.CommandContext(c.t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), strings.Fields(line)...)
+	command := exec.CommandContext(c.t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), strings.Fields(commandLine)...)
 	command.Dir = c.Dir
-	var out, stderr bytes.Buffer
-	command.Stdout, command.Stderr = &out, &stderr
+	var stdout, stderr bytes.Buffer
+	command.Stdout, command.Stderr = &stdout, &stderr
 	_ = command.Run() // the exit code is checked below
-	if got := command.ProcessState.ExitCode(); got != status ||
-		!strings.Contains(out.String()+stderr.String(), wantOutput) {
+	if exitCode := command.ProcessState.ExitCode(); exitCode != wantExitCode ||
+		!strings.Contains(stdout.String()+stderr.String(), wantOutput) {
 		c.t.Errorf("slimfaas %s: %d instead of %d, or nothing about %q:\n%s%s",
-			line, got, status, wantOutput, out.String(), stderr.String())
+			commandLine, exitCode, wantExitCode, wantOutput, stdout.String(), stderr.String())
 	}
-	return strings.TrimSpace(out.String())
+	return strings.TrimSpace(stdout.String())
 }

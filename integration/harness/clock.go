@@ -10,58 +10,58 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// ClockShift is how far ahead a skewed node's clock runs.
+// ClockShift is how far ahead of the real time a queue node's clock runs in the clock skew tests.
 const ClockShift = 30 * 24 * time.Hour
 
-// TimedCall is the part of an async call's status that depends on the clock.
-type TimedCall struct {
+// CallTiming is the part of an async call's status that depends on the clock.
+type CallTiming struct {
 	State      string
 	EnqueuedAt time.Time
 }
 
-// EnqueueWork submits an async call to the function "work" and returns its id. delay and key, if not empty,
-// set SlimFaas-Delay and Idempotency-Key.
-func EnqueueWork(c *cluster.Cluster, delay, key string) (id string) {
+// EnqueueWork submits an async call to the function named "work" and returns its id. delay and
+// idempotencyKey, if not empty, set the headers SlimFaas-Delay and Idempotency-Key.
+func EnqueueWork(c *cluster.Cluster, delay, idempotencyKey string) (id string) {
 	header := http.Header{}
-	for name, value := range map[string]string{"SlimFaas-Delay": delay, "Idempotency-Key": key} {
+	for name, value := range map[string]string{"SlimFaas-Delay": delay, "Idempotency-Key": idempotencyKey} {
 		if value != "" {
 			header.Set(name, value)
 		}
 	}
 	c.Eventually(30*time.Second, "a call is accepted", func() error {
-		status, got, body, err := c.Send(0, http.MethodPost, "/async-function/work/x", header, nil)
-		id = got.Get("SlimFaas-Element-Id")
+		status, respHeader, body, err := c.Send(0, http.MethodPost, "/async-function/work/x", header, nil)
+		id = respHeader.Get("SlimFaas-Element-Id")
 		return CheckStatus(status, http.StatusAccepted, body, err)
 	})
 	return id
 }
 
 // WaitForCallState waits until an async call has the given state.
-func WaitForCallState(c *cluster.Cluster, id, state string) (call TimedCall) {
-	c.Eventually(30*time.Second, "the call is "+state, func() error {
+func WaitForCallState(c *cluster.Cluster, id, wantState string) (call CallTiming) {
+	c.Eventually(30*time.Second, "the call is "+wantState, func() error {
 		status, body, err := c.Get(0, "/async-calls/"+id)
 		if err := CheckStatus(status, http.StatusOK, body, err); err != nil {
 			return err
 		}
-		if err := json.Unmarshal(body, &call); err != nil || call.State == state {
+		if err := json.Unmarshal(body, &call); err != nil || call.State == wantState {
 			return err
 		}
-		return fmt.Errorf("%w: %s", ErrNotYet, body)
+		return fmt.Errorf("%w: %s", ErrConditionNotMet, body)
 	})
 	return call
 }
 
-// CheckDelaysWork checks that a long delay holds a call back, that a short delay expires, and that
-// idempotency keys are honored. It returns the call with the long delay.
-func CheckDelaysWork(t *testing.T, c *cluster.Cluster, key string) TimedCall {
+// CheckDelayedCalls checks that a call with a long delay keeps waiting, that a call with a short delay is
+// delivered, and that idempotency keys are honored. It returns the call with the long delay.
+func CheckDelayedCalls(t *testing.T, c *cluster.Cluster, idempotencyKey string) CallTiming {
 	t.Helper()
-	long, start := EnqueueWork(c, "1h", key), time.Now()
+	longDelayedID, startedAt := EnqueueWork(c, "1h", idempotencyKey), time.Now()
 	WaitForCallState(c, EnqueueWork(c, "1s", ""), "Succeeded")
-	if took := time.Since(start); took < time.Second {
-		t.Errorf("a call with a delay of 1s succeeded after %s", took)
+	if elapsed := time.Since(startedAt); elapsed < time.Second {
+		t.Errorf("a call with a delay of 1s succeeded after %s", elapsed)
 	}
-	if again := EnqueueWork(c, "1h", key); again != long {
-		t.Errorf("the idempotency key gave the calls %s and %s", long, again)
+	if repeatedID := EnqueueWork(c, "1h", idempotencyKey); repeatedID != longDelayedID {
+		t.Errorf("the idempotency key gave the calls %s and %s", longDelayedID, repeatedID)
 	}
-	return WaitForCallState(c, long, "Waiting")
+	return WaitForCallState(c, longDelayedID, "Waiting")
 }

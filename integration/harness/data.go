@@ -17,7 +17,7 @@ import (
 type DataClient struct {
 	T       *testing.T
 	Cluster *cluster.Cluster
-	Edge    int
+	Edge    int // index of the edge
 }
 
 // DataResponse is a response of the /data API. If the request failed, the status is 0 and the body holds the
@@ -50,21 +50,22 @@ func (d DataClient) Do(request, body string, headers ...string) DataResponse {
 		name, value, _ := strings.Cut(line, ": ")
 		header.Add(name, value)
 	}
-	status, got, respBody, err := d.Cluster.Send(d.Edge, method, "/data/"+path, header, []byte(body))
+	status, respHeader, respBody, err := d.Cluster.Send(d.Edge, method, "/data/"+path, header, []byte(body))
 	if err != nil {
 		return DataResponse{Body: err.Error()}
 	}
-	return DataResponse{status, got, string(respBody)}
+	return DataResponse{status, respHeader, string(respBody)}
 }
 
-// Want sends a request and checks that the response has the given status and the body text. A problem
-// response only has to contain text.
-func (d DataClient) Want(request, body string, status int, text string, headers ...string) DataResponse {
+// Expect sends a request as Do does, and checks the response's status and body. An application/problem+json
+// body only has to contain wantBody.
+func (d DataClient) Expect(request, body string, wantStatus int, wantBody string, headers ...string) DataResponse {
 	d.T.Helper()
 	got := d.Do(request, body, headers...)
 	isProblem := got.Header.Get("Content-Type") == "application/problem+json"
-	if got.Status != status || text != AnyBody && got.Body != text && (!isProblem || !strings.Contains(got.Body, text)) {
-		d.T.Errorf("%.100s: %v, want %d %.100s", request, got, status, text)
+	if got.Status != wantStatus || wantBody != AnyBody && got.Body != wantBody &&
+		(!isProblem || !strings.Contains(got.Body, wantBody)) {
+		d.T.Errorf("%.100s: %v, want %d %.100s", request, got, wantStatus, wantBody)
 	}
 	return got
 }
@@ -72,27 +73,28 @@ func (d DataClient) Want(request, body string, status int, text string, headers 
 // AnyBody matches every response body when passed as the expected text.
 const AnyBody = "…"
 
-// List sends a list request. It returns the ids with their expiry, as in "a=-1 b=null c=later", and the Link
-// header.
-func (d DataClient) List(request string) (lines, link string) {
+// List sends a list request. It returns the Link header and a summary of the items as id=expiry pairs, such
+// as "a=-1 b=null c=later". An expiry in the future is written as "later"; any other appears as in the JSON.
+func (d DataClient) List(request string) (summary, linkHeader string) {
 	d.T.Helper()
-	got := d.Want(request, "", 200, AnyBody)
-	var all []map[string]json.RawMessage
-	if err := json.Unmarshal([]byte(got.Body), &all); err != nil || all == nil {
+	got := d.Expect(request, "", 200, AnyBody)
+	var items []map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(got.Body), &items); err != nil || items == nil {
 		d.T.Fatalf("%s: %v: %v", request, got, err)
 	}
-	for _, item := range all {
+	for _, item := range items {
 		expiry := string(item["expireAtUtcTicks"])
+		// .NET ticks are 100 ns units since the year 1. The large constant is the Unix epoch in ticks.
 		if ticks, _ := strconv.ParseInt(expiry, 10, 64); ticks > time.Now().UnixMilli()*10_000+621_355_968_000_000_000 {
 			expiry = "later"
 		}
-		lines += fmt.Sprintf(" %s=%s", bytes.Trim(item["id"], `"`), expiry)
+		summary += fmt.Sprintf(" %s=%s", bytes.Trim(item["id"], `"`), expiry)
 	}
-	return strings.TrimSpace(lines), got.Header.Get("Link")
+	return strings.TrimSpace(summary), got.Header.Get("Link")
 }
 
-// WantList sends a list request and compares the result, in the form "a=-1 b=null c=later", with want.
-func (d DataClient) WantList(request, want string) {
+// ExpectList sends a list request and compares its summary, in the format of List, with want.
+func (d DataClient) ExpectList(request, want string) {
 	d.T.Helper()
 	if got, _ := d.List(request); got != want {
 		d.T.Errorf("%s lists %q, want %q", request, got, want)
@@ -110,8 +112,8 @@ func (d DataClient) WaitForExpiry(path string) {
 	})
 }
 
-// MustWrite retries a write until the queue accepts it, for example after a start or an election.
-func (d DataClient) MustWrite(request, body string, headers ...string) (got DataResponse) {
+// WriteWithRetry retries a write until the queue accepts it, for example after a start or an election.
+func (d DataClient) WriteWithRetry(request, body string, headers ...string) (got DataResponse) {
 	d.T.Helper()
 	d.Cluster.Eventually(30*time.Second, request+" is accepted", func() error {
 		got = d.Do(request, body, headers...)

@@ -15,20 +15,20 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// CheckStatus returns err if it is not nil, or else an error if the response status got differs from want.
-func CheckStatus(got, want int, body []byte, err error) error {
+// CheckStatus returns err if it is not nil, or else an error that quotes body if the two statuses differ.
+func CheckStatus(gotStatus, wantStatus int, body []byte, err error) error {
 	switch {
 	case err != nil:
 		return err
-	case got != want:
-		return fmt.Errorf("returned %d, want %d: %.300s", got, want, body)
+	case gotStatus != wantStatus:
+		return fmt.Errorf("returned %d, want %d: %.300s", gotStatus, wantStatus, body)
 	}
 	return nil
 }
 
-// RawStatus sends request byte for byte and returns the response status, or 0 if the connection was closed
+// SendRawRequest sends request byte for byte and returns the response status, or 0 if the connection was closed
 // without a response.
-func RawStatus(t *testing.T, address, request string) int {
+func SendRawRequest(t *testing.T, address, request string) int {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 	if err != nil {
@@ -76,49 +76,52 @@ var JSONHeader = http.Header{"Content-Type": {"application/json"}}
 
 // Problem is the application/problem+json body of an error response.
 type Problem struct {
-	Type    string `json:"type"`
-	Title   string `json:"title"`
-	Status  int    `json:"status"`
-	Detail  string `json:"detail"`
+	Type   string `json:"type"`
+	Title  string `json:"title"`
+	Status int    `json:"status"`
+	Detail string `json:"detail"`
+	// Outcome tells whether a failed write took effect: "none" if it certainly did not, "unknown" if it may
+	// have.
 	Outcome string `json:"outcome"`
 }
 
-// WantProblem sends a request to edge 0 and checks that the response has the given status and a complete
-// problem body, which it returns.
-func WantProblem(
-	t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, status int,
+// ExpectProblem sends a request to the first edge and checks that the response has wantStatus and a Problem
+// body with a type, a detail and the same status. It returns that body.
+func ExpectProblem(
+	t testing.TB, c *cluster.Cluster, method, path string, header http.Header, body []byte, wantStatus int,
 ) Problem {
 	t.Helper()
-	got, respHeader, respBody, err := c.Send(0, method, path, header, body)
+	gotStatus, respHeader, respBody, err := c.Send(0, method, path, header, body)
 	if err != nil {
 		t.Errorf("%s %s: %v", method, path, err)
 		return Problem{}
 	}
-	var p Problem
-	if got != status {
-		t.Errorf("%s %s returned %d, want %d: %s", method, path, got, status, respBody)
-		return p
+	var problem Problem
+	if gotStatus != wantStatus {
+		t.Errorf("%s %s returned %d, want %d: %s", method, path, gotStatus, wantStatus, respBody)
+		return problem
 	}
 	if ct := respHeader.Get("Content-Type"); !strings.HasPrefix(ct, "application/problem+json") {
 		t.Errorf("%s %s: content type %q, want application/problem+json", method, path, ct)
 	}
-	if err := json.Unmarshal(respBody, &p); err != nil || p.Type == "" || p.Detail == "" || p.Status != status {
+	if err := json.Unmarshal(respBody, &problem); err != nil || problem.Type == "" || problem.Detail == "" ||
+		problem.Status != wantStatus {
 		t.Errorf("%s %s: not a useful problem: %s (%v)", method, path, respBody, err)
 	}
-	return p
+	return problem
 }
 
 // OpenConnections opens n connections to edge 0 and sends request on each. It skips the test if the limit on
 // open files is too low.
 func OpenConnections(t *testing.T, c *cluster.Cluster, n int, request string) []net.Conn {
 	t.Helper()
-	var limit syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil || limit.Cur < uint64(n)+1000 {
-		t.Skipf("this process may have %d files open, the test needs %d (ulimit -n)", limit.Cur, n+1000)
+	var openFileLimit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &openFileLimit); err != nil || openFileLimit.Cur < uint64(n)+1000 {
+		t.Skipf("this process may have %d files open, the test needs %d (ulimit -n)", openFileLimit.Cur, n+1000)
 	}
-	all := make([]net.Conn, 0, n)
+	conns := make([]net.Conn, 0, n)
 	t.Cleanup(func() {
-		for _, conn := range all {
+		for _, conn := range conns {
 			_ = conn.Close()
 		}
 	})
@@ -127,12 +130,12 @@ func OpenConnections(t *testing.T, c *cluster.Cluster, n int, request string) []
 		if err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, conn)
+		conns = append(conns, conn)
 		if _, err := io.WriteString(conn, request); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return all
+	return conns
 }
 
 // DialRaw opens a TCP connection and sends request on it. The connection is closed when the test ends.

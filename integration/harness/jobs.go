@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// RunStatus is the response of /job/{name}/{id}.
+// RunStatus is the state of a run (one execution of a job), as returned by /job/{name}/{id}.
 type RunStatus struct {
 	ID       string `json:"Id"`
 	Name     string
@@ -46,24 +46,25 @@ func (j JobClient) Do(method, path, body string, out any) int {
 }
 
 // StartRun submits a run of job and returns its id.
-func (j JobClient) StartRun(job, body string) (id string) {
+func (j JobClient) StartRun(jobName, body string) (id string) {
 	j.T.Helper()
 	var accepted struct {
 		ID string `json:"Id"`
 	}
-	if status := j.Do(http.MethodPost, "/job/"+job, body, &accepted); status != http.StatusAccepted || accepted.ID == "" {
-		j.T.Fatalf("starting %s with %s: %d", job, body, status)
+	if status := j.Do(http.MethodPost, "/job/"+jobName, body, &accepted); status != http.StatusAccepted ||
+		accepted.ID == "" {
+		j.T.Fatalf("starting %s with %s: %d", jobName, body, status)
 	}
 	return accepted.ID
 }
 
 // StartRunWithRetry submits a run with an idempotency key, and retries until the run is accepted.
-func (j JobClient) StartRunWithRetry(job, body string) (id string) {
+func (j JobClient) StartRunWithRetry(jobName, body string) (id string) {
 	j.T.Helper()
 	header := JSONHeader.Clone()
 	header.Set("Idempotency-Key", rand.Text())
-	j.Cluster.Eventually(30*time.Second, "a run of "+job+" is accepted", func() error {
-		status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job/"+job, header, []byte(body))
+	j.Cluster.Eventually(30*time.Second, "a run of "+jobName+" is accepted", func() error {
+		status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job/"+jobName, header, []byte(body))
 		if err := CheckStatus(status, http.StatusAccepted, respBody, err); err != nil {
 			return err
 		}
@@ -78,10 +79,10 @@ func (j JobClient) StartRunWithRetry(job, body string) (id string) {
 }
 
 // WaitForJob waits until the edge knows the job.
-func (j JobClient) WaitForJob(job string) {
+func (j JobClient) WaitForJob(jobName string) {
 	j.T.Helper()
-	j.Cluster.Eventually(10*time.Second, job+" is known", func() error {
-		if status, respBody, err := j.Cluster.Get(0, "/job/"+job); status != http.StatusOK {
+	j.Cluster.Eventually(10*time.Second, jobName+" is known", func() error {
+		if status, respBody, err := j.Cluster.Get(0, "/job/"+jobName); status != http.StatusOK {
 			return fmt.Errorf("%d %s %w", status, respBody, err)
 		}
 		return nil
@@ -89,12 +90,12 @@ func (j JobClient) WaitForJob(job string) {
 }
 
 // WaitForRun waits until a run is in one of the given states, and returns its status.
-func (j JobClient) WaitForRun(job, id string, states ...string) (run RunStatus) {
+func (j JobClient) WaitForRun(jobName, id string, wantStates ...string) (run RunStatus) {
 	j.T.Helper()
-	j.Cluster.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, job, states), func() error {
+	j.Cluster.Eventually(60*time.Second, fmt.Sprintf("run %s of %s is %v", id, jobName, wantStates), func() error {
 		run = RunStatus{}
-		if status := j.Do(http.MethodGet, "/job/"+job+"/"+id+"?wait=2s", "", &run); status != http.StatusOK ||
-			!slices.Contains(states, run.State) {
+		if status := j.Do(http.MethodGet, "/job/"+jobName+"/"+id+"?wait=2s", "", &run); status != http.StatusOK ||
+			!slices.Contains(wantStates, run.State) {
 			return fmt.Errorf("it is %d %+v", status, run)
 		}
 		return nil

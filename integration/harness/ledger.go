@@ -14,8 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-// Enqueue submits one async call through an edge and returns its ledger entry. query is appended to the URL,
-// so it must start with "&".
+// Enqueue submits one async call through an edge and returns an entry for a history.Ledger, the list of what
+// clients sent and were told. key is a unique label that identifies the call in the function's records. query
+// is appended to the URL, so it must start with "&".
 func Enqueue(c *cluster.Cluster, edge int, function, key, query string) history.Attempt {
 	status, header, body, err := c.Send(edge, http.MethodPost, "/async-function/"+function+"/work?key="+key+query,
 		nil, []byte(key))
@@ -24,23 +25,23 @@ func Enqueue(c *cluster.Cluster, edge int, function, key, query string) history.
 
 // AttemptFromResponse converts the response to an async call into a ledger entry.
 func AttemptFromResponse(key string, status int, header http.Header, body []byte, err error) history.Attempt {
-	a := history.Attempt{Key: key}
+	attempt := history.Attempt{Key: key}
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		a.Outcome = history.None // the edge is down, so nothing was sent
+		attempt.Outcome = history.None // the edge is down, so the call had no effect
 	case err != nil:
-		a.Outcome = history.Unknown // the edge died during the request
+		attempt.Outcome = history.Unknown // the edge died during the request
 	case status == http.StatusAccepted:
-		a.Outcome, a.ID = history.OK, header.Get("SlimFaas-Element-Id")
+		attempt.Outcome, attempt.ID = history.OK, header.Get("SlimFaas-Element-Id")
 	default:
-		var p Problem
-		if json.Unmarshal(body, &p) == nil && p.Outcome != "" {
-			a.Outcome, a.ID = history.Outcome(p.Outcome), header.Get("SlimFaas-Element-Id")
+		var problem Problem
+		if json.Unmarshal(body, &problem) == nil && problem.Outcome != "" {
+			attempt.Outcome, attempt.ID = history.Outcome(problem.Outcome), header.Get("SlimFaas-Element-Id")
 		} else {
-			a.Outcome = history.None
+			attempt.Outcome = history.None
 		}
 	}
-	return a
+	return attempt
 }
 
 // RequestKey returns the query parameter "key" of a recorded request.
@@ -55,29 +56,29 @@ func RequestKey(r Record) string {
 }
 
 // countDeliveries returns how many times the function received each key.
-func countDeliveries(t testing.TB, rec Records, function string) map[string]int {
+func countDeliveries(t testing.TB, records Records, function string) map[string]int {
 	t.Helper()
-	seen := map[string]int{}
-	for _, r := range rec.Requests(t, function) {
-		seen[RequestKey(r)]++
+	deliveriesByKey := map[string]int{}
+	for _, r := range records.Requests(t, function) {
+		deliveriesByKey[RequestKey(r)]++
 	}
-	return seen
+	return deliveriesByKey
 }
 
-// WaitForEmptyQueue waits until the function has no unfinished calls and all queue nodes agree. It returns
-// the function's counters.
-func WaitForEmptyQueue(c *cluster.Cluster, function string, limit time.Duration) history.Counts {
+// WaitForEmptyQueue waits until the function has no unfinished calls and all queue nodes report the same
+// counters. It returns the function's counters.
+func WaitForEmptyQueue(c *cluster.Cluster, function string, timeout time.Duration) history.Counts {
 	var counts history.Counts
-	c.Eventually(limit, "the queue is empty and its counters balance", func() error {
-		nodes, err := c.Counters()
+	c.Eventually(timeout, "the queue is empty and its counters balance", func() error {
+		nodeCounters, err := c.Counters()
 		if err != nil {
 			return err
 		}
-		counts = nodes[0].Functions[function]
+		counts = nodeCounters[0].Functions[function]
 		if counts.Unfinished() > 0 {
 			return fmt.Errorf("%+v", counts)
 		}
-		return history.CheckAgreement(nodes)
+		return history.CheckAgreement(nodeCounters)
 	})
 	return counts
 }
@@ -85,11 +86,11 @@ func WaitForEmptyQueue(c *cluster.Cluster, function string, limit time.Duration)
 // CheckLedger waits until the function's queue is empty, and then compares the ledger with the requests that
 // the function received.
 func CheckLedger(
-	t *testing.T, c *cluster.Cluster, rec Records, function string, ledger *history.Ledger,
+	t *testing.T, c *cluster.Cluster, records Records, function string, ledger *history.Ledger,
 ) history.Report {
 	t.Helper()
 	WaitForEmptyQueue(c, function, 120*time.Second)
-	report := history.Check(ledger.Attempts(), countDeliveries(t, rec, function))
+	report := history.Check(ledger.Attempts(), countDeliveries(t, records, function))
 	if err := report.Err(); err != nil {
 		t.Error(err)
 	}

@@ -13,34 +13,34 @@ import (
 // CallerPool keeps a given number of calls in flight. Each of its callers starts a new call as soon as the
 // previous one has finished.
 type CallerPool struct {
-	Call  func(caller int) error
-	stops []chan struct{}
-	wg    sync.WaitGroup
+	Call         func(callerIndex int) error
+	stopChannels []chan struct{}
+	wg           sync.WaitGroup
 
-	mu              sync.Mutex // guards the fields below
-	calls, failures int
-	firstErr        error
+	mu                      sync.Mutex // guards the fields below
+	callCount, failureCount int
+	firstErr                error
 }
 
-// NewCallerPool returns an empty pool whose callers are spread over the edges. Each call takes ms
-// milliseconds.
-func NewCallerPool(c *cluster.Cluster, edges int, function string, ms int) *CallerPool {
-	return &CallerPool{Call: func(caller int) error {
-		status, body, err := c.Get(caller%edges, fmt.Sprintf("/function/%s/?ms=%d", function, ms))
+// NewCallerPool returns an empty pool whose callers are spread over the first edgeCount edges. Each call asks
+// the function to wait callDurationMs before it responds.
+func NewCallerPool(c *cluster.Cluster, edgeCount int, function string, callDurationMs int) *CallerPool {
+	return &CallerPool{Call: func(callerIndex int) error {
+		status, body, err := c.Get(callerIndex%edgeCount, fmt.Sprintf("/function/%s/?ms=%d", function, callDurationMs))
 		return CheckStatus(status, 200, body, err)
 	}}
 }
 
 // Resize sets the number of callers. Callers that are removed finish their current call.
 func (p *CallerPool) Resize(n int) {
-	for len(p.stops) > n {
-		last := len(p.stops) - 1
-		close(p.stops[last])
-		p.stops = p.stops[:last]
+	for len(p.stopChannels) > n {
+		last := len(p.stopChannels) - 1
+		close(p.stopChannels[last])
+		p.stopChannels = p.stopChannels[:last]
 	}
-	for len(p.stops) < n {
-		caller, stop := len(p.stops), make(chan struct{})
-		p.stops = append(p.stops, stop)
+	for len(p.stopChannels) < n {
+		callerIndex, stop := len(p.stopChannels), make(chan struct{})
+		p.stopChannels = append(p.stopChannels, stop)
 		p.wg.Go(func() {
 			for {
 				select {
@@ -48,11 +48,11 @@ func (p *CallerPool) Resize(n int) {
 					return
 				default:
 				}
-				err := p.Call(caller)
+				err := p.Call(callerIndex)
 				p.mu.Lock()
-				p.calls++
+				p.callCount++
 				if err != nil {
-					p.failures++
+					p.failureCount++
 					if p.firstErr == nil {
 						p.firstErr = err
 					}
@@ -63,54 +63,55 @@ func (p *CallerPool) Resize(n int) {
 	}
 }
 
-// StopAndCheck waits for the remaining calls and fails the test if any call failed. what labels the messages.
-func (p *CallerPool) StopAndCheck(t *testing.T, what string) {
+// StopAndCheck waits for the remaining calls and fails the test if any call failed. label prefixes the
+// messages.
+func (p *CallerPool) StopAndCheck(t *testing.T, label string) {
 	t.Helper()
 	p.Resize(0)
 	p.wg.Wait()
-	if p.failures > 0 {
-		t.Errorf("%s: %d of %d calls failed, the first: %v", what, p.failures, p.calls, p.firstErr)
+	if p.failureCount > 0 {
+		t.Errorf("%s: %d of %d calls failed, the first: %v", label, p.failureCount, p.callCount, p.firstErr)
 	}
-	t.Logf("%s: %d calls", what, p.calls)
+	t.Logf("%s: %d calls", label, p.callCount)
 }
 
 // CallFunctionAtRate is CallAtRate for short sync calls to a function.
 func CallFunctionAtRate(
-	ctx context.Context, c *cluster.Cluster, function string, perSecond int, stop <-chan struct{},
-) (sent, failed int, first error) {
-	return CallAtRate(ctx, perSecond, stop, func() error {
+	ctx context.Context, c *cluster.Cluster, function string, callsPerSecond int, stop <-chan struct{},
+) (sentCount, failedCount int, firstErr error) {
+	return CallAtRate(ctx, callsPerSecond, stop, func() error {
 		status, body, err := c.Get(0, "/function/"+function+"/?ms=5")
 		return CheckStatus(status, 200, body, err)
 	})
 }
 
-// CallAtRate starts call perSecond times a second, without waiting for earlier calls, until stop is closed.
-// It returns the number of calls and failures, and the first error.
+// CallAtRate runs call at a fixed rate, without waiting for earlier calls, until stop is closed. It returns
+// the number of calls and failures, and the first error.
 func CallAtRate(
-	ctx context.Context, perSecond int, stop <-chan struct{}, call func() error,
-) (sent, failed int, first error) {
+	ctx context.Context, callsPerSecond int, stop <-chan struct{}, call func() error,
+) (sentCount, failedCount int, firstErr error) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	tick := time.NewTicker(time.Second / time.Duration(perSecond))
+	tick := time.NewTicker(time.Second / time.Duration(callsPerSecond))
 	defer tick.Stop()
 	for {
 		select {
 		case <-stop:
 			wg.Wait()
-			return sent, failed, first
+			return sentCount, failedCount, firstErr
 		case <-ctx.Done():
 			wg.Wait()
-			return sent, failed, ctx.Err()
+			return sentCount, failedCount, ctx.Err()
 		case <-tick.C:
 		}
-		sent++
+		sentCount++
 		wg.Go(func() {
 			if err := call(); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				failed++
-				if first == nil {
-					first = err
+				failedCount++
+				if firstErr == nil {
+					firstErr = err
 				}
 			}
 		})

@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// RecorderPath is the path of the recorder binary, which serves as the function in these tests. Main sets it.
+// RecorderPath is the path of the recorder binary, an HTTP server that logs every request. The tests deploy
+// it as their function. Main sets the path.
 var RecorderPath string
 
 // Main builds the recorder, runs the tests and exits. Each suite calls it from TestMain.
@@ -30,8 +31,8 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
-// clusterSlots is a semaphore that limits how many clusters run in parallel: $CLUSTERS, or one by default.
-var clusterSlots = make(chan struct{}, maxParallelClusters())
+// clusterSemaphore limits how many test clusters run in parallel: $CLUSTERS, or one by default.
+var clusterSemaphore = make(chan struct{}, maxParallelClusters())
 
 func maxParallelClusters() int {
 	n, err := strconv.Atoi(os.Getenv("CLUSTERS"))
@@ -43,13 +44,13 @@ func maxParallelClusters() int {
 
 // LimitedParallel is like t.Parallel for a test that starts its own cluster, but at most $CLUSTERS such tests
 // run at once. By default they run one after the other. Call it before starting the cluster, and only in
-// tests that mostly wait and that check no tight time limits.
+// tests that use little CPU and check no tight time limits.
 func LimitedParallel(t *testing.T) {
 	t.Helper()
-	if cap(clusterSlots) == 1 {
+	if cap(clusterSemaphore) == 1 {
 		return
 	}
 	t.Parallel()
-	clusterSlots <- struct{}{}
-	t.Cleanup(func() { <-clusterSlots }) // registered first, so it runs after the cluster's cleanup
+	clusterSemaphore <- struct{}{}
+	t.Cleanup(func() { <-clusterSemaphore }) // registered first, so it runs after the cluster's cleanup
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// NodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
-func NodeMetric(t testing.TB, c *cluster.Cluster, node, name string) float64 {
+// QueueNodeMetric returns the value of one series from a queue node's /metrics, or -1 if it cannot be read.
+func QueueNodeMetric(t testing.TB, c *cluster.Cluster, node, series string) float64 {
 	t.Helper()
 	res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
 	if err != nil {
@@ -22,8 +22,8 @@ func NodeMetric(t testing.TB, c *cluster.Cluster, node, name string) float64 {
 	}
 	defer res.Body.Close()
 	text, _ := io.ReadAll(res.Body)
-	for _, l := range strings.Split(string(text), "\n") {
-		if v, ok := strings.CutPrefix(l, name+" "); ok {
+	for _, line := range strings.Split(string(text), "\n") {
+		if v, ok := strings.CutPrefix(line, series+" "); ok {
 			f, _ := strconv.ParseFloat(v, 64)
 			return f
 		}
@@ -41,7 +41,7 @@ func RequirePrometheusTool(t *testing.T, name string) string {
 	return path
 }
 
-// ReadStats fetches and decodes a statistics route, retrying until it succeeds.
+// ReadStats sends GET path to the first edge and decodes the JSON response, retrying until both succeed.
 func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
 	c.Eventually(20*time.Second, path, func() error {
 		status, body, err := c.Get(0, path)
@@ -53,14 +53,14 @@ func ReadStats[T any](c *cluster.Cluster, path string) (resp T) {
 	return resp
 }
 
-// EdgeMetric returns the sum of all series of a metric on edge 0.
-func EdgeMetric(c *cluster.Cluster, name string) (sum float64, err error) {
+// SumEdgeMetric returns the sum of all series of a metric on edge 0.
+func SumEdgeMetric(c *cluster.Cluster, metricName string) (sum float64, err error) {
 	_, body, err := c.Get(0, "/metrics")
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(body)) {
-		if rest, ok := strings.CutPrefix(line, name); ok && (rest[0] == '{' || rest[0] == ' ') {
+		if afterName, ok := strings.CutPrefix(line, metricName); ok && (afterName[0] == '{' || afterName[0] == ' ') {
 			fields := strings.Fields(line)
 			v, err := strconv.ParseFloat(fields[len(fields)-1], 64)
 			if err != nil {

@@ -19,34 +19,35 @@ import (
 // larger.
 func RaceEnabled() bool { return strings.Contains(cluster.Bin(), "race") }
 
-// RestartEdge sends SIGTERM to edge n and waits until its replacement is ready.
-func RestartEdge(c *cluster.Cluster, n int) {
-	before := c.PID(fmt.Sprintf("edge-%d", n))
-	c.Signal(fmt.Sprintf("edge-%d", n), syscall.SIGTERM)
-	WaitForEdgeRestart(c, n, before)
+// RestartEdge sends SIGTERM to an edge and waits until the process that the supervisor starts in its place is
+// ready.
+func RestartEdge(c *cluster.Cluster, edgeIndex int) {
+	oldPID := c.PID(fmt.Sprintf("edge-%d", edgeIndex))
+	c.Signal(fmt.Sprintf("edge-%d", edgeIndex), syscall.SIGTERM)
+	WaitForEdgeRestart(c, edgeIndex, oldPID)
 }
 
-// WaitForEdgeRestart waits until edge n is ready and runs with a pid other than before.
-func WaitForEdgeRestart(c *cluster.Cluster, n, before int) {
-	name := fmt.Sprintf("edge-%d", n)
+// WaitForEdgeRestart waits until an edge is ready and runs with a pid other than oldPID.
+func WaitForEdgeRestart(c *cluster.Cluster, edgeIndex, oldPID int) {
+	name := fmt.Sprintf("edge-%d", edgeIndex)
 	c.Eventually(45*time.Second, name+" is back and ready", func() error {
-		if now := c.PID(name); now == 0 || now == before {
-			return ErrNotYet
+		if currentPID := c.PID(name); currentPID == 0 || currentPID == oldPID {
+			return ErrConditionNotMet
 		}
-		status, body, err := c.Get(n, "/ready")
+		status, body, err := c.Get(edgeIndex, "/ready")
 		return CheckStatus(status, http.StatusOK, body, err)
 	})
 }
 
-// WaitForHealthyQueue waits until all queue nodes are running and follow one leader. It returns the leader's
-// view of the cluster.
-func WaitForHealthyQueue(c *cluster.Cluster, limit time.Duration) *wire.ClusterResponse {
-	var info *wire.ClusterResponse
-	c.Eventually(limit, "all queue nodes run and follow one leader", func() (err error) {
-		info, err = c.LeaderView()
+// WaitForHealthyQueue waits until all queue nodes are running and follow one leader. It returns the cluster
+// status that the leader reports.
+func WaitForHealthyQueue(c *cluster.Cluster, timeout time.Duration) *wire.ClusterResponse {
+	var clusterStatus *wire.ClusterResponse
+	c.Eventually(timeout, "all queue nodes run and follow one leader", func() (err error) {
+		clusterStatus, err = c.LeaderView()
 		return err
 	})
-	return info
+	return clusterStatus
 }
 
 // KillAll sends SIGKILL to the named processes without waiting in between.
@@ -57,13 +58,13 @@ func KillAll(t *testing.T, c *cluster.Cluster, names ...string) {
 	}
 }
 
-// RestartNode restarts a queue node with SIGTERM and waits until all nodes follow one leader again.
-func RestartNode(c *cluster.Cluster, name string) {
-	before := c.PID(name)
+// RestartQueueNode restarts a queue node with SIGTERM and waits until all nodes follow one leader again.
+func RestartQueueNode(c *cluster.Cluster, name string) {
+	oldPID := c.PID(name)
 	c.Signal(name, syscall.SIGTERM)
 	c.Eventually(30*time.Second, name+" has restarted", func() error {
-		if pid := c.PID(name); pid == 0 || pid == before {
-			return ErrNotYet
+		if pid := c.PID(name); pid == 0 || pid == oldPID {
+			return ErrConditionNotMet
 		}
 		return nil
 	})
@@ -73,9 +74,9 @@ func RestartNode(c *cluster.Cluster, name string) {
 // MustCPUTime is like testkit.CPUTime but fails the test if a process cannot be read.
 func MustCPUTime(t *testing.T, pids []int) time.Duration {
 	t.Helper()
-	used, err := testkit.CPUTime(pids...)
+	cpuTime, err := testkit.CPUTime(pids...)
 	Must(t, err)
-	return used
+	return cpuTime
 }
 
 // ResidentMiB returns the resident memory of a process.

@@ -20,32 +20,33 @@ import (
 )
 
 // QueueAdmin runs bin/queue commands against a cluster, as an operator would. It can also start additional
-// queue nodes, which the test manages instead of bin/local.
+// queue nodes. The test manages those itself; the cluster's supervisor, bin/local, does not know them.
 type QueueAdmin struct {
-	t          *testing.T
-	c          *cluster.Cluster
-	Members    []string // QUEUE_MEMBERS entries of all nodes ever started
-	AddedNodes map[string]*addedNode
+	t             *testing.T
+	c             *cluster.Cluster
+	MemberEntries []string // QUEUE_MEMBERS entries of all nodes ever started
+	AddedNodes    map[string]*addedNode
 }
 
 // addedNode is a queue node that QueueAdmin started.
 type addedNode struct {
-	cmd   *exec.Cmd
-	Dir   string
-	admin string // address of the admin listener
-	env   []string
+	cmd          *exec.Cmd
+	DataDir      string
+	adminAddress string // address of the admin listener
+	env          []string
 }
 
 // NewQueueAdmin returns a QueueAdmin for c. The nodes that it starts are stopped when the test ends.
 func NewQueueAdmin(t *testing.T, c *cluster.Cluster) *QueueAdmin {
 	admin := &QueueAdmin{t: t, c: c, AddedNodes: map[string]*addedNode{}}
-	for name, p := range c.Ports() {
+	for name, ports := range c.Ports() {
 		if strings.HasPrefix(name, "queue-") {
-			admin.Members = append(admin.Members, fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, p["raft"], p["api"], p["routes"]))
+			admin.MemberEntries = append(admin.MemberEntries,
+				fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, ports["raft"], ports["api"], ports["routes"]))
 		}
 	}
-	slices.Sort(admin.Members)
-	t.Cleanup(func() { // stop the stack first: it may need the added nodes for a majority
+	slices.Sort(admin.MemberEntries)
+	t.Cleanup(func() { // stop the cluster first: its nodes may need the added ones for a Raft majority
 		c.Stop(syscall.SIGTERM)
 		for name := range admin.AddedNodes {
 			admin.StopNode(name)
@@ -60,14 +61,14 @@ func (a *QueueAdmin) Run(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(a.t.Context(), 90*time.Second)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(a.Members, ","),
+	cmd.Env = append(a.c.Env(), "QUEUE_MEMBERS="+strings.Join(a.MemberEntries, ","),
 		"QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"))
 	out, err := cmd.CombinedOutput()
 	a.t.Logf("queue %s: %v\n%s", strings.Join(args, " "), err, out)
 	return string(out), err
 }
 
-// MustRun is like run but fails the test if the command fails.
+// MustRun is like Run but fails the test if the command fails.
 func (a *QueueAdmin) MustRun(args ...string) string {
 	a.t.Helper()
 	out, err := a.Run(args...)
@@ -77,34 +78,35 @@ func (a *QueueAdmin) MustRun(args ...string) string {
 	return out
 }
 
-// StartNewNode starts a node that waits to be added, and returns its QUEUE_MEMBERS entry.
+// StartNewNode starts a node that waits until an operator adds it to the Raft cluster, and returns its
+// QUEUE_MEMBERS entry.
 func (a *QueueAdmin) StartNewNode(name string) string {
 	a.t.Helper()
 	addrs := testkit.FreeAddresses(a.t, 5)
 	port := func(i int) string { return strings.TrimPrefix(addrs[i], "127.0.0.1:") }
-	entry := fmt.Sprintf("%s=127.0.0.1:%s:%s:%s", name, port(0), port(1), port(2))
-	a.Members = append(a.Members, entry)
-	a.AddedNodes[name] = &addedNode{Dir: a.t.TempDir(), admin: addrs[4], env: append(a.c.Env(),
-		"QUEUE_NAME="+name, "QUEUE_JOIN=true", "QUEUE_MEMBERS="+strings.Join(a.Members,
+	memberEntry := fmt.Sprintf("%s=127.0.0.1:%s:%s:%s", name, port(0), port(1), port(2))
+	a.MemberEntries = append(a.MemberEntries, memberEntry)
+	a.AddedNodes[name] = &addedNode{DataDir: a.t.TempDir(), adminAddress: addrs[4], env: append(a.c.Env(),
+		"QUEUE_NAME="+name, "QUEUE_JOIN=true", "QUEUE_MEMBERS="+strings.Join(a.MemberEntries,
 			","), "QUEUE_SECRETS_DIR="+filepath.Join(a.c.State, "secrets"),
 		"QUEUE_RAFT_ADDRESS="+addrs[0], "QUEUE_API_ADDRESS="+addrs[1], "QUEUE_ROUTES_ADDRESS="+
 			addrs[2], "QUEUE_BUS_ADDRESS="+addrs[3], "QUEUE_ADMIN_ADDRESS="+addrs[4], "LOG_FORMAT=text")}
 	a.LaunchNode(name)
-	return entry
+	return memberEntry
 }
 
 // LaunchNode starts the process of a node that StartNewNode has configured.
 func (a *QueueAdmin) LaunchNode(name string) {
 	a.t.Helper()
 	node := a.AddedNodes[name]
-	log, err := os.OpenFile(filepath.Join(a.c.State, "logs", name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	logFile, err := os.OpenFile(filepath.Join(a.c.State, "logs", name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	defer log.Close()
+	defer logFile.Close()
 	node.cmd = exec.Command(filepath.Join(cluster.Bin(), "queue"))
-	node.cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.Dir)
-	node.cmd.Stdout, node.cmd.Stderr = log, log
+	node.cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.DataDir)
+	node.cmd.Stdout, node.cmd.Stderr = logFile, logFile
 	node.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: 0, Setpgid: true}
 	if err := node.cmd.Start(); err != nil {
 		a.t.Fatal(err)
@@ -131,17 +133,17 @@ func (a *QueueAdmin) StopNode(name string) {
 }
 
 // Status returns the output of `queue status --json`. A degraded cluster is not an error.
-func (a *QueueAdmin) Status() (s struct {
+func (a *QueueAdmin) Status() (status struct {
 	Installation, Leader string
 	Nodes                []struct{ Name, Role, Error string }
 }) {
 	a.t.Helper()
 	out, _ := a.Run("status", "--json")
-	from, to := strings.Index(out, "{"), strings.LastIndex(out, "}")
-	if from < 0 || json.Unmarshal([]byte(out[from:to+1]), &s) != nil {
+	jsonStart, jsonEnd := strings.Index(out, "{"), strings.LastIndex(out, "}")
+	if jsonStart < 0 || json.Unmarshal([]byte(out[jsonStart:jsonEnd+1]), &status) != nil {
 		a.t.Fatalf("status: %s", out)
 	}
-	return s
+	return status
 }
 
 // Voters returns the sorted names of the voting nodes.
@@ -155,8 +157,8 @@ func (a *QueueAdmin) Voters() (names []string) {
 	return names
 }
 
-// WantVoters fails the test unless exactly the named nodes vote. names must be sorted.
-func (a *QueueAdmin) WantVoters(names ...string) {
+// ExpectVoters fails the test unless exactly the named nodes vote. names must be sorted.
+func (a *QueueAdmin) ExpectVoters(names ...string) {
 	a.t.Helper()
 	if got := a.Voters(); !slices.Equal(got, names) {
 		a.t.Fatalf("voters are %v, want %v", got, names)
@@ -170,7 +172,7 @@ func (a *QueueAdmin) KillNode(name string) {
 	if err := node.cmd.Process.Kill(); err != nil {
 		a.t.Fatal(err)
 	}
-	_ = node.cmd.Wait() // it reports the kill
+	_ = node.cmd.Wait() // the error only says that the process was killed
 	node.cmd = nil
 }
 
@@ -205,8 +207,8 @@ func (a *QueueAdmin) NodeLog(name string) string {
 func (a *QueueAdmin) WaitUntilVoting(name string) {
 	a.t.Helper()
 	a.c.Eventually(60*time.Second, name+" votes and is ready", func() error {
-		for path, want := range map[string]string{"/ready": "", "/metrics": "\nslimfaas_queue_votes 1\n"} {
-			res, err := cluster.Client.Get("http://" + a.AddedNodes[name].admin + path)
+		for path, wantText := range map[string]string{"/ready": "", "/metrics": "\nslimfaas_queue_votes 1\n"} {
+			res, err := cluster.Client.Get("http://" + a.AddedNodes[name].adminAddress + path)
 			if err != nil {
 				return err
 			}
@@ -217,20 +219,21 @@ func (a *QueueAdmin) WaitUntilVoting(name string) {
 				return err
 			case res.StatusCode != http.StatusOK:
 				return fmt.Errorf("%s: %d %s", path, res.StatusCode, body)
-			case !strings.Contains(string(body), want):
-				return fmt.Errorf("%s lacks %q", path, want)
+			case !strings.Contains(string(body), wantText):
+				return fmt.Errorf("%s lacks %q", path, wantText)
 			}
 		}
 		return nil
 	})
 }
 
-// RunOffline runs a subcommand of bin/queue with the environment of an added node.
-func (a *QueueAdmin) RunOffline(name string, args ...string) error {
+// RunOnDataDir runs a subcommand of bin/queue with the environment and the data directory of an added node.
+// It is for subcommands that work on the files of a stopped node.
+func (a *QueueAdmin) RunOnDataDir(name string, args ...string) error {
 	a.t.Helper()
 	node := a.AddedNodes[name]
 	cmd := exec.CommandContext(a.t.Context(), filepath.Join(cluster.Bin(), "queue"), args...)
-	cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.Dir)
+	cmd.Env = append(node.env, "QUEUE_DATA_DIR="+node.DataDir)
 	out, err := cmd.CombinedOutput()
 	a.t.Logf("queue %s on %s: %v\n%s", strings.Join(args, " "), name, err, out)
 	return err

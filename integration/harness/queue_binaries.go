@@ -7,27 +7,31 @@ import (
 	"testing"
 )
 
-// QueueBinaries selects the binary that each queue node runs from its next start on.
-type QueueBinaries struct {
-	t   *testing.T
-	dir string // holds a symbolic link for each node that does not run the default binary
+// QueueBinarySelector selects the binary, such as an older release, that each queue node runs from its next
+// start on.
+type QueueBinarySelector struct {
+	t       *testing.T
+	linkDir string // holds a symbolic link for each node that does not run the default binary
 }
 
-// NewQueueBinaries returns a selection in which all nodes run the default binary.
-func NewQueueBinaries(t *testing.T) QueueBinaries { return QueueBinaries{t, t.TempDir()} }
-
-// Prelude returns the shell prelude for the queue program that applies the selection.
-func (b QueueBinaries) Prelude() string {
-	return fmt.Sprintf(`[ -e '%[1]s'/"$QUEUE_NAME" ] && exec '%[1]s'/"$QUEUE_NAME" "$@"`, b.dir)
+// NewQueueBinarySelector returns a selector under which all nodes run the default binary.
+func NewQueueBinarySelector(t *testing.T) QueueBinarySelector {
+	return QueueBinarySelector{t, t.TempDir()}
 }
 
-// Use selects program for the given nodes. An empty program means the cluster's default binary.
-func (b QueueBinaries) Use(program string, nodes ...string) {
+// PreExecScript returns shell code that executes the node's selected binary, if it has one. Set it as
+// cluster.Options.Prelude["queue"], so that it runs before each start of a queue node.
+func (b QueueBinarySelector) PreExecScript() string {
+	return fmt.Sprintf(`[ -e '%[1]s'/"$QUEUE_NAME" ] && exec '%[1]s'/"$QUEUE_NAME" "$@"`, b.linkDir)
+}
+
+// Use selects a binary for the given nodes. An empty path means the cluster's default binary.
+func (b QueueBinarySelector) Use(binaryPath string, nodes ...string) {
 	b.t.Helper()
 	for _, node := range nodes {
-		Must(b.t, os.RemoveAll(filepath.Join(b.dir, node)))
-		if program != "" {
-			Must(b.t, os.Symlink(program, filepath.Join(b.dir, node)))
+		Must(b.t, os.RemoveAll(filepath.Join(b.linkDir, node)))
+		if binaryPath != "" {
+			Must(b.t, os.Symlink(binaryPath, filepath.Join(b.linkDir, node)))
 		}
 	}
 }

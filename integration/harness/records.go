@@ -13,13 +13,14 @@ import (
 	"testing"
 )
 
-// Function describes one function in a test's manifest. By default it runs the recorder.
+// Function describes one function in a test's manifest. By default it runs the recorder
+// (integration/recorder), an HTTP server that logs every request to a file.
 type Function struct {
-	Name        string
-	Annotations map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
-	Env         map[string]string
-	Health      string // YAML inside `health: {…}`; empty means "path: /health"
-	DebugURL    string // if set, the test serves the function at this URL
+	Name            string
+	Annotations     map[string]string // without the SlimFaas/ prefix; SlimFaas/Function is implied
+	Env             map[string]string
+	HealthCheckYAML string // YAML inside `health: {…}`; empty means "path: /health"
+	DebugURL        string // if set, no process is started and calls go to this URL
 }
 
 // Records reads what the recorders of a test have written. Each function has its own file in one directory.
@@ -39,11 +40,11 @@ func (r Records) Path(function string) string { return filepath.Join(r.dir, func
 func (r Records) FunctionsYAML(functions ...Function) string {
 	var b strings.Builder
 	for _, f := range functions {
-		launch := fmt.Sprintf("command: [%q]", RecorderPath)
+		launchYAML := fmt.Sprintf("command: [%q]", RecorderPath)
 		if f.DebugURL != "" {
-			launch = "debugUrl: " + f.DebugURL
+			launchYAML = "debugUrl: " + f.DebugURL
 		}
-		fmt.Fprintf(&b, "  %s:\n    %s\n    annotations:\n      SlimFaas/Function: \"true\"\n", f.Name, launch)
+		fmt.Fprintf(&b, "  %s:\n    %s\n    annotations:\n      SlimFaas/Function: \"true\"\n", f.Name, launchYAML)
 		keys := make([]string, 0, len(f.Annotations))
 		for k := range f.Annotations {
 			keys = append(keys, k)
@@ -56,24 +57,26 @@ func (r Records) FunctionsYAML(functions ...Function) string {
 		for k, v := range f.Env {
 			fmt.Fprintf(&b, "      %s: %q\n", k, v)
 		}
-		fmt.Fprintf(&b, "    health: {%s}\n", cmp.Or(f.Health, "path: /health"))
+		fmt.Fprintf(&b, "    health: {%s}\n", cmp.Or(f.HealthCheckYAML, "path: /health"))
 	}
 	return b.String()
 }
 
-// Record is one line written by the recorder. See Line in integration/recorder for the phases.
+// Record is one line written by the recorder.
 type Record struct {
+	// Phase names the event. A request has "start" and "end", and "body" if its body is hashed. The process
+	// has "listen", "term" (it received SIGTERM) and "gone" (it exits).
 	Phase   string
-	AtMs    int64
-	Replica string
+	AtMs    int64  // Unix time of the event
+	Replica string // index of the replica
 	PID     int
 	Method  string
 	URI     string
 	Header  http.Header
-	Remote  string
+	Remote  string // the caller's address
 	Body    string
-	Seq     int
-	Aborted bool
+	Seq     int  // number of the request within its process
+	Aborted bool // the caller disconnected before the response was complete
 }
 
 // All returns every record of a function, in file order. A partial last line from a killed recorder is
@@ -88,48 +91,48 @@ func (r Records) All(t testing.TB, function string) []Record {
 		t.Fatalf("reading the records of %s: %v", function, err)
 	}
 	defer file.Close()
-	var lines []Record
-	scan := bufio.NewScanner(file)
-	scan.Buffer(nil, 4<<20)
-	for scan.Scan() {
+	var records []Record
+	scanner := bufio.NewScanner(file)
+	scanner.Buffer(nil, 4<<20)
+	for scanner.Scan() {
 		var record Record
-		if json.Unmarshal(scan.Bytes(), &record) == nil {
-			lines = append(lines, record)
+		if json.Unmarshal(scanner.Bytes(), &record) == nil {
+			records = append(records, record)
 		}
 	}
-	return lines
+	return records
 }
 
 // Requests returns one record for each request that reached the function.
 func (r Records) Requests(t testing.TB, function string) []Record {
 	t.Helper()
-	var out []Record
+	var requests []Record
 	for _, record := range r.All(t, function) {
 		if record.Phase == "start" {
-			out = append(out, record)
+			requests = append(requests, record)
 		}
 	}
-	return out
+	return requests
 }
 
-// Interrupted returns the requests that a replica started and never finished, or whose caller disconnected.
+// InterruptedRequests returns the requests that a replica started and never finished, or whose caller disconnected.
 // They show that a replica was stopped while it was serving a call.
-func (r Records) Interrupted(t testing.TB, function string) []Record {
+func (r Records) InterruptedRequests(t testing.TB, function string) []Record {
 	t.Helper()
-	open := map[[2]int]Record{}
+	unfinishedByPIDAndSeq := map[[2]int]Record{}
 	var out []Record
 	for _, record := range r.All(t, function) {
 		switch record.Phase {
 		case "start":
-			open[[2]int{record.PID, record.Seq}] = record
+			unfinishedByPIDAndSeq[[2]int{record.PID, record.Seq}] = record
 		case "end":
-			delete(open, [2]int{record.PID, record.Seq})
+			delete(unfinishedByPIDAndSeq, [2]int{record.PID, record.Seq})
 			if record.Aborted {
 				out = append(out, record)
 			}
 		}
 	}
-	for _, record := range open {
+	for _, record := range unfinishedByPIDAndSeq {
 		out = append(out, record)
 	}
 	return out

@@ -14,13 +14,17 @@ import (
 type ScalingExplanation struct {
 	Replicas struct{ Wanted, Ready, Draining int }
 	Reason   string
-	Awaited  []string
+	Awaited  []string // dependencies that must be ready before the function starts
 	Scaling  *struct {
+		// Wanted is the replica count that the load calls for, and Replicas the count after Limits are
+		// applied.
 		Wanted, Replicas int
-		Suggested        bool
-		Signals          []struct{ Formula, Unknown string }
-		Limits           []struct{ Name, Words string }
-		Changes          []struct {
+		Suggested        bool // the count is only reported, not applied
+		// Signals are the load measurements. Unknown says why a signal has no value.
+		Signals []struct{ Formula, Unknown string }
+		// Limits are the rules that changed the count. Words describes a rule for people.
+		Limits  []struct{ Name, Words string }
+		Changes []struct {
 			From, To int
 			Reason   string
 		}
@@ -36,16 +40,16 @@ func ExplainScaling(c *cluster.Cluster, edge int, function string) (explanation 
 	}
 	if err := json.Unmarshal(body, &explanation); err != nil || explanation.Scaling == nil ||
 		len(explanation.Scaling.Signals) == 0 {
-		return explanation, fmt.Errorf("%w: %s", errNoScaling, body)
+		return explanation, fmt.Errorf("%w: %s", errNoScalingSignals, body)
 	}
 	return explanation, nil
 }
 
-var errNoScaling = fmt.Errorf("no load is known")
+var errNoScalingSignals = fmt.Errorf("no load is known")
 
 // WaitForReadyReplicas waits until the function's status shows exactly n ready replicas.
-func WaitForReadyReplicas(c *cluster.Cluster, function string, n int) {
-	c.Eventually(30*time.Second, fmt.Sprintf("%d ready replicas of %s", n, function), func() error {
+func WaitForReadyReplicas(c *cluster.Cluster, function string, wantCount int) {
+	c.Eventually(30*time.Second, fmt.Sprintf("%d ready replicas of %s", wantCount, function), func() error {
 		status, body, err := c.Get(0, "/status-function/"+function)
 		if err := CheckStatus(status, 200, body, err); err != nil {
 			return err
@@ -54,17 +58,17 @@ func WaitForReadyReplicas(c *cluster.Cluster, function string, n int) {
 		if err := json.Unmarshal(body, &s); err != nil {
 			return err
 		}
-		if s.NumberReady != n {
+		if s.NumberReady != wantCount {
 			return fmt.Errorf("%s", body)
 		}
 		return nil
 	})
 }
 
-// WaitForReplicas waits until ok accepts the number of the function's running processes.
-func WaitForReplicas(c *cluster.Cluster, function string, ok func(n int) bool) {
+// WaitForReplicas waits until the number of the function's running processes satisfies isWantedCount.
+func WaitForReplicas(c *cluster.Cluster, function string, isWantedCount func(n int) bool) {
 	c.Eventually(2*time.Minute, "the replicas of "+function, func() error {
-		if n := c.Replicas(function); !ok(n) {
+		if n := c.Replicas(function); !isWantedCount(n) {
 			explanation, err := ExplainScaling(c, 0, function)
 			return fmt.Errorf("it has %d: %s, %+v %w", n, explanation.Reason, explanation.Scaling, err)
 		}
@@ -75,22 +79,22 @@ func WaitForReplicas(c *cluster.Cluster, function string, ok func(n int) bool) {
 // Exactly returns a predicate that accepts only n.
 func Exactly(n int) func(int) bool { return func(got int) bool { return got == n } }
 
-// CheckAsleep returns a check for Cluster.Eventually that succeeds when the function has no running replica.
-func CheckAsleep(c *cluster.Cluster, function string) func() error {
+// AsleepCondition returns a check for Cluster.Eventually that succeeds when the function has no running replica.
+func AsleepCondition(c *cluster.Cluster, function string) func() error {
 	return func() error {
 		if n := c.Replicas(function); n > 0 {
-			_, why, _ := c.Get(0, "/explain/"+function)
-			return fmt.Errorf("%d replicas: %s", n, why)
+			_, explanation, _ := c.Get(0, "/explain/"+function)
+			return fmt.Errorf("%d replicas: %s", n, explanation)
 		}
 		return nil
 	}
 }
 
 // SetScale overrides the function's number of replicas for two minutes.
-func SetScale(t *testing.T, c *cluster.Cluster, function string, n int) {
+func SetScale(t *testing.T, c *cluster.Cluster, function string, replicaCount int) {
 	t.Helper()
-	c.Eventually(15*time.Second, fmt.Sprintf("PUT /scale %d", n), func() error {
-		body, _ := json.Marshal(map[string]int{"Replicas": n, "ForSeconds": 120})
+	c.Eventually(15*time.Second, fmt.Sprintf("PUT /scale %d", replicaCount), func() error {
+		body, _ := json.Marshal(map[string]int{"Replicas": replicaCount, "ForSeconds": 120})
 		status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function,
 			http.Header{"Content-Type": {"application/json"}}, body)
 		return CheckStatus(status, 200, respBody, err)

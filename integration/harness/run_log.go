@@ -14,64 +14,65 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// RunLog is the path of a file to which job runs append "+ NAME" when they start and "- NAME" when they
-// finish.
+// RunLog is the path of a file to which each run (one execution of a job) appends "+ NAME" when it starts and
+// "- NAME" when it finishes.
 type RunLog string
 
 // NewRunLog returns a RunLog in a temporary directory.
 func NewRunLog(t *testing.T) RunLog { return RunLog(filepath.Join(t.TempDir(), "book")) }
 
-// JobYAML returns a manifest section with the job "write". A run logs its first argument and exits with its
-// second argument as the exit code. more holds additional annotations.
-func (l RunLog) JobYAML(parallel int, more ...string) string {
+// JobYAML returns a manifest section with a job named "write". A run of it writes its first argument to the
+// log as NAME, and uses its second argument as the exit code.
+func (l RunLog) JobYAML(maxParallelRuns int, extraAnnotations ...string) string {
 	return fmt.Sprintf(`jobs:
   write:
     command: [sh, -c, 'echo "+ $1" >> %s; sleep 0.05; echo "- $1" >> %[1]s; exit $2', sh]
     backoffLimit: 0
     annotations: {SlimFaas/Job: "true", SlimFaas/NumberParallelJob: "%d"%s}
-`, l, parallel, strings.Join(append([]string{""}, more...), ", "))
+`, l, maxParallelRuns, strings.Join(append([]string{""}, extraAnnotations...), ", "))
 }
 
 // Read returns how many times each run has started, and the largest number of concurrent runs.
-func (l RunLog) Read(t *testing.T) (starts map[string]int, maxConcurrent int) {
+func (l RunLog) Read(t *testing.T) (startsByRun map[string]int, maxConcurrent int) {
 	t.Helper()
 	text, err := os.ReadFile(string(l))
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
-	starts = map[string]int{}
-	now := 0
+	startsByRun = map[string]int{}
+	runningCount := 0
 	for line := range strings.Lines(string(text)) {
 		if sign, run, _ := strings.Cut(strings.TrimSpace(line), " "); sign == "+" {
-			starts[run]++
-			now++
-			maxConcurrent = max(maxConcurrent, now)
+			startsByRun[run]++
+			runningCount++
+			maxConcurrent = max(maxConcurrent, runningCount)
 		} else {
-			now--
+			runningCount--
 		}
 	}
-	return starts, maxConcurrent
+	return startsByRun, maxConcurrent
 }
 
-// CheckAllRunsFinished checks that exactly runs runs of job were accepted, that all have finished, and that
-// the queue nodes agree.
-func CheckAllRunsFinished(t *testing.T, c *cluster.Cluster, job string, runs int) {
+// CheckAllRunsFinished checks that exactly wantRuns runs of a job were accepted, that all have finished, and
+// that all queue nodes have the same state.
+func CheckAllRunsFinished(t *testing.T, c *cluster.Cluster, jobName string, wantRuns int) {
 	t.Helper()
 	c.WaitForAgreement(30 * time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	all, err := c.Client(queueclient.Options{Name: t.Name()}).ListJobs(ctx, &wire.ListJobsRequest{})
+	resp, err := c.Client(queueclient.Options{Name: t.Name()}).ListJobs(ctx, &wire.ListJobsRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, entry := range all.GetJobs() {
-		if entry.GetJob().GetName() != job {
+	for _, entry := range resp.GetJobs() {
+		if entry.GetJob().GetName() != jobName {
 			continue
 		}
-		ended := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
-		if entry.GetAccepted() != uint64(runs) || ended != entry.GetAccepted() || entry.GetQueued() != 0 ||
-			len(entry.GetBegun()) != 0 {
-			t.Errorf("the counts of %s are %v", job, entry)
+		activeRuns := entry.GetBegun()
+		finishedCount := entry.GetSucceeded() + entry.GetFailed() + entry.GetCancelled()
+		if entry.GetAccepted() != uint64(wantRuns) || finishedCount != entry.GetAccepted() || entry.GetQueued() != 0 ||
+			len(activeRuns) != 0 {
+			t.Errorf("the counts of %s are %v", jobName, entry)
 		}
 	}
 }

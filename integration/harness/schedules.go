@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// ScheduleDueNow returns a cron expression for the current minute and a Since time before that minute. A
-// schedule with both is due immediately, as if it had been missed, and then not for a year.
-func ScheduleDueNow() (schedule, since string) {
+// ScheduleDueNow returns a cron expression for the current minute, and an earlier time for the schedule's
+// Since field, from which missed occurrences are caught up. A schedule with both is due immediately, and then
+// not for a year.
+func ScheduleDueNow() (cronExpression, activeSince string) {
 	minute := time.Now().UTC().Truncate(time.Minute)
 	return CronForMinute(minute), minute.Add(-time.Minute).Format(time.RFC3339)
 }
@@ -20,46 +21,48 @@ func CronForMinute(minute time.Time) string {
 	return fmt.Sprintf("%d %d %d %d *", minute.Minute(), minute.Hour(), minute.Day(), minute.Month())
 }
 
-// CheckScheduleIdempotencyKey creates a schedule repeatedly under one idempotency key, and calls meanwhile
-// after the first time. There must be exactly one schedule, which a different body then replaces.
-func (j JobClient) CheckScheduleIdempotencyKey(job, schedule string, meanwhile func()) {
+// CheckScheduleIdempotencyKey checks that repeating a request with one idempotency key creates only one
+// schedule, and that a different body under the same key replaces that schedule. It calls afterFirstCreate
+// before the first repetition, so that the test can inject a fault.
+func (j JobClient) CheckScheduleIdempotencyKey(job, scheduleJSON string, afterFirstCreate func()) {
 	j.T.Helper()
-	keyed := JSONHeader.Clone()
-	keyed.Set("Idempotency-Key", "nightly")
-	put := func(body string) (id string) {
+	headerWithKey := JSONHeader.Clone()
+	headerWithKey.Set("Idempotency-Key", "nightly")
+	createSchedule := func(body string) (responseText string) {
 		j.T.Helper()
 		j.Cluster.Eventually(30*time.Second, "a schedule is created", func() error {
-			status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job-schedules/"+job, keyed, []byte(body))
-			id = string(respBody)
+			status, respBody, err := j.Cluster.Do(0, http.MethodPost, "/job-schedules/"+job, headerWithKey, []byte(body))
+			responseText = string(respBody)
 			return CheckStatus(status, http.StatusCreated, respBody, err)
 		})
-		return id
+		return responseText
 	}
-	existing := 0
-	listNew := func() (all []struct {
+	preexistingCount := 0
+	listNewSchedules := func() (schedules []struct {
 		Args []string
 		ID   string `json:"Id"`
 	},
 	) {
 		j.T.Helper()
-		j.Do(http.MethodGet, "/job-schedules/"+job, "", &all)
-		return all[min(existing, len(all)):]
+		j.Do(http.MethodGet, "/job-schedules/"+job, "", &schedules)
+		return schedules[min(preexistingCount, len(schedules)):]
 	}
-	existing = len(listNew())
-	first := put(schedule)
-	meanwhile()
+	preexistingCount = len(listNewSchedules())
+	firstResponse := createSchedule(scheduleJSON)
+	afterFirstCreate()
 	for range 2 {
-		if again := put(schedule); again != first {
-			j.T.Errorf("created as %s, and again as %s", first, again)
+		if repeatedResponse := createSchedule(scheduleJSON); repeatedResponse != firstResponse {
+			j.T.Errorf("created as %s, and again as %s", firstResponse, repeatedResponse)
 		}
 	}
-	if all := listNew(); len(all) != 1 || !strings.Contains(first, all[0].ID) {
-		j.T.Errorf("created as %s, found %+v", first, all)
+	if schedules := listNewSchedules(); len(schedules) != 1 || !strings.Contains(firstResponse, schedules[0].ID) {
+		j.T.Errorf("created as %s, found %+v", firstResponse, schedules)
 	}
-	if other := put(strings.Replace(schedule, "}", `,"Args":["new"]}`, 1)); other == first {
-		j.T.Errorf("another schedule has the id %s, too", other)
+	if replacementResponse := createSchedule(strings.Replace(scheduleJSON, "}", `,"Args":["new"]}`,
+		1)); replacementResponse == firstResponse {
+		j.T.Errorf("another schedule has the id %s, too", replacementResponse)
 	}
-	if all := listNew(); len(all) != 1 || !slices.Equal(all[0].Args, []string{"new"}) {
-		j.T.Errorf("after replacing the schedule, found %+v", all)
+	if schedules := listNewSchedules(); len(schedules) != 1 || !slices.Equal(schedules[0].Args, []string{"new"}) {
+		j.T.Errorf("after replacing the schedule, found %+v", schedules)
 	}
 }

@@ -24,7 +24,7 @@ type WorkerCluster struct {
 	Cluster *cluster.Cluster
 }
 
-// With returns a WorkerCluster for the same stack that reports failures to t.
+// With returns a WorkerCluster for the same running cluster that reports failures to t.
 func (w WorkerCluster) With(t *testing.T) WorkerCluster { return WorkerCluster{t, w.Cluster.With(t)} }
 
 // WorkerURL returns the WebSocket URL at which workers connect to an edge.
@@ -32,27 +32,27 @@ func (w WorkerCluster) WorkerURL(edge int) string {
 	return fmt.Sprintf("ws://127.0.0.1:%d/ws", w.Cluster.Ports()[fmt.Sprintf("edge-%d", edge)]["websocket"])
 }
 
-// EdgeURLs returns a function for dialin.Config.URL that cycles through the given edges.
-func (w WorkerCluster) EdgeURLs(edges ...int) func() string {
-	urls, turn := make([]string, len(edges)), -1
+// RoundRobinURLs returns a function for dialin.Config.URL that cycles through the given edges.
+func (w WorkerCluster) RoundRobinURLs(edges ...int) func() string {
+	urls, lastIndex := make([]string, len(edges)), -1
 	for i, edge := range edges {
 		urls[i] = w.WorkerURL(edge)
 	}
 	return func() string {
-		turn++
-		return urls[turn%len(urls)]
+		lastIndex++
+		return urls[lastIndex%len(urls)]
 	}
 }
 
 // DialWorker starts a worker without waiting for its registration. When the test ends, it stops the worker
 // and reports any protocol violations that the worker saw.
-func (w WorkerCluster) DialWorker(c dialin.Config) *dialin.Worker {
-	c.Pause = cmp.Or(c.Pause, 100*time.Millisecond)
-	worker := dialin.Start(c)
+func (w WorkerCluster) DialWorker(config dialin.Config) *dialin.Worker {
+	config.Pause = cmp.Or(config.Pause, 100*time.Millisecond) // the delay before reconnecting
+	worker := dialin.Start(config)
 	w.T.Cleanup(func() {
 		worker.Stop()
 		if len(worker.History().Faults) > 0 {
-			w.T.Errorf("a real client of %s would break: %q", c.Name, worker.History().Faults)
+			w.T.Errorf("a real client of %s would break: %q", config.Name, worker.History().Faults)
 		}
 	})
 	return worker
@@ -60,28 +60,28 @@ func (w WorkerCluster) DialWorker(c dialin.Config) *dialin.Worker {
 
 // WaitForWorker waits until the worker's history satisfies cond, and returns that history.
 func (w WorkerCluster) WaitForWorker(
-	worker *dialin.Worker, what string, cond func(dialin.History) bool,
+	worker *dialin.Worker, description string, cond func(dialin.History) bool,
 ) dialin.History {
 	w.T.Helper()
-	var h dialin.History
-	w.Cluster.Eventually(WorkerTimeout, what, func() error {
-		h = worker.History()
-		if !cond(h) {
-			return fmt.Errorf("%+v", h)
+	var history dialin.History
+	w.Cluster.Eventually(WorkerTimeout, description, func() error {
+		history = worker.History()
+		if !cond(history) {
+			return fmt.Errorf("%+v", history)
 		}
 		return nil
 	})
-	return h
+	return history
 }
 
 // StartWorker starts a worker and waits until every edge has a ready worker of its function.
-func (w WorkerCluster) StartWorker(c dialin.Config) *dialin.Worker {
+func (w WorkerCluster) StartWorker(config dialin.Config) *dialin.Worker {
 	w.T.Helper()
-	worker := w.DialWorker(c)
+	worker := w.DialWorker(config)
 	if h := w.WaitForRegistration(worker); h.Refusal != "" {
-		w.T.Fatalf("%s was refused: %s", c.Name, h.Refusal)
+		w.T.Fatalf("%s was refused: %s", config.Name, h.Refusal)
 	}
-	w.WaitForReadyWorkers(c.Name, func(n int) bool { return n > 0 })
+	w.WaitForReadyWorkers(config.Name, func(n int) bool { return n > 0 })
 	return worker
 }
 
@@ -93,16 +93,18 @@ func (w WorkerCluster) WaitForRegistration(worker *dialin.Worker) dialin.History
 	})
 }
 
-// WantRejected starts a worker and checks that its registration is rejected with an error that contains want.
-func (w WorkerCluster) WantRejected(c dialin.Config, want string) {
+// ExpectRejection starts a worker and checks that its registration is rejected with an error that contains
+// wantError.
+func (w WorkerCluster) ExpectRejection(config dialin.Config, wantError string) {
 	w.T.Helper()
-	if h := w.WaitForRegistration(w.DialWorker(c)); !strings.Contains(h.Refusal, want) {
-		w.T.Errorf("the worker %q has %+v, want a refusal with %q", c.Name, h, want)
+	if h := w.WaitForRegistration(w.DialWorker(config)); !strings.Contains(h.Refusal, wantError) {
+		w.T.Errorf("the worker %q has %+v, want a refusal with %q", config.Name, h, wantError)
 	}
 }
 
-// WaitForReadyWorkers waits until ok accepts the number of the function's ready workers on every edge.
-func (w WorkerCluster) WaitForReadyWorkers(function string, ok func(int) bool) {
+// WaitForReadyWorkers waits until the number of the function's ready workers satisfies isWantedCount on every
+// edge.
+func (w WorkerCluster) WaitForReadyWorkers(function string, isWantedCount func(int) bool) {
 	w.T.Helper()
 	for edge := range w.Cluster.Names("edge-") {
 		w.Cluster.Eventually(WorkerTimeout, "the workers of "+function+" are listed", func() error {
@@ -111,7 +113,7 @@ func (w WorkerCluster) WaitForReadyWorkers(function string, ok func(int) bool) {
 				PodType     string
 			}
 			_, body, err := w.Cluster.Get(edge, "/status-function/"+function)
-			if err != nil || json.Unmarshal(body, &s) != nil || s.PodType != "WebSocket" || !ok(s.NumberReady) {
+			if err != nil || json.Unmarshal(body, &s) != nil || s.PodType != "WebSocket" || !isWantedCount(s.NumberReady) {
 				return fmt.Errorf("edge %d: %s %w", edge, body, err)
 			}
 			return nil
@@ -122,13 +124,13 @@ func (w WorkerCluster) WaitForReadyWorkers(function string, ok func(int) bool) {
 // HasReconnected reports whether a worker is connected after its second registration.
 func HasReconnected(h dialin.History) bool { return h.Connected && h.Registered == 2 }
 
-// WantStatus sends a request to an edge and fails the test unless the response has the given status. It
+// ExpectStatus sends a request to an edge and fails the test unless the response has the given status. It
 // returns the response's header and body.
-func (w WorkerCluster) WantStatus(edge int, method, path string, body []byte, status int) (http.Header, string) {
+func (w WorkerCluster) ExpectStatus(edge int, method, path string, body []byte, wantStatus int) (http.Header, string) {
 	w.T.Helper()
-	got, header, respBody, err := w.Cluster.Send(edge, method, path, nil, body)
-	if err != nil || got != status {
-		w.T.Fatalf("%s %s at edge %d: %d %.400s %v, want %d", method, path, edge, got, respBody, err, status)
+	gotStatus, header, respBody, err := w.Cluster.Send(edge, method, path, nil, body)
+	if err != nil || gotStatus != wantStatus {
+		w.T.Fatalf("%s %s at edge %d: %d %.400s %v, want %d", method, path, edge, gotStatus, respBody, err, wantStatus)
 	}
 	return header, string(respBody)
 }
@@ -136,16 +138,16 @@ func (w WorkerCluster) WantStatus(edge int, method, path string, body []byte, st
 // Enqueue submits an async call and returns its id. path starts with the function's name.
 func (w WorkerCluster) Enqueue(edge int, path string, body []byte) (id string) {
 	w.T.Helper()
-	header, _ := w.WantStatus(edge, http.MethodPost, "/async-function/"+path, body, http.StatusAccepted)
+	header, _ := w.ExpectStatus(edge, http.MethodPost, "/async-function/"+path, body, http.StatusAccepted)
 	return header.Get("SlimFaas-Element-Id")
 }
 
 // WaitForCallState waits until an async call has the given state, and returns its status.
-func (w WorkerCluster) WaitForCallState(id, state string) (s CallStatus) {
+func (w WorkerCluster) WaitForCallState(id, wantState string) (s CallStatus) {
 	w.T.Helper()
-	w.Cluster.Eventually(WorkerTimeout, "the call is "+state, func() error {
+	w.Cluster.Eventually(WorkerTimeout, "the call is "+wantState, func() error {
 		_, body, err := w.Cluster.Get(0, "/async-calls/"+id)
-		if err != nil || json.Unmarshal(body, &s) != nil || s.State != state {
+		if err != nil || json.Unmarshal(body, &s) != nil || s.State != wantState {
 			return fmt.Errorf("%s %w", body, err)
 		}
 		return nil
@@ -153,14 +155,14 @@ func (w WorkerCluster) WaitForCallState(id, state string) (s CallStatus) {
 	return s
 }
 
-// WorkerConfig returns the JSON configuration for a worker's registration. configuration is the value of
-// SlimFaas/Configuration, and more holds additional JSON fields.
-func WorkerConfig(configuration string, more ...string) string {
-	return "{" + strings.Join(append(more, fmt.Sprintf(`"configuration":%q`, configuration)), ",") + "}"
+// WorkerConfig returns the JSON configuration for a worker's registration. configuration has the format of
+// the SlimFaas/Configuration annotation, and each of extraFields is a `"name":value` pair.
+func WorkerConfig(configuration string, extraFields ...string) string {
+	return "{" + strings.Join(append(extraFields, fmt.Sprintf(`"configuration":%q`, configuration)), ",") + "}"
 }
 
 // EchoHandler responds to a sync call with the request body.
-func EchoHandler(x *dialin.Exchange) { _, _ = io.Copy(x, x) }
+func EchoHandler(exchange *dialin.Exchange) { _, _ = io.Copy(exchange, exchange) }
 
 // Post sends a POST request to an edge and returns the response with its body unread.
 func (w WorkerCluster) Post(edge int, path string, body io.Reader) *http.Response {

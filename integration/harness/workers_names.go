@@ -13,18 +13,18 @@ import (
 	"github.com/slimfaas/slimfaas/integration/dialin"
 )
 
-// DepartedNames returns the sorted names that the queue still stores although none of their workers is
-// connected.
+// DepartedNames returns the departed function names, sorted. Workers register under a function name, and that
+// name is "departed" when the queue still stores it although all its workers have disconnected.
 func (w WorkerCluster) DepartedNames() (names []string, err error) {
 	status, body, err := w.Cluster.Get(0, "/workers")
-	var all []struct {
+	var entries []struct {
 		Name    string
 		Workers int
 	}
-	if err != nil || json.Unmarshal(body, &all) != nil {
+	if err != nil || json.Unmarshal(body, &entries) != nil {
 		return nil, fmt.Errorf("GET /workers: %d %.200s %w", status, body, err)
 	}
-	for _, entry := range all {
+	for _, entry := range entries {
 		if entry.Workers == 0 {
 			names = append(names, entry.Name)
 		}
@@ -32,19 +32,19 @@ func (w WorkerCluster) DepartedNames() (names []string, err error) {
 	return names, nil
 }
 
-// WaitForDeparted waits until the stored names without a connected worker are exactly want.
-func (w WorkerCluster) WaitForDeparted(want ...string) {
+// WaitForDepartedNames waits until DepartedNames returns exactly wantNames.
+func (w WorkerCluster) WaitForDepartedNames(wantNames ...string) {
 	w.T.Helper()
-	w.Cluster.Eventually(WorkerTimeout, fmt.Sprint("the departed names are ", want), func() error {
+	w.Cluster.Eventually(WorkerTimeout, fmt.Sprint("the departed names are ", wantNames), func() error {
 		names, err := w.DepartedNames()
-		if err != nil || !slices.Equal(names, want) {
+		if err != nil || !slices.Equal(names, wantNames) {
 			return fmt.Errorf("%v %w", names, err)
 		}
 		return nil
 	})
 }
 
-func (w WorkerCluster) waitUntilUnknown(name string) {
+func (w WorkerCluster) waitUntilFunctionRemoved(name string) {
 	w.T.Helper()
 	w.Cluster.Eventually(WorkerTimeout, name+" leaves the function table", func() error {
 		status, _, err := w.Cluster.Get(0, "/status-function/"+name)
@@ -55,41 +55,44 @@ func (w WorkerCluster) waitUntilUnknown(name string) {
 	})
 }
 
-// CappedNamesEnv returns settings under which a stack keeps at most three departed worker names per key
-// holder. A name is departed when all its workers have disconnected. The settings also define the key holder
-// "partner".
-func CappedNamesEnv(t *testing.T) []string {
+// DepartedNameLimitEnv returns settings under which the queue keeps at most three departed names per API key.
+// The settings also define an API key named "partner", which may register the names reports-*.
+func DepartedNameLimitEnv(t *testing.T) []string {
 	t.Helper()
-	keys := filepath.Join(t.TempDir(), "keys")
-	Must(t, os.WriteFile(keys, []byte("partner "+PartnerKey+"\n"), 0o600))
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	Must(t, os.WriteFile(keysFile, []byte("partner "+PartnerAPIKey+"\n"), 0o600))
 	return []string{
-		"QUEUE_MAX_DEPARTED_NAMES=3", "EDGE_INTERNAL_CIDRS=127.0.0.1", "EDGE_API_KEYS_FILE=" + keys,
+		"QUEUE_MAX_DEPARTED_NAMES=3", "EDGE_INTERNAL_CIDRS=127.0.0.1", "EDGE_API_KEYS_FILE=" + keysFile,
 		"EDGE_WORKERS=partner=reports-*",
 	}
 }
 
-// CheckCapAndForget checks the limit on departed names and the `workers forget` command. The stack must use
-// CappedNamesEnv and have no worker names yet.
-func (w WorkerCluster) CheckCapAndForget() {
-	partner := w.WorkerURL(0) + "?key=" + PartnerKey
-	connectAndLeave := func(name string, from dialin.Config) {
-		from.Name = name
-		w.StartWorker(from).Stop()
+// CheckNameLimitAndForgetCommand checks the limit on departed names, and the command `workers forget`, which
+// deletes them. The cluster must use DepartedNameLimitEnv and have no worker names yet.
+func (w WorkerCluster) CheckNameLimitAndForgetCommand() {
+	partnerURL := w.WorkerURL(0) + "?key=" + PartnerAPIKey
+	connectAndDisconnect := func(name string, config dialin.Config) {
+		config.Name = name
+		w.StartWorker(config).Stop()
 		w.WaitForReadyWorkers(name, Exactly(0))
 	}
-	connectAndLeave("inside", dialin.Config{URL: w.EdgeURLs(0)})
-	var call string
+	connectAndDisconnect("inside", dialin.Config{URL: w.RoundRobinURLs(0)})
+	var storedCallID string
 	for i := range 5 {
-		connectAndLeave(fmt.Sprint("reports-", i), dialin.Config{URL: func() string { return partner }, From: ExternalIP})
+		connectAndDisconnect(fmt.Sprint("reports-", i), dialin.Config{URL: func() string {
+			return partnerURL
+		}, From: ExternalIP})
 		if i == 0 {
-			call = w.Enqueue(0, "reports-0/", nil)
+			storedCallID = w.Enqueue(0, "reports-0/", nil)
 		}
 	}
-	w.WaitForDeparted("inside", "reports-0", "reports-3", "reports-4")
-	w.waitUntilUnknown("reports-1")
+	// The oldest names of "partner" are evicted, except reports-0, which has a stored call. The name "inside"
+	// was registered without an API key, so it does not count towards that limit.
+	w.WaitForDepartedNames("inside", "reports-0", "reports-3", "reports-4")
+	w.waitUntilFunctionRemoved("reports-1")
 
-	connected := w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "reports-live"})
-	for _, c := range []struct{ command, want string }{
+	connectedWorker := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports-live"})
+	for _, c := range []struct{ command, wantOutput string }{
 		{"list", "key:partner"},
 		{"forget reports-0", "Cancel them"},
 		{"forget reports-live", "are connected"},
@@ -99,13 +102,13 @@ func (w WorkerCluster) CheckCapAndForget() {
 		{"forget reports-*", "names forgotten: 2\nnames kept because they have workers or stored calls: 2"},
 	} {
 		out, err := RunEdgeClient(w.T, w.Cluster.URL(0), "", strings.Fields("workers "+c.command)...)
-		if !strings.Contains(out, c.want) {
-			w.T.Errorf("workers %s: %s %v, want %q", c.command, out, err, c.want)
+		if !strings.Contains(out, c.wantOutput) {
+			w.T.Errorf("workers %s: %s %v, want %q", c.command, out, err, c.wantOutput)
 		}
 	}
-	w.WaitForDeparted("reports-0")
-	w.waitUntilUnknown("reports-4")
-	connected.Stop()
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "reports-0", Async: func(dialin.Call) int { return 200 }})
-	w.WaitForCallState(call, "Succeeded")
+	w.WaitForDepartedNames("reports-0")
+	w.waitUntilFunctionRemoved("reports-4")
+	connectedWorker.Stop()
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports-0", Async: func(dialin.Call) int { return 200 }})
+	w.WaitForCallState(storedCallID, "Succeeded")
 }

@@ -11,18 +11,19 @@ import (
 	"github.com/gorilla/websocket"
 )
 
-// PartnerKey is the API key of the key holder "partner".
-const PartnerKey = "partner-0123456789abcdef"
+// PartnerAPIKey is the secret of the API key named "partner", with which external workers authenticate in
+// tests.
+const PartnerAPIKey = "partner-0123456789abcdef"
 
 // ExternalIP is a loopback address that counts as external when EDGE_INTERNAL_CIDRS is 127.0.0.1.
 var ExternalIP = net.IPv4(127, 0, 0, 2)
 
 // DialWebSocket attempts a WebSocket upgrade and returns the response status. The connection is nil unless
 // the status is 101.
-func (w WorkerCluster) DialWebSocket(url string, from net.IP, header http.Header) (*websocket.Conn, int) {
+func (w WorkerCluster) DialWebSocket(url string, sourceIP net.IP, header http.Header) (*websocket.Conn, int) {
 	w.T.Helper()
-	dialer := websocket.Dialer{NetDialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).DialContext}
-	// the WebSocket library closes the body
+	dialer := websocket.Dialer{NetDialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: sourceIP}}).DialContext}
+	// The WebSocket library closes resp.Body.
 	ws, resp, err := dialer.DialContext(w.T.Context(), url, header)
 	if resp == nil {
 		w.T.Fatal(err)
@@ -40,13 +41,13 @@ func SendAndReceive(ws *websocket.Conn, text string) string {
 	if text != "" {
 		_ = ws.WriteMessage(websocket.TextMessage, []byte(text)) // a failure shows up in the read
 	}
-	_, respBody, err := ws.ReadMessage()
-	if closed, ok := errors.AsType[*websocket.CloseError](err); ok {
-		return fmt.Sprint("closed ", closed.Code)
+	_, message, err := ws.ReadMessage()
+	if closeErr, ok := errors.AsType[*websocket.CloseError](err); ok {
+		return fmt.Sprint("closed ", closeErr.Code)
 	} else if err != nil {
 		return err.Error()
 	}
-	return string(respBody)
+	return string(message)
 }
 
 // RegisterMessage returns the message that registers a worker. It includes an unknown field, which the edge must
@@ -55,14 +56,15 @@ func RegisterMessage(name string) string {
 	return fmt.Sprintf(`{"type":0,"correlationId":"c1","payload":{"functionName":%q,"more":{"a":1}}}`, name)
 }
 
-// RegisterRaw registers a worker on a plain WebSocket connection, which it returns.
+// RegisterRaw registers a worker (a function that connects to the edge) without a client library, and returns
+// its WebSocket connection, so that the test can send arbitrary messages.
 func (w WorkerCluster) RegisterRaw(name string) (ws *websocket.Conn) {
 	w.T.Helper()
 	w.Cluster.Eventually(WorkerTimeout, name+" is registered", func() error {
 		ws, _ = w.DialWebSocket(w.WorkerURL(0), nil, nil)
-		got := SendAndReceive(ws, RegisterMessage(name))
-		if !strings.HasPrefix(got, `{"type":1,"correlationId":"c1","payload":{"success":true,"error":null,`) {
-			return errors.New(got)
+		reply := SendAndReceive(ws, RegisterMessage(name))
+		if !strings.HasPrefix(reply, `{"type":1,"correlationId":"c1","payload":{"success":true,"error":null,`) {
+			return errors.New(reply)
 		}
 		return nil
 	})

@@ -12,6 +12,10 @@ import (
 )
 
 // Counts holds the async call counters of one function, as exported by one queue node.
+//
+// Dead counts the calls that failed permanently and became dead letters, and Redriven the dead letters that
+// an operator put back in the queue. Queued calls are ready for delivery, whereas Waiting calls wait for a
+// delay or a retry backoff to pass.
 type Counts struct {
 	Accepted, Redriven, Succeeded, Dead, Cancelled, Queued, Running, Waiting float64
 }
@@ -25,45 +29,46 @@ func (c Counts) IsConserved() bool {
 // Unfinished returns the number of calls that are queued, running or waiting.
 func (c Counts) Unfinished() float64 { return c.Queued + c.Running + c.Waiting }
 
-// Counters is a snapshot of one queue node's metrics.
+// Counters is a snapshot of one queue node's metrics: the Counts of every function, and the Raft index and
+// state hash at which they were read.
 type Counters struct {
 	Node      string
 	Applied   float64 // Raft index at which the snapshot was taken
 	Functions map[string]Counts
-	// Hash is the hash of the replicated state at Applied. It is empty if the node exports none.
+	// Hash is the hash of the replicated state at the index Applied. It is empty if the node exports none.
 	Hash string
 }
 
 const (
-	appliedMetric = "slimfaas_queue_applied_index"
-	hashMetric    = "slimfaas_queue_state_hash"
+	appliedIndexMetric = "slimfaas_queue_applied_index"
+	stateHashMetric    = "slimfaas_queue_state_hash"
 )
 
 // ParseCounters parses the text of a queue node's /metrics.
 func ParseCounters(node string, text io.Reader) (Counters, error) {
 	c := Counters{Node: node, Functions: map[string]Counts{}}
-	found := false
-	lines := bufio.NewScanner(text)
-	lines.Buffer(nil, 1<<20)
-	for lines.Scan() {
-		series, number, ok := strings.Cut(lines.Text(), " ")
+	hasAppliedIndex := false
+	scanner := bufio.NewScanner(text)
+	scanner.Buffer(nil, 1<<20)
+	for scanner.Scan() {
+		series, valueText, ok := strings.Cut(scanner.Text(), " ")
 		if !ok || strings.HasPrefix(series, "#") {
 			continue
 		}
 		name, labels, _ := strings.Cut(series, "{")
 		switch {
-		case name == hashMetric:
-			c.Hash = labels + " " + number
+		case name == stateHashMetric:
+			c.Hash = labels + " " + valueText
 			continue
-		case name != appliedMetric && !strings.HasPrefix(name, "slimfaas_async_"):
+		case name != appliedIndexMetric && !strings.HasPrefix(name, "slimfaas_async_"):
 			continue
 		}
-		value, err := strconv.ParseFloat(number, 64)
+		value, err := strconv.ParseFloat(valueText, 64)
 		if err != nil {
-			return c, fmt.Errorf("reading %q of %s: %w", lines.Text(), node, err)
+			return c, fmt.Errorf("reading %q of %s: %w", scanner.Text(), node, err)
 		}
-		if name == appliedMetric {
-			c.Applied, found = value, true
+		if name == appliedIndexMetric {
+			c.Applied, hasAppliedIndex = value, true
 			continue
 		}
 		_, function, ok := strings.Cut(labels, `function="`)
@@ -71,19 +76,19 @@ func ParseCounters(node string, text io.Reader) (Counters, error) {
 			continue
 		}
 		function, _, _ = strings.Cut(function, `"`)
-		f := c.Functions[function]
-		if field := f.fieldFor(name); field != nil {
+		counts := c.Functions[function]
+		if field := counts.fieldFor(name); field != nil {
 			*field = value
-			c.Functions[function] = f
+			c.Functions[function] = counts
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := scanner.Err(); err != nil {
 		return c, fmt.Errorf("reading the metrics of %s: %w", node, err)
 	}
 	// Treat a function without calls like one that the node does not know yet.
 	maps.DeleteFunc(c.Functions, func(_ string, counts Counts) bool { return counts == Counts{} })
-	if !found {
-		return c, fmt.Errorf("the metrics of %s have no %s", node, appliedMetric)
+	if !hasAppliedIndex {
+		return c, fmt.Errorf("the metrics of %s have no %s", node, appliedIndexMetric)
 	}
 	return c, nil
 }
@@ -124,10 +129,11 @@ func CheckAgreement(nodes []Counters) error {
 	}
 	var errs []error
 	for _, n := range nodes {
-		for _, f := range slices.Sorted(maps.Keys(n.Functions)) {
-			if !n.Functions[f].IsConserved() {
+		for _, function := range slices.Sorted(maps.Keys(n.Functions)) {
+			if !n.Functions[function].IsConserved() {
 				errs = append(errs,
-					fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v", f, n.Node, n.Applied, n.Functions[f]))
+					fmt.Errorf("conservation of %s does not hold on %s at %.0f: %+v",
+						function, n.Node, n.Applied, n.Functions[function]))
 			}
 		}
 		if !maps.Equal(n.Functions, nodes[0].Functions) {

@@ -33,7 +33,7 @@ func TestCheckReportsLostAndUnexpectedRequests(t *testing.T) {
 	}
 }
 
-const metrics = `# HELP slimfaas_async_accepted_total Calls accepted.
+const sampleMetrics = `# HELP slimfaas_async_accepted_total Calls accepted.
 # TYPE slimfaas_async_accepted_total counter
 slimfaas_async_accepted_total{function="work"} 1.5e+06
 slimfaas_async_succeeded_total{function="work"} 1.499998e+06
@@ -46,7 +46,7 @@ slimfaas_queue_applied_index 77
 
 func TestAgreementComparesCountersOfNodes(t *testing.T) {
 	t.Parallel()
-	read := func(node, text string) Counters {
+	parseCounters := func(node, text string) Counters {
 		t.Helper()
 		c, err := ParseCounters(node, strings.NewReader(text))
 		if err != nil {
@@ -54,23 +54,27 @@ func TestAgreementComparesCountersOfNodes(t *testing.T) {
 		}
 		return c
 	}
-	a, b := read("a", metrics), read("b", metrics)
+	a, b := parseCounters("a", sampleMetrics), parseCounters("b", sampleMetrics)
 	if a.Applied != 77 || a.Functions["work"].Accepted != 1.5e6 || a.Functions["work"].Unfinished() != 1 {
 		t.Fatalf("%+v", a)
 	}
 	if err := CheckAgreement([]Counters{a, b}); err != nil {
 		t.Error(err)
 	}
-	for name, change := range map[string][2]string{
+	for name, oldAndNewText := range map[string][2]string{
 		"counters do not balance": {`_dead_total{function="work"} 1`, `_dead_total{function="work"} 2`},
-		"another function":        {`function="other"`, `function="mother"`},
+		"function names differ":   {`function="other"`, `function="mother"`},
 	} {
-		if err := CheckAgreement([]Counters{a, read("b", strings.ReplaceAll(metrics, change[0], change[1]))}); err == nil ||
+		if err := CheckAgreement([]Counters{
+			a, parseCounters("b", strings.ReplaceAll(sampleMetrics, oldAndNewText[0], oldAndNewText[1])),
+		}); err == nil ||
 			errors.Is(err, ErrIndexMismatch) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := CheckAgreement([]Counters{a, read("b", strings.Replace(metrics, "index 77", "index 78", 1))}); !errors.Is(
+	if err := CheckAgreement([]Counters{
+		a, parseCounters("b", strings.Replace(sampleMetrics, "index 77", "index 78", 1)),
+	}); !errors.Is(
 		err, ErrIndexMismatch) {
 		t.Errorf("different indexes: %v", err)
 	}
@@ -81,18 +85,18 @@ func TestAgreementComparesCountersOfNodes(t *testing.T) {
 
 func TestRecorderChecksLinearizability(t *testing.T) {
 	t.Parallel()
-	op := func(kind Kind, seen Seen, from, to int) Op {
-		return Op{Kind: kind, Seen: seen, Call: time.Duration(from), Return: time.Duration(to)}
+	op := func(kind Kind, result Seen, invokedAt, returnedAt int) Op {
+		return Op{Kind: kind, Seen: result, Call: time.Duration(invokedAt), Return: time.Duration(returnedAt)}
 	}
 	for name, c := range map[string]struct {
-		ops  []Op
-		want bool
+		ops            []Op
+		isLinearizable bool
 	}{
 		"full lifecycle": {[]Op{
 			op(Read, Absent, 1, 2), op(Accept, Done, 3, 4), op(Read, Queued, 5, 6), op(Cancel, Done, 7, 8),
 			op(Accept, Done, 9, 10), op(Read, Cancelled, 11, 12),
 		}, true},
-		"stale read of nothing": {[]Op{op(Accept, Done, 1, 2), op(Read, Absent, 3, 4)}, false},
+		"read misses an accepted call": {[]Op{op(Accept, Done, 1, 2), op(Read, Absent, 3, 4)}, false},
 		"stale read after a cancel": {[]Op{
 			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Read, Queued, 5, 6),
 		}, false},
@@ -102,20 +106,20 @@ func TestRecorderChecksLinearizability(t *testing.T) {
 		"reads go back in time": {[]Op{
 			op(Accept, Done, 1, 10), op(Read, Queued, 2, 3), op(Read, Absent, 4, 5),
 		}, false},
-		"unknown, done later": {[]Op{
+		"indeterminate accept takes effect later": {[]Op{
 			op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Queued, 5, 6),
 		}, true},
-		"unknown, never done": {[]Op{
+		"indeterminate accept never takes effect": {[]Op{
 			op(Accept, Indeterminate, 1, 2), op(Read, Absent, 3, 4), op(Read, Absent, 5, 6),
 		}, true},
-		"unknown, done and undone": {[]Op{
+		"indeterminate accept appears and disappears": {[]Op{
 			op(Accept, Indeterminate, 1, 2), op(Read, Queued, 3, 4), op(Read, Absent, 5, 6),
 		}, false},
 		"read of a call never submitted": {[]Op{op(Read, Queued, 1, 2)}, false},
-		"two cancels, both done": {[]Op{
+		"two cancels both succeed": {[]Op{
 			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Done, 5, 6),
 		}, false},
-		"cancel finds it cancelled": {[]Op{
+		"second cancel finds the call cancelled": {[]Op{
 			op(Accept, Done, 1, 2), op(Cancel, Done, 3, 4), op(Cancel, Cancelled, 5, 6),
 		}, true},
 		"cancel misses an accepted call": {[]Op{op(Accept, Done, 1, 2), op(Cancel, Absent, 3, 4)}, false},
@@ -126,8 +130,8 @@ func TestRecorderChecksLinearizability(t *testing.T) {
 			o.Key = "k"
 			r.Add(o)
 		}
-		if err := r.Linearizable(); (err == nil) != c.want {
-			t.Errorf("%s: linearizable %v, want %v: %v", name, err == nil, c.want, err)
+		if err := r.Linearizable(); (err == nil) != c.isLinearizable {
+			t.Errorf("%s: linearizable %v, want %v: %v", name, err == nil, c.isLinearizable, err)
 		}
 	}
 }

@@ -1,10 +1,11 @@
-// Package history checks, after a fault test, that the system kept its guarantees.
+// Package history checks, after a fault-injection test, that the system kept its guarantees.
 //
 // It offers three checks. A Ledger lists the requests that clients sent and the outcome that each client was
 // given; Check compares it with what was actually delivered. Recorder and Values record concurrent operations
 // and check that they are linearizable. CheckAgreement compares the counters of the queue nodes.
 //
-// All records are kept in the test process, out of reach of the faults, which package cluster injects.
+// All records are kept in the memory of the test process, so they survive when the test kills the processes
+// under test.
 package history
 
 import (
@@ -17,7 +18,8 @@ import (
 // Outcome is the result of a request as reported to its client.
 type Outcome string
 
-// The possible outcomes. Check reports any other value, including the zero value, under Report.Untrue.
+// The possible outcomes, named after the "outcome" field of error responses, where "none" means "had no
+// effect". Check treats any other value, including the zero value, as an error and lists it in Report.Untrue.
 const (
 	OK      Outcome = "ok"      // accepted: the request must be delivered
 	None    Outcome = "none"    // rejected: the request must not be delivered
@@ -38,10 +40,10 @@ type Ledger struct {
 }
 
 // Add appends an attempt whose outcome is known.
-func (l *Ledger) Add(a Attempt) {
+func (l *Ledger) Add(attempt Attempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.attempts = append(l.attempts, a)
+	l.attempts = append(l.attempts, attempt)
 }
 
 // Attempts returns a copy of the attempts added so far.
@@ -53,6 +55,7 @@ func (l *Ledger) Attempts() []Attempt {
 
 // Report is the result of comparing a ledger with the observed deliveries.
 type Report struct {
+	// OK, None and Unknown count the attempts that were accepted, were rejected, and had an unknown outcome.
 	OK, None, Unknown int
 	// UnknownSeen counts the attempts with an unknown outcome that were delivered.
 	UnknownSeen int
@@ -60,46 +63,46 @@ type Report struct {
 	Again int
 
 	Lost       []string // accepted but never delivered
-	Untrue     []string // rejected but delivered
+	Untrue     []string // keys that were delivered although the client was told of a rejection
 	Unexpected []string // delivered but never requested
 }
 
-// Check compares attempts with seen, the number of deliveries by key. Repeated deliveries are counted but are
-// not errors, because the acceptable number depends on what the test killed.
-func Check(attempts []Attempt, seen map[string]int) Report {
-	var r Report
+// Check compares attempts with the number of times that each key was delivered. Repeated deliveries are
+// counted but are not errors, because the acceptable number depends on which processes the test killed.
+func Check(attempts []Attempt, deliveriesByKey map[string]int) Report {
+	var report Report
 	requested := make(map[string]bool, len(attempts))
-	for _, a := range attempts {
-		requested[a.Key] = true
-		n := seen[a.Key]
-		switch a.Outcome {
+	for _, attempt := range attempts {
+		requested[attempt.Key] = true
+		deliveryCount := deliveriesByKey[attempt.Key]
+		switch attempt.Outcome {
 		case OK:
-			r.OK++
-			if n == 0 {
-				r.Lost = append(r.Lost, a.Key+" (id "+a.ID+")")
+			report.OK++
+			if deliveryCount == 0 {
+				report.Lost = append(report.Lost, attempt.Key+" (id "+attempt.ID+")")
 			}
 		case None:
-			r.None++
-			if n > 0 {
-				r.Untrue = append(r.Untrue, a.Key)
+			report.None++
+			if deliveryCount > 0 {
+				report.Untrue = append(report.Untrue, attempt.Key)
 			}
 		case Unknown:
-			r.Unknown++
-			if n > 0 {
-				r.UnknownSeen++
+			report.Unknown++
+			if deliveryCount > 0 {
+				report.UnknownSeen++
 			}
 		default:
-			r.Untrue = append(r.Untrue, fmt.Sprintf("%s (outcome %q)", a.Key, a.Outcome))
+			report.Untrue = append(report.Untrue, fmt.Sprintf("%s (outcome %q)", attempt.Key, attempt.Outcome))
 		}
 	}
-	for key, n := range seen {
+	for key, deliveryCount := range deliveriesByKey {
 		if !requested[key] {
-			r.Unexpected = append(r.Unexpected, key)
+			report.Unexpected = append(report.Unexpected, key)
 		}
-		r.Again += max(0, n-1)
+		report.Again += max(0, deliveryCount-1)
 	}
-	slices.Sort(r.Unexpected)
-	return r
+	slices.Sort(report.Unexpected)
+	return report
 }
 
 // Err returns an error if Lost, Untrue or Unexpected has any entry.

@@ -19,8 +19,8 @@ const (
 	Read
 )
 
-// Seen is the result of an operation. Absent, Queued and Cancelled are also the only states of the modelled
-// call, because the tests use calls that are never delivered.
+// Seen is the result that a client observed for an operation. Absent, Queued and Cancelled are also the only
+// states of the modelled call, because the tests use calls that are never delivered.
 type Seen uint8
 
 // The results of an operation.
@@ -35,7 +35,8 @@ const (
 	Indeterminate
 )
 
-// Op is one operation. Call and Return are the times of its invocation and return on the recorder's clock.
+// Op is one operation by a client on the async call that Key identifies. The fields Call and Return are the
+// times of the operation's invocation and return, as given by Recorder.Now.
 type Op struct {
 	Client       int
 	Key          string
@@ -45,31 +46,33 @@ type Op struct {
 }
 
 func (o Op) String() string {
-	kinds := map[Kind]string{Accept: "accept", Cancel: "cancel", Read: "read"}
-	seen := map[Seen]string{Absent: "absent", Queued: "queued", Cancelled: "cancelled", Done: "done", Indeterminate: "?"}
-	return fmt.Sprintf("%s → %s [client %d, %v to %v]", kinds[o.Kind], seen[o.Seen], o.Client, o.Call, o.Return)
+	kindNames := map[Kind]string{Accept: "accept", Cancel: "cancel", Read: "read"}
+	resultNames := map[Seen]string{
+		Absent: "absent", Queued: "queued", Cancelled: "cancelled", Done: "done", Indeterminate: "?",
+	}
+	return fmt.Sprintf("%s → %s [client %d, %v to %v]", kindNames[o.Kind], resultNames[o.Seen], o.Client, o.Call, o.Return)
 }
 
 // Recorder records operations on async calls. It is safe for concurrent use. Create one with NewRecorder.
 type Recorder struct {
-	start time.Time
+	startedAt time.Time
 
-	mu     sync.Mutex
-	ops    map[string][]Op // guarded by mu; by key
-	numOps int             // guarded by mu
+	mu       sync.Mutex
+	opsByKey map[string][]Op // guarded by mu; by key
+	numOps   int             // guarded by mu
 }
 
 // NewRecorder returns a Recorder whose clock starts now.
-func NewRecorder() *Recorder { return &Recorder{start: time.Now(), ops: map[string][]Op{}} }
+func NewRecorder() *Recorder { return &Recorder{startedAt: time.Now(), opsByKey: map[string][]Op{}} }
 
 // Now returns the time on the recorder's monotonic clock.
-func (r *Recorder) Now() time.Duration { return time.Since(r.start) }
+func (r *Recorder) Now() time.Duration { return time.Since(r.startedAt) }
 
 // Add records an operation. Callers leave out reads that failed, because those carry no information.
 func (r *Recorder) Add(o Op) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.ops[o.Key] = append(r.ops[o.Key], o)
+	r.opsByKey[o.Key] = append(r.opsByKey[o.Key], o)
 	r.numOps++
 }
 
@@ -77,7 +80,7 @@ func (r *Recorder) Add(o Op) {
 func (r *Recorder) Size() (ops, keys int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.numOps, len(r.ops)
+	return r.numOps, len(r.opsByKey)
 }
 
 // perKeyTimeout bounds the linearizability search for one key. A timeout is reported as an error, because it
@@ -89,8 +92,8 @@ const perKeyTimeout = 60 * time.Second
 func (r *Recorder) Linearizable() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key, ops := range r.ops {
-		switch checkKey(ops) {
+	for key, ops := range r.opsByKey {
+		switch checkLinearizable(ops) {
 		case porcupine.Illegal:
 			text := ""
 			for _, o := range ops {
@@ -104,43 +107,45 @@ func (r *Recorder) Linearizable() error {
 	return nil
 }
 
-func checkKey(ops []Op) porcupine.CheckResult {
-	end := time.Duration(0)
+func checkLinearizable(ops []Op) porcupine.CheckResult {
+	lastReturn := time.Duration(0)
 	for _, o := range ops {
-		end = max(end, o.Return)
+		lastReturn = max(lastReturn, o.Return)
 	}
-	events := make([]porcupine.Operation, 0, len(ops))
+	operations := make([]porcupine.Operation, 0, len(ops))
 	for _, o := range ops {
 		e := porcupine.Operation{
 			ClientId: o.Client, Input: o.Kind, Output: o.Seen, Call: int64(o.Call), Return: int64(o.Return),
 		}
 		if o.Seen == Indeterminate {
-			e.Return = int64(end) + 1 // it may take effect after all others have returned
+			e.Return = int64(lastReturn) + 1 // the operation may take effect after all others have returned
 		}
-		events = append(events, e)
+		operations = append(operations, e)
 	}
-	return porcupine.CheckOperationsTimeout(callModel, events, perKeyTimeout)
+	return porcupine.CheckOperationsTimeout(callModel, operations, perKeyTimeout)
 }
 
-// callModel is the state machine of one async call that is never delivered.
+// callModel is the state machine of one async call that is never delivered. Step returns the states that are
+// possible after an operation, or nil if the observed result is impossible.
 var callModel = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{Absent} },
 	Step: func(state, input, output any) []any {
-		from, seen := state.(Seen), output.(Seen)
-		to := from
+		stateBefore, result := state.(Seen), output.(Seen)
+		stateAfter := stateBefore
 		switch kind := input.(Kind); {
-		case kind == Accept && from == Absent:
-			to = Queued
-		case kind == Cancel && from == Queued:
-			to = Cancelled
+		case kind == Accept && stateBefore == Absent:
+			stateAfter = Queued
+		case kind == Cancel && stateBefore == Queued:
+			stateAfter = Cancelled
 		}
 		switch kind := input.(Kind); {
-		case seen == Indeterminate && to != from:
-			return []any{from, to}
-		case seen == Indeterminate, kind == Accept && seen == Done:
-			return []any{to}
-		case kind == Cancel && seen == Done && to != from, kind != Accept && seen == from && to == from:
-			return []any{to}
+		case result == Indeterminate && stateAfter != stateBefore:
+			return []any{stateBefore, stateAfter}
+		case result == Indeterminate, kind == Accept && result == Done:
+			return []any{stateAfter}
+		case kind == Cancel && result == Done && stateAfter != stateBefore, kind != Accept && result == stateBefore &&
+			stateAfter == stateBefore:
+			return []any{stateAfter}
 		}
 		return nil
 	},

@@ -9,15 +9,15 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Verb is the type of a request to a value in the /data API.
+// Verb is the type of a request to a value in the key-value store (the /data API).
 type Verb uint8
 
-// The types of request. Count increments the value.
+// The types of request.
 const (
 	Get Verb = iota
 	Put
-	Count
-	Swap // a Put with If-Match
+	Count // increments the value and returns the result
+	Swap  // compare-and-swap: a Put with If-Match
 	Delete
 )
 
@@ -35,26 +35,29 @@ type Access struct {
 // Values records requests to numeric values in the /data API. It is safe for concurrent use. Create one with
 // NewValues.
 type Values struct {
-	start time.Time
+	startedAt time.Time
 
-	mu   sync.Mutex
-	byID map[string][]porcupine.Operation // guarded by mu
+	mu      sync.Mutex
+	opsByID map[string][]porcupine.Operation // guarded by mu
 }
 
 // NewValues returns an empty history whose clock starts now.
 func NewValues() *Values {
-	return &Values{start: time.Now(), byID: map[string][]porcupine.Operation{}}
+	return &Values{startedAt: time.Now(), opsByID: map[string][]porcupine.Operation{}}
 }
 
 // Add records a request that started at the given time and has just finished.
-func (v *Values) Add(id string, a Access, start time.Time) {
-	op := porcupine.Operation{Input: a, Call: int64(start.Sub(v.start)), Return: int64(time.Since(v.start))}
-	if a.Status == 0 {
+func (v *Values) Add(id string, access Access, requestStartedAt time.Time) {
+	op := porcupine.Operation{
+		Input: access, Call: int64(requestStartedAt.Sub(v.startedAt)), Return: int64(time.Since(v.startedAt)),
+	}
+	if access.Status == 0 {
+		// The outcome is unknown, so the write may take effect at any time until long after the test.
 		op.Return = int64(24 * time.Hour)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.byID[id] = append(v.byID[id], op)
+	v.opsByID[id] = append(v.opsByID[id], op)
 }
 
 // Linearizable returns an error unless the requests to each id have an order that is valid for a single
@@ -62,7 +65,7 @@ func (v *Values) Add(id string, a Access, start time.Time) {
 func (v *Values) Linearizable() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for id, ops := range v.byID {
+	for id, ops := range v.opsByID {
 		if result := porcupine.CheckOperationsTimeout(valueModel, ops, perKeyTimeout); result != porcupine.Ok {
 			return fmt.Errorf("the %d requests to %s are not linearizable: %s", len(ops), id, result)
 		}
@@ -86,9 +89,9 @@ func (v valueState) observeETag(etag uint64) (valueState, bool) {
 	return valueState{value: v.value, etag: etag}, etag == v.etag && !v.etagUnknown || etag > v.etag && v.etagUnknown
 }
 
-// valueAfter returns the value that results from the write a.
-func (v valueState) valueAfter(a Access) string {
-	switch a.Verb {
+// valueAfter returns the value that results from a write.
+func (v valueState) valueAfter(access Access) string {
+	switch access.Verb {
 	case Count:
 		n, _ := strconv.Atoi(v.value)
 		return strconv.Itoa(n + 1)
@@ -96,27 +99,29 @@ func (v valueState) valueAfter(a Access) string {
 		return ""
 	case Get, Put, Swap:
 	}
-	return a.Value
+	return access.Value
 }
 
-// valueModel is the state machine of one value.
+// valueModel is the state machine of one value. Step returns the states that are possible after a request, or
+// nil if its response is impossible.
 var valueModel = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{valueState{}} },
 	Step: func(state, input, _ any) []any {
-		v, a := state.(valueState), input.(Access)
-		_, matches := v.observeETag(a.IfMatch)
-		allowed := a.Verb != Swap || matches
-		seen, etagValid := v.observeETag(a.ETag)
+		current, access := state.(valueState), input.(Access)
+		_, ifMatchHolds := current.observeETag(access.IfMatch)
+		preconditionHolds := access.Verb != Swap || ifMatchHolds
+		stateAfterRead, etagValid := current.observeETag(access.ETag)
 		switch {
-		case a.Verb == Get && etagValid && a.Value == v.value, a.Status == 412 && etagValid && a.ETag != a.IfMatch:
-			return []any{seen}
-		case a.Verb == Get, a.Status == 412:
-		case a.Status == 0 && allowed:
-			return []any{v, valueState{value: v.valueAfter(a), etag: v.etag, etagUnknown: true}}
-		case a.Status == 0:
-			return []any{v}
-		case allowed && a.ETag > v.etag && v.valueAfter(a) == a.Value:
-			return []any{valueState{value: a.Value, etag: a.ETag}}
+		case access.Verb == Get && etagValid && access.Value == current.value, access.Status == 412 && etagValid &&
+			access.ETag != access.IfMatch:
+			return []any{stateAfterRead}
+		case access.Verb == Get, access.Status == 412:
+		case access.Status == 0 && preconditionHolds:
+			return []any{current, valueState{value: current.valueAfter(access), etag: current.etag, etagUnknown: true}}
+		case access.Status == 0:
+			return []any{current}
+		case preconditionHolds && access.ETag > current.etag && current.valueAfter(access) == access.Value:
+			return []any{valueState{value: access.Value, etag: access.ETag}}
 		}
 		return nil
 	},

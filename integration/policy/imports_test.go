@@ -1,5 +1,5 @@
-// Package policy tests the rules that the source tree follows: which package may import what, and which packages
-// must stay pure.
+// Package policy tests the rules that the source tree follows: which package may import what, and which
+// packages must stay free of I/O and clocks.
 package policy
 
 import (
@@ -22,8 +22,8 @@ type goPackage struct {
 	Deps       []string
 }
 
-// name returns the import path relative to the repository.
-func (p goPackage) name() string { return strings.TrimPrefix(p.ImportPath, modulePrefix) }
+// relativePath returns the import path relative to the repository.
+func (p goPackage) relativePath() string { return strings.TrimPrefix(p.ImportPath, modulePrefix) }
 
 // listPackages returns the packages of all modules in the workspace.
 func listPackages(t *testing.T) []goPackage {
@@ -100,14 +100,14 @@ var allowedImporters = map[string][]string{
 func TestLibrariesAreConfinedToTheirPackages(t *testing.T) {
 	for _, p := range listPackages(t) {
 		for _, dep := range p.Imports {
-			for library, allowed := range allowedImporters {
-				if isUnder(dep, library) && !matchesAny(allowed, p.name()) {
-					t.Errorf("%s imports %s, which only %v may import", p.name(), dep, allowed)
+			for library, importers := range allowedImporters {
+				if isUnder(dep, library) && !matchesAny(importers, p.relativePath()) {
+					t.Errorf("%s imports %s, which only %v may import", p.relativePath(), dep, importers)
 				}
 			}
-			isTestSupport := isUnder(p.name(), "integration") || strings.HasSuffix(p.name(), "test")
+			isTestSupport := isUnder(p.relativePath(), "integration") || strings.HasSuffix(p.relativePath(), "test")
 			if dep == modulePrefix+"shared/testkit" && !isTestSupport {
-				t.Errorf("%s imports testkit outside a test", p.name())
+				t.Errorf("%s imports testkit outside a test", p.relativePath())
 			}
 		}
 	}
@@ -115,17 +115,17 @@ func TestLibrariesAreConfinedToTheirPackages(t *testing.T) {
 
 func TestModulesDependOnlyOnShared(t *testing.T) {
 	for _, p := range listPackages(t) {
-		if p.name() == "deploy/slimfaas" {
+		if p.relativePath() == "deploy/slimfaas" {
 			continue // this executable contains all the programs
 		}
-		module, _, _ := strings.Cut(p.name(), "/")
+		module, _, _ := strings.Cut(p.relativePath(), "/")
 		for _, dep := range p.Deps {
-			name, ours := strings.CutPrefix(dep, modulePrefix)
-			if ours && !isUnder(name, module) && !isUnder(name, "shared") {
-				t.Errorf("%s depends on %s, but modules may share only the module shared", p.name(), name)
+			name, isInRepository := strings.CutPrefix(dep, modulePrefix)
+			if isInRepository && !isUnder(name, module) && !isUnder(name, "shared") {
+				t.Errorf("%s depends on %s, but modules may share only the module shared", p.relativePath(), name)
 			}
 			if module == "deploy" && isUnder(dep, "k8s.io/client-go") {
-				t.Errorf("%s depends on %s", p.name(), dep)
+				t.Errorf("%s depends on %s", p.relativePath(), dep)
 			}
 		}
 	}

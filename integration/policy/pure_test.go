@@ -28,9 +28,11 @@ var clockFunctions = []string{"Now", "Since", "Until", "After", "AfterFunc", "Sl
 
 func listPurePackages(t *testing.T) []goPackage {
 	t.Helper()
-	pure := slices.DeleteFunc(listPackages(t), func(p goPackage) bool { return !matchesAny(purePackages, p.name()) })
+	pure := slices.DeleteFunc(listPackages(t), func(p goPackage) bool {
+		return !matchesAny(purePackages, p.relativePath())
+	})
 	for _, pattern := range purePackages {
-		if !slices.ContainsFunc(pure, func(p goPackage) bool { return matchesAny([]string{pattern}, p.name()) }) {
+		if !slices.ContainsFunc(pure, func(p goPackage) bool { return matchesAny([]string{pattern}, p.relativePath()) }) {
 			t.Errorf("no package matches %s; update purePackages", pattern)
 		}
 	}
@@ -40,19 +42,19 @@ func listPurePackages(t *testing.T) []goPackage {
 func TestPurePackagesImportOnlyPureCode(t *testing.T) {
 	for _, p := range listPurePackages(t) {
 		for _, dep := range p.Imports {
-			name, ours := strings.CutPrefix(dep, modulePrefix)
+			name, isInRepository := strings.CutPrefix(dep, modulePrefix)
 			host, _, _ := strings.Cut(dep, "/")
-			var allowed bool
+			var isAllowed bool
 			switch {
-			case ours:
-				allowed = matchesAny(purePackages, name) || name == "shared/wire"
+			case isInRepository:
+				isAllowed = matchesAny(purePackages, name) || name == "shared/wire"
 			case dep == "google.golang.org/protobuf/proto": // the state machines of the queue encode commands with it
-				allowed = strings.HasPrefix(p.name(), "queue/internal/fsm/")
+				isAllowed = strings.HasPrefix(p.relativePath(), "queue/internal/fsm/")
 			default:
-				allowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
+				isAllowed = !strings.Contains(host, ".") && !slices.Contains(impureImports, dep)
 			}
-			if !allowed {
-				t.Errorf("%s is pure but imports %s", p.name(), dep)
+			if !isAllowed {
+				t.Errorf("%s is pure but imports %s", p.relativePath(), dep)
 			}
 		}
 	}
@@ -75,7 +77,7 @@ func TestPurePackagesReadNoClock(t *testing.T) {
 }
 
 func TestFindClockUses(t *testing.T) {
-	for source, want := range map[string]int{
+	for source, wantUses := range map[string]int{
 		`import "time"; var d = time.Second; var later = time.Time{}.After`: 0,
 		`import "time"; var d = time.Since(time.Now())`:                     2,
 		`import clock "time"; var now = clock.Now`:                          1,
@@ -84,8 +86,8 @@ func TestFindClockUses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := findClockUses(file); len(got) != want {
-			t.Errorf("%s: found %v, want %d uses", source, got, want)
+		if got := findClockUses(file); len(got) != wantUses {
+			t.Errorf("%s: found %v, want %d uses", source, got, wantUses)
 		}
 	}
 }

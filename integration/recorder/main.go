@@ -50,8 +50,12 @@ import (
 	"time"
 )
 
-// Line is one line of the record file. Phase is "listen", "term", "gone", "body", "start" or "end". For
-// "listen", URI is the address listened on. For "end", Aborted means that the caller disconnected first.
+// Line is one line of the record file.
+//
+// Phase names the event. For the process it is "listen" (URI is the address listened on), "term" (it received
+// a termination signal) or "gone" (it exits). For a request it is "body" (reading of the body begins),
+// "start" or "end" (Aborted means that the caller disconnected first). Seq numbers the requests of one
+// process, and AtMs is the Unix time in milliseconds.
 type Line struct {
 	Phase   string
 	AtMs    int64
@@ -67,18 +71,18 @@ type Line struct {
 }
 
 type recorder struct {
-	mu         sync.Mutex
-	file       *os.File        // guarded by mu
-	seq        int             // guarded by mu
-	seenKeys   map[string]bool // guarded by mu; keys of requests with first=
-	replica    string
-	routesUpAt time.Time     // when paths other than /health start to work
-	slots      chan struct{} // semaphore for TAKES; nil means no limit
+	mu                   sync.Mutex
+	file                 *os.File        // guarded by mu
+	lastSeq              int             // guarded by mu
+	seenKeys             map[string]bool // guarded by mu; keys of requests with first=
+	replicaIndex         string
+	routesReadyAt        time.Time     // when paths other than /health start to work
+	concurrencySemaphore chan struct{} // semaphore for TAKES; nil means no limit
 }
 
-func (r *recorder) write(l Line) {
-	l.AtMs, l.PID, l.Replica = time.Now().UnixMilli(), os.Getpid(), r.replica
-	raw, err := json.Marshal(l)
+func (r *recorder) appendLine(line Line) {
+	line.AtMs, line.PID, line.Replica = time.Now().UnixMilli(), os.Getpid(), r.replicaIndex
+	raw, err := json.Marshal(line)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -92,39 +96,39 @@ func (r *recorder) write(l Line) {
 func (r *recorder) nextSeq() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.seq++
-	return r.seq
+	r.lastSeq++
+	return r.lastSeq
 }
 
 func (r *recorder) isFirstRequest(key string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	known := r.seenKeys[key]
+	wasSeen := r.seenKeys[key]
 	r.seenKeys[key] = true
-	return !known
+	return !wasSeen
 }
 
 func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	routesUp := !time.Now().Before(r.routesUpAt)
+	routesAreReady := !time.Now().Before(r.routesReadyAt)
 	if req.URL.Path == "/health" {
 		w.WriteHeader(http.StatusOK)
-		fmt.Fprintln(w, map[bool]string{true: "routes are up", false: "starting"}[routesUp])
+		fmt.Fprintln(w, map[bool]string{true: "routes are up", false: "starting"}[routesAreReady])
 		return
 	}
-	if !routesUp {
+	if !routesAreReady {
 		http.NotFound(w, req)
 		return
 	}
-	if r.slots != nil {
+	if r.concurrencySemaphore != nil {
 		select {
-		case r.slots <- struct{}{}:
-			defer func() { <-r.slots }()
+		case r.concurrencySemaphore <- struct{}{}:
+			defer func() { <-r.concurrencySemaphore }()
 		default:
-			busy, _ := strconv.Atoi(os.Getenv("BUSY"))
-			if after := os.Getenv("AFTER"); after != "" {
-				w.Header().Set("Retry-After", after)
+			busyStatus, _ := strconv.Atoi(os.Getenv("BUSY"))
+			if retryAfter := os.Getenv("AFTER"); retryAfter != "" {
+				w.Header().Set("Retry-After", retryAfter)
 			}
-			w.WriteHeader(busy)
+			w.WriteHeader(busyStatus)
 			return
 		}
 	}
@@ -133,96 +137,98 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	body, err := r.readBody(req)
-	l := Line{
+	line := Line{
 		Phase: "start", Method: req.Method, URI: req.RequestURI, Header: req.Header, Remote: req.RemoteAddr,
 		Body: string(body), Seq: r.nextSeq(),
 	}
-	r.write(l)
-	end := Line{Phase: "end", Seq: l.Seq, URI: req.RequestURI, Aborted: err != nil}
-	defer func() { r.write(end) }()
-	q := req.URL.Query()
-	ms, _ := strconv.Atoi(q.Get("ms"))
+	r.appendLine(line)
+	endLine := Line{Phase: "end", Seq: line.Seq, URI: req.RequestURI, Aborted: err != nil}
+	defer func() { r.appendLine(endLine) }()
+	query := req.URL.Query()
+	delayMs, _ := strconv.Atoi(query.Get("ms"))
 	select {
-	case <-time.After(time.Duration(ms) * time.Millisecond):
+	case <-time.After(time.Duration(delayMs) * time.Millisecond):
 	case <-req.Context().Done():
-		end.Aborted = true
+		endLine.Aborted = true
 		return
 	}
-	if q.Get("die") != "" {
-		os.Exit(3) // simulate a poison message: no response and no "end" line
+	if query.Get("die") != "" {
+		os.Exit(3) // simulate a request that crashes the function: no response and no "end" line
 	}
 	status := http.StatusOK
-	if s, err := strconv.Atoi(q.Get("status")); err == nil {
+	if s, err := strconv.Atoi(query.Get("status")); err == nil {
 		status = s
 	}
-	if s, err := strconv.Atoi(q.Get("first")); err == nil && r.isFirstRequest(q.Get("key")) {
+	if s, err := strconv.Atoi(query.Get("first")); err == nil && r.isFirstRequest(query.Get("key")) {
 		status = s
-		if after := q.Get("after"); after != "" {
-			w.Header().Set("Retry-After", after)
+		if retryAfter := query.Get("after"); retryAfter != "" {
+			w.Header().Set("Retry-After", retryAfter)
 		}
 	}
-	if n, err := strconv.Atoi(q.Get("bytes")); err == nil {
+	if n, err := strconv.Atoi(query.Get("bytes")); err == nil {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		w.WriteHeader(status)
 		_, _ = w.Write(bytes.Repeat([]byte{'x'}, n))
 		return
 	}
-	if n, err := strconv.Atoi(q.Get("stream")); err == nil {
-		intervalMs, _ := strconv.Atoi(q.Get("every"))
+	if n, err := strconv.Atoi(query.Get("stream")); err == nil {
+		intervalMs, _ := strconv.Atoi(query.Get("every"))
 		flusher := http.NewResponseController(w)
 		for i := range n {
 			if _, err := fmt.Fprintf(w, "data: %d\n\n", i); err != nil || flusher.Flush() != nil {
-				end.Aborted = true
+				endLine.Aborted = true
 				return
 			}
 			select {
 			case <-time.After(time.Duration(max(intervalMs, 1)) * time.Millisecond):
 			case <-req.Context().Done():
-				end.Aborted = true
+				endLine.Aborted = true
 				return
 			}
 		}
 		return
 	}
-	if location := q.Get("location"); location != "" {
+	if location := query.Get("location"); location != "" {
 		w.Header().Set("Location", location)
 	}
 	if strings.HasSuffix(req.URL.Path, "/slashed") {
 		w.Header().Set("Location", req.URL.Path+"/?"+req.URL.RawQuery)
 		status = http.StatusPermanentRedirect
 	}
-	w.Header().Set("X-Replica", r.replica)
-	// Behave like an application with sessions: set the session header for new callers and for its own.
-	if session := req.Header.Get("X-Session"); session == "" || session == r.replica {
-		w.Header().Set("X-Session", r.replica)
+	w.Header().Set("X-Replica", r.replicaIndex)
+	// Behave like an application with sticky sessions: put this replica's index in the session header, unless
+	// the caller's session belongs to another replica.
+	if session := req.Header.Get("X-Session"); session == "" || session == r.replicaIndex {
+		w.Header().Set("X-Session", r.replicaIndex)
 	}
 	w.WriteHeader(status)
-	fmt.Fprintf(w, "%s %d\n", r.replica, l.Seq)
+	fmt.Fprintf(w, "%s %d\n", r.replicaIndex, line.Seq)
 }
 
 // echoWebSocket upgrades the connection and echoes all bytes. The connection breaks when the process exits.
 func (r *recorder) echoWebSocket(w http.ResponseWriter, req *http.Request) {
-	l := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Seq: r.nextSeq()}
-	r.write(l)
-	defer func() { r.write(Line{Phase: "end", URI: l.URI, Seq: l.Seq}) }()
+	line := Line{Phase: "start", Method: req.Method, URI: req.RequestURI, Seq: r.nextSeq()}
+	r.appendLine(line)
+	defer func() { r.appendLine(Line{Phase: "end", URI: line.URI, Seq: line.Seq}) }()
 	conn, rw, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return
 	}
 	defer conn.Close()
 	fmt.Fprintf(conn,
-		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-Replica: %s\r\n\r\n", r.replica)
+		"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nX-Replica: %s\r\n\r\n",
+		r.replicaIndex)
 	_, _ = io.Copy(conn, rw)
 }
 
 // readBody reads the request body and returns what is to be recorded: the body, or with hash=1 its digest.
 func (r *recorder) readBody(req *http.Request) ([]byte, error) {
-	q := req.URL.Query()
-	if q.Get("hash") == "" {
+	query := req.URL.Query()
+	if query.Get("hash") == "" {
 		return io.ReadAll(req.Body)
 	}
-	r.write(Line{Phase: "body", URI: req.RequestURI, Header: req.Header})
-	intervalMs, _ := strconv.Atoi(q.Get("every"))
+	r.appendLine(Line{Phase: "body", URI: req.RequestURI, Header: req.Header})
+	intervalMs, _ := strconv.Atoi(query.Get("every"))
 	sum, size := sha256.New(), int64(0)
 	for {
 		select {
@@ -261,15 +267,15 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	r := &recorder{seenKeys: map[string]bool{}, file: file, replica: os.Getenv("SLIMFAAS_REPLICA_INDEX")}
-	if ms, err := strconv.Atoi(os.Getenv("START_DELAY_MS")); err == nil {
-		time.Sleep(time.Duration(ms) * time.Millisecond)
+	r := &recorder{seenKeys: map[string]bool{}, file: file, replicaIndex: os.Getenv("SLIMFAAS_REPLICA_INDEX")}
+	if delayMs, err := strconv.Atoi(os.Getenv("START_DELAY_MS")); err == nil {
+		time.Sleep(time.Duration(delayMs) * time.Millisecond)
 	}
-	if ms, err := strconv.Atoi(os.Getenv("ROUTES_DELAY_MS")); err == nil {
-		r.routesUpAt = time.Now().Add(time.Duration(ms) * time.Millisecond)
+	if delayMs, err := strconv.Atoi(os.Getenv("ROUTES_DELAY_MS")); err == nil {
+		r.routesReadyAt = time.Now().Add(time.Duration(delayMs) * time.Millisecond)
 	}
 	if capacity, err := strconv.Atoi(os.Getenv("TAKES")); err == nil {
-		r.slots = make(chan struct{}, capacity)
+		r.concurrencySemaphore = make(chan struct{}, capacity)
 	}
 	server := &http.Server{
 		Addr: net.JoinHostPort(cmp.Or(os.Getenv("HOST"), "127.0.0.1"), os.Getenv("PORT")), Handler: r,
@@ -277,27 +283,27 @@ func main() {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	done := make(chan struct{})
+	shutdownDone := make(chan struct{})
 	go func() {
-		defer close(done)
+		defer close(shutdownDone)
 		<-ctx.Done()
 		if os.Getenv("RECORD_END") != "" {
-			r.write(Line{Phase: "term"})
+			r.appendLine(Line{Phase: "term"})
 		}
-		drain, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+		shutdownCtx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
 		defer cancel()
-		_ = server.Shutdown(drain)
+		_ = server.Shutdown(shutdownCtx)
 	}()
 	listener, err := net.Listen("tcp", server.Addr)
 	if err != nil {
 		log.Fatal(err)
 	}
-	r.write(Line{Phase: "listen", URI: "http://" + server.Addr})
+	r.appendLine(Line{Phase: "listen", URI: "http://" + server.Addr})
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		log.Fatal(err)
 	}
-	<-done
+	<-shutdownDone
 	if os.Getenv("RECORD_END") != "" {
-		r.write(Line{Phase: "gone"})
+		r.appendLine(Line{Phase: "gone"})
 	}
 }

@@ -49,15 +49,15 @@ func TestTimingData(t *testing.T) {
 func checkWithTolerance(chaos harness.Chaos, t *testing.T, what string, got, target time.Duration) {
 	t.Helper()
 	t.Logf("figure %s: %v (target %v)", what, got.Round(10*time.Microsecond), target.Round(10*time.Microsecond))
-	if chaos.Full && got > target || got > 3*target+150*time.Millisecond {
+	if chaos.IsFullSize && got > target || got > 3*target+150*time.Millisecond {
 		t.Errorf("%s: %v", what, got)
 	}
 }
 
 func measureLongPollLatency(data harness.DataClient, chaos harness.Chaos) {
 	var slowest []time.Duration
-	for round := range chaos.Size(1, 9) {
-		before := data.Want("POST sets/awaited", "before", 200, harness.AnyBody)
+	for round := range chaos.ChooseSize(1, 9) {
+		before := data.Expect("POST sets/awaited", "before", 200, harness.AnyBody)
 		request := "GET /data/sets/awaited?wait=30s HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: %s\r\n\r\n"
 		conns := harness.OpenConnections(data.T, data.Cluster, 1000, fmt.Sprintf(request, before.Header.Get("ETag")))
 		respondedAt := make([]time.Time, len(conns))
@@ -76,7 +76,7 @@ func measureLongPollLatency(data harness.DataClient, chaos harness.Chaos) {
 		}
 		harness.Sleep(time.Second) // let the polls begin
 		changed := time.Now()
-		data.Want("POST sets/awaited", "after", 200, harness.AnyBody)
+		data.Expect("POST sets/awaited", "after", 200, harness.AnyBody)
 		waiters.Wait()
 		if slices.MinFunc(respondedAt, time.Time.Compare).Before(changed) {
 			data.T.Error("a long poll returned before the change")
@@ -111,7 +111,7 @@ func probeLatency(data harness.DataClient, path string, load func()) (latencies 
 // measureCallsDuringFileTransfers compares the latency of calls under two alternating loads: four concurrent
 // file uploads and downloads, and four async calls with bodies of the same size.
 func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chaos) {
-	large, size := harness.LargeBodyClient{T: data.T, Cluster: data.Cluster}, int64(chaos.Size(5, 50))*1e6
+	large, size := harness.LargeBodyClient{T: data.T, Cluster: data.Cluster}, int64(chaos.ChooseSize(5, 50))*1e6
 	fourInParallel := func(do func(b harness.RandomBody)) func() {
 		return func() {
 			var wg sync.WaitGroup
@@ -131,15 +131,15 @@ func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chao
 			if err != nil || string(got) != fmt.Sprint(size) {
 				data.T.Errorf("reading %s: %s %v", b.Key, got, err)
 			}
-			data.Want("DELETE files/"+b.Key, "", 204, "")
+			data.Expect("DELETE files/"+b.Key, "", 204, "")
 		}),
 		"bodies": fourInParallel(func(b harness.RandomBody) { large.WaitForSuccess(large.Submit(0, b, size, "")) }),
 	}
 	stop, peaks := make(chan struct{}), map[string]int{}
 	var watching sync.WaitGroup
-	watching.Go(func() { large.WatchMemory(peaks, stop) })
+	watching.Go(func() { large.TrackPeakMemory(peaks, stop) })
 	latencies := map[string][]time.Duration{}
-	for round := range 2 * chaos.Size(1, 4) {
+	for round := range 2 * chaos.ChooseSize(1, 4) {
 		loadName := []string{"files", "bodies", "bodies", "files"}[round%4]
 		var warm []time.Duration
 		async := probeLatency(data, "/async-function/warm/x", func() {
@@ -205,7 +205,7 @@ func anonMemoryMiB(pid int) int {
 }
 
 func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
-	values := chaos.Size(50_000, 1_000_000)
+	values := chaos.ChooseSize(50_000, 1_000_000)
 	before := map[string]int{}
 	for _, node := range data.Cluster.Queues() {
 		before[node] = anonMemoryMiB(data.Cluster.PID(node))
@@ -213,7 +213,7 @@ func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
 	start := time.Now()
 	fillValues(data, "", values-values/10, func(int) time.Time { return time.Time{} })
 	// The last tenth of the values expires within one second, a while after it is written.
-	baselineWindow := time.Duration(chaos.Size(1, 5)) * time.Second
+	baselineWindow := time.Duration(chaos.ChooseSize(1, 5)) * time.Second
 	firstExpiry := time.Now().Add(time.Since(start)/3 + baselineWindow + time.Second)
 	spacing := time.Second / time.Duration(values/10)
 	fillValues(data, "e", values/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
@@ -241,10 +241,10 @@ func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
 		// The leader sets each expiry slightly later than the test calculated it.
 		harness.Sleep(time.Until(firstExpiry.Add(time.Second + 100*time.Millisecond)))
 		for i := values / 10; i > values/10-20; i-- {
-			data.Want("GET sets/"+valueID("e", i), "", 404, harness.AnyBody)
+			data.Expect("GET sets/"+valueID("e", i), "", 404, harness.AnyBody)
 		}
 		data.Cluster.Eventually(time.Minute, "the expired values are removed", func() error {
-			if left := harness.NodeMetric(data.T, data.Cluster, "queue-0",
+			if left := harness.QueueNodeMetric(data.T, data.Cluster, "queue-0",
 				`slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
 				harness.Sleep(2 * time.Second) // scraping the metrics also delays the probes
 				return fmt.Errorf("%.0f values", left)

@@ -32,7 +32,7 @@ func TestTimingIdleStack(t *testing.T) {
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: harness.NewRecords(t).FunctionsYAML(list...)})
 	c.ScalerLeader(0)
 	for _, f := range list {
-		c.Eventually(60*time.Second, f.Name+" sleeps", harness.CheckAsleep(c, f.Name))
+		c.Eventually(60*time.Second, f.Name+" sleeps", harness.AsleepCondition(c, f.Name))
 	}
 	// A new scaler leader writes its statistics once. Reading them makes that happen before the measurement.
 	harness.Sleep(8 * time.Second)

@@ -34,7 +34,7 @@ func TestTimingMemoryOfPendingRequests(t *testing.T) {
 	harness.OpenConnections(t, c, pending,
 		"GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
 	c.Eventually(60*time.Second, "all requests are pending", func() error {
-		if n, err := harness.EdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
+		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
 			return fmt.Errorf("%v are, %w", n, err)
 		}
 		return nil
@@ -81,7 +81,7 @@ func TestTimingMemoryOfIdleFunctions(t *testing.T) {
 	}
 	c := cluster.Start(t, cluster.Options{Ports: functions, Functions: rec.FunctionsYAML(list...)})
 	c.Eventually(30*time.Second, "the edge knows all functions", func() error {
-		if n, err := harness.EdgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functions {
+		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functions {
 			return fmt.Errorf("%v, %w", n, err)
 		}
 		return nil

@@ -53,7 +53,7 @@ func TestTimingGrowth(t *testing.T) {
 		}
 		err := testkit.Poll(t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
 			if c.Replicas(f.Name) == 1 {
-				return harness.ErrNotYet
+				return harness.ErrConditionNotMet
 			}
 			return nil
 		})

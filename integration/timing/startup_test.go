@@ -61,7 +61,7 @@ func TestTimingColdStart(t *testing.T) {
 	}
 	t.Logf("20 wakes within %v of the death of %s", time.Since(killed).Round(time.Millisecond), leader)
 	for _, f := range list[:5] {
-		c.Eventually(60*time.Second, f.Name+" sleeps", harness.CheckAsleep(c, f.Name))
+		c.Eventually(60*time.Second, f.Name+" sleeps", harness.AsleepCondition(c, f.Name))
 		wake(f.Name)
 	}
 	slices.Sort(overheads)

@@ -27,10 +27,10 @@ func baseQueueBinary(t *testing.T) string {
 // delays. The clock is set back once the last node is upgraded.
 func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	const old, rewound = "queue-0", "has been rewound"
-	base, programs := baseQueueBinary(t), harness.NewQueueBinaries(t)
+	base, programs := baseQueueBinary(t), harness.NewQueueBinarySelector(t)
 	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Prelude:   map[string]string{"queue": programs.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	before := harness.EnqueueWork(c, "1h", "")
@@ -42,12 +42,12 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	c.Eventually(30*time.Second, "a new node leads", func() error {
 		info, err := c.LeaderView()
 		if err == nil && info.GetLeader() == old {
-			harness.RestartNode(c, old)
-			return harness.ErrNotYet
+			harness.RestartQueueNode(c, old)
+			return harness.ErrConditionNotMet
 		}
 		return err
 	})
-	call := harness.CheckDelaysWork(t, c, "mixed")
+	call := harness.CheckDelayedCalls(t, c, "mixed")
 	c.WaitForAgreement(30 * time.Second)
 	if time.Until(call.EnqueuedAt) < time.Minute {
 		if strings.Contains(c.Log(old), "encoding version") {
@@ -57,14 +57,14 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	}
 
 	programs.Use("", old)
-	harness.RestartNode(c, old)
+	harness.RestartQueueNode(c, old)
 	c.Eventually(30*time.Second, "the queue's clock is set back", func() error {
 		if !strings.Contains(c.Log(c.QueueLeader(0)), rewound) {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
-	if call := harness.CheckDelaysWork(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
+	if call := harness.CheckDelayedCalls(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
 	harness.WaitForCallState(c, before, "Waiting")
@@ -75,16 +75,16 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 // third node's clock is ahead, and it must never lead.
 func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
 	const old, skewed = "queue-0", "queue-2"
-	programs := harness.NewQueueBinaries(t)
+	programs := harness.NewQueueBinarySelector(t)
 	programs.Use(baseQueueBinary(t), old)
 	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": programs.Prelude()},
+		Prelude:   map[string]string{"queue": programs.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	for i := range 4 {
-		harness.RestartNode(c, harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())
-		if call := harness.CheckDelaysWork(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
+		harness.RestartQueueNode(c, harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader())
+		if call := harness.CheckDelayedCalls(t, c, fmt.Sprint("key-", i)); time.Until(call.EnqueuedAt) > time.Minute {
 			t.Fatalf("a call was accepted at %s", call.EnqueuedAt)
 		}
 		c.WaitForAgreement(30 * time.Second)

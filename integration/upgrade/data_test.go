@@ -39,30 +39,30 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 		if harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader() != name {
 			admin.MustRun("transfer", "--to", name)
 		}
-		data.MustWrite("POST sets/a", "x")
+		data.WriteWithRetry("POST sets/a", "x")
 	}
 	packed := harness.Gzipped(harness.RandomContent(300_000))
 	putPacked := func() {
-		data.Want("PUT files/packed", packed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
+		data.Expect("PUT files/packed", packed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
 	}
 	for _, leader := range []string{old, "queue-1"} {
 		makeLeader(leader)
 		if leader != old {
-			data.Want(window, "", 503, "does not support ttlMode")
+			data.Expect(window, "", 503, "does not support ttlMode")
 		} else if data.Do("POST sets/a/incr?ttlMode=unknown", "").Status == http.StatusBadRequest {
 			t.Skip("the base commit already supports ttlMode")
 		} else {
-			data.Want(window, "", 200, "1")
+			data.Expect(window, "", 200, "1")
 		}
 		putPacked()
-		data.WantEncoding("packed", packed, "")
+		data.ExpectEncoding("packed", packed, "")
 		harness.CheckFileRanges(data)
 		testRedirectsAndAcceptedAt(harness.AsyncClient{T: t, Cluster: c, Records: rec, Function: "work"}, leader)
 		c.WaitForAgreement(30 * time.Second)
 	}
 
 	for range 20 { // the new leader frees several versions in one entry
-		data.Want("PUT files/packed", packed, 200, "packed")
+		data.Expect("PUT files/packed", packed, 200, "packed")
 	}
 	data.WaitForUsedBytes(30*time.Second, 0, 2<<20)
 	c.WaitForAgreement(30 * time.Second)
@@ -71,9 +71,9 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Signal(old, syscall.SIGTERM)
-	data.MustWrite(window, "")
+	data.WriteWithRetry(window, "")
 	putPacked()
-	data.WantEncoding("packed", packed, "gzip")
+	data.ExpectEncoding("packed", packed, "gzip")
 	c.WaitForAgreement(30 * time.Second)
 }
 
@@ -83,7 +83,7 @@ func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
 	before := time.Now().UnixMilli()
 	id := async.Submit(async.Function, key, "&first=303&location=/work/", nil)
 	after := time.Now().UnixMilli()
-	async.WaitForEnd(id, "Dead")
+	async.WaitForFinalState(id, "Dead")
 	deliveries := 0
 	for _, request := range async.Records.Requests(async.T, async.Function) {
 		if request.Header.Get("SlimFaas-Element-Id") != id {
@@ -103,5 +103,5 @@ func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
 	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		async.T.Fatal(err)
 	}
-	async.WaitForEnd(header.Get("SlimFaas-Element-Id"), "Succeeded")
+	async.WaitForFinalState(header.Get("SlimFaas-Element-Id"), "Succeeded")
 }

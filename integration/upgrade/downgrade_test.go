@@ -20,13 +20,13 @@ import (
 func TestDowngradeAfterDroppingStatistics(t *testing.T) {
 	const lagging = "queue-2"
 	newer, older := filepath.Dir(baseQueueBinary(t)), filepath.Join(cluster.Bin(), "queue")
-	programs, flags := harness.NewQueueBinaries(t), t.TempDir()
+	programs, flags := harness.NewQueueBinarySelector(t), t.TempDir()
 	c := cluster.Start(t, cluster.Options{
 		Programs: newer, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Prelude: map[string]string{"queue": fmt.Sprintf(`unset QUEUE_STATS_BYTES
 [ -e '%[1]s/no-statistics' ] && export QUEUE_STATS_BYTES=0
 while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
-%[2]s`, flags, programs.Prelude())},
+%[2]s`, flags, programs.PreExecScript())},
 	})
 	setFlag := func(name string) { harness.Must(t, os.WriteFile(filepath.Join(flags, name), nil, 0o600)) }
 	calls := []string{harness.EnqueueWork(c, "1h", "default")}
@@ -41,7 +41,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(30*time.Second, name+" has stopped", func() error {
 				if c.PID(name) == before {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
@@ -54,7 +54,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 					return nil
 				}
 			}
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 	}
 	stop(lagging, "queue-0", "queue-1")
@@ -80,7 +80,7 @@ while [ -e '%[1]s'/"hold-$QUEUE_NAME" ]; do sleep 0.1; done
 		programs.Use("", lagging)
 		c.WaitForAgreement(60 * time.Second)
 		programs.Use(older, lagging)
-		harness.RestartNode(c, lagging)
+		harness.RestartQueueNode(c, lagging)
 	}
 	c.WaitForAgreement(30 * time.Second)
 	for _, id := range calls {
@@ -93,7 +93,7 @@ func waitForBodyContaining(c *cluster.Cluster, path, text string) {
 	c.Eventually(30*time.Second, path+" has "+text, func() error {
 		_, body, err := c.Get(0, path)
 		if err == nil && !strings.Contains(string(body), text) {
-			err = fmt.Errorf("%w: %.500s", harness.ErrNotYet, body)
+			err = fmt.Errorf("%w: %.500s", harness.ErrConditionNotMet, body)
 		}
 		return err
 	})

@@ -283,7 +283,7 @@ func (l *upgradeLoad) verifyMinutelyRuns() int {
 	first := l.startedAt.UTC().Truncate(time.Minute).Add(time.Minute)
 	l.c.Eventually(time.Until(first)+30*time.Second, "the first minutely run has started", func() error {
 		if starts, _ := l.minutelyLog().Read(l.t); len(starts) == 0 {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		return nil
 	})

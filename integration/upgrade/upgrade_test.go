@@ -94,7 +94,7 @@ func (u upgrader) replace(program, name string) {
 	u.c.Eventually(60*time.Second, name+" runs the new program", func() error {
 		pid := u.c.PID(name)
 		if pid == 0 || pid == before {
-			return harness.ErrNotYet
+			return harness.ErrConditionNotMet
 		}
 		running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
 		if err == nil && !os.SameFile(running, ours) {
@@ -198,9 +198,9 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 			c.Kill(c.QueueLeader(0))
 		}
 		for _, request := range []string{"GET sets/a", "GET files", "POST sets/a/incr", "DELETE hashsets/a", "POST files"} {
-			data.Want(request, "", 503, "older release")
+			data.Expect(request, "", 503, "older release")
 		}
-		if got := data.EarlyUploadStatus("large", 2<<20); got != http.StatusServiceUnavailable {
+		if got := data.UploadStatusBeforeBody("large", 2<<20); got != http.StatusServiceUnavailable {
 			t.Errorf("a large file: %d", got)
 		}
 		large := harness.LargeBodyClient{T: t, Cluster: c}

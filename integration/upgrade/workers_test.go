@@ -29,7 +29,7 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 		harness.Must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
 	}
 	u.c = cluster.Start(t, cluster.Options{
-		Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.CappedNamesEnv(t),
+		Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.DepartedNameLimitEnv(t),
 	})
 	w, admin := harness.WorkerCluster{T: t, Cluster: u.c}, harness.NewQueueAdmin(t, u.c)
 	makeLeader := func(node string) {
@@ -39,29 +39,29 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 		harness.WaitForHealthyQueue(u.c, time.Minute)
 	}
 	makeLeader("queue-1")
-	probe := w.DialWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "probe"})
+	probe := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "probe"})
 	if !w.WaitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool {
 		return h.Connected || len(h.Closes) > 100
 	}).Connected {
 		t.Skip("the base commit does not support workers")
 	}
 	probe.Stop()
-	w.WaitForDeparted("probe")
-	w.WantStatus(0, http.MethodDelete, "/workers/probe", nil, http.StatusOK)
+	w.WaitForDepartedNames("probe")
+	w.ExpectStatus(0, http.MethodDelete, "/workers/probe", nil, http.StatusOK)
 
-	w.CheckCapAndForget()
+	w.CheckNameLimitAndForgetCommand()
 	accept := &wire.Accept{Id: []byte("0123456789abcdef"), Function: "absent", Payload: []byte("x")}
 	result, err := u.c.Client(queueclient.Options{}).Do(t.Context(), &wire.Op{Op: &wire.Op_Accept{Accept: accept}})
 	if err != nil || result.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("storing a call of an absent workload: %v %v", result, err)
 	}
-	w.WantRejected(dialin.Config{URL: w.EdgeURLs(0), Name: "absent"}, "still stored")
+	w.ExpectRejection(dialin.Config{URL: w.RoundRobinURLs(0), Name: "absent"}, "still stored")
 	u.c.WaitForAgreement(time.Minute)
 
 	// With the older node as leader, our scaler gets complete lists, and our edge's records have a field that
 	// the leader does not know.
 	makeLeader("queue-0")
-	partner := w.WorkerURL(0) + "?key=" + harness.PartnerKey
+	partner := w.WorkerURL(0) + "?key=" + harness.PartnerAPIKey
 	w.StartWorker(dialin.Config{
 		URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late",
 	}).Stop()
@@ -69,7 +69,7 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	u.c.WaitForAgreement(time.Minute)
 
 	u.replace("queue", "queue-0")
-	w.WaitForDeparted("reports-late", "reports-live")
+	w.WaitForDepartedNames("reports-late", "reports-live")
 	u.c.WaitForAgreement(time.Minute)
 }
 
@@ -99,11 +99,11 @@ func TestWorkersWaitForUpgrade(t *testing.T) {
 			}
 			u.c.Eventually(harness.WorkerTimeout, "the queue knows edge-1", func() error {
 				if !strings.Contains(u.c.Log("edge-1"), "session with the queue") {
-					return harness.ErrNotYet
+					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
-			worker := w.DialWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "early", Sync: harness.EchoHandler})
+			worker := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "early", Sync: harness.EchoHandler})
 			h := w.WaitForWorker(worker, "the worker is asked to wait", func(h dialin.History) bool {
 				return len(h.Closes) > 2 || h.Connected
 			})
@@ -114,13 +114,13 @@ func TestWorkersWaitForUpgrade(t *testing.T) {
 				t.Fatalf("beside an older %s: %+v", last, h)
 			}
 			for edge := range 2 {
-				w.WantStatus(edge, http.MethodGet, "/function/work/", nil, 200)
+				w.ExpectStatus(edge, http.MethodGet, "/function/work/", nil, 200)
 				w.WaitForCallState(w.Enqueue(edge, "work/", nil), "Succeeded")
 			}
 			kind, _, _ := strings.Cut(last, "-")
 			u.replace(kind, last)
 			w.WaitForReadyWorkers("early", harness.Exactly(1))
-			w.WantStatus(1, http.MethodGet, "/function/early/", nil, 200)
+			w.ExpectStatus(1, http.MethodGet, "/function/early/", nil, 200)
 		})
 	}
 }
