@@ -37,16 +37,16 @@ var accessFunctions = []harness.Function{
 
 func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 	runOnSharedCluster(t, accessFunctions, func(c *cluster.Cluster, rec harness.Records) {
-		outside := cluster.ExternalAddress(t)
-		if outside == "" {
+		externalIP := cluster.ExternalAddress(t)
+		if externalIP == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
 		harness.WaitForReadyReplicas(c, "open", 1)
 		harness.WaitForReadyReplicas(c, "closed", 1)
 		port := c.Ports()["edge-0"]["public"]
-		externalAddr, internalAddr := fmt.Sprintf("%s:%d", outside, port), fmt.Sprintf("127.0.0.1:%d", port)
+		externalAddr, internalAddr := fmt.Sprintf("%s:%d", externalIP, port), fmt.Sprintf("127.0.0.1:%d", port)
 
-		private := []string{
+		privateTargets := []string{
 			"/function/closed/", "/function/closed", "/function/closed/x", "/FUNCTION/closed/x", "/function/open/admin",
 			"/function/open/admin/x",
 			"/function/open/ADMIN", "/function/open/Admin/x", "/function/open//admin", "/function/open///admin/x",
@@ -60,19 +60,19 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 			"/publish-event/inside", "/publish-event/inside/x", "/explain/open", "/cluster",
 			"/async-function-callback/closed/01890000-0000-7000-8000-000000000000/success",
 		}
-		forged := [][]string{
+		forgedHeaderSets := [][]string{
 			nil, {"X-Forwarded-For: 127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1, 127.0.0.1"}, {"X-Forwarded-For: ::1"},
 			{"X-Real-Ip: 127.0.0.1"},
 			{"Forwarded: for=127.0.0.1"}, {"X-Forwarded-For: 127.0.0.1", "Connection: X-Forwarded-For"}, {"X-SlimFaas-Job: x"},
 			{"Host: 127.0.0.1:5001"},
 		}
-		before := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed"))
-		for _, target := range private {
+		requestsBefore := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed"))
+		for _, target := range privateTargets {
 			method := "GET"
 			if strings.Contains(target, "callback") || strings.Contains(target, "publish") {
 				method = "POST"
 			}
-			for _, headers := range forged {
+			for _, headers := range forgedHeaderSets {
 				if len(headers) == 1 && strings.HasPrefix(headers[0], "Host:") && target != "/function/closed/x" &&
 					target != "/explain/open" {
 					continue // the server rejects two Host headers, so two targets are enough
@@ -83,8 +83,8 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 				}
 			}
 		}
-		if after := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed")); after != before {
-			t.Errorf("%d calls from an external address reached a private path", after-before)
+		if requestsAfter := len(rec.Requests(t, "open")) + len(rec.Requests(t, "closed")); requestsAfter != requestsBefore {
+			t.Errorf("%d calls from an external address reached a private path", requestsAfter-requestsBefore)
 		}
 		for _, target := range []string{
 			"/function/open/x", "/function/open/shown/x", "/function/closed/shown", "/function/open/x/y/",
@@ -105,33 +105,34 @@ func TestPrivatePathsStayPrivateInEverySpelling(t *testing.T) {
 }
 
 func TestTrustedProxyForwardsCallerAddress(t *testing.T) {
-	outside := cluster.ExternalAddress(t)
-	if outside == "" {
+	externalIP := cluster.ExternalAddress(t)
+	if externalIP == "" {
 		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Functions: rec.FunctionsYAML(slices.Concat(accessFunctions, apiKeyFunctions)...),
-		Env: []string{"EDGE_TRUSTED_PROXIES=" + outside + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t)},
+		Env: []string{"EDGE_TRUSTED_PROXIES=" + externalIP + "/32,127.0.0.1/32", "EDGE_API_KEYS_FILE=" + writeKeysFile(t)},
 	})
-	t.Run("API keys", func(t *testing.T) { testAPIKeys(t, c.With(t), rec, outside) })
+	t.Run("API keys", func(t *testing.T) { testAPIKeys(t, c.With(t), rec, externalIP) })
 	harness.WaitForReadyReplicas(c, "closed", 1)
 	port := c.Ports()["edge-0"]["public"]
-	proxy := fmt.Sprintf("%s:%d", outside, port)
+	proxyAddr := fmt.Sprintf("%s:%d", externalIP, port)
 	for _, tc := range []struct {
-		forwarded string
-		want      int
+		forwardedFor string
+		want         int
 	}{
-		{"127.0.0.2", 200},              // an internal caller behind the proxy
-		{"203.0.113.9", 404},            // an external caller behind the proxy
-		{"127.0.0.2, 203.0.113.9", 404}, // an external caller that forges an internal address
-		{"203.0.113.9, 127.0.0.2", 200}, // the last address that is not a proxy decides
-		{"garbage", 404},                // not an address
-		{"127.0.0.2, " + outside, 200},  // through two proxies
+		{"127.0.0.2", 200},                // an internal caller behind the proxy
+		{"203.0.113.9", 404},              // an external caller behind the proxy
+		{"127.0.0.2, 203.0.113.9", 404},   // an external caller that forges an internal address
+		{"203.0.113.9, 127.0.0.2", 200},   // the last address that is not a proxy decides
+		{"garbage", 404},                  // not an address
+		{"127.0.0.2, " + externalIP, 200}, // through two proxies
 		{"127.0.0.22 , not an address", 404},
 	} {
-		if got := sendRawRequest(t, proxy, "GET", "/function/closed/x", "X-Forwarded-For: "+tc.forwarded); got != tc.want {
-			t.Errorf("X-Forwarded-For %q through the proxy: %d, want %d", tc.forwarded, got, tc.want)
+		if got := sendRawRequest(t, proxyAddr, "GET", "/function/closed/x",
+			"X-Forwarded-For: "+tc.forwardedFor); got != tc.want {
+			t.Errorf("X-Forwarded-For %q through the proxy: %d, want %d", tc.forwardedFor, got, tc.want)
 		}
 	}
 	if got := sendRawRequest(t, fmt.Sprintf("127.0.0.1:%d", port), "GET", "/function/closed/x",
@@ -181,23 +182,24 @@ func TestInvalidRequestsReturnProblemsAndWakeNothing(t *testing.T) {
 		harness.ExpectProblem(t, c, "GET", "/async-calls/01890000-0000-7000-8000-000000000000", nil, nil, 404)
 		harness.ExpectProblem(t, c, "GET", "/async-calls/not-an-id", nil, nil, 404)
 		harness.ExpectProblem(t, c, "GET", "/no/such/route", nil, nil, 404)
-		json := http.Header{"Content-Type": {"application/json"}}
-		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":`), 400)
-		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
-		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
-		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
-		harness.ExpectProblem(t, c, "PUT", "/scale/idle", json, []byte(`{"Replcas":1}`), 400)
-		harness.ExpectProblem(t, c, "PUT", "/scale/unknown", json, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
+		jsonHeader := http.Header{"Content-Type": {"application/json"}}
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", jsonHeader, []byte(`{"Replicas":`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", jsonHeader, []byte(`{"Replicas":-1,"ForSeconds":10}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", jsonHeader, []byte(`{"Replicas":1000000,"ForSeconds":10}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", jsonHeader, []byte(`{"Replicas":1,"ForSeconds":0}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/idle", jsonHeader, []byte(`{"Replcas":1}`), 400)
+		harness.ExpectProblem(t, c, "PUT", "/scale/unknown", jsonHeader, []byte(`{"Replicas":1,"ForSeconds":10}`), 404)
 		harness.ExpectProblem(t, c, "POST", "/async-function/idle/x", nil, make([]byte, 1<<20+1), 413)
 		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/",
 			"X-Big: "+strings.Repeat("x", 40<<10)); got != 431 {
 			t.Errorf("headers over the limit: %d, want 431", got)
 		}
-		var many []string
+		var manyHeaders []string
 		for i := range 150 {
-			many = append(many, fmt.Sprintf("X-H%d: 1", i))
+			manyHeaders = append(manyHeaders, fmt.Sprintf("X-H%d: 1", i))
 		}
-		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/", many...); got != 431 {
+		if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET", "/function/idle/",
+			manyHeaders...); got != 431 {
 			t.Errorf("150 headers: %d, want 431", got)
 		}
 		for _, m := range []string{"TRACE", "CONNECT"} {

@@ -28,21 +28,21 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 			harness.WaitForReadyReplicas(c, name, 3)
 			var callers sync.WaitGroup
 			var mu sync.Mutex
-			used := map[string]bool{}
+			usedReplicas := map[string]bool{}
 			for i := range 20 {
 				callers.Go(func() {
-					v := newSessionClient(i)
-					if err := v.callSameReplica(t.Context(), 10, c.URL(0)+"/function/"+name+"/x"); err != nil {
+					client := newSessionClient(i)
+					if err := client.callSameReplica(t.Context(), 10, c.URL(0)+"/function/"+name+"/x"); err != nil {
 						t.Errorf("%s: %v", name, err)
 					}
 					mu.Lock()
 					defer mu.Unlock()
-					used[v.replica] = true
+					usedReplicas[client.replica] = true
 				})
 			}
 			callers.Wait()
-			if len(used) < 2 {
-				t.Errorf("%s: all callers are at %v", name, used)
+			if len(usedReplicas) < 2 {
+				t.Errorf("%s: all callers are at %v", name, usedReplicas)
 			}
 		}
 	})
@@ -50,10 +50,10 @@ func TestSessionAffinityKeepsCallersOnOneReplica(t *testing.T) {
 
 // sessionClient is a caller that keeps a session.
 type sessionClient struct {
-	client        *http.Client
-	sessionHeader string // the X-Session value to send
-	replica       string // the replica that holds the session; empty at first
-	moves         int
+	client         *http.Client
+	sessionHeader  string // the X-Session value to send
+	replica        string // the replica that holds the session; empty at first
+	replicaChanges int
 }
 
 // newSessionClient returns a client with its own loopback source address and cookie jar.
@@ -69,12 +69,12 @@ func newSessionClient(i int) *sessionClient {
 // callSameReplica makes calls to the urls in turn, and returns an error if one reaches a different replica.
 func (c *sessionClient) callSameReplica(ctx context.Context, calls int, urls ...string) error {
 	for i := range calls {
-		previous := c.replica
+		previousReplica := c.replica
 		if err := c.call(ctx, urls[i%len(urls)]); err != nil {
 			return fmt.Errorf("call %d: %w", i, err)
 		}
-		if previous != "" && previous != c.replica {
-			return fmt.Errorf("call %d is at replica %s, the session at %s", i, c.replica, previous)
+		if previousReplica != "" && previousReplica != c.replica {
+			return fmt.Errorf("call %d is at replica %s, the session at %s", i, c.replica, previousReplica)
 		}
 	}
 	return nil
@@ -98,7 +98,7 @@ func (c *sessionClient) call(ctx context.Context, url string) error {
 	replica := resp.Header.Get("X-Replica")
 	switch {
 	case c.replica != "" && c.replica != replica: // the new replica does not know the session
-		c.moves++
+		c.replicaChanges++
 	case c.sessionHeader == "":
 		return fmt.Errorf("%s, and no session", resp.Status)
 	}
@@ -115,23 +115,23 @@ func TestChaosSessions(t *testing.T) {
 	}
 	const replicas = 5
 	var functions []harness.Function
-	kinds := map[string]string{"bycookie": "cookie", "byclient": "client", "byheader": "header:X-Session"}
-	for name, kind := range kinds {
-		fiveReplicas := map[string]string{"SessionAffinity": kind, "ReplicasAtStart": "5", "ReplicasMin": "5"}
+	affinityByFunction := map[string]string{"bycookie": "cookie", "byclient": "client", "byheader": "header:X-Session"}
+	for name, affinity := range affinityByFunction {
+		fiveReplicas := map[string]string{"SessionAffinity": affinity, "ReplicasAtStart": "5", "ReplicasMin": "5"}
 		functions = append(functions, harness.Function{Name: name, Annotations: fiveReplicas})
 	}
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(functions...),
 	})
-	for name, kind := range kinds {
+	for name, affinity := range affinityByFunction {
 		harness.WaitForReadyReplicas(c, name, replicas)
 		urls := []string{c.URL(0) + "/function/" + name + "/x", c.URL(1) + "/function/" + name + "/x"}
 		clients := make([]*sessionClient, chaos.ChooseSize(100, 1000))
 		forEachClient := func(visit func(*sessionClient) error) {
 			var callers sync.WaitGroup
-			for first := range 32 {
+			for firstIndex := range 32 {
 				callers.Go(func() {
-					for i := first; i < len(clients); i += 32 {
+					for i := firstIndex; i < len(clients); i += 32 {
 						if clients[i] == nil {
 							clients[i] = newSessionClient(i)
 						}
@@ -143,21 +143,21 @@ func TestChaosSessions(t *testing.T) {
 			}
 			callers.Wait()
 		}
-		forEachClient(func(v *sessionClient) error { return v.callSameReplica(t.Context(), 6, urls...) })
+		forEachClient(func(client *sessionClient) error { return client.callSameReplica(t.Context(), 6, urls...) })
 		harness.SetScale(t, c, name, replicas+1)
 		harness.WaitForReadyReplicas(c, name, replicas+1)
-		forEachClient(func(v *sessionClient) error { return v.call(t.Context(), urls[0]) })
-		moved := 0
-		for _, v := range clients {
-			moved += v.moves
+		forEachClient(func(client *sessionClient) error { return client.call(t.Context(), urls[0]) })
+		movedCount := 0
+		for _, client := range clients {
+			movedCount += client.replicaChanges
 		}
 		maxMoved := 0
-		if kind == "client" {
+		if affinity == "client" {
 			maxMoved = 2 * len(clients) / (replicas + 1)
 		}
-		if moved > maxMoved {
-			t.Errorf("%s: a new replica moved %d of %d callers, at most %d may", name, moved, len(clients), maxMoved)
+		if movedCount > maxMoved {
+			t.Errorf("%s: a new replica moved %d of %d callers, at most %d may", name, movedCount, len(clients), maxMoved)
 		}
-		t.Logf("%s: %d callers, a new replica moved %d", name, len(clients), moved)
+		t.Logf("%s: %d callers, a new replica moved %d", name, len(clients), movedCount)
 	}
 }

@@ -13,14 +13,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// ciKey is the API key of the key holder "ci".
-const ciKey = "key-of-the-ci-0123456789"
+// ciAPIKey is the secret of the API key named "ci".
+const ciAPIKey = "key-of-the-ci-0123456789"
 
-// writeKeysFile writes an API keys file that contains ciKey, and returns its path.
+// writeKeysFile writes an API keys file that contains ciAPIKey, and returns its path.
 func writeKeysFile(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(file, []byte("ci "+ciKey+"\n"), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte("ci "+ciAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return file
@@ -33,7 +33,7 @@ var apiKeyFunctions = []harness.Function{
 
 // testAPIKeys checks that external callers need an API key where the function requires one, and that the
 // edge's index page and `edge ls` list the functions.
-func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside string) {
+func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, externalIP string) {
 	t.Helper()
 	if status, _, body := harness.GetRoot(t, c.URL(0), nil); status != 200 || !strings.Contains(body, `"Name":"keyed"`) {
 		t.Errorf("GET / as JSON: %d %s", status, body)
@@ -48,7 +48,7 @@ func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside 
 	if out, err := harness.RunEdgeClient(t, c.URL(0), "", "call", "keyed", "/from/inside"); err != nil {
 		t.Errorf("an internal caller needs a key: %v %s", err, out)
 	}
-	url := fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
+	url := fmt.Sprintf("http://%s:%d", externalIP, c.Ports()["edge-0"]["public"])
 	for _, args := range [][]string{
 		{"call", "keyed", "/x"}, {"call", "keyed", "/x", "--async", "-d", "b"}, {"wake", "doorless"},
 	} {
@@ -59,7 +59,7 @@ func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside 
 			!strings.Contains(out, "401") {
 			t.Errorf("edge %v with another key: %v %s", args, err, out)
 		}
-		if out, err := harness.RunEdgeClient(t, url, ciKey, args...); err != nil {
+		if out, err := harness.RunEdgeClient(t, url, ciAPIKey, args...); err != nil {
 			t.Errorf("edge %v with the key: %v %s", args, err, out)
 		}
 	}
@@ -74,7 +74,7 @@ func testAPIKeys(t *testing.T, c *cluster.Cluster, rec harness.Records, outside 
 	})
 	for _, r := range rec.Requests(t, "keyed") {
 		for name, values := range r.Header {
-			if strings.Contains(strings.Join(values, " "), ciKey) {
+			if strings.Contains(strings.Join(values, " "), ciAPIKey) {
 				t.Errorf("the function saw the key in %s", name)
 			}
 		}

@@ -28,7 +28,7 @@ func TestCalls(t *testing.T) {
 		Env:       []string{"QUEUE_MAX_IDEMPOTENCY_KEYS=2", "QUEUE_SHARE_PERCENT=100"},
 		Functions: rec.FunctionsYAML(functions...), Extra: jobWithCallback,
 	})
-	part := func(name string, test func(*testing.T, harness.AsyncClient)) func(*testing.T) {
+	subtestFor := func(name string, test func(*testing.T, harness.AsyncClient)) func(*testing.T) {
 		return func(t *testing.T) {
 			test(t, harness.AsyncClient{T: t, Cluster: c.With(t), Records: rec, Function: name})
 		}
@@ -43,47 +43,48 @@ func TestCalls(t *testing.T) {
 			"redirects": testRedirectedCalls,
 		} {
 			t.Run(name, func(t *testing.T) {
-				t.Parallel() // they wait most of the time
-				part(name, test)(t)
+				t.Parallel() // these subtests spend most of their time waiting
+				subtestFor(name, test)(t)
 			})
 		}
 	})
-	t.Run("keyed", part("keyed", testIdempotencyKey)) // these two kill the leader
-	t.Run("kept", part("kept", testKeptResult))
+	t.Run("keyed", subtestFor("keyed", testIdempotencyKey)) // this subtest and the next kill the queue leader
+	t.Run("kept", subtestFor("kept", testKeptResult))
 }
 
 func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 	start := time.Now()
-	delayed := async.Submit(async.Function, "delayed", "", map[string]string{"SlimFaas-Delay": "3s"})
-	cancelled := async.Submit(async.Function, "cancelled", "", map[string]string{"SlimFaas-Delay": "1h"})
-	if s := async.CallStatus(delayed); s.State != "Waiting" || s.Tries != 0 {
+	delayedID := async.Submit(async.Function, "delayed", "", map[string]string{"SlimFaas-Delay": "3s"})
+	cancelledID := async.Submit(async.Function, "cancelled", "", map[string]string{"SlimFaas-Delay": "1h"})
+	if s := async.CallStatus(delayedID); s.State != "Waiting" || s.Tries != 0 {
 		t.Errorf("delayed: %+v", s)
 	}
 	for i, want := range []int{204, 409} {
-		if status, body, err := async.Cluster.Do(0, http.MethodDelete, "/async-calls/"+cancelled, nil,
+		if status, body, err := async.Cluster.Do(0, http.MethodDelete, "/async-calls/"+cancelledID, nil,
 			nil); status != want || err != nil {
 			t.Errorf("cancel %d: %d %s %v, want %d", i, status, body, err, want)
 		}
 	}
-	if s := async.CallStatus(cancelled); s.State != "Cancelled" {
+	if s := async.CallStatus(cancelledID); s.State != "Cancelled" {
 		t.Errorf("cancelled: %+v", s)
 	}
-	async.WaitForFinalState(delayed, "Succeeded")
-	first := async.Records.Requests(t, async.Function)[0]
-	if took := time.UnixMilli(first.AtMs).Sub(start); took < 2900*time.Millisecond || took > 8*time.Second {
-		t.Errorf("the delayed call ran after %v, want 3 s", took)
+	async.WaitForFinalState(delayedID, "Succeeded")
+	firstDelivery := async.Records.Requests(t, async.Function)[0]
+	if elapsed := time.UnixMilli(firstDelivery.AtMs).Sub(start); elapsed < 2900*time.Millisecond ||
+		elapsed > 8*time.Second {
+		t.Errorf("the delayed call ran after %v, want 3 s", elapsed)
 	}
-	running := async.Submit(async.Function, "running", "&ms=3000", nil)
+	runningID := async.Submit(async.Function, "running", "&ms=3000", nil)
 	async.Cluster.Eventually(10*time.Second, "it runs", func() error {
-		if async.CallStatus(running).State != "Running" {
+		if async.CallStatus(runningID).State != "Running" {
 			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
-	for path, status := range map[string]int{running: 409, "01990000-0000-7000-8000-00000000abcd": 404, "17": 404} {
+	for path, status := range map[string]int{runningID: 409, "01990000-0000-7000-8000-00000000abcd": 404, "17": 404} {
 		harness.ExpectProblem(t, async.Cluster, http.MethodDelete, "/async-calls/"+path, nil, nil, status)
 	}
-	async.WaitForFinalState(running, "Succeeded")
+	async.WaitForFinalState(runningID, "Succeeded")
 	if n := async.DeliveryCount(async.Function, "cancelled"); n != 0 {
 		t.Errorf("the cancelled call ran %d times", n)
 	}
@@ -91,11 +92,11 @@ func testDelayAndCancel(t *testing.T, async harness.AsyncClient) {
 }
 
 func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
-	key := map[string]string{"Idempotency-Key": "order 17"}
+	keyHeader := map[string]string{"Idempotency-Key": "order 17"}
 	ids := make([]string, 8)
 	var wg sync.WaitGroup
 	for i := range ids { // at the same moment
-		wg.Go(func() { _, ids[i], _ = async.Send(async.Function, "same", "", key) })
+		wg.Go(func() { _, ids[i], _ = async.Send(async.Function, "same", "", keyHeader) })
 	}
 	wg.Wait()
 	for _, id := range ids {
@@ -104,17 +105,17 @@ func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 		}
 	}
 	async.WaitForFinalState(ids[0], "Succeeded")
-	if status, id, _ := async.Send(async.Function, "same", "", key); status != 202 || id != ids[0] {
+	if status, id, _ := async.Send(async.Function, "same", "", keyHeader); status != 202 || id != ids[0] {
 		t.Errorf("a repeat after the end: %d %s", status, id)
 	}
-	if status, _, p := async.Send(async.Function, "other", "", key); status != 422 || p.Outcome != "none" {
+	if status, _, p := async.Send(async.Function, "other", "", keyHeader); status != 422 || p.Outcome != "none" {
 		t.Errorf("another request: %d %+v", status, p)
 	}
 	// The key survives a change of leader.
 	leader := async.Cluster.QueueLeader(0)
 	async.Cluster.Kill(leader)
 	async.Cluster.Eventually(15*time.Second, "a repeat is recognised by the next leader", func() error {
-		if status, id, p := async.Send(async.Function, "same", "", key); status != 202 || id != ids[0] {
+		if status, id, p := async.Send(async.Function, "same", "", keyHeader); status != 202 || id != ids[0] {
 			return fmt.Errorf("%d %s %+v", status, id, p)
 		}
 		return nil
@@ -138,45 +139,45 @@ func testIdempotencyKey(t *testing.T, async harness.AsyncClient) {
 }
 
 func testKeptResult(t *testing.T, async harness.AsyncClient) {
-	keep := map[string]string{"SlimFaas-Keep-Result": "1h"}
-	id := async.Submit(async.Function, "kept", "&status=203", keep)
-	large := async.Submit(async.Function, "large", "&bytes=1048576", keep)
-	larger := async.Submit(async.Function, "larger", "&bytes=1048577", keep)
-	bad := async.Submit(async.Function, "bad", "&status=404", keep)
-	slow := async.Submit(async.Function, "slow", "&ms=2000", keep)
-	plain := async.Submit(async.Function, "plain", "", nil)
-	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slow+"/result", nil, nil, 409)
+	keepResultHeader := map[string]string{"SlimFaas-Keep-Result": "1h"}
+	id := async.Submit(async.Function, "kept", "&status=203", keepResultHeader)
+	atLimitID := async.Submit(async.Function, "large", "&bytes=1048576", keepResultHeader)
+	overLimitID := async.Submit(async.Function, "larger", "&bytes=1048577", keepResultHeader)
+	failedID := async.Submit(async.Function, "bad", "&status=404", keepResultHeader)
+	slowID := async.Submit(async.Function, "slow", "&ms=2000", keepResultHeader)
+	notKeptID := async.Submit(async.Function, "plain", "", nil)
+	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+slowID+"/result", nil, nil, 409)
 	async.WaitForFinalState(id, "Succeeded")
-	result := func(id string) (int, http.Header, []byte) {
+	fetchResult := func(id string) (int, http.Header, []byte) {
 		status, header, body, err := async.Cluster.Send(0, http.MethodGet, "/async-calls/"+id+"/result", nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return status, header, body
 	}
-	if status, header, body := result(id); status != 203 || header.Get("X-Replica") != "0" ||
+	if status, header, body := fetchResult(id); status != 203 || header.Get("X-Replica") != "0" ||
 		!strings.HasPrefix(string(body), "0 ") {
 		t.Errorf("result: %d %v %q", status, header, body)
 	}
-	async.WaitForFinalState(large, "Succeeded")
-	if status, header, body := result(large); status != 200 || len(body) != 1<<20 ||
+	async.WaitForFinalState(atLimitID, "Succeeded")
+	if status, header, body := fetchResult(atLimitID); status != 200 || len(body) != 1<<20 ||
 		header.Get("Content-Type") != "application/octet-stream" {
 		t.Errorf("result of 1 MiB: %d %v, %d bytes", status, header, len(body))
 	}
-	async.WaitForFinalState(larger, "Succeeded")
-	if p := harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+larger+"/result", nil, nil,
+	async.WaitForFinalState(overLimitID, "Succeeded")
+	if p := harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+overLimitID+"/result", nil, nil,
 		404); !strings.Contains(p.Detail, "1 MiB") {
 		t.Errorf("one byte more: %+v", p)
 	}
-	async.WaitForFinalState(bad, "Dead")
-	if status, _, _ := result(bad); status != 404 || async.CallStatus(bad).State != "Dead" {
+	async.WaitForFinalState(failedID, "Dead")
+	if status, _, _ := fetchResult(failedID); status != 404 || async.CallStatus(failedID).State != "Dead" {
 		t.Errorf("result of a dead call: %d", status)
 	}
-	async.WaitForFinalState(plain, "Succeeded")
-	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+plain+"/result", nil, nil, 404)
+	async.WaitForFinalState(notKeptID, "Succeeded")
+	harness.ExpectProblem(t, async.Cluster, http.MethodGet, "/async-calls/"+notKeptID+"/result", nil, nil, 404)
 	async.Cluster.Kill(async.Cluster.QueueLeader(0))
 	async.Cluster.Eventually(15*time.Second, "the next leader has the result", func() error {
-		if status, _, body := result(large); status != 200 || len(body) != 1<<20 {
+		if status, _, body := fetchResult(atLimitID); status != 200 || len(body) != 1<<20 {
 			return fmt.Errorf("%d, %d bytes", status, len(body))
 		}
 		return nil
@@ -186,51 +187,54 @@ func testKeptResult(t *testing.T, async harness.AsyncClient) {
 func testDeadLetters(t *testing.T, async harness.AsyncClient) {
 	// Three calls become dead letters: one exceeds its maximum age before it is due, one is rejected, and one
 	// fails twice.
-	aged := async.Submit(async.Function, "aged", "", map[string]string{"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s"})
-	if s := async.WaitForFinalState(aged, "Dead"); s.Tries != 0 || s.LastError == nil ||
+	expiredID := async.Submit(async.Function, "aged", "", map[string]string{
+		"SlimFaas-Max-Age": "1s", "SlimFaas-Delay": "30s",
+	})
+	if s := async.WaitForFinalState(expiredID, "Dead"); s.Tries != 0 || s.LastError == nil ||
 		!strings.Contains(*s.LastError, "expired") {
 		t.Errorf("expired call: %+v", s)
 	}
-	refused := async.Submit(async.Function, "refused", "&first=400", nil)
-	async.WaitForFinalState(refused, "Dead")
-	failing := async.Submit(async.Function, "failing", "&status=500", nil)
-	if s := async.WaitForFinalState(failing, "Dead"); s.Tries != 2 {
+	rejectedID := async.Submit(async.Function, "refused", "&first=400", nil)
+	async.WaitForFinalState(rejectedID, "Dead")
+	failingID := async.Submit(async.Function, "failing", "&status=500", nil)
+	if s := async.WaitForFinalState(failingID, "Dead"); s.Tries != 2 {
 		t.Errorf("failing: %+v", s)
 	}
-	var list []harness.CallStatus
-	async.GetJSON("/dead-letters/"+async.Function, &list)
-	if len(list) != 3 || list[0].ID != failing || list[1].ID != refused || list[2].ID != aged ||
-		list[0].LastError == nil || *list[0].LastError != "status 500" {
-		t.Fatalf("dead letters, newest first: %+v", list)
+	var deadLetters []harness.CallStatus
+	async.GetJSON("/dead-letters/"+async.Function, &deadLetters)
+	if len(deadLetters) != 3 || deadLetters[0].ID != failingID || deadLetters[1].ID != rejectedID ||
+		deadLetters[2].ID != expiredID ||
+		deadLetters[0].LastError == nil || *deadLetters[0].LastError != "status 500" {
+		t.Fatalf("dead letters, newest first: %+v", deadLetters)
 	}
 	var page []harness.CallStatus
-	async.GetJSON("/dead-letters/"+async.Function+"?limit=1&after="+failing, &page)
-	if len(page) != 1 || page[0].ID != refused {
+	async.GetJSON("/dead-letters/"+async.Function+"?limit=1&after="+failingID, &page)
+	if len(page) != 1 || page[0].ID != rejectedID {
 		t.Errorf("second page of one: %+v", page)
 	}
 	if n := async.AdminRequest(http.MethodPost,
-		"/dead-letters/"+async.Function+"/redrive?id="+refused)["Redriven"]; n != 1 {
+		"/dead-letters/"+async.Function+"/redrive?id="+rejectedID)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	if s := async.WaitForFinalState(refused, "Succeeded"); s.Tries != 1 {
+	if s := async.WaitForFinalState(rejectedID, "Succeeded"); s.Tries != 1 {
 		t.Errorf("redriven: %+v", s)
 	}
 	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive")["Redriven"]; n != 2 {
 		t.Errorf("redriven %d", n)
 	}
-	async.WaitForFinalState(aged, "Succeeded") // a redrive ignores the maximum age
-	if s := async.WaitForFinalState(failing, "Dead"); s.Tries != 2 {
+	async.WaitForFinalState(expiredID, "Succeeded") // requeueing a dead letter (a redrive) ignores the maximum age
+	if s := async.WaitForFinalState(failingID, "Dead"); s.Tries != 2 {
 		t.Errorf("redriven and dead again: %+v", s)
 	}
 	if n := async.AdminRequest(http.MethodDelete, "/dead-letters/"+async.Function)["Purged"]; n != 1 {
 		t.Errorf("purged %d", n)
 	}
-	if status := async.GetJSON("/async-calls/"+failing, nil); status != 404 {
+	if status := async.GetJSON("/async-calls/"+failingID, nil); status != 404 {
 		t.Errorf("a purged call: %d", status)
 	}
-	async.GetJSON("/dead-letters/"+async.Function, &list)
-	if len(list) != 0 {
-		t.Errorf("left: %+v", list)
+	async.GetJSON("/dead-letters/"+async.Function, &deadLetters)
+	if len(deadLetters) != 0 {
+		t.Errorf("left: %+v", deadLetters)
 	}
 	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Redriven: 3, Succeeded: 2, Dead: 4})
 }
@@ -242,14 +246,14 @@ func testRetryAfter(t *testing.T, async harness.AsyncClient) {
 		if s.Tries != 1 {
 			t.Errorf("%s with Retry-After used up an attempt: %+v", status, s)
 		}
-		var at []int64
+		var deliveredAtMs []int64
 		for _, record := range async.Records.Requests(t, async.Function) {
 			if harness.RequestKey(record) == status {
-				at = append(at, record.AtMs)
+				deliveredAtMs = append(deliveredAtMs, record.AtMs)
 			}
 		}
-		if len(at) != 2 || at[1]-at[0] < 2900 || at[1]-at[0] > 8000 {
-			t.Errorf("%s: ran at %v, want 3 s apart", status, at)
+		if len(deliveredAtMs) != 2 || deliveredAtMs[1]-deliveredAtMs[0] < 2900 || deliveredAtMs[1]-deliveredAtMs[0] > 8000 {
+			t.Errorf("%s: ran at %v, want 3 s apart", status, deliveredAtMs)
 		}
 	}
 	async.WaitForCounts(async.Function, history.Counts{Accepted: 2, Succeeded: 2})

@@ -22,15 +22,15 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	cli.Run("scale library 1000000", 1, "is possible for library")
 	cli.Run("publish nothing", 1, "nobody subscribes")
 
-	id := cli.Run("call library /hello/later --async", 0, "")
-	cli.Run("calls "+id+" --wait", 0, "Succeeded")
+	callID := cli.Run("call library /hello/later --async", 0, "")
+	cli.Run("calls "+callID+" --wait", 0, "Succeeded")
 	cli.Run("calls library", 0, "No call waits or runs.")
-	dead := cli.Run("call library /status/400 --async", 0, "")
-	cli.Run("calls "+dead+" --wait", 0, "Dead")
-	cli.Run("dead-letters list", 0, dead)
+	deadLetterID := cli.Run("call library /status/400 --async", 0, "")
+	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
+	cli.Run("dead-letters list", 0, deadLetterID)
 	cli.Run("dead-letters redrive library", 0, "1 dead letter of library will be delivered again")
-	cli.Run("calls "+dead+" --wait", 0, "Dead")
-	cli.Run("dead-letters purge library "+dead, 0, "1 dead letter of library forgotten")
+	cli.Run("calls "+deadLetterID+" --wait", 0, "Dead")
+	cli.Run("dead-letters purge library "+deadLetterID, 0, "1 dead letter of library forgotten")
 	cli.Run("dead-letters list library", 0, "There are no dead letters.")
 
 	cli.Run("jobs", 0, "hello")
@@ -51,11 +51,11 @@ func testCLICommands(t *testing.T, c *cluster.Cluster) {
 	}
 	_, section, _ := strings.Cut(string(readme), "\n## Look after it\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	lines := regexp.MustCompile(`(?m)^    bin/slimfaas (.*)$`).FindAllStringSubmatch(section, -1)
-	if len(lines) < 6 {
-		t.Errorf("README.md shows %d lines", len(lines))
+	readmeCommands := regexp.MustCompile(`(?m)^    bin/slimfaas (.*)$`).FindAllStringSubmatch(section, -1)
+	if len(readmeCommands) < 6 {
+		t.Errorf("README.md shows %d lines", len(readmeCommands))
 	}
-	for _, line := range lines {
+	for _, line := range readmeCommands {
 		cli.Run(regexp.MustCompile(`fibonacci\d`).ReplaceAllString(line[1], "library"), 0, "")
 	}
 	cli.Run("explain nobody", 1, "there is no function \"nobody\" here; `slimfaas ls` lists them")

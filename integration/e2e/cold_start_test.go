@@ -14,11 +14,11 @@ import (
 // This test covers a caller's options for a sleeping function (the waiting page, Prefer: wait and Prefer:
 // respond-async), and the requests that must not wake it.
 func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
-	slowStart := map[string]string{"START_DELAY_MS": "2500"}
+	slowStartEnv := map[string]string{"START_DELAY_MS": "2500"}
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "paged", Annotations: map[string]string{"WaitingPage": "true"}, Env: slowStart},
-		{Name: "hurried", Env: slowStart},
-		{Name: "durable", Env: slowStart},
+		{Name: "paged", Annotations: map[string]string{"WaitingPage": "true"}, Env: slowStartEnv},
+		{Name: "hurried", Env: slowStartEnv},
+		{Name: "durable", Env: slowStartEnv},
 		{
 			Name: "watched", Annotations: map[string]string{
 				"TimeoutSecondBeforeSetReplicasMin": "2", "NoWakePaths": "/live", "NoWakeUserAgents": "monitor,Uptime=200",
@@ -45,18 +45,18 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			})
 		}
 
-		browser := http.Header{"Accept": {"text/html"}}
-		status, respHeader, body, took := send("GET", "/function/paged/", browser, "")
+		browserHeader := http.Header{"Accept": {"text/html"}}
+		status, respHeader, body, elapsed := send("GET", "/function/paged/", browserHeader, "")
 		if status != 503 || respHeader.Get("Refresh") != "1" || !strings.Contains(body, "paged is waking") ||
-			took > 2*time.Second {
-			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, took)
+			elapsed > 2*time.Second {
+			t.Errorf("a browser got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
-		waitForOK("/function/paged/", browser, "")
+		waitForOK("/function/paged/", browserHeader, "")
 
-		status, respHeader, body, took = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
+		status, respHeader, body, elapsed = send("GET", "/function/hurried/", http.Header{"Prefer": {"wait=1"}}, "")
 		if status != 503 || respHeader.Get("Retry-After") == "" || !strings.Contains(body, "within 1s") ||
-			took < 900*time.Millisecond || took > 2400*time.Millisecond {
-			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, took)
+			elapsed < 900*time.Millisecond || elapsed > 2400*time.Millisecond {
+			t.Errorf("wait=1 got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
 		c.Eventually(20*time.Second, "the function was woken anyway", func() error {
 			if len(rec.All(t, "hurried")) == 0 {
@@ -65,11 +65,11 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			return nil
 		})
 
-		async := http.Header{"Prefer": {"respond-async"}}
-		status, respHeader, body, took = send("POST", "/function/durable/in?key=x", async, "the body")
+		respondAsyncHeader := http.Header{"Prefer": {"respond-async"}}
+		status, respHeader, body, elapsed = send("POST", "/function/durable/in?key=x", respondAsyncHeader, "the body")
 		if status != 202 || respHeader.Get("SlimFaas-Element-Id") == "" ||
-			respHeader.Get("Preference-Applied") != "respond-async" || took > 2*time.Second {
-			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, took)
+			respHeader.Get("Preference-Applied") != "respond-async" || elapsed > 2*time.Second {
+			t.Errorf("respond-async got %d %v %s after %v", status, respHeader, body, elapsed)
 		}
 		c.Eventually(20*time.Second, "the call is delivered", func() error {
 			got := rec.Requests(t, "durable")
@@ -82,12 +82,12 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			}
 			return nil
 		})
-		if status, _, body, _ := send("GET", "/function/durable/", async, ""); status != 200 {
+		if status, _, body, _ := send("GET", "/function/durable/", respondAsyncHeader, ""); status != 200 {
 			t.Errorf("respond-async for an awake function should get a direct response: %d %s", status, body)
 		}
 
-		monitor := http.Header{"User-Agent": {"Some-Monitor/1"}}
-		for path, header := range map[string]http.Header{"/function/watched/live": nil, "/function/watched/": monitor} {
+		monitorHeader := http.Header{"User-Agent": {"Some-Monitor/1"}}
+		for path, header := range map[string]http.Header{"/function/watched/live": nil, "/function/watched/": monitorHeader} {
 			p := harness.ExpectProblem(t, c, "GET", path, header, nil, 503)
 			if p.Type != "urn:slimfaas:asleep" || !strings.Contains(p.Detail, "NoWake") {
 				t.Errorf("%s asleep: %+v", path, p)
@@ -106,13 +106,13 @@ func TestCallerControlsColdStartWaitAndWaking(t *testing.T) {
 			t.Errorf("a non-waking request to an awake function: %d %s", status, body)
 		}
 		c.Eventually(30*time.Second, "the function sleeps despite constant monitoring", func() error {
-			if status, _, body, _ := send("GET", "/function/watched/", monitor, ""); status != 200 && status != 503 {
+			if status, _, body, _ := send("GET", "/function/watched/", monitorHeader, ""); status != 200 && status != 503 {
 				t.Errorf("%d %s", status, body)
 			}
 			return harness.AsleepCondition(c, "watched")()
 		})
-		if cut := rec.InterruptedRequests(t, "watched"); len(cut) > 0 {
-			t.Errorf("stopped with a call in flight: %+v", cut)
+		if interrupted := rec.InterruptedRequests(t, "watched"); len(interrupted) > 0 {
+			t.Errorf("stopped with a call in flight: %+v", interrupted)
 		}
 	})
 }
@@ -127,19 +127,19 @@ func TestCrashLoopingFunctionFailsCallsEarly(t *testing.T) {
 	) {
 		start := time.Now()
 		p := harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if took := time.Since(start); took < 29*time.Second || took > 45*time.Second ||
+		if elapsed := time.Since(start); elapsed < 29*time.Second || elapsed > 45*time.Second ||
 			!strings.Contains(p.Detail, "no-such-host.invalid") {
-			t.Errorf("after %v: %+v; want the function's last output in the detail", took, p)
+			t.Errorf("after %v: %+v; want the function's last output in the detail", elapsed, p)
 		}
 		start = time.Now()
 		harness.ExpectProblem(t, c, "GET", "/function/crashes/", nil, nil, 503)
-		if took := time.Since(start); took > 2*time.Second {
-			t.Errorf("the next caller waited %v", took)
+		if elapsed := time.Since(start); elapsed > 2*time.Second {
+			t.Errorf("the next caller waited %v", elapsed)
 		}
 		start = time.Now()
 		harness.ExpectProblem(t, c, "GET", "/function/crashes/", http.Header{"Prefer": {"wait=3"}}, nil, 503)
-		if took := time.Since(start); took < 3*time.Second {
-			t.Errorf("a caller with wait=3 waited %v", took)
+		if elapsed := time.Since(start); elapsed < 3*time.Second {
+			t.Errorf("a caller with wait=3 waited %v", elapsed)
 		}
 	})
 }

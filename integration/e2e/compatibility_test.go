@@ -43,7 +43,7 @@ func compatibilityFunctions() []harness.Function {
 //
 // Labels such as A12 are the numbers of the compatibility cases. The remaining cases are unit tests, or are
 // listed in docs/compatibility.md with the reason for the difference.
-func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Records, functions int) {
+func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Records, functionCount int) {
 	lastRequest := func() harness.Record {
 		all := rec.Requests(t, "fibonacci")
 		if len(all) == 0 {
@@ -51,7 +51,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		}
 		return all[len(all)-1]
 	}
-	get := func(t *testing.T, path string, want int) {
+	expectGetStatus := func(t *testing.T, path string, want int) {
 		t.Helper()
 		status, body, err := c.Get(0, path)
 		if err := harness.CheckStatus(status, want, body, err); err != nil {
@@ -59,10 +59,10 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		}
 	}
 	t.Run("A1 A2 A3 A4 routing by name and path", func(t *testing.T) {
-		get(t, "/function/fibonacci/compute", 200)
-		get(t, "/function/fibonacci/noprefix", 200)
-		get(t, "/function/fibonacci/download", 200)
-		get(t, "/function/wrong/download", 404)
+		expectGetStatus(t, "/function/fibonacci/compute", 200)
+		expectGetStatus(t, "/function/fibonacci/noprefix", 200)
+		expectGetStatus(t, "/function/fibonacci/download", 200)
+		expectGetStatus(t, "/function/wrong/download", 404)
 	})
 	t.Run("A12 methods and headers are forwarded", func(t *testing.T) {
 		for _, m := range []string{"GET", "POST", "DELETE", "PATCH", "HEAD", "PUT", "OPTIONS"} {
@@ -104,7 +104,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			return harness.ErrConditionNotMet
 		})
 	})
-	t.Run("A22 path and query arrive as they were sent (quirk fixed)", func(t *testing.T) {
+	t.Run("A22 path and query arrive as they were sent", func(t *testing.T) {
 		address := strings.TrimPrefix(c.URL(0), "http://")
 		for _, target := range []string{
 			"/a/b/", "/a%20b?q=%20", "/a%2Fb", "/a//b", "/a%23b?x=1/", "/?q=1", "/a;b=c", "/%E2%82%AC", "/a%25b",
@@ -160,24 +160,24 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			return nil, err
 		}
-		var v map[string]any
-		return v, json.Unmarshal(body, &v)
+		var call map[string]any
+		return call, json.Unmarshal(body, &call)
 	}
 	waitForState := func(t *testing.T, id, state string) map[string]any {
 		t.Helper()
-		var v map[string]any
+		var call map[string]any
 		c.Eventually(20*time.Second, id+" is "+state, func() error {
 			var err error
-			v, err = getCall(id)
+			call, err = getCall(id)
 			if err != nil {
 				return err
 			}
-			if v["State"] != state {
-				return fmt.Errorf("%v", v)
+			if call["State"] != state {
+				return fmt.Errorf("%v", call)
 			}
 			return nil
 		})
-		return v
+		return call
 	}
 	t.Run("async", func(t *testing.T) { // in parallel; each subtest finds its calls by key
 		t.Run("B1 async call is queued and delivered whole", func(t *testing.T) {
@@ -199,18 +199,18 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				r.Header.Get("SlimFaas-Element-Id") != id {
 				t.Errorf("the function got %+v", r)
 			}
-			v := waitForState(t, id, "Succeeded")
+			call := waitForState(t, id, "Succeeded")
 			for _, field := range []string{
 				"Id", "Function", "State", "Tries", "MaxTries", "EnqueuedAt", "StartedAt", "NextTryAt", "FinishedAt",
 				"LastStatus", "LastError",
 			} {
-				if _, ok := v[field]; !ok {
-					t.Errorf("/async-calls lacks %s: %v", field, v)
+				if _, ok := call[field]; !ok {
+					t.Errorf("/async-calls lacks %s: %v", field, call)
 				}
 			}
-			if v["Id"] != id || v["Function"] != "fibonacci" || v["Tries"] != 1.0 || v["MaxTries"] != 3.0 ||
-				v["LastStatus"] != 200.0 {
-				t.Errorf("%v", v)
+			if call["Id"] != id || call["Function"] != "fibonacci" || call["Tries"] != 1.0 || call["MaxTries"] != 3.0 ||
+				call["LastStatus"] != 200.0 {
+				t.Errorf("%v", call)
 			}
 		})
 		t.Run("B6 B7 attempts carry their number and a last-attempt flag, also for GET", func(t *testing.T) {
@@ -225,9 +225,10 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 					t.Errorf("attempt %d carried %v", i, r.Header)
 				}
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 3.0 || v["LastStatus"] != 503.0 ||
-				v["LastError"] == nil {
-				t.Errorf("%v", v)
+			if call := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); call["Tries"] != 3.0 ||
+				call["LastStatus"] != 503.0 ||
+				call["LastError"] == nil {
+				t.Errorf("%v", call)
 			}
 		})
 		t.Run("B11 B12 B13 callback", func(t *testing.T) {
@@ -239,46 +240,46 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				}
 				waitForDeliveries(t, key, 1)
 				id := header.Get("SlimFaas-Element-Id")
-				if v, err := getCall(id); err != nil || v["State"] != "Running" {
-					t.Errorf("awaiting its callback: %v %v", v, err)
+				if call, err := getCall(id); err != nil || call["State"] != "Running" {
+					t.Errorf("awaiting its callback: %v %v", call, err)
 				}
 				return id
 			}
-			callback := func(id, status string) {
+			sendCallback := func(id, status string) {
 				got, body, err := c.Do(0, "POST", "/async-function-callback/fibonacci/"+id+"/"+status, nil, nil)
 				if err := harness.CheckStatus(got, 200, body, err); err != nil {
 					t.Errorf("callback %s: %v", status, err)
 				}
 			}
 			id := startPendingCall("b11")
-			callback(id, "Success")
+			sendCallback(id, "Success")
 			waitForState(t, id, "Succeeded")
 			id = startPendingCall("b12")
-			callback(id, "error")
+			sendCallback(id, "error")
 			if got := waitForDeliveries(t, "b12", 2); got[1].Header.Get("SlimFaas-Try-Number") != "1" {
 				t.Errorf("second attempt carried %v", got[1].Header)
 			}
-			callback("01890000-0000-7000-8000-000000000000", "success")
+			sendCallback("01890000-0000-7000-8000-000000000000", "success")
 			if got := sendRawRequest(t, strings.TrimPrefix(c.URL(0), "http://"), "GET",
 				"/async-function-callback/fibonacci/"+id+"/success"); got != 405 {
 				t.Errorf("GET callback: %d, want 405", got)
 			}
-			callback(id, "success")
+			sendCallback(id, "success")
 			waitForState(t, id, "Succeeded")
 			id = startPendingCall("b11-late") // retried, because no callback comes within HttpTimeout
 			waitForDeliveries(t, "b11-late", 2)
-			callback(id, "success")
+			sendCallback(id, "success")
 			waitForState(t, id, "Succeeded")
 		})
-		t.Run("202 is the end where the function does not call back", func(t *testing.T) {
+		t.Run("202 completes the call if WaitForCallback is false", func(t *testing.T) {
 			t.Parallel()
 			status, header, body, err := c.Send(0, "POST", "/async-function/accepting/x?status=202", nil, nil)
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Succeeded"); v["Tries"] != 1.0 ||
-				v["LastStatus"] != 202.0 {
-				t.Errorf("%v", v)
+			if call := waitForState(t, header.Get("SlimFaas-Element-Id"), "Succeeded"); call["Tries"] != 1.0 ||
+				call["LastStatus"] != 202.0 {
+				t.Errorf("%v", call)
 			}
 			if n := len(rec.Requests(t, "accepting")); n != 1 {
 				t.Errorf("the function was called %d times", n)
@@ -290,8 +291,9 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 2.0 || v["LastStatus"] != 504.0 {
-				t.Errorf("%v", v)
+			if call := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); call["Tries"] != 2.0 ||
+				call["LastStatus"] != 504.0 {
+				t.Errorf("%v", call)
 			}
 		})
 		t.Run("B15 a status that is not retried ends the call", func(t *testing.T) {
@@ -300,8 +302,9 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			if err := harness.CheckStatus(status, 202, body, err); err != nil {
 				t.Fatal(err)
 			}
-			if v := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); v["Tries"] != 1.0 || v["LastStatus"] != 404.0 {
-				t.Errorf("%v", v)
+			if call := waitForState(t, header.Get("SlimFaas-Element-Id"), "Dead"); call["Tries"] != 1.0 ||
+				call["LastStatus"] != 404.0 {
+				t.Errorf("%v", call)
 			}
 		})
 		t.Run("long poll returns when the call ends", func(t *testing.T) {
@@ -350,13 +353,13 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 		harness.ExpectProblem(t, c, "GET", "/status-function/wrong", nil, nil, 404)
 		_, body, err = c.Get(0, "/status-functions?level=detailed")
 		var all []map[string]any
-		if err != nil || json.Unmarshal(body, &all) != nil || len(all) != functions {
+		if err != nil || json.Unmarshal(body, &all) != nil || len(all) != functionCount {
 			t.Errorf("status-functions: %s %v", body, err)
 		}
 	})
 	t.Run("D8 status stream", func(t *testing.T) {
-		delayed := http.Header{"SlimFaas-Delay": {"1h"}}
-		status, body, err := c.Do(0, "POST", "/async-function/other/later", delayed, []byte("x"))
+		delayHeader := http.Header{"SlimFaas-Delay": {"1h"}}
+		status, body, err := c.Do(0, "POST", "/async-function/other/later", delayHeader, []byte("x"))
 		if err := harness.CheckStatus(status, 202, body, err); err != nil {
 			t.Fatal(err)
 		}
@@ -370,10 +373,10 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 			name, _ := lines.Text(), lines.Scan()
 			var state struct{ Functions, Queues []map[string]any }
 			if err := json.Unmarshal(bytes.TrimPrefix(lines.Bytes(), []byte("data: ")), &state); err != nil ||
-				name != "event: state" || len(state.Functions) != functions {
+				name != "event: state" || len(state.Functions) != functionCount {
 				t.Fatalf("%s: %s, %v", name, lines.Text(), err)
 			}
-			if len(state.Queues) == functions && strings.Contains(lines.Text(), `{"Name":"other","Length":1}`) {
+			if len(state.Queues) == functionCount && strings.Contains(lines.Text(), `{"Name":"other","Length":1}`) {
 				return
 			}
 			t.Log(lines.Text())
@@ -388,7 +391,7 @@ func testCompatibilityCases(t *testing.T, c *cluster.Cluster, rec harness.Record
 				t.Errorf("%s: %q %v", path, body, err)
 			}
 		}
-		get(t, "/metrics", 200)
+		expectGetStatus(t, "/metrics", 200)
 	})
 }
 
@@ -410,14 +413,14 @@ func TestDependenciesWakeFirstAndStayAwake(t *testing.T) {
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
-		first := func(f string) harness.Record {
+		firstRecord := func(f string) harness.Record {
 			lines := rec.All(t, f)
 			if len(lines) == 0 {
 				t.Fatalf("%s never listened", f)
 			}
 			return lines[0]
 		}
-		base, middle, front := first("base"), first("middle"), first("front")
+		base, middle, front := firstRecord("base"), firstRecord("middle"), firstRecord("front")
 		if base.AtMs > middle.AtMs || middle.AtMs > front.AtMs {
 			t.Errorf("listening in the order base %d, middle %d, front %d", base.AtMs, middle.AtMs, front.AtMs)
 		}

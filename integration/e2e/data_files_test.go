@@ -17,13 +17,13 @@ import (
 const otherDataBytes = 1 << 20
 
 func testLargeFiles(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
 	for i, size := range []int64{256 << 10, 256<<10 + 1, 512 << 10} {
 		for _, length := range []int64{size, -1} {
 			b := harness.RandomBody{Key: "large", Size: size, Seed: uint64(i) + uint64(length)}
 			data.MustPutFile(b, length, "")
-			other.ExpectFile(b, nil)
+			otherEdge.ExpectFile(b, nil)
 		}
 	}
 	data.Expect("DELETE files/large", "", 204, "")
@@ -38,9 +38,9 @@ func testLargeFiles(data harness.DataClient) {
 
 func testStoreCapacity(data harness.DataClient) {
 	const size = 9 << 20
-	first, second := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second",
+	firstFile, secondFile := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second",
 		Size: size, Seed: 2}
-	data.MustPutFile(first, size, "")
+	data.MustPutFile(firstFile, size, "")
 	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
 		// Delete the counter from the docs/data.md example. It expires soon, which would turn the 413 into a
 		// 429.
@@ -66,26 +66,26 @@ func testStoreCapacity(data harness.DataClient) {
 		break
 	}
 	waitForFullStoreProblem(data, true)
-	large := make([]byte, 2<<20)
+	largeBody := make([]byte, 2<<20)
 	if status, respBody, err := data.Cluster.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil,
-		large); status != 202 {
+		largeBody); status != 202 {
 		data.T.Errorf("an async call beside a full store: %d %s %v", status, respBody, err)
 	}
-	data.ExpectFile(first, func() { data.Expect("DELETE files/first", "", 204, "") })
+	data.ExpectFile(firstFile, func() { data.Expect("DELETE files/first", "", 204, "") })
 	data.WaitForUsedBytes(20*time.Second, 0, storeCapacity-size)
 	waitForFullStoreProblem(data, false)
-	data.MustPutFile(second, -1, "")
+	data.MustPutFile(secondFile, -1, "")
 }
 
 // waitForFullStoreProblem waits until `slimfaas ls` reports a full store, or no longer does.
-func waitForFullStoreProblem(data harness.DataClient, want bool) {
+func waitForFullStoreProblem(data harness.DataClient, wantFull bool) {
 	data.T.Helper()
 	dir := harness.NewCLI(data.T, data.Cluster).Dir
-	data.Cluster.Eventually(30*time.Second, fmt.Sprintf("ls reports a full store: %t", want), func() error {
+	data.Cluster.Eventually(30*time.Second, fmt.Sprintf("ls reports a full store: %t", wantFull), func() error {
 		ls := exec.CommandContext(data.T.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "ls")
 		ls.Dir = dir
 		out, err := ls.CombinedOutput()
-		if err != nil || strings.Contains(string(out), "The data store is full") != want {
+		if err != nil || strings.Contains(string(out), "The data store is full") != wantFull {
 			return fmt.Errorf("%v: %s", err, out) //nolint:errorlint // err may be nil
 		}
 		return nil

@@ -18,29 +18,29 @@ import (
 // TestETagsGrowAcrossRestoreAndRecovery rolls back to the same old state twice, losing writes each time. New
 // ETags must still be larger than the lost ones.
 func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
-	for command, nodes := range map[string]int{"restore": 3, "recover": 1} {
+	for command, nodeCount := range map[string]int{"restore": 3, "recover": 1} {
 		t.Run(command, func(t *testing.T) {
 			harness.LimitedParallel(t)
-			c := cluster.Start(t, cluster.Options{Queues: nodes, Functions: "  {}"})
-			data, admin, names := harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewQueueAdmin(t, c), c.Queues()
-			kept := data.WriteWithRetry("POST sets/config", "first").ETag()
-			backup, lagging := filepath.Join(t.TempDir(), "backup"), t.TempDir()
-			installation := regexp.MustCompile(`installation (\w+)`).FindStringSubmatch(admin.MustRun("backup", backup))[1]
+			c := cluster.Start(t, cluster.Options{Queues: nodeCount, Functions: "  {}"})
+			data, admin, nodeNames := harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewQueueAdmin(t, c), c.Queues()
+			keptETag := data.WriteWithRetry("POST sets/config", "first").ETag()
+			backupPath, staleNodeDir := filepath.Join(t.TempDir(), "backup"), t.TempDir()
+			installationID := regexp.MustCompile(`installation (\w+)`).FindStringSubmatch(admin.MustRun("backup", backupPath))[1]
 			if command == "recover" {
 				c.Stop(syscall.SIGTERM)
-				if err := os.CopyFS(lagging, os.DirFS(filepath.Join(c.State, names[0]))); err != nil {
+				if err := os.CopyFS(staleNodeDir, os.DirFS(filepath.Join(c.State, nodeNames[0]))); err != nil {
 					t.Fatal(err)
 				}
 				c.Run()
 			}
-			lost := data.WriteWithRetry("POST sets/config", "lost").ETag()
+			lostETag := data.WriteWithRetry("POST sets/config", "lost").ETag()
 			for round := range 2 {
 				c.Stop(syscall.SIGTERM)
-				for _, name := range names {
-					dir, args := filepath.Join(c.State, name), []string{"restore", backup}
+				for _, name := range nodeNames {
+					dir, args := filepath.Join(c.State, name), []string{"restore", backupPath}
 					err := os.RemoveAll(dir)
 					if err == nil && command == "recover" {
-						err, args = os.CopyFS(dir, os.DirFS(lagging)), []string{"recover", "--installation", installation}
+						err, args = os.CopyFS(dir, os.DirFS(staleNodeDir)), []string{"recover", "--installation", installationID}
 					}
 					if err != nil {
 						t.Fatal(err)
@@ -53,14 +53,14 @@ func TestETagsGrowAcrossRestoreAndRecovery(t *testing.T) {
 					}
 				}
 				c.Run()
-				// The condition also shows that stored values keep their ETags.
-				next := data.WriteWithRetry("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, kept)).ETag()
-				if next <= lost {
-					t.Errorf("round %d: the ETag is %d, and a lost write had %d", round, next, lost)
+				// The If-Match header also checks that stored values keep their ETags.
+				newETag := data.WriteWithRetry("POST sets/config", "other", fmt.Sprintf(`If-Match: "%d"`, keptETag)).ETag()
+				if newETag <= lostETag {
+					t.Errorf("round %d: the ETag is %d, and a lost write had %d", round, newETag, lostETag)
 				}
-				data.Expect("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lost))
+				data.Expect("GET sets/config", "", 200, "other", fmt.Sprintf(`If-None-Match: "%d"`, lostETag))
 				file := harness.RandomContent(300_000)
-				lost = data.Expect("PUT files/large", file, 200, "large").ETag()
+				lostETag = data.Expect("PUT files/large", file, 200, "large").ETag()
 				data.Expect("GET files/large", "", 200, file)
 				c.WaitForAgreement(30 * time.Second)
 			}

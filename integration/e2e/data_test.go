@@ -35,7 +35,7 @@ func TestData(t *testing.T) {
 	})
 	t.Run("list order", func(t *testing.T) { testListOrder(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
 	t.Run("parallel", func(t *testing.T) {
-		for name, part := range map[string]func(harness.DataClient){
+		for name, subtest := range map[string]func(harness.DataClient){
 			".NET tour script": testDotNetTourScript, "values": testValuesKeepBytesAndTTL, "counters": testCounters,
 			"invalid requests": testInvalidDataRequests, "conditions": testConditionalRequests,
 			"idempotency keys": testDataIdempotencyKeys, "long polls": testLongPolls,
@@ -44,7 +44,7 @@ func TestData(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				part(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+				subtest(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
 			})
 		}
 	})
@@ -61,7 +61,7 @@ func TestData(t *testing.T) {
 // testDotNetTourScript sends the requests of the tour script of SlimFaas for .NET. It writes through one edge
 // and reads through the other.
 func testDotNetTourScript(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	generatedID := func(got harness.DataResponse) string {
 		var id string
 		if err := json.Unmarshal([]byte(got.Body), &id); err != nil || !regexp.MustCompile(`^[0-9a-f]{32}$`).MatchString(id) {
@@ -70,9 +70,9 @@ func testDotNetTourScript(data harness.DataClient) {
 		return id
 	}
 	set := generatedID(data.Expect("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
-	other.Expect("GET sets/"+set, "", 200, "tour value")
+	otherEdge.Expect("GET sets/"+set, "", 200, "tour value")
 	data.Expect("POST sets/T-value", "ready", 200, `"T-value"`)
-	other.Expect("GET sets", "", 200, harness.AnyBody)
+	otherEdge.Expect("GET sets", "", 200, harness.AnyBody)
 	for _, step := range [][2]string{{"incr", "1"}, {"incrby?by=10", "11"}, {"decr", "10"}, {"decrby?by=2", "8"}} {
 		data.Expect("POST sets/T-count/"+step[0], "", 200, step[1])
 	}
@@ -82,20 +82,20 @@ func testDotNetTourScript(data harness.DataClient) {
 	data.Expect("POST sets/T-count/incr?ttl=0", "", 400, `"Invalid ttl."`)
 	start := time.Now()
 	data.Expect("POST sets/T-ttl?ttl=1500", "short", 200, `"T-ttl"`)
-	if got := other.Do("GET sets/T-ttl", ""); got.Body != "short" && time.Since(start) < 1500*time.Millisecond {
+	if got := otherEdge.Do("GET sets/T-ttl", ""); got.Body != "short" && time.Since(start) < 1500*time.Millisecond {
 		data.T.Errorf("before its expiry: %v", got)
 	}
-	other.WaitForExpiry("sets/T-ttl")
+	otherEdge.WaitForExpiry("sets/T-ttl")
 	hashset := generatedID(data.Expect("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
-	other.Expect("GET hashsets/"+hashset, "", 200, "hashset sample")
-	other.Expect("GET sets/"+hashset, "", 404, harness.AnyBody)
-	other.ExpectList("GET hashsets?prefix="+hashset, hashset+"=later")
+	otherEdge.Expect("GET hashsets/"+hashset, "", 200, "hashset sample")
+	otherEdge.Expect("GET sets/"+hashset, "", 404, harness.AnyBody)
+	otherEdge.ExpectList("GET hashsets?prefix="+hashset, hashset+"=later")
 	file := data.Expect("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
-	other.Expect("GET files/"+file, "", 200, "a text")
-	other.ExpectList("GET files?prefix="+file, file+"=later")
+	otherEdge.Expect("GET files/"+file, "", 200, "a text")
+	otherEdge.ExpectList("GET files?prefix="+file, file+"=later")
 	for _, path := range []string{"sets/" + set, "hashsets/" + hashset, "files/" + file} {
 		data.Expect("DELETE "+path, "", 204, "")
-		other.Expect("GET "+path, "", 404, "Nothing has this id")
+		otherEdge.Expect("GET "+path, "", 404, "Nothing has this id")
 		data.Expect("DELETE "+path, "", 204, "")
 	}
 }
@@ -115,9 +115,9 @@ func testListOrder(data harness.DataClient) {
 		if next == nil {
 			data.T.Fatalf("%s has the link %q", first, link)
 		}
-		rest, link := data.List("GET " + next[1])
-		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(first+" "+rest, ""); ids != "abcd" || link != "" {
-			data.T.Errorf("the pages of %s: %s, %s, then %q", table, first, rest, link)
+		secondPage, link := data.List("GET " + next[1])
+		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(first+" "+secondPage, ""); ids != "abcd" || link != "" {
+			data.T.Errorf("the pages of %s: %s, %s, then %q", table, first, secondPage, link)
 		}
 	}
 }
@@ -149,12 +149,12 @@ func testCounters(data harness.DataClient) {
 	data.Expect("GET sets/c-12", "", 200, "8.5")
 	data.Expect("POST sets/c-12/incr", "", 409, "Value is not an integer.")
 	data.Expect("POST sets/c-new/decrby?by=3", "", 200, "-3")
-	for value, refusal := range map[string]string{
+	for value, wantError := range map[string]string{
 		"nope": "Value is not an integer.", " 1": "Value is not an integer.", "": "Value is not an integer.",
 		"9223372036854775807": "Integer increment overflow.",
 	} {
 		before := data.Expect("POST sets/c-bad?ttl=600000", value, 200, harness.AnyBody)
-		data.Expect("POST sets/c-bad/incr?ttl=1", "", 409, refusal)
+		data.Expect("POST sets/c-bad/incr?ttl=1", "", 409, wantError)
 		if after := data.Expect("GET sets/c-bad", "", 200, value); after.ETag() != before.ETag() {
 			data.T.Errorf("a refused count has changed %q", value)
 		}
@@ -174,7 +174,7 @@ func testCounters(data harness.DataClient) {
 			for range 20 {
 				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Expect("POST sets/c-both/incr",
 					"", 200, harness.AnyBody)
-				if _, twice := results.LoadOrStore(got.Body, true); twice {
+				if _, isDuplicate := results.LoadOrStore(got.Body, true); isDuplicate {
 					data.T.Errorf("two calls made %s", got.Body)
 				}
 			}
@@ -185,9 +185,9 @@ func testCounters(data harness.DataClient) {
 }
 
 func testInvalidDataRequests(data harness.DataClient) {
-	long := strings.Repeat("x", 201)
-	data.Expect("POST sets/"+long[1:], "x", 200, harness.AnyBody)
-	for _, id := range []string{long, "a%2Fb", "a%20b", "%C3%A9"} {
+	tooLongID := strings.Repeat("x", 201)
+	data.Expect("POST sets/"+tooLongID[1:], "x", 200, harness.AnyBody)
+	for _, id := range []string{tooLongID, "a%2Fb", "a%20b", "%C3%A9"} {
 		for _, request := range []string{
 			"POST sets/%s", "POST sets?id=%s", "GET sets/%s", "DELETE sets/%s", "POST sets/%s/incr", "POST hashsets?id=%s",
 			"GET hashsets/%s", "POST files?id=%s", "GET files/%s", "DELETE files/%s",
@@ -197,7 +197,7 @@ func testInvalidDataRequests(data harness.DataClient) {
 	}
 	address := strings.TrimPrefix(data.Cluster.URL(0), "http://")
 	for target, status := range map[string]int{
-		"sets/" + long + " 5": 400, "files?id=" + long + " 5000000": 400, "files?ttl=abc 5000000": 400,
+		"sets/" + tooLongID + " 5": 400, "files?id=" + tooLongID + " 5000000": 400, "files?ttl=abc 5000000": 400,
 		"sets/large 1048577": 413, fmt.Sprint("files ", maxFileBytes+1): 413,
 	} {
 		path, length, _ := strings.Cut(target, " ")
@@ -206,14 +206,14 @@ func testInvalidDataRequests(data harness.DataClient) {
 			data.T.Errorf("%.40s, before the body is sent: %d, want %d", target, got, status)
 		}
 	}
-	for request, names := range map[string]string{
+	for request, wantError := range map[string]string{
 		"POST sets/a?ttl=abc": "ttl is", "POST sets/a?ttl=9223372036854775808": "ttl is", "POST files?ttl=1.5": "ttl is",
 		"POST sets/a?ttl=%zz": "ttl is", "POST sets/a/incrby?by=x": "by is", "POST sets/a/incrby?by=1.5": "by is",
 		"POST sets/a/incrbyfloat?by=1,5": "by is", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
 		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit is", "GET sets/a?wait=soon": "wait is",
 		"POST files?id=sf-internal-x-internal": `"Invalid id."`,
 	} {
-		data.Expect(request, "", 400, names)
+		data.Expect(request, "", 400, wantError)
 	}
 	data.Expect("POST sets/a", "", 400, "If-None-Match", `If-None-Match: "*"`)
 	data.Expect("POST sets/large", strings.Repeat("x", 1<<20+1), 413, "1048576 bytes")
@@ -248,13 +248,14 @@ func testConditionalRequests(data harness.DataClient) {
 }
 
 func testDataIdempotencyKeys(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	for request, body := range map[string]string{
 		"POST sets/once/incr": "", "POST sets": "x", "POST files": strings.Repeat("f", 300<<10),
 	} {
 		first := data.Expect(request, body, 200, harness.AnyBody, "Idempotency-Key: k")
-		if again := other.Expect(request, body, 200, first.Body, "Idempotency-Key: k"); again.ETag() != first.ETag() {
-			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), again.ETag())
+		if repeated := otherEdge.Expect(request, body, 200, first.Body,
+			"Idempotency-Key: k"); repeated.ETag() != first.ETag() {
+			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), repeated.ETag())
 		}
 		data.Expect(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
 	}
@@ -266,40 +267,40 @@ func testDataIdempotencyKeys(data harness.DataClient) {
 }
 
 func testLongPolls(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	// pollDuring starts a long poll, sends change once the poll has had time to begin, and checks the poll's
 	// response.
 	pollDuring := func(change, body string, status int, text string, headers ...string) harness.DataResponse {
 		data.T.Helper()
-		changed := make(chan harness.DataResponse, 1)
-		time.AfterFunc(300*time.Millisecond, func() { changed <- data.Do(change, body) })
+		changeResponse := make(chan harness.DataResponse, 1)
+		time.AfterFunc(300*time.Millisecond, func() { changeResponse <- data.Do(change, body) })
 		start := time.Now()
-		other.Expect("GET sets/awaited?wait=60s", "", status, text, headers...)
+		otherEdge.Expect("GET sets/awaited?wait=60s", "", status, text, headers...)
 		if took := time.Since(start); took > 20*time.Second {
 			data.T.Errorf("after %s the long poll returned in %v", change, took)
 		}
-		return <-changed
+		return <-changeResponse
 	}
 	ifNoneMatch := func(got harness.DataResponse) string { return "If-None-Match: " + got.Header.Get("ETag") }
-	other.Expect("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
-	last := pollDuring("POST sets/awaited", "first", 200, "first")
+	otherEdge.Expect("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
+	lastWrite := pollDuring("POST sets/awaited", "first", 200, "first")
 	start := time.Now()
-	other.Expect("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(last))
+	otherEdge.Expect("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(lastWrite))
 	if time.Since(start) < 390*time.Millisecond {
 		data.T.Errorf("a wait of 400 ms took %v", time.Since(start))
 	}
 	// Long polls share one request to the queue, which must continue after the first poll has ended.
 	var waiters sync.WaitGroup
-	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(last)
-	waiters.Go(func() { other.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
+	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(lastWrite)
+	waiters.Go(func() { otherEdge.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
 	for range 3 {
-		waiters.Go(func() { other.Expect("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
+		waiters.Go(func() { otherEdge.Expect("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
 	}
-	last = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
+	lastWrite = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
 	waiters.Wait()
-	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
-	last = data.Expect("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
-	pollDuring("GET sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
+	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(lastWrite))
+	lastWrite = data.Expect("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
+	pollDuring("GET sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(lastWrite))
 }
 
 func testFilesKeepTypeAndName(data harness.DataClient) {
@@ -331,10 +332,10 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 
 func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
 	data.Expect("POST sets/secret", "x", 200, harness.AnyBody)
-	missing := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody)
+	notFoundResponse := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody)
 	for _, externalHeader := range []string{"X-Forwarded-For: 203.0.113.9", "Sec-Fetch-Site: cross-site"} {
 		for _, request := range []string{"GET sets/secret", "DELETE sets/secret", "POST hashsets", "GET files/a%20b"} {
-			data.Expect(request, "", 404, missing.Body, externalHeader)
+			data.Expect(request, "", 404, notFoundResponse.Body, externalHeader)
 		}
 		data.Expect("GET ", "", 404, harness.AnyBody, externalHeader)
 	}
@@ -352,25 +353,25 @@ func testDataDocExamples(data harness.DataClient) {
 	if err := os.WriteFile(filepath.Join(dir, "report.pdf"), []byte(report), 0o600); err != nil {
 		data.T.Fatal(err)
 	}
-	script, wanted := `set -e; curl() { command curl -sS "$@"; }`, []string{}
+	script, wantOutputs := `set -e; curl() { command curl -sS "$@"; }`, []string{}
 	localize := strings.NewReplacer("\\\n", "", "http://127.0.0.1:30021", data.Cluster.URL(0))
 	for line := range strings.Lines(localize.Replace(string(page))) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
-			command, prints, _ := strings.Cut(command, "  # ")
+			command, wantOutput, _ := strings.Cut(command, "  # ")
 			script += "\n" + command + "\nprintf '\\036'"
-			wanted = append(wanted, strings.TrimSpace(prints))
+			wantOutputs = append(wantOutputs, strings.TrimSpace(wantOutput))
 		}
 	}
 	shell := exec.CommandContext(data.T.Context(), "bash", "-c", script)
 	shell.Dir = dir
 	out, err := shell.CombinedOutput()
-	printed := strings.Split(string(out), "\036")
-	if err != nil || len(printed) != len(wanted)+1 || len(wanted) < 15 {
-		data.T.Fatalf("%d commands: %v\n%s", len(wanted), err, out)
+	outputs := strings.Split(string(out), "\036")
+	if err != nil || len(outputs) != len(wantOutputs)+1 || len(wantOutputs) < 15 {
+		data.T.Fatalf("%d commands: %v\n%s", len(wantOutputs), err, out)
 	}
-	for i, want := range wanted {
-		if !strings.HasPrefix(printed[i], want) || want == "" && printed[i] != "" {
-			data.T.Errorf("command %d prints %q, want %q", i+1, printed[i], want)
+	for i, want := range wantOutputs {
+		if !strings.HasPrefix(outputs[i], want) || want == "" && outputs[i] != "" {
+			data.T.Errorf("command %d prints %q, want %q", i+1, outputs[i], want)
 		}
 	}
 	if copied, err := os.ReadFile(filepath.Join(dir, "copy.pdf")); err != nil || string(copied) != report {
@@ -409,7 +410,7 @@ func testReadsWriteNoLogEntries(data harness.DataClient) {
 	data.Expect("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
 	const reads = 30
 	leader := data.Cluster.QueueLeader(0)
-	before := harness.QueueNodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
+	entriesBefore := harness.QueueNodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
 	for range reads {
 		for _, request := range []string{"GET sets/a", "GET files/read", "GET hashsets"} {
 			data.Expect(request, "", 200, harness.AnyBody)
@@ -417,7 +418,7 @@ func testReadsWriteNoLogEntries(data harness.DataClient) {
 	}
 	// Statistics and expiring values cause a few entries.
 	if entries := harness.QueueNodeMetric(data.T, data.Cluster, leader,
-		"slimfaas_raft_log_entries_total") - before; entries >= reads/2 {
+		"slimfaas_raft_log_entries_total") - entriesBefore; entries >= reads/2 {
 		data.T.Errorf("%d reads of each kind made %.0f entries", reads, entries)
 	}
 }

@@ -22,13 +22,13 @@ func TestAcceptedCallsSurviveRepeatedKills(t *testing.T) {
 			"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 		}})})
 	var ledger history.Ledger
-	var next atomic.Int64
+	var callsStarted atomic.Int64
 	var wg sync.WaitGroup
 	start := time.Now()
 	for client := range clients {
 		wg.Go(func() {
 			for {
-				n := int(next.Add(1)) - 1
+				n := int(callsStarted.Add(1)) - 1
 				if n >= calls {
 					return
 				}
@@ -42,19 +42,19 @@ func TestAcceptedCallsSurviveRepeatedKills(t *testing.T) {
 					harness.Sleep(100 * time.Millisecond) // client backoff
 				}
 				// Spread the 5,000 calls over about 14 s, so that the kills happen under load.
-				if ahead := time.Duration(n)*2800*time.Microsecond - time.Since(start); ahead > 0 {
-					harness.Sleep(ahead)
+				if aheadOfSchedule := time.Duration(n)*2800*time.Microsecond - time.Since(start); aheadOfSchedule > 0 {
+					harness.Sleep(aheadOfSchedule)
 				}
 			}
 		})
 	}
 	for round := range 3 {
-		for _, victim := range []func() string{
+		for _, pickVictim := range []func() string{
 			func() string { return c.QueueLeader(1) },
 			func() string { return "edge-0" },
 			func() string { return c.ScalerLeader(1) },
 		} {
-			name := victim()
+			name := pickVictim()
 			c.Kill(name)
 			t.Logf("round %d: killed %s at %v", round, name, time.Since(start).Round(time.Millisecond))
 			c.Eventually(15*time.Second, name+" is back", func() error {
@@ -76,7 +76,8 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 		Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: map[string]string{
 			"NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8", "ReplicasMin": "1",
 		}})})
-	c.Eventually(15*time.Second, "both edges deliver", func() error { // an edge can be ready before it has a session
+	// an edge can be ready before it has a delivery session with the queue
+	c.Eventually(15*time.Second, "both edges deliver", func() error {
 		info, err := c.Info(1)
 		if err == nil && len(info.Edges) < 2 {
 			err = fmt.Errorf("sessions of %v", info.Edges)
@@ -96,7 +97,7 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 		}
 		return nil
 	})
-	killed := time.Now()
+	killedAt := time.Now()
 	c.Kill("edge-0")
 	c.Eventually(20*time.Second, "a second delivery starts", func() error {
 		if len(rec.Requests(t, "work")) <= calls {
@@ -104,15 +105,15 @@ func TestCallsOfKilledEdgeAreRedeliveredWithinEightSeconds(t *testing.T) {
 		}
 		return nil
 	})
-	first := rec.Requests(t, "work")[calls]
-	took := time.UnixMilli(first.AtMs).Sub(killed)
-	if took > 8*time.Second {
-		t.Errorf("redelivery started %v after the death of the edge, want ≤ 8 s", took)
+	firstRedelivery := rec.Requests(t, "work")[calls]
+	redeliveryDelay := time.UnixMilli(firstRedelivery.AtMs).Sub(killedAt)
+	if redeliveryDelay > 8*time.Second {
+		t.Errorf("redelivery started %v after the death of the edge, want ≤ 8 s", redeliveryDelay)
 	}
-	if first.Header.Get("Slimfaas-Try-Number") != "1" {
-		t.Errorf("the second delivery carries attempt number %q, want 1", first.Header.Get("Slimfaas-Try-Number"))
+	if firstRedelivery.Header.Get("Slimfaas-Try-Number") != "1" {
+		t.Errorf("the second delivery carries attempt number %q, want 1", firstRedelivery.Header.Get("Slimfaas-Try-Number"))
 	}
-	t.Logf("redelivery %v after the death of the edge", took.Round(time.Millisecond))
+	t.Logf("redelivery %v after the death of the edge", redeliveryDelay.Round(time.Millisecond))
 	c.Kill("fn-work-0") // otherwise the remaining edge would wait out the 20 s calls at shutdown
 }
 
@@ -143,14 +144,14 @@ func TestQueuedCallsWakeFunctionAndKeepItAwake(t *testing.T) {
 			}
 			return nil
 		})
-		listens := 0
+		processStarts := 0
 		for _, r := range rec.All(t, "backlog") {
 			if r.Phase == "listen" {
-				listens++
+				processStarts++
 			}
 		}
-		if listens != 1 {
-			t.Errorf("the function was started %d times, want 1: it must stay awake until the backlog is done", listens)
+		if processStarts != 1 {
+			t.Errorf("the function was started %d times, want 1: it must stay awake until the backlog is done", processStarts)
 		}
 		c.Eventually(30*time.Second, "the retry was made by a woken function", func() error {
 			lines := rec.All(t, "retry")

@@ -28,13 +28,13 @@ func TestDependencyStopsAfterItsDependent(t *testing.T) {
 		}
 		start := time.Now()
 		c.Eventually(30*time.Second, "both sleep", func() error {
-			database := c.Replicas("database") // read first, so that a stop between the two reads is harmless
-			shop := c.Replicas("shop")
-			if shop > 0 && database == 0 {
+			databaseReplicas := c.Replicas("database") // read first, so that a stop between the two reads is harmless
+			shopReplicas := c.Replicas("shop")
+			if shopReplicas > 0 && databaseReplicas == 0 {
 				t.Fatalf("the database was stopped %v after the last call, and the shop has not", time.Since(start))
 			}
-			if shop+database > 0 {
-				return fmt.Errorf("%d of the shop, %d of the database", shop, database)
+			if shopReplicas+databaseReplicas > 0 {
+				return fmt.Errorf("%d of the shop, %d of the database", shopReplicas, databaseReplicas)
 			}
 			return nil
 		})

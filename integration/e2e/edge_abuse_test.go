@@ -21,7 +21,7 @@ import (
 // unaffected. The limits are small so that any machine reaches them; what matters is that one caller can hold
 // only a share of each.
 func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
-	const abuser, other = "127.0.0.66", "127.0.0.77" // both count as external here
+	const abuserIP, otherCallerIP = "127.0.0.66", "127.0.0.77" // both count as external here
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {
 			return
@@ -48,31 +48,31 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 	})
 	address := strings.TrimPrefix(c.URL(0), "http://")
 	for _, attack := range []struct {
-		name  string
-		conns int
-		send  string
+		name      string
+		connCount int
+		payload   string
 	}{
 		{"silent connections", 300, ""},
 		{"keep-alive connections", 300, "GET /health HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"WebSockets", 80, "GET /function/app/ws HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"},
-		{"long polls", 80, "GET /async-calls/" + submitDelayedCall(t, c, abuser) + "?wait=60s HTTP/1.1\r\nHost: e\r\n\r\n"},
+		{"long polls", 80, "GET /async-calls/" + submitDelayedCall(t, c, abuserIP) + "?wait=60s HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"pending requests", 80, "GET /function/never/x HTTP/1.1\r\nHost: e\r\n\r\n"},
 		{"slow bodies", 80, "POST /async-function/app/x HTTP/1.1\r\nHost: e\r\nContent-Length: 1048576\r\n\r\nx"},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			var open sync.WaitGroup
-			defer open.Wait()
+			var connections sync.WaitGroup
+			defer connections.Wait()
 			defer stop()
-			for range attack.conns {
-				open.Go(func() { holdConnection(ctx, abuser, address, attack.send) })
+			for range attack.connCount {
+				connections.Go(func() { holdConnection(ctx, abuserIP, address, attack.payload) })
 			}
 			deadline := time.Now().Add(time.Second)
 			if os.Getenv("SLIMFAAS_FULL") == "1" {
 				deadline = time.Now().Add(time.Minute)
 			}
-			client := clientFrom(other)
+			client := clientFrom(otherCallerIP)
 			defer client.CloseIdleConnections()
 			for calls := 0; time.Now().Before(deadline) || calls < 10; calls++ {
 				for _, call := range []struct {
@@ -82,13 +82,14 @@ func TestPerCallerLimitsProtectOtherCallers(t *testing.T) {
 				}{
 					{"GET", "/function/app/x", 200, ""}, {"POST", "/async-function/app/x", 202, ""},
 					{"POST", "/publish-event/news/x", 204, ""},
-					{"GET", "/function/never/x", 503, "urn:slimfaas:no-replica"}, // allowed to wait, but sent wait=0
+					// the function never starts, and the caller sent Prefer: wait=0
+					{"GET", "/function/never/x", 503, "urn:slimfaas:no-replica"},
 				} {
 					start := time.Now()
 					status, body, err := sendNoWait(t.Context(), client, call.method, c.URL(0)+call.path)
-					if took := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) ||
-						took > time.Second {
-						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, took)
+					if elapsed := time.Since(start); err != nil || status != call.status || !strings.Contains(body, call.wantBody) ||
+						elapsed > time.Second {
+						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, elapsed)
 					}
 				}
 			}
@@ -126,16 +127,16 @@ func sendNoWaitWithKey(
 		return 0, "", err
 	}
 	defer resp.Body.Close()
-	all, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, string(all), err
+	respBody, err := io.ReadAll(resp.Body)
+	return resp.StatusCode, string(respBody), err
 }
 
 // holdConnection connects from address, sends data, and keeps the connection open until ctx is done. It
 // reconnects whenever the edge closes the connection.
-func holdConnection(ctx context.Context, address, to, send string) {
+func holdConnection(ctx context.Context, address, edgeAddr, send string) {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}, Timeout: 5 * time.Second}
 	for ctx.Err() == nil {
-		conn, err := dialer.DialContext(ctx, "tcp", to)
+		conn, err := dialer.DialContext(ctx, "tcp", edgeAddr)
 		if err != nil {
 			return
 		}

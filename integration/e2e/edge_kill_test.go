@@ -18,18 +18,20 @@ import (
 // accepted call must be executed, and callers of the other edge must see no errors.
 func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	kills, inFlight, perSecond := chaos.ChooseSize(1, 5), chaos.ChooseSize(60, 500), chaos.ChooseSize(50, 100)
+	killCount := chaos.ChooseSize(1, 5)
+	concurrentCalls := chaos.ChooseSize(60, 500)
+	callsPerSecond := chaos.ChooseSize(50, 100)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "2", "NumberParallelRequest": "100"}},
 	)})
-	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: inFlight}}
+	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: concurrentCalls}}
 	defer client.CloseIdleConnections()
 	harness.WaitForReadyReplicas(c, "work", 2)
 
 	stop, otherEdgeErr := make(chan struct{}), make(chan error, 1)
 	go func() {
-		sent, failed, first := harness.CallAtRate(t.Context(), perSecond, stop, func() error {
+		sent, failed, firstErr := harness.CallAtRate(t.Context(), callsPerSecond, stop, func() error {
 			res, err := client.Get(c.URL(1) + "/function/work/?ms=10")
 			if err != nil {
 				return err
@@ -40,28 +42,28 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 		})
 		t.Logf("the other edge: %d calls, %d failed", sent, failed)
 		if failed > 0 {
-			otherEdgeErr <- fmt.Errorf("%d of %d calls to the other edge failed, the first: %w", failed, sent, first)
+			otherEdgeErr <- fmt.Errorf("%d of %d calls to the other edge failed, the first: %w", failed, sent, firstErr)
 			return
 		}
 		otherEdgeErr <- nil
 	}()
 
 	var mu sync.Mutex
-	var accepted []string
-	for kill := range kills {
+	var acceptedIDs []string
+	for kill := range killCount {
 		var calls sync.WaitGroup
-		var interrupted atomic.Int64
-		earlier := len(accepted) // no goroutine is appending now
-		for i := range inFlight {
+		var interruptedCount atomic.Int64
+		acceptedBeforeRound := len(acceptedIDs) // no goroutine is appending now
+		for i := range concurrentCalls {
 			calls.Go(func() { // in flight when the edge dies
 				res, err := client.Get(c.URL(0) + "/function/work/?ms=3000")
 				if err != nil {
-					interrupted.Add(1)
+					interruptedCount.Add(1)
 					return
 				}
 				defer res.Body.Close()
 				if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != http.StatusOK {
-					interrupted.Add(1)
+					interruptedCount.Add(1)
 				}
 			})
 			calls.Go(func() {
@@ -73,50 +75,50 @@ func TestChaosE12EdgeKilledUnderLoad(t *testing.T) {
 				defer res.Body.Close()
 				if res.StatusCode == http.StatusAccepted {
 					mu.Lock()
-					accepted = append(accepted, id)
+					acceptedIDs = append(acceptedIDs, id)
 					mu.Unlock()
 				}
 			})
 		}
 		c.Eventually(20*time.Second, "the calls are in flight", func() error {
 			running, err := harness.SumEdgeMetric(c, "slimfaas_edge_in_flight")
-			if err == nil && running < float64(inFlight)*9/10 {
-				err = fmt.Errorf("%.0f of %d are", running, inFlight)
+			if err == nil && running < float64(concurrentCalls)*9/10 {
+				err = fmt.Errorf("%.0f of %d are", running, concurrentCalls)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if n := len(accepted) - earlier; err == nil && n < inFlight/2 {
-				err = fmt.Errorf("%d async ones of %d are accepted", n, inFlight)
+			if n := len(acceptedIDs) - acceptedBeforeRound; err == nil && n < concurrentCalls/2 {
+				err = fmt.Errorf("%d async ones of %d are accepted", n, concurrentCalls)
 			}
 			return err
 		})
-		before := c.PID("edge-0")
+		oldPID := c.PID("edge-0")
 		c.Kill("edge-0")
 		calls.Wait()
-		t.Logf("kill %d: %d of %d sync calls were interrupted", kill+1, interrupted.Load(), inFlight)
-		harness.WaitForEdgeRestart(c, 0, before)
+		t.Logf("kill %d: %d of %d sync calls were interrupted", kill+1, interruptedCount.Load(), concurrentCalls)
+		harness.WaitForEdgeRestart(c, 0, oldPID)
 	}
 	close(stop)
 	if err := <-otherEdgeErr; err != nil {
 		t.Error(err)
 	}
 	c.Eventually(60*time.Second, "every accepted call is executed", func() error {
-		finished := map[string]bool{}
+		finishedIDs := map[string]bool{}
 		for _, r := range rec.All(t, "work") {
 			if _, id, found := strings.Cut(r.URI, "id="); found && r.Phase == "end" && !r.Aborted {
-				finished[id] = true
+				finishedIDs[id] = true
 			}
 		}
-		missing := 0
-		for _, id := range accepted {
-			if !finished[id] {
-				missing++
+		missingCount := 0
+		for _, id := range acceptedIDs {
+			if !finishedIDs[id] {
+				missingCount++
 			}
 		}
-		if missing > 0 {
-			return fmt.Errorf("%d of %d accepted calls were not executed", missing, len(accepted))
+		if missingCount > 0 {
+			return fmt.Errorf("%d of %d accepted calls were not executed", missingCount, len(acceptedIDs))
 		}
 		return nil
 	})
-	t.Logf("figure E12: %d kills, %d async calls accepted by the killed edge, all executed", kills, len(accepted))
+	t.Logf("figure E12: %d kills, %d async calls accepted by the killed edge, all executed", killCount, len(acceptedIDs))
 }

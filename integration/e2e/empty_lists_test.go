@@ -22,37 +22,37 @@ var nullableFields = []string{
 }
 
 // findUnexpectedNulls returns the paths of the null fields in a JSON value that are not in nullableFields.
-func findUnexpectedNulls(value any, name string) (found []string) {
+func findUnexpectedNulls(value any, jsonPath string) (nullPaths []string) {
 	switch v := value.(type) {
 	case nil:
-		if field := name[strings.LastIndexByte(name, '.')+1:]; !slices.Contains(nullableFields, field) {
-			found = append(found, name)
+		if field := jsonPath[strings.LastIndexByte(jsonPath, '.')+1:]; !slices.Contains(nullableFields, field) {
+			nullPaths = append(nullPaths, jsonPath)
 		}
 	case map[string]any:
 		for key, field := range v {
-			found = append(found, findUnexpectedNulls(field, name+"."+key)...)
+			nullPaths = append(nullPaths, findUnexpectedNulls(field, jsonPath+"."+key)...)
 		}
 	case []any:
 		for _, item := range v {
-			found = append(found, findUnexpectedNulls(item, name)...)
+			nullPaths = append(nullPaths, findUnexpectedNulls(item, jsonPath)...)
 		}
 	}
-	return found
+	return nullPaths
 }
 
 // checkEmptyListsAreNotNull checks that empty lists are encoded as [] and never as null, because clients
 // iterate over them. The function and the job must not have been used yet, so that their lists are empty.
 func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job string) {
 	t.Helper()
-	check := func(what string, text []byte) {
+	checkNoNulls := func(source string, text []byte) {
 		t.Helper()
 		var value any
 		if err := json.Unmarshal(text, &value); err != nil {
-			t.Errorf("%s: %v in %.300s", what, err, text)
+			t.Errorf("%s: %v in %.300s", source, err, text)
 			return
 		}
 		if nulls := findUnexpectedNulls(value, ""); len(nulls) > 0 {
-			t.Errorf("%s: %v are null in %s", what, nulls, text)
+			t.Errorf("%s: %v are null in %s", source, nulls, text)
 		}
 	}
 	for _, path := range []string{
@@ -66,19 +66,19 @@ func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job s
 			t.Errorf("GET %s: %v", path, err)
 			continue
 		}
-		check("GET "+path, respBody)
+		checkNoNulls("GET "+path, respBody)
 	}
-	scale := []byte(`{"Replicas":0,"ForSeconds":1}`)
-	status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, harness.JSONHeader, scale)
+	scaleBody := []byte(`{"Replicas":0,"ForSeconds":1}`)
+	status, respBody, err := c.Do(0, http.MethodPut, "/scale/"+function, harness.JSONHeader, scaleBody)
 	if err := harness.CheckStatus(status, http.StatusOK, respBody, err); err != nil {
 		t.Errorf("PUT /scale: %v", err)
 	} else {
-		check("PUT /scale/"+function, respBody)
+		checkNoNulls("PUT /scale/"+function, respBody)
 	}
-	api := fmt.Sprintf("--api=127.0.0.1:%d", c.Ports()["queue-0"]["api"])
+	apiFlag := fmt.Sprintf("--api=127.0.0.1:%d", c.Ports()["queue-0"]["api"])
 	backup := filepath.Join(t.TempDir(), "backup")
 	for _, command := range [][]string{
-		{"queue", "status", api, "--json"}, {"queue", "members", api, "--json"}, {"queue", "backup", api, backup},
+		{"queue", "status", apiFlag, "--json"}, {"queue", "members", apiFlag, "--json"}, {"queue", "backup", apiFlag, backup},
 		{"queue", "inspect", "--json", backup},
 		{"slimfaas", "ls", "--json"}, {"slimfaas", "calls", function, "--json"},
 		{"slimfaas", "dead-letters", "list", "--json"},
@@ -90,7 +90,7 @@ func checkEmptyListsAreNotNull(t *testing.T, c *cluster.Cluster, function, job s
 		if err != nil {
 			t.Errorf("%v: %v", command, err)
 		} else if command[1] != "backup" {
-			check(strings.Join(command, " "), out)
+			checkNoNulls(strings.Join(command, " "), out)
 		}
 	}
 }

@@ -17,9 +17,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// The edges share the delivery of an event with many subscribed replicas, and each replica gets it once. If
-// an edge dies midway, at most its own share is delivered twice. At full size there are 1,000 replicas, and
-// the time is compared with that of one process that posts to them directly.
+// When an event has many subscribed replicas, the edge that receives it splits them into one share per edge,
+// and each replica gets the event once. If an edge dies midway, at most its own share is delivered twice. At
+// full size there are 1,000 replicas, and the time is compared with that of one process that posts to them
+// directly.
 func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	replicas, rounds := chaos.ChooseSize(48, 1000), chaos.ChooseSize(3, 7)
@@ -46,12 +47,12 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 		return nil
 	})
 	event := bytes.Repeat([]byte("e"), 1<<10)
-	publish := func(t *testing.T, key string, ms int) (took time.Duration) {
+	publish := func(t *testing.T, key string, callDurationMs int) (elapsed time.Duration) {
 		t.Helper()
 		start := time.Now()
-		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, ms),
+		status, body, err := c.Do(0, http.MethodPost, fmt.Sprintf("/publish-event/all/%s?ms=%d", key, callDurationMs),
 			http.Header{"Prefer": {"return=representation"}}, event)
-		took = time.Since(start)
+		elapsed = time.Since(start)
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Fatal(err)
 		}
@@ -64,27 +65,27 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 				t.Errorf("line %+v", r)
 			}
 		}
-		return took
+		return elapsed
 	}
-	calls := func(t *testing.T, key string) map[string]int { // calls by replica
+	countCallsByReplica := func(t *testing.T, key string) map[string]int { // calls by replica
 		t.Helper()
-		count := map[string]int{}
+		callsByReplica := map[string]int{}
 		for _, record := range rec.Requests(t, "crowd") {
 			if strings.HasPrefix(record.URI, "/"+key+"?") {
-				count[record.Replica]++
+				callsByReplica[record.Replica]++
 			}
 		}
-		return count
+		return callsByReplica
 	}
 	c.Eventually(10*time.Second, "the edges know of each other", func() error {
-		before, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
+		sharesBefore, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
 		if err != nil {
 			return err
 		}
 		publish(t, "first", 0)
-		after, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
-		if err == nil && after < before+2 {
-			err = fmt.Errorf("%.0f shares", after-before)
+		sharesAfter, err := harness.SumEdgeMetric(c, `slimfaas_edge_event_shares_total`)
+		if err == nil && sharesAfter < sharesBefore+2 {
+			err = fmt.Errorf("%.0f shares", sharesAfter-sharesBefore)
 		}
 		return err
 	})
@@ -98,69 +99,69 @@ func TestChaosEventFanOutOverThreeEdges(t *testing.T) {
 	if len(addresses) != replicas {
 		t.Fatalf("%d addresses", len(addresses))
 	}
-	direct := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Second}}
-	var viaEdges, viaDirect []time.Duration
+	directClient := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32, IdleConnTimeout: time.Second}}
+	var durationsViaEdges, directDurations []time.Duration
 	for round := range rounds {
 		key := fmt.Sprintf("round-%d", round)
-		viaEdges = append(viaEdges, publish(t, key, 0))
-		for replica, n := range calls(t, key) {
+		durationsViaEdges = append(durationsViaEdges, publish(t, key, 0))
+		for replica, n := range countCallsByReplica(t, key) {
 			if n != 1 {
 				t.Errorf("%s: replica %s was called %d times", key, replica, n)
 			}
 		}
-		if reached := len(calls(t, key)); reached != replicas {
+		if reached := len(countCallsByReplica(t, key)); reached != replicas {
 			t.Errorf("%s: %d replicas were called", key, reached)
 		}
-		viaDirect = append(viaDirect, postAll(t, direct, addresses, event))
+		directDurations = append(directDurations, postAll(t, directClient, addresses, event))
 	}
-	chaos.CheckDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(viaEdges, 50),
-		2*testkit.Percentile(viaDirect, 50))
-	t.Logf("one process posts to them directly in %v", testkit.Percentile(viaDirect, 50).Round(time.Millisecond))
+	chaos.CheckDuration(t, fmt.Sprintf("event_to_%d_replicas", replicas), testkit.Percentile(durationsViaEdges, 50),
+		2*testkit.Percentile(directDurations, 50))
+	t.Logf("one process posts to them directly in %v", testkit.Percentile(directDurations, 50).Round(time.Millisecond))
 
-	// An edge makes 64 calls at a time, so the killed edge's share takes ms milliseconds, or five times that
-	// at full size.
-	ms := chaos.ChooseSize(300, 1500)
-	died := make(chan struct{})
+	// An edge makes 64 calls at a time, so delivering the killed edge's share takes callDurationMs, or five
+	// times that at full size.
+	callDurationMs := chaos.ChooseSize(300, 1500)
+	edgeKilled := make(chan struct{})
 	go func() {
-		defer close(died)
+		defer close(edgeKilled)
 		c.Eventually(10*time.Second, "the event is in flight", func() error {
-			if len(calls(t, "killed")) < replicas/2 {
+			if len(countCallsByReplica(t, "killed")) < replicas/2 {
 				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
 		c.Kill("edge-2")
 	}()
-	took := publish(t, "killed", ms)
-	<-died
-	count := calls(t, "killed")
-	repeated := 0
-	for replica, n := range count {
+	elapsed := publish(t, "killed", callDurationMs)
+	<-edgeKilled
+	callsByReplica := countCallsByReplica(t, "killed")
+	replicasCalledTwice := 0
+	for replica, n := range callsByReplica {
 		if n > 2 {
 			t.Errorf("replica %s was called %d times", replica, n)
 		}
 		if n == 2 {
-			repeated++
+			replicasCalledTwice++
 		}
 	}
 	t.Logf("an edge died: %d of %d replicas called, %d of them twice, in %v",
-		len(count), replicas, repeated, took.Round(time.Millisecond))
-	// No repeat means that the edge died too late.
-	if len(count) != replicas || repeated > replicas/3+1 || repeated == 0 {
-		t.Errorf("%d of %d replicas called, %d of them twice", len(count), replicas, repeated)
+		len(callsByReplica), replicas, replicasCalledTwice, elapsed.Round(time.Millisecond))
+	// If no replica was called twice, the edge was killed too late for the test to be meaningful.
+	if len(callsByReplica) != replicas || replicasCalledTwice > replicas/3+1 || replicasCalledTwice == 0 {
+		t.Errorf("%d of %d replicas called, %d of them twice", len(callsByReplica), replicas, replicasCalledTwice)
 	}
 }
 
 // postAll posts body to every address, 64 at a time as an edge does, and returns how long that took.
 func postAll(t *testing.T, client *http.Client, addresses []string, body []byte) time.Duration {
 	t.Helper()
-	slots := make(chan struct{}, 64)
+	semaphore := make(chan struct{}, 64)
 	var calls sync.WaitGroup
 	start := time.Now()
 	for _, address := range slices.Sorted(slices.Values(addresses)) {
 		calls.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
+			semaphore <- struct{}{}
+			defer func() { <-semaphore }()
 			res, err := client.Post(address, "text/plain", bytes.NewReader(body))
 			if err != nil {
 				t.Errorf("posting: %v", err)

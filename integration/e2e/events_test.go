@@ -72,12 +72,12 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			}
 		})
 		t.Run("colons are part of the event name", func(t *testing.T) {
-			before := len(rec.Requests(t, "one"))
+			requestsBefore := len(rec.Requests(t, "one"))
 			status, body, err := c.Do(0, "POST", "/publish-event/s3:ObjectCreated:Put", nil, nil)
 			if err := harness.CheckStatus(status, 204, body, err); err != nil {
 				t.Error(err)
 			}
-			if got := len(rec.Requests(t, "one")) - before; got != 2 {
+			if got := len(rec.Requests(t, "one")) - requestsBefore; got != 2 {
 				t.Errorf("%d replicas got it, want 2", got)
 			}
 			harness.ExpectProblem(t, c, "POST", "/publish-event/ObjectCreated:Put", nil, nil, 404)
@@ -86,7 +86,7 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			harness.ExpectProblem(t, c, "POST", "/publish-event/toto/hello", nil, nil, 404)
 			harness.ExpectProblem(t, c, "POST", "/publish-event/Reload/hello", nil, nil, 404) // exact, case-sensitive
 		})
-		t.Run("subscribers at zero get nothing (C7)", func(t *testing.T) {
+		t.Run("sleeping subscribers get nothing (C7)", func(t *testing.T) {
 			status, body, err := c.Do(0, "POST", "/publish-event/lonely", nil, nil)
 			if err := harness.CheckStatus(status, 204, body, err); err != nil {
 				t.Error(err)
@@ -112,21 +112,21 @@ func TestPublishReachesEachReplicaOnce(t *testing.T) {
 			}
 		})
 		t.Run("a hanging subscriber does not delay the others", func(t *testing.T) {
-			before := len(rec.Requests(t, "one"))
-			done := make(chan []byte, 1)
+			requestsBefore := len(rec.Requests(t, "one"))
+			reportBody := make(chan []byte, 1)
 			go func() {
 				_, body, _ := c.Do(0, "POST", "/publish-event/reload/slow?ms=5000",
 					http.Header{"Prefer": {"return=representation"}}, nil)
-				done <- body
+				reportBody <- body
 			}()
 			c.Eventually(2*time.Second, "the others got theirs at once", func() error {
-				if n := len(rec.Requests(t, "one")) - before; n != 2 {
+				if n := len(rec.Requests(t, "one")) - requestsBefore; n != 2 {
 					return fmt.Errorf("%d", n)
 				}
 				return nil
 			})
 			var report []eventResult
-			body := <-done
+			body := <-reportBody
 			if err := json.Unmarshal(body, &report); err != nil || len(report) != 4 {
 				t.Fatalf("report %s: %v", body, err)
 			}

@@ -54,9 +54,9 @@ func (f *faultyFunction) listen(t *testing.T) {
 }
 
 func (f *faultyFunction) serve(conn net.Conn) {
-	in := bufio.NewReader(conn)
+	reader := bufio.NewReader(conn)
 	for {
-		r, err := http.ReadRequest(in)
+		r, err := http.ReadRequest(reader)
 		if err != nil {
 			return
 		}
@@ -74,7 +74,7 @@ func (f *faultyFunction) serve(conn net.Conn) {
 		send := func(format string, args ...any) { _, _ = fmt.Fprintf(conn, format, args...) }
 		switch strings.TrimPrefix(r.URL.Path, "/") {
 		case "never":
-			_, _ = io.Copy(io.Discard, in) // until the edge disconnects
+			_, _ = io.Copy(io.Discard, reader) // until the edge disconnects
 			f.disconnects.Add(1)
 			return
 		case "header-slowly":
@@ -132,14 +132,14 @@ func (f *faultyFunction) serve(conn net.Conn) {
 	}
 }
 
-// testFaultyFunctions checks how the edge handles broken functions. No response leads to a timely 504. A
-// crash before the response leads to one retry or a 502, and a crash during the response is visible to the
-// caller. No bytes of one response may leak into another.
+// testFaultyFunctions checks how the edge handles broken functions. If a function does not respond, the
+// caller gets 504 at the timeout. A crash before the response leads to one retry or a 502, and a crash during
+// the response is visible to the caller. No bytes of one response may leak into another.
 func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, function *faultyFunction) {
-	const deadline = 2 * time.Second // DefaultSync.HttpTimeout
+	const httpTimeout = 2 * time.Second // DefaultSync.HttpTimeout
 	client := &http.Client{Timeout: 30 * time.Second}
 	defer client.CloseIdleConnections()
-	get := func(path string) (status int, body string, took time.Duration, err error) {
+	get := func(path string) (status int, body string, elapsed time.Duration, err error) {
 		start := time.Now()
 		res, err := client.Get(c.URL(0) + "/function/misbehaving/" + path)
 		if err != nil {
@@ -150,36 +150,36 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 		return res.StatusCode, string(raw), time.Since(start), err
 	}
 	otherFunctionP99 := func() time.Duration {
-		var took []time.Duration
+		var latencies []time.Duration
 		for range chaos.ChooseSize(50, 1000) {
 			start := time.Now()
 			status, body, err := c.Get(0, "/function/echo/")
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("a call of another function: %v", err)
 			}
-			took = append(took, time.Since(start))
+			latencies = append(latencies, time.Since(start))
 		}
-		return testkit.Percentile(took, 99)
+		return testkit.Percentile(latencies, 99)
 	}
-	undisturbed := otherFunctionP99()
+	baselineP99 := otherFunctionP99()
 	var wg sync.WaitGroup
 	for _, path := range []string{"never", "header-slowly"} {
 		for range chaos.ChooseSize(4, 50) {
 			wg.Go(func() {
-				status, body, took, err := get(path)
+				status, body, elapsed, err := get(path)
 				if err != nil || status != http.StatusGatewayTimeout || !strings.Contains(body, "urn:slimfaas:") {
 					t.Errorf("%s: %d %s %v", path, status, body, err)
 				}
-				chaos.CheckDuration(t, "e9_answer_of_"+path, took, deadline*11/10)
+				chaos.CheckDuration(t, "e9_answer_of_"+path, elapsed, httpTimeout*11/10)
 			})
 		}
 	}
-	chaos.CheckDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*undisturbed+time.Millisecond)
+	chaos.CheckDuration(t, "e9_p99_of_another_function", otherFunctionP99(), 2*baselineP99+time.Millisecond)
 	wg.Wait()
 	c.Eventually(time.Second, "their slots are free", func() error { return checkNoneInFlight(c) })
 
 	for range chaos.ChooseSize(10, 1000) {
-		for path, want := range map[string]func(status int, body string, err error) bool{
+		for path, isAcceptable := range map[string]func(status int, body string, err error) bool{
 			"dies-before":         func(status int, _ string, err error) bool { return err == nil && status == 502 },
 			"dies-in-head":        func(status int, _ string, err error) bool { return err == nil && status == 502 },
 			"no-http":             func(status int, _ string, err error) bool { return err == nil && status == 502 },
@@ -194,12 +194,13 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 				return err == nil && status == 200 && body == "hello"
 			},
 		} {
-			if status, body, _, err := get(path); !want(status, body, err) {
+			if status, body, _, err := get(path); !isAcceptable(status, body, err) {
 				t.Errorf("%s: %d %q %v", path, status, body, err)
 			}
 		}
 	}
-	// Must end in a 502, an error or the full body, and never hang.
+	// Responses with thousands of 1xx headers or trailers must end in a 502, an error or the full body, and
+	// never hang.
 	for _, path := range []string{"informs", "trailers"} {
 		if status, body, _, err := get(path); err == nil && status != 502 && body != "hello" {
 			t.Errorf("%s: %d %q %v", path, status, body, err)
@@ -208,10 +209,10 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 
 	// When the caller of a stream disconnects, the function's connection must be closed immediately.
 	disconnectsBefore := function.disconnects.Load()
-	streams := chaos.ChooseSize(20, 200)
+	streamCount := chaos.ChooseSize(20, 200)
 	streamCtx, cancel := context.WithCancel(t.Context())
-	var streaming atomic.Int64
-	for range streams {
+	var openStreams atomic.Int64
+	for range streamCount {
 		wg.Go(func() {
 			req, err := http.NewRequestWithContext(streamCtx, http.MethodGet, c.URL(0)+"/function/misbehaving/stream", nil)
 			if err != nil {
@@ -224,31 +225,31 @@ func testFaultyFunctions(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, 
 				return
 			}
 			defer res.Body.Close()
-			streaming.Add(1)
+			openStreams.Add(1)
 			if _, err := io.Copy(io.Discard, res.Body); !errors.Is(err, context.Canceled) {
 				t.Errorf("a stream ended by itself: %v", err)
 			}
 		})
 	}
 	c.Eventually(10*time.Second, "all stream", func() error {
-		if streaming.Load() < int64(streams) {
+		if openStreams.Load() < int64(streamCount) {
 			return harness.ErrConditionNotMet
 		}
 		return nil
 	})
 	pid := c.PID("edge-0")
-	before := harness.ResidentMiB(t, pid)
+	residentMiBBefore := harness.ResidentMiB(t, pid)
 	if chaos.IsFullSize {
 		harness.Sleep(time.Minute)
 	}
-	if now := harness.ResidentMiB(t, pid); chaos.IsFullSize && now > before+20 {
-		t.Errorf("%d streams: %.0f MiB, %.0f before", streams, now, before)
+	if residentMiB := harness.ResidentMiB(t, pid); chaos.IsFullSize && residentMiB > residentMiBBefore+20 {
+		t.Errorf("%d streams: %.0f MiB, %.0f before", streamCount, residentMiB, residentMiBBefore)
 	}
 	cancel()
 	start := time.Now()
 	c.Eventually(5*time.Second, "the function sees the disconnects", func() error {
-		if now := function.disconnects.Load() - disconnectsBefore; now < int64(streams) {
-			return fmt.Errorf("%d of %d", now, streams)
+		if newDisconnects := function.disconnects.Load() - disconnectsBefore; newDisconnects < int64(streamCount) {
+			return fmt.Errorf("%d of %d", newDisconnects, streamCount)
 		}
 		return nil
 	})

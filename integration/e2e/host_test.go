@@ -18,7 +18,7 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 		}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		url := c.URL(0)
-		get := func(host, path string, want int) {
+		expectGetStatus := func(host, path string, wantStatus int) {
 			t.Helper()
 			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+path, nil)
 			if err != nil {
@@ -31,34 +31,34 @@ func TestHostAnnotationRoutesAllPathsToFunction(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = res.Body.Close()
-			if res.StatusCode != want {
-				t.Errorf("%s%s: %d, want %d", host, path, res.StatusCode, want)
+			if res.StatusCode != wantStatus {
+				t.Errorf("%s%s: %d, want %d", host, path, res.StatusCode, wantStatus)
 			}
 		}
-		wantLastRequest := func(uri, prefix string) {
+		expectLastRequest := func(uri, prefix string) {
 			t.Helper()
-			all := rec.Requests(t, "hosted")
-			if len(all) == 0 {
+			requests := rec.Requests(t, "hosted")
+			if len(requests) == 0 {
 				t.Fatalf("the function got no request for %s", uri)
 			}
-			if r := all[len(all)-1]; r.URI != uri || r.Header.Get("X-Forwarded-Prefix") != prefix {
+			if r := requests[len(requests)-1]; r.URI != uri || r.Header.Get("X-Forwarded-Prefix") != prefix {
 				t.Errorf("the function saw %s with prefix %q, want %s with %q",
 					r.URI, r.Header.Get("X-Forwarded-Prefix"), uri, prefix)
 			}
 		}
-		get("app.example.com", "/any//path%20?x=1", 200)
-		wantLastRequest("/any//path%20?x=1", "/")
-		get("App.Example.com.:5000", "/metrics", 200)
-		wantLastRequest("/metrics", "/")
-		get("app.example.com", "/function/other/x", 200)
-		wantLastRequest("/function/other/x", "/")
-		get("www.example.com", "/function/hosted/y", 200)
-		wantLastRequest("/y", "/function/hosted")
-		get("www.example.com", "/any", 404)
-		if outside := cluster.ExternalAddress(t); outside != "" { // needs a non-loopback address
-			url = fmt.Sprintf("http://%s:%d", outside, c.Ports()["edge-0"]["public"])
-			get("app.example.com", "/admin/x", 404)
-			get("app.example.com", "/adm", 200)
+		expectGetStatus("app.example.com", "/any//path%20?x=1", 200)
+		expectLastRequest("/any//path%20?x=1", "/")
+		expectGetStatus("App.Example.com.:5000", "/metrics", 200)
+		expectLastRequest("/metrics", "/")
+		expectGetStatus("app.example.com", "/function/other/x", 200)
+		expectLastRequest("/function/other/x", "/")
+		expectGetStatus("www.example.com", "/function/hosted/y", 200)
+		expectLastRequest("/y", "/function/hosted")
+		expectGetStatus("www.example.com", "/any", 404)
+		if externalIP := cluster.ExternalAddress(t); externalIP != "" { // needs a non-loopback address
+			url = fmt.Sprintf("http://%s:%d", externalIP, c.Ports()["edge-0"]["public"])
+			expectGetStatus("app.example.com", "/admin/x", 404)
+			expectGetStatus("app.example.com", "/adm", 200)
 		}
 	})
 }

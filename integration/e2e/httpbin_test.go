@@ -111,10 +111,10 @@ type normalizedResponse struct {
 
 // Requests to go-httpbin and its responses pass through the edge unchanged, over both HTTP/1.1 and HTTP/2.
 func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
-	bin := httpbin.New(httpbin.WithMaxDuration(time.Second))
+	httpbinHandler := httpbin.New(httpbin.WithMaxDuration(time.Second))
 	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" { // the supervisor's health check
-			bin.ServeHTTP(w, r)
+			httpbinHandler.ServeHTTP(w, r)
 		}
 	}))
 	t.Cleanup(function.Close)
@@ -129,15 +129,18 @@ func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 		}
 		for protocol, transport := range transports {
 			defer transport.CloseIdleConnections()
-			for _, q := range httpbinRequests {
-				want := callHTTPBin(t, transports["HTTP/1.1"], function.URL, q.method, q.target, q.header, q.body)
-				got := callHTTPBin(t, transport, c.URL(0)+"/function/httpbin", q.method, q.target, q.header, q.body)
+			for _, request := range httpbinRequests {
+				want := callHTTPBin(t, transports["HTTP/1.1"], function.URL, request.method, request.target, request.header,
+					request.body)
+				got := callHTTPBin(t, transport, c.URL(0)+"/function/httpbin", request.method, request.target, request.header,
+					request.body)
 				if protocol == "HTTP/2" { // HTTP/2 needs no Content-Length
 					want.Length = 0
 					delete(want.Header, "Content-Length")
 				}
 				if a, b := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); a != b {
-					t.Errorf("%s %s over %s:\nthrough the edge %.300s\ndirectly         %.300s", q.method, q.target, protocol, a, b)
+					t.Errorf("%s %s over %s:\nthrough the edge %.300s\ndirectly         %.300s",
+						request.method, request.target, protocol, a, b)
 				}
 			}
 		}
@@ -145,14 +148,14 @@ func TestHTTPBinResponsesMatchDirectCalls(t *testing.T) {
 }
 
 func callHTTPBin(
-	t *testing.T, transport *http.Transport, base, method, target string, header http.Header, body string,
+	t *testing.T, transport *http.Transport, baseURL, method, target string, header http.Header, body string,
 ) normalizedResponse {
 	t.Helper()
 	var content io.Reader
 	if body != "" {
 		content = strings.NewReader(body)
 	}
-	req, err := http.NewRequestWithContext(t.Context(), method, base+"/", content)
+	req, err := http.NewRequestWithContext(t.Context(), method, baseURL+"/", content)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,62 +168,63 @@ func callHTTPBin(
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		t.Fatalf("%s %s: %v", method, base+target, err)
+		t.Fatalf("%s %s: %v", method, baseURL+target, err)
 	}
 	defer resp.Body.Close()
 	raw, err := io.ReadAll(resp.Body)
 	if err != nil {
-		t.Errorf("%s %s: reading the response: %v", method, base+target, err)
+		t.Errorf("%s %s: reading the response: %v", method, baseURL+target, err)
 	}
 	if resp.Header.Get("Content-Encoding") != "" {
 		raw = decompress(t, resp.Header.Get("Content-Encoding"), raw)
 	}
-	a := normalizedResponse{
+	normalized := normalizedResponse{
 		Status: resp.StatusCode, Length: resp.ContentLength, Header: resp.Header, Trailer: resp.Trailer,
 		Body: normalizeBody(raw),
 	}
-	for name := range a.Header {
+	for name := range normalized.Header {
 		switch {
 		case name == "Date", name == "Vary", name == "Server-Timing", strings.HasPrefix(name, "Access-Control-"),
 			name == "Last-Modified", name == "Etag":
-			delete(a.Header, name)
+			delete(normalized.Header, name)
 		case name == "Location":
-			a.Header[name] = []string{hostPattern.ReplaceAllString(a.Header.Get(name), "http://host")}
+			normalized.Header[name] = []string{hostPattern.ReplaceAllString(normalized.Header.Get(name), "http://host")}
 		case name == "Set-Cookie":
-			for i, cookie := range a.Header[name] {
-				// Depends on the clock.
-				a.Header[name][i] = expiresPattern.ReplaceAllString(cookie, "Expires=a year ago")
+			for i, cookie := range normalized.Header[name] {
+				// The expiry depends on the clock.
+				normalized.Header[name][i] = expiresPattern.ReplaceAllString(cookie, "Expires=a year ago")
 			}
-			slices.Sort(a.Header[name])
+			slices.Sort(normalized.Header[name])
 		}
 	}
-	delete(a.Trailer, "Server-Timing") // differs for each response
-	if len(a.Trailer) == 0 {
-		a.Trailer = nil
+	delete(normalized.Trailer, "Server-Timing") // differs for each response
+	if len(normalized.Trailer) == 0 {
+		normalized.Trailer = nil
 	}
-	// The length differs or is absent.
+	// Ignore the length if the body echoes URLs or headers, which differ behind a proxy, and in HTTP/2, where
+	// it is optional.
 	if bytes.Contains(raw, []byte("http://")) || bytes.Contains(raw, []byte(`"headers"`)) || resp.ProtoMajor == 2 {
-		a.Length = 0
-		delete(a.Header, "Content-Length")
+		normalized.Length = 0
+		delete(normalized.Header, "Content-Length")
 	}
-	return a
+	return normalized
 }
 
-func decompress(t *testing.T, encoding string, packed []byte) []byte {
+func decompress(t *testing.T, encoding string, compressed []byte) []byte {
 	t.Helper()
 	var r io.Reader
 	var err error
 	switch encoding {
 	case "gzip":
-		r, err = gzip.NewReader(bytes.NewReader(packed))
+		r, err = gzip.NewReader(bytes.NewReader(compressed))
 	case "deflate":
-		r, err = zlib.NewReader(bytes.NewReader(packed))
+		r, err = zlib.NewReader(bytes.NewReader(compressed))
 	default:
-		return packed
+		return compressed
 	}
 	if err != nil {
 		t.Errorf("%s: %v", encoding, err)
-		return packed
+		return compressed
 	}
 	raw, err := io.ReadAll(r)
 	if err != nil {

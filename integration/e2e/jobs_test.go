@@ -59,22 +59,23 @@ func TestJobs(t *testing.T) {
 	}
 
 	// Runs can be deleted while queued, while running, and after they have finished.
-	first, second := jobs.StartRun("endless", `{}`), jobs.StartRun("endless", `{}`)
-	run := jobs.WaitForRun("endless", first, "Running")
-	var listed []struct {
+	runningID, queuedID := jobs.StartRun("endless", `{}`), jobs.StartRun("endless", `{}`)
+	run := jobs.WaitForRun("endless", runningID, "Running")
+	var listedRuns []struct {
 		Name, Status    string
 		PositionInQueue int
 		ID              string `json:"Id"`
 	}
-	jobs.Do(http.MethodGet, "/job/endless", "", &listed)
-	if len(listed) != 2 || listed[0].ID != first || listed[0].Status != "Running" || listed[0].PositionInQueue != -1 ||
-		listed[0].Name != run.Name || listed[1].Status != "Queued" {
-		t.Errorf("the list is %+v", listed)
+	jobs.Do(http.MethodGet, "/job/endless", "", &listedRuns)
+	if len(listedRuns) != 2 || listedRuns[0].ID != runningID || listedRuns[0].Status != "Running" ||
+		listedRuns[0].PositionInQueue != -1 ||
+		listedRuns[0].Name != run.Name || listedRuns[1].Status != "Queued" {
+		t.Errorf("the list is %+v", listedRuns)
 	}
 	// Clients of SlimFaas for .NET may depend on the order of the fields.
-	inOrder := regexp.MustCompile(
+	fieldOrderPattern := regexp.MustCompile(
 		`^\[\{"Name":"[^"]+","Status":"Running","Id":"[^"]+","PositionInQueue":-1,"InQueueTimestamp":\d+,"StartTimestamp":\d+\},`)
-	if _, respBody, _ := c.Get(0, "/job/endless"); !inOrder.Match(respBody) {
+	if _, respBody, _ := c.Get(0, "/job/endless"); !fieldOrderPattern.Match(respBody) {
 		t.Errorf("the list is %s", respBody)
 	}
 	c.Eventually(10*time.Second, "/explain reports why the second run waits", func() error {
@@ -87,27 +88,27 @@ func TestJobs(t *testing.T) {
 	if status, respBody, _ := c.Get(0, "/explain/job/unheard-of"); status != http.StatusNotFound {
 		t.Errorf("an unknown job is explained: %d %s", status, respBody)
 	}
-	for _, id := range []string{second, first} {
+	for _, id := range []string{queuedID, runningID} {
 		if status := jobs.Do(http.MethodDelete, "/job/endless/"+id, "", nil); status != http.StatusOK {
 			t.Errorf("deleting %s: %d", id, status)
 		}
 		jobs.WaitForRun("endless", id, "Cancelled")
 	}
 	c.Eventually(10*time.Second, "its process is gone", func() error {
-		if left := c.Names(run.Name); len(left) > 0 {
-			return fmt.Errorf("%v run", left)
+		if remainingProcesses := c.Names(run.Name); len(remainingProcesses) > 0 {
+			return fmt.Errorf("%v run", remainingProcesses)
 		}
 		return nil
 	})
-	if status := jobs.Do(http.MethodDelete, "/job/endless/"+first, "", nil); status != http.StatusOK ||
-		jobs.Do(http.MethodGet, "/job/endless/"+first, "", nil) != http.StatusNotFound {
+	if status := jobs.Do(http.MethodDelete, "/job/endless/"+runningID, "", nil); status != http.StatusOK ||
+		jobs.Do(http.MethodGet, "/job/endless/"+runningID, "", nil) != http.StatusNotFound {
 		t.Errorf("deleting a finished run: %d", status)
 	}
 
 	// A hung run does not occupy its concurrency slot forever.
-	hung := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
-	next := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
-	for _, id := range []string{hung, next} {
+	hungID := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	nextID := jobs.StartRun("endless", `{"ActiveDeadlineSeconds":1}`)
+	for _, id := range []string{hungID, nextID} {
 		run := jobs.WaitForRun("endless", id, "Failed")
 		if run.Reason == nil || !strings.Contains(*run.Reason, "ActiveDeadlineSeconds") || run.Attempts != 1 {
 			t.Errorf("the run finished as %+v", run)
@@ -115,10 +116,10 @@ func TestJobs(t *testing.T) {
 	}
 
 	// Rejected requests change nothing.
-	_, before, _ := c.Get(0, "/jobs/status")
-	for _, bad := range []struct {
+	_, statusBefore, _ := c.Get(0, "/jobs/status")
+	for _, tc := range []struct {
 		path, contentType, body string
-		want                    int
+		wantStatus              int
 		wantBody                string
 	}{
 		{"/job/x", "application/json", `{}`, 400, "3 to 30"},
@@ -138,30 +139,31 @@ func TestJobs(t *testing.T) {
 		{"/job/hello", "application/json", `{"Image":"somebody/else"}`, 400, "Image"},
 		{"/job/hello", "application/json", `{"Resources":{"Limits":{"cpu":"5 cores"}}}`, 400, "Resources.Limits.cpu"},
 	} {
-		status, respBody, err := c.Do(0, http.MethodPost, bad.path, http.Header{"Content-Type": {bad.contentType}},
-			[]byte(bad.body))
-		if err != nil || status != bad.want || !strings.Contains(string(respBody), bad.wantBody) {
-			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", bad.path, bad.body, status, respBody, err, bad.want,
-				bad.wantBody)
+		status, respBody, err := c.Do(0, http.MethodPost, tc.path, http.Header{"Content-Type": {tc.contentType}},
+			[]byte(tc.body))
+		if err != nil || status != tc.wantStatus || !strings.Contains(string(respBody), tc.wantBody) {
+			t.Errorf("POST %s %.40s: %d %.300s %v, want %d with %q", tc.path, tc.body, status, respBody, err, tc.wantStatus,
+				tc.wantBody)
 		}
 	}
-	// A page of another site.
-	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
-	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSite, []byte(`{}`)); err != nil ||
+	// A cross-site browser request counts as external, so it cannot see the private job.
+	crossSiteHeader := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
+	if status, respBody, err := c.Do(0, http.MethodPost, "/job/endless", crossSiteHeader, []byte(`{}`)); err != nil ||
 		status != http.StatusNotFound || !strings.Contains(string(respBody), "there is no job endless") {
 		t.Errorf("a private job from an external address: %d %s %v", status, respBody, err)
 	}
-	if _, after, _ := c.Get(0, "/jobs/status"); string(after) != string(before) {
-		t.Errorf("before bad requests %s\nafter them %s", before, after)
+	if _, statusAfter, _ := c.Get(0, "/jobs/status"); string(statusAfter) != string(statusBefore) {
+		t.Errorf("before bad requests %s\nafter them %s", statusBefore, statusAfter)
 	}
 
 	// The same idempotency key returns the same run.
-	keyed := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {"order-1"}}
-	_, one, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
-	_, again, _ := c.Do(0, http.MethodPost, "/job/hello", keyed, []byte(`{}`))
-	if other, _, _ := c.Do(0, http.MethodPost, "/job/hello", keyed,
-		[]byte(`{"Args":["2"]}`)); string(one) != string(again) || other != http.StatusUnprocessableEntity {
-		t.Errorf("under one key: %s, %s, and another request is %d", one, again, other)
+	headerWithKey := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {"order-1"}}
+	_, firstBody, _ := c.Do(0, http.MethodPost, "/job/hello", headerWithKey, []byte(`{}`))
+	_, repeatedBody, _ := c.Do(0, http.MethodPost, "/job/hello", headerWithKey, []byte(`{}`))
+	if conflictStatus, _, _ := c.Do(0, http.MethodPost, "/job/hello", headerWithKey,
+		[]byte(`{"Args":["2"]}`)); string(firstBody) != string(repeatedBody) ||
+		conflictStatus != http.StatusUnprocessableEntity {
+		t.Errorf("under one key: %s, %s, and another request is %d", firstBody, repeatedBody, conflictStatus)
 	}
 
 	t.Run("CLI", func(t *testing.T) { testCLICommands(t, c) })

@@ -37,14 +37,14 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 		})
 	}
 	calls.Wait()
-	starts := 0
+	processStarts := 0
 	for _, r := range rec.All(t, "cold") {
 		if r.Phase == "listen" {
-			starts++
+			processStarts++
 		}
 	}
-	if starts != 1 {
-		t.Errorf("%d replicas were started, want one", starts)
+	if processStarts != 1 {
+		t.Errorf("%d replicas were started, want one", processStarts)
 	}
 	if peak := maxConcurrent(rec, t, "cold"); peak != 10 {
 		t.Errorf("at most %d calls at once, want 10", peak)
@@ -57,8 +57,8 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 		return nil
 	})
 	stop := make(chan struct{})
-	var done [2]atomic.Int64
-	var failed atomic.Int64
+	var succeededByEdge [2]atomic.Int64
+	var failedCount atomic.Int64
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}
 	for i := range 12 {
 		calls.Go(func() {
@@ -75,9 +75,9 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 				}
 				switch {
 				case err == nil && res.StatusCode == 200:
-					done[edge].Add(1)
+					succeededByEdge[edge].Add(1)
 				case edge == 0: // edge-0 is never killed
-					failed.Add(1)
+					failedCount.Add(1)
 					t.Errorf("a call through edge-0: %v %v", res, err)
 					return
 				default:
@@ -88,9 +88,9 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	}
 	waitForProgress := func(edge int) {
 		t.Helper()
-		from := done[edge].Load()
+		initialCount := succeededByEdge[edge].Load()
 		c.Eventually(30*time.Second, fmt.Sprintf("calls through edge-%d continue", edge), func() error {
-			if done[edge].Load() < from+20 {
+			if succeededByEdge[edge].Load() < initialCount+20 {
 				return harness.ErrConditionNotMet
 			}
 			return nil
@@ -115,22 +115,23 @@ func TestSyncCallsStayWithinConcurrencyLimits(t *testing.T) {
 	if peak := maxConcurrent(rec, t, "few"); peak != 3 {
 		t.Errorf("at most %d calls at once, want 3", peak)
 	}
-	t.Logf("%d and %d calls through the two edges, %d failed", done[0].Load(), done[1].Load(), failed.Load())
+	t.Logf("%d and %d calls through the two edges, %d failed", succeededByEdge[0].Load(), succeededByEdge[1].Load(),
+		failedCount.Load())
 }
 
 // maxConcurrent returns the largest number of requests that were in flight at once across the function's
 // replicas.
 func maxConcurrent(rec harness.Records, t *testing.T, function string) (maxConcurrent int) {
 	t.Helper()
-	open := map[[2]int]bool{}
+	inFlightByPIDAndSeq := map[[2]int]bool{}
 	for _, record := range rec.All(t, function) {
 		switch record.Phase {
 		case "start":
-			open[[2]int{record.PID, record.Seq}] = true
+			inFlightByPIDAndSeq[[2]int{record.PID, record.Seq}] = true
 		case "end":
-			delete(open, [2]int{record.PID, record.Seq})
+			delete(inFlightByPIDAndSeq, [2]int{record.PID, record.Seq})
 		}
-		maxConcurrent = max(maxConcurrent, len(open))
+		maxConcurrent = max(maxConcurrent, len(inFlightByPIDAndSeq))
 	}
 	return maxConcurrent
 }

@@ -21,8 +21,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// lockRun is a running `slimfaas lock`.
-type lockRun struct {
+// lockProcess is a running `slimfaas lock`.
+type lockProcess struct {
 	t       *testing.T
 	command *exec.Cmd
 	stdin   io.WriteCloser
@@ -30,11 +30,11 @@ type lockRun struct {
 	stderr  bytes.Buffer
 }
 
-func startLock(t *testing.T, edge, flags, script string) *lockRun {
+func startLock(t *testing.T, edgeURL, flags, script string) *lockProcess {
 	t.Helper()
 	args := append(append([]string{"lock"}, strings.Fields(flags)...), "--", "sh", "-c", script)
-	r := &lockRun{t: t, command: exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), args...)}
-	r.command.Env, r.command.Stderr = append(os.Environ(), "SLIMFAAS_URL="+edge), &r.stderr
+	r := &lockProcess{t: t, command: exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), args...)}
+	r.command.Env, r.command.Stderr = append(os.Environ(), "SLIMFAAS_URL="+edgeURL), &r.stderr
 	r.stdin, _ = r.command.StdinPipe()
 	stdout, _ := r.command.StdoutPipe()
 	r.stdout = bufio.NewReader(stdout)
@@ -44,8 +44,8 @@ func startLock(t *testing.T, edge, flags, script string) *lockRun {
 	return r
 }
 
-// line waits for the script's next line of output.
-func (r *lockRun) line() string {
+// readLine waits for the script's next line of output.
+func (r *lockProcess) readLine() string {
 	r.t.Helper()
 	line, err := r.stdout.ReadString('\n')
 	if err != nil {
@@ -55,8 +55,9 @@ func (r *lockRun) line() string {
 	return strings.TrimSpace(line)
 }
 
-// wait returns the remaining output once every process that could write to it has ended.
-func (r *lockRun) wait(status int, message string) string {
+// expectExit waits for the command, checks its exit status and that stderr contains message, and returns the
+// rest of stdout.
+func (r *lockProcess) expectExit(status int, message string) string {
 	r.t.Helper()
 	out, _ := io.ReadAll(r.stdout)
 	_ = r.command.Wait()
@@ -67,9 +68,9 @@ func (r *lockRun) wait(status int, message string) string {
 }
 
 // proxyTo returns the address of a proxy to the edge that lets intercept handle each request.
-func proxyTo(t *testing.T, edge string, intercept func(http.ResponseWriter, *http.Request, http.Handler)) string {
+func proxyTo(t *testing.T, edgeURL string, intercept func(http.ResponseWriter, *http.Request, http.Handler)) string {
 	t.Helper()
-	target, err := url.Parse(edge)
+	target, err := url.Parse(edgeURL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +83,8 @@ func proxyTo(t *testing.T, edge string, intercept func(http.ResponseWriter, *htt
 func TestLockCommand(t *testing.T) {
 	parallelAfterSharedCluster(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1})
-	edge := c.URL(0)
-	etag := func(t *testing.T, name string) string {
+	edgeURL := c.URL(0)
+	lockETag := func(t *testing.T, name string) string {
 		t.Helper()
 		_, header, _, err := c.Send(0, http.MethodGet, "/data/sets/"+name, nil, nil)
 		if err != nil {
@@ -93,105 +94,105 @@ func TestLockCommand(t *testing.T) {
 	}
 	const ignoresSIGTERM = `(trap '' TERM; echo started; exec sleep 600) & wait` // a child that ignores SIGTERM
 
-	t.Run("holders exclude each other and get growing numbers", func(t *testing.T) {
+	t.Run("holders exclude each other and get increasing lock numbers", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		var runs []*lockRun
+		var runs []*lockProcess
 		for range 5 {
-			runs = append(runs, startLock(t, edge, "queue",
+			runs = append(runs, startLock(t, edgeURL, "queue",
 				"cd "+dir+" && mkdir held && echo $SLIMFAAS_LOCK_NUMBER >>log && sleep 0.1 && rmdir held"))
 		}
 		for _, r := range runs {
-			r.wait(0, "")
+			r.expectExit(0, "")
 		}
 		log, _ := os.ReadFile(filepath.Join(dir, "log"))
-		last := uint64(0)
+		lastNumber := uint64(0)
 		for _, text := range strings.Fields(string(log)) {
 			number, _ := strconv.ParseUint(text, 10, 64)
-			if number <= last {
+			if number <= lastNumber {
 				t.Errorf("the numbers were %q", log)
 			}
-			last = number
+			lastNumber = number
 		}
-		if last == 0 || etag(t, "queue") != "" {
-			t.Errorf("the last number is %d, or the lock was not released", last)
+		if lastNumber == 0 || lockETag(t, "queue") != "" {
+			t.Errorf("the last number is %d, or the lock was not released", lastNumber)
 		}
 	})
 
-	t.Run("renewal survives lost responses and a loser", func(t *testing.T) {
+	t.Run("renewal survives lost responses and a competing caller", func(t *testing.T) {
 		t.Parallel()
-		var writes atomic.Int32
-		lossy := proxyTo(t, edge, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-			if r.Method == http.MethodPost && writes.Add(1)%3 == 1 {
+		var writeCount atomic.Int32
+		lossyProxyURL := proxyTo(t, edgeURL, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method == http.MethodPost && writeCount.Add(1)%3 == 1 {
 				next.ServeHTTP(httptest.NewRecorder(), r)
 				w.WriteHeader(http.StatusBadGateway)
 				return
 			}
 			next.ServeHTTP(w, r)
 		})
-		holder := startLock(t, lossy, "renewed --ttl 12s", "echo started; read line; exit 7")
-		holder.line()
-		if out := startLock(t, edge, "renewed --wait 0", "echo ran").wait(75, "is held by"); out != "" {
+		holder := startLock(t, lossyProxyURL, "renewed --ttl 12s", "echo started; read line; exit 7")
+		holder.readLine()
+		if out := startLock(t, edgeURL, "renewed --wait 0", "echo ran").expectExit(75, "is held by"); out != "" {
 			t.Errorf("the loser printed %q", out)
 		}
 		c.With(t).Eventually(time.Minute, "a renewal after a lost response", func() error {
-			if writes.Load() < 6 {
+			if writeCount.Load() < 6 {
 				return io.ErrNoProgress
 			}
 			return nil
 		})
 		_ = holder.stdin.Close()
-		holder.wait(7, "exit status 7")
-		if etag(t, "renewed") != "" {
+		holder.expectExit(7, "exit status 7")
+		if lockETag(t, "renewed") != "" {
 			t.Error("the lock was not released")
 		}
 	})
 
 	t.Run("the command ends before an unrenewed lock expires", func(t *testing.T) {
 		t.Parallel()
-		var outage atomic.Bool
-		failing := proxyTo(t, edge, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
-			if outage.Load() {
+		var isDown atomic.Bool
+		failingProxyURL := proxyTo(t, edgeURL, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if isDown.Load() {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return
 			}
 			next.ServeHTTP(w, r)
 		})
 		dir := t.TempDir()
-		holder := startLock(t, failing, "cut --ttl 10s",
+		holder := startLock(t, failingProxyURL, "cut --ttl 10s",
 			"cd "+dir+"; exec 9>file; flock 9; trap 'echo terminated' TERM; "+ignoresSIGTERM)
-		holder.line()
-		outage.Store(true)
-		startLock(t, edge, "cut", "flock -n "+dir+"/file true").wait(0, "waiting")
-		if out := holder.wait(1, "could not be renewed"); out != "terminated\n" {
+		holder.readLine()
+		isDown.Store(true)
+		startLock(t, edgeURL, "cut", "flock -n "+dir+"/file true").expectExit(0, "waiting")
+		if out := holder.expectExit(1, "could not be renewed"); out != "terminated\n" {
 			t.Errorf("the command printed %q", out)
 		}
 	})
 
-	t.Run("a replaced lock stops the command and stays", func(t *testing.T) {
+	t.Run("losing the lock stops the command and leaves the new lock intact", func(t *testing.T) {
 		t.Parallel()
-		holder := startLock(t, edge, "replaced --ttl 9s", ignoresSIGTERM)
-		holder.line()
+		holder := startLock(t, edgeURL, "replaced --ttl 9s", ignoresSIGTERM)
+		holder.readLine()
 		status, header, _, err := c.Send(0, http.MethodPost, "/data/sets/replaced", nil, []byte("other"))
 		if err != nil || status != http.StatusOK {
 			t.Fatal(status, err)
 		}
-		holder.wait(1, "replaced")
-		if etag(t, "replaced") != header.Get("ETag") {
+		holder.expectExit(1, "replaced")
+		if lockETag(t, "replaced") != header.Get("ETag") {
 			t.Error("the other holder's lock was changed")
 		}
 	})
 
 	t.Run("signals reach the command", func(t *testing.T) {
 		t.Parallel()
-		holder := startLock(t, edge, "signalled", "echo started; exec sleep 600")
-		holder.line()
+		holder := startLock(t, edgeURL, "signalled", "echo started; exec sleep 600")
+		holder.readLine()
 		_ = holder.command.Process.Signal(syscall.SIGTERM)
-		holder.wait(128+int(syscall.SIGTERM), "")
-		if etag(t, "signalled") != "" {
+		holder.expectExit(128+int(syscall.SIGTERM), "")
+		if lockETag(t, "signalled") != "" {
 			t.Error("the lock was not released")
 		}
-		holder = startLock(t, edge, "signalled", "read line; "+ignoresSIGTERM)
+		holder = startLock(t, edgeURL, "signalled", "read line; "+ignoresSIGTERM)
 		c.With(t).Eventually(time.Minute, "the command and its watchdog run", func() error {
 			out, _ := exec.CommandContext(t.Context(), "pgrep", "-P", strconv.Itoa(holder.command.Process.Pid)).Output()
 			if len(strings.Fields(string(out))) < 2 {
@@ -200,8 +201,8 @@ func TestLockCommand(t *testing.T) {
 			return nil
 		})
 		_ = holder.stdin.Close()
-		holder.line()
+		holder.readLine()
 		_ = holder.command.Process.Kill()
-		holder.wait(-1, "")
+		holder.expectExit(-1, "")
 	})
 }

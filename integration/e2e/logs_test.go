@@ -18,8 +18,8 @@ import (
 // Operators, and only operators, can read and follow the output of functions and job runs.
 func TestLogs(t *testing.T) {
 	parallelAfterSharedCluster(t)
-	gate := filepath.Join(t.TempDir(), "gate") // the run continues when this FIFO is written to
-	if err := syscall.Mkfifo(gate, 0o600); err != nil {
+	fifoPath := filepath.Join(t.TempDir(), "gate") // the run continues when this FIFO is written to
+	if err := syscall.Mkfifo(fifoPath, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{Functions: fmt.Sprintf(`  library:
@@ -29,7 +29,7 @@ func TestLogs(t *testing.T) {
   reader:
     command: [sh, -c, 'echo chapter one; cat %s; echo the end']
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public}
-`, gate)})
+`, fifoPath)})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	waitForBody := func(path string, status int, want string) {
 		t.Helper()
@@ -48,14 +48,14 @@ func TestLogs(t *testing.T) {
 		}
 		return nil
 	})
-	id := jobs.StartRun("reader", `{}`)
-	response, err := http.Get(c.URL(0) + "/job/reader/" + id + "/logs?follow")
+	runID := jobs.StartRun("reader", `{}`)
+	response, err := http.Get(c.URL(0) + "/job/reader/" + runID + "/logs?follow")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer response.Body.Close()
 	lines := bufio.NewScanner(response.Body)
-	wantNextLine := func(want string) {
+	expectNextLine := func(want string) {
 		t.Helper()
 		for lines.Scan() {
 			if !strings.HasPrefix(lines.Text(), "--- ") { // skip the supervisor's start and exit lines
@@ -66,15 +66,15 @@ func TestLogs(t *testing.T) {
 			t.Fatalf("the next line is %q (%v), not %q", lines.Text(), lines.Err(), want)
 		}
 	}
-	wantNextLine("chapter one")
-	if err := os.WriteFile(gate, []byte("chapter two\n"), 0o600); err != nil {
+	expectNextLine("chapter one")
+	if err := os.WriteFile(fifoPath, []byte("chapter two\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	wantNextLine("chapter two")
-	wantNextLine("the end")
-	wantNextLine("") // the response ends with the run
-	jobs.WaitForRun("reader", id, "Succeeded")
-	waitForBody("/job/reader/"+id+"/logs?tail=3", http.StatusOK, "the end")
+	expectNextLine("chapter two")
+	expectNextLine("the end")
+	expectNextLine("") // the response ends with the run
+	jobs.WaitForRun("reader", runID, "Succeeded")
+	waitForBody("/job/reader/"+runID+"/logs?tail=3", http.StatusOK, "the end")
 
 	waitForBody("/logs/library", http.StatusNotFound, "has printed nothing")
 	if status, respBody, err := c.Do(0, http.MethodPut, "/scale/library", harness.JSONHeader,
@@ -88,10 +88,10 @@ func TestLogs(t *testing.T) {
 	waitForBody("/logs/library?replica=fn-library-../edge-0", http.StatusNotFound, "")
 	waitForBody("/logs/library?tail=-1", http.StatusBadRequest, "tail is a number")
 	waitForBody("/logs/nobody", http.StatusNotFound, "")
-	waitForBody("/job/reader/"+strings.Repeat("0", 8)+id[8:]+"/logs", http.StatusNotFound, "")
+	waitForBody("/job/reader/"+strings.Repeat("0", 8)+runID[8:]+"/logs", http.StatusNotFound, "")
 
 	// A cross-site browser request does not count as an operator's, wherever the browser runs.
-	for _, path := range []string{"/logs/library", "/job/reader/" + id + "/logs"} {
+	for _, path := range []string{"/logs/library", "/job/reader/" + runID + "/logs"} {
 		if status, respBody, _ := c.Do(0, http.MethodGet, path, http.Header{"Sec-Fetch-Site": {"cross-site"}},
 			nil); status != http.StatusNotFound {
 			t.Errorf("a cross-site request to %s got %d %s", path, status, respBody)

@@ -46,7 +46,7 @@ func TestChaosInput(t *testing.T) {
 		return harness.CheckStatus(status, 200, body, err)
 	})
 	pid := c.PID("edge-0")
-	before, beforeMiB := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
+	goroutinesBefore, beforeMiB := edgeGoroutines(t, c), harness.ResidentMiB(t, pid)
 	t.Run("parts", func(t *testing.T) {
 		t.Run("E3SlowHeaders", func(t *testing.T) {
 			t.Parallel() // this subtest mostly waits
@@ -74,13 +74,13 @@ func TestChaosInput(t *testing.T) {
 		})
 	})
 	c.Eventually(10*time.Second, "the edge's goroutine count is back to normal", func() error {
-		if now := edgeGoroutines(t, c); now > before+20 {
-			return fmt.Errorf("%.0f goroutines, %.0f before", now, before)
+		if goroutines := edgeGoroutines(t, c); goroutines > goroutinesBefore+20 {
+			return fmt.Errorf("%.0f goroutines, %.0f before", goroutines, goroutinesBefore)
 		}
 		return nil
 	})
-	if now := c.PID("edge-0"); now != pid {
-		t.Errorf("the edge has died: process %d, was %d", now, pid)
+	if currentPID := c.PID("edge-0"); currentPID != pid {
+		t.Errorf("the edge has died: process %d, was %d", currentPID, pid)
 	}
 	t.Logf("figure memory edge after the faults %.0f MiB, before %.0f MiB", harness.ResidentMiB(t, pid), beforeMiB)
 	if raw, err := os.ReadFile(filepath.Join(c.State, "logs", "edge-0.log")); err != nil ||
@@ -184,12 +184,12 @@ var malformedRequests = []string{
 // testMalformedRequests sends malformedRequests and random mutations of them. A rejected request must not
 // reach the function.
 func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
-	type sent struct {
+	type testRequest struct {
 		id, request string
 	}
-	work := make(chan sent)
-	var refused sync.Map // id → description of the request and its response
-	var count, closedSilently atomic.Int64
+	work := make(chan testRequest)
+	var rejectionsByID sync.Map // id → description of the request and its response
+	var rejectedCount, closedSilently atomic.Int64
 	var senders sync.WaitGroup
 	for range 16 {
 		senders.Go(func() {
@@ -202,33 +202,34 @@ func testMalformedRequests(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 					t.Errorf("%q got %q: a client error must not be reported as 500", s.request, respBody)
 				case bytes.HasPrefix(respBody, []byte("HTTP/1.")) &&
 					(respBody[9] == '4' || bytes.Contains(respBody, []byte("urn:slimfaas:"))) &&
-					// These were already forwarded.
+					// A 502 or an unreadable body means that the request had already been forwarded.
 					!bytes.HasPrefix(respBody[9:], []byte("502")) && !bytes.Contains(respBody, []byte("The body cannot be read")):
-					refused.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
-					count.Add(1)
+					rejectionsByID.Store(s.id, fmt.Sprintf("%q was answered %q", s.request, respBody))
+					rejectedCount.Add(1)
 				}
 			}
 		})
 	}
-	total := chaos.ChooseSize(400, 10_000)
-	for i := range total {
+	totalCount := chaos.ChooseSize(400, 10_000)
+	for i := range totalCount {
 		id := fmt.Sprintf("id%016x", chaos.Uint64()) // long enough that no mutation yields another id
 		request := fmt.Sprintf(malformedRequests[i%len(malformedRequests)], id)
 		if i >= len(malformedRequests) {
 			request = mutateRequest(chaos, request)
 		}
-		work <- sent{id, request}
+		work <- testRequest{id, request}
 	}
 	close(work)
 	senders.Wait()
-	t.Logf("%d requests, %d rejected, %d closed without a response", total, count.Load(), closedSilently.Load())
-	if count.Load() < int64(total/4) {
+	t.Logf("%d requests, %d rejected, %d closed without a response",
+		totalCount, rejectedCount.Load(), closedSilently.Load())
+	if rejectedCount.Load() < int64(totalCount/4) {
 		t.Error("too few requests were rejected; the test input is not malformed enough")
 	}
 	for _, r := range rec.Requests(t, "echo") {
-		if at := strings.Index(r.URI, "id"); at >= 0 && len(r.URI) >= at+18 {
-			if what, ok := refused.Load(r.URI[at : at+18]); ok {
-				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, what)
+		if offset := strings.Index(r.URI, "id"); offset >= 0 && len(r.URI) >= offset+18 {
+			if description, ok := rejectionsByID.Load(r.URI[offset : offset+18]); ok {
+				t.Errorf("the function was called with %s %s, though %s", r.Method, r.URI, description)
 			}
 		}
 	}
@@ -242,17 +243,17 @@ func mutateRequest(chaos harness.Chaos, request string) string {
 		"Transfer-Encoding: chunked\r\n", "Content-Length: 3\r\n", "HTTP/1.1",
 	}
 	for range 1 + chaos.IntN(4) {
-		at := chaos.IntN(len(b))
+		offset := chaos.IntN(len(b))
 		switch chaos.IntN(4) {
 		case 0:
-			b[at] ^= 1 << chaos.IntN(8)
+			b[offset] ^= 1 << chaos.IntN(8)
 		case 1:
-			b = append(b[:at:at], b[min(len(b), at+1+chaos.IntN(8)):]...)
+			b = append(b[:offset:offset], b[min(len(b), offset+1+chaos.IntN(8)):]...)
 		case 2:
-			b = append(b[:at:at], append([]byte(fragments[chaos.IntN(len(fragments))]), b[at:]...)...)
+			b = append(b[:offset:offset], append([]byte(fragments[chaos.IntN(len(fragments))]), b[offset:]...)...)
 		default:
-			end := min(len(b), at+1+chaos.IntN(20))
-			b = append(b[:end:end], append(bytes.Clone(b[at:end]), b[end:]...)...)
+			end := min(len(b), offset+1+chaos.IntN(20))
+			b = append(b[:end:end], append(bytes.Clone(b[offset:end]), b[end:]...)...)
 		}
 		if len(b) == 0 {
 			return "x"
@@ -284,27 +285,27 @@ func rawExchange(t *testing.T, c *cluster.Cluster, request string) []byte {
 // testSlowHeaders checks that connections that send their header one byte per second are closed at the header
 // timeout, and that other callers are unaffected.
 func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	const limit = 5 * time.Second // serve.HeaderTimeout
+	const headerTimeout = 5 * time.Second // serve.HeaderTimeout
 	conns := harness.OpenConnections(t, c, chaos.ChooseSize(200, 2000), "GET /function/echo/ HTTP/1.1\r\nHo")
 	start := time.Now()
-	var open atomic.Int64
-	open.Store(int64(len(conns)))
-	var late atomic.Int64
+	var openCount atomic.Int64
+	openCount.Store(int64(len(conns)))
+	var closedLateCount atomic.Int64
 	var wg sync.WaitGroup
 	for _, conn := range conns {
 		wg.Go(func() {
-			_ = conn.SetReadDeadline(start.Add(limit + 10*time.Second))
+			_ = conn.SetReadDeadline(start.Add(headerTimeout + 10*time.Second))
 			_, err := io.Copy(io.Discard, conn)
 			var timeout net.Error
-			if errors.As(err, &timeout) && timeout.Timeout() || time.Since(start) > limit+time.Second {
-				late.Add(1)
+			if errors.As(err, &timeout) && timeout.Timeout() || time.Since(start) > headerTimeout+time.Second {
+				closedLateCount.Add(1)
 			}
-			open.Add(-1)
+			openCount.Add(-1)
 		})
 	}
 	ticker, calls := time.NewTicker(time.Second), 0
 	defer ticker.Stop()
-	for open.Load() > 0 {
+	for openCount.Load() > 0 {
 		status, body, err := c.Get(0, "/function/echo/")
 		if err := harness.CheckStatus(status, 200, body, err); err != nil {
 			t.Errorf("meanwhile: %v", err)
@@ -322,18 +323,18 @@ func testSlowHeaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	}
 	wg.Wait()
 	t.Logf("%d connections, %d closed later than %v; %d calls meanwhile",
-		len(conns), late.Load(), limit+time.Second, calls)
-	if late.Load() > 0 && chaos.IsFullSize {
-		t.Errorf("%d were closed late", late.Load())
+		len(conns), closedLateCount.Load(), headerTimeout+time.Second, calls)
+	if closedLateCount.Load() > 0 && chaos.IsFullSize {
+		t.Errorf("%d were closed late", closedLateCount.Load())
 	}
 }
 
 // testSlowBodiesAndReaders checks that a client is disconnected if it sends its body at one byte per second
 // or does not read its response, but not if it sends and reads 10 KB/s, as on a slow link.
 func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	const idle, stalled = time.Minute, time.Minute // EDGE_CALLER_IDLE_TIMEOUT
+	const slowBodyTimeout, stalledReaderTimeout = time.Minute, time.Minute // EDGE_CALLER_IDLE_TIMEOUT
 	var wg sync.WaitGroup
-	var late, stillOpen atomic.Int64
+	var closedLateCount, stillOpenCount atomic.Int64
 	start := time.Now()
 	checkClosed := func(conn net.Conn, limit time.Duration, respBody string) {
 		_ = conn.SetReadDeadline(start.Add(limit + 20*time.Second))
@@ -341,14 +342,14 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 		var timeout net.Error
 		switch {
 		case errors.As(err, &timeout) && timeout.Timeout():
-			stillOpen.Add(1)
+			stillOpenCount.Add(1)
 		case time.Since(start) > limit+15*time.Second: // the edge checks the rate only periodically
-			late.Add(1)
+			closedLateCount.Add(1)
 		case !strings.HasPrefix(string(raw), respBody):
 			t.Errorf("disconnected with %q, want %q", raw, respBody)
 		}
 	}
-	slow := harness.OpenConnections(t, c, chaos.ChooseSize(50, 500),
+	slowUploads := harness.OpenConnections(t, c, chaos.ChooseSize(50, 500),
 		"POST /function/echo/ HTTP/1.1\r\nHost: e\r\nContent-Length: 100000\r\n\r\n")
 	stop := make(chan struct{})
 	wg.Go(func() {
@@ -357,7 +358,7 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 		for {
 			select {
 			case <-tick.C:
-				for _, conn := range slow {
+				for _, conn := range slowUploads {
 					_, _ = io.WriteString(conn, "s")
 				}
 			case <-stop:
@@ -365,18 +366,18 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 			}
 		}
 	})
-	var closing sync.WaitGroup
-	for _, conn := range slow {
-		closing.Go(func() { checkClosed(conn, idle, "HTTP/1.1 408") })
+	var closeChecks sync.WaitGroup
+	for _, conn := range slowUploads {
+		closeChecks.Go(func() { checkClosed(conn, slowBodyTimeout, "HTTP/1.1 408") })
 	}
 	for _, conn := range harness.OpenConnections(t, c, chaos.ChooseSize(10, 100),
 		"GET /function/echo/?bytes=16777216 HTTP/1.1\r\nHost: e\r\n\r\n") {
-		closing.Go(func() {
-			harness.Sleep(stalled + 10*time.Second) // read nothing
+		closeChecks.Go(func() {
+			harness.Sleep(stalledReaderTimeout + 10*time.Second) // read nothing
 			_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second))
 			got, err := io.Copy(io.Discard, conn)
 			if err == nil && got > 16<<20 {
-				stillOpen.Add(1)
+				stillOpenCount.Add(1)
 			}
 		})
 	}
@@ -398,29 +399,29 @@ func testSlowBodiesAndReaders(t *testing.T, c *cluster.Cluster, chaos harness.Ch
 				return
 			}
 			defer res.Body.Close()
-			for total := 0; ; harness.Sleep(time.Second) {
+			for totalCount := 0; ; harness.Sleep(time.Second) {
 				n, err := io.ReadFull(res.Body, make([]byte, 10<<10))
-				total += n
+				totalCount += n
 				if err != nil {
-					if total != 614400 || res.StatusCode != 200 {
-						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, total, err)
+					if totalCount != 614400 || res.StatusCode != 200 {
+						t.Errorf("a slow but honest caller: %d, %d bytes, %v", res.StatusCode, totalCount, err)
 					}
 					return
 				}
 			}
 		})
 	}
-	closing.Wait()
+	closeChecks.Wait()
 	close(stop)
 	wg.Wait()
-	if late.Load() > 0 || stillOpen.Load() > 0 {
-		t.Errorf("%d were disconnected late, %d not at all", late.Load(), stillOpen.Load())
+	if closedLateCount.Load() > 0 || stillOpenCount.Load() > 0 {
+		t.Errorf("%d were disconnected late, %d not at all", closedLateCount.Load(), stillOpenCount.Load())
 	}
 }
 
 // http2Frame encodes an HTTP/2 frame.
-func http2Frame(kind, flags byte, stream uint32, payload []byte) []byte {
-	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
+func http2Frame(frameType, flags byte, stream uint32, payload []byte) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(frameType))
 	b = append(b, flags)
 	return append(binary.BigEndian.AppendUint32(b, stream), payload...)
 }
@@ -434,8 +435,8 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 	)
 	// The HPACK encoding of GET http://e/.
 	request := []byte{0x82, 0x86, 0x84, 0x41, 1, 'e'}
-	total := chaos.ChooseSize(4000, 50_000)
-	for name, flood := range map[string]func(i int) []byte{
+	totalCount := chaos.ChooseSize(4000, 50_000)
+	for name, nextFrames := range map[string]func(i int) []byte{
 		"rapid reset": func(i int) []byte {
 			stream := uint32(2*i + 1)
 			return append(http2Frame(headers, endHeaders|endStream, stream, request),
@@ -467,9 +468,9 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 		_, _ = conn.Write(append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(settings, 0, 0, nil)...))
 		var reader sync.WaitGroup
 		reader.Go(func() { _, _ = io.Copy(io.Discard, conn) })
-		sent := 0
-		for ; sent < total; sent++ {
-			if _, err := conn.Write(flood(sent)); err != nil {
+		framesSent := 0
+		for ; framesSent < totalCount; framesSent++ {
+			if _, err := conn.Write(nextFrames(framesSent)); err != nil {
 				break
 			}
 		}
@@ -479,8 +480,8 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 		}
 		_ = conn.Close()
 		reader.Wait()
-		t.Logf("%s: %d of %d frames were taken", name, sent, total)
-		if name == "continuation" && sent == total {
+		t.Logf("%s: %d of %d frames were taken", name, framesSent, totalCount)
+		if name == "continuation" && framesSent == totalCount {
 			t.Error("the edge accepted an endless header block")
 		}
 	}
@@ -489,17 +490,17 @@ func testHTTP2Floods(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
 // testColdStartStampede sends many simultaneous calls to a sleeping function. They must start only one
 // replica, and calls beyond the limit of pending requests must get 503 with Retry-After.
 func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, rec harness.Records) {
-	total := chaos.ChooseSize(1500, 10_000)
-	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: total}}
+	totalCount := chaos.ChooseSize(1500, 10_000)
+	client := &http.Client{Timeout: 60 * time.Second, Transport: &http.Transport{MaxConnsPerHost: totalCount}}
 	defer client.CloseIdleConnections()
-	var ok, rejected, other atomic.Int64
+	var succeeded, rejected, otherFailures atomic.Int64
 	var failure atomic.Value // the last failure, as a string
 	var calls sync.WaitGroup
-	for range total {
+	for range totalCount {
 		calls.Go(func() {
 			res, err := client.Get(c.URL(0) + "/function/crowded/")
 			if err != nil {
-				other.Add(1)
+				otherFailures.Add(1)
 				failure.Store(err.Error())
 				return
 			}
@@ -507,29 +508,29 @@ func testColdStartStampede(t *testing.T, c *cluster.Cluster, chaos harness.Chaos
 			body, _ := io.ReadAll(res.Body)
 			switch {
 			case res.StatusCode == 200:
-				ok.Add(1)
+				succeeded.Add(1)
 			case res.StatusCode == 503 && res.Header.Get("Retry-After") != "":
 				rejected.Add(1)
 			default:
-				other.Add(1)
+				otherFailures.Add(1)
 				failure.Store(fmt.Sprintf("%d %v %s", res.StatusCode, res.Header, body))
 			}
 		})
 	}
 	calls.Wait()
-	t.Logf("%d calls: %d succeeded, %d got Retry-After", total, ok.Load(), rejected.Load())
-	if other.Load() > 0 || ok.Load() < 1000 {
+	t.Logf("%d calls: %d succeeded, %d got Retry-After", totalCount, succeeded.Load(), rejected.Load())
+	if otherFailures.Load() > 0 || succeeded.Load() < 1000 {
 		t.Errorf("%d succeeded, %d rejected, %d failed; the last failure: %v",
-			ok.Load(), rejected.Load(), other.Load(), failure.Load())
+			succeeded.Load(), rejected.Load(), otherFailures.Load(), failure.Load())
 	}
-	starts := 0
+	processStarts := 0
 	for _, r := range rec.All(t, "crowded") {
 		if r.Phase == "listen" {
-			starts++
+			processStarts++
 		}
 	}
-	if starts != 1 {
-		t.Errorf("%d replicas were started, want one", starts)
+	if processStarts != 1 {
+		t.Errorf("%d replicas were started, want one", processStarts)
 	}
 }
 
@@ -552,13 +553,13 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 			t.Fatal(err)
 		}
 	}
-	before := harness.ResidentMiB(t, pid)
-	series := countEdgeSeries(t, c)
+	residentMiBBefore := harness.ResidentMiB(t, pid)
+	seriesBefore := countEdgeSeries(t, c)
 	var wg sync.WaitGroup
-	total := chaos.ChooseSize(2000, 100_000)
+	totalCount := chaos.ChooseSize(2000, 100_000)
 	for w := range 8 {
 		wg.Go(func() {
-			for i := w; i < total; i += 8 {
+			for i := w; i < totalCount; i += 8 {
 				if err := request404(i); err != nil {
 					t.Error(err)
 					return
@@ -567,10 +568,10 @@ func testUnknownNamesLeakNothing(t *testing.T, c *cluster.Cluster, chaos harness
 		})
 	}
 	wg.Wait()
-	if now := countEdgeSeries(t, c); now > series+10 {
-		t.Errorf("%d metric series after %d unknown names, %d before", now, total, series)
+	if seriesAfter := countEdgeSeries(t, c); seriesAfter > seriesBefore+10 {
+		t.Errorf("%d metric series after %d unknown names, %d before", seriesAfter, totalCount, seriesBefore)
 	}
-	if now := harness.ResidentMiB(t, pid); chaos.IsFullSize && now > before+20 {
-		t.Errorf("%.0f MiB after %d unknown names, %.0f before", now, total, before)
+	if residentMiB := harness.ResidentMiB(t, pid); chaos.IsFullSize && residentMiB > residentMiBBefore+20 {
+		t.Errorf("%.0f MiB after %d unknown names, %.0f before", residentMiB, totalCount, residentMiBBefore)
 	}
 }

@@ -14,20 +14,20 @@ import (
 
 // An alert on a series that no program exposes would never fire.
 func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
-	name := regexp.MustCompile(`\b(slimfaas_|http_request)[a-z0-9_]+\b`)
-	read := func(path string) string {
+	metricNamePattern := regexp.MustCompile(`\b(slimfaas_|http_request)[a-z0-9_]+\b`)
+	readFile := func(path string) string {
 		raw, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return string(raw)
 	}
-	exposed := map[string]bool{}
+	exposedMetrics := map[string]bool{}
 	for _, module := range []string{"edge", "queue", "scaler", "shared"} {
 		err := filepath.WalkDir("../../"+module, func(path string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() && strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {
-				for _, n := range name.FindAllString(read(path), -1) {
-					exposed[n] = true
+				for _, n := range metricNamePattern.FindAllString(readFile(path), -1) {
+					exposedMetrics[n] = true
 				}
 			}
 			return err
@@ -37,25 +37,26 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 		}
 	}
 	// Names that only look like metrics: release files, and the Python package for workers.
-	notMetric := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
-	var referrers []string
+	notMetricPattern := regexp.MustCompile(`^slimfaas_((linux|darwin|windows)_|client$)`)
+	var referringFiles []string
 	for _, pattern := range []string{
 		"../../deploy/prometheus/*.yaml", "../../deploy/grafana/*.json", "../../docs/*.md", "../../docs/develop/*.md",
 		"../../*.md",
 	} {
 		found, _ := filepath.Glob(pattern)
-		referrers = append(referrers, found...)
+		referringFiles = append(referringFiles, found...)
 	}
-	for _, path := range referrers {
-		for _, n := range name.FindAllString(read(path), -1) {
-			if notMetric.MatchString(n) {
+	for _, path := range referringFiles {
+		for _, n := range metricNamePattern.FindAllString(readFile(path), -1) {
+			if notMetricPattern.MatchString(n) {
 				continue
 			}
-			base := n
+			baseName := n
 			for _, suffix := range []string{"_bucket", "_count", "_sum"} {
-				base = strings.TrimSuffix(base, suffix)
+				baseName = strings.TrimSuffix(baseName, suffix)
 			}
-			if !exposed[n] && !exposed[base] && !strings.HasSuffix(n, "_") { // a prefix such as slimfaas_raft_log_*
+			if !exposedMetrics[n] && !exposedMetrics[baseName] && !strings.HasSuffix(n, "_") {
+				// a prefix such as slimfaas_raft_log_*
 				t.Errorf("%s refers to %s, which no program exposes", path, n)
 			}
 		}
@@ -66,9 +67,9 @@ func TestMetricsReferencedByRulesAndDocsExist(t *testing.T) {
 // each alert fires within two scrapes of its fault.
 func TestEachAlertFiresOnlyForItsFault(t *testing.T) {
 	parallelAfterSharedCluster(t)
-	test := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules",
+	promtool := exec.CommandContext(t.Context(), harness.RequirePrometheusTool(t, "promtool"), "test", "rules",
 		"../../deploy/prometheus/slimfaas-rules.test.yaml")
-	if out, err := test.CombinedOutput(); err != nil {
+	if out, err := promtool.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

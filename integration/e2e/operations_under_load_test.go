@@ -26,12 +26,12 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	replacements := chaos.ChooseSize(0, 5)
 	edgeRestarts := chaos.ChooseSize(0, 20)
 	minCalls := chaos.ChooseSize(0, 101_000)
-	const perSecond, replicas = 300, 4
+	const callsPerSecond, replicas = 300, 4
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Edges: 2, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "work", Annotations: map[string]string{"ReplicasMin": "1"}},
 	)})
-	b := harness.StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	balancer := harness.StartBalancer(t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
 	client := &http.Client{
 		Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second},
 	}
@@ -47,22 +47,22 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 		harness.WaitForReadyReplicas(c, "work", replicas)
 	}
 
-	type count struct {
+	type loadResult struct {
 		sent, failed int
-		first        error
+		firstErr     error
 	}
-	stop, done := make(chan struct{}), make(chan count, 1)
+	stop, done := make(chan struct{}), make(chan loadResult, 1)
 	var sent atomic.Int64
 	var onlyGET atomic.Bool
 	start := time.Now()
 	go func() {
-		var all count
-		all.sent, all.failed, all.first = harness.CallAtRate(t.Context(), perSecond, stop, func() error {
+		var result loadResult
+		result.sent, result.failed, result.firstErr = harness.CallAtRate(t.Context(), callsPerSecond, stop, func() error {
 			method := http.MethodGet
 			if sent.Add(1)%2 == 0 && !onlyGET.Load() {
 				method = http.MethodPost // clients do not retry a POST automatically
 			}
-			req, err := http.NewRequestWithContext(t.Context(), method, b.URL()+"/function/work/?ms=5", nil)
+			req, err := http.NewRequestWithContext(t.Context(), method, balancer.URL()+"/function/work/?ms=5", nil)
 			if err != nil {
 				return err
 			}
@@ -74,23 +74,23 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 			body, err := io.ReadAll(res.Body)
 			return harness.CheckStatus(res.StatusCode, 200, body, err)
 		})
-		done <- all
+		done <- result
 	}()
 	for range scaleRounds {
 		scale(replicas)
 		scale(1)
 	}
 	scale(replicas)
-	// A replica that is terminated behind the scaler's back closes its idle connections, possibly while a
-	// request is being sent on one. The edge retries only idempotent requests, so send only GET here. When an
-	// orchestrator stops a replica, it is drained first (see `make e2e-kube-full`).
+	// A replica that is terminated without the scaler's knowledge closes its idle connections, possibly while
+	// a request is being sent on one. The edge retries only idempotent requests, so send only GET here. When
+	// an orchestrator stops a replica, it is drained first (see `make e2e-kube-full`).
 	onlyGET.Store(true)
 	for range replacements {
 		for _, name := range c.Names("fn-work-") {
-			before := c.PID(name)
+			oldPID := c.PID(name)
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(60*time.Second, name+" is replaced", func() error {
-				if now := c.PID(name); now == before || c.Replicas("work") < replicas {
+				if currentPID := c.PID(name); currentPID == oldPID || c.Replicas("work") < replicas {
 					return harness.ErrConditionNotMet
 				}
 				return nil
@@ -102,17 +102,17 @@ func TestChaosHundredThousandCalls(t *testing.T) {
 	for i := range edgeRestarts {
 		harness.RestartEdge(c, i%2)
 	}
-	if missing := time.Duration(minCalls)*time.Second/perSecond - time.Since(start); missing > 0 {
-		harness.Sleep(missing)
+	if remainingTime := time.Duration(minCalls)*time.Second/callsPerSecond - time.Since(start); remainingTime > 0 {
+		harness.Sleep(remainingTime)
 	}
 	close(stop)
-	all := <-done
+	result := <-done
 	t.Logf("figure changes: %d calls, %d failed, through %d times down and up, %d replacements of %d replicas, "+
-		"%d edge restarts", all.sent, all.failed, scaleRounds, replacements, replicas, edgeRestarts)
-	if all.failed > 0 {
-		t.Errorf("%d of %d calls failed, the first: %v", all.failed, all.sent, all.first)
+		"%d edge restarts", result.sent, result.failed, scaleRounds, replacements, replicas, edgeRestarts)
+	if result.failed > 0 {
+		t.Errorf("%d of %d calls failed, the first: %v", result.failed, result.sent, result.firstErr)
 	}
-	if cut := rec.InterruptedRequests(t, "work"); len(cut) > 0 {
-		t.Errorf("%d calls were interrupted, the first: %+v", len(cut), cut[0])
+	if interrupted := rec.InterruptedRequests(t, "work"); len(interrupted) > 0 {
+		t.Errorf("%d calls were interrupted, the first: %+v", len(interrupted), interrupted[0])
 	}
 }

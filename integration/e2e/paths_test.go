@@ -45,25 +45,25 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 		{Name: "doors", Annotations: map[string]string{"ReplicasMin": "1", "PathsStartWithVisibility": "Private:/admin"}},
 		{Name: "vault", Annotations: map[string]string{"ReplicasMin": "1", "DefaultVisibility": "Private"}},
 	}, func(c *cluster.Cluster, rec harness.Records) {
-		outside := cluster.ExternalAddress(t)
-		if outside == "" {
+		externalIP := cluster.ExternalAddress(t)
+		if externalIP == "" {
 			t.Skip("this machine has no non-loopback address to act as an external caller")
 		}
 		harness.WaitForReadyReplicas(c, "doors", 1)
 		harness.WaitForReadyReplicas(c, "vault", 1)
-		address := fmt.Sprintf("%s:%d", outside, c.Ports()["edge-0"]["public"])
+		address := fmt.Sprintf("%s:%d", externalIP, c.Ports()["edge-0"]["public"])
 		chaos := harness.NewChaos(t)
 		type call struct {
-			route, name, rest string
-			status            int
+			route, name, suffix string
+			status              int
 		}
 		var calls []*call
 		for i, route := range routeSpellings {
 			for j, name := range nameSpellings {
-				for k, rest := range suffixSpellings {
+				for k, suffix := range suffixSpellings {
 					unusualParts := min(i, 1) + min(j, 1) + min(k, 1)
 					if chaos.IsFullSize || unusualParts <= 1 || chaos.IntN(20) == 0 {
-						calls = append(calls, &call{route: route, name: name, rest: rest})
+						calls = append(calls, &call{route: route, name: name, suffix: suffix})
 					}
 				}
 			}
@@ -73,8 +73,9 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 		for range 8 {
 			senders.Go(func() {
 				for i := range work {
-					x := calls[i]
-					x.status = sendRawRequest(t, address, "GET", x.route+"/"+x.name+x.rest+"?call="+strconv.Itoa(i))
+					sentCall := calls[i]
+					sentCall.status = sendRawRequest(t, address, "GET",
+						sentCall.route+"/"+sentCall.name+sentCall.suffix+"?call="+strconv.Itoa(i))
 				}
 			})
 		}
@@ -84,54 +85,54 @@ func TestUnusualPathsReachOnlyTheNamedFunction(t *testing.T) {
 		close(work)
 		senders.Wait()
 
-		seen := map[int][]string{}
+		receivedURIsByCall := map[int][]string{}
 		for _, r := range rec.Requests(t, "doors") {
 			if _, id, ok := strings.Cut(r.URI, "?call="); ok {
 				i, err := strconv.Atoi(id)
 				if err != nil {
 					t.Errorf("the function saw %q", r.URI)
 				}
-				seen[i] = append(seen[i], strings.TrimSuffix(r.URI, "?call="+id))
+				receivedURIsByCall[i] = append(receivedURIsByCall[i], strings.TrimSuffix(r.URI, "?call="+id))
 			}
 		}
 		for _, r := range rec.Requests(t, "vault") {
 			t.Errorf("a call from an external address reached the private function: %q", r.URI)
 		}
-		succeeded := 0
-		for i, x := range calls {
-			target, received := x.route+"/"+x.name+x.rest, seen[i]
-			async := strings.Contains(strings.ToLower(x.route), "async")
+		succeededCount := 0
+		for i, sentCall := range calls {
+			target, received := sentCall.route+"/"+sentCall.name+sentCall.suffix, receivedURIsByCall[i]
+			isAsync := strings.Contains(strings.ToLower(sentCall.route), "async")
 			switch {
-			case x.status >= 200 && x.status < 300 && (async || len(received) == 1):
-				succeeded++
-			case (x.status == 0 || x.status >= 400 && x.status < 500) && len(received) == 0:
+			case sentCall.status >= 200 && sentCall.status < 300 && (isAsync || len(received) == 1):
+				succeededCount++
+			case (sentCall.status == 0 || sentCall.status >= 400 && sentCall.status < 500) && len(received) == 0:
 			default:
-				t.Errorf("%.200q returned %d, and the function saw it as %.200q", target, x.status, received)
+				t.Errorf("%.200q returned %d, and the function saw it as %.200q", target, sentCall.status, received)
 			}
 			for _, uri := range received {
-				rest := x.rest
-				if rest == "" {
-					rest = "/"
+				suffix := sentCall.suffix
+				if suffix == "" {
+					suffix = "/"
 				}
-				rest = strings.ToValidUTF8(rest, "\ufffd") // the recorder writes JSON, which replaces invalid UTF-8
-				if name, err := url.PathUnescape(x.name); uri != rest || err != nil || name != "doors" {
+				suffix = strings.ToValidUTF8(suffix, "\ufffd") // the recorder writes JSON, which replaces invalid UTF-8
+				if name, err := url.PathUnescape(sentCall.name); uri != suffix || err != nil || name != "doors" {
 					t.Errorf("%.200q was seen by doors as %.200q", target, uri)
 				}
 			}
 		}
-		t.Logf("%d paths, %d reached the function", len(calls), succeeded)
-		if succeeded < 20 {
+		t.Logf("%d paths, %d reached the function", len(calls), succeededCount)
+		if succeededCount < 20 {
 			t.Error("too few requests succeeded for the test to be meaningful")
 		}
-		checkForgedHeadersAreReplaced(t, address, outside, rec)
+		checkForgedHeadersAreReplaced(t, address, externalIP, rec)
 	})
 }
 
 // checkForgedHeadersAreReplaced checks that the edge sets the headers that identify the caller, whatever the
 // caller sent.
-func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec harness.Records) {
+func checkForgedHeadersAreReplaced(t *testing.T, address, externalIP string, rec harness.Records) {
 	t.Helper()
-	forged := [][]string{
+	forgedHeaderSets := [][]string{
 		{"X-Forwarded-For: 127.0.0.1", "X-Forwarded-For: 10.0.0.1"}, {"x-forwarded-for: 127.0.0.1",
 			"X-FORWARDED-HOST: vault"}, {"X-Forwarded-Proto: https", "X-Forwarded-Prefix: /vault"},
 		{"Forwarded: for=127.0.0.1;host=vault"},
@@ -139,18 +140,18 @@ func checkForgedHeadersAreReplaced(t *testing.T, address, outside string, rec ha
 		{"SlimFaas-Element-Id: x", "SLIMFAAS-LAST-TRY: true", "SlimFaas-Try-Number: 3", "SlimFaas-Accepted-At: 1"},
 		{"X-SlimFaas-Job: x", "x-slimfaas-anything: y"}, {"Connection: SlimFaas-Element-Id", "SlimFaas-Element-Id: x"},
 	}
-	for i, headers := range forged {
-		mark := fmt.Sprintf("/forged/%d", i)
-		if got := sendRawRequest(t, address, "GET", "/function/doors"+mark, headers...); got != 200 {
+	for i, headers := range forgedHeaderSets {
+		uniquePath := fmt.Sprintf("/forged/%d", i)
+		if got := sendRawRequest(t, address, "GET", "/function/doors"+uniquePath, headers...); got != 200 {
 			t.Errorf("with %q: %d, want 200", headers, got)
 			continue
 		}
 		for _, r := range rec.Requests(t, "doors") {
-			if r.URI != mark {
+			if r.URI != uniquePath {
 				continue
 			}
 			want := map[string]string{
-				"X-Forwarded-For": outside, "X-Forwarded-Host": "x", "X-Forwarded-Proto": "http",
+				"X-Forwarded-For": externalIP, "X-Forwarded-Host": "x", "X-Forwarded-Proto": "http",
 				"X-Forwarded-Prefix": "/function/doors",
 				"Forwarded":          "", "Slimfaas-Element-Id": "", "Slimfaas-Last-Try": "", "Slimfaas-Try-Number": "",
 				"Slimfaas-Accepted-At": "", "X-Slimfaas-Job": "", "X-Slimfaas-Anything": "",

@@ -13,30 +13,31 @@ import (
 
 // proxyExample describes how to run one example from deploy/proxies in front of an edge.
 type proxyExample struct {
-	program string // name of the proxy's executable
-	install string // installation hint, shown when the test is skipped
-	// start runs the proxy on port, on all interfaces, in front of edge (host:port). Its files go into dir.
-	start func(t *testing.T, binary, dir, edge, port string)
+	program     string // name of the proxy's executable
+	installHint string // installation hint, shown when the test is skipped
+	// start runs the proxy on port, on all interfaces, in front of the edge at edgeAddr. Its files go into
+	// dir.
+	start func(t *testing.T, binary, dir, edgeAddr, port string)
 }
 
 var proxyExamples = map[string]proxyExample{
-	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
-		startNginx(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edge))
+	"nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edgeAddr, port string) {
+		startNginx(t, binary, dir, readExample(t, "nginx.conf", "listen 80;", "listen "+port+";", "127.0.0.1:5000", edgeAddr))
 	}},
-	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edge, port string) {
+	"Caddy": {"caddy", "apt-get install caddy", func(t *testing.T, binary, dir, edgeAddr, port string) {
 		options := "{\n\tadmin off\n\tauto_https off\n}\n" // no certificates and no fixed admin port
 		file := writeFile(t, dir, "Caddyfile", options+
-			readExample(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edge))
+			readExample(t, "Caddyfile", "app.example.com {", "http://app.example.com:"+port+" {", "127.0.0.1:5000", edgeAddr))
 		proxies.Start(t, binary, "run", "--adapter", "caddyfile", "--config", file)
 	}},
-	"Traefik": {"traefik", "conda-forge has it", func(t *testing.T, binary, dir, edge, port string) {
-		routes := writeFile(t, dir, "slimfaas.yaml", readExample(t, "traefik.yaml", "127.0.0.1:5000", edge))
+	"Traefik": {"traefik", "conda-forge has it", func(t *testing.T, binary, dir, edgeAddr, port string) {
+		routes := writeFile(t, dir, "slimfaas.yaml", readExample(t, "traefik.yaml", "127.0.0.1:5000", edgeAddr))
 		file := writeFile(t, dir, "traefik.yaml", "global: {checkNewVersion: false, sendAnonymousUsage: false}\n"+
 			readExample(t, "traefik-static.yaml", `":80"`, `":`+port+`"`, "/etc/traefik/slimfaas.yaml", routes))
 		proxies.Start(t, binary, "--configFile="+file)
 	}},
-	"ingress-nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edge, port string) {
-		startNginx(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edge, port))
+	"ingress-nginx": {"nginx", "apt-get install nginx-light", func(t *testing.T, binary, dir, edgeAddr, port string) {
+		startNginx(t, binary, dir, renderIngressNginx(t, readExample(t, "ingress-nginx.yaml"), edgeAddr, port))
 	}},
 }
 
@@ -81,20 +82,20 @@ http {
 }
 `
 
-func startNginx(t *testing.T, binary, dir, server string) {
+func startNginx(t *testing.T, binary, dir, serverBlock string) {
 	t.Helper()
 	user := ""
 	if os.Getuid() == 0 {
 		user = "user root;\n"
 	}
 	file := writeFile(t, dir, "nginx.conf",
-		fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", server), user))
+		fmt.Sprintf(nginxMainConfig, dir, writeFile(t, dir, "slimfaas.conf", serverBlock), user))
 	proxies.Start(t, binary, "-c", file, "-p", dir)
 }
 
-// ingressAnnotations maps the example's annotations to the directives that ingress-nginx generates. The
+// directiveByAnnotation maps the example's annotations to the directives that ingress-nginx generates. The
 // source is rootfs/etc/nginx/template/nginx.tmpl in kubernetes/ingress-nginx at its final commit, dbb11b92d.
-var ingressAnnotations = map[string]string{
+var directiveByAnnotation = map[string]string{
 	"proxy-body-size":         "client_max_body_size %s;",
 	"proxy-buffering":         "proxy_buffering %s;",
 	"proxy-request-buffering": "proxy_request_buffering %s;",
@@ -103,8 +104,9 @@ var ingressAnnotations = map[string]string{
 	"proxy-next-upstream":     "proxy_next_upstream %s;",
 }
 
-// ingressServer is the part of that template that affects proxied requests, with default settings.
-const ingressServer = `
+// ingressServerTemplate is the part of ingress-nginx's nginx.tmpl that affects proxied requests, with default
+// settings.
+const ingressServerTemplate = `
 map $http_upgrade $connection_upgrade { default upgrade; "" ""; }
 upstream upstream_balancer { server %[2]s; keepalive 320; }
 client_header_timeout 60s;
@@ -134,23 +136,23 @@ server {
 `
 
 var (
-	ingressAnnotation = regexp.MustCompile(`(?m)^    nginx\.ingress\.kubernetes\.io/(\S+): "(.*)"$`)
-	ingressHeader     = regexp.MustCompile(`(?m)^  ([A-Z]\S+): "(.*)"$`) // in the ConfigMap of proxy-set-headers
+	ingressAnnotationPattern = regexp.MustCompile(`(?m)^    nginx\.ingress\.kubernetes\.io/(\S+): "(.*)"$`)
+	ingressHeaderPattern     = regexp.MustCompile(`(?m)^  ([A-Z]\S+): "(.*)"$`) // in the ConfigMap of proxy-set-headers
 )
 
 // renderIngressNginx returns the nginx configuration that ingress-nginx would generate from manifest.
-func renderIngressNginx(t *testing.T, manifest, edge, port string) string {
+func renderIngressNginx(t *testing.T, manifest, edgeAddr, port string) string {
 	t.Helper()
 	var lines strings.Builder
-	for _, found := range ingressAnnotation.FindAllStringSubmatch(manifest, -1) {
-		directive, known := ingressAnnotations[found[1]]
+	for _, match := range ingressAnnotationPattern.FindAllStringSubmatch(manifest, -1) {
+		directive, known := directiveByAnnotation[match[1]]
 		if !known {
-			t.Fatalf("no nginx directive is known for %s", found[0])
+			t.Fatalf("no nginx directive is known for %s", match[0])
 		}
-		fmt.Fprintf(&lines, "    "+directive+"\n", found[2])
+		fmt.Fprintf(&lines, "    "+directive+"\n", match[2])
 	}
-	for _, found := range ingressHeader.FindAllStringSubmatch(manifest, -1) {
-		fmt.Fprintf(&lines, "    proxy_set_header %s %q;\n", found[1], found[2])
+	for _, match := range ingressHeaderPattern.FindAllStringSubmatch(manifest, -1) {
+		fmt.Fprintf(&lines, "    proxy_set_header %s %q;\n", match[1], match[2])
 	}
-	return fmt.Sprintf(ingressServer, port, edge, &lines)
+	return fmt.Sprintf(ingressServerTemplate, port, edgeAddr, &lines)
 }

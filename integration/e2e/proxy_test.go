@@ -38,47 +38,47 @@ type echoedRequest struct {
 
 func newProbeFunction(t *testing.T) *probeFunction {
 	t.Helper()
-	w := &probeFunction{}
-	w.Server = httptest.NewServer(w)
-	t.Cleanup(w.Close)
-	return w
+	function := &probeFunction{}
+	function.Server = httptest.NewServer(function)
+	t.Cleanup(function.Close)
+	return function
 }
 
-// signal returns the channel for one kind of signal in one test case. The function sends "came" when a
+// signalChan returns the channel for one kind of signal in one test case. The function sends "came" when a
 // request has arrived and "gone" when its caller has disconnected. The test sends "next" to let the function
 // continue.
-func (f *probeFunction) signal(kind, caseID string) chan struct{} {
+func (f *probeFunction) signalChan(kind, caseID string) chan struct{} {
 	c, _ := f.signals.LoadOrStore(kind+" "+caseID, make(chan struct{}, 1))
 	return c.(chan struct{})
 }
 
 func (f *probeFunction) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	caseID := r.URL.Query().Get("case")
-	signalGone := func() { f.signal("gone", caseID) <- struct{}{} }
+	signalDisconnect := func() { f.signalChan("gone", caseID) <- struct{}{} }
 	switch r.URL.Path {
 	case "/health":
 	case "/wait": // respond only when the test signals "next"
-		f.signal("came", caseID) <- struct{}{}
+		f.signalChan("came", caseID) <- struct{}{}
 		select {
-		case <-f.signal("next", caseID):
+		case <-f.signalChan("next", caseID):
 		case <-r.Context().Done():
-			signalGone()
+			signalDisconnect()
 		}
 	case "/events":
 		out.Header().Set("Content-Type", "text/event-stream")
 		_, _ = io.WriteString(out, "data: first\n\n")
 		_ = http.NewResponseController(out).Flush()
 		select {
-		case <-f.signal("next", caseID):
+		case <-f.signalChan("next", caseID):
 			_, _ = io.WriteString(out, "data: second\n\n")
 		case <-r.Context().Done():
-			signalGone()
+			signalDisconnect()
 		}
 	case "/body":
-		sum, one := sha256.New(), make([]byte, 1)
-		_, _ = io.ReadFull(r.Body, one)
-		_, _ = sum.Write(one)
-		f.signal("came", caseID) <- struct{}{}
+		sum, firstByte := sha256.New(), make([]byte, 1)
+		_, _ = io.ReadFull(r.Body, firstByte)
+		_, _ = sum.Write(firstByte)
+		f.signalChan("came", caseID) <- struct{}{}
 		n, err := io.Copy(sum, r.Body)
 		fmt.Fprintf(out, "%x %d %v", sum.Sum(nil), n+1, err)
 	case "/socket":
@@ -102,7 +102,7 @@ type proxyClient struct {
 	function     *probeFunction
 	address      string        // the proxy's host:port
 	forwardedFor string        // the X-Forwarded-For that the function should see
-	idleTime     time.Duration // a pause that the proxy must not treat as a timeout
+	idleDuration time.Duration // a pause that the proxy must not treat as a timeout
 	uploadBytes  int64
 }
 
@@ -111,7 +111,7 @@ func (p proxyClient) do(
 	ctx context.Context, t *testing.T, method, target string, body io.Reader, header ...string,
 ) *http.Response {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(ctx, p.idleTime+20*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, p.idleDuration+20*time.Second)
 	t.Cleanup(cancel)
 	r, err := http.NewRequestWithContext(ctx, method, "http://"+p.address+"/", body)
 	if err != nil {
@@ -146,8 +146,8 @@ func readOKBody(t *testing.T, res *http.Response) string {
 	return string(text)
 }
 
-// echo returns a request as the function received it.
-func (p proxyClient) echo(t *testing.T, target string, header ...string) (got echoedRequest) {
+// fetchEchoedRequest returns a request as the function received it.
+func (p proxyClient) fetchEchoedRequest(t *testing.T, target string, header ...string) (got echoedRequest) {
 	t.Helper()
 	text := readOKBody(t, p.do(t.Context(), t, http.MethodGet, target, nil, header...))
 	if err := json.Unmarshal([]byte(text), &got); err != nil {
@@ -160,7 +160,7 @@ func (p proxyClient) echo(t *testing.T, target string, header ...string) (got ec
 func (p proxyClient) waitForSignal(t *testing.T, kind, caseID string) {
 	t.Helper()
 	select {
-	case <-p.function.signal(kind, caseID):
+	case <-p.function.signalChan(kind, caseID):
 	case <-time.After(20 * time.Second):
 		t.Fatalf("the function did not signal %q", kind)
 	}
@@ -179,29 +179,33 @@ var proxyHeaders = []string{
 // TestBehindProxies runs the examples of docs/behind-a-proxy.md. With SLIMFAAS_FULL=1, calls, uploads,
 // streams and sockets last 70 s, beyond the 60 s timeout of many proxies, and uploads are 200 MiB.
 func TestBehindProxies(t *testing.T) {
-	outside := cluster.ExternalAddress(t)
-	if outside == "" {
+	externalIP := cluster.ExternalAddress(t)
+	if externalIP == "" {
 		t.Skip("this machine has no non-loopback address to act as an external caller")
 	}
-	w := newProbeFunction(t)
+	function := newProbeFunction(t)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Env: []string{"EDGE_TRUSTED_PROXIES=127.0.0.1/32"}, Functions: harness.NewRecords(t).FunctionsYAML(
-			harness.Function{Name: "open", DebugURL: w.URL, Annotations: map[string]string{"MaxBodySize": "1Gi"}},
-			harness.Function{Name: "closed", DebugURL: w.URL, Annotations: map[string]string{"DefaultVisibility": "Private"}}),
+			harness.Function{Name: "open", DebugURL: function.URL, Annotations: map[string]string{"MaxBodySize": "1Gi"}},
+			harness.Function{
+				Name: "closed", DebugURL: function.URL, Annotations: map[string]string{"DefaultVisibility": "Private"},
+			}),
 	})
-	p := proxyClient{function: w, forwardedFor: outside, idleTime: 100 * time.Millisecond, uploadBytes: 8 << 20}
+	p := proxyClient{
+		function: function, forwardedFor: externalIP, idleDuration: 100 * time.Millisecond, uploadBytes: 8 << 20,
+	}
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		p.idleTime, p.uploadBytes = 70*time.Second, 200<<20
+		p.idleDuration, p.uploadBytes = 70*time.Second, 200<<20
 	}
 	c.Eventually(10*time.Second, "the private function responds", func() error {
 		status, body, err := c.Get(0, "/function/closed/")
 		return harness.CheckStatus(status, 200, body, err)
 	})
-	edge := strings.TrimPrefix(c.URL(0), "http://")
-	t.Run("none", func(t *testing.T) { // the edge drops forged headers and logs the setting for proxies
-		_, port, _ := net.SplitHostPort(edge)
+	edgeAddr := strings.TrimPrefix(c.URL(0), "http://")
+	t.Run("no proxy", func(t *testing.T) { // the edge drops forged headers, and its log suggests EDGE_TRUSTED_PROXIES
+		_, port, _ := net.SplitHostPort(edgeAddr)
 		p := p
-		p.address = net.JoinHostPort(outside, port)
+		p.address = net.JoinHostPort(externalIP, port)
 		p.testForgedHeaders(t, "")
 		c.With(t).Eventually(10*time.Second, "the log names EDGE_TRUSTED_PROXIES once", func() error {
 			if n := strings.Count(c.Log("edge-0"), "EDGE_TRUSTED_PROXIES"); n != 1 {
@@ -210,15 +214,15 @@ func TestBehindProxies(t *testing.T) {
 			return nil
 		})
 	})
-	runConcurrently(t, proxyExamples, func(t *testing.T, name string, e proxyExample) {
-		binary := proxies.Find(e.program)
+	runConcurrently(t, proxyExamples, func(t *testing.T, name string, example proxyExample) {
+		binary := proxies.Find(example.program)
 		if binary == "" {
-			t.Skipf("%s is not installed (%s)", e.program, e.install)
+			t.Skipf("%s is not installed (%s)", example.program, example.installHint)
 		}
 		_, port, _ := net.SplitHostPort(testkit.FreeAddresses(t, 1)[0])
-		e.start(t, binary, t.TempDir(), edge, port)
+		example.start(t, binary, t.TempDir(), edgeAddr, port)
 		p := p
-		p.address, p.forwardedFor = net.JoinHostPort(outside, port), outside+", 127.0.0.1"
+		p.address, p.forwardedFor = net.JoinHostPort(externalIP, port), externalIP+", 127.0.0.1"
 		c.With(t).Eventually(20*time.Second, name+" forwards to the edge", func() error {
 			if status := statusThroughProxy(t, p.address, "/function/open/"); status != http.StatusOK {
 				return fmt.Errorf("returned %d", status)
@@ -259,38 +263,38 @@ func statusThroughProxy(t *testing.T, address, path string) int {
 func (p proxyClient) runAllChecks(t *testing.T) {
 	runConcurrently(t, map[string]func(*testing.T, string){
 		"forged internal address": p.testCannotForgeInternalAddress, "forged headers": p.testForgedHeaders,
-		"a path":      p.testPathIsUnchanged,
-		"a long call": p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents,
+		"path is unchanged": p.testPathIsUnchanged,
+		"a long call":       p.testLongCall, "an upload": p.testStreamedUpload, "events": p.testServerSentEvents,
 		"a WebSocket":        p.testWebSocket,
 		"caller disconnects": p.testCallerDisconnects, "stream caller disconnects": p.testStreamCallerDisconnects,
 	}, func(t *testing.T, _ string, run func(*testing.T, string)) { run(t, t.Name()) })
 }
 
 func (p proxyClient) testCannotForgeInternalAddress(t *testing.T, _ string) {
-	for _, forged := range [][]string{
+	for _, forgedHeaders := range [][]string{
 		nil, {"X-Forwarded-For", "127.0.0.1"}, {"X-Forwarded-For", "127.0.0.2, 127.0.0.1"},
 		{"Forwarded", "for=127.0.0.1"}, {"X-Real-Ip", "127.0.0.1"},
 	} {
-		res := p.do(t.Context(), t, "GET", "/function/closed/x", nil, forged...)
+		res := p.do(t.Context(), t, "GET", "/function/closed/x", nil, forgedHeaders...)
 		if res == nil {
 			continue
 		}
 		_ = res.Body.Close()
 		if res.StatusCode != http.StatusNotFound {
-			t.Errorf("an external caller with %q: %d, want 404", forged, res.StatusCode)
+			t.Errorf("an external caller with %q: %d, want 404", forgedHeaders, res.StatusCode)
 		}
 	}
 }
 
 func (p proxyClient) testForgedHeaders(t *testing.T, _ string) {
-	forged := []string{"X_Forwarded_User", "forged", "X-Mine", "kept"}
+	forgedHeaders := []string{"X_Forwarded_User", "forged", "X-Mine", "kept"}
 	for _, name := range proxyHeaders {
-		forged = append(forged, name, "forged")
+		forgedHeaders = append(forgedHeaders, name, "forged")
 	}
-	got := p.echo(t, "/function/open/head", forged...)
+	got := p.fetchEchoedRequest(t, "/function/open/head", forgedHeaders...)
 	for name, values := range got.Header {
-		original := strings.HasPrefix(name, "X-Original-") // ingress-nginx copies the received values there
-		if !original && strings.Contains(strings.Join(values, ", "), "forged") {
+		isOriginalCopy := strings.HasPrefix(name, "X-Original-") // ingress-nginx copies the received values there
+		if !isOriginalCopy && strings.Contains(strings.Join(values, ", "), "forged") {
 			t.Errorf("the function sees the external caller's own %s: %q", name, values)
 		}
 	}
@@ -305,16 +309,16 @@ func (p proxyClient) testForgedHeaders(t *testing.T, _ string) {
 }
 
 func (p proxyClient) testPathIsUnchanged(t *testing.T, _ string) {
-	const unusual = "/a%2Fb//c/../d;e?x=%20&y"
-	if got := p.echo(t, "/function/open"+unusual); got.URI != unusual {
-		t.Errorf("the function sees %s, want %s", got.URI, unusual)
+	const unusualTarget = "/a%2Fb//c/../d;e?x=%20&y"
+	if got := p.fetchEchoedRequest(t, "/function/open"+unusualTarget); got.URI != unusualTarget {
+		t.Errorf("the function sees %s, want %s", got.URI, unusualTarget)
 	}
 }
 
 // testLongCall checks a call that stays silent for longer than typical proxy timeouts, as during a cold
 // start.
 func (p proxyClient) testLongCall(t *testing.T, caseID string) {
-	time.AfterFunc(p.idleTime, func() { p.function.signal("next", caseID) <- struct{}{} })
+	time.AfterFunc(p.idleDuration, func() { p.function.signalChan("next", caseID) <- struct{}{} })
 	readOKBody(t, p.do(t.Context(), t, "GET", "/function/open/wait?case="+caseID, nil))
 }
 
@@ -328,12 +332,12 @@ func (p proxyClient) testStreamedUpload(t *testing.T, caseID string) {
 	sum := sha256.New()
 	in, out := io.Pipe()
 	go func() {
-		tick := time.NewTicker(p.idleTime / pieces)
+		tick := time.NewTicker(p.idleDuration / pieces)
 		defer tick.Stop()
 		for i := range pieces {
 			if i == 1 { // the function must get the first piece before the rest is sent
 				select {
-				case <-p.function.signal("came", caseID):
+				case <-p.function.signalChan("came", caseID):
 				case <-time.After(20 * time.Second):
 					_ = out.CloseWithError(fmt.Errorf("the function does not see an upload that has begun"))
 					return
@@ -365,7 +369,7 @@ func (p proxyClient) testServerSentEvents(t *testing.T, caseID string) {
 	if line, err := lines.ReadString('\n'); line != "data: first\n" {
 		t.Fatalf("first event: %q, %v", line, err)
 	}
-	time.AfterFunc(p.idleTime, func() { p.function.signal("next", caseID) <- struct{}{} })
+	time.AfterFunc(p.idleDuration, func() { p.function.signalChan("next", caseID) <- struct{}{} })
 	if rest, err := io.ReadAll(lines); string(rest) != "\ndata: second\n\n" {
 		t.Errorf("second event: %q, %v", rest, err)
 	}
@@ -377,7 +381,7 @@ func (p proxyClient) testWebSocket(t *testing.T, _ string) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(p.idleTime + 20*time.Second))
+	_ = conn.SetDeadline(time.Now().Add(p.idleDuration + 20*time.Second))
 	fmt.Fprintf(conn, "GET /function/open/socket HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"+
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n", proxyHost)
 	reader := bufio.NewReader(conn)
@@ -386,7 +390,7 @@ func (p proxyClient) testWebSocket(t *testing.T, _ string) {
 		t.Fatalf("the upgrade got %v, %v", res, err)
 	}
 	_ = res.Body.Close()
-	<-time.After(p.idleTime)
+	<-time.After(p.idleDuration)
 	fmt.Fprintln(conn, "hello")
 	if line, err := reader.ReadString('\n'); line != "hello\n" {
 		t.Errorf("echo: %q, %v", line, err)

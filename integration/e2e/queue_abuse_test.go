@@ -21,7 +21,7 @@ import (
 // One external caller tries to exhaust the queue with delayed calls, idempotency keys, large bodies, kept
 // results and dead letters. Internal callers, API key holders and all sync traffic must be unaffected.
 func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
-	const abuser, other = "127.0.0.66", "127.0.0.77" // both count as external here
+	const abuserIP, otherCallerIP = "127.0.0.66", "127.0.0.77" // both count as external here
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		switch r.URL.Path {
@@ -44,15 +44,16 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			}, harness.Function{Name: "shop", DebugURL: app.URL},
 		),
 	})
-	operator := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
-	internal, external := clientFrom("127.0.0.1"), clientFrom(other)
-	order := "/async-function/shop/broken"
-	if status, body, err := sendNoWait(t.Context(), internal, http.MethodPost, c.URL(0)+order); err != nil ||
+	operatorURL := fmt.Sprintf("http://127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
+	internalClient, externalClient := clientFrom("127.0.0.1"), clientFrom(otherCallerIP)
+	failingCallPath := "/async-function/shop/broken"
+	if status, body, err := sendNoWait(t.Context(), internalClient, http.MethodPost,
+		c.URL(0)+failingCallPath); err != nil ||
 		status != http.StatusAccepted {
 		t.Fatalf("submitting a call that will fail: %d %s %v", status, body, err)
 	}
 	checkDeadLetterKept := func() error {
-		_, body, err := sendNoWait(t.Context(), internal, http.MethodGet, operator+"/dead-letters/shop")
+		_, body, err := sendNoWait(t.Context(), internalClient, http.MethodGet, operatorURL+"/dead-letters/shop")
 		if err == nil && !strings.Contains(body, "418") {
 			err = fmt.Errorf("the dead letters of the shop are %s", body)
 		}
@@ -61,10 +62,10 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 	c.Eventually(30*time.Second, "the shop has a dead letter", checkDeadLetterKept)
 
 	for _, attack := range []struct {
-		name, path string
-		header     []string // name and value; %d is replaced by a unique number
-		size       int      // body size
-		refused    bool     // whether some requests must eventually be rejected
+		name, path     string
+		header         []string // name and value; %d is replaced by a unique number
+		bodySize       int      // body size
+		wantRejections bool     // whether some requests must eventually be rejected
 	}{
 		{"delayed calls", "/async-function/app/x", []string{"SlimFaas-Delay", "1h"}, 0, true},
 		{"calls with a very long delay", "/async-function/app/x", []string{"SlimFaas-Delay", "720h"}, 0, true},
@@ -78,18 +79,18 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
 			defer stop()
-			var number, refused atomic.Int64
+			var keyCounter, rejectedCount atomic.Int64
 			for range 8 {
 				wg.Go(func() {
-					client := clientFrom(abuser)
+					client := clientFrom(abuserIP)
 					for ctx.Err() == nil {
 						request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.URL(0)+attack.path,
-							bytes.NewReader(make([]byte, attack.size)))
+							bytes.NewReader(make([]byte, attack.bodySize)))
 						if err != nil {
 							return
 						}
 						for i := 0; i+1 < len(attack.header); i += 2 {
-							request.Header.Set(attack.header[i], strings.ReplaceAll(attack.header[i+1], "%d", fmt.Sprint(number.Add(1))))
+							request.Header.Set(attack.header[i], strings.ReplaceAll(attack.header[i+1], "%d", fmt.Sprint(keyCounter.Add(1))))
 						}
 						resp, err := client.Do(request)
 						if err != nil {
@@ -97,7 +98,7 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 						}
 						_ = resp.Body.Close()
 						if resp.StatusCode >= http.StatusBadRequest {
-							refused.Add(1)
+							rejectedCount.Add(1)
 						}
 					}
 				})
@@ -106,8 +107,8 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 			if os.Getenv("SLIMFAAS_FULL") == "1" {
 				deadline = time.Now().Add(time.Minute)
 			}
-			calls, slowest := 0, time.Duration(0)
-			for ; time.Now().Before(deadline) || calls < 10 || attack.refused && refused.Load() == 0; calls++ {
+			calls, maxLatency := 0, time.Duration(0)
+			for ; time.Now().Before(deadline) || calls < 10 || attack.wantRejections && rejectedCount.Load() == 0; calls++ {
 				for _, call := range []struct {
 					client *http.Client
 					key    string
@@ -115,24 +116,26 @@ func TestPerCallerQueueLimitsProtectOtherCallers(t *testing.T) {
 					path   string
 					status int
 				}{
-					{external, "", "GET", "/function/app/x", 200}, {external, ciKey, "POST", "/async-function/app/x", 202},
-					{internal, "", "POST", "/async-function/app/x", 202}, {external, ciKey, "POST", "/publish-event/news/x", 204},
+					{externalClient, "", "GET", "/function/app/x", 200},
+					{externalClient, ciAPIKey, "POST", "/async-function/app/x", 202},
+					{internalClient, "", "POST", "/async-function/app/x", 202},
+					{externalClient, ciAPIKey, "POST", "/publish-event/news/x", 204},
 				} {
 					start := time.Now()
 					status, body, err := sendNoWaitWithKey(t.Context(), call.client, call.method, c.URL(0)+call.path, call.key)
-					took := time.Since(start)
-					slowest = max(slowest, took)
-					if err != nil || status != call.status || took > time.Second {
-						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, took)
+					elapsed := time.Since(start)
+					maxLatency = max(maxLatency, elapsed)
+					if err != nil || status != call.status || elapsed > time.Second {
+						t.Fatalf("call %d, %s %s: %d %s, %v, after %v", calls, call.method, call.path, status, body, err, elapsed)
 					}
 				}
 			}
 			t.Logf("figure abuse %s: %d abusive requests were rejected; %d other requests, the slowest took %v",
-				attack.name, refused.Load(), 4*calls, slowest)
+				attack.name, rejectedCount.Load(), 4*calls, maxLatency)
 			stop()
 			wg.Wait()
-			if status, body, err := sendNoWait(t.Context(), internal, http.MethodDelete,
-				operator+"/async-calls?function=app"); err != nil || status != http.StatusOK {
+			if status, body, err := sendNoWait(t.Context(), internalClient, http.MethodDelete,
+				operatorURL+"/async-calls?function=app"); err != nil || status != http.StatusOK {
 				t.Errorf("cancelling the waiting calls: %d %s %v", status, body, err)
 			}
 		})

@@ -19,16 +19,18 @@ import (
 // seconds before its routes work, redirect to a login page, or have no health path. A browser sees the
 // waiting page until the routes work.
 func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
-	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
+	slowRoutesEnv := map[string]string{"ROUTES_DELAY_MS": "2000"}
 	functions := []harness.Function{
-		{Name: "texted", Env: slowRoutes, HealthCheckYAML: "contains: routes are up"},
-		{Name: "counted", Env: slowRoutes, HealthCheckYAML: "successThreshold: 4, periodSeconds: 1"},
+		{Name: "texted", Env: slowRoutesEnv, HealthCheckYAML: "contains: routes are up"},
+		{Name: "counted", Env: slowRoutesEnv, HealthCheckYAML: "successThreshold: 4, periodSeconds: 1"},
 		{Name: "redirects", HealthCheckYAML: `path: "/?status=302"`},
 		{Name: "tcponly", HealthCheckYAML: "tcp: true"},
 		{Name: "unasked", HealthCheckYAML: "none: true"},
 	}
-	page := harness.Function{Name: "lateroutes", Env: slowRoutes, Annotations: map[string]string{"WaitingPage": "true"}}
-	runOnSharedCluster(t, append(functions, page), func(c *cluster.Cluster, _ harness.Records) {
+	waitingPageFunction := harness.Function{
+		Name: "lateroutes", Env: slowRoutesEnv, Annotations: map[string]string{"WaitingPage": "true"},
+	}
+	runOnSharedCluster(t, append(functions, waitingPageFunction), func(c *cluster.Cluster, _ harness.Records) {
 		var calls sync.WaitGroup
 		for _, f := range functions {
 			calls.Go(func() {
@@ -53,9 +55,9 @@ func TestColdCallSucceedsWithEveryHealthCheckType(t *testing.T) {
 
 // While a dependency is briefly unhealthy, calls to the function that needs it wait instead of failing.
 func TestCallsWaitForUnreadyDependency(t *testing.T) {
-	var down atomic.Bool
+	var isDown atomic.Bool
 	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if down.Load() {
+		if isDown.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	}))
@@ -65,7 +67,7 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 		{Name: "needed", DebugURL: database.URL},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		harness.WaitForReadyReplicas(c, "needy", 1)
-		down.Store(true)
+		isDown.Store(true)
 		c.Eventually(20*time.Second, "calls wait", func() error {
 			status, body, err := c.Do(0, "GET", "/function/needy/x", http.Header{"Prefer": {"wait=0"}}, nil)
 			if err != nil || status != 503 || !strings.Contains(string(body), "It depends on needed, not ready yet") {
@@ -73,7 +75,7 @@ func TestCallsWaitForUnreadyDependency(t *testing.T) {
 			}
 			return nil
 		})
-		time.AfterFunc(time.Second, func() { down.Store(false) })
+		time.AfterFunc(time.Second, func() { isDown.Store(false) })
 		start := time.Now()
 		if status, body, err := c.Get(0, "/function/needy/x"); err != nil || status != 200 ||
 			time.Since(start) < 500*time.Millisecond {
@@ -103,8 +105,8 @@ func TestIdleStreamDoesNotKeepFunctionAwake(t *testing.T) {
 
 // callHonoringRetryAfter calls a function that takes longer to start than its idle timeout, and retries as
 // Retry-After advises. The function's first start must serve the call, and the function must then stay awake
-// for idle.
-func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle time.Duration) {
+// for idleTimeout.
+func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idleTimeout time.Duration) {
 	t.Helper()
 	start := time.Now()
 	for {
@@ -120,9 +122,9 @@ func callHonoringRetryAfter(t *testing.T, c *cluster.Cluster, name string, idle 
 		harness.Sleep(time.Duration(seconds) * time.Second)
 	}
 	succeededAt := time.Now()
-	c.Eventually(idle+20*time.Second, "it sleeps after its idle time", harness.AsleepCondition(c, name))
-	if slept := time.Since(succeededAt); slept < idle {
-		t.Errorf("%s slept %v after its last call", name, slept)
+	c.Eventually(idleTimeout+20*time.Second, "it sleeps after its idle time", harness.AsleepCondition(c, name))
+	if timeUntilSleep := time.Since(succeededAt); timeUntilSleep < idleTimeout {
+		t.Errorf("%s slept %v after its last call", name, timeUntilSleep)
 	}
 	t.Logf("%s: succeeded after %v, asleep %v later", name, succeededAt.Sub(start).Round(time.Second/10),
 		time.Since(succeededAt).Round(time.Second/10))
@@ -135,25 +137,25 @@ func TestChaosColdCalls(t *testing.T) {
 	if !chaos.IsFullSize {
 		t.Skip("runs with make chaos")
 	}
-	const functions = 10
-	slowRoutes := map[string]string{"ROUTES_DELAY_MS": "2000"}
+	const functionCount = 10
+	slowRoutesEnv := map[string]string{"ROUTES_DELAY_MS": "2000"}
 	shortIdle := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	all := []harness.Function{{
+	allFunctions := []harness.Function{{
 		Name: "slow", Env: map[string]string{"START_DELAY_MS": "12000"},
 		Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"},
 	}}
-	for i := range functions {
+	for i := range functionCount {
 		health := "contains: routes are up"
 		if i%2 == 1 {
 			health = "successThreshold: 4, periodSeconds: 1"
 		}
-		all = append(all, harness.Function{
-			Name: fmt.Sprintf("late-%d", i), Env: slowRoutes, Annotations: shortIdle, HealthCheckYAML: health,
+		allFunctions = append(allFunctions, harness.Function{
+			Name: fmt.Sprintf("late-%d", i), Env: slowRoutesEnv, Annotations: shortIdle, HealthCheckYAML: health,
 		})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(all...)})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(allFunctions...)})
 	var callers sync.WaitGroup
-	for i := range functions {
+	for i := range functionCount {
 		callers.Go(func() {
 			for round := range chaos.ChooseSize(1, 5) {
 				name := fmt.Sprintf("late-%d", i)

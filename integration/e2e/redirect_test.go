@@ -18,41 +18,43 @@ const jobWithCallback = `jobs:
 // A redirect to a login page means that the work was not done, so the call fails. A redirect that only adds a
 // trailing slash is followed with the same request.
 func testRedirectedCalls(t *testing.T, async harness.AsyncClient) {
-	login := async.Submit(async.Function, "login", "&first=302&location=/login%3Fnext=x", nil)
-	s := async.WaitForFinalState(login, "Dead")
-	if s.Tries != 1 || s.LastStatus == nil || *s.LastStatus != 302 || s.LastError == nil ||
-		!strings.Contains(*s.LastError, "redirected to /login:") ||
-		!strings.Contains(*s.LastError, "DefaultAsync.HttpStatusSuccess") {
-		t.Errorf("redirected to a login: %+v, %v", s, s.LastError)
+	loginCallID := async.Submit(async.Function, "login", "&first=302&location=/login%3Fnext=x", nil)
+	call := async.WaitForFinalState(loginCallID, "Dead")
+	if call.Tries != 1 || call.LastStatus == nil || *call.LastStatus != 302 || call.LastError == nil ||
+		!strings.Contains(*call.LastError, "redirected to /login:") ||
+		!strings.Contains(*call.LastError, "DefaultAsync.HttpStatusSuccess") {
+		t.Errorf("redirected to a login: %+v, %v", call, call.LastError)
 	}
-	if n := async.AdminRequest(http.MethodPost, "/dead-letters/"+async.Function+"/redrive?id="+login)["Redriven"]; n != 1 {
+	if n := async.AdminRequest(http.MethodPost,
+		"/dead-letters/"+async.Function+"/redrive?id="+loginCallID)["Redriven"]; n != 1 {
 		t.Errorf("redriven %d", n)
 	}
-	async.WaitForFinalState(login, "Succeeded")
+	async.WaitForFinalState(loginCallID, "Succeeded")
 
 	status, header, body, err := async.Cluster.Send(0, http.MethodPut,
 		"/async-function/"+async.Function+"/hooks/slashed?key=slash", nil, []byte("paid"))
 	if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 		t.Fatal(err)
 	}
-	if s := async.WaitForFinalState(header.Get("SlimFaas-Element-Id"), "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
-		t.Errorf("with another slash: %+v", s)
+	if call := async.WaitForFinalState(header.Get("SlimFaas-Element-Id"), "Succeeded"); call.Tries != 1 ||
+		*call.LastStatus != 200 {
+		t.Errorf("with another slash: %+v", call)
 	}
 	jobs := harness.JobClient{T: t, Cluster: async.Cluster}
 	jobs.WaitForRun("tells", jobs.StartRun("tells", `{}`), "Succeeded")
 	async.WaitForCounts(async.Function, history.Counts{Accepted: 3, Redriven: 1, Succeeded: 3, Dead: 1})
 
-	var seen []string
+	var receivedRequests []string
 	for _, record := range async.Records.Requests(t, async.Function) {
 		if path, _, _ := strings.Cut(record.URI, "?"); strings.Contains(path, "slashed") {
 			hasBody := record.Body == "paid" || strings.Contains(record.Body, `"State":"Succeeded"`)
-			seen = append(seen, record.Method+" "+path)
+			receivedRequests = append(receivedRequests, record.Method+" "+path)
 			if !hasBody {
 				t.Errorf("%s brought %q", path, record.Body)
 			}
 		}
 	}
-	if got := strings.Join(seen,
+	if got := strings.Join(receivedRequests,
 		", "); got != "PUT /hooks/slashed, PUT /hooks/slashed/, POST /of/slashed, POST /of/slashed/" {
 		t.Errorf("the function got %s", got)
 	}

@@ -18,17 +18,18 @@ import (
 // been sent.
 func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 	chaos := harness.NewChaos(t)
-	replicas, kills := chaos.ChooseSize(4, 20), chaos.ChooseSize(4, 100) // restart backoff limits the kills per replica
+	// restart backoff limits the kills per replica
+	replicas, killCount := chaos.ChooseSize(4, 20), chaos.ChooseSize(4, 100)
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(
 		harness.Function{Name: "mortal", Annotations: map[string]string{"ReplicasMin": fmt.Sprint(replicas)}},
 	)})
 	harness.WaitForReadyReplicas(c, "mortal", replicas)
-	names := c.Names("fn-mortal-")
+	replicaNames := c.Names("fn-mortal-")
 	client := &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 	defer client.CloseIdleConnections()
-	var callGate sync.RWMutex // read-locked during a call, write-locked during a kill
-	var calls, failed atomic.Int64
+	var killMu sync.RWMutex // read-locked during a call, write-locked during a kill
+	var callCount, failedCount atomic.Int64
 	stop := make(chan struct{})
 	var callers sync.WaitGroup
 	for i := range 8 {
@@ -39,7 +40,7 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 					return
 				default:
 				}
-				callGate.RLock()
+				killMu.RLock()
 				var res *http.Response
 				var err error
 				if i%2 == 0 {
@@ -50,11 +51,11 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 				if err == nil {
 					_ = res.Body.Close()
 				}
-				callGate.RUnlock()
-				calls.Add(1)
+				killMu.RUnlock()
+				callCount.Add(1)
 				if err != nil || res.StatusCode != http.StatusOK {
-					failed.Add(1)
-					t.Errorf("call %d: %v %v", calls.Load(), res, err)
+					failedCount.Add(1)
+					t.Errorf("call %d: %v %v", callCount.Load(), res, err)
 				}
 				if !chaos.IsFullSize {
 					harness.Sleep(5 * time.Millisecond) // otherwise the callers saturate a race build
@@ -62,20 +63,20 @@ func TestChaosReplicasDieBetweenCalls(t *testing.T) {
 			}
 		})
 	}
-	for i := range kills {
-		name := names[i%len(names)]
+	for i := range killCount {
+		name := replicaNames[i%len(replicaNames)]
 		c.Eventually(60*time.Second, name+" and enough other replicas are running", func() error {
 			if running := c.Replicas("mortal"); c.PID(name) == 0 || running < min(3, replicas) {
 				return fmt.Errorf("%d run", running)
 			}
 			return nil
 		})
-		callGate.Lock()
+		killMu.Lock()
 		c.Kill(name)
-		callGate.Unlock()
+		killMu.Unlock()
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
 	}
 	close(stop)
 	callers.Wait()
-	t.Logf("%d kills, %d calls, %d failed", kills, calls.Load(), failed.Load())
+	t.Logf("%d kills, %d calls, %d failed", killCount, callCount.Load(), failedCount.Load())
 }

@@ -31,8 +31,8 @@ func TestRestartReplacesEveryReplica(t *testing.T) {
 
 func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records, name string) {
 	path := "/function/" + name + "/?ms=20"
-	processes := func(since int) (pids []int) {
-		for _, line := range rec.Requests(t, name)[since:] {
+	servingPIDsFrom := func(firstRequestIndex int) (pids []int) {
+		for _, line := range rec.Requests(t, name)[firstRequestIndex:] {
 			if !slices.Contains(pids, line.PID) {
 				pids = append(pids, line.PID)
 			}
@@ -59,7 +59,7 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records,
 	stopCallers := sync.OnceFunc(func() { close(stop); callers.Wait() })
 	defer stopCallers()
 	harness.Sleep(300 * time.Millisecond) // so that every replica has calls
-	old := processes(0)
+	oldPIDs := servingPIDsFrom(0)
 	c.Eventually(30*time.Second, "the restart begins", func() error { // a busy scaler asks the caller to retry
 		status, body, err := c.Do(0, http.MethodPost, "/restart/"+name, nil, nil)
 		return harness.CheckStatus(status, 200, body, err)
@@ -76,18 +76,18 @@ func testRestartUnderLoad(t *testing.T, c *cluster.Cluster, rec harness.Records,
 		return nil
 	})
 	stopCallers()
-	before := len(rec.Requests(t, name))
+	requestsBefore := len(rec.Requests(t, name))
 	for range 6 {
 		if status, body, err := c.Get(0, path); err != nil || status != 200 {
 			t.Errorf("after the restart: %d %s, %v", status, body, err)
 		}
 	}
-	for _, pid := range processes(before) {
-		if slices.Contains(old, pid) {
-			t.Errorf("process %d responds, and was there before the restart: %v", pid, old)
+	for _, pid := range servingPIDsFrom(requestsBefore) {
+		if slices.Contains(oldPIDs, pid) {
+			t.Errorf("process %d responds, and was there before the restart: %v", pid, oldPIDs)
 		}
 	}
-	if cut := rec.InterruptedRequests(t, name); len(cut) > 0 {
-		t.Errorf("stopped with calls in flight: %+v", cut)
+	if interrupted := rec.InterruptedRequests(t, name); len(interrupted) > 0 {
+		t.Errorf("stopped with calls in flight: %+v", interrupted)
 	}
 }

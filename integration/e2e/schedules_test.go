@@ -16,7 +16,7 @@ import (
 
 func TestSchedules(t *testing.T) {
 	parallelAfterSharedCluster(t)
-	cron, since := harness.ScheduleDueNow()
+	cron, activeSince := harness.ScheduleDueNow()
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   hello:
     command: [sh, -c, 'echo "hello $*"', sh]
@@ -30,9 +30,9 @@ func TestSchedules(t *testing.T) {
     annotations:
       SlimFaas/Job: "true"
       SlimFaas/Schedules: '[{"Schedule":%q,"Since":%q,"Args":["from the manifest"]},{"Schedule":"0 3 * * *","TimeZone":"Europe/Paris"}]'
-`, cron, since)})
+`, cron, activeSince)})
 	jobs := harness.JobClient{T: t, Cluster: c}
-	type listed struct {
+	type listItem struct {
 		ID string `json:"Id"`
 	}
 	waitForScheduledRun := func(job string) (id string) {
@@ -40,7 +40,7 @@ func TestSchedules(t *testing.T) {
 			if status := jobs.Do(http.MethodGet, "/job/"+job, "", nil); status != http.StatusOK {
 				return fmt.Errorf("it is %d", status) // the jobs are not known yet
 			}
-			var runs []listed
+			var runs []listItem
 			jobs.Do(http.MethodGet, "/job/"+job, "", &runs)
 			if len(runs) != 1 {
 				return fmt.Errorf("found %+v", runs)
@@ -64,7 +64,7 @@ func TestSchedules(t *testing.T) {
 		}
 		return respBody
 	}
-	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, since),
+	post("/job-schedules/hello", fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["at once"]}`, cron, activeSince),
 		http.StatusCreated)
 	if run := jobs.WaitForRun("hello", waitForScheduledRun("hello"), "Succeeded"); run.Output == nil ||
 		*run.Output != "hello at once\n" {
@@ -72,14 +72,14 @@ func TestSchedules(t *testing.T) {
 	}
 	post("/job-schedules/hello",
 		`{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","ConcurrencyPolicy":"Forbid","StartingDeadlineSeconds":60,"Environments":[{"Name":"A","Value":"b"}]}`, http.StatusCreated)
-	_, first, _ := c.Get(0, "/job-schedules/hello")
+	_, originalList, _ := c.Get(0, "/job-schedules/hello")
 	if want := fmt.Sprintf(
-		`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, cron); !strings.Contains(string(first), want) {
-		t.Errorf("the list is %s, want %s in it", first, want)
+		`"Schedule":%q,"Args":["at once"],"Image":"","BackoffLimit":3,"TtlSecondsAfterFinished":60,"RestartPolicy":"Never","DependsOn":[]}`, cron); !strings.Contains(string(originalList), want) {
+		t.Errorf("the list is %s, want %s in it", originalList, want)
 	}
-	var ids []listed
-	if err := json.Unmarshal(first, &ids); err != nil || len(ids) != 2 {
-		t.Fatalf("the list is %s: %v", first, err)
+	var ids []listItem
+	if err := json.Unmarshal(originalList, &ids); err != nil || len(ids) != 2 {
+		t.Fatalf("the list is %s: %v", originalList, err)
 	}
 	for _, item := range ids {
 		if status := jobs.Do(http.MethodDelete, "/job-schedules/hello/"+item.ID, "", nil); status != http.StatusNoContent ||
@@ -87,12 +87,13 @@ func TestSchedules(t *testing.T) {
 			t.Errorf("deleting a schedule: %d", status)
 		}
 	}
-	var again []json.RawMessage
-	if err := json.Unmarshal(post("/job-schedules/hello", string(first), http.StatusCreated), &again); err != nil ||
-		len(again) != 2 {
-		t.Errorf("posted back: %s, %v", again, err)
+	var recreated []json.RawMessage
+	if err := json.Unmarshal(post("/job-schedules/hello", string(originalList), http.StatusCreated),
+		&recreated); err != nil ||
+		len(recreated) != 2 {
+		t.Errorf("posted back: %s, %v", recreated, err)
 	}
-	_, second, _ := c.Get(0, "/job-schedules/hello")
+	_, recreatedList, _ := c.Get(0, "/job-schedules/hello")
 	withoutIDs := func(list []byte) string {
 		parts := strings.Split(string(list), `"Id":"`)
 		for i := range parts[1:] {
@@ -100,11 +101,11 @@ func TestSchedules(t *testing.T) {
 		}
 		return strings.Join(parts, "")
 	}
-	if withoutIDs(first) != withoutIDs(second) || string(first) == string(second) {
-		t.Errorf("first %s, posted back %s", first, second)
+	if withoutIDs(originalList) != withoutIDs(recreatedList) || string(originalList) == string(recreatedList) {
+		t.Errorf("first %s, posted back %s", originalList, recreatedList)
 	}
 
-	for _, bad := range []struct {
+	for _, tc := range []struct {
 		path, body string
 		want       int
 		wantBody   string
@@ -127,12 +128,12 @@ func TestSchedules(t *testing.T) {
 		{"/job-schedules/hello", `{"Schedule":"* * * * *","Args":["` + strings.Repeat("x", 10_000) + `"]}`, 400,
 			"the limit is 8192"},
 	} {
-		if respBody := post(bad.path, bad.body, bad.want); !strings.Contains(string(respBody), bad.wantBody) {
-			t.Errorf("POST %s %.60s: %s, want %q in it", bad.path, bad.body, respBody, bad.wantBody)
+		if respBody := post(tc.path, tc.body, tc.want); !strings.Contains(string(respBody), tc.wantBody) {
+			t.Errorf("POST %s %.60s: %s, want %q in it", tc.path, tc.body, respBody, tc.wantBody)
 		}
 	}
-	if _, after, _ := c.Get(0, "/job-schedules/hello"); string(after) != string(second) {
-		t.Errorf("before bad requests %s\nafter them %s", second, after)
+	if _, listAfterErrors, _ := c.Get(0, "/job-schedules/hello"); string(listAfterErrors) != string(recreatedList) {
+		t.Errorf("before bad requests %s\nafter them %s", recreatedList, listAfterErrors)
 	}
 	if status, respBody, err := c.Do(0, http.MethodPost, "/job-schedules/hello", nil,
 		[]byte(`{"Schedule":"* * * * *"}`)); status != http.StatusUnsupportedMediaType {
@@ -141,7 +142,7 @@ func TestSchedules(t *testing.T) {
 
 	// An external caller, here a cross-site request, cannot see a private job. Of a public job it sees only
 	// the schedules that external callers created.
-	crossSite := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
+	crossSiteHeader := http.Header{"Content-Type": {"application/json"}, "Sec-Fetch-Site": {"cross-site"}}
 	for _, request := range []struct {
 		method, path, body string
 		want               int
@@ -155,7 +156,8 @@ func TestSchedules(t *testing.T) {
 		{"POST", "/job-schedules/hello", `{"Schedule":"0 0 1 1 *"}`, 201, `{"Id":"`},
 		{"GET", "/job-schedules/hello", "", 200, `"Schedule":"0 0 1 1 *"`},
 	} {
-		if status, respBody, err := c.Do(0, request.method, request.path, crossSite, []byte(request.body)); err != nil ||
+		if status, respBody, err := c.Do(0, request.method, request.path, crossSiteHeader,
+			[]byte(request.body)); err != nil ||
 			status != request.want || !strings.Contains(string(respBody), request.wantBody) {
 			t.Errorf("from an external address, %s %s %s: %d %s %v, want %d with %q",
 				request.method, request.path, request.body, status, respBody, err, request.want, request.wantBody)
@@ -177,11 +179,11 @@ func TestSchedules(t *testing.T) {
 	}
 	var status []jobStatus
 	jobs.Do(http.MethodGet, "/jobs/status", "", &status)
-	nightly := slices.IndexFunc(status, func(item jobStatus) bool { return item.Name == "nightly" })
-	if nightly < 0 || len(status[nightly].Schedules) != 2 {
+	nightlyIndex := slices.IndexFunc(status, func(item jobStatus) bool { return item.Name == "nightly" })
+	if nightlyIndex < 0 || len(status[nightlyIndex].Schedules) != 2 {
 		t.Fatalf("the status is %+v", status)
 	}
-	if item := status[nightly].Schedules[1]; len(item.ID) != 8 || *item.TimeZone != "Europe/Paris" ||
+	if item := status[nightlyIndex].Schedules[1]; len(item.ID) != 8 || *item.TimeZone != "Europe/Paris" ||
 		item.NextExecutionTimestamp < time.Now().Unix() {
 		t.Errorf("the status of a schedule is %+v", item)
 	}

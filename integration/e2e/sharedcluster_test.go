@@ -19,10 +19,10 @@ import (
 // t.Parallel before it resumes any of them: tests register their functions before that call, the first test to resume
 // starts the cluster, and the last to finish stops it.
 type sharedCluster struct {
-	functions []harness.Function
-	users     atomic.Int32  // registered tests that have not finished
-	waiters   int           // tests that called parallelAfterSharedCluster
-	stopped   chan struct{} // closed when the last user has stopped the cluster
+	functions    []harness.Function
+	activeTests  atomic.Int32  // registered tests that have not finished
+	waitingTests int           // tests that called parallelAfterSharedCluster
+	stopped      chan struct{} // closed when the last test has stopped the cluster
 
 	startOnce sync.Once
 	owner     clusterOwner
@@ -30,8 +30,9 @@ type sharedCluster struct {
 	records   harness.Records
 }
 
-// shared is the cluster of the current test run. It is replaced after use, because -count runs the tests again.
-var shared = newSharedCluster()
+// currentSharedCluster is the cluster of the current test run. It is replaced after use, because -count runs
+// the tests again.
+var currentSharedCluster = newSharedCluster()
 
 func newSharedCluster() *sharedCluster { return &sharedCluster{stopped: make(chan struct{})} }
 
@@ -40,9 +41,9 @@ func newSharedCluster() *sharedCluster { return &sharedCluster{stopped: make(cha
 // must not disturb anything but its own functions.
 func runOnSharedCluster(t *testing.T, functions []harness.Function, test func(*cluster.Cluster, harness.Records)) {
 	t.Helper()
-	s := shared
+	s := currentSharedCluster
 	s.functions = append(s.functions, functions...)
-	s.users.Add(1)
+	s.activeTests.Add(1)
 	t.Cleanup(func() { s.release(t) })
 	t.Parallel()
 
@@ -66,13 +67,13 @@ func (s *sharedCluster) start(t *testing.T) {
 // the logs after any failure are reported under its name.
 func (s *sharedCluster) release(t *testing.T) {
 	if t.Failed() {
-		s.owner.userFailed.Store(true)
+		s.owner.anyTestFailed.Store(true)
 	}
-	if s.users.Add(-1) > 0 {
+	if s.activeTests.Add(-1) > 0 {
 		return
 	}
 	defer close(s.stopped)
-	shared = newSharedCluster()
+	currentSharedCluster = newSharedCluster()
 	s.owner.TB = t
 	for _, cleanup := range slices.Backward(s.owner.cleanups) {
 		cleanup()
@@ -83,13 +84,14 @@ func (s *sharedCluster) release(t *testing.T) {
 // them until that cluster has stopped, because its tests check timing that the start of other clusters would upset.
 func parallelAfterSharedCluster(t *testing.T) {
 	t.Helper()
-	s := shared
-	s.waiters++
+	s := currentSharedCluster
+	s.waitingTests++
 	t.Parallel()
 
-	// A waiting test occupies one of the -parallel slots, so waiting is safe only if it cannot take them all.
-	slots, _ := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
-	if len(s.functions) > 0 && s.waiters < slots {
+	// A waiting test counts towards -parallel. If waiting tests reached that limit, the shared cluster's
+	// tests could never run, so do not wait in that case.
+	maxParallel, _ := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
+	if len(s.functions) > 0 && s.waitingTests < maxParallel {
 		<-s.stopped
 	}
 }
@@ -98,13 +100,13 @@ func parallelAfterSharedCluster(t *testing.T) {
 // keeps the cleanups and temporary directories, which must outlive that test.
 type clusterOwner struct {
 	testing.TB
-	cleanups   []func()
-	userFailed atomic.Bool
+	cleanups      []func()
+	anyTestFailed atomic.Bool
 }
 
 func (o *clusterOwner) Cleanup(cleanup func()) { o.cleanups = append(o.cleanups, cleanup) }
 
-func (o *clusterOwner) Failed() bool { return o.userFailed.Load() || o.TB.Failed() }
+func (o *clusterOwner) Failed() bool { return o.anyTestFailed.Load() || o.TB.Failed() }
 
 func (o *clusterOwner) TempDir() string {
 	dir, err := os.MkdirTemp("", "slimfaas-shared-")

@@ -17,16 +17,17 @@ import (
 )
 
 func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
-	idle := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}
+	shortIdleTimeout := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "2"}
 	runOnSharedCluster(t, []harness.Function{
-		{Name: "short", Annotations: idle}, {Name: "slow", Annotations: idle}, {Name: "stream", Annotations: idle},
-		{Name: "async", Annotations: idle},
+		{Name: "short", Annotations: shortIdleTimeout}, {Name: "slow", Annotations: shortIdleTimeout},
+		{Name: "stream", Annotations: shortIdleTimeout},
+		{Name: "async", Annotations: shortIdleTimeout},
 	}, func(c *cluster.Cluster, rec harness.Records) {
 		var wg sync.WaitGroup
 		start := time.Now()
-		const work = 11 * time.Second // well above a new leader's 5 s grace period plus the timeout
+		const workDuration = 11 * time.Second // well above the idle timeout plus a new scaler leader's 5 s grace period
 		wg.Go(func() {
-			status, body, err := c.Get(0, "/function/slow/?ms="+strconv.Itoa(int(work.Milliseconds())))
+			status, body, err := c.Get(0, "/function/slow/?ms="+strconv.Itoa(int(workDuration.Milliseconds())))
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("slow call: %v", err)
 			}
@@ -50,7 +51,7 @@ func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
 			}
 		})
 		if a := harness.Enqueue(c, 0, "async", "0-0",
-			"&ms="+strconv.Itoa(int(work.Milliseconds()))); a.Outcome != history.OK {
+			"&ms="+strconv.Itoa(int(workDuration.Milliseconds()))); a.Outcome != history.OK {
 			t.Errorf("async: %+v", a)
 		}
 		status, body, err := c.Get(0, "/function/short/")
@@ -62,8 +63,8 @@ func TestFunctionSleepsAfterIdleTimeoutButNotWhileBusy(t *testing.T) {
 		wg.Wait()
 		for _, f := range []string{"slow", "stream", "async"} {
 			c.Eventually(20*time.Second, f+" sleeps after its work", harness.AsleepCondition(c, f))
-			if cut := rec.InterruptedRequests(t, f); len(cut) > 0 {
-				t.Errorf("%s was stopped with a call in flight: %+v", f, cut)
+			if interrupted := rec.InterruptedRequests(t, f); len(interrupted) > 0 {
+				t.Errorf("%s was stopped with a call in flight: %+v", f, interrupted)
 			}
 		}
 	})
@@ -78,7 +79,7 @@ func TestScalingUpAndDownLosesNoCall(t *testing.T) {
 
 func scaleUpAndDown(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	harness.SetScale(t, c, "scaled", 3)
-	ready := func(n int) func() error {
+	hasReadyReplicas := func(n int) func() error {
 		return func() error {
 			status, body, err := c.Get(0, "/status-function/scaled")
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
@@ -94,11 +95,11 @@ func scaleUpAndDown(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 			return nil
 		}
 	}
-	c.Eventually(30*time.Second, "three replicas", ready(3))
+	c.Eventually(30*time.Second, "three replicas", hasReadyReplicas(3))
 	stop := make(chan struct{})
 	type result struct {
 		sent, failed int
-		first        error
+		firstErr     error
 	}
 	done := make(chan result, 1)
 	go func() {
@@ -108,17 +109,17 @@ func scaleUpAndDown(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	start := time.Now()
 	for round := range 20 {
 		harness.SetScale(t, c, "scaled", 1)
-		c.Eventually(30*time.Second, fmt.Sprintf("one replica, round %d", round), ready(1))
+		c.Eventually(30*time.Second, fmt.Sprintf("one replica, round %d", round), hasReadyReplicas(1))
 		harness.SetScale(t, c, "scaled", 3)
-		c.Eventually(30*time.Second, fmt.Sprintf("three replicas, round %d", round), ready(3))
+		c.Eventually(30*time.Second, fmt.Sprintf("three replicas, round %d", round), hasReadyReplicas(3))
 	}
 	close(stop)
 	r := <-done
 	if r.failed > 0 {
-		t.Errorf("%d of %d calls failed, the first: %v", r.failed, r.sent, r.first)
+		t.Errorf("%d of %d calls failed, the first: %v", r.failed, r.sent, r.firstErr)
 	}
-	if cut := rec.InterruptedRequests(t, "scaled"); len(cut) > 0 {
-		t.Errorf("%d calls were interrupted: %+v", len(cut), cut[0])
+	if interrupted := rec.InterruptedRequests(t, "scaled"); len(interrupted) > 0 {
+		t.Errorf("%d calls were interrupted: %+v", len(interrupted), interrupted[0])
 	}
 	t.Logf("%d calls, 20 rounds in %v", r.sent, time.Since(start).Round(time.Second))
 }
@@ -142,18 +143,19 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 				}
 			}
 		}
-		hasReplicas := func(ok func(n int) bool) func() error {
+		hasReplicas := func(isWantedCount func(n int) bool) func() error {
 			return func() error {
 				status, body, err := c.Get(0, "/explain/target")
 				if err := harness.CheckStatus(status, 200, body, err); err != nil {
 					return err
 				}
-				var x explanation
-				if err := json.Unmarshal(body, &x); err != nil || x.Scaling == nil || len(x.Scaling.Signals) != 1 ||
-					!ok(x.Replicas.Wanted) {
+				var explained explanation
+				if err := json.Unmarshal(body, &explained); err != nil || explained.Scaling == nil ||
+					len(explained.Scaling.Signals) != 1 ||
+					!isWantedCount(explained.Replicas.Wanted) {
 					return fmt.Errorf("%s", body)
 				}
-				if n := c.Replicas("target"); !ok(n) {
+				if n := c.Replicas("target"); !isWantedCount(n) {
 					return fmt.Errorf("%d processes: %s", n, body)
 				}
 				return nil
@@ -161,9 +163,9 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 		}
 		var calls sync.WaitGroup
 		t.Cleanup(calls.Wait) // logging after the test has ended would panic and hide the failure
-		load := func(perSecond int, stop <-chan struct{}) {
+		startLoad := func(callsPerSecond int, stop <-chan struct{}) {
 			calls.Go(func() {
-				sent, failed, err := harness.CallAtRate(t.Context(), perSecond, stop, func() error {
+				sent, failed, err := harness.CallAtRate(t.Context(), callsPerSecond, stop, func() error {
 					status, body, err := c.Get(0, "/function/target/?ms=500")
 					return harness.CheckStatus(status, 200, body, err)
 				})
@@ -173,7 +175,7 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 			})
 		}
 		stopHighLoad, stopLowLoad := make(chan struct{}), make(chan struct{})
-		load(20, stopHighLoad)
+		startLoad(20, stopHighLoad)
 		c.Eventually(15*time.Second, "more replicas for more calls", hasReplicas(func(n int) bool { return n >= 3 }))
 		calls.Go(func() {
 			status, body, err := c.Get(0, "/function/target/?ms=12000")
@@ -181,13 +183,13 @@ func TestReplicasFollowConcurrencyTarget(t *testing.T) {
 				t.Errorf("the long call: %v", err)
 			}
 		})
-		load(2, stopLowLoad)
+		startLoad(2, stopLowLoad)
 		close(stopHighLoad)
 		c.Eventually(25*time.Second, "one replica for few calls", hasReplicas(func(n int) bool { return n == 1 }))
 		close(stopLowLoad)
 		calls.Wait()
-		if cut := rec.InterruptedRequests(t, "target"); len(cut) > 0 {
-			t.Errorf("%d calls were interrupted: %+v", len(cut), cut[0])
+		if interrupted := rec.InterruptedRequests(t, "target"); len(interrupted) > 0 {
+			t.Errorf("%d calls were interrupted: %+v", len(interrupted), interrupted[0])
 		}
 	})
 }

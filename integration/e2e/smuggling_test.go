@@ -28,20 +28,20 @@ type parserFunctions struct {
 	names []string
 	urls  map[string]string
 
-	mu         sync.Mutex
-	seen       map[string]int // request count by "parser target"; guarded by mu
-	violations []string       // requests that the strict parser rejected; guarded by mu
+	mu            sync.Mutex
+	requestCounts map[string]int // request count by "parser target"; guarded by mu
+	violations    []string       // requests that the strict parser rejected; guarded by mu
 }
 
 func (p *parserFunctions) recordRequest(parser, target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.seen[parser+" "+target]++
+	p.requestCounts[parser+" "+target]++
 }
 
 func startParserFunctions(t *testing.T) *parserFunctions {
 	t.Helper()
-	p := &parserFunctions{urls: map[string]string{}, seen: map[string]int{}}
+	p := &parserFunctions{urls: map[string]string{}, requestCounts: map[string]int{}}
 	goServer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		if r.URL.Path != "/health" {
@@ -111,7 +111,7 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 	if _, err := r.Peek(1); err != nil {
 		return "", err
 	}
-	line := func() (string, error) {
+	readLine := func() (string, error) {
 		s, err := r.ReadString('\n')
 		if err != nil {
 			return "", fmt.Errorf("in a line: %w", io.ErrUnexpectedEOF)
@@ -122,19 +122,19 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		}
 		return body, nil
 	}
-	first, err := line()
+	requestLine, err := readLine()
 	if err != nil {
 		return "", err
 	}
-	parts := strings.Split(first, " ")
+	parts := strings.Split(requestLine, " ")
 	if len(parts) != 3 || parts[2] != "HTTP/1.1" || parts[0] != strings.ToUpper(parts[0]) ||
 		!strings.HasPrefix(parts[1], "/") {
-		return "", fmt.Errorf("the request line %q", first)
+		return "", fmt.Errorf("the request line %q", requestLine)
 	}
 	length, chunked := -1, false
-	var announced []string // declared trailer fields
+	var declaredTrailers []string // declared trailer fields
 	for {
-		field, name, value, err := readStrictField(line)
+		field, name, value, err := readStrictField(readLine)
 		if err != nil {
 			return "", err
 		}
@@ -143,7 +143,7 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		}
 		switch name {
 		case "trailer":
-			announced = append(announced, strings.ToLower(value))
+			declaredTrailers = append(declaredTrailers, strings.ToLower(value))
 		case "content-length":
 			n, err := strconv.Atoi(value)
 			if err != nil || length >= 0 || chunked || strconv.Itoa(n) != value {
@@ -164,7 +164,7 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		return parts[1], nil
 	}
 	for {
-		size, err := line()
+		size, err := readLine()
 		if err != nil {
 			return "", err
 		}
@@ -178,17 +178,18 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 		if n == 0 {
 			break
 		}
-		if end, err := line(); err != nil || end != "" {
+		if end, err := readLine(); err != nil || end != "" {
 			return "", fmt.Errorf("after a chunk: %q, %w", end, err)
 		}
 	}
 	for {
-		switch field, name, _, err := readStrictField(line); {
+		switch field, name, _, err := readStrictField(readLine); {
 		case err != nil:
 			return "", err
 		case field == "":
 			return parts[1], nil
-		case !slices.Contains(announced, name) || name == "content-length" || name == "transfer-encoding" || name == "host":
+		case !slices.Contains(declaredTrailers, name) || name == "content-length" || name == "transfer-encoding" ||
+			name == "host":
 			return "", fmt.Errorf("after the last chunk: %q", field)
 		}
 	}
@@ -196,8 +197,8 @@ func readStrictRequest(r *bufio.Reader) (target string, err error) {
 
 // readStrictField reads and splits one header line. name is in lower case. field is empty at the end of the
 // header.
-func readStrictField(line func() (string, error)) (field, name, value string, err error) {
-	field, err = line()
+func readStrictField(readLine func() (string, error)) (field, name, value string, err error) {
+	field, err = readLine()
 	if err != nil || field == "" {
 		return "", "", "", err
 	}
@@ -276,14 +277,14 @@ func (p *parserFunctions) startPython(t *testing.T, interpreter string) string {
 // an id. All function names have the same length, and so do all ids, so the content lengths are constant.
 const smuggledRequest = "GET /function/{F}/smuggled-{I} HTTP/1.1\r\nHost: e\r\n\r\n"
 
-// smugglingCases returns requests whose end different parsers might place differently. Those marked valid are
-// acceptable and must arrive exactly once.
-func smugglingCases() (all []struct {
+// smugglingCases returns requests for which different parsers might disagree on where the body ends. Those
+// marked valid are acceptable and must arrive exactly once.
+func smugglingCases() (cases []struct {
 	request string
 	valid   bool
 }) {
 	add := func(valid bool, request string, args ...any) {
-		all = append(all, struct {
+		cases = append(cases, struct {
 			request string
 			valid   bool
 		}{fmt.Sprintf(request, args...), valid})
@@ -349,7 +350,7 @@ func smugglingCases() (all []struct {
 		for _, f := range [][2]string{{":path", "/function/{F}/{I}"}, {":authority", "e"}, field} {
 			header = append(append(append(append(header, 0, byte(len(f[0]))), f[0]...), byte(len(f[1]))), f[1]...)
 		}
-		all = append(all, struct {
+		cases = append(cases, struct {
 			request string
 			valid   bool
 		}{
@@ -357,7 +358,7 @@ func smugglingCases() (all []struct {
 				lastChunkThenSmuggled, false,
 		})
 	}
-	return all
+	return cases
 }
 
 // expandTemplate substitutes the function name and id. It builds HTTP/2 frames afterwards, when their lengths
@@ -379,12 +380,12 @@ func expandTemplate(request, function, id string) string {
 // testRequestSmuggling sends each case to each function on a new connection, followed by a normal request. No
 // function may see a smuggled request, or any request twice.
 func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos, p *parserFunctions) {
-	type sent struct{ parser, id, request string }
-	work := make(chan sent)
+	type testRequest struct{ parser, id, request string }
+	work := make(chan testRequest)
 	var senders sync.WaitGroup
 	var mu sync.Mutex
-	wanted := map[string]string{} // "parser target prefix" → the request
-	got := map[string]string{}    // the same key → the response
+	validRequests := map[string]string{}  // "parser target prefix" → the request
+	responsesByKey := map[string]string{} // the same key → the response
 	for range 32 {
 		senders.Go(func() {
 			for s := range work {
@@ -402,7 +403,7 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 				respBody, err := io.ReadAll(io.LimitReader(conn, 16<<10))
 				_ = conn.Close()
 				mu.Lock()
-				got[s.parser+" /"+s.id] = fmt.Sprintf("%.200q %v", respBody, err)
+				responsesByKey[s.parser+" /"+s.id] = fmt.Sprintf("%.200q %v", respBody, err)
 				mu.Unlock()
 				if responses := bytes.Count(respBody, []byte("HTTP/1.1 ")) - bytes.Count(respBody,
 					[]byte("HTTP/1.1 100 ")); responses > 2 {
@@ -411,7 +412,7 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 			}
 		})
 	}
-	total := 0
+	sentCount := 0
 	for range chaos.ChooseSize(1, 20) {
 		for _, parser := range p.names {
 			for _, s := range smugglingCases() {
@@ -419,45 +420,46 @@ func testRequestSmuggling(t *testing.T, c *cluster.Cluster, chaos harness.Chaos,
 				request := expandTemplate(s.request, parser, id)
 				if s.valid {
 					mu.Lock()
-					wanted[parser+" /"+id] = request
+					validRequests[parser+" /"+id] = request
 					mu.Unlock()
 				}
-				total++
-				work <- sent{parser, id, request}
+				sentCount++
+				work <- testRequest{parser, id, request}
 			}
 		}
 	}
 	close(work)
 	senders.Wait()
-	check := func() (wrong []string) {
+	findProblems := func() (problems []string) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		arrived := map[string]bool{}
-		for what, times := range p.seen {
-			if strings.Contains(what, "smuggled") || times > 1 {
-				wrong = append(wrong, fmt.Sprintf("%q was seen %d times", what, times))
+		hasArrived := map[string]bool{}
+		for key, count := range p.requestCounts {
+			if strings.Contains(key, "smuggled") || count > 1 {
+				problems = append(problems, fmt.Sprintf("%q was seen %d times", key, count))
 			}
-			if parser, target, ok := strings.Cut(what, " "); ok && len(target) >= 19 {
-				arrived[parser+" "+target[:19]] = true
-			}
-		}
-		for what, request := range wanted {
-			if !arrived[what] {
-				wrong = append(wrong, fmt.Sprintf("%s has not arrived: %q was answered %s", what, request, got[what]))
+			if parser, target, ok := strings.Cut(key, " "); ok && len(target) >= 19 {
+				hasArrived[parser+" "+target[:19]] = true
 			}
 		}
-		return wrong
+		for key, request := range validRequests {
+			if !hasArrived[key] {
+				problems = append(problems,
+					fmt.Sprintf("%s has not arrived: %q was answered %s", key, request, responsesByKey[key]))
+			}
+		}
+		return problems
 	}
 	c.Eventually(5*time.Second, "functions have seen what was sent to them, and nothing else", func() error {
-		if wrong := check(); len(wrong) > 0 {
-			return fmt.Errorf("%d wrong, the first: %s", len(wrong), wrong[0])
+		if problems := findProblems(); len(problems) > 0 {
+			return fmt.Errorf("%d wrong, the first: %s", len(problems), problems[0])
 		}
 		return nil
 	})
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, bad := range p.violations {
-		t.Errorf("a function was sent %s", bad)
+	for _, violation := range p.violations {
+		t.Errorf("a function was sent %s", violation)
 	}
-	t.Logf("%d requests to %v, %d seen", total, p.names, len(p.seen))
+	t.Logf("%d requests to %v, %d seen", sentCount, p.names, len(p.requestCounts))
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // resourceUsage is a process's goroutines, open files and resident memory at one moment.
-type resourceUsage struct{ goroutines, files, mib float64 }
+type resourceUsage struct{ goroutines, openFiles, residentMiB float64 }
 
 func measureUsage(t *testing.T, c *cluster.Cluster, name string) (s resourceUsage) {
 	t.Helper()
@@ -39,15 +39,15 @@ func measureUsage(t *testing.T, c *cluster.Cluster, name string) (s resourceUsag
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.files, s.mib = float64(len(files)), harness.ResidentMiB(t, c.PID(name))
+	s.openFiles, s.residentMiB = float64(len(files)), harness.ResidentMiB(t, c.PID(name))
 	return s
 }
 
 // medianUsage returns the median of each field.
-func medianUsage(all []resourceUsage) resourceUsage {
+func medianUsage(samples []resourceUsage) resourceUsage {
 	medianOf := func(field func(resourceUsage) float64) float64 {
-		values := make([]float64, 0, len(all))
-		for _, s := range all {
+		values := make([]float64, 0, len(samples))
+		for _, s := range samples {
 			values = append(values, field(s))
 		}
 		slices.Sort(values)
@@ -55,13 +55,14 @@ func medianUsage(all []resourceUsage) resourceUsage {
 	}
 	return resourceUsage{
 		medianOf(func(s resourceUsage) float64 { return s.goroutines }),
-		medianOf(func(s resourceUsage) float64 { return s.files }), medianOf(func(s resourceUsage) float64 { return s.mib }),
+		medianOf(func(s resourceUsage) float64 { return s.openFiles }),
+		medianOf(func(s resourceUsage) float64 { return s.residentMiB }),
 	}
 }
 
 // TestChaosSoak runs a steady mixed load for ten minutes, with a function that keeps sleeping and waking.
-// Resource usage in the last minute must match that in the second. A small run would show nothing, so it is
-// skipped.
+// Resource usage in the last minute must match that in the second minute. A short run would reveal no leak,
+// so the test runs only at full size.
 func TestChaosSoak(t *testing.T) {
 	chaos := harness.NewChaos(t)
 	if !chaos.IsFullSize {
@@ -82,22 +83,22 @@ func TestChaosSoak(t *testing.T) {
 	harness.WaitForReadyReplicas(c, "busy", 2)
 	var load sync.WaitGroup
 	stop := make(chan struct{})
-	calls := map[string]int{}
+	callsByPath := map[string]int{}
 	var mu sync.Mutex // guards calls
-	callEvery := func(period time.Duration, method, path string, want int) {
+	callEvery := func(interval time.Duration, method, path string, want int) {
 		load.Go(func() {
 			for i := 0; ; i++ {
 				select {
 				case <-stop:
 					return
-				case <-time.After(period):
+				case <-time.After(interval):
 				}
 				status, body, err := c.Do(i%2, method, path, nil, bytes.Repeat([]byte("x"), 200))
 				if err != nil || status != want {
 					t.Errorf("%s %s: %d %s %v", method, path, status, body, err)
 				}
 				mu.Lock()
-				calls[path]++
+				callsByPath[path]++
 				mu.Unlock()
 			}
 		})
@@ -114,39 +115,40 @@ func TestChaosSoak(t *testing.T) {
 		pids[name] = c.PID(name)
 	}
 	measureMinute := func() map[string]resourceUsage {
-		seen := map[string][]resourceUsage{}
+		samplesByProcess := map[string][]resourceUsage{}
 		for range 12 {
 			harness.Sleep(5 * time.Second)
 			for _, name := range names {
-				seen[name] = append(seen[name], measureUsage(t, c, name))
+				samplesByProcess[name] = append(samplesByProcess[name], measureUsage(t, c, name))
 			}
 		}
 		medians := map[string]resourceUsage{}
-		for name, all := range seen {
-			medians[name] = medianUsage(all)
+		for name, samples := range samplesByProcess {
+			medians[name] = medianUsage(samples)
 		}
 		return medians
 	}
 	measureMinute() // warm up connections and pools
-	begin := measureMinute()
-	var end map[string]resourceUsage
+	initialUsage := measureMinute()
+	var finalUsage map[string]resourceUsage
 	for range max(1, minutes-2) {
-		end = measureMinute()
+		finalUsage = measureMinute()
 	}
 	close(stop)
 	load.Wait()
 	for _, name := range names {
-		b, e := begin[name], end[name]
+		initial, final := initialUsage[name], finalUsage[name]
 		t.Logf("figure soak %s: goroutines %.0f → %.0f, files %.0f → %.0f, resident %.0f → %.0f MiB",
-			name, b.goroutines, e.goroutines, b.files, e.files, b.mib, e.mib)
-		if e.goroutines > b.goroutines*1.1+10 || e.files > b.files*1.1+10 {
+			name, initial.goroutines, final.goroutines, initial.openFiles, final.openFiles, initial.residentMiB,
+			final.residentMiB)
+		if final.goroutines > initial.goroutines*1.1+10 || final.openFiles > initial.openFiles*1.1+10 {
 			t.Errorf("%s uses more resources than %d minutes before", name, minutes-2)
 		}
 		if pids[name] != c.PID(name) {
 			t.Errorf("%s was restarted", name)
 		}
 	}
-	t.Logf("calls made: %v", calls)
+	t.Logf("calls made: %v", callsByPath)
 	for _, counters := range c.WaitForAgreement(30 * time.Second) {
 		for function, f := range counters.Functions {
 			if !f.IsConserved() {

@@ -15,8 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// storedRequests are sent in this order. DEAD1 to DEAD3 and LATER1 to LATER3 stand for call ids.
-var storedRequests = strings.Split(`GET /dead-letters/shop
+// storedCallRequests are sent in this order. DEAD1 to DEAD3 and LATER1 to LATER3 stand for call ids.
+var storedCallRequests = strings.Split(`GET /dead-letters/shop
 GET /Dead-Letters/shop.integration/?limit=1&after=DEAD3
 GET /dead-letters/long-gone
 GET /dead-letters/a%2Fb
@@ -63,23 +63,23 @@ POST /dead-letters/shop/redrive/`, "\n")
 // This test compares the responses of the dead-letter and call-list routes, for each type of caller, with a
 // golden file. The operator comes last, so the file also shows that the other callers changed nothing.
 func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
-	keys := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(keys, []byte("partner the-key-of-a-partner\n"), 0o600); err != nil {
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keysFile, []byte("partner the-key-of-a-partner\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{
 			Name: "shop", Annotations: map[string]string{"ReplicasMin": "1"},
 		}),
-		Env: []string{"EDGE_API_KEYS_FILE=" + keys, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
-		// Locally, functions and operators share an address. Without internal networks, the public listener
-		// treats that address as a replica only.
+		Env: []string{"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1/32"},
+		// In a local cluster, functions and operators share the loopback address. With EDGE_INTERNAL_CIDRS
+		// unset, the public listener treats a caller from that address as a function, not as an operator.
 		Prelude: map[string]string{"edge": "unset EDGE_INTERNAL_CIDRS"},
 	})
-	toID, toName := storeCalls(t, c)
-	volatile := regexp.MustCompile(`"\d{4}-\d\d-\d\dT[\d:.]{12}Z"|"Size":\d+`)
+	placeholdersToIDs, idsToPlaceholders := storeCalls(t, c)
+	volatileValuePattern := regexp.MustCompile(`"\d{4}-\d\d-\d\dT[\d:.]{12}Z"|"Size":\d+`)
 	send := func(listener, request string, header http.Header) string {
-		method, target, _ := strings.Cut(toID.Replace(request), " ")
+		method, target, _ := strings.Cut(placeholdersToIDs.Replace(request), " ")
 		r, err := http.NewRequest(method, fmt.Sprint("http://127.0.0.1:", c.Ports()["edge-0"][listener], target), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -94,7 +94,7 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 		h := resp.Header
 		text := fmt.Sprint(resp.StatusCode, h["Content-Type"], h["Allow"], h["Access-Control-Allow-Origin"], " ",
 			string(body))
-		return volatile.ReplaceAllString(toName.Replace(strings.TrimSpace(text)), "…")
+		return volatileValuePattern.ReplaceAllString(idsToPlaceholders.Replace(strings.TrimSpace(text)), "…")
 	}
 	var got strings.Builder
 	for _, caller := range []struct {
@@ -114,11 +114,11 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 	} {
 		fmt.Fprintf(&got, "# %s on the %s listener; a request that is left out has the answer before\n",
 			caller.name, caller.listener)
-		before := ""
-		for _, request := range storedRequests {
-			if respBody := send(caller.listener, request, caller.header); respBody != before {
+		previousResponse := ""
+		for _, request := range storedCallRequests {
+			if respBody := send(caller.listener, request, caller.header); respBody != previousResponse {
 				fmt.Fprintf(&got, "%s\n\t%s\n", request, respBody)
-				before = respBody
+				previousResponse = respBody
 			}
 		}
 	}
@@ -130,7 +130,7 @@ func TestStoredCallRoutesMatchGoldenFile(t *testing.T) {
 
 // storeCalls creates three dead letters and three delayed calls. It returns replacers from their placeholder
 // names to their ids and back.
-func storeCalls(t *testing.T, c *cluster.Cluster) (toID, toName *strings.Replacer) {
+func storeCalls(t *testing.T, c *cluster.Cluster) (placeholdersToIDs, idsToPlaceholders *strings.Replacer) {
 	var ids, names []string
 	for _, name := range []string{"DEAD1", "DEAD2", "DEAD3", "LATER1", "LATER2", "LATER3"} {
 		header, state := http.Header{}, `"State":"Dead"`

@@ -27,14 +27,14 @@ type spanCollector struct {
 
 func (c *spanCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	raw, err := io.ReadAll(r.Body)
-	var m collector.ExportTraceServiceRequest
-	if err != nil || r.URL.Path != "/v1/traces" || proto.Unmarshal(raw, &m) != nil {
+	var request collector.ExportTraceServiceRequest
+	if err != nil || r.URL.Path != "/v1/traces" || proto.Unmarshal(raw, &request) != nil {
 		w.WriteHeader(http.StatusBadRequest)
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, resource := range m.GetResourceSpans() {
+	for _, resource := range request.GetResourceSpans() {
 		for _, scope := range resource.GetScopeSpans() {
 			c.spans = append(c.spans, scope.GetSpans()...)
 		}
@@ -45,13 +45,13 @@ func (c *spanCollector) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (c *spanCollector) spansOfTrace(id string) map[string][]*trace.Span {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	found := map[string][]*trace.Span{}
+	spansByName := map[string][]*trace.Span{}
 	for _, s := range c.spans {
 		if hex.EncodeToString(s.GetTraceId()) == id {
-			found[s.GetName()] = append(found[s.GetName()], s)
+			spansByName[s.GetName()] = append(spansByName[s.GetName()], s)
 		}
 	}
-	return found
+	return spansByName
 }
 
 // A cold call and an async call with two attempts must each join their caller's trace. The trace context that
@@ -69,36 +69,37 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 			},
 		}),
 	})
-	const cold, async = "0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c"
-	const parent = "b7ad6b7169203331"
+	const coldTraceID, asyncTraceID = "0af7651916cd43dd8448eb211c80319c", "1af7651916cd43dd8448eb211c80319c"
+	const callerSpanID = "b7ad6b7169203331"
 	traceHeader := func(id string) http.Header {
-		return http.Header{"Traceparent": {"00-" + id + "-" + parent + "-01"}, "Tracestate": {"a=b"}}
+		return http.Header{"Traceparent": {"00-" + id + "-" + callerSpanID + "-01"}, "Tracestate": {"a=b"}}
 	}
-	status, body, err := c.Do(0, http.MethodGet, "/function/traced/cold", traceHeader(cold), nil)
+	status, body, err := c.Do(0, http.MethodGet, "/function/traced/cold", traceHeader(coldTraceID), nil)
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
 	status, body, err = c.Do(0, http.MethodPost, "/async-function/traced/async?first=500&key=once",
-		traceHeader(async), nil)
+		traceHeader(asyncTraceID), nil)
 	if err := harness.CheckStatus(status, 202, body, err); err != nil {
 		t.Fatal(err)
 	}
 	c.Eventually(10*time.Second, "all spans are exported", func() error {
-		c, a := traces.spansOfTrace(cold), traces.spansOfTrace(async)
-		if len(c["call traced"]) != 1 || len(c["start"]) != 1 || len(a["call traced"]) != 1 || len(a["try traced"]) != 2 {
-			return fmt.Errorf("cold %v, async %v", c, a)
+		coldSpans, asyncSpans := traces.spansOfTrace(coldTraceID), traces.spansOfTrace(asyncTraceID)
+		if len(coldSpans["call traced"]) != 1 || len(coldSpans["start"]) != 1 || len(asyncSpans["call traced"]) != 1 ||
+			len(asyncSpans["try traced"]) != 2 {
+			return fmt.Errorf("cold %v, async %v", coldSpans, asyncSpans)
 		}
 		return nil
 	})
-	ids := map[string]string{} // trace id by id of each span that may be the function's parent
-	for _, id := range []string{cold, async} {
+	traceIDBySpanID := map[string]string{} // the spans that may be the function's parent
+	for _, id := range []string{coldTraceID, asyncTraceID} {
 		spans := traces.spansOfTrace(id)
 		call := spans["call traced"][0]
-		if got := hex.EncodeToString(call.GetParentSpanId()); got != parent {
+		if got := hex.EncodeToString(call.GetParentSpanId()); got != callerSpanID {
 			t.Errorf("the call's span has the parent %s", got)
 		}
-		if id == cold {
-			ids[hex.EncodeToString(call.GetSpanId())] = id
+		if id == coldTraceID {
+			traceIDBySpanID[hex.EncodeToString(call.GetSpanId())] = id
 		}
 		for name, children := range spans {
 			for _, child := range children {
@@ -108,19 +109,19 @@ func TestTraceContextPropagatesToFunction(t *testing.T) {
 			}
 		}
 		for _, attempt := range spans["try traced"] {
-			ids[hex.EncodeToString(attempt.GetSpanId())] = id
+			traceIDBySpanID[hex.EncodeToString(attempt.GetSpanId())] = id
 		}
 	}
-	seen := map[string]bool{}
+	referencedSpanIDs := map[string]bool{}
 	for _, r := range rec.Requests(t, "traced") {
 		fields := strings.Split(r.Header.Get("Traceparent"), "-")
-		if len(fields) != 4 || ids[fields[2]] != fields[1] || r.Header.Get("Tracestate") != "a=b" {
+		if len(fields) != 4 || traceIDBySpanID[fields[2]] != fields[1] || r.Header.Get("Tracestate") != "a=b" {
 			t.Errorf("%s received %q, %q", r.URI, r.Header.Get("Traceparent"), r.Header.Get("Tracestate"))
 			continue
 		}
-		seen[fields[2]] = true
+		referencedSpanIDs[fields[2]] = true
 	}
-	if len(seen) != len(ids) {
-		t.Errorf("the function saw %d of %d parent spans", len(seen), len(ids))
+	if len(referencedSpanIDs) != len(traceIDBySpanID) {
+		t.Errorf("the function saw %d of %d parent spans", len(referencedSpanIDs), len(traceIDBySpanID))
 	}
 }

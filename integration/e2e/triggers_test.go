@@ -54,41 +54,44 @@ func TestReplicasFollowQueueLengthTrigger(t *testing.T) {
 // An unusable scaling rule, query or metric value leaves its function's replicas unchanged, and /explain
 // reports the cause. A valid function in the same cluster keeps following its trigger.
 func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
-	var jobs, maxSent atomic.Int64 // maxSent: bytes of /gigabyte sent before the scraper hung up
-	jobs.Store(2)
-	pages := http.NewServeMux()
-	pages.HandleFunc("/jobs", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "jobs %d\n", jobs.Load()) })
-	pages.HandleFunc("/vast", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "jobs 1e308") })
-	pages.HandleFunc("/wide", func(w http.ResponseWriter, _ *http.Request) {
+	var jobsGauge, maxSentBytes atomic.Int64 // maxSentBytes: how much of /gigabyte the scraper accepted
+	jobsGauge.Store(2)
+	metricsMux := http.NewServeMux()
+	metricsMux.HandleFunc("/jobs", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, "jobs %d\n", jobsGauge.Load())
+	})
+	metricsMux.HandleFunc("/vast", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "jobs 1e308") })
+	metricsMux.HandleFunc("/wide", func(w http.ResponseWriter, _ *http.Request) {
 		for i := range 1000 {
 			fmt.Fprintf(w, "jobs{i=\"%d\"} 1\n", i)
 		}
 	})
-	pages.Handle("/moved", http.RedirectHandler("/jobs", http.StatusFound))
-	pages.HandleFunc("/gigabyte", func(w http.ResponseWriter, _ *http.Request) {
-		line, sent := strings.Repeat("x", 1<<10-3)+" 1\n", 0
-		for sent < 1<<30 {
+	metricsMux.Handle("/moved", http.RedirectHandler("/jobs", http.StatusFound))
+	metricsMux.HandleFunc("/gigabyte", func(w http.ResponseWriter, _ *http.Request) {
+		line, sentBytes := strings.Repeat("x", 1<<10-3)+" 1\n", 0
+		for sentBytes < 1<<30 {
 			n, err := io.WriteString(w, line)
-			sent += n
+			sentBytes += n
 			if err != nil {
 				break
 			}
 		}
-		maxSent.Store(max(maxSent.Load(), int64(sent))) // no race: there is only one scraper
+		maxSentBytes.Store(max(maxSentBytes.Load(), int64(sentBytes))) // no race: there is only one scraper
 	})
-	server := httptest.NewServer(pages)
+	server := httptest.NewServer(metricsMux)
 	t.Cleanup(server.Close)
 
-	triggerRule := func(page, query string) string {
-		return `{"ReplicaMax":4,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"s","Url":"` + server.URL + page + `"}],
+	triggerRule := func(metricsPath, query string) string {
+		return `{"ReplicaMax":4,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"s","Url":"` + server.URL +
+			metricsPath + `"}],
 			"Triggers":[{"Source":"s","Query":"` + query + `","Threshold":1}]}`
 	}
 	// A scrape times out at the next interval, and with the race detector 8 MiB can take over a second on a
 	// busy machine.
 	withLongInterval := strings.NewReplacer(`Milliseconds":1000`, `Milliseconds":5000`).Replace
-	bad := map[string]struct{ rule, want string }{
+	invalidRules := map[string]struct{ rule, wantExplanation string }{
 		"bad-query": {triggerRule("/jobs", "sum("), "parse error"},
-		// A million samples.
+		// This query is too expensive: it reads a million samples.
 		"bad-dear":     {triggerRule("/wide", "sum_over_time(jobs[1m:1ms])"), "use a shorter range, or fewer series"},
 		"bad-gigabyte": {withLongInterval(triggerRule("/gigabyte", "jobs")), "more than 8388608 bytes"},
 		"bad-moved":    {triggerRule("/moved", "jobs"), "redirects are not followed"},
@@ -100,26 +103,26 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 	functions := []harness.Function{
 		{Name: "good-jobs", Annotations: map[string]string{"ReplicasMin": "1", "Scale": triggerRule("/jobs", "jobs")}},
 	}
-	for name, tc := range bad {
+	for name, tc := range invalidRules {
 		functions = append(functions, harness.Function{
 			Name: name, Annotations: map[string]string{"ReplicasMin": "1", "Scale": tc.rule},
 		})
 	}
 	runOnSharedCluster(t, functions, func(c *cluster.Cluster, _ harness.Records) {
 		harness.WaitForReplicas(c, "good-jobs", harness.Exactly(2))
-		for name, tc := range bad {
+		for name, tc := range invalidRules {
 			c.Eventually(30*time.Second, name+" reports the problem", func() error {
 				status, body, err := c.Get(0, "/explain/"+name)
 				err = harness.CheckStatus(status, 200, body, err)
-				if err == nil && !strings.Contains(string(body), tc.want) {
-					err = fmt.Errorf("no %q in %s", tc.want, body)
+				if err == nil && !strings.Contains(string(body), tc.wantExplanation) {
+					err = fmt.Errorf("no %q in %s", tc.wantExplanation, body)
 				}
 				return err
 			})
 		}
-		jobs.Store(3)
+		jobsGauge.Store(3)
 		harness.WaitForReplicas(c, "good-jobs", harness.Exactly(3))
-		for name := range bad {
+		for name := range invalidRules {
 			status, body, err := c.Get(0, "/function/"+name+"/")
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("a call of %s: %v", name, err)
@@ -128,7 +131,7 @@ func TestInvalidScalingRulesAffectOnlyTheirFunction(t *testing.T) {
 				t.Errorf("%s has %d replicas, want 1", name, n)
 			}
 		}
-		if n := maxSent.Load(); n == 0 || n > 200<<20 {
+		if n := maxSentBytes.Load(); n == 0 || n > 200<<20 {
 			t.Errorf("%d bytes of a gigabyte were sent", n)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 // have been sent, so calls wait for it. If a ready replica refuses connections for ten seconds, something
 // else is wrong, such as the port, and calls fail immediately.
 func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
-	function := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(
+	functionServer := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
 		_, _ = io.Copy(w, r.Body)
@@ -29,13 +29,13 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 	}
 	address := listener.Addr().String()
 	_ = listener.Close()
-	unused, err := net.Listen("tcp", "127.0.0.1:0")
+	unusedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, wrongPort, _ := net.SplitHostPort(unused.Addr().String()) // cannot fail for a listener's address
-	_ = unused.Close()
-	t.Cleanup(func() { _ = function.Close() })
+	_, wrongPort, _ := net.SplitHostPort(unusedListener.Addr().String()) // cannot fail for a listener's address
+	_ = unusedListener.Close()
+	t.Cleanup(func() { _ = functionServer.Close() })
 	healthyServer := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(healthyServer.Close)
 	runOnSharedCluster(t, []harness.Function{
@@ -43,10 +43,10 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 		{Name: "gone", DebugURL: healthyServer.URL, Annotations: map[string]string{"Port": wrongPort}},
 	}, func(c *cluster.Cluster, _ harness.Records) {
 		time.AfterFunc(time.Second, func() {
-			if reopened, err := net.Listen("tcp", address); err != nil {
+			if reopenedListener, err := net.Listen("tcp", address); err != nil {
 				t.Error(err)
 			} else {
-				_ = function.Serve(reopened)
+				_ = functionServer.Serve(reopenedListener)
 			}
 		})
 		start := time.Now()
@@ -54,8 +54,8 @@ func TestCallsWaitForReplicaThatRefusesConnections(t *testing.T) {
 			string(body) != "hello" {
 			t.Errorf("a call while the replica was away: %d %s, %v", status, body, err)
 		}
-		if took := time.Since(start); took < 500*time.Millisecond || took > 5*time.Second {
-			t.Errorf("it was away for a second, and the call took %v", took)
+		if elapsed := time.Since(start); elapsed < 500*time.Millisecond || elapsed > 5*time.Second {
+			t.Errorf("it was away for a second, and the call took %v", elapsed)
 		}
 		status, body, err := c.Do(0, "GET", "/function/gone/x", http.Header{"Prefer": {"wait=5"}}, nil)
 		if err != nil || status != 503 || !strings.Contains(string(body), "refuses connections to its port "+wrongPort+

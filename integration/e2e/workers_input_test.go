@@ -24,14 +24,14 @@ func testRejectedRegistrations(w harness.WorkerCluster) {
 	if _, status := w.DialWebSocket(w.WorkerURL(0)+"?maxMessage=big", nil, nil); status != 400 {
 		w.T.Errorf("a limit that is no number: %d", status)
 	}
-	const first = `{"dependsOn":["a","b"],"subscribeEvents":[{"name":"x"},{"name":"y"}],"numberParallelRequest":4}`
-	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "twins", Configuration: first})
+	const firstConfig = `{"dependsOn":["a","b"],"subscribeEvents":[{"name":"x"},{"name":"y"}],"numberParallelRequest":4}`
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "twins", Configuration: firstConfig})
 	w.StartWorker(dialin.Config{
 		URL: w.RoundRobinURLs(1), Name: "TWINS",
 		Configuration: `{"dependsOn":["b","a"],"subscribeEvents":["y","x"],"numberParallelRequest":4}`,
 	})
 	w.ExpectRejection(dialin.Config{
-		URL: w.RoundRobinURLs(2), Name: "Twins", Configuration: strings.Replace(first, "4", "5", 1),
+		URL: w.RoundRobinURLs(2), Name: "Twins", Configuration: strings.Replace(firstConfig, "4", "5", 1),
 	},
 		"Function 'Twins' already has registered clients with a different configuration. All WebSocket clients")
 	for name, want := range map[string]string{
@@ -52,6 +52,7 @@ func testRejectedRegistrations(w harness.WorkerCluster) {
 
 func testInvalidWorkerMessages(w harness.WorkerCluster) {
 	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bystander", Sync: harness.EchoHandler})
+	// In the frames below, 0x21 is a response chunk and 0x77 is no valid type.
 	ws := w.RegisterRaw("sloppy")
 	for _, frame := range [][]byte{
 		{}, {0x21, 'a'}, dialin.Frame(0x21, "nobody", []byte("a")), dialin.Frame(0x77, "", nil),
@@ -65,18 +66,18 @@ func testInvalidWorkerMessages(w harness.WorkerCluster) {
 	if got != `{"type":6,"correlationId":"p","payload":null}` {
 		w.T.Errorf("after the ignored messages, a ping got %s", got)
 	}
-	text := func(s string) func(*websocket.Conn) {
+	sendText := func(s string) func(*websocket.Conn) {
 		return func(ws *websocket.Conn) { _ = ws.WriteMessage(websocket.TextMessage, []byte(s)) }
 	}
 	for what, c := range map[string]struct {
 		send func(*websocket.Conn)
 		want string
 	}{
-		"a length beyond the message": {func(ws *websocket.Conn) {
+		"frame shorter than its length": {func(ws *websocket.Conn) {
 			_ = ws.WriteMessage(websocket.BinaryMessage, dialin.Frame(0x21, "a", make([]byte, 100))[:50])
 		}, "closed 1007"},
-		"deep JSON":   {text(strings.Repeat(`{"a":`, 100) + "1" + strings.Repeat("}", 100)), "closed 1007"},
-		"a long text": {text(`"` + strings.Repeat("a", 1<<20) + `"`), "closed 1009"},
+		"deep JSON":   {sendText(strings.Repeat(`{"a":`, 100) + "1" + strings.Repeat("}", 100)), "closed 1007"},
+		"a long text": {sendText(`"` + strings.Repeat("a", 1<<20) + `"`), "closed 1009"},
 		"a message of 1 GB": {func(ws *websocket.Conn) {
 			head := binary.BigEndian.AppendUint64([]byte{0x82, 0x80 | 127}, 1e9)
 			_, _ = ws.NetConn().Write(append(head, make([]byte, 1<<20)...))
@@ -100,55 +101,57 @@ func testRegistrationTimeout(w harness.WorkerCluster) {
 }
 
 func testWorkerMessageSizeLimit(w harness.WorkerCluster) {
-	sizes := make(chan int, 10)
+	receivedSizes := make(chan int, 10)
 	config := dialin.Config{
 		URL: w.RoundRobinURLs(0), Name: "narrow", Configuration: `{"subscribeEvents":["heavy"]}`,
-		Async: func(c dialin.Call) int { sizes <- len(c.Body); return 200 },
-		Event: func(c dialin.Call) { sizes <- len(c.Body) },
+		Async: func(c dialin.Call) int { receivedSizes <- len(c.Body); return 200 },
+		Event: func(c dialin.Call) { receivedSizes <- len(c.Body) },
 	}
-	older := w.StartWorker(config)
+	defaultLimitWorker := w.StartWorker(config)
 	for path, status := range map[string]int{"/async-function/narrow/": 202, "/publish-event/heavy/": 204} {
 		_, got := w.ExpectStatus(1, http.MethodPost, path, make([]byte, 900_000), 413)
 		if !strings.Contains(got, "1048576") || !strings.Contains(got, "?maxMessage=") {
 			w.T.Errorf("%s: %s", path, got)
 		}
 		w.ExpectStatus(1, http.MethodPost, path, make([]byte, 780_000), status)
-		if harness.Receive(w.T, sizes) != 780_000 {
+		if harness.Receive(w.T, receivedSizes) != 780_000 {
 			w.T.Errorf("%s: the body is not whole", path)
 		}
 	}
-	if h := older.History(); len(h.Closes) != 0 && h.Closes[len(h.Closes)-1] != websocket.CloseTryAgainLater {
+	if h := defaultLimitWorker.History(); len(h.Closes) != 0 && h.Closes[len(h.Closes)-1] != websocket.CloseTryAgainLater {
 		w.T.Errorf("the connection broke: %+v", h)
 	}
 	url := w.WorkerURL(0) + "?maxMessage=33554432"
 	config.URL, config.Name, config.Configuration, config.MaxMessage = func() string { return url }, "wide", "", 32<<20
 	w.StartWorker(config)
 	id := w.Enqueue(1, "wide/", bytes.Repeat([]byte("x"), 5_000_000))
-	if size := harness.Receive(w.T, sizes); size != 5_000_000 {
+	if size := harness.Receive(w.T, receivedSizes); size != 5_000_000 {
 		w.T.Errorf("a newer client got %d bytes", size)
 	}
 	w.WaitForCallState(id, "Succeeded")
 }
 
-func testExternalWorkers(w harness.WorkerCluster, keys string) {
-	basic := http.Header{
+func testExternalWorkers(w harness.WorkerCluster, keysFile string) {
+	basicAuthHeader := http.Header{
 		"Authorization": {"Basic " + base64.StdEncoding.EncodeToString([]byte("x:"+harness.PartnerAPIKey))},
 	}
 	for _, c := range []struct {
-		what, query string
-		from        net.IP
-		header      http.Header
-		want        int
+		caseName, query string
+		sourceIP        net.IP
+		header          http.Header
+		want            int
 	}{
 		{"no key", "", harness.ExternalIP, nil, 401},
 		{"a wrong key", "?key=0123456789abcdef0123", harness.ExternalIP, nil, 401},
-		{"a page on this machine", "", nil, http.Header{"Origin": {"https://example.org"}}, 401},
-		{"a key as password", "", harness.ExternalIP, basic, 101},
-		{"a key in our header", "", harness.ExternalIP, http.Header{"SlimFaas-Api-Key": {harness.PartnerAPIKey}}, 101},
-		{"a bearer", "", harness.ExternalIP, http.Header{"Authorization": {"Bearer " + harness.PartnerAPIKey}}, 101},
+		{"a cross-origin web page on this machine", "", nil, http.Header{"Origin": {"https://example.org"}}, 401},
+		{"a key as password", "", harness.ExternalIP, basicAuthHeader, 101},
+		{"a key in SlimFaas-Api-Key", "", harness.ExternalIP, http.Header{"SlimFaas-Api-Key": {harness.PartnerAPIKey}}, 101},
+		{"a key as bearer token", "", harness.ExternalIP, http.Header{
+			"Authorization": {"Bearer " + harness.PartnerAPIKey},
+		}, 101},
 	} {
-		if _, status := w.DialWebSocket(w.WorkerURL(0)+c.query, c.from, c.header); status != c.want {
-			w.T.Errorf("%s: %d, want %d", c.what, status, c.want)
+		if _, status := w.DialWebSocket(w.WorkerURL(0)+c.query, c.sourceIP, c.header); status != c.want {
+			w.T.Errorf("%s: %d, want %d", c.caseName, status, c.want)
 		}
 	}
 	configWithKey := func(key, name string) dialin.Config {
@@ -158,25 +161,25 @@ func testExternalWorkers(w harness.WorkerCluster, keys string) {
 		}
 	}
 	w.ExpectRejection(configWithKey(harness.PartnerAPIKey, "payroll"), "may register only billing, reports-*")
-	w.ExpectRejection(configWithKey(ciKey, "billing"), "may register no name")
+	w.ExpectRejection(configWithKey(ciAPIKey, "billing"), "may register no name")
 	w.StartWorker(configWithKey(harness.PartnerAPIKey, "Reports-2"))
 	config := configWithKey(harness.PartnerAPIKey, "billing")
 	config.Configuration = `{"defaultVisibility":"Privat","pathsStartWithVisibility":{"/open":"Public"}}`
-	partner := w.StartWorker(config)
+	partnerWorker := w.StartWorker(config)
 	w.ExpectStatus(0, http.MethodGet, "/function/billing/", nil, 200)
-	external := http.Client{Transport: &http.Transport{
+	externalClient := http.Client{Transport: &http.Transport{
 		DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: harness.ExternalIP}}).DialContext, DisableKeepAlives: true,
 	}}
 	for path, want := range map[string]int{"/": 404, "/open": 200} {
-		resp, err := external.Get(w.Cluster.URL(0) + "/function/billing" + path)
+		resp, err := externalClient.Get(w.Cluster.URL(0) + "/function/billing" + path)
 		harness.Must(w.T, err)
 		_ = resp.Body.Close()
 		if resp.StatusCode != want {
 			w.T.Errorf("an external caller gets %d for %s, want %d", resp.StatusCode, path, want)
 		}
 	}
-	harness.Must(w.T, os.WriteFile(keys, []byte("ci "+ciKey+"\n"), 0o600))
-	w.WaitForWorker(partner, "a worker whose key was revoked is disconnected", func(h dialin.History) bool {
+	harness.Must(w.T, os.WriteFile(keysFile, []byte("ci "+ciAPIKey+"\n"), 0o600))
+	w.WaitForWorker(partnerWorker, "a worker whose key was revoked is disconnected", func(h dialin.History) bool {
 		return !h.Connected
 	})
 	w.WaitForReadyWorkers("billing", harness.Exactly(0))

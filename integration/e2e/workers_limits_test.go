@@ -29,16 +29,16 @@ func (g *concurrencyGauge) add(n int) (peak int) {
 // testWorkerConcurrencyLimits checks that the per-worker limit counts both sync and async calls, and that the
 // per-function limit counts async calls.
 func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
-	var async concurrencyGauge
-	var perWorker [3]concurrencyGauge
-	var done atomic.Int64
-	gate, release := context.WithCancel(w.T.Context())
+	var asyncGauge concurrencyGauge
+	var workerGauges [3]concurrencyGauge
+	var finishedAsyncCalls atomic.Int64
+	blockedUntil, release := context.WithCancel(w.T.Context())
 	defer release()
-	for i := range perWorker {
+	for i := range workerGauges {
 		work := func() {
-			perWorker[i].add(1)
-			defer perWorker[i].add(-1)
-			<-gate.Done()
+			workerGauges[i].add(1)
+			defer workerGauges[i].add(-1)
+			<-blockedUntil.Done()
 			harness.Sleep(2 * time.Millisecond)
 		}
 		w.StartWorker(dialin.Config{
@@ -46,21 +46,21 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 			Configuration: `{"numberParallelRequest":10,"numberParallelRequestPerPod":4}`,
 			Sync:          func(*dialin.Exchange) { work() },
 			Async: func(dialin.Call) int {
-				defer done.Add(1)
-				async.add(1)
-				defer async.add(-1)
+				defer finishedAsyncCalls.Add(1)
+				asyncGauge.add(1)
+				defer asyncGauge.add(-1)
 				work()
 				return 200
 			},
 		})
 	}
 	w.WaitForReadyWorkers("limited", harness.Exactly(3))
-	calls := harness.NewChaos(w.T).ChooseSize(100, 1000)
+	callCount := harness.NewChaos(w.T).ChooseSize(100, 1000)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer release()
 	send := func(route string, want int) {
-		for i := range calls {
+		for i := range callCount {
 			wg.Go(func() {
 				if status, body, err := w.Cluster.Do(i%3, http.MethodPost, route+"/limited/", nil, nil); status != want {
 					w.T.Errorf("%s: %d %s %v", route, status, body, err)
@@ -68,8 +68,8 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 			})
 		}
 	}
-	waitUntil := func(what string, cond func() bool) {
-		w.Cluster.Eventually(harness.WorkerTimeout, what, func() error {
+	waitUntil := func(description string, cond func() bool) {
+		w.Cluster.Eventually(harness.WorkerTimeout, description, func() error {
 			if !cond() {
 				return harness.ErrConditionNotMet
 			}
@@ -77,54 +77,55 @@ func testWorkerConcurrencyLimits(w harness.WorkerCluster) {
 		})
 	}
 	send("/async-function", http.StatusAccepted)
-	waitUntil("the function's limit is reached", func() bool { return async.add(0) >= 10 })
+	waitUntil("the function's limit is reached", func() bool { return asyncGauge.add(0) >= 10 })
 	send("/function", http.StatusOK)
 	waitUntil("each worker's limit is reached", func() bool {
-		return min(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)) >= 4
+		return min(workerGauges[0].add(0), workerGauges[1].add(0), workerGauges[2].add(0)) >= 4
 	})
 	release()
-	waitUntil("all async calls have run", func() bool { return done.Load() >= int64(calls) })
+	waitUntil("all async calls have run", func() bool { return finishedAsyncCalls.Load() >= int64(callCount) })
 	wg.Wait()
-	if peak := max(perWorker[0].add(0), perWorker[1].add(0), perWorker[2].add(0)); peak != 4 || async.add(0) != 10 {
-		w.T.Errorf("a worker had %d calls at once, and all had %d async calls", peak, async.add(0))
+	if peak := max(workerGauges[0].add(0), workerGauges[1].add(0), workerGauges[2].add(0)); peak != 4 ||
+		asyncGauge.add(0) != 10 {
+		w.T.Errorf("a worker had %d calls at once, and all had %d async calls", peak, asyncGauge.add(0))
 	}
 }
 
-// startWorkerPair starts a worker that holds one async call until release is called, and then a second
-// worker. It returns the first worker, the held call's id, and a count of the first worker's calls.
+// startWorkerPair starts a worker that blocks in one async call until release is called, and then a second
+// worker. It returns the first worker, the blocked call's id, and a count of the first worker's calls.
 func startWorkerPair(
 	w harness.WorkerCluster, name string,
-) (first *dialin.Worker, id string, release func(), firstCalls *atomic.Int64) {
-	held, release := context.WithCancel(w.T.Context())
-	entered, firstCalls := make(chan struct{}, 10), &atomic.Int64{}
-	first = w.StartWorker(dialin.Config{
-		URL: w.RoundRobinURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstCalls.Add(1) },
+) (firstWorker *dialin.Worker, id string, release func(), firstWorkerCalls *atomic.Int64) {
+	blockedUntil, release := context.WithCancel(w.T.Context())
+	callStarted, firstWorkerCalls := make(chan struct{}, 10), &atomic.Int64{}
+	firstWorker = w.StartWorker(dialin.Config{
+		URL: w.RoundRobinURLs(0), Name: name, Pause: time.Hour, Sync: func(*dialin.Exchange) { firstWorkerCalls.Add(1) },
 		Async: func(dialin.Call) int {
-			firstCalls.Add(1)
-			entered <- struct{}{}
-			<-held.Done()
+			firstWorkerCalls.Add(1)
+			callStarted <- struct{}{}
+			<-blockedUntil.Done()
 			return 200
 		},
 	})
 	id = w.Enqueue(1, name+"/", nil)
-	harness.Receive(w.T, entered)
+	harness.Receive(w.T, callStarted)
 	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(1), Name: name, Sync: harness.EchoHandler, Async: func(
 		dialin.Call,
 	) int {
 		return 201
 	}})
 	w.WaitForReadyWorkers(name, harness.Exactly(2))
-	return first, id, release, firstCalls
+	return firstWorker, id, release, firstWorkerCalls
 }
 
 // testBlockedWorker checks that a worker whose process is blocked keeps its call and its connection, and gets
 // no new calls.
 func testBlockedWorker(w harness.WorkerCluster) {
-	first, id, release, firstCalls := startWorkerPair(w, "blocked")
-	first.Blocked.Lock()
-	unblock := sync.OnceFunc(first.Blocked.Unlock)
+	firstWorker, id, release, firstWorkerCalls := startWorkerPair(w, "blocked")
+	firstWorker.Blocked.Lock()
+	unblock := sync.OnceFunc(firstWorker.Blocked.Unlock)
 	defer unblock()
-	// Longer than the timeout for a dead connection.
+	// Stay blocked for longer than the edge's timeout for a dead connection.
 	deadline := time.Now().Add(time.Duration(harness.NewChaos(w.T).ChooseSize(14, 60)) * time.Second)
 	w.WaitForReadyWorkers("blocked", harness.Exactly(1))
 	for edge := 0; edge < 3 || time.Now().Before(deadline); edge++ {
@@ -135,23 +136,23 @@ func testBlockedWorker(w harness.WorkerCluster) {
 	unblock()
 	release()
 	w.WaitForReadyWorkers("blocked", harness.Exactly(2))
-	if s := w.WaitForCallState(id, "Succeeded"); s.Tries != 1 || firstCalls.Load() != 1 ||
-		first.History().Registered != 1 {
-		w.T.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstCalls.Load(), first.History())
+	if s := w.WaitForCallState(id, "Succeeded"); s.Tries != 1 || firstWorkerCalls.Load() != 1 ||
+		firstWorker.History().Registered != 1 {
+		w.T.Errorf("the call is %+v, and its worker got %d calls: %+v", s, firstWorkerCalls.Load(), firstWorker.History())
 	}
 }
 
 // testWorkerPacketLoss drops every packet of a worker's connection. Its call must move to the other worker.
 func testWorkerPacketLoss(w harness.WorkerCluster) {
-	first, id, release, _ := startWorkerPair(w, "cut")
+	firstWorker, id, release, _ := startWorkerPair(w, "cut")
 	defer release()
-	raw, err := first.Socket().SyscallConn()
+	raw, err := firstWorker.Socket().SyscallConn()
 	harness.Must(w.T, err)
 	start := time.Now()
 	harness.Must(w.T, raw.Control(func(fd uintptr) {
-		drop := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
+		dropAllFilter := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
 		//nolint:staticcheck // a filter of one instruction needs no library
-		harness.Must(w.T, syscall.AttachLsf(int(fd), drop))
+		harness.Must(w.T, syscall.AttachLsf(int(fd), dropAllFilter))
 	}))
 	if s := w.WaitForCallState(id, "Succeeded"); *s.LastStatus != 201 {
 		w.T.Errorf("the call is %+v", s)

@@ -25,13 +25,13 @@ import (
 // TestWorkers checks workers, their callers and external clients on three edges that use TLS between each
 // other.
 func TestWorkers(t *testing.T) {
-	keys := filepath.Join(t.TempDir(), "keys")
-	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerAPIKey+"\nci "+ciKey+"\n"), 0o600))
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	harness.Must(t, os.WriteFile(keysFile, []byte("partner "+harness.PartnerAPIKey+"\nci "+ciAPIKey+"\n"), 0o600))
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 3, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "deployed"}),
 		Env: []string{
 			"SLIMFAAS_LOCAL_TLS=true", "EDGE_INTERNAL_CIDRS=127.0.0.1", "EDGE_ACCESS_LOG=true",
-			"EDGE_API_KEYS_FILE=" + keys, "EDGE_WORKERS=partner=billing,partner=reports-*",
+			"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_WORKERS=partner=billing,partner=reports-*",
 		},
 		Extra: fmt.Sprintf(`jobs:
   batch:
@@ -44,13 +44,14 @@ func TestWorkers(t *testing.T) {
 		"sync calls": testWorkerSyncCalls, "async calls and events": testWorkerAsyncCallsAndEvents,
 		"callbacks":    testWorkerCallbacks,
 		"large bodies": testWorkerLargeBodies, "broken responses": testWorkerBrokenResponses,
-		"absence": testCallsWaitForAbsentWorker,
-		"a job":   testJobRunAsWorker, "limits": testWorkerConcurrencyLimits, "blocked": testBlockedWorker,
-		"cut off":  testWorkerPacketLoss,
-		"refusals": testRejectedRegistrations, "bad messages": testInvalidWorkerMessages,
-		"no registration": testRegistrationTimeout,
-		"too large":       testWorkerMessageSizeLimit,
-		"from outside":    func(w harness.WorkerCluster) { testExternalWorkers(w, keys) },
+		"no worker connected": testCallsWaitForAbsentWorker,
+		"job run as a worker": testJobRunAsWorker, "concurrency limits": testWorkerConcurrencyLimits,
+		"blocked worker":         testBlockedWorker,
+		"packet loss":            testWorkerPacketLoss,
+		"rejected registrations": testRejectedRegistrations, "bad messages": testInvalidWorkerMessages,
+		"no registration":    testRegistrationTimeout,
+		"message size limit": testWorkerMessageSizeLimit,
+		"external workers":   func(w harness.WorkerCluster) { testExternalWorkers(w, keysFile) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -60,11 +61,11 @@ func TestWorkers(t *testing.T) {
 }
 
 func testWorkerSyncCalls(w harness.WorkerCluster) {
-	worker := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "Mirror", Sync: func(x *dialin.Exchange) {
-		body, _ := io.ReadAll(x)
-		x.Start(201, `{"x-seen":["a","b"],"Content-Type":"text/plain","SlimFaas-Outcome":["gone"]}`)
-		_, _ = fmt.Fprintf(x, "%s %s %s %q %q %s",
-			x.Method, x.Path, x.Query, x.Headers["Content-Length"], x.Headers["Host"], body)
+	worker := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "Mirror", Sync: func(exchange *dialin.Exchange) {
+		body, _ := io.ReadAll(exchange)
+		exchange.Start(201, `{"x-seen":["a","b"],"Content-Type":"text/plain","SlimFaas-Outcome":["gone"]}`)
+		_, _ = fmt.Fprintf(exchange, "%s %s %s %q %q %s",
+			exchange.Method, exchange.Path, exchange.Query, exchange.Headers["Content-Length"], exchange.Headers["Host"], body)
 	}})
 	for edge := range 3 {
 		host := strings.TrimPrefix(w.Cluster.URL(edge), "http://")
@@ -79,8 +80,8 @@ func testWorkerSyncCalls(w harness.WorkerCluster) {
 		}
 		w.ExpectStatus(edge, http.MethodHead, "/function/mirror/", nil, 201)
 		// A caller cannot make a sync call look like an async call.
-		forged := http.Header{"SlimFaas-Element-Id": {"x"}, "Slimfaas-Event": {"x"}}
-		if status, body, err := w.Cluster.Do(edge, http.MethodGet, "/function/mirror/", forged, nil); status != 201 {
+		forgedHeader := http.Header{"SlimFaas-Element-Id": {"x"}, "Slimfaas-Event": {"x"}}
+		if status, body, err := w.Cluster.Do(edge, http.MethodGet, "/function/mirror/", forgedHeader, nil); status != 201 {
 			w.T.Errorf("with forged marks: %d %s %v", status, body, err)
 		}
 	}
@@ -148,43 +149,45 @@ func testWorkerCallbacks(w harness.WorkerCluster) {
 		Configuration: harness.WorkerConfig(`{"DefaultAsync":{"TimeoutRetries":[3600]}}`),
 		Async:         func(c dialin.Call) int { calls <- c; return 202 },
 	})
-	unrelated := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(2), Name: "meddler"})
-	same := w.Enqueue(2, "patient/", nil)
+	unrelatedWorker := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(2), Name: "meddler"})
+	sameConnCallID := w.Enqueue(2, "patient/", nil)
 	harness.Must(w.T, worker.Callback(harness.Receive(w.T, calls).ElementID, 200))
-	w.WaitForCallState(same, "Succeeded")
+	w.WaitForCallState(sameConnCallID, "Succeeded")
 
-	interrupted := w.Enqueue(2, "patient/", nil)
+	interruptedCallID := w.Enqueue(2, "patient/", nil)
 	harness.Receive(w.T, calls)
 	worker.Drop()
-	w.WaitForCallState(interrupted, "Waiting")
+	w.WaitForCallState(interruptedCallID, "Waiting")
 	w.WaitForWorker(worker, "the worker is at another edge", harness.HasReconnected)
-	harness.Must(w.T, unrelated.Callback(interrupted, 201))
-	harness.Must(w.T, worker.Callback(interrupted, 500))
-	harness.Must(w.T, worker.Callback(interrupted, 200))
-	if s := w.WaitForCallState(interrupted, "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
+	harness.Must(w.T, unrelatedWorker.Callback(interruptedCallID, 201))
+	harness.Must(w.T, worker.Callback(interruptedCallID, 500))
+	harness.Must(w.T, worker.Callback(interruptedCallID, 200))
+	if s := w.WaitForCallState(interruptedCallID, "Succeeded"); s.Tries != 1 || *s.LastStatus != 200 {
 		w.T.Errorf("the call is %+v with status %d", s, *s.LastStatus)
 	}
 
 	// While the attempt is running on one worker, another connection reports its failure.
-	failed := w.Enqueue(2, "patient/", nil)
+	failedCallID := w.Enqueue(2, "patient/", nil)
 	harness.Receive(w.T, calls)
-	other := w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(2), Name: "patient", Configuration: worker.Configuration})
-	harness.Must(w.T, other.Callback(failed, 404))
-	w.WaitForCallState(failed, "Dead")
+	secondWorker := w.StartWorker(dialin.Config{
+		URL: w.RoundRobinURLs(2), Name: "patient", Configuration: worker.Configuration,
+	})
+	harness.Must(w.T, secondWorker.Callback(failedCallID, 404))
+	w.WaitForCallState(failedCallID, "Dead")
 }
 
 func testWorkerLargeBodies(w harness.WorkerCluster) {
-	waits := make(chan *dialin.Exchange, 1)
-	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
-		switch x.Path {
+	waitingExchanges := make(chan *dialin.Exchange, 1)
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bulk", Sync: func(exchange *dialin.Exchange) {
+		switch exchange.Path {
 		case "wait":
-			waits <- x
-			<-x.Cancelled
+			waitingExchanges <- exchange
+			<-exchange.Cancelled
 		case "early":
-			x.Start(403, "{}")
+			exchange.Start(403, "{}")
 		default:
-			body, _ := io.ReadAll(x)
-			_, _ = x.Write(body)
+			body, _ := io.ReadAll(exchange)
+			_, _ = exchange.Write(body)
 		}
 	}})
 	body, _ := io.ReadAll(harness.NewPatternReader(10_000_000))
@@ -200,14 +203,14 @@ func testWorkerLargeBodies(w harness.WorkerCluster) {
 	wg.Wait()
 	for edge := range 2 {
 		address := strings.TrimPrefix(w.Cluster.URL(edge), "http://")
-		unfinished := "POST /function/bulk/early HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nabc"
-		if status := harness.SendRawRequest(w.T, address, unfinished); status != 403 {
+		incompleteRequest := "POST /function/bulk/early HTTP/1.1\r\nHost: localhost\r\nContent-Length: 100000\r\n\r\nabc"
+		if status := harness.SendRawRequest(w.T, address, incompleteRequest); status != 403 {
 			w.T.Errorf("edge %d: a response before the end of the body is %d", edge, status)
 		}
 		caller := harness.DialRaw(w.T, address, "GET /function/bulk/wait HTTP/1.1\r\nHost: localhost\r\n\r\n")
-		x := harness.Receive(w.T, waits)
+		exchange := harness.Receive(w.T, waitingExchanges)
 		_ = caller.Close()
-		harness.Receive(w.T, x.Cancelled)
+		harness.Receive(w.T, exchange.Cancelled)
 	}
 }
 
@@ -216,23 +219,23 @@ func testWorkerLargeBodies(w harness.WorkerCluster) {
 func testWorkerBrokenResponses(w harness.WorkerCluster) {
 	w.StartWorker(dialin.Config{
 		URL: w.RoundRobinURLs(0), Name: "shaky", Configuration: harness.WorkerConfig(`{"DefaultSync":{"HttpTimeout":3}}`),
-		Sync: func(x *dialin.Exchange) {
-			x.Mute = true
-			switch x.Path {
+		Sync: func(exchange *dialin.Exchange) {
+			exchange.Mute = true
+			switch exchange.Path {
 			case "falls-silent":
-				_, _ = x.Write([]byte("a"))
+				_, _ = exchange.Write([]byte("a"))
 			case "gives-up-late":
-				_, _ = x.Write([]byte("a"))
-				_ = x.Send(0x30, nil)
+				_, _ = exchange.Write([]byte("a"))
+				_ = exchange.Send(0x30, nil)
 			case "short":
-				x.Start(200, `{"Content-Length":["5"]}`)
-				_, _ = x.Write([]byte("a"))
-				x.Mute = false
+				exchange.Start(200, `{"Content-Length":["5"]}`)
+				_, _ = exchange.Write([]byte("a"))
+				exchange.Mute = false
 			case "gives-up":
-				_ = x.Send(0x30, nil)
+				_ = exchange.Send(0x30, nil)
 			case "splits":
-				x.Start(200, `{"A":["b\r\nSet-Cookie: c"]}`)
-				x.Mute = false
+				exchange.Start(200, `{"A":["b\r\nSet-Cookie: c"]}`)
+				exchange.Mute = false
 			}
 		},
 	})

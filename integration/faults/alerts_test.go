@@ -35,29 +35,30 @@ type prometheus struct {
 func startPrometheus(t *testing.T, c *cluster.Cluster) *prometheus {
 	t.Helper()
 	program, dir := harness.RequirePrometheusTool(t, "prometheus"), t.TempDir()
-	write := func(name, from string, change ...string) {
-		text, err := os.ReadFile(from)
+	copyWithReplacements := func(name, sourcePath string, replacements ...string) {
+		text, err := os.ReadFile(sourcePath)
 		if err != nil {
 			t.Fatal(err)
 		}
-		changed := strings.NewReplacer(change...).Replace(string(text))
-		for i := 0; i < len(change); i += 2 {
-			if !strings.Contains(string(text), change[i]) {
-				t.Fatalf("%s has no %q any more", from, change[i])
+		replacedText := strings.NewReplacer(replacements...).Replace(string(text))
+		for i := 0; i < len(replacements); i += 2 {
+			if !strings.Contains(string(text), replacements[i]) {
+				t.Fatalf("%s has no %q any more", sourcePath, replacements[i])
 			}
 		}
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(changed), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(replacedText), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	write("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
-	write("prometheus.yaml", "../../deploy/prometheus/laptop.yaml", "15s", "1s", "../../.slimfaas/local", c.State)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	copyWithReplacements("slimfaas-rules.yaml", alertRulesFile, "for: 10s", "for: 1s", "> 120", "> 2", "> 300", "> 5")
+	copyWithReplacements("prometheus.yaml", "../../deploy/prometheus/laptop.yaml", "15s", "1s",
+		"../../.slimfaas/local", c.State)
+	freePortListener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := free.Addr().String()
-	_ = free.Close()
+	address := freePortListener.Addr().String()
+	_ = freePortListener.Close()
 	cmd := exec.Command(program, "--config.file="+filepath.Join(dir, "prometheus.yaml"),
 		"--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+address)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -167,24 +168,25 @@ func requiredQueries(t *testing.T) map[string]string {
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	all := map[string]string{}
-	grafana := strings.NewReplacer("$namespace", ".*", "$function", ".*", "$__rate_interval", "20s", " or vector(0)", "")
+	sourceByQuery := map[string]string{}
+	variableReplacer := strings.NewReplacer("$namespace", ".*", "$function", ".*", "$__rate_interval", "20s",
+		" or vector(0)", "")
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
-			all[grafana.Replace(target.Expr)] = p.Title
+			sourceByQuery[variableReplacer.Replace(target.Expr)] = p.Title
 		}
 	}
-	if len(all) < 20 {
-		t.Errorf("the Grafana dashboard has only %d queries", len(all))
+	if len(sourceByQuery) < 20 {
+		t.Errorf("the Grafana dashboard has only %d queries", len(sourceByQuery))
 	}
 	text, err = os.ReadFile(alertRulesFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, series := range regexp.MustCompile(`\bslimfaas_\w+`).FindAllString(string(text), -1) {
-		all[series] = alertRulesFile
+		sourceByQuery[series] = alertRulesFile
 	}
-	return all
+	return sourceByQuery
 }
 
 // This test runs a stack under a real Prometheus. No alert may fire at first. Then it causes one fault after
@@ -218,7 +220,7 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 		}
 		return nil
 	}
-	traffic := func(status int) error {
+	sendTraffic := func(status int) error {
 		harness.Sleep(200 * time.Millisecond)
 		return errors.Join(
 			call("GET", fmt.Sprintf("/function/works/sync?status=%d", status), status),
@@ -227,7 +229,7 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	}
 
 	c.Eventually(time.Minute, "all three programs were scraped successfully for eight seconds", func() error {
-		if err := traffic(200); err != nil {
+		if err := sendTraffic(200); err != nil {
 			return err
 		}
 		return p.checkHasData(`count(min_over_time(up[8s]) == 1 and count_over_time(up[8s]) >= 7) == 3`)
@@ -239,20 +241,20 @@ func TestGrafanaQueriesHaveDataAndAlertsFire(t *testing.T) {
 	}
 
 	c.Eventually(10*time.Second, "calls that fail, and one that waits", func() error {
-		return errors.Join(traffic(500), call("POST", "/async-function/stuck/", 202))
+		return errors.Join(sendTraffic(500), call("POST", "/async-function/stuck/", 202))
 	})
 	p.waitForAlert("SlimFaasDeadLetters works", "slimfaas dead-letters list works")
 	p.waitForAlert("SlimFaasFunctionDoesNotStart stuck", "slimfaas explain stuck")
 	p.waitForAlert("SlimFaasCallsWait stuck", "slimfaas explain stuck")
 
-	missing := requiredQueries(t)
+	queriesWithoutData := requiredQueries(t)
 	c.Eventually(30*time.Second, "every Grafana query and every series used by an alert has data", func() error {
-		errs := []error{traffic(500)}
-		for query, source := range missing {
+		errs := []error{sendTraffic(500)}
+		for query, source := range queriesWithoutData {
 			if err := p.checkHasData(query); err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", source, err))
 			} else {
-				delete(missing, query)
+				delete(queriesWithoutData, query)
 			}
 		}
 		return errors.Join(errs...)

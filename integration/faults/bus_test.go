@@ -43,11 +43,11 @@ func TestChaosB1BusOutage(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	rec := harness.NewRecords(t)
-	sleeper := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "600"}
+	longIdleTimeout := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "600"}
 	rounds := chaos.ChooseSize(2, 20)
 	functions := []harness.Function{{Name: "warm", Annotations: map[string]string{"ReplicasMin": "1"}}}
 	for i := range 2*rounds + 1 {
-		functions = append(functions, harness.Function{Name: fmt.Sprintf("cold%d", i), Annotations: sleeper})
+		functions = append(functions, harness.Function{Name: fmt.Sprintf("cold%d", i), Annotations: longIdleTimeout})
 	}
 	c, links := startWithBusLinks(t, rec.FunctionsYAML(functions...))
 	harness.WaitForReadyReplicas(c, "warm", 1)
@@ -68,9 +68,9 @@ func TestChaosB1BusOutage(t *testing.T) {
 		})
 		return time.Since(start)
 	}
-	var withBus, withoutBus []time.Duration
+	var latenciesWithBus, latenciesWithoutBus []time.Duration
 	for i := range rounds {
-		withBus = append(withBus, timeColdDelivery(i))
+		latenciesWithBus = append(latenciesWithBus, timeColdDelivery(i))
 	}
 
 	stop := make(chan struct{})
@@ -95,29 +95,30 @@ func TestChaosB1BusOutage(t *testing.T) {
 		})
 	}
 	links.Cut()
-	down := time.Now()
-	first := timeColdDelivery(2 * rounds) // table polling starts only after 3 s without a digest
-	harness.Sleep(time.Until(down.Add(3500 * time.Millisecond)))
+	cutAt := time.Now()
+	// edges poll the function table only after 3 s without bus messages
+	firstLatencyAfterCut := timeColdDelivery(2 * rounds)
+	harness.Sleep(time.Until(cutAt.Add(3500 * time.Millisecond)))
 	for i := range rounds {
-		withoutBus = append(withoutBus, timeColdDelivery(rounds+i))
+		latenciesWithoutBus = append(latenciesWithoutBus, timeColdDelivery(rounds+i))
 		// Vary the phase within the poll interval.
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, time.Second))
 	}
-	if chaos.IsFullSize { // outlast every session and digest timeout
-		harness.Sleep(time.Until(down.Add(5 * time.Minute * time.Duration(chaos.ChooseSize(100, 100)) / 100)))
+	if chaos.IsFullSize { // keep the bus down for longer than any timeout that depends on it
+		harness.Sleep(time.Until(cutAt.Add(5 * time.Minute * time.Duration(chaos.ChooseSize(100, 100)) / 100)))
 	}
 	links.Heal()
 	harness.Sleep(2 * time.Second)
 	close(stop)
 	wg.Wait()
 	t.Logf("%d warm calls in %v without the bus; from 202 to the function: with the bus %v, just cut %v, without %v",
-		calls.Load(), time.Since(down).Round(time.Second), withBus, first, withoutBus)
-	extraDelay := testkit.Percentile(withoutBus, 100) - testkit.Percentile(withBus, 50)
+		calls.Load(), time.Since(cutAt).Round(time.Second), latenciesWithBus, firstLatencyAfterCut, latenciesWithoutBus)
+	extraDelay := testkit.Percentile(latenciesWithoutBus, 100) - testkit.Percentile(latenciesWithBus, 50)
 	if limit := queuePollInterval + time.Second; extraDelay > limit { // allow a second for the function to start
 		t.Errorf("without the bus work was late by %v, want ≤ %v", extraDelay, limit)
 	}
-	if limit := queuePollInterval + 4*time.Second; first-testkit.Percentile(withBus, 50) > limit {
-		t.Errorf("right after the cut work was late by %v, want ≤ %v", first, limit)
+	if limit := queuePollInterval + 4*time.Second; firstLatencyAfterCut-testkit.Percentile(latenciesWithBus, 50) > limit {
+		t.Errorf("right after the cut work was late by %v, want ≤ %v", firstLatencyAfterCut, limit)
 	}
 	for i := range 2*rounds + 1 {
 		harness.WaitForEmptyQueue(c, fmt.Sprintf("cold%d", i), 20*time.Second)
@@ -156,8 +157,8 @@ func TestChaosB2UnreliableBus(t *testing.T) {
 	if report.Again > 0 {
 		t.Errorf("%d deliveries were repeated although no process died", report.Again)
 	}
-	if cut := rec.InterruptedRequests(t, "work"); len(cut) > 0 {
-		t.Errorf("%d calls were interrupted by a sleep", len(cut))
+	if interrupted := rec.InterruptedRequests(t, "work"); len(interrupted) > 0 {
+		t.Errorf("%d calls were interrupted by a sleep", len(interrupted))
 	}
 	t.Logf("%d messages lost, %d doubled, %d reordered", links.Lost.Load(), links.Doubled.Load(), links.Reordered.Load())
 	if links.Lost.Load() == 0 || links.Doubled.Load() == 0 || links.Reordered.Load() == 0 {
@@ -175,8 +176,8 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 	}
 	const subscribeAll = "SUB slimfaas.> 1\r\nSUB > 2\r\nPING\r\n"
 	for name, s := range map[string]struct {
-		port int
-		send string
+		port    int
+		payload string
 	}{
 		"no credentials": {ports["bus"], `CONNECT {"verbose":false,"protocol":1}` + "\r\n" + subscribeAll},
 		"wrong user":     {ports["bus"], `CONNECT {"user":"edge","pass":"edge"}` + "\r\n" + subscribeAll},
@@ -189,7 +190,7 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 		"route without a password": {ports["routes"], forgedRouteHandshake("", "")},
 		"route with a wrong one":   {ports["routes"], forgedRouteHandshake("routes", "guess")},
 	} {
-		checkBusRejects(t, name, s.port, s.send)
+		checkBusRejects(t, name, s.port, s.payload)
 	}
 	c.Eventually(5*time.Second, "the node has logged the rejections", func() error {
 		log := c.Log("queue-0")
@@ -205,7 +206,8 @@ func testBusRejectsUnauthenticatedPeers(t *testing.T, c *cluster.Cluster) {
 	harness.WaitForHealthyQueue(c, 5*time.Second)
 }
 
-// forgedRouteHandshake returns the NATS route protocol of a made-up server that subscribes to table digests.
+// forgedRouteHandshake returns the NATS server-to-server handshake of a made-up server that subscribes to
+// announcements of the function table.
 func forgedRouteHandshake(user, password string) string {
 	return fmt.Sprintf(
 		"CONNECT {\"echo\":true,\"verbose\":false,\"pedantic\":false,\"user\":%q,\"pass\":%q,\"tls_required\":false,\"name\":\"FORGED\",\"cluster\":\"slimfaas\",\"headers\":true,\"dynamic\":false}\r\n"+
@@ -244,40 +246,41 @@ func checkBusRejects(t *testing.T, name string, port int, send string) {
 	}
 }
 
-// Functions crash on a poison call, and edges are killed while they deliver calls. Interrupted calls must be
-// delivered again, and a poison call must become a dead letter after exactly its maximum number of attempts.
+// Functions crash on a poison call (one that kills the process each time), and edges are killed while they
+// deliver calls. Interrupted calls must be delivered again, and a poison call must become a dead letter after
+// exactly its maximum number of attempts.
 func TestChaosQ19ConsumersCrash(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	rec := harness.NewRecords(t)
-	policy := map[string]string{
+	annotations := map[string]string{
 		"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
 		"Configuration": `{"DefaultAsync":{"TimeoutRetries":[1,1],"HttpTimeout":30}}`,
 	}
 	c := cluster.Start(t, cluster.Options{
-		Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: policy},
-			harness.Function{Name: "poison", Annotations: policy}),
+		Edges: 2, Functions: rec.FunctionsYAML(harness.Function{Name: "work", Annotations: annotations},
+			harness.Function{Name: "poison", Annotations: annotations}),
 	})
 	harness.WaitForReadyReplicas(c, "work", 1)
 	harness.WaitForReadyReplicas(c, "poison", 1)
 	var ledger history.Ledger
-	poisoned := chaos.ChooseSize(2, 50)
+	poisonCallCount := chaos.ChooseSize(2, 50)
 	var ids []string
-	for i := range poisoned {
+	for i := range poisonCallCount {
 		a := harness.Enqueue(c, 1, "poison", fmt.Sprintf("%d-0", i), "&die=1&ms=20")
 		if a.Outcome != history.OK {
 			t.Fatalf("%+v", a)
 		}
 		ids = append(ids, a.ID)
 	}
-	deaths := chaos.ChooseSize(2, 50)
-	for i := range deaths {
+	killCount := chaos.ChooseSize(2, 50)
+	for i := range killCount {
 		for j := range 20 {
 			ledger.Add(harness.Enqueue(c, 1, "work", fmt.Sprintf("%d-%d", i, j), "&ms=400"))
 		}
-		before := len(rec.Requests(t, "work"))
+		requestsBefore := len(rec.Requests(t, "work"))
 		c.Eventually(45*time.Second, "calls are in flight", func() error { // restart backoff can reach 30 s
-			if len(rec.Requests(t, "work")) < before+1 && before < 20*(i+1) {
+			if len(rec.Requests(t, "work")) < requestsBefore+1 && requestsBefore < 20*(i+1) {
 				return harness.ErrConditionNotMet
 			}
 			return nil
@@ -291,13 +294,13 @@ func TestChaosQ19ConsumersCrash(t *testing.T) {
 		}
 	}
 	report := harness.CheckLedger(t, c, rec, "work", &ledger)
-	if maxRepeats := deaths * 8; report.Again > maxRepeats {
-		t.Errorf("%d deliveries were repeated after %d deaths, each with at most 8 in flight", report.Again, deaths)
+	if maxRepeats := killCount * 8; report.Again > maxRepeats {
+		t.Errorf("%d deliveries were repeated after %d deaths, each with at most 8 in flight", report.Again, killCount)
 	}
 	// Up to 30 s of backoff per crash.
-	counts := harness.WaitForEmptyQueue(c, "poison", time.Minute+time.Duration(poisoned)*30*time.Second)
-	if int(counts.Dead) != poisoned {
-		t.Errorf("of %d poison calls %+v", poisoned, counts)
+	counts := harness.WaitForEmptyQueue(c, "poison", time.Minute+time.Duration(poisonCallCount)*30*time.Second)
+	if int(counts.Dead) != poisonCallCount {
+		t.Errorf("of %d poison calls %+v", poisonCallCount, counts)
 	}
 	for i, id := range ids {
 		status, body, err := c.Get(1, "/async-calls/"+id)

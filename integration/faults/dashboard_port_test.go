@@ -20,31 +20,33 @@ func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 		Queues: 1, Edges: 2, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "shop"}),
 	})
 	// checkPublicPort checks which public address the dashboard reports for the function.
-	checkPublicPort := func(dashboard, public int) {
+	checkPublicPort := func(dashboardPort, publicPort int) {
 		t.Helper()
-		resp, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/activity/shop", dashboard))
+		resp, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/activity/shop", dashboardPort))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
 		var activity struct{ Public json.RawMessage }
 		err = json.NewDecoder(resp.Body).Decode(&activity)
-		if err != nil || string(activity.Public) != fmt.Sprintf(`{"Port":%d,"Host":"shop.localhost"}`, public) {
-			t.Errorf("port %d: %s, %v", dashboard, activity.Public, err)
+		if err != nil || string(activity.Public) != fmt.Sprintf(`{"Port":%d,"Host":"shop.localhost"}`, publicPort) {
+			t.Errorf("port %d: %s, %v", dashboardPort, activity.Public, err)
 		}
 	}
 	ports := c.Ports()
-	public := ports["edge-0"]["public"]
-	for n := range 2 {
-		_, header, _, err := c.Send(n, http.MethodGet, "/", http.Header{"Accept": {"text/html"}}, nil)
-		if to := header.Get("Location"); err != nil || to != fmt.Sprintf("http://127.0.0.1:%d/", public+n+10) {
-			t.Errorf("port %d leads to %q, %v", public+n, to, err)
+	publicPort := ports["edge-0"]["public"]
+	for edge := range 2 {
+		_, header, _, err := c.Send(edge, http.MethodGet, "/", http.Header{"Accept": {"text/html"}}, nil)
+		if location := header.Get("Location"); err != nil ||
+			location != fmt.Sprintf("http://127.0.0.1:%d/", publicPort+edge+10) {
+			t.Errorf("port %d leads to %q, %v", publicPort+edge, location, err)
 		}
-		checkPublicPort(public+n+10, public+n)
+		checkPublicPort(publicPort+edge+10, publicPort+edge)
 	}
-	open := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "open")
-	open.Dir, open.Env = harness.NewCLI(t, c).Dir, []string{"PATH="} // so that no browser is found
-	if out, err := open.CombinedOutput(); err != nil || string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", public+10) {
+	openCmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "open")
+	openCmd.Dir, openCmd.Env = harness.NewCLI(t, c).Dir, []string{"PATH="} // so that no browser is found
+	if out, err := openCmd.CombinedOutput(); err != nil ||
+		string(out) != fmt.Sprintf("http://127.0.0.1:%d/\n", publicPort+10) {
 		t.Errorf("slimfaas open: %s, %v", out, err)
 	}
 
@@ -56,6 +58,6 @@ func TestDashboardPortIsPublicPortPlusTen(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Run()
-	checkPublicPort(public+10, public)
-	checkPublicPort(oldPort, public)
+	checkPublicPort(publicPort+10, publicPort)
+	checkPublicPort(oldPort, publicPort)
 }

@@ -35,8 +35,10 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer bus.Close()
-	var reports, requests atomic.Int64
-	for subject, count := range map[string]*atomic.Int64{wire.SubjectLoad: &reports, wire.SubjectLoadAsk: &requests} {
+	var loadReports, loadRequests atomic.Int64
+	for subject, count := range map[string]*atomic.Int64{
+		wire.SubjectLoad: &loadReports, wire.SubjectLoadAsk: &loadRequests,
+	} {
 		if _, err := bus.Subscribe(subject, func([]byte, string) { count.Add(1) }); err != nil {
 			t.Fatal(err)
 		}
@@ -45,12 +47,12 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 		t.Fatalf("calling the function: %d, %v", status, err)
 	}
 	c.Eventually(time.Minute, "some reports of the edges", func() error {
-		if n := reports.Load(); n < 6 {
+		if n := loadReports.Load(); n < 6 {
 			return fmt.Errorf("%d reports were received", n)
 		}
 		return nil
 	})
-	if n := requests.Load(); n != 0 {
+	if n := loadRequests.Load(); n != 0 {
 		t.Errorf("edges requested dashboard data %d times although no dashboard is open", n)
 	}
 
@@ -60,17 +62,17 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 			return err
 		}
 		for i, viewer := range viewers {
-			if f := viewer.function("busy"); f.Calls < 1 || f.State != "Ready" {
-				return fmt.Errorf("edge-%d shows %+v", i, f)
+			if row := viewer.rowFor("busy"); row.Calls < 1 || row.State != "Ready" {
+				return fmt.Errorf("edge-%d shows %+v", i, row)
 			}
 		}
 		return nil
 	})
-	if requests.Load() == 0 {
+	if loadRequests.Load() == 0 {
 		t.Error("no request was seen on the bus, so this test subscribes to the wrong subject")
 	}
 
-	ctx, release := context.WithCancel(t.Context())
+	ctx, cancelLongCall := context.WithCancel(t.Context())
 	longCall, err := http.NewRequestWithContext(ctx, http.MethodGet, c.URL(1)+"/function/busy/?ms=600000", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -84,24 +86,24 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 	}()
 	c.Eventually(time.Minute, "both see the call in flight", func() error {
 		for i, viewer := range viewers {
-			if f := viewer.function("busy"); f.InFlight != 1 {
-				return fmt.Errorf("edge-%d shows %+v", i, f)
+			if row := viewer.rowFor("busy"); row.InFlight != 1 {
+				return fmt.Errorf("edge-%d shows %+v", i, row)
 			}
 		}
 		return nil
 	})
-	release()
+	cancelLongCall()
 	<-done
 	c.Eventually(time.Minute, "both dashboards agree on an idle function and its sleep time", func() error {
-		one, two := viewers[0].function("busy"), viewers[1].function("busy")
-		if one != two || one.InFlight != 0 || one.SleepsAt == 0 {
-			return fmt.Errorf("%+v and %+v", one, two)
+		row0, row1 := viewers[0].rowFor("busy"), viewers[1].rowFor("busy")
+		if row0 != row1 || row0.InFlight != 0 || row0.SleepsAt == 0 {
+			return fmt.Errorf("%+v and %+v", row0, row1)
 		}
 		return nil
 	})
 }
 
-// dashboardRow is the dashboard's data about one function.
+// dashboardRow is the dashboard's data about one function. Takes is its typical start time in milliseconds.
 type dashboardRow struct {
 	Name, State     string
 	InFlight        int
@@ -115,15 +117,15 @@ type dashboardViewer struct {
 	rows map[string]dashboardRow
 }
 
-func (v *dashboardViewer) function(name string) dashboardRow {
+func (v *dashboardViewer) rowFor(name string) dashboardRow {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.rows[name]
 }
 
-func openDashboard(t *testing.T, edge string) *dashboardViewer {
+func openDashboard(t *testing.T, edgeURL string) *dashboardViewer {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, edge+"/live", nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, edgeURL+"/live", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,8 +145,8 @@ func openDashboard(t *testing.T, edge string) *dashboardViewer {
 				continue
 			}
 			v.mu.Lock()
-			for _, f := range update.Functions {
-				v.rows[f.Name] = f
+			for _, row := range update.Functions {
+				v.rows[row.Name] = row
 			}
 			v.mu.Unlock()
 		}

@@ -18,25 +18,25 @@ import (
 func TestDataWritesReportFullDisk(t *testing.T) {
 	harness.LimitedParallel(t)
 	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
-	state, err := os.MkdirTemp("", "slimfaas-test-")
+	stateDir, err := os.MkdirTemp("", "slimfaas-test-")
 	harness.Must(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(state) })
-	dir := filepath.Join(state, "queue-0")
+	t.Cleanup(func() { _ = os.RemoveAll(stateDir) })
+	dir := filepath.Join(stateDir, "queue-0")
 	testkit.NewFragileDisk(t, dir)
-	c := cluster.Start(t, cluster.Options{State: state, Queues: 1, Functions: "  {}"})
+	c := cluster.Start(t, cluster.Options{State: stateDir, Queues: 1, Functions: "  {}"})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 	data.Expect("POST sets/kept", "x", http.StatusOK, harness.AnyBody)
 
 	filler, err := os.Create(filepath.Join(dir, "filler"))
 	harness.Must(t, err)
 	defer filler.Close()
-	size := int64(0)
+	fillerSize := int64(0)
 	c.Eventually(30*time.Second, "a write reports the full disk", func() error {
-		var space syscall.Statfs_t // the node frees its ballast file, so keep refilling to 98 %
-		harness.Must(t, syscall.Statfs(dir, &space))
-		if more := (int64(space.Bavail) - int64(space.Blocks)/50) * space.Bsize; more > 0 {
-			size += more
-			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, size))
+		var fsStats syscall.Statfs_t // the node frees its reserved space when the disk is full, so refill to 98 %
+		harness.Must(t, syscall.Statfs(dir, &fsStats))
+		if bytesToFill := (int64(fsStats.Bavail) - int64(fsStats.Blocks)/50) * fsStats.Bsize; bytesToFill > 0 {
+			fillerSize += bytesToFill
+			harness.Must(t, syscall.Fallocate(int(filler.Fd()), 0, 0, fillerSize))
 		}
 		if got := data.Do("DELETE sets/other", ""); !strings.Contains(got.Body, "the disk of the queue node queue-0 is") {
 			return fmt.Errorf("%w: %v", harness.ErrConditionNotMet, got)

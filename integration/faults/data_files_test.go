@@ -30,8 +30,8 @@ func TestFileTransfers(t *testing.T) {
 	})
 }
 
-// The leader keeps a replaced version for 10 s if it expects a download. Neither HEAD nor a range request may
-// trigger that.
+// The queue leader keeps the old version of a replaced file for 10 s if it expects a download of it to
+// continue. Neither HEAD nor a range request may cause a version to be kept.
 func testReplacedVersionsAreFreed(data harness.DataClient) {
 	const size, versions = 300_000, 160
 	content := harness.RandomContent(size)
@@ -81,12 +81,12 @@ func testInvalidIDErrorsStateTheRule(data harness.DataClient) {
 }
 
 func testFilesKeepContentEncoding(data harness.DataClient) {
-	const plain = "Content-Type: text/plain"
+	const textPlainHeader = "Content-Type: text/plain"
 	for _, size := range []int{100, 600_000} {
 		content := harness.RandomContent(size)
-		packed := harness.Gzipped(content)
-		data.Expect("PUT files/packed", packed, 200, "packed", plain, "Content-Encoding: gzip")
-		data.ExpectEncoding("packed", packed, "gzip")
+		compressed := harness.Gzipped(content)
+		data.Expect("PUT files/packed", compressed, 200, "packed", textPlainHeader, "Content-Encoding: gzip")
+		data.ExpectEncoding("packed", compressed, "gzip")
 		data.Expect("GET files/packed", "", 416, "none of them", "Range: bytes=9999999-")
 		if _, err := exec.LookPath("curl"); err == nil {
 			url := data.Cluster.URL(data.Edge) + "/data/files/packed"
@@ -96,20 +96,21 @@ func testFilesKeepContentEncoding(data harness.DataClient) {
 			}
 		}
 	}
-	data.Expect("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: gzip", "Content-Encoding: br")
+	data.Expect("PUT files/packed", "bytes", 200, "packed", textPlainHeader, "Content-Encoding: gzip",
+		"Content-Encoding: br")
 	data.ExpectEncoding("packed", "bytes", "gzip, br")
-	data.Expect("PUT files/packed", "bytes", 200, "packed", plain, "Content-Encoding: identity")
+	data.Expect("PUT files/packed", "bytes", 200, "packed", textPlainHeader, "Content-Encoding: identity")
 	data.ExpectEncoding("packed", "bytes", "")
 	data.Expect("PUT files/packed", "bytes", 400, "Content-Encoding is a list", `Content-Encoding: "gzip"`)
 }
 
 func testCounterOptions(data harness.DataClient) {
-	expiry := func() string { return data.Expect("GET sets?prefix=window", "", 200, harness.AnyBody).Body }
+	listWithExpiry := func() string { return data.Expect("GET sets?prefix=window", "", 200, harness.AnyBody).Body }
 	data.Expect("POST sets/window/incr?ttl=600000&ttlMode=create", "", 200, "1", "Idempotency-Key: a")
-	created := expiry()
+	listAtCreation := listWithExpiry()
 	data.Expect("POST sets/window/incrby?by=2&ttl=900000&ttlMode=create", "", 200, "3")
-	if got := expiry(); got != created || strings.Contains(got, ":-1") {
-		data.T.Errorf("the counter was created as %s, and is now %s", created, got)
+	if got := listWithExpiry(); got != listAtCreation || strings.Contains(got, ":-1") {
+		data.T.Errorf("the counter was created as %s, and is now %s", listAtCreation, got)
 	}
 	data.Expect("POST sets/window/incr?ttl=600000", "", 422, harness.AnyBody, "Idempotency-Key: a")
 	data.Expect("POST sets/window/incr?ttl=1&ttlMode=reset", "", 200, "4")

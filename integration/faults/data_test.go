@@ -20,14 +20,14 @@ import (
 	"github.com/slimfaas/slimfaas/integration/history"
 )
 
-const dataEdges = 3
+const dataEdgeCount = 3
 
 // TestChaosData injects queue faults while callers use values and files through three edges.
 func TestChaosData(t *testing.T) {
 	harness.LimitedParallel(t)
 	network := cluster.NewRaftNet(t, 3)
 	c := cluster.New(t, cluster.Options{
-		Edges: dataEdges, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
+		Edges: dataEdgeCount, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
 		Prelude: map[string]string{"queue": network.Prelude()},
 	})
 	network.Attach(c)
@@ -44,11 +44,10 @@ func TestChaosData(t *testing.T) {
 	c.WaitForAgreement(30 * time.Second)
 }
 
-// writeUntilCertain retries a write under one idempotency key until its outcome is known. done is false if
-// the write was not executed.
+// writeUntilCertain retries a write under one idempotency key until its outcome is known.
 func writeUntilCertain(
 	data harness.DataClient, request, body, key string, headers ...string,
-) (got harness.DataResponse, done bool) {
+) (got harness.DataResponse, wasExecuted bool) {
 	wasUnknown := false
 	for start := time.Now(); time.Since(start) < time.Minute; harness.Sleep(20 * time.Millisecond) {
 		got = data.Do(request, body, append(headers, "Idempotency-Key: "+key)...)
@@ -64,8 +63,9 @@ func writeUntilCertain(
 }
 
 // randomAccess sends one random request to a value, records it, and reports whether its outcome is unknown.
-// seen holds the ETags that this client knows.
-func randomAccess(data harness.DataClient, values *history.Values, seen map[string]uint64, keyed bool) (unknown bool) {
+func randomAccess(
+	data harness.DataClient, values *history.Values, knownETags map[string]uint64, useIdempotencyKey bool,
+) (outcomeUnknown bool) {
 	id := fmt.Sprint("order-", rand.IntN(20))
 	a := history.Access{Verb: history.Verb(rand.IntN(5))}
 	request, headers := "POST sets/"+id, []string(nil)
@@ -77,7 +77,7 @@ func randomAccess(data harness.DataClient, values *history.Values, seen map[stri
 	case history.Delete:
 		request = "DELETE sets/" + id
 	case history.Swap:
-		a.IfMatch = max(seen[id], 1)
+		a.IfMatch = max(knownETags[id], 1)
 		headers = []string{fmt.Sprintf(`If-Match: "%d"`, a.IfMatch)}
 		fallthrough
 	case history.Put:
@@ -85,7 +85,7 @@ func randomAccess(data harness.DataClient, values *history.Values, seen map[stri
 	}
 	start := time.Now()
 	var got harness.DataResponse
-	if keyed && a.Verb != history.Get {
+	if useIdempotencyKey && a.Verb != history.Get {
 		got, _ = writeUntilCertain(data, request, a.Value, strconv.FormatUint(rand.Uint64(), 36), headers...)
 	} else {
 		got = data.Do(request, a.Value, headers...)
@@ -97,7 +97,7 @@ func randomAccess(data harness.DataClient, values *history.Values, seen map[stri
 	case !slices.Contains([]int{200, 204, 404, 412}, got.Status):
 		data.T.Errorf("%s: %v", request, got)
 	default:
-		a.Status, a.ETag, seen[id] = got.Status, got.ETag(), got.ETag()
+		a.Status, a.ETag, knownETags[id] = got.Status, got.ETag(), got.ETag()
 		if got.Status == http.StatusOK && (a.Verb == history.Get || a.Verb == history.Count) {
 			a.Value = got.Body
 		}
@@ -111,28 +111,28 @@ func randomAccess(data harness.DataClient, values *history.Values, seen map[stri
 func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.RaftNet) {
 	chaos := harness.NewChaos(t)
 	values, increments := history.NewValues(), int64(chaos.ChooseSize(1500, 100_000))
-	faultPhase, done := context.WithCancel(t.Context())
+	faultPhase, endFaultPhase := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	defer clients.Wait()
-	defer done()
-	var requests, unknowns, started atomic.Int64
+	defer endFaultPhase()
+	var requests, unknownOutcomes, incrementsStarted atomic.Int64
 	interval := time.Duration(chaos.ChooseSize(200, 50)) * time.Millisecond
 	for client := range 64 {
-		data, seen := harness.DataClient{T: t, Cluster: c, Edge: client % dataEdges}, map[string]uint64{}
+		data, knownETags := harness.DataClient{T: t, Cluster: c, Edge: client % dataEdgeCount}, map[string]uint64{}
 		clients.Go(func() {
 			for ; faultPhase.Err() == nil; harness.Sleep(rand.N(2 * interval)) {
 				requests.Add(1)
-				if randomAccess(data, values, seen, client%2 == 0) {
-					unknowns.Add(1)
+				if randomAccess(data, values, knownETags, client%2 == 0) {
+					unknownOutcomes.Add(1)
 				}
 			}
 		})
 		clients.Go(func() {
-			for number := started.Add(1); number <= increments && !t.Failed(); number = started.Add(1) {
-				for counted := false; !counted && !t.Failed(); {
+			for number := incrementsStarted.Add(1); number <= increments && !t.Failed(); number = incrementsStarted.Add(1) {
+				for wasExecuted := false; !wasExecuted && !t.Failed(); {
 					var got harness.DataResponse
-					got, counted = writeUntilCertain(data, "POST sets/counted/incr", "", fmt.Sprint(number))
-					if counted && got.Status != 200 {
+					got, wasExecuted = writeUntilCertain(data, "POST sets/counted/incr", "", fmt.Sprint(number))
+					if wasExecuted && got.Status != 200 {
 						t.Errorf("increment %d: %v", number, got)
 					}
 				}
@@ -159,11 +159,11 @@ func testDataIsLinearizable(t *testing.T, c *cluster.Cluster, network *cluster.R
 		}
 	}
 	harness.WaitForHealthyQueue(c, time.Minute)
-	during := min(started.Load(), increments)
-	done()
+	incrementsDuringFaults := min(incrementsStarted.Load(), increments)
+	endFaultPhase()
 	clients.Wait()
 	t.Logf("figure data: %d requests, %d of unknown outcome; %d of %d increments began during the faults",
-		requests.Load(), unknowns.Load(), during, increments)
+		requests.Load(), unknownOutcomes.Load(), incrementsDuringFaults, increments)
 	harness.DataClient{T: t, Cluster: c, Edge: 0}.Expect("GET sets/counted", "", 200, fmt.Sprint(increments))
 	if err := values.Linearizable(); err != nil {
 		t.Error(err)
@@ -177,33 +177,34 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 	type lease struct {
 		etag                   uint64
 		requestedAt, grantedAt time.Time
-		releases               bool
+		isReleasedEarly        bool
 	}
-	var mu sync.Mutex // guards leases and lastRejected
+	var mu sync.Mutex // guards leases and lastRejectedAt
 	var leases []lease
-	lastRejected := map[uint64]time.Time{} // by holder's ETag: when the last rejected request was sent
-	want := harness.NewChaos(t).ChooseSize(9, 150)
+	lastRejectedAt := map[uint64]time.Time{} // by holder's ETag: when the last rejected request was sent
+	wantLeases := harness.NewChaos(t).ChooseSize(9, 150)
 	var holders sync.WaitGroup
 	for holder := range 6 {
-		data := harness.DataClient{T: t, Cluster: c, Edge: holder % dataEdges}
+		data := harness.DataClient{T: t, Cluster: c, Edge: holder % dataEdgeCount}
 		holders.Go(func() {
-			for more := true; more && !t.Failed(); harness.Sleep(20 * time.Millisecond) {
-				asked := time.Now()
+			for needMoreLeases := true; needMoreLeases && !t.Failed(); harness.Sleep(20 * time.Millisecond) {
+				requestedAt := time.Now()
 				got, _ := writeUntilCertain(data, "POST sets/lock?ttl=300", "", fmt.Sprint(rand.Uint64()), "If-None-Match: *")
 				mu.Lock()
-				fate := len(leases) % 3
-				more = len(leases) < want
+				holderBehavior := len(leases) % 3 // 0 releases at once, 1 after the TTL, 2 never
+				needMoreLeases = len(leases) < wantLeases
 				if got.Status == http.StatusOK {
-					leases = append(leases, lease{got.ETag(), asked, time.Now(), fate == 0})
-				} else if asked.After(lastRejected[got.ETag()]) {
-					lastRejected[got.ETag()] = asked
+					leases = append(leases, lease{got.ETag(), requestedAt, time.Now(), holderBehavior == 0})
+				} else if requestedAt.After(lastRejectedAt[got.ETag()]) {
+					lastRejectedAt[got.ETag()] = requestedAt
 				}
 				mu.Unlock()
-				if got.Status != http.StatusOK || fate == 2 {
+				if got.Status != http.StatusOK || holderBehavior == 2 {
 					continue
 				}
-				harness.Sleep(time.Duration(fate) * 2 * ttl)
-				if late := data.Do("DELETE sets/lock", "", "If-Match: "+got.Header.Get("ETag")); fate == 1 && late.Status == 204 {
+				harness.Sleep(time.Duration(holderBehavior) * 2 * ttl)
+				if deleteResponse := data.Do("DELETE sets/lock", "", "If-Match: "+got.Header.Get("ETag")); holderBehavior == 1 &&
+					deleteResponse.Status == 204 {
 					t.Errorf("a holder has released the lock %v after its expiry", ttl)
 				}
 			}
@@ -211,30 +212,32 @@ func testLockIsExclusive(t *testing.T, c *cluster.Cluster) {
 	}
 	holders.Wait()
 	slices.SortFunc(leases, func(a, b lease) int { return int(a.etag) - int(b.etag) })
-	var latest time.Duration
-	for i, now := range leases[1:] {
-		before := leases[i]
-		if now.etag == before.etag || now.grantedAt.Before(before.requestedAt) ||
-			!before.releases && now.grantedAt.Before(before.requestedAt.Add(ttl-time.Millisecond)) {
-			t.Errorf("%+v got the lock while %+v had it", now, before)
+	var maxExpiryDelay time.Duration
+	for i, current := range leases[1:] {
+		previous := leases[i]
+		if current.etag == previous.etag || current.grantedAt.Before(previous.requestedAt) ||
+			!previous.isReleasedEarly && current.grantedAt.Before(previous.requestedAt.Add(ttl-time.Millisecond)) {
+			t.Errorf("%+v got the lock while %+v had it", current, previous)
 		}
-		latest = max(latest, lastRejected[before.etag].Sub(before.grantedAt.Add(ttl)))
+		maxExpiryDelay = max(maxExpiryDelay, lastRejectedAt[previous.etag].Sub(previous.grantedAt.Add(ttl)))
 	}
-	t.Logf("figure lock: %d holders; the last refused request was sent %v after an expiry", len(leases), latest)
-	if latest > time.Second {
-		t.Errorf("the lock was still held %v after its expiry", latest)
+	t.Logf("figure lock: %d holders; the last refused request was sent %v after an expiry", len(leases), maxExpiryDelay)
+	if maxExpiryDelay > time.Second {
+		t.Errorf("the lock was still held %v after its expiry", maxExpiryDelay)
 	}
 }
 
 // testDownloadSurvivesReplaceAndFailover replaces a file and kills the leader during a download of that file.
 // A pending long poll must survive too.
 func testDownloadSurvivesReplaceAndFailover(data harness.DataClient) {
-	old := harness.RandomBody{Key: "read", Size: 24 << 20, Seed: 1}
-	data.MustPutFile(old, old.Size, "")
+	oldVersion := harness.RandomBody{Key: "read", Size: 24 << 20, Seed: 1}
+	data.MustPutFile(oldVersion, oldVersion.Size, "")
 	first := data.Expect("POST sets/awaited", "first", 200, harness.AnyBody)
-	waited := make(chan harness.DataResponse, 1)
-	go func() { waited <- data.Do("GET sets/awaited?wait=60s", "", "If-None-Match: "+first.Header.Get("ETag")) }()
-	data.ExpectFile(old, func() {
+	pollResponse := make(chan harness.DataResponse, 1)
+	go func() {
+		pollResponse <- data.Do("GET sets/awaited?wait=60s", "", "If-None-Match: "+first.Header.Get("ETag"))
+	}()
+	data.ExpectFile(oldVersion, func() {
 		data.Expect("POST files?id=read", "new", 200, "read")
 		data.Cluster.Kill(harness.WaitForHealthyQueue(data.Cluster, time.Minute).GetLeader())
 		harness.WaitForHealthyQueue(data.Cluster, time.Minute)
@@ -242,7 +245,7 @@ func testDownloadSurvivesReplaceAndFailover(data harness.DataClient) {
 	data.Expect("GET files/read", "", 200, "new")
 	data.Expect("POST sets/awaited", "second", 200, harness.AnyBody, "Idempotency-Key: second")
 	// If the election takes more than 2 s on a busy machine, the response is 503.
-	if got := <-waited; got.Body != "second" && got.Status != http.StatusServiceUnavailable {
+	if got := <-pollResponse; got.Body != "second" && got.Status != http.StatusServiceUnavailable {
 		data.T.Errorf("the waiter got %v", got)
 	}
 }
@@ -256,11 +259,11 @@ func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
 			resumes = append(resumes, data.Cluster.Pause(node))
 		}
 	}
-	var asking sync.WaitGroup
+	var requests sync.WaitGroup
 	for _, request := range []string{"GET sets/old", "GET sets", "GET files/read", "POST sets/old/incr"} {
-		asking.Go(func() { data.Expect(request, "", 503, "SlimData is unavailable") })
+		requests.Go(func() { data.Expect(request, "", 503, "SlimData is unavailable") })
 	}
-	asking.Wait()
+	requests.Wait()
 	for _, resume := range resumes {
 		resume()
 	}
@@ -271,7 +274,7 @@ func testNoStaleReadsWithoutQuorum(data harness.DataClient) {
 // Every acknowledged write must still be there.
 func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
-	values, files, largest := chaos.ChooseSize(100, 1000), chaos.ChooseSize(3, 20), int64(chaos.ChooseSize(3, 50))
+	values, files, maxFileMB := chaos.ChooseSize(100, 1000), chaos.ChooseSize(3, 20), int64(chaos.ChooseSize(3, 50))
 	var outcomes sync.Map // RandomBody → whether it was acknowledged; unknown outcomes are omitted
 	var writers sync.WaitGroup
 	write := func(
@@ -282,7 +285,7 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		writers.Go(func() {
 			for i, acknowledged := 0, 0; acknowledged < count && !t.Failed(); i++ {
 				b := harness.RandomBody{Key: fmt.Sprintf("%s-%d", table, i), Size: size(acknowledged), Seed: uint64(i)}
-				got := put(harness.DataClient{T: t, Cluster: c, Edge: i % dataEdges}, b)
+				got := put(harness.DataClient{T: t, Cluster: c, Edge: i % dataEdgeCount}, b)
 				if !got.OutcomeUnknown() {
 					outcomes.Store(b, got.Status == http.StatusOK)
 				}
@@ -293,7 +296,7 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 			}
 		})
 	}
-	write("file", files, func(i int) int64 { return 1e6 + (largest-1)*1e6*int64(i)/int64(files-1) },
+	write("file", files, func(i int) int64 { return 1e6 + (maxFileMB-1)*1e6*int64(i)/int64(files-1) },
 		func(data harness.DataClient, b harness.RandomBody) harness.DataResponse {
 			return data.PutFile(b, b.Size, "")
 		})
@@ -301,8 +304,8 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		func(data harness.DataClient, b harness.RandomBody) harness.DataResponse {
 			return data.Do("POST sets/"+b.Key, b.Text())
 		})
-	written := make(chan struct{})
-	go func() { writers.Wait(); close(written) }()
+	writersDone := make(chan struct{})
+	go func() { writers.Wait(); close(writersDone) }()
 	kills := 0
 	for finished := false; !finished; kills++ {
 		victim := harness.WaitForHealthyQueue(c, time.Minute).GetLeader()
@@ -311,24 +314,24 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 		}
 		c.Kill(victim)
 		select {
-		case <-written:
+		case <-writersDone:
 			finished = true
 		case <-time.After(3 * time.Second):
 		}
 	}
 	harness.WaitForHealthyQueue(c, time.Minute)
-	before := c.WaitForAgreement(time.Minute)[0].Applied
+	indexBeforeKill := c.WaitForAgreement(time.Minute)[0].Applied
 	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(time.Minute, "the queue is back", func() error {
-		if info, err := c.LeaderView(); err != nil || float64(info.GetCommitIndex()) <= before {
+		if info, err := c.LeaderView(); err != nil || float64(info.GetCommitIndex()) <= indexBeforeKill {
 			return fmt.Errorf("%v: %w", info, harness.ErrConditionNotMet)
 		}
 		return nil
 	})
-	refused := 0
+	rejectedCount := 0
 	for key, acknowledged := range outcomes.Range {
 		b, isFile := key.(harness.RandomBody), strings.HasPrefix(key.(harness.RandomBody).Key, "file")
-		for edge := range dataEdges {
+		for edge := range dataEdgeCount {
 			switch data := (harness.DataClient{T: t, Cluster: c, Edge: edge}); {
 			case acknowledged == false && isFile:
 				data.Expect("GET files/"+b.Key, "", 404, harness.AnyBody)
@@ -341,10 +344,11 @@ func testDataSurvivesKillOfAllNodes(t *testing.T, c *cluster.Cluster) {
 			}
 		}
 		if acknowledged == false {
-			refused++
+			rejectedCount++
 		}
 	}
-	t.Logf("figure data: %d values and %d files under %d kills; %d writes were refused", values, files, kills, refused)
+	t.Logf("figure data: %d values and %d files under %d kills; %d writes were refused",
+		values, files, kills, rejectedCount)
 }
 
 // Files that expire after seconds and uploads that are abandoned must not use up storage.
@@ -361,24 +365,24 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 	})
 	data := harness.DataClient{T: t, Cluster: c, Edge: 0}
 
-	abandoning := harness.DataClient{T: t, Cluster: c, Edge: 1}
+	abandoningClient := harness.DataClient{T: t, Cluster: c, Edge: 1}
 	for i := range chaos.ChooseSize(100, 10_000) {
-		abandoning.StartPartialUpload(fmt.Sprint("left-", i), 300<<10)
+		abandoningClient.StartPartialUpload(fmt.Sprint("left-", i), 300<<10)
 		if i == 10 {
 			data.WaitForUsedBytes(time.Minute, 256<<10, float64(capacity))
 		}
 	}
 	harness.LargeBodyClient{T: t, Cluster: c}.Submit(1,
 		harness.RandomBody{Key: "beside", Size: 3 << 20, Seed: 1}, 3<<20, "")
-	abandoning.Expect("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
-	abandoning.ExpectList("GET files", "")
+	abandoningClient.Expect("POST sets/beside?ttl=1", "x", 200, harness.AnyBody)
+	abandoningClient.ExpectList("GET files", "")
 	c.Kill("edge-1") // so that the edge cannot discard the parts itself
-	killed := time.Now()
+	killedAt := time.Now()
 	data.WaitForUsedBytes(time.Minute, 0, 0)
-	t.Logf("figure files: the parts of a dead edge were gone after %v", time.Since(killed).Round(time.Second))
+	t.Logf("figure files: the parts of a dead edge were gone after %v", time.Since(killedAt).Round(time.Second))
 
 	size, files := int64(capacity/16), chaos.ChooseSize(48, 250)
-	largest, retries := int64(0), 0
+	maxDirBytes, retries := int64(0), 0
 	for i := 0; i < files && !t.Failed(); {
 		b := harness.RandomBody{Key: fmt.Sprint("passes-", i), Size: size, Seed: uint64(i)}
 		switch got := data.PutFile(b, size, fmt.Sprint("&ttl=", chaos.ChooseSize(500, 3000))); got.Status {
@@ -394,14 +398,14 @@ func TestChaosExpiredAndAbandonedFilesFreeSpace(t *testing.T) {
 			t.Fatalf("file %d: %v", i, got)
 		}
 		for _, node := range c.Queues() {
-			largest = max(largest, dirSize(filepath.Join(c.State, node)))
+			maxDirBytes = max(maxDirBytes, dirSize(filepath.Join(c.State, node)))
 		}
 	}
 	data.WaitForUsedBytes(time.Minute, 0, 0)
 	t.Logf("figure files: %d MB passed through %d MB, with %d waits; the largest directory had %d MB",
-		size*int64(files)/1e6, capacity/1e6, retries, largest/1e6)
-	if largest > 1500e6 {
-		t.Errorf("a node's directory had %d bytes", largest)
+		size*int64(files)/1e6, capacity/1e6, retries, maxDirBytes/1e6)
+	if maxDirBytes > 1500e6 {
+		t.Errorf("a node's directory had %d bytes", maxDirBytes)
 	}
 	// A small run does not fill the log, so check page reuse through the size of the state file.
 	if used := harness.QueueNodeMetric(t, c, "queue-0",

@@ -17,26 +17,28 @@ import (
 func TestChaosDependenciesStopAfterTheirDependents(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	const pairs = 20
-	recordExit := map[string]string{"RECORD_END": "1"}
+	const pairCount = 20
+	recordExitEnv := map[string]string{"RECORD_END": "1"}
 	rounds := chaos.ChooseSize(1, 5)
-	idle := func() string { return strconv.Itoa(1 + chaos.IntN(8)) }
+	randomIdleTimeout := func() string { return strconv.Itoa(1 + chaos.IntN(8)) }
 	var functions []harness.Function
-	for i := range pairs {
-		app := map[string]string{"DependsOn": fmt.Sprintf("db-%d", i), "TimeoutSecondBeforeSetReplicasMin": idle()}
+	for i := range pairCount {
+		app := map[string]string{
+			"DependsOn": fmt.Sprintf("db-%d", i), "TimeoutSecondBeforeSetReplicasMin": randomIdleTimeout(),
+		}
 		if i == 0 {
 			app["ReplicasMin"] = "1" // always on, although its database is allowed to sleep
 		}
-		db := map[string]string{"TimeoutSecondBeforeSetReplicasMin": idle()}
+		db := map[string]string{"TimeoutSecondBeforeSetReplicasMin": randomIdleTimeout()}
 		functions = append(functions,
-			harness.Function{Name: fmt.Sprintf("app-%d", i), Annotations: app, Env: recordExit}, harness.Function{
-				Name: fmt.Sprintf("db-%d", i), Annotations: db, Env: recordExit,
+			harness.Function{Name: fmt.Sprintf("app-%d", i), Annotations: app, Env: recordExitEnv}, harness.Function{
+				Name: fmt.Sprintf("db-%d", i), Annotations: db, Env: recordExitEnv,
 			})
 	}
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})
 	var callers sync.WaitGroup
-	for i := range pairs {
+	for i := range pairCount {
 		random := rand.New(rand.NewPCG(chaos.Uint64(), uint64(i)))
 		callers.Go(func() {
 			for round := range rounds {
@@ -52,41 +54,41 @@ func TestChaosDependenciesStopAfterTheirDependents(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	for i := 1; i < pairs; i++ {
+	for i := 1; i < pairCount; i++ {
 		c.Eventually(time.Minute, "the pair sleeps", harness.AsleepCondition(c, fmt.Sprintf("db-%d", i)))
 	}
-	slept := 0
-	for i := range pairs {
+	databaseStops := 0
+	for i := range pairCount {
 		app := rec.All(t, fmt.Sprintf("app-%d", i))
 		for _, r := range rec.All(t, fmt.Sprintf("db-%d", i)) {
 			if r.Phase != "term" {
 				continue
 			}
-			slept++
+			databaseStops++
 			if pid := processAliveAt(app, r.AtMs); pid != 0 {
 				t.Errorf("the database of pair %d was stopped while process %d of its application was running", i, pid)
 			}
 		}
 	}
-	if slept < pairs-1 {
-		t.Errorf("%d databases have slept", slept)
+	if databaseStops < pairCount-1 {
+		t.Errorf("%d databases have slept", databaseStops)
 	}
-	t.Logf("%d pairs, %d calls each, %d database stops", pairs, rounds, slept)
+	t.Logf("%d pairs, %d calls each, %d database stops", pairCount, rounds, databaseStops)
 }
 
 // processAliveAt returns the pid of a process that was running at atMs according to the records, or 0.
-func processAliveAt(lines []harness.Record, atMs int64) int {
-	living := map[int]bool{}
-	for _, r := range lines {
+func processAliveAt(records []harness.Record, atMs int64) int {
+	runningPIDs := map[int]bool{}
+	for _, r := range records {
 		switch {
 		case r.AtMs >= atMs:
 		case r.Phase == "listen":
-			living[r.PID] = true
+			runningPIDs[r.PID] = true
 		case r.Phase == "gone":
-			delete(living, r.PID)
+			delete(runningPIDs, r.PID)
 		}
 	}
-	for pid := range living {
+	for pid := range runningPIDs {
 		return pid
 	}
 	return 0

@@ -49,9 +49,9 @@ func (k keepAliveConn) post(path string) error {
 }
 
 // startWithFewDescriptors starts a stack whose edge may open 128 files, with the function shop.
-func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string) *cluster.Cluster {
+func startWithFewDescriptors(t *testing.T, shopHandler http.HandlerFunc, env ...string) *cluster.Cluster {
 	t.Helper()
-	server := httptest.NewServer(shop)
+	server := httptest.NewServer(shopHandler)
 	t.Cleanup(server.Close)
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 1, Env: env, Prelude: map[string]string{"edge": "ulimit -n 128"},
@@ -63,41 +63,42 @@ func startWithFewDescriptors(t *testing.T, shop http.HandlerFunc, env ...string)
 
 func TestIdleConnectionsAreClosedWhenDescriptorsRunOut(t *testing.T) {
 	harness.LimitedParallel(t)
-	for limit, warning := range map[string]string{
+	for maxConnections, wantWarning := range map[string]string{
 		"10000": "the limit of open files is too low", "0": "out of file descriptors",
 	} {
-		t.Run("EDGE_MAX_CONNECTIONS="+limit, func(t *testing.T) {
+		t.Run("EDGE_MAX_CONNECTIONS="+maxConnections, func(t *testing.T) {
 			c := startWithFewDescriptors(t, func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Connection", "close") // each call needs a new descriptor for the function, too
-			}, "EDGE_MAX_CONNECTIONS="+limit)
+			}, "EDGE_MAX_CONNECTIONS="+maxConnections)
 			for i := range 160 {
 				if err := dialKeepAlive(t, c).post(""); err != nil {
 					t.Fatalf("caller %d: %v", i, err)
 				}
 			}
-			if !strings.Contains(c.Log("edge-0"), warning) {
-				t.Errorf("the log does not contain %q", warning)
+			if !strings.Contains(c.Log("edge-0"), wantWarning) {
+				t.Errorf("the log does not contain %q", wantWarning)
 			}
 		})
 	}
 }
 
-// The event loop hands a slow call back to a goroutine, which briefly needs an extra file descriptor.
+// The edge serves short calls on an event loop and moves a slow call to a goroutine, which briefly needs an
+// extra file descriptor. The call must succeed even if none is free.
 func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 	harness.LimitedParallel(t)
 	const callers = 8
-	entered, release := make(chan struct{}, callers), make(chan struct{})
-	finish := sync.OnceFunc(func() { close(release) })
-	defer finish()
-	var warm sync.WaitGroup
-	warm.Add(callers)
+	slowCallStarted, release := make(chan struct{}, callers), make(chan struct{})
+	releaseSlowCalls := sync.OnceFunc(func() { close(release) })
+	defer releaseSlowCalls()
+	var warmupCalls sync.WaitGroup
+	warmupCalls.Add(callers)
 	c := startWithFewDescriptors(t, func(_ http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/warm": // leaves a connection to the function for each caller
-			warm.Done()
-			warm.Wait()
+			warmupCalls.Done()
+			warmupCalls.Wait()
 		case "/slow":
-			entered <- struct{}{}
+			slowCallStarted <- struct{}{}
 			<-release
 		}
 	}, "EDGE_MAX_CONNECTIONS=0")
@@ -116,20 +117,20 @@ func TestRunningCallsSurviveWithoutFreeDescriptors(t *testing.T) {
 		}()
 	}
 	for range callers {
-		harness.Receive(t, entered)
+		harness.Receive(t, slowCallStarted)
 	}
 	for range 150 { // partial requests, whose connections the edge cannot close as idle
 		harness.DialRaw(t, strings.TrimPrefix(c.URL(0), "http://"), "POST /function/shop/ HTTP/1.1\r\n")
 	}
 	c.Eventually(time.Minute, "the edge has no free descriptor", func() error {
-		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID("edge-0")))
-		if len(open) < 128 {
-			return fmt.Errorf("%d are open: %w", len(open), err)
+		openFDs, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", c.PID("edge-0")))
+		if len(openFDs) < 128 {
+			return fmt.Errorf("%d are open: %w", len(openFDs), err)
 		}
 		return nil
 	})
 	harness.Sleep(time.Second) // longer than a call stays on the event loop
-	finish()
+	releaseSlowCalls()
 	for range callers {
 		if err := harness.Receive(t, results); err != nil {
 			t.Errorf("a running call was interrupted: %v", err)

@@ -17,7 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// TestChaosDiskErrors is fault Q8 on a single node, where no other node can take over.
+// TestChaosDiskErrors injects fsync errors (fault Q8 in docs/develop/testing.md) on a single queue node,
+// where no other node can take over.
 func TestChaosDiskErrors(t *testing.T) {
 	harness.LimitedParallel(t)
 	requireStrace(t)
@@ -32,54 +33,54 @@ func testFsyncErrorLosesNoCall(t *testing.T, c *cluster.Cluster) {
 	requireStrace(t)
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
-	var gaps []time.Duration
+	var writeGaps []time.Duration
 	for i := range chaos.ChooseSize(1, 50) {
 		victim := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		if i%2 == 1 {
 			victim = c.Queues()[chaos.IntN(len(c.Queues()))]
 		}
 		harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second)) // load before the fault
-		pid, at := c.PID(victim), load.rec.Now()
+		pid, faultAt := c.PID(victim), load.recorder.Now()
 		injectFsyncError(t, c, victim)
 		c.Eventually(20*time.Second, victim+" has started again", func() error {
-			if now := c.PID(victim); now == 0 || now == pid {
+			if currentPID := c.PID(victim); currentPID == 0 || currentPID == pid {
 				return harness.ErrConditionNotMet
 			}
 			return nil
 		})
-		load.waitForAck(load.rec.Now(), 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		load.waitForAck(load.recorder.Now(), 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 	}
-	chaos.CheckDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(gaps, 100),
+	chaos.CheckDuration(t, fmt.Sprintf("q8_write_gap_max_of_%d", len(c.Queues())), testkit.Percentile(writeGaps, 100),
 		5*time.Second)
 	load.stopAndVerify()
 }
 
-// This is fault Q9. The disk of the only node fails briefly and an fsync reports the error, but the kernel
-// keeps the data in its cache and marks it as written. No call accepted before or after may be lost when that
-// cache is dropped.
+// The disk of the only queue node fails briefly and an fsync reports the error, but the kernel keeps the data
+// in its cache and marks it as written. No call accepted before or after may be lost when that cache is
+// dropped. This is fault Q9 in docs/develop/testing.md.
 func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
-	state, err := os.MkdirTemp("", "slimfaas-test-")
+	stateDir, err := os.MkdirTemp("", "slimfaas-test-")
 	harness.Must(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(state) })
-	disk := testkit.NewFragileDisk(t, filepath.Join(state, "queue-0"))
+	t.Cleanup(func() { _ = os.RemoveAll(stateDir) })
+	disk := testkit.NewFragileDisk(t, filepath.Join(stateDir, "queue-0"))
 	c := cluster.Start(t, cluster.Options{
-		State: state, Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}),
+		State: stateDir, Queues: 1, Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}),
 		Env: keepAllHistoryEnv,
 	})
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
-	var gaps []time.Duration
+	var writeGaps []time.Duration
 	for range chaos.ChooseSize(1, 50) {
 		harness.WaitForHealthyQueue(c, 20*time.Second)
 		harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second)) // load before the fault
-		before, at := len(c.Log("queue-0")), load.rec.Now()
+		logOffset, faultAt := len(c.Log("queue-0")), load.recorder.Now()
 		disk.Fail()
 		// Poll often, so that the failure is short.
 		err := testkit.Poll(t.Context(), 10*time.Second, time.Millisecond, func() error {
-			if !strings.Contains(c.Log("queue-0")[before:], "queue node failed") {
+			if !strings.Contains(c.Log("queue-0")[logOffset:], "queue node failed") {
 				return harness.ErrConditionNotMet
 			}
 			return nil
@@ -88,14 +89,14 @@ func TestChaosDiskDropsUnsyncedWrites(t *testing.T) {
 			t.Fatal("the node did not notice the disk failure within 10 s")
 		}
 		disk.Recover()
-		load.waitForAck(load.rec.Now(), 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		load.waitForAck(load.recorder.Now(), 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 		harness.Sleep(200 * time.Millisecond) // store more calls after the failure
 		c.Stop(syscall.SIGTERM)
 		disk.DropCache()
 		c.Run()
 	}
-	chaos.CheckDuration(t, "q9_write_gap_max", testkit.Percentile(gaps, 100), 5*time.Second)
+	chaos.CheckDuration(t, "q9_write_gap_max", testkit.Percentile(writeGaps, 100), 5*time.Second)
 	load.stopAndVerify()
 }
 
@@ -128,15 +129,15 @@ func injectFsyncError(t *testing.T, c *cluster.Cluster, program string) {
 	harness.Must(t, tracer.Start())
 	watchdog := time.AfterFunc(20*time.Second, func() { _ = tracer.Process.Kill() })
 	defer watchdog.Stop()
-	failed := false
+	wasInjected := false
 	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		if !failed && strings.Contains(lines.Text(), "INJECTED") {
-			failed = true
+		if !wasInjected && strings.Contains(lines.Text(), "INJECTED") {
+			wasInjected = true
 			_ = tracer.Process.Signal(syscall.SIGTERM)
 		}
 	}
 	_ = tracer.Wait() // it exits with our signal
-	if !failed {
+	if !wasInjected {
 		t.Fatalf("%s had no fdatasync that could fail", program)
 	}
 }

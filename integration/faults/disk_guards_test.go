@@ -35,17 +35,18 @@ func mustRun(t *testing.T, name string, args ...string) {
 
 // mountNodeDisks mounts a separate file system for each queue node under a new state directory, which it
 // returns. The file systems are unmounted after the stack has stopped.
-func mountNodeDisks(t *testing.T, megabytes int) (state string) {
+func mountNodeDisks(t *testing.T, megabytes int) (stateDir string) {
 	t.Helper()
 	testkit.NeedRoot(t, "mkfs.ext4", "mount", "umount", "fsfreeze")
 	//nolint:usetesting // t.TempDir is too long for a socket path (107 bytes)
-	state, err := os.MkdirTemp("", "slimfaas-test-")
+	stateDir, err := os.MkdirTemp("", "slimfaas-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(state) })
+	t.Cleanup(func() { _ = os.RemoveAll(stateDir) })
 	for n := range 3 {
-		image, mountPoint := filepath.Join(state, fmt.Sprintf("disk-%d", n)), filepath.Join(state, fmt.Sprintf("queue-%d", n))
+		image := filepath.Join(stateDir, fmt.Sprintf("disk-%d", n))
+		mountPoint := filepath.Join(stateDir, fmt.Sprintf("queue-%d", n))
 		if err := os.MkdirAll(mountPoint, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +65,7 @@ func mountNodeDisks(t *testing.T, megabytes int) (state string) {
 			}
 		})
 	}
-	return state
+	return stateDir
 }
 
 // fillDisk resizes a filler file so that the given percentage of the disk is in use.
@@ -87,47 +88,47 @@ func fillDisk(t *testing.T, disk string, percent int) {
 	if err := syscall.Statfs(disk, &s); err != nil {
 		t.Fatal(err)
 	}
-	used := s.Blocks - s.Bfree
-	if want := (used + s.Bavail) * uint64(percent) / 100; want > used {
-		mustRun(t, "fallocate", "-l", strconv.FormatUint((want-used)*uint64(s.Bsize), 10), filler)
+	usedBlocks := s.Blocks - s.Bfree
+	if want := (usedBlocks + s.Bavail) * uint64(percent) / 100; want > usedBlocks {
+		mustRun(t, "fallocate", "-l", strconv.FormatUint((want-usedBlocks)*uint64(s.Bsize), 10), filler)
 	}
 }
 
-// asyncLoad submits async calls until it is stopped. Its ledger also includes the calls that the test makes
-// with call.
+// asyncLoad submits async calls until it is stopped. Its ledger records the outcome of each, including those
+// that the test makes with submitCall.
 type asyncLoad struct {
 	history.Ledger
-	cluster *cluster.Cluster
-	next    atomic.Int64
-	stopped chan struct{}
-	once    sync.Once
-	clients sync.WaitGroup
+	cluster        *cluster.Cluster
+	lastCallNumber atomic.Int64
+	stopped        chan struct{}
+	once           sync.Once
+	clients        sync.WaitGroup
 }
 
-// startAsyncLoad starts clients that each pause for wait between two calls.
-func startAsyncLoad(c *cluster.Cluster, clients int, wait time.Duration) *asyncLoad {
-	f := &asyncLoad{cluster: c, stopped: make(chan struct{})}
+// startAsyncLoad starts clients that each pause for interval between two calls.
+func startAsyncLoad(c *cluster.Cluster, clients int, interval time.Duration) *asyncLoad {
+	load := &asyncLoad{cluster: c, stopped: make(chan struct{})}
 	for range clients {
-		f.clients.Go(func() {
+		load.clients.Go(func() {
 			for {
 				select {
-				case <-f.stopped:
+				case <-load.stopped:
 					return
 				default:
 				}
-				if a := f.call(); a.Outcome != history.OK {
+				if a := load.submitCall(); a.Outcome != history.OK {
 					harness.Sleep(50 * time.Millisecond) // back off after a rejection
 				}
-				harness.Sleep(wait)
+				harness.Sleep(interval)
 			}
 		})
 	}
-	return f
+	return load
 }
 
-// call submits one call with a unique key.
-func (l *asyncLoad) call() history.Attempt {
-	a := harness.Enqueue(l.cluster, 0, "work", fmt.Sprintf("%d-0", l.next.Add(1)), "&ms=1")
+// submitCall submits one call with a unique key.
+func (l *asyncLoad) submitCall() history.Attempt {
+	a := harness.Enqueue(l.cluster, 0, "work", fmt.Sprintf("%d-0", l.lastCallNumber.Add(1)), "&ms=1")
 	l.Add(a)
 	return a
 }
@@ -156,7 +157,8 @@ func waitForDiskLevel(t *testing.T, c *cluster.Cluster, node string, want float6
 
 func nodeDir(c *cluster.Cluster, node string) string { return filepath.Join(c.State, node) }
 
-// This is fault Q6: the disk fills up on the leader, then on a follower, then on all nodes.
+// The disk fills up on the leader, then on a follower, then on all nodes. This is fault Q6 in
+// docs/develop/testing.md.
 func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)
@@ -185,7 +187,7 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 		return nil
 	})
 	c.Eventually(10*time.Second, "the new leader accepts calls", func() error {
-		if a := load.call(); a.Outcome != history.OK {
+		if a := load.submitCall(); a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
 		return nil
@@ -197,17 +199,17 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	// Fill the disk completely, now that the node is a follower, and force an election.
 	fillDisk(t, nodeDir(c, leader), 100)
 	waitForDiskLevel(t, c, leader, 3)
-	second := c.QueueLeader(0)
-	c.Kill(second)
+	secondLeader := c.QueueLeader(0)
+	c.Kill(secondLeader)
 	c.Eventually(20*time.Second, "calls are accepted after the election", func() error {
-		if a := load.call(); a.Outcome != history.OK {
+		if a := load.submitCall(); a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
 		return nil
 	})
 	fillDisk(t, nodeDir(c, leader), 0)
 	waitForDiskLevel(t, c, leader, 0)
-	pids[second] = c.PID(second)
+	pids[secondLeader] = c.PID(secondLeader)
 
 	for _, name := range names {
 		fillDisk(t, nodeDir(c, name), 87)
@@ -219,14 +221,14 @@ func TestFullDiskRejectsCallsAndLosesNothing(t *testing.T) {
 	for _, name := range names {
 		fillDisk(t, nodeDir(c, name), 0)
 	}
-	freed := time.Now()
+	freedAt := time.Now()
 	c.Eventually(30*time.Second, "calls are accepted after space is freed", func() error {
-		if a := load.call(); a.Outcome != history.OK {
+		if a := load.submitCall(); a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
 		return nil
 	})
-	t.Logf("normal %v after freeing", time.Since(freed).Round(time.Millisecond))
+	t.Logf("normal %v after freeing", time.Since(freedAt).Round(time.Millisecond))
 	for _, name := range names {
 		if pid := c.PID(name); pid != pids[name] {
 			t.Errorf("%s was restarted: pid %d was %d\n%s", name, pid, pids[name], c.Log(name))
@@ -249,24 +251,24 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 	// Always unfreeze the disk before the stack is stopped.
 	t.Cleanup(func() { _ = exec.Command("fsfreeze", "-u", nodeDir(c, leader)).Run() })
 	mustRun(t, "fsfreeze", "-f", nodeDir(c, leader))
-	frozen := time.Now()
+	frozenAt := time.Now()
 	c.Eventually(10*time.Second, "a call is accepted without it", func() error {
 		start := time.Now()
-		a := load.call()
-		if took := time.Since(start); took > 8*time.Second {
-			t.Errorf("a caller waited %v", took)
+		a := load.submitCall()
+		if elapsed := time.Since(start); elapsed > 8*time.Second {
+			t.Errorf("a caller waited %v", elapsed)
 		}
 		if a.Outcome != history.OK {
 			return fmt.Errorf("%+v", a)
 		}
 		return nil
 	})
-	took := time.Since(frozen)
-	if now := c.QueueLeader(0); now == leader {
+	elapsed := time.Since(frozenAt)
+	if currentLeader := c.QueueLeader(0); currentLeader == leader {
 		t.Errorf("%s still leads", leader)
 	}
-	if took > 10*time.Second {
-		t.Errorf("calls were accepted again %v after the disk hung, want ≤ 10 s", took)
+	if elapsed > 10*time.Second {
+		t.Errorf("calls were accepted again %v after the disk hung, want ≤ 10 s", elapsed)
 	}
 	status, _, err := adminGet(c, leader, "/health")
 	if err != nil || status == http.StatusOK {
@@ -280,7 +282,7 @@ func TestHungDiskTransfersLeadership(t *testing.T) {
 		status, body, err := adminGet(c, leader, "/ready")
 		return harness.CheckStatus(status, http.StatusOK, body, err)
 	})
-	t.Logf("accepted again %v after the disk hung", took.Round(time.Millisecond))
+	t.Logf("accepted again %v after the disk hung", elapsed.Round(time.Millisecond))
 	load.stop()
 	harness.CheckLedger(t, c, rec, "work", &load.Ledger)
 }
@@ -308,14 +310,14 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 	})
 	const victim = "queue-1"
 	dir := nodeDir(c, victim)
-	older, foreign := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "foreign")
+	olderCopyDir, otherNodeCopyDir := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "foreign")
 	// The node is paused so that the copy is consistent.
-	copyDisk := func(to, node string) {
+	copyDisk := func(destination, node string) {
 		defer c.Pause(node)()
-		harness.Must(t, os.CopyFS(to, os.DirFS(nodeDir(c, node))))
+		harness.Must(t, os.CopyFS(destination, os.DirFS(nodeDir(c, node))))
 	}
-	copyDisk(foreign, "queue-2")
-	copyDisk(older, victim)
+	copyDisk(otherNodeCopyDir, "queue-2")
+	copyDisk(olderCopyDir, victim)
 	harness.Sleep(3 * time.Second) // let the node advance, and report its progress to its peers
 
 	seed := uint64(time.Now().UnixNano())
@@ -324,17 +326,17 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 	}
 	t.Logf("SEED=%d", seed)
 	random := rand.New(rand.NewPCG(seed, 11))
-	empty := func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.MkdirAll(dir, 0o700)) }
+	emptyDataDir := func() { harness.Must(t, os.RemoveAll(dir)); harness.Must(t, os.MkdirAll(dir, 0o700)) }
 	for _, fault := range []struct {
 		name, wantLog string
-		do            func()
+		inject        func()
 	}{
 		{"older copy", "older copy", func() {
 			harness.Must(t, os.RemoveAll(dir))
-			harness.Must(t, os.CopyFS(dir, os.DirFS(older)))
+			harness.Must(t, os.CopyFS(dir, os.DirFS(olderCopyDir)))
 		}},
 		{"missing", "has lost its raft log", func() { harness.Must(t, os.RemoveAll(dir)) }},
-		{"emptied", "has lost its raft log", empty},
+		{"emptied", "has lost its raft log", emptyDataDir},
 		{"log emptied", "has lost its raft log", func() { harness.Must(t, os.Truncate(filepath.Join(dir, "raft.db"), 0)) }},
 		{"flipped bits", "damaged", func() {
 			segments, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
@@ -343,36 +345,36 @@ func TestInvalidDataDirectoryIsRefusedAndNodeRejoins(t *testing.T) {
 			raw, err := os.ReadFile(path)
 			harness.Must(t, err)
 			for range 1 + random.IntN(16) {
-				at := bytes.Index(raw[random.IntN(len(raw)/2):], []byte("work")) // in an entry, not in free space
-				raw[max(at, 0)] ^= 1 << random.IntN(8)
+				offset := bytes.Index(raw[random.IntN(len(raw)/2):], []byte("work")) // in an entry, not in free space
+				raw[max(offset, 0)] ^= 1 << random.IntN(8)
 			}
-			for at := 0; at < len(raw)-8; at++ { // and in every remaining copy of the function's name
-				if bytes.HasPrefix(raw[at:], []byte("work")) {
-					raw[at] ^= 1
+			for offset := 0; offset < len(raw)-8; offset++ { // and in every remaining copy of the function's name
+				if bytes.HasPrefix(raw[offset:], []byte("work")) {
+					raw[offset] ^= 1
 				}
 			}
 			harness.Must(t, os.WriteFile(path, raw, 0o600))
 		}},
 		{"another's", "belongs to", func() {
 			harness.Must(t, os.RemoveAll(dir))
-			harness.Must(t, os.CopyFS(dir, os.DirFS(foreign)))
+			harness.Must(t, os.CopyFS(dir, os.DirFS(otherNodeCopyDir)))
 		}},
 	} {
 		if os.Getenv("SLIMFAAS_FULL") == "" && slices.Contains([]string{"missing", "emptied", "log emptied"}, fault.name) {
 			continue // covered by the unit tests of raftnode
 		}
-		before := len(c.Log(victim))
+		logOffset := len(c.Log(victim))
 		c.Pause(victim)
-		fault.do()
+		fault.inject()
 		c.Kill(victim)
 		c.Eventually(20*time.Second, fault.name+": refused with an explanation", func() error {
-			if log := c.Log(victim); !strings.Contains(log[min(before, len(log)):], fault.wantLog) {
-				return errors.New(log[min(before, len(log)):])
+			if log := c.Log(victim); !strings.Contains(log[min(logOffset, len(log)):], fault.wantLog) {
+				return errors.New(log[min(logOffset, len(log)):])
 			}
 			return nil
 		})
 		if fault.name == "another's" {
-			empty()
+			emptyDataDir()
 		}
 		start := time.Now()
 		c.Eventually(20*time.Second, fault.name+": the rejoin command succeeds", func() error {

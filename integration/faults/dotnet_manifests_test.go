@@ -15,26 +15,28 @@ import (
 // replaces the commands.
 func TestDotNetManifestsRun(t *testing.T) {
 	harness.LimitedParallel(t)
-	demo := os.Getenv("UPSTREAM_DEMO")
-	if demo == "" {
+	demoDir := os.Getenv("UPSTREAM_DEMO")
+	if demoDir == "" {
 		t.Skip("UPSTREAM_DEMO is not set to the directory with the manifests of SlimFaas for .NET")
 	}
 	rec := harness.NewRecords(t)
-	work := t.TempDir()
-	replace := func(name string) string {
+	workDir := t.TempDir()
+	recorderOverride := func(name string) string {
 		return fmt.Sprintf("  %s:\n    command: [%q]\n    workingDirectory: %q\n    environment:\n      RECORD: %q\n",
-			name, harness.RecorderPath, work, rec.Path(name))
+			name, harness.RecorderPath, workDir, rec.Path(name))
 	}
 	t.Run("demo with the development overlay", func(t *testing.T) {
 		var functions strings.Builder
 		for i := 1; i <= 4; i++ {
-			functions.WriteString(replace(fmt.Sprintf("fibonacci%d", i)))
+			functions.WriteString(recorderOverride(fmt.Sprintf("fibonacci%d", i)))
 		}
 		c := cluster.Start(t, cluster.Options{
-			Before:    []string{filepath.Join(demo, "slimfaas.local.yaml"), filepath.Join(demo, "slimfaas.local.dev.yaml")},
+			Before: []string{
+				filepath.Join(demoDir, "slimfaas.local.yaml"), filepath.Join(demoDir, "slimfaas.local.dev.yaml"),
+			},
 			Functions: functions.String(),
 			Extra: fmt.Sprintf("processes:\n  fibonacci-front:\n    command: [%q]\n    workingDirectory: %q\n"+
-				"    environment:\n      RECORD: %q\n", harness.RecorderPath, work, rec.Path("front")),
+				"    environment:\n      RECORD: %q\n", harness.RecorderPath, workDir, rec.Path("front")),
 			Env: []string{"FIBONACCI_API_KEY=x"},
 		})
 		for i := 1; i <= 4; i++ {
@@ -63,11 +65,11 @@ func TestDotNetManifestsRun(t *testing.T) {
 	})
 	t.Run("benchmark with a debugUrl", func(t *testing.T) {
 		c := cluster.Start(t, cluster.Options{
-			Before:    []string{filepath.Join(demo, "slimfaas.local.benchmark.yaml")},
-			Functions: replace("benchmark-scale"),
+			Before:    []string{filepath.Join(demoDir, "slimfaas.local.benchmark.yaml")},
+			Functions: recorderOverride("benchmark-scale"),
 			Extra: fmt.Sprintf("processes:\n  benchmark-target:\n    command: [%q]\n    workingDirectory: %q\n"+
 				"    environment:\n      RECORD: %q\n      PORT: \"31080\"\n",
-				harness.RecorderPath, work, rec.Path("benchmark-latency")),
+				harness.RecorderPath, workDir, rec.Path("benchmark-latency")),
 		})
 		for _, f := range []string{"benchmark-latency", "benchmark-scale"} {
 			status, body, err := c.Get(0, "/function/"+f+"/x")

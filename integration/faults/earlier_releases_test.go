@@ -11,8 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// testdata has a directory for each earlier release with the files that its users had: the local manifest of
-// its demo, and the overlay that its Kubernetes guide told them to write.
+// testdata has a directory for each earlier release, named after its commit, with the files that its users
+// had: the local manifest of its demo, and the overlay that its Kubernetes guide told them to write.
 func TestFilesWrittenForEarlierReleasesStillWork(t *testing.T) {
 	harness.LimitedParallel(t)
 	for _, release := range []string{"523b792"} {
@@ -33,8 +33,8 @@ func TestFilesWrittenForEarlierReleasesStillWork(t *testing.T) {
 			if err := os.WriteFile(manifestPath, manifest, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			local := filepath.Join(cluster.Bin(), "local")
-			output, err := exec.CommandContext(t.Context(), local, "validate", "-f", manifestPath).CombinedOutput()
+			localBinary := filepath.Join(cluster.Bin(), "local")
+			output, err := exec.CommandContext(t.Context(), localBinary, "validate", "-f", manifestPath).CombinedOutput()
 			if err != nil || !strings.HasPrefix(string(output), "ok: ") || strings.Count(string(output), "\n") != 1 {
 				t.Errorf("the manifest is no longer valid: %v\n%s", err, output)
 			}
@@ -74,12 +74,12 @@ func checkOverlayBuilds(t *testing.T, file, overlay string) {
 	if err != nil {
 		t.Fatalf("the overlay no longer builds: %v\n%s", err, out)
 	}
-	for _, part := range []string{
+	for _, wantText := range []string{
 		"image: registry.example.com/slimfaas/edge:your-tag", "name: EDGE_TRUSTED_PROXIES", "name: slimfaas-certs-your-tag",
 		"name: slimfaas-deletion-cost",
 	} {
-		if !strings.Contains(string(out), part) {
-			t.Errorf("the built manifests lack %q", part)
+		if !strings.Contains(string(out), wantText) {
+			t.Errorf("the built manifests lack %q", wantText)
 		}
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 func TestEventLoopServesWarmCallsUnlessDisabled(t *testing.T) {
 	harness.LimitedParallel(t)
-	loopCalls := regexp.MustCompile(`(?m)^slimfaas_edge_event_loop_calls_total (\S+)$`)
-	for setting, wantLoop := range map[string]bool{
+	loopCallsPattern := regexp.MustCompile(`(?m)^slimfaas_edge_event_loop_calls_total (\S+)$`)
+	for setting, wantEventLoop := range map[string]bool{
 		"LOG_LEVEL=info": runtime.GOOS == "linux", "EDGE_EVENT_LOOP=false": false, "EDGE_FAST_LANE=false": false,
 	} {
 		t.Run(setting, func(t *testing.T) {
@@ -30,8 +30,8 @@ func TestEventLoopServesWarmCallsUnlessDisabled(t *testing.T) {
 					}
 				}
 				_, metrics, err := c.Get(0, "/metrics")
-				if found := loopCalls.FindSubmatch(metrics); found == nil || (string(found[1]) != "0") != wantLoop {
-					return fmt.Errorf("%w: %q", errors.Join(harness.ErrConditionNotMet, err), found)
+				if match := loopCallsPattern.FindSubmatch(metrics); match == nil || (string(match[1]) != "0") != wantEventLoop {
+					return fmt.Errorf("%w: %q", errors.Join(harness.ErrConditionNotMet, err), match)
 				}
 				return nil
 			})

@@ -50,7 +50,7 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	size := int64(chaos.ChooseSize(24, 1024)) << 20
-	var got atomic.Pointer[string]
+	var functionSideDigest atomic.Pointer[string]
 	sink := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/down" {
 			if r.URL.Query().Has("length") {
@@ -59,13 +59,13 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 			body := harness.NewPatternReader(size)
 			_, _ = io.Copy(w, body)
 			sum := hex.EncodeToString(body.Hash.Sum(nil))
-			got.Store(&sum)
+			functionSideDigest.Store(&sum)
 			return
 		}
 		sum := sha256.New()
 		_, _ = io.Copy(sum, r.Body)
 		text := hex.EncodeToString(sum.Sum(nil))
-		got.Store(&text)
+		functionSideDigest.Store(&text)
 	}))
 	t.Cleanup(sink.Close)
 	c := cluster.Start(t, cluster.Options{Queues: 1, Env: []string{fmt.Sprintf("EDGE_MAX_BODY_BYTES=%d", size)},
@@ -82,26 +82,26 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 	})
 	pid := c.PID("edge-0")
 	for _, tc := range []struct {
-		name, path string
-		up, length bool
+		name, path                 string
+		isUpload, hasContentLength bool
 	}{
-		{"up, with a length", "/up", true, true}, {"up, without", "/up", true, false},
-		{"down, with a length", "/down?length", false, true}, {"down, without", "/down", false, false},
+		{"upload with Content-Length", "/up", true, true}, {"chunked upload", "/up", true, false},
+		{"download with Content-Length", "/down?length", false, true}, {"chunked download", "/down", false, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			before := peakMemoryMiB(t, pid, true)
+			peakMiBBefore := peakMemoryMiB(t, pid, true)
 			start := time.Now()
-			method, sent := http.MethodGet, harness.NewPatternReader(0)
-			if tc.up {
-				method, sent = http.MethodPost, harness.NewPatternReader(size)
+			method, requestBody := http.MethodGet, harness.NewPatternReader(0)
+			if tc.isUpload {
+				method, requestBody = http.MethodPost, harness.NewPatternReader(size)
 			}
-			request, err := http.NewRequestWithContext(t.Context(), method, c.URL(0)+"/function/big"+tc.path, sent)
+			request, err := http.NewRequestWithContext(t.Context(), method, c.URL(0)+"/function/big"+tc.path, requestBody)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if tc.up && tc.length {
+			if tc.isUpload && tc.hasContentLength {
 				request.ContentLength = size
-			} else if !tc.up {
+			} else if !tc.isUpload {
 				request.Body = nil
 			}
 			resp, err := client.Do(request)
@@ -109,29 +109,29 @@ func TestChaosE5HugeBodiesAreStreamed(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer resp.Body.Close()
-			received := sha256.New()
-			read, err := io.Copy(received, resp.Body)
+			responseHash := sha256.New()
+			bytesRead, err := io.Copy(responseHash, resp.Body)
 			if err != nil || resp.StatusCode != http.StatusOK {
-				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, read, err)
+				t.Fatalf("%d, %d bytes: %v", resp.StatusCode, bytesRead, err)
 			}
-			want := hex.EncodeToString(sent.Hash.Sum(nil))
-			if !tc.up {
-				want = hex.EncodeToString(received.Sum(nil))
-				if read != size {
-					t.Errorf("%d bytes came down", read)
+			wantDigest := hex.EncodeToString(requestBody.Hash.Sum(nil))
+			if !tc.isUpload {
+				wantDigest = hex.EncodeToString(responseHash.Sum(nil))
+				if bytesRead != size {
+					t.Errorf("%d bytes came down", bytesRead)
 				}
 			}
 			c.Eventually(10*time.Second, "the function has processed the whole body", func() error {
-				if sum := got.Load(); sum == nil || *sum != want {
+				if sum := functionSideDigest.Load(); sum == nil || *sum != wantDigest {
 					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
-			after := peakMemoryMiB(t, pid, false)
+			peakMiBAfter := peakMemoryMiB(t, pid, false)
 			t.Logf("figure E5 %s: %d MiB in %v, peak RSS of the edge %.0f MiB, before %.0f",
-				tc.name, size>>20, time.Since(start).Round(time.Millisecond), after, before)
-			if chaos.IsFullSize && after > before+50 {
-				t.Errorf("the edge took %.0f MiB more", after-before)
+				tc.name, size>>20, time.Since(start).Round(time.Millisecond), peakMiBAfter, peakMiBBefore)
+			if chaos.IsFullSize && peakMiBAfter > peakMiBBefore+50 {
+				t.Errorf("the edge took %.0f MiB more", peakMiBAfter-peakMiBBefore)
 			}
 		})
 	}

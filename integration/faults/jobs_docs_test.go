@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	statusComment = regexp.MustCompile(`# (\d{3})\b`)
-	idField       = regexp.MustCompile(`"Id":"([^"]+)"`)
+	statusCommentPattern = regexp.MustCompile(`# (\d{3})\b`)
+	idFieldPattern       = regexp.MustCompile(`"Id":"([^"]+)"`)
 )
 
 // TestJobsDocExamples runs the commands that docs/jobs.md shows for the local stack. Where the page gives no
@@ -29,7 +29,7 @@ func TestJobsDocExamples(t *testing.T) {
 		t.Fatal(err)
 	}
 	var c *cluster.Cluster
-	id, executed := "", 0
+	lastRunID, commandsRun := "", 0
 	for _, heading := range []string{"## An example", "## Schedules"} {
 		_, section, found := strings.Cut(string(page), "\n"+heading+"\n")
 		section, _, _ = strings.Cut(section, "\n## ")
@@ -52,35 +52,36 @@ func TestJobsDocExamples(t *testing.T) {
 		}
 		for line := range strings.SplitSeq(strings.ReplaceAll(section, "\\\n", ""), "\n    ") {
 			line, _, _ = strings.Cut(line, "\n")
-			if args, command := strings.CutPrefix(line, "bin/slimfaas "); command {
+			if args, isCLICommand := strings.CutPrefix(line, "bin/slimfaas "); isCLICommand {
 				args, wantOutput, _ := strings.Cut(args, "#")
 				wantOutput = strings.TrimSpace(wantOutput)
 				if !strings.HasPrefix(wantOutput, "hello") {
 					wantOutput = "" // the comment describes the command, not its output
 				}
 				harness.NewCLI(t, c).Run(args, 0, wantOutput)
-				executed++
+				commandsRun++
 			}
 			if !strings.HasPrefix(line, "curl ") {
 				continue
 			}
-			want := "2"
-			if status := statusComment.FindStringSubmatch(line); status != nil {
-				want = status[1]
+			wantStatusPrefix := "2"
+			if status := statusCommentPattern.FindStringSubmatch(line); status != nil {
+				wantStatusPrefix = status[1]
 			}
-			line = strings.NewReplacer("http://127.0.0.1:30021", c.URL(0), "<that id>", id, "curl ",
+			line = strings.NewReplacer("http://127.0.0.1:30021", c.URL(0), "<that id>", lastRunID, "curl ",
 				`curl -sS -w '\n%{http_code}' `).Replace(line)
 			output, err := exec.Command("sh", "-c", line).CombinedOutput()
-			if err != nil || !strings.HasPrefix(string(output[strings.LastIndexByte(string(output), '\n')+1:]), want) {
-				t.Errorf("%s\n%s %v, want %s", line, output, err, want)
+			if err != nil ||
+				!strings.HasPrefix(string(output[strings.LastIndexByte(string(output), '\n')+1:]), wantStatusPrefix) {
+				t.Errorf("%s\n%s %v, want %s", line, output, err, wantStatusPrefix)
 			}
-			if match := idField.FindSubmatch(output); match != nil {
-				id = string(match[1])
+			if match := idFieldPattern.FindSubmatch(output); match != nil {
+				lastRunID = string(match[1])
 			}
-			executed++
+			commandsRun++
 		}
 	}
-	if executed < 7 {
-		t.Errorf("only %d commands were found", executed)
+	if commandsRun < 7 {
+		t.Errorf("only %d commands were found", commandsRun)
 	}
 }

@@ -22,26 +22,26 @@ import (
 func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	const parallel = 5
-	runs, kills := chaos.ChooseSize(60, 5000), chaos.ChooseSize(4, 100)
+	const maxParallelRuns = 5
+	runCount, totalKills := chaos.ChooseSize(60, 5000), chaos.ChooseSize(4, 100)
 	runLog := harness.NewRunLog(t)
 	rec := harness.NewRecords(t)
 	callback := harness.Function{Name: "told", Annotations: map[string]string{"NumberParallelRequest": "20"}}
 	c := cluster.Start(t, cluster.Options{
 		Scalers: 2, Functions: rec.FunctionsYAML(callback),
-		Extra: runLog.JobYAML(parallel, "SlimFaas/JobCallbackFunction: told/ended"),
+		Extra: runLog.JobYAML(maxParallelRuns, "SlimFaas/JobCallbackFunction: told/ended"),
 	})
 	jobs := harness.JobClient{T: t, Cluster: c}
-	killed := 0
+	killsSoFar := 0
 	injectFault := func() {
-		killed++
-		if killed%2 == 1 {
+		killsSoFar++
+		if killsSoFar%2 == 1 {
 			c.Kill(c.ScalerLeader(0))
 		} else {
 			c.Kill(c.QueueLeader(0))
 		}
 	}
-	ids := make([]string, runs)
+	ids := make([]string, runCount)
 	for i := range ids {
 		c.Eventually(30*time.Second, "a run is accepted", func() error {
 			header := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {strconv.Itoa(i)}}
@@ -56,7 +56,7 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 			ids[i] = accepted.ID
 			return nil
 		})
-		if killed < (i+1)*(kills/2)/runs {
+		if killsSoFar < (i+1)*(totalKills/2)/runCount {
 			injectFault()
 		}
 	}
@@ -66,44 +66,45 @@ func TestChaosJobsSurviveLeaderKills(t *testing.T) {
 			*run.ExitCode != i%2 {
 			t.Errorf("run %d ended as %+v, want %s", i, run, want)
 		}
-		if killed < kills/2+(i+1)*(kills-kills/2)/runs {
+		if killsSoFar < totalKills/2+(i+1)*(totalKills-totalKills/2)/runCount {
 			injectFault()
 		}
 	}
 	starts, maxConcurrent := runLog.Read(t)
-	if len(starts) != runs || maxConcurrent > parallel {
-		t.Errorf("%d of %d runs started, up to %d concurrently", len(starts), runs, maxConcurrent)
+	if len(starts) != runCount || maxConcurrent > maxParallelRuns {
+		t.Errorf("%d of %d runs started, up to %d concurrently", len(starts), runCount, maxConcurrent)
 	}
-	for run, times := range starts {
-		if times != 1 {
-			t.Errorf("run %s started %d times", run, times)
+	for run, startCount := range starts {
+		if startCount != 1 {
+			t.Errorf("run %s started %d times", run, startCount)
 		}
 	}
-	harness.CheckAllRunsFinished(t, c, "write", runs)
+	harness.CheckAllRunsFinished(t, c, "write", runCount)
 	checkRunConservation(t, c, "write")
-	if calls := harness.WaitForEmptyQueue(c, callback.Name, 60*time.Second); calls.Accepted != float64(runs) ||
+	if calls := harness.WaitForEmptyQueue(c, callback.Name, 60*time.Second); calls.Accepted != float64(runCount) ||
 		calls.Succeeded != calls.Accepted {
-		t.Errorf("the callback function of %d runs had these calls: %+v", runs, calls)
+		t.Errorf("the callback function of %d runs had these calls: %+v", runCount, calls)
 	}
-	reported := map[string]string{}
+	reportedStateByID := map[string]string{}
 	for _, r := range rec.Requests(t, callback.Name) {
 		var run harness.RunStatus
 		if err := json.Unmarshal([]byte(r.Body), &run); err != nil || r.Method != http.MethodPost || r.URI != "/ended" {
 			t.Errorf("it was called by %s %s with %s", r.Method, r.URI, r.Body)
 		}
-		reported[run.ID] = run.State
+		reportedStateByID[run.ID] = run.State
 	}
 	for i, id := range ids {
-		if want := []string{"Succeeded", "Failed"}[i%2]; reported[id] != want {
-			t.Errorf("the callback for run %d reported %q, want %s", i, reported[id], want)
+		if want := []string{"Succeeded", "Failed"}[i%2]; reportedStateByID[id] != want {
+			t.Errorf("the callback for run %d reported %q, want %s", i, reportedStateByID[id], want)
 		}
 	}
-	t.Logf("%d runs, %d leaders killed, %d at the same time at most", runs, killed, maxConcurrent)
+	t.Logf("%d runs, %d leaders killed, %d at the same time at most", runCount, killsSoFar, maxConcurrent)
 }
 
-// checkRunConservation checks on each queue node that accepted + fired = succeeded + failed + cancelled +
-// queued + running. It returns the number of runs that schedules fired.
-func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired float64) {
+// checkRunConservation checks on each queue node that no run is unaccounted for: the runs that were submitted
+// or started by a schedule have all finished or are queued or running. It returns the number of runs that
+// schedules started.
+func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (scheduledRuns float64) {
 	t.Helper()
 	for _, node := range c.Queues() {
 		response, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[node]["admin"]))
@@ -124,16 +125,17 @@ func checkRunConservation(t *testing.T, c *cluster.Cluster, job string) (fired f
 			}
 			return n
 		}
-		fired = metric("fired_total")
-		if in, out := metric("accepted_total")+fired, metric("succeeded_total")+metric("failed_total")+
-			metric("cancelled_total")+metric("queued")+metric("running"); in != out || in == 0 {
-			t.Errorf("%s: %v runs of %s were submitted, but %v are pending or finished", node, in, job, out)
+		scheduledRuns = metric("fired_total")
+		if runsAdded, runsAccountedFor := metric("accepted_total")+scheduledRuns,
+			metric("succeeded_total")+metric("failed_total")+
+				metric("cancelled_total")+metric("queued")+metric("running"); runsAdded != runsAccountedFor || runsAdded == 0 {
+			t.Errorf("%s: %v runs of %s were submitted, but %v are pending or finished", node, runsAdded, job, runsAccountedFor)
 		}
 		if started := metric("wait_seconds_count"); started == 0 {
 			t.Errorf("%s counts no run that has started", node)
 		}
 	}
-	return fired
+	return scheduledRuns
 }
 
 // More large run requests are waiting than fit into one response to the scaler. Other jobs must continue, and
@@ -152,23 +154,23 @@ func TestLargeJobRequestsDoNotBlockOtherJobs(t *testing.T) {
 `})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	jobs.WaitForJob("large")
-	first := jobs.StartRun("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
-	jobs.WaitForRun("large", first, "Running")
+	blockingRunID := jobs.StartRun("large", `{"Environments":[{"Name":"SECONDS_TO_SLEEP","Value":"600"}]}`)
+	jobs.WaitForRun("large", blockingRunID, "Running")
 	parts := make([]string, 2)
 	for i := range parts { // an environment variable is limited to 128 KiB
 		parts[i] = fmt.Sprintf(`{"Name":"PART_%d","Value":%q}`, i, strings.Repeat("x", 120<<10))
 	}
-	var next string
+	var nextRunID string
 	for i := range backlog {
 		if id := jobs.StartRunWithRetry("large", `{"Environments":[`+strings.Join(parts, ",")+`]}`); i == 0 {
-			next = id
+			nextRunID = id
 		}
 	}
 	jobs.WaitForRun("small", jobs.StartRun("small", `{}`), "Succeeded")
-	if status := jobs.Do(http.MethodDelete, "/job/large/"+first, "", nil); status != http.StatusOK {
+	if status := jobs.Do(http.MethodDelete, "/job/large/"+blockingRunID, "", nil); status != http.StatusOK {
 		t.Fatalf("deleting the first: %d", status)
 	}
-	jobs.WaitForRun("large", next, "Succeeded")
+	jobs.WaitForRun("large", nextRunID, "Succeeded")
 }
 
 // A run finishes while the scaler is paused, and the scaler resumes only after the run's TTL has expired. The
@@ -210,7 +212,7 @@ func TestRunResultSurvivesScalerOutage(t *testing.T) {
 func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	const count = 100
+	const schedulesPerRound = 100
 	rounds := chaos.ChooseSize(2, 20)
 	runLog := harness.NewRunLog(t)
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: runLog.JobYAML(5)})
@@ -218,8 +220,8 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 	jobs.WaitForJob("write")
 	for round := range rounds {
 		leader := c.ScalerLeader(0)
-		stepDowns := func() int { return strings.Count(c.Log(leader), "no longer leading") }
-		before, resume := stepDowns(), func() {}
+		countStepDowns := func() int { return strings.Count(c.Log(leader), "no longer leading") }
+		stepDownsBefore, resume := countStepDowns(), func() {}
 		injectFault := func() {
 			if round%2 == 0 {
 				c.Kill(leader)
@@ -227,19 +229,19 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 				resume = c.Pause(leader)
 			}
 		}
-		cron, since := harness.ScheduleDueNow()
+		cron, activeSince := harness.ScheduleDueNow()
 		minute := time.Now().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
 		if chaos.IsFullSize {
-			cron, since = harness.CronForMinute(minute.UTC()), ""
+			cron, activeSince = harness.CronForMinute(minute.UTC()), ""
 		}
 		for part := range 4 {
 			if part == 2 && !chaos.IsFullSize { // the leader is about to start the runs scheduled so far
 				injectFault()
 			}
-			schedules := make([]string, count/4)
+			schedules := make([]string, schedulesPerRound/4)
 			for i := range schedules {
-				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, since,
-					round*count+part*len(schedules)+i)
+				schedules[i] = fmt.Sprintf(`{"Schedule":%q,"Since":%q,"Args":["%d","0"]}`, cron, activeSince,
+					round*schedulesPerRound+part*len(schedules)+i)
 			}
 			if status := jobs.Do(http.MethodPost, "/job-schedules/write", "["+strings.Join(schedules, ",")+"]",
 				nil); status != http.StatusCreated {
@@ -251,15 +253,15 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 			injectFault()
 		}
 		c.Eventually(3*time.Minute, "all have run", func() error {
-			if starts, _ := runLog.Read(t); len(starts) < (round+1)*count {
-				return fmt.Errorf("%d of %d have run", len(starts), (round+1)*count)
+			if starts, _ := runLog.Read(t); len(starts) < (round+1)*schedulesPerRound {
+				return fmt.Errorf("%d of %d have run", len(starts), (round+1)*schedulesPerRound)
 			}
 			return nil
 		})
 		resume()
 		if round%2 == 1 {
 			c.Eventually(30*time.Second, "the old leader has stepped down", func() error {
-				if stepDowns() == before {
+				if countStepDowns() == stepDownsBefore {
 					return fmt.Errorf("%s has not logged it", leader)
 				}
 				return nil
@@ -278,17 +280,17 @@ func TestChaosSchedulesSurviveLeaderLoss(t *testing.T) {
 		return nil
 	})
 	starts, _ := runLog.Read(t)
-	for schedule, times := range starts {
-		if times != 1 {
-			t.Errorf("schedule %s ran %d times", schedule, times)
+	for schedule, startCount := range starts {
+		if startCount != 1 {
+			t.Errorf("schedule %s ran %d times", schedule, startCount)
 		}
 	}
-	if len(starts) != rounds*count {
-		t.Errorf("%d of %d schedules ran", len(starts), rounds*count)
+	if len(starts) != rounds*schedulesPerRound {
+		t.Errorf("%d of %d schedules ran", len(starts), rounds*schedulesPerRound)
 	}
-	harness.CheckAllRunsFinished(t, c, "write", rounds*count)
-	if fired := checkRunConservation(t, c, "write"); fired != float64(rounds*count) {
-		t.Errorf("%v runs were fired, not %d", fired, rounds*count)
+	harness.CheckAllRunsFinished(t, c, "write", rounds*schedulesPerRound)
+	if scheduledRuns := checkRunConservation(t, c, "write"); scheduledRuns != float64(rounds*schedulesPerRound) {
+		t.Errorf("%v runs were fired, not %d", scheduledRuns, rounds*schedulesPerRound)
 	}
 	t.Logf("%d schedules in %d minutes, each with a leader failure", len(starts), rounds)
 	jobs.CheckScheduleIdempotencyKey("write", `{"Schedule":"0 0 1 1 *"}`, func() {

@@ -31,31 +31,31 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 	if n := c.Replicas("hello"); n != 0 {
 		t.Fatalf("%d replicas before the first call, want 0", n)
 	}
-	calls := func(function string) func() error {
+	callSucceeds := func(function string) func() error {
 		return func() error {
 			status, body, err := c.Get(0, "/function/"+function+"/some/path?x=1")
 			return harness.CheckStatus(status, 200, body, err)
 		}
 	}
-	if err := calls("hello")(); err != nil {
+	if err := callSucceeds("hello")(); err != nil {
 		t.Fatalf("cold call: %v", err)
 	}
 	if got := rec.Requests(t, "hello"); len(got) != 1 || got[0].URI != "/some/path?x=1" {
 		t.Fatalf("the function saw %+v", got)
 	}
 
-	second := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "local"), "-f",
+	secondSupervisor := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "local"), "-f",
 		filepath.Join(c.State, "manifest.yaml"), "--state", c.State)
-	second.Env = c.Env()
-	if out, err := second.CombinedOutput(); err == nil || !bytes.Contains(out, []byte(c.State)) {
+	secondSupervisor.Env = c.Env()
+	if out, err := secondSupervisor.CombinedOutput(); err == nil || !bytes.Contains(out, []byte(c.State)) {
 		t.Fatalf("a second bin/local: err %v, printed %s", err, out)
 	}
-	if err := calls("hello")(); err != nil {
+	if err := callSucceeds("hello")(); err != nil {
 		t.Fatalf("the first one after that: %v", err)
 	}
 
-	checkHeapFloor(t, c)
-	c.Eventually(10*time.Second, "a replica that always runs", calls("always"))
+	checkGCThreshold(t, c)
+	c.Eventually(10*time.Second, "a replica that always runs", callSucceeds("always"))
 	for _, name := range []string{"queue-0", "queue-1", "queue-2", "scaler-0", "edge-0", "fn-always-0"} {
 		c.Kill(name)
 		c.Eventually(5*time.Second, name+" runs again", func() error {
@@ -65,8 +65,8 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 			return nil
 		})
 	}
-	c.Eventually(20*time.Second, "a call succeeds", calls("always"))
-	checkHeapFloor(t, c)
+	c.Eventually(20*time.Second, "a call succeeds", callSucceeds("always"))
+	checkGCThreshold(t, c)
 
 	c.Stop(syscall.SIGINT)
 	c.CheckNothingLeft()
@@ -78,11 +78,11 @@ func TestSupervisorRestartsProcessesAndLeavesNoneBehind(t *testing.T) {
 	c.CheckNothingLeft()
 }
 
-// checkHeapFloor checks that every queue node has the same garbage collection threshold, whether it started
+// checkGCThreshold checks that every queue node has the same garbage collection threshold, whether it started
 // empty or was restarted, so that its memory use does not depend on that.
-func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
+func checkGCThreshold(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	const floor = 32 << 20 // shared/heap
+	const minHeapGrowth = 32 << 20 // as set by package shared/heap
 	for _, name := range c.Queues() {
 		c.Eventually(10*time.Second, name+" lets its heap grow by the floor", func() error {
 			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.Ports()[name]["admin"]))
@@ -94,10 +94,11 @@ func checkHeapFloor(t *testing.T, c *cluster.Cluster) {
 			if err != nil {
 				return err
 			}
-			_, after, _ := strings.Cut(string(body), "\ngo_memstats_next_gc_bytes ")
-			value, _, _ := strings.Cut(after, "\n")
-			if next, err := strconv.ParseFloat(value, 64); err != nil || next < floor || next > 3*floor {
-				return fmt.Errorf("the next collection is at %q bytes, want %d and some more: %w", value, floor, err)
+			_, afterName, _ := strings.Cut(string(body), "\ngo_memstats_next_gc_bytes ")
+			value, _, _ := strings.Cut(afterName, "\n")
+			if nextGCBytes, err := strconv.ParseFloat(value, 64); err != nil || nextGCBytes < minHeapGrowth ||
+				nextGCBytes > 3*minHeapGrowth {
+				return fmt.Errorf("the next collection is at %q bytes, want %d and some more: %w", value, minHeapGrowth, err)
 			}
 			return nil
 		})
@@ -125,18 +126,18 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	}
 	stop := make(chan struct{})
 	var calls int
-	var failed error
-	var calling sync.WaitGroup
-	stopCalls := sync.OnceFunc(func() { close(stop); calling.Wait() })
+	var callErr error
+	var caller sync.WaitGroup
+	stopCalls := sync.OnceFunc(func() { close(stop); caller.Wait() })
 	t.Cleanup(stopCalls)
-	calling.Go(func() {
-		for ; failed == nil; calls++ {
+	caller.Go(func() {
+		for ; callErr == nil; calls++ {
 			select {
 			case <-stop:
 				return
 			default:
 			}
-			failed = call()
+			callErr = call()
 		}
 	})
 
@@ -146,12 +147,12 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 			c.Pause(name)
 		}
 	}
-	// The first call may be submitted before the leader notices, and then gets a timely "unknown". Later
-	// calls are rejected immediately.
+	// The first call may be submitted before the leader notices that it has no majority. It must then get the
+	// outcome "unknown" within the timeout. Later calls are rejected immediately.
 	start := time.Now()
-	first := harness.Enqueue(c, 0, "work", "1-0", "")
-	if took := time.Since(start); took > 6*time.Second || first.Outcome == history.OK {
-		t.Errorf("without a majority the call got %+v after %v", first, took)
+	firstAttempt := harness.Enqueue(c, 0, "work", "1-0", "")
+	if elapsed := time.Since(start); elapsed > 6*time.Second || firstAttempt.Outcome == history.OK {
+		t.Errorf("without a majority the call got %+v after %v", firstAttempt, elapsed)
 	}
 	c.Eventually(15*time.Second, "calls are refused with outcome none", func() error {
 		if a := harness.Enqueue(c, 0, "work", "2-0", ""); a.Outcome != history.None {
@@ -165,8 +166,8 @@ func TestWarmCallsSurviveLossOfQueueAndScalers(t *testing.T) {
 	}
 	harness.Sleep(10 * time.Second) // longer than every session, lock and election timeout
 	stopCalls()
-	if failed != nil {
-		t.Fatalf("a warm call failed: %v", failed)
+	if callErr != nil {
+		t.Fatalf("a warm call failed: %v", callErr)
 	}
 	t.Logf("%d warm calls without queue nodes and scalers", calls)
 	if calls < 100 {

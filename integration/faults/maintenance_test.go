@@ -41,21 +41,22 @@ func countStarts(t *testing.T, rec harness.Records, function string) (n int) {
 func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	harness.LimitedParallel(t)
 	rec := harness.NewRecords(t)
-	const idle = "TimeoutSecondBeforeSetReplicasMin"
-	state := t.TempDir()
-	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: state, Functions: rec.FunctionsYAML(
+	const idleTimeoutAnnotation = "TimeoutSecondBeforeSetReplicasMin"
+	stateDir := t.TempDir()
+	c := cluster.Start(t, cluster.Options{Queues: 1, Scalers: 2, State: stateDir, Functions: rec.FunctionsYAML(
 		harness.Function{
 			Name:        "store",
 			Annotations: map[string]string{"ReplicasMin": "1", "SubscribeEvents": "changed", "EventsWake": "true"},
 		},
-		harness.Function{Name: "shop", Annotations: map[string]string{"DependsOn": "store", idle: "1"}},
+		harness.Function{Name: "shop", Annotations: map[string]string{"DependsOn": "store", idleTimeoutAnnotation: "1"}},
 		harness.Function{
-			Name: "base", Annotations: map[string]string{idle: "1"}, Env: map[string]string{"START_DELAY_MS": "300"},
+			Name: "base", Annotations: map[string]string{idleTimeoutAnnotation: "1"},
+			Env: map[string]string{"START_DELAY_MS": "300"},
 		},
-		harness.Function{Name: "top", Annotations: map[string]string{"DependsOn": "base", idle: "1"}},
+		harness.Function{Name: "top", Annotations: map[string]string{"DependsOn": "base", idleTimeoutAnnotation: "1"}},
 	)})
-	calls := harness.AsyncClient{T: t, Cluster: c, Records: rec}
-	wantPaused := func(method, path, body string, status int) {
+	async := harness.AsyncClient{T: t, Cluster: c, Records: rec}
+	expectPausedError := func(method, path, body string, status int) {
 		t.Helper()
 		got, text, err := c.Do(0, method, path, nil, []byte(body))
 		if err != nil || got != status || !bytes.Contains(text, []byte("urn:slimfaas:paused")) {
@@ -63,11 +64,11 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 		}
 	}
 
-	// A running call is drained.
-	running := make(chan error, 1)
+	// Pausing waits for a running call to finish.
+	runningCallErr := make(chan error, 1)
 	go func() {
 		status, body, err := c.Get(0, "/function/store/?ms=3000")
-		running <- harness.CheckStatus(status, http.StatusOK, body, err)
+		runningCallErr <- harness.CheckStatus(status, http.StatusOK, body, err)
 	}()
 	c.Eventually(time.Minute, "the call has begun", func() error {
 		if len(rec.Requests(t, "store")) == 0 {
@@ -76,17 +77,17 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 		return nil
 	})
 	runOperatorCommand(t, c, "pause", "store")
-	if err := <-running; err != nil || c.Replicas("store") > 0 {
+	if err := <-runningCallErr; err != nil || c.Replicas("store") > 0 {
 		t.Fatalf("after the pause: %d replicas, and the running call: %v", c.Replicas("store"), err)
 	}
-	starts := countStarts(t, rec, "store")
+	startsBeforePause := countStarts(t, rec, "store")
 
-	id := calls.Submit("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
-	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
-	wantPaused(http.MethodGet, "/function/shop/", "", http.StatusServiceUnavailable)
-	wantPaused(http.MethodPost, "/wake-function/store", "", http.StatusServiceUnavailable)
-	wantPaused(http.MethodPut, "/scale/store", `{"Replicas":2}`, http.StatusConflict)
-	wantPaused(http.MethodPost, "/restart/store", "", http.StatusConflict)
+	id := async.Submit("store", "waits", "", map[string]string{"SlimFaas-Max-Age": "30s"})
+	expectPausedError(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
+	expectPausedError(http.MethodGet, "/function/shop/", "", http.StatusServiceUnavailable)
+	expectPausedError(http.MethodPost, "/wake-function/store", "", http.StatusServiceUnavailable)
+	expectPausedError(http.MethodPut, "/scale/store", `{"Replicas":2}`, http.StatusConflict)
+	expectPausedError(http.MethodPost, "/restart/store", "", http.StatusConflict)
 	for _, path := range []string{"/wake-functions", "/publish-event/changed/"} {
 		if _, _, err := c.Do(0, http.MethodPost, path, nil, nil); err != nil {
 			t.Error(err)
@@ -103,49 +104,51 @@ func TestPauseHoldsAcrossRestartsAndWakeAllDoesNot(t *testing.T) {
 	// The uninstall hook wakes all other functions, and they stay awake under a new leading scaler.
 	hookEnv := []string{
 		fmt.Sprintf("EDGE_QUEUE_API=http://127.0.0.1:%d", c.Ports()["queue-0"]["api"]),
-		"EDGE_SECRETS_DIR=" + filepath.Join(state, "secrets"),
+		"EDGE_SECRETS_DIR=" + filepath.Join(stateDir, "secrets"),
 	}
 	out, err := harness.RunEdgeCommand(t, hookEnv, "pre-uninstall", "--timeout", "1m")
 	if err != nil || !strings.Contains(out, "store is skipped") || !strings.Contains(out, "3 functions ready") {
 		t.Fatalf("the hook: %v\n%s", err, out)
 	}
-	wantReason := func(function, reason string, wanted bool, epochAbove float64) (epoch float64) {
+	// waitForReason waits until the reason in /explain contains the given text, or lacks it if wantPresent is
+	// false. The scaler's epoch, which grows with each new leader, must exceed epochAbove.
+	waitForReason := func(function, reason string, wantPresent bool, epochAbove float64) (epoch float64) {
 		t.Helper()
 		c.Eventually(time.Minute, "the reason of "+function, func() error {
-			var e struct {
+			var explanation struct {
 				Reason string
 				Epoch  float64
 			}
-			if calls.GetJSON("/explain/"+function, &e) != http.StatusOK || e.Epoch <= epochAbove ||
-				strings.Contains(e.Reason, reason) != wanted {
-				return fmt.Errorf("%w: %+v", harness.ErrConditionNotMet, e)
+			if async.GetJSON("/explain/"+function, &explanation) != http.StatusOK || explanation.Epoch <= epochAbove ||
+				strings.Contains(explanation.Reason, reason) != wantPresent {
+				return fmt.Errorf("%w: %+v", harness.ErrConditionNotMet, explanation)
 			}
-			epoch = e.Epoch
+			epoch = explanation.Epoch
 			return nil
 		})
 		return epoch
 	}
-	firstEpoch := wantReason("top", "wake-all", true, 0)
+	firstEpoch := waitForReason("top", "wake-all", true, 0)
 	for _, scaler := range []string{"scaler-0", "scaler-1"} {
 		c.Signal(scaler, syscall.SIGTERM)
 	}
-	wantReason("top", "wake-all", true, firstEpoch)
+	waitForReason("top", "wake-all", true, firstEpoch)
 	runOperatorCommand(t, c, "wake-all", "--undo")
-	wantReason("top", "wake-all", false, 0)
+	waitForReason("top", "wake-all", false, 0)
 	runOperatorCommand(t, c, "wake-all")
 
 	// After a stop of all programs, functions sleep again but the pause holds.
 	c.Stop(syscall.SIGTERM)
 	c.Run()
-	wantReason("store", "paused", true, 0)
-	wantReason("top", "it sleeps", true, 0)
-	wantPaused(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
-	if n := countStarts(t, rec, "store"); n != starts || c.Replicas("store") > 0 {
-		t.Errorf("the paused function was started %d times, and has %d replicas", n-starts, c.Replicas("store"))
+	waitForReason("store", "paused", true, 0)
+	waitForReason("top", "it sleeps", true, 0)
+	expectPausedError(http.MethodGet, "/function/store/", "", http.StatusServiceUnavailable)
+	if n := countStarts(t, rec, "store"); n != startsBeforePause || c.Replicas("store") > 0 {
+		t.Errorf("the paused function was started %d times, and has %d replicas", n-startsBeforePause, c.Replicas("store"))
 	}
 
 	runOperatorCommand(t, c, "resume", "store")
-	if s := calls.WaitForFinalState(id, "Succeeded"); s.Tries != 1 {
+	if s := async.WaitForFinalState(id, "Succeeded"); s.Tries != 1 {
 		t.Errorf("the call that waited: %+v", s)
 	}
 	status, body, err := c.Get(0, "/function/shop/")

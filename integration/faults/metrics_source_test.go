@@ -20,18 +20,18 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	const function = "metered"
-	serveWork := func(work int) http.HandlerFunc {
+	serveWorkMetric := func(work int) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "work %d\n", work) }
 	}
 	var handler atomic.Pointer[http.HandlerFunc]
-	handler.Store(new(serveWork(40)))
-	metrics := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler.Store(new(serveWorkMetric(40)))
+	metricsServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		(*handler.Load())(w, r)
 	}))
-	t.Cleanup(metrics.Close)
+	t.Cleanup(metricsServer.Close)
 	c := cluster.Start(t, cluster.Options{Queues: 1,
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: function, Annotations: map[string]string{
-			"Scale": `{"ReplicaMax":16,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"work","Url":"` + metrics.URL +
+			"Scale": `{"ReplicaMax":16,"ScrapeIntervalMilliseconds":1000,"Sources":[{"Name":"work","Url":"` + metricsServer.URL +
 				`/metrics"}],
 			"Triggers":[{"Source":"work","Query":"max(work)","Threshold":5}],"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`,
 		}})})
@@ -64,13 +64,13 @@ func TestChaosFailingMetricsSourceCausesNoScaleDown(t *testing.T) {
 			}
 			return err
 		})
-		for since := time.Now(); time.Since(since) < faultDuration; harness.Sleep(50 * time.Millisecond) {
+		for faultStartedAt := time.Now(); time.Since(faultStartedAt) < faultDuration; harness.Sleep(50 * time.Millisecond) {
 			if n := c.Replicas(function); n < 8 {
 				t.Fatalf("/metrics %s: the function has %d replicas, and it had 8", fault.name, n)
 			}
 		}
 	}
-	handler.Store(new(serveWork(10)))
+	handler.Store(new(serveWorkMetric(10)))
 	harness.WaitForReplicas(c, function, harness.Exactly(2))
 	load.StopAndCheck(t, "calls")
 }

@@ -19,11 +19,11 @@ import (
 
 // busyFunctions returns functions that serve two calls at a time and reject any more with 429 or 503.
 func busyFunctions() []harness.Function {
-	awake := map[string]string{"ReplicasMin": "1"}
+	alwaysAwake := map[string]string{"ReplicasMin": "1"}
 	return []harness.Function{
-		{Name: "says429", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "429"}},
-		{Name: "says429-after", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "429", "AFTER": "1"}},
-		{Name: "says503", Annotations: awake, Env: map[string]string{"TAKES": "2", "BUSY": "503"}},
+		{Name: "says429", Annotations: alwaysAwake, Env: map[string]string{"TAKES": "2", "BUSY": "429"}},
+		{Name: "says429-after", Annotations: alwaysAwake, Env: map[string]string{"TAKES": "2", "BUSY": "429", "AFTER": "1"}},
+		{Name: "says503", Annotations: alwaysAwake, Env: map[string]string{"TAKES": "2", "BUSY": "503"}},
 	}
 }
 
@@ -31,28 +31,29 @@ func busyFunctions() []harness.Function {
 // as two callers that call it directly. With SLIMFAAS_FULL=1, each function in turn gets 1,000 calls.
 func TestOverloadedFunctionLosesNoAsyncCall(t *testing.T) {
 	harness.LimitedParallel(t)
-	full := os.Getenv("SLIMFAAS_FULL") != ""
+	isFullSize := os.Getenv("SLIMFAAS_FULL") != ""
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(busyFunctions()...)})
-	calls := 80
-	if full {
-		calls = 1000
+	callCount := 80
+	if isFullSize {
+		callCount = 1000
 	}
 	for _, f := range busyFunctions() {
 		t.Run(f.Name, func(t *testing.T) {
-			if !full {
+			if !isFullSize {
 				t.Parallel()
 			}
 			async := harness.AsyncClient{T: t, Cluster: c.With(t), Records: rec, Function: f.Name}
 			harness.WaitForReadyReplicas(async.Cluster, async.Function, 1)
-			direct := timeDirectCalls(t, rec.All(t, async.Function)[0].URI, calls)
-			took := timeAsyncCalls(async, calls)
-			ratio := took.Seconds() / direct.Seconds()
-			t.Logf("%d calls: %s through the queue, %s by two direct callers: %.2f", calls, took, direct, ratio)
-			if full && ratio > 1.3 { // otherwise parallel tests distort the times
-				t.Errorf("%d async calls took %s, and two direct callers needed %s", calls, took, direct)
+			directDuration := timeDirectCalls(t, rec.All(t, async.Function)[0].URI, callCount)
+			asyncDuration := timeAsyncCalls(async, callCount)
+			ratio := asyncDuration.Seconds() / directDuration.Seconds()
+			t.Logf("%d calls: %s through the queue, %s by two direct callers: %.2f",
+				callCount, asyncDuration, directDuration, ratio)
+			if isFullSize && ratio > 1.3 { // otherwise parallel tests distort the times
+				t.Errorf("%d async calls took %s, and two direct callers needed %s", callCount, asyncDuration, directDuration)
 			}
-			async.WaitForCounts(async.Function, history.Counts{Accepted: float64(calls), Succeeded: float64(calls)})
+			async.WaitForCounts(async.Function, history.Counts{Accepted: float64(callCount), Succeeded: float64(callCount)})
 		})
 	}
 }
@@ -89,19 +90,19 @@ func TestUvicornWithConcurrencyLimitLosesNoCall(t *testing.T) {
 `, python, dir)})
 	async := harness.AsyncClient{T: t, Cluster: c, Records: harness.Records{}, Function: "few"}
 	harness.WaitForReadyReplicas(c, async.Function, 1)
-	const calls = 16
-	t.Logf("%d calls took %s", calls, timeAsyncCalls(async, calls))
-	async.WaitForCounts(async.Function, history.Counts{Accepted: calls, Succeeded: calls})
+	const callCount = 16
+	t.Logf("%d calls took %s", callCount, timeAsyncCalls(async, callCount))
+	async.WaitForCounts(async.Function, history.Counts{Accepted: callCount, Succeeded: callCount})
 }
 
 // timeDirectCalls returns how long two sequential callers need to make the calls directly to the function.
-func timeDirectCalls(t *testing.T, address string, calls int) time.Duration {
+func timeDirectCalls(t *testing.T, address string, callCount int) time.Duration {
 	t.Helper()
 	start := time.Now()
 	var callers sync.WaitGroup
 	for range 2 {
 		callers.Go(func() {
-			for range calls / 2 {
+			for range callCount / 2 {
 				response, err := cluster.Client.Post(address+"/direct?ms=50", "text/plain", strings.NewReader("x"))
 				if err != nil {
 					t.Error(err)
@@ -121,13 +122,13 @@ func timeDirectCalls(t *testing.T, address string, calls int) time.Duration {
 
 // timeAsyncCalls returns the time from submitting the first async call until the last has finished. It also
 // checks that /explain reports the reduced concurrency in the meantime.
-func timeAsyncCalls(async harness.AsyncClient, calls int) time.Duration {
+func timeAsyncCalls(async harness.AsyncClient, callCount int) time.Duration {
 	async.T.Helper()
 	start := time.Now()
 	var senders sync.WaitGroup
 	for i := range 8 {
 		senders.Go(func() {
-			for n := i; n < calls; n += 8 {
+			for n := i; n < callCount; n += 8 {
 				if status, id, p := async.Send(async.Function, fmt.Sprint(n), "&ms=50", nil); status != http.StatusAccepted ||
 					id == "" {
 					async.T.Errorf("call %d: %d %+v", n, status, p)
@@ -136,20 +137,20 @@ func timeAsyncCalls(async harness.AsyncClient, calls int) time.Duration {
 		})
 	}
 	senders.Wait()
-	explained := false
+	explainShowedLimit := false
 	async.Cluster.Eventually(3*time.Minute, "all calls have finished", func() error {
-		if !explained {
+		if !explainShowedLimit {
 			_, text, err := async.Cluster.Get(0, "/explain/"+async.Function)
-			explained = err == nil && strings.Contains(string(text), ` at once, because it answered `)
+			explainShowedLimit = err == nil && strings.Contains(string(text), ` at once, because it answered `)
 		}
-		if counts := async.Counts(async.Function); counts.Succeeded+counts.Dead < float64(calls) {
+		if counts := async.Counts(async.Function); counts.Succeeded+counts.Dead < float64(callCount) {
 			return fmt.Errorf("%+v", counts)
 		}
 		return nil
 	})
-	took := time.Since(start)
-	if !explained {
+	asyncDuration := time.Since(start)
+	if !explainShowedLimit {
 		async.T.Errorf("/explain did not say why %s gets fewer concurrent calls", async.Function)
 	}
-	return took
+	return asyncDuration
 }

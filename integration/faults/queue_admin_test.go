@@ -23,19 +23,19 @@ import (
 
 // producer submits async calls until it is stopped, and remembers the ids of those that were accepted.
 type producer struct {
-	accepted     sync.Map // element id → true
-	count        atomic.Int64
-	refused      atomic.Int64
-	longestGapMs atomic.Int64 // longest time between two accepts of one caller
-	stop         chan struct{}
-	wg           sync.WaitGroup
+	acceptedIDs   sync.Map // element id → true
+	acceptedCount atomic.Int64
+	rejectedCount atomic.Int64
+	longestGapMs  atomic.Int64 // longest time between two accepts of one caller
+	stop          chan struct{}
+	wg            sync.WaitGroup
 }
 
 func startProducer(c *cluster.Cluster, callers int) *producer {
 	p := &producer{stop: make(chan struct{})}
 	for range callers {
 		p.wg.Go(func() {
-			last := time.Now()
+			lastAcceptedAt := time.Now()
 			for {
 				select {
 				case <-p.stop:
@@ -44,21 +44,21 @@ func startProducer(c *cluster.Cluster, callers int) *producer {
 				}
 				resp, err := cluster.Client.Post(c.URL(0)+"/async-function/fun/x", "text/plain", strings.NewReader("call"))
 				if err != nil {
-					p.refused.Add(1)
+					p.rejectedCount.Add(1)
 					continue
 				}
 				_, _ = io.Copy(io.Discard, resp.Body)
 				resp.Body.Close()
 				if resp.StatusCode != http.StatusAccepted {
-					p.refused.Add(1)
+					p.rejectedCount.Add(1)
 					continue
 				}
-				p.accepted.Store(resp.Header.Get("SlimFaas-Element-Id"), true)
-				p.count.Add(1)
-				gap := time.Since(last).Milliseconds()
-				last = time.Now()
-				for old := p.longestGapMs.Load(); gap > old &&
-					!p.longestGapMs.CompareAndSwap(old, gap); old = p.longestGapMs.Load() {
+				p.acceptedIDs.Store(resp.Header.Get("SlimFaas-Element-Id"), true)
+				p.acceptedCount.Add(1)
+				gap := time.Since(lastAcceptedAt).Milliseconds()
+				lastAcceptedAt = time.Now()
+				for longestSoFar := p.longestGapMs.Load(); gap > longestSoFar &&
+					!p.longestGapMs.CompareAndSwap(longestSoFar, gap); longestSoFar = p.longestGapMs.Load() {
 				}
 			}
 		})
@@ -69,7 +69,7 @@ func startProducer(c *cluster.Cluster, callers int) *producer {
 // waitForAccepted waits until n calls have been accepted.
 func (p *producer) waitForAccepted(c *cluster.Cluster, n int64) {
 	c.Eventually(20*time.Second, fmt.Sprintf("%d accepted calls", n), func() error {
-		if got := p.count.Load(); got < n {
+		if got := p.acceptedCount.Load(); got < n {
 			return fmt.Errorf("%d", got)
 		}
 		return nil
@@ -82,30 +82,30 @@ func (p *producer) stopAndVerify(t *testing.T, c *cluster.Cluster, rec harness.R
 	close(p.stop)
 	p.wg.Wait()
 	c.Eventually(60*time.Second, "every accepted call has been delivered", func() error {
-		seen := map[string]bool{}
+		deliveredIDs := map[string]bool{}
 		for _, record := range rec.Requests(t, "fun") {
-			seen[record.Header.Get("SlimFaas-Element-Id")] = true
+			deliveredIDs[record.Header.Get("SlimFaas-Element-Id")] = true
 		}
-		missing := 0
-		p.accepted.Range(func(id, _ any) bool {
-			if !seen[id.(string)] {
-				missing++
+		missingCount := 0
+		p.acceptedIDs.Range(func(id, _ any) bool {
+			if !deliveredIDs[id.(string)] {
+				missingCount++
 			}
 			return true
 		})
-		if missing > 0 {
-			return fmt.Errorf("%d of %d accepted calls are missing", missing, p.count.Load())
+		if missingCount > 0 {
+			return fmt.Errorf("%d of %d accepted calls are missing", missingCount, p.acceptedCount.Load())
 		}
 		return nil
 	})
 	t.Logf("%d calls accepted and delivered, %d refused, longest gap of one caller %d ms",
-		p.count.Load(), p.refused.Load(), p.longestGapMs.Load())
+		p.acceptedCount.Load(), p.rejectedCount.Load(), p.longestGapMs.Load())
 }
 
-func startWithAdmin(t *testing.T, queues int) (*cluster.Cluster, harness.Records, *harness.QueueAdmin) {
+func startWithAdmin(t *testing.T, nodeCount int) (*cluster.Cluster, harness.Records, *harness.QueueAdmin) {
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
-		Queues: queues, Functions: rec.FunctionsYAML(harness.Function{
+		Queues: nodeCount, Functions: rec.FunctionsYAML(harness.Function{
 			Name: "fun", Annotations: map[string]string{"ReplicasMin": "1", "NumberParallelRequest": "32"},
 		}),
 	})
@@ -119,11 +119,11 @@ func TestOperateResizesQueueAndReplacesNodesUnderLoad(t *testing.T) {
 	harness.LimitedParallel(t)
 	c, rec, admin := startWithAdmin(t, 1)
 	load := startProducer(c, 3)
-	one, two := admin.StartNewNode("queue-1"), admin.StartNewNode("queue-2")
-	admin.MustRun("add", one, two)
+	member1, member2 := admin.StartNewNode("queue-1"), admin.StartNewNode("queue-2")
+	admin.MustRun("add", member1, member2)
 	admin.ExpectVoters("queue-0", "queue-1", "queue-2")
-	three, four := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
-	admin.MustRun("add", three, four)
+	member3, member4 := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
+	admin.MustRun("add", member3, member4)
 	admin.ExpectVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	admin.MustRun("transfer", "--to", "queue-3") // the edge must follow to a node that is not in its configuration
 	admin.MustRun("remove", "queue-3", "queue-1")
@@ -137,23 +137,23 @@ func TestOperateResizesQueueAndReplacesNodesUnderLoad(t *testing.T) {
 	}
 	for i := range rounds {
 		s := admin.Status()
-		old := s.Leader
+		replacedNode := s.Leader
 		if i%2 == 1 { // a dead follower
 			for _, n := range s.Nodes {
 				if n.Name != s.Leader && n.Name != "queue-0" {
-					old = n.Name
+					replacedNode = n.Name
 				}
 			}
-			admin.StopNode(old)
+			admin.StopNode(replacedNode)
 		}
-		if old == "queue-0" { // keep queue-0, the only node in the edge's configuration
+		if replacedNode == "queue-0" { // keep queue-0, the only node in the edge's configuration
 			admin.MustRun("transfer")
-			old = admin.Status().Leader
+			replacedNode = admin.Status().Leader
 		}
-		admin.MustRun("replace", old, admin.StartNewNode(fmt.Sprintf("node-%d", i+3)))
-		admin.StopNode(old)
-		if got := admin.Voters(); len(got) != 3 || slices.Contains(got, old) {
-			t.Fatalf("after replacing %s the voters are %v", old, got)
+		admin.MustRun("replace", replacedNode, admin.StartNewNode(fmt.Sprintf("node-%d", i+3)))
+		admin.StopNode(replacedNode)
+		if got := admin.Voters(); len(got) != 3 || slices.Contains(got, replacedNode) {
+			t.Fatalf("after replacing %s the voters are %v", replacedNode, got)
 		}
 	}
 	load.stopAndVerify(t, c, rec)
@@ -165,10 +165,11 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 	c, rec, admin := startWithAdmin(t, 3)
 	load := startProducer(c, 3)
 	load.waitForAccepted(c, 50)
-	file := filepath.Join(t.TempDir(), "backup")
-	admin.MustRun("backup", file) // under load
+	backupFile := filepath.Join(t.TempDir(), "backup")
+	admin.MustRun("backup", backupFile) // under load
 	load.stopAndVerify(t, c, rec)
-	if out := admin.MustRun("inspect", file); !strings.Contains(out, "checksum right") || !strings.Contains(out, "true") {
+	if out := admin.MustRun("inspect", backupFile); !strings.Contains(out, "checksum right") ||
+		!strings.Contains(out, "true") {
 		t.Errorf("inspect: %s", out)
 	}
 	out, err := admin.Run("inspect", filepath.Join(c.State, "queue-0"))
@@ -184,7 +185,8 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 	if len(hashes) != 1 {
 		t.Errorf("three stopped nodes have %d states", len(hashes))
 	}
-	installation := regexp.MustCompile(`installation ([0-9a-f]{32})`).FindStringSubmatch(admin.MustRun("inspect", file))[1]
+	installation := regexp.MustCompile(`installation ([0-9a-f]{32})`).FindStringSubmatch(admin.MustRun("inspect",
+		backupFile))[1]
 
 	t.Run("restore", func(t *testing.T) {
 		for i := range 3 {
@@ -193,7 +195,7 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 			if err := os.Rename(dir, filepath.Join(c.State, "before-"+name)); err != nil {
 				t.Fatal(err)
 			}
-			cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), "restore", file)
+			cmd := exec.CommandContext(t.Context(), filepath.Join(cluster.Bin(), "queue"), "restore", backupFile)
 			cmd.Env = append(c.Env(), "QUEUE_NAME="+name, "QUEUE_DATA_DIR="+dir,
 				"QUEUE_MEMBERS="+strings.Join(admin.MemberEntries, ","))
 			if out, err := cmd.CombinedOutput(); err != nil {
@@ -201,12 +203,12 @@ func TestOperateBacksUpRestoresAndRecoversRealDirectories(t *testing.T) {
 			}
 		}
 		c.Run()
-		again := startProducer(c, 2)
-		again.waitForAccepted(c, 20)
+		loadAfterRestore := startProducer(c, 2)
+		loadAfterRestore.waitForAccepted(c, 20)
 		if s := admin.Status(); s.Installation != installation {
 			t.Errorf("the installation is %s, was %s", s.Installation, installation)
 		}
-		again.stopAndVerify(t, c, rec)
+		loadAfterRestore.stopAndVerify(t, c, rec)
 		c.Stop(syscall.SIGTERM)
 	})
 	t.Run("recover", func(t *testing.T) {

@@ -27,11 +27,11 @@ var loadCounter atomic.Int64
 // so each one acts as a register whose state is absent, queued or cancelled.
 func newUndeliveredFunction() string { return fmt.Sprintf("register-%d", loadCounter.Add(1)) }
 
-// Many clients read and write the newest maxHotKeys calls at once. Older calls are left alone, so that the
-// linearizability check of each call stays small.
+// Many clients read and write the newest maxContendedCalls calls at once. Older calls are left alone, so that
+// the linearizability check of each call stays small.
 const (
-	maxHotKeys   = 64
-	maxOpsPerKey = 150
+	maxContendedCalls = 64
+	maxOpsPerCall     = 150
 )
 
 // queueLoad runs concurrent writers and readers against the queue, through the client that edges use. It
@@ -40,35 +40,35 @@ type queueLoad struct {
 	function     string
 	t            *testing.T
 	c            *cluster.Cluster
-	rec          *history.Recorder
+	recorder     *history.Recorder
 	lastAccepted atomic.Pointer[trackedCall] // the most recently acknowledged accept
 	cancel       context.CancelFunc
 	wg           sync.WaitGroup
-	verifier     *queueclient.Client
+	verifyClient *queueclient.Client
 
-	mu         sync.Mutex // guards the fields below
-	hotKeys    []*trackedCall
-	allKeys    []*trackedCall
-	ackTimes   []time.Duration // on the recorder's clock
-	numClients int             // number of client ids handed out
+	mu             sync.Mutex // guards the fields below
+	contendedCalls []*trackedCall
+	allCalls       []*trackedCall
+	ackTimes       []time.Duration // on the recorder's clock
+	numClients     int             // number of client ids handed out
 }
 
 // trackedCall is one async call and the outcomes of the attempts to submit it.
 type trackedCall struct {
-	id                       string
-	operations               atomic.Int32
-	accepted, outcomeUnknown atomic.Bool
+	id                          string
+	operationCount              atomic.Int32
+	wasAccepted, outcomeUnknown atomic.Bool
 }
 
 // startQueueLoad starts writers and readers that together perform perSecond operations per second.
-func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecond int) *queueLoad {
+func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, opsPerSecond int) *queueLoad {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	load := &queueLoad{
-		function: newUndeliveredFunction(), t: t, c: c, rec: history.NewRecorder(), cancel: cancel,
-		verifier: c.Client(queueclient.Options{Name: "final"}),
+		function: newUndeliveredFunction(), t: t, c: c, recorder: history.NewRecorder(), cancel: cancel,
+		verifyClient: c.Client(queueclient.Options{Name: "final"}),
 	}
-	interval := time.Second * time.Duration(writers+readers) / time.Duration(perSecond)
+	interval := time.Second * time.Duration(writers+readers) / time.Duration(opsPerSecond)
 	var client *queueclient.Client
 	for i := range writers + readers {
 		if i%8 == 0 {
@@ -81,9 +81,9 @@ func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, perSecon
 			for ctx.Err() == nil {
 				if i < writers {
 					load.writeRandom(ownClient, clientID)
-				} else if k := load.pickHotKey(); k != nil {
-					load.readKey(ctx, clientID, k, 5*time.Second, func(ctx context.Context) (*wire.Call, error) {
-						r, err := ownClient.GetCall(ctx, &wire.GetCallRequest{Id: []byte(k.id)})
+				} else if tracked := load.pickContendedCall(); tracked != nil {
+					load.readCall(ctx, clientID, tracked, 5*time.Second, func(ctx context.Context) (*wire.Call, error) {
+						r, err := ownClient.GetCall(ctx, &wire.GetCallRequest{Id: []byte(tracked.id)})
 						return r.GetCall(), err
 					})
 				}
@@ -108,9 +108,9 @@ func (l *queueLoad) startStaleReadProbe(node string) (stop func()) {
 		clientID := l.newClientID()
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				if k := l.lastAccepted.Load(); k != nil {
-					l.readKey(ctx, clientID, k, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) {
-						return n.GetCall(ctx, []byte(k.id))
+				if tracked := l.lastAccepted.Load(); tracked != nil {
+					l.readCall(ctx, clientID, tracked, 200*time.Millisecond, func(ctx context.Context) (*wire.Call, error) {
+						return n.GetCall(ctx, []byte(tracked.id))
 					})
 				}
 				harness.Sleep(5 * time.Millisecond)
@@ -127,38 +127,38 @@ func (l *queueLoad) newClientID() int {
 	return l.numClients
 }
 
-// pickHotKey returns a random call that other clients use too, or nil if none is available.
-func (l *queueLoad) pickHotKey() *trackedCall {
+// pickContendedCall returns a random call that other clients use too, or nil if none is available.
+func (l *queueLoad) pickContendedCall() *trackedCall {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.hotKeys) == 0 {
+	if len(l.contendedCalls) == 0 {
 		return nil
 	}
-	k := l.hotKeys[rand.IntN(len(l.hotKeys))]
-	if k.operations.Add(1) > maxOpsPerKey {
+	tracked := l.contendedCalls[rand.IntN(len(l.contendedCalls))]
+	if tracked.operationCount.Add(1) > maxOpsPerCall {
 		return nil
 	}
-	return k
+	return tracked
 }
 
-// newPrivateKey returns a new call that no other client reads or writes. stopAndVerify still checks it.
-func (l *queueLoad) newPrivateKey() *trackedCall {
-	k := &trackedCall{id: newCallID()}
+// newUncontendedCall returns a new call that no other client reads or writes. stopAndVerify still checks it.
+func (l *queueLoad) newUncontendedCall() *trackedCall {
+	tracked := &trackedCall{id: newCallID()}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.allKeys = append(l.allKeys, k)
-	return k
+	l.allCalls = append(l.allCalls, tracked)
+	return tracked
 }
 
-func (l *queueLoad) newHotKey() *trackedCall {
-	k := l.newPrivateKey()
+func (l *queueLoad) newContendedCall() *trackedCall {
+	tracked := l.newUncontendedCall()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.hotKeys = append(l.hotKeys, k)
-	if len(l.hotKeys) > maxHotKeys {
-		l.hotKeys = l.hotKeys[1:]
+	l.contendedCalls = append(l.contendedCalls, tracked)
+	if len(l.contendedCalls) > maxContendedCalls {
+		l.contendedCalls = l.contendedCalls[1:]
 	}
-	return k
+	return tracked
 }
 
 // newCallID returns a UUIDv7, as edges generate them.
@@ -194,32 +194,32 @@ func acceptOp(function, id string) *wire.Op {
 // writeRandom submits a new call, resubmits a known call, or cancels one. It is not interrupted when the load
 // stops, because an abandoned accept could take effect after stopAndVerify has counted the calls.
 func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
-	kind, k := history.Accept, (*trackedCall)(nil)
+	kind, tracked := history.Accept, (*trackedCall)(nil)
 	switch n := rand.IntN(10); {
 	case n < 3:
-		k = l.pickHotKey()
+		tracked = l.pickContendedCall()
 	case n < 5:
-		kind, k = history.Cancel, l.pickHotKey()
+		kind, tracked = history.Cancel, l.pickContendedCall()
 	}
-	if k == nil {
-		kind, k = history.Accept, l.newHotKey()
+	if tracked == nil {
+		kind, tracked = history.Accept, l.newContendedCall()
 	}
-	op := acceptOp(l.function, k.id)
+	op := acceptOp(l.function, tracked.id)
 	if kind == history.Cancel {
-		op = &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: []byte(k.id)}}}
+		op = &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: []byte(tracked.id)}}}
 	}
 	ctx, cancel := context.WithTimeout(l.t.Context(), 10*time.Second)
 	defer cancel()
-	o := history.Op{Client: clientID, Key: k.id, Kind: kind, Call: l.rec.Now()}
+	o := history.Op{Client: clientID, Key: tracked.id, Kind: kind, Call: l.recorder.Now()}
 	result, err := client.Do(ctx, op)
-	o.Return = l.rec.Now()
+	o.Return = l.recorder.Now()
 	switch {
 	case err != nil && !errors.Is(err, queueclient.ErrUnknown):
 		return // nothing was submitted; stopAndVerify checks that this is true
 	case err != nil:
 		o.Seen = history.Indeterminate
 		if kind == history.Accept {
-			k.outcomeUnknown.Store(true)
+			tracked.outcomeUnknown.Store(true)
 		}
 	case result.GetCode() == wire.Code_CODE_OK:
 		o.Seen = history.Done
@@ -227,8 +227,8 @@ func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
 		l.ackTimes = append(l.ackTimes, o.Return)
 		l.mu.Unlock()
 		if kind == history.Accept {
-			k.accepted.Store(true)
-			l.lastAccepted.Store(k)
+			tracked.wasAccepted.Store(true)
+			l.lastAccepted.Store(tracked)
 		}
 	case kind == history.Cancel && result.GetCode() == wire.Code_CODE_NOT_FOUND:
 		o.Seen = history.Absent
@@ -238,28 +238,28 @@ func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
 		l.t.Errorf("%v got %v", o, result)
 		return
 	}
-	l.rec.Add(o)
+	l.recorder.Add(o)
 }
 
-// readKey reads one call and records the result. A failed read carries no information and is not recorded.
-func (l *queueLoad) readKey(
-	ctx context.Context, clientID int, k *trackedCall, timeout time.Duration, get func(
+// readCall reads one call and records the result. A failed read carries no information and is not recorded.
+func (l *queueLoad) readCall(
+	ctx context.Context, clientID int, tracked *trackedCall, timeout time.Duration, get func(
 		context.Context,
 	) (*wire.Call, error),
 ) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	o := history.Op{Client: clientID, Key: k.id, Kind: history.Read, Call: l.rec.Now()}
+	o := history.Op{Client: clientID, Key: tracked.id, Kind: history.Read, Call: l.recorder.Now()}
 	call, err := get(ctx)
-	o.Return = l.rec.Now()
-	if err != nil || k.operations.Add(1) > 2*maxOpsPerKey {
+	o.Return = l.recorder.Now()
+	if err != nil || tracked.operationCount.Add(1) > 2*maxOpsPerCall {
 		return
 	}
-	o.Seen = stateOf(l.t, call)
-	l.rec.Add(o)
+	o.Seen = observedState(l.t, call)
+	l.recorder.Add(o)
 }
 
-func stateOf(t *testing.T, call *wire.Call) history.Seen {
+func observedState(t *testing.T, call *wire.Call) history.Seen {
 	switch call.GetState() {
 	case wire.CallState_CALL_STATE_UNSPECIFIED:
 		return history.Absent
@@ -272,27 +272,27 @@ func stateOf(t *testing.T, call *wire.Call) history.Seen {
 	return history.Absent
 }
 
-// longestWriteGap returns the longest time without an acknowledged write between from and to.
-func (l *queueLoad) longestWriteGap(from, to time.Duration) time.Duration {
+// longestWriteGap returns the longest time without an acknowledged write in a window on the recorder's clock.
+func (l *queueLoad) longestWriteGap(windowStart, windowEnd time.Duration) time.Duration {
 	l.mu.Lock()
 	acks := slices.Sorted(slices.Values(l.ackTimes))
 	l.mu.Unlock()
-	last, longest := from, time.Duration(0)
-	for _, at := range acks {
-		if at > from && at < to {
-			longest, last = max(longest, at-last), at
+	lastAckAt, longest := windowStart, time.Duration(0)
+	for _, ackAt := range acks {
+		if ackAt > windowStart && ackAt < windowEnd {
+			longest, lastAckAt = max(longest, ackAt-lastAckAt), ackAt
 		}
 	}
-	return max(longest, to-last)
+	return max(longest, windowEnd-lastAckAt)
 }
 
-// waitForAck waits for a write that is acknowledged later than the time after.
-func (l *queueLoad) waitForAck(after time.Duration, limit time.Duration) {
+// waitForAck waits for a write that is acknowledged later than notBefore, a time on the recorder's clock.
+func (l *queueLoad) waitForAck(notBefore time.Duration, timeout time.Duration) {
 	l.t.Helper()
-	l.c.Eventually(limit, "writes are acknowledged again", func() error {
+	l.c.Eventually(timeout, "writes are acknowledged again", func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if len(l.ackTimes) == 0 || l.ackTimes[len(l.ackTimes)-1] <= after {
+		if len(l.ackTimes) == 0 || l.ackTimes[len(l.ackTimes)-1] <= notBefore {
 			return harness.ErrConditionNotMet
 		}
 		return nil
@@ -307,49 +307,49 @@ func (l *queueLoad) stopAndVerify() {
 	l.wg.Wait()
 	nodes := l.c.WaitForAgreement(30 * time.Second)
 	var ledger history.Ledger
-	seen := map[string]int{}
-	var mu sync.Mutex // guards seen
+	storedCalls := map[string]int{}
+	var mu sync.Mutex // guards storedCalls
 	var readers sync.WaitGroup
-	keys := make(chan *trackedCall)
+	callsToCheck := make(chan *trackedCall)
 	for range 16 {
 		readers.Go(func() {
-			for k := range keys {
-				r, err := l.verifier.GetCall(l.t.Context(), &wire.GetCallRequest{Id: []byte(k.id)})
+			for tracked := range callsToCheck {
+				r, err := l.verifyClient.GetCall(l.t.Context(), &wire.GetCallRequest{Id: []byte(tracked.id)})
 				if err != nil {
-					l.t.Errorf("reading %x at the end: %v", k.id, err)
+					l.t.Errorf("reading %x at the end: %v", tracked.id, err)
 				} else if r.GetCall() != nil {
 					mu.Lock()
-					seen[hexID(k.id)]++
+					storedCalls[hexID(tracked.id)]++
 					mu.Unlock()
 				}
 			}
 		})
 	}
-	for _, k := range l.allKeys {
-		a := history.Attempt{Key: hexID(k.id), Outcome: history.None}
-		if k.accepted.Load() {
+	for _, tracked := range l.allCalls {
+		a := history.Attempt{Key: hexID(tracked.id), Outcome: history.None}
+		if tracked.wasAccepted.Load() {
 			a.Outcome = history.OK
-		} else if k.outcomeUnknown.Load() {
+		} else if tracked.outcomeUnknown.Load() {
 			a.Outcome = history.Unknown
 		}
 		ledger.Add(a)
-		keys <- k
+		callsToCheck <- tracked
 	}
-	close(keys)
+	close(callsToCheck)
 	readers.Wait()
-	report := history.Check(ledger.Attempts(), seen)
+	report := history.Check(ledger.Attempts(), storedCalls)
 	l.t.Log(report)
 	if err := report.Err(); err != nil {
 		l.t.Error(err)
 	}
-	if got := nodes[0].Functions[l.function].Accepted; int(got) != len(seen) {
-		l.t.Errorf("%.0f calls were accepted and %d are there: each must have exactly one record", got, len(seen))
+	if got := nodes[0].Functions[l.function].Accepted; int(got) != len(storedCalls) {
+		l.t.Errorf("%.0f calls were accepted and %d are there: each must have exactly one record", got, len(storedCalls))
 	}
-	operations, numCalls := l.rec.Size()
+	operations, numCalls := l.recorder.Size()
 	start := time.Now()
-	if err := l.rec.Linearizable(); err != nil {
+	if err := l.recorder.Linearizable(); err != nil {
 		l.t.Error(err)
 	}
 	l.t.Logf("history: %d operations on %d calls over %v, checked in %v; nodes agree at index %.0f", operations, numCalls,
-		l.rec.Now().Round(time.Second), time.Since(start).Round(time.Millisecond), nodes[0].Applied)
+		l.recorder.Now().Round(time.Second), time.Since(start).Round(time.Millisecond), nodes[0].Applied)
 }

@@ -15,8 +15,8 @@ func TestOperateAddedNodesSurviveKillsAndRejoin(t *testing.T) {
 	harness.LimitedParallel(t)
 	c, rec, admin := startWithAdmin(t, 1)
 	load := startProducer(c, 3)
-	one, two := admin.StartNewNode("queue-1"), admin.StartNewNode("queue-2")
-	admin.MustRun("add", one, two)
+	member1, member2 := admin.StartNewNode("queue-1"), admin.StartNewNode("queue-2")
+	admin.MustRun("add", member1, member2)
 	for _, name := range []string{"queue-1", "queue-2"} {
 		admin.KillNode(name)
 		admin.LaunchNode(name)
@@ -29,18 +29,18 @@ func TestOperateAddedNodesSurviveKillsAndRejoin(t *testing.T) {
 	harness.Must(t, os.RemoveAll(admin.AddedNodes[victim].DataDir))
 	logOffset := len(admin.NodeLog(victim))
 	admin.LaunchNode(victim)
-	installation := admin.Status().Installation
-	if output := admin.WaitForExit(victim, logOffset); !strings.Contains(output, "queue rejoin "+installation) {
+	installationID := admin.Status().Installation
+	if output := admin.WaitForExit(victim, logOffset); !strings.Contains(output, "queue rejoin "+installationID) {
 		t.Errorf("a voter without its directory, with QUEUE_JOIN, reports: %s", output)
 	}
-	harness.Must(t, admin.RunOnDataDir(victim, "rejoin", installation))
+	harness.Must(t, admin.RunOnDataDir(victim, "rejoin", installationID))
 	admin.LaunchNode(victim)
 	admin.WaitUntilVoting(victim)
 	c.Kill("queue-0") // the two added nodes form the majority
-	load.waitForAccepted(c, load.count.Load()+50)
+	load.waitForAccepted(c, load.acceptedCount.Load()+50)
 
-	three, four := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
-	admin.MustRun("add", three, four)
+	member3, member4 := admin.StartNewNode("queue-3"), admin.StartNewNode("queue-4")
+	admin.MustRun("add", member3, member4)
 	admin.KillNode("queue-4")
 	harness.Must(t, os.RemoveAll(admin.AddedNodes["queue-4"].DataDir))
 	admin.MustRun("remove", "queue-4", "--allow-even") // a dead node whose directory is gone

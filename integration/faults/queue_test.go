@@ -27,17 +27,17 @@ var keepAllHistoryEnv = []string{"QUEUE_HISTORY_AGE=24h", "QUEUE_HISTORY_COUNT=0
 // subtests share a cluster. Labels such as Q1 refer to the faults in docs/develop/testing.md.
 func TestChaosQueue(t *testing.T) {
 	harness.LimitedParallel(t)
-	start := func(t *testing.T) *cluster.Cluster {
+	startCluster := func(t *testing.T) *cluster.Cluster {
 		return cluster.Start(t, cluster.Options{
 			Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "other"}), Env: keepAllHistoryEnv,
 		})
 	}
-	clusterFor := start
+	clusterFor := startCluster
 	if os.Getenv("SLIMFAAS_FULL") == "" {
-		c := start(t)
+		c := startCluster(t)
 		clusterFor = func(t *testing.T) *cluster.Cluster { return c.With(t) }
 	}
-	for _, part := range []struct {
+	for _, tc := range []struct {
 		name string
 		run  func(*testing.T, *cluster.Cluster)
 	}{
@@ -46,7 +46,7 @@ func TestChaosQueue(t *testing.T) {
 		{"Q8DiskErrors", testFsyncErrorLosesNoCall},
 		{"Q14RollingRestart", testRollingRestart}, {"Q18RetriedAfterUnknown", testRetryAfterUnknownOutcome},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.run(t, clusterFor(t)) })
+		t.Run(tc.name, func(t *testing.T) { tc.run(t, clusterFor(t)) })
 	}
 }
 
@@ -63,18 +63,18 @@ func loadRate(chaos harness.Chaos) int {
 func testLeaderKilled(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
-	var gaps []time.Duration
+	var writeGaps []time.Duration
 	for range chaos.ChooseSize(2, 200) {
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		harness.Sleep(chaos.RandomDuration(300*time.Millisecond, 1200*time.Millisecond)) // load before the fault
-		at := load.rec.Now()
+		faultAt := load.recorder.Now()
 		harness.KillAll(t, c, leader)
 		harness.WaitForHealthyQueue(c, 20*time.Second)
-		load.waitForAck(load.rec.Now(), 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		load.waitForAck(load.recorder.Now(), 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 	}
-	chaos.CheckDuration(t, "q1_write_gap_p50", testkit.Percentile(gaps, 50), 1500*time.Millisecond)
-	chaos.CheckDuration(t, "q1_write_gap_p99", testkit.Percentile(gaps, 99), 3*time.Second)
+	chaos.CheckDuration(t, "q1_write_gap_p50", testkit.Percentile(writeGaps, 50), 1500*time.Millisecond)
+	chaos.CheckDuration(t, "q1_write_gap_p99", testkit.Percentile(writeGaps, 99), 3*time.Second)
 	load.stopAndVerify()
 }
 
@@ -82,24 +82,24 @@ func testLeaderKilled(t *testing.T, c *cluster.Cluster) {
 func testNodesKilled(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 32, 16, loadRate(chaos))
-	for _, part := range []struct{ victims, runs int }{
+	for _, tc := range []struct{ nodesToKill, rounds int }{
 		{1, chaos.ChooseSize(1, 200)}, {2, chaos.ChooseSize(1, 50)}, {3, chaos.ChooseSize(1, 50)},
 	} {
 		var recoveryTimes []time.Duration
-		for range part.runs {
+		for range tc.rounds {
 			harness.WaitForHealthyQueue(c, 30*time.Second)
 			harness.Sleep(chaos.RandomDuration(200*time.Millisecond, time.Second))
 			var names []string
-			for _, i := range chaos.Perm(3)[:part.victims] {
+			for _, i := range chaos.Perm(3)[:tc.nodesToKill] {
 				names = append(names, c.Queues()[i])
 			}
-			at := load.rec.Now()
+			faultAt := load.recorder.Now()
 			harness.KillAll(t, c, names...)
 			harness.WaitForHealthyQueue(c, 30*time.Second)
-			load.waitForAck(load.rec.Now(), 10*time.Second)
-			recoveryTimes = append(recoveryTimes, load.rec.Now()-at)
+			load.waitForAck(load.recorder.Now(), 10*time.Second)
+			recoveryTimes = append(recoveryTimes, load.recorder.Now()-faultAt)
 		}
-		chaos.CheckDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", part.victims),
+		chaos.CheckDuration(t, fmt.Sprintf("q2_ready_after_%d_killed_max", tc.nodesToKill),
 			testkit.Percentile(recoveryTimes, 100), 10*time.Second)
 	}
 	load.stopAndVerify()
@@ -109,21 +109,21 @@ func testNodesKilled(t *testing.T, c *cluster.Cluster) {
 func testLeaderPaused(t *testing.T, c *cluster.Cluster) {
 	chaos := harness.NewChaos(t)
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
-	longest := 4 * time.Second
+	maxPause := 4 * time.Second
 	if chaos.IsFullSize {
-		longest = 15 * time.Second
+		maxPause = 15 * time.Second
 	}
 	for range chaos.ChooseSize(2, 100) {
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
-		stop := load.startStaleReadProbe(leader)
+		stopProbe := load.startStaleReadProbe(leader)
 		resume := c.Pause(leader)
-		harness.Sleep(chaos.RandomDuration(time.Second, longest))
+		harness.Sleep(chaos.RandomDuration(time.Second, maxPause))
 		resume()
 		harness.WaitForHealthyQueue(c, 20*time.Second)
-		stop()
+		stopProbe()
 	}
-	load.waitForAck(load.rec.Now(), 10*time.Second)
+	load.waitForAck(load.recorder.Now(), 10*time.Second)
 	load.stopAndVerify()
 }
 
@@ -148,67 +148,67 @@ func TestChaosQ4Partitions(t *testing.T) {
 	c, network := startWithRaftNet(t)
 	load := startQueueLoad(t, c, 16, 8, loadRate(chaos))
 
-	var gaps, acknowledged []time.Duration
+	var writeGaps, lastAckDelays []time.Duration
 	for range chaos.ChooseSize(1, 100) {
-		before := harness.WaitForHealthyQueue(c, 20*time.Second)
-		leader := before.GetLeader()
+		statusBefore := harness.WaitForHealthyQueue(c, 20*time.Second)
+		leader := statusBefore.GetLeader()
 		harness.Sleep(chaos.RandomDuration(100*time.Millisecond, 500*time.Millisecond))
-		stop := load.startStaleReadProbe(leader)
-		at := load.rec.Now()
+		stopProbe := load.startStaleReadProbe(leader)
+		faultAt := load.recorder.Now()
 		network.Isolate(leader)
-		acknowledged = append(acknowledged, timeOfLastAck(t, load, leader, 3*time.Second))
-		load.waitForAck(at+1500*time.Millisecond, 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		lastAckDelays = append(lastAckDelays, measureLastAckDelay(t, load, leader, 3*time.Second))
+		load.waitForAck(faultAt+1500*time.Millisecond, 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 		maxTerm := uint64(0) // the highest term of any node during the partition
 		for _, name := range c.Queues() {
-			if seen, err := c.Node(name).Cluster(t.Context()); err == nil {
-				maxTerm = max(maxTerm, seen.GetTerm())
+			if nodeStatus, err := c.Node(name).Cluster(t.Context()); err == nil {
+				maxTerm = max(maxTerm, nodeStatus.GetTerm())
 			}
 		}
 		network.Heal()
-		after := harness.WaitForHealthyQueue(c, 20*time.Second)
-		stop()
-		if after.GetTerm() > maxTerm+1 {
-			t.Errorf("the term rose from %d to %d after the partition healed, want at most one", maxTerm, after.GetTerm())
+		statusAfter := harness.WaitForHealthyQueue(c, 20*time.Second)
+		stopProbe()
+		if statusAfter.GetTerm() > maxTerm+1 {
+			t.Errorf("the term rose from %d to %d after the partition healed, want at most one", maxTerm, statusAfter.GetTerm())
 		}
 	}
-	chaos.CheckDuration(t, "q4_isolated_leader_acknowledges_max", testkit.Percentile(acknowledged, 100), time.Second)
-	chaos.CheckDuration(t, "q4_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_isolated_leader_acknowledges_max", testkit.Percentile(lastAckDelays, 100), time.Second)
+	chaos.CheckDuration(t, "q4_write_gap_max", testkit.Percentile(writeGaps, 100), 3*time.Second)
 
-	gaps = nil
+	writeGaps = nil
 	for range chaos.ChooseSize(2, 100) { // about 50 in each direction
 		leader := harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader()
-		other := c.Queues()[chaos.IntN(3)]
-		for other == leader {
-			other = c.Queues()[chaos.IntN(3)]
+		follower := c.Queues()[chaos.IntN(3)]
+		for follower == leader {
+			follower = c.Queues()[chaos.IntN(3)]
 		}
-		at := load.rec.Now()
+		faultAt := load.recorder.Now()
 		if chaos.IntN(2) == 0 {
-			network.Cut(leader, other)
+			network.Cut(leader, follower)
 		} else {
-			network.Cut(other, leader)
+			network.Cut(follower, leader)
 		}
 		harness.Sleep(chaos.RandomDuration(time.Second, 2*time.Second))
-		load.waitForAck(load.rec.Now(), 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		load.waitForAck(load.recorder.Now(), 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 		network.Heal()
 	}
-	chaos.CheckDuration(t, "q4_one_way_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_one_way_write_gap_max", testkit.Percentile(writeGaps, 100), 3*time.Second)
 
-	gaps = nil
+	writeGaps = nil
 	for range chaos.ChooseSize(1, 50) {
 		harness.WaitForHealthyQueue(c, 20*time.Second)
 		order := chaos.Perm(3)
 		a, b := c.Queues()[order[0]], c.Queues()[order[1]]
-		at := load.rec.Now()
+		faultAt := load.recorder.Now()
 		network.Cut(a, b)
 		network.Cut(b, a)
 		harness.Sleep(chaos.RandomDuration(2*time.Second, 3*time.Second))
-		load.waitForAck(load.rec.Now(), 10*time.Second)
-		gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+		load.waitForAck(load.recorder.Now(), 10*time.Second)
+		writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 		network.Heal()
 	}
-	chaos.CheckDuration(t, "q4_bridge_write_gap_max", testkit.Percentile(gaps, 100), 3*time.Second)
+	chaos.CheckDuration(t, "q4_bridge_write_gap_max", testkit.Percentile(writeGaps, 100), 3*time.Second)
 
 	for range chaos.ChooseSize(2, 120) { // flap once a second
 		network.Isolate(c.Queues()[chaos.IntN(3)])
@@ -217,38 +217,38 @@ func TestChaosQ4Partitions(t *testing.T) {
 		harness.Sleep(500 * time.Millisecond)
 	}
 	harness.WaitForHealthyQueue(c, 20*time.Second)
-	load.waitForAck(load.rec.Now(), 10*time.Second)
+	load.waitForAck(load.recorder.Now(), 10*time.Second)
 	load.stopAndVerify()
 }
 
-// timeOfLastAck keeps writing to one node for the given time, and returns when the node last acknowledged a
-// write, measured from the start. The writes belong to the load, so each acknowledged one must exist at the
-// end.
-func timeOfLastAck(t *testing.T, load *queueLoad, node string, during time.Duration) time.Duration {
+// measureLastAckDelay keeps writing to one node for duration, and returns the time from the start until the
+// node last acknowledged a write. The writes are registered with load, whose final check requires each
+// acknowledged one to exist.
+func measureLastAckDelay(t *testing.T, load *queueLoad, node string, duration time.Duration) time.Duration {
 	t.Helper()
-	var last atomic.Int64
+	var lastAckNanos atomic.Int64
 	start := time.Now()
 	var wg sync.WaitGroup
 	client := load.c.Node(node)
 	for range 2 {
 		wg.Go(func() {
-			for time.Since(start) < during {
-				k := load.newPrivateKey()
-				ctx, cancel := context.WithTimeout(t.Context(), during)
-				result, err := client.Submit(ctx, acceptOp(load.function, k.id))
+			for time.Since(start) < duration {
+				tracked := load.newUncontendedCall()
+				ctx, cancel := context.WithTimeout(t.Context(), duration)
+				result, err := client.Submit(ctx, acceptOp(load.function, tracked.id))
 				cancel()
 				if err == nil && result.GetCode() == wire.Code_CODE_OK {
-					last.Store(int64(time.Since(start)))
-					k.accepted.Store(true)
+					lastAckNanos.Store(int64(time.Since(start)))
+					tracked.wasAccepted.Store(true)
 				} else {
-					k.outcomeUnknown.Store(true) // it may have been replicated before the cut
+					tracked.outcomeUnknown.Store(true) // it may have been replicated before the cut
 				}
 				harness.Sleep(10 * time.Millisecond)
 			}
 		})
 	}
 	wg.Wait()
-	return time.Duration(last.Load())
+	return time.Duration(lastAckNanos.Load())
 }
 
 // testRollingRestart sends SIGTERM to each node in turn under load. A client with a timeout of 3 s must never
@@ -259,54 +259,54 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 	defer cancel()
 	load := startQueueLoad(t, c, 1, 1, 20) // only for verification; the measured load is below
 	var wg sync.WaitGroup
-	var calls, failed atomic.Int64
+	var calls, failedCount atomic.Int64
 	for range 4 {
 		client := c.Client(queueclient.Options{Name: "budget", LeaderWait: 3 * time.Second})
 		for range 4 {
 			wg.Go(func() {
 				for ctx.Err() == nil {
-					budget, done := context.WithTimeout(t.Context(), 3*time.Second)
-					k := load.newPrivateKey()
-					_, err := client.Do(budget, acceptOp(load.function, k.id))
-					done()
+					callCtx, cancelCall := context.WithTimeout(t.Context(), 3*time.Second)
+					tracked := load.newUncontendedCall()
+					_, err := client.Do(callCtx, acceptOp(load.function, tracked.id))
+					cancelCall()
 					calls.Add(1)
 					if err != nil {
-						k.outcomeUnknown.Store(errors.Is(err, queueclient.ErrUnknown))
-						failed.Add(1)
+						tracked.outcomeUnknown.Store(errors.Is(err, queueclient.ErrUnknown))
+						failedCount.Add(1)
 						t.Errorf("a write with a budget of 3 s failed: %v", err)
 						continue
 					}
-					k.accepted.Store(true)
+					tracked.wasAccepted.Store(true)
 					load.mu.Lock()
-					load.ackTimes = append(load.ackTimes, load.rec.Now())
+					load.ackTimes = append(load.ackTimes, load.recorder.Now())
 					load.mu.Unlock()
 					harness.Sleep(20 * time.Millisecond)
 				}
 			})
 		}
 	}
-	var gaps []time.Duration
+	var writeGaps []time.Duration
 	for range chaos.ChooseSize(1, 20) {
 		for _, name := range c.Queues() {
 			harness.WaitForHealthyQueue(c, 20*time.Second)
 			harness.Sleep(500 * time.Millisecond)
-			pid, at := c.PID(name), load.rec.Now()
+			pid, faultAt := c.PID(name), load.recorder.Now()
 			c.Signal(name, syscall.SIGTERM)
 			c.Eventually(20*time.Second, name+" has started again", func() error {
-				if now := c.PID(name); now == 0 || now == pid {
+				if currentPID := c.PID(name); currentPID == 0 || currentPID == pid {
 					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
 			harness.WaitForHealthyQueue(c, 20*time.Second)
-			load.waitForAck(load.rec.Now(), 10*time.Second)
-			gaps = append(gaps, load.longestWriteGap(at, load.rec.Now()))
+			load.waitForAck(load.recorder.Now(), 10*time.Second)
+			writeGaps = append(writeGaps, load.longestWriteGap(faultAt, load.recorder.Now()))
 		}
 	}
 	cancel()
 	wg.Wait()
-	t.Logf("%d writes, %d failed", calls.Load(), failed.Load())
-	chaos.CheckDuration(t, "q14_write_gap_p99", testkit.Percentile(gaps, 99), 500*time.Millisecond)
+	t.Logf("%d writes, %d failed", calls.Load(), failedCount.Load())
+	chaos.CheckDuration(t, "q14_write_gap_p99", testkit.Percentile(writeGaps, 99), 500*time.Millisecond)
 	load.stopAndVerify()
 }
 
@@ -317,14 +317,14 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 	const clients = 16
 	function, calls := newUndeliveredFunction(), int64(chaos.ChooseSize(200, 10_000))
 	var ledger history.Ledger
-	var next, unknown, repeated atomic.Int64
+	var callsStarted, unknownOutcomes, deduplicatedRetries atomic.Int64
 	var wg sync.WaitGroup
-	before := harness.WaitForHealthyQueue(c, 20*time.Second)
+	statusBefore := harness.WaitForHealthyQueue(c, 20*time.Second)
 	for range clients {
 		client := c.Client(queueclient.Options{Name: "hasty"})
 		random := chaos.Uint64()
 		wg.Go(func() {
-			for next.Add(1) <= calls {
+			for callsStarted.Add(1) <= calls {
 				id, outcome := newCallID(), history.None
 				for attempt := range uint64(200) {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Duration((random+attempt*7919)%8+1)*time.Millisecond)
@@ -336,14 +336,14 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 					cancel()
 					if err == nil && result.GetCode() == wire.Code_CODE_OK {
 						if result.GetRepeated() {
-							repeated.Add(1)
+							deduplicatedRetries.Add(1)
 						}
 						outcome = history.OK
 						break
 					}
 					if errors.Is(err, queueclient.ErrUnknown) {
 						outcome = history.Unknown
-						unknown.Add(1)
+						unknownOutcomes.Add(1)
 					}
 				}
 				ledger.Add(history.Attempt{Key: hexID(id), Outcome: outcome})
@@ -359,29 +359,30 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 			harness.KillAll(t, c, harness.WaitForHealthyQueue(c, 20*time.Second).GetLeader())
 			continue
 		}
-		t.Logf("%d kills from term %d on", kills, before.GetTerm())
+		t.Logf("%d kills from term %d on", kills, statusBefore.GetTerm())
 		break
 	}
 	nodes := c.WaitForAgreement(30 * time.Second)
 	client := c.Client(queueclient.Options{Name: "check"})
-	seen := map[string]int{}
+	storedCalls := map[string]int{}
 	for _, a := range ledger.Attempts() {
 		id := decodeHexID(t, a.Key)
 		if r, err := client.GetCall(t.Context(), &wire.GetCallRequest{Id: id}); err != nil {
 			t.Errorf("reading %s: %v", a.Key, err)
 		} else if r.GetCall() != nil {
-			seen[a.Key]++
+			storedCalls[a.Key]++
 		}
 	}
-	report := history.Check(ledger.Attempts(), seen)
-	t.Logf("%v; %d unknown outcomes, %d repeats recognised", report, unknown.Load(), repeated.Load())
+	report := history.Check(ledger.Attempts(), storedCalls)
+	t.Logf("%v; %d unknown outcomes, %d repeats recognised", report, unknownOutcomes.Load(), deduplicatedRetries.Load())
 	if err := report.Err(); err != nil {
 		t.Error(err)
 	}
-	if got := nodes[0].Functions[function]; int(got.Accepted) != len(seen) || int(got.Queued) != len(seen) {
-		t.Errorf("%d ids have a record, and the queue has accepted %.0f and holds %.0f", len(seen), got.Accepted, got.Queued)
+	if got := nodes[0].Functions[function]; int(got.Accepted) != len(storedCalls) || int(got.Queued) != len(storedCalls) {
+		t.Errorf("%d ids have a record, and the queue has accepted %.0f and holds %.0f",
+			len(storedCalls), got.Accepted, got.Queued)
 	}
-	if repeated.Load() == 0 {
+	if deduplicatedRetries.Load() == 0 {
 		t.Error("no retry duplicated an executed request, so the test proves nothing")
 	}
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	maxReplicas, minReplicas = 8, 2 // the range in which these tests scale
-	shrinkRules              = `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`
+	scalingRules             = `{"ReplicaMax":8,"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":3}}}`
 )
 
 // Functions scale between 8 and 2 replicas as their load changes. No call may fail and no WebSocket may
@@ -27,7 +27,7 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
 	rec := harness.NewRecords(t)
-	rules := map[string]string{"Scale": shrinkRules}
+	rules := map[string]string{"Scale": scalingRules}
 	c := cluster.Start(t, cluster.Options{
 		Edges: 2, Queues: 1, Functions: rec.FunctionsYAML(harness.Function{Name: "mixed", Annotations: rules},
 			harness.Function{Name: "single", Annotations: rules}),
@@ -43,80 +43,82 @@ func TestChaosScaleDownInterruptsNoCall(t *testing.T) {
 		})
 	})
 	for _, function := range []string{"mixed", "single"} {
-		if cut := rec.InterruptedRequests(t, function); len(cut) > 0 {
-			t.Errorf("%d calls of %s were interrupted: %+v", len(cut), function, cut[0])
+		if interrupted := rec.InterruptedRequests(t, function); len(interrupted) > 0 {
+			t.Errorf("%d calls of %s were interrupted: %+v", len(interrupted), function, interrupted[0])
 		}
 	}
 }
 
 func testScaleDownWithLongCalls(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	rounds, longest := chaos.ChooseSize(1, 20), 4*time.Second
+	rounds, maxCallDuration := chaos.ChooseSize(1, 20), 4*time.Second
 	if chaos.IsFullSize {
-		longest = 20 * time.Second
+		maxCallDuration = 20 * time.Second
 	}
-	randomLength := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
-	short, long, sockets := harness.NewCallerPool(c, 2, "mixed", 500), &harness.CallerPool{}, &harness.CallerPool{}
-	long.Call = func(caller int) error {
-		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", randomLength().Milliseconds()))
+	randomDuration := func() time.Duration { return maxCallDuration/4 + rand.N(maxCallDuration*3/4) }
+	shortCalls := harness.NewCallerPool(c, 2, "mixed", 500)
+	longCalls := &harness.CallerPool{}
+	webSockets := &harness.CallerPool{}
+	longCalls.Call = func(caller int) error {
+		status, body, err := c.Get(caller%2, fmt.Sprintf("/function/mixed/?ms=%d", randomDuration().Milliseconds()))
 		return harness.CheckStatus(status, 200, body, err)
 	}
-	sockets.Call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomLength()) }
-	long.Resize(3)
-	sockets.Resize(3)
+	webSockets.Call = func(caller int) error { return echoOverWebSocket(c.URL(caller%2), "mixed", randomDuration()) }
+	longCalls.Resize(3)
+	webSockets.Resize(3)
 	for range rounds {
-		short.Resize(maxReplicas*8 - 6)
+		shortCalls.Resize(maxReplicas*8 - 6)
 		harness.WaitForReplicas(c, "mixed", harness.Exactly(maxReplicas))
-		short.Resize(4)
+		shortCalls.Resize(4)
 		harness.WaitForReplicas(c, "mixed", harness.Exactly(minReplicas))
 	}
-	short.StopAndCheck(t, "short calls")
-	long.StopAndCheck(t, "long calls")
-	sockets.StopAndCheck(t, "sockets")
+	shortCalls.StopAndCheck(t, "short calls")
+	longCalls.StopAndCheck(t, "long calls")
+	webSockets.StopAndCheck(t, "sockets")
 }
 
 // testScaleDownDuringVeryLongCall keeps one call open while the function scales up and down. The call must
 // not delay the stop of other replicas.
 func testScaleDownDuringVeryLongCall(t *testing.T, c *cluster.Cluster, chaos harness.Chaos) {
-	callLength := 20 * time.Second
+	callDuration := 20 * time.Second
 	if chaos.IsFullSize {
-		callLength = 10 * time.Minute
+		callDuration = 10 * time.Minute
 	}
-	short := harness.NewCallerPool(c, 2, "single", 200)
-	short.Resize(maxReplicas * 8)
+	shortCalls := harness.NewCallerPool(c, 2, "single", 200)
+	shortCalls.Resize(maxReplicas * 8)
 	harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
 	longCallErr, start := make(chan error, 1), time.Now()
 	go func() {
 		client := http.Client{Transport: cluster.Client.Transport} // cluster.Client's timeout is too short
-		resp, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), callLength/time.Second))
+		resp, err := client.Get(fmt.Sprintf("%s/function/single/?stream=%d&every=1000", c.URL(1), callDuration/time.Second))
 		if err == nil {
 			_, err = io.Copy(io.Discard, resp.Body)
 			err = errors.Join(err, resp.Body.Close(), harness.CheckStatus(resp.StatusCode, http.StatusOK, nil, nil))
 		}
 		longCallErr <- err
 	}()
-	var worst time.Duration
-	for again := true; again; {
-		short.Resize(12) // with the long call, enough to keep two replicas busy
-		worst = max(worst, measureScaleDownDelay(c, "single"))
-		again = time.Since(start) < callLength-time.Minute
-		if again {
-			short.Resize(maxReplicas * 8)
+	var maxDelay time.Duration
+	for hasTimeLeft := true; hasTimeLeft; {
+		shortCalls.Resize(12) // with the long call, enough to keep two replicas busy
+		maxDelay = max(maxDelay, measureScaleDownDelay(c, "single"))
+		hasTimeLeft = time.Since(start) < callDuration-time.Minute
+		if hasTimeLeft {
+			shortCalls.Resize(maxReplicas * 8)
 			harness.WaitForReplicas(c, "single", harness.Exactly(maxReplicas))
 		}
 	}
-	chaos.CheckDuration(t, "a replica that is not needed, beside a call that lasts", worst, 15*time.Second)
+	chaos.CheckDuration(t, "a replica that is not needed, beside a call that lasts", maxDelay, 15*time.Second)
 	if err := <-longCallErr; err != nil {
 		t.Errorf("the long call: %v", err)
 	}
-	short.StopAndCheck(t, "calls beside the long one")
+	shortCalls.StopAndCheck(t, "calls beside the long one")
 }
 
 // measureScaleDownDelay waits until the function has minReplicas. It returns the longest time for which more
 // replicas were running than the scaler wanted.
-func measureScaleDownDelay(c *cluster.Cluster, function string) (worst time.Duration) {
+func measureScaleDownDelay(c *cluster.Cluster, function string) (maxDelay time.Duration) {
 	wantedSince := map[int]time.Time{} // by n: since when the scaler has wanted at most n
 	c.Eventually(2*time.Minute, function+" has the fewest replicas", func() error {
-		running, now := c.Replicas(function), time.Now()
+		runningReplicas, now := c.Replicas(function), time.Now()
 		explanation, err := harness.ExplainScaling(c, 0, function)
 		if err != nil {
 			return err
@@ -129,20 +131,20 @@ func measureScaleDownDelay(c *cluster.Cluster, function string) (worst time.Dura
 			if wantedSince[n].IsZero() {
 				wantedSince[n] = now
 			}
-			if running > n {
-				worst = max(worst, now.Sub(wantedSince[n]))
+			if runningReplicas > n {
+				maxDelay = max(maxDelay, now.Sub(wantedSince[n]))
 			}
 		}
-		if running != minReplicas {
-			return fmt.Errorf("it has %d: %s, %+v", running, explanation.Reason, explanation.Scaling)
+		if runningReplicas != minReplicas {
+			return fmt.Errorf("it has %d: %s, %+v", runningReplicas, explanation.Reason, explanation.Scaling)
 		}
 		return nil
 	})
-	return worst
+	return maxDelay
 }
 
 // echoOverWebSocket opens a WebSocket to the function and exchanges data for the given duration.
-func echoOverWebSocket(url, function string, during time.Duration) error {
+func echoOverWebSocket(url, function string, duration time.Duration) error {
 	conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {
 		return err
@@ -158,7 +160,7 @@ func echoOverWebSocket(url, function string, during time.Duration) error {
 	if err := harness.CheckStatus(resp.StatusCode, http.StatusSwitchingProtocols, nil, nil); err != nil {
 		return err
 	}
-	for start := time.Now(); time.Since(start) < during; harness.Sleep(100 * time.Millisecond) {
+	for start := time.Now(); time.Since(start) < duration; harness.Sleep(100 * time.Millisecond) {
 		word := "hello"
 		if _, err := io.WriteString(conn, word); err != nil {
 			return fmt.Errorf("a socket broke after %v: %w", time.Since(start), err)

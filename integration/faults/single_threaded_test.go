@@ -21,38 +21,40 @@ const serverAppsDir = "testdata/ordinary"
 
 // serverFunctionsYAML returns manifest entries for servers, given as commands by function name. Servers that
 // are not installed are left out.
-func serverFunctionsYAML(t *testing.T, servers map[string][]string) (functions string, installed map[string]bool) {
+func serverFunctionsYAML(
+	t *testing.T, servers map[string][]string,
+) (functionsYAML string, isInstalled map[string]bool) {
 	t.Helper()
 	dir, err := filepath.Abs(serverAppsDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	installed = map[string]bool{}
+	isInstalled = map[string]bool{}
 	var text strings.Builder
 	for name, command := range servers {
 		if _, err := exec.LookPath(command[0]); err != nil {
 			t.Logf("%s is left out: %v", name, err)
 			continue
 		}
-		installed[name] = true
+		isInstalled[name] = true
 		fmt.Fprintf(&text, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", name, strings.Join(command, ", "), dir)
 		text.WriteString(
 			"    annotations: {SlimFaas/Function: \"true\", SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"300\"}\n")
 	}
-	return text.String(), installed
+	return text.String(), isInstalled
 }
 
 // countStatuses sends n requests from the given number of concurrent callers, and counts the responses by
 // status.
-func countStatuses(t *testing.T, method, url string, n, callers int) map[int]int {
+func countStatuses(t *testing.T, method, url string, requestCount, callers int) map[int]int {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: callers}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: 2 * time.Minute}
-	var mu sync.Mutex // guards counts
-	counts := map[int]int{}
-	remaining := make(chan struct{}, n)
-	for range n {
+	var mu sync.Mutex // guards countByStatus
+	countByStatus := map[int]int{}
+	remaining := make(chan struct{}, requestCount)
+	for range requestCount {
 		remaining <- struct{}{}
 	}
 	close(remaining)
@@ -71,37 +73,37 @@ func countStatuses(t *testing.T, method, url string, n, callers int) map[int]int
 					_ = resp.Body.Close()
 				}
 				mu.Lock()
-				counts[status]++
+				countByStatus[status]++
 				mu.Unlock()
 			}
 		})
 	}
 	wg.Wait()
-	return counts
+	return countByStatus
 }
 
 // Python's built-in HTTP server handles one request at a time and has a short accept backlog.
 func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 	harness.LimitedParallel(t)
-	functions, installed := serverFunctionsYAML(t, map[string][]string{"one": {"python3", "one.py"}})
-	if !installed["one"] {
+	functionsYAML, isInstalled := serverFunctionsYAML(t, map[string][]string{"one": {"python3", "one.py"}})
+	if !isInstalled["one"] {
 		t.Skip("Python is not installed")
 	}
-	calls, delayQuery := 60, "?20"
+	callCount, delayQuery := 60, "?20"
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		calls, delayQuery = 200, "?50"
+		callCount, delayQuery = 200, "?50"
 	}
-	c := cluster.Start(t, cluster.Options{Functions: functions, Edges: 2})
+	c := cluster.Start(t, cluster.Options{Functions: functionsYAML, Edges: 2})
 	url := func(edge int) string { return c.URL(edge) + "/function/one/" + delayQuery }
-	for _, when := range []string{"asleep", "awake"} {
-		if got := countStatuses(t, http.MethodGet, url(0), calls, calls); got[http.StatusOK] != calls {
-			t.Errorf("%s: %v", when, got)
+	for _, functionState := range []string{"asleep", "awake"} {
+		if got := countStatuses(t, http.MethodGet, url(0), callCount, callCount); got[http.StatusOK] != callCount {
+			t.Errorf("%s: %v", functionState, got)
 		}
 	}
 	// The second edge starts calling only after the first has filled the server's backlog.
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		if got := countStatuses(t, http.MethodPost, url(0), 2*calls, calls); got[http.StatusOK] != 2*calls {
+		if got := countStatuses(t, http.MethodPost, url(0), 2*callCount, callCount); got[http.StatusOK] != 2*callCount {
 			t.Errorf("the first edge: %v", got)
 		}
 	})
@@ -115,7 +117,7 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 	t.Logf("the first edge had all after %v", time.Since(start))
 
 	var ids []string
-	for range calls {
+	for range callCount {
 		status, header, _, err := c.Send(0, http.MethodPost, "/async-function/one/"+delayQuery, nil, []byte("x"))
 		if err != nil || status != http.StatusAccepted {
 			t.Fatalf("an async call: %d %v", status, err)
@@ -133,6 +135,7 @@ func TestSingleThreadedServerServesAllCalls(t *testing.T) {
 
 // checkRequestsPending returns nil if an edge has reported pending requests for the function.
 func checkRequestsPending(c *cluster.Cluster, function string) error {
+	// Parked is the number of requests that are waiting for a replica.
 	var explanation struct{ Facts struct{ Parked int } }
 	_, body, err := c.Get(0, "/explain/"+function)
 	if err != nil {

@@ -29,7 +29,7 @@ func newSeededRand(t *testing.T) *rand.Rand {
 // no function may sleep before its idle timeout.
 func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 	harness.LimitedParallel(t)
-	const idle, busy = 17 * time.Second, "ms=15000"
+	const idleTimeout, longCallQuery = 17 * time.Second, "ms=15000"
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(
 		// The timeout covers the last leader change, about 10 s after the call, plus the 5 s in which a new
@@ -39,7 +39,7 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 		harness.Function{Name: "drained", Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "300"}},
 	)})
 	harness.SetScale(t, c, "drained", 2)
-	replicas := func(n int) func() error {
+	hasReplicas := func(n int) func() error {
 		return func() error {
 			if got := c.Replicas("drained"); got != n {
 				return fmt.Errorf("%d", got)
@@ -47,7 +47,7 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 			return nil
 		}
 	}
-	c.Eventually(20*time.Second, "two replicas", replicas(2))
+	c.Eventually(20*time.Second, "two replicas", hasReplicas(2))
 	status, body, err := c.Get(0, "/function/awake/")
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
@@ -60,7 +60,7 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 			function = "busy"
 		}
 		wg.Go(func() {
-			status, body, err := c.Get(0, "/function/"+function+"/?"+busy)
+			status, body, err := c.Get(0, "/function/"+function+"/?"+longCallQuery)
 			if err := harness.CheckStatus(status, 200, body, err); err != nil {
 				t.Errorf("slow call of %s: %v", function, err)
 			}
@@ -79,29 +79,29 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 		c.Kill(c.QueueLeader(0))
 		harness.Sleep(2 * time.Second)
 	}
-	if took := time.Since(start); took > idle-5*time.Second {
-		t.Logf("the leaders changed until %v after the call: little is left of the timeout", took)
+	if elapsed := time.Since(start); elapsed > idleTimeout-5*time.Second {
+		t.Logf("the leaders changed until %v after the call: little is left of the timeout", elapsed)
 	}
-	for time.Since(start) < idle-2*time.Second {
+	for time.Since(start) < idleTimeout-2*time.Second {
 		if c.Replicas("awake") == 0 {
-			t.Fatalf("asleep %v after its call, timeout %v", time.Since(start), idle)
+			t.Fatalf("asleep %v after its call, timeout %v", time.Since(start), idleTimeout)
 		}
 		harness.Sleep(50 * time.Millisecond)
 	}
 	wg.Wait()
 	for _, f := range []string{"busy", "drained"} {
-		if cut := rec.InterruptedRequests(t, f); len(cut) > 0 {
-			t.Errorf("%s was stopped with calls in flight: %+v", f, cut)
+		if interrupted := rec.InterruptedRequests(t, f); len(interrupted) > 0 {
+			t.Errorf("%s was stopped with calls in flight: %+v", f, interrupted)
 		}
 	}
 	status, body, err = c.Get(0, "/function/drained/")
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Errorf("a call after the takeovers: %v", err)
 	}
-	c.Eventually(60*time.Second, "one replica at last", replicas(1))
+	c.Eventually(60*time.Second, "one replica at last", hasReplicas(1))
 	c.Eventually(60*time.Second, "it sleeps after its timeout", harness.AsleepCondition(c, "awake"))
-	if took := time.Since(start); took < idle {
-		t.Errorf("asleep after %v, timeout %v", took, idle)
+	if elapsed := time.Since(start); elapsed < idleTimeout {
+		t.Errorf("asleep after %v, timeout %v", elapsed, idleTimeout)
 	}
 }
 
@@ -109,56 +109,59 @@ func TestLeaderChangesStopNoReplicaEarly(t *testing.T) {
 // before, during and after a drain. There are 100 bursts, spread over ten functions in parallel.
 func TestBurstsAroundDrainLoseNoCall(t *testing.T) {
 	harness.LimitedParallel(t)
-	const functions, rounds, rate = 10, 10, 100
+	const functionCount, rounds, requestsPerSecond = 10, 10, 100
 	rec := harness.NewRecords(t)
-	var list []harness.Function
-	for i := range functions {
-		list = append(list, harness.Function{
+	var functions []harness.Function
+	for i := range functionCount {
+		functions = append(functions, harness.Function{
 			Name: fmt.Sprintf("burst%d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"},
 		})
 	}
-	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: rec.FunctionsYAML(functions...)})
 	random := newSeededRand(t)
-	gaps := make([][]time.Duration, functions)
-	for i := range gaps {
+	pausesBetweenBursts := make([][]time.Duration, functionCount)
+	for i := range pausesBetweenBursts {
 		for range rounds {
-			gaps[i] = append(gaps[i], time.Second+time.Duration(random.IntN(601)-300)*time.Millisecond)
+			pausesBetweenBursts[i] = append(pausesBetweenBursts[i],
+				time.Second+time.Duration(random.IntN(601)-300)*time.Millisecond)
 		}
 	}
-	var sent, failed atomic.Int64
+	var totalSent, totalFailed atomic.Int64
 	var wg sync.WaitGroup
-	for i := range functions {
+	for i := range functionCount {
 		wg.Go(func() {
 			harness.Sleep(time.Duration(i) * 200 * time.Millisecond) // stagger, so that half are idle at any time
 			for round := range rounds {
 				stop := make(chan struct{})
 				timer := time.AfterFunc(time.Second, func() { close(stop) })
-				s, f, err := harness.CallFunctionAtRate(t.Context(), c, list[i].Name, rate, stop)
+				sentInBurst, failedInBurst, err := harness.CallFunctionAtRate(t.Context(), c, functions[i].Name,
+					requestsPerSecond, stop)
 				timer.Stop()
-				sent.Add(int64(s))
-				failed.Add(int64(f))
-				if f > 0 {
-					t.Errorf("%s round %d: %d of %d failed, the first: %v", list[i].Name, round, f, s, err)
+				totalSent.Add(int64(sentInBurst))
+				totalFailed.Add(int64(failedInBurst))
+				if failedInBurst > 0 {
+					t.Errorf("%s round %d: %d of %d failed, the first: %v", functions[i].Name, round, failedInBurst, sentInBurst, err)
 				}
-				harness.Sleep(gaps[i][round])
+				harness.Sleep(pausesBetweenBursts[i][round])
 			}
 		})
 	}
 	wg.Wait()
-	starts := 0
-	for _, f := range list {
+	processStarts := 0
+	for _, f := range functions {
 		c.Eventually(20*time.Second, f.Name+" sleeps", harness.AsleepCondition(c, f.Name))
-		if cut := rec.InterruptedRequests(t, f.Name); len(cut) > 0 {
-			t.Errorf("%s: a replica was stopped with %d calls in flight: %+v", f.Name, len(cut), cut[0])
+		if interrupted := rec.InterruptedRequests(t, f.Name); len(interrupted) > 0 {
+			t.Errorf("%s: a replica was stopped with %d calls in flight: %+v", f.Name, len(interrupted), interrupted[0])
 		}
 		for _, r := range rec.All(t, f.Name) {
 			if r.Phase == "listen" {
-				starts++
+				processStarts++
 			}
 		}
 	}
-	t.Logf("%d calls, %d failed, %d starts of %d functions", sent.Load(), failed.Load(), starts, functions)
-	if starts <= functions {
+	t.Logf("%d calls, %d failed, %d starts of %d functions", totalSent.Load(), totalFailed.Load(), processStarts,
+		functionCount)
+	if processStarts <= functionCount {
 		t.Errorf("no function ever slept between the bursts: the test has tested nothing")
 	}
 }

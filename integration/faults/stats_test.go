@@ -33,8 +33,8 @@ func TestStatistics(t *testing.T) {
 }
 
 // slimfaasOutput runs bin/slimfaas and returns its output.
-func slimfaasOutput(c *cluster.Cluster, words ...string) string {
-	command := exec.Command(filepath.Join(cluster.Bin(), "slimfaas"), words...)
+func slimfaasOutput(c *cluster.Cluster, args ...string) string {
+	command := exec.Command(filepath.Join(cluster.Bin(), "slimfaas"), args...)
 	command.Env = append(c.Env(), "SLIMFAAS_URL="+c.URL(0))
 	out, _ := command.CombinedOutput() // an error shows in the output
 	return string(out)
@@ -52,34 +52,39 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 		})
 	}
 	waitUntilAsleep()
-	before := harness.ReadStats[stats.Savings](c, "/savings/large")
-	wakes := harness.ReadStats[stats.History](c, "/history/large")
-	called := time.Now()
+	savingsBefore := harness.ReadStats[stats.Savings](c, "/savings/large")
+	historyBefore := harness.ReadStats[stats.History](c, "/history/large")
+	calledAt := time.Now()
 	status, body, err := c.Get(0, "/function/large/?ms=4000")
 	if err := harness.CheckStatus(status, 200, body, err); err != nil {
 		t.Fatal(err)
 	}
 	waitUntilAsleep()
-	harness.Sleep(15*time.Second - time.Since(called))
-	var awake float64
+	harness.Sleep(15*time.Second - time.Since(calledAt))
+	var awakeSeconds float64
 	for _, r := range rec.All(t, "large") {
 		if r.Phase == "term" {
-			awake = float64(r.AtMs-called.UnixMilli()) / 1000
+			awakeSeconds = float64(r.AtMs-calledAt.UnixMilli()) / 1000
 		}
 	}
-	after := harness.ReadStats[stats.Savings](c, "/savings/large")
-	got, seconds := after.Total, float64(after.Now-before.Now)/1000
-	share, want := (got.Asleep*got.Seconds-before.Total.Asleep*before.Total.Seconds)/seconds, 1-awake/seconds
-	printed := slimfaasOutput(c, "savings")
-	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", share, want, got.ReplicaMemory, printed)
-	if math.Abs(share-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
-		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured || after.Own.Memory == 0 {
-		t.Errorf("%+v", after)
+	savingsAfter := harness.ReadStats[stats.Savings](c, "/savings/large")
+	// Asleep is the fraction of the time in which the function slept, Memory is the memory that this saved,
+	// and Own is what SlimFaas itself uses.
+	got, elapsedSeconds := savingsAfter.Total, float64(savingsAfter.Now-savingsBefore.Now)/1000
+	asleepFraction := (got.Asleep*got.Seconds - savingsBefore.Total.Asleep*savingsBefore.Total.Seconds) / elapsedSeconds
+	want := 1 - awakeSeconds/elapsedSeconds
+	output := slimfaasOutput(c, "savings")
+	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", asleepFraction, want, got.ReplicaMemory, output)
+	if math.Abs(asleepFraction-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
+		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured ||
+		savingsAfter.Own.Memory == 0 {
+		t.Errorf("%+v", savingsAfter)
 	}
-	if h := harness.ReadStats[stats.History](c, "/history/large").Total; h.Wakes != wakes.Total.Wakes+1 || h.WakeMs <= 0 {
+	if h := harness.ReadStats[stats.History](c, "/history/large").Total; h.Wakes != historyBefore.Total.Wakes+1 ||
+		h.WakeMs <= 0 {
 		t.Errorf("after one wake: %+v", h)
 	}
-	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(printed) {
+	if !regexp.MustCompile(`(?m)^large +\d+ % .* MB .*measured$`).MatchString(output) {
 		t.Error("slimfaas savings lacks the function's line")
 	}
 	if csv := slimfaasOutput(c, "savings", "--csv"); strings.Count(csv, "\n") != 3 || !strings.Contains(csv, ",large,") {
@@ -89,39 +94,39 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 
 // testStatisticsSurviveRestarts does not read the statistics between a load and the next restart, so each
 // program has to flush them when it shuts down.
-func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func()) {
-	var calls, failed uint64
-	load := func() {
+func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, startCluster func()) {
+	var wantCalls, wantErrors uint64
+	sendCalls := func() {
 		for i, want := range []int{200, 200, 404, 500, 502, 200} {
 			status, body, err := c.Get(i%2, fmt.Sprint("/function/counted/?ms=20&status=", want))
 			if err := harness.CheckStatus(status, want, body, err); err != nil {
 				t.Fatal(err)
 			}
 		}
-		calls, failed = calls+6, failed+2
+		wantCalls, wantErrors = wantCalls+6, wantErrors+2
 	}
-	waitForTotals := func(when string) {
-		c.Eventually(20*time.Second, "the totals "+when, func() error {
+	waitForTotals := func(stage string) {
+		c.Eventually(20*time.Second, "the totals "+stage, func() error {
 			for _, period := range []string{"hour", "week"} {
 				h := harness.ReadStats[stats.History](c, "/history/counted?range="+period).Total
-				if h.Calls != calls || h.Errors != failed || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
-					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, calls, failed)
+				if h.Calls != wantCalls || h.Errors != wantErrors || h.CallMs < 20 || math.Abs(h.Replicas-2) > 0.2 {
+					return fmt.Errorf("%s: %+v, want %d calls and %d errors", period, h, wantCalls, wantErrors)
 				}
 			}
 			return nil
 		})
-		printed := slimfaasOutput(c, "history", "counted")
-		if !regexp.MustCompile(fmt.Sprintf(`calls +%d .*\nerrors +%d `, calls, failed)).MatchString(printed) {
-			t.Errorf("%s, after %d calls and %d errors:\n%s", when, calls, failed, printed)
+		output := slimfaasOutput(c, "history", "counted")
+		if !regexp.MustCompile(fmt.Sprintf(`calls +%d .*\nerrors +%d `, wantCalls, wantErrors)).MatchString(output) {
+			t.Errorf("%s, after %d calls and %d errors:\n%s", stage, wantCalls, wantErrors, output)
 		}
 	}
 	var fromStoppedEdges [2]uint64 // calls and errors
 	for _, name := range []string{"edge-1", "scaler-0", c.QueueLeader(0), "edge-0"} {
-		load()
+		sendCalls()
 		c.Eventually(10*time.Second, "the metrics before the restart of "+name, func() error {
 			a, b := edgeCallCounts(c, 0), edgeCallCounts(c, 1)
-			if fromStoppedEdges[0]+a[0]+b[0] != calls || fromStoppedEdges[1]+a[1]+b[1] != failed {
-				return fmt.Errorf("%v, %v and %v, want %d calls and %d errors", fromStoppedEdges, a, b, calls, failed)
+			if fromStoppedEdges[0]+a[0]+b[0] != wantCalls || fromStoppedEdges[1]+a[1]+b[1] != wantErrors {
+				return fmt.Errorf("%v, %v and %v, want %d calls and %d errors", fromStoppedEdges, a, b, wantCalls, wantErrors)
 			}
 			if name == "edge-1" {
 				fromStoppedEdges = b
@@ -131,8 +136,8 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func(
 		pid := c.PID(name)
 		c.Signal(name, syscall.SIGTERM)
 		c.Eventually(30*time.Second, name+" is back", func() error {
-			if now := c.PID(name); now == pid || now == 0 {
-				return fmt.Errorf("its pid is %d", now)
+			if currentPID := c.PID(name); currentPID == pid || currentPID == 0 {
+				return fmt.Errorf("its pid is %d", currentPID)
 			}
 			for edge := range 2 {
 				if status, body, err := c.Get(edge, "/explain/counted"); status != http.StatusOK {
@@ -143,9 +148,9 @@ func testStatisticsSurviveRestarts(t *testing.T, c *cluster.Cluster, start func(
 		})
 		waitForTotals("after the restart of " + name)
 	}
-	load()
+	sendCalls()
 	c.Stop(syscall.SIGTERM)
-	start()
+	startCluster()
 	waitForTotals("after the restart of everything")
 	t.Log(slimfaasOutput(c, "history"))
 }

@@ -21,8 +21,8 @@ func TestTLSAtTheEdge(t *testing.T) {
 	harness.LimitedParallel(t)
 	certSource := httptest.NewTLSServer(http.NotFoundHandler()) // only for its certificate
 	t.Cleanup(certSource.Close)
-	pair := certSource.TLS.Certificates[0]
-	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	keyPair := certSource.TLS.Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(keyPair.PrivateKey)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestTLSAtTheEdge(t *testing.T) {
 	dir := t.TempDir()
 	environment := []string{}
 	for variable, block := range map[string]*pem.Block{
-		"EDGE_TLS_CERT_FILE": {Type: "CERTIFICATE", Bytes: pair.Certificate[0]},
+		"EDGE_TLS_CERT_FILE": {Type: "CERTIFICATE", Bytes: keyPair.Certificate[0]},
 		"EDGE_TLS_KEY_FILE":  {Type: "PRIVATE KEY", Bytes: key},
 	} {
 		file := filepath.Join(dir, variable)
@@ -53,14 +53,14 @@ func TestTLSAtTheEdge(t *testing.T) {
     environment: {RECORD: %q}
     annotations: {SlimFaas/Function: "true"}
 `, urlFile, harness.RecorderPath, filepath.Join(dir, "records"))})
-	entry := strings.Replace(c.URL(0), "http://", "https://", 1)
-	if !strings.Contains(c.Output(), "ready "+entry+"\n") {
-		t.Errorf("bin/local does not report that %s is ready:\n%s", entry, c.Output())
+	httpsURL := strings.Replace(c.URL(0), "http://", "https://", 1)
+	if !strings.Contains(c.Output(), "ready "+httpsURL+"\n") {
+		t.Errorf("bin/local does not report that %s is ready:\n%s", httpsURL, c.Output())
 	}
 	if strings.Contains(c.Output(), "not known to the edge") { // printed after ten seconds of failed checks
 		t.Errorf("bin/local could not ask the edge for its functions:\n%s", c.Output())
 	}
-	res, err := certSource.Client().Get(entry + "/function/hello/")
+	res, err := certSource.Client().Get(httpsURL + "/function/hello/")
 	if err != nil {
 		t.Fatalf("calling the function: %v", err)
 	}
@@ -68,7 +68,7 @@ func TestTLSAtTheEdge(t *testing.T) {
 	if res.StatusCode != http.StatusOK {
 		t.Errorf("the function returned %d", res.StatusCode)
 	}
-	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != entry {
-		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, entry)
+	if got, err := os.ReadFile(urlFile); err != nil || strings.TrimSpace(string(got)) != httpsURL {
+		t.Errorf("the function was given SLIMFAAS_URL=%q (%v), want %s", got, err, httpsURL)
 	}
 }

@@ -30,27 +30,27 @@ import (
 func internalListeners(c *cluster.Cluster) map[string]tlsListener {
 	listeners := map[string]tlsListener{}
 	for process, ports := range c.Ports() {
-		for use, port := range ports {
+		for listenerName, port := range ports {
 			l := tlsListener{address: fmt.Sprintf("127.0.0.1:%d", port)}
 			switch {
-			case strings.HasPrefix(process, "queue-") && use == "raft":
-				l.names = []string{"queue", "queue-0"}
-			case strings.HasPrefix(process, "queue-") && (use == "api" || use == "bus"):
-				l.names = []string{"edge", "edge-0"}
-			case strings.HasPrefix(process, "scaler-") && use == "api":
-				l.names = []string{"queue", "queue-0"}
+			case strings.HasPrefix(process, "queue-") && listenerName == "raft":
+				l.authorizedNames = []string{"queue", "queue-0"}
+			case strings.HasPrefix(process, "queue-") && (listenerName == "api" || listenerName == "bus"):
+				l.authorizedNames = []string{"edge", "edge-0"}
+			case strings.HasPrefix(process, "scaler-") && listenerName == "api":
+				l.authorizedNames = []string{"queue", "queue-0"}
 			default:
 				continue
 			}
-			listeners[process+" "+use] = l
+			listeners[process+" "+listenerName] = l
 		}
 	}
 	return listeners
 }
 
 type tlsListener struct {
-	address string
-	names   []string // certificate names that the listener authorizes
+	address         string
+	authorizedNames []string // certificate names that the listener authorizes
 }
 
 // errRejected means that the listener closed the connection during or right after the handshake.
@@ -114,9 +114,9 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 			"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 		}}),
 	})
-	secrets := filepath.Join(c.State, "secrets")
-	oldCA, err := tlsconf.LoadAuthority(filepath.Join(secrets, "authority", "ca.crt"),
-		filepath.Join(secrets, "authority", "ca.key"))
+	secretsDir := filepath.Join(c.State, "secrets")
+	oldCA, err := tlsconf.LoadAuthority(filepath.Join(secretsDir, "authority", "ca.crt"),
+		filepath.Join(secretsDir, "authority", "ca.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		t.Fatalf("links %v", slices.Sorted(maps.Keys(listeners)))
 	}
 
-	// Concurrently, because a success may take a timeout.
+	// The listeners are checked concurrently, because a successful handshake may wait for a read timeout.
 	forEachListener := func(check func(name string, l tlsListener)) {
 		var wg sync.WaitGroup
 		for name, l := range listeners {
@@ -139,17 +139,17 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		wg.Wait()
 	}
 	forEachListener(func(name string, l tlsListener) {
-		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.names...)); err != nil {
+		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.authorizedNames...)); err != nil {
 			t.Errorf("%s: an authorized certificate: %v", name, err)
 		}
-		for what, clientCert := range map[string]*tls.Certificate{
+		for description, clientCert := range map[string]*tls.Certificate{
 			"no certificate":              nil,
 			"an unauthorized name":        issueCert(t, oldCA, expiry, "visitor"),
-			"an expired certificate":      issueCert(t, oldCA, time.Now().Add(-time.Minute), l.names...),
-			"a certificate of another CA": issueCert(t, newCA, expiry, l.names...),
+			"an expired certificate":      issueCert(t, oldCA, time.Now().Add(-time.Minute), l.authorizedNames...),
+			"a certificate of another CA": issueCert(t, newCA, expiry, l.authorizedNames...),
 		} {
 			if _, err := l.handshake(clientCert); !errors.Is(err, errRejected) {
-				t.Errorf("%s: %s: %v", name, what, err)
+				t.Errorf("%s: %s: %v", name, description, err)
 			}
 		}
 		if err := checkRejectsPlaintext(l.address); err != nil {
@@ -157,18 +157,18 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 		}
 	})
 
-	processes := map[string]int{} // pid by name
+	pidByProcess := map[string]int{} // used to check that no process restarts
 	for _, prefix := range []string{"queue-", "edge-", "scaler-"} {
 		for _, name := range c.Names(prefix) {
-			processes[name] = c.PID(name)
+			pidByProcess[name] = c.PID(name)
 		}
 	}
-	before, err := c.Info(0)
+	infoBefore, err := c.Info(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var ledger history.Ledger
-	var sent, accepted atomic.Int64
+	var sentCount, acceptedCount atomic.Int64
 	stop := make(chan struct{})
 	var load sync.WaitGroup
 	for client := range clients {
@@ -179,21 +179,21 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 					return
 				default:
 				}
-				a := harness.Enqueue(c, client%2, "work", fmt.Sprintf("%d-0", sent.Add(1)-1), "&ms=5")
+				a := harness.Enqueue(c, client%2, "work", fmt.Sprintf("%d-0", sentCount.Add(1)-1), "&ms=5")
 				ledger.Add(a)
 				if a.Outcome == history.OK {
-					accepted.Add(1)
+					acceptedCount.Add(1)
 				}
 				harness.Sleep(40 * time.Millisecond) // think time
 			}
 		})
 	}
-	waitForAccepts := func(more int64) {
+	waitForAccepts := func(additionalCalls int64) {
 		t.Helper()
-		mark := accepted.Load()
+		initialCount := acceptedCount.Load()
 		c.Eventually(30*time.Second, "calls are accepted", func() error {
-			if n := accepted.Load() - mark; n < more {
-				return fmt.Errorf("%d of %d", n, more)
+			if n := acceptedCount.Load() - initialCount; n < additionalCalls {
+				return fmt.Errorf("%d of %d", n, additionalCalls)
 			}
 			return nil
 		})
@@ -201,23 +201,23 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	waitForAccepts(100)
 
 	role := func(process string) string { r, _, _ := strings.Cut(process, "-"); return r }
-	rotate := func(step int, what string, replace func(dir, process string) error) {
+	rotate := func(step int, description string, replace func(dir, process string) error) {
 		t.Helper()
 		start := time.Now()
-		for process := range processes {
-			if err := replace(filepath.Join(secrets, process), process); err != nil {
+		for process := range pidByProcess {
+			if err := replace(filepath.Join(secretsDir, process), process); err != nil {
 				t.Fatal(err)
 			}
 		}
-		c.Eventually(10*time.Second-time.Since(start), what+" is in use everywhere", func() error {
-			for process := range processes {
+		c.Eventually(10*time.Second-time.Since(start), description+" is in use everywhere", func() error {
+			for process := range pidByProcess {
 				if got := strings.Count(c.Log(process), "new certificates are in use"); got < step {
 					return fmt.Errorf("%s has loaded %d of %d rotations", process, got, step)
 				}
 			}
 			return nil
 		})
-		t.Logf("%s: in use everywhere after %v", what, time.Since(start).Round(time.Millisecond))
+		t.Logf("%s: in use everywhere after %v", description, time.Since(start).Round(time.Millisecond))
 		waitForAccepts(50)
 	}
 	bothCAs := slices.Concat(oldCA.PEM(), newCA.PEM())
@@ -235,21 +235,21 @@ func TestCertificatesRotateUnderLoad(t *testing.T) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(newCA.PEM())
 	forEachListener(func(name string, l tlsListener) {
-		serverCert, err := l.handshake(issueCert(t, newCA, expiry, l.names...))
+		serverCert, err := l.handshake(issueCert(t, newCA, expiry, l.authorizedNames...))
 		if err != nil {
 			t.Errorf("%s: the new CA's certificate: %v", name, err)
 		} else if _, err := serverCert.Verify(x509.VerifyOptions{Roots: roots}); err != nil {
 			t.Errorf("%s shows a certificate of the old CA", name)
 		}
-		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.names...)); !errors.Is(err, errRejected) {
+		if _, err := l.handshake(issueCert(t, oldCA, expiry, l.authorizedNames...)); !errors.Is(err, errRejected) {
 			t.Errorf("%s: the old CA's certificate: %v", name, err)
 		}
 	})
-	after, err := c.Info(0)
-	if err != nil || after.Queue.Term != before.Queue.Term || after.Scaler.Epoch != before.Scaler.Epoch {
-		t.Errorf("a leader was lost: %+v, before %+v, %v", after, before, err)
+	infoAfter, err := c.Info(0)
+	if err != nil || infoAfter.Queue.Term != infoBefore.Queue.Term || infoAfter.Scaler.Epoch != infoBefore.Scaler.Epoch {
+		t.Errorf("a leader was lost: %+v, before %+v, %v", infoAfter, infoBefore, err)
 	}
-	for process, pid := range processes {
+	for process, pid := range pidByProcess {
 		if c.PID(process) != pid {
 			t.Errorf("%s has restarted", process)
 		}

@@ -25,62 +25,62 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 		t.Skip("needs python3")
 	}
 	fixedPort := cluster.FreeRange(t, 1)
-	const sleeps = `annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}`
-	demo := filepath.Join(cluster.Bin(), "demo-function")
+	const shortIdleAnnotations = `annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}`
+	demoBinary := filepath.Join(cluster.Bin(), "demo-function")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`
   files: {command: [python3, -m, http.server, "{port}"], %[1]s}
   newer: {command: [python3, -m, http.server, --bind, "::1", "{port}"], %[1]s}
   fixed: {command: [sh, -c, "PORT=%[2]d exec %[3]s"], %[1]s}
   rival: {command: [sh, -c, "PORT=%[2]d %[3]s"], %[1]s}
-`, sleeps, fixedPort, demo)})
+`, shortIdleAnnotations, fixedPort, demoBinary)})
 
-	wantResponse := func(function, path, want string) {
+	expectResponse := func(function, path, want string) {
 		t.Helper()
 		if status, body, err := c.Get(0, "/function/"+function+path); err != nil || status != http.StatusOK ||
 			!strings.Contains(string(body), want) {
 			t.Errorf("%s: %d %s, %v", function, status, body, err)
 		}
 	}
-	wantResponse("fixed", "/hello/x", "Hello x")
+	expectResponse("fixed", "/hello/x", "Hello x")
 	stop := make(chan struct{})
-	var busy sync.WaitGroup
-	busy.Go(func() { // keep the function awake, so that its port stays taken
+	var keepAwake sync.WaitGroup
+	keepAwake.Go(func() { // keep the function awake, so that its port stays taken
 		for {
 			select {
 			case <-stop:
 				return
 			default:
-				wantResponse("fixed", "/slow?ms=200", "")
+				expectResponse("fixed", "/slow?ms=200", "")
 			}
 		}
 	})
-	release := sync.OnceFunc(func() { close(stop); busy.Wait() })
-	defer release()
-	taken := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, fixedPort))
+	stopKeepingAwake := sync.OnceFunc(func() { close(stop); keepAwake.Wait() })
+	defer stopKeepingAwake()
+	portTakenPattern := regexp.MustCompile(fmt.Sprintf(`port %d is taken by the function fixed \(pid \d+\)`, fixedPort))
 	for _, path := range []string{"/function/rival/", "/explain/rival", "/"} {
 		c.Eventually(30*time.Second, path+" reports who has the port", func() error { // after the rival's first start
 			header := http.Header{"Prefer": {"wait=2"}, "Accept": {"application/json"}}
-			if status, body, err := c.Do(0, http.MethodGet, path, header, nil); err != nil || !taken.Match(body) {
+			if status, body, err := c.Do(0, http.MethodGet, path, header, nil); err != nil || !portTakenPattern.Match(body) {
 				return fmt.Errorf("%d %s (%w)", status, body, err)
 			}
 			return nil
 		})
 	}
-	release()
-	wantResponse("rival", "/hello/y", "Hello y")
-	if n := len(taken.FindAllString(c.Output(), -1)); n != 1 {
+	stopKeepingAwake()
+	expectResponse("rival", "/hello/y", "Hello y")
+	if n := len(portTakenPattern.FindAllString(c.Output(), -1)); n != 1 {
 		t.Errorf("the terminal reports %d times who has the port:\n%s", n, c.Output())
 	}
 	if n := strings.Count(c.Log("fn-rival-0"), "started, pid"); n != 2 {
 		t.Errorf("the function whose port was taken was started %d times, want one failed and one successful start", n)
 	}
 
-	wantResponse("newer", "/", "Directory listing")
-	wantResponse("files", "/", "Directory listing")
+	expectResponse("newer", "/", "Directory listing")
+	expectResponse("files", "/", "Directory listing")
 	c.Eventually(30*time.Second, "it sleeps", harness.AsleepCondition(c, "files"))
 	c.Stop(syscall.SIGTERM)
 	c.Run()
-	wantResponse("files", "/", "Directory listing")
+	expectResponse("files", "/", "Directory listing")
 	if n := strings.Count(c.Log("fn-files-0"), "GET /health"); n != 1 {
 		t.Errorf("the missing /health was requested %d times, want once:\n%s", n, c.Log("fn-files-0"))
 	}
@@ -90,21 +90,21 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 // functions.
 func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
 	harness.LimitedParallel(t)
-	const functions = 10
+	const functionCount = 10
 	var stacks [2]*cluster.Cluster
-	var recorded [2]harness.Records
-	first := cluster.FreeRange(t, 2*functions)
+	var recordsByStack [2]harness.Records
+	firstPort := cluster.FreeRange(t, 2*functionCount)
 	for i := range stacks {
-		recorded[i] = harness.NewRecords(t)
-		var all []harness.Function
-		for n := range functions {
-			all = append(all, harness.Function{Name: fmt.Sprintf("shop-%d", n)})
+		recordsByStack[i] = harness.NewRecords(t)
+		var functions []harness.Function
+		for n := range functionCount {
+			functions = append(functions, harness.Function{Name: fmt.Sprintf("shop-%d", n)})
 		}
 		stacks[i] = cluster.Start(t, cluster.Options{
-			Queues: 1, FirstPort: first, Ports: 2 * functions, Functions: recorded[i].FunctionsYAML(all...),
+			Queues: 1, FirstPort: firstPort, Ports: 2 * functionCount, Functions: recordsByStack[i].FunctionsYAML(functions...),
 		})
 	}
-	for n := range functions {
+	for n := range functionCount {
 		name := fmt.Sprintf("shop-%d", n)
 		var calls sync.WaitGroup
 		for i, c := range stacks {
@@ -113,7 +113,7 @@ func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
 				if status, body, err := c.Get(0, "/function/"+name+path); err != nil || status != http.StatusOK {
 					t.Errorf("%s of stack %d: %d %s, %v", name, i, status, body, err)
 				}
-				if got := recorded[i].Requests(t, name); len(got) != 1 || got[0].URI != path {
+				if got := recordsByStack[i].Requests(t, name); len(got) != 1 || got[0].URI != path {
 					t.Errorf("%s of stack %d has seen %+v", name, i, got)
 				}
 			})

@@ -39,9 +39,9 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		}
 		return errs
 	}
-	// Needs 8 replicas, even with some measurement noise.
+	// 60 concurrent calls need 8 replicas, even with some measurement noise.
 	load.Resize(60)
-	// It may overshoot by two and stay there.
+	// The scaler may overshoot by two replicas and keep them.
 	c.Eventually(time.Minute, "the number of replicas is stable", func() error {
 		explanation, err := harness.ExplainScaling(c, 0, function)
 		if n := c.Replicas(function); err == nil &&
@@ -51,25 +51,25 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		return err
 	})
 
-	var watching sync.WaitGroup
-	stop, fewest := make(chan struct{}), 8
-	watching.Go(func() {
+	var monitor sync.WaitGroup
+	stop, minReplicasSeen := make(chan struct{}), 8
+	monitor.Go(func() {
 		for ; ; harness.Sleep(50 * time.Millisecond) {
 			select {
 			case <-stop:
 				return
 			default:
 			}
-			fewest = min(fewest, c.Replicas(function))
+			minReplicasSeen = min(minReplicasSeen, c.Replicas(function))
 			// A draining replica still runs but serves no new calls, so check the ready count too.
 			status, body, err := c.Get(0, "/status-function/"+function)
 			var functionStatus struct{ NumberReady int }
 			if err == nil && status == http.StatusOK && json.Unmarshal(body, &functionStatus) == nil {
-				fewest = min(fewest, functionStatus.NumberReady)
+				minReplicasSeen = min(minReplicasSeen, functionStatus.NumberReady)
 			}
 		}
 	})
-	holdFault := func(duration time.Duration) {
+	letFaultPersist := func(duration time.Duration) {
 		if chaos.IsFullSize {
 			duration = 2 * time.Minute
 		}
@@ -77,10 +77,10 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 	}
 
 	c.Kill("edge-1")
-	holdFault(5 * time.Second)
+	letFaultPersist(5 * time.Second)
 
 	c.Kill(c.ScalerLeader(0))
-	killed := time.Now()
+	killedAt := time.Now()
 	load.Resize(12 * 8)
 	c.Eventually(30*time.Second, "the new leader reports that the load is unknown", func() error {
 		explanation, err := harness.ExplainScaling(c, 0, function)
@@ -90,31 +90,31 @@ func TestChaosUnknownLoadCausesNoScaleDown(t *testing.T) {
 		return err
 	})
 	harness.WaitForReplicas(c, function, func(n int) bool { return n > 10 })
-	electedAt := firstScalerLogTime(t, c, killed, "publishing the function table")
-	scaledAt := firstScalerLogTime(t, c, killed, "fn="+function+" from=")
+	electedAt := firstScalerLogTime(t, c, killedAt, "publishing the function table")
+	scaledAt := firstScalerLogTime(t, c, killedAt, "fn="+function+" from=")
 	chaos.CheckDuration(t, "from a new leader to more replicas", scaledAt.Sub(electedAt), 3*time.Second)
-	holdFault(0)
+	letFaultPersist(0)
 
 	c.Kill("queue-0")
 	c.Kill("queue-1")
-	holdFault(5 * time.Second)
+	letFaultPersist(5 * time.Second)
 
 	links.Cut()
 	c.Kill("scaler-0")
 	c.Kill("scaler-1")
-	holdFault(25 * time.Second) // until a scaler leads again and its grace period is over
+	letFaultPersist(25 * time.Second) // until a scaler leads again and its grace period is over
 	links.Heal()
-	holdFault(5 * time.Second)
+	letFaultPersist(5 * time.Second)
 	close(stop)
-	watching.Wait()
-	if fewest < 8 {
-		t.Errorf("it had %d replicas for a while, and its calls need 8", fewest)
+	monitor.Wait()
+	if minReplicasSeen < 8 {
+		t.Errorf("it had %d replicas for a while, and its calls need 8", minReplicasSeen)
 	}
 	load.StopAndCheck(t, "calls")
 }
 
-// firstScalerLogTime returns the time of the first scaler log line after since that contains substr.
-func firstScalerLogTime(t *testing.T, c *cluster.Cluster, since time.Time, substr string) (first time.Time) {
+// firstScalerLogTime returns the time of the first scaler log line after notBefore that contains substr.
+func firstScalerLogTime(t *testing.T, c *cluster.Cluster, notBefore time.Time, substr string) (earliest time.Time) {
 	t.Helper()
 	for _, name := range []string{"scaler-0", "scaler-1"} {
 		for line := range strings.Lines(c.Log(name)) {
@@ -123,13 +123,14 @@ func firstScalerLogTime(t *testing.T, c *cluster.Cluster, since time.Time, subst
 				continue
 			}
 			text, _, _ = strings.Cut(text, " ")
-			if at, err := time.Parse(time.RFC3339, text); err == nil && at.After(since) && (first.IsZero() || at.Before(first)) {
-				first = at
+			if loggedAt, err := time.Parse(time.RFC3339, text); err == nil && loggedAt.After(notBefore) &&
+				(earliest.IsZero() || loggedAt.Before(earliest)) {
+				earliest = loggedAt
 			}
 		}
 	}
-	if first.IsZero() {
+	if earliest.IsZero() {
 		t.Errorf("no scaler has logged %q", substr)
 	}
-	return first
+	return earliest
 }

@@ -27,38 +27,39 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 	})
 	w.WaitForReadyWorkers("busy", harness.Exactly(1))
 
-	// From here on the worker reads nothing. Its open call makes the edge notice that soon.
+	// From here on the worker reads nothing. An async call is sent to it, because the edge notices an
+	// unresponsive worker sooner if a call is outstanding.
 	w.Enqueue(0, "busy/", nil)
-	var accepted []string
-	publish := func(size int) eventReportLine {
+	var acceptedEventPaths []string
+	publishEvent := func(size int) eventReportLine {
 		t.Helper()
-		n := len(accepted)
+		n := len(acceptedEventPaths)
 		report := publish(w, n%2, "news/"+strconv.Itoa(n), nil, make([]byte, size))
 		if len(report) != 1 {
 			t.Fatalf("event %d has the report %+v", n, report)
 		}
 		if report[0].Error == "" {
-			accepted = append(accepted, fmt.Sprintf(`"path":"%d"`, n))
+			acceptedEventPaths = append(acceptedEventPaths, fmt.Sprintf(`"path":"%d"`, n))
 		}
 		return report[0]
 	}
-	publish(10)
+	publishEvent(10)
 	w.WaitForReadyWorkers("busy", harness.Exactly(0))
 	const size = 500_000
-	line := publish(10)
-	if line.Status != http.StatusAccepted {
-		t.Errorf("an event that waits is reported as %+v", line)
+	result := publishEvent(10)
+	if result.Status != http.StatusAccepted {
+		t.Errorf("an event that waits is reported as %+v", result)
 	}
-	for line.Error == "" && len(accepted) < 200 {
-		line = publish(size)
+	for result.Error == "" && len(acceptedEventPaths) < 200 {
+		result = publishEvent(size)
 	}
-	if line.Status != http.StatusInsufficientStorage || !strings.Contains(line.Error, "backlog") ||
-		len(accepted)*size < 8<<20 {
-		t.Fatalf("after %d events the report is %+v", len(accepted), line)
+	if result.Status != http.StatusInsufficientStorage || !strings.Contains(result.Error, "backlog") ||
+		len(acceptedEventPaths)*size < 8<<20 {
+		t.Fatalf("after %d events the report is %+v", len(acceptedEventPaths), result)
 	}
 
 	harness.Must(t, ws.SetReadDeadline(time.Now().Add(harness.WorkerTimeout)))
-	expect := func(want string) {
+	expectNextEvent := func(want string) {
 		t.Helper()
 		got := harness.SendAndReceive(ws, "")
 		for strings.HasPrefix(got, `{"type":2,`) { // the async call
@@ -68,12 +69,12 @@ func TestBlockedWorkerGetsItsEventsLate(t *testing.T) {
 			t.Fatalf("got %.200s, want the event with %s", got, want)
 		}
 	}
-	for _, want := range accepted {
-		expect(want)
+	for _, want := range acceptedEventPaths {
+		expectNextEvent(want)
 	}
-	line = publish(size)
-	if line.Error != "" {
-		t.Fatalf("the backlog is still full: %+v", line)
+	result = publishEvent(size)
+	if result.Error != "" {
+		t.Fatalf("the backlog is still full: %+v", result)
 	}
-	expect(accepted[len(accepted)-1])
+	expectNextEvent(acceptedEventPaths[len(acceptedEventPaths)-1])
 }

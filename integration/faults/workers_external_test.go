@@ -25,11 +25,11 @@ func publish(
 	w harness.WorkerCluster, edge int, path string, header http.Header, body []byte,
 ) (report []eventReportLine) {
 	w.T.Helper()
-	all := http.Header{"Prefer": {"return=representation"}}
+	requestHeader := http.Header{"Prefer": {"return=representation"}}
 	for name, values := range header {
-		all[name] = values
+		requestHeader[name] = values
 	}
-	status, _, respBody, err := w.Cluster.Send(edge, http.MethodPost, "/publish-event/"+path, all, body)
+	status, _, respBody, err := w.Cluster.Send(edge, http.MethodPost, "/publish-event/"+path, requestHeader, body)
 	if err != nil || status != http.StatusOK || json.Unmarshal(respBody, &report) != nil {
 		w.T.Fatalf("publishing %s at edge %d: %d %.300s %v", path, edge, status, respBody, err)
 	}
@@ -38,25 +38,25 @@ func publish(
 
 func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 	harness.LimitedParallel(t)
-	keys := filepath.Join(t.TempDir(), "keys")
-	harness.Must(t, os.WriteFile(keys, []byte("partner "+harness.PartnerAPIKey+"\n"), 0o600))
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	harness.Must(t, os.WriteFile(keysFile, []byte("partner "+harness.PartnerAPIKey+"\n"), 0o600))
 	w := harness.WorkerCluster{T: t, Cluster: cluster.Start(t, cluster.Options{
 		Queues: 1, Edges: 2, Functions: "  {}",
 		Env: []string{
 			"EDGE_WORKERS_OPEN=true", "EDGE_INTERNAL_CIDRS=127.0.0.1",
-			"EDGE_API_KEYS_FILE=" + keys, "EDGE_WORKERS=partner=billing",
+			"EDGE_API_KEYS_FILE=" + keysFile, "EDGE_WORKERS=partner=billing",
 		},
 	})}
 	workers := []struct {
-		name, query, visibility string
-		internal, external      bool
-		events                  chan dialin.Call
+		name, query, visibility                string
+		dialsFromInternalIP, treatedAsExternal bool
+		events                                 chan dialin.Call
 	}{
-		{name: "inside", visibility: "Private", internal: true},
+		{name: "inside", visibility: "Private", dialsFromInternalIP: true},
 		{name: "billing", visibility: "Private", query: "?key=" + harness.PartnerAPIKey},
-		{name: "asks-private", visibility: "Private", external: true},
-		{name: "asks-public", visibility: "Public", external: true},
-		{name: "not-listed", visibility: "Public", query: "?key=" + harness.PartnerAPIKey, external: true},
+		{name: "asks-private", visibility: "Private", treatedAsExternal: true},
+		{name: "asks-public", visibility: "Public", treatedAsExternal: true},
+		{name: "not-listed", visibility: "Public", query: "?key=" + harness.PartnerAPIKey, treatedAsExternal: true},
 	}
 	calls := make(chan dialin.Call, 10)
 	for i := range workers {
@@ -68,7 +68,7 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 			Event:         func(c dialin.Call) { worker.events <- c },
 			Async:         func(c dialin.Call) int { calls <- c; return 200 },
 		}
-		if !worker.internal {
+		if !worker.dialsFromInternalIP {
 			config.From = harness.ExternalIP
 		}
 		w.StartWorker(config)
@@ -80,24 +80,25 @@ func TestExternalWorkersGetOnlyPublicEventsWithoutCredentials(t *testing.T) {
 	for edge := range 2 { // the workers' own edge, and another one
 		for _, body := range [][]byte{[]byte("small"), make([]byte, 100_000)} {
 			for _, event := range []string{"paid", "news"} {
-				var reported, want []string
+				var reportedRecipients, wantRecipients []string
 				for _, line := range publish(w, edge, event+"/", header, body) {
-					reported = append(reported, line.Function+line.Error)
+					reportedRecipients = append(reportedRecipients, line.Function+line.Error)
 				}
 				for _, worker := range workers {
-					if worker.external && event == "paid" {
+					if worker.treatedAsExternal && event == "paid" {
 						continue // if it does get the event, a later check fails
 					}
-					want = append(want, worker.name)
+					wantRecipients = append(wantRecipients, worker.name)
 					got := harness.Receive(t, worker.events)
-					credentials := len(got.Headers["Authorization"]) + len(got.Headers["Cookie"])
-					if got.EventName != event || (credentials == 0) != worker.external || got.Headers["X-Order"] == nil {
+					credentialHeaderCount := len(got.Headers["Authorization"]) + len(got.Headers["Cookie"])
+					if got.EventName != event || (credentialHeaderCount == 0) != worker.treatedAsExternal ||
+						got.Headers["X-Order"] == nil {
 						t.Errorf("edge %d, %s: %s got %s with %v", edge, event, worker.name, got.EventName, got.Headers)
 					}
 				}
-				slices.Sort(want)
-				if !slices.Equal(reported, want) {
-					t.Errorf("edge %d, %s: the report has %q, want %q", edge, event, reported, want)
+				slices.Sort(wantRecipients)
+				if !slices.Equal(reportedRecipients, wantRecipients) {
+					t.Errorf("edge %d, %s: the report has %q, want %q", edge, event, reportedRecipients, wantRecipients)
 				}
 			}
 		}

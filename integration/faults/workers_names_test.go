@@ -50,26 +50,26 @@ func TestDepartedWorkerNamesAreCappedAndCanBeForgotten(t *testing.T) {
 func TestChaosDepartedWorkerNames(t *testing.T) {
 	harness.LimitedParallel(t)
 	chaos := harness.NewChaos(t)
-	names, probes := chaos.ChooseSize(300, 20_000), chaos.ChooseSize(10, 400)
+	nameCount, probeCount := chaos.ChooseSize(300, 20_000), chaos.ChooseSize(10, 400)
 	w := harness.WorkerCluster{
 		T: t, Cluster: cluster.Start(t, cluster.Options{
 			Queues: 1, Functions: "  {}", Env: []string{"QUEUE_MAX_DEPARTED_NAMES=0"},
 		}),
 	}
-	url, scaler := w.WorkerURL(0), w.Cluster.PID("scaler-0")
-	measure := func() time.Duration {
-		before := harness.MustCPUTime(t, []int{scaler})
-		for range probes {
+	url, scalerPID := w.WorkerURL(0), w.Cluster.PID("scaler-0")
+	cpuPerRegistration := func() time.Duration {
+		cpuBefore := harness.MustCPUTime(t, []int{scalerPID})
+		for range probeCount {
 			harness.Must(t, registerAndDisconnect(w, url, "probe"))
 		}
-		return (harness.MustCPUTime(t, []int{scaler}) - before) / time.Duration(probes)
+		return (harness.MustCPUTime(t, []int{scalerPID}) - cpuBefore) / time.Duration(probeCount)
 	}
-	empty := measure()
+	cpuWithoutNames := cpuPerRegistration()
 	const clients = 64
 	var wg sync.WaitGroup
 	for first := range clients {
 		wg.Go(func() {
-			for i := first; i < names && !t.Failed(); i += clients {
+			for i := first; i < nameCount && !t.Failed(); i += clients {
 				if err := registerAndDisconnect(w, url, fmt.Sprint("r", i)); err != nil {
 					t.Error(err)
 				}
@@ -79,21 +79,22 @@ func TestChaosDepartedWorkerNames(t *testing.T) {
 	wg.Wait()
 	waitForAllNames := func() {
 		w.Cluster.Eventually(harness.WorkerTimeout, "all names are stored", func() error {
-			stored, err := w.DepartedNames()
-			if len(stored) != names+1 {
-				return fmt.Errorf("%d names %w", len(stored), err)
+			storedNames, err := w.DepartedNames()
+			if len(storedNames) != nameCount+1 {
+				return fmt.Errorf("%d names %w", len(storedNames), err)
 			}
 			return nil
 		})
 	}
 	waitForAllNames()
-	loaded := measure()
-	t.Logf("a registration costs the scaler %v with no departed names, and %v with %d", empty, loaded, names)
-	ratio := float64(loaded) / float64(max(empty, 1))
+	cpuWithNames := cpuPerRegistration()
+	t.Logf("a registration costs the scaler %v with no departed names, and %v with %d",
+		cpuWithoutNames, cpuWithNames, nameCount)
+	ratio := float64(cpuWithNames) / float64(max(cpuWithoutNames, 1))
 	checkMeasurement(chaos, t, "workers_departed_cost", ratio, "≤ 2", ratio <= 2)
-	checkMemory := func(figure string) {
-		used := peakMemoryMiB(t, w.Cluster.PID("scaler-0"), false)
-		checkMeasurement(chaos, t, figure, used, "< 128", used < 128)
+	checkMemory := func(measurementName string) {
+		peakMiB := peakMemoryMiB(t, w.Cluster.PID("scaler-0"), false)
+		checkMeasurement(chaos, t, measurementName, peakMiB, "< 128", peakMiB < 128)
 	}
 	checkMemory("workers_departed_scaler_mib")
 
@@ -101,11 +102,11 @@ func TestChaosDepartedWorkerNames(t *testing.T) {
 	w.Cluster.Kill("scaler-0")
 	harness.Must(t, registerAndDisconnect(w, url, "probe"))
 	waitForAllNames()
-	call := w.Enqueue(0, "r0/", nil)
+	callID := w.Enqueue(0, "r0/", nil)
 	if _, got := w.ExpectStatus(0, http.MethodGet, "/explain/r1", nil, 200); !strings.Contains(got, "none is connected") {
 		t.Errorf("explain: %s", got)
 	}
 	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "r0", Async: func(dialin.Call) int { return 200 }})
-	w.WaitForCallState(call, "Succeeded")
+	w.WaitForCallState(callID, "Succeeded")
 	checkMemory("workers_departed_new_scaler_mib")
 }

@@ -42,57 +42,56 @@ func TestChaosWorkersAtScale(t *testing.T) {
 	t.Run("many workers", func(t *testing.T) { testManyWorkers(w.With(t), harness.NewChaos(t)) })
 }
 
-// checkMeasurement logs a measurement and its target. If ok is false, the test fails, but only in a full-size
-// run.
-func checkMeasurement(chaos harness.Chaos, t *testing.T, what string, got float64, bar string, ok bool) {
+// checkMeasurement logs a measurement and its target. A missed target fails the test only in a full-size run.
+func checkMeasurement(chaos harness.Chaos, t *testing.T, what string, got float64, target string, meetsTarget bool) {
 	t.Helper()
-	t.Logf("figure %s %.2f (want %s)", what, got, bar)
-	if chaos.IsFullSize && !ok {
-		t.Errorf("%s is %.2f, want %s", what, got, bar)
+	t.Logf("figure %s %.2f (want %s)", what, got, target)
+	if chaos.IsFullSize && !meetsTarget {
+		t.Errorf("%s is %.2f, want %s", what, got, target)
 	}
 }
 
 func testWorkerBodiesAreStreamed(w harness.WorkerCluster, chaos harness.Chaos) {
-	size, written := int64(chaos.ChooseSize(60, 200))*1e6, make(chan struct{}, 1)
+	size, responseWritten := int64(chaos.ChooseSize(60, 200))*1e6, make(chan struct{}, 1)
 	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "bulk", Sync: func(x *dialin.Exchange) {
 		if x.Path == "slow" {
 			_, _ = x.Write(make([]byte, 50e6))
-			written <- struct{}{}
+			responseWritten <- struct{}{}
 		}
 		harness.EchoHandler(x)
 	}})
 	pids := []int{w.Cluster.PID("edge-0"), w.Cluster.PID("edge-1")}
-	before := []float64{peakMemoryMiB(w.T, pids[0], true), peakMemoryMiB(w.T, pids[1], true)}
-	sent, got := harness.NewPatternReader(size), sha256.New()
-	resp := w.Post(1, "/function/bulk/", sent)
-	copied, err := io.Copy(got, resp.Body)
+	peakMiBBefore := []float64{peakMemoryMiB(w.T, pids[0], true), peakMemoryMiB(w.T, pids[1], true)}
+	requestBody, responseHash := harness.NewPatternReader(size), sha256.New()
+	resp := w.Post(1, "/function/bulk/", requestBody)
+	copied, err := io.Copy(responseHash, resp.Body)
 	_ = resp.Body.Close()
-	if err != nil || !slices.Equal(got.Sum(nil), sent.Hash.Sum(nil)) {
+	if err != nil || !slices.Equal(responseHash.Sum(nil), requestBody.Hash.Sum(nil)) {
 		w.T.Errorf("%d of %d bytes came back: %v", copied, size, err)
 	}
-	median := func() time.Duration {
-		var all []time.Duration
+	medianLatency := func() time.Duration {
+		var latencies []time.Duration
 		for range 300 {
 			start := time.Now()
 			w.ExpectStatus(0, http.MethodGet, "/function/bulk/", nil, 200)
-			all = append(all, time.Since(start))
+			latencies = append(latencies, time.Since(start))
 		}
-		return testkit.Percentile(all, 50)
+		return testkit.Percentile(latencies, 50)
 	}
-	baseline := median()
-	slow := w.Post(0, "/function/bulk/slow", nil) // this response is not read yet
-	defer slow.Body.Close()
-	harness.Receive(w.T, written)
-	ratio := float64(median()) / float64(baseline)
+	baseline := medianLatency()
+	unreadResponse := w.Post(0, "/function/bulk/slow", nil) // this response is not read yet
+	defer unreadResponse.Body.Close()
+	harness.Receive(w.T, responseWritten)
+	ratio := float64(medianLatency()) / float64(baseline)
 	checkMeasurement(chaos, w.T, "workers_beside_a_slow_caller", ratio, "≤ 2", ratio <= 2)
-	if copied, err := io.Copy(io.Discard, slow.Body); copied != 50e6 || err != nil {
+	if copied, err := io.Copy(io.Discard, unreadResponse.Body); copied != 50e6 || err != nil {
 		w.T.Errorf("the slow caller got %d bytes: %v", copied, err)
 	}
 	for i, pid := range pids {
-		more := peakMemoryMiB(w.T, pid, false) - before[i]
-		w.T.Logf("figure workers_bodies_mib %.1f (want ≤ 32)", more)
-		if more > 32 && !harness.RaceEnabled() {
-			w.T.Errorf("edge %d took %.1f MiB more", i, more)
+		growthMiB := peakMemoryMiB(w.T, pid, false) - peakMiBBefore[i]
+		w.T.Logf("figure workers_bodies_mib %.1f (want ≤ 32)", growthMiB)
+		if growthMiB > 32 && !harness.RaceEnabled() {
+			w.T.Errorf("edge %d took %.1f MiB more", i, growthMiB)
 		}
 	}
 }
@@ -105,21 +104,21 @@ func testWorkerThroughput(w harness.WorkerCluster, chaos harness.Chaos, respBody
 		Sync:          func(x *dialin.Exchange) { workerCalls.Add(1); _, _ = x.Write(respBody) },
 		Async:         func(dialin.Call) int { workerCalls.Add(1); return 200 },
 	})
-	contenders := []struct {
-		edge   int
-		path   string
-		status int
-		ran    *atomic.Int64
-		took   time.Duration
+	variants := []struct {
+		edge          int
+		path          string
+		status        int
+		handledCalls  *atomic.Int64
+		totalDuration time.Duration
 	}{
 		{0, "/function/listens/", 200, httpCalls, 0}, {0, "/function/dials/", 200, &workerCalls, 0},
 		{1, "/function/dials/", 200, &workerCalls, 0},
 		{0, "/async-function/listens/", 202, httpCalls, 0}, {0, "/async-function/dials/", 202, &workerCalls, 0},
 	}
 	for range chaos.ChooseSize(1, 5) { // alternate, because noise from other processes lasts for seconds
-		for i := range contenders {
-			c := &contenders[i]
-			start, before := time.Now(), c.ran.Load()
+		for i := range variants {
+			c := &variants[i]
+			start, handledBefore := time.Now(), c.handledCalls.Load()
 			calls := callDuring(32, chaos.ChooseSize(300, 4000), func(int) {
 				if status, body, err := w.Cluster.Get(c.edge, c.path); status != c.status {
 					w.T.Errorf("%s: %d %s %v", c.path, status, body, err)
@@ -127,31 +126,31 @@ func testWorkerThroughput(w harness.WorkerCluster, chaos harness.Chaos, respBody
 			}, func() {})
 			// A timeout only makes the measured time longer.
 			_ = testkit.Poll(w.T.Context(), harness.WorkerTimeout-time.Since(start), time.Millisecond, func() error {
-				if c.ran.Load()-before < int64(calls) {
+				if c.handledCalls.Load()-handledBefore < int64(calls) {
 					return harness.ErrConditionNotMet
 				}
 				return nil
 			})
-			c.took += time.Since(start)
+			c.totalDuration += time.Since(start)
 		}
 	}
 	for _, f := range []struct {
-		what       string
-		ours, peer int
-		target     float64
+		name                       string
+		workerVariant, httpVariant int
+		target                     float64
 	}{{"workers_sync_near", 1, 0, 0.5}, {"workers_sync_far", 2, 0, 1.0 / 3}, {"workers_async", 4, 3, 0.8}} {
-		ratio := float64(contenders[f.peer].took) / float64(contenders[f.ours].took)
-		checkMeasurement(chaos, w.T, f.what, ratio, fmt.Sprintf("≥ %.2f", f.target), ratio >= f.target)
+		ratio := float64(variants[f.httpVariant].totalDuration) / float64(variants[f.workerVariant].totalDuration)
+		checkMeasurement(chaos, w.T, f.name, ratio, fmt.Sprintf("≥ %.2f", f.target), ratio >= f.target)
 	}
 }
 
 func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 	const functions = 50
 	var events atomic.Int64
-	join := func(count int, edges ...int) {
-		var all []*dialin.Worker
+	connectWorkers := func(count int, edges ...int) {
+		var workers []*dialin.Worker
 		for i := range count {
-			all = append(all, w.DialWorker(dialin.Config{
+			workers = append(workers, w.DialWorker(dialin.Config{
 				URL: w.RoundRobinURLs(edges...), Name: fmt.Sprint("crowd-", i%functions),
 				Configuration: `{"subscribeEvents":["roll"]}`,
 				Pause:         time.Duration(chaos.ChooseSize(100, 5000)) * time.Millisecond, Event: func(dialin.Call) {
@@ -159,23 +158,25 @@ func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 				},
 			}))
 		}
-		for _, worker := range all {
+		for _, worker := range workers {
 			w.WaitForWorker(worker, "the worker is registered", func(h dialin.History) bool { return h.Connected })
 		}
 	}
-	idle, moving, pid := chaos.ChooseSize(200, 5000), chaos.ChooseSize(50, 1000), w.Cluster.PID("edge-2")
-	before := harness.ResidentMiB(w.T, pid)
-	join(idle, 2)
-	window, used := time.Duration(chaos.ChooseSize(1, 30))*time.Second, harness.MustCPUTime(w.T, []int{pid})
+	idleWorkerCount := chaos.ChooseSize(200, 5000)
+	movingWorkerCount := chaos.ChooseSize(50, 1000)
+	pid := w.Cluster.PID("edge-2")
+	residentMiBBefore := harness.ResidentMiB(w.T, pid)
+	connectWorkers(idleWorkerCount, 2)
+	window, cpuBefore := time.Duration(chaos.ChooseSize(1, 30))*time.Second, harness.MustCPUTime(w.T, []int{pid})
 	harness.Sleep(window)
-	percent := 100 * float64(harness.MustCPUTime(w.T, []int{pid})-used) / float64(window)
+	percent := 100 * float64(harness.MustCPUTime(w.T, []int{pid})-cpuBefore) / float64(window)
 	checkMeasurement(chaos, w.T, "workers_idle_percent", percent, "≤ 5", percent <= 5)
-	kibPerWorker := (harness.ResidentMiB(w.T, pid) - before) * 1024 / float64(idle)
+	kibPerWorker := (harness.ResidentMiB(w.T, pid) - residentMiBBefore) * 1024 / float64(idleWorkerCount)
 	checkMeasurement(chaos, w.T, "workers_idle_kib", kibPerWorker, "≤ 64", kibPerWorker <= 64)
 
-	join(moving, 1, 0)
+	connectWorkers(movingWorkerCount, 1, 0)
 	var mu sync.Mutex
-	var slowest time.Duration
+	var maxLatency time.Duration
 	callDuring(2, 1, func(int) {
 		defer harness.Sleep(10 * time.Millisecond)
 		start := time.Now()
@@ -184,27 +185,27 @@ func testManyWorkers(w harness.WorkerCluster, chaos harness.Chaos) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		slowest = max(slowest, time.Since(start))
+		maxLatency = max(maxLatency, time.Since(start))
 	}, func() {
 		start := time.Now()
 		w.Cluster.Signal("edge-1", syscall.SIGKILL)
 		w.Cluster.Eventually(harness.WorkerTimeout, "the workers are at another edge", func() error {
-			if count, err := harness.SumEdgeMetric(w.Cluster, "slimfaas_edge_workers"); int(count) < moving {
+			if count, err := harness.SumEdgeMetric(w.Cluster, "slimfaas_edge_workers"); int(count) < movingWorkerCount {
 				return fmt.Errorf("%v workers %w", count, err)
 			}
 			return nil
 		})
 		for i := range functions {
-			w.WaitForReadyWorkers(fmt.Sprint("crowd-", i), harness.Exactly((idle+moving)/functions))
+			w.WaitForReadyWorkers(fmt.Sprint("crowd-", i), harness.Exactly((idleWorkerCount+movingWorkerCount)/functions))
 		}
 		w.ExpectStatus(0, http.MethodPost, "/publish-event/roll/", nil, http.StatusNoContent)
 		w.Cluster.Eventually(harness.WorkerTimeout, "every worker is called", func() error {
-			if got := int(events.Load()); got != idle+moving {
-				return fmt.Errorf("%d of %d", got, idle+moving)
+			if got := int(events.Load()); got != idleWorkerCount+movingWorkerCount {
+				return fmt.Errorf("%d of %d", got, idleWorkerCount+movingWorkerCount)
 			}
 			return nil
 		})
 		chaos.CheckDuration(w.T, "workers_crowd_back", time.Since(start), 10*time.Second)
 	})
-	chaos.CheckDuration(w.T, "workers_crowd_warm_call", slowest, time.Second)
+	chaos.CheckDuration(w.T, "workers_crowd_warm_call", maxLatency, time.Second)
 }

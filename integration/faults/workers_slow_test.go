@@ -29,23 +29,23 @@ func TestWorkersWithSlowPeers(t *testing.T) {
 }
 
 func testSlowCallerDoesNotStallWorker(w harness.WorkerCluster) {
-	written := make(chan struct{}, 1)
+	responseWritten := make(chan struct{}, 1)
 	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
 		if x.Path == "large" {
 			for range 256 {
 				_, _ = x.Write(make([]byte, 256<<10))
 			}
-			written <- struct{}{}
+			responseWritten <- struct{}{}
 		}
 	}})
 	for edge := range 2 {
-		slow := w.Post(edge, "/function/reports/large", nil)
-		harness.Receive(w.T, written) // although the caller reads nothing
+		unreadResponse := w.Post(edge, "/function/reports/large", nil)
+		harness.Receive(w.T, responseWritten) // although the caller reads nothing
 		w.ExpectStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
-		if n, err := io.Copy(io.Discard, slow.Body); err == nil {
+		if n, err := io.Copy(io.Discard, unreadResponse.Body); err == nil {
 			w.T.Errorf("edge %d: the slow caller takes %d bytes for the whole response", edge, n)
 		}
-		_ = slow.Body.Close()
+		_ = unreadResponse.Body.Close()
 	}
 	if !strings.Contains(w.Cluster.Log("edge-0"), "the slowest caller is disconnected") {
 		w.T.Error("the log does not explain why a caller was disconnected")
@@ -78,14 +78,14 @@ func testPongOvertakesLargeBody(w harness.WorkerCluster) {
 		}
 	}()
 	w.WaitForReadyWorkers("far", harness.Exactly(1)) // the edge has read a ping
-	ahead := 0
+	bytesBeforePong := 0
 	for err == nil {
 		var message []byte
 		_, message, err = ws.ReadMessage()
-		ahead += len(message)
+		bytesBeforePong += len(message)
 	}
-	if !errors.Is(err, errPong) || ahead > 512<<10 {
-		w.T.Errorf("%v after %d bytes", err, ahead)
+	if !errors.Is(err, errPong) || bytesBeforePong > 512<<10 {
+		w.T.Errorf("%v after %d bytes", err, bytesBeforePong)
 	}
 }
 

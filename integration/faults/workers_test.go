@@ -54,7 +54,7 @@ func TestDeferredWorkerCallSurvivesEdgeDrain(t *testing.T) {
 
 // callDuring runs call from several goroutines, with an increasing number, until injectFaults has returned
 // and at least minCalls calls have been made. It returns the number of calls.
-func callDuring(callers, minCalls int, call func(number int), injectFaults func()) (total int) {
+func callDuring(callers, minCalls int, call func(number int), injectFaults func()) (callCount int) {
 	var number atomic.Int64
 	var faultsDone atomic.Bool
 	var wg sync.WaitGroup
@@ -68,7 +68,7 @@ func callDuring(callers, minCalls int, call func(number int), injectFaults func(
 	defer func() {
 		faultsDone.Store(true)
 		wg.Wait()
-		total = int(number.Load())
+		callCount = int(number.Load())
 	}()
 	injectFaults()
 	return 0
@@ -82,13 +82,13 @@ func testWorkersSurviveEdgeRestarts(w harness.WorkerCluster, chaos harness.Chaos
 		workers = append(workers, worker)
 	}
 	// Imitate a load balancer, which sends no new calls to an edge that is shutting down.
-	var inUse [3]sync.RWMutex
-	total := callDuring(8, chaos.ChooseSize(500, 20_000), func(number int) {
+	var edgeInUse [3]sync.RWMutex
+	callCount := callDuring(8, chaos.ChooseSize(500, 20_000), func(number int) {
 		edge := number % 3
-		for !inUse[edge].TryRLock() {
+		for !edgeInUse[edge].TryRLock() {
 			edge = (edge + 1) % 3
 		}
-		defer inUse[edge].RUnlock()
+		defer edgeInUse[edge].RUnlock()
 		body := []byte(strconv.Itoa(number))
 		if number%4 == 0 {
 			body = slices.Repeat(body, 20_000) // too large to be sent together with the header
@@ -100,30 +100,30 @@ func testWorkersSurviveEdgeRestarts(w harness.WorkerCluster, chaos harness.Chaos
 	}, func() {
 		for round := range chaos.ChooseSize(3, 18) {
 			func() {
-				inUse[round%3].Lock()
-				defer inUse[round%3].Unlock()
+				edgeInUse[round%3].Lock()
+				defer edgeInUse[round%3].Unlock()
 				harness.RestartEdge(w.Cluster, round%3)
 			}()
 			w.WaitForReadyWorkers("steady", harness.Exactly(4))
 		}
 	})
-	var gaps []time.Duration
+	var reconnectDelays []time.Duration
 	for _, worker := range workers {
 		h := worker.History()
-		gaps = append(gaps, h.Gaps...)
+		reconnectDelays = append(reconnectDelays, h.Gaps...)
 		if len(h.Gaps) == 0 || slices.Contains(h.Closes, websocket.CloseAbnormalClosure) {
 			w.T.Errorf("a worker was not closed with code 1001: %+v", h)
 		}
 	}
-	w.T.Logf("%d calls, %d moves", total, len(gaps))
-	chaos.CheckDuration(w.T, "workers_move_p50", testkit.Percentile(gaps, 50), 200*time.Millisecond)
-	chaos.CheckDuration(w.T, "workers_move_max", testkit.Percentile(gaps, 100), time.Second)
+	w.T.Logf("%d calls, %d moves", callCount, len(reconnectDelays))
+	chaos.CheckDuration(w.T, "workers_move_p50", testkit.Percentile(reconnectDelays, 50), 200*time.Millisecond)
+	chaos.CheckDuration(w.T, "workers_move_max", testkit.Percentile(reconnectDelays, 100), time.Second)
 }
 
 func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 	const concurrency = 20
 	var mu sync.Mutex
-	runs, accepted := map[string]int{}, map[string]bool{}
+	executionsByID, acceptedIDs := map[string]int{}, map[string]bool{}
 	var workers []*dialin.Worker
 	for i := range 10 {
 		workers = append(workers, w.StartWorker(dialin.Config{
@@ -134,13 +134,13 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 				harness.Sleep(5 * time.Millisecond)
 				mu.Lock()
 				defer mu.Unlock()
-				runs[c.ElementID]++
+				executionsByID[c.ElementID]++
 				return 200
 			},
 		}))
 	}
 	interruptions := 0 // faults that can interrupt calls
-	edge := func() string { return fmt.Sprintf("edge-%d", chaos.IntN(3)) }
+	randomEdge := func() string { return fmt.Sprintf("edge-%d", chaos.IntN(3)) }
 	signalIfRunning := func(sig syscall.Signal, names ...string) {
 		for _, name := range names {
 			if pid := w.Cluster.PID(name); pid != 0 {
@@ -149,13 +149,13 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 		}
 	}
 	faults := []func(){
-		func() { interruptions++; signalIfRunning(syscall.SIGKILL, edge()) },
+		func() { interruptions++; signalIfRunning(syscall.SIGKILL, randomEdge()) },
 		func() { interruptions++; workers[chaos.IntN(len(workers))].Drop() },
 		func() {
 			interruptions++
 			signalIfRunning(syscall.SIGKILL, harness.WaitForHealthyQueue(w.Cluster, harness.WorkerTimeout).GetLeader())
 		},
-		func() { signalIfRunning(syscall.SIGTERM, edge()) },
+		func() { signalIfRunning(syscall.SIGTERM, randomEdge()) },
 		func() { signalIfRunning(syscall.SIGKILL, "scaler-0", "scaler-1") },
 	}
 	callDuring(16, chaos.ChooseSize(500, 20_000), func(number int) {
@@ -164,7 +164,7 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 		if status == http.StatusAccepted {
 			mu.Lock()
 			defer mu.Unlock()
-			accepted[header.Get("SlimFaas-Element-Id")] = true
+			acceptedIDs[header.Get("SlimFaas-Element-Id")] = true
 		}
 	}, func() {
 		for round := range chaos.ChooseSize(5, 35) {
@@ -173,10 +173,11 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 		}
 	})
 	w.Cluster.Eventually(2*harness.WorkerTimeout, "every call has succeeded", func() error {
-		for _, state := range []string{"/async-calls?function=tough", "/dead-letters/tough"} {
-			var left []json.RawMessage
-			if _, body, err := w.Cluster.Get(0, state); err != nil || json.Unmarshal(body, &left) != nil || len(left) > 0 {
-				return fmt.Errorf("%s: %.300s %w", state, body, err)
+		for _, listPath := range []string{"/async-calls?function=tough", "/dead-letters/tough"} {
+			var unfinished []json.RawMessage
+			if _, body, err := w.Cluster.Get(0, listPath); err != nil || json.Unmarshal(body, &unfinished) != nil ||
+				len(unfinished) > 0 {
+				return fmt.Errorf("%s: %.300s %w", listPath, body, err)
 			}
 		}
 		return nil
@@ -185,17 +186,17 @@ func testWorkersSurviveKills(w harness.WorkerCluster, chaos harness.Chaos) {
 	w.WaitForReadyWorkers("tough", harness.Exactly(len(workers)))
 	mu.Lock()
 	defer mu.Unlock()
-	repeats := 0
-	for id := range accepted {
-		repeats += runs[id] - 1
-		if runs[id] == 0 {
+	repeatedExecutions := 0
+	for id := range acceptedIDs {
+		repeatedExecutions += executionsByID[id] - 1
+		if executionsByID[id] == 0 {
 			w.T.Errorf("call %s never ran", id)
 		}
 	}
-	w.T.Logf("%d calls, %d repeats, %d kills", len(accepted), repeats, interruptions)
-	if repeats > interruptions*concurrency || len(accepted) == 0 {
+	w.T.Logf("%d calls, %d repeats, %d kills", len(acceptedIDs), repeatedExecutions, interruptions)
+	if repeatedExecutions > interruptions*concurrency || len(acceptedIDs) == 0 {
 		w.T.Errorf("%d of %d calls ran again, and %d kills can interrupt only %d each",
-			repeats, len(accepted), interruptions, concurrency)
+			repeatedExecutions, len(acceptedIDs), interruptions, concurrency)
 	}
 }
 
@@ -216,8 +217,10 @@ func testWorkersWithoutScalers(w harness.WorkerCluster) {
 	resumeFirst, resumeSecond := w.Cluster.Pause("scaler-0"), w.Cluster.Pause("scaler-1")
 	resume := func() { resumeFirst(); resumeSecond() }
 	defer resume()
-	late := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(1), Name: "warm", Sync: harness.EchoHandler})
-	h := w.WaitForWorker(late, "it gets a response", func(h dialin.History) bool { return len(h.Closes)+h.Registered > 0 })
+	lateWorker := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(1), Name: "warm", Sync: harness.EchoHandler})
+	h := w.WaitForWorker(lateWorker, "it gets a response", func(h dialin.History) bool {
+		return len(h.Closes)+h.Registered > 0
+	})
 	if h.Registered > 0 || h.Refusal != "" || h.Closes[0] != websocket.CloseTryAgainLater {
 		w.T.Errorf("without scalers a new worker has %+v", h)
 	}
@@ -226,6 +229,6 @@ func testWorkersWithoutScalers(w harness.WorkerCluster) {
 		w.WaitForCallState(w.Enqueue(edge, "warm/", nil), "Succeeded")
 	}
 	resume()
-	w.WaitForRegistration(late)
+	w.WaitForRegistration(lateWorker)
 	w.WaitForReadyWorkers("warm", harness.Exactly(2))
 }

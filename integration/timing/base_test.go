@@ -19,40 +19,40 @@ import (
 // TestTimingAgainstBase measures stack startup, cold calls and idle memory, alternating between our programs
 // and those of another commit: `make timing BASE=REF`. Like the benchmarks, it only prints the results.
 func TestTimingAgainstBase(t *testing.T) {
-	const functions = 20
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	const functionCount = 20
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to compare with: make timing BASE=REF")
 	}
 	rounds, err := strconv.Atoi(os.Getenv("ROUNDS"))
 	if err != nil {
 		t.Fatalf("ROUNDS is not a number: %v", err)
 	}
-	memory := []string{"edge-0", "queue-0", "scaler-0"}
-	got := map[string]map[string][]float64{} // by binary directory and measurement name
+	measuredProcesses := []string{"edge-0", "queue-0", "scaler-0"}
+	samples := map[string]map[string][]float64{} // by binary directory and measurement name
 	for round := range rounds {
-		order := []string{cluster.Bin(), base}
+		order := []string{cluster.Bin(), baseBinDir}
 		if round%2 == 1 {
 			slices.Reverse(order)
 		}
-		for _, programs := range order {
-			if got[programs] == nil {
-				got[programs] = map[string][]float64{}
+		for _, binDir := range order {
+			if samples[binDir] == nil {
+				samples[binDir] = map[string][]float64{}
 			}
-			record := func(name string, value float64) { got[programs][name] = append(got[programs][name], value) }
+			record := func(name string, value float64) { samples[binDir][name] = append(samples[binDir][name], value) }
 
 			rec := harness.NewRecords(t)
-			list := make([]harness.Function, functions)
-			for i := range list {
-				list[i] = harness.Function{Name: fmt.Sprintf("cold%d", i)}
+			functions := make([]harness.Function, functionCount)
+			for i := range functions {
+				functions[i] = harness.Function{Name: fmt.Sprintf("cold%d", i)}
 			}
-			c := cluster.Start(t, cluster.Options{Programs: programs, Functions: rec.FunctionsYAML(list...)})
+			c := cluster.Start(t, cluster.Options{Programs: binDir, Functions: rec.FunctionsYAML(functions...)})
 			record("ready_ms", millis(c.ReadyAfter))
-			for _, process := range memory {
+			for _, process := range measuredProcesses {
 				record("idle_"+process+"_mib", harness.ResidentMiB(t, c.PID(process)))
 			}
 			var overheads []time.Duration
-			for _, f := range list {
+			for _, f := range functions {
 				overhead, _ := measureColdCall(t, c, rec, f.Name)
 				overheads = append(overheads, overhead)
 			}
@@ -61,11 +61,11 @@ func TestTimingAgainstBase(t *testing.T) {
 		}
 	}
 	names := []string{"ready_ms", "cold_overhead_ms"}
-	for _, process := range memory {
+	for _, process := range measuredProcesses {
 		names = append(names, "idle_"+process+"_mib")
 	}
 	for _, name := range names {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, got[cluster.Bin()][name], got[base][name])
+		figures.AgainstBase(os.Stdout, name, figures.Smaller, samples[cluster.Bin()][name], samples[baseBinDir][name])
 	}
 }
 

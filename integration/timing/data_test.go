@@ -29,7 +29,7 @@ import (
 // TestTimingData measures how the data API affects other calls, and how quickly long polls return. With
 // SLIMFAAS_FULL=1 it uses the full sizes and enforces the targets. Small runs allow several times the target.
 func TestTimingData(t *testing.T) {
-	for name, part := range map[string]func(harness.DataClient, harness.Chaos){
+	for name, measure := range map[string]func(harness.DataClient, harness.Chaos){
 		"Waiters": measureLongPollLatency, "BesideFiles": measureCallsDuringFileTransfers, "Million": measureMillionValues,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -39,27 +39,27 @@ func TestTimingData(t *testing.T) {
 					"ReplicasMin": "1", "NumberParallelRequest": "8", "NumberParallelRequestPerPod": "8",
 				}}, harness.Function{Name: "warm", Annotations: map[string]string{"ReplicasMin": "1"}}),
 			})
-			part(harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewChaos(t))
+			measure(harness.DataClient{T: t, Cluster: c, Edge: 0}, harness.NewChaos(t))
 		})
 	}
 }
 
 // checkWithTolerance compares a measurement with its target. A small run has few samples, so it gets enough
 // slack that one stall of the machine cannot fail it.
-func checkWithTolerance(chaos harness.Chaos, t *testing.T, what string, got, target time.Duration) {
+func checkWithTolerance(chaos harness.Chaos, t *testing.T, name string, got, target time.Duration) {
 	t.Helper()
-	t.Logf("figure %s: %v (target %v)", what, got.Round(10*time.Microsecond), target.Round(10*time.Microsecond))
+	t.Logf("figure %s: %v (target %v)", name, got.Round(10*time.Microsecond), target.Round(10*time.Microsecond))
 	if chaos.IsFullSize && got > target || got > 3*target+150*time.Millisecond {
-		t.Errorf("%s: %v", what, got)
+		t.Errorf("%s: %v", name, got)
 	}
 }
 
 func measureLongPollLatency(data harness.DataClient, chaos harness.Chaos) {
-	var slowest []time.Duration
+	var slowestPerRound []time.Duration
 	for round := range chaos.ChooseSize(1, 9) {
-		before := data.Expect("POST sets/awaited", "before", 200, harness.AnyBody)
+		initialWrite := data.Expect("POST sets/awaited", "before", 200, harness.AnyBody)
 		request := "GET /data/sets/awaited?wait=30s HTTP/1.1\r\nHost: localhost\r\nIf-None-Match: %s\r\n\r\n"
-		conns := harness.OpenConnections(data.T, data.Cluster, 1000, fmt.Sprintf(request, before.Header.Get("ETag")))
+		conns := harness.OpenConnections(data.T, data.Cluster, 1000, fmt.Sprintf(request, initialWrite.Header.Get("ETag")))
 		respondedAt := make([]time.Time, len(conns))
 		var waiters sync.WaitGroup
 		for i, conn := range conns {
@@ -75,21 +75,21 @@ func measureLongPollLatency(data harness.DataClient, chaos harness.Chaos) {
 			})
 		}
 		harness.Sleep(time.Second) // let the polls begin
-		changed := time.Now()
+		changedAt := time.Now()
 		data.Expect("POST sets/awaited", "after", 200, harness.AnyBody)
 		waiters.Wait()
-		if slices.MinFunc(respondedAt, time.Time.Compare).Before(changed) {
+		if slices.MinFunc(respondedAt, time.Time.Compare).Before(changedAt) {
 			data.T.Error("a long poll returned before the change")
 		}
-		slowest = append(slowest, slices.MaxFunc(respondedAt, time.Time.Compare).Sub(changed))
+		slowestPerRound = append(slowestPerRound, slices.MaxFunc(respondedAt, time.Time.Compare).Sub(changedAt))
 	}
-	data.T.Logf("by round: %v", slowest)
-	checkWithTolerance(chaos, data.T, "the last of 1,000 waiters", figures.Median(slowest), 200*time.Millisecond)
+	data.T.Logf("by round: %v", slowestPerRound)
+	checkWithTolerance(chaos, data.T, "the last of 1,000 waiters", figures.Median(slowestPerRound), 200*time.Millisecond)
 }
 
 // probeLatency sends small requests one at a time while load runs, and returns their latencies.
 func probeLatency(data harness.DataClient, path string, load func()) (latencies []time.Duration) {
-	ctx, done := context.WithCancel(data.T.Context())
+	ctx, stopProbing := context.WithCancel(data.T.Context())
 	var probing sync.WaitGroup
 	probing.Go(func() {
 		for ; ctx.Err() == nil; harness.Sleep(2 * time.Millisecond) {
@@ -103,7 +103,7 @@ func probeLatency(data harness.DataClient, path string, load func()) (latencies 
 		}
 	})
 	load()
-	done()
+	stopProbing()
 	probing.Wait()
 	return latencies
 }
@@ -111,7 +111,7 @@ func probeLatency(data harness.DataClient, path string, load func()) (latencies 
 // measureCallsDuringFileTransfers compares the latency of calls under two alternating loads: four concurrent
 // file uploads and downloads, and four async calls with bodies of the same size.
 func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chaos) {
-	large, size := harness.LargeBodyClient{T: data.T, Cluster: data.Cluster}, int64(chaos.ChooseSize(5, 50))*1e6
+	largeBodies, size := harness.LargeBodyClient{T: data.T, Cluster: data.Cluster}, int64(chaos.ChooseSize(5, 50))*1e6
 	fourInParallel := func(do func(b harness.RandomBody)) func() {
 		return func() {
 			var wg sync.WaitGroup
@@ -133,33 +133,35 @@ func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chao
 			}
 			data.Expect("DELETE files/"+b.Key, "", 204, "")
 		}),
-		"bodies": fourInParallel(func(b harness.RandomBody) { large.WaitForSuccess(large.Submit(0, b, size, "")) }),
+		"bodies": fourInParallel(func(b harness.RandomBody) {
+			largeBodies.WaitForSuccess(largeBodies.Submit(0, b, size, ""))
+		}),
 	}
-	stop, peaks := make(chan struct{}), map[string]int{}
-	var watching sync.WaitGroup
-	watching.Go(func() { large.TrackPeakMemory(peaks, stop) })
+	stop, peakMiBByProcess := make(chan struct{}), map[string]int{}
+	var monitor sync.WaitGroup
+	monitor.Go(func() { largeBodies.TrackPeakMemory(peakMiBByProcess, stop) })
 	latencies := map[string][]time.Duration{}
 	for round := range 2 * chaos.ChooseSize(1, 4) {
 		loadName := []string{"files", "bodies", "bodies", "files"}[round%4]
-		var warm []time.Duration
-		async := probeLatency(data, "/async-function/warm/x", func() {
-			warm = probeLatency(data, "/function/warm/x", loads[loadName])
+		var syncLatencies []time.Duration
+		asyncLatencies := probeLatency(data, "/async-function/warm/x", func() {
+			syncLatencies = probeLatency(data, "/function/warm/x", loads[loadName])
 		})
-		latencies["async "+loadName] = append(latencies["async "+loadName], async...)
-		latencies["warm "+loadName] = append(latencies["warm "+loadName], warm...)
+		latencies["async "+loadName] = append(latencies["async "+loadName], asyncLatencies...)
+		latencies["warm "+loadName] = append(latencies["warm "+loadName], syncLatencies...)
 	}
 	close(stop)
-	watching.Wait()
-	for _, calls := range []string{"async", "warm"} {
+	monitor.Wait()
+	for _, callType := range []string{"async", "warm"} {
 		for _, p := range []int{50, 99} {
 			// Identical loads differ by about 10 %.
 			checkWithTolerance(chaos, data.T,
-				fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, calls),
-				testkit.Percentile(latencies[calls+" files"], p), testkit.Percentile(latencies[calls+" bodies"], p)*11/10)
+				fmt.Sprintf("p%d of %s calls beside files, against 1.1 of that beside async bodies", p, callType),
+				testkit.Percentile(latencies[callType+" files"], p), testkit.Percentile(latencies[callType+" bodies"], p)*11/10)
 		}
 	}
-	data.T.Logf("figure MiB of memory at most: %v", peaks)
-	for name, peak := range peaks {
+	data.T.Logf("figure MiB of memory at most: %v", peakMiBByProcess)
+	for name, peak := range peakMiBByProcess {
 		if peak > 200 || strings.HasPrefix(name, "edge") && peak > 80 {
 			data.T.Errorf("%s took %d MiB", name, peak)
 		}
@@ -170,17 +172,17 @@ func measureCallsDuringFileTransfers(data harness.DataClient, chaos harness.Chao
 // use. A zero expiry means that the value does not expire.
 func fillValues(data harness.DataClient, prefix string, count int, expiry func(i int) time.Time) {
 	client := data.Cluster.Client(queueclient.Options{Name: "fill"})
-	var next atomic.Int64
+	var lastIndex atomic.Int64
 	var writers sync.WaitGroup
 	for range 512 {
 		writers.Go(func() {
-			for i := int(next.Add(1)); i <= count && !data.T.Failed(); i = int(next.Add(1)) {
+			for i := int(lastIndex.Add(1)); i <= count && !data.T.Failed(); i = int(lastIndex.Add(1)) {
 				r := &wire.DataRequest{
 					Method: http.MethodPost, Table: wire.DataTable_DATA_TABLE_SETS, Id: []byte(valueID(prefix, i)),
 					Body: []byte(strings.Repeat("v", 100)),
 				}
-				if at := expiry(i); !at.IsZero() {
-					r.Query = fmt.Append(nil, "ttl=", time.Until(at).Milliseconds())
+				if expiresAt := expiry(i); !expiresAt.IsZero() {
+					r.Query = fmt.Append(nil, "ttl=", time.Until(expiresAt).Milliseconds())
 				}
 				if got, err := client.AskData(data.T.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
 					data.T.Errorf("value %d: %v %v", i, got, err)
@@ -205,49 +207,50 @@ func anonMemoryMiB(pid int) int {
 }
 
 func measureMillionValues(data harness.DataClient, chaos harness.Chaos) {
-	values := chaos.ChooseSize(50_000, 1_000_000)
-	before := map[string]int{}
+	valueCount := chaos.ChooseSize(50_000, 1_000_000)
+	memoryMiBBefore := map[string]int{}
 	for _, node := range data.Cluster.Queues() {
-		before[node] = anonMemoryMiB(data.Cluster.PID(node))
+		memoryMiBBefore[node] = anonMemoryMiB(data.Cluster.PID(node))
 	}
 	start := time.Now()
-	fillValues(data, "", values-values/10, func(int) time.Time { return time.Time{} })
+	fillValues(data, "", valueCount-valueCount/10, func(int) time.Time { return time.Time{} })
 	// The last tenth of the values expires within one second, a while after it is written.
 	baselineWindow := time.Duration(chaos.ChooseSize(1, 5)) * time.Second
 	firstExpiry := time.Now().Add(time.Since(start)/3 + baselineWindow + time.Second)
-	spacing := time.Second / time.Duration(values/10)
-	fillValues(data, "e", values/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
+	spacing := time.Second / time.Duration(valueCount/10)
+	fillValues(data, "e", valueCount/10, func(i int) time.Time { return firstExpiry.Add(time.Duration(i) * spacing) })
 	for _, node := range data.Cluster.Queues() {
-		more := anonMemoryMiB(data.Cluster.PID(node)) - before[node]
-		data.T.Logf("figure %d values, written in %v: %d MiB more on %s (target 150)", values, time.Since(start), more, node)
-		if more > 150 {
-			data.T.Errorf("%s takes %d MiB more", node, more)
+		growthMiB := anonMemoryMiB(data.Cluster.PID(node)) - memoryMiBBefore[node]
+		data.T.Logf("figure %d values, written in %v: %d MiB more on %s (target 150)",
+			valueCount, time.Since(start), growthMiB, node)
+		if growthMiB > 150 {
+			data.T.Errorf("%s takes %d MiB more", node, growthMiB)
 		}
 	}
-	var pages []time.Duration
+	var pageLatencies []time.Duration
 	for i := range 16 {
 		start := time.Now()
 		if ids, _ := data.List(fmt.Sprintf("GET sets?prefix=%x&limit=100", i)); len(strings.Fields(ids)) != 100 {
 			data.T.Errorf("a page has %s", ids)
 		}
-		pages = append(pages, time.Since(start))
+		pageLatencies = append(pageLatencies, time.Since(start))
 	}
-	checkWithTolerance(chaos, data.T, "a page of 100 by prefix", figures.Median(pages), 10*time.Millisecond)
+	checkWithTolerance(chaos, data.T, "a page of 100 by prefix", figures.Median(pageLatencies), 10*time.Millisecond)
 
-	const accept = "/async-function/warm/x"
+	const asyncPath = "/async-function/warm/x"
 	harness.Sleep(time.Until(firstExpiry.Add(-baselineWindow)))
-	baseline := probeLatency(data, accept, func() { harness.Sleep(time.Until(firstExpiry)) })
-	duringExpiry := probeLatency(data, accept, func() {
+	baseline := probeLatency(data, asyncPath, func() { harness.Sleep(time.Until(firstExpiry)) })
+	duringExpiry := probeLatency(data, asyncPath, func() {
 		// The leader sets each expiry slightly later than the test calculated it.
 		harness.Sleep(time.Until(firstExpiry.Add(time.Second + 100*time.Millisecond)))
-		for i := values / 10; i > values/10-20; i-- {
+		for i := valueCount / 10; i > valueCount/10-20; i-- {
 			data.Expect("GET sets/"+valueID("e", i), "", 404, harness.AnyBody)
 		}
 		data.Cluster.Eventually(time.Minute, "the expired values are removed", func() error {
-			if left := harness.QueueNodeMetric(data.T, data.Cluster, "queue-0",
-				`slimfaas_data_items{table="sets"}`); int(left) != values-values/10 {
+			if remainingValues := harness.QueueNodeMetric(data.T, data.Cluster, "queue-0",
+				`slimfaas_data_items{table="sets"}`); int(remainingValues) != valueCount-valueCount/10 {
 				harness.Sleep(2 * time.Second) // scraping the metrics also delays the probes
-				return fmt.Errorf("%.0f values", left)
+				return fmt.Errorf("%.0f values", remainingValues)
 			}
 			return nil
 		})

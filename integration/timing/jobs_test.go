@@ -29,11 +29,11 @@ import (
 // plus one start of the same program.
 func TestTimingJobStart(t *testing.T) {
 	const rounds = 40
-	pipe := filepath.Join(t.TempDir(), "pipe")
-	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+	fifoPath := filepath.Join(t.TempDir(), "pipe")
+	if err := syscall.Mkfifo(fifoPath, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	fifo, err := os.OpenFile(pipe, os.O_RDWR, 0) // open both ends, so that reads never see EOF
+	fifo, err := os.OpenFile(fifoPath, os.O_RDWR, 0) // open both ends, so that reads never see EOF
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestTimingJobStart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	script := "echo here > " + pipe
+	script := "echo here > " + fifoPath
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: fmt.Sprintf(`jobs:
   write:
     command: [sh, -c, %q]
@@ -56,14 +56,14 @@ func TestTimingJobStart(t *testing.T) {
 `, script)})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	jobs.WaitForJob("write")
-	var accepted, direct, started []time.Duration
+	var acceptLatencies, directStartLatencies, runStartLatencies []time.Duration
 	for range rounds {
 		startedAt := time.Now()
 		id := jobs.StartRun("write", `{}`)
-		accepted = append(accepted, time.Since(startedAt))
+		acceptLatencies = append(acceptLatencies, time.Since(startedAt))
 		startedAt = time.Now()
 		readLine()
-		started = append(started, time.Since(startedAt))
+		runStartLatencies = append(runStartLatencies, time.Since(startedAt))
 		jobs.WaitForRun("write", id, "Succeeded")
 
 		startedAt = time.Now()
@@ -72,15 +72,18 @@ func TestTimingJobStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		readLine()
-		direct = append(direct, time.Since(startedAt))
+		directStartLatencies = append(directStartLatencies, time.Since(startedAt))
 		if err := command.Wait(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, accept, start := figures.Median(started), figures.Median(accepted), figures.Median(direct)
-	ratio := float64(got) / float64(accept+start)
+	runStartMedian := figures.Median(runStartLatencies)
+	acceptMedian := figures.Median(acceptLatencies)
+	directStartMedian := figures.Median(directStartLatencies)
+	ratio := float64(runStartMedian) / float64(acceptMedian+directStartMedian)
 	t.Logf("figure job_start %v after the 202; an accept takes %v, a start %v; ratio %.2f (want ≤ 3)",
-		got.Round(10*time.Microsecond), accept.Round(10*time.Microsecond), start.Round(10*time.Microsecond), ratio)
+		runStartMedian.Round(10*time.Microsecond), acceptMedian.Round(10*time.Microsecond),
+		directStartMedian.Round(10*time.Microsecond), ratio)
 	if ratio > 3 {
 		t.Errorf("a run starts after %.1f times the time of an accept and a start, want ≤ 3", ratio)
 	}
@@ -88,7 +91,7 @@ func TestTimingJobStart(t *testing.T) {
 
 // TestTimingManyJobs measures the cost of 10,000 schedules that are not due, and of 100,000 queued runs.
 func TestTimingManyJobs(t *testing.T) {
-	const schedules, runs = 10_000, 100_000
+	const scheduleCount, runCount = 10_000, 100_000
 	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: "  {}", Extra: `jobs:
   endless:
     command: [sleep, "3600"]
@@ -100,18 +103,18 @@ func TestTimingManyJobs(t *testing.T) {
 		pids := []int{c.PID("scaler-0"), c.PID("scaler-1")} // only the scalers check schedules that are not due
 		percent = 100
 		for range 3 { // take the minimum, because other work on the machine inflates CPU time
-			before, start := harness.MustCPUTime(t, pids), time.Now()
+			cpuBefore, start := harness.MustCPUTime(t, pids), time.Now()
 			harness.Sleep(5 * time.Second)
-			percent = min(percent, 100*float64(harness.MustCPUTime(t, pids)-before)/float64(time.Since(start)))
+			percent = min(percent, 100*float64(harness.MustCPUTime(t, pids)-cpuBefore)/float64(time.Since(start)))
 		}
 		return percent
 	}
 	withoutSchedules := idleCPUPercent()
-	for i := range schedules / 1000 {
+	for i := range scheduleCount / 1000 {
 		list := make([]string, 1000)
-		for k := range list { // in half a year
-			at := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
-			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, harness.CronForMinute(at), k)
+		for k := range list { // due in half a year
+			dueAt := time.Now().AddDate(0, 6, 0).Add(time.Duration(i*1000+k) * time.Minute).UTC()
+			list[k] = fmt.Sprintf(`{"Schedule":%q,"Args":["%d"]}`, harness.CronForMinute(dueAt), k)
 		}
 		if status := jobs.Do(http.MethodPost, "/job-schedules/endless", "["+strings.Join(list, ",")+"]",
 			nil); status != http.StatusCreated {
@@ -121,19 +124,19 @@ func TestTimingManyJobs(t *testing.T) {
 	harness.Sleep(3 * time.Second) // let all programs load the schedules
 	withSchedules := idleCPUPercent()
 	t.Logf("figure job_schedules %d cost %.2f %% of a core (the scalers use %.2f %% without, %.2f %% with them; "+
-		"want ≤ 1 more)", schedules, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
+		"want ≤ 1 more)", scheduleCount, withSchedules-withoutSchedules, withoutSchedules, withSchedules)
 	if withSchedules-withoutSchedules > 1 {
-		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", schedules, withSchedules-withoutSchedules)
+		t.Errorf("%d schedules cost %.2f %% of a core, want ≤ 1", scheduleCount, withSchedules-withoutSchedules)
 	}
 
 	queues := c.Queues()
-	memory := make([]float64, len(queues))
+	memoryMiBBefore := make([]float64, len(queues))
 	for i, name := range queues {
-		memory[i] = harness.ResidentMiB(t, c.PID(name))
+		memoryMiBBefore[i] = harness.ResidentMiB(t, c.PID(name))
 	}
 	client := c.Client(queueclient.Options{Name: t.Name()})
 	start := time.Now()
-	for range runs / 1000 {
+	for range runCount / 1000 {
 		changes := make([]*wire.JobChange, 1000)
 		for i := range changes {
 			id := uuid.Must(uuid.NewV7())
@@ -150,30 +153,30 @@ func TestTimingManyJobs(t *testing.T) {
 			t.Fatalf("submitting: %v %v", results[:min(3, len(results))], err)
 		}
 	}
-	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runs/time.Since(start).Seconds())
+	t.Logf("figure job_accepts %.0f a second, in requests of 1,000", runCount/time.Since(start).Seconds())
 	harness.Sleep(5 * time.Second) // let the garbage collectors run
 	for i, name := range queues {
-		more := harness.ResidentMiB(t, c.PID(name)) - memory[i]
-		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, more, runs)
-		if more > 100 {
-			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, more, runs)
+		growthMiB := harness.ResidentMiB(t, c.PID(name)) - memoryMiBBefore[i]
+		t.Logf("figure job_memory %s has %.0f MiB more with %d runs (want ≤ 100)", name, growthMiB, runCount)
+		if growthMiB > 100 {
+			t.Errorf("%s has %.0f MiB more with %d runs, want ≤ 100", name, growthMiB, runCount)
 		}
 	}
-	var lists []time.Duration
+	var listLatencies []time.Duration
 	for range 20 {
 		start := time.Now()
 		var listed []struct{ Status string }
 		if status := jobs.Do(http.MethodGet, "/job/endless", "", &listed); status != http.StatusOK || len(listed) < 1000 {
 			t.Fatalf("the list is %d with %d runs", status, len(listed))
 		}
-		lists = append(lists, time.Since(start))
+		listLatencies = append(listLatencies, time.Since(start))
 	}
 	t.Logf("figure job_list %v for the first 1,000 of %d runs (want ≤ 50ms)",
-		figures.Median(lists).Round(100*time.Microsecond), runs)
-	if figures.Median(lists) > 50*time.Millisecond {
-		t.Errorf("the list takes %v, want ≤ 50 ms", figures.Median(lists))
+		figures.Median(listLatencies).Round(100*time.Microsecond), runCount)
+	if figures.Median(listLatencies) > 50*time.Millisecond {
+		t.Errorf("the list takes %v, want ≤ 50 ms", figures.Median(listLatencies))
 	}
 	if os.Getenv("SLIMFAAS_FULL") != "" { // reported only; there is no limit
-		t.Logf("figure job_idle the scalers use %.2f %% of a core while %d runs wait", idleCPUPercent(), runs)
+		t.Logf("figure job_idle the scalers use %.2f %% of a core while %d runs wait", idleCPUPercent(), runCount)
 	}
 }

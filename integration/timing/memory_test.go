@@ -16,25 +16,25 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-func checkEdgeMemory(t *testing.T, what string, got, want float64) {
+func checkEdgeMemory(t *testing.T, scenario string, gotMiB, limitMiB float64) {
 	t.Helper()
-	t.Logf("figure memory %s %.0f MiB (want ≤ %.0f)", what, got, want)
-	if got > want {
-		t.Errorf("%s: the edge has %.0f MiB, want ≤ %.0f", what, got, want)
+	t.Logf("figure memory %s %.0f MiB (want ≤ %.0f)", scenario, gotMiB, limitMiB)
+	if gotMiB > limitMiB {
+		t.Errorf("%s: the edge has %.0f MiB, want ≤ %.0f", scenario, gotMiB, limitMiB)
 	}
 }
 
 func TestTimingMemoryOfPendingRequests(t *testing.T) {
-	const pending = 10_000
+	const pendingCount = 10_000
 	rec := harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Env:       []string{"EDGE_PARKED_PER_FUNCTION=20000", "EDGE_PARKED_TOTAL=20000", "EDGE_MAX_CONNECTIONS=20000"},
 		Functions: rec.FunctionsYAML(harness.Function{Name: "late", Env: map[string]string{"START_DELAY_MS": "3600000"}}),
 	})
-	harness.OpenConnections(t, c, pending,
+	harness.OpenConnections(t, c, pendingCount,
 		"GET /function/late/ HTTP/1.1\r\nHost: e\r\nUser-Agent: test\r\nAccept: */*\r\n\r\n")
 	c.Eventually(60*time.Second, "all requests are pending", func() error {
-		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pending {
+		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_parked"); err != nil || n < pendingCount {
 			return fmt.Errorf("%v are, %w", n, err)
 		}
 		return nil
@@ -43,7 +43,7 @@ func TestTimingMemoryOfPendingRequests(t *testing.T) {
 }
 
 func TestTimingMemoryOfWebSockets(t *testing.T) {
-	const sockets = 5000
+	const socketCount = 5000
 	function := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {
 			return // a health check
@@ -61,7 +61,7 @@ func TestTimingMemoryOfWebSockets(t *testing.T) {
 		Env:       []string{"EDGE_MAX_CONNECTIONS=20000"},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "sockets", DebugURL: function.URL}),
 	})
-	for i, conn := range harness.OpenConnections(t, c, sockets,
+	for i, conn := range harness.OpenConnections(t, c, socketCount,
 		"GET /function/sockets/ HTTP/1.1\r\nHost: e\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n") {
 		_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
 		line, err := bufio.NewReaderSize(conn, 16).ReadString('\n')
@@ -73,15 +73,15 @@ func TestTimingMemoryOfWebSockets(t *testing.T) {
 }
 
 func TestTimingMemoryOfIdleFunctions(t *testing.T) {
-	const functions = 1000
+	const functionCount = 1000
 	rec := harness.NewRecords(t)
-	list := make([]harness.Function, functions)
-	for i := range list {
-		list[i] = harness.Function{Name: fmt.Sprintf("idle%d", i)}
+	functions := make([]harness.Function, functionCount)
+	for i := range functions {
+		functions[i] = harness.Function{Name: fmt.Sprintf("idle%d", i)}
 	}
-	c := cluster.Start(t, cluster.Options{Ports: functions, Functions: rec.FunctionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Ports: functionCount, Functions: rec.FunctionsYAML(functions...)})
 	c.Eventually(30*time.Second, "the edge knows all functions", func() error {
-		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functions {
+		if n, err := harness.SumEdgeMetric(c, "slimfaas_edge_functions"); err != nil || n < functionCount {
 			return fmt.Errorf("%v, %w", n, err)
 		}
 		return nil

@@ -20,16 +20,16 @@ import (
 // TestTimingReady checks that a stack of prebuilt programs is ready within 6 s.
 func TestTimingReady(t *testing.T) {
 	rec := harness.NewRecords(t)
-	var took []time.Duration
+	var startupTimes []time.Duration
 	for range 3 {
 		c := cluster.Start(t, cluster.Options{Functions: rec.FunctionsYAML(harness.Function{Name: "hello"})})
-		took = append(took, c.ReadyAfter)
+		startupTimes = append(startupTimes, c.ReadyAfter)
 		c.Stop(syscall.SIGTERM)
 	}
-	slices.Sort(took)
-	t.Logf("ready after %v", took)
-	if took[len(took)-1] > 6*time.Second {
-		t.Errorf("ready after %v, want under 6 s each", took)
+	slices.Sort(startupTimes)
+	t.Logf("ready after %v", startupTimes)
+	if startupTimes[len(startupTimes)-1] > 6*time.Second {
+		t.Errorf("ready after %v, want under 6 s each", startupTimes)
 	}
 }
 
@@ -37,18 +37,18 @@ func TestTimingReady(t *testing.T) {
 // own time from exec to listening. It wakes 20 functions right after the scaler leader was killed, and 5 of
 // them again after they have gone back to sleep.
 func TestTimingColdStart(t *testing.T) {
-	const functions = 20
+	const functionCount = 20
 	rec := harness.NewRecords(t)
-	var list []harness.Function
-	for i := range functions {
-		list = append(list, harness.Function{
+	var functions []harness.Function
+	for i := range functionCount {
+		functions = append(functions, harness.Function{
 			Name: fmt.Sprintf("cold%02d", i), Annotations: map[string]string{"TimeoutSecondBeforeSetReplicasMin": "3"},
 		})
 	}
-	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(list...)})
+	c := cluster.Start(t, cluster.Options{Scalers: 2, Functions: rec.FunctionsYAML(functions...)})
 	leader := c.ScalerLeader(0)
 	c.Kill(leader)
-	killed := time.Now()
+	killedAt := time.Now()
 	var overheads []time.Duration
 	wake := func(name string) {
 		t.Helper()
@@ -56,11 +56,11 @@ func TestTimingColdStart(t *testing.T) {
 		overheads = append(overheads, overhead)
 		t.Log(summary)
 	}
-	for _, f := range list {
+	for _, f := range functions {
 		wake(f.Name)
 	}
-	t.Logf("20 wakes within %v of the death of %s", time.Since(killed).Round(time.Millisecond), leader)
-	for _, f := range list[:5] {
+	t.Logf("20 wakes within %v of the death of %s", time.Since(killedAt).Round(time.Millisecond), leader)
+	for _, f := range functions[:5] {
 		c.Eventually(60*time.Second, f.Name+" sleeps", harness.AsleepCondition(c, f.Name))
 		wake(f.Name)
 	}
@@ -85,24 +85,24 @@ func measureColdCall(
 	recordsBefore := len(rec.All(t, name))
 	start := time.Now()
 	res, err := cluster.Client.Get(c.URL(0) + "/function/" + name + "/")
-	firstByte := time.Since(start)
+	timeToFirstByte := time.Since(start)
 	if err != nil || res.StatusCode != http.StatusOK {
 		t.Fatalf("cold call of %s: %v %v", name, res, err)
 	}
 	_ = res.Body.Close()
-	lines := rec.All(t, name)[recordsBefore:]
-	if len(lines) == 0 || lines[0].Phase != "listen" {
-		t.Fatalf("%s was not started by the call: %+v", name, lines)
+	records := rec.All(t, name)[recordsBefore:]
+	if len(records) == 0 || records[0].Phase != "listen" {
+		t.Fatalf("%s was not started by the call: %+v", name, records)
 	}
-	started, err := cluster.StartedAt(lines[0].PID)
+	processStartedAt, err := cluster.StartedAt(records[0].PID)
 	if err != nil {
 		t.Fatal(err)
 	}
-	startup := time.UnixMilli(lines[0].AtMs).Sub(started)
-	overhead = firstByte - startup
+	functionStartupTime := time.UnixMilli(records[0].AtMs).Sub(processStartedAt)
+	overhead = timeToFirstByte - functionStartupTime
 	return overhead, fmt.Sprintf("%s: first byte %v, of it the function's own start %v, ours %v; %s",
-		name, firstByte.Round(time.Millisecond),
-		startup.Round(time.Millisecond), overhead.Round(time.Millisecond), res.Header.Get("Server-Timing"))
+		name, timeToFirstByte.Round(time.Millisecond),
+		functionStartupTime.Round(time.Millisecond), overhead.Round(time.Millisecond), res.Header.Get("Server-Timing"))
 }
 
 // TestTimingFootprint prints idle memory of each program and the sizes of the binaries.

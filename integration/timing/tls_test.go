@@ -30,7 +30,7 @@ import (
 // The CPU time per accept is summed over the three nodes, and is more reliable than the rate on a busy
 // machine or disk. The results have no limit, and are precise only with the 12 turns of SLIMFAAS_FULL=1.
 func TestTimingTLS(t *testing.T) {
-	const length = time.Second
+	const turnDuration = time.Second
 	turns := 2
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		turns = 12
@@ -38,8 +38,8 @@ func TestTimingTLS(t *testing.T) {
 	rec := harness.NewRecords(t)
 	stacks := map[string]*tlsStack{"plain": newTLSStack(t, rec, "false"), "TLS": newTLSStack(t, rec, "true")}
 	for _, callers := range []int{64, 512} {
-		rates, medians, cpu := map[string][]float64{}, map[string][]time.Duration{}, map[string]time.Duration{}
-		accepted := map[string]int{}
+		rates, medians, cpuByStack := map[string][]float64{}, map[string][]time.Duration{}, map[string]time.Duration{}
+		acceptedByStack := map[string]int{}
 		for turn := range turns {
 			order := []string{"plain", "TLS"}
 			if turn%2 == 1 {
@@ -47,14 +47,15 @@ func TestTimingTLS(t *testing.T) {
 			}
 			for _, name := range order {
 				s := stacks[name]
-				before := s.cpuTime(t)
-				n, took, median := measureAccepts(t, s.client, callers, length)
-				cpu[name] += s.cpuTime(t) - before
-				accepted[name] += n
-				rates[name], medians[name] = append(rates[name], float64(n)/took.Seconds()), append(medians[name], median)
+				cpuBefore := s.cpuTime(t)
+				acceptedCount, elapsed, median := measureAccepts(t, s.client, callers, turnDuration)
+				cpuByStack[name] += s.cpuTime(t) - cpuBefore
+				acceptedByStack[name] += acceptedCount
+				rates[name], medians[name] = append(rates[name], float64(acceptedCount)/elapsed.Seconds()),
+					append(medians[name], median)
 			}
 		}
-		text := fmt.Sprintf("%d callers, median of %d turns of %v:", callers, turns, length)
+		text := fmt.Sprintf("%d callers, median of %d turns of %v:", callers, turns, turnDuration)
 		for _, name := range []string{"plain", "TLS"} {
 			slices.Sort(rates[name])
 			slices.Sort(medians[name])
@@ -62,17 +63,18 @@ func TestTimingTLS(t *testing.T) {
 			text += fmt.Sprintf(" %s %.0f accepts/s (%.0f to %.0f, p50 %v, CPU %v per accept);",
 				name, r[turns/2], r[0], r[turns-1],
 				medians[name][turns/2].Round(10*time.Microsecond),
-				(cpu[name] / time.Duration(accepted[name])).Round(time.Microsecond))
+				(cpuByStack[name] / time.Duration(acceptedByStack[name])).Round(time.Microsecond))
 		}
 		t.Logf("%s TLS/plain %.2f of the rate, %.2f of the CPU", text, rates["TLS"][turns/2]/rates["plain"][turns/2],
-			float64(cpu["TLS"])/float64(accepted["TLS"])/(float64(cpu["plain"])/float64(accepted["plain"])))
+			float64(cpuByStack["TLS"])/float64(
+				acceptedByStack["TLS"])/(float64(cpuByStack["plain"])/float64(acceptedByStack["plain"])))
 	}
 }
 
 // tlsStack is a stack, with or without TLS, and a client for its queue.
 type tlsStack struct {
-	client *queueclient.Client
-	nodes  []int // pid by name
+	client    *queueclient.Client
+	queuePIDs []int // one for each queue node
 }
 
 func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack {
@@ -85,19 +87,19 @@ func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack 
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := tlsconf.Open(filepath.Join(secrets, "edge-0"), slog.New(slog.DiscardHandler)) // nil without TLS
+	tlsFiles, err := tlsconf.Open(filepath.Join(secrets, "edge-0"), slog.New(slog.DiscardHandler)) // nil without TLS
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := queueclient.Options{Token: token, Name: "timing", RPCTimeout: 10 * time.Second}
-	if files != nil {
-		o.TLS = files.Client(tlsconf.Names("queue"))
+	if tlsFiles != nil {
+		o.TLS = tlsFiles.Client(tlsconf.Names("queue"))
 	}
 	s := &tlsStack{}
 	for i := range 3 {
 		name := fmt.Sprintf("queue-%d", i)
 		o.Endpoints = append(o.Endpoints, fmt.Sprintf("http://127.0.0.1:%d", c.Ports()[name]["api"]))
-		s.nodes = append(s.nodes, c.PID(name))
+		s.queuePIDs = append(s.queuePIDs, c.PID(name))
 	}
 	s.client = queueclient.New(o)
 	t.Cleanup(s.client.Close)
@@ -107,29 +109,29 @@ func newTLSStack(t *testing.T, rec harness.Records, enableTLS string) *tlsStack 
 // cpuTime returns the CPU time that the three queue nodes have used so far.
 func (s *tlsStack) cpuTime(t *testing.T) time.Duration {
 	t.Helper()
-	return harness.MustCPUTime(t, s.nodes)
+	return harness.MustCPUTime(t, s.queuePIDs)
 }
 
 // measureAccepts submits calls for an undeployed function, and returns their number, the elapsed time and the
 // median latency.
 func measureAccepts(
-	t *testing.T, client *queueclient.Client, callers int, length time.Duration,
-) (n int, took, median time.Duration) {
+	t *testing.T, client *queueclient.Client, callers int, turnDuration time.Duration,
+) (acceptedCount int, elapsed, median time.Duration) {
 	t.Helper()
 	payload := make([]byte, 1<<10)
 	_, _ = rand.Read(payload)
-	ctx, cancel := context.WithTimeout(t.Context(), length+10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), turnDuration+10*time.Second)
 	defer cancel()
 	var wg sync.WaitGroup
 	latencies := make([][]time.Duration, callers)
 	start := time.Now()
 	for i := range callers {
 		wg.Go(func() {
-			for time.Since(start) < length {
+			for time.Since(start) < turnDuration {
 				id := make([]byte, 16)
 				_, _ = rand.Read(id)
 				id[6], id[8] = id[6]&0x0f|0x70, id[8]&0x3f|0x80 // set the version and variant bits of a UUIDv7
-				sent := time.Now()
+				sentAt := time.Now()
 				r, err := client.Do(ctx, &wire.Op{Op: &wire.Op_Accept{Accept: &wire.Accept{
 					Id: id, Function: "nobody", Payload: bytes.Clone(payload), Size: uint64(len(payload)),
 				}}})
@@ -137,16 +139,16 @@ func measureAccepts(
 					t.Errorf("accept: %v, %v", r, err)
 					return
 				}
-				latencies[i] = append(latencies[i], time.Since(sent))
+				latencies[i] = append(latencies[i], time.Since(sentAt))
 			}
 		})
 	}
 	wg.Wait()
-	took = time.Since(start)
-	flat := slices.Concat(latencies...)
-	if len(flat) == 0 {
+	elapsed = time.Since(start)
+	allLatencies := slices.Concat(latencies...)
+	if len(allLatencies) == 0 {
 		t.Fatal("nothing was accepted")
 	}
-	slices.Sort(flat)
-	return len(flat), took, flat[len(flat)/2]
+	slices.Sort(allLatencies)
+	return len(allLatencies), elapsed, allLatencies[len(allLatencies)/2]
 }

@@ -12,37 +12,38 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// baseQueueBinary returns the path of the base commit's queue binary, or skips the test if there is none.
+// baseQueueBinary returns the path of the queue binary of the base commit, the older release that the tests
+// upgrade from. It skips the test if there is none.
 func baseQueueBinary(t *testing.T) string {
 	t.Helper()
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	basePath := os.Getenv("SLIMFAAS_BASE_BIN")
+	if basePath == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	return filepath.Join(base, "queue")
+	return filepath.Join(basePath, "queue")
 }
 
 // TestClockRewindWaitsForUpgrade lets the queue's clock run ahead under the older release. While one node
 // still runs that release, the clock stays ahead and the nodes' states stay equal, but a new leader honors
 // delays. The clock is set back once the last node is upgraded.
 func TestClockRewindWaitsForUpgrade(t *testing.T) {
-	const old, rewound = "queue-0", "has been rewound"
-	base, programs := baseQueueBinary(t), harness.NewQueueBinarySelector(t)
-	programs.Use(cluster.WithShiftedClock(t, base, harness.ClockShift), old, "queue-1", "queue-2")
+	const oldNode, rewoundLogText = "queue-0", "has been rewound"
+	basePath, binaries := baseQueueBinary(t), harness.NewQueueBinarySelector(t)
+	binaries.Use(cluster.WithShiftedClock(t, basePath, harness.ClockShift), oldNode, "queue-1", "queue-2")
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": programs.PreExecScript()},
+		Prelude:   map[string]string{"queue": binaries.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
-	before := harness.EnqueueWork(c, "1h", "")
+	delayedCallID := harness.EnqueueWork(c, "1h", "")
 	c.WaitForAgreement(30 * time.Second)
 
-	programs.Use(base, old)
-	programs.Use("", "queue-1", "queue-2")
+	binaries.Use(basePath, oldNode)
+	binaries.Use("", "queue-1", "queue-2")
 	harness.KillAll(t, c, c.Queues()...)
 	c.Eventually(30*time.Second, "a new node leads", func() error {
 		info, err := c.LeaderView()
-		if err == nil && info.GetLeader() == old {
-			harness.RestartQueueNode(c, old)
+		if err == nil && info.GetLeader() == oldNode {
+			harness.RestartQueueNode(c, oldNode)
 			return harness.ErrConditionNotMet
 		}
 		return err
@@ -50,16 +51,16 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	call := harness.CheckDelayedCalls(t, c, "mixed")
 	c.WaitForAgreement(30 * time.Second)
 	if time.Until(call.EnqueuedAt) < time.Minute {
-		if strings.Contains(c.Log(old), "encoding version") {
+		if strings.Contains(c.Log(oldNode), "encoding version") {
 			t.Fatal("the time was set back although the old node cannot read that command")
 		}
 		t.Skip("the base commit sets the time back, too")
 	}
 
-	programs.Use("", old)
-	harness.RestartQueueNode(c, old)
+	binaries.Use("", oldNode)
+	harness.RestartQueueNode(c, oldNode)
 	c.Eventually(30*time.Second, "the queue's clock is set back", func() error {
-		if !strings.Contains(c.Log(c.QueueLeader(0)), rewound) {
+		if !strings.Contains(c.Log(c.QueueLeader(0)), rewoundLogText) {
 			return harness.ErrConditionNotMet
 		}
 		return nil
@@ -67,19 +68,19 @@ func TestClockRewindWaitsForUpgrade(t *testing.T) {
 	if call := harness.CheckDelayedCalls(t, c, "upgraded"); time.Until(call.EnqueuedAt) > time.Minute {
 		t.Errorf("a call was accepted at %s", call.EnqueuedAt)
 	}
-	harness.WaitForCallState(c, before, "Waiting")
+	harness.WaitForCallState(c, delayedCallID, "Waiting")
 	c.WaitForAgreement(30 * time.Second)
 }
 
 // In TestClocksOfOldNodesCountDuringUpgrade, an old and a new node form the majority with correct clocks. The
 // third node's clock is ahead, and it must never lead.
 func TestClocksOfOldNodesCountDuringUpgrade(t *testing.T) {
-	const old, skewed = "queue-0", "queue-2"
-	programs := harness.NewQueueBinarySelector(t)
-	programs.Use(baseQueueBinary(t), old)
-	programs.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewed)
+	const oldNode, skewedNode = "queue-0", "queue-2"
+	binaries := harness.NewQueueBinarySelector(t)
+	binaries.Use(baseQueueBinary(t), oldNode)
+	binaries.Use(cluster.WithShiftedClock(t, filepath.Join(cluster.Bin(), "queue"), harness.ClockShift), skewedNode)
 	c := cluster.Start(t, cluster.Options{
-		Prelude:   map[string]string{"queue": programs.PreExecScript()},
+		Prelude:   map[string]string{"queue": binaries.PreExecScript()},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 	})
 	for i := range 4 {

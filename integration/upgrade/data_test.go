@@ -19,15 +19,16 @@ import (
 // member, first as the leader and then as a follower. Each feature must work, behave as in the old release,
 // or be rejected, and all nodes must keep the same state hash.
 func TestDataOptionsWaitForUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	const old, window = "queue-0", "POST sets/window/incr?ttl=600000&ttlMode=create"
-	upgraded, rec := filepath.Join(t.TempDir(), "upgraded"), harness.NewRecords(t)
+	const oldNode, incrWithTTLMode = "queue-0", "POST sets/window/incr?ttl=600000&ttlMode=create"
+	upgradeMarkerFile, rec := filepath.Join(t.TempDir(), "upgraded"), harness.NewRecords(t)
 	c := cluster.Start(t, cluster.Options{
 		Prelude: map[string]string{
-			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
+			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`,
+				oldNode, upgradeMarkerFile, baseBinDir),
 		},
 		Functions: rec.FunctionsYAML(harness.Function{Name: "work"}),
 	})
@@ -41,48 +42,48 @@ func TestDataOptionsWaitForUpgrade(t *testing.T) {
 		}
 		data.WriteWithRetry("POST sets/a", "x")
 	}
-	packed := harness.Gzipped(harness.RandomContent(300_000))
-	putPacked := func() {
-		data.Expect("PUT files/packed", packed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
+	compressed := harness.Gzipped(harness.RandomContent(300_000))
+	putCompressed := func() {
+		data.Expect("PUT files/packed", compressed, 200, "packed", "Content-Type: text/plain", "Content-Encoding: gzip")
 	}
-	for _, leader := range []string{old, "queue-1"} {
+	for _, leader := range []string{oldNode, "queue-1"} {
 		makeLeader(leader)
-		if leader != old {
-			data.Expect(window, "", 503, "does not support ttlMode")
+		if leader != oldNode {
+			data.Expect(incrWithTTLMode, "", 503, "does not support ttlMode")
 		} else if data.Do("POST sets/a/incr?ttlMode=unknown", "").Status == http.StatusBadRequest {
 			t.Skip("the base commit already supports ttlMode")
 		} else {
-			data.Expect(window, "", 200, "1")
+			data.Expect(incrWithTTLMode, "", 200, "1")
 		}
-		putPacked()
-		data.ExpectEncoding("packed", packed, "")
+		putCompressed()
+		data.ExpectEncoding("packed", compressed, "")
 		harness.CheckFileRanges(data)
 		testRedirectsAndAcceptedAt(harness.AsyncClient{T: t, Cluster: c, Records: rec, Function: "work"}, leader)
 		c.WaitForAgreement(30 * time.Second)
 	}
 
-	for range 20 { // the new leader frees several versions in one entry
-		data.Expect("PUT files/packed", packed, 200, "packed")
+	for range 20 { // the new leader frees several replaced versions in one Raft entry
+		data.Expect("PUT files/packed", compressed, 200, "packed")
 	}
 	data.WaitForUsedBytes(30*time.Second, 0, 2<<20)
 	c.WaitForAgreement(30 * time.Second)
 
-	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
+	if err := os.WriteFile(upgradeMarkerFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Signal(old, syscall.SIGTERM)
-	data.WriteWithRetry(window, "")
-	putPacked()
-	data.ExpectEncoding("packed", packed, "gzip")
+	c.Signal(oldNode, syscall.SIGTERM)
+	data.WriteWithRetry(incrWithTTLMode, "")
+	putCompressed()
+	data.ExpectEncoding("packed", compressed, "gzip")
 	c.WaitForAgreement(30 * time.Second)
 }
 
 // testRedirectsAndAcceptedAt sends an async call that the function redirects with 303, which must not repeat it, and
 // one that it redirects with a final slash, which must be followed.
 func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
-	before := time.Now().UnixMilli()
+	submitStartMs := time.Now().UnixMilli()
 	id := async.Submit(async.Function, key, "&first=303&location=/work/", nil)
-	after := time.Now().UnixMilli()
+	submitEndMs := time.Now().UnixMilli()
 	async.WaitForFinalState(id, "Dead")
 	deliveries := 0
 	for _, request := range async.Records.Requests(async.T, async.Function) {
@@ -90,9 +91,10 @@ func testRedirectsAndAcceptedAt(async harness.AsyncClient, key string) {
 			continue
 		}
 		deliveries++
-		at, err := strconv.ParseInt(request.Header.Get("SlimFaas-Accepted-At"), 10, 64)
-		if err != nil || at < before || at > after {
-			async.T.Errorf("accepted between %d and %d, and the function received %d: %v", before, after, at, err)
+		acceptedAtMs, err := strconv.ParseInt(request.Header.Get("SlimFaas-Accepted-At"), 10, 64)
+		if err != nil || acceptedAtMs < submitStartMs || acceptedAtMs > submitEndMs {
+			async.T.Errorf("accepted between %d and %d, and the function received %d: %v",
+				submitStartMs, submitEndMs, acceptedAtMs, err)
 		}
 	}
 	if deliveries != 1 {

@@ -23,24 +23,24 @@ type upgradeLoad struct {
 	rec    harness.Records
 	runLog harness.RunLog
 
-	calls, runs  history.Ledger // async calls, and runs of the job "write"
-	stop         chan struct{}
-	clients      sync.WaitGroup
-	supportsJobs bool // false if the base commit predates jobs
-	scheduled    int
-	startedAt    time.Time
+	callLedger, runLedger history.Ledger // async calls, and runs of the job "write"
+	stop                  chan struct{}
+	clients               sync.WaitGroup
+	supportsJobs          bool // false if the base commit predates jobs
+	scheduleCount         int
+	startedAt             time.Time
 
 	mu           sync.Mutex // guards the fields below
-	sent         int        // number of sync and async calls
-	failed       []failedCall
+	sentCount    int        // number of sync and async calls
+	failedCalls  []failedCall
 	edgeRestarts []timeSpan // periods in which an edge was being replaced
-	slowest      time.Duration
+	maxLatency   time.Duration
 }
 
-type timeSpan struct{ from, to time.Time }
+type timeSpan struct{ startedAt, endedAt time.Time }
 
 func (s timeSpan) overlaps(other timeSpan) bool {
-	return s.from.Before(other.to) && other.from.Before(s.to)
+	return s.startedAt.Before(other.endedAt) && other.startedAt.Before(s.endedAt)
 }
 
 // failedCall is a call that got an unexpected response or none.
@@ -55,13 +55,15 @@ func newUpgradeLoad(t *testing.T) *upgradeLoad {
 }
 
 func (l *upgradeLoad) functionsYAML() string {
-	parallel := map[string]string{
+	highConcurrency := map[string]string{
 		"NumberParallelRequest": "64", "NumberParallelRequestPerPod": "64", "TimeoutSecondBeforeSetReplicasMin": "600",
 	}
-	sleepy := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
-	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: parallel},
-		harness.Function{Name: "told", Annotations: parallel},
-		harness.Function{Name: "awake", Annotations: parallel}, harness.Function{Name: "naps", Annotations: sleepy})
+	shortIdleTimeout := map[string]string{"TimeoutSecondBeforeSetReplicasMin": "1"}
+	return l.rec.FunctionsYAML(harness.Function{Name: "work", Annotations: highConcurrency},
+		harness.Function{Name: "told", Annotations: highConcurrency},
+		harness.Function{Name: "awake", Annotations: highConcurrency}, harness.Function{
+			Name: "naps", Annotations: shortIdleTimeout,
+		})
 }
 
 // jobsYAML returns two jobs. A run of "write" logs its first argument, sleeps for as many seconds as its
@@ -88,27 +90,30 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 	l.t.Cleanup(l.stopClients)
 	for n := range 200 { // delayed calls that stay queued for most of the upgrade
 		key := fmt.Sprintf("waits-%d", n)
-		later := http.Header{"Slimfaas-Delay": {"40s"}}
-		status, _, body, err := c.Send(n%2, http.MethodPost, "/async-function/work/work?key="+key, later, nil)
+		delayHeader := http.Header{"Slimfaas-Delay": {"40s"}}
+		status, _, body, err := c.Send(n%2, http.MethodPost, "/async-function/work/work?key="+key, delayHeader, nil)
 		if err := harness.CheckStatus(status, http.StatusAccepted, body, err); err != nil {
 			l.t.Fatal(err)
 		}
-		l.calls.Add(history.Attempt{Key: key, Outcome: history.OK})
+		l.callLedger.Add(history.Attempt{Key: key, Outcome: history.OK})
 	}
-	b := harness.StartBalancer(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
-	connections := &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}
-	l.t.Cleanup(connections.CloseIdleConnections)
-	client := &http.Client{Timeout: 30 * time.Second, Transport: connections}
+	balancer := harness.StartBalancer(l.t, c.URL(0)[len("http://"):], c.URL(1)[len("http://"):])
+	transport := &http.Transport{MaxIdleConnsPerHost: 64, IdleConnTimeout: 2 * time.Second}
+	l.t.Cleanup(transport.CloseIdleConnections)
+	client := &http.Client{Timeout: 30 * time.Second, Transport: transport}
 	for clientID := range 12 {
-		l.startClient(50*time.Millisecond, func(n int) { l.enqueue(client, b.URL(), fmt.Sprintf("%d-%d", clientID, n)) })
+		l.startClient(50*time.Millisecond, func(n int) {
+			l.enqueue(client, balancer.URL(), fmt.Sprintf("%d-%d", clientID, n))
+		})
 	}
 	for range 4 {
 		l.startClient(20*time.Millisecond, func(n int) {
-			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], b.URL()+"/function/awake/?ms=10", http.StatusOK)
+			l.send(client, []string{http.MethodGet, http.MethodPost}[n%2], balancer.URL()+"/function/awake/?ms=10",
+				http.StatusOK)
 		})
 	}
 	l.startClient(2500*time.Millisecond, func(int) {
-		l.send(client, http.MethodGet, b.URL()+"/function/naps/", http.StatusOK)
+		l.send(client, http.MethodGet, balancer.URL()+"/function/naps/", http.StatusOK)
 	})
 	l.supportsJobs = cluster.Poll(l.t.Context(), 10*time.Second, func() error {
 		status, body, err := c.Get(0, "/job/write")
@@ -123,14 +128,14 @@ func (l *upgradeLoad) start(c *cluster.Cluster) {
 	}
 }
 
-// startClient starts a client that calls do after each pause, until the load is stopped.
-func (l *upgradeLoad) startClient(pause time.Duration, do func(n int)) {
+// startClient starts a client that calls do after each interval, until the load is stopped.
+func (l *upgradeLoad) startClient(interval time.Duration, do func(n int)) {
 	l.clients.Go(func() {
 		for n := 0; ; n++ {
 			select {
 			case <-l.stop:
 				return
-			case <-time.After(pause):
+			case <-time.After(interval):
 				do(n)
 			}
 		}
@@ -150,14 +155,14 @@ func (l *upgradeLoad) stopClients() {
 func (l *upgradeLoad) enqueue(client *http.Client, url, key string) {
 	url += "/async-function/work/work?ms=5&key=" + key
 	status, header, body, err := l.send(client, http.MethodPost, url, http.StatusAccepted)
-	l.calls.Add(harness.AttemptFromResponse(key, status, header, body, err))
+	l.callLedger.Add(harness.AttemptFromResponse(key, status, header, body, err))
 }
 
-// send sends a request and records a failure if the status is not want.
-func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
+// send sends a request and records a failure unless the response has wantStatus.
+func (l *upgradeLoad) send(client *http.Client, method, url string, wantStatus int) (
 	status int, header http.Header, body []byte, err error,
 ) {
-	call := failedCall{timeSpan: timeSpan{from: time.Now()}}
+	call := failedCall{timeSpan: timeSpan{startedAt: time.Now()}}
 	request, err := http.NewRequestWithContext(l.t.Context(), method, url, nil)
 	if err != nil {
 		return 0, nil, nil, err
@@ -168,25 +173,25 @@ func (l *upgradeLoad) send(client *http.Client, method, url string, want int) (
 		body, err = io.ReadAll(response.Body)
 		response.Body.Close()
 	}
-	call.to, call.gotResponse, call.err = time.Now(), err == nil, harness.CheckStatus(status, want, body, err)
-	if want == http.StatusAccepted && status == http.StatusServiceUnavailable {
+	call.endedAt, call.gotResponse, call.err = time.Now(), err == nil, harness.CheckStatus(status, wantStatus, body, err)
+	if wantStatus == http.StatusAccepted && status == http.StatusServiceUnavailable {
 		call.err = nil // a leader election; the ledger checks that the rejection was truthful
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sent++
-	l.slowest = max(l.slowest, call.to.Sub(call.from))
+	l.sentCount++
+	l.maxLatency = max(l.maxLatency, call.endedAt.Sub(call.startedAt))
 	if call.err != nil {
 		call.err = fmt.Errorf("%s %s: %w", method, url, call.err)
-		l.failed = append(l.failed, call)
+		l.failedCalls = append(l.failedCalls, call)
 	}
 	return status, header, body, err
 }
 
-func (l *upgradeLoad) recordEdgeRestart(from, to time.Time) {
+func (l *upgradeLoad) recordEdgeRestart(startedAt, endedAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.edgeRestarts = append(l.edgeRestarts, timeSpan{from, to})
+	l.edgeRestarts = append(l.edgeRestarts, timeSpan{startedAt, endedAt})
 }
 
 // submitRun submits one run with an idempotency key, and retries until it is accepted.
@@ -203,7 +208,7 @@ func (l *upgradeLoad) submitRun(key string, seconds int) {
 		l.t.Errorf("run %s was not accepted for 30 s: %v", key, err)
 		return
 	}
-	l.runs.Add(history.Attempt{Key: key, Outcome: history.OK})
+	l.runLedger.Add(history.Attempt{Key: key, Outcome: history.OK})
 }
 
 // scheduleRun creates a schedule that is due immediately.
@@ -212,33 +217,33 @@ func (l *upgradeLoad) scheduleRun(key string) {
 	if !l.supportsJobs {
 		return
 	}
-	cron, since := harness.ScheduleDueNow()
+	cron, activeSince := harness.ScheduleDueNow()
 	status, body, err := l.c.Do(0, http.MethodPost, "/job-schedules/write", harness.JSONHeader,
-		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, cron, since, key))
+		fmt.Appendf(nil, `{"Schedule":%q,"Since":%q,"Args":["after-%s","0"]}`, cron, activeSince, key))
 	if err := harness.CheckStatus(status, http.StatusCreated, body, err); err != nil {
 		l.t.Errorf("scheduling after %s was replaced: %v", key, err)
 		return
 	}
-	l.scheduled++
-	l.runs.Add(history.Attempt{Key: "after-" + key, Outcome: history.OK})
+	l.scheduleCount++
+	l.runLedger.Add(history.Attempt{Key: "after-" + key, Outcome: history.OK})
 }
 
 // stopAndVerify stops the load and compares the responses with what actually happened.
 func (l *upgradeLoad) stopAndVerify() {
 	l.t.Helper()
 	l.stopClients()
-	harness.CheckLedger(l.t, l.c, l.rec, "work", &l.calls)
-	broken := 0
-	for _, call := range l.failed {
+	harness.CheckLedger(l.t, l.c, l.rec, "work", &l.callLedger)
+	expectedFailures := 0
+	for _, call := range l.failedCalls {
 		if l.isExpectedFailure(call) {
-			broken++
-			l.t.Logf("ended with its edge's connection at %v: %v", call.from.Format(time.StampMilli), call.err)
+			expectedFailures++
+			l.t.Logf("ended with its edge's connection at %v: %v", call.startedAt.Format(time.StampMilli), call.err)
 		} else {
-			l.t.Errorf("a call failed outside an edge restart, at %v: %v", call.from.Format(time.StampMilli), call.err)
+			l.t.Errorf("a call failed outside an edge restart, at %v: %v", call.startedAt.Format(time.StampMilli), call.err)
 		}
 	}
 	l.t.Logf("%d calls, %d of them ended with their edge's connection, the slowest took %v",
-		l.sent, broken, l.slowest.Round(time.Millisecond))
+		l.sentCount, expectedFailures, l.maxLatency.Round(time.Millisecond))
 	if l.supportsJobs {
 		l.verifyRuns()
 	}
@@ -256,32 +261,33 @@ func (l *upgradeLoad) isExpectedFailure(call failedCall) bool {
 
 func (l *upgradeLoad) verifyRuns() {
 	l.t.Helper()
-	submitted := l.runs.Attempts()
+	submittedRuns := l.runLedger.Attempts()
 	l.c.Eventually(120*time.Second, "each run has finished and its callback was delivered", func() error {
 		callbacks, err := l.c.Counters()
-		if err == nil && callbacks[0].Functions["told"].Succeeded < float64(len(submitted)) {
-			err = fmt.Errorf("callbacks for %d runs: %+v", len(submitted), callbacks[0].Functions["told"])
+		if err == nil && callbacks[0].Functions["told"].Succeeded < float64(len(submittedRuns)) {
+			err = fmt.Errorf("callbacks for %d runs: %+v", len(submittedRuns), callbacks[0].Functions["told"])
 		}
 		return err
 	})
 	starts, _ := l.runLog.Read(l.t)
-	report := history.Check(submitted, starts)
+	report := history.Check(submittedRuns, starts)
 	if err := errors.Join(report.Err(), checkNoDuplicateStarts(starts)); err != nil {
 		l.t.Errorf("runs: %v", err)
 	}
-	harness.CheckAllRunsFinished(l.t, l.c, "write", len(submitted))
-	if callbacks := harness.WaitForEmptyQueue(l.c, "told", 30*time.Second); callbacks.Accepted != float64(len(submitted)) {
-		l.t.Errorf("callbacks for %d runs: %+v", len(submitted), callbacks)
+	harness.CheckAllRunsFinished(l.t, l.c, "write", len(submittedRuns))
+	if callbacks := harness.WaitForEmptyQueue(l.c, "told",
+		30*time.Second); callbacks.Accepted != float64(len(submittedRuns)) {
+		l.t.Errorf("callbacks for %d runs: %+v", len(submittedRuns), callbacks)
 	}
-	l.t.Logf("runs: %v; %d of them by a schedule, %d minutes", report, l.scheduled, l.verifyMinutelyRuns())
+	l.t.Logf("runs: %v; %d of them by a schedule, %d minutes", report, l.scheduleCount, l.verifyMinutelyRuns())
 }
 
 // verifyMinutelyRuns checks that the job "minutely" has run exactly once in each minute since the load
 // started. It returns the number of runs.
 func (l *upgradeLoad) verifyMinutelyRuns() int {
 	l.t.Helper()
-	first := l.startedAt.UTC().Truncate(time.Minute).Add(time.Minute)
-	l.c.Eventually(time.Until(first)+30*time.Second, "the first minutely run has started", func() error {
+	firstMinute := l.startedAt.UTC().Truncate(time.Minute).Add(time.Minute)
+	l.c.Eventually(time.Until(firstMinute)+30*time.Second, "the first minutely run has started", func() error {
 		if starts, _ := l.minutelyLog().Read(l.t); len(starts) == 0 {
 			return harness.ErrConditionNotMet
 		}
@@ -291,7 +297,7 @@ func (l *upgradeLoad) verifyMinutelyRuns() int {
 	if err := checkNoDuplicateStarts(starts); err != nil {
 		l.t.Errorf("minutes: %v", err)
 	}
-	for minute := first; time.Since(minute) > 30*time.Second; minute = minute.Add(time.Minute) {
+	for minute := firstMinute; time.Since(minute) > 30*time.Second; minute = minute.Add(time.Minute) {
 		if starts[minute.Format("15:04")] == 0 {
 			l.t.Errorf("nothing ran at %v", minute)
 		}

@@ -16,16 +16,18 @@ import (
 	"github.com/slimfaas/slimfaas/integration/harness"
 )
 
-// upgradeOrders has each program first once and last once.
+// upgradeOrders lists the orders in which the programs are upgraded. Each program comes first once and last
+// once.
 var upgradeOrders = [][]string{{"edge", "queue", "scaler"}, {"queue", "scaler", "edge"}, {"scaler", "edge", "queue"}}
 
-// TestUpgradeUnderLoad replaces the base commit's programs with ours, program by program and node by node,
-// while clients call functions and run jobs. Each leader is replaced last, so each build follows the other
-// for a while. In every order, all accepted calls must be delivered, each job run must start once, and
-// schedules must keep firing. A call may fail only because its edge closed the connection during a restart.
+// TestUpgradeUnderLoad replaces the programs of the base commit (an older release) with ours, program by
+// program and node by node, while clients call functions and run jobs. Each leader is replaced last, so that
+// old and new nodes work together for a while. In every order, all accepted calls must be delivered, each job
+// run must start once, and schedules must keep firing. A call may fail only because its edge closed the
+// connection during a restart.
 func TestUpgradeUnderLoad(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
 	for _, order := range upgradeOrders {
@@ -33,14 +35,14 @@ func TestUpgradeUnderLoad(t *testing.T) {
 			u := upgrader{t: t, markerDir: t.TempDir()}
 			load := newUpgradeLoad(t)
 			u.c = cluster.Start(t, cluster.Options{
-				Edges: 2, Scalers: 2, Programs: base, Prelude: u.preludes(), Functions: load.functionsYAML(),
+				Edges: 2, Scalers: 2, Programs: baseBinDir, Prelude: u.preExecScripts(), Functions: load.functionsYAML(),
 				Extra: load.jobsYAML(),
 			})
 			load.start(u.c)
 			for _, program := range order {
 				for _, name := range u.nodesLeaderLast(program) {
 					start := time.Now()
-					u.replace(program, name)
+					u.upgradeProcess(program, name)
 					if program == "edge" {
 						load.recordEdgeRestart(start, time.Now())
 					}
@@ -60,13 +62,15 @@ type upgrader struct {
 	markerDir string // holds a file for each process that runs our binary from its next start on
 }
 
-func (u upgrader) preludes() map[string]string {
-	preludes := map[string]string{}
+// preExecScripts returns, for each program, shell code that runs before it starts. The code switches to our
+// binary if the process has a file in markerDir.
+func (u upgrader) preExecScripts() map[string]string {
+	scripts := map[string]string{}
 	for _, program := range upgradeOrders[0] {
-		preludes[program] = fmt.Sprintf(`[ -e '%s'/"$%s_NAME" ] && exec '%s' "$@"`,
+		scripts[program] = fmt.Sprintf(`[ -e '%s'/"$%s_NAME" ] && exec '%s' "$@"`,
 			u.markerDir, strings.ToUpper(program), filepath.Join(cluster.Bin(), program))
 	}
-	return preludes
+	return scripts
 }
 
 // nodesLeaderLast returns the names of a program's processes, with the leader last.
@@ -79,25 +83,25 @@ func (u upgrader) nodesLeaderLast(program string) []string {
 	return append(slices.DeleteFunc(names, func(name string) bool { return name == leader }), leader)
 }
 
-// replace restarts one process with our binary and waits until it has rejoined the cluster.
-func (u upgrader) replace(program, name string) {
+// upgradeProcess restarts one process with our binary and waits until it has rejoined the cluster.
+func (u upgrader) upgradeProcess(program, name string) {
 	u.t.Helper()
 	if err := os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600); err != nil {
 		u.t.Fatal(err)
 	}
-	ours, err := os.Stat(filepath.Join(cluster.Bin(), program))
+	newBinary, err := os.Stat(filepath.Join(cluster.Bin(), program))
 	if err != nil {
 		u.t.Fatal(err)
 	}
-	before := u.c.PID(name)
+	oldPID := u.c.PID(name)
 	u.c.Signal(name, syscall.SIGTERM)
 	u.c.Eventually(60*time.Second, name+" runs the new program", func() error {
 		pid := u.c.PID(name)
-		if pid == 0 || pid == before {
+		if pid == 0 || pid == oldPID {
 			return harness.ErrConditionNotMet
 		}
-		running, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
-		if err == nil && !os.SameFile(running, ours) {
+		runningBinary, err := os.Stat(fmt.Sprintf("/proc/%d/exe", pid))
+		if err == nil && !os.SameFile(runningBinary, newBinary) {
 			err = errors.New("it runs another program")
 		}
 		return err
@@ -108,23 +112,23 @@ func (u upgrader) replace(program, name string) {
 	case "scaler":
 		u.c.ScalerLeader(0)
 	case "edge":
-		harness.WaitForEdgeRestart(u.c, slices.Index(u.c.Names("edge-"), name), before)
+		harness.WaitForEdgeRestart(u.c, slices.Index(u.c.Names("edge-"), name), oldPID)
 	}
 }
 
 // While one queue node runs a release without jobs, job requests are rejected with that reason, whichever
 // node leads, and other calls are unaffected. Jobs work once that node is upgraded.
 func TestJobsWaitForUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	upgraded := filepath.Join(t.TempDir(), "upgraded")
-	const old = "queue-0"
+	upgradeMarkerFile := filepath.Join(t.TempDir(), "upgraded")
+	const oldNode = "queue-0"
 	c := cluster.Start(t, cluster.Options{
 		Prelude: map[string]string{
 			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s' "$@"`,
-				old, upgraded, filepath.Join(base, "queue")),
+				oldNode, upgradeMarkerFile, filepath.Join(baseBinDir, "queue")),
 		},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 		Extra: `jobs:
@@ -140,12 +144,12 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 		}
 		return status, string(respBody)
 	}
-	for _, oldLeads := range []bool{true, false} {
-		for (c.QueueLeader(0) == old) != oldLeads {
+	for _, oldNodeLeads := range []bool{true, false} {
+		for (c.QueueLeader(0) == oldNode) != oldNodeLeads {
 			c.Signal(c.QueueLeader(0), syscall.SIGTERM)
 			harness.WaitForHealthyQueue(c, 30*time.Second)
 		}
-		c.Eventually(20*time.Second, fmt.Sprintf("jobs are refused with the reason (the old node leads: %t)", oldLeads),
+		c.Eventually(20*time.Second, fmt.Sprintf("jobs are refused with the reason (the old node leads: %t)", oldNodeLeads),
 			func() error {
 				if status, reply := submitRun(); status == http.StatusAccepted {
 					t.Skip("the base commit already supports jobs")
@@ -160,10 +164,10 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 			}
 		}
 	}
-	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
+	if err := os.WriteFile(upgradeMarkerFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Signal(old, syscall.SIGTERM)
+	c.Signal(oldNode, syscall.SIGTERM)
 	jobs := harness.JobClient{T: t, Cluster: c}
 	c.Eventually(30*time.Second, "jobs are accepted", func() error {
 		if status, reply := submitRun(); status != http.StatusAccepted {
@@ -177,15 +181,16 @@ func TestJobsWaitForUpgrade(t *testing.T) {
 // While one queue node runs a release without the data API, /data returns 503 with that reason, whichever
 // node leads, and calls are unaffected.
 func TestDataWaitsForUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	upgraded := filepath.Join(t.TempDir(), "upgraded")
-	const old = "queue-0"
+	upgradeMarkerFile := filepath.Join(t.TempDir(), "upgraded")
+	const oldNode = "queue-0"
 	c := cluster.Start(t, cluster.Options{
 		Prelude: map[string]string{
-			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
+			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`,
+				oldNode, upgradeMarkerFile, baseBinDir),
 		},
 		Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "large"}),
 	})
@@ -193,8 +198,8 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 	if data.Do("POST sets/a", "x").Status == http.StatusOK {
 		t.Skip("the base commit already supports data")
 	}
-	for _, oldLeads := range []bool{true, false} {
-		for (harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader() == old) != oldLeads {
+	for _, oldNodeLeads := range []bool{true, false} {
+		for (harness.WaitForHealthyQueue(c, 30*time.Second).GetLeader() == oldNode) != oldNodeLeads {
 			c.Kill(c.QueueLeader(0))
 		}
 		for _, request := range []string{"GET sets/a", "GET files", "POST sets/a/incr", "DELETE hashsets/a", "POST files"} {
@@ -206,10 +211,10 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 		large := harness.LargeBodyClient{T: t, Cluster: c}
 		large.WaitForSuccess(large.Submit(0, harness.RandomBody{Key: "beside", Size: 2 << 20, Seed: 1}, 2<<20, ""))
 	}
-	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
+	if err := os.WriteFile(upgradeMarkerFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Signal(old, syscall.SIGTERM)
+	c.Signal(oldNode, syscall.SIGTERM)
 	c.Eventually(30*time.Second, "a data write is accepted", func() error {
 		if got := data.Do("POST sets/a/incr", "", "Idempotency-Key: first"); got.Body != "1" {
 			return fmt.Errorf("%v", got)
@@ -223,15 +228,16 @@ func TestDataWaitsForUpgrade(t *testing.T) {
 // schedule, whichever node leads, and the response carries a warning. After the upgrade, the key refers to
 // that schedule.
 func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	upgraded := filepath.Join(t.TempDir(), "upgraded")
-	const old = "queue-0"
+	upgradeMarkerFile := filepath.Join(t.TempDir(), "upgraded")
+	const oldNode = "queue-0"
 	c := cluster.Start(t, cluster.Options{
 		Prelude: map[string]string{
-			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`, old, upgraded, base),
+			"queue": fmt.Sprintf(`[ "$QUEUE_NAME" = %s ] && [ ! -e '%s' ] && exec '%s/queue' "$@"`,
+				oldNode, upgradeMarkerFile, baseBinDir),
 		},
 		Functions: "  {}",
 		Extra: `jobs:
@@ -242,16 +248,16 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
 	})
 	jobs := harness.JobClient{T: t, Cluster: c}
 	jobs.WaitForJob("hello")
-	keyed := harness.JSONHeader.Clone()
-	keyed.Set("Idempotency-Key", "nightly")
-	first, start := "", time.Now()
-	put := func(body string, warned bool) (id string) {
+	headerWithKey := harness.JSONHeader.Clone()
+	headerWithKey.Set("Idempotency-Key", "nightly")
+	firstID, start := "", time.Now()
+	createSchedule := func(body string, wantWarning bool) (id string) {
 		t.Helper()
-		c.Eventually(30*time.Second, fmt.Sprintf("a schedule is created (with a warning: %t)", warned), func() error {
-			status, header, respBody, err := c.Send(0, http.MethodPost, "/job-schedules/hello", keyed, []byte(body))
+		c.Eventually(30*time.Second, fmt.Sprintf("a schedule is created (with a warning: %t)", wantWarning), func() error {
+			status, header, respBody, err := c.Send(0, http.MethodPost, "/job-schedules/hello", headerWithKey, []byte(body))
 			id = string(respBody)
-			if err == nil && status == http.StatusCreated && (header.Get("Warning") != "") != warned {
-				if warned && first == "" && time.Since(start) > 10*time.Second {
+			if err == nil && status == http.StatusCreated && (header.Get("Warning") != "") != wantWarning {
+				if wantWarning && firstID == "" && time.Since(start) > 10*time.Second {
 					t.Skip("the base commit already supports keys of schedules")
 				}
 				return fmt.Errorf("the warning is %q", header.Get("Warning"))
@@ -260,34 +266,34 @@ func TestScheduleIdempotencyKeysDuringUpgrade(t *testing.T) {
 		})
 		return id
 	}
-	wantOneSchedule := func(want ...string) {
+	expectOneSchedule := func(want ...string) {
 		t.Helper()
-		var all []struct{ Args []string }
-		jobs.Do(http.MethodGet, "/job-schedules/hello", "", &all)
-		if len(all) != 1 || !slices.Equal(all[0].Args, want) {
-			t.Errorf("found %+v, want one with %q", all, want)
+		var schedules []struct{ Args []string }
+		jobs.Do(http.MethodGet, "/job-schedules/hello", "", &schedules)
+		if len(schedules) != 1 || !slices.Equal(schedules[0].Args, want) {
+			t.Errorf("found %+v, want one with %q", schedules, want)
 		}
 	}
 	const schedule = `{"Schedule":"0 3 * * *"}`
-	for _, oldLeads := range []bool{true, false, true} {
-		for (c.QueueLeader(0) == old) != oldLeads {
+	for _, oldNodeLeads := range []bool{true, false, true} {
+		for (c.QueueLeader(0) == oldNode) != oldNodeLeads {
 			c.Signal(c.QueueLeader(0), syscall.SIGTERM)
 			harness.WaitForHealthyQueue(c, 30*time.Second)
 		}
-		id := put(schedule, true)
-		wantOneSchedule()
-		if first != "" && id != first {
-			t.Errorf("created as %s, and again as %s (the old node leads: %t)", first, id, oldLeads)
+		id := createSchedule(schedule, true)
+		expectOneSchedule()
+		if firstID != "" && id != firstID {
+			t.Errorf("created as %s, and again as %s (the old node leads: %t)", firstID, id, oldNodeLeads)
 		}
-		first = id
+		firstID = id
 	}
-	if err := os.WriteFile(upgraded, nil, 0o600); err != nil {
+	if err := os.WriteFile(upgradeMarkerFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.Signal(old, syscall.SIGTERM)
-	if id := put(schedule, false); id != first {
-		t.Errorf("created as %s, and after the upgrade as %s", first, id)
+	c.Signal(oldNode, syscall.SIGTERM)
+	if id := createSchedule(schedule, false); id != firstID {
+		t.Errorf("created as %s, and after the upgrade as %s", firstID, id)
 	}
-	put(`{"Schedule":"0 3 * * *","Args":["new"]}`, false)
-	wantOneSchedule("new")
+	createSchedule(`{"Schedule":"0 3 * * *","Args":["new"]}`, false)
+	expectOneSchedule("new")
 }

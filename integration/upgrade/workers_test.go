@@ -20,8 +20,8 @@ import (
 // TestWorkerNameRulesWorkDuringUpgrade exercises the rules for worker names while a queue node of the base
 // commit is a member, and compares the nodes' state hashes.
 func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
 	u := upgrader{t: t, markerDir: t.TempDir()}
@@ -29,7 +29,7 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 		harness.Must(t, os.WriteFile(filepath.Join(u.markerDir, name), nil, 0o600))
 	}
 	u.c = cluster.Start(t, cluster.Options{
-		Programs: base, Prelude: u.preludes(), Functions: "  {}", Env: harness.DepartedNameLimitEnv(t),
+		Programs: baseBinDir, Prelude: u.preExecScripts(), Functions: "  {}", Env: harness.DepartedNameLimitEnv(t),
 	})
 	w, admin := harness.WorkerCluster{T: t, Cluster: u.c}, harness.NewQueueAdmin(t, u.c)
 	makeLeader := func(node string) {
@@ -39,13 +39,13 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 		harness.WaitForHealthyQueue(u.c, time.Minute)
 	}
 	makeLeader("queue-1")
-	probe := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "probe"})
-	if !w.WaitForWorker(probe, "the first worker gets a response", func(h dialin.History) bool {
+	probeWorker := w.DialWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "probe"})
+	if !w.WaitForWorker(probeWorker, "the first worker gets a response", func(h dialin.History) bool {
 		return h.Connected || len(h.Closes) > 100
 	}).Connected {
 		t.Skip("the base commit does not support workers")
 	}
-	probe.Stop()
+	probeWorker.Stop()
 	w.WaitForDepartedNames("probe")
 	w.ExpectStatus(0, http.MethodDelete, "/workers/probe", nil, http.StatusOK)
 
@@ -58,17 +58,17 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 	w.ExpectRejection(dialin.Config{URL: w.RoundRobinURLs(0), Name: "absent"}, "still stored")
 	u.c.WaitForAgreement(time.Minute)
 
-	// With the older node as leader, our scaler gets complete lists, and our edge's records have a field that
-	// the leader does not know.
+	// With the older node as leader, our scaler gets complete lists of workers instead of only the changes,
+	// and our edge's registrations have a field that the leader does not know.
 	makeLeader("queue-0")
-	partner := w.WorkerURL(0) + "?key=" + harness.PartnerAPIKey
+	partnerURL := w.WorkerURL(0) + "?key=" + harness.PartnerAPIKey
 	w.StartWorker(dialin.Config{
-		URL: func() string { return partner }, From: harness.ExternalIP, Name: "reports-late",
+		URL: func() string { return partnerURL }, From: harness.ExternalIP, Name: "reports-late",
 	}).Stop()
 	w.WaitForReadyWorkers("reports-late", harness.Exactly(0))
 	u.c.WaitForAgreement(time.Minute)
 
-	u.replace("queue", "queue-0")
+	u.upgradeProcess("queue", "queue-0")
 	w.WaitForDepartedNames("reports-late", "reports-live")
 	u.c.WaitForAgreement(time.Minute)
 }
@@ -76,25 +76,25 @@ func TestWorkerNameRulesWorkDuringUpgrade(t *testing.T) {
 // While an edge or a queue node of a release without workers is running, workers are closed with code 1013
 // (try again later), and calls are unaffected.
 func TestWorkersWaitForUpgrade(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	baseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if baseBinDir == "" {
 		t.Skip("no base commit to upgrade from: make upgrade BASE=REF")
 	}
-	for _, last := range []string{"edge-1", "queue-0", "scaler-0"} {
-		t.Run(last, func(t *testing.T) {
+	for _, lastUpgraded := range []string{"edge-1", "queue-0", "scaler-0"} {
+		t.Run(lastUpgraded, func(t *testing.T) {
 			u := upgrader{t: t, markerDir: t.TempDir()}
 			for _, name := range []string{"edge-0", "edge-1", "queue-0", "queue-1", "queue-2", "scaler-0"} {
-				if name != last {
+				if name != lastUpgraded {
 					harness.Must(t, os.WriteFile(u.markerDir+"/"+name, nil, 0o600))
 				}
 			}
 			u.c = cluster.Start(t, cluster.Options{
-				Edges: 2, Programs: base, Prelude: u.preludes(),
+				Edges: 2, Programs: baseBinDir, Prelude: u.preExecScripts(),
 				Functions: harness.NewRecords(t).FunctionsYAML(harness.Function{Name: "work"}),
 			})
 			w := harness.WorkerCluster{T: t, Cluster: u.c}
 			status, _, _ := harness.GetRoot(t, "http"+w.WorkerURL(1)[len("ws"):], nil)
-			if last == "edge-1" && status != http.StatusNotImplemented {
+			if lastUpgraded == "edge-1" && status != http.StatusNotImplemented {
 				t.Skip("the base commit already supports workers")
 			}
 			u.c.Eventually(harness.WorkerTimeout, "the queue knows edge-1", func() error {
@@ -107,18 +107,18 @@ func TestWorkersWaitForUpgrade(t *testing.T) {
 			h := w.WaitForWorker(worker, "the worker is asked to wait", func(h dialin.History) bool {
 				return len(h.Closes) > 2 || h.Connected
 			})
-			if h.Connected && last != "edge-1" {
+			if h.Connected && lastUpgraded != "edge-1" {
 				t.Skip("the base commit already supports workers")
 			}
 			if h.Registered > 0 || h.Closes[0] != websocket.CloseTryAgainLater {
-				t.Fatalf("beside an older %s: %+v", last, h)
+				t.Fatalf("beside an older %s: %+v", lastUpgraded, h)
 			}
 			for edge := range 2 {
 				w.ExpectStatus(edge, http.MethodGet, "/function/work/", nil, 200)
 				w.WaitForCallState(w.Enqueue(edge, "work/", nil), "Succeeded")
 			}
-			kind, _, _ := strings.Cut(last, "-")
-			u.replace(kind, last)
+			program, _, _ := strings.Cut(lastUpgraded, "-")
+			u.upgradeProcess(program, lastUpgraded)
 			w.WaitForReadyWorkers("early", harness.Exactly(1))
 			w.ExpectStatus(1, http.MethodGet, "/function/early/", nil, 200)
 		})
