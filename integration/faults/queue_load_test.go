@@ -60,7 +60,7 @@ type trackedCall struct {
 	wasAccepted, outcomeUnknown atomic.Bool
 }
 
-// startQueueLoad starts writers and readers that together perform perSecond operations per second.
+// startQueueLoad starts writers and readers that together perform opsPerSecond operations per second.
 func startQueueLoad(t *testing.T, c *cluster.Cluster, writers, readers, opsPerSecond int) *queueLoad {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
