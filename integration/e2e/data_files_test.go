@@ -17,41 +17,41 @@ import (
 const otherDataBytes = 1 << 20
 
 func testLargeFiles(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
 	for i, size := range []int64{256 << 10, 256<<10 + 1, 512 << 10} {
 		for _, length := range []int64{size, -1} {
 			b := harness.RandomBody{Key: "large", Size: size, Seed: uint64(i) + uint64(length)}
 			data.MustPutFile(b, length, "")
-			other.WantFile(b, nil)
+			otherEdge.ExpectFile(b, nil)
 		}
 	}
-	data.Want("DELETE files/large", "", 204, "")
+	data.Expect("DELETE files/large", "", 204, "")
 
-	conn := data.StartUpload("broken", 3<<19)
+	conn := data.StartPartialUpload("broken", 3<<19)
 	data.WaitForUsedBytes(20*time.Second, 3<<19, storeCapacity)
-	data.WantList("GET files?prefix=broken", "")
+	data.ExpectList("GET files?prefix=broken", "")
 	_ = conn.(*net.TCPConn).CloseWrite()
 	data.WaitForUsedBytes(20*time.Second, 0, otherDataBytes)
-	data.Want("GET files/broken", "", 404, harness.AnyBody)
+	data.Expect("GET files/broken", "", 404, harness.AnyBody)
 }
 
 func testStoreCapacity(data harness.DataClient) {
 	const size = 9 << 20
-	first, second := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second",
+	firstFile, secondFile := harness.RandomBody{Key: "first", Size: size, Seed: 1}, harness.RandomBody{Key: "second",
 		Size: size, Seed: 2}
-	data.MustPutFile(first, size, "")
+	data.MustPutFile(firstFile, size, "")
 	data.Cluster.Eventually(70*time.Second, "a file that cannot fit gets 413", func() error {
 		// Delete the counter from the docs/data.md example. It expires soon, which would turn the 413 into a
 		// 429.
-		data.Want("DELETE sets/visits", "", 204, "")
-		if got := data.EarlyUploadStatus("second", size); got != http.StatusRequestEntityTooLarge {
+		data.Expect("DELETE sets/visits", "", 204, "")
+		if got := data.UploadStatusBeforeBody("second", size); got != http.StatusRequestEntityTooLarge {
 			return fmt.Errorf("%d", got)
 		}
 		return nil
 	})
-	data.Want("POST sets/soon?ttl=50000", "x", 200, harness.AnyBody)
-	if got := data.EarlyUploadStatus("second", size); got != http.StatusTooManyRequests {
+	data.Expect("POST sets/soon?ttl=50000", "x", 200, harness.AnyBody)
+	if got := data.UploadStatusBeforeBody("second", size); got != http.StatusTooManyRequests {
 		data.T.Errorf("a file that may fit after an expiry: %d", got)
 	}
 	for i := 0; ; i++ {
@@ -66,26 +66,26 @@ func testStoreCapacity(data harness.DataClient) {
 		break
 	}
 	waitForFullStoreProblem(data, true)
-	large := make([]byte, 2<<20)
+	largeBody := make([]byte, 2<<20)
 	if status, respBody, err := data.Cluster.Do(0, http.MethodPost, "/async-function/fibonacci1/x", nil,
-		large); status != 202 {
+		largeBody); status != 202 {
 		data.T.Errorf("an async call beside a full store: %d %s %v", status, respBody, err)
 	}
-	data.WantFile(first, func() { data.Want("DELETE files/first", "", 204, "") })
+	data.ExpectFile(firstFile, func() { data.Expect("DELETE files/first", "", 204, "") })
 	data.WaitForUsedBytes(20*time.Second, 0, storeCapacity-size)
 	waitForFullStoreProblem(data, false)
-	data.MustPutFile(second, -1, "")
+	data.MustPutFile(secondFile, -1, "")
 }
 
 // waitForFullStoreProblem waits until `slimfaas ls` reports a full store, or no longer does.
-func waitForFullStoreProblem(data harness.DataClient, want bool) {
+func waitForFullStoreProblem(data harness.DataClient, wantFull bool) {
 	data.T.Helper()
 	dir := harness.NewCLI(data.T, data.Cluster).Dir
-	data.Cluster.Eventually(30*time.Second, fmt.Sprintf("ls reports a full store: %t", want), func() error {
+	data.Cluster.Eventually(30*time.Second, fmt.Sprintf("ls reports a full store: %t", wantFull), func() error {
 		ls := exec.CommandContext(data.T.Context(), filepath.Join(cluster.Bin(), "slimfaas"), "ls")
 		ls.Dir = dir
 		out, err := ls.CombinedOutput()
-		if err != nil || strings.Contains(string(out), "The data store is full") != want {
+		if err != nil || strings.Contains(string(out), "The data store is full") != wantFull {
 			return fmt.Errorf("%v: %s", err, out) //nolint:errorlint // err may be nil
 		}
 		return nil

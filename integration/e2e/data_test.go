@@ -35,7 +35,7 @@ func TestData(t *testing.T) {
 	})
 	t.Run("list order", func(t *testing.T) { testListOrder(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0}) })
 	t.Run("parallel", func(t *testing.T) {
-		for name, part := range map[string]func(harness.DataClient){
+		for name, subtest := range map[string]func(harness.DataClient){
 			".NET tour script": testDotNetTourScript, "values": testValuesKeepBytesAndTTL, "counters": testCounters,
 			"invalid requests": testInvalidDataRequests, "conditions": testConditionalRequests,
 			"idempotency keys": testDataIdempotencyKeys, "long polls": testLongPolls,
@@ -44,7 +44,7 @@ func TestData(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				part(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
+				subtest(harness.DataClient{T: t, Cluster: c.With(t), Edge: 0})
 			})
 		}
 	})
@@ -61,7 +61,7 @@ func TestData(t *testing.T) {
 // testDotNetTourScript sends the requests of the tour script of SlimFaas for .NET. It writes through one edge
 // and reads through the other.
 func testDotNetTourScript(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	generatedID := func(got harness.DataResponse) string {
 		var id string
 		if err := json.Unmarshal([]byte(got.Body), &id); err != nil || !regexp.MustCompile(`^[0-9a-f]{32}$`).MatchString(id) {
@@ -69,34 +69,34 @@ func testDotNetTourScript(data harness.DataClient) {
 		}
 		return id
 	}
-	set := generatedID(data.Want("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
-	other.Want("GET sets/"+set, "", 200, "tour value")
-	data.Want("POST sets/T-value", "ready", 200, `"T-value"`)
-	other.Want("GET sets", "", 200, harness.AnyBody)
+	set := generatedID(data.Expect("POST sets?ttl=300000", "tour value", 200, harness.AnyBody))
+	otherEdge.Expect("GET sets/"+set, "", 200, "tour value")
+	data.Expect("POST sets/T-value", "ready", 200, `"T-value"`)
+	otherEdge.Expect("GET sets", "", 200, harness.AnyBody)
 	for _, step := range [][2]string{{"incr", "1"}, {"incrby?by=10", "11"}, {"decr", "10"}, {"decrby?by=2", "8"}} {
-		data.Want("POST sets/T-count/"+step[0], "", 200, step[1])
+		data.Expect("POST sets/T-count/"+step[0], "", 200, step[1])
 	}
-	data.Want("POST sets/T-decimal/incrbyfloat?by=1.25", "", 200, "1.25")
-	data.Want("POST sets/T-value/incr", "", 409, `"title":"Key/value command failed"`)
-	data.Want("POST sets/T-count/incrby", "", 400, `"Missing by."`)
-	data.Want("POST sets/T-count/incr?ttl=0", "", 400, `"Invalid ttl."`)
+	data.Expect("POST sets/T-decimal/incrbyfloat?by=1.25", "", 200, "1.25")
+	data.Expect("POST sets/T-value/incr", "", 409, `"title":"Key/value command failed"`)
+	data.Expect("POST sets/T-count/incrby", "", 400, `"Missing by."`)
+	data.Expect("POST sets/T-count/incr?ttl=0", "", 400, `"Invalid ttl."`)
 	start := time.Now()
-	data.Want("POST sets/T-ttl?ttl=1500", "short", 200, `"T-ttl"`)
-	if got := other.Do("GET sets/T-ttl", ""); got.Body != "short" && time.Since(start) < 1500*time.Millisecond {
+	data.Expect("POST sets/T-ttl?ttl=1500", "short", 200, `"T-ttl"`)
+	if got := otherEdge.Do("GET sets/T-ttl", ""); got.Body != "short" && time.Since(start) < 1500*time.Millisecond {
 		data.T.Errorf("before its expiry: %v", got)
 	}
-	other.WaitForExpiry("sets/T-ttl")
-	hashset := generatedID(data.Want("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
-	other.Want("GET hashsets/"+hashset, "", 200, "hashset sample")
-	other.Want("GET sets/"+hashset, "", 404, harness.AnyBody)
-	other.WantList("GET hashsets?prefix="+hashset, hashset+"=later")
-	file := data.Want("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
-	other.Want("GET files/"+file, "", 200, "a text")
-	other.WantList("GET files?prefix="+file, file+"=later")
+	otherEdge.WaitForExpiry("sets/T-ttl")
+	hashset := generatedID(data.Expect("POST hashsets?ttl=300000", "hashset sample", 200, harness.AnyBody))
+	otherEdge.Expect("GET hashsets/"+hashset, "", 200, "hashset sample")
+	otherEdge.Expect("GET sets/"+hashset, "", 404, harness.AnyBody)
+	otherEdge.ExpectList("GET hashsets?prefix="+hashset, hashset+"=later")
+	file := data.Expect("POST files?ttl=300000", "a text", 200, harness.AnyBody, "Content-Type: text/plain").Body
+	otherEdge.Expect("GET files/"+file, "", 200, "a text")
+	otherEdge.ExpectList("GET files?prefix="+file, file+"=later")
 	for _, path := range []string{"sets/" + set, "hashsets/" + hashset, "files/" + file} {
-		data.Want("DELETE "+path, "", 204, "")
-		other.Want("GET "+path, "", 404, "Nothing has this id")
-		data.Want("DELETE "+path, "", 204, "")
+		data.Expect("DELETE "+path, "", 204, "")
+		otherEdge.Expect("GET "+path, "", 404, "Nothing has this id")
+		data.Expect("DELETE "+path, "", 204, "")
 	}
 }
 
@@ -105,201 +105,202 @@ func testListOrder(data harness.DataClient) {
 		"sets": "b=-1 d=-1 c=later a=later", "hashsets": "b=null d=null c=later a=later",
 		"files": "a=later b=-1 c=later d=-1",
 	} {
-		data.Want("GET "+table, "", 200, "[]")
+		data.Expect("GET "+table, "", 200, "[]")
 		for _, query := range []string{"id=d", "id=a&ttl=900000", "id=b", "id=c&ttl=300000", "id=e&ttl=0"} {
-			data.Want("POST "+table+"?"+query, "x", 200, harness.AnyBody)
+			data.Expect("POST "+table+"?"+query, "x", 200, harness.AnyBody)
 		}
-		data.WantList("GET "+table, want)
+		data.ExpectList("GET "+table, want)
 		first, link := data.List("GET " + table + "?limit=3")
 		next := regexp.MustCompile(`^</data/(.*)>; rel="next"$`).FindStringSubmatch(link)
 		if next == nil {
 			data.T.Fatalf("%s has the link %q", first, link)
 		}
-		rest, link := data.List("GET " + next[1])
-		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(first+" "+rest, ""); ids != "abcd" || link != "" {
-			data.T.Errorf("the pages of %s: %s, %s, then %q", table, first, rest, link)
+		secondPage, link := data.List("GET " + next[1])
+		if ids := regexp.MustCompile(`=\S+ ?`).ReplaceAllString(first+" "+secondPage, ""); ids != "abcd" || link != "" {
+			data.T.Errorf("the pages of %s: %s, %s, then %q", table, first, secondPage, link)
 		}
 	}
 }
 
 func testValuesKeepBytesAndTTL(data harness.DataClient) {
-	data.Want("POST sets?id=element1&ttl=123000", "hello", 200, `"element1"`)
-	data.WantList("GET sets?prefix=element1", "element1=later")
+	data.Expect("POST sets?id=element1&ttl=123000", "hello", 200, `"element1"`)
+	data.ExpectList("GET sets?prefix=element1", "element1=later")
 	for _, value := range []string{"", "\x00\xff\n", "007", strings.Repeat("v", 1<<20)} {
-		data.Want("POST sets/element1", value, 200, `"element1"`, "Content-Type: text/html")
-		if got := data.Want("GET sets/element1",
+		data.Expect("POST sets/element1", value, 200, `"element1"`, "Content-Type: text/html")
+		if got := data.Expect("GET sets/element1",
 			"", 200, value); got.Header.Get("Content-Type") != "application/octet-stream" {
 			data.T.Errorf("a value has the headers %v", got.Header)
 		}
 	}
-	data.WantList("GET sets?prefix=element1", "element1=-1")
-	data.Want("POST sets/element1?ttl=9223372036854775807", "x", 200, harness.AnyBody)
-	data.Want("GET sets?prefix=element1", "", 200, `[{"id":"element1","expireAtUtcTicks":3155378975999990000}]`)
-	data.Want("POST sets/element1?ttl=-1", "x", 200, `"element1"`)
-	data.Want("GET sets/element1", "", 404, harness.AnyBody)
-	if got := data.Want("POST sets?id=%20", "x", 200, harness.AnyBody); len(got.Body) != 34 {
+	data.ExpectList("GET sets?prefix=element1", "element1=-1")
+	data.Expect("POST sets/element1?ttl=9223372036854775807", "x", 200, harness.AnyBody)
+	data.Expect("GET sets?prefix=element1", "", 200, `[{"id":"element1","expireAtUtcTicks":3155378975999990000}]`)
+	data.Expect("POST sets/element1?ttl=-1", "x", 200, `"element1"`)
+	data.Expect("GET sets/element1", "", 404, harness.AnyBody)
+	if got := data.Expect("POST sets?id=%20", "x", 200, harness.AnyBody); len(got.Body) != 34 {
 		data.T.Errorf("a blank id: %v", got)
 	}
 }
 
 func testCounters(data harness.DataClient) {
-	data.Want("POST sets/c-12", "12", 200, harness.AnyBody)
-	data.Want("POST sets/c-12/decrby?by=5", "", 200, "7")
-	data.Want("POST sets/c-12/incrbyfloat?by=1.5", "ignored", 200, "8.5")
-	data.Want("GET sets/c-12", "", 200, "8.5")
-	data.Want("POST sets/c-12/incr", "", 409, "Value is not an integer.")
-	data.Want("POST sets/c-new/decrby?by=3", "", 200, "-3")
-	for value, refusal := range map[string]string{
+	data.Expect("POST sets/c-12", "12", 200, harness.AnyBody)
+	data.Expect("POST sets/c-12/decrby?by=5", "", 200, "7")
+	data.Expect("POST sets/c-12/incrbyfloat?by=1.5", "ignored", 200, "8.5")
+	data.Expect("GET sets/c-12", "", 200, "8.5")
+	data.Expect("POST sets/c-12/incr", "", 409, "Value is not an integer.")
+	data.Expect("POST sets/c-new/decrby?by=3", "", 200, "-3")
+	for value, wantError := range map[string]string{
 		"nope": "Value is not an integer.", " 1": "Value is not an integer.", "": "Value is not an integer.",
 		"9223372036854775807": "Integer increment overflow.",
 	} {
-		before := data.Want("POST sets/c-bad?ttl=600000", value, 200, harness.AnyBody)
-		data.Want("POST sets/c-bad/incr?ttl=1", "", 409, refusal)
-		if after := data.Want("GET sets/c-bad", "", 200, value); after.ETag() != before.ETag() {
+		before := data.Expect("POST sets/c-bad?ttl=600000", value, 200, harness.AnyBody)
+		data.Expect("POST sets/c-bad/incr?ttl=1", "", 409, wantError)
+		if after := data.Expect("GET sets/c-bad", "", 200, value); after.ETag() != before.ETag() {
 			data.T.Errorf("a refused count has changed %q", value)
 		}
 	}
-	data.Want("POST sets/c-end?ttl=600000", "41", 200, harness.AnyBody)
-	data.Want("POST sets/c-end/incr", "", 200, "42")
-	data.WantList("GET sets?prefix=c-end", "c-end=later")
-	data.Want("POST sets/c-end/incr?ttl=1", "", 200, "43")
+	data.Expect("POST sets/c-end?ttl=600000", "41", 200, harness.AnyBody)
+	data.Expect("POST sets/c-end/incr", "", 200, "42")
+	data.ExpectList("GET sets?prefix=c-end", "c-end=later")
+	data.Expect("POST sets/c-end/incr?ttl=1", "", 200, "43")
 	data.WaitForExpiry("sets/c-end")
-	data.Want("POST sets/c-end/incr", "", 200, "1")
-	data.WantList("GET sets?prefix=c-end", "c-end=-1")
+	data.Expect("POST sets/c-end/incr", "", 200, "1")
+	data.ExpectList("GET sets?prefix=c-end", "c-end=-1")
 
 	var results sync.Map
 	var callers sync.WaitGroup
 	for edge := range 2 {
 		callers.Go(func() {
 			for range 20 {
-				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Want("POST sets/c-both/incr",
+				got := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: edge}.Expect("POST sets/c-both/incr",
 					"", 200, harness.AnyBody)
-				if _, twice := results.LoadOrStore(got.Body, true); twice {
+				if _, isDuplicate := results.LoadOrStore(got.Body, true); isDuplicate {
 					data.T.Errorf("two calls made %s", got.Body)
 				}
 			}
 		})
 	}
 	callers.Wait()
-	data.Want("GET sets/c-both", "", 200, "40")
+	data.Expect("GET sets/c-both", "", 200, "40")
 }
 
 func testInvalidDataRequests(data harness.DataClient) {
-	long := strings.Repeat("x", 201)
-	data.Want("POST sets/"+long[1:], "x", 200, harness.AnyBody)
-	for _, id := range []string{long, "a%2Fb", "a%20b", "%C3%A9"} {
+	tooLongID := strings.Repeat("x", 201)
+	data.Expect("POST sets/"+tooLongID[1:], "x", 200, harness.AnyBody)
+	for _, id := range []string{tooLongID, "a%2Fb", "a%20b", "%C3%A9"} {
 		for _, request := range []string{
 			"POST sets/%s", "POST sets?id=%s", "GET sets/%s", "DELETE sets/%s", "POST sets/%s/incr", "POST hashsets?id=%s",
 			"GET hashsets/%s", "POST files?id=%s", "GET files/%s", "DELETE files/%s",
 		} {
-			data.Want(fmt.Sprintf(request, id), "", 400, `"Invalid id."`)
+			data.Expect(fmt.Sprintf(request, id), "", 400, `"Invalid id."`)
 		}
 	}
 	address := strings.TrimPrefix(data.Cluster.URL(0), "http://")
 	for target, status := range map[string]int{
-		"sets/" + long + " 5": 400, "files?id=" + long + " 5000000": 400, "files?ttl=abc 5000000": 400,
+		"sets/" + tooLongID + " 5": 400, "files?id=" + tooLongID + " 5000000": 400, "files?ttl=abc 5000000": 400,
 		"sets/large 1048577": 413, fmt.Sprint("files ", maxFileBytes+1): 413,
 	} {
 		path, length, _ := strings.Cut(target, " ")
 		head := fmt.Sprintf("POST /data/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %s\r\n\r\n", path, length)
-		if got := harness.RawStatus(data.T, address, head); got != status {
+		if got := harness.SendRawRequest(data.T, address, head); got != status {
 			data.T.Errorf("%.40s, before the body is sent: %d, want %d", target, got, status)
 		}
 	}
-	for request, names := range map[string]string{
+	for request, wantError := range map[string]string{
 		"POST sets/a?ttl=abc": "ttl is", "POST sets/a?ttl=9223372036854775808": "ttl is", "POST files?ttl=1.5": "ttl is",
 		"POST sets/a?ttl=%zz": "ttl is", "POST sets/a/incrby?by=x": "by is", "POST sets/a/incrby?by=1.5": "by is",
 		"POST sets/a/incrbyfloat?by=1,5": "by is", "POST sets/a%20b/incrbyfloat?ttl=0": `"Missing by."`,
 		"POST sets/a/decr?ttl=-5": `"Invalid ttl."`, "GET sets?limit=0": "limit is", "GET sets/a?wait=soon": "wait is",
 		"POST files?id=sf-internal-x-internal": `"Invalid id."`,
 	} {
-		data.Want(request, "", 400, names)
+		data.Expect(request, "", 400, wantError)
 	}
-	data.Want("POST sets/a", "", 400, "If-None-Match", `If-None-Match: "*"`)
-	data.Want("POST sets/large", strings.Repeat("x", 1<<20+1), 413, "1048576 bytes")
-	data.Want("GET files/sf-internal-x-internal", "", 404, harness.AnyBody)
-	data.Want("DELETE files/sf-internal-x-internal", "", 404, harness.AnyBody)
-	data.Want("POST sets/a/multiply", "", 404, "incrbyfloat")
+	data.Expect("POST sets/a", "", 400, "If-None-Match", `If-None-Match: "*"`)
+	data.Expect("POST sets/large", strings.Repeat("x", 1<<20+1), 413, "1048576 bytes")
+	data.Expect("GET files/sf-internal-x-internal", "", 404, harness.AnyBody)
+	data.Expect("DELETE files/sf-internal-x-internal", "", 404, harness.AnyBody)
+	data.Expect("POST sets/a/multiply", "", 404, "incrbyfloat")
 	for _, request := range []string{"PUT sets/a", "HEAD sets/a", "DELETE sets", "GET sets/a/incr", "POST files/a"} {
-		data.Want(request, "", 405, harness.AnyBody)
+		data.Expect(request, "", 405, harness.AnyBody)
 	}
 }
 
 func testConditionalRequests(data harness.DataClient) {
 	for _, table := range []string{"sets", "hashsets", "files"} {
 		write, path := "POST "+table+"?id=guarded", table+"/guarded"
-		data.Want(write, "no", 412, "nothing has this id", "If-Match: *")
-		first := data.Want(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
-		if got := data.Want(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != first {
+		data.Expect(write, "no", 412, "nothing has this id", "If-Match: *")
+		first := data.Expect(write, "first", 200, harness.AnyBody, "If-None-Match: *").Header.Get("ETag")
+		if got := data.Expect(write, "no", 412, harness.AnyBody, "If-None-Match: *"); got.Header.Get("ETag") != first {
 			data.T.Errorf("%s: the 412 has the ETag %q, want %s", table, got.Header.Get("ETag"), first)
 		}
-		data.Want("GET "+path, "", 304, "", "If-None-Match: "+first)
-		second := data.Want(write, "second", 200, harness.AnyBody, "If-Match: "+first)
-		data.Want(write, "no", 412, harness.AnyBody, "If-Match: "+first)
-		data.Want("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+first)
-		if got := data.Want("GET "+path, "", 200, "second", "If-None-Match: "+first); got.ETag() != second.ETag() {
+		data.Expect("GET "+path, "", 304, "", "If-None-Match: "+first)
+		second := data.Expect(write, "second", 200, harness.AnyBody, "If-Match: "+first)
+		data.Expect(write, "no", 412, harness.AnyBody, "If-Match: "+first)
+		data.Expect("DELETE "+path, "", 412, harness.AnyBody, "If-Match: "+first)
+		if got := data.Expect("GET "+path, "", 200, "second", "If-None-Match: "+first); got.ETag() != second.ETag() {
 			data.T.Errorf("%s: the ETag %d was written, and %d is read", table, second.ETag(), got.ETag())
 		}
-		data.Want("DELETE "+path, "", 204, "", "If-Match: "+second.Header.Get("ETag"))
-		if third := data.Want(write, "third", 200, harness.AnyBody, "If-None-Match: *"); third.ETag() <= second.ETag() {
+		data.Expect("DELETE "+path, "", 204, "", "If-Match: "+second.Header.Get("ETag"))
+		if third := data.Expect(write, "third", 200, harness.AnyBody, "If-None-Match: *"); third.ETag() <= second.ETag() {
 			data.T.Errorf("%s: the ETag %d follows %d", table, third.ETag(), second.ETag())
 		}
 	}
 }
 
 func testDataIdempotencyKeys(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	for request, body := range map[string]string{
 		"POST sets/once/incr": "", "POST sets": "x", "POST files": strings.Repeat("f", 300<<10),
 	} {
-		first := data.Want(request, body, 200, harness.AnyBody, "Idempotency-Key: k")
-		if again := other.Want(request, body, 200, first.Body, "Idempotency-Key: k"); again.ETag() != first.ETag() {
-			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), again.ETag())
+		first := data.Expect(request, body, 200, harness.AnyBody, "Idempotency-Key: k")
+		if repeated := otherEdge.Expect(request, body, 200, first.Body,
+			"Idempotency-Key: k"); repeated.ETag() != first.ETag() {
+			data.T.Errorf("%s: the ETags %d and %d", request, first.ETag(), repeated.ETag())
 		}
-		data.Want(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
+		data.Expect(request+"?ttl=5000", body, 422, "another write", "Idempotency-Key: k")
 	}
-	data.Want("POST files", strings.Repeat("g", 300<<10), 422, "another write", "Idempotency-Key: k")
-	data.Want("GET sets/once", "", 200, "1")
+	data.Expect("POST files", strings.Repeat("g", 300<<10), 422, "another write", "Idempotency-Key: k")
+	data.Expect("GET sets/once", "", 200, "1")
 	for range 2 { // a retry after a lost response must still get the lock
-		data.Want("POST sets/once-lock", "me", 200, harness.AnyBody, "Idempotency-Key: k", "If-None-Match: *")
+		data.Expect("POST sets/once-lock", "me", 200, harness.AnyBody, "Idempotency-Key: k", "If-None-Match: *")
 	}
 }
 
 func testLongPolls(data harness.DataClient) {
-	other := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
+	otherEdge := harness.DataClient{T: data.T, Cluster: data.Cluster, Edge: 1}
 	// pollDuring starts a long poll, sends change once the poll has had time to begin, and checks the poll's
 	// response.
 	pollDuring := func(change, body string, status int, text string, headers ...string) harness.DataResponse {
 		data.T.Helper()
-		changed := make(chan harness.DataResponse, 1)
-		time.AfterFunc(300*time.Millisecond, func() { changed <- data.Do(change, body) })
+		changeResponse := make(chan harness.DataResponse, 1)
+		time.AfterFunc(300*time.Millisecond, func() { changeResponse <- data.Do(change, body) })
 		start := time.Now()
-		other.Want("GET sets/awaited?wait=60s", "", status, text, headers...)
+		otherEdge.Expect("GET sets/awaited?wait=60s", "", status, text, headers...)
 		if took := time.Since(start); took > 20*time.Second {
 			data.T.Errorf("after %s the long poll returned in %v", change, took)
 		}
-		return <-changed
+		return <-changeResponse
 	}
 	ifNoneMatch := func(got harness.DataResponse) string { return "If-None-Match: " + got.Header.Get("ETag") }
-	other.Want("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
-	last := pollDuring("POST sets/awaited", "first", 200, "first")
+	otherEdge.Expect("GET sets/awaited?wait=100ms", "", 404, harness.AnyBody)
+	lastWrite := pollDuring("POST sets/awaited", "first", 200, "first")
 	start := time.Now()
-	other.Want("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(last))
+	otherEdge.Expect("GET sets/awaited?wait=400ms", "", 304, "", ifNoneMatch(lastWrite))
 	if time.Since(start) < 390*time.Millisecond {
 		data.T.Errorf("a wait of 400 ms took %v", time.Since(start))
 	}
 	// Long polls share one request to the queue, which must continue after the first poll has ended.
 	var waiters sync.WaitGroup
-	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(last)
-	waiters.Go(func() { other.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
+	second, ifNoneMatchFirst := strings.Repeat("second", 100_000), ifNoneMatch(lastWrite)
+	waiters.Go(func() { otherEdge.Do("GET sets/awaited?wait=50ms", "", ifNoneMatchFirst) })
 	for range 3 {
-		waiters.Go(func() { other.Want("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
+		waiters.Go(func() { otherEdge.Expect("GET sets/awaited?wait=60s", "", 200, second, ifNoneMatchFirst) })
 	}
-	last = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
+	lastWrite = pollDuring("POST sets/awaited", second, 200, second, ifNoneMatchFirst)
 	waiters.Wait()
-	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
-	last = data.Want("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
-	pollDuring("GET sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(last))
+	pollDuring("DELETE sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(lastWrite))
+	lastWrite = data.Expect("POST sets/awaited?ttl=700", "short", 200, harness.AnyBody)
+	pollDuring("GET sets/awaited", "", 404, harness.AnyBody, ifNoneMatch(lastWrite))
 }
 
 func testFilesKeepTypeAndName(data harness.DataClient) {
@@ -320,8 +321,8 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 			},
 		},
 	} {
-		data.Want("POST files?id=named", c.body, 200, "named", c.headers...)
-		header := data.Want("GET files/named", "", 200, c.body).Header
+		data.Expect("POST files?id=named", c.body, 200, "named", c.headers...)
+		header := data.Expect("GET files/named", "", 200, c.body).Header
 		if header.Get("Content-Type") != c.contentType || header.Get("Content-Disposition") != c.disposition ||
 			header.Get("Content-Length") != strconv.Itoa(len(c.body)) || header.Get("Content-Security-Policy") != "sandbox" {
 			data.T.Errorf("%q has the headers %v", c.body, header)
@@ -330,15 +331,15 @@ func testFilesKeepTypeAndName(data harness.DataClient) {
 }
 
 func testDataIsHiddenFromExternalCallers(data harness.DataClient) {
-	data.Want("POST sets/secret", "x", 200, harness.AnyBody)
-	missing := data.Want("GET sets/no-secret", "", 404, harness.AnyBody)
+	data.Expect("POST sets/secret", "x", 200, harness.AnyBody)
+	notFoundResponse := data.Expect("GET sets/no-secret", "", 404, harness.AnyBody)
 	for _, externalHeader := range []string{"X-Forwarded-For: 203.0.113.9", "Sec-Fetch-Site: cross-site"} {
 		for _, request := range []string{"GET sets/secret", "DELETE sets/secret", "POST hashsets", "GET files/a%20b"} {
-			data.Want(request, "", 404, missing.Body, externalHeader)
+			data.Expect(request, "", 404, notFoundResponse.Body, externalHeader)
 		}
-		data.Want("GET ", "", 404, harness.AnyBody, externalHeader)
+		data.Expect("GET ", "", 404, harness.AnyBody, externalHeader)
 	}
-	data.Want("GET sets/secret", "", 200, "x")
+	data.Expect("GET sets/secret", "", 200, "x")
 }
 
 // testDataDocExamples runs the commands of docs/data.md in a shell. A comment after a command gives the start
@@ -352,25 +353,25 @@ func testDataDocExamples(data harness.DataClient) {
 	if err := os.WriteFile(filepath.Join(dir, "report.pdf"), []byte(report), 0o600); err != nil {
 		data.T.Fatal(err)
 	}
-	script, wanted := `set -e; curl() { command curl -sS "$@"; }`, []string{}
+	script, wantOutputs := `set -e; curl() { command curl -sS "$@"; }`, []string{}
 	localize := strings.NewReplacer("\\\n", "", "http://127.0.0.1:30021", data.Cluster.URL(0))
 	for line := range strings.Lines(localize.Replace(string(page))) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
-			command, prints, _ := strings.Cut(command, "  # ")
+			command, wantOutput, _ := strings.Cut(command, "  # ")
 			script += "\n" + command + "\nprintf '\\036'"
-			wanted = append(wanted, strings.TrimSpace(prints))
+			wantOutputs = append(wantOutputs, strings.TrimSpace(wantOutput))
 		}
 	}
 	shell := exec.CommandContext(data.T.Context(), "bash", "-c", script)
 	shell.Dir = dir
 	out, err := shell.CombinedOutput()
-	printed := strings.Split(string(out), "\036")
-	if err != nil || len(printed) != len(wanted)+1 || len(wanted) < 15 {
-		data.T.Fatalf("%d commands: %v\n%s", len(wanted), err, out)
+	outputs := strings.Split(string(out), "\036")
+	if err != nil || len(outputs) != len(wantOutputs)+1 || len(wantOutputs) < 15 {
+		data.T.Fatalf("%d commands: %v\n%s", len(wantOutputs), err, out)
 	}
-	for i, want := range wanted {
-		if !strings.HasPrefix(printed[i], want) || want == "" && printed[i] != "" {
-			data.T.Errorf("command %d prints %q, want %q", i+1, printed[i], want)
+	for i, want := range wantOutputs {
+		if !strings.HasPrefix(outputs[i], want) || want == "" && outputs[i] != "" {
+			data.T.Errorf("command %d prints %q, want %q", i+1, outputs[i], want)
 		}
 	}
 	if copied, err := os.ReadFile(filepath.Join(dir, "copy.pdf")); err != nil || string(copied) != report {
@@ -394,7 +395,7 @@ func testDataCLI(data harness.DataClient) {
 	if got := cli.Run("data get typed-3 --file", 0, "line"); got != strings.TrimSpace(content) {
 		data.T.Errorf("the file has %d bytes of %d", len(got), len(content))
 	}
-	if header := data.Want("GET files/typed-3",
+	if header := data.Expect("GET files/typed-3",
 		"", 200, content).Header; header.Get("Content-Type") != "application/json" ||
 		!strings.Contains(header.Get("Content-Disposition"), "notes.json") {
 		data.T.Errorf("the file has the headers %v", header)
@@ -406,18 +407,18 @@ func testDataCLI(data harness.DataClient) {
 }
 
 func testReadsWriteNoLogEntries(data harness.DataClient) {
-	data.Want("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
+	data.Expect("POST files?id=read", strings.Repeat("r", 300<<10), 200, harness.AnyBody)
 	const reads = 30
 	leader := data.Cluster.QueueLeader(0)
-	before := harness.NodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
+	entriesBefore := harness.QueueNodeMetric(data.T, data.Cluster, leader, "slimfaas_raft_log_entries_total")
 	for range reads {
 		for _, request := range []string{"GET sets/a", "GET files/read", "GET hashsets"} {
-			data.Want(request, "", 200, harness.AnyBody)
+			data.Expect(request, "", 200, harness.AnyBody)
 		}
 	}
 	// Statistics and expiring values cause a few entries.
-	if entries := harness.NodeMetric(data.T, data.Cluster, leader,
-		"slimfaas_raft_log_entries_total") - before; entries >= reads/2 {
+	if entries := harness.QueueNodeMetric(data.T, data.Cluster, leader,
+		"slimfaas_raft_log_entries_total") - entriesBefore; entries >= reads/2 {
 		data.T.Errorf("%d reads of each kind made %.0f entries", reads, entries)
 	}
 }

@@ -29,23 +29,23 @@ func TestWorkersWithSlowPeers(t *testing.T) {
 }
 
 func testSlowCallerDoesNotStallWorker(w harness.WorkerCluster) {
-	written := make(chan struct{}, 1)
-	w.StartWorker(dialin.Config{URL: w.EdgeURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
+	responseWritten := make(chan struct{}, 1)
+	w.StartWorker(dialin.Config{URL: w.RoundRobinURLs(0), Name: "reports", Sync: func(x *dialin.Exchange) {
 		if x.Path == "large" {
 			for range 256 {
 				_, _ = x.Write(make([]byte, 256<<10))
 			}
-			written <- struct{}{}
+			responseWritten <- struct{}{}
 		}
 	}})
 	for edge := range 2 {
-		slow := w.Post(edge, "/function/reports/large", nil)
-		harness.Receive(w.T, written) // although the caller reads nothing
-		w.WantStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
-		if n, err := io.Copy(io.Discard, slow.Body); err == nil {
+		unreadResponse := w.Post(edge, "/function/reports/large", nil)
+		harness.Receive(w.T, responseWritten) // although the caller reads nothing
+		w.ExpectStatus(edge, http.MethodGet, "/function/reports/small", nil, http.StatusOK)
+		if n, err := io.Copy(io.Discard, unreadResponse.Body); err == nil {
 			w.T.Errorf("edge %d: the slow caller takes %d bytes for the whole response", edge, n)
 		}
-		_ = slow.Body.Close()
+		_ = unreadResponse.Body.Close()
 	}
 	if !strings.Contains(w.Cluster.Log("edge-0"), "the slowest caller is disconnected") {
 		w.T.Error("the log does not explain why a caller was disconnected")
@@ -78,28 +78,28 @@ func testPongOvertakesLargeBody(w harness.WorkerCluster) {
 		}
 	}()
 	w.WaitForReadyWorkers("far", harness.Exactly(1)) // the edge has read a ping
-	ahead := 0
+	bytesBeforePong := 0
 	for err == nil {
 		var message []byte
 		_, message, err = ws.ReadMessage()
-		ahead += len(message)
+		bytesBeforePong += len(message)
 	}
-	if !errors.Is(err, errPong) || ahead > 512<<10 {
-		w.T.Errorf("%v after %d bytes", err, ahead)
+	if !errors.Is(err, errPong) || bytesBeforePong > 512<<10 {
+		w.T.Errorf("%v after %d bytes", err, bytesBeforePong)
 	}
 }
 
 func testWorkerGetsDecodedPath(w harness.WorkerCluster) {
 	calls := make(chan dialin.Call, 1)
 	w.StartWorker(dialin.Config{
-		URL: w.EdgeURLs(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
+		URL: w.RoundRobinURLs(0), Name: "users", Configuration: `{"subscribeEvents":["users"]}`,
 		Sync:  func(x *dialin.Exchange) { calls <- x.Call },
 		Async: func(c dialin.Call) int { calls <- c; return 200 },
 		Event: func(c dialin.Call) { calls <- c },
 	})
 	for edge := range 2 {
 		for route, status := range map[string]int{"function": 200, "async-function": 202, "publish-event": 204} {
-			w.WantStatus(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
+			w.ExpectStatus(edge, http.MethodPost, "/"+route+"/users/jos%C3%A9%2Fa%2541?q=%20", nil, status)
 			if c := harness.Receive(w.T, calls); c.Path != "josé%2Fa%41" || c.Query != "?q=%20" {
 				w.T.Errorf("edge %d, %s: path %q, query %q", edge, route, c.Path, c.Query)
 			}
