@@ -2,7 +2,8 @@
 //
 // A contender is a system being measured, and a peer is a contender other than SlimFaas, such as nginx or
 // NATS JetStream. All contenders run as real processes and get the same load in alternating rounds. Each
-// result is printed as a "figure" line that shows the ratio to a peer and whether it meets its threshold.
+// result is printed on a line that starts with the word "figure", with its ratio to a peer's result and
+// whether that ratio meets the benchmark's threshold.
 //
 // Run the suite with `make bench`; docs/develop/testing.md explains the output. The tests need the build tag
 // "bench".

@@ -1,6 +1,6 @@
-// Command backend is the HTTP server behind every proxy in the edge benchmarks. It does as little work as
-// possible so that the proxy dominates the measurement: it avoids net/http, runs one goroutine per connection
-// and serves prebuilt responses.
+// Command backend is the HTTP server behind every proxy in the benchmarks of the edge, SlimFaas's reverse
+// proxy. It does as little work as possible so that the proxy dominates the measurement: it avoids net/http,
+// runs one goroutine per connection and serves prebuilt responses.
 //
 // GET …/large returns 1 MiB. Any other request has its body discarded and returns 64 bytes.
 package main
@@ -18,23 +18,24 @@ import (
 )
 
 var (
-	small = buildResponse(64)
-	large = buildResponse(1 << 20)
+	smallResponse = buildResponse(64)
+	largeResponse = buildResponse(1 << 20)
 )
 
-func buildResponse(size int) []byte {
-	header := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n", size)
-	return append([]byte(header), bytes.Repeat([]byte("slimfaas"), size/8)...)
+func buildResponse(bodySize int) []byte {
+	header := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: %d\r\n\r\n",
+		bodySize)
+	return append([]byte(header), bytes.Repeat([]byte("slimfaas"), bodySize/8)...)
 }
 
 func main() {
-	l, err := net.Listen("tcp", os.Args[1])
+	listener, err := net.Listen("tcp", os.Args[1])
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("ready")
 	for {
-		conn, err := l.Accept()
+		conn, err := listener.Accept()
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -48,19 +49,19 @@ func main() {
 }
 
 func serve(conn net.Conn) error {
-	in := bufio.NewReaderSize(conn, 16<<10)
+	reader := bufio.NewReaderSize(conn, 16<<10)
 	for {
-		line, err := in.ReadSlice('\n')
+		line, err := reader.ReadSlice('\n')
 		if err != nil {
 			return nil // the proxy closed an idle connection
 		}
-		out := small
+		response := smallResponse
 		if bytes.Contains(line, []byte("/large ")) {
-			out = large
+			response = largeResponse
 		}
-		length, chunked := 0, false
+		contentLength, isChunked := 0, false
 		for {
-			line, err := in.ReadSlice('\n')
+			line, err := reader.ReadSlice('\n')
 			if err != nil {
 				return err
 			}
@@ -71,22 +72,22 @@ func serve(conn net.Conn) error {
 			value = bytes.TrimSpace(value)
 			switch {
 			case bytes.EqualFold(name, []byte("content-length")):
-				if length, err = strconv.Atoi(string(value)); err != nil {
+				if contentLength, err = strconv.Atoi(string(value)); err != nil {
 					return err
 				}
 			case bytes.EqualFold(name, []byte("transfer-encoding")):
-				chunked = true
+				isChunked = true
 			}
 		}
-		if chunked {
+		if isChunked {
 			return fmt.Errorf("chunked request bodies are not supported")
 		}
-		if length > 0 {
-			if _, err := io.CopyN(io.Discard, in, int64(length)); err != nil {
+		if contentLength > 0 {
+			if _, err := io.CopyN(io.Discard, reader, int64(contentLength)); err != nil {
 				return err
 			}
 		}
-		if _, err := conn.Write(out); err != nil {
+		if _, err := conn.Write(response); err != nil {
 			return err
 		}
 	}

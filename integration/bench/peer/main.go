@@ -26,7 +26,7 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-const maxBody = 1 << 20
+const maxBodyBytes = 1 << 20
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -43,7 +43,9 @@ func main() {
 	}
 }
 
-// runServer runs one JetStream node until ctx is done.
+// runServer runs one JetStream node until ctx is done. args holds the six arguments of "peer server": the
+// node's name, its data directory, its client port, its port for connections from other nodes, the
+// comma-separated list of that port for all nodes, and the fsync mode ("always" syncs every write).
 func runServer(ctx context.Context, args []string) error {
 	clientPort, err := strconv.Atoi(args[2])
 	if err != nil {
@@ -84,18 +86,18 @@ func runGateway(ctx context.Context, address, natsURL string) error {
 		return fmt.Errorf("connecting to NATS: %w", err)
 	}
 	defer conn.Close()
-	stream, err := conn.JetStream()
+	jetStream, err := conn.JetStream()
 	if err != nil {
 		return fmt.Errorf("opening JetStream: %w", err)
 	}
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		rest, ok := strings.CutPrefix(r.URL.Path, "/async-function/")
+		nameAndPath, ok := strings.CutPrefix(r.URL.Path, "/async-function/")
 		if !ok {
 			http.NotFound(w, r)
 			return
 		}
-		name, path, _ := strings.Cut(rest, "/")
-		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+		functionName, path, _ := strings.Cut(nameAndPath, "/")
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 		if err != nil {
 			http.Error(w, "body", http.StatusBadRequest)
 			return
@@ -105,18 +107,20 @@ func runGateway(ctx context.Context, address, natsURL string) error {
 			header[k] = v
 		}
 		header["X-Method"], header["X-Path"], header["X-Query"] = []string{r.Method}, []string{path}, []string{r.URL.RawQuery}
-		if _, err := stream.PublishMsg(&nats.Msg{Subject: "calls." + name, Header: header, Data: body}); err != nil {
+		if _, err := jetStream.PublishMsg(&nats.Msg{
+			Subject: "calls." + functionName, Header: header, Data: body,
+		}); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		w.WriteHeader(http.StatusAccepted)
 	})
 	s := &http.Server{Addr: address, Handler: handler, ReadHeaderTimeout: 5 * time.Second}
-	failed := make(chan error, 1)
-	go func() { failed <- s.ListenAndServe() }()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- s.ListenAndServe() }()
 	fmt.Println("ready") // clients retry until the listener is up
 	select {
-	case err := <-failed:
+	case err := <-serveErr:
 		return err
 	case <-ctx.Done():
 		return s.Close()

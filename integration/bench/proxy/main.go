@@ -1,5 +1,5 @@
-// Command proxy is a typical Go reverse proxy, used as a peer in the edge benchmarks. It combines net/http with
-// httputil.ReverseProxy and keeps an idle backend connection for every caller.
+// Command proxy is a typical Go reverse proxy that SlimFaas's own proxy is benchmarked against. It uses
+// httputil.ReverseProxy and keeps an idle backend connection for each of up to 256 concurrent clients.
 //
 //	proxy 127.0.0.1:8080 http://127.0.0.1:9000
 package main
@@ -16,7 +16,7 @@ import (
 )
 
 func main() {
-	target, err := url.Parse(os.Args[2])
+	backendURL, err := url.Parse(os.Args[2])
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -26,14 +26,14 @@ func main() {
 	proxy := &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(target)
+			r.SetURL(backendURL)
 			r.SetXForwarded()
 		},
 	}
-	l, err := net.Listen("tcp", os.Args[1])
+	listener, err := net.Listen("tcp", os.Args[1])
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("ready")
-	log.Fatal((&http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second}).Serve(l))
+	log.Fatal((&http.Server{Handler: proxy, ReadHeaderTimeout: 10 * time.Second}).Serve(listener))
 }

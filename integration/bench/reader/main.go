@@ -1,10 +1,11 @@
-// Command reader is the function in the queue benchmarks. It records how long each call took to reach it. A request
-// body starts with the time at which it was sent, in big-endian Unix nanoseconds.
+// Command reader is the HTTP server to which the queue benchmarks deliver async calls. It records their
+// latency. A request body starts with the time at which it was sent, in big-endian Unix nanoseconds.
 //
 //	POST /        records a call
 //	GET  /stats   returns and clears the records: {"Reads":[{"AtNs":…,"TookNs":…}]}
 //
-// The variable TAKES delays each response. If READY_FILE is set, the health check fails until that file exists.
+// The environment variable TAKES is a duration, such as 10ms, by which the response to each call is delayed.
+// If READY_FILE is set, the health check fails until that file exists.
 package main
 
 import (
@@ -21,30 +22,31 @@ import (
 	"time"
 )
 
-// Read records when a call was read (Unix nanoseconds) and how long after it was sent.
-type Read struct{ AtNs, TookNs int64 }
+// Delivery records the arrival of one call. AtNs is when it arrived, in Unix nanoseconds, and TookNs is its
+// latency in nanoseconds, from being sent to arriving here.
+type Delivery struct{ AtNs, TookNs int64 }
 
-type reader struct {
-	callDuration time.Duration
-	readyFile    string
-	mu           sync.Mutex
-	reads        []Read // guarded by mu
+type deliveryRecorder struct {
+	responseDelay time.Duration
+	readyFile     string
+	mu            sync.Mutex
+	deliveries    []Delivery // guarded by mu
 }
 
-func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (r *deliveryRecorder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	if req.Method == http.MethodPost {
 		body, err := io.ReadAll(req.Body)
-		now := time.Now().UnixNano()
+		receivedAtNs := time.Now().UnixNano()
 		if err != nil || len(body) < 8 {
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
-		sent := int64(binary.BigEndian.Uint64(body))
+		sentAtNs := int64(binary.BigEndian.Uint64(body))
 		r.mu.Lock()
-		r.reads = append(r.reads, Read{now, now - sent})
+		r.deliveries = append(r.deliveries, Delivery{receivedAtNs, receivedAtNs - sentAtNs})
 		r.mu.Unlock()
 		select {
-		case <-time.After(r.callDuration):
+		case <-time.After(r.responseDelay):
 		case <-req.Context().Done():
 		}
 		return
@@ -58,11 +60,11 @@ func (r *reader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	r.mu.Lock()
-	reads := r.reads
-	r.reads = nil
+	reads := r.deliveries
+	r.deliveries = nil
 	r.mu.Unlock()
 	w.Header().Set("Content-Type", "application/json")
-	if err := json.NewEncoder(w).Encode(struct{ Reads []Read }{reads}); err != nil {
+	if err := json.NewEncoder(w).Encode(struct{ Reads []Delivery }{reads}); err != nil {
 		log.Print(err)
 	}
 }
@@ -74,7 +76,7 @@ func main() {
 	if err != nil {
 		log.Fatal("TAKES: ", err)
 	}
-	handler := &reader{callDuration: callDuration, readyFile: os.Getenv("READY_FILE")}
+	handler := &deliveryRecorder{responseDelay: callDuration, readyFile: os.Getenv("READY_FILE")}
 	s := &http.Server{Addr: "127.0.0.1:" + os.Getenv("PORT"), Handler: handler, ReadHeaderTimeout: 5 * time.Second}
 	go func() {
 		<-signals

@@ -13,26 +13,28 @@ import (
 type cpuGroup struct {
 	name       string
 	cpuShares  int
-	components []string // anything not listed in a group runs in userGroup
+	components []string // unlisted components run in defaultCPUGroup
 }
 
-// cpuGroups divides the CPU as on a production node. There systemd gives 1024 shares each to system.slice and
-// user.slice, and the kubelet gives all pods 1024 per CPU. The control plane, which normally has its own
-// machines, gets as much as the pods.
+// cpuGroups divides the CPU as on a production node. On such a node, systemd gives 1024 shares each to
+// system.slice and user.slice, and the kubelet gives the pods, taken together, 1024 shares per CPU. The
+// control plane, which normally has its own machines, gets the same weight as the pods of a two-CPU node.
 //
-// With everything in the root cgroup, each runc thread weighs as much as all pods together. Starting 20 pods
-// within five seconds then delays API requests by 160 to 900 ms.
+// Without these groups, every process would run in the root cgroup, where a single runc thread has the same
+// weight as all pods together. Starting 20 pods within five seconds would then delay API requests by 160 to
+// 900 ms.
 var cpuGroups = []cpuGroup{
 	{name: "slimfaas-e2e-control", cpuShares: 2048, components: []string{"etcd", "apiserver", "kcm", "scheduler", "kwok"}},
 	{name: "slimfaas-e2e-node", cpuShares: 1024, components: []string{"containerd", "kubelet", "proxy", "dns"}},
-	{name: userGroup, cpuShares: 1024},
+	{name: defaultCPUGroup, cpuShares: 1024},
 }
 
-const userGroup = "slimfaas-e2e-user"
+// defaultCPUGroup is the cgroup of this process and of the commands that it runs, such as the tests.
+const defaultCPUGroup = "slimfaas-e2e-user"
 
 // cpuHierarchy returns the root of the CPU controller, the name of its weight file, and a function that
 // converts shares to that file's unit. It supports cgroup v1 and v2.
-func cpuHierarchy() (root, file string, weight func(shares int) int) {
+func cpuHierarchy() (root, weightFile string, sharesToWeight func(shares int) int) {
 	const v1Root, v2Root = "/sys/fs/cgroup/cpu", "/sys/fs/cgroup"
 	if _, err := os.Stat(filepath.Join(v1Root, "cpu.shares")); err == nil {
 		return v1Root, "cpu.shares", func(shares int) int { return shares }
@@ -40,33 +42,36 @@ func cpuHierarchy() (root, file string, weight func(shares int) int) {
 	return v2Root, "cpu.weight", func(shares int) int { return 1 + (shares-2)*9999/262142 } // the kubelet's formula
 }
 
-// createCPUGroups creates cpuGroups and moves this process into userGroup. If that fails, the cluster runs
-// without CPU weights.
+// createCPUGroups creates cpuGroups and moves this process into defaultCPUGroup. If the groups cannot be
+// created, the cluster runs without CPU weights.
 func (c *Cluster) createCPUGroups() {
-	root, file, weight := cpuHierarchy()
-	if file == "cpu.weight" {
-		// a failure is reported when the weight is written below
+	root, weightFile, sharesToWeight := cpuHierarchy()
+	if weightFile == "cpu.weight" {
+		// cgroup v2 needs the CPU controller enabled for child groups. If this fails, so does writing the
+		// weight below, which reports the error.
 		_ = os.WriteFile(filepath.Join(root, "cgroup.subtree_control"), []byte("+cpu"), 0)
 	}
-	for _, s := range cpuGroups {
-		dir := filepath.Join(root, s.name)
+	for _, group := range cpuGroups {
+		dir := filepath.Join(root, group.name)
 		err := os.MkdirAll(dir, 0o755) // cgroups are world-readable
 		if err = errors.Join(err,
-			os.WriteFile(filepath.Join(dir, file), strconv.AppendInt(nil, int64(weight(s.cpuShares)), 10), 0)); err != nil {
+			os.WriteFile(filepath.Join(dir, weightFile), strconv.AppendInt(nil, int64(sharesToWeight(group.cpuShares)), 10),
+				0)); err != nil {
 			c.logProgress("running without CPU weights: %v", err)
 			return
 		}
 	}
-	c.originalCgroup = filepath.Join(root, currentCgroup(file == "cpu.weight"))
-	c.moveToCgroup(os.Getpid(), userGroup)
+	c.originalCgroup = filepath.Join(root, currentCgroup(weightFile == "cpu.weight"))
+	c.moveToCgroup(os.Getpid(), defaultCPUGroup)
 }
 
-// currentCgroup returns this process's cgroup relative to the root. unified selects cgroup v2.
-func currentCgroup(unified bool) string {
+// currentCgroup returns the path of this process's cgroup, relative to the root of the CPU controller.
+func currentCgroup(isCgroupV2 bool) string {
 	raw, _ := os.ReadFile("/proc/self/cgroup") // on error, fall back to the root cgroup
 	for line := range strings.Lines(string(raw)) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) == 3 && (unified && fields[0] == "0" || !unified && strings.Contains(","+fields[1]+",", ",cpu,")) {
+		if len(fields) == 3 &&
+			(isCgroupV2 && fields[0] == "0" || !isCgroupV2 && strings.Contains(","+fields[1]+",", ",cpu,")) {
 			return fields[2]
 		}
 	}
@@ -92,19 +97,19 @@ func (c *Cluster) removeCPUGroups() {
 		c.originalCgroup = ""
 	}
 	root, _, _ := cpuHierarchy()
-	for _, s := range cpuGroups {
-		removeCgroupTree(filepath.Join(root, s.name))
+	for _, group := range cpuGroups {
+		removeCgroupTree(filepath.Join(root, group.name))
 	}
 }
 
 // cgroupForComponent returns the name of the group that a component runs in.
 func cgroupForComponent(component string) string {
-	for _, s := range cpuGroups {
-		for _, p := range s.components {
-			if p == component {
-				return s.name
+	for _, group := range cpuGroups {
+		for _, member := range group.components {
+			if member == component {
+				return group.name
 			}
 		}
 	}
-	return userGroup
+	return defaultCPUGroup
 }

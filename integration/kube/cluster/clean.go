@@ -11,39 +11,41 @@ import (
 	"time"
 )
 
-// cleanUp stops everything that this or an earlier run started from the cluster's directory, and reverts its
-// changes to the host. It lets the kubelet stop the pods, then removes the rest by force. It signals only
-// processes whose PID and start time were recorded, and shims that use this containerd's socket.
+// cleanUp stops everything that this or an earlier run started from the cluster's directory, and reverts the
+// changes made to the host. It lets the kubelet stop the pods, then removes any remaining containers by
+// force. To spare unrelated processes, it signals only those whose PID and start time were recorded, and
+// containerd-shim processes that use this cluster's containerd socket.
 func (c *Cluster) cleanUp(ctx context.Context) {
-	all := c.readPIDFiles()
-	stop := func(timeout time.Duration, names ...string) {
+	processes := c.readPIDFiles()
+	stopComponents := func(timeout time.Duration, names ...string) {
 		for _, name := range names {
-			all[name].stop(timeout)
+			processes[name].stop(timeout)
 		}
 	}
-	stop(2*time.Second, "kcm", "scheduler", "kwok")
-	if all["kubelet"].isAlive() && all["apiserver"].isAlive() {
-		bounded, cancel := context.WithTimeout(ctx, 20*time.Second)
-		_ = c.Kubectl(bounded, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName,
+	stopComponents(2*time.Second, "kcm", "scheduler", "kwok")
+	if processes["kubelet"].isAlive() && processes["apiserver"].isAlive() {
+		deleteCtx, cancel := context.WithTimeout(ctx, 20*time.Second)
+		_ = c.Kubectl(deleteCtx, "delete", "pods", "--all-namespaces", "--field-selector", "spec.nodeName="+nodeName,
 			"--grace-period=1", "--wait")
 		cancel()
 	}
-	stop(10*time.Second, "kubelet")
-	if all["containerd"].isAlive() {
+	stopComponents(10*time.Second, "kubelet")
+	if processes["containerd"].isAlive() {
 		c.removeContainers(ctx)
 	}
 	c.stopShims()
-	stop(5*time.Second, "containerd", "proxy", "apiserver", "dns", "etcd")
-	if bin := c.binDir; bin != "" && all["proxy"].startTicks != 0 {
+	stopComponents(5*time.Second, "containerd", "proxy", "apiserver", "dns", "etcd")
+	if bin := c.binDir; bin != "" && processes["proxy"].startTicks != 0 {
 		_ = runCommand(ctx, filepath.Join(bin, "kube-proxy"), "--cleanup")
 	}
 	c.restoreHost(ctx)
-	for name := range all {
+	for name := range processes {
 		_ = os.Remove(c.pidFile(name))
 	}
 	_ = os.RemoveAll(c.dir)
 }
 
+// runCtr runs ctr, containerd's command-line client, against this cluster and returns its output.
 func (c *Cluster) runCtr(ctx context.Context, args ...string) string {
 	return commandOutput(ctx, "ctr", append([]string{"--address", c.containerdSocket(), "-n", "k8s.io"}, args...)...)
 }
@@ -59,9 +61,11 @@ func (c *Cluster) removeContainers(ctx context.Context) {
 	}
 }
 
+// stopShims sends SIGTERM to this cluster's containerd-shim processes, which supervise containers and would
+// outlive containerd.
 func (c *Cluster) stopShims() {
-	commands, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-	for _, path := range commands {
+	cmdlineFiles, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, path := range cmdlineFiles {
 		raw, err := os.ReadFile(path)
 		if err != nil || !strings.Contains(string(raw), "containerd-shim") ||
 			!strings.Contains(string(raw), c.containerdSocket()) {
@@ -95,15 +99,15 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 		}
 	}
 	for _, direction := range []string{"-i", "-o"} {
-		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridge, "-m", "comment", "--comment", "slimfaas-e2e",
+		for runCommand(ctx, "iptables", "-D", "FORWARD", direction, bridgeName, "-m", "comment", "--comment", "slimfaas-e2e",
 			"-j", "ACCEPT") == nil {
 			// repeats until no such rule is left
 		}
 	}
 	for _, tool := range []string{"iptables", "ip6tables"} {
 		for _, table := range []string{"mangle", "nat", "filter"} {
-			for _, hook := range []string{"INPUT", "OUTPUT"} {
-				_ = runCommand(ctx, tool, "-t", table, "-D", hook, "-j", "KUBE-FIREWALL")
+			for _, builtinChain := range []string{"INPUT", "OUTPUT"} {
+				_ = runCommand(ctx, tool, "-t", table, "-D", builtinChain, "-j", "KUBE-FIREWALL")
 			}
 			for _, chain := range []string{"KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY", "KUBE-PROXY-CANARY"} {
 				if runCommand(ctx, tool, "-t", table, "-F", chain) == nil {
@@ -112,21 +116,21 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 			}
 		}
 	}
-	_ = runCommand(ctx, "ip", "link", "del", bridge)
-	groups, _ := filepath.Glob("/sys/fs/cgroup/*/kubepods")
-	for _, group := range groups {
+	_ = runCommand(ctx, "ip", "link", "del", bridgeName)
+	podCgroups, _ := filepath.Glob("/sys/fs/cgroup/*/kubepods")
+	for _, group := range podCgroups {
 		removeCgroupTree(group)
 	}
 	c.removeCPUGroups()
-	links, _ := filepath.Glob("/var/log/containers/*")
-	for _, link := range links {
-		if to, err := os.Readlink(link); err == nil && strings.HasPrefix(to, c.dir) {
+	logLinks, _ := filepath.Glob("/var/log/containers/*")
+	for _, link := range logLinks {
+		if target, err := os.Readlink(link); err == nil && strings.HasPrefix(target, c.dir) {
 			_ = os.Remove(link)
 		}
 	}
-	results, _ := filepath.Glob("/var/lib/cni/results/" + bridge + "-*")
-	loopback, _ := filepath.Glob("/var/lib/cni/results/cni-loopback-*")
-	for _, path := range append(results, loopback...) {
+	bridgeResults, _ := filepath.Glob("/var/lib/cni/results/" + bridgeName + "-*")
+	loopbackResults, _ := filepath.Glob("/var/lib/cni/results/cni-loopback-*")
+	for _, path := range append(bridgeResults, loopbackResults...) {
 		_ = os.Remove(path)
 	}
 	_ = os.Remove("/var/lib/kubelet/device-plugins/kubelet.sock")
@@ -135,9 +139,9 @@ func (c *Cluster) restoreHost(ctx context.Context) {
 	} {
 		_ = os.Remove(dir) // succeeds only if empty
 	}
-	saved, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) // no file means no sysctl was changed
-	for line := range strings.Lines(string(saved)) {
-		if key, value, found := strings.Cut(strings.TrimSpace(line), "="); found && slices.Contains(sysctls, key) {
+	savedSysctls, _ := os.ReadFile(filepath.Join(c.dir, "sysctl")) // no file means no sysctl was changed
+	for line := range strings.Lines(string(savedSysctls)) {
+		if key, value, found := strings.Cut(strings.TrimSpace(line), "="); found && slices.Contains(kubeletSysctls, key) {
 			_ = os.WriteFile(sysctlFile(key), []byte(value), 0)
 		}
 	}

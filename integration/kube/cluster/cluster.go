@@ -23,30 +23,32 @@ import (
 
 // The bridge and its addresses are fixed, so only one cluster can run at a time.
 const (
-	// Address is the host's address as seen by pods and the API server. NodePorts listen on it.
-	Address = "10.244.0.1"
-	// Registry is the address to push images to. Pods refer to them by their Docker Hub names.
-	Registry = Address + ":5050"
+	// HostIP is the host's address as seen by pods and the API server. NodePorts listen on it.
+	Address = /*→HostIP*/ "10.244.0.1"
+	// RegistryAddress is the address to push images to. The registry stands in for Docker Hub, so pods refer
+	// to the images without this address, for example as slimfaas/edge:dev.
+	Registry = /*→RegistryAddress*/ Address + ":5050"
 
-	bridge         = "kube0"
-	podCIDR        = "10.244.0.0/24"
-	serviceCIDR    = "10.96.0.0/16"
-	serviceAddress = "10.96.0.1"
-	nodeName       = "node1"
-	cniBinDir      = "/usr/lib/cni"
+	bridgeName         = "kube0"
+	podCIDR            = "10.244.0.0/24"
+	serviceCIDR        = "10.96.0.0/16"
+	apiServerServiceIP = "10.96.0.1"
+	nodeName           = "node1"
+	cniBinDir          = "/usr/lib/cni"
 )
 
 // Options configures a cluster.
 type Options struct {
-	// Dir holds the state of a run and is removed when the run ends.
+	// Dir holds the cluster's data, logs and credentials. Down removes it.
 	Dir string
 	// Cache is the directory that keeps built components between runs.
 	Cache string
 	// Source is the directory of the components' Go modules.
 	Source string
-	// Kwok simulates nodes that carry the annotation kwok.x-k8s.io/node: fake.
+	// Kwok starts kwok (Kubernetes WithOut Kubelet), which simulates the nodes that carry the
+	// annotation kwok.x-k8s.io/node: fake.
 	Kwok bool
-	// StockLimits keeps the controllers' default limit of 20 API requests per second.
+	// StockLimits keeps the Kubernetes controllers' default limit of 20 API requests per second.
 	StockLimits bool
 	// Progress receives a line for each step. It may be nil.
 	Progress io.Writer
@@ -56,14 +58,14 @@ type Options struct {
 type Cluster struct {
 	Options
 	dir, binDir string
-	began       time.Time
-	background  sync.WaitGroup
+	startedAt   time.Time
+	goroutines  sync.WaitGroup
 	registry    *http.Server
 
-	mu             sync.Mutex
-	running        []process
-	originalCgroup string   // the cgroup this process started in; empty while it is still there
-	lock           *os.File // held while this process owns the directory
+	mu               sync.Mutex
+	startedProcesses []process
+	originalCgroup   string   // this process's cgroup before createCPUGroups moved it; empty if not moved
+	lockFile         *os.File // held while this process owns the directory
 }
 
 func (c *Cluster) logPath(name string) string        { return filepath.Join(c.dir, "log", name+".log") }
@@ -74,12 +76,12 @@ func (c *Cluster) Kubeconfig() string { return c.kubeconfigPath("admin") }
 
 func (c *Cluster) logProgress(format string, args ...any) {
 	if c.Progress != nil {
-		fmt.Fprintf(c.Progress, "%6.1fs %s\n", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
+		fmt.Fprintf(c.Progress, "%6.1fs %s\n", time.Since(c.startedAt).Seconds(), fmt.Sprintf(format, args...))
 	}
 }
 
-// Missing returns an error that names the prerequisites this machine lacks and how to install them, or nil.
-func Missing() error {
+// CheckPrerequisites returns an error that names the prerequisites this machine lacks and how to install them, or nil.
+func Missing /*→CheckPrerequisites*/ () error {
 	if os.Geteuid() != 0 {
 		return errors.New("a cluster needs root: containers, a bridge and iptables are made")
 	}
@@ -91,17 +93,17 @@ func Missing() error {
 	return nil
 }
 
-// MissingPackages returns the Debian packages that still need to be installed. Any program on PATH counts as
-// installed, because Debian's kubernetes-client conflicts with the kubectl packages from Google and
-// Kubernetes.
+// MissingPackages returns the Debian packages that still need to be installed. It looks for programs on PATH
+// instead of asking dpkg, so that a kubectl from Google's or Kubernetes' own package, which conflicts with
+// Debian's kubernetes-client, is accepted too.
 func MissingPackages() []string {
 	var packages []string
-	for _, need := range []struct{ program, debianPackage string }{
+	for _, prerequisite := range []struct{ program, debianPackage string }{
 		{"containerd", "containerd"}, {"runc", "runc"}, {"iptables", "iptables"}, {"ip", "iproute2"},
 		{"kubectl", "kubernetes-client"},
 	} {
-		if _, err := exec.LookPath(need.program); err != nil {
-			packages = append(packages, need.debianPackage)
+		if _, err := exec.LookPath(prerequisite.program); err != nil {
+			packages = append(packages, prerequisite.debianPackage)
 		}
 	}
 	if _, err := os.Stat(filepath.Join(cniBinDir, "bridge")); err != nil {
@@ -112,11 +114,11 @@ func MissingPackages() []string {
 
 // Up starts a cluster, after cleaning up what an earlier run left in the same directory. It fails if another
 // cluster is running there.
-func Up(ctx context.Context, options Options) (up *Cluster, err error) {
+func Up(ctx context.Context, options Options) (_ *Cluster, err error) {
 	if err := Missing(); err != nil {
 		return nil, err
 	}
-	c := &Cluster{Options: options, dir: options.Dir, began: time.Now()}
+	c := &Cluster{Options: options, dir: options.Dir, startedAt: time.Now()}
 	if c.binDir, err = c.buildComponents(ctx); err != nil {
 		return nil, err
 	}
@@ -125,7 +127,7 @@ func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 	}
 	c.cleanUp(ctx)
 	for _, dir := range []string{"pid", "log", "etcd"} {
-		if err := os.MkdirAll(filepath.Join(c.dir, dir), 0o755); err != nil { // the kubelet's pods read below it
+		if err := os.MkdirAll(filepath.Join(c.dir, dir), 0o755); err != nil { // pods read files below c.dir
 			return nil, fmt.Errorf("create the cluster directory: %w", err)
 		}
 	}
@@ -136,7 +138,7 @@ func Up(ctx context.Context, options Options) (up *Cluster, err error) {
 	}()
 	c.createCPUGroups()
 	for _, step := range []func(context.Context) error{
-		c.createBridge, c.serveImages, c.startControlPlane, c.startNode, c.createStorage,
+		c.createBridge, c.startRegistry, c.startControlPlane, c.startNode, c.createStorage,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
@@ -153,24 +155,24 @@ func (c *Cluster) lockDir() error {
 	if err != nil {
 		return fmt.Errorf("open the cluster's lock file: %w", err)
 	}
-	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil { // a descriptor is a small number
+	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return errors.Join(fmt.Errorf("a cluster is already running in %s; stop it first: %w", c.dir, err), f.Close())
 	}
-	c.lock = f
+	c.lockFile = f
 	return nil
 }
 
 // Down stops the cluster and reverts its changes to the host.
 func (c *Cluster) Down(ctx context.Context) error {
 	defer func() {
-		_ = os.Remove(c.lock.Name())
-		_ = c.lock.Close()
+		_ = os.Remove(c.lockFile.Name())
+		_ = c.lockFile.Close()
 	}()
 	c.cleanUp(ctx)
 	if c.registry != nil {
 		_ = c.registry.Close()
 	}
-	c.background.Wait()
+	c.goroutines.Wait()
 	c.logProgress("down")
 	if err := os.RemoveAll(c.dir); err != nil {
 		return fmt.Errorf("remove the cluster directory: %w", err)
@@ -178,14 +180,14 @@ func (c *Cluster) Down(ctx context.Context) error {
 	return nil
 }
 
-// Logs returns up to the given number of bytes from the end of each component's log.
-func (c *Cluster) Logs(bytes int) string {
+// LogTails returns the last maxBytesPerLog bytes of each component's log.
+func (c *Cluster) Logs /*→LogTails*/ (maxBytesPerLog int) string {
 	var b strings.Builder
 	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) // a missing directory has no logs
 	for _, entry := range entries {
 		raw, err := os.ReadFile(filepath.Join(c.dir, "log", entry.Name()))
 		if err == nil {
-			fmt.Fprintf(&b, "== %s\n%s\n", entry.Name(), raw[max(len(raw)-bytes, 0):])
+			fmt.Fprintf(&b, "== %s\n%s\n", entry.Name(), raw[max(len(raw)-maxBytesPerLog, 0):])
 		}
 	}
 	return b.String()
@@ -194,13 +196,14 @@ func (c *Cluster) Logs(bytes int) string {
 // createBridge creates the pod network. The API server, the registry and the kubelet listen on the bridge's
 // address.
 func (c *Cluster) createBridge(ctx context.Context) error {
-	_ = runCommand(ctx, "ip", "link", "del", bridge) // left by an earlier run
+	_ = runCommand(ctx, "ip", "link", "del", bridgeName) // left by an earlier run
 	for _, args := range [][]string{
-		{"ip", "link", "add", bridge, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridge},
-		{"ip", "link", "set", bridge, "up"},
-		// If dockerd is running, it drops forwarded packets by default.
-		{"iptables", "-I", "FORWARD", "-i", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
-		{"iptables", "-I", "FORWARD", "-o", bridge, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
+		{"ip", "link", "add", bridgeName, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridgeName},
+		{"ip", "link", "set", bridgeName, "up"},
+		// Accept the pods' traffic explicitly, because dockerd, if it is running, makes the host drop
+		// forwarded packets by default.
+		{"iptables", "-I", "FORWARD", "-i", bridgeName, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
+		{"iptables", "-I", "FORWARD", "-o", bridgeName, "-m", "comment", "--comment", "slimfaas-e2e", "-j", "ACCEPT"},
 	} {
 		if err := runCommand(ctx, args[0], args[1:]...); err != nil {
 			return err

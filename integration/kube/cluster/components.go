@@ -19,19 +19,21 @@ const (
 	kubernetesMinor   = "34"
 )
 
-// multiCallNames are the components in the kubeall binary, which selects one by the name it is invoked as.
-var multiCallNames = []string{
+// kubeallComponents are the components that are linked into a single binary, kubeall. Like BusyBox, it runs
+// the component whose name it was invoked by, so each component gets a symbolic link to it.
+var kubeallComponents = []string{
 	"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubelet", "kube-proxy",
 }
 
-// buildComponents builds the binaries that are not yet cached for these sources and returns their directory.
+// buildComponents builds the cluster's binaries, unless they are cached, and returns their directory. The
+// cache is keyed by a hash of the files in c.Source.
 func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 	sum, err := hashDir(c.Source)
 	if err != nil {
 		return "", fmt.Errorf("read the components' modules: %w", err)
 	}
 	cacheDir := filepath.Join(c.Cache, sum[:16])
-	if err := os.MkdirAll(cacheDir, 0o755); err != nil { // holds only public binaries
+	if err := os.MkdirAll(cacheDir, 0o755); err != nil { // nothing in the cache is secret
 		return "", fmt.Errorf("make the cache of components: %w", err)
 	}
 	tempDir, err := os.MkdirTemp(cacheDir, "build") // another cluster may be building concurrently
@@ -39,15 +41,16 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("create the build directory: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(tempDir) }()
-	version := "k8s.io/component-base/version"
+	versionPackage := "k8s.io/component-base/version"
 	for _, component := range []struct{ name, dir, pkg, ldflags string }{
 		{"pause", "pause", ".", "-s -w"},
 		{"dns", "dns", ".", "-s -w"},
 		{"kwok", "kwok", "sigs.k8s.io/kwok/cmd/kwok", "-s -w"},
 		{"kubeall", "kubeall", ".", strings.Join([]string{
-			"-s -w -X " + version + ".gitVersion=v" + kubernetesVersion, version + ".gitMajor=1",
-			version + ".gitMinor=" + kubernetesMinor,
-			version + ".gitTreeState=clean", version + ".gitCommit=goproxy", version + ".buildDate=1970-01-01T00:00:00Z",
+			"-s -w -X " + versionPackage + ".gitVersion=v" + kubernetesVersion, versionPackage + ".gitMajor=1",
+			versionPackage + ".gitMinor=" + kubernetesMinor,
+			versionPackage + ".gitTreeState=clean", versionPackage + ".gitCommit=goproxy",
+			versionPackage + ".buildDate=1970-01-01T00:00:00Z",
 		}, " -X ")},
 	} {
 		if component.name == "kwok" && !c.Kwok {
@@ -58,18 +61,18 @@ func (c *Cluster) buildComponents(ctx context.Context) (string, error) {
 			continue
 		}
 		c.logProgress("building %s (once; the cluster's own components take some minutes)", component.name)
-		build := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o",
+		buildCmd := exec.CommandContext(ctx, "go", "build", "-tags", "grpcnotrace", "-ldflags", component.ldflags, "-o",
 			filepath.Join(tempDir, component.name), component.pkg)
-		build.Dir = filepath.Join(c.Source, component.dir)
-		build.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod", "CGO_ENABLED=0")
-		if out, err := build.CombinedOutput(); err != nil {
+		buildCmd.Dir = filepath.Join(c.Source, component.dir)
+		buildCmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-buildvcs=false -mod=mod", "CGO_ENABLED=0")
+		if out, err := buildCmd.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("build %s: %w: %s", component.name, err, out)
 		}
 		if err := os.Rename(filepath.Join(tempDir, component.name), binary); err != nil {
 			return "", fmt.Errorf("move %s into the cache: %w", component.name, err)
 		}
 	}
-	for _, name := range multiCallNames {
+	for _, name := range kubeallComponents {
 		link := filepath.Join(cacheDir, name)
 		if _, err := os.Lstat(link); err != nil {
 			if err := os.Symlink("kubeall", link); err != nil && !errors.Is(err, os.ErrExist) {
@@ -89,8 +92,8 @@ func hashDir(dir string) (string, error) {
 		}
 		raw, err := os.ReadFile(path)
 		if err == nil {
-			relative, _ := filepath.Rel(dir, path)
-			fmt.Fprintf(sum, "%s %d\n", relative, len(raw))
+			relativePath, _ := filepath.Rel(dir, path)
+			fmt.Fprintf(sum, "%s %d\n", relativePath, len(raw))
 			sum.Write(raw)
 		}
 		return err

@@ -10,10 +10,12 @@ import (
 	"time"
 )
 
-// featureGates enables what later Kubernetes releases have by default. HPAScaleToZero is on from 1.37.
-const featureGates = "--feature-gates=HPAScaleToZero=true"
+// featureGatesFlag lets a HorizontalPodAutoscaler scale to zero replicas, which Kubernetes allows by default
+// from release 1.37.
+const featureGatesFlag = "--feature-gates=HPAScaleToZero=true"
 
-// startControlPlane starts etcd, the API server, the controllers, the scheduler and kwok.
+// startControlPlane starts etcd, the API server, kube-controller-manager (named "kcm" in logs and PID files),
+// the scheduler and, if requested, the node simulator kwok.
 func (c *Cluster) startControlPlane(ctx context.Context) error {
 	if err := c.writeCredentials(); err != nil {
 		return err
@@ -36,17 +38,18 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 	if !c.StockLimits {
 		rateLimitFlags = []string{"--kube-api-qps=1000", "--kube-api-burst=2000"}
 	}
-	controllers := append([]string{
+	controllerManagerFlags := append([]string{
 		"--kubeconfig=" + c.kubeconfigPath("kcm"), "--authentication-kubeconfig=" + c.kubeconfigPath("kcm"),
 		"--authorization-kubeconfig=" + c.kubeconfigPath("kcm"),
-		"--bind-address=127.0.0.1", "--use-service-account-credentials=true", featureGates,
+		"--bind-address=127.0.0.1", "--use-service-account-credentials=true", featureGatesFlag,
 		"--service-account-private-key-file=" + c.pkiPath("sa.key"),
 		"--root-ca-file=" + c.pkiPath("ca.crt"), "--leader-elect=false",
 	}, rateLimitFlags...)
 	if rateLimitFlags != nil {
-		controllers = append(controllers, "--concurrent-deployment-syncs=20", "--concurrent-replicaset-syncs=20")
+		controllerManagerFlags = append(controllerManagerFlags, "--concurrent-deployment-syncs=20",
+			"--concurrent-replicaset-syncs=20")
 	}
-	if err := c.startComponent("kcm", c.binaryPath("kube-controller-manager"), controllers...); err != nil {
+	if err := c.startComponent("kcm", c.binaryPath("kube-controller-manager"), controllerManagerFlags...); err != nil {
 		return err
 	}
 	if err := c.startComponent("scheduler", c.binaryPath("kube-scheduler"), append([]string{
@@ -70,12 +73,12 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		"--node-ip="+Address, "--cidr=10.250.0.0/16")
 }
 
-// StartAPIServer starts the API server, or restarts it after Stop, and waits until it is ready.
+// StartAPIServer starts the API server, or restarts it after StopComponent, and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	if err := c.startComponent("apiserver", c.binaryPath("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
 		"--bind-address="+Address, "--advertise-address="+Address, "--secure-port=6443",
 		"--service-cluster-ip-range="+serviceCIDR,
-		featureGates, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
+		featureGatesFlag, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
 		"--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
 		"--tls-cert-file="+c.pkiPath("apiserver.crt"), "--tls-private-key-file="+c.pkiPath("apiserver.key"),
 		"--kubelet-client-certificate="+c.pkiPath("kubelet-client.crt"),
@@ -93,9 +96,9 @@ func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	})
 }
 
-// Stop stops the named component, such as "apiserver" or "kubelet".
-func (c *Cluster) Stop(name string) {
-	if p, known := c.readPIDFiles()[name]; known {
+// StopComponent stops the named component, such as "apiserver" or "kubelet".
+func (c *Cluster) Stop /*→StopComponent*/ (name string) {
+	if p, found := c.readPIDFiles()[name]; found {
 		p.stop(10 * time.Second)
 	}
 }

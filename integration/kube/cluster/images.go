@@ -25,8 +25,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// serveImages starts the registry and pushes the pause image that pod sandboxes use.
-func (c *Cluster) serveImages(ctx context.Context) error {
+// startRegistry starts the registry and pushes the pause image that pod sandboxes use.
+func (c *Cluster) startRegistry(ctx context.Context) error {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", Registry)
 	if err != nil {
 		return fmt.Errorf("serve the registry: %w", err)
@@ -34,16 +34,16 @@ func (c *Cluster) serveImages(ctx context.Context) error {
 	c.registry = &http.Server{
 		Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0))), ReadHeaderTimeout: 10 * time.Second,
 	}
-	c.background.Go(func() { _ = c.registry.Serve(listener) })
+	c.goroutines.Go(func() { _ = c.registry.Serve(listener) })
 	return Push(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
 }
 
-// Push builds a FROM scratch image around one static binary and pushes it to the registry. The entrypoint is
+// PushImage builds a FROM scratch image around one static binary and pushes it to the registry. The entrypoint is
 // named after the image, such as /edge for slimfaas/edge:dev, and runs as the unprivileged user 65532. env
 // holds NAME=value pairs.
-func Push(ctx context.Context, imageName, binary string, env ...string) error {
-	program, _, _ := strings.Cut(path.Base(imageName), ":")
-	image, err := buildImage(binary, program, env)
+func Push /*→PushImage*/ (ctx context.Context, imageName, binaryPath string, env ...string) error {
+	entrypointName, _, _ := strings.Cut(path.Base(imageName), ":")
+	image, err := buildImage(binaryPath, entrypointName, env)
 	if err != nil {
 		return fmt.Errorf("make the image %s: %w", imageName, err)
 	}
@@ -57,42 +57,44 @@ func Push(ctx context.Context, imageName, binary string, env ...string) error {
 	return nil
 }
 
-func buildImage(binary, program string, env []string) (v1.Image, error) {
-	raw, err := os.ReadFile(binary)
+func buildImage(binaryPath, entrypointName string, env []string) (v1.Image, error) {
+	raw, err := os.ReadFile(binaryPath)
 	if err != nil {
 		return nil, err
 	}
-	var files bytes.Buffer
-	archive := tar.NewWriter(&files)
-	const owner = 65532
+	var layerTar bytes.Buffer
+	tarWriter := tar.NewWriter(&layerTar)
+	const nonRootID = 65532
 	for _, header := range []tar.Header{
-		{Typeflag: tar.TypeReg, Name: program, Mode: 0o755, Size: int64(len(raw))},
+		{Typeflag: tar.TypeReg, Name: entrypointName, Mode: 0o755, Size: int64(len(raw))},
 		{Typeflag: tar.TypeDir, Name: "tmp/", Mode: 0o1777},
-		{Typeflag: tar.TypeDir, Name: "data/", Mode: 0o700, Uid: owner, Gid: owner},
+		{Typeflag: tar.TypeDir, Name: "data/", Mode: 0o700, Uid: nonRootID, Gid: nonRootID},
 	} {
-		if err := archive.WriteHeader(&header); err != nil {
+		if err := tarWriter.WriteHeader(&header); err != nil {
 			return nil, err
 		}
 		if header.Typeflag == tar.TypeReg {
-			if _, err := archive.Write(raw); err != nil {
+			if _, err := tarWriter.Write(raw); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if err := archive.Close(); err != nil {
+	if err := tarWriter.Close(); err != nil {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
-		return io.NopCloser(bytes.NewReader(files.Bytes())), nil
+		return io.NopCloser(bytes.NewReader(layerTar.Bytes())), nil
 	},
-		tarball.WithCompressionLevel(gzip.BestSpeed)) // the image never leaves this machine
+		tarball.WithCompressionLevel(gzip.BestSpeed)) // size does not matter for a local registry
 	if err != nil {
 		return nil, err
 	}
-	config := v1.Config{Entrypoint: []string{"/" + program}, User: "65532:65532", WorkingDir: "/", Env: env}
-	bare, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{Architecture: runtime.GOARCH, OS: "linux", Config: config})
+	config := v1.Config{Entrypoint: []string{"/" + entrypointName}, User: "65532:65532", WorkingDir: "/", Env: env}
+	imageWithoutLayers, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
+		Architecture: runtime.GOARCH, OS: "linux", Config: config,
+	})
 	if err != nil {
 		return nil, err
 	}
-	return mutate.AppendLayers(bare, layer)
+	return mutate.AppendLayers(imageWithoutLayers, layer)
 }

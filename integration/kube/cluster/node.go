@@ -14,17 +14,17 @@ func (c *Cluster) containerdSocket() string { return filepath.Join(c.dir, "conta
 
 // startNode starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
 func (c *Cluster) startNode(ctx context.Context) error {
-	mirror := fmt.Sprintf(
+	mirrorConfig := fmt.Sprintf(
 		"server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", Registry)
 	files := map[string]string{
 		"cni/10-bridge.conflist": fmt.Sprintf(`{"cniVersion":"0.4.0","name":"%[1]s","plugins":[
  {"type":"bridge","bridge":"%[1]s","isGateway":true,"ipMasq":false,"hairpinMode":true,
   "ipam":{"type":"host-local","ranges":[[{"subnet":"%[2]s","rangeStart":"10.244.0.10"}]],"routes":[{"dst":"0.0.0.0/0"}],"dataDir":"%[3]s/cni-data"}}]}
-`, bridge, podCIDR, c.dir),
-		// Our registry mirrors Docker Hub and ghcr.io, so pull policies, tags and pull failures behave as in
-		// production.
-		"certs.d/docker.io/hosts.toml": mirror,
-		"certs.d/ghcr.io/hosts.toml":   mirror,
+`, bridgeName, podCIDR, c.dir),
+		// containerd uses the cluster's registry in place of Docker Hub and ghcr.io. Images are therefore
+		// really pulled, and pull policies, tags and pull failures behave as in production.
+		"certs.d/docker.io/hosts.toml": mirrorConfig,
+		"certs.d/ghcr.io/hosts.toml":   mirrorConfig,
 		"containerd/config.toml": fmt.Sprintf(`version = 2
 root = "%[1]s/containerd/root"
 state = "%[1]s/containerd/state"
@@ -140,7 +140,7 @@ nodePortAddresses: ["%[2]s/32"]
 	})
 }
 
-// StartKubelet starts the kubelet, or restarts it after Stop.
+// StartKubelet starts the kubelet, or restarts it after StopComponent.
 func (c *Cluster) StartKubelet() error {
 	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"),
 		"--kubeconfig="+c.kubeconfigPath("kubelet"),
@@ -148,8 +148,8 @@ func (c *Cluster) StartKubelet() error {
 		"--hostname-override="+nodeName, "--node-ip="+Address)
 }
 
-// sysctls lists the kernel settings that the kubelet changes. Down restores them.
-var sysctls = []string{
+// kubeletSysctls lists the kernel settings that the kubelet changes. Down restores them.
+var kubeletSysctls = []string{
 	"vm.overcommit_memory", "vm.panic_on_oom", "kernel.panic", "kernel.panic_on_oops", "kernel.keys.root_maxkeys",
 	"kernel.keys.root_maxbytes",
 }
@@ -158,9 +158,10 @@ func sysctlFile(key string) string {
 	return filepath.Join("/proc/sys", strings.ReplaceAll(key, ".", "/"))
 }
 
+// saveSysctls writes the current values of kubeletSysctls to a file, from which Down restores them.
 func (c *Cluster) saveSysctls() {
 	var saved strings.Builder
-	for _, key := range sysctls {
+	for _, key := range kubeletSysctls {
 		if value, err := os.ReadFile(sysctlFile(key)); err == nil {
 			fmt.Fprintf(&saved, "%s=%s\n", key, strings.TrimSpace(string(value)))
 		}

@@ -32,49 +32,52 @@ func newCertAuthority(dir string) (*certAuthority, error) {
 		NotAfter: time.Now().Add(30 * 24 * time.Hour),
 		IsCA:     true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
 	}
-	raw, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, &key.PublicKey, key)
 	if err != nil {
 		return nil, fmt.Errorf("create the CA certificate: %w", err)
 	}
 	a := &certAuthority{dir: dir, key: key}
-	if a.cert, err = x509.ParseCertificate(raw); err != nil {
+	if a.cert, err = x509.ParseCertificate(der); err != nil {
 		return nil, fmt.Errorf("parse the CA certificate: %w", err)
 	}
-	return a, writePEM(filepath.Join(dir, "ca.crt"), "CERTIFICATE", raw)
+	return a, writePEM(filepath.Join(dir, "ca.crt"), "CERTIFICATE", der)
 }
 
-// issueCertificate writes name.crt and name.key.
-func (a *certAuthority) issueCertificate(name string, subject pkix.Name, names []string, addresses ...net.IP) error {
+// issueCertificate creates a key and a certificate for both server and client use, and writes them to
+// baseName.key and baseName.crt in the CA's directory.
+func (a *certAuthority) issueCertificate(
+	baseName string, subject pkix.Name, dnsNames []string, ipAddresses ...net.IP,
+) error {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return fmt.Errorf("make the certificate %s: %w", name, err)
+		return fmt.Errorf("make the certificate %s: %w", baseName, err)
 	}
 	serial, _ := rand.Int(rand.Reader, big.NewInt(1<<62))
-	raw, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
-		SerialNumber: serial, Subject: subject, NotBefore: a.cert.NotBefore, NotAfter: a.cert.NotAfter, DNSNames: names,
-		IPAddresses: addresses,
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{
+		SerialNumber: serial, Subject: subject, NotBefore: a.cert.NotBefore, NotAfter: a.cert.NotAfter, DNSNames: dnsNames,
+		IPAddresses: ipAddresses,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}, a.cert, &key.PublicKey, a.key)
 	if err != nil {
-		return fmt.Errorf("make the certificate %s: %w", name, err)
+		return fmt.Errorf("make the certificate %s: %w", baseName, err)
 	}
-	if err := writePEM(filepath.Join(a.dir, name+".crt"), "CERTIFICATE", raw); err != nil {
+	if err := writePEM(filepath.Join(a.dir, baseName+".crt"), "CERTIFICATE", der); err != nil {
 		return err
 	}
-	return writeKey(filepath.Join(a.dir, name+".key"), key)
+	return writeKey(filepath.Join(a.dir, baseName+".key"), key)
 }
 
 func writeKey(path string, key *ecdsa.PrivateKey) error {
-	raw, err := x509.MarshalECPrivateKey(key)
+	der, err := x509.MarshalECPrivateKey(key)
 	if err != nil {
 		return fmt.Errorf("encode the key %s: %w", path, err)
 	}
-	return writePEM(path, "EC PRIVATE KEY", raw)
+	return writePEM(path, "EC PRIVATE KEY", der)
 }
 
-func writePEM(path, kind string, raw []byte) error {
-	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: raw}), 0o600)
+func writePEM(path, blockType string, der []byte) error {
+	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: blockType, Bytes: der}), 0o600)
 }
 
 // writeCredentials creates all certificates, the service account signing key, and a token and kubeconfig for
@@ -88,11 +91,11 @@ func (c *Cluster) writeCredentials() error {
 	if err != nil {
 		return err
 	}
-	hostIP, service := net.ParseIP(Address), net.ParseIP(serviceAddress)
+	hostIP, serviceIP := net.ParseIP(Address), net.ParseIP(apiServerServiceIP)
 	if err := ca.issueCertificate("apiserver", pkix.Name{CommonName: "kube-apiserver"},
 		[]string{
 			"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
-		}, net.IPv4(127, 0, 0, 1), hostIP, service); err != nil {
+		}, net.IPv4(127, 0, 0, 1), hostIP, serviceIP); err != nil {
 		return err
 	}
 	if err := ca.issueCertificate("kubelet-client",
@@ -108,17 +111,17 @@ func (c *Cluster) writeCredentials() error {
 	if err != nil {
 		return fmt.Errorf("make the key of service accounts: %w", err)
 	}
-	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
+	publicKeyDER, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
 	if err != nil {
 		return fmt.Errorf("encode the key of service accounts: %w", err)
 	}
-	if err := writePEM(filepath.Join(dir, "sa.pub"), "PUBLIC KEY", public); err != nil {
+	if err := writePEM(filepath.Join(dir, "sa.pub"), "PUBLIC KEY", publicKeyDER); err != nil {
 		return err
 	}
 	if err := writeKey(filepath.Join(dir, "sa.key"), key); err != nil {
 		return err
 	}
-	var tokens []byte
+	var tokensCSV []byte
 	for name, userAndGroup := range map[string][2]string{
 		"admin": {"kubernetes-admin", "system:masters"}, "kcm": {"system:kube-controller-manager", ""},
 		"scheduler": {"system:kube-scheduler", ""},
@@ -126,17 +129,17 @@ func (c *Cluster) writeCredentials() error {
 		"kwok": {"kwok", "system:masters"},
 	} {
 		token := rand.Text()
-		tokens = fmt.Appendf(tokens, "%s,%s,%s,%q\n", token, userAndGroup[0], name, userAndGroup[1])
-		config := fmt.Sprintf(`apiVersion: v1
+		tokensCSV = fmt.Appendf(tokensCSV, "%s,%s,%s,%q\n", token, userAndGroup[0], name, userAndGroup[1])
+		kubeconfig := fmt.Sprintf(`apiVersion: v1
 kind: Config
 clusters: [{name: k, cluster: {server: "https://%s:6443", certificate-authority: %s/ca.crt}}]
 users: [{name: u, user: {token: %s}}]
 contexts: [{name: c, context: {cluster: k, user: u}}]
 current-context: c
 `, Address, dir, token)
-		if err := os.WriteFile(c.kubeconfigPath(name), []byte(config), 0o600); err != nil {
+		if err := os.WriteFile(c.kubeconfigPath(name), []byte(kubeconfig), 0o600); err != nil {
 			return fmt.Errorf("write the kubeconfig of %s: %w", name, err)
 		}
 	}
-	return os.WriteFile(filepath.Join(dir, "tokens.csv"), tokens, 0o600)
+	return os.WriteFile(filepath.Join(dir, "tokens.csv"), tokensCSV, 0o600)
 }

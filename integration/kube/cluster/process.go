@@ -24,37 +24,37 @@ type process struct {
 
 func (c *Cluster) pidFile(name string) string { return filepath.Join(c.dir, "pid", name) }
 
-// startComponent starts a component in a new session, with its output going to a log file.
+// startComponent starts a component in a new Unix session (setsid), with its output going to a log file.
 func (c *Cluster) startComponent(name, binary string, args ...string) error {
-	log, err := os.OpenFile(c.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	logFile, err := os.OpenFile(c.logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	defer log.Close() // the child has its own descriptor
+	defer logFile.Close() // the child has its own descriptor
 	cmd := exec.Command(binary, args...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.Env = append(os.Environ(), "PATH="+c.binDir+":"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	c.moveToCgroup(cmd.Process.Pid, cgroupForComponent(name))
-	p := process{name: name, pid: cmd.Process.Pid, startTicks: startTime(cmd.Process.Pid)}
-	c.background.Go(func() { _ = cmd.Wait() })
+	p := process{name: name, pid: cmd.Process.Pid, startTicks: processStartTicks(cmd.Process.Pid)}
+	c.goroutines.Go(func() { _ = cmd.Wait() })
 	c.mu.Lock()
-	c.running = append(c.running, p)
+	c.startedProcesses = append(c.startedProcesses, p)
 	c.mu.Unlock()
 	return os.WriteFile(c.pidFile(name), fmt.Appendf(nil, "%d %d\n", p.pid, p.startTicks), 0o600)
 }
 
-// startTime returns a process's start time in clock ticks, or 0 if it does not exist or is a zombie.
-func startTime(pid int) uint64 {
+// processStartTicks returns a process's start time in clock ticks, or 0 if it does not exist or is a zombie.
+func processStartTicks(pid int) uint64 {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
-	_, rest, _ := strings.Cut(string(raw), ") ")
-	fields := strings.Fields(rest)
+	_, afterCommandName, _ := strings.Cut(string(raw), ") ")
+	fields := strings.Fields(afterCommandName)
 	if len(fields) < 20 || fields[0] == "Z" {
 		return 0
 	}
@@ -62,13 +62,13 @@ func startTime(pid int) uint64 {
 	return n
 }
 
-func (p process) isAlive() bool { return p.startTicks != 0 && startTime(p.pid) == p.startTicks }
+func (p process) isAlive() bool { return p.startTicks != 0 && processStartTicks(p.pid) == p.startTicks }
 
 // PID returns the process ID of the named component, or 0 if it is not running.
 func (c *Cluster) PID(name string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, p := range slices.Backward(c.running) {
+	for _, p := range slices.Backward(c.startedProcesses) {
 		if p.name == name && p.isAlive() {
 			return p.pid
 		}
@@ -81,7 +81,7 @@ func (p process) stop(timeout time.Duration) {
 	if !p.isAlive() {
 		return
 	}
-	_ = syscall.Kill(p.pid, syscall.SIGCONT) // a test may have frozen it
+	_ = syscall.Kill(p.pid, syscall.SIGCONT) // a test may have paused it with SIGSTOP
 	_ = syscall.Kill(p.pid, syscall.SIGTERM)
 	if !Poll(timeout, func() bool { return !p.isAlive() }) {
 		_ = syscall.Kill(p.pid, syscall.SIGKILL)
@@ -91,7 +91,7 @@ func (p process) stop(timeout time.Duration) {
 
 // readPIDFiles returns the processes recorded by this or an earlier run, by component name.
 func (c *Cluster) readPIDFiles() map[string]process {
-	all := map[string]process{}
+	processes := map[string]process{}
 	entries, _ := os.ReadDir(filepath.Join(c.dir, "pid")) // a missing directory has no PID files
 	for _, entry := range entries {
 		raw, err := os.ReadFile(c.pidFile(entry.Name()))
@@ -100,17 +100,17 @@ func (c *Cluster) readPIDFiles() map[string]process {
 		}
 		p := process{name: entry.Name()}
 		if n, _ := fmt.Sscan(string(raw), &p.pid, &p.startTicks); n == 2 {
-			all[entry.Name()] = p
+			processes[entry.Name()] = p
 		}
 	}
-	return all
+	return processes
 }
 
-// Poll calls holds every 20 ms until it returns true, and reports whether that happened within timeout. The
-// interval is fixed because some tests measure latencies by polling.
-func Poll(timeout time.Duration, holds func() bool) bool {
+// Poll calls condition every 20 ms until it returns true, and reports whether that happened within timeout.
+// It does not back off, because some tests measure a latency by how long Poll takes.
+func Poll(timeout time.Duration, condition func() bool) bool {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(20 * time.Millisecond) {
-		if holds() {
+		if condition() {
 			return true
 		}
 		if time.Now().After(deadline) {
@@ -121,20 +121,20 @@ func Poll(timeout time.Duration, holds func() bool) bool {
 
 // waitFor retries check until it succeeds. After timeout it returns the last error.
 func (c *Cluster) waitFor(
-	ctx context.Context, timeout time.Duration, what string, check func(ctx context.Context) error,
+	ctx context.Context, timeout time.Duration, description string, check func(ctx context.Context) error,
 ) error {
-	began := time.Now()
-	var last error
+	waitStartedAt := time.Now()
+	var lastErr error
 	ok := Poll(timeout, func() bool {
 		attemptCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		last = check(attemptCtx)
-		return last == nil || ctx.Err() != nil
+		lastErr = check(attemptCtx)
+		return lastErr == nil || ctx.Err() != nil
 	})
 	if !ok || ctx.Err() != nil {
-		return fmt.Errorf("wait %v for %s: %w", timeout, what, errors.Join(last, ctx.Err()))
+		return fmt.Errorf("wait %v for %s: %w", timeout, description, errors.Join(lastErr, ctx.Err()))
 	}
-	c.logProgress("%s after %v", what, time.Since(began).Round(10*time.Millisecond))
+	c.logProgress("%s after %v", description, time.Since(waitStartedAt).Round(10*time.Millisecond))
 	return nil
 }
 

@@ -12,8 +12,9 @@ import (
 // volumeCount is the number of PersistentVolumes available to tests.
 const volumeCount = 40
 
-// createStorage creates a default StorageClass and a pool of local volumes. hostPath volumes ignore fsGroup,
-// so the non-root queue could not write to them.
+// createStorage creates a default StorageClass and a pool of PersistentVolumes. They have the type "local"
+// rather than "hostPath", because Kubernetes does not apply a pod's fsGroup to hostPath volumes, and the
+// SlimFaas queue, which does not run as root, could not write to them.
 func (c *Cluster) createStorage(ctx context.Context) error {
 	var manifest strings.Builder
 	manifest.WriteString(`apiVersion: storage.k8s.io/v1
@@ -40,9 +41,9 @@ spec:
   nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [%s]}]}]}}
 `, i, dir, nodeName)
 	}
-	apply := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "create", "-f", "-")
-	apply.Stdin = strings.NewReader(manifest.String())
-	if out, err := apply.CombinedOutput(); err != nil {
+	createCmd := exec.CommandContext(ctx, "kubectl", "--kubeconfig", c.Kubeconfig(), "create", "-f", "-")
+	createCmd.Stdin = strings.NewReader(manifest.String())
+	if out, err := createCmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("make the volumes: %w: %s", err, out)
 	}
 	return nil

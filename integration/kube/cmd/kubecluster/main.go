@@ -25,34 +25,35 @@ func main() {
 	if err := run(ctx); err != nil {
 		stop()
 		fmt.Fprintln(os.Stderr, "kubecluster:", err)
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
-			os.Exit(exit.ExitCode())
+		var exitErr *exec.ExitError
+		if errors.As(err, &exitErr) {
+			os.Exit(exitErr.ExitCode())
 		}
 		os.Exit(1)
 	}
 }
 
 func run(ctx context.Context) (err error) {
-	cache, err := os.UserCacheDir()
+	userCacheDir, err := os.UserCacheDir()
 	if err != nil {
 		return fmt.Errorf("find the cache: %w", err)
 	}
 	options := cluster.Options{Progress: os.Stderr}
 	flag.StringVar(&options.Dir, "dir", filepath.Join(os.TempDir(), "slimfaas-e2e"),
 		"directory of the run; one cluster at a time")
-	flag.StringVar(&options.Cache, "cache", filepath.Join(cache, "slimfaas-e2e"), "directory of the built components")
+	flag.StringVar(&options.Cache, "cache", filepath.Join(userCacheDir, "slimfaas-e2e"),
+		"directory of the built components")
 	flag.StringVar(&options.Source, "components", "components", "directory of the components' modules")
 	flag.BoolVar(&options.Kwok, "kwok", false, "simulate nodes")
 	flag.BoolVar(&options.StockLimits, "stock-limits", false, "leave the controllers' 20 requests a second")
-	logs := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
-	var images []string
+	logTailBytes := flag.Int("logs", 0, "bytes of each part's log to print when the command fails")
+	var imageSpecs []string
 	flag.Func("image", "name=binary[,VARIABLE=value]…: an image FROM scratch for the registry, repeated",
-		func(s string) error { images = append(images, s); return nil })
-	missing := flag.Bool("missing", false,
+		func(s string) error { imageSpecs = append(imageSpecs, s); return nil })
+	listMissingPackages := flag.Bool("missing", false,
 		"print the Debian packages that this machine lacks, say how to install them, and end")
 	flag.Parse()
-	if *missing {
+	if *listMissingPackages {
 		if packages := cluster.MissingPackages(); len(packages) > 0 {
 			fmt.Println(strings.Join(packages, " "))
 		}
@@ -66,21 +67,21 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Down(context.WithoutCancel(ctx))) }()
-	for _, image := range images {
-		parts := strings.Split(image, ",")
+	for _, imageSpec := range imageSpecs {
+		parts := strings.Split(imageSpec, ",")
 		name, binary, _ := strings.Cut(parts[0], "=")
 		if err := cluster.Push(ctx, name, binary, parts[1:]...); err != nil {
 			return err
 		}
 	}
-	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...) // running the user's command is the purpose
+	command := exec.CommandContext(ctx, flag.Arg(0), flag.Args()[1:]...)
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.Env = append(os.Environ(), "KUBECONFIG="+c.Kubeconfig(), "KUBECONFIG_E2E="+c.Kubeconfig(),
 		"E2E_CLUSTER_DIR="+options.Dir)
 	if err := command.Run(); err != nil {
-		if *logs > 0 {
-			fmt.Fprintln(os.Stderr, c.Logs(*logs))
+		if *logTailBytes > 0 {
+			fmt.Fprintln(os.Stderr, c.Logs(*logTailBytes))
 		}
 		return fmt.Errorf("%s: %w", flag.Arg(0), err)
 	}
