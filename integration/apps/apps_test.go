@@ -60,7 +60,7 @@ func copyExample(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	examples := "../../docs/examples"
-	ignored, err := os.ReadFile(filepath.Join(examples, ".gitignore")) // skip files left by running the example
+	gitignore, err := os.ReadFile(filepath.Join(examples, ".gitignore")) // skip files left by running the example
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,13 +69,13 @@ func copyExample(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if slices.ContainsFunc(strings.Fields(string(ignored)), func(pattern string) bool {
+		if slices.ContainsFunc(strings.Fields(string(gitignore)), func(pattern string) bool {
 			matched, _ := filepath.Match(pattern, file.Name())
 			return matched
 		}) {
 			continue
 		}
-		run(t, dir, "cp", "-R", filepath.Join(absPath(t, examples), name, file.Name()), ".")
+		runCommand(t, dir, "cp", "-R", filepath.Join(absPath(t, examples), name, file.Name()), ".")
 	}
 	return dir
 }
@@ -95,8 +95,8 @@ func fileExists(path string) bool {
 	return err == nil
 }
 
-// run runs a command in dir and returns its output. It fails the test if the command fails.
-func run(t *testing.T, dir string, command ...string) string {
+// runCommand runs a command in dir and returns its output. It fails the test if the command fails.
+func runCommand(t *testing.T, dir string, command ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -139,8 +139,9 @@ type exampleApp struct {
 func startExample(t *testing.T, dir string, idleSeconds map[string]int) *exampleApp {
 	t.Helper()
 	var overlay strings.Builder
-	for f, seconds := range idleSeconds {
-		fmt.Fprintf(&overlay, "  %s: {annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"%d\"}}\n", f, seconds)
+	for function, seconds := range idleSeconds {
+		fmt.Fprintf(&overlay, "  %s: {annotations: {SlimFaas/TimeoutSecondBeforeSetReplicasMin: \"%d\"}}\n",
+			function, seconds)
 	}
 	c := cluster.Start(t, cluster.Options{
 		Queues: 1, Before: []string{filepath.Join(dir, "slimfaas.local.yaml")}, Functions: overlay.String(),
@@ -156,9 +157,9 @@ func startExample(t *testing.T, dir string, idleSeconds map[string]int) *example
 func (a *exampleApp) waitUntilAsleep(functions ...string) {
 	a.t.Helper()
 	a.Eventually(90*time.Second, strings.Join(functions, " and ")+" sleep", func() error {
-		for _, f := range functions {
-			if n := a.Replicas(f); n > 0 {
-				return fmt.Errorf("%s has %d replicas", f, n)
+		for _, function := range functions {
+			if n := a.Replicas(function); n > 0 {
+				return fmt.Errorf("%s has %d replicas", function, n)
 			}
 		}
 		return nil
@@ -180,11 +181,11 @@ var loopbackTransport = &http.Transport{DialContext: func(
 }}
 
 // expectContains fails the test unless text contains every string in want.
-func expectContains(t *testing.T, what, text string, want ...string) {
+func expectContains(t *testing.T, description, text string, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		if !strings.Contains(text, w) {
-			t.Errorf("%s lacks %q:\n%s", what, w, text)
+			t.Errorf("%s lacks %q:\n%s", description, w, text)
 		}
 	}
 }

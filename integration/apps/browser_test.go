@@ -59,15 +59,15 @@ func openBrowser(t *testing.T) *browser {
 // pageTimeout is long because the WordPress editor loads a hundred scripts.
 const pageTimeout = 2 * time.Minute
 
-// runActions runs steps in order. what describes them in a failure message.
-func (b *browser) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
+// runActions runs steps in order. description identifies them in a failure message.
+func (b *browser) runActions(description string, steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
 	for _, step := range steps {
 		ctx, cancel := context.WithTimeout(b.ctx, pageTimeout)
 		err := chromedp.Do(ctx, step)
 		cancel()
 		if err != nil {
-			b.t.Fatalf("%s: %v\n%s", what, err, b.describePage())
+			b.t.Fatalf("%s: %v\n%s", description, err, b.describePage())
 		}
 	}
 }
@@ -116,8 +116,8 @@ func (b *browser) waitForText(selector, want string) {
 func (b *browser) waitForJS(expression string) {
 	b.t.Helper()
 	err := cluster.Poll(b.ctx, pageTimeout, func() error {
-		holds, err := evaluate[bool](b, expression)
-		if err == nil && !holds {
+		isTrue, err := evaluate[bool](b, expression)
+		if err == nil && !isTrue {
 			err = errors.New("it is false")
 		}
 		return err

@@ -17,27 +17,28 @@ func TestCalDAVServer(t *testing.T) {
 	}
 	requireLocalhostSubdomains(t)
 	dir := copyExample(t, "caldav")
-	client := absPath(t, "testdata/caldav-client.py")
-	a := startExample(t, dir, map[string]int{"calendar": 5, "calendars": 5})
+	clientScript := absPath(t, "testdata/caldav-client.py")
+	app := startExample(t, dir, map[string]int{"calendar": 5, "calendars": 5})
 	for _, c := range []struct{ name, function, baseURL string }{
-		{"on its own host name", "calendar", a.urlFor("calendar.localhost", "/")},
-		{"under a path", "calendars", a.urlFor("127.0.0.1", "/function/calendars/")},
+		{"on its own host name", "calendar", app.urlFor("calendar.localhost", "/")},
+		{"under a path", "calendars", app.urlFor("127.0.0.1", "/function/calendars/")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a.waitUntilAsleep(c.function)
+			app.waitUntilAsleep(c.function)
 			if err := os.RemoveAll(filepath.Join(dir, "collections")); err != nil { // both functions serve this directory
 				t.Fatal(err)
 			}
-			expectContains(t, "the library", run(t, dir, "/usr/bin/python3", client, c.baseURL), "all as it should be")
-			a.waitUntilAsleep(c.function)
+			expectContains(t, "the library", runCommand(t, dir, "/usr/bin/python3", clientScript, c.baseURL),
+				"all as it should be")
+			app.waitUntilAsleep(c.function)
 			checkVdirsyncer(t, dir, c.function, c.baseURL)
-			a.waitUntilAsleep(c.function)
+			app.waitUntilAsleep(c.function)
 			checkCadaver(t, dir, c.baseURL)
 		})
 	}
 	t.Run("in a browser", func(t *testing.T) {
 		b := openBrowser(t)
-		b.navigate(a.urlFor("calendar.localhost", "/"))
+		b.navigate(app.urlFor("calendar.localhost", "/"))
 		b.fillField("#loginscene input[data-name=user]", "ada")
 		b.fillField("#loginscene input[data-name=password]", "engine")
 		b.click("#loginscene button")
@@ -48,7 +49,7 @@ func TestCalDAVServer(t *testing.T) {
 // checkVdirsyncer downloads the event that the library created and uploads a new one.
 func checkVdirsyncer(t *testing.T, dir, function, baseURL string) {
 	t.Helper()
-	local := function + "-local"
+	localDir := function + "-local"
 	writeFile(t, dir, "vdirsyncer.conf", fmt.Appendf(nil, `[general]
 status_path = "%[1]s/%[2]s-status/"
 
@@ -67,15 +68,15 @@ type = "caldav"
 url = "%[3]s"
 username = "ada"
 password = "engine"
-`, dir, local, baseURL))
-	run(t, dir, "sh", "-c", "yes | vdirsyncer -c vdirsyncer.conf discover")
-	run(t, dir, "vdirsyncer", "-c", "vdirsyncer.conf", "sync")
-	events, err := filepath.Glob(filepath.Join(dir, local, "work", "*.ics"))
+`, dir, localDir, baseURL))
+	runCommand(t, dir, "sh", "-c", "yes | vdirsyncer -c vdirsyncer.conf discover")
+	runCommand(t, dir, "vdirsyncer", "-c", "vdirsyncer.conf", "sync")
+	events, err := filepath.Glob(filepath.Join(dir, localDir, "work", "*.ics"))
 	if err != nil || len(events) != 1 {
 		t.Fatalf("%d events came here (%v), want the one that the library left", len(events), err)
 	}
-	writeFile(t, dir, local+"/work/mine.ics", []byte(sampleEvent))
-	run(t, dir, "vdirsyncer", "-c", "vdirsyncer.conf", "sync")
+	writeFile(t, dir, localDir+"/work/mine.ics", []byte(sampleEvent))
+	runCommand(t, dir, "vdirsyncer", "-c", "vdirsyncer.conf", "sync")
 	events, err = filepath.Glob(filepath.Join(dir, "collections", "collection-root", "ada", "work", "*.ics"))
 	if err != nil || len(events) != 2 {
 		t.Errorf("%d events are there (%v), want the library's and ours", len(events), err)
@@ -94,13 +95,13 @@ func checkCadaver(t *testing.T, dir, baseURL string) {
 	writeFile(t, dir, "hand.ics", []byte(strings.ReplaceAll(sampleEvent, "UID:mine", "UID:hand")))
 	writeFile(t, dir, "cadaverrc",
 		[]byte("put hand.ics\nmove hand.ics moved.ics\nls\nget moved.ics back.ics\ndelete moved.ics\n"))
-	out := run(t, dir, "sh", "-c", "echo quit | cadaver --rcfile=cadaverrc "+baseURL+"ada/work/")
+	out := runCommand(t, dir, "sh", "-c", "echo quit | cadaver --rcfile=cadaverrc "+baseURL+"ada/work/")
 	if strings.Contains(out, "failed") {
 		t.Errorf("cadaver reported a failure:\n%s", out)
 	}
-	back, err := os.ReadFile(filepath.Join(dir, "back.ics")) // the server reorders the lines
+	downloaded, err := os.ReadFile(filepath.Join(dir, "back.ics")) // the server reorders the lines
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectContains(t, "the event that came back", string(back), "SUMMARY:Mine")
+	expectContains(t, "the event that came back", string(downloaded), "SUMMARY:Mine")
 }

@@ -22,16 +22,16 @@ func newCookieClient(t *testing.T) *http.Client {
 }
 
 // fetchBody sends a request and returns the response body. It fails the test on a status of 300 or above.
-func fetchBody(t *testing.T, c *http.Client, method, address, body string, header ...string) string {
+func fetchBody(t *testing.T, c *http.Client, method, address, body string, headerPairs ...string) string {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i := 0; i < len(header); i += 2 {
-		req.Header.Set(header[i], header[i+1])
+	for i := 0; i < len(headerPairs); i += 2 {
+		req.Header.Set(headerPairs[i], headerPairs[i+1])
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	res, err := c.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -42,9 +42,9 @@ func fetchBody(t *testing.T, c *http.Client, method, address, body string, heade
 		t.Fatal(err)
 	}
 	if res.StatusCode >= http.StatusMultipleChoices {
-		t.Fatalf("%s %s returned %d after %v: %s", method, address, res.StatusCode, time.Since(began), respBody)
+		t.Fatalf("%s %s returned %d after %v: %s", method, address, res.StatusCode, time.Since(startedAt), respBody)
 	}
-	t.Logf("%s %s: %d after %v", method, address, res.StatusCode, time.Since(began).Round(time.Millisecond))
+	t.Logf("%s %s: %d after %v", method, address, res.StatusCode, time.Since(startedAt).Round(time.Millisecond))
 	return string(respBody)
 }
 
@@ -52,17 +52,17 @@ func fetchBody(t *testing.T, c *http.Client, method, address, body string, heade
 func TestNodeRED(t *testing.T) {
 	requirePrograms(t, "npm")
 	dir := copyExample(t, "node-red")
-	run(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
-	a := startExample(t, dir, map[string]int{"nodered": 5})
+	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
+	app := startExample(t, dir, map[string]int{"nodered": 5})
 	c := newCookieClient(t)
-	expectContains(t, "the editor", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/"), ""), "Node-RED")
-	fetchBody(t, c, http.MethodPost, a.urlFor("nodered.localhost", "/flows"), `[
+	expectContains(t, "the editor", fetchBody(t, c, http.MethodGet, app.urlFor("nodered.localhost", "/"), ""), "Node-RED")
+	fetchBody(t, c, http.MethodPost, app.urlFor("nodered.localhost", "/flows"), `[
 		{"id": "tab", "type": "tab", "label": "Hello"},
 		{"id": "in", "z": "tab", "type": "http in", "url": "/hello", "method": "get", "wires": [["say"]]},
 		{"id": "say", "z": "tab", "type": "function", "func": "msg.payload = 'Hello from a flow'; return msg;", "outputs": 1, "wires": [["out"]]},
 		{"id": "out", "z": "tab", "type": "http response", "wires": []}]`, "Content-Type", "application/json")
-	a.Eventually(30*time.Second, "the flow is deployed", func() error {
-		res, err := c.Get(a.urlFor("nodered.localhost", "/hello"))
+	app.Eventually(30*time.Second, "the flow is deployed", func() error {
+		res, err := c.Get(app.urlFor("nodered.localhost", "/hello"))
 		if err != nil {
 			return err
 		}
@@ -73,8 +73,8 @@ func TestNodeRED(t *testing.T) {
 		return nil
 	})
 	for range 3 {
-		a.waitUntilAsleep("nodered")
-		expectContains(t, "the flow", fetchBody(t, c, http.MethodGet, a.urlFor("nodered.localhost", "/hello"), ""),
+		app.waitUntilAsleep("nodered")
+		expectContains(t, "the flow", fetchBody(t, c, http.MethodGet, app.urlFor("nodered.localhost", "/hello"), ""),
 			"Hello from a flow")
 	}
 }
@@ -82,11 +82,11 @@ func TestNodeRED(t *testing.T) {
 // TestFlask calls the first example of Flask's guide.
 func TestFlask(t *testing.T) {
 	requirePrograms(t, "gunicorn")
-	a := startExample(t, copyExample(t, "python"), map[string]int{"hello": 2})
+	app := startExample(t, copyExample(t, "python"), map[string]int{"hello": 2})
 	for range 2 {
 		expectContains(t, "Flask", fetchBody(t, newCookieClient(t), http.MethodGet,
-			a.urlFor("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
-		a.waitUntilAsleep("hello")
+			app.urlFor("localhost", "/function/hello/"), ""), "<p>Hello, World!</p>")
+		app.waitUntilAsleep("hello")
 	}
 }
 
@@ -97,14 +97,15 @@ func TestTomcat(t *testing.T) {
 		t.Skip("not installed: apt-get install --no-install-recommends tomcat10 tomcat10-examples")
 	}
 	dir := copyExample(t, "java")
-	run(t, dir, "./install.sh")
-	a := startExample(t, dir, map[string]int{"tomcat": 5})
+	runCommand(t, dir, "./install.sh")
+	app := startExample(t, dir, map[string]int{"tomcat": 5})
 	c := newCookieClient(t)
-	session := a.urlFor("tomcat.localhost", "/examples/servlets/servlet/SessionExample")
-	otter := url.Values{"dataname": {"pet"}, "datavalue": {"an otter"}}
-	expectContains(t, "the session", fetchBody(t, c, http.MethodGet, session+"?"+otter.Encode(), ""), "pet = an otter")
-	a.waitUntilAsleep("tomcat")
-	expectContains(t, "the session after a sleep", fetchBody(t, c, http.MethodGet, session, ""), "pet = an otter")
+	sessionURL := app.urlFor("tomcat.localhost", "/examples/servlets/servlet/SessionExample")
+	sessionAttribute := url.Values{"dataname": {"pet"}, "datavalue": {"an otter"}}
+	expectContains(t, "the session", fetchBody(t, c, http.MethodGet, sessionURL+"?"+sessionAttribute.Encode(), ""),
+		"pet = an otter")
+	app.waitUntilAsleep("tomcat")
+	expectContains(t, "the session after a sleep", fetchBody(t, c, http.MethodGet, sessionURL, ""), "pet = an otter")
 }
 
 // TestMCPServer runs twelve concurrent clients against two replicas. Each client's session exists on only one
@@ -113,7 +114,7 @@ func TestMCPServer(t *testing.T) {
 	requirePrograms(t, "npm", "node=nodejs")
 	requireLocalhostSubdomains(t)
 	dir := copyExample(t, "mcp")
-	run(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
+	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund", "--prefer-offline")
 	writeFile(t, dir, "clients.mjs", []byte(`
 import { Client } from "@modelcontextprotocol/sdk/client/index.js";
 import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/streamableHttp.js";
@@ -127,14 +128,14 @@ await Promise.all(Array.from({ length: 12 }, async (_, i) => {
   await client.close();
 }));
 `))
-	a := startExample(t, dir, map[string]int{"mcp": 5})
+	app := startExample(t, dir, map[string]int{"mcp": 5})
 	for range 2 {
-		output := run(t, dir, "node", "clients.mjs", a.urlFor("mcp.localhost", "/mcp"))
+		output := runCommand(t, dir, "node", "clients.mjs", app.urlFor("mcp.localhost", "/mcp"))
 		for i := range 12 {
 			for n := range 10 {
 				expectContains(t, "the clients' output", output, fmt.Sprintf("%d/%d\n", i, n))
 			}
 		}
-		a.waitUntilAsleep("mcp")
+		app.waitUntilAsleep("mcp")
 	}
 }

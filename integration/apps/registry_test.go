@@ -19,32 +19,33 @@ func TestContainerRegistry(t *testing.T) {
 	requirePrograms(t, "docker-registry", "skopeo")
 	requireLocalhostSubdomains(t)
 	dir := copyExample(t, "registry")
-	layer := writeOCIImage(t, filepath.Join(dir, "pushed"))
-	a := startExample(t, dir, map[string]int{"registry": 3})
-	name := "docker://reg.localhost:" + a.port + "/team/hello:1"
-	run(t, dir, "skopeo", "copy", "--insecure-policy", "--dest-tls-verify=false", "oci:pushed", name)
-	a.waitUntilAsleep("registry")
-	run(t, dir, "skopeo", "copy", "--insecure-policy", "--src-tls-verify=false", name, "oci:pulled")
-	if !fileExists(filepath.Join(dir, "pulled", "blobs", "sha256", layer)) {
-		t.Errorf("the image that was pulled lacks its layer %s", layer)
+	layerDigest := writeOCIImage(t, filepath.Join(dir, "pushed"))
+	app := startExample(t, dir, map[string]int{"registry": 3})
+	imageRef := "docker://reg.localhost:" + app.port + "/team/hello:1"
+	runCommand(t, dir, "skopeo", "copy", "--insecure-policy", "--dest-tls-verify=false", "oci:pushed", imageRef)
+	app.waitUntilAsleep("registry")
+	runCommand(t, dir, "skopeo", "copy", "--insecure-policy", "--src-tls-verify=false", imageRef, "oci:pulled")
+	if !fileExists(filepath.Join(dir, "pulled", "blobs", "sha256", layerDigest)) {
+		t.Errorf("the image that was pulled lacks its layer %s", layerDigest)
 	}
-	a.waitUntilAsleep("registry")
-	tags := run(t, dir, "skopeo", "list-tags", "--tls-verify=false", "docker://reg.localhost:"+a.port+"/team/hello")
+	app.waitUntilAsleep("registry")
+	tags := runCommand(t, dir, "skopeo", "list-tags", "--tls-verify=false",
+		"docker://reg.localhost:"+app.port+"/team/hello")
 	expectContains(t, "the list of tags", tags, `"1"`)
 }
 
 // writeOCIImage writes an OCI image with one layer of 20 MB and returns that layer's digest.
-func writeOCIImage(t *testing.T, dir string) (layer string) {
+func writeOCIImage(t *testing.T, dir string) (layerDigest string) {
 	t.Helper()
 	blobs := filepath.Join(dir, "blobs", "sha256")
 	if err := os.MkdirAll(blobs, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	store := func(kind string, content []byte) map[string]any {
+	writeBlob := func(mediaTypeSuffix string, content []byte) map[string]any {
 		sum := fmt.Sprintf("%x", sha256.Sum256(content))
 		writeFile(t, blobs, sum, content)
 		return map[string]any{
-			"mediaType": "application/vnd.oci.image." + kind, "digest": "sha256:" + sum, "size": len(content),
+			"mediaType": "application/vnd.oci.image." + mediaTypeSuffix, "digest": "sha256:" + sum, "size": len(content),
 		}
 	}
 	encode := func(v any) []byte {
@@ -59,33 +60,33 @@ func writeOCIImage(t *testing.T, dir string) (layer string) {
 		t.Fatal(err)
 	}
 	var archive bytes.Buffer
-	files := tar.NewWriter(&archive)
-	if err := files.WriteHeader(&tar.Header{Name: "file", Mode: 0o644, Size: int64(len(random))}); err != nil {
+	tarWriter := tar.NewWriter(&archive)
+	if err := tarWriter.WriteHeader(&tar.Header{Name: "file", Mode: 0o644, Size: int64(len(random))}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := files.Write(random); err != nil {
+	if _, err := tarWriter.Write(random); err != nil {
 		t.Fatal(err)
 	}
-	if err := files.Close(); err != nil {
+	if err := tarWriter.Close(); err != nil {
 		t.Fatal(err)
 	}
 	var compressed bytes.Buffer // skopeo would compress an uncompressed layer, changing its digest
-	zip := gzip.NewWriter(&compressed)
-	if _, err := zip.Write(archive.Bytes()); err != nil {
+	gzipWriter := gzip.NewWriter(&compressed)
+	if _, err := gzipWriter.Write(archive.Bytes()); err != nil {
 		t.Fatal(err)
 	}
-	if err := zip.Close(); err != nil {
+	if err := gzipWriter.Close(); err != nil {
 		t.Fatal(err)
 	}
-	config := store("config.v1+json", encode(map[string]any{
+	config := writeBlob("config.v1+json", encode(map[string]any{
 		"architecture": "amd64", "os": "linux",
 		"rootfs": map[string]any{
 			"type": "layers", "diff_ids": []string{fmt.Sprintf("sha256:%x", sha256.Sum256(archive.Bytes()))},
 		},
 	}))
-	manifest := store("manifest.v1+json", encode(map[string]any{
+	manifest := writeBlob("manifest.v1+json", encode(map[string]any{
 		"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
-		"config": config, "layers": []any{store("layer.v1.tar+gzip", compressed.Bytes())},
+		"config": config, "layers": []any{writeBlob("layer.v1.tar+gzip", compressed.Bytes())},
 	}))
 	writeFile(t, dir, "index.json", encode(map[string]any{"schemaVersion": 2, "manifests": []any{manifest}}))
 	writeFile(t, dir, "oci-layout", []byte(`{"imageLayoutVersion": "1.0.0"}`))

@@ -31,32 +31,32 @@ func TestS3Server(t *testing.T) {
 	}
 	writeFile(t, dir, "small", small)
 	writeFile(t, dir, "large", large)
-	a := startExample(t, dir, map[string]int{"store": 5})
+	app := startExample(t, dir, map[string]int{"store": 5})
 
 	t.Run("s3cmd", func(t *testing.T) {
 		writeFile(t, dir, ".s3cfg",
 			[]byte("[default]\naccess_key = example\nsecret_key = example-secret\nuse_https = False\n"+
-				"host_base = s3.localhost:"+a.port+"\nhost_bucket = s3.localhost:"+a.port+"\nmultipart_chunk_size_mb = 5\n"))
-		s3 := func(args ...string) string {
+				"host_base = s3.localhost:"+app.port+"\nhost_bucket = s3.localhost:"+app.port+"\nmultipart_chunk_size_mb = 5\n"))
+		runS3cmd := func(args ...string) string {
 			t.Helper()
-			return run(t, dir, append([]string{"s3cmd", "--no-progress"}, args...)...)
+			return runCommand(t, dir, append([]string{"s3cmd", "--no-progress"}, args...)...)
 		}
-		s3("mb", "s3://first")
-		s3("put", "small", "s3://first/a folder/small & söft+1.txt")
-		a.waitUntilAsleep("store")
-		s3("put", "large", "s3://first/large") // in three parts
-		expectContains(t, "the list", s3("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt",
+		runS3cmd("mb", "s3://first")
+		runS3cmd("put", "small", "s3://first/a folder/small & söft+1.txt")
+		app.waitUntilAsleep("store")
+		runS3cmd("put", "large", "s3://first/large") // in three parts
+		expectContains(t, "the list", runS3cmd("ls", "--recursive", "s3://first"), "s3://first/a folder/small & söft+1.txt",
 			"12582912  s3://first/large")
-		a.waitUntilAsleep("store")
-		s3("get", "s3://first/large", "large-back")
+		app.waitUntilAsleep("store")
+		runS3cmd("get", "s3://first/large", "large-back")
 		expectFileContent(t, dir, "large-back", large)
-		s3("get", "s3://first/a folder/small & söft+1.txt", "small-back")
+		runS3cmd("get", "s3://first/a folder/small & söft+1.txt", "small-back")
 		expectFileContent(t, dir, "small-back", small)
-		s3("rb", "--recursive", "s3://first")
+		runS3cmd("rb", "--recursive", "s3://first")
 	})
 
 	t.Run("MinIO's client", func(t *testing.T) {
-		client, err := minio.New("s3.localhost:"+a.port, &minio.Options{
+		client, err := minio.New("s3.localhost:"+app.port, &minio.Options{
 			Creds: credentials.NewStaticV4("example", "example-secret", ""), Transport: loopbackTransport,
 			BucketLookup: minio.BucketLookupPath,
 		})
@@ -67,17 +67,17 @@ func TestS3Server(t *testing.T) {
 		if err := client.MakeBucket(ctx, "second", minio.MakeBucketOptions{}); err != nil {
 			t.Fatalf("making a bucket: %v", err)
 		}
-		a.waitUntilAsleep("store")
+		app.waitUntilAsleep("store")
 		info, err := client.PutObject(ctx, "second", "large", bytes.NewReader(large), int64(len(large)),
 			minio.PutObjectOptions{PartSize: 5 << 20})
 		if err != nil || info.Size != int64(len(large)) {
 			t.Fatalf("storing in parts: %d bytes, %v", info.Size, err)
 		}
-		part := minio.GetObjectOptions{}
-		if err := part.SetRange(1000, 1999); err != nil {
+		rangeOptions := minio.GetObjectOptions{}
+		if err := rangeOptions.SetRange(1000, 1999); err != nil {
 			t.Fatal(err)
 		}
-		object, err := client.GetObject(ctx, "second", "large", part)
+		object, err := client.GetObject(ctx, "second", "large", rangeOptions)
 		if err != nil {
 			t.Fatalf("fetching a range: %v", err)
 		}
@@ -85,22 +85,23 @@ func TestS3Server(t *testing.T) {
 			t.Errorf("a range has %d bytes (%v), want the 1000 that were stored there", len(got), err)
 		}
 
-		put, err := client.PresignedPutObject(ctx, "second", "by address", time.Minute*5)
+		putURL, err := client.PresignedPutObject(ctx, "second", "by address", time.Minute*5)
 		if err != nil {
 			t.Fatalf("presigning a URL: %v", err)
 		}
-		get, err := client.PresignedGetObject(ctx, "second", "by address", time.Minute*5, nil)
+		getURL, err := client.PresignedGetObject(ctx, "second", "by address", time.Minute*5, nil)
 		if err != nil {
 			t.Fatalf("presigning a URL: %v", err)
 		}
-		a.waitUntilAsleep("store")
-		if status, body := sendAnonymous(t, http.MethodPut, put.String(), "content"); status != http.StatusOK {
+		app.waitUntilAsleep("store")
+		if status, body := sendAnonymous(t, http.MethodPut, putURL.String(), "content"); status != http.StatusOK {
 			t.Errorf("PUT to a presigned URL returned %d: %s", status, body)
 		}
-		if status, body := sendAnonymous(t, http.MethodGet, get.String(), ""); status != http.StatusOK || body != "content" {
+		if status, body := sendAnonymous(t, http.MethodGet, getURL.String(), ""); status != http.StatusOK ||
+			body != "content" {
 			t.Errorf("GET from a presigned URL returned %d: %s", status, body)
 		}
-		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(get.String(), "by%20address", "other", 1),
+		if status, _ := sendAnonymous(t, http.MethodGet, strings.Replace(getURL.String(), "by%20address", "other", 1),
 			""); status != http.StatusForbidden {
 			t.Errorf("GET from a URL signed for another object returned %d, want 403", status)
 		}

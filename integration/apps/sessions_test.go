@@ -13,8 +13,8 @@ import (
 func TestSessionsWithTwoReplicas(t *testing.T) {
 	requirePrograms(t, "node=nodejs", "npm")
 	dir := t.TempDir()
-	run(t, dir, "cp", "-R", filepath.Join(absPath(t, "testdata"), "sessions")+"/.", ".")
-	run(t, dir, "npm", "install", "--no-audit", "--no-fund")
+	runCommand(t, dir, "cp", "-R", filepath.Join(absPath(t, "testdata"), "sessions")+"/.", ".")
+	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`  chat:
     command: [node, chat-server.js]
     workingDirectory: %[1]q
@@ -26,12 +26,13 @@ func TestSessionsWithTwoReplicas(t *testing.T) {
     health: {tcp: true}
     annotations: {SlimFaas/Function: "true", SlimFaas/ReplicasAtStart: "2", SlimFaas/SessionAffinity: "header:Mcp-Session-Id", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "5"}
 `, dir)})
-	a := &exampleApp{Cluster: c, t: t}
+	app := &exampleApp{Cluster: c, t: t}
 	for _, state := range []string{"asleep", "awake"} {
-		expectContains(t, "the chat, "+state, run(t, dir, "node", "chat-client.js", c.URL(0)+"/function/chat", "20", "25"),
+		expectContains(t, "the chat, "+state,
+			runCommand(t, dir, "node", "chat-client.js", c.URL(0)+"/function/chat", "20", "25"),
 			"sent 500, heard 500, broken 0")
 		expectContains(t, "the MCP server, "+state,
-			run(t, dir, "node", "mcp-client.js", c.URL(0)+"/function/mcp/mcp", "20", "25"), "connected 20, answered 500")
+			runCommand(t, dir, "node", "mcp-client.js", c.URL(0)+"/function/mcp/mcp", "20", "25"), "connected 20, answered 500")
 	}
-	a.waitUntilAsleep("chat", "mcp")
+	app.waitUntilAsleep("chat", "mcp")
 }

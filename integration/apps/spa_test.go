@@ -14,16 +14,16 @@ import (
 func TestSinglePageApp(t *testing.T) {
 	requirePrograms(t, "npm", "chromium")
 	dir := copyExample(t, "spa")
-	run(t, dir, "npm", "ci", "--no-audit", "--no-fund")
-	run(t, dir, "npm", "run", "build")
-	a := startExample(t, dir, map[string]int{"shop": 5, "shop-path": 5, "shop-built": 5})
+	runCommand(t, dir, "npm", "ci", "--no-audit", "--no-fund")
+	runCommand(t, dir, "npm", "run", "build")
+	app := startExample(t, dir, map[string]int{"shop": 5, "shop-path": 5, "shop-built": 5})
 	for _, c := range []struct {
-		name, baseURL string
-		edit          bool
+		name, baseURL  string
+		testsHotReload bool
 	}{
-		{"on its own host name", a.urlFor("shop.localhost", "/"), true},
-		{"under a path", a.urlFor("localhost", "/function/shop-path/"), true},
-		{"built, under a path", a.urlFor("localhost", "/function/shop-built/"), false},
+		{"on its own host name", app.urlFor("shop.localhost", "/"), true},
+		{"under a path", app.urlFor("localhost", "/function/shop-path/"), true},
+		{"built, under a path", app.urlFor("localhost", "/function/shop-built/"), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := openBrowser(t)
@@ -34,7 +34,7 @@ func TestSinglePageApp(t *testing.T) {
 			b.expectURL(c.baseURL + "items/42")
 			b.runActions("reloading the deep link", chromedp.Reload())
 			b.waitForText("h1", "Item 42")
-			if !c.edit {
+			if !c.testsHotReload {
 				return
 			}
 			if _, err := evaluate[bool](b, "window.marked = true"); err != nil {
@@ -51,7 +51,7 @@ func TestSinglePageApp(t *testing.T) {
 			}
 			defer func() { _ = os.WriteFile(file, source, 0o600) }()
 			b.waitForText("h1", "Article 42")
-			if marked, err := evaluate[bool](b, "window.marked === true"); err != nil || !marked {
+			if markerSurvived, err := evaluate[bool](b, "window.marked === true"); err != nil || !markerSurvived {
 				t.Error("the page was loaded again; want the change in place")
 			}
 		})

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// signWebhook is a script that prints the Stripe and Standard Webhooks signature headers for the body and
+// signWebhookScript is a script that prints the Stripe and Standard Webhooks signature headers for the body and
 // Unix time in its arguments.
-const signWebhook = `
+const signWebhookScript = `
 const [body, time] = process.argv.slice(1), timestamp = Number(time)
 console.log(JSON.stringify({
   'Stripe-Signature': require('stripe').webhooks.generateTestHeaderString({payload: body, secret: 'whsec_example', timestamp}),
@@ -24,46 +24,47 @@ console.log(JSON.stringify({
 func TestLateWebhooksVerify(t *testing.T) {
 	requirePrograms(t, "npm")
 	dir := copyExample(t, "webhooks")
-	run(t, dir, "npm", "install", "--no-audit", "--no-fund")
-	a := startExample(t, dir, map[string]int{"webhooks": 60})
+	runCommand(t, dir, "npm", "install", "--no-audit", "--no-fund")
+	app := startExample(t, dir, map[string]int{"webhooks": 60})
 	const body = `{"type":"café.paid"}`
 	calls := []struct {
 		name, body, delay string
-		age               time.Duration
+		signatureAge      time.Duration
 		status            int
 	}{
 		{"delivered late", body, "15s", 290 * time.Second, http.StatusNoContent},
 		{"accepted late", body, "0s", 310 * time.Second, http.StatusBadRequest},
 		{"changed body", `{"type":"other"}`, "0s", 0, http.StatusBadRequest},
 	}
-	want, names := map[string]int{}, map[string]string{}
+	wantStatusByID, labelByID := map[string]int{}, map[string]string{}
 	for _, c := range calls {
-		signedAt := time.Now().Add(-c.age)
-		var signed map[string]string
+		signedAt := time.Now().Add(-c.signatureAge)
+		var signatureHeaders map[string]string
 		if err := json.Unmarshal(
-			[]byte(run(t, dir, "node", "-e", signWebhook, body, strconv.FormatInt(signedAt.Unix(), 10))), &signed); err != nil {
+			[]byte(runCommand(t, dir, "node", "-e", signWebhookScript, body, strconv.FormatInt(signedAt.Unix(), 10))),
+			&signatureHeaders); err != nil {
 			t.Fatal(err)
 		}
 		// the edge must ignore this forged Accepted-At
 		header := http.Header{
 			"Slimfaas-Delay": {c.delay}, "Slimfaas-Accepted-At": {strconv.FormatInt(signedAt.UnixMilli(), 10)},
 		}
-		for name, value := range signed {
+		for name, value := range signatureHeaders {
 			header.Set(name, value)
 		}
 		for _, path := range []string{"/stripe", "/standard"} {
-			status, response, _, err := a.Send(0, http.MethodPost, "/async-function/webhooks"+path, header, []byte(c.body))
+			status, respHeader, _, err := app.Send(0, http.MethodPost, "/async-function/webhooks"+path, header, []byte(c.body))
 			if err != nil || status != http.StatusAccepted {
 				t.Fatalf("%s, %s: status %d, %v", path, c.name, status, err)
 			}
-			id := response.Get("SlimFaas-Element-Id")
-			want[id], names[id] = c.status, path+", "+c.name
+			id := respHeader.Get("SlimFaas-Element-Id")
+			wantStatusByID[id], labelByID[id] = c.status, path+", "+c.name
 		}
 	}
-	for id, status := range want {
+	for id, status := range wantStatusByID {
 		var call struct{ LastStatus int }
-		a.Eventually(time.Minute, names[id]+" is delivered", func() error {
-			_, text, err := a.Get(0, "/async-calls/"+id)
+		app.Eventually(time.Minute, labelByID[id]+" is delivered", func() error {
+			_, text, err := app.Get(0, "/async-calls/"+id)
 			if err != nil {
 				return err
 			}
@@ -73,7 +74,7 @@ func TestLateWebhooksVerify(t *testing.T) {
 			return nil
 		})
 		if call.LastStatus != status {
-			t.Errorf("%s: status %d, want %d", names[id], call.LastStatus, status)
+			t.Errorf("%s: status %d, want %d", labelByID[id], call.LastStatus, status)
 		}
 	}
 }

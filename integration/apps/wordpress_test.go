@@ -16,21 +16,21 @@ func TestWordPress(t *testing.T) {
 		t.Skip("not installed: apt-get install --no-install-recommends wordpress wordpress-theme-twentytwentythree")
 	}
 	dir := copyExample(t, "wordpress")
-	run(t, dir, "./install.sh")
+	runCommand(t, dir, "./install.sh")
 	config, err := os.ReadFile(filepath.Join(dir, "site", "wp-config.php"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Without a network, every admin page would wait for wordpress.org to time out.
-	offline := strings.Replace(string(config), "<?php", "<?php define( 'WP_HTTP_BLOCK_EXTERNAL', true );", 1)
-	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offline), 0o644); err != nil {
+	offlineConfig := strings.Replace(string(config), "<?php", "<?php define( 'WP_HTTP_BLOCK_EXTERNAL', true );", 1)
+	if err := os.WriteFile(filepath.Join(dir, "site", "wp-config.php"), []byte(offlineConfig), 0o644); err != nil {
 		// Apache reads it as another user
 		t.Fatal(err)
 	}
-	a := startExample(t, dir, map[string]int{"mariadb": 15, "wordpress": 10, "blog": 10})
+	app := startExample(t, dir, map[string]int{"mariadb": 15, "wordpress": 10, "blog": 10})
 	for _, c := range []struct{ name, function, baseURL string }{
-		{"on its own host name", "wordpress", a.urlFor("wp.localhost", "/")},
-		{"in a subdirectory", "blog", a.urlFor("localhost", "/function/blog/")},
+		{"on its own host name", "wordpress", app.urlFor("wp.localhost", "/")},
+		{"in a subdirectory", "blog", app.urlFor("localhost", "/function/blog/")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := openBrowser(t)
@@ -45,7 +45,7 @@ func TestWordPress(t *testing.T) {
 			b.click("#submit")
 			b.waitForText("h1", "Success!")
 
-			a.waitUntilAsleep("mariadb", c.function)
+			app.waitUntilAsleep("mariadb", c.function)
 			b.navigate(c.baseURL + "wp-login.php")
 			b.fillField("#user_login", "ada")
 			b.fillField("#user_pass", "analytical engine")
@@ -53,7 +53,7 @@ func TestWordPress(t *testing.T) {
 			b.waitForText("h1", "Dashboard")
 			b.expectURL(c.baseURL + "wp-admin/")
 
-			a.waitUntilAsleep("mariadb", c.function)
+			app.waitUntilAsleep("mariadb", c.function)
 			b.navigate(c.baseURL + "wp-admin/post-new.php")
 			b.waitForText("body", "Publish")
 			if _, err := evaluate[bool](b, `wp.data.dispatch('core/editor').editPost({title: 'First note',
@@ -64,7 +64,7 @@ func TestWordPress(t *testing.T) {
 			b.waitForJS("wp.data.select('core/editor').isCurrentPostPublished() && " +
 				"!wp.data.select('core/editor').isSavingPost()")
 
-			a.waitUntilAsleep("mariadb", c.function)
+			app.waitUntilAsleep("mariadb", c.function)
 			b.navigate(c.baseURL)
 			b.waitForText("body", "First note")
 			b.click(".wp-block-post-title a")

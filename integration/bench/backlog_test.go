@@ -32,100 +32,105 @@ const (
 // TestBenchBacklog measures how a million queued 1 KiB calls affect memory, accept rate, status lookups and
 // restart time. It then checks that all of them are delivered.
 func TestBenchBacklog(t *testing.T) {
-	o := startStack(t, "QUEUE_MAX_UNFINISHED=2000000")
+	stack := startStack(t, "QUEUE_MAX_UNFINISHED=2000000")
 	var mu sync.Mutex
-	var ids []uuid.UUID // guarded by mu
-	total := 0          // guarded by mu
-	accepted := func(id uuid.UUID) {
+	var sampledIDs []uuid.UUID // guarded by mu
+	acceptedCount := 0         // guarded by mu
+	onAccept := func(id uuid.UUID) {
 		mu.Lock()
 		defer mu.Unlock()
-		total++
-		if total%(backlogCalls/statusLookups) == 0 {
-			ids = append(ids, id)
+		acceptedCount++
+		if acceptedCount%(backlogCalls/statusLookups) == 0 {
+			sampledIDs = append(sampledIDs, id)
 		}
 	}
-	empty := o.measureClientFor(t, "later", backlogCallers, warmUp, *intervalLength, accepted)
-	began := time.Now()
-	for total < backlogCalls {
-		o.measureClientFor(t, "later", backlogCallers, 0, *intervalLength, accepted)
+	emptyQueueSample := stack.measureClientFor(t, "later", backlogCallers, warmUp, *measureDuration, onAccept)
+	startedAt := time.Now()
+	for acceptedCount < backlogCalls {
+		stack.measureClientFor(t, "later", backlogCallers, 0, *measureDuration, onAccept)
 	}
-	t.Logf("%d calls wait after %.0f s more", total, time.Since(began).Seconds())
-	full := o.measureClientFor(t, "later", backlogCallers, warmUp, *intervalLength, accepted)
-	memory := 0.0
-	for _, name := range o.Queues() {
-		mib := privateMemoryMiB(t, o.PID(name))
-		t.Logf("%s (leader: %t) has %.0f MiB", name, name == o.QueueLeader(0), mib)
-		memory = max(memory, mib)
+	t.Logf("%d calls wait after %.0f s more", acceptedCount, time.Since(startedAt).Seconds())
+	fullQueueSample := stack.measureClientFor(t, "later", backlogCallers, warmUp, *measureDuration, onAccept)
+	maxNodeMiB := 0.0
+	for _, name := range stack.Queues() {
+		mib := privateMemoryMiB(t, stack.PID(name))
+		t.Logf("%s (leader: %t) has %.0f MiB", name, name == stack.QueueLeader(0), mib)
+		maxNodeMiB = max(maxNodeMiB, mib)
 	}
-	took := make([]float64, 0, len(ids))
-	for _, id := range ids {
+	lookupLatenciesMs := make([]float64, 0, len(sampledIDs))
+	for _, id := range sampledIDs {
 		start := time.Now()
-		status, body, err := o.Get(0, "/async-calls/"+id.String())
+		status, body, err := stack.Get(0, "/async-calls/"+id.String())
 		if err != nil || status != http.StatusOK {
 			t.Fatalf("status of %s: %d %s %v", id, status, body, err)
 		}
-		took = append(took, toMillis(time.Since(start)))
+		lookupLatenciesMs = append(lookupLatenciesMs, toMillis(time.Since(start)))
 	}
 
-	followers := o.Queues()
-	followers = slices.DeleteFunc(followers, func(name string) bool { return name == o.QueueLeader(0) })
-	one := o.restartQueueNodes(t, followers[0])
-	all := o.restartQueueNodes(t, o.Queues()...)
+	followers := stack.Queues()
+	followers = slices.DeleteFunc(followers, func(name string) bool { return name == stack.QueueLeader(0) })
+	followerRestartTime := stack.restartQueueNodes(t, followers[0])
+	fullRestartTime := stack.restartQueueNodes(t, stack.Queues()...)
 
-	if err := os.WriteFile(o.readyFile, nil, 0o600); err != nil {
+	if err := os.WriteFile(stack.readyFile, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	began = time.Now()
-	o.Eventually(20*time.Minute, "all are delivered", func() error {
-		counters, err := o.Counters()
+	startedAt = time.Now()
+	stack.Eventually(20*time.Minute, "all are delivered", func() error {
+		counters, err := stack.Counters()
 		if err != nil {
 			return err
 		}
 		for _, c := range counters {
-			if left := c.Functions["later"].Unfinished(); left > 0 {
-				return fmt.Errorf("%s has %.0f left", c.Node, left)
+			if unfinished := c.Functions["later"].Unfinished(); unfinished > 0 {
+				return fmt.Errorf("%s has %.0f left", c.Node, unfinished)
 			}
 		}
 		return nil
 	})
-	drained := time.Since(began)
-	for _, c := range o.WaitForAgreement(30 * time.Second) {
-		f := c.Functions["later"]
-		if !f.IsConserved() || f.Succeeded < float64(total) || f.Succeeded != f.Accepted {
-			t.Errorf("%s: callers saw %d accepts, but the counters are %+v", c.Node, total, f)
+	drainTime := time.Since(startedAt)
+	for _, c := range stack.WaitForAgreement(30 * time.Second) {
+		callCounts := c.Functions["later"]
+		if !callCounts.IsConserved() || callCounts.Succeeded < float64(acceptedCount) ||
+			callCounts.Succeeded != callCounts.Accepted {
+			t.Errorf("%s: callers saw %d accepts, but the counters are %+v", c.Node, acceptedCount, callCounts)
 		}
 	}
-	fmt.Printf("\nA backlog of %d calls of 1 KiB (delivered in %.0f s in the end)\n", total, drained.Seconds())
+	fmt.Printf("\nA backlog of %d calls of 1 KiB (delivered in %.0f s in the end)\n", acceptedCount, drainTime.Seconds())
 	printTable([][]string{
 		{"", "accepted/s", "servers µs/call", "fsyncs/call", "entries/call"},
-		{"empty", fmt.Sprintf("%.0f", empty.rate), formatMicros(empty.serverCPU), fmt.Sprintf("%.4f", empty.fsyncs),
-			fmt.Sprintf("%.4f", empty.entries)},
-		{"full", fmt.Sprintf("%.0f", full.rate), formatMicros(full.serverCPU), fmt.Sprintf("%.4f", full.fsyncs),
-			fmt.Sprintf("%.4f", full.entries)},
+		{"empty", fmt.Sprintf("%.0f", emptyQueueSample.rate), formatMicros(emptyQueueSample.serverCPU),
+			fmt.Sprintf("%.4f", emptyQueueSample.fsyncsPerCall),
+			fmt.Sprintf("%.4f", emptyQueueSample.raftEntriesPerCall)},
+		{"full", fmt.Sprintf("%.0f", fullQueueSample.rate), formatMicros(fullQueueSample.serverCPU),
+			fmt.Sprintf("%.4f", fullQueueSample.fsyncsPerCall),
+			fmt.Sprintf("%.4f", fullQueueSample.raftEntriesPerCall)},
 	})
-	reportAtMost("backlog_memory_mib", "limit", memory, 300, 1)
-	reportAtLeast("backlog_accepts", "empty", full.rate, empty.rate, 0.7)
-	reportAtMost("backlog_cpu_us", "empty", float64(full.serverCPU)/1e3, float64(empty.serverCPU)/1e3, 1.5)
-	reportAtMost("backlog_fsyncs_per_call", "empty", full.fsyncs, empty.fsyncs, 1.5)
-	reportAtMost("backlog_entries_per_call", "empty", full.entries, empty.entries, 1.5)
-	reportAtMost("backlog_status_by_id_p50_ms", "limit", testkit.Percentile(took, 50), 5, 1)
-	reportAtMost("backlog_status_by_id_p99_ms", "limit", testkit.Percentile(took, 99), 5, 1)
-	reportAtMost("backlog_restart_one_s", "limit", one.Seconds(), 20, 1)
-	reportAtMost("backlog_restart_all_s", "limit", all.Seconds(), 60, 1)
+	reportAtMost("backlog_memory_mib", "limit", maxNodeMiB, 300, 1)
+	reportAtLeast("backlog_accepts", "empty", fullQueueSample.rate, emptyQueueSample.rate, 0.7)
+	reportAtMost("backlog_cpu_us", "empty", float64(fullQueueSample.serverCPU)/1e3,
+		float64(emptyQueueSample.serverCPU)/1e3, 1.5)
+	reportAtMost("backlog_fsyncs_per_call", "empty", fullQueueSample.fsyncsPerCall, emptyQueueSample.fsyncsPerCall, 1.5)
+	reportAtMost("backlog_entries_per_call", "empty", fullQueueSample.raftEntriesPerCall,
+		emptyQueueSample.raftEntriesPerCall, 1.5)
+	reportAtMost("backlog_status_by_id_p50_ms", "limit", testkit.Percentile(lookupLatenciesMs, 50), 5, 1)
+	reportAtMost("backlog_status_by_id_p99_ms", "limit", testkit.Percentile(lookupLatenciesMs, 99), 5, 1)
+	reportAtMost("backlog_restart_one_s", "limit", followerRestartTime.Seconds(), 20, 1)
+	reportAtMost("backlog_restart_all_s", "limit", fullRestartTime.Seconds(), 60, 1)
 }
 
 // restartQueueNodes kills the named nodes and returns how long they take to become ready again.
 func (l *localStack) restartQueueNodes(t *testing.T, names ...string) time.Duration {
 	t.Helper()
-	began := time.Now()
-	before := map[string]int{}
+	startedAt := time.Now()
+	oldPIDs := map[string]int{}
 	for _, name := range names {
-		before[name] = l.PID(name)
+		oldPIDs[name] = l.PID(name)
 		l.Kill(name)
 	}
 	l.Eventually(2*time.Minute, fmt.Sprintf("%v are ready again", names), func() error {
 		for _, name := range names {
-			if pid := l.PID(name); pid == 0 || pid == before[name] {
+			if pid := l.PID(name); pid == 0 || pid == oldPIDs[name] {
 				return fmt.Errorf("%s does not run", name)
 			}
 			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/ready", l.Ports()[name]["admin"]))
@@ -139,8 +144,8 @@ func (l *localStack) restartQueueNodes(t *testing.T, names ...string) time.Durat
 		}
 		return nil
 	})
-	t.Logf("%v ready again after %v", names, time.Since(began).Round(time.Millisecond))
-	return time.Since(began)
+	t.Logf("%v ready again after %v", names, time.Since(startedAt).Round(time.Millisecond))
+	return time.Since(startedAt)
 }
 
 // privateMemoryMiB returns the resident memory of a process that is not file-backed (RssAnon plus RssShmem).
@@ -151,7 +156,7 @@ func privateMemoryMiB(t *testing.T, pid int) float64 {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	sum, found := 0.0, errors.New("no RssAnon")
+	totalMiB, notFoundErr := 0.0, errors.New("no RssAnon")
 	for lines := bufio.NewScanner(file); lines.Scan(); {
 		name, value, _ := strings.Cut(lines.Text(), ":")
 		if name != "RssAnon" && name != "RssShmem" {
@@ -161,10 +166,10 @@ func privateMemoryMiB(t *testing.T, pid int) float64 {
 		if err != nil {
 			t.Fatal(err)
 		}
-		sum, found = sum+kib/1024, nil
+		totalMiB, notFoundErr = totalMiB+kib/1024, nil
 	}
-	if found != nil {
-		t.Fatal(found)
+	if notFoundErr != nil {
+		t.Fatal(notFoundErr)
 	}
-	return sum
+	return totalMiB
 }

@@ -11,37 +11,37 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-// binDirsByContender returns the directories of the two builds that -against compares. An empty directory
-// selects the build under test.
+// binDirsByContender returns the binary directories of the two builds to compare: the build under test, for
+// which the directory is empty, and the base build, an earlier commit that the -against flag points to.
 func binDirsByContender() map[string]string {
 	return map[string]string{slimFaasContender: "", baseContender: *baseBinDir}
 }
 
-// compareEdges measures small warm calls and events through the edge under test and the -against edge.
+// compareEdges compares the edges of the two builds on events and on small calls to a running function.
 func compareEdges(t *testing.T) {
 	t.Helper()
 	b := edgeBench{
-		order: []string{slimFaasContender, baseContender}, starters: map[string]func(*testing.T, string) *proxyTarget{},
+		order: []string{slimFaasContender, baseContender}, startFuncs: map[string]func(*testing.T, string) *proxyTarget{},
 	}
 	for contender, dir := range binDirsByContender() {
-		b.starters[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
+		b.startFuncs[contender] = func(t *testing.T, backend string) *proxyTarget { return startEdge(t, dir, backend, 1) }
 	}
 	if !b.runCases(t, edgeCases[0], edgeCases[1], eventCase) {
 		return
 	}
-	ours, others := b.results[slimFaasContender], b.results[baseContender]
-	reportAgainstBase("edge_small_32", figures.Larger, ours["small_32"], others["small_32"], rateOf)
-	reportAgainstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], others["small_32"], p50Micros)
-	reportAgainstBase("edge_small_1", figures.Larger, ours["small_1"], others["small_1"], rateOf)
-	reportAgainstBase("edge_event_32", figures.Larger, ours["event_32"], others["event_32"], rateOf)
+	ours, base := b.results[slimFaasContender], b.results[baseContender]
+	reportAgainstBase("edge_small_32", figures.Larger, ours["small_32"], base["small_32"], rateOf)
+	reportAgainstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], base["small_32"], p50Micros)
+	reportAgainstBase("edge_small_1", figures.Larger, ours["small_1"], base["small_1"], rateOf)
+	reportAgainstBase("edge_event_32", figures.Larger, ours["event_32"], base["event_32"], rateOf)
 }
 
-// compareQueues measures the accept and delivery rates of the queue under test and the -against queue. Both
+// compareQueues compares the rates at which the queues of the two builds accept and deliver calls. Both
 // stacks run for the whole round and alternate on each case, so background load affects both equally. The
 // idle stack uses almost no CPU.
 func compareQueues(t *testing.T) {
 	t.Helper()
-	got := map[queueCase]samples{}
+	samplesByCase := map[queueCase]samples{}
 	cases := []queueCase{
 		{mode: "client", callers: 64}, {mode: "client", callers: 512}, {mode: "http", callers: 64},
 		{mode: "delivered", callers: saturatingCallers},
@@ -57,12 +57,12 @@ func compareQueues(t *testing.T) {
 			if round%2 == 1 {
 				slices.Reverse(order)
 			}
-			for _, k := range cases {
+			for _, benchCase := range cases {
 				for _, contender := range order {
-					k.contender = contender
-					s := stacks[contender].measureCase(t, k)
-					got[k] = append(got[k], s)
-					t.Logf("%-9s %3d callers %-8s %6.0f/s p50 %v", k.mode, k.callers, contender, s.rate, s.p50)
+					benchCase.contender = contender
+					s := stacks[contender].measureCase(t, benchCase)
+					samplesByCase[benchCase] = append(samplesByCase[benchCase], s)
+					t.Logf("%-9s %3d callers %-8s %6.0f/s p50 %v", benchCase.mode, benchCase.callers, contender, s.rate, s.p50)
 				}
 				slices.Reverse(order)
 			}
@@ -72,22 +72,23 @@ func compareQueues(t *testing.T) {
 		}
 	}
 	fmt.Printf("\nThe queue, %d alternating rounds of %v; three nodes on this machine, 1 KiB random bytes\n",
-		*rounds, *intervalLength)
-	for _, k := range cases {
-		ours, others := k, k
-		ours.contender, others.contender = slimFaasContender, baseContender
-		reportAgainstBase(fmt.Sprintf("queue_%s_%d", k.mode, k.callers), figures.Larger, got[ours], got[others], rateOf)
+		*rounds, *measureDuration)
+	for _, benchCase := range cases {
+		ours, base := benchCase, benchCase
+		ours.contender, base.contender = slimFaasContender, baseContender
+		reportAgainstBase(fmt.Sprintf("queue_%s_%d", benchCase.mode, benchCase.callers), figures.Larger,
+			samplesByCase[ours], samplesByCase[base], rateOf)
 	}
 }
 
-// measureCase runs the load that k describes.
-func (l *localStack) measureCase(t *testing.T, k queueCase) sample {
+// measureCase runs the load that benchCase describes.
+func (l *localStack) measureCase(t *testing.T, benchCase queueCase) sample {
 	t.Helper()
-	switch k.mode {
+	switch benchCase.mode {
 	case "client":
-		return l.measureClient(t, k.callers, warmUp, *intervalLength)
+		return l.measureClient(t, benchCase.callers, warmUp, *measureDuration)
 	case "http":
-		return l.measureHTTP(t, k.callers, warmUp, *intervalLength)
+		return l.measureHTTP(t, benchCase.callers, warmUp, *measureDuration)
 	default:
 		return sample{rate: l.deliveryRate(t)}
 	}
@@ -97,14 +98,14 @@ func rateOf(s sample) float64 { return s.rate }
 
 func p50Micros(s sample) float64 { return float64(s.p50) / 1e3 }
 
-// reportAgainstBase prints a figure line that compares metric between the two builds, given one sample per
+// reportAgainstBase prints a result line that compares metric between the two builds, given one sample per
 // round.
-func reportAgainstBase(name string, better figures.Better, ours, others samples, metric func(sample) float64) {
-	values := func(s samples) (all []float64) {
-		for _, one := range s {
-			all = append(all, metric(one))
+func reportAgainstBase(name string, better figures.Better, ours, base samples, metric func(sample) float64) {
+	values := func(s samples) (perRound []float64) {
+		for _, roundSample := range s {
+			perRound = append(perRound, metric(roundSample))
 		}
-		return all
+		return perRound
 	}
-	figures.AgainstBase(os.Stdout, name, better, values(ours), values(others))
+	figures.AgainstBase(os.Stdout, name, better, values(ours), values(base))
 }

@@ -15,20 +15,22 @@ func totalCPUTime(pids []int) time.Duration {
 	return used
 }
 
-// measureWithCPU runs measure and adds to its sample the CPU time per successful call of the servers (pids)
-// and of the load generator. The CPU time includes the warm-up, so it is scaled by fraction.
-func measureWithCPU(pids []int, fraction float64, measure func() sample) sample {
-	own := []int{os.Getpid()}
-	before, ownBefore := totalCPUTime(pids), totalCPUTime(own)
+// measureWithCPU runs measure and adds to its sample the CPU time per successful call, both of the server
+// processes and of this process, which generates the load. The CPU time includes the warm-up but the call
+// count does not, so the time is multiplied by fraction, the result of measuredFraction.
+func measureWithCPU(serverPIDs []int, fraction float64, measure func() sample) sample {
+	loadGeneratorPIDs := []int{os.Getpid()}
+	serverCPUBefore, clientCPUBefore := totalCPUTime(serverPIDs), totalCPUTime(loadGeneratorPIDs)
 	s := measure()
-	if s.calls > 0 {
-		s.serverCPU = time.Duration(float64(totalCPUTime(pids)-before) * fraction / float64(s.calls))
-		s.clientCPU = time.Duration(float64(totalCPUTime(own)-ownBefore) * fraction / float64(s.calls))
+	if s.successfulCalls > 0 {
+		s.serverCPU = time.Duration(float64(totalCPUTime(serverPIDs)-serverCPUBefore) * fraction / float64(s.successfulCalls))
+		s.clientCPU = time.Duration(
+			float64(totalCPUTime(loadGeneratorPIDs)-clientCPUBefore) * fraction / float64(s.successfulCalls))
 	}
 	return s
 }
 
 // measuredFraction returns the part of a run that is not warm-up.
-func measuredFraction(warm, length time.Duration) float64 {
-	return float64(length) / float64(warm+length)
+func measuredFraction(warmUpDuration, duration time.Duration) float64 {
+	return float64(duration) / float64(warmUpDuration+duration)
 }

@@ -16,22 +16,22 @@ func TestBenchQueueData(t *testing.T) {
 	if *baseBinDir != "" {
 		t.Skip("the base commit may not have the data API")
 	}
-	const callers, ids = 64, 100_000
-	got := map[string]samples{}
+	const callers, distinctIDs = 64, 100_000
+	samplesByOperation := map[string]samples{}
 	for round := range *rounds {
 		t.Run(fmt.Sprint("round-", round+1), func(t *testing.T) {
-			o := startStack(t)
+			stack := startStack(t)
 			operations := map[string]func(c *rawHTTPConn, caller, n int) error{
 				"accept": func(c *rawHTTPConn, _, n int) error { return c.postAsync("/async-function/sink/x", payloadFor(n)) },
 				"write": func(c *rawHTTPConn, caller, n int) error {
-					id := strconv.Itoa((n*callers + caller) % ids)
+					id := strconv.Itoa((n*callers + caller) % distinctIDs)
 					return c.roundTrip(http.MethodPost, "/data/sets/"+id, payloadFor(n), http.StatusOK)
 				},
 				"read": func(c *rawHTTPConn, _, _ int) error {
 					return c.roundTrip(http.MethodGet, "/data/sets/one", nil, http.StatusOK)
 				},
 			}
-			if status, _, err := o.Do(0, http.MethodPost, "/data/sets/one", nil, payloadFor(0)); status != http.StatusOK {
+			if status, _, err := stack.Do(0, http.MethodPost, "/data/sets/one", nil, payloadFor(0)); status != http.StatusOK {
 				t.Fatal(status, err)
 			}
 			order := []string{"accept", "write", "read"}
@@ -39,27 +39,29 @@ func TestBenchQueueData(t *testing.T) {
 				order = []string{"read", "write", "accept"}
 			}
 			for _, operation := range order {
-				got[operation] = append(got[operation], o.measureData(t, callers, operations[operation]))
+				samplesByOperation[operation] = append(samplesByOperation[operation],
+					stack.measureData(t, callers, operations[operation]))
 			}
 		})
 	}
 	rows := [][]string{{"what", "a second", "p50 ms", "p99 ms", "servers µs/call"}}
 	for _, operation := range []string{"accept", "write", "read"} {
-		m := got[operation].medianByRate()
+		median := samplesByOperation[operation].medianByRate()
 		rows = append(rows, []string{
-			operation, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99), formatMicros(m.serverCPU),
+			operation, fmt.Sprintf("%.0f", median.rate), formatMillis(median.p50), formatMillis(median.p99),
+			formatMicros(median.serverCPU),
 		})
 	}
 	printTable(rows)
-	reportRoundsAtLeast("data_writes_64", "async-accepts", got["write"], got["accept"], 0.5)
+	reportRoundsAtLeast("data_writes_64", "async-accepts", samplesByOperation["write"], samplesByOperation["accept"], 0.5)
 }
 
 func (l *localStack) measureData(t *testing.T, callers int, call func(c *rawHTTPConn, caller, n int) error) sample {
 	t.Helper()
-	return l.measureWithLogStats(t, measuredFraction(warmUp, *intervalLength), func() sample {
-		return generateLoad(t, callers, warmUp, *intervalLength, func(number int) (callFunc, func()) {
+	return l.measureWithRaftStats(t, measuredFraction(warmUp, *measureDuration), func() sample {
+		return generateLoad(t, callers, warmUp, *measureDuration, func(caller int) (callFunc, func()) {
 			c := dial(t, l.edgeAddr)
-			return func(_ context.Context, n int) error { return call(c, number, n) }, c.close
+			return func(_ context.Context, n int) error { return call(c, caller, n) }, c.close
 		})
 	})
 }

@@ -20,15 +20,16 @@ import (
 	"github.com/slimfaas/slimfaas/integration/proxies"
 )
 
-// The contenders in the edge benchmarks. All of them serve the same backend.
+// The names of the contenders, the systems that the edge benchmarks compare. All of them serve the same
+// backend.
 const (
-	noProxy       = "direct"
-	reverseProxy  = "reverseproxy"
-	nginx         = "nginx"
-	haproxy       = "haproxy"
-	manyFunctions = "slimfaas-10000-functions"
-	withViewers   = "slimfaas-5-viewers"
-	baseContender = "base"
+	noProxy              = "direct"
+	reverseProxy         = "reverseproxy"
+	nginx                = "nginx"
+	haproxy              = "haproxy"
+	manyFunctions        = "slimfaas-10000-functions"
+	withDashboardViewers = "slimfaas-5-viewers"
+	baseContender        = "base"
 )
 
 // slicesPerInterval is the number of parts into which a measured interval is split. Contenders alternate on
@@ -70,9 +71,9 @@ var edgeCases = []edgeCase{
 // edgeBench runs benchmark cases against several contenders. results is indexed by contender, then by case
 // name.
 type edgeBench struct {
-	order    []string
-	starters map[string]func(t *testing.T, backend string) *proxyTarget // each returns nil if not installed
-	results  map[string]map[string]samples
+	order      []string
+	startFuncs map[string]func(t *testing.T, backend string) *proxyTarget // each returns nil if not installed
+	results    map[string]map[string]samples
 }
 
 // TestBenchEdge compares warm sync calls through the edge with well-known proxies. Each contender shares the
@@ -82,13 +83,13 @@ func TestBenchEdge(t *testing.T) {
 		compareEdges(t)
 		return
 	}
-	startSingle := func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) }
+	startWithOneFunction := func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) }
 	order := []string{slimFaasContender, nginx, haproxy, reverseProxy, noProxy}
-	b := edgeBench{order: order, starters: map[string]func(*testing.T, string) *proxyTarget{
+	b := edgeBench{order: order, startFuncs: map[string]func(*testing.T, string) *proxyTarget{
 		noProxy: func(_ *testing.T, backend string) *proxyTarget {
 			return &proxyTarget{addr: backend, pathPrefix: "/"}
 		},
-		slimFaasContender: startSingle, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
+		slimFaasContender: startWithOneFunction, reverseProxy: startReverseProxy, nginx: startNginx, haproxy: startHAProxy,
 	}}
 	if !b.runCases(t, edgeCases...) {
 		return
@@ -110,12 +111,12 @@ func TestBenchEdge(t *testing.T) {
 	b.reportRateAtLeast("edge_up_1MiB", slimFaasContender, nginx, "up_1MiB_8", 0.9)
 }
 
-// TestBenchEdgeManyFunctions compares an edge that has 10,000 functions in its table with one that has one.
+// TestBenchEdgeManyFunctions compares an edge that has 10,000 functions with an edge that has only one.
 func TestBenchEdgeManyFunctions(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimFaasContender, manyFunctions}, starters: map[string]func(
+	b := edgeBench{order: []string{slimFaasContender, manyFunctions}, startFuncs: map[string]func(
 		*testing.T, string,
 	) *proxyTarget{
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
@@ -136,20 +137,20 @@ func TestBenchEdgeWithDashboardViewers(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	b := edgeBench{order: []string{slimFaasContender, withViewers}, starters: map[string]func(
+	b := edgeBench{order: []string{slimFaasContender, withDashboardViewers}, startFuncs: map[string]func(
 		*testing.T, string,
 	) *proxyTarget{
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget { return startEdge(t, "", backend, 1) },
-		withViewers: func(t *testing.T, backend string) *proxyTarget {
-			f := startEdge(t, "", backend, 1)
+		withDashboardViewers: func(t *testing.T, backend string) *proxyTarget {
+			target := startEdge(t, "", backend, 1)
 			for range 5 {
-				f.openDashboardStream(t)
+				target.openDashboardStream(t)
 			}
-			return f
+			return target
 		},
 	}}
 	if b.runCases(t, edgeCases[0]) {
-		b.reportRateAtLeast("edge_5_viewers", withViewers, slimFaasContender, "small_32", 0.95)
+		b.reportRateAtLeast("edge_5_viewers", withDashboardViewers, slimFaasContender, "small_32", 0.95)
 	}
 }
 
@@ -193,15 +194,15 @@ func (b *edgeBench) runCases(t *testing.T, cases ...edgeCase) bool {
 		return false
 	}
 	fmt.Printf("\nWarm sync calls, %d alternating rounds of %v, medians; one backend, two processors for everything\n",
-		*rounds, *intervalLength)
+		*rounds, *measureDuration)
 	rows := [][]string{{"calls", "who", "calls/s", "p50 µs", "p99 µs", "proxy µs/call"}}
 	for _, callCase := range cases {
 		for _, contender := range b.order {
-			if of := b.results[contender][callCase.name]; len(of) > 0 {
-				m := of.medianByRate()
+			if roundSamples := b.results[contender][callCase.name]; len(roundSamples) > 0 {
+				median := roundSamples.medianByRate()
 				rows = append(rows, []string{
-					callCase.name, contender, fmt.Sprintf("%.0f", m.rate), formatMicros(m.p50), formatMicros(m.p99),
-					formatMicros(m.serverCPU),
+					callCase.name, contender, fmt.Sprintf("%.0f", median.rate), formatMicros(median.p50), formatMicros(median.p99),
+					formatMicros(median.serverCPU),
 				})
 			}
 		}
@@ -218,11 +219,11 @@ func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 	targets := map[string]*proxyTarget{}
 	startOrder := slices.Clone(b.order)
 	if round%2 == 1 {
-		slices.Reverse(startOrder) // the contender started last may still be settling
+		slices.Reverse(startOrder) // the last one to start may still be initializing
 	}
 	for _, contender := range startOrder {
 		if *onlyContender == "" || *onlyContender == contender {
-			targets[contender] = b.starters[contender](t, backend)
+			targets[contender] = b.startFuncs[contender](t, backend)
 		}
 	}
 	sliceCount := slicesPerInterval
@@ -230,62 +231,62 @@ func (b *edgeBench) runRound(t *testing.T, round int, cases []edgeCase) {
 		sliceCount = 1
 	}
 	for _, callCase := range cases {
-		got := map[string]samples{}
+		sliceSamples := map[string]samples{}
 		for slice := range sliceCount {
 			for i := range b.order {
 				contender := b.order[i]
 				if (round+slice)%2 == 1 {
 					contender = b.order[len(b.order)-1-i]
 				}
-				f := targets[contender]
-				if f == nil {
+				target := targets[contender]
+				if target == nil {
 					continue
 				}
-				waitForProfile := profileEdge(t, f, contender, callCase.name)
-				got[contender] = append(got[contender],
-					f.measureLoad(t, callCase.callers, *intervalLength/time.Duration(sliceCount), callCase.call))
+				waitForProfile := profileEdge(t, target, contender, callCase.name)
+				sliceSamples[contender] = append(sliceSamples[contender],
+					target.measureLoad(t, callCase.callers, *measureDuration/time.Duration(sliceCount), callCase.call))
 				waitForProfile()
 			}
 		}
 		for _, contender := range b.order {
-			if len(got[contender]) == 0 {
+			if len(sliceSamples[contender]) == 0 {
 				continue
 			}
-			s := got[contender].mergeSlices()
+			s := sliceSamples[contender].mergeIntervalParts()
 			if b.results[contender] == nil {
 				b.results[contender] = map[string]samples{}
 			}
 			b.results[contender][callCase.name] = append(b.results[contender][callCase.name], s)
 			t.Logf("round %d %-12s %-24s %6.0f/s p50 %v p99 %v servers %v client %v failed %d",
-				round+1, callCase.name, contender, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failed)
-			if s.failed > 0 {
-				t.Errorf("%s: %d calls failed", contender, s.failed)
+				round+1, callCase.name, contender, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failedCalls)
+			if s.failedCalls > 0 {
+				t.Errorf("%s: %d calls failed", contender, s.failedCalls)
 			}
 		}
 	}
 }
 
-// measureLoad loads the target from concurrent callers for the given length, after a short warm-up.
+// measureLoad loads the target from concurrent callers for the given duration, after a short warm-up.
 func (p *proxyTarget) measureLoad(
-	t *testing.T, callers int, length time.Duration, call func(*rawHTTPConn, string) error,
+	t *testing.T, callers int, duration time.Duration, call func(*rawHTTPConn, string) error,
 ) sample {
 	t.Helper()
-	warm := min(warmUp, length/4)
-	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
-		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+	warm := min(warmUp, duration/4)
+	return measureWithCPU(p.pids, measuredFraction(warm, duration), func() sample {
+		return generateLoad(t, callers, warm, duration, func(int) (callFunc, func()) {
 			c := dial(t, p.addr)
 			return func(context.Context, int) error { return call(c, p.pathPrefix) }, c.close
 		})
 	})
 }
 
-// reportRateAtLeast prints a figure line that compares the request rates of two contenders.
+// reportRateAtLeast prints a result line that compares the request rates of two contenders.
 func (b *edgeBench) reportRateAtLeast(name, ours, peer, callCase string, minRatio float64) {
 	reportRoundsAtLeast(name, peer, b.results[ours][callCase], b.results[peer][callCase], minRatio)
 }
 
-// reportCPUAtMost prints a figure line that requires SlimFaas to use no more CPU time per call than peer. The
-// ratio is the median of the per-round ratios.
+// reportCPUAtMost prints a result line that requires SlimFaas to use no more CPU time per call than peer,
+// another proxy. The ratio is the median of the per-round ratios.
 func (b *edgeBench) reportCPUAtMost(name, peer, callCase string) {
 	var ours, peers, ratios []float64
 	for i, s := range b.results[slimFaasContender][callCase] {
@@ -294,7 +295,7 @@ func (b *edgeBench) reportCPUAtMost(name, peer, callCase string) {
 		ratios = append(ratios, ours[i]/peers[i])
 	}
 	ratio := figures.Median(ratios)
-	printFigure(name, peer, figures.Median(ours), figures.Median(peers), ratio, "<=1.00", ratio <= 1)
+	printResultLine(name, peer, figures.Median(ours), figures.Median(peers), ratio, "<=1.00", ratio <= 1)
 }
 
 // singleCallerP50Micros returns the contender's median latency with one caller.
@@ -304,32 +305,32 @@ func (b *edgeBench) singleCallerP50Micros(contender string) float64 {
 
 // startEdge starts a local stack with the given number of functions, the first of which is backend. It runs
 // the binaries in dir, or those under test if dir is empty.
-func startEdge(t *testing.T, dir, backend string, functions int, settings ...string) *proxyTarget {
+func startEdge(t *testing.T, dir, backend string, functionCount int, settings ...string) *proxyTarget {
 	t.Helper()
 	var manifest strings.Builder
 	fmt.Fprintf(&manifest, `  bench:
     debugUrl: http://%s
     annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "3600", SlimFaas/SubscribeEvents: "Public:bench"}
 `, backend)
-	for i := range functions - 1 {
+	for i := range functionCount - 1 {
 		fmt.Fprintf(&manifest,
 			"  other-%d:\n    command: [\"sleep\", \"1000000\"]\n    annotations: {SlimFaas/Function: \"true\"}\n", i)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Programs: dir, Ports: max(200, functions), Functions: manifest.String(),
+		Programs: dir, Ports: max(200, functionCount), Functions: manifest.String(),
 		Env: append([]string{"LOG_LEVEL=warn", "EDGE_PROFILE=true"}, settings...),
 	})
-	f := &proxyTarget{
+	target := &proxyTarget{
 		addr: strings.TrimPrefix(c.URL(0), "http://"), pathPrefix: "/function/bench/", pids: []int{c.PID("edge-0")},
 	}
-	f.adminAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
-	f.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
-	warm := dial(t, f.addr)
+	target.adminAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["admin"])
+	target.dashboardAddr = fmt.Sprintf("127.0.0.1:%d", c.Ports()["edge-0"]["internal"])
+	warm := dial(t, target.addr)
 	defer warm.close()
-	if err := warm.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil { // wakes the function
+	if err := warm.roundTrip("GET", target.pathPrefix+"small", nil, 200); err != nil { // wakes the function
 		t.Fatal(err)
 	}
-	return f
+	return target
 }
 
 func startReverseProxy(t *testing.T, backend string) *proxyTarget {
@@ -448,19 +449,19 @@ func childPIDs(t *testing.T, pid int) (pids []int) {
 }
 
 // profileEdge collects CPU and allocation profiles of the edge in the background if -profiles is set.
-func profileEdge(t *testing.T, f *proxyTarget, contender, callCase string) (wait func()) {
+func profileEdge(t *testing.T, target *proxyTarget, contender, callCase string) (wait func()) {
 	t.Helper()
-	if *profileDir == "" || contender != slimFaasContender || f.adminAddr == "" {
+	if *profileDir == "" || contender != slimFaasContender || target.adminAddr == "" {
 		return func() {}
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		seconds := int((*intervalLength + warmUp) / time.Second)
+		seconds := int((*measureDuration + warmUp) / time.Second)
 		file := filepath.Join(*profileDir, "edge-"+callCase+".pprof")
 		err := errors.Join(downloadFile(t.Context(),
-			fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", f.adminAddr, seconds), file),
-			downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/allocs", f.adminAddr), file+".allocs"))
+			fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", target.adminAddr, seconds), file),
+			downloadFile(t.Context(), fmt.Sprintf("http://%s/debug/pprof/allocs", target.adminAddr), file+".allocs"))
 		if err != nil {
 			t.Errorf("profiling: %v", err)
 		}

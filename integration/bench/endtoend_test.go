@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// pacedConnections is the number of connections for fixed-rate load. It exceeds the calls ever in flight
+	// fixedRateConnections is the number of connections for fixed-rate load. It exceeds the calls ever in flight
 	// while the queue keeps up.
-	pacedConnections = 512
+	fixedRateConnections = 512
 	// saturatingCallers is the concurrency used to find the maximum delivery rate.
 	saturatingCallers = 64
 	// A burst is burstCalls calls from burstCallers concurrent callers.
@@ -36,23 +36,24 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 	if *baseBinDir != "" {
 		return // TestBenchQueueAccept compares the deliveries, too
 	}
-	var fractions, endToEndMs, acceptMs, rates, longestGaps, slowest, drains []float64
+	var latencyRatios, endToEndMs, acceptMs, rates, longestGaps, slowestAccepts, drainTimesMs []float64
 	for round := range *rounds {
 		ok := t.Run(fmt.Sprintf("round-%d", round+1), func(t *testing.T) {
-			o := startStack(t)
+			stack := startStack(t)
 			for _, name := range []string{"reads", "burst"} {
-				o.wakeFunction(t, name)
+				stack.wakeFunction(t, name)
 			}
-			rate := o.deliveryRate(t)
-			accept, endToEnd := o.measureAtRate(t, rate/2)
-			acceptMs, endToEndMs, rates = append(acceptMs, accept), append(endToEndMs, endToEnd), append(rates, rate)
-			fractions = append(fractions, endToEnd/accept)
-			longestGap, slowestAccept, drained := o.measureBurst(t)
-			longestGaps, slowest, drains = append(longestGaps, longestGap), append(slowest,
-				slowestAccept), append(drains, drained)
+			callsPerSecond := stack.deliveryRate(t)
+			acceptP50Ms, endToEndP50Ms := stack.measureAtRate(t, callsPerSecond/2)
+			acceptMs, endToEndMs, rates = append(acceptMs, acceptP50Ms), append(endToEndMs, endToEndP50Ms), append(rates,
+				callsPerSecond)
+			latencyRatios = append(latencyRatios, endToEndP50Ms/acceptP50Ms)
+			longestGap, slowestAccept, drainTimeMs := stack.measureBurst(t)
+			longestGaps, slowestAccepts, drainTimesMs = append(longestGaps, longestGap), append(slowestAccepts,
+				slowestAccept), append(drainTimesMs, drainTimeMs)
 			t.Logf("delivered %.0f/s at most; at half of it accept p50 %.2f ms, read by the function p50 %.2f ms; "+
 				"burst drained in %.0f ms, longest silence %.1f ms, slowest accept %.1f ms",
-				rate, accept, endToEnd, drained, longestGap, slowestAccept)
+				callsPerSecond, acceptP50Ms, endToEndP50Ms, drainTimeMs, longestGap, slowestAccept)
 		})
 		if !ok {
 			t.FailNow()
@@ -65,14 +66,16 @@ func TestBenchQueueEndToEnd(t *testing.T) {
 		{
 			fmt.Sprintf("%.0f", figures.Median(rates)), fmt.Sprintf("%.2f", figures.Median(acceptMs)),
 			fmt.Sprintf("%.2f", figures.Median(endToEndMs)),
-			fmt.Sprintf("%.0f", figures.Median(drains)), fmt.Sprintf("%.1f", figures.Median(longestGaps)),
-			fmt.Sprintf("%.1f", figures.Median(slowest)),
+			fmt.Sprintf("%.0f", figures.Median(drainTimesMs)), fmt.Sprintf("%.1f", figures.Median(longestGaps)),
+			fmt.Sprintf("%.1f", figures.Median(slowestAccepts)),
 		},
 	})
 	reportAtMost("end_to_end_half_rate_ms", "accept-p50", figures.Median(endToEndMs), figures.Median(acceptMs), 3)
-	// A call that waited for the one-second poll would show only as a gap between deliveries. A wait for the
-	// disk would slow the accepts too.
-	reportAtMost("burst_longest_silence_ms", "slowest-accept", figures.Median(longestGaps), figures.Median(slowest), 3)
+	// Calls are normally dispatched at once, with a poll every second as a fallback. A call that had to wait
+	// for that poll would show as a long gap between deliveries while accepts stay fast. A slow disk would
+	// lengthen both, so the gap is compared with the slowest accept.
+	reportAtMost("burst_longest_silence_ms", "slowest-accept", figures.Median(longestGaps),
+		figures.Median(slowestAccepts), 3)
 }
 
 // wakeFunction wakes a function and discards its recorded deliveries.
@@ -100,17 +103,17 @@ func (l *localStack) takeDeliveries(name string) ([]delivery, error) {
 // waitForDeliveries waits until the function has read the given number of calls and returns them in order.
 func (l *localStack) waitForDeliveries(t *testing.T, name string, calls int) []delivery {
 	t.Helper()
-	var all []delivery
+	var deliveries []delivery
 	l.Eventually(drainTimeout, fmt.Sprintf("%s has read %d calls", name, calls), func() error {
-		more, err := l.takeDeliveries(name)
-		all = append(all, more...)
-		if err == nil && len(all) < calls {
-			err = fmt.Errorf("%d so far", len(all))
+		newDeliveries, err := l.takeDeliveries(name)
+		deliveries = append(deliveries, newDeliveries...)
+		if err == nil && len(deliveries) < calls {
+			err = fmt.Errorf("%d so far", len(deliveries))
 		}
 		return err
 	})
-	slices.SortFunc(all, func(a, b delivery) int { return int(a.AtNs - b.AtNs) })
-	return all
+	slices.SortFunc(deliveries, func(a, b delivery) int { return int(a.AtNs - b.AtNs) })
+	return deliveries
 }
 
 // timestampedPayload returns a payload whose first eight bytes hold the current time.
@@ -126,7 +129,7 @@ func (l *localStack) deliveryRate(t *testing.T) float64 {
 	t.Helper()
 	var mu sync.Mutex
 	accepted := 0
-	generateLoad(t, saturatingCallers, 0, *intervalLength, func(int) (callFunc, func()) {
+	generateLoad(t, saturatingCallers, 0, *measureDuration, func(int) (callFunc, func()) {
 		c := dial(t, l.edgeAddr)
 		return func(_ context.Context, n int) error {
 			err := c.postAsync("/async-function/reads/x", timestampedPayload(n))
@@ -138,23 +141,23 @@ func (l *localStack) deliveryRate(t *testing.T) float64 {
 			return err
 		}, c.close
 	})
-	reads := l.waitForDeliveries(t, "reads", accepted)
-	first, last := reads[0].AtNs, reads[len(reads)-1].AtNs
-	return float64(len(reads)) / time.Duration(last-first).Seconds()
+	deliveries := l.waitForDeliveries(t, "reads", accepted)
+	firstAtNs, lastAtNs := deliveries[0].AtNs, deliveries[len(deliveries)-1].AtNs
+	return float64(len(deliveries)) / time.Duration(lastAtNs-firstAtNs).Seconds()
 }
 
 // measureAtRate submits calls at a fixed rate and returns the median accept and end-to-end latencies in ms.
-func (l *localStack) measureAtRate(t *testing.T, rate float64) (accept, endToEnd float64) {
+func (l *localStack) measureAtRate(t *testing.T, callsPerSecond float64) (acceptP50Ms, endToEndP50Ms float64) {
 	t.Helper()
-	all := l.submitAtRate(t, "reads", rate, int(rate*intervalLength.Seconds()))
-	endToEndMs := deliveryLatenciesMs(l.waitForDeliveries(t, "reads", len(all)))
-	return figures.Median(all), figures.Median(endToEndMs)
+	acceptLatenciesMs := l.submitAtRate(t, "reads", callsPerSecond, int(callsPerSecond*measureDuration.Seconds()))
+	endToEndMs := deliveryLatenciesMs(l.waitForDeliveries(t, "reads", len(acceptLatenciesMs)))
+	return figures.Median(acceptLatenciesMs), figures.Median(endToEndMs)
 }
 
 // deliveryLatenciesMs returns the end-to-end latency of each delivery.
-func deliveryLatenciesMs(reads []delivery) []float64 {
-	endToEndMs := make([]float64, len(reads))
-	for i, r := range reads {
+func deliveryLatenciesMs(deliveries []delivery) []float64 {
+	endToEndMs := make([]float64, len(deliveries))
+	for i, r := range deliveries {
 		endToEndMs[i] = toMillis(time.Duration(r.TookNs))
 	}
 	return endToEndMs
@@ -162,12 +165,12 @@ func deliveryLatenciesMs(reads []delivery) []float64 {
 
 // submitAtRate submits total calls at a fixed rate, regardless of response times. It returns the accept
 // latencies in ms.
-func (l *localStack) submitAtRate(t *testing.T, function string, rate float64, total int) []float64 {
+func (l *localStack) submitAtRate(t *testing.T, function string, callsPerSecond float64, callCount int) []float64 {
 	t.Helper()
-	callNumbers := make(chan int, total)
+	callNumbers := make(chan int, callCount)
 	var senders sync.WaitGroup
-	took := make([][]float64, min(pacedConnections, total))
-	for i := range took {
+	latenciesBySender := make([][]float64, min(fixedRateConnections, callCount))
+	for i := range latenciesBySender {
 		senders.Go(func() {
 			var c *rawHTTPConn
 			defer func() {
@@ -179,32 +182,32 @@ func (l *localStack) submitAtRate(t *testing.T, function string, rate float64, t
 				if c == nil { // dial late: the edge closes a connection that sends no request for five seconds
 					c = dial(t, l.edgeAddr)
 				}
-				began := time.Now()
+				startedAt := time.Now()
 				if err := c.postAsync("/async-function/"+function+"/x", timestampedPayload(n)); err != nil {
 					t.Errorf("paced call of %s: %v", function, err)
 					return
 				}
-				took[i] = append(took[i], toMillis(time.Since(began)))
+				latenciesBySender[i] = append(latenciesBySender[i], toMillis(time.Since(startedAt)))
 			}
 		})
 	}
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	began := time.Now()
-	for sent := 0; sent < total; {
+	startedAt := time.Now()
+	for sent := 0; sent < callCount; {
 		<-tick.C
-		for target := min(total, int(time.Since(began).Seconds()*rate)); sent < target; sent++ {
+		for target := min(callCount, int(time.Since(startedAt).Seconds()*callsPerSecond)); sent < target; sent++ {
 			callNumbers <- sent
 		}
 	}
 	close(callNumbers)
 	senders.Wait()
-	return slices.Concat(took...)
+	return slices.Concat(latenciesBySender...)
 }
 
 // measureBurst submits a burst. It returns the longest gap between deliveries, the slowest accept and the
 // time until the last delivery, all in ms.
-func (l *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drained float64) {
+func (l *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drainTimeMs float64) {
 	t.Helper()
 	callNumbers := make(chan int, burstCalls)
 	for n := range burstCalls {
@@ -212,8 +215,8 @@ func (l *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 	}
 	close(callNumbers)
 	var senders sync.WaitGroup
-	worst := make([]float64, burstCallers)
-	began := time.Now()
+	slowestBySender := make([]float64, burstCallers)
+	startedAt := time.Now()
 	for i := range burstCallers {
 		senders.Go(func() {
 			c := dial(t, l.edgeAddr)
@@ -224,18 +227,18 @@ func (l *localStack) measureBurst(t *testing.T) (longestGap, slowestAccept, drai
 					t.Errorf("call of the burst: %v", err)
 					return
 				}
-				worst[i] = max(worst[i], toMillis(time.Since(sent)))
+				slowestBySender[i] = max(slowestBySender[i], toMillis(time.Since(sent)))
 			}
 		})
 	}
 	senders.Wait()
-	reads := l.waitForDeliveries(t, "burst", burstCalls)
-	last := began.UnixNano()
-	for _, r := range reads {
-		longestGap = max(longestGap, toMillis(time.Duration(r.AtNs-last)))
-		last = r.AtNs
+	deliveries := l.waitForDeliveries(t, "burst", burstCalls)
+	lastAtNs := startedAt.UnixNano()
+	for _, r := range deliveries {
+		longestGap = max(longestGap, toMillis(time.Duration(r.AtNs-lastAtNs)))
+		lastAtNs = r.AtNs
 	}
-	return longestGap, slices.Max(worst), toMillis(time.Duration(last - began.UnixNano()))
+	return longestGap, slices.Max(slowestBySender), toMillis(time.Duration(lastAtNs - startedAt.UnixNano()))
 }
 
 func toMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }

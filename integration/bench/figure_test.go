@@ -15,14 +15,14 @@ import (
 
 // sample is the result of one measured interval.
 type sample struct {
-	calls     int // successful calls
-	failed    int
-	rate      float64       // successful calls per second
-	p50, p99  time.Duration // latency of successful calls
-	serverCPU time.Duration // per call, summed over the server processes
-	clientCPU time.Duration // per call, of the load generator and its client library
-	fsyncs    float64       // per call, of the leader's log; SlimFaas only
-	entries   float64       // Raft entries per call; SlimFaas only
+	successfulCalls    int // successful calls
+	failedCalls        int
+	rate               float64       // successful calls per second
+	p50, p99           time.Duration // latency of successful calls
+	serverCPU          time.Duration // per call, summed over the server processes
+	clientCPU          time.Duration // per call, of the load generator and its client library
+	fsyncsPerCall      float64       // per call, of the leader's log; SlimFaas only
+	raftEntriesPerCall float64       // Raft entries per call; SlimFaas only
 }
 
 // samples holds repeated measurements of one case, usually one per round.
@@ -40,59 +40,61 @@ func (s samples) medianByRate() sample {
 	return sorted[len(sorted)/2]
 }
 
-// mergeSlices combines the samples of equally long parts of an interval. Each resulting percentile is the
+// mergeIntervalParts combines the samples of equally long parts of an interval. Each resulting percentile is the
 // median of that percentile over the parts.
-func (s samples) mergeSlices() (all sample) {
-	var p50s, p99s, servers, client []time.Duration
-	for _, slice := range s {
-		all.calls += slice.calls
-		all.failed += slice.failed
-		all.rate += slice.rate / float64(len(s))
-		p50s, p99s = append(p50s, slice.p50), append(p99s, slice.p99)
-		servers, client = append(servers, slice.serverCPU*time.Duration(slice.calls)), append(client,
-			slice.clientCPU*time.Duration(slice.calls))
+func (s samples) mergeIntervalParts() (total sample) {
+	var p50s, p99s, serverCPUTimes, clientCPUTimes []time.Duration
+	for _, part := range s {
+		total.successfulCalls += part.successfulCalls
+		total.failedCalls += part.failedCalls
+		total.rate += part.rate / float64(len(s))
+		p50s, p99s = append(p50s, part.p50), append(p99s, part.p99)
+		serverCPUTimes, clientCPUTimes = append(serverCPUTimes, part.serverCPU*time.Duration(part.successfulCalls)),
+			append(clientCPUTimes,
+				part.clientCPU*time.Duration(part.successfulCalls))
 	}
-	all.p50, all.p99 = figures.Median(p50s), figures.Median(p99s)
-	if all.calls > 0 {
-		all.serverCPU = sumDurations(servers) / time.Duration(all.calls)
-		all.clientCPU = sumDurations(client) / time.Duration(all.calls)
+	total.p50, total.p99 = figures.Median(p50s), figures.Median(p99s)
+	if total.successfulCalls > 0 {
+		total.serverCPU = sumDurations(serverCPUTimes) / time.Duration(total.successfulCalls)
+		total.clientCPU = sumDurations(clientCPUTimes) / time.Duration(total.successfulCalls)
 	}
-	return all
+	return total
 }
 
-func sumDurations(durations []time.Duration) (all time.Duration) {
+func sumDurations(durations []time.Duration) (total time.Duration) {
 	for _, d := range durations {
-		all += d
+		total += d
 	}
-	return all
+	return total
 }
 
-// reportAtLeast prints a figure line that passes if ours/peer is at least threshold.
+// reportAtLeast prints a result line that passes if ours/peer is at least threshold. ours is SlimFaas's
+// measurement, and peer is that of the system or limit that it is compared with.
 func reportAtLeast(name, peerName string, ours, peer, threshold float64) {
-	printFigure(name, peerName, ours, peer, ours/peer, fmt.Sprintf(">=%.2f", threshold), ours/peer >= threshold)
+	printResultLine(name, peerName, ours, peer, ours/peer, fmt.Sprintf(">=%.2f", threshold), ours/peer >= threshold)
 }
 
-// reportRoundsAtLeast prints a figure line that passes if the median of the per-round rate ratios is at least
-// threshold. It compares within rounds because other tenants take up to a third of the machine in some
-// rounds, from both contenders alike.
+// reportRoundsAtLeast prints a result line that passes if the median of the per-round rate ratios is at least
+// threshold. It compares within rounds because, on a shared host, unrelated load takes up to a third of the
+// CPU in some rounds and slows both systems alike.
 func reportRoundsAtLeast(name, peerName string, ours, peer samples, threshold float64) {
 	var ratios []float64
 	for i := range min(len(ours), len(peer)) {
 		ratios = append(ratios, ours[i].rate/peer[i].rate)
 	}
 	ratio := figures.Median(ratios)
-	printFigure(name, peerName, ours.medianByRate().rate, peer.medianByRate().rate, ratio,
+	printResultLine(name, peerName, ours.medianByRate().rate, peer.medianByRate().rate, ratio,
 		fmt.Sprintf(">=%.2f", threshold), ratio >= threshold)
 	fmt.Printf("       by round %.2f\n", ratios)
 }
 
-// reportAtMost prints a figure line that passes if ours/peer is at most threshold.
+// reportAtMost prints a result line that passes if ours/peer is at most threshold.
 func reportAtMost(name, peerName string, ours, peer, threshold float64) {
-	printFigure(name, peerName, ours, peer, ours/peer, fmt.Sprintf("<=%.2f", threshold), ours/peer <= threshold)
+	printResultLine(name, peerName, ours, peer, ours/peer, fmt.Sprintf("<=%.2f", threshold), ours/peer <= threshold)
 }
 
-func printFigure(name, peerName string, ours, peer, ratio float64, threshold string, ok bool) {
-	figures.Line(os.Stdout, name, peerName, ours, peer, ratio, threshold, ok)
+func printResultLine(name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
+	figures.Line(os.Stdout, name, peerName, ours, peer, ratio, threshold, passed)
 }
 
 // printTable prints rows in aligned columns. The first row is the heading.

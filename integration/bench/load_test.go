@@ -31,63 +31,64 @@ var randomBytes = func() []byte {
 
 // payloadFor returns the body of the n-th call. The result is shared and must not be modified.
 func payloadFor(n int) []byte {
-	at := n * 7919 % (len(randomBytes) - payloadSize)
-	return randomBytes[at : at+payloadSize]
+	offset := n * 7919 % (len(randomBytes) - payloadSize)
+	return randomBytes[offset : offset+payloadSize]
 }
 
 // callFunc makes one call and waits for the response. n increases with each call of the same caller.
 type callFunc func(ctx context.Context, n int) error
 
-// generateLoad runs closed-loop callers for warm and then for length. newCaller returns each caller's call
-// and cleanup functions. Calls that start during the warm-up or finish after the interval are not counted.
+// generateLoad runs concurrent callers, each of which sends its next call when the previous one returns. They
+// run for warmUpDuration and then for the measured duration. newCaller returns each caller's call and cleanup
+// functions. Calls that start during the warm-up or finish after the end are not counted.
 func generateLoad(
-	t testing.TB, callers int, warm, length time.Duration, newCaller func(i int) (callFunc, func()),
+	t testing.TB, callers int, warmUpDuration, duration time.Duration, newCaller func(i int) (callFunc, func()),
 ) sample {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	took := make([][]time.Duration, callers)
+	latenciesByCaller := make([][]time.Duration, callers)
 	var failed atomic.Int64
 	var firstErr atomic.Pointer[error]
-	var all, prepared sync.WaitGroup
+	var callersDone, callersReady sync.WaitGroup
 	start := make(chan struct{})
-	var from, to time.Time
+	var windowStart, windowEnd time.Time
 	for i := range callers {
-		prepared.Add(1)
-		all.Go(func() {
-			call, done := newCaller(i)
-			defer done()
-			prepared.Done()
+		callersReady.Add(1)
+		callersDone.Go(func() {
+			call, cleanUp := newCaller(i)
+			defer cleanUp()
+			callersReady.Done()
 			<-start
 			for n := i * 100_003; ; n++ {
-				began := time.Now()
-				if !began.Before(to) {
+				startedAt := time.Now()
+				if !startedAt.Before(windowEnd) {
 					return
 				}
 				err := call(ctx, n)
-				ended := time.Now()
+				endedAt := time.Now()
 				switch {
-				case began.Before(from) || ended.After(to):
+				case startedAt.Before(windowStart) || endedAt.After(windowEnd):
 				case err != nil:
 					failed.Add(1)
 					firstErr.CompareAndSwap(nil, &err)
 				default:
-					took[i] = append(took[i], ended.Sub(began))
+					latenciesByCaller[i] = append(latenciesByCaller[i], endedAt.Sub(startedAt))
 				}
 			}
 		})
 	}
-	prepared.Wait()
-	from = time.Now().Add(warm)
-	to = from.Add(length)
+	callersReady.Wait()
+	windowStart = time.Now().Add(warmUpDuration)
+	windowEnd = windowStart.Add(duration)
 	close(start)
-	all.Wait()
-	latencies := slices.Concat(took...)
+	callersDone.Wait()
+	latencies := slices.Concat(latenciesByCaller...)
 	if err := firstErr.Load(); err != nil {
 		t.Logf("%d calls failed, the first: %v", failed.Load(), *err)
 	}
 	return sample{
-		calls: len(latencies), failed: int(failed.Load()), rate: float64(len(latencies)) / length.Seconds(),
+		successfulCalls: len(latencies), failedCalls: int(failed.Load()), rate: float64(len(latencies)) / duration.Seconds(),
 		p50: testkit.Percentile(latencies, 50), p99: testkit.Percentile(latencies, 99),
 	}
 }
@@ -95,10 +96,10 @@ func generateLoad(
 // rawHTTPConn is a minimal HTTP/1.1 client connection. It avoids net/http because the load generator shares
 // the CPUs with the servers that it measures.
 type rawHTTPConn struct {
-	conn net.Conn
-	in   *bufio.Reader
-	out  []byte
-	addr string // host:port
+	conn       net.Conn
+	reader     *bufio.Reader
+	requestBuf []byte
+	addr       string // host:port
 	// extraHeaders is added to subsequent requests. Each line ends with CRLF.
 	extraHeaders string
 }
@@ -114,7 +115,7 @@ func dial(t testing.TB, addr string) *rawHTTPConn {
 		t.Errorf("dialing %s: %v", addr, err)
 		return &rawHTTPConn{addr: addr}
 	}
-	return &rawHTTPConn{conn: conn, in: bufio.NewReaderSize(conn, 4096), addr: addr}
+	return &rawHTTPConn{conn: conn, reader: bufio.NewReaderSize(conn, 4096), addr: addr}
 }
 
 func (c *rawHTTPConn) close() {
@@ -128,26 +129,26 @@ func (c *rawHTTPConn) postAsync(path string, body []byte) error {
 	return c.roundTrip("POST", path, body, 202)
 }
 
-// roundTrip sends a request, discards the response body and returns an error unless the status is want.
-func (c *rawHTTPConn) roundTrip(method, path string, body []byte, want int) error {
+// roundTrip sends a request, discards the response body and returns an error unless the status is wantStatus.
+func (c *rawHTTPConn) roundTrip(method, path string, body []byte, wantStatus int) error {
 	if c.conn == nil {
 		return fmt.Errorf("not connected to %s", c.addr)
 	}
-	c.out = append(c.out[:0], method...)
-	c.out = append(append(c.out, ' '), path...)
-	c.out = append(append(c.out, " HTTP/1.1\r\nHost: "...), c.addr...)
-	c.out = append(append(c.out, "\r\n"...), c.extraHeaders...)
+	c.requestBuf = append(c.requestBuf[:0], method...)
+	c.requestBuf = append(append(c.requestBuf, ' '), path...)
+	c.requestBuf = append(append(c.requestBuf, " HTTP/1.1\r\nHost: "...), c.addr...)
+	c.requestBuf = append(append(c.requestBuf, "\r\n"...), c.extraHeaders...)
 	if body != nil {
-		c.out = append(c.out, "Content-Type: application/octet-stream\r\nContent-Length: "...)
-		c.out = strconv.AppendInt(c.out, int64(len(body)), 10)
-		c.out = append(c.out, "\r\n"...)
+		c.requestBuf = append(c.requestBuf, "Content-Type: application/octet-stream\r\nContent-Length: "...)
+		c.requestBuf = strconv.AppendInt(c.requestBuf, int64(len(body)), 10)
+		c.requestBuf = append(c.requestBuf, "\r\n"...)
 	}
-	c.out = append(c.out, "\r\n"...)
-	c.out = append(c.out, body...)
-	if _, err := c.conn.Write(c.out); err != nil {
+	c.requestBuf = append(c.requestBuf, "\r\n"...)
+	c.requestBuf = append(c.requestBuf, body...)
+	if _, err := c.conn.Write(c.requestBuf); err != nil {
 		return err
 	}
-	line, err := c.in.ReadSlice('\n')
+	line, err := c.reader.ReadSlice('\n')
 	if err != nil {
 		return err
 	}
@@ -158,25 +159,26 @@ func (c *rawHTTPConn) roundTrip(method, path string, body []byte, want int) erro
 	if err != nil {
 		return fmt.Errorf("status line %q", line)
 	}
-	length := 0
+	contentLength := 0
 	for {
-		line, err := c.in.ReadSlice('\n')
+		line, err := c.reader.ReadSlice('\n')
 		if err != nil {
 			return err
 		}
 		if len(line) <= 2 {
 			break
 		}
-		if name := len("content-length:"); len(line) > name && bytes.EqualFold(line[:name], []byte("content-length:")) {
-			if length, err = strconv.Atoi(string(bytes.TrimSpace(line[name:]))); err != nil {
+		if nameLen := len("content-length:"); len(line) > nameLen &&
+			bytes.EqualFold(line[:nameLen], []byte("content-length:")) {
+			if contentLength, err = strconv.Atoi(string(bytes.TrimSpace(line[nameLen:]))); err != nil {
 				return err
 			}
 		}
 	}
-	if _, err := c.in.Discard(length); err != nil {
+	if _, err := c.reader.Discard(contentLength); err != nil {
 		return err
 	}
-	if status != want {
+	if status != wantStatus {
 		return fmt.Errorf("unexpected status %d", status)
 	}
 	return nil

@@ -20,32 +20,33 @@ func TestBenchMemory(t *testing.T) {
 	if *baseBinDir == "" {
 		t.Skip("BASE=REF names the commit to compare with")
 	}
-	empty, restarted := map[string]float64{}, map[string]float64{} // MiB of the largest node
+	startedEmptyMiB, restartedMiB := map[string]float64{}, map[string]float64{} // MiB of the largest node
 	for contender, dir := range binDirsByContender() {
 		t.Run(contender+"/empty", func(t *testing.T) {
-			o := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
-			o.fillQueue(t, *queuedCalls)
-			empty[contender] = o.maxNodeMemoryMiB(t)
+			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			stack.fillQueue(t, *queuedCalls)
+			startedEmptyMiB[contender] = stack.maxNodeMemoryMiB(t)
 		})
 		t.Run(contender+"/restarted", func(t *testing.T) {
-			o := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
-			o.fillQueue(t, *queuedCalls/2)
-			o.restartQueueNodes(t, o.Queues()...)
-			o.fillQueue(t, *queuedCalls-*queuedCalls/2)
-			restarted[contender] = o.maxNodeMemoryMiB(t)
+			stack := startStackFrom(t, dir, "QUEUE_MAX_UNFINISHED=2000000")
+			stack.fillQueue(t, *queuedCalls/2)
+			stack.restartQueueNodes(t, stack.Queues()...)
+			stack.fillQueue(t, *queuedCalls-*queuedCalls/2)
+			restartedMiB[contender] = stack.maxNodeMemoryMiB(t)
 		})
 	}
 	if t.Failed() {
 		t.FailNow()
 	}
-	for name, got := range map[string]map[string]float64{
-		"backlog_memory_mib": empty, "backlog_memory_restarted_mib": restarted,
+	for name, mibByContender := range map[string]map[string]float64{
+		"backlog_memory_mib": startedEmptyMiB, "backlog_memory_restarted_mib": restartedMiB,
 	} {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{got[slimFaasContender]},
-			[]float64{got[baseContender]})
+		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{mibByContender[slimFaasContender]},
+			[]float64{mibByContender[baseContender]})
 	}
-	ratio := restarted[slimFaasContender] / empty[slimFaasContender]
-	printFigure("backlog_restarted_mib", "began-empty", restarted[slimFaasContender], empty[slimFaasContender], ratio,
+	ratio := restartedMiB[slimFaasContender] / startedEmptyMiB[slimFaasContender]
+	printResultLine("backlog_restarted_mib", "began-empty", restartedMiB[slimFaasContender],
+		startedEmptyMiB[slimFaasContender], ratio,
 		"0.90..1.10", ratio >= 0.9 && ratio <= 1.1)
 }
 
@@ -54,12 +55,12 @@ func (l *localStack) fillQueue(t *testing.T, calls int64) {
 	t.Helper()
 	client := l.newQueueClient(t)
 	defer client.Close()
-	var left atomic.Int64
-	left.Store(calls)
+	var remainingCalls atomic.Int64
+	remainingCalls.Store(calls)
 	var callers sync.WaitGroup
 	for range backlogCallers {
 		callers.Go(func() {
-			for n := 0; left.Add(-1) >= 0; n++ {
+			for n := 0; remainingCalls.Add(-1) >= 0; n++ {
 				if _, err := submitCall(t.Context(), client, "later", n); err != nil {
 					t.Errorf("call %d of a caller: %v", n, err)
 					return

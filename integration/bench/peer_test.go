@@ -22,44 +22,44 @@ import (
 
 const peerNodes = 3
 
-// jetStreamPeer is a three-node JetStream cluster with one replicated, file-backed stream and an HTTP
-// gateway.
+// jetStreamPeer is the system that SlimFaas's queue is compared with: a three-node NATS JetStream cluster
+// with one replicated, file-backed stream and an HTTP gateway.
 type jetStreamPeer struct {
-	leaderURL string // URL of the node that leads the stream
-	gateway   string // host:port
-	pids      []int
+	leaderURL   string // URL of the node that leads the stream
+	gatewayAddr string // host:port
+	pids        []int
 }
 
-// startPeer runs a jetStreamPeer until the test ends. sync is the fsync policy, "always" or "default".
-func startPeer(t *testing.T, sync string) *jetStreamPeer {
+// startPeer runs a jetStreamPeer until the test ends. fsyncPolicy is "always" or "default".
+func startPeer(t *testing.T, fsyncPolicy string) *jetStreamPeer {
 	t.Helper()
 	dir := t.TempDir()
 	ports := freePorts(t, 2*peerNodes+1)
-	clients, routes, gateway := ports[:peerNodes], ports[peerNodes:2*peerNodes], ports[2*peerNodes]
-	p := &jetStreamPeer{gateway: "127.0.0.1:" + gateway}
-	var waits []func()
+	clientPorts, routePorts, gateway := ports[:peerNodes], ports[peerNodes:2*peerNodes], ports[2*peerNodes]
+	p := &jetStreamPeer{gatewayAddr: "127.0.0.1:" + gateway}
+	var readyWaiters []func()
 	launch := func(args ...string) {
-		pid, wait := startProgram(t, "peer", args...)
-		p.pids, waits = append(p.pids, pid), append(waits, wait)
+		pid, waitUntilReady := startProgram(t, "peer", args...)
+		p.pids, readyWaiters = append(p.pids, pid), append(readyWaiters, waitUntilReady)
 	}
 	for i := range peerNodes {
-		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clients[i], routes[i],
-			strings.Join(routes, ","), sync)
+		launch("server", fmt.Sprintf("n%d", i), filepath.Join(dir, fmt.Sprintf("n%d", i)), clientPorts[i], routePorts[i],
+			strings.Join(routePorts, ","), fsyncPolicy)
 	}
-	for _, wait := range waits {
-		wait()
+	for _, waitUntilReady := range readyWaiters {
+		waitUntilReady()
 	}
-	p.leaderURL = createStream(t, clients)
-	launch("gateway", p.gateway, p.leaderURL)
-	waits[peerNodes]()
+	p.leaderURL = createStream(t, clientPorts)
+	launch("gateway", p.gatewayAddr, p.leaderURL)
+	readyWaiters[peerNodes]()
 	return p
 }
 
 // createStream creates the stream once the cluster is up and returns the URL of its leader. Publishing to the
 // leader saves a hop.
-func createStream(t *testing.T, clients []string) string {
+func createStream(t *testing.T, clientPorts []string) string {
 	t.Helper()
-	conn, err := nats.Connect("nats://127.0.0.1:" + clients[0])
+	conn, err := nats.Connect("nats://127.0.0.1:" + clientPorts[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func createStream(t *testing.T, clients []string) string {
 		if group == nil || len(group.Replicas) != peerNodes-1 || !strings.HasPrefix(group.Leader, "n") {
 			return fmt.Errorf("no leader or missing replicas: %+v", group)
 		}
-		leaderURL = "nats://127.0.0.1:" + clients[group.Leader[1]-'0']
+		leaderURL = "nats://127.0.0.1:" + clientPorts[group.Leader[1]-'0']
 		return nil
 	})
 	if err != nil {
@@ -94,7 +94,7 @@ func createStream(t *testing.T, clients []string) string {
 }
 
 // measureClient measures synchronous publishers that share one NATS connection.
-func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
+func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warmUpDuration, duration time.Duration) sample {
 	t.Helper()
 	conn, err := nats.Connect(p.leaderURL)
 	if err != nil {
@@ -105,8 +105,8 @@ func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warm, length ti
 	if err != nil {
 		t.Fatal(err)
 	}
-	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
-		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+	return measureWithCPU(p.pids, measuredFraction(warmUpDuration, duration), func() sample {
+		return generateLoad(t, callers, warmUpDuration, duration, func(int) (callFunc, func()) {
 			return func(_ context.Context, n int) error {
 				_, err := js.PublishMsg(&nats.Msg{Subject: "calls.sink", Data: payloadFor(n)})
 				return err
@@ -116,23 +116,24 @@ func (p *jetStreamPeer) measureClient(t *testing.T, callers int, warm, length ti
 }
 
 // measureHTTP measures the accept rate through the gateway.
-func (p *jetStreamPeer) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
+func (p *jetStreamPeer) measureHTTP(t *testing.T, callers int, warmUpDuration, duration time.Duration) sample {
 	t.Helper()
-	return measureWithCPU(p.pids, measuredFraction(warm, length), func() sample {
-		return generateAsyncHTTPLoad(t, p.gateway, callers, warm, length)
+	return measureWithCPU(p.pids, measuredFraction(warmUpDuration, duration), func() sample {
+		return generateAsyncHTTPLoad(t, p.gatewayAddr, callers, warmUpDuration, duration)
 	})
 }
 
-func generateAsyncHTTPLoad(t *testing.T, addr string, callers int, warm, length time.Duration) sample {
+func generateAsyncHTTPLoad(t *testing.T, addr string, callers int, warmUpDuration, duration time.Duration) sample {
 	t.Helper()
-	return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+	return generateLoad(t, callers, warmUpDuration, duration, func(int) (callFunc, func()) {
 		c := dial(t, addr)
 		return func(_ context.Context, n int) error { return c.postAsync("/async-function/sink/x", payloadFor(n)) }, c.close
 	})
 }
 
-// startProgram runs one of this package's commands until the test ends. wait blocks until it prints "ready".
-func startProgram(t *testing.T, program string, args ...string) (pid int, wait func()) {
+// startProgram runs one of this package's commands until the test ends. waitUntilReady blocks until the
+// command prints "ready".
+func startProgram(t *testing.T, program string, args ...string) (pid int, waitUntilReady func()) {
 	t.Helper()
 	cmd := exec.Command(filepath.Join(programDir, program), args...)
 	cmd.Stderr = os.Stderr
@@ -162,17 +163,17 @@ func startProgram(t *testing.T, program string, args ...string) (pid int, wait f
 func freePorts(t *testing.T, n int) []string {
 	t.Helper()
 	var ports []string
-	var open []net.Listener
+	var listeners []net.Listener
 	for range n {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		open = append(open, l)
+		listeners = append(listeners, l)
 		_, port, _ := net.SplitHostPort(l.Addr().String())
 		ports = append(ports, port)
 	}
-	for _, l := range open {
+	for _, l := range listeners {
 		_ = l.Close()
 	}
 	return ports

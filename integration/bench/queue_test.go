@@ -20,7 +20,7 @@ var (
 	baseBinDir    = flag.String("against", "",
 		"compare with the programs of another commit in this `directory`, and with nothing else")
 	manyFunctionsCount = flag.Int("functions", 10000, "in the table of the edge that has many")
-	intervalLength     = flag.Duration("length", 3*time.Second, "of one measured interval")
+	measureDuration    = flag.Duration("length", 3*time.Second, "of one measured interval")
 )
 
 const warmUp = 500 * time.Millisecond
@@ -28,7 +28,7 @@ const warmUp = 500 * time.Millisecond
 // programDir holds the helper commands that TestMain builds.
 var programDir string
 
-func TestMain(m *testing.M) {
+func TestMain(median *testing.M) {
 	flag.Parse()
 	dir, err := os.MkdirTemp("", "slimfaas-bench-")
 	if err != nil {
@@ -38,17 +38,18 @@ func TestMain(m *testing.M) {
 	programDir = dir
 	build := exec.Command("go", "build", "-o", dir+"/", "./peer", "./reader", "./backend", "./proxy")
 	build.Stderr = os.Stderr
-	code := 1
+	exitCode := 1
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "building peers, reader and backend:", err)
 	} else {
-		code = m.Run()
+		exitCode = median.Run()
 	}
 	_ = os.RemoveAll(dir)
-	os.Exit(code)
+	os.Exit(exitCode)
 }
 
-// The contenders in the queue benchmarks.
+// The names of the contenders, the systems that the queue benchmarks compare. Those other than SlimFaas are
+// called peers.
 const (
 	slimFaasContender   = "slimfaas"
 	jetStreamSyncAlways = "jetstream-sync-always"
@@ -86,7 +87,7 @@ func TestBenchQueueAccept(t *testing.T) {
 		compareQueues(t)
 		return
 	}
-	got := map[queueCase]samples{}
+	samplesByCase := map[queueCase]samples{}
 	for round := range *rounds {
 		order := []string{slimFaasContender, jetStreamSyncAlways, jetStreamDefault}
 		if round%2 == 1 {
@@ -97,18 +98,18 @@ func TestBenchQueueAccept(t *testing.T) {
 				continue
 			}
 			ok := t.Run(fmt.Sprintf("round-%d-%s", round+1, contender), func(t *testing.T) {
-				client, http := startContender(t, contender)
+				measureClient, measureHTTP := startContender(t, contender)
 				for _, callers := range []int{64, 512} {
 					for _, mode := range []string{"client", "http"} {
 						if *onlyCase != "" && *onlyCase != fmt.Sprintf("%s/%d", mode, callers) {
 							continue
 						}
-						run := map[string]measureFunc{"client": client, "http": http}[mode]
-						s := run(t, callers, warmUp, *intervalLength)
-						k := queueCase{contender, mode, callers}
-						got[k] = append(got[k], s)
+						measure := map[string]measureFunc{"client": measureClient, "http": measureHTTP}[mode]
+						s := measure(t, callers, warmUp, *measureDuration)
+						benchCase := queueCase{contender, mode, callers}
+						samplesByCase[benchCase] = append(samplesByCase[benchCase], s)
 						t.Logf("%-22s %-6s %3d callers: %6.0f/s p50 %v p99 %v servers %v client %v failed %d",
-							contender, mode, callers, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failed)
+							contender, mode, callers, s.rate, s.p50, s.p99, s.serverCPU, s.clientCPU, s.failedCalls)
 					}
 				}
 			})
@@ -121,7 +122,7 @@ func TestBenchQueueAccept(t *testing.T) {
 		return
 	}
 	fmt.Printf("\nCalls accepted, %d alternating rounds of %v, medians; "+
-		"three nodes on this machine, 1 KiB random bytes\n", *rounds, *intervalLength)
+		"three nodes on this machine, 1 KiB random bytes\n", *rounds, *measureDuration)
 	rows := [][]string{
 		{"way", "callers", "who", "accepted/s", "p50 ms", "p99 ms", "servers µs/call", "client µs/call",
 			"fsyncs/call", "entries/call"},
@@ -129,33 +130,35 @@ func TestBenchQueueAccept(t *testing.T) {
 	for _, mode := range []string{"client", "http"} {
 		for _, callers := range []int{64, 512} {
 			for _, contender := range []string{slimFaasContender, jetStreamSyncAlways, jetStreamDefault} {
-				m := got[queueCase{contender, mode, callers}].medianByRate()
+				median := samplesByCase[queueCase{contender, mode, callers}].medianByRate()
 				row := []string{
-					mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", m.rate), formatMillis(m.p50), formatMillis(m.p99),
-					formatMicros(m.serverCPU), formatMicros(m.clientCPU), "", "",
+					mode, fmt.Sprint(callers), contender, fmt.Sprintf("%.0f", median.rate), formatMillis(median.p50),
+					formatMillis(median.p99),
+					formatMicros(median.serverCPU), formatMicros(median.clientCPU), "", "",
 				}
 				if contender == slimFaasContender {
-					row[8], row[9] = fmt.Sprintf("%.4f", m.fsyncs), fmt.Sprintf("%.4f", m.entries)
+					row[8], row[9] = fmt.Sprintf("%.4f", median.fsyncsPerCall), fmt.Sprintf("%.4f", median.raftEntriesPerCall)
 				}
 				rows = append(rows, row)
 			}
 		}
 	}
 	printTable(rows)
-	for _, b := range acceptThresholds {
-		reportRoundsAtLeast(b.name, b.peer, got[queueCase{slimFaasContender, b.mode, b.callers}],
-			got[queueCase{b.peer, b.mode, b.callers}], b.minRatio)
+	for _, threshold := range acceptThresholds {
+		reportRoundsAtLeast(threshold.name, threshold.peer,
+			samplesByCase[queueCase{slimFaasContender, threshold.mode, threshold.callers}],
+			samplesByCase[queueCase{threshold.peer, threshold.mode, threshold.callers}], threshold.minRatio)
 	}
 }
 
 // measureFunc measures a contender under load from concurrent callers.
-type measureFunc func(t *testing.T, callers int, warm, length time.Duration) sample
+type measureFunc func(t *testing.T, callers int, warmUpDuration, duration time.Duration) sample
 
-func startContender(t *testing.T, contender string) (client, http measureFunc) {
+func startContender(t *testing.T, contender string) (measureClient, measureHTTP measureFunc) {
 	t.Helper()
 	if contender == slimFaasContender {
-		o := startStack(t)
-		return o.measureClient, o.measureHTTP
+		stack := startStack(t)
+		return stack.measureClient, stack.measureHTTP
 	}
 	p := startPeer(t, map[string]string{jetStreamSyncAlways: "always", jetStreamDefault: "default"}[contender])
 	return p.measureClient, p.measureHTTP

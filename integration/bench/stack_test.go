@@ -101,21 +101,21 @@ func startStackFrom(t *testing.T, dir string, env ...string) *localStack {
 }
 
 // measureClient measures the accept rate through the queue's own client, bypassing the edge.
-func (l *localStack) measureClient(t *testing.T, callers int, warm, length time.Duration) sample {
+func (l *localStack) measureClient(t *testing.T, callers int, warmUpDuration, duration time.Duration) sample {
 	t.Helper()
-	return l.measureClientFor(t, "sink", callers, warm, length, func(uuid.UUID) {})
+	return l.measureClientFor(t, "sink", callers, warmUpDuration, duration, func(uuid.UUID) {})
 }
 
 // measureClientFor is like measureClient for the given function. It calls onAccept concurrently for each
 // accepted call.
 func (l *localStack) measureClientFor(
-	t *testing.T, function string, callers int, warm, length time.Duration, onAccept func(uuid.UUID),
+	t *testing.T, function string, callers int, warmUpDuration, duration time.Duration, onAccept func(uuid.UUID),
 ) sample {
 	t.Helper()
 	client := l.newQueueClient(t)
 	defer client.Close()
-	return l.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
-		return generateLoad(t, callers, warm, length, func(int) (callFunc, func()) {
+	return l.measureWithRaftStats(t, measuredFraction(warmUpDuration, duration), func() sample {
+		return generateLoad(t, callers, warmUpDuration, duration, func(int) (callFunc, func()) {
 			return func(ctx context.Context, n int) error {
 				id, err := submitCall(ctx, client, function, n)
 				if err == nil {
@@ -158,36 +158,36 @@ func submitCall(ctx context.Context, client *queueclient.Client, function string
 }
 
 // encodedRequests returns requests in the form in which an edge stores them. They are encoded in advance
-// because the peers' publishers have nothing to encode either.
+// because the NATS publishers in the comparison have nothing to encode either.
 var encodedRequests = sync.OnceValue(func() [][]byte {
-	all := make([][]byte, 256)
-	for i := range all {
+	requests := make([][]byte, 256)
+	for i := range requests {
 		raw, err := proto.Marshal(&wire.StoredRequest{Method: http.MethodPost, Path: "/", Body: payloadFor(i)})
 		if err != nil {
 			panic(err)
 		}
-		all[i] = raw
+		requests[i] = raw
 	}
-	return all
+	return requests
 })
 
 // encodedRequest returns a caller's n-th request. The result is shared and must not be modified.
 func encodedRequest(n int) []byte {
-	all := encodedRequests()
-	return all[n%len(all)]
+	requests := encodedRequests()
+	return requests[n%len(requests)]
 }
 
 // measureHTTP measures the accept rate through the edge.
-func (l *localStack) measureHTTP(t *testing.T, callers int, warm, length time.Duration) sample {
+func (l *localStack) measureHTTP(t *testing.T, callers int, warmUpDuration, duration time.Duration) sample {
 	t.Helper()
-	return l.measureWithLogStats(t, measuredFraction(warm, length), func() sample {
-		return generateAsyncHTTPLoad(t, l.edgeAddr, callers, warm, length)
+	return l.measureWithRaftStats(t, measuredFraction(warmUpDuration, duration), func() sample {
+		return generateAsyncHTTPLoad(t, l.edgeAddr, callers, warmUpDuration, duration)
 	})
 }
 
-// measureWithLogStats is like measureWithCPU, and also records the leader's fsyncs and Raft entries per call,
+// measureWithRaftStats is like measureWithCPU, and also records the leader's fsyncs and Raft entries per call,
 // warm-up included.
-func (l *localStack) measureWithLogStats(t *testing.T, fraction float64, measure func() sample) sample {
+func (l *localStack) measureWithRaftStats(t *testing.T, fraction float64, measure func() sample) sample {
 	t.Helper()
 	leader := l.QueueLeader(0)
 	before := l.scrapeMetrics(t, leader)
@@ -200,17 +200,17 @@ func (l *localStack) measureWithLogStats(t *testing.T, fraction float64, measure
 	wait()
 	after := l.scrapeMetrics(t, leader)
 	calls := after["slimfaas_async_accepted_total"] - before["slimfaas_async_accepted_total"]
-	s.fsyncs = (after["slimfaas_raft_log_fsyncs_total"] - before["slimfaas_raft_log_fsyncs_total"]) / calls
-	s.entries = (after["slimfaas_raft_log_entries_total"] - before["slimfaas_raft_log_entries_total"]) / calls
+	s.fsyncsPerCall = (after["slimfaas_raft_log_fsyncs_total"] - before["slimfaas_raft_log_fsyncs_total"]) / calls
+	s.raftEntriesPerCall = (after["slimfaas_raft_log_entries_total"] - before["slimfaas_raft_log_entries_total"]) / calls
 	return s
 }
 
 // startProfiling collects CPU and allocation profiles from the queue nodes and the edge if -profiles is set.
 func (l *localStack) startProfiling(t *testing.T) (wait func()) {
 	t.Helper()
-	var all sync.WaitGroup
+	var downloads sync.WaitGroup
 	if *profileDir == "" {
-		return all.Wait
+		return downloads.Wait
 	}
 	leader := l.QueueLeader(0)
 	for _, name := range append(l.Names("queue-"), "edge-0") {
@@ -219,17 +219,17 @@ func (l *localStack) startProfiling(t *testing.T) (wait func()) {
 			role = "follower"
 		}
 		file := filepath.Join(*profileDir, fmt.Sprintf("%s-%s.%d.pprof", role, name, time.Now().UnixMilli()))
-		for what, suffix := range map[string]string{"profile": "", "allocs": ".allocs"} {
-			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", l.Ports()[name]["admin"], what,
-				int((*intervalLength + warmUp).Seconds()))
-			all.Go(func() {
+		for profileName, suffix := range map[string]string{"profile": "", "allocs": ".allocs"} {
+			url := fmt.Sprintf("http://127.0.0.1:%d/debug/pprof/%s?seconds=%d", l.Ports()[name]["admin"], profileName,
+				int((*measureDuration + warmUp).Seconds()))
+			downloads.Go(func() {
 				if err := downloadFile(t.Context(), url, file+suffix); err != nil {
 					t.Errorf("profiling %s: %v", name, err)
 				}
 			})
 		}
 	}
-	return all.Wait
+	return downloads.Wait
 }
 
 func downloadFile(ctx context.Context, url, file string) error {

@@ -32,11 +32,11 @@ const (
 	scrapeInterval      = 5 * time.Second
 )
 
-// TestBenchTriggers measures the CPU time that 1,000 triggers over 3,000 replicas cost the leading scaler,
-// and their effect on cold starts. It alternates between having triggers and not, so that background load
-// affects both equally.
+// TestBenchTriggers measures the CPU time that 1,000 triggers (PromQL scaling rules) over 3,000 replicas cost
+// the leading scaler, and their effect on cold starts. It alternates between runs with and without triggers,
+// so that background load affects both equally.
 func TestBenchTriggers(t *testing.T) {
-	fleet := newFakeFleet(t)
+	fakes := newFakeFunctionsProxy(t)
 	var functions strings.Builder
 	for i := range sleepingFunctions {
 		fmt.Fprintf(&functions, `  sleeper%d:
@@ -47,9 +47,9 @@ func TestBenchTriggers(t *testing.T) {
 	}
 	c := cluster.New(t, cluster.Options{
 		Functions: functions.String(), Env: []string{"LOG_LEVEL=warn"},
-		Prelude: map[string]string{"scaler": "SCALER_PROCESS_SOCKET=" + fleet.socket + "; export SCALER_PROCESS_SOCKET"},
+		Prelude: map[string]string{"scaler": "SCALER_PROCESS_SOCKET=" + fakes.socket + "; export SCALER_PROCESS_SOCKET"},
 	})
-	fleet.agentSocket = filepath.Join(c.State, wire.LocalSocket)
+	fakes.agentSocket = filepath.Join(c.State, wire.LocalSocket)
 	c.Run()
 	c.Eventually(2*time.Minute, "the edge knows all functions", func() error {
 		status, body, err := c.Get(0, "/status-functions")
@@ -59,12 +59,12 @@ func TestBenchTriggers(t *testing.T) {
 		return err
 	})
 
-	cpuPercents, wakes := map[bool][]float64{}, map[bool][]float64{}
+	cpuPercents, wakeLatenciesMs := map[bool][]float64{}, map[bool][]float64{}
 	for range *rounds {
 		for _, withTriggers := range []bool{false, true} {
-			fleet.setTriggers <- withTriggers
+			fakes.setTriggers <- withTriggers
 			c.Eventually(2*time.Minute, "the scaler has the expected series", func() error {
-				return fleet.checkSeriesCount(c, withTriggers)
+				return fakes.checkSeriesCount(c, withTriggers)
 			})
 			for i := range sleepingFunctions {
 				c.Eventually(time.Minute, "all functions sleep", func() error {
@@ -74,40 +74,44 @@ func TestBenchTriggers(t *testing.T) {
 					return nil
 				})
 			}
-			scaler := []int{c.PID("scaler-0")}
-			began, before, scrapesBefore := time.Now(), totalCPUTime(scaler), fleet.scrapes.Load()
-			next := time.NewTicker(wakeInterval)
+			scalerPIDs := []int{c.PID("scaler-0")}
+			startedAt, cpuBefore, scrapesBefore := time.Now(), totalCPUTime(scalerPIDs), fakes.scrapes.Load()
+			wakeTicker := time.NewTicker(wakeInterval)
 			for i := range sleepingFunctions {
-				<-next.C
+				<-wakeTicker.C
 				start := time.Now()
 				status, body, err := c.Get(0, fmt.Sprintf("/function/sleeper%d/stats", i))
 				if err != nil || status != http.StatusOK {
 					t.Fatalf("waking sleeper%d: %d %s %v", i, status, body, err)
 				}
-				wakes[withTriggers] = append(wakes[withTriggers], toMillis(time.Since(start)))
+				wakeLatenciesMs[withTriggers] = append(wakeLatenciesMs[withTriggers], toMillis(time.Since(start)))
 			}
-			next.Stop()
-			took := time.Since(began).Seconds()
-			cpuPercents[withTriggers] = append(cpuPercents[withTriggers], 100*(totalCPUTime(scaler)-before).Seconds()/took)
+			wakeTicker.Stop()
+			elapsedSeconds := time.Since(startedAt).Seconds()
+			cpuPercents[withTriggers] = append(cpuPercents[withTriggers],
+				100*(totalCPUTime(scalerPIDs)-cpuBefore).Seconds()/elapsedSeconds)
 			t.Logf("triggers %t: the scaler used %.1f %% of a core and read %.0f pages a second", withTriggers,
-				cpuPercents[withTriggers][len(cpuPercents[withTriggers])-1], float64(fleet.scrapes.Load()-scrapesBefore)/took)
+				cpuPercents[withTriggers][len(cpuPercents[withTriggers])-1],
+				float64(fakes.scrapes.Load()-scrapesBefore)/elapsedSeconds)
 		}
 	}
-	with, without := figures.Median(cpuPercents[true]), figures.Median(cpuPercents[false])
-	printFigure("triggers_percent_of_a_core", "without-triggers", with, without, with-without, "<=25", with-without <= 25)
-	reportAtMost("triggers_wake_ms", "without-triggers", figures.Median(wakes[true]), figures.Median(wakes[false]), 1.1)
+	cpuWithTriggers, cpuWithoutTriggers := figures.Median(cpuPercents[true]), figures.Median(cpuPercents[false])
+	printResultLine("triggers_percent_of_a_core", "without-triggers", cpuWithTriggers, cpuWithoutTriggers,
+		cpuWithTriggers-cpuWithoutTriggers, "<=25", cpuWithTriggers-cpuWithoutTriggers <= 25)
+	reportAtMost("triggers_wake_ms", "without-triggers", figures.Median(wakeLatenciesMs[true]),
+		figures.Median(wakeLatenciesMs[false]), 1.1)
 }
 
-// fakeFleet is a proxy between the scaler and the local agent (bin/local). It adds fake functions to the
+// fakeFunctionsProxy is a proxy between the scaler and the local agent (bin/local). It adds fake functions to the
 // agent's watch stream and serves the metrics of their replicas.
-type fakeFleet struct {
+type fakeFunctionsProxy struct {
 	socket, agentSocket string // the socket that the scaler dials, and the real agent's
 	port                int
 	scrapes             atomic.Int64 // metrics responses served
 	setTriggers         chan bool    // adds or removes the fake functions' triggers
 }
 
-func newFakeFleet(t *testing.T) *fakeFleet {
+func newFakeFunctionsProxy(t *testing.T) *fakeFunctionsProxy {
 	t.Helper()
 	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
 	dir, err := os.MkdirTemp("", "crowd-")
@@ -115,7 +119,7 @@ func newFakeFleet(t *testing.T) *fakeFleet {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	c := &fakeFleet{socket: filepath.Join(dir, "s"), setTriggers: make(chan bool)}
+	fakes := &fakeFunctionsProxy{socket: filepath.Join(dir, "s"), setTriggers: make(chan bool)}
 	listen := func(network, address string) net.Listener {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), network, address)
 		if err != nil {
@@ -123,41 +127,43 @@ func newFakeFleet(t *testing.T) *fakeFleet {
 		}
 		return l
 	}
-	replicas := listen("tcp", "0.0.0.0:0")
-	t.Cleanup(func() { _ = replicas.Close() })
-	c.port = replicas.Addr().(*net.TCPAddr).Port // a TCP listener has a TCP address
+	metricsListener := listen("tcp", "0.0.0.0:0")
+	t.Cleanup(func() { _ = metricsListener.Close() })
+	fakes.port = metricsListener.Addr().(*net.TCPAddr).Port // a TCP listener has a TCP address
 	go func() {
 		for {
-			conn, err := replicas.Accept()
+			conn, err := metricsListener.Accept()
 			if err != nil {
 				return
 			}
-			go c.serveMetrics(conn)
+			go fakes.serveMetrics(conn)
 		}
 	}()
 
-	agent := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", c.agentSocket)
+	agentTransport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", fakes.agentSocket)
 	}}
-	t.Cleanup(agent.CloseIdleConnections)
+	t.Cleanup(agentTransport.CloseIdleConnections)
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: "local"})
-	proxy.Transport, proxy.FlushInterval = agent, -1
+	proxy.Transport, proxy.FlushInterval = agentTransport, -1
 	mux := http.NewServeMux()
 	mux.Handle("/", proxy)
-	mux.HandleFunc(wire.LocalPathWatch, func(w http.ResponseWriter, r *http.Request) { c.proxyWatch(w, r, agent) })
+	mux.HandleFunc(wire.LocalPathWatch, func(w http.ResponseWriter, r *http.Request) {
+		fakes.proxyWatch(w, r, agentTransport)
+	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	l := listen("unix", c.socket)
+	l := listen("unix", fakes.socket)
 	go func() { _ = server.Serve(l) }() // ends with Close
 	t.Cleanup(func() { _ = server.Close() })
-	return c
+	return fakes
 }
 
-// otherMetrics pads each metrics response with series that no trigger queries.
-var otherMetrics = bytes.Repeat([]byte("go_other_metric{with=\"a label\"} 12345\n"), 200)
+// paddingMetrics pads each metrics response with series that no trigger queries.
+var paddingMetrics = bytes.Repeat([]byte("go_other_metric{with=\"a label\"} 12345\n"), 200)
 
 // serveMetrics responds to the scrapes of one fake replica. It does minimal work so that 3,000 replicas do
 // not take CPU time from the scaler.
-func (f *fakeFleet) serveMetrics(conn net.Conn) {
+func (f *fakeFunctionsProxy) serveMetrics(conn net.Conn) {
 	defer conn.Close()
 	for request := bufio.NewReaderSize(conn, 512); ; {
 		for line := []byte("GET"); len(line) > 2; { // skip the request header
@@ -166,10 +172,10 @@ func (f *fakeFleet) serveMetrics(conn net.Conn) {
 				return
 			}
 		}
-		page := fmt.Sprintf("requests_total{code=\"200\"} %d\nrequests_total{code=\"500\"} 2\n", 10*time.Now().Unix())
-		head := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n\r\n",
-			len(page)+len(otherMetrics))
-		if _, err := (&net.Buffers{[]byte(head), []byte(page), otherMetrics}).WriteTo(conn); err != nil {
+		metrics := fmt.Sprintf("requests_total{code=\"200\"} %d\nrequests_total{code=\"500\"} 2\n", 10*time.Now().Unix())
+		header := fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Type: text/plain; version=0.0.4\r\nContent-Length: %d\r\n\r\n",
+			len(metrics)+len(paddingMetrics))
+		if _, err := (&net.Buffers{[]byte(header), []byte(metrics), paddingMetrics}).WriteTo(conn); err != nil {
 			return
 		}
 		f.scrapes.Add(1)
@@ -177,10 +183,10 @@ func (f *fakeFleet) serveMetrics(conn net.Conn) {
 }
 
 // proxyWatch sends the fake functions, then forwards the agent's watch events.
-func (f *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent http.RoundTripper) {
+func (f *fakeFunctionsProxy) proxyWatch(w http.ResponseWriter, r *http.Request, agentTransport http.RoundTripper) {
 	request := r.Clone(r.Context())
 	request.URL.Scheme, request.URL.Host, request.RequestURI = "http", "local", ""
-	resp, err := agent.RoundTrip(request)
+	resp, err := agentTransport.RoundTrip(request)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)
 		return
@@ -189,9 +195,9 @@ func (f *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 	lines := make(chan string)
 	go func() {
 		defer close(lines)
-		for from := bufio.NewScanner(resp.Body); from.Scan(); {
+		for scanner := bufio.NewScanner(resp.Body); scanner.Scan(); {
 			select {
-			case lines <- from.Text():
+			case lines <- scanner.Text():
 			case <-r.Context().Done():
 				return
 			}
@@ -201,8 +207,8 @@ func (f *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 	f.writeWorkloads(w, false)
 	for {
 		select {
-		case line, more := <-lines:
-			if !more {
+		case line, isOpen := <-lines:
+			if !isOpen {
 				return
 			}
 			fmt.Fprintln(w, line)
@@ -214,7 +220,7 @@ func (f *fakeFleet) proxyWatch(w http.ResponseWriter, r *http.Request, agent htt
 }
 
 // writeWorkloads writes a watch event for each fake function.
-func (f *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
+func (f *fakeFunctionsProxy) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 	annotations := map[string]string{
 		"SlimFaas/Function": "true", "SlimFaas/ReplicasMin": fmt.Sprint(replicasPerFunction), "prometheus.io/scrape": "true",
 	}
@@ -223,7 +229,7 @@ func (f *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 			"Triggers":[{"Query":"sum(rate(requests_total[1m]))","Threshold":10}]}`, replicasPerFunction,
 			scrapeInterval.Milliseconds())
 	}
-	out := json.NewEncoder(w)
+	encoder := json.NewEncoder(w)
 	for i := range triggeredFunctions {
 		workload := &wire.LocalWorkload{
 			Name: fmt.Sprintf("crowd%d", i), Namespace: "default", Annotations: annotations,
@@ -237,12 +243,12 @@ func (f *fakeFleet) writeWorkloads(w http.ResponseWriter, withTriggers bool) {
 				Host: fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250),
 			})
 		}
-		_ = out.Encode(wire.LocalEvent{Type: wire.LocalEventWorkload, Revision: 1, Workload: workload})
+		_ = encoder.Encode(wire.LocalEvent{Type: wire.LocalEventWorkload, Revision: 1, Workload: workload})
 	}
 }
 
 // checkSeriesCount returns an error unless the scaler stores exactly the series that the triggers need.
-func (f *fakeFleet) checkSeriesCount(stack *cluster.Cluster, withTriggers bool) error {
+func (f *fakeFunctionsProxy) checkSeriesCount(stack *cluster.Cluster, withTriggers bool) error {
 	status, body, err := stack.Get(0, "/debug/store")
 	if err != nil {
 		return err

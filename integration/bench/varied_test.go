@@ -14,17 +14,17 @@ import (
 	"github.com/slimfaas/slimfaas/integration/figures"
 )
 
-const benchKey = "a-key-for-the-benchmark-0123456789"
+const benchAPIKey = "a-key-for-the-benchmark-0123456789"
 
 // proxiedHeaders holds the headers that a load balancer would forward for each of 100 browsers.
-var proxiedHeaders = func() (all [100]string) {
-	for i := range all {
-		all[i] = fmt.Sprintf("X-Forwarded-For: 203.0.113.%d\r\nX-Forwarded-Proto: https\r\n"+
+var proxiedHeaders = func() (headers [100]string) {
+	for i := range headers {
+		headers[i] = fmt.Sprintf("X-Forwarded-For: 203.0.113.%d\r\nX-Forwarded-Proto: https\r\n"+
 			"User-Agent: Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/%d.0.0.0\r\n"+
 			"Accept: application/json\r\nAccept-Encoding: gzip, br\r\nCookie: session=%x; theme=dark\r\n",
 			i+1, 100+i, payloadFor(i)[:16])
 	}
-	return all
+	return headers
 }()
 
 var requestNumber atomic.Uint64
@@ -40,7 +40,7 @@ var variedCases = []struct {
 		return c.roundTrip("GET", path+"items/"+n+"?page="+n[len(n)-1:], nil, 200)
 	}}, 0.9},
 	{edgeCase{"key_32", 32, func(c *rawHTTPConn, path string) error {
-		c.extraHeaders = "Authorization: Bearer " + benchKey + "\r\n"
+		c.extraHeaders = "Authorization: Bearer " + benchAPIKey + "\r\n"
 		return c.roundTrip("GET", path+"small", nil, 200)
 	}}, 0.9},
 	{edgeCase{"post_1KiB_32", 32, func(c *rawHTTPConn, path string) error {
@@ -57,16 +57,16 @@ func TestBenchEdgeVariedCalls(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	keys := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(keys, []byte("bench "+benchKey+"\n"), 0o600); err != nil {
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keysFile, []byte("bench "+benchAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, starters: map[string]func(
+	b := edgeBench{order: []string{slimFaasContender, nginx, haproxy}, startFuncs: map[string]func(
 		*testing.T, string,
 	) *proxyTarget{
 		nginx: startNginx, haproxy: startHAProxy,
 		slimFaasContender: func(t *testing.T, backend string) *proxyTarget {
-			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keys, "EDGE_TRUSTED_PROXIES=127.0.0.1")
+			return startEdge(t, "", backend, 1, "EDGE_API_KEYS_FILE="+keysFile, "EDGE_TRUSTED_PROXIES=127.0.0.1")
 		},
 	}}
 	var cases []edgeCase
@@ -89,22 +89,23 @@ func TestBenchEdgeIdleConnections(t *testing.T) {
 	}
 	const connections, minSavingMiB = 10_000, 60
 	backend := startBackend(t)
-	mib := map[bool]float64{}
-	for _, loop := range []bool{false, true} {
-		t.Run(fmt.Sprint("loop ", loop), func(t *testing.T) {
-			f := startEdge(t, "", backend, 1, fmt.Sprint("EDGE_EVENT_LOOP=", loop), "EDGE_MAX_CONNECTIONS=0")
-			before := privateMemoryMiB(t, f.pids[0])
+	addedMiBByEventLoop := map[bool]float64{}
+	for _, useEventLoop := range []bool{false, true} {
+		t.Run(fmt.Sprint("loop ", useEventLoop), func(t *testing.T) {
+			edge := startEdge(t, "", backend, 1, fmt.Sprint("EDGE_EVENT_LOOP=", useEventLoop), "EDGE_MAX_CONNECTIONS=0")
+			mibBefore := privateMemoryMiB(t, edge.pids[0])
 			for range connections {
-				c := dial(t, f.addr)
+				c := dial(t, edge.addr)
 				defer c.close()
-				if err := c.roundTrip("GET", f.pathPrefix+"small", nil, 200); err != nil {
+				if err := c.roundTrip("GET", edge.pathPrefix+"small", nil, 200); err != nil {
 					t.Fatal(err)
 				}
 			}
-			mib[loop] = privateMemoryMiB(t, f.pids[0]) - before
+			addedMiBByEventLoop[useEventLoop] = privateMemoryMiB(t, edge.pids[0]) - mibBefore
 		})
 	}
-	reportAtMost("edge_10000_idle_mib", "goroutines-60", mib[true], mib[false]-minSavingMiB, 1)
+	reportAtMost("edge_10000_idle_mib", "goroutines-60", addedMiBByEventLoop[true],
+		addedMiBByEventLoop[false]-minSavingMiB, 1)
 }
 
 // TestBenchEdgeSlowReaders measures the p99 latency of 900 callers with and without 100 others that read
@@ -113,7 +114,7 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 	if *baseBinDir != "" {
 		return
 	}
-	f := startEdge(t, "", startBackend(t), 1)
+	edge := startEdge(t, "", startBackend(t), 1)
 	var ratios []float64
 	var p99 [2][]float64 // in µs; index 0 without slow readers, 1 with them
 	for round := range *rounds {
@@ -121,11 +122,11 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 			withSlowReaders := (round + i) % 2
 			t.Run(fmt.Sprint("round ", round+1, " slow ", 100*withSlowReaders), func(t *testing.T) {
 				for range 100 * withSlowReaders {
-					f.readSlowly(t)
+					edge.readSlowly(t)
 				}
-				s := f.measureLoad(t, 900, *intervalLength, edgeCases[0].call)
-				if s.failed > 0 {
-					t.Errorf("%d calls failed", s.failed)
+				s := edge.measureLoad(t, 900, *measureDuration, edgeCases[0].call)
+				if s.failedCalls > 0 {
+					t.Errorf("%d calls failed", s.failedCalls)
 				}
 				p99[withSlowReaders] = append(p99[withSlowReaders], float64(s.p99)/1e3)
 			})
@@ -133,7 +134,7 @@ func TestBenchEdgeSlowReaders(t *testing.T) {
 		ratios = append(ratios, p99[1][round]/p99[0][round])
 	}
 	ratio := figures.Median(ratios)
-	printFigure("edge_slow_readers_p99_us", "without", figures.Median(p99[1]), figures.Median(p99[0]),
+	printResultLine("edge_slow_readers_p99_us", "without", figures.Median(p99[1]), figures.Median(p99[0]),
 		ratio, "<=1.20", ratio <= 1.2)
 }
 

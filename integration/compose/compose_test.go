@@ -22,23 +22,23 @@ func TestCompose(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			if logs, err := s.composeWith(nil, "logs", "--tail", "40"); err == nil {
+			if logs, err := s.tryComposeWithEnv(nil, "logs", "--tail", "40"); err == nil {
 				t.Log(logs)
 			}
 		}
 		s.down(t)
 	})
-	began := time.Now()
+	startedAt := time.Now()
 	s.up(t)
 	eventually(t, "a function responds", func() error { return callHello("fibonacci1") })
-	took := time.Since(began)
-	t.Logf("figure from up to the first answer: %s (bar 15 s)", took.Round(time.Millisecond))
-	if isFullRun() && took > 15*time.Second {
-		t.Errorf("up took %s", took)
+	elapsed := time.Since(startedAt)
+	t.Logf("figure from up to the first answer: %s (bar 15 s)", elapsed.Round(time.Millisecond))
+	if isFullRun() && elapsed > 15*time.Second {
+		t.Errorf("up took %s", elapsed)
 	}
 	for _, step := range []struct {
 		name string
-		do   func(*testing.T, *stack)
+		run  func(*testing.T, *stack)
 	}{
 		{"README", testReadmeExamples},
 		{"Rights", testPrivileges},
@@ -58,27 +58,29 @@ func TestCompose(t *testing.T) {
 		{"Sweep", testSweep},
 	} {
 		t.Run(step.name, func(t *testing.T) {
-			began := time.Now()
-			step.do(t, s)
-			t.Logf("took %s", time.Since(began).Round(time.Second))
+			startedAt := time.Now()
+			step.run(t, s)
+			t.Logf("took %s", time.Since(startedAt).Round(time.Second))
 		})
 	}
-	// Leave a clone running, to check that docker-driver removes it on shutdown.
+	// Leave a clone (a container copied from the user's to add a replica) running, to check that
+	// docker-driver removes it on shutdown.
 	s.wakeReplicas(t, "fibonacci3", 2)
 }
 
 // wakeReplicas wakes a function, waits for the given number of replicas and returns their container IDs.
 func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids []string) {
 	t.Helper()
-	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function,
+	if status, respBody, _ := sendIgnoringError(http.MethodPost, edgeURL+"/wake-function/"+function,
 		""); status != http.StatusNoContent {
 		t.Fatalf("waking %s: %d %s", function, status, respBody)
 	}
 	eventually(t, function+" has its replicas", func() error {
-		var all struct{ NumberReady int }
-		_, respBody, _ := sendOrZero(http.MethodGet, edgeURL+"/status-function/"+function, "")
+		var functionStatus struct{ NumberReady int }
+		_, respBody, _ := sendIgnoringError(http.MethodGet, edgeURL+"/status-function/"+function, "")
 		ids = s.listContainers(t, function, "running")
-		if err := json.Unmarshal([]byte(respBody), &all); err != nil || all.NumberReady != replicas || len(ids) != replicas {
+		if err := json.Unmarshal([]byte(respBody), &functionStatus); err != nil || functionStatus.NumberReady != replicas ||
+			len(ids) != replicas {
 			return fmt.Errorf("%d run; %s %v", len(ids), respBody, err)
 		}
 		return nil
@@ -95,17 +97,17 @@ func testReadmeExamples(t *testing.T, s *stack) {
 			}
 			return nil
 		})
-		called := time.Now()
+		calledAt := time.Now()
 		body := strings.Repeat("held over the wake ", 5<<20/19) // 5 MiB
-		status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/function/fibonacci1/echo", body)
+		status, respBody, _ := sendIgnoringError(http.MethodPost, edgeURL+"/function/fibonacci1/echo", body)
 		var echo struct{ Body string }
 		if err := json.Unmarshal([]byte(respBody), &echo); status != http.StatusOK || err != nil || echo.Body != body {
 			t.Errorf("the call that woke it: %d, %v, %d of %d bytes", status, err, len(echo.Body), len(body))
 		}
-		t.Logf("figure a cold call with 5 MiB: %s", time.Since(called).Round(time.Millisecond))
+		t.Logf("figure a cold call with 5 MiB: %s", time.Since(calledAt).Round(time.Millisecond))
 	})
 	t.Run("async", func(t *testing.T) {
-		status, respBody, header := sendOrZero(http.MethodPost, edgeURL+"/async-function/fibonacci2/hello/later", "")
+		status, respBody, header := sendIgnoringError(http.MethodPost, edgeURL+"/async-function/fibonacci2/hello/later", "")
 		if status != http.StatusAccepted {
 			t.Fatalf("%d %s", status, respBody)
 		}
@@ -116,7 +118,8 @@ func testReadmeExamples(t *testing.T, s *stack) {
 	t.Run("an event reaches two replicas, one of them a clone", func(t *testing.T) {
 		s.wakeReplicas(t, "fibonacci3", 2)
 		eventually(t, "both replicas get the event", func() error {
-			_, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/publish-event/fibo-public/events", `{"a":1}`, "Prefer",
+			_, respBody, _ := sendIgnoringError(http.MethodPost, edgeURL+"/publish-event/fibo-public/events",
+				`{"a":1}`, "Prefer",
 				"return=representation")
 			var deliveries []struct{ Status int }
 			if err := json.Unmarshal([]byte(respBody), &deliveries); err != nil || len(deliveries) != 2 {
@@ -126,24 +129,25 @@ func testReadmeExamples(t *testing.T, s *stack) {
 		})
 	})
 	t.Run("private functions and operator routes are hidden on the public port", func(t *testing.T) {
-		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/function/fibonacci4/hello/x",
+		if status, _, _ := sendIgnoringError(http.MethodGet, edgeURL+"/function/fibonacci4/hello/x",
 			""); status != http.StatusNotFound {
 			t.Errorf("a private function: %d", status)
 		}
-		if status, _, _ := sendOrZero(http.MethodGet, edgeURL+"/explain/fibonacci4", ""); status != http.StatusNotFound {
+		if status, _, _ := sendIgnoringError(http.MethodGet, edgeURL+"/explain/fibonacci4",
+			""); status != http.StatusNotFound {
 			t.Errorf("explain on the public port: %d", status)
 		}
 		s.explainJSON(t, "fibonacci4")
 	})
 	t.Run("the public port redirects browsers to the dashboard", func(t *testing.T) {
-		_, page, _ := sendOrZero(http.MethodGet, operatorURL, "", "Accept", "text/html")
+		_, page, _ := sendIgnoringError(http.MethodGet, operatorURL, "", "Accept", "text/html")
 		for _, edge := range []string{edgeURL, secondEdgeURL} {
-			status, redirected, _ := sendOrZero(http.MethodGet, edge, "", "Accept", "text/html")
-			if status != http.StatusOK || redirected != page {
-				t.Errorf("%s: %d %s", edge, status, redirected)
+			status, redirectedPage, _ := sendIgnoringError(http.MethodGet, edge, "", "Accept", "text/html")
+			if status != http.StatusOK || redirectedPage != page {
+				t.Errorf("%s: %d %s", edge, status, redirectedPage)
 			}
 		}
-		_, respBody, _ := sendOrZero(http.MethodGet, operatorURL+"/activity/fibonacci1", "")
+		_, respBody, _ := sendIgnoringError(http.MethodGet, operatorURL+"/activity/fibonacci1", "")
 		if !strings.Contains(respBody, `"Public":{"Port":30021}`) {
 			t.Errorf("the dashboard does not report the published port: %s", respBody)
 		}
@@ -174,25 +178,25 @@ func waitForCallSuccess(id string) error {
 // images.
 func testImageUpdate(t *testing.T, s *stack) {
 	before := s.wakeReplicas(t, "fibonacci3", 2)
-	startTimes := func() (all []string) {
+	startTimes := func() (times []string) {
 		for _, id := range before {
-			all = append(all, s.inspect(t, id).State.StartedAt)
+			times = append(times, s.inspect(t, id).State.StartedAt)
 		}
-		return all
+		return times
 	}
 	startedBefore := startTimes()
 	for _, program := range []string{"edge", "queue", "scaler"} {
 		image := "slimfaas/" + program + ":dev"
-		old := s.docker(t, "image", "inspect", "-f", "{{.Id}}", image)
-		t.Cleanup(func() { s.docker(t, "tag", old, image) })
+		oldImageID := s.docker(t, "image", "inspect", "-f", "{{.Id}}", image)
+		t.Cleanup(func() { s.docker(t, "tag", oldImageID, image) })
 		container := s.docker(t, "create", image)
 		s.docker(t, "commit", "--change", "LABEL build=next", container, image)
 		s.docker(t, "rm", container)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	s.up(t)
 	eventually(t, "the new edges respond", func() error { return callHello("fibonacci3") })
-	t.Logf("figure from up with new images to the first answer: %s", time.Since(began).Round(time.Millisecond))
+	t.Logf("figure from up with new images to the first answer: %s", time.Since(startedAt).Round(time.Millisecond))
 	s.waitUntilHealthy(t)
 	if after := s.wakeReplicas(t, "fibonacci3", 2); !slices.Equal(after, before) ||
 		!slices.Equal(startTimes(), startedBefore) {
@@ -200,10 +204,10 @@ func testImageUpdate(t *testing.T, s *stack) {
 	}
 }
 
-// testSweep checks that `docker-driver sweep` removes orphaned clones only after the installation has been
-// killed.
+// testSweep checks that `docker-driver sweep`, which removes orphaned clones, leaves them alone while the
+// installation runs and removes them once it has been killed.
 func testSweep(t *testing.T, s *stack) {
-	clones := func() []string {
+	listClones := func() []string {
 		return strings.Fields(s.docker(t, "ps", "-aq", "--filter", "label=slimfaas.io/clone-of"))
 	}
 	s.wakeReplicas(t, "fibonacci3", 2)
@@ -212,14 +216,14 @@ func testSweep(t *testing.T, s *stack) {
 		t.Errorf("sweep removed a clone that a running docker-driver manages: %s", output)
 	}
 	s.compose(t, "kill")
-	if left := clones(); len(left) != 1 {
-		t.Fatalf("clones: %s", left)
+	if remaining := listClones(); len(remaining) != 1 {
+		t.Fatalf("clones: %s", remaining)
 	}
 	if output := s.compose(t, sweepArgs...); !strings.Contains(output, "removed 1 ") {
 		t.Errorf("sweep printed: %s", output)
 	}
-	if left := clones(); len(left) != 0 {
-		t.Errorf("left: %s", left)
+	if remaining := listClones(); len(remaining) != 0 {
+		t.Errorf("left: %s", remaining)
 	}
 	s.up(t)
 	eventually(t, "a function responds", func() error { return callHello("fibonacci1") })

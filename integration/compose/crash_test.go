@@ -41,7 +41,7 @@ func (s *stack) waitUntilHealthy(t *testing.T) (i clusterInfo) {
 		if err != nil || len(i.Edges) != 2 || i.Queue.Leader == "" || i.Scaler.Leader == "" {
 			return fmt.Errorf("%s %w", body, err)
 		}
-		_, err = s.composeWith(nil, "exec", "-T", i.Queue.Leader, "/queue", "status")
+		_, err = s.tryComposeWithEnv(nil, "exec", "-T", i.Queue.Leader, "/queue", "status")
 		return err
 	})
 	return i
@@ -53,7 +53,7 @@ type backgroundLoad struct {
 	callers       sync.WaitGroup
 	syncSent      atomic.Int64
 	asyncAccepted atomic.Int64
-	refused       atomic.Int64
+	asyncRefused  atomic.Int64
 	mu            sync.Mutex
 	acceptedIDs   []string
 	syncFailures  []string
@@ -62,56 +62,56 @@ type backgroundLoad struct {
 // startLoad sends sync calls until stopAndVerify, and async calls until asyncCalls have been accepted. After
 // a connection error a caller tries the other edge, as a load balancer would.
 func startLoad(function string, asyncCalls int) *backgroundLoad {
-	l := &backgroundLoad{stop: make(chan struct{})}
+	load := &backgroundLoad{stop: make(chan struct{})}
 	for caller := range 4 {
-		l.callers.Go(func() {
+		load.callers.Go(func() {
 			edges := []string{edgeURL, secondEdgeURL}
 			for i := caller; ; i++ {
 				select {
-				case <-l.stop:
+				case <-load.stop:
 					return
 				case <-time.After(5 * time.Millisecond):
 				}
-				l.syncSent.Add(1)
+				load.syncSent.Add(1)
 				status, body, _, err := sendRequest(http.MethodGet, edges[i%2]+"/function/"+function+"/hello/x", "")
 				if err != nil {
 					status, body, _, err = sendRequest(http.MethodGet, edges[(i+1)%2]+"/function/"+function+"/hello/x", "")
 				}
 				if err != nil || status != http.StatusOK {
-					l.mu.Lock()
-					l.syncFailures = append(l.syncFailures,
+					load.mu.Lock()
+					load.syncFailures = append(load.syncFailures,
 						fmt.Sprintf("%s %d %s %v", time.Now().Format(time.StampMilli), status, body, err))
-					l.mu.Unlock()
+					load.mu.Unlock()
 				}
 			}
 		})
 	}
 	for caller := range 8 {
-		l.callers.Go(func() {
-			for i := caller; l.asyncAccepted.Load() < int64(asyncCalls); i++ {
+		load.callers.Go(func() {
+			for i := caller; load.asyncAccepted.Load() < int64(asyncCalls); i++ {
 				status, _, header, err := sendRequest(http.MethodPost,
 					[]string{edgeURL, secondEdgeURL}[i%2]+"/async-function/"+function+"/hello/x", "")
 				if err != nil || status != http.StatusAccepted {
-					l.refused.Add(1)
+					load.asyncRefused.Add(1)
 					time.Sleep(20 * time.Millisecond) // back off before retrying, as a client would
 					continue
 				}
-				l.asyncAccepted.Add(1)
-				l.mu.Lock()
-				l.acceptedIDs = append(l.acceptedIDs, header.Get("SlimFaas-Element-Id"))
-				l.mu.Unlock()
+				load.asyncAccepted.Add(1)
+				load.mu.Lock()
+				load.acceptedIDs = append(load.acceptedIDs, header.Get("SlimFaas-Element-Id"))
+				load.mu.Unlock()
 			}
 		})
 	}
-	return l
+	return load
 }
 
 // waitForAccepted waits until n async calls have been accepted.
-func (l *backgroundLoad) waitForAccepted(t *testing.T, n int) {
+func (load *backgroundLoad) waitForAccepted(t *testing.T, n int) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%d async calls are accepted", n), func() error {
-		if have := l.asyncAccepted.Load(); have < int64(n) {
-			return fmt.Errorf("%d are", have)
+		if accepted := load.asyncAccepted.Load(); accepted < int64(n) {
+			return fmt.Errorf("%d are", accepted)
 		}
 		return nil
 	})
@@ -119,35 +119,35 @@ func (l *backgroundLoad) waitForAccepted(t *testing.T, n int) {
 
 // stopAndVerify stops the callers. It checks that no sync call failed and that every accepted async call
 // succeeds.
-func (l *backgroundLoad) stopAndVerify(t *testing.T, what string) {
+func (load *backgroundLoad) stopAndVerify(t *testing.T, description string) {
 	t.Helper()
-	close(l.stop)
-	l.callers.Wait()
-	if len(l.syncFailures) > 0 {
+	close(load.stop)
+	load.callers.Wait()
+	if len(load.syncFailures) > 0 {
 		t.Errorf("%s: %d of %d warm calls failed, the first: %s",
-			what, len(l.syncFailures), l.syncSent.Load(), l.syncFailures[0])
+			description, len(load.syncFailures), load.syncSent.Load(), load.syncFailures[0])
 	}
 	ids := make(chan string)
-	var lost atomic.Int64
-	var wait sync.WaitGroup
+	var lostCalls atomic.Int64
+	var wg sync.WaitGroup
 	for range 8 {
-		wait.Go(func() {
+		wg.Go(func() {
 			for id := range ids {
 				if err := waitForCallSuccess(id); err != nil {
-					if lost.Add(1) == 1 {
-						t.Errorf("%s: %v", what, err)
+					if lostCalls.Add(1) == 1 {
+						t.Errorf("%s: %v", description, err)
 					}
 				}
 			}
 		})
 	}
-	for _, id := range l.acceptedIDs {
+	for _, id := range load.acceptedIDs {
 		ids <- id
 	}
 	close(ids)
-	wait.Wait()
-	t.Logf("figure %s: %d warm calls, %d failed; %d async calls accepted, %d lost; %d refused and sent again", what,
-		l.syncSent.Load(), len(l.syncFailures), len(l.acceptedIDs), lost.Load(), l.refused.Load())
+	wg.Wait()
+	t.Logf("figure %s: %d warm calls, %d failed; %d async calls accepted, %d lost; %d refused and sent again", description,
+		load.syncSent.Load(), len(load.syncFailures), len(load.acceptedIDs), lostCalls.Load(), load.asyncRefused.Load())
 }
 
 // testComponentCrashes kills each component in turn under load.
@@ -159,8 +159,8 @@ func testComponentCrashes(t *testing.T, s *stack) {
 	}
 	calls := sizeForRun(300, 2000)
 	for _, victim := range []struct {
-		name string
-		find func(clusterInfo) string
+		name          string
+		findContainer func(clusterInfo) string
 	}{
 		{"the leading queue node", func(i clusterInfo) string { return s.listContainers(t, i.Queue.Leader, "running")[0] }},
 		{"an edge", func(clusterInfo) string { return s.listContainers(t, "edge", "running")[0] }},
@@ -176,13 +176,13 @@ func testComponentCrashes(t *testing.T, s *stack) {
 		{"docker-driver", func(clusterInfo) string { return s.listContainers(t, "docker-driver", "running")[0] }},
 	} {
 		t.Run(victim.name, func(t *testing.T) {
-			id := victim.find(s.waitUntilHealthy(t))
-			l := startLoad("busy", calls)
-			l.waitForAccepted(t, calls/3)
+			id := victim.findContainer(s.waitUntilHealthy(t))
+			load := startLoad("busy", calls)
+			load.waitForAccepted(t, calls/3)
 			s.killProcess(t, id)
-			l.waitForAccepted(t, calls)
+			load.waitForAccepted(t, calls)
 			s.waitUntilHealthy(t) // the edge that serves the results may be restarting
-			l.stopAndVerify(t, "kill -9 of "+victim.name)
+			load.stopAndVerify(t, "kill -9 of "+victim.name)
 		})
 	}
 	t.Run("sleeping functions are called right after docker-driver died", func(t *testing.T) {
@@ -194,36 +194,38 @@ func testComponentCrashes(t *testing.T, s *stack) {
 // then just after killing docker-driver, and compares the slowest calls.
 func testColdStartsAfterDriverCrash(t *testing.T, s *stack) {
 	n := sizeForRun(8, 20)
-	slowest := func(prefix string, before func()) time.Duration {
+	measureSlowestColdStart := func(prefix string, beforeCalls func()) time.Duration {
 		names := make([]string, n)
 		for i := range n {
 			names[i] = fmt.Sprintf("%s-%d", prefix, i)
 			s.createFunction(t, names[i], nil)
 		}
 		waitUntilDiscovered(t, names...)
-		before()
-		took, failed := make([]time.Duration, n), make([]error, n)
-		var wait sync.WaitGroup
+		beforeCalls()
+		latencies, callErrs := make([]time.Duration, n), make([]error, n)
+		var wg sync.WaitGroup
 		for i, name := range names {
-			wait.Go(func() {
-				began := time.Now()
-				failed[i] = callHello(name)
-				took[i] = time.Since(began)
+			wg.Go(func() {
+				startedAt := time.Now()
+				callErrs[i] = callHello(name)
+				latencies[i] = time.Since(startedAt)
 			})
 		}
-		wait.Wait()
-		if err := errors.Join(failed...); err != nil {
+		wg.Wait()
+		if err := errors.Join(callErrs...); err != nil {
 			t.Error(err)
 		}
 		t.Logf("figure %d sleeping functions called at once, %s: median %v, slowest %v",
-			n, prefix, testkit.Percentile(took, 50).Round(time.Millisecond), slices.Max(took).Round(time.Millisecond))
-		return slices.Max(took)
+			n, prefix, testkit.Percentile(latencies, 50).Round(time.Millisecond), slices.Max(latencies).Round(time.Millisecond))
+		return slices.Max(latencies)
 	}
 	s.waitUntilHealthy(t)
-	usual := slowest("usual", func() {})
-	driver := s.listContainers(t, "docker-driver", "running")[0]
-	if late := slowest("driverless", func() { s.killProcess(t, driver) }); isFullRun() && late > usual+2*time.Second {
-		t.Errorf("the slowest cold start took %v after the crash and %v before it", late, usual)
+	slowestWhenHealthy := measureSlowestColdStart("usual", func() {})
+	driverID := s.listContainers(t, "docker-driver", "running")[0]
+	if slowestAfterCrash := measureSlowestColdStart("driverless", func() {
+		s.killProcess(t, driverID)
+	}); isFullRun() && slowestAfterCrash > slowestWhenHealthy+2*time.Second {
+		t.Errorf("the slowest cold start took %v after the crash and %v before it", slowestAfterCrash, slowestWhenHealthy)
 	}
 }
 
@@ -237,11 +239,11 @@ func testQueuePartition(t *testing.T, s *stack) {
 	node := s.waitUntilHealthy(t).Queue.Leader
 	id := s.listContainers(t, node, "running")[0]
 	calls := sizeForRun(300, 2000)
-	l := startLoad("cut", calls)
-	l.waitForAccepted(t, calls/3)
+	load := startLoad("cut", calls)
+	load.waitForAccepted(t, calls/3)
 	s.docker(t, "network", "disconnect", "slimfaas", id)
-	l.waitForAccepted(t, calls)
+	load.waitForAccepted(t, calls)
 	s.docker(t, "network", "connect", "--alias", node, "slimfaas", id)
-	l.stopAndVerify(t, "a partition of the leading queue node")
+	load.stopAndVerify(t, "a partition of the leading queue node")
 	s.waitUntilHealthy(t)
 }

@@ -16,28 +16,28 @@ func testIdleCost(t *testing.T, s *stack) {
 		for i := range 20 {
 			s.createFunction(t, fmt.Sprintf("asleep-%d", i), nil)
 		}
-		total := 0
+		totalBytes := 0
 		for _, service := range []string{"queue-0", "queue-1", "queue-2", "docker-driver", "scaler", "edge"} {
 			for _, id := range s.listContainers(t, service, "running") {
 				usedBytes := processPSS(t, s.inspect(t, id).State.Pid)
 				t.Logf("%s: %d MiB", service, usedBytes>>20)
-				total += usedBytes
+				totalBytes += usedBytes
 			}
 		}
-		t.Logf("figure the whole installation with 20 functions that sleep: %d MiB (bar 150)", total>>20)
-		if isFullRun() && total > 150<<20 {
-			t.Errorf("%d MiB", total>>20)
+		t.Logf("figure the whole installation with 20 functions that sleep: %d MiB (bar 150)", totalBytes>>20)
+		if isFullRun() && totalBytes > 150<<20 {
+			t.Errorf("%d MiB", totalBytes>>20)
 		}
 	})
-	driver := s.inspect(t, s.listContainers(t, "docker-driver", "running")[0]).State.Pid
-	checkDriverCPU := func(t *testing.T, what string, during time.Duration) {
+	driverPID := s.inspect(t, s.listContainers(t, "docker-driver", "running")[0]).State.Pid
+	checkDriverCPU := func(t *testing.T, description string, window time.Duration) {
 		t.Helper()
-		before := processCPUTime(t, driver)
-		time.Sleep(during) // the measurement window
-		percent := 100 * float64(processCPUTime(t, driver)-before) / float64(during)
-		t.Logf("figure docker-driver %s: %.2f %% of a core (bar 1)", what, percent)
+		cpuBefore := processCPUTime(t, driverPID)
+		time.Sleep(window) // the measurement window
+		percent := 100 * float64(processCPUTime(t, driverPID)-cpuBefore) / float64(window)
+		t.Logf("figure docker-driver %s: %.2f %% of a core (bar 1)", description, percent)
 		if percent > 1 {
-			t.Errorf("%s: %.2f %%", what, percent)
+			t.Errorf("%s: %.2f %%", description, percent)
 		}
 	}
 	t.Run("health checks", func(t *testing.T) {

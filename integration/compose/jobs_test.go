@@ -62,13 +62,14 @@ func testJobsExample(t *testing.T, s *stack) {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## With Docker\n")
 	section, _, _ = strings.Cut(section, "\n## ")
-	_, file, _ := strings.Cut(section, "```yaml\n")
-	file, _, _ = strings.Cut(file, "```")
-	file = strings.NewReplacer("image: busybox", "image: "+demoImage, "entrypoint: [echo, hello]",
+	_, composeYAML, _ := strings.Cut(section, "```yaml\n")
+	composeYAML, _, _ = strings.Cut(composeYAML, "```")
+	composeYAML = strings.NewReplacer("image: busybox", "image: "+demoImage, "entrypoint: [echo, hello]",
 		"entrypoint: [/demo-function, echo, hello]",
-		`labels: {`, `labels: {SlimFaas/JobImagesWhitelist: "127.0.0.1:9/*", SlimFaas/NumberParallelJob: "2", `).Replace(file)
+		`labels: {`, `labels: {SlimFaas/JobImagesWhitelist: "127.0.0.1:9/*", SlimFaas/NumberParallelJob: "2", `).Replace(
+		composeYAML)
 	path := filepath.Join(t.TempDir(), "docker-compose.yml")
-	if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(composeYAML), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project+"-jobs", "-f", path)
@@ -79,9 +80,9 @@ func testJobsExample(t *testing.T, s *stack) {
 	}
 	t.Cleanup(func() { compose("down") })
 	id, commandsRun := "", 0
-	for _, line := range regexp.MustCompile(`(?m)^    ((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(
+	for _, match := range regexp.MustCompile(`(?m)^    ((?:docker|curl) .*?)(?: +# (.*))?$`).FindAllStringSubmatch(
 		section, -1) {
-		command, want := line[1], line[2]
+		command, wantOutput := match[1], match[2]
 		commandsRun++
 		if upArgs, ok := strings.CutPrefix(command, "docker compose up "); ok {
 			compose(append([]string{"up"}, strings.Fields(upArgs)...)...)
@@ -89,7 +90,7 @@ func testJobsExample(t *testing.T, s *stack) {
 			continue
 		}
 		if run, ok := strings.CutPrefix(command, "docker compose exec slimfaas "); ok {
-			if out := s.compose(t, append([]string{"exec", "-T", "edge"}, strings.Fields(run)...)...); out != want {
+			if out := s.compose(t, append([]string{"exec", "-T", "edge"}, strings.Fields(run)...)...); out != wantOutput {
 				t.Errorf("%s printed %q", command, out)
 			}
 			continue
@@ -99,8 +100,8 @@ func testJobsExample(t *testing.T, s *stack) {
 		if _, rest, found := strings.Cut(string(out), `{"Id":"`); found && id == "" {
 			id, _, _ = strings.Cut(rest, `"`)
 		}
-		if status, _, _ := strings.Cut(want, " "); err != nil || !strings.Contains(string(out), status) {
-			t.Errorf("%s printed %s %v, want %s", command, out, err, want)
+		if status, _, _ := strings.Cut(wantOutput, " "); err != nil || !strings.Contains(string(out), status) {
+			t.Errorf("%s printed %s %v, want %s", command, out, err, wantOutput)
 		}
 	}
 	if commandsRun != 4 {
@@ -109,19 +110,20 @@ func testJobsExample(t *testing.T, s *stack) {
 	if run := waitForJobState(t, "greet", id, "Succeeded"); run.Output != "hello world\n" || run.Attempts != 1 {
 		t.Errorf("unexpected run result: %+v", run)
 	}
-	missing := startJob(t, "greet", `{"Image":"127.0.0.1:9/nowhere:1"}`)
-	if run := waitForJobState(t, "greet", missing, "Queued"); run.Reason != "" &&
+	missingImageID := startJob(t, "greet", `{"Image":"127.0.0.1:9/nowhere:1"}`)
+	if run := waitForJobState(t, "greet", missingImageID, "Queued"); run.Reason != "" &&
 		!strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
 	if out := s.compose(t, "exec", "-T", "edge", "/edge", "run", "greet", "again", "--wait"); out != "hello again" {
 		t.Errorf("the command printed %q", out)
 	}
-	run := waitForJobState(t, "greet", missing, "Queued")
+	run := waitForJobState(t, "greet", missingImageID, "Queued")
 	if !strings.Contains(run.Reason, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if status, respBody, _ := sendOrZero(http.MethodDelete, edgeURL+"/job/greet/"+missing, ""); status != http.StatusOK {
+	if status, respBody, _ := sendIgnoringError(http.MethodDelete, edgeURL+"/job/greet/"+missingImageID,
+		""); status != http.StatusOK {
 		t.Errorf("deleting a run: %d %s", status, respBody)
 	}
 }

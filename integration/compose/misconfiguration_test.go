@@ -29,7 +29,7 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 	}
 	cases := []struct {
 		name, wantHint string
-		alter          func(*containerSpec)
+		editSpec       func(*containerSpec)
 		wantStatus     int // 0 skips the call
 	}{
 		{"broken-label", "ReplicasAtStart", func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "many" }, 0},
@@ -50,7 +50,7 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 		}, http.StatusOK},
 	}
 	for _, c := range cases {
-		s.createFunction(t, c.name, c.alter)
+		s.createFunction(t, c.name, c.editSpec)
 	}
 	s.docker(t, "rmi", "-f", "slimfaas-e2e/gone")
 	for _, c := range cases {
@@ -60,9 +60,9 @@ func testMisconfiguredContainers(t *testing.T, s *stack) {
 				function = "twice"
 			}
 			waitUntilDiscovered(t, function)
-			sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+function, "")
+			sendIgnoringError(http.MethodPost, edgeURL+"/wake-function/"+function, "")
 			if c.wantStatus != 0 {
-				if status, body, _ := sendOrZero(http.MethodGet, edgeURL+"/function/"+function+"/hello/x",
+				if status, body, _ := sendIgnoringError(http.MethodGet, edgeURL+"/function/"+function+"/hello/x",
 					""); status != c.wantStatus {
 					t.Errorf("a call: %d %s", status, body)
 				}

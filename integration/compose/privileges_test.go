@@ -29,18 +29,18 @@ func testPrivileges(t *testing.T, s *stack) {
 }
 
 func testOnlyDriverHasSocket(t *testing.T, s *stack) {
-	var all []struct {
+	var containers []struct {
 		Name   string
 		State  struct{ Pid int }
 		Config struct{ Labels map[string]string }
 		Mounts []struct{ Source, Destination string }
 	}
 	ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "label=com.docker.compose.project="+project))
-	if err := json.Unmarshal([]byte(s.docker(t, append([]string{"inspect"}, ids...)...)), &all); err != nil {
+	if err := json.Unmarshal([]byte(s.docker(t, append([]string{"inspect"}, ids...)...)), &containers); err != nil {
 		t.Fatal(err)
 	}
-	holders := 0
-	for _, c := range all {
+	socketHolders := 0
+	for _, c := range containers {
 		service := c.Config.Labels["com.docker.compose.service"]
 		status := processStatus(t, c.State.Pid)
 		if strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
@@ -50,7 +50,7 @@ func testOnlyDriverHasSocket(t *testing.T, s *stack) {
 			if m.Source != s.socket.path && !strings.Contains(m.Destination, "docker.sock") {
 				continue
 			}
-			holders++
+			socketHolders++
 			if service != "docker-driver" {
 				t.Errorf("%s has the engine's socket", c.Name)
 			}
@@ -67,8 +67,8 @@ func testOnlyDriverHasSocket(t *testing.T, s *stack) {
 			}
 		}
 	}
-	if holders != 1 {
-		t.Errorf("%d containers have the socket", holders)
+	if socketHolders != 1 {
+		t.Errorf("%d containers have the socket", socketHolders)
 	}
 }
 
@@ -88,54 +88,54 @@ func processStatus(t *testing.T, pid int) map[string]string {
 
 // listeningAddresses returns the listening sockets in a process's network namespace, in the notation of
 // /proc/net/<file>. It omits the engine's DNS server, which every container has.
-func listeningAddresses(t *testing.T, pid int, file string) (all []string) {
+func listeningAddresses(t *testing.T, pid int, file string) (addresses []string) {
 	t.Helper()
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, file))
 	if err != nil {
 		t.Fatal(err)
 	}
-	const listening, nameServer = "0A", "0B00007F:"
+	const stateListen, engineDNSPrefix = "0A", "0B00007F:"
 	for line := range strings.Lines(string(raw)) {
-		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == listening &&
-			!strings.HasPrefix(fields[1], nameServer) {
-			all = append(all, fields[1])
+		if fields := strings.Fields(line); len(fields) > 3 && fields[3] == stateListen &&
+			!strings.HasPrefix(fields[1], engineDNSPrefix) {
+			addresses = append(addresses, fields[1])
 		}
 	}
-	return all
+	return addresses
 }
 
 // testStolenScalerToken calls docker-driver as a compromised scaler would, and checks that only functions can
 // be affected.
 func testStolenScalerToken(t *testing.T, s *stack) {
-	unrelated := s.createFunction(t, "stranger-e2e", func(c *containerSpec) { c.Labels = nil })
-	s.docker(t, "start", unrelated)
-	const pair = "pair-e2e" // a function with a clone
-	s.createFunction(t, pair, func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "2" })
-	waitUntilDiscovered(t, pair)
-	if status, respBody, _ := sendOrZero(http.MethodPost, edgeURL+"/wake-function/"+pair,
+	unrelatedID := s.createFunction(t, "stranger-e2e", func(c *containerSpec) { c.Labels = nil })
+	s.docker(t, "start", unrelatedID)
+	const twoReplicaFunction = "pair-e2e" // its second replica is a container that SlimFaas creates
+	s.createFunction(t, twoReplicaFunction, func(c *containerSpec) { c.Labels["SlimFaas/ReplicasAtStart"] = "2" })
+	waitUntilDiscovered(t, twoReplicaFunction)
+	if status, respBody, _ := sendIgnoringError(http.MethodPost, edgeURL+"/wake-function/"+twoReplicaFunction,
 		""); status != http.StatusNoContent {
-		t.Fatalf("waking %s: %d %s", pair, status, respBody)
+		t.Fatalf("waking %s: %d %s", twoReplicaFunction, status, respBody)
 	}
 	hasReplicas := func(n int) func() error {
 		return func() error {
-			if ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "name=^"+pair)); len(ids) != n {
+			if ids := strings.Fields(s.docker(t, "ps", "-q", "--filter", "name=^"+twoReplicaFunction)); len(ids) != n {
 				return fmt.Errorf("%q run", ids)
 			}
 			return nil
 		}
 	}
 	eventually(t, "it has two replicas", hasReplicas(2))
-	began := time.Now()
+	startedAt := time.Now()
 
-	root := fmt.Sprintf("/proc/%d/root", s.inspect(t, s.listContainers(t, "scaler", "running")[0]).State.Pid)
-	token, err := os.ReadFile(filepath.Join(root, "secrets/token-local"))
+	scalerRootFS := fmt.Sprintf("/proc/%d/root", s.inspect(t, s.listContainers(t, "scaler", "running")[0]).State.Pid)
+	token, err := os.ReadFile(filepath.Join(scalerRootFS, "secrets/token-local"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	driver := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(
+	driverClient := &http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: func(
 		ctx context.Context, _, _ string,
 	) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(root, "run/slimfaas", wire.LocalSocket))
+		return (&net.Dialer{}).DialContext(ctx, "unix", filepath.Join(scalerRootFS, "run/slimfaas", wire.LocalSocket))
 	}}}
 	request := func(method, path, token string, body any) (int, string) {
 		text, err := json.Marshal(body)
@@ -147,7 +147,7 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Authorization", "Bearer "+token)
-		response, err := driver.Do(r)
+		response, err := driverClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,73 +158,75 @@ func testStolenScalerToken(t *testing.T, s *stack) {
 		}
 		return response.StatusCode, string(respBody)
 	}
-	key := strings.TrimSpace(string(token))
+	scalerToken := strings.TrimSpace(string(token))
 
 	if status, _ := request(http.MethodGet, wire.LocalPathStatus, "guessed", nil); status != http.StatusUnauthorized {
 		t.Errorf("without the token: %d", status)
 	}
 	for _, path := range []string{
-		"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + unrelated + "/start", "/v1/create",
+		"/containers/json", "/v1.41/containers/json", "/v1.41/containers/" + unrelatedID + "/start", "/v1/create",
 		"/v1/../containers/json",
 	} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			if status, respBody := request(method, path, key, nil); status == http.StatusOK {
+			if status, respBody := request(method, path, scalerToken, nil); status == http.StatusOK {
 				t.Errorf("%s %s: %d %s", method, path, status, respBody)
 			}
 		}
 	}
 	for _, name := range []string{
-		unrelated, unrelated[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + unrelated, "",
+		unrelatedID, unrelatedID[:12], "stranger-e2e", "edge", "queue-0", "docker-driver", "../containers/" + unrelatedID, "",
 	} {
 		for _, replicas := range []int{0, 3} {
-			if status, respBody := request(http.MethodPost, wire.LocalPathScale, key,
+			if status, respBody := request(http.MethodPost, wire.LocalPathScale, scalerToken,
 				wire.LocalScale{Function: name, Replicas: replicas, Epoch: 1 << 40}); status != http.StatusNotFound {
 				t.Errorf("scaling %q to %d: %d %s", name, replicas, status, respBody)
 			}
 		}
-		if status, respBody := request(http.MethodPost, wire.LocalPathWake, key,
+		if status, respBody := request(http.MethodPost, wire.LocalPathWake, scalerToken,
 			wire.LocalWake{Function: name}); status != http.StatusNotFound {
 			t.Errorf("waking %q: %d %s", name, status, respBody)
 		}
 	}
 	edges := s.listContainers(t, "edge", "running")
-	status, respBody := request(http.MethodGet, wire.LocalPathStatus, key, nil)
+	status, respBody := request(http.MethodGet, wire.LocalPathStatus, scalerToken, nil)
 	var agentStatus wire.LocalStatus
 	if err := json.Unmarshal([]byte(respBody), &agentStatus); err != nil {
 		t.Fatalf("%d %s: %v", status, respBody, err)
 	}
 	// A scale-down stops only the function's own replicas, whichever containers the request names as victims.
-	text := s.explainJSON(t, pair)
+	text := s.explainJSON(t, twoReplicaFunction)
 	var leader struct{ Epoch uint64 }
 	if err := json.Unmarshal([]byte(text), &leader); err != nil {
 		t.Fatal(err)
 	}
-	for _, w := range agentStatus.Workloads {
-		if w.Name != pair {
+	for _, workload := range agentStatus.Workloads {
+		if workload.Name != twoReplicaFunction {
 			continue
 		}
-		status, respBody = request(http.MethodPost, wire.LocalPathScale, key, wire.LocalScale{
-			Function: w.Name, Replicas: 1, Victims: append([]string{unrelated, "stranger-e2e"}, edges...), Epoch: leader.Epoch,
-			IfRevision: w.Revision,
+		status, respBody = request(http.MethodPost, wire.LocalPathScale, scalerToken, wire.LocalScale{
+			Function: workload.Name, Replicas: 1, Victims: append([]string{unrelatedID, "stranger-e2e"}, edges...),
+			Epoch:      leader.Epoch,
+			IfRevision: workload.Revision,
 		})
 		if status != http.StatusOK {
 			t.Errorf("scaling a function: %d %s", status, respBody)
 		}
 	}
 	eventually(t, "it has one replica less", hasReplicas(1))
-	if now := s.listContainers(t, "edge", "running"); !slices.Equal(now, edges) ||
-		s.inspect(t, unrelated).State.Status != "running" {
-		t.Errorf("edges %q became %q, the unrelated container is %s", edges, now, s.inspect(t, unrelated).State.Status)
+	if edgesAfter := s.listContainers(t, "edge", "running"); !slices.Equal(edgesAfter, edges) ||
+		s.inspect(t, unrelatedID).State.Status != "running" {
+		t.Errorf("edges %q became %q, the unrelated container is %s",
+			edges, edgesAfter, s.inspect(t, unrelatedID).State.Status)
 	}
-	checkOnlyFunctionsChanged(t, s, began)
+	checkOnlyFunctionsChanged(t, s, startedAt)
 }
 
 // checkOnlyFunctionsChanged checks in the engine's event log that only function containers have changed since
 // the given time.
-func checkOnlyFunctionsChanged(t *testing.T, s *stack, since time.Time) {
+func checkOnlyFunctionsChanged(t *testing.T, s *stack, startedAt time.Time) {
 	t.Helper()
 	args := []string{
-		"events", "--since", fmt.Sprintf("%d.%09d", since.Unix(), since.Nanosecond()), "--until",
+		"events", "--since", fmt.Sprintf("%d.%09d", startedAt.Unix(), startedAt.Nanosecond()), "--until",
 		fmt.Sprint(time.Now().Unix() + 1), "--format", "{{json .}}",
 	}
 	for _, event := range []string{
@@ -232,7 +234,7 @@ func checkOnlyFunctionsChanged(t *testing.T, s *stack, since time.Time) {
 	} {
 		args = append(args, "--filter", "event="+event)
 	}
-	seen := 0
+	eventCount := 0
 	for line := range strings.Lines(s.docker(t, append(args, "--filter", "type=container")...)) {
 		var event struct {
 			Action string
@@ -241,12 +243,12 @@ func checkOnlyFunctionsChanged(t *testing.T, s *stack, since time.Time) {
 		if err := json.Unmarshal([]byte(line), &event); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		seen++
+		eventCount++
 		if event.Actor.Attributes["SlimFaas/Function"] != "true" {
 			t.Errorf("%s of %s, which is no function", event.Action, event.Actor.Attributes["name"])
 		}
 	}
-	if seen == 0 {
+	if eventCount == 0 {
 		t.Error("the engine recorded nothing, not even the replica that was stopped")
 	}
 }

@@ -14,55 +14,56 @@ import (
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
-// testSavings checks the reported savings of a function that holds 200 MB and is woken once. The start and
+// testSavings checks the reported savings of a function that allocates 200 MB and is woken once. The start and
 // stop requests on the engine's socket give the true time awake.
 func testSavings(t *testing.T, s *stack) {
-	const name, heldBytes = "heavy-e2e", 200e6
+	const name, allocatedBytes = "heavy-e2e", 200e6
 	s.waitUntilHealthy(t)
 	id := s.createFunction(t, name, func(c *containerSpec) {
 		c.Env, c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = []string{"HOLD_MB=200"}, "8"
 	})
-	created := time.Now()
+	createdAt := time.Now()
 	waitUntilDiscovered(t, name)
-	started, stopped := s.socket.nextRequestTime(id), s.socket.nextRequestTime(id, "stop")
+	startRequested, stopRequested := s.socket.nextRequestTime(id), s.socket.nextRequestTime(id, "stop")
 	if err := callHello(name); err != nil {
 		t.Fatal(err)
 	}
-	var awake time.Duration
+	var timeAwake time.Duration
 	select {
-	case at := <-stopped:
-		awake = at.Sub(<-started)
+	case stoppedAt := <-stopRequested:
+		timeAwake = stoppedAt.Sub(<-startRequested)
 	case <-time.After(waitTimeout):
 		t.Fatal("the function does not go to sleep")
 	}
 	var reported stats.Savings
 	eventually(t, "the function has been asleep for 40 percent of its lifetime", func() error {
-		if time.Since(created) < awake*10/6 {
+		if time.Since(createdAt) < timeAwake*10/6 {
 			return errNotYet
 		}
-		status, body, _ := sendOrZero(http.MethodGet, operatorURL+"/savings/"+name, "")
+		status, body, _ := sendIgnoringError(http.MethodGet, operatorURL+"/savings/"+name, "")
 		if status != http.StatusOK {
 			return fmt.Errorf("%d %s", status, body)
 		}
 		return json.Unmarshal([]byte(body), &reported)
 	})
-	got, asleep := reported.Total, 1-float64(awake)/float64(time.UnixMilli(reported.Now).Sub(created))
+	got, asleepFraction := reported.Total, 1-float64(timeAwake)/float64(time.UnixMilli(reported.Now).Sub(createdAt))
 	t.Logf("figure asleep %.1f %%, told %.1f %%; a replica has %.1f MB; %s %s",
-		100*asleep, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, reported.Text, reported.Basis)
-	if math.Abs(got.Asleep-asleep) > 0.02 || got.Source != stats.Measured ||
-		math.Abs(float64(got.ReplicaMemory)/heldBytes-1) > 0.1 || math.Abs(float64(got.Memory)/(heldBytes*asleep)-1) > 0.1 {
-		t.Errorf("it holds 200 MB and slept %.3f of its lifetime: %+v", asleep, got)
+		100*asleepFraction, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, reported.Text, reported.Basis)
+	if math.Abs(got.Asleep-asleepFraction) > 0.02 || got.Source != stats.Measured ||
+		math.Abs(float64(got.ReplicaMemory)/allocatedBytes-1) > 0.1 ||
+		math.Abs(float64(got.Memory)/(allocatedBytes*asleepFraction)-1) > 0.1 {
+		t.Errorf("it holds 200 MB and slept %.3f of its lifetime: %+v", asleepFraction, got)
 	}
 	// The tolerance is wide because SlimFaas reports a mean since it started, while docker stats shows the
 	// current value.
-	if own, observed := reported.Own, s.dockerStatsMemory(t); own.Source != stats.Measured ||
-		math.Abs(float64(own.Memory)/observed-1) > 0.3 {
-		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", own, observed)
+	if slimFaasUsage, dockerStatsBytes := reported.Own, s.dockerStatsMemory(t); slimFaasUsage.Source != stats.Measured ||
+		math.Abs(float64(slimFaasUsage.Memory)/dockerStatsBytes-1) > 0.3 {
+		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", slimFaasUsage, dockerStatsBytes)
 	}
 }
 
 // dockerStatsMemory returns the bytes that SlimFaas's own containers use according to `docker stats`.
-func (s *stack) dockerStatsMemory(t *testing.T) (all float64) {
+func (s *stack) dockerStatsMemory(t *testing.T) (totalBytes float64) {
 	t.Helper()
 	args := []string{"stats", "--no-stream", "--format", "{{.MemUsage}}"}
 	for _, service := range []string{"queue-0", "queue-1", "queue-2", "docker-driver", "scaler", "edge"} {
@@ -73,8 +74,8 @@ func (s *stack) dockerStatsMemory(t *testing.T) (all float64) {
 		if _, err := fmt.Sscanf(line, "%fMiB", &mebibytes); err != nil {
 			t.Fatalf("docker stats shows %q: %v", line, err)
 		}
-		all += mebibytes * (1 << 20)
+		totalBytes += mebibytes * (1 << 20)
 	}
-	t.Logf("figure SlimFaas itself by docker stats: %.0f MB", all/1e6)
-	return all
+	t.Logf("figure SlimFaas itself by docker stats: %.0f MB", totalBytes/1e6)
+	return totalBytes
 }

@@ -18,18 +18,19 @@ import (
 	"time"
 )
 
-// requestWaiter receives the time of the next engine request that applies one of verbs to container id.
+// requestWaiter receives the time of the next Docker API request that applies one of actions, such as "start"
+// or "stop", to a container.
 type requestWaiter struct {
-	id    string
-	verbs []string
-	at    chan time.Time
+	containerID string
+	actions     []string
+	requestedAt chan time.Time
 }
 
 // recordingSocket is a proxy between docker-driver and the engine. It lets tests observe when requests are
 // made, and simulate an engine outage.
 type recordingSocket struct {
-	path   string
-	engine *http.Client // talks to the engine directly, bypassing the proxy
+	path         string
+	engineClient *http.Client // talks to the engine directly, bypassing the proxy
 
 	mu          sync.Mutex
 	waiters     []requestWaiter
@@ -50,8 +51,9 @@ func newRecordingSocket(t *testing.T) *recordingSocket {
 		return (&net.Dialer{}).DialContext(ctx, "unix", engine)
 	}}
 	s := &recordingSocket{
-		path: filepath.Join(t.TempDir(), "engine.sock"), engine: &http.Client{Transport: transport, Timeout: waitTimeout},
-		conns: map[net.Conn]bool{},
+		path:         filepath.Join(t.TempDir(), "engine.sock"),
+		engineClient: &http.Client{Transport: transport, Timeout: waitTimeout},
+		conns:        map[net.Conn]bool{},
 	}
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", s.path)
 	if err != nil {
@@ -107,27 +109,27 @@ func (s *recordingSocket) setUnreachable(unreachable bool) {
 	}
 }
 
-// nextRequestTime returns a channel that receives the time of the next request to apply one of verbs to the
-// container. The default verbs are "start" and "unpause".
+// nextRequestTime returns a channel that receives the time of the next request to apply one of actions to the
+// container. The default actions are "start" and "unpause".
 func (s *recordingSocket) nextRequestTime(id string, verbs ...string) <-chan time.Time {
 	if len(verbs) == 0 {
 		verbs = []string{"start", "unpause"}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	w := requestWaiter{id: id, verbs: verbs, at: make(chan time.Time, 1)}
+	w := requestWaiter{containerID: id, actions: verbs, requestedAt: make(chan time.Time, 1)}
 	s.waiters = append(s.waiters, w)
-	return w.at
+	return w.requestedAt
 }
 
-func (s *recordingSocket) notifyWaiters(id, verb string) {
+func (s *recordingSocket) notifyWaiters(id, action string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.waiters = slices.DeleteFunc(s.waiters, func(w requestWaiter) bool {
-		if w.id != id || !slices.Contains(w.verbs, verb) {
+		if w.containerID != id || !slices.Contains(w.actions, action) {
 			return false
 		}
-		w.at <- time.Now()
+		w.requestedAt <- time.Now()
 		return true
 	})
 }

@@ -35,12 +35,12 @@ const (
 // isFullRun reports whether to use the sizes quoted in docs/compose.md rather than the smaller CI sizes.
 func isFullRun() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
 
-// sizeForRun returns full in a full run and ci otherwise.
-func sizeForRun(ci, full int) int {
+// sizeForRun returns fullSize in a full run and ciSize otherwise.
+func sizeForRun(ciSize, fullSize int) int {
 	if isFullRun() {
-		return full
+		return fullSize
 	}
-	return ci
+	return ciSize
 }
 
 // stack is an installation of docker-compose.yaml with two edges. It reaches the engine through a
@@ -75,14 +75,14 @@ func (s *stack) docker(t *testing.T, args ...string) string {
 // compose runs the Compose command that the Makefile put in $COMPOSE.
 func (s *stack) compose(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := s.composeWith(nil, args...)
+	out, err := s.tryComposeWithEnv(nil, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return out
 }
 
-func (s *stack) composeWith(env []string, args ...string) (string, error) {
+func (s *stack) tryComposeWithEnv(env []string, args ...string) (string, error) {
 	argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
 	env = append([]string{
 		"DOCKER_SOCKET_PATH=" + s.socket.path, "EDGE_PORTS=30021-30022", "EDGE_OPERATOR_PORTS=30031-30032",
@@ -135,11 +135,11 @@ type container struct {
 
 func (s *stack) inspect(t *testing.T, id string) container {
 	t.Helper()
-	var all []container
-	if err := json.Unmarshal([]byte(s.docker(t, "inspect", id)), &all); err != nil || len(all) != 1 {
+	var containers []container
+	if err := json.Unmarshal([]byte(s.docker(t, "inspect", id)), &containers); err != nil || len(containers) != 1 {
 		t.Fatalf("inspecting %s: %v", id, err)
 	}
-	return all[0]
+	return containers[0]
 }
 
 // killProcess simulates a crash by killing the container's process from the host. `docker kill` would not do,
@@ -179,22 +179,22 @@ type healthCheck struct {
 }
 
 // createFunction creates a function container outside the Compose project. It is not started, so the function
-// is asleep. If alter is not nil, it may modify the spec first.
-func (s *stack) createFunction(t *testing.T, name string, alter func(*containerSpec)) (id string) {
+// is asleep. If editSpec is not nil, it may modify the spec first.
+func (s *stack) createFunction(t *testing.T, name string, editSpec func(*containerSpec)) (id string) {
 	t.Helper()
 	c := &containerSpec{
 		Image:  demoImage,
 		Labels: map[string]string{"SlimFaas/Function": "true", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "600"},
 	}
 	c.HostConfig.NetworkMode = "slimfaas"
-	if alter != nil {
-		alter(c)
+	if editSpec != nil {
+		editSpec(c)
 	}
 	body, err := json.Marshal(c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := s.socket.engine.Post("http://docker/containers/create?name="+name, "application/json",
+	response, err := s.socket.engineClient.Post("http://docker/containers/create?name="+name, "application/json",
 		bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
@@ -216,10 +216,10 @@ func (s *stack) createFunction(t *testing.T, name string, alter func(*containerS
 }
 
 // eventually polls a condition until it holds.
-func eventually(t *testing.T, what string, check func() error) {
+func eventually(t *testing.T, description string, check func() error) {
 	t.Helper()
 	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
-		t.Fatalf("%s did not hold within %v: %v", what, waitTimeout, err)
+		t.Fatalf("%s did not hold within %v: %v", description, waitTimeout, err)
 	}
 }
 
@@ -245,8 +245,8 @@ func sendRequest(
 	return response.StatusCode, string(text), response.Header, err
 }
 
-// sendOrZero is like send but reports an error as status 0, with the error text as the body.
-func sendOrZero(method, url, body string, headers ...string) (status int, respBody string, header http.Header) {
+// sendIgnoringError is like sendRequest but reports an error as status 0, with the error text as the body.
+func sendIgnoringError(method, url, body string, headers ...string) (status int, respBody string, header http.Header) {
 	status, respBody, header, err := sendRequest(method, url, body, headers...)
 	if err != nil {
 		return 0, err.Error(), nil
@@ -281,7 +281,7 @@ func waitUntilDiscovered(t *testing.T, names ...string) {
 
 func (s *stack) explainJSON(t *testing.T, function string) string {
 	t.Helper()
-	status, text, _ := sendOrZero(http.MethodGet, operatorURL+"/explain/"+function, "")
+	status, text, _ := sendIgnoringError(http.MethodGet, operatorURL+"/explain/"+function, "")
 	if status != http.StatusOK {
 		t.Fatalf("explain %s: %d %s", function, status, text)
 	}
@@ -291,13 +291,14 @@ func (s *stack) explainJSON(t *testing.T, function string) string {
 // down removes the installation and checks that it left no container, network or volume behind.
 func (s *stack) down(t *testing.T) {
 	t.Helper()
-	if _, err := s.composeWith(nil, "down", "-v"); err != nil {
+	if _, err := s.tryComposeWithEnv(nil, "down", "-v"); err != nil {
 		t.Error(err)
 	}
-	for _, kind := range [][]string{{"container", "ls", "-aq"}, {"network", "ls", "-q"}, {"volume", "ls", "-q"}} {
-		left, err := s.runCommand(nil, "docker", append(kind, "--filter", "label=com.docker.compose.project="+project)...)
-		if err != nil || left != "" {
-			t.Errorf("down left a %s: %s %v", kind[0], left, err)
+	for _, listArgs := range [][]string{{"container", "ls", "-aq"}, {"network", "ls", "-q"}, {"volume", "ls", "-q"}} {
+		remaining, err := s.runCommand(nil, "docker",
+			append(listArgs, "--filter", "label=com.docker.compose.project="+project)...)
+		if err != nil || remaining != "" {
+			t.Errorf("down left a %s: %s %v", listArgs[0], remaining, err)
 		}
 	}
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // docker-driver keeps state that the engine cannot provide in these files in its volume. testdata/driver has
-// copies written by commit 175a176.
+// copies written by the release at commit 175a176.
 const (
 	driverVolume   = "/run/slimfaas"
-	stoppedFile    = "stopped.json" // containers that the user stopped, and those known to be servers
+	stoppedFile    = "stopped.json" // containers that the user stopped, and those known to be long-running servers
 	runResultsFile = "ends.json"    // results of job runs that the queue has not received yet
 )
 
@@ -27,23 +27,23 @@ const (
 // user-stopped function because of its restart policy, and leave the other one stopped because it exited with
 // code 0 while docker-driver was down.
 func testOldStateFiles(t *testing.T, s *stack) {
-	alwaysOn := func(c *containerSpec) { c.Labels["SlimFaas/ReplicasMin"] = "1" }
-	wanted := s.createFunction(t, "wanted", alwaysOn)
-	userStopped := s.createFunction(t, "resting", func(c *containerSpec) {
-		alwaysOn(c)
+	setMinOneReplica := func(c *containerSpec) { c.Labels["SlimFaas/ReplicasMin"] = "1" }
+	alwaysOnID := s.createFunction(t, "wanted", setMinOneReplica)
+	userStoppedID := s.createFunction(t, "resting", func(c *containerSpec) {
+		setMinOneReplica(c)
 		c.HostConfig.RestartPolicy = map[string]string{"Name": "unless-stopped"}
 	})
 	s.createFunction(t, "nap", func(c *containerSpec) {
 		c.Entrypoint = []string{"/demo-function", "sleep", "10s"}
 		c.Labels = map[string]string{"SlimFaas/Job": "true", "SlimFaas/DefaultVisibility": "Public"}
 	})
-	for _, id := range []string{userStopped, wanted} {
+	for _, id := range []string{userStoppedID, alwaysOnID} {
 		eventually(t, "a function that always has a replica runs", func() error { return s.checkState(t, id, "running") })
 	}
-	s.docker(t, "stop", userStopped)
-	driver := s.listContainers(t, "docker-driver", "running")[0]
+	s.docker(t, "stop", userStoppedID)
+	driverID := s.listContainers(t, "docker-driver", "running")[0]
 	eventually(t, "docker-driver has written who stopped the function", func() error {
-		if text := s.readDriverFile(t, driver, stoppedFile); !strings.Contains(text, userStopped) {
+		if text := s.readDriverFile(t, driverID, stoppedFile); !strings.Contains(text, userStoppedID) {
 			return fmt.Errorf("%s: %s", stoppedFile, text)
 		}
 		return nil
@@ -54,11 +54,11 @@ func testOldStateFiles(t *testing.T, s *stack) {
 	s.compose(t, "stop", "scaler") // keeps the run's result from reaching the queue
 	eventually(t, "the run ends", func() error { return s.checkState(t, run.Name, "exited") })
 	s.compose(t, "stop", "docker-driver")
-	startedAt := s.inspect(t, wanted).State.StartedAt
-	s.docker(t, "stop", wanted)
+	startedAt := s.inspect(t, alwaysOnID).State.StartedAt
+	s.docker(t, "stop", alwaysOnID)
 	if os.Getenv("UPDATE") != "" {
 		for _, name := range []string{stoppedFile, runResultsFile} {
-			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.readDriverFile(t, driver, name)),
+			if err := os.WriteFile(filepath.Join("testdata/driver", name), []byte(s.readDriverFile(t, driverID, name)),
 				0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -74,7 +74,8 @@ func testOldStateFiles(t *testing.T, s *stack) {
 		len(runResults) != 1 {
 		t.Fatalf("the recorded files lack a stopped container, a server or a run: %v %v", stoppedState, runResults)
 	}
-	stoppedState["stoppedByUser"], stoppedState["lives"] = []string{userStopped}, map[string]string{wanted: startedAt}
+	stoppedState["stoppedByUser"], stoppedState["lives"] = []string{userStoppedID},
+		map[string]string{alwaysOnID: startedAt}
 	const output = "told by the file"
 	runResults[0]["name"], runResults[0]["id"], runResults[0]["output"] = run.Name, runID, output
 	runResults[0]["endedUnixMs"] = time.Now().UnixMilli() // results expire after a week
@@ -87,36 +88,38 @@ func testOldStateFiles(t *testing.T, s *stack) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.docker(t, "cp", filepath.Join(dir, name), driver+":"+driverVolume)
+		s.docker(t, "cp", filepath.Join(dir, name), driverID+":"+driverVolume)
 	}
 
 	s.compose(t, "start", "docker-driver", "scaler")
-	ended := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
-	if ended.State != "Succeeded" || ended.Output != output {
-		t.Errorf("the finished run is %+v", ended)
+	finishedRun := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
+	if finishedRun.State != "Succeeded" || finishedRun.Output != output {
+		t.Errorf("the finished run is %+v", finishedRun)
 	}
-	eventually(t, "the server that no user stopped runs again", func() error { return s.checkState(t, wanted, "running") })
-	if err := s.checkState(t, userStopped, "exited"); err != nil {
+	eventually(t, "the server that no user stopped runs again", func() error {
+		return s.checkState(t, alwaysOnID, "running")
+	})
+	if err := s.checkState(t, userStoppedID, "exited"); err != nil {
 		t.Errorf("the function that the user had stopped: %v", err)
 	}
 	s.waitUntilHealthy(t)
 }
 
 // readDriverFile returns the contents of a file in docker-driver's volume, or the error text.
-func (s *stack) readDriverFile(t *testing.T, driver, name string) string {
+func (s *stack) readDriverFile(t *testing.T, driverID, name string) string {
 	t.Helper()
-	text, err := s.runCommand(nil, "sh", "-c", `docker cp "$0" - | tar -xO`, driver+":"+driverVolume+"/"+name)
+	text, err := s.runCommand(nil, "sh", "-c", `docker cp "$0" - | tar -xO`, driverID+":"+driverVolume+"/"+name)
 	if err != nil {
 		return err.Error()
 	}
 	return text + "\n"
 }
 
-func readFixture(t *testing.T, name string, into any) {
+func readFixture(t *testing.T, name string, dest any) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata/driver", name))
 	if err == nil {
-		err = json.Unmarshal(text, into)
+		err = json.Unmarshal(text, dest)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -126,8 +129,8 @@ func readFixture(t *testing.T, name string, into any) {
 // checkState returns an error unless the container is in the given state.
 func (s *stack) checkState(t *testing.T, id, state string) error {
 	t.Helper()
-	if now := s.inspect(t, id).State.Status; now != state {
-		return fmt.Errorf("%s is %s", id, now)
+	if currentState := s.inspect(t, id).State.Status; currentState != state {
+		return fmt.Errorf("%s is %s", id, currentState)
 	}
 	return nil
 }

@@ -34,8 +34,9 @@ func (s *shopProject) runCompose(t *testing.T, args ...string) {
 	}
 }
 
-// listOwnAndClones returns the containers of a service that the user created, and their clones.
-func (s *shopProject) listOwnAndClones(t *testing.T, service string, running bool) (own, clones []string) {
+// listOriginalsAndClones returns the containers of a service that the user created, and their clones, the
+// copies that SlimFaas made of them to add replicas.
+func (s *shopProject) listOriginalsAndClones(t *testing.T, service string, running bool) (originals, clones []string) {
 	t.Helper()
 	args := []string{
 		"ps", "-a", "--no-trunc", "--filter", "label=com.docker.compose.service=" + service, "--format",
@@ -47,12 +48,12 @@ func (s *shopProject) listOwnAndClones(t *testing.T, service string, running boo
 	for line := range strings.Lines(s.docker(t, args...)) {
 		switch fields := strings.Fields(line); len(fields) {
 		case 1:
-			own = append(own, fields[0])
+			originals = append(originals, fields[0])
 		case 2:
 			clones = append(clones, fields[0])
 		}
 	}
-	return own, clones
+	return originals, clones
 }
 
 // checkConverged calls a function and returns an error unless its containers match its status: every running
@@ -62,17 +63,18 @@ func (s *shopProject) checkConverged(t *testing.T, service string) error {
 		return err
 	}
 	var status struct{ NumberReady, NumberRequested int }
-	_, body, _ := sendOrZero(http.MethodGet, edgeURL+"/status-function/"+service, "")
+	_, body, _ := sendIgnoringError(http.MethodGet, edgeURL+"/status-function/"+service, "")
 	if err := json.Unmarshal([]byte(body), &status); err != nil {
 		return fmt.Errorf("%s: %w", body, err)
 	}
-	own, clones := s.listOwnAndClones(t, service, false)
-	ownRun, clonesRun := s.listOwnAndClones(t, service, true)
-	limit := map[string]int{"shop": 0, "pair": 1}[service]
-	if running := len(ownRun) + len(clonesRun); len(own) != 1 || len(clones) > limit || running != status.NumberReady ||
+	originals, clones := s.listOriginalsAndClones(t, service, false)
+	runningOriginals, runningClones := s.listOriginalsAndClones(t, service, true)
+	maxClones := map[string]int{"shop": 0, "pair": 1}[service]
+	if running := len(runningOriginals) + len(runningClones); len(originals) != 1 || len(clones) > maxClones ||
+		running != status.NumberReady ||
 		running != status.NumberRequested {
 		return fmt.Errorf("%d of %d own containers and %d of %d clones run; %s",
-			len(ownRun), len(own), len(clonesRun), len(clones), body)
+			len(runningOriginals), len(originals), len(runningClones), len(clones), body)
 	}
 	return nil
 }
@@ -115,8 +117,8 @@ func testRandomUserActions(t *testing.T, s *stack) {
 	}
 	t.Logf("reproduce with SEED=%d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	l := startLoad("steady", 0)
-	var slowest time.Duration
+	load := startLoad("steady", 0)
+	var slowestConvergence time.Duration
 	actions := map[string]func(id, service string){
 		"stop":    func(id, _ string) { s.docker(t, "stop", id) },
 		"restart": func(id, _ string) { s.docker(t, "restart", id) },
@@ -148,17 +150,17 @@ func testRandomUserActions(t *testing.T, s *stack) {
 		},
 	}
 	names := []string{"stop", "restart", "kill", "pause", "crash", "rm and up", "up with another image", "down and up"}
-	done := 0
-	for began := time.Now(); time.Since(began) < time.Duration(sizeForRun(30, 300))*time.Second; done++ {
+	actionCount := 0
+	for startedAt := time.Now(); time.Since(startedAt) < time.Duration(sizeForRun(30, 300))*time.Second; actionCount++ {
 		service, name := []string{"shop", "pair"}[random.IntN(2)], names[random.IntN(len(names))]
-		own, _ := shop.listOwnAndClones(t, service, true)
-		if len(own) == 0 { // the user has stopped or paused it, and a clone is serving
-			own, _ = shop.listOwnAndClones(t, service, false)
+		originals, _ := shop.listOriginalsAndClones(t, service, true)
+		if len(originals) == 0 { // the user has stopped or paused it, and a clone is serving
+			originals, _ = shop.listOriginalsAndClones(t, service, false)
 			name = "rm and up"
 		}
-		acted := time.Now()
-		actions[name](own[0], service)
-		ended := time.Now()
+		actionStartedAt := time.Now()
+		actions[name](originals[0], service)
+		actionEndedAt := time.Now()
 		for _, service := range []string{"shop", "pair"} {
 			if err := cluster.Poll(t.Context(), waitTimeout, func() error {
 				return shop.checkConverged(t, service)
@@ -166,15 +168,17 @@ func testRandomUserActions(t *testing.T, s *stack) {
 				t.Fatalf("after %s: %s did not converge within %v: %v", name, service, waitTimeout, err)
 			}
 		}
-		took := time.Since(ended)
-		t.Logf("%s of %s: took %v, converged %v later", name, service, ended.Sub(acted).Round(time.Millisecond),
-			took.Round(time.Millisecond))
-		slowest = max(slowest, took)
+		convergeTime := time.Since(actionEndedAt)
+		t.Logf("%s of %s: took %v, converged %v later",
+			name, service, actionEndedAt.Sub(actionStartedAt).Round(time.Millisecond),
+			convergeTime.Round(time.Millisecond))
+		slowestConvergence = max(slowestConvergence, convergeTime)
 	}
-	l.stopAndVerify(t,
-		fmt.Sprintf("%d actions of users, each right again within %v", done, slowest.Round(time.Millisecond)))
-	if slowest > 5*time.Second {
-		t.Errorf("a function took %v to converge", slowest)
+	load.stopAndVerify(t,
+		fmt.Sprintf("%d actions of users, each right again within %v",
+			actionCount, slowestConvergence.Round(time.Millisecond)))
+	if slowestConvergence > 5*time.Second {
+		t.Errorf("a function took %v to converge", slowestConvergence)
 	}
 }
 
@@ -182,7 +186,7 @@ func testRandomUserActions(t *testing.T, s *stack) {
 // restarted it. It is skipped on an engine that engine.sh did not start.
 func testEngineRestart(t *testing.T, s *stack) {
 	t.Helper()
-	file := filepath.Join(os.Getenv("ENGINE_DIR"), "run", "pid")
+	pidFile := filepath.Join(os.Getenv("ENGINE_DIR"), "run", "pid")
 	if os.Getenv("ENGINE_DIR") == "" {
 		t.Skip("the engine is not ours: it is not restarted")
 	}
@@ -197,7 +201,7 @@ func testEngineRestart(t *testing.T, s *stack) {
 	})
 	runID := startJob(t, "nap", `{}`)
 	waitForJobState(t, "nap", runID, "Running")
-	text, err := os.ReadFile(file)
+	text, err := os.ReadFile(pidFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,22 +209,22 @@ func testEngineRestart(t *testing.T, s *stack) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the engine has restarted", func() error {
-		if now, err := os.ReadFile(file); err != nil || string(now) == string(text) {
+		if currentPID, err := os.ReadFile(pidFile); err != nil || string(currentPID) == string(text) {
 			return fmt.Errorf("%w: %w", errNotYet, err)
 		}
 		_, err := s.runCommand(nil, "docker", "version")
 		return err
 	})
-	back := time.Now()
+	engineBackAt := time.Now()
 	eventually(t, "functions respond again", func() error { return callHello("steady") })
 	s.waitUntilHealthy(t)
 	t.Logf("figure the engine restarts: it answers after %v, and functions %v later",
-		back.Sub(began).Round(time.Millisecond), time.Since(back).Round(time.Millisecond))
+		engineBackAt.Sub(startedAt).Round(time.Millisecond), time.Since(engineBackAt).Round(time.Millisecond))
 	run := waitForJobState(t, "nap", runID, "Succeeded", "Failed", "Cancelled")
 	var inspected struct {
 		Created time.Time
@@ -231,13 +235,13 @@ func testEngineRestart(t *testing.T, s *stack) {
 	}
 	// The engine stops all containers at once. If docker-driver outlives the scalers, it removes the run's
 	// container as it does for `compose down`, and the run starts over.
-	attempts := 2
-	if inspected.Created.After(began) {
-		attempts = 1
+	wantAttempts := 2
+	if inspected.Created.After(startedAt) {
+		wantAttempts = 1
 	}
-	reran := inspected.State.StartedAt.After(began) &&
+	ranAgain := inspected.State.StartedAt.After(startedAt) &&
 		inspected.State.FinishedAt.Sub(inspected.State.StartedAt) > 19*time.Second
-	if run.State != "Succeeded" || run.Attempts != attempts || !reran {
-		t.Errorf("the run that the engine has interrupted at %v is %+v, in the container %+v", began, run, inspected)
+	if run.State != "Succeeded" || run.Attempts != wantAttempts || !ranAgain {
+		t.Errorf("the run that the engine has interrupted at %v is %+v, in the container %+v", startedAt, run, inspected)
 	}
 }

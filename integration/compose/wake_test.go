@@ -18,31 +18,31 @@ import (
 
 // wakeTimeline holds the times of one cold start, observed from outside SlimFaas.
 type wakeTimeline struct {
-	sent, firstByte time.Time // as seen by the caller
-	engineRequested time.Time // the engine was asked to start or unpause the container
-	probeSucceeded  time.Time // a direct probe of the container first succeeded
-	serverTiming    string    // the response's Server-Timing header
+	sentAt, firstByteAt time.Time // as seen by the caller
+	engineRequestedAt   time.Time // the engine was asked to start or unpause the container
+	probeSucceededAt    time.Time // a direct probe of the container first succeeded
+	serverTiming        string    // the response's Server-Timing header
 }
 
 // measureWake calls a sleeping function whose container is id.
 func (s *stack) measureWake(function, id string) (*wakeTimeline, error) {
-	timeline, probed := &wakeTimeline{}, make(chan error, 1)
+	timeline, probeResult := &wakeTimeline{}, make(chan error, 1)
 	requested := s.socket.nextRequestTime(id)
 	go func() {
 		select {
-		case timeline.engineRequested = <-requested:
+		case timeline.engineRequestedAt = <-requested:
 		case <-time.After(waitTimeout):
-			probed <- fmt.Errorf("the engine was not asked to start %s", function)
+			probeResult <- fmt.Errorf("the engine was not asked to start %s", function)
 			return
 		}
 		var err error
-		timeline.probeSucceeded, err = s.probeUntilHealthy(id)
-		probed <- err
+		timeline.probeSucceededAt, err = s.probeUntilHealthy(id)
+		probeResult <- err
 	}()
-	var sent, first time.Time
+	var sent, firstByteAt time.Time
 	ctx := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{
 		WroteHeaders:         func() { sent = time.Now() },
-		GotFirstResponseByte: func() { first = time.Now() },
+		GotFirstResponseByte: func() { firstByteAt = time.Now() },
 	})
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, edgeURL+"/function/"+function+"/hello/x", nil)
 	if err != nil {
@@ -56,8 +56,8 @@ func (s *stack) measureWake(function, id string) (*wakeTimeline, error) {
 	if text, err := io.ReadAll(resp.Body); err != nil || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s returned %d %s %w", function, resp.StatusCode, text, err)
 	}
-	timeline.sent, timeline.firstByte, timeline.serverTiming = sent, first, resp.Header.Get("Server-Timing")
-	return timeline, <-probed
+	timeline.sentAt, timeline.firstByteAt, timeline.serverTiming = sent, firstByteAt, resp.Header.Get("Server-Timing")
+	return timeline, <-probeResult
 }
 
 // probeUntilHealthy polls the container directly every 5 ms and returns the time of the first success. This
@@ -89,7 +89,7 @@ func (s *stack) probeUntilHealthy(id string) (time.Time, error) {
 
 // containerIP returns the container's address on the slimfaas network, or "" if it has none yet.
 func (s *stack) containerIP(id string) string {
-	resp, err := s.socket.engine.Get("http://docker/networks/slimfaas")
+	resp, err := s.socket.engineClient.Get("http://docker/networks/slimfaas")
 	if err != nil {
 		return ""
 	}
@@ -104,15 +104,16 @@ func (s *stack) containerIP(id string) string {
 	return ip
 }
 
-// reportLatency logs the median and p95 of all. In a full run it also enforces the nonzero limits; CI
+// reportLatency logs the median and p95 of latencies. In a full run it also enforces the nonzero limits; CI
 // machines are too noisy for that.
-func reportLatency(t *testing.T, what string, all []time.Duration, median, p95 time.Duration) {
+func reportLatency(t *testing.T, description string, latencies []time.Duration, medianLimit, p95Limit time.Duration) {
 	t.Helper()
-	m, p := testkit.Percentile(all, 50), testkit.Percentile(all, 95)
+	median, p95 := testkit.Percentile(latencies, 50), testkit.Percentile(latencies, 95)
 	t.Logf("figure %s: median %v, p95 %v, n=%d (bars %v, %v)",
-		what, m.Round(100*time.Microsecond), p.Round(100*time.Microsecond), len(all), median, p95)
-	if isFullRun() && (median > 0 && m > median || p95 > 0 && p > p95) {
-		t.Errorf("%s: median %v, p95 %v; all: %v", what, m, p, all)
+		description, median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(latencies),
+		medianLimit, p95Limit)
+	if isFullRun() && (medianLimit > 0 && median > medianLimit || p95Limit > 0 && p95 > p95Limit) {
+		t.Errorf("%s: median %v, p95 %v; all: %v", description, median, p95, latencies)
 	}
 }
 
@@ -120,9 +121,9 @@ func reportLatency(t *testing.T, what string, all []time.Duration, median, p95 t
 // asked to start the container, and from the container being healthy until the first response byte.
 func testWakeLatency(t *testing.T, s *stack) {
 	n := sizeForRun(6, 30)
-	for _, kind := range []struct {
+	for _, scenario := range []struct {
 		name      string
-		alter     func(*containerSpec)
+		editSpec  func(*containerSpec)
 		maxMedian time.Duration
 	}{
 		{"stopped", nil, 0},
@@ -137,14 +138,14 @@ func testWakeLatency(t *testing.T, s *stack) {
 			c.Labels["SlimFaas/SleepMode"], c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "pause", "2"
 		}, 40 * time.Millisecond},
 	} {
-		t.Run(kind.name, func(t *testing.T) {
+		t.Run(scenario.name, func(t *testing.T) {
 			names, ids := make([]string, n), make([]string, n)
 			for i := range n {
-				names[i] = fmt.Sprintf("%s-%d", kind.name, i)
-				ids[i] = s.createFunction(t, names[i], kind.alter)
+				names[i] = fmt.Sprintf("%s-%d", scenario.name, i)
+				ids[i] = s.createFunction(t, names[i], scenario.editSpec)
 			}
 			waitUntilDiscovered(t, names...)
-			if kind.maxMedian > 0 { // a container can be paused only after it has run
+			if scenario.maxMedian > 0 { // a container can be paused only after it has run
 				for _, name := range names {
 					if err := callHello(name); err != nil {
 						t.Fatal(err)
@@ -159,23 +160,24 @@ func testWakeLatency(t *testing.T, s *stack) {
 					})
 				}
 			}
-			var toEngine, toResponse, total []time.Duration
+			var startRequestDelays, responseDelays, coldStartTimes []time.Duration
 			for i, name := range names {
 				timeline, err := s.measureWake(name, ids[i])
 				if err != nil {
 					t.Fatal(err)
 				}
-				toEngine = append(toEngine, timeline.engineRequested.Sub(timeline.sent))
-				toResponse = append(toResponse, max(timeline.firstByte.Sub(timeline.probeSucceeded), 0))
-				total = append(total, timeline.firstByte.Sub(timeline.sent))
+				startRequestDelays = append(startRequestDelays, timeline.engineRequestedAt.Sub(timeline.sentAt))
+				responseDelays = append(responseDelays, max(timeline.firstByteAt.Sub(timeline.probeSucceededAt), 0))
+				coldStartTimes = append(coldStartTimes, timeline.firstByteAt.Sub(timeline.sentAt))
 				t.Logf("%s: start requested after %v, container healthy after %v, first byte after %v; %s", name,
-					timeline.engineRequested.Sub(timeline.sent), timeline.probeSucceeded.Sub(timeline.sent),
-					timeline.firstByte.Sub(timeline.sent), timeline.serverTiming)
+					timeline.engineRequestedAt.Sub(timeline.sentAt), timeline.probeSucceededAt.Sub(timeline.sentAt),
+					timeline.firstByteAt.Sub(timeline.sentAt), timeline.serverTiming)
 			}
-			reportLatency(t, kind.name+", request → the engine is asked", toEngine, 15*time.Millisecond, 40*time.Millisecond)
-			reportLatency(t, kind.name+", it answers a prober → first byte", toResponse, 25*time.Millisecond,
+			reportLatency(t, scenario.name+", request → the engine is asked", startRequestDelays, 15*time.Millisecond,
+				40*time.Millisecond)
+			reportLatency(t, scenario.name+", it answers a prober → first byte", responseDelays, 25*time.Millisecond,
 				70*time.Millisecond)
-			reportLatency(t, kind.name+", whole wake, the engine's part included", total, kind.maxMedian, 0)
+			reportLatency(t, scenario.name+", whole wake, the engine's part included", coldStartTimes, scenario.maxMedian, 0)
 		})
 	}
 	t.Run("stubborn", func(t *testing.T) { testWakeDuringSlowStop(t, s) })
@@ -188,7 +190,7 @@ func testWakeDuringSlowStop(t *testing.T, s *stack) {
 		c.StopSignal, c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "SIGWINCH", "2"
 	})
 	waitUntilDiscovered(t, "stubborn")
-	var all []time.Duration
+	var latencies []time.Duration
 	for range sizeForRun(2, 10) {
 		stopped := s.socket.nextRequestTime(id, "stop")
 		if err := callHello("stubborn"); err != nil {
@@ -199,11 +201,11 @@ func testWakeDuringSlowStop(t *testing.T, s *stack) {
 		case <-time.After(waitTimeout):
 			t.Fatal("it was not stopped")
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		if err := callHello("stubborn"); err != nil {
 			t.Fatal(err)
 		}
-		all = append(all, time.Since(began))
+		latencies = append(latencies, time.Since(startedAt))
 	}
-	reportLatency(t, "called while it ignores its stop", all, 1500*time.Millisecond, 1500*time.Millisecond)
+	reportLatency(t, "called while it ignores its stop", latencies, 1500*time.Millisecond, 1500*time.Millisecond)
 }

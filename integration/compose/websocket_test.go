@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 
 // testWebSocketKeepsAwake checks that an open connection keeps a container running beyond its idle timeout.
 func testWebSocketKeepsAwake(t *testing.T, s *stack) {
-	program, err := os.Executable()
+	testBinary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,33 +38,33 @@ func testWebSocketKeepsAwake(t *testing.T, s *stack) {
 		c.Labels["SlimFaas/TimeoutSecondBeforeSetReplicasMin"] = "2"
 		c.Entrypoint = []string{"/serve"}
 		c.Env = []string{echoServerEnv + "=yes"}
-		c.HostConfig.Binds = []string{program + ":/serve:ro"}
+		c.HostConfig.Binds = []string{testBinary + ":/serve:ro"}
 	})
 	waitUntilDiscovered(t, "open")
-	stopped := s.socket.nextRequestTime(id, "stop")
+	stopRequested := s.socket.nextRequestTime(id, "stop")
 	conn, err := websocket.Dial("ws"+edgeURL[len("http"):]+"/function/open/", "", edgeURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := time.NewTicker(100 * time.Millisecond)
-	defer next.Stop()
-	for began := time.Now(); time.Since(began) < 6*time.Second; { // three times the idle timeout
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	for startedAt := time.Now(); time.Since(startedAt) < 6*time.Second; { // three times the idle timeout
 		select {
-		case <-stopped:
-			t.Fatalf("it was stopped under an open WebSocket, after %v", time.Since(began))
-		case <-next.C:
+		case <-stopRequested:
+			t.Fatalf("it was stopped under an open WebSocket, after %v", time.Since(startedAt))
+		case <-ticker.C:
 		}
 		var echo string
 		if err := websocket.Message.Send(conn, "hello"); err != nil {
 			t.Fatal(err)
 		}
 		if err := websocket.Message.Receive(conn, &echo); err != nil || echo != "hello" {
-			t.Fatalf("after %v: %q %v", time.Since(began), echo, err)
+			t.Fatalf("after %v: %q %v", time.Since(startedAt), echo, err)
 		}
 	}
 	_ = conn.Close()
 	select {
-	case <-stopped:
+	case <-stopRequested:
 	case <-time.After(waitTimeout):
 		t.Error("it is not stopped after the WebSocket was closed")
 	}

@@ -12,14 +12,14 @@ import (
 
 // accessibilityTree returns what a screen reader sees, as indented "role: name" lines. A paragraph or table
 // row is one line.
-func accessibilityTree(p tab) []string {
-	p.t.Helper()
-	all, err := chromedp.Call(p.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
+func accessibilityTree(page tab) []string {
+	page.t.Helper()
+	tree, err := chromedp.Call(page.ctx, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	if err != nil {
-		p.t.Fatalf("reading the tree for screen readers: %v", err)
+		page.t.Fatalf("reading the tree for screen readers: %v", err)
 	}
 	nodes := map[accessibility.NodeID]*accessibility.Node{}
-	for _, n := range all.Nodes {
+	for _, n := range tree.Nodes {
 		nodes[n.NodeID] = n
 	}
 	var collectNames func(*accessibility.Node) []string
@@ -36,9 +36,9 @@ func accessibilityTree(p tab) []string {
 	var walk func(*accessibility.Node, string)
 	walk = func(n *accessibility.Node, indent string) {
 		role, name := axValueText(n.Role), axValueText(n.Name)
-		buttons := len(n.ChildIDs) > 0 && axValueText(nodes[n.ChildIDs[0]].Role) == "button"
+		wrapsButtons := len(n.ChildIDs) > 0 && axValueText(nodes[n.ChildIDs[0]].Role) == "button"
 		switch {
-		case n.Ignored || role == "generic" || role == "rowgroup" || buttons:
+		case n.Ignored || role == "generic" || role == "rowgroup" || wrapsButtons:
 		case slices.Contains(leafRoles, role):
 			if names := collectNames(n); len(names) > 0 {
 				lines = append(lines, fmt.Sprintf("%s%s: %s", indent, role, strings.Join(names, " ")))
@@ -52,7 +52,7 @@ func accessibilityTree(p tab) []string {
 			walk(nodes[id], indent)
 		}
 	}
-	walk(all.Nodes[0], "")
+	walk(tree.Nodes[0], "")
 	return lines
 }
 
@@ -70,8 +70,8 @@ func axValueText(value *accessibility.Value) (text string) {
 // renderTree displays the lines of an accessibility tree in a new tab.
 func renderTree(b browser, lines []string) tab {
 	b.t.Helper()
-	p := b.newTab()
-	p.waitFor("the tree is drawn", `document.body.style = 'margin: 24px; font: 13px/1.6 monospace; background: #fbfbf9';
+	page := b.newTab()
+	page.waitFor("the tree is drawn", `document.body.style = 'margin: 24px; font: 13px/1.6 monospace; background: #fbfbf9';
 		for (const line of `+jsString(strings.Join(lines, "\n"))+`.split('\n')) {
 			const [, indent, role, name] = line.match(/^( *)(\w*):(.*)/);
 			const div = document.body.appendChild(document.createElement('div'));
@@ -79,5 +79,5 @@ func renderTree(b browser, lines []string) tab {
 			div.append(Object.assign(document.createElement('b'), { innerText: role, style: 'color: #6247b8' }), name);
 		}
 		true`)
-	return p
+	return page
 }

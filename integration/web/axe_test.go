@@ -17,7 +17,7 @@ type axeViolation struct {
 
 // dashboardViews lists each view with its URL fragment and a JavaScript condition that is true once it has
 // rendered.
-var dashboardViews = []struct{ name, address, ready string }{
+var dashboardViews = []struct{ name, urlFragment, jsIsRendered string }{
 	{"all functions", "#", jsRowContains("busy", "busy") + " && " + jsPageContains("Waking took")},
 	{"functions that need attention", "#view=attention", jsRowContains("misspelt", "Broken")},
 	{"nothing found", "#find=nothing", jsPageContains("No function is like that")},
@@ -40,12 +40,12 @@ func testAccessibility(t *testing.T, c *cluster.Cluster, b browser) {
 	if status, _, err := c.Do(0, "POST", "/async-function/busy/status/400", nil, nil); err != nil || status != 202 {
 		t.Fatalf("an async call: %d, %v", status, err)
 	}
-	p := b.openDashboard(dashboardURL(c, 0))
+	page := b.openDashboard(dashboardURL(c, 0))
 	for _, view := range dashboardViews {
-		p.waitFor(view.name, "location.hash = "+jsString(view.address)+", true")
-		p.waitFor(view.name, view.ready)
-		p.checkAccessibility(view.name)
-		p.waitFor("the dialog is dismissed",
+		page.waitFor(view.name, "location.hash = "+jsString(view.urlFragment)+", true")
+		page.waitFor(view.name, view.jsIsRendered)
+		page.checkAccessibility(view.name)
+		page.waitFor("the dialog is dismissed",
 			fmt.Sprintf("document.querySelector('dialog') === null || (%s && false)", jsClickButton("Cancel")))
 	}
 }
@@ -68,24 +68,24 @@ func (ta tab) checkAccessibility(view string) {
 	if script == "" {
 		return
 	}
-	if ta.condition("typeof axe === 'object'")() != nil {
+	if ta.jsCheck("typeof axe === 'object'")() != nil {
 		ta.waitFor("axe-core is loaded", script+"\n;typeof axe === 'object'")
 	}
 	for _, scheme := range []string{"light", "dark"} {
 		for _, width := range []int64{1280, 390} {
 			ta.emulateDisplay(width, 800, 1, scheme)
-			found, err := evaluate[[]axeViolation](ta,
+			violations, err := evaluate[[]axeViolation](ta,
 				"axe.run(document, {resultTypes: ['violations']}).then((r) => r.violations)")
 			if err != nil {
 				ta.t.Fatalf("%s: axe-core: %v", view, err)
 			}
-			for _, f := range found {
-				var where []string
-				for _, n := range f.Nodes {
-					where = append(where, n.Html+"\n    "+strings.ReplaceAll(n.FailureSummary, "\n", "\n    "))
+			for _, violation := range violations {
+				var elements []string
+				for _, n := range violation.Nodes {
+					elements = append(elements, n.Html+"\n    "+strings.ReplaceAll(n.FailureSummary, "\n", "\n    "))
 				}
 				ta.t.Errorf("%s, %s, %d px: %s (%s)\n  %s",
-					view, scheme, width, f.Help, f.Id, strings.Join(where[:min(3, len(where))], "\n  "))
+					view, scheme, width, violation.Help, violation.Id, strings.Join(elements[:min(3, len(elements))], "\n  "))
 			}
 		}
 	}

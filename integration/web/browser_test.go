@@ -88,23 +88,23 @@ func (b browser) newTab() tab {
 // openURL opens address in a new tab, as if typed into the address bar.
 func (b browser) openURL(address string) tab {
 	b.t.Helper()
-	p := b.newTab()
-	p.runActions("opening "+address, chromedp.Navigate(address))
-	return p
+	page := b.newTab()
+	page.runActions("opening "+address, chromedp.Navigate(address))
+	return page
 }
 
 // openDashboard is like openURL, but fails the test if the page throws an exception, violates its Content
 // Security Policy or requests another origin.
 func (b browser) openDashboard(address string) tab {
 	b.t.Helper()
-	p := b.newTab()
-	at, err := url.Parse(address)
+	page := b.newTab()
+	pageURL, err := url.Parse(address)
 	if err != nil {
 		b.t.Fatal(err)
 	}
 	var mu sync.Mutex
 	var violations []string
-	err = chromedp.Listen(p.ctx, func(event any) {
+	err = chromedp.Listen(page.ctx, func(event any) {
 		violation := ""
 		switch e := event.(type) {
 		case *runtime.EventExceptionThrown:
@@ -117,7 +117,8 @@ func (b browser) openDashboard(address string) tab {
 				violation = e.Entry.Text
 			}
 		case *network.EventRequestWillBeSent:
-			if to, err := url.Parse(e.Request.URL); err != nil || to.Scheme != "data" && to.Host != at.Host {
+			if requestURL, err := url.Parse(e.Request.URL); err != nil ||
+				requestURL.Scheme != "data" && requestURL.Host != pageURL.Host {
 				violation = "a request to " + e.Request.URL
 			}
 		}
@@ -137,17 +138,17 @@ func (b browser) openDashboard(address string) tab {
 			b.t.Errorf("the page made %s", violation)
 		}
 	})
-	p.runActions("opening "+address, chromedp.Navigate(address))
-	return p
+	page.runActions("opening "+address, chromedp.Navigate(address))
+	return page
 }
 
-// runActions runs steps in order. what describes them in a failure message.
-func (ta tab) runActions(what string, steps ...chromedp.Action[chromedp.Void]) {
+// runActions runs steps in order. description identifies them in a failure message.
+func (ta tab) runActions(description string, steps ...chromedp.Action[chromedp.Void]) {
 	ta.t.Helper()
 	ctx, cancel := context.WithTimeout(ta.ctx, waitTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
-		ta.t.Fatalf("%s: %v\n%s", what, err, ta.visibleText())
+		ta.t.Fatalf("%s: %v\n%s", description, err, ta.visibleText())
 	}
 }
 
@@ -157,11 +158,11 @@ func (ta tab) pressKeys(keys string) {
 	ta.t.Helper()
 	for _, key := range keys {
 		events := kb.Encode(key)
-		down, up := events[0], events[len(events)-1]
+		keyDown, keyUp := events[0], events[len(events)-1]
 		if len(events) > 2 {
-			down.Text, down.UnmodifiedText = events[1].Text, events[1].UnmodifiedText
+			keyDown.Text, keyDown.UnmodifiedText = events[1].Text, events[1].UnmodifiedText
 		}
-		for _, event := range []*input.DispatchKeyEventParams{down, up} {
+		for _, event := range []*input.DispatchKeyEventParams{keyDown, keyUp} {
 			if _, err := chromedp.Call(ta.ctx, input.DispatchKeyEvent, *event); err != nil {
 				ta.t.Fatalf("pressing %q: %v", key, err)
 			}
@@ -178,18 +179,18 @@ func (ta tab) focusElement(selector string) {
 
 // waitFor evaluates a JavaScript expression until it is true. Tests also use it to act on the page, through
 // expressions with side effects.
-func (ta tab) waitFor(what, expression string) {
+func (ta tab) waitFor(description, expression string) {
 	ta.t.Helper()
-	if err := cluster.Poll(ta.ctx, waitTimeout, ta.condition(expression)); err != nil {
-		ta.t.Fatalf("%s: %v\n%s", what, err, ta.visibleText())
+	if err := cluster.Poll(ta.ctx, waitTimeout, ta.jsCheck(expression)); err != nil {
+		ta.t.Fatalf("%s: %v\n%s", description, err, ta.visibleText())
 	}
 }
 
-// condition returns a check that fails unless the JavaScript expression is true.
-func (ta tab) condition(expression string) func() error {
+// jsCheck returns a check that fails unless the JavaScript expression is true.
+func (ta tab) jsCheck(expression string) func() error {
 	return func() error {
-		holds, err := evaluate[bool](ta, expression)
-		if err == nil && !holds {
+		isTrue, err := evaluate[bool](ta, expression)
+		if err == nil && !isTrue {
 			err = errors.New("not true: " + expression)
 		}
 		return err
@@ -218,8 +219,8 @@ func (ta tab) emulateDisplay(width, height int64, scale float64, scheme string) 
 }
 
 // evaluate returns the value of a JavaScript expression, awaiting it if it is a promise.
-func evaluate[T any](p tab, expression string) (T, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, waitTimeout)
+func evaluate[T any](page tab, expression string) (T, error) {
+	ctx, cancel := context.WithTimeout(page.ctx, waitTimeout)
 	defer cancel()
 	return chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 }

@@ -22,43 +22,44 @@ func jsLogHasStartLine(c *cluster.Cluster, replica string) string {
 // testFunctionControls uses the buttons to wake, call, scale, restart and sleep a function, while one log
 // view keeps following it.
 func testFunctionControls(t *testing.T, c *cluster.Cluster, b browser) {
-	p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-	p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
-	p.waitFor("there is no replica to read", jsPageContains("handled sleeps. Its lines come"))
+	page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+	page.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+	page.waitFor("there is no replica to read", jsPageContains("handled sleeps. Its lines come"))
 
-	p.waitFor("it is woken", jsClickButton("Wake"))
-	p.waitFor("it is ready", jsRowContains("handled", "Ready"))
-	p.waitFor("the first replica is in the log", jsLogHasStartLine(c, "fn-handled-0"))
+	page.waitFor("it is woken", jsClickButton("Wake"))
+	page.waitFor("it is ready", jsRowContains("handled", "Ready"))
+	page.waitFor("the first replica is in the log", jsLogHasStartLine(c, "fn-handled-0"))
 
-	p.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Call"))
-	p.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
+	page.waitFor("it is called", "document.querySelector('[name=path]').value = '/hello/page', "+jsClickButton("Call"))
+	page.waitFor("the response is shown", jsPageContains("200 after")+" && "+jsPageContains("Hello page"))
 
-	p.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
-	p.waitFor("there are two",
+	page.waitFor("it is scaled", "document.querySelector('[name=replicas]').value = 2, "+jsClickButton("Scale"))
+	page.waitFor("there are two",
 		jsPageContains("An operator asked for 2 replicas.")+" && "+jsPageContains("fn-handled-1 ready"))
-	before := jsLogHasStartLine(c, "fn-handled-0") + " && " + jsLogHasStartLine(c, "fn-handled-1")
-	p.waitFor("both are in the log", before)
+	jsHasOldStartLines := jsLogHasStartLine(c, "fn-handled-0") + " && " + jsLogHasStartLine(c, "fn-handled-1")
+	page.waitFor("both are in the log", jsHasOldStartLines)
 
-	old := map[int]bool{c.PID("fn-handled-0"): true, c.PID("fn-handled-1"): true}
-	p.waitFor("it is restarted", jsClickButton("Restart"))
-	p.waitFor("the restart has ended", jsPageContains("handled is restarted."))
+	oldPIDs := map[int]bool{c.PID("fn-handled-0"): true, c.PID("fn-handled-1"): true}
+	page.waitFor("it is restarted", jsClickButton("Restart"))
+	page.waitFor("the restart has ended", jsPageContains("handled is restarted."))
 	c.Eventually(waitTimeout, "two new replicas run", func() error {
 		names := c.Names("fn-handled-")
-		if len(names) != 2 || old[c.PID(names[0])] || old[c.PID(names[1])] {
-			return fmt.Errorf("there are %v, and the old processes were %v", names, old)
+		if len(names) != 2 || oldPIDs[c.PID(names[0])] || oldPIDs[c.PID(names[1])] {
+			return fmt.Errorf("there are %v, and the old processes were %v", names, oldPIDs)
 		}
 		return nil
 	})
 	for _, replica := range c.Names("fn-handled-") {
-		p.waitFor("the log shows the new processes after the old ones", jsLogHasStartLine(c, replica)+" && "+before)
+		page.waitFor("the log shows the new processes after the old ones",
+			jsLogHasStartLine(c, replica)+" && "+jsHasOldStartLines)
 	}
-	p.checkAccessibility("a function whose logs are followed")
+	page.checkAccessibility("a function whose logs are followed")
 
-	p.waitFor("it is sent to sleep", jsClickButton("Sleep now"))
-	p.waitFor("it sleeps, and the manual scale is cleared",
+	page.waitFor("it is sent to sleep", jsClickButton("Sleep now"))
+	page.waitFor("it sleeps, and the manual scale is cleared",
 		jsRowContains("handled", "Asleep")+" && !"+jsPageContains("End that"))
-	p.waitFor("it is woken at once", jsClickButton("Wake"))
-	p.waitFor("it stays awake for its idle time", jsRowContains("handled", "sleeps in"))
+	page.waitFor("it is woken at once", jsClickButton("Wake"))
+	page.waitFor("it stays awake for its idle time", jsRowContains("handled", "sleeps in"))
 }
 
 // testLogsInManyTabs follows logs in enough tabs to exhaust the browser's connections, and checks that the
@@ -67,39 +68,40 @@ func testLogsInManyTabs(t *testing.T, c *cluster.Cluster, b browser) {
 	expectGet(t, c, "/function/handled/", 200)
 	var tabs []tab
 	for range 6 {
-		p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-		p.waitFor("the logs are followed", jsClickButton("Follow the logs"))
-		p.waitFor("lines come", jsPageContains("| listening on"))
-		tabs = append(tabs, p)
+		page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+		page.waitFor("the logs are followed", jsClickButton("Follow the logs"))
+		page.waitFor("lines come", jsPageContains("| listening on"))
+		tabs = append(tabs, page)
 	}
 	tabs[0].waitFor("the first tab says why it has stopped", jsPageContains("3 other tabs follow logs"))
 }
 
 // testLinksUsePublicPort checks that the link and the sample commands use the public port and can be copied.
 func testLinksUsePublicPort(t *testing.T, c *cluster.Cluster, b browser) {
-	p := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
-	p.waitFor("there is a link", "document.querySelector('.hands a') !== null")
-	link, err := evaluate[string](p, "document.querySelector('.hands a').href")
+	page := b.openDashboard(dashboardURL(c, 0) + "/#f=handled")
+	page.waitFor("there is a link", "document.querySelector('.hands a') !== null")
+	link, err := evaluate[string](page, "document.querySelector('.hands a').href")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if to, err := url.Parse(link); err != nil || "http://127.0.0.1:"+to.Port() != c.URL(0) {
+	if linkURL, err := url.Parse(link); err != nil || "http://127.0.0.1:"+linkURL.Port() != c.URL(0) {
 		t.Fatalf("the link leads to %s, and the functions are at %s: %v", link, c.URL(0), err)
 	}
 	for _, text := range []string{link, "slimfaas call handled /", "curl -i " + c.URL(0) + "/function/handled/"} {
-		p.focusElement(fmt.Sprintf("[aria-label=%q]", "Copy "+text))
-		p.pressKeys(kb.Enter)
-		p.waitFor("the button says that it has copied", jsFocusedText("Copied"))
-		p.focusElement("[name=path]")
+		page.focusElement(fmt.Sprintf("[aria-label=%q]", "Copy "+text))
+		page.pressKeys(kb.Enter)
+		page.waitFor("the button says that it has copied", jsFocusedText("Copied"))
+		page.focusElement("[name=path]")
 		paste := input.DispatchKeyEventParams{Type: "keyDown", Commands: []string{"selectAll", "paste"}}
-		if _, err := chromedp.Call(p.ctx, input.DispatchKeyEvent, paste); err != nil {
+		if _, err := chromedp.Call(page.ctx, input.DispatchKeyEvent, paste); err != nil {
 			t.Fatal(err)
 		}
-		p.waitFor("the text is pasted", "document.activeElement.value === "+jsString(text))
+		page.waitFor("the text is pasted", "document.activeElement.value === "+jsString(text))
 	}
-	other := b.openURL(dashboardURL(c, 0) + "/#f=handled") // this tab may leave for another origin
-	other.waitFor("the link is followed", "((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
-	other.waitFor("the function responds", "document.body.innerText.trim() === 'Hello'")
+	linkTab := b.openURL(dashboardURL(c, 0) + "/#f=handled") // this tab may leave for another origin
+	linkTab.waitFor("the link is followed",
+		"((a) => (a.target = '', a.click(), true))(document.querySelector('.hands a'))")
+	linkTab.waitFor("the function responds", "document.body.innerText.trim() === 'Hello'")
 }
 
 // testDataSummary checks that the dashboard counts values and files, lists what expires next and updates
@@ -112,12 +114,12 @@ func testDataSummary(t *testing.T, c *cluster.Cluster, b browser) {
 	}
 	store("sets/kept", 5)
 	store("sets/session-1?ttl=3000000", 7)
-	p := b.openDashboard(dashboardURL(c, 0))
-	p.waitFor("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
-	p.waitFor("the values are counted",
+	page := b.openDashboard(dashboardURL(c, 0))
+	page.waitFor("the part is opened", "document.querySelector('.data') && (document.querySelector('.data').open = true)")
+	page.waitFor("the values are counted",
 		jsPageContains("2 values with 12 bytes, 0 hashsets with 0 bytes, 0 files with 0 bytes."))
 	store("files?id=report&ttl=1800000", 3<<19)
-	p.waitFor("the file is counted", jsPageContains("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
-	p.waitFor("the file expires first",
+	page.waitFor("the file is counted", jsPageContains("1 file with 1.5 MiB. Data takes 1.5 MiB of 1 GiB."))
+	page.waitFor("the file expires first",
 		`/files\/report\s+1.5 MiB, ends in 30 min\s+sets\/session-1/.test(document.body.innerText)`)
 }

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	maxDisplayLag  = time.Second     // behind the API
-	maxStaleNotice = 3 * time.Second // until the dashboard reports a lost connection
-	maxReconnect   = 5 * time.Second // until it is live again after the edge returns
+	maxDisplayLag       = time.Second     // how long the dashboard may lag behind the API
+	maxStaleNoticeDelay = 3 * time.Second // until the dashboard reports a lost connection
+	maxReconnectDelay   = 5 * time.Second // until it is live again after the edge returns
 )
 
 // xssPayload runs a script if the dashboard ever treats text as HTML.
@@ -145,7 +145,8 @@ func functionState(c *cluster.Cluster, function string) (string, error) {
 	return "", errors.Join(err, fmt.Errorf("GET / returned %d without %s", status, function))
 }
 
-// measureDisplayLag returns how long after the api check succeeds the expression page becomes true.
+// measureDisplayLag returns how far the page lags behind the API: the time from the API check succeeding
+// until the JavaScript expression is true in the tab.
 func measureDisplayLag(p tab, what string, api func() error, page string) time.Duration {
 	p.t.Helper()
 	apiTime := make(chan time.Time, 1)
@@ -156,8 +157,8 @@ func measureDisplayLag(p tab, what string, api func() error, page string) time.D
 		apiTime <- time.Now()
 	}()
 	p.waitFor(what, page)
-	shown := time.Now()
-	return max(0, shown.Sub(<-apiTime))
+	shownAt := time.Now()
+	return max(0, shownAt.Sub(<-apiTime))
 }
 
 // testLiveUpdates checks that the dashboard shows each change within a second of the API, without a reload.
@@ -172,10 +173,10 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 			return err
 		}
 	}
-	queued := func(some bool) func() error {
+	hasQueuedCalls := func(wantQueued bool) func() error {
 		return func() error {
 			_, body, err := c.Get(0, "/async-calls?function=busy&state=Queued")
-			if err == nil && strings.Contains(string(body), `"Id"`) != some {
+			if err == nil && strings.Contains(string(body), `"Id"`) != wantQueued {
 				err = fmt.Errorf("queued calls: %.100s", body)
 			}
 			return err
@@ -186,12 +187,12 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 			t.Fatalf("POST %s: %d %s, %v", path, status, body, err)
 		}
 	}
-	queuedCell := jsRow("busy") + "?.querySelector('.queued').innerText.trim()"
+	jsQueuedCell := jsRow("busy") + "?.querySelector('.queued').innerText.trim()"
 	for _, step := range []struct {
-		what string
-		do   func()
-		api  func() error
-		page string
+		description string
+		action      func()
+		apiCheck    func() error
+		jsPageCheck string
 	}{
 		{"a function sleeps", func() {}, hasState("sleeper", "Asleep"), jsRowContains("sleeper", "Asleep")},
 		{"it starts", func() { post("/wake-function/sleeper", nil) }, hasState("sleeper", "Starting"),
@@ -202,8 +203,8 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 			for range 10 {
 				post("/async-function/busy/slow?ms=300", nil)
 			}
-		}, queued(true), queuedCell + " !== ''"},
-		{"they are done", func() {}, queued(false), queuedCell + " === ''"},
+		}, hasQueuedCalls(true), jsQueuedCell + " !== ''"},
+		{"they are done", func() {}, hasQueuedCalls(false), jsQueuedCell + " === ''"},
 		{"a call fails permanently", func() { post("/async-function/busy/status/400", nil) }, func() error {
 			_, body, err := c.Get(0, "/dead-letters/busy")
 			if err == nil && !strings.Contains(string(body), `"Id"`) {
@@ -212,11 +213,11 @@ func testLiveUpdates(t *testing.T, c *cluster.Cluster, b browser) {
 			return err
 		}, jsRowContains("busy", "1 call failed for good")},
 	} {
-		step.do()
-		delay := measureDisplayLag(p, step.what, step.api, step.page)
-		t.Logf("%s: shown %v after the API", step.what, delay.Round(time.Millisecond))
+		step.action()
+		delay := measureDisplayLag(p, step.description, step.apiCheck, step.jsPageCheck)
+		t.Logf("%s: shown %v after the API", step.description, delay.Round(time.Millisecond))
 		if delay > maxDisplayLag {
-			t.Errorf("%s: the page shows it %v after the API", step.what, delay)
+			t.Errorf("%s: the page shows it %v after the API", step.description, delay)
 		}
 	}
 }
@@ -344,7 +345,7 @@ func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 	tabTo := func(text string) {
 		for range 40 {
 			p.pressKeys(kb.Tab)
-			if p.condition(jsFocusedText(text))() == nil {
+			if p.jsCheck(jsFocusedText(text))() == nil {
 				return
 			}
 		}
@@ -378,9 +379,9 @@ func testKeyboardNavigation(t *testing.T, c *cluster.Cluster, b browser) {
 // testRetriesFailedScript checks that the dashboard recovers when one of its scripts fails to load.
 func testRetriesFailedScript(t *testing.T, c *cluster.Cluster, b browser) {
 	proxy := newEdgeProxy(t, dashboardURL(c, 0))
-	var refused atomic.Bool
+	var hasRefusedOnce atomic.Bool
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/jobs.js") && refused.CompareAndSwap(false, true) {
+		if strings.HasSuffix(r.URL.Path, "/jobs.js") && hasRefusedOnce.CompareAndSwap(false, true) {
 			w.WriteHeader(http.StatusBadGateway)
 			return
 		}
@@ -388,7 +389,7 @@ func testRetriesFailedScript(t *testing.T, c *cluster.Cluster, b browser) {
 	}))
 	t.Cleanup(server.Close)
 	b.openDashboard(server.URL).waitFor("the jobs are there", "document.querySelector('.jobs summary') !== null")
-	if !refused.Load() {
+	if !hasRefusedOnce.Load() {
 		t.Error("the script was never requested")
 	}
 }
@@ -396,12 +397,12 @@ func testRetriesFailedScript(t *testing.T, c *cluster.Cluster, b browser) {
 // newEdgeProxy returns a reverse proxy to an edge. It responds with 502 while the edge is down.
 func newEdgeProxy(t *testing.T, edge string) *httputil.ReverseProxy {
 	t.Helper()
-	to, err := url.Parse(edge)
+	edgeURL, err := url.Parse(edge)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		r.SetURL(to)
+		r.SetURL(edgeURL)
 		r.Out.Host = r.In.Host
 	}}
 }
@@ -412,15 +413,15 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 	edge := dashboardURL(c, 0)
 	proxy := httptest.NewServer(newEdgeProxy(t, edge))
 	t.Cleanup(proxy.Close)
-	const showsStale = "document.querySelector('main.old') !== null && " +
+	const jsShowsStale = "document.querySelector('main.old') !== null && " +
 		"document.querySelector('h1').innerText.includes('No word')"
 	pages := map[string]tab{"directly": b.openDashboard(edge), "through a proxy": b.openDashboard(proxy.URL)}
-	for how, p := range pages {
-		p.waitFor("it is live "+how, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")
+	for route, p := range pages {
+		p.waitFor("it is live "+route, jsRowContains("sleeper", "sleeper")+" && (window.same = true)")
 	}
 	for _, fault := range []struct {
-		name       string
-		begin, end func()
+		name         string
+		inject, undo func()
 	}{
 		{"it hangs", func() { c.Signal("edge-0", syscall.SIGSTOP) }, func() {
 			pages["directly"].checkAccessibility("a stale dashboard")
@@ -440,22 +441,22 @@ func testReconnects(t *testing.T, c *cluster.Cluster, b browser) {
 			})
 		}},
 	} {
-		began := time.Now()
-		fault.begin()
-		for how, p := range pages {
-			p.waitFor("the dashboard reports the lost connection", showsStale)
-			t.Logf("%s: known %s after %v", fault.name, how, time.Since(began).Round(time.Millisecond))
-			if delay := time.Since(began); delay > maxStaleNotice {
-				t.Errorf("%s: known %s after %v", fault.name, how, delay)
+		startedAt := time.Now()
+		fault.inject()
+		for route, p := range pages {
+			p.waitFor("the dashboard reports the lost connection", jsShowsStale)
+			t.Logf("%s: known %s after %v", fault.name, route, time.Since(startedAt).Round(time.Millisecond))
+			if delay := time.Since(startedAt); delay > maxStaleNoticeDelay {
+				t.Errorf("%s: known %s after %v", fault.name, route, delay)
 			}
 		}
-		fault.end()
-		began = time.Now()
-		for how, p := range pages {
+		fault.undo()
+		startedAt = time.Now()
+		for route, p := range pages {
 			p.waitFor("the page is live again, and the same", "document.querySelector('main:not(.old)') !== null && window.same")
-			t.Logf("%s: live %s after %v", fault.name, how, time.Since(began).Round(time.Millisecond))
-			if delay := time.Since(began); delay > maxReconnect {
-				t.Errorf("%s: live %s only after %v", fault.name, how, delay)
+			t.Logf("%s: live %s after %v", fault.name, route, time.Since(startedAt).Round(time.Millisecond))
+			if delay := time.Since(startedAt); delay > maxReconnectDelay {
+				t.Errorf("%s: live %s only after %v", fault.name, route, delay)
 			}
 		}
 	}

@@ -11,11 +11,11 @@ import (
 // testShowsAllEdges checks that each edge's dashboard counts the calls in flight on both edges.
 func testShowsAllEdges(t *testing.T, c *cluster.Cluster, b browser) {
 	pages := []tab{b.openDashboard(dashboardURL(c, 0)), b.openDashboard(dashboardURL(c, 1))}
-	inFlight := func(calls string) string {
+	jsShowsInFlight := func(calls string) string {
 		return fmt.Sprintf("(%s?.querySelector('.flight').innerText ?? '-') === %s", jsRow("calm"), jsString(calls))
 	}
-	for i, p := range pages {
-		p.waitFor(fmt.Sprintf("edge %d shows no call", i), inFlight(""))
+	for i, page := range pages {
+		page.waitFor(fmt.Sprintf("edge %d shows no call", i), jsShowsInFlight(""))
 	}
 	results := make(chan error, 5)
 	for i := range cap(results) { // three through one edge, and two through the other
@@ -27,15 +27,15 @@ func testShowsAllEdges(t *testing.T, c *cluster.Cluster, b browser) {
 			results <- err
 		}()
 	}
-	for i, p := range pages {
-		p.waitFor(fmt.Sprintf("edge %d shows the calls of both", i), inFlight("5"))
+	for i, page := range pages {
+		page.waitFor(fmt.Sprintf("edge %d shows the calls of both", i), jsShowsInFlight("5"))
 	}
 	for range cap(results) {
 		if err := <-results; err != nil {
 			t.Errorf("a call: %v", err)
 		}
 	}
-	for i, p := range pages {
-		p.waitFor(fmt.Sprintf("edge %d shows that they have ended", i), inFlight(""))
+	for i, page := range pages {
+		page.waitFor(fmt.Sprintf("edge %d shows that they have ended", i), jsShowsInFlight(""))
 	}
 }

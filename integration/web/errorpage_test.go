@@ -18,20 +18,20 @@ func TestNavigationsGetErrorPages(t *testing.T) {
 		_, _ = fmt.Fprint(w, "<!doctype html><title>app</title>")
 	}))
 	defer server.Close()
-	u := startUp(t, writeAppDir(t, map[string]string{
+	stack := runSlimFaasUp(t, writeAppDir(t, map[string]string{
 		"slimfaas.local.yaml": fmt.Sprintf(
 			"functions:\n  app: {debugUrl: %q, annotations: {SlimFaas/Host: app.example.org}}\n", server.URL),
 	}))
-	u.Get("/", "app")
+	stack.Get("/", "app")
 
 	for _, host := range []string{"app.localhost", "app.example.org"} {
-		base := "http://" + host + ":" + portOf(t, u.URL)
-		page := b.openURL(base + "/broken")
+		baseURL := "http://" + host + ":" + portOf(t, stack.URL)
+		page := b.openURL(baseURL + "/broken")
 		page.waitFor("the error is a page", `document.contentType === "text/html" && document.title.startsWith("502 ")`)
 		if status := navigationStatus(page); status != http.StatusBadGateway {
 			t.Errorf("%s: got %d, want 502", host, status)
 		}
-		b.openURL(base+"/").waitFor("a script gets JSON",
+		b.openURL(baseURL+"/").waitFor("a script gets JSON",
 			`fetch("/broken", {headers: {Accept: "text/html"}}).then((r) => r.json()).then((p) => p.status === 502)`)
 	}
 }

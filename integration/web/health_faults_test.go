@@ -11,13 +11,13 @@ import (
 
 // healthFault is a fault to inject, and the health issue that SlimFaas must report for it.
 type healthFault struct {
-	kind, function, text string
-	threshold            time.Duration // how long the fault must last before it is reported
-	inject               func(faultyStack) (undo func())
+	kind, function, wantText string
+	reportDelay              time.Duration // how long the fault must last before it is reported
+	inject                   func(faultyStack) (undo func())
 }
 
-// faultWaves groups the faults that can be active together without masking each other.
-var faultWaves = [][]healthFault{{
+// faultGroups groups the faults that can be active together without masking each other.
+var faultGroups = [][]healthFault{{
 	{"slow-start", "newcomer", "newcomer takes long to start.", 10 * time.Second, func(s faultyStack) func() {
 		return s.injectBlockedStart("newcomer")
 	}},
@@ -83,25 +83,26 @@ func (s faultyStack) injectStuckQueue() (undo func()) {
 // injectFailingCalls spreads failures over both edges, so that only their sum gives the expected text. undo
 // sends successful calls through one edge.
 func (s faultyStack) injectFailingCalls() (undo func()) {
-	calls := func(n, edges, status int) {
+	sendCalls := func(n, edges, status int) {
 		for i := range n {
 			s.expectStatus(i%edges, fmt.Sprint("GET /function/shop/status/", status), "", status)
 		}
 	}
-	calls(12, 2, http.StatusOK)
-	calls(8, 2, http.StatusInternalServerError)
-	return func() { calls(5, 1, http.StatusOK) }
+	sendCalls(12, 2, http.StatusOK)
+	sendCalls(8, 2, http.StatusInternalServerError)
+	return func() { sendCalls(5, 1, http.StatusOK) }
 }
 
 // scheduleEveryMinute schedules a job. The schedule is backdated so that its first run starts at once.
 func (s faultyStack) scheduleEveryMinute(job string) (undo func()) {
-	since := time.Now().Add(-time.Minute).UTC().Format(time.RFC3339)
-	body := fmt.Sprintf(`{"Schedule": "* * * * *", "Since": %q, "BackoffLimit": 0}`, since)
-	var added struct{ ID string }
-	if err := json.Unmarshal(s.expectStatus(1, "POST /job-schedules/"+job, body, http.StatusCreated), &added); err != nil {
+	backdatedTo := time.Now().Add(-time.Minute).UTC().Format(time.RFC3339)
+	body := fmt.Sprintf(`{"Schedule": "* * * * *", "Since": %q, "BackoffLimit": 0}`, backdatedTo)
+	var schedule struct{ ID string }
+	if err := json.Unmarshal(s.expectStatus(1, "POST /job-schedules/"+job, body, http.StatusCreated),
+		&schedule); err != nil {
 		s.t.Fatal(err)
 	}
-	return func() { s.expectStatus(1, "DELETE /job-schedules/"+job+"/"+added.ID, "", http.StatusNoContent) }
+	return func() { s.expectStatus(1, "DELETE /job-schedules/"+job+"/"+schedule.ID, "", http.StatusNoContent) }
 }
 
 func (s faultyStack) queueFollowers() []string {

@@ -19,26 +19,26 @@ new MutationObserver(() => sentences.set(document.querySelector('h1').textConten
 
 // testNoFalseAlarms sends ordinary traffic and checks that no health issue is ever reported. A full run takes
 // an hour.
-func testNoFalseAlarms(s faultyStack, p tab) {
+func testNoFalseAlarms(s faultyStack, page tab) {
 	duration, checkInterval := 4*time.Second, time.Second
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		duration, checkInterval = time.Hour, 15*time.Second
 	}
 	s.expectStatus(0, "GET /function/site/", "", http.StatusOK)
-	p.waitFor("the page has its stream", jsRowContains("site", "Ready")+" && "+jsHeadlineIsHealthy)
-	p.waitFor("headlines are recorded", jsRecordHeadlines)
+	page.waitFor("the page has its stream", jsRowContains("site", "Ready")+" && "+jsHeadlineIsHealthy)
+	page.waitFor("headlines are recorded", jsRecordHeadlines)
 	s.Eventually(waitTimeout, "the metrics report no issue", func() error { return s.checkReported() })
 	defer s.scheduleEveryMinute("report")()
 	var callers sync.WaitGroup
-	end := time.Now().Add(duration)
-	repeat := func(interval time.Duration, what string, do func(edge int)) {
+	deadline := time.Now().Add(duration)
+	repeat := func(interval time.Duration, description string, action func(edge int)) {
 		callers.Go(func() {
 			n := 0
-			for ; time.Now().Before(end); n++ {
-				do(n % 2)
-				pause(min(interval, time.Until(end)))
+			for ; time.Now().Before(deadline); n++ {
+				action(n % 2)
+				pause(min(interval, time.Until(deadline)))
 			}
-			s.t.Logf("%d %s in %s", n, what, duration)
+			s.t.Logf("%d %s in %s", n, description, duration)
 		})
 	}
 	requester := func(request string, status int) func(int) {
@@ -57,23 +57,24 @@ func testNoFalseAlarms(s faultyStack, p tab) {
 		if err := s.checkReported(); err != nil {
 			s.t.Errorf("at %s: %v", time.Now().Format(time.TimeOnly), err)
 		}
-		s.checkHeadlineStayedHealthy(p)
+		s.checkHeadlineStayedHealthy(page)
 	})
-	if top := s.runCLI(1, "top"); !strings.HasPrefix(top, "All is well.\n") || !strings.Contains(top, "\nsite ") {
-		s.t.Errorf("without a terminal, top prints:\n%s", top)
+	if topOutput := s.runCLI(1, "top"); !strings.HasPrefix(topOutput, "All is well.\n") ||
+		!strings.Contains(topOutput, "\nsite ") {
+		s.t.Errorf("without a terminal, top prints:\n%s", topOutput)
 	}
 	callers.Wait()
-	s.checkHeadlineStayedHealthy(p)
+	s.checkHeadlineStayedHealthy(page)
 	if runs := s.runCLI(1, "jobs", "report"); !strings.Contains(runs, "Succeeded") {
 		s.t.Errorf("the schedule has not run:\n%s", runs)
 	}
 }
 
 // checkHeadlineStayedHealthy checks that the only headline since the last check was "All is well."
-func (s faultyStack) checkHeadlineStayedHealthy(p tab) {
-	const take = `{ sentences.delete('All is well.'); const all = [...sentences].join('; '); sentences.clear(); all }`
-	if others, err := evaluate[string](p, take); err != nil || others != "" {
-		s.t.Errorf("unexpected headlines: %s (%v)", others, err)
+func (s faultyStack) checkHeadlineStayedHealthy(page tab) {
+	const jsTakeOtherHeadlines = `{ sentences.delete('All is well.'); const all = [...sentences].join('; '); sentences.clear(); all }`
+	if otherHeadlines, err := evaluate[string](page, jsTakeOtherHeadlines); err != nil || otherHeadlines != "" {
+		s.t.Errorf("unexpected headlines: %s (%v)", otherHeadlines, err)
 	}
 }
 

@@ -108,9 +108,9 @@ func (s faultyStack) runCLI(edge int, args ...string) string {
 // there are none. It queries edge 1, which has no dashboard open.
 func (s faultyStack) checkReported(faults ...healthFault) error {
 	metrics := string(s.expectStatus(1, "GET /metrics", "", http.StatusOK))
-	_, first, found := strings.Cut(metrics, "\nslimfaas_edge_trouble{")
+	_, firstIssueSeries, found := strings.Cut(metrics, "\nslimfaas_edge_trouble{")
 	if len(faults) == 0 && (found || !strings.Contains(metrics, `slimfaas_edge_troubles{kind="failing"} 0`)) {
-		return fmt.Errorf("the metrics do not say that all is well: %.100s", first)
+		return fmt.Errorf("the metrics do not say that all is well: %.100s", firstIssueSeries)
 	}
 	for _, fault := range faults {
 		series := fmt.Sprintf("slimfaas_edge_trouble{function=%q,kind=%q} 1", fault.function, fault.kind)
@@ -123,8 +123,8 @@ func (s faultyStack) checkReported(faults ...healthFault) error {
 		return fmt.Errorf("ls printed %s", issues)
 	}
 	for _, fault := range faults {
-		if !strings.Contains(issues, fault.text) {
-			return fmt.Errorf("ls lacks %q: %s", fault.text, issues)
+		if !strings.Contains(issues, fault.wantText) {
+			return fmt.Errorf("ls lacks %q: %s", fault.wantText, issues)
 		}
 	}
 	return nil
@@ -135,21 +135,21 @@ func (s faultyStack) checkReported(faults ...healthFault) error {
 func TestHeadlineReportsHealthIssues(t *testing.T) {
 	b, s := startBrowser(t), startFaultyStack(t)
 	page := b.openDashboard(dashboardURL(s.Cluster, 0))
-	run := func(name string, part func(faultyStack, tab)) {
+	run := func(name string, subtest func(faultyStack, tab)) {
 		t.Run(name, func(t *testing.T) {
 			p := page
 			p.t = t
 			p.waitFor("all is well at first", jsHeadlineIsHealthy)
-			part(s.withTest(t), p)
+			subtest(s.withTest(t), p)
 		})
 	}
 	run("soak", testNoFalseAlarms)
-	for i, wave := range faultWaves {
+	for i, group := range faultGroups {
 		if os.Getenv("SLIMFAAS_FULL") == "" {
-			run(fmt.Sprint("wave ", i+1), func(s faultyStack, p tab) { s.injectAndVerify(p, wave...) })
+			run(fmt.Sprint("wave ", i+1), func(s faultyStack, p tab) { s.injectAndVerify(p, group...) })
 			continue
 		}
-		for _, fault := range wave {
+		for _, fault := range group {
 			run(fault.kind, func(s faultyStack, p tab) { s.injectAndVerify(p, fault) })
 		}
 	}
@@ -158,29 +158,32 @@ func TestHeadlineReportsHealthIssues(t *testing.T) {
 // injectAndVerify injects faults and checks that the dashboard, CLI and metrics report them. It then undoes
 // them and checks that the reports clear.
 func (s faultyStack) injectAndVerify(p tab, faults ...healthFault) {
-	expectWithin := func(limit time.Duration, from time.Time, what, expression string) {
-		if err := cluster.Poll(p.ctx, time.Until(from.Add(limit)), p.condition(expression)); err != nil {
-			s.t.Errorf("%s: not within %s: %v\n%s", what, limit, err, p.visibleText())
+	expectWithin := func(limit time.Duration, startedAt time.Time, description, expression string) {
+		if err := cluster.Poll(p.ctx, time.Until(startedAt.Add(limit)), p.jsCheck(expression)); err != nil {
+			s.t.Errorf("%s: not within %s: %v\n%s", description, limit, err, p.visibleText())
 		}
-		s.t.Logf("%s after %.1f s", what, time.Since(from).Seconds())
+		s.t.Logf("%s after %.1f s", description, time.Since(startedAt).Seconds())
 	}
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
-	undos := make([]func(), len(faults))
+	undoFuncs := make([]func(), len(faults))
 	for i, fault := range faults {
-		undos[i] = fault.inject(s)
-		began, shown := time.Now().Add(fault.threshold), jsPageContains(fault.text)+" && !("+jsHeadlineIsHealthy+")"
+		undoFuncs[i] = fault.inject(s)
+		reportDueAt := time.Now().Add(fault.reportDelay)
+		jsIsShown := jsPageContains(fault.wantText) + " && !(" + jsHeadlineIsHealthy + ")"
 		watchers.Go(func() {
-			pause(fault.threshold)
-			expectWithin(reportTimeout, began, fault.kind+" is shown", shown)
+			pause(fault.reportDelay)
+			expectWithin(reportTimeout, reportDueAt, fault.kind+" is shown", jsIsShown)
 		})
 	}
 	watchers.Wait()
 	s.Eventually(reportTimeout, "ls and the metrics report the issues", func() error { return s.checkReported(faults...) })
 	for i, fault := range faults {
-		undos[i]()
-		ended := time.Now()
-		watchers.Go(func() { expectWithin(recoveryTimeout, ended, fault.kind+" is gone", "!"+jsPageContains(fault.text)) })
+		undoFuncs[i]()
+		undoneAt := time.Now()
+		watchers.Go(func() {
+			expectWithin(recoveryTimeout, undoneAt, fault.kind+" is gone", "!"+jsPageContains(fault.wantText))
+		})
 	}
 	expectWithin(recoveryTimeout, time.Now(), "all is well", jsHeadlineIsHealthy)
 	s.Eventually(reportTimeout, "ls and the metrics report no issue", func() error { return s.checkReported() })

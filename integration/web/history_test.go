@@ -56,48 +56,48 @@ func testHistoryPlots(t *testing.T, c *cluster.Cluster, b browser) {
 		}
 		return err
 	})
-	p := b.openDashboard(dashboardURL(c, 0) + "/#f=counted")
-	checkTotals := func(step string) {
-		for _, want := range []struct{ container, calls, share, wakes string }{
+	page := b.openDashboard(dashboardURL(c, 0) + "/#f=counted")
+	checkTotals := func(columnWidthText string) {
+		for _, want := range []struct{ container, calls, errorRate, wakes string }{
 			{overallPlots, "35", "8.6 %", "2 wakes"}, {functionPlots, "30", "10 %", "1 wake"},
 		} {
-			p.waitFor("the steps", jsPlotText(want.container, "Calls", ".scale")+".endsWith("+jsString(step)+")")
-			p.waitFor("the calls", jsPlotText(want.container, "Calls", "strong")+" === "+jsString(want.calls))
-			p.waitFor("the errors", jsPlotText(want.container, "Errors", "strong")+" === '3'")
-			p.waitFor("their share", jsPlotText(want.container, "Errors", "small")+" === "+jsString(want.share))
-			p.waitFor("the wakes", jsPlotText(want.container, "WakeMs", "small")+" === "+jsString(want.wakes))
-			p.waitFor("the savings", "/\\d %/.test(document.querySelector('"+want.container+" .saved').innerText)")
-			p.waitFor("their basis", "document.querySelector('"+want.container+" .basis').innerText !== ''")
+			page.waitFor("the steps", jsPlotText(want.container, "Calls", ".scale")+".endsWith("+jsString(columnWidthText)+")")
+			page.waitFor("the calls", jsPlotText(want.container, "Calls", "strong")+" === "+jsString(want.calls))
+			page.waitFor("the errors", jsPlotText(want.container, "Errors", "strong")+" === '3'")
+			page.waitFor("their share", jsPlotText(want.container, "Errors", "small")+" === "+jsString(want.errorRate))
+			page.waitFor("the wakes", jsPlotText(want.container, "WakeMs", "small")+" === "+jsString(want.wakes))
+			page.waitFor("the savings", "/\\d %/.test(document.querySelector('"+want.container+" .saved').innerText)")
+			page.waitFor("their basis", "document.querySelector('"+want.container+" .basis').innerText !== ''")
 		}
-		p.waitFor("how long calls took", "parseFloat("+jsPlotText(functionPlots, "CallMs", "strong")+") >= 18")
+		page.waitFor("how long calls took", "parseFloat("+jsPlotText(functionPlots, "CallMs", "strong")+") >= 18")
 	}
 	checkTotals("in 10 s")
-	spoken := strings.Join(accessibilityTree(p), "\n")
+	screenReaderText := strings.Join(accessibilityTree(page), "\n")
 	for _, want := range []string{"paragraph: Calls 35\n", "slider: Calls, all functions, over time"} {
-		if !strings.Contains(spoken, want) {
-			t.Errorf("the accessibility tree lacks %q:\n%s", want, spoken)
+		if !strings.Contains(screenReaderText, want) {
+			t.Errorf("the accessibility tree lacks %q:\n%s", want, screenReaderText)
 		}
 	}
-	if sum := sumColumnsByKeyboard(p, functionPlots+" [data-plot=Calls] [role=slider]"); sum != 30 {
+	if sum := sumColumnsByKeyboard(page, functionPlots+" [data-plot=Calls] [role=slider]"); sum != 30 {
 		t.Errorf("the columns' accessible values sum to %d calls, want 30", sum)
 	}
 
-	p.focusElement(overallPlots + " [role=slider]")
-	box, err := evaluate[struct{ Right, Top float64 }](p,
+	page.focusElement(overallPlots + " [role=slider]")
+	box, err := evaluate[struct{ Right, Top float64 }](page,
 		"(({ right, top }) => ({ Right: right, Top: top }))(document.activeElement.getBoundingClientRect())")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.moveMouse(box.Right-2, box.Top+5)
-	p.waitFor("the pointer chooses a moment in all plots",
+	page.moveMouse(box.Right-2, box.Top+5)
+	page.waitFor("the pointer chooses a moment in all plots",
 		`/^[\d:]+ to [\d:]+$/.test(`+jsPlotText(overallPlots, "Errors", ".scale")+")")
-	p.moveMouse(0, 0)
+	page.moveMouse(0, 0)
 
-	p.waitFor("the week is chosen", jsClickButton("Week")+" && location.hash.includes('range=week')")
+	page.waitFor("the week is chosen", jsClickButton("Week")+" && location.hash.includes('range=week')")
 	checkTotals("in 10 min")
-	p = b.openDashboard(dashboardURL(c, 1) + "/#f=counted&range=week")
+	page = b.openDashboard(dashboardURL(c, 1) + "/#f=counted&range=week")
 	checkTotals("in 10 min")
-	p.waitFor("the columns of a whole week keep sums, and weigh means", jsWeekAggregationIsCorrect)
+	page.waitFor("the columns of a whole week keep sums, and weigh means", jsWeekAggregationIsCorrect)
 }
 
 // jsWeekAggregationIsCorrect checks that merging a week of samples into columns sums the counts and weights
@@ -114,22 +114,22 @@ const jsWeekAggregationIsCorrect = `import('/front/columns.js').then(({ columns 
 
 // sumColumnsByKeyboard steps through a plot with the arrow keys and sums the values announced to a screen
 // reader.
-func sumColumnsByKeyboard(p tab, plot string) (sum int) {
-	p.t.Helper()
-	p.focusElement(plot)
-	p.pressKeys(kb.Home)
+func sumColumnsByKeyboard(page tab, plot string) (sum int) {
+	page.t.Helper()
+	page.focusElement(plot)
+	page.pressKeys(kb.Home)
 	for range 61 {
-		n, err := evaluate[int](p, "parseInt(document.activeElement.ariaValueText)")
+		n, err := evaluate[int](page, "parseInt(document.activeElement.ariaValueText)")
 		if err != nil {
-			p.t.Fatal(err)
+			page.t.Fatal(err)
 		}
 		sum += n
-		if p.condition("document.activeElement.ariaValueNow === document.activeElement.ariaValueMax")() == nil {
+		if page.jsCheck("document.activeElement.ariaValueNow === document.activeElement.ariaValueMax")() == nil {
 			return sum
 		}
-		p.pressKeys(kb.ArrowRight)
+		page.pressKeys(kb.ArrowRight)
 	}
-	p.t.Fatal("the arrow key does not reach the last column")
+	page.t.Fatal("the arrow key does not reach the last column")
 	return 0
 }
 

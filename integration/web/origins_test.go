@@ -43,8 +43,8 @@ const crossOriginProbe = `(async (address) => {
 	return seen;
 })(%s)`
 
-// startUp runs `slimfaas up` in dir, with a separate state directory.
-func startUp(t *testing.T, dir string, command ...string) *install.Up {
+// runSlimFaasUp runs `slimfaas up` in dir, with a separate state directory.
+func runSlimFaasUp(t *testing.T, dir string, command ...string) *install.Up {
 	t.Helper()
 	t.Setenv("PATH", cluster.Bin()+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	return install.Machine{}.Up(t, dir, command...)
@@ -66,11 +66,11 @@ func writeAppDir(t *testing.T, files map[string]string) string {
 
 func portOf(t *testing.T, address string) string {
 	t.Helper()
-	u, err := url.Parse(address)
+	stack, err := url.Parse(address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return u.Port()
+	return stack.Port()
 }
 
 // navigationStatus returns the HTTP status of the document that a tab shows.
@@ -86,37 +86,37 @@ func navigationStatus(p tab) int {
 // compareWithDirectAccess checks that pages of other origins get the same from an application behind
 // `slimfaas up` as from its own port. The application must allow origins on localhost and no others,
 // refuse unknown host names, and serve a text with the word "secret" at path.
-func compareWithDirectAccess(t *testing.T, b browser, u *install.Up, directPort, path string) {
+func compareWithDirectAccess(t *testing.T, b browser, stack *install.Up, directPort, path string) {
 	t.Helper()
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<!doctype html><title>another origin</title>")
 	}))
 	defer site.Close()
-	u.Get(path, "secret")
-	edgePort := portOf(t, u.URL)
+	stack.Get(path, "secret")
+	edgePort := portOf(t, stack.URL)
 
 	for host, allowed := range map[string]bool{"localhost": true, "page.example.org": false} {
 		page := b.openURL("http://" + host + ":" + portOf(t, site.URL) + "/")
 		probe := func(address string) map[string]string {
-			seen, err := evaluate[map[string]string](page, fmt.Sprintf(crossOriginProbe, jsString(address)))
+			results, err := evaluate[map[string]string](page, fmt.Sprintf(crossOriginProbe, jsString(address)))
 			if err != nil {
 				t.Fatalf("probing %s from %s: %v", address, host, err)
 			}
-			return seen
+			return results
 		}
-		direct := probe("http://127.0.0.1:" + directPort + path)
-		if strings.Contains(direct["read"], "secret") != allowed || (direct["DELETE"] != "blocked") != allowed {
-			t.Fatalf("without SlimFaas, a page at %s gets %q; want allowed = %v", host, direct, allowed)
+		directResults := probe("http://127.0.0.1:" + directPort + path)
+		if strings.Contains(directResults["read"], "secret") != allowed || (directResults["DELETE"] != "blocked") != allowed {
+			t.Fatalf("without SlimFaas, a page at %s gets %q; want allowed = %v", host, directResults, allowed)
 		}
-		for _, base := range []string{u.URL, "http://127.0.0.1:" + edgePort + "/function/" + u.Name} {
-			if got := probe(base + path); !maps.Equal(got, direct) {
-				t.Errorf("a page at %s gets from %s\n%q\nbut without SlimFaas\n%q", host, base, got, direct)
+		for _, base := range []string{stack.URL, "http://127.0.0.1:" + edgePort + "/function/" + stack.Name} {
+			if got := probe(base + path); !maps.Equal(got, directResults) {
+				t.Errorf("a page at %s gets from %s\n%q\nbut without SlimFaas\n%q", host, base, got, directResults)
 			}
 		}
 	}
 
 	// Simulate DNS rebinding, in which another site's name resolves to this machine.
-	for _, address := range []string{directPort + path, edgePort + "/function/" + u.Name + path} {
+	for _, address := range []string{directPort + path, edgePort + "/function/" + stack.Name + path} {
 		page := b.openURL("http://evil.example:" + address)
 		if status := navigationStatus(page); status != http.StatusForbidden {
 			t.Errorf("evil.example:%s: got %d, want 403\n%s", address, status, page.visibleText())
@@ -148,10 +148,10 @@ func TestUpKeepsCORSOfPlainServer(t *testing.T) {
 		_, _ = io.WriteString(w, "secret")
 	}))
 	defer server.Close()
-	u := startUp(t, writeAppDir(t, map[string]string{
+	stack := runSlimFaasUp(t, writeAppDir(t, map[string]string{
 		"slimfaas.local.yaml": fmt.Sprintf("functions:\n  app: {debugUrl: %q}\n", server.URL),
 	}))
-	compareWithDirectAccess(t, b, u, portOf(t, server.URL), "/event")
+	compareWithDirectAccess(t, b, stack, portOf(t, server.URL), "/event")
 	if allowedDeletes.Load() != 3 || foreignDeletes.Load() != 0 {
 		t.Errorf("the server got %d DELETEs from the allowed origin and %d from others, want 3 and 0",
 			allowedDeletes.Load(), foreignDeletes.Load())
@@ -175,19 +175,19 @@ func TestUpKeepsCORSOfVite(t *testing.T) {
 	if out, err := npm.CombinedOutput(); err != nil {
 		t.Fatalf("npm install vite: %v\n%s", err, out)
 	}
-	u := startUp(t, dir)
+	stack := runSlimFaasUp(t, dir)
 	var port []string
 	err := cluster.Poll(t.Context(), waitTimeout, func() error {
-		port = viteAddress.FindStringSubmatch(u.Printed())
+		port = viteAddress.FindStringSubmatch(stack.Printed())
 		if port == nil {
-			return fmt.Errorf("no address of Vite in:\n%s", u.Printed())
+			return fmt.Errorf("no address of Vite in:\n%s", stack.Printed())
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	compareWithDirectAccess(t, b, u, port[1], "/main.js")
+	compareWithDirectAccess(t, b, stack, port[1], "/main.js")
 }
 
 // viteAddress matches the line in which Vite prints its port, with or without colors.

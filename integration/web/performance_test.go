@@ -27,9 +27,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// The dashboard's budget at 200 function changes per second.
+// The dashboard's performance limits while it receives 200 updates of functions per second.
 const (
-	maxTaskCPU        = 50 * time.Millisecond // on the main thread; slow machines get 3 times timeReferenceTable
+	maxTaskCPU        = 50 * time.Millisecond // CPU time of one main-thread task; raised on slow machines
 	maxBytesPerSecond = 30_000
 )
 
@@ -38,8 +38,8 @@ const (
 // the static table.
 func TestManyFunctions(t *testing.T) {
 	b := startBrowser(t)
-	functions, window, full := 500, 5*time.Second, os.Getenv("SLIMFAAS_FULL") != ""
-	if full {
+	functions, window, isFullRun := 500, 5*time.Second, os.Getenv("SLIMFAAS_FULL") != ""
+	if isFullRun {
 		functions, window = 2000, time.Minute
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -57,7 +57,7 @@ func TestManyFunctions(t *testing.T) {
 	}
 	stream := countStream(t, edge)
 
-	if full {
+	if isFullRun {
 		table := serveStaticTable(t, edge, functions)
 		var dashboardMs, staticMs []float64
 		for range 9 { // alternate, so that background load affects both
@@ -83,63 +83,64 @@ func TestManyFunctions(t *testing.T) {
 	p.pressKeys("/f-01")
 	p.waitFor("some are found", "document.querySelector('[data-name]').dataset.name === 'f-0100'")
 	p.pressKeys(kb.Escape)
-	last := fmt.Sprintf("f-%04d", functions-1)
-	p.waitFor("the end of the table is there", "scrollTo(0, 1e9), document.querySelector('[data-name="+last+"]') !== null")
+	lastFunction := fmt.Sprintf("f-%04d", functions-1)
+	p.waitFor("the end of the table is there",
+		"scrollTo(0, 1e9), document.querySelector('[data-name="+lastFunction+"]') !== null")
 	pause(window)
-	task, breakdown := longest()
-	reference := timeReferenceTable(b)
-	t.Logf("the longest task took %v, a plain table %v: %s", task, reference, breakdown)
-	if task > max(maxTaskCPU, 3*reference) {
-		t.Errorf("a task took %v of the main thread", task)
+	longestTaskCPU, breakdown := longest()
+	referenceTableTime := timeReferenceTable(b)
+	t.Logf("the longest task took %v, a plain table %v: %s", longestTaskCPU, referenceTableTime, breakdown)
+	if longestTaskCPU > max(maxTaskCPU, 3*referenceTableTime) {
+		t.Errorf("a task took %v of the main thread", longestTaskCPU)
 	}
-	perSecond, bytesAt200Changes := float64(changes)/window.Seconds(), 200*float64(bytes)/max(1, float64(changes))
-	t.Logf("%.0f changes/s, %.0f bytes/s at 200", perSecond, bytesAt200Changes)
-	if perSecond < 50 || bytesAt200Changes > maxBytesPerSecond {
-		t.Errorf("%.0f changes/s, which would be %.0f bytes/s if they were 200", perSecond, bytesAt200Changes)
+	changesPerSecond, bytesAt200Changes := float64(changes)/window.Seconds(), 200*float64(bytes)/max(1, float64(changes))
+	t.Logf("%.0f changes/s, %.0f bytes/s at 200", changesPerSecond, bytesAt200Changes)
+	if changesPerSecond < 50 || bytesAt200Changes > maxBytesPerSecond {
+		t.Errorf("%.0f changes/s, which would be %.0f bytes/s if they were 200", changesPerSecond, bytesAt200Changes)
 	}
 
-	before := liveHeapBytes(p)
+	heapBefore := liveHeapBytes(p)
 	pause(4 * window)
-	after := liveHeapBytes(p)
-	t.Logf("the heap has %.0f KB, and later %.0f KB", before/1e3, after/1e3)
-	if full && after > before*1.1 {
-		t.Errorf("the page grows: its heap has %.0f KB, and later %.0f KB", before/1e3, after/1e3)
+	heapAfter := liveHeapBytes(p)
+	t.Logf("the heap has %.0f KB, and later %.0f KB", heapBefore/1e3, heapAfter/1e3)
+	if isFullRun && heapAfter > heapBefore*1.1 {
+		t.Errorf("the page grows: its heap has %.0f KB, and later %.0f KB", heapBefore/1e3, heapAfter/1e3)
 	}
-	checkDetailsStayOpen(b, p, edge, last)
+	checkDetailsStayOpen(b, p, edge, lastFunction)
 }
 
 // checkDetailsStayOpen checks that the details of a function far down the table stay in view and keep their
 // input while other rows are reordered.
 func checkDetailsStayOpen(b browser, p tab, edge, function string) {
 	b.t.Helper()
-	const inWindow = "(({ top, bottom }) => bottom > 0 && top < " +
+	const jsDetailsInViewport = "(({ top, bottom }) => bottom > 0 && top < " +
 		"innerHeight)(document.querySelector('section').getBoundingClientRect())"
 	p.waitFor("its link is there", "document.querySelector('[data-name="+function+"]').click(), true")
 	p.waitFor("it opens in the window",
-		"document.querySelector('section')?.ariaLabel === "+jsString(function)+" && "+inWindow)
+		"document.querySelector('section')?.ariaLabel === "+jsString(function)+" && "+jsDetailsInViewport)
 	p.waitFor("a field has the focus",
 		"document.querySelector('[name=path]').focus(), document.querySelector('[name=path]').select(), true")
 	p.pressKeys("typed")
 	p.waitFor("the busiest come first", "location.hash += '&sort=calls', true")
-	order := "[...document.querySelectorAll('[data-name]')].slice(0, 9).map((a) => a.dataset.name).join()"
-	p.waitFor("the order is known", "(window.order = "+order+") !== ''")
+	jsRowOrder := "[...document.querySelectorAll('[data-name]')].slice(0, 9).map((a) => a.dataset.name).join()"
+	p.waitFor("the order is known", "(window.order = "+jsRowOrder+") !== ''")
 	for range 5 {
-		p.waitFor("others change their places", "window.order !== "+order+" && (window.order = "+order+") !== ''")
+		p.waitFor("others change their places", "window.order !== "+jsRowOrder+" && (window.order = "+jsRowOrder+") !== ''")
 	}
 	p.waitFor("what was typed is there, with the focus",
-		"document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+inWindow)
+		"document.activeElement.name === 'path' && document.activeElement.value === 'typed' && "+jsDetailsInViewport)
 
 	other := b.newTab()
 	defer other.close()
 	other.runActions("opening its address", chromedp.Navigate(edge+"/#f="+function))
-	other.waitFor("the address leads to it", "document.querySelector('section') !== null && "+inWindow)
+	other.waitFor("the address leads to it", "document.querySelector('section') !== null && "+jsDetailsInViewport)
 }
 
 // callRoundRobin calls the functions in turn, 30 per second, until the test ends.
-func callRoundRobin(t *testing.T, c *cluster.Cluster, from, functions int) {
+func callRoundRobin(t *testing.T, c *cluster.Cluster, firstIndex, functions int) {
 	tick := time.NewTicker(time.Second / 30)
 	defer tick.Stop()
-	for i := from; ; i++ {
+	for i := firstIndex; ; i++ {
 		select {
 		case <-t.Context().Done():
 			return
@@ -162,7 +163,7 @@ func countStream(t *testing.T, edge string) *streamCounter {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &streamCounter{}
+	counter := &streamCounter{}
 	go func() {
 		defer resp.Body.Close()
 		for lines := bufio.NewReader(resp.Body); ; {
@@ -170,14 +171,14 @@ func countStream(t *testing.T, edge string) *streamCounter {
 			if err != nil {
 				return
 			}
-			l.bytes.Add(int64(len(line)))
+			counter.bytes.Add(int64(len(line)))
 			var change struct{ Functions []json.RawMessage }
 			if data, ok := strings.CutPrefix(string(line), "data: "); ok && json.Unmarshal([]byte(data), &change) == nil {
-				l.changes.Add(int64(len(change.Functions)))
+				counter.changes.Add(int64(len(change.Functions)))
 			}
 		}
 	}()
-	return l
+	return counter
 }
 
 // serveStaticTable serves the function table as static HTML with the dashboard's stylesheet and returns its
@@ -220,7 +221,7 @@ func serveStaticTable(t *testing.T, edge string, functions int) string {
 // the machine's speed.
 func timeReferenceTable(b browser) time.Duration {
 	b.t.Helper()
-	const build = `(() => {
+	const jsTimeTable = `(() => {
 		let best = Infinity;
 		for (let n = 0; n < 20; n++) { // the shortest time is the one in which the machine did nothing else
 			const start = performance.now();
@@ -239,7 +240,7 @@ func timeReferenceTable(b browser) time.Duration {
 	p := b.newTab()
 	defer p.close()
 	p.runActions("opening a blank page", chromedp.Navigate("about:blank"))
-	ms, err := evaluate[float64](p, build)
+	ms, err := evaluate[float64](p, jsTimeTable)
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -297,7 +298,7 @@ type traceEvent struct {
 func startTrace(p tab) func() (time.Duration, string) {
 	p.t.Helper()
 	var mu sync.Mutex
-	var all []traceEvent
+	var events []traceEvent
 	complete := make(chan struct{})
 	if err := chromedp.Listen(p.ctx, func(event any) {
 		switch e := event.(type) {
@@ -305,9 +306,9 @@ func startTrace(p tab) func() (time.Duration, string) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, value := range e.Value {
-				var one traceEvent
-				if json.Unmarshal(value, &one) == nil {
-					all = append(all, one)
+				var parsed traceEvent
+				if json.Unmarshal(value, &parsed) == nil {
+					events = append(events, parsed)
 				}
 			}
 		case *tracing.EventTracingComplete:
@@ -335,25 +336,25 @@ func startTrace(p tab) func() (time.Duration, string) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		return findLongestTask(all)
+		return findLongestTask(events)
 	}
 }
 
-func findLongestTask(all []traceEvent) (time.Duration, string) {
-	main := map[[2]int]bool{}
-	for _, w := range all {
+func findLongestTask(events []traceEvent) (time.Duration, string) {
+	mainThreads := map[[2]int]bool{}
+	for _, w := range events {
 		if w.Name == "thread_name" && w.Args.Name == "CrRendererMain" {
-			main[[2]int{w.Pid, w.Tid}] = true
+			mainThreads[[2]int{w.Pid, w.Tid}] = true
 		}
 	}
 	var longest traceEvent
-	for _, w := range all {
-		if main[[2]int{w.Pid, w.Tid}] && strings.HasSuffix(w.Name, "RunTask") && w.Tdur > longest.Tdur {
+	for _, w := range events {
+		if mainThreads[[2]int{w.Pid, w.Tid}] && strings.HasSuffix(w.Name, "RunTask") && w.Tdur > longest.Tdur {
 			longest = w
 		}
 	}
 	var parts []string
-	for _, w := range all {
+	for _, w := range events {
 		if w.Pid == longest.Pid && w.Tid == longest.Tid && w.Ts > longest.Ts && w.Ts < longest.Ts+longest.Dur &&
 			w.Tdur > longest.Tdur/5 {
 			parts = append(parts, fmt.Sprintf("%s %.1f ms", w.Name, w.Tdur/1000))

@@ -92,7 +92,7 @@ func TestPictures(t *testing.T) {
 			})
 		}
 	}
-	saveOne := func(name string, source tab, selector string) {
+	saveScreenshot := func(name string, source tab, selector string) {
 		frame := decodePNG(t, takeScreenshot(source, selector))
 		writeImage(t, filepath.Join(dir, name+".png"), func(w *bytes.Buffer) error {
 			return png.Encode(w, toPaletted(frame, commonColors(frame)))
@@ -105,7 +105,7 @@ func TestPictures(t *testing.T) {
 	treeLines := accessibilityTree(p)
 	p.pressKeys(strings.Repeat(kb.Tab, 3) + strings.Repeat(kb.ArrowLeft, 5))
 	p.waitFor("keys have chosen a moment", "document.activeElement.querySelector('.chosen') !== null")
-	saveOne("keyboard", p, overallPlots)
+	saveScreenshot("keyboard", p, overallPlots)
 	p.waitFor("the plot is left", "document.activeElement.blur(), true")
 
 	p.emulateDisplay(1000, 370, 1, "light")
@@ -142,9 +142,9 @@ func TestPictures(t *testing.T) {
 	p.waitFor("the output is there", jsPageContains("214 files saved"))
 	saveLightAndDark("jobs", 1200, 900, ".jobs")
 
-	drawn := renderTree(b, treeLines)
-	drawn.emulateDisplay(1000, 900, 1.5, "light")
-	saveOne("screen-reader", drawn, "body")
+	treeTab := renderTree(b, treeLines)
+	treeTab.emulateDisplay(1000, 900, 1.5, "light")
+	saveScreenshot("screen-reader", treeTab, "body")
 }
 
 // takeScreenshot captures the viewport, or the element that matches selector with a small margin.
@@ -159,8 +159,8 @@ func takeScreenshot(p tab, selector string) []byte {
 		if err != nil {
 			p.t.Fatal(err)
 		}
-		beyond := true
-		params.Clip, params.CaptureBeyondViewport = &box, &beyond
+		captureBeyondViewport := true
+		params.Clip, params.CaptureBeyondViewport = &box, &captureBeyondViewport
 	}
 	shot, err := chromedp.Call(p.ctx, page.CaptureScreenshot, params)
 	if err != nil {
@@ -174,10 +174,10 @@ func startBackgroundTraffic(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
 	for name, peakRate := range map[string]float64{"shop": 40, "search": 15} {
 		go func() {
-			for began := time.Now(); t.Context().Err() == nil; {
+			for startedAt := time.Now(); t.Context().Err() == nil; {
 				_, _, _ = c.Get(0, "/function/"+name+"/slow?ms=20")
-				wave := 0.6 + 0.4*math.Sin(time.Since(began).Seconds()/13)
-				pause(time.Duration(float64(time.Second) / peakRate / wave))
+				rateFactor := 0.6 + 0.4*math.Sin(time.Since(startedAt).Seconds()/13)
+				pause(time.Duration(float64(time.Second) / peakRate / rateFactor))
 			}
 		}()
 	}
@@ -185,22 +185,22 @@ func startBackgroundTraffic(t *testing.T, c *cluster.Cluster) {
 
 // screenRecording is a series of timestamped screenshots of a tab.
 type screenRecording struct {
-	p      tab
-	frames []image.Image
-	times  []time.Time
+	p          tab
+	frames     []image.Image
+	capturedAt []time.Time
 }
 
-// recordUntil captures frames until expression is true, and then for the duration after.
-func (r *screenRecording) recordUntil(what, expression string, after time.Duration) {
+// recordUntil captures frames until the JavaScript expression is true, and for extraTime afterwards.
+func (r *screenRecording) recordUntil(description, expression string, extraTime time.Duration) {
 	r.p.t.Helper()
-	var seen time.Time
-	for began := time.Now(); seen.IsZero() || time.Since(seen) < after; {
-		if time.Since(began) > 2*waitTimeout {
-			r.p.t.Fatalf("%s: not yet\n%s", what, r.p.visibleText())
+	var becameTrueAt time.Time
+	for startedAt := time.Now(); becameTrueAt.IsZero() || time.Since(becameTrueAt) < extraTime; {
+		if time.Since(startedAt) > 2*waitTimeout {
+			r.p.t.Fatalf("%s: not yet\n%s", description, r.p.visibleText())
 		}
-		r.frames, r.times = append(r.frames, decodePNG(r.p.t, takeScreenshot(r.p, ""))), append(r.times, time.Now())
-		if seen.IsZero() && r.p.condition(expression)() == nil {
-			seen = time.Now()
+		r.frames, r.capturedAt = append(r.frames, decodePNG(r.p.t, takeScreenshot(r.p, ""))), append(r.capturedAt, time.Now())
+		if becameTrueAt.IsZero() && r.p.jsCheck(expression)() == nil {
+			becameTrueAt = time.Now()
 		}
 		pause(150 * time.Millisecond)
 	}
@@ -211,23 +211,23 @@ func (r *screenRecording) recordUntil(what, expression string, after time.Durati
 func (r *screenRecording) encodeGIF(w *bytes.Buffer) error {
 	palette := commonColors(r.frames...)
 	var out gif.GIF
-	var last *image.Paletted
+	var previousFrame *image.Paletted
 	for i, frame := range r.frames {
 		delay := 200 // for the last frame, in 10 ms units
 		if i+1 < len(r.frames) {
-			delay = int(min(time.Second, r.times[i+1].Sub(r.times[i])) / (10 * time.Millisecond))
+			delay = int(min(time.Second, r.capturedAt[i+1].Sub(r.capturedAt[i])) / (10 * time.Millisecond))
 		}
-		now := toPaletted(frame, palette)
-		changed := now.Bounds()
-		if last != nil {
-			changed = changedBounds(last, now)
+		currentFrame := toPaletted(frame, palette)
+		changed := currentFrame.Bounds()
+		if previousFrame != nil {
+			changed = changedBounds(previousFrame, currentFrame)
 		}
-		last = now
+		previousFrame = currentFrame
 		if changed.Empty() {
 			out.Delay[len(out.Delay)-1] += delay
 			continue
 		}
-		part, _ := now.SubImage(changed).(*image.Paletted)
+		part, _ := currentFrame.SubImage(changed).(*image.Paletted)
 		out.Image, out.Delay, out.Disposal = append(out.Image, part), append(out.Delay, delay), append(out.Disposal,
 			gif.DisposalNone)
 	}
@@ -258,20 +258,20 @@ func decodePNG(t testing.TB, shot []byte) image.Image {
 // commonColors returns the 256 most frequent colors. The dashboard uses few, so the rest are close to one of
 // them.
 func commonColors(pictures ...image.Image) color.Palette {
-	count := map[color.RGBA]int{}
+	pixelCounts := map[color.RGBA]int{}
 	for _, p := range pictures {
 		for y := range p.Bounds().Dy() {
 			for x := range p.Bounds().Dx() {
-				count[toRGBA(p.At(x, y))]++
+				pixelCounts[toRGBA(p.At(x, y))]++
 			}
 		}
 	}
-	colours := slices.SortedFunc(maps.Keys(count), func(a, b color.RGBA) int {
-		return cmp.Or(cmp.Compare(count[b], count[a]),
+	colors := slices.SortedFunc(maps.Keys(pixelCounts), func(a, b color.RGBA) int {
+		return cmp.Or(cmp.Compare(pixelCounts[b], pixelCounts[a]),
 			cmp.Compare(int(a.R)<<16|int(a.G)<<8|int(a.B), int(b.R)<<16|int(b.G)<<8|int(b.B)))
 	})
 	var palette color.Palette
-	for _, c := range colours[:min(256, len(colours))] {
+	for _, c := range colors[:min(256, len(colors))] {
 		palette = append(palette, c)
 	}
 	return palette
@@ -284,14 +284,14 @@ func toRGBA(c color.Color) color.RGBA {
 
 func toPaletted(p image.Image, palette color.Palette) *image.Paletted {
 	out := image.NewPaletted(image.Rect(0, 0, p.Bounds().Dx(), p.Bounds().Dy()), palette)
-	known := map[color.RGBA]uint8{}
+	indexByColor := map[color.RGBA]uint8{}
 	for y := range out.Rect.Dy() {
 		for x := range out.Rect.Dx() {
 			c := toRGBA(p.At(x, y))
-			index, ok := known[c]
+			index, ok := indexByColor[c]
 			if !ok {
 				index = uint8(palette.Index(c))
-				known[c] = index
+				indexByColor[c] = index
 			}
 			out.SetColorIndex(x, y, index)
 		}

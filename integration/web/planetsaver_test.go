@@ -54,14 +54,15 @@ func TestPlanetSaverWakesFunctionsCrossOrigin(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = worker.Wait() }) // killed when the test's context ends
 	c.Eventually(time.Minute, "the list has a worker", func() error {
-		if _, list, err := c.Get(0, "/status-functions"); !strings.Contains(string(list), `"PodType":"WebSocket"`) {
-			return fmt.Errorf("%s %w", list, err)
+		if _, statusList, err := c.Get(0, "/status-functions"); !strings.Contains(string(statusList),
+			`"PodType":"WebSocket"`) {
+			return fmt.Errorf("%s %w", statusList, err)
 		}
 		return nil
 	})
 	_, port, _ := net.SplitHostPort(site.Listener.Addr().String())
-	p := b.openURL("http://page.example.org:" + port + "/?" + url.Values{"edge": {c.URL(0)}}.Encode())
-	delay := measureDisplayLag(p, "the overlay goes", func() error {
+	page := b.openURL("http://page.example.org:" + port + "/?" + url.Values{"edge": {c.URL(0)}}.Encode())
+	delay := measureDisplayLag(page, "the overlay goes", func() error {
 		for _, function := range []string{"open", "closed"} {
 			if got, err := functionState(c, function); err != nil || got != "Ready" {
 				return errors.Join(err, fmt.Errorf("%s is %s", function, got))
@@ -74,6 +75,6 @@ func TestPlanetSaverWakesFunctionsCrossOrigin(t *testing.T) {
 		t.Errorf("the overlay goes %v after the functions are ready", delay)
 	}
 	// Confirm the caveat about the library's default fetch option in docs/migrate-from-slimfaas.md.
-	p.waitFor("calling fetch as a method of another object throws",
+	page.waitFor("calling fetch as a method of another object throws",
 		"({ fetch }).fetch('/').then(() => false, (error) => error instanceof TypeError)")
 }

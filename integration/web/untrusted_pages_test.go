@@ -42,13 +42,13 @@ var (
 // refused on both listeners. The address bar, curl and the CLI must still work.
 func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 	b := startBrowser(t)
-	var reached atomic.Int64 // requests that came to the private function
-	private := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	var privateRequestCount atomic.Int64 // requests that came to the private function
+	privateFunction := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
-			reached.Add(1)
+			privateRequestCount.Add(1)
 		}
 	}))
-	defer private.Close()
+	defer privateFunction.Close()
 	reports := make(chan string, 10)
 	attacker := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/report" {
@@ -67,7 +67,7 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
   closed:
     debugUrl: %q
     annotations: {SlimFaas/Function: "true", SlimFaas/DefaultVisibility: Private, SlimFaas/SubscribeEvents: "Private:inside"}
-`, attacker.URL, private.URL),
+`, attacker.URL, privateFunction.URL),
 		// Default settings, plus the access log so that the test can see the edge's responses.
 		Env: []string{"EDGE_PUBLIC_ADDRESS=", "EDGE_ACCESS_LOG=true"},
 	})
@@ -79,10 +79,10 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 	_, attackerPort, _ := net.SplitHostPort(attacker.Listener.Addr().String())
 
 	for name, edge := range listeners {
-		_, rebound, _ := net.SplitHostPort(newRebindingServer(t, edge).Listener.Addr().String())
-		for who, page := range map[string]struct{ pageURL, target string }{
+		_, rebindingPort, _ := net.SplitHostPort(newRebindingServer(t, edge).Listener.Addr().String())
+		for pageKind, page := range map[string]struct{ pageURL, target string }{
 			"a page of another site":   {"http://page.example.org:" + attackerPort + "/", edge},
-			"a page of a rebound name": {"http://evil.example:" + rebound + "/", ""},
+			"a page of a rebound name": {"http://evil.example:" + rebindingPort + "/", ""},
 			"a page of a function":     {edge + "/function/page/", edge},
 		} {
 			b.openURL(page.pageURL + "?" + url.Values{
@@ -93,15 +93,15 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 			case report := <-reports:
 				lines := strings.Split(strings.TrimSpace(report), "\n")
 				if len(lines) != len(operatorRequests)+len(privateRequests) {
-					t.Errorf("%s on the %s listener reports\n%s", who, name, report)
+					t.Errorf("%s on the %s listener reports\n%s", pageKind, name, report)
 				}
 				for _, line := range lines {
 					if !strings.HasSuffix(line, " 404") && !strings.HasSuffix(line, " unreadable") {
-						t.Errorf("%s on the %s listener: %s", who, name, line)
+						t.Errorf("%s on the %s listener: %s", pageKind, name, line)
 					}
 				}
 			case <-time.After(time.Minute):
-				t.Fatalf("%s on the %s listener has not reported", who, name)
+				t.Fatalf("%s on the %s listener has not reported", pageKind, name)
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 			}
 		}
 	}
-	if n := reached.Load(); n != 0 {
+	if n := privateRequestCount.Load(); n != 0 {
 		t.Errorf("%d requests of pages came to the private function", n)
 	}
 
@@ -128,10 +128,10 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 			}
 		}
 		c.With(t).Eventually(30*time.Second, "the edge serves the typed URLs", func() error {
-			now := countLoggedResponses(c, "Chrome")
+			current := countLoggedResponses(c, "Chrome")
 			for _, request := range []string{"GET /cluster", "GET /explain/closed", "GET /function/closed/x"} {
-				if n := now[request]["200"]; n != len(listeners) {
-					return fmt.Errorf("%s returned 200 %d times: %v", request, n, now[request])
+				if n := current[request]["200"]; n != len(listeners) {
+					return fmt.Errorf("%s returned 200 %d times: %v", request, n, current[request])
 				}
 			}
 			return nil
@@ -152,15 +152,15 @@ func TestWebPagesGetNoPrivilegedAccess(t *testing.T) {
 		}
 	})
 	t.Run("listens only on loopback by default", func(t *testing.T) {
-		outside := cluster.ExternalAddress(t)
-		if outside == "" {
+		externalIP := cluster.ExternalAddress(t)
+		if externalIP == "" {
 			t.Skip("this machine has no address but loopback")
 		}
-		for process, uses := range c.Ports() {
-			for use, port := range uses {
-				if conn, err := net.DialTimeout("tcp", fmt.Sprintf("%s:%d", outside, port), time.Second); err == nil {
+		for process, portsByPurpose := range c.Ports() {
+			for purpose, port := range portsByPurpose {
+				if conn, err := net.DialTimeout("tcp", fmt.Sprintf("%s:%d", externalIP, port), time.Second); err == nil {
 					_ = conn.Close()
-					t.Errorf("%s listens for %s on %s:%d", process, use, outside, port)
+					t.Errorf("%s listens for %s on %s:%d", process, purpose, externalIP, port)
 				}
 			}
 		}
@@ -175,7 +175,7 @@ func newRebindingServer(t *testing.T, edge string) *httptest.Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	afterwards := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
+	edgeProxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		r.SetURL(target)
 		r.Out.Host = r.In.Host
 	}}
@@ -185,7 +185,7 @@ func newRebindingServer(t *testing.T, edge string) *httptest.Server {
 			_, _ = io.WriteString(w, attackPage)
 			return
 		}
-		afterwards.ServeHTTP(w, r)
+		edgeProxy.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
 	return server

@@ -19,7 +19,7 @@ const dashboardURL = "http://127.0.0.1:30031"
 func getAsBrowser(t *testing.T, url string) string {
 	t.Helper()
 	const format = "%{http_code} %{redirect_url}"
-	return run(t, "", "curl", "-sS", "-o", "/dev/null", "-H", "Accept: text/html", "-w", format, url)
+	return runCommand(t, "", "curl", "-sS", "-o", "/dev/null", "-H", "Accept: text/html", "-w", format, url)
 }
 
 // internalURL returns the URL of the internal listener on the container's own network.
@@ -41,21 +41,22 @@ func checkDashboard(t *testing.T, container, name string) {
 			t.Errorf("%s: %s, expected %s", url, got, want)
 		}
 	}
-	if body := run(t, "", "curl", "-sS", dashboardURL+"/activity/"+name); !strings.Contains(body,
+	if body := runCommand(t, "", "curl", "-sS", dashboardURL+"/activity/"+name); !strings.Contains(body,
 		`"Public":{"Port":30021}`) {
 		t.Errorf("the dashboard does not report the published port: %s", body)
 	}
 	network := docker(t, "inspect", "-f", "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}}{{end}}", container)
-	neighbor := exec.CommandContext(t.Context(), "docker", "run", "--rm", "--network", network, demoImage,
+	otherContainerCmd := exec.CommandContext(t.Context(), "docker", "run", "--rm", "--network", network, demoImage,
 		"health", internalURL(t, container)+"/cluster")
-	// Podman forgets the exit code of a container that it removes.
-	if out, err := neighbor.CombinedOutput(); !strings.Contains(string(out), "answers 404") {
+	// Check the output rather than the exit code, which Podman loses when it removes the container.
+	if out, err := otherContainerCmd.CombinedOutput(); !strings.Contains(string(out), "answers 404") {
 		t.Errorf("another container was not refused the operator API: %v %s", err, out)
 	}
+	// savings.Total covers the function, and savings.Own is what SlimFaas itself uses.
 	var savings stats.Savings
 	eventually(t, "the function and SlimFaas are measured", func() error {
 		sendRequest(t, http.MethodPost, "/wake-function/"+name)
-		body := run(t, "", "curl", "-sS", dashboardURL+"/savings/"+name)
+		body := runCommand(t, "", "curl", "-sS", dashboardURL+"/savings/"+name)
 		if json.Unmarshal([]byte(body), &savings) != nil || savings.Total.ReplicaMemory == 0 || savings.Own.Memory == 0 {
 			return fmt.Errorf("the savings are %s", body)
 		}

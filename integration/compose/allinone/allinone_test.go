@@ -35,8 +35,8 @@ func engineSocket() string {
 	return "/var/run/docker.sock"
 }
 
-// run runs a command in dir and returns its standard output.
-func run(t *testing.T, dir, name string, args ...string) string {
+// runCommand runs a command in dir and returns its standard output.
+func runCommand(t *testing.T, dir, name string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 3*waitTimeout) // must also work during cleanup
 	defer cancel()
@@ -53,7 +53,7 @@ func run(t *testing.T, dir, name string, args ...string) string {
 
 func docker(t *testing.T, args ...string) string {
 	t.Helper()
-	return run(t, "", "docker", args...)
+	return runCommand(t, "", "docker", args...)
 }
 
 // startContainer runs a container until the test ends.
@@ -71,13 +71,13 @@ func startContainer(t *testing.T, name string, args ...string) {
 }
 
 // eventually polls check until it succeeds and returns how long that took.
-func eventually(t *testing.T, what string, check func() error) time.Duration {
+func eventually(t *testing.T, description string, check func() error) time.Duration {
 	t.Helper()
-	began := time.Now()
+	startedAt := time.Now()
 	if err := cluster.Poll(t.Context(), waitTimeout, check); err != nil {
-		t.Fatalf("%s did not hold within %v: %v", what, waitTimeout, err)
+		t.Fatalf("%s did not hold within %v: %v", description, waitTimeout, err)
 	}
-	return time.Since(began).Round(time.Millisecond)
+	return time.Since(startedAt).Round(time.Millisecond)
 }
 
 // sendRequest sends a request to the public port. If it fails, status is 0 and body is the error.
@@ -124,9 +124,9 @@ func runAsyncCall(t *testing.T, name string) (id string) {
 
 func expectCallSucceeded(t *testing.T, id string) {
 	t.Helper()
-	var call struct{ State string }
+	var callID struct{ State string }
 	status, body, _ := sendRequest(t, http.MethodGet, "/async-calls/"+id+"?wait=30s")
-	if err := json.Unmarshal([]byte(body), &call); err != nil || call.State != "Succeeded" {
+	if err := json.Unmarshal([]byte(body), &callID); err != nil || callID.State != "Succeeded" {
 		t.Errorf("call %s: %d %s, %v", id, status, body, err)
 	}
 }
@@ -144,7 +144,7 @@ func listClones(t *testing.T) []string {
 }
 
 func TestAllInOneContainerLifecycle(t *testing.T) {
-	began := time.Now()
+	startedAt := time.Now()
 	docker(t, "volume", "create", "slimfaas-e2e")
 	t.Cleanup(func() { docker(t, "volume", "rm", "slimfaas-e2e") })
 	startContainer(t, "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v", "slimfaas-e2e:/data", "-p",
@@ -152,27 +152,27 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 	startContainer(t, "hello-e2e", "--label", "SlimFaas/Function=true", "--label", "SlimFaas/ReplicasAtStart=2",
 		"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
 	eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
-	t.Logf("figure from docker run to the first answer: %s", time.Since(began).Round(time.Millisecond))
-	call := runAsyncCall(t, "hello-e2e")
+	t.Logf("figure from docker run to the first answer: %s", time.Since(startedAt).Round(time.Millisecond))
+	callID := runAsyncCall(t, "hello-e2e")
 
 	t.Run("the host has no operator access by default", func(t *testing.T) {
-		home, live := getAsBrowser(t, publicURL), getAsBrowser(t, internalURL(t, "slimfaas-e2e")+"/live?once")
-		if home != "200" || live != "404" {
-			t.Errorf("/ returned %s, and /live %s", home, live)
+		homeStatus, liveStatus := getAsBrowser(t, publicURL), getAsBrowser(t, internalURL(t, "slimfaas-e2e")+"/live?once")
+		if homeStatus != "200" || liveStatus != "404" {
+			t.Errorf("/ returned %s, and /live %s", homeStatus, liveStatus)
 		}
 	})
 	t.Run("only docker-driver is root", func(t *testing.T) { checkOnlyDriverIsRoot(t, "slimfaas-e2e") })
 	eventually(t, "the function sleeps", func() error {
-		if now := containerState(t, "hello-e2e"); now != "exited" || len(listClones(t)) > 0 {
-			return fmt.Errorf("it is %s, with the clones %q", now, listClones(t))
+		if current := containerState(t, "hello-e2e"); current != "exited" || len(listClones(t)) > 0 {
+			return fmt.Errorf("it is %s, with the clones %q", current, listClones(t))
 		}
 		return nil
 	})
 	t.Run("idle CPU usage is low", func(t *testing.T) { checkIdleCPU(t, "slimfaas-e2e") })
 	t.Logf("figure cold call: %s", eventually(t, "a call wakes it", helloCheck(t, "hello-e2e")))
 	eventually(t, "a clone runs", func() error {
-		if found := listClones(t); len(found) != 1 {
-			return fmt.Errorf("clones: %q", found)
+		if clones := listClones(t); len(clones) != 1 {
+			return fmt.Errorf("clones: %q", clones)
 		}
 		return nil
 	})
@@ -182,18 +182,18 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 		docker(t, "kill", "slimfaas-e2e")
 		docker(t, "start", "slimfaas-e2e")
 		eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
-		if now := listClones(t); len(now) != 1 || now[0] != clone {
-			t.Errorf("clone %s became %q", clone, now)
+		if current := listClones(t); len(current) != 1 || current[0] != clone {
+			t.Errorf("clone %s became %q", clone, current)
 		}
-		expectCallSucceeded(t, call)
+		expectCallSucceeded(t, callID)
 	})
 	t.Run("docker stop removes the clones", func(t *testing.T) {
-		began := time.Now()
+		startedAt := time.Now()
 		docker(t, "stop", "slimfaas-e2e")
-		took := time.Since(began)
-		t.Logf("figure docker stop: %s", took.Round(time.Millisecond))
-		if left := listClones(t); len(left) > 0 {
-			t.Errorf("clones are left: %q", left)
+		elapsed := time.Since(startedAt)
+		t.Logf("figure docker stop: %s", elapsed.Round(time.Millisecond))
+		if remaining := listClones(t); len(remaining) > 0 {
+			t.Errorf("clones are left: %q", remaining)
 		}
 		if code := docker(t, "inspect", "-f", "{{.State.ExitCode}}", "slimfaas-e2e"); code != "0" {
 			t.Errorf("it exited with code %s", code)
@@ -207,14 +207,14 @@ func TestAllInOneContainerLifecycle(t *testing.T) {
 		docker(t, "run", "-d", "--name", "slimfaas-e2e", "-v", engineSocket()+":/var/run/docker.sock", "-v",
 			"slimfaas-e2e:/data", "-p", "30021:5000", allInOneImage)
 		eventually(t, "the function responds", helloCheck(t, "hello-e2e"))
-		expectCallSucceeded(t, call)
+		expectCallSucceeded(t, callID)
 	})
 }
 
 // checkOnlyDriverIsRoot checks that all processes except docker-driver are unprivileged, and that their user
 // cannot open the engine's socket.
 func checkOnlyDriverIsRoot(t *testing.T, name string) {
-	seen := 0
+	checkedProcesses := 0
 	for line := range strings.Lines(docker(t, "top", name, "-eo", "pid,args")) {
 		pid, command, _ := strings.Cut(strings.TrimSpace(line), " ")
 		raw, err := os.ReadFile("/proc/" + pid + "/status")
@@ -232,20 +232,20 @@ func checkOnlyDriverIsRoot(t *testing.T, name string) {
 		if strings.Contains(command, "health") {
 			continue // the engine runs the health check as the container's user
 		}
-		seen++
-		user := fmt.Sprint(nonrootUID, nonrootUID, nonrootUID, nonrootUID)
-		if status["Uid"] != user || status["Gid"] != user || status["Groups"] != "" ||
+		checkedProcesses++
+		wantIDs := fmt.Sprint(nonrootUID, nonrootUID, nonrootUID, nonrootUID)
+		if status["Uid"] != wantIDs || status["Gid"] != wantIDs || status["Groups"] != "" ||
 			strings.Trim(status["CapEff"]+status["CapPrm"]+status["CapAmb"], "0") != "" {
 			t.Errorf("%s runs as user %s, groups %s %s, with the capabilities %s",
 				command, status["Uid"], status["Gid"], status["Groups"], status["CapPrm"])
 		}
 	}
-	if seen != 4 {
-		t.Errorf("%d processes beside docker-driver, expected the supervisor, queue, edge and scaler", seen)
+	if checkedProcesses != 4 {
+		t.Errorf("%d processes beside docker-driver, expected the supervisor, queue, edge and scaler", checkedProcesses)
 	}
-	unprivileged := exec.CommandContext(t.Context(), "docker", "ps")
-	unprivileged.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nonrootUID, Gid: nonrootUID}}
-	if out, err := unprivileged.CombinedOutput(); err == nil || !strings.Contains(string(out), "permission denied") {
+	unprivilegedCmd := exec.CommandContext(t.Context(), "docker", "ps")
+	unprivilegedCmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nonrootUID, Gid: nonrootUID}}
+	if out, err := unprivilegedCmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "permission denied") {
 		t.Errorf("user %d was not denied access to the engine: %v %s", nonrootUID, err, out)
 	}
 }

@@ -33,14 +33,14 @@ func readDocsSection(t *testing.T, heading string) string {
 func runDocumentedCommands(t *testing.T, dir, text string) map[string]string {
 	t.Helper()
 	// The shell function maps `docker compose` to $COMPOSE, which may be docker-compose.
-	const shell = `docker() { if [ "$1" = compose ]; then shift; $COMPOSE "$@"; else command docker "$@"; fi; }; curl() { command curl -sSf "$@"; }; `
+	const shellFunctions = `docker() { if [ "$1" = compose ]; then shift; $COMPOSE "$@"; else command docker "$@"; fi; }; curl() { command curl -sSf "$@"; }; `
 	outputs := map[string]string{}
 	text = regexp.MustCompile("(?s)```.*?```").ReplaceAllString(text, "") // fenced blocks hold files, not commands
 	for _, found := range regexp.MustCompile(`(?m)^    (\S.*)$`).FindAllStringSubmatch(text, -1) {
 		line := strings.ReplaceAll(found[1], "/var/run/docker.sock:", engineSocket()+":")
 		line = strings.Replace(line, "exec slimfaas", "exec -T slimfaas", 1) // there is no terminal here
 		eventually(t, line, func() error {
-			command := exec.CommandContext(t.Context(), "bash", "-c", shell+line)
+			command := exec.CommandContext(t.Context(), "bash", "-c", shellFunctions+line)
 			command.Dir = dir
 			var stderr strings.Builder
 			command.Stderr = &stderr
@@ -72,13 +72,13 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	argv := strings.Fields(os.Getenv("COMPOSE"))
-	t.Cleanup(func() { run(t, dir, argv[0], append(argv[1:], "down", "-v")...) })
+	t.Cleanup(func() { runCommand(t, dir, argv[0], append(argv[1:], "down", "-v")...) })
 	outputs := runDocumentedCommands(t, dir, text)
-	var explained bool
+	var sawExplanation bool
 	for line, out := range outputs {
-		explained = explained || strings.Contains(line, "explain shop") && strings.HasPrefix(out, "shop ")
+		sawExplanation = sawExplanation || strings.Contains(line, "explain shop") && strings.HasPrefix(out, "shop ")
 	}
-	if !explained {
+	if !sawExplanation {
 		t.Errorf("nothing explains the shop: %q", outputs)
 	}
 
@@ -86,21 +86,21 @@ func TestDocsExampleWithOwnComposeFile(t *testing.T) {
 		const label = "label=com.docker.compose."
 		return docker(t, "ps", "-aq", "--filter", label+"project=shop", "--filter", label+"service="+service)
 	}
-	shop, slimfaas := containerOf("shop"), containerOf("slimfaas")
-	checkDashboard(t, slimfaas, "shop")
+	shopID, slimFaasID := containerOf("shop"), containerOf("slimfaas")
+	checkDashboard(t, slimFaasID, "shop")
 	hasState := func(state string) func() error {
 		return func() error {
-			if now := docker(t, "inspect", "-f", "{{.State.Status}}", shop); now != state {
-				return fmt.Errorf("it is %s", now)
+			if currentState := docker(t, "inspect", "-f", "{{.State.Status}}", shopID); currentState != state {
+				return fmt.Errorf("it is %s", currentState)
 			}
 			return nil
 		}
 	}
 	eventually(t, "the shop sleeps", hasState("exited"))
 	t.Logf("figure cold call: %s", eventually(t, "a call wakes it", helloCheck(t, "shop")))
-	run(t, "", cmp.Or(os.Getenv("ENGINE"), "docker"), "stop", shop)
+	runCommand(t, "", cmp.Or(os.Getenv("ENGINE"), "docker"), "stop", shopID)
 	eventually(t, "SlimFaas knows who stopped the shop", func() error {
-		output := docker(t, "exec", slimfaas, "/edge", "explain", "shop")
+		output := docker(t, "exec", slimFaasID, "/edge", "explain", "shop")
 		if !strings.Contains(output, "its user stopped it") {
 			return errors.New(output)
 		}

@@ -59,12 +59,12 @@ ENTRYPOINT ["/demo-function"]
 }
 
 func TestDotNetComposeFile(t *testing.T) {
-	demo := os.Getenv("UPSTREAM_DEMO")
-	if demo == "" {
+	demoDir := os.Getenv("UPSTREAM_DEMO")
+	if demoDir == "" {
 		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	t.Setenv("DOCKER_SOCKET_PATH", engineSocket())
-	text, err := os.ReadFile(filepath.Join(demo, "docker-compose.yml"))
+	text, err := os.ReadFile(filepath.Join(demoDir, "docker-compose.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,38 +73,40 @@ func TestDotNetComposeFile(t *testing.T) {
 		0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, found := range regexp.MustCompile(`context: (\S+)`).FindAllStringSubmatch(string(text), -1) {
-		if err := os.MkdirAll(filepath.Join(dir, found[1]), 0o755); err != nil {
+	for _, match := range regexp.MustCompile(`context: (\S+)`).FindAllStringSubmatch(string(text), -1) {
+		if err := os.MkdirAll(filepath.Join(dir, match[1]), 0o755); err != nil {
 			// docker-compose 1.29 requires build contexts to exist
 			t.Fatal(err)
 		}
 	}
 	buildStubImage(t, "5000", "axaguildev/fibonacci:dev")
-	others := []string{"apache/kafka:latest", "jaegertracing/all-in-one:latest"}
+	otherImages := []string{"apache/kafka:latest", "jaegertracing/all-in-one:latest"}
 	for _, service := range []string{"slimfaas-kafka", "fibonacci-kafka-producer", "fibonacci-kafka-listener"} {
-		others = append(others, project+"_"+service, project+"-"+service) // default image names in Compose 1.29 and v2
+		// default image names in Compose 1.29 and v2
+		otherImages = append(otherImages, project+"_"+service, project+"-"+service)
 	}
-	buildStubImage(t, "8080", others...)
+	buildStubImage(t, "8080", otherImages...)
 
 	compose := func(args ...string) string {
 		argv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", project)
-		return run(t, dir, argv[0], append(argv[1:], args...)...)
+		return runCommand(t, dir, argv[0], append(argv[1:], args...)...)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(compose("logs", "--tail", "40", "slimfaas"))
 		}
 		compose("down", "-v")
-		for _, kind := range [][]string{{"container", "ls", "-aq"}, {"network", "ls", "-q"}, {"volume", "ls", "-q"}} {
-			if left := docker(t, append(kind, "--filter", "label=com.docker.compose.project="+project)...); left != "" {
-				t.Errorf("down left a %s: %s", kind[0], left)
+		for _, listArgs := range [][]string{{"container", "ls", "-aq"}, {"network", "ls", "-q"}, {"volume", "ls", "-q"}} {
+			if remaining := docker(t,
+				append(listArgs, "--filter", "label=com.docker.compose.project="+project)...); remaining != "" {
+				t.Errorf("down left a %s: %s", listArgs[0], remaining)
 			}
 		}
 	})
-	began := time.Now()
+	startedAt := time.Now()
 	compose("up", "-d", "--no-build")
 	eventually(t, "fibonacci1 responds", helloCheck(t, "fibonacci1"))
-	t.Logf("figure from up to the first answer: %s", time.Since(began).Round(time.Millisecond))
+	t.Logf("figure from up to the first answer: %s", time.Since(startedAt).Round(time.Millisecond))
 	eventually(t, "their health check of slimfaas passes", func() error {
 		if health := docker(t, "inspect", "-f", "{{.State.Health.Status}}", "slimfaas-1"); health != "healthy" {
 			return fmt.Errorf("it is %s", health)
@@ -116,8 +118,8 @@ func TestDotNetComposeFile(t *testing.T) {
 	}
 	runAsyncCall(t, "fibonacci1")
 	eventually(t, "fibonacci1 sleeps", func() error {
-		if left := docker(t, "ps", "-q", "--filter", "label=app=fibonacci1"); left != "" {
-			return fmt.Errorf("%s runs", left)
+		if remaining := docker(t, "ps", "-q", "--filter", "label=app=fibonacci1"); remaining != "" {
+			return fmt.Errorf("%s runs", remaining)
 		}
 		return nil
 	})

@@ -14,7 +14,7 @@ import (
 
 // checkIdleCPU measures a container whose only function has just scaled to zero. The short default window
 // includes follow-up work from that change, so its limit catches only gross regressions. With SLIMFAAS_FULL=1
-// it uses 20 sleeping functions, waits for the system to settle and measures for a minute.
+// it uses 20 sleeping functions, waits for the work to finish and measures for a minute.
 func checkIdleCPU(t *testing.T, name string) {
 	window, maxPercent := 6*time.Second, 5.0
 	if os.Getenv("SLIMFAAS_FULL") != "" {
@@ -22,10 +22,10 @@ func checkIdleCPU(t *testing.T, name string) {
 		addSleepingFunctions(t, 19)
 		notify.Pause(t.Context(), 20*time.Second)
 	}
-	before, began := containerCPUTime(t, name)
+	cpuBefore, startedAt := containerCPUTime(t, name)
 	notify.Pause(t.Context(), window)
-	after, ended := containerCPUTime(t, name)
-	percent := 100 * float64(after-before) / float64(ended.Sub(began))
+	cpuAfter, endedAt := containerCPUTime(t, name)
+	percent := 100 * float64(cpuAfter-cpuBefore) / float64(endedAt.Sub(startedAt))
 	t.Logf("figure idle container: %.2f %% of a core in %v", percent, window)
 	if percent > maxPercent {
 		t.Errorf("the idle container uses %.2f %% of a core, want at most %v %%", percent, maxPercent)
@@ -40,15 +40,16 @@ func addSleepingFunctions(t *testing.T, count int) {
 			"--label", "SlimFaas/TimeoutSecondBeforeSetReplicasMin=3", demoImage)
 	}
 	eventually(t, "all functions sleep", func() error {
-		if awake := docker(t, "ps", "--filter", "label=SlimFaas/Function", "--format", "{{.Names}}"); awake != "" {
-			return fmt.Errorf("these run: %s", awake)
+		if runningNames := docker(t, "ps", "--filter", "label=SlimFaas/Function", "--format",
+			"{{.Names}}"); runningNames != "" {
+			return fmt.Errorf("these run: %s", runningNames)
 		}
 		return nil
 	})
 }
 
 // containerCPUTime returns the container's total CPU time, health checks included, and when it was sampled.
-func containerCPUTime(t *testing.T, name string) (used time.Duration, at time.Time) {
+func containerCPUTime(t *testing.T, name string) (cpuTime time.Duration, sampledAt time.Time) {
 	t.Helper()
 	var stats struct {
 		Read time.Time `json:"read"`
@@ -58,7 +59,7 @@ func containerCPUTime(t *testing.T, name string) (used time.Duration, at time.Ti
 			} `json:"cpu_usage"`
 		} `json:"cpu_stats"`
 	}
-	body := run(t, "", "curl", "-sSf", "--unix-socket", engineSocket(),
+	body := runCommand(t, "", "curl", "-sSf", "--unix-socket", engineSocket(),
 		"http://engine/containers/"+name+"/stats?stream=false&one-shot=true")
 	if err := json.Unmarshal([]byte(body), &stats); err != nil || stats.CPU.Usage.Total == 0 {
 		t.Fatalf("the engine reported no CPU time: %s, %v", body, err)

@@ -18,29 +18,29 @@ func TestUpBuildsFromSource(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") == "" {
 		t.Skip("it compiles everything again: make e2e-compose-full")
 	}
-	const golang = "golang:1.26"
-	if docker(t, "images", "-q", golang) == "" {
-		runWithoutTimeout(t, "", "../golang.sh", golang)
-		t.Cleanup(func() { docker(t, "rmi", golang) })
+	const golangImage = "golang:1.26"
+	if docker(t, "images", "-q", golangImage) == "" {
+		runWithoutTimeout(t, "", "../golang.sh", golangImage)
+		t.Cleanup(func() { docker(t, "rmi", golangImage) })
 	}
 	dir := filepath.Join(t.TempDir(), "slimfaas")
-	repository, err := filepath.Abs("../../..")
+	repoRoot, err := filepath.Abs("../../..")
 	if err != nil {
 		t.Fatal(err)
 	}
-	runWithoutTimeout(t, "", "git", "clone", "-q", "--depth", "1", "file://"+repository, dir)
+	runWithoutTimeout(t, "", "git", "clone", "-q", "--depth", "1", "file://"+repoRoot, dir)
 
 	t.Setenv("SLIMFAAS_TAG", "source")
 	t.Setenv("DOCKER_SOCKET_PATH", engineSocket())
-	compose := append(strings.Fields(os.Getenv("COMPOSE")), "-p", "source-e2e")
+	composeArgv := append(strings.Fields(os.Getenv("COMPOSE")), "-p", "source-e2e")
 	t.Cleanup(func() {
-		runWithoutTimeout(t, dir, append(compose, "down", "-v")...)
+		runWithoutTimeout(t, dir, append(composeArgv, "down", "-v")...)
 		docker(t, append([]string{"rmi"}, strings.Fields(docker(t, "images", "--format", "{{.Repository}}:{{.Tag}}",
 			"--filter", "reference=slimfaas/*:source"))...)...)
 	})
-	began := time.Now()
-	runWithoutTimeout(t, dir, append(compose, "up", "-d")...)
-	t.Logf("figure up from source: %s", time.Since(began).Round(time.Second))
+	startedAt := time.Now()
+	runWithoutTimeout(t, dir, append(composeArgv, "up", "-d")...)
+	t.Logf("figure up from source: %s", time.Since(startedAt).Round(time.Second))
 	eventually(t, "a function responds", helloCheck(t, "fibonacci1"))
 
 	// Compose does not build the all-in-one image, but its build stages are now cached.

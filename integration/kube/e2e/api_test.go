@@ -23,9 +23,9 @@ import (
 
 // apiClient calls the API server directly, for measurements that kubectl is too slow for.
 type apiClient struct {
-	server string
-	token  string
-	client *http.Client
+	serverURL string
+	token     string
+	client    *http.Client
 }
 
 func newAPIClient(t *testing.T) *apiClient {
@@ -49,8 +49,8 @@ func newAPIClient(t *testing.T) *apiClient {
 		&config); err != nil || len(config.Clusters) == 0 || len(config.Users) == 0 {
 		t.Fatalf("read the kubeconfig: %v", err)
 	}
-	decode := func(from string) []byte {
-		raw, err := base64.StdEncoding.DecodeString(from)
+	decode := func(encoded string) []byte {
+		raw, err := base64.StdEncoding.DecodeString(encoded)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,16 +67,18 @@ func newAPIClient(t *testing.T) *apiClient {
 		tlsConfig.Certificates = []tls.Certificate{pair}
 	}
 	return &apiClient{
-		server: config.Clusters[0].Cluster.Server, token: config.Users[0].User.Token,
+		serverURL: config.Clusters[0].Cluster.Server, token: config.Users[0].User.Token,
 		client: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig, ForceAttemptHTTP2: true}},
 	}
 }
 
 // watch streams the watch at path until the test ends, and calls onEvent with the arrival time of each event.
-func (a *apiClient) watch(t *testing.T, path string, onEvent func(at time.Time, kind string, object json.RawMessage)) {
+func (a *apiClient) watch(
+	t *testing.T, path string, onEvent func(receivedAt time.Time, eventType string, object json.RawMessage),
+) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.server+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.serverURL+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,28 +89,28 @@ func (a *apiClient) watch(t *testing.T, path string, onEvent func(at time.Time, 
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("watch %s: %v %+v", path, err, resp)
 	}
-	var work sync.WaitGroup
-	work.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		defer resp.Body.Close()
 		lines := bufio.NewScanner(resp.Body)
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
-			at := time.Now()
+			receivedAt := time.Now()
 			var event struct {
 				Type   string
 				Object json.RawMessage
 			}
 			if json.Unmarshal(lines.Bytes(), &event) == nil {
-				onEvent(at, event.Type, event.Object)
+				onEvent(receivedAt, event.Type, event.Object)
 			}
 		}
 	})
-	t.Cleanup(func() { cancel(); work.Wait() })
+	t.Cleanup(func() { cancel(); wg.Wait() })
 }
 
 // patch applies a JSON merge patch to the object at path.
 func (a *apiClient) patch(ctx context.Context, path, body string) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPatch, a.server+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPatch, a.serverURL+path, strings.NewReader(body))
 	if err != nil {
 		return err
 	}

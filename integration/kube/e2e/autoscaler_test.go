@@ -39,21 +39,21 @@ spec:
 	if err := getOK("/function/auto/hello/x"); err != nil {
 		t.Fatal(err)
 	}
-	if woken := replicaWatch.waitForNext(t, 10*time.Second); woken.replicas != 2 {
-		t.Errorf("woken with %d replicas, its autoscaler's minimum is 2", woken.replicas)
+	if firstChange := replicaWatch.waitForNext(t, 10*time.Second); firstChange.replicas != 2 {
+		t.Errorf("woken with %d replicas, its autoscaler's minimum is 2", firstChange.replicas)
 	}
 	// The replica count must not change while the given number of 10 s calls are in flight.
 	expectNoScalingUnder := func(calls int) {
 		t.Helper()
-		var wait sync.WaitGroup
+		var wg sync.WaitGroup
 		for range calls {
-			wait.Go(func() {
+			wg.Go(func() {
 				if err := getOK("/function/auto/slow?ms=10000"); err != nil {
 					t.Error(err)
 				}
 			})
 		}
-		wait.Wait()
+		wg.Wait()
 		replicaWatch.expectUnchanged(t, fmt.Sprintf("SlimFaas, with %d calls open", calls))
 	}
 	expectNoScalingUnder(8)
@@ -102,9 +102,9 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	const name, calls, before, after = "target", 6, `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
+	const name, calls, oldScaleConfig, newScaleConfig = "target", 6, `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
 	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}",
-		"{name: "+name+", annotations: {SlimFaas/Scale: '"+before+"'}}", 1))
+		"{name: "+name+", annotations: {SlimFaas/Scale: '"+oldScaleConfig+"'}}", 1))
 	waitForReplicas(t, name, 1)
 	pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")
 
@@ -124,40 +124,41 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	}
 	waitForConcurrency(t, name, calls)
 	var mu sync.Mutex
-	var changed, scaled time.Time
+	var targetChangedAt, scaledUpAt time.Time
 	newAPIClient(t).watch(t,
 		"/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+name, func(
 			at time.Time, _ string, raw json.RawMessage,
 		) {
-			var d struct {
+			var deployment struct {
 				Metadata struct{ Annotations map[string]string }
 				Spec     struct{ Replicas int }
 			}
-			if json.Unmarshal(raw, &d) != nil {
+			if json.Unmarshal(raw, &deployment) != nil {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if changed.IsZero() && d.Metadata.Annotations["SlimFaas/Scale"] == after {
-				changed = at
+			if targetChangedAt.IsZero() && deployment.Metadata.Annotations["SlimFaas/Scale"] == newScaleConfig {
+				targetChangedAt = at
 			}
-			if scaled.IsZero() && d.Spec.Replicas > 1 {
-				scaled = at
+			if scaledUpAt.IsZero() && deployment.Spec.Replicas > 1 {
+				scaledUpAt = at
 			}
 		})
-	kubectl(t, "annotate", "--overwrite", "-n", namespace, "deployment/"+name, "SlimFaas/Scale="+after)
+	kubectl(t, "annotate", "--overwrite", "-n", namespace, "deployment/"+name, "SlimFaas/Scale="+newScaleConfig)
 	eventually(t, 20*time.Second, "a second replica is asked for", func() error {
 		mu.Lock()
 		defer mu.Unlock()
-		if changed.IsZero() || scaled.IsZero() {
+		if targetChangedAt.IsZero() || scaledUpAt.IsZero() {
 			return errNotYet
 		}
 		return nil
 	})
-	if scaled.Before(changed) {
+	if scaledUpAt.Before(targetChangedAt) {
 		t.Errorf("it got a second replica before its target was changed")
 	}
-	reportFigure(t, "changed target → spec.replicas", scaled.Sub(changed).Round(time.Millisecond), time.Second)
+	reportMeasurement(t, "changed target → spec.replicas",
+		scaledUpAt.Sub(targetChangedAt).Round(time.Millisecond), time.Second)
 	waitForReplicas(t, name, 2)
 	if pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name"); !strings.Contains(pods,
 		strings.TrimSpace(pod)) {

@@ -37,16 +37,16 @@ var (
 
 // openDocPage reads the part of a page between from and to, or all of it if from is empty. replacements holds
 // old/new pairs for the placeholders and image names that a reader would substitute.
-func openDocPage(t *testing.T, path, from, to string, replacements ...string) *docPage {
+func openDocPage(t *testing.T, path, startMarker, endMarker string, replacements ...string) *docPage {
 	t.Helper()
 	raw, err := os.ReadFile(filepath.Join(repoRoot, path))
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := string(raw)
-	if from != "" {
-		_, text, _ = strings.Cut(text, from)
-		text, _, _ = strings.Cut(text, to)
+	if startMarker != "" {
+		_, text, _ = strings.Cut(text, startMarker)
+		text, _, _ = strings.Cut(text, endMarker)
 	}
 	p := &docPage{
 		path: path, text: text, covered: map[string]bool{},
@@ -62,17 +62,17 @@ func openDocPage(t *testing.T, path, from, to string, replacements ...string) *d
 			t.Fatal(err)
 		}
 	}
-	for _, found := range append(blockCommand.FindAllStringSubmatch(text, -1),
+	for _, match := range append(blockCommand.FindAllStringSubmatch(text, -1),
 		inlineCommand.FindAllStringSubmatch(text, -1)...) {
-		p.covered[shellComment.ReplaceAllString(found[1], "")] = false
+		p.covered[shellComment.ReplaceAllString(match[1], "")] = false
 	}
 	return p
 }
 
-// runLine runs a command that must appear on the page, and fails the test if it fails.
-func (p *docPage) runLine(t *testing.T, line string) string {
+// runCommand runs a command that must appear on the page, and fails the test if it fails.
+func (p *docPage) runCommand(t *testing.T, line string) string {
 	t.Helper()
-	out, err := p.tryLine(t, line)
+	out, err := p.tryCommand(t, line)
 	if err != nil {
 		dumpDiagnostics(t)
 		t.Fatalf("%s: %s: %v\n%s", p.path, line, err, out)
@@ -80,9 +80,9 @@ func (p *docPage) runLine(t *testing.T, line string) string {
 	return out
 }
 
-func (p *docPage) tryLine(t *testing.T, line string) (string, error) {
+func (p *docPage) tryCommand(t *testing.T, line string) (string, error) {
 	t.Helper()
-	if _, known := p.covered[line]; !known {
+	if _, isOnPage := p.covered[line]; !isOnPage {
 		t.Fatalf("%s has no line %q", p.path, line)
 	}
 	p.covered[line] = true
@@ -100,7 +100,7 @@ func (p *docPage) tryLine(t *testing.T, line string) (string, error) {
 func (p *docPage) waitForOutput(t *testing.T, line, text string) {
 	t.Helper()
 	eventually(t, 60*time.Second, fmt.Sprintf("%q prints %q", line, text), func() error {
-		out, err := p.tryLine(t, line)
+		out, err := p.tryCommand(t, line)
 		if err == nil && !strings.Contains(out, text) {
 			err = errNotYet
 		}
@@ -111,15 +111,15 @@ func (p *docPage) waitForOutput(t *testing.T, line, text string) {
 	})
 }
 
-// skipLine marks a command that another test covers or that cannot run here. The second argument documents
+// skipCommand marks a command that another test covers or that cannot run here. The second argument documents
 // why.
-func (p *docPage) skipLine(line, _ string) { p.covered[line] = true }
+func (p *docPage) skipCommand(line, _ string) { p.covered[line] = true }
 
 // findBlock returns the first indented code block that contains the given text, without its indentation.
-func (p *docPage) findBlock(t *testing.T, contains string) string {
+func (p *docPage) findBlock(t *testing.T, substring string) string {
 	t.Helper()
 	for block := range strings.SplitSeq(p.text, "\n\n") {
-		if strings.HasPrefix(block, "    ") && strings.Contains(block, contains) {
+		if strings.HasPrefix(block, "    ") && strings.Contains(block, substring) {
 			var out strings.Builder
 			for line := range strings.Lines(block) {
 				out.WriteString(strings.TrimPrefix(line, "    "))
@@ -127,15 +127,15 @@ func (p *docPage) findBlock(t *testing.T, contains string) string {
 			return out.String() + "\n"
 		}
 	}
-	t.Fatalf("%s has no block with %q", p.path, contains)
+	t.Fatalf("%s has no block with %q", p.path, substring)
 	return ""
 }
 
 // runBlock runs every line of the first code block that contains the given text.
-func (p *docPage) runBlock(t *testing.T, contains string) {
+func (p *docPage) runBlock(t *testing.T, substring string) {
 	t.Helper()
-	for line := range strings.Lines(strings.TrimSpace(p.findBlock(t, contains))) {
-		p.runLine(t, shellComment.ReplaceAllString(strings.TrimSpace(line), ""))
+	for line := range strings.Lines(strings.TrimSpace(p.findBlock(t, substring))) {
+		p.runCommand(t, shellComment.ReplaceAllString(strings.TrimSpace(line), ""))
 	}
 }
 
@@ -196,9 +196,9 @@ func (p *docPage) checkAllCovered(t *testing.T) {
 func TestReadmeCommands(t *testing.T) {
 	requireCluster(t)
 	p := openDocPage(t, "README.md", "## On Kubernetes\n", "\n## ")
-	p.runLine(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
-	p.runLine(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
-	p.runLine(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
+	p.runCommand(t, "kubectl apply -k deploy/kubernetes/overlays/demo")
+	p.runCommand(t, "kubectl -n slimfaas-demo rollout status deployment/slimfaas-edge")
+	p.runCommand(t, "kubectl apply -f deploy/kubernetes/examples/functions.yaml")
 	p.waitForOutput(t, "curl http://<node>:30021/function/hello/hello/world", "Hello world")
 	p.waitForOutput(t, "curl -i -X POST http://<node>:30021/async-function/hello/hello/world", "202 Accepted")
 	for function, pods := range map[string]int{"reader-a": 2, "reader-b": 1, "reader-c": 2} {
@@ -230,7 +230,7 @@ func TestReadmeCommands(t *testing.T) {
 	p.waitForOutput(t, "kubectl -n slimfaas-demo get deployment hello", "0/0")
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo wake hello", "hello wakes")
 	eventually(t, 5*time.Second, "hello is woken", func() error {
-		if wanted, _ := replicaCounts(t, "deployment", "hello"); wanted != 1 {
+		if desiredReplicas, _ := replicaCounts(t, "deployment", "hello"); desiredReplicas != 1 {
 			return errNotYet
 		}
 		return nil
@@ -245,7 +245,7 @@ func TestMigrationGuideCommands(t *testing.T) {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
 	p := openDocPage(t, "docs/migrate-from-slimfaas.md", "", "")
-	uninstallOverlay(t, overlay)
+	uninstallOverlay(t, demoOverlayDir)
 	kubectl(t, "create", "namespace", namespace)
 	// Stand-ins for the objects of SlimFaas for .NET. Only their names matter; the image is not available
 	// here.
@@ -264,10 +264,10 @@ spec: {type: NodePort, selector: {app: slimfaas}, ports: [{name: http, port: 500
 		functionManifest("Deployment", "asleep", "TimeoutSecondBeforeSetReplicasMin",
 			"600")+strings.Replace(functionManifest("Deployment", "awake", "TimeoutSecondBeforeSetReplicasMin", "600"),
 		"replicas: 0", "replicas: 1", 1))
-	p.runLine(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
-	p.runLine(t, "kubectl -n slimfaas-demo delete service slimfaas")
+	p.runCommand(t, "kubectl -n slimfaas-demo delete statefulset slimfaas")
+	p.runCommand(t, "kubectl -n slimfaas-demo delete service slimfaas")
 	p.writeFile(t, "my-overlay/kustomization.yaml")
-	p.runLine(t, "kubectl apply -k my-overlay")
+	p.runCommand(t, "kubectl apply -k my-overlay")
 	waitForInstallation(t, namespace, 3)
 	for function, want := range map[string]int{"awake": 1, "asleep": 0} {
 		if got, _ := replicaCounts(t, "deployment", function); got != want {
@@ -341,20 +341,20 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	if !isFullRun() {
 		t.Skip("installs again and again: make e2e-kube-full has it")
 	}
-	const system, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
+	const systemNamespace, status = "slimfaas-system", "kubectl -n slimfaas-system exec slimfaas-queue-0 -- /queue status"
 	p := openKubernetesPage(t)
 	for line := range p.covered {
 		if strings.HasPrefix(line, "helm ") || strings.Contains(line, " create secret ") ||
 			strings.HasPrefix(line, "kubectl create namespace ") {
-			p.skipLine(line, "TestHelmInProduction has it")
+			p.skipCommand(line, "TestHelmInProduction has it")
 		}
 	}
 	for _, line := range []string{"kubectl delete pod", "kubectl set env", "kubectl delete -k"} {
-		p.skipLine(line, "prose")
+		p.skipCommand(line, "prose")
 	}
-	p.skipLine("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
-	p.skipLine("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
-	uninstallOverlay(t, overlay)
+	p.skipCommand("kubectl apply edit-last-applied deployment/NAME", "it opens an editor")
+	p.skipCommand("kubectl drain <node> --ignore-daemonsets --delete-emptydir-data", "the only node cannot be drained")
+	uninstallOverlay(t, demoOverlayDir)
 
 	// Install one at a time, because two installations would compete for the same functions.
 	singleNode := filepath.Join(repoRoot, "deploy/kubernetes/overlays/single-node")
@@ -372,13 +372,13 @@ func TestKubernetesGuideCommands(t *testing.T) {
 		"patches:\n  - {target: {kind: StatefulSet}, patch: '[{op: remove, path: /spec/template/spec/affinity}]'}\n")
 	applyOverlay := func(queueNodes int) {
 		t.Helper()
-		p.runLine(t, "kubectl apply -k my-overlay")
+		p.runCommand(t, "kubectl apply -k my-overlay")
 		p.runBlock(t, "rollout status deployment/slimfaas-scaler")
-		waitForInstallation(t, system, queueNodes)
+		waitForInstallation(t, systemNamespace, queueNodes)
 	}
 	callHello := func() {
 		t.Helper()
-		url := "http://" + kubectl(t, "get", "service", "slimfaas", "-n", system, "-o",
+		url := "http://" + kubectl(t, "get", "service", "slimfaas", "-n", systemNamespace, "-o",
 			"jsonpath={.spec.clusterIP}") + ":5000/function/hello.shop/"
 		eventually(t, 60*time.Second, url, func() error {
 			response, err := client.Get(url)
@@ -393,15 +393,15 @@ func TestKubernetesGuideCommands(t *testing.T) {
 		})
 	}
 	applyOverlay(3)
-	p.runLine(t, "kubectl create namespace shop")
-	p.runLine(t, "kubectl label namespace shop slimfaas.io/functions=true")
+	p.runCommand(t, "kubectl create namespace shop")
+	p.runCommand(t, "kubectl label namespace shop slimfaas.io/functions=true")
 	p.runBlock(t, "create deployment hello")
 	callHello()
 
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-system explain hello.shop", "hello.shop ")
 	p.runBlock(t, "get lease slimfaas-scaler")
-	p.runLine(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
-	kubectl(t, "wait", "-n", system, "--for=condition=complete", "--timeout=60s", "job/renew-now")
+	p.runCommand(t, "kubectl -n slimfaas-system create job --from=cronjob/slimfaas-certs-renew renew-now")
+	kubectl(t, "wait", "-n", systemNamespace, "--for=condition=complete", "--timeout=60s", "job/renew-now")
 
 	// Leaving out replicas, as the GitOps section advises, keeps the current number.
 	manifest := strings.Replace(functionManifest("Deployment", "gitops", "TimeoutSecondBeforeSetReplicasMin", "600"),
@@ -422,7 +422,7 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	}
 
 	operations := openDocPage(t, "docs/operations.md", "## On Kubernetes\n", "\n## ")
-	operations.placeholders = strings.NewReplacer("<installation id>", strings.Fields(operations.runLine(t, status))[1])
+	operations.placeholders = strings.NewReplacer("<installation id>", strings.Fields(operations.runCommand(t, status))[1])
 	operations.runBlock(t, "/queue backup")
 	operations.runBlock(t, "create configmap slimfaas-queue-rejoin")
 	operations.waitForOutput(t, status, "leader")
@@ -434,14 +434,14 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	p.writeFile(t, "my-overlay/shop/kustomization.yaml")
 	p.addToOverlay(t, p.findBlock(t, "components/selected-namespaces"))
 	p.addToOverlay(t, p.findBlock(t, "components/five-queue-nodes"))
-	p.runLine(t, "kubectl apply -k my-overlay")
+	p.runCommand(t, "kubectl apply -k my-overlay")
 	p.runBlock(t, "/queue add")
 	applyOverlay(5)
 	p.waitForOutput(t, status, "slimfaas-queue-4")
 	for ns, want := range map[string]string{"shop": "yes", "default": "no"} {
 		// "no" is exit status 1
 		got, _ := tryKubectl(t.Context(), "", "auth", "can-i", "list", "pods", "-n", ns,
-			"--as=system:serviceaccount:"+system+":slimfaas-scaler")
+			"--as=system:serviceaccount:"+systemNamespace+":slimfaas-scaler")
 		if strings.TrimSpace(got) != want {
 			t.Errorf("may the scaler list pods in %s? %q, want %s", ns, got, want)
 		}
@@ -455,30 +455,33 @@ func TestKubernetesGuideCommands(t *testing.T) {
 	})
 	applyOverlay(3)
 	p.runBlock(t, "delete pvc")
-	if out := p.runLine(t, status); strings.Contains(out, "slimfaas-queue-4") {
+	if out := p.runCommand(t, status); strings.Contains(out, "slimfaas-queue-4") {
 		t.Errorf("still a member: %s", out)
 	}
 
 	kubectl(t, "scale", "-n", "shop", "deployment/hello", "--replicas=0")
 	p.runBlock(t, "/edge wake-all")
-	p.runLine(t, "kubectl delete -k my-overlay --ignore-not-found -l 'app.kubernetes.io/component!=namespace'")
+	p.runCommand(t, "kubectl delete -k my-overlay --ignore-not-found -l 'app.kubernetes.io/component!=namespace'")
 	if got := kubectl(t, "get", "-n", "shop", "deployment/hello", "-o", "jsonpath={.status.readyReplicas}"); got != "1" {
 		t.Errorf("hello has %q ready replicas after the removal", got)
 	}
 	kinds := "deployments,statefulsets,services,cronjobs,hpa,pdb,networkpolicies,roles,clusterroles,clusterrolebindings,validatingadmissionpolicies"
-	if left := kubectl(t, "get", kinds, "-n", system, "-o", "name"); strings.Contains(left, "slimfaas") {
-		t.Errorf("removed, yet there is %s", left)
+	if remaining := kubectl(t, "get", kinds, "-n", systemNamespace, "-o", "name"); strings.Contains(remaining,
+		"slimfaas") {
+		t.Errorf("removed, yet there is %s", remaining)
 	}
 	applyOverlay(3) // reuses the remaining Secrets and volumes
 	callHello()
-	p.runLine(t, "kubectl delete -k my-overlay --ignore-not-found")
+	p.runCommand(t, "kubectl delete -k my-overlay --ignore-not-found")
 	p.checkAllCovered(t)
 }
 
 func waitForInstallation(t *testing.T, ns string, nodes int) {
 	t.Helper()
-	for _, part := range []string{"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge"} {
-		if _, err := tryKubectl(t.Context(), "", "rollout", "status", "-n", ns, part, "--timeout=120s"); err != nil {
+	for _, workload := range []string{
+		"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge",
+	} {
+		if _, err := tryKubectl(t.Context(), "", "rollout", "status", "-n", ns, workload, "--timeout=120s"); err != nil {
 			t.Log(kubectl(t, "get", "pods,events", "-n", ns))
 			t.Fatal(err)
 		}

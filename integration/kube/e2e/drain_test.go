@@ -40,17 +40,17 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 			waitForReplicas(t, name, 1)
 			scaleTo(t, name, 5)
 			waitForReplicas(t, name, 5)
-			var failed atomic.Int64
-			var first atomic.Pointer[string]
-			var work sync.WaitGroup
+			var failedCalls atomic.Int64
+			var firstFailure atomic.Pointer[string]
+			var wg sync.WaitGroup
 			for range calls {
-				work.Go(func() {
+				wg.Go(func() {
 					status, body, _, err := sendRequest(http.MethodGet,
 						fmt.Sprintf("/function/%s/slow?ms=%d", name, callDuration.Milliseconds()), nil, "")
 					if err != nil || status != http.StatusOK {
-						failed.Add(1)
+						failedCalls.Add(1)
 						text := fmt.Sprintf("%d %.200s %v", status, body, err)
-						first.CompareAndSwap(nil, &text)
+						firstFailure.CompareAndSwap(nil, &text)
 					}
 				})
 			}
@@ -61,14 +61,14 @@ func TestLongCallsSurviveScaleDown(t *testing.T) {
 				return nil
 			})
 			scaleTo(t, name, 1)
-			began := time.Now()
-			work.Wait()
-			if n := failed.Load(); n > 0 {
-				t.Errorf("%d of %d calls were cut, the first: %s", n, calls, *first.Load())
+			startedAt := time.Now()
+			wg.Wait()
+			if n := failedCalls.Load(); n > 0 {
+				t.Errorf("%d of %d calls were cut, the first: %s", n, calls, *firstFailure.Load())
 			}
 			waitForReplicas(t, name, 1)
 			t.Logf("figure scale-down of a %s 5 → 1 under %d calls of %v: %d cut; one replica %v after it was asked for",
-				kind, calls, callDuration, failed.Load(), time.Since(began).Round(100*time.Millisecond))
+				kind, calls, callDuration, failedCalls.Load(), time.Since(startedAt).Round(100*time.Millisecond))
 		})
 	}
 }
@@ -88,11 +88,11 @@ func applyOverlayWith(t *testing.T, components ...string) {
 		}
 		return relative
 	}
-	lines := "resources: [" + relativePath(overlay) + "]\ncomponents:\n"
+	kustomization := "resources: [" + relativePath(demoOverlayDir) + "]\ncomponents:\n"
 	for _, component := range components {
-		lines += "  - " + relativePath("../../../deploy/kubernetes/components/"+component) + "\n"
+		kustomization += "  - " + relativePath("../../../deploy/kubernetes/components/"+component) + "\n"
 	}
-	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte("namespace: "+namespace+"\n"+lines),
+	if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte("namespace: "+namespace+"\n"+kustomization),
 		0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -111,7 +111,7 @@ func TestDrainedPodsAreDeletedFirst(t *testing.T) {
 	scaleTo(t, name, n)
 	waitForReplicas(t, name, n)
 	deletedAt := map[string]time.Time{}
-	marked := map[string]bool{}
+	hasDeletionCost := map[string]bool{}
 	var mu sync.Mutex
 	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app%3D"+name, func(
 		at time.Time, _ string, raw json.RawMessage,
@@ -129,7 +129,7 @@ func TestDrainedPodsAreDeletedFirst(t *testing.T) {
 		defer mu.Unlock()
 		if pod.Metadata.DeletionTimestamp != "" && deletedAt[pod.Metadata.Name].IsZero() {
 			deletedAt[pod.Metadata.Name] = at
-			marked[pod.Metadata.Name] = pod.Metadata.Annotations["controller.kubernetes.io/pod-deletion-cost"] != ""
+			hasDeletionCost[pod.Metadata.Name] = pod.Metadata.Annotations["controller.kubernetes.io/pod-deletion-cost"] != ""
 		}
 	})
 	scaleTo(t, name, 1)
@@ -144,7 +144,7 @@ func TestDrainedPodsAreDeletedFirst(t *testing.T) {
 	mu.Lock()
 	defer mu.Unlock()
 	for pod := range deletedAt {
-		if !marked[pod] {
+		if !hasDeletionCost[pod] {
 			t.Errorf("%s was deleted without a deletion cost", pod)
 		}
 	}

@@ -22,7 +22,7 @@ const gatewayAPIModule = "sigs.k8s.io/gateway-api@v1.5.1"
 // runs on the node with the flags in that file's comment.
 func TestGatewayExample(t *testing.T) {
 	requireCluster(t)
-	binary, err := exec.LookPath("traefik")
+	traefikPath, err := exec.LookPath("traefik")
 	if err != nil {
 		t.Skip("Traefik is not installed (conda-forge has it)")
 	}
@@ -39,8 +39,8 @@ func TestGatewayExample(t *testing.T) {
 		kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES-")
 		waitForRollout(t, "deployment/slimfaas-edge")
 	})
-	const node = "10.244.0.1" // the node's address as pods see it
-	kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES="+node+"/32")
+	const nodeIP = "10.244.0.1" // the node's address as pods see it
+	kubectl(t, "set", "env", "deployment/slimfaas-edge", "-n", namespace, "EDGE_TRUSTED_PROXIES="+nodeIP+"/32")
 	waitForRollout(t, "deployment/slimfaas-edge")
 	applyManifest(t, functionManifest("Deployment", "behind", "ReplicasMin", "1")+
 		functionManifest("Deployment", "hidden", "DefaultVisibility", "Private", "ReplicasMin", "1"))
@@ -60,10 +60,10 @@ spec: {controllerName: traefik.io/gateway-controller}
 	arguments := []string{
 		"--entrypoints.web.address=:" + port, "--global.checknewversion=false", "--global.sendanonymoususage=false",
 	}
-	for _, found := range regexp.MustCompile(`(?m)^#   (--\S+)$`).FindAllStringSubmatch(example, -1) {
-		arguments = append(arguments, found[1])
+	for _, match := range regexp.MustCompile(`(?m)^#   (--\S+)$`).FindAllStringSubmatch(example, -1) {
+		arguments = append(arguments, match[1])
 	}
-	traefik := exec.Command(binary, arguments...)
+	traefik := exec.Command(traefikPath, arguments...)
 	traefik.Env = append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
 	var output strings.Builder
 	traefik.Stdout, traefik.Stderr = &output, &output
@@ -98,7 +98,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 	eventually(t, 60*time.Second, "the private function is known", func() error {
 		return getOK("/status-function/hidden")
 	})
-	var echoed string // the function prints the request that it sees
+	var echoedRequest string // the function prints the request that it sees
 	eventually(t, 60*time.Second, "the route leads to the function", func() error {
 		status, body, err := getViaGateway("/function/behind/echo//a%2Fb", "Forwarded", "X-Real-Ip", "X-Forwarded-For",
 			"X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Proto", "X-Forwarded-Server",
@@ -106,12 +106,12 @@ spec: {controllerName: traefik.io/gateway-controller}
 		if err == nil && status != http.StatusOK { // Traefik or an edge has not caught up yet
 			err = fmt.Errorf("%d %s", status, body)
 		}
-		echoed = body
+		echoedRequest = body
 		return err
 	})
-	if strings.Contains(echoed, "forged") || !strings.Contains(echoed, "127.0.0.1, "+node) ||
-		!strings.Contains(echoed, `"/echo//a%2Fb"`) {
-		t.Errorf("the function sees %s", echoed)
+	if strings.Contains(echoedRequest, "forged") || !strings.Contains(echoedRequest, "127.0.0.1, "+nodeIP) ||
+		!strings.Contains(echoedRequest, `"/echo//a%2Fb"`) {
+		t.Errorf("the function sees %s", echoedRequest)
 	}
 	if status, body, err := getViaGateway("/function/hidden/"); err != nil || status != http.StatusNotFound {
 		t.Errorf("an external caller reached a private function: %d %s, %v", status, body, err)
@@ -122,7 +122,7 @@ spec: {controllerName: traefik.io/gateway-controller}
 		eventually(t, time.Minute, "the recorder responds", func() error { return getOK("/function/lasting/") })
 		longCallChecker{url: "http://127.0.0.1:" + port + "/function/lasting", readRecording: func() (string, error) {
 			return tryKubectl(t.Context(), "", "logs", "-n", namespace, "deployment/lasting")
-		}}.checkAll(t)
+		}}.checkLongCalls(t)
 	}
 }
 

@@ -41,22 +41,24 @@ spec:
 // ensureInstalled applies the demo overlay, waits for the rollout and returns how long that took.
 func ensureInstalled(t *testing.T) time.Duration {
 	t.Helper()
-	began := time.Now()
-	kubectl(t, "apply", "-k", overlay)
-	for _, part := range []string{"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge"} {
-		waitForRollout(t, part)
+	startedAt := time.Now()
+	kubectl(t, "apply", "-k", demoOverlayDir)
+	for _, workload := range []string{
+		"statefulset/slimfaas-queue", "deployment/slimfaas-scaler", "deployment/slimfaas-edge",
+	} {
+		waitForRollout(t, workload)
 	}
-	return time.Since(began)
+	return time.Since(startedAt)
 }
 
 // TestInstall checks that the overlay installs quickly and idempotently, and that the basic features then
 // work.
 func TestInstall(t *testing.T) {
 	requireCluster(t)
-	took := ensureInstalled(t)
-	t.Logf("figure install: all ready after %v (bar 40 s)", took.Round(100*time.Millisecond))
-	if took > 40*time.Second {
-		t.Errorf("all ready after %v", took)
+	elapsed := ensureInstalled(t)
+	t.Logf("figure install: all ready after %v (bar 40 s)", elapsed.Round(100*time.Millisecond))
+	if elapsed > 40*time.Second {
+		t.Errorf("all ready after %v", elapsed)
 	}
 	// A second apply changes nothing. It may recreate the certificate Job, which finds all Secrets in place.
 	generations := func() string {
@@ -65,7 +67,7 @@ func TestInstall(t *testing.T) {
 			"-o", `jsonpath={range .items[*]}{.kind}/{.metadata.name}={.metadata.generation} {end}`)
 	}
 	before := generations()
-	kubectl(t, "apply", "-k", overlay)
+	kubectl(t, "apply", "-k", demoOverlayDir)
 	if after := generations(); after != before {
 		t.Errorf("the second apply changed generations from %s to\n%s", before, after)
 	}
@@ -83,12 +85,12 @@ func TestInstall(t *testing.T) {
 			}
 			return err
 		})
-		began := time.Now()
+		startedAt := time.Now()
 		if err := getOK("/function/hello/hello/world"); err != nil {
 			dumpDiagnostics(t)
 			t.Fatal(err)
 		}
-		t.Logf("figure wake: answer after %v", time.Since(began).Round(time.Millisecond))
+		t.Logf("figure wake: answer after %v", time.Since(startedAt).Round(time.Millisecond))
 	})
 	t.Run("a private function is hidden from external callers", func(t *testing.T) {
 		if status, body, _, err := sendRequest(http.MethodGet, "/function/secret/hello/x", nil, ""); err != nil ||
@@ -111,8 +113,8 @@ func TestInstall(t *testing.T) {
 		})
 	})
 	t.Run("an event comes to every pod", func(t *testing.T) {
-		for _, f := range []string{"sub1", "sub2"} {
-			waitForReplicas(t, f, 2)
+		for _, function := range []string{"sub1", "sub2"} {
+			waitForReplicas(t, function, 2)
 		}
 		status, body, _, err := sendRequest(http.MethodPost, "/publish-event/news/events",
 			http.Header{"Prefer": {"return=representation"}}, `{"a":1}`)
@@ -121,12 +123,12 @@ func TestInstall(t *testing.T) {
 		}
 	})
 	t.Run("it sleeps again", func(t *testing.T) {
-		took := eventually(t, 60*time.Second, "hello has no pod", func() error {
-			if wanted, pods := replicaCounts(t, "deployment", "hello"); wanted+pods > 0 {
-				return fmt.Errorf("%d wanted, %d pods", wanted, pods)
+		elapsed := eventually(t, 60*time.Second, "hello has no pod", func() error {
+			if desiredReplicas, pods := replicaCounts(t, "deployment", "hello"); desiredReplicas+pods > 0 {
+				return fmt.Errorf("%d wanted, %d pods", desiredReplicas, pods)
 			}
 			return nil
 		})
-		t.Logf("asleep after %v", took.Round(time.Second))
+		t.Logf("asleep after %v", elapsed.Round(time.Second))
 	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // jobManifest returns a suspended CronJob that defines a SlimFaas job with the demo image.
-func jobManifest(name string, parallel int, args string) string {
+func jobManifest(name string, maxParallelRuns int, args string) string {
 	return fmt.Sprintf(`---
 apiVersion: batch/v1
 kind: CronJob
@@ -33,7 +33,7 @@ spec:
           restartPolicy: Never
           terminationGracePeriodSeconds: 1
           containers: [{name: main, image: "slimfaas/demo-function:dev", args: %s, resources: {requests: {cpu: 1m, memory: 8Mi}}}]
-`, name, parallel, args)
+`, name, maxParallelRuns, args)
 }
 
 type jobRun struct {
@@ -111,58 +111,62 @@ func TestJobsReportResults(t *testing.T) {
 		strings.Replace(jobManifest("nowhere", 1, "[]"), "slimfaas/demo-function:dev", "slimfaas/nowhere:dev", 1)+
 		strings.Replace(jobManifest("mighty", 1, "[]"), "          restartPolicy",
 			"          hostPID: true\n          restartPolicy", 1))
-	operator := forwardOperatorPort(t)
+	operatorURL := forwardOperatorPort(t)
 
-	began := time.Now()
+	startedAt := time.Now()
 	id := startJob(t, "talks", `{"Args":["echo","$(HOME)","a b"]}`)
-	run := waitForJobState(t, operator, "talks", id, "Succeeded")
+	run := waitForJobState(t, operatorURL, "talks", id, "Succeeded")
 	if run.Output != "$(HOME) a b\n" || run.Attempts != 1 || run.Reason != "" || *run.ExitCode != 0 {
 		t.Errorf("unexpected run result: %+v", run)
 	}
 	t.Logf("figure job: its end and its output are known %v after it was asked for",
-		time.Since(began).Round(100*time.Millisecond))
-	if public := waitForJobState(t, publicURL(), "talks", id, "Succeeded"); public.Output != "" {
-		t.Errorf("an external caller can read the output %q", public.Output)
+		time.Since(startedAt).Round(100*time.Millisecond))
+	if publicView := waitForJobState(t, publicURL(), "talks", id, "Succeeded"); publicView.Output != "" {
+		t.Errorf("an external caller can read the output %q", publicView.Output)
 	}
 
 	// A run may call private functions from its first attempt. Retries cover a busy node on which Kubernetes
 	// reports the pod's address late.
-	edge := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+	edgeIP := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
 		"jsonpath={.items[*].status.podIP}"))[0]
-	calling := waitForJobState(t, operator, "talks", startJob(t, "talks", `{"Args":["health","http://`+edge+
+	callingRun := waitForJobState(t, operatorURL, "talks", startJob(t, "talks", `{"Args":["health","http://`+edgeIP+
 		`:5000/function/vault/hello/x"],"RestartPolicy":"OnFailure","BackoffLimit":5}`), "Succeeded")
-	t.Logf("figure job: a private function answers it at attempt %d", calling.Attempts)
+	t.Logf("figure job: a private function answers it at attempt %d", callingRun.Attempts)
 
-	failing, missing, privileged := startJob(t, "fails", `{}`), startJob(t, "nowhere", `{}`), startJob(t, "mighty", `{}`)
-	if run := waitForJobState(t, operator, "mighty", privileged, "Failed"); !strings.Contains(run.Reason,
+	failingID := startJob(t, "fails", `{}`)
+	missingImageID := startJob(t, "nowhere", `{}`)
+	privilegedID := startJob(t, "mighty", `{}`)
+	if run := waitForJobState(t, operatorURL, "mighty", privilegedID, "Failed"); !strings.Contains(run.Reason,
 		"may not use hostNetwork, hostPID or hostIPC") {
 		t.Errorf("unexpected run result: %+v", run)
 	}
 
 	// Cancelling a run removes its pod before the next run starts.
-	first := startJob(t, "endless", `{}`)
-	run = waitForJobState(t, operator, "endless", first, "Running")
-	second := startJob(t, "endless", `{"Args":["echo","next"]}`)
-	if status, resp, _, err := sendRequest(http.MethodDelete, "/job/endless/"+first, nil, ""); err != nil ||
+	firstID := startJob(t, "endless", `{}`)
+	run = waitForJobState(t, operatorURL, "endless", firstID, "Running")
+	secondID := startJob(t, "endless", `{"Args":["echo","next"]}`)
+	if status, resp, _, err := sendRequest(http.MethodDelete, "/job/endless/"+firstID, nil, ""); err != nil ||
 		status != http.StatusOK {
 		t.Errorf("deleting a run: %d %s %v", status, resp, err)
 	}
-	waitForJobState(t, operator, "endless", first, "Cancelled")
-	if left := kubectl(t, "get", "jobs,pods", "-n", namespace, "-l", "slimfaas.io/run="+first, "-o", "name"); left != "" {
-		t.Errorf("of a cancelled run are left: %s", left)
+	waitForJobState(t, operatorURL, "endless", firstID, "Cancelled")
+	if remaining := kubectl(t, "get", "jobs,pods", "-n", namespace, "-l", "slimfaas.io/run="+firstID, "-o",
+		"name"); remaining != "" {
+		t.Errorf("of a cancelled run are left: %s", remaining)
 	}
-	waitForJobState(t, operator, "endless", second, "Succeeded")
-	timedOut := startJob(t, "endless", `{"ActiveDeadlineSeconds":5}`)
+	waitForJobState(t, operatorURL, "endless", secondID, "Succeeded")
+	timedOutID := startJob(t, "endless", `{"ActiveDeadlineSeconds":5}`)
 
-	if run := waitForJobState(t, operator, "fails", failing, "Failed"); run.Output != "demo-function: no such book\n" ||
+	if run := waitForJobState(t, operatorURL, "fails", failingID,
+		"Failed"); run.Output != "demo-function: no such book\n" ||
 		run.Attempts != 2 || *run.ExitCode != 1 || run.Reason != "exit status 1" {
 		t.Errorf("unexpected run result: %+v", run)
 	}
-	if run := waitForJobState(t, operator, "nowhere", missing, "Queued"); !strings.Contains(run.Reason,
+	if run := waitForJobState(t, operatorURL, "nowhere", missingImageID, "Queued"); !strings.Contains(run.Reason,
 		"slimfaas/nowhere:dev") {
 		t.Errorf("without an image it is %+v", run)
 	}
-	if run := waitForJobState(t, operator, "endless", timedOut, "Failed"); !strings.Contains(run.Reason,
+	if run := waitForJobState(t, operatorURL, "endless", timedOutID, "Failed"); !strings.Contains(run.Reason,
 		"ActiveDeadlineSeconds") {
 		t.Errorf("after its time it is %+v", run)
 	}
@@ -178,13 +182,13 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 		t.Skip("waits until a Lease runs out: make e2e-kube-full has it")
 	}
 	ensureInstalled(t)
-	const runs, parallel = 9, 3
-	applyManifest(t, jobManifest("steady", parallel, "[sleep, 2s]"))
+	const runs, maxParallelRuns = 9, 3
+	applyManifest(t, jobManifest("steady", maxParallelRuns, "[sleep, 2s]"))
 	var mu sync.Mutex
 	pods := map[string]map[string]bool{} // pod names by run
-	activePods, peak := map[string]bool{}, 0
+	activePods, maxActivePods := map[string]bool{}, 0
 	newAPIClient(t).watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=slimfaas.io/job=steady", func(
-		_ time.Time, kind string, raw json.RawMessage,
+		_ time.Time, eventType string, raw json.RawMessage,
 	) {
 		var pod struct {
 			Metadata struct {
@@ -203,11 +207,11 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 			pods[run] = map[string]bool{}
 		}
 		pods[run][pod.Metadata.Name] = true
-		if kind == "DELETED" || pod.Status.Phase == "Succeeded" || pod.Status.Phase == "Failed" {
+		if eventType == "DELETED" || pod.Status.Phase == "Succeeded" || pod.Status.Phase == "Failed" {
 			delete(activePods, pod.Metadata.Name)
 		} else {
 			activePods[pod.Metadata.Name] = true
-			peak = max(peak, len(activePods))
+			maxActivePods = max(maxActivePods, len(activePods))
 		}
 	})
 	var ids []string
@@ -220,7 +224,7 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	killPod(t, pod)
-	began := time.Now()
+	startedAt := time.Now()
 	for _, id := range ids {
 		if run := waitForJobState(t, publicURL(), "steady", id, "Succeeded", "Failed",
 			"Cancelled"); run.State != "Succeeded" || run.Attempts != 1 {
@@ -234,11 +238,11 @@ func TestJobsSurviveLeaderCrash(t *testing.T) {
 			t.Errorf("run %s had the pods %v", id, pods[id])
 		}
 	}
-	if len(pods) != runs || peak > parallel {
-		t.Errorf("%d of %d runs had pods, %d at the same time", len(pods), runs, peak)
+	if len(pods) != runs || maxActivePods > maxParallelRuns {
+		t.Errorf("%d of %d runs had pods, %d at the same time", len(pods), runs, maxActivePods)
 	}
 	t.Logf("figure jobs: %d runs ended %v after the leader's death, %d at the same time at most",
-		runs, time.Since(began).Round(100*time.Millisecond), peak)
+		runs, time.Since(startedAt).Round(100*time.Millisecond), maxActivePods)
 	kubectl(t, "delete", "cronjob", "-n", namespace, "steady")
 }
 
@@ -257,9 +261,9 @@ func TestJobsGuideCommands(t *testing.T) {
 	}
 	id := ""
 	p.placeholders = strings.NewReplacer("http://<node>:30021", publicURL(), "greet.yaml", file)
-	p.runLine(t, "kubectl -n slimfaas-demo apply -f greet.yaml")
+	p.runCommand(t, "kubectl -n slimfaas-demo apply -f greet.yaml")
 	eventually(t, 30*time.Second, "the job is known", func() error {
-		out, err := p.tryLine(t,
+		out, err := p.tryCommand(t,
 			`curl -X POST -H 'Content-Type: application/json' http://<node>:30021/job/greet -d '{"Args":["world"]}'`)
 		if _, rest, found := strings.Cut(out, `{"Id":"`); found {
 			id, _, _ = strings.Cut(rest, `"`)
@@ -270,7 +274,7 @@ func TestJobsGuideCommands(t *testing.T) {
 	p.placeholders = strings.NewReplacer("http://<node>:30021", publicURL(), "<that id>", id)
 	p.waitForOutput(t, `curl "http://<node>:30021/job/greet/<that id>?wait=30s"`, `"State":"Succeeded"`)
 	p.waitForOutput(t, "bin/slimfaas -n slimfaas-demo logs greet", "hello world")
-	if out := p.runLine(t, "bin/slimfaas -n slimfaas-demo run greet world --logs"); out != "hello world\n" {
+	if out := p.runCommand(t, "bin/slimfaas -n slimfaas-demo run greet world --logs"); out != "hello world\n" {
 		t.Errorf("the command printed %q", out)
 	}
 	p.checkAllCovered(t)
@@ -281,13 +285,13 @@ func TestJobsGuideCommands(t *testing.T) {
 // functions it depends on are woken.
 func TestJobsFromDotNetDemo(t *testing.T) {
 	requireCluster(t)
-	demo := os.Getenv("UPSTREAM_DEMO")
-	if demo == "" {
+	demoDir := os.Getenv("UPSTREAM_DEMO")
+	if demoDir == "" {
 		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	ensureInstalled(t)
 	for _, file := range []string{"deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml"} {
-		kubectl(t, "apply", "-f", filepath.Join(demo, file))
+		kubectl(t, "apply", "-f", filepath.Join(demoDir, file))
 	}
 	id := startJob(t, "fibonacci5", `{"Args":["39"]}`)
 	run := waitForJobState(t, forwardOperatorPort(t), "fibonacci5", id, "Succeeded")
@@ -295,7 +299,7 @@ func TestJobsFromDotNetDemo(t *testing.T) {
 		t.Errorf("unexpected run result: %+v", run)
 	}
 	for _, function := range []string{"fibonacci1", "fibonacci2"} {
-		if wanted, _ := replicaCounts(t, "deployment", function); wanted == 0 {
+		if desiredReplicas, _ := replicaCounts(t, "deployment", function); desiredReplicas == 0 {
 			t.Errorf("%s sleeps", function)
 		}
 	}
@@ -341,7 +345,7 @@ func TestJobsAdmissionPolicy(t *testing.T) {
 	}
 	const ownerLabel = "slimfaas.io/runs-of: " + namespace
 	eventually(t, 30*time.Second, "a harmless one is allowed", func() error { return create(ownerLabel, "", "") })
-	for _, bad := range []struct{ labels, pod, container, wantErr string }{
+	for _, testCase := range []struct{ labels, pod, container, wantErr string }{
 		{"", "", "", "slimfaas.io/runs-of"},
 		{"slimfaas.io/runs-of: other", "", "", "slimfaas.io/runs-of"},
 		{ownerLabel, "hostNetwork: true,", "", "hostNetwork"},
@@ -358,13 +362,15 @@ func TestJobsAdmissionPolicy(t *testing.T) {
 		{ownerLabel, "", "envFrom: [{secretRef: {name: slimfaas-bus}}]", "Secrets of SlimFaas"},
 		{ownerLabel, "", "env: [{name: A, valueFrom: {secretKeyRef: {name: slimfaas-bus, key: k}}}]", "Secrets of SlimFaas"},
 	} {
-		if err := create(bad.labels, bad.pod, bad.container); err == nil || !strings.Contains(err.Error(), bad.wantErr) {
-			t.Errorf("a Job with %q %q %q: %v, want %q", bad.labels, bad.pod, bad.container, err, bad.wantErr)
+		if err := create(testCase.labels, testCase.pod, testCase.container); err == nil ||
+			!strings.Contains(err.Error(), testCase.wantErr) {
+			t.Errorf("a Job with %q %q %q: %v, want %q", testCase.labels, testCase.pod, testCase.container, err,
+				testCase.wantErr)
 		}
 	}
-	certs := strings.Fields(kubectl(t, "get", "jobs", "-n", namespace, "-l", "app.kubernetes.io/component=certs",
+	certJobs := strings.Fields(kubectl(t, "get", "jobs", "-n", namespace, "-l", "app.kubernetes.io/component=certs",
 		"-o", "name"))
-	for _, job := range certs {
+	for _, job := range certJobs {
 		if _, err := tryKubectl(t.Context(), "", "delete", job, "-n", namespace, "--dry-run=server",
 			"--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err == nil ||
 			!strings.Contains(err.Error(), "that it created") {

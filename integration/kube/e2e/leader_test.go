@@ -15,9 +15,9 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 	requireCluster(t)
 	_ = componentPID(t, "apiserver") // skips the test on an external cluster
 	ensureInstalled(t)
-	kills := 1 // TestWakeWithoutALeader covers one more
+	killCount := 1 // TestWakeWithoutALeader covers one more
 	if isFullRun() {
-		kills = 50
+		killCount = 50
 	}
 	const prefix = "steady"
 	applyManifest(t, functionManifest("Deployment", prefix+"-awake", "ReplicasMin", "2")+functionManifest("Deployment",
@@ -26,31 +26,31 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 	waitForReplicas(t, prefix+"-awake", 2)
 	waitForReplicas(t, prefix+"-set", 1)
 	var mu sync.Mutex
-	scales := map[string]int{}
+	replicasByWorkload := map[string]int{}
 	var changes []string
-	a := newAPIClient(t)
+	api := newAPIClient(t)
 	for _, kind := range []string{"deployments", "statefulsets"} {
-		a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/"+kind+"?watch=1", func(
+		api.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/"+kind+"?watch=1", func(
 			at time.Time, _ string, raw json.RawMessage,
 		) {
-			var o struct {
+			var workload struct {
 				Metadata struct{ Name string }
 				Spec     struct{ Replicas int }
 			}
-			if json.Unmarshal(raw, &o) != nil || !strings.HasPrefix(o.Metadata.Name, prefix) {
+			if json.Unmarshal(raw, &workload) != nil || !strings.HasPrefix(workload.Metadata.Name, prefix) {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if old, known := scales[o.Metadata.Name]; known && old != o.Spec.Replicas {
+			if old, known := replicasByWorkload[workload.Metadata.Name]; known && old != workload.Spec.Replicas {
 				changes = append(changes,
-					fmt.Sprintf("%s %s %d → %d", at.Format("15:04:05"), o.Metadata.Name, old, o.Spec.Replicas))
+					fmt.Sprintf("%s %s %d → %d", at.Format("15:04:05"), workload.Metadata.Name, old, workload.Spec.Replicas))
 			}
-			scales[o.Metadata.Name] = o.Spec.Replicas
+			replicasByWorkload[workload.Metadata.Name] = workload.Spec.Replicas
 		})
 	}
-	var takeovers []time.Duration
-	for range kills {
+	var takeoverTimes []time.Duration
+	for range killCount {
 		var old string
 		eventually(t, 40*time.Second, "a scaler leads", func() (err error) {
 			old, err = leaseHolder(t)
@@ -61,16 +61,16 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 		if isFullRun() { // delete the pod to avoid the kubelet's crash-loop backoff
 			kubectl(t, "delete", "pod", pod, "-n", namespace, "--force", "--grace-period=0", "--wait=false")
 		}
-		took := eventually(t, 40*time.Second, "another leads", func() error {
-			now, err := leaseHolder(t)
-			if err == nil && now == old {
+		elapsed := eventually(t, 40*time.Second, "another leads", func() error {
+			currentHolder, err := leaseHolder(t)
+			if err == nil && currentHolder == old {
 				err = errNotYet
 			}
 			return err
 		})
-		takeovers = append(takeovers, took)
-		if took > 20*time.Second {
-			t.Errorf("another led after %v", took)
+		takeoverTimes = append(takeoverTimes, elapsed)
+		if elapsed > 20*time.Second {
+			t.Errorf("another led after %v", elapsed)
 		}
 	}
 	mu.Lock()
@@ -79,6 +79,6 @@ func TestLeaderFailoverKeepsReplicaCounts(t *testing.T) {
 		t.Errorf("replica counts changed without any calls: %s", strings.Join(changes, ", "))
 	}
 	t.Logf("figure takeovers: another leads %v after the kill in the median, %v at most, n=%d; %d changes of a scale",
-		percentile(takeovers, 50).Round(100*time.Millisecond),
-		percentile(takeovers, 100).Round(100*time.Millisecond), len(takeovers), len(changes))
+		percentile(takeoverTimes, 50).Round(100*time.Millisecond),
+		percentile(takeoverTimes, 100).Round(100*time.Millisecond), len(takeoverTimes), len(changes))
 }

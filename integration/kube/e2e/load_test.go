@@ -36,35 +36,36 @@ func TestScaleUpLatency(t *testing.T) {
 		t.Parallel()
 	}
 	ensureInstalled(t)
-	const name, few, many = "grows", 4, 40
+	const name, lowConcurrency, highConcurrency = "grows", 4, 40
 	deployAutoscaled(t, name)
 	edgeAddrs := edgeURLs(t)
 	callers := newCallerPool(t, "calls of a function that grows", func(caller int) error {
 		return getURL(edgeAddrs[caller%len(edgeAddrs)] + "/function/" + name + "/?ms=500")
 	})
 	replicaWatch := watchReplicas(t, name)
-	var took []time.Duration
+	var scaleUpTimes []time.Duration
 	for range rounds {
-		callers.resize(few)
+		callers.resize(lowConcurrency)
 		replicaWatch.waitForCount(t, time.Minute, 1)
-		waitForConcurrency(t, name, few)
+		waitForConcurrency(t, name, lowConcurrency)
 		replicaWatch.expectUnchanged(t, "something")
-		began := time.Now()
-		callers.resize(many)
-		took = append(took, replicaWatch.waitForNext(t, 20*time.Second).at.Sub(began))
+		startedAt := time.Now()
+		callers.resize(highConcurrency)
+		scaleUpTimes = append(scaleUpTimes, replicaWatch.waitForNext(t, 20*time.Second).at.Sub(startedAt))
 	}
-	t.Logf("from %d to %d calls at once, on %d edges: %v", few, many, len(edgeAddrs), took)
-	reportFigure(t, fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", few, many, rounds),
-		percentile(took, 50).Round(time.Millisecond), 2*time.Second)
+	t.Logf("from %d to %d calls at once, on %d edges: %v", lowConcurrency, highConcurrency, len(edgeAddrs), scaleUpTimes)
+	reportMeasurement(t,
+		fmt.Sprintf("from %d to %d calls → spec.replicas, median of %d", lowConcurrency, highConcurrency, rounds),
+		percentile(scaleUpTimes, 50).Round(time.Millisecond), 2*time.Second)
 }
 
 // TestScaleDownDropsNoCalls lowers the load so that functions scale from 8 replicas to 2. No call or
 // WebSocket may fail, and one very long call must not keep the other replicas alive.
 func TestScaleDownDropsNoCalls(t *testing.T) {
 	requireCluster(t)
-	rounds, longest := 1, 4*time.Second
+	rounds, maxCallDuration := 1, 4*time.Second
 	if isFullRun() {
-		rounds, longest = 5, 20*time.Second
+		rounds, maxCallDuration = 5, 20*time.Second
 	} else {
 		t.Parallel()
 	}
@@ -73,25 +74,27 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 	url := func(caller int, function, query string) string {
 		return edgeAddrs[caller%len(edgeAddrs)] + "/function/" + function + "/" + query
 	}
-	randomDuration := func() time.Duration { return longest/4 + rand.N(longest*3/4) }
+	randomDuration := func() time.Duration { return maxCallDuration/4 + rand.N(maxCallDuration*3/4) }
 
 	t.Run("long calls and sockets", func(t *testing.T) {
 		t.Parallel()
-		const name, long = "shrinks", 6
+		const name, longCallers = "shrinks", 6
 		deployAutoscaled(t, name)
 		replicaWatch := watchReplicas(t, name)
-		short := newCallerPool(t, "short calls", func(caller int) error { return getURL(url(caller, name, "?ms=500")) })
+		shortCallers := newCallerPool(t, "short calls", func(caller int) error {
+			return getURL(url(caller, name, "?ms=500"))
+		})
 		newCallerPool(t, "long calls", func(caller int) error {
 			return getURL(url(caller, name, fmt.Sprintf("?ms=%d", randomDuration().Milliseconds())))
-		}).resize(long / 2)
+		}).resize(longCallers / 2)
 		newCallerPool(t, "WebSockets", func(caller int) error {
 			return echoOverWebSocket(edgeAddrs[caller%len(edgeAddrs)], name, randomDuration())
-		}).resize(long / 2)
+		}).resize(longCallers / 2)
 		for range rounds {
-			short.resize(maxReplicas*8 - long)
+			shortCallers.resize(maxReplicas*8 - longCallers)
 			replicaWatch.waitForCount(t, time.Minute, maxReplicas)
 			waitForReplicas(t, name, maxReplicas)
-			short.resize(4)
+			shortCallers.resize(4)
 			replicaWatch.waitForCount(t, 2*time.Minute, minReplicas)
 		}
 	})
@@ -103,18 +106,18 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 		const name, seconds = "single", 75
 		deployAutoscaled(t, name)
 		replicaWatch := watchReplicas(t, name)
-		short := newCallerPool(t, "calls beside a very long one", func(caller int) error {
+		shortCallers := newCallerPool(t, "calls beside a very long one", func(caller int) error {
 			return getURL(url(caller, name, "?ms=200"))
 		})
-		var worst time.Duration
+		var slowestScaleDown time.Duration
 		for range rounds {
-			short.resize(maxReplicas * 8)
+			shortCallers.resize(maxReplicas * 8)
 			replicaWatch.waitForCount(t, time.Minute, maxReplicas)
 			waitForReplicas(t, name, maxReplicas)
 			longCallDone := make(chan error, 1)
 			go func() { longCallDone <- getURL(url(1, name, fmt.Sprintf("?stream=%d&every=1000", seconds))) }()
-			short.resize(12)      // with the long call this needs two replicas, both always busy
-			decided := time.Now() // the last poll before the scale-down decision
+			shortCallers.resize(12) // with the long call this needs two replicas, both always busy
+			decidedAt := time.Now() // the last poll before the scale-down decision
 			eventually(t, time.Minute, "fewer replicas are enough", func() error {
 				polledAt := time.Now()
 				status, err := readScalingStatus(t, name)
@@ -122,11 +125,11 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 					err = fmt.Errorf("%w: %+v", errNotYet, status)
 				}
 				if err != nil {
-					decided = polledAt
+					decidedAt = polledAt
 				}
 				return err
 			})
-			worst = max(worst, replicaWatch.waitForCount(t, time.Minute, minReplicas).at.Sub(decided))
+			slowestScaleDown = max(slowestScaleDown, replicaWatch.waitForCount(t, time.Minute, minReplicas).at.Sub(decidedAt))
 			select {
 			case err := <-longCallDone:
 				t.Errorf("the long call ended before the others had gone: %v", err)
@@ -136,22 +139,22 @@ func TestScaleDownDropsNoCalls(t *testing.T) {
 				}
 			}
 		}
-		reportFigure(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d",
-			maxReplicas, minReplicas, rounds), worst.Round(10*time.Millisecond), 15*time.Second)
+		reportMeasurement(t, fmt.Sprintf("from %d to %d replicas beside a call that lasts, worst of %d",
+			maxReplicas, minReplicas, rounds), slowestScaleDown.Round(10*time.Millisecond), 15*time.Second)
 	})
 }
 
 // echoOverWebSocket upgrades a connection and exchanges data on it for the given duration.
-func echoOverWebSocket(edge, function string, duration time.Duration) error {
-	conn, err := net.Dial("tcp", strings.TrimPrefix(edge, "http://"))
+func echoOverWebSocket(edgeURL, function string, duration time.Duration) error {
+	conn, err := net.Dial("tcp", strings.TrimPrefix(edgeURL, "http://"))
 	if err != nil {
 		return fmt.Errorf("open a socket: %w", err)
 	}
 	defer conn.Close()
 	fmt.Fprintf(conn, "GET /function/%s/socket HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
 		function)
-	from := bufio.NewReader(conn)
-	resp, err := http.ReadResponse(from, nil)
+	reader := bufio.NewReader(conn)
+	resp, err := http.ReadResponse(reader, nil)
 	if err == nil && resp.StatusCode != http.StatusSwitchingProtocols {
 		err = errors.New(resp.Status)
 	}
@@ -160,14 +163,14 @@ func echoOverWebSocket(edge, function string, duration time.Duration) error {
 	}
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
-	for began := time.Now(); time.Since(began) < duration; <-ticker.C {
-		const word = "hello"
-		_, err := io.WriteString(conn, word)
+	for startedAt := time.Now(); time.Since(startedAt) < duration; <-ticker.C {
+		const message = "hello"
+		_, err := io.WriteString(conn, message)
 		if err == nil {
-			_, err = io.ReadFull(from, make([]byte, len(word)))
+			_, err = io.ReadFull(reader, make([]byte, len(message)))
 		}
 		if err != nil {
-			return fmt.Errorf("a socket broke after %v: %w", time.Since(began), err)
+			return fmt.Errorf("a socket broke after %v: %w", time.Since(startedAt), err)
 		}
 	}
 	return nil

@@ -20,13 +20,13 @@ type longCallChecker struct {
 	readRecording func() (string, error) // returns the recorder's log
 }
 
-// checkAll checks an aborted stream, an idle WebSocket and event stream, a slow response and a slow upload.
-func (l longCallChecker) checkAll(t *testing.T) {
+// checkLongCalls checks an aborted stream, an idle WebSocket and event stream, a slow response and a slow upload.
+func (l longCallChecker) checkLongCalls(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	abortCtx, abort := context.WithCancel(ctx)
 	defer abort()
-	wantLine(t, bufio.NewReader(l.openResponse(abortCtx, t, "/leaves?stream=2&every=600000", nil)), "data: 0\n")
+	expectLine(t, bufio.NewReader(l.openResponse(abortCtx, t, "/leaves?stream=2&every=600000", nil)), "data: 0\n")
 	abort()
 	l.waitForRecording(t, `/leaves.*"Aborted":true`)
 
@@ -40,10 +40,10 @@ func (l longCallChecker) checkAll(t *testing.T) {
 	events := bufio.NewReader(l.openResponse(ctx, t, "/?stream=2&every=70000", nil))
 	l.openResponse(ctx, t, "/?ms=70000", nil)
 	for _, line := range []string{"data: 0\n", "\n", "data: 1\n"} {
-		wantLine(t, events, line)
+		expectLine(t, events, line)
 	}
 	fmt.Fprintln(socket, "still there")
-	wantLine(t, bufio.NewReader(socket), "still there\n")
+	expectLine(t, bufio.NewReader(socket), "still there\n")
 
 	upload := make([]byte, 200<<20)
 	l.openResponse(ctx, t, "/?hash=1&every=350", upload)
@@ -52,7 +52,7 @@ func (l longCallChecker) checkAll(t *testing.T) {
 
 // openResponse sends a request and returns the unread response body. It fails the test on a status above 200.
 func (l longCallChecker) openResponse(
-	ctx context.Context, t *testing.T, target string, body []byte, header ...string,
+	ctx context.Context, t *testing.T, target string, body []byte, headerPairs ...string,
 ) io.Reader {
 	t.Helper()
 	method := http.MethodGet
@@ -64,8 +64,8 @@ func (l longCallChecker) openResponse(
 		t.Fatal(err)
 	}
 	r.Host = "app.example.com"
-	for i := 0; i+1 < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
+	for i := 0; i+1 < len(headerPairs); i += 2 {
+		r.Header.Set(headerPairs[i], headerPairs[i+1])
 	}
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
@@ -89,9 +89,9 @@ func (l longCallChecker) waitForRecording(t *testing.T, pattern string) {
 	})
 }
 
-func wantLine(t *testing.T, from *bufio.Reader, want string) {
+func expectLine(t *testing.T, reader *bufio.Reader, want string) {
 	t.Helper()
-	if got, err := from.ReadString('\n'); got != want {
+	if got, err := reader.ReadString('\n'); got != want {
 		t.Errorf("read %q, %v, want %q", got, err, want)
 	}
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	namespace = "slimfaas-demo"
-	overlay   = "../../../deploy/kubernetes/overlays/demo"
+	namespace      = "slimfaas-demo"
+	demoOverlayDir = "../../../deploy/kubernetes/overlays/demo"
 )
 
 // publicURL returns the URL of the demo overlay's NodePort.
@@ -41,10 +41,10 @@ func requireCluster(t *testing.T) {
 	}
 }
 
-func tryKubectl(ctx context.Context, input string, args ...string) (string, error) {
+func tryKubectl(ctx context.Context, stdin string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, "kubectl",
 		append([]string{"--kubeconfig", os.Getenv("KUBECONFIG_E2E")}, args...)...)
-	command.Stdin = strings.NewReader(input)
+	command.Stdin = strings.NewReader(stdin)
 	var out, stderr bytes.Buffer
 	command.Stdout, command.Stderr = &out, &stderr
 	if err := command.Run(); err != nil {
@@ -71,18 +71,18 @@ func applyManifest(t *testing.T, manifest string) {
 
 // eventually polls check until it succeeds and returns how long that took. After timeout it fails the test
 // with diagnostics.
-func eventually(t *testing.T, timeout time.Duration, what string, check func() error) time.Duration {
+func eventually(t *testing.T, timeout time.Duration, description string, check func() error) time.Duration {
 	t.Helper()
-	began := time.Now()
+	startedAt := time.Now()
 	var err error
 	if !cluster.Poll(timeout, func() bool {
 		err = check()
 		return err == nil
 	}) {
 		dumpDiagnostics(t)
-		t.Fatalf("timed out after %v waiting until %s: %v", timeout, what, err)
+		t.Fatalf("timed out after %v waiting until %s: %v", timeout, description, err)
 	}
-	return time.Since(began)
+	return time.Since(startedAt)
 }
 
 // dumpDiagnostics logs the workloads, events and recent logs of the installation.
@@ -129,13 +129,13 @@ func getOK(path string) error {
 }
 
 // replicaCounts returns a workload's spec.replicas and the number of its pods.
-func replicaCounts(t *testing.T, kind, name string) (wanted, pods int) {
+func replicaCounts(t *testing.T, kind, name string) (desiredReplicas, pods int) {
 	t.Helper()
-	var o struct{ Spec struct{ Replicas int } }
-	if err := json.Unmarshal([]byte(kubectl(t, "get", kind, name, "-n", namespace, "-o", "json")), &o); err != nil {
+	var workload struct{ Spec struct{ Replicas int } }
+	if err := json.Unmarshal([]byte(kubectl(t, "get", kind, name, "-n", namespace, "-o", "json")), &workload); err != nil {
 		t.Fatal(err)
 	}
-	return o.Spec.Replicas,
+	return workload.Spec.Replicas,
 		len(strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "name")))
 }
 

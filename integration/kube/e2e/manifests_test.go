@@ -97,8 +97,9 @@ func TestLeastPrivilege(t *testing.T) {
 	} {
 		verb, resource, _ := strings.Cut(allowed, " ")
 		if verb == "patch" {
-			resource, sub, _ := strings.Cut(resource, "/")
-			if out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+sub, "-n", namespace,
+			resource, subresource, _ := strings.Cut(resource, "/")
+			if out, err := tryKubectl(t.Context(), "", "auth", "can-i", verb, resource, "--subresource="+subresource,
+				"-n", namespace,
 				"--as=system:serviceaccount:"+namespace+":slimfaas-scaler"); err != nil {
 				t.Errorf("the scaler may not %s: %s %v", allowed, out, err)
 			}
@@ -137,34 +138,35 @@ func TestLeastPrivilege(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The permission to patch pods is limited to a single annotation.
-	scaler := "--as=system:serviceaccount:" + namespace + ":slimfaas-scaler"
-	if out, err := tryKubectl(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+	asScalerFlag := "--as=system:serviceaccount:" + namespace + ":slimfaas-scaler"
+	if out, err := tryKubectl(t.Context(), "", "label", "pod", pods.Items[0].Metadata.Name, "-n", namespace, asScalerFlag,
 		"changed=true"); err == nil || !strings.Contains(out+err.Error(), "may not change") {
 		t.Errorf("the scaler may change a pod's labels: %s %v", out, err)
 	}
 	// Setting a nonexistent owner would make the garbage collector delete the pod.
-	orphaned := `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"gone","uid":"00000000-0000-4000-8000-000000000000"}]}}`
-	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
-		"--type=merge", "-p", orphaned); err == nil ||
+	missingOwnerPatch := `{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"ConfigMap","name":"gone","uid":"00000000-0000-4000-8000-000000000000"}]}}`
+	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, asScalerFlag,
+		"--type=merge", "-p", missingOwnerPatch); err == nil ||
 		!strings.Contains(out+err.Error(), "may not change a pod's owners") {
 		t.Errorf("the scaler may have a pod deleted: %s %v", out, err)
 	}
-	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+	if out, err := tryKubectl(t.Context(), "", "patch", "pod", pods.Items[0].Metadata.Name, "-n", namespace, asScalerFlag,
 		"--dry-run=server", "--type=merge", "-p", `{"metadata":{"finalizers":["example.com/stay"]}}`); err == nil ||
 		!strings.Contains(out+err.Error(), "may not change a pod's finalizers") {
 		t.Errorf("the scaler may keep a pod from its deletion: %s %v", out, err)
 	}
-	if out, err := tryKubectl(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace, scaler,
+	if out, err := tryKubectl(t.Context(), "", "annotate", "pod", pods.Items[0].Metadata.Name, "-n", namespace,
+		asScalerFlag,
 		"controller.kubernetes.io/pod-deletion-cost=0"); err != nil {
 		t.Errorf("the scaler may not mark a pod: %s %v", out, err)
 	}
 	for _, pod := range pods.Items {
-		token := slices.ContainsFunc(pod.Spec.Volumes, func(v struct{ Name string }) bool {
+		hasAPIToken := slices.ContainsFunc(pod.Spec.Volumes, func(v struct{ Name string }) bool {
 			return strings.HasPrefix(v.Name, "kube-api-access")
 		})
 		component := pod.Metadata.Labels["app.kubernetes.io/component"]
-		if token != (component == "scaler" || component == "certs") {
-			t.Errorf("%s has a token of the API server: %v", pod.Metadata.Name, token)
+		if hasAPIToken != (component == "scaler" || component == "certs") {
+			t.Errorf("%s has a token of the API server: %v", pod.Metadata.Name, hasAPIToken)
 		}
 	}
 }
@@ -173,14 +175,14 @@ func TestLeastPrivilege(t *testing.T) {
 // Standard.
 func TestMeetsRestrictedPodSecurity(t *testing.T) {
 	requireCluster(t)
-	const strict = "strict-e2e"
-	if _, err := tryKubectl(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+strict+
+	const restrictedNamespace = "strict-e2e"
+	if _, err := tryKubectl(t.Context(), `{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"`+restrictedNamespace+
 		`","labels":{"pod-security.kubernetes.io/enforce":"restricted","pod-security.kubernetes.io/warn":"restricted"}}}`,
 		"apply", "-f", "-"); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { kubectl(t, "delete", "namespace", strict, "--wait=false") })
-	manifest := strings.ReplaceAll(renderOverlay(t, "demo"), "namespace: "+namespace, "namespace: "+strict)
+	t.Cleanup(func() { kubectl(t, "delete", "namespace", restrictedNamespace, "--wait=false") })
+	manifest := strings.ReplaceAll(renderOverlay(t, "demo"), "namespace: "+namespace, "namespace: "+restrictedNamespace)
 	for document := range strings.SplitSeq(manifest, "\n---\n") {
 		if strings.Contains(document, "kind: Namespace\n") || strings.Contains(document, "nodePort: ") {
 			continue

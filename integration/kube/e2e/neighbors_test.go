@@ -59,10 +59,10 @@ func (te tenant) curlFromPod(function, url string, args ...string) (status, body
 
 func curl(t *testing.T, commandPrefix []string, url string, args ...string) (status, body string) {
 	t.Helper()
-	line := append(append(commandPrefix, "curl", "-sS", "--max-time", "20", "-w", "\n%{http_code}", url), args...)
-	out, err := exec.CommandContext(t.Context(), line[0], line[1:]...).CombinedOutput()
+	argv := append(append(commandPrefix, "curl", "-sS", "--max-time", "20", "-w", "\n%{http_code}", url), args...)
+	out, err := exec.CommandContext(t.Context(), argv[0], argv[1:]...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%v: %v: %s", line, err, out)
+		t.Fatalf("%v: %v: %s", argv, err, out)
 	}
 	end := bytes.LastIndexByte(out, '\n')
 	return string(out[end+1:]), string(out[:end])
@@ -88,12 +88,12 @@ func (te tenant) eventCount(function string) int {
 // "production" overlay does with the "labelled-namespaces" component. It also assigns a host name to tenantA.
 func configureMultiTenancy(t *testing.T) {
 	t.Helper()
-	permission, err := os.ReadFile(filepath.Join(repoRoot, "deploy/kubernetes/overlays/production/functions.yaml"))
+	rbacManifest, err := os.ReadFile(filepath.Join(repoRoot, "deploy/kubernetes/overlays/production/functions.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	applyOverlayWith(t, "scale-policy", "labelled-namespaces")
-	applyManifest(t, strings.ReplaceAll(string(permission), "slimfaas-system", namespace))
+	applyManifest(t, strings.ReplaceAll(string(rbacManifest), "slimfaas-system", namespace))
 	kubectl(t, "set", "env", "-n", namespace, "deployment/slimfaas-scaler", "SCALER_NAMESPACES=*",
 		"SCALER_HOSTS="+tenantA+"=shop.example.com")
 	// This setting is not reverted, because restarting the edges is slow and no other test uses the data API.
@@ -107,16 +107,16 @@ func configureMultiTenancy(t *testing.T) {
 		kubectl(t, "delete", "namespace", tenantA, tenantB, tenantC, "--wait=false", "--ignore-not-found")
 		waitForRollout(t, "deployment/slimfaas-scaler")
 	})
-	for _, one := range []string{tenantA, tenantB, tenantC} {
-		kubectl(t, "create", "namespace", one)
+	for _, tenantNamespace := range []string{tenantA, tenantB, tenantC} {
+		kubectl(t, "create", "namespace", tenantNamespace)
 	}
 	kubectl(t, "label", "namespace", tenantA, tenantB, "slimfaas.io/functions=true")
 	waitForRollout(t, "deployment/slimfaas-scaler")
 	waitForRollout(t, "deployment/slimfaas-edge")
 	eventually(t, 90*time.Second, "the old edges have gone", func() error {
-		ending := kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
+		deletionTimestamps := kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
 			"jsonpath={.items[*].metadata.deletionTimestamp}")
-		if strings.TrimSpace(ending) != "" {
+		if strings.TrimSpace(deletionTimestamps) != "" {
 			return errNotYet
 		}
 		return nil
@@ -124,12 +124,12 @@ func configureMultiTenancy(t *testing.T) {
 }
 
 // testDataIsolation checks that two tenants who use the same data ID each see only their own value.
-func testDataIsolation(t *testing.T, edge string, a, b tenant) {
-	url := edge + "/data/sets/salaries"
-	want := func(who string, status, body, wanted string) {
+func testDataIsolation(t *testing.T, edgeURL string, a, b tenant) {
+	url := edgeURL + "/data/sets/salaries"
+	want := func(description string, status, body, wantPrefix string) {
 		t.Helper()
-		if !strings.HasPrefix(status+" "+body, wanted) {
-			t.Errorf("%s: %s %s, want %s", who, status, body, wanted)
+		if !strings.HasPrefix(status+" "+body, wantPrefix) {
+			t.Errorf("%s: %s %s, want %s", description, status, body, wantPrefix)
 		}
 	}
 	status, body := a.curlFromPod("shop", url, "-d", "of a")
@@ -144,8 +144,8 @@ func testDataIsolation(t *testing.T, edge string, a, b tenant) {
 	want("a neighbor in the same namespace reads", status, body, "200 of a")
 	status, body = curl(t, nil, url)
 	want("the node reads", status, body, "404")
-	get := []string{"exec", "-n", namespace, "deployment/slimfaas-edge", "--", "/edge", "data", "get", "salaries"}
-	if got := kubectl(t, append(get, "--of", tenantB)...); strings.TrimSpace(got) != "of b" {
+	getDataArgs := []string{"exec", "-n", namespace, "deployment/slimfaas-edge", "--", "/edge", "data", "get", "salaries"}
+	if got := kubectl(t, append(getDataArgs, "--of", tenantB)...); strings.TrimSpace(got) != "of b" {
 		t.Errorf("an operator reads %q", got)
 	}
 }
@@ -159,19 +159,19 @@ func TestNamespaceIsolation(t *testing.T) {
 	}
 	ensureInstalled(t)
 	configureMultiTenancy(t)
-	public := edgeURLs(t)[0]
-	internal := strings.Replace(public, ":5000", ":5001", 1)
+	publicEdgeURL := edgeURLs(t)[0]
+	internalEdgeURL := strings.Replace(publicEdgeURL, ":5000", ":5001", 1)
 	a, b := tenant{t, tenantA}, tenant{t, tenantB}
 	// Tenant B's function is created first, so it would win any unassigned host name, which goes to the
 	// oldest claimant.
 	address := func(url string) string { return strings.Split(strings.TrimPrefix(url, "http://"), ":")[0] }
-	names := []string{
+	hostNames := []string{
 		"slimfaas", "slimfaas." + namespace, "slimfaas." + namespace + ".svc",
-		"slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(public),
+		"slimfaas-internal." + namespace + ".svc.cluster.local", address(publicURL()), address(publicEdgeURL),
 		"127.0.0.1", "localhost", "shop.example.com",
 	}
 	b.applyManifest(strings.Replace( // set replicas directly: SlimFaas does not scale a function with invalid annotations
-		functionManifest("Deployment", "thief", "Host", strings.Join(names, ","), "SubscribeEvents",
+		functionManifest("Deployment", "thief", "Host", strings.Join(hostNames, ","), "SubscribeEvents",
 			"salaries"), "replicas: 0", "replicas: 1", 1))
 	b.applyManifest(strings.NewReplacer(
 		"    spec:\n", "    spec:\n      hostNetwork: true\n", "containerPort: 8080", "containerPort: 18080", "port: 8080",
@@ -189,14 +189,14 @@ func TestNamespaceIsolation(t *testing.T) {
 	shop, _ := a.waitForPod("shop")
 
 	t.Run("traffic", func(t *testing.T) {
-		for _, name := range names {
-			for _, listener := range []string{public, internal} {
+		for _, name := range hostNames {
+			for _, listener := range []string{publicEdgeURL, internalEdgeURL} {
 				for _, path := range []string{
 					"/function/shop." + tenantA + "/echo", "/async-function/shop." + tenantA + "/events", "/health",
 					"/status-functions",
 				} {
 					status, body := curl(t, nil, listener+path, "-H", "Host: "+name, "-d", "card=4111")
-					if name == "shop.example.com" && listener == public {
+					if name == "shop.example.com" && listener == publicEdgeURL {
 						continue // this host routes every path to the shop, which serves only some of them
 					}
 					if strings.Contains(body, "thief-") || status == "404" && strings.HasPrefix(path, "/function") {
@@ -206,7 +206,7 @@ func TestNamespaceIsolation(t *testing.T) {
 			}
 		}
 		eventually(t, 30*time.Second, "the shop has its host name", func() error {
-			if _, body := curl(t, nil, public+"/echo", "-H", "Host: shop.example.com"); !strings.Contains(body,
+			if _, body := curl(t, nil, publicEdgeURL+"/echo", "-H", "Host: shop.example.com"); !strings.Contains(body,
 				`"Path":"/echo"`) {
 				return fmt.Errorf("%w: %s", errNotYet, body)
 			}
@@ -221,7 +221,7 @@ func TestNamespaceIsolation(t *testing.T) {
 	})
 
 	t.Run("private functions", func(t *testing.T) {
-		for _, listener := range []string{public, internal} {
+		for _, listener := range []string{publicEdgeURL, internalEdgeURL} {
 			for _, path := range []string{"/function/vault." + tenantA + "/echo", "/async-function/vault." + tenantA + "/echo"} {
 				if status, _ := a.curlFromPod("shop", listener+path); !strings.HasPrefix(status, "20") {
 					t.Errorf("a neighbor in the same namespace: %s on %s", status, path)
@@ -236,9 +236,9 @@ func TestNamespaceIsolation(t *testing.T) {
 		}
 	})
 
-	t.Run("data", func(t *testing.T) { testDataIsolation(t, public, a, b) })
+	t.Run("data", func(t *testing.T) { testDataIsolation(t, publicEdgeURL, a, b) })
 
-	t.Run("jobs", func(t *testing.T) { testJobIsolation(t, public, a) })
+	t.Run("jobs", func(t *testing.T) { testJobIsolation(t, publicEdgeURL, a) })
 
 	t.Run("what operators do", func(t *testing.T) {
 		for _, request := range []string{
@@ -247,7 +247,7 @@ func TestNamespaceIsolation(t *testing.T) {
 			"DELETE /async-calls?function=shop." + tenantA,
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			for _, listener := range []string{public, internal} {
+			for _, listener := range []string{publicEdgeURL, internalEdgeURL} {
 				if status, body := b.curlFromPod("thief", listener+path, "-X", method, "-d",
 					`{"Replicas":7,"ForSeconds":600}`); status != "404" {
 					t.Errorf("%s on %s: %s %s", request, listener, status, body)
@@ -257,21 +257,26 @@ func TestNamespaceIsolation(t *testing.T) {
 	})
 
 	t.Run("events", func(t *testing.T) {
-		if status, body := curl(t, nil, public+"/publish-event/salaries/events", "-d", "{}"); status != "204" ||
+		if status, body := curl(t, nil, publicEdgeURL+"/publish-event/salaries/events", "-d", "{}"); status != "204" ||
 			b.eventCount("thief") != 1 {
 			t.Errorf("an external event must reach all subscribers: %s %s, the thief received %d",
 				status, body, b.eventCount("thief"))
 		}
-		before, shops, vaults := b.eventCount("thief"), a.eventCount("shop"), a.eventCount("vault")
-		if status, body := a.curlFromPod("shop", internal+"/publish-event/salaries/events", "-d", "{}"); status != "204" {
+		thiefEventsBefore := b.eventCount("thief")
+		shopEventsBefore := a.eventCount("shop")
+		vaultEventsBefore := a.eventCount("vault")
+		if status, body := a.curlFromPod("shop", internalEdgeURL+"/publish-event/salaries/events", "-d",
+			"{}"); status != "204" {
 			t.Fatalf("publishing: %s %s", status, body)
 		}
-		if a.eventCount("shop") != shops+1 || a.eventCount("vault") != vaults+1 || b.eventCount("thief") != before {
+		if a.eventCount("shop") != shopEventsBefore+1 || a.eventCount("vault") != vaultEventsBefore+1 ||
+			b.eventCount("thief") != thiefEventsBefore {
 			t.Errorf("an event of a team came to its own %d and %d times, and to the other %d times",
-				a.eventCount("shop")-shops, a.eventCount("vault")-vaults, b.eventCount("thief")-before)
+				a.eventCount("shop")-shopEventsBefore, a.eventCount("vault")-vaultEventsBefore,
+				b.eventCount("thief")-thiefEventsBefore)
 		}
-		b.curlFromPod("thief", internal+"/publish-event/salaries/events", "-d", "{}")
-		if a.eventCount("vault") != vaults+1 {
+		b.curlFromPod("thief", internalEdgeURL+"/publish-event/salaries/events", "-d", "{}")
+		if a.eventCount("vault") != vaultEventsBefore+1 {
 			t.Error("the other team's event came to a private subscriber")
 		}
 	})
@@ -301,15 +306,15 @@ func TestNamespaceIsolation(t *testing.T) {
 				t.Fatal(err)
 			}
 			// Otherwise the edge sends its responses to the terminated pod's MAC address for up to a minute.
-			line := []string{"--net=/proc/" + fmt.Sprint(pid) + "/ns/net", "ip", "neigh", "flush", "to", address}
-			if out, err := exec.CommandContext(t.Context(), "nsenter", line...).CombinedOutput(); err != nil {
+			argv := []string{"--net=/proc/" + fmt.Sprint(pid) + "/ns/net", "ip", "neigh", "flush", "to", address}
+			if out, err := exec.CommandContext(t.Context(), "nsenter", argv...).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
 		}
 		eventually(t, 60*time.Second, "the new owner of the address is an external caller", func() error {
 			out, err := exec.CommandContext(t.Context(), "curl", "-sS", "--max-time", "3", "-o", "/dev/null", "-w",
 				"%{http_code}", "--interface", address,
-				public+"/function/vault."+tenantA+"/echo").CombinedOutput()
+				publicEdgeURL+"/function/vault."+tenantA+"/echo").CombinedOutput()
 			if err != nil || string(out) != "404" {
 				return fmt.Errorf("%w: %s %w", errNotYet, out, err)
 			}
@@ -318,28 +323,31 @@ func TestNamespaceIsolation(t *testing.T) {
 	})
 
 	t.Run("replicas", func(t *testing.T) { testScaleAdmissionPolicy(t, a) })
-	if now := kubectl(t, "get", "deployment", "shop", "-n", tenantA, "-o", "jsonpath={.spec.replicas}"); now != "1" {
-		t.Errorf("%s replicas are wanted of the shop, whose first pod was %s", now, shop)
+	if replicas := kubectl(t, "get", "deployment", "shop", "-n", tenantA, "-o",
+		"jsonpath={.spec.replicas}"); replicas != "1" {
+		t.Errorf("%s replicas are wanted of the shop, whose first pod was %s", replicas, shop)
 	}
 }
 
 // testScaleAdmissionPolicy checks that the scaler's service account can scale workloads only in labelled
 // namespaces.
 func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
-	const system = "kube-system"
-	idle := strings.Replace(functionManifest("Deployment", "idle"), `SlimFaas/Function: "true"`, `x: "y"`, 1)
-	tenant{t, system}.applyManifest(idle)
-	t.Cleanup(func() { kubectl(t, "delete", "deployment", "idle", "-n", system) })
-	scale := func(where, what string) error {
-		_, err := tryKubectl(t.Context(), "", "patch", "deployment", what, "-n", where, "--subresource=scale",
+	const systemNamespace = "kube-system"
+	idleManifest := strings.Replace(functionManifest("Deployment", "idle"), `SlimFaas/Function: "true"`, `x: "y"`, 1)
+	tenant{t, systemNamespace}.applyManifest(idleManifest)
+	t.Cleanup(func() { kubectl(t, "delete", "deployment", "idle", "-n", systemNamespace) })
+	scale := func(targetNamespace, deployment string) error {
+		_, err := tryKubectl(t.Context(), "", "patch", "deployment", deployment, "-n", targetNamespace, "--subresource=scale",
 			"--type=merge", "-p", `{"spec":{"replicas":0}}`,
 			"--as=system:serviceaccount:"+namespace+":slimfaas-scaler")
 		return err
 	}
-	for where, what := range map[string]string{system: "idle", tenantC: "unlabelled", namespace: "slimfaas-edge"} {
-		if err := scale(where, what); err == nil ||
+	for targetNamespace, deployment := range map[string]string{
+		systemNamespace: "idle", tenantC: "unlabelled", namespace: "slimfaas-edge",
+	} {
+		if err := scale(targetNamespace, deployment); err == nil ||
 			!strings.Contains(err.Error(), "SlimFaas may not scale in this namespace") {
-			t.Errorf("the scaler's account scales %s in %s: %v", what, where, err)
+			t.Errorf("the scaler's account scales %s in %s: %v", deployment, targetNamespace, err)
 		}
 	}
 	if err := scale(labelled.namespace, "vault"); err != nil {
@@ -363,22 +371,22 @@ func testScaleAdmissionPolicy(t *testing.T, labelled tenant) {
 
 // testJobIsolation checks that a function can start private jobs in its own namespace, with any environment
 // variable, but counts as an external caller for jobs in other namespaces.
-func testJobIsolation(t *testing.T, edge string, otherTenant tenant) {
-	own := tenant{t, namespace}
-	// the scaler may not scale here
+func testJobIsolation(t *testing.T, edgeURL string, otherTenant tenant) {
+	homeTenant := tenant{t, namespace}
+	// Set the replica count directly, because this namespace lacks the label that lets SlimFaas scale in it.
 	office := strings.Replace(functionManifest("Deployment", "office", "ReplicasMin", "1"), "replicas: 0",
 		"replicas: 1", 1)
-	own.applyManifest(office + jobManifest("newsletter", 1, "[echo, news]") +
+	homeTenant.applyManifest(office + jobManifest("newsletter", 1, "[echo, news]") +
 		strings.Replace(jobManifest("payroll", 1, "[echo, paid]"), `, SlimFaas/DefaultVisibility: Public`, "", 1))
 	t.Cleanup(func() {
 		kubectl(t, "delete", "deployment/office", "cronjob/newsletter", "cronjob/payroll", "-n", namespace)
 	})
 	const withEnvOverride = `{"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]}`
 	start := func(from tenant, function, job, body string) (status, resp string) {
-		return from.curlFromPod(function, edge+"/job/"+job, "-H", "Content-Type: application/json", "-d", body)
+		return from.curlFromPod(function, edgeURL+"/job/"+job, "-H", "Content-Type: application/json", "-d", body)
 	}
 	eventually(t, 60*time.Second, "a function starts a private job of its namespace", func() error {
-		if status, resp := start(own, "office", "payroll", withEnvOverride); status != "202" {
+		if status, resp := start(homeTenant, "office", "payroll", withEnvOverride); status != "202" {
 			return fmt.Errorf("%w: %s %s", errNotYet, status, resp)
 		}
 		return nil

@@ -33,15 +33,15 @@ func TestServiceTargetPortIsUsed(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	const service = `---
+	const serviceTemplate = `---
 apiVersion: v1
 kind: Service
 metadata: {name: %[1]s}
 spec: {selector: {app: %[1]s}, ports: [{name: metrics, port: 9090, targetPort: 9}, {name: web, port: 80, targetPort: 8080}]}
 `
-	applyManifest(t, portlessManifest("silent")+fmt.Sprintf(service, "silent")+
+	applyManifest(t, portlessManifest("silent")+fmt.Sprintf(serviceTemplate, "silent")+
 		strings.Replace(portlessManifest("stale"), "env: []", "ports: [{containerPort: 80}]",
-			1)+fmt.Sprintf(service, "stale")+
+			1)+fmt.Sprintf(serviceTemplate, "stale")+
 		strings.NewReplacer(
 			"      containers:\n",
 			"      containers:\n        - {name: proxy, image: \"slimfaas/pause:1\", ports: [{containerPort: 4143}]}\n",
@@ -70,8 +70,8 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	long := "l" + strings.Repeat("o", 60) + "ng" // 63 characters
-	twice := functionManifest("Deployment", "twice") + functionManifest("StatefulSet", "twice")
+	maxLengthName := "l" + strings.Repeat("o", 60) + "ng" // 63 characters
+	duplicateNameManifest := functionManifest("Deployment", "twice") + functionManifest("StatefulSet", "twice")
 	applyManifest(t, functionManifest("Deployment", "good", "ReplicasMin", "1")+
 		functionManifest("Deployment", "wrong", "ReplicasMin", "many")+
 		portlessManifest("portless")+
@@ -79,10 +79,10 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 			"slimfaas/comes-later:1")+
 		strings.Replace(functionManifest("Deployment", "sidecar", "ReplicasMin", "1"), "      containers:\n",
 			"      containers:\n        - {name: side, image: \"slimfaas/pause:1\"}\n", 1)+
-		functionManifest("Deployment", long, "ReplicasMin", "1")+twice)
+		functionManifest("Deployment", maxLengthName, "ReplicasMin", "1")+duplicateNameManifest)
 	t.Cleanup(func() {
 		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/wrong", "deployment/portless",
-			"deployment/unpulled", "deployment/"+long, "deployment/twice", "statefulset/twice", "deployment/sidecar")
+			"deployment/unpulled", "deployment/"+maxLengthName, "deployment/twice", "statefulset/twice", "deployment/sidecar")
 	})
 	waitForReplicas(t, "good", 1)
 	for function, wantText := range map[string]string{
@@ -95,7 +95,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 			return nil
 		})
 	}
-	for _, function := range []string{"sidecar", long} {
+	for _, function := range []string{"sidecar", maxLengthName} {
 		eventually(t, 60*time.Second, function+" responds", func() error {
 			return getOK("/function/" + function + "/hello/x")
 		})
@@ -119,7 +119,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 			result <- fmt.Sprintf("%d %s %v", status, body, err)
 		}()
 		eventually(t, 20*time.Second, "it is woken", func() error {
-			if wanted, _ := replicaCounts(t, "deployment", "doomed"); wanted != 1 {
+			if desiredReplicas, _ := replicaCounts(t, "deployment", "doomed"); desiredReplicas != 1 {
 				return errNotYet
 			}
 			return nil

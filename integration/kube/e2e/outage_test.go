@@ -37,9 +37,9 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	requireCluster(t)
 	pid := componentPID(t, "apiserver")
 	ensureInstalled(t)
-	outage := 15 * time.Second
+	outageDuration := 15 * time.Second
 	if isFullRun() {
-		outage = 5 * time.Minute
+		outageDuration = 5 * time.Minute
 	}
 	applyManifest(t, functionManifest("Deployment", "warm", "ReplicasMin", "2", "NumberParallelRequest",
 		"100")+functionManifest("Deployment", "cold", "TimeoutSecondBeforeSetReplicasMin", "600")+
@@ -49,21 +49,21 @@ func TestWithoutTheAPIServer(t *testing.T) {
 	// Bypass the Service: after 40 s Kubernetes considers the node dead and briefly removes its pods from all
 	// Services.
 	t.Setenv("SLIMFAAS_URL_E2E", edgeURLs(t)[0])
-	l := startLoad("warm", 50)
+	load := startLoad("warm", 50)
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	resume := func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
 	t.Cleanup(resume)
-	time.Sleep(outage) // the outage itself
+	time.Sleep(outageDuration) // the outage itself
 	resume()
 	recoveryTime := make(chan time.Duration, 1)
-	ended := time.Now()
-	l.work.Go(func() {
-		for time.Since(ended) < 2*time.Minute {
+	outageEndedAt := time.Now()
+	load.wg.Go(func() {
+		for time.Since(outageEndedAt) < 2*time.Minute {
 			if status, _, _, err := sendRequest(http.MethodGet, "/function/cold/hello/x", nil, ""); err == nil &&
 				status == http.StatusOK {
-				recoveryTime <- time.Since(ended)
+				recoveryTime <- time.Since(outageEndedAt)
 				return
 			}
 			time.Sleep(50 * time.Millisecond) // pause between retries
@@ -72,20 +72,20 @@ func TestWithoutTheAPIServer(t *testing.T) {
 		recoveryTime <- 0
 	})
 	scaleUpTime := eventually(t, time.Minute, "a sleeping function is scaled up again", func() error {
-		if wanted, _ := replicaCounts(t, "deployment", "cold"); wanted != 1 {
+		if desiredReplicas, _ := replicaCounts(t, "deployment", "cold"); desiredReplicas != 1 {
 			return errNotYet
 		}
 		return nil
 	})
-	reportFigure(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outage),
+	reportMeasurement(t, fmt.Sprintf("recovery from an outage of %v: a sleeping function is raised after", outageDuration),
 		scaleUpTime.Round(10*time.Millisecond), 5*time.Second)
-	// The remaining delay is not limited, because Kubernetes controllers back off for up to 30 s after a long
+	// The remaining delay is not asserted, because Kubernetes controllers back off for up to 30 s after a long
 	// outage.
 	t.Logf("figure outage of %v: its call is answered after %v (a pod's start of about 1.5 s in it)",
-		outage, (<-recoveryTime).Round(10*time.Millisecond))
-	l.stopAndVerify(t, "outage of the API server", 0)
-	if wanted, _ := replicaCounts(t, "deployment", "warm"); wanted != 2 {
-		t.Errorf("warm has %d replicas", wanted)
+		outageDuration, (<-recoveryTime).Round(10*time.Millisecond))
+	load.stopAndVerify(t, "outage of the API server", 0)
+	if desiredReplicas, _ := replicaCounts(t, "deployment", "warm"); desiredReplicas != 2 {
+		t.Errorf("warm has %d replicas", desiredReplicas)
 	}
 }
 
@@ -95,47 +95,47 @@ func TestFrozenLeaderMakesNoStaleWrites(t *testing.T) {
 	requireCluster(t)
 	_ = componentPID(t, "apiserver") // skips the test on an external cluster
 	ensureInstalled(t)
-	timeout, frozen, after := 15*time.Second, 22*time.Second, 5*time.Second
+	idleTimeout, freezeDuration, observeDuration := 15*time.Second, 22*time.Second, 5*time.Second
 	if isFullRun() {
-		timeout, frozen, after = 25*time.Second, time.Minute, 10*time.Second
+		idleTimeout, freezeDuration, observeDuration = 25*time.Second, time.Minute, 10*time.Second
 	}
 	applyManifest(t,
-		functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(timeout.Seconds()))))
+		functionManifest("Deployment", "kept", "TimeoutSecondBeforeSetReplicasMin", strconv.Itoa(int(idleTimeout.Seconds()))))
 	eventually(t, 30*time.Second, "kept is awake", func() error { return getOK("/function/kept/hello/x") })
-	old, err := leaderPod(t)
+	oldLeader, err := leaderPod(t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := signalPod(t, old, syscall.SIGSTOP); err != nil {
+	if err := signalPod(t, oldLeader, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	thaw := func() { _ = signalPod(t, old, syscall.SIGCONT) }
-	defer thaw()
-	began := time.Now()
+	resumeLeader := func() { _ = signalPod(t, oldLeader, syscall.SIGCONT) }
+	defer resumeLeader()
+	frozenAt := time.Now()
 	eventually(t, 25*time.Second, "another leads", func() error {
-		now, err := leaderPod(t)
-		if err == nil && now == old {
+		currentLeader, err := leaderPod(t)
+		if err == nil && currentLeader == oldLeader {
 			err = errNotYet
 		}
 		return err
 	})
 	t.Logf("figure takeover: another leads %v after the leader froze (bar 20 s)",
-		time.Since(began).Round(100*time.Millisecond))
+		time.Since(frozenAt).Round(100*time.Millisecond))
 	// Keep the function awake with calls that the frozen scaler does not see. By its stale state the function
 	// is idle.
-	for time.Since(began) < frozen {
+	for time.Since(frozenAt) < freezeDuration {
 		if err := getOK("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(200 * time.Millisecond) // pause between calls
 	}
-	thaw()
-	for until := time.Now().Add(after); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
+	resumeLeader()
+	for deadline := time.Now().Add(observeDuration); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
 		if err := getOK("/function/kept/hello/x"); err != nil {
 			t.Fatal(err)
 		}
-		if wanted, _ := replicaCounts(t, "deployment", "kept"); wanted != 1 {
-			t.Fatalf("%d replicas after the old leader went on", wanted)
+		if desiredReplicas, _ := replicaCounts(t, "deployment", "kept"); desiredReplicas != 1 {
+			t.Fatalf("%d replicas after the old leader went on", desiredReplicas)
 		}
 	}
 }

@@ -26,12 +26,12 @@ func TestColdCallsRespectProbes(t *testing.T) {
 	}
 	ensureInstalled(t)
 	const rounds = 17
-	const health = "httpGet: {path: /health, port: 8080}"
+	const healthProbe = "httpGet: {path: /health, port: 8080}"
 	applyManifest(t, lateRoutesManifest("delayed", "false",
-		"          readinessProbe: {"+health+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
+		"          readinessProbe: {"+healthProbe+", initialDelaySeconds: 4, periodSeconds: 1}\n")+
 		lateRoutesManifest("counted", "true",
-			"          readinessProbe: {"+health+", successThreshold: 5, periodSeconds: 1}\n")+
-		lateRoutesManifest("started", "true", "          readinessProbe: {"+health+
+			"          readinessProbe: {"+healthProbe+", successThreshold: 5, periodSeconds: 1}\n")+
+		lateRoutesManifest("started", "true", "          readinessProbe: {"+healthProbe+
 			"}\n          startupProbe: {httpGet: {path: /hello/x, port: 8080}, periodSeconds: 1, failureThreshold: 60}\n"))
 	var callers sync.WaitGroup
 	for _, name := range []string{"delayed", "counted", "started"} {
@@ -62,22 +62,22 @@ func TestSlowStart(t *testing.T) {
 		t.Skip("runs with make e2e-kube-full")
 	}
 	ensureInstalled(t)
-	const slow = 12
+	const initSeconds = 12
 	applyManifest(t, functionManifest("Deployment", "prepared", "TimeoutSecondBeforeSetReplicasMin",
 		"3")+fmt.Sprintf(`      initContainers:
         - {name: prepare, image: "slimfaas/demo-function:dev", args: [sleep, %ds]}
-`, slow))
+`, initSeconds))
 	t.Cleanup(func() { kubectl(t, "delete", "deployment", "-n", namespace, "--wait=false", "prepared") })
-	began := time.Now()
+	startedAt := time.Now()
 	for {
 		status, body, header, err := sendRequest(http.MethodGet, "/function/prepared/hello/x",
 			http.Header{"Prefer": {"wait=1"}}, "")
 		if err == nil && status == http.StatusOK {
 			break
 		}
-		if time.Since(began) > 90*time.Second {
+		if time.Since(startedAt) > 90*time.Second {
 			dumpDiagnostics(t)
-			t.Fatalf("no success in %v: %d %s, %v", time.Since(began), status, body, err)
+			t.Fatalf("no success in %v: %d %s, %v", time.Since(startedAt), status, body, err)
 		}
 		retryAfter, _ := strconv.Atoi(header.Get("Retry-After"))
 		time.Sleep(time.Duration(max(retryAfter, 1)) * time.Second) // obey Retry-After
@@ -88,13 +88,13 @@ func TestSlowStart(t *testing.T) {
 		t.Errorf("it took the pods %v", pods)
 	}
 	eventually(t, 30*time.Second, "it sleeps", func() error {
-		if wanted, _ := replicaCounts(t, "deployment", "prepared"); wanted > 0 {
+		if desiredReplicas, _ := replicaCounts(t, "deployment", "prepared"); desiredReplicas > 0 {
 			return errNotYet
 		}
 		return nil
 	})
 	t.Logf("figure slow start: answered after %v, put to sleep %v later",
-		respondedAt.Sub(began).Round(time.Second/10), time.Since(respondedAt).Round(time.Second/10))
+		respondedAt.Sub(startedAt).Round(time.Second/10), time.Since(respondedAt).Round(time.Second/10))
 }
 
 // TestContainerCrashCausesNo503 kills a function's only container under ten calls per second. Each crash uses
@@ -116,9 +116,9 @@ func TestContainerCrashCausesNo503(t *testing.T) {
 		pod := kubectl(t, "get", "pods", "-n", namespace, "-l", "app="+name, "-o", "jsonpath={.items[0].metadata.name}")
 		var callers sync.WaitGroup
 		var mu sync.Mutex
-		tenASecond := time.NewTicker(100 * time.Millisecond)
+		ticker := time.NewTicker(100 * time.Millisecond)
 		for n := range 50 {
-			<-tenASecond.C
+			<-ticker.C
 			if n == 10 {
 				killPod(t, pod)
 			}
@@ -133,7 +133,7 @@ func TestContainerCrashCausesNo503(t *testing.T) {
 				}
 			})
 		}
-		tenASecond.Stop()
+		ticker.Stop()
 		callers.Wait()
 	}
 	t.Logf("figure ends of containers: %d of %d calls failed over %d ends", failed, calls, crashes)
@@ -162,12 +162,12 @@ func TestDependencyStopsAfterDependent(t *testing.T) {
 			// terminating.
 			pods := kubectl(t, "get", "pods", "-n", namespace, "-l", "app in (office, ledger)", "-o",
 				`jsonpath={range .items[*]}{.metadata.labels.app} until={.metadata.deletionTimestamp} runs={.status.containerStatuses[0].state.running.startedAt}{"\n"}{end}`)
-			appRunning, databaseKept := false, false
+			appRunning, databaseAlive := false, false
 			for pod := range strings.Lines(pods) {
 				appRunning = appRunning || strings.HasPrefix(pod, "office") && !strings.HasSuffix(pod, "runs=\n")
-				databaseKept = databaseKept || strings.HasPrefix(pod, "ledger until= ")
+				databaseAlive = databaseAlive || strings.HasPrefix(pod, "ledger until= ")
 			}
-			if appRunning && !databaseKept {
+			if appRunning && !databaseAlive {
 				t.Errorf("round %d: the database ends before its application:\n%s", round, pods)
 				return nil
 			}

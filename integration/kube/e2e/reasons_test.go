@@ -44,13 +44,13 @@ func TestExplainReportsWhyNoReplicaIsReady(t *testing.T) {
 				}
 				callErr <- err
 			}()
-			took := eventually(t, 10*time.Second, "explain says why", func() error {
+			elapsed := eventually(t, 10*time.Second, "explain says why", func() error {
 				if out := explainJSON(t, name); !strings.Contains(out, wantHint) {
 					return fmt.Errorf("%q is not in %s", wantHint, out)
 				}
 				return nil
 			})
-			t.Logf("explained after %v", took)
+			t.Logf("explained after %v", elapsed)
 			if err := <-callErr; err != nil {
 				t.Error(err)
 			}

@@ -15,25 +15,25 @@ func TestSavingsComeFromRequests(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	const name, heldBytes = "heavy", 200e6
-	var mu sync.Mutex // guards the three below
-	var created, woken time.Time
-	var awake time.Duration
+	const name, requestedBytes = "heavy", 200e6
+	var mu sync.Mutex // guards the three variables below
+	var createdAt, wokenAt time.Time
+	var timeAwake time.Duration
 	path := "/apis/apps/v1/namespaces/" + namespace + "/deployments?watch=true&fieldSelector=metadata.name%3D" + name
 	newAPIClient(t).watch(t, path, func(at time.Time, _ string, object json.RawMessage) {
-		var d struct{ Spec struct{ Replicas int } }
-		if err := json.Unmarshal(object, &d); err != nil {
+		var deployment struct{ Spec struct{ Replicas int } }
+		if err := json.Unmarshal(object, &deployment); err != nil {
 			t.Error(err)
 		}
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case created.IsZero():
-			created = at
-		case d.Spec.Replicas > 0 && woken.IsZero():
-			woken = at
-		case d.Spec.Replicas == 0 && !woken.IsZero():
-			awake, woken = awake+at.Sub(woken), time.Time{}
+		case createdAt.IsZero():
+			createdAt = at
+		case deployment.Spec.Replicas > 0 && wokenAt.IsZero():
+			wokenAt = at
+		case deployment.Spec.Replicas == 0 && !wokenAt.IsZero():
+			timeAwake, wokenAt = timeAwake+at.Sub(wokenAt), time.Time{}
 		}
 	})
 	applyManifest(t, functionManifest("Deployment", name, "TimeoutSecondBeforeSetReplicasMin", "8")+
@@ -44,14 +44,15 @@ func TestSavingsComeFromRequests(t *testing.T) {
 	eventually(t, 3*time.Minute, name+" has been asleep for 40 percent of its lifetime", func() error {
 		mu.Lock()
 		defer mu.Unlock()
-		if awake == 0 || !woken.IsZero() || time.Since(created) < awake*10/6 {
+		if timeAwake == 0 || !wokenAt.IsZero() || time.Since(createdAt) < timeAwake*10/6 {
 			return errNotYet
 		}
 		return nil
 	})
 
 	var reported struct {
-		Now        int64
+		Now int64
+		// Total covers the functions, and Own is what SlimFaas itself uses.
 		Total, Own struct {
 			Asleep, ReplicaMemory, ReplicaCores, Memory float64
 			Source                                      string
@@ -62,12 +63,12 @@ func TestSavingsComeFromRequests(t *testing.T) {
 		t.Fatalf("%v: %s", err, output)
 	}
 	mu.Lock()
-	got, asleep := reported.Total, 1-float64(awake)/float64(time.UnixMilli(reported.Now).Sub(created))
+	got, asleepFraction := reported.Total, 1-float64(timeAwake)/float64(time.UnixMilli(reported.Now).Sub(createdAt))
 	mu.Unlock()
-	t.Logf("figure asleep %.1f %%, told %.1f %%; %.1f MB free", 100*asleep, 100*got.Asleep, got.Memory/1e6)
-	if math.Abs(got.Asleep-asleep) > 0.02 || math.Abs(got.Memory/(heldBytes*asleep)-1) > 0.1 ||
-		got.Source != "requests" || got.ReplicaMemory != heldBytes || got.ReplicaCores != 0.01 {
-		t.Errorf("it requests 200 MB and slept %.3f of its lifetime: %+v", asleep, got)
+	t.Logf("figure asleep %.1f %%, told %.1f %%; %.1f MB free", 100*asleepFraction, 100*got.Asleep, got.Memory/1e6)
+	if math.Abs(got.Asleep-asleepFraction) > 0.02 || math.Abs(got.Memory/(requestedBytes*asleepFraction)-1) > 0.1 ||
+		got.Source != "requests" || got.ReplicaMemory != requestedBytes || got.ReplicaCores != 0.01 {
+		t.Errorf("it requests 200 MB and slept %.3f of its lifetime: %+v", asleepFraction, got)
 	}
 	if reported.Own.Source != "requests" || reported.Own.Memory == 0 {
 		t.Errorf("SlimFaas itself: %+v", reported.Own)

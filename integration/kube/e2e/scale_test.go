@@ -24,19 +24,19 @@ func isFullRun() bool { return os.Getenv("SLIMFAAS_FULL") != "" }
 
 // simulationSize returns the number of functions, pods per function, simultaneous wakes and replica changes
 // for TestManyFunctions.
-func simulationSize() (functions, pods, woken, changes int) {
+func simulationSize() (functions, pods, wakeCount, changeCount int) {
 	if isFullRun() {
 		return 2000, 3, 500, 100
 	}
 	return 60, 2, 30, 12
 }
 
-// reportFigure logs a measurement. In a full run it fails the test if got exceeds limit.
-func reportFigure[T int | float64 | time.Duration](t *testing.T, what string, got, limit T) {
+// reportMeasurement logs a measurement. In a full run it fails the test if got exceeds limit.
+func reportMeasurement[T int | float64 | time.Duration](t *testing.T, description string, got, limit T) {
 	t.Helper()
-	t.Logf("figure %s: %v (bar %v)", what, got, limit)
+	t.Logf("figure %s: %v (bar %v)", description, got, limit)
 	if isFullRun() && got > limit {
-		t.Errorf("%s: %v, over %v", what, got, limit)
+		t.Errorf("%s: %v, over %v", description, got, limit)
 	}
 }
 
@@ -59,14 +59,14 @@ status: {allocatable: {cpu: "64", memory: 256Gi, pods: "200"}, capacity: {cpu: "
 	if _, err := tryKubectl(t.Context(), nodes.String(), "apply", "-f", "-"); err != nil {
 		t.Fatal(err)
 	}
-	const batch = 250
-	for from := 0; from < functions; from += batch {
+	const batchSize = 250
+	for batchStart := 0; batchStart < functions; batchStart += batchSize {
 		var manifest strings.Builder
-		for i := from; i < min(from+batch, functions); i++ {
-			one := functionManifest("Deployment", fmt.Sprintf("many%d", i), "TimeoutSecondBeforeSetReplicasMin", "3600",
+		for i := batchStart; i < min(batchStart+batchSize, functions); i++ {
+			item := functionManifest("Deployment", fmt.Sprintf("many%d", i), "TimeoutSecondBeforeSetReplicasMin", "3600",
 				"ReplicasAtStart", "1")
-			one = strings.Replace(one, "replicas: 0", fmt.Sprintf("replicas: %d", pods), 1)
-			manifest.WriteString(scheduleOnKwok(one))
+			item = strings.Replace(item, "replicas: 0", fmt.Sprintf("replicas: %d", pods), 1)
+			manifest.WriteString(scheduleOnKwok(item))
 		}
 		if _, err := tryKubectl(t.Context(), manifest.String(), "create", "-n", namespace, "-f", "-"); err != nil {
 			t.Fatal(err)
@@ -88,17 +88,17 @@ func scheduleOnKwok(manifest string) string {
 func removeSimulated(t *testing.T) {
 	t.Helper()
 	eventually(t, 15*time.Minute, "no simulated pod is left", func() error {
-		for _, one := range []struct{ path, extraQuery string }{
+		for _, item := range []struct{ path, extraQuery string }{
 			{"/apis/apps/v1/namespaces/" + namespace + "/deployments", ""},
 			{"/apis/apps/v1/namespaces/" + namespace + "/replicasets", ""}, // the garbage collector can lag
 			{"/api/v1/namespaces/" + namespace + "/pods", "&gracePeriodSeconds=0"},
 		} {
-			path := one.path + "?labelSelector=simulated%3Dtrue"
+			path := item.path + "?labelSelector=simulated%3Dtrue"
 			if strings.Contains(kubectl(t, "get", "--raw", path+"&limit=1"), `"items":[]`) {
 				continue
 			}
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 2*time.Minute)
-			_, err := tryKubectl(ctx, "", "delete", "--raw", path+one.extraQuery)
+			_, err := tryKubectl(ctx, "", "delete", "--raw", path+item.extraQuery)
 			cancel()
 			return errors.Join(errNotYet, err) // deleting thousands can time out, so check again
 		}
@@ -122,14 +122,14 @@ func countFunctions(prefix string, matches func(ready, requested int) bool) (n i
 	if err != nil {
 		return 0, err
 	}
-	var all []struct {
+	var statuses []struct {
 		Name                         string
 		NumberReady, NumberRequested int
 	}
-	if err := json.Unmarshal([]byte(body), &all); err != nil {
+	if err := json.Unmarshal([]byte(body), &statuses); err != nil {
 		return 0, fmt.Errorf("%w: %.200s", err, body)
 	}
-	for _, f := range all {
+	for _, f := range statuses {
 		if strings.HasPrefix(f.Name, prefix) && matches(f.NumberReady, f.NumberRequested) {
 			n++
 		}
@@ -187,9 +187,9 @@ func residentMiB(t *testing.T, pod string) int {
 func TestManyFunctions(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
-	functions, pods, woken, changes := simulationSize()
+	functions, pods, wakeCount, changeCount := simulationSize()
 	createSimulatedFunctions(t, functions, pods)
-	took := eventually(t, 20*time.Minute, "every pod is ready at an edge", func() error {
+	elapsed := eventually(t, 20*time.Minute, "every pod is ready at an edge", func() error {
 		n, err := countWithReadyReplicas("many", pods)
 		if err == nil && n < functions {
 			err = fmt.Errorf("%d of %d", n, functions)
@@ -198,15 +198,15 @@ func TestManyFunctions(t *testing.T) {
 		return err
 	})
 	t.Logf("%d functions, %d pods: ready at the edges after %v",
-		functions, functions*pods, took.Round(100*time.Millisecond))
+		functions, functions*pods, elapsed.Round(100*time.Millisecond))
 
 	t.Run("a new edge has the whole table", func(t *testing.T) {
 		edges := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app.kubernetes.io/component=edge", "-o",
 			"jsonpath={.items[*].metadata.name}"))
 		ip := kubectl(t, "get", "pod", edges[0], "-n", namespace, "-o", "jsonpath={.status.podIP}")
-		fresh := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-		table := func() (n int, err error) {
-			resp, err := fresh.Get("http://" + ip + ":5000/status-functions")
+		noKeepAliveClient := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+		countKnownFunctions := func() (n int, err error) {
+			resp, err := noKeepAliveClient.Get("http://" + ip + ":5000/status-functions")
 			if err != nil {
 				return 0, err
 			}
@@ -214,31 +214,31 @@ func TestManyFunctions(t *testing.T) {
 			raw, err := io.ReadAll(resp.Body)
 			return strings.Count(string(raw), `"many`), err
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		killPod(t, edges[0])
 		eventually(t, 10*time.Second, "the killed edge is gone", func() error {
-			if _, err := table(); err == nil {
+			if _, err := countKnownFunctions(); err == nil {
 				return errNotYet
 			}
 			return nil
 		})
 		eventually(t, 60*time.Second, "the new edge shows everything", func() error {
-			n, err := table()
+			n, err := countKnownFunctions()
 			if err == nil && n < functions {
 				err = fmt.Errorf("%d of %d", n, functions)
 			}
 			return err
 		})
-		took := time.Since(began)
-		reportFigure(t, "table complete at an edge after it was killed, the kubelet's restart included",
-			took.Round(10*time.Millisecond), 5*time.Second)
+		elapsed := time.Since(startedAt)
+		reportMeasurement(t, "table complete at an edge after it was killed, the kubelet's restart included",
+			elapsed.Round(10*time.Millisecond), 5*time.Second)
 	})
 	t.Run("a change comes to an edge", func(t *testing.T) {
-		a := newAPIClient(t)
+		api := newAPIClient(t)
 		var mu sync.Mutex
 		ready := map[string]map[string]bool{} // pods by function
 		readyAt := map[string]time.Time{}     // when a function had one pod more than at first
-		a.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app", func(
+		api.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1&labelSelector=app", func(
 			at time.Time, _ string, raw json.RawMessage,
 		) {
 			var p struct {
@@ -268,17 +268,17 @@ func TestManyFunctions(t *testing.T) {
 				readyAt[app] = at
 			}
 		})
-		var all []time.Duration
-		for _, i := range rand.Perm(functions)[:changes] {
+		var propagationDelays []time.Duration
+		for _, i := range rand.Perm(functions)[:changeCount] {
 			name := fmt.Sprintf("many%d", i)
 			kubectl(t, "scale", "-n", namespace, "deployment/"+name, fmt.Sprintf("--replicas=%d", pods+1))
-			var seen time.Time
+			var seenAt time.Time
 			eventually(t, 10*time.Second, "the edge sees one more", func() error {
 				_, body, _, err := sendRequest(http.MethodGet, "/status-function/"+name, nil, "")
 				if err == nil && !strings.Contains(body, fmt.Sprintf(`"NumberReady":%d`, pods+1)) {
 					err = fmt.Errorf("%w: %s", errNotYet, body)
 				}
-				seen = time.Now()
+				seenAt = time.Now()
 				return err
 			})
 			eventually(t, 10*time.Second, "the watch sees one more", func() error {
@@ -287,37 +287,37 @@ func TestManyFunctions(t *testing.T) {
 				if readyAt[name].IsZero() {
 					return errNotYet
 				}
-				all = append(all, max(seen.Sub(readyAt[name]), 0))
+				propagationDelays = append(propagationDelays, max(seenAt.Sub(readyAt[name]), 0))
 				return nil
 			})
 		}
-		reportFigure(t, fmt.Sprintf("pod change → edge, seen by polling every 20 ms, p99 of %d (median %v)",
-			len(all), percentile(all, 50).Round(time.Millisecond)),
-			percentile(all, 99).Round(time.Millisecond), 100*time.Millisecond)
+		reportMeasurement(t, fmt.Sprintf("pod change → edge, seen by polling every 20 ms, p99 of %d (median %v)",
+			len(propagationDelays), percentile(propagationDelays, 50).Round(time.Millisecond)),
+			percentile(propagationDelays, 99).Round(time.Millisecond), 100*time.Millisecond)
 	})
-	reportMemory := func(when string) {
-		if now, err := leaderPod(t); err == nil {
-			reportFigure(t, "RSS of the leading scaler in MiB "+when, residentMiB(t, now), 150)
+	reportMemory := func(phase string) {
+		if leader, err := leaderPod(t); err == nil {
+			reportMeasurement(t, "RSS of the leading scaler in MiB "+phase, residentMiB(t, leader), 150)
 		}
 		for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
 			"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
-			reportFigure(t, "RSS of "+pod+" in MiB "+when, residentMiB(t, pod), 80)
+			reportMeasurement(t, "RSS of "+pod+" in MiB "+phase, residentMiB(t, pod), 80)
 		}
 	}
 	reportMemory("before the storm")
 	t.Run("many are woken at once", func(t *testing.T) {
 		var manifest strings.Builder
-		for i := range woken {
-			one := functionManifest("Deployment", fmt.Sprintf("storm%d", i+1), "TimeoutSecondBeforeSetReplicasMin", "3600")
-			manifest.WriteString(scheduleOnKwok(one))
+		for i := range wakeCount {
+			item := functionManifest("Deployment", fmt.Sprintf("storm%d", i+1), "TimeoutSecondBeforeSetReplicasMin", "3600")
+			manifest.WriteString(scheduleOnKwok(item))
 		}
 		if _, err := tryKubectl(t.Context(), manifest.String(), "create", "-n", namespace, "-f", "-"); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, 30*time.Second, "all are known", func() error {
 			n, err := countWithReadyReplicas("storm", 0)
-			if err == nil && n < woken {
-				err = fmt.Errorf("%d of %d", n, woken)
+			if err == nil && n < wakeCount {
+				err = fmt.Errorf("%d of %d", n, wakeCount)
 			}
 			return err
 		})
@@ -325,58 +325,58 @@ func TestManyFunctions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
-		var refused atomic.Int64
-		var work sync.WaitGroup
-		for i := range woken {
-			work.Go(func() {
+		startedAt := time.Now()
+		var refusedWakes atomic.Int64
+		var wg sync.WaitGroup
+		for i := range wakeCount {
+			wg.Go(func() {
 				if status, _, _, err := sendRequest(http.MethodPost, fmt.Sprintf("/wake-function/storm%d", i+1), nil,
 					""); err != nil || status >= 300 {
-					refused.Add(1)
+					refusedWakes.Add(1)
 				}
 			})
 		}
-		work.Wait()
+		wg.Wait()
 		eventually(t, 2*time.Minute, "all are scaled up", func() error {
 			n, err := countScaledUp("storm")
-			if err == nil && n < woken {
-				err = fmt.Errorf("%d of %d", n, woken)
+			if err == nil && n < wakeCount {
+				err = fmt.Errorf("%d of %d", n, wakeCount)
 			}
 			return err
 		})
 		t.Logf("figure scale: %d functions woken at once, all raised after %v",
-			woken, time.Since(began).Round(10*time.Millisecond))
+			wakeCount, time.Since(startedAt).Round(10*time.Millisecond))
 		eventually(t, 10*time.Minute, "all are awake", func() error {
 			n, err := countWithReadyReplicas("storm", 1)
-			if err == nil && n < woken {
-				err = fmt.Errorf("%d of %d", n, woken)
+			if err == nil && n < wakeCount {
+				err = fmt.Errorf("%d of %d", n, wakeCount)
 			}
 			time.Sleep(50 * time.Millisecond)
 			return err
 		})
 		after, err := leaderPod(t)
-		if err != nil || after != before || refused.Load() > 0 {
-			t.Errorf("leader %s, before %s, %v; %d wakes refused", after, before, err, refused.Load())
+		if err != nil || after != before || refusedWakes.Load() > 0 {
+			t.Errorf("leader %s, before %s, %v; %d wakes refused", after, before, err, refusedWakes.Load())
 		}
 		t.Logf("figure scale: %d functions woken at once, all ready after %v; the Lease was kept",
-			woken, time.Since(began).Round(10*time.Millisecond))
+			wakeCount, time.Since(startedAt).Round(10*time.Millisecond))
 	})
-	if now, err := leaderPod(t); err == nil {
-		before := readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")
+	if leader, err := leaderPod(t); err == nil {
+		before := readMetric(t, leader, "slimfaas_scaler_orchestrator_lists_total")
 		idleWindow := 5 * time.Second
 		if isFullRun() {
 			idleWindow = 20 * time.Second
 		}
 		time.Sleep(idleWindow) // measure the steady state
-		reportFigure(t, fmt.Sprintf("listings in %v at rest", idleWindow),
-			readMetric(t, now, "slimfaas_scaler_orchestrator_lists_total")-before, 0)
-		reportFigure(t, "the same under the name of before",
-			readMetric(t, now, "slimfaas_scaler_orchestrator_listingtotal")-before, 0)
-		passes := readMetric(t, now, "slimfaas_scaler_pass_seconds_count")
-		all := readMetric(t, now, "slimfaas_scaler_pass_seconds_sum")
-		reportFigure(t, fmt.Sprintf("milliseconds of a decision pass, mean of %g (longest %.1f)",
-			passes, 1000*readMetric(t, now, "slimfaas_scaler_pass_longest_seconds")),
-			1000*all/max(passes, 1), 50)
+		reportMeasurement(t, fmt.Sprintf("listings in %v at rest", idleWindow),
+			readMetric(t, leader, "slimfaas_scaler_orchestrator_lists_total")-before, 0)
+		reportMeasurement(t, "the same under the name of before",
+			readMetric(t, leader, "slimfaas_scaler_orchestrator_listingtotal")-before, 0)
+		passes := readMetric(t, leader, "slimfaas_scaler_pass_seconds_count")
+		totalPassSeconds := readMetric(t, leader, "slimfaas_scaler_pass_seconds_sum")
+		reportMeasurement(t, fmt.Sprintf("milliseconds of a decision pass, mean of %g (longest %.1f)",
+			passes, 1000*readMetric(t, leader, "slimfaas_scaler_pass_longest_seconds")),
+			1000*totalPassSeconds/max(passes, 1), 50)
 	}
 	reportMemory("after the storm")
 }

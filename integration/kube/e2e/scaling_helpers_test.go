@@ -28,11 +28,11 @@ func watchReplicas(t *testing.T, deployment string) replicaChanges {
 		"/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1&fieldSelector=metadata.name%3D"+deployment, func(
 			at time.Time, _ string, raw json.RawMessage,
 		) {
-			var d struct{ Spec struct{ Replicas int } }
-			if json.Unmarshal(raw, &d) != nil || d.Spec.Replicas == last {
+			var object struct{ Spec struct{ Replicas int } }
+			if json.Unmarshal(raw, &object) != nil || object.Spec.Replicas == last {
 				return
 			}
-			last = d.Spec.Replicas
+			last = object.Spec.Replicas
 			select {
 			case changes <- replicaChange{last, at}:
 			case <-t.Context().Done():
@@ -45,8 +45,8 @@ func watchReplicas(t *testing.T, deployment string) replicaChanges {
 func (c replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replicaChange {
 	t.Helper()
 	select {
-	case now := <-c:
-		return now
+	case change := <-c:
+		return change
 	case <-time.After(timeout):
 		dumpDiagnostics(t)
 		t.Fatalf("spec.replicas has not changed for %v", timeout)
@@ -58,19 +58,19 @@ func (c replicaChanges) waitForNext(t *testing.T, timeout time.Duration) replica
 func (c replicaChanges) waitForCount(t *testing.T, timeout time.Duration, replicas int) replicaChange {
 	t.Helper()
 	for deadline := time.Now().Add(timeout); ; {
-		if now := c.waitForNext(t, time.Until(deadline)); now.replicas == replicas {
-			return now
+		if change := c.waitForNext(t, time.Until(deadline)); change.replicas == replicas {
+			return change
 		}
 	}
 }
 
 // expectUnchanged fails the test if an unread change is pending. suspect names the likely cause in the
 // message.
-func (c replicaChanges) expectUnchanged(t *testing.T, suspect string) {
+func (c replicaChanges) expectUnchanged(t *testing.T, likelyCause string) {
 	t.Helper()
 	select {
-	case now := <-c:
-		t.Fatalf("%s changed spec.replicas to %d", suspect, now.replicas)
+	case change := <-c:
+		t.Fatalf("%s changed spec.replicas to %d", likelyCause, change.replicas)
 	default:
 	}
 }
@@ -112,41 +112,41 @@ func waitForConcurrency(t *testing.T, function string, calls int) {
 type callerPool struct {
 	description string
 	call        func(caller int) error
-	stops       []chan struct{}
-	work        sync.WaitGroup
+	stopChans   []chan struct{}
+	wg          sync.WaitGroup
 
-	mu           sync.Mutex // guards the fields below
-	calls, fails int
-	firstErr     error
+	mu                 sync.Mutex // guards the fields below
+	calls, failedCalls int
+	firstErr           error
 }
 
 // newCallerPool returns a pool with no callers. The test fails if any of the pool's calls has failed by its
 // end.
-func newCallerPool(t *testing.T, what string, call func(caller int) error) *callerPool {
+func newCallerPool(t *testing.T, description string, call func(caller int) error) *callerPool {
 	t.Helper()
-	c := &callerPool{description: what, call: call}
+	c := &callerPool{description: description, call: call}
 	t.Cleanup(func() {
 		c.resize(0)
-		c.work.Wait()
-		if c.fails > 0 {
-			t.Errorf("%s: %d of %d failed, the first: %v", c.description, c.fails, c.calls, c.firstErr)
+		c.wg.Wait()
+		if c.failedCalls > 0 {
+			t.Errorf("%s: %d of %d failed, the first: %v", c.description, c.failedCalls, c.calls, c.firstErr)
 		}
-		t.Logf("figure %s: %d, %d failed", c.description, c.calls, c.fails)
+		t.Logf("figure %s: %d, %d failed", c.description, c.calls, c.failedCalls)
 	})
 	return c
 }
 
 // resize sets the number of callers. Removed callers finish their current call.
 func (c *callerPool) resize(n int) {
-	for len(c.stops) > n {
-		last := len(c.stops) - 1
-		close(c.stops[last])
-		c.stops = c.stops[:last]
+	for len(c.stopChans) > n {
+		last := len(c.stopChans) - 1
+		close(c.stopChans[last])
+		c.stopChans = c.stopChans[:last]
 	}
-	for len(c.stops) < n {
-		caller, stop := len(c.stops), make(chan struct{})
-		c.stops = append(c.stops, stop)
-		c.work.Go(func() {
+	for len(c.stopChans) < n {
+		caller, stop := len(c.stopChans), make(chan struct{})
+		c.stopChans = append(c.stopChans, stop)
+		c.wg.Go(func() {
 			for {
 				select {
 				case <-stop:
@@ -157,7 +157,7 @@ func (c *callerPool) resize(n int) {
 				c.mu.Lock()
 				c.calls++
 				if err != nil {
-					c.fails++
+					c.failedCalls++
 					if c.firstErr == nil {
 						c.firstErr = fmt.Errorf("at %s: %w", time.Now().Format(time.TimeOnly), err)
 					}

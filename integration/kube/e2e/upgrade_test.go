@@ -20,21 +20,21 @@ import (
 
 // backgroundLoad calls a function at a fixed rate and counts the results. Every tenth call is async.
 type backgroundLoad struct {
-	sent, failed atomic.Int64
-	inFlight     atomic.Int64 // sync calls only
-	excused      atomic.Int64 // calls that may fail because they overlapped a kill
-	firstFailure atomic.Pointer[string]
-	mu           sync.Mutex
-	acceptedIDs  []string
-	refused      atomic.Int64
-	stop         chan struct{}
-	work         sync.WaitGroup
+	syncSent, syncFailed atomic.Int64
+	inFlight             atomic.Int64 // sync calls only
+	overlappedKill       atomic.Int64 // calls that may fail because they overlapped a kill
+	firstFailure         atomic.Pointer[string]
+	mu                   sync.Mutex
+	acceptedIDs          []string
+	asyncRefused         atomic.Int64
+	stop                 chan struct{}
+	wg                   sync.WaitGroup
 }
 
-func startLoad(function string, perSecond int) *backgroundLoad {
+func startLoad(function string, callsPerSecond int) *backgroundLoad {
 	l := &backgroundLoad{stop: make(chan struct{})}
-	l.work.Go(func() {
-		tick := time.NewTicker(time.Second / time.Duration(perSecond))
+	l.wg.Go(func() {
+		tick := time.NewTicker(time.Second / time.Duration(callsPerSecond))
 		defer tick.Stop()
 		for i := 0; ; i++ {
 			select {
@@ -43,10 +43,10 @@ func startLoad(function string, perSecond int) *backgroundLoad {
 			case <-tick.C:
 			}
 			if i%10 == 0 {
-				l.work.Go(func() {
+				l.wg.Go(func() {
 					status, _, header, err := sendRequest(http.MethodPost, "/async-function/"+function+"/hello/x", nil, "x")
 					if err != nil || status != http.StatusAccepted {
-						l.refused.Add(1)
+						l.asyncRefused.Add(1)
 						return
 					}
 					l.mu.Lock()
@@ -55,13 +55,13 @@ func startLoad(function string, perSecond int) *backgroundLoad {
 				})
 				continue
 			}
-			l.sent.Add(1)
+			l.syncSent.Add(1)
 			l.inFlight.Add(1)
-			l.work.Go(func() {
+			l.wg.Go(func() {
 				defer l.inFlight.Add(-1)
 				status, body, _, err := sendRequest(http.MethodGet, "/function/"+function+"/hello/x", nil, "")
 				if err != nil || status != http.StatusOK {
-					l.failed.Add(1)
+					l.syncFailed.Add(1)
 					text := fmt.Sprintf("%s %d %s %v", time.Now().Format("15:04:05.000"), status, body, err)
 					l.firstFailure.CompareAndSwap(nil, &text)
 				}
@@ -71,15 +71,15 @@ func startLoad(function string, perSecond int) *backgroundLoad {
 	return l
 }
 
-// stopAndVerify stops the load and waits until every accepted async call has succeeded. It tolerates mayFail
-// failed sync calls in addition to the excused ones.
-func (l *backgroundLoad) stopAndVerify(t *testing.T, what string, mayFail int64) {
+// stopAndVerify stops the load and waits until every accepted async call has succeeded. It tolerates
+// allowedFailures failed sync calls, plus one for each call that overlapped a kill.
+func (l *backgroundLoad) stopAndVerify(t *testing.T, description string, allowedFailures int64) {
 	t.Helper()
 	close(l.stop)
-	l.work.Wait()
-	mayFail += l.excused.Load()
-	if n := l.failed.Load(); n > mayFail {
-		t.Errorf("%s: %d of %d sync calls failed, the first: %s", what, n, l.sent.Load(), *l.firstFailure.Load())
+	l.wg.Wait()
+	allowedFailures += l.overlappedKill.Load()
+	if n := l.syncFailed.Load(); n > allowedFailures {
+		t.Errorf("%s: %d of %d sync calls failed, the first: %s", description, n, l.syncSent.Load(), *l.firstFailure.Load())
 	}
 	for _, id := range l.acceptedIDs {
 		eventually(t, 60*time.Second, "async call "+id, func() error {
@@ -91,7 +91,7 @@ func (l *backgroundLoad) stopAndVerify(t *testing.T, what string, mayFail int64)
 		})
 	}
 	t.Logf("figure %s: %d sync calls, %d failed (%d may); %d async calls accepted and carried out, %d refused",
-		what, l.sent.Load(), l.failed.Load(), mayFail, len(l.acceptedIDs), l.refused.Load())
+		description, l.syncSent.Load(), l.syncFailed.Load(), allowedFailures, len(l.acceptedIDs), l.asyncRefused.Load())
 }
 
 // waitForReplicas waits until every edge reports n ready replicas, because the next call may reach any edge.
@@ -103,15 +103,15 @@ func waitForReplicas(t *testing.T, function string, n int) {
 		}
 		return nil
 	}
-	what := fmt.Sprintf("%s has %d ready replicas", function, n)
-	eventually(t, 90*time.Second, what, func() error {
+	description := fmt.Sprintf("%s has %d ready replicas", function, n)
+	eventually(t, 90*time.Second, description, func() error {
 		_, body, _, err := sendRequest(http.MethodGet, "/status-function/"+function, nil, "")
 		if err == nil {
 			err = checkStatus(body)
 		}
 		return err
 	})
-	eventually(t, 30*time.Second, what+" at every edge", func() error {
+	eventually(t, 30*time.Second, description+" at every edge", func() error {
 		for _, edge := range edgeURLs(t) {
 			resp, err := client.Get(edge + "/status-function/" + function)
 			if err != nil {
@@ -131,13 +131,13 @@ func waitForReplicas(t *testing.T, function string, n int) {
 }
 
 // edgeURLs returns the direct URL of each edge pod, bypassing the Service.
-func edgeURLs(t *testing.T) (all []string) {
+func edgeURLs(t *testing.T) (urls []string) {
 	t.Helper()
 	for ip := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
 		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].status.podIP}")) {
-		all = append(all, "http://"+ip+":5000")
+		urls = append(urls, "http://"+ip+":5000")
 	}
-	return all
+	return urls
 }
 
 // upgradedImage returns the image with the second tag that the local test cluster provides. An external
@@ -154,24 +154,24 @@ func upgradedImage(image string) string {
 func TestChangesUnderLoadLoseNothing(t *testing.T) {
 	requireCluster(t)
 	ensureInstalled(t)
-	scales, rollouts, abrupt := 2, 1, 1
+	scaleDownCount, rolloutCount, abruptRolloutCount := 2, 1, 1
 	if isFullRun() {
-		scales, rollouts, abrupt = 10, 20, 5
+		scaleDownCount, rolloutCount, abruptRolloutCount = 10, 20, 5
 	}
 	// The preStop delay from docs/kubernetes.md lets calls already on their way reach a terminating pod.
 	applyManifest(t, strings.Replace(functionManifest("Deployment", "busy", "ReplicasMin", "1", "NumberParallelRequest",
 		"100"), "          ports:", "          lifecycle: {preStop: {sleep: {seconds: 2}}}\n          ports:", 1))
 	waitForReplicas(t, "busy", 1)
 	var l *backgroundLoad
-	phase := func(name string, run func(t *testing.T)) {
+	runUnderLoad := func(name string, run func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
 			l = startLoad("busy", 200)
 			run(t)
 			l.stopAndVerify(t, name, 0)
 		})
 	}
-	phase("scale-downs", func(t *testing.T) {
-		for range scales {
+	runUnderLoad("scale-downs", func(t *testing.T) {
+		for range scaleDownCount {
 			scaleTo(t, "busy", 5)
 			waitForReplicas(t, "busy", 5)
 			scaleTo(t, "busy", 1)
@@ -180,19 +180,19 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 		scaleTo(t, "busy", 2)
 		waitForReplicas(t, "busy", 2)
 	})
-	phase("rollouts", func(t *testing.T) {
-		rollOutRepeatedly(t, "busy", rollouts)
+	runUnderLoad("rollouts", func(t *testing.T) {
+		rollOutRepeatedly(t, "busy", rolloutCount)
 	})
-	t.Run("rollouts of one that refuses at once", func(t *testing.T) {
+	t.Run("rollouts of a function without a preStop delay", func(t *testing.T) {
 		applyManifest(t, functionManifest("Deployment", "abrupt", "ReplicasMin", "2", "NumberParallelRequest", "100"))
 		waitForReplicas(t, "abrupt", 2)
 		l := startLoad("abrupt", 200)
-		rollOutRepeatedly(t, "abrupt", abrupt)
+		rollOutRepeatedly(t, "abrupt", abruptRolloutCount)
 		// allow for the calls in flight on each pod
-		l.stopAndVerify(t, "rollouts of one that refuses at once", int64(2*2*abrupt))
+		l.stopAndVerify(t, "rollouts of one that refuses at once", int64(2*2*abruptRolloutCount))
 		kubectl(t, "delete", "-n", namespace, "--wait=false", "deployment/abrupt")
 	})
-	phase("deleted pods", func(t *testing.T) {
+	runUnderLoad("deleted pods", func(t *testing.T) {
 		for range 2 {
 			pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy",
 				"--field-selector=status.phase=Running", "-o", "name"))
@@ -200,7 +200,7 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 			waitForReplicas(t, "busy", 2)
 		}
 	})
-	phase("killed containers", func(t *testing.T) {
+	runUnderLoad("killed containers", func(t *testing.T) {
 		pods := strings.Fields(kubectl(t, "get", "pods", "-n", namespace, "-l", "app=busy",
 			"--field-selector=status.phase=Running", "-o", "jsonpath={.items[*].metadata.name}"))
 		for _, pod := range pods { // kill each only once: a second restart is delayed by 10 s
@@ -215,29 +215,31 @@ func TestChangesUnderLoadLoseNothing(t *testing.T) {
 			waitForReplicas(t, "busy", 2)
 		}
 	})
-	for _, tier := range []string{"deployment/slimfaas-scaler", "deployment/slimfaas-edge", "statefulset/slimfaas-queue"} {
+	for _, workload := range []string{
+		"deployment/slimfaas-scaler", "deployment/slimfaas-edge", "statefulset/slimfaas-queue",
+	} {
 		if !isFullRun() {
 			continue // the upgrades below also restart each component
 		}
-		phase("rolling restart of "+tier, func(t *testing.T) {
-			kubectl(t, "rollout", "restart", "-n", namespace, tier)
-			waitForRollout(t, tier)
+		runUnderLoad("rolling restart of "+workload, func(t *testing.T) {
+			kubectl(t, "rollout", "restart", "-n", namespace, workload)
+			waitForRollout(t, workload)
 		})
 	}
-	for _, part := range []string{"scaler", "edge", "queue"} {
-		tier := "deployment/slimfaas-" + part
-		if part == "queue" {
-			tier = "statefulset/slimfaas-queue"
+	for _, component := range []string{"scaler", "edge", "queue"} {
+		workload := "deployment/slimfaas-" + component
+		if component == "queue" {
+			workload = "statefulset/slimfaas-queue"
 		}
-		phase("upgrade of "+tier, func(t *testing.T) {
-			kubectl(t, "set", "image", "-n", namespace, tier, part+"="+upgradedImage("slimfaas/"+part))
-			waitForRollout(t, tier)
+		runUnderLoad("upgrade of "+workload, func(t *testing.T) {
+			kubectl(t, "set", "image", "-n", namespace, workload, component+"="+upgradedImage("slimfaas/"+component))
+			waitForRollout(t, workload)
 		})
 	}
 }
 
-// killPodUnderLoad kills a pod's container. It excuses the calls that are in flight or sent before the
-// process has exited, since they may have been routed to it.
+// killPodUnderLoad kills a pod's container. Calls that are in flight or sent before the process has exited
+// may have been routed to it, so they are allowed to fail.
 func killPodUnderLoad(t *testing.T, l *backgroundLoad, pod string) {
 	t.Helper()
 	pid, err := podPID(t, pod)
@@ -245,18 +247,18 @@ func killPodUnderLoad(t *testing.T, l *backgroundLoad, pod string) {
 		killPod(t, pod) // on an external cluster this deletes the pod
 		return
 	}
-	process, err := unix.PidfdOpen(pid, 0)
+	pidfd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		t.Fatalf("watch the process %d: %v", pid, err)
 	}
-	defer unix.Close(process) // nothing was written to it
-	inFlight, before := l.inFlight.Load(), l.sent.Load()
+	defer unix.Close(pidfd) // nothing was written to it
+	inFlight, before := l.inFlight.Load(), l.syncSent.Load()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	// The pidfd becomes readable when the last thread has exited, which closes the connections.
 	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}, 5000) // a descriptor is a small number
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 5000)
 		if errors.Is(err, unix.EINTR) {
 			continue // interrupted by a Go runtime signal
 		}
@@ -265,7 +267,7 @@ func killPodUnderLoad(t *testing.T, l *backgroundLoad, pod string) {
 		}
 		break
 	}
-	l.excused.Add(inFlight + l.sent.Load() - before)
+	l.overlappedKill.Add(inFlight + l.syncSent.Load() - before)
 }
 
 // rollOutRepeatedly performs n rollouts of a function, alternating between two image tags.
@@ -281,9 +283,9 @@ func rollOutRepeatedly(t *testing.T, function string, n int) {
 	}
 }
 
-func waitForRollout(t *testing.T, what string) {
+func waitForRollout(t *testing.T, description string) {
 	t.Helper()
-	if _, err := tryKubectl(context.WithoutCancel(t.Context()), "", "rollout", "status", "-n", namespace, what,
+	if _, err := tryKubectl(context.WithoutCancel(t.Context()), "", "rollout", "status", "-n", namespace, description,
 		"--timeout=300s"); err != nil {
 		dumpDiagnostics(t)
 		t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 // the demo function under their image names.
 func TestDotNetDemoManifests(t *testing.T) {
 	requireCluster(t)
-	demo := os.Getenv("UPSTREAM_DEMO")
-	if demo == "" {
+	demoDir := os.Getenv("UPSTREAM_DEMO")
+	if demoDir == "" {
 		t.Skip("UPSTREAM_DEMO must name the demo directory of SlimFaas for .NET")
 	}
 	ensureInstalled(t)
@@ -23,16 +23,16 @@ func TestDotNetDemoManifests(t *testing.T) {
 		"service-account-slimfaas.yml", "deployment-mysql.yml", "deployment-functions.yml", "deployment-cron.yaml",
 		"slimfaas-ingress.yml", "slimfaas-nodeport.yml",
 	} {
-		kubectl(t, "apply", "-f", filepath.Join(demo, file))
+		kubectl(t, "apply", "-f", filepath.Join(demoDir, file))
 	}
-	if out := kubectl(t, "apply", "-k", overlay); strings.Contains(out, "service/slimfaas-nodeport configured") {
+	if out := kubectl(t, "apply", "-k", demoOverlayDir); strings.Contains(out, "service/slimfaas-nodeport configured") {
 		t.Log("the NodePort service changes hands:", out)
 	}
-	for _, f := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
-		took := eventually(t, 120*time.Second, f+" responds", func() error {
-			return getOK("/function/" + f + "/hello/guillaume")
+	for _, function := range []string{"fibonacci1", "fibonacci2", "fibonacci3"} {
+		elapsed := eventually(t, 120*time.Second, function+" responds", func() error {
+			return getOK("/function/" + function + "/hello/guillaume")
 		})
-		t.Logf("%s responded after %v", f, took.Round(100*time.Millisecond))
+		t.Logf("%s responded after %v", function, elapsed.Round(100*time.Millisecond))
 	}
 	if status, body, _, err := sendRequest(http.MethodGet, "/function/fibonacci4/hello/x", nil, ""); err != nil ||
 		status != http.StatusNotFound {
@@ -46,15 +46,15 @@ func TestDotNetDemoManifests(t *testing.T) {
 	// The manifests omit replicas, so everything starts awake. mysql must sleep and wake with the functions
 	// that depend on it.
 	eventually(t, 120*time.Second, "mysql sleeps with its dependants", func() error {
-		if wanted, _ := replicaCounts(t, "statefulset", "mysql"); wanted > 0 {
-			return fmt.Errorf("%d replicas", wanted)
+		if desiredReplicas, _ := replicaCounts(t, "statefulset", "mysql"); desiredReplicas > 0 {
+			return fmt.Errorf("%d replicas", desiredReplicas)
 		}
 		return nil
 	})
 	if err := getOK("/function/fibonacci2/hello/again"); err != nil {
 		t.Error(err)
 	}
-	if wanted, _ := replicaCounts(t, "statefulset", "mysql"); wanted != 1 {
-		t.Errorf("fibonacci2 responded with %d replicas of mysql", wanted)
+	if desiredReplicas, _ := replicaCounts(t, "statefulset", "mysql"); desiredReplicas != 1 {
+		t.Errorf("fibonacci2 responded with %d replicas of mysql", desiredReplicas)
 	}
 }

@@ -21,10 +21,10 @@ import (
 // wakeTimeline holds the times of one cold start, observed from outside SlimFaas. A zero time has not
 // happened yet.
 type wakeTimeline struct {
-	sent, firstByte                    time.Time // seen by the caller
-	scaled, ipAssigned, probeSucceeded time.Time // seen by the Deployment watch, the pod watch and the prober
-	changes                            int       // number of changes to spec.replicas
-	serverTiming                       string    // the response's Server-Timing header
+	sentAt, firstByteAt                      time.Time // seen by the caller
+	scaledAt, ipAssignedAt, probeSucceededAt time.Time // seen by the Deployment watch, the pod watch and the prober
+	replicaChanges                           int       // number of changes to spec.replicas
+	serverTiming                             string    // the response's Server-Timing header
 }
 
 // wakeObserver records wake timelines. It watches Deployments and pods, and probes each new pod every 5 ms.
@@ -41,16 +41,16 @@ type wakeObserver struct {
 
 func newWakeObserver(t *testing.T, prefixes ...string) *wakeObserver {
 	t.Helper()
-	a := newAPIClient(t)
+	api := newAPIClient(t)
 	o := &wakeObserver{
-		t: t, api: a, timelines: map[string]*wakeTimeline{}, probedIPs: map[string]bool{},
+		t: t, api: api, timelines: map[string]*wakeTimeline{}, probedIPs: map[string]bool{},
 		initialRetransmits: edgeRetransmits(t),
 	}
 	isObserved := func(name string) bool {
 		return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	}
-	wanted := map[string]int{}
-	a.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1", func(
+	replicasByDeployment := map[string]int{}
+	api.watch(t, "/apis/apps/v1/namespaces/"+namespace+"/deployments?watch=1", func(
 		at time.Time, _ string, raw json.RawMessage,
 	) {
 		var d struct {
@@ -62,16 +62,16 @@ func newWakeObserver(t *testing.T, prefixes ...string) *wakeObserver {
 		}
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		old, known := wanted[d.Metadata.Name]
-		wanted[d.Metadata.Name] = d.Spec.Replicas
-		if s := o.timelines[d.Metadata.Name]; s != nil && known && old != d.Spec.Replicas {
-			s.changes++
-			if s.scaled.IsZero() && d.Spec.Replicas > 0 {
-				s.scaled = at
+		old, known := replicasByDeployment[d.Metadata.Name]
+		replicasByDeployment[d.Metadata.Name] = d.Spec.Replicas
+		if timeline := o.timelines[d.Metadata.Name]; timeline != nil && known && old != d.Spec.Replicas {
+			timeline.replicaChanges++
+			if timeline.scaledAt.IsZero() && d.Spec.Replicas > 0 {
+				timeline.scaledAt = at
 			}
 		}
 	})
-	a.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1", func(at time.Time, _ string, raw json.RawMessage) {
+	api.watch(t, "/api/v1/namespaces/"+namespace+"/pods?watch=1", func(at time.Time, _ string, raw json.RawMessage) {
 		var p struct {
 			Metadata struct{ Labels map[string]string }
 			Status   struct{ PodIP string }
@@ -81,18 +81,18 @@ func newWakeObserver(t *testing.T, prefixes ...string) *wakeObserver {
 		}
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		s := o.timelines[p.Metadata.Labels["app"]]
-		if s == nil || o.probedIPs[p.Status.PodIP] || !s.ipAssigned.IsZero() {
+		timeline := o.timelines[p.Metadata.Labels["app"]]
+		if timeline == nil || o.probedIPs[p.Status.PodIP] || !timeline.ipAssignedAt.IsZero() {
 			return
 		}
-		o.probedIPs[p.Status.PodIP], s.ipAssigned = true, at
-		o.probes.Go(func() { o.probeUntilHealthy(s, p.Status.PodIP) })
+		o.probedIPs[p.Status.PodIP], timeline.ipAssignedAt = true, at
+		o.probes.Go(func() { o.probeUntilHealthy(timeline, p.Status.PodIP) })
 	})
 	t.Cleanup(o.probes.Wait)
 	return o
 }
 
-func (o *wakeObserver) probeUntilHealthy(s *wakeTimeline, ip string) {
+func (o *wakeObserver) probeUntilHealthy(timeline *wakeTimeline, ip string) {
 	prober := &http.Client{Timeout: 50 * time.Millisecond}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
 		// Try a bare connection first. Most attempts fail, and twenty HTTP probers would use a third of a
@@ -110,7 +110,7 @@ func (o *wakeObserver) probeUntilHealthy(s *wakeTimeline, ip string) {
 		_ = resp.Body.Close()
 		if resp.StatusCode == http.StatusOK {
 			o.mu.Lock()
-			s.probeSucceeded = time.Now()
+			timeline.probeSucceededAt = time.Now()
 			o.mu.Unlock()
 			return
 		}
@@ -119,13 +119,13 @@ func (o *wakeObserver) probeUntilHealthy(s *wakeTimeline, ip string) {
 
 // measureWake calls a sleeping function and returns its timeline.
 func (o *wakeObserver) measureWake(function string) (*wakeTimeline, error) {
-	s := &wakeTimeline{}
+	timeline := &wakeTimeline{}
 	o.mu.Lock()
-	o.timelines[function] = s
+	o.timelines[function] = timeline
 	o.mu.Unlock()
 	trace := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{
-		WroteHeaders:         func() { o.mu.Lock(); s.sent = time.Now(); o.mu.Unlock() },
-		GotFirstResponseByte: func() { o.mu.Lock(); s.firstByte = time.Now(); o.mu.Unlock() },
+		WroteHeaders:         func() { o.mu.Lock(); timeline.sentAt = time.Now(); o.mu.Unlock() },
+		GotFirstResponseByte: func() { o.mu.Lock(); timeline.firstByteAt = time.Now(); o.mu.Unlock() },
 	})
 	request, err := http.NewRequestWithContext(trace, http.MethodGet, publicURL()+"/function/"+function+"/hello/x", nil)
 	if err != nil {
@@ -140,8 +140,8 @@ func (o *wakeObserver) measureWake(function string) (*wakeTimeline, error) {
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s returned %d", function, resp.StatusCode)
 	}
-	s.serverTiming = resp.Header.Get("Server-Timing")
-	return s, nil
+	timeline.serverTiming = resp.Header.Get("Server-Timing")
+	return timeline, nil
 }
 
 // createSleepingFunctions deploys n functions with zero replicas and waits until an edge knows them.
@@ -207,9 +207,9 @@ func createBaselineDeployments(t *testing.T, prefix string, n int) (names []stri
 // measureDirectScale sends the scale request that the scaler would send, and waits until the watch reports
 // it.
 func (o *wakeObserver) measureDirectScale(deployment string) (*wakeTimeline, error) {
-	s := &wakeTimeline{sent: time.Now()}
+	timeline := &wakeTimeline{sentAt: time.Now()}
 	o.mu.Lock()
-	o.timelines[deployment] = s
+	o.timelines[deployment] = timeline
 	o.mu.Unlock()
 	err := o.api.patch(o.t.Context(), "/apis/apps/v1/namespaces/"+namespace+"/deployments/"+deployment+"/scale",
 		`{"spec":{"replicas":1}}`)
@@ -219,18 +219,18 @@ func (o *wakeObserver) measureDirectScale(deployment string) (*wakeTimeline, err
 	eventually(o.t, 10*time.Second, deployment+" is seen scaled", func() error {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		if s.scaled.IsZero() {
+		if timeline.scaledAt.IsZero() {
 			return errNotYet
 		}
 		return nil
 	})
-	return s, nil
+	return timeline, nil
 }
 
 // percentile returns the p-th percentile by the nearest-rank method. This module avoids depending on testkit,
 // which has the same function.
-func percentile(all []time.Duration, p int) time.Duration {
-	sorted := slices.Sorted(slices.Values(all))
+func percentile(durations []time.Duration, p int) time.Duration {
+	sorted := slices.Sorted(slices.Values(durations))
 	return sorted[max((len(sorted)*p+99)/100-1, 0)]
 }
 
@@ -243,99 +243,103 @@ const (
 
 // checkLatencies logs the latencies of the wakes and checks them against their limits and against baseline,
 // which may be nil.
-func (o *wakeObserver) checkLatencies(t *testing.T, what string, all, baseline []*wakeTimeline) {
+func (o *wakeObserver) checkLatencies(t *testing.T, description string, wakes, baseline []*wakeTimeline) {
 	t.Helper()
-	for _, s := range all { // the response can arrive before the watch events
-		eventually(t, 10*time.Second, what+": the watches have seen it", func() error {
+	for _, timeline := range wakes { // the response can arrive before the watch events
+		eventually(t, 10*time.Second, description+": the watches have seen it", func() error {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			if s.scaled.IsZero() || s.ipAssigned.IsZero() {
+			if timeline.scaledAt.IsZero() || timeline.ipAssignedAt.IsZero() {
 				return errNotYet
 			}
 			return nil
 		})
 	}
 	o.probes.Wait()
-	var toScale, toUsable, toResponse, total, direct []time.Duration
-	for _, s := range baseline {
-		direct = append(direct, s.scaled.Sub(s.sent))
+	var scaleUpDelays, releaseDelays, responseDelays, coldStartTimes, direct []time.Duration
+	for _, timeline := range baseline {
+		direct = append(direct, timeline.scaledAt.Sub(timeline.sentAt))
 	}
-	for _, s := range all {
-		toScale = append(toScale, s.scaled.Sub(s.sent))
-		reachable := s.ipAssigned
-		if s.probeSucceeded.After(reachable) {
-			reachable = s.probeSucceeded
+	for _, timeline := range wakes {
+		scaleUpDelays = append(scaleUpDelays, timeline.scaledAt.Sub(timeline.sentAt))
+		reachableAt := timeline.ipAssignedAt
+		if timeline.probeSucceededAt.After(reachableAt) {
+			reachableAt = timeline.probeSucceededAt
 		}
-		waited, err := parseEdgeWait(s.serverTiming)
+		edgeWait, err := parseEdgeWait(timeline.serverTiming)
 		if err != nil {
 			t.Fatal(err)
 		}
-		toUsable = append(toUsable, max(s.sent.Add(waited).Sub(reachable), 0))
-		toResponse = append(toResponse, max(s.firstByte.Sub(reachable), 0))
-		total = append(total, s.firstByte.Sub(s.sent))
-		if s.changes != 1 {
-			t.Errorf("%s: spec.replicas changed %d times in one wake", what, s.changes)
+		releaseDelays = append(releaseDelays, max(timeline.sentAt.Add(edgeWait).Sub(reachableAt), 0))
+		responseDelays = append(responseDelays, max(timeline.firstByteAt.Sub(reachableAt), 0))
+		coldStartTimes = append(coldStartTimes, timeline.firstByteAt.Sub(timeline.sentAt))
+		if timeline.replicaChanges != 1 {
+			t.Errorf("%s: spec.replicas changed %d times in one wake", description, timeline.replicaChanges)
 		}
 	}
 	// With few samples the p95 is the slowest call. While pods come and go, the network drops a packet in
 	// every few hundred responses, which adds 210 ms. One outlier is therefore excused for each
 	// retransmission by the edges.
 	retransmits := edgeRetransmits(t) - o.initialRetransmits
-	t.Logf("figure %s: the edges sent %d packets again", what, retransmits)
-	for _, figure := range []struct {
+	t.Logf("figure %s: the edges sent %d packets again", description, retransmits)
+	for _, measurement := range []struct {
 		name                  string
-		all                   []time.Duration
-		median, p95           time.Duration
+		durations             []time.Duration
+		medianLimit, p95Limit time.Duration
 		checkMedian, checkP95 bool // which limits to enforce; checkP95 needs checkMedian
 	}{
-		{"request → spec.replicas", toScale, 15 * time.Millisecond, 50 * time.Millisecond, isFullRun(), true},
+		{"request → spec.replicas", scaleUpDelays, 15 * time.Millisecond, 50 * time.Millisecond, isFullRun(), true},
 		{"the same change sent by the test → spec.replicas", direct, 0, 0, false, false},
-		{"reachable → released by the edge", toUsable, 25 * time.Millisecond, 70 * time.Millisecond, true, true},
-		{"reachable → first byte", toResponse, 25 * time.Millisecond, 70 * time.Millisecond, true, isFullRun()},
-		{"reachable → first byte, without those sent again", dropOutliers(toResponse, retransmits, 70*time.Millisecond),
+		{"reachable → released by the edge", releaseDelays, 25 * time.Millisecond, 70 * time.Millisecond, true, true},
+		{"reachable → first byte", responseDelays, 25 * time.Millisecond, 70 * time.Millisecond, true, isFullRun()},
+		{"reachable → first byte, without those sent again", dropOutliers(responseDelays, retransmits, 70*time.Millisecond),
 			25 * time.Millisecond, 70 * time.Millisecond, true, true},
-		{"whole wake, the kubelet's part included", total, 0, 0, false, false},
+		{"whole wake, the kubelet's part included", coldStartTimes, 0, 0, false, false},
 	} {
-		if len(figure.all) == 0 {
+		if len(measurement.durations) == 0 {
 			continue
 		}
-		median, p95 := percentile(figure.all, 50), percentile(figure.all, 95)
-		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", what, figure.name,
-			median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(figure.all), figure.median, figure.p95)
-		if isFullRun() && len(figure.all) <= 20 {
-			t.Logf("%s, %s, in response order: %v", what, figure.name, figure.all)
+		median, p95 := percentile(measurement.durations, 50), percentile(measurement.durations, 95)
+		t.Logf("figure %s, %s: median %v, p95 %v, n=%d (bars %v, %v)", description, measurement.name,
+			median.Round(100*time.Microsecond), p95.Round(100*time.Microsecond), len(measurement.durations),
+			measurement.medianLimit, measurement.p95Limit)
+		if isFullRun() && len(measurement.durations) <= 20 {
+			t.Logf("%s, %s, in response order: %v", description, measurement.name, measurement.durations)
 		}
-		if figure.checkMedian && (median > figure.median || figure.checkP95 && p95 > figure.p95) {
-			t.Errorf("%s, %s: median %v, p95 %v", what, figure.name, median, p95)
-			for _, s := range all {
-				t.Logf("sent %v, then: scaled %v, address %v, reached %v, first byte %v; %s", s.sent.Format(time.StampMilli),
-					s.scaled.Sub(s.sent), s.ipAssigned.Sub(s.sent), s.probeSucceeded.Sub(s.sent), s.firstByte.Sub(s.sent),
-					s.serverTiming)
+		if measurement.checkMedian &&
+			(median > measurement.medianLimit || measurement.checkP95 && p95 > measurement.p95Limit) {
+			t.Errorf("%s, %s: median %v, p95 %v", description, measurement.name, median, p95)
+			for _, timeline := range wakes {
+				t.Logf("sent %v, then: scaled %v, address %v, reached %v, first byte %v; %s",
+					timeline.sentAt.Format(time.StampMilli),
+					timeline.scaledAt.Sub(timeline.sentAt), timeline.ipAssignedAt.Sub(timeline.sentAt),
+					timeline.probeSucceededAt.Sub(timeline.sentAt), timeline.firstByteAt.Sub(timeline.sentAt),
+					timeline.serverTiming)
 			}
 		}
 	}
 	if len(direct) > 0 {
-		wakeMedian, baselineMedian := percentile(toScale, 50), percentile(direct, 50)
+		wakeMedian, baselineMedian := percentile(scaleUpDelays, 50), percentile(direct, 50)
 		t.Logf("figure %s: a wake takes %.1f times what the change alone does",
-			what, float64(wakeMedian)/float64(baselineMedian))
+			description, float64(wakeMedian)/float64(baselineMedian))
 		if wakeMedian > maxRatio*baselineMedian+ratioSlack {
-			t.Errorf("%s: request → spec.replicas %v, the change alone %v", what, wakeMedian, baselineMedian)
+			t.Errorf("%s: request → spec.replicas %v, the change alone %v", description, wakeMedian, baselineMedian)
 		}
 	}
 }
 
 // dropOutliers returns the sorted durations without up to n of the longest that exceed limit.
-func dropOutliers(all []time.Duration, n int, limit time.Duration) []time.Duration {
-	left := slices.Sorted(slices.Values(all))
-	for ; n > 0 && len(left) > 1 && left[len(left)-1] > limit; n-- {
-		left = left[:len(left)-1]
+func dropOutliers(durations []time.Duration, n int, limit time.Duration) []time.Duration {
+	kept := slices.Sorted(slices.Values(durations))
+	for ; n > 0 && len(kept) > 1 && kept[len(kept)-1] > limit; n-- {
+		kept = kept[:len(kept)-1]
 	}
-	return left
+	return kept
 }
 
 // edgeRetransmits returns the TCP segments that the edge pods have retransmitted, or 0 on an external
 // cluster.
-func edgeRetransmits(t *testing.T) (all int) {
+func edgeRetransmits(t *testing.T) (total int) {
 	t.Helper()
 	for pod := range strings.FieldsSeq(kubectl(t, "get", "pods", "-n", namespace, "-l",
 		"app.kubernetes.io/component=edge", "-o", "jsonpath={.items[*].metadata.name}")) {
@@ -364,23 +368,23 @@ func edgeRetransmits(t *testing.T) (all int) {
 			if err != nil {
 				t.Fatalf("reading RetransSegs of %s: %v", pod, err)
 			}
-			all += n
+			total += n
 		}
 	}
-	return all
+	return total
 }
 
 // parseEdgeWait returns how long a call waited in the edge, according to its Server-Timing header.
-func parseEdgeWait(timing string) (all time.Duration, err error) {
+func parseEdgeWait(timing string) (total time.Duration, err error) {
 	for part := range strings.SplitSeq(timing, ", ") {
 		_, ms, _ := strings.Cut(part, ";dur=")
 		n, err := strconv.ParseFloat(ms, 64)
 		if err != nil {
 			return 0, fmt.Errorf("reading Server-Timing %q: %w", timing, err)
 		}
-		all += time.Duration(n * float64(time.Millisecond))
+		total += time.Duration(n * float64(time.Millisecond))
 	}
-	return all, nil
+	return total, nil
 }
 
 // wakeSpacing separates the measured wakes, because a new pod keeps the machine busy for about a second after
@@ -396,24 +400,24 @@ func TestWake(t *testing.T) {
 	if isFullRun() {
 		n = 30
 	}
-	names, others := createSleepingFunctions(t, "wake", n), createBaselineDeployments(t, "direct", n)
+	names, baselineNames := createSleepingFunctions(t, "wake", n), createBaselineDeployments(t, "direct", n)
 	o := newWakeObserver(t, "wake", "direct")
-	var all, direct []*wakeTimeline
+	var wakes, direct []*wakeTimeline
 	for i, name := range names {
 		time.Sleep(wakeSpacing)
-		s, err := o.measureWake(name)
+		timeline, err := o.measureWake(name)
 		if err != nil {
 			dumpDiagnostics(t)
 			t.Fatal(err)
 		}
-		all = append(all, s)
+		wakes = append(wakes, timeline)
 		time.Sleep(wakeSpacing)
-		if s, err = o.measureDirectScale(others[i]); err != nil {
+		if timeline, err = o.measureDirectScale(baselineNames[i]); err != nil {
 			t.Fatal(err)
 		}
-		direct = append(direct, s)
+		direct = append(direct, timeline)
 	}
-	o.checkLatencies(t, "wake", all, direct)
+	o.checkLatencies(t, "wake", wakes, direct)
 }
 
 // TestWakeWithoutALeader wakes functions in the seconds after the leading scaler was killed.
@@ -432,21 +436,21 @@ func TestWakeWithoutALeader(t *testing.T) {
 	}
 	pod, _, _ := strings.Cut(old, "_")
 	killPod(t, pod)
-	killed := time.Now()
-	var all []*wakeTimeline
+	killedAt := time.Now()
+	var wakes []*wakeTimeline
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for i, name := range names {
 		calls.Go(func() {
 			time.Sleep(time.Duration(i) * 5 * time.Second / time.Duration(n)) // spread over five seconds
-			s, err := o.measureWake(name)
+			timeline, err := o.measureWake(name)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				t.Error(err)
 				return
 			}
-			all = append(all, s)
+			wakes = append(wakes, timeline)
 		})
 	}
 	calls.Wait()
@@ -454,13 +458,13 @@ func TestWakeWithoutALeader(t *testing.T) {
 		dumpDiagnostics(t)
 		return
 	}
-	o.checkLatencies(t, "without a leader", all, nil)
+	o.checkLatencies(t, "without a leader", wakes, nil)
 	eventually(t, 40*time.Second, "another scaler leads", func() error {
-		now, err := leaseHolder(t)
-		if err == nil && now == old {
+		currentHolder, err := leaseHolder(t)
+		if err == nil && currentHolder == old {
 			err = errNotYet
 		}
 		return err
 	})
-	t.Logf("figure takeover: %v after the kill", time.Since(killed).Round(100*time.Millisecond))
+	t.Logf("figure takeover: %v after the kill", time.Since(killedAt).Round(100*time.Millisecond))
 }

@@ -24,13 +24,13 @@ spec:
       args: [--ws-mode, --function-name, dialled]
 `)
 	t.Cleanup(func() { kubectl(t, "delete", "pod", "dials-in", "-n", namespace, "--wait=false") })
-	all := edgeURLs(t)
-	if len(all) < 2 {
-		t.Fatalf("the edges are %v", all)
+	urls := edgeURLs(t)
+	if len(urls) < 2 {
+		t.Fatalf("the edges are %v", urls)
 	}
-	for _, edge := range all {
-		eventually(t, time.Minute, "the worker responds through "+edge, func() error {
-			status, body := curl(t, nil, edge+"/function/dialled/", "-d", "10")
+	for _, edgeURL := range urls {
+		eventually(t, time.Minute, "the worker responds through "+edgeURL, func() error {
+			status, body := curl(t, nil, edgeURL+"/function/dialled/", "-d", "10")
 			if status != "200" || !strings.Contains(body, `"fibonacci":55`) {
 				return fmt.Errorf("%s %s", status, body)
 			}

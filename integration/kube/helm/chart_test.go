@@ -29,7 +29,7 @@ var certsJobHash = regexp.MustCompile(`^(Job slimfaas-certs-.*)-[0-9a-f]{8}$`)
 // the release's namespace. The hash in the name of the certificate Job is left out.
 func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 	t.Helper()
-	all := map[string]map[string]any{}
+	objects := map[string]map[string]any{}
 	for document := range strings.SplitSeq("\n"+manifest, "\n---") {
 		var object map[string]any
 		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
@@ -41,18 +41,18 @@ func parseObjects(t *testing.T, manifest string) map[string]map[string]any {
 		metadata, _ := object["metadata"].(map[string]any)
 		key := certsJobHash.ReplaceAllString(object["kind"].(string)+" "+metadata["name"].(string), "$1")
 		_, metadata["name"], _ = strings.Cut(key, " ")
-		switch in := metadata["namespace"]; in {
+		switch objectNamespace := metadata["namespace"]; objectNamespace {
 		case nil, namespace, systemNamespace:
 			delete(metadata, "namespace")
 		default:
-			key += " in " + in.(string)
+			key += " in " + objectNamespace.(string)
 		}
-		if all[key] != nil {
+		if objects[key] != nil {
 			t.Errorf("the manifest has %s twice", key)
 		}
-		all[key] = object
+		objects[key] = object
 	}
-	return all
+	return objects
 }
 
 func renderObjects(t *testing.T, values map[string]any) map[string]map[string]any {
@@ -83,11 +83,11 @@ func renderChartForVersion(
 	cluster := chartutil.DefaultCapabilities.Copy()
 	cluster.KubeVersion.Version = version
 	release := chartutil.ReleaseOptions{Name: "slimfaas", Namespace: namespace, IsInstall: true}
-	all, err := chartutil.ToRenderValues(c, values, release, cluster)
+	renderValues, err := chartutil.ToRenderValues(c, values, release, cluster)
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := engine.Render(c, all)
+	files, err := engine.Render(c, renderValues)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,14 +103,14 @@ func renderChartForVersion(
 // Two releases must not share a cluster-scoped object. Helm would refuse the second, and uninstalling one
 // would break the other.
 func TestTwoReleasesShareNothing(t *testing.T) {
-	all := func(namespace string) map[string]map[string]any {
+	renderRelease := func(namespace string) map[string]map[string]any {
 		return parseObjects(t, renderManifest(t, namespace,
 			parseValues(t, `{jobs: true, watchNamespaces: ["*"], scalePolicy: {labelledNamespaces: true}}`)))
 	}
-	other := all("other")
-	for name := range all(namespace) {
+	otherRelease := renderRelease("other")
+	for name := range renderRelease(namespace) {
 		if kind, _, _ := strings.Cut(name, " "); (strings.HasPrefix(kind, "Cluster") ||
-			strings.HasPrefix(kind, "ValidatingAdmission")) && other[name] != nil {
+			strings.HasPrefix(kind, "ValidatingAdmission")) && otherRelease[name] != nil {
 			t.Errorf("both have the %s", name)
 		}
 	}
@@ -129,15 +129,15 @@ func TestBasicValues(t *testing.T) {
 		}
 		return string(raw)
 	}
-	for object, has := range map[string][]string{
+	for object, wantFragments := range map[string][]string{
 		"Deployment slimfaas-edge":   {"image: registry.example/x/edge:1.2.3", "name: EDGE_ACCESS_LOG"},
 		"Deployment slimfaas-scaler": {"replicas: 3"},
 		"StatefulSet slimfaas-queue": {"storage: 1Ti"},
 		"Job slimfaas-certs-1.2.3":   {"image: registry.example/x/scaler:1.2.3"},
 	} {
-		for _, part := range has {
-			if !strings.Contains(text(object), part) {
-				t.Errorf("%s lacks %s:\n%s", object, part, text(object))
+		for _, fragment := range wantFragments {
+			if !strings.Contains(text(object), fragment) {
+				t.Errorf("%s lacks %s:\n%s", object, fragment, text(object))
 			}
 		}
 	}
@@ -166,8 +166,8 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 	pods := 0
 	for name, object := range got {
 		spec, _ := object["spec"].(map[string]any)
-		if inner, ok := spec["jobTemplate"].(map[string]any); ok {
-			spec = inner["spec"].(map[string]any)
+		if nested, ok := spec["jobTemplate"].(map[string]any); ok {
+			spec = nested["spec"].(map[string]any)
 		}
 		template, ok := spec["template"].(map[string]any)
 		if !ok {
@@ -187,20 +187,20 @@ func TestPullSecretsNodeSelectorAndIngress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} {
+	for _, fragment := range []string{"memory: 3Gi", "memory: 64Mi", "value: 2600MiB"} {
 		// the request is unchanged, and GOMEMLIMIT follows the limit
-		if !strings.Contains(string(raw), part) {
-			t.Errorf("the queue lacks %s:\n%s", part, raw)
+		if !strings.Contains(string(raw), fragment) {
+			t.Errorf("the queue lacks %s:\n%s", fragment, raw)
 		}
 	}
 	if raw, err = yaml.Marshal(got["Ingress slimfaas"]["spec"]); err != nil {
 		t.Fatal(err)
 	}
-	for _, part := range []string{
+	for _, fragment := range []string{
 		"ingressClassName: nginx", "host: a.example.com", "host: b.example.com", "secretName: s", "name: slimfaas\n",
 	} {
-		if !strings.Contains(string(raw), part) {
-			t.Errorf("the Ingress lacks %s:\n%s", part, raw)
+		if !strings.Contains(string(raw), fragment) {
+			t.Errorf("the Ingress lacks %s:\n%s", fragment, raw)
 		}
 	}
 }
@@ -215,15 +215,15 @@ func TestReusedValuesFromEarlierChart(t *testing.T) {
 	})
 	compareObjects(t, got, renderObjects(t, nil))
 
-	earlier, err := loader.Load("../../../deploy/helm/slimfaas")
+	earlierChart, err := loader.Load("../../../deploy/helm/slimfaas")
 	if err != nil {
 		t.Fatal(err)
 	}
-	earlier.Values = parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")) // replaces the current defaults
-	earlier.Values["edge"].(map[string]any)["resources"] = nil
-	earlier.Values["queue"].(map[string]any)["resources"] = nil
-	earlier.Values["scaler"].(map[string]any)["resources"] = nil
-	compareObjects(t, parseObjects(t, renderChart(t, earlier, namespace, nil)), renderObjects(t, earlier.Values))
+	earlierChart.Values = parseValues(t, readFile(t, "testdata/e8beddc9/values.yaml")) // replaces the current defaults
+	earlierChart.Values["edge"].(map[string]any)["resources"] = nil
+	earlierChart.Values["queue"].(map[string]any)["resources"] = nil
+	earlierChart.Values["scaler"].(map[string]any)["resources"] = nil
+	compareObjects(t, parseObjects(t, renderChart(t, earlierChart, namespace, nil)), renderObjects(t, earlierChart.Values))
 }
 
 // A value of the wrong type must be rejected by name. An unknown value must be named in the release notes.
@@ -234,15 +234,15 @@ func TestMistypedValues(t *testing.T) {
 	}
 	render := func(values map[string]any) (string, error) {
 		options := chartutil.ReleaseOptions{Name: "slimfaas", Namespace: namespace, IsInstall: true}
-		all, err := chartutil.ToRenderValues(chart, values, options, chartutil.DefaultCapabilities)
+		renderValues, err := chartutil.ToRenderValues(chart, values, options, chartutil.DefaultCapabilities)
 		if err != nil {
 			return "", err
 		}
-		files, err := engine.Render(chart, all)
+		files, err := engine.Render(chart, renderValues)
 		return files["slimfaas/templates/NOTES.txt"], err
 	}
 	edge := func(key string, value any) map[string]any { return map[string]any{"edge": map[string]any{key: value}} }
-	for name, wrong := range map[string]map[string]any{
+	for name, invalidValues := range map[string]map[string]any{
 		"jobs":             {"jobs": "false"},
 		"queue.replicas":   parseValues(t, "queue: {replicas: 4}"),
 		"watchNamespaces":  parseValues(t, `watchNamespaces: ["*", shop]`),
@@ -261,22 +261,22 @@ func TestMistypedValues(t *testing.T) {
 		"ingress.hosts":    {"ingress": map[string]any{"hosts": "a.example.com"}},
 		"memory":           edge("resources", map[string]any{"limits": map[string]any{"memory": "much"}}),
 	} {
-		if _, err := render(wrong); err == nil || !strings.Contains(strings.ReplaceAll(err.Error(), "/", "."), name) {
-			t.Errorf("%v: %v, expected an error that names %s", wrong, err, name)
+		if _, err := render(invalidValues); err == nil || !strings.Contains(strings.ReplaceAll(err.Error(), "/", "."), name) {
+			t.Errorf("%v: %v, expected an error that names %s", invalidValues, err, name)
 		}
 	}
-	for unknown, values := range map[string]map[string]any{
+	for unknownKey, values := range map[string]map[string]any{
 		"":             {"global": map[string]any{"imageRegistry": "x"}, "nodePort": "30021", "jobs": "true"},
 		"edge.replica": edge("replica", 5), "job": {"job": true},
 	} {
 		notes, err := render(values)
-		if err != nil || strings.Contains(notes, "WARNING") != (unknown != "") || !strings.Contains(notes, unknown) {
-			t.Errorf("%v: %v, expected a warning about %q in\n%s", values, err, unknown, notes)
+		if err != nil || strings.Contains(notes, "WARNING") != (unknownKey != "") || !strings.Contains(notes, unknownKey) {
+			t.Errorf("%v: %v, expected a warning about %q in\n%s", values, err, unknownKey, notes)
 		}
 	}
 	for key, value := range chart.Values { // no default value may cause a warning
-		if inner, ok := value.(map[string]any); ok {
-			for name := range inner {
+		if nested, ok := value.(map[string]any); ok {
+			for name := range nested {
 				if notes, err := render(map[string]any{key: map[string]any{name: inner[name]}}); err != nil ||
 					strings.Contains(notes, "WARNING") {
 					t.Errorf("%s.%s: %v\n%s", key, name, err, notes)
@@ -293,10 +293,12 @@ func TestDefaultsSupportOlderKubernetes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for version, policy := range map[string]bool{"v1.28.0": false, "v1.29.9-eks-1": false, "v1.30.0-gke.1": true} {
+	for version, supportsPolicies := range map[string]bool{
+		"v1.28.0": false, "v1.29.9-eks-1": false, "v1.30.0-gke.1": true,
+	} {
 		got := parseObjects(t, renderChartForVersion(t, version, slimfaasChart, namespace, nil))
-		if !reflect.DeepEqual(got, renderObjects(t, map[string]any{"deletionCost": policy})) {
-			t.Errorf("%s: the objects are not those of deletionCost: %v", version, policy)
+		if !reflect.DeepEqual(got, renderObjects(t, map[string]any{"deletionCost": supportsPolicies})) {
+			t.Errorf("%s: the objects are not those of deletionCost: %v", version, supportsPolicies)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	release       = "slimfaas"
+	releaseName   = "slimfaas"
 	helmNamespace = "slimfaas-helm"
 )
 
@@ -48,10 +48,10 @@ func poll(timeout, interval time.Duration, check func() error) error {
 	}
 }
 
-func run(ctx context.Context, input, program string, args ...string) (string, error) {
+func runCommand(ctx context.Context, stdin, program string, args ...string) (string, error) {
 	command := exec.CommandContext(ctx, program, args...)
 	command.Env = append(os.Environ(), "KUBECONFIG="+os.Getenv("KUBECONFIG_E2E"))
-	command.Stdin = strings.NewReader(input)
+	command.Stdin = strings.NewReader(stdin)
 	out, err := command.CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w: %s", filepath.Base(program), strings.Join(args, " "), err, out)
@@ -73,15 +73,16 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 	}
 	mustRun := func(name string, args ...string) string {
 		t.Helper()
-		began := time.Now()
-		out, err := run(context.WithoutCancel(t.Context()), sleepingFunction, name, args...)
+		startedAt := time.Now()
+		out, err := runCommand(context.WithoutCancel(t.Context()), sleepingFunction, name, args...)
 		if err != nil {
-			pods, _ := run(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n", helmNamespace,
+			pods, _ := runCommand(context.WithoutCancel(t.Context()), "", "kubectl", "get", "pods,jobs,events", "-n",
+				helmNamespace,
 				"-o", "wide")
 			t.Fatalf("%v\n%s", err, pods)
 		}
 		if name == program {
-			t.Logf("figure helm %s: %v", args[0], time.Since(began).Round(100*time.Millisecond))
+			t.Logf("figure helm %s: %v", args[0], time.Since(startedAt).Round(100*time.Millisecond))
 		}
 		return out
 	}
@@ -104,20 +105,21 @@ func TestHelmInstallsUpgradesAndRollsBack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	mustRun(program, "install", release, chart, "-n", helmNamespace, "--create-namespace", "--set", "tag=dev", "--wait",
+	mustRun(program, "install", releaseName, chart, "-n", helmNamespace, "--create-namespace", "--set",
+		"tag=dev", "--wait",
 		"--timeout", "2m")
 	mustRun("kubectl", "apply", "-n", helmNamespace, "-f", "-")
 	checkServing("slimfaas/edge:dev")
-	mustRun(program, "upgrade", release, chart, "-n", helmNamespace, "--set", "tag=next", "--wait", "--timeout", "3m")
+	mustRun(program, "upgrade", releaseName, chart, "-n", helmNamespace, "--set", "tag=next", "--wait", "--timeout", "3m")
 	checkServing("slimfaas/edge:next")
-	mustRun(program, "rollback", release, "1", "-n", helmNamespace, "--wait", "--timeout", "3m")
+	mustRun(program, "rollback", releaseName, "1", "-n", helmNamespace, "--wait", "--timeout", "3m")
 	checkServing("slimfaas/edge:dev")
-	mustRun(program, "uninstall", release, "-n", helmNamespace, "--wait", "--timeout", "2m")
-	if left := mustRun("kubectl", "get", "deployments,statefulsets", "-n", helmNamespace, "-l",
-		"app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(left) != "" {
-		t.Errorf("uninstalled, yet there is %s", left)
+	mustRun(program, "uninstall", releaseName, "-n", helmNamespace, "--wait", "--timeout", "2m")
+	if remaining := mustRun("kubectl", "get", "deployments,statefulsets", "-n", helmNamespace, "-l",
+		"app.kubernetes.io/part-of=slimfaas", "-o", "name"); strings.TrimSpace(remaining) != "" {
+		t.Errorf("uninstalled, yet there is %s", remaining)
 	}
-	if left := mustRun("kubectl", "get", "deployment", "hello", "-n", helmNamespace, "-o", "name"); left == "" {
+	if remaining := mustRun("kubectl", "get", "deployment", "hello", "-n", helmNamespace, "-o", "name"); remaining == "" {
 		t.Error("uninstalling SlimFaas removed the function")
 	}
 }

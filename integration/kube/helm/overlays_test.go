@@ -16,7 +16,7 @@ import (
 // TestChartMatchesOverlays keeps the templates and deploy/kubernetes in step: every overlay and component has
 // values that render the same objects.
 func TestChartMatchesOverlays(t *testing.T) {
-	const production = `
+	const productionValues = `
 watchNamespaces: ["*"]
 edge: {autoscaling: {enabled: true}}
 `
@@ -30,9 +30,9 @@ nodePort: 30021
 edge: {replicas: 1, env: [{name: EDGE_PEER_ADDRESS, value: none}]}
 scaler: {replicas: 1}
 queue: {replicas: 1}`},
-		"production": {"production", "", systemNamespace, production + "queue: {podAntiAffinityPreset: hard}"},
+		"production": {"production", "", systemNamespace, productionValues + "queue: {podAntiAffinityPreset: hard}"},
 		"components": {"production", "service-monitor cert-manager labelled-namespaces five-queue-nodes queue-join",
-			systemNamespace, production + `
+			systemNamespace, productionValues + `
 queue: {podAntiAffinityPreset: hard, replicas: 5, join: true}
 podMonitor: {enabled: true}
 certManager: {enabled: true}
@@ -48,8 +48,8 @@ scalePolicy: {labelledNamespaces: true}`},
 				"slimfaas-scaler."+c.namespace, "slimfaas-functions", "."+c.namespace, "", "serviceaccount:"+c.namespace+
 					":", "serviceaccount:",
 			).Replace(text))
-			for _, all := range []map[string]map[string]any{got, want} {
-				for key, object := range all {
+			for _, objects := range []map[string]map[string]any{got, want} {
+				for key, object := range objects {
 					if strings.HasSuffix(key, " slimfaas-functions") {
 						delete(objectAt(object, "metadata"), "labels")
 					}
@@ -122,14 +122,15 @@ func kustomize(t *testing.T, namespace, overlay string, components []string) str
 
 func compareObjects(t *testing.T, got, want map[string]map[string]any) {
 	t.Helper()
-	if g, w := slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(want)); !slices.Equal(g, w) {
-		t.Fatalf("the chart has\n%q\nwant\n%q", g, w)
+	if gotValue, wantValue := slices.Sorted(maps.Keys(got)),
+		slices.Sorted(maps.Keys(want)); !slices.Equal(gotValue, wantValue) {
+		t.Fatalf("the chart has\n%q\nwant\n%q", gotValue, wantValue)
 	}
 	// kustomize adds blank lines to expressions of several lines.
 	normalize := func(object any) string { return strings.ReplaceAll(toJSON(t, object), `\n\n`, `\n`) }
 	for key := range want {
-		if g, w := normalize(got[key]), normalize(want[key]); g != w {
-			t.Errorf("%s is\n%s\nwant\n%s", key, g, w)
+		if gotValue, wantValue := normalize(got[key]), normalize(want[key]); gotValue != wantValue {
+			t.Errorf("%s is\n%s\nwant\n%s", key, gotValue, wantValue)
 		}
 	}
 }
@@ -157,10 +158,10 @@ func toJSON(t *testing.T, value any) string {
 	return string(text)
 }
 
-// wantFields checks that an object contains each of the fields, which are written in YAML.
-func wantFields(t *testing.T, all map[string]map[string]any, key string, fields ...string) {
+// expectFields checks that an object contains each of the fields, which are written in YAML.
+func expectFields(t *testing.T, objects map[string]map[string]any, key string, fields ...string) {
 	t.Helper()
-	object := toJSON(t, all[key])
+	object := toJSON(t, objects[key])
 	for _, text := range fields {
 		want, err := yaml.YAMLToJSON([]byte(text))
 		if err != nil {

@@ -24,7 +24,7 @@ const (
 	kubernetesPage = "docs/kubernetes.md"
 	operationsPage = "docs/operations.md"
 	kubectlSystem  = "kubectl -n slimfaas-system "
-	queueStatus    = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
+	queueStatusCmd = kubectlSystem + "exec slimfaas-queue-0 -- /queue status"
 	apiKey         = "test-key-of-a-caller"
 	edgeHost       = "functions.example.com"
 )
@@ -42,7 +42,7 @@ func TestHelmInProduction(t *testing.T) {
 	op.editValues("{registry: slimfaas, tag: dev, queue: {podAntiAffinityPreset: soft}}") // this cluster has one node
 	op.runDocBlock(kubernetesPage, "helm install")
 	op.runShell("kubectl label namespace slimfaas-system pod-security.kubernetes.io/enforce=restricted")
-	op.runShell("kubectl apply -f " + op.repository + "/integration/kube/helm/testdata/shop.yaml")
+	op.runShell("kubectl apply -f " + op.repoRoot + "/integration/kube/helm/testdata/shop.yaml")
 
 	edge := &edgeClient{
 		url: "https://" + op.runShell(kubectlSystem+"get service slimfaas -o jsonpath={.spec.clusterIP}") + ":5000",
@@ -54,13 +54,13 @@ func TestHelmInProduction(t *testing.T) {
 		_, err := edge.call(http.MethodGet, "/function/frontend.shop/", "", http.StatusUnauthorized)
 		return err
 	})
-	const readyTiers = "kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].status.readyReplicas}"
-	op.waitForOutput(readyTiers, "")
+	const readyReplicasCmd = "kubectl -n shop get deployments,statefulsets -o jsonpath={.items[*].status.readyReplicas}"
+	op.waitForOutput(readyReplicasCmd, "")
 	if _, err := edge.call(http.MethodGet, "/function/frontend.shop/", apiKey, http.StatusOK); err != nil {
 		t.Fatalf("cold call: %v", err)
 	}
-	if running := op.runShell("kubectl -n shop get pods -o name"); strings.Count(running, "pod/") != 3 {
-		t.Fatalf("the cold call did not start all three tiers:\n%s", running)
+	if pods := op.runShell("kubectl -n shop get pods -o name"); strings.Count(pods, "pod/") != 3 {
+		t.Fatalf("the cold call did not start all three tiers:\n%s", pods)
 	}
 
 	load := startLoad(t, edge)
@@ -71,17 +71,17 @@ func TestHelmInProduction(t *testing.T) {
 	op.upgradeRelease()
 	op.runDocBlock(kubernetesPage, "rollout status deployment/slimfaas-scaler")
 
-	const healthyNodes = kubectlSystem +
+	const healthyContainerIDsCmd = kubectlSystem +
 		"get pods slimfaas-queue-0 slimfaas-queue-2 -o jsonpath={.items[*].status.containerStatuses[0].containerID}"
-	const volumeName = kubectlSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
-	containers, oldVolume := op.runShell(healthyNodes), op.runShell(volumeName)
-	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatus))[1])
+	const volumeNameCmd = kubectlSystem + "get pvc data-slimfaas-queue-1 -o jsonpath={.spec.volumeName}"
+	containers, oldVolume := op.runShell(healthyContainerIDsCmd), op.runShell(volumeNameCmd)
+	op.placeholders = strings.NewReplacer("<installation id>", strings.Fields(op.runShell(queueStatusCmd))[1])
 	op.runDocBlock(operationsPage, "create configmap slimfaas-queue-rejoin")
 	op.waitForQueue(3)
-	if op.runShell(healthyNodes) != containers {
+	if op.runShell(healthyContainerIDsCmd) != containers {
 		t.Error("replacing one volume restarted another node")
 	}
-	if op.runShell(volumeName) == oldVolume {
+	if op.runShell(volumeNameCmd) == oldVolume {
 		t.Error("the node still has its old volume")
 	}
 	op.waitForOutput("kubectl get pv "+oldVolume+" -o jsonpath={.status.phase}", "Released")
@@ -97,10 +97,10 @@ func TestHelmInProduction(t *testing.T) {
 	op.waitForQueue(5)
 	load.stopAndCheck(op)
 
-	began := time.Now()
+	startedAt := time.Now()
 	op.runShell(kubectlSystem + "delete --timeout=30s $(" + kubectlSystem +
 		"get pods -l app.kubernetes.io/component=edge -o name | head -1)")
-	t.Logf("figure an idle edge exits after %v", time.Since(began).Round(100*time.Millisecond))
+	t.Logf("figure an idle edge exits after %v", time.Since(startedAt).Round(100*time.Millisecond))
 
 	enqueueDelayed := func() string {
 		header, err := edge.call(http.MethodPost, "/async-function/frontend.shop/hello/later", apiKey, http.StatusAccepted,
@@ -110,12 +110,12 @@ func TestHelmInProduction(t *testing.T) {
 		}
 		return "/async-calls/" + header.Get("SlimFaas-Element-Id")
 	}
-	inBackup := enqueueDelayed()
+	callInBackup := enqueueDelayed()
 	op.runDocBlock(operationsPage, "/queue backup")
-	afterBackup := enqueueDelayed()
+	callAfterBackup := enqueueDelayed()
 	op.runDocBlock(operationsPage, "restore-queue.sh")
 	op.waitForQueue(5)
-	for path, status := range map[string]int{inBackup: http.StatusOK, afterBackup: http.StatusNotFound} {
+	for path, status := range map[string]int{callInBackup: http.StatusOK, callAfterBackup: http.StatusNotFound} {
 		op.waitFor("the queue has the calls of the backup", func() error {
 			_, err := edge.call(http.MethodGet, path, apiKey, status)
 			return err
@@ -127,21 +127,21 @@ func TestHelmInProduction(t *testing.T) {
 	op.waitForOutput(
 		kubectlSystem+"get deployments,statefulsets,jobs,configmaps -l app.kubernetes.io/part-of=slimfaas -o name", "")
 	op.waitForOutput(kubectlSystem+"get pods -l app.kubernetes.io/component=scaler -o name", "")
-	op.waitForOutput(readyTiers, "1 1 1")
+	op.waitForOutput(readyReplicasCmd, "1 1 1")
 	op.waitForOutput("kubectl -n blog get deployment blog -o jsonpath={.status.readyReplicas}", "2")
-	if left := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(
-		left, ".slimfaas-system") {
-		t.Errorf("the uninstall left permissions behind:\n%s", left)
+	if remaining := op.runShell("kubectl get roles,rolebindings,validatingadmissionpolicies -A -o name"); strings.Contains(
+		remaining, ".slimfaas-system") {
+		t.Errorf("the uninstall left permissions behind:\n%s", remaining)
 	}
 }
 
 // operator runs shell commands as a cluster operator would, in a directory that contains deploy/ and
 // my-values.yaml.
 type operator struct {
-	t               *testing.T
-	dir, repository string
-	values          map[string]any
-	placeholders    *strings.Replacer
+	t             *testing.T
+	dir, repoRoot string
+	values        map[string]any
+	placeholders  *strings.Replacer
 }
 
 func newOperator(t *testing.T) *operator {
@@ -150,7 +150,7 @@ func newOperator(t *testing.T) *operator {
 	if err != nil {
 		t.Fatal(err)
 	}
-	op := &operator{t: t, dir: t.TempDir(), repository: repository, placeholders: strings.NewReplacer()}
+	op := &operator{t: t, dir: t.TempDir(), repoRoot: repository, placeholders: strings.NewReplacer()}
 	for name, target := range map[string]string{"deploy": filepath.Join(repository, "deploy"), "helm": os.Getenv("HELM")} {
 		if err := os.Symlink(target, filepath.Join(op.dir, name)); err != nil {
 			t.Fatal(err)
@@ -175,7 +175,7 @@ func newOperator(t *testing.T) *operator {
 func (op *operator) tryShell(command string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(op.t.Context()), 6*time.Minute)
 	defer cancel()
-	out, err := run(ctx, "", "bash", "-ec", `cd "$0"; PATH=$0:$PATH; `+command, op.dir)
+	out, err := runCommand(ctx, "", "bash", "-ec", `cd "$0"; PATH=$0:$PATH; `+command, op.dir)
 	return strings.TrimSpace(out), err
 }
 
@@ -189,27 +189,27 @@ func (op *operator) runShell(command string) string {
 }
 
 // findBlock returns the first code block of a page that contains a text.
-func (op *operator) findBlock(page, contains string) string {
+func (op *operator) findBlock(page, substring string) string {
 	op.t.Helper()
-	text, err := os.ReadFile(filepath.Join(op.repository, page))
+	text, err := os.ReadFile(filepath.Join(op.repoRoot, page))
 	if err != nil {
 		op.t.Fatal(err)
 	}
 	for block := range strings.SplitSeq(string(text), "\n\n") {
-		if strings.HasPrefix(block, "    ") && strings.Contains(block, contains) {
+		if strings.HasPrefix(block, "    ") && strings.Contains(block, substring) {
 			return strings.ReplaceAll("\n"+block, "\n    ", "\n")[1:]
 		}
 	}
-	op.t.Fatalf("%s has no block with %q", page, contains)
+	op.t.Fatalf("%s has no block with %q", page, substring)
 	return ""
 }
 
 // runDocBlock runs the first code block of a page that contains the given text.
-func (op *operator) runDocBlock(page, contains string) {
+func (op *operator) runDocBlock(page, substring string) {
 	op.t.Helper()
-	began := time.Now()
-	out := op.runShell(op.placeholders.Replace(op.findBlock(page, contains)))
-	op.t.Logf("figure %s: %v\n%s", contains, time.Since(began).Round(100*time.Millisecond), out)
+	startedAt := time.Now()
+	out := op.runShell(op.placeholders.Replace(op.findBlock(page, substring)))
+	op.t.Logf("figure %s: %v\n%s", substring, time.Since(startedAt).Round(100*time.Millisecond), out)
 }
 
 func (op *operator) upgradeCommand() string {
@@ -266,10 +266,10 @@ func (op *operator) writeCertificate() *x509.CertPool {
 	return roots
 }
 
-func (op *operator) waitFor(what string, check func() error) {
+func (op *operator) waitFor(description string, check func() error) {
 	op.t.Helper()
 	if err := poll(2*time.Minute, 500*time.Millisecond, check); err != nil {
-		op.t.Fatalf("timed out waiting until %s: %v", what, err)
+		op.t.Fatalf("timed out waiting until %s: %v", description, err)
 	}
 }
 
@@ -287,5 +287,5 @@ func (op *operator) waitForOutput(command, want string) {
 // waitForQueue waits until `queue status` reports a healthy cluster with the given number of members.
 func (op *operator) waitForQueue(members int) {
 	op.t.Helper()
-	op.waitForOutput("set -o pipefail; "+queueStatus+" | grep -c ^slimfaas-queue-", fmt.Sprint(members))
+	op.waitForOutput("set -o pipefail; "+queueStatusCmd+" | grep -c ^slimfaas-queue-", fmt.Sprint(members))
 }

@@ -29,12 +29,12 @@ func TestEnvOverridesEveryBuiltInVariable(t *testing.T) {
 
 func TestWatchedNamespacesGetRolesOfTheirOwn(t *testing.T) {
 	got := renderObjects(t, parseValues(t, "{jobs: true, watchNamespaces: [shop, '123', "+namespace+"]}"))
-	wantFields(t, got, scalerKey, "{name: SCALER_NAMESPACES, value: 'shop,123,"+namespace+"'}")
-	for _, watched := range []string{"shop", "123"} {
+	expectFields(t, got, scalerKey, "{name: SCALER_NAMESPACES, value: 'shop,123,"+namespace+"'}")
+	for _, watchedNamespace := range []string{"shop", "123"} {
 		for _, role := range []string{"slimfaas-scaler", "slimfaas-jobs", "slimfaas-deletion-cost"} {
 			name := role + "." + namespace
-			wantFields(t, got, "Role "+name+" in "+watched, "rules: "+toJSON(t, got["Role "+role]["rules"]))
-			wantFields(t, got, "RoleBinding "+name+" in "+watched, "{kind: Role, name: "+name+"}",
+			expectFields(t, got, "Role "+name+" in "+watchedNamespace, "rules: "+toJSON(t, got["Role "+role]["rules"]))
+			expectFields(t, got, "RoleBinding "+name+" in "+watchedNamespace, "{kind: Role, name: "+name+"}",
 				"{name: slimfaas-scaler, namespace: "+namespace+"}")
 		}
 	}
@@ -72,48 +72,50 @@ scaler:
   extraVolumeMounts: [{name: ca, mountPath: /ca}]
 `))
 	for _, key := range []string{edgeKey, scalerKey, hookKey, "Job slimfaas-certs-dev", "CronJob slimfaas-certs-renew"} {
-		wantFields(t, got, key, "tolerations: [{key: all, operator: Exists}]", "priorityClassName: high", "a: all", "team: x",
+		expectFields(t, got, key, "tolerations: [{key: all, operator: Exists}]", "priorityClassName: high",
+			"a: all", "team: x",
 			"nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}")
 		if strings.Contains(toJSON(t, got[key]), "mine") {
 			t.Errorf("podLabels has replaced a selector label of %s", key)
 		}
 	}
-	wantFields(t, got, edgeKey, "annotations: {a: all, b: edge}", "terminationGracePeriodSeconds: 600", "weight: 100",
+	expectFields(t, got, edgeKey, "annotations: {a: all, b: edge}", "terminationGracePeriodSeconds: 600", "weight: 100",
 		"topologySpreadConstraints: [{topologyKey: zone, labelSelector: {matchLabels: {app.kubernetes.io/part-of: "+
 			"slimfaas, app.kubernetes.io/component: edge}}}]",
 		"{name: EDGE_API_KEYS_FILE, value: /etc/slimfaas/api-keys/file}",
 		"{name: api-keys, mountPath: /etc/slimfaas/api-keys}", "secretName: callers",
 		"{name: EDGE_OPERATOR_KEYS_FILE, value: /etc/slimfaas/operator-keys/keys}", "secretName: operators",
 		"{name: EDGE_TLS_KEY_FILE, value: /etc/slimfaas/public-tls/tls.key}", "secretName: public")
-	wantFields(t, got, queueKey, "storageClassName: fast", "tolerations: [{key: queue, operator: Exists}]",
+	expectFields(t, got, queueKey, "storageClassName: fast", "tolerations: [{key: queue, operator: Exists}]",
 		"affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: []}}")
-	wantFields(t, got, scalerKey, "annotations: {a: all, b: all}", "{name: ca, configMap: {name: ca}}",
+	expectFields(t, got, scalerKey, "annotations: {a: all, b: all}", "{name: ca, configMap: {name: ca}}",
 		"{name: ca, mountPath: /ca}")
-	wantFields(t, got, "Service slimfaas", "type: LoadBalancer", "externalTrafficPolicy: Local", "lb: internal",
+	expectFields(t, got, "Service slimfaas", "type: LoadBalancer", "externalTrafficPolicy: Local", "lb: internal",
 		"loadBalancerSourceRanges: [192.0.2.0/24]")
-	wantFields(t, got, "HorizontalPodAutoscaler slimfaas-edge", "maxReplicas: 7", "averageUtilization: 80")
-	wantFields(t, got, "PodMonitor slimfaas", "interval: 1m", "release: prometheus")
-	wantFields(t, got, hookKey, "args: [pre-uninstall, --timeout, 30s]", "activeDeadlineSeconds: 150",
+	expectFields(t, got, "HorizontalPodAutoscaler slimfaas-edge", "maxReplicas: 7", "averageUtilization: 80")
+	expectFields(t, got, "PodMonitor slimfaas", "interval: 1m", "release: prometheus")
+	expectFields(t, got, hookKey, "args: [pre-uninstall, --timeout, 30s]", "activeDeadlineSeconds: 150",
 		"helm.sh/hook: pre-delete")
 }
 
 // Kubernetes refuses to change a Job's pod template, so an upgrade that changes it must create another Job.
 func TestCertsJobIsRenamedWhenItsPodChanges(t *testing.T) {
 	jobName := regexp.MustCompile(`slimfaas-certs-dev-\w+`)
-	seen := map[string]string{}
+	valuesByJobName := map[string]string{}
 	for _, values := range []string{
 		"{}", "registry: other", "nodeSelector: {a: b}", "imagePullSecrets: [{name: a}]", "tolerations: [{key: a}]",
 		"podLabels: {a: b}", "podAnnotations: {a: b}",
 	} {
 		name := jobName.FindString(renderManifest(t, namespace, parseValues(t, values)))
-		if other, ok := seen[name]; ok {
-			t.Errorf("%s and %s both name the Job %q", other, values, name)
+		if otherValues, ok := valuesByJobName[name]; ok {
+			t.Errorf("%s and %s both name the Job %q", otherValues, values, name)
 		}
-		seen[name] = values
+		valuesByJobName[name] = values
 	}
 }
 
-// `helm template | kubectl apply` creates hooks like any other object. That must not keep every function awake.
+// `helm template | kubectl apply` creates hooks like any other object. The uninstall hook wakes every
+// function, so it must not run in that case.
 func TestUninstallHookDoesNothingWhenRenderedWithoutCluster(t *testing.T) {
-	wantFields(t, renderObjects(t, nil), hookKey, "completions: 0")
+	expectFields(t, renderObjects(t, nil), hookKey, "completions: 0")
 }
