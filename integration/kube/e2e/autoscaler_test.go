@@ -102,7 +102,8 @@ func TestTargetChangeAppliesImmediately(t *testing.T) {
 	requireCluster(t)
 	t.Parallel()
 	ensureInstalled(t)
-	const name, calls, oldScaleConfig, newScaleConfig = "target", 6, `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
+	const name, calls = "target", 6
+	const oldScaleConfig, newScaleConfig = `{"Target":{"Concurrency":8}}`, `{"Target":{"Concurrency":4}}`
 	applyManifest(t, strings.Replace(functionManifest("Deployment", name, "ReplicasMin", "1"), "{name: "+name+"}",
 		"{name: "+name+", annotations: {SlimFaas/Scale: '"+oldScaleConfig+"'}}", 1))
 	waitForReplicas(t, name, 1)
