@@ -1,5 +1,5 @@
-// Package callid generates and parses the IDs of async calls, runs and schedules. The HTTP API calls them
-// element IDs.
+// Package callid generates and parses the IDs of async calls, job runs and job schedules. The HTTP API calls
+// them element IDs.
 package callid
 
 import (

@@ -20,7 +20,7 @@ type Status struct {
 	StartedAt  *string `json:"StartedAt"`
 	NextTryAt  *string `json:"NextTryAt"`
 	FinishedAt *string `json:"FinishedAt"`
-	LastStatus *uint32 `json:"LastStatus"`
+	LastStatus *uint32 `json:"LastStatus"` // HTTP status of the latest attempt
 	LastError  *string `json:"LastError"`
 }
 
@@ -28,10 +28,10 @@ type Status struct {
 var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_QUEUED:    "Queued",
 	wire.CallState_CALL_STATE_RUNNING:   "Running",
-	wire.CallState_CALL_STATE_AWAITING:  "Running",
-	wire.CallState_CALL_STATE_WAITING:   "Waiting",
+	wire.CallState_CALL_STATE_AWAITING:  "Running", // the function responded with 202, and its callback is outstanding
+	wire.CallState_CALL_STATE_WAITING:   "Waiting", // for its scheduled time or a retry
 	wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded",
-	wire.CallState_CALL_STATE_DEAD:      "Dead",
+	wire.CallState_CALL_STATE_DEAD:      "Dead", // failed permanently
 	wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 }
 
@@ -45,15 +45,16 @@ type Line struct {
 	Replica string `json:"Replica"` // the replica that is processing the call, if any
 }
 
-// LineOf converts the queue's description of a call to a Line.
-func LineOf(id callid.ID, c *wire.Call) Line {
+// NewLine converts the queue's description of a call to a Line.
+func LineOf /*→NewLine*/ (id callid.ID, c *wire.Call) Line {
 	line := Line{Status: StatusOf(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
+	// Beginning holds the first bytes of the encoded request.
 	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
 	return line
 }
 
-// StatusOf converts the queue's description of a call to a Status.
-func StatusOf(id callid.ID, c *wire.Call) Status {
+// NewStatus converts the queue's description of a call to a Status.
+func StatusOf /*→NewStatus*/ (id callid.ID, c *wire.Call) Status {
 	s := Status{
 		ID: id.String(), Function: c.GetFunction(), State: States[c.GetState()],
 		Tries: c.GetTries(), MaxTries: c.GetMaxTries(),

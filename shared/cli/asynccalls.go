@@ -19,7 +19,7 @@ import (
 // uuidPattern matches the ID of a call or run. No function can have such a name.
 var uuidPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
-// maxLongPoll is the longest time for which an edge holds a request with a wait parameter.
+// maxLongPoll is the longest time for which an edge delays its response to a request with a wait parameter.
 const maxLongPoll = time.Minute
 
 // asyncCall is the status of an async call as the API returns it.
@@ -37,56 +37,56 @@ type asyncCall struct {
 }
 
 func (c *asyncCall) tableRow() []string {
-	problem := ""
+	lastFailure := ""
 	if c.LastStatus != nil {
-		problem = strconv.Itoa(*c.LastStatus)
+		lastFailure = strconv.Itoa(*c.LastStatus)
 	}
 	if c.LastError != nil {
-		problem = *c.LastError
+		lastFailure = *c.LastError
 	}
 	return []string{
 		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Tries, c.MaxTries), relativeTime(c.EnqueuedAt),
-		relativeTime(cmp.Or(c.FinishedAt, c.NextTryAt)), problem,
+		relativeTime(cmp.Or(c.FinishedAt, c.NextTryAt)), lastFailure,
 	}
 }
 
-func callTableHeader(last string) []string {
-	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", last, "LAST ANSWER"}
+func callTableHeader(endColumnTitle string) []string {
+	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", endColumnTitle, "LAST ANSWER"}
 }
 
 // relativeTime formats an RFC 3339 time as "in 5s" or "5s ago". It returns "" for nil.
-func relativeTime(at *string) string {
-	if at == nil {
+func relativeTime(timestamp *string) string {
+	if timestamp == nil {
 		return ""
 	}
-	t, err := time.Parse(time.RFC3339, *at)
+	t, err := time.Parse(time.RFC3339, *timestamp)
 	if err != nil {
-		return *at
+		return *timestamp
 	}
-	if left := time.Until(t); left > 0 {
-		return "in " + formatDuration(left)
+	if remaining := time.Until(t); remaining > 0 {
+		return "in " + formatDuration(remaining)
 	}
 	return formatDuration(time.Since(t)) + " ago"
 }
 
 // printCalls prints a JSON array of calls as a table, with a hint if the limit may have cut the list short.
 func printCalls(c *cobra.Command, resp []byte, header []string, limit int, emptyMessage string) error {
-	var all []asyncCall
-	if err := json.Unmarshal(resp, &all); err != nil {
+	var calls []asyncCall
+	if err := json.Unmarshal(resp, &calls); err != nil {
 		return fmt.Errorf("reading the calls: %w", err)
 	}
-	if len(all) == 0 {
+	if len(calls) == 0 {
 		fmt.Fprintln(c.OutOrStdout(), emptyMessage)
 		return nil
 	}
 	rows := [][]string{header}
-	for i := range all {
-		rows = append(rows, all[i].tableRow())
+	for i := range calls {
+		rows = append(rows, calls[i].tableRow())
 	}
 	if err := Table(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	if len(all) == limit {
+	if len(calls) == limit {
 		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --limit shows more.\n", limit)
 	}
 	return nil
@@ -98,7 +98,8 @@ func limitFlag(c *cobra.Command) *int {
 
 func (cs commandSet) callsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one", GroupID: groupStored,
+		Use: "calls [FUNCTION | ID]", Short: "List async calls that have not ended, or follow one",
+		GroupID: helpGroupStoredState,
 		Example: "  slimfaas calls fibonacci1 --state waiting\n  slimfaas calls 0193e0a8-… --wait\n" +
 			"  slimfaas calls fibonacci1 --cancel",
 		Args: ArgsBetween(0, 1, ""), ValidArgsFunction: cs.completeFunctionNames,
@@ -156,8 +157,8 @@ func (e *Edge) cancelCalls(
 	var resp struct {
 		Cancelled int `json:"Cancelled"`
 	}
-	ctx, done := context.WithTimeout(ctx, maxLongPoll)
-	defer done()
+	ctx, cancel := context.WithTimeout(ctx, maxLongPoll)
+	defer cancel()
 	err := e.doJSONNoTimeout(ctx, http.MethodDelete, "/async-calls?"+query.Encode(), nil, &resp)
 	switch {
 	case isNotFound(err):
@@ -176,11 +177,11 @@ func (e *Edge) cancelCalls(
 // showOrCancelCall cancels the call with the given ID or prints its status, optionally after waiting for it
 // to finish.
 func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string, wait, cancel, asJSON bool) error {
-	unknown := fmt.Errorf("there is no call %s (any more)", id)
+	errNoSuchCall := fmt.Errorf("there is no call %s (any more)", id)
 	if cancel {
 		err := e.DoJSON(ctx, http.MethodDelete, "/async-calls/"+id, nil, nil)
 		if isNotFound(err) {
-			return unknown
+			return errNoSuchCall
 		}
 		if err == nil {
 			fmt.Fprintf(c.OutOrStdout(), "%s is cancelled\n", id)
@@ -190,7 +191,7 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 	resp, err := e.fetchStatus(ctx, "/async-calls/"+id, wait)
 	switch {
 	case isNotFound(err):
-		return unknown
+		return errNoSuchCall
 	case err != nil:
 		return err
 	case asJSON:
@@ -203,19 +204,19 @@ func (e *Edge) showOrCancelCall(ctx context.Context, c *cobra.Command, id string
 // finished.
 func (e *Edge) fetchStatus(ctx context.Context, path string, wait bool) (resp json.RawMessage, err error) {
 	for {
-		var end struct {
+		var status struct {
 			FinishedAt *string `json:"FinishedAt"`
 		}
 		if !wait {
 			return resp, e.DoJSON(ctx, http.MethodGet, path, nil, &resp)
 		}
-		bounded, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
-		err := e.doJSONNoTimeout(bounded, http.MethodGet, path+"?wait="+maxLongPoll.String(), nil, &resp)
+		pollCtx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
+		err := e.doJSONNoTimeout(pollCtx, http.MethodGet, path+"?wait="+maxLongPoll.String(), nil, &resp)
 		cancel()
 		if err != nil {
 			return nil, err
 		}
-		if err := json.Unmarshal(resp, &end); err != nil || end.FinishedAt != nil {
+		if err := json.Unmarshal(resp, &status); err != nil || status.FinishedAt != nil {
 			return resp, err
 		}
 		select {

@@ -48,8 +48,8 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 	method = http.MethodGet
 	if r.cmd.Flags().Changed("data") {
 		method = http.MethodPost
-		switch file, ok := strings.CutPrefix(r.data, "@"); {
-		case !ok:
+		switch file, isFile := strings.CutPrefix(r.data, "@"); {
+		case !isFile:
 			body = strings.NewReader(r.data)
 		case file == "-":
 			body = r.cmd.InOrStdin()
@@ -77,7 +77,7 @@ func pathArg(args []string) string {
 
 func (cs commandSet) callCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: groupFunctions,
+		Use: "call FUNCTION [PATH]", Short: "Call a function, and print its answer", GroupID: helpGroupFunctions,
 		Example: "  slimfaas call fibonacci1 /hello/world\n  slimfaas call fibonacci1 /fibonacci -d '{\"input\":10}' -H " +
 			"'Content-Type: application/json'\n" +
 			"  slimfaas call fibonacci1 /slow --async      # prints an id for `slimfaas calls ID`",
@@ -134,18 +134,19 @@ func edgeError(resp *http.Response) error {
 	if resp.StatusCode < http.StatusBadRequest || resp.Header.Get("Content-Type") != problem.ContentType {
 		return nil
 	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if err == nil && bytes.Contains(text, []byte(`"urn:slimfaas:`)) {
-		resp.Body = io.NopCloser(bytes.NewReader(text))
+	bodyStart, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	if err == nil && bytes.Contains(bodyStart, []byte(`"urn:slimfaas:`)) {
+		resp.Body = io.NopCloser(bytes.NewReader(bodyStart))
 		return checkResponse(resp)
 	}
-	resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(text), resp.Body))
+	resp.Body = io.NopCloser(io.MultiReader(bytes.NewReader(bodyStart), resp.Body))
 	return nil
 }
 
 func (cs commandSet) publishCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it", GroupID: groupFunctions,
+		Use: "publish EVENT [PATH]", Short: "Send an event to its subscribers, and list who got it",
+		GroupID:           helpGroupFunctions,
 		Example:           "  slimfaas publish fibo-public /events -d '{\"a\":1}'",
 		Args:              ArgsBetween(1, 2, "name an event, as in `slimfaas publish fibo-public /events -d '{\"a\":1}'`"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -187,8 +188,10 @@ func (cs commandSet) publishCommand() *cobra.Command {
 	return c
 }
 
+// printDeliveries prints the edge's JSON list of an event's deliveries, one per subscribed replica, as a
+// table. It returns an error if any delivery failed.
 func printDeliveries(out io.Writer, deliveries []byte) error {
-	var all []struct {
+	var results []struct {
 		Function   string `json:"Function"`
 		Replica    string `json:"Replica"`
 		Error      string `json:"Error"`
@@ -196,25 +199,25 @@ func printDeliveries(out io.Writer, deliveries []byte) error {
 		Tries      int    `json:"Tries"`
 		DurationMs int    `json:"DurationMs"`
 	}
-	if err := json.Unmarshal(deliveries, &all); err != nil {
+	if err := json.Unmarshal(deliveries, &results); err != nil {
 		return fmt.Errorf("reading who got it: %w", err)
 	}
-	if len(all) == 0 {
+	if len(results) == 0 {
 		fmt.Fprintln(out, "Nobody got it: an event reaches the subscribers that are awake.")
 		return nil
 	}
-	failed := 0
+	failedCount := 0
 	rows := [][]string{{"FUNCTION", "REPLICA", "ANSWER", "TOOK", "ERROR"}}
-	for _, d := range all {
+	for _, d := range results {
 		if d.Error != "" {
-			failed++
+			failedCount++
 		}
 		rows = append(rows, []string{
 			d.Function, d.Replica, strconv.Itoa(d.Status), strconv.Itoa(d.DurationMs) + "ms", d.Error,
 		})
 	}
-	if err := Table(out, rows); err != nil || failed == 0 {
+	if err := Table(out, rows); err != nil || failedCount == 0 {
 		return err
 	}
-	return fmt.Errorf("%d of %d deliveries failed", failed, len(all))
+	return fmt.Errorf("%d of %d deliveries failed", failedCount, len(results))
 }

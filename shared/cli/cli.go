@@ -27,17 +27,17 @@ type Connect func(ctx context.Context) (*Edge, error)
 // more.
 func New(name, short string, connect Connect) *cobra.Command {
 	root := Group(&cobra.Command{Use: name, Short: short})
-	root.AddGroup(&cobra.Group{ID: groupFunctions, Title: "Functions:"}, &cobra.Group{
-		ID: groupStored, Title: "What the queue keeps:",
-	}, &cobra.Group{ID: groupSystem, Title: "The system:"})
-	a := commandSet{connect: connect}
+	root.AddGroup(&cobra.Group{ID: helpGroupFunctions, Title: "Functions:"}, &cobra.Group{
+		ID: helpGroupStoredState, Title: "What the queue keeps:",
+	}, &cobra.Group{ID: helpGroupSystem, Title: "The system:"})
+	cs := commandSet{connect: connect}
 	root.AddCommand(
-		a.listCommand(), a.topCommand(), a.explainCommand(), a.wakeCommand(), a.sleepCommand(), a.scaleCommand(),
-		a.restartCommand(), a.pauseCommand(), a.resumeCommand(), a.wakeAllCommand(),
-		a.callCommand(), a.publishCommand(),
-		a.callsCommand(), a.deadLettersCommand(), a.runCommand(), a.jobsCommand(), a.workersCommand(), a.dataCommand(),
-		a.lockCommand(), a.historyCommand(), a.savingsCommand(),
-		a.logsCommand(), a.clusterCommand(),
+		cs.listCommand(), cs.topCommand(), cs.explainCommand(), cs.wakeCommand(), cs.sleepCommand(), cs.scaleCommand(),
+		cs.restartCommand(), cs.pauseCommand(), cs.resumeCommand(), cs.wakeAllCommand(),
+		cs.callCommand(), cs.publishCommand(),
+		cs.callsCommand(), cs.deadLettersCommand(), cs.runCommand(), cs.jobsCommand(), cs.workersCommand(), cs.dataCommand(),
+		cs.lockCommand(), cs.historyCommand(), cs.savingsCommand(),
+		cs.logsCommand(), cs.clusterCommand(),
 	)
 	for _, c := range root.Commands() {
 		c.Example = withProgramName(root, c.Example)
@@ -60,19 +60,20 @@ type displayError struct {
 func (e displayError) Error() string { return e.text }
 func (e displayError) Unwrap() error { return e.error }
 
-// IDs of the command groups in the help output.
+// IDs of the command groups in the help output. helpGroupStoredState is for what the queue stores: async
+// calls, jobs, worker names, data and statistics.
 const (
-	groupFunctions = "functions"
-	groupStored    = "stored"
-	groupSystem    = "system"
+	helpGroupFunctions   = "functions"
+	helpGroupStoredState = "stored"
+	helpGroupSystem      = "system"
 )
 
-// System is the ID of the help group for commands about SlimFaas itself.
-const System = groupSystem
+// HelpGroupSystem is the ID of the help group for commands about SlimFaas itself.
+const System = /*→HelpGroupSystem*/ helpGroupSystem
 
-// Group configures c as a parent of subcommands and returns it. Without arguments it prints its help, and for
+// AsParentCommand configures c as a parent of subcommands and returns it. Without arguments it prints its help, and for
 // an unknown subcommand it suggests a similar one.
-func Group(c *cobra.Command) *cobra.Command {
+func Group /*→AsParentCommand*/ (c *cobra.Command) *cobra.Command {
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -164,9 +165,9 @@ func PrintJSON(out io.Writer, v any) error {
 	return nil
 }
 
-// Table prints rows as aligned columns. The first row determines the number of columns. Control characters in
+// PrintTable prints rows as aligned columns. The first row determines the number of columns. Control characters in
 // cells are escaped.
-func Table(out io.Writer, rows [][]string) error {
+func Table /*→PrintTable*/ (out io.Writer, rows [][]string) error {
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	for _, row := range rows {

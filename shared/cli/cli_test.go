@@ -112,6 +112,7 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 	t.Parallel()
 	address := startFakeEdge(t)
 	for _, c := range []struct {
+		// args is the command line; out and err are substrings of the expected stdout and stderr.
 		args     string
 		status   int
 		out, err string
@@ -137,7 +138,8 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 		{"explain nope", 1, "", "slimfaas explain: there is no function \"nope\" here; `slimfaas ls` lists them\n"},
 		{"explain fibb", 1, "", `there is no function "fibb" here (did you mean fib?)`},
 		{"explain Fib", 1, "", `(did you mean fib?)`},
-		{"explain privat", 1, "", "there is no function \"privat\" here; `slimfaas ls`"}, // hidden from this caller
+		// "private" is hidden, so it is not suggested
+		{"explain privat", 1, "", "there is no function \"privat\" here; `slimfaas ls`"},
 		{"explain job/gret", 1, "", "(did you mean greet?)"},
 		{"call fibb", 1, "", "(did you mean fib?)"},
 		{"wake fibb", 1, "", "(did you mean fib?)"},
@@ -231,11 +233,11 @@ func TestCommandOutputAndExitStatus(t *testing.T) {
 	}
 }
 
-// allCommandPaths returns the arguments that select each subcommand of c, recursively.
-func allCommandPaths(c *cobra.Command, words []string) (all [][]string) {
+// listCommandPaths returns the arguments that select each subcommand of c, recursively.
+func listCommandPaths(c *cobra.Command, commandPath []string) (all [][]string) {
 	for _, sub := range c.Commands() {
-		path := append(slices.Clone(words), sub.Name())
-		all = append(append(all, path), allCommandPaths(sub, path)...)
+		path := append(slices.Clone(commandPath), sub.Name())
+		all = append(append(all, path), listCommandPaths(sub, path)...)
 	}
 	return all
 }
@@ -245,26 +247,26 @@ func allCommandPaths(c *cobra.Command, words []string) (all [][]string) {
 func TestHelpDoesNotConnect(t *testing.T) {
 	t.Parallel()
 	connected := false
-	root := func() *cobra.Command {
+	newRoot := func() *cobra.Command {
 		return cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) {
 			connected = true
 			return nil, context.Canceled
 		})
 	}
-	commands := allCommandPaths(root(), nil)
+	commands := listCommandPaths(newRoot(), nil)
 	if len(commands) < 14 {
 		t.Errorf("there are %d commands", len(commands))
 	}
-	for _, words := range commands {
+	for _, commandPath := range commands {
 		var out, err bytes.Buffer
-		if status := cli.Main(t.Context(), root(), append(words, "--help"),
+		if status := cli.Main(t.Context(), newRoot(), append(commandPath, "--help"),
 			program.Terminal{Out: &out, Err: &err}); status != 0 || connected || !strings.Contains(out.String(), "Usage:") {
-			t.Errorf("%v --help: %d, connected: %v\n%s%s", words, status, connected, out.String(), err.String())
+			t.Errorf("%v --help: %d, connected: %v\n%s%s", commandPath, status, connected, out.String(), err.String())
 		}
-		status, stdout, stderr := runCommand(t, "http://127.0.0.1:1", words...)
+		status, stdout, stderr := runCommand(t, "http://127.0.0.1:1", commandPath...)
 		lines := strings.Count(stderr, "\n")
 		if ok := status == program.ExitOK && stdout != "" && lines == 0 || status > 0 && lines == 1 && stdout == ""; !ok {
-			t.Errorf("%v without an edge: %d\n%s%s", words, status, stdout, stderr)
+			t.Errorf("%v without an edge: %d\n%s%s", commandPath, status, stdout, stderr)
 		}
 	}
 }

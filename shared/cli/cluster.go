@@ -13,7 +13,7 @@ import (
 
 func (cs commandSet) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: groupSystem,
+		Use: "cluster", Short: "Show which programs of SlimFaas there are, and who leads", GroupID: helpGroupSystem,
 		Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
@@ -29,7 +29,7 @@ func (cs commandSet) clusterCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			var all struct {
+			var cluster struct {
 				Installation string `json:"Installation"`
 				Queue        struct {
 					Leader  string `json:"Leader"`
@@ -46,26 +46,26 @@ func (cs commandSet) clusterCommand() *cobra.Command {
 					Address string `json:"Address"`
 				} `json:"Edges"`
 			}
-			if err := json.Unmarshal(resp, &all); err != nil {
+			if err := json.Unmarshal(resp, &cluster); err != nil {
 				return fmt.Errorf("reading the cluster: %w", err)
 			}
 			var nodes, edges []string
-			for _, m := range all.Queue.Members {
-				if !m.Voter {
-					m.Name += " (does not vote yet)"
+			for _, member := range cluster.Queue.Members {
+				if !member.Voter {
+					member.Name += " (does not vote yet)"
 				}
-				nodes = append(nodes, m.Name)
+				nodes = append(nodes, member.Name)
 			}
-			for _, x := range all.Edges {
-				edges = append(edges, x.Name)
+			for _, edge := range cluster.Edges {
+				edges = append(edges, edge.Name)
 			}
 			const noLeader = "NOBODY: `queue status` says more (docs/operations.md)"
 			return Table(c.OutOrStdout(), [][]string{
 				{"asked", e.url},
-				{"installation", all.Installation},
+				{"installation", cluster.Installation},
 				{"queue nodes", strings.Join(nodes, ", ")},
-				{"the queue's leader", cmp.Or(all.Queue.Leader, noLeader)},
-				{"the leading scaler", cmp.Or(all.Scaler.Leader, "NOBODY: no function goes to sleep")},
+				{"the queue's leader", cmp.Or(cluster.Queue.Leader, noLeader)},
+				{"the leading scaler", cmp.Or(cluster.Scaler.Leader, "NOBODY: no function goes to sleep")},
 				{"edges", cmp.Or(strings.Join(edges, ", "), "not known: the queue has no leader")},
 			})
 		})

@@ -21,19 +21,20 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// dataScope is the data table and namespace selected by a command's flags.
+// dataScope is the part of the data store that a command's flags select: a namespace, and one of the tables
+// of plain values (the default), hashsets or files.
 type dataScope struct {
-	file, hashset bool
-	namespace     string
+	useFiles, useHashsets bool
+	namespace             string
 }
 
 // path returns the path of an id, or of the table if id is empty.
 func (s *dataScope) path(id string, query url.Values) string {
 	path := "/data/sets"
 	switch {
-	case s.file:
+	case s.useFiles:
 		path = "/data/files"
-	case s.hashset:
+	case s.useHashsets:
 		path = "/data/hashsets"
 	}
 	if id != "" {
@@ -47,7 +48,7 @@ func (s *dataScope) path(id string, query url.Values) string {
 
 func (cs commandSet) dataCommand() *cobra.Command {
 	c := Group(&cobra.Command{
-		Use: "data", Short: "List, read, write and delete values and files", GroupID: groupStored,
+		Use: "data", Short: "List, read, write and delete values and files", GroupID: helpGroupStoredState,
 		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
 			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
 	})
@@ -56,8 +57,8 @@ func (cs commandSet) dataCommand() *cobra.Command {
 	} {
 		scope := &dataScope{}
 		sub := newCommand(scope)
-		sub.Flags().BoolVar(&scope.file, "file", false, "files instead of values")
-		sub.Flags().BoolVar(&scope.hashset, "hashset", false, "hashsets instead of values")
+		sub.Flags().BoolVar(&scope.useFiles, "file", false, "files instead of values")
+		sub.Flags().BoolVar(&scope.useHashsets, "hashset", false, "hashsets instead of values")
 		sub.Flags().StringVar(&scope.namespace, "of", "", "the namespace of the functions whose private data is meant")
 		sub.MarkFlagsMutuallyExclusive("file", "hashset")
 		c.AddCommand(sub)
@@ -83,37 +84,37 @@ func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var all []data.Listed
-			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &all); err != nil {
+			var entries []data.Listed
+			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &entries); err != nil {
 				return err
 			}
 			if *asJSON {
-				return PrintJSON(c.OutOrStdout(), all)
+				return PrintJSON(c.OutOrStdout(), entries)
 			}
-			return printIDs(c, all, *limit)
+			return printIDs(c, entries, *limit)
 		})
 	}
 	return c
 }
 
-func printIDs(c *cobra.Command, all []data.Listed, limit int) error {
-	if len(all) == 0 {
+func printIDs(c *cobra.Command, entries []data.Listed, limit int) error {
+	if len(entries) == 0 {
 		fmt.Fprintln(c.OutOrStdout(), "There is none.")
 		return nil
 	}
 	rows := [][]string{{"ID", "ENDS"}}
-	for _, item := range all {
-		ends := "never"
-		if end := item.ExpiresAt(); !end.IsZero() {
-			ends = "in " + formatDuration(max(time.Until(end), 0))
+	for _, item := range entries {
+		expiry := "never"
+		if expiresAt := item.ExpiresAt(); !expiresAt.IsZero() {
+			expiry = "in " + formatDuration(max(time.Until(expiresAt), 0))
 		}
-		rows = append(rows, []string{item.ID, ends})
+		rows = append(rows, []string{item.ID, expiry})
 	}
 	if err := Table(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	if len(all) == limit {
-		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --after %s shows more.\n", limit, all[limit-1].ID)
+	if len(entries) == limit {
+		fmt.Fprintf(c.ErrOrStderr(), "These are the first %d; --after %s shows more.\n", limit, entries[limit-1].ID)
 	}
 	return nil
 }
@@ -124,8 +125,8 @@ func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 		Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				err := e.transfer(ctx, http.MethodGet, scope.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
-				if isNotFound(err) && !scope.file {
+				err := e.sendAndCopyResponse(ctx, http.MethodGet, scope.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
+				if isNotFound(err) && !scope.useFiles {
 					return fmt.Errorf("%w; for a file, add --file", err)
 				}
 				return err
@@ -140,7 +141,7 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 		Args: dataIDArgs(2, 2, "name an id, and a text or @FILE"),
 	}
 	ttl := c.Flags().Duration("ttl", 0, "when it ends, such as 10m; without: never")
-	kind := c.Flags().String("type", "", "the Content-Type of a file; without: by the file's extension")
+	contentTypeFlag := c.Flags().String("type", "", "the Content-Type of a file; without: by the file's extension")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"id": {args[0]}}
 		if c.Flags().Changed("ttl") {
@@ -149,26 +150,26 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 			}
 			query.Set("ttl", strconv.FormatInt(ttl.Milliseconds(), 10))
 		}
-		body, name, err := openDataSource(c, args[1])
+		body, filename, err := openDataSource(c, args[1])
 		if err != nil {
 			return err
 		}
 		defer body.Close()
-		contentType := cmp.Or(*kind, mime.TypeByExtension(filepath.Ext(name)), "application/octet-stream")
+		contentType := cmp.Or(*contentTypeFlag, mime.TypeByExtension(filepath.Ext(filename)), "application/octet-stream")
 		header := http.Header{"Content-Type": {contentType}}
-		if name != "" {
-			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
+		if filename != "" {
+			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": filename}))
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			return e.transfer(ctx, http.MethodPost, scope.path("", query), header, body, io.Discard)
+			return e.sendAndCopyResponse(ctx, http.MethodPost, scope.path("", query), header, body, io.Discard)
 		})
 	}
 	return c
 }
 
-// openDataSource opens an argument of the form TEXT, @FILE or @- (standard input). name is the file's base
-// name, or "" if the argument is not a file.
-func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, name string, err error) {
+// openDataSource opens an argument of the form TEXT, @FILE or @- (standard input). filename is the file's
+// base name, or "" if the argument is not a file.
+func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, filename string, err error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	switch {
 	case !isFile:
@@ -197,8 +198,8 @@ func (cs commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 	}
 }
 
-// transfer sends a request and copies the response body to out, without a timeout.
-func (e *Edge) transfer(
+// sendAndCopyResponse sends a request and copies the response body to out, without a timeout.
+func (e *Edge) sendAndCopyResponse(
 	ctx context.Context, method, path string, header http.Header, body io.Reader, out io.Writer,
 ) error {
 	resp, err := e.send(ctx, method, path, header, body)

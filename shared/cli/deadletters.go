@@ -15,10 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
+// deadLettersCommand returns the `dead-letters` command. A dead letter is an async call that failed
+// permanently and is kept for inspection. Redriving it puts it back into the queue.
 func (cs commandSet) deadLettersCommand() *cobra.Command {
 	c := Group(&cobra.Command{
 		Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them",
-		GroupID: groupStored,
+		GroupID: helpGroupStoredState,
 	})
 	c.AddCommand(cs.listDeadLettersCommand(), cs.redriveCommand(), cs.purgeCommand())
 	return c
@@ -33,17 +35,17 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			all, err := e.listDeadLetters(ctx, args, *limit)
+			deadLetters, err := e.listDeadLetters(ctx, args, *limit)
 			if err != nil {
 				return err
 			}
-			resp, err := json.Marshal(all)
+			resp, err := json.Marshal(deadLetters)
 			switch {
 			case err != nil:
 				return fmt.Errorf("putting the calls together: %w", err)
 			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), all)
-			case len(args) == 1 && len(all) == 0 && !e.hasFunction(ctx, args[0]):
+				return PrintJSON(c.OutOrStdout(), deadLetters)
+			case len(args) == 1 && len(deadLetters) == 0 && !e.hasFunction(ctx, args[0]):
 				return e.UnknownFunctionError(ctx, args[0])
 			}
 			return printCalls(c, resp, callTableHeader("DEAD"), *limit, "There are no dead letters.")
@@ -64,22 +66,22 @@ func (e *Edge) listDeadLetters(ctx context.Context, names []string, limit int) (
 			names = append(names, f.Name)
 		}
 	}
-	all := []json.RawMessage{}
+	deadLetters := []json.RawMessage{}
 	for _, name := range names {
-		if limit > 0 && len(all) >= limit {
+		if limit > 0 && len(deadLetters) >= limit {
 			break
 		}
 		var page []json.RawMessage
-		err := e.DoJSON(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(all)), nil, &page)
+		err := e.DoJSON(ctx, http.MethodGet, deadLettersPath(name)+"?limit="+strconv.Itoa(limit-len(deadLetters)), nil, &page)
 		if isNotFound(err) {
 			return nil, e.operatorOnlyError()
 		}
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, page...)
+		deadLetters = append(deadLetters, page...)
 	}
-	return all, nil
+	return deadLetters, nil
 }
 
 func deadLettersPath(function string) string { return "/dead-letters/" + url.PathEscape(function) }
@@ -93,7 +95,7 @@ func (cs commandSet) redriveCommand() *cobra.Command {
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		return cs.changeDeadLetters(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
+		return cs.redriveOrPurge(c, args, *asJSON, http.MethodPost, "/redrive", func(out io.Writer, n int) {
 			fmt.Fprintf(out, "%s of %s will be delivered again\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
@@ -106,22 +108,22 @@ func (cs commandSet) purgeCommand() *cobra.Command {
 		ValidArgsFunction: cs.completeFunctionNames,
 		Args:              ArgsBetween(1, 2, "name the function whose dead letters to forget, and an id or --all"),
 	}
-	all := c.Flags().Bool("all", false, "forget all of the function")
+	purgeAll := c.Flags().Bool("all", false, "forget all of the function")
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if *all == (len(args) == 2) {
+		if *purgeAll == (len(args) == 2) {
 			return program.Misusef("write either the id of one dead letter or --all")
 		}
-		return cs.changeDeadLetters(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
+		return cs.redriveOrPurge(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
 			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
 		})
 	}
 	return c
 }
 
-// changeDeadLetters redrives or purges the dead letters of the function args[0], or only the one with the ID
+// redriveOrPurge redrives or purges the dead letters of the function args[0], or only the one with the ID
 // args[1]. It passes the number of affected calls to printResult.
-func (cs commandSet) changeDeadLetters(
+func (cs commandSet) redriveOrPurge(
 	c *cobra.Command, args []string, asJSON bool, method, path string, printResult func(out io.Writer, n int),
 ) error {
 	path = deadLettersPath(args[0]) + path
@@ -134,7 +136,7 @@ func (cs commandSet) changeDeadLetters(
 	return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 		ctx, cancel := context.WithTimeout(ctx, maxLongPoll+requestTimeout)
 		defer cancel()
-		var done struct {
+		var counts struct {
 			Redriven int `json:"Redriven"`
 			Purged   int `json:"Purged"`
 		}
@@ -144,20 +146,20 @@ func (cs commandSet) changeDeadLetters(
 			return e.operatorOnlyError()
 		}
 		if err == nil {
-			err = json.Unmarshal(resp, &done)
+			err = json.Unmarshal(resp, &counts)
 		}
-		n := done.Redriven + done.Purged
+		affected := counts.Redriven + counts.Purged
 		switch {
 		case err != nil:
 			return err
 		case asJSON:
 			return PrintJSON(c.OutOrStdout(), resp)
-		case n == 0 && len(args) == 2:
+		case affected == 0 && len(args) == 2:
 			return errors.New("there is no such dead letter (any more)")
-		case n == 0 && !e.hasFunction(ctx, args[0]):
+		case affected == 0 && !e.hasFunction(ctx, args[0]):
 			return e.UnknownFunctionError(ctx, args[0])
 		}
-		printResult(c.OutOrStdout(), n)
+		printResult(c.OutOrStdout(), affected)
 		return nil
 	})
 }

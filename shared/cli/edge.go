@@ -37,14 +37,15 @@ func EdgeFromEnv(environ []string) (address, key string) {
 
 // Edge is an HTTP client for one edge.
 type Edge struct {
-	url, key string
-	http     *http.Client
-	onClose  func()
+	url, apiKey string
+	http        *http.Client
+	onClose     func()
 }
 
-// withScheme adds a scheme to an address of the form host:port. A bare host is left as it is, and so stays
-// invalid: it may mean https, and a wrong guess would send the API key unencrypted.
-func withScheme(address string) string {
+// addDefaultScheme adds a scheme to an address of the form host:port. A host without a port is left as it is,
+// and NewEdge then rejects it: the user may have meant https, and guessing http would send the API key
+// unencrypted.
+func addDefaultScheme(address string) string {
 	u, err := url.Parse("//" + address)
 	switch {
 	case err != nil || u.Port() == "":
@@ -58,12 +59,12 @@ func withScheme(address string) string {
 // NewEdge returns a client for the edge at host:port, http://host:port or https://host. If key is not empty,
 // it is sent as SlimFaas-Api-Key. If onClose is not nil, Close calls it, for example to shut down a tunnel.
 func NewEdge(address, key string, onClose func()) (*Edge, error) {
-	address = withScheme(address)
+	address = addDefaultScheme(address)
 	if u, err := url.Parse(address); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 		return nil, fmt.Errorf("%q is no address of an edge: SLIMFAAS_URL is host:port or https://host", address)
 	}
 	return &Edge{
-		url: strings.TrimRight(address, "/"), key: key, onClose: onClose,
+		url: strings.TrimRight(address, "/"), apiKey: key, onClose: onClose,
 		http: &http.Client{
 			Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, DisableCompression: true},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
@@ -93,8 +94,8 @@ func (e *Edge) send(
 	for name, values := range header {
 		request.Header[name] = values
 	}
-	if e.key != "" {
-		request.Header.Set("SlimFaas-Api-Key", e.key)
+	if e.apiKey != "" {
+		request.Header.Set("SlimFaas-Api-Key", e.apiKey)
 	}
 	resp, err := e.http.Do(request)
 	if err != nil {
@@ -116,7 +117,8 @@ type responseError struct {
 
 func (r *responseError) Error() string { return r.message }
 
-// isNotFound reports whether err is a generic 404, whose cause the caller still has to find out.
+// isNotFound reports whether err is a 404 that does not state its cause. The resource may be missing, or the
+// route may be for operators only.
 func isNotFound(err error) bool {
 	var r *responseError
 	return errors.As(err, &r) && r.status == http.StatusNotFound && r.problemType != "urn:slimfaas:not-a-function"
@@ -141,19 +143,19 @@ func checkResponse(resp *http.Response) error {
 	return &responseError{status: resp.StatusCode, problemType: problem.Type, message: message}
 }
 
-// DoJSON sends a request with input as its JSON body and decodes the JSON response into into. Either may be
+// DoJSON sends a request with input as its JSON body and decodes the JSON response into output. Either may be
 // nil. header holds alternating names and values. The request times out after 10 seconds.
-func (e *Edge) DoJSON(ctx context.Context, method, path string, input, into any, header ...string) error {
+func (e *Edge) DoJSON(ctx context.Context, method, path string, input, output any, header ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return e.doJSONNoTimeout(ctx, method, path, input, into, header...)
+	return e.doJSONNoTimeout(ctx, method, path, input, output, header...)
 }
 
 // doJSONNoTimeout is like DoJSON, but only ctx limits how long it takes.
-func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, into any, header ...string) error {
-	fields := http.Header{"Accept": {"application/json"}}
+func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, output any, header ...string) error {
+	requestHeader := http.Header{"Accept": {"application/json"}}
 	for i := 0; i+1 < len(header); i += 2 {
-		fields.Set(header[i], header[i+1])
+		requestHeader.Set(header[i], header[i+1])
 	}
 	var body io.Reader
 	if input != nil {
@@ -162,9 +164,9 @@ func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, 
 			return fmt.Errorf("encoding the request: %w", err)
 		}
 		body = bytes.NewReader(text)
-		fields.Set("Content-Type", "application/json")
+		requestHeader.Set("Content-Type", "application/json")
 	}
-	resp, err := e.send(ctx, method, path, fields, body)
+	resp, err := e.send(ctx, method, path, requestHeader, body)
 	if err != nil {
 		return err
 	}
@@ -172,10 +174,10 @@ func (e *Edge) doJSONNoTimeout(ctx context.Context, method, path string, input, 
 	if err := checkResponse(resp); err != nil {
 		return err
 	}
-	if into == nil {
+	if output == nil {
 		return nil
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(into); err != nil {
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(output); err != nil {
 		return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 	}
 	return nil

@@ -22,43 +22,43 @@ type explanation struct {
 	Function          string `json:"Function"`
 	Reason            string `json:"Reason"`
 	WhatWouldChangeIt string `json:"WhatWouldChangeIt"`
-	ScaledBy          string `json:"ScaledBy"`
-	AsyncCalls        string `json:"AsyncCalls"`
+	ScaledBy          string `json:"ScaledBy"`   // an external autoscaler that controls the replica count, if any
+	AsyncCalls        string `json:"AsyncCalls"` // why the concurrency of async calls is reduced, if it is
 	Port              string `json:"Port"`
 	Leader            string `json:"Leader"`
 
 	Pause *struct {
-		Stopped bool `json:"Stopped"`
+		ReplicasStopped bool `json:"Stopped"`
 	} `json:"Pause"` // nil if the function is not paused
 	Replicas struct {
-		Wanted   int `json:"Wanted"`
+		Desired  int `json:"Wanted"`
 		Ready    int `json:"Ready"`
 		Starting int `json:"Starting"`
 		Draining int `json:"Draining"`
 	} `json:"Replicas"`
-	Facts struct {
-		InFlight   int `json:"InFlight"`
-		Streams    int `json:"Streams"`
-		Pending    int `json:"Parked"`
-		Deliveries int `json:"Deliveries"`
-		Queued     int `json:"Queued"`
-		Running    int `json:"Running"`
-		Awaiting   int `json:"Awaiting"`
-		Waiting    int `json:"Waiting"`
+	Activity struct {
+		InFlight         int `json:"InFlight"`
+		OpenStreams      int `json:"Streams"`
+		AwaitingReplica  int `json:"Parked"`
+		EventDeliveries  int `json:"Deliveries"`
+		QueuedAsync      int `json:"Queued"`
+		RunningAsync     int `json:"Running"`
+		AwaitingCallback int `json:"Awaiting"`
+		AwaitingRetry    int `json:"Waiting"`
 
 		LastActiveAgoMs *int64   `json:"LastActiveAgoMs"`
 		NextTryInMs     *int64   `json:"NextTryInMs"`
 		DependsOn       []string `json:"DependsOn"`
 	} `json:"Facts"`
 	Scaling *struct {
-		Wanted    int  `json:"Wanted"`
-		Replicas  int  `json:"Replicas"`
-		Suggested bool `json:"Suggested"`
+		Wanted   int  `json:"Wanted"`
+		Replicas int  `json:"Replicas"`
+		IsDryRun bool `json:"Suggested"`
 
 		Signals []struct {
-			Name    string `json:"Name"`
-			Formula string `json:"Formula"`
-			Unknown string `json:"Unknown"`
+			Name          string `json:"Name"`
+			Formula       string `json:"Formula"`
+			UnknownReason string `json:"Unknown"`
 		} `json:"Signals"`
 		Limits []struct {
 			Name        string `json:"Name"`
@@ -71,16 +71,16 @@ type explanation struct {
 			Reason string `json:"Reason"`
 		} `json:"Changes"`
 	} `json:"Scaling"`
-	Awaited  []string `json:"Awaited"`
-	NotReady []string `json:"NotReady"`
-	Problems []string `json:"Problems"`
-	Warnings []string `json:"Warnings"`
+	WaitingFor      []string `json:"Awaited"` // what delays a start or a stop, such as dependencies or open calls
+	NotReadyReasons []string `json:"NotReady"`
+	Problems        []string `json:"Problems"`
+	Warnings        []string `json:"Warnings"`
 }
 
 func (cs commandSet) explainCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "explain FUNCTION", Short: "Say why a function sleeps or is awake, and what is wrong with it",
-		GroupID: groupFunctions,
+		GroupID: helpGroupFunctions,
 		Example: "  slimfaas explain fibonacci1\n  slimfaas explain job/greet               # why the runs of a job wait",
 		Args:    ArgsBetween(1, 1, missingFunctionMessage), ValidArgsFunction: cs.completeFunctionNames,
 	}
@@ -107,31 +107,32 @@ func (cs commandSet) explainCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			case isJob:
-				return explainJob(c.OutOrStdout(), resp)
+				return printJobExplanation(c.OutOrStdout(), resp)
 			}
-			var x explanation
-			if err := json.Unmarshal(resp, &x); err != nil {
+			var result explanation
+			if err := json.Unmarshal(resp, &result); err != nil {
 				return fmt.Errorf("reading the explanation: %w", err)
 			}
-			return x.print(c.OutOrStdout())
+			return result.print(c.OutOrStdout())
 		})
 	}
 	return c
 }
 
 // print writes a one-line summary followed by a table of the details that are not empty.
-func (x *explanation) print(out io.Writer) error {
+func (result *explanation) print(out io.Writer) error {
 	state := "sleeps"
 	switch {
-	case x.Pause != nil:
+	case result.Pause != nil:
 		state = "is paused"
-	case x.Replicas.Ready > 0:
+	case result.Replicas.Ready > 0:
 		state = "is awake"
-	case x.Replicas.Wanted > 0:
+	case result.Replicas.Desired > 0:
 		state = "is not ready yet"
 	}
 	fmt.Fprintf(out, "%s %s: %s.\n",
-		x.Function, state, printable.Escape(cmp.Or(strings.TrimPrefix(x.Reason, "it sleeps: "), "no reason is known")))
+		result.Function, state,
+		printable.Escape(cmp.Or(strings.TrimPrefix(result.Reason, "it sleeps: "), "no reason is known")))
 	var rows [][]string
 	addRows := func(label string, values ...string) {
 		for _, value := range values {
@@ -141,45 +142,48 @@ func (x *explanation) print(out io.Writer) error {
 			}
 		}
 	}
-	f := &x.Facts
-	addRows("changes with", x.WhatWouldChangeIt)
+	activity := &result.Activity
+	addRows("changes with", result.WhatWouldChangeIt)
 	addRows("replicas", formatCounts(
-		"wanted", x.Replicas.Wanted, "ready", x.Replicas.Ready, "starting", x.Replicas.Starting, "finishing their calls",
-		x.Replicas.Draining,
+		"wanted", result.Replicas.Desired, "ready", result.Replicas.Ready, "starting", result.Replicas.Starting,
+		"finishing their calls",
+		result.Replicas.Draining,
 	))
-	addRows("scaled by", x.ScaledBy)
+	addRows("scaled by", result.ScaledBy)
 	addRows("calls", formatCounts(
-		"running", f.InFlight+f.Deliveries, "open streams", f.Streams, "held until it is ready", f.Pending,
-		"in the queue", f.Queued, "waiting for another try", f.Waiting, "waiting for a callback", f.Awaiting,
+		"running", activity.InFlight+activity.EventDeliveries, "open streams",
+		activity.OpenStreams, "held until it is ready", activity.AwaitingReplica,
+		"in the queue", activity.QueuedAsync, "waiting for another try", activity.AwaitingRetry, "waiting for a callback",
+		activity.AwaitingCallback,
 	))
-	addRows("async calls", x.AsyncCalls)
-	if f.NextTryInMs != nil {
-		addRows("next try", "in "+formatDuration(time.Duration(*f.NextTryInMs)*time.Millisecond))
+	addRows("async calls", result.AsyncCalls)
+	if activity.NextTryInMs != nil {
+		addRows("next try", "in "+formatDuration(time.Duration(*activity.NextTryInMs)*time.Millisecond))
 	}
-	if f.LastActiveAgoMs != nil {
-		addRows("last used", formatDuration(time.Duration(*f.LastActiveAgoMs)*time.Millisecond)+" ago")
+	if activity.LastActiveAgoMs != nil {
+		addRows("last used", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
 	}
-	if s := x.Scaling; s != nil {
-		if s.Suggested {
-			addRows("suggestion", pluralize(s.Replicas, "replica"))
+	if scaling := result.Scaling; scaling != nil {
+		if scaling.IsDryRun {
+			addRows("suggestion", pluralize(scaling.Replicas, "replica"))
 		}
-		for _, signal := range s.Signals {
-			addRows(signal.Name, signal.Formula, signal.Unknown)
+		for _, signal := range scaling.Signals {
+			addRows(signal.Name, signal.Formula, signal.UnknownReason)
 		}
-		for _, limit := range s.Limits {
+		for _, limit := range scaling.Limits {
 			addRows("limit", limit.Name+": "+limit.Description)
 		}
-		const shown = 3 // --json has all of them
-		for _, change := range slices.Backward(s.Changes[max(len(s.Changes)-shown, 0):]) {
+		const maxChangesShown = 3 // --json has all of them
+		for _, change := range slices.Backward(scaling.Changes[max(len(scaling.Changes)-maxChangesShown, 0):]) {
 			ago := formatDuration(time.Duration(change.AgoMs) * time.Millisecond)
 			addRows("changed", fmt.Sprintf("%s ago from %d to %d: %s", ago, change.From, change.To, change.Reason))
 		}
 	}
-	addRows("depends on", strings.Join(f.DependsOn, ", "))
-	addRows("waits for", strings.Join(x.Awaited, ", "))
-	addRows("port", x.Port)
-	addRows("not ready", x.NotReady...)
-	addRows("PROBLEM", x.Problems...)
-	addRows("warning", x.Warnings...)
+	addRows("depends on", strings.Join(activity.DependsOn, ", "))
+	addRows("waits for", strings.Join(result.WaitingFor, ", "))
+	addRows("port", result.Port)
+	addRows("not ready", result.NotReadyReasons...)
+	addRows("PROBLEM", result.Problems...)
+	addRows("warning", result.Warnings...)
 	return Table(out, rows)
 }

@@ -9,13 +9,13 @@ import (
 
 // formatCounts formats alternating labels and numbers as "2 ready, 1 starting", omitting zeros.
 func formatCounts(pairs ...any) string {
-	var all []string
+	var parts []string
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != 0 {
-			all = append(all, fmt.Sprint(pairs[i+1], " ", pairs[i]))
+			parts = append(parts, fmt.Sprint(pairs[i+1], " ", pairs[i]))
 		}
 	}
-	return cmp.Or(strings.Join(all, ", "), "none")
+	return cmp.Or(strings.Join(parts, ", "), "none")
 }
 
 // pluralize returns n followed by noun, in the plural unless n is 1.

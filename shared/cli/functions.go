@@ -20,14 +20,14 @@ import (
 // commandSet builds the subcommands, which share one way of connecting to an edge.
 type commandSet struct{ connect Connect }
 
-// withEdge connects to the edge, calls do, and closes the connection.
-func (cs commandSet) withEdge(c *cobra.Command, do func(context.Context, *Edge) error) error {
+// withEdge connects to the edge, calls action, and closes the connection.
+func (cs commandSet) withEdge(c *cobra.Command, action func(context.Context, *Edge) error) error {
 	edge, err := cs.connect(c.Context())
 	if err != nil {
 		return err
 	}
 	defer edge.Close()
-	return do(c.Context(), edge)
+	return action(c.Context(), edge)
 }
 
 // Function is an entry in an edge's list of functions.
@@ -36,12 +36,14 @@ type Function struct {
 	State      string `json:"State"`  // Ready, Starting, Draining, Asleep, Crashing or Broken
 	Reason     string `json:"Reason"` // explains the replica count; empty if the caller may not see it
 	Visibility string `json:"Visibility"`
-	PodType    string `json:"PodType"`
+	// PodType is the kind of workload, such as Deployment or StatefulSet.
+	PodType string `json:"PodType"`
 
+	// NumberReady and NumberRequested are the ready and the desired number of replicas.
 	NumberReady     int `json:"NumberReady"`
 	NumberRequested int `json:"NumberRequested"`
 
-	// Paused is true while an operator holds the function at zero replicas.
+	// Paused is true while an operator has paused the function, which keeps it at zero replicas.
 	Paused bool `json:"Paused,omitempty"`
 
 	// Trouble is the kind of the function's most severe health issue, and TroubleText describes it.
@@ -51,10 +53,10 @@ type Function struct {
 
 // Functions returns the functions that are visible to this caller.
 func (e *Edge) Functions(ctx context.Context) ([]Function, error) {
-	var home struct {
+	var root struct {
 		Functions []Function `json:"Functions"`
 	}
-	return home.Functions, e.DoJSON(ctx, http.MethodGet, "/", nil, &home)
+	return root.Functions, e.DoJSON(ctx, http.MethodGet, "/", nil, &root)
 }
 
 const missingFunctionMessage = "name a function; `slimfaas ls` lists them"
@@ -84,8 +86,8 @@ func (cs commandSet) completeFunctionNames(
 ) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
-			all, err := e.Functions(ctx)
-			for _, f := range all {
+			functions, err := e.Functions(ctx)
+			for _, f := range functions {
 				names = append(names, f.Name)
 			}
 			return err
@@ -96,7 +98,7 @@ func (cs commandSet) completeFunctionNames(
 
 func (cs commandSet) listCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: groupFunctions,
+		Use: "ls", Short: "List the functions: which are awake, why, and what is wrong", GroupID: helpGroupFunctions,
 		Aliases: []string{"list", "status", "ps"}, Args: ArgsBetween(0, 0, ""),
 	}
 	asJSON := JSONFlag(c)
@@ -107,33 +109,33 @@ func (cs commandSet) listCommand() *cobra.Command {
 				return e.watchFunctions(ctx, c.OutOrStdout(), *asJSON)
 			}
 			if *asJSON {
-				var home struct {
+				var root struct {
 					Functions json.RawMessage `json:"Functions"`
 				}
-				if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &home); err != nil {
+				if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &root); err != nil {
 					return err
 				}
-				return PrintJSON(c.OutOrStdout(), home.Functions)
+				return PrintJSON(c.OutOrStdout(), root.Functions)
 			}
-			var all overview
-			if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &all); err != nil {
+			var current overview
+			if err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &current); err != nil {
 				return err
 			}
-			return all.print(c.OutOrStdout())
+			return current.print(c.OutOrStdout())
 		})
 	}
 	return c
 }
 
-func functionRows(all []Function) [][]string {
+func functionRows(functions []Function) [][]string {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "VISIBILITY", "WHY"}}
-	for _, f := range all {
-		why := f.Reason
+	for _, f := range functions {
+		reason := f.Reason
 		if f.TroubleText != "" {
-			why = strings.TrimSuffix(f.TroubleText, ".") + "; " + why
+			reason = strings.TrimSuffix(f.TroubleText, ".") + "; " + reason
 		}
 		ready := fmt.Sprintf("%d/%d", f.NumberReady, f.NumberRequested)
-		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, why})
+		rows = append(rows, []string{f.Name, displayState(f.State, f.Paused), ready, f.Visibility, reason})
 	}
 	return rows
 }
@@ -153,8 +155,8 @@ const watchInterval = 500 * time.Millisecond
 func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) error {
 	lastPrinted := ""
 	for {
-		var all overview
-		err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &all)
+		var current overview
+		err := e.DoJSON(ctx, http.MethodGet, overviewPath, nil, &current)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -163,19 +165,19 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 		}
 		var text strings.Builder
 		if asJSON {
-			err = PrintJSON(&text, all.Functions)
+			err = PrintJSON(&text, current.Functions)
 		} else {
-			err = all.print(&text)
+			err = current.print(&text)
 		}
 		if err != nil {
 			return err
 		}
-		if now := text.String(); now != lastPrinted {
+		if rendered := text.String(); rendered != lastPrinted {
 			if lastPrinted != "" {
 				fmt.Fprintln(out)
 			}
-			fmt.Fprint(out, now)
-			lastPrinted = now
+			fmt.Fprint(out, rendered)
+			lastPrinted = rendered
 		}
 		if !notify.Pause(ctx, watchInterval) {
 			return nil
@@ -185,7 +187,7 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 
 func (cs commandSet) wakeCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: groupFunctions,
+		Use: "wake FUNCTION", Short: "Wake a function that sleeps", GroupID: helpGroupFunctions,
 		Example: "  slimfaas wake fibonacci1 --wait 30s", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 	}
@@ -217,7 +219,8 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 
 func (cs commandSet) scaleCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while", GroupID: groupFunctions,
+		Use: "scale FUNCTION REPLICAS", Short: "Give a function a number of replicas for a while",
+		GroupID: helpGroupFunctions,
 		Example: "  slimfaas scale fibonacci1 3 --for 10m", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(2, 2, "name a function and a number of replicas, as in `slimfaas scale fibonacci1 3`"),
 	}

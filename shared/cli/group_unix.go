@@ -16,7 +16,7 @@ import (
 
 // processGroup is a command and the processes that it starts.
 type processGroup struct {
-	id            int
+	pgid          int
 	terminal      *os.File // the terminal given to the group, or nil
 	watchdog      *exec.Cmd
 	watchdogStdin io.WriteCloser
@@ -30,41 +30,45 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {
 		g.terminal = in
 		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
-		signal.Ignore(syscall.SIGTSTP) // inherited by the group, whose suspension the shell would not notice
+		// disables Ctrl-Z: the group inherits this, and the user's shell would not notice if it were
+		// suspended
+		signal.Ignore(syscall.SIGTSTP)
 	}
 	err := command.Start()
 	if g.terminal != nil {
-		signal.Ignore(syscall.SIGTTOU) // lets this process write, and take the terminal back
+		// lets this process write to the terminal from the background, and return to the foreground
+		signal.Ignore(syscall.SIGTTOU)
 	}
 	if err != nil {
 		g.close()
 		return nil, fmt.Errorf("starting the command: %w", err)
 	}
-	g.id = command.Process.Pid
+	g.pgid = command.Process.Pid
 	g.startWatchdog()
 	return g, nil
 }
 
 func isForeground(terminal *os.File) bool {
-	id, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
-	return err == nil && id == syscall.Getpgrp()
+	foregroundGroup, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
+	return err == nil && foregroundGroup == syscall.Getpgrp()
 }
 
-// startWatchdog starts a shell that kills the group if this process dies, because nobody would renew the lock then.
-// Without a shell, as in the edge's image, there is no watchdog.
+// startWatchdog starts a shell that kills the group if this process dies, because the command would otherwise
+// keep running after the lock that protects it has expired. The shell detects that as the end of its standard
+// input. Where there is no /bin/sh, as in the edge's image, there is no watchdog.
 func (g *processGroup) startWatchdog() {
 	//nolint:gosec,noctx // ended by close
-	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.id))
+	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.pgid))
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	lifeline, err := watchdog.StdinPipe()
+	stdin, err := watchdog.StdinPipe()
 	if err == nil && watchdog.Start() == nil {
-		g.watchdog, g.watchdogStdin = watchdog, lifeline
+		g.watchdog, g.watchdogStdin = watchdog, stdin
 	}
 }
 
-func (g *processGroup) isAlive() bool { return syscall.Kill(-g.id, 0) == nil }
-func (g *processGroup) terminate()    { _ = syscall.Kill(-g.id, syscall.SIGTERM) }
-func (g *processGroup) kill()         { _ = syscall.Kill(-g.id, syscall.SIGKILL) }
+func (g *processGroup) isAlive() bool { return syscall.Kill(-g.pgid, 0) == nil }
+func (g *processGroup) terminate()    { _ = syscall.Kill(-g.pgid, syscall.SIGTERM) }
+func (g *processGroup) kill()         { _ = syscall.Kill(-g.pgid, syscall.SIGKILL) }
 
 // close stops the watchdog and moves this process back into the terminal's foreground.
 func (g *processGroup) close() {

@@ -17,12 +17,14 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	return &processGroup{command.Process}, nil
 }
 
+// isAlive always returns false: terminate has already killed the processes, so there is nothing to wait for.
 func (g *processGroup) isAlive() bool { return false }
 func (g *processGroup) kill()         { _ = g.process.Kill() }
 func (g *processGroup) close()        {}
 
+// terminate forcibly ends the process and its descendants.
 func (g *processGroup) terminate() {
-	//nolint:gosec,noctx // kill follows
+	//nolint:gosec,noctx // fixed program; on failure the caller still calls kill
 	_ = exec.Command("taskkill", "/F", "/T", "/PID", strconv.Itoa(g.process.Pid)).Run()
 }
 

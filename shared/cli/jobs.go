@@ -29,7 +29,7 @@ type jobRun struct {
 
 func (cs commandSet) runCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: groupStored,
+		Use: "run JOB [ARGUMENT]...", Short: "Run a job, with arguments", GroupID: helpGroupStoredState,
 		Example: "  slimfaas run greet world --logs\n  slimfaas run greet -- --loud world      # what begins with a dash " +
 			"stands behind --",
 		Args: ArgsBetween(1, 1<<20, "name a job; `slimfaas jobs` lists them"), ValidArgsFunction: cs.completeJobNames,
@@ -58,7 +58,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
-			var accepted jobRun
+			var acceptedRun jobRun
 			path := "/job/" + url.PathEscape(args[0])
 			err := e.DoJSON(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
@@ -70,13 +70,13 @@ func (cs commandSet) runCommand() *cobra.Command {
 				return e.unknownJobError(ctx, args[0])
 			}
 			if err == nil {
-				err = json.Unmarshal(resp, &accepted)
+				err = json.Unmarshal(resp, &acceptedRun)
 			}
 			if err == nil && *logs {
-				err = e.Logs(ctx, c.OutOrStdout(), Logs{Name: args[0], Run: accepted.ID, Lines: 1000, Follow: true})
+				err = e.Logs(ctx, c.OutOrStdout(), Logs{Name: args[0], Run: acceptedRun.ID, Lines: 1000, Follow: true})
 			}
 			if err == nil && (*wait || *logs) {
-				resp, err = e.fetchStatus(ctx, path+"/"+accepted.ID, true)
+				resp, err = e.fetchStatus(ctx, path+"/"+acceptedRun.ID, true)
 			}
 			switch {
 			case err != nil:
@@ -86,17 +86,17 @@ func (cs commandSet) runCommand() *cobra.Command {
 					return err
 				}
 			case !*wait && !*logs:
-				fmt.Fprintln(c.OutOrStdout(), accepted.ID)
+				fmt.Fprintln(c.OutOrStdout(), acceptedRun.ID)
 				return nil
 			}
-			var finished jobRun
-			if err := json.Unmarshal(resp, &finished); err != nil {
+			var finishedRun jobRun
+			if err := json.Unmarshal(resp, &finishedRun); err != nil {
 				return fmt.Errorf("reading the run: %w", err)
 			}
 			if !*asJSON && !*logs {
-				fmt.Fprint(c.OutOrStdout(), printable.String(finished.Output))
+				fmt.Fprint(c.OutOrStdout(), printable.String(finishedRun.Output))
 			}
-			return finished.resultError()
+			return finishedRun.resultError()
 		})
 	}
 	return c
@@ -134,9 +134,9 @@ func (cs commandSet) completeJobNames(
 ) (names []string, _ cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		_ = cs.withEdge(c, func(ctx context.Context, e *Edge) error { // completion ignores errors
-			var all []jobStatus
-			err := e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &all)
-			for _, job := range all {
+			var jobs []jobStatus
+			err := e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &jobs)
+			for _, job := range jobs {
 				names = append(names, job.Name)
 			}
 			return err
@@ -147,14 +147,15 @@ func (cs commandSet) completeJobNames(
 
 func (cs commandSet) jobsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: groupStored, Args: ArgsBetween(0, 1, ""),
+		Use: "jobs [JOB]", Short: "List the jobs, or the runs of one", GroupID: helpGroupStoredState,
+		Args:              ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeJobNames,
 	}
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
-		path, rows := "/jobs/status", jobRows
+		path, toRows := "/jobs/status", jobRows
 		if len(args) == 1 {
-			path, rows = "/job/"+url.PathEscape(args[0]), runRows
+			path, toRows = "/job/"+url.PathEscape(args[0]), runRows
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage
@@ -167,7 +168,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			table, err := rows(resp)
+			table, err := toRows(resp)
 			if err != nil {
 				return fmt.Errorf("reading the jobs: %w", err)
 			}
@@ -182,50 +183,50 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 	return c
 }
 
-// explainJob prints the response of /explain/job, which says why a job's runs are waiting.
-func explainJob(out io.Writer, resp []byte) error {
-	var x struct {
+// printJobExplanation prints the response of /explain/job, which says why a job's runs are waiting.
+func printJobExplanation(out io.Writer, resp []byte) error {
+	var result struct {
 		Job               string   `json:"Job"`
 		Reason            string   `json:"Reason"`
 		Running           int      `json:"Running"`
 		Queued            int      `json:"Queued"`
 		NumberParallelJob int      `json:"NumberParallelJob"`
-		Awaited           []string `json:"Awaited"`
+		AwaitedFunctions  []string `json:"Awaited"`
 		Problems          []string `json:"Problems"`
 		Runs              []struct {
-			ID    string `json:"ID"`
-			Name  string `json:"Name"`
-			State string `json:"State"`
-			Why   string `json:"Why"`
+			ID         string `json:"ID"`
+			Name       string `json:"Name"`
+			State      string `json:"State"`
+			WaitReason string `json:"Why"`
 		} `json:"Runs"`
 	}
-	if err := json.Unmarshal(resp, &x); err != nil {
+	if err := json.Unmarshal(resp, &result); err != nil {
 		return fmt.Errorf("reading the explanation: %w", err)
 	}
-	fmt.Fprintf(out, "%s: %s.\n", x.Job, printable.Escape(x.Reason))
+	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
 	rows := [][]string{
-		{"  runs", formatCounts("running", x.Running, "waiting", x.Queued)},
-		{"  at once", strconv.Itoa(x.NumberParallelJob) + " (NumberParallelJob)"},
+		{"  runs", formatCounts("running", result.Running, "waiting", result.Queued)},
+		{"  at once", strconv.Itoa(result.NumberParallelJob) + " (NumberParallelJob)"},
 	}
-	for _, function := range x.Awaited {
+	for _, function := range result.AwaitedFunctions {
 		rows = append(rows, []string{"  waits for", function})
 	}
-	for _, run := range x.Runs {
-		if run.Why != "" {
-			rows = append(rows, []string{"  " + strings.ToLower(run.State), run.ID + ": " + run.Why})
+	for _, run := range result.Runs {
+		if run.WaitReason != "" {
+			rows = append(rows, []string{"  " + strings.ToLower(run.State), run.ID + ": " + run.WaitReason})
 		}
 	}
-	for _, problem := range x.Problems {
+	for _, problem := range result.Problems {
 		rows = append(rows, []string{"  PROBLEM", problem})
 	}
 	return Table(out, rows)
 }
 
 func jobRows(resp []byte) ([][]string, error) {
-	var all []jobStatus
-	err := json.Unmarshal(resp, &all)
+	var jobs []jobStatus
+	err := json.Unmarshal(resp, &jobs)
 	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
-	for _, job := range all {
+	for _, job := range jobs {
 		rows = append(rows, []string{
 			job.Name, job.Visibility, strconv.Itoa(len(job.RunningJobs)), strconv.Itoa(job.QueueLength),
 			strings.Join(job.Problems, "; "),
@@ -235,15 +236,15 @@ func jobRows(resp []byte) ([][]string, error) {
 }
 
 func runRows(resp []byte) ([][]string, error) {
-	var all []struct {
+	var runs []struct {
 		ID               string `json:"Id"`
 		Status           string `json:"Status"`
 		InQueueTimestamp int64  `json:"InQueueTimestamp"`
 		StartTimestamp   int64  `json:"StartTimestamp"`
 	}
-	err := json.Unmarshal(resp, &all)
+	err := json.Unmarshal(resp, &runs)
 	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}
-	for _, run := range all {
+	for _, run := range runs {
 		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.InQueueTimestamp), formatTicks(run.StartTimestamp)})
 	}
 	return rows, err
@@ -252,10 +253,10 @@ func runRows(resp []byte) ([][]string, error) {
 // formatTicks formats .NET ticks (units of 100 ns since the year 1) as a relative time. It returns "" if
 // ticks is not positive.
 func formatTicks(ticks int64) string {
-	const atUnixEpoch = 621_355_968_000_000_000
+	const unixEpochTicks = 621_355_968_000_000_000
 	if ticks <= 0 {
 		return ""
 	}
-	at := time.UnixMicro((ticks - atUnixEpoch) / 10).Format(time.RFC3339)
-	return relativeTime(&at)
+	timestamp := time.UnixMicro((ticks - unixEpochTicks) / 10).Format(time.RFC3339)
+	return relativeTime(&timestamp)
 }

@@ -26,42 +26,44 @@ const (
 
 var errLockLost = errors.New("the lock has expired, or was deleted or replaced")
 
-// lease is one holder's claim on a value in /data that serves as a lock. It is not safe for concurrent use.
+// lease is one process's claim on a lock. The lock is a value with a TTL in the key-value store under /data.
+// A lease is not safe for concurrent use.
 //
-// The value is a string unique to the holder. After a write with an unknown outcome, the lease reads the
-// value to find out whether it holds the lock. It never uses the ETag of a 412, which may be another
-// holder's.
+// The value is holderID, which is unique to this process. After a write with an unknown outcome, the lease
+// reads the value to find out whether it holds the lock. It never uses the ETag of a 412 response, which may
+// belong to another holder's version.
 type lease struct {
-	edge   *Edge
-	scope  dataScope
-	name   string
-	holder string
-	ttl    time.Duration
+	edge     *Edge
+	scope    dataScope
+	name     string
+	holderID string
+	ttl      time.Duration
 
 	etag           string    // of the last version known to be ours; empty if there is none
 	renewedAt      time.Time // when the last successful write was sent; zero if the lock is not held
-	outcomeUnknown bool      // a write had an unknown outcome
+	outcomeUnknown bool      // a write failed in a way that may still have stored the value
 }
 
 func newLease(e *Edge, scope dataScope, name string, ttl time.Duration) *lease {
 	host, _ := os.Hostname() // informational only
 	return &lease{
-		edge: e, scope: scope, name: name, ttl: ttl, holder: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text()),
+		edge: e, scope: scope, name: name, ttl: ttl, holderID: fmt.Sprintf("%s pid %d %s", host, os.Getpid(), rand.Text()),
 	}
 }
 
 // renewAt, terminateAt and killAt return when to renew the lease, and when to send SIGTERM and SIGKILL to the
-// command if renewal fails. They count from when the last write was sent, so they are never late.
+// command if renewal fails. They count from when the last write was sent, which is before the server started
+// the TTL, so they always precede the expiry.
 func (l *lease) renewAt() time.Time     { return l.renewedAt.Add(l.ttl / 3) }
 func (l *lease) terminateAt() time.Time { return l.renewedAt.Add(l.ttl / 3 * 2) }
 func (l *lease) killAt() time.Time      { return l.renewedAt.Add(l.ttl / 10 * 9) }
 
 // acquire waits for the lock, until giveUpAt unless that is zero. While waiting, it writes the current holder
-// to log.
-func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) error {
+// to progressOut.
+func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, progressOut io.Writer) error {
 	reachedEdge, lastHolder := false, ""
 	for {
-		err := l.write(ctx, l.ttl/3)
+		err := l.createOrRenew(ctx, l.ttl/3)
 		if err == nil {
 			return nil
 		}
@@ -73,28 +75,29 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, log io.Writer) 
 		var holder, etag string
 		if statusOf(err) == http.StatusPreconditionFailed {
 			holder, etag, _ = l.read(ctx) // after an error, just try again
-			if holder == l.holder {
+			if holder == l.holderID {
 				continue
 			}
 			err = exitError{fmt.Errorf("%s is held by %s", l.name, describeHolder(holder)), exitLockTaken}
 		}
-		watch := leasePollTimeout
+		pollTimeout := leasePollTimeout
 		if !giveUpAt.IsZero() {
-			watch = min(watch, time.Until(giveUpAt))
+			pollTimeout = min(pollTimeout, time.Until(giveUpAt))
 		}
-		if watch <= 0 {
+		if pollTimeout <= 0 {
 			return err
 		}
 		if etag != "" && holder != lastHolder {
 			lastHolder = holder
-			fmt.Fprintf(log, "waiting: %v\n", err)
+			fmt.Fprintf(progressOut, "waiting: %v\n", err)
 		}
-		if !l.awaitChange(ctx, etag, watch) && !notify.Pause(ctx, leaseRetryInterval) {
+		if !l.awaitChange(ctx, etag, pollTimeout) && !notify.Pause(ctx, leaseRetryInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
+// describeHolder formats a lock's value for a message, without its random suffix.
 func describeHolder(value string) string {
 	const maxLength = 80
 	if value == "" {
@@ -106,14 +109,14 @@ func describeHolder(value string) string {
 	return printable.Escape(value[:min(len(value), maxLength)])
 }
 
-// awaitChange long-polls for at most d until the lock's ETag differs from etag. It reports whether the poll
-// succeeded.
-func (l *lease) awaitChange(ctx context.Context, etag string, d time.Duration) bool {
+// awaitChange long-polls for at most timeout until the lock's ETag differs from etag. It reports whether the
+// poll succeeded.
+func (l *lease) awaitChange(ctx context.Context, etag string, timeout time.Duration) bool {
 	if etag == "" {
 		return false
 	}
-	query := url.Values{"wait": {fmt.Sprintf("%dms", d.Milliseconds()+1)}}
-	_, _, err := l.request(ctx, d+requestTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
+	query := url.Values{"wait": {fmt.Sprintf("%dms", timeout.Milliseconds()+1)}}
+	_, _, err := l.request(ctx, timeout+requestTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
 	return err == nil || isNotFound(err)
 }
 
@@ -121,8 +124,8 @@ func (l *lease) awaitChange(ctx context.Context, etag string, d time.Duration) b
 // if the lock cannot be renewed.
 func (l *lease) keepAlive(ctx context.Context) error {
 	for notify.Pause(ctx, time.Until(l.renewAt())) {
-		bounded, cancel := context.WithDeadline(ctx, l.terminateAt())
-		err := l.renew(bounded)
+		renewCtx, cancel := context.WithDeadline(ctx, l.terminateAt())
+		err := l.renew(renewCtx)
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			return err
@@ -133,12 +136,12 @@ func (l *lease) keepAlive(ctx context.Context) error {
 
 func (l *lease) renew(ctx context.Context) error {
 	for {
-		err := l.write(ctx, l.ttl/6)
+		err := l.createOrRenew(ctx, l.ttl/6)
 		if statusOf(err) == http.StatusPreconditionFailed {
 			var holder string
 			holder, _, err = l.read(ctx)
-			if isNotFound(err) || err == nil && holder != l.holder {
-				l.renewedAt = time.Time{} // kill the command without a grace period
+			if isNotFound(err) || err == nil && holder != l.holderID {
+				l.renewedAt = time.Time{} // moves killAt into the past, so the command gets no grace period
 				return errLockLost
 			}
 			if err == nil {
@@ -166,7 +169,7 @@ func (l *lease) release(ctx context.Context) error {
 	for l.etag != "" {
 		_, _, err := l.request(ctx, releaseTimeout, http.MethodDelete, url.Values{}, http.Header{"If-Match": {l.etag}})
 		if statusOf(err) == http.StatusPreconditionFailed {
-			_, _, err = l.read(ctx) // a renewal may have arrived late
+			_, _, err = l.read(ctx) // a renewal that timed out may have changed the ETag since
 		} else if err == nil {
 			return nil
 		}
@@ -177,13 +180,13 @@ func (l *lease) release(ctx context.Context) error {
 	return nil
 }
 
-// write creates the lock, or renews our version of it.
-func (l *lease) write(ctx context.Context, timeout time.Duration) error {
+// createOrRenew creates the lock, or resets its TTL if l.etag shows that we hold it.
+func (l *lease) createOrRenew(ctx context.Context, timeout time.Duration) error {
 	condition := http.Header{"If-None-Match": {"*"}}
 	if l.etag != "" {
 		condition = http.Header{"If-Match": {l.etag}}
 	}
-	sent := time.Now()
+	sentAt := time.Now()
 	_, etag, err := l.request(ctx, timeout, http.MethodPost, url.Values{
 		"ttl": {strconv.FormatInt(l.ttl.Milliseconds(), 10)},
 	}, condition)
@@ -194,15 +197,16 @@ func (l *lease) write(ctx context.Context, timeout time.Duration) error {
 		l.outcomeUnknown = l.outcomeUnknown || isTransient(err)
 		return err
 	}
-	l.etag, l.renewedAt = etag, sent
+	l.etag, l.renewedAt = etag, sentAt
 	return nil
 }
 
-// read returns the lock's value and ETag, and notes whether that version is ours.
+// read returns the lock's value and ETag. It stores the ETag in l.etag if the value is ours, and clears
+// l.etag if it is not.
 func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
 	holder, etag, err = l.request(ctx, l.ttl/3, http.MethodGet, url.Values{}, nil)
 	switch {
-	case err == nil && holder == l.holder:
+	case err == nil && holder == l.holderID:
 		l.etag = etag
 	case err == nil, isNotFound(err):
 		l.etag = ""
@@ -217,7 +221,7 @@ func (l *lease) request(
 	defer cancel()
 	var body io.Reader
 	if method == http.MethodPost {
-		body = strings.NewReader(l.holder)
+		body = strings.NewReader(l.holderID)
 	}
 	response, err := l.edge.send(ctx, method, l.scope.path(l.name, query), header, body)
 	if err != nil {

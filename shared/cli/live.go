@@ -22,51 +22,51 @@ var errStreamIdle = errors.New("the edge is silent")
 // liveState is the dashboard state accumulated from the /live stream. Each message of the stream has the same
 // fields and holds only what changed. A liveState is immutable.
 type liveState struct {
-	Now       int64          `json:"Now"`
-	System    *liveSystem    `json:"System"`
-	Issues    []healthIssue  `json:"Troubles"` // nil if the edge is too old to report issues
-	Functions []liveFunction `json:"Functions"`
-	Removed   []string       `json:"Gone"`
+	NowUnixMs        int64          `json:"Now"`
+	System           *liveSystem    `json:"System"`
+	Issues           []healthIssue  `json:"Troubles"` // nil if the edge is too old to report issues
+	Functions        []liveFunction `json:"Functions"`
+	RemovedFunctions []string       `json:"Gone"`
 }
 
 type liveSystem struct {
-	QueueQueried bool `json:"Asked"` // true once the issues include the queue's
+	IncludesQueueIssues bool `json:"Asked"` // false until the edge has asked the queue for its health issues
 }
 
 type liveFunction struct {
 	Name      string `json:"Name"`
 	State     string `json:"State"`
-	Why       string `json:"Why"`
+	Reason    string `json:"Why"`
 	IssueText string `json:"TroubleText"`
 
-	SleepsAt int64 `json:"SleepsAt"`
-	Running  int64 `json:"Running"`
-	Wanted   int64 `json:"Wanted"`
-	InFlight int64 `json:"InFlight"`
-	Pending  int64 `json:"Parked"`
-	Queued   int64 `json:"Queued"`
+	SleepsAtUnixMs       int64 `json:"SleepsAt"`
+	ReadyReplicas        int64 `json:"Running"`
+	DesiredReplicas      int64 `json:"Wanted"`
+	InFlightCalls        int64 `json:"InFlight"`
+	CallsAwaitingReplica int64 `json:"Parked"`
+	QueuedAsyncCalls     int64 `json:"Queued"`
 
-	Calls  float64 `json:"Calls"`
-	Errors float64 `json:"Errors"`
+	CallsPerSecond  float64 `json:"Calls"`
+	ErrorsPerSecond float64 `json:"Errors"`
 
 	Paused bool `json:"Paused"`
 }
 
-// apply returns a copy of s with change merged in.
-func (s liveState) apply(change liveState) liveState {
-	s.Now, s.System = change.Now, cmp.Or(change.System, s.System)
-	if change.Issues != nil {
-		s.Issues = change.Issues
+// apply returns a copy of s with update merged in.
+func (s liveState) apply(update liveState) liveState {
+	s.NowUnixMs, s.System = update.NowUnixMs, cmp.Or(update.System, s.System)
+	if update.Issues != nil {
+		s.Issues = update.Issues
 	}
-	replaced := map[string]bool{}
-	for _, name := range change.Removed {
-		replaced[name] = true
+	isOutdated := map[string]bool{}
+	for _, name := range update.RemovedFunctions {
+		isOutdated[name] = true
 	}
-	for _, f := range change.Functions {
-		replaced[f.Name] = true
+	for _, f := range update.Functions {
+		isOutdated[f.Name] = true
 	}
-	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f liveFunction) bool { return replaced[f.Name] })
-	s.Functions = append(s.Functions, change.Functions...)
+	s.Functions = slices.DeleteFunc(slices.Clone(s.Functions), func(f liveFunction) bool { return isOutdated[f.Name] })
+	s.Functions = append(s.Functions, update.Functions...)
 	return s
 }
 
@@ -99,12 +99,12 @@ func (e *Edge) followLive(ctx context.Context, onUpdate func(liveState) bool) er
 		if !ok {
 			continue
 		}
-		var change liveState
-		if err := json.Unmarshal(data, &change); err != nil {
+		var update liveState
+		if err := json.Unmarshal(data, &update); err != nil {
 			return fmt.Errorf("the answer of %s is not that of an edge: %w", e.url, err)
 		}
-		state = state.apply(change)
-		if state.System != nil && state.System.QueueQueried && !onUpdate(state) {
+		state = state.apply(update)
+		if state.System != nil && state.System.IncludesQueueIssues && !onUpdate(state) {
 			return nil
 		}
 	}

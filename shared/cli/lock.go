@@ -32,7 +32,7 @@ func (e exitError) ExitStatus() int { return e.status }
 
 func (cs commandSet) lockCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: groupStored,
+		Use: "lock NAME -- COMMAND [ARGUMENT...]", Short: "Run a command while holding a lock", GroupID: helpGroupStoredState,
 		Long: `Wait for the lock NAME, run COMMAND, renew the lock while it runs, and release the lock afterwards.
 
 COMMAND gets the lock's number in SLIMFAAS_LOCK_NUMBER. Each holder has a higher number than the one before.
@@ -66,12 +66,12 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 			if c.Flags().Changed("wait") {
 				giveUpAt = time.Now().Add(*wait)
 			}
-			l := newLease(e, scope, args[0], *ttl)
-			err := l.acquire(ctx, giveUpAt, c.ErrOrStderr())
+			lockLease := newLease(e, scope, args[0], *ttl)
+			err := lockLease.acquire(ctx, giveUpAt, c.ErrOrStderr())
 			if err == nil {
-				err = runLocked(ctx, c, l, args[1:])
+				err = runLocked(ctx, c, lockLease, args[1:])
 			}
-			if releaseErr := l.release(context.WithoutCancel(ctx)); releaseErr != nil && l.etag != "" {
+			if releaseErr := lockLease.release(context.WithoutCancel(ctx)); releaseErr != nil && lockLease.etag != "" {
 				fmt.Fprintf(c.ErrOrStderr(), "lock %s was not released, and expires within %s: %v\n",
 					args[0], formatDuration(*ttl), releaseErr)
 			}
@@ -83,9 +83,9 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 
 // runLocked runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
 // while the lease is still renewed.
-func runLocked(ctx context.Context, c *cobra.Command, l *lease, argv []string) error {
+func runLocked(ctx context.Context, c *cobra.Command, lockLease *lease, argv []string) error {
 	command := exec.Command(argv[0], argv[1:]...) //nolint:gosec,noctx // the user's own command, stopped below
-	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(l.etag, `"`))
+	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(lockLease.etag, `"`))
 	command.Stdin, command.Stdout, command.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 	command.WaitDelay = time.Second
 	group, err := startGroup(command)
@@ -99,24 +99,24 @@ func runLocked(ctx context.Context, c *cobra.Command, l *lease, argv []string) e
 		_ = command.Wait() // the result is in ProcessState
 	}()
 
-	renewing, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
+	renewCtx, stopRenewing := context.WithCancel(context.WithoutCancel(ctx))
 	renewalEnded := make(chan struct{})
-	var lost error // valid after renewalEnded
+	var renewalErr error // may be read only after renewalEnded is closed
 	go func() {
 		defer close(renewalEnded)
-		lost = l.keepAlive(renewing)
+		renewalErr = lockLease.keepAlive(renewCtx)
 	}()
 
-	stopping := true
+	mustStopCommand := true
 	select {
 	case <-exited:
-		stopping = false
+		mustStopCommand = false
 	case <-renewalEnded:
 	case <-ctx.Done():
 	}
-	if stopping {
+	if mustStopCommand {
 		group.terminate()
-		awaitGroup(group, l, renewalEnded)
+		waitForGroupExit(group, lockLease, renewalEnded)
 		group.kill()
 		<-exited
 	}
@@ -125,22 +125,23 @@ func runLocked(ctx context.Context, c *cobra.Command, l *lease, argv []string) e
 
 	status := exitStatus(command.ProcessState)
 	switch {
-	case lost != nil && (stopping || errors.Is(lost, errLockLost)):
-		return fmt.Errorf("lost the lock while %s ran: %w", argv[0], lost)
+	case renewalErr != nil && (mustStopCommand || errors.Is(renewalErr, errLockLost)):
+		return fmt.Errorf("lost the lock while %s ran: %w", argv[0], renewalErr)
 	case status != 0:
 		return exitError{fmt.Errorf("%s ended with %v", argv[0], command.ProcessState), status}
 	}
 	return nil
 }
 
-// awaitGroup waits until the group is empty, for at most one TTL, and returns before an unrenewed lease expires.
-func awaitGroup(group *processGroup, l *lease, renewalEnded <-chan struct{}) {
+// waitForGroupExit waits for at most one TTL until all processes of the group have exited. If the lease is no
+// longer being renewed, it returns before the lease expires, so that the caller can kill them in time.
+func waitForGroupExit(group *processGroup, lockLease *lease, renewalEnded <-chan struct{}) {
 	const pollInterval = 10 * time.Millisecond
-	deadline := time.Now().Add(l.ttl)
+	deadline := time.Now().Add(lockLease.ttl)
 	for group.isAlive() && time.Now().Before(deadline) {
 		select {
 		case <-renewalEnded:
-			renewalEnded, deadline = nil, l.killAt()
+			renewalEnded, deadline = nil, lockLease.killAt()
 		case <-time.After(pollInterval):
 		}
 	}

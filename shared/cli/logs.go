@@ -18,13 +18,15 @@ type Logs struct {
 	Name    string // a function or a job
 	Replica string // a replica of the function; empty selects all
 	Run     string // a run of the job; empty selects the newest
-	Lines   int
-	Follow  bool
+	// Lines is the number of most recent lines to show.
+	Lines int
+	// Follow keeps streaming new output.
+	Follow bool
 }
 
 func (cs commandSet) logsCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "logs NAME [RUN]", Short: "Show what a function or a run of a job has printed", GroupID: groupSystem,
+		Use: "logs NAME [RUN]", Short: "Show what a function or a run of a job has printed", GroupID: helpGroupSystem,
 		Example: "  slimfaas logs fibonacci1 --follow\n  slimfaas logs greet                      # the newest run of a job",
 		Args:    ArgsBetween(1, 2, "name a function or a job"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
@@ -51,8 +53,8 @@ func (e logsUnavailableError) Unwrap() error { return e.error }
 // IsLogsUnavailable reports whether an error from Edge.Logs means that no edge can serve the log, so that it
 // must be fetched from the process's supervisor or orchestrator.
 func IsLogsUnavailable(err error) bool {
-	var n logsUnavailableError
-	return errors.As(err, &n)
+	var unavailable logsUnavailableError
+	return errors.As(err, &unavailable)
 }
 
 // Logs copies the output of a function or of a job's run to out.
@@ -67,19 +69,20 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 			return e.explainLogsError(ctx, err, opts.Name)
 		}
 	}
-	job := "/job/" + url.PathEscape(opts.Name)
+	jobPath := "/job/" + url.PathEscape(opts.Name)
 	if opts.Run == "" {
 		var runs []struct {
 			ID string `json:"Id"`
 		}
-		err := e.DoJSON(ctx, http.MethodGet, job, nil, &runs)
-		var r *responseError
+		err := e.DoJSON(ctx, http.MethodGet, jobPath, nil, &runs)
+		var respErr *responseError
 		switch {
-		case isNotFound(err), errors.As(err, &r) && r.status == http.StatusBadRequest: // no job can have such a name
-			near := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
+		case isNotFound(err), errors.As(err, &respErr) && respErr.status == http.StatusBadRequest:
+			// no job can have such a name
+			suggestion := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
 			return logsUnavailableError{
 				fmt.Errorf("there is no function and no job %q here%s; `slimfaas ls` and `slimfaas jobs` list them",
-					opts.Name, near),
+					opts.Name, suggestion),
 			}
 		case err != nil:
 			return err
@@ -88,9 +91,9 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 		}
 		opts.Run = runs[0].ID
 	}
-	err := e.streamLogs(ctx, out, job+"/"+url.PathEscape(opts.Run)+"/logs?"+query.Encode())
+	err := e.streamLogs(ctx, out, jobPath+"/"+url.PathEscape(opts.Run)+"/logs?"+query.Encode())
 	if isNotFound(err) {
-		if e.DoJSON(ctx, http.MethodGet, job+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
+		if e.DoJSON(ctx, http.MethodGet, jobPath+"/"+url.PathEscape(opts.Run), nil, &json.RawMessage{}) == nil {
 			return e.operatorOnlyError()
 		}
 		return fmt.Errorf("there is no run %q of a job %q; `slimfaas jobs %s` lists them", opts.Run, opts.Name, opts.Name)
@@ -100,8 +103,8 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 
 // explainLogsError replaces a generic 404 for a function's logs with a more helpful error.
 func (e *Edge) explainLogsError(ctx context.Context, err error, name string) error {
-	var r *responseError
-	if isNotFound(err) && errors.As(err, &r) && r.problemType != "urn:slimfaas:no-output" {
+	var respErr *responseError
+	if isNotFound(err) && errors.As(err, &respErr) && respErr.problemType != "urn:slimfaas:no-output" {
 		return e.explainFunctionNotFound(ctx, name)
 	}
 	return err
@@ -115,8 +118,8 @@ func (e *Edge) streamLogs(ctx context.Context, out io.Writer, path string) error
 	}
 	defer resp.Body.Close()
 	if err := checkResponse(resp); err != nil {
-		var r *responseError
-		if errors.As(err, &r) && r.problemType == "urn:slimfaas:output-refused" {
+		var respErr *responseError
+		if errors.As(err, &respErr) && respErr.problemType == "urn:slimfaas:output-refused" {
 			return logsUnavailableError{err}
 		}
 		return err

@@ -12,11 +12,12 @@ import (
 // are accepted as they are by the Go tools.
 func normalizeLongFlags(root *cobra.Command, args []string) []string {
 	for {
-		next := addMissingDashes(commandFlags(root, args), args)
-		if slices.Equal(next, args) {
-			return next
+		rewritten := addMissingDashes(commandFlags(root, args), args)
+		if slices.Equal(rewritten, args) {
+			return rewritten
 		}
-		args = next // a flag such as -namespace may have hidden the command's name
+		// repeat: the value of an unrecognized flag such as -namespace may have been taken for the subcommand
+		args = rewritten
 	}
 }
 
@@ -27,29 +28,29 @@ func commandFlags(root *cobra.Command, args []string) *pflag.FlagSet {
 		c = root
 	}
 	c.InitDefaultHelpFlag()
-	c.InheritedFlags() // merges them into Flags as a side effect
+	c.InheritedFlags() // called for its side effect of merging the parents' flags into c.Flags()
 	return c.Flags()
 }
 
 // addMissingDashes makes one pass over args and adds the second dash to each long flag in flags. Flag values
 // and everything after `--` are left unchanged.
 func addMissingDashes(flags *pflag.FlagSet, args []string) []string {
-	out := slices.Clone(args)
-	for i := 0; i < len(out) && out[i] != "--"; i++ {
-		word, long := strings.CutPrefix(out[i], "--")
-		if !long {
-			var short bool
-			word, short = strings.CutPrefix(word, "-")
-			if !short || word == "" {
+	rewritten := slices.Clone(args)
+	for i := 0; i < len(rewritten) && rewritten[i] != "--"; i++ {
+		word, hasTwoDashes := strings.CutPrefix(rewritten[i], "--")
+		if !hasTwoDashes {
+			var hasOneDash bool
+			word, hasOneDash = strings.CutPrefix(word, "-")
+			if !hasOneDash || word == "" {
 				continue
 			}
 		}
 		name, _, hasValue := strings.Cut(word, "=")
 		flag := flags.Lookup(name)
 		switch {
-		case long:
+		case hasTwoDashes:
 		case len(name) > 1 && flag != nil:
-			out[i] = "--" + word
+			rewritten[i] = "--" + word
 		default:
 			flag, hasValue = lastShorthand(flags, word)
 		}
@@ -57,7 +58,7 @@ func addMissingDashes(flags *pflag.FlagSet, args []string) []string {
 			i++ // skip the flag's value
 		}
 	}
-	return out
+	return rewritten
 }
 
 // lastShorthand returns the last flag in a cluster of one-letter flags such as -if, and reports whether the

@@ -22,8 +22,8 @@ func (e *Edge) unknownJobError(ctx context.Context, name string) error {
 // functionNames returns the names of the functions that this caller may see. It ignores errors, because the
 // names only serve to improve another error message.
 func (e *Edge) functionNames(ctx context.Context) (names []string) {
-	all, _ := e.Functions(ctx)
-	for _, f := range all {
+	functions, _ := e.Functions(ctx)
+	for _, f := range functions {
 		names = append(names, f.Name)
 	}
 	return names
@@ -31,9 +31,9 @@ func (e *Edge) functionNames(ctx context.Context) (names []string) {
 
 // jobNames is like functionNames, but for jobs.
 func (e *Edge) jobNames(ctx context.Context) (names []string) {
-	var all []jobStatus
-	_ = e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &all)
-	for _, j := range all {
+	var jobs []jobStatus
+	_ = e.DoJSON(ctx, http.MethodGet, "/jobs/status", nil, &jobs)
+	for _, j := range jobs {
 		names = append(names, j.Name)
 	}
 	return names
@@ -41,8 +41,8 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 
 // didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
-	if near := typed.Nearest(name, names); near != "" && near != name {
-		return " (did you mean " + near + "?)"
+	if suggestion := typed.Nearest(name, names); suggestion != "" && suggestion != name {
+		return " (did you mean " + suggestion + "?)"
 	}
 	return ""
 }

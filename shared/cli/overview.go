@@ -25,17 +25,17 @@ type overview struct {
 	Issues    []healthIssue `json:"Troubles"`
 }
 
-// print writes the table of functions and then the health issues, which stay visible however long the table
-// is.
+// print writes the table of functions and then the health issues. The issues come last so that a long table
+// does not scroll them off the screen.
 func (o *overview) print(out io.Writer) error {
 	if len(o.Functions) == 0 {
 		fmt.Fprintln(out, `There is no function yet. The annotation SlimFaas/Function: "true" makes one.`)
 	} else if err := Table(out, functionRows(o.Functions)); err != nil {
 		return err
 	}
-	for _, t := range o.Issues {
+	for _, issue := range o.Issues {
 		fmt.Fprintf(out, "\n%s\n  %s\n  %s\n",
-			printable.Escape(t.Text), printable.Escape(t.Cause), printable.Escape(t.Remedy))
+			printable.Escape(issue.Text), printable.Escape(issue.Cause), printable.Escape(issue.Remedy))
 	}
 	return nil
 }

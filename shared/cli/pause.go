@@ -29,7 +29,7 @@ func IsPaused(err error) bool {
 func (cs commandSet) pauseCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "pause FUNCTION", Short: "Hold a function at zero replicas for maintenance, until it is resumed",
-		GroupID: groupFunctions,
+		GroupID: helpGroupFunctions,
 		Long: `Hold a function at zero replicas for maintenance, until it is resumed.
 
 Running calls may finish first. New sync calls get a 503, and async calls wait. Nothing wakes the function, and the
@@ -63,7 +63,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 
 func (cs commandSet) resumeCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: groupFunctions,
+		Use: "resume FUNCTION", Short: "End the pause of a function", GroupID: helpGroupFunctions,
 		Example: "  slimfaas resume fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -78,6 +78,7 @@ func (cs commandSet) resumeCommand() *cobra.Command {
 	}
 }
 
+// setPaused pauses the function if method is PUT, and resumes it if method is DELETE.
 func (e *Edge) setPaused(ctx context.Context, method, name string) error {
 	err := e.DoJSON(ctx, method, "/pause/"+url.PathEscape(name), nil, nil)
 	switch {
@@ -93,20 +94,21 @@ func (e *Edge) setPaused(ctx context.Context, method, name string) error {
 func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reported := ""
+	lastReported := ""
 	for {
 		var state explanation
 		err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state)
 		switch {
-		case err != nil: // the pause survives a change of the leading scaler
+		case err != nil: // keep polling: the error may be a change of the leading scaler, which the pause survives
 		case state.Pause == nil:
 			return fmt.Errorf("somebody resumed %s before its replicas had stopped", name)
-		case state.Pause.Stopped:
+		case state.Pause.ReplicasStopped:
 			return nil
 		default:
-			if text := strings.Join(state.Awaited, ", "); strings.Contains(text, " open on ") && text != reported {
+			// Entries that contain " open on " describe calls that are still running.
+			if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
 				fmt.Fprintln(c.ErrOrStderr(), "waiting for running calls: "+printable.Escape(text))
-				reported = text
+				lastReported = text
 			}
 		}
 		if !notify.Pause(ctx, sleepPollInterval) {

@@ -18,7 +18,7 @@ const restartPollInterval = 50 * time.Millisecond
 
 func (cs commandSet) restartCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "restart FUNCTION", GroupID: groupFunctions,
+		Use: "restart FUNCTION", GroupID: helpGroupFunctions,
 		Short: "Replace all replicas of a function by new ones, as after a change of its code",
 		Long: `Replace all replicas of a function by new ones. Calls that run may end first.
 
@@ -40,20 +40,21 @@ The command ends when no call reaches an old replica any more.`,
 				return e.explainFunctionNotFound(ctx, name)
 			case err != nil:
 				return err
-			case !state.Restarting && state.Replicas.Wanted == 0:
+			case !state.Restarting && state.Replicas.Desired == 0:
 				fmt.Fprintln(c.OutOrStdout(), name+" sleeps; its next call starts a new replica")
 				return nil
 			}
-			reported := ""
+			lastReported := ""
 			for state.Restarting {
-				if text := strings.Join(state.Awaited, ", "); strings.Contains(text, " open on ") && text != reported {
+				// Entries that contain " open on " describe calls that are still running.
+				if text := strings.Join(state.WaitingFor, ", "); strings.Contains(text, " open on ") && text != lastReported {
 					fmt.Fprintln(c.ErrOrStderr(), "waits for calls that run: "+text)
-					reported = text
+					lastReported = text
 				}
 				if !notify.Pause(ctx, restartPollInterval) {
 					return fmt.Errorf("the restart of %s goes on: %w", name, ctx.Err())
 				}
-				state.Restarting, state.Awaited = false, nil
+				state.Restarting, state.WaitingFor = false, nil
 				if err := e.DoJSON(ctx, http.MethodGet, "/explain/"+url.PathEscape(name), nil, &state); err != nil {
 					return fmt.Errorf("the restart of %s has begun, and whether it has ended is not known: %w", name, err)
 				}

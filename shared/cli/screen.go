@@ -52,18 +52,18 @@ type screen struct {
 // quitKeys.
 func openScreen(in io.Reader, out *os.File, quit func()) (*screen, error) {
 	s := &screen{out: out}
-	if keys, ok := asTerminal(in); ok {
-		fd := int(keys.Fd())
-		before, err := term.MakeRaw(fd)
+	if keyboard, ok := asTerminal(in); ok {
+		fd := int(keyboard.Fd())
+		savedState, err := term.MakeRaw(fd)
 		if err != nil {
 			return nil, fmt.Errorf("reading single keys of the terminal: %w; `slimfaas ls --watch` needs none", err)
 		}
-		s.cleanups = append(s.cleanups, func() { _ = term.Restore(fd, before) }) // fails when the terminal is gone
+		s.cleanups = append(s.cleanups, func() { _ = term.Restore(fd, savedState) }) // fails when the terminal is gone
 		// A terminal read cannot be canceled. After a signal, this goroutine ends with the process.
 		go func() {
 			defer quit()
 			for pressed := make([]byte, 64); ; {
-				if n, err := keys.Read(pressed); err != nil || bytes.ContainsAny(pressed[:n], quitKeys) {
+				if n, err := keyboard.Read(pressed); err != nil || bytes.ContainsAny(pressed[:n], quitKeys) {
 					return
 				}
 			}
@@ -75,13 +75,13 @@ func openScreen(in io.Reader, out *os.File, quit func()) (*screen, error) {
 }
 
 // draw renders a frame for the current window size and writes it, unless it equals the previous frame.
-func (s *screen) draw(lines func(width, height int) []styledLine) {
+func (s *screen) draw(render func(width, height int) []styledLine) {
 	width, height, err := term.GetSize(int(s.out.Fd()))
 	if err != nil || width < 1 || height < 1 {
 		width, height = 80, 24
 	}
 	rows := make([]styledLine, height)
-	copy(rows, lines(width, height))
+	copy(rows, render(width, height))
 	var frame strings.Builder
 	for i, row := range rows {
 		fmt.Fprintf(&frame, "\x1b[%d;1H\x1b[K\x1b[%sm%s\x1b[m", i+1, row.style, row.text) // move, clear, write

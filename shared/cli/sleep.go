@@ -16,25 +16,28 @@ import (
 )
 
 const (
-	// sleepSeconds is how long the request for zero replicas is valid. Running calls may finish during this time.
-	sleepSeconds = 10
-	// sleepWait is how long the command waits for work to end. It outlasts the 3 s for which a wake keeps a
-	// function awake.
-	sleepWait         = 4 * time.Second
-	sleepPollInterval = 100 * time.Millisecond
+	// zeroReplicasSeconds is how long the request for zero replicas is valid. Running calls may finish during
+	// this time.
+	zeroReplicasSeconds = 10
+	// sleepConfirmTimeout is how long the command waits for the function's calls to end. It exceeds the 3 s
+	// for which a recent wake request keeps a function awake.
+	sleepConfirmTimeout = 4 * time.Second
+	sleepPollInterval   = 100 * time.Millisecond
 )
 
 func (cs commandSet) sleepCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "sleep FUNCTION", Aliases: []string{"stop"}, Short: "Send a function to sleep; its next call wakes it",
-		GroupID: groupFunctions,
+		GroupID: helpGroupFunctions,
 		Long: `Send a function to sleep; its next call wakes it.
 
 Work is never interrupted. If calls, streams, a schedule or another function keep it awake, the command says so.`,
 		Example: "  slimfaas sleep fibonacci1", ValidArgsFunction: cs.completeFunctionNames,
 		Args: ArgsBetween(1, 1, missingFunctionMessage),
 		RunE: func(c *cobra.Command, args []string) error {
-			return cs.withEdge(c, func(ctx context.Context, e *Edge) error { return e.putToSleep(ctx, c.OutOrStdout(), args[0]) })
+			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
+				return e.putToSleep(ctx, c.OutOrStdout(), args[0])
+			})
 		},
 	}
 }
@@ -43,7 +46,7 @@ Work is never interrupted. If calls, streams, a schedule or another function kee
 func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error {
 	var state sleepState
 	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{
-		"Replicas": 0, "ForSeconds": sleepSeconds,
+		"Replicas": 0, "ForSeconds": zeroReplicasSeconds,
 	}, &state)
 	switch {
 	case isNotFound(err):
@@ -51,8 +54,8 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 	case err != nil:
 		return err
 	}
-	began := time.Now()
-	for !state.isFinal() && time.Since(began) < sleepWait {
+	requestedAt := time.Now()
+	for !state.isFinal() && time.Since(requestedAt) < sleepConfirmTimeout {
 		if !notify.Pause(ctx, sleepPollInterval) {
 			return ctx.Err()
 		}
@@ -63,73 +66,75 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 		}
 		state = next
 	}
-	state.print(out, name, sleepSeconds*time.Second-time.Since(began))
+	state.print(out, name, zeroReplicasSeconds*time.Second-time.Since(requestedAt))
 	return nil
 }
 
-// sleepState is the explanation of a function for which zero replicas were requested.
+// sleepState is the /explain response for a function for which zero replicas were requested.
 type sleepState struct {
 	explanation
-	Decision *int `json:"Decision"` // nil if no scaler has responded
+	DecidedReplicas *int `json:"Decision"` // nil if no scaler has responded
 }
 
-// operatorPrefix begins the scaler's reason while the request for zero replicas is in effect.
-const operatorPrefix = "an operator asked for 0"
+// zeroRequestedReasonPrefix begins the scaler's reason while the request for zero replicas is in effect.
+const zeroRequestedReasonPrefix = "an operator asked for 0"
 
-func (s *sleepState) staysAwake() bool { return s.Decision != nil && *s.Decision > 0 }
+func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.DecidedReplicas > 0 }
 
-// isFinal reports whether further waiting cannot change the outcome. While a drain waits for the edges, a
-// call that has just begun may still cancel it.
+// isFinal reports whether further waiting cannot change the outcome. It can while the request for zero
+// replicas is delayed by running calls, and while the scaler waits for the edges to confirm that the replicas
+// are idle, because a new call would keep the function awake.
 func (s *sleepState) isFinal() bool {
 	if s.staysAwake() {
-		return !strings.HasPrefix(s.Reason, operatorPrefix)
+		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix)
 	}
-	return len(s.Awaited) == 0
+	return len(s.WaitingFor) == 0
 }
 
 // awakeReason describes what keeps the function awake.
 func (s *sleepState) awakeReason() string {
-	cause := printable.Escape(strings.TrimPrefix(s.Reason, operatorPrefix+", but "))
-	f := &s.Facts
-	var work []string
+	cause := printable.Escape(strings.TrimPrefix(s.Reason, zeroRequestedReasonPrefix+", but "))
+	activity := &s.Activity
+	var openWork []string
 	for _, kind := range []struct {
-		n         int
-		one, many string
+		count            int
+		singular, plural string
 	}{
-		{f.InFlight - f.Streams, "open call", "open calls"},
-		{f.Streams, "open stream or WebSocket", "open streams or WebSockets"},
-		{f.Pending, "call waiting for a replica", "calls waiting for a replica"},
-		{f.Queued + f.Running + f.Awaiting, "unfinished async call", "unfinished async calls"},
+		{activity.InFlight - activity.OpenStreams, "open call", "open calls"},
+		{activity.OpenStreams, "open stream or WebSocket", "open streams or WebSockets"},
+		{activity.AwaitingReplica, "call waiting for a replica", "calls waiting for a replica"},
+		{activity.QueuedAsync + activity.RunningAsync + activity.AwaitingCallback, "unfinished async call",
+			"unfinished async calls"},
 	} {
 		switch {
-		case kind.n == 1:
-			work = append(work, "1 "+kind.one)
-		case kind.n > 1:
-			work = append(work, fmt.Sprint(kind.n, " ", kind.many))
+		case kind.count == 1:
+			openWork = append(openWork, "1 "+kind.singular)
+		case kind.count > 1:
+			openWork = append(openWork, fmt.Sprint(kind.count, " ", kind.plural))
 		}
 	}
-	if len(work) == 0 {
+	if len(openWork) == 0 {
 		return cause
 	}
-	return cause + " (" + strings.Join(work, ", ") + ")"
+	return cause + " (" + strings.Join(openWork, ", ") + ")"
 }
 
-// print reports the outcome. left is how long the request remains valid.
-func (s *sleepState) print(out io.Writer, name string, left time.Duration) {
+// print reports the outcome. remaining is how long the request for zero replicas stays valid.
+func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) {
 	switch {
-	case s.Decision == nil:
+	case s.DecidedReplicas == nil:
 		fmt.Fprintf(out, "%s may stay awake: the request is recorded, but no scaler has confirmed it\n", name)
 	case s.staysAwake():
 		fmt.Fprintf(out, "%s stays awake: %s\n", name, s.awakeReason())
-		if !s.isFinal() && left >= time.Second {
+		if !s.isFinal() && remaining >= time.Second {
 			fmt.Fprintf(out, "It goes to sleep if that ends within %s, and otherwise after its idle time.\n",
-				formatDuration(left))
+				formatDuration(remaining))
 		}
-	case len(s.Awaited) > 0:
-		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.Awaited, ", ")))
-	case s.Facts.NextTryInMs != nil:
+	case len(s.WaitingFor) > 0:
+		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.WaitingFor, ", ")))
+	case s.Activity.NextTryInMs != nil:
 		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n",
-			name, formatDuration(time.Duration(*s.Facts.NextTryInMs)*time.Millisecond))
+			name, formatDuration(time.Duration(*s.Activity.NextTryInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")
 	}

@@ -12,8 +12,8 @@ import (
 func TestSleepReportsTheOutcome(t *testing.T) {
 	t.Parallel()
 	const (
-		stream = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
-		drain  = `{"Decision":0,"Awaited":["the table"]}`
+		streamOpenResponse = `{"Decision":1,"Reason":"an operator asked for 0, but calls are in progress","Facts":{"InFlight":3,"Streams":1}}`
+		drainingResponse   = `{"Decision":0,"Awaited":["the table"]}`
 	)
 	for name, c := range map[string]struct {
 		command   string
@@ -21,18 +21,22 @@ func TestSleepReportsTheOutcome(t *testing.T) {
 		want      string
 	}{
 		"open stream": {"sleep fib",
-			[]string{stream}, "fib stays awake: calls are in progress (2 open calls, 1 open stream or WebSocket)\nIt goes"},
-		"call that ends":  {"sleep fib", []string{stream, drain, `{"Decision":0}`}, "fib goes to sleep\n"},
-		"cancelled drain": {"sleep fib", []string{drain, stream}, "fib stays awake: calls are in progress"},
+			[]string{streamOpenResponse},
+			"fib stays awake: calls are in progress (2 open calls, 1 open stream or WebSocket)\nIt goes"},
+		"sleeps once the calls end": {"sleep fib", []string{
+			streamOpenResponse, drainingResponse, `{"Decision":0}`,
+		}, "fib goes to sleep\n"},
+		"a new call cancels the scale-down": {"sleep fib",
+			[]string{drainingResponse, streamOpenResponse}, "fib stays awake: calls are in progress"},
 		"scaled externally": {"sleep fib", []string{
 			`{"Decision":1,"Reason":"its replicas belong to KEDA"}`,
 		}, "fib stays awake: its replicas belong to KEDA\n"},
-		"delayed call": {"sleep fib", []string{
+		"async call scheduled for later": {"sleep fib", []string{
 			`{"Decision":0,"Facts":{"NextTryInMs":5000}}`,
 		}, "fib goes to sleep, and wakes in 5s"},
 		"no scaler": {"sleep fib", []string{`{"Function":"fib"}`}, "fib may stay awake"},
 		"scale to zero": {"scale fib 0",
-			[]string{stream}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
+			[]string{streamOpenResponse}, "fib gets 0 replicas for 1m0s\nfib stays awake for now: calls are in progress"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -20,12 +20,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/stats"
 )
 
-// statsCommand completes c as a command that fetches the route named like c, for one function or for all, and
-// passes the response to show.
-func statsCommand[T any](
-	a commandSet, c *cobra.Command, defaultRange string, show func(io.Writer, T) error,
+// configureStatsCommand sets the flags and the run function of c. The command fetches the route with the same
+// name, such as /history, for one function or for all, and passes the response to printResponse.
+func configureStatsCommand[T any](
+	cs commandSet, c *cobra.Command, defaultRange string, printResponse func(io.Writer, T) error,
 ) *cobra.Command {
-	c.GroupID, c.Args, c.ValidArgsFunction = groupStored, ArgsBetween(0, 1, ""), a.completeFunctionNames
+	c.GroupID, c.Args, c.ValidArgsFunction = helpGroupStoredState, ArgsBetween(0, 1, ""), cs.completeFunctionNames
 	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *period != "hour" && *period != "week" {
@@ -35,7 +35,7 @@ func statsCommand[T any](
 		if len(args) > 0 {
 			path += "/" + url.PathEscape(args[0])
 		}
-		return a.withEdge(c, func(ctx context.Context, e *Edge) error {
+		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp T
 			switch err := e.DoJSON(ctx, http.MethodGet, path+"?range="+*period, nil, &resp); {
 			case isNotFound(err):
@@ -45,17 +45,17 @@ func statsCommand[T any](
 			case *asJSON:
 				return PrintJSON(c.OutOrStdout(), resp)
 			}
-			return show(c.OutOrStdout(), resp)
+			return printResponse(c.OutOrStdout(), resp)
 		})
 	}
 	return c
 }
 
 // explainMissingStats returns an error that explains a 404 from a statistics route.
-func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
+func (e *Edge) explainMissingStats(ctx context.Context, args []string) error {
 	switch {
-	case len(names) > 0 && !slices.Contains(e.functionNames(ctx), names[0]):
-		return e.UnknownFunctionError(ctx, names[0])
+	case len(args) > 0 && !slices.Contains(e.functionNames(ctx), args[0]):
+		return e.UnknownFunctionError(ctx, args[0])
 	case isNotFound(e.DoJSON(ctx, http.MethodGet, "/cluster", nil, nil)):
 		return e.operatorOnlyError()
 	}
@@ -64,7 +64,7 @@ func (e *Edge) explainMissingStats(ctx context.Context, names []string) error {
 }
 
 func (cs commandSet) historyCommand() *cobra.Command {
-	return statsCommand(cs, &cobra.Command{
+	return configureStatsCommand(cs, &cobra.Command{
 		Use: "history [FUNCTION]", Short: "Show calls, errors, replicas and wakes of the last hour or week",
 		Example: "  slimfaas history\n  slimfaas history fibonacci1 --range week",
 	}, "hour", showHistory)
@@ -72,24 +72,25 @@ func (cs commandSet) historyCommand() *cobra.Command {
 
 func showHistory(out io.Writer, h stats.History) error {
 	fmt.Fprintf(out, "In %s:\n", h.Describe())
-	first := int((h.Since - h.From) / max(1, h.Step))
+	firstStepWithData := int((h.Since - h.From) / max(1, h.Step))
 	return Table(out, [][]string{
-		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, first)},
-		{"errors", fmt.Sprint(h.Total.Errors), sparkline(h.Errors, first)},
-		{"a call took", stats.Number(h.Total.CallMs) + " ms", sparkline(h.CallMs, first)},
-		{"replicas", stats.Number(h.Total.Replicas), sparkline(h.Replicas, first)},
-		{"wakes", fmt.Sprint(h.Total.Wakes), sparkline(h.Wakes, first)},
-		{"a wake took", stats.Number(h.Total.WakeMs) + " ms", sparkline(h.WakeMs, first)},
+		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, firstStepWithData)},
+		{"errors", fmt.Sprint(h.Total.Errors), sparkline(h.Errors, firstStepWithData)},
+		{"a call took", stats.Number(h.Total.CallMs) + " ms", sparkline(h.CallMs, firstStepWithData)},
+		{"replicas", stats.Number(h.Total.Replicas), sparkline(h.Replicas, firstStepWithData)},
+		{"wakes", fmt.Sprint(h.Total.Wakes), sparkline(h.Wakes, firstStepWithData)},
+		{"a wake took", stats.Number(h.Total.WakeMs) + " ms", sparkline(h.WakeMs, firstStepWithData)},
 	})
 }
 
-// sparkline draws steps[first:] as a bar chart. If several steps share a character, it shows their maximum.
-func sparkline[N uint64 | float64](steps []N, first int) string {
+// sparkline draws steps[firstStepWithData:] as a bar chart. If several steps share a character, it shows
+// their maximum.
+func sparkline[N uint64 | float64](steps []N, firstStepWithData int) string {
 	const width = 48
-	if first < 0 || first >= len(steps) {
+	if firstStepWithData < 0 || firstStepWithData >= len(steps) {
 		return ""
 	}
-	steps = steps[first:]
+	steps = steps[firstStepWithData:]
 	bars, highest := []rune("▁▂▃▄▅▆▇█"), float64(slices.Max(steps))
 	var line strings.Builder
 	for part := range slices.Chunk(steps, (len(steps)+width-1)/width) {
@@ -108,7 +109,7 @@ func (cs commandSet) savingsCommand() *cobra.Command {
 		Example: "  slimfaas savings\n  slimfaas savings --csv > savings.csv",
 	}
 	asCSV := c.Flags().Bool("csv", false, "print a line for each function, for a spreadsheet")
-	return statsCommand(cs, c, "week", func(out io.Writer, s stats.Savings) error {
+	return configureStatsCommand(cs, c, "week", func(out io.Writer, s stats.Savings) error {
 		if *asCSV {
 			return writeSavingsCSV(out, s)
 		}
@@ -134,28 +135,32 @@ func showSavings(out io.Writer, s stats.Savings) error {
 }
 
 // savingRows returns the table rows for the savings, largest first.
-func savingRows(title string, lines []stats.Saving) [][]string {
-	slices.SortStableFunc(lines, func(a, b stats.Saving) int { return cmp.Compare(b.Memory, a.Memory) })
+func savingRows(title string, savings []stats.Saving) [][]string {
+	slices.SortStableFunc(savings, func(cs, b stats.Saving) int { return cmp.Compare(b.Memory, cs.Memory) })
 	rows := [][]string{{title, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
-	for _, l := range lines {
-		row := []string{l.Name, stats.Percent(l.Asleep), fmt.Sprintf("%s of %d", stats.Number(l.Replicas), l.ReplicasAtStart)}
-		if l.Source == "" {
+	for _, saving := range savings {
+		row := []string{
+			saving.Name, stats.Percent(saving.Asleep),
+			fmt.Sprintf("%s of %d", stats.Number(saving.Replicas), saving.ReplicasAtStart),
+		}
+		if saving.Source == "" {
 			rows = append(rows, append(row, "", "", "not known"))
 		} else {
-			rows = append(rows, append(row, stats.Bytes(l.Memory), stats.Number(l.Cores), l.Source))
+			rows = append(rows, append(row, stats.Bytes(saving.Memory), stats.Number(saving.Cores), saving.Source))
 		}
 	}
 	return rows
 }
 
 func writeSavingsCSV(out io.Writer, s stats.Savings) error {
-	number := func(n float64) string { return strconv.FormatFloat(n, 'f', 4, 64) }
+	formatFloat := func(n float64) string { return strconv.FormatFloat(n, 'f', 4, 64) }
 	hours := s.Total.Seconds / 3600
 	rows := [][]string{{"namespace", "function", "hours", "asleep", "saved_gb_hours", "saved_core_hours", "source"}}
-	for _, l := range s.Functions {
+	for _, saving := range s.Functions {
 		rows = append(rows, []string{
-			printable.Escape(l.Namespace), printable.Escape(l.Name), number(l.Seconds / 3600), number(l.Asleep),
-			number(float64(l.Memory) / 1e9 * hours), number(l.Cores * hours), l.Source,
+			printable.Escape(saving.Namespace), printable.Escape(saving.Name), formatFloat(saving.Seconds / 3600),
+			formatFloat(saving.Asleep),
+			formatFloat(float64(saving.Memory) / 1e9 * hours), formatFloat(saving.Cores * hours), saving.Source,
 		})
 	}
 	if err := csv.NewWriter(out).WriteAll(rows); err != nil {

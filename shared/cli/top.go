@@ -22,7 +22,7 @@ const (
 
 func (cs commandSet) topCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: groupFunctions,
+		Use: "top", Short: "Show what the functions do and what is wrong, until q", GroupID: helpGroupFunctions,
 		Long: "Show what the functions do and what is wrong, until q or Ctrl-C. Without a terminal, print it once.",
 		Args: ArgsBetween(0, 0, ""),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -30,16 +30,17 @@ func (cs commandSet) topCommand() *cobra.Command {
 				return cs.runInteractiveTop(c, out)
 			}
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				var first int64
+				var firstUpdateUnixMs int64
 				return e.followLive(ctx, func(s liveState) bool {
-					if first == 0 {
-						first = s.Now
+					if firstUpdateUnixMs == 0 {
+						firstUpdateUnixMs = s.NowUnixMs
 					}
-					if s.Now-first < time.Second.Milliseconds() { // rates are available after one second
+					if s.NowUnixMs-firstUpdateUnixMs < time.Second.Milliseconds() {
+						// the edge needs one second to measure request rates
 						return true
 					}
-					for _, l := range (view{liveState: s}).render(math.MaxInt, math.MaxInt) {
-						fmt.Fprintln(c.OutOrStdout(), l.text)
+					for _, line := range (topFrame{liveState: s}).render(math.MaxInt, math.MaxInt) {
+						fmt.Fprintln(c.OutOrStdout(), line.text)
 					}
 					return false
 				})
@@ -52,40 +53,40 @@ func (cs commandSet) topCommand() *cobra.Command {
 // fails; later failures are shown on the screen.
 func (cs commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 	ctx, quit := context.WithCancel(c.Context())
-	views := make(chan view)
-	var following sync.WaitGroup
-	defer following.Wait()
+	frames := make(chan topFrame)
+	var streamDone sync.WaitGroup
+	defer streamDone.Wait()
 	defer quit()
-	following.Go(func() { cs.streamViews(ctx, views) })
-	shown, ok := <-views
-	if !ok || shown.connErr != nil {
-		return shown.connErr
+	streamDone.Go(func() { cs.streamFrames(ctx, frames) })
+	frame, ok := <-frames
+	if !ok || frame.connErr != nil {
+		return frame.connErr
 	}
-	s, err := openScreen(c.InOrStdin(), out, quit)
+	display, err := openScreen(c.InOrStdin(), out, quit)
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer display.close()
 	resizeTicker := time.NewTicker(resizePollInterval)
 	defer resizeTicker.Stop()
 	for ok {
-		s.draw(shown.render)
+		display.draw(frame.render)
 		select {
-		case shown, ok = <-views:
+		case frame, ok = <-frames:
 		case <-resizeTicker.C:
 		}
 	}
 	return nil
 }
 
-// streamViews sends a view for each update or connection failure, and closes the channel when ctx is done.
-// After a failure it locates the edge again, because a Kubernetes tunnel dies with the edge that it leads to.
-func (cs commandSet) streamViews(ctx context.Context, to chan<- view) {
-	defer close(to)
-	var v view
+// streamFrames sends a frame for each update or connection failure, and closes the channel when ctx is done.
+// After a failure it locates the edge again, because a Kubernetes port-forward ends when its edge pod does.
+func (cs commandSet) streamFrames(ctx context.Context, frames chan<- topFrame) {
+	defer close(frames)
+	var frame topFrame
 	send := func() bool {
 		select {
-		case to <- v:
+		case frames <- frame:
 			return true
 		case <-ctx.Done():
 			return false
@@ -95,12 +96,12 @@ func (cs commandSet) streamViews(ctx context.Context, to chan<- view) {
 		edge, err := cs.connect(ctx)
 		if err == nil {
 			err = edge.followLive(ctx, func(s liveState) bool {
-				v = view{liveState: s, address: edge.url}
+				frame = topFrame{liveState: s, edgeURL: edge.url}
 				return send()
 			})
 			edge.Close()
 		}
-		v.connErr = err
+		frame.connErr = err
 		if ctx.Err() != nil || !send() || !notify.Pause(ctx, reconnectDelay) {
 			return
 		}

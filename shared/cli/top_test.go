@@ -13,21 +13,21 @@ import (
 
 func TestTopFitsEveryWindow(t *testing.T) {
 	t.Parallel()
-	v := view{address: "http://edge"}
-	v.Issues = []healthIssue{{Text: "f99 crashes.", Cause: strings.Repeat("größer \x1b[2J\n", 99)}}
+	frame := topFrame{edgeURL: "http://edge"}
+	frame.Issues = []healthIssue{{Text: "f99 crashes.", Cause: strings.Repeat("größer \x1b[2J\n", 99)}}
 	for i := range 100 {
-		v.Functions = append(v.Functions, liveFunction{Name: fmt.Sprint("f", i), Why: v.Issues[0].Cause})
+		frame.Functions = append(frame.Functions, liveFunction{Name: fmt.Sprint("f", i), Reason: frame.Issues[0].Cause})
 	}
-	v.Functions[99].IssueText = "f99 crashes."
+	frame.Functions[99].IssueText = "f99 crashes."
 	for _, size := range [][2]int{{1, 1}, {5, 3}, {40, 10}, {80, 24}, {300, 200}} {
-		lines := v.render(size[0], size[1])
+		lines := frame.render(size[0], size[1])
 		for i, l := range lines {
 			if i >= size[1] || utf8.RuneCountInString(l.text) > size[0] || strings.ContainsAny(l.text, "\x1b\n") {
 				t.Errorf("in %v, line %d is %q", size, i, l.text)
 			}
 		}
 	}
-	l := v.render(80, 24)
+	l := frame.render(80, 24)
 	if l[0].text != "f99 crashes." || !strings.HasPrefix(l[14].text, "f99") || !strings.Contains(l[23].text, "9 of") {
 		t.Errorf("want the health issue first and the number of shown functions last, got %v", l)
 	}
@@ -49,13 +49,13 @@ func TestTopAppliesChangesAndReconnects(t *testing.T) {
 		}
 	}))
 	t.Cleanup(server.Close)
-	views := make(chan view)
+	frames := make(chan topFrame)
 	go commandSet{
 		func(context.Context) (*Edge, error) { return NewEdge(server.URL, "", nil) },
-	}.streamViews(t.Context(), views)
+	}.streamFrames(t.Context(), frames)
 	for _, want := range []string{"2 a crashes.", "3 a crashes.", "2 All is well.", "2 No word", "2 This edge is of"} {
-		v := <-views
-		if got := fmt.Sprint(len(v.Functions), " ", v.summary()[0].text); !strings.HasPrefix(got, want) {
+		frame := <-frames
+		if got := fmt.Sprint(len(frame.Functions), " ", frame.summaryLines()[0].text); !strings.HasPrefix(got, want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -12,44 +12,47 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// view is one frame of `slimfaas top`.
-type view struct {
+// topFrame holds everything that `slimfaas top` shows at one moment.
+type topFrame struct {
 	liveState
-	address string // the edge's URL for the footer; empty omits the footer
-	connErr error  // set if the edge is unreachable and the state is stale
+	edgeURL string // the edge's URL for the footer; empty omits the footer
+	connErr error  // set if the edge is unreachable, in which case liveState is stale
 }
 
 // render returns the lines that fit a window of the given size. The summary takes at most half of the height.
-func (v view) render(width, height int) []styledLine {
-	var all []styledLine
-	for _, sentence := range v.summary() {
+func (v topFrame) render(width, height int) []styledLine {
+	var lines []styledLine
+	for _, sentence := range v.summaryLines() {
 		for _, text := range wrapWords(printable.Escape(sentence.text), width) {
-			all = append(all, styledLine{text, sentence.style})
+			lines = append(lines, styledLine{text, sentence.style})
 		}
 	}
-	all = append(all[:min(len(all), max(1, height/2))], styledLine{})
+	lines = append(lines[:min(len(lines), max(1, height/2))], styledLine{})
 	const reservedLines = 2 // the table header and the footer
-	shown := v.sortedFunctions()[:max(0, min(len(v.Functions), height-len(all)-reservedLines))]
-	all = append(all, v.renderTable(shown, width)...)
-	if v.address != "" {
-		last := fmt.Sprintf("q ends   %d of %s   %s", len(shown), pluralize(len(v.Functions), "function"), v.address)
-		all = append(all, styledLine{last, faint})
+	visibleFunctions := v.sortedFunctions()[:max(0, min(len(v.Functions), height-len(lines)-reservedLines))]
+	lines = append(lines, v.renderTable(visibleFunctions, width)...)
+	if v.edgeURL != "" {
+		footer := fmt.Sprintf("q ends   %d of %s   %s",
+			len(visibleFunctions), pluralize(len(v.Functions), "function"), v.edgeURL)
+		lines = append(lines, styledLine{footer, faint})
 	}
-	for i := range all {
-		all[i].text = truncate(all[i].text, width)
+	for i := range lines {
+		lines[i].text = truncate(lines[i].text, width)
 	}
-	return all[:min(len(all), height)]
+	return lines[:min(len(lines), height)]
 }
 
-// summary returns the lines above the table, which list the health issues or state that there are none.
-func (v view) summary() []styledLine {
-	awake := 0
+// summaryLines returns the lines above the table, which list the health issues or state that there are none.
+func (v topFrame) summaryLines() []styledLine {
+	awakeCount := 0
 	for _, f := range v.Functions {
 		if f.State != "Asleep" && f.State != "Broken" {
-			awake++
+			awakeCount++
 		}
 	}
-	totals := styledLine{text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awake, "function"), len(v.Functions)-awake)}
+	totals := styledLine{
+		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(v.Functions)-awakeCount),
+	}
 	switch {
 	case v.connErr != nil:
 		return []styledLine{
@@ -63,22 +66,22 @@ func (v view) summary() []styledLine {
 	case len(v.Issues) == 0:
 		return []styledLine{{"All is well.", green}, totals}
 	}
-	var all []styledLine
-	for i, t := range v.Issues {
+	var lines []styledLine
+	for i, issue := range v.Issues {
 		color := yellow
-		if t.Severity == "bad" {
+		if issue.Severity == "bad" {
 			color = red
 		}
-		all = append(all, styledLine{t.Text, color})
+		lines = append(lines, styledLine{issue.Text, color})
 		if i == 0 {
-			all = append(all, styledLine{text: t.Cause}, styledLine{text: t.Remedy})
+			lines = append(lines, styledLine{text: issue.Cause}, styledLine{text: issue.Remedy})
 		}
 	}
-	return all
+	return lines
 }
 
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
-func (v view) sortedFunctions() []liveFunction {
+func (v topFrame) sortedFunctions() []liveFunction {
 	rank := func(f liveFunction) int {
 		return slices.Index([]bool{f.IssueText != "", f.State != "Asleep", true}, true)
 	}
@@ -87,27 +90,29 @@ func (v view) sortedFunctions() []liveFunction {
 	})
 }
 
-func (v view) renderTable(shown []liveFunction, width int) (all []styledLine) {
+func (v topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
-	for _, f := range shown {
-		why := strings.TrimPrefix(f.Why, "it sleeps: ")
-		if f.SleepsAt > v.Now {
-			why = "sleeps in " + formatDuration(max(time.Second, time.Duration(f.SleepsAt-v.Now)*time.Millisecond))
+	for _, f := range visibleFunctions {
+		reason := strings.TrimPrefix(f.Reason, "it sleeps: ")
+		if f.SleepsAtUnixMs > v.NowUnixMs {
+			reason = "sleeps in " +
+				formatDuration(max(time.Second, time.Duration(f.SleepsAtUnixMs-v.NowUnixMs)*time.Millisecond))
 		}
 		rows = append(rows, []string{
 			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
-			fmt.Sprintf("%d/%d", f.Running, f.Wanted),
-			formatCount(f.Calls), formatCount(f.Errors), formatCount(f.InFlight), formatCount(f.Pending + f.Queued),
-			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), why),
+			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
+			formatCount(f.CallsPerSecond), formatCount(f.ErrorsPerSecond), formatCount(f.InFlightCalls),
+			formatCount(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
+			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), reason),
 		})
 	}
 	var text strings.Builder
 	_ = Table(&text, rows) // writing into memory does not fail
 	for row := range strings.Lines(text.String()) {
-		all = append(all, styledLine{text: strings.TrimSuffix(row, "\n")})
+		lines = append(lines, styledLine{text: strings.TrimSuffix(row, "\n")})
 	}
-	all[0].style = bold
-	return all
+	lines[0].style = bold
+	return lines
 }
 
 // formatCount formats n, with a dash for 0 so that the other numbers stand out.
@@ -119,21 +124,21 @@ func formatCount[N int64 | float64](n N) string {
 }
 
 // wrapWords breaks text into lines at word boundaries.
-func wrapWords(text string, width int) (all []string) {
+func wrapWords(text string, width int) (lines []string) {
 	for word := range strings.FieldsSeq(text) {
-		if last := len(all) - 1; last >= 0 && utf8.RuneCountInString(all[last]+word) < width {
-			all[last] += " " + word
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < width {
+			lines[last] += " " + word
 		} else {
-			all = append(all, word)
+			lines = append(lines, word)
 		}
 	}
-	return all
+	return lines
 }
 
 // truncate shortens text to width runes, ending it with an ellipsis if it was too long.
 func truncate(text string, width int) string {
-	if letters := []rune(text); len(letters) > width {
-		return string(letters[:width-1]) + "…"
+	if runes := []rune(text); len(runes) > width {
+		return string(runes[:width-1]) + "…"
 	}
 	return text
 }

@@ -23,7 +23,7 @@ const wakeAllPollInterval = 250 * time.Millisecond
 func (cs commandSet) wakeAllCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "wake-all", Short: "Wake every function and keep it awake, before SlimFaas is uninstalled",
-		GroupID: groupFunctions,
+		GroupID: helpGroupFunctions,
 		Long: `Wake every function and keep it awake, before SlimFaas is uninstalled.
 
 Functions start after their dependencies. After two thirds of the timeout, the remaining ones start regardless.
@@ -69,8 +69,8 @@ func (e *Edge) operatorOnlyOrOutdatedError() error {
 	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.operatorOnlyError())
 }
 
-// WaitUntilAwake polls until no function is pending or ctx ends, and prints the functions that are not awake.
-// It returns an error if some are still pending.
+// WaitUntilAwake calls poll until every function that can be woken is ready or ctx ends, and prints the
+// functions that are not awake. It returns an error if some are still not ready.
 func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
 	progress, err := poll(ctx)
 	for (err != nil || len(progress.Pending) > 0) && notify.Pause(ctx, wakeAllPollInterval) {

@@ -29,15 +29,15 @@ func TestListWatchPrintsOnlyChanges(t *testing.T) {
 	t.Cleanup(server.Close)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	read, write := io.Pipe()
+	outputReader, outputWriter := io.Pipe()
 	status := make(chan int, 1)
 	go func() {
 		root := cli.New("slimfaas", "", func(context.Context) (*cli.Edge, error) { return cli.NewEdge(server.URL, "", nil) })
-		status <- cli.Main(ctx, root, []string{"ls", "-w"}, program.Terminal{Out: write, Err: write})
-		_ = write.Close()
+		status <- cli.Main(ctx, root, []string{"ls", "-w"}, program.Terminal{Out: outputWriter, Err: outputWriter})
+		_ = outputWriter.Close()
 	}()
 	var states []string
-	for lines := bufio.NewScanner(read); lines.Scan(); {
+	for lines := bufio.NewScanner(outputReader); lines.Scan(); {
 		if fields := strings.Fields(lines.Text()); len(fields) > 1 && fields[0] == "fib" {
 			states = append(states, fields[1])
 			if len(states) == 2 {

@@ -12,9 +12,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
+// workersCommand returns the `workers` command. A worker is an external process that connects to an edge and
+// registers a name under which it receives calls.
 func (cs commandSet) workersCommand() *cobra.Command {
 	c := Group(&cobra.Command{
-		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: groupStored,
+		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: helpGroupStoredState,
 	})
 	c.AddCommand(cs.listWorkersCommand(), cs.forgetWorkersCommand())
 	return c
@@ -27,29 +29,32 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var names []struct {
-				Name     string `json:"Name"`
-				Holder   string `json:"Holder"`
-				Workers  int    `json:"Workers"`
-				HasCalls bool   `json:"HasCalls"`
+			var registrations []struct {
+				Name             string `json:"Name"`
+				RegisteredBy     string `json:"Holder"`
+				ConnectedWorkers int    `json:"Workers"`
+				HasStoredCalls   bool   `json:"HasCalls"`
 			}
-			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &names)
+			err := e.DoJSON(ctx, http.MethodGet, "/workers", nil, &registrations)
 			switch {
 			case err != nil:
 				return err
 			case *asJSON:
-				return PrintJSON(c.OutOrStdout(), names)
-			case len(names) == 0:
+				return PrintJSON(c.OutOrStdout(), registrations)
+			case len(registrations) == 0:
 				fmt.Fprintln(c.OutOrStdout(), "No worker has registered a name.")
 				return nil
 			}
 			rows := [][]string{{"NAME", "HOLDER", "WORKERS", "STORED CALLS"}}
-			for _, name := range names {
-				calls := "no"
-				if name.HasCalls {
-					calls = "yes"
+			for _, registration := range registrations {
+				storedCalls := "no"
+				if registration.HasStoredCalls {
+					storedCalls = "yes"
 				}
-				rows = append(rows, []string{name.Name, printable.Escape(name.Holder), strconv.Itoa(name.Workers), calls})
+				rows = append(rows, []string{
+					registration.Name, printable.Escape(registration.RegisteredBy),
+					strconv.Itoa(registration.ConnectedWorkers), storedCalls,
+				})
 			}
 			return Table(c.OutOrStdout(), rows)
 		})
@@ -69,16 +74,16 @@ A name stays while it has connected workers, unfinished async calls or dead lett
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 				var result struct {
-					Forgotten int `json:"Forgotten"`
-					Kept      int `json:"Kept"`
+					RemovedCount int `json:"Forgotten"`
+					KeptCount    int `json:"Kept"`
 				}
 				err := e.DoJSON(ctx, http.MethodDelete, "/workers/"+url.PathEscape(args[0]), nil, &result)
 				if err != nil {
 					return err
 				}
-				fmt.Fprintf(c.OutOrStdout(), "names forgotten: %d\n", result.Forgotten)
-				if result.Kept > 0 {
-					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.Kept)
+				fmt.Fprintf(c.OutOrStdout(), "names forgotten: %d\n", result.RemovedCount)
+				if result.KeptCount > 0 {
+					fmt.Fprintf(c.OutOrStdout(), "names kept because they have workers or stored calls: %d\n", result.KeptCount)
 				}
 				return nil
 			})

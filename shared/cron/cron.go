@@ -30,9 +30,9 @@ const starBit = 1 << 63
 
 // Schedule is a parsed cron expression with its time zone. The zero value never fires; use Parse.
 type Schedule struct {
-	spec   cron.SpecSchedule // evaluated on local times, written as if they were UTC
-	zone   *time.Location
-	hourly bool // the hour field begins with `*`
+	spec            cron.SpecSchedule // always evaluated in UTC; callers pass it local clock readings labeled as UTC
+	zone            *time.Location
+	hasWildcardHour bool // the hour field begins with `*`
 }
 
 // ErrNever is returned for a schedule that never fires, such as one for 31 February.
@@ -42,7 +42,7 @@ var ErrNever = errors.New("no date matches")
 type FieldError struct {
 	Field string // such as "hour"
 	Text  string // as written
-	Want  string // what the field may hold
+	Want  string // a description of the valid syntax
 }
 
 func (e *FieldError) Error() string {
@@ -58,17 +58,17 @@ func (e *ZoneError) Error() string {
 
 // Parse parses a cron expression for the named time zone; an empty zone means UTC. The error is a *FieldError
 // or a *ZoneError, wraps ErrNever, or reports a wrong number of fields.
-func Parse(fields, zone string) (Schedule, error) {
-	texts := strings.Fields(fields)
-	if len(texts) == 1 && macros[strings.ToLower(texts[0])] != "" {
-		texts = strings.Fields(macros[strings.ToLower(texts[0])])
+func Parse(expression, zone string) (Schedule, error) {
+	fieldTexts := strings.Fields(expression)
+	if len(fieldTexts) == 1 && macros[strings.ToLower(fieldTexts[0])] != "" {
+		fieldTexts = strings.Fields(macros[strings.ToLower(fieldTexts[0])])
 	}
-	if len(texts) != len(fieldSpecs) {
+	if len(fieldTexts) != len(fieldSpecs) {
 		return Schedule{}, fmt.Errorf("schedule %q has %d fields: expected 5, minute hour day-of-month month day-of-week, "+
-			"or @daily and the like", fields, len(texts))
+			"or @daily and the like", expression, len(fieldTexts))
 	}
 	var bits [len(fieldSpecs)]uint64
-	for i, text := range texts {
+	for i, text := range fieldTexts {
 		var err error
 		bits[i], err = fieldSpecs[i].parse(text)
 		if err != nil {
@@ -83,12 +83,12 @@ func Parse(fields, zone string) (Schedule, error) {
 		spec: cron.SpecSchedule{
 			Second: 1, Minute: bits[0], Hour: bits[1], Dom: bits[2], Month: bits[3], Dow: bits[4], Location: time.UTC,
 		},
-		zone:   location,
-		hourly: strings.HasPrefix(texts[1], "*"),
+		zone:            location,
+		hasWildcardHour: strings.HasPrefix(fieldTexts[1], "*"),
 	}
 	// The library searches only five years ahead, so start in a leap year to find 29 February.
 	if schedule.spec.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
-		return Schedule{}, fmt.Errorf("schedule %q is never due: %w", fields, ErrNever)
+		return Schedule{}, fmt.Errorf("schedule %q is never due: %w", expression, ErrNever)
 	}
 	return schedule, nil
 }
@@ -110,8 +110,8 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	zoneCache.Lock()
 	defer zoneCache.Unlock()
-	if known := zoneCache.loaded[name]; known != nil {
-		return known, nil
+	if cached := zoneCache.loaded[name]; cached != nil {
+		return cached, nil
 	}
 	// "Local" is rejected because it differs between machines. LoadLocation itself rejects path traversal.
 	location, err := time.LoadLocation(name)
@@ -130,35 +130,35 @@ var macros = map[string]string{
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }
 
-// field describes one of the five cron fields: its range and the names of its values.
-type field struct {
+// fieldSpec describes one of the five cron fields: its range and the names of its values.
+type fieldSpec struct {
 	name     string
 	min, max int
 	names    string // concatenated three-letter names, starting with that of min
 }
 
-var fieldSpecs = [5]field{
+var fieldSpecs = [5]fieldSpec{
 	{"minute", 0, 59, ""}, {"hour", 0, 23, ""}, {"day of month", 1, 31, ""},
 	{"month", 1, 12, "JANFEBMARAPRMAYJUNJULAUGSEPOCTNOVDEC"}, {"day of week", 0, 7, "SUNMONTUEWEDTHUFRISAT"},
 }
 
 // isDay reports whether f is the day of month or the day of week, in which `?` is allowed.
-func (f field) isDay() bool { return f.isWeekday() || f.max == 31 }
+func (f fieldSpec) isDay() bool { return f.isWeekday() || f.max == 31 }
 
 // parseValue parses a number or a three-letter name.
-func (f field) parseValue(text string) (int, bool) {
+func (f fieldSpec) parseValue(text string) (int, bool) {
 	if len(text) == 3 {
-		if at := strings.Index(f.names, strings.ToUpper(text)); at >= 0 && at%3 == 0 {
-			return f.min + at/3, true
+		if i := strings.Index(f.names, strings.ToUpper(text)); i >= 0 && i%3 == 0 {
+			return f.min + i/3, true
 		}
 	}
 	return parseDigits(text)
 }
 
-func (f field) isWeekday() bool { return f.max == 7 }
+func (f fieldSpec) isWeekday() bool { return f.max == 7 }
 
 // parse returns a bit set of the values that text selects.
-func (f field) parse(text string) (uint64, error) {
+func (f fieldSpec) parse(text string) (uint64, error) {
 	if text == "?" && f.isDay() {
 		text = "*"
 	}
@@ -182,7 +182,7 @@ func (f field) parse(text string) (uint64, error) {
 	return bits, nil
 }
 
-func (f field) describeSyntax() string {
+func (f fieldSpec) describeSyntax() string {
 	names := ""
 	if f.isWeekday() {
 		names = " (0 and 7 are Sunday) or names such as MON"
@@ -194,10 +194,10 @@ func (f field) describeSyntax() string {
 }
 
 // parseRange parses one list element: `*`, `a` or `a-b`, with an optional `/n`.
-func (f field) parseRange(part string) (first, last, step int, ok bool) {
-	values, stepText, stepped := strings.Cut(part, "/")
+func (f fieldSpec) parseRange(part string) (first, last, step int, ok bool) {
+	values, stepText, hasStep := strings.Cut(part, "/")
 	step = 1
-	if stepped {
+	if hasStep {
 		step, ok = parseDigits(stepText)
 		if !ok || step < 1 {
 			return 0, 0, 0, false
@@ -210,21 +210,21 @@ func (f field) parseRange(part string) (first, last, step int, ok bool) {
 	if values == "*" {
 		return f.min, last, step, true
 	}
-	from, to, isRange := strings.Cut(values, "-")
-	first, ok = f.parseValue(from)
+	firstText, lastText, isRange := strings.Cut(values, "-")
+	first, ok = f.parseValue(firstText)
 	if !ok || first > f.max {
 		return 0, 0, 0, false
 	}
 	switch {
 	case isRange:
-		last, ok = f.parseValue(to)
+		last, ok = f.parseValue(lastText)
 		if last == 0 && f.isWeekday() && first > 0 {
 			last = 7 // FRI-SUN
 		}
 		if !ok || last > f.max || last < first {
 			return 0, 0, 0, false
 		}
-	case !stepped:
+	case !hasStep:
 		last = first
 	case first == 0:
 		first = f.min // `0/n` means `*/n`, also where the field begins at 1

@@ -87,7 +87,7 @@ func TestParseErrorNamesInvalidField(t *testing.T) {
 }
 
 func TestLatest(t *testing.T) {
-	for _, c := range []struct{ fields, now, want string }{
+	for _, c := range []struct{ expression, now, want string }{
 		{"0 0 * * *", "2024-06-09T12:34:56Z", "2024-06-09T00:00:00Z"},
 		{"0 12 * * *", "2024-06-09T12:00:00Z", "2024-06-09T12:00:00Z"},
 		{"0 12 * * *", "2024-06-09T11:59:00Z", "2024-06-08T12:00:00Z"},
@@ -98,18 +98,18 @@ func TestLatest(t *testing.T) {
 		{"0 * * * *", "2024-03-31T01:59:00Z", "2024-03-31T01:00:00Z"},
 		{"0 0 29 2 *", "2027-03-01T00:00:00Z", "2024-02-29T00:00:00Z"},
 	} {
-		schedule, now := mustParse(t, c.fields, ""), mustParseTime(t, c.now)
+		schedule, now := mustParse(t, c.expression, ""), mustParseTime(t, c.now)
 		if got := schedule.Latest(time.Time{}, now); !got.Equal(mustParseTime(t, c.want)) {
-			t.Errorf("%q at %s: %s, want %s", c.fields, c.now, got, c.want)
+			t.Errorf("%q at %s: %s, want %s", c.expression, c.now, got, c.want)
 		}
 		if got := schedule.Latest(mustParseTime(t, c.want), now); !got.IsZero() {
-			t.Errorf("%q at %s, known to be run at %s: %s", c.fields, c.now, c.want, got)
+			t.Errorf("%q at %s, known to be run at %s: %s", c.expression, c.now, c.want, got)
 		}
 	}
 }
 
 func TestNext(t *testing.T) {
-	for _, c := range []struct{ fields, zone, now, want string }{
+	for _, c := range []struct{ expression, zone, now, want string }{
 		{"45 * * * *", "", "2026-01-15T12:30:00Z", "2026-01-15T12:45:00Z"},
 		{"15 * * * *", "", "2026-01-15T12:50:00Z", "2026-01-15T13:15:00Z"},
 		{"0 8 * * *", "", "2026-01-15T15:00:00Z", "2026-01-16T08:00:00Z"},
@@ -140,8 +140,8 @@ func TestNext(t *testing.T) {
 		// Apia left out the whole of 30 December 2011.
 		{"0 9 30 12 *", "Pacific/Apia", "2011-12-30T00:00:00Z", "2011-12-30T10:00:00Z"},
 	} {
-		if got := mustParse(t, c.fields, c.zone).Next(mustParseTime(t, c.now)); !got.Equal(mustParseTime(t, c.want)) {
-			t.Errorf("%q in %q after %s: %s, want %s", c.fields, c.zone, c.now, got.UTC().Format(time.RFC3339), c.want)
+		if got := mustParse(t, c.expression, c.zone).Next(mustParseTime(t, c.now)); !got.Equal(mustParseTime(t, c.want)) {
+			t.Errorf("%q in %q after %s: %s, want %s", c.expression, c.zone, c.now, got.UTC().Format(time.RFC3339), c.want)
 		}
 	}
 }
@@ -160,7 +160,8 @@ func TestFullYearAcrossDSTTransitions(t *testing.T) {
 		end := start.AddDate(1, 0, 0)
 		for _, fields := range []string{"30 0 * * *", "30 1 * * *", "15 2 * * *", "0 3 * * *"} {
 			days := 0
-			for due := mustParse(t, fields, zone).Next(start); due.Before(end); due = mustParse(t, fields, zone).Next(due) {
+			for firesAt := mustParse(t, fields, zone).Next(start); firesAt.Before(end); firesAt = mustParse(t, fields,
+				zone).Next(firesAt) {
 				days++
 			}
 			if days != 365 {
@@ -168,15 +169,15 @@ func TestFullYearAcrossDSTTransitions(t *testing.T) {
 			}
 		}
 		schedule := mustParse(t, "0,30 */2 * * *", zone)
-		due := schedule.Next(start)
+		firesAt := schedule.Next(start)
 		for minute := start.Add(time.Minute); minute.Before(end); minute = minute.Add(time.Minute) {
 			if local := minute.In(location); local.Hour()%2 != 0 || local.Minute()%30 != 0 {
 				continue
 			}
-			if !due.Equal(minute) {
-				t.Fatalf("every second hour in %s: due at %s, want %s", zone, due.In(location), minute.In(location))
+			if !firesAt.Equal(minute) {
+				t.Fatalf("every second hour in %s: due at %s, want %s", zone, firesAt.In(location), minute.In(location))
 			}
-			due = schedule.Next(due)
+			firesAt = schedule.Next(firesAt)
 		}
 	}
 }

@@ -8,24 +8,26 @@ func (s Schedule) Next(t time.Time) time.Time {
 	if s.zone == nil {
 		return time.Time{}
 	}
-	if s.hourly {
-		return s.nextHourly(t)
+	if s.hasWildcardHour {
+		return s.nextWithWildcardHour(t)
 	}
 	for wall := wallClock(t.In(s.zone)); ; {
 		wall = s.spec.Next(wall)
 		if wall.IsZero() {
 			return time.Time{}
 		}
-		// In a repeated hour, the first occurrence may be before t. The schedule has then fired already.
+		// When the clocks go back, a local time occurs twice and the schedule fires only the first time. If
+		// that was before t, the search continues.
 		if next := firstInstantAt(wall, s.zone); next.After(t) {
 			return next
 		}
 	}
 }
 
-// nextHourly implements Next for a schedule whose hour field starts with `*`, which fires in repeated hours
-// too. It searches one zone period at a time, because the UTC offset is constant between two transitions.
-func (s Schedule) nextHourly(t time.Time) time.Time {
+// nextWithWildcardHour implements Next for a schedule whose hour field starts with `*`. Such a schedule also
+// fires in the hour that is repeated when the clocks go back. The search proceeds from one change of the UTC
+// offset to the next, because the offset is constant in between.
+func (s Schedule) nextWithWildcardHour(t time.Time) time.Time {
 	for {
 		local := t.In(s.zone)
 		wall := s.spec.Next(wallClock(local))
@@ -38,7 +40,8 @@ func (s Schedule) nextHourly(t time.Time) time.Time {
 		if transition.IsZero() || next.Before(transition) {
 			return next
 		}
-		// A zone transition comes first. The schedule may fire at the transition itself, by the new offset.
+		// The UTC offset changes before that time. The schedule may match the new local time at the very
+		// instant of the change.
 		local = transition.In(s.zone)
 		if s.firesAt(local) {
 			return transition.UTC()
@@ -58,15 +61,15 @@ func (s Schedule) firesAt(local time.Time) bool {
 func (s Schedule) Latest(after, now time.Time) time.Time {
 	const day = 24 * time.Hour
 	for _, lookback := range []time.Duration{time.Hour, day, 32 * day, 366 * day, 5 * 366 * day} {
-		from := now.Add(-lookback)
-		if from.Before(after) {
-			from = after
+		searchStart := now.Add(-lookback)
+		if searchStart.Before(after) {
+			searchStart = after
 		}
 		var latest time.Time
-		for next := s.Next(from); !next.IsZero() && !next.After(now); next = s.Next(next) {
+		for next := s.Next(searchStart); !next.IsZero() && !next.After(now); next = s.Next(next) {
 			latest = next
 		}
-		if !latest.IsZero() || from.Equal(after) {
+		if !latest.IsZero() || searchStart.Equal(after) {
 			return latest
 		}
 	}
@@ -86,10 +89,10 @@ func firstInstantAt(wall time.Time, zone *time.Location) time.Time {
 	cursor := wall.Add(-24 * time.Hour).In(zone)
 	for {
 		_, offset := cursor.Zone()
-		at := wall.Add(-time.Duration(offset) * time.Second)
+		instant := wall.Add(-time.Duration(offset) * time.Second)
 		_, transition := cursor.ZoneBounds()
-		if transition.IsZero() || at.Before(transition) {
-			return at
+		if transition.IsZero() || instant.Before(transition) {
+			return instant
 		}
 		cursor = transition.In(zone)
 		if !wallClock(cursor).Before(wall) {

@@ -15,15 +15,15 @@ import (
 
 // Limits, as in SlimFaas for .NET.
 const (
-	MaxValue = 1 << 20 // bytes of a value
-	MaxID    = 200     // characters of an id
+	MaxValue = /*→MaxValueBytes*/ 1 << 20
+	MaxID    = /*→MaxIDLength*/ 200
 )
 
 // Error messages that SlimFaas for .NET sends as a JSON string with status 400. Its clients compare the text.
 const (
 	InvalidID  = "Invalid id."
 	InvalidTTL = "Invalid ttl."
-	MissingBy  = "Missing by."
+	MissingBy  = "Missing by." // an increment lacks its "by" parameter
 )
 
 // IDRule describes valid IDs to users.
@@ -51,8 +51,8 @@ func ValidID(id string) bool {
 	})
 }
 
-// Reserved reports whether id is one of the file IDs that SlimFaas for .NET uses internally.
-func Reserved(id string) bool {
+// IsReservedID reports whether id is one of the file IDs that SlimFaas for .NET uses internally.
+func Reserved /*→IsReservedID*/ (id string) bool {
 	rest, ok := strings.CutPrefix(id, "sf-internal-")
 	return ok && strings.HasSuffix(rest, "-internal")
 }
@@ -71,7 +71,7 @@ func ParseQuery(raw string) Query {
 	for pair := range strings.SplitSeq(raw, "&") {
 		name, value, _ := strings.Cut(pair, "=")
 		name = strings.ToLower(unescapeOrKeep(name))
-		if _, known := q[name]; !known {
+		if _, isDuplicate := q[name]; !isDuplicate {
 			q[name] = strings.TrimSpace(unescapeOrKeep(value))
 		}
 	}
@@ -85,8 +85,8 @@ func unescapeOrKeep(text string) string {
 	return text
 }
 
-// Listed is an entry in the listing of a table.
-type Listed struct {
+// ListEntry is an entry in the listing of a table.
+type Listed /*→ListEntry*/ struct {
 	ID string `json:"id"`
 	// Ticks is the expiry time in .NET ticks. If the item never expires, it is -1, or null for hashsets.
 	Ticks *int64 `json:"expireAtUtcTicks"`
@@ -101,8 +101,8 @@ const (
 	MaxExpiryUnixMs = 253_402_300_799_999
 )
 
-// Ticks converts Unix milliseconds to .NET ticks.
-func Ticks(unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
+// UnixMsToTicks converts Unix milliseconds to .NET ticks.
+func Ticks /*→UnixMsToTicks*/ (unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
 
 // ExpiresAt returns when the item expires, or the zero time if it never does.
 func (l Listed) ExpiresAt() time.Time {
@@ -124,8 +124,8 @@ type Summary struct {
 	EndingSoon []ExpiringItem `json:"EndingSoon"` // the next items to expire, across namespaces
 }
 
-// Sum is the number and total size of the items in one table.
-type Sum struct {
+// TableUsage is the number and total size of the items in one table.
+type Sum /*→TableUsage*/ struct {
 	Count uint64 `json:"Count"`
 	Bytes uint64 `json:"Bytes"`
 }
@@ -139,16 +139,16 @@ type ExpiringItem struct {
 	EndsAt    time.Time `json:"EndsAt"`
 }
 
-// NotFound returns the problem for a missing ID. A caller without access gets the same one, so that it cannot
-// tell which IDs exist.
+// NotFound returns the problem (an RFC 9457 error response) for a missing ID. A caller without access gets
+// the same one, so that it cannot tell which IDs exist.
 func NotFound() problem.Problem {
 	return problem.FromCode(wire.Code_CODE_NOT_FOUND,
 		"Nothing has this id, or the data is not for this caller. Data is private unless EDGE_DATA_VISIBILITY is Public.")
 }
 
 // Unavailable returns the problem for a request that had no effect because the queue is unavailable.
-func Unavailable(why string) problem.Problem {
-	p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: "+why)
+func Unavailable(reason string) problem.Problem {
+	p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: "+reason)
 	p.Title, p.Extra = "SlimData is unavailable", map[string]any{"outcome": "none"}
 	return p
 }
@@ -158,10 +158,10 @@ const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no 
 	"Finish the upgrade of the queue nodes."
 
 // OutcomeUnknown returns the problem for a write that was submitted to the queue and may or may not have been
-// applied. keyed is whether the write had an Idempotency-Key.
-func OutcomeUnknown(keyed bool) problem.Problem {
+// applied. The advice in it depends on whether the write had an Idempotency-Key header.
+func OutcomeUnknown(hasIdempotencyKey bool) problem.Problem {
 	advice := "Read the id, or send writes with an Idempotency-Key: such a write can be sent again."
-	if keyed {
+	if hasIdempotencyKey {
 		advice = "Send the write again with the same Idempotency-Key: the write counts once."
 	}
 	p := problem.FromCode(wire.Code_CODE_UNKNOWN, "The write was handed to the queue, and may be done. "+advice)
@@ -171,9 +171,9 @@ func OutcomeUnknown(keyed bool) problem.Problem {
 
 // Busy returns the problem for a request that had no effect for lack of capacity, and should be retried after
 // the given delay.
-func Busy(why string, after time.Duration) problem.Problem {
-	p := problem.FromCode(wire.Code_CODE_FULL, "Nothing was done: "+why)
-	p.Title, p.RetryAfter, p.Extra = "SlimData is busy", after, map[string]any{"outcome": "none"}
+func Busy(reason string, retryAfter time.Duration) problem.Problem {
+	p := problem.FromCode(wire.Code_CODE_FULL, "Nothing was done: "+reason)
+	p.Title, p.RetryAfter, p.Extra = "SlimData is busy", retryAfter, map[string]any{"outcome": "none"}
 	return p
 }
 
@@ -184,8 +184,8 @@ func TooLarge(detail string) problem.Problem {
 	return p
 }
 
-// WriteProblem writes p as the response. As for async calls, its "outcome" field is repeated in the Outcome
-// header.
+// WriteProblem writes p as the response. Its "outcome" field, which tells the client whether the write may
+// have been applied, is repeated in the Outcome header.
 func WriteProblem(w http.ResponseWriter, p problem.Problem) {
 	if outcome, ok := p.Extra["outcome"].(string); ok {
 		w.Header().Set("Outcome", outcome)
@@ -193,8 +193,8 @@ func WriteProblem(w http.ResponseWriter, p problem.Problem) {
 	problem.Write(w, p)
 }
 
-// WriteText writes an error as a JSON string, unless w has a problem.Renderer. text must not need JSON
-// escaping.
+// WriteText writes an error message as a JSON string. If w has a problem.Renderer, which formats errors
+// differently, that produces the body instead. text must not need JSON escaping.
 func WriteText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	body, rendered := problem.Render(w, problem.Problem{Status: status, Title: http.StatusText(status), Detail: text})

@@ -15,24 +15,24 @@ type Range struct{ Offset, Length uint64 }
 // for the whole file, 206 for a part, or 416. As RFC 9110 allows, it ignores a malformed Range and one with
 // several ranges.
 func SelectRange(header http.Header, etag string, size uint64) (Range, int) {
-	whole := Range{Length: size}
+	wholeFile := Range{Length: size}
 	unit, spec, _ := strings.Cut(strings.Join(header["Range"], ","), "=")
 	if !strings.EqualFold(unit, "bytes") || size == 0 {
-		return whole, http.StatusOK
+		return wholeFile, http.StatusOK
 	}
 	if condition, ok := header["If-Range"]; ok && strings.Join(condition, ",") != etag {
-		return whole, http.StatusOK
+		return wholeFile, http.StatusOK
 	}
-	from, to, found := strings.Cut(strings.TrimSpace(spec), "-")
-	first, hasFirst := parsePosition(from)
-	last, hasLast := parsePosition(to)
+	firstText, lastText, hasDash := strings.Cut(strings.TrimSpace(spec), "-")
+	first, hasFirst := parsePosition(firstText)
+	last, hasLast := parsePosition(lastText)
 	switch {
-	case from == "" && hasLast: // a suffix range
+	case firstText == "" && hasLast: // a suffix range
 		first, last = size-min(last, size), size-1
-	case hasFirst && found && to == "":
+	case hasFirst && hasDash && lastText == "":
 		last = size - 1
 	case !hasFirst || !hasLast || last < first:
-		return whole, http.StatusOK
+		return wholeFile, http.StatusOK
 	}
 	if first >= size {
 		return Range{}, http.StatusRequestedRangeNotSatisfiable

@@ -6,7 +6,7 @@ import (
 )
 
 func TestSelectRange(t *testing.T) {
-	whole := Range{0, 100}
+	wholeFile := Range{0, 100}
 	for _, c := range []struct {
 		value, ifRange string
 		want           Range
@@ -17,20 +17,20 @@ func TestSelectRange(t *testing.T) {
 		{"bytes=99-", "", Range{99, 1}, 206},
 		{"bytes=90-99999999999999999999999", "", Range{90, 10}, 206},
 		{"bytes=-10", "", Range{90, 10}, 206},
-		{"bytes=-500", "", whole, 206},
+		{"bytes=-500", "", wholeFile, 206},
 		{"bytes=100-", "", Range{}, 416},
 		{"bytes=100-200", "", Range{}, 416},
 		{"bytes=-0", "", Range{}, 416},
-		{"bytes=10-", `"6"`, whole, 200},
-		{"bytes=10-", `W/"7"`, whole, 200},
-		{"bytes=100-", "Sat, 01 Jan 2000 00:00:00 GMT", whole, 200},
-		{"bytes=0-1,5-6", "", whole, 200},
-		{"bytes=0-,5-", "", whole, 200},
-		{"bytes=5-4", "", whole, 200},
-		{"bytes=5", "", whole, 200},
-		{"bytes=-", "", whole, 200},
-		{"bytes=+1-2", "", whole, 200},
-		{"lines=1-2", "", whole, 200},
+		{"bytes=10-", `"6"`, wholeFile, 200},
+		{"bytes=10-", `W/"7"`, wholeFile, 200},
+		{"bytes=100-", "Sat, 01 Jan 2000 00:00:00 GMT", wholeFile, 200},
+		{"bytes=0-1,5-6", "", wholeFile, 200},
+		{"bytes=0-,5-", "", wholeFile, 200},
+		{"bytes=5-4", "", wholeFile, 200},
+		{"bytes=5", "", wholeFile, 200},
+		{"bytes=-", "", wholeFile, 200},
+		{"bytes=+1-2", "", wholeFile, 200},
+		{"lines=1-2", "", wholeFile, 200},
 	} {
 		header := http.Header{"Range": {c.value}}
 		if c.ifRange != "" {

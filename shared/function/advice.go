@@ -25,13 +25,15 @@ func UnscalableWarning(owner string) string {
 		"Deployments and StatefulSets of apps/v1"
 }
 
-// DependentServiceWarning is for a function on which the named Compose service depends, which is not a function.
+// DependentServiceWarning is for a function that is a dependency of the named Compose service, where that
+// service is not itself a function.
 func DependentServiceWarning(service string) string {
 	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
 		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`
 }
 
-// IsSlimFaasImage reports whether an image is that of SlimFaas itself. Its containers may depend on functions.
+// IsSlimFaasImage reports whether an image is that of SlimFaas itself. Containers of such an image may depend
+// on functions without causing a DependentServiceWarning.
 func IsSlimFaasImage(image string) bool {
 	image, _, _ = strings.Cut(image, "@")
 	repository, name := path.Split(image)

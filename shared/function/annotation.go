@@ -64,8 +64,8 @@ const (
 	annotationPrefix = "SlimFaas/"
 )
 
-// functionKeys are the annotations of a function, which are suggested for an unknown key. otherKeys are read
-// by other code (jobs, Docker) and cause no warning.
+// functionKeys are the annotations of a function, which are suggested for an unknown key. keysReadElsewhere
+// are read by other packages (jobs, Docker) and cause no warning.
 var (
 	functionKeys = []string{
 		AnnotationFunction, AnnotationReplicasMin, AnnotationReplicasAtStart, AnnotationTimeoutSecondBeforeSetReplicasMin,
@@ -82,8 +82,8 @@ var (
 		AnnotationCallerIdle, AnnotationOwnHosts, AnnotationCorsAllowOrigin,
 	}
 	// unsupportedKeys configure durable streams in SlimFaas for .NET, which are not implemented here.
-	unsupportedKeys = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
-	otherKeys       = []string{
+	unsupportedKeys   = []string{"SlimFaas/SubscribeStream", "SlimFaas/StreamMaxLength", "SlimFaas/StreamMaxAge"}
+	keysReadElsewhere = []string{
 		"SlimFaas/Job", "SlimFaas/JobImagesWhitelist", "SlimFaas/NumberParallelJob", "SlimFaas/Schedules",
 		AnnotationSleepMode, AnnotationStopTimeoutSeconds, AnnotationCloneSharedVolumes,
 		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/PublishedPorts", "SlimFaas/TtlSecondsAfterFinished",
@@ -93,14 +93,14 @@ var (
 
 // IsFunction reports whether the annotations declare a function at all.
 func IsFunction(annotations map[string]string) bool {
-	is, _ := typed.Bool(annotations[AnnotationFunction])
-	return is
+	isFunction, _ := typed.Bool(annotations[AnnotationFunction])
+	return isFunction
 }
 
 // DiagnoseFunctionAnnotation explains why the annotations do not declare a function although they seem meant
 // to: SlimFaas/Function has an invalid value or the wrong case. Otherwise it returns "".
 func DiagnoseFunctionAnnotation(annotations map[string]string) string {
-	if text, given := annotations[AnnotationFunction]; given {
+	if text, present := annotations[AnnotationFunction]; present {
 		if _, valid := typed.Bool(text); valid {
 			return ""
 		}
@@ -119,132 +119,134 @@ func DiagnoseFunctionAnnotation(annotations map[string]string) string {
 // to Private and trust to Untrusted, so that a typo never grants access. Unknown keys are ignored; see
 // Warnings.
 func Parse(name string, annotations map[string]string) (Specification, Problems) {
-	var r diagnostics
-	spec := parseSpecification(name, annotations, &r)
-	return spec, r.allProblems()
+	var diag diagnostics
+	spec := parseSpecification(name, annotations, &diag)
+	return spec, diag.allProblems()
 }
 
 // Warnings returns one line for each non-fatal mistake in the annotations of the named function, such as a
 // removed key or an unknown key or field, for which it suggests the closest match.
 func Warnings(name string, annotations map[string]string) []string {
-	var r diagnostics
-	parseSpecification(name, annotations, &r)
+	var diag diagnostics
+	parseSpecification(name, annotations, &diag)
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		switch {
 		case len(key) < len(annotationPrefix) || !strings.EqualFold(key[:len(annotationPrefix)], annotationPrefix):
-		case slices.Contains(functionKeys, key) || slices.Contains(otherKeys, key):
+		case slices.Contains(functionKeys, key) || slices.Contains(keysReadElsewhere, key):
 		case slices.Contains(unsupportedKeys, key):
-			r.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored",
+			diag.addWarning("%s is ignored: durable streams are not built yet; %s hears events that are not stored",
 				key, AnnotationSubscribeEvents)
 		case key == "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate":
-			r.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
+			diag.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
 				key, AnnotationDefaultTrust)
 		default:
-			if near := typed.Nearest(key, functionKeys); near != "" {
-				r.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), near)
+			if suggestion := typed.Nearest(key, functionKeys); suggestion != "" {
+				diag.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), suggestion)
 			} else {
-				r.addWarning("%s is not known and ignored", truncate(key))
+				diag.addWarning("%s is not known and ignored", truncate(key))
 			}
 		}
 	}
-	return r.warnings
+	return diag.warnings
 }
 
-func parseSpecification(name string, annotations map[string]string, r *diagnostics) Specification {
+func parseSpecification(name string, annotations map[string]string, diag *diagnostics) Specification {
 	if !ValidName(name) {
-		r.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
+		diag.addProblem("name", name, "lower-case letters, digits, '_', '.' and '-', beginning and ending with a letter, "+
 			"digit or '_', at most 253 characters; on Docker, add a label app with such a name")
 	}
-	a := annotationSet{annotations, r}
+	// The reader's method whole reads an integer, and word reads an enum.
+	reader := annotationSet{annotations, diag}
 	spec := Default()
-	spec.ReplicasMin = a.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))
-	spec.ReplicasAtStart = a.whole(AnnotationReplicasAtStart, spec.ReplicasAtStart, atLeast(0, ""))
-	spec.TimeoutSecondBeforeSetReplicasMin = a.whole(AnnotationTimeoutSecondBeforeSetReplicasMin,
+	spec.ReplicasMin = reader.whole(AnnotationReplicasMin, spec.ReplicasMin, atLeast(0, ""))
+	spec.ReplicasAtStart = reader.whole(AnnotationReplicasAtStart, spec.ReplicasAtStart, atLeast(0, ""))
+	spec.TimeoutSecondBeforeSetReplicasMin = reader.whole(AnnotationTimeoutSecondBeforeSetReplicasMin,
 		spec.TimeoutSecondBeforeSetReplicasMin, atLeast(0, "seconds"))
-	spec.NumberParallelRequest = a.whole(AnnotationNumberParallelRequest, spec.NumberParallelRequest, atLeast(1, ""))
-	spec.NumberParallelRequestPerPod = a.whole(AnnotationNumberParallelRequestPerPod, spec.NumberParallelRequestPerPod,
+	spec.NumberParallelRequest = reader.whole(AnnotationNumberParallelRequest, spec.NumberParallelRequest, atLeast(1, ""))
+	spec.NumberParallelRequestPerPod = reader.whole(AnnotationNumberParallelRequestPerPod,
+		spec.NumberParallelRequestPerPod,
 		atLeast(1, ""))
-	spec.NumberParallelRequestSync = a.whole(AnnotationNumberParallelRequestSync, 0, atLeast(0, ""))
-	spec.NumberParallelRequestPerPodSync = a.whole(AnnotationNumberParallelRequestPerPodSync, 0, atLeast(0, ""))
-	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = a.boolean(AnnotationReplicasStartAsSoonAsOne, false)
-	spec.DependsOn = a.stringList(AnnotationDependsOn)
-	spec.DefaultVisibility = Visibility(a.word(AnnotationDefaultVisibility, int(Public), int(Private),
+	spec.NumberParallelRequestSync = reader.whole(AnnotationNumberParallelRequestSync, 0, atLeast(0, ""))
+	spec.NumberParallelRequestPerPodSync = reader.whole(AnnotationNumberParallelRequestPerPodSync, 0, atLeast(0, ""))
+	spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = reader.boolean(AnnotationReplicasStartAsSoonAsOne, false)
+	spec.DependsOn = reader.stringList(AnnotationDependsOn)
+	spec.DefaultVisibility = Visibility(reader.word(AnnotationDefaultVisibility, int(Public), int(Private),
 		"Public", "Private"))
-	spec.DefaultTrust = Trust(a.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
-	spec.SubscribeEvents = a.readSubscriptions(spec.DefaultVisibility)
-	var complete bool
-	spec.PathsStartWithVisibility, complete = a.pathRules()
-	if !complete {
+	spec.DefaultTrust = Trust(reader.word(AnnotationDefaultTrust, int(Trusted), int(Untrusted), "Trusted", "Untrusted"))
+	spec.SubscribeEvents = reader.readSubscriptions(spec.DefaultVisibility)
+	var allRulesUnderstood bool
+	spec.PathsStartWithVisibility, allRulesUnderstood = reader.pathRules()
+	if !allRulesUnderstood {
 		spec.DefaultVisibility = Private
 	}
-	spec.ProbeEarly = a.boolean(AnnotationProbeEarly, true)
-	if text, ok := a.text(AnnotationHealth); ok {
-		if root, ok := parseDocument(AnnotationHealth, text, r); ok {
+	spec.ProbeEarly = reader.boolean(AnnotationProbeEarly, true)
+	if text, ok := reader.text(AnnotationHealth); ok {
+		if root, ok := parseDocument(AnnotationHealth, text, diag); ok {
 			health := readHealth(root)
 			spec.Health = &health
 		}
 	}
-	spec.Port = a.whole(AnnotationPort, 0, bounds{1, 65535, ""})
-	spec.WaitingPage = a.boolean(AnnotationWaitingPage, false)
-	spec.NoWakePaths = a.readNoWakePaths()
-	spec.NoWakeUserAgents, spec.NoWakeStatuses = a.readNoWakeUserAgents()
-	spec.Hosts = a.readHosts()
-	spec.OwnHosts = a.readOwnHosts()
-	spec.CorsAllowOrigin = strings.Join(a.stringList(AnnotationCorsAllowOrigin), ",")
-	spec.PreserveHost = a.boolean(AnnotationPreserveHost, false)
-	spec.KeepPrefix = a.boolean(AnnotationKeepPrefix, false)
-	spec.FixPaths = a.boolean(AnnotationFixPaths, false)
+	spec.Port = reader.whole(AnnotationPort, 0, bounds{1, 65535, ""})
+	spec.WaitingPage = reader.boolean(AnnotationWaitingPage, false)
+	spec.NoWakePaths = reader.readNoWakePaths()
+	spec.NoWakeUserAgents, spec.NoWakeStatuses = reader.readNoWakeUserAgents()
+	spec.Hosts = reader.readHosts()
+	spec.OwnHosts = reader.readOwnHosts()
+	spec.CorsAllowOrigin = strings.Join(reader.stringList(AnnotationCorsAllowOrigin), ",")
+	spec.PreserveHost = reader.boolean(AnnotationPreserveHost, false)
+	spec.KeepPrefix = reader.boolean(AnnotationKeepPrefix, false)
+	spec.FixPaths = reader.boolean(AnnotationFixPaths, false)
 	if spec.KeepPrefix && spec.FixPaths {
-		a.report.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them",
+		reader.diag.addWarning("%s is without effect beside %s: the function is sent whole paths, and answers with them",
 			AnnotationFixPaths, AnnotationKeepPrefix)
 	}
-	spec.AsyncPaths, spec.AsyncStatuses = a.readAsyncPaths()
+	spec.AsyncPaths, spec.AsyncStatuses = reader.readAsyncPaths()
 	if len(spec.AsyncPaths) > 0 && len(spec.Hosts) == 0 {
-		a.report.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)",
+		reader.diag.addWarning("%s is for calls by a host name of the function's own, and there is none (%s)",
 			AnnotationAsyncPaths, AnnotationHost)
 	}
-	spec.AsyncExcept = a.readFilters(AnnotationAsyncExcept)
+	spec.AsyncExcept = reader.readFilters(AnnotationAsyncExcept)
 	if len(spec.AsyncExcept) > 0 && len(spec.AsyncPaths) == 0 {
-		a.report.addWarning("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
+		reader.diag.addWarning("%s names exceptions of %s, which names no path", AnnotationAsyncExcept, AnnotationAsyncPaths)
 	}
-	spec.MaxBodySize = a.readSize(AnnotationMaxBodySize)
-	spec.SessionAffinity = a.readSessionAffinity()
-	spec.StreamIdleTimeout = a.readDuration(AnnotationStreamIdle)
-	if d, ok := typed.Duration(a.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
+	spec.MaxBodySize = reader.readSize(AnnotationMaxBodySize)
+	spec.SessionAffinity = reader.readSessionAffinity()
+	spec.StreamIdleTimeout = reader.readDuration(AnnotationStreamIdle)
+	if d, ok := typed.Duration(reader.values[AnnotationCallerIdle], time.Second); ok && d == 0 {
 		spec.CallerIdleTimeout = NoTimeout
 	} else {
-		spec.CallerIdleTimeout = a.readDuration(AnnotationCallerIdle)
+		spec.CallerIdleTimeout = reader.readDuration(AnnotationCallerIdle)
 	}
-	spec.EventsWake = a.boolean(AnnotationEventsWake, false)
-	spec.WakeOnDeploy = a.boolean(AnnotationWakeOnDeploy, false)
-	spec.AllowVolumeDeletion = a.boolean(AnnotationAllowVolumeDeletion, false)
-	spec.RequireKey, spec.KeyHolders = a.readRequireKey()
-	if text, ok := a.text(AnnotationConfiguration); ok {
-		spec.Configuration = readConfiguration(text, r)
+	spec.EventsWake = reader.boolean(AnnotationEventsWake, false)
+	spec.WakeOnDeploy = reader.boolean(AnnotationWakeOnDeploy, false)
+	spec.AllowVolumeDeletion = reader.boolean(AnnotationAllowVolumeDeletion, false)
+	spec.RequireKey, spec.KeyHolders = reader.readRequireKey()
+	if text, ok := reader.text(AnnotationConfiguration); ok {
+		spec.Configuration = readConfiguration(text, diag)
 	}
-	if text, ok := a.text(AnnotationSchedule); ok {
-		spec.Schedule = readSchedule(text, r)
+	if text, ok := reader.text(AnnotationSchedule); ok {
+		spec.Schedule = readSchedule(text, diag)
 	}
-	if text, ok := a.text(AnnotationScale); ok {
-		spec.Scale = readScale(text, r)
+	if text, ok := reader.text(AnnotationScale); ok {
+		spec.Scale = readScale(text, diag)
 		if scale := spec.Scale; scale != nil && scale.Target != nil && scale.ReplicaMax != nil &&
 			*scale.ReplicaMax < max(spec.ReplicasMin, 1) {
-			r.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d",
+			diag.addProblem(AnnotationScale+".ReplicaMax", strconv.Itoa(*scale.ReplicaMax), "at least 1 and %s, which is %d",
 				AnnotationReplicasMin, spec.ReplicasMin)
 		}
 	}
 	return spec
 }
 
-// ValidName reports whether name can be a function's key: ^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$.
+// ValidName reports whether name is a valid function name: ^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$.
 func ValidName(name string) bool {
 	if len(name) == 0 || len(name) > 253 {
 		return false
 	}
 	for i := range len(name) {
 		c := name[i]
-		inner := i > 0 && i < len(name)-1
-		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '_' || inner && (c == '.' || c == '-')) {
+		isInterior := i > 0 && i < len(name)-1
+		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '_' || isInterior && (c == '.' || c == '-')) {
 			return false
 		}
 	}

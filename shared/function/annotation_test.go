@@ -25,15 +25,15 @@ func TestDefaults(t *testing.T) {
 		Schedule:   function.Schedule{TimeZoneID: "GB"},
 		ProbeEarly: true,
 	}
-	blank := map[string]string{"SlimFaas/Function": "true", "unrelated": "x"}
+	blankAnnotations := map[string]string{"SlimFaas/Function": "true", "unrelated": "x"}
 	for _, key := range []string{
 		"ReplicasMin", "ReplicasAtStart", "DependsOn", "Configuration", "Schedule", "Scale", "DefaultVisibility",
 		"DefaultTrust", "ProbeEarly", "Port", "SubscribeEvents", "WaitingPage", "NoWakePaths", "NoWakeUserAgents", "Host",
 		"RequireKey", "EventsWake",
 	} {
-		blank["SlimFaas/"+key] = " \n"
+		blankAnnotations["SlimFaas/"+key] = " \n"
 	}
-	for name, annotations := range map[string]map[string]string{"none": nil, "blank values": blank} {
+	for name, annotations := range map[string]map[string]string{"none": nil, "blank values": blankAnnotations} {
 		spec, problems := function.Parse("f", annotations)
 		if problems.Err() != nil || !reflect.DeepEqual(spec, want) {
 			t.Errorf("%s: %+v, problems %v; want %+v", name, spec, problems, want)
@@ -48,10 +48,10 @@ func TestScalarAnnotations(t *testing.T) {
 	t.Parallel()
 	type specification = function.Specification
 	for _, tt := range []struct {
-		key, value string
-		get        func(specification) any
-		want       any
-		problem    string // substring of the only expected problem; empty if none is expected
+		key, value  string
+		get         func(specification) any
+		want        any
+		wantProblem string // substring of the only expected problem; empty if none is expected
 	}{
 		{"Host", "https://App.example.com/; b.example:443\napp.example.com", func(s specification) any {
 			return strings.Join(s.Hosts, " ")
@@ -155,11 +155,12 @@ func TestScalarAnnotations(t *testing.T) {
 			if got := tt.get(spec); !reflect.DeepEqual(got, tt.want) {
 				t.Errorf("got %v, want %v", got, tt.want)
 			}
-			checkProblem(t, problems, tt.problem)
+			checkProblem(t, problems, tt.wantProblem)
 		})
 	}
 }
 
+// checkProblem checks that there is exactly one problem and that it contains want, or none if want is empty.
 func checkProblem(t *testing.T, problems function.Problems, want string) {
 	t.Helper()
 	if want == "" {
@@ -316,19 +317,20 @@ func TestWarnings(t *testing.T) {
 // An invalid host name causes a warning, and the function stays reachable by its valid ones.
 func TestInvalidHostIsSkipped(t *testing.T) {
 	t.Parallel()
-	for bad, why := range map[string]string{
+	for invalidHost, wantInWarning := range map[string]string{
 		"-a.example": "host names", "a.*.example.com": "host names", "*": "host names",
 		"*.team-b.svc.cluster.local": "cluster",
 		"single":                     "single label", "10.1.2.3": "address", "shop.team-b.svc.cluster.local": "cluster",
 	} {
-		annotations := map[string]string{"SlimFaas/Host": "app.example.com, " + bad}
+		annotations := map[string]string{"SlimFaas/Host": "app.example.com, " + invalidHost}
 		spec, problems := function.Parse("f", annotations)
 		if !slices.Equal(spec.Hosts, []string{"app.example.com"}) || problems.Err() != nil {
-			t.Errorf("%s: names %q, problems %v", bad, spec.Hosts, problems)
+			t.Errorf("%s: names %q, problems %v", invalidHost, spec.Hosts, problems)
 		}
 		warnings := function.Warnings("f", annotations)
-		if len(warnings) != 1 || !strings.Contains(warnings[0], bad) || !strings.Contains(warnings[0], why) {
-			t.Errorf("%s: warnings %q, want one with %q", bad, warnings, why)
+		if len(warnings) != 1 || !strings.Contains(warnings[0], invalidHost) ||
+			!strings.Contains(warnings[0], wantInWarning) {
+			t.Errorf("%s: warnings %q, want one with %q", invalidHost, warnings, wantInWarning)
 		}
 	}
 }

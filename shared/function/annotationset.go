@@ -12,7 +12,7 @@ import (
 // annotationSet reads individual annotations and reports invalid ones. A blank value counts as absent.
 type annotationSet struct {
 	values map[string]string
-	report *diagnostics
+	diag   *diagnostics
 }
 
 // text returns the trimmed value of an annotation, and false if it is absent or blank.
@@ -21,47 +21,47 @@ func (a annotationSet) text(key string) (string, bool) {
 	return value, value != ""
 }
 
-// whole returns a 32-bit integer annotation, or def. As in .NET, surrounding whitespace and a sign are
-// allowed. A duration may also have a unit.
-func (a annotationSet) whole(key string, def int, b bounds) int {
+// whole returns a whole-number (32-bit integer) annotation, or defaultValue. As in .NET, surrounding
+// whitespace and a sign are allowed. If b has a time unit, a duration such as "5m" is accepted too.
+func (a annotationSet) whole(key string, defaultValue int, b bounds) int {
 	text, ok := a.text(key)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	n, ok := b.parse(text)
 	if !ok {
-		a.report.addProblem(key, text, "%v", b)
-		return def
+		a.diag.addProblem(key, text, "%v", b)
+		return defaultValue
 	}
 	return n
 }
 
-func (a annotationSet) boolean(key string, def bool) bool {
+func (a annotationSet) boolean(key string, defaultValue bool) bool {
 	text, ok := a.text(key)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	value, ok := typed.Bool(text)
 	if !ok {
-		a.report.addProblem(key, text, "true or false")
-		return def
+		a.diag.addProblem(key, text, "true or false")
+		return defaultValue
 	}
 	return value
 }
 
-// word returns the index in words of an enum annotation, or def if it is absent. An invalid value causes only
-// a warning, and yields the index restrictive.
-func (a annotationSet) word(key string, def, restrictive int, words ...string) int {
+// word reads an enum annotation and returns the index of its value in words, or defaultValue if it is absent.
+// An invalid value causes only a warning, and yields safeIndex, the choice that grants the least access.
+func (a annotationSet) word(key string, defaultValue, safeIndex int, words ...string) int {
 	text, ok := a.text(key)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	if i := enumIndex(text, words...); i >= 0 {
 		return i
 	}
-	a.report.addWarning("%s=%q is taken for %s: expected %s",
-		key, truncate(text), words[restrictive], strings.Join(words, " or "))
-	return restrictive
+	a.diag.addWarning("%s=%q is taken for %s: expected %s",
+		key, truncate(text), words[safeIndex], strings.Join(words, " or "))
+	return safeIndex
 }
 
 // enumIndex returns the index of text in words, ignoring case, or -1. Like a .NET enum, it also accepts the
@@ -83,17 +83,18 @@ func enumIndex(text string, words ...string) int {
 // truncated.
 func (a annotationSet) listItems(key string) ([]string, bool) {
 	text, _ := a.text(key)
-	items := typed.List(text, semicolonExceptions[key])
+	items := typed.List(text, isSingleItemByKey[key])
 	if len(items) > maxItems {
-		a.report.addProblem(key, text, "at most %d items", maxItems)
+		a.diag.addProblem(key, text, "at most %d items", maxItems)
 		return items[:maxItems], false
 	}
 	return items, true
 }
 
-// semicolonExceptions holds, for each list whose items may contain a semicolon, a function that reports
-// whether a string is a single item. This covers path parameters, as in /orders;v=2, and event names.
-var semicolonExceptions = map[string]func(string) bool{
+// isSingleItemByKey covers the list annotations in which a semicolon does not always separate items: paths
+// may have parameters, as in /orders;v=2, and event names may contain anything. Each function reports whether
+// a string with a semicolon is a single item.
+var isSingleItemByKey = map[string]func(string) bool{
 	AnnotationPathsStartWithVisibility: hasPathParameters,
 	AnnotationNoWakePaths:              hasPathParameters,
 	AnnotationAsyncPaths:               hasPathParameters,
@@ -114,7 +115,7 @@ func hasPathParameters(item string) bool {
 func (a annotationSet) stringList(key string) []string {
 	names, _ := a.listItems(key)
 	if len(names) > 0 && strings.HasPrefix(names[0], "[") {
-		a.report.addWarning("%s is a list, and no JSON array of texts: write name,name", key)
+		a.diag.addWarning("%s is a list, and no JSON array of texts: write name,name", key)
 	}
 	return names
 }
@@ -133,22 +134,22 @@ func cutVisibility(item string) (rest string, v Visibility, ok bool) {
 // readSubscriptions reads SlimFaas/SubscribeEvents. A prefix that is not a visibility stays part of the
 // event's name, whereas SlimFaas for .NET drops it. S3 events (`s3:ObjectCreated:Put`), URNs and Redis
 // keyspace events all contain colons.
-func (a annotationSet) readSubscriptions(def Visibility) []Subscription {
+func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription {
 	items, _ := a.listItems(AnnotationSubscribeEvents)
-	var all []Subscription
+	var subscriptions []Subscription
 	for _, item := range items {
 		name, v, ok := cutVisibility(item)
 		if !ok {
-			name, v = item, def
+			name, v = item, defaultValue
 			a.warnMisspelledVisibility(item)
 		}
 		if name == "" {
-			a.report.addWarning("%s: %q names no event", AnnotationSubscribeEvents, truncate(item))
+			a.diag.addWarning("%s: %q names no event", AnnotationSubscribeEvents, truncate(item))
 			continue
 		}
-		all = append(all, Subscription{Name: name, Visibility: v})
+		subscriptions = append(subscriptions, Subscription{Name: name, Visibility: v})
 	}
-	return all
+	return subscriptions
 }
 
 // warnMisspelledVisibility warns about a subscription such as `Privat:news`, whose prefix resembles a
@@ -158,10 +159,10 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	if !found {
 		return
 	}
-	if near := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); near != "" {
-		a.report.addWarning(
+	if suggestion := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
+		a.diag.addWarning(
 			"%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
-			AnnotationSubscribeEvents, truncate(subscription), prefix, near, truncate(strings.TrimSpace(rest)))
+			AnnotationSubscribeEvents, truncate(subscription), prefix, suggestion, truncate(strings.TrimSpace(rest)))
 	}
 }
 
@@ -187,13 +188,14 @@ func (a annotationSet) readHosts() []string {
 	return hosts
 }
 
-// readOwnHosts reads SlimFaas/OwnHosts. Invalid names are skipped with a warning.
+// readOwnHosts reads SlimFaas/OwnHosts, the host names under which the edge itself may be addressed for this
+// function's routes. Invalid names are skipped with a warning.
 func (a annotationSet) readOwnHosts() []string {
 	var hosts []string
 	for _, item := range a.stringList(AnnotationOwnHosts) {
 		host, ok := ParseOwnHost(item)
 		if !ok {
-			a.report.addWarning("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
+			a.diag.addWarning("%s: the name %q is ignored: expected host names without wildcards, as in faas.example.com",
 				AnnotationOwnHosts, truncate(item))
 			continue
 		}
@@ -202,40 +204,40 @@ func (a annotationSet) readOwnHosts() []string {
 	return hosts
 }
 
-func (a annotationSet) warnIgnoredHost(name, want string) {
-	a.report.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, truncate(name), want)
+func (a annotationSet) warnIgnoredHost(name, expected string) {
+	a.diag.addWarning("%s: the name %q is ignored: expected %s", AnnotationHost, truncate(name), expected)
 }
 
-// readRequireKey reads SlimFaas/RequireKey, which is a boolean or a list of key holders. To fail closed, only
-// the exact word "false" disables the requirement.
-func (a annotationSet) readRequireKey() (required bool, holders []string) {
-	holders = a.stringList(AnnotationRequireKey)
-	if len(holders) != 1 {
-		return len(holders) > 0, holders
+// readRequireKey reads SlimFaas/RequireKey, which is a boolean or a list of the names to which accepted API
+// keys were issued. To fail closed, only the exact word "false" disables the requirement.
+func (a annotationSet) readRequireKey() (required bool, keyHolders []string) {
+	keyHolders = a.stringList(AnnotationRequireKey)
+	if len(keyHolders) != 1 {
+		return len(keyHolders) > 0, keyHolders
 	}
-	switch value, ok := typed.Bool(holders[0]); {
+	switch value, ok := typed.Bool(keyHolders[0]); {
 	case !ok:
 	case value:
 		return true, nil
-	case strings.EqualFold(holders[0], "false"):
+	case strings.EqualFold(keyHolders[0], "false"):
 		return false, nil
 	default:
-		a.report.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; "+
-			"to ask for no key, write false", AnnotationRequireKey, holders[0])
+		a.diag.addWarning("%s: %q is taken for the name of a holder, and nobody else may call; "+
+			"to ask for no key, write false", AnnotationRequireKey, keyHolders[0])
 	}
-	return true, holders
+	return true, keyHolders
 }
 
-// readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes, each with its request kind if it
-// has one.
+// readNoWakePaths reads SlimFaas/NoWakePaths as normalized path prefixes. An entry keeps its optional request
+// kind, which is an HTTP method or WS for WebSocket, as in "GET:mcp".
 func (a annotationSet) readNoWakePaths() []string {
 	const key = AnnotationNoWakePaths
 	var paths []string
 	for _, item := range a.stringList(key) {
 		kind := ""
 		if hasKindPrefix(item) {
-			cut := strings.IndexByte(item, ':') + 1
-			kind, item = item[:cut], item[cut:]
+			kindEnd := strings.IndexByte(item, ':') + 1
+			kind, item = item[:kindEnd], item[kindEnd:]
 		}
 		if path := a.pathPrefix(key, item); path != "" || item == "/" {
 			paths = append(paths, kind+path)
@@ -249,7 +251,7 @@ func (a annotationSet) readNoWakePaths() []string {
 func (a annotationSet) pathPrefix(key, item string) string {
 	path := NormalizePath(item)
 	if path == "" && item != "/" {
-		a.report.addWarning("%s: %q names no path; \"/\" is every path", key, truncate(item))
+		a.diag.addWarning("%s: %q names no path; \"/\" is every path", key, truncate(item))
 	}
 	return path
 }
@@ -271,13 +273,13 @@ func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int
 
 // readNoWakeUserAgents reads SlimFaas/NoWakeUserAgents as User-Agent substrings, and the statuses that they
 // get while the function sleeps.
-func (a annotationSet) readNoWakeUserAgents() (parts []string, statuses map[string]int) {
+func (a annotationSet) readNoWakeUserAgents() (userAgents []string, statuses map[string]int) {
 	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
-		part, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
-		parts = append(parts, part)
-		statuses = addStatus(statuses, part, status)
+		userAgent, status := a.cutStatus(AnnotationNoWakeUserAgents, item)
+		userAgents = append(userAgents, userAgent)
+		statuses = addStatus(statuses, userAgent, status)
 	}
-	return parts, statuses
+	return userAgents, statuses
 }
 
 func addStatus(statuses map[string]int, name string, status int) map[string]int {
@@ -303,7 +305,7 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 	case err != nil:
 		return item, 0
 	case status < 200 || status > 299:
-		a.report.addWarning("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
+		a.diag.addWarning("%s: %q is read as a whole, because only a status from 200 to 299 has a meaning behind =",
 			key, truncate(item))
 		return item, 0
 	}
@@ -313,11 +315,11 @@ func (a annotationSet) cutStatus(key, item string) (rest string, status int) {
 // readFilters reads a list of filters of the form /path, ?parameter, ?parameter=value, /path?parameter or
 // header:name=value.
 func (a annotationSet) readFilters(key string) []RequestFilter {
-	var all []RequestFilter
+	var filters []RequestFilter
 	for _, item := range a.stringList(key) {
 		var f RequestFilter
-		kind, rest, named := strings.Cut(item, ":")
-		if named && strings.EqualFold(strings.TrimSpace(kind), "header") {
+		kind, rest, hasColon := strings.Cut(item, ":")
+		if hasColon && strings.EqualFold(strings.TrimSpace(kind), "header") {
 			f.Header, f.Value, _ = strings.Cut(rest, "=")
 		} else {
 			path, query, _ := strings.Cut(item, "?")
@@ -326,13 +328,13 @@ func (a annotationSet) readFilters(key string) []RequestFilter {
 		}
 		f.Header, f.Value = strings.TrimSpace(f.Header), strings.TrimSpace(f.Value)
 		if f.Path+f.Query+f.Header == "" {
-			a.report.addProblem(key, item, "a path, a parameter of the query or a header, "+
+			a.diag.addProblem(key, item, "a path, a parameter of the query or a header, "+
 				"as in /hooks/check, ?validationToken or header:aeg-event-type=SubscriptionValidation")
 			continue
 		}
-		all = append(all, f)
+		filters = append(filters, f)
 	}
-	return all
+	return filters
 }
 
 // readSessionAffinity reads SlimFaas/SessionAffinity, which is "cookie", "client" or "header:NAME".
@@ -341,16 +343,16 @@ func (a annotationSet) readSessionAffinity() string {
 	if !ok {
 		return ""
 	}
-	kind, header, named := strings.Cut(strings.TrimSpace(text), ":")
+	kind, header, hasColon := strings.Cut(strings.TrimSpace(text), ":")
 	kind, header = strings.ToLower(kind), strings.TrimSpace(header)
 	switch {
-	case !named && (kind == "cookie" || kind == "client"):
+	case !hasColon && (kind == "cookie" || kind == "client"):
 		return kind
 	case kind == "header" && header != "" &&
 		strings.Trim(strings.ToLower(header), "abcdefghijklmnopqrstuvwxyz0123456789-") == "":
 		return kind + ":" + header
 	}
-	a.report.addProblem(AnnotationSessionAffinity, text,
+	a.diag.addProblem(AnnotationSessionAffinity, text,
 		"cookie, client, or header: and the name of a header, as in header:Mcp-Session-Id")
 	return ""
 }
@@ -364,7 +366,7 @@ func (a annotationSet) readSize(key string) int64 {
 	}
 	size, ok := typed.Size(text)
 	if !ok || size == 0 {
-		a.report.addProblem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
+		a.diag.addProblem(key, text, "a size above 0 in bytes, as in 500000, 64Mi or 2Gi")
 	}
 	return size
 }
@@ -378,7 +380,7 @@ func (a annotationSet) readDuration(key string) time.Duration {
 	}
 	d, ok := typed.Duration(text, time.Second)
 	if !ok || d < time.Second {
-		a.report.addProblem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
+		a.diag.addProblem(key, text, "a time of a second or more, as in 90s, 10m or 1h30m")
 		return 0
 	}
 	return d

@@ -28,8 +28,8 @@ func Default() Specification {
 }
 
 const (
-	defaultHTTPTimeout = 120 // seconds
-	defaultZone        = "GB"
+	defaultHTTPTimeout = 120  // seconds
+	defaultZone        = "GB" // the IANA name for Great Britain
 )
 
 func defaultRetries() RetryConfiguration {
@@ -38,21 +38,25 @@ func defaultRetries() RetryConfiguration {
 	}
 }
 
-func readConfiguration(text string, r *diagnostics) Configuration {
+// readConfiguration parses the JSON of SlimFaas/Configuration. A section is one JSON object; its methods
+// whole and wholes read an integer and an array of integers, word reads an enum, and knownFields marks a field as
+// known.
+func readConfiguration(text string, diag *diagnostics) Configuration {
 	c := Default().Configuration
-	root, ok := parseDocument(AnnotationConfiguration, text, r)
+	root, ok := parseDocument(AnnotationConfiguration, text, diag)
 	if !ok {
 		return c
 	}
 	if s, ok := root.section("DefaultSync"); ok {
 		c.DefaultSync.HttpTimeout = s.whole("HttpTimeout", defaultHTTPTimeout, atLeast(1, "seconds"))
-		s.used["TimeoutRetries"], s.used["HttpStatusRetries"] = true, true // accepted and ignored: sync calls are not retried
+		// accepted and ignored: sync calls are not retried
+		s.knownFields["TimeoutRetries"], s.knownFields["HttpStatusRetries"] = true, true
 		s.warnUnknownFields()
 	}
 	if s, ok := root.section("DefaultAsync"); ok {
 		c.DefaultAsync = readRetries(s)
 		c.DefaultAsync.NoCallback = !s.boolean("WaitForCallback", true)
-		s.used["DeadLetterQueue"] = true // ignored: the queue's settings control dead letter retention
+		s.knownFields["DeadLetterQueue"] = true // ignored: the queue's settings control dead letter retention
 		s.warnUnknownFields()
 	}
 	if s, ok := root.section("DefaultPublish"); ok {
@@ -78,19 +82,19 @@ func readRetries(s section) RetryConfiguration {
 
 // Bounds of Scale.ScrapeIntervalMilliseconds.
 const (
-	minScrapeInterval = 1_000
-	maxScrapeInterval = 300_000
+	minScrapeIntervalMs = 1_000
+	maxScrapeIntervalMs = 300_000
 )
 
-func readScale(text string, r *diagnostics) *Scale {
-	root, ok := parseDocument(AnnotationScale, text, r)
+func readScale(text string, diag *diagnostics) *Scale {
+	root, ok := parseDocument(AnnotationScale, text, diag)
 	if !ok {
 		return nil
 	}
 	scale := Scale{
 		ReplicaMax: root.optionalWhole("ReplicaMax", atLeast(0, "")),
 		ScrapeIntervalMilliseconds: root.optionalWhole("ScrapeIntervalMilliseconds", bounds{
-			minScrapeInterval, maxScrapeInterval, "milliseconds",
+			minScrapeIntervalMs, maxScrapeIntervalMs, "milliseconds",
 		}),
 		ScaleFromZero: root.boolean("ScaleFromZero", false),
 		Sources:       readSources(root),
@@ -105,7 +109,7 @@ func readScale(text string, r *diagnostics) *Scale {
 			Source:     s.text("Source", ""),
 		}
 		if trigger.Query == "" || trigger.Threshold <= 0 {
-			r.addWarning("%s is without effect: it needs a Query and a Threshold above 0", s.path)
+			diag.addWarning("%s is without effect: it needs a Query and a Threshold above 0", s.path)
 		}
 		if trigger.Source != "" && !slices.ContainsFunc(scale.Sources, func(source Source) bool {
 			return source.Name == trigger.Source
@@ -117,20 +121,20 @@ func readScale(text string, r *diagnostics) *Scale {
 	}
 	scale.Target = readTarget(root)
 	scale.Suggest = root.word("Mode", "Act", "Suggest") == "Suggest"
-	up := ScaleDirection{
+	defaultUp := ScaleDirection{
 		Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15}},
 	}
-	down := ScaleDirection{
+	defaultDown := ScaleDirection{
 		StabilizationWindowSeconds: 300, Policies: []Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}},
 	}
-	fallbackWindow := 0 // used instead of the default if ScaleDown is given without a window
+	fallbackWindowSeconds := 0 // used instead of the default if ScaleDown is given without a window
 	if scale.Target != nil && len(scale.Triggers) == 0 {
-		up, down = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindowSeconds}
-		fallbackWindow = targetWindowSeconds
+		defaultUp, defaultDown = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindowSeconds}
+		fallbackWindowSeconds = targetWindowSeconds
 	}
 	behavior, _ := root.section("Behavior")
-	scale.Behavior.ScaleUp = readDirection(behavior, "ScaleUp", up, 0)
-	scale.Behavior.ScaleDown = readDirection(behavior, "ScaleDown", down, fallbackWindow)
+	scale.Behavior.ScaleUp = readDirection(behavior, "ScaleUp", defaultUp, 0)
+	scale.Behavior.ScaleDown = readDirection(behavior, "ScaleDown", defaultDown, fallbackWindowSeconds)
 	behavior.warnUnknownFields()
 	root.warnUnknownFields()
 	return &scale
@@ -151,28 +155,28 @@ func readTarget(scale section) *Target {
 	}
 	s.warnUnknownFields()
 	if target == (Target{}) {
-		scale.report.addWarning("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.path)
+		scale.diag.addWarning("%s is without effect: it needs Concurrency, RequestsPerSecond or QueueSeconds", s.path)
 		return nil
 	}
 	return &target
 }
 
-// maxSourceName is the longest name of a source, in characters.
-const maxSourceName = 128
+// maxSourceNameLength is the longest name of a source, in characters.
+const maxSourceNameLength = 128
 
 func readSources(scale section) []Source {
 	var sources []Source
 	for _, s := range scale.sections("Sources") {
 		source := Source{Name: s.text("Name", ""), URL: s.text("Url", "")}
 		s.warnUnknownFields()
-		taken := slices.ContainsFunc(sources, func(other Source) bool { return other.Name == source.Name })
-		if source.Name == "" || utf8.RuneCountInString(source.Name) > maxSourceName || taken {
-			s.reportInvalid("Name", source.Name, "a name of its own, of at most %d characters", maxSourceName)
+		isDuplicate := slices.ContainsFunc(sources, func(other Source) bool { return other.Name == source.Name })
+		if source.Name == "" || utf8.RuneCountInString(source.Name) > maxSourceNameLength || isDuplicate {
+			s.reportInvalid("Name", source.Name, "a name of its own, of at most %d characters", maxSourceNameLength)
 			continue
 		}
 		if u, err := url.Parse(source.URL); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
 			u.User != nil || u.Fragment != "" {
-			// its text may hold a password
+			// The URL is not quoted, because it may contain a password.
 			s.reportInvalid("Url", "…", "an http or https address without credentials and fragment")
 			continue
 		}
@@ -181,15 +185,15 @@ func readSources(scale section) []Source {
 	return sources
 }
 
-// readDirection reads ScaleUp or ScaleDown, or returns def if it is absent. window is the stabilization
-// window in seconds to use if the object is present but does not set one.
-func readDirection(behavior section, name string, def ScaleDirection, window int) ScaleDirection {
+// readDirection reads ScaleUp or ScaleDown, or returns defaults if it is absent. fallbackWindowSeconds is the
+// stabilization window to use if the object is present but does not set one.
+func readDirection(behavior section, name string, defaults ScaleDirection, fallbackWindowSeconds int) ScaleDirection {
 	s, ok := behavior.section(name)
 	if !ok {
-		return def
+		return defaults
 	}
 	direction := ScaleDirection{
-		StabilizationWindowSeconds: s.whole("StabilizationWindowSeconds", window, atLeast(0, "seconds")),
+		StabilizationWindowSeconds: s.whole("StabilizationWindowSeconds", fallbackWindowSeconds, atLeast(0, "seconds")),
 	}
 	if given, ok := s.get("SelectPolicy"); ok && given != nil {
 		direction.SelectPolicy = s.word("SelectPolicy", "Max", "Min", "Disabled")
@@ -208,7 +212,7 @@ func readDirection(behavior section, name string, def ScaleDirection, window int
 		p.warnUnknownFields()
 	}
 	if len(direction.Policies) == 0 {
-		direction.Policies = def.Policies
+		direction.Policies = defaults.Policies
 	}
 	s.warnUnknownFields()
 	return direction
@@ -235,31 +239,33 @@ func (c RetryConfiguration) Timeout() time.Duration {
 	return time.Duration(c.HttpTimeout) * time.Second
 }
 
-// Wait returns the delay before the next retry after the given number of attempts, or false if no retry is
+// RetryDelay returns the delay before the next retry after the given number of attempts, or false if no retry is
 // left.
-func (c RetryConfiguration) Wait(attempts int) (time.Duration, bool) {
+func (c RetryConfiguration) Wait /*→RetryDelay*/ (attempts int) (time.Duration, bool) {
 	if attempts < 1 || attempts > len(c.TimeoutRetries) {
 		return 0, false
 	}
 	return time.Duration(c.TimeoutRetries[attempts-1]) * time.Second, true
 }
 
-// Retries reports whether a response with this status is retried.
-func (c RetryConfiguration) Retries(status int) bool {
+// RetriesStatus reports whether a response with this status is retried.
+func (c RetryConfiguration) Retries /*→RetriesStatus*/ (status int) bool {
 	return slices.Contains(c.HttpStatusRetries, status)
 }
 
 const statusServiceUnavailable = 503
 
-// HasCustomRetries reports whether the user configured retries for this status, which would otherwise mean
-// that the function is busy. That is so if HttpStatusRetries was set and lists it or, for 503, if
-// TimeoutRetries was set. Older scalers do not send OwnTimeouts and OwnStatuses, so a list that differs from
-// the default also counts as set.
+// HasCustomRetries reports whether the user explicitly configured retries for this status. It matters for
+// statuses such as 503, which otherwise mean that the function is busy.
+//
+// That is the case if HttpStatusRetries was set and lists the status or, for 503, if TimeoutRetries was set.
+// OwnStatuses and OwnTimeouts record that they were set. Older scalers do not send these flags, so a list
+// that differs from the default also counts as set.
 func (c RetryConfiguration) HasCustomRetries(status int) bool {
-	def := defaultRetries()
-	timeouts := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, def.TimeoutRetries)
-	statuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, def.HttpStatusRetries)
-	return timeouts && status == statusServiceUnavailable || statuses && c.Retries(status)
+	defaults := defaultRetries()
+	hasCustomDelays := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaults.TimeoutRetries)
+	hasCustomStatuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, defaults.HttpStatusRetries)
+	return hasCustomDelays && status == statusServiceUnavailable || hasCustomStatuses && c.Retries(status)
 }
 
 // IsSuccess reports whether a response with this status means that the work was done. 304 means that there

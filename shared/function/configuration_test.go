@@ -15,28 +15,30 @@ func TestConfiguration(t *testing.T) {
 	t.Parallel()
 	type sync = function.SyncConfiguration
 	type retry = function.RetryConfiguration
-	def := retry{HttpTimeout: 120, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504}}
+	defaultRetries := retry{HttpTimeout: 120, TimeoutRetries: []int{2, 4, 8}, HttpStatusRetries: []int{500, 502, 503, 504}}
 	for _, tt := range []struct {
-		name, text string
-		want       function.Configuration
-		problem    string
+		name, text  string
+		want        function.Configuration
+		wantProblem string
 	}{
-		{"H3: null sections", `{"DefaultSync":null,"DefaultAsync":null,"DefaultPublish":null}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		{"null sections", `{"DefaultSync":null,"DefaultAsync":null,"DefaultPublish":null}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, ""},
 		{"null lists", `{"DefaultAsync":{"HttpTimeout":5,"TimeoutRetries":null,"HttpStatusRetries":null}}`,
 			function.Configuration{
 				DefaultSync: sync{120}, DefaultAsync: retry{
-					HttpTimeout: 5, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries,
-				}, DefaultPublish: def,
+					HttpTimeout: 5, TimeoutRetries: defaultRetries.TimeoutRetries, HttpStatusRetries: defaultRetries.HttpStatusRetries,
+				}, DefaultPublish: defaultRetries,
 			}, ""},
-		{"null", `null`, function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
+		{"null", `null`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
+		}, ""},
 		{"empty lists", `{"DefaultAsync":{"TimeoutRetries":[],"HttpStatusRetries":[]}}`, function.Configuration{
 			DefaultSync: sync{120}, DefaultAsync: retry{
 				HttpTimeout: 120, TimeoutRetries: []int{}, HttpStatusRetries: []int{}, OwnTimeouts: true, OwnStatuses: true,
-			}, DefaultPublish: def,
+			}, DefaultPublish: defaultRetries,
 		}, ""},
-		{"all given, over lines",
+		{"all sections in multi-line JSON",
 			"{\n\"DefaultSync\": {\"HttpTimeout\": " +
 				"1},\t\"DefaultAsync\":{\"HttpTimeout\":2,\"TimeoutRetries\":[0],\"HttpStatusRetries\":[404]},\n" +
 				"\"DefaultPublish\":{\"HttpTimeout\":3}}",
@@ -45,72 +47,76 @@ func TestConfiguration(t *testing.T) {
 				DefaultAsync: retry{
 					HttpTimeout: 2, TimeoutRetries: []int{0}, HttpStatusRetries: []int{404}, OwnTimeouts: true, OwnStatuses: true,
 				},
-				DefaultPublish: retry{HttpTimeout: 3, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries},
+				DefaultPublish: retry{
+					HttpTimeout: 3, TimeoutRetries: defaultRetries.TimeoutRetries, HttpStatusRetries: defaultRetries.HttpStatusRetries,
+				},
 			}, ""},
 		{"202 completes the call", `{"DefaultAsync":{"WaitForCallback":false}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultPublish: defaultRetries,
 			DefaultAsync: retry{
-				HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries, NoCallback: true,
+				HttpTimeout: 120, TimeoutRetries: defaultRetries.TimeoutRetries,
+				HttpStatusRetries: defaultRetries.HttpStatusRetries, NoCallback: true,
 			},
 		}, ""},
 		{"additional success statuses",
 			`{"DefaultAsync":{"HttpStatusSuccess":[302,303]},"DefaultPublish":{"HttpStatusSuccess":[99]}}`,
 			function.Configuration{
-				DefaultSync: sync{120}, DefaultPublish: def,
+				DefaultSync: sync{120}, DefaultPublish: defaultRetries,
 				DefaultAsync: retry{
-					HttpTimeout: 120, TimeoutRetries: def.TimeoutRetries, HttpStatusRetries: def.HttpStatusRetries,
+					HttpTimeout: 120, TimeoutRetries: defaultRetries.TimeoutRetries,
+					HttpStatusRetries: defaultRetries.HttpStatusRetries,
 					HttpStatusSuccess: []int{302, 303},
 				},
 			}, "from 100 to 999"},
 		{"explicit WaitForCallback", `{"DefaultAsync":{"WaitForCallback":true}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, ""},
 		{"string instead of a boolean", `{"DefaultAsync":{"WaitForCallback":"false"}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "true or false, without quotes"},
 		{"names in another case are unknown", `{"defaultsync":{"HttpTimeout":1},"DefaultSync":{"httpTimeout":2}}`,
-			function.Configuration{DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def}, ""},
+			function.Configuration{DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries}, ""},
 		{"duplicate field", `{"DefaultSync":{"HttpTimeout":1},"DefaultSync":{"HttpTimeout":2}}`, function.Configuration{
-			DefaultSync: sync{2}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{2}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, ""},
 		{"comment", `{/*x*/}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "expected JSON without comments"},
 		{"trailing comma", `{"DefaultSync":{},}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "trailing commas"},
 		{"trailing data", `{} {}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "something follows"},
 		{"truncated", `{"DefaultSync":`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "ends too early"},
 		{"not an object", `[1]`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "a JSON object"},
 		{"section of another type", `{"DefaultSync":7}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, `SlimFaas/Configuration.DefaultSync="7": expected a JSON object`},
 		{"number in quotes", `{"DefaultSync":{"HttpTimeout":"7"}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, `HttpTimeout="\"7\"": expected a whole number of seconds, at least 1`},
-		{"number with a point", `{"DefaultSync":{"HttpTimeout":7.0}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		{"decimal number", `{"DefaultSync":{"HttpTimeout":7.0}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "a whole number"},
 		{"null number", `{"DefaultSync":{"HttpTimeout":null}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, `"null"`},
-		{"no timeout", `{"DefaultSync":{"HttpTimeout":0}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		{"zero timeout", `{"DefaultSync":{"HttpTimeout":0}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "at least 1"},
 		{"negative retry", `{"DefaultAsync":{"TimeoutRetries":[1,-1]}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, `DefaultAsync.TimeoutRetries[1]="-1"`},
-		{"no status", `{"DefaultPublish":{"HttpStatusRetries":[5]}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+		{"status out of range", `{"DefaultPublish":{"HttpStatusRetries":[5]}}`, function.Configuration{
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "from 100 to 999"},
 		{"list of another type", `{"DefaultPublish":{"HttpStatusRetries":500}}`, function.Configuration{
-			DefaultSync: sync{120}, DefaultAsync: def, DefaultPublish: def,
+			DefaultSync: sync{120}, DefaultAsync: defaultRetries, DefaultPublish: defaultRetries,
 		}, "a JSON array"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -119,7 +125,7 @@ func TestConfiguration(t *testing.T) {
 			if !reflect.DeepEqual(spec.Configuration, tt.want) {
 				t.Errorf("got %+v\nwant %+v", spec.Configuration, tt.want)
 			}
-			checkProblem(t, problems, tt.problem)
+			checkProblem(t, problems, tt.wantProblem)
 		})
 	}
 }
@@ -167,77 +173,78 @@ func TestHasCustomRetries(t *testing.T) {
 
 func TestScale(t *testing.T) {
 	t.Parallel()
-	up := function.ScaleDirection{
+	defaultUp := function.ScaleDirection{
 		Policies: []function.Policy{
 			{Type: "Percent", Value: 100, PeriodSeconds: 15}, {Type: "Pods", Value: 4, PeriodSeconds: 15},
 		},
 	}
-	down := function.ScaleDirection{
+	defaultDown := function.ScaleDirection{
 		StabilizationWindowSeconds: 300, Policies: []function.Policy{{Type: "Percent", Value: 100, PeriodSeconds: 15}},
 	}
-	behavior := function.Behavior{ScaleUp: up, ScaleDown: down}
+	defaultBehavior := function.Behavior{ScaleUp: defaultUp, ScaleDown: defaultDown}
 	three, thousand := 3, 1000
-	none := []function.Trigger{}
+	noTriggers := []function.Trigger{}
 	for _, tt := range []struct {
-		name, text string
-		want       *function.Scale
-		problem    string
+		name, text  string
+		want        *function.Scale
+		wantProblem string
 	}{
 		{"null", `null`, nil, ""},
-		{"empty", `{}`, &function.Scale{Triggers: none, Behavior: behavior}, ""},
+		{"empty", `{}`, &function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, ""},
 		{"nulls", `{"ReplicaMax":null,"ScrapeIntervalMilliseconds":null,"Triggers":null,"Behavior":null}`,
-			&function.Scale{Triggers: none, Behavior: behavior}, ""},
-		{"H6: shortest interval", `{"ReplicaMax":3,"ScrapeIntervalMilliseconds":1000}`, &function.Scale{
-			ReplicaMax: &three, ScrapeIntervalMilliseconds: &thousand, Triggers: none, Behavior: behavior,
+			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, ""},
+		{"shortest scrape interval", `{"ReplicaMax":3,"ScrapeIntervalMilliseconds":1000}`, &function.Scale{
+			ReplicaMax: &three, ScrapeIntervalMilliseconds: &thousand, Triggers: noTriggers, Behavior: defaultBehavior,
 		}, ""},
-		{"H6: interval too short", `{"ScrapeIntervalMilliseconds":999}`,
-			&function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
-		{"H6: interval too long", `{"ScrapeIntervalMilliseconds":300001}`,
-			&function.Scale{Triggers: none, Behavior: behavior}, "milliseconds from 1000 to 300000"},
-		{"H7: no JSON", `{"Triggers":[`, nil, "ends too early"},
+		{"scrape interval too short", `{"ScrapeIntervalMilliseconds":999}`,
+			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, "milliseconds from 1000 to 300000"},
+		{"scrape interval too long", `{"ScrapeIntervalMilliseconds":300001}`,
+			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior}, "milliseconds from 1000 to 300000"},
+		{"truncated JSON", `{"Triggers":[`, nil, "ends too early"},
 		{"case-insensitive and numeric enum values",
 			`{"Triggers":[{"MetricType":"VALUE","MetricName":"rps","Query":"q","Threshold":1.5},{"MetricType":0,"Query":"q","Threshold":2},{"MetricType":1,"Query":"q","Threshold":2}]}`,
 			&function.Scale{Triggers: []function.Trigger{
 				{MetricType: "Value", MetricName: "rps", Query: "q", Threshold: 1.5},
 				{MetricType: "AverageValue", Query: "q", Threshold: 2},
 				{MetricType: "Value", Query: "q", Threshold: 2},
-			}, Behavior: behavior}, ""},
+			}, Behavior: defaultBehavior}, ""},
 		{"unknown enum value", `{"Triggers":[{"MetricType":"Total","Query":"q","Threshold":1}]}`, &function.Scale{
-			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: behavior,
+			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1}}, Behavior: defaultBehavior,
 		}, "AverageValue or Value"},
 		{"defaults of a trigger", `{"Triggers":[{}]}`, &function.Scale{
-			Triggers: []function.Trigger{{MetricType: "AverageValue"}}, Behavior: behavior,
+			Triggers: []function.Trigger{{MetricType: "AverageValue"}}, Behavior: defaultBehavior,
 		}, ""},
 		{"threshold too large", `{"Triggers":[{"Query":"q","Threshold":1e999}]}`, &function.Scale{
-			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q"}}, Behavior: behavior,
+			Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q"}}, Behavior: defaultBehavior,
 		}, "a number"},
-		{"metrics from elsewhere",
+		{"external metrics source",
 			`{"ScaleFromZero":true,"Sources":[{"Name":"mq","Url":"https://mq:9/metrics"}],"Triggers":[{"Query":"q","Threshold":1,"Source":"mq"}]}`,
 			&function.Scale{
-				ScaleFromZero: true, Sources: []function.Source{{Name: "mq", URL: "https://mq:9/metrics"}}, Behavior: behavior,
+				ScaleFromZero: true, Sources: []function.Source{{Name: "mq", URL: "https://mq:9/metrics"}},
+				Behavior: defaultBehavior,
 				Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1, Source: "mq"}},
 			}, ""},
 		{"a source with a password", `{"Sources":[{"Name":"mq","Url":"http://me:secret@mq/"}]}`,
-			&function.Scale{Triggers: none, Behavior: behavior},
+			&function.Scale{Triggers: noTriggers, Behavior: defaultBehavior},
 			`Sources[0].Url="\"…\"": expected an http or https address without credentials`},
 		{"two sources of one name", `{"Sources":[{"Name":"a","Url":"http://a"},{"Name":"a","Url":"http://b"}]}`,
 			&function.Scale{
-				Sources: []function.Source{{Name: "a", URL: "http://a"}}, Triggers: none, Behavior: behavior,
+				Sources: []function.Source{{Name: "a", URL: "http://a"}}, Triggers: noTriggers, Behavior: defaultBehavior,
 			}, "Sources[1].Name"},
-		{"a source that nobody declares", `{"Triggers":[{"Query":"q","Threshold":1,"Source":"x"}]}`,
+		{"undeclared source", `{"Triggers":[{"Query":"q","Threshold":1,"Source":"x"}]}`,
 			&function.Scale{
 				Triggers: []function.Trigger{{MetricType: "AverageValue", Query: "q", Threshold: 1, Source: "x"}},
-				Behavior: behavior,
+				Behavior: defaultBehavior,
 			}, "the Name of one of Sources"},
-		{"window missing in a given direction", `{"Behavior":{"ScaleUp":{},"ScaleDown":{"Policies":[]}}}`,
+		{"ScaleDown without a stabilization window", `{"Behavior":{"ScaleUp":{},"ScaleDown":{"Policies":[]}}}`,
 			&function.Scale{
-				Triggers: none,
-				Behavior: function.Behavior{ScaleUp: up, ScaleDown: function.ScaleDirection{Policies: down.Policies}},
+				Triggers: noTriggers,
+				Behavior: function.Behavior{ScaleUp: defaultUp, ScaleDown: function.ScaleDirection{Policies: defaultDown.Policies}},
 			}, ""},
 		{"policies", `{"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":7,"Policies":[{"Type":"pods"},{"Value":5,"PeriodSeconds":60}]}}}`,
 			&function.Scale{
-				Triggers: none, Behavior: function.Behavior{
-					ScaleUp: up, ScaleDown: function.ScaleDirection{
+				Triggers: noTriggers, Behavior: function.Behavior{
+					ScaleUp: defaultUp, ScaleDown: function.ScaleDirection{
 						StabilizationWindowSeconds: 7, Policies: []function.Policy{{"Pods", 100, 15}, {"Percent", 5, 60}},
 					},
 				},
@@ -245,24 +252,27 @@ func TestScale(t *testing.T) {
 		{"a target: no policies, and a window of a minute",
 			`{"Target":{"Concurrency":8,"RequestsPerSecond":50,"QueueSeconds":10},"Mode":"Suggest","Behavior":{"ScaleDown":{"SelectPolicy":"disabled","Tolerance":0.1}}}`,
 			&function.Scale{
-				Target: &function.Target{Concurrency: 8, RequestsPerSecond: 50, QueueSeconds: 10}, Suggest: true, Triggers: none,
+				Target: &function.Target{Concurrency: 8, RequestsPerSecond: 50, QueueSeconds: 10}, Suggest: true,
+				Triggers: noTriggers,
 				Behavior: function.Behavior{
 					ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60, SelectPolicy: "Disabled", Tolerance: 0.1},
 				},
 			}, ""},
-		{"a target of 0", `{"Target":{"Concurrency":0}}`, &function.Scale{Triggers: none, Behavior: behavior},
+		{"a target of 0", `{"Target":{"Concurrency":0}}`, &function.Scale{Triggers: noTriggers, Behavior: defaultBehavior},
 			"Target.Concurrency"},
-		{"a target below 0", `{"Target":{"QueueSeconds":-1}}`, &function.Scale{Triggers: none, Behavior: behavior},
+		{"a target below 0", `{"Target":{"QueueSeconds":-1}}`, &function.Scale{
+			Triggers: noTriggers, Behavior: defaultBehavior,
+		},
 			"a number above 0"},
 		{"target with ReplicaMax 0", `{"ReplicaMax":0,"Target":{"Concurrency":1}}`,
 			&function.Scale{
-				ReplicaMax: new(int), Target: &function.Target{Concurrency: 1}, Triggers: none,
+				ReplicaMax: new(int), Target: &function.Target{Concurrency: 1}, Triggers: noTriggers,
 				Behavior: function.Behavior{ScaleDown: function.ScaleDirection{StabilizationWindowSeconds: 60}},
 			}, "ReplicaMax"},
 		{"policy without a period", `{"Behavior":{"ScaleUp":{"Policies":[{"PeriodSeconds":0}]}}}`,
 			&function.Scale{
-				Triggers: none, Behavior: function.Behavior{
-					ScaleUp: function.ScaleDirection{Policies: []function.Policy{{"Percent", 100, 15}}}, ScaleDown: down,
+				Triggers: noTriggers, Behavior: function.Behavior{
+					ScaleUp: function.ScaleDirection{Policies: []function.Policy{{"Percent", 100, 15}}}, ScaleDown: defaultDown,
 				},
 			}, "Behavior.ScaleUp.Policies[0].PeriodSeconds"},
 	} {
@@ -272,7 +282,7 @@ func TestScale(t *testing.T) {
 			if !reflect.DeepEqual(spec.Scale, tt.want) {
 				t.Errorf("got %+v\nwant %+v", spec.Scale, tt.want)
 			}
-			checkProblem(t, problems, tt.problem)
+			checkProblem(t, problems, tt.wantProblem)
 		})
 	}
 }

@@ -25,18 +25,19 @@ type Health struct {
 	SuccessThreshold int           `json:"SuccessThreshold,omitempty"`
 	Period           time.Duration `json:"Period,omitempty"`  // between probes once the replica is ready
 	Timeout          time.Duration `json:"Timeout,omitempty"` // of one probe
-	// StartupTimeout is how long a process of a local stack may take to become ready before it is replaced.
+	// StartupTimeout is how long a process started by the local supervisor may take to become ready before it
+	// is replaced.
 	StartupTimeout time.Duration `json:"StartupTimeout,omitempty"`
 }
 
 // Defaults of Health.
 const (
-	DefaultHealthPath     = "/health"
-	defaultHealthPeriod   = 1   // seconds
-	defaultHealthTimeout  = 2   // seconds
-	defaultStartupTimeout = 120 // seconds
-	maxHealthSeconds      = 24 * 60 * 60
-	maxSuccessThreshold   = 1000
+	DefaultHealthPath            = "/health"
+	defaultHealthPeriodSeconds   = 1
+	defaultHealthTimeoutSeconds  = 2
+	defaultStartupTimeoutSeconds = 120
+	maxHealthSeconds             = 24 * 60 * 60
+	maxSuccessThreshold          = 1000
 )
 
 // DefaultHealth returns the probe that applies if none is configured.
@@ -48,25 +49,26 @@ func DefaultHealth() Health {
 // ReadHealth parses a probe from its decoded YAML or JSON fields, whose values are strings, bools, maps of
 // strings, or json.Numbers. The keys of the returned problems are field names.
 func ReadHealth(fields map[string]any) (Health, Problems) {
-	var r diagnostics
-	health := readHealth(section{fields: fields, used: map[string]bool{}, report: &r})
-	for i := range r.problems {
-		r.problems[i].Key = strings.TrimPrefix(r.problems[i].Key, ".")
+	var diag diagnostics
+	health := readHealth(section{fields: fields, knownFields: map[string]bool{}, diag: &diag})
+	for i := range diag.problems {
+		diag.problems[i].Key = strings.TrimPrefix(diag.problems[i].Key, ".")
 	}
-	return health, r.allProblems()
+	return health, diag.allProblems()
 }
 
 func readHealth(s section) Health {
-	seconds := func(name string, def int) time.Duration {
-		return time.Duration(s.whole(name, def, bounds{1, maxHealthSeconds, "seconds"})) * time.Second
+	readSeconds := func(name string, defaultSeconds int) time.Duration {
+		// section.whole reads an integer field.
+		return time.Duration(s.whole(name, defaultSeconds, bounds{1, maxHealthSeconds, "seconds"})) * time.Second
 	}
 	h := Health{
 		Path: s.text("path", ""), Headers: s.texts("headers"), Contains: s.text("contains", ""),
 		Port: s.whole("port", 0, bounds{1, 65535, ""}), None: s.boolean("none", false),
 		SuccessThreshold: s.whole("successThreshold", 1, bounds{1, maxSuccessThreshold, ""}),
-		Period:           seconds("periodSeconds", defaultHealthPeriod),
-		Timeout:          seconds("timeoutSeconds", defaultHealthTimeout),
-		StartupTimeout:   seconds("startupTimeoutSeconds", defaultStartupTimeout),
+		Period:           readSeconds("periodSeconds", defaultHealthPeriodSeconds),
+		Timeout:          readSeconds("timeoutSeconds", defaultHealthTimeoutSeconds),
+		StartupTimeout:   readSeconds("startupTimeoutSeconds", defaultStartupTimeoutSeconds),
 	}
 	if h.Path != "" &&
 		(!strings.HasPrefix(h.Path, "/") || strings.HasPrefix(h.Path, "//") || strings.ContainsFunc(h.Path, func(
@@ -76,14 +78,14 @@ func readHealth(s section) Health {
 		})) {
 		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
-	tcp := s.readTCPProbe(&h)
+	usesTCP := s.readTCPProbe(&h)
 	usesHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
 	switch {
-	case h.None && (tcp || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
+	case h.None && (usesTCP || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
 		s.reportInvalid("none", true, "nothing else beside it that would be asked")
-	case tcp && usesHTTP:
+	case usesTCP && usesHTTP:
 		s.reportInvalid("tcp", true, "no path, headers or contains beside it: these ask by HTTP")
-	case !tcp && !h.None && h.Path == "":
+	case !usesTCP && !h.None && h.Path == "":
 		h.Path = DefaultHealthPath
 	}
 	s.warnUnknownFields()
@@ -97,8 +99,8 @@ func (s section) readTCPProbe(h *Health) bool {
 	if !ok || value == nil {
 		return false
 	}
-	if yes, ok := value.(bool); ok {
-		return yes
+	if enabled, ok := value.(bool); ok {
+		return enabled
 	}
 	port, ok := parseIntValue(value, bounds{1, 65535, ""})
 	if !ok {
@@ -116,7 +118,7 @@ func (s section) texts(name string) map[string]string {
 	if !ok {
 		return nil
 	}
-	all := make(map[string]string, len(inner.fields))
+	headers := make(map[string]string, len(inner.fields))
 	for key, value := range inner.fields {
 		text, ok := value.(string)
 		if number, isNumber := value.(json.Number); isNumber {
@@ -126,15 +128,16 @@ func (s section) texts(name string) map[string]string {
 			inner.reportInvalid(key, value, "a name of a header and its value, a text on one line")
 			continue
 		}
-		all[key] = text
+		headers[key] = text
 	}
-	return all
+	return headers
 }
 
 // isValidHeaderName reports whether name is a token as defined by RFC 9110.
 func isValidHeaderName(name string) bool {
-	const others = "!#$%&'*+-.^_`|~"
+	const punctuation = "!#$%&'*+-.^_`|~"
 	return name != "" && !slices.ContainsFunc([]byte(name), func(c byte) bool {
-		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.IndexByte(others, c) >= 0)
+		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' ||
+			strings.IndexByte(punctuation, c) >= 0)
 	})
 }

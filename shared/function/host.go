@@ -9,35 +9,37 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// HostName normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
+// NormalizeHost normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
 // lower case.
-func HostName(host string) string {
+func HostName /*→NormalizeHost*/ (host string) string {
 	if colon := strings.LastIndexByte(host, ':'); colon >= 0 && !strings.HasSuffix(host, "]") {
 		host = host[:colon]
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Wildcards are not valid there.
+// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts, which list the host names under which
+// the edge itself may be addressed. Wildcards are not valid there.
 func ParseOwnHost(text string) (host string, ok bool) {
 	host, ok = typed.Host(text)
 	return host, ok && !strings.HasPrefix(host, "*")
 }
 
-// OwnsHost reports whether a Host header names one of the function's own hosts (SlimFaas/Host).
+// OwnsHost reports whether a Host header matches one of the names in SlimFaas/Host, which route requests to
+// this function. It is unrelated to SlimFaas/OwnHosts.
 func (s *Specification) OwnsHost(host string) bool {
 	if len(s.Hosts) == 0 {
 		return false
 	}
 	host = HostName(host)
-	return slices.ContainsFunc(s.Hosts, func(own string) bool { return own == host || HostCovers(own, host) })
+	return slices.ContainsFunc(s.Hosts, func(pattern string) bool { return pattern == host || HostCovers(pattern, host) })
 }
 
-// HostCovers reports whether a wildcard such as *.example.com matches host, which may itself be a wildcard.
+// WildcardMatchesHost reports whether a wildcard such as *.example.com matches host, which may itself be a wildcard.
 // The star stands for one or more labels.
-func HostCovers(wildcard, host string) bool {
-	suffix, star := strings.CutPrefix(wildcard, "*")
-	return star && len(host) > len(suffix) && strings.HasSuffix(host, suffix)
+func HostCovers /*→WildcardMatchesHost*/ (wildcard, host string) bool {
+	suffix, isWildcard := strings.CutPrefix(wildcard, "*")
+	return isWildcard && len(host) > len(suffix) && strings.HasSuffix(host, suffix)
 }
 
 // StatusAccepted is the default response status for an accepted async call.
@@ -53,7 +55,7 @@ func (s *Specification) AsyncStatus(method, path, query string, header map[strin
 		return 0
 	}
 	path = NormalizePath(path)
-	i := slices.IndexFunc(s.AsyncPaths, func(start string) bool { return isUnderPath(path, start) })
+	i := slices.IndexFunc(s.AsyncPaths, func(prefix string) bool { return isUnderPath(path, prefix) })
 	if i < 0 || slices.ContainsFunc(s.AsyncExcept, func(f RequestFilter) bool { return f.matches(path, query, header) }) {
 		return 0
 	}
@@ -68,17 +70,17 @@ func (f *RequestFilter) matches(path, query string, header map[string][]string) 
 	if !isUnderPath(path, f.Path) {
 		return false
 	}
-	key, all := f.Header, header
+	key, valuesByName := f.Header, header
 	if f.Query != "" {
 		key = f.Query
-		all, _ = url.ParseQuery(query) // on error, use the part that was parsed
+		valuesByName, _ = url.ParseQuery(query) // on error, use the part that was parsed
 	}
 	if key == "" {
 		return true
 	}
-	wanted := func(value string) bool { return f.Value == "" || strings.EqualFold(value, f.Value) }
-	for name, values := range all {
-		if strings.EqualFold(name, key) && slices.ContainsFunc(values, wanted) {
+	valueMatches := func(value string) bool { return f.Value == "" || strings.EqualFold(value, f.Value) }
+	for name, values := range valuesByName {
+		if strings.EqualFold(name, key) && slices.ContainsFunc(values, valueMatches) {
 			return true
 		}
 	}
@@ -92,9 +94,10 @@ func isUnderPath(path, prefix string) bool {
 	return ok && (prefix == "" || rest == "" || rest[0] == '/' || strings.HasSuffix(prefix, "/"))
 }
 
-// ReservedHost reports whether a name normalized by HostName can never belong to a function: an IP address, a
-// single label, or a cluster-internal name. Such names address the edge itself or a Kubernetes Service.
-func ReservedHost(name string) bool {
+// IsReservedHost reports whether a name normalized by NormalizeHost can never belong to a function: an IP
+// address, a single label, or a cluster-internal name. Such names address the edge itself or a Kubernetes
+// Service.
+func ReservedHost /*→IsReservedHost*/ (name string) bool {
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
 		return true
 	}

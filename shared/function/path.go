@@ -59,8 +59,9 @@ func (s *Specification) Wakes(kind, path, userAgent string) bool {
 	if len(s.NoWakePaths) > 0 {
 		path = NormalizePath(path)
 		if slices.ContainsFunc(s.NoWakePaths, func(entry string) bool {
-			start, sameKind := strings.CutPrefix(entry, kind+":") // a normalized path is lower case, unlike a kind
-			return strings.HasPrefix(path, start) && (sameKind || !hasKindPrefix(entry))
+			// only a kind can match here: kinds are upper case, normalized paths lower case
+			prefix, sameKind := strings.CutPrefix(entry, kind+":")
+			return strings.HasPrefix(path, prefix) && (sameKind || !hasKindPrefix(entry))
 		}) {
 			return false
 		}
@@ -71,9 +72,9 @@ func (s *Specification) Wakes(kind, path, userAgent string) bool {
 // matchNoWakeUserAgent returns the first entry of NoWakeUserAgents that userAgent contains, or "".
 func (s *Specification) matchNoWakeUserAgent(userAgent string) string {
 	userAgent = strings.ToLower(userAgent)
-	for _, part := range s.NoWakeUserAgents {
-		if strings.Contains(userAgent, strings.ToLower(part)) {
-			return part
+	for _, substring := range s.NoWakeUserAgents {
+		if strings.Contains(userAgent, strings.ToLower(substring)) {
+			return substring
 		}
 	}
 	return ""
@@ -88,7 +89,8 @@ func (s *Specification) AsleepStatus(method, userAgent string) int {
 	return s.NoWakeStatuses[s.matchNoWakeUserAgent(userAgent)]
 }
 
-// hasKindPrefix reports whether an entry of NoWakePaths starts with a request kind, as in GET:mcp.
+// hasKindPrefix reports whether an entry of NoWakePaths starts with an HTTP method or KindWebSocket, as in
+// GET:mcp.
 func hasKindPrefix(item string) bool {
 	kind, _, ok := strings.Cut(item, ":")
 	return ok && kind != "" && strings.Trim(kind, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
@@ -157,29 +159,29 @@ const (
 // in any order, with slashes collapsed and leading slashes removed. It returns false if path has an invalid
 // escape or too many variants.
 func pathVariants(path string) ([]string, bool) {
-	start, ok := percentDecode(path, true)
+	decoded, ok := percentDecode(path, true)
 	if !ok {
 		return nil, false
 	}
-	found := []string{foldCase(start)}
-	size := len(start)
-	for i := 0; i < len(found); i++ {
+	variants := []string{foldCase(decoded)}
+	totalBytes := len(decoded)
+	for i := 0; i < len(variants); i++ {
 		for _, rewrite := range serverRewrites {
-			next := rewrite(found[i])
-			if slices.Contains(found, next) {
+			next := rewrite(variants[i])
+			if slices.Contains(variants, next) {
 				continue
 			}
-			size += len(next)
-			if len(found) == maxVariants || size > maxVariantBytes {
+			totalBytes += len(next)
+			if len(variants) == maxVariants || totalBytes > maxVariantBytes {
 				return nil, false
 			}
-			found = append(found, next)
+			variants = append(variants, next)
 		}
 	}
-	for i := range found {
-		found[i] = trimLeadingSlashes(collapseSlashes(found[i]))
+	for i := range variants {
+		variants[i] = trimLeadingSlashes(collapseSlashes(variants[i]))
 	}
-	return found, true
+	return variants, true
 }
 
 // serverRewrites are the transformations that various servers apply to a path before routing.
@@ -189,7 +191,7 @@ var serverRewrites = []func(string) string{
 	func(s string) string { return resolveDotSegments(s, true) },
 	func(s string) string { return resolveDotSegments(collapseSlashes(s), false) },
 	withoutParameters,
-	withoutControls,
+	withoutControlChars,
 	trimSegmentEnds,
 	mapLookAlikes,
 	func(s string) string {
@@ -289,8 +291,8 @@ func withoutParameters(s string) string {
 	return strings.Join(segments, "/")
 }
 
-// withoutControls drops control characters, as URL parsers of browsers do.
-func withoutControls(s string) string {
+// withoutControlChars drops control characters, as URL parsers of browsers do.
+func withoutControlChars(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return -1

@@ -54,9 +54,10 @@ func mustParse(t testing.TB, annotations ...string) function.Specification {
 
 func TestPathVisibility(t *testing.T) {
 	t.Parallel()
-	public := mustParse(t, "PathsStartWithVisibility", "/compute,Private:/private,Public:/noprefix,Private:/Admin/Secret/")
-	ordered := mustParse(t, "PathsStartWithVisibility", "Public:/admin/help,Private:/admin")
-	private := mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility",
+	publicByDefault := mustParse(t, "PathsStartWithVisibility",
+		"/compute,Private:/private,Public:/noprefix,Private:/Admin/Secret/")
+	overlappingRules := mustParse(t, "PathsStartWithVisibility", "Public:/admin/help,Private:/admin")
+	privateByDefault := mustParse(t, "DefaultVisibility", "Private", "PathsStartWithVisibility",
 		"Public:/public,Public:/données,Private:/public/but,Public:/a/b")
 	noRules := mustParse(t, "DefaultVisibility", "Private")
 	for _, tt := range []struct {
@@ -65,69 +66,69 @@ func TestPathVisibility(t *testing.T) {
 		path string
 		want function.Visibility
 	}{
-		{&public, "no rule", "/download", function.Public},
-		{&public, "public rule", "/compute", function.Public},
-		{&public, "no path", "", function.Public},
-		{&public, "private rule", "/private", function.Private},
-		{&public, "pure prefix", "/privateer/x", function.Private},
-		{&public, "without the slash", "private", function.Private},
-		{&public, "case of the path", "/PRIVATE/x", function.Private},
-		{&public, "case of the rule", "/admin/secret/x", function.Private},
-		{&public, "rule with a slash at its end", "/admin/secret", function.Private},
-		{&public, "above the rule", "/admin", function.Public},
-		{&public, "doubled slash in front", "//private", function.Private},
-		{&public, "doubled slash inside", "/admin//secret/x", function.Private},
-		{&public, "encoded letter", "/%70rivate", function.Private},
-		{&public, "encoded slash in front", "/%2Fprivate", function.Private},
-		{&public, "encoded slash inside", "/admin%2fsecret", function.Private},
-		{&public, "encoded slash and dots", "/compute%2F..%2Fprivate", function.Private},
-		{&public, "encoded twice", "/%2570rivate", function.Private},
-		{&public, "slash encoded twice", "/admin%252fsecret", function.Private},
-		{&public, "encoded without end", "/" + "%" + strings.Repeat("25", 200) + "70rivate", function.Private},
-		{&public, "dot segments", "/compute/../private", function.Private},
-		{&public, "encoded dot segments", "/compute/%2e%2E/private", function.Private},
-		{&public, "half encoded dot segments", "/compute/.%2e/private", function.Private},
-		{&public, "dots after a doubled slash", "/admin/x//../../secret", function.Private},
-		{&public, "dots over a doubled slash by RFC 3986", "/admin/compute//../../secret", function.Private},
-		{&public, "dots after a doubled slash that counts once", "/compute//../private", function.Private},
-		{&public, "dots behind an encoded question mark", "/compute/../private%3F/../../compute", function.Private},
-		{&public, "leaves the private path by dots", "/private/../compute", function.Private},
-		{&public, "above the top", "/../../private", function.Private},
-		{&public, "backslash", `/compute\..\private`, function.Private},
-		{&public, "encoded backslash", "/compute%5C..%5Cprivate", function.Private},
-		{&public, "parameter", "/admin;v=1/secret", function.Private},
-		{&public, "parameter on dots", "/compute/..;/private", function.Private},
-		{&public, "encoded parameter on dots", "/compute/..%3bx/private", function.Private},
-		{&public, "NUL inside", "/pri%00vate", function.Private},
-		{&public, "tab inside", "/pri%09vate", function.Private},
-		{&public, "too long an encoding", "/admin%c0%afsecret", function.Private},
-		{&public, "too long dots", "/compute/%c0%ae%c0%ae/private", function.Private},
-		{&public, "full-width letters", "/%EF%BD%90rivate", function.Private},
-		{&public, "full-width slash", "/admin%EF%BC%8Fsecret", function.Private},
-		{&public, "long s", "/admin/%C5%BFecret", function.Private},
-		{&public, "Windows file name", "/admin./secret", function.Private},
-		{&public, "Windows file name with a blank", "/admin%20/secret", function.Private},
-		{&public, "broken escape", "/%zz", function.Private},
-		{&public, "harmless encoded slash", "/files/a%2Fb", function.Public},
-		{&public, "harmless percent", "/files/100%25", function.Public},
-		{&public, "harmless parameter", "/files/a;v=1", function.Public},
-		{&public, "harmless dots", "/files/../x", function.Public},
-		{&public, "harmless bytes", "/caf%E9", function.Public},
+		{&publicByDefault, "no rule", "/download", function.Public},
+		{&publicByDefault, "public rule", "/compute", function.Public},
+		{&publicByDefault, "no path", "", function.Public},
+		{&publicByDefault, "private rule", "/private", function.Private},
+		{&publicByDefault, "prefix matches within a segment", "/privateer/x", function.Private},
+		{&publicByDefault, "without the slash", "private", function.Private},
+		{&publicByDefault, "case of the path", "/PRIVATE/x", function.Private},
+		{&publicByDefault, "case of the rule", "/admin/secret/x", function.Private},
+		{&publicByDefault, "rule with a slash at its end", "/admin/secret", function.Private},
+		{&publicByDefault, "parent of the private path", "/admin", function.Public},
+		{&publicByDefault, "doubled slash in front", "//private", function.Private},
+		{&publicByDefault, "doubled slash inside", "/admin//secret/x", function.Private},
+		{&publicByDefault, "encoded letter", "/%70rivate", function.Private},
+		{&publicByDefault, "encoded slash in front", "/%2Fprivate", function.Private},
+		{&publicByDefault, "encoded slash inside", "/admin%2fsecret", function.Private},
+		{&publicByDefault, "encoded slash and dots", "/compute%2F..%2Fprivate", function.Private},
+		{&publicByDefault, "encoded twice", "/%2570rivate", function.Private},
+		{&publicByDefault, "slash encoded twice", "/admin%252fsecret", function.Private},
+		{&publicByDefault, "encoded 200 times", "/" + "%" + strings.Repeat("25", 200) + "70rivate", function.Private},
+		{&publicByDefault, "dot segments", "/compute/../private", function.Private},
+		{&publicByDefault, "encoded dot segments", "/compute/%2e%2E/private", function.Private},
+		{&publicByDefault, "half encoded dot segments", "/compute/.%2e/private", function.Private},
+		{&publicByDefault, "dots after a doubled slash", "/admin/x//../../secret", function.Private},
+		{&publicByDefault, "dots over a doubled slash by RFC 3986", "/admin/compute//../../secret", function.Private},
+		{&publicByDefault, "dots after a collapsed double slash", "/compute//../private", function.Private},
+		{&publicByDefault, "dots behind an encoded question mark", "/compute/../private%3F/../../compute", function.Private},
+		{&publicByDefault, "leaves the private path by dots", "/private/../compute", function.Private},
+		{&publicByDefault, "dots above the root", "/../../private", function.Private},
+		{&publicByDefault, "backslash", `/compute\..\private`, function.Private},
+		{&publicByDefault, "encoded backslash", "/compute%5C..%5Cprivate", function.Private},
+		{&publicByDefault, "parameter", "/admin;v=1/secret", function.Private},
+		{&publicByDefault, "parameter on dots", "/compute/..;/private", function.Private},
+		{&publicByDefault, "encoded parameter on dots", "/compute/..%3bx/private", function.Private},
+		{&publicByDefault, "NUL inside", "/pri%00vate", function.Private},
+		{&publicByDefault, "tab inside", "/pri%09vate", function.Private},
+		{&publicByDefault, "overlong UTF-8 slash", "/admin%c0%afsecret", function.Private},
+		{&publicByDefault, "overlong UTF-8 dots", "/compute/%c0%ae%c0%ae/private", function.Private},
+		{&publicByDefault, "full-width letters", "/%EF%BD%90rivate", function.Private},
+		{&publicByDefault, "full-width slash", "/admin%EF%BC%8Fsecret", function.Private},
+		{&publicByDefault, "U+017F, which case-folds to s", "/admin/%C5%BFecret", function.Private},
+		{&publicByDefault, "Windows file name", "/admin./secret", function.Private},
+		{&publicByDefault, "Windows file name with a blank", "/admin%20/secret", function.Private},
+		{&publicByDefault, "broken escape", "/%zz", function.Private},
+		{&publicByDefault, "harmless encoded slash", "/files/a%2Fb", function.Public},
+		{&publicByDefault, "harmless percent", "/files/100%25", function.Public},
+		{&publicByDefault, "harmless parameter", "/files/a;v=1", function.Public},
+		{&publicByDefault, "harmless dots", "/files/../x", function.Public},
+		{&publicByDefault, "harmless bytes", "/caf%E9", function.Public},
 
-		{&ordered, "first match wins", "/admin/help", function.Public},
-		{&ordered, "second rule", "/admin/x", function.Private},
-		{&ordered, "out of the public part", "/admin/help/../x", function.Private},
-		{&ordered, "out of the public part, encoded", "/admin/help%2f..%2fx", function.Private},
+		{&overlappingRules, "first match wins", "/admin/help", function.Public},
+		{&overlappingRules, "second rule", "/admin/x", function.Private},
+		{&overlappingRules, "out of the public part", "/admin/help/../x", function.Private},
+		{&overlappingRules, "out of the public part, encoded", "/admin/help%2f..%2fx", function.Private},
 
-		{&private, "default", "/x", function.Private},
-		{&private, "public part", "/public/x", function.Public},
-		{&private, "rule that never comes first", "/public/but", function.Public},
-		{&private, "public part with capitals", "/Public/X%20y", function.Public},
-		{&private, "public part, letters encoded", "/donn%C3%A9es/2024", function.Public},
-		{&private, "public part, doubled slash", "/a//b", function.Public},
-		{&private, "out of the public part", "/public/../x", function.Private},
-		{&private, "out of the public part with a backslash", `/public\..\x`, function.Private},
-		{&private, "through another public part", "/public/../a/b", function.Public},
+		{&privateByDefault, "default", "/x", function.Private},
+		{&privateByDefault, "public part", "/public/x", function.Public},
+		{&privateByDefault, "rule shadowed by an earlier one", "/public/but", function.Public},
+		{&privateByDefault, "public part with capitals", "/Public/X%20y", function.Public},
+		{&privateByDefault, "public part, letters encoded", "/donn%C3%A9es/2024", function.Public},
+		{&privateByDefault, "public part, doubled slash", "/a//b", function.Public},
+		{&privateByDefault, "out of the public part", "/public/../x", function.Private},
+		{&privateByDefault, "out of the public part with a backslash", `/public\..\x`, function.Private},
+		{&privateByDefault, "dots lead to another public path", "/public/../a/b", function.Public},
 
 		{&noRules, "no rules", "/anything", function.Private},
 	} {
@@ -185,10 +186,10 @@ func FuzzPathVisibility(f *testing.F) {
 
 // obfuscatePath applies one obfuscation technique to path at the given position.
 func obfuscatePath(path string, technique, position int) string {
-	at := position % len(path)
-	c := path[at]
-	replace := func(with string) string { return path[:at] + with + path[at+1:] }
-	slash := strings.LastIndexByte(path[:at+1], '/')
+	index := position % len(path)
+	c := path[index]
+	replace := func(replacement string) string { return path[:index] + replacement + path[index+1:] }
+	slash := strings.LastIndexByte(path[:index+1], '/')
 	switch technique % 10 {
 	case 0:
 		return replace(fmt.Sprintf("%%%02X", c))
@@ -219,7 +220,7 @@ func obfuscatePath(path string, technique, position int) string {
 	case 8:
 		return "/open/%2e%2e" + path
 	case 9:
-		return path[:at] + "%00" + path[at:]
+		return path[:index] + "%00" + path[index:]
 	}
 	return path
 }
@@ -234,26 +235,26 @@ func TestNonWakingRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		path, agent string
-		wakes       bool
+		path, userAgent string
+		wakes           bool
 	}{
 		{"/", "curl/8", true}, {"", "", true}, {"/health", "", false}, {"/healthz/x", "", false}, {"//HEALTH", "", false},
 		{"/h%65alth", "", false},
 		{"/a/../health", "", false}, {"/a/health", "", true}, {"/metrics", "", true}, {"/metrics/x", "", false},
 		{"/", "Mozilla/5.0 (compatible; uptimerobot/2.0)", false}, {"/", "kube-probe/1.31", false}, {"/", "kube", true},
 	} {
-		if got := spec.Wakes("GET", c.path, c.agent); got != c.wakes {
-			t.Errorf("%s by %q: %v", c.path, c.agent, got)
+		if got := spec.Wakes("GET", c.path, c.userAgent); got != c.wakes {
+			t.Errorf("%s by %q: %v", c.path, c.userAgent, got)
 		}
 	}
 	allPaths, _ := function.Parse("f", map[string]string{"SlimFaas/NoWakePaths": "/"})
 	if allPaths.Wakes("GET", "/x", "") || allPaths.Wakes("POST", "", "") {
 		t.Error("/ is every path")
 	}
-	if plain := function.Default(); !plain.Wakes("GET", "/health", "kube-probe") {
+	if defaults := function.Default(); !defaults.Wakes("GET", "/health", "kube-probe") {
 		t.Error("without the annotations everything wakes")
 	}
-	kinds, problems := function.Parse("f", map[string]string{"SlimFaas/NoWakePaths": "GET:/mcp, WS:/"})
+	byMethod, problems := function.Parse("f", map[string]string{"SlimFaas/NoWakePaths": "GET:/mcp, WS:/"})
 	if err := problems.Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -261,7 +262,7 @@ func TestNonWakingRequests(t *testing.T) {
 		"GET /mcp": false, "POST /mcp": true, "WS /mcp": false, "WS /any": false, "GET /any": true,
 	} {
 		kind, path, _ := strings.Cut(request, " ")
-		if got := kinds.Wakes(kind, path, ""); got != wakes {
+		if got := byMethod.Wakes(kind, path, ""); got != wakes {
 			t.Errorf("%s wakes: %v", request, got)
 		}
 	}

@@ -49,41 +49,42 @@ func (p Problems) Err() error {
 
 // diagnostics collects the problems and warnings found while parsing one function.
 type diagnostics struct {
-	problems Problems
-	omitted  int // problems over maxProblems
-	warnings []string
+	problems        Problems
+	omittedProblems int // the number of problems beyond maxProblems
+	warnings        []string
 }
 
-func (d *diagnostics) addProblem(key, value, want string, args ...any) {
+func (d *diagnostics) addProblem(key, value, expectedFormat string, args ...any) {
 	if len(d.problems) >= maxProblems {
-		d.omitted++
+		d.omittedProblems++
 		return
 	}
-	d.problems = append(d.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(want, args...)})
+	d.problems = append(d.problems, Problem{Key: key, Value: truncate(value), Want: fmt.Sprintf(expectedFormat, args...)})
 }
 
-func (d *diagnostics) addWarning(text string, args ...any) {
+func (d *diagnostics) addWarning(format string, args ...any) {
 	if len(d.warnings) < maxProblems {
-		d.warnings = append(d.warnings, printable.Escape(fmt.Sprintf(text, args...)))
+		d.warnings = append(d.warnings, printable.Escape(fmt.Sprintf(format, args...)))
 	}
 }
 
 func (d *diagnostics) allProblems() Problems {
-	if d.omitted > 0 {
+	if d.omittedProblems > 0 {
 		return append(d.problems, Problem{
-			Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", d.omitted), Want: "fewer problems than can be listed",
+			Key: "SlimFaas/*", Value: fmt.Sprintf("%d more", d.omittedProblems), Want: "fewer problems than can be listed",
 		})
 	}
 	return d.problems
 }
 
-// truncate limits a value to 80 runes, to keep log lines readable and table records small.
+// truncate limits a value to 80 runes, to keep log lines readable and the function table, which carries the
+// problems to the edges, small.
 func truncate(value string) string {
 	const limit = 80
-	runes := 0
+	runeCount := 0
 	for i := range value {
-		runes++
-		if runes > limit {
+		runeCount++
+		if runeCount > limit {
 			return value[:i] + "…"
 		}
 	}

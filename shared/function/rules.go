@@ -20,21 +20,22 @@ import (
 
 // parsedRule is one item of the list, split into keyword and path.
 type parsedRule struct {
-	item       string
+	rawItem    string
 	path       string
 	visibility Visibility
-	noKeyword  bool   // there is no keyword
+	noKeyword  bool   // the item is a bare path, without Public or Private
 	problem    string // why the rule is invalid; empty if it is valid
-	joinedPath string // set if this item and the next look like one private rule split by mistake
+	joinedPath string // the private path that results if this item and the next are one rule split by a stray comma
 }
 
-// pathRules parses the rules. It returns false if paths without a rule must be private, because rules are missing or
-// an invalid rule may be about any path.
+// pathRules parses SlimFaas/PathsStartWithVisibility. It returns false if the caller must make paths without
+// a rule private: either the list was too long and was truncated, or it is unclear which paths an invalid
+// rule was meant to protect.
 func (a annotationSet) pathRules() ([]PathRule, bool) {
 	const key = AnnotationPathsStartWithVisibility
-	items, complete := a.listItems(key)
+	items, allRulesUnderstood := a.listItems(key)
 	var rules []PathRule
-	invalid := 0
+	invalidCount := 0
 	for _, r := range parseRules(items) {
 		if r.joinedPath != "" {
 			rules = append(rules, PathRule{Path: r.joinedPath, Visibility: Private})
@@ -43,30 +44,31 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 			rules = append(rules, PathRule{Path: trimWildcard(r.path), Visibility: r.visibility})
 			continue
 		}
-		invalid++
-		prefixes, certain := []string{"/"}, false
-		if invalid <= maxProblems && len(r.item) <= maxInvalidRuleLength {
-			prefixes, certain = r.privatePrefixes()
+		invalidCount++
+		prefixes, isCertain := []string{"/"}, false
+		if invalidCount <= maxProblems && len(r.rawItem) <= maxInvalidRuleLength {
+			prefixes, isCertain = r.privatePrefixes()
 		}
 		for _, prefix := range prefixes {
 			rules = append(rules, PathRule{Path: prefix, Visibility: Private})
 		}
 		effect := "the rule is ignored"
 		switch {
-		case !certain:
-			complete = false
+		case !isCertain:
+			allRulesUnderstood = false
 			effect = "every path without a valid rule is made Private"
 		case len(prefixes) > 0:
 			effect = "made Private: " + truncate(strings.Join(prefixes, " "))
 		}
-		a.report.addWarning("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
-			key, truncate(r.item), r.problem, effect)
+		a.diag.addWarning("%s: %q is invalid: %s; %s; expected literal path prefixes such as Private:/admin,Public:/docs",
+			key, truncate(r.rawItem), r.problem, effect)
 	}
-	return rules, complete
+	return rules, allRulesUnderstood
 }
 
-// parseRules parses the items of the list. Bare paths that a separator has cut off an invalid rule are invalid too,
-// so that neither `Private:[/a,/b,/c]` nor `Private:,/b` makes /b public.
+// parseRules parses the items of the list. A bare path, which would normally be public, is invalid if it
+// seems to belong to the invalid rule before it. Thus neither `Private:[/a,/b,/c]` nor `Private:,/b` makes /b
+// public.
 func parseRules(items []string) []parsedRule {
 	var rules []parsedRule
 	for _, item := range items {
@@ -75,8 +77,8 @@ func parseRules(items []string) []parsedRule {
 			previous := &rules[len(rules)-1]
 			detectSplitRule(previous, &r)
 			if r.isContinuationOf(*previous) {
-				previous.item += "," + r.item
-				previous.path += "," + r.item
+				previous.rawItem += "," + r.rawItem
+				previous.path += "," + r.rawItem
 				continue
 			}
 		}
@@ -87,18 +89,18 @@ func parseRules(items []string) []parsedRule {
 
 // parseRule splits an item and checks it against the grammar.
 func parseRule(item string) parsedRule {
-	r := parsedRule{item: item}
+	r := parsedRule{rawItem: item}
 	var ok bool
 	r.path, r.visibility, ok = cutVisibility(item)
 	if !ok {
-		word, rest := typed.Rule(item, "Public", "Private")
+		keywordIndex, rest := typed.Rule(item, "Public", "Private")
 		name, after, found := strings.Cut(rest, ":")
 		if (!found || strings.Contains(name, "/")) && !strings.ContainsAny(rest, forbiddenInPath) {
 			name, after, found = strings.Cut(rest, "=")
 		}
 		switch {
-		case word >= 0:
-			r.path, r.visibility = rest, Visibility(word)
+		case keywordIndex >= 0:
+			r.path, r.visibility = rest, Visibility(keywordIndex)
 		case typed.Enum(strings.Trim(rest, ":="), "Public", "Private") >= 0:
 			r.path, r.visibility = "", Private
 		case found && name != "" && !strings.Contains(name, "/"):
@@ -184,9 +186,9 @@ func hasGarbledKeyword(path string) bool {
 
 // trimGarbledKeyword removes a suffix such as ":Privat".
 func trimGarbledKeyword(path string) string {
-	for at, c := range path {
-		if (c == ':' || c == '=') && resemblesPrivate(path[at+1:]) {
-			return path[:at]
+	for i, c := range path {
+		if (c == ':' || c == '=') && resemblesPrivate(path[i+1:]) {
+			return path[:i]
 		}
 	}
 	return path

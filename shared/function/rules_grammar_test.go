@@ -10,7 +10,7 @@ import (
 )
 
 // parseRules returns the specification for a list of rules, and whether a rule is reported as invalid.
-func parseRules(defaultVisibility, rules string) (spec function.Specification, reported bool) {
+func parseRules(defaultVisibility, rules string) (spec function.Specification, hasWarning bool) {
 	annotations := map[string]string{
 		function.AnnotationDefaultVisibility: defaultVisibility, function.AnnotationPathsStartWithVisibility: rules,
 	}
@@ -20,9 +20,10 @@ func parseRules(defaultVisibility, rules string) (spec function.Specification, r
 
 func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 	t.Parallel()
-	const admin, both, all = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
+	// Each key of the map lists the probed paths that its rules must make private.
+	const adminOnly, adminAndSecret, allProbedPaths = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
 	for want, values := range map[string][]string{
-		admin: {
+		adminOnly: {
 			"Private:/admin/{id}", "Private:/admin/:id", "Private:/admin/<int:id>", "Private:/admin/[id]", "Private:/admin/$id",
 			"Private:/admin/(a|b)", "Private:/admin/{a,b,c}", "Private:/admin/.+", "Private:/admin/...", "Private:/admin/%s",
 			"Private:/admin/*/edit", "Private:/admin.*", "Private:^/admin$", "Private:/admin'", "- Private:/admin",
@@ -31,12 +32,12 @@ func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 			"Privat /admin",
 			"/admin:Privat",
 		},
-		both: {
+		adminAndSecret: {
 			"[Private:/admin, Private:/secret]", "Private:/admin|Private:/secret", "Private:/admin\tPrivate:/secret",
 			"Private:/adminPrivate:/secret", "Private:/admin\u00a0Private:/secret", "Private:[/admin,/secret,/third]",
 			`Private:"/admin,/secret"`, `["Private:/admin,Private:/secret"]`, "['Private:/admin', 'Private:/secret']",
 		},
-		all: {
+		allProbedPaths: {
 			"Private:/{tenant}/admin", "Private:/(admin|secret)", "Private:*.php", "Private:/ad\u200bmin",
 			"Private:/ad\u3164min",
 			"Private:/admin?debug=1", "Private:shop.example.com/admin", "Private:https://shop.example.com", "Private:GET /admin",
@@ -47,9 +48,9 @@ func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 	} {
 		for _, value := range values {
 			_, got := privatePaths(value)
-			_, reported := parseRules("Public", value)
-			if got != want || !reported {
-				t.Errorf("%q makes %q private, want %q; reported: %t", value, got, want, reported)
+			_, hasWarning := parseRules("Public", value)
+			if got != want || !hasWarning {
+				t.Errorf("%q makes %q private, want %q; reported: %t", value, got, want, hasWarning)
 			}
 		}
 	}
@@ -64,10 +65,10 @@ func TestInvalidRuleGrantsNoAccessAndKeepsValidRules(t *testing.T) {
 		{"Public", "Private:/{tenant}/admin,Public:/help", "/acme/admin", "/help"},
 		{"Public", "Public:/admin/help,Private:/admin/{id},Public:/", "/admin/7", "/admin/help"},
 	} {
-		spec, reported := parseRules(c.defaultVisibility, c.rules)
-		if !reported || spec.PathVisibility(c.private) != function.Private ||
+		spec, hasWarning := parseRules(c.defaultVisibility, c.rules)
+		if !hasWarning || spec.PathVisibility(c.private) != function.Private ||
 			spec.PathVisibility(c.public) != function.Public {
-			t.Errorf("%q gives %+v; reported: %t", c.rules, spec.PathsStartWithVisibility, reported)
+			t.Errorf("%q gives %+v; reported: %t", c.rules, spec.PathsStartWithVisibility, hasWarning)
 		}
 	}
 }
@@ -82,12 +83,12 @@ var validRulePaths = []string{
 func TestValidRulesAreLiteral(t *testing.T) {
 	t.Parallel()
 	for _, path := range validRulePaths {
-		for keyword, other := range map[string]string{"Private": "Public", "Public": "Private"} {
-			spec, reported := parseRules(other, keyword+":"+path)
+		for keyword, oppositeVisibility := range map[string]string{"Private": "Public", "Public": "Private"} {
+			spec, hasWarning := parseRules(oppositeVisibility, keyword+":"+path)
 			rules := spec.PathsStartWithVisibility
-			if reported || len(rules) != 1 || rules[0].Path != path ||
+			if hasWarning || len(rules) != 1 || rules[0].Path != path ||
 				(rules[0].Visibility == function.Private) != (keyword == "Private") {
-				t.Errorf("%s:%s gives %+v; reported: %t", keyword, path, rules, reported)
+				t.Errorf("%s:%s gives %+v; reported: %t", keyword, path, rules, hasWarning)
 			}
 		}
 	}
@@ -98,9 +99,9 @@ func TestValidRulesAreLiteral(t *testing.T) {
 func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(53, 1))
-	pick := func(all ...string) string { return all[random.IntN(len(all))] }
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	const neverValid = "{}[]<>|\\^?#\x00\x1b\u200b\u202e\u3164：…"
-	rounds, invalid := 5_000, 0
+	rounds, invalidCount := 5_000, 0
 	if os.Getenv("SLIMFAAS_FULL") == "1" {
 		rounds = 200_000
 	}
@@ -111,31 +112,31 @@ func TestInsertedCharacterNeverOpensAPathWhenReported(t *testing.T) {
 		value := pick("", "Private:/secret,", "Public:/docs,") + rule + pick("", ",Private:/secret", ",Public:/docs",
 			",Public:/api")
 		defaultVisibility := pick("Public", "Public", "Private")
-		before, reported := parseRules(defaultVisibility, value)
-		if reported {
+		before, hasWarning := parseRules(defaultVisibility, value)
+		if hasWarning {
 			continue // a quote or semicolon next to another rule
 		}
 		inserted := []rune{
 			rune(random.IntN(0x80)), rune(random.IntN(0x80)), rune(random.IntN(0x3000)), []rune(neverValid)[random.IntN(17)],
 		}[random.IntN(4)]
 		runes := []rune(value)
-		at := random.IntN(len(runes) + 1)
-		mutated := string(runes[:at]) + string(inserted) + string(runes[at:])
-		after, reported := parseRules(defaultVisibility, mutated)
-		if !reported {
+		position := random.IntN(len(runes) + 1)
+		mutated := string(runes[:position]) + string(inserted) + string(runes[position:])
+		after, hasWarning := parseRules(defaultVisibility, mutated)
+		if !hasWarning {
 			if strings.ContainsRune(neverValid, inserted) {
 				t.Fatalf("%q is not reported", mutated)
 			}
 			continue
 		}
-		invalid++
+		invalidCount++
 		for _, request := range []string{path, path + "/x", "/secret", "/other", "/docs", "/api"} {
 			if before.PathVisibility(request) == function.Private && after.PathVisibility(request) != function.Private {
 				t.Fatalf("%q makes %s public: %+v", mutated, request, after.PathsStartWithVisibility)
 			}
 		}
 	}
-	if invalid < rounds/3 {
-		t.Errorf("only %d invalid lists were tried", invalid)
+	if invalidCount < rounds/3 {
+		t.Errorf("only %d invalid lists were tried", invalidCount)
 	}
 }

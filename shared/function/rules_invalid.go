@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// This file decides which paths an invalid path rule makes private. An invalid rule never makes a path
-// public, so that a typo fails closed.
+// This file handles invalid items of the annotation SlimFaas/PathsStartWithVisibility, whose valid items look
+// like `Private:/admin`: a keyword and a path prefix. It guesses which paths an invalid rule was meant to
+// make private. An invalid rule never makes a path public, so that a typo fails closed.
 
 // forbiddenInPath are characters that no request path contains unescaped.
 const forbiddenInPath = " \t*^|\\\"<>`"
@@ -24,8 +25,9 @@ var (
 	// unknownKeyword matches the end of a keyword, known or not, that is followed by a path. It does not match "://".
 	unknownKeyword = regexp.MustCompile(`[:=]/([^/]|$)`)
 	urlOrigin      = regexp.MustCompile(`(?i)^(https?|wss?)://[^/]*`)
-	// patternTail matches the end of a pattern that can only narrow a prefix.
-	patternTail = regexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
+	// patternSuffix matches a trailing regular expression or glob such as ".*", "*" or "$". Removing it
+	// leaves a prefix that covers every path that the pattern would match.
+	patternSuffix = regexp.MustCompile(`(\.[*+]|\*+)?\$?$`)
 )
 
 // mayBePrivate reports whether the rule is invalid and may have been meant to make a path private.
@@ -42,20 +44,22 @@ func (r parsedRule) mayBePrivate() bool {
 	return embeddedKeyword.MatchString(r.path) || unknownKeyword.MatchString(r.path)
 }
 
-// detectSplitRule updates two adjacent rules if they may be a single rule with a stray separator in it.
+// detectSplitRule checks whether two adjacent rules may be a single rule with a stray comma in it, as in
+// `Private:,/admin`. If so, it marks the part without a keyword as invalid, and records the private path of
+// the joined rule in first.joinedPath.
 func detectSplitRule(first, second *parsedRule) {
-	if first.problem == "" && second.problem == "" || len(first.item)+len(second.item) > maxInvalidRuleLength {
+	if first.problem == "" && second.problem == "" || len(first.rawItem)+len(second.rawItem) > maxInvalidRuleLength {
 		return
 	}
-	joined := parseRule(first.item + second.item)
+	joined := parseRule(first.rawItem + second.rawItem)
 	if joined.problem == "" && joined.visibility == Private {
 		first.joinedPath = trimWildcard(joined.path)
 	}
 	for _, pair := range [][2]*parsedRule{{first, second}, {second, first}} {
-		r, other := pair[0], pair[1]
+		r, neighbor := pair[0], pair[1]
 		switch {
 		case !r.noKeyword:
-		case other.path == "" && other.mayBePrivate():
+		case neighbor.path == "" && neighbor.mayBePrivate():
 			r.visibility, r.problem = Private, "it may belong to the keyword next to it"
 		case r.problem == "" && joined.problem == "":
 			r.problem = "it may be part of the invalid rule next to it"
@@ -67,7 +71,7 @@ func detectSplitRule(first, second *parsedRule) {
 // brackets or quotes.
 func (r parsedRule) isContinuationOf(previous parsedRule) bool {
 	return r.noKeyword && (strings.HasPrefix(r.path, "/") || !strings.ContainsAny(r.path, forbiddenInPath)) &&
-		previous.path != "" && previous.mayBePrivate() && isUnclosed(previous.item)
+		previous.path != "" && previous.mayBePrivate() && isUnclosed(previous.rawItem)
 }
 
 // isUnclosed reports whether text has an opening bracket or quote without its counterpart.
@@ -80,18 +84,19 @@ func isUnclosed(text string) bool {
 	return strings.Count(text, `"`)%2 == 1 || strings.Count(text, "'")%2 == 1
 }
 
-// privatePrefixes returns the prefixes that an invalid rule makes private. If certain is false, the rule may be about
-// other paths as well. The prefixes still matter then, because they take precedence over later public rules.
-func (r parsedRule) privatePrefixes() (prefixes []string, certain bool) {
-	certain = true
+// privatePrefixes returns the prefixes that an invalid rule makes private. If isCertain is false, the rule
+// may have been meant for other paths as well, and the caller makes the function's default visibility
+// Private. The prefixes still matter then, because they take precedence over later public rules.
+func (r parsedRule) privatePrefixes() (prefixes []string, isCertain bool) {
+	isCertain = true
 	path := trimWildcard(r.path)
 	if r.mayBePrivate() {
 		words := splitPaths(trimGarbledKeyword(r.path))
-		certain = len(words) > 0
+		isCertain = len(words) > 0
 		for _, word := range words {
 			prefix, ok := literalPrefix(word)
 			prefixes = append(prefixes, prefix)
-			certain = certain && ok
+			isCertain = isCertain && ok
 		}
 		if r.visibility == Private && !strings.ContainsAny(path, forbiddenInPath) {
 			prefixes = append(prefixes, path)
@@ -102,16 +107,16 @@ func (r parsedRule) privatePrefixes() (prefixes []string, certain bool) {
 		parts := strings.FieldsFunc(path, func(c rune) bool { return strings.ContainsRune(forbiddenInPath, c) })
 		parts = slices.DeleteFunc(parts, func(part string) bool { return part[0] != '/' })
 		prefixes = append(prefixes, parts...)
-		certain = certain && len(parts) > 0
+		isCertain = isCertain && len(parts) > 0
 	}
-	return withoutCovered(append(prefixes, r.repairedPaths()...)), certain
+	return dropRedundantPrefixes(append(prefixes, r.repairedPaths()...)), isCertain
 }
 
 // repairedPaths returns the paths that the rule would make private if one stray character were removed.
 func (r parsedRule) repairedPaths() []string {
 	var paths []string
-	for at, c := range r.item {
-		repaired := parseRule(typed.Text(r.item[:at] + r.item[at+utf8.RuneLen(c):]))
+	for i, c := range r.rawItem {
+		repaired := parseRule(typed.Text(r.rawItem[:i] + r.rawItem[i+utf8.RuneLen(c):]))
 		if repaired.problem == "" && repaired.visibility == Private && !strings.Contains(repaired.path, "..") {
 			paths = append(paths, trimWildcard(repaired.path))
 		}
@@ -119,8 +124,8 @@ func (r parsedRule) repairedPaths() []string {
 	return paths
 }
 
-// withoutCovered drops empty prefixes and those that an earlier one covers.
-func withoutCovered(prefixes []string) []string {
+// dropRedundantPrefixes drops empty prefixes and those that start with an earlier one.
+func dropRedundantPrefixes(prefixes []string) []string {
 	var kept, normalized []string
 	for _, prefix := range prefixes {
 		path := NormalizePath(prefix)
@@ -161,26 +166,27 @@ func splitPaths(text string) []string {
 	return words
 }
 
-// literalPrefix returns the literal start of one word of an invalid rule. It is certain if the word is a valid
-// absolute path or URL, or begins with at least one whole literal segment. Otherwise it is a guess, and may be empty.
-func literalPrefix(word string) (prefix string, certain bool) {
+// literalPrefix returns the part of a word of an invalid rule that precedes any pattern syntax. isCertain is
+// true if the word is a valid absolute path or URL, or begins with at least one whole literal segment.
+// Otherwise the prefix is a guess, and may be empty.
+func literalPrefix(word string) (prefix string, isCertain bool) {
 	path := urlOrigin.ReplaceAllString(word, "")
-	certain = strings.HasPrefix(path, "/") && (path == word || !strings.HasPrefix(path, "/function/"))
-	if literal := patternTail.ReplaceAllString(path, ""); checkRulePath(literal) == "" {
-		return literal, certain
+	isCertain = strings.HasPrefix(path, "/") && (path == word || !strings.HasPrefix(path, "/function/"))
+	if literal := patternSuffix.ReplaceAllString(path, ""); checkRulePath(literal) == "" {
+		return literal, isCertain
 	}
 	path = strings.TrimLeft(path, "/")
 	segments := strings.Split(path, "/")
-	literal := slices.IndexFunc(segments, func(s string) bool { return !isLiteralSegment(s) })
-	if literal < 0 {
-		literal = len(segments) - 1
+	literalCount := slices.IndexFunc(segments, func(s string) bool { return !isLiteralSegment(s) })
+	if literalCount < 0 {
+		literalCount = len(segments) - 1
 	}
-	if literal > 0 {
-		return "/" + strings.Join(segments[:literal], "/") + "/", certain
+	if literalCount > 0 {
+		return "/" + strings.Join(segments[:literalCount], "/") + "/", isCertain
 	}
-	start := strings.FieldsFunc(segments[0], func(c rune) bool { return !isWordRune(c) })
-	if len(start) == 0 {
+	firstWords := strings.FieldsFunc(segments[0], func(c rune) bool { return !isWordRune(c) })
+	if len(firstWords) == 0 {
 		return "", false
 	}
-	return "/" + start[0], false
+	return "/" + firstWords[0], false
 }

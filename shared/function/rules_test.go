@@ -22,34 +22,34 @@ func privatePaths(value string) (spec function.Specification, paths string) {
 
 func TestPathRuleSpellings(t *testing.T) {
 	t.Parallel()
-	const admin, both, all = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
+	const adminOnly, adminAndSecret, allProbedPaths = "/admin/x", "/admin/x /secret", "/admin/x /secret /other"
 	for value, want := range map[string]struct {
 		private string
 		warns   bool
 	}{
-		"Private:/admin,Private:/secret":     {both, false},
-		"Private:/admin/*":                   {admin, false},
-		"Private:/admin*":                    {admin, false},
-		"Private:/admin/**":                  {admin, false},
-		"Private:/admin; Private:/secret":    {both, false},
-		"Private:/admin;Private:/secret":     {both, false},
-		"Private:/admin /secret":             {both, true},
-		"Private=/admin":                     {admin, false},
-		"Private /admin":                     {admin, false},
-		"/admin:Private":                     {admin, false},
-		"\"Private:/admin\"":                 {admin, false},
-		"'Private:/admin','Private:/secret'": {both, false},
-		"[\"Private:/admin\"]":               {admin, false},
-		"Private:/admin\nPrivate:/secret\n":  {both, false},
-		"1:/admin":                           {admin, false},
-		"Privat:/admin":                      {admin, true},
-		"Private:^/admin":                    {admin, true},
+		"Private:/admin,Private:/secret":     {adminAndSecret, false},
+		"Private:/admin/*":                   {adminOnly, false},
+		"Private:/admin*":                    {adminOnly, false},
+		"Private:/admin/**":                  {adminOnly, false},
+		"Private:/admin; Private:/secret":    {adminAndSecret, false},
+		"Private:/admin;Private:/secret":     {adminAndSecret, false},
+		"Private:/admin /secret":             {adminAndSecret, true},
+		"Private=/admin":                     {adminOnly, false},
+		"Private /admin":                     {adminOnly, false},
+		"/admin:Private":                     {adminOnly, false},
+		"\"Private:/admin\"":                 {adminOnly, false},
+		"'Private:/admin','Private:/secret'": {adminAndSecret, false},
+		"[\"Private:/admin\"]":               {adminOnly, false},
+		"Private:/admin\nPrivate:/secret\n":  {adminAndSecret, false},
+		"1:/admin":                           {adminOnly, false},
+		"Privat:/admin":                      {adminOnly, true},
+		"Private:^/admin":                    {adminOnly, true},
 		"Public:/admin /other":               {"/admin/x /other", true},
-		"Private":                            {all, true},
-		"Private:":                           {all, true},
-		"Private:*":                          {all, true},
-		"Private:/*":                         {all, false},
-		"Private:/":                          {all, false},
+		"Private":                            {allProbedPaths, true},
+		"Private:":                           {allProbedPaths, true},
+		"Private:*":                          {allProbedPaths, true},
+		"Private:/*":                         {allProbedPaths, false},
+		"Private:/":                          {allProbedPaths, false},
 		"/admin,Public:":                     {"", true},
 		"Private:/admin;v=1":                 {"", false},
 	} {
@@ -64,16 +64,16 @@ func TestPathRuleSpellings(t *testing.T) {
 func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 39))
-	pick := func(all ...string) string { return all[random.IntN(len(all))] }
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	for range 3_000 {
 		var items []string
 		for _, rule := range []string{"/a", "/admin", "/b"}[random.IntN(2):] {
-			word := pick("Private", "private", "PRIVATE", "Privat", "Prviate", "1")
+			keyword := pick("Private", "private", "PRIVATE", "Privat", "Prviate", "1")
 			quote := pick("", "", `"`, "'")
-			item := quote + word + pick(":", ":", " : ", "=", ": ") + rule + pick("", "", "/", "*", "/*") + quote
-			if !strings.HasPrefix(word, "P") && !strings.HasPrefix(word, "p") || strings.HasPrefix(word, "Prv") ||
-				word == "Privat" {
-				item = quote + word + ":" + rule + quote // numbers and misspelled keywords are recognized only before a colon
+			item := quote + keyword + pick(":", ":", " : ", "=", ": ") + rule + pick("", "", "/", "*", "/*") + quote
+			if !strings.HasPrefix(keyword, "P") && !strings.HasPrefix(keyword, "p") || strings.HasPrefix(keyword, "Prv") ||
+				keyword == "Privat" {
+				item = quote + keyword + ":" + rule + quote // numbers and misspelled keywords are recognized only before a colon
 			}
 			items = append(items, item)
 		}

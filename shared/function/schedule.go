@@ -8,9 +8,9 @@ import (
 	_ "time/tzdata" // container images have no zone files, and a host's may be outdated
 )
 
-func readSchedule(text string, r *diagnostics) Schedule {
+func readSchedule(text string, diag *diagnostics) Schedule {
 	schedule := Default().Schedule
-	root, ok := parseDocument(AnnotationSchedule, text, r)
+	root, ok := parseDocument(AnnotationSchedule, text, diag)
 	if !ok {
 		return schedule
 	}
@@ -18,33 +18,33 @@ func readSchedule(text string, r *diagnostics) Schedule {
 		schedule.TimeZoneID = zone
 	}
 	if _, err := loadZone(schedule.TimeZoneID); err != nil {
-		r.addProblem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID,
+		diag.addProblem(AnnotationSchedule+".TimeZoneID", schedule.TimeZoneID,
 			"a time zone of the IANA database, such as Europe/Paris")
 		schedule.TimeZoneID = defaultZone
 	}
 	rules, _ := root.section("Default")
 	wakeUps, _ := rules.list("WakeUp")
 	for i, item := range wakeUps {
-		at := fmt.Sprintf("WakeUp[%d]", i)
-		if word, ok := item.(string); !ok {
-			rules.reportInvalid(at, item, "a local time HH:mm in quotes")
-		} else if minute, ok := minuteOfDay(word); !ok {
-			rules.reportInvalid(at, item, "a local time from 00:00 to 23:59")
+		fieldName := fmt.Sprintf("WakeUp[%d]", i)
+		if timeText, ok := item.(string); !ok {
+			rules.reportInvalid(fieldName, item, "a local time HH:mm in quotes")
+		} else if minute, ok := minuteOfDay(timeText); !ok {
+			rules.reportInvalid(fieldName, item, "a local time from 00:00 to 23:59")
 		} else {
 			schedule.Default.WakeUp = append(schedule.Default.WakeUp, formatTimeOfDay(minute))
 		}
 	}
 	for _, s := range rules.sections("ScaleDownTimeout") {
-		word := s.text("Time", "00:00")
-		value := s.whole("Value", 0, atLeast(0, "seconds"))
+		timeText := s.text("Time", "00:00")
+		timeoutSeconds := s.whole("Value", 0, atLeast(0, "seconds"))
 		s.warnUnknownFields()
-		minute, ok := minuteOfDay(word)
+		minute, ok := minuteOfDay(timeText)
 		if !ok {
-			s.reportInvalid("Time", word, "a local time from 00:00 to 23:59")
+			s.reportInvalid("Time", timeText, "a local time from 00:00 to 23:59")
 			continue
 		}
 		schedule.Default.ScaleDownTimeout = append(schedule.Default.ScaleDownTimeout, ScaleDownTimeout{
-			Time: formatTimeOfDay(minute), Value: value,
+			Time: formatTimeOfDay(minute), Value: timeoutSeconds,
 		})
 	}
 	rules.warnUnknownFields()
@@ -99,47 +99,47 @@ func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	if len(rules) == 0 {
 		return time.Time{}, false
 	}
-	var last time.Time
+	var latestAt time.Time
 	zone := s.Schedule.location()
 	for _, rule := range rules {
 		for _, at := range nearbyOccurrences(now, rule, zone) {
-			if !at.After(now) && at.After(last) {
-				last = at
+			if !at.After(now) && at.After(latestAt) {
+				latestAt = at
 			}
 		}
 	}
-	return last, !last.IsZero()
+	return latestAt, !latestAt.IsZero()
 }
 
 // IdleTimeout returns how long the function may be idle at this time of day before it scales down to
 // ReplicasMin. A single ScaleDownTimeout applies from its time until midnight. If there are several, each
 // applies until the next one, even across midnight.
 func (s Specification) IdleTimeout(now time.Time) time.Duration {
-	value := s.TimeoutSecondBeforeSetReplicasMin
+	timeoutSeconds := s.TimeoutSecondBeforeSetReplicasMin
 	rules := s.Schedule.Default.ScaleDownTimeout
 	if len(rules) > 0 {
 		zone := s.Schedule.location()
-		var last time.Time
+		var latestAt time.Time
 		for _, rule := range rules {
 			for _, at := range nearbyOccurrences(now, rule.Time, zone) {
-				today := sameDay(at, now, zone)
-				if at.Before(now) && at.After(last) && (today || len(rules) > 1) {
-					last, value = at, rule.Value
+				isToday := sameDay(at, now, zone)
+				if at.Before(now) && at.After(latestAt) && (isToday || len(rules) > 1) {
+					latestAt, timeoutSeconds = at, rule.Value
 				}
 			}
 		}
 	}
-	return time.Duration(value) * time.Second
+	return time.Duration(timeoutSeconds) * time.Second
 }
 
-// NextScheduled returns the first instant after now at which the result of LastWake or IdleTimeout may
+// NextScheduleChange returns the first instant after now at which the result of LastWake or IdleTimeout may
 // change, or false if there is none.
-func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
+func (s Specification) NextScheduled /*→NextScheduleChange*/ (now time.Time) (time.Time, bool) {
 	var next time.Time
 	zone := s.Schedule.location()
-	consider := func(rule string, after time.Duration) {
+	consider := func(rule string, delay time.Duration) {
 		for _, at := range nearbyOccurrences(now, rule, zone) {
-			at = at.Add(after)
+			at = at.Add(delay)
 			if at.After(now) && (next.IsZero() || at.Before(next)) {
 				next = at
 			}
@@ -150,7 +150,7 @@ func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
 	}
 	timeouts := s.Schedule.Default.ScaleDownTimeout
 	for _, rule := range timeouts {
-		consider(rule.Time, 1) // a rule applies strictly after its time
+		consider(rule.Time, 1) // 1 ns later, because a rule applies strictly after its time
 	}
 	if len(timeouts) == 1 {
 		consider("00:00", 0)
@@ -184,14 +184,14 @@ func nearbyOccurrences(now time.Time, rule string, zone *time.Location) []time.T
 // and a skipped time moves forward by the gap. time.Date leaves both choices unspecified.
 func resolveLocalTime(year int, month time.Month, day, minute int, zone *time.Location) time.Time {
 	wall := time.Date(year, month, day, minute/60, minute%60, 0, 0, time.UTC)
-	_, before := wall.AddDate(0, 0, -1).In(zone).Zone()
-	_, after := wall.AddDate(0, 0, 1).In(zone).Zone()
-	first := wall.Add(-time.Duration(before) * time.Second)
-	second := wall.Add(-time.Duration(after) * time.Second)
-	if matchesWallClock(first, wall, zone) || !matchesWallClock(second, wall, zone) {
-		return first
+	_, offsetBefore := wall.AddDate(0, 0, -1).In(zone).Zone()
+	_, offsetAfter := wall.AddDate(0, 0, 1).In(zone).Zone()
+	byOldOffset := wall.Add(-time.Duration(offsetBefore) * time.Second)
+	byNewOffset := wall.Add(-time.Duration(offsetAfter) * time.Second)
+	if matchesWallClock(byOldOffset, wall, zone) || !matchesWallClock(byNewOffset, wall, zone) {
+		return byOldOffset
 	}
-	return second
+	return byNewOffset
 }
 
 // matchesWallClock reports whether the local time in zone at instant equals wall, which is written as if it

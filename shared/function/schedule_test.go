@@ -11,11 +11,11 @@ import (
 func TestScheduleValidation(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
-		name, text string
-		zone       string
-		wakeUp     []string
-		timeouts   []function.ScaleDownTimeout
-		problem    string
+		name, text  string
+		zone        string
+		wakeUp      []string
+		timeouts    []function.ScaleDownTimeout
+		wantProblem string
 	}{
 		{"complete example",
 			`{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["07:00","21:00"],"ScaleDownTimeout":[{"Time":"07:00","Value":20},{"Time":"21:00","Value":10}]}}`,
@@ -31,7 +31,7 @@ func TestScheduleValidation(t *testing.T) {
 		{"zone outside the database", `{"TimeZoneID":"../../etc/passwd"}`, "GB", nil, nil, "a time zone"},
 		{"hour out of range", `{"Default":{"WakeUp":["24:00","06:00"]}}`, "GB", []string{"06:00"}, nil,
 			`Default.WakeUp[0]="\"24:00\""`},
-		{"no time", `{"Default":{"WakeUp":["dawn"]}}`, "GB", nil, nil, "from 00:00 to 23:59"},
+		{"word instead of a time", `{"Default":{"WakeUp":["dawn"]}}`, "GB", nil, nil, "from 00:00 to 23:59"},
 		{"seconds", `{"Default":{"WakeUp":["07:00:00"]}}`, "GB", nil, nil, "from 00:00 to 23:59"},
 		{"number for a time", `{"Default":{"WakeUp":[7]}}`, "GB", nil, nil, "HH:mm in quotes"},
 		{"minute out of range", `{"Default":{"ScaleDownTimeout":[{"Time":"07:60","Value":1}]}}`, "GB", nil, nil,
@@ -47,7 +47,7 @@ func TestScheduleValidation(t *testing.T) {
 				!slices.Equal(s.Default.ScaleDownTimeout, tt.timeouts) {
 				t.Errorf("schedule %+v", s)
 			}
-			checkProblem(t, problems, tt.problem)
+			checkProblem(t, problems, tt.wantProblem)
 		})
 	}
 }
@@ -81,9 +81,9 @@ func TestLastWake(t *testing.T) {
 			"2026-03-29 04:00Z", "2026-03-28 06:00Z"},
 		{"skipped hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-03-29 12:00Z",
 			"2026-03-29 01:30Z"},
-		{"doubled hour", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-10-25 12:00Z",
+		{"hour repeated when DST ends", `{"TimeZoneID":"Europe/Paris","Default":{"WakeUp":["02:30"]}}`, "2026-10-25 12:00Z",
 			"2026-10-25 00:30Z"},
-		{"skipped hour in the west", `{"TimeZoneID":"America/New_York","Default":{"WakeUp":["02:30"]}}`,
+		{"skipped hour west of UTC", `{"TimeZoneID":"America/New_York","Default":{"WakeUp":["02:30"]}}`,
 			"2026-03-08 12:00Z", "2026-03-08 07:30Z"},
 		{"skipped midnight", `{"TimeZoneID":"America/Santiago","Default":{"WakeUp":["00:00"]}}`, "2026-09-06 12:00Z",
 			"2026-09-06 04:00Z"},
@@ -102,8 +102,8 @@ func TestLastWake(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if again, _ := decoded.LastWake(mustParseTime(t, tt.now)); !again.Equal(last) {
-				t.Errorf("after Decode it is %v", again)
+			if decodedLast, _ := decoded.LastWake(mustParseTime(t, tt.now)); !decodedLast.Equal(last) {
+				t.Errorf("after Decode it is %v", decodedLast)
 			}
 		})
 	}
@@ -112,21 +112,21 @@ func TestLastWake(t *testing.T) {
 func TestIdleTimeout(t *testing.T) {
 	t.Parallel()
 	const (
-		two = `{"TimeZoneID":"Europe/Paris","Default":{"ScaleDownTimeout":[{"Time":"8:00","Value":60},{"Time":"21:00","Value":10}]}}`
-		one = `{"TimeZoneID":"Europe/Paris","Default":{"ScaleDownTimeout":[{"Time":"8:00","Value":60}]}}`
+		twoRules = `{"TimeZoneID":"Europe/Paris","Default":{"ScaleDownTimeout":[{"Time":"8:00","Value":60},{"Time":"21:00","Value":10}]}}`
+		oneRule  = `{"TimeZoneID":"Europe/Paris","Default":{"ScaleDownTimeout":[{"Time":"8:00","Value":60}]}}`
 	)
 	for _, tt := range []struct {
 		name, schedule, now string
 		want                time.Duration
 	}{
 		{"none", `{}`, "2026-06-10 12:00Z", 77 * time.Second},
-		{"two, by day", two, "2026-06-10 09:30Z", 60 * time.Second},
-		{"two, by night", two, "2026-06-10 22:30Z", 10 * time.Second},
-		{"two, at the instant", two, "2026-06-10 06:00Z", 10 * time.Second},
-		{"two, just after", two, "2026-06-10 06:01Z", 60 * time.Second},
-		{"one, before it", one, "2026-06-10 05:00Z", 77 * time.Second},
-		{"one, after it", one, "2026-06-10 07:00Z", 60 * time.Second},
-		{"one, after local midnight", one, "2026-06-10 22:01Z", 77 * time.Second},
+		{"two rules, during the day", twoRules, "2026-06-10 09:30Z", 60 * time.Second},
+		{"two rules, at night", twoRules, "2026-06-10 22:30Z", 10 * time.Second},
+		{"two rules, exactly at a rule's time", twoRules, "2026-06-10 06:00Z", 10 * time.Second},
+		{"two rules, just after a rule's time", twoRules, "2026-06-10 06:01Z", 60 * time.Second},
+		{"one rule, before its time", oneRule, "2026-06-10 05:00Z", 77 * time.Second},
+		{"one rule, after its time", oneRule, "2026-06-10 07:00Z", 60 * time.Second},
+		{"one rule, after local midnight", oneRule, "2026-06-10 22:01Z", 77 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -138,7 +138,7 @@ func TestIdleTimeout(t *testing.T) {
 	}
 }
 
-// LastWake and IdleTimeout must not change before the time that NextScheduled returns.
+// LastWake and IdleTimeout must not change before the time that NextScheduleChange returns.
 func TestNextScheduledMissesNoChange(t *testing.T) {
 	t.Parallel()
 	for _, schedule := range []string{
@@ -152,9 +152,9 @@ func TestNextScheduledMissesNoChange(t *testing.T) {
 			next, _ := spec.NextScheduled(now)
 			for range 4 * 24 * 60 {
 				later := now.Add(time.Minute)
-				wakeA, _ := spec.LastWake(now)
-				wakeB, _ := spec.LastWake(later)
-				changed := !wakeA.Equal(wakeB) || spec.IdleTimeout(now) != spec.IdleTimeout(later)
+				wakeBefore, _ := spec.LastWake(now)
+				wakeAfter, _ := spec.LastWake(later)
+				changed := !wakeBefore.Equal(wakeAfter) || spec.IdleTimeout(now) != spec.IdleTimeout(later)
 				if passed := !next.After(later); changed && !passed {
 					t.Fatalf("%s: a change at %v, next was %v", schedule, later, next)
 				}

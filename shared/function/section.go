@@ -25,16 +25,16 @@ const maxItems = 1000
 //
 // The accessors report an invalid value as a problem and return the default.
 type section struct {
-	path   string // the annotation and field path, for messages
-	fields map[string]any
-	used   map[string]bool
-	report *diagnostics
+	path        string // the annotation and field path, for messages
+	fields      map[string]any
+	knownFields map[string]bool
+	diag        *diagnostics
 }
 
 // parseDocument parses the value of a JSON annotation. It returns false if the value is null, or if it is not
 // a JSON object, which is reported as a problem.
-func parseDocument(key, text string, r *diagnostics) (section, bool) {
-	s := section{path: key, used: map[string]bool{}, report: r}
+func parseDocument(key, text string, diag *diagnostics) (section, bool) {
+	s := section{path: key, knownFields: map[string]bool{}, diag: diag}
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
 	var tree any
@@ -48,7 +48,7 @@ func parseDocument(key, text string, r *diagnostics) (section, bool) {
 		}
 	}
 	if err != nil {
-		r.addProblem(key, text, "JSON without comments and trailing commas (%s)", describeJSONError(err))
+		diag.addProblem(key, text, "JSON without comments and trailing commas (%s)", describeJSONError(err))
 		return s, false
 	}
 	if tree == nil {
@@ -56,7 +56,7 @@ func parseDocument(key, text string, r *diagnostics) (section, bool) {
 	}
 	fields, ok := tree.(map[string]any)
 	if !ok {
-		r.addProblem(key, text, "a JSON object")
+		diag.addProblem(key, text, "a JSON object")
 		return s, false
 	}
 	s.fields = fields
@@ -76,48 +76,48 @@ func describeJSONError(err error) string {
 
 // get returns a field's raw value and marks the field as known.
 func (s section) get(name string) (any, bool) {
-	s.used[name] = true
+	s.knownFields[name] = true
 	value, ok := s.fields[name]
 	return value, ok
 }
 
 // warnUnknownFields warns about each field that no accessor has read.
 func (s section) warnUnknownFields() {
-	known := slices.Sorted(maps.Keys(s.used))
+	known := slices.Sorted(maps.Keys(s.knownFields))
 	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
-		if s.used[name] {
+		if s.knownFields[name] {
 			continue
 		}
-		if near := typed.Nearest(name, known); near != "" {
-			s.report.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), near)
+		if suggestion := typed.Nearest(name, known); suggestion != "" {
+			s.diag.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), suggestion)
 		} else {
-			s.report.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
+			s.diag.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
 		}
 	}
 }
 
 // reportInvalid records a problem with the named field. want is a format string that describes a valid value.
-func (s section) reportInvalid(name string, value any, want string, args ...any) {
+func (s section) reportInvalid(name string, value any, expectedFormat string, args ...any) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		text = fmt.Append(nil, value)
 	}
-	s.report.addProblem(s.path+"."+name, string(text), want, args...)
+	s.diag.addProblem(s.path+"."+name, string(text), expectedFormat, args...)
 }
 
 // section returns the object in the named field, or an empty section and false if it is absent or null.
 func (s section) section(name string) (section, bool) {
-	inner := section{path: s.path + "." + name, used: map[string]bool{}, report: s.report}
+	child := section{path: s.path + "." + name, knownFields: map[string]bool{}, diag: s.diag}
 	value, ok := s.get(name)
 	if !ok || value == nil {
-		return inner, false
+		return child, false
 	}
-	inner.fields, ok = value.(map[string]any)
+	child.fields, ok = value.(map[string]any)
 	if !ok {
 		s.reportInvalid(name, value, "a JSON object")
-		return inner, false
+		return child, false
 	}
-	return inner, true
+	return child, true
 }
 
 // list returns the array in the named field, or nil and false if it is absent or null.
@@ -132,7 +132,7 @@ func (s section) list(name string) ([]any, bool) {
 		return nil, false
 	}
 	if len(items) > maxItems {
-		s.report.addProblem(s.path+"."+name, fmt.Sprintf("%d items", len(items)), "at most %d items", maxItems)
+		s.diag.addProblem(s.path+"."+name, fmt.Sprintf("%d items", len(items)), "at most %d items", maxItems)
 		items = items[:maxItems]
 	}
 	return items, true
@@ -143,13 +143,15 @@ func (s section) sections(name string) []section {
 	items, _ := s.list(name)
 	var objects []section
 	for i, item := range items {
-		at := fmt.Sprintf("%s[%d]", name, i)
+		elementName := fmt.Sprintf("%s[%d]", name, i)
 		fields, ok := item.(map[string]any)
 		if !ok {
-			s.reportInvalid(at, item, "a JSON object")
+			s.reportInvalid(elementName, item, "a JSON object")
 			continue
 		}
-		objects = append(objects, section{path: s.path + "." + at, fields: fields, used: map[string]bool{}, report: s.report})
+		objects = append(objects, section{
+			path: s.path + "." + elementName, fields: fields, knownFields: map[string]bool{}, diag: s.diag,
+		})
 	}
 	return objects
 }
@@ -161,22 +163,23 @@ type bounds struct {
 }
 
 func (b bounds) String() string {
-	what := "a whole number"
+	description := "a whole number"
 	if b.unit != "" {
-		what += " of " + b.unit
+		description += " of " + b.unit
 	}
 	if b.max == math.MaxInt32 {
-		what += fmt.Sprintf(", at least %d", b.min)
+		description += fmt.Sprintf(", at least %d", b.min)
 	} else {
-		what += fmt.Sprintf(" from %d to %d", b.min, b.max)
+		description += fmt.Sprintf(" from %d to %d", b.min, b.max)
 	}
 	if timeUnits[b.unit] != 0 {
-		what += `, or a time such as "90s" or "5m"`
+		description += `, or a time such as "90s" or "5m"`
 	}
-	return what
+	return description
 }
 
-// timeUnits are the units of bounds whose values may also be written as times.
+// timeUnits lists the values of bounds.unit for which a duration such as "5m" may be written instead of a
+// number.
 var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds": time.Millisecond}
 
 // parse parses an integer, or a duration if b has a time unit, and reports whether it is valid and within b.
@@ -213,16 +216,16 @@ func parseDurationValue(value any) (time.Duration, bool) {
 	return typed.Duration(text, 0)
 }
 
-// whole returns the integer in the named field, or def if it is absent.
-func (s section) whole(name string, def int, b bounds) int {
+// whole returns the whole number (integer) in the named field, or defaultValue if it is absent.
+func (s section) whole(name string, defaultValue int, b bounds) int {
 	value, ok := s.get(name)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	n, ok := parseIntValue(value, b)
 	if !ok {
 		s.reportInvalid(name, value, "%v", b)
-		return def
+		return defaultValue
 	}
 	return n
 }
@@ -241,12 +244,12 @@ func (s section) optionalWhole(name string, b bounds) *int {
 	return &n
 }
 
-// wholes returns the array of integers in the named field, or def if it is absent, null or has an invalid
-// element.
-func (s section) wholes(name string, def []int, b bounds) []int {
+// wholes returns the array of integers in the named field, or defaultValue if it is absent, null or has an
+// invalid element.
+func (s section) wholes(name string, defaultValue []int, b bounds) []int {
 	items, ok := s.list(name)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	numbers, valid := make([]int, 0, len(items)), true
 	for i, item := range items {
@@ -258,20 +261,20 @@ func (s section) wholes(name string, def []int, b bounds) []int {
 		numbers = append(numbers, n)
 	}
 	if !valid {
-		return def
+		return defaultValue
 	}
 	return numbers
 }
 
-func (s section) boolean(name string, def bool) bool {
+func (s section) boolean(name string, defaultValue bool) bool {
 	value, ok := s.get(name)
 	if !ok {
-		return def
+		return defaultValue
 	}
 	b, ok := value.(bool)
 	if !ok {
 		s.reportInvalid(name, value, "true or false, without quotes")
-		return def
+		return defaultValue
 	}
 	return b
 }
@@ -295,31 +298,31 @@ func (s section) decimal(name string) float64 {
 // positive returns the positive number in the named field, or 0 if it is absent, null or invalid. If unit is a time
 // unit as in bounds, the field may also hold a duration such as "500ms", which is converted to that unit.
 func (s section) positive(name, unit string) float64 {
-	given, ok := s.get(name)
-	if !ok || given == nil {
+	input, ok := s.get(name)
+	if !ok || input == nil {
 		return 0
 	}
-	if d, ok := parseDurationValue(given); ok && d > 0 && timeUnits[unit] != 0 {
+	if d, ok := parseDurationValue(input); ok && d > 0 && timeUnits[unit] != 0 {
 		return d.Seconds() / timeUnits[unit].Seconds()
 	}
-	if number, ok := given.(json.Number); ok {
+	if number, ok := input.(json.Number); ok {
 		if f, err := number.Float64(); err == nil && f > 0 {
 			return f
 		}
 	}
-	s.reportInvalid(name, given, "a number above 0")
+	s.reportInvalid(name, input, "a number above 0")
 	return 0
 }
 
-func (s section) text(name, def string) string {
+func (s section) text(name, defaultValue string) string {
 	value, ok := s.get(name)
 	if !ok || value == nil {
-		return def
+		return defaultValue
 	}
 	text, ok := value.(string)
 	if !ok {
 		s.reportInvalid(name, value, "a text in quotes")
-		return def
+		return defaultValue
 	}
 	return text
 }
@@ -331,15 +334,15 @@ func (s section) word(name string, words ...string) string {
 	if !ok {
 		return words[0]
 	}
-	given := ""
+	input := ""
 	switch v := value.(type) {
 	case string:
-		given = v
+		input = v
 	case json.Number:
-		given = v.String()
+		input = v.String()
 	}
 	for i, word := range words {
-		if strings.EqualFold(strings.TrimSpace(given), word) || given == strconv.Itoa(i) {
+		if strings.EqualFold(strings.TrimSpace(input), word) || input == strconv.Itoa(i) {
 			return word
 		}
 	}

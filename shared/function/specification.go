@@ -9,8 +9,8 @@ package function
 import "time"
 
 // Specification holds every `SlimFaas/*` annotation of a function, with defaults applied. It is sent as JSON
-// in the function table, so fields must never be renamed, and their zero values must be harmless to older
-// readers.
+// in the function table, the list of functions that the leading scaler publishes to the edges. Fields must
+// therefore never be renamed, and their zero values must be harmless to older readers.
 type Specification struct {
 	ReplicasMin     int `json:"ReplicasMin"`
 	ReplicasAtStart int `json:"ReplicasAtStart"`
@@ -47,12 +47,13 @@ type Specification struct {
 	// Hosts (extension) are lower-case host names whose requests are routed to the function, at the root
 	// path.
 	Hosts []string `json:"Hosts,omitempty"`
-	// OwnHosts and CorsAllowOrigin (extension) replace the edge's settings of the same names for this function's routes.
-	// Only an edge with EDGE_STRICT_ORIGINS reads them.
+	// OwnHosts (extension) are the host names under which the edge itself may be addressed for this
+	// function's routes, and CorsAllowOrigin (extension) lists the origins that may call them from a browser.
+	// They replace the edge's settings of the same names. Only an edge with EDGE_STRICT_ORIGINS reads them.
 	OwnHosts        []string `json:"OwnHosts,omitempty"`
 	CorsAllowOrigin string   `json:"CorsAllowOrigin,omitempty"`
-	// PreserveHost (extension) forwards the caller's Host header instead of the replica's address under
-	// /function/NAME too.
+	// PreserveHost (extension) forwards the caller's Host header instead of the replica's address for
+	// requests under /function/NAME. For requests to one of Hosts it is always forwarded.
 	PreserveHost bool `json:"PreserveHost,omitempty"`
 	// KeepPrefix (extension) forwards the full path, including /function/NAME.
 	KeepPrefix bool `json:"KeepPrefix,omitempty"`
@@ -78,10 +79,10 @@ type Specification struct {
 	// MaxBodySize (extension) is the largest body of a sync call in bytes. Zero selects the edge's limit.
 	MaxBodySize int64 `json:"MaxBodySize,omitempty"`
 	// MaxMessage (extension) is the largest message in bytes that all of the function's workers accept, or
-	// zero if it has no workers.
+	// zero if it has no workers. A worker is an external process that connects to an edge to receive calls.
 	MaxMessage int64 `json:"MaxMessage,omitempty"`
-	// RequireKey (extension) requires an API key from external callers. KeyHolders names the holders whose
-	// keys are accepted; if it is empty, any valid key is.
+	// RequireKey (extension) requires an API key from external callers. KeyHolders lists the names to which
+	// the accepted keys were issued; if it is empty, any valid key is accepted.
 	RequireKey bool     `json:"RequireKey,omitempty"`
 	KeyHolders []string `json:"KeyHolders,omitempty"`
 	// EventsWake (extension) lets an event wake the function if no replica is ready. The event is delivered
@@ -168,8 +169,8 @@ type RetryConfiguration struct {
 	HttpStatusRetries []int `json:"HttpStatusRetries"` // statuses that are retried
 	// HttpStatusSuccess (extension) lists statuses besides 2xx that count as success.
 	HttpStatusSuccess []int `json:"HttpStatusSuccess,omitempty"`
-	// OwnTimeouts and OwnStatuses (extension) are true if the user set TimeoutRetries and HttpStatusRetries
-	// explicitly.
+	// OwnTimeouts (extension) is true if the user set TimeoutRetries explicitly, and OwnStatuses (extension)
+	// if the user set HttpStatusRetries. Otherwise those fields hold their defaults.
 	OwnTimeouts bool `json:"OwnTimeouts,omitempty"`
 	OwnStatuses bool `json:"OwnStatuses,omitempty"`
 	// NoCallback (extension, async calls only) makes a 202 response complete the call. Otherwise a 202 means
@@ -240,7 +241,8 @@ type Behavior struct {
 	ScaleDown ScaleDirection `json:"ScaleDown"`
 }
 
-// ScaleDirection is one half of Behavior.
+// ScaleDirection limits either scaling up or scaling down, like the scaling rules of a Kubernetes
+// HorizontalPodAutoscaler.
 type ScaleDirection struct {
 	StabilizationWindowSeconds int      `json:"StabilizationWindowSeconds"`
 	Policies                   []Policy `json:"Policies"`

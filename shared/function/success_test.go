@@ -8,9 +8,10 @@ import (
 
 func TestNotModifiedIsASuccessUnlessRetried(t *testing.T) {
 	t.Parallel()
-	var plain function.RetryConfiguration
-	retried := function.RetryConfiguration{HttpStatusRetries: []int{304}}
-	if !plain.IsSuccess(304) || plain.IsSuccess(303) || retried.IsSuccess(304) {
-		t.Errorf("304: %t, 303: %t, retried 304: %t", plain.IsSuccess(304), plain.IsSuccess(303), retried.IsSuccess(304))
+	var withoutRetries function.RetryConfiguration
+	retrying304 := function.RetryConfiguration{HttpStatusRetries: []int{304}}
+	if !withoutRetries.IsSuccess(304) || withoutRetries.IsSuccess(303) || retrying304.IsSuccess(304) {
+		t.Errorf("304: %t, 303: %t, retried 304: %t", withoutRetries.IsSuccess(304), withoutRetries.IsSuccess(303),
+			retrying304.IsSuccess(304))
 	}
 }

@@ -13,25 +13,25 @@ import (
 // Every annotation and field that holds a duration gives the same result with a unit as with a plain number.
 func TestAllDurationsAcceptUnits(t *testing.T) {
 	t.Parallel()
-	parse := func(plain, seconds, milliseconds string) function.Specification {
+	parse := func(annotationValue, seconds, milliseconds string) function.Specification {
 		t.Helper()
-		fill := strings.NewReplacer("$S", seconds, "$MS", milliseconds).Replace
+		substitute := strings.NewReplacer("$S", seconds, "$MS", milliseconds).Replace
 		const retries = `{"HttpTimeout":$S,"TimeoutRetries":[1,$S]}`
 		const direction = `{"StabilizationWindowSeconds":$S,"Policies":[{"PeriodSeconds":$S}]}`
 		spec, problems := function.Parse("f", map[string]string{
-			function.AnnotationTimeoutSecondBeforeSetReplicasMin: plain,
+			function.AnnotationTimeoutSecondBeforeSetReplicasMin: annotationValue,
 
-			function.AnnotationStreamIdle: plain,
-			function.AnnotationCallerIdle: plain,
-			function.AnnotationConfiguration: fill(
+			function.AnnotationStreamIdle: annotationValue,
+			function.AnnotationCallerIdle: annotationValue,
+			function.AnnotationConfiguration: substitute(
 				`{"DefaultSync":{"HttpTimeout":$S},"DefaultAsync":` + retries + `,"DefaultPublish":` + retries + `}`),
-			function.AnnotationSchedule: fill(`{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":$S}]}}`),
-			function.AnnotationHealth:   fill(`{"periodSeconds":$S,"timeoutSeconds":$S,"startupTimeoutSeconds":$S}`),
-			function.AnnotationScale: fill(`{"ScrapeIntervalMilliseconds":$MS,"Target":{"QueueSeconds":$S},` +
+			function.AnnotationSchedule: substitute(`{"Default":{"ScaleDownTimeout":[{"Time":"07:00","Value":$S}]}}`),
+			function.AnnotationHealth:   substitute(`{"periodSeconds":$S,"timeoutSeconds":$S,"startupTimeoutSeconds":$S}`),
+			function.AnnotationScale: substitute(`{"ScrapeIntervalMilliseconds":$MS,"Target":{"QueueSeconds":$S},` +
 				`"Behavior":{"ScaleUp":` + direction + `,"ScaleDown":` + direction + `}}`),
 		})
 		if len(problems) > 0 {
-			t.Errorf("%s: %v", plain, problems)
+			t.Errorf("%s: %v", annotationValue, problems)
 		}
 		return spec
 	}
@@ -43,7 +43,7 @@ func TestAllDurationsAcceptUnits(t *testing.T) {
 	}
 }
 
-func TestInvalidTimesAreReported(t *testing.T) {
+func TestInvalidDurationsAreReported(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ key, value string }{
 		{function.AnnotationTimeoutSecondBeforeSetReplicasMin, "500ms"},

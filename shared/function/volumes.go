@@ -1,8 +1,9 @@
 package function
 
-// VolumeProtection returns why SlimFaas never scales down a StatefulSet that has whenScaled: Delete and these
-// annotations. It returns "" if the annotations allow scaling down.
-func VolumeProtection(annotations map[string]string) string {
+// ExplainScaleDownBlockedByVolumes is for a StatefulSet whose volumes Kubernetes deletes on a scale-down
+// (whenScaled: Delete). It returns a message saying that SlimFaas will not scale it down, or "" if the
+// annotations allow the deletion.
+func VolumeProtection /*→ExplainScaleDownBlockedByVolumes*/ (annotations map[string]string) string {
 	set := annotationSet{annotations, &diagnostics{}}
 	if set.boolean(AnnotationAllowVolumeDeletion, false) {
 		return ""

@@ -9,8 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// PausedFile lists the paused functions in the state directory of a local stack, one per line. It is the scalers' copy
-// of what the queue stores, for the supervisor, which starts functions before the queue is up.
+// PausedFile is the file that lists the paused functions, one per line, in the state directory of a local
+// installation. The queue stores the authoritative list. Scalers write this copy for the local supervisor,
+// which starts functions before the queue is up.
 const PausedFile = "paused.txt"
 
 // WritePaused replaces the list of paused functions in a state directory.

@@ -13,29 +13,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Reserved override names. An override stores only its expiry time, so each kind has a fixed lifetime, from
-// which its creation time can be derived. The names and lifetimes are part of the stored format.
+// Reserved override names. An override stores no creation time, only an expiry time. Each of these overrides
+// is therefore given a fixed lifetime, so that its creation time can be derived. The names and lifetimes are
+// part of the stored format.
 const (
-	pausedPrefix  = "paused/"     // + subject
-	resumedPrefix = "resumed/"    // + subject + "/" + start of the pause, in Unix milliseconds
-	keepAwakeName = "keep-awake/" // Replicas holds KeepAwake.OrderTimeout, in seconds
+	pausedPrefix  = "paused/"     // followed by the function's PauseSubject
+	resumedPrefix = "resumed/"    // followed by the PauseSubject, "/" and the start of the pause in Unix milliseconds
+	keepAwakeName = "keep-awake/" // the override's replica count holds KeepAwake.OrderTimeout in seconds
 
-	lifetime        = 10 * 365 * 24 * time.Hour // the longest that the queue accepts
-	resumedLifetime = 2 * 365 * 24 * time.Hour  // outlasts the longest maximum age of a call
+	overrideLifetime = 10 * 365 * 24 * time.Hour // the longest that the queue accepts
+	resumedLifetime  = 2 * 365 * 24 * time.Hour  // exceeds the longest time for which the queue keeps an async call
 )
 
-// Subject returns the name under which a function's pause is stored. On Kubernetes, where ownNamespace is set, it
-// always includes the namespace, so a pause survives a change of the watched namespaces.
-func Subject(function, namespace, ownNamespace string) string {
+// PauseSubject returns the name under which a function's pause is stored. ownNamespace is the namespace that
+// SlimFaas runs in, and is empty outside Kubernetes. On Kubernetes the name always includes the function's
+// namespace, so that a pause survives a change of the watched namespaces.
+func Subject /*→PauseSubject*/ (function, namespace, ownNamespace string) string {
 	if ownNamespace == "" || namespace == "" || strings.HasSuffix(function, "."+namespace) {
 		return function
 	}
 	return function + "." + namespace
 }
 
-// Pause is a period in which a function is or was paused, in the queue's Unix milliseconds.
+// Pause is a period in which a function is or was paused. Start and End are Unix milliseconds on the queue's
+// clock.
 type Pause struct {
-	Subject string
+	Subject string // the function, as named by PauseSubject
 	Start   int64
 	End     int64 // 0 while the function is paused
 }
@@ -43,7 +46,7 @@ type Pause struct {
 // ParsePause returns the pause that an override stands for, if any.
 func ParsePause(name string, untilUnixMs int64) (Pause, bool) {
 	if subject, ok := strings.CutPrefix(name, pausedPrefix); ok {
-		return Pause{Subject: subject, Start: untilUnixMs - lifetime.Milliseconds()}, true
+		return Pause{Subject: subject, Start: untilUnixMs - overrideLifetime.Milliseconds()}, true
 	}
 	rest, ok := strings.CutPrefix(name, resumedPrefix)
 	if !ok {
@@ -66,7 +69,7 @@ func ActivePauses(overrides []*wire.Override) map[string]Pause {
 }
 
 // PauseOp returns the operation that starts a pause.
-func PauseOp(subject string) *wire.Op { return setOverride(pausedPrefix+subject, 0, lifetime) }
+func PauseOp(subject string) *wire.Op { return setOverride(pausedPrefix+subject, 0, overrideLifetime) }
 
 // ResumeOps returns the operations that end a pause, to be run in order. The first records the period, so that the
 // queue does not count it towards the maximum age of waiting calls.
@@ -79,8 +82,9 @@ func ResumeOps(p Pause) []*wire.Op {
 
 // KeepAwake is the instruction to keep every function awake.
 type KeepAwake struct {
-	Since int64 // in the queue's Unix milliseconds
-	// OrderTimeout is how long functions wait for their dependencies. After that they start regardless.
+	Since int64 // when the instruction was given, in Unix milliseconds on the queue's clock
+	// OrderTimeout is how long functions are started in dependency order. After that, the remaining ones
+	// start without waiting for their dependencies.
 	OrderTimeout time.Duration
 }
 
@@ -89,7 +93,7 @@ func FindKeepAwake(overrides []*wire.Override) (KeepAwake, bool) {
 	for _, o := range overrides {
 		if o.GetFunction() == keepAwakeName {
 			return KeepAwake{
-				Since:        o.GetUntilUnixMs() - lifetime.Milliseconds(),
+				Since:        o.GetUntilUnixMs() - overrideLifetime.Milliseconds(),
 				OrderTimeout: time.Duration(o.GetReplicas()) * time.Second,
 			}, true
 		}
@@ -97,18 +101,20 @@ func FindKeepAwake(overrides []*wire.Override) (KeepAwake, bool) {
 	return KeepAwake{}, false
 }
 
-// KeepAwakeOp returns the operation that wakes every function for a caller who waits for timeout. Dependencies get
-// two thirds of that time, so that no function is still at zero when the caller gives up.
+// KeepAwakeOp returns the operation that wakes every function and keeps it awake. timeout is how long the
+// operator will wait. OrderTimeout is set to two thirds of it, so that every function has been started before
+// the operator gives up.
 func KeepAwakeOp(timeout time.Duration) *wire.Op {
 	seconds := min(max(timeout/3*2/time.Second, 0), math.MaxInt32)
-	return setOverride(keepAwakeName, int32(seconds), lifetime) //nolint:gosec // bounded above
+	return setOverride(keepAwakeName, int32(seconds), overrideLifetime) //nolint:gosec // bounded above
 }
 
 // AllowSleepOp returns the operation that undoes KeepAwakeOp.
 func AllowSleepOp() *wire.Op { return setOverride(keepAwakeName, -1, 0) }
 
-func setOverride(name string, replicas int32, d time.Duration) *wire.Op {
+// setOverride returns the operation that stores an override. A replica count of -1 deletes it.
+func setOverride(name string, replicas int32, ttl time.Duration) *wire.Op {
 	return &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
-		Function: name, Replicas: replicas, ForMs: uint64(d.Milliseconds()), //nolint:gosec // not negative
+		Function: name, Replicas: replicas, ForMs: uint64(ttl.Milliseconds()), //nolint:gosec // not negative
 	}}}
 }

@@ -18,11 +18,13 @@ type Progress struct {
 // Function is a function that is not awake, with the reason.
 type Function struct {
 	Name   string `json:"Name"`
-	Wanted int    `json:"Wanted"`
+	Wanted int    `json:"Wanted"` // the desired number of replicas
 	Reason string `json:"Reason"`
 }
 
-// ProgressOf summarizes the records of the function table. Workers are left out, because nothing can wake them.
+// ProgressOf computes the progress from the function table, the scaler's published list of all functions.
+// Workers, which are external processes that connect by themselves, are left out because SlimFaas cannot
+// start them.
 func ProgressOf(records []*wire.FunctionRecord) Progress {
 	p := Progress{Pending: []Function{}, Skipped: []Function{}}
 	for _, record := range records {
@@ -30,16 +32,16 @@ func ProgressOf(records []*wire.FunctionRecord) Progress {
 			continue
 		}
 		f := Function{Name: record.GetName(), Wanted: int(record.GetWanted()), Reason: record.GetReason()}
-		ready := false
-		for _, r := range record.GetReplicas() {
-			ready = ready || r.GetState() == wire.ReplicaState_REPLICA_STATE_READY
-			f.Reason = cmp.Or(r.GetDetail(), f.Reason)
+		hasReadyReplica := false
+		for _, replica := range record.GetReplicas() {
+			hasReadyReplica = hasReadyReplica || replica.GetState() == wire.ReplicaState_REPLICA_STATE_READY
+			f.Reason = cmp.Or(replica.GetDetail(), f.Reason)
 		}
 		switch {
 		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED:
 			f.Reason = "no scaler keeps it awake; check that one leads and is of this release"
 			p.Pending = append(p.Pending, f)
-		case ready:
+		case hasReadyReplica:
 			p.Ready++
 		case record.GetKeepAwake() == wire.KeepAwake_KEEP_AWAKE_SKIPPED:
 			p.Skipped = append(p.Skipped, f)

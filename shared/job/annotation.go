@@ -24,16 +24,16 @@ const (
 	AnnotationActiveDeadline    = "SlimFaas/ActiveDeadlineSeconds"
 )
 
-// Annotated reports whether the annotations declare a job.
-func Annotated(annotations map[string]string) bool {
-	is, _ := typed.Bool(annotations[AnnotationJob])
-	return is
+// IsJob reports whether the annotations declare a job.
+func Annotated /*→IsJob*/ (annotations map[string]string) bool {
+	isJob, _ := typed.Bool(annotations[AnnotationJob])
+	return isJob
 }
 
-// With applies annotations to c and returns the completed configuration. c supplies what annotations cannot
-// express (image, environment, resources, retries), and a deadline that an annotation may override. Invalid
-// annotations are returned as errors and otherwise treated as absent.
-func (c Configuration) With(annotations map[string]string) (Configuration, []error) {
+// WithAnnotations applies annotations to c, fills in defaults and returns the result. c supplies what
+// annotations cannot express (image, environment, resources, retries), and a deadline that an annotation may
+// override. Invalid annotations are returned as errors and otherwise treated as absent.
+func (c Configuration) With /*→WithAnnotations*/ (annotations map[string]string) (Configuration, []error) {
 	var errs []error
 	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
 	c.ImagesWhitelist = typed.List(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil)
@@ -50,7 +50,7 @@ func (c Configuration) With(annotations map[string]string) (Configuration, []err
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
 		n, valid := typed.WholeUnits(text, time.Second)
 		if !valid || checkDeadline(n) != nil {
-			errs = append(errs, invalidField(AnnotationActiveDeadline, text, wantDeadline, MaxActiveDeadline))
+			errs = append(errs, invalidField(AnnotationActiveDeadline, text, validDeadlineFormat, MaxActiveDeadline))
 		} else {
 			c.ActiveDeadlineSeconds = &n
 		}
@@ -58,7 +58,7 @@ func (c Configuration) With(annotations map[string]string) (Configuration, []err
 	if text := annotations[AnnotationSchedules]; strings.TrimSpace(text) != "" {
 		// Schedules are parsed one by one, so that an invalid one does not discard the others.
 		var rawSchedules []json.RawMessage
-		if err := decodeJSON([]byte(timesToSeconds(text)), &rawSchedules); err != nil {
+		if err := decodeJSON([]byte(durationsToSeconds(text)), &rawSchedules); err != nil {
 			err = fmt.Errorf("%s: %w", AnnotationSchedules, err)
 			if !strings.HasPrefix(strings.TrimSpace(text), "[") {
 				err = invalidField(AnnotationSchedules, text, `a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`)
@@ -74,6 +74,6 @@ func (c Configuration) With(annotations map[string]string) (Configuration, []err
 			c.Schedules = append(c.Schedules, schedule)
 		}
 	}
-	complete, more := c.Complete()
-	return complete, append(errs, more...)
+	completed, validationErrs := c.Complete()
+	return completed, append(errs, validationErrs...)
 }

@@ -75,8 +75,8 @@ func (v Variable) countSources() int {
 	return n
 }
 
-// Configuration holds the defaults and limits for the runs of a job. It is sent as JSON in the function
-// table, so fields must never be renamed.
+// Configuration holds the defaults and limits for the runs (executions) of a job. Scalers send it to edges as
+// JSON, also across releases, so fields must never be renamed.
 type Configuration struct {
 	Image           string     `json:"Image"`
 	ImagesWhitelist []string   `json:"ImagesWhitelist"` // images allowed besides Image; `*` is a wildcard
@@ -101,9 +101,9 @@ type Configuration struct {
 	JobCallbackFunction string `json:"JobCallbackFunction,omitempty"`
 }
 
-// WithoutValues returns a copy of c without the values of its environment variables, which may be secret, for
+// WithoutEnvValues returns a copy of c without the values of its environment variables, which may be secret, for
 // components that only validate requests.
-func (c Configuration) WithoutValues() Configuration {
+func (c Configuration) WithoutValues /*→WithoutEnvValues*/ () Configuration {
 	c.Environments = slices.Clone(c.Environments)
 	for i := range c.Environments {
 		c.Environments[i].Value = ""
@@ -121,7 +121,7 @@ func (c Configuration) Complete() (Configuration, []error) {
 	switch typed.Enum(string(c.Visibility), string(Public), string(Private), "") {
 	case 0:
 		c.Visibility = Public
-	case 1, 2:
+	case 1, 2: // Private or empty
 		c.Visibility = Private
 	default:
 		report(invalidField("Visibility", string(c.Visibility), "Public or Private"))
@@ -133,8 +133,8 @@ func (c Configuration) Complete() (Configuration, []error) {
 		}
 		c.NumberParallelJob = 1
 	}
-	c.BackoffLimit = rangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, report)
-	c.TtlSecondsAfterFinished = rangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished", MaxTTL, 60, report)
+	c.BackoffLimit = inRangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, report)
+	c.TtlSecondsAfterFinished = inRangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished", MaxTTL, 60, report)
 	if c.ActiveDeadlineSeconds != nil {
 		if err := checkDeadline(*c.ActiveDeadlineSeconds); err != nil {
 			report(err)
@@ -168,9 +168,9 @@ func (c Configuration) Complete() (Configuration, []error) {
 	return c, errs
 }
 
-// rangeOrDefault returns n if it is between 0 and limit, and otherwise fallback. A value that is set but out
+// inRangeOrDefault returns n if it is between 0 and limit, and otherwise fallback. A value that is set but out
 // of range is passed to report as an error.
-func rangeOrDefault(n *int, field string, limit, fallback int, report func(error)) *int {
+func inRangeOrDefault(n *int, field string, limit, fallback int, report func(error)) *int {
 	if n != nil {
 		if *n >= 0 && *n <= limit {
 			return n
@@ -205,10 +205,10 @@ func ParseConfigurations(text string) (Configurations, []error) {
 	if strings.TrimSpace(text) == "" {
 		return Configurations{}, nil
 	}
-	if err := decodeJSON([]byte(timesToSeconds(text)), &document); err != nil {
+	if err := decodeJSON([]byte(durationsToSeconds(text)), &document); err != nil {
 		return Configurations{}, []error{err}
 	}
-	all := Configurations{}
+	configurations := Configurations{}
 	var errs []error
 	for _, rawName := range slices.Sorted(maps.Keys(document.Configurations)) {
 		name, err := ParseName(rawName)
@@ -216,32 +216,32 @@ func ParseConfigurations(text string) (Configurations, []error) {
 			errs = append(errs, err)
 			continue
 		}
-		all[name] = document.Configurations[rawName]
+		configurations[name] = document.Configurations[rawName]
 	}
 	for _, rawName := range slices.Sorted(maps.Keys(document.Schedules)) {
 		name := strings.ToLower(rawName)
-		configuration, ok := all[name]
+		configuration, ok := configurations[name]
 		if !ok {
 			errs = append(errs, fmt.Errorf("schedules of %q: there is no configuration of this name", truncate(rawName)))
 			continue
 		}
 		configuration.Schedules = append(configuration.Schedules, document.Schedules[rawName]...)
-		all[name] = configuration
+		configurations[name] = configuration
 	}
-	for name, configuration := range all {
-		complete, invalid := configuration.Complete()
-		all[name] = complete
-		for _, err := range invalid {
+	for name, configuration := range configurations {
+		completed, validationErrs := configuration.Complete()
+		configurations[name] = completed
+		for _, err := range validationErrs {
 			errs = append(errs, fmt.Errorf("job %s: %w", name, err))
 		}
 	}
-	return all, errs
+	return configurations, errs
 }
 
 // decodeJSON decodes exactly one JSON value. A type mismatch is returned as a *FieldError.
-func decodeJSON(text []byte, into any) error {
+func decodeJSON(text []byte, target any) error {
 	decoder := json.NewDecoder(strings.NewReader(string(text)))
-	err := decoder.Decode(into)
+	err := decoder.Decode(target)
 	if err == nil {
 		_, err = decoder.Token()
 		if errors.Is(err, io.EOF) {

@@ -5,20 +5,20 @@ import (
 	"time"
 )
 
-// PastDeadline is the failure reason of a run that exceeded its deadline.
-const PastDeadline = "it ran longer than ActiveDeadlineSeconds allows"
+// ReasonDeadlineExceeded is the failure reason of a run that exceeded its deadline.
+const PastDeadline = /*→ReasonDeadlineExceeded*/ "it ran longer than ActiveDeadlineSeconds allows"
 
-const wantDeadline = "whole seconds from 1 to %d"
+const validDeadlineFormat = "whole seconds from 1 to %d"
 
 func checkDeadline(seconds int) error {
 	if seconds < 1 || seconds > MaxActiveDeadline {
-		return invalidField("ActiveDeadlineSeconds", fmt.Sprint(seconds), wantDeadline, MaxActiveDeadline)
+		return invalidField("ActiveDeadlineSeconds", fmt.Sprint(seconds), validDeadlineFormat, MaxActiveDeadline)
 	}
 	return nil
 }
 
-// requestedDeadline validates the deadline of a request, and returns 0 if it has none. Only the Owner may
-// exceed the configured deadline.
+// requestedDeadline validates the deadline of a request, and returns 0 if it has none. Only schedules in the
+// job's own configuration (ConfigurationOwner) may exceed the configured deadline.
 func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds int, err error) {
 	if requested == nil {
 		return 0, nil

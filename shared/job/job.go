@@ -18,22 +18,24 @@ import (
 
 // Limits on configurations and requests.
 const (
-	MaxRequest      = 256 << 10 // bytes of the JSON of one run
+	MaxRequest      = /*→MaxRequestBytes*/ 256 << 10 // of the JSON that asks for one run
 	MaxBackoffLimit = 100
-	MaxTTL          = 30 * 24 * 60 * 60 // seconds
-	MaxParallel     = 10_000            // runs of one job at the same time
+	MaxTTL          = /*→MaxTTLSeconds*/ 30 * 24 * 60 * 60
+	MaxParallel     = /*→MaxParallelRuns*/ 10_000 // per job
 
-	MaxActiveDeadline = math.MaxInt32 // seconds
+	MaxActiveDeadline = /*→MaxActiveDeadlineSeconds*/ math.MaxInt32
 )
 
-// Default is the name of the configuration that applies to jobs without one of their own.
-const Default = "default"
+// DefaultConfigurationName is the name of the configuration that applies to jobs without one of their own.
+const Default = /*→DefaultConfigurationName*/ "default"
 
-// TablePrefix precedes a job's name in the function table. Function names cannot contain a slash.
-const TablePrefix = "job/"
+// FunctionKeyPrefix precedes a job's name in the function table, the list of functions and jobs that the
+// leading scaler publishes to the edges. Function names cannot contain a slash, so the two kinds of key never
+// collide.
+const TablePrefix = /*→FunctionKeyPrefix*/ "job/"
 
-// Infix separates the job's name from the eight-character suffix in the name of a run.
-const Infix = "-slimfaas-job-"
+// RunNameInfix separates the job's name from the eight-character suffix in the name of a run.
+const Infix = /*→RunNameInfix*/ "-slimfaas-job-"
 
 var namePattern = regexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
 
@@ -70,8 +72,8 @@ func (e *FieldError) Error() string {
 	return fmt.Sprintf("%s %q: expected %s", e.Field, e.Value, e.Want)
 }
 
-func invalidField(field, value, want string, args ...any) error {
-	return &FieldError{Field: field, Value: truncate(value), Want: fmt.Sprintf(want, args...)}
+func invalidField(field, value, expectedFormat string, args ...any) error {
+	return &FieldError{Field: field, Value: truncate(value), Want: fmt.Sprintf(expectedFormat, args...)}
 }
 
 // truncate limits a value to 80 runes, to keep responses and logs readable.

@@ -13,11 +13,11 @@ import (
 
 func mustParseConfiguration(t *testing.T, text string) Configuration {
 	t.Helper()
-	all, errs := ParseConfigurations(`{"Configurations":{"daisy":` + text + `}}`)
+	configurations, errs := ParseConfigurations(`{"Configurations":{"daisy":` + text + `}}`)
 	if len(errs) > 0 {
 		t.Fatal(errs)
 	}
-	return all["daisy"]
+	return configurations["daisy"]
 }
 
 func TestParseName(t *testing.T) {
@@ -54,12 +54,13 @@ func TestConfigurationDefaults(t *testing.T) {
 }
 
 func TestInvalidSettingFallsBackToDefault(t *testing.T) {
-	all, errs := ParseConfigurations(
+	configurations, errs := ParseConfigurations(
 		`{"Configurations":{"a.b":{},"daisy":{"Visibility":"open","BackoffLimit":-1,"Resources":{"Limits":{"cpu":"500k$"}}}},
 		"Schedules":{"daisy":[{"Schedule":"0 0 31 2 *"},{"Schedule":"0 0 * * *","Args":["42"]}],"other":[]}}`)
-	if c := all["daisy"]; len(all) != 1 || c.Visibility != Private || *c.BackoffLimit != 1 || len(c.Schedules) != 1 ||
+	if c := configurations["daisy"]; len(configurations) != 1 || c.Visibility != Private || *c.BackoffLimit != 1 ||
+		len(c.Schedules) != 1 ||
 		c.Schedules[0].Args[0] != "42" {
-		t.Errorf("%+v", all)
+		t.Errorf("%+v", configurations)
 	}
 	for _, want := range []string{
 		"a.b", "Visibility", "BackoffLimit", "Resources.Limits.cpu", "schedule 0 of Schedules", "other",
@@ -78,7 +79,8 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 	const configuration = `{"Visibility":"Public","Image":"img:1","ImagesWhitelist":["pattern-img:*","exact-img"," */team/*:v1 "],"DependsOn":["db"],
 		"Environments":[{"Name":"A","Value":"1"},{"Name":"S","SecretRef":{"Name":"keys","Key":"k"}}]}`
 	c := mustParseConfiguration(t, configuration)
-	for _, test := range []struct{ body, outside, internal string }{ // the rejected field by caller; empty if accepted
+	for _, test := range []struct{ body, rejectedForExternal, rejectedForInternal string }{
+		// the field that is rejected for each kind of caller; empty if the request is accepted
 		{`{}`, "", ""},
 		{`{"Args":null,"Image":null}`, "", ""},
 		{`{"Image":"img:1"}`, "", ""},
@@ -111,7 +113,7 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 			t.Errorf("%s: %v", test.body, err)
 			continue
 		}
-		for caller, want := range []string{test.outside, test.internal} {
+		for caller, want := range []string{test.rejectedForExternal, test.rejectedForInternal} {
 			_, err := c.Run(request, Caller(caller))
 			var field *FieldError
 			if want == "" && err != nil || want != "" && (!errors.As(err, &field) || field.Field != want) {
@@ -174,7 +176,7 @@ func TestRunDeadline(t *testing.T) {
 		requested  int // 0 if the request sets no deadline
 		caller     Caller
 		want       time.Duration
-		refused    bool
+		isRejected bool
 	}{
 		{`{}`, 0, Outside, 0, false},
 		{`{}`, 5, Outside, 5 * time.Second, false},
@@ -195,15 +197,15 @@ func TestRunDeadline(t *testing.T) {
 		var field *FieldError
 		refused := errors.As(err, &field) && field.Field == "ActiveDeadlineSeconds"
 		got := configuration.Deadline(run)
-		if refused != c.refused || !refused && (err != nil || got != c.want) {
+		if refused != c.isRejected || !refused && (err != nil || got != c.want) {
 			t.Errorf("%s, asked for %d by caller %d: %v, %v; want %v", c.configured, c.requested, c.caller, got, err, c.want)
 		}
 	}
 	ten := 10
 	for text, want := range map[string]int{"7": 7, " 7 ": 7, "0": 10, "soon": 10, "-1": 10} {
 		c, errs := Configuration{ActiveDeadlineSeconds: &ten}.With(map[string]string{AnnotationActiveDeadline: text})
-		wrong := len(errs) == 1 && strings.Contains(errs[0].Error(), AnnotationActiveDeadline)
-		if *c.ActiveDeadlineSeconds != want || (want == 10) != wrong {
+		isReported := len(errs) == 1 && strings.Contains(errs[0].Error(), AnnotationActiveDeadline)
+		if *c.ActiveDeadlineSeconds != want || (want == 10) != isReported {
 			t.Errorf("annotated with %q: %d, %v", text, *c.ActiveDeadlineSeconds, errs)
 		}
 	}
@@ -226,12 +228,12 @@ func TestParseRequestErrorNamesField(t *testing.T) {
 
 func TestListedScheduleRoundTrips(t *testing.T) {
 	c := mustParseConfiguration(t, `{"BackoffLimit":3,"DependsOn":["db"]}`)
-	for _, written := range []string{
+	for _, submitted := range []string{
 		`{"Schedule":"0 8 * * 1-5"}`,
 		`{"Schedule":"0 8 * * 1-5","TimeZone":"Europe/Paris","Args":["10"],"Image":"","BackoffLimit":2,"RestartPolicy":"OnFailure","ConcurrencyPolicy":"Forbid"}`,
 		`{"Schedule":"0 8 * * 1-5","BackoffLimit":3,"DependsOn":[]}`, // values equal to the configuration are not stored
 	} {
-		schedule, err := ParseSchedule([]byte(written))
+		schedule, err := ParseSchedule([]byte(submitted))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -240,9 +242,9 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		again, isList, err := ParseSchedules([]byte("[" + string(listed) + "]"))
-		if err != nil || !isList || !reflect.DeepEqual(c.StripDefaults(again[0]), stored) {
-			t.Errorf("%s is listed as %s, and posted back it is %+v, %v", written, listed, again, err)
+		reposted, isList, err := ParseSchedules([]byte("[" + string(listed) + "]"))
+		if err != nil || !isList || !reflect.DeepEqual(c.StripDefaults(reposted[0]), stored) {
+			t.Errorf("%s is listed as %s, and posted back it is %+v, %v", submitted, listed, reposted, err)
 		}
 	}
 	if stored := c.StripDefaults(Schedule{

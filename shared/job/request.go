@@ -21,9 +21,9 @@ type Request struct {
 	DependsOn               []string      `json:"DependsOn,omitempty"`
 }
 
-// Run is a validated request, and is sent as JSON. Whoever executes it adds the rest from the current
-// configuration with Configuration.Fill, so configured variable values never have to be stored or transmitted
-// with it.
+// Run is one execution of a job: a validated Request, which is sent as JSON. The scaler or agent that
+// executes it adds the configured image, resources and variables with Configuration.ApplyToRun, so that their
+// values, which may be secret, never have to be stored or transmitted with it.
 type Run struct {
 	Args                    []string      `json:"Args,omitempty"`
 	Image                   string        `json:"Image,omitempty"`         // empty selects the configured image
@@ -32,7 +32,7 @@ type Run struct {
 	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
 	ActiveDeadlineSeconds   int           `json:"ActiveDeadlineSeconds,omitempty"` // 0 selects the configured deadline
 	Resources               *Resources    `json:"Resources,omitempty"`             // nil selects the configured resources
-	// override or extend the configured ones
+	// Environments override or extend the configured environment variables.
 	Environments []Variable `json:"Environments,omitempty"`
 	DependsOn    []string   `json:"DependsOn,omitempty"`
 }
@@ -42,14 +42,14 @@ type Caller int
 
 // Kinds of Caller.
 const (
-	// Outside (external) callers may pass arguments, choose a whitelisted image, and override literal
-	// variables that the configuration defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could
-	// inject code.
-	Outside Caller = iota
-	// Internal callers may also add literal variables and dependencies.
-	Internal
-	// Owner is the level of the schedules in the configuration itself. They may name any image, Secret and ConfigMap.
-	Owner
+	// ExternalCaller may pass arguments, choose a whitelisted image, and override literal variables that the
+	// configuration defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could inject code.
+	Outside/*→ExternalCaller*/ Caller = iota
+	// InternalCaller may also add literal variables and dependencies.
+	Internal /*→InternalCaller*/
+	// ConfigurationOwner is the level of the schedules that are part of the job's configuration. They may
+	// name any image, Secret and ConfigMap.
+	Owner /*→ConfigurationOwner*/
 )
 
 // ErrPrivate is returned to an external caller of a private job. Its text does not reveal that the job
@@ -68,9 +68,9 @@ func ParseRequest(body []byte) (Request, error) {
 	return *request, nil
 }
 
-// Run validates a request against the completed configuration c and returns the resulting run. A value that c
+// NewRun validates a request against the completed configuration c and returns the resulting run. A value that c
 // does not permit causes a *FieldError, except that resources are capped at the configured ones.
-func (c Configuration) Run(request Request, caller Caller) (Run, error) {
+func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, error) {
 	if c.Visibility == Private && caller == Outside {
 		return Run{}, ErrPrivate
 	}
@@ -132,8 +132,8 @@ func (c Configuration) Run(request Request, caller Caller) (Run, error) {
 	return run, c.checkEnvironment(request.Environments, caller)
 }
 
-// Fill returns run with the configured image, resources and environment variables added.
-func (c Configuration) Fill(run Run) Run {
+// ApplyToRun returns run with the configured image, resources and environment variables added.
+func (c Configuration) Fill /*→ApplyToRun*/ (run Run) Run {
 	if run.Image == "" {
 		run.Image = c.Image
 	}
@@ -142,8 +142,8 @@ func (c Configuration) Fill(run Run) Run {
 	}
 	variables := slices.Clone(c.Environments)
 	for _, variable := range run.Environments {
-		if at := slices.IndexFunc(variables, func(v Variable) bool { return v.Name == variable.Name }); at >= 0 {
-			variables[at] = variable
+		if index := slices.IndexFunc(variables, func(v Variable) bool { return v.Name == variable.Name }); index >= 0 {
+			variables[index] = variable
 		} else {
 			variables = append(variables, variable)
 		}
@@ -192,8 +192,9 @@ func (c Configuration) permitsReference(variable Variable) bool {
 	}) || variable.SecretRef == nil && variable.ConfigMapRef == nil
 }
 
-// Allows reports whether a run may use image, because a request may name it or a configured schedule does.
-func (c Configuration) Allows(image string) bool {
+// AllowsImage reports whether a run may use image: either requests are permitted to ask for it, or one of the
+// configured schedules uses it.
+func (c Configuration) Allows /*→AllowsImage*/ (image string) bool {
 	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool {
 		return s.Image == image
 	})
@@ -217,11 +218,11 @@ func matchWildcard(pattern, text string) bool {
 		return false
 	}
 	for _, part := range parts[1 : len(parts)-1] {
-		at := strings.Index(text, part)
-		if at < 0 {
+		index := strings.Index(text, part)
+		if index < 0 {
 			return false
 		}
-		text = text[at+len(part):]
+		text = text[index+len(part):]
 	}
 	return strings.HasSuffix(text, parts[len(parts)-1])
 }

@@ -37,9 +37,9 @@ func (r *Resources) validate() error {
 	return nil
 }
 
-// Bounds returns the memory limit in bytes and the CPU limit in billionths of a core, as Docker expects them.
+// DockerLimits returns the memory limit in bytes and the CPU limit in billionths of a core, as Docker expects them.
 // Zero means no limit, as does a nil r.
-func (r *Resources) Bounds() (memory, nanoCPUs int64, err error) {
+func (r *Resources) Bounds /*→DockerLimits*/ () (memory, nanoCPUs int64, err error) {
 	if r == nil {
 		return 0, 0, nil
 	}
@@ -68,11 +68,11 @@ func (r *Resources) clamp(requested *Resources) *Resources {
 
 func clampQuantities(limits, requested map[string]string) map[string]string {
 	result := maps.Clone(limits)
-	for name, bound := range limits {
-		if want, ok := requested[name]; ok {
-			quantity, limit := resource.MustParse(want), resource.MustParse(bound) // both were validated
+	for name, limitText := range limits {
+		if requestedText, ok := requested[name]; ok {
+			quantity, limit := resource.MustParse(requestedText), resource.MustParse(limitText) // both were validated
 			if quantity.Cmp(limit) <= 0 {
-				result[name] = want
+				result[name] = requestedText
 			}
 		}
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// MaxSchedule is the largest JSON of one schedule, in bytes.
-	MaxSchedule = 8 << 10
+	// MaxScheduleBytes is the largest JSON of one schedule, in bytes.
+	MaxSchedule = /*→MaxScheduleBytes*/ 8 << 10
 	// MaxSchedules is the maximum number of schedules in one request.
 	MaxSchedules = 1_000
 )
@@ -36,8 +36,9 @@ type ConcurrencyPolicy string
 
 // Values of ConcurrencyPolicy. Empty is Allow.
 const (
-	Allow   ConcurrencyPolicy = "Allow"
-	Forbid  ConcurrencyPolicy = "Forbid"  // defer the latest occurrence, if StartingDeadlineSeconds allows
+	Allow ConcurrencyPolicy = "Allow"
+	// wait for the previous run, then start the latest missed one unless StartingDeadlineSeconds has passed
+	Forbid  ConcurrencyPolicy = "Forbid"
 	Replace ConcurrencyPolicy = "Replace" // cancel the previous run
 )
 
@@ -45,7 +46,7 @@ const (
 // *cron.ZoneError for an unknown time zone.
 func (s Schedule) Check() (cron.Schedule, error) {
 	parsed, err := cron.Parse(s.Schedule, s.TimeZone)
-	if zone := (*cron.ZoneError)(nil); errors.As(err, &zone) {
+	if zoneErr := (*cron.ZoneError)(nil); errors.As(err, &zoneErr) {
 		return cron.Schedule{}, fmt.Errorf("TimeZone: %w", err)
 	}
 	if err != nil {
@@ -88,7 +89,7 @@ func ParseSchedule(body []byte) (Schedule, error) {
 
 // ParseSchedules parses and validates a request body that holds one schedule, or an array of them as returned
 // by GET /job-schedules/{name}. isList reports whether it was an array.
-func ParseSchedules(body []byte) (all []Schedule, isList bool, err error) {
+func ParseSchedules(body []byte) (schedules []Schedule, isList bool, err error) {
 	rawSchedules := []json.RawMessage{body}
 	isList = bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("["))
 	if isList {
@@ -114,9 +115,9 @@ func ParseSchedules(body []byte) (all []Schedule, isList bool, err error) {
 		if err != nil {
 			return nil, isList, err
 		}
-		all = append(all, schedule)
+		schedules = append(schedules, schedule)
 	}
-	return all, isList, nil
+	return schedules, isList, nil
 }
 
 // ExpandDefaults returns s as it is shown to callers, with unset fields taken from the configuration.
@@ -135,8 +136,8 @@ func (c Configuration) ExpandDefaults(s Schedule) Schedule {
 	return s
 }
 
-// StripDefaults returns s as it is stored, with fields that equal the configuration's unset. See
-// ExpandDefaults.
+// StripDefaults returns s as it is stored: each field whose value equals that of the configuration is
+// cleared. See ExpandDefaults.
 func (c Configuration) StripDefaults(s Schedule) Schedule {
 	if s.BackoffLimit != nil && *s.BackoffLimit == *c.BackoffLimit {
 		s.BackoffLimit = nil

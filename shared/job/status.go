@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Status is the public view of a run: the response of /job/{name}/{id}, and the body sent to a
-// JobCallbackFunction.
+// Status is the public view of a run, which is one execution of a job. It is the response of
+// /job/{name}/{id}, and the body sent to a JobCallbackFunction.
 type Status struct {
 	ID         string  `json:"Id"`
 	Name       string  `json:"Name"` // name of the process, container or Kubernetes Job
@@ -20,7 +20,7 @@ type Status struct {
 	QueuedAt   *string `json:"QueuedAt"`
 	StartedAt  *string `json:"StartedAt"`
 	FinishedAt *string `json:"FinishedAt"`
-	Output     *string `json:"Output,omitempty"` // for operators and the job's own function
+	Output     *string `json:"Output,omitempty"` // shown only to operators and to the job's callback function
 }
 
 // StatusOf returns the status of a run, including its output.
@@ -56,6 +56,7 @@ func formatTime(unixMs int64) *string {
 func StateOf(run *wire.JobRun) string {
 	switch run.GetState() {
 	case wire.JobRunState_JOB_RUN_STATE_BEGUN:
+		// The run has been assigned to an orchestrator, but its process has not started yet.
 		if run.GetBegunUnixMs() == 0 {
 			return "Pending"
 		}

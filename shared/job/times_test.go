@@ -2,7 +2,7 @@ package job
 
 import "testing"
 
-func TestTimesWithUnits(t *testing.T) {
+func TestDurationsWithUnits(t *testing.T) {
 	t.Parallel()
 	const argument = `{"ActiveDeadlineSeconds":"1m"}`
 	c, errs := Configuration{}.With(map[string]string{
@@ -18,9 +18,9 @@ func TestTimesWithUnits(t *testing.T) {
 		s.Args[0] != argument {
 		t.Errorf("got deadline %d and schedule %+v", *c.ActiveDeadlineSeconds, s)
 	}
-	all, errs := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":"5m"}}}`)
-	if len(errs) > 0 || *all["daisy"].ActiveDeadlineSeconds != 300 {
-		t.Errorf("got %+v, %v", all, errs)
+	configurations, errs := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":"5m"}}}`)
+	if len(errs) > 0 || *configurations["daisy"].ActiveDeadlineSeconds != 300 {
+		t.Errorf("got %+v, %v", configurations, errs)
 	}
 	if _, errs := ParseConfigurations(`{"Configurations":{"daisy":{"ActiveDeadlineSeconds":"soon"}}}`); len(errs) != 1 {
 		t.Errorf("an invalid time: got %v, want one error", errs)

@@ -12,14 +12,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// annotationKeys are the annotations of a job. otherKeys are read by other code and cause no warning.
+// annotationKeys are the annotations of a job. keysReadElsewhere are read by other packages and cause no
+// warning.
 var (
 	annotationKeys = []string{
 		AnnotationJob, AnnotationImagesWhitelist, AnnotationVisibility, AnnotationNumberParallelJob, AnnotationDependsOn,
 		AnnotationSchedules,
 		AnnotationCallbackFunction, AnnotationActiveDeadline,
 	}
-	otherKeys = []string{
+	keysReadElsewhere = []string{
 		"SlimFaas/Namespace", "SlimFaas/template", "SlimFaas/TtlSecondsAfterFinished", "SlimFaas/StopTimeoutSeconds",
 	}
 )
@@ -27,39 +28,39 @@ var (
 // Warnings returns a warning for each unknown `SlimFaas/*` annotation, with the closest valid name if there
 // is one.
 func Warnings(annotations map[string]string) []string {
-	var all []string
+	var warnings []string
 	for _, key := range slices.Sorted(maps.Keys(annotations)) {
 		if !strings.HasPrefix(strings.ToLower(key), "slimfaas/") || slices.Contains(annotationKeys, key) ||
-			slices.Contains(otherKeys, key) {
+			slices.Contains(keysReadElsewhere, key) {
 			continue
 		}
-		all = append(all, unknownKeyWarning(key, "annotation of a job", annotationKeys))
+		warnings = append(warnings, unknownKeyWarning(key, "annotation of a job", annotationKeys))
 	}
-	return all
+	return warnings
 }
 
-func unknownKeyWarning(name, what string, known []string) string {
-	text := fmt.Sprintf("%s is no %s and is ignored", printable.Escape(truncate(name)), what)
-	if near := typed.Nearest(name, known); near != "" {
-		text += "; did you mean " + near + "?"
+func unknownKeyWarning(name, keyDescription string, known []string) string {
+	text := fmt.Sprintf("%s is no %s and is ignored", printable.Escape(truncate(name)), keyDescription)
+	if suggestion := typed.Nearest(name, known); suggestion != "" {
+		text += "; did you mean " + suggestion + "?"
 	}
 	return text
 }
 
 // checkMisspelledFields returns an error if the JSON object in body has an unknown field whose name resembles
-// a field of the struct into. Other unknown fields are left to the request's handler.
-func checkMisspelledFields(body []byte, into any) error {
+// a field of prototype, which must be a struct value. Other unknown fields are not an error here.
+func checkMisspelledFields(body []byte, prototype any) error {
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(body, &fields) != nil {
 		return nil // the decoder reports this with a better message
 	}
-	known := fieldNames(reflect.TypeOf(into))
+	known := fieldNames(reflect.TypeOf(prototype))
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
 			continue
 		}
-		if near := typed.Nearest(name, known); near != "" {
-			return fmt.Errorf("%s: there is no such member; did you mean %s?", printable.Escape(truncate(name)), near)
+		if suggestion := typed.Nearest(name, known); suggestion != "" {
+			return fmt.Errorf("%s: there is no such member; did you mean %s?", printable.Escape(truncate(name)), suggestion)
 		}
 	}
 	return nil

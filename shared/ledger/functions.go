@@ -12,14 +12,16 @@ import (
 // maxReplicas is the largest replica count that a request may ask for.
 const maxReplicas = 1024
 
-// Functions holds the published state of an agent's functions and of the SlimFaas components that it runs.
+// Functions holds the state that an agent (the process that starts replicas on one machine) publishes about
+// its functions and about the SlimFaas components that it runs. A function's state is called a workload.
 type Functions struct {
 	eventLog
 	workloads  map[string]wire.LocalWorkload
 	components map[string]wire.LocalComponent
 }
 
-// NewFunctions returns an empty ledger. Its first event has revision lastRevision+1.
+// NewFunctions returns an empty Functions. Each change is an event with a sequence number, its revision; the
+// first has lastRevision+1.
 func NewFunctions(log *slog.Logger, lastRevision uint64) *Functions {
 	return &Functions{
 		eventLog:   newEventLog(log, lastRevision),
@@ -29,16 +31,16 @@ func NewFunctions(log *slog.Logger, lastRevision uint64) *Functions {
 }
 
 // Publish records the complete state of a function and reports whether it changed. Watchers are notified only
-// of changes. Publish sets state.Revision to the revision of the event that last changed Wanted. The caller
-// must not modify the state's maps and slices afterwards.
+// of changes. Publish sets state.Revision to the revision of the event that last changed the desired replica
+// count, state.Wanted. The caller must not modify the state's maps and slices afterwards.
 func (f *Functions) Publish(state wire.LocalWorkload) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before, known := f.workloads[state.Name]
-	state.Revision = before.Revision
-	if !known || state.Wanted != before.Wanted {
-		state.Revision = f.revision + 1
-	} else if reflect.DeepEqual(state, before) {
+	oldState, exists := f.workloads[state.Name]
+	state.Revision = oldState.Revision
+	if !exists || state.Wanted != oldState.Wanted {
+		state.Revision = f.lastRevision + 1
+	} else if reflect.DeepEqual(state, oldState) {
 		return false
 	}
 	f.workloads[state.Name] = state
@@ -50,7 +52,7 @@ func (f *Functions) Publish(state wire.LocalWorkload) bool {
 func (f *Functions) Delete(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if _, known := f.workloads[name]; known {
+	if _, exists := f.workloads[name]; exists {
 		delete(f.workloads, name)
 		f.broadcast(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: name})
 	}
@@ -85,72 +87,73 @@ func (f *Functions) Components() []wire.LocalComponent {
 	return sortedByKey(f.components)
 }
 
-// Scaled returns the response to a scale or wake request for a function. It is also sent if the request is
+// ScaleResponse returns the response to a scale or wake request for a function. It is also sent if the request is
 // rejected.
-func (f *Functions) Scaled(name string) wire.LocalScaled {
+func (f *Functions) Scaled /*→ScaleResponse*/ (name string) wire.LocalScaled {
 	state := f.Workload(name)
 	return wire.LocalScaled{Wanted: state.Wanted, Revision: state.Revision}
 }
 
-// AdmitScale checks a scale request against the epoch and the function's revision. change reports whether the
-// agent must change the replica count.
-func (f *Functions) AdmitScale(s wire.LocalScale) (change bool, err error) {
+// AdmitScale validates a scale request. It rejects one from a deposed leader, whose epoch (leadership term)
+// is outdated, and one based on an outdated revision of the function. mustScale reports whether the agent
+// must change the replica count.
+func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state, known := f.workloads[s.Function]
-	if !known {
-		return false, fmt.Errorf("scaling %q: %w", s.Function, localapi.ErrUnknown)
+	state, exists := f.workloads[request.Function]
+	if !exists {
+		return false, fmt.Errorf("scaling %q: %w", request.Function, localapi.ErrUnknown)
 	}
-	if err := f.checkEpoch("scaling", s.Function, s.Epoch); err != nil {
+	if err := f.checkEpoch("scaling", request.Function, request.Epoch); err != nil {
 		return false, err
 	}
 	switch {
-	case s.Replicas < 0 || s.Replicas > maxReplicas:
+	case request.Replicas < 0 || request.Replicas > maxReplicas:
 		return false, fmt.Errorf("scaling %s to %d replicas: %w: 0–%d",
-			s.Function, s.Replicas, localapi.ErrInvalid, maxReplicas)
-	case state.Fixed:
+			request.Function, request.Replicas, localapi.ErrInvalid, maxReplicas)
+	case state.Fixed: // the user runs the only replica, under a debugger
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
-			s.Function, localapi.ErrInvalid)
-	case s.IfRevision != state.Revision:
-		return false, conflictError("scaling", state, s.IfRevision)
+			request.Function, localapi.ErrInvalid)
+	case request.IfRevision != state.Revision:
+		return false, conflictError("scaling", state, request.IfRevision)
 	}
-	return s.Replicas != state.Wanted, nil
+	return request.Replicas != state.Wanted, nil
 }
 
-// AdmitWake checks a wake request against the function's revision. asleep reports whether the agent must
+// AdmitWake checks a wake request against the function's revision. mustStart reports whether the agent must
 // start replicas. Waking a function that has replicas succeeds whatever the revision.
-func (f *Functions) AdmitWake(s wire.LocalWake) (asleep bool, err error) {
+func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	state, known := f.workloads[s.Function]
+	state, exists := f.workloads[request.Function]
 	switch {
-	case !known:
-		return false, fmt.Errorf("waking %q: %w", s.Function, localapi.ErrUnknown)
+	case !exists:
+		return false, fmt.Errorf("waking %q: %w", request.Function, localapi.ErrUnknown)
 	case state.Wanted > 0:
 		return false, nil
-	case s.IfRevision != 0 && s.IfRevision != state.Revision:
-		return false, conflictError("waking", state, s.IfRevision)
+	case request.IfRevision != 0 && request.IfRevision != state.Revision:
+		return false, conflictError("waking", state, request.IfRevision)
 	}
 	return true, nil
 }
 
-func conflictError(action string, state wire.LocalWorkload, expected uint64) error {
+func conflictError(action string, state wire.LocalWorkload, expectedRevision uint64) error {
 	return fmt.Errorf("%s %s if its revision is %d: %w (%d)",
-		action, state.Name, expected, localapi.ErrConflict, state.Revision)
+		action, state.Name, expectedRevision, localapi.ErrConflict, state.Revision)
 }
 
 // Watch starts a watch of functions and components. Call Unwatch to end it.
 func (f *Functions) Watch() *localapi.Watcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var all []wire.LocalEvent
+	var initialEvents []wire.LocalEvent
 	for _, state := range sortedByKey(f.workloads) {
-		all = append(all, workloadEvent(state))
+		initialEvents = append(initialEvents, workloadEvent(state))
 	}
 	for _, state := range sortedByKey(f.components) {
-		all = append(all, componentEvent(state))
+		initialEvents = append(initialEvents, componentEvent(state))
 	}
-	return f.addWatcher(all)
+	return f.addWatcher(initialEvents)
 }
 
 func workloadEvent(state wire.LocalWorkload) wire.LocalEvent {

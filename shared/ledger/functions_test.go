@@ -15,6 +15,7 @@ func TestFunctionsWatchSendsStateThenChanges(t *testing.T) {
 	f.Publish(wire.LocalWorkload{Name: "b"})
 	f.Publish(wire.LocalWorkload{Name: "a"})
 	w := f.Watch()
+	// "part" is the event type for a SlimFaas component.
 	expectEvents(t, w, "103 workload a", "103 workload b", "103 part", "103 synced")
 	if f.Publish(wire.LocalWorkload{Name: "a"}) || !f.Publish(wire.LocalWorkload{Name: "a", Finished: true}) {
 		t.Error("Publish must report true only for a changed state")
@@ -46,8 +47,9 @@ func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 	publish(wire.LocalWorkload{}, 6) // a request for the deleted function must not match the new one
 }
 
-// threeFunctions returns a ledger with the functions "asleep", "awake" and "fixed" at revisions 1, 2 and 3.
-func threeFunctions() *Functions {
+// newFunctionsFixture returns the functions "asleep", "awake" and "fixed" (which cannot be scaled) at
+// revisions 1, 2 and 3.
+func newFunctionsFixture() *Functions {
 	f := NewFunctions(discardLog, 0)
 	f.Publish(wire.LocalWorkload{Name: "asleep"})
 	f.Publish(wire.LocalWorkload{Name: "awake", Wanted: 2})
@@ -57,17 +59,17 @@ func threeFunctions() *Functions {
 
 func TestAdmitScaleChecksEpochAndRevision(t *testing.T) {
 	t.Parallel()
-	f := threeFunctions()
+	f := newFunctionsFixture()
 	for _, step := range []struct {
-		what, function  string
-		replicas        int
-		epoch, revision uint64
-		change          bool
-		err             error
+		description, function string
+		replicas              int
+		epoch, revision       uint64
+		wantScale             bool
+		err                   error
 	}{
-		{"fewer", "awake", 0, 7, 2, true, nil},
-		{"as many", "awake", 2, 7, 2, false, nil},
-		{"the most", "awake", 1024, 7, 2, true, nil},
+		{"scale down", "awake", 0, 7, 2, true, nil},
+		{"unchanged count", "awake", 2, 7, 2, false, nil},
+		{"maximum count", "awake", 1024, 7, 2, true, nil},
 		{"too many", "awake", 1025, 7, 2, false, localapi.ErrInvalid},
 		{"negative", "awake", -1, 7, 2, false, localapi.ErrInvalid},
 		{"fixed", "fixed", 0, 7, 3, false, localapi.ErrInvalid},
@@ -75,23 +77,23 @@ func TestAdmitScaleChecksEpochAndRevision(t *testing.T) {
 		{"no revision", "awake", 0, 7, 0, false, localapi.ErrConflict},
 		{"an older epoch, for another function", "asleep", 1, 6, 1, false, localapi.ErrEpoch},
 		{"a newer epoch and another revision", "awake", 0, 9, 1, false, localapi.ErrConflict},
-		{"an epoch below the refused request's", "awake", 0, 8, 2, false, localapi.ErrEpoch},
+		{"a rejected request has still raised the epoch", "awake", 0, 8, 2, false, localapi.ErrEpoch},
 	} {
 		change, err := f.AdmitScale(wire.LocalScale{
 			Function: step.function, Replicas: step.replicas, Epoch: step.epoch, IfRevision: step.revision,
 		})
-		if change != step.change || !errors.Is(err, step.err) {
-			t.Errorf("%s: %v, %v; want %v, %v", step.what, change, err, step.change, step.err)
+		if change != step.wantScale || !errors.Is(err, step.err) {
+			t.Errorf("%s: %v, %v; want %v, %v", step.description, change, err, step.wantScale, step.err)
 		}
 	}
 }
 
 func TestAdmitWakeStartsOnlySleepingFunctions(t *testing.T) {
 	t.Parallel()
-	f := threeFunctions()
+	f := newFunctionsFixture()
 	for request, want := range map[wire.LocalWake]struct {
-		asleep bool
-		err    error
+		mustStart bool
+		err       error
 	}{
 		{Function: "asleep"}:                {true, nil},
 		{Function: "asleep", IfRevision: 1}: {true, nil},
@@ -99,8 +101,8 @@ func TestAdmitWakeStartsOnlySleepingFunctions(t *testing.T) {
 		{Function: "awake", IfRevision: 1}:  {false, nil},
 		{Function: "nobody"}:                {false, localapi.ErrUnknown},
 	} {
-		if asleep, err := f.AdmitWake(request); asleep != want.asleep || !errors.Is(err, want.err) {
-			t.Errorf("%+v: %v, %v; want %v, %v", request, asleep, err, want.asleep, want.err)
+		if asleep, err := f.AdmitWake(request); asleep != want.mustStart || !errors.Is(err, want.err) {
+			t.Errorf("%+v: %v, %v; want %v, %v", request, asleep, err, want.mustStart, want.err)
 		}
 	}
 }

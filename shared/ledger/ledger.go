@@ -1,13 +1,14 @@
-// Package ledger holds the state that an agent publishes to scalers: its functions, jobs and runs, with their
-// revisions, the leader's epoch, and the results of finished runs.
+// Package ledger holds the state that an agent publishes to scalers: its functions, its jobs, and the runs
+// (executions) of those jobs with their results.
 //
-// An agent starts the replicas and runs on one machine and serves the API of package localapi, which also
-// defines epoch and revision. The agent records each new state in [Functions] or [Runs], which number the
-// changes and send them to the watching scalers.
+// An agent is the process that starts replicas and job runs on one machine. It serves the API of package
+// localapi. The agent records each new state in [Functions] or [Runs], which give each change a sequence
+// number, its revision, and send it to the watching scalers. An epoch numbers the terms of leading scalers,
+// so that requests from a deposed leader can be rejected.
 //
-// All methods are safe for concurrent use, and none blocks on a watcher. An agent must hold its own lock from
-// the call of an Admit method until the admitted change is published, so that no other request comes in
-// between.
+// All methods are safe for concurrent use, and none blocks on a watcher. The Admit methods validate a
+// scaler's request. An agent must hold its own lock from such a call until it has published the resulting
+// change, so that no other request comes in between.
 package ledger
 
 import (
@@ -26,20 +27,20 @@ import (
 type eventLog struct {
 	feed *localapi.Feed
 
-	mu       sync.Mutex // guards the fields below, and the maps in Functions and Runs
-	epoch    uint64     // the highest seen so far
-	revision uint64     // of the last event
+	mu           sync.Mutex // guards the fields below, and the maps in Functions and Runs
+	highestEpoch uint64     // of any request so far
+	lastRevision uint64
 }
 
 func newEventLog(log *slog.Logger, revision uint64) eventLog {
-	return eventLog{feed: localapi.NewFeed(log), revision: revision}
+	return eventLog{feed: localapi.NewFeed(log), lastRevision: revision}
 }
 
 // Revision returns the revision of the last event.
 func (l *eventLog) Revision() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.revision
+	return l.lastRevision
 }
 
 // Watchers returns the number of open watches.
@@ -51,30 +52,31 @@ func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
 // checkEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a later
 // check rejects it, because the request proves that a newer leader exists.
 func (l *eventLog) checkEpoch(action, name string, epoch uint64) error {
-	if epoch < l.epoch {
-		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrEpoch, l.epoch)
+	if epoch < l.highestEpoch {
+		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrEpoch, l.highestEpoch)
 	}
-	l.epoch = epoch
+	l.highestEpoch = epoch
 	return nil
 }
 
-// addWatcher starts a watch whose initial events are state. The watcher receives each later change exactly once.
-func (l *eventLog) addWatcher(state []wire.LocalEvent) *localapi.Watcher {
-	return l.feed.Watch(state, l.revision)
+// addWatcher starts a watch that begins with initialEvents. The watcher receives each later change exactly
+// once.
+func (l *eventLog) addWatcher(initialEvents []wire.LocalEvent) *localapi.Watcher {
+	return l.feed.Watch(initialEvents, l.lastRevision)
 }
 
 // broadcast assigns the next revision to e and sends it to all watchers.
 func (l *eventLog) broadcast(e wire.LocalEvent) {
-	l.revision++
-	e.Revision = l.revision
+	l.lastRevision++
+	e.Revision = l.lastRevision
 	l.feed.Send(e)
 }
 
 // sortedByKey returns the values of a map, sorted by key.
-func sortedByKey[V any](all map[string]V) []V {
-	values := make([]V, 0, len(all))
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		values = append(values, all[name])
+func sortedByKey[V any](byName map[string]V) []V {
+	values := make([]V, 0, len(byName))
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		values = append(values, byName[name])
 	}
 	return values
 }

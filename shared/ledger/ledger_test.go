@@ -18,6 +18,7 @@ var discardLog = slog.New(slog.DiscardHandler)
 // drainEvents returns the events that are buffered for w, without blocking.
 func drainEvents(t *testing.T, w *localapi.Watcher) (events []wire.LocalEvent) {
 	t.Helper()
+	// w.First holds the initial snapshot, and w.Next the later events.
 	lines := w.First
 	for w.First = nil; len(w.Next) > 0; {
 		lines = append(lines, <-w.Next)
@@ -59,8 +60,8 @@ func TestSlowWatcherIsDroppedWithoutBlocking(t *testing.T) {
 	if n != watchBuffer {
 		t.Errorf("%d events were kept, want %d", n, watchBuffer)
 	}
-	if left := f.Watchers(); left != 0 {
-		t.Errorf("%d watchers remain after the only one was dropped", left)
+	if remaining := f.Watchers(); remaining != 0 {
+		t.Errorf("%d watchers remain after the only one was dropped", remaining)
 	}
 	f.Unwatch(slow) // must be harmless after the drop
 }
@@ -82,17 +83,17 @@ func TestConcurrentWatchGetsEachChangeOnce(t *testing.T) {
 	const changes = 500
 	r := NewRuns(discardLog)
 	r.Publish(wire.LocalRun{Name: "a", Attempts: 1})
-	var work sync.WaitGroup
-	work.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for attempt := 2; attempt <= changes; attempt++ {
 			r.Publish(wire.LocalRun{Name: "a", Attempts: attempt})
 		}
 	})
 	watchers := make([]*localapi.Watcher, 8)
 	for i := range watchers {
-		work.Go(func() { watchers[i] = r.Watch() })
+		wg.Go(func() { watchers[i] = r.Watch() })
 	}
-	work.Wait()
+	wg.Wait()
 	for _, w := range watchers {
 		events := slices.DeleteFunc(drainEvents(t, w), func(e wire.LocalEvent) bool { return e.Run == nil })
 		for i, e := range events {

@@ -13,11 +13,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// An agent may exit before the queue has learned a run's result, and the queue would then start the run
-// again. To prevent that, the agent stores results on disk for its successor, in one of two forms.
+// An agent, the process that executes job runs on one machine, may exit before the queue has learned a run's
+// result, and the queue would then start the run again. To prevent that, the agent stores results on disk,
+// where it finds them after a restart, in one of two forms.
 
-// ResultDir is the path of a directory with one file per finished run. It suits processes: they leave no
-// trace, so the agent saves each result before it notifies any watcher.
+// ResultDir is the path of a directory with one file per finished run. It is for runs that are plain
+// processes. Nothing else records their exit status, so the agent saves each result before it reports it.
 type ResultDir string
 
 func (d ResultDir) path(name string) string { return filepath.Join(string(d), name+".json") }
@@ -60,8 +61,8 @@ func (d ResultDir) Read() (results []wire.LocalRun, err error) {
 	return results, err
 }
 
-// ResultFile is the path of a single file with all finished runs. It suits containers: the engine remembers
-// their results, so the agent only has to save them before it removes the containers.
+// ResultFile is the path of a single file with all finished runs. It is for runs that are containers. Docker
+// keeps their exit status, so the agent only has to save the results before it removes the containers.
 type ResultFile string
 
 // Save replaces the file's contents with results.
@@ -97,12 +98,12 @@ func writeJSONFile(path string, value any) error {
 	return atomicfile.Write(path, text)
 }
 
-func readJSONFile(path string, into any) error {
+func readJSONFile(path string, target any) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err // already names the operation and the file
 	}
-	if err := json.Unmarshal(text, into); err != nil {
+	if err := json.Unmarshal(text, target); err != nil {
 		return fmt.Errorf("decoding %s: %w", path, err)
 	}
 	return nil

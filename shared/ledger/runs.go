@@ -8,15 +8,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs holds the published state of an agent's jobs and runs.
+// Runs holds the state that an agent (the process that executes jobs on one machine) publishes about its jobs
+// and their runs.
 type Runs struct {
 	eventLog
 	jobs map[string]wire.LocalJob
 	runs map[string]wire.LocalRun
 }
 
-// NewRuns returns a ledger with the jobs that the agent knows at startup. No request depends on the revision
-// of a run, so the first event always has revision 1.
+// NewRuns returns a Runs with the jobs that the agent knows at startup. Event revisions (sequence numbers)
+// start at 1 after every restart, which is safe because no request about a run is conditional on a revision.
 func NewRuns(log *slog.Logger, jobs ...wire.LocalJob) *Runs {
 	r := &Runs{eventLog: newEventLog(log, 0), jobs: map[string]wire.LocalJob{}, runs: map[string]wire.LocalRun{}}
 	for _, state := range jobs {
@@ -25,14 +26,15 @@ func NewRuns(log *slog.Logger, jobs ...wire.LocalJob) *Runs {
 	return r
 }
 
-// AdmitStart checks the epoch of a request to start a run.
+// AdmitStart returns an error if a request to start a run comes from a deposed leader, that is, if its epoch
+// (leadership term) is lower than one seen before.
 func (r *Runs) AdmitStart(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.checkEpoch("starting", name, epoch)
 }
 
-// AdmitDrop checks the epoch of a request to drop a run.
+// AdmitDrop is like AdmitStart, but for a request to stop and remove a run.
 func (r *Runs) AdmitDrop(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -43,7 +45,7 @@ func (r *Runs) AdmitDrop(name string, epoch uint64) error {
 func (r *Runs) PublishJob(state wire.LocalJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if before, known := r.jobs[state.Name]; !known || !reflect.DeepEqual(state, before) {
+	if oldState, exists := r.jobs[state.Name]; !exists || !reflect.DeepEqual(state, oldState) {
 		r.jobs[state.Name] = state
 		r.broadcast(jobEvent(state))
 	}
@@ -53,7 +55,7 @@ func (r *Runs) PublishJob(state wire.LocalJob) {
 func (r *Runs) DeleteJob(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, known := r.jobs[name]; known {
+	if _, exists := r.jobs[name]; exists {
 		delete(r.jobs, name)
 		r.broadcast(wire.LocalEvent{Type: wire.LocalEventJobDeleted, Name: name})
 	}
@@ -70,7 +72,7 @@ func (r *Runs) Jobs() []wire.LocalJob {
 func (r *Runs) Publish(state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if before, known := r.runs[state.Name]; !known || state != before {
+	if oldState, exists := r.runs[state.Name]; !exists || state != oldState {
 		r.runs[state.Name] = state
 		r.broadcast(runEvent(state))
 	}
@@ -88,7 +90,7 @@ func (r *Runs) Adopt(state wire.LocalRun) {
 func (r *Runs) Delete(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if _, known := r.runs[name]; known {
+	if _, exists := r.runs[name]; exists {
 		delete(r.runs, name)
 		r.broadcast(wire.LocalEvent{Type: wire.LocalEventRunDeleted, Name: name})
 	}
@@ -101,8 +103,8 @@ func (r *Runs) Run(name string) wire.LocalRun {
 	return r.runs[name]
 }
 
-// Ended returns the finished runs, sorted by name.
-func (r *Runs) Ended() []wire.LocalRun {
+// FinishedRuns returns the finished runs, sorted by name.
+func (r *Runs) Ended /*→FinishedRuns*/ () []wire.LocalRun {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return filterFinished(sortedByKey(r.runs))
@@ -112,14 +114,14 @@ func (r *Runs) Ended() []wire.LocalRun {
 func (r *Runs) Watch() *localapi.Watcher {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var all []wire.LocalEvent
+	var initialEvents []wire.LocalEvent
 	for _, state := range sortedByKey(r.jobs) {
-		all = append(all, jobEvent(state))
+		initialEvents = append(initialEvents, jobEvent(state))
 	}
 	for _, state := range sortedByKey(r.runs) {
-		all = append(all, runEvent(state))
+		initialEvents = append(initialEvents, runEvent(state))
 	}
-	return r.addWatcher(all)
+	return r.addWatcher(initialEvents)
 }
 
 func jobEvent(state wire.LocalJob) wire.LocalEvent {

@@ -17,12 +17,12 @@ func TestRunsWatchSendsStateThenChanges(t *testing.T) {
 	r.PublishJob(wire.LocalJob{Name: "report", Configuration: []byte(`{}`)})
 	w := r.Watch()
 	expectEvents(t, w, "3 job report", "3 run a", "3 run b", "3 synced")
-	ended := wire.LocalRun{Name: "a", EndedUnixMs: 1}
+	finishedRun := wire.LocalRun{Name: "a", EndedUnixMs: 1}
 	for range 2 {
-		r.Publish(ended)
+		r.Publish(finishedRun)
 		r.PublishJob(wire.LocalJob{Name: "report", Configuration: []byte(`{"Image":"new"}`)})
 	}
-	if got := r.Ended(); !slices.Equal(got, []wire.LocalRun{ended}) || len(r.Jobs()) != 1 {
+	if got := r.Ended(); !slices.Equal(got, []wire.LocalRun{finishedRun}) || len(r.Jobs()) != 1 {
 		t.Errorf("got finished runs %+v and jobs %+v", got, r.Jobs())
 	}
 	for range 2 {
@@ -30,7 +30,7 @@ func TestRunsWatchSendsStateThenChanges(t *testing.T) {
 		r.Delete("b")
 	}
 	expectEvents(t, w, "4 run a", "5 job report", "6 jobDeleted report", "7 runDeleted b")
-	if r.Run("a") != ended || r.Run("b") != (wire.LocalRun{}) {
+	if r.Run("a") != finishedRun || r.Run("b") != (wire.LocalRun{}) {
 		t.Errorf("the runs are %+v and %+v", r.Run("a"), r.Run("b"))
 	}
 }
@@ -38,9 +38,9 @@ func TestRunsWatchSendsStateThenChanges(t *testing.T) {
 func TestOnlyLaterWatchesListAnAdoptedRun(t *testing.T) {
 	t.Parallel()
 	r := NewRuns(discardLog, wire.LocalJob{Name: "report"})
-	earlier := r.Watch()
+	earlierWatch := r.Watch()
 	r.Adopt(wire.LocalRun{Name: "a"})
-	expectEvents(t, earlier, "0 job report", "0 synced")
+	expectEvents(t, earlierWatch, "0 job report", "0 synced")
 	expectEvents(t, r.Watch(), "0 job report", "0 run a", "0 synced")
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// watchBuffer is the number of events buffered per watcher. A watcher that falls further behind is dropped. It then
+// watchBufferSize is the number of events buffered per watcher. A watcher that falls further behind is dropped. It then
 // reconnects and receives the complete state, which is cheaper than keeping a history of changes.
-const watchBuffer = 1024
+const watchBufferSize = 1024
 
 // Feed broadcasts the events of a Backend to its watchers. It is safe for concurrent use and never blocks on a watcher.
 // If a backend calls Watch and Send under a lock of its own, each watcher receives every change after its initial
@@ -28,11 +28,12 @@ func NewFeed(log *slog.Logger) *Feed {
 	return &Feed{log: log, watchers: map[*Watcher]struct{}{}}
 }
 
-// Watch starts a watch whose initial events are state followed by a `synced` event, all with the given revision.
-// Call Unwatch to end it.
-func (f *Feed) Watch(state []wire.LocalEvent, revision uint64) *Watcher {
-	w := &Watcher{Next: make(chan []byte, watchBuffer)}
-	for _, e := range append(slices.Clip(state), wire.LocalEvent{Type: wire.LocalEventSynced}) {
+// Watch starts a watch. Its snapshot, Watcher.First, holds initialEvents followed by a `synced` event, all
+// with the given revision (sequence number). Later events arrive on Watcher.Next. Call Unwatch to end the
+// watch.
+func (f *Feed) Watch(initialEvents []wire.LocalEvent, revision uint64) *Watcher {
+	w := &Watcher{Next: make(chan []byte, watchBufferSize)}
+	for _, e := range append(slices.Clip(initialEvents), wire.LocalEvent{Type: wire.LocalEventSynced}) {
 		e.Revision = revision
 		w.First = append(w.First, f.encodeEvent(e))
 	}
@@ -49,8 +50,8 @@ func (f *Feed) Unwatch(w *Watcher) {
 	f.dropWatcher(w)
 }
 
-// Watchers returns the number of open watches.
-func (f *Feed) Watchers() int {
+// WatcherCount returns the number of open watches.
+func (f *Feed) Watchers /*→WatcherCount*/ () int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.watchers)
@@ -68,7 +69,7 @@ func (f *Feed) Send(e wire.LocalEvent) {
 		select {
 		case w.Next <- line:
 		default:
-			f.log.Warn("dropping slow watcher", "behind", watchBuffer)
+			f.log.Warn("dropping slow watcher", "behind", watchBufferSize)
 			f.dropWatcher(w)
 		}
 	}
@@ -76,7 +77,7 @@ func (f *Feed) Send(e wire.LocalEvent) {
 
 // dropWatcher ends a watch if it is still open. f.mu must be held.
 func (f *Feed) dropWatcher(w *Watcher) {
-	if _, open := f.watchers[w]; open {
+	if _, isOpen := f.watchers[w]; isOpen {
 		delete(f.watchers, w)
 		close(w.Next)
 	}

@@ -12,6 +12,7 @@ func TestFeedSendsStateThenEventsUntilUnwatch(t *testing.T) {
 	t.Parallel()
 	feed := NewFeed(testkit.Log(t))
 	w := feed.Watch([]wire.LocalEvent{{Type: wire.LocalEventWorkload, Name: "shop"}}, 7)
+	// w.First holds the initial snapshot, and w.Next the later events.
 	if len(w.First) != 2 || !bytes.Contains(w.First[0], []byte(`"revision":7`)) ||
 		!bytes.Contains(w.First[1], []byte(wire.LocalEventSynced)) {
 		t.Errorf("got initial events %q, want the workload at revision 7 and then synced", w.First)
@@ -30,11 +31,11 @@ func TestFeedDropsSlowWatcher(t *testing.T) {
 	t.Parallel()
 	feed := NewFeed(testkit.Log(t))
 	w := feed.Watch(nil, 0)
-	for range watchBuffer + 1 {
+	for range watchBufferSize + 1 {
 		feed.Send(wire.LocalEvent{Type: wire.LocalEventDeleted})
 	}
-	if len(w.Next) != watchBuffer || feed.Watchers() != 0 {
-		t.Errorf("got %d buffered events and %d watchers, want %d and 0", len(w.Next), feed.Watchers(), watchBuffer)
+	if len(w.Next) != watchBufferSize || feed.Watchers() != 0 {
+		t.Errorf("got %d buffered events and %d watchers, want %d and 0", len(w.Next), feed.Watchers(), watchBufferSize)
 	}
 	feed.Unwatch(w) // must not close the channel a second time
 }

@@ -16,7 +16,9 @@ import (
 // maxJoinBytes limits a join request, which holds a manifest of up to 1 MiB and a shell's environment.
 const maxJoinBytes = 8 << 20
 
-// Joins lets a client, such as a second `slimfaas up`, add its apps to a running stack.
+// Joins lets a client, such as a second `slimfaas up`, add its apps to the installation that a local
+// supervisor is already running. A wire.LocalJoin is the request, and each wire.LocalJoined is one message of
+// the streamed response.
 type Joins interface {
 	// Join runs the requested apps until ctx is done, and returns when they have been removed. send writes a
 	// message to the client and must not be called concurrently. Join returns the same errors as Backend.
@@ -26,8 +28,8 @@ type Joins interface {
 
 func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	var request wire.LocalJoin
-	// No read deadline is set: it would later close the long-lived connection, and the client runs as the
-	// same user.
+	// No read deadline is set, because it would later close this long-lived connection. Slow clients are not
+	// a threat here: the client runs as the same user as the server.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
 		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{
 			Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error(),
@@ -37,43 +39,43 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body) // net/http detects a disconnect only after the body is read
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	stream := &joinStream{w: w, control: http.NewResponseController(w), cancel: cancel}
+	stream := &joinStream{w: w, controller: http.NewResponseController(w), cancel: cancel}
 	err := s.opts.Joins.Join(ctx, request, stream.send)
 	if err == nil {
 		return
 	}
 	s.opts.Log.Debug("join rejected or ended", "folder", request.Folder, "err", err)
-	last := wire.LocalJoined{Type: wire.LocalJoinedError, Error: err.Error()}
-	if stream.started {
-		stream.send(last)
+	errorMessage := wire.LocalJoined{Type: wire.LocalJoinedError, Error: err.Error()}
+	if stream.hasWritten {
+		stream.send(errorMessage)
 		return
 	}
-	writeJSON(w, statusCode(err), last)
+	writeJSON(w, statusCode(err), errorMessage)
 }
 
 // joinStream writes the messages of a join response, one line of JSON each.
 type joinStream struct {
-	w       http.ResponseWriter
-	control *http.ResponseController
-	cancel  func() // called when a write fails
-	started bool
+	w          http.ResponseWriter
+	controller *http.ResponseController
+	cancel     func() // called when a write fails
+	hasWritten bool
 }
 
-func (j *joinStream) send(line wire.LocalJoined) {
-	text, err := json.Marshal(line)
+func (j *joinStream) send(message wire.LocalJoined) {
+	text, err := json.Marshal(message)
 	if err != nil { // cannot happen: the message holds only strings
 		return
 	}
-	if !j.started {
-		j.started = true
+	if !j.hasWritten {
+		j.hasWritten = true
 		j.w.Header().Set("Content-Type", "application/x-ndjson")
 	}
-	err = j.control.SetWriteDeadline(time.Now().Add(writeTimeout))
+	err = j.controller.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if err == nil {
 		_, err = j.w.Write(append(text, '\n'))
 	}
 	if err == nil {
-		err = j.control.Flush()
+		err = j.controller.Flush()
 	}
 	if err != nil {
 		j.cancel()
@@ -87,8 +89,8 @@ var (
 	ErrSupervisorUnavailable = errors.New("the supervisor takes nothing any more")
 )
 
-// Refused is the error with which the supervisor rejects or ends a join.
-type Refused struct {
+// JoinRejectedError is the error with which the supervisor rejects or ends a join.
+type Refused /*→JoinRejectedError*/ struct {
 	Status int
 	Reason string
 }
@@ -122,16 +124,16 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 		return &Refused{Status: resp.StatusCode, Reason: failure.Error}
 	}
 	for decoder := json.NewDecoder(resp.Body); ; {
-		var line wire.LocalJoined
-		err := decoder.Decode(&line)
+		var message wire.LocalJoined
+		err := decoder.Decode(&message)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
 			return ErrSupervisorExited
-		case line.Type == wire.LocalJoinedError:
-			return &Refused{Status: http.StatusOK, Reason: line.Error}
+		case message.Type == wire.LocalJoinedError:
+			return &Refused{Status: http.StatusOK, Reason: message.Error}
 		}
-		onMessage(line)
+		onMessage(message)
 	}
 }

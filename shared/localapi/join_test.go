@@ -12,11 +12,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fakeJoins accepts every join except for the directory /busy, and sends a client's directory to left when it
-// disconnects.
+// fakeJoins accepts every request to add a directory's apps to the running installation, except for the
+// directory /busy. When a client disconnects, it sends that client's directory to disconnectedDirs.
 type fakeJoins struct {
-	left     chan string
-	shutdown chan struct{} // closed to simulate the supervisor's exit
+	disconnectedDirs chan string
+	shutdown         chan struct{} // closed to simulate the supervisor's exit
 }
 
 func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
@@ -29,7 +29,7 @@ func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(
 	case <-j.shutdown:
 		return errors.New("the stack ends")
 	}
-	j.left <- request.Folder
+	j.disconnectedDirs <- request.Folder
 	return nil
 }
 
@@ -41,21 +41,21 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &fakeJoins{left: make(chan string, 1), shutdown: make(chan struct{})}
-	server := New(Options{Backend: unusedBackend{}, Joins: d, Token: "key", Log: testkit.Log(t)})
+	joins := &fakeJoins{disconnectedDirs: make(chan string, 1), shutdown: make(chan struct{})}
+	server := New(Options{Backend: unusedBackend{}, Joins: joins, Token: "key", Log: testkit.Log(t)})
 	ctx, stop := context.WithCancel(t.Context())
 	runErr := make(chan error, 1)
 	go func() { runErr <- server.Run(ctx, listener) }()
 
 	client := NewClient(dir, "key")
-	joinCtx, leave := context.WithCancel(t.Context())
-	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(line wire.LocalJoined) {
-		if line.Names["shop"] != "/one" {
-			t.Errorf("got message %+v", line)
+	joinCtx, disconnect := context.WithCancel(t.Context())
+	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(message wire.LocalJoined) {
+		if message.Names["shop"] != "/one" {
+			t.Errorf("got message %+v", message)
 		}
-		leave()
+		disconnect()
 	})
-	if !errors.Is(err, context.Canceled) || <-d.left != "/one" {
+	if !errors.Is(err, context.Canceled) || <-joins.disconnectedDirs != "/one" {
 		t.Errorf("after the client left: %v", err)
 	}
 	var refused *Refused
@@ -76,7 +76,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 		t.Errorf("with an unknown field: %s", resp.Status)
 	}
 	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) {
-		close(d.shutdown)
+		close(joins.shutdown)
 	}); err == nil || !strings.Contains(err.Error(), "the stack ends") {
 		t.Errorf("join ended by the supervisor: %v", err)
 	}

@@ -37,8 +37,8 @@ func TestMessageJSONIsStable(t *testing.T) {
 		ExitCode: 3, NoImage: true, Host: "10.0.0.2", Arriving: true, StartedUnixMs: 1000, EndedUnixMs: 2000,
 		Output: "no\n",
 	}
-	var all strings.Builder
-	for _, full := range []any{
+	var encoded strings.Builder
+	for _, message := range []any{
 		replica, workload, component, job, run,
 		wire.LocalEvent{
 			Type: wire.LocalEventWorkload, Revision: 7, Name: "shop",
@@ -53,25 +53,25 @@ func TestMessageJSONIsStable(t *testing.T) {
 		},
 		wire.LocalRunStart{Name: "report-1", Job: "report", ID: "1", Epoch: 3, Run: []byte(`{}`)},
 	} {
-		decoded := reflect.New(reflect.TypeOf(full))
+		decoded := reflect.New(reflect.TypeOf(message))
 		empty, emptyErr := json.Marshal(decoded.Interface())
-		text, err := json.Marshal(full)
+		text, err := json.Marshal(message)
 		if emptyErr != nil || err != nil {
 			t.Fatal(emptyErr, err)
 		}
-		fmt.Fprintf(&all, "%T\n%s\n%s\n", full, empty, text)
+		fmt.Fprintf(&encoded, "%T\n%s\n%s\n", message, empty, text)
 		err = json.Unmarshal(text, decoded.Interface())
-		if err != nil || !reflect.DeepEqual(decoded.Elem().Interface(), full) {
+		if err != nil || !reflect.DeepEqual(decoded.Elem().Interface(), message) {
 			t.Errorf("%s is read as %+v, %v", text, decoded.Elem(), err)
 		}
 	}
-	fmt.Fprintln(&all, "events:", wire.LocalEventWorkload, wire.LocalEventDeleted, wire.LocalEventComponent,
+	fmt.Fprintln(&encoded, "events:", wire.LocalEventWorkload, wire.LocalEventDeleted, wire.LocalEventComponent,
 		wire.LocalEventJob, wire.LocalEventJobDeleted, wire.LocalEventRun, wire.LocalEventRunDeleted,
 		wire.LocalEventSynced)
-	fmt.Fprintln(&all, "replicas:",
+	fmt.Fprintln(&encoded, "replicas:",
 		wire.LocalStarting, wire.LocalReady, wire.LocalNotReady, wire.LocalStopping, wire.LocalBackoff)
-	fmt.Fprintln(&all, "runs:",
+	fmt.Fprintln(&encoded, "runs:",
 		wire.LocalRunPending, wire.LocalRunRunning, wire.LocalRunRetrying, wire.LocalRunSucceeded, wire.LocalRunFailed)
-	all.Write(pingLine(7))
-	testkit.CompareGolden(t, "messages.txt", all.String())
+	encoded.Write(pingLine(7))
+	testkit.CompareGolden(t, "messages.txt", encoded.String())
 }

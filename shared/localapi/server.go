@@ -1,10 +1,12 @@
 // Package localapi implements the server and the client of the agent API, whose messages are defined in
 // shared/wire/local.go. Over a Unix socket, a scaler uses it to watch, scale and wake functions and to run
-// jobs.
+// jobs. wire.LocalScaled is the response to a scale request, and also the body of every error response.
 //
 // An agent is the process that starts the replicas on one machine: the local supervisor (bin/local) for
 // processes, or `scaler docker-driver` for containers. An epoch numbers the terms of leading scalers, so that
-// an agent can reject a deposed leader. A revision numbers an agent's events, and makes a change conditional.
+// an agent can reject a deposed leader. A revision numbers an agent's events; a request can name one so that
+// it applies only if nothing has changed since. A stack is the set of functions and SlimFaas components that
+// one agent runs.
 package localapi
 
 import (
@@ -34,12 +36,12 @@ const (
 
 // Errors with which a Backend rejects a request. The comments give the resulting HTTP status.
 var (
-	ErrUnknown        = errors.New("no such function")                  // 404
-	ErrEpoch          = errors.New("an epoch above this one was seen")  // 412
-	ErrConflict       = errors.New("the workload has another revision") // 409
-	ErrAlreadyRunning = errors.New("runs already")                      // 409
-	ErrInvalid        = errors.New("cannot be asked for")               // 400
-	ErrStopping       = errors.New("the supervisor is stopping")        // 503
+	ErrUnknown        = /*→ErrUnknownFunction*/ errors.New("no such function")            // 404
+	ErrEpoch          = /*→ErrStaleEpoch*/ errors.New("an epoch above this one was seen") // 412
+	ErrConflict       = errors.New("the workload has another revision")                   // 409
+	ErrAlreadyRunning = errors.New("runs already")                                        // 409
+	ErrInvalid        = errors.New("cannot be asked for")                                 // 400
+	ErrStopping       = errors.New("the supervisor is stopping")                          // 503
 )
 
 // Backend runs the functions. Its methods must be safe for concurrent use. Except for Output, they return
@@ -58,8 +60,8 @@ type Backend interface {
 	Unwatch(watcher *Watcher)
 	// Revision returns the revision of the last event.
 	Revision() uint64
-	// Output is like Runs.Output, but for a replica. An empty replica name selects the newest one, even if it
-	// has exited.
+	// Output writes the last lines of a replica's output to w, and keeps streaming if follow is true. An
+	// empty replica name selects the newest one, even if it has exited.
 	Output(ctx context.Context, w io.Writer, function, replica string, lines int, follow bool) error
 }
 
@@ -75,7 +77,7 @@ type Watcher struct {
 type Options struct {
 	Backend Backend
 	Runs    Runs   // nil if this agent runs no jobs
-	Joins   Joins  // nil if clients cannot add apps to the stack
+	Joins   Joins  // lets clients add apps to the running stack; nil if that is not supported
 	Token   string // the bearer token that callers must present
 	Name    string // the stack's name, reported in its status
 	URL     string // the stack's entry URL, reported in its status; empty if unknown
@@ -148,9 +150,9 @@ func (s *Server) Run(ctx context.Context, listener net.Listener) error {
 }
 
 func (s *Server) requireToken(next http.Handler) http.Handler {
-	want := []byte("Bearer " + s.opts.Token)
+	expectedHeader := []byte("Bearer " + s.opts.Token)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), want) != 1 {
+		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), expectedHeader) != 1 {
 			writeJSON(w, http.StatusUnauthorized, wire.LocalScaled{Error: "the token is missing or wrong"})
 			return
 		}
@@ -165,24 +167,24 @@ func changeHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) ht
 		if !s.decodeRequest(w, r, &request) {
 			return
 		}
-		scaled, err := apply(request)
+		response, err := apply(request)
 		if err != nil {
-			scaled.Error = err.Error()
+			response.Error = err.Error()
 			s.opts.Log.Debug("request rejected", "path", r.URL.Path, "err", err)
 		}
-		writeJSON(w, statusCode(err), scaled)
+		writeJSON(w, statusCode(err), response)
 	}
 }
 
 // decodeRequest decodes the JSON body into into. If that fails, it responds with 400 and returns false.
-func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, into any) bool {
+func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, target any) bool {
 	// The server's ReadTimeout is not used, because it would also end watches.
 	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)); err != nil {
 		s.opts.Log.Error("failed to set read deadline", "err", err)
 	}
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(into); err != nil {
+	if err := decoder.Decode(target); err != nil {
 		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
 		return false
 	}
@@ -224,24 +226,24 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 
 // watchHandler returns a handler that streams the current state and then every change, one event per line,
 // until the client disconnects or falls behind, or the server stops.
-func (s *Server) watchHandler(begin func() *Watcher, end func(*Watcher)) http.HandlerFunc {
+func (s *Server) watchHandler(startWatch func() *Watcher, stopWatch func(*Watcher)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		watcher := begin()
-		defer end(watcher)
+		watcher := startWatch()
+		defer stopWatch(watcher)
 		s.streamEvents(w, r, watcher)
 	}
 }
 
 func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, watcher *Watcher) {
-	control := http.NewResponseController(w)
+	controller := http.NewResponseController(w)
 	send := func(lines ...[]byte) error {
-		if err := control.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		if err := controller.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 			return fmt.Errorf("setting the deadline: %w", err)
 		}
 		if _, err := io.Copy(w, bytes.NewReader(bytes.Join(lines, nil))); err != nil {
 			return fmt.Errorf("writing to a watcher: %w", err)
 		}
-		return control.Flush()
+		return controller.Flush()
 	}
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	if send(watcher.First...) != nil {
@@ -255,8 +257,8 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, watcher *W
 		select {
 		case <-r.Context().Done():
 			return
-		case next, open := <-watcher.Next:
-			if !open {
+		case next, isOpen := <-watcher.Next:
+			if !isOpen {
 				return
 			}
 			line = next

@@ -28,16 +28,16 @@ func Listen(stateDir string, mode os.FileMode) (net.Listener, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("removing an old socket: %w", err)
 	}
-	short, done, err := shortSocketPath(stateDir)
+	shortPath, release, err := shortSocketPath(stateDir)
 	if err != nil {
 		return nil, err
 	}
-	defer done()
-	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: short})
+	defer release()
+	listener, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: shortPath})
 	if err != nil {
 		return nil, fmt.Errorf("listening on %s: %w", path, err)
 	}
-	listener.SetUnlinkOnClose(false) // the short path is invalid by then; the next start removes the file
+	listener.SetUnlinkOnClose(false) // shortPath may be invalid at Close; the next Listen removes the file
 	if err := os.Chmod(path, mode); err != nil {
 		_ = listener.Close()
 		return nil, fmt.Errorf("setting socket permissions: %w", err)
@@ -55,8 +55,8 @@ func SocketPath(stateDir string) string {
 }
 
 // shortSocketPath returns a path to the socket that fits into a socket address. If the real path is too long,
-// it opens the directory and goes through /proc/self/fd. The path is valid until done is called.
-func shortSocketPath(stateDir string) (path string, done func(), err error) {
+// it opens the directory and goes through /proc/self/fd. The path is valid until release is called.
+func shortSocketPath(stateDir string) (path string, release func(), err error) {
 	path = filepath.Join(stateDir, wire.LocalSocket)
 	if len(path) <= maxSocketPathLength {
 		return path, func() {}, nil
@@ -68,7 +68,7 @@ func shortSocketPath(stateDir string) (path string, done func(), err error) {
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), wire.LocalSocket), func() { dir.Close() }, nil
 }
 
-// Client is a client of the agent API.
+// Client talks to an agent, the process that starts replicas on this machine, over its Unix socket.
 type Client struct {
 	http  http.Client
 	token string
@@ -77,12 +77,12 @@ type Client struct {
 // NewClient returns a client for the socket in the state directory.
 func NewClient(stateDir, token string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		short, done, err := shortSocketPath(stateDir)
+		shortPath, release, err := shortSocketPath(stateDir)
 		if err != nil {
 			return nil, err
 		}
-		defer done()
-		return (&net.Dialer{Timeout: readTimeout}).DialContext(ctx, "unix", short)
+		defer release()
+		return (&net.Dialer{Timeout: readTimeout}).DialContext(ctx, "unix", shortPath)
 	}
 	return &Client{http: http.Client{Transport: &http.Transport{DialContext: dial}}, token: token}
 }
@@ -104,9 +104,11 @@ func (c *Client) Status(ctx context.Context) (wire.LocalStatus, error) {
 	return status, nil
 }
 
-// Change posts a scale or wake request to path. It returns the HTTP status and the function's current state,
+// PostScaleRequest posts a scale or wake request to path. It returns the HTTP status and the function's current state,
 // which is also set if the request was rejected.
-func (c *Client) Change(ctx context.Context, path string, request any) (int, wire.LocalScaled, error) {
+func (c *Client) Change /*→PostScaleRequest*/ (
+	ctx context.Context, path string, request any,
+) (int, wire.LocalScaled, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return 0, wire.LocalScaled{}, fmt.Errorf("encoding a request: %w", err)
@@ -118,11 +120,11 @@ func (c *Client) Change(ctx context.Context, path string, request any) (int, wir
 		return 0, wire.LocalScaled{}, err
 	}
 	defer resp.Body.Close()
-	var scaled wire.LocalScaled
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBodyBytes)).Decode(&scaled); err != nil {
-		return resp.StatusCode, scaled, fmt.Errorf("reading the response: %w", err)
+	var result wire.LocalScaled
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBodyBytes)).Decode(&result); err != nil {
+		return resp.StatusCode, result, fmt.Errorf("reading the response: %w", err)
 	}
-	return resp.StatusCode, scaled, nil
+	return resp.StatusCode, result, nil
 }
 
 // Watch calls onEvent for every event until it returns false or the watch ends.

@@ -22,7 +22,7 @@ const (
 type Consumer struct {
 	ID          string // changes when the consumer restarts
 	Function    string // empty for a SlimFaas component
-	KeepsMemory bool   // the replica sleeps paused, so sleeping frees no memory
+	KeepsMemory bool   // the replica's container is paused instead of stopped when it sleeps, which frees no memory
 	// Read returns the current usage. It is called concurrently with the Read of other consumers.
 	Read func(ctx context.Context) (Reading, error)
 }
@@ -36,16 +36,16 @@ type Reading struct {
 
 // usageMeter computes memory and CPU usage from successive readings. It measures only on request.
 type usageMeter struct {
-	mu        sync.Mutex // held during a measurement
-	round     int
-	consumers map[string]*consumerState // by the ID of the consumer
+	mu         sync.Mutex // held during a measurement
+	round      int        // counts the measurements
+	statesByID map[string]*consumerState
 }
 
 // consumerState holds the latest measurements of one consumer.
 type consumerState struct {
-	lastRound int     // the round in which it was last read
-	last      Reading // zero before the first reading
-	cores     float64 // CPU usage between the last two readings; negative if unknown
+	lastRound   int     // the round in which it was last read
+	lastReading Reading // zero before the first reading
+	cores       float64 // CPU usage between the last two readings; negative if unknown
 }
 
 func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
@@ -54,82 +54,88 @@ func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, s.meter.measure(ctx, s.opts.Consumers(ctx)))
 }
 
-// measure reads the least recently read consumers, forgets those that no longer exist, and returns the usage.
-func (m *usageMeter) measure(ctx context.Context, all []Consumer) wire.LocalUsage {
+// measure reads the least recently read consumers, discards the state of those that no longer exist, and
+// returns the usage.
+func (m *usageMeter) measure(ctx context.Context, consumers []Consumer) wire.LocalUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.round++
-	states := make(map[string]*consumerState, len(all))
-	for _, c := range all {
-		states[c.ID] = m.consumers[c.ID]
+	states := make(map[string]*consumerState, len(consumers))
+	for _, c := range consumers {
+		states[c.ID] = m.statesByID[c.ID]
 		if states[c.ID] == nil {
 			states[c.ID] = &consumerState{cores: -1}
 		}
 	}
-	m.consumers = states
-	slices.SortStableFunc(all, func(a, b Consumer) int { return states[a.ID].lastRound - states[b.ID].lastRound })
+	m.statesByID = states
+	slices.SortStableFunc(consumers, func(state, b Consumer) int {
+		return states[state.ID].lastRound - states[b.ID].lastRound
+	})
 	var wg sync.WaitGroup
-	for _, c := range all[:min(len(all), maxReadingsPerRound)] {
-		a := states[c.ID]
-		a.lastRound = m.round
+	for _, c := range consumers[:min(len(consumers), maxReadingsPerRound)] {
+		state := states[c.ID]
+		state.lastRound = m.round
 		wg.Go(func() {
 			// Failures are expected: the consumer may just have exited, and some systems report no usage.
-			if now, err := c.Read(ctx); err == nil && now.Memory > 0 {
-				a.record(now)
+			if reading, err := c.Read(ctx); err == nil && reading.Memory > 0 {
+				state.record(reading)
 			}
 		})
 	}
 	wg.Wait()
-	return m.aggregate(all)
+	return m.aggregate(consumers)
 }
 
-func (s *consumerState) record(now Reading) {
-	// CPU time can decrease, when a process exits without being reaped by one of the consumer's processes.
-	if !s.last.At.IsZero() && now.At.After(s.last.At) && now.Processor >= s.last.Processor {
-		s.cores = float64(now.Processor-s.last.Processor) / float64(now.At.Sub(s.last.At))
+func (s *consumerState) record(reading Reading) {
+	// A consumer's CPU time is a sum over its processes, so it can decrease when one of them exits. Such an
+	// interval is skipped.
+	if !s.lastReading.At.IsZero() && reading.At.After(s.lastReading.At) && reading.Processor >= s.lastReading.Processor {
+		s.cores = float64(reading.Processor-s.lastReading.Processor) / float64(reading.At.Sub(s.lastReading.At))
 	}
-	s.last = now
+	s.lastReading = reading
 }
 
-// usageTotal sums the usage of several consumers, and counts how many of them have each value.
+// usageTotal sums the usage of several consumers, and counts for how many of them the memory and the CPU
+// usage are known.
 type usageTotal struct {
 	wire.LocalUse
-	count, withMemory, withCores int
+	consumerCount, countWithMemory, countWithCores int
 }
 
-func (t *usageTotal) add(a *consumerState) {
-	t.count++
-	if a.last.Memory > 0 {
-		t.Memory += a.last.Memory
-		t.withMemory++
+func (t *usageTotal) add(state *consumerState) {
+	t.consumerCount++
+	if state.lastReading.Memory > 0 {
+		t.Memory += state.lastReading.Memory
+		t.countWithMemory++
 	}
-	if a.cores >= 0 {
-		t.Cores += a.cores
-		t.withCores++
+	if state.cores >= 0 {
+		t.Cores += state.cores
+		t.countWithCores++
 	}
 }
 
 // aggregate returns the mean usage per replica of each function, and the total of the SlimFaas components.
 // The total is reported only if it covers every component.
-func (m *usageMeter) aggregate(all []Consumer) wire.LocalUsage {
+func (m *usageMeter) aggregate(consumers []Consumer) wire.LocalUsage {
 	totals := map[string]usageTotal{}
-	for _, c := range all {
+	for _, c := range consumers {
 		t := totals[c.Function]
-		t.add(m.consumers[c.ID])
+		t.add(m.statesByID[c.ID])
 		t.KeepsMemory = c.KeepsMemory
 		totals[c.Function] = t
 	}
 	usage := wire.LocalUsage{Replicas: map[string]wire.LocalUse{}}
 	for function, t := range totals {
+		// The empty function name collects the SlimFaas components, whose usage is reported in usage.Own.
 		switch {
-		case function == "" && t.withCores == t.count:
+		case function == "" && t.countWithCores == t.consumerCount:
 			usage.Own = t.LocalUse
-		case function == "" && t.withMemory == t.count:
+		case function == "" && t.countWithMemory == t.consumerCount:
 			usage.Own = wire.LocalUse{Memory: t.Memory, Cores: -1}
-		case function != "" && t.withMemory > 0:
-			mean := wire.LocalUse{Memory: t.Memory / int64(t.withMemory), Cores: -1, KeepsMemory: t.KeepsMemory}
-			if t.withCores > 0 {
-				mean.Cores = t.Cores / float64(t.withCores)
+		case function != "" && t.countWithMemory > 0:
+			mean := wire.LocalUse{Memory: t.Memory / int64(t.countWithMemory), Cores: -1, KeepsMemory: t.KeepsMemory}
+			if t.countWithCores > 0 {
+				mean.Cores = t.Cores / float64(t.countWithCores)
 			}
 			usage.Replicas[function] = mean
 		}

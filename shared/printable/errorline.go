@@ -8,8 +8,8 @@ import (
 )
 
 var (
-	// stackFrame matches a line of a stack trace, with its indentation.
-	stackFrame = anyOf(
+	// stackFramePattern matches a line of a stack trace, with its indentation.
+	stackFramePattern = compileLinePattern(
 		`\s+at .*`, // JavaScript, Java, .NET, Rust
 		`\s+\.\.\. \d+ (?:more|common frames omitted|lines matching cause stack trace \.\.\.)`,
 		`\s*--- End of .* ---`,
@@ -19,13 +19,13 @@ var (
 		`stack backtrace:|\s+\d+: +\S.*`,                       // Rust
 		`goroutine \d+ .*\]:|runtime stack:|\[signal .*\]|\.\.\..* elided.*`,
 	)
-	// goLocation matches the second line of a Go stack frame. The first is the function.
-	goLocation = anyOf(`\t\S.*:\d+(?: \+0x[0-9a-f]+.*)?`)
-	// caret matches the marker below a quoted line of source code.
-	caret = anyOf(`\s*[\^~]+`)
+	// goLocationPattern matches the second line of a Go stack frame. The first is the function.
+	goLocationPattern = compileLinePattern(`\t\S.*:\d+(?: \+0x[0-9a-f]+.*)?`)
+	// caretPattern matches the marker below a quoted line of source code.
+	caretPattern = compileLinePattern(`\s*[\^~]+`)
 
-	// footer matches what runtimes and build tools print after the error.
-	footer = anyOf(
+	// footerPattern matches what runtimes and build tools print after the error.
+	footerPattern = compileLinePattern(
 		`Node\.js v\d.*|Bun v\d.*|\(Use .node --trace-.*`,
 		`npm (?:error|ERR!)(?: +(?:A complete log .*|\S+\.log|To see a list of scripts.*|npm run|(?:code|path|workspace|location|command) .*|`+
 			`Lifecycle script .*|in workspace: .*|at location: .*))?|npm notice.*`,
@@ -39,21 +39,22 @@ var (
 		`\[ERROR\] Failed to execute goal .*(?:terminated|finished) with exit code.*`,
 	)
 
-	// exceptionHeader matches the first line of an exception's message.
-	exceptionHeader = anyOf(
+	// exceptionHeaderPattern matches the first line of an exception's message.
+	exceptionHeaderPattern = compileLinePattern(
 		`(?:Caused by: |Exception in thread ".*" |Unhandled exception\. )?[\w.$]*(?:Error|Exception)(?: \[\w+\])?(?::.*)?`)
-	logLine       = anyOf(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
-	compilerError = anyOf(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
+	logLinePattern       = compileLinePattern(`(?:[\d\[{]|(?i:debug|info|warn|error\s|fatal|critical)|ERROR).*`)
+	compilerErrorPattern = compileLinePattern(`error(?:\[E\d+\])?: .*|.*\.java:\d+: error: .*|e: .*`)
 )
 
-// anyOf returns a regular expression that matches a whole line against any of the patterns.
-func anyOf(patterns ...string) *regexp.Regexp {
+// compileLinePattern returns a regular expression that matches a whole line against any of the patterns.
+func compileLinePattern(patterns ...string) *regexp.Regexp {
 	return regexp.MustCompile(`^(?:` + strings.Join(patterns, "|") + `)$`)
 }
 
-// ErrorLine returns the line of a program's output that best explains why it ended. That is the last line, unless a
-// stack trace or a footer such as "Node.js v20.20.2" follows the error. Errors that the program survived are not
-// searched for. The result has no escape sequences and at most maxBytes bytes; a longer line is cut between words.
+// ErrorLine returns the line of a program's output that best explains why it ended. That is the last line,
+// unless a stack trace or a footer such as "Node.js v20.20.2" follows the error. Only the end of the output
+// is examined, because earlier errors evidently did not end the program. The result has no escape sequences
+// and at most maxBytes bytes; a longer line is cut between words.
 func ErrorLine(output string, maxBytes int) string {
 	lines := strings.Split(strings.TrimRightFunc(String(output), unicode.IsSpace), "\n")
 	for i, line := range lines {
@@ -66,7 +67,8 @@ func ErrorLine(output string, maxBytes int) string {
 	return truncateWords(strings.TrimSpace(line), maxBytes)
 }
 
-// findError returns "" if the lines hold nothing but stack frames and footers.
+// findError returns the line near the end of lines that states the error, or "" if they hold nothing but
+// stack frames and footers.
 func findError(lines []string) string {
 	lines, hadTrace := trimTrailer(trimGradleReport(lines))
 	if len(lines) == 0 {
@@ -75,7 +77,7 @@ func findError(lines []string) string {
 	last := lines[len(lines)-1]
 	if strings.HasPrefix(last, "error: could not compile") ||
 		strings.Contains(last, "Compilation failed; see the compiler") {
-		if first := slices.IndexFunc(lines, compilerError.MatchString); first >= 0 {
+		if first := slices.IndexFunc(lines, compilerErrorPattern.MatchString); first >= 0 {
 			return lines[first]
 		}
 	}
@@ -83,17 +85,18 @@ func findError(lines []string) string {
 		return description
 	}
 
-	// The message may have several lines, of which the first says most.
+	// An exception's message may span several lines. Search backwards for its first line, which is the most
+	// informative.
 	const maxMessageLines = 12
 	for i := len(lines) - 1; i >= max(len(lines)-maxMessageLines, 0); i-- {
 		endsPythonTraceback := i > 0 && strings.HasPrefix(lines[i-1], "  ")
-		if exceptionHeader.MatchString(lines[i]) && (hadTrace || endsPythonTraceback) {
+		if exceptionHeaderPattern.MatchString(lines[i]) && (hadTrace || endsPythonTraceback) {
 			if strings.HasSuffix(lines[i], ":") { // the message starts on a later line
 				return strings.Join(strings.Fields(strings.Join(lines[i:], " ")), " ")
 			}
 			return lines[i]
 		}
-		if stackFrame.MatchString(lines[i]) || logLine.MatchString(lines[i]) {
+		if stackFramePattern.MatchString(lines[i]) || logLinePattern.MatchString(lines[i]) {
 			break
 		}
 	}
@@ -105,10 +108,10 @@ func trimTrailer(lines []string) (rest []string, hadTrace bool) {
 	for len(lines) > 0 {
 		last := len(lines) - 1
 		switch line := lines[last]; {
-		case line == "" || footer.MatchString(line):
-		case stackFrame.MatchString(line):
+		case line == "" || footerPattern.MatchString(line):
+		case stackFramePattern.MatchString(line):
 			hadTrace = true
-		case last > 0 && (goLocation.MatchString(line) || caret.MatchString(line)):
+		case last > 0 && (goLocationPattern.MatchString(line) || caretPattern.MatchString(line)):
 			last--
 		case line == "}":
 			last = findErrorProperties(lines)
@@ -137,11 +140,11 @@ func findErrorProperties(lines []string) int {
 
 // findSpringFailure returns the description in Spring Boot's report of a failed start.
 func findSpringFailure(lines []string) string {
-	banner := slices.Index(lines, "APPLICATION FAILED TO START")
-	if banner < 0 {
+	bannerIndex := slices.Index(lines, "APPLICATION FAILED TO START")
+	if bannerIndex < 0 {
 		return ""
 	}
-	lines = lines[banner:]
+	lines = lines[bannerIndex:]
 	if i := slices.Index(lines, "Description:"); i >= 0 && i+2 < len(lines) {
 		return lines[i+2]
 	}
@@ -151,20 +154,21 @@ func findSpringFailure(lines []string) string {
 // trimGradleReport removes Gradle's advice from the end, and its whole report if that only says that the
 // program failed.
 func trimGradleReport(lines []string) []string {
-	report, advice := slices.Index(lines, "FAILURE: Build failed with an exception."), slices.Index(lines, "* Try:")
-	if report < 0 || advice < report {
+	reportStart := slices.Index(lines, "FAILURE: Build failed with an exception.")
+	adviceStart := slices.Index(lines, "* Try:")
+	if reportStart < 0 || adviceStart < reportStart {
 		return lines
 	}
-	if !strings.Contains(strings.Join(lines[report:advice], "\n"), "finished with non-zero exit value") {
-		return lines[:advice]
+	if !strings.Contains(strings.Join(lines[reportStart:adviceStart], "\n"), "finished with non-zero exit value") {
+		return lines[:adviceStart]
 	}
-	return slices.DeleteFunc(slices.Clone(lines[:report]), func(line string) bool {
+	return slices.DeleteFunc(slices.Clone(lines[:reportStart]), func(line string) bool {
 		return strings.HasPrefix(line, "> Task ")
 	})
 }
 
-// truncateWords shortens a line to maxBytes, including a final ellipsis. It cuts before a word, unless that would drop
-// more than half of the text and the word is no URL.
+// truncateWords shortens a line to maxBytes, including a final ellipsis. It normally cuts at a space. If that
+// would drop more than half of the text, it cuts inside the word instead, unless the word is a URL.
 func truncateWords(line string, maxBytes int) string {
 	const ellipsis = " …"
 	if len(line) <= maxBytes {

@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// crashes maps each file in testdata/crashes, the recorded output of a real program, to the start of its error line.
-var crashes = map[string]string{
+// wantErrorLineByFile maps each file in testdata/crashes, the recorded output of a real program, to the start
+// of its error line.
+var wantErrorLineByFile = map[string]string{
 	"dotnet":             "Unhandled exception. System.InvalidOperationException: no connection string",
 	"go-compile":         "./c.go:2:14: undefined: serve",
 	"go-fatal":           "open config.json: no such file",
@@ -49,7 +50,7 @@ func readCrash(t testing.TB, name string) string {
 
 func TestErrorLineOfRealCrashes(t *testing.T) {
 	t.Parallel()
-	for name, want := range crashes {
+	for name, want := range wantErrorLineByFile {
 		if got := printable.ErrorLine(readCrash(t, name), 300); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
@@ -88,7 +89,7 @@ func TestErrorLine(t *testing.T) {
 }
 
 func FuzzErrorLine(f *testing.F) {
-	for name := range crashes {
+	for name := range wantErrorLineByFile {
 		f.Add(readCrash(f, name), uint8(80))
 	}
 	f.Fuzz(func(t *testing.T, output string, maxBytes uint8) {

@@ -17,8 +17,8 @@ import (
 type Writer struct {
 	W io.Writer
 
-	partial []byte // an incomplete UTF-8 sequence from the previous write
-	state   parserState
+	incompleteRune []byte // an incomplete UTF-8 sequence from the previous write
+	state          parserState
 }
 
 // parserState is the state of the escape sequence parser.
@@ -73,11 +73,11 @@ func LastLine(text string, maxBytes int) string {
 
 // Write implements io.Writer.
 func (w *Writer) Write(text []byte) (int, error) {
-	w.partial = append(w.partial, text...)
-	out := make([]byte, 0, len(w.partial))
-	for utf8.FullRune(w.partial) {
-		r, size := utf8.DecodeRune(w.partial)
-		w.partial = w.partial[size:]
+	w.incompleteRune = append(w.incompleteRune, text...)
+	out := make([]byte, 0, len(w.incompleteRune))
+	for utf8.FullRune(w.incompleteRune) {
+		r, size := utf8.DecodeRune(w.incompleteRune)
+		w.incompleteRune = w.incompleteRune[size:]
 		out = w.appendRune(out, r)
 	}
 	if len(out) > 0 {
@@ -90,9 +90,9 @@ func (w *Writer) Write(text []byte) (int, error) {
 
 // appendRune advances the parser by r and appends the visible output, if any, to out.
 func (w *Writer) appendRune(out []byte, r rune) []byte {
-	before := w.state
+	previousState := w.state
 	w.state = stateText
-	switch before {
+	switch previousState {
 	case stateEscape:
 		switch {
 		case r == '[':
@@ -119,7 +119,9 @@ func (w *Writer) appendRune(out []byte, r rune) []byte {
 		switch r {
 		case '\a':
 			return out
-		case '\x1b', '\n': // ESC \ ends it; so does a newline, lest an unterminated string hide everything
+		case '\x1b', '\n':
+			// ESC \ ends the control string; so does a newline, so that an unterminated one cannot hide all
+			// later output
 		default:
 			w.state = stateControlString
 			return out

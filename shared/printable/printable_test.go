@@ -60,19 +60,19 @@ func TestLastLine(t *testing.T) {
 // FuzzWriter checks that no control character gets through, wherever the input is split into two writes.
 func FuzzWriter(f *testing.F) {
 	f.Add("a\x1b[31mb\x1b]0;t\ac\rd", 3)
-	f.Fuzz(func(t *testing.T, text string, cut int) {
+	f.Fuzz(func(t *testing.T, text string, splitAt int) {
 		var out strings.Builder
 		w := printable.Writer{W: &out}
-		cut = min(max(cut, 0), len(text))
-		_, _ = w.Write([]byte(text[:cut]))
-		_, _ = w.Write([]byte(text[cut:]))
+		splitAt = min(max(splitAt, 0), len(text))
+		_, _ = w.Write([]byte(text[:splitAt]))
+		_, _ = w.Write([]byte(text[splitAt:]))
 		if bad := strings.IndexFunc(out.String(), func(r rune) bool {
 			return (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) && r != '\n' && r != '\t'
 		}); bad >= 0 {
 			t.Errorf("%q became %q", text, out.String())
 		}
-		if whole := printable.String(text); whole != out.String() {
-			t.Errorf("%q became %q in two pieces and %q in one", text, out.String(), whole)
+		if singleWrite := printable.String(text); singleWrite != out.String() {
+			t.Errorf("%q became %q in two pieces and %q in one", text, out.String(), singleWrite)
 		}
 	})
 }

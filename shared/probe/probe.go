@@ -33,8 +33,9 @@ const (
 type Prober struct {
 	UserAgent string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
-	Connect   time.Duration // the dial timeout; if 0, only the context applies
-	// Stays disables following redirects: every redirect counts as a success, as with curl without -L.
+	Connect   time.Duration // the timeout for connecting; if 0, only the context applies
+	// Stays makes the prober stay on the first URL instead of following redirects. Every redirect then counts
+	// as a success, as with curl without -L.
 	Stays bool
 }
 
@@ -171,20 +172,20 @@ func (p Prober) get(
 
 // sameHostRedirect returns the target of a redirect to the same scheme and host, or nil for any other
 // response.
-func sameHostRedirect(from *url.URL, response *http.Response) *url.URL {
+func sameHostRedirect(requestURL *url.URL, response *http.Response) *url.URL {
 	location := response.Header.Get("Location")
 	if response.StatusCode < 301 || response.StatusCode > 308 || response.StatusCode == http.StatusNotModified ||
 		location == "" {
 		return nil
 	}
-	to, err := from.Parse(location)
-	if err != nil || to.Scheme != from.Scheme || to.Hostname() != from.Hostname() {
+	redirectURL, err := requestURL.Parse(location)
+	if err != nil || redirectURL.Scheme != requestURL.Scheme || redirectURL.Hostname() != requestURL.Hostname() {
 		return nil
 	}
-	if to.Port() == "" {
-		to.Host = net.JoinHostPort(to.Hostname(), "80")
+	if redirectURL.Port() == "" {
+		redirectURL.Host = net.JoinHostPort(redirectURL.Hostname(), "80")
 	}
-	return to
+	return redirectURL
 }
 
 func checkResponse(ctx context.Context, response *http.Response, health *function.Health) error {
@@ -215,9 +216,10 @@ func noResponseError(ctx context.Context, health *function.Health, err error) er
 	return fmt.Errorf("GET %s was not answered: %w", health.Path, err)
 }
 
-// ToWire converts a probe to the form that edges receive. Its kind is NONE if edges must wait for the
-// orchestrator instead, which includes any SuccessThreshold above 1, because only the orchestrator counts
-// consecutive successes.
+// ToWire converts a probe to the protobuf form that edges receive, so that they can probe a starting replica
+// themselves. The result has the kind NONE if edges must instead wait for the orchestrator to report the
+// replica ready. That includes any SuccessThreshold above 1, because only the orchestrator counts consecutive
+// successes.
 func ToWire(health *function.Health) *wire.Probe {
 	switch {
 	case health == nil || health.None || health.SuccessThreshold > 1:

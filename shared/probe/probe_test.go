@@ -27,8 +27,8 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 			w.WriteHeader(http.StatusMovedPermanently)
 		case "/health/":
 			w.WriteHeader(http.StatusServiceUnavailable)
-		case "/round":
-			w.Header().Set("Location", "round")
+		case "/redirect-loop":
+			w.Header().Set("Location", "redirect-loop")
 			w.WriteHeader(http.StatusFound)
 		case "/broken":
 			w.WriteHeader(http.StatusInternalServerError)
@@ -44,12 +44,12 @@ func TestProbeFollowsKubeletRules(t *testing.T) {
 		health function.Health
 		want   string // substring of the error; empty if the probe succeeds
 	}{
-		"TCP probe":            {function.Health{}, ""},
-		"probing disabled":     {function.Health{None: true, Port: 1}, ""},
-		"a redirect elsewhere": {function.Health{Path: "/login"}, ""},
-		"a redirect":           {function.Health{Path: "/health"}, "GET /health answered 503"},
-		"a redirect to itself": {function.Health{Path: "round"}, "from one redirect to the next"},
-		"an error":             {function.Health{Path: "/broken"}, "GET /broken answered 500"},
+		"TCP probe":                         {function.Health{}, ""},
+		"probing disabled":                  {function.Health{None: true, Port: 1}, ""},
+		"redirect to another host succeeds": {function.Health{Path: "/login"}, ""},
+		"same-host redirect is followed":    {function.Health{Path: "/health"}, "GET /health answered 503"},
+		"a redirect to itself":              {function.Health{Path: "redirect-loop"}, "from one redirect to the next"},
+		"an error":                          {function.Health{Path: "/broken"}, "GET /broken answered 500"},
 		"expected text and custom headers": {function.Health{
 			Path: "/host", Contains: "for app.test, text/html",
 			Headers: map[string]string{"host": "app.test", "Accept": "text/html"},

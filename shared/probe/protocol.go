@@ -45,16 +45,18 @@ func isClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// Hold connects, sends nothing, and succeeds if the server sends a byte or keeps the connection open for d.
-// It is the TCP probe for a port forwarder, which accepts connections before its target does. The error wraps
-// ErrClosed if the connection was closed earlier.
-func (p Prober) Hold(ctx context.Context, host string, port int, d time.Duration) error {
+// ProbeIdleConnection connects, sends nothing, and succeeds if the server sends a byte or keeps the
+// connection open for minOpenTime. It replaces the plain TCP probe behind a port forwarder, which accepts
+// connections even before its target does and then closes them. The error wraps ErrClosed in that case.
+func (p Prober) Hold /*→ProbeIdleConnection*/ (
+	ctx context.Context, host string, port int, minOpenTime time.Duration,
+) error {
 	conn, err := p.dial(ctx, net.JoinHostPort(host, strconv.Itoa(port)))
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	_ = conn.SetReadDeadline(time.Now().Add(d)) // if this fails, so does Read
+	_ = conn.SetReadDeadline(time.Now().Add(minOpenTime)) // if this fails, so does Read
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
 	_, err = conn.Read(make([]byte, 1))
 	switch {

@@ -34,6 +34,8 @@ func serveTCP(t *testing.T, handle func(net.Conn)) int {
 	return listener.Addr().(*net.TCPAddr).Port
 }
 
+// sendAndWait returns a handler that sends text and then keeps the connection open until the client closes
+// it.
 func sendAndWait(text string) func(net.Conn) {
 	return func(c net.Conn) {
 		_, _ = io.WriteString(c, text)
@@ -76,18 +78,18 @@ func TestProbeReportsSlowServerAsTimeout(t *testing.T) {
 	}
 }
 
-func TestHold(t *testing.T) {
+func TestProbeIdleConnection(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		handle func(net.Conn)
-		hold   time.Duration
-		want   error
+		handle      func(net.Conn)
+		minOpenTime time.Duration
+		want        error
 	}{
 		"forwarder without a target": {func(net.Conn) {}, time.Minute, ErrClosed},
 		"server that speaks first":   {sendAndWait("220 mail\r\n"), time.Minute, nil},
 		"server that waits":          {sendAndWait(""), 10 * time.Millisecond, nil},
 	} {
-		err := Prober{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.hold)
+		err := Prober{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.minOpenTime)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

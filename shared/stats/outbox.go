@@ -24,15 +24,15 @@ const (
 	// maxEntries limits the entries buffered while the queue is unavailable. At the limit, all of them are
 	// discarded.
 	maxEntries = 50_000
-	// maxPendingFlushes limits the readers that wait for a report. Further readers get what the queue already
-	// has.
+	// maxPendingFlushes limits the queued requests for an immediate report, which are sent when someone reads
+	// the statistics. Further requests are dropped, and those readers see slightly older data.
 	maxPendingFlushes = 16
 )
 
 // Bus is the part of the bus client that an Outbox uses.
 type Bus interface {
-	Subscribe(subject string, handle func(message []byte, reply string)) (stop func(), err error)
-	Respond(reply string, m proto.Message) error
+	Subscribe(subject string, handle func(message []byte, replySubject string)) (stop func(), err error)
+	Respond(replySubject string, m proto.Message) error
 	Connected() bool
 }
 
@@ -41,13 +41,13 @@ type SubmitFunc func(ctx context.Context, report *wire.StatsReport, baseTime tim
 
 // Outbox buffers statistics entries until the queue has acknowledged them. It is safe for concurrent use.
 type Outbox struct {
-	submit   SubmitFunc
-	bus      Bus
-	log      *slog.Logger
-	baseTime time.Time
-	lost     atomic.Bool
-	// pending is resent unchanged until the queue acknowledges it. Only Run accesses it.
-	pending *wire.StatsReport
+	submit      SubmitFunc
+	bus         Bus
+	log         *slog.Logger
+	baseTime    time.Time
+	entriesLost atomic.Bool
+	// unackedReport is resent unchanged until the queue acknowledges it. Only Run accesses it.
+	unackedReport *wire.StatsReport
 
 	mu      sync.Mutex // guards entries
 	entries []*wire.StatsEntry
@@ -57,7 +57,7 @@ type Outbox struct {
 // scaler.
 func NewOutbox(submit SubmitFunc, bus Bus, log *slog.Logger) *Outbox {
 	return &Outbox{
-		submit: submit, bus: bus, log: log, baseTime: time.Now(), pending: &wire.StatsReport{Sender: rand.Uint64()},
+		submit: submit, bus: bus, log: log, baseTime: time.Now(), unackedReport: &wire.StatsReport{Sender: rand.Uint64()},
 	}
 }
 
@@ -67,23 +67,26 @@ func (o *Outbox) Add(at time.Time, entry *wire.StatsEntry) {
 	defer o.mu.Unlock()
 	if len(o.entries) == maxEntries {
 		o.entries = nil
-		o.lost.Store(true)
+		o.entriesLost.Store(true)
 	}
 	entry.AtMs = at.Sub(o.baseTime).Milliseconds()
 	o.entries = append(o.entries, entry)
 }
 
-// Lost reports whether the queue has lost or missed earlier entries since the previous call.
-func (o *Outbox) Lost() bool { return o.lost.Swap(false) }
+// CheckAndClearLoss reports whether entries were lost since the previous call, and clears the flag. Entries
+// are lost when the buffer overflows or the queue no longer has this sender's earlier reports. The caller
+// should then add its complete current state again.
+func (o *Outbox) Lost /*→CheckAndClearLoss*/ () bool { return o.entriesLost.Swap(false) }
 
 // Run submits the buffered entries once a minute, whenever someone reads the statistics, and a final time
 // when ctx is done. Before each report it calls collect, which may add the latest entries. Empty reports are
 // not sent.
-func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)) {
+func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, isFinal bool)) {
 	flushRequests := make(chan string, maxPendingFlushes)
-	if stop, err := o.bus.Subscribe(wire.SubjectStatsAsk, func(_ []byte, reply string) {
+	// A message on SubjectStatsAsk asks for an immediate report. An empty wire.StatsAsk acknowledges it.
+	if stop, err := o.bus.Subscribe(wire.SubjectStatsAsk, func(_ []byte, replySubject string) {
 		select {
-		case flushRequests <- reply:
+		case flushRequests <- replySubject:
 		default:
 		}
 	}); err == nil { // fails only if the bus is closed
@@ -96,10 +99,10 @@ func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)
 		case <-tick.C:
 			collect(time.Now(), false)
 			o.flush(ctx)
-		case reply := <-flushRequests:
+		case replySubject := <-flushRequests:
 			collect(time.Now(), false)
 			o.flush(ctx)
-			_ = o.bus.Respond(reply, &wire.StatsAsk{}) // best effort: the reader waits only briefly
+			_ = o.bus.Respond(replySubject, &wire.StatsAsk{}) // best effort: the reader waits only briefly
 		case <-ctx.Done():
 			if o.bus.Connected() { // otherwise the queue has already stopped
 				finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalReportTimeout)
@@ -114,28 +117,28 @@ func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, last bool)
 
 // flush submits reports until the buffer is empty or a report fails.
 func (o *Outbox) flush(ctx context.Context) {
-	for more := true; more; {
-		if len(o.pending.Entries) == 0 {
-			o.pending.Entries, more = o.takeBatch()
-			if len(o.pending.Entries) == 0 {
+	for hasMore := true; hasMore; {
+		if len(o.unackedReport.Entries) == 0 {
+			o.unackedReport.Entries, hasMore = o.takeBatch()
+			if len(o.unackedReport.Entries) == 0 {
 				return
 			}
-			o.pending.Sequence++
+			o.unackedReport.Sequence++
 		}
-		receipt, err := o.submit(ctx, o.pending, o.baseTime)
+		receipt, err := o.submit(ctx, o.unackedReport, o.baseTime)
 		if err != nil {
 			o.log.Debug("statistics report failed, will retry", "err", err)
 			return
 		}
-		o.pending.Entries = nil
-		if receipt.GetBeginAnew() {
-			o.lost.Store(true)
+		o.unackedReport.Entries = nil
+		if receipt.GetBeginAnew() { // the queue has lost this sender's earlier reports
+			o.entriesLost.Store(true)
 		}
 	}
 }
 
 // takeBatch removes and returns the oldest entries that fit into one report, and reports whether more remain.
-func (o *Outbox) takeBatch() (entries []*wire.StatsEntry, more bool) {
+func (o *Outbox) takeBatch() (entries []*wire.StatsEntry, hasMore bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n := 0

@@ -23,15 +23,15 @@ type History struct {
 	Calls    []uint64  `json:"Calls"`
 	Errors   []uint64  `json:"Errors"`
 	Wakes    []uint64  `json:"Wakes"`
-	CallMs   []float64 `json:"CallMs"`
-	Replicas []float64 `json:"Replicas"`
-	WakeMs   []float64 `json:"WakeMs"`
+	CallMs   []float64 `json:"CallMs"`   // mean duration of a call
+	Replicas []float64 `json:"Replicas"` // mean number of replicas
+	WakeMs   []float64 `json:"WakeMs"`   // mean duration of a cold start
 	Total    Figures   `json:"Total"`
 }
 
-// Figures holds the counts (Calls, Errors, Wakes) and means (the rest) for a time span. A mean without
+// Totals holds the counts (Calls, Errors, Wakes) and means (the rest) for a time span. A mean without
 // samples is 0.
-type Figures struct {
+type Figures /*→Totals*/ struct {
 	Calls    uint64  `json:"Calls"`
 	Errors   uint64  `json:"Errors"`
 	Wakes    uint64  `json:"Wakes"`
@@ -43,24 +43,26 @@ type Figures struct {
 // Savings is the response of GET /savings.
 type Savings struct {
 	Period
-	// Text summarizes Total in a sentence, and Basis explains how the figures were obtained.
+	// Text summarizes Total in a sentence, and Basis explains how the numbers were obtained.
 	Text       string    `json:"Text"`
 	Basis      string    `json:"Basis"`
 	Total      Saving    `json:"Total"`
-	Own        Resources `json:"Own"` // what SlimFaas itself uses
+	Own        Resources `json:"Own"` // the resources that SlimFaas itself uses
 	Namespaces []Saving  `json:"Namespaces"`
 	Functions  []Saving  `json:"Functions"`
 }
 
 // Saving describes what scaling to zero has saved for one function or a group of functions.
 type Saving struct {
-	Name            string  `json:"Name"`
-	Namespace       string  `json:"Namespace"`
-	Seconds         float64 `json:"Seconds"`  // how long it existed while SlimFaas was running
-	Asleep          float64 `json:"Asleep"`   // the fraction of that time spent asleep, from 0 to 1
-	Replicas        float64 `json:"Replicas"` // on average
-	ReplicasAtStart int64   `json:"ReplicasAtStart"`
-	// ReplicaMemory and ReplicaCores are those of one replica; 0 for several functions.
+	Name      string  `json:"Name"`
+	Namespace string  `json:"Namespace"`
+	Seconds   float64 `json:"Seconds"`  // how long it existed while SlimFaas was running
+	Asleep    float64 `json:"Asleep"`   // the fraction of that time spent asleep, from 0 to 1
+	Replicas  float64 `json:"Replicas"` // on average
+	// ReplicasAtStart is the baseline: the number of replicas assumed to run all the time without SlimFaas.
+	ReplicasAtStart int64 `json:"ReplicasAtStart"`
+	// ReplicaMemory (in bytes) and ReplicaCores are the resources of one replica. They are 0 for a group of
+	// functions.
 	ReplicaMemory int64   `json:"ReplicaMemory"`
 	ReplicaCores  float64 `json:"ReplicaCores"`
 	// Resources is the average amount saved. It is negative if more than ReplicasAtStart replicas ran on
@@ -72,18 +74,18 @@ type Saving struct {
 type Resources struct {
 	Memory int64   `json:"Memory"`
 	Cores  float64 `json:"Cores"`
-	Source string  `json:"Source"` // Measured, Requests or Mixed; empty if unknown
+	Source string  `json:"Source"` // SourceMeasured, SourceRequests or SourceMixed; empty if unknown
 }
 
-// Values of Resources.Source. Requests means the containers' declared resource requests.
+// Values of Resources.Source. SourceRequests means the containers' declared resource requests.
 const (
-	Measured = "measured"
-	Requests = "requests"
-	Mixed    = "mixed"
+	Measured = /*→SourceMeasured*/ "measured"
+	Requests = /*→SourceRequests*/ "requests"
+	Mixed    = /*→SourceMixed*/ "mixed"
 )
 
-// Bytes formats a size in decimal units, such as "3.1 GB".
-func Bytes(n int64) string {
+// FormatBytes formats a size in decimal units, such as "3.1 GB".
+func Bytes /*→FormatBytes*/ (n int64) string {
 	value, units := float64(n)/1e6, []string{"MB", "GB", "TB"}
 	for math.Abs(value) >= 999.5 && len(units) > 1 {
 		value, units = value/1000, units[1:]
@@ -91,26 +93,26 @@ func Bytes(n int64) string {
 	return Number(value) + " " + units[0]
 }
 
-// Number formats n with fewer decimals the larger it is: "0.02", "2.4", "240".
-func Number(n float64) string {
+// FormatNumber formats n with fewer decimals the larger it is: "0.02", "2.4", "240".
+func Number /*→FormatNumber*/ (n float64) string {
 	scale := 1.0
-	switch size := math.Abs(n); {
-	case size < 0.005:
+	switch magnitude := math.Abs(n); {
+	case magnitude < 0.005:
 		return "0"
-	case size < 1:
+	case magnitude < 1:
 		scale = 100
-	case size < 10:
+	case magnitude < 10:
 		scale = 10
 	}
 	return strconv.FormatFloat(math.Round(n*scale)/scale, 'f', -1, 64)
 }
 
-// Percent formats a fraction as a percentage. A value below 1 is never rounded up to "100 %".
-func Percent(share float64) string {
-	if share < 1 {
-		share = min(share, 0.99)
+// FormatPercent formats a fraction as a percentage. A value below 1 is never rounded up to "100 %".
+func Percent /*→FormatPercent*/ (fraction float64) string {
+	if fraction < 1 {
+		fraction = min(fraction, 0.99)
 	}
-	return fmt.Sprintf("%.0f %%", share*100)
+	return fmt.Sprintf("%.0f %%", fraction*100)
 }
 
 // Describe returns the period in words, such as "the last week", or "the last 5 minutes" if there is no older

@@ -65,7 +65,7 @@ func TestOutboxBufferIsBounded(t *testing.T) {
 		o.Add(time.Now(), &wire.StatsEntry{Function: "a-function-with-a-name"})
 	}
 	if len(o.entries) > maxEntries || !o.Lost() || o.Lost() {
-		t.Errorf("%d entries are buffered; want at most maxEntries, and Lost to be true exactly once", len(o.entries))
+		t.Errorf("%d entries are buffered; want at most maxEntries, and a loss reported exactly once", len(o.entries))
 	}
 	if entries, more := o.takeBatch(); !more || proto.Size(&wire.StatsReport{Entries: entries}) > wire.MaxBatchBytes {
 		t.Errorf("one report has %d entries", len(entries))

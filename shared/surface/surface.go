@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// Names of JSON types. Null is appended for a nullable field, and Sometimes for an optional one.
+// Names of JSON types. NullableSuffix is appended for a field that may be null, and OptionalSuffix for one
+// that may be omitted.
 const (
 	Text      = "text"
 	Number    = "number"
@@ -21,15 +22,15 @@ const (
 	Object    = "object"
 	Array     = "array"
 	Any       = "anything"
-	Null      = " or null"
-	Sometimes = ", sometimes"
+	Null      = /*→NullableSuffix*/ " or null"
+	Sometimes = /*→OptionalSuffix*/ ", sometimes"
 )
 
-// JSON returns one line for each field that encoding/json writes for the type of value. Each line starts with
-// what, such as `json GET /cluster`. In a field's path, [] stands for an array element and {} for a map
-// value.
-func JSON(what string, value any) []string {
-	w := walker{prefix: what}
+// DescribeJSON returns one line for each field that encoding/json writes for the type of value. Each line
+// starts with linePrefix, such as `json GET /cluster`. In a field's path, [] stands for an array element and
+// {} for a map value.
+func JSON /*→DescribeJSON*/ (linePrefix string, value any) []string {
+	w := walker{prefix: linePrefix}
 	t := reflect.TypeOf(value)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -47,11 +48,11 @@ type walker struct {
 
 // addField adds the line for one field, and the lines for everything nested in it.
 func (w *walker) addField(path string, t reflect.Type, suffix string) {
-	null := ""
+	nullSuffix := ""
 	for t.Kind() == reflect.Pointer {
-		t, null = t.Elem(), Null
+		t, nullSuffix = t.Elem(), Null
 	}
-	w.lines = append(w.lines, w.prefix+" "+path+" | "+typeName(t)+null+suffix)
+	w.lines = append(w.lines, w.prefix+" "+path+" | "+typeName(t)+nullSuffix+suffix)
 	w.walkChildren(path, t)
 }
 

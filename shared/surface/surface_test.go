@@ -9,19 +9,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-type inner struct {
+type nestedStruct struct {
 	Count  int `json:",omitempty"`
 	Parent *response
 }
 
-type common struct{ Name string }
+type embeddedStruct struct{ Name string }
 
 type response struct {
-	common
+	embeddedStruct
 	ID     string `json:"id"`
 	Since  *time.Time
 	Left   *bool `json:"left,omitempty"`
-	Inner  []inner
+	Inner  []nestedStruct
 	Labels map[string]string
 	Raw    json.RawMessage
 	Hidden int `json:"-"`

@@ -12,13 +12,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FragileDisk is a file system whose disk can be made to fail. Writes during a failure are lost. An fsync
-// reports the loss once, after which the kernel treats the data as written.
+// FragileDisk is a file system whose disk can be made to fail. Writes during a failure are lost. As on a real
+// disk under Linux, only the first fsync reports the loss; later ones succeed although the data was never
+// written.
 type FragileDisk struct {
 	t          testing.TB
 	mountPoint string
-	image      *os.File // while it is immutable, every disk write fails with an I/O error
-	flags      int      // the image's original inode flags
+	// the loop device's backing file; while it is immutable, every disk write fails with an I/O error
+	image         *os.File
+	originalFlags int // the inode flags of image
 }
 
 // NewFragileDisk mounts an empty ext4 file system at mountPoint for the duration of the test.
@@ -34,7 +36,7 @@ func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 		t.Fatal(err)
 	}
 	d := &FragileDisk{t: t, mountPoint: mountPoint, image: image}
-	d.flags, err = unix.IoctlGetInt(int(image.Fd()), unix.FS_IOC_GETFLAGS)
+	d.originalFlags, err = unix.IoctlGetInt(int(image.Fd()), unix.FS_IOC_GETFLAGS)
 	if err == nil {
 		err = d.setImmutable(true)
 	}
@@ -43,7 +45,7 @@ func NewFragileDisk(t testing.TB, mountPoint string) *FragileDisk {
 	}
 	t.Cleanup(d.Recover)
 	d.Recover()
-	// Without a journal, whose failure would make the file system read-only.
+	// The file system has no journal, because a failed journal write would make it read-only.
 	err = d.run("mkfs.ext4", "-q", "-F", "-m", "0", "-O", "^has_journal", "-E", "lazy_itable_init=0", image.Name())
 	if err != nil {
 		t.Fatal(err)
@@ -93,17 +95,17 @@ func (d *FragileDisk) unmount() {
 	}
 }
 
-func (d *FragileDisk) setImmutable(on bool) error {
-	const immutable = 0x10 // FS_IMMUTABLE_FL
-	flags := d.flags
-	if on {
-		flags |= immutable
+func (d *FragileDisk) setImmutable(immutable bool) error {
+	const fsImmutableFlag = 0x10 // FS_IMMUTABLE_FL
+	flags := d.originalFlags
+	if immutable {
+		flags |= fsImmutableFlag
 	}
 	return unix.IoctlSetPointerInt(int(d.image.Fd()), unix.FS_IOC_SETFLAGS, flags)
 }
 
-// run runs a command. It ignores the cancellation of the test's context, which happens before the cleanup
-// unmounts.
+// run runs a command. It ignores the cancellation of the test's context, because the context is canceled
+// before the cleanup function runs umount.
 func (d *FragileDisk) run(name string, args ...string) error {
 	ctx := context.WithoutCancel(d.t.Context())
 	if out, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {

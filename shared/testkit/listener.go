@@ -8,9 +8,9 @@ import (
 )
 
 // FullListener returns a loopback listener whose accept backlog is full. New connections are not refused;
-// their packets are dropped, as by an overloaded machine. free restores a normal backlog and must be called
-// at most once.
-func FullListener(t testing.TB) (l net.Listener, free func()) {
+// their packets are dropped, as by an overloaded machine. restoreBacklog lets connections in again and must
+// be called at most once.
+func FullListener(t testing.TB) (l net.Listener, restoreBacklog func()) {
 	t.Helper()
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

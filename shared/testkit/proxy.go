@@ -32,8 +32,8 @@ type Faults struct {
 	Jitter time.Duration // added to or taken from Delay at random
 	// CutAfter resets the connection after this many bytes from the client. Zero means never.
 	CutAfter int64
-	// DropUp and DropDown silently discard bytes sent to the target and to the client, like a one-way
-	// partition.
+	// DropUp silently discards the bytes sent to the target, and DropDown those sent to the client, like a
+	// one-way partition.
 	DropUp, DropDown bool
 }
 
@@ -90,15 +90,16 @@ func (p *Proxy) Accept(t testing.TB) {
 	})
 }
 
-// Refuse closes the listener, so that new connections are refused. Open connections are unaffected; see Cut.
+// Refuse closes the listener, so that new connections are refused. Open connections are unaffected; see
+// ResetConnections.
 func (p *Proxy) Refuse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_ = p.listener.Close()
 }
 
-// Cut resets all open connections.
-func (p *Proxy) Cut() {
+// ResetConnections resets all open connections.
+func (p *Proxy) Cut /*→ResetConnections*/ () {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
@@ -129,8 +130,8 @@ func (p *Proxy) Resume() {
 	}
 }
 
-// Set replaces the faults.
-func (p *Proxy) Set(f Faults) {
+// SetFaults replaces the faults.
+func (p *Proxy) Set /*→SetFaults*/ (f Faults) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.faults = f
@@ -158,13 +159,13 @@ func (p *Proxy) forward(client net.Conn) {
 	p.mu.Lock()
 	p.conns[c] = struct{}{}
 	p.mu.Unlock()
-	if p.ctx.Err() != nil { // the final Cut may have run before c was registered
+	if p.ctx.Err() != nil { // the test's cleanup may have reset all connections before c was registered
 		c.reset()
 	}
-	var both sync.WaitGroup
-	both.Go(func() { p.relay(c, client, server, true) })
-	both.Go(func() { p.relay(c, server, client, false) })
-	both.Wait()
+	var relays sync.WaitGroup
+	relays.Go(func() { p.relay(c, client, server, true) })
+	relays.Go(func() { p.relay(c, server, client, false) })
+	relays.Wait()
 	_ = client.Close()
 	_ = server.Close()
 	p.mu.Lock()
@@ -172,15 +173,15 @@ func (p *Proxy) forward(client net.Conn) {
 	p.mu.Unlock()
 }
 
-func (p *Proxy) relay(c *connPair, from, to net.Conn, fromClient bool) {
+func (p *Proxy) relay(c *connPair, src, dst net.Conn, fromClient bool) {
 	buffer := make([]byte, 32<<10)
 	for {
-		n, err := from.Read(buffer)
-		if n > 0 && !p.writeChunk(c, to, buffer[:n], fromClient) {
+		n, err := src.Read(buffer)
+		if n > 0 && !p.writeChunk(c, dst, buffer[:n], fromClient) {
 			return
 		}
 		if errors.Is(err, io.EOF) {
-			if tcp, ok := to.(*net.TCPConn); ok {
+			if tcp, ok := dst.(*net.TCPConn); ok {
 				_ = tcp.CloseWrite()
 			}
 			return
@@ -194,7 +195,7 @@ func (p *Proxy) relay(c *connPair, from, to net.Conn, fromClient bool) {
 
 // writeChunk forwards one chunk with the current faults applied, and reports whether forwarding should
 // continue.
-func (p *Proxy) writeChunk(c *connPair, to net.Conn, chunk []byte, fromClient bool) bool {
+func (p *Proxy) writeChunk(c *connPair, dst net.Conn, chunk []byte, fromClient bool) bool {
 	p.mu.Lock()
 	faults, resumed := p.faults, p.resumed
 	p.mu.Unlock()
@@ -211,8 +212,8 @@ func (p *Proxy) writeChunk(c *connPair, to net.Conn, chunk []byte, fromClient bo
 		}
 	}
 	if fromClient {
-		if left := faults.CutAfter - c.clientBytes; faults.CutAfter > 0 && int64(len(chunk)) >= left {
-			_, _ = to.Write(chunk[:max(left, 0)])
+		if bytesUntilReset := faults.CutAfter - c.clientBytes; faults.CutAfter > 0 && int64(len(chunk)) >= bytesUntilReset {
+			_, _ = dst.Write(chunk[:max(bytesUntilReset, 0)])
 			c.reset()
 			return false
 		}
@@ -221,6 +222,6 @@ func (p *Proxy) writeChunk(c *connPair, to net.Conn, chunk []byte, fromClient bo
 	if fromClient && faults.DropUp || !fromClient && faults.DropDown {
 		return true
 	}
-	_, err := to.Write(chunk)
+	_, err := dst.Write(chunk)
 	return err == nil
 }

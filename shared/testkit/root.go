@@ -10,25 +10,25 @@ import (
 // test instead.
 func NeedRoot(t testing.TB, tools ...string) {
 	t.Helper()
-	why := ""
+	reason := ""
 	if os.Geteuid() != 0 {
-		why = "root is needed to mount file systems"
+		reason = "root is needed to mount file systems"
 	}
 	for _, tool := range tools {
 		if _, err := exec.LookPath(tool); err != nil {
-			why = tool + " is not installed"
+			reason = tool + " is not installed"
 		}
 	}
-	if why != "" {
-		skipUnlessCI(t, why)
+	if reason != "" {
+		skipUnlessCI(t, reason)
 	}
 }
 
 // skipUnlessCI skips the test, or fails it if CI=true.
-func skipUnlessCI(t testing.TB, why string) {
+func skipUnlessCI(t testing.TB, reason string) {
 	t.Helper()
 	if os.Getenv("CI") == "true" {
-		t.Fatal(why)
+		t.Fatal(reason)
 	}
-	t.Skip(why)
+	t.Skip(reason)
 }

@@ -17,14 +17,14 @@ func startEchoServer(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var serving sync.WaitGroup
-	serving.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			serving.Go(func() {
+			wg.Go(func() {
 				defer conn.Close()
 				_, _ = io.Copy(conn, conn)
 			})
@@ -32,7 +32,7 @@ func startEchoServer(t *testing.T) string {
 	})
 	t.Cleanup(func() {
 		l.Close()
-		serving.Wait()
+		wg.Wait()
 	})
 	return l.Addr().String()
 }
@@ -82,7 +82,7 @@ func TestPauseHoldsBytesBackAndClosesNothing(t *testing.T) {
 	}
 }
 
-func TestCutRefuseAndAccept(t *testing.T) {
+func TestProxyResetRefuseAndAccept(t *testing.T) {
 	t.Parallel()
 	p := NewProxy(t, startEchoServer(t))
 	_, roundTrip := dialProxy(t, p)
@@ -113,9 +113,9 @@ func TestFaults(t *testing.T) {
 	p := NewProxy(t, startEchoServer(t))
 	_, roundTrip := dialProxy(t, p)
 	p.Set(Faults{Delay: 20 * time.Millisecond, Jitter: 5 * time.Millisecond})
-	began := time.Now()
-	if err := roundTrip(5 * time.Second); err != nil || time.Since(began) < 30*time.Millisecond {
-		t.Errorf("delayed: %v after %v", err, time.Since(began))
+	startedAt := time.Now()
+	if err := roundTrip(5 * time.Second); err != nil || time.Since(startedAt) < 30*time.Millisecond {
+		t.Errorf("delayed: %v after %v", err, time.Since(startedAt))
 	}
 	p.Set(Faults{DropDown: true})
 	if err := roundTrip(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -14,8 +14,8 @@ const PollInterval = 2 * time.Millisecond
 
 // Poll calls check until it returns nil, the timeout passes or ctx is done, and returns the last error.
 //
-// It pauses for interval between calls. After a slow call it pauses for up to five times as long, because many
-// tests that poll at full speed keep a busy machine from doing what they wait for.
+// It pauses for interval between calls. After a slow call it pauses for up to five times as long, because on
+// a busy machine frequent polling would take CPU time from the work that the test is waiting for.
 func Poll(ctx context.Context, timeout, interval time.Duration, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -37,9 +37,9 @@ func Poll(ctx context.Context, timeout, interval time.Duration, check func() err
 
 var errNotYet = errors.New("the condition is false")
 
-// Eventually polls until condition returns true, and fails the test if that takes longer than timeout. what
-// describes the condition, such as "the edge is ready".
-func Eventually(t testing.TB, timeout time.Duration, what string, condition func() bool) {
+// Eventually polls until condition returns true, and fails the test if that takes longer than timeout.
+// description states the condition, such as "the edge is ready".
+func Eventually(t testing.TB, timeout time.Duration, description string, condition func() bool) {
 	t.Helper()
 	err := Poll(t.Context(), timeout, PollInterval, func() error {
 		if !condition() {
@@ -48,12 +48,12 @@ func Eventually(t testing.TB, timeout time.Duration, what string, condition func
 		return nil
 	})
 	if err != nil {
-		t.Fatalf("timed out after %v waiting until: %s", timeout, what)
+		t.Fatalf("timed out after %v waiting until: %s", timeout, description)
 	}
 }
 
 // Consistently polls for the given duration, and fails the test as soon as condition returns false.
-func Consistently(t testing.TB, duration time.Duration, what string, condition func() bool) {
+func Consistently(t testing.TB, duration time.Duration, description string, condition func() bool) {
 	t.Helper()
 	deadline := time.NewTimer(duration)
 	defer deadline.Stop()
@@ -61,7 +61,7 @@ func Consistently(t testing.TB, duration time.Duration, what string, condition f
 	defer tick.Stop()
 	for {
 		if !condition() {
-			t.Fatalf("condition no longer holds: %s", what)
+			t.Fatalf("condition no longer holds: %s", description)
 		}
 		select {
 		case <-tick.C:

@@ -35,30 +35,30 @@ func fromUTF16(content string, order binary.ByteOrder) string {
 // DiagnoseYAML looks for common causes of YAML errors that parsers explain badly: invalid UTF-8, a Markdown
 // code fence, or a tab or no-break space in place of a space. It returns the line number and an explanation,
 // or 0 and "" if it finds none.
-func DiagnoseYAML(content string) (line int, why string) {
+func DiagnoseYAML(content string) (line int, explanation string) {
 	if strings.HasPrefix(content, "\xff\xfe") || strings.HasPrefix(content, "\xfe\xff") {
 		return 0, "" // YAML parsers accept UTF-16
 	}
-	noteFirst := func(at int, what string) {
+	keepFirstFinding := func(lineNumber int, finding string) {
 		if line == 0 {
-			line, why = at, what
+			line, explanation = lineNumber, finding
 		}
 	}
-	number := 0
+	lineNumber := 0
 	for text := range strings.Lines(content) {
-		number++
+		lineNumber++
 		if !utf8.ValidString(text) {
-			return number, "has letters that are not UTF-8 but probably Latin-1 (Windows-1252): save the file as UTF-8"
+			return lineNumber, "has letters that are not UTF-8 but probably Latin-1 (Windows-1252): save the file as UTF-8"
 		}
-		inner := strings.TrimLeft(text, " \t")
+		unindented := strings.TrimLeft(text, " \t")
 		switch {
-		case strings.HasPrefix(inner, "```"):
-			noteFirst(number, "is a fence of Markdown and no YAML: leave it out")
-		case strings.Contains(text[:len(text)-len(inner)], "\t") && strings.TrimSpace(text) != "":
-			noteFirst(number, "is indented with a tab: YAML takes blanks only")
-		case strings.HasPrefix(inner, "\u00a0") || strings.Contains(inner, ":\u00a0"):
-			noteFirst(number, "has a no-break space, as web pages do, where YAML needs a blank")
+		case strings.HasPrefix(unindented, "```"):
+			keepFirstFinding(lineNumber, "is a fence of Markdown and no YAML: leave it out")
+		case strings.Contains(text[:len(text)-len(unindented)], "\t") && strings.TrimSpace(text) != "":
+			keepFirstFinding(lineNumber, "is indented with a tab: YAML takes blanks only")
+		case strings.HasPrefix(unindented, "\u00a0") || strings.Contains(unindented, ":\u00a0"):
+			keepFirstFinding(lineNumber, "has a no-break space, as web pages do, where YAML needs a blank")
 		}
 	}
-	return line, why
+	return line, explanation
 }

@@ -20,8 +20,8 @@ func TestNormalizeFile(t *testing.T) {
 func TestDiagnoseYAML(t *testing.T) {
 	t.Parallel()
 	for content, want := range map[string]struct {
-		line int
-		why  string
+		line        int
+		explanation string
 	}{
 		"a: 1\nb: caf\xe9\n":           {2, "save the file as UTF-8"},
 		"a:\n\tb: 1\n":                 {2, "tab"},
@@ -33,8 +33,8 @@ func TestDiagnoseYAML(t *testing.T) {
 		"\t\na: café\tx\n":             {0, ""},
 		"\xff\xfea\x00:\x00 \x00[":     {0, ""},
 	} {
-		if line, why := DiagnoseYAML(content); line != want.line || !strings.Contains(why, want.why) ||
-			(why == "") != (want.why == "") {
+		if line, why := DiagnoseYAML(content); line != want.line || !strings.Contains(why, want.explanation) ||
+			(why == "") != (want.explanation == "") {
 			t.Errorf("%q: line %d %s", content, line, why)
 		}
 	}

@@ -2,9 +2,9 @@ package typed
 
 import "testing"
 
-func TestNearest(t *testing.T) {
+func TestClosestMatch(t *testing.T) {
 	t.Parallel()
-	words := []string{"SlimFaas/ReplicasMin", "SlimFaas/ReplicasAtStart", "SlimFaas/DefaultTrust", "ab"}
+	candidates := []string{"SlimFaas/ReplicasMin", "SlimFaas/ReplicasAtStart", "SlimFaas/DefaultTrust", "ab"}
 	for _, tt := range []struct{ name, want string }{
 		{"SlimFaas/ReplicaMin", "SlimFaas/ReplicasMin"},
 		{"slimfaas/replicasmin", "SlimFaas/ReplicasMin"},
@@ -16,8 +16,8 @@ func TestNearest(t *testing.T) {
 		{"SlimFaas/Entirely", ""}, // a shared prefix does not make names similar
 		{"", ""},
 	} {
-		if got := Nearest(tt.name, words); got != tt.want {
-			t.Errorf("Nearest(%q) = %q, want %q", tt.name, got, tt.want)
+		if got := Nearest(tt.name, candidates); got != tt.want {
+			t.Errorf("ClosestMatch(%q) = %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }

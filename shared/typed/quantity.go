@@ -21,25 +21,25 @@ func Duration(text string, unit time.Duration) (time.Duration, bool) {
 	if d, err := time.ParseDuration(text); err == nil && (text != "0" || unit == 0) {
 		return d, true
 	}
-	if clock := strings.Split(text, ":"); len(clock) == 3 {
-		text = clock[0] + "h" + clock[1] + "m" + clock[2] + "s"
+	if clockParts := strings.Split(text, ":"); len(clockParts) == 3 {
+		text = clockParts[0] + "h" + clockParts[1] + "m" + clockParts[2] + "s"
 		d, err := time.ParseDuration(text)
 		return d, err == nil && d >= 0 && !strings.ContainsAny(text, "+-")
 	}
-	at := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
-	if at < 0 {
-		at = len(text)
+	numberEnd := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
+	if numberEnd < 0 {
+		numberEnd = len(text)
 	}
-	number, err := strconv.ParseFloat(text[:at], 64)
+	number, err := strconv.ParseFloat(text[:numberEnd], 64)
 	if err != nil {
 		return 0, false
 	}
-	name := strings.TrimSpace(text[at:])
-	if length, known := durationUnits[name]; known && name != "" {
-		unit, _ = time.ParseDuration(length)
-	} else if d, err := time.ParseDuration("1" + name); name != "" && err == nil {
+	unitName := strings.TrimSpace(text[numberEnd:])
+	if unitLength, known := durationUnits[unitName]; known && unitName != "" {
+		unit, _ = time.ParseDuration(unitLength)
+	} else if d, err := time.ParseDuration("1" + unitName); unitName != "" && err == nil {
 		unit = d
-	} else if name != "" || unit == 0 {
+	} else if unitName != "" || unit == 0 {
 		return 0, false
 	}
 	if d := number * float64(unit); d < math.MaxInt64 {
@@ -57,11 +57,11 @@ var sizeUnits = map[string]float64{
 // rejected as ambiguous: in Kubernetes it means a thousandth, which nobody intends.
 func Size(text string) (int64, bool) {
 	text = Text(text)
-	at := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
-	if at < 0 {
-		at = len(text)
+	numberEnd := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
+	if numberEnd < 0 {
+		numberEnd = len(text)
 	}
-	suffix := strings.TrimSpace(text[at:])
+	suffix := strings.TrimSpace(text[numberEnd:])
 	if suffix == "m" {
 		return 0, false
 	}
@@ -70,7 +70,7 @@ func Size(text string) (int64, bool) {
 		suffix = strings.TrimSuffix(suffix, "b")
 	}
 	unit, known := sizeUnits[suffix]
-	number, err := strconv.ParseFloat(text[:at], 64)
+	number, err := strconv.ParseFloat(text[:numberEnd], 64)
 	if size := number * unit; err == nil && known && size < math.MaxInt64 && (number == 0 || size >= 1) {
 		return int64(size), true
 	}

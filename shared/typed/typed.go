@@ -1,4 +1,4 @@
-// Package typed leniently parses values that users type, such as booleans, lists, durations, sizes and host
+// Package typed leniently parses values typed in by users, such as booleans, lists, durations, sizes and host
 // names. Each parser accepts the common unambiguous spellings and reports failure for anything else. The
 // package has no side effects.
 //
@@ -19,9 +19,9 @@ var quotes = []struct{ open, close string }{
 	{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"„", "“"}, {"‘", "’"}, {"«", "»"}, {"`", "`"},
 }
 
-// Text strips a byte order mark, surrounding whitespace and one pair of enclosing quotes from text. The
+// Unquote strips a byte order mark, surrounding whitespace and one pair of enclosing quotes from text. The
 // quotes are kept if the same kind also occurs inside.
-func Text(text string) string {
+func Text /*→Unquote*/ (text string) string {
 	text = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(text), byteOrderMark))
 	for _, pair := range quotes {
 		inner, ok := strings.CutPrefix(text, pair.open)
@@ -36,53 +36,53 @@ func Text(text string) string {
 	return text
 }
 
-// List splits text into items, cleans each with Text, and drops empty ones. Items are separated by commas,
-// line breaks or semicolons; a JSON array of strings is also accepted.
+// SplitList splits text into items, cleans each with Unquote, and drops empty ones. Items are separated by
+// commas, line breaks or semicolons; a JSON array of strings is also accepted.
 //
 // If isSingleItem is not nil and returns true for a string with a semicolon, that string is not split, unless
 // the semicolon is followed by whitespace.
-func List(text string, isSingleItem func(item string) bool) []string {
+func List /*→SplitList*/ (text string, isSingleItem func(item string) bool) []string {
 	text = Text(text)
 	if strings.HasPrefix(text, "[") {
-		var given []string
-		if json.Unmarshal([]byte(text), &given) == nil {
-			return cleanItems(given)
+		var items []string
+		if json.Unmarshal([]byte(text), &items) == nil {
+			return cleanItems(items)
 		}
 	}
-	var all []string
+	var result []string
 	for part := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' || r == '\r' }) {
 		for part != "" {
-			at := separatorIndex(part, isSingleItem)
-			all = append(all, part[:at])
-			part = part[min(at+1, len(part)):]
+			index := separatorIndex(part, isSingleItem)
+			result = append(result, part[:index])
+			part = part[min(index+1, len(part)):]
 		}
 	}
-	return cleanItems(all)
+	return cleanItems(result)
 }
 
 // separatorIndex returns the index of the first semicolon that separates items, or len(text).
 func separatorIndex(text string, isSingleItem func(string) bool) int {
-	for at := range len(text) {
-		if text[at] != ';' {
+	for index := range len(text) {
+		if text[index] != ';' {
 			continue
 		}
-		blank := at+1 == len(text) || text[at+1] == ' ' || text[at+1] == '\t'
-		if blank || isSingleItem == nil || !isSingleItem(Text(text)) {
-			return at
+		followedBySpace := index+1 == len(text) || text[index+1] == ' ' || text[index+1] == '\t'
+		if followedBySpace || isSingleItem == nil || !isSingleItem(Text(text)) {
+			return index
 		}
 	}
 	return len(text)
 }
 
-func cleanItems(given []string) []string {
-	var all []string
-	for _, item := range given {
+func cleanItems(items []string) []string {
+	var result []string
+	for _, item := range items {
 		item = Text(item)
 		if item != "" {
-			all = append(all, item)
+			result = append(result, item)
 		}
 	}
-	return all
+	return result
 }
 
 // Bool parses a boolean in any case: true, yes, on, 1, t or y, and false, no, off, 0, f or n.
@@ -96,8 +96,8 @@ func Bool(text string) (value, ok bool) {
 	return false, false
 }
 
-// Enum returns the index of text in words, ignoring case, or -1.
-func Enum(text string, words ...string) int {
+// EnumIndex returns the index of text in words, ignoring case, or -1.
+func Enum /*→EnumIndex*/ (text string, words ...string) int {
 	text = Text(text)
 	for i, word := range words {
 		if strings.EqualFold(text, word) {
@@ -107,21 +107,21 @@ func Enum(text string, words ...string) int {
 	return -1
 }
 
-// Rule splits an item such as Private:/admin into a keyword, which it returns as an index into words, and the
+// CutKeyword splits an item such as Private:/admin into a keyword, which it returns as an index into words, and the
 // rest. The separator may also be an equals sign or whitespace, and the keyword may come last
 // (/admin:Private). Without a keyword, it returns -1 and the whole item.
-func Rule(item string, words ...string) (word int, rest string) {
+func Rule /*→CutKeyword*/ (item string, words ...string) (keywordIndex int, rest string) {
 	item = Text(item)
-	if at := strings.IndexAny(item, ":= \t"); at > 0 {
-		word = Enum(item[:at], words...)
-		if word >= 0 {
-			return word, Text(strings.TrimLeft(item[at:], ":= \t"))
+	if index := strings.IndexAny(item, ":= \t"); index > 0 {
+		keywordIndex = Enum(item[:index], words...)
+		if keywordIndex >= 0 {
+			return keywordIndex, Text(strings.TrimLeft(item[index:], ":= \t"))
 		}
 	}
-	if at := strings.LastIndexAny(item, ": \t"); at > 0 {
-		word = Enum(item[at+1:], words...)
-		if word >= 0 {
-			return word, Text(strings.TrimRight(item[:at], ": \t"))
+	if index := strings.LastIndexAny(item, ": \t"); index > 0 {
+		keywordIndex = Enum(item[index+1:], words...)
+		if keywordIndex >= 0 {
+			return keywordIndex, Text(strings.TrimRight(item[:index], ": \t"))
 		}
 	}
 	return -1, item

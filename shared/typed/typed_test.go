@@ -8,25 +8,25 @@ import (
 	"time"
 )
 
-func TestText(t *testing.T) {
+func TestUnquote(t *testing.T) {
 	for input, want := range map[string]string{
 		"a": "a", " a\r\n": "a", "\ufeffa": "a", `"a b"`: "a b", `' a '`: "a", "“a”": "a",
 		`"a","b"`: `"a","b"`, `"a`: `"a`, `it's`: `it's`, `""`: "", `"`: `"`, "": "",
 	} {
 		if got := Text(input); got != want {
-			t.Errorf("Text(%q) = %q, expected %q", input, got, want)
+			t.Errorf("Unquote(%q) = %q, expected %q", input, got, want)
 		}
 	}
 }
 
-func TestList(t *testing.T) {
+func TestSplitList(t *testing.T) {
 	for input, want := range map[string][]string{
 		"a": {"a"}, "a,b": {"a", "b"}, " a , ,b, ": {"a", "b"}, "a;b": {"a", "b"}, "a; b": {"a", "b"},
 		"a\nb\n": {"a", "b"}, "a,\r\nb": {"a", "b"}, `"a,b"`: {"a", "b"}, `"a","b"`: {"a", "b"}, `["a", "b"]`: {"a", "b"},
 		"[a,b]": {"[a", "b]"}, "\ufeffa;b;": {"a", "b"}, "": nil, " , ;": nil, `""`: nil,
 	} {
 		if got := List(input, nil); !slices.Equal(got, want) {
-			t.Errorf("List(%q) = %q, expected %q", input, got, want)
+			t.Errorf("SplitList(%q) = %q, expected %q", input, got, want)
 		}
 	}
 	hasPathParameter := func(item string) bool { return strings.HasPrefix(item, "/") && !strings.Contains(item, ";/") }
@@ -34,7 +34,7 @@ func TestList(t *testing.T) {
 		"/a;v=1,/b": {"/a;v=1", "/b"}, "/a;/b": {"/a", "/b"}, "/a; /b": {"/a", "/b"},
 	} {
 		if got := List(input, hasPathParameter); !slices.Equal(got, want) {
-			t.Errorf("List(%q) of paths = %q, expected %q", input, got, want)
+			t.Errorf("SplitList(%q) of paths = %q, expected %q", input, got, want)
 		}
 	}
 }
@@ -47,15 +47,15 @@ func TestBool(t *testing.T) {
 		"enabled!": {},
 	} {
 		if value, ok := Bool(text); value != want[0] || ok != want[1] {
-			t.Errorf("Truth(%q) = %t, %t", text, value, ok)
+			t.Errorf("Bool(%q) = %t, %t", text, value, ok)
 		}
 	}
 }
 
-func TestRule(t *testing.T) {
+func TestCutKeyword(t *testing.T) {
 	for item, want := range map[string]struct {
-		word int
-		rest string
+		keywordIndex int
+		rest         string
 	}{
 		"Private:/admin": {1, "/admin"}, "private : /admin": {1, "/admin"}, "Private=/admin": {1, "/admin"},
 		"PUBLIC /x":      {0, "/x"},
@@ -63,8 +63,8 @@ func TestRule(t *testing.T) {
 		"Privat:/admin": {-1, "Privat:/admin"}, "/v1/items:batch": {-1, "/v1/items:batch"}, "/public": {-1, "/public"},
 		"Private:": {1, ""},
 	} {
-		if word, rest := Rule(item, "Public", "Private"); word != want.word || rest != want.rest {
-			t.Errorf("Rule(%q) = %d %q, expected %d %q", item, word, rest, want.word, want.rest)
+		if word, rest := Rule(item, "Public", "Private"); word != want.keywordIndex || rest != want.rest {
+			t.Errorf("CutKeyword(%q) = %d %q, expected %d %q", item, word, rest, want.keywordIndex, want.rest)
 		}
 	}
 }
@@ -132,7 +132,7 @@ func TestHost(t *testing.T) {
 
 // The same items result whichever separator, quoting or padding is used.
 func TestListAcceptsAnySeparator(t *testing.T) {
-	same := func(numbers []uint8, variant uint8) bool {
+	yieldsSameItems := func(numbers []uint8, variant uint8) bool {
 		want := make([]string, 0, len(numbers))
 		for _, n := range numbers {
 			want = append(want, "/p"+strings.Repeat("x", int(n%5)))
@@ -149,7 +149,7 @@ func TestListAcceptsAnySeparator(t *testing.T) {
 		}
 		return slices.Equal(List(text, nil), want)
 	}
-	if err := quick.Check(same, nil); err != nil {
+	if err := quick.Check(yieldsSameItems, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,11 +1,11 @@
-// Package backoff computes how long an agent waits before it retries after a crash or failure. It has no side
-// effects.
+// Package backoff computes how long to wait before restarting a replica that has crashed or failed to start.
+// It has no side effects.
 package backoff
 
 import "time"
 
 const (
-	// ResetAfter is how long a replica must stay up for its earlier crashes to be forgotten.
+	// ResetAfter is how long a replica must stay up for its count of consecutive crashes to be reset.
 	ResetAfter = 10 * time.Second
 	// maxDelay caps the delay, as in SlimFaas for .NET.
 	maxDelay = 30 * time.Second
@@ -20,11 +20,11 @@ func Delay(failures int) time.Duration {
 	return min(maxDelay, time.Second<<min(failures-1, 10))
 }
 
-// Crashes returns the number of consecutive crashes, given the previous number and the uptime of the replica
+// NextCrashCount returns the number of consecutive crashes, given the previous number and the uptime of the replica
 // that has just crashed.
-func Crashes(previous int, uptime time.Duration) int {
+func Crashes /*→NextCrashCount*/ (previousCount int, uptime time.Duration) int {
 	if uptime > ResetAfter {
 		return 1
 	}
-	return previous + 1
+	return previousCount + 1
 }
