@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/slimfaas/slimfaas/shared/printable"
+)
+
+// topFrame holds everything that `slimfaas top` shows at one moment.
+type topFrame struct {
+	liveState
+	edgeURL string // the edge's URL for the footer; empty omits the footer
+	connErr error  // set if the edge is unreachable, in which case liveState is stale
+}
+
+// render returns the lines that fit a window of the given size. The summary takes at most half of the height.
+func (v topFrame) render(width, height int) []styledLine {
+	var lines []styledLine
+	for _, sentence := range v.summaryLines() {
+		for _, text := range wrapWords(printable.Escape(sentence.text), width) {
+			lines = append(lines, styledLine{text, sentence.style})
+		}
+	}
+	lines = append(lines[:min(len(lines), max(1, height/2))], styledLine{})
+	const reservedLines = 2 // the table header and the footer
+	visibleFunctions := v.sortedFunctions()[:max(0, min(len(v.Functions), height-len(lines)-reservedLines))]
+	lines = append(lines, v.renderTable(visibleFunctions, width)...)
+	if v.edgeURL != "" {
+		footer := fmt.Sprintf("q ends   %d of %s   %s",
+			len(visibleFunctions), pluralize(len(v.Functions), "function"), v.edgeURL)
+		lines = append(lines, styledLine{footer, faint})
+	}
+	for i := range lines {
+		lines[i].text = truncate(lines[i].text, width)
+	}
+	return lines[:min(len(lines), height)]
+}
+
+// summaryLines returns the lines above the table, which list the health issues or state that there are none.
+func (v topFrame) summaryLines() []styledLine {
+	awakeCount := 0
+	for _, f := range v.Functions {
+		if f.State != "Asleep" && f.State != "Broken" {
+			awakeCount++
+		}
+	}
+	totals := styledLine{
+		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(v.Functions)-awakeCount),
+	}
+	switch {
+	case v.connErr != nil:
+		return []styledLine{
+			{"No word from the edge.", red}, {text: "What you see is old. The table goes on when the edge is back."},
+			{v.connErr.Error(), faint},
+		}
+	case v.Issues == nil:
+		return []styledLine{{"This edge is of an older release, and does not say whether all is well.", bold}, totals}
+	case len(v.Issues) == 0 && len(v.Functions) == 0:
+		return []styledLine{{"There is no function yet.", green}}
+	case len(v.Issues) == 0:
+		return []styledLine{{"All is well.", green}, totals}
+	}
+	var lines []styledLine
+	for i, issue := range v.Issues {
+		color := yellow
+		if issue.Severity == "bad" {
+			color = red
+		}
+		lines = append(lines, styledLine{issue.Text, color})
+		if i == 0 {
+			lines = append(lines, styledLine{text: issue.Cause}, styledLine{text: issue.Remedy})
+		}
+	}
+	return lines
+}
+
+// sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
+func (v topFrame) sortedFunctions() []liveFunction {
+	rank := func(f liveFunction) int {
+		return slices.Index([]bool{f.IssueText != "", f.State != "Asleep", true}, true)
+	}
+	return slices.SortedFunc(slices.Values(v.Functions), func(a, b liveFunction) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
+	})
+}
+
+func (v topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
+	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
+	for _, f := range visibleFunctions {
+		reason := strings.TrimPrefix(f.Reason, "it sleeps: ")
+		if f.SleepsAtUnixMs > v.NowUnixMs {
+			reason = "sleeps in " +
+				formatDuration(max(time.Second, time.Duration(f.SleepsAtUnixMs-v.NowUnixMs)*time.Millisecond))
+		}
+		rows = append(rows, []string{
+			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),
+			fmt.Sprintf("%d/%d", f.ReadyReplicas, f.DesiredReplicas),
+			formatCount(f.CallsPerSecond), formatCount(f.ErrorsPerSecond), formatCount(f.InFlightCalls),
+			formatCount(f.CallsAwaitingReplica + f.QueuedAsyncCalls),
+			cmp.Or(strings.TrimPrefix(f.IssueText, f.Name+" "), reason),
+		})
+	}
+	var text strings.Builder
+	_ = Table(&text, rows) // writing into memory does not fail
+	for row := range strings.Lines(text.String()) {
+		lines = append(lines, styledLine{text: strings.TrimSuffix(row, "\n")})
+	}
+	lines[0].style = bold
+	return lines
+}
+
+// formatCount formats n, with a dash for 0 so that the other numbers stand out.
+func formatCount[N int64 | float64](n N) string {
+	if n == 0 {
+		return "-"
+	}
+	return strconv.FormatFloat(float64(n), 'f', -1, 64)
+}
+
+// wrapWords breaks text into lines at word boundaries.
+func wrapWords(text string, width int) (lines []string) {
+	for word := range strings.FieldsSeq(text) {
+		if last := len(lines) - 1; last >= 0 && utf8.RuneCountInString(lines[last]+word) < width {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return lines
+}
+
+// truncate shortens text to width runes, ending it with an ellipsis if it was too long.
+func truncate(text string, width int) string {
+	if runes := []rune(text); len(runes) > width {
+		return string(runes[:width-1]) + "…"
+	}
+	return text
+}
