@@ -24,8 +24,8 @@ type testApp struct {
 	gitDir  string // root of its git repositories
 	grpc    *grpc.Server
 
-	mu    sync.Mutex
-	dumps []string // results of dumpRequest; guarded by mu
+	mu           sync.Mutex
+	requestDumps []string // results of dumpRequest; guarded by mu
 }
 
 // startApp serves a function until the test ends.
@@ -47,12 +47,12 @@ func startApp(t *testing.T, name string) *testApp {
 // other path it records the request and responds with its dump.
 func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	path := strings.TrimPrefix(r.URL.Path, "/function/"+a.name)
-	first, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	switch first {
+	firstSegment, remainingPath, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	switch firstSegment {
 	case "health":
 		return
 	case "early": // /early/STATUS responds before reading the body, as Node's server does
-		status, _ := strconv.Atoi(rest)
+		status, _ := strconv.Atoi(remainingPath)
 		serveEarlyResponse(w, r, status)
 		return
 	case "count":
@@ -62,6 +62,7 @@ func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		fmt.Fprint(w, n)
 		return
+	// The target of the redirects below.
 	case "there":
 		fmt.Fprint(w, "there")
 		return
@@ -74,6 +75,7 @@ func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Set-Cookie", "sid=1; Path=/; HttpOnly")
 		w.WriteHeader(http.StatusFound)
 		return
+	// Redirects to another site.
 	case "away":
 		w.Header().Set("Location", "https://login.example.net/there")
 		w.WriteHeader(http.StatusFound)
@@ -103,13 +105,14 @@ func (a *testApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "upgrade":
 		serveUpgrade(w, r, r.Header.Get("Upgrade"))
 		return
+	// Switches to a protocol that the client did not offer.
 	case "upgrade-to-another":
 		serveUpgrade(w, r, "another")
 		return
 	}
 	dump := a.dumpRequest(r)
 	a.mu.Lock()
-	a.dumps = append(a.dumps, dump)
+	a.requestDumps = append(a.requestDumps, dump)
 	a.mu.Unlock()
 	if r.Method != http.MethodHead {
 		_, _ = io.WriteString(w, dump)
@@ -127,18 +130,18 @@ func (a *testApp) dumpRequest(r *http.Request) string {
 		}
 	}
 	slices.Sort(lines)
-	first := fmt.Sprintf("> %s %s", r.Method, r.RequestURI)
+	requestLine := fmt.Sprintf("> %s %s", r.Method, r.RequestURI)
 	if len(body) > 0 || err != nil {
 		lines = append(lines, fmt.Sprintf("> body of %d, %v", len(body), err))
 	}
-	return strings.Join(append([]string{first}, lines...), "\n") + "\n"
+	return strings.Join(append([]string{requestLine}, lines...), "\n") + "\n"
 }
 
 // hasReceived reports whether the dump of some received request contains all of these lines.
 func (a *testApp) hasReceived(lines ...string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.ContainsFunc(a.dumps, func(dump string) bool {
+	return slices.ContainsFunc(a.requestDumps, func(dump string) bool {
 		dumpLines := strings.Split(dump, "\n")
 		return !slices.ContainsFunc(lines, func(line string) bool { return !slices.Contains(dumpLines, line) })
 	})
@@ -146,12 +149,12 @@ func (a *testApp) hasReceived(lines ...string) bool {
 
 // serveEarlyResponse sends the complete response and only then reads the request body.
 func serveEarlyResponse(w http.ResponseWriter, r *http.Request, status int) {
-	control := http.NewResponseController(w)
-	_ = control.EnableFullDuplex() // HTTP/2 is always full duplex
+	controller := http.NewResponseController(w)
+	_ = controller.EnableFullDuplex() // HTTP/2 is always full duplex
 	w.Header().Set("Content-Length", "5")
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, "early")
-	_ = control.Flush()
+	_ = controller.Flush()
 	_, _ = io.Copy(io.Discard, r.Body)
 }
 

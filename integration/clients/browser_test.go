@@ -22,13 +22,14 @@ var sameOriginPage string
 
 // testBrowser checks two things in Chromium: a page of another origin can call functions with credentials,
 // and an application's own page can open a WebSocket.
-func testBrowser(t *testing.T, s *fixture) {
+func testBrowser(t *testing.T, fx *fixture) {
 	binary, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Skip("chromium is not installed (apt-get install chromium)")
 	}
+	// The test pages run their checks in JavaScript and POST the results as text to pageServer.
 	reports := make(chan string, 10)
-	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	pageServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost {
 			w.Header().Set("Content-Type", "text/html")
 			_, _ = io.WriteString(w, crossOriginPage)
@@ -37,17 +38,17 @@ func testBrowser(t *testing.T, s *fixture) {
 		report, _ := io.ReadAll(r.Body)
 		reports <- string(report)
 	}))
-	defer pages.Close()
-	_, port, _ := strings.Cut(s.edgeAddress, ":")
-	_, appPort, _ := strings.Cut(s.apps["app"].address, ":")
-	_, pagePort, _ := strings.Cut(pages.Listener.Addr().String(), ":")
-	page := "http://page.example.org:" + pagePort + "/?" + url.Values{
+	defer pageServer.Close()
+	_, edgePort, _ := strings.Cut(fx.edgeAddress, ":")
+	_, appPort, _ := strings.Cut(fx.apps["app"].address, ":")
+	_, pagePort, _ := strings.Cut(pageServer.Listener.Addr().String(), ":")
+	pageURL := "http://page.example.org:" + pagePort + "/?" + url.Values{
 		"report": {"http://page.example.org:" + pagePort + "/report"},
-		"app": {"http://app.example.com:" + port + "/function/app", "http://app.example.com:" + port,
+		"app": {"http://app.example.com:" + edgePort + "/function/app", "http://app.example.com:" + edgePort,
 			"http://app.example.com:" + appPort},
-		"keyed": {"http://" + s.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
-		"async": {"http://" + s.edgeAddress + "/async-function/app/from-a-page"},
-		"own":   {"http://app.example.com:" + port + "/page", "http://app.example.com:" + appPort + "/page"},
+		"keyed": {"http://" + fx.edgeAddress + "/function/keyed"}, "key": {testAPIKey},
+		"async": {"http://" + fx.edgeAddress + "/async-function/app/from-a-page"},
+		"own":   {"http://app.example.com:" + edgePort + "/page", "http://app.example.com:" + appPort + "/page"},
 	}.Encode()
 
 	args := []string{
@@ -61,7 +62,7 @@ func testBrowser(t *testing.T, s *fixture) {
 		args = append(args, "--no-sandbox") // required when running as root
 	}
 	var output strings.Builder
-	cmd := exec.CommandContext(t.Context(), binary, append(args, page)...)
+	cmd := exec.CommandContext(t.Context(), binary, append(args, pageURL)...)
 	cmd.Stdout, cmd.Stderr = &output, &output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
@@ -74,10 +75,10 @@ func testBrowser(t *testing.T, s *fixture) {
 			t.Logf("%.3000s", output.String())
 		}
 	}()
-	const cors = "with credentials and a preflight: 200 17 for http://page.example.org:"
+	const corsReportPrefix = "with credentials and a preflight: 200 17 for http://page.example.org:"
 	for i, want := range []string{
 		strings.Join([]string{
-			cors + pagePort, cors + pagePort, cors + pagePort,
+			corsReportPrefix + pagePort, corsReportPrefix + pagePort, corsReportPrefix + pagePort,
 			"an app without CORS: 200 there", "with a key: 200 there", "a call for later: 202 36",
 		}, "\n"),
 		"its own page: hello", "its own page: hello",

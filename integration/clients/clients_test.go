@@ -21,7 +21,8 @@ import (
 // maxBodyBytes is the request body limit for functions without a MaxBodySize annotation.
 const maxBodyBytes = 30 << 20
 
-// functionAnnotations maps each test function to its annotations, without the "SlimFaas/" prefix.
+// functionAnnotations maps the name of each deployed function to its annotations, without the "SlimFaas/"
+// prefix.
 var functionAnnotations = map[string]map[string]string{
 	"app":      {"Host": "app.example.com", "SubscribeEvents": "Public:odd"},
 	"preserve": {"PreserveHost": "true"},
@@ -42,71 +43,73 @@ const testAPIKey = "key-of-a-friend-0123456789"
 type fixture struct {
 	cluster         *cluster.Cluster
 	apps            map[string]*testApp
-	edgeAddress     string // host:port
+	edgeAddress     string // host:port of the edge, the reverse proxy of SlimFaas
 	externalAddress string // the edge on a non-loopback address; empty if the machine has none
 }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	s := &fixture{apps: map[string]*testApp{}}
+	fx := &fixture{apps: map[string]*testApp{}}
 	var manifest strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(functionAnnotations)) {
-		s.apps[name] = startApp(t, name)
+		fx.apps[name] = startApp(t, name)
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {path: /health}\n    annotations:\n"+
-			"      SlimFaas/Function: \"true\"\n", name, s.apps[name].address)
+			"      SlimFaas/Function: \"true\"\n", name, fx.apps[name].address)
 		for key, value := range functionAnnotations[name] {
 			fmt.Fprintf(&manifest, "      SlimFaas/%s: %q\n", key, value)
 		}
 	}
-	keys := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(keys, []byte("friend "+testAPIKey+"\n"), 0o600); err != nil {
+	keysFile := filepath.Join(t.TempDir(), "keys")
+	if err := os.WriteFile(keysFile, []byte("friend "+testAPIKey+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.cluster = cluster.Start(t, cluster.Options{
+	fx.cluster = cluster.Start(t, cluster.Options{
 		Queues: 1, Functions: manifest.String(), Env: []string{
-			fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keys,
+			fmt.Sprint("EDGE_MAX_BODY_BYTES=", maxBodyBytes), "EDGE_API_KEYS_FILE=" + keysFile,
 			"EDGE_TRUSTED_PROXIES=" + trustedProxy,
 		},
 	})
-	s.edgeAddress = strings.TrimPrefix(s.cluster.URL(0), "http://")
+	fx.edgeAddress = strings.TrimPrefix(fx.cluster.URL(0), "http://")
 	if address := cluster.ExternalAddress(t); address != "" {
-		_, port, _ := net.SplitHostPort(s.edgeAddress)
-		s.externalAddress = net.JoinHostPort(address, port)
+		_, port, _ := net.SplitHostPort(fx.edgeAddress)
+		fx.externalAddress = net.JoinHostPort(address, port)
 	}
-	return s
+	return fx
 }
 
 // TestClients first runs the raw request cases, which are quick, in sequence. It then runs the real clients a
 // few at a time, because some are large programs that would starve the stack on a small machine.
 func TestClients(t *testing.T) {
-	s := newFixture(t)
+	fx := newFixture(t)
 	for group, requests := range map[string][]requestCase{
 		"upgrades": upgradeCases, "versions": protocolCases, "methods": methodCases, "limits": limitCases,
 		"names": hostAndPathCases, "origins": corsCases, "hooks": webhookCases,
 	} {
 		for _, tc := range requests {
-			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, s) })
+			t.Run(group+"/"+tc.name, func(t *testing.T) { tc.run(t, fx) })
 		}
 	}
-	t.Run("a call, an async call and an event", func(t *testing.T) { testCallTypesGetSameHeaders(t, s) })
-	clients := map[string]func(*testing.T, *fixture){
+	t.Run("sync calls, async calls and events get the same headers", func(t *testing.T) {
+		testCallTypesGetSameHeaders(t, fx)
+	})
+	clientTests := map[string]func(*testing.T, *fixture){
 		"browser": testBrowser, "early responses": testEarlyResponses, "async request paths": testAsyncRequestPaths,
 		"an idle connection": testIdleConnectionStaysOpen,
 	}
-	for name, use := range toolTests {
-		clients[name] = func(t *testing.T, s *fixture) { runTool(t, s, use) }
+	for name, toolTest := range toolTests {
+		clientTests[name] = func(t *testing.T, fx *fixture) { runTool(t, fx, toolTest) }
 	}
 	for _, p := range clientPrograms {
-		clients[p.name] = func(t *testing.T, s *fixture) { runProgram(t, s, p.command, p.env, p.skipReason) }
+		clientTests[p.name] = func(t *testing.T, fx *fixture) { runProgram(t, fx, p.command, p.env, p.skipReason) }
 	}
 	semaphore := make(chan struct{}, 3)
 	t.Run("client", func(t *testing.T) { // makes the parallel subtests finish before the cluster stops
-		for name, run := range clients {
+		for name, run := range clientTests {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				semaphore <- struct{}{}
 				defer func() { <-semaphore }()
-				run(t, s)
+				run(t, fx)
 			})
 		}
 	})
@@ -114,7 +117,7 @@ func TestClients(t *testing.T) {
 
 // testAsyncRequestPaths checks the path under which async calls and events reach a function. An application
 // with a base path gets the same prefix as for sync calls, and a webhook keeps its original path.
-func testAsyncRequestPaths(t *testing.T, s *fixture) {
+func testAsyncRequestPaths(t *testing.T, fx *fixture) {
 	for _, tc := range []struct {
 		host, path string
 		status     int
@@ -126,7 +129,7 @@ func testAsyncRequestPaths(t *testing.T, s *fixture) {
 		{"", "/publish-event/based/event", 204, "based", "> POST /function/based/event"},
 		{"hooks.example.com", "/hooks/later?x", 202, "hooks", "> POST /hooks/later?x"},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, s.cluster.URL(0)+tc.path,
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, fx.cluster.URL(0)+tc.path,
 			strings.NewReader("hello"))
 		if err != nil {
 			t.Fatal(err)
@@ -142,7 +145,7 @@ func testAsyncRequestPaths(t *testing.T, s *fixture) {
 			continue
 		}
 		if err := cluster.Poll(t.Context(), 20*time.Second, func() error {
-			if !s.apps[tc.function].hasReceived(tc.wantLine, "> body of 5, <nil>") {
+			if !fx.apps[tc.function].hasReceived(tc.wantLine, "> body of 5, <nil>") {
 				return errors.New("request not received")
 			}
 			return nil

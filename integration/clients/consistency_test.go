@@ -100,17 +100,17 @@ var unusualRequests = []struct{ target, fields, body string }{
 // testCallTypesGetSameHeaders checks that a function receives the same request line and header whether a
 // request is sent as a sync call, an async call or an event. The fields listed in docs/annotations.md are
 // exempt.
-func testCallTypesGetSameHeaders(t *testing.T, s *fixture) {
-	ignored := documentedDifferences(t)
+func testCallTypesGetSameHeaders(t *testing.T, fx *fixture) {
+	ignoredHeaders := documentedDifferences(t)
 	routes := []string{"function/app", "async-function/app", "publish-event/odd"}
-	for _, from := range []string{"127.0.0.2", trustedProxy} {
+	for _, sourceIP := range []string{"127.0.0.2", trustedProxy} {
 		statuses := make([][3]int, len(unusualRequests))
-		id := func(i, routeIndex int) string { return fmt.Sprintf("%s/%d/%d", from, i, routeIndex) }
+		caseID := func(i, routeIndex int) string { return fmt.Sprintf("%s/%d/%d", sourceIP, i, routeIndex) }
 		for i, tc := range unusualRequests {
 			for routeIndex, route := range routes {
-				fields := "SlimFaas-Api-Key: " + testAPIKey + "\r\n" + strings.ReplaceAll(tc.fields, "{from}", from)
-				status, err := sendRaw(from, s.edgeAddress,
-					"POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+id(i, routeIndex)+"\r\n"+fields, tc.body)
+				fields := "SlimFaas-Api-Key: " + testAPIKey + "\r\n" + strings.ReplaceAll(tc.fields, "{from}", sourceIP)
+				status, err := sendRaw(sourceIP, fx.edgeAddress,
+					"POST /"+route+tc.target+" HTTP/1.1\r\nHost: edge\r\nX-Case: "+caseID(i, routeIndex)+"\r\n"+fields, tc.body)
 				if err != nil {
 					t.Fatalf("%q as %s: %v", tc, route, err)
 				}
@@ -118,23 +118,23 @@ func testCallTypesGetSameHeaders(t *testing.T, s *fixture) {
 			}
 		}
 		for i, tc := range unusualRequests {
-			var heads [3][]string
+			var receivedHeaders [3][]string
 			for routeIndex, route := range routes {
 				if statuses[i][routeIndex] >= 300 {
-					heads[routeIndex] = []string{fmt.Sprint("refused with ", statuses[i][routeIndex])}
+					receivedHeaders[routeIndex] = []string{fmt.Sprint("refused with ", statuses[i][routeIndex])}
 					continue
 				}
 				if err := cluster.Poll(t.Context(), 30*time.Second, func() (err error) {
-					heads[routeIndex], err = s.apps["app"].recordedHeader(id(i, routeIndex), ignored)
+					receivedHeaders[routeIndex], err = fx.apps["app"].recordedHeader(caseID(i, routeIndex), ignoredHeaders)
 					return err
 				}); err != nil {
 					t.Fatalf("%q as %s: %v", tc, route, err)
 				}
 			}
 			for routeIndex, route := range routes[1:] {
-				if !slices.Equal(heads[0], heads[routeIndex+1]) {
+				if !slices.Equal(receivedHeaders[0], receivedHeaders[routeIndex+1]) {
 					t.Errorf("%q from %s gives the function as a call\n%s\nand as %s\n%s",
-						tc, from, strings.Join(heads[0], "\n"), route, strings.Join(heads[routeIndex+1], "\n"))
+						tc, sourceIP, strings.Join(receivedHeaders[0], "\n"), route, strings.Join(receivedHeaders[routeIndex+1], "\n"))
 				}
 			}
 		}
@@ -156,8 +156,8 @@ func documentedDifferences(t *testing.T) map[string]bool {
 	table, _, _ := strings.Cut(afterHeading, "\n\n")
 	names := map[string]bool{}
 	for row := range strings.Lines(table) {
-		first, _, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
-		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(first, -1) {
+		firstColumn, _, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
+		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(firstColumn, -1) {
 			names[http.CanonicalHeaderKey(name[1])] = true
 		}
 	}
@@ -165,32 +165,33 @@ func documentedDifferences(t *testing.T) map[string]bool {
 }
 
 // recordedHeader returns the dump of the request whose X-Case field is id, without the ignored fields.
-func (a *testApp) recordedHeader(id string, ignored map[string]bool) ([]string, error) {
+func (a *testApp) recordedHeader(id string, ignoredHeaders map[string]bool) ([]string, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, dump := range a.dumps {
+	for _, dump := range a.requestDumps {
 		lines := strings.Split(strings.TrimSpace(dump), "\n")
 		if !slices.Contains(lines, "> X-Case: "+id) {
 			continue
 		}
 		return slices.DeleteFunc(lines, func(line string) bool {
 			name, _, _ := strings.Cut(strings.TrimPrefix(line, "> "), ":")
-			return ignored[name] || name == "X-Case"
+			return ignoredHeaders[name] || name == "X-Case"
 		}), nil
 	}
 	return nil, errors.New("request not received")
 }
 
-// sendRaw writes a request verbatim from the local IP address from, and returns the final response status.
-func sendRaw(from, to, head, body string) (status int, err error) {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: 30 * time.Second}
-	conn, err := dialer.Dial("tcp", to)
+// sendRaw writes a request verbatim to address from the local address sourceIP, and returns the final
+// response status.
+func sendRaw(sourceIP, address, requestHead, body string) (status int, err error) {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(sourceIP)}, Timeout: 30 * time.Second}
+	conn, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return 0, fmt.Errorf("connecting: %w", err)
 	}
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
-	if _, err := io.WriteString(conn, strings.TrimSuffix(head, "\r\n")+"\r\n\r\n"+body); err != nil {
+	if _, err := io.WriteString(conn, strings.TrimSuffix(requestHead, "\r\n")+"\r\n\r\n"+body); err != nil {
 		return 0, fmt.Errorf("sending: %w", err)
 	}
 	for in := bufio.NewReader(conn); ; {

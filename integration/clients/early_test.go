@@ -21,18 +21,18 @@ import (
 // testEarlyResponses covers a function that responds before the request body has arrived, as it might for an
 // expired session. The next request on the same connection must be unaffected. SLIMFAAS_FULL=1 (make chaos)
 // raises the number of rounds to 1,000.
-func testEarlyResponses(t *testing.T, s *fixture) {
+func testEarlyResponses(t *testing.T, fx *fixture) {
 	rounds := 100
 	if os.Getenv("SLIMFAAS_FULL") == "1" {
 		rounds = 1000
 	}
-	for _, size := range []int{10, 100_000, 1 << 20} {
-		for name, check := range map[string]func(t *testing.T, address, prefix string, size, rounds int){
-			"by itself": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy,
+	for _, bodySize := range []int{10, 100_000, 1 << 20} {
+		for name, check := range map[string]func(t *testing.T, address, pathPrefix string, bodySize, rounds int){
+			"without another proxy": checkEarlyResponsesOnOneConnection, "through a Go proxy": checkEarlyResponsesBehindProxy,
 		} {
-			t.Run(fmt.Sprintf("%d bytes %s", size, name), func(t *testing.T) {
-				check(t, s.apps["app"].address, "", size, rounds)
-				check(t, s.edgeAddress, "/function/app", size, rounds)
+			t.Run(fmt.Sprintf("%d bytes %s", bodySize, name), func(t *testing.T) {
+				check(t, fx.apps["app"].address, "", bodySize, rounds)
+				check(t, fx.edgeAddress, "/function/app", bodySize, rounds)
 			})
 		}
 	}
@@ -41,11 +41,11 @@ func testEarlyResponses(t *testing.T, s *fixture) {
 // checkEarlyResponsesOnOneConnection reuses its connection until the server announces a close. In every other
 // round it sends the body only after the response. With a small body the server must never close the
 // connection.
-func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, size, rounds int) {
+func checkEarlyResponsesOnOneConnection(t *testing.T, address, pathPrefix string, bodySize, rounds int) {
 	t.Helper()
-	body := bytes.Repeat([]byte("x"), size)
+	body := bytes.Repeat([]byte("x"), bodySize)
 	var conn net.Conn
-	var in *bufio.Reader
+	var reader *bufio.Reader
 	closeConn := func() {
 		if conn != nil {
 			_ = conn.Close()
@@ -53,8 +53,8 @@ func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, si
 		conn = nil
 	}
 	defer closeConn()
-	readResponse := func() (status int, closes bool, err error) {
-		res, err := http.ReadResponse(in, nil)
+	readResponse := func() (status int, serverCloses bool, err error) {
+		res, err := http.ReadResponse(reader, nil)
 		if err != nil {
 			return 0, true, err
 		}
@@ -62,7 +62,7 @@ func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, si
 		_, err = io.Copy(io.Discard, res.Body)
 		return res.StatusCode, res.Close, err
 	}
-	closedByServer := 0
+	serverCloseCount := 0
 	for i := range rounds {
 		if conn == nil {
 			var err error
@@ -70,37 +70,37 @@ func checkEarlyResponsesOnOneConnection(t *testing.T, address, prefix string, si
 			if err != nil {
 				t.Fatal(err)
 			}
-			in = bufio.NewReader(conn)
+			reader = bufio.NewReader(conn)
 		}
 		_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
-		_, _ = fmt.Fprintf(conn, "POST %s/early/401 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", prefix, size)
+		_, _ = fmt.Fprintf(conn, "POST %s/early/401 HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", pathPrefix, bodySize)
 		bodyAfterResponse := i%2 == 0
 		if !bodyAfterResponse {
 			clientPause(time.Millisecond) // the body arrives shortly after the header
 			_, _ = conn.Write(body)
 		}
-		status, closes, err := readResponse()
+		status, serverCloses, err := readResponse()
 		if status != http.StatusUnauthorized || err != nil {
-			t.Errorf("%s%s: early response %d: %d, %v", address, prefix, i, status, err)
+			t.Errorf("%s%s: early response %d: %d, %v", address, pathPrefix, i, status, err)
 			return
 		}
-		if closes {
-			closedByServer++
+		if serverCloses {
+			serverCloseCount++
 			closeConn()
 			continue
 		}
 		if bodyAfterResponse {
 			_, _ = conn.Write(body)
 		}
-		_, _ = fmt.Fprintf(conn, "GET %s/there HTTP/1.1\r\nHost: x\r\n\r\n", prefix)
+		_, _ = fmt.Fprintf(conn, "GET %s/there HTTP/1.1\r\nHost: x\r\n\r\n", pathPrefix)
 		if status, _, err := readResponse(); status != http.StatusOK || err != nil {
-			t.Errorf("%s%s: request after early response %d: %d, %v", address, prefix, i, status, err)
+			t.Errorf("%s%s: request after early response %d: %d, %v", address, pathPrefix, i, status, err)
 			return
 		}
 	}
-	if size <= 256<<10 && closedByServer > 0 {
+	if bodySize <= 256<<10 && serverCloseCount > 0 {
 		t.Errorf("%s%s: %d of %d connections were closed for a body of %d bytes",
-			address, prefix, closedByServer, rounds, size)
+			address, pathPrefix, serverCloseCount, rounds, bodySize)
 	}
 }
 
@@ -117,7 +117,7 @@ func (r *delayedReader) Read(p []byte) (int, error) {
 
 // checkEarlyResponsesBehindProxy sends the requests through a Go reverse proxy. Like Traefik and Caddy, it
 // reuses connections across clients, so a broken connection would fail another client's request.
-func checkEarlyResponsesBehindProxy(t *testing.T, address, prefix string, size, rounds int) {
+func checkEarlyResponsesBehindProxy(t *testing.T, address, pathPrefix string, bodySize, rounds int) {
 	t.Helper()
 	transport := &http.Transport{MaxIdleConnsPerHost: 64}
 	defer transport.CloseIdleConnections()
@@ -129,53 +129,53 @@ func checkEarlyResponsesBehindProxy(t *testing.T, address, prefix string, size, 
 			_, _ = io.WriteString(w, err.Error())
 		},
 	}
-	call := func(path string, body io.Reader, size int) string {
+	call := func(path string, body io.Reader, bodySize int) string {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, path, body)
-		r.ContentLength = int64(size)
+		r.ContentLength = int64(bodySize)
 		w := httptest.NewRecorder()
 		proxy.ServeHTTP(w, r)
 		return fmt.Sprint(w.Code, " ", w.Body)
 	}
-	var lostEarly, lostOthers atomic.Int64
+	var failedEarlyResponses, failedOtherRequests atomic.Int64
 	var lastFailure atomic.Value
 	var callers sync.WaitGroup
 	for range 8 {
 		callers.Go(func() {
 			for range rounds / 8 {
-				if got := call(prefix+"/early/401", &delayedReader{Reader: strings.NewReader(strings.Repeat("x", size))},
-					size); got != "401 early" {
-					lostEarly.Add(1)
+				if got := call(pathPrefix+"/early/401", &delayedReader{Reader: strings.NewReader(strings.Repeat("x", bodySize))},
+					bodySize); got != "401 early" {
+					failedEarlyResponses.Add(1)
 					lastFailure.Store(got)
 				}
-				if got := call(prefix+"/count", strings.NewReader("x"), 1); got != "200 1" {
-					lostOthers.Add(1)
+				if got := call(pathPrefix+"/count", strings.NewReader("x"), 1); got != "200 1" {
+					failedOtherRequests.Add(1)
 					lastFailure.Store(got)
 				}
 			}
 		})
 	}
 	callers.Wait()
-	if lostEarly.Load()+lostOthers.Load() > 0 {
+	if failedEarlyResponses.Load()+failedOtherRequests.Load() > 0 {
 		t.Errorf("%s%s: of %d calls each, %d early answers and %d calls of others were lost: %v",
-			address, prefix, rounds, lostEarly.Load(), lostOthers.Load(), lastFailure.Load())
+			address, pathPrefix, rounds, failedEarlyResponses.Load(), failedOtherRequests.Load(), lastFailure.Load())
 	}
 }
 
 // testIdleConnectionStaysOpen checks that the edge does not close an idle connection before a load balancer
 // does. Load balancers keep theirs for a minute (AWS) or longer.
-func testIdleConnectionStaysOpen(t *testing.T, s *fixture) {
+func testIdleConnectionStaysOpen(t *testing.T, fx *fixture) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
-	conn, err := net.Dial("tcp", s.edgeAddress)
+	conn, err := net.Dial("tcp", fx.edgeAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	in := bufio.NewReader(conn)
+	reader := bufio.NewReader(conn)
 	for i := range 2 {
 		_, _ = io.WriteString(conn, "GET /function/app/there HTTP/1.1\r\nHost: x\r\n\r\n")
-		resp, err := http.ReadResponse(in, nil)
+		resp, err := http.ReadResponse(reader, nil)
 		if err != nil {
 			t.Fatalf("call %d: %v", i, err)
 		}

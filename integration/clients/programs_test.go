@@ -37,25 +37,27 @@ large upload: 413
 
 // runProgram runs a client script against the function directly and through SlimFaas, and checks both
 // outputs.
-func runProgram(t *testing.T, s *fixture, command []string, env, missing string) {
+func runProgram(t *testing.T, fx *fixture, command []string, env, skipReason string) {
 	t.Helper()
-	for _, needed := range [][]string{
+	for _, probeCommand := range [][]string{
 		{command[0], "--version"}, {"curl", "--version"}, {"python3", "-c", "import requests"},
 	} {
-		uses := needed[0] == command[0] || needed[0] == "curl" && strings.Contains(command[1], "curl")
-		if needed[0] == "python3" {
-			uses = strings.Contains(command[1], "requests")
+		isRequired := probeCommand[0] == command[0] || probeCommand[0] == "curl" && strings.Contains(command[1], "curl")
+		if probeCommand[0] == "python3" {
+			isRequired = strings.Contains(command[1], "requests")
 		}
-		if uses && needed[0] != "sh" && exec.CommandContext(t.Context(), needed[0], needed[1:]...).Run() != nil {
-			t.Skip(missing)
+		if isRequired && probeCommand[0] != "sh" &&
+			exec.CommandContext(t.Context(), probeCommand[0], probeCommand[1:]...).Run() != nil {
+			t.Skip(skipReason)
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), command[0],
-		append(command[1:], "http://"+s.apps["app"].address, "http://"+s.edgeAddress+"/function/app")...)
+		append(command[1:], "http://"+fx.apps["app"].address, "http://"+fx.edgeAddress+"/function/app")...)
 	cmd.Env = append(os.Environ(), env)
 	out, err := cmd.CombinedOutput()
-	_, blocks, _ := strings.Cut(string(out), "--")
-	direct, proxied, _ := strings.Cut(blocks, "--")
+	// The script prints "--" before its results for each base URL.
+	_, sections, _ := strings.Cut(string(out), "--")
+	direct, proxied, _ := strings.Cut(sections, "--")
 	if err != nil || direct != wantProgramOutput {
 		t.Errorf("direct to the function: %v\n%s", err, out)
 	}

@@ -35,8 +35,9 @@ func (slowService) UnaryCall(ctx context.Context, in *testgrpc.SimpleRequest) (*
 	return &testgrpc.SimpleResponse{Payload: in.GetPayload()}, nil
 }
 
-// slowPython is the equivalent of slowService on the gRPC core that Python, Ruby, PHP and C++ share.
-const slowPython = `
+// slowPythonServer is the source of a Python server that behaves like slowService. It covers the gRPC C core
+// that Python, Ruby, PHP and C++ share.
+const slowPythonServer = `
 import concurrent.futures, grpc, sys, time
 def answer(request, context):
     time.sleep(75)
@@ -56,18 +57,18 @@ func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
 	if os.Getenv("SLIMFAAS_FULL") != "1" {
 		t.Skip("it takes more than a minute: SLIMFAAS_FULL=1")
 	}
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer()
 	testgrpc.RegisterTestServiceServer(server, slowService{})
-	go func() { _ = server.Serve(l) }() // until Stop
+	go func() { _ = server.Serve(listener) }() // until Stop
 	t.Cleanup(server.Stop)
-	addresses := map[string]string{"golang": l.Addr().String()}
+	addressByFunction := map[string]string{"golang": listener.Addr().String()}
 	if exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import grpc").Run() == nil {
-		addresses["python"] = testkit.FreeAddresses(t, 1)[0]
-		python := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", slowPython, addresses["python"])
+		addressByFunction["python"] = testkit.FreeAddresses(t, 1)[0]
+		python := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", slowPythonServer, addressByFunction["python"])
 		if err := python.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -76,11 +77,11 @@ func TestClientsOfSlowGRPCServersGetResponses(t *testing.T) {
 		t.Log("Debian's python3-grpcio is not installed")
 	}
 	var manifest strings.Builder
-	for name, address := range addresses {
+	for name, address := range addressByFunction {
 		fmt.Fprintf(&manifest, "  %s:\n    debugUrl: http://%s\n    health: {tcp: true}\n", name, address)
 	}
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: manifest.String()})
-	for name := range addresses {
+	for name := range addressByFunction {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(c.URL(0), "http://"),

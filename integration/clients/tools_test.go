@@ -25,15 +25,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// toolTests use commands and libraries whose protocols go beyond one request and response. base is the
+// toolTests use commands and libraries whose protocols go beyond one request and response. baseAddress is the
 // function's host:port with an optional path prefix.
-var toolTests = map[string]func(t *testing.T, base, gitDir string){
+var toolTests = map[string]func(t *testing.T, baseAddress, gitDir string){
 	"git": testGit, "gRPC": testGRPC, "docker exec": testDockerExec, "kubectl exec": testKubectlExec,
 }
 
-func runTool(t *testing.T, s *fixture, test func(t *testing.T, base, gitDir string)) {
-	t.Run("direct", func(t *testing.T) { test(t, s.apps["app"].address, s.apps["app"].gitDir) })
-	t.Run("through SlimFaas", func(t *testing.T) { test(t, s.edgeAddress+"/function/app", s.apps["app"].gitDir) })
+func runTool(t *testing.T, fx *fixture, test func(t *testing.T, baseAddress, gitDir string)) {
+	t.Run("direct", func(t *testing.T) { test(t, fx.apps["app"].address, fx.apps["app"].gitDir) })
+	t.Run("through SlimFaas", func(t *testing.T) { test(t, fx.edgeAddress+"/function/app", fx.apps["app"].gitDir) })
 }
 
 // runCommand runs a program with a temporary home directory and no HTTP proxy, and returns its output.
@@ -77,26 +77,26 @@ func (a *testApp) serveGit(w http.ResponseWriter, r *http.Request) {
 }
 
 // testGit pushes a commit that is large enough for a chunked request, and clones it.
-func testGit(t *testing.T, base, gitDir string) {
+func testGit(t *testing.T, baseAddress, gitDir string) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("git is not installed")
 	}
-	work := t.TempDir()
+	workDir := t.TempDir()
 	repository := fmt.Sprintf("%x.git", time.Now().UnixNano())
 	runCommand(t, "git", "init", "-q", "--bare", filepath.Join(gitDir, repository))
-	url := "http://somebody:secret@" + base + "/git/" + repository
-	runCommand(t, "git", "clone", "-q", url, work+"/one")
+	url := "http://somebody:secret@" + baseAddress + "/git/" + repository
+	runCommand(t, "git", "clone", "-q", url, workDir+"/one")
 	content := make([]byte, 3<<20)
 	_, _ = rand.Read(content)
-	if err := os.WriteFile(work+"/one/file", content, 0o600); err != nil {
+	if err := os.WriteFile(workDir+"/one/file", content, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	runCommand(t, "git", "-C", work+"/one", "add", "file")
-	runCommand(t, "git", "-C", work+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m",
+	runCommand(t, "git", "-C", workDir+"/one", "add", "file")
+	runCommand(t, "git", "-C", workDir+"/one", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-q", "-m",
 		"a large file")
-	runCommand(t, "git", "-C", work+"/one", "push", "-q", "origin", "HEAD:main")
-	runCommand(t, "git", "clone", "-q", "-b", "main", url, work+"/two")
-	if got, err := os.ReadFile(work + "/two/file"); err != nil || !bytes.Equal(got, content) {
+	runCommand(t, "git", "-C", workDir+"/one", "push", "-q", "origin", "HEAD:main")
+	runCommand(t, "git", "clone", "-q", "-b", "main", url, workDir+"/two")
+	if got, err := os.ReadFile(workDir + "/two/file"); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("what was cloned is not what was pushed: %d bytes, %v", len(got), err)
 	}
 }
@@ -107,8 +107,8 @@ type testService struct {
 }
 
 func (testService) UnaryCall(ctx context.Context, in *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
-	if want := in.GetResponseStatus(); want != nil {
-		return nil, status.Error(codes.Code(want.GetCode()), want.GetMessage())
+	if requestedStatus := in.GetResponseStatus(); requestedStatus != nil {
+		return nil, status.Error(codes.Code(requestedStatus.GetCode()), requestedStatus.GetMessage())
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
 	_ = grpc.SetTrailer(ctx, metadata.Pairs("x-last", strings.Join(md.Get("x-first"), ",")))
@@ -128,8 +128,8 @@ func (testService) FullDuplexCall(stream testgrpc.TestService_FullDuplexCallServ
 }
 
 // testGRPC addresses the function by host name, because gRPC does not support a path prefix.
-func testGRPC(t *testing.T, base, _ string) {
-	address, _, _ := strings.Cut(base, "/")
+func testGRPC(t *testing.T, baseAddress, _ string) {
+	address, _, _ := strings.Cut(baseAddress, "/")
 	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithAuthority("app.example.com"),
 		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	if err != nil {
@@ -159,8 +159,8 @@ func testGRPC(t *testing.T, base, _ string) {
 		if err := stream.Send(&testgrpc.StreamingOutputCallRequest{Payload: payload}); err != nil {
 			t.Fatalf("message %d: %v", i, err)
 		}
-		if back, err := stream.Recv(); err != nil || len(back.GetPayload().GetBody()) != 300_000 {
-			t.Fatalf("answer %d: %d bytes, %v", i, len(back.GetPayload().GetBody()), err)
+		if echoed, err := stream.Recv(); err != nil || len(echoed.GetPayload().GetBody()) != 300_000 {
+			t.Fatalf("answer %d: %d bytes, %v", i, len(echoed.GetPayload().GetBody()), err)
 		}
 	}
 	if err := stream.CloseSend(); err != nil {
@@ -204,11 +204,11 @@ func serveDockerAPI(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func testDockerExec(t *testing.T, base, _ string) {
+func testDockerExec(t *testing.T, baseAddress, _ string) {
 	if _, err := exec.LookPath("docker"); err != nil {
 		t.Skip("the docker client is not installed")
 	}
-	got := runCommand(t, "sh", "-c", `echo hello | docker -H "tcp://$1/docker" exec -i box cat`, "sh", base)
+	got := runCommand(t, "sh", "-c", `echo hello | docker -H "tcp://$1/docker" exec -i box cat`, "sh", baseAddress)
 	if got != "hello" {
 		t.Errorf("came back: %q", got)
 	}
@@ -247,11 +247,11 @@ func serveKubernetesAPI(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func testKubectlExec(t *testing.T, base, _ string) {
+func testKubectlExec(t *testing.T, baseAddress, _ string) {
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("kubectl is not installed")
 	}
-	if got := runCommand(t, "kubectl", "--server", "http://"+base+"/kubernetes", "exec", "box", "--", "echo",
+	if got := runCommand(t, "kubectl", "--server", "http://"+baseAddress+"/kubernetes", "exec", "box", "--", "echo",
 		"hello"); got != "hello" {
 		t.Errorf("came back: %q", got)
 	}

@@ -13,39 +13,44 @@ import (
 	"unicode"
 )
 
-// repository is what is committed, or will be: files by their path from the root.
+// repository is an index of the files that are committed or could be. All paths are relative to root.
 type repository struct {
-	root    string
-	files   []string
-	text    map[string]string          // of the files that are looked at
-	known   map[string]bool            // files and folders
-	anchors map[string]map[string]bool // by page
-	tests   []string                   // names of all test functions, sorted
+	root       string
+	files      []string
+	contents   map[string]string          // by path, for the files that are checked
+	pathExists map[string]bool            // has all files and their parent directories
+	anchors    map[string]map[string]bool // heading anchors, by path of the Markdown file
+	testNames  []string                   // names of all test functions, sorted
 }
 
-// decisionsPage has a numbered heading for each decision.
+// decisionsPage has a numbered heading for each architecture decision record (ADR).
 const decisionsPage = "docs/develop/decisions.md"
 
 var (
-	looked    = regexp.MustCompile(`\.(md|mk|go|ya?ml|sh|proto|tpl|conf)$|(^|/)(Makefile|Dockerfile|Caddyfile|run|kube)$`)
-	testFunc  = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
-	heading   = regexp.MustCompile(`(?m)^#{1,6} +(.+?) *#*$`)
-	fence     = regexp.MustCompile("(?ms)^```.*?^```")
-	linkText  = regexp.MustCompile(`!?\[([^\]]*)\]\([^)]*\)`)
-	link      = regexp.MustCompile(`\]\(([^)\s]+)\)|(?:src|href)="([^"]+)"`)
-	pageName  = regexp.MustCompile(`[\w./:-]*\w\.md\b(#[\w-]+)?`)
-	decision  = regexp.MustCompile(`\bADRs? (\d+(?:(?:, | and |–)\d+)*)`)
-	comment   = regexp.MustCompile(`(?:^|\s)// .*`)
-	digits    = regexp.MustCompile(`\d+`)
-	placeName = regexp.MustCompile(
+	// checkedFilePattern matches the paths of the files whose references are checked.
+	checkedFilePattern = regexp.MustCompile(
+		`\.(md|mk|go|ya?ml|sh|proto|tpl|conf)$|(^|/)(Makefile|Dockerfile|Caddyfile|run|kube)$`)
+	testFuncPattern   = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
+	headingPattern    = regexp.MustCompile(`(?m)^#{1,6} +(.+?) *#*$`)
+	codeBlockPattern  = regexp.MustCompile("(?ms)^```.*?^```")
+	linkTextPattern   = regexp.MustCompile(`!?\[([^\]]*)\]\([^)]*\)`)
+	linkTargetPattern = regexp.MustCompile(`\]\(([^)\s]+)\)|(?:src|href)="([^"]+)"`)
+	pageRefPattern    = regexp.MustCompile(`[\w./:-]*\w\.md\b(#[\w-]+)?`)
+	adrRefPattern     = regexp.MustCompile(`\bADRs? (\d+(?:(?:, | and |–)\d+)*)`)
+	goCommentPattern  = regexp.MustCompile(`(?:^|\s)// .*`)
+	numberPattern     = regexp.MustCompile(`\d+`)
+	repoPathPattern   = regexp.MustCompile(
 		`(?:^|[\s"'(\x60])((?:edge|queue|scaler|shared|deploy|integration|docs|\.tools|\.ci)/[\w./*-]*\w)`)
-	testName  = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
-	elsewhere = regexp.MustCompile(`§|\b[Ll]aw \d`)
-	standard  = regexp.MustCompile(`RFC \d+,? §`)
+	testRefPattern = regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w+`)
+	// sectionRefPattern matches a numbered section of an unnamed document, which a reader cannot look up.
+	// References that match rfcSectionPattern are exempt.
+	sectionRefPattern = regexp.MustCompile(`§|\b[Ll]aw \d`)
+	rfcSectionPattern = regexp.MustCompile(`RFC \d+,? §`)
 )
 
-// list names the files of a clone by git, and those of a plain copy of the sources by looking.
-func list(root string) ([]string, error) {
+// listFiles returns the paths of the source files under root. It asks git if root is a clone, and walks the
+// directory tree otherwise.
+func listFiles(root string) ([]string, error) {
 	if _, err := os.Stat(filepath.Join(root, ".git")); err == nil {
 		command := exec.Command("git", "ls-files", "--cached", "--others", "--exclude-standard")
 		command.Dir = root
@@ -56,7 +61,7 @@ func list(root string) ([]string, error) {
 		return strings.Split(strings.TrimSpace(string(out)), "\n"), nil
 	}
 	var files []string
-	err := filepath.WalkDir(root, func(at string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir(root, func(filePath string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -65,7 +70,7 @@ func list(root string) ([]string, error) {
 		case entry.IsDir():
 			return nil
 		}
-		name, err := filepath.Rel(root, at)
+		name, err := filepath.Rel(root, filePath)
 		files = append(files, filepath.ToSlash(name))
 		return err
 	})
@@ -73,44 +78,45 @@ func list(root string) ([]string, error) {
 }
 
 func openRepository(root string) (*repository, error) {
-	files, err := list(root)
+	files, err := listFiles(root)
 	if err != nil {
 		return nil, err
 	}
 	r := &repository{
-		root: root, text: map[string]string{}, known: map[string]bool{".": true}, anchors: map[string]map[string]bool{},
+		root: root, contents: map[string]string{}, pathExists: map[string]bool{".": true},
+		anchors: map[string]map[string]bool{},
 	}
 	for _, name := range files {
 		if info, err := os.Stat(filepath.Join(root, name)); err != nil || info.IsDir() {
-			continue // removed and not committed yet
+			continue // deleted from the working tree, but still tracked by git
 		}
 		r.files = append(r.files, name)
-		for at := name; at != "."; at = path.Dir(at) {
-			r.known[at] = true
+		for ancestor := name; ancestor != "."; ancestor = path.Dir(ancestor) {
+			r.pathExists[ancestor] = true
 		}
-		if !looked.MatchString(name) || strings.Contains(name, "/testdata/") {
+		if !checkedFilePattern.MatchString(name) || strings.Contains(name, "/testdata/") {
 			continue
 		}
 		raw, err := os.ReadFile(filepath.Join(root, name))
 		if err != nil {
 			return nil, err
 		}
-		r.text[name] = string(raw)
+		r.contents[name] = string(raw)
 		if strings.HasSuffix(name, ".md") {
-			r.anchors[name] = anchorsOf(string(raw))
+			r.anchors[name] = headingAnchors(string(raw))
 		}
-		for _, found := range testFunc.FindAllStringSubmatch(string(raw), -1) {
-			r.tests = append(r.tests, found[1])
+		for _, match := range testFuncPattern.FindAllStringSubmatch(string(raw), -1) {
+			r.testNames = append(r.testNames, match[1])
 		}
 	}
-	slices.Sort(r.tests)
+	slices.Sort(r.testNames)
 	return r, nil
 }
 
-// anchorsOf are the fragments under which GitHub shows the headings of a page.
-func anchorsOf(page string) map[string]bool {
-	anchors, seen := map[string]bool{}, map[string]int{}
-	for _, found := range heading.FindAllStringSubmatch(fence.ReplaceAllString(page, ""), -1) {
+// headingAnchors returns the URL fragments that GitHub generates for the headings of a Markdown page.
+func headingAnchors(markdown string) map[string]bool {
+	anchors, slugCounts := map[string]bool{}, map[string]int{}
+	for _, match := range headingPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(markdown, ""), -1) {
 		slug := strings.Map(func(c rune) rune {
 			switch {
 			case unicode.IsLetter(c), unicode.IsDigit(c), c == '-', c == '_':
@@ -119,101 +125,107 @@ func anchorsOf(page string) map[string]bool {
 				return '-'
 			}
 			return -1
-		}, linkText.ReplaceAllString(found[1], "$1"))
-		if n := seen[slug]; n > 0 {
+		}, linkTextPattern.ReplaceAllString(match[1], "$1"))
+		if n := slugCounts[slug]; n > 0 {
 			anchors[fmt.Sprintf("%s-%d", slug, n)] = true
 		} else {
 			anchors[slug] = true
 		}
-		seen[slug]++
+		slugCounts[slug]++
 	}
 	return anchors
 }
 
-// check finds what is named and is not there, one line each.
-func (r *repository) check() []string {
+// checkAll returns one message for each broken reference and for each package that has no package comment.
+func (r *repository) checkAll() []string {
 	var findings []string
 	for _, name := range r.files {
-		text, ok := r.text[name]
+		text, ok := r.contents[name]
 		if !ok || name == "integration/docs/check_test.go" {
 			continue
 		}
-		number := 0
+		lineNumber := 0
 		for line := range strings.Lines(text) {
-			number++
-			for _, finding := range r.line(name, line) {
-				findings = append(findings, fmt.Sprintf("%s:%d: %s", name, number, finding))
+			lineNumber++
+			for _, finding := range r.checkLine(name, line) {
+				findings = append(findings, fmt.Sprintf("%s:%d: %s", name, lineNumber, finding))
 			}
 		}
 	}
 	return append(findings, r.checkPackageComments()...)
 }
 
-func (r *repository) line(name, line string) (findings []string) {
-	say := func(format string, a ...any) { findings = append(findings, fmt.Sprintf(format, a...)) }
-	page := strings.HasSuffix(name, ".md")
-	if page {
-		for _, found := range link.FindAllStringSubmatch(line, -1) {
-			if target := found[1] + found[2]; !strings.Contains(target, ":") && !r.leads(path.Dir(name), name, target) {
-				say("the link to %s leads nowhere", target)
+// checkLine returns one message for each broken reference in a line of the named file.
+func (r *repository) checkLine(fileName, line string) (findings []string) {
+	report := func(format string, a ...any) { findings = append(findings, fmt.Sprintf(format, a...)) }
+	isMarkdown := strings.HasSuffix(fileName, ".md")
+	if isMarkdown {
+		for _, match := range linkTargetPattern.FindAllStringSubmatch(line, -1) {
+			if target := match[1] + match[2]; !strings.Contains(target, ":") &&
+				!r.linkResolves(path.Dir(fileName), fileName, target) {
+				report("the link to %s leads nowhere", target)
 			}
 		}
-		line = linkText.ReplaceAllString(line, "")
-		for _, test := range testName.FindAllString(line, -1) {
-			if at, _ := slices.BinarySearch(r.tests, test); at == len(r.tests) || !strings.HasPrefix(r.tests[at], test) {
-				say("there is no test %s", test)
-			}
-		}
-	}
-	for _, found := range pageName.FindAllString(line, -1) {
-		if !strings.Contains(found, ":") && !r.leads(".", name, found) && !r.leads(path.Dir(name), name, found) {
-			say("there is no page %s", found)
-		}
-	}
-	for _, found := range decision.FindAllStringSubmatch(line, -1) {
-		for _, n := range digits.FindAllString(found[1], -1) {
-			if !strings.Contains(r.text[decisionsPage], "\n## "+n+". ") {
-				say("there is no ADR %s", n)
+		line = linkTextPattern.ReplaceAllString(line, "")
+		for _, test := range testRefPattern.FindAllString(line, -1) {
+			if index, _ := slices.BinarySearch(r.testNames, test); index == len(r.testNames) ||
+				!strings.HasPrefix(r.testNames[index], test) {
+				report("there is no test %s", test)
 			}
 		}
 	}
-	if strings.HasSuffix(name, ".go") { // what is not a comment may be anything
-		line = comment.FindString(line)
+	for _, match := range pageRefPattern.FindAllString(line, -1) {
+		if !strings.Contains(match, ":") && !r.linkResolves(".", fileName, match) &&
+			!r.linkResolves(path.Dir(fileName), fileName, match) {
+			report("there is no page %s", match)
+		}
 	}
-	for _, found := range placeName.FindAllStringSubmatch(line, -1) {
-		if strings.HasPrefix(found[1], "deploy/slimfaas-") || strings.Contains(line, "mkdir ") {
-			// kubectl's name of a Deployment; a folder to come
+	for _, match := range adrRefPattern.FindAllStringSubmatch(line, -1) {
+		for _, n := range numberPattern.FindAllString(match[1], -1) {
+			if !strings.Contains(r.contents[decisionsPage], "\n## "+n+". ") {
+				report("there is no ADR %s", n)
+			}
+		}
+	}
+	if strings.HasSuffix(fileName, ".go") { // in Go files, check paths in comments only
+		line = goCommentPattern.FindString(line)
+	}
+	for _, match := range repoPathPattern.FindAllStringSubmatch(line, -1) {
+		if strings.HasPrefix(match[1], "deploy/slimfaas-") || strings.Contains(line, "mkdir ") {
+			// "deploy/slimfaas-…" is a kubectl resource name, and the argument of mkdir does not exist yet.
 			continue
 		}
-		if !r.holds(found[1]) && !r.holds(path.Join(path.Dir(name), found[1])) {
-			say("there is no %s", found[1])
+		if !r.matchesPath(match[1]) && !r.matchesPath(path.Join(path.Dir(fileName), match[1])) {
+			report("there is no %s", match[1])
 		}
 	}
-	if found := elsewhere.FindString(standard.ReplaceAllString(line, "")); found != "" {
-		say("%q is a section of no document that is here: name the page and its heading, or say what it says", found)
+	if match := sectionRefPattern.FindString(rfcSectionPattern.ReplaceAllString(line, "")); match != "" {
+		report("%q is a section of no document that is here: name the page and its heading, or say what it says", match)
 	}
 	return findings
 }
 
-// leads says whether a link from a folder leads to a file, and to a heading where it has a fragment.
-func (r *repository) leads(from, page, target string) bool {
+// linkResolves reports whether target, relative to baseDir, names an existing file and, if target has a
+// fragment, a heading in that file. A target that is only a fragment refers to currentFile.
+func (r *repository) linkResolves(baseDir, currentFile, target string) bool {
 	file, fragment, _ := strings.Cut(target, "#")
 	if file == "" {
-		file = page
+		file = currentFile
 	} else {
-		file = path.Join(from, file)
+		file = path.Join(baseDir, file)
 	}
-	return r.known[file] && (fragment == "" || r.anchors[file] == nil || r.anchors[file][fragment])
+	return r.pathExists[file] && (fragment == "" || r.anchors[file] == nil || r.anchors[file][fragment])
 }
 
-// holds says whether there is such a file or folder; the name may be a pattern, or end in a Go name.
-func (r *repository) holds(place string) bool {
-	for _, p := range []string{place, strings.TrimSuffix(place, path.Ext(place))} {
-		if r.known[p] {
+// matchesPath reports whether repoPath names an existing file or directory. repoPath may be a glob pattern,
+// or a package directory followed by a dot and a Go identifier.
+func (r *repository) matchesPath(repoPath string) bool {
+	for _, candidate := range []string{repoPath, strings.TrimSuffix(repoPath, path.Ext(repoPath))} {
+		if r.pathExists[candidate] {
 			return true
 		}
-		if found, err := filepath.Glob(filepath.Join(r.root, p)); err == nil && len(found) > 0 &&
-			strings.ContainsAny(p, "*") {
+		if match, err := filepath.Glob(filepath.Join(r.root, candidate)); err == nil && len(match) > 0 &&
+			strings.ContainsAny(candidate, "*") {
 			return true
 		}
 	}

@@ -8,14 +8,16 @@ import (
 	"testing"
 )
 
-// TestReferencesThatLeadNowhereAreFound: one line for each, and none for what is there.
-func TestReferencesThatLeadNowhereAreFound(t *testing.T) {
+// The check reports each broken reference and undocumented package once, and reports no valid reference.
+func TestCheckReportsBrokenReferences(t *testing.T) {
 	t.Parallel()
 	root := t.TempDir()
 	for name, text := range map[string]string{
-		decisionsPage:              "# Decisions\n## 2. Time: `now`, and more\n",
-		"docs/page.md":             "# A page\n## Same\n## Same\n[x](develop/decisions.md#2-time-now-and-more) [y](#same-1) ADR 2, TestA of shared/a/a_test.go, https://x.org/none.md, RFC 9110 §9.2\n",
-		"docs/wrong.md":            "[x](none.md)\n[y](page.md#none)\nADR 3\nTestBoth\nshared/none/x.go\n`none.md`\nsee law 7\n",
+		decisionsPage: "# Decisions\n## 2. Time: `now`, and more\n",
+		"docs/page.md": "# A page\n## Same\n## Same\n[x](develop/decisions.md#2-time-now-and-more) [y](#same-1) " +
+			"ADR 2, TestA of shared/a/a_test.go, https://x.org/none.md, RFC 9110 §9.2\n",
+		"docs/wrong.md": "[x](none.md)\n[y](page.md#none)\nADR 3\nTestBoth\nshared/none/x.go\n" +
+			"`none.md`\nsee law 7\n",
 		"shared/a/a.go":            "// Package a is docs/page.md, ADR 2.\npackage a\n\nvar x = \"shared/none\"\n",
 		"shared/a/a_test.go":       "package a\n\nfunc TestAll(t *testing.T) {}\n// contract.md says so\n",
 		"shared/b/b.go":            "package b\n",
@@ -29,17 +31,20 @@ func TestReferencesThatLeadNowhereAreFound(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r, err := openRepository(root)
+	repo, err := openRepository(root)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got []string
-	for _, finding := range r.check() {
-		where, _, _ := strings.Cut(finding, ": ")
-		got = append(got, where)
+	for _, finding := range repo.checkAll() {
+		location, _, _ := strings.Cut(finding, ": ")
+		got = append(got, location)
 	}
-	want := []string{"docs/wrong.md:1", "docs/wrong.md:2", "docs/wrong.md:3", "docs/wrong.md:4", "docs/wrong.md:5", "docs/wrong.md:6", "docs/wrong.md:7", "shared/a/a_test.go:4", "shared/b"}
+	want := []string{
+		"docs/wrong.md:1", "docs/wrong.md:2", "docs/wrong.md:3", "docs/wrong.md:4", "docs/wrong.md:5",
+		"docs/wrong.md:6", "docs/wrong.md:7", "shared/a/a_test.go:4", "shared/b",
+	}
 	if !slices.Equal(got, want) {
-		t.Errorf("found\n%s\nwant %v", strings.Join(r.check(), "\n"), want)
+		t.Errorf("found\n%s\nwant %v", strings.Join(repo.checkAll(), "\n"), want)
 	}
 }

@@ -12,12 +12,12 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: docs check   (in the integration directory)")
 		os.Exit(2)
 	}
-	r, err := openRepository("..")
+	repo, err := openRepository("..")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "docs:", err)
 		os.Exit(1)
 	}
-	findings := r.check()
+	findings := repo.checkAll()
 	for _, finding := range findings {
 		fmt.Println(finding)
 	}

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// An overlay of one's own names the component deletion-cost, as people had to before our overlays had it: that changes
-// nothing.
-func TestAnOverlayMayNameAComponentThatItHas(t *testing.T) {
+// The Kustomize overlays that SlimFaas ships include the deletion-cost component. A user's overlay that
+// builds on one of them and lists the component again must produce the same manifests.
+func TestOverlayMayRepeatIncludedComponent(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("kubectl"); err != nil {
 		t.Skip("needs a kubectl on PATH, of whatever package")
 	}
-	built := func(dir string) string {
+	kustomize := func(dir string) string {
 		t.Helper()
 		out, err := exec.CommandContext(t.Context(), "kubectl", "kustomize", dir).CombinedOutput()
 		if err != nil {
@@ -23,12 +23,12 @@ func TestAnOverlayMayNameAComponentThatItHas(t *testing.T) {
 		}
 		return string(out)
 	}
-	dir, kubernetes := t.TempDir(), filepath.Join("..", "..", "deploy", "kubernetes")
-	absolute, err := filepath.Abs(kubernetes)
+	dir, manifestsDir := t.TempDir(), filepath.Join("..", "..", "deploy", "kubernetes")
+	absManifestsDir, err := filepath.Abs(manifestsDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	from, err := filepath.Rel(dir, absolute)
+	relManifestsDir, err := filepath.Rel(dir, absManifestsDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,11 +36,11 @@ func TestAnOverlayMayNameAComponentThatItHas(t *testing.T) {
 		"demo": "slimfaas-demo", "production": "slimfaas-system", "single-node": "slimfaas",
 	} {
 		text := fmt.Sprintf("namespace: %s\nresources: [%s/overlays/%s]\ncomponents: [%[2]s/components/deletion-cost]\n",
-			namespace, from, overlay)
+			namespace, relManifestsDir, overlay)
 		if err := os.WriteFile(filepath.Join(dir, "kustomization.yaml"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, want := built(dir), built(filepath.Join(kubernetes, "overlays", overlay)); got != want {
+		if got, want := kustomize(dir), kustomize(filepath.Join(manifestsDir, "overlays", overlay)); got != want {
 			t.Errorf("%s with the component is\n%s\nwithout\n%s", overlay, got, want)
 		}
 	}

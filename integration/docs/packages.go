@@ -15,18 +15,18 @@ var generatedMarker = regexp.MustCompile(`(?m)^// Code generated .* DO NOT EDIT\
 
 // checkPackageComments returns a finding for each hand-written package that has no package comment.
 func (r *repository) checkPackageComments() []string {
-	documented := map[string]bool{}
-	for name, text := range r.text {
+	hasCommentByDir := map[string]bool{}
+	for name, text := range r.contents {
 		if !strings.HasSuffix(name, ".go") || generatedMarker.MatchString(text) {
 			continue
 		}
 		file, err := parser.ParseFile(token.NewFileSet(), name, text, parser.PackageClauseOnly|parser.ParseComments)
 		dir := path.Dir(name)
-		documented[dir] = documented[dir] || err == nil && file.Doc != nil
+		hasCommentByDir[dir] = hasCommentByDir[dir] || err == nil && file.Doc != nil
 	}
 	var findings []string
-	for _, dir := range slices.Sorted(maps.Keys(documented)) {
-		if !documented[dir] {
+	for _, dir := range slices.Sorted(maps.Keys(hasCommentByDir)) {
+		if !hasCommentByDir[dir] {
 			findings = append(findings, fmt.Sprintf("%s: the package has no comment that says what it is for", dir))
 		}
 	}

@@ -1,5 +1,5 @@
-// Package figures prints the measurements (figures) of benchmarks and timing tests, one per line, in a format
-// that both people and scripts can read.
+// Package figures prints the results of benchmarks and timing tests, one measurement per line, in a format
+// that both people and scripts can read. Each line starts with the word "figure".
 package figures
 
 import (
@@ -8,43 +8,45 @@ import (
 	"slices"
 )
 
-// minBaseRatio is the lowest acceptable performance relative to the base commit.
-const minBaseRatio = 0.95
+// minRatioToBaseCommit is the lowest acceptable performance relative to the base commit, the earlier commit
+// that a benchmark run compares against.
+const minRatioToBaseCommit = 0.95
 
-// Better is the direction in which a figure improves.
-type Better int
+// Direction tells whether larger or smaller values of a measurement are better.
+type Better /*→Direction*/ int
 
-// The directions of a figure.
+// The directions in which a measurement can improve.
 const (
-	Larger  Better = iota // calls per second
-	Smaller               // times, memory
+	Larger/*→LargerIsBetter*/ Better = iota // for example, requests per second
+	Smaller                                 /*→SmallerIsBetter*/ // for example, latency or memory
 )
 
-// Line prints a figure next to that of the peer it is compared with. bar is the threshold that the ratio had
-// to meet, such as ">=1.60", and ok is whether it did.
-func Line(w io.Writer, name, peerName string, ours, peer, ratio float64, bar string, ok bool) {
+// Print prints a measurement of SlimFaas (ours) next to that of the system it is compared with (peer).
+// threshold describes the limit for ratio, such as ">=1.60", and passed is whether ratio met that limit.
+func Line /*→Print*/ (w io.Writer, name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
 	verdict := "short"
-	if ok {
+	if passed {
 		verdict = "ok"
 	}
 	fmt.Fprintf(w, "figure %s ours=%s peer=%s:%s ratio=%.2f bar=%s %s\n",
-		name, formatNumber(ours), peerName, formatNumber(peer), ratio, bar, verdict)
+		name, formatNumber(ours), peerName, formatNumber(peer), ratio, threshold, verdict)
 }
 
-// AgainstBase prints a figure that was measured in alternating rounds with the binaries of a base commit.
-// ours and base hold one value per round. A ratio above 1 means that ours is better, whatever the figure's
-// direction. The ratio is the median of the per-round ratios, because background load varies between rounds
-// but affects both sides of a round alike.
-func AgainstBase(w io.Writer, name string, better Better, ours, base []float64) {
+// PrintAgainstBase prints a measurement that was taken in alternating rounds with the current binaries and
+// those of an earlier commit. ours and base hold one value per round. A ratio above 1 means that ours is
+// better, in either direction. The ratio is the median of the per-round ratios, because background load
+// varies between rounds but affects both sides of a round alike.
+func AgainstBase /*→PrintAgainstBase*/ (w io.Writer, name string, direction Better, ours, base []float64) {
 	ratios := make([]float64, min(len(ours), len(base)))
 	for i := range ratios {
 		ratios[i] = ours[i] / base[i]
-		if better == Smaller {
+		if direction == Smaller {
 			ratios[i] = base[i] / ours[i]
 		}
 	}
 	ratio := Median(ratios)
-	Line(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minBaseRatio), ratio >= minBaseRatio)
+	Line(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minRatioToBaseCommit),
+		ratio >= minRatioToBaseCommit)
 	fmt.Fprintf(w, "       by round %.2f\n", ratios)
 }
 

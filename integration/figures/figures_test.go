@@ -7,19 +7,19 @@ import (
 
 func TestAgainstBase(t *testing.T) {
 	for name, test := range map[string]struct {
-		better     Better
+		direction  Better
 		ours, base []float64
 		want       string
 	}{
-		"as many calls": {
+		"equal throughput": {
 			Larger, []float64{990, 500, 1000}, []float64{1000, 500, 990},
 			"figure x ours=990 peer=base:990 ratio=1.00 bar=0.95 ok\n",
 		},
-		"one bad round decides nothing": {
+		"one slow round is ignored": {
 			Larger, []float64{100, 1000, 1000}, []float64{1000, 1000, 1000},
 			"figure x ours=1000 peer=base:1000 ratio=1.00 bar=0.95 ok\n",
 		},
-		"fewer calls": {
+		"lower throughput": {
 			Larger, []float64{900, 900, 900}, []float64{1000, 1000, 1000},
 			"figure x ours=900 peer=base:1000 ratio=0.90 bar=0.95 short\n",
 		},
@@ -38,7 +38,7 @@ func TestAgainstBase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			AgainstBase(&out, "x", test.better, test.ours, test.base)
+			AgainstBase(&out, "x", test.direction, test.ours, test.base)
 			if line, _, _ := strings.Cut(out.String(), "       by round"); line != test.want {
 				t.Errorf("printed %q, want %q", line, test.want)
 			}

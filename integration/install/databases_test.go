@@ -11,8 +11,9 @@ import (
 	"testing"
 )
 
-// databaseClient counts each request, and each of its own shutdowns, in both Redis and PostgreSQL.
-const databaseClient = `const { execFileSync } = require('node:child_process')
+// databaseClientApp is a Node server that counts each request to /count, and each of its own shutdowns, in
+// both Redis and PostgreSQL.
+const databaseClientApp = `const { execFileSync } = require('node:child_process')
 const run = (...argv) => execFileSync(argv[0], argv.slice(1)).toString().trim()
 const count = () => {
   const sql = 'create table if not exists n (); insert into n default values; select count(*) from n'
@@ -49,30 +50,31 @@ func newPostgres(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	prefix := ""
+	runAsPrefix := ""
 	if os.Geteuid() == 0 { // PostgreSQL refuses to run as root
 		const nobody = 65534
-		prefix = fmt.Sprintf("setpriv --reuid=%d --regid=%d --clear-groups ", nobody, nobody)
+		runAsPrefix = fmt.Sprintf("setpriv --reuid=%d --regid=%d --clear-groups ", nobody, nobody)
 		if err := os.Chown(dir, nobody, nobody); err != nil {
 			t.Fatal(err)
 		}
 	}
-	cmd := exec.CommandContext(t.Context(), "sh", "-c", prefix+initdb+" --no-sync --locale=C -A trust -U postgres -D "+dir)
+	cmd := exec.CommandContext(t.Context(), "sh", "-c",
+		runAsPrefix+initdb+" --no-sync --locale=C -A trust -U postgres -D "+dir)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
-	return prefix + filepath.Join(filepath.Dir(initdb), "postgres") + " -D " + dir + " -k " + dir
+	return runAsPrefix + filepath.Join(filepath.Dir(initdb), "postgres") + " -D " + dir + " -k " + dir
 }
 
 func TestDatabasesKeepTheirDataAcrossSleep(t *testing.T) {
 	requirePrograms(t, "node", "psql", "redis-server", "redis-cli")
-	cycles := 2
+	sleepCycles := 2
 	if os.Getenv("SLIMFAAS_FULL") != "" {
-		cycles = 20
+		sleepCycles = 20
 	}
-	u := Machine{}.Up(t,
-		writeApp(t, "api", map[string]string{"app.js": databaseClient, "slimfaas.local.yaml": fmt.Sprintf(`
+	up := Machine{}.Up(t,
+		writeApp(t, "api", map[string]string{"app.js": databaseClientApp, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   api:
     command: node app.js
@@ -89,7 +91,7 @@ functions:
 `, newPostgres(t), unusedPort(t), unusedPort(t))}))
 	allStopped := func() bool {
 		var status struct{ Workloads []struct{ Replicas []any } }
-		if err := json.Unmarshal([]byte(u.runCLI("local", "status", "--json")), &status); err != nil {
+		if err := json.Unmarshal([]byte(up.runCLI("local", "status", "--json")), &status); err != nil {
 			t.Fatal(err)
 		}
 		running := 0
@@ -98,27 +100,28 @@ functions:
 		}
 		return running == 0
 	}
-	for cycle := range cycles + 1 {
-		u.Get("/count", fmt.Sprintf("rows=%[1]d keys=%[1]d.", 2*cycle+1))
-		if cycle == cycles {
+	for cycle := range sleepCycles + 1 {
+		// Each earlier cycle counted one request and one shutdown.
+		up.Get("/count", fmt.Sprintf("rows=%[1]d keys=%[1]d.", 2*cycle+1))
+		if cycle == sleepCycles {
 			break
 		}
-		u.Sleep()
+		up.Sleep()
 		if !waitUntil(waitTimeout, allStopped) {
-			t.Fatalf("the databases do not sleep:\n%s", u.runCLI("ls"))
+			t.Fatalf("the databases do not sleep:\n%s", up.runCLI("ls"))
 		}
 	}
-	u.CtrlC()
-	printed := u.Printed()
+	up.CtrlC()
+	output := up.Printed()
 	for text, want := range map[string]int{
-		"database system is shut down": cycles + 1, "DB saved on disk": cycles + 1,
+		"database system is shut down": sleepCycles + 1, "DB saved on disk": sleepCycles + 1,
 		"not properly shut down": 0, "automatic recovery": 0, "SIGKILL": 0, "is down": 0,
 	} {
-		if got := strings.Count(printed, text); got != want {
+		if got := strings.Count(output, text); got != want {
 			t.Errorf("%q was printed %d times, want %d", text, got, want)
 		}
 	}
 	if t.Failed() {
-		t.Log(printed)
+		t.Log(output)
 	}
 }

@@ -20,28 +20,28 @@ import (
 
 // example is the "hello world" application from a framework's manual, with no changes for SlimFaas.
 type example struct {
-	requires      []string // programs, or Python and Ruby modules such as python3:flask
-	prepare       string   // shell commands that set up the directory
-	files         map[string]string
-	nativeCommand string // the manual's start command; empty if builds make the start time too noisy to compare
-	nativeURL     string // URL of the application when nativeCommand starts it
-	wantBody      string // text in the response to GET /
-	quick         bool   // needs no extra packages, so it runs without SLIMFAAS_FULL
+	requires          []string // programs, or Python and Ruby modules such as python3:flask
+	setupScript       string   // shell commands that set up the directory
+	files             map[string]string
+	standaloneCommand string // the manual's start command; empty if builds make the start time too noisy to compare
+	standaloneURL     string // URL of the application when standaloneCommand starts it
+	wantBody          string // text in the response to GET /
+	needsNoDownloads  bool   // if set, the example runs without SLIMFAAS_FULL
 
-	blockDownloads bool // it would otherwise download files at run time, such as fonts
+	blockDownloads bool // set if it would download files at run time, such as fonts
 	// check, if set, runs while the application is up, outside the measured times.
-	check func(t *testing.T, u *Up, dir string)
+	check func(t *testing.T, up *Up, dir string)
 }
 
 var examples = map[string]example{
 	"express": {
-		requires: []string{"npm"}, prepare: "npm init -y && npm install --prefer-offline --no-audit --no-fund express",
+		requires: []string{"npm"}, setupScript: "npm init -y && npm install --prefer-offline --no-audit --no-fund express",
 		files: map[string]string{"app.js": `const express = require('express')
 const app = express()
 app.get('/', (req, res) => { res.send('Hello from Express') })
 app.listen(3000, () => { console.log('listening on port 3000') })
 `},
-		nativeCommand: "node app.js", nativeURL: "http://localhost:3000", wantBody: "Hello from Express",
+		standaloneCommand: "node app.js", standaloneURL: "http://localhost:3000", wantBody: "Hello from Express",
 	},
 	"flask": {
 		requires: []string{"python3:flask"},
@@ -53,7 +53,8 @@ app = Flask(__name__)
 def hello():
     return "<p>Hello from Flask</p>"
 `},
-		nativeCommand: "python3 -m flask --app hello run", nativeURL: "http://127.0.0.1:5000", wantBody: "Hello from Flask",
+		standaloneCommand: "python3 -m flask --app hello run", standaloneURL: "http://127.0.0.1:5000",
+		wantBody: "Hello from Flask",
 	},
 	"flask-runs-itself": {
 		requires: []string{"python3:flask"},
@@ -68,7 +69,7 @@ def hello():
 if __name__ == "__main__":
     app.run(debug=True)
 `},
-		nativeCommand: "python3 app.py", nativeURL: "http://127.0.0.1:5000", wantBody: "Hello from Flask",
+		standaloneCommand: "python3 app.py", standaloneURL: "http://127.0.0.1:5000", wantBody: "Hello from Flask",
 	},
 	"fastapi": {
 		requires: []string{"python3:fastapi", "python3:uvicorn"},
@@ -81,11 +82,12 @@ app = FastAPI()
 def root():
     return {"message": "Hello from FastAPI"}
 `},
-		nativeCommand: "python3 -m uvicorn main:app", nativeURL: "http://127.0.0.1:8000", wantBody: "Hello from FastAPI",
+		standaloneCommand: "python3 -m uvicorn main:app", standaloneURL: "http://127.0.0.1:8000",
+		wantBody: "Hello from FastAPI",
 	},
 	"django": {
-		requires: []string{"django-admin", "python3:django"}, prepare: "django-admin startproject mysite .",
-		nativeCommand: "python3 manage.py runserver", nativeURL: "http://127.0.0.1:8000",
+		requires: []string{"django-admin", "python3:django"}, setupScript: "django-admin startproject mysite .",
+		standaloneCommand: "python3 manage.py runserver", standaloneURL: "http://127.0.0.1:8000",
 		wantBody: "The install worked successfully",
 	},
 	"sinatra": {
@@ -96,24 +98,25 @@ get '/' do
   'Hello from Sinatra'
 end
 `},
-		nativeCommand: "ruby myapp.rb", nativeURL: "http://127.0.0.1:4567", wantBody: "Hello from Sinatra",
+		standaloneCommand: "ruby myapp.rb", standaloneURL: "http://127.0.0.1:4567", wantBody: "Hello from Sinatra",
 	},
 	"vite": {
 		requires: []string{"npm"},
-		prepare: "npm create -y vite@latest . -- --template vanilla </dev/null && " +
+		setupScript: "npm create -y vite@latest . -- --template vanilla </dev/null && " +
 			"npm install --prefer-offline --no-audit --no-fund",
-		nativeCommand: "npm run dev",
-		nativeURL:     "http://localhost:5173",
-		wantBody:      "/src/main",
+		standaloneCommand: "npm run dev",
+		standaloneURL:     "http://localhost:5173",
+		wantBody:          "/src/main",
 	},
 	"next": {
-		requires: []string{"npm"}, prepare: "npx -y create-next-app@latest . --yes --use-npm --disable-git </dev/null",
+		requires: []string{"npm"}, setupScript: "npx -y create-next-app@latest . --yes --use-npm --disable-git </dev/null",
 		wantBody: "Create Next App", blockDownloads: true,
 	},
-	// The Procfile.dev and the scripts are those of jsbundling-rails and cssbundling-rails, with a smaller web server.
+	// The Procfile.dev and the npm scripts are those that the Rails gems jsbundling-rails and
+	// cssbundling-rails generate. A Python file server stands in for Rails.
 	"rails-procfile": {
-		requires: []string{"npm", "python3"},
-		prepare:  "npm install --prefer-offline --no-audit --no-fund esbuild tailwindcss @tailwindcss/cli",
+		requires:    []string{"npm", "python3"},
+		setupScript: "npm install --prefer-offline --no-audit --no-fund esbuild tailwindcss @tailwindcss/cli",
 		files: map[string]string{
 			"Procfile.dev": "web: python3 -m http.server $PORT --bind 127.0.0.1 --directory public\n" +
 				"js: npm run build -- --watch\n" +
@@ -131,8 +134,8 @@ end
 		wantBody: "Hello from a Procfile", check: checkAssetWatchers,
 	},
 	"cargo": {
-		requires: []string{"cargo"},
-		prepare:  "mv src/main.rs server.rs && cargo init --name hello --vcs none && mv server.rs src/main.rs",
+		requires:    []string{"cargo"},
+		setupScript: "mv src/main.rs server.rs && cargo init --name hello --vcs none && mv server.rs src/main.rs",
 		files: map[string]string{"src/main.rs": `use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
@@ -146,18 +149,18 @@ fn main() {
     }
 }
 `},
-		nativeCommand: "cargo run", nativeURL: "http://127.0.0.1:7878", wantBody: "Hello from Rust",
+		standaloneCommand: "cargo run", standaloneURL: "http://127.0.0.1:7878", wantBody: "Hello from Rust",
 	},
 	"hugo": {
-		requires: []string{"hugo"}, prepare: "hugo new site --force .",
+		requires: []string{"hugo"}, setupScript: "hugo new site --force .",
 		files: map[string]string{
 			"layouts/index.html": `<html><head></head><body><a href="{{ "about/" | absURL }}">Hello from Hugo</a></body></html>`,
 		},
-		nativeCommand: "hugo server", nativeURL: "http://localhost:1313", wantBody: "Hello from Hugo",
-		check: func(_ *testing.T, u *Up, _ string) { u.Get("/", `href="/about/"`) },
+		standaloneCommand: "hugo server", standaloneURL: "http://localhost:1313", wantBody: "Hello from Hugo",
+		check: func(_ *testing.T, up *Up, _ string) { up.Get("/", `href="/about/"`) },
 	},
 	"go": {
-		requires: []string{"go"}, prepare: "go mod init example.com/hello",
+		requires: []string{"go"}, setupScript: "go mod init example.com/hello",
 		files: map[string]string{"main.go": `package main
 
 import (
@@ -173,19 +176,19 @@ func main() {
 	log.Fatal(http.ListenAndServe(":8080", nil))
 }
 `},
-		nativeCommand: "go run .", nativeURL: "http://localhost:8080", wantBody: "Hello from Go",
+		standaloneCommand: "go run .", standaloneURL: "http://localhost:8080", wantBody: "Hello from Go",
 	},
 	"node": {
-		quick: true, requires: []string{"node", "npm"},
+		needsNoDownloads: true, requires: []string{"node", "npm"},
 		files: map[string]string{
 			"package.json": `{"name": "@team/server", "scripts": {"start": "node server.js"}}`,
 			"server.js": `require('node:http').createServer((req, res) => res.end('Hello from Node')).listen(3000, '127.0.0.1')
 `},
-		nativeCommand: "npm start", nativeURL: "http://127.0.0.1:3000", wantBody: "Hello from Node",
+		standaloneCommand: "npm start", standaloneURL: "http://127.0.0.1:3000", wantBody: "Hello from Node",
 	},
 	"procfile": {
-		quick:    true,
-		requires: []string{"python3"},
+		needsNoDownloads: true,
+		requires:         []string{"python3"},
 		files: map[string]string{
 			"Procfile": "web: python3 -m http.server ${PORT:-8000} --directory $FOLDER\n" +
 				"clock: while true; do date >clock.txt; sleep 1; done\n",
@@ -193,14 +196,14 @@ func main() {
 			"public/index.txt": "",
 			"public/hello.txt": "",
 		},
-		nativeCommand: "FOLDER=public; python3 -m http.server 8000 --directory $FOLDER",
-		nativeURL:     "http://127.0.0.1:8000",
-		wantBody:      "hello.txt",
+		standaloneCommand: "FOLDER=public; python3 -m http.server 8000 --directory $FOLDER",
+		standaloneURL:     "http://127.0.0.1:8000",
+		wantBody:          "hello.txt",
 	},
 	"static": {
-		quick: true, requires: []string{"python3"},
-		files:         map[string]string{"index.html": "<h1>Hello from a file</h1>"},
-		nativeCommand: "python3 -m http.server", nativeURL: "http://127.0.0.1:8000", wantBody: "Hello from a file",
+		needsNoDownloads: true, requires: []string{"python3"},
+		files:             map[string]string{"index.html": "<h1>Hello from a file</h1>"},
+		standaloneCommand: "python3 -m http.server", standaloneURL: "http://127.0.0.1:8000", wantBody: "Hello from a file",
 	},
 }
 
@@ -217,37 +220,38 @@ func TestTimingOfFirstExamples(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(examples)) {
 		t.Run(name, func(t *testing.T) {
 			e := examples[name]
-			if !e.quick && os.Getenv("SLIMFAAS_FULL") == "" {
+			if !e.needsNoDownloads && os.Getenv("SLIMFAAS_FULL") == "" {
 				t.Skip("SLIMFAAS_FULL=1 runs it")
 			}
 			e.skipUnlessInstalled(t)
 			dir := writeApp(t, name, e.files)
-			if e.prepare != "" {
-				if out, err := shellCommand(t.Context(), dir, "set -e; "+e.prepare).CombinedOutput(); err != nil {
-					t.Fatalf("%s: %v\n%s", e.prepare, err, out)
+			if e.setupScript != "" {
+				if out, err := shellCommand(t.Context(), dir, "set -e; "+e.setupScript).CombinedOutput(); err != nil {
+					t.Fatalf("%s: %v\n%s", e.setupScript, err, out)
 				}
 			}
 			if e.blockDownloads {
 				refuseDownloads(t)
 			}
-			if e.nativeCommand == "" {
-				first, afterSleep, _ := e.measureUnderSlimFaas(t, dir)
+			if e.standaloneCommand == "" {
+				firstLatency, wakeLatency, _ := e.measureUnderSlimFaas(t, dir)
 				t.Logf("first response after %v, and %v after a sleep",
-					first.Round(time.Millisecond), afterSleep.Round(time.Millisecond))
+					firstLatency.Round(time.Millisecond), wakeLatency.Round(time.Millisecond))
 				return
 			}
 			for attempt := 1; ; attempt++ {
-				native := e.measureNative(t, dir)
-				first, afterSleep, printed := e.measureUnderSlimFaas(t, dir)
+				standaloneLatency := e.measureStandalone(t, dir)
+				firstLatency, wakeLatency, output := e.measureUnderSlimFaas(t, dir)
 				t.Logf(
 					"figure first_answer_%s alone %v, with slimfaas up %v, from its sleep %v", name,
-					native.Round(time.Millisecond), first.Round(time.Millisecond), afterSleep.Round(time.Millisecond),
+					standaloneLatency.Round(time.Millisecond), firstLatency.Round(time.Millisecond),
+					wakeLatency.Round(time.Millisecond),
 				)
-				if first <= native+maxOverhead && afterSleep <= native+maxOverhead {
+				if firstLatency <= standaloneLatency+maxOverhead && wakeLatency <= standaloneLatency+maxOverhead {
 					return
 				}
 				if attempt == maxAttempts {
-					t.Fatalf("more than %v later than alone, %d times; up has printed:\n%s", maxOverhead, maxAttempts, printed)
+					t.Fatalf("more than %v later than alone, %d times; up has printed:\n%s", maxOverhead, maxAttempts, output)
 				}
 			}
 		})
@@ -256,34 +260,36 @@ func TestTimingOfFirstExamples(t *testing.T) {
 
 // measureUnderSlimFaas returns the time from `slimfaas up` to the first response, the time to a response
 // after a sleep, and the output of `up`.
-func (e example) measureUnderSlimFaas(t *testing.T, dir string) (first, afterSleep time.Duration, printed string) {
+func (e example) measureUnderSlimFaas(
+	t *testing.T, dir string,
+) (firstLatency, wakeLatency time.Duration, output string) {
 	t.Helper()
 	start := time.Now()
-	u := Machine{}.Up(t, dir)
-	u.Get("/", e.wantBody)
-	first = time.Since(start)
-	u.Sleep()
-	called := time.Now()
-	u.Get("/", e.wantBody)
-	afterSleep = time.Since(called)
+	up := Machine{}.Up(t, dir)
+	up.Get("/", e.wantBody)
+	firstLatency = time.Since(start)
+	up.Sleep()
+	requestedAt := time.Now()
+	up.Get("/", e.wantBody)
+	wakeLatency = time.Since(requestedAt)
 	if e.check != nil {
-		e.check(t, u, dir)
+		e.check(t, up, dir)
 	}
-	u.CtrlC()
-	return first, afterSleep, u.Printed()
+	up.CtrlC()
+	return firstLatency, wakeLatency, up.Printed()
 }
 
 // checkAssetWatchers checks that esbuild and Tailwind have built their output, and rebuild it after an edit. Both exit
 // when their standard input ends, and a restarted process would also rebuild, so their starts are counted too.
-func checkAssetWatchers(t *testing.T, u *Up, dir string) {
+func checkAssetWatchers(t *testing.T, up *Up, dir string) {
 	t.Helper()
 	waitForAsset := func(path, want string) {
 		t.Helper()
 		if !waitUntil(waitTimeout, func() bool {
-			_, body, _ := get(t.Context(), u.URL+path)
+			_, body, _ := get(t.Context(), up.URL+path)
 			return strings.Contains(body, want)
 		}) {
-			t.Fatalf("%s does not contain %q; up has printed:\n%s", path, want, u.Printed())
+			t.Fatalf("%s does not contain %q; up has printed:\n%s", path, want, up.Printed())
 		}
 	}
 	waitForAsset("/assets/application.js", "console.log")
@@ -302,8 +308,8 @@ func checkAssetWatchers(t *testing.T, u *Up, dir string) {
 		waitForAsset("/assets/application.css", "."+class)
 	}
 	for _, banner := range []string{"> esbuild ", "> npx @tailwindcss/cli "} { // npm prints the script at each start
-		if starts := strings.Count(u.Printed(), banner); starts != 1 {
-			t.Errorf("%q was started %d times; up has printed:\n%s", banner, starts, u.Printed())
+		if starts := strings.Count(up.Printed(), banner); starts != 1 {
+			t.Errorf("%q was started %d times; up has printed:\n%s", banner, starts, up.Printed())
 		}
 	}
 }
@@ -321,27 +327,27 @@ func refuseDownloads(t *testing.T) {
 // skipUnlessInstalled skips the test if a required program or module is missing.
 func (e example) skipUnlessInstalled(t *testing.T) {
 	t.Helper()
-	for _, need := range e.requires {
-		program, module, _ := strings.Cut(need, ":")
-		test := map[string]string{
+	for _, requirement := range e.requires {
+		program, module, _ := strings.Cut(requirement, ":")
+		probeCommand := map[string]string{
 			"python3": "python3 -c 'import " + module + "'", "ruby": "ruby -r" + module + " -e 'exit!(true)'",
 		}[program]
 		if module == "" {
-			test = "command -v " + program
+			probeCommand = "command -v " + program
 		}
-		if err := shellCommand(t.Context(), ".", test).Run(); err != nil {
-			t.Skipf("%s is not installed here", need)
+		if err := shellCommand(t.Context(), ".", probeCommand).Run(); err != nil {
+			t.Skipf("%s is not installed here", requirement)
 		}
 	}
 }
 
-// measureNative returns the time from the manual's start command to the first response. It measures the
+// measureStandalone returns the time from the manual's start command to the first response. It measures the
 // second of two starts, because the first may compile.
-func (e example) measureNative(t *testing.T, dir string) (took time.Duration) {
+func (e example) measureStandalone(t *testing.T, dir string) (latency time.Duration) {
 	t.Helper()
 	for range 2 {
 		start := time.Now()
-		cmd := shellCommand(t.Context(), dir, e.nativeCommand)
+		cmd := shellCommand(t.Context(), dir, e.standaloneCommand)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		var out strings.Builder
 		cmd.Stdout, cmd.Stderr = &out, &out
@@ -351,16 +357,16 @@ func (e example) measureNative(t *testing.T, dir string) (took time.Duration) {
 		responded := waitUntil(waitTimeout, func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 			defer cancel()
-			status, body, _ := get(ctx, e.nativeURL+"/")
-			took = time.Since(start)
+			status, body, _ := get(ctx, e.standaloneURL+"/")
+			latency = time.Since(start)
 			return status == http.StatusOK && strings.Contains(body, e.wantBody)
 		})
 		interruptProcessGroup(t, cmd)
 		if !responded {
-			t.Fatalf("`%s` did not respond without SlimFaas:\n%s", e.nativeCommand, out.String())
+			t.Fatalf("`%s` did not respond without SlimFaas:\n%s", e.standaloneCommand, out.String())
 		}
 	}
-	return took
+	return latency
 }
 
 // interruptProcessGroup sends SIGINT to cmd's process group and waits until all its processes have exited, so
@@ -369,8 +375,8 @@ func interruptProcessGroup(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	group := -cmd.Process.Pid
 	_ = syscall.Kill(group, syscall.SIGINT)
-	killer := time.AfterFunc(waitTimeout/4, func() { _ = syscall.Kill(group, syscall.SIGKILL) })
-	defer killer.Stop()
+	killTimer := time.AfterFunc(waitTimeout/4, func() { _ = syscall.Kill(group, syscall.SIGKILL) })
+	defer killTimer.Stop()
 	_ = cmd.Wait() // it was interrupted
 	if !waitUntil(waitTimeout, func() bool { return syscall.Kill(group, 0) != nil }) {
 		t.Fatalf("%v does not end", cmd.Args)

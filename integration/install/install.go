@@ -43,7 +43,7 @@ type Machine struct {
 	// Command returns a command that runs on the machine in the given directory. argv[0] is a program in
 	// PATH, and the command's Env must be its complete environment. If nil, commands run locally with a
 	// temporary state directory.
-	Command func(ctx context.Context, folder string, argv ...string) *exec.Cmd
+	Command func(ctx context.Context, dir string, argv ...string) *exec.Cmd
 	// Root is the local directory that is the machine's root directory. It is empty for the local machine.
 	Root string
 	// Flags are additional flags for `slimfaas up`.
@@ -53,17 +53,17 @@ type Machine struct {
 // RunSmokeTest runs the basic workflow: up, a sync call, an async call, sleep, wake and Ctrl-C. It then
 // checks that no processes or files are left behind. dir holds a web application whose response to GET /
 // contains wantBody. command, if given, follows `--` on the command line.
-func RunSmokeTest(t testing.TB, m Machine, folder, wantBody string, command ...string) {
+func RunSmokeTest(t testing.TB, m Machine, dir, wantBody string, command ...string) {
 	t.Helper()
-	before := listFiles(t, filepath.Join(m.Root, folder))
-	u := m.Up(t, folder, command...)
+	filesBefore := listFiles(t, filepath.Join(m.Root, dir))
+	u := m.Up(t, dir, command...)
 	u.Get("/", wantBody)
 	u.CallAsync("/")
 	u.Sleep()
 	u.Get("/", wantBody)
 	u.CtrlC()
-	if after := listFiles(t, filepath.Join(m.Root, folder)); !slices.Equal(before, after) {
-		t.Errorf("the directory held %q before, and holds %q now", before, after)
+	if filesAfter := listFiles(t, filepath.Join(m.Root, dir)); !slices.Equal(filesBefore, filesAfter) {
+		t.Errorf("the directory held %q before, and holds %q now", filesBefore, filesAfter)
 	}
 }
 
@@ -79,7 +79,7 @@ type Up struct {
 	cmd       *exec.Cmd
 	exited    chan struct{}
 	mu        sync.Mutex
-	printed   bytes.Buffer // guarded by mu
+	output    bytes.Buffer // guarded by mu
 }
 
 // functionURLPattern matches the URL that `up` prints for a function, and captures the function's name.
@@ -87,7 +87,7 @@ var functionURLPattern = regexp.MustCompile(`http://([a-z0-9_-]+)\.localhost:[0-
 
 // Up runs `slimfaas up` in dir and waits until it prints the application's URL. The test's cleanup calls
 // CtrlC.
-func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
+func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
 	t.Helper()
 	if m.Command == nil {
 		m.Command = localCommands(t)
@@ -99,34 +99,34 @@ func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 	u := &Up{
 		t:         t,
 		machine:   m,
-		dir:       folder,
+		dir:       dir,
 		envMarker: "INSTALL_TEST=" + strconv.FormatInt(time.Now().UnixNano(), 36),
 		exited:    make(chan struct{}),
 	}
-	u.cmd = m.Command(context.WithoutCancel(t.Context()), folder, argv...) // stopped by CtrlC, not by the context
+	u.cmd = m.Command(context.WithoutCancel(t.Context()), dir, argv...) // stopped by CtrlC, not by the context
 	u.cmd.Env = append(u.cmd.Env, u.envMarker)
 	u.cmd.SysProcAttr = withProcessGroup(u.cmd.SysProcAttr)
-	read, write := io.Pipe()
-	u.cmd.Stdout, u.cmd.Stderr = write, write
+	outputReader, outputWriter := io.Pipe()
+	u.cmd.Stdout, u.cmd.Stderr = outputWriter, outputWriter
 	if err := u.cmd.Start(); err != nil {
 		t.Fatalf("%v: %v", argv, err)
 	}
 	t.Cleanup(u.CtrlC)
 	go func() {
 		_ = u.cmd.Wait() // CtrlC checks the exit code
-		write.Close()
+		outputWriter.Close()
 	}()
-	found := make(chan []string, 1)
+	urlMatches := make(chan []string, 1)
 	go func() {
 		defer close(u.exited)
-		for lines := bufio.NewReader(read); ; {
+		for lines := bufio.NewReader(outputReader); ; {
 			line, err := lines.ReadString('\n')
 			u.mu.Lock()
-			u.printed.WriteString(line)
+			u.output.WriteString(line)
 			u.mu.Unlock()
 			if match := functionURLPattern.FindStringSubmatch(line); match != nil {
 				select {
-				case found <- match:
+				case urlMatches <- match:
 				default:
 				}
 			}
@@ -136,15 +136,15 @@ func (m Machine) Up(t testing.TB, folder string, command ...string) *Up {
 		}
 	}()
 	select {
-	case match := <-found:
+	case match := <-urlMatches:
 		u.URL, u.Name = match[0], match[1]
 	case <-u.exited:
-		t.Fatalf("%v in %s has ended:\n%s", argv, folder, u.Printed())
+		t.Fatalf("%v in %s has ended:\n%s", argv, dir, u.Printed())
 	case <-time.After(waitTimeout):
-		t.Fatalf("%v in %s did not print the application's URL:\n%s", argv, folder, u.Printed())
+		t.Fatalf("%v in %s did not print the application's URL:\n%s", argv, dir, u.Printed())
 	}
-	// Both `up` and the application must carry the marker. Poll, because a process shows no environment
-	// during exec.
+	// The check for leaked processes in CtrlC finds them by envMarker, so verify that both `up` and the
+	// application have it in their environment. Poll, because a process shows no environment during exec.
 	if m.Root == "" && !waitUntil(waitTimeout, func() bool { return len(processesWithEnv(u.envMarker)) >= 2 }) {
 		t.Fatalf("only %v carry the environment marker, so leaked processes could not be detected",
 			processesWithEnv(u.envMarker))
@@ -165,24 +165,24 @@ func withProcessGroup(attr *syscall.SysProcAttr) *syscall.SysProcAttr {
 // removed when the test ends.
 func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.Cmd {
 	//nolint:usetesting // t.TempDir is long, and a unix socket's path has at most 107 bytes
-	state, err := os.MkdirTemp("", "up-")
+	stateDir, err := os.MkdirTemp("", "up-")
 	if err != nil {
 		t.Fatalf("making a state directory: %v", err)
 	}
-	t.Cleanup(func() { _ = os.RemoveAll(state) })
-	return func(ctx context.Context, folder string, argv ...string) *exec.Cmd {
+	t.Cleanup(func() { _ = os.RemoveAll(stateDir) })
+	return func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-		cmd.Dir = folder
-		cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+state)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "XDG_STATE_HOME="+stateDir)
 		return cmd
 	}
 }
 
-// Printed returns the output of `up` so far.
-func (u *Up) Printed() string {
+// Output returns the output of `up` so far.
+func (u *Up) Printed /*→Output*/ () string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.printed.String()
+	return u.output.String()
 }
 
 // Client is an HTTP client that resolves *.localhost to 127.0.0.1, as browsers do.
@@ -251,30 +251,30 @@ func (u *Up) Sleep() {
 }
 
 // WaitUntilAsleep waits until `slimfaas ls` reports the application as asleep.
-func (u *Up) WaitUntilAsleep(within time.Duration) {
+func (u *Up) WaitUntilAsleep(timeout time.Duration) {
 	u.t.Helper()
 	type function struct{ Name, State string }
-	if !waitUntil(within, func() bool {
-		var all []function
-		if err := json.Unmarshal([]byte(u.runCLI("ls", "--json")), &all); err != nil {
+	if !waitUntil(timeout, func() bool {
+		var functions []function
+		if err := json.Unmarshal([]byte(u.runCLI("ls", "--json")), &functions); err != nil {
 			u.t.Fatalf("slimfaas ls --json: %v", err)
 		}
-		return slices.Contains(all, function{u.Name, "Asleep"})
+		return slices.Contains(functions, function{u.Name, "Asleep"})
 	}) {
-		u.t.Fatalf("%s does not sleep after %v:\n%s", u.Name, within, u.runCLI("ls"))
+		u.t.Fatalf("%s does not sleep after %v:\n%s", u.Name, timeout, u.runCLI("ls"))
 	}
 }
 
 // waitUntil polls holds and reports whether it became true within the timeout. It ignores the test's context,
 // so that cleanup functions can use it.
-func waitUntil(within time.Duration, holds func() bool) bool {
-	err := testkit.Poll(context.Background(), within, pollInterval, func() error {
-		if !holds() {
+func waitUntil(timeout time.Duration, condition func() bool) bool {
+	err := testkit.Poll(context.Background(), timeout, pollInterval, func() error {
+		if !condition() {
 			return errors.New("condition not met")
 		}
 		return nil
 	})
-	return err == nil || holds()
+	return err == nil || condition()
 }
 
 // CtrlC interrupts `up` as a terminal would, and checks that it exits cleanly and leaves no processes behind.
@@ -295,10 +295,13 @@ func (u *Up) CtrlC() {
 	if code := u.cmd.ProcessState.ExitCode(); code != 0 {
 		u.t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
 	}
-	var leftover map[int]string
-	if !waitUntil(waitTimeout, func() bool { leftover = processesWithEnv(u.envMarker); return len(leftover) == 0 }) {
-		u.t.Errorf("after Ctrl-C these are left: %q", slices.Collect(maps.Values(leftover)))
-		for pid := range leftover {
+	var leftoverProcesses map[int]string
+	if !waitUntil(waitTimeout, func() bool {
+		leftoverProcesses = processesWithEnv(u.envMarker)
+		return len(leftoverProcesses) == 0
+	}) {
+		u.t.Errorf("after Ctrl-C these are left: %q", slices.Collect(maps.Values(leftoverProcesses)))
+		for pid := range leftoverProcesses {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	}
@@ -307,33 +310,33 @@ func (u *Up) CtrlC() {
 
 // processesWithEnv returns the command lines, by PID, of the processes whose environment contains entry.
 func processesWithEnv(entry string) map[int]string {
-	out := map[int]string{}
-	all, _ := filepath.Glob("/proc/[0-9]*/environ")
-	for _, file := range all {
+	commandLines := map[int]string{}
+	environFiles, _ := filepath.Glob("/proc/[0-9]*/environ")
+	for _, file := range environFiles {
 		content, err := os.ReadFile(file)
 		if err != nil || !slices.Contains(strings.Split(string(content), "\x00"), entry) {
 			continue
 		}
-		folder := filepath.Dir(file)
-		pid, _ := strconv.Atoi(filepath.Base(folder)) // the pattern has digits only
-		command, _ := os.ReadFile(filepath.Join(folder, "cmdline"))
-		out[pid] = cmp.Or(strings.TrimSpace(strings.ReplaceAll(string(command), "\x00", " ")), "a process that ends")
+		dir := filepath.Dir(file)
+		pid, _ := strconv.Atoi(filepath.Base(dir)) // the pattern has digits only
+		command, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
+		commandLines[pid] = cmp.Or(strings.TrimSpace(strings.ReplaceAll(string(command), "\x00", " ")), "a process that ends")
 	}
-	return out
+	return commandLines
 }
 
 // listFiles returns the paths of all files and directories under dir.
-func listFiles(t testing.TB, folder string) (all []string) {
+func listFiles(t testing.TB, dir string) (paths []string) {
 	t.Helper()
-	err := filepath.WalkDir(folder, func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		all = append(all, path)
+		paths = append(paths, path)
 		return err
 	})
 	if err != nil {
 		t.Fatal(fmt.Errorf("listing the files of the application: %w", err))
 	}
-	return all
+	return paths
 }

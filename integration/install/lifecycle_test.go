@@ -49,22 +49,22 @@ func readEventLog(dir string) string {
 }
 
 // awaitEvent waits until events.log contains line at least count times.
-func (u *Up) awaitEvent(line string, count int) {
-	u.t.Helper()
-	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(u.dir), line+"\n") >= count }) {
-		u.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(u.dir), u.Printed())
+func (up *Up) awaitEvent(line string, count int) {
+	up.t.Helper()
+	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(up.dir), line+"\n") >= count }) {
+		up.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(up.dir), up.Printed())
 	}
 }
 
 // awaitOutput waits until `up` has printed a match of pattern, and returns the submatches.
-func (u *Up) awaitOutput(pattern string) []string {
-	u.t.Helper()
+func (up *Up) awaitOutput(pattern string) []string {
+	up.t.Helper()
 	var match []string
 	if !waitUntil(waitTimeout, func() bool {
-		match = regexp.MustCompile(pattern).FindStringSubmatch(u.Printed())
+		match = regexp.MustCompile(pattern).FindStringSubmatch(up.Printed())
 		return match != nil
 	}) {
-		u.t.Fatalf("up did not print %q:\n%s", pattern, u.Printed())
+		up.t.Fatalf("up did not print %q:\n%s", pattern, up.Printed())
 	}
 	return match
 }
@@ -78,35 +78,35 @@ func TestApplicationsStopGracefully(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			files["app.js"] = gracefulApp
-			u := Machine{}.Up(t, writeApp(t, "shop", files))
-			u.Get("/", "ok")
-			u.runCLI("restart", u.Name)
-			u.Get("/", "ok")
-			u.Sleep()
-			u.Get("/", "ok")
+			up := Machine{}.Up(t, writeApp(t, "shop", files))
+			up.Get("/", "ok")
+			up.runCLI("restart", up.Name)
+			up.Get("/", "ok")
+			up.Sleep()
+			up.Get("/", "ok")
 			if files["Procfile"] != "" {
-				u.awaitEvent("worker started", 1)
+				up.awaitEvent("worker started", 1)
 			}
-			u.CtrlC()
-			events := readEventLog(u.dir)
-			web := regexp.MustCompile(`(?m)^worker .*\n`).ReplaceAllString(events, "")
-			if web != strings.Repeat("web started\nweb saved\n", 3) || strings.Contains(events, "lost stdin") {
+			up.CtrlC()
+			events := readEventLog(up.dir)
+			webEvents := regexp.MustCompile(`(?m)^worker .*\n`).ReplaceAllString(events, "")
+			if webEvents != strings.Repeat("web started\nweb saved\n", 3) || strings.Contains(events, "lost stdin") {
 				t.Errorf("after a restart, a sleep and Ctrl-C:\n%s", events)
 			}
 			if files["Procfile"] != "" && !strings.Contains(events, "worker saved") {
 				t.Errorf("the worker was killed in its SIGTERM handler:\n%s", events)
 			}
-			if strings.Count(u.Printed(), "web says goodbye") != 3 || strings.Contains(u.Printed(), "SIGKILL") {
-				t.Errorf("up printed:\n%s", u.Printed())
+			if strings.Count(up.Printed(), "web says goodbye") != 3 || strings.Contains(up.Printed(), "SIGKILL") {
+				t.Errorf("up printed:\n%s", up.Printed())
 			}
 		})
 	}
 }
 
 func TestTerminalReportsSIGKILLAndExits(t *testing.T) {
-	const stubborn = `trap '' TERM; echo $0 started >>events.log; exec "$@"`
-	u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
-		"index.html": "ok", "stubborn.sh": stubborn,
+	const ignoreSIGTERMScript = `trap '' TERM; echo $0 started >>events.log; exec "$@"`
+	up := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
+		"index.html": "ok", "stubborn.sh": ignoreSIGTERMScript,
 		"slimfaas.local.yaml": `
 functions:
   shop:
@@ -123,29 +123,29 @@ jobs:
     command: sh stubborn.sh sleep 1000; true
     shutdown: {timeoutSeconds: 1}
 `}))
-	const killed = `: sent SIGKILL to sleep \(pid \d+\), still running 1s after SIGTERM; .*shutdown\.timeoutSeconds`
-	u.Get("/", "ok")
-	u.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
-	run, _, _ := strings.Cut(u.runCLI("run", "report"), "\n")
-	u.awaitEvent("stubborn.sh started", 3)
-	entry := u.awaitOutput(`(http://\S+)/function/shop/`)[1]
-	cancel, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, entry+"/job/report/"+run, nil)
-	response, err := Client.Do(cancel)
+	const killedPattern = `: sent SIGKILL to sleep \(pid \d+\), still running 1s after SIGTERM; .*shutdown\.timeoutSeconds`
+	up.Get("/", "ok")
+	up.awaitOutput(`process flaky: keeps exiting \(exit status 3\)`)
+	runID, _, _ := strings.Cut(up.runCLI("run", "report"), "\n")
+	up.awaitEvent("stubborn.sh started", 3)
+	edgeURL := up.awaitOutput(`(http://\S+)/function/shop/`)[1]
+	cancelRequest, _ := http.NewRequestWithContext(t.Context(), http.MethodDelete, edgeURL+"/job/report/"+runID, nil)
+	response, err := Client.Do(cancelRequest)
 	if err != nil || response.StatusCode >= 300 {
 		t.Fatalf("cancelling the run: %v, %v", response, err)
 	}
 	response.Body.Close()
-	u.awaitOutput("job report" + killed)
-	u.CtrlC()
-	u.awaitOutput("function shop" + killed)
-	u.awaitOutput("process worker" + killed)
+	up.awaitOutput("job report" + killedPattern)
+	up.CtrlC()
+	up.awaitOutput("function shop" + killedPattern)
+	up.awaitOutput("process worker" + killedPattern)
 }
 
 func TestDependenciesStartFirstAndStopLast(t *testing.T) {
 	requirePrograms(t, "node")
 	for name, annotation := range map[string]string{"on demand": "", "always on": `, SlimFaas/ReplicasMin: "1"`} {
 		t.Run(name, func(t *testing.T) {
-			u := Machine{}.Up(t,
+			up := Machine{}.Up(t,
 				writeApp(t, "shop", map[string]string{"app.js": gracefulApp, "slimfaas.local.yaml": fmt.Sprintf(`
 functions:
   shop:
@@ -154,9 +154,9 @@ functions:
   db:
     command: sleep 1; echo db launched >>events.log; node app.js db
 `, annotation)}))
-			u.awaitEvent("shop started", 1) // starts without any request
-			u.CtrlC()
-			events := strings.Replace(readEventLog(u.dir), "db started\n", "", 1)
+			up.awaitEvent("shop started", 1) // starts without any request
+			up.CtrlC()
+			events := strings.Replace(readEventLog(up.dir), "db started\n", "", 1)
 			if want := "db launched\nshop launched\nshop started\nshop saved\ndb saved\n"; events != want {
 				t.Errorf("got:\n%swant:\n%s", events, want)
 			}
@@ -165,23 +165,23 @@ functions:
 }
 
 func TestEnvFileIsReadAtEveryStart(t *testing.T) {
-	u := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
+	up := Machine{}.Up(t, writeApp(t, "shop", map[string]string{
 		"index.html": "ok", ".env": "TOKEN=old\nGONE=here\n",
 		"Procfile": "web: echo web $TOKEN $GONE${SELF#$PORT}. >>events.log; slimfaas files .\n" +
 			"release: echo job $TOKEN $GONE. >>events.log\n",
 	}))
-	u.Get("/", "ok")
-	u.awaitEvent("web old here.", 1)
-	writeFile(t, u.dir, ".env", "TOKEN=#new\nnot a variable\nSELF=${PORT}\n")
-	u.Sleep()
-	u.Get("/", "ok")
-	u.awaitEvent("web #new .", 1)
-	u.awaitOutput(`function shop: .*\.env:2: `)
-	u.runCLI("run", "release")
-	u.awaitEvent("job #new .", 1)
+	up.Get("/", "ok")
+	up.awaitEvent("web old here.", 1)
+	writeFile(t, up.dir, ".env", "TOKEN=#new\nnot a variable\nSELF=${PORT}\n")
+	up.Sleep()
+	up.Get("/", "ok")
+	up.awaitEvent("web #new .", 1)
+	up.awaitOutput(`function shop: .*\.env:2: `)
+	up.runCLI("run", "release")
+	up.awaitEvent("job #new .", 1)
 
-	writeFile(t, u.dir, "Procfile", "web: slimfaas files .\n")
-	u.awaitOutput("Procfile has changed.*run `slimfaas up` again")
+	writeFile(t, up.dir, "Procfile", "web: slimfaas files .\n")
+	up.awaitOutput("Procfile has changed.*run `slimfaas up` again")
 }
 
 func TestDetachAndDown(t *testing.T) {
@@ -191,11 +191,11 @@ func TestDetachAndDown(t *testing.T) {
 	shop := &Up{t: t, machine: m, dir: writeApp(t, "shop", map[string]string{"app.js": gracefulApp})}
 	t.Cleanup(func() { shop.runCLI("down") })
 
-	printed := shop.runCLI("up", "-d", "--name", "store", "--", "node", "app.js", "web")
-	shop.URL = functionURLPattern.FindString(printed)
-	dashboard := regexp.MustCompile(`dashboard: (http://\S+)`).FindStringSubmatch(printed)
+	upOutput := shop.runCLI("up", "-d", "--name", "store", "--", "node", "app.js", "web")
+	shop.URL = functionURLPattern.FindString(upOutput)
+	dashboard := regexp.MustCompile(`dashboard: (http://\S+)`).FindStringSubmatch(upOutput)
 	if !strings.Contains(shop.URL, "//store.localhost") || dashboard == nil {
-		t.Fatalf("up -d printed:\n%s", printed)
+		t.Fatalf("up -d printed:\n%s", upOutput)
 	}
 	shop.Get("/", "ok")
 	if status, body, err := get(t.Context(), dashboard[1]+"/cluster"); status != http.StatusOK {
@@ -207,54 +207,58 @@ func TestDetachAndDown(t *testing.T) {
 		t.Errorf("a second up -d: %v\n%s", err, output)
 	}
 
-	if printed := shop.runCLI("down"); !strings.Contains(printed, "web says goodbye") ||
+	if upOutput := shop.runCLI("down"); !strings.Contains(upOutput, "web says goodbye") ||
 		!strings.Contains(readEventLog(shop.dir), "web saved") {
-		t.Errorf("down returned before the application had stopped:\n%s", printed)
+		t.Errorf("down returned before the application had stopped:\n%s", upOutput)
 	}
 	waitForNotFound(t, shop.URL+"/")
-	if printed := shop.runCLI("down"); !strings.Contains(printed, "nothing is running") ||
-		!strings.Contains(printed, other.dir) {
-		t.Errorf("a second down printed %q", printed)
+	if upOutput := shop.runCLI("down"); !strings.Contains(upOutput, "nothing is running") ||
+		!strings.Contains(upOutput, other.dir) {
+		t.Errorf("a second down printed %q", upOutput)
 	}
 	other.Get("/", "the other")
-	other.runCLI("down") // a foreground session
+	other.runCLI("down") // `down` also stops an `up` that runs in the foreground
 	<-other.exited
 }
 
+// A function name belongs to one directory while that directory is running or has stored calls. Another
+// directory that asks for the name gets a numbered one instead, with an explanation.
 func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 	m := Machine{Command: localCommands(t)}
-	site := func(name string) string { return writeApp(t, name, map[string]string{"index.html": name}) }
-	m.Up(t, site("anchor")) // keeps the stack running
-	named := Machine{Command: m.Command, Flags: []string{"--name", "shop"}}
-	old, current := site("shop"), site("current")
-	expect := func(m Machine, dir, name, explanation string) *Up {
+	writeSite := func(name string) string { return writeApp(t, name, map[string]string{"index.html": name}) }
+	m.Up(t, writeSite("anchor")) // keeps the stack running
+	machineWithNameFlag := Machine{Command: m.Command, Flags: []string{"--name", "shop"}}
+	oldDir, newDir := writeSite("shop"), writeSite("current")
+	startAndExpectName := func(m Machine, dir, name, wantOutputPattern string) *Up {
 		t.Helper()
-		u := m.Up(t, dir)
-		if u.Name != name {
-			t.Fatalf("the function is %s, want %s:\n%s", u.Name, name, u.Printed())
+		up := m.Up(t, dir)
+		if up.Name != name {
+			t.Fatalf("the function is %s, want %s:\n%s", up.Name, name, up.Printed())
 		}
-		u.awaitOutput(explanation)
-		u.Get("/", filepath.Base(dir))
-		return u
+		up.awaitOutput(wantOutputPattern)
+		up.Get("/", filepath.Base(dir))
+		return up
 	}
 
-	first := expect(m, old, "shop", "")
-	leaveStack(t, expect(named, current, "shop-2", regexp.QuoteMeta(old)+" is running.*`slimfaas down`"), syscall.SIGINT)
+	first := startAndExpectName(m, oldDir, "shop", "")
+	stopUpInSharedStack(t, startAndExpectName(machineWithNameFlag, newDir, "shop-2",
+		regexp.QuoteMeta(oldDir)+" is running.*`slimfaas down`"), syscall.SIGINT)
 
 	first.runCLI("call", "shop", "/missing", "--async", "-H", "SlimFaas-Delay: 1h")
-	dead, _, _ := strings.Cut(first.runCLI("call", "shop", "/missing", "--async"), "\n")
+	deadCallID, _, _ := strings.Cut(first.runCLI("call", "shop", "/missing", "--async"), "\n")
 	if !waitUntil(waitTimeout, func() bool {
-		return strings.Contains(first.runCLI("dead-letters", "list", "shop"), dead)
+		return strings.Contains(first.runCLI("dead-letters", "list", "shop"), deadCallID)
 	}) {
 		t.Fatal("the call did not become a dead letter")
 	}
-	leaveStack(t, first, syscall.SIGINT)
-	second := expect(named, current, "shop-2", regexp.QuoteMeta(old))
+	stopUpInSharedStack(t, first, syscall.SIGINT)
+	second := startAndExpectName(machineWithNameFlag, newDir, "shop-2", regexp.QuoteMeta(oldDir))
 	for _, command := range second.awaitOutput("`slimfaas (calls [^`]+)` and `slimfaas (dead-letters [^`]+)`")[1:] {
 		second.runCLI(strings.Fields(command)...)
 	}
-	leaveStack(t, second, syscall.SIGINT)
+	stopUpInSharedStack(t, second, syscall.SIGINT)
 
-	leaveStack(t, expect(named, current, "shop", ""), syscall.SIGINT)
-	leaveStack(t, expect(m, old, "shop-2", regexp.QuoteMeta(current)+".*--name shop"), syscall.SIGINT)
+	stopUpInSharedStack(t, startAndExpectName(machineWithNameFlag, newDir, "shop", ""), syscall.SIGINT)
+	stopUpInSharedStack(t, startAndExpectName(m, oldDir, "shop-2", regexp.QuoteMeta(newDir)+".*--name shop"),
+		syscall.SIGINT)
 }

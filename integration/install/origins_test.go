@@ -11,16 +11,16 @@ import (
 // TestOriginSettingsApplyPerDirectory runs three application directories in one stack. The first and the last
 // set EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS, and each setting must affect only that directory's function.
 func TestOriginSettingsApplyPerDirectory(t *testing.T) {
-	command := localCommands(t)
+	localCommand := localCommands(t)
 	start := func(name string, env ...string) *Up {
 		m := Machine{Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
-			cmd := command(ctx, dir, argv...)
+			cmd := localCommand(ctx, dir, argv...)
 			cmd.Env = append(cmd.Env, env...)
 			return cmd
 		}}
-		u := m.Up(t, writeApp(t, name, map[string]string{"index.html": name}))
-		u.Get("/", name)
-		return u
+		up := m.Up(t, writeApp(t, name, map[string]string{"index.html": name}))
+		up.Get("/", name)
+		return up
 	}
 	first := start("first", "EDGE_CORS_ALLOW_ORIGIN=*", "EDGE_OWN_HOSTS=first.example", "EDGE_STRICT_ORIGINS=false")
 	start("plain")
@@ -46,7 +46,7 @@ func TestOriginSettingsApplyPerDirectory(t *testing.T) {
 	}
 
 	for name, want := range map[string]string{"first": "*", "plain": "", "last": "http://page.example"} {
-		for range 10 { // the event loop takes over a warm connection
+		for range 10 { // repeated, because later requests on a connection take the proxy's fast path
 			for host, path := range map[string]string{
 				name + ".localhost": "/", "host.docker.internal": "/function/" + name + "/",
 			} {

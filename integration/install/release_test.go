@@ -53,7 +53,7 @@ func emptyMachine(t *testing.T) Machine {
 		runShell(t, `cd "$1" && umount proc dev/null && rm -r --one-file-system "$1"`, root)
 	})
 	return Machine{Root: root, Command: func(ctx context.Context, dir string, argv ...string) *exec.Cmd {
-		cmd := exec.CommandContext(ctx, "/usr/bin/"+argv[0], argv[1:]...) // a program of that machine
+		cmd := exec.CommandContext(ctx, "/usr/bin/"+argv[0], argv[1:]...) // resolved inside the chroot
 		cmd.Dir, cmd.Env = dir, []string{"HOME=/home/me", "PATH=/usr/bin"}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root}
 		return cmd
@@ -82,14 +82,14 @@ var packageFormats = map[string]struct{ suffix, tool, install, remove string }{
 // TestPackagesOnAnEmptyMachine checks that a SlimFaas package alone is enough to run an application, and that
 // removing the package leaves nothing behind.
 func TestPackagesOnAnEmptyMachine(t *testing.T) {
-	for kind, p := range packageFormats {
-		t.Run(kind, func(t *testing.T) {
-			file := releaseFile(t, "slimfaas_linux_"+runtime.GOARCH+p.suffix)
-			if _, err := exec.LookPath(p.tool); err != nil {
-				t.Skipf("there is no program %s", p.tool)
+	for formatName, format := range packageFormats {
+		t.Run(formatName, func(t *testing.T) {
+			file := releaseFile(t, "slimfaas_linux_"+runtime.GOARCH+format.suffix)
+			if _, err := exec.LookPath(format.tool); err != nil {
+				t.Skipf("there is no program %s", format.tool)
 			}
 			m := emptyMachine(t)
-			runShell(t, p.install, file, m.Root)
+			runShell(t, format.install, file, m.Root)
 			site := filepath.Join(m.Root, "home/me/my-site")
 			if err := os.MkdirAll(site, 0o755); err != nil {
 				t.Fatal(err)
@@ -98,7 +98,7 @@ func TestPackagesOnAnEmptyMachine(t *testing.T) {
 				t.Fatal(err)
 			}
 			RunSmokeTest(t, m, "/home/me/my-site", "<h1>Hello")
-			if p.remove == "" {
+			if format.remove == "" {
 				return
 			}
 			for _, name := range []string{
@@ -108,21 +108,23 @@ func TestPackagesOnAnEmptyMachine(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			runShell(t, p.remove, file, m.Root)
-			left := listFiles(t, filepath.Join(m.Root, "usr"))
-			if i := slices.IndexFunc(left, func(name string) bool { return strings.Contains(name, "slimfaas") }); i >= 0 {
-				t.Errorf("removing the package left %s behind", left[i])
+			runShell(t, format.remove, file, m.Root)
+			remainingFiles := listFiles(t, filepath.Join(m.Root, "usr"))
+			if i := slices.IndexFunc(remainingFiles, func(name string) bool {
+				return strings.Contains(name, "slimfaas")
+			}); i >= 0 {
+				t.Errorf("removing the package left %s behind", remainingFiles[i])
 			}
 		})
 	}
 }
 
-// TestTheServiceOfThePackages checks that the packaged systemd unit and manifest are valid.
-func TestTheServiceOfThePackages(t *testing.T) {
+// TestPackagedSystemdServiceIsValid checks that the packaged systemd unit and manifest are valid.
+func TestPackagedSystemdServiceIsValid(t *testing.T) {
 	file := releaseFile(t, "slimfaas_linux_"+runtime.GOARCH+".deb")
-	for _, needed := range []string{"dpkg", "systemd-analyze"} {
-		if _, err := exec.LookPath(needed); err != nil {
-			t.Skipf("there is no program %s", needed)
+	for _, program := range []string{"dpkg", "systemd-analyze"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skipf("there is no program %s", program)
 		}
 	}
 	root := t.TempDir()
@@ -139,16 +141,18 @@ func TestTheServiceOfThePackages(t *testing.T) {
 // TestReleaseIsReproducible checks that the same commit yields identical release files when it is built in
 // another directory and with another time zone, locale and umask.
 func TestReleaseIsReproducible(t *testing.T) {
-	first := releaseFile(t, "")
-	if changed := runShell(t, `git -C ../.. status --porcelain`); changed != "" {
-		t.Skipf("the clone has changes that belong to no commit:\n%s", changed)
+	releaseDir := releaseFile(t, "")
+	if uncommittedChanges := runShell(t, `git -C ../.. status --porcelain`); uncommittedChanges != "" {
+		t.Skipf("the clone has changes that belong to no commit:\n%s", uncommittedChanges)
 	}
-	version := strings.TrimSpace(runShell(t, `sed -n 's/^# SlimFaas \(v[^ ]*\) .*/\1/p' "$1/docker-compose.yaml"`, first))
+	version := strings.TrimSpace(runShell(t, `sed -n 's/^# SlimFaas \(v[^ ]*\) .*/\1/p' "$1/docker-compose.yaml"`,
+		releaseDir))
 	clone := filepath.Join(t.TempDir(), "another/clone")
 	runShell(t, `git clone --quiet ../.. "$1"`, clone)
 	runShell(t, `umask 077; cd "$1" && TZ=Asia/Tokyo LANG=C GOFLAGS=-v make release VERSION="$2"`, clone, version)
-	compared, err := exec.CommandContext(t.Context(), "diff", "-rq", first, filepath.Join(clone, "dist")).CombinedOutput()
-	if err != nil || len(bytes.TrimSpace(compared)) > 0 {
-		t.Errorf("%v: %s", err, compared)
+	diffOutput, err := exec.CommandContext(t.Context(), "diff", "-rq", releaseDir,
+		filepath.Join(clone, "dist")).CombinedOutput()
+	if err != nil || len(bytes.TrimSpace(diffOutput)) > 0 {
+		t.Errorf("%v: %s", err, diffOutput)
 	}
 }

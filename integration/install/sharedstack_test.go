@@ -11,18 +11,19 @@ import (
 	"testing"
 )
 
-// leaveStack stops one `up` with a signal while others keep running. Unlike CtrlC it does not check for
-// leftover processes, because the shared stack may carry this process's marker.
-func leaveStack(t *testing.T, u *Up, sig syscall.Signal) {
+// stopUpInSharedStack stops one `slimfaas up` with a signal while others keep using the same SlimFaas
+// processes (the stack). Unlike CtrlC it does not check for leftover processes, because the stack may have
+// inherited this command's envMarker.
+func stopUpInSharedStack(t *testing.T, up *Up, sig syscall.Signal) {
 	t.Helper()
-	if err := u.cmd.Process.Signal(sig); err != nil {
+	if err := up.cmd.Process.Signal(sig); err != nil {
 		t.Fatal(err)
 	}
-	<-u.exited
-	if code := u.cmd.ProcessState.ExitCode(); sig == syscall.SIGINT && code != 0 {
-		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
+	<-up.exited
+	if code := up.cmd.ProcessState.ExitCode(); sig == syscall.SIGINT && code != 0 {
+		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, up.Printed())
 	}
-	u.envMarker = ""
+	up.envMarker = ""
 }
 
 // waitForNotFound waits until the edge responds with 404 because the function has been removed.
@@ -41,18 +42,18 @@ func waitForNotFound(t *testing.T, url string) {
 // and stops with the last.
 func TestDirectoriesShareOneStack(t *testing.T) {
 	m := Machine{Command: localCommands(t)}
-	site := func(name, body string) string { return writeApp(t, name, map[string]string{"index.html": body}) }
-	shop, api, other := site("shop", "the shop"), site("api", "the api"), site("shop", "another shop")
+	writeSite := func(name, body string) string { return writeApp(t, name, map[string]string{"index.html": body}) }
+	shop, api, other := writeSite("shop", "the shop"), writeSite("api", "the api"), writeSite("shop", "another shop")
 
 	var first, second *Up
-	var both sync.WaitGroup // start both concurrently
-	both.Go(func() { first = m.Up(t, shop) })
-	both.Go(func() { second = m.Up(t, api) })
-	both.Wait()
+	var wg sync.WaitGroup // start both concurrently
+	wg.Go(func() { first = m.Up(t, shop) })
+	wg.Go(func() { second = m.Up(t, api) })
+	wg.Wait()
 	if t.Failed() {
 		return
 	}
-	markers := []string{first.envMarker, second.envMarker}
+	envMarkers := []string{first.envMarker, second.envMarker}
 	first.Get("/", "the shop")
 	second.Get("/", "the api")
 	if functions := first.runCLI("ls"); !strings.Contains(functions, "shop") || !strings.Contains(functions, "api") {
@@ -60,7 +61,7 @@ func TestDirectoriesShareOneStack(t *testing.T) {
 	}
 
 	third := m.Up(t, other)
-	markers = append(markers, third.envMarker)
+	envMarkers = append(envMarkers, third.envMarker)
 	third.Get("/", "another shop")
 	if third.Name != "shop-2" {
 		t.Errorf("a second directory named shop got the function name %s", third.Name)
@@ -75,13 +76,13 @@ func TestDirectoriesShareOneStack(t *testing.T) {
 	first.CallAsync("/")
 	first.Sleep()
 	first.Get("/", "the shop")
-	leaveStack(t, first, syscall.SIGINT)
+	stopUpInSharedStack(t, first, syscall.SIGINT)
 	waitForNotFound(t, first.URL+"/index.html")
 	second.Get("/", "the api")
-	leaveStack(t, second, syscall.SIGINT)
-	for _, marker := range markers {
-		if left := processesWithEnv(marker); len(left) > 0 {
-			t.Errorf("these are left: %v", left)
+	stopUpInSharedStack(t, second, syscall.SIGINT)
+	for _, marker := range envMarkers {
+		if leftoverProcesses := processesWithEnv(marker); len(leftoverProcesses) > 0 {
+			t.Errorf("these are left: %v", leftoverProcesses)
 		}
 	}
 }
@@ -120,11 +121,11 @@ func TestEachDirectoryUsesItsOwnEnvironment(t *testing.T) {
 	second.Get("/", "site two")
 
 	// The second address that `up` prints is for programs that do not know *.localhost.
-	byPath := regexp.MustCompile(`http://\S+/function/second`)
-	if !waitUntil(waitTimeout, func() bool { return byPath.MatchString(second.Printed()) }) {
+	pathURLPattern := regexp.MustCompile(`http://\S+/function/second`)
+	if !waitUntil(waitTimeout, func() bool { return pathURLPattern.MatchString(second.Printed()) }) {
 		t.Fatalf("there is no address below /function/:\n%s", second.Printed())
 	}
-	second.URL = byPath.FindString(second.Printed())
+	second.URL = pathURLPattern.FindString(second.Printed())
 	second.Get("/", "site two")
-	leaveStack(t, second, syscall.SIGINT)
+	stopUpInSharedStack(t, second, syscall.SIGINT)
 }

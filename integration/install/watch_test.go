@@ -31,30 +31,30 @@ func TestWatch(t *testing.T) {
 	dir := writeApp(t, "writer", map[string]string{
 		"package.json": `{"scripts": {"start": "node server.js"}}`, "server.js": fileWritingApp,
 	})
-	u := Machine{Flags: []string{"--watch"}}.Up(t, dir)
-	u.Get("/", "version 1")
-	_, before, err := get(t.Context(), u.URL+"/")
+	up := Machine{Flags: []string{"--watch"}}.Up(t, dir)
+	up.Get("/", "version 1")
+	_, initialBody, err := get(t.Context(), up.URL+"/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	waitUntil(3*time.Second, func() bool {
-		if status, now, err := get(t.Context(), u.URL+"/"); status != http.StatusOK || now != before || err != nil {
-			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", before, now, status, err, u.Printed())
+		if status, body, err := get(t.Context(), up.URL+"/"); status != http.StatusOK || body != initialBody || err != nil {
+			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", initialBody, body, status, err, up.Printed())
 		}
 		return false // keep checking until the timeout
 	})
-	changed := strings.Replace(fileWritingApp, "version 1", "version 2", 1)
-	if err := os.WriteFile(filepath.Join(dir, "server.js"), []byte(changed), 0o600); err != nil {
+	newSource := strings.Replace(fileWritingApp, "version 1", "version 2", 1)
+	if err := os.WriteFile(filepath.Join(dir, "server.js"), []byte(newSource), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if !waitUntil(waitTimeout, func() bool {
-		_, now, _ := get(t.Context(), u.URL+"/")
-		return strings.Contains(now, "version 2")
+		_, body, _ := get(t.Context(), up.URL+"/")
+		return strings.Contains(body, "version 2")
 	}) {
-		t.Fatalf("the change of a file was not seen:\n%s", u.Printed())
+		t.Fatalf("the change of a file was not seen:\n%s", up.Printed())
 	}
-	if n := strings.Count(u.Printed(), "starts again"); n != 1 {
-		t.Errorf("started again %d times:\n%s", n, u.Printed())
+	if n := strings.Count(up.Printed(), "starts again"); n != 1 {
+		t.Errorf("started again %d times:\n%s", n, up.Printed())
 	}
 }
 
@@ -72,48 +72,48 @@ fs.appendFileSync('events.log', who + ' ' + state + '\n')
 
 func TestWatchRestartsForEverySave(t *testing.T) {
 	requirePrograms(t, "node")
-	u := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
+	up := Machine{Flags: []string{"--watch"}}.Up(t, writeApp(t, "shop", map[string]string{
 		"app.js": versionedApp, "config.json": "{}", ".env": "TOKEN=old", ".gitignore": ".env\n",
 		"assets.sh": "echo assets $TOKEN >>events.log; cat",
 		"Procfile":  "web: node app.js web\nworker: node app.js worker\ncss: sh assets.sh --watch\n",
 	}))
-	expect := func(state string) {
+	expectState := func(state string) {
 		t.Helper()
-		u.awaitEvent("web "+state, 1)
-		u.awaitEvent("worker "+state, 1)
-		u.Get("/", state)
+		up.awaitEvent("web "+state, 1)
+		up.awaitEvent("worker "+state, 1)
+		up.Get("/", state)
 	}
-	expect("version 1 old {}")
-	u.awaitEvent("assets old", 1)
+	expectState("version 1 old {}")
+	up.awaitEvent("assets old", 1)
 
-	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, u.URL+"/events", nil)
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, up.URL+"/events", nil)
 	stream, err := Client.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stream.Body.Close()
-	saved := time.Now()
-	writeFile(t, u.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 2", 1))
-	expect("version 2 old {}")
-	if took := time.Since(saved); took > 20*time.Second { // the scaler would wait 30 s for the stream
+	savedAt := time.Now()
+	writeFile(t, up.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 2", 1))
+	expectState("version 2 old {}")
+	if took := time.Since(savedAt); took > 20*time.Second { // the scaler would wait 30 s for the stream
 		t.Errorf("an open event stream delayed the restart by %v", took)
 	}
 
-	writeFile(t, u.dir, ".env", "TOKEN=new")
-	expect("version 2 new {}")
-	u.awaitEvent("assets new", 1)
+	writeFile(t, up.dir, ".env", "TOKEN=new")
+	expectState("version 2 new {}")
+	up.awaitEvent("assets new", 1)
 
-	writeFile(t, u.dir, "config.json", "[]")
-	expect("version 2 new []")
+	writeFile(t, up.dir, "config.json", "[]")
+	expectState("version 2 new []")
 
-	writeFile(t, u.dir, "app.js", "a typo(")
-	u.awaitOutput("crash 3, again in 4s")
-	writeFile(t, u.dir, "app.js", "process.exit(7)")
-	u.awaitOutput("exit status 7.*crash 1,") // the back-off has started over, instead of running out
-	writeFile(t, u.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))
-	expect("version 3 new []")
+	writeFile(t, up.dir, "app.js", "a typo(")
+	up.awaitOutput("crash 3, again in 4s")
+	writeFile(t, up.dir, "app.js", "process.exit(7)")
+	up.awaitOutput("exit status 7.*crash 1,") // an edit resets the crash count, so the restart is not delayed
+	writeFile(t, up.dir, "app.js", strings.Replace(versionedApp, "version 1", "version 3", 1))
+	expectState("version 3 new []")
 
-	if events := readEventLog(u.dir); strings.Count(events, "assets") != 2 {
+	if events := readEventLog(up.dir); strings.Count(events, "assets") != 2 {
 		t.Errorf("a process that watches by itself was restarted for more than its env file:\n%s", events)
 	}
 }

@@ -21,7 +21,8 @@ require('node:http').createServer((req, res) => {
 }).listen(process.env.PORT)
 `
 
-// workerStack is a client of a running stack in which workloads and workers are added and removed.
+// workerStack is a client of a running SlimFaas in which a function name is served either by a workload (a
+// process that SlimFaas starts) or by workers (external processes that connect over a WebSocket).
 type workerStack struct {
 	t           *testing.T
 	url         string
@@ -53,7 +54,7 @@ func (s *workerStack) awaitBody(path, want string) {
 }
 
 // registerWorker starts a worker, and checks that it is admitted, or else refused with the given text.
-func (s *workerStack) registerWorker(name, refusal string) *dialin.Worker {
+func (s *workerStack) registerWorker(name, wantRefusal string) *dialin.Worker {
 	s.t.Helper()
 	w := dialin.Start(dialin.Config{
 		URL: func() string { return "ws" + strings.TrimPrefix(s.url, "http") + "/ws" }, Name: name, Pause: pollInterval,
@@ -62,8 +63,8 @@ func (s *workerStack) registerWorker(name, refusal string) *dialin.Worker {
 	})
 	s.t.Cleanup(w.Stop)
 	waitUntil(waitTimeout, func() bool { return w.History().Connected || w.History().Refusal != "" })
-	if h := w.History(); h.Connected != (refusal == "") || !strings.Contains(h.Refusal, refusal) {
-		s.t.Fatalf("the worker %s has %+v, want the refusal %q", name, h, refusal)
+	if h := w.History(); h.Connected != (wantRefusal == "") || !strings.Contains(h.Refusal, wantRefusal) {
+		s.t.Fatalf("the worker %s has %+v, want the refusal %q", name, h, wantRefusal)
 	}
 	return w
 }
@@ -73,10 +74,12 @@ func TestWorkersNeverGetStoredCallsOfAWorkload(t *testing.T) {
 		t.Skip("node is not installed here")
 	}
 	m := Machine{Command: localCommands(t)}
-	up := func(t *testing.T, dir string) *Up { return m.Up(t, dir, "node", "app.js") }
-	anchor := up(t, writeApp(t, "keeper", map[string]string{"app.js": rejectingApp}))
-	url := strings.Replace(anchor.URL, "keeper.localhost", "127.0.0.1", 1)
-	// Each case is named for the state of the function name among workers when the workload starts.
+	startApp := func(t *testing.T, dir string) *Up { return m.Up(t, dir, "node", "app.js") }
+	// This application keeps SlimFaas running while the subtests start and stop theirs.
+	stackKeeper := startApp(t, writeApp(t, "keeper", map[string]string{"app.js": rejectingApp}))
+	url := strings.Replace(stackKeeper.URL, "keeper.localhost", "127.0.0.1", 1)
+	// Each case is named for the state of the name's worker when the workload starts: there never was one, it
+	// has disconnected, or it is still connected.
 	for _, name := range []string{"unused", "departed", "connected"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -89,24 +92,24 @@ func TestWorkersNeverGetStoredCallsOfAWorkload(t *testing.T) {
 				worker.Stop()
 				s.awaitBody("/explain/"+name, "none is connected")
 			}
-			workload := up(t, dir)
+			workload := startApp(t, dir)
 			s.awaitBody("/function/"+name+"/", "workload")
 			header, _ := s.send(http.MethodPost, "/async-function/"+name+"/")
-			call := "/async-calls/" + header.Get("SlimFaas-Element-Id")
-			s.awaitBody(call, `"Dead"`)
+			callPath := "/async-calls/" + header.Get("SlimFaas-Element-Id")
+			s.awaitBody(callPath, `"Dead"`)
 			workload.CtrlC()
 			s.awaitBody("/explain/"+name, "not-found")
 			s.registerWorker(name, "already declared")
 
 			s.send(http.MethodPost, "/dead-letters/"+name+"/redrive")
-			s.awaitBody(call, `"Queued"`)
+			s.awaitBody(callPath, `"Queued"`)
 			s.registerWorker(name, "already declared")
 
 			if err := os.WriteFile(filepath.Join(dir, "fixed"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			workload = up(t, dir)
-			s.awaitBody(call, `"Succeeded"`)
+			workload = startApp(t, dir)
+			s.awaitBody(callPath, `"Succeeded"`)
 			workload.CtrlC()
 			if name != "connected" {
 				s.awaitBody("/explain/"+name, "not-found")

@@ -15,36 +15,43 @@ type serverTest struct {
 
 // TestOrdinaryServers runs all subtests in parallel on one stack, because the servers are mostly idle.
 func TestOrdinaryServers(t *testing.T) {
-	node := server{name: "patient", probe: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`}
-	shortTimeout, busy := node, node
-	shortTimeout.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`
-	busy.name = "busy"
-	compared, longIdle := shortTimeout, shortTimeout
-	compared.name, longIdle.name = "beside", "allowed"
-	// long enough while a dozen servers start
-	compared.annotations = strings.Replace(compared.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1)
-	longIdle.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
+	nodeServer := server{
+		name: "patient", versionCommand: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`,
+	}
+	shortTimeoutServer, rateLimitedServer := nodeServer, nodeServer
+	shortTimeoutServer.annotations = `, SlimFaas/Configuration: '{"DefaultSync":{"HttpTimeout":1}}'`
+	rateLimitedServer.name = "busy"
+	parityServer, longIdleServer := shortTimeoutServer, shortTimeoutServer
+	parityServer.name, longIdleServer.name = "beside", "allowed"
+	// One second is too short while a dozen servers start.
+	parityServer.annotations = strings.Replace(parityServer.annotations, `"HttpTimeout":1`, `"HttpTimeout":3`, 1)
+	longIdleServer.annotations += `, SlimFaas/CallerIdleTimeout: "5m"`
 	tests := []serverTest{
-		{"no call is lost when workers are replaced", recyclingServer("replaced"), testGETsSurviveWorkerRecycling},
-		{"few POSTs fail when workers are replaced", recyclingServer("replaced-posts"), testFewPOSTsFailOnWorkerRecycling},
+		{"no GET is lost when gunicorn recycles workers", recyclingServer("replaced"), testGETsSurviveWorkerRecycling},
+		{"few POSTs fail when gunicorn recycles workers",
+			recyclingServer("replaced-posts"), testFewPOSTsFailOnWorkerRecycling},
 		{"concurrent calls to a serial server", serialServer("one-awake"),
-			func(t *testing.T, s stack, f string) { testConcurrentCallsToSerialServer(t, s, f, true) }},
+			func(t *testing.T, s stack, function string) { testConcurrentCallsToSerialServer(t, s, function, true) }},
 		{"concurrent calls to a sleeping serial server", serialServer("one-asleep"),
-			func(t *testing.T, s stack, f string) { testConcurrentCallsToSerialServer(t, s, f, false) }},
-		{"async calls survive 429", busy, testAsyncCallsSurvive429},
-		{"every async call is done", serialServer("one-async"), func(t *testing.T, s stack, f string) {
-			testAsyncBurstSucceeds(t, s, f, "/slow", true, pickSize(40, 200))
+			func(t *testing.T, s stack, function string) { testConcurrentCallsToSerialServer(t, s, function, false) }},
+		{"async calls survive 429", rateLimitedServer, testAsyncCallsSurvive429},
+		{"async burst succeeds", serialServer("one-async"), func(t *testing.T, s stack, function string) {
+			testAsyncBurstSucceeds(t, s, function, "/slow", true, pickSize(40, 200))
 		}},
-		{"every async call is done from sleep", serialServer("one-async-asleep"), func(t *testing.T, s stack, f string) {
-			testAsyncBurstSucceeds(t, s, f, "/slow", false, pickSize(40, 200))
+		{"async burst succeeds after a cold start", serialServer("one-async-asleep"), func(
+			t *testing.T, s stack, function string,
+		) {
+			testAsyncBurstSucceeds(t, s, function, "/slow", false, pickSize(40, 200))
 		}},
-		{"timeout spares slow streams", shortTimeout, testTimeoutSparesSlowStreams},
+		{"timeout does not interrupt slow streams", shortTimeoutServer, testTimeoutDoesNotInterruptSlowStreams},
 		{"request targets are unchanged", serialServer("targets"), testTargetsUnchanged},
-		{"parity with other proxies", compared, testParityWithOtherProxies},
+		{"parity with other proxies", parityServer, testParityWithOtherProxies},
 	}
 	if fullSize {
-		tests = append(tests, serverTest{"a caller may pause for longer where the function says so", longIdle,
-			func(t *testing.T, s stack, f string) { testCallerPauses(t, allEndpoints(t, s, f), 75*time.Second) }})
+		tests = append(tests, serverTest{"CallerIdleTimeout allows longer pauses", longIdleServer,
+			func(t *testing.T, s stack, function string) {
+				testCallerPauses(t, allEndpoints(t, s, function), 75*time.Second)
+			}})
 	}
 	for _, s := range commonServers {
 		tests = append(tests, serverTest{s.name + " responses are unchanged", s, testResponsesUnchanged})
@@ -63,7 +70,7 @@ func TestOrdinaryServers(t *testing.T) {
 			})
 		}
 		t.Run("Node specifics", func(t *testing.T) {
-			node.skipUnlessInstalled(t)
+			nodeServer.skipUnlessInstalled(t)
 			t.Parallel()
 			testNoContentTypeAdded(t, s.forSubtest(t), "node")
 			testEarlyHints(t, s.forSubtest(t), "node")

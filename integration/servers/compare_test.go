@@ -14,17 +14,23 @@ const python = "/usr/bin/python3"
 // commonServers are the servers whose direct responses are compared with those through SlimFaas.
 var commonServers = []server{
 	{
-		name: "gunicorn", probe: "gunicorn --version", debianPackage: "gunicorn",
+		name: "gunicorn", versionCommand: "gunicorn --version", debianPackage: "gunicorn",
 		command: `gunicorn, --bind, "127.0.0.1:{port}", --worker-class, gthread, --threads, "4", "app:wsgi"`,
 	},
 	{
-		name: "uvicorn", probe: python + " -m uvicorn --version", debianPackage: "uvicorn",
+		name: "uvicorn", versionCommand: python + " -m uvicorn --version", debianPackage: "uvicorn",
 		command: python + `, -m, uvicorn, --port, "{port}", --log-level, warning, "app:asgi"`,
 	},
-	{name: "wsgiref", probe: python + " --version", debianPackage: "python3", command: python + `, app.py, "{port}"`},
-	{name: "node", probe: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`},
-	{name: "php", probe: "php --version", debianPackage: "php-cli", command: `php, -S, "127.0.0.1:{port}", router.php`},
-	{name: "java", probe: "java --version", debianPackage: "default-jdk-headless",
+	{
+		name: "wsgiref", versionCommand: python + " --version", debianPackage: "python3",
+		command: python + `, app.py, "{port}"`,
+	},
+	{name: "node", versionCommand: "node --version", debianPackage: "nodejs", command: `node, server.js, "{port}"`},
+	{
+		name: "php", versionCommand: "php --version", debianPackage: "php-cli",
+		command: `php, -S, "127.0.0.1:{port}", router.php`,
+	},
+	{name: "java", versionCommand: "java --version", debianPackage: "default-jdk-headless",
 		command: `java, -XX:TieredStopAtLevel=1, Server.java, "{port}"`},
 }
 
@@ -47,30 +53,32 @@ var comparedRequests = []struct {
 // testResponsesUnchanged checks that SlimFaas preserves the status, body and header fields of a server's
 // responses.
 func testResponsesUnchanged(t *testing.T, s stack, function string) {
+	// endpoints[0] is the server itself, and the others are reference proxies.
 	endpoints := referenceEndpoints(t, s.wakeReplica(t, function))
-	for _, a := range comparedRequests {
-		get := func(w endpoint) response {
+	for _, request := range comparedRequests {
+		sendTo := func(target endpoint) response {
 			var body io.Reader
-			if a.body != "" {
-				body = strings.NewReader(a.body)
+			if request.body != "" {
+				body = strings.NewReader(request.body)
 			}
-			if a.chunked {
+			if request.chunked {
 				body = io.MultiReader(body) // hides the length, which forces chunked encoding
 			}
-			got, err := doRequest(t, a.method, w.url+a.target, body)
+			got, err := doRequest(t, request.method, target.url+request.target, body)
 			if err != nil {
 				got.body = "no response: " + err.Error()
 			}
 			return got
 		}
-		want, got := get(endpoints[0]), get(endpoint{"through SlimFaas", s.functionURL(function)})
+		want, got := sendTo(endpoints[0]), sendTo(endpoint{"through SlimFaas", s.functionURL(function)})
 		diff := diffResponses(want, got)
 		if diff == "" || want.status == 0 { // a server that ignores the body may close before the response is read
 			continue
 		}
-		t.Errorf("%s %s through SlimFaas: %s", a.method, a.target, diff)
-		for _, w := range endpoints[1:] {
-			t.Logf("%s %s %s: %s", a.method, a.target, w.name, cmp.Or(diffResponses(want, get(w)), "as "+endpoints[0].name))
+		t.Errorf("%s %s through SlimFaas: %s", request.method, request.target, diff)
+		for _, target := range endpoints[1:] {
+			t.Logf("%s %s %s: %s",
+				request.method, request.target, target.name, cmp.Or(diffResponses(want, sendTo(target)), "as "+endpoints[0].name))
 		}
 	}
 }

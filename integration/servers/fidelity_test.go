@@ -17,15 +17,15 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// testTimeoutSparesSlowStreams checks that HttpTimeout limits only how long a function may be silent before
+// testTimeoutDoesNotInterruptSlowStreams checks that HttpTimeout limits only how long a function may be silent before
 // it responds. A streamed response or an upload may take longer.
-func testTimeoutSparesSlowStreams(t *testing.T, s stack, function string) {
+func testTimeoutDoesNotInterruptSlowStreams(t *testing.T, s stack, function string) {
 	s.wakeReplica(t, function) // its HttpTimeout is a second
-	lines := pickSize(15, 60)
+	chunkCount := pickSize(15, 60)
 	t.Run("a stream", func(t *testing.T) {
 		t.Parallel()
-		got, err := doRequest(t, http.MethodGet, fmt.Sprintf("%s/stream?lines=%d", s.functionURL(function), lines), nil)
-		if err != nil || got.status != http.StatusOK || strings.Count(got.body, "\n") != lines+1 ||
+		got, err := doRequest(t, http.MethodGet, fmt.Sprintf("%s/stream?lines=%d", s.functionURL(function), chunkCount), nil)
+		if err != nil || got.status != http.StatusOK || strings.Count(got.body, "\n") != chunkCount+1 ||
 			!strings.HasSuffix(got.body, "end\n") {
 			t.Errorf("%d %s %v", got.status, truncate(got.body), err)
 		}
@@ -36,7 +36,7 @@ func testTimeoutSparesSlowStreams(t *testing.T, s stack, function string) {
 		go func() {
 			tick := time.NewTicker(100 * time.Millisecond) // a slow sender
 			defer tick.Stop()
-			for range lines {
+			for range chunkCount {
 				<-tick.C
 				if _, err := io.WriteString(writer, "x"); err != nil {
 					return
@@ -45,7 +45,8 @@ func testTimeoutSparesSlowStreams(t *testing.T, s stack, function string) {
 			_ = writer.Close()
 		}()
 		got, err := doRequest(t, http.MethodPost, s.functionURL(function)+"/upload", reader)
-		want := fmt.Sprintf("POST /upload %d %d\n", lines, lines*'x')
+		// The server responds with the length of the body and the sum of its bytes.
+		want := fmt.Sprintf("POST /upload %d %d\n", chunkCount, chunkCount*'x')
 		if err != nil || got.status != http.StatusOK || got.body != want {
 			t.Errorf("%d %s %v, want %s", got.status, truncate(got.body), err, want)
 		}
@@ -61,42 +62,42 @@ var unusualTargets = []string{"/a;b=c", "/caf\xc3\xa9", "/caf\xe9", "/a%2Fb", "/
 func testTargetsUnchanged(t *testing.T, s stack, function string) {
 	s.wakeReplica(t, function)
 	address := strings.TrimPrefix(s.URL(0), "http://")
-	for _, family := range []string{"function", "async-function"} {
+	for _, routePrefix := range []string{"function", "async-function"} {
 		for _, target := range unusualTargets {
 			conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(t.Context(), "tcp", address)
 			if err != nil {
 				t.Fatal(err)
 			}
 			_ = conn.SetDeadline(time.Now().Add(30 * time.Second))
-			fmt.Fprintf(conn, "GET /%s/%s%s&%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", family, function,
-				target, family, address)
+			fmt.Fprintf(conn, "GET /%s/%s%s&%s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n\r\n", routePrefix, function,
+				target, routePrefix, address)
 			res, err := http.ReadResponse(bufio.NewReader(conn), nil)
 			if err != nil || res.StatusCode >= 300 {
-				t.Errorf("%s%s: %v %v", family, target, res, err)
+				t.Errorf("%s%s: %v %v", routePrefix, target, res, err)
 			}
 			_ = conn.Close()
 		}
 	}
 	var want []string
 	for _, target := range unusualTargets {
-		for _, family := range []string{"function", "async-function"} {
-			latin := make([]rune, 0, len(target)) // the server reports bytes as Latin-1
+		for _, routePrefix := range []string{"function", "async-function"} {
+			latin1 := make([]rune, 0, len(target)) // the server reports bytes as Latin-1
 			for _, b := range []byte(target) {
-				latin = append(latin, rune(b))
+				latin1 = append(latin1, rune(b))
 			}
-			want = append(want, string(latin)+"&"+family)
+			want = append(want, string(latin1)+"&"+routePrefix)
 		}
 	}
 	slices.Sort(want)
 	s.Eventually(30*time.Second, "all targets have arrived as they were sent", func() error {
 		got, err := doRequest(t, http.MethodGet, s.functionURL(function)+"/seen", nil)
-		var seen []string
+		var receivedTargets []string
 		if err == nil {
-			err = json.Unmarshal([]byte(got.body), &seen)
+			err = json.Unmarshal([]byte(got.body), &receivedTargets)
 		}
-		slices.Sort(seen)
-		if err != nil || !slices.Equal(seen, want) {
-			return fmt.Errorf("seen are %q, want %q: %w", seen, want, err)
+		slices.Sort(receivedTargets)
+		if err != nil || !slices.Equal(receivedTargets, want) {
+			return fmt.Errorf("seen are %q, want %q: %w", receivedTargets, want, err)
 		}
 		return nil
 	})

@@ -30,7 +30,7 @@ func allEndpoints(t *testing.T, s stack, function string) []endpoint {
 // SlimFaas.
 func testParityWithOtherProxies(t *testing.T, s stack, function string) {
 	endpoints := allEndpoints(t, s, function)
-	// the function's HttpTimeout is 3 s
+	// The pause exceeds the function's HttpTimeout of 3 s.
 	testCallerPauses(t, endpoints, time.Duration(pickSize(3500, 40_000))*time.Millisecond)
 	t.Run("duplicate chunked encoding", func(t *testing.T) {
 		t.Parallel()
@@ -55,18 +55,18 @@ func checkEndpoints(t *testing.T, endpoints []endpoint, check func(url string) e
 	t.Helper()
 	results := make([]error, len(endpoints))
 	var wg sync.WaitGroup
-	for i, w := range endpoints {
-		wg.Go(func() { results[i] = check(w.url) })
+	for i, ep := range endpoints {
+		wg.Go(func() { results[i] = check(ep.url) })
 	}
 	wg.Wait()
-	for i, w := range endpoints {
+	for i, ep := range endpoints {
 		switch err := results[i]; {
 		case err == nil:
-			t.Logf("figure: %s: works", w.name)
-		case w.name == viaSlimFaas:
-			t.Errorf("%s: %v", w.name, err)
+			t.Logf("figure: %s: works", ep.name)
+		case ep.name == viaSlimFaas:
+			t.Errorf("%s: %v", ep.name, err)
 		default:
-			t.Logf("figure: %s: %v", w.name, err)
+			t.Logf("figure: %s: %v", ep.name, err)
 		}
 	}
 }
@@ -87,27 +87,28 @@ func expectOK(got response, err error, want string) error {
 func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 	t.Run("an upload pauses", func(t *testing.T) {
 		t.Parallel()
-		const half = 400_000
+		const halfBodyBytes = 400_000
 		checkEndpoints(t, endpoints, func(url string) error {
 			reader, writer := io.Pipe()
 			defer reader.Close() // unblocks the sending goroutine
 			go func() {
-				_, err := io.WriteString(writer, strings.Repeat("x", half))
+				_, err := io.WriteString(writer, strings.Repeat("x", halfBodyBytes))
 				notify.Pause(t.Context(), pause)
 				if err == nil {
-					_, err = io.WriteString(writer, strings.Repeat("x", half))
+					_, err = io.WriteString(writer, strings.Repeat("x", halfBodyBytes))
 				}
 				_ = writer.CloseWithError(err)
 			}()
 			got, err := doRequest(t, http.MethodPost, url+"/upload", reader)
-			return expectOK(got, err, fmt.Sprintf("POST /upload %d %d\n", 2*half, 2*half*'x'))
+			return expectOK(got, err, fmt.Sprintf("POST /upload %d %d\n", 2*halfBodyBytes, 2*halfBodyBytes*'x'))
 		})
 	})
 	t.Run("a download pauses", func(t *testing.T) {
 		t.Parallel()
-		mib := pickSize(32, 200) // larger than all buffers along the path
+		sizeMiB := pickSize(32, 200) // larger than all buffers along the path
 		checkEndpoints(t, endpoints, func(url string) error {
-			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("%s/large?mib=%d", url, mib), nil)
+			req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+				fmt.Sprintf("%s/large?mib=%d", url, sizeMiB), nil)
 			if err != nil {
 				return err
 			}
@@ -116,14 +117,14 @@ func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 				return err
 			}
 			defer res.Body.Close()
-			first, err := io.CopyN(io.Discard, res.Body, 1<<20)
+			bytesBeforePause, err := io.CopyN(io.Discard, res.Body, 1<<20)
 			if err != nil {
 				return err
 			}
 			notify.Pause(t.Context(), pause) // simulate a slow reader
-			rest, err := io.Copy(io.Discard, res.Body)
-			if all := int64(mib) << 20; err != nil || first+rest != all {
-				return fmt.Errorf("%d of %d bytes: %w", first+rest, all, err)
+			bytesAfterPause, err := io.Copy(io.Discard, res.Body)
+			if wantBytes := int64(sizeMiB) << 20; err != nil || bytesBeforePause+bytesAfterPause != wantBytes {
+				return fmt.Errorf("%d of %d bytes: %w", bytesBeforePause+bytesAfterPause, wantBytes, err)
 			}
 			return nil
 		})
@@ -161,14 +162,15 @@ func testLocalhostAddresses(t *testing.T, endpoints []endpoint) {
 // or like httputil.ReverseProxy.
 func testReasonPhraseAndHeaderCase(t *testing.T, endpoints []endpoint) {
 	results := map[string]string{}
-	for _, w := range endpoints {
-		text, err := probeHeaderCase(t, w.url, "/words", "SOAPAction: a\r\napi_key: b\r\n")
+	for _, ep := range endpoints {
+		text, err := probeHeaderCase(t, ep.url, "/words", "SOAPAction: a\r\napi_key: b\r\n")
 		if err != nil {
-			t.Fatalf("%s: %v", w.name, err)
+			t.Fatalf("%s: %v", ep.name, err)
 		}
-		t.Logf("figure: %s: %s", w.name, text)
-		results[w.name] = text
+		t.Logf("figure: %s: %s", ep.name, text)
+		results[ep.name] = text
 	}
+	// "alone" is the name of the endpoint that reaches the server directly.
 	if got := results[viaSlimFaas]; got != results["alone"] && got != results["through ReverseProxy"] {
 		t.Errorf("%s: %s", viaSlimFaas, got)
 	}
@@ -176,8 +178,8 @@ func testReasonPhraseAndHeaderCase(t *testing.T, endpoints []endpoint) {
 
 // probeHeaderCase sends the header fields verbatim. It returns the status line, the spelling of the
 // response's x-my-id field, and the spelling of SOAPAction and api_key as the function received them.
-func probeHeaderCase(t *testing.T, to, path, fields string) (string, error) {
-	target, err := url.Parse(to)
+func probeHeaderCase(t *testing.T, baseURL, path, fields string) (string, error) {
+	target, err := url.Parse(baseURL)
 	if err != nil {
 		return "", err
 	}

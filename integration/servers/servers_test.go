@@ -39,16 +39,16 @@ func pickSize(small, large int) int {
 
 // server describes a third-party server that runs a small application from testdata.
 type server struct {
-	name          string // function name
-	command       string // items of the manifest's YAML list; {port} is replaced
-	probe         string // command line that succeeds if the server is installed
-	debianPackage string // package that provides the server
-	annotations   string // extra entries of the manifest's YAML map, with a leading comma
+	name           string // function name
+	command        string // items of the manifest's YAML list; {port} is replaced
+	versionCommand string // command line that succeeds if the server is installed
+	debianPackage  string // package that provides the server
+	annotations    string // extra entries of the manifest's YAML map, with a leading comma
 }
 
-// skipMissing skips a test whose program is not installed. It fails the test instead when CI runs as root
+// skipOrFailMissingProgram skips a test whose program is not installed. It fails the test instead when CI runs as root
 // with apt-get, because CI should have installed the program.
-func skipMissing(t *testing.T, program, debianPackage string) {
+func skipOrFailMissingProgram(t *testing.T, program, debianPackage string) {
 	t.Helper()
 	text := fmt.Sprintf("%s is not installed (apt-get install %s)", program, debianPackage)
 	if _, err := exec.LookPath("apt-get"); err == nil && os.Getenv("CI") == "true" && os.Getuid() == 0 {
@@ -60,12 +60,12 @@ func skipMissing(t *testing.T, program, debianPackage string) {
 func (s server) skipUnlessInstalled(t *testing.T) {
 	t.Helper()
 	if !s.isInstalled() {
-		skipMissing(t, strings.Fields(s.probe)[0], s.debianPackage)
+		skipOrFailMissingProgram(t, strings.Fields(s.versionCommand)[0], s.debianPackage)
 	}
 }
 
 func (s server) isInstalled() bool {
-	words := strings.Fields(s.probe)
+	words := strings.Fields(s.versionCommand)
 	return exec.Command(words[0], words[1:]...).Run() == nil
 }
 
@@ -77,14 +77,14 @@ type stack struct {
 // startStack starts SlimFaas with those of the servers that are installed.
 func startStack(t *testing.T, servers ...server) stack {
 	t.Helper()
-	data, err := filepath.Abs("testdata")
+	testdataDir, err := filepath.Abs("testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var functions strings.Builder
 	for _, s := range servers {
 		if s.isInstalled() {
-			fmt.Fprintf(&functions, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", s.name, s.command, data)
+			fmt.Fprintf(&functions, "  %s:\n    command: [%s]\n    workingDirectory: %s\n", s.name, s.command, testdataDir)
 			fmt.Fprintf(&functions, "    annotations: {SlimFaas/Function: \"true\"%s}\n", s.annotations)
 		}
 	}
@@ -92,7 +92,8 @@ func startStack(t *testing.T, servers ...server) stack {
 		functions.WriteString("  {}")
 	}
 	return stack{cluster.Start(t, cluster.Options{
-		Queues: 1, Functions: functions.String(), Env: []string{"EDGE_PUBLIC_ADDRESS="}, // the laptop default
+		// empty selects the default for local use
+		Queues: 1, Functions: functions.String(), Env: []string{"EDGE_PUBLIC_ADDRESS="},
 	})}
 }
 
@@ -111,8 +112,8 @@ func (s stack) wakeReplica(t *testing.T, function string) string {
 		}
 		return nil
 	})
-	local := filepath.Join(cluster.Bin(), "local")
-	out, err := exec.CommandContext(t.Context(), local, "status", "--state", s.State, "--json").Output()
+	localBinary := filepath.Join(cluster.Bin(), "local")
+	out, err := exec.CommandContext(t.Context(), localBinary, "status", "--state", s.State, "--json").Output()
 	if err != nil {
 		t.Fatalf("asking where the replicas are: %v", err)
 	}
@@ -142,24 +143,24 @@ func referenceEndpoints(t *testing.T, directURL string) []endpoint {
 	}
 	proxy := httputil.NewSingleHostReverseProxy(address)
 	proxy.ErrorLog = log.New(io.Discard, "", 0)
-	reverse := httptest.NewServer(proxy)
-	t.Cleanup(reverse.Close)
+	proxyServer := httptest.NewServer(proxy)
+	t.Cleanup(proxyServer.Close)
 	return []endpoint{
-		{"alone", directURL}, {"through ReverseProxy", reverse.URL}, {"through nginx", startNginx(t, directURL)},
+		{"alone", directURL}, {"through ReverseProxy", proxyServer.URL}, {"through nginx", startNginx(t, directURL)},
 	}
 }
 
-// startNginx runs nginx with its default settings in front of server, and returns its URL.
-func startNginx(t *testing.T, server string) string {
+// startNginx runs nginx with its default settings in front of upstreamURL, and returns nginx's URL.
+func startNginx(t *testing.T, upstreamURL string) string {
 	t.Helper()
 	binary := proxies.Find("nginx")
 	if binary == "" {
-		skipMissing(t, "nginx", "nginx-light")
+		skipOrFailMissingProgram(t, "nginx", "nginx-light")
 	}
 	address, dir := testkit.FreeAddresses(t, 1)[0], t.TempDir()
-	var temporary strings.Builder
+	var tempPathDirectives strings.Builder
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		fmt.Fprintf(&temporary, "  %s_temp_path %s/%[1]s;\n", kind, dir)
+		fmt.Fprintf(&tempPathDirectives, "  %s_temp_path %s/%[1]s;\n", kind, dir)
 	}
 	listenIPv6 := ""
 	if _, port, err := net.SplitHostPort(address); err == nil && hasIPv6() {
@@ -167,8 +168,8 @@ func startNginx(t *testing.T, server string) string {
 	}
 	text := fmt.Sprintf("daemon off;\nerror_log stderr crit;\npid %s/pid;\n"+
 		"events { worker_connections 1024; }\nhttp {\n  access_log off;\n%s"+
-		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &temporary, address,
-		listenIPv6, server)
+		"  server { listen %s backlog=1024; %slocation / { proxy_pass %s; } }\n}\n", dir, &tempPathDirectives, address,
+		listenIPv6, upstreamURL)
 	if os.Getuid() == 0 {
 		text = "user root;\n" + text
 	}

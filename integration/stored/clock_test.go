@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// clockOffset is how far in the future the programs run that write a fixture. For that long nothing in the
-// fixture expires, although idempotency keys last only a day, and results and job runs a week.
+// clockOffset is how far ahead the clock is set for the programs that write a test fixture. All timestamps in
+// the fixture then lie in the future, so nothing in it expires for 50 years, although idempotency keys last
+// only a day, and results and job runs a week.
 const clockOffset = 50 * 365 * 24 * time.Hour
 
 // copyWithClockOffset copies the binaries in binDir to a new directory and patches the copies so that their
@@ -21,19 +22,19 @@ func copyWithClockOffset(t *testing.T, binDir string) (dir string) {
 	dir = t.TempDir()
 	// Seconds from the year 1885 to 1970: see wallToInternal and unixToInternal in Go's package time.
 	const epochOffset = uint32(2_682_288_000)
-	original := binary.LittleEndian.AppendUint32(nil, epochOffset)
-	patched := binary.LittleEndian.AppendUint32(nil, epochOffset+uint32(clockOffset/time.Second))
+	originalConstant := binary.LittleEndian.AppendUint32(nil, epochOffset)
+	patchedConstant := binary.LittleEndian.AppendUint32(nil, epochOffset+uint32(clockOffset/time.Second))
 	for _, name := range []string{"local", "queue", "edge", "scaler"} {
-		program, err := os.ReadFile(filepath.Join(binDir, name))
+		executable, err := os.ReadFile(filepath.Join(binDir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n := bytes.Count(program, original); n != 1 {
+		if n := bytes.Count(executable, originalConstant); n != 1 {
 			t.Fatalf("%s has the constant of its clock %d times, not once: "+
 				"look at time.Now of the Go release that built it, for amd64", name, n)
 		}
-		program = bytes.Replace(program, original, patched, 1)
-		if err := os.WriteFile(filepath.Join(dir, name), program, 0o700); err != nil {
+		executable = bytes.Replace(executable, originalConstant, patchedConstant, 1)
+		if err := os.WriteFile(filepath.Join(dir, name), executable, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}

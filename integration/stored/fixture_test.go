@@ -19,13 +19,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// fixtureIndex describes what a fixture contains. It is stored as NAME.json next to the archive NAME.tar.zst.
+// fixtureIndex describes what a fixture, the archived state directory of an earlier release, contains. It is
+// stored as NAME.json next to the archive NAME.tar.zst.
 type fixtureIndex struct {
 	WrittenBy    string                `json:"By"` // version of the program that wrote the fixture
 	Installation string                // installation ID
 	Functions    []any                 // call counters per function, from `queue inspect`
 	Calls        map[string]storedCall // by call ID
-	DeadLetters  int                   `json:"Dead"`       // number of dead letters of fnRefuses
+	DeadLetters  int                   `json:"Dead"`       // number of dead letters of the function that responds with 400
 	Responses    map[string]any        `json:"Answers"`    // the writing release's GET responses, by path
 	Data         map[string]string     `json:",omitempty"` // ETag and digest of values and files, by path
 	Secrets      map[string]string     // hashes of the secret files, by name
@@ -36,11 +37,11 @@ type fixtureIndex struct {
 // storedCall is an async call in a fixture, as its caller submitted it.
 type storedCall struct {
 	request
-	Headers map[string]string // further request headers
-	Key     string            `json:",omitempty"`      // Idempotency-Key
-	Text    string            `json:",omitempty"`      // the body, if the call has a key
-	Result  string            `json:",omitempty"`      // the function's response body, if it is stored
-	Pending bool              `json:"Waits,omitempty"` // delivered as soon as the functions are unblocked
+	Headers        map[string]string // further request headers
+	Key            string            `json:",omitempty"`      // Idempotency-Key
+	Text           string            `json:",omitempty"`      // the body, if the call has a key
+	Result         string            `json:",omitempty"`      // the function's response body, if it is stored
+	AwaitsDelivery bool              `json:"Waits,omitempty"` // queued or running, so the test expects it to be delivered
 }
 
 // Paths within a fixture. stateDir is the state directory of a local stack.
@@ -50,7 +51,8 @@ const (
 	certsDir   = "certs"
 )
 
-// excludedPatterns match the files that are not archived: those of a running stack, and the disk ballast.
+// excludedPatterns match the files that are not archived: those of a running stack, and the file with which
+// the queue reserves disk space ("ballast").
 var excludedPatterns = []string{"logs", "pids", "ballast", "local.lock", "manifest.yaml", "race.*", "*.sock", "bin"}
 
 func isExcluded(name string) bool {
@@ -70,12 +72,12 @@ func packFixture(dir, file string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	packed, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression),
+	compressor, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedBestCompression),
 		zstd.WithWindowSize(zstdWindowBytes))
 	if err != nil {
 		return err
 	}
-	files := tar.NewWriter(packed)
+	archive := tar.NewWriter(compressor)
 	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || path == dir {
 			return err
@@ -98,7 +100,7 @@ func packFixture(dir, file string) (err error) {
 		if !entry.IsDir() {
 			header.Typeflag, header.Size = tar.TypeReg, info.Size()
 		}
-		if err := files.WriteHeader(header); err != nil || entry.IsDir() {
+		if err := archive.WriteHeader(header); err != nil || entry.IsDir() {
 			return err
 		}
 		content, err := os.Open(path)
@@ -106,10 +108,10 @@ func packFixture(dir, file string) (err error) {
 			return err
 		}
 		defer content.Close()
-		_, err = io.Copy(files, content)
+		_, err = io.Copy(archive, content)
 		return err
 	})
-	return errors.Join(err, files.Close(), packed.Close())
+	return errors.Join(err, archive.Close(), compressor.Close())
 }
 
 // unpackFixture extracts an archive into the empty directory dir. The queue's files are mostly zeros, so they
@@ -120,19 +122,19 @@ func unpackFixture(file, dir string) error {
 		return err
 	}
 	defer in.Close()
-	unpacked, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(zstdWindowBytes))
+	decompressor, err := zstd.NewReader(in, zstd.WithDecoderMaxWindow(zstdWindowBytes))
 	if err != nil {
 		return err
 	}
-	defer unpacked.Close()
+	defer decompressor.Close()
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	files := tar.NewReader(unpacked)
+	archive := tar.NewReader(decompressor)
 	for {
-		header, err := files.Next()
+		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
@@ -142,7 +144,7 @@ func unpackFixture(file, dir string) error {
 		if header.Typeflag == tar.TypeDir {
 			err = root.Mkdir(header.Name, fs.FileMode(header.Mode))
 		} else {
-			err = writeSparseFile(root, header, files)
+			err = writeSparseFile(root, header, archive)
 		}
 		if err != nil {
 			return fmt.Errorf("unpacking %s: %w", file, err)
@@ -188,19 +190,19 @@ func newFixtureDir(t *testing.T) string {
 // programs renew.
 func hashFiles(t *testing.T, dir string) map[string]string {
 	t.Helper()
-	found := map[string]string{}
+	hashes := map[string]string{}
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() || strings.HasPrefix(entry.Name(), "tls.") {
 			return err
 		}
 		content, err := os.ReadFile(path)
-		found[strings.TrimPrefix(path, dir+"/")] = fmt.Sprintf("%x", sha256.Sum256(content))[:16]
+		hashes[strings.TrimPrefix(path, dir+"/")] = fmt.Sprintf("%x", sha256.Sum256(content))[:16]
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return found
+	return hashes
 }
 
 // readIndex reads the JSON index of a fixture.

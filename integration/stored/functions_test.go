@@ -11,25 +11,25 @@ import (
 	"testing"
 )
 
-// Names of the test functions. Each holds its calls in a different state. Once fakeFunctions.unblocked is
-// closed, none of them fails or blocks any more.
+// Names of the test functions. Each leaves its async calls in a different state. Once fakeFunctions.unblocked
+// is closed, none of them fails or blocks any more.
 const (
-	fnLater    = "later"    // is not ready, so its calls stay queued
-	fnRefuses  = "refuses"  // responds with 400, so its calls become dead letters
-	fnFails    = "fails"    // responds with 500, so its calls wait a month for a retry
-	fnKeeps    = "keeps"    // responds with a body that the queue stores
-	fnCallback = "callback" // responds with 202, so its calls wait a year for a callback
-	fnHangs    = "hangs"    // does not respond, so its calls stay running
+	fnNotReady     = "later"    // is not ready, so its calls stay queued
+	fnReturns400   = "refuses"  // responds with 400, so its calls become dead letters
+	fnReturns500   = "fails"    // responds with 500, so its calls wait a month for a retry
+	fnStoresResult = "keeps"    // responds with a body that the queue stores
+	fnReturns202   = "callback" // responds with 202, so its calls wait a year for a callback
+	fnHangs        = "hangs"    // does not respond, so its calls stay running
 )
 
 // asyncConfig holds the DefaultAsync configuration of each function.
 var asyncConfig = map[string]string{
-	fnLater:    `{"TimeoutRetries":[1,1,1]}`,
-	fnRefuses:  `{}`,
-	fnFails:    `{"TimeoutRetries":[2592000,2592000]}`,
-	fnKeeps:    `{}`,
-	fnCallback: `{"HttpTimeout":31536000}`,
-	fnHangs:    `{}`,
+	fnNotReady:     `{"TimeoutRetries":[1,1,1]}`,
+	fnReturns400:   `{}`,
+	fnReturns500:   `{"TimeoutRetries":[2592000,2592000]}`,
+	fnStoresResult: `{}`,
+	fnReturns202:   `{"HttpTimeout":31536000}`,
+	fnHangs:        `{}`,
 }
 
 // request summarizes an HTTP request, so that what a caller sent can be compared with what a function
@@ -63,14 +63,14 @@ func newFakeFunctions(t *testing.T) *fakeFunctions {
 	t.Helper()
 	f := &fakeFunctions{unblocked: make(chan struct{}), received: map[string]request{}}
 	var yaml strings.Builder
-	for name, async := range asyncConfig {
+	for name, config := range asyncConfig {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.serve(name, w, r) }))
 		t.Cleanup(server.Close)
 		fmt.Fprintf(&yaml, `  %s:
     debugUrl: %s
     health: {path: /health, startupTimeoutSeconds: 86400}
     annotations: {SlimFaas/Function: "true", SlimFaas/Configuration: '{"DefaultAsync":%s}'}
-`, name, server.URL, async)
+`, name, server.URL, config)
 	}
 	f.yaml = yaml.String()
 	return f
@@ -95,7 +95,7 @@ func (f *fakeFunctions) lastRequest(callID string) request {
 func (f *fakeFunctions) serve(name string, w http.ResponseWriter, r *http.Request) {
 	unblocked := f.isUnblocked()
 	if r.URL.Path == "/health" {
-		if name == fnLater && !unblocked {
+		if name == fnNotReady && !unblocked {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 		return
@@ -108,15 +108,15 @@ func (f *fakeFunctions) serve(name string, w http.ResponseWriter, r *http.Reques
 	f.received[r.Header.Get("SlimFaas-Element-Id")] = got
 	f.mu.Unlock()
 	switch {
-	case name == fnCallback:
+	case name == fnReturns202:
 		w.WriteHeader(http.StatusAccepted)
-	case name == fnKeeps:
+	case name == fnStoresResult:
 		w.Header().Set("X-Kept", "yes")
 		w.WriteHeader(http.StatusCreated)
 		_, _ = io.WriteString(w, "kept of "+r.RequestURI)
-	case name == fnRefuses && !unblocked:
+	case name == fnReturns400 && !unblocked:
 		w.WriteHeader(http.StatusBadRequest)
-	case name == fnFails && !unblocked:
+	case name == fnReturns500 && !unblocked:
 		w.WriteHeader(http.StatusInternalServerError)
 	case name == fnHangs:
 		select {

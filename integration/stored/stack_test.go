@@ -26,7 +26,7 @@ const jobsYAML = `jobs:
     annotations: {SlimFaas/Job: "true", SlimFaas/DefaultVisibility: Public, SlimFaas/DependsOn: later}
 `
 
-// stack is a local SlimFaas that runs on a fixture directory.
+// stack is a local SlimFaas that runs on a fixture, a directory with the stored state of an earlier release.
 type stack struct {
 	*cluster.Cluster
 	t         *testing.T
@@ -36,16 +36,19 @@ type stack struct {
 }
 
 // startStack runs the binaries in binDir on the fixture in dir.
-func startStack(t *testing.T, programs, dir string, f *fakeFunctions, nodes int, environment ...string) *stack {
+func startStack(
+	t *testing.T, binDir, dir string, functions *fakeFunctions, queueNodeCount int, environment ...string,
+) *stack {
 	t.Helper()
-	state := filepath.Join(dir, stateDir)
-	if err := os.MkdirAll(state, 0o700); err != nil {
+	statePath := filepath.Join(dir, stateDir)
+	if err := os.MkdirAll(statePath, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	c := cluster.Start(t, cluster.Options{
-		Queues: nodes, Programs: programs, State: state, Functions: f.yaml, Extra: jobsYAML, Env: environment,
+		Queues: queueNodeCount, Programs: binDir, State: statePath, Functions: functions.yaml, Extra: jobsYAML,
+		Env: environment,
 	})
-	return &stack{c, t, programs, dir, f}
+	return &stack{c, t, binDir, dir, functions}
 }
 
 // send sends a request to the edge. It retries after errors, 503 and 429, which occur just after startup.
@@ -87,16 +90,17 @@ func (s *stack) callState(id string) string {
 	return state
 }
 
-// formatMembers returns the QUEUE_MEMBERS value for the queue nodes in ports.
+// formatMembers returns the QUEUE_MEMBERS value for the queue nodes in ports, which maps a process name to
+// its ports by purpose.
 func formatMembers(ports map[string]map[string]int) string {
-	var all []string
+	var members []string
 	for name, p := range ports {
 		if strings.HasPrefix(name, "queue-") {
-			all = append(all, fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, p["raft"], p["api"], p["routes"]))
+			members = append(members, fmt.Sprintf("%s=127.0.0.1:%d:%d:%d", name, p["raft"], p["api"], p["routes"]))
 		}
 	}
-	slices.Sort(all)
-	return strings.Join(all, ",")
+	slices.Sort(members)
+	return strings.Join(members, ",")
 }
 
 // runCommand runs a program and returns its standard output. It marks the test as failed if the program
@@ -123,13 +127,13 @@ type inspectReport struct {
 
 // inspectQueue runs `queue inspect` on path. If the output cannot be decoded, it fails the test and returns
 // nil.
-func inspectQueue(t *testing.T, programs, path string) *inspectReport {
+func inspectQueue(t *testing.T, binDir, path string) *inspectReport {
 	t.Helper()
-	var c inspectReport
-	out := runCommand(t, nil, filepath.Join(programs, "queue"), "inspect", "--json", path)
-	if err := json.Unmarshal(out, &c); err != nil {
+	var report inspectReport
+	out := runCommand(t, nil, filepath.Join(binDir, "queue"), "inspect", "--json", path)
+	if err := json.Unmarshal(out, &report); err != nil {
 		t.Errorf("queue inspect %s: %v", filepath.Base(path), err)
 		return nil
 	}
-	return &c
+	return &report
 }

@@ -43,18 +43,18 @@ func TestDataOfEarlierReleasesIsIntact(t *testing.T) {
 // verifyFixture checks a fixture in three ways: offline with `queue inspect`, in a running stack, and after
 // restoring the backup that it contains.
 func verifyFixture(t *testing.T, dir string, index fixtureIndex) {
-	state, backup := filepath.Join(dir, stateDir), filepath.Join(dir, backupFile)
-	nodes, err := filepath.Glob(filepath.Join(state, "queue-*"))
-	if err != nil || len(nodes) != 3 {
-		t.Fatalf("nodes: %v %v", nodes, err)
+	statePath, backup := filepath.Join(dir, stateDir), filepath.Join(dir, backupFile)
+	nodeDirs, err := filepath.Glob(filepath.Join(statePath, "queue-*"))
+	if err != nil || len(nodeDirs) != 3 {
+		t.Fatalf("nodes: %v %v", nodeDirs, err)
 	}
-	inspected := slices.Clone(nodes)
+	pathsToInspect := slices.Clone(nodeDirs)
 	_, err = os.Stat(backup)
 	if err == nil {
-		inspected = append(inspected, backup)
+		pathsToInspect = append(pathsToInspect, backup)
 	}
 	var wg sync.WaitGroup
-	for _, path := range inspected {
+	for _, path := range pathsToInspect {
 		wg.Go(func() {
 			report, name := inspectQueue(t, cluster.Bin(), path), filepath.Base(path)
 			if report == nil {
@@ -75,7 +75,7 @@ func verifyFixture(t *testing.T, dir string, index fixtureIndex) {
 	s := startStack(t, cluster.Bin(), dir, newFakeFunctions(t), 3, "SLIMFAAS_LOCAL_TLS=true")
 	s.verifyContents(index)
 	s.verifyDelivery(index)
-	index.verifySecretsUnchanged(t, index.Secrets, filepath.Join(state, "secrets"))
+	index.verifySecretsUnchanged(t, index.Secrets, filepath.Join(statePath, "secrets"))
 	s.Stop(syscall.SIGTERM)
 
 	// The command changes file owners to the containers' users, which requires root.
@@ -83,29 +83,29 @@ func verifyFixture(t *testing.T, dir string, index fixtureIndex) {
 		runCommand(t, nil, filepath.Join(cluster.Bin(), "scaler"), "certs", "init", "--dir", certs)
 		index.verifySecretsUnchanged(t, index.Certificates, certs)
 	}
-	if len(inspected) == len(nodes) {
+	if len(pathsToInspect) == len(nodeDirs) {
 		return // this fixture has no backup
 	}
 
-	for _, node := range nodes {
+	for _, node := range nodeDirs {
 		if err := os.RemoveAll(node); err != nil {
 			t.Fatal(err)
 		}
 	}
 	ports := map[string]map[string]int{"queue-0": s.Ports()["queue-0"]} // one node is enough to check a backup
-	runCommand(t, []string{"QUEUE_NAME=queue-0", "QUEUE_DATA_DIR=" + nodes[0], "QUEUE_MEMBERS=" + formatMembers(ports)},
+	runCommand(t, []string{"QUEUE_NAME=queue-0", "QUEUE_DATA_DIR=" + nodeDirs[0], "QUEUE_MEMBERS=" + formatMembers(ports)},
 		filepath.Join(cluster.Bin(), "queue"), "restore", backup)
 	startStack(t, cluster.Bin(), dir, newFakeFunctions(t), 1, "SLIMFAAS_LOCAL_TLS=true").verifyContents(index)
 }
 
 // verifySecretsUnchanged fails the test for each secret file in dir that is missing or has changed. Other
 // programs depend on these secrets, so an upgrade must keep them. CA files may change after CAKeptUntil.
-func (index fixtureIndex) verifySecretsUnchanged(t *testing.T, before map[string]string, dir string) {
+func (index fixtureIndex) verifySecretsUnchanged(t *testing.T, originalHashes map[string]string, dir string) {
 	t.Helper()
-	now := hashFiles(t, dir)
-	for _, name := range slices.Sorted(maps.Keys(before)) {
+	currentHashes := hashFiles(t, dir)
+	for _, name := range slices.Sorted(maps.Keys(originalHashes)) {
 		isCA := strings.HasPrefix(filepath.Base(name), "ca.")
-		if now[name] != before[name] && (!isCA || time.Now().Before(index.CAKeptUntil)) {
+		if currentHashes[name] != originalHashes[name] && (!isCA || time.Now().Before(index.CAKeptUntil)) {
 			t.Errorf("%s/%s has gone or changed", filepath.Base(dir), name)
 		}
 	}
@@ -129,22 +129,22 @@ func (s *stack) verifyContents(index fixtureIndex) {
 	for path, before := range index.Data {
 		expectPreserved(s.t, "/data/"+path, before, s.dataFingerprint(path))
 	}
-	for id, c := range index.Calls {
-		if c.Result != "" {
+	for id, call := range index.Calls {
+		if call.Result != "" {
 			status, header, body := s.send(http.MethodGet, "/async-calls/"+id+"/result", "", nil)
-			if status != http.StatusCreated || string(body) != c.Result || header.Get("X-Kept") != "yes" {
-				s.t.Errorf("the result of call %s: %d %s, not %s", id, status, body, c.Result)
+			if status != http.StatusCreated || string(body) != call.Result || header.Get("X-Kept") != "yes" {
+				s.t.Errorf("the result of call %s: %d %s, not %s", id, status, body, call.Result)
 			}
 		}
-		if c.Key != "" {
-			path := "/async-function/" + c.Function + c.Target
-			status, header, body := s.send(c.Method, path, c.Text, c.requestHeaders())
-			if now := header.Get("SlimFaas-Element-Id"); status != http.StatusAccepted || now != id {
-				s.t.Errorf("key %s of call %s: %d %s %s", c.Key, id, status, now, body)
+		if call.Key != "" {
+			path := "/async-function/" + call.Function + call.Target
+			status, header, body := s.send(call.Method, path, call.Text, call.requestHeaders())
+			if returnedID := header.Get("SlimFaas-Element-Id"); status != http.StatusAccepted || returnedID != id {
+				s.t.Errorf("key %s of call %s: %d %s %s", call.Key, id, status, returnedID, body)
 			}
-			status, _, body = s.send(c.Method, path, "another", c.requestHeaders())
+			status, _, body = s.send(call.Method, path, "another", call.requestHeaders())
 			if status != http.StatusUnprocessableEntity {
-				s.t.Errorf("key %s with another request: %d %s", c.Key, status, body)
+				s.t.Errorf("key %s with another request: %d %s", call.Key, status, body)
 			}
 		}
 	}
@@ -155,38 +155,38 @@ func (s *stack) verifyContents(index fixtureIndex) {
 func (s *stack) verifyDelivery(index fixtureIndex) {
 	s.t.Helper()
 	close(s.functions.unblocked)
-	status, _, body := s.send(http.MethodPost, "/dead-letters/"+fnRefuses+"/redrive", "", nil)
+	status, _, body := s.send(http.MethodPost, "/dead-letters/"+fnReturns400+"/redrive", "", nil)
 	if strings.TrimSpace(string(body)) != fmt.Sprintf(`{"Redriven":%d}`, index.DeadLetters) {
 		s.t.Errorf("redriving dead letters: %d %s", status, body)
 	}
-	for id, c := range index.Calls {
+	for id, call := range index.Calls {
 		switch {
-		case c.Function == fnCallback:
+		case call.Function == fnReturns202:
 			status, _, body := s.send(http.MethodPost, "/async-function-callback/callback/"+id+"/success", "", nil)
 			if status != http.StatusOK {
 				s.t.Errorf("calling back for %s: %d %s", id, status, body)
 			}
-		case c.Pending || c.Function == fnRefuses:
+		case call.AwaitsDelivery || call.Function == fnReturns400:
 			err := cluster.Poll(s.t.Context(), 20*time.Second, func() error {
-				if got := s.functions.lastRequest(id); got != c.request {
+				if got := s.functions.lastRequest(id); got != call.request {
 					return fmt.Errorf("the function got %+v", got)
 				}
 				return nil
 			})
 			if err != nil {
-				s.t.Errorf("call %s %+v: %v", id, c.request, err)
+				s.t.Errorf("call %s %+v: %v", id, call.request, err)
 			}
 		default:
 			continue
 		}
 		if state := s.waitForFinalState(id); state != "Succeeded" {
-			s.t.Errorf("call %s of %s is %s", id, c.Function, state)
+			s.t.Errorf("call %s of %s is %s", id, call.Function, state)
 		}
 	}
 	for path, before := range index.Responses {
 		if run, ok := before.(map[string]any); ok && run["State"] == "Queued" && strings.HasPrefix(path, "/job/") {
-			if now, _ := s.getJSON(path + "?wait=30s").(map[string]any); now["State"] != "Succeeded" {
-				s.t.Errorf("%s, which waited for a function: %v", path, now)
+			if currentRun, _ := s.getJSON(path + "?wait=30s").(map[string]any); currentRun["State"] != "Succeeded" {
+				s.t.Errorf("%s, which waited for a function: %v", path, currentRun)
 			}
 		}
 	}
@@ -200,42 +200,42 @@ func (s *stack) waitForFinalState(id string) string {
 	return state
 }
 
-// expectPreserved fails the test for each value in before that is missing or different in now.
-func expectPreserved(t *testing.T, what string, before, now any) {
+// expectPreserved fails the test for each value in before that is missing or different in current.
+func expectPreserved(t *testing.T, label string, before, current any) {
 	t.Helper()
-	for _, diff := range diffJSON("", before, now) {
-		t.Errorf("%s: %s", what, diff)
+	for _, diff := range diffJSON("", before, current) {
+		t.Errorf("%s: %s", label, diff)
 	}
 }
 
-// diffJSON describes the values of before that are missing or different in now. New object fields are
+// diffJSON describes the values of before that are missing or different in current. New object fields are
 // allowed.
-func diffJSON(path string, before, now any) (all []string) {
-	switch b := before.(type) {
+func diffJSON(path string, before, current any) (diffs []string) {
+	switch oldValue := before.(type) {
 	case map[string]any:
-		n, ok := now.(map[string]any)
+		newValue, ok := current.(map[string]any)
 		if !ok {
-			return []string{fmt.Sprintf("%s is no object: %v", path, now)}
+			return []string{fmt.Sprintf("%s is no object: %v", path, current)}
 		}
-		for _, name := range slices.Sorted(maps.Keys(b)) {
-			if value, present := n[name]; present {
-				all = append(all, diffJSON(path+"."+name, b[name], value)...)
+		for _, name := range slices.Sorted(maps.Keys(oldValue)) {
+			if value, present := newValue[name]; present {
+				diffs = append(diffs, diffJSON(path+"."+name, oldValue[name], value)...)
 			} else {
-				all = append(all, fmt.Sprintf("%s.%s is gone", path, name))
+				diffs = append(diffs, fmt.Sprintf("%s.%s is gone", path, name))
 			}
 		}
 	case []any:
-		n, ok := now.([]any)
-		if !ok || len(n) != len(b) {
-			return []string{fmt.Sprintf("%s was a list of %d, and is %v", path, len(b), now)}
+		newValue, ok := current.([]any)
+		if !ok || len(newValue) != len(oldValue) {
+			return []string{fmt.Sprintf("%s was a list of %d, and is %v", path, len(oldValue), current)}
 		}
-		for i := range b {
-			all = append(all, diffJSON(fmt.Sprintf("%s[%d]", path, i), b[i], n[i])...)
+		for i := range oldValue {
+			diffs = append(diffs, diffJSON(fmt.Sprintf("%s[%d]", path, i), oldValue[i], newValue[i])...)
 		}
 	default:
-		if !reflect.DeepEqual(before, now) {
-			all = append(all, fmt.Sprintf("%s was %v, and is %v", path, before, now))
+		if !reflect.DeepEqual(before, current) {
+			diffs = append(diffs, fmt.Sprintf("%s was %v, and is %v", path, before, current))
 		}
 	}
-	return all
+	return diffs
 }

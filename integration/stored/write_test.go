@@ -14,40 +14,40 @@ import (
 	"time"
 )
 
-// TestWriteFolders creates new fixtures in testdata with the binaries of another commit: one after a clean
-// stop and one after a crash. Run it with `make data BASE=REF`.
+// TestWriteFolders creates new test fixtures (archived state directories) in testdata with the binaries of
+// another commit: one after a clean stop and one after a crash. Run it with `make data BASE=REF`.
 func TestWriteFolders(t *testing.T) {
-	base := os.Getenv("SLIMFAAS_BASE_BIN")
-	if base == "" {
+	releaseBinDir := os.Getenv("SLIMFAAS_BASE_BIN")
+	if releaseBinDir == "" {
 		t.Skip("SLIMFAAS_BASE_BIN is not set: run make data BASE=REF")
 	}
-	for _, shutdown := range []string{"stopped", "killed"} {
-		t.Run(shutdown, func(t *testing.T) { writeFixture(t, base, shutdown) })
+	for _, shutdownMode := range []string{"stopped", "killed"} {
+		t.Run(shutdownMode, func(t *testing.T) { writeFixture(t, releaseBinDir, shutdownMode) })
 	}
 }
 
-func writeFixture(t *testing.T, base, shutdown string) {
+func writeFixture(t *testing.T, releaseBinDir, shutdownMode string) {
 	dir, f := newFixtureDir(t), newFakeFunctions(t)
 	index := &fixtureIndex{
-		WrittenBy: strings.TrimSpace(string(runCommand(t, nil, filepath.Join(base, "queue"), "version"))),
+		WrittenBy: strings.TrimSpace(string(runCommand(t, nil, filepath.Join(releaseBinDir, "queue"), "version"))),
 		Calls:     map[string]storedCall{}, Responses: map[string]any{},
 		CAKeptUntil: time.Now().UTC().AddDate(8, 0, -7), // a CA is valid for 10 years and rotated after 8
 	}
 	// The first start uses the real clock, because certificates issued in the future would not be valid yet.
 	// The delayed call becomes overdue when the clock jumps.
-	first := startStack(t, base, dir, f, 3, "SLIMFAAS_LOCAL_TLS=true")
-	w := fixtureWriter{first, index}
-	w.submitCall(fnLater, "overdue", "in half a minute", storedCall{
-		Headers: map[string]string{"SlimFaas-Delay": "30s"}, Pending: true,
+	realClockStack := startStack(t, releaseBinDir, dir, f, 3, "SLIMFAAS_LOCAL_TLS=true")
+	w := fixtureWriter{realClockStack, index}
+	w.submitCall(fnNotReady, "overdue", "in half a minute", storedCall{
+		Headers: map[string]string{"SlimFaas-Delay": "30s"}, AwaitsDelivery: true,
 	})
-	first.Stop(syscall.SIGTERM)
+	realClockStack.Stop(syscall.SIGTERM)
 
-	futureBinDir := copyWithClockOffset(t, base)
+	futureBinDir := copyWithClockOffset(t, releaseBinDir)
 	s := startStack(t, futureBinDir, dir, f, 3)
 	w.stack = s
 	w.storeAll()
-	if shutdown == "killed" { // a cleanly stopped edge would let the call finish
-		w.waitForState("Running", w.submitCall(fnHangs, "running", "at the end", storedCall{Pending: true}))
+	if shutdownMode == "killed" { // a cleanly stopped edge would let the call finish
+		w.waitForState("Running", w.submitCall(fnHangs, "running", "at the end", storedCall{AwaitsDelivery: true}))
 	}
 	backup := filepath.Join(dir, backupFile)
 	runCommand(t, []string{
@@ -58,7 +58,7 @@ func writeFixture(t *testing.T, base, shutdown string) {
 	if report == nil {
 		return
 	}
-	if shutdown == "killed" {
+	if shutdownMode == "killed" {
 		killAll(t, s)
 		_ = os.Remove(backup) // the "stopped" fixture already has a backup
 	} else {
@@ -67,16 +67,16 @@ func writeFixture(t *testing.T, base, shutdown string) {
 
 	index.Installation, index.Functions = report.Installation, report.Functions
 	index.Secrets = hashFiles(t, filepath.Join(s.State, "secrets"))
-	index.Certificates = initContainerCerts(t, base, filepath.Join(dir, certsDir))
+	index.Certificates = initContainerCerts(t, releaseBinDir, filepath.Join(dir, certsDir))
 	if t.Failed() {
 		return
 	}
-	list, err := json.MarshalIndent(index, "", " ")
+	indexJSON, err := json.MarshalIndent(index, "", " ")
 	if err != nil {
 		t.Fatal(err)
 	}
-	name := filepath.Join("testdata", filepath.Base(base)[:7]+"-"+shutdown)
-	if err := os.WriteFile(name+".json", append(list, '\n'), 0o644); err != nil {
+	name := filepath.Join("testdata", filepath.Base(releaseBinDir)[:7]+"-"+shutdownMode)
+	if err := os.WriteFile(name+".json", append(indexJSON, '\n'), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if err := packFixture(dir, name+".tar.zst"); err != nil {
@@ -86,12 +86,12 @@ func writeFixture(t *testing.T, base, shutdown string) {
 
 // initContainerCerts runs `scaler certs init --dir` and returns the hashes of its files, or nil if the
 // release lacks that option.
-func initContainerCerts(t *testing.T, base, certs string) map[string]string {
+func initContainerCerts(t *testing.T, releaseBinDir, certs string) map[string]string {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("`scaler certs init --dir` gives files to the users of containers: run this as root")
 	}
-	command := exec.CommandContext(t.Context(), filepath.Join(base, "scaler"), "certs", "init", "--dir", certs)
+	command := exec.CommandContext(t.Context(), filepath.Join(releaseBinDir, "scaler"), "certs", "init", "--dir", certs)
 	// A release without --dir would look for a Kubernetes cluster. The minimal environment keeps it from
 	// finding one.
 	command.Env = []string{"TMPDIR=" + t.TempDir()}
@@ -167,60 +167,62 @@ func (w fixtureWriter) waitForState(state string, ids ...string) {
 	}
 }
 
-// storeAll stores calls in every state, a scale override, jobs and data.
+// storeAll stores calls in every state, a manually set replica count, job runs, and values and files of the
+// data API.
 func (w fixtureWriter) storeAll() {
 	w.t.Helper()
-	option := func(name, value string) storedCall { return storedCall{Headers: map[string]string{name: value}} }
-	kept := w.submitCall(fnKeeps, "kept", "small", option("SlimFaas-Keep-Result", "168h"))
-	w.waitForState("Succeeded", kept, w.submitCall(fnKeeps, "gone", "small", storedCall{}))
-	dead := []string{
-		w.submitCall(fnRefuses, "first", "refused", storedCall{}),
-		w.submitCall(fnRefuses, "second", "refused, too", storedCall{}),
+	withHeader := func(name, value string) storedCall { return storedCall{Headers: map[string]string{name: value}} }
+	storedResultID := w.submitCall(fnStoresResult, "kept", "small", withHeader("SlimFaas-Keep-Result", "168h"))
+	w.waitForState("Succeeded", storedResultID, w.submitCall(fnStoresResult, "gone", "small", storedCall{}))
+	deadCallIDs := []string{
+		w.submitCall(fnReturns400, "first", "refused", storedCall{}),
+		w.submitCall(fnReturns400, "second", "refused, too", storedCall{}),
 	}
-	w.waitForState("Dead", dead...)
-	w.waitForState("Waiting", w.submitCall(fnFails, "again", "failed", storedCall{}))
-	w.waitForState("Waiting", w.submitCall(fnLater, "delayed", "in a month", option("SlimFaas-Delay", "720h")))
-	w.waitForState("Running", w.submitCall(fnCallback, "awaited", "call back", storedCall{}))
-	cancelled := w.submitCall(fnLater, "cancelled", "never", option("SlimFaas-Delay", "700h"))
-	if status, _, resp := w.send(http.MethodDelete, "/async-calls/"+cancelled, "", nil); status != http.StatusNoContent {
+	w.waitForState("Dead", deadCallIDs...)
+	w.waitForState("Waiting", w.submitCall(fnReturns500, "again", "failed", storedCall{}))
+	w.waitForState("Waiting", w.submitCall(fnNotReady, "delayed", "in a month", withHeader("SlimFaas-Delay", "720h")))
+	w.waitForState("Running", w.submitCall(fnReturns202, "awaited", "call back", storedCall{}))
+	cancelledID := w.submitCall(fnNotReady, "cancelled", "never", withHeader("SlimFaas-Delay", "700h"))
+	if status, _, resp := w.send(http.MethodDelete, "/async-calls/"+cancelledID, "", nil); status != http.StatusNoContent {
 		w.t.Fatalf("cancelling a call: %d %s", status, resp)
 	}
-	w.submitCall(fnLater, "keyed", "pay 17 euros", storedCall{Key: "order-17", Pending: true})
-	aged := option("SlimFaas-Max-Age", "8760h")
-	aged.Pending = true
-	w.submitCall(fnLater, "aged", "for a year", aged)
-	w.submitCall(fnLater, "large", strings.Repeat("three MiB and a bit of text\n", 3<<20/28+1), storedCall{Pending: true})
+	w.submitCall(fnNotReady, "keyed", "pay 17 euros", storedCall{Key: "order-17", AwaitsDelivery: true})
+	callWithMaxAge := withHeader("SlimFaas-Max-Age", "8760h")
+	callWithMaxAge.AwaitsDelivery = true
+	w.submitCall(fnNotReady, "aged", "for a year", callWithMaxAge)
+	w.submitCall(fnNotReady, "large", strings.Repeat("three MiB and a bit of text\n", 3<<20/28+1),
+		storedCall{AwaitsDelivery: true})
 	for n := range 8 {
-		w.submitCall(fnLater, fmt.Sprint("waits-", n), strings.Repeat("text ", n), storedCall{Pending: true})
+		w.submitCall(fnNotReady, fmt.Sprint("waits-", n), strings.Repeat("text ", n), storedCall{AwaitsDelivery: true})
 	}
-	status, _, resp := w.send(http.MethodPut, "/scale/"+fnLater, `{"Replicas":1,"ForSeconds":2592000}`, nil)
+	status, _, resp := w.send(http.MethodPut, "/scale/"+fnNotReady, `{"Replicas":1,"ForSeconds":2592000}`, nil)
 	if status != http.StatusOK {
 		w.t.Fatalf("scaling: %d %s", status, resp)
 	}
 	w.storeJobs()
 	w.storeData()
 
-	w.DeadLetters = len(dead)
-	_, _, result := w.send(http.MethodGet, "/async-calls/"+kept+"/result", "", nil)
-	c := w.Calls[kept]
+	w.DeadLetters = len(deadCallIDs)
+	_, _, result := w.send(http.MethodGet, "/async-calls/"+storedResultID+"/result", "", nil)
+	c := w.Calls[storedResultID]
 	c.Result = string(result)
-	w.Calls[kept] = c
-	w.recordResponse("/dead-letters/" + fnRefuses)
+	w.Calls[storedResultID] = c
+	w.recordResponse("/dead-letters/" + fnReturns400)
 	for id, c := range w.Calls {
 		w.recordResponse("/async-calls/" + id)
-		if !c.Pending { // never delivered in the test, so check its content through /details
+		if !c.AwaitsDelivery { // never delivered in the test, so check its content through /details
 			w.recordResponse("/async-calls/" + id + "/details")
 		}
 	}
 	w.Eventually(20*time.Second, "the scale that was asked for is explained", func() error {
-		explanation, _ := w.getJSON("/explain/" + fnLater).(map[string]any)
+		explanation, _ := w.getJSON("/explain/" + fnNotReady).(map[string]any)
 		facts, _ := explanation["Facts"].(map[string]any)
 		override, _ := facts["Override"].(map[string]any)
 		if override == nil {
 			return fmt.Errorf("%v", explanation)
 		}
 		delete(override, "ForMs") // the remaining time varies
-		w.Responses["/explain/"+fnLater] = map[string]any{"Facts": map[string]any{"Override": override}}
+		w.Responses["/explain/"+fnNotReady] = map[string]any{"Facts": map[string]any{"Override": override}}
 		return nil
 	})
 }
@@ -263,8 +265,8 @@ func (w fixtureWriter) storeData() {
 		"sets/text": "some text", "sets/number": "41", "hashsets/empty": "", "files/small": "one part",
 		"files/large": strings.Repeat("several parts\n", 50_000),
 	} {
-		table, id, _ := strings.Cut(path, "/")
-		if status, _, resp := w.send(http.MethodPost, "/data/"+table+"?id="+id, content, nil); status != http.StatusOK {
+		collection, id, _ := strings.Cut(path, "/")
+		if status, _, resp := w.send(http.MethodPost, "/data/"+collection+"?id="+id, content, nil); status != http.StatusOK {
 			w.t.Fatalf("storing %s: %d %s", path, status, resp)
 		}
 		w.Data[path] = w.dataFingerprint(path)
@@ -290,7 +292,7 @@ func (w fixtureWriter) recordResponse(path string) {
 		w.t.Fatalf("GET %s: %s", path, text)
 	}
 	if fields, ok := resp.(map[string]any); ok {
-		if _, attempts := fields["Attempts"].([]any); attempts {
+		if _, hasAttempts := fields["Attempts"].([]any); hasAttempts {
 			delete(fields, "Attempts")
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 func TestCompareReportsDifferences(t *testing.T) {
 	t.Parallel()
-	list := Read(`# remark
+	listed := Read(`# remark
 		flag edge ls --json | no value
 		route GET /a | everybody
 		route GET /b | everybody
@@ -18,16 +18,16 @@ func TestCompareReportsDifferences(t *testing.T) {
 		t.Fatal(err)
 	}
 	current := Read("flag edge ls --json | no value\nroute GET /c | everybody\nsetting edge X | number, 2\n")
-	d := Compare(list, removed, current)
+	diff := Compare(listed, removed, current)
 	want := []string{"route GET /a: is gone", `setting edge X: was "number, 1", is "number, 2"`}
-	if !slices.Equal(d.Gone, want) {
-		t.Errorf("gone: %q, want %q", d.Gone, want)
+	if !slices.Equal(diff.Gone, want) {
+		t.Errorf("gone: %q, want %q", diff.Gone, want)
 	}
-	if want := []string{"setting edge X | number, 2"}; !slices.Equal(d.New, want) {
-		t.Errorf("new: %q, want %q", d.New, want)
+	if want := []string{"setting edge X | number, 2"}; !slices.Equal(diff.New, want) {
+		t.Errorf("new: %q, want %q", diff.New, want)
 	}
-	if want := []string{"route GET /c | everybody"}; !slices.Equal(d.Revived, want) {
-		t.Errorf("revived: %q, want %q", d.Revived, want)
+	if want := []string{"route GET /c | everybody"}; !slices.Equal(diff.Revived, want) {
+		t.Errorf("revived: %q, want %q", diff.Revived, want)
 	}
 	if _, err := ReadRemoved("route GET /b | everybody"); err == nil {
 		t.Error("a removal without a reason was accepted")
@@ -36,7 +36,9 @@ func TestCompareReportsDifferences(t *testing.T) {
 
 func TestCheckReportsUndeclaredJSON(t *testing.T) {
 	t.Parallel()
-	types := TypesOf(Read(`json GET /x [].Name | text
+	// Each line declares a path and its type. "sometimes" marks an optional field, and "{}" the values of a
+	// map.
+	schemas := TypesOf(Read(`json GET /x [].Name | text
 		json GET /x [].At | text or null
 		json GET /x [].Why | text, sometimes
 		json GET /x [].Of | array
@@ -62,7 +64,7 @@ func TestCheckReportsUndeclaredJSON(t *testing.T) {
 		if err := json.Unmarshal([]byte(c.response), &value); err != nil {
 			t.Fatal(err)
 		}
-		if got := types.Check("GET /x", "", value); !slices.Equal(got, c.want) {
+		if got := schemas.Check("GET /x", "", value); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.response, got, c.want)
 		}
 	}

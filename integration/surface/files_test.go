@@ -52,31 +52,32 @@ func (m yamlMap) listAt(name string) []any {
 }
 
 // readYAMLDocuments returns the non-empty documents of a YAML file.
-func readYAMLDocuments(t *testing.T, path string) (all []yamlMap) {
+func readYAMLDocuments(t *testing.T, path string) (documents []yamlMap) {
 	t.Helper()
 	decoder := yaml.NewDecoder(strings.NewReader(readFile(t, path)))
 	for {
 		var item yamlMap
 		switch err := decoder.Decode(&item); {
 		case errors.Is(err, io.EOF):
-			return all
+			return documents
 		case err != nil:
 			t.Fatalf("%s: %v", path, err)
 		case item != nil:
-			all = append(all, item)
+			documents = append(documents, item)
 		}
 	}
 }
 
 var (
-	makeHelpLine = regexp.MustCompile(`(?m)^  ([a-z0-9-]+) +(.*)$`)
-	makeVariable = regexp.MustCompile(`\b([A-Z][A-Z_]+)=`)
-	makeDefault  = regexp.MustCompile(`(?m)^(?:export )?([A-Z][A-Z_]*) \?=`)
-	noRule       = regexp.MustCompile("No rule to make target|Nothing to be done for")
+	makeHelpLinePattern = regexp.MustCompile(`(?m)^  ([a-z0-9-]+) +(.*)$`)
+	makeVariablePattern = regexp.MustCompile(`\b([A-Z][A-Z_]+)=`)
+	makeDefaultPattern  = regexp.MustCompile(`(?m)^(?:export )?([A-Z][A-Z_]*) \?=`)
+	noRulePattern       = regexp.MustCompile("No rule to make target|Nothing to be done for")
 )
 
-// addMakeFacts adds the make targets and variables. It checks the targets that `make help-all` shows and
-// those in list, which may still exist without being shown.
+// addMakeFacts adds the make targets and variables to facts, the entries of the public API. It checks the
+// targets that `make help-all` shows and those in list (the recorded API), which may still exist without
+// being shown.
 func addMakeFacts(t *testing.T, facts, list Facts) {
 	t.Helper()
 	run := func(args ...string) string {
@@ -86,15 +87,15 @@ func addMakeFacts(t *testing.T, facts, list Facts) {
 			return slices.Contains([]string{"MAKEFLAGS", "MFLAGS", "MAKELEVEL", "MAKEOVERRIDES"}, name)
 		})
 		text, err := c.CombinedOutput()
-		if failed := (*exec.ExitError)(nil); err != nil && !errors.As(err, &failed) {
+		if exitErr := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exitErr) {
 			t.Fatalf("running make: %v", err)
 		}
 		return string(text)
 	}
 	targets := map[string]bool{}
-	for _, line := range makeHelpLine.FindAllStringSubmatch(run("help-all"), -1) {
+	for _, line := range makeHelpLinePattern.FindAllStringSubmatch(run("help-all"), -1) {
 		targets[line[1]] = true
-		for _, name := range makeVariable.FindAllStringSubmatch(line[2], -1) {
+		for _, name := range makeVariablePattern.FindAllStringSubmatch(line[2], -1) {
 			facts.Add("make-variable %s", name[1])
 		}
 	}
@@ -105,7 +106,7 @@ func addMakeFacts(t *testing.T, facts, list Facts) {
 	}
 	// make's database lists the explicit rules. Any other target may match a pattern rule, so it gets a dry
 	// run.
-	rules := map[string]bool{}
+	hasRule := map[string]bool{}
 	for rule := range strings.SplitSeq(run("-pqrR", "help"), "\n\n") {
 		for strings.HasPrefix(rule, "#") { // comments about target-specific variables
 			_, rule, _ = strings.Cut(rule, "\n")
@@ -113,38 +114,38 @@ func addMakeFacts(t *testing.T, facts, list Facts) {
 		name, rest, _ := strings.Cut(rule, ":")
 		prerequisites, _, _ := strings.Cut(rest, "\n")
 		if strings.TrimSpace(prerequisites) != "" || strings.Contains(rest, "#  recipe to execute") {
-			// .PHONY alone does nothing
-			rules[name] = true
+			// A target that is only declared .PHONY has no prerequisites or recipe, and does not count.
+			hasRule[name] = true
 		}
 	}
 	for name := range targets {
-		if rules[name] || !noRule.MatchString(run("-n", name)) {
+		if hasRule[name] || !noRulePattern.MatchString(run("-n", name)) {
 			facts.Add("make %s", name)
 		}
 	}
 	files, _ := filepath.Glob(repoRoot + "/*/targets.mk") // the patterns are valid
-	deeper, _ := filepath.Glob(repoRoot + "/*/*/targets.mk")
-	for _, file := range slices.Concat(files, deeper, []string{repoRoot + "/Makefile"}) {
-		for _, name := range makeDefault.FindAllStringSubmatch(readFile(t, file), -1) {
+	nestedFiles, _ := filepath.Glob(repoRoot + "/*/*/targets.mk")
+	for _, file := range slices.Concat(files, nestedFiles, []string{repoRoot + "/Makefile"}) {
+		for _, name := range makeDefaultPattern.FindAllStringSubmatch(readFile(t, file), -1) {
 			facts.Add("make-variable %s", name[1])
 		}
 	}
 }
 
-var composeVariable = regexp.MustCompile(`\$\{(\w+)(?::?-([^}]*))?\}`)
+var composeVariablePattern = regexp.MustCompile(`\$\{(\w+)(?::?-([^}]*))?\}`)
 
 // addComposeFacts adds the services, volumes, networks and variables of docker-compose.yaml.
 func addComposeFacts(t *testing.T, facts Facts) {
 	t.Helper()
 	path := repoRoot + "/docker-compose.yaml"
-	for _, all := range readYAMLDocuments(t, path) {
+	for _, document := range readYAMLDocuments(t, path) {
 		for _, kind := range []string{"services", "volumes", "networks"} {
-			for name := range all.mapAt(kind) {
+			for name := range document.mapAt(kind) {
 				facts.Add("compose %s %s", strings.TrimSuffix(kind, "s"), name)
 			}
 		}
 	}
-	for _, v := range composeVariable.FindAllStringSubmatch(readFile(t, path), -1) {
+	for _, v := range composeVariablePattern.FindAllStringSubmatch(readFile(t, path), -1) {
 		facts.Add("compose variable %s | %s", v[1], v[2])
 	}
 }
@@ -157,8 +158,8 @@ func addHelmFacts(t *testing.T, facts Facts) {
 	}
 }
 
-func walkLeaves(o yamlMap, path string, visit func(path, value string)) {
-	for name, value := range o {
+func walkLeaves(mapping yamlMap, path string, visit func(path, value string)) {
+	for name, value := range mapping {
 		if inner, ok := value.(yamlMap); ok {
 			walkLeaves(inner, path+name+".", visit)
 			continue
@@ -195,18 +196,18 @@ func addKubernetesFacts(t *testing.T, facts Facts) {
 
 // kustomizeObjects returns the objects of a kustomization, including those of the directories that it
 // references.
-func kustomizeObjects(t *testing.T, dir string) (all []yamlMap) {
+func kustomizeObjects(t *testing.T, dir string) (objects []yamlMap) {
 	t.Helper()
 	kustomization := readYAMLDocuments(t, filepath.Join(dir, "kustomization.yaml"))[0]
 	for _, name := range append(kustomization.listAt("resources"), kustomization.listAt("components")...) {
 		path := filepath.Join(dir, fmt.Sprint(name))
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
-			all = append(all, kustomizeObjects(t, path)...)
+			objects = append(objects, kustomizeObjects(t, path)...)
 		} else {
-			all = append(all, readYAMLDocuments(t, path)...)
+			objects = append(objects, readYAMLDocuments(t, path)...)
 		}
 	}
-	return all
+	return objects
 }
 
 // addObjectFacts adds the names within a Kubernetes object: ports, labels with their values, and Secrets and
@@ -218,20 +219,20 @@ func addObjectFacts(value any, owner string, facts Facts) {
 		}
 		return
 	}
-	o, ok := value.(yamlMap)
+	mapping, ok := value.(yamlMap)
 	if !ok {
 		return
 	}
-	for _, port := range o.listAt("ports") {
+	for _, port := range mapping.listAt("ports") {
 		if p, ok := port.(yamlMap); ok && p.stringAt("name") != "" {
 			facts.Add("kubernetes %s port %s | %s%s", owner, p.stringAt("name"), p.stringAt("port"), p.stringAt("containerPort"))
 		}
 	}
-	for name, value := range o.mapAt("metadata", "labels") {
+	for name, value := range mapping.mapAt("metadata", "labels") {
 		facts.Add("kubernetes %s label %s=%s", owner, name, value)
 	}
 	for _, kind := range []string{"secret", "configMap"} {
-		source := o.mapAt(kind)
+		source := mapping.mapAt(kind)
 		if source.stringAt("name") != "" {
 			facts.Add("kubernetes %s %s", kind, source.stringAt("name"))
 		}
@@ -241,23 +242,23 @@ func addObjectFacts(value any, owner string, facts Facts) {
 			}
 		}
 	}
-	for _, inner := range o {
+	for _, inner := range mapping {
 		addObjectFacts(inner, owner, facts)
 	}
 }
 
-var validationError = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): ` +
+var validationErrorPattern = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: (\S+): ` +
 	`(?:(unknown key; known here: )(.*)|must be a (single value|list).*)$`)
 
 // addManifestFacts adds the keys of the local manifest. It discovers them level by level: given an unknown
 // key, `local validate` lists the keys that are valid in its place.
-func (te terminal) addManifestFacts(facts Facts) {
+func (term programRunner) addManifestFacts(facts Facts) {
 	const unknownKey = "nobodys"
 	unknown := yamlMap{unknownKey: yamlMap{unknownKey: "1"}}
 	pending := map[string]yamlMap{"": {}} // keys to probe in the next round, by the path of their mapping
 	for round := 0; len(pending) > 0; round++ {
 		if round > 8 {
-			te.t.Fatal("the manifest keys nest too deeply")
+			term.t.Fatal("the manifest keys nest too deeply")
 		}
 		probe := yamlMap{}
 		for path := range pending {
@@ -275,24 +276,24 @@ func (te terminal) addManifestFacts(facts Facts) {
 		}
 		text, err := json.Marshal(probe) // JSON is YAML
 		if err != nil {
-			te.t.Fatal(err)
+			term.t.Fatal(err)
 		}
-		file := filepath.Join(te.t.TempDir(), "manifest.yaml")
+		file := filepath.Join(term.t.TempDir(), "manifest.yaml")
 		if err := os.WriteFile(file, text, 0o600); err != nil {
-			te.t.Fatal(err)
+			term.t.Fatal(err)
 		}
-		_, stderr, _ := te.run("local", nil, "validate", "-f", file)
+		_, stderr, _ := term.run("local", nil, "validate", "-f", file)
 		next := map[string]yamlMap{}
-		for _, found := range validationError.FindAllStringSubmatch(stderr, -1) {
-			path := found[1]
-			shown := strings.ReplaceAll(path, unknownKey, "*")
-			if found[2] == "" {
-				facts.Add("manifest %s | %s", shown, found[4])
+		for _, match := range validationErrorPattern.FindAllStringSubmatch(stderr, -1) {
+			path := match[1]
+			displayPath := strings.ReplaceAll(path, unknownKey, "*")
+			if match[2] == "" {
+				facts.Add("manifest %s | %s", displayPath, match[4])
 				continue
 			}
 			parent := strings.TrimSuffix(strings.TrimSuffix(path, unknownKey), ".")
 			children := yamlMap{}
-			for _, child := range strings.Split(found[3], ", ") {
+			for _, child := range strings.Split(match[3], ", ") {
 				children[child] = unknown
 			}
 			next[parent] = children

@@ -8,37 +8,39 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// Types holds the JSON schemas that the programs declare. It maps a source of JSON, such as "GET /cluster",
-// to the types of its fields by path.
-type Types map[string]map[string]string
+// Schemas holds the JSON schemas that the programs declare. It maps a source of JSON, such as "GET /cluster",
+// to the types of its fields by path. In a path, "." separates field names, "[]" stands for the elements of
+// an array, and "{}" for the values of a map.
+type Types /*→Schemas*/ map[string]map[string]string
 
-// TypesOf builds Types from the facts that begin with "json ".
-func TypesOf(facts Facts) Types {
-	types := Types{}
+// ParseSchemas builds Schemas from those entries of the public API list that have the form "json SOURCE PATH
+// | TYPE".
+func TypesOf /*→ParseSchemas*/ (facts Facts) Types {
+	schemas := Types{}
 	for fact := range facts {
 		name, fieldType, _ := strings.Cut(fact, " | ")
-		rest, ok := strings.CutPrefix(name, "json ")
+		sourceAndPath, ok := strings.CutPrefix(name, "json ")
 		if !ok {
 			continue
 		}
-		split := strings.LastIndexByte(rest, ' ')
-		what, path := rest[:split], rest[split+1:]
-		if types[what] == nil {
-			types[what] = map[string]string{}
+		lastSpace := strings.LastIndexByte(sourceAndPath, ' ')
+		source, path := sourceAndPath[:lastSpace], sourceAndPath[lastSpace+1:]
+		if schemas[source] == nil {
+			schemas[source] = map[string]string{}
 		}
-		types[what][path] = fieldType
+		schemas[source][path] = fieldType
 	}
-	return types
+	return schemas
 }
 
 // Check returns the ways in which a decoded JSON value deviates from the schema of source. path locates the
 // value within the schema, and is empty for the whole document.
-func (t Types) Check(what, path string, value any) (wrong []string) {
-	fields, ok := t[what]
+func (s Types) Check(source, path string, value any) (problems []string) {
+	fields, ok := s[source]
 	if !ok {
-		return []string{what + " answers JSON that no program lists"}
+		return []string{source + " answers JSON that no program lists"}
 	}
-	c := checker{source: what, fields: fields}
+	c := checker{source: source, typesByPath: fields}
 	c.checkValue(path, value)
 	slices.Sort(c.problems)
 	return slices.Compact(c.problems)
@@ -46,9 +48,9 @@ func (t Types) Check(what, path string, value any) (wrong []string) {
 
 // checker validates a JSON value against one schema and collects the problems.
 type checker struct {
-	source   string
-	fields   map[string]string
-	problems []string
+	source      string
+	typesByPath map[string]string
+	problems    []string
 }
 
 func (c *checker) addProblem(path, format string, values ...any) {
@@ -57,22 +59,24 @@ func (c *checker) addProblem(path, format string, values ...any) {
 
 // checkValue checks the value at path and everything that it contains.
 func (c *checker) checkValue(path string, value any) {
-	listed, known := c.fields[path]
-	got := typeOf(value)
-	want, _, _ := strings.Cut(listed, surface.Sometimes)
-	want, nullable := strings.CutSuffix(want, surface.Null)
+	declaredType, isDeclared := c.typesByPath[path]
+	actualType := typeOf(value)
+	// A declared type may be followed by two markers: surface.Null if the field is nullable, and
+	// surface.Sometimes if it is optional.
+	wantType, _, _ := strings.Cut(declaredType, surface.Sometimes)
+	wantType, nullable := strings.CutSuffix(wantType, surface.Null)
 	switch {
-	case known && want == surface.Any:
+	case isDeclared && wantType == surface.Any:
 		return
-	case known && value == nil:
+	case isDeclared && value == nil:
 		if !nullable {
-			c.addProblem(path, "is null and has to be %s", listed)
+			c.addProblem(path, "is null and has to be %s", declaredType)
 		}
 		return
-	case known && want != got:
-		c.addProblem(path, "is %s and has to be %s", got, listed)
+	case isDeclared && wantType != actualType:
+		c.addProblem(path, "is %s and has to be %s", actualType, declaredType)
 		return
-	case !known && (got != surface.Object && got != surface.Array || !c.hasFieldsUnder(path)):
+	case !isDeclared && (actualType != surface.Object && actualType != surface.Array || !c.hasFieldsUnder(path)):
 		c.addProblem(path, "no program lists")
 		return
 	}
@@ -88,7 +92,7 @@ func (c *checker) checkValue(path string, value any) {
 
 // hasFieldsUnder reports whether the schema has fields nested under path.
 func (c *checker) hasFieldsUnder(path string) bool {
-	for field := range c.fields {
+	for field := range c.typesByPath {
 		if path == "" || strings.HasPrefix(field, path+".") || strings.HasPrefix(field, path+"[]") {
 			return true
 		}
@@ -97,7 +101,7 @@ func (c *checker) hasFieldsUnder(path string) bool {
 }
 
 func (c *checker) checkObject(path string, object map[string]any) {
-	if _, isMap := c.fields[path+"{}"]; isMap {
+	if _, isMap := c.typesByPath[path+"{}"]; isMap {
 		for _, elem := range object {
 			c.checkValue(path+"{}", elem)
 		}
@@ -110,9 +114,10 @@ func (c *checker) checkObject(path string, object map[string]any) {
 	for name, elem := range object {
 		c.checkValue(prefix+name, elem)
 	}
-	for field, listed := range c.fields {
+	for field, declaredType := range c.typesByPath {
 		name, ok := strings.CutPrefix(field, prefix)
-		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(listed, surface.Sometimes) {
+		// Skip the fields of other objects, and those that are marked as optional (surface.Sometimes).
+		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(declaredType, surface.Sometimes) {
 			continue
 		}
 		if _, present := object[name]; !present {

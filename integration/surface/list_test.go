@@ -13,18 +13,19 @@ const removalHint = `
 Users may depend on it. If it must be removed anyway, copy its line from
 integration/surface/list.txt into removed.txt, with the reason after " # ", and run: make surface`
 
-// collectFacts gathers the facts about the current programs and files. The collectors run in parallel,
-// because they mostly wait for processes.
+// collectFacts gathers the entries of the public API ("facts") from the current programs and files. list
+// holds the entries recorded in list.txt. The collectors run in parallel, because they mostly wait for
+// processes.
 func collectFacts(t *testing.T, list Facts) Facts {
 	t.Helper()
 	current, declared := Facts{}, Facts{}
-	terminal{t, t.TempDir()}.addDeclaredFacts(declared)
+	programRunner{t, t.TempDir()}.addDeclaredFacts(declared)
 	addStructFacts(declared)
 	collectors := map[string]func(t *testing.T, facts Facts){
-		"commands":        func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addCommandFacts(facts) },
-		"exit codes":      func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addExitCodeFacts(facts) },
-		"settings":        func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addSettingFacts(facts) },
-		"manifests":       func(t *testing.T, facts Facts) { terminal{t, t.TempDir()}.addManifestFacts(facts) },
+		"commands":        func(t *testing.T, facts Facts) { programRunner{t, t.TempDir()}.addCommandFacts(facts) },
+		"exit codes":      func(t *testing.T, facts Facts) { programRunner{t, t.TempDir()}.addExitCodeFacts(facts) },
+		"settings":        func(t *testing.T, facts Facts) { programRunner{t, t.TempDir()}.addSettingFacts(facts) },
+		"manifests":       func(t *testing.T, facts Facts) { programRunner{t, t.TempDir()}.addManifestFacts(facts) },
 		"source literals": func(t *testing.T, facts Facts) { scanSources(t).addFacts(facts) },
 		"make":            func(t *testing.T, facts Facts) { addMakeFacts(t, facts, list) },
 		"installations": func(t *testing.T, facts Facts) {
@@ -44,11 +45,11 @@ func collectFacts(t *testing.T, list Facts) Facts {
 	}
 	var mu sync.Mutex // guards current
 	t.Run("facts", func(t *testing.T) {
-		for name, add := range collectors {
+		for name, collect := range collectors {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				facts := Facts{}
-				add(t, facts)
+				collect(t, facts)
 				mu.Lock()
 				defer mu.Unlock()
 				maps.Copy(current, facts)
@@ -68,13 +69,13 @@ func TestSurface(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	d := Compare(list, removed, current)
-	if len(d.Revived) > 0 {
+	diff := Compare(list, removed, current)
+	if len(diff.Revived) > 0 {
 		t.Errorf("these facts are in removed.txt but still hold; delete them from that file:\n%s",
-			strings.Join(d.Revived, "\n"))
+			strings.Join(diff.Revived, "\n"))
 	}
-	if len(d.Gone) > 0 {
-		t.Errorf("the surface has lost something:\n%s%s", strings.Join(d.Gone, "\n"), removalHint)
+	if len(diff.Gone) > 0 {
+		t.Errorf("the surface has lost something:\n%s%s", strings.Join(diff.Gone, "\n"), removalHint)
 	}
 	if t.Failed() {
 		return
@@ -85,9 +86,9 @@ func TestSurface(t *testing.T) {
 		}
 		return
 	}
-	if len(d.New) > 0 {
+	if len(diff.New) > 0 {
 		t.Errorf("this is new, and not promised yet. Run `make surface`, and commit integration/surface/list.txt:\n%s",
-			strings.Join(d.New, "\n"))
+			strings.Join(diff.New, "\n"))
 	}
 }
 

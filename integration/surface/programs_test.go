@@ -19,24 +19,24 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// terminal runs the SlimFaas programs in an empty home directory with a minimal environment.
-type terminal struct {
+// programRunner runs the SlimFaas programs in an empty home directory with a minimal environment.
+type programRunner struct {
 	t    *testing.T
 	home string
 }
 
 // run runs a program and returns its standard output, standard error and exit status.
-func (te terminal) run(program string, environ []string, args ...string) (out, stderrText string, status int) {
-	ctx, cancel := context.WithTimeout(te.t.Context(), time.Minute)
+func (runner programRunner) run(program string, environ []string, args ...string) (out, stderrText string, status int) {
+	ctx, cancel := context.WithTimeout(runner.t.Context(), time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, filepath.Join(cluster.Bin(), program), args...)
-	c.Dir = te.home
-	c.Env = append([]string{"HOME=" + te.home, "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, environ...)
+	c.Dir = runner.home
+	c.Env = append([]string{"HOME=" + runner.home, "PATH=" + os.Getenv("PATH"), "GORACE=atexit_sleep_ms=0"}, environ...)
 	var stdout, stderr bytes.Buffer
 	c.Stdout, c.Stderr = &stdout, &stderr
 	err := c.Run()
-	if failed := (*exec.ExitError)(nil); err != nil && !errors.As(err, &failed) {
-		te.t.Errorf("running %s %s: %v", program, strings.Join(args, " "), err)
+	if exitErr := (*exec.ExitError)(nil); err != nil && !errors.As(err, &exitErr) {
+		runner.t.Errorf("running %s %s: %v", program, strings.Join(args, " "), err)
 	}
 	return stdout.String(), stderr.String(), c.ProcessState.ExitCode()
 }
@@ -48,27 +48,31 @@ var programsWithHelp = []string{"edge", "queue", "scaler", "local", "slimfaas", 
 // start working.
 var unprobedCommands = []string{"health", "version", "config-doc", "rejoin", "help", "init", "renew", "sweep"}
 
-// addCommandFacts adds the commands and flags that the programs' --help pages list.
-func (te terminal) addCommandFacts(facts Facts) {
+// addCommandFacts adds the commands and flags that the programs' --help pages list to facts, the entries of
+// the public API.
+func (runner programRunner) addCommandFacts(facts Facts) {
 	var mu sync.Mutex // guards facts
 	var wg sync.WaitGroup
-	page, _, _ := te.run("slimfaas", nil, "--help")
-	sharedCommands := append(parseHelp(page, "slimfaas", nil).commands, "status") // edge has most of them but lists few
+	page, _, _ := runner.run("slimfaas", nil, "--help")
+	// edge accepts most of them, but its help lists few
+	sharedCommands := append(parseHelp(page, "slimfaas", nil).commands, "status")
 	for _, program := range programsWithHelp {
-		var hidden []string
+		var unlistedCommands []string
 		if program == "edge" {
-			hidden = sharedCommands
+			unlistedCommands = sharedCommands
 		}
-		wg.Go(func() { te.addCommandTree(facts, &mu, program, hidden) })
+		wg.Go(func() { runner.addCommandTree(facts, &mu, program, unlistedCommands) })
 	}
 	wg.Wait()
 }
 
-// addCommandTree adds the facts from one command's --help, and recurses into its subcommands. hidden names
-// subcommands to try although the help does not list them.
-func (te terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, hidden []string, args ...string) {
+// addCommandTree adds the entries from one command's --help, and recurses into its subcommands.
+// unlistedCommands names subcommands to try although the help does not list them.
+func (runner programRunner) addCommandTree(
+	facts Facts, mu *sync.Mutex, program string, unlistedCommands []string, args ...string,
+) {
 	path := strings.Join(append([]string{program}, args...), " ")
-	text, _, status := te.run(program, nil, append(slices.Clone(args), "--help")...)
+	text, _, status := runner.run(program, nil, append(slices.Clone(args), "--help")...)
 	if status != 0 || text == "" {
 		return
 	}
@@ -82,13 +86,13 @@ func (te terminal) addCommandTree(facts Facts, mu *sync.Mutex, program string, h
 		facts.Add("variable %s %s", program, name)
 	}
 	mu.Unlock()
-	for _, verb := range slices.Compact(slices.Sorted(slices.Values(append(page.commands, hidden...)))) {
-		if slices.Contains(unprobedCommands, verb) {
+	for _, subcommand := range slices.Compact(slices.Sorted(slices.Values(append(page.commands, unlistedCommands...)))) {
+		if slices.Contains(unprobedCommands, subcommand) {
 			mu.Lock()
-			facts.Add("command %s %s", path, verb)
+			facts.Add("command %s %s", path, subcommand)
 			mu.Unlock()
-		} else if verb != program && !slices.Contains(args, verb) {
-			te.addCommandTree(facts, mu, program, nil, append(slices.Clone(args), verb)...)
+		} else if subcommand != program && !slices.Contains(args, subcommand) {
+			runner.addCommandTree(facts, mu, program, nil, append(slices.Clone(args), subcommand)...)
 		}
 	}
 }
@@ -112,10 +116,10 @@ var (
 func parseHelp(text, program string, args []string) helpPage {
 	page := helpPage{flags: map[string]string{}, variables: envVariable.FindAllString(text, -1)}
 	path := strings.Join(append([]string{program}, args...), " ")
-	verb := regexp.MustCompile(`^ {1,4}(?:` + path + ` |` + program + ` )?` +
+	commandPattern := regexp.MustCompile(`^ {1,4}(?:` + path + ` |` + program + ` )?` +
 		`([a-z][a-z-]+)(?: [A-Z]+| [a-z]+)*(?: \[--\w+\])?\s{2,}\S`)
 	if strings.Contains(text, "\nUsage:\n") { // a cobra page, which has only one space after the longest name
-		verb = cobraCommand
+		commandPattern = cobraCommand
 	}
 	section := ""
 	lines := strings.Split(text, "\n")
@@ -128,22 +132,23 @@ func parseHelp(text, program string, args []string) helpPage {
 		case "Examples:", "Usage:":
 			continue
 		case "Flags:", "Global Flags:":
-			if f := cobraFlag.FindStringSubmatch(line); f != nil && f[2] != "help" {
-				page.flags["--"+f[2]] = describeFlagValue(f[3], f[4])
-				if f[1] != "" {
-					page.flags[f[1]] = "--" + f[2]
+			if match := cobraFlag.FindStringSubmatch(line); match != nil && match[2] != "help" {
+				page.flags["--"+match[2]] = describeFlagValue(match[3], match[4])
+				if match[1] != "" {
+					page.flags[match[1]] = "--" + match[2]
 				}
-			} else if f := stdlibFlag.FindStringSubmatch(line); f != nil && i+1 < len(lines) { // usage is on the next line
-				page.flags["--"+f[1]] = describeFlagValue(f[2], lines[i+1])
+			} else if match := stdlibFlag.FindStringSubmatch(line); match != nil && i+1 < len(lines) {
+				// usage is on the next line
+				page.flags["--"+match[1]] = describeFlagValue(match[2], lines[i+1])
 			}
 			continue
 		}
-		for _, f := range inlineFlag.FindAllStringSubmatch(line, -1) {
-			if f[1] != "help" {
-				page.flags["--"+f[1]] = describeFlagValue(strings.TrimSpace(f[2]), "")
+		for _, match := range inlineFlag.FindAllStringSubmatch(line, -1) {
+			if match[1] != "help" {
+				page.flags["--"+match[1]] = describeFlagValue(strings.TrimSpace(match[2]), "")
 			}
 		}
-		if v := verb.FindStringSubmatch(line); v != nil {
+		if v := commandPattern.FindStringSubmatch(line); v != nil {
 			page.commands = append(page.commands, v[1])
 		}
 	}
@@ -164,10 +169,10 @@ func describeFlagValue(value, description string) string {
 var settingRow = regexp.MustCompile("^\\| `(\\w+)` \\| (.*?) \\| (.*?) \\| .* \\| ?(.*?) ?\\|$")
 
 // addSettingFacts adds the settings that each program's config-doc lists, with their aliases.
-func (te terminal) addSettingFacts(facts Facts) {
-	names := map[string]string{"edge": "edge", "queue": "queue", "scaler": "scaler", "allinone": "slimfaas"}
-	for program, name := range names {
-		text, _, _ := te.run(program, nil, "config-doc")
+func (runner programRunner) addSettingFacts(facts Facts) {
+	publicNames := map[string]string{"edge": "edge", "queue": "queue", "scaler": "scaler", "allinone": "slimfaas"}
+	for program, name := range publicNames {
+		text, _, _ := runner.run(program, nil, "config-doc")
 		for line := range strings.Lines(text) {
 			row := settingRow.FindStringSubmatch(strings.TrimSpace(line))
 			if row == nil {
@@ -184,11 +189,11 @@ func (te terminal) addSettingFacts(facts Facts) {
 }
 
 // addDeclaredFacts adds what the programs' hidden `surface` command prints: routes, JSON fields and metrics.
-func (te terminal) addDeclaredFacts(facts Facts) {
+func (runner programRunner) addDeclaredFacts(facts Facts) {
 	for _, program := range []string{"edge", "queue", "scaler"} {
-		text, stderrText, status := te.run(program, nil, "surface")
+		text, stderrText, status := runner.run(program, nil, "surface")
 		if status != 0 {
-			te.t.Fatalf("%s surface: %s", program, stderrText)
+			runner.t.Fatalf("%s surface: %s", program, stderrText)
 		}
 		for fact := range Read(text) {
 			switch kind, rest, _ := strings.Cut(fact, " "); kind {
@@ -197,7 +202,7 @@ func (te terminal) addDeclaredFacts(facts Facts) {
 					name, labels, _ := strings.Cut(rest+" ", " | ") // restore a trimmed trailing space
 					facts.Add("metric %s %s | {%s}", program, name, strings.TrimSpace(labels))
 				}
-			case "body": // all fields of a request body are optional
+			case "body": // all fields of a request body are optional, so drop the markers that say so
 				fact = strings.TrimSuffix(strings.TrimSuffix(fact, ", sometimes"), " or null")
 				facts.Add("%s", fact)
 			default:
@@ -209,13 +214,13 @@ func (te terminal) addDeclaredFacts(facts Facts) {
 
 // addExitCodeFacts adds the exit status of sample command lines. The server that they contact always responds
 // with 503.
-func (te terminal) addExitCodeFacts(facts Facts) {
-	unready := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+func (runner programRunner) addExitCodeFacts(facts Facts) {
+	unavailableServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	defer unready.Close()
-	address := unready.Listener.Addr().String()
-	environ := []string{"SLIMFAAS_URL=" + unready.URL}
+	defer unavailableServer.Close()
+	address := unavailableServer.Listener.Addr().String()
+	environ := []string{"SLIMFAAS_URL=" + unavailableServer.URL}
 	for _, program := range []string{"EDGE", "QUEUE", "SCALER"} {
 		environ = append(environ, program+"_ADMIN_ADDRESS="+address)
 	}
@@ -228,7 +233,7 @@ func (te terminal) addExitCodeFacts(facts Facts) {
 		"slimfaas nonsense", "slimfaas --version", "slimfaas ls", "allinone nonsense", "allinone version",
 	} {
 		args := strings.Fields(strings.ReplaceAll(line, "ADDRESS", address))
-		_, _, status := te.run(args[0], environ, args[1:]...)
+		_, _, status := runner.run(args[0], environ, args[1:]...)
 		facts.Add("exit %s | %d", line, status)
 	}
 }

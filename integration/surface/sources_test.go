@@ -28,12 +28,12 @@ import (
 type sourceLiterals struct {
 	all          map[string]bool
 	fieldNames   map[string]bool // literals in module shared that could name a field of a JSON annotation
-	refusalTypes map[string]bool // Type values of Refusal literals
+	problemTypes map[string]bool // Type fields of Refusal (error response) literals
 }
 
 func scanSources(t *testing.T) sourceLiterals {
 	t.Helper()
-	w := sourceLiterals{all: map[string]bool{}, fieldNames: map[string]bool{}, refusalTypes: map[string]bool{}}
+	literals := sourceLiterals{all: map[string]bool{}, fieldNames: map[string]bool{}, problemTypes: map[string]bool{}}
 	for _, module := range []string{"edge", "queue", "scaler", "shared", "deploy"} {
 		err := filepath.WalkDir(repoRoot+"/"+module, func(path string, entry fs.DirEntry, err error) error {
 			name := entry.Name()
@@ -46,17 +46,17 @@ func scanSources(t *testing.T) sourceLiterals {
 				strings.HasSuffix(name, ".pb.go"):
 				return nil
 			}
-			return w.scanFile(path, []byte(readFile(t, path)), module == "shared")
+			return literals.scanFile(path, []byte(readFile(t, path)), module == "shared")
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	return w
+	return literals
 }
 
 // scanFile collects the string literals of one Go file.
-func (l sourceLiterals) scanFile(path string, source []byte, shared bool) error {
+func (l sourceLiterals) scanFile(path string, source []byte, inSharedModule bool) error {
 	files := token.NewFileSet()
 	var s scanner.Scanner
 	s.Init(files.AddFile(path, -1, len(source)), source, nil, 0)
@@ -73,7 +73,7 @@ func (l sourceLiterals) scanFile(path string, source []byte, shared bool) error 
 			return fmt.Errorf("%s: %w", path, err)
 		}
 		l.all[text] = true
-		if shared && fieldNamePattern.MatchString(text) {
+		if inSharedModule && fieldNamePattern.MatchString(text) {
 			l.fieldNames[text] = true
 		}
 	}
@@ -104,7 +104,7 @@ func (l sourceLiterals) visitRefusal(n ast.Node) bool {
 	for _, elt := range literal.Elts {
 		if pair, ok := elt.(*ast.KeyValueExpr); ok && fmt.Sprint(pair.Key) == "Type" {
 			if text, ok := stringLiteral(pair.Value); ok {
-				l.refusalTypes[text] = true
+				l.problemTypes[text] = true
 			}
 		}
 	}
@@ -131,7 +131,8 @@ var (
 // removedAnnotation was removed from SlimFaas for .NET. It appears in the sources only for a warning.
 const removedAnnotation = "SlimFaas/ExcludeDeploymentsFromVisibilityPrivate"
 
-// addFacts adds the headers, problem types and annotations among the literals, and the function defaults.
+// addFacts adds entries of the public API ("facts") for the headers, problem types and annotations among the
+// literals, and for the function defaults.
 func (l sourceLiterals) addFacts(facts Facts) {
 	for text := range l.all {
 		switch {
@@ -140,15 +141,16 @@ func (l sourceLiterals) addFacts(facts Facts) {
 		case problemPattern.MatchString(text):
 			facts.Add("problem %s", text)
 		case annotationPattern.MatchString(text) && text != removedAnnotation:
-			want := expectedValue(text, "\x01?", text)
-			if strings.HasPrefix(want, "JSON") {
+			// An invalid value makes the parser describe the type that it expects.
+			expectation := describeExpectedValue(text, "\x01?", text)
+			if strings.HasPrefix(expectation, "JSON") {
 				facts.Add("annotation %s | JSON", text)
 			} else {
-				addAnnotationType(facts, text, want)
+				addAnnotationType(facts, text, expectation)
 			}
 		}
 	}
-	for text := range l.refusalTypes {
+	for text := range l.problemTypes {
 		facts.Add("problem urn:slimfaas:%s", text)
 	}
 	for fact := range functionDefaults() {
@@ -168,18 +170,18 @@ func addStructFacts(facts Facts) {
 		Configurations job.Configurations
 		Schedules      map[string][]job.Schedule
 	}{}) {
-		name, is, _ := strings.Cut(fact, " | ")
-		is, _, _ = strings.Cut(is, ",")
-		facts.Add("%s | %s", name, strings.TrimSuffix(is, surface.Null))
+		name, fieldType, _ := strings.Cut(fact, " | ")
+		fieldType, _, _ = strings.Cut(fieldType, ",")
+		facts.Add("%s | %s", name, strings.TrimSuffix(fieldType, surface.Null))
 	}
 	for _, fact := range surface.JSON("json local status", wire.LocalStatus{}) {
 		facts[fact] = true
 	}
 }
 
-// expectedValue sets an annotation to value and returns what the parser's problem or warning says it expected
-// at key. It returns "" if the parser accepts the value.
-func expectedValue(annotation, value, key string) string {
+// describeExpectedValue sets an annotation to value and returns what the parser's problem or warning says it
+// expected at key. It returns "" if the parser accepts the value.
+func describeExpectedValue(annotation, value, key string) string {
 	_, problems := function.Parse("f", map[string]string{annotation: value})
 	for _, p := range problems {
 		if p.Key == key {
@@ -187,8 +189,8 @@ func expectedValue(annotation, value, key string) string {
 		}
 	}
 	for _, warning := range function.Warnings("f", map[string]string{annotation: value}) {
-		if _, want, ok := strings.Cut(warning, ": expected "); ok && strings.HasPrefix(warning, key+"=") {
-			return want
+		if _, expectation, ok := strings.Cut(warning, ": expected "); ok && strings.HasPrefix(warning, key+"=") {
+			return expectation
 		}
 	}
 	return ""
@@ -197,20 +199,20 @@ func expectedValue(annotation, value, key string) string {
 var enumPattern = regexp.MustCompile(`^\w+(?: or \w+)+$`)
 
 // addAnnotationType adds the type of an annotation or one of its fields, given the parser's description in
-// want. Numeric limits are left out, because they may be relaxed.
-func addAnnotationType(facts Facts, name, want string) {
+// expectation. Numeric limits are left out, because they may be relaxed.
+func addAnnotationType(facts Facts, name, expectation string) {
 	kind := surface.Text
 	switch {
-	case strings.HasPrefix(want, "a JSON array"):
+	case strings.HasPrefix(expectation, "a JSON array"):
 		kind = surface.Array
-	case strings.HasPrefix(want, "a whole number"):
+	case strings.HasPrefix(expectation, "a whole number"):
 		kind = "whole number"
-	case strings.HasPrefix(want, "a number"):
+	case strings.HasPrefix(expectation, "a number"):
 		kind = surface.Number
-	case strings.HasPrefix(want, "true or false"):
+	case strings.HasPrefix(expectation, "true or false"):
 		kind = surface.Boolean
-	case enumPattern.MatchString(want):
-		for _, word := range strings.Split(want, " or ") {
+	case enumPattern.MatchString(expectation):
+		for _, word := range strings.Split(expectation, " or ") {
 			facts.Add("annotation %s word %s", name, word)
 		}
 	}
@@ -259,6 +261,7 @@ func (l sourceLiterals) addAnnotationField(facts Facts, annotation, path string,
 	if strings.Count(path, ".") > 8 {
 		panic(path + " has no end")
 	}
+	// No object has a field named "nobodys", so the parser warns about it exactly where it expects an object.
 	const probe = `{"nobodys":0}`
 	if unknownFields(annotation, wrap(probe), annotation+path)["nobodys"] {
 		facts.Add("annotation %s %s | object", annotation, path[1:])
@@ -271,7 +274,7 @@ func (l sourceLiterals) addAnnotationField(facts Facts, annotation, path string,
 		return
 	}
 	addAnnotationType(facts, annotation+" "+strings.ReplaceAll(path[1:], "[0]", "[]"),
-		expectedValue(annotation, wrap(probe), annotation+path))
+		describeExpectedValue(annotation, wrap(probe), annotation+path))
 }
 
 // functionDefaults returns the defaults of a function without annotations, and of empty JSON annotations.
@@ -282,14 +285,14 @@ func functionDefaults() Facts {
 		function.AnnotationScale: `{"Triggers":[{}]}`, function.AnnotationSchedule: `{"Default":{}}`,
 	})
 	text, err := json.Marshal(spec)
-	var all any
+	var decoded any
 	if err == nil {
-		err = json.Unmarshal(text, &all)
+		err = json.Unmarshal(text, &decoded)
 	}
 	if err != nil {
 		panic(err) // a Specification always round-trips
 	}
-	walkJSONLeaves(all, "", func(path, value string) { facts.Add("function default %s | %s", path, value) })
+	walkJSONLeaves(decoded, "", func(path, value string) { facts.Add("function default %s | %s", path, value) })
 	return facts
 }
 

@@ -19,8 +19,9 @@ import (
 	"github.com/slimfaas/slimfaas/integration/cluster"
 )
 
-// functionsYAML declares functions that each end up in a different state. PROGRAM is replaced with the demo
-// function, whose behaviour is selected by the request path.
+// functionsYAML declares functions that each end up in a different state: "steady" works, "failing" never
+// retries, "patient" retries after an hour, "asleep" and "lazy" are scaled to zero, and "silent" never
+// becomes ready. PROGRAM is replaced with the demo function, whose behaviour is selected by the request path.
 const functionsYAML = `  steady:
     command: [PROGRAM]
     annotations:
@@ -69,13 +70,13 @@ const jobsYAML = `jobs:
       SlimFaas/DependsOn: steady
 `
 
-// stack is a running SlimFaas whose responses are recorded as facts.
+// stack is a running SlimFaas whose responses are recorded as entries of the public API ("facts").
 type stack struct {
-	t      *testing.T
-	c      *cluster.Cluster
-	facts  Facts
-	types  Types
-	routes []*routePattern
+	t       *testing.T
+	cluster *cluster.Cluster
+	facts   Facts
+	schemas Types
+	routes  []*routePattern
 }
 
 // routePattern is a route that the edge declares.
@@ -94,7 +95,7 @@ func startStack(t *testing.T, facts Facts) *stack {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stack{t: t, facts: facts, types: TypesOf(facts)}
+	s := &stack{t: t, facts: facts, schemas: TypesOf(facts)}
 	for fact := range facts {
 		name, _, _ := strings.Cut(fact, " | ")
 		parts := strings.Fields(name)
@@ -107,15 +108,15 @@ func startStack(t *testing.T, facts Facts) *stack {
 			path: parts[2], regexp: regexp.MustCompile("^" + text + "$"), wildcards: wildcards,
 		})
 	}
-	shop := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	metricsSource := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/broken" {
 			w.WriteHeader(http.StatusInternalServerError)
 		}
 		fmt.Fprintln(w, "orders 1")
 	}))
-	t.Cleanup(shop.Close)
-	s.c = cluster.Start(t, cluster.Options{
-		Functions: strings.NewReplacer("PROGRAM", demo, "SOURCE", shop.URL).Replace(functionsYAML), Extra: jobsYAML,
+	t.Cleanup(metricsSource.Close)
+	s.cluster = cluster.Start(t, cluster.Options{
+		Functions: strings.NewReplacer("PROGRAM", demo, "SOURCE", metricsSource.URL).Replace(functionsYAML), Extra: jobsYAML,
 		Queues: 1, Ports: 20, NoRestart: true,
 		Env: profileEnv,
 	})
@@ -135,9 +136,11 @@ func (s *stack) routeName(method, path string) string {
 		return method + " elsewhere"
 	}
 	// Under these prefixes the rest of the path selects a route of the edge, so keep it in the name.
-	if own, ok := strings.CutSuffix(best.path, "/…"); ok && (own == "/debug" || own == "/dead-letters/{}") {
+	if routePrefix, ok := strings.CutSuffix(best.path, "/…"); ok &&
+		(routePrefix == "/debug" || routePrefix == "/dead-letters/{}") {
 		segments := strings.Split(path, "/")
-		return method + " " + strings.Join(append([]string{own}, segments[strings.Count(own, "/")+1:]...), "/")
+		return method + " " + strings.Join(append([]string{routePrefix}, segments[strings.Count(routePrefix, "/")+1:]...),
+			"/")
 	}
 	return method + " " + best.path
 }
@@ -146,18 +149,18 @@ func (s *stack) routeName(method, path string) string {
 // It checks a JSON body against the declared schema.
 func (s *stack) probe(method, path string, header http.Header, body string) (status int, respBody []byte) {
 	s.t.Helper()
-	status, got, respBody, err := s.c.Send(0, method, path, header, []byte(body))
+	status, respHeader, respBody, err := s.cluster.Send(0, method, path, header, []byte(body))
 	if err != nil {
 		s.t.Fatalf("%s %s: %v", method, path, err)
 	}
 	route := s.routeName(method, path)
 	s.facts.Add("answer %s %d", route, status)
-	for name := range got {
+	for name := range respHeader {
 		if !slices.Contains([]string{"Date", "Content-Length", "Connection"}, name) && !strings.HasPrefix(name, "X-Demo-") {
 			s.facts.Add("answer %s %d header %s", route, status, strings.ToLower(name))
 		}
 	}
-	kind, _, _ := strings.Cut(got.Get("Content-Type"), ";")
+	kind, _, _ := strings.Cut(respHeader.Get("Content-Type"), ";")
 	var value any
 	if !strings.HasSuffix(kind, "json") || strings.Contains(path, "/echo") {
 		return status, respBody
@@ -182,9 +185,9 @@ func (s *stack) probe(method, path string, header http.Header, body string) (sta
 	return status, respBody
 }
 
-func (s *stack) checkJSON(what, path string, value any) {
+func (s *stack) checkJSON(source, path string, value any) {
 	s.t.Helper()
-	for _, problem := range s.types.Check(what, path, value) {
+	for _, problem := range s.schemas.Check(source, path, value) {
 		s.t.Error(problem)
 	}
 }
@@ -192,8 +195,8 @@ func (s *stack) checkJSON(what, path string, value any) {
 // waitAndProbe polls GET path until the body contains text, and then probes it.
 func (s *stack) waitAndProbe(path, text string) {
 	s.t.Helper()
-	s.c.Eventually(20*time.Second, "GET "+path+" has "+text, func() error {
-		_, respBody, err := s.c.Get(0, path)
+	s.cluster.Eventually(20*time.Second, "GET "+path+" has "+text, func() error {
+		_, respBody, err := s.cluster.Get(0, path)
 		if err == nil && !strings.Contains(string(respBody), text) {
 			err = fmt.Errorf("%s", respBody)
 		}
@@ -220,20 +223,21 @@ var asJSON = http.Header{"Content-Type": {"application/json"}}
 // submitAsync enqueues an async call and returns its ID.
 func (s *stack) submitAsync(path string, header http.Header) (id string) {
 	s.t.Helper()
-	status, got, respBody, err := s.c.Send(0, http.MethodPost, "/async-function/"+path, header, []byte("text"))
+	status, respHeader, respBody, err := s.cluster.Send(0, http.MethodPost, "/async-function/"+path, header,
+		[]byte("text"))
 	if err != nil || status != http.StatusAccepted {
 		s.t.Fatalf("POST /async-function/%s: %d %s %v", path, status, respBody, err)
 	}
-	return got.Get("SlimFaas-Element-Id")
+	return respHeader.Get("SlimFaas-Element-Id")
 }
 
 // probeRoutes exercises the edge's routes and adds facts about their responses.
 func (s *stack) probeRoutes() {
-	kept := s.submitAsync("steady/echo", http.Header{"Slimfaas-Keep-Result": {"1h"}})
+	storedResultID := s.submitAsync("steady/echo", http.Header{"Slimfaas-Keep-Result": {"1h"}})
 	s.submitAsync("failing/status/500", nil)
-	waiting := s.submitAsync("patient/status/500", nil)
-	delayed := s.submitAsync("steady/slow", http.Header{"Slimfaas-Delay": {"1h"}})
-	run := s.acceptedID(s.probe(http.MethodPost, "/job/report", asJSON, `{}`))
+	retryingID := s.submitAsync("patient/status/500", nil)
+	delayedID := s.submitAsync("steady/slow", http.Header{"Slimfaas-Delay": {"1h"}})
+	runID := s.acceptedID(s.probe(http.MethodPost, "/job/report", asJSON, `{}`))
 	s.probe(http.MethodPost, "/job-schedules/report", asJSON, `{"Schedule":"0 0 1 1 *","TimeZone":"Europe/Paris"}`)
 
 	s.probe(http.MethodPost, "/async-function/steady/events", markerHeader, "text")
@@ -243,7 +247,7 @@ func (s *stack) probeRoutes() {
 		"/status-functions", "/status-function/steady", "/status-function/nobody", "/function/nobody/x",
 		"/function/steady/echo",
 		"/explain/steady", "/explain/asleep", "/explain/nobody", "/explain/job/report",
-		"/async-calls/" + delayed, "/async-calls/00000000-0000-0000-0000-000000000000",
+		"/async-calls/" + delayedID, "/async-calls/00000000-0000-0000-0000-000000000000",
 		"/jobs/status", "/status-jobs", "/job-schedules/report", "/job/report",
 	} {
 		s.probe(http.MethodGet, path, nil, "")
@@ -264,37 +268,37 @@ func (s *stack) probeRoutes() {
 	s.probe(http.MethodPost, "/async-function/steady/x", http.Header{"Idempotency-Key": {"one"}}, "another text")
 	for _, name := range []string{"Slimfaas-Delay", "Slimfaas-Max-Age", "Slimfaas-Keep-Result"} {
 		invalid := http.Header{name: {"wrong"}}
-		if status, _, _ := s.c.Do(0, http.MethodPost, "/async-function/steady/x", invalid,
+		if status, _, _ := s.cluster.Do(0, http.MethodPost, "/async-function/steady/x", invalid,
 			nil); status == http.StatusBadRequest {
 			s.facts.Add("header %s is read", strings.ToLower(name))
 		}
 	}
 
-	s.waitAndProbe("/async-calls/"+kept, `"State":"Succeeded"`)
-	s.probe(http.MethodGet, "/async-calls/"+kept+"/result", nil, "")
-	s.waitAndProbe("/async-calls/"+kept+"/details", `"Attempts":[{`)
-	s.waitAndProbe("/async-calls/"+waiting, `"State":"Waiting"`)
+	s.waitAndProbe("/async-calls/"+storedResultID, `"State":"Succeeded"`)
+	s.probe(http.MethodGet, "/async-calls/"+storedResultID+"/result", nil, "")
+	s.waitAndProbe("/async-calls/"+storedResultID+"/details", `"Attempts":[{`)
+	s.waitAndProbe("/async-calls/"+retryingID, `"State":"Waiting"`)
 	s.waitAndProbe("/dead-letters/failing", `"State":"Dead"`)
 	s.waitAndProbe("/dead-letters", `{"Function":"failing","Dead":`)
 	s.waitAndProbe("/async-calls?function=patient", `"State":"Waiting"`)
-	s.waitAndProbe("/job/report/"+run, `"State":"Succeeded"`)
+	s.waitAndProbe("/job/report/"+runID, `"State":"Succeeded"`)
 	s.waitAndProbe("/activity/steady", `"Event":"news"`)
 	for _, suffix := range []string{"", "/steady"} {
 		s.waitAndProbe("/history"+suffix, `"Range":"hour"`)
 		s.waitAndProbe("/savings"+suffix, `"Name":"steady"`)
 	}
 	s.waitAndProbe("/explain/patient", `"Waiting":1`)
-	s.waitAndProbe("/job/report/"+run+"/logs", "SLIMFAAS_JOB_NAME=")
+	s.waitAndProbe("/job/report/"+runID+"/logs", "SLIMFAAS_JOB_NAME=")
 	s.probe(http.MethodGet, "/workers", nil, "")
 	s.probe(http.MethodDelete, "/workers/nobody-*", nil, "")
 	s.probeDataRoutes()
 	s.checkLiveStream()
-	s.addQueryParameterFacts(run, kept)
+	s.addQueryParameterFacts(runID, storedResultID)
 	s.addDemoFunctionFacts()
 	s.checkCLIOutput()
 	s.probe(http.MethodPost, "/dead-letters/failing/redrive", nil, "")
 	s.probe(http.MethodDelete, "/dead-letters/failing", nil, "")
-	s.probe(http.MethodDelete, "/async-calls/"+delayed, nil, "")
+	s.probe(http.MethodDelete, "/async-calls/"+delayedID, nil, "")
 	s.probe(http.MethodDelete, "/async-calls?function=patient", nil, "")
 }
 
@@ -319,7 +323,7 @@ func (s *stack) addDemoFunctionFacts() {
 		"POST /shutdown",
 	} {
 		method, path, _ := strings.Cut(request, " ")
-		status, _, err := s.c.Do(0, method, "/function/steady"+path, nil, nil)
+		status, _, err := s.cluster.Do(0, method, "/function/steady"+path, nil, nil)
 		if err != nil {
 			s.t.Fatal(err)
 		}
@@ -329,31 +333,31 @@ func (s *stack) addDemoFunctionFacts() {
 
 // checkCLIOutput checks the --json output of commands against the declared schemas. It adds no facts.
 func (s *stack) checkCLIOutput() {
-	e := terminal{s.t, s.t.TempDir()}
-	secrets := filepath.Join(s.c.State, "secrets")
-	if own := filepath.Join(secrets, "queue-0"); os.Getenv("SLIMFAAS_LOCAL_TLS") == "true" {
-		secrets = own
+	runner := programRunner{s.t, s.t.TempDir()}
+	secrets := filepath.Join(s.cluster.State, "secrets")
+	if nodeSecrets := filepath.Join(secrets, "queue-0"); os.Getenv("SLIMFAAS_LOCAL_TLS") == "true" {
+		secrets = nodeSecrets
 	}
-	queue := fmt.Sprintf(" --secrets %s --api 127.0.0.1:%d", secrets, s.c.Ports()["queue-0"]["api"])
-	for line, listed := range map[string]string{
+	queueFlags := fmt.Sprintf(" --secrets %s --api 127.0.0.1:%d", secrets, s.cluster.Ports()["queue-0"]["api"])
+	for line, schemaName := range map[string]string{
 		"edge ls": "GET / Functions", "edge explain steady": "GET /explain/{}", "edge cluster": "GET /cluster",
 		"edge calls": "GET /async-calls", "edge dead-letters list failing": "GET /dead-letters/{}",
 		"edge jobs": "GET /jobs/status", "edge scale patient 1": "PUT /scale/{}",
-		"edge publish news /events": "POST /publish-event/{}/…", "local status --state " + s.c.State: "local status",
-		"queue status" + queue: "queue status", "queue members" + queue: "queue members",
+		"edge publish news /events": "POST /publish-event/{}/…", "local status --state " + s.cluster.State: "local status",
+		"queue status" + queueFlags: "queue status", "queue members" + queueFlags: "queue members",
 	} {
 		words := append(strings.Fields(line), "--json")
-		out, stderr, status := e.run(words[0], []string{"SLIMFAAS_URL=" + s.c.URL(0)}, words[1:]...)
+		out, stderr, status := runner.run(words[0], []string{"SLIMFAAS_URL=" + s.cluster.URL(0)}, words[1:]...)
 		var value any
 		if err := json.Unmarshal([]byte(out), &value); err != nil || status != 0 {
 			s.t.Errorf("%s --json ends with %d and prints %q: %v\n%s", line, status, out, err, stderr)
 			continue
 		}
-		what, path, _ := strings.Cut(listed, " Functions")
-		if what != listed {
+		source, path, _ := strings.Cut(schemaName, " Functions")
+		if source != schemaName {
 			path = "Functions"
 		}
-		s.checkJSON(what, path, value)
+		s.checkJSON(source, path, value)
 	}
 }
 
@@ -364,7 +368,7 @@ func (s *stack) addAdminFacts() {
 			"/health", "/ready", "/metrics",
 			"/debug/pprof/", "/debug/pprof/cmdline", "/debug/pprof/symbol", "/debug/pprof/trace?seconds=0.01",
 		} {
-			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d%s", s.c.Ports()[program+"-0"]["admin"], path))
+			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d%s", s.cluster.Ports()[program+"-0"]["admin"], path))
 			if err != nil {
 				s.t.Fatal(err)
 			}
@@ -374,10 +378,10 @@ func (s *stack) addAdminFacts() {
 	}
 }
 
-// checkLiveStream checks the first message of GET /live against its declared schema, and adds the parameter
-// "once".
+// checkLiveStream checks the first message of the dashboard's event stream, GET /live, against its declared
+// schema, and adds the query parameter "once".
 func (s *stack) checkLiveStream() {
-	_, respBody, err := s.c.Get(0, "/live?once")
+	_, respBody, err := s.cluster.Get(0, "/live?once")
 	data, found := strings.CutPrefix(string(respBody), "event: whole\ndata: ")
 	var value any
 	if err == nil && found {
@@ -392,34 +396,34 @@ func (s *stack) checkLiveStream() {
 
 // addQueryParameterFacts adds the query parameters that the edge reads. A parameter counts as read if it
 // changes the status, usually because its value is invalid.
-func (s *stack) addQueryParameterFacts(run, call string) {
+func (s *stack) addQueryParameterFacts(runID, callID string) {
 	for _, path := range []string{
 		"/async-calls?limit=", "/async-calls?after=", "/async-calls?state=", "/async-calls?state=Dead&function=",
-		"/dead-letters/failing?limit=", "/dead-letters/failing?after=", "/async-calls/" + call + "?wait=",
-		"/job/report/" + run + "?wait=", "/logs/steady?tail=", "/logs/steady?follow=", "/logs/steady?replica=",
+		"/dead-letters/failing?limit=", "/dead-letters/failing?after=", "/async-calls/" + callID + "?wait=",
+		"/job/report/" + runID + "?wait=", "/logs/steady?tail=", "/logs/steady?follow=", "/logs/steady?replica=",
 		"/history?range=", "/savings?range=",
 	} {
 		baseline, parameter, _ := strings.Cut(path, "?")
-		if before, last, more := strings.Cut(parameter, "&"); more {
+		if before, last, hasSecondParameter := strings.Cut(parameter, "&"); hasSecondParameter {
 			baseline, parameter = baseline+"?"+before, last
 		}
 		value := "wrong*"
 		if parameter == "function=" {
 			value = "failing"
 		}
-		without, _, err := s.c.Get(0, baseline)
+		statusWithout, _, err := s.cluster.Get(0, baseline)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		with, _, err := s.c.Get(0, path+value)
+		statusWith, _, err := s.cluster.Get(0, path+value)
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		if with != without {
+		if statusWith != statusWithout {
 			s.facts.Add("parameter %s %s", s.routeName(http.MethodGet, baseline), strings.TrimSuffix(parameter, "="))
 		}
 	}
-	status, _, _ := s.c.Do(0, http.MethodPost, "/dead-letters/failing/redrive?id=wrong*", nil, nil)
+	status, _, _ := s.cluster.Do(0, http.MethodPost, "/dead-letters/failing/redrive?id=wrong*", nil, nil)
 	if status == http.StatusBadRequest {
 		s.facts.Add("parameter POST /dead-letters/{}/… id")
 	}
@@ -428,19 +432,19 @@ func (s *stack) addQueryParameterFacts(run, call string) {
 // addForwardedHeaderFacts adds the headers that a function receives with sync calls, async calls and events.
 func (s *stack) addForwardedHeaderFacts() {
 	var echo struct{ Headers http.Header }
-	_, respBody, err := s.c.Get(0, "/function/steady/echo")
+	_, respBody, err := s.cluster.Get(0, "/function/steady/echo")
 	if err == nil {
 		err = json.Unmarshal(respBody, &echo)
 	}
 	if err != nil {
 		s.t.Fatalf("%s: %v", respBody, err)
 	}
-	got := map[string]http.Header{"call": echo.Headers}
-	s.c.Eventually(10*time.Second, "an async call and an event have come", func() error {
+	headersByCallType := map[string]http.Header{"call": echo.Headers}
+	s.cluster.Eventually(10*time.Second, "an async call and an event have come", func() error {
 		var all struct {
 			Events []struct{ Headers http.Header }
 		}
-		_, respBody, err := s.c.Get(0, "/function/steady/events")
+		_, respBody, err := s.cluster.Get(0, "/function/steady/events")
 		if err == nil {
 			err = json.Unmarshal(respBody, &all)
 		}
@@ -448,18 +452,18 @@ func (s *stack) addForwardedHeaderFacts() {
 			switch {
 			case event.Headers.Get("X-Marked") == "":
 			case event.Headers.Get("SlimFaas-Element-Id") != "":
-				got["async call"] = event.Headers
+				headersByCallType["async call"] = event.Headers
 			default:
-				got["event"] = event.Headers
+				headersByCallType["event"] = event.Headers
 			}
 			event.Headers.Del("X-Marked")
 		}
-		if err == nil && len(got) < 3 {
+		if err == nil && len(headersByCallType) < 3 {
 			err = fmt.Errorf("%s", respBody)
 		}
 		return err
 	})
-	for kind, headers := range got {
+	for kind, headers := range headersByCallType {
 		for name := range headers {
 			s.facts.Add("function gets header %s with %s", strings.ToLower(name), kind)
 		}
@@ -482,12 +486,12 @@ func (s *stack) addEnvironmentFacts() {
 			}
 		}
 	}
-	process, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", s.c.PID(s.c.Names("fn-steady-")[0])))
+	process, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", s.cluster.PID(s.cluster.Names("fn-steady-")[0])))
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	add("of functions", string(process), "\x00")
-	logs, _ := filepath.Glob(filepath.Join(s.c.State, "logs", "*report*")) // the pattern is valid
+	logs, _ := filepath.Glob(filepath.Join(s.cluster.State, "logs", "*report*")) // the pattern is valid
 	if len(logs) == 0 {
 		s.t.Fatal("the run of a job has no log")
 	}
@@ -506,7 +510,7 @@ var metricsWithoutSeries = regexp.MustCompile(
 // addMetricTypes adds the type from /metrics to the fact of each declared metric.
 func (s *stack) addMetricTypes() {
 	types := map[string]string{}
-	missing := func() (names []string) {
+	metricsWithoutType := func() (names []string) {
 		for fact := range s.facts {
 			name, _, _ := strings.Cut(fact, " | ")
 			if name, ok := strings.CutPrefix(name, "metric "); ok && types[name] == "" &&
@@ -517,9 +521,9 @@ func (s *stack) addMetricTypes() {
 		slices.Sort(names)
 		return names
 	}
-	s.c.Eventually(15*time.Second, "each metric has a series", func() error {
+	s.cluster.Eventually(15*time.Second, "each metric has a series", func() error {
 		for _, program := range []string{"edge", "queue", "scaler"} {
-			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", s.c.Ports()[program+"-0"]["admin"]))
+			res, err := cluster.Client.Get(fmt.Sprintf("http://127.0.0.1:%d/metrics", s.cluster.Ports()[program+"-0"]["admin"]))
 			if err != nil {
 				return err
 			}
@@ -531,13 +535,13 @@ func (s *stack) addMetricTypes() {
 				types[program+" "+match[1]] = match[2]
 			}
 		}
-		if names := missing(); len(names) > 0 {
+		if names := metricsWithoutType(); len(names) > 0 {
 			return fmt.Errorf("%q have no series: create one in probeRoutes, or add them to metricsWithoutSeries", names)
 		}
 		return nil
 	})
-	s.c.Eventually(10*time.Second, "a query of metrics has a value", func() error {
-		status, respBody, err := s.c.Do(0, http.MethodPost, "/debug/promql/eval", nil, []byte(promQLQuery))
+	s.cluster.Eventually(10*time.Second, "a query of metrics has a value", func() error {
+		status, respBody, err := s.cluster.Do(0, http.MethodPost, "/debug/promql/eval", nil, []byte(promQLQuery))
 		return cmp.Or(err, expectStatus(status, http.StatusOK, respBody))
 	})
 	s.probe(http.MethodPost, "/debug/promql/eval", nil, promQLQuery)

@@ -1,9 +1,10 @@
-// Package surface guards the public surface of SlimFaas, meaning everything that users and their programs can
-// depend on, against accidental changes.
+// Package surface guards the public API of SlimFaas (its "surface"), meaning everything that users and their
+// programs can depend on, against accidental changes.
 //
-// list.txt has one fact per line. A fact is a name, such as a route, flag or metric, optionally followed by "
-// | " and further guarantees, such as a type and a default. TestSurface collects the facts from the programs'
-// output, responses and sources, and compares them with the list. `make surface` regenerates the list.
+// list.txt describes that API with one entry, called a fact, per line. A fact is the name of a route, flag,
+// metric or the like, optionally followed by a vertical bar and details such as a type and a default.
+// TestSurface collects the facts from the programs' output, responses and sources, and compares them with the
+// list. `make surface` regenerates the list.
 package surface
 
 import (
@@ -13,7 +14,7 @@ import (
 	"strings"
 )
 
-// Facts is a set of lines in the format of list.txt.
+// Facts is a set of entries of the public API, each in the format of a line of list.txt.
 type Facts map[string]bool
 
 // Add adds one fact, formatted with fmt.Sprintf.
@@ -52,25 +53,25 @@ func ReadRemoved(text string) (removed Facts, err error) {
 
 // Difference describes how the current surface differs from the list.
 type Difference struct {
-	Gone    []string // listed facts that no longer hold, with what holds instead
-	New     []string // facts that are missing from the list
-	Revived []string // facts that are recorded as removed but still hold
+	Gone    []string // listed entries that changed or disappeared, with their current form
+	New     []string // current entries that are missing from the list
+	Revived []string // entries that are recorded as removed but still exist
 }
 
 // Compare compares the list with the current facts. Facts in removed may be missing.
-func Compare(list, removed, current Facts) (d Difference) {
+func Compare(listed, removed, current Facts) (d Difference) {
 	detailsByName := map[string][]string{}
 	for _, fact := range slices.Sorted(maps.Keys(current)) {
-		name, rest, _ := strings.Cut(fact, " | ")
-		detailsByName[name] = append(detailsByName[name], rest)
+		name, details, _ := strings.Cut(fact, " | ")
+		detailsByName[name] = append(detailsByName[name], details)
 	}
-	for _, fact := range slices.Sorted(maps.Keys(list)) {
+	for _, fact := range slices.Sorted(maps.Keys(listed)) {
 		if current[fact] || removed[fact] {
 			continue
 		}
-		name, rest, _ := strings.Cut(fact, " | ")
-		if instead, ok := detailsByName[name]; ok {
-			d.Gone = append(d.Gone, fmt.Sprintf("%s: was %q, is %q", name, rest, strings.Join(instead, `" and "`)))
+		name, details, _ := strings.Cut(fact, " | ")
+		if currentDetails, ok := detailsByName[name]; ok {
+			d.Gone = append(d.Gone, fmt.Sprintf("%s: was %q, is %q", name, details, strings.Join(currentDetails, `" and "`)))
 		} else {
 			d.Gone = append(d.Gone, name+": is gone")
 		}
@@ -78,7 +79,7 @@ func Compare(list, removed, current Facts) (d Difference) {
 	for _, fact := range slices.Sorted(maps.Keys(current)) {
 		if removed[fact] {
 			d.Revived = append(d.Revived, fact)
-		} else if !list[fact] {
+		} else if !listed[fact] {
 			d.New = append(d.New, fact)
 		}
 	}

@@ -1,6 +1,6 @@
-// Package app assembles one queue node from its parts: the embedded bus server, the Raft node, the function
-// table, the dispatcher and the RPC API. It defines the node's settings and the order in which the parts
-// start and stop.
+// Package app assembles one queue node from its parts: the embedded NATS server (the bus), the Raft node, the
+// table of deployed functions, the dispatcher of async calls and the RPC API. It defines the node's settings
+// and the order in which the parts start and stop.
 package app
 
 import (
@@ -33,15 +33,15 @@ import (
 )
 
 const (
-	// transferTimeout bounds the leadership transfer at shutdown. If it expires, the other nodes hold an
+	// leadershipTransferTimeout bounds the leadership transfer at shutdown. If it expires, the other nodes hold an
 	// election.
-	transferTimeout = 2 * time.Second
+	leadershipTransferTimeout = 2 * time.Second
 	// apiDrainTimeout is how long open requests may continue at shutdown.
 	apiDrainTimeout = 3 * time.Second
 	// raftStopTimeout bounds stopping the Raft node.
 	raftStopTimeout = 5 * time.Second
-	// maxStreams is how many requests and streams one client may have open on its one connection.
-	maxStreams = 1024
+	// maxStreamsPerClient is how many requests and streams one client may have open on its one connection.
+	maxStreamsPerClient = 1024
 )
 
 // Member holds the name of a node and the addresses (host:port) at which other nodes reach it.
@@ -63,45 +63,45 @@ type Config struct {
 	Retention
 	Safety
 
-	Profile              bool          // serve pprof on the admin listener
-	HousekeepingInterval time.Duration // 0 selects the default of dispatch.Limits
-	Log                  *slog.Logger
+	Profile/*→EnableProfiling*/ bool // serve pprof on the admin listener
+	HousekeepingInterval             time.Duration // 0 selects the default of dispatch.Limits
+	Log                              *slog.Logger
 }
 
 // App is one queue node. New creates it and opens its listeners, and Run serves them.
 type App struct {
-	config  Config
-	log     *slog.Logger
-	secrets secrets
-	tls     *tlsconf.Files // nil if internal links are not encrypted
+	config   Config
+	log      *slog.Logger
+	secrets  secrets
+	tlsFiles *tlsconf.Files // nil if internal links are not encrypted
 
-	bus         *natsserver.Server
-	node        *raftnode.Node
-	busClient   *nc.Bus
-	table       *table.Table
-	names       *naming.Resolver
-	follower    *table.Follower
-	puller      *rpc.Puller
-	service     *rpc.Server
-	dispatcher  *dispatch.Dispatcher
-	apiServer   *serve.Server
-	adminServer *serve.Server
+	busServer     *natsserver.Server
+	node          *raftnode.Node
+	busClient     *nc.Bus
+	functionTable *table.Table
+	nameResolver  *naming.Resolver // maps function names to the names under which calls are stored
+	tableFollower *table.Follower  // keeps functionTable in sync with the leading scaler
+	peerClient    *rpc.Puller      // fetches the function table and log entries from other processes
+	rpcServer     *rpc.Server
+	dispatcher    *dispatch.Dispatcher
+	apiServer     *serve.Server
+	adminServer   *serve.Server
 
 	// openedNode holds node once it is open. TLS handshakes on the bus routes read it, and they can begin
 	// earlier.
 	openedNode atomic.Pointer[raftnode.Node]
 	draining   atomic.Bool
 
-	// workloadSeen signals that the table has a Kubernetes workload while the home namespace is not yet
-	// recorded.
-	workloadSeen notify.Signal
+	// homeNamespaceUnset wakes recordHomeNamespace. It is signaled when the function table has a Kubernetes
+	// workload while the home namespace (see package naming) is not yet recorded.
+	homeNamespaceUnset notify.Signal
 }
 
 // secrets holds the credentials read from the secrets directory.
 type secrets struct {
 	busKeys        map[natsserver.Role]string // public keys of the bus clients
 	tokens         map[string]string          // RPC bearer tokens by role
-	routesPassword string
+	routesPassword string                     // authenticates the NATS routes between queue nodes
 }
 
 // New opens the node's files and listeners. If it returns an error, nothing is left open.
@@ -110,8 +110,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &App{config: c, log: c.Log, table: table.New(), workloadSeen: notify.New()}
-	a.names = naming.NewResolver(a.table, func() *wire.TableDigest { return a.follower.Leader() })
+	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceUnset: notify.New()}
+	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {
 		return nil, err
 	}
@@ -124,78 +124,86 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		}
 	}()
 
-	links := a.tlsConfigs()
-	a.bus, err = natsserver.Start(ctx, natsserver.Config{
+	linkTLS := a.tlsConfigs()
+	a.busServer, err = natsserver.Start(ctx, natsserver.Config{
 		Node: c.Name, ClientAddress: c.BusAddress, RoutesAddress: c.RoutesAddress,
 		Peers:          c.peerAddresses(func(m Member) string { return m.RoutesAddress }),
-		RoutesPassword: a.secrets.routesPassword, Keys: a.secrets.busKeys, ClientTLS: links.bus,
-		RoutesTLS: links.routes, Log: a.log,
+		RoutesPassword: a.secrets.routesPassword, Keys: a.secrets.busKeys, ClientTLS: linkTLS.busClients,
+		RoutesTLS: linkTLS.busRoutes, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.busClient, err = nc.Connect(ctx, nc.Options{
 		Name: c.Name, Role: string(natsserver.RoleQueue), SeedFile: filepath.Join(c.SecretsDir, "bus-queue.seed"),
-		InProcess: a.bus, Log: a.log,
+		InProcess: a.busServer, Log: a.log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	a.node, err = raftnode.Open(raftnode.Config{
-		Name: c.Name, Members: c.raftMembers(), Join: c.Join, ListenAddress: c.RaftAddress, TLS: a.tls, Dir: c.DataDir,
+		Name: c.Name, Members: c.raftMembers(), Join: c.Join, ListenAddress: c.RaftAddress, TLS: a.tlsFiles, Dir: c.DataDir,
 		LogKind: c.LogStore, Log: a.log,
-		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, Disk: c.diskLimits(), Rejoin: c.Rejoin,
+		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, Disk: c.diskLimits(),
+		Rejoin: c.RejoinInstallationID,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft node: %w", err)
 	}
 	a.openedNode.Store(a.node)
-	cluster := nodeAdapter{a.node}
+	adapter := nodeAdapter{a.node}
 	limits := c.dispatchLimits()
 	limits.HousekeepingInterval = c.HousekeepingInterval
 	a.dispatcher = dispatch.New(dispatch.Config{
-		Node: c.Name, Log: a.node, Table: tableAdapter{a.table, a.names}, Names: a.names, Bus: a.busClient, Limits: limits,
-		NotLeader: cluster.leaderHint, Logger: a.log,
+		Node: c.Name, Log: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
+		Bus: a.busClient, Limits: limits,
+		NotLeader: adapter.leaderHint, Logger: a.log,
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
-			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
+			return rpc.CheckResultQuota(m, c.FunctionQuotaPercent, a.node.AvailableBytes(), call, bytes)
 		},
 	})
 	service := rpc.New(rpc.Config{
-		Name: c.Name, Node: cluster, Dispatcher: a.dispatcher, Table: a.table, Names: a.names, Tokens: a.secrets.tokens,
-		MaxUnfinished: c.MaxUnfinished, SharePercent: c.SharePercent, MaxKeys: c.MaxKeys,
-		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.StatsBytes, WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
-		MaxDepartedNames: c.MaxDepartedNames,
-		Data:             dataapi.Limits{Bytes: c.StoreBytes, Keys: c.MaxKeys, UploadIdle: c.UploadIdle},
+		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
+		Tokens:        a.secrets.tokens,
+		MaxUnfinished: c.MaxUnfinishedCalls, SharePercent: c.FunctionQuotaPercent, MaxKeys: c.MaxIdempotencyKeys,
+		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.MaxStatsBytes,
+		WorkerFunctionRetention: c.OrphanedCallTimeout, Log: a.log,
+		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
+		Data: dataapi.Limits{
+			Bytes: c.MaxDataStoreBytes, Keys: c.MaxIdempotencyKeys, UploadIdle: c.UploadIdleTimeout,
+		},
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
-			return a.puller.Read(ctx, req, send)
+			return a.peerClient.Read(ctx, req, send)
 		},
 	})
-	a.initTableFollower(links.pull)
+	a.initTableFollower(linkTLS.tablePull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
-		Name: c.Name, Node: cluster, Cluster: cluster, Peers: a.puller, NotLeader: service.NotLeader,
+		Name: c.Name, Node: adapter, Cluster: adapter, Peers: a.peerClient, NotLeader: service.NotLeader,
 		Version: obs.Version, Log: a.log,
 	})
-	a.table.OnChange(a.onTableChange)
+	a.functionTable.OnChange(a.onTableChange)
 	a.node.OnChange(a.dispatcher.Changed)
 	a.node.OnChange(service.OnApplied)
+	// OnLeading callbacks start when this node becomes the Raft leader.
 	a.node.OnLeading(a.dispatcher.Lead)
 	a.node.OnLeading(a.ensureInstallationID)
 	a.node.OnLeading(a.recordHomeNamespace)
 	a.node.OnLeading(service.RunDataSweeper)
-	a.table.OnChange(service.OnFunctionChanged)
+	a.functionTable.OnChange(service.OnFunctionChanged)
 	a.node.OnChange(service.NotifyWorkerWatchers)
 	a.node.OnLeading(service.LeadWorkers)
-	a.service = service
+	a.rpcServer = service
 
 	a.apiServer = serve.New(serve.Options{
-		Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreams, TLS: links.api,
+		Name: "api", Handler: service.Handler(admin), Log: a.log, MaxStreams: maxStreamsPerClient, TLS: linkTLS.api,
 	})
 	if err := a.apiServer.Listen(ctx, c.APIAddress); err != nil {
 		return nil, err
 	}
 	registry := obs.Registry("queue")
 	registry.MustRegister(metrics.New(metrics.Sources{
-		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.bus, Client: a.busClient, Table: a.table, Names: a.names,
+		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.busServer, Client: a.busClient, Table: a.functionTable,
+		Names: a.nameResolver,
 	}))
 	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Log: a.log,
@@ -226,11 +234,11 @@ func (c Config) resolveMembers() (Config, error) {
 }
 
 // peerAddresses returns the selected address of every configured member except this node.
-func (c Config) peerAddresses(address func(Member) string) []string {
+func (c Config) peerAddresses(addressOf func(Member) string) []string {
 	var list []string
 	for _, m := range c.Members {
 		if m.Name != c.Name {
-			list = append(list, address(m))
+			list = append(list, addressOf(m))
 		}
 	}
 	return list
@@ -280,49 +288,49 @@ func (a *App) Addr() (apiAddress, adminAddress net.Addr) {
 // reports not ready, transfers leadership, ends streams and requests, moves bus clients to other nodes, and
 // stops Raft.
 func (a *App) Run(ctx context.Context) error {
-	var background, serving taskGroup
-	background.start(func(ctx context.Context) error {
-		err := a.follower.Run(ctx)
+	var backgroundTasks, apiTasks taskGroup
+	backgroundTasks.start(func(ctx context.Context) error {
+		err := a.tableFollower.Run(ctx)
 		if a.draining.Load() {
 			return nil // a shutdown during startup closes the follower's connection
 		}
 		return err
 	})
-	background.start(func(ctx context.Context) error { return a.notifyTableSynced(ctx) })
-	if a.tls != nil {
-		background.start(a.tls.Run)
+	backgroundTasks.start(func(ctx context.Context) error { return a.notifyTableSynced(ctx) })
+	if a.tlsFiles != nil {
+		backgroundTasks.start(a.tlsFiles.Run)
 	}
-	background.start(func(ctx context.Context) error { return a.adminServer.Run(ctx, time.Second) })
-	serving.start(func(ctx context.Context) error { return a.apiServer.Run(ctx, apiDrainTimeout) })
+	backgroundTasks.start(func(ctx context.Context) error { return a.adminServer.Run(ctx, time.Second) })
+	apiTasks.start(func(ctx context.Context) error { return a.apiServer.Run(ctx, apiDrainTimeout) })
 
 	var failure error
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
 	case failure = <-a.node.Done():
-	case failure = <-background.firstError():
-	case failure = <-serving.firstError():
+	case failure = <-backgroundTasks.firstError():
+	case failure = <-apiTasks.firstError():
 	}
 	a.draining.Store(true)
 	// Each shutdown step has its own timeout, so that the cancellation of ctx does not cut it short.
-	transferCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), transferTimeout)
+	transferCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadershipTransferTimeout)
 	if err := a.node.Transfer(transferCtx); err != nil {
 		a.log.Warn("leadership transfer failed", "err", err)
 	}
 	cancel()
 	a.dispatcher.Drain()
-	a.service.Drain()
-	servingErr := serving.stop()
+	a.rpcServer.Drain()
+	servingErr := apiTasks.stop()
 	if servingErr != nil {
 		a.log.Warn("draining the API failed", "err", servingErr)
 	}
 	a.busClient.Close()
-	a.bus.LameDuck()
+	a.busServer.LameDuck()
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), raftStopTimeout)
 	defer cancel()
 	nodeErr := a.node.Stop(stopCtx)
-	backgroundErr := background.stop()
-	a.puller.Close()
+	backgroundErr := backgroundTasks.stop()
+	a.peerClient.Close()
 	a.log.Info("stopped")
 	return errors.Join(failure, nodeErr, backgroundErr)
 }
@@ -343,8 +351,8 @@ func (a *App) close() {
 	if a.busClient != nil {
 		a.busClient.Close()
 	}
-	if a.bus != nil {
-		a.bus.Stop()
+	if a.busServer != nil {
+		a.busServer.Stop()
 	}
 }
 

@@ -27,12 +27,12 @@ import (
 // cluster is a set of in-process queue nodes with real Raft, disks, bus and RPC. There is no scaler: tests
 // fill the function table directly.
 type cluster struct {
-	t          *testing.T
-	nodes      []*testNode
-	tokens     map[string]string
-	secretsDir string
-	members    []Member
-	tableSeq   uint64
+	t                    *testing.T
+	nodes                []*testNode
+	tokens               map[string]string
+	secretsDir           string
+	members              []Member
+	functionTableVersion uint64
 }
 
 // testNode is a started queue node.
@@ -43,14 +43,15 @@ type testNode struct {
 	runErr chan error
 }
 
-func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
+func newCluster(t *testing.T, size int, configure ...func(*Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, secretsDir: t.TempDir(), tokens: map[string]string{}}
 	c.writeSecrets()
 	for i := range size {
-		ports := testkit.FreeAddresses(t, 3)
+		addresses := testkit.FreeAddresses(t, 3)
 		c.members = append(c.members, Member{
-			Name: "queue-" + string(rune('0'+i)), RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2],
+			Name: "queue-" + string(rune('0'+i)), RaftAddress: addresses[0], APIAddress: addresses[1],
+			RoutesAddress: addresses[2],
 		})
 	}
 	for _, m := range c.members {
@@ -62,7 +63,7 @@ func newCluster(t *testing.T, size int, change ...func(*Config)) *cluster {
 			},
 			Log: testLog(t),
 		}
-		for _, f := range change {
+		for _, f := range configure {
 			f(&config)
 		}
 		c.nodes = append(c.nodes, c.startNode(config))
@@ -84,10 +85,10 @@ func (c *cluster) startNode(config Config) *testNode {
 		c.t.Fatal(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	r := &testNode{App: a, config: config, cancel: stop, runErr: make(chan error, 1)}
-	go func() { r.runErr <- a.Run(ctx) }()
-	c.t.Cleanup(func() { r.shutdown(c.t) })
-	return r
+	node := &testNode{App: a, config: config, cancel: stop, runErr: make(chan error, 1)}
+	go func() { node.runErr <- a.Run(ctx) }()
+	c.t.Cleanup(func() { node.shutdown(c.t) })
+	return node
 }
 
 func (n *testNode) shutdown(t *testing.T) {
@@ -127,16 +128,16 @@ func (c *cluster) writeSecrets() {
 	write("routes.password", "between nodes")
 }
 
-func (c *cluster) eventually(what string, ok func() bool) {
+func (c *cluster) eventually(description string, condition func() bool) {
 	c.t.Helper()
 	err := testkit.Poll(c.t.Context(), 20*time.Second, 2*time.Millisecond, func() error {
-		if !ok() {
+		if !condition() {
 			return errors.New("condition not met")
 		}
 		return nil
 	})
 	if err != nil {
-		c.t.Fatalf("timed out waiting for: %s", what)
+		c.t.Fatalf("timed out waiting for: %s", description)
 	}
 }
 
@@ -145,9 +146,9 @@ func (c *cluster) waitForLeader() *testNode {
 	c.t.Helper()
 	var leader *testNode
 	c.eventually("a leader", func() bool {
-		for _, r := range c.nodes {
-			if r != nil && r.dispatcher.Stats().Leading && r.checkReady() == nil {
-				leader = r
+		for _, node := range c.nodes {
+			if node != nil && node.dispatcher.Stats().Leading && node.checkReady() == nil {
+				leader = node
 				return true
 			}
 		}
@@ -156,21 +157,21 @@ func (c *cluster) waitForLeader() *testNode {
 	return leader
 }
 
-// putFunction adds or replaces a function with the given ready replicas in every node's table. change, if not
-// nil, edits the default specification.
-func (c *cluster) putFunction(name string, change func(*function.Specification), replicas ...string) {
+// putFunction adds or replaces a function with the given ready replicas in every node's function table.
+// configure, if not nil, edits the default specification.
+func (c *cluster) putFunction(name string, configure func(*function.Specification), replicas ...string) {
 	c.t.Helper()
-	c.tableSeq++
+	c.functionTableVersion++
 	spec := function.Default()
-	if change != nil {
-		change(&spec)
+	if configure != nil {
+		configure(&spec)
 	}
-	for _, r := range c.nodes {
-		if r == nil {
+	for _, node := range c.nodes {
+		if node == nil {
 			continue
 		}
 		record := &wire.FunctionRecord{
-			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.tableSeq}, Specification: function.Encode(spec),
+			Name: name, Version: &wire.Version{Epoch: 1, Seq: c.functionTableVersion}, Specification: function.Encode(spec),
 			Wanted: int32(len(replicas)),
 		}
 		for _, name := range replicas {
@@ -178,14 +179,14 @@ func (c *cluster) putFunction(name string, change func(*function.Specification),
 				Name: name, Host: "127.0.0.1", Ports: []uint32{1}, State: wire.ReplicaState_REPLICA_STATE_READY,
 			})
 		}
-		r.table.Apply(record)
-		r.table.MarkSynced()
+		node.functionTable.Apply(record)
+		node.functionTable.MarkSynced()
 	}
 }
 
-// clientAs returns a client for node r that authenticates as role.
-func (c *cluster) clientAs(role string, r *testNode) wireconnect.QueueServiceClient {
-	address, _ := r.Addr()
+// clientAs returns a client for node that authenticates as role.
+func (c *cluster) clientAs(role string, node *testNode) wireconnect.QueueServiceClient {
+	address, _ := node.Addr()
 	return wireconnect.NewQueueServiceClient(c.newHTTPClient(), "http://"+address.String(),
 		connect.WithInterceptors(bearerToken(c.tokens[role])))
 }
@@ -283,8 +284,9 @@ func (c *cluster) waitForFinalState(
 	return call
 }
 
-// fakeEdge plays the edge's side of a delivery stream. It receives grants, each of which assigns it one
-// attempt of a call, and sends back results.
+// fakeEdge plays the side of the edge (the reverse proxy) on the stream that delivers async calls. It
+// receives grants, each of which assigns it one attempt of a call, and sends back results. A grant's fence is
+// the fencing token of the attempt.
 type fakeEdge struct {
 	c        *cluster
 	sendMu   sync.Mutex
@@ -294,87 +296,91 @@ type fakeEdge struct {
 	cancel   context.CancelFunc
 }
 
-// attachEdge opens a delivery stream to r. held lists the attempts that the edge claims to be running. It
-// sends heartbeats until the test ends or the edge is cancelled, because on a busy machine a test outlasts
-// the session TTL.
-func (c *cluster) attachEdge(r *testNode, name, incarnation string, capacity uint32, held ...*wire.Held) *fakeEdge {
+// attachEdge opens a delivery stream to node. incarnation identifies one start of the edge process, and
+// capacity is how many attempts it accepts at once. The edge sends heartbeats until the test ends or it is
+// cancelled, because on a busy machine a test outlasts the session TTL.
+func (c *cluster) attachEdge(
+	node *testNode, name, incarnation string, capacity uint32, runningAttempts ...*wire.Held,
+) *fakeEdge {
 	c.t.Helper()
-	e := c.tryAttachEdge(r, name, incarnation, capacity, held...)
-	if e == nil {
-		c.t.Fatalf("%s does not lead", r.config.Name)
+	edge := c.tryAttachEdge(node, name, incarnation, capacity, runningAttempts...)
+	if edge == nil {
+		c.t.Fatalf("%s does not lead", node.config.Name)
 	}
-	return e
+	return edge
 }
 
-// tryAttachEdge is like attachEdge but returns nil if r is not the leader.
-func (c *cluster) tryAttachEdge(r *testNode, name, incarnation string, capacity uint32, held ...*wire.Held) *fakeEdge {
+// tryAttachEdge is like attachEdge but returns nil if node is not the leader.
+func (c *cluster) tryAttachEdge(
+	node *testNode, name, incarnation string, capacity uint32, runningAttempts ...*wire.Held,
+) *fakeEdge {
 	c.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	e := &fakeEdge{
-		c: c, stream: c.clientAs("edge", r).Deliver(ctx), received: make(chan *wire.DeliverDown, 4096), cancel: cancel,
+	edge := &fakeEdge{
+		c: c, stream: c.clientAs("edge", node).Deliver(ctx), received: make(chan *wire.DeliverDown, 4096), cancel: cancel,
 	}
 	c.t.Cleanup(cancel)
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
-		Name: name, Incarnation: incarnation, Capacity: &wire.Capacity{MaxHeld: capacity}, Held: held,
+	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
+		Name: name, Incarnation: incarnation, Capacity: &wire.Capacity{MaxHeld: capacity}, Held: runningAttempts,
 	}}})
 	go func() {
-		defer close(e.received)
+		defer close(edge.received)
 		for {
-			down, err := e.stream.Receive()
+			msg, err := edge.stream.Receive()
 			if err != nil {
 				return
 			}
-			e.received <- down
+			edge.received <- msg
 		}
 	}()
-	first := e.nextMessage("welcome")
-	e.welcome = first.GetWelcome()
-	if e.welcome == nil {
+	first := edge.nextMessage("welcome")
+	edge.welcome = first.GetWelcome()
+	if edge.welcome == nil {
 		if first.GetNotLeader() == nil {
 			c.t.Fatalf("first message is %v, want Welcome or NotLeader", first)
 		}
 		cancel()
 		return nil
 	}
-	e.startHeartbeats(ctx)
-	return e
+	edge.startHeartbeats(ctx)
+	return edge
 }
 
 // attachEdgeToLeader attaches an edge to the current leader. It retries, because a busy machine can cause
 // elections.
 func (c *cluster) attachEdgeToLeader(
-	name, incarnation string, capacity uint32, held ...*wire.Held,
+	name, incarnation string, capacity uint32, runningAttempts ...*wire.Held,
 ) (*testNode, *fakeEdge) {
 	c.t.Helper()
 	var leader *testNode
-	var e *fakeEdge
+	var edge *fakeEdge
 	c.eventually("attached to the leader", func() bool {
 		leader = c.waitForLeader()
-		e = c.tryAttachEdge(leader, name, incarnation, capacity, held...)
-		return e != nil
+		edge = c.tryAttachEdge(leader, name, incarnation, capacity, runningAttempts...)
+		return edge != nil
 	})
-	return leader, e
+	return leader, edge
 }
 
-func (e *fakeEdge) send(up *wire.DeliverUp) {
+func (e *fakeEdge) send(msg *wire.DeliverUp) {
 	e.c.t.Helper()
 	e.sendMu.Lock()
 	defer e.sendMu.Unlock()
-	if err := e.stream.Send(up); err != nil {
+	if err := e.stream.Send(msg); err != nil {
 		e.c.t.Fatal(err)
 	}
 }
 
-func (e *fakeEdge) nextMessage(what string) *wire.DeliverDown {
+func (e *fakeEdge) nextMessage(description string) *wire.DeliverDown {
 	e.c.t.Helper()
 	select {
-	case down, ok := <-e.received:
+	case msg, ok := <-e.received:
 		if !ok {
-			e.c.t.Fatalf("stream ended instead of: %s", what)
+			e.c.t.Fatalf("stream ended instead of: %s", description)
 		}
-		return down
+		return msg
 	case <-time.After(15 * time.Second):
-		e.c.t.Fatalf("timed out waiting for: %s", what)
+		e.c.t.Fatalf("timed out waiting for: %s", description)
 	}
 	return nil
 }
@@ -383,19 +389,19 @@ func (e *fakeEdge) nextMessage(what string) *wire.DeliverDown {
 func (e *fakeEdge) nextGrant() *wire.Grant {
 	e.c.t.Helper()
 	for {
-		if g := e.nextMessage("grant").GetGrant(); g != nil {
-			return g
+		if grant := e.nextMessage("grant").GetGrant(); grant != nil {
+			return grant
 		}
 	}
 }
 
-func (e *fakeEdge) expectNoGrant(what string, during time.Duration) {
+func (e *fakeEdge) expectNoGrant(description string, duration time.Duration) {
 	e.c.t.Helper()
-	for timer := time.After(during); ; {
+	for timer := time.After(duration); ; {
 		select {
-		case down := <-e.received:
-			if down.GetGrant() != nil {
-				e.c.t.Fatalf("%s: got %v", what, down)
+		case msg := <-e.received:
+			if msg.GetGrant() != nil {
+				e.c.t.Fatalf("%s: got %v", description, msg)
 			}
 		case <-timer:
 			return
@@ -403,40 +409,42 @@ func (e *fakeEdge) expectNoGrant(what string, during time.Duration) {
 	}
 }
 
-func (e *fakeEdge) sendResult(g *wire.Grant, outcome wire.TryOutcome, status uint32) {
+func (e *fakeEdge) sendResult(grant *wire.Grant, outcome wire.TryOutcome, status uint32) {
 	e.c.t.Helper()
 	e.send(&wire.DeliverUp{
 		Up: &wire.DeliverUp_Result{
-			Result: &wire.TryResult{Id: g.GetId(), Fence: g.GetFence(), Outcome: outcome, Status: status},
+			Result: &wire.TryResult{Id: grant.GetId(), Fence: grant.GetFence(), Outcome: outcome, Status: status},
 		},
 	})
 }
 
 // respond reports that the function responded to the granted attempt with an HTTP status.
-func (e *fakeEdge) respond(g *wire.Grant, status uint32) {
+func (e *fakeEdge) respond(grant *wire.Grant, status uint32) {
 	e.c.t.Helper()
-	e.sendResult(g, wire.TryOutcome_TRY_OUTCOME_ANSWERED, status)
+	e.sendResult(grant, wire.TryOutcome_TRY_OUTCOME_ANSWERED, status)
 }
 
-func (e *fakeEdge) expectAck(g *wire.Grant, code wire.Code) {
+func (e *fakeEdge) expectAck(grant *wire.Grant, code wire.Code) {
 	e.c.t.Helper()
 	for {
-		a := e.nextMessage("acknowledgement").GetResultAck()
-		if a == nil || !bytes.Equal(a.GetId(), g.GetId()) || a.GetFence() != g.GetFence() {
+		ack := e.nextMessage("acknowledgement").GetResultAck()
+		if ack == nil || !bytes.Equal(ack.GetId(), grant.GetId()) || ack.GetFence() != grant.GetFence() {
 			continue
 		}
-		if a.GetCode() != code {
-			e.c.t.Fatalf("acknowledged with %s, want %s", a.GetCode(), code)
+		if ack.GetCode() != code {
+			e.c.t.Fatalf("acknowledged with %s, want %s", ack.GetCode(), code)
 		}
 		return
 	}
 }
 
-// sendHeldList sends a heartbeat with the full list of attempts that the edge is running.
-func (e *fakeEdge) sendHeldList(held ...*wire.Held) {
+// sendRunningAttempts sends a heartbeat with the full list of attempts that the edge is running.
+func (e *fakeEdge) sendRunningAttempts(runningAttempts ...*wire.Held) {
 	e.c.t.Helper()
 	e.send(&wire.DeliverUp{
-		Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: uint32(len(held)), Listed: true, Held: held}},
+		Up: &wire.DeliverUp_Heartbeat{
+			Heartbeat: &wire.HeldHeartbeat{Count: uint32(len(runningAttempts)), Listed: true, Held: runningAttempts},
+		},
 	})
 }
 

@@ -21,6 +21,8 @@ func withRetryDelays(seconds ...int) func(*function.Specification) {
 	}
 }
 
+// In these tests, a grant assigns one attempt of an async call to an edge, and its fence is the attempt's
+// fencing token.
 func TestAsyncCallSucceeds(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -28,26 +30,27 @@ func TestAsyncCallSucceeds(t *testing.T) {
 	client := c.clientAs("edge", leader)
 	c.putFunction("fibonacci", nil, "fibonacci-0")
 	id := c.submitCall(client, "fibonacci")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
-	g := e.nextGrant()
-	if string(g.GetId()) != string(id) || g.GetReplica() != "fibonacci-0" || g.GetTryNumber() != 1 || g.GetFence() == 0 ||
-		!strings.HasPrefix(string(g.GetPayload()), "payload of ") || g.GetSize() != uint64(len(g.GetPayload())) ||
-		g.GetDeadlineMs() == 0 {
-		t.Fatalf("grant %v", g)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
+	grant := edge.nextGrant()
+	if string(grant.GetId()) != string(id) || grant.GetReplica() != "fibonacci-0" || grant.GetTryNumber() != 1 ||
+		grant.GetFence() == 0 ||
+		!strings.HasPrefix(string(grant.GetPayload()), "payload of ") || grant.GetSize() != uint64(len(grant.GetPayload())) ||
+		grant.GetDeadlineMs() == 0 {
+		t.Fatalf("grant %v", grant)
 	}
 	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_RUNNING {
 		t.Fatalf("call %v", call)
 	}
-	e.respond(g, 200)
-	e.expectAck(g, wire.Code_CODE_OK)
+	edge.respond(grant, 200)
+	edge.expectAck(grant, wire.Code_CODE_OK)
 	if call := c.waitForFinalState(client, id, stateSucceeded, 1); call.GetLastStatus() != 200 || call.GetMaxTries() == 0 {
 		t.Fatalf("call %v", call)
 	}
-	e.respond(g, 500) // a late duplicate result
-	e.expectAck(g, wire.Code_CODE_STALE)
-	if repeat := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !repeat.GetRepeated() ||
-		repeat.GetCode() != wire.Code_CODE_OK {
-		t.Fatalf("repeat %v", repeat)
+	edge.respond(grant, 500) // a late duplicate result
+	edge.expectAck(grant, wire.Code_CODE_STALE)
+	if duplicateResult := c.submit(client, acceptOp(id, "fibonacci", "x"))[0]; !duplicateResult.GetRepeated() ||
+		duplicateResult.GetCode() != wire.Code_CODE_OK {
+		t.Fatalf("repeat %v", duplicateResult)
 	}
 	text := leader.scrapeMetrics(t)
 	for _, line := range []string{
@@ -67,25 +70,25 @@ func TestRetryWaitsForDelayAndLastFailureIsPermanent(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(1), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	g := e.nextGrant()
-	begin := time.Now()
-	e.respond(g, 503)
-	e.expectAck(g, wire.Code_CODE_OK)
+	grant := edge.nextGrant()
+	start := time.Now()
+	edge.respond(grant, 503)
+	edge.expectAck(grant, wire.Code_CODE_OK)
 	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_WAITING ||
 		call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
 	}
-	again := e.nextGrant()
-	if waited := time.Since(begin); waited < 990*time.Millisecond || waited > 2500*time.Millisecond {
+	retryGrant := edge.nextGrant()
+	if waited := time.Since(start); waited < 990*time.Millisecond || waited > 2500*time.Millisecond {
 		t.Errorf("the retry came after %s", waited)
 	}
-	if again.GetTryNumber() != 2 || again.GetMaxTries() != 2 || again.GetFence() == g.GetFence() {
-		t.Fatalf("grant %v", again)
+	if retryGrant.GetTryNumber() != 2 || retryGrant.GetMaxTries() != 2 || retryGrant.GetFence() == grant.GetFence() {
+		t.Fatalf("grant %v", retryGrant)
 	}
-	e.sendResult(again, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
-	e.expectAck(again, wire.Code_CODE_OK)
+	edge.sendResult(retryGrant, wire.TryOutcome_TRY_OUTCOME_NO_ANSWER, 0)
+	edge.expectAck(retryGrant, wire.Code_CODE_OK)
 	if call := c.waitForFinalState(client, id, stateDead, 2); call.GetLastError() != "no answer" {
 		t.Fatalf("call %v", call)
 	}
@@ -97,9 +100,9 @@ func TestNonRetryableStatusFailsPermanently(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(1), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	e.respond(e.nextGrant(), 404)
+	edge.respond(edge.nextGrant(), 404)
 	if call := c.waitForFinalState(client, id, stateDead, 1); call.GetLastError() != "status 404 is not retried" ||
 		call.GetLastStatus() != 404 {
 		t.Fatalf("call %v", call)
@@ -112,16 +115,16 @@ func TestReleasedGrantIsRedeliveredWithoutCountingAttempt(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	g := e.nextGrant()
-	e.sendResult(g, wire.TryOutcome_TRY_OUTCOME_RELEASED, 0)
-	e.expectAck(g, wire.Code_CODE_OK)
-	again := e.nextGrant()
-	if again.GetTryNumber() != 1 || again.GetFence() == g.GetFence() {
-		t.Fatalf("grant %v", again)
+	grant := edge.nextGrant()
+	edge.sendResult(grant, wire.TryOutcome_TRY_OUTCOME_RELEASED, 0)
+	edge.expectAck(grant, wire.Code_CODE_OK)
+	retryGrant := edge.nextGrant()
+	if retryGrant.GetTryNumber() != 1 || retryGrant.GetFence() == grant.GetFence() {
+		t.Fatalf("grant %v", retryGrant)
 	}
-	e.respond(again, 200)
+	edge.respond(retryGrant, 200)
 	c.waitForFinalState(client, id, stateSucceeded, 1)
 }
 
@@ -133,24 +136,24 @@ func TestFunctionAndReplicaConcurrencyLimits(t *testing.T) {
 	c.putFunction("f", func(s *function.Specification) {
 		s.NumberParallelRequest, s.NumberParallelRequestPerPod = 3, 2
 	}, "f-0", "f-1")
-	e := c.attachEdge(leader, "edge-0", "a", 100)
+	edge := c.attachEdge(leader, "edge-0", "a", 100)
 	for range 5 {
 		c.submitCall(client, "f")
 	}
 	grantsPerReplica := map[string]int{}
-	var first *wire.Grant
+	var lastGrant *wire.Grant
 	for range 3 {
-		g := e.nextGrant()
-		grantsPerReplica[g.GetReplica()]++
-		first = g
+		grant := edge.nextGrant()
+		grantsPerReplica[grant.GetReplica()]++
+		lastGrant = grant
 	}
 	if grantsPerReplica["f-0"]+grantsPerReplica["f-1"] != 3 || grantsPerReplica["f-0"] > 2 || grantsPerReplica["f-1"] > 2 {
 		t.Fatalf("slots %v", grantsPerReplica)
 	}
-	e.expectNoGrant("a fourth grant", 100*time.Millisecond)
-	e.respond(first, 200)
-	if g := e.nextGrant(); g.GetReplica() != first.GetReplica() {
-		t.Errorf("the free slot is at %s, the grant for %s", first.GetReplica(), g.GetReplica())
+	edge.expectNoGrant("a fourth grant", 100*time.Millisecond)
+	edge.respond(lastGrant, 200)
+	if grant := edge.nextGrant(); grant.GetReplica() != lastGrant.GetReplica() {
+		t.Errorf("the free slot is at %s, the grant for %s", lastGrant.GetReplica(), grant.GetReplica())
 	}
 }
 
@@ -160,15 +163,15 @@ func TestCallbackAfterA202(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 1 }, "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
-	id, next := c.submitCall(client, "f"), c.submitCall(client, "f")
-	g := e.nextGrant()
-	e.respond(g, 202)
-	e.expectAck(g, wire.Code_CODE_OK)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
+	id, secondID := c.submitCall(client, "f"), c.submitCall(client, "f")
+	grant := edge.nextGrant()
+	edge.respond(grant, 202)
+	edge.expectAck(grant, wire.Code_CODE_OK)
 	if call := c.getCall(client, id, 0); call.GetState() != wire.CallState_CALL_STATE_AWAITING {
 		t.Fatalf("call %v", call)
 	}
-	e.expectNoGrant("a grant while the slot is kept", 100*time.Millisecond)
+	edge.expectNoGrant("a grant while the slot is kept", 100*time.Millisecond)
 	if r := c.submit(client, callbackOp(id, "other", true), callbackOp(newID(), "f",
 		true)); r[0].GetCode() != wire.Code_CODE_NOT_FOUND || r[1].GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("results %v", r)
@@ -177,8 +180,8 @@ func TestCallbackAfterA202(t *testing.T) {
 		t.Fatalf("result %v", r)
 	}
 	c.waitForFinalState(client, id, stateSucceeded, 1)
-	if g := e.nextGrant(); string(g.GetId()) != string(next) {
-		t.Fatalf("grant %v", g)
+	if grant := edge.nextGrant(); string(grant.GetId()) != string(secondID) {
+		t.Fatalf("grant %v", grant)
 	}
 	if r := c.submit(client, callbackOp(id, "f", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("second callback: %v", r)
@@ -191,17 +194,17 @@ func TestCallbackBeforeThe202MakesTheResultStale(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	g := e.nextGrant()
+	grant := edge.nextGrant()
 	if r := c.submit(client, callbackOp(id, "f", false))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("result %v", r)
 	}
-	if w := e.nextMessage("withdraw").GetWithdraw(); w.GetFence() != g.GetFence() {
+	if w := edge.nextMessage("withdraw").GetWithdraw(); w.GetFence() != grant.GetFence() {
 		t.Fatalf("withdraw %v", w)
 	}
-	e.respond(g, 202)
-	e.expectAck(g, wire.Code_CODE_STALE)
+	edge.respond(grant, 202)
+	edge.expectAck(grant, wire.Code_CODE_STALE)
 	c.waitForFinalState(client, id, stateDead, 1) // a failure callback counts as status 500, and no retries are configured
 }
 
@@ -211,20 +214,20 @@ func TestCallsOfDisconnectedEdgeAreRedelivered(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(0, 0), "f-0")
-	lost := c.attachEdge(leader, "edge-0", "a", 10)
+	disconnectedEdge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	lost.nextGrant()
-	begin := time.Now()
-	lost.cancel()
-	e := c.attachEdge(leader, "edge-1", "b", 10)
-	g := e.nextGrant()
-	if took := time.Since(begin); took > 8*time.Second {
+	disconnectedEdge.nextGrant()
+	start := time.Now()
+	disconnectedEdge.cancel()
+	edge := c.attachEdge(leader, "edge-1", "b", 10)
+	grant := edge.nextGrant()
+	if took := time.Since(start); took > 8*time.Second {
 		t.Errorf("redelivered after %s", took)
 	}
-	if string(g.GetId()) != string(id) || g.GetTryNumber() != 2 {
-		t.Fatalf("grant %v", g)
+	if string(grant.GetId()) != string(id) || grant.GetTryNumber() != 2 {
+		t.Fatalf("grant %v", grant)
 	}
-	e.respond(g, 200)
+	edge.respond(grant, 200)
 	c.waitForFinalState(client, id, stateSucceeded, 2)
 }
 
@@ -234,15 +237,15 @@ func TestRestartedEdgeEndsOldSessionImmediately(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(0), "f-0")
-	old := c.attachEdge(leader, "edge-0", "a", 10)
+	oldEdge := c.attachEdge(leader, "edge-0", "a", 10)
 	c.submitCall(client, "f")
-	old.nextGrant()
-	begin := time.Now()
-	e := c.attachEdge(leader, "edge-0", "b", 10)
-	if g := e.nextGrant(); g.GetTryNumber() != 2 || time.Since(begin) > 2*time.Second {
-		t.Fatalf("grant %v after %s", g, time.Since(begin))
+	oldEdge.nextGrant()
+	start := time.Now()
+	edge := c.attachEdge(leader, "edge-0", "b", 10)
+	if grant := edge.nextGrant(); grant.GetTryNumber() != 2 || time.Since(start) > 2*time.Second {
+		t.Fatalf("grant %v after %s", grant, time.Since(start))
 	}
-	if e.welcome.GetSession() == old.welcome.GetSession() {
+	if edge.welcome.GetSession() == oldEdge.welcome.GetSession() {
 		t.Error("same session")
 	}
 }
@@ -253,28 +256,31 @@ func TestGrantMissingFromHeartbeatIsReleased(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 2 }, "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	c.submitCall(client, "f")
 	c.submitCall(client, "f")
-	kept, dropped := e.nextGrant(), e.nextGrant()
-	held := &wire.Held{Id: kept.GetId(), Fence: kept.GetFence()}
-	// The queue ignores a list that arrives while it is still sending the grant, so the edge repeats the list
-	// whenever the queue asks for it.
-	e.sendHeldList(held)
-	e.sendHeldList(held)
-	var again *wire.Grant
-	for again == nil {
-		down := e.nextMessage("the dropped call's next grant")
-		if down.GetListHeld() != nil {
-			e.sendHeldList(held)
+	keptGrant, droppedGrant := edge.nextGrant(), edge.nextGrant()
+	keptAttempt := &wire.Held{Id: keptGrant.GetId(), Fence: keptGrant.GetFence()}
+	// The edge lists the attempts that it is running in a heartbeat. The queue ignores a list that arrives
+	// while it is still sending the grant, so the edge repeats the list whenever the queue asks for it
+	// (ListHeld).
+	edge.sendRunningAttempts(keptAttempt)
+	edge.sendRunningAttempts(keptAttempt)
+	var retryGrant *wire.Grant
+	for retryGrant == nil {
+		msg := edge.nextMessage("the dropped call's next grant")
+		if msg.GetListHeld() != nil {
+			edge.sendRunningAttempts(keptAttempt)
 		}
-		again = down.GetGrant()
+		retryGrant = msg.GetGrant()
 	}
-	if string(again.GetId()) != string(dropped.GetId()) || again.GetTryNumber() != 1 {
-		t.Fatalf("grant %v", again)
+	if string(retryGrant.GetId()) != string(droppedGrant.GetId()) || retryGrant.GetTryNumber() != 1 {
+		t.Fatalf("grant %v", retryGrant)
 	}
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: 7, Hash: 7}}})
-	for e.nextMessage("a request for the list").GetListHeld() == nil {
+	// A heartbeat whose count and hash do not match the queue's records makes the queue ask for the full
+	// list.
+	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Count: 7, Hash: 7}}})
+	for edge.nextMessage("a request for the list").GetListHeld() == nil {
 	}
 }
 
@@ -284,7 +290,7 @@ func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", nil, "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	payload := strings.Repeat("0123456789abcdef", 900<<10/16)
 	id := newID()
 	ops := []*wire.Op{
@@ -294,9 +300,9 @@ func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 			},
 		},
 	}
-	for at := wire.MaxFrame; at < len(payload); at += wire.MaxFrame {
+	for offset := wire.MaxFrame; offset < len(payload); offset += wire.MaxFrame {
 		ops = append(ops, &wire.Op{Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{
-			Id: id, Offset: uint64(at), Data: []byte(payload[at:min(at+wire.MaxFrame, len(payload))]),
+			Id: id, Offset: uint64(offset), Data: []byte(payload[offset:min(offset+wire.MaxFrame, len(payload))]),
 		}}})
 	}
 	for _, r := range c.submit(client, ops...) {
@@ -304,26 +310,26 @@ func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 			t.Fatalf("result %v", r)
 		}
 	}
-	g := e.nextGrant()
-	got := string(g.GetPayload())
+	grant := edge.nextGrant()
+	got := string(grant.GetPayload())
 	for len(got) < len(payload) {
-		f := e.nextMessage("frame").GetGrantFrame()
-		if f.GetOffset() != uint64(len(got)) || f.GetFence() != g.GetFence() {
+		f := edge.nextMessage("frame").GetGrantFrame()
+		if f.GetOffset() != uint64(len(got)) || f.GetFence() != grant.GetFence() {
 			t.Fatalf("frame at %d, have %d", f.GetOffset(), len(got))
 		}
 		got += string(f.GetData())
 	}
-	if got != payload || g.GetSize() != uint64(len(payload)) {
+	if got != payload || grant.GetSize() != uint64(len(payload)) {
 		t.Error("the payload has changed on its way")
 	}
 }
 
 func TestFullQueueRejectsNewCallsButAcceptsDuplicates(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished = 2 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinishedCalls = 2 })
 	client := c.clientAs("edge", c.waitForLeader())
-	first := c.submitCall(client, "f")
-	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(first, "f", "x"),
+	firstID := c.submitCall(client, "f")
+	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(firstID, "f", "x"),
 		callbackOp(newID(), "f", true))
 	for i, want := range []wire.Code{wire.Code_CODE_OK, wire.Code_CODE_FULL, wire.Code_CODE_OK, wire.Code_CODE_NOT_FOUND} {
 		if r[i].GetCode() != want {
@@ -339,19 +345,19 @@ func TestMalformedOperationsAreRejectedIndividually(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	client := c.clientAs("edge", c.waitForLeader())
-	good := newID()
-	late := acceptOp(newID(), "f", "x")
-	late.GetAccept().DelayMs = uint64(wire.MaxDelay.Milliseconds()) + 1
-	unhashed := acceptOp(newID(), "f", "x")
-	unhashed.GetAccept().IdempotencyKey = "k"
-	long := acceptOp(newID(), "f", "x")
-	long.GetAccept().IdempotencyKey, long.GetAccept().RequestHash = strings.Repeat("k", 201), make([]byte, 16)
-	big := acceptOp(newID(), "f", "x")
-	big.GetAccept().Size = wire.MaxPayload + 1
+	validID := newID()
+	delayTooLong := acceptOp(newID(), "f", "x")
+	delayTooLong.GetAccept().DelayMs = uint64(wire.MaxDelay.Milliseconds()) + 1
+	keyWithoutHash := acceptOp(newID(), "f", "x")
+	keyWithoutHash.GetAccept().IdempotencyKey = "k"
+	keyTooLong := acceptOp(newID(), "f", "x")
+	keyTooLong.GetAccept().IdempotencyKey, keyTooLong.GetAccept().RequestHash = strings.Repeat("k", 201), make([]byte, 16)
+	payloadTooLarge := acceptOp(newID(), "f", "x")
+	payloadTooLarge.GetAccept().Size = wire.MaxPayload + 1
 	ops := []*wire.Op{
 		acceptOp([]byte("short"), "f", "x"), acceptOp(newID(), "", "x"), acceptOp(newID(), strings.Repeat("f", 254), "x"),
-		late, big, unhashed, long,
-		{}, {Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: newID()}}}, acceptOp(good, "f", "x"),
+		delayTooLong, payloadTooLarge, keyWithoutHash, keyTooLong,
+		{}, {Op: &wire.Op_AcceptFrame{AcceptFrame: &wire.AcceptFrame{Id: newID()}}}, acceptOp(validID, "f", "x"),
 	}
 	want := []wire.Code{
 		wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID, wire.Code_CODE_INVALID,
@@ -368,7 +374,7 @@ func TestMalformedOperationsAreRejectedIndividually(t *testing.T) {
 	if !strings.Contains(results[3].GetDetail(), "720h") {
 		t.Errorf("detail %q", results[3].GetDetail())
 	}
-	if call := c.getCall(client, good, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
+	if call := c.getCall(client, validID, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
 		t.Errorf("call %v", call)
 	}
 }

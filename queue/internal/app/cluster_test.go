@@ -22,54 +22,60 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// stopNode shuts down r and removes it from the cluster's nodes. If r is the leader, another node takes over.
-func (c *cluster) stopNode(r *testNode) {
+// stopNode shuts down node and removes it from the cluster's nodes. If it is the leader, another node takes
+// over.
+func (c *cluster) stopNode(node *testNode) {
 	c.t.Helper()
-	for i, x := range c.nodes {
-		if x == r {
+	for i, candidate := range c.nodes {
+		if candidate == node {
 			c.nodes[i] = nil
 		}
 	}
-	r.shutdown(c.t)
+	node.shutdown(c.t)
 }
 
+// A grant assigns one attempt of an async call to an edge. After a leader change, the edge reconnects and
+// lists the attempts that it is still running.
 func TestNewLeaderKeepsSessionsAndReconcilesAttempts(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.putFunction("f", func(s *function.Specification) { s.NumberParallelRequest = 4 }, "f-0")
-	first, e := c.attachEdgeToLeader("edge-0", "a", 10)
-	client := c.clientAs("edge", first)
+	oldLeader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
+	client := c.clientAs("edge", oldLeader)
 	ids := [][]byte{c.submitCall(client, "f"), c.submitCall(client, "f"), c.submitCall(client, "f")}
-	kept, lost, awaiting := e.nextGrant(), e.nextGrant(), e.nextGrant()
-	e.respond(awaiting, 202)
-	e.expectAck(awaiting, wire.Code_CODE_OK)
+	runningGrant, lostGrant, callbackGrant := edge.nextGrant(), edge.nextGrant(), edge.nextGrant()
+	edge.respond(callbackGrant, 202)
+	edge.expectAck(callbackGrant, wire.Code_CODE_OK)
 
-	c.stopNode(first) // hands the leadership over
+	c.stopNode(oldLeader) // transfers leadership
 	for {
-		if down, ok := <-e.received; !ok {
+		if msg, ok := <-edge.received; !ok {
 			t.Fatal("stream ended without a NotLeader message")
-		} else if down.GetNotLeader() != nil {
+		} else if msg.GetNotLeader() != nil {
 			break
 		}
 	}
-	second, e2 := c.attachEdgeToLeader("edge-0", "a", 10, &wire.Held{Id: kept.GetId(), Fence: kept.GetFence()})
-	client = c.clientAs("edge", second)
-	if e2.welcome.GetSession() != e.welcome.GetSession() {
-		t.Fatalf("session %d, was %d", e2.welcome.GetSession(), e.welcome.GetSession())
+	newLeader, reconnectedEdge := c.attachEdgeToLeader("edge-0", "a", 10, &wire.Held{
+		Id: runningGrant.GetId(), Fence: runningGrant.GetFence(),
+	})
+	client = c.clientAs("edge", newLeader)
+	if reconnectedEdge.welcome.GetSession() != edge.welcome.GetSession() {
+		t.Fatalf("session %d, was %d", reconnectedEdge.welcome.GetSession(), edge.welcome.GetSession())
 	}
-	e2.respond(kept, 200) // the edge resends its result to the new leader
-	e2.expectAck(kept, wire.Code_CODE_OK)
-	c.waitForFinalState(client, kept.GetId(), stateSucceeded, 1)
-	e2.sendHeldList() // the second list that omits the lost attempt releases it
-	again := e2.nextGrant()
-	if string(again.GetId()) != string(lost.GetId()) || again.GetTryNumber() != 1 {
-		t.Fatalf("grant %v", again)
+	reconnectedEdge.respond(runningGrant, 200) // the edge resends its result to the new leader
+	reconnectedEdge.expectAck(runningGrant, wire.Code_CODE_OK)
+	c.waitForFinalState(client, runningGrant.GetId(), stateSucceeded, 1)
+	// a second heartbeat that omits the lost attempt makes the queue grant the call again
+	reconnectedEdge.sendRunningAttempts()
+	retryGrant := reconnectedEdge.nextGrant()
+	if string(retryGrant.GetId()) != string(lostGrant.GetId()) || retryGrant.GetTryNumber() != 1 {
+		t.Fatalf("grant %v", retryGrant)
 	}
-	e2.respond(lost, 200) // carries the old fence
-	e2.expectAck(lost, wire.Code_CODE_STALE)
-	e2.respond(again, 200)
-	c.waitForFinalState(client, lost.GetId(), stateSucceeded, 1)
-	if r := c.submit(client, callbackOp(awaiting.GetId(), "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
+	reconnectedEdge.respond(lostGrant, 200) // carries the outdated fencing token
+	reconnectedEdge.expectAck(lostGrant, wire.Code_CODE_STALE)
+	reconnectedEdge.respond(retryGrant, 200)
+	c.waitForFinalState(client, lostGrant.GetId(), stateSucceeded, 1)
+	if r := c.submit(client, callbackOp(callbackGrant.GetId(), "f", true))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("callback at the new leader: %v", r)
 	}
 	for _, id := range ids {
@@ -81,28 +87,29 @@ func TestSessionExpiresUnlessEdgeReconnectsToNewLeader(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	c.putFunction("f", withRetryDelays(0), "f-0")
-	first, e := c.attachEdgeToLeader("edge-0", "a", 10)
-	id := c.submitCall(c.clientAs("edge", first), "f")
-	e.nextGrant()
+	oldLeader, edge := c.attachEdgeToLeader("edge-0", "a", 10)
+	id := c.submitCall(c.clientAs("edge", oldLeader), "f")
+	edge.nextGrant()
 	leaderStoppedAt := time.Now()
-	c.stopNode(first)
-	second, other := c.attachEdgeToLeader("edge-1", "b", 10)
-	g := other.nextGrant()
-	if string(g.GetId()) != string(id) || g.GetTryNumber() != 2 {
-		t.Fatalf("grant %v", g)
+	c.stopNode(oldLeader)
+	newLeader, otherEdge := c.attachEdgeToLeader("edge-1", "b", 10)
+	grant := otherEdge.nextGrant()
+	if string(grant.GetId()) != string(id) || grant.GetTryNumber() != 2 {
+		t.Fatalf("grant %v", grant)
 	}
 	if age := time.Since(leaderStoppedAt); age < wire.EdgeSessionTTL {
 		t.Errorf("the timer was not restarted in full: the session ended after %s", age)
 	}
-	facts, err := c.clientAs("scaler", second).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
+	// Facts returns the sessions, locks and scale overrides in the replicated state.
+	facts, err := c.clientAs("scaler", newLeader).Facts(t.Context(), connect.NewRequest(&wire.FactsRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	vanished := map[string]bool{}
+	expiredByName := map[string]bool{}
 	for _, s := range facts.Msg.GetSessions() {
-		vanished[s.GetName()] = s.GetVanished()
+		expiredByName[s.GetName()] = s.GetVanished()
 	}
-	if !vanished["edge-0"] || vanished["edge-1"] {
+	if !expiredByName["edge-0"] || expiredByName["edge-1"] {
 		t.Errorf("sessions %v", facts.Msg.GetSessions())
 	}
 }
@@ -112,25 +119,25 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 	c := newCluster(t, 3)
 	leader := c.waitForLeader()
 	leaderAPI, _ := leader.Addr()
-	for _, r := range c.nodes {
-		if r == leader {
+	for _, follower := range c.nodes {
+		if follower == leader {
 			continue
 		}
-		c.eventually("follower knows the leader", func() bool { return r.checkReady() == nil })
-		client := c.clientAs("edge", r)
+		c.eventually("follower knows the leader", func() bool { return follower.checkReady() == nil })
+		client := c.clientAs("edge", follower)
 		_, submitErr := client.Submit(t.Context(),
 			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{acceptOp(newID(), "f", "x")}}))
 		_, readErr := client.GetCall(t.Context(), connect.NewRequest(&wire.GetCallRequest{Id: newID()}))
 		_, demandErr := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{}))
-		for what, err := range map[string]error{"submit": submitErr, "read": readErr, "demand": demandErr} {
+		for action, err := range map[string]error{"submit": submitErr, "read": readErr, "demand": demandErr} {
 			var e *connect.Error
 			if !errors.As(err, &e) || e.Code() != connect.CodeUnavailable || len(e.Details()) != 1 {
-				t.Fatalf("%s: %v", what, err)
+				t.Fatalf("%s: %v", action, err)
 			}
 			detail, err := e.Details()[0].Value()
 			hint, ok := detail.(*wire.NotLeader)
 			if err != nil || !ok || hint.GetLeaderName() != leader.config.Name || hint.GetLeaderApi() != leaderAPI.String() {
-				t.Errorf("%s: detail %v, %v", what, detail, err)
+				t.Errorf("%s: detail %v, %v", action, detail, err)
 			}
 		}
 		stream := client.Deliver(t.Context())
@@ -139,15 +146,15 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 		}); err != nil {
 			t.Fatal(err)
 		}
-		down, err := stream.Receive()
-		if err != nil || down.GetNotLeader().GetLeaderName() != leader.config.Name {
-			t.Errorf("stream: %v, %v", down, err)
+		msg, err := stream.Receive()
+		if err != nil || msg.GetNotLeader().GetLeaderName() != leader.config.Name {
+			t.Errorf("stream: %v, %v", msg, err)
 		}
 		_ = stream.CloseRequest()
 		_ = stream.CloseResponse()
-		described, err := client.Cluster(t.Context(), connect.NewRequest(&wire.ClusterRequest{}))
-		if err != nil || described.Msg.GetLeader() != leader.config.Name || len(described.Msg.GetMembers()) != 3 {
-			t.Errorf("cluster: %v, %v", described, err)
+		clusterInfo, err := client.Cluster(t.Context(), connect.NewRequest(&wire.ClusterRequest{}))
+		if err != nil || clusterInfo.Msg.GetLeader() != leader.config.Name || len(clusterInfo.Msg.GetMembers()) != 3 {
+			t.Errorf("cluster: %v, %v", clusterInfo, err)
 		}
 	}
 	c.eventually("an installation id on every node", func() bool {
@@ -188,7 +195,7 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	edge, scaler := c.clientAs("edge", leader), c.clientAs("scaler", leader)
-	open := func(name string, kind wire.SessionKind) *wire.Op {
+	openSession := func(name string, kind wire.SessionKind) *wire.Op {
 		return &wire.Op{
 			Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{Name: name, Incarnation: "secret", Kind: kind}},
 		}
@@ -201,15 +208,15 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 			Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: session, Incarnation: incarnation}},
 		}
 	}
-	session := c.submit(scaler, open("scaler-0", wire.SessionKind_SESSION_KIND_SCALER))[0].GetIndex()
+	session := c.submit(scaler, openSession("scaler-0", wire.SessionKind_SESSION_KIND_SCALER))[0].GetIndex()
 	if r := c.submit(scaler, acquire(session))[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("the scaler's lock: %v", r)
 	}
 
-	for what, op := range map[string]*wire.Op{
-		"opens a scaler's session": open("scaler-9", wire.SessionKind_SESSION_KIND_SCALER),
+	for action, op := range map[string]*wire.Op{
+		"opens a scaler's session": openSession("scaler-9", wire.SessionKind_SESSION_KIND_SCALER),
 		"takes the scalers' lock":  acquire(session),
-		"gives their lock back": {
+		"releases the scalers' lock": {
 			Op: &wire.Op_ReleaseLock{ReleaseLock: &wire.ReleaseLock{Lock: wire.ScalerLock, Session: session}},
 		},
 		"records activity": {
@@ -218,23 +225,26 @@ func TestOperationsAreRestrictedByRole(t *testing.T) {
 	} {
 		if _, err := edge.Submit(t.Context(),
 			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
-			t.Errorf("an edge %s: %v", what, err)
+			t.Errorf("an edge %s: %v", action, err)
 		}
 	}
-	for what, op := range map[string]*wire.Op{
-		"accepts a call": acceptOp(newID(), "f", ""), "cancels one": {Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: newID()}}},
-		"ends one":               callbackOp(newID(), "f", true),
-		"speaks for an operator": {Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 9, ForMs: 1000}}},
+	for action, op := range map[string]*wire.Op{
+		"accepts a call":   acceptOp(newID(), "f", ""),
+		"cancels a call":   {Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: newID()}}},
+		"completes a call": callbackOp(newID(), "f", true),
+		"overrides a replica count": {
+			Op: &wire.Op_SetScale{SetScale: &wire.SetScale{Function: "f", Replicas: 9, ForMs: 1000}},
+		},
 	} {
 		if _, err := scaler.Submit(t.Context(),
 			connect.NewRequest(&wire.SubmitRequest{Ops: []*wire.Op{op}})); connect.CodeOf(err) != connect.CodePermissionDenied {
-			t.Errorf("a scaler %s: %v", what, err)
+			t.Errorf("a scaler %s: %v", action, err)
 		}
 	}
 	if r := c.submit(edge, closeSession(session, "secret"))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Errorf("an edge closes a scaler's session: %v", r)
 	}
-	if r := c.submit(edge, open("scaler-0", wire.SessionKind_SESSION_KIND_EDGE))[0]; r.GetCode() !=
+	if r := c.submit(edge, openSession("scaler-0", wire.SessionKind_SESSION_KIND_EDGE))[0]; r.GetCode() !=
 		wire.Code_CODE_CONFLICT {
 		t.Errorf("an edge opens a session under a scaler's name, which ends the scaler's: %v", r)
 	}
@@ -262,7 +272,7 @@ func TestScalerLockFailover(t *testing.T) {
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("scaler", leader)
-	open := func(name string) uint64 {
+	openSession := func(name string) uint64 {
 		return c.submit(client, &wire.Op{Op: &wire.Op_OpenSession{OpenSession: &wire.OpenSession{
 			Name: name, Incarnation: "i", Kind: wire.SessionKind_SESSION_KIND_SCALER,
 		}}})[0].GetIndex()
@@ -272,7 +282,7 @@ func TestScalerLockFailover(t *testing.T) {
 			Op: &wire.Op_AcquireLock{AcquireLock: &wire.AcquireLock{Lock: wire.ScalerLock, Session: session}},
 		})[0]
 	}
-	a, b := open("scaler-0"), open("scaler-1")
+	sessionA, sessionB := openSession("scaler-0"), openSession("scaler-1")
 	heartbeat := func(session uint64) *wire.HeartbeatResponse {
 		resp, err := client.Heartbeat(t.Context(),
 			connect.NewRequest(&wire.HeartbeatRequest{Session: session, Incarnation: "i"}))
@@ -281,45 +291,46 @@ func TestScalerLockFailover(t *testing.T) {
 		}
 		return resp.Msg
 	}
-	if heartbeat(a).GetCode() != wire.Code_CODE_OK || heartbeat(b+1000).GetCode() != wire.Code_CODE_STALE {
+	if heartbeat(sessionA).GetCode() != wire.Code_CODE_OK || heartbeat(sessionB+1000).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("heartbeats")
 	}
-	if first := heartbeat(b); first.GetLockTaken() || !first.GetNoDemand() {
+	if first := heartbeat(sessionB); first.GetLockTaken() || !first.GetNoDemand() {
 		t.Errorf("without a holder and without calls, a heartbeat says %v", first)
 	}
-	token := acquire(a)
-	if token.GetCode() != wire.Code_CODE_OK || token.GetIndex() == 0 {
-		t.Fatalf("lock: %v", token)
+	lockResult := acquire(sessionA)
+	if lockResult.GetCode() != wire.Code_CODE_OK || lockResult.GetIndex() == 0 {
+		t.Fatalf("lock: %v", lockResult)
 	}
 	const attempts = 20
 	before := leader.node.Commit()
 	for range attempts {
-		if r := acquire(b); r.GetCode() != wire.Code_CODE_CONFLICT {
+		if r := acquire(sessionB); r.GetCode() != wire.Code_CODE_CONFLICT {
 			t.Fatalf("lock of two: %v", r)
 		}
 	}
-	if grown := leader.node.Commit() - before; grown > 1 { // the installation ID may be written concurrently
-		t.Errorf("%d refusals have written %d entries", attempts, grown)
+	if newEntries := leader.node.Commit() - before; newEntries > 1 { // the installation ID may be written concurrently
+		t.Errorf("%d refusals have written %d entries", attempts, newEntries)
 	}
 	c.putFunction("sleeps", nil)
 	c.submitCall(c.clientAs("edge", leader), "sleeps")
-	if holder, other := heartbeat(a), heartbeat(b); holder.GetLockTaken() || !other.GetLockTaken() ||
+	if holder, other := heartbeat(sessionA), heartbeat(sessionB); holder.GetLockTaken() || !other.GetLockTaken() ||
 		holder.GetNoDemand() {
 		t.Errorf("with a call, the holder's heartbeat says %v, and the other's %v", holder, other)
 	}
 	if r := c.submit(client, &wire.Op{
-		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: a, Incarnation: "i"}},
+		Op: &wire.Op_CloseSession{CloseSession: &wire.CloseSession{Session: sessionA, Incarnation: "i"}},
 	})[0]; r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("close: %v", r)
 	}
-	if r := acquire(b); r.GetCode() != wire.Code_CODE_OK || r.GetIndex() <= token.GetIndex() {
+	if r := acquire(sessionB); r.GetCode() != wire.Code_CODE_OK || r.GetIndex() <= lockResult.GetIndex() {
 		t.Fatalf("lock after its holder left: %v", r)
 	}
-	if heartbeat(a).GetCode() != wire.Code_CODE_STALE {
+	if heartbeat(sessionA).GetCode() != wire.Code_CODE_STALE {
 		t.Fatal("heartbeat of a closed session was accepted")
 	}
 }
 
+// Demand is the number of unfinished calls per function, by which the scaler sets replica counts.
 func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
@@ -333,13 +344,13 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		t.Fatal(err)
 	}
 	public, _ := key.PublicKey()
-	bus, err := nats.Connect(leader.bus.URL(), nats.Nkey(public, key.Sign), nats.CustomInboxPrefix("_INBOX.scaler"))
+	bus, err := nats.Connect(leader.busServer.URL(), nats.Nkey(public, key.Sign), nats.CustomInboxPrefix("_INBOX.scaler"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer bus.Close()
 	reports := make(chan *wire.DemandReport, 256)
-	facts := make(chan *wire.FactsChanged, 16)
+	stateChanges := make(chan *wire.FactsChanged, 16)
 	_, err1 := bus.Subscribe(wire.SubjectDemand, func(m *nats.Msg) {
 		var r wire.DemandReport
 		if proto.Unmarshal(m.Data, &r) == nil {
@@ -349,14 +360,14 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 	_, err2 := bus.Subscribe(wire.SubjectFacts, func(m *nats.Msg) {
 		var f wire.FactsChanged
 		if proto.Unmarshal(m.Data, &f) == nil {
-			facts <- &f
+			stateChanges <- &f
 		}
 	})
 	if err := errors.Join(err1, err2, bus.Flush()); err != nil {
 		t.Fatal(err)
 	}
 	client, edge := c.clientAs("scaler", leader), c.clientAs("edge", leader)
-	begin := time.Now()
+	start := time.Now()
 	c.submitCall(edge, "nobody-knows-it")
 	for r := range reports {
 		if len(r.GetFunctions()) > 0 {
@@ -366,7 +377,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 			break
 		}
 	}
-	if took := time.Since(begin); took > 700*time.Millisecond {
+	if took := time.Since(start); took > 700*time.Millisecond {
 		t.Errorf("the first queued call was reported after %s", took)
 	}
 	if r := c.submit(edge, &wire.Op{
@@ -375,7 +386,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 		t.Fatalf("scale: %v", r)
 	}
 	select {
-	case <-facts:
+	case <-stateChanges:
 	case <-time.After(5 * time.Second):
 		t.Error("no hint of the changed override")
 	}
@@ -420,14 +431,14 @@ func TestNodesPullTheTableFromOneAnother(t *testing.T) {
 	c := newCluster(t, 3)
 	c.waitForLeader()
 	spec := function.Default()
-	one := c.nodes[1]
-	one.table.Apply(&wire.FunctionRecord{
+	sourceNode := c.nodes[1]
+	sourceNode.functionTable.Apply(&wire.FunctionRecord{
 		Name: "f", Version: &wire.Version{Epoch: 7, Seq: 1}, Specification: function.Encode(spec),
 	})
-	one.table.MarkSynced()
+	sourceNode.functionTable.MarkSynced()
 	c.eventually("the table on every node", func() bool {
 		for _, r := range c.nodes {
-			if _, ok := r.table.Get("f"); !ok || !r.table.Synced() {
+			if _, ok := r.functionTable.Get("f"); !ok || !r.functionTable.Synced() {
 				return false
 			}
 		}
@@ -458,36 +469,36 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 	}, "f-0", "f-1")
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	var running sync.WaitGroup
+	var edges sync.WaitGroup
 	delivered := sync.Map{}
 	for _, name := range []string{"edge-0", "edge-1"} {
-		running.Go(func() { c.runEdge(ctx, name, &delivered) })
+		edges.Go(func() { c.runEdge(ctx, name, &delivered) })
 	}
 	const callers, callsPerCaller = 16, 15
 	var accepted sync.Map
-	var writers sync.WaitGroup
-	var done atomic.Int64
+	var callerGroup sync.WaitGroup
+	var acceptedCount atomic.Int64
 	for range callers {
-		writers.Go(func() {
+		callerGroup.Go(func() {
 			for range callsPerCaller {
 				id := newID()
 				for ctx.Err() == nil && !c.tryAccept(ctx, id) {
 					time.Sleep(5 * time.Millisecond) // back off during a leader change
 				}
 				accepted.Store(string(id), true)
-				done.Add(1)
+				acceptedCount.Add(1)
 			}
 		})
 	}
 	for round := range 2 {
-		c.eventually("progress", func() bool { return done.Load() > int64((round+1)*callers*callsPerCaller/3) })
-		transfer, stop := context.WithTimeout(t.Context(), 3*time.Second)
-		if err := c.waitForLeader().node.Transfer(transfer); err != nil {
+		c.eventually("progress", func() bool { return acceptedCount.Load() > int64((round+1)*callers*callsPerCaller/3) })
+		transferCtx, stop := context.WithTimeout(t.Context(), 3*time.Second)
+		if err := c.waitForLeader().node.Transfer(transferCtx); err != nil {
 			t.Logf("hand-over %d: %v", round, err)
 		}
 		stop()
 	}
-	writers.Wait()
+	callerGroup.Wait()
 	leader := c.waitForLeader()
 	c.eventually("an empty queue", func() bool {
 		empty := false
@@ -498,7 +509,7 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 		return empty
 	})
 	cancel()
-	running.Wait()
+	edges.Wait()
 	accepted.Range(func(id, _ any) bool {
 		if _, ok := delivered.Load(id); !ok {
 			t.Errorf("accepted and never delivered: %x", id)
@@ -549,19 +560,19 @@ func (c *cluster) runEdge(ctx context.Context, name string, delivered *sync.Map)
 			}
 		})
 		for {
-			down, err := stream.Receive()
-			if err != nil || down.GetNotLeader() != nil {
+			msg, err := stream.Receive()
+			if err != nil || msg.GetNotLeader() != nil {
 				break
 			}
-			switch g := down.GetGrant(); {
-			case g != nil:
-				delivered.Store(string(g.GetId()), true)
+			switch grant := msg.GetGrant(); {
+			case grant != nil:
+				delivered.Store(string(grant.GetId()), true)
 				sendMu.Lock()
 				_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
-					Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: http.StatusOK,
+					Id: grant.GetId(), Fence: grant.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: http.StatusOK,
 				}}})
 				sendMu.Unlock()
-			case down.GetListHeld() != nil:
+			case msg.GetListHeld() != nil:
 				sendMu.Lock()
 				_ = stream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Heartbeat{Heartbeat: &wire.HeldHeartbeat{Listed: true}}})
 				sendMu.Unlock()

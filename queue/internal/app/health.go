@@ -16,8 +16,8 @@ func (a *App) checkHealth() error {
 		}
 	default:
 	}
-	if hanging := a.node.WriteStall(); hanging > 0 {
-		return fmt.Errorf("a write to the data directory has been hanging for %s", hanging.Round(time.Second))
+	if stallDuration := a.node.WriteStall(); stallDuration > 0 {
+		return fmt.Errorf("a write to the data directory has been hanging for %s", stallDuration.Round(time.Second))
 	}
 	return nil
 }
@@ -29,22 +29,23 @@ func (a *App) checkReady() error {
 		return errors.New("stopping")
 	}
 	var errs []error
-	if err := a.bus.Ready(); err != nil {
+	if err := a.busServer.Ready(); err != nil {
 		errs = append(errs, err)
 	}
 	isMember, _ := a.node.Member()
-	trusted, waitsFor := a.node.Trusted()
-	switch contact := a.node.LastContact(); {
-	case !trusted:
-		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", waitsFor))
+	mayVote, noVoteReason := a.node.Trusted()
+	switch sinceLeaderContact := a.node.LastContact(); {
+	case !mayVote:
+		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))
 	case !isMember && len(a.node.Members()) > 0:
 		errs = append(errs, errors.New("raft: no member any more: this node was removed and can be stopped"))
 	case a.node.Leader() == "":
 		errs = append(errs, errors.New("raft: no leader is known"))
-	case a.node.IsLeader() && !a.node.Leading():
+	case a.node.IsLeader() && !a.node.Leading(): // won the election, but is still applying the log
 		errs = append(errs, errors.New("raft: elected, catching up"))
-	case !a.node.IsLeader() && (contact < 0 || contact > a.node.StaleAfter()):
-		errs = append(errs, fmt.Errorf("raft: the leader has not been heard for %s", contact.Round(time.Millisecond)))
+	case !a.node.IsLeader() && (sinceLeaderContact < 0 || sinceLeaderContact > a.node.StaleAfter()):
+		errs = append(errs,
+			fmt.Errorf("raft: the leader has not been heard for %s", sinceLeaderContact.Round(time.Millisecond)))
 	}
 	return errors.Join(slices.Clip(errs)...)
 }

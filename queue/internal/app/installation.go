@@ -11,12 +11,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// ensureInstallationID gives the installation a random, permanent ID if it has none. It runs on the leader.
+// ensureInstallationID stores a random, permanent ID for this SlimFaas installation in the Raft log, unless
+// the log has one. It runs on the leader, and retries until it succeeds or ctx is done.
 func (a *App) ensureInstallationID(ctx context.Context) {
 	for {
-		var existing string
-		a.node.View(func(m *fsm.Machine) { existing = m.Installation() })
-		if existing != "" {
+		var currentID string
+		a.node.View(func(m *fsm.Machine) { currentID = m.Installation() })
+		if currentID != "" {
 			return
 		}
 		var id [16]byte

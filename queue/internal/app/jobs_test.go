@@ -30,6 +30,7 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 		}
 		return resp.Msg.GetResults()[0]
 	}
+	// NamespacesApart isolates the namespaces from each other.
 	setup := &wire.JobConfigure{Epoch: 1, NamespacesApart: true}
 	for name, visibility := range map[string]job.Visibility{"private": job.Private, "public": job.Public} {
 		configuration, err := json.Marshal(job.Configuration{Image: "i", Visibility: visibility})
@@ -39,13 +40,15 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 		setup.Jobs = append(setup.Jobs, &wire.JobConfiguration{Name: name, Namespace: "shop", Configuration: configuration})
 	}
 	change("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: setup}})
-	const internal, preloadEnv = wire.CallerKind_CALLER_KIND_INTERNAL, `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
-	callerFrom := func(namespace string) *wire.JobNeighbor {
+	const internal = wire.CallerKind_CALLER_KIND_INTERNAL
+	const preloadEnv = `,"Environments":[{"Name":"LD_PRELOAD","Value":"/tmp/x.so"}]`
+	// A JobNeighbor names the caller's namespaces, and the kind of caller that it counts as in all others.
+	callerIn := func(namespace string) *wire.JobNeighbor {
 		return &wire.JobNeighbor{Namespaces: []string{namespace}, Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE}
 	}
 	for _, c := range []struct {
-		from, job, environment string
-		want                   wire.Code
+		callerNamespace, job, environment string
+		want                              wire.Code
 	}{
 		{"shop", "private", "", wire.Code_CODE_OK}, {"shop", "private", preloadEnv, wire.Code_CODE_OK},
 		{"bank", "private", "", wire.Code_CODE_NOT_FOUND}, {"bank", "public", "", wire.Code_CODE_OK},
@@ -53,34 +56,34 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 	} {
 		submit := &wire.JobSubmit{
 			Id: newID(), Job: c.job, Request: []byte(`{"Args":["1"]` + c.environment + `}`), CallerKind: internal,
-			Neighbor: callerFrom(c.from),
+			Neighbor: callerIn(c.callerNamespace),
 		}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: submit}}); got.GetCode() != c.want {
-			t.Errorf("%s starts a run of %s with %q: %v", c.from, c.job, c.environment, got)
+			t.Errorf("%s starts a run of %s with %q: %v", c.callerNamespace, c.job, c.environment, got)
 		}
 		schedule := []byte(`{"Schedule":"0 0 1 1 *"` + c.environment + `}`)
 		put := &wire.JobPut{
-			Neighbor:  callerFrom(c.from),
+			Neighbor:  callerIn(c.callerNamespace),
 			Schedules: []*wire.JobSchedule{{Id: newID(), Job: c.job, Schedule: schedule, CallerKind: internal}},
 		}
 		if got := change("edge", &wire.JobChange{Change: &wire.JobChange_Put{Put: put}}); got.GetCode() != c.want {
-			t.Errorf("%s schedules %s with %q: %v", c.from, c.job, c.environment, got)
+			t.Errorf("%s schedules %s with %q: %v", c.callerNamespace, c.job, c.environment, got)
 		}
 	}
-	run := newID()
+	runID := newID()
 	change("edge", &wire.JobChange{
 		Change: &wire.JobChange_Submit{
-			Submit: &wire.JobSubmit{Id: run, Job: "private", Request: []byte(`{}`), CallerKind: internal},
+			Submit: &wire.JobSubmit{Id: runID, Job: "private", Request: []byte(`{}`), CallerKind: internal},
 		},
 	})
 	for _, from := range []string{"bank", "shop"} {
 		resp, err := clientAs("edge").GetRun(t.Context(), connect.NewRequest(&wire.GetJobRunRequest{
-			Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from),
+			Id: runID, Job: "private", CallerKind: internal, Neighbor: callerIn(from),
 		}))
 		if err != nil || (resp.Msg.GetRun() != nil) != (from == "shop") {
 			t.Errorf("%s reads a run of a private job: %v %v", from, resp, err)
 		}
-		cancel := &wire.JobCancel{Id: run, Job: "private", CallerKind: internal, Neighbor: callerFrom(from)}
+		cancel := &wire.JobCancel{Id: runID, Job: "private", CallerKind: internal, Neighbor: callerIn(from)}
 		if got := change("edge", &wire.JobChange{
 			Change: &wire.JobChange_Cancel{Cancel: cancel},
 		}); (got.GetCode() == wire.Code_CODE_OK) != (from == "shop") {
@@ -98,7 +101,7 @@ func TestFunctionIsExternalCallerToJobsOfOtherNamespaces(t *testing.T) {
 // The requests of the queued runs exceed the size limit of one response. The scaler receives the oldest
 // first, and the rest after it reports those as read.
 func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
-	const runs = 12
+	const runCount = 12
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	address, _ := leader.Addr()
@@ -106,7 +109,7 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 		return wireconnect.NewJobServiceClient(c.newHTTPClient(), "http://"+address.String(),
 			connect.WithInterceptors(bearerToken(c.tokens[role])))
 	}
-	change := func(role string, changes ...*wire.JobChange) {
+	applyChanges := func(role string, changes ...*wire.JobChange) {
 		t.Helper()
 		resp, err := clientAs(role).Change(t.Context(), connect.NewRequest(&wire.JobChangeRequest{Changes: changes}))
 		if err != nil {
@@ -122,17 +125,19 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	change("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{
+	applyChanges("scaler", &wire.JobChange{Change: &wire.JobChange_Configure{Configure: &wire.JobConfigure{
 		Epoch: 1, Jobs: []*wire.JobConfiguration{{Name: "large", Configuration: configuration}},
 	}}})
-	for range runs {
-		change("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{
+	for range runCount {
+		applyChanges("edge", &wire.JobChange{Change: &wire.JobChange_Submit{Submit: &wire.JobSubmit{
 			Id: newID(), Job: "large", Request: []byte(`{"Args":["` + strings.Repeat("x", 250<<10) + `"]}`),
 		}}})
 	}
-	var read [][]byte
-	for _, want := range []struct{ listed, requests int }{{9, 9}, {runs, 3}, {runs, 0}} {
-		resp, err := clientAs("scaler").Work(t.Context(), connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: read}))
+	var receivedRunIDs [][]byte
+	for _, want := range []struct{ runs, requests int }{{9, 9}, {runCount, 3}, {runCount, 0}} {
+		// Queued limits the runs per job, and Read names the runs whose requests the scaler already has.
+		resp, err := clientAs("scaler").Work(t.Context(),
+			connect.NewRequest(&wire.JobWorkRequest{Queued: 100, Read: receivedRunIDs}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,10 +145,10 @@ func TestScalerReadsLargeJobRequestsInPages(t *testing.T) {
 		for _, run := range resp.Msg.GetRuns() {
 			if len(run.GetRequest()) > 0 {
 				requests++
-				read = append(read, run.GetId())
+				receivedRunIDs = append(receivedRunIDs, run.GetId())
 			}
 		}
-		if len(resp.Msg.GetRuns()) != want.listed || requests != want.requests {
+		if len(resp.Msg.GetRuns()) != want.runs || requests != want.requests {
 			t.Errorf("the scaler reads %d runs with %d requests, want %+v", len(resp.Msg.GetRuns()), requests, want)
 		}
 	}

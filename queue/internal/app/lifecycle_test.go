@@ -18,14 +18,14 @@ const (
 	stateCancelled = wire.CallState_CALL_STATE_CANCELLED
 )
 
-// submitCallWith is like submitCall but lets options edit the request. It fails if the call is a duplicate.
+// submitCallWith is like submitCall but lets edit change the request. It fails if the call is a duplicate.
 func (c *cluster) submitCallWith(
-	client wireconnect.QueueServiceClient, function string, options func(*wire.Accept),
+	client wireconnect.QueueServiceClient, function string, edit func(*wire.Accept),
 ) []byte {
 	c.t.Helper()
 	id := newID()
 	op := acceptOp(id, function, "x")
-	options(op.GetAccept())
+	edit(op.GetAccept())
 	if r := c.submit(client, op)[0]; r.GetCode() != wire.Code_CODE_OK || r.GetRepeated() {
 		c.t.Fatalf("accept: %v", r)
 	}
@@ -40,16 +40,18 @@ func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 
 func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.MaxUnfinished = 2, 3 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxIdempotencyKeys, config.MaxUnfinishedCalls = 2, 3 })
 	client := c.clientAs("edge", c.waitForLeader())
 	first := c.submitCallWith(client, "f", withIdempotencyKey("k", 1))
 	c.submitCallWith(client, "g", withIdempotencyKey("k", 1))
 	c.submitCall(client, "f") // now the queue is full, too
-	same, other, fresh := acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "y"), acceptOp(newID(), "f", "x")
-	withIdempotencyKey("k", 1)(same.GetAccept())
-	withIdempotencyKey("k", 2)(other.GetAccept())
-	withIdempotencyKey("new", 1)(fresh.GetAccept())
-	r := c.submit(client, same, other)
+	duplicate := acceptOp(newID(), "f", "x")
+	conflicting := acceptOp(newID(), "f", "y")
+	withNewKey := acceptOp(newID(), "f", "x")
+	withIdempotencyKey("k", 1)(duplicate.GetAccept())
+	withIdempotencyKey("k", 2)(conflicting.GetAccept())
+	withIdempotencyKey("new", 1)(withNewKey.GetAccept())
+	r := c.submit(client, duplicate, conflicting)
 	if r[0].GetCode() != wire.Code_CODE_OK || !r[0].GetRepeated() || !bytes.Equal(r[0].GetId(), first) {
 		t.Errorf("the same request: %v", r[0])
 	}
@@ -57,7 +59,8 @@ func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 		t.Errorf("another request: %v", r[1])
 	}
 	c.submit(client, &wire.Op{Op: &wire.Op_Cancel{Cancel: &wire.Cancel{Id: first}}})
-	if r := c.submit(client, fresh)[0]; r.GetCode() != wire.Code_CODE_FULL || !strings.Contains(r.GetDetail(), "keys") {
+	if r := c.submit(client, withNewKey)[0]; r.GetCode() != wire.Code_CODE_FULL ||
+		!strings.Contains(r.GetDetail(), "keys") {
 		t.Errorf("a key too many: %v", r)
 	}
 	c.submitCall(client, "f") // the key limit does not affect calls without a key
@@ -74,13 +77,13 @@ func TestDelayedCallCanBeCancelled(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 60_000 })
-	begin := time.Now()
-	soon := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
-	if g := e.nextGrant(); !bytes.Equal(g.GetId(), soon) || time.Since(begin) < 290*time.Millisecond ||
-		time.Since(begin) > 5*time.Second {
-		t.Errorf("granted after %v: %v", time.Since(begin), g)
+	start := time.Now()
+	shortDelayID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.DelayMs = 300 })
+	if grant := edge.nextGrant(); !bytes.Equal(grant.GetId(), shortDelayID) || time.Since(start) < 290*time.Millisecond ||
+		time.Since(start) > 5*time.Second {
+		t.Errorf("granted after %v: %v", time.Since(start), grant)
 	}
 	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetNextTryUnixMs() == 0 {
 		t.Fatalf("call %v", call)
@@ -105,7 +108,7 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 			t.Fatalf("call %v", call)
 		}
 	}
-	page := func(after []byte, limit uint32) *wire.ListDeadResponse {
+	listDeadLetters := func(after []byte, limit uint32) *wire.ListDeadResponse {
 		r, err := client.ListDead(t.Context(),
 			connect.NewRequest(&wire.ListDeadRequest{Function: "f", Limit: limit, After: after}))
 		if err != nil {
@@ -113,20 +116,22 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 		}
 		return r.Msg
 	}
-	newest := page(nil, 1)
+	newest := listDeadLetters(nil, 1)
 	if len(newest.GetCalls()) != 1 || !strings.Contains(newest.GetCalls()[0].GetLastError(), "expired") {
 		t.Fatalf("first page %v", newest)
 	}
-	oldest := page(newest.GetCalls()[0].GetId(), 0)
+	oldest := listDeadLetters(newest.GetCalls()[0].GetId(), 0)
 	if len(oldest.GetCalls()) != 1 || bytes.Equal(oldest.GetCalls()[0].GetId(), newest.GetCalls()[0].GetId()) {
 		t.Fatalf("second page %v", oldest)
 	}
-	if beyond := page(oldest.GetCalls()[0].GetId(), 0); beyond.GetCode() != wire.Code_CODE_OK ||
-		len(beyond.GetCalls()) != 0 {
-		t.Fatalf("third page %v", beyond)
+	if emptyPage := listDeadLetters(oldest.GetCalls()[0].GetId(), 0); emptyPage.GetCode() != wire.Code_CODE_OK ||
+		len(emptyPage.GetCalls()) != 0 {
+		t.Fatalf("third page %v", emptyPage)
 	}
 	c.submitCall(client, "g") // stays queued, because g has no replica
 	c.eventually("the demand has the dead calls and the age of the others", func() bool {
+		// Demand reports the calls per function. WithTrouble adds the dead letter count and the age of the
+		// oldest call.
 		report, err := client.Demand(t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 		byFunction := map[string]*wire.FunctionDemand{}
 		for _, d := range report.Msg.GetFunctions() {
@@ -147,16 +152,16 @@ func TestExpiredCallBecomesDeadLetterThatCanBeRedrivenOrPurged(t *testing.T) {
 	if err != nil || redriven.Msg.GetCount() != 1 {
 		t.Fatalf("redriving one: %v, %v", redriven, err)
 	}
-	if r := page(first, 0); r.GetCode() != wire.Code_CODE_NOT_FOUND {
+	if r := listDeadLetters(first, 0); r.GetCode() != wire.Code_CODE_NOT_FOUND {
 		t.Fatalf("listing after a call that is not dead: %v", r)
 	}
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
-	g := e.nextGrant()
-	if !bytes.Equal(g.GetId(), first) || g.GetTryNumber() != 1 {
-		t.Fatalf("grant %v", g)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
+	grant := edge.nextGrant()
+	if !bytes.Equal(grant.GetId(), first) || grant.GetTryNumber() != 1 {
+		t.Fatalf("grant %v", grant)
 	}
-	e.respond(g, 200)
+	edge.respond(grant, 200)
 	c.waitForFinalState(client, first, stateSucceeded, 1)
 	purged, err := client.Purge(t.Context(), connect.NewRequest(&wire.PurgeRequest{Function: "f"}))
 	if err != nil || purged.Msg.GetCount() != 1 {
@@ -184,52 +189,54 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	response := bytes.Repeat([]byte("answer "), wire.MaxAnswerBody/7) // too large to be batched into a shared log entry
-	result := func(id []byte) *wire.GetResultResponse {
+	getResult := func(id []byte) *wire.GetResultResponse {
 		r, err := client.GetResult(t.Context(), connect.NewRequest(&wire.GetResultRequest{Id: id}))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return r.Msg
 	}
-	kept := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
-	g := e.nextGrant()
-	if !g.GetKeepResult() {
-		t.Fatalf("grant %v", g)
+	storedID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 60_000 })
+	grant := edge.nextGrant()
+	if !grant.GetKeepResult() {
+		t.Fatalf("grant %v", grant)
 	}
-	if r := result(kept); r.GetCall().GetFinishedUnixMs() != 0 || len(r.GetAnswer()) != 0 {
+	if r := getResult(storedID); r.GetCall().GetFinishedUnixMs() != 0 || len(r.GetAnswer()) != 0 {
 		t.Fatalf("while it runs: %v", r)
 	}
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
-		Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200, Answer: response,
+	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
+		Id: grant.GetId(), Fence: grant.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200,
+		Answer: response,
 	}}})
-	e.expectAck(g, wire.Code_CODE_OK)
-	if r := result(kept); r.GetCall().GetState() != stateSucceeded || !bytes.Equal(r.GetAnswer(), response) {
+	edge.expectAck(grant, wire.Code_CODE_OK)
+	if r := getResult(storedID); r.GetCall().GetState() != stateSucceeded || !bytes.Equal(r.GetAnswer(), response) {
 		t.Fatalf("kept %d bytes of %d: %v", len(r.GetAnswer()), len(response), r.GetCall())
 	}
-	shortLived := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 1 })
-	notKept := c.submitCall(client, "f")
-	for _, g := range []*wire.Grant{e.nextGrant(), e.nextGrant()} {
-		e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
-			Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200, Answer: []byte("x"),
+	shortTTLID := c.submitCallWith(client, "f", func(a *wire.Accept) { a.KeepResultMs = 1 })
+	notStoredID := c.submitCall(client, "f")
+	for _, grant := range []*wire.Grant{edge.nextGrant(), edge.nextGrant()} {
+		edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
+			Id: grant.GetId(), Fence: grant.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 200,
+			Answer: []byte("x"),
 		}}})
-		e.expectAck(g, wire.Code_CODE_OK)
+		edge.expectAck(grant, wire.Code_CODE_OK)
 	}
-	c.eventually("the stored response expires", func() bool { return len(result(shortLived).GetAnswer()) == 0 })
-	if r := result(notKept); len(r.GetAnswer()) != 0 || r.GetCall().GetState() != stateSucceeded {
+	c.eventually("the stored response expires", func() bool { return len(getResult(shortTTLID).GetAnswer()) == 0 })
+	if r := getResult(notStoredID); len(r.GetAnswer()) != 0 || r.GetCall().GetState() != stateSucceeded {
 		t.Errorf("not asked for: %v", r)
 	}
-	if r := result(newID()); r.GetCall() != nil {
+	if r := getResult(newID()); r.GetCall() != nil {
 		t.Errorf("unknown: %v", r)
 	}
 
-	checkResultBytes := func(when string, r *testNode) {
-		var h fsm.Usage
-		r.node.View(func(m *fsm.Machine) { h = m.TotalUsage() })
-		if extra := h.ResponseBytes - uint64(len(response)); extra > 1 || h.Bytes != h.ResponseBytes {
+	checkResultBytes := func(stage string, r *testNode) {
+		var usage fsm.Usage
+		r.node.View(func(m *fsm.Machine) { usage = m.TotalUsage() })
+		if extraBytes := usage.ResponseBytes - uint64(len(response)); extraBytes > 1 || usage.Bytes != usage.ResponseBytes {
 			// the 1-byte response may still be counted
-			t.Errorf("%s kept results are not counted: %+v", when, h)
+			t.Errorf("%s kept results are not counted: %+v", stage, usage)
 		}
 	}
 	checkResultBytes("at first", leader)
@@ -244,25 +251,26 @@ func TestRetryAfterDelaysCallWithoutCountingAttempt(t *testing.T) {
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	id := c.submitCall(client, "f")
-	g := e.nextGrant()
-	begin := time.Now()
-	e.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
-		Id: g.GetId(), Fence: g.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 429, RetryAfterMs: 1000,
+	grant := edge.nextGrant()
+	start := time.Now()
+	edge.send(&wire.DeliverUp{Up: &wire.DeliverUp_Result{Result: &wire.TryResult{
+		Id: grant.GetId(), Fence: grant.GetFence(), Outcome: wire.TryOutcome_TRY_OUTCOME_ANSWERED, Status: 429,
+		RetryAfterMs: 1000,
 	}}})
-	e.expectAck(g, wire.Code_CODE_OK)
+	edge.expectAck(grant, wire.Code_CODE_OK)
 	next := c.submitCall(client, "f") // Retry-After also pauses the function's other calls
 	if call := c.getCall(client, id, 0); call.GetState() != stateWaiting || call.GetTries() != 0 ||
 		call.GetLastStatus() != 429 {
 		t.Fatalf("call %v", call)
 	}
 	for range 2 {
-		g := e.nextGrant()
-		if waited := time.Since(begin); waited < 990*time.Millisecond || g.GetTryNumber() != 1 {
-			t.Fatalf("after %v: %v", waited, g)
+		grant := edge.nextGrant()
+		if waited := time.Since(start); waited < 990*time.Millisecond || grant.GetTryNumber() != 1 {
+			t.Fatalf("after %v: %v", waited, grant)
 		}
-		e.respond(g, 200)
+		edge.respond(grant, 200)
 	}
 	c.waitForFinalState(client, id, stateSucceeded, 1)
 	c.waitForFinalState(client, next, stateSucceeded, 1)

@@ -15,35 +15,36 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	client := c.clientAs("edge", c.waitForLeader())
-	delayed := func(a *wire.Accept) { a.DelayMs = uint64(wire.MaxDelay.Milliseconds()) }
+	withMaxDelay := func(a *wire.Accept) { a.DelayMs = uint64(wire.MaxDelay.Milliseconds()) }
 	// Alternate between queued and delayed calls, which the state machine stores separately.
 	ids := [][]byte{
-		c.submitCall(client, "f"), c.submitCallWith(client, "f", delayed), c.submitCall(client, "f"),
-		c.submitCallWith(client, "f", delayed),
+		c.submitCall(client, "f"), c.submitCallWith(client, "f", withMaxDelay), c.submitCall(client, "f"),
+		c.submitCallWith(client, "f", withMaxDelay),
 	}
-	other := c.submitCall(client, "other")
+	otherFunctionID := c.submitCall(client, "other")
 
-	list := func(r *wire.ListCallsRequest) (found [][]byte) {
+	listIDs := func(r *wire.ListCallsRequest) (callIDs [][]byte) {
 		t.Helper()
 		resp, err := client.ListCalls(t.Context(), connect.NewRequest(r))
 		if err != nil || resp.Msg.GetCode() != wire.Code_CODE_OK {
 			t.Fatalf("%v: %v, %v", r, resp, err)
 		}
 		for _, call := range resp.Msg.GetCalls() {
-			found = append(found, call.GetId())
+			callIDs = append(callIDs, call.GetId())
+			// Beginning holds the first bytes of the call's request, which here is all of it.
 			if len(call.GetBeginning()) == 0 || call.GetSize() != uint64(len(call.GetBeginning())) {
 				t.Errorf("of the request of %x there is %q, of %d bytes", call.GetId(), call.GetBeginning(), call.GetSize())
 			}
 		}
-		return found
+		return callIDs
 	}
 	const queued, waiting = wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING
-	for _, x := range []struct {
-		what string
+	for _, tc := range []struct {
+		name string
 		req  *wire.ListCallsRequest
 		want [][]byte
 	}{
-		{"all", &wire.ListCallsRequest{}, append(slices.Clone(ids), other)},
+		{"all", &wire.ListCallsRequest{}, append(slices.Clone(ids), otherFunctionID)},
 		{"of one function", &wire.ListCallsRequest{Function: "f"}, ids},
 		{"queued", &wire.ListCallsRequest{Function: "f", State: queued}, [][]byte{ids[0], ids[2]}},
 		{"delayed", &wire.ListCallsRequest{Function: "f", State: waiting}, [][]byte{ids[1], ids[3]}},
@@ -52,8 +53,8 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		{"second page", &wire.ListCallsRequest{Function: "f", Limit: 3, After: ids[2]}, ids[3:]},
 		{"unknown function", &wire.ListCallsRequest{Function: "unheard-of"}, nil},
 	} {
-		if got := list(x.req); !slices.EqualFunc(got, x.want, bytes.Equal) {
-			t.Errorf("%s: %x, want %x", x.what, got, x.want)
+		if got := listIDs(tc.req); !slices.EqualFunc(got, tc.want, bytes.Equal) {
+			t.Errorf("%s: %x, want %x", tc.name, got, tc.want)
 		}
 	}
 
@@ -70,14 +71,15 @@ func TestWaitingCallsAreListedAndCancelled(t *testing.T) {
 		t.Errorf("cancelling after an unknown call: %v", r)
 	}
 	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f", State: waiting, Limit: 1}); r.GetCount() != 1 ||
-		!slices.EqualFunc(list(&wire.ListCallsRequest{Function: "f", State: waiting}), ids[3:], bytes.Equal) {
+		!slices.EqualFunc(listIDs(&wire.ListCallsRequest{Function: "f", State: waiting}), ids[3:], bytes.Equal) {
 		t.Errorf("one delayed call: %v", r)
 	}
 	if r := cancelCalls(&wire.CancelCallsRequest{Function: "f"}); r.GetCount() != 3 {
 		t.Errorf("all that were left: %v", r)
 	}
-	if left := list(&wire.ListCallsRequest{}); !slices.EqualFunc(left, [][]byte{other}, bytes.Equal) {
-		t.Errorf("left is %x", left)
+	if remainingIDs := listIDs(&wire.ListCallsRequest{}); !slices.EqualFunc(remainingIDs, [][]byte{otherFunctionID},
+		bytes.Equal) {
+		t.Errorf("left is %x", remainingIDs)
 	}
 	for _, id := range ids {
 		c.waitForFinalState(client, id, stateCancelled, 0)

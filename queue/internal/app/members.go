@@ -21,27 +21,32 @@ func memberToWire(m raftnode.Member) *wire.Member {
 // Membership returns the Raft membership in the types of package rpc.
 func (n nodeAdapter) Membership() rpc.Membership {
 	m := n.Node.Membership()
-	out := rpc.Membership{Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact()}
-	for _, x := range m.Members {
-		out.Members = append(out.Members, memberToWire(x))
+	// Pending is set while a membership change is uncommitted. Leading is set if this node is the leader and
+	// has caught up with the log.
+	membership := rpc.Membership{
+		Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact(),
 	}
-	return out
+	for _, member := range m.Members {
+		membership.Members = append(membership.Members, memberToWire(member))
+	}
+	return membership
 }
 
-// Change applies one membership change.
-func (n nodeAdapter) Change(ctx context.Context, c rpc.Change) error {
+// Change adds, promotes or removes one member. It fails with rpc.ErrMembershipChanged if the Raft
+// configuration is no longer at change.Version.
+func (n nodeAdapter) Change(ctx context.Context, change rpc.Change) error {
 	var err error
-	switch c.Kind {
+	switch change.Kind {
 	case rpc.Add:
-		m := c.Member
+		m := change.Member
 		err = n.AddNonvoter(ctx, raftnode.Member{
 			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(),
 			RoutesAddress: m.GetRoutesAddress(),
-		}, c.Version)
+		}, change.Version)
 	case rpc.Promote:
-		err = n.Promote(ctx, c.Member.GetName(), c.Version)
+		err = n.Promote(ctx, change.Member.GetName(), change.Version)
 	case rpc.Remove:
-		err = n.Remove(ctx, c.Member.GetName(), c.Version)
+		err = n.Remove(ctx, change.Member.GetName(), change.Version)
 	}
 	if errors.Is(err, raftnode.ErrChanged) {
 		return fmt.Errorf("%w: %w", rpc.ErrMembershipChanged, err)
@@ -56,20 +61,22 @@ func (n nodeAdapter) TransferTo(ctx context.Context, name string) error {
 
 // Backup returns a copy of all committed state.
 func (n nodeAdapter) Backup(ctx context.Context) (*rpc.Snapshot, error) {
-	c, err := n.Node.Backup(ctx)
+	snapshot, err := n.Node.Backup(ctx)
 	if err != nil {
 		return nil, toRPCError(err)
 	}
-	return &rpc.Snapshot{Index: c.Index, Term: c.Term, Size: c.Size, ReadCloser: c.ReadCloser}, nil
+	return &rpc.Snapshot{
+		Index: snapshot.Index, Term: snapshot.Term, Size: snapshot.Size, ReadCloser: snapshot.ReadCloser,
+	}, nil
 }
 
 // peerAPIAddresses returns the API addresses of the other current members.
 func (a *App) peerAPIAddresses() []string {
-	var list []string
+	var addresses []string
 	for _, m := range a.node.Members() {
 		if m.Name != a.config.Name && m.APIAddress != "" {
-			list = append(list, m.APIAddress)
+			addresses = append(addresses, m.APIAddress)
 		}
 	}
-	return list
+	return addresses
 }

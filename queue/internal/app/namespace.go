@@ -11,29 +11,31 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// onTableChange notifies the dispatcher of a change in the function table. It uses the names under which the
-// affected calls are stored, which can differ from the name in the table (see package naming).
-func (a *App) onTableChange(e *table.Entry) {
-	for _, stored := range a.names.TableChanged(e.Record) {
-		a.dispatcher.FunctionChanged(stored)
+// onTableChange notifies the dispatcher of a change in the function table. The dispatcher knows a function by
+// the name under which its calls are stored, which can differ from the name in the function table (see
+// package naming).
+func (a *App) onTableChange(entry *table.Entry) {
+	for _, storedName := range a.nameResolver.TableChanged(entry.Record) {
+		a.dispatcher.FunctionChanged(storedName)
 	}
-	if e.Record.GetWorkload() != "" && !a.names.HasHome() {
-		a.workloadSeen.Send()
+	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHome() {
+		a.homeNamespaceUnset.Send()
 	}
 }
 
-// recordHomeNamespace writes the home namespace to the Raft log once, when the table first has a Kubernetes
-// workload. The home namespace is the one whose calls are stored under unqualified function names (see
-// package naming). It runs on the leader.
+// recordHomeNamespace writes the home namespace to the Raft log once, when the function table first has a
+// Kubernetes workload. The home namespace is the one whose calls are stored under unqualified function names
+// (see package naming). It runs on the leader.
 func (a *App) recordHomeNamespace(ctx context.Context) {
-	a.node.View(a.names.Load)
-	if a.names.HasHome() || a.table.WaitSynced(ctx) != nil {
+	// Load the home namespace from the replicated state, in case an earlier leader recorded it.
+	a.node.View(a.nameResolver.Load)
+	if a.nameResolver.HasHome() || a.functionTable.WaitSynced(ctx) != nil {
 		return
 	}
-	record := a.findWorkload()
-	for ; record == nil; record = a.findWorkload() {
+	record := a.findOldestWorkload()
+	for ; record == nil; record = a.findOldestWorkload() {
 		select {
-		case <-a.workloadSeen:
+		case <-a.homeNamespaceUnset:
 		case <-ctx.Done():
 			return
 		}
@@ -41,8 +43,8 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 	setHome := naming.RecordHome(record, time.Now())
 	for {
 		_, _, err := a.node.Propose(ctx, []raftcmd.Command{setHome})
-		a.node.View(a.names.Load)
-		if a.names.HasHome() {
+		a.node.View(a.nameResolver.Load)
+		if a.nameResolver.HasHome() {
 			break
 		}
 		a.log.Debug("recording the home namespace failed, retrying", "err", err)
@@ -50,20 +52,23 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 			return
 		}
 	}
-	for _, e := range a.table.All() { // the watched namespaces may have changed meanwhile
-		a.dispatcher.FunctionChanged(e.Record.GetName())
-		a.dispatcher.FunctionChanged(a.names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
+	// The watched namespaces may have changed meanwhile, so make the dispatcher look up every function again
+	// under both its names.
+	for _, entry := range a.functionTable.All() {
+		a.dispatcher.FunctionChanged(entry.Record.GetName())
+		a.dispatcher.FunctionChanged(a.nameResolver.Stored(entry.Record.GetName(), entry.Record.GetWorkload()))
 	}
 }
 
-// findWorkload returns the record of a Kubernetes workload from the earliest scaler that has one in the table, or nil.
-func (a *App) findWorkload() *wire.FunctionRecord {
-	var found *wire.FunctionRecord
-	for _, e := range a.table.All() {
-		r := e.Record
-		if r.GetWorkload() != "" && (found == nil || r.GetVersion().GetEpoch() < found.GetVersion().GetEpoch()) {
-			found = r
+// findOldestWorkload returns the function record of a Kubernetes workload, or nil if the function table has
+// none. It prefers the lowest epoch, that is, a record written by the earliest leading scaler.
+func (a *App) findOldestWorkload() *wire.FunctionRecord {
+	var oldest *wire.FunctionRecord
+	for _, entry := range a.functionTable.All() {
+		r := entry.Record
+		if r.GetWorkload() != "" && (oldest == nil || r.GetVersion().GetEpoch() < oldest.GetVersion().GetEpoch()) {
+			oldest = r
 		}
 	}
-	return found
+	return oldest
 }

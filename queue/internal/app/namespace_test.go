@@ -13,14 +13,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// kubeQueue is a queue whose table comes from Kubernetes, with one edge. SlimFaas runs in the namespace "own".
+// kubeQueue is a queue whose function table comes from Kubernetes, with one edge. SlimFaas runs in the
+// namespace "own".
 type kubeQueue struct {
 	*cluster
-	leader *testNode
-	client wireconnect.QueueServiceClient
-	edge   *fakeEdge
-	epoch  uint64
-	asleep bool // workloads are published without replicas
+	leader       *testNode
+	client       wireconnect.QueueServiceClient
+	edge         *fakeEdge
+	epoch        uint64
+	scaledToZero bool // workloads are published without replicas
 }
 
 func newKubeQueue(t *testing.T, size int, change ...func(*Config)) *kubeQueue {
@@ -35,8 +36,9 @@ func (k *kubeQueue) connectEdge() {
 	k.client = k.clientAs("edge", k.leader)
 }
 
-// publishTable publishes the table of a new scaler that watches the given comma-separated namespaces.
-// Workloads are given as name.namespace. They all have a replica with the same name, as StatefulSets do.
+// publishTable publishes the function table of a new scaler that watches the given comma-separated
+// namespaces. Workloads are given as name.namespace. They all have a replica with the same name, as
+// StatefulSets do.
 func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	k.t.Helper()
 	k.epoch++
@@ -53,22 +55,22 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 		if len(watched) == 1 && namespaces != "*" {
 			record.Name = workload[:dot]
 		}
-		if !k.asleep {
+		if !k.scaledToZero {
 			record.Replicas = []*wire.Replica{{Name: "api-0", State: wire.ReplicaState_REPLICA_STATE_READY}}
 		}
 		records = append(records, record)
 	}
 	for _, r := range k.nodes {
 		if r != nil {
-			r.names.SetWatched(watched)
-			r.table.ReplaceAll(records, &wire.Version{Epoch: k.epoch, Seq: uint64(len(records))})
-			r.table.MarkSynced()
+			r.nameResolver.SetWatched(watched)
+			r.functionTable.ReplaceAll(records, &wire.Version{Epoch: k.epoch, Seq: uint64(len(records))})
+			r.functionTable.MarkSynced()
 		}
 	}
-	k.eventually("the home namespace", k.leader.names.HasHome)
+	k.eventually("the home namespace", k.leader.nameResolver.HasHome)
 }
 
-// submitWorkloadCall enqueues a call as an edge would whose table lists the workload under this function
+// submitWorkloadCall enqueues a call as if it came from an edge that knows the workload under this function
 // name.
 func (k *kubeQueue) submitWorkloadCall(name, workload string) []byte {
 	k.t.Helper()
@@ -81,19 +83,21 @@ func (k *kubeQueue) submitWorkloadCall(name, workload string) []byte {
 	return id
 }
 
-// expectDelivery expects the next grant to be this call for this function and workload, and responds with status.
+// expectDelivery expects the next attempt that the edge is granted to be of this call, function and workload,
+// and responds with status.
 func (k *kubeQueue) expectDelivery(id []byte, name, workload string, status uint32) {
 	k.t.Helper()
-	g := k.edge.nextGrant()
-	if string(g.GetId()) != string(id) || g.GetFunction() != name || g.GetWorkload() != workload {
-		k.t.Fatalf("got grant %v, want call %x for %s, which is %s", g, id, name, workload)
+	grant := k.edge.nextGrant()
+	if string(grant.GetId()) != string(id) || grant.GetFunction() != name || grant.GetWorkload() != workload {
+		k.t.Fatalf("got grant %v, want call %x for %s, which is %s", grant, id, name, workload)
 	}
-	k.edge.respond(g, status)
-	k.edge.expectAck(g, wire.Code_CODE_OK)
+	k.edge.respond(grant, status)
+	k.edge.expectAck(grant, wire.Code_CODE_OK)
 }
 
-// wantDemand checks which functions have calls, and which of them are reported as unwatched.
-func (k *kubeQueue) wantDemand(functions, unwatched string) {
+// expectFunctionsWithCalls checks which functions have calls, and which of them are in namespaces that the
+// scaler does not watch. Both arguments are comma-separated lists.
+func (k *kubeQueue) expectFunctionsWithCalls(functions, unwatched string) {
 	k.t.Helper()
 	report, err := k.client.Demand(k.t.Context(), connect.NewRequest(&wire.DemandRequest{WithTrouble: true}))
 	if err != nil {
@@ -109,8 +113,8 @@ func (k *kubeQueue) wantDemand(functions, unwatched string) {
 	}
 }
 
-// wantListed checks that a function has exactly this unfinished call, and that a lookup names the function.
-func (k *kubeQueue) wantListed(name string, id []byte) {
+// expectOnlyCall checks that a function has exactly this unfinished call, and that a lookup names the function.
+func (k *kubeQueue) expectOnlyCall(name string, id []byte) {
 	k.t.Helper()
 	list, err := k.client.ListCalls(k.t.Context(), connect.NewRequest(&wire.ListCallsRequest{Function: name}))
 	if err != nil {
@@ -132,37 +136,37 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 		t.Run(change.before+" to "+change.after, func(t *testing.T) {
 			t.Parallel()
 			k := newKubeQueue(t, 1)
-			watch := func(namespaces string) {
+			watchNamespaces := func(namespaces string) {
 				if namespaces == "x" {
 					k.publishTable(namespaces, "api.x")
 				} else {
 					k.publishTable(namespaces, "api.x", "api.y")
 				}
 			}
-			watch(change.before)
-			dead := k.submitWorkloadCall(change.oldName, "api.x")
-			k.expectDelivery(dead, change.oldName, "api.x", 404)
-			awaiting := k.submitWorkloadCall(change.oldName, "") // from an edge of an older release
-			k.expectDelivery(awaiting, change.oldName, "api.x", 202)
-			k.asleep = true
-			watch(change.before)
-			queued := k.submitWorkloadCall(change.oldName, "api.x")
+			watchNamespaces(change.before)
+			deadID := k.submitWorkloadCall(change.oldName, "api.x")
+			k.expectDelivery(deadID, change.oldName, "api.x", 404)
+			callbackID := k.submitWorkloadCall(change.oldName, "") // from an edge of an older release
+			k.expectDelivery(callbackID, change.oldName, "api.x", 202)
+			k.scaledToZero = true
+			watchNamespaces(change.before)
+			queuedID := k.submitWorkloadCall(change.oldName, "api.x")
 
-			watch(change.after)
-			k.wantDemand(change.newName, "")
-			if r := k.submit(k.client, callbackOp(awaiting, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
+			watchNamespaces(change.after)
+			k.expectFunctionsWithCalls(change.newName, "")
+			if r := k.submit(k.client, callbackOp(callbackID, "api.y", true))[0]; r.GetCode() != wire.Code_CODE_NOT_FOUND {
 				t.Fatalf("callback of another workload: %v", r)
 			}
-			k.submit(k.client, callbackOp(awaiting, change.newName, true))
-			k.waitForFinalState(k.client, awaiting, stateSucceeded, 1)
-			k.wantListed(change.newName, queued)
+			k.submit(k.client, callbackOp(callbackID, change.newName, true))
+			k.waitForFinalState(k.client, callbackID, stateSucceeded, 1)
+			k.expectOnlyCall(change.newName, queuedID)
 			if want := `slimfaas_dead_letters{function="` + change.newName +
 				`"} 1`; !strings.Contains(k.leader.scrapeMetrics(t), want) {
 				t.Errorf("metrics lack %s", want)
 			}
-			k.asleep = false
-			watch(change.after)
-			k.expectDelivery(queued, change.newName, "api.x", 200)
+			k.scaledToZero = false
+			watchNamespaces(change.after)
+			k.expectDelivery(queuedID, change.newName, "api.x", 200)
 
 			letters, err := k.client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: change.newName}))
 			if err != nil || len(letters.Msg.GetCalls()) != 1 {
@@ -172,7 +176,7 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k.expectDelivery(dead, change.newName, "api.x", 200)
+			k.expectDelivery(deadID, change.newName, "api.x", 200)
 		})
 	}
 }
@@ -180,48 +184,49 @@ func TestCallsFollowTheirWorkloadWhenItIsRenamed(t *testing.T) {
 func TestCallsWaitForTheirNamespace(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 3)
-	k.asleep = true
+	k.scaledToZero = true
 	k.publishTable("x", "api.x")
-	first := k.submitWorkloadCall("api", "api.x")
-	k.asleep = false
+	firstID := k.submitWorkloadCall("api", "api.x")
+	k.scaledToZero = false
 	k.publishTable("y", "api.y")
-	late := k.submitWorkloadCall("api", "api.x") // the edge's table is behind
+	staleEdgeID := k.submitWorkloadCall("api", "api.x") // the edge's function table is outdated
 	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
-	k.wantDemand("api.x", "api.x")
+	k.expectFunctionsWithCalls("api.x", "api.x")
 
-	k.stopNode(k.leader) // the next leader reads the home namespace from the log
+	k.stopNode(k.leader) // the next leader must recover from the log that unqualified names belong to x
 	k.connectEdge()
 	k.expectDelivery(k.submitWorkloadCall("api", ""), "api", "api.y", 200)
-	k.wantDemand("api.x", "api.x")
+	k.expectFunctionsWithCalls("api.x", "api.x")
 
 	k.publishTable("x", "api.x")
 	callInY := k.submitWorkloadCall("api", "api.y")
 	k.eventually("both calls of x run", func() bool { return k.leader.dispatcher.Stats().Runs == 2 })
-	for _, id := range [][]byte{first, late} {
-		if g := k.edge.nextGrant(); string(g.GetId()) != string(id) || g.GetWorkload() != "api.x" {
-			t.Fatalf("got grant %v, want call %x for api.x", g, id)
+	for _, id := range [][]byte{firstID, staleEdgeID} {
+		if grant := k.edge.nextGrant(); string(grant.GetId()) != string(id) || grant.GetWorkload() != "api.x" {
+			t.Fatalf("got grant %v, want call %x for api.x", grant, id)
 		}
 	}
-	k.wantDemand("api,api.y", "api.y")
-	k.wantListed("api.y", callInY)
+	k.expectFunctionsWithCalls("api,api.y", "api.y")
+	k.expectOnlyCall("api.y", callInY)
 }
 
 func TestDottedNameIsNotAnotherNamespacesWorkload(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1)
-	k.asleep = true
+	k.scaledToZero = true
 	k.publishTable("x", "api.y.x")
-	dotted := k.submitWorkloadCall("api.y", "api.y.x")
-	k.asleep = false
+	dottedNameID := k.submitWorkloadCall("api.y", "api.y.x")
+	k.scaledToZero = false
 	k.publishTable("y", "api.y")
 	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
-	k.wantListed("api.y.x", dotted)
+	k.expectOnlyCall("api.y.x", dottedNameID)
 
 	k.publishTable("x", "api.y.x")
-	k.expectDelivery(dotted, "api.y", "api.y.x", 200)
+	k.expectDelivery(dottedNameID, "api.y", "api.y.x", 200)
 	callInY := k.submitWorkloadCall("api", "api.y")
-	k.wantDemand("api@y", "api@y")
-	k.wantListed("api@y", callInY)
+	// "api.y" is taken by the workload in x, so the workload api in y is shown as name@namespace.
+	k.expectFunctionsWithCalls("api@y", "api@y")
+	k.expectOnlyCall("api@y", callInY)
 }
 
 func TestCallOfUnknownNamespaceWaits(t *testing.T) {
@@ -229,10 +234,11 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 	k := newKubeQueue(t, 1)
 	id := k.submitWorkloadCall("api", "") // stored by an older release
 	k.publishTable("own,y", "api.own", "api.y")
-	k.wantDemand("api@", "api@")
+	// "api@" is the name for calls whose namespace is unknown.
+	k.expectFunctionsWithCalls("api@", "api@")
 	k.publishTable("y", "api.y")
 	k.expectDelivery(k.submitWorkloadCall("api", "api.y"), "api", "api.y", 200)
-	k.wantListed("api@", id)
+	k.expectOnlyCall("api@", id)
 	cancelled, err := k.client.CancelCalls(t.Context(), connect.NewRequest(&wire.CancelCallsRequest{Function: "api@"}))
 	if err != nil || cancelled.Msg.GetCount() != 1 {
 		t.Fatalf("cancelling: %v, %v", cancelled, err)
@@ -242,18 +248,18 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1, func(c *Config) {
-		c.OrphanDeadAfter, c.HousekeepingInterval = 100*time.Millisecond, 20*time.Millisecond
+		c.OrphanedCallTimeout, c.HousekeepingInterval = 100*time.Millisecond, 20*time.Millisecond
 	})
-	k.asleep = true
+	k.scaledToZero = true
 	k.publishTable("x", "api.x")
-	waiting := k.submitWorkloadCall("api", "api.x")
+	unwatchedID := k.submitWorkloadCall("api", "api.x")
 	k.publishTable("y")
 	k.waitForFinalState(k.client, k.submitWorkloadCall("removed", "removed.y"), stateDead, 1)
-	if call := k.getCall(k.client, waiting, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
+	if call := k.getCall(k.client, unwatchedID, 0); call.GetState() != wire.CallState_CALL_STATE_QUEUED {
 		t.Fatalf("call of the unwatched namespace: %v", call)
 	}
 	k.publishTable("x")
-	k.waitForFinalState(k.client, waiting, stateDead, 1)
+	k.waitForFinalState(k.client, unwatchedID, stateDead, 1)
 }
 
 func TestWorkerCannotTakeShortName(t *testing.T) {
@@ -284,8 +290,10 @@ func TestWorkerCannotTakeShortName(t *testing.T) {
 				t.Fatal(err)
 			}
 			result = response.Msg
+			// NotNow holds the reason for a temporary refusal.
 			return result.GetNotNow() == ""
 		})
+		// WORKER_VERDICT_WORKLOAD refuses a worker because a workload has its name.
 		if got := result.GetVerdicts()[0] == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD; got != refused {
 			t.Errorf("worker %s: got %v, want refused = %v", name, result, refused)
 		}

@@ -32,7 +32,7 @@ func toRPCError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, raftnode.ErrUnknown): // checked first, because it may wrap one of the errors below
+	case errors.Is(err, raftnode.ErrUnknown): // outcome unknown; checked first, because it may wrap the errors below
 		return fmt.Errorf("%w: %w", rpc.ErrUnknown, err)
 	case errors.As(err, &notLeader):
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
@@ -72,18 +72,19 @@ func (n nodeAdapter) leaderHint() *wire.NotLeader {
 	return &wire.NotLeader{LeaderName: leader, LeaderApi: n.apiAddressOf(leader)}
 }
 
-// Cluster returns this node's view of the cluster.
+// Cluster returns the status of the cluster as this node knows it.
 func (n nodeAdapter) Cluster() *wire.ClusterResponse {
-	c := &wire.ClusterResponse{
+	status := &wire.ClusterResponse{
 		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
 	}
-	c.LeaderApi = n.apiAddressOf(c.GetLeader())
-	skewed := n.SkewedClocks()
+	status.LeaderApi = n.apiAddressOf(status.GetLeader())
+	clockSkews := n.SkewedClocks()
 	for _, m := range n.Members() {
 		member := memberToWire(m)
-		member.ClockSkewMs = skewed[m.Name].Milliseconds()
+		member.ClockSkewMs = clockSkews[m.Name].Milliseconds()
+		// SilentMs is the time since this node last heard from the member.
 		member.SilentMs = uint64(n.Silence(m.Name).Milliseconds())
-		c.Members = append(c.Members, member)
+		status.Members = append(status.Members, member)
 	}
-	return c
+	return status
 }

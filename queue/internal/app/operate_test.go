@@ -53,9 +53,9 @@ func (c *cluster) runCommandWithSettings(s operate.Settings, args ...string) (st
 // runCommandWithInput runs a subcommand that reads in as its standard input.
 func (c *cluster) runCommandWithInput(in io.Reader, s operate.Settings, args ...string) (string, error) {
 	c.t.Helper()
-	var out, errs bytes.Buffer
-	err := operate.Run(context.Background(), args, s, operate.Terminal{In: in, Out: &out, Err: &errs})
-	c.t.Logf("queue %s: %v\n%.2000q%s", strings.Join(args, " "), err, out.String(), errs.String())
+	var out, stderr bytes.Buffer
+	err := operate.Run(context.Background(), args, s, operate.Terminal{In: in, Out: &out, Err: &stderr})
+	c.t.Logf("queue %s: %v\n%.2000q%s", strings.Join(args, " "), err, out.String(), stderr.String())
 	return out.String(), err
 }
 
@@ -69,7 +69,7 @@ func (c *cluster) mustRunCommand(args ...string) string {
 }
 
 // startJoiningNode starts a node that waits for `queue add`.
-func (c *cluster) startJoiningNode(name string, change ...func(*Config)) *testNode {
+func (c *cluster) startJoiningNode(name string, configure ...func(*Config)) *testNode {
 	c.t.Helper()
 	ports := testkit.FreeAddresses(c.t, 3)
 	c.members = append(c.members, Member{Name: name, RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2]})
@@ -83,7 +83,7 @@ func (c *cluster) startJoiningNode(name string, change ...func(*Config)) *testNo
 		},
 		Log: testLog(c.t),
 	}
-	for _, f := range change {
+	for _, f := range configure {
 		f(&config)
 	}
 	r := c.startNode(config)
@@ -110,7 +110,7 @@ func (c *cluster) voterNames() (names []string) {
 	return names
 }
 
-func (c *cluster) wantVoters(want ...string) {
+func (c *cluster) expectVoters(want ...string) {
 	c.t.Helper()
 	if got := c.voterNames(); !slices.Equal(got, want) {
 		c.t.Fatalf("voters are %v, want %v", got, want)
@@ -170,7 +170,7 @@ func (c *cluster) hasCall(id []byte) (found bool) {
 	return found
 }
 
-func (c *cluster) wantCalls(ids [][]byte) {
+func (c *cluster) expectCallsStored(ids [][]byte) {
 	c.t.Helper()
 	for _, id := range ids {
 		if !c.hasCall(id) {
@@ -195,8 +195,8 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	ids := c.submitCalls(20)
-	waiting := c.startJoiningNode("queue-1")
-	if err := waiting.checkReady(); err == nil || !strings.Contains(err.Error(), "queue add") {
+	joiningNode := c.startJoiningNode("queue-1")
+	if err := joiningNode.checkReady(); err == nil || !strings.Contains(err.Error(), "queue add") {
 		t.Errorf("a node that waits is ready, or does not say for what it waits: %v", err)
 	}
 	c.startJoiningNode("queue-2")
@@ -204,7 +204,7 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 		t.Errorf("two voters: %v", err)
 	}
 	c.mustRunCommand("add", "queue-1", "queue-2")
-	c.wantVoters("queue-0", "queue-1", "queue-2")
+	c.expectVoters("queue-0", "queue-1", "queue-2")
 	ids = append(ids, c.submitCalls(20)...)
 	c.waitForEqualState("queue-0", "queue-1", "queue-2")
 	if out := c.mustRunCommand("add", "queue-1", "queue-2"); !strings.Contains(out, "votes") {
@@ -215,11 +215,11 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.startJoiningNode("queue-3")
 	c.startJoiningNode("queue-4")
 	c.mustRunCommand("add", "queue-3", "queue-4")
-	c.wantVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
+	c.expectVoters("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	ids = append(ids, c.submitCalls(20)...)
 	c.waitForEqualState("queue-0", "queue-1", "queue-2", "queue-3", "queue-4")
 	c.eventually("a mesh of five", func() bool {
-		return len(c.nodeByName("queue-0").bus.Peers()) == 4 && len(c.nodeByName("queue-4").bus.Peers()) == 4
+		return len(c.nodeByName("queue-0").busServer.Peers()) == 4 && len(c.nodeByName("queue-4").busServer.Peers()) == 4
 	})
 	if out := c.mustRunCommand("status"); strings.Count(out, "voter") != 4 || strings.Count(out, "leader") != 2 {
 		t.Errorf("status: %s", out)
@@ -234,9 +234,9 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 		t.Errorf("four voters: %v", err)
 	}
 	c.mustRunCommand("remove", leader, other) // the leader transfers leadership first
-	left := c.voterNames()
-	if len(left) != 3 || slices.Contains(left, leader) || slices.Contains(left, other) {
-		t.Fatalf("left are %v", left)
+	remainingVoters := c.voterNames()
+	if len(remainingVoters) != 3 || slices.Contains(remainingVoters, leader) || slices.Contains(remainingVoters, other) {
+		t.Fatalf("left are %v", remainingVoters)
 	}
 	removed := c.nodeByName(leader)
 	c.eventually("the removed node says so", func() bool {
@@ -246,9 +246,10 @@ func TestClusterGrowsToFiveAndShrinksToThree(t *testing.T) {
 	c.stopNode(removed)
 	c.stopNode(c.nodeByName(other))
 	ids = append(ids, c.submitCalls(20)...)
-	c.waitForEqualState(left...)
-	c.wantCalls(ids)
-	if _, err := c.runCommand("remove", left[0], left[1], left[2]); exitCode(err) != operate.ExitUsage {
+	c.waitForEqualState(remainingVoters...)
+	c.expectCallsStored(ids)
+	if _, err := c.runCommand("remove", remainingVoters[0], remainingVoters[1],
+		remainingVoters[2]); exitCode(err) != operate.ExitUsage {
 		t.Errorf("removing all voters: %v", err)
 	}
 }
@@ -257,41 +258,42 @@ func TestReplacedMembershipSurvivesRestart(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	ids := c.submitCalls(10)
-	first := c.members[:3]
-	dead := c.nodeByName("queue-1")
-	if dead == c.waitForLeader() {
-		dead = c.nodeByName("queue-2")
+	foundingMembers := c.members[:3]
+	stoppedNode := c.nodeByName("queue-1")
+	if stoppedNode == c.waitForLeader() {
+		stoppedNode = c.nodeByName("queue-2")
 	}
-	c.stopNode(dead)
+	c.stopNode(stoppedNode)
 	if _, err := c.runCommand("status"); exitCode(err) != operate.ExitDegraded {
 		t.Errorf("status of a cluster with a dead node: %v", err)
 	}
 	c.startJoiningNode("queue-3")
-	c.mustRunCommand("replace", dead.config.Name, "queue-3")
-	live := c.waitForLeader().config.Name
+	c.mustRunCommand("replace", stoppedNode.config.Name, "queue-3")
+	oldLeader := c.waitForLeader().config.Name
 	c.startJoiningNode("queue-4")
-	c.mustRunCommand("replace", live, "queue-4") // the leader
-	left := c.voterNames()
-	if len(left) != 3 || !slices.Contains(left, "queue-3") || !slices.Contains(left, "queue-4") ||
-		slices.Contains(left, live) {
-		t.Fatalf("voters are %v", left)
+	c.mustRunCommand("replace", oldLeader, "queue-4") // the leader
+	remainingVoters := c.voterNames()
+	if len(remainingVoters) != 3 || !slices.Contains(remainingVoters, "queue-3") ||
+		!slices.Contains(remainingVoters, "queue-4") ||
+		slices.Contains(remainingVoters, oldLeader) {
+		t.Fatalf("voters are %v", remainingVoters)
 	}
-	c.stopNode(c.nodeByName(live))
+	c.stopNode(c.nodeByName(oldLeader))
 	ids = append(ids, c.submitCalls(10)...)
 
 	// Restart with the original QUEUE_MEMBERS. The Raft log supplies the membership, including the addresses
 	// that the list lacks.
-	for _, name := range left {
+	for _, name := range remainingVoters {
 		r := c.nodeByName(name)
 		c.stopNode(r)
 		config := r.config
-		if slices.ContainsFunc(first, func(m Member) bool { return m.Name == name }) {
-			config.Members = first
+		if slices.ContainsFunc(foundingMembers, func(m Member) bool { return m.Name == name }) {
+			config.Members = foundingMembers
 		}
 		c.nodes = append(c.nodes, c.startNode(config))
 	}
-	c.wantVoters(left...)
-	c.wantCalls(ids)
+	c.expectVoters(remainingVoters...)
+	c.expectCallsStored(ids)
 	for range 3 {
 		before := c.waitForLeader().config.Name
 		c.mustRunCommand("transfer")
@@ -308,7 +310,7 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 	c := newCluster(t, 3)
 	c.submitCalls(1)
 	ports := testkit.FreeAddresses(t, 3)
-	// does not run
+	// Add a member whose node is never started.
 	c.members = append(c.members, Member{
 		Name: "queue-9", RaftAddress: ports[0], APIAddress: ports[1], RoutesAddress: ports[2],
 	})
@@ -316,7 +318,7 @@ func TestLaggingNonVoterIsNotPromoted(t *testing.T) {
 	if err == nil || !strings.Contains(out, "queue-9 does not vote yet") {
 		t.Errorf("%v: %s", err, out)
 	}
-	c.wantVoters("queue-0", "queue-1", "queue-2")
+	c.expectVoters("queue-0", "queue-1", "queue-2")
 	c.submitCalls(1)
 	c.mustRunCommand("remove", "queue-9")
 }
@@ -351,18 +353,18 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	if _, err := c.runCommand("backup", file); err == nil {
 		t.Error("an old backup was replaced")
 	}
-	stream := c.mustRunCommand("backup", "-")
+	backupBytes := c.mustRunCommand("backup", "-")
 	var hash uint64
 	c.waitForLeader().node.View(func(m *fsm.Machine) { hash = m.Hash() })
 	out := c.mustRunCommand("inspect", file)
 	if !strings.Contains(out, fmt.Sprintf("hash %016x", hash)) || !regexp.MustCompile(`(?m)^f +30 `).MatchString(out) {
 		t.Errorf("inspect: %s", out)
 	}
-	streamed := filepath.Join(t.TempDir(), "streamed")
-	if err := os.WriteFile(streamed, []byte(stream), 0o600); err != nil {
+	streamedFile := filepath.Join(t.TempDir(), "streamed")
+	if err := os.WriteFile(streamedFile, []byte(backupBytes), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out := c.mustRunCommand("inspect", streamed); !strings.Contains(out, fmt.Sprintf("hash %016x", hash)) {
+	if out := c.mustRunCommand("inspect", streamedFile); !strings.Contains(out, fmt.Sprintf("hash %016x", hash)) {
 		t.Errorf("inspect of what went through the standard output: %s", out)
 	}
 	damaged, err := os.ReadFile(file)
@@ -370,20 +372,22 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	damaged[len(damaged)/2] ^= 1
-	bad := filepath.Join(t.TempDir(), "damaged")
-	if err := os.WriteFile(bad, damaged, 0o600); err != nil {
+	corruptFile := filepath.Join(t.TempDir(), "damaged")
+	if err := os.WriteFile(corruptFile, damaged, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.runCommand("inspect", bad); err == nil {
+	if _, err := c.runCommand("inspect", corruptFile); err == nil {
 		t.Error("a damaged backup was read")
 	}
-	after := c.submitCalls(5) // not in the backup
+	idsAfterBackup := c.submitCalls(5) // not in the backup
 
 	if _, err := c.runCommand("inspect", c.nodeByName("queue-0").config.DataDir); err == nil {
 		t.Error("the directory of a running node was read")
 	}
-	live := c.nodeByName("queue-0").config
-	liveSettings := operate.Settings{Name: live.Name, DataDir: live.DataDir, Members: live.raftMembers()}
+	runningConfig := c.nodeByName("queue-0").config
+	liveSettings := operate.Settings{
+		Name: runningConfig.Name, DataDir: runningConfig.DataDir, Members: runningConfig.raftMembers(),
+	}
 	if _, err := c.runCommandWithSettings(liveSettings, "restore", "--move-aside", file); err == nil ||
 		!strings.Contains(err.Error(), "running node") {
 		t.Errorf("restoring into the directory of a running node: %v", err)
@@ -401,60 +405,60 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 	installation := regexp.MustCompile(`installation ([0-9a-f]{32})`).FindStringSubmatch(out)[1]
 
 	t.Run("recover", func(t *testing.T) {
-		r := &cluster{t: t, secretsDir: c.secretsDir, tokens: c.tokens, members: slices.Clone(c.members)}
+		recovered := &cluster{t: t, secretsDir: c.secretsDir, tokens: c.tokens, members: slices.Clone(c.members)}
 		dir := t.TempDir()
 		if err := os.CopyFS(dir, os.DirFS(configs[2].DataDir)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := r.runCommand("recover", "--data-dir", dir, "--installation", "another"); err == nil {
+		if _, err := recovered.runCommand("recover", "--data-dir", dir, "--installation", "another"); err == nil {
 			t.Error("recovered what is another installation's")
 		}
-		r.mustRunCommand("recover", "--data-dir", dir, "--installation", installation)
+		recovered.mustRunCommand("recover", "--data-dir", dir, "--installation", installation)
 		config := configs[2]
 		config.DataDir = dir
-		r.nodes = append(r.nodes, r.startNode(config))
-		r.wantVoters("queue-2")
-		r.wantCalls(ids)
-		r.wantCalls(after)
-		r.startJoiningNode("queue-8")
-		r.startJoiningNode("queue-9")
-		r.mustRunCommand("add", "queue-8", "queue-9")
-		r.waitForEqualState("queue-2", "queue-8", "queue-9")
-		r.wantCalls(r.submitCalls(3))
-		for _, x := range r.nodes {
+		recovered.nodes = append(recovered.nodes, recovered.startNode(config))
+		recovered.expectVoters("queue-2")
+		recovered.expectCallsStored(ids)
+		recovered.expectCallsStored(idsAfterBackup)
+		recovered.startJoiningNode("queue-8")
+		recovered.startJoiningNode("queue-9")
+		recovered.mustRunCommand("add", "queue-8", "queue-9")
+		recovered.waitForEqualState("queue-2", "queue-8", "queue-9")
+		recovered.expectCallsStored(recovered.submitCalls(3))
+		for _, x := range recovered.nodes {
 			x.shutdown(t)
 		}
 	})
 
 	t.Run("restore over old data", func(t *testing.T) {
-		r := &cluster{t: t, secretsDir: c.secretsDir, tokens: c.tokens, members: c.members}
+		overwritten := &cluster{t: t, secretsDir: c.secretsDir, tokens: c.tokens, members: c.members}
 		for _, config := range configs {
 			s := operate.Settings{Name: config.Name, DataDir: config.DataDir, Members: config.raftMembers()}
-			hash := regexp.MustCompile(`hash \w+`).FindString(r.mustRunCommand("inspect", config.DataDir))
-			if _, err := r.runCommandWithSettings(s, "restore", "--move-aside", bad); err == nil {
+			hash := regexp.MustCompile(`hash \w+`).FindString(overwritten.mustRunCommand("inspect", config.DataDir))
+			if _, err := overwritten.runCommandWithSettings(s, "restore", "--move-aside", corruptFile); err == nil {
 				t.Fatal("a damaged backup was restored")
 			}
-			if out := r.mustRunCommand("inspect", config.DataDir); !strings.Contains(out, hash) {
+			if out := overwritten.mustRunCommand("inspect", config.DataDir); !strings.Contains(out, hash) {
 				t.Fatalf("a failed restore changed the directory: %s", out)
 			}
 			for range 2 { // repeating it must keep the data that the first run moved
-				if _, err := r.runCommandWithSettings(s, "restore", "--move-aside", file); err != nil {
+				if _, err := overwritten.runCommandWithSettings(s, "restore", "--move-aside", file); err != nil {
 					t.Fatal(err)
 				}
 			}
-			kept, _ := filepath.Glob(filepath.Join(config.DataDir, "before-restore-*")) // the pattern is valid
-			isOldData := func(dir string) bool { return strings.Contains(r.mustRunCommand("inspect", dir), hash) }
-			if len(kept) != 2 || !slices.ContainsFunc(kept, isOldData) {
-				t.Fatalf("want the old data in one of two directories, got %v", kept)
+			oldDataDirs, _ := filepath.Glob(filepath.Join(config.DataDir, "before-restore-*")) // the pattern is valid
+			isOldData := func(dir string) bool { return strings.Contains(overwritten.mustRunCommand("inspect", dir), hash) }
+			if len(oldDataDirs) != 2 || !slices.ContainsFunc(oldDataDirs, isOldData) {
+				t.Fatalf("want the old data in one of two directories, got %v", oldDataDirs)
 			}
-			r.nodes = append(r.nodes, r.startNode(config))
+			overwritten.nodes = append(overwritten.nodes, overwritten.startNode(config))
 		}
-		r.wantVoters("queue-0", "queue-1", "queue-2")
-		r.wantCalls(ids)
-		if slices.ContainsFunc(after, r.hasCall) {
+		overwritten.expectVoters("queue-0", "queue-1", "queue-2")
+		overwritten.expectCallsStored(ids)
+		if slices.ContainsFunc(idsAfterBackup, overwritten.hasCall) {
 			t.Error("a call accepted after the backup came back")
 		}
-		for _, node := range r.nodes {
+		for _, node := range overwritten.nodes {
 			node.shutdown(t)
 		}
 	})
@@ -466,12 +470,12 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 		for _, m := range config.Members {
 			s.Members = append(s.Members, m.toRaftMember())
 		}
-		if _, err := restored.runCommandWithSettings(s, "restore", bad); err == nil {
+		if _, err := restored.runCommandWithSettings(s, "restore", corruptFile); err == nil {
 			t.Fatal("a damaged backup was restored")
 		}
 		config.DataDir = t.TempDir()
 		s.DataDir = config.DataDir
-		if _, err := restored.runCommandWithInput(strings.NewReader(stream), s, "restore", "-"); err != nil {
+		if _, err := restored.runCommandWithInput(strings.NewReader(backupBytes), s, "restore", "-"); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := restored.runCommandWithSettings(s, "restore", file); !errors.Is(err, raftnode.ErrHasState) {
@@ -479,14 +483,14 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 		}
 		restored.nodes = append(restored.nodes, restored.startNode(config))
 	}
-	restored.wantVoters("queue-0", "queue-1", "queue-2")
-	restored.wantCalls(ids)
-	for _, id := range after {
+	restored.expectVoters("queue-0", "queue-1", "queue-2")
+	restored.expectCallsStored(ids)
+	for _, id := range idsAfterBackup {
 		if restored.hasCall(id) {
 			t.Error("a call accepted after the backup came back")
 		}
 	}
-	restored.wantCalls(restored.submitCalls(3))
+	restored.expectCallsStored(restored.submitCalls(3))
 	restored.waitForEqualState("queue-0", "queue-1", "queue-2")
 	if s := restored.mustRunCommand("status"); !strings.Contains(s, installation) {
 		t.Errorf("the installation has another id: %s", s)

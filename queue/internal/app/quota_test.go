@@ -16,40 +16,44 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-const externalCaller, apiKeyCaller, internalCaller = wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY, wire.CallerKind_CALLER_KIND_INTERNAL
+const (
+	externalCaller = wire.CallerKind_CALLER_KIND_OUTSIDE
+	apiKeyCaller   = wire.CallerKind_CALLER_KIND_KEY
+	internalCaller = wire.CallerKind_CALLER_KIND_INTERNAL
+)
 
 // One external caller must not be able to fill the queue for everybody with calls that have the maximum
 // delay.
-func TestShareLimitsExternalCallersAndEachFunction(t *testing.T) {
+func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished, config.SharePercent = 12, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinishedCalls, config.FunctionQuotaPercent = 12, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
-	month := uint64(wire.MaxDelay.Milliseconds())
-	submit := func(function string, from wire.CallerKind) *wire.OpResult {
+	maxDelayMs := uint64(wire.MaxDelay.Milliseconds())
+	submit := func(function string, callerKind wire.CallerKind) *wire.OpResult {
 		t.Helper()
 		op := acceptOp(newID(), function, "x")
-		op.GetAccept().CallerKind, op.GetAccept().DelayMs = from, month
+		op.GetAccept().CallerKind, op.GetAccept().DelayMs = callerKind, maxDelayMs
 		return c.submit(client, op)[0]
 	}
-	want := func(what string, r *wire.OpResult, code wire.Code, reason wire.Reason) {
+	expectResult := func(description string, r *wire.OpResult, code wire.Code, reason wire.Reason) {
 		t.Helper()
 		if r.GetCode() != code || r.GetReason() != reason {
-			t.Errorf("%s: %v", what, r)
+			t.Errorf("%s: %v", description, r)
 		}
 	}
 	for i := range 6 { // spread over several functions
-		want("external call", submit("f"+strconv.Itoa(i%3), externalCaller), wire.Code_CODE_OK, 0)
+		expectResult("external call", submit("f"+strconv.Itoa(i%3), externalCaller), wire.Code_CODE_OK, 0)
 	}
-	want("seventh external call", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
-	want("internal call", submit("f0", internalCaller), wire.Code_CODE_OK, 0)
-	want("call with an API key", submit("f1", apiKeyCaller), wire.Code_CODE_OK, 0)
-	want("call from an edge of the previous release", submit("f2", 0), wire.Code_CODE_OK, 0)
+	expectResult("seventh external call", submit("other", externalCaller), wire.Code_CODE_FULL, wire.Reason_REASON_OUTSIDE)
+	expectResult("internal call", submit("f0", internalCaller), wire.Code_CODE_OK, 0)
+	expectResult("call with an API key", submit("f1", apiKeyCaller), wire.Code_CODE_OK, 0)
+	expectResult("call from an edge of the previous release", submit("f2", 0), wire.Code_CODE_OK, 0)
 
 	restarted := c.nodes[0]
 	restarted.shutdown(t)
 	c.nodes[0] = c.startNode(restarted.config)
 	client = c.clientAs("edge", c.waitForLeader())
-	want("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL,
+	expectResult("seventh external call after a restart", submit("other", externalCaller), wire.Code_CODE_FULL,
 		wire.Reason_REASON_OUTSIDE)
 
 	for _, function := range []string{"f0", "f1"} {
@@ -58,26 +62,27 @@ func TestShareLimitsExternalCallersAndEachFunction(t *testing.T) {
 			t.Fatalf("cancelled: %v, %v", cancelled, err)
 		}
 	}
-	want("external call after others were cancelled", submit("other", externalCaller), wire.Code_CODE_OK, 0)
+	expectResult("external call after others were cancelled", submit("other", externalCaller), wire.Code_CODE_OK, 0)
 
 	for range 5 { // six in total with the external call
-		want("a call of one function", submit("other", apiKeyCaller), wire.Code_CODE_OK, 0)
+		expectResult("a call of one function", submit("other", apiKeyCaller), wire.Code_CODE_OK, 0)
 	}
-	want("seventh call of one function", submit("other", apiKeyCaller), wire.Code_CODE_FULL, wire.Reason_REASON_FUNCTION)
+	expectResult("seventh call of one function", submit("other", apiKeyCaller), wire.Code_CODE_FULL,
+		wire.Reason_REASON_FUNCTION)
 }
 
-func TestShareLimitsIdempotencyKeys(t *testing.T) {
+func TestQuotaLimitsIdempotencyKeys(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.SharePercent = 4, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxIdempotencyKeys, config.FunctionQuotaPercent = 4, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
-	submit := func(function, text string, hash byte, from wire.CallerKind, caller string) *wire.OpResult {
+	submit := func(function, key string, hash byte, callerKind wire.CallerKind, caller string) *wire.OpResult {
 		op := acceptOp(newID(), function, "x")
-		withIdempotencyKey(text, hash)(op.GetAccept())
-		op.GetAccept().CallerKind, op.GetAccept().Caller = from, []byte(caller)
+		withIdempotencyKey(key, hash)(op.GetAccept())
+		op.GetAccept().CallerKind, op.GetAccept().Caller = callerKind, []byte(caller)
 		return c.submit(client, op)[0]
 	}
-	for _, text := range []string{"a", "b"} {
-		if r := submit("f", text, 1, externalCaller, "stranger"); r.GetCode() != wire.Code_CODE_OK {
+	for _, key := range []string{"a", "b"} {
+		if r := submit("f", key, 1, externalCaller, "stranger"); r.GetCode() != wire.Code_CODE_OK {
 			t.Errorf("idempotency key of an external caller: %v", r)
 		}
 	}
@@ -113,18 +118,18 @@ func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 		op.GetAccept().Caller = []byte(caller)
 		return op.GetAccept().GetId(), c.submit(client, op)[0]
 	}
-	const junk, order, change = 1, 2, 3
-	if _, r := submit(junk, "stranger"); r.GetCode() != wire.Code_CODE_OK {
+	const junkHash, orderHash, changedOrderHash = 1, 2, 3
+	if _, r := submit(junkHash, "stranger"); r.GetCode() != wire.Code_CODE_OK {
 		t.Fatalf("junk: %v", r)
 	}
-	id, r := submit(order, "customer")
+	id, r := submit(orderHash, "customer")
 	if r.GetCode() != wire.Code_CODE_OK || r.GetRepeated() {
 		t.Errorf("the order: %v", r)
 	}
-	if _, r := submit(order, "customer at another address"); !r.GetRepeated() || !bytes.Equal(r.GetId(), id) {
+	if _, r := submit(orderHash, "customer at another address"); !r.GetRepeated() || !bytes.Equal(r.GetId(), id) {
 		t.Errorf("the order again: %v, want %x", r, id)
 	}
-	if _, r := submit(change, "customer"); r.GetCode() != wire.Code_CODE_CONFLICT {
+	if _, r := submit(changedOrderHash, "customer"); r.GetCode() != wire.Code_CODE_CONFLICT {
 		t.Errorf("another order of the same customer: %v", r)
 	}
 }
@@ -155,13 +160,13 @@ func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	if _, err := settings.Load("QUEUE_", &c.Retention, nil); err != nil {
 		t.Fatal(err)
 	}
-	const kept, age = 1_000_000, 7 * 24 * time.Hour
-	l := c.dispatchLimits()
-	if l.MaxDeadLetters > 0 && l.MaxDeadLetters < kept ||
-		l.MaxDeadLettersPerFunction > 0 && l.MaxDeadLettersPerFunction < kept || l.DeadAge < age {
+	const storedCount, storedAge = 1_000_000, 7 * 24 * time.Hour
+	limits := c.dispatchLimits()
+	if limits.MaxDeadLetters > 0 && limits.MaxDeadLetters < storedCount ||
+		limits.MaxDeadLettersPerFunction > 0 && limits.MaxDeadLettersPerFunction < storedCount || limits.DeadAge < storedAge {
 		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v",
-			l.MaxDeadLetters, l.MaxDeadLettersPerFunction,
-			l.DeadAge, kept, age)
+			limits.MaxDeadLetters, limits.MaxDeadLettersPerFunction,
+			limits.DeadAge, storedCount, storedAge)
 	}
 }
 
@@ -171,13 +176,13 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 	t.Parallel()
 	var log syncBuffer
 	c := newCluster(t, 1, func(config *Config) {
-		config.DeadCount, config.DeadPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
+		config.MaxDeadLetters, config.MaxDeadLettersPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
 		config.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	client := c.clientAs("edge", c.waitForLeader())
-	expires := func(a *wire.Accept) { a.MaxAgeMs, a.DelayMs = 1, 60_000 }
-	letter := c.submitCallWith(client, "shop", expires)
-	c.waitForFinalState(client, letter, stateDead, 0)
+	expireAtOnce := func(a *wire.Accept) { a.MaxAgeMs, a.DelayMs = 1, 60_000 }
+	deadLetterID := c.submitCallWith(client, "shop", expireAtOnce)
+	c.waitForFinalState(client, deadLetterID, stateDead, 0)
 	listDead := func(function string) []*wire.Call {
 		r, err := client.ListDead(t.Context(), connect.NewRequest(&wire.ListDeadRequest{Function: function}))
 		if err != nil {
@@ -185,16 +190,16 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 		}
 		return r.Msg.GetCalls()
 	}
-	var last []byte
+	var lastID []byte
 	for range 30 {
-		last = c.submitCallWith(client, "flooded", expires)
+		lastID = c.submitCallWith(client, "flooded", expireAtOnce)
 	}
-	c.waitForFinalState(client, last, stateDead, 0)
+	c.waitForFinalState(client, lastID, stateDead, 0)
 	c.eventually("eviction down to the per-function limit", func() bool { return len(listDead("flooded")) == 8 })
 	for range 30 {
-		last = c.submitCallWith(client, "more", expires)
+		lastID = c.submitCallWith(client, "more", expireAtOnce)
 	}
-	c.waitForFinalState(client, last, stateDead, 0)
+	c.waitForFinalState(client, lastID, stateDead, 0)
 	c.eventually("eviction down to the global limit", func() bool {
 		return len(listDead("flooded"))+len(listDead("more")) == 9
 	})
@@ -203,7 +208,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 		return strings.Contains(text, "fn=flooded deleted=") &&
 			strings.Contains(text, "QUEUE_DEAD_COUNT_PER_FUNCTION=8")
 	})
-	if left := listDead("shop"); len(left) != 1 || !bytes.Equal(left[0].GetId(), letter) {
-		t.Errorf("the shop has %v", left)
+	if remaining := listDead("shop"); len(remaining) != 1 || !bytes.Equal(remaining[0].GetId(), deadLetterID) {
+		t.Errorf("the shop has %v", remaining)
 	}
 }

@@ -18,35 +18,40 @@ const maxReplicaNameLen = 512
 
 // tableAdapter presents the function table to the dispatcher.
 type tableAdapter struct {
-	table *table.Table
-	names *naming.Resolver
+	functionTable *table.Table
+	nameResolver  *naming.Resolver
 }
 
-func (a tableAdapter) Synced() bool { return a.table.Synced() }
+func (a tableAdapter) Synced() bool { return a.functionTable.Synced() }
 
-func (a tableAdapter) Function(stored string) (dispatch.Function, bool) {
-	e, ok := a.names.Lookup(stored)
+// Function looks up a function by the name under which its calls are stored (see package naming).
+func (a tableAdapter) Function(storedName string) (dispatch.Function, bool) {
+	entry, ok := a.nameResolver.Lookup(storedName)
 	if !ok {
-		return dispatch.Function{Name: stored}, false
+		return dispatch.Function{Name: storedName}, false
 	}
-	return toDispatchFunction(stored, e), true
+	return toDispatchFunction(storedName, entry), true
 }
 
+// ByTableName looks up a function by its name in the function table.
 func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
-	e, ok := a.table.Get(name)
+	entry, ok := a.functionTable.Get(name)
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
-	return toDispatchFunction(a.names.Stored(name, e.Record.GetWorkload()), e), true
+	return toDispatchFunction(a.nameResolver.Stored(name, entry.Record.GetWorkload()), entry), true
 }
 
-// toDispatchFunction converts a table entry whose calls are stored under the given name.
-func toDispatchFunction(stored string, e *table.Entry) dispatch.Function {
-	f := dispatch.Function{Name: stored, TableName: e.Record.GetName(), Workload: e.Record.GetWorkload(), Spec: e.Spec}
-	if len(e.Record.GetAwaited()) > 0 {
-		return f // no replica counts as ready until the function's dependencies are
+// toDispatchFunction converts an entry of the function table whose calls are stored under storedName.
+func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function {
+	f := dispatch.Function{
+		Name: storedName, TableName: entry.Record.GetName(), Workload: entry.Record.GetWorkload(), Spec: entry.Spec,
 	}
-	for _, r := range e.Record.GetReplicas() {
+	// Awaited lists the dependencies of the function that are not ready yet.
+	if len(entry.Record.GetAwaited()) > 0 {
+		return f // report no ready replicas, so that no calls are dispatched
+	}
+	for _, r := range entry.Record.GetReplicas() {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
 			len(r.GetName()) <= maxReplicaNameLen {
 			f.Ready = append(f.Ready, r.GetName())
@@ -64,28 +69,30 @@ func toDispatchFunction(stored string, e *table.Entry) dispatch.Function {
 // initTableFollower sets up the follower that keeps the local copy of the function table current. It pulls
 // from the leading scaler and falls back to the other queue nodes.
 func (a *App) initTableFollower(tlsConfig *tls.Config) {
-	a.puller = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
-		if leader := a.follower.Leader(); leader != nil {
+	a.peerClient = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
+		if leader := a.tableFollower.Leader(); leader != nil {
 			return leader.GetLeaderApi()
 		}
 		return a.leadingScalerAddress()
 	}, a.peerAPIAddresses)
-	a.follower = &table.Follower{Table: a.table, Bus: a.busClient, Name: a.config.Name, Pull: a.puller.Pull, Log: a.log}
+	a.tableFollower = &table.Follower{
+		Table: a.functionTable, Bus: a.busClient, Name: a.config.Name, Pull: a.peerClient.Pull, Log: a.log,
+	}
 }
 
-// leadingScalerAddress returns the API address (host:port) of the scaler that holds the scaler lock in this
-// node's applied state, or "" if none does. When the bus is down, this is the only way to find the leading
-// scaler.
+// leadingScalerAddress returns the API address (host:port) of the leading scaler, or "" if there is none.
+// Scalers elect their leader with a lock in the queue's replicated state, so this works even when the message
+// bus, on which the leader normally announces itself, is down.
 func (a *App) leadingScalerAddress() (address string) {
 	a.node.View(func(m *fsm.Machine) {
-		var holder uint64
+		var holderSessionID uint64
 		for _, l := range m.Locks() {
 			if l.Name == wire.ScalerLock {
-				holder = l.Session
+				holderSessionID = l.Session
 			}
 		}
 		for _, s := range m.Sessions() {
-			if s.ID == holder && !s.Expired {
+			if s.ID == holderSessionID && !s.Expired {
 				address = s.Address
 			}
 		}
@@ -95,7 +102,7 @@ func (a *App) leadingScalerAddress() (address string) {
 
 // notifyTableSynced waits for the first full sync of the function table and then notifies the dispatcher.
 func (a *App) notifyTableSynced(ctx context.Context) error {
-	if a.table.WaitSynced(ctx) == nil {
+	if a.functionTable.WaitSynced(ctx) == nil {
 		a.dispatcher.TableSynced()
 	}
 	return nil

@@ -15,8 +15,8 @@ import (
 // reach, unless QUEUE_INSECURE is set.
 func (a *App) openTLS() (err error) {
 	c := a.config
-	a.tls, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
-	if err != nil || a.tls != nil {
+	a.tlsFiles, err = tlsconf.Open(c.SecretsDir, a.log, rpc.RoleQueue, c.Name)
+	if err != nil || a.tlsFiles != nil {
 		return err
 	}
 	listeners := []struct{ name, address string }{{"raft", c.RaftAddress}, {"API", c.APIAddress}, {"bus", c.BusAddress}}
@@ -24,35 +24,35 @@ func (a *App) openTLS() (err error) {
 		listeners = append(listeners, struct{ name, address string }{"routes", c.RoutesAddress})
 	}
 	var errs []error
-	exposed := false
-	for _, l := range listeners {
-		if err := serve.RefuseInsecure(l.address, c.Insecure); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", l.name, err))
+	reachableRemotely := false
+	for _, listener := range listeners {
+		if err := serve.RefuseInsecure(listener.address, c.Insecure); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", listener.name, err))
 		}
-		exposed = exposed || !serve.Loopback(l.address)
+		reachableRemotely = reachableRemotely || !serve.Loopback(listener.address)
 	}
-	if exposed && len(errs) == 0 {
+	if reachableRemotely && len(errs) == 0 {
 		a.log.Warn("internal links are not encrypted, and other machines reach them: QUEUE_INSECURE allows it")
 	}
 	return errors.Join(errs...)
 }
 
-// linkTLSConfigs holds the TLS configuration of each internal link: the RPC API, bus clients, bus routes
-// between nodes, and pulls of the function table. Each accepts only the peers that need that link. A nil
-// configuration leaves the link unencrypted.
+// linkTLSConfigs holds the TLS configuration of each internal link: the RPC API, clients of the embedded NATS
+// server (the bus), NATS routes between queue nodes, and requests that fetch the function table. Each accepts
+// only the peers that need that link. A nil configuration leaves the link unencrypted.
 type linkTLSConfigs struct {
-	api, bus, routes, pull *tls.Config
+	api, busClients, busRoutes, tablePull *tls.Config
 }
 
 func (a *App) tlsConfigs() linkTLSConfigs {
-	if a.tls == nil {
+	if a.tlsFiles == nil {
 		return linkTLSConfigs{}
 	}
 	return linkTLSConfigs{
-		api:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler, rpc.RoleQueue)),
-		bus:    a.tls.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler)), // the node's own client is in-process
-		routes: a.tls.Mesh(a.memberNames),
-		pull:   a.tls.Client(tlsconf.Names(rpc.RoleScaler, rpc.RoleQueue)),
+		api:        a.tlsFiles.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler, rpc.RoleQueue)),
+		busClients: a.tlsFiles.Server(tlsconf.Names(rpc.RoleEdge, rpc.RoleScaler)), // the node's own client is in-process
+		busRoutes:  a.tlsFiles.Mesh(a.memberNames),
+		tablePull:  a.tlsFiles.Client(tlsconf.Names(rpc.RoleScaler, rpc.RoleQueue)),
 	}
 }
 

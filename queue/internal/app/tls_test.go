@@ -39,16 +39,16 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 		config.SecretsDir = dir
 	})
 	leader := c.waitForLeader()
-	for _, r := range c.nodes {
-		c.eventually("routes to both others", func() bool { return len(r.bus.Peers()) == 2 })
+	for _, node := range c.nodes {
+		c.eventually("routes to both others", func() bool { return len(node.busServer.Peers()) == 2 })
 	}
 	edgeDir := t.TempDir()
 	writeCertificate(t, ca, edgeDir, "edge")
-	edge, err := tlsconf.Open(edgeDir, slog.New(slog.DiscardHandler), "edge")
+	edgeCerts, err := tlsconf.Open(edgeDir, slog.New(slog.DiscardHandler), "edge")
 	if err != nil {
 		t.Fatal(err)
 	}
-	clientTLS := edge.Client(tlsconf.Names("queue"))
+	clientTLS := edgeCerts.Client(tlsconf.Names("queue"))
 	var endpoints []string
 	for _, m := range c.members {
 		endpoints = append(endpoints, "https://"+m.APIAddress)
@@ -62,14 +62,14 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 	}
 	// The API rejects invalid credentials. All nodes share this code, so checking the leader is enough.
 	address, _ := leader.Addr()
-	for what, tc := range map[string]struct {
+	for name, tc := range map[string]struct {
 		scheme, token string
 		config        *tls.Config
 	}{
-		"no TLS":                    {"http://", "edge", nil},
-		"no certificate":            {"https://", "edge", &tls.Config{InsecureSkipVerify: true}},
-		"an edge as a queue node":   {"https://", "queue", clientTLS},
-		"an edge without its token": {"https://", "", clientTLS},
+		"no TLS":         {"http://", "edge", nil},
+		"no certificate": {"https://", "edge", &tls.Config{InsecureSkipVerify: true}},
+		"edge certificate with the queue's token": {"https://", "queue", clientTLS},
+		"edge certificate without a token":        {"https://", "", clientTLS},
 	} {
 		var protocols http.Protocols
 		protocols.SetHTTP2(true)
@@ -79,7 +79,7 @@ func TestCertificatesEnableTLSOnEveryLink(t *testing.T) {
 		stub := wireconnect.NewQueueServiceClient(&http.Client{Transport: transport}, tc.scheme+address.String(),
 			connect.WithInterceptors(bearerToken(c.tokens[tc.token])))
 		if _, err := stub.Cluster(t.Context(), connect.NewRequest(&wire.ClusterRequest{})); err == nil {
-			t.Errorf("%s: request succeeded, want an error", what)
+			t.Errorf("%s: request succeeded, want an error", name)
 		}
 	}
 }
@@ -129,20 +129,20 @@ func TestAcceptedCertificateNamesFollowMembership(t *testing.T) {
 	c.startJoiningNode("queue-2", withCertificate)
 	writeCertificate(t, ca, c.secretsDir, "queue") // certificate for the operator commands
 	c.mustRunCommand("add", "queue-1", "queue-2")
-	c.wantVoters("queue-0", "queue-1", "queue-2")
-	for _, r := range c.nodes { // although queue-0 and queue-1 are not configured with queue-2
-		c.eventually("routes to both others", func() bool { return len(r.bus.Peers()) == 2 })
+	c.expectVoters("queue-0", "queue-1", "queue-2")
+	for _, node := range c.nodes { // although queue-0 and queue-1 are not configured with queue-2
+		c.eventually("routes to both others", func() bool { return len(node.busServer.Peers()) == 2 })
 	}
 	c.mustRunCommand("transfer", "--to", "queue-2")
 	edgeDir := t.TempDir()
 	writeCertificate(t, ca, edgeDir, "edge")
-	edge, err := tlsconf.Open(edgeDir, slog.New(slog.DiscardHandler), "edge")
+	edgeCerts, err := tlsconf.Open(edgeDir, slog.New(slog.DiscardHandler), "edge")
 	if err != nil {
 		t.Fatal(err)
 	}
 	client := queueclient.New(queueclient.Options{ // must follow a redirect to a node that is not in Endpoints
 		Endpoints: []string{"https://" + c.members[0].APIAddress}, Token: c.tokens["edge"], Name: "edge-0",
-		TLS: edge.Client(tlsconf.Names("queue")),
+		TLS: edgeCerts.Client(tlsconf.Names("queue")),
 	})
 	defer client.Close()
 	if r, err := client.Do(t.Context(), acceptOp(newID(), "f", "x")); err != nil || r.GetCode() != wire.Code_CODE_OK {

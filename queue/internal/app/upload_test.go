@@ -19,25 +19,28 @@ func dropUploadOp(id []byte) *wire.Op {
 }
 
 // acceptUploadOp returns the operation that enqueues a call whose body was uploaded in parts.
-func acceptUploadOp(id []byte, parts uint32, size int, sum uint32) *wire.Op {
+func acceptUploadOp(id []byte, parts uint32, size int, checksum uint32) *wire.Op {
 	op := acceptOp(id, "f", "head")
-	op.GetAccept().Parts, op.GetAccept().BodySize, op.GetAccept().BodySum = parts, uint64(size), sum
+	op.GetAccept().Parts, op.GetAccept().BodySize, op.GetAccept().BodySum = parts, uint64(size), checksum
 	return op
 }
 
+// The grant, which assigns an attempt of the call to an edge, omits an uploaded body. The edge reads the body
+// with the grant's fencing token.
 func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", nil, "f-0")
-	e := c.attachEdge(leader, "edge-0", "a", 10)
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
 	body := bytes.Repeat([]byte("0123456789abcdef"), (2*wire.PartSize+wire.PartSize/2)/16)
 	id := newID()
 	var ops []*wire.Op
-	for at := 0; at < len(body); at += wire.PartSize {
+	for offset := 0; offset < len(body); offset += wire.PartSize {
 		ops = append(ops,
-			putPartOp(id, e.welcome.GetSession(), uint32(at/wire.PartSize), body[at:min(at+wire.PartSize, len(body))]))
+			putPartOp(id, edge.welcome.GetSession(), uint32(offset/wire.PartSize),
+				body[offset:min(offset+wire.PartSize, len(body))]))
 	}
 	ops = append(ops, ops[1], acceptUploadOp(id, 3, len(body), 77))
 	for i, r := range c.submit(client, ops...) {
@@ -45,10 +48,11 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 			t.Fatalf("operation %d: %v", i, r)
 		}
 	}
-	g := e.nextGrant()
-	if string(g.GetId()) != string(id) || string(g.GetPayload()) != "head" || g.GetBodySize() != uint64(len(body)) ||
-		g.GetBodySum() != 77 || g.GetSize() != uint64(4+len(body)) {
-		t.Fatalf("grant %v", g)
+	grant := edge.nextGrant()
+	if string(grant.GetId()) != string(id) || string(grant.GetPayload()) != "head" ||
+		grant.GetBodySize() != uint64(len(body)) ||
+		grant.GetBodySum() != 77 || grant.GetSize() != uint64(4+len(body)) {
+		t.Fatalf("grant %v", grant)
 	}
 	read := func(fence, offset uint64) ([]byte, error) {
 		stream, err := client.ReadPayload(t.Context(),
@@ -67,20 +71,20 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 		return got, stream.Err()
 	}
 	for _, offset := range []int{0, 1, wire.PartSize - 1, wire.PartSize, len(body) - 1} {
-		if got, err := read(g.GetFence(), uint64(offset)); err != nil || !bytes.Equal(got, body[offset:]) {
+		if got, err := read(grant.GetFence(), uint64(offset)); err != nil || !bytes.Equal(got, body[offset:]) {
 			t.Errorf("from %d: %d bytes, %v", offset, len(got), err)
 		}
 	}
-	if _, err := read(g.GetFence(), uint64(len(body))); connect.CodeOf(err) != connect.CodeInvalidArgument {
+	if _, err := read(grant.GetFence(), uint64(len(body))); connect.CodeOf(err) != connect.CodeInvalidArgument {
 		t.Errorf("reading past the end of the body: %v", err)
 	}
-	if _, err := read(g.GetFence()+1, 0); connect.CodeOf(err) != connect.CodeNotFound {
+	if _, err := read(grant.GetFence()+1, 0); connect.CodeOf(err) != connect.CodeNotFound {
 		t.Errorf("another fence: %v", err)
 	}
-	e.respond(g, 200)
-	e.expectAck(g, wire.Code_CODE_OK)
+	edge.respond(grant, 200)
+	edge.expectAck(grant, wire.Code_CODE_OK)
 	c.waitForFinalState(client, id, stateSucceeded, 1)
-	if _, err := read(g.GetFence(), 0); connect.CodeOf(err) != connect.CodeNotFound {
+	if _, err := read(grant.GetFence(), 0); connect.CodeOf(err) != connect.CodeNotFound {
 		t.Errorf("reading after the call finished: %v", err)
 	}
 }
@@ -89,61 +93,61 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 // byte.
 func TestExternalUploadsLeaveCapacityForOtherCallers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.SharePercent = 10, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.FunctionQuotaPercent = 10, 50 })
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
-	e := c.attachEdge(leader, "edge-0", "a", 10)
-	for i, x := range []struct {
-		from wire.CallerKind
-		size int
-		want wire.Code
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
+	for i, tc := range []struct {
+		callerKind wire.CallerKind
+		size       int
+		want       wire.Code
 	}{
 		{externalCaller, 6, wire.Code_CODE_FULL}, {externalCaller, 5, wire.Code_CODE_OK},
 		{externalCaller, 1, wire.Code_CODE_FULL},
 		{apiKeyCaller, 3, wire.Code_CODE_OK}, {internalCaller, 2, wire.Code_CODE_OK},
 		{internalCaller, 1, wire.Code_CODE_FULL},
 	} {
-		op := putPartOp(newID(), e.welcome.GetSession(), 0, make([]byte, x.size))
-		op.GetPutPart().CallerKind = x.from
-		if r := c.submit(client, op)[0]; r.GetCode() != x.want {
-			t.Errorf("upload %d: %v, want %v", i, r, x.want)
+		op := putPartOp(newID(), edge.welcome.GetSession(), 0, make([]byte, tc.size))
+		op.GetPutPart().CallerKind = tc.callerKind
+		if r := c.submit(client, op)[0]; r.GetCode() != tc.want {
+			t.Errorf("upload %d: %v, want %v", i, r, tc.want)
 		}
 	}
 }
 
 func TestUploadLimits(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.MaxUnfinished = 10, 1 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.MaxUnfinishedCalls = 10, 1 })
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
-	e := c.attachEdge(leader, "edge-0", "a", 10)
-	first, second, third := newID(), newID(), newID()
-	for i, x := range []struct {
+	edge := c.attachEdge(leader, "edge-0", "a", 10)
+	firstID, secondID, thirdID := newID(), newID(), newID()
+	for i, tc := range []struct {
 		op   *wire.Op
 		want wire.Code
 	}{
-		{putPartOp([]byte("short"), e.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_INVALID},
-		{putPartOp(first, e.welcome.GetSession(), 0, nil), wire.Code_CODE_INVALID},
-		{putPartOp(first, e.welcome.GetSession(), 0, make([]byte, wire.PartSize+1)), wire.Code_CODE_INVALID},
-		{putPartOp(first, e.welcome.GetSession()+100, 0, []byte("x")), wire.Code_CODE_STALE},
-		{putPartOp(first, e.welcome.GetSession(), 0, []byte("12345678")), wire.Code_CODE_OK},
-		{putPartOp(second, e.welcome.GetSession(), 0, []byte("123")), wire.Code_CODE_FULL},
-		{dropUploadOp(second), wire.Code_CODE_NOT_FOUND},
-		{putPartOp(second, e.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
-		{dropUploadOp(second), wire.Code_CODE_OK},
+		{putPartOp([]byte("short"), edge.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_INVALID},
+		{putPartOp(firstID, edge.welcome.GetSession(), 0, nil), wire.Code_CODE_INVALID},
+		{putPartOp(firstID, edge.welcome.GetSession(), 0, make([]byte, wire.PartSize+1)), wire.Code_CODE_INVALID},
+		{putPartOp(firstID, edge.welcome.GetSession()+100, 0, []byte("x")), wire.Code_CODE_STALE},
+		{putPartOp(firstID, edge.welcome.GetSession(), 0, []byte("12345678")), wire.Code_CODE_OK},
+		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("123")), wire.Code_CODE_FULL},
+		{dropUploadOp(secondID), wire.Code_CODE_NOT_FOUND},
+		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
+		{dropUploadOp(secondID), wire.Code_CODE_OK},
 		{dropUploadOp([]byte("short")), wire.Code_CODE_INVALID},
-		{acceptUploadOp(first, 1, 0, 0), wire.Code_CODE_INVALID},
-		{acceptUploadOp(first, 0, 8, 0), wire.Code_CODE_INVALID},
-		{acceptUploadOp(first, 2, 8, 0), wire.Code_CODE_CONFLICT},
-		{putPartOp(second, e.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
-		{acceptUploadOp(first, 1, 8, 0), wire.Code_CODE_OK},
-		// The queue is at MaxUnfinished, so it rejects a new upload whose call it could not accept.
-		{putPartOp(third, e.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_FULL},
-		{acceptUploadOp(second, 1, 2, 0), wire.Code_CODE_FULL},
-		{acceptUploadOp(first, 1, 8, 0), wire.Code_CODE_OK}, // duplicate of an accepted call
+		{acceptUploadOp(firstID, 1, 0, 0), wire.Code_CODE_INVALID},
+		{acceptUploadOp(firstID, 0, 8, 0), wire.Code_CODE_INVALID},
+		{acceptUploadOp(firstID, 2, 8, 0), wire.Code_CODE_CONFLICT},
+		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
+		{acceptUploadOp(firstID, 1, 8, 0), wire.Code_CODE_OK},
+		// The queue is at MaxUnfinishedCalls, so it rejects a new upload whose call it could not accept.
+		{putPartOp(thirdID, edge.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_FULL},
+		{acceptUploadOp(secondID, 1, 2, 0), wire.Code_CODE_FULL},
+		{acceptUploadOp(firstID, 1, 8, 0), wire.Code_CODE_OK}, // duplicate of an accepted call
 	} {
-		if r := c.submit(client, x.op)[0]; r.GetCode() != x.want {
-			t.Errorf("operation %d: %v, want %v", i, r, x.want)
+		if r := c.submit(client, tc.op)[0]; r.GetCode() != tc.want {
+			t.Errorf("operation %d: %v, want %v", i, r, tc.want)
 		}
 	}
 	text := leader.scrapeMetrics(t)

@@ -18,65 +18,70 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-const backupHelp = `Copies everything that is committed when the command starts from the leader into FILE, with the installation id, the index of
-the last entry and a checksum. The queue goes on meanwhile. Payloads are in it: FILE is readable by its owner only, keep it so.
-FILE appears when it is whole. FILE - is the standard output, and then only exit status 0 says that it is whole,
-and whoever redirects it says who may read it: (umask 077; queue backup - > FILE).
+const backupHelp = `Copies everything that is committed when the command starts from the leader into FILE, with the
+installation id, the index of the last entry and a checksum. The queue goes on meanwhile. Payloads
+are in it: FILE is readable by its owner only, keep it so.
+FILE appears when it is whole. FILE - is the standard output, and then only exit status 0 says
+that it is whole, and whoever redirects it says who may read it:
+(umask 077; queue backup - > FILE).
 'queue inspect FILE' checks it and counts what is in it.
 `
 
-const restoreHelp = `Fills the empty data directory of this node (QUEUE_NAME, QUEUE_MEMBERS) from FILE, - for the standard input. The cluster must be stopped, and every
-member of QUEUE_MEMBERS must be given the same FILE in the same way before the first one is started. What was accepted after the
-backup is lost; what ended after it runs again, once more. The installation keeps its id: never run it beside the one it is of.
-With --move-aside the directory may hold data, which moves to a subdirectory before-restore-* once FILE has been read and checked.
+const restoreHelp = `Fills the empty data directory of this node (QUEUE_NAME, QUEUE_MEMBERS) from FILE, - for the
+standard input. The cluster must be stopped, and every member of QUEUE_MEMBERS must be given the
+same FILE in the same way before the first one is started. What was accepted after the backup is
+lost; what ended after it runs again, once more. The installation keeps its id: never run it
+beside the one it is of.
+With --move-aside the directory may hold data, which moves to a subdirectory before-restore-* once
+FILE has been read and checked.
 `
 
 // stdioPath is the file argument that selects standard input or output.
 const stdioPath = "-"
 
-func runBackup(ctx context.Context, c *invocation) error {
-	path, err := c.fileArg()
+func runBackup(ctx context.Context, inv *invocation) error {
+	path, err := inv.fileArg()
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(path); path != stdioPath && err == nil && !c.force {
+	if _, err := os.Stat(path); path != stdioPath && err == nil && !inv.force {
 		return fmt.Errorf("%s exists (--force replaces it)", path)
 	}
-	nodes, err := c.newClient()
+	client, err := inv.newClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := context.WithTimeout(ctx, inv.timeout)
 	defer cancel()
 	start := time.Now()
 	var header backup.Header
-	report := c.Out
+	summaryOut := inv.Out
 	if path == stdioPath {
-		report = c.Err
-		header, err = backUpToStream(ctx, nodes, c.Out)
+		summaryOut = inv.Err
+		header, err = backUpToStream(ctx, client, inv.Out)
 	} else {
-		header, err = backUpToFile(ctx, nodes, path)
+		header, err = backUpToFile(ctx, client, path)
 	}
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(report, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n",
+	fmt.Fprintf(summaryOut, "installation %s up to entry %d (term %d) from %s: %d bytes in %s\n",
 		header.Installation, header.Index, header.Term, header.Node, header.Size,
 		time.Since(start).Round(time.Millisecond))
 	return nil
 }
 
 // backUpToFile downloads a backup into a temporary file and renames it to path when it is complete.
-func backUpToFile(ctx context.Context, nodes *clusterClient, path string) (header backup.Header, err error) {
-	partial := path + ".partial"
-	err = nodes.retryOnLeader(ctx, func(
+func backUpToFile(ctx context.Context, client *clusterClient, path string) (header backup.Header, err error) {
+	partialPath := path + ".partial"
+	err = client.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
 	) (bool, error) {
-		f, err := os.OpenFile(partial, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+		f, err := os.OpenFile(partialPath, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 		if err != nil {
 			return true, fmt.Errorf("making the backup's file: %w", err)
 		}
-		header, err = downloadBackup(ctx, nodes, leader, f)
+		header, err = downloadBackup(ctx, client, leader, f)
 		if err == nil {
 			err = f.Sync()
 			if err != nil {
@@ -86,13 +91,13 @@ func backUpToFile(ctx context.Context, nodes *clusterClient, path string) (heade
 		if closeErr := f.Close(); err == nil && closeErr != nil {
 			err = fmt.Errorf("closing the backup: %w", closeErr)
 		}
-		var remote *connect.Error
-		return !errors.As(err, &remote), err // retrying does not fix local errors, such as a full disk
+		var rpcErr *connect.Error
+		return !errors.As(err, &rpcErr), err // retrying does not fix local errors, such as a full disk
 	})
 	if err != nil {
-		return header, errors.Join(err, os.RemoveAll(partial))
+		return header, errors.Join(err, os.RemoveAll(partialPath))
 	}
-	if err := os.Rename(partial, path); err != nil {
+	if err := os.Rename(partialPath, path); err != nil {
 		return header, fmt.Errorf("naming the backup: %w", err)
 	}
 	return header, nil
@@ -100,25 +105,25 @@ func backUpToFile(ctx context.Context, nodes *clusterClient, path string) (heade
 
 // countingWriter counts the bytes written to dst.
 type countingWriter struct {
-	dst io.Writer
-	n   int64
+	dst          io.Writer
+	bytesWritten int64
 }
 
 func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.dst.Write(p)
-	c.n += int64(n)
+	c.bytesWritten += int64(n)
 	return n, err
 }
 
 // backUpToStream downloads a backup to out. It retries only while nothing has been written.
-func backUpToStream(ctx context.Context, nodes *clusterClient, out io.Writer) (header backup.Header, err error) {
-	written := &countingWriter{dst: out}
-	err = nodes.retryOnLeader(ctx, func(
+func backUpToStream(ctx context.Context, client *clusterClient, out io.Writer) (header backup.Header, err error) {
+	counter := &countingWriter{dst: out}
+	err = client.retryOnLeader(ctx, func(
 		ctx context.Context, leader wireconnect.AdminServiceClient, _ *wire.NodeResponse, _ []nodeStatus,
 	) (bool, error) {
 		var err error
-		header, err = downloadBackup(ctx, nodes, leader, written)
-		return err == nil || written.n > 0, err
+		header, err = downloadBackup(ctx, client, leader, counter)
+		return err == nil || counter.bytesWritten > 0, err
 	})
 	return header, err
 }
@@ -126,19 +131,19 @@ func backUpToStream(ctx context.Context, nodes *clusterClient, out io.Writer) (h
 // downloadBackup streams one backup from the leader to dst in the backup file format, and verifies its
 // checksum.
 func downloadBackup(
-	ctx context.Context, c *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer,
+	ctx context.Context, client *clusterClient, leader wireconnect.AdminServiceClient, dst io.Writer,
 ) (header backup.Header, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	parts, err := leader.Backup(ctx, newRequest(c, &wire.BackupRequest{}))
+	stream, err := leader.Backup(ctx, newRequest(client, &wire.BackupRequest{}))
 	if err != nil {
 		return header, err
 	}
-	defer func() { _ = parts.Close() }() // fully read or abandoned
-	if !parts.Receive() {
-		return header, streamEndError(parts.Err())
+	defer func() { _ = stream.Close() }() // fully read or abandoned
+	if !stream.Receive() {
+		return header, streamEndError(stream.Err())
 	}
-	h := parts.Msg().GetHeader()
+	h := stream.Msg().GetHeader()
 	if h == nil {
 		return header, fmt.Errorf("the stream does not begin with a header: %w", backup.ErrInvalid)
 	}
@@ -146,24 +151,24 @@ func downloadBackup(
 		Installation: h.GetInstallation(), Node: h.GetNode(), Version: h.GetVersion(), Index: h.GetIndex(), Term: h.GetTerm(),
 		Size: h.GetSize(), CreatedUnixMs: h.GetCreatedUnixMs(),
 	}
-	out, err := backup.NewWriter(dst, header)
+	backupWriter, err := backup.NewWriter(dst, header)
 	if err != nil {
 		return header, err
 	}
-	sum := sha256.New()
-	for parts.Receive() {
-		if end := parts.Msg().GetEnd(); end != nil {
-			if !bytes.Equal(end.GetSha256(), sum.Sum(nil)) {
+	checksum := sha256.New()
+	for stream.Receive() {
+		if trailer := stream.Msg().GetEnd(); trailer != nil {
+			if !bytes.Equal(trailer.GetSha256(), checksum.Sum(nil)) {
 				return header, fmt.Errorf("checking what arrived: %w", backup.ErrInvalid)
 			}
-			return header, out.Close()
+			return header, backupWriter.Close()
 		}
-		sum.Write(parts.Msg().GetData())
-		if _, err := out.Write(parts.Msg().GetData()); err != nil {
+		checksum.Write(stream.Msg().GetData())
+		if _, err := backupWriter.Write(stream.Msg().GetData()); err != nil {
 			return header, fmt.Errorf("writing the backup: %w", err)
 		}
 	}
-	return header, streamEndError(parts.Err())
+	return header, streamEndError(stream.Err())
 }
 
 // streamEndError returns the error for a backup stream that stopped before its final message. err may be nil.
@@ -174,56 +179,56 @@ func streamEndError(err error) error {
 	return fmt.Errorf("receiving the backup: %w", err)
 }
 
-func runRestore(_ context.Context, c *invocation) error {
-	path, err := c.fileArg()
+func runRestore(_ context.Context, inv *invocation) error {
+	path, err := inv.fileArg()
 	if err != nil {
 		return err
 	}
-	if c.Name == "" {
+	if inv.Name == "" {
 		return usagef("QUEUE_NAME is not set")
 	}
-	listed := false
-	for _, m := range c.Members {
-		listed = listed || m.Name == c.Name
+	isMember := false
+	for _, m := range inv.Members {
+		isMember = isMember || m.Name == inv.Name
 	}
-	if !listed {
-		return usagef("%s (QUEUE_NAME) is not among QUEUE_MEMBERS", c.Name)
+	if !isMember {
+		return usagef("%s (QUEUE_NAME) is not among QUEUE_MEMBERS", inv.Name)
 	}
-	from := c.In
+	source := inv.In
 	if path != stdioPath {
 		f, err := os.Open(path)
 		if err != nil {
 			return fmt.Errorf("opening the backup: %w", err)
 		}
 		defer f.Close()
-		from = f
+		source = f
 	}
-	content, err := backup.NewReader(from)
+	stateReader, err := backup.NewReader(source)
 	if err != nil {
 		return err
 	}
-	h := content.Header
+	h := stateReader.Header
 	if h.Index == 0 || h.Term == 0 {
 		return fmt.Errorf("the backup ends at entry %d of term %d: %w", h.Index, h.Term, backup.ErrInvalid)
 	}
-	fill := func(dir string) error {
-		return raftnode.Restore(dir, c.Name, c.Members, h.Index, h.Term, content, c.log)
+	restoreInto := func(dir string) error {
+		return raftnode.Restore(dir, inv.Name, inv.Members, h.Index, h.Term, stateReader, inv.log)
 	}
-	if c.moveAside {
-		aside, err := replaceContents(c.dataDir, fill)
+	if inv.keepOldData {
+		oldDataDir, err := replaceContents(inv.dataDir, restoreInto)
 		if err != nil {
 			return err
 		}
-		if aside != "" {
-			c.printLine("the old data is in %s", aside)
+		if oldDataDir != "" {
+			inv.printLine("the old data is in %s", oldDataDir)
 		}
-	} else if err := fill(c.dataDir); errors.Is(err, raftnode.ErrHasState) {
+	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrHasState) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
 	} else if err != nil {
 		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)
 	}
-	c.printLine("%s of %s: installation %s as of entry %d, %s",
-		c.dataDir, c.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
-	c.printLine("give every other member the same file in the same way, then start all of them")
+	inv.printLine("%s of %s: installation %s as of entry %d, %s",
+		inv.dataDir, inv.Name, h.Installation, h.Index, time.UnixMilli(h.CreatedUnixMs).UTC().Format(time.RFC3339))
+	inv.printLine("give every other member the same file in the same way, then start all of them")
 	return nil
 }

@@ -35,47 +35,47 @@ var errNoLeader = errors.New("no node leads")
 
 // clusterClient calls the AdminService of the queue nodes. It authenticates with the token of the queue role.
 type clusterClient struct {
-	http      *http.Client
-	token     string
-	scheme    string   // http:// or https://
-	endpoints []string // base URLs; grows as members are discovered
+	httpClient *http.Client
+	token      string
+	scheme     string   // http:// or https://
+	endpoints  []string // base URLs; grows as members are discovered
 }
 
-func (i *invocation) newClient() (*clusterClient, error) {
-	token, err := secret.Read(i.secretsDir, "token-queue")
+func (inv *invocation) newClient() (*clusterClient, error) {
+	token, err := secret.Read(inv.secretsDir, "token-queue")
 	if err != nil {
 		return nil, err
 	}
-	files, err := tlsconf.Open(i.secretsDir, i.log, rpc.RoleQueue)
+	tlsFiles, err := tlsconf.Open(inv.secretsDir, inv.log, rpc.RoleQueue)
 	if err != nil {
 		return nil, err
 	}
-	out := &clusterClient{token: token, scheme: "http://"}
+	client := &clusterClient{token: token, scheme: "http://"}
 	var tlsConfig *tls.Config
-	if files != nil {
+	if tlsFiles != nil {
 		// Verify the role instead of a member name, because the initial endpoints may be bare addresses.
-		out.scheme, tlsConfig = "https://", files.Client(tlsconf.Names(rpc.RoleQueue))
+		client.scheme, tlsConfig = "https://", tlsFiles.Client(tlsconf.Names(rpc.RoleQueue))
 	}
-	for _, e := range strings.Split(i.apiEndpoints, ",") {
-		out.addEndpoint(e)
+	for _, endpoint := range strings.Split(inv.apiEndpoints, ",") {
+		client.addEndpoint(endpoint)
 	}
-	if len(out.endpoints) == 0 {
-		for _, m := range i.Members {
-			out.addEndpoint(m.APIAddress)
+	if len(client.endpoints) == 0 {
+		for _, m := range inv.Members {
+			client.addEndpoint(m.APIAddress)
 		}
-		out.addEndpoint(localAddress(i.API))
+		client.addEndpoint(localAddress(inv.API))
 	}
-	if len(out.endpoints) == 0 {
+	if len(client.endpoints) == 0 {
 		return nil, usagef("no API is known: give --api or set QUEUE_MEMBERS")
 	}
 	var protocols http.Protocols
 	protocols.SetHTTP2(tlsConfig != nil)
 	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
-	out.http = &http.Client{Transport: &http.Transport{
+	client.httpClient = &http.Client{Transport: &http.Transport{
 		Protocols: &protocols, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
 		TLSClientConfig: tlsConfig, TLSHandshakeTimeout: requestTimeout,
 	}}
-	return out, nil
+	return client, nil
 }
 
 // addEndpoint adds an endpoint unless it is already known. The client's scheme replaces the endpoint's, so
@@ -101,8 +101,8 @@ func stripScheme(endpoint string) string {
 
 // localAddress returns the address at which this machine reaches a listen address, or "" if listen is
 // invalid.
-func localAddress(listen string) string {
-	host, port, err := net.SplitHostPort(listen)
+func localAddress(listenAddress string) string {
+	host, port, err := net.SplitHostPort(listenAddress)
 	if err != nil {
 		return ""
 	}
@@ -113,7 +113,7 @@ func localAddress(listen string) string {
 }
 
 func (c *clusterClient) adminClient(endpoint string) wireconnect.AdminServiceClient {
-	return wireconnect.NewAdminServiceClient(c.http, endpoint)
+	return wireconnect.NewAdminServiceClient(c.httpClient, endpoint)
 }
 
 // newRequest wraps message in a request that carries the client's token.
@@ -126,29 +126,29 @@ func newRequest[T any](c *clusterClient, message *T) *connect.Request[T] {
 // nodeStatus is the result of querying one node.
 type nodeStatus struct {
 	endpoint string
-	node     *wire.NodeResponse // nil if err is set
+	response *wire.NodeResponse // nil if err is set
 	err      error
 }
 
 // queryAllNodes queries every known endpoint, and then the members that the responses list.
 func (c *clusterClient) queryAllNodes(ctx context.Context) []nodeStatus {
-	var all []nodeStatus
-	for queried := 0; queried < len(c.endpoints); {
-		round := make([]nodeStatus, len(c.endpoints)-queried)
+	var statuses []nodeStatus
+	for queriedCount := 0; queriedCount < len(c.endpoints); {
+		batch := make([]nodeStatus, len(c.endpoints)-queriedCount)
 		var wg sync.WaitGroup
-		for i, endpoint := range c.endpoints[queried:] {
-			wg.Go(func() { round[i] = c.queryNode(ctx, endpoint) })
+		for i, endpoint := range c.endpoints[queriedCount:] {
+			wg.Go(func() { batch[i] = c.queryNode(ctx, endpoint) })
 		}
 		wg.Wait()
-		queried += len(round)
-		all = append(all, round...)
-		for _, a := range round {
-			for _, m := range a.node.GetCluster().GetMembers() {
+		queriedCount += len(batch)
+		statuses = append(statuses, batch...)
+		for _, status := range batch {
+			for _, m := range status.response.GetCluster().GetMembers() {
 				c.addEndpoint(m.GetApiAddress())
 			}
 		}
 	}
-	return all
+	return statuses
 }
 
 func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStatus {
@@ -158,54 +158,55 @@ func (c *clusterClient) queryNode(ctx context.Context, endpoint string) nodeStat
 	if err != nil {
 		return nodeStatus{endpoint: endpoint, err: fmt.Errorf("asking %s: %w", endpoint, err)}
 	}
-	return nodeStatus{endpoint: endpoint, node: response.Msg}
+	return nodeStatus{endpoint: endpoint, response: response.Msg}
 }
 
 // findLeader returns the status of the leader. If several nodes claim leadership, the highest term wins.
-func findLeader(all []nodeStatus) (best nodeStatus, ok bool) {
-	for _, a := range all {
-		if a.node.GetLeading() && (!ok || a.node.GetCluster().GetTerm() > best.node.GetCluster().GetTerm()) {
-			best, ok = a, true
+func findLeader(statuses []nodeStatus) (leader nodeStatus, ok bool) {
+	for _, status := range statuses {
+		if status.response.GetLeading() &&
+			(!ok || status.response.GetCluster().GetTerm() > leader.response.GetCluster().GetTerm()) {
+			leader, ok = status, true
 		}
 	}
-	return best, ok
+	return leader, ok
 }
 
-// leaderStep performs the next action of an operation, given a client for the leader, the leader's view of
-// the cluster and the status of all nodes. It returns done when the operation is over, with or without an
-// error.
+// leaderStep performs the next action of an operation, given a client for the leader, the leader's own status
+// response (which includes the membership) and the status of all nodes. It returns done when the operation is
+// over, with or without an error.
 type leaderStep func(
-	ctx context.Context, leader wireconnect.AdminServiceClient, view *wire.NodeResponse, all []nodeStatus,
+	ctx context.Context, leader wireconnect.AdminServiceClient, leaderInfo *wire.NodeResponse, statuses []nodeStatus,
 ) (done bool, err error)
 
-// retryOnLeader runs s against the current leader until s is done, an error is permanent, or ctx is done.
-// Every step reads the state before it changes anything, so it is safe to repeat a step whose outcome is
-// unknown.
-func (c *clusterClient) retryOnLeader(ctx context.Context, s leaderStep) error {
-	last := errNoLeader
+// retryOnLeader runs step against the current leader until step reports done, an error is permanent, or ctx
+// is done. Every step reads the state before it changes anything, so it is safe to repeat a step whose
+// outcome is unknown.
+func (c *clusterClient) retryOnLeader(ctx context.Context, step leaderStep) error {
+	lastErr := errNoLeader
 	for {
-		all := c.queryAllNodes(ctx)
-		leader, ok := findLeader(all)
+		statuses := c.queryAllNodes(ctx)
+		leader, ok := findLeader(statuses)
 		err := errNoLeader
 		if ok {
 			var done bool
-			done, err = s(ctx, c.adminClient(leader.endpoint), leader.node, all)
+			done, err = step(ctx, c.adminClient(leader.endpoint), leader.response, statuses)
 			if done {
 				return err
 			}
-		} else if refused := permanentError(all); refused != nil {
-			return refused
+		} else if permanentErr := findPermanentError(statuses); permanentErr != nil {
+			return permanentErr
 		}
 		if err != nil {
 			if isPermanent(err) {
 				return err
 			}
 			if ctx.Err() == nil {
-				last = err
+				lastErr = err
 			}
 		}
 		if !notify.Pause(ctx, retryInterval) {
-			return fmt.Errorf("giving up (%w); last: %w", ctx.Err(), last)
+			return fmt.Errorf("giving up (%w); last: %w", ctx.Err(), lastErr)
 		}
 	}
 }
@@ -220,23 +221,23 @@ func isPermanent(err error) bool {
 	return false
 }
 
-// permanentError returns a node's permanent error, such as a rejected token, if no node responded
+// findPermanentError returns a node's permanent error, such as a rejected token, if no node responded
 // successfully. Otherwise it returns nil.
-func permanentError(all []nodeStatus) error {
-	var refused error
-	for _, a := range all {
-		if a.err == nil {
+func findPermanentError(statuses []nodeStatus) error {
+	var permanentErr error
+	for _, status := range statuses {
+		if status.err == nil {
 			return nil
 		}
-		if isPermanent(a.err) {
-			refused = a.err
+		if isPermanent(status.err) {
+			permanentErr = status.err
 		}
 	}
-	return refused
+	return permanentErr
 }
 
-func findMember(view *wire.NodeResponse, name string) *wire.Member {
-	for _, m := range view.GetCluster().GetMembers() {
+func findMember(leaderInfo *wire.NodeResponse, name string) *wire.Member {
+	for _, m := range leaderInfo.GetCluster().GetMembers() {
 		if m.GetName() == name {
 			return m
 		}
@@ -244,8 +245,8 @@ func findMember(view *wire.NodeResponse, name string) *wire.Member {
 	return nil
 }
 
-func voterNames(view *wire.NodeResponse) (names []string) {
-	for _, m := range view.GetCluster().GetMembers() {
+func voterNames(leaderInfo *wire.NodeResponse) (names []string) {
+	for _, m := range leaderInfo.GetCluster().GetMembers() {
 		if m.GetVoter() {
 			names = append(names, m.GetName())
 		}

@@ -10,56 +10,58 @@ import (
 	"time"
 )
 
-// These directories are inside the data directory, because that is usually the root of a volume.
+// Names of the directories that `queue restore --move-aside` creates for the old data and for the data being
+// restored. Both are inside the data directory, because that is usually the root of a volume and a rename
+// cannot cross volumes.
 const (
-	asidePrefix = "before-restore-"
-	stagingDir  = "restoring"
+	oldDataDirPrefix = "before-restore-"
+	stagingDirName   = "restoring"
 )
 
 // replaceContents calls fill with an empty directory and, if it succeeds, makes the result the contents of
-// dir. The old contents move to a subdirectory, whose path is returned; it is empty if dir held nothing. If
-// fill fails, dir keeps its contents.
-func replaceContents(dir string, fill func(empty string) error) (aside string, err error) {
-	staging := filepath.Join(dir, stagingDir)
+// dir. The old contents move to a subdirectory, whose path is returned; the path is "" if dir held nothing.
+// If fill fails, dir keeps its contents.
+func replaceContents(dir string, fill func(emptyDir string) error) (oldDataDir string, err error) {
+	stagingDir := filepath.Join(dir, stagingDirName)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("creating the data directory: %w", err)
 	}
-	old, err := listContents(dir)
+	oldEntries, err := listContents(dir)
 	if err != nil {
 		return "", err
 	}
-	unlock, err := lockFiles(dir, old)
+	unlock, err := lockFiles(dir, oldEntries)
 	if err != nil {
 		return "", err
 	}
 	defer unlock()
 
 	// An interrupted restore may have left a partial backup in the staging directory.
-	if err := os.RemoveAll(staging); err != nil {
-		return "", fmt.Errorf("clearing %s: %w", staging, err)
+	if err := os.RemoveAll(stagingDir); err != nil {
+		return "", fmt.Errorf("clearing %s: %w", stagingDir, err)
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
-	if err := fill(staging); err != nil {
+	defer func() { err = errors.Join(err, os.RemoveAll(stagingDir)) }()
+	if err := fill(stagingDir); err != nil {
 		return "", fmt.Errorf("%w (the old data is unchanged)", err)
 	}
-	restored, err := listContents(staging)
+	restoredEntries, err := listContents(stagingDir)
 	if err != nil {
 		return "", err
 	}
-	if len(old) > 0 {
-		aside, err = os.MkdirTemp(dir, asidePrefix+time.Now().UTC().Format("20060102T150405Z")+"-")
+	if len(oldEntries) > 0 {
+		oldDataDir, err = os.MkdirTemp(dir, oldDataDirPrefix+time.Now().UTC().Format("20060102T150405Z")+"-")
 		if err != nil {
 			return "", fmt.Errorf("creating a directory for the old data: %w", err)
 		}
-		if err := moveEntries(old, dir, aside); err != nil {
+		if err := moveEntries(oldEntries, dir, oldDataDir); err != nil {
 			return "", err
 		}
 	}
-	return aside, moveEntries(restored, staging, dir)
+	return oldDataDir, moveEntries(restoredEntries, stagingDir, dir)
 }
 
-// listContents returns the entries of dir that belong to a node, skipping lost+found and directories of
-// earlier restores.
+// listContents returns the entries of dir that hold a queue node's data, skipping lost+found and the
+// directories of earlier restores.
 func listContents(dir string) ([]os.DirEntry, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -68,7 +70,7 @@ func listContents(dir string) ([]os.DirEntry, error) {
 	var contents []os.DirEntry
 	for _, entry := range entries {
 		name := entry.Name()
-		if name != "lost+found" && name != stagingDir && !strings.HasPrefix(name, asidePrefix) {
+		if name != "lost+found" && name != stagingDirName && !strings.HasPrefix(name, oldDataDirPrefix) {
 			contents = append(contents, entry)
 		}
 	}
@@ -103,13 +105,13 @@ func lockFiles(dir string, entries []os.DirEntry) (unlock func(), err error) {
 }
 
 // moveEntries renames entries from one directory into another, and syncs both.
-func moveEntries(entries []os.DirEntry, from, to string) error {
+func moveEntries(entries []os.DirEntry, srcDir, dstDir string) error {
 	for _, entry := range entries {
-		if err := os.Rename(filepath.Join(from, entry.Name()), filepath.Join(to, entry.Name())); err != nil {
+		if err := os.Rename(filepath.Join(srcDir, entry.Name()), filepath.Join(dstDir, entry.Name())); err != nil {
 			return fmt.Errorf("moving the data (repeat the restore before you start the node): %w", err)
 		}
 	}
-	return errors.Join(syncDir(to), syncDir(from))
+	return errors.Join(syncDir(dstDir), syncDir(srcDir))
 }
 
 func syncDir(path string) error {

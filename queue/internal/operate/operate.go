@@ -44,37 +44,37 @@ func usagef(format string, args ...any) error {
 // Settings holds the settings of the node in whose environment the command runs. All of them may be empty,
 // because flags can supply the values.
 type Settings struct {
-	Name, DataDir, SecretsDir string
-	Members                   []raftnode.Member
-	API                       string // listen address of this node's API
-	ParseMember               func(string) (raftnode.Member, error)
-	FormatMembers             func([]raftnode.Member) string
-	Version                   string
+	Name, DataDir, SecretsDir       string
+	Members                         []raftnode.Member
+	API/*→APIListenAddress*/ string // listen address of this node's API
+	ParseMember                     func(string) (raftnode.Member, error)
+	FormatMembers                   func([]raftnode.Member) string
+	Version                         string
 }
 
-// Terminal holds the standard streams of a command.
-type Terminal struct {
+// Streams holds the standard streams of a command.
+type Terminal /*→Streams*/ struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
 
 // command is one sub-command.
 type command struct {
-	name, arguments, summary, help string
-	run                            func(ctx context.Context, c *invocation) error
+	name, argsUsage, summary, help string
+	run                            func(ctx context.Context, inv *invocation) error
 }
 
 // invocation holds the settings, streams, arguments and flag values of one run of a command.
 type invocation struct {
 	Settings
 	Terminal
-	positional []string
-	log        *slog.Logger
+	positionalArgs []string
+	log            *slog.Logger
 
-	apiEndpoints, secretsDir, dataDir, installation, transferTo string
-	json, force, allowEven, env, nonVoter                       bool
-	moveAside                                                   bool
-	timeout                                                     time.Duration
+	apiEndpoints, secretsDir, dataDir, confirmedInstallationID, transferTarget string
+	jsonOutput, force, allowEvenVoters, envOutput, addAsNonVoter               bool
+	keepOldData                                                                bool
+	timeout                                                                    time.Duration
 }
 
 func allCommands() []command {
@@ -125,65 +125,66 @@ func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
 	if !ok {
 		return usagef("%q is no command", args[0])
 	}
-	c := &invocation{
+	inv := &invocation{
 		Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
-	flags := c.newFlagSet(command)
-	rest := args[1:]
-	for len(rest) > 0 { // flags may follow positional arguments
-		if err := flags.Parse(rest); err != nil {
+	flags := inv.newFlagSet(command)
+	unparsedArgs := args[1:]
+	for len(unparsedArgs) > 0 { // flags may follow positional arguments
+		if err := flags.Parse(unparsedArgs); err != nil {
 			if errors.Is(err, flag.ErrHelp) {
-				return c.printHelp(command, flags)
+				return inv.printHelp(command, flags)
 			}
 			return usagef("queue %s: %w; `queue %s --help` explains", command.name, err, command.name)
 		}
-		rest = flags.Args()
-		if len(rest) > 0 {
-			c.positional, rest = append(c.positional, rest[0]), rest[1:]
+		unparsedArgs = flags.Args()
+		if len(unparsedArgs) > 0 {
+			inv.positionalArgs, unparsedArgs = append(inv.positionalArgs, unparsedArgs[0]), unparsedArgs[1:]
 		}
 	}
-	if err := command.run(ctx, c); err != nil {
+	if err := command.run(ctx, inv); err != nil {
 		return fmt.Errorf("%s: %w", command.name, err)
 	}
 	return nil
 }
 
-// newFlagSet returns the flags that command accepts, bound to the fields of c.
-func (i *invocation) newFlagSet(command command) *flag.FlagSet {
+// newFlagSet returns the flags that command accepts, bound to the fields of inv.
+func (inv *invocation) newFlagSet(command command) *flag.FlagSet {
 	f := flag.NewFlagSet(command.name, flag.ContinueOnError)
 	f.SetOutput(io.Discard)
 	offline := command.name == "restore" || command.name == "recover" || command.name == "inspect"
 	if offline {
-		f.StringVar(&i.dataDir, "data-dir", i.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
+		f.StringVar(&inv.dataDir, "data-dir", inv.DataDir, "the data `directory` (QUEUE_DATA_DIR)")
 	} else {
-		f.StringVar(&i.apiEndpoints, "api", "",
+		f.StringVar(&inv.apiEndpoints, "api", "",
 			"APIs to begin with, comma list of host:port or URLs (default: those of QUEUE_MEMBERS, and QUEUE_API_ADDRESS)")
-		f.StringVar(&i.secretsDir, "secrets", i.SecretsDir,
+		f.StringVar(&inv.secretsDir, "secrets", inv.SecretsDir,
 			"`directory` with token-queue, and the certificates when internal links use TLS (QUEUE_SECRETS_DIR)")
-		f.DurationVar(&i.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
+		f.DurationVar(&inv.timeout, "wait", defaultTimeout(command.name), "how long to try before giving up")
 	}
 	switch command.name {
 	case "status", "inspect":
-		f.BoolVar(&i.json, "json", false, "print JSON")
+		f.BoolVar(&inv.jsonOutput, "json", false, "print JSON")
 	case "members":
-		f.BoolVar(&i.json, "json", false, "print JSON")
-		f.BoolVar(&i.env, "env", false, "print a value for QUEUE_MEMBERS")
+		f.BoolVar(&inv.jsonOutput, "json", false, "print JSON")
+		f.BoolVar(&inv.envOutput, "env", false, "print a value for QUEUE_MEMBERS")
 	case "add":
-		f.BoolVar(&i.allowEven, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&i.nonVoter, "non-voter", false, "leave them non-voters")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&inv.addAsNonVoter, "non-voter", false, "leave them non-voters")
 	case "remove":
-		f.BoolVar(&i.allowEven, "allow-even", false, "also if an even number of voters is the result")
-		f.BoolVar(&i.force, "force", false, "also if the remaining voters do not answer")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also if an even number of voters is the result")
+		f.BoolVar(&inv.force, "force", false, "also if the remaining voters do not answer")
 	case "replace":
-		f.BoolVar(&i.allowEven, "allow-even", false, "also in a cluster of one, which is then two for a moment")
+		f.BoolVar(&inv.allowEvenVoters, "allow-even", false, "also in a cluster of one, which is then two for a moment")
 	case "transfer":
-		f.StringVar(&i.transferTo, "to", "", "`name` of the voter that shall lead (default: whoever has most of the log)")
+		f.StringVar(&inv.transferTarget, "to", "",
+			"`name` of the voter that shall lead (default: whoever has most of the log)")
 	case "backup":
-		f.BoolVar(&i.force, "force", false, "replace FILE if it exists")
+		f.BoolVar(&inv.force, "force", false, "replace FILE if it exists")
 	case "restore":
-		f.BoolVar(&i.moveAside, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
+		f.BoolVar(&inv.keepOldData, "move-aside", false, "move existing data to a subdirectory instead of refusing it")
 	case "recover":
-		f.StringVar(&i.installation, "installation", "", "the installation `id`, instead of typing it")
+		f.StringVar(&inv.confirmedInstallationID, "installation", "", "the installation `id`, instead of typing it")
 	}
 	return f
 }
@@ -200,30 +201,32 @@ func defaultTimeout(name string) time.Duration {
 	return 5 * time.Minute
 }
 
-func (i *invocation) printHelp(command command, flags *flag.FlagSet) error {
-	fmt.Fprintf(i.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.arguments, command.help)
-	flags.SetOutput(i.Out)
+func (inv *invocation) printHelp(command command, flags *flag.FlagSet) error {
+	fmt.Fprintf(inv.Out, "queue %s %s\n\n%s\nFlags:\n", command.name, command.argsUsage, command.help)
+	flags.SetOutput(inv.Out)
 	flags.PrintDefaults()
-	fmt.Fprintf(i.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations.md.\n",
+	fmt.Fprintf(inv.Out, "\nExit status: 0 done, 1 it did not work, 2 wrong usage%s. See docs/operations.md.\n",
 		map[bool]string{true: ", 3 answers and is not whole"}[command.name == "status"])
 	return nil
 }
 
 // printLine writes one formatted line to standard output.
-func (i *invocation) printLine(format string, args ...any) { fmt.Fprintf(i.Out, format+"\n", args...) }
+func (inv *invocation) printLine(format string, args ...any) {
+	fmt.Fprintf(inv.Out, format+"\n", args...)
+}
 
 // requireNoArgs returns a usage error if there are positional arguments.
-func (i *invocation) requireNoArgs() error {
-	if len(i.positional) > 0 {
-		return usagef("unexpected argument %q", i.positional[0])
+func (inv *invocation) requireNoArgs() error {
+	if len(inv.positionalArgs) > 0 {
+		return usagef("unexpected argument %q", inv.positionalArgs[0])
 	}
 	return nil
 }
 
 // fileArg returns the only positional argument, or a usage error if there is not exactly one.
-func (i *invocation) fileArg() (string, error) {
-	if len(i.positional) != 1 {
-		return "", usagef("expected one FILE, got %d arguments", len(i.positional))
+func (inv *invocation) fileArg() (string, error) {
+	if len(inv.positionalArgs) != 1 {
+		return "", usagef("expected one FILE, got %d arguments", len(inv.positionalArgs))
 	}
-	return i.positional[0], nil
+	return inv.positionalArgs[0], nil
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Surface lists the JSON fields that the commands print with --json, for the compatibility check of package
-// surface.
+// Surface describes the JSON fields that the commands print with --json. A compatibility test compares the
+// result with the recorded public API, so that no field is renamed or removed by accident.
 func Surface() []string {
 	return slices.Concat(
 		surface.JSON("json queue status", clusterStatus{}),

@@ -1,5 +1,5 @@
-// Package backup reads and writes the queue's backup files. A file has a header that identifies the
-// installation, the state as the queue streams it, and a checksum over both.
+// Package backup reads and writes the queue's backup files. A file has a header that identifies the SlimFaas
+// installation, a snapshot of the queue's replicated state, and a checksum over both.
 package backup
 
 import (
@@ -36,22 +36,22 @@ type Header struct {
 
 // Writer writes one backup. The caller writes exactly Header.Size bytes and then calls Close.
 type Writer struct {
-	out       io.Writer // writes to both file and sum
-	file      io.Writer
-	sum       hash.Hash
-	remaining uint64
+	hashingWriter  io.Writer // writes to both file and checksum
+	file           io.Writer
+	checksum       hash.Hash
+	remainingBytes uint64
 }
 
 // NewWriter writes the header to file and returns a Writer for the state.
 func NewWriter(file io.Writer, h Header) (*Writer, error) {
-	text, err := json.Marshal(h)
+	headerJSON, err := json.Marshal(h)
 	if err != nil {
 		return nil, fmt.Errorf("encoding the backup's header: %w", err)
 	}
-	w := &Writer{file: file, sum: sha256.New(), remaining: h.Size}
-	w.out = io.MultiWriter(file, w.sum)
-	prefix := binary.BigEndian.AppendUint32([]byte(magic), uint32(len(text)))
-	if _, err := w.out.Write(append(prefix, text...)); err != nil {
+	w := &Writer{file: file, checksum: sha256.New(), remainingBytes: h.Size}
+	w.hashingWriter = io.MultiWriter(file, w.checksum)
+	prefix := binary.BigEndian.AppendUint32([]byte(magic), uint32(len(headerJSON)))
+	if _, err := w.hashingWriter.Write(append(prefix, headerJSON...)); err != nil {
 		return nil, fmt.Errorf("writing the backup's header: %w", err)
 	}
 	return w, nil
@@ -59,20 +59,20 @@ func NewWriter(file io.Writer, h Header) (*Writer, error) {
 
 // Write writes the next bytes of the state.
 func (w *Writer) Write(p []byte) (int, error) {
-	if uint64(len(p)) > w.remaining {
+	if uint64(len(p)) > w.remainingBytes {
 		return 0, fmt.Errorf("writing the backup: more than the %d bytes announced: %w", len(p), ErrInvalid)
 	}
-	n, err := w.out.Write(p)
-	w.remaining -= uint64(n)
+	n, err := w.hashingWriter.Write(p)
+	w.remainingBytes -= uint64(n)
 	return n, err
 }
 
 // Close writes the checksum; it does not close the file.
 func (w *Writer) Close() error {
-	if w.remaining > 0 {
-		return fmt.Errorf("ending the backup %d bytes early: %w", w.remaining, ErrInvalid)
+	if w.remainingBytes > 0 {
+		return fmt.Errorf("ending the backup %d bytes early: %w", w.remainingBytes, ErrInvalid)
 	}
-	if _, err := w.file.Write(w.sum.Sum(nil)); err != nil {
+	if _, err := w.file.Write(w.checksum.Sum(nil)); err != nil {
 		return fmt.Errorf("writing the backup's checksum: %w", err)
 	}
 	return nil
@@ -80,54 +80,54 @@ func (w *Writer) Close() error {
 
 // Reader reads the state from one backup. It returns io.EOF only if the checksum matches.
 type Reader struct {
-	Header    Header
-	in        io.Reader
-	sum       hash.Hash
-	remaining uint64
-	err       error // result of the checksum verification, set at the end of the state
+	Header         Header
+	file           io.Reader
+	checksum       hash.Hash
+	remainingBytes uint64
+	finalErr       error // result of the checksum verification, set at the end of the state
 }
 
 // NewReader reads the header from file and returns a Reader for the state.
 func NewReader(file io.Reader) (*Reader, error) {
-	r := &Reader{in: file, sum: sha256.New()}
-	in := io.TeeReader(file, r.sum)
+	r := &Reader{file: file, checksum: sha256.New()}
+	hashingReader := io.TeeReader(file, r.checksum)
 	var prefix [len(magic) + 4]byte
-	if _, err := io.ReadFull(in, prefix[:]); err != nil {
+	if _, err := io.ReadFull(hashingReader, prefix[:]); err != nil {
 		return nil, fmt.Errorf("reading the backup's header: %w", errors.Join(ErrInvalid, err))
 	}
 	if string(prefix[:len(magic)]) != magic {
 		return nil, fmt.Errorf("file begins with %q, want %q: %w", prefix[:len(magic)], magic, ErrInvalid)
 	}
-	size := binary.BigEndian.Uint32(prefix[len(magic):])
-	if size > maxHeaderBytes {
-		return nil, fmt.Errorf("header of %d bytes: %w", size, ErrInvalid)
+	headerSize := binary.BigEndian.Uint32(prefix[len(magic):])
+	if headerSize > maxHeaderBytes {
+		return nil, fmt.Errorf("header of %d bytes: %w", headerSize, ErrInvalid)
 	}
-	text := make([]byte, size)
-	if _, err := io.ReadFull(in, text); err != nil {
+	headerJSON := make([]byte, headerSize)
+	if _, err := io.ReadFull(hashingReader, headerJSON); err != nil {
 		return nil, fmt.Errorf("reading the backup's header: %w", errors.Join(ErrInvalid, err))
 	}
-	if err := json.Unmarshal(text, &r.Header); err != nil {
+	if err := json.Unmarshal(headerJSON, &r.Header); err != nil {
 		return nil, fmt.Errorf("decoding the backup's header: %w", errors.Join(ErrInvalid, err))
 	}
-	r.remaining = r.Header.Size
+	r.remainingBytes = r.Header.Size
 	return r, nil
 }
 
 // Read reads the next bytes of the state. The data is unverified until Read returns io.EOF.
 func (r *Reader) Read(p []byte) (int, error) {
-	if r.remaining == 0 {
-		if r.err == nil {
-			r.err = r.verifyChecksum()
+	if r.remainingBytes == 0 {
+		if r.finalErr == nil {
+			r.finalErr = r.verifyChecksum()
 		}
-		return 0, r.err
+		return 0, r.finalErr
 	}
-	n, err := r.in.Read(p[:min(uint64(len(p)), r.remaining)])
-	r.sum.Write(p[:n])
-	r.remaining -= uint64(n)
+	n, err := r.file.Read(p[:min(uint64(len(p)), r.remainingBytes)])
+	r.checksum.Write(p[:n])
+	r.remainingBytes -= uint64(n)
 	if errors.Is(err, io.EOF) {
 		err = nil
-		if r.remaining > 0 {
-			err = fmt.Errorf("file ends %d bytes early: %w", r.remaining, ErrInvalid)
+		if r.remainingBytes > 0 {
+			err = fmt.Errorf("file ends %d bytes early: %w", r.remainingBytes, ErrInvalid)
 		}
 	}
 	return n, err
@@ -135,11 +135,11 @@ func (r *Reader) Read(p []byte) (int, error) {
 
 // verifyChecksum reads the trailing checksum and returns io.EOF if it matches.
 func (r *Reader) verifyChecksum() error {
-	var want [sha256.Size]byte
-	if _, err := io.ReadFull(r.in, want[:]); err != nil {
+	var storedChecksum [sha256.Size]byte
+	if _, err := io.ReadFull(r.file, storedChecksum[:]); err != nil {
 		return fmt.Errorf("reading the backup's checksum: %w", errors.Join(ErrInvalid, err))
 	}
-	if [sha256.Size]byte(r.sum.Sum(nil)) != want {
+	if [sha256.Size]byte(r.checksum.Sum(nil)) != storedChecksum {
 		return fmt.Errorf("checking the backup: its bytes are not those that were written: %w", ErrInvalid)
 	}
 	return io.EOF
