@@ -27,23 +27,23 @@ func WriteSync(path string, content []byte) error { return WriteSyncWith(path, c
 // WriteSyncWith is like WriteSync, and calls prepare with the temporary file's path before the file is synced and
 // renamed, for example to change its owner. prepare may be nil.
 func WriteSyncWith(path string, content []byte, prepare func(temporary string) error) error {
-	temporary := path + ".new"
-	// A file left by a killed run may belong to another user already.
-	if err := os.Remove(temporary); err != nil && !errors.Is(err, os.ErrNotExist) {
+	tempPath := path + ".new"
+	// Remove a temporary file left by a killed process, because prepare may have given it to another user.
+	if err := os.Remove(tempPath); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
-	file, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := os.OpenFile(tempPath, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	_, err = file.Write(content)
 	if err == nil && prepare != nil {
-		err = prepare(temporary)
+		err = prepare(tempPath)
 	}
 	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
-	if err := os.Rename(temporary, path); err != nil {
+	if err := os.Rename(tempPath, path); err != nil {
 		return fmt.Errorf("putting %s in place: %w", path, err)
 	}
 	syncDir(filepath.Dir(path))

@@ -27,26 +27,26 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
 	release := HoldFloor()
 	hasMinHeadroom := func(goal, live uint64) bool {
-		return goal-live >= minHeadroom*9/10 && goal-live <= minHeadroom*11/10
+		return goal-live >= minHeadroomBytes*9/10 && goal-live <= minHeadroomBytes*11/10
 	}
 	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom", hasMinHeadroom)
 
-	large := make([]byte, 4*minHeadroom)
+	large := make([]byte, 4*minHeadroomBytes)
 	runtime.GC()
 	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool {
-		return live > 4*minHeadroom && goal < live*9/4
+		return live > 4*minHeadroomBytes && goal < live*9/4
 	})
 	runtime.KeepAlive(large)
 
 	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool {
-		return live < minHeadroom && hasMinHeadroom(goal, live)
+		return live < minHeadroomBytes && hasMinHeadroom(goal, live)
 	})
 
 	release()
 	runtime.GC()
-	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroom })
+	waitForGoal(t, "Go's default", func(goal, _ uint64) bool { return goal < minHeadroomBytes })
 }
 
 func TestGOGCDisablesTuning(t *testing.T) {
@@ -63,7 +63,7 @@ func TestPercentFor(t *testing.T) {
 		0: 800, 1 << 20: 800, 4 << 20: 800, 8 << 20: 400, 16 << 20: 200, 26 << 20: 200, 32 << 20: 200, 48 << 20: 133,
 		64 << 20: 100, 1 << 30: 100,
 	} {
-		if got := percentFor(live); got != want {
+		if got := gcPercentFor(live); got != want {
 			t.Errorf("percentFor(%d) = %d, want %d", live, got, want)
 		}
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-// Local is the file name of the token for the local agent's API.
-const Local = "token-local"
+// AgentTokenFile is the file name of the token for the API of the agent, the process that starts replicas on
+// one machine.
+const Local = /*→AgentTokenFile*/ "token-local"
 
 // AuthorityDir is the subdirectory of the secrets directory that holds the CA's ca.crt and ca.key. No program
 // is given access to it.
@@ -29,11 +30,12 @@ const AuthorityDir = "authority"
 
 const (
 	caValidity = 10 * 365 * 24 * time.Hour
-	// CertificateLife is how long a certificate is valid.
-	CertificateLife = 365 * 24 * time.Hour
+	// CertificateValidity is how long a certificate is valid.
+	CertificateLife = /*→CertificateValidity*/ 365 * 24 * time.Hour
 )
 
-// secretsByRole lists the secrets that Certify copies into the directory of a process with each role.
+// secretsByRole lists the secrets that ProvisionProcess copies into the directory of a process with each
+// role.
 var secretsByRole = map[string][]string{
 	"edge": {"bus-edge.seed", "token-edge"},
 	"queue": {"bus-queue.seed", "bus-edge.pub", "bus-queue.pub", "bus-scaler.pub", "routes.password", "token-edge",
@@ -41,9 +43,9 @@ var secretsByRole = map[string][]string{
 	"scaler": {"bus-scaler.seed", "token-scaler", "token-queue", Local},
 }
 
-// Make creates the secrets that dir does not have yet: the bus keys, the password for routes between bus
-// servers, and one token per role.
-func Make(dir string) error {
+// EnsureSecrets creates the secrets that dir does not have yet: the keys for the NATS bus, the password with
+// which the bus servers connect to one another, and one token per role.
+func Make /*→EnsureSecrets*/ (dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("creating the secrets directory: %w", err)
 	}
@@ -68,9 +70,9 @@ func Make(dir string) error {
 	return nil
 }
 
-// Certify prepares the subdirectory name of dir for one process. It writes only the secrets that role needs,
+// ProvisionProcess prepares the subdirectory name of dir for one process. It writes only the secrets that role needs,
 // and a new certificate for role, name and extraNames. The CA is created on first use.
-func Certify(dir, role, name string, extraNames ...string) error {
+func Certify /*→ProvisionProcess*/ (dir, role, name string, extraNames ...string) error {
 	issuer, err := loadOrCreateCA(filepath.Join(dir, AuthorityDir))
 	if err != nil {
 		return err
@@ -94,17 +96,17 @@ func Certify(dir, role, name string, extraNames ...string) error {
 // loadOrCreateCA loads the CA in dir, or creates a new one if that is unreadable or close to expiry.
 func loadOrCreateCA(dir string) (*tlsconf.Authority, error) {
 	certFile, keyFile := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key")
-	if a, err := tlsconf.LoadAuthority(certFile, keyFile); err == nil && time.Until(a.NotAfter()) > 2*CertificateLife {
-		return a, nil
+	if ca, err := tlsconf.LoadAuthority(certFile, keyFile); err == nil && time.Until(ca.NotAfter()) > 2*CertificateLife {
+		return ca, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating the CA directory: %w", err)
 	}
-	a, err := tlsconf.NewAuthority(caValidity)
+	ca, err := tlsconf.NewAuthority(caValidity)
 	if err != nil {
 		return nil, err
 	}
-	return a, a.Save(certFile, keyFile)
+	return ca, ca.Save(certFile, keyFile)
 }
 
 // ensureBusKey creates the nkey seed if it is missing, and writes its public key.
@@ -122,11 +124,11 @@ func ensureBusKey(dir, name string) error {
 	if err != nil {
 		return fmt.Errorf("making the bus key %s: %w", name, err)
 	}
-	public, err := pair.PublicKey()
+	publicKey, err := pair.PublicKey()
 	if err != nil {
 		return fmt.Errorf("making the bus key %s: %w", name, err)
 	}
-	return writeSecret(dir, name+".pub", public)
+	return writeSecret(dir, name+".pub", publicKey)
 }
 
 func writeSeed(dir, name string, pair nkeys.KeyPair) error {

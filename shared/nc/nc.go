@@ -1,4 +1,4 @@
-// Package nc is the client of the bus, the NATS server that is embedded in the queue nodes.
+// Package nc ("NATS client") is the client of the bus, the NATS server that is embedded in the queue nodes.
 //
 // Delivery is best effort: a message may be lost, late, duplicated or reordered. Publishing never blocks, and
 // nothing is buffered while the client is disconnected. Apart from the embedded server, no other package
@@ -34,10 +34,10 @@ const (
 	pingInterval        = 5 * time.Second
 	maxPingsOutstanding = 2
 	dialTimeout         = time.Second
-	// pendingMessages and pendingBytes limit the backlog of one subscription. Further messages are dropped
-	// and counted.
-	pendingMessages = 10_000
-	pendingBytes    = 64 << 20
+	// maxPendingMessages and maxPendingBytes limit the backlog of one subscription. Further messages are
+	// dropped and counted.
+	maxPendingMessages = 10_000
+	maxPendingBytes    = 64 << 20
 	// flushTimeout bounds a Flush whose context has no earlier deadline.
 	flushTimeout = 2 * time.Second
 	drainTimeout = 5 * time.Second
@@ -61,7 +61,8 @@ type Options struct {
 	Name string   // identifies this process in the server's logs
 	// Role is edge, queue or scaler. Replies go to _INBOX.<role>, which other roles may not read.
 	Role string
-	// SeedFile holds the role's nkey seed; empty: no authentication (tests).
+	// SeedFile holds the role's nkey seed (its private NATS key). If it is empty, as in tests, the client
+	// does not authenticate.
 	SeedFile string
 	Log      *slog.Logger
 	// TLS, if set, is used regardless of the URL scheme, with the handshake before the server's greeting.
@@ -72,18 +73,18 @@ type Options struct {
 
 // Bus is a connection to the bus that reconnects automatically. It is safe for concurrent use.
 type Bus struct {
-	conn      *nats.Conn
-	log       *slog.Logger
-	dropped   atomic.Uint64
-	connected atomic.Bool   // maintained by the library's connect and disconnect callbacks
-	closed    chan struct{} // closed when the library closes the connection permanently
+	conn         *nats.Conn
+	log          *slog.Logger
+	overrunCount atomic.Uint64
+	connected    atomic.Bool   // maintained by the library's connect and disconnect callbacks
+	closed       chan struct{} // closed when the library closes the connection permanently
 
-	mu        sync.Mutex // guards hooks, callbacks and closing
-	hooks     []*func()
-	callbacks sync.WaitGroup // running handlers; none is added once closing is set
-	closing   bool
+	mu              sync.Mutex // guards the fields below
+	reconnectHooks  []*func()
+	runningHandlers sync.WaitGroup // none is added once closing is set
+	closing         bool
 
-	streams replyStreams
+	replyStreams replyStreams
 }
 
 // Connect connects to the bus. If no server is reachable, it returns a Bus that keeps retrying in the
@@ -125,11 +126,11 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		options = append(options, nats.CustomInboxPrefix("_INBOX."+o.Role))
 	}
 	if o.SeedFile != "" {
-		public, sign, err := loadNKey(o.SeedFile)
+		publicKey, sign, err := loadNKey(o.SeedFile)
 		if err != nil {
 			return nil, fmt.Errorf("reading the bus key: %w", err)
 		}
-		options = append(options, nats.Nkey(public, sign))
+		options = append(options, nats.Nkey(publicKey, sign))
 	}
 	if o.TLS != nil {
 		options = append(options, nats.Secure(o.TLS), nats.TLSHandshakeFirst())
@@ -154,7 +155,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 }
 
 // loadNKey reads the seed file once, and returns the public key and a signing function for every reconnect.
-func loadNKey(file string) (public string, sign nats.SignatureHandler, err error) {
+func loadNKey(file string) (publicKey string, sign nats.SignatureHandler, err error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
 		return "", nil, err
@@ -163,18 +164,18 @@ func loadNKey(file string) (public string, sign nats.SignatureHandler, err error
 	if err != nil {
 		return "", nil, fmt.Errorf("%s is no nkey seed: %w", file, err)
 	}
-	public, err = key.PublicKey()
+	publicKey, err = key.PublicKey()
 	if err != nil {
 		return "", nil, fmt.Errorf("deriving the public key of %s: %w", file, err)
 	}
-	return public, key.Sign, nil
+	return publicKey, key.Sign, nil
 }
 
 func (b *Bus) onConnect(reconnected bool) {
 	b.connected.Store(true)
 	b.log.Info("connected to the bus", "again", reconnected)
 	b.mu.Lock()
-	hooks := slices.Clone(b.hooks)
+	hooks := slices.Clone(b.reconnectHooks)
 	b.mu.Unlock()
 	for _, hook := range hooks {
 		(*hook)()
@@ -187,7 +188,7 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 		subject = s.Subject
 	}
 	if errors.Is(err, nats.ErrSlowConsumer) {
-		b.dropped.Add(1)
+		b.overrunCount.Add(1)
 		b.log.Warn("slow bus consumer: dropping messages", "subject", subject)
 		return
 	}
@@ -198,7 +199,7 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 func (b *Bus) Connected() bool { return b.connected.Load() }
 
 // Overruns counts how often a subscription began to drop messages because its handler was too slow.
-func (b *Bus) Overruns() uint64 { return b.dropped.Load() }
+func (b *Bus) Overruns() uint64 { return b.overrunCount.Load() }
 
 // Closed returns a channel that is closed when the connection is closed permanently. Only Close should cause
 // that; a program that observes it otherwise should exit.
@@ -210,11 +211,11 @@ func (b *Bus) OnReconnect(f func()) (stop func()) {
 	hook := &f
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.hooks = append(b.hooks, hook)
+	b.reconnectHooks = append(b.reconnectHooks, hook)
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.hooks = slices.DeleteFunc(b.hooks, func(h *func()) bool { return h == hook })
+		b.reconnectHooks = slices.DeleteFunc(b.reconnectHooks, func(h *func()) bool { return h == hook })
 	}
 }
 
@@ -263,15 +264,15 @@ func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop fun
 			b.mu.Unlock()
 			return
 		}
-		b.callbacks.Add(1)
+		b.runningHandlers.Add(1)
 		b.mu.Unlock()
-		defer b.callbacks.Done()
+		defer b.runningHandlers.Done()
 		handle(m)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("subscribing to %s: %w", subject, err)
 	}
-	if err := s.SetPendingLimits(pendingMessages, pendingBytes); err != nil {
+	if err := s.SetPendingLimits(maxPendingMessages, maxPendingBytes); err != nil {
 		return nil, fmt.Errorf("bounding the subscription to %s: %w", subject, err)
 	}
 	// Fails only when the connection is closed.
@@ -367,7 +368,7 @@ func (b *Bus) Close() {
 	})
 	done := make(chan struct{})
 	go func() {
-		b.callbacks.Wait()
+		b.runningHandlers.Wait()
 		if connected {
 			<-b.closed
 		}

@@ -11,13 +11,13 @@ import (
 )
 
 // replyStreams routes the replies to the RequestStream calls of one connection. They share one subscription,
-// because the server limits subscriptions per client, and a large event needs one stream for each helping
-// edge.
+// because the server limits subscriptions per client, and an edge may need many streams at once: it opens one
+// for each other edge that helps it to deliver an event with many subscribers.
 type replyStreams struct {
-	mu       sync.Mutex // guards the fields below
-	inbox    string     // subject prefix of all replies; empty until the first stream
-	lastID   uint64
-	handlers map[string]func(reply []byte, err error) // keyed by the last token of the reply subject
+	mu          sync.Mutex // guards the fields below
+	inboxPrefix string     // subject prefix of all replies; empty until the first stream
+	lastID      uint64
+	handlers    map[string]func(reply []byte, err error) // keyed by the last token of the reply subject
 }
 
 // RequestStream publishes m as a request, and passes each reply to handle until stop is called. Replies are
@@ -47,31 +47,31 @@ func (b *Bus) RequestStream(
 
 // openReplyStream registers handle, and returns the subject to which its replies must be sent.
 func (b *Bus) openReplyStream(handle func(reply []byte, err error)) (inbox string, stop func(), err error) {
-	t := &b.streams
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.inbox == "" {
+	streams := &b.replyStreams
+	streams.mu.Lock()
+	defer streams.mu.Unlock()
+	if streams.inboxPrefix == "" {
 		prefix := b.conn.NewInbox()
 		if _, err := b.subscribe(prefix+".*", "", b.dispatchReply); err != nil {
 			return "", nil, err
 		}
-		t.inbox, t.handlers = prefix, map[string]func([]byte, error){}
+		streams.inboxPrefix, streams.handlers = prefix, map[string]func([]byte, error){}
 	}
-	t.lastID++
-	name := strconv.FormatUint(t.lastID, 36)
-	t.handlers[name] = handle
-	return t.inbox + "." + name, func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		delete(t.handlers, name)
+	streams.lastID++
+	streamID := strconv.FormatUint(streams.lastID, 36)
+	streams.handlers[streamID] = handle
+	return streams.inboxPrefix + "." + streamID, func() {
+		streams.mu.Lock()
+		defer streams.mu.Unlock()
+		delete(streams.handlers, streamID)
 	}, nil
 }
 
 // dispatchReply passes a reply to the handler of its stream.
 func (b *Bus) dispatchReply(m *nats.Msg) {
-	b.streams.mu.Lock()
-	handle := b.streams.handlers[m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]]
-	b.streams.mu.Unlock()
+	b.replyStreams.mu.Lock()
+	handle := b.replyStreams.handlers[m.Subject[strings.LastIndexByte(m.Subject, '.')+1:]]
+	b.replyStreams.mu.Unlock()
 	switch {
 	case handle == nil: // the stream was stopped
 	case len(m.Data) == 0 && m.Header.Get("Status") == "503": // the server's "no responders" status

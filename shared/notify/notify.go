@@ -11,8 +11,8 @@ import (
 // so the receiver must check all of its state after each wakeup.
 type Signal chan struct{}
 
-// New returns a Signal with no pending wakeup.
-func New() Signal { return make(Signal, 1) }
+// NewSignal returns a Signal with no pending wakeup.
+func New /*→NewSignal*/ () Signal { return make(Signal, 1) }
 
 // Send wakes the receiver without blocking. It is safe for concurrent use.
 func (s Signal) Send() {
@@ -22,8 +22,8 @@ func (s Signal) Send() {
 	}
 }
 
-// Pause sleeps for d. It returns false if ctx is done first.
-func Pause(ctx context.Context, d time.Duration) bool {
+// Sleep sleeps for d. It returns false if ctx is done first.
+func Pause /*→Sleep*/ (ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -26,7 +26,7 @@ func TestLogLimiterWritesOneLinePerSecondWithCount(t *testing.T) {
 			defer mu.Unlock()
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return lines, counted, len(s.kinds)
+			return lines, counted, len(s.windowsByKind)
 		}
 		for range 1000 { // two seconds and a half
 			s.Write("handshake", write)

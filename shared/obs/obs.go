@@ -21,16 +21,16 @@ const devVersion = "dev"
 // Without that flag, as with `go install`, it is the module version from the build information.
 var Version = devVersion
 
-func init() { // -X works only on a variable with a constant initializer
+func init() { // Version is completed here, because -X works only on a variable with a constant initializer
 	if info, ok := debug.ReadBuildInfo(); ok && Version == devVersion && info.Main.Version != "" &&
 		info.Main.Version != "(devel)" {
 		Version = info.Main.Version
 	}
 }
 
-// Describe returns the output of `<program> version`: the program, version, revision if known, Go version and
+// VersionLine returns the output of `<program> version`: the program, version, revision if known, Go version and
 // platform.
-func Describe(program string) string {
+func Describe /*→VersionLine*/ (program string) string {
 	revision := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -42,16 +42,16 @@ func Describe(program string) string {
 	return fmt.Sprintf("%s %s%s %s %s/%s", program, Version, revision, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }
 
-// Logger returns a logger that writes to w. level is debug, info (the default), warn or error. format is json
+// NewLogger returns a logger that writes to w. level is debug, info (the default), warn or error. format is json
 // or text; the default is text if w is a terminal, and json otherwise.
-func Logger(w io.Writer, level, format string) (*slog.Logger, error) {
-	var l slog.Level
+func Logger /*→NewLogger*/ (w io.Writer, level, format string) (*slog.Logger, error) {
+	var minLevel slog.Level
 	if level != "" {
-		if err := l.UnmarshalText([]byte(level)); err != nil {
+		if err := minLevel.UnmarshalText([]byte(level)); err != nil {
 			return nil, fmt.Errorf("reading the log level %q (LOG_LEVEL): want debug, info, warn or error", level)
 		}
 	}
-	options := &slog.HandlerOptions{Level: l}
+	options := &slog.HandlerOptions{Level: minLevel}
 	switch strings.ToLower(format) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, options)), nil
@@ -75,15 +75,16 @@ func isTerminal(w io.Writer) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// Registry returns a registry with the Go runtime and process collectors, and the program's
+// NewRegistry returns a registry with the Go runtime and process collectors, and the program's
 // slimfaas_build_info.
-func Registry(program string) *prometheus.Registry {
+func Registry /*→NewRegistry*/ (program string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
-	build := prometheus.NewGauge(prometheus.GaugeOpts{
+	buildInfo := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "slimfaas_build_info", Help: "Always 1; the labels say which build this is.",
 		ConstLabels: prometheus.Labels{"program": program, "version": Version, "go": runtime.Version()},
 	})
-	build.Set(1)
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), build)
+	buildInfo.Set(1)
+	r.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), buildInfo)
 	return r
 }

@@ -13,34 +13,34 @@ import (
 var descPattern = regexp.MustCompile(
 	`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
-// Surface returns one line per metric of the collectors, with its label names, for the inventory of public
-// interfaces that package surface maintains.
-func Surface(collectors ...prometheus.Collector) (lines []string) {
+// DescribeMetrics returns one line per metric of the collectors, with its label names. The lines go into the
+// inventory of public interfaces with which incompatible changes are detected (see package surface).
+func Surface /*→DescribeMetrics*/ (collectors ...prometheus.Collector) (lines []string) {
 	for _, c := range collectors {
-		all := make(chan *prometheus.Desc)
+		descs := make(chan *prometheus.Desc)
 		go func() {
-			defer close(all)
-			c.Describe(all)
+			defer close(descs)
+			c.Describe(descs)
 		}()
-		for desc := range all {
-			parts := descPattern.FindStringSubmatch(desc.String())
-			if parts == nil { // the library's format has changed: make that visible in the inventory
+		for desc := range descs {
+			match := descPattern.FindStringSubmatch(desc.String())
+			if match == nil { // the library's format has changed: make that visible in the inventory
 				lines = append(lines, "metric "+desc.String())
 				continue
 			}
 			var labels []string
-			for _, constant := range strings.Split(parts[2], ",") {
-				if name, _, ok := strings.Cut(constant, "="); ok {
+			for _, constLabel := range strings.Split(match[2], ",") {
+				if name, _, ok := strings.Cut(constLabel, "="); ok {
 					labels = append(labels, name)
 				}
 			}
-			for _, variable := range strings.Split(parts[3], ",") {
-				if variable != "" {
-					labels = append(labels, variable)
+			for _, variableLabel := range strings.Split(match[3], ",") {
+				if variableLabel != "" {
+					labels = append(labels, variableLabel)
 				}
 			}
 			slices.Sort(labels)
-			lines = append(lines, "metric "+parts[1]+" | "+strings.Join(labels, ","))
+			lines = append(lines, "metric "+match[1]+" | "+strings.Join(labels, ","))
 		}
 	}
 	return lines

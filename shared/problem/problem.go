@@ -32,7 +32,8 @@ const (
 	TypeForbidden   = "urn:slimfaas:unauthorized"
 )
 
-// Problem is one error response.
+// Problem is one error response. Its JSON tags are not the wire format: Write builds the RFC 9457 object,
+// with lower-case names.
 type Problem struct {
 	Type   string `json:"Type"`   // urn:slimfaas:…; defaults to about:blank
 	Title  string `json:"Title"`  // the same for every problem of a type; defaults to the status text

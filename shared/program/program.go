@@ -41,8 +41,8 @@ type Program[C any] struct {
 	Run func(ctx context.Context, cfg *C, log *slog.Logger) error
 	// Commands holds additional subcommands by name. args are the arguments after the name.
 	Commands map[string]func(ctx context.Context, args []string, t Terminal) error
-	// Surface, if set, lists the program's public interfaces in the format of package surface. The hidden
-	// subcommand `surface` prints them.
+	// Surface, if set, lists the program's public interfaces (such as routes and metrics), one per line, so
+	// that incompatible changes can be detected. The hidden subcommand `surface` prints them.
 	Surface func() []string
 }
 
@@ -53,8 +53,8 @@ type Terminal struct {
 	Out, Err io.Writer
 }
 
-// Failure is an error that chooses the program's exit status.
-type Failure interface {
+// ExitStatusError is an error that chooses the program's exit status.
+type Failure /*→ExitStatusError*/ interface {
 	error
 	ExitStatus() int
 }
@@ -63,8 +63,10 @@ type usageError struct{ error }
 
 func (usageError) ExitStatus() int { return ExitUsage }
 
-// Misusef returns a Failure with the status ExitUsage, for an invalid command line.
-func Misusef(format string, values ...any) error { return usageError{fmt.Errorf(format, values...)} }
+// UsageErrorf returns an ExitStatusError with the status ExitUsage, for an invalid command line.
+func Misusef /*→UsageErrorf*/ (format string, values ...any) error {
+	return usageError{fmt.Errorf(format, values...)}
+}
 
 // Main runs the process's command line and exits. SIGINT and SIGTERM cancel the command's context.
 func (p *Program[C]) Main() {
@@ -117,9 +119,9 @@ func (p *Program[C]) reportError(err error, t Terminal) int {
 		return ExitOK
 	}
 	fmt.Fprintf(t.Err, "%s: %s\n", p.Name, strings.TrimPrefix(err.Error(), p.Name+" "))
-	var failure Failure
-	if errors.As(err, &failure) {
-		return failure.ExitStatus()
+	var statusErr Failure
+	if errors.As(err, &statusErr) {
+		return statusErr.ExitStatus()
 	}
 	return ExitError
 }
@@ -132,9 +134,9 @@ type allSettings[C any] struct {
 
 // run loads the settings and calls p.Run. Once the logger exists, errors are logged instead of printed.
 func (p *Program[C]) run(ctx context.Context, t Terminal) int {
-	var all allSettings[C]
-	warnings, err := settings.Load(p.Prefix(), &all, t.Environ)
-	cfg := &all.Program
+	var loaded allSettings[C]
+	warnings, err := settings.Load(p.Prefix(), &loaded, t.Environ)
+	cfg := &loaded.Program
 	log, logErr := obs.Logger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
 	if logErr != nil {
 		return p.reportError(logErr, t)
@@ -145,9 +147,10 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	if err != nil {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
-		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&all)...)...)
-		socket.SetEnabled(all.Runtime.Tuning)
-		if all.Runtime.Tuning {
+		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&loaded)...)...)
+		socket.SetEnabled(loaded.Runtime.Tuning)
+		if loaded.Runtime.Tuning {
+			// Lower GOMAXPROCS whenever the program is idle, until run returns.
 			defer rest.Start()()
 		}
 		err = p.Run(ctx, cfg, log)

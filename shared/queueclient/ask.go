@@ -10,11 +10,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Ask forwards an operator's HTTP request to the leader. Only a GET is retried after it may have reached a
-// leader. Other methods return ErrUnknown in that case.
-func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
+// ForwardOperatorRequest forwards an HTTP request of the operator API, wrapped in an AskRequest, to the
+// leader. Only a GET is retried after it may have reached a leader. Other methods return ErrOutcomeUnknown in
+// that case.
+func (c *Client) Ask /*→ForwardOperatorRequest*/ (ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.AskResponse], error) {
-		return n.asks.Ask(ctx, connect.NewRequest(r))
+		return n.operatorRequests.Ask(ctx, connect.NewRequest(r))
 	}
 	if r.GetMethod() == http.MethodGet {
 		return callLeader(ctx, c, "asking the queue", 0, call)
@@ -22,7 +23,8 @@ func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse
 	return callLeaderOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)
 }
 
-// SubmitStats sends a statistics report to the leader. The times in the report are relative to origin.
+// SubmitStats sends a report of usage statistics to the leader, through the HandIn RPC. The times in the
+// report are milliseconds since origin.
 func (c *Client) SubmitStats(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.StatsReceipt], error) {
 		r.NowMs = time.Since(origin).Milliseconds()

@@ -19,12 +19,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// pendingOp is one operation whose caller is waiting for the result. A large Accept and its frames are one
-// pendingOp.
+// pendingOp is one operation whose caller is waiting for the result. An Accept (the operation that enqueues
+// an async call) with a large payload is split into several wire.Ops, which together are one pendingOp.
 type pendingOp struct {
 	ops        []*wire.Op
 	singleOp   [1]*wire.Op // backs ops in the common case, to save an allocation
-	bytes      int
+	sizeBytes  int
 	enqueuedAt time.Time
 	noRetry    bool // must not be retried once it may have reached a leader
 
@@ -47,8 +47,8 @@ type batcher struct {
 	queue                  []*pendingOp // oldest first; abandoned entries are skipped
 	queuedOps, queuedBytes int          // totals of queue, without abandoned entries
 	inFlightOps            int          // operations in the batches being sent
-	senders                int
-	lastContact            time.Time // when a node last appeared to be leader; LeaderWait counts from then
+	senderCount            int
+	leaderSeenAt           time.Time // when a node last appeared to be leader; LeaderWait counts from then
 }
 
 // Do applies one operation through the leader, and returns the queue's result. CODE_UNAVAILABLE and
@@ -56,37 +56,37 @@ type batcher struct {
 // sent in one batch. The client keeps op, so the caller must not modify it, even after Do has returned.
 //
 // Operations are idempotent, so Do retries with each new leader until ctx is done. After an attempt with an
-// unknown outcome, Do returns either a later CODE_OK or ErrUnknown; without a deadline on ctx, it retries
-// such an operation indefinitely. Otherwise Do waits at most LeaderWait while no node knows a leader.
+// unknown outcome, Do returns either a later CODE_OK or ErrOutcomeUnknown; without a deadline on ctx, it
+// retries such an operation indefinitely. Otherwise Do waits at most LeaderWait while no node knows a leader.
 func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 	return c.batcher.submit(ctx, newPendingOp(op))
 }
 
-func (b *batcher) submit(ctx context.Context, it *pendingOp) (*wire.OpResult, error) {
+func (b *batcher) submit(ctx context.Context, pending *pendingOp) (*wire.OpResult, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, err)
 	}
-	if err := b.enqueue(it); err != nil {
+	if err := b.enqueue(pending); err != nil {
 		return nil, err
 	}
 	select {
-	case <-it.done:
-		return it.result, it.err
+	case <-pending.done:
+		return pending.result, pending.err
 	case <-ctx.Done():
-		return b.abandon(it, ctx.Err())
+		return b.abandon(pending, ctx.Err())
 	}
 }
 
 func newPendingOp(op *wire.Op) *pendingOp {
-	it := &pendingOp{singleOp: [1]*wire.Op{op}, enqueuedAt: time.Now(), done: make(chan struct{})}
-	it.ops = it.singleOp[:]
+	pending := &pendingOp{singleOp: [1]*wire.Op{op}, enqueuedAt: time.Now(), done: make(chan struct{})}
+	pending.ops = pending.singleOp[:]
 	if accept := op.GetAccept(); accept != nil && len(accept.Payload) > wire.MaxFrame {
-		it.ops = splitAccept(accept)
+		pending.ops = splitAccept(accept)
 	}
-	for _, o := range it.ops {
-		it.bytes += wire.OpSize(o)
+	for _, o := range pending.ops {
+		pending.sizeBytes += wire.OpSize(o)
 	}
-	return it
+	return pending
 }
 
 // splitAccept splits a large Accept into an Accept with the first frame of the payload, followed by
@@ -109,42 +109,43 @@ func splitAccept(accept *wire.Accept) []*wire.Op {
 	return ops
 }
 
-func (b *batcher) enqueue(it *pendingOp) error {
+func (b *batcher) enqueue(pending *pendingOp) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queuedOps+len(it.ops) > MaxWaitingOps || b.queuedBytes+it.bytes > MaxWaitingBytes {
+	if b.queuedOps+len(pending.ops) > MaxWaitingOps || b.queuedBytes+pending.sizeBytes > MaxWaitingBytes {
 		return ErrFull
 	}
-	if b.senders < wire.MaxBatchesInFlight {
-		if !b.client.spawn(b.sendLoop) {
+	if b.senderCount < wire.MaxBatchesInFlight {
+		if !b.client.startGoroutine(b.sendLoop) {
 			return ErrClosed
 		}
-		b.senders++
+		b.senderCount++
 	}
-	b.queue = append(b.queue, it)
-	b.adjustQueued(it, 1)
+	b.queue = append(b.queue, pending)
+	b.adjustQueued(pending, 1)
 	return nil
 }
 
-// adjustQueued adds it to the queued totals if sign is 1, and subtracts it if sign is -1. b.mu must be held.
-func (b *batcher) adjustQueued(it *pendingOp, sign int) {
-	b.queuedOps += sign * len(it.ops)
-	b.queuedBytes += sign * it.bytes
+// adjustQueued adds pending to the queued totals if sign is 1, and subtracts it if sign is -1. b.mu must be
+// held.
+func (b *batcher) adjustQueued(pending *pendingOp, sign int) {
+	b.queuedOps += sign * len(pending.ops)
+	b.queuedBytes += sign * pending.sizeBytes
 }
 
 // abandon is called when the caller stops waiting. A queued operation is withdrawn. One that is in flight
 // continues, and its result is dropped.
-func (b *batcher) abandon(it *pendingOp, cause error) (*wire.OpResult, error) {
+func (b *batcher) abandon(pending *pendingOp, cause error) (*wire.OpResult, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if it.finished {
-		return it.result, it.err
+	if pending.finished {
+		return pending.result, pending.err
 	}
-	it.finished = true
-	if !it.inFlight {
-		b.adjustQueued(it, -1) // a sender removes it from the queue later
+	pending.finished = true
+	if !pending.inFlight {
+		b.adjustQueued(pending, -1) // a sender removes it from the queue later
 	}
-	if it.inFlight || it.outcomeUnknown {
+	if pending.inFlight || pending.outcomeUnknown {
 		return nil, fmt.Errorf("%w: %w", ErrUnknown, cause)
 	}
 	return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, cause)
@@ -153,11 +154,11 @@ func (b *batcher) abandon(it *pendingOp, cause error) (*wire.OpResult, error) {
 // sendLoop sends batches until the queue is empty.
 func (b *batcher) sendLoop() {
 	failures := 0
-	for b.keepSending() {
-		url, err := b.client.leader.find(b.client.lifetime)
+	for b.continueOrDeregisterSender() {
+		url, err := b.client.leader.find(b.client.lifetimeCtx)
 		if err != nil {
 			b.failOverdue()
-			notify.Pause(b.client.lifetime, backoff(failures))
+			notify.Pause(b.client.lifetimeCtx, backoff(failures))
 			failures++
 			continue
 		}
@@ -173,19 +174,19 @@ func (b *batcher) sendLoop() {
 		// Follow the first NotLeader hint immediately. A second failure in a row means that an election is in
 		// progress.
 		if failures > 0 {
-			notify.Pause(b.client.lifetime, backoff(failures-1))
+			notify.Pause(b.client.lifetimeCtx, backoff(failures-1))
 		}
 		failures++
 	}
 }
 
-// keepSending reports whether the sender should continue. If not, it deregisters the sender under the same
-// lock, so that enqueue starts a new one for the next operation.
-func (b *batcher) keepSending() bool {
+// continueOrDeregisterSender reports whether the sender should continue. If not, it deregisters the sender
+// under the same lock, so that enqueue starts a new one for the next operation.
+func (b *batcher) continueOrDeregisterSender() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if len(b.queue) == 0 || b.client.lifetime.Err() != nil {
-		b.senders--
+	if len(b.queue) == 0 || b.client.lifetimeCtx.Err() != nil {
+		b.senderCount--
 		return false
 	}
 	return true
@@ -197,9 +198,9 @@ func (b *batcher) keepSending() bool {
 func (b *batcher) yieldToCallers() {
 	const maxYields = 4
 	for yields := 0; yields < maxYields; yields++ {
-		before := b.queuedOpCount()
+		countBefore := b.queuedOpCount()
 		runtime.Gosched()
-		if now := b.queuedOpCount(); now <= before || now >= wire.MaxBatchOps {
+		if countAfter := b.queuedOpCount(); countAfter <= countBefore || countAfter >= wire.MaxBatchOps {
 			return
 		}
 	}
@@ -217,22 +218,22 @@ func (b *batcher) takeBatch() []*pendingOp {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var batch []*pendingOp
-	ops, bytes, consumed := 0, 0, 0
+	opCount, byteCount, consumedCount := 0, 0, 0
 	maxOps := wire.BatchShare(b.queuedOps, b.inFlightOps)
-	for _, it := range b.queue {
-		if !it.finished {
-			if len(batch) > 0 && (ops+len(it.ops) > maxOps || bytes+it.bytes > wire.MaxBatchBytes) {
+	for _, pending := range b.queue {
+		if !pending.finished {
+			if len(batch) > 0 && (opCount+len(pending.ops) > maxOps || byteCount+pending.sizeBytes > wire.MaxBatchBytes) {
 				break
 			}
-			ops, bytes = ops+len(it.ops), bytes+it.bytes
-			it.inFlight = true
-			b.adjustQueued(it, -1)
-			batch = append(batch, it)
+			opCount, byteCount = opCount+len(pending.ops), byteCount+pending.sizeBytes
+			pending.inFlight = true
+			b.adjustQueued(pending, -1)
+			batch = append(batch, pending)
 		}
-		consumed++
+		consumedCount++
 	}
-	b.queue = slices.Delete(b.queue, 0, consumed)
-	b.inFlightOps += ops
+	b.queue = slices.Delete(b.queue, 0, consumedCount)
+	b.inFlightOps += opCount
 	return batch
 }
 
@@ -241,17 +242,17 @@ type batchOutcome struct {
 	results        []*wire.OpResult // one per operation; nil if the RPC failed
 	leadershipLost bool             // some result is CODE_UNAVAILABLE or CODE_UNKNOWN
 	maybeDelivered bool             // the batch may have reached a leader
-	permanent      bool             // a retry would fail in the same way
+	isPermanent    bool             // a retry would fail in the same way
 	err            error
 }
 
 // sendBatch makes one attempt to send a batch to the node at url.
 func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 	request := &wire.SubmitRequest{Ops: make([]*wire.Op, 0, len(batch))}
-	for _, it := range batch {
-		request.Ops = append(request.Ops, it.ops...)
+	for _, pending := range batch {
+		request.Ops = append(request.Ops, pending.ops...)
 	}
-	ctx, cancel := context.WithTimeout(c.lifetime, c.options.RPCTimeout)
+	ctx, cancel := context.WithTimeout(c.lifetimeCtx, c.options.RPCTimeout)
 	defer cancel()
 	var connected atomic.Bool // without a connection nothing can have been sent
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
@@ -262,23 +263,23 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 		err = fmt.Errorf("%d results for %d operations", len(resp.Msg.GetResults()), len(request.Ops))
 	}
 	if err == nil {
-		o := batchOutcome{results: resp.Msg.GetResults(), maybeDelivered: true}
-		o.leadershipLost = slices.ContainsFunc(o.results, func(r *wire.OpResult) bool {
+		outcome := batchOutcome{results: resp.Msg.GetResults(), maybeDelivered: true}
+		outcome.leadershipLost = slices.ContainsFunc(outcome.results, func(r *wire.OpResult) bool {
 			return r.GetCode() == wire.Code_CODE_UNAVAILABLE || r.GetCode() == wire.Code_CODE_UNKNOWN
 		})
-		if o.leadershipLost {
+		if outcome.leadershipLost {
 			c.leader.markFailed(url)
 		} else {
 			c.leader.markLeader(url)
 		}
-		return o
+		return outcome
 	}
-	if n, ok := asNotLeader(err); ok {
-		c.leader.followHint(url, n.GetLeaderApi())
+	if notLeader, ok := asNotLeader(err); ok {
+		c.leader.followRedirect(url, notLeader.GetLeaderApi())
 		return batchOutcome{err: err}
 	}
 	if isPermanentRejection(err) {
-		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), permanent: true}
+		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), isPermanent: true}
 	}
 	c.leader.markFailed(url)
 	c.options.Log.Debug("batch submission failed",
@@ -288,54 +289,55 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 
 // finishOrRequeue completes the operations whose outcome is decided, and puts the others back at the front of
 // the queue in order. It reports whether a leader responded.
-func (b *batcher) finishOrRequeue(batch []*pendingOp, o batchOutcome) bool {
+func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	leaderResponded := o.results != nil && !o.leadershipLost
-	// Even without a response, time spent behind this batch does not count as waiting for a leader.
-	if o.maybeDelivered && !o.leadershipLost {
-		b.lastContact = time.Now()
+	leaderResponded := outcome.results != nil && !outcome.leadershipLost
+	// A batch that reached a node suggests that there is a leader, even without a response. The queued
+	// operations were then waiting for this batch, not for an election, so their LeaderWait starts again.
+	if outcome.maybeDelivered && !outcome.leadershipLost {
+		b.leaderSeenAt = time.Now()
 	}
-	var retry []*pendingOp
-	next := 0
-	for _, it := range batch {
-		it.inFlight = false
-		b.inFlightOps -= len(it.ops)
+	var retryOps []*pendingOp
+	resultIndex := 0
+	for _, pending := range batch {
+		pending.inFlight = false
+		b.inFlightOps -= len(pending.ops)
 		var result *wire.OpResult
-		if o.results != nil {
-			result = firstFailure(o.results[next : next+len(it.ops)])
-			next += len(it.ops)
+		if outcome.results != nil {
+			result = firstFailure(outcome.results[resultIndex : resultIndex+len(pending.ops)])
+			resultIndex += len(pending.ops)
 		}
 		switch code := result.GetCode(); {
-		case it.finished: // abandoned
+		case pending.finished: // the caller has stopped waiting
 		case result != nil && code == wire.Code_CODE_OK:
-			b.finish(it, result, nil)
-		case o.permanent && !it.outcomeUnknown:
-			b.finish(it, nil, o.err)
-		case result == nil && !o.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
+			b.finish(pending, result, nil)
+		case outcome.isPermanent && !pending.outcomeUnknown:
+			b.finish(pending, nil, outcome.err)
+		case result == nil && !outcome.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
 			// Nothing happened in this attempt.
-			if o.permanent {
-				b.finish(it, nil, fmt.Errorf("%w: %w", ErrUnknown, o.err))
+			if outcome.isPermanent {
+				b.finish(pending, nil, fmt.Errorf("%w: %w", ErrUnknown, outcome.err))
 			} else {
-				retry = append(retry, it)
+				retryOps = append(retryOps, pending)
 			}
-		case it.noRetry && (result == nil || code == wire.Code_CODE_UNKNOWN):
-			b.finish(it, nil, errors.Join(ErrUnknown, o.err))
+		case pending.noRetry && (result == nil || code == wire.Code_CODE_UNKNOWN):
+			b.finish(pending, nil, errors.Join(ErrUnknown, outcome.err))
 		case result == nil || code == wire.Code_CODE_UNKNOWN:
-			it.outcomeUnknown = true
-			retry = append(retry, it)
-		case it.outcomeUnknown: // rejected now, but an earlier attempt may have been applied
-			b.finish(it, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrUnknown, code, result.GetDetail()))
+			pending.outcomeUnknown = true
+			retryOps = append(retryOps, pending)
+		case pending.outcomeUnknown: // rejected now, but an earlier attempt may have been applied
+			b.finish(pending, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrUnknown, code, result.GetDetail()))
 		default:
-			b.finish(it, result, nil)
+			b.finish(pending, result, nil)
 		}
 	}
-	for _, it := range retry {
-		b.adjustQueued(it, 1)
+	for _, pending := range retryOps {
+		b.adjustQueued(pending, 1)
 	}
-	b.queue = slices.Insert(b.queue, 0, retry...)
+	b.queue = slices.Insert(b.queue, 0, retryOps...)
 	if !leaderResponded {
-		b.failOverdueLocked(cmp.Or(o.err, ErrNoLeader))
+		b.failOverdueLocked(cmp.Or(outcome.err, ErrNoLeader))
 	}
 	return leaderResponded
 }
@@ -365,40 +367,40 @@ func (b *batcher) failOverdueLocked(cause error) {
 		cause = fmt.Errorf("%w: %w", ErrNoLeader, cause)
 	}
 	now := time.Now()
-	b.queue = slices.DeleteFunc(b.queue, func(it *pendingOp) bool {
-		if it.finished {
+	b.queue = slices.DeleteFunc(b.queue, func(pending *pendingOp) bool {
+		if pending.finished {
 			return true
 		}
-		since := it.enqueuedAt
-		if b.lastContact.After(since) {
-			since = b.lastContact
+		waitingSince := pending.enqueuedAt
+		if b.leaderSeenAt.After(waitingSince) {
+			waitingSince = b.leaderSeenAt
 		}
-		if it.outcomeUnknown || now.Sub(since) < b.client.options.LeaderWait {
+		if pending.outcomeUnknown || now.Sub(waitingSince) < b.client.options.LeaderWait {
 			return false
 		}
-		b.adjustQueued(it, -1)
-		b.finish(it, nil, cause)
+		b.adjustQueued(pending, -1)
+		b.finish(pending, nil, cause)
 		return true
 	})
 }
 
 // finish delivers the result to the caller. b.mu must be held.
-func (b *batcher) finish(it *pendingOp, result *wire.OpResult, err error) {
-	it.finished, it.result, it.err = true, result, err
-	close(it.done)
+func (b *batcher) finish(pending *pendingOp, result *wire.OpResult, err error) {
+	pending.finished, pending.result, pending.err = true, result, err
+	close(pending.done)
 }
 
 // failAll fails all queued operations. No sender may be running.
 func (b *batcher) failAll(cause error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for _, it := range b.queue {
+	for _, pending := range b.queue {
 		switch {
-		case it.finished:
-		case it.outcomeUnknown:
-			b.finish(it, nil, fmt.Errorf("%w: the client was closed", ErrUnknown))
+		case pending.finished:
+		case pending.outcomeUnknown:
+			b.finish(pending, nil, fmt.Errorf("%w: the client was closed", ErrUnknown))
 		default:
-			b.finish(it, nil, cause)
+			b.finish(pending, nil, cause)
 		}
 	}
 	b.queue, b.queuedOps, b.queuedBytes = nil, 0, 0

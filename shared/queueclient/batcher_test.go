@@ -19,7 +19,7 @@ func TestOperationsAccumulateWhileTwoBatchesAreInFlight(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	n, release := c.nodes[0], make(chan struct{})
-	n.holdBatches(release)
+	n.blockBatchesUntil(release)
 	// Long timeouts, because 3,000 callers start slowly on a busy machine.
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout, o.LeaderWait = time.Minute, time.Minute })
 	var callers sync.WaitGroup
@@ -65,7 +65,7 @@ func TestRepeatingCallersAreSplitEvenlyBetweenBatches(t *testing.T) {
 	const numCallers, rounds = 600, 5
 	c := newCluster(t, 1)
 	n, release := c.nodes[0], make(chan struct{})
-	n.holdBatches(release)
+	n.blockBatchesUntil(release)
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout, o.LeaderWait = time.Minute, time.Minute })
 	var callers sync.WaitGroup
 	for i := range numCallers {
@@ -101,7 +101,7 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	n, release := c.nodes[0], make(chan struct{})
-	n.holdBatches(release)
+	n.blockBatchesUntil(release)
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 10 * time.Second })
 	sizes := []int{
 		1, 1, 100 << 10, 200 << 10, wire.MaxFrame, wire.MaxFrame + 1, 100 << 10, wire.MaxPayload, 300 << 10,
@@ -177,7 +177,7 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	n, release := c.nodes[0], make(chan struct{})
-	n.holdBatches(release)
+	n.blockBatchesUntil(release)
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 10 * time.Second })
 	sent, cancelSent := context.WithCancel(t.Context())
 	waits, cancelWaiting := context.WithCancel(t.Context())

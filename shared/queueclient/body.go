@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// bodyWindow is the HTTP/2 flow control window of one body, in bytes. With net/http's default of 4 MiB, a
+	// bodyWindowBytes is the HTTP/2 flow control window of one body, in bytes. With net/http's default of 4 MiB, a
 	// few hundred slow functions would tie up gigabytes.
-	bodyWindow = 2 * wire.MaxFrame
+	bodyWindowBytes = 2 * wire.MaxFrame
 	// bodyStallTimeout is how long Next keeps retrying without receiving data.
 	bodyStallTimeout = 5 * time.Second
 )
@@ -28,45 +28,47 @@ const (
 func newBodyHTTPClient(tlsConfig *tls.Config) *http.Client {
 	c := newHTTPClient(tlsConfig)
 	if t, ok := c.Transport.(*http.Transport); ok {
-		t.HTTP2.MaxReceiveBufferPerStream = bodyWindow
+		t.HTTP2.MaxReceiveBufferPerStream = bodyWindowBytes
 	}
 	return c
 }
 
-// chunkStream is the stream of a body from one node.
+// chunkStream is the stream of a body from one queue node.
 type chunkStream = connect.ServerStreamForClient[wire.ReadPayloadResponse]
 
 // An openFunc requests a body from a node, starting at offset.
 type openFunc func(ctx context.Context, n *node, offset uint64) (*chunkStream, error)
 
-// Body reads a stored file, or the stored body of a call during an attempt, from the leader. Only Close may
-// be called concurrently with other methods.
+// Body reads a stored file, or the stored request body of an async call that is being delivered, from the
+// queue's leader. Only Close may be called concurrently with other methods.
 type Body struct {
-	client        *Client
-	ctx           context.Context
-	cancel        context.CancelFunc
-	stopAfterFunc func() bool
-	openAt        openFunc
-	size          uint64
+	client            *Client
+	ctx               context.Context
+	cancel            context.CancelFunc
+	stopWatchingClose func() bool
+	openAt            openFunc
+	size              uint64
 
 	offset       uint64
-	url          string
+	nodeURL      string
 	stream       *chunkStream // nil if no stream is open
 	cancelStream context.CancelFunc
 }
 
-// ReadBody returns a reader for the size bytes of a call's body. fence is the fencing token of the current
-// attempt. No request is made before the first Next. The caller must close the Body.
+// ReadBody returns a reader for the size bytes of the body of the async call with the given ID. fence is the
+// fencing token that identifies the current delivery attempt. No request is made before the first Next. The
+// caller must close the Body.
 func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *Body {
 	return c.newBody(ctx, size, func(ctx context.Context, n *node, offset uint64) (*chunkStream, error) {
-		return n.bodies.ReadPayload(ctx, connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
+		return n.payloads.ReadPayload(ctx, connect.NewRequest(&wire.ReadPayloadRequest{Id: id, Fence: fence, Offset: offset}))
 	})
 }
 
 func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Body {
 	ctx, cancel := context.WithCancel(ctx)
 	return &Body{
-		client: c, ctx: ctx, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel), openAt: openAt, size: size,
+		client: c, ctx: ctx, cancel: cancel, stopWatchingClose: context.AfterFunc(c.lifetimeCtx, cancel),
+		openAt: openAt, size: size,
 	}
 }
 
@@ -77,7 +79,7 @@ func (b *Body) Next() ([]byte, error) {
 	if b.offset == b.size {
 		return nil, io.EOF
 	}
-	var firstFailure time.Time // the timeout starts here, because a hung node is noticed late
+	var firstFailureAt time.Time // the timeout runs from the first failure, because detecting a hung node takes time
 	for failures := 0; ; failures++ {
 		data, err := b.receiveChunk()
 		if err == nil {
@@ -85,14 +87,14 @@ func (b *Body) Next() ([]byte, error) {
 			return data, nil
 		}
 		if failures == 0 {
-			firstFailure = time.Now()
+			firstFailureAt = time.Now()
 		}
 		switch {
-		case b.client.lifetime.Err() != nil:
+		case b.client.lifetimeCtx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", ErrClosed)
 		case b.ctx.Err() != nil:
 			return nil, fmt.Errorf("reading a stored body: %w", b.ctx.Err())
-		case isPermanentReadError(err) || time.Since(firstFailure) > bodyStallTimeout:
+		case isPermanentReadError(err) || time.Since(firstFailureAt) > bodyStallTimeout:
 			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.size, err)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
 			notify.Pause(b.ctx, backoff(failures))
@@ -115,17 +117,17 @@ func (b *Body) receiveChunk() ([]byte, error) {
 		}
 		b.closeStream()
 		return nil, connect.NewError(connect.CodeDataLoss,
-			fmt.Errorf("%s sent %d bytes where at most %d are left", b.url, len(data), b.size-b.offset))
+			fmt.Errorf("%s sent %d bytes where at most %d are left", b.nodeURL, len(data), b.size-b.offset))
 	}
 	err := b.stream.Err()
 	if err == nil {
-		err = fmt.Errorf("%s ended the stream early", b.url)
+		err = fmt.Errorf("%s ended the stream early", b.nodeURL)
 	}
 	b.closeStream()
-	if n, ok := asNotLeader(err); ok {
-		b.client.leader.followHint(b.url, n.GetLeaderApi())
+	if notLeader, ok := asNotLeader(err); ok {
+		b.client.leader.followRedirect(b.nodeURL, notLeader.GetLeaderApi())
 	} else if !isPermanentReadError(err) && b.ctx.Err() == nil {
-		b.client.leader.markFailed(b.url)
+		b.client.leader.markFailed(b.nodeURL)
 	}
 	return nil, err
 }
@@ -144,7 +146,7 @@ func (b *Body) openStream() error {
 		}
 		return err
 	}
-	b.url, b.stream, b.cancelStream = url, stream, cancel
+	b.nodeURL, b.stream, b.cancelStream = url, stream, cancel
 	return nil
 }
 
@@ -156,7 +158,7 @@ func (b *Body) closeStream() {
 
 // Close stops the reading, and interrupts a blocked Next. It may be called from any goroutine.
 func (b *Body) Close() {
-	b.stopAfterFunc()
+	b.stopWatchingClose()
 	b.cancel()
 }
 

@@ -73,11 +73,11 @@ func TestBodyDoesNotRetryPermanentErrors(t *testing.T) {
 	client := c.newClient(t)
 	var requests atomic.Int32
 	for name, respond := range map[string]func(func([]byte) error) error{
-		"moved on": func(func([]byte) error) error {
+		"attempt no longer current": func(func([]byte) error) error {
 			return connect.NewError(connect.CodeNotFound, errors.New("moved on"))
 		},
-		"too much":       func(send func([]byte) error) error { return send(make([]byte, 11)) },
-		"an empty piece": func(send func([]byte) error) error { return send(nil) },
+		"oversized chunk": func(send func([]byte) error) error { return send(make([]byte, 11)) },
+		"empty chunk":     func(send func([]byte) error) error { return send(nil) },
 	} {
 		requests.Store(0)
 		c.nodes[0].onReadPayload = func(_ context.Context, _ *wire.ReadPayloadRequest, send func([]byte) error) error {
@@ -136,7 +136,7 @@ func TestBodyResumesAfterTruncatedMessage(t *testing.T) {
 			if requests == 1 {
 				return truncating.CallServerStream(ctx, request)
 			}
-			return n.bodies.ReadPayload(ctx, request)
+			return n.payloads.ReadPayload(ctx, request)
 		}
 		got, err := readAll(c.newClient(t).newBody(timeoutCtx(t, 10*time.Second), uint64(len(content)), openAt))
 		if err != nil || !bytes.Equal(got, content) {

@@ -1,8 +1,8 @@
 // Package queueclient is the client that edges and scalers use to talk to the queue. It finds the Raft
 // leader, follows leader changes, and groups operations into batches.
 //
-// An operation ends in one of three ways: with a result, with ErrNotHandedOver (it was not applied and never
-// will be), or with ErrUnknown (it may have been applied).
+// An operation ends in one of three ways: with a result, with ErrNotApplied (it was not applied and never
+// will be), or with ErrOutcomeUnknown (it may have been applied).
 package queueclient
 
 import (
@@ -23,14 +23,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire/wireconnect"
 )
 
-// Errors returned by the Client. Other definite failures, such as a wrong token, also wrap ErrNotHandedOver.
+// Errors returned by the Client. Other definite failures, such as a wrong token, also wrap ErrNotApplied.
 var (
-	// ErrNotHandedOver means that the operation was not applied and never will be.
-	ErrNotHandedOver = errors.New("not handed over to the queue")
+	// ErrNotApplied means that the operation was not applied and never will be.
+	ErrNotHandedOver = /*→ErrNotApplied*/ errors.New("not handed over to the queue")
 	// ErrLeaderTooOld means that the leader runs an older release that does not support the operation.
 	ErrLeaderTooOld = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
-	// ErrUnknown means that the operation may have been applied, or may still be.
-	ErrUnknown = errors.New("handed over to the queue, outcome unknown")
+	// ErrOutcomeUnknown means that the operation may have been applied, or may still be.
+	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("handed over to the queue, outcome unknown")
 	// ErrNoLeader means that no leader was found within LeaderWait.
 	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotHandedOver)
 	// ErrFull means that MaxWaitingOps or MaxWaitingBytes would be exceeded.
@@ -41,7 +41,8 @@ var (
 
 // Timeouts and limits.
 const (
-	// LeaderWait is the default of Options.LeaderWait. It is about one and a half elections.
+	// LeaderWait is the default of Options.LeaderWait. It is about one and a half times as long as a Raft
+	// election.
 	LeaderWait = 2 * time.Second
 	// RPCTimeout is the default of Options.RPCTimeout.
 	RPCTimeout = 2 * time.Second
@@ -51,14 +52,15 @@ const (
 
 	dialTimeout      = time.Second
 	handshakeTimeout = 2 * time.Second
-	// A connection that is silent for pingAfter is pinged, and closed if there is no response within
-	// pingTimeout. Streams to a paused node therefore fail within 2.5 s.
-	pingAfter   = time.Second
-	pingTimeout = 1500 * time.Millisecond
-	// idleTimeout closes a connection without requests. Until then, each ping wakes both programs.
+	// A connection that is silent for pingIdleTime is pinged, and closed if there is no response within
+	// pingTimeout. Streams to a suspended node therefore fail within 2.5 s.
+	pingIdleTime = time.Second
+	pingTimeout  = 1500 * time.Millisecond
+	// idleTimeout closes a connection without requests. An open connection is not free: its pings use CPU
+	// time in both the client and the queue node.
 	idleTimeout = 10 * time.Second
-	// maxMessage is the maximum size of a response, in bytes.
-	maxMessage = 32 << 20
+	// maxResponseBytes is the maximum size of a response, in bytes.
+	maxResponseBytes = 32 << 20
 	// While there is no leader, the delay between searches doubles from minBackoff to maxBackoff.
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 250 * time.Millisecond
@@ -69,7 +71,7 @@ const (
 // Options configures a Client.
 type Options struct {
 	Endpoints []string // http://host:port or https://host:port of queue nodes; one reachable node is enough
-	Token     string   // the role's bearer token
+	Token     string   // the bearer token of this program's role (edge or scaler)
 	Name      string   // identifies this process in logs
 	Log       *slog.Logger
 	// TLS, if set, is used for every node regardless of its endpoint's scheme.
@@ -84,38 +86,38 @@ type Options struct {
 // idle. Create it with New, and release it with Close.
 type Client struct {
 	options        Options
-	calls          *http.Client // short RPCs; each of the four clients has its own connections
-	streams        *http.Client // delivery streams and table pulls
-	bodies         *http.Client // stored bodies, files and logs
-	values         *http.Client // reads of the data API
-	lifetime       context.Context
+	rpcHTTP        *http.Client // short RPCs; each of the four clients has its own connections
+	streamHTTP     *http.Client // delivery streams and reads of the function table
+	bodyHTTP       *http.Client // stored bodies, files and logs
+	dataHTTP       *http.Client // reads of the data API
+	lifetimeCtx    context.Context
 	cancelLifetime context.CancelFunc
 	goroutines     sync.WaitGroup
 	leader         leaderFinder
 	batcher        batcher
-	writes         batcher // data API writes, kept apart so that they never delay async calls
+	dataBatcher    batcher // data API writes, kept apart so that they never delay async calls
 
-	mu            sync.Mutex // guards the fields below
-	nodes         map[string]*node
-	closed        bool // spawn starts no more goroutines
-	pulls         int  // rotates the node at which PullTable starts
-	failedStreams int  // consecutive delivery streams that ended before their Welcome
+	mu                sync.Mutex // guards the fields below
+	nodes             map[string]*node
+	closed            bool // no more goroutines may start
+	tablePullCount    int  // rotates the node at which PullTable starts
+	failedStreamCount int  // consecutive delivery streams that ended before the leader accepted them
 }
 
 // node holds the RPC clients for one queue node.
 type node struct {
-	url     string
-	queue   wireconnect.QueueServiceClient
-	streams wireconnect.QueueServiceClient
-	bodies  wireconnect.QueueServiceClient
-	table   wireconnect.TableServiceClient
-	jobs    wireconnect.JobServiceClient
-	workers wireconnect.WorkerServiceClient
-	logs    wireconnect.LogServiceClient
-	asks    wireconnect.AskServiceClient
-	stats   wireconnect.StatsServiceClient
-	data    wireconnect.DataServiceClient
-	files   wireconnect.DataServiceClient
+	url              string
+	queue            wireconnect.QueueServiceClient
+	delivery         wireconnect.QueueServiceClient
+	payloads         wireconnect.QueueServiceClient
+	table            wireconnect.TableServiceClient
+	jobs             wireconnect.JobServiceClient
+	workers          wireconnect.WorkerServiceClient
+	logs             wireconnect.LogServiceClient
+	operatorRequests wireconnect.AskServiceClient
+	stats            wireconnect.StatsServiceClient
+	data             wireconnect.DataServiceClient
+	files            wireconnect.DataServiceClient
 }
 
 // New returns a Client. It connects on first use.
@@ -130,18 +132,18 @@ func New(o Options) *Client {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
 	c := &Client{
-		options: o, calls: newHTTPClient(o.TLS), streams: newHTTPClient(o.TLS), bodies: newBodyHTTPClient(o.TLS),
-		values: newHTTPClient(o.TLS), nodes: map[string]*node{},
+		options: o, rpcHTTP: newHTTPClient(o.TLS), streamHTTP: newHTTPClient(o.TLS), bodyHTTP: newBodyHTTPClient(o.TLS),
+		dataHTTP: newHTTPClient(o.TLS), nodes: map[string]*node{},
 	}
 	c.options.Endpoints = make([]string, len(o.Endpoints))
 	for i, endpoint := range o.Endpoints {
 		c.options.Endpoints[i] = nodeURL(endpoint, o.TLS)
 	}
 	// A batch must outlive callers that stop waiting, so it runs under the client's own context.
-	c.lifetime, c.cancelLifetime = context.WithCancel(context.Background())
-	c.leader.client, c.batcher.client, c.writes.client = c, c, c
-	c.leader.suspectUntil = map[string]time.Time{}
-	c.batcher.lastContact, c.writes.lastContact = time.Now(), time.Now()
+	c.lifetimeCtx, c.cancelLifetime = context.WithCancel(context.Background())
+	c.leader.client, c.batcher.client, c.dataBatcher.client = c, c, c
+	c.leader.distrustedUntil = map[string]time.Time{}
+	c.batcher.leaderSeenAt, c.dataBatcher.leaderSeenAt = time.Now(), time.Now()
 	return c
 }
 
@@ -158,7 +160,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 		DisableCompression:  true,
 		IdleConnTimeout:     idleTimeout,
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout:  pingAfter,
+			SendPingTimeout:  pingIdleTime,
 			PingTimeout:      pingTimeout,
 			WriteByteTimeout: pingTimeout,
 		},
@@ -166,7 +168,7 @@ func newHTTPClient(tlsConfig *tls.Config) *http.Client {
 }
 
 // Close aborts the RPCs in flight, waits for them, and closes the connections. Operations that were not sent
-// fail with ErrClosed, and those that were sent fail with ErrUnknown.
+// fail with ErrClosed, and those that were sent fail with ErrOutcomeUnknown.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true
@@ -174,15 +176,15 @@ func (c *Client) Close() {
 	c.cancelLifetime()
 	c.goroutines.Wait()
 	c.batcher.failAll(ErrClosed)
-	c.writes.failAll(ErrClosed)
-	c.calls.CloseIdleConnections()
-	c.streams.CloseIdleConnections()
-	c.bodies.CloseIdleConnections()
-	c.values.CloseIdleConnections()
+	c.dataBatcher.failAll(ErrClosed)
+	c.rpcHTTP.CloseIdleConnections()
+	c.streamHTTP.CloseIdleConnections()
+	c.bodyHTTP.CloseIdleConnections()
+	c.dataHTTP.CloseIdleConnections()
 }
 
-// spawn runs f in a goroutine that Close waits for. After Close, it returns false and does not run f.
-func (c *Client) spawn(f func()) bool {
+// startGoroutine runs f in a goroutine that Close waits for. After Close, it returns false and does not run f.
+func (c *Client) startGoroutine(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -202,31 +204,31 @@ func (c *Client) node(url string) *node {
 	if len(c.nodes) >= maxNodes { // drops obsolete addresses; the current ones are recreated on demand
 		clear(c.nodes)
 	}
-	n := newNode(url, c.options.Token, c.calls, c.streams, c.bodies, c.values)
+	n := newNode(url, c.options.Token, c.rpcHTTP, c.streamHTTP, c.bodyHTTP, c.dataHTTP)
 	c.nodes[url] = n
 	return n
 }
 
-func newNode(url, token string, calls, streams, bodies, values *http.Client) *node {
+func newNode(url, token string, rpcHTTP, streamHTTP, bodyHTTP, dataHTTP *http.Client) *node {
 	options := []connect.ClientOption{
 		connect.WithCodec(wire.Codec{}),
 		connect.WithInterceptors(bearerAuth(token)),
-		connect.WithReadMaxBytes(maxMessage),
+		connect.WithReadMaxBytes(maxResponseBytes),
 		connect.WithAcceptCompression("gzip", nil, nil), // compression costs more CPU time than it saves in transfer
 	}
 	return &node{
-		url:     url,
-		queue:   wireconnect.NewQueueServiceClient(calls, url, options...),
-		streams: wireconnect.NewQueueServiceClient(streams, url, options...),
-		bodies:  wireconnect.NewQueueServiceClient(bodies, url, options...),
-		table:   wireconnect.NewTableServiceClient(streams, url, options...),
-		jobs:    wireconnect.NewJobServiceClient(calls, url, options...),
-		workers: wireconnect.NewWorkerServiceClient(calls, url, options...),
-		logs:    wireconnect.NewLogServiceClient(bodies, url, options...),
-		asks:    wireconnect.NewAskServiceClient(calls, url, options...),
-		stats:   wireconnect.NewStatsServiceClient(calls, url, options...),
-		data:    wireconnect.NewDataServiceClient(values, url, options...),
-		files:   wireconnect.NewDataServiceClient(bodies, url, options...),
+		url:              url,
+		queue:            wireconnect.NewQueueServiceClient(rpcHTTP, url, options...),
+		delivery:         wireconnect.NewQueueServiceClient(streamHTTP, url, options...),
+		payloads:         wireconnect.NewQueueServiceClient(bodyHTTP, url, options...),
+		table:            wireconnect.NewTableServiceClient(streamHTTP, url, options...),
+		jobs:             wireconnect.NewJobServiceClient(rpcHTTP, url, options...),
+		workers:          wireconnect.NewWorkerServiceClient(rpcHTTP, url, options...),
+		logs:             wireconnect.NewLogServiceClient(bodyHTTP, url, options...),
+		operatorRequests: wireconnect.NewAskServiceClient(rpcHTTP, url, options...),
+		stats:            wireconnect.NewStatsServiceClient(rpcHTTP, url, options...),
+		data:             wireconnect.NewDataServiceClient(dataHTTP, url, options...),
+		files:            wireconnect.NewDataServiceClient(bodyHTTP, url, options...),
 	}
 }
 
@@ -268,8 +270,8 @@ func asNotLeader(err error) (*wire.NotLeader, bool) {
 	return nil, false
 }
 
-// isInvalidRequest reports whether a node rejected the request as invalid. Connect uses the same code, or
-// "internal", for a truncated response, which is worth retrying.
+// isInvalidRequest reports whether a node rejected the request as invalid. The error must have come from the
+// node, because Connect itself reports a truncated response with the same code, and that is worth retrying.
 func isInvalidRequest(err error) bool {
 	return connect.CodeOf(err) == connect.CodeInvalidArgument && connect.IsWireError(err)
 }

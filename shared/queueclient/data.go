@@ -11,27 +11,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// AskData forwards a request of the /data API to the leader. A write that may have been applied fails with
-// ErrUnknown; after any other error, nothing was changed. The client keeps r if it is a write, so the caller
-// must not modify it.
-func (c *Client) AskData(ctx context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
-	if r.GetMethod() != http.MethodGet && !r.GetTrial() {
+// ForwardDataRequest forwards a request of the /data API to the leader. A write that may have been applied
+// fails with ErrOutcomeUnknown; after any other error, nothing was changed. The client keeps r if it is a
+// write, so the caller must not modify it.
+func (c *Client) AskData /*→ForwardDataRequest*/ (
+	ctx context.Context, r *wire.DataRequest,
+) (*wire.DataResponse, error) {
+	isDryRun := r.GetTrial()
+	if r.GetMethod() != http.MethodGet && !isDryRun {
 		return c.writeData(ctx, r)
 	}
-	wait := time.Duration(r.GetWaitMs()) * time.Millisecond
-	deadline := time.Now().Add(wait)
+	waitTimeout := time.Duration(r.GetWaitMs()) * time.Millisecond
+	deadline := time.Now().Add(waitTimeout)
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.DataResponse], error) {
 		r.WaitMs = uint64(max(time.Until(deadline), 0).Milliseconds()) // a retry waits only for the remaining time
 		return n.data.ReadData(ctx, connect.NewRequest(r))
 	}
-	return callLeader(ctx, c, "reading data", wait, call)
+	return callLeader(ctx, c, "reading data", waitTimeout, call)
 }
 
 // writeData sends a write as part of a batch, which takes half the CPU time of a separate RPC.
 func (c *Client) writeData(ctx context.Context, r *wire.DataRequest) (*wire.DataResponse, error) {
-	it := newPendingOp(&wire.Op{Op: &wire.Op_WriteData{WriteData: r}})
-	it.noRetry = r.GetIdempotencyKey() == ""
-	result, err := c.writes.submit(ctx, it)
+	op := newPendingOp(&wire.Op{Op: &wire.Op_WriteData{WriteData: r}})
+	op.noRetry = r.GetIdempotencyKey() == ""
+	result, err := c.dataBatcher.submit(ctx, op)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("writing data: %w", err)
@@ -41,7 +44,8 @@ func (c *Client) writeData(ctx context.Context, r *wire.DataRequest) (*wire.Data
 	return result.GetData(), nil
 }
 
-// ReadFile returns a reader for a file that AskData has returned. The caller must close the Body.
+// ReadFile returns a reader for a file that ForwardDataRequest has returned. file.Seq is the sequence number
+// that identifies the file in the queue. The caller must close the Body.
 func (c *Client) ReadFile(ctx context.Context, file *wire.StoredFile) *Body {
 	return c.newBody(ctx, file.GetSize(), func(ctx context.Context, n *node, offset uint64) (*chunkStream, error) {
 		r := &wire.ReadFileRequest{Seq: file.GetSeq(), Size: file.GetSize(), Offset: offset}

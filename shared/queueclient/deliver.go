@@ -17,32 +17,35 @@ import (
 // maxDeliverBackoff is the longest delay between two attempts to open the stream.
 const maxDeliverBackoff = time.Second
 
-// Stream is an open Deliver stream, on which an edge receives attempts and reports their results. One
-// goroutine may call Send while another calls Receive.
+// Stream is an open Deliver stream, on which an edge receives the async calls that it must deliver to
+// functions, and reports their results. A wire.DeliverUp is a message from the edge to the queue, and a
+// wire.DeliverDown is one from the queue to the edge. One goroutine may call Send while another calls
+// Receive.
 type Stream struct {
-	client        *Client
-	url           string
-	conn          *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
-	cancel        context.CancelFunc
-	stopAfterFunc func() bool
-	once          sync.Once
+	client            *Client
+	url               string
+	conn              *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	cancel            context.CancelFunc
+	stopWatchingClose func() bool
+	closeOnce         sync.Once
 }
 
 // Deliver opens a delivery stream to the leader, and returns it with the node's URL. Only the first Receive
-// shows whether that node is still the leader. While there is no leader, or streams keep ending before their
-// Welcome, Deliver backs off from 50 ms to 1 s, until ctx is done. ctx also bounds the stream's lifetime.
+// shows whether that node is still the leader, which confirms the stream with a Welcome message. While there
+// is no leader, or streams keep ending before their Welcome, Deliver backs off from 50 ms to 1 s, until ctx
+// is done. ctx also bounds the stream's lifetime.
 func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 	for {
 		c.mu.Lock()
-		failed := c.failedStreams
-		c.failedStreams++ // reset by a Welcome
+		failureCount := c.failedStreamCount
+		c.failedStreamCount++ // reset by a Welcome
 		c.mu.Unlock()
-		if failed > 1 { // the first NotLeader is followed at once
-			notify.Pause(ctx, min(minBackoff<<min(failed-2, 10), maxDeliverBackoff))
+		if failureCount > 1 { // the first retry has no delay, because it usually follows a redirect to the leader
+			notify.Pause(ctx, min(minBackoff<<min(failureCount-2, 10), maxDeliverBackoff))
 		}
 		url, err := c.leader.find(ctx)
 		switch {
-		case c.lifetime.Err() != nil:
+		case c.lifetimeCtx.Err() != nil:
 			return nil, "", fmt.Errorf("opening the delivery stream: %w", ErrClosed)
 		case ctx.Err() != nil:
 			return nil, "", fmt.Errorf("opening the delivery stream: %w", ctx.Err())
@@ -50,11 +53,11 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 			continue
 		}
 		streamCtx, cancel := context.WithCancel(ctx)
-		conn := c.node(url).streams.Deliver(streamCtx)
+		conn := c.node(url).delivery.Deliver(streamCtx)
 		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
 		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
 		return &Stream{
-			client: c, url: url, conn: conn, cancel: cancel, stopAfterFunc: context.AfterFunc(c.lifetime, cancel),
+			client: c, url: url, conn: conn, cancel: cancel, stopWatchingClose: context.AfterFunc(c.lifetimeCtx, cancel),
 		}, url, nil
 	}
 }
@@ -71,12 +74,12 @@ func (s *Stream) Send(m *wire.DeliverUp) error {
 func (s *Stream) Receive() (*wire.DeliverDown, error) {
 	m, err := s.conn.Receive()
 	if err != nil {
-		n, refused := asNotLeader(err)
+		notLeader, isNotLeader := asNotLeader(err)
 		switch {
-		case refused:
-			s.client.leader.followHint(s.url, n.GetLeaderApi())
+		case isNotLeader:
+			s.client.leader.followRedirect(s.url, notLeader.GetLeaderApi())
 		case errors.Is(err, io.EOF): // the node is stepping down or shutting down gracefully
-			s.client.leader.followHint(s.url, "")
+			s.client.leader.followRedirect(s.url, "")
 		case connect.CodeOf(err) != connect.CodeCanceled: // a cancellation comes from this side
 			s.client.leader.markFailed(s.url)
 		}
@@ -86,10 +89,10 @@ func (s *Stream) Receive() (*wire.DeliverDown, error) {
 	case m.GetWelcome() != nil:
 		s.client.leader.markLeader(s.url)
 		s.client.mu.Lock()
-		s.client.failedStreams = 0
+		s.client.failedStreamCount = 0
 		s.client.mu.Unlock()
 	case m.GetNotLeader() != nil:
-		s.client.leader.followHint(s.url, m.GetNotLeader().GetLeaderApi())
+		s.client.leader.followRedirect(s.url, m.GetNotLeader().GetLeaderApi())
 	}
 	return m, nil
 }
@@ -100,8 +103,8 @@ func (s *Stream) CloseRequest() error { return s.conn.CloseRequest() }
 // CloseResponse ends the stream at once. It may be called more than once.
 func (s *Stream) CloseResponse() error {
 	var err error
-	s.once.Do(func() {
-		s.stopAfterFunc()
+	s.closeOnce.Do(func() {
+		s.stopWatchingClose()
 		s.cancel()
 		err = s.conn.CloseResponse()
 	})

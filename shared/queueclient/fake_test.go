@@ -27,8 +27,8 @@ import (
 
 const token = "the-token"
 
-// cluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
-type cluster struct {
+// fakeCluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
+type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
 
@@ -42,9 +42,9 @@ type cluster struct {
 type fakeNode struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	wireconnect.UnimplementedTableServiceHandler
-	name    string
-	cluster *cluster
-	proxy   *testkit.Proxy
+	name        string
+	fakeCluster *fakeCluster
+	proxy       *testkit.Proxy
 	// onSubmit, if set, intercepts Submit on the leader. If done is false, the batch is then committed as
 	// usual.
 	onSubmit func(ctx context.Context, r *wire.SubmitRequest) (resp *wire.SubmitResponse, err error, done bool)
@@ -58,21 +58,21 @@ type fakeNode struct {
 	pages []*wire.PullResponse
 
 	mu                    sync.Mutex // guards the fields below
-	fakeHint              string     // the leader address that it reports as a follower, if useFakeHint is set
-	useFakeHint           bool
+	reportedLeader        string     // the leader address that it names as a follower, if useReportedLeader is set
+	useReportedLeader     bool
 	batches               [][]*wire.Op
 	discardBatches        bool
 	inFlight, maxInFlight int // concurrent Submit calls, now and at the peak
-	rejections            int // NotLeader errors returned
+	notLeaderCount        int // NotLeader errors returned
 }
 
-func newCluster(t testing.TB, size int, configure ...func(*cluster)) *cluster {
-	c := &cluster{log: map[string]int{}}
+func newCluster(t testing.TB, size int, configure ...func(*fakeCluster)) *fakeCluster {
+	c := &fakeCluster{log: map[string]int{}}
 	for _, f := range configure {
 		f(c)
 	}
 	for i := range size {
-		n := &fakeNode{name: fmt.Sprintf("queue-%d", i), cluster: c}
+		n := &fakeNode{name: fmt.Sprintf("queue-%d", i), fakeCluster: c}
 		c.nodes = append(c.nodes, n)
 		n.serve(t)
 	}
@@ -91,9 +91,9 @@ func (n *fakeNode) serve(t testing.TB) {
 	mux.Handle(wireconnect.NewAskServiceHandler(n))
 	mux.Handle(wireconnect.NewTableServiceHandler(n))
 	var p http.Protocols
-	p.SetUnencryptedHTTP2(n.cluster.tls == nil)
-	p.SetHTTP2(n.cluster.tls != nil)
-	server := &http.Server{Protocols: &p, TLSConfig: n.cluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0),
+	p.SetUnencryptedHTTP2(n.fakeCluster.tls == nil)
+	p.SetHTTP2(n.fakeCluster.tls != nil)
+	server := &http.Server{Protocols: &p, TLSConfig: n.fakeCluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Authorization") != "Bearer "+token {
 				w.WriteHeader(http.StatusUnauthorized)
@@ -103,7 +103,7 @@ func (n *fakeNode) serve(t testing.TB) {
 		})}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if n.cluster.tls != nil {
+		if n.fakeCluster.tls != nil {
 			_ = server.ServeTLS(l, "", "")
 		} else {
 			_ = server.Serve(l)
@@ -115,7 +115,7 @@ func (n *fakeNode) serve(t testing.TB) {
 	})
 }
 
-func (c *cluster) setLeader(n *fakeNode) {
+func (c *fakeCluster) setLeader(n *fakeNode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leader = n
@@ -125,7 +125,7 @@ func (c *cluster) setLeader(n *fakeNode) {
 func shortLeaderWait(o *Options) { o.LeaderWait = 300 * time.Millisecond }
 
 // newClient returns a client of all nodes, with timeouts that suit tests.
-func (c *cluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
+func (c *fakeCluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
 	o := Options{Token: token, LeaderWait: 10 * time.Second, RPCTimeout: 2 * time.Second}
 	for _, n := range c.nodes {
 		o.Endpoints = append(o.Endpoints, "http://"+n.proxy.Addr())
@@ -138,23 +138,23 @@ func (c *cluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
 	return client
 }
 
-func (c *cluster) isCommitted(id string) bool {
+func (c *fakeCluster) isCommitted(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.log[id] > 0
 }
 
 func (n *fakeNode) notLeaderError() error {
-	n.cluster.mu.Lock()
-	leader := n.cluster.leader
-	n.cluster.mu.Unlock()
+	n.fakeCluster.mu.Lock()
+	leader := n.fakeCluster.leader
+	n.fakeCluster.mu.Unlock()
 	detail := &wire.NotLeader{}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.rejections++
+	n.notLeaderCount++
 	switch {
-	case n.useFakeHint:
-		detail.LeaderApi = n.fakeHint
+	case n.useReportedLeader:
+		detail.LeaderApi = n.reportedLeader
 	case leader != nil:
 		detail.LeaderName, detail.LeaderApi = leader.name, leader.proxy.Addr()
 	}
@@ -166,9 +166,9 @@ func (n *fakeNode) notLeaderError() error {
 }
 
 func (n *fakeNode) isLeader() bool {
-	n.cluster.mu.Lock()
-	defer n.cluster.mu.Unlock()
-	return n.cluster.leader == n
+	n.fakeCluster.mu.Lock()
+	defer n.fakeCluster.mu.Unlock()
+	return n.fakeCluster.leader == n
 }
 
 // opID returns the key of an operation in the fake log.
@@ -184,15 +184,15 @@ func opID(op *wire.Op) string {
 
 // commit applies a batch as the state machine would.
 func (n *fakeNode) commit(r *wire.SubmitRequest) *wire.SubmitResponse {
-	n.cluster.mu.Lock()
-	defer n.cluster.mu.Unlock()
-	n.cluster.raftIndex++
+	n.fakeCluster.mu.Lock()
+	defer n.fakeCluster.mu.Unlock()
+	n.fakeCluster.raftIndex++
 	resp := &wire.SubmitResponse{}
 	for _, op := range r.Ops {
-		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.cluster.raftIndex}
+		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.fakeCluster.raftIndex}
 		if id := opID(op); id != "" {
-			result.Repeated = n.cluster.log[id] > 0
-			n.cluster.log[id]++
+			result.Repeated = n.fakeCluster.log[id] > 0
+			n.fakeCluster.log[id]++
 		}
 		resp.Results = append(resp.Results, result)
 	}
@@ -236,18 +236,18 @@ func (n *fakeNode) Submit(
 func (n *fakeNode) Cluster(
 	context.Context, *connect.Request[wire.ClusterRequest],
 ) (*connect.Response[wire.ClusterResponse], error) {
-	n.cluster.mu.Lock()
-	leader := n.cluster.leader
-	n.cluster.mu.Unlock()
+	n.fakeCluster.mu.Lock()
+	leader := n.fakeCluster.leader
+	n.fakeCluster.mu.Unlock()
 	resp := &wire.ClusterResponse{Node: n.name}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch {
 	case leader == n:
 		resp.Leader, resp.LeaderApi = n.name, n.proxy.Addr()
-	case n.useFakeHint && n.fakeHint != "":
-		resp.Leader, resp.LeaderApi = "somebody", n.fakeHint
-	case !n.useFakeHint && leader != nil:
+	case n.useReportedLeader && n.reportedLeader != "":
+		resp.Leader, resp.LeaderApi = "somebody", n.reportedLeader
+	case !n.useReportedLeader && leader != nil:
 		resp.Leader, resp.LeaderApi = leader.name, leader.proxy.Addr()
 	}
 	return connect.NewResponse(resp), nil
@@ -259,7 +259,7 @@ func (n *fakeNode) GetCall(
 	if !n.isLeader() {
 		return nil, n.notLeaderError()
 	}
-	if !n.cluster.isCommitted(string(r.Msg.Id)) {
+	if !n.fakeCluster.isCommitted(string(r.Msg.Id)) {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	return connect.NewResponse(&wire.GetCallResponse{Call: &wire.Call{Id: r.Msg.Id}}), nil
@@ -358,8 +358,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// holdBatches blocks every Submit until release is closed, and then commits it.
-func (n *fakeNode) holdBatches(release <-chan struct{}) {
+// blockBatchesUntil blocks every Submit until release is closed, and then commits it.
+func (n *fakeNode) blockBatchesUntil(release <-chan struct{}) {
 	n.onSubmit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		<-release
 		return nil, nil, false

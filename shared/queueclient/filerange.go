@@ -10,33 +10,34 @@ import (
 // ReadFileRange reads length bytes of a file from offset on. The range must lie within the file. Unlike a whole file, a
 // range cannot be compared with the file's checksum.
 func (c *Client) ReadFileRange(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser {
-	// The leader sends whole parts, so the stream ends with the part that has the last byte.
-	end := min(file.GetSize(), (offset+length+wire.PartSize-1)/wire.PartSize*wire.PartSize)
-	body := c.ReadFile(ctx, &wire.StoredFile{Seq: file.GetSeq(), Size: end})
+	// The leader sends a file in whole parts of wire.PartSize bytes, so the stream ends with the part that
+	// has the range's last byte. Seq is the sequence number that identifies the file in the queue.
+	streamEnd := min(file.GetSize(), (offset+length+wire.PartSize-1)/wire.PartSize*wire.PartSize)
+	body := c.ReadFile(ctx, &wire.StoredFile{Seq: file.GetSeq(), Size: streamEnd})
 	body.offset = offset
-	return &rangeReader{body: body, remaining: length}
+	return &rangeReader{body: body, remainingBytes: length}
 }
 
 type rangeReader struct {
-	body      *Body
-	chunk     []byte
-	remaining uint64 // bytes still to be read from body
+	body           *Body
+	unreadChunk    []byte
+	remainingBytes uint64 // bytes still to be read from body
 }
 
 func (r *rangeReader) Read(p []byte) (int, error) {
-	if len(r.chunk) == 0 {
-		if r.remaining == 0 {
+	if len(r.unreadChunk) == 0 {
+		if r.remainingBytes == 0 {
 			return 0, io.EOF
 		}
 		chunk, err := r.body.Next()
 		if err != nil {
 			return 0, err
 		}
-		r.chunk = chunk[:min(uint64(len(chunk)), r.remaining)]
-		r.remaining -= uint64(len(r.chunk))
+		r.unreadChunk = chunk[:min(uint64(len(chunk)), r.remainingBytes)]
+		r.remainingBytes -= uint64(len(r.unreadChunk))
 	}
-	n := copy(p, r.chunk)
-	r.chunk = r.chunk[n:]
+	n := copy(p, r.unreadChunk)
+	r.unreadChunk = r.unreadChunk[n:]
 	return n, nil
 }
 

@@ -15,9 +15,9 @@ import (
 const (
 	// probeTimeout bounds one round of asking the nodes for their leader.
 	probeTimeout = 500 * time.Millisecond
-	// suspectPeriod is how long after a node's failure other nodes are not trusted when they name it as
+	// distrustPeriod is how long after a node's failure other nodes are not trusted when they name it as
 	// leader.
-	suspectPeriod = time.Second
+	distrustPeriod = time.Second
 )
 
 // leaderFinder caches the leader's URL. When that is unknown, it asks all nodes concurrently, so that a dead
@@ -25,10 +25,10 @@ const (
 type leaderFinder struct {
 	client *Client
 
-	mu           sync.Mutex // guards the fields below; never held during an RPC
-	hint         string     // URL of the last known leader; empty if unknown
-	suspectUntil map[string]time.Time
-	search       *leaderSearch // nil unless a search is in progress
+	mu              sync.Mutex // guards the fields below; never held during an RPC
+	leaderURL       string     // the last known leader; empty if unknown
+	distrustedUntil map[string]time.Time
+	search          *leaderSearch // nil unless a search is in progress
 }
 
 // A leaderSearch is one round of asking all nodes. Concurrent callers of find share it.
@@ -40,14 +40,14 @@ type leaderSearch struct {
 // find returns the cached leader URL, or searches for it. It returns ErrNoLeader if the search finds none.
 func (f *leaderFinder) find(ctx context.Context) (string, error) {
 	f.mu.Lock()
-	if f.hint != "" {
+	if f.leaderURL != "" {
 		defer f.mu.Unlock()
-		return f.hint, nil
+		return f.leaderURL, nil
 	}
 	s := f.search
 	if s == nil {
 		s = &leaderSearch{done: make(chan struct{})}
-		if !f.client.spawn(func() { f.runSearch(s) }) {
+		if !f.client.startGoroutine(func() { f.runSearch(s) }) {
 			f.mu.Unlock()
 			return "", ErrClosed
 		}
@@ -68,7 +68,7 @@ func (f *leaderFinder) find(ctx context.Context) (string, error) {
 // runSearch asks all nodes for their leader. The first credible response wins, and the other requests are
 // canceled.
 func (f *leaderFinder) runSearch(s *leaderSearch) {
-	ctx, cancel := context.WithTimeout(f.client.lifetime, probeTimeout)
+	ctx, cancel := context.WithTimeout(f.client.lifetimeCtx, probeTimeout)
 	var probes sync.WaitGroup
 	leaders := make(chan string)
 	for _, url := range f.client.options.Endpoints {
@@ -90,81 +90,83 @@ func (f *leaderFinder) runSearch(s *leaderSearch) {
 		probes.Wait()
 		close(leaders)
 	}()
-	found := <-leaders
+	leaderURL := <-leaders
 	cancel()
 	for range leaders { // wait for the remaining probes
 	}
 	f.mu.Lock()
 	f.search = nil
-	if found != "" {
-		f.hint = found
+	if leaderURL != "" {
+		f.leaderURL = leaderURL
 	}
 	f.mu.Unlock()
-	s.url = found
+	s.url = leaderURL
 	close(s.done)
 }
 
-// isCredible reports whether to accept url as the leader. A node that failed recently is accepted only on its
-// own report.
+// isCredible reports whether to accept url as the leader. A node that failed recently is accepted only if it
+// names itself as leader, because the other nodes may not have noticed its failure yet.
 func (f *leaderFinder) isCredible(url string, selfReported bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return selfReported || time.Now().After(f.suspectUntil[url])
+	return selfReported || time.Now().After(f.distrustedUntil[url])
 }
 
-// followHint handles a NotLeader response from the node at from. leaderAPI is the leader that it named, if
-// any.
-func (f *leaderFinder) followHint(from, leaderAPI string) {
+// followRedirect handles a NotLeader response from the node at fromURL. leaderAPI is the address of the
+// leader that the response named, if any.
+func (f *leaderFinder) followRedirect(fromURL, leaderAPI string) {
 	url := ""
 	if leaderAPI != "" {
 		url = nodeURL(leaderAPI, f.client.options.TLS)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.hint != from && f.hint != "" {
+	if f.leaderURL != fromURL && f.leaderURL != "" {
 		return // another caller has already found a different leader
 	}
-	if url == from || time.Now().Before(f.suspectUntil[url]) {
+	if url == fromURL || time.Now().Before(f.distrustedUntil[url]) {
 		url = ""
 	}
-	f.hint = url
+	f.leaderURL = url
 }
 
-// markFailed forgets url as the leader, and makes it a suspect for suspectPeriod.
+// markFailed stops using url as the leader, and ignores other nodes that name it for distrustPeriod.
 func (f *leaderFinder) markFailed(url string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.hint == url {
-		f.hint = ""
+	if f.leaderURL == url {
+		f.leaderURL = ""
 	}
-	if len(f.suspectUntil) >= maxNodes {
-		clear(f.suspectUntil)
+	if len(f.distrustedUntil) >= maxNodes {
+		clear(f.distrustedUntil)
 	}
-	f.suspectUntil[url] = time.Now().Add(suspectPeriod)
+	f.distrustedUntil[url] = time.Now().Add(distrustPeriod)
 }
 
 // markLeader records that the node at url has responded as leader.
 func (f *leaderFinder) markLeader(url string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.hint = url
-	delete(f.suspectUntil, url)
+	f.leaderURL = url
+	delete(f.distrustedUntil, url)
 }
 
 // nodeURL converts a configured endpoint or a node's host:port to a URL. With TLS, the scheme is always
 // https.
-func nodeURL(api string, tlsConfig *tls.Config) string {
-	_, host, ok := strings.Cut(api, "://")
+func nodeURL(address string, tlsConfig *tls.Config) string {
+	_, host, hasScheme := strings.Cut(address, "://")
 	switch {
-	case tlsConfig == nil && ok:
-		return strings.TrimRight(api, "/")
+	case tlsConfig == nil && hasScheme:
+		return strings.TrimRight(address, "/")
 	case tlsConfig == nil:
-		return "http://" + api
-	case ok:
-		api = strings.TrimRight(host, "/")
+		return "http://" + address
+	case hasScheme:
+		address = strings.TrimRight(host, "/")
 	}
-	return "https://" + api
+	return "https://" + address
 }
 
-// backoff returns the delay before the next attempt after n failed ones.
-func backoff(n int) time.Duration { return min(minBackoff<<min(n, 10), maxBackoff) }
+// backoff returns the delay before the next attempt after failureCount failed ones.
+func backoff(failureCount int) time.Duration {
+	return min(minBackoff<<min(failureCount, 10), maxBackoff)
+}

@@ -19,7 +19,8 @@ func (c *Client) ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*
 	return resp.GetResults(), err
 }
 
-// GetJobRun reads one run. If wait_ms is set, it waits up to that long for the run to finish.
+// GetJobRun reads one run (one execution of a job). It waits up to r.WaitMs milliseconds for the run to
+// finish.
 func (c *Client) GetJobRun(ctx context.Context, r *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error) {
 	return callLeader(ctx, c, "reading a run", time.Duration(r.GetWaitMs())*time.Millisecond, func(
 		ctx context.Context, n *node,
@@ -57,8 +58,9 @@ func (c *Client) ListJobSchedules(
 	})
 }
 
-// JobWork returns the job state that the leading scaler has to act on.
-func (c *Client) JobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+// ListJobWork returns the job runs and schedules that the leading scaler manages: the runs that have started,
+// the queued runs that it may start, the runs that r names, and the next page of schedules.
+func (c *Client) JobWork /*→ListJobWork*/ (ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	return callLeader(ctx, c, "reading the work of jobs", 0, func(
 		ctx context.Context, n *node,
 	) (*connect.Response[wire.JobWorkResponse], error) {

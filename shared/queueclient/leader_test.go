@@ -59,7 +59,7 @@ func TestClientRecoversFromHintToDeadNode(t *testing.T) {
 	dead.proxy.Cut()
 	for _, n := range c.nodes[1:] { // both followers still name the dead node as leader
 		n.mu.Lock()
-		n.useFakeHint, n.fakeHint = true, dead.proxy.Addr()
+		n.useReportedLeader, n.reportedLeader = true, dead.proxy.Addr()
 		n.mu.Unlock()
 	}
 	done := make(chan error, 1)
@@ -70,7 +70,7 @@ func TestClientRecoversFromHintToDeadNode(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, "the dead one has been tried", func() bool {
 		client.leader.mu.Lock()
 		defer client.leader.mu.Unlock()
-		return len(client.leader.suspectUntil) > 0
+		return len(client.leader.distrustedUntil) > 0
 	})
 	c.setLeader(c.nodes[2]) // node 1 does not know of this election
 	if err := <-done; err != nil {
@@ -193,31 +193,31 @@ func TestUnknownOutcomeIsRetriedUntilDeadline(t *testing.T) {
 
 func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 	t.Parallel()
-	faults := map[string]func(*cluster){
-		"none is elected": func(*cluster) {},
-		"all are dead": func(c *cluster) {
+	faults := map[string]func(*fakeCluster){
+		"no leader is elected": func(*fakeCluster) {},
+		"all nodes are down": func(c *fakeCluster) {
 			for _, n := range c.nodes {
 				n.proxy.Refuse()
 				n.proxy.Cut()
 			}
 		},
-		"all are paused": func(c *cluster) {
+		"all nodes hang": func(c *fakeCluster) {
 			for _, n := range c.nodes {
 				n.proxy.Pause()
 			}
 		},
-		"all name a dead one": func(c *cluster) {
+		"all nodes name a dead leader": func(c *fakeCluster) {
 			c.nodes[0].proxy.Refuse()
 			for _, n := range c.nodes {
 				n.mu.Lock()
-				n.useFakeHint, n.fakeHint = true, c.nodes[0].proxy.Addr()
+				n.useReportedLeader, n.reportedLeader = true, c.nodes[0].proxy.Addr()
 				n.mu.Unlock()
 			}
 		},
-		"hints form a cycle": func(c *cluster) {
+		"leader redirects form a cycle": func(c *fakeCluster) {
 			for i, n := range c.nodes {
 				n.mu.Lock()
-				n.useFakeHint, n.fakeHint = true, c.nodes[(i+1)%3].proxy.Addr()
+				n.useReportedLeader, n.reportedLeader = true, c.nodes[(i+1)%3].proxy.Addr()
 				n.mu.Unlock()
 			}
 		},
@@ -252,8 +252,8 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 			}
 			for _, n := range c.nodes { // the search must back off
 				n.mu.Lock()
-				if n.rejections > 60 {
-					t.Errorf("%s was asked %d times", n.name, n.rejections)
+				if n.notLeaderCount > 60 {
+					t.Errorf("%s was asked %d times", n.name, n.notLeaderCount)
 				}
 				n.mu.Unlock()
 			}
@@ -276,8 +276,8 @@ func TestWrongTokenFailsImmediately(t *testing.T) {
 	}
 }
 
-// Under random faults, an operation reported as OK must be in the log, and one reported as not handed over
-// must never be.
+// Under random faults, an operation reported as OK must be in the log, and one reported as not applied must
+// never be.
 func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

@@ -22,16 +22,17 @@ var (
 	ErrLogBusy = errors.New("too many logs are being read")
 )
 
-// ReadLog copies a log to w, through the first queue node that can reach the leading scaler. It returns when
-// the log ends or ctx is done.
+// ReadLog copies the output of a function or a job run to w. The leading scaler reads that output from the
+// orchestrator, and ReadLog uses the first queue node that can reach that scaler. It returns when the log
+// ends or ctx is done.
 func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(c.lifetime, cancel)()
+	defer context.AfterFunc(c.lifetimeCtx, cancel)()
 	err := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
 	for _, url := range c.options.Endpoints {
-		var started bool
-		started, err = c.node(url).readLog(ctx, req, w)
+		var wroteOutput bool
+		wroteOutput, err = c.node(url).readLog(ctx, req, w)
 		var sentinel error
 		switch connect.CodeOf(err) {
 		case connect.CodeNotFound:
@@ -45,24 +46,24 @@ func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Wri
 		if sentinel != nil && errors.As(err, &connectErr) {
 			return fmt.Errorf("%w: %s", sentinel, connectErr.Message())
 		}
-		if err == nil || started || ctx.Err() != nil { // another node would repeat the output already written
+		if err == nil || wroteOutput || ctx.Err() != nil { // another node would repeat the output already written
 			break
 		}
 	}
 	return err
 }
 
-func (n *node) readLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) (started bool, err error) {
+func (n *node) readLog(ctx context.Context, req *wire.ReadLogRequest, w io.Writer) (wroteOutput bool, err error) {
 	stream, err := n.logs.Read(ctx, connect.NewRequest(req))
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = stream.Close() }()
 	for stream.Receive() {
-		started = true
+		wroteOutput = true
 		if _, err := w.Write(stream.Msg().GetText()); err != nil {
 			return true, fmt.Errorf("writing log output: %w", err)
 		}
 	}
-	return started, stream.Err()
+	return wroteOutput, stream.Err()
 }

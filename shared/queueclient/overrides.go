@@ -9,7 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Overrides reads the operators' overrides from the leader.
+// Overrides reads from the leader the overrides that operators have set on functions, such as a pause. They
+// are one part of the Facts RPC, which returns the queue's coordination state; its other parts are left
+// empty.
 func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
 	return callLeader(ctx, c, "reading the overrides", 0, func(
 		ctx context.Context, n *node,

@@ -18,7 +18,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// GetCall reads one call. If wait_ms is set, it waits up to that long for the call to finish.
+// GetCall reads one async call. It waits up to r.WaitMs milliseconds for the call to finish.
 func (c *Client) GetCall(ctx context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
 	return callLeader(ctx, c, "reading a call", time.Duration(r.GetWaitMs())*time.Millisecond, func(
 		ctx context.Context, n *node,
@@ -36,7 +36,8 @@ func (c *Client) GetResult(ctx context.Context, r *wire.GetResultRequest) (*wire
 	})
 }
 
-// Facts reads the sessions, locks, activity history and overrides.
+// Facts reads the coordination state that the queue keeps for the scalers: the sessions of edges and scalers,
+// the locks, the last activity of each function, and the operators' overrides.
 func (c *Client) Facts(ctx context.Context) (*wire.FactsResponse, error) {
 	return callLeader(ctx, c, "reading the facts", 0, func(
 		ctx context.Context, n *node,
@@ -45,7 +46,7 @@ func (c *Client) Facts(ctx context.Context) (*wire.FactsResponse, error) {
 	})
 }
 
-// Demand reads the demand of every function.
+// Demand reads the async backlog of every function: how many of its calls are waiting or in progress.
 func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
 	return callLeader(ctx, c, "reading the demand", 0, func(
 		ctx context.Context, n *node,
@@ -54,8 +55,8 @@ func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
 	})
 }
 
-// DemandWithHealth is like Demand, and adds the data for health checks, such as the age of waiting calls and
-// the number of dead letters.
+// DemandWithHealth is like Demand, and adds the data for health checks (which WithTrouble requests), such as
+// the age of waiting calls and the number of dead letters.
 func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, error) {
 	return callLeader(ctx, c, "reading the demand", 0, func(
 		ctx context.Context, n *node,
@@ -76,29 +77,31 @@ func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire
 // bulkOperationTimeout bounds an operation on all dead letters or waiting calls of a function.
 const bulkOperationTimeout = 60 * time.Second
 
-// callLeaderOnce is like callLeader for an RPC that is not idempotent. It returns ErrUnknown instead of
-// retrying an attempt that may have been applied.
+// callLeaderOnce is like callLeader for an RPC that is not idempotent. It returns ErrOutcomeUnknown instead
+// of retrying an attempt that may have been applied.
 func callLeaderOnce[T any](
-	ctx context.Context, c *Client, what string, extraTime time.Duration, call func(
+	ctx context.Context, c *Client, operation string, extraTimeout time.Duration, call func(
 		context.Context, *node,
 	) (*connect.Response[T], error),
 ) (*T, error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var unknownErr error
-	resp, err := callLeader(ctx, c, what, extraTime, func(ctx context.Context, n *node) (*connect.Response[T], error) {
+	resp, err := callLeader(ctx, c, operation, extraTimeout, func(
+		ctx context.Context, n *node,
+	) (*connect.Response[T], error) {
 		resp, err := call(ctx, n)
 		if err == nil || isPermanentRejection(err) || isInvalidRequest(err) {
 			return resp, err
 		}
-		if _, redirected := asNotLeader(err); !redirected && !isDialError(err) {
+		if _, isNotLeader := asNotLeader(err); !isNotLeader && !isDialError(err) {
 			unknownErr = err
 			stop()
 		}
 		return nil, err
 	})
 	if unknownErr != nil {
-		return nil, fmt.Errorf("%s: %w: %w", what, ErrUnknown, unknownErr)
+		return nil, fmt.Errorf("%s: %w: %w", operation, ErrUnknown, unknownErr)
 	}
 	return resp, err
 }
@@ -110,46 +113,47 @@ func isDialError(err error) bool {
 }
 
 // callLeader makes an idempotent RPC to the leader. It retries across leader changes until ctx is done, or
-// there has been no leader for LeaderWait. extraTime is added to each attempt's timeout. what prefixes
-// errors.
+// there has been no leader for LeaderWait. extraTimeout is added to each attempt's timeout. operation
+// describes the RPC in errors.
 func callLeader[T any](
-	ctx context.Context, c *Client, what string, extraTime time.Duration, call func(
+	ctx context.Context, c *Client, operation string, extraTimeout time.Duration, call func(
 		context.Context, *node,
 	) (*connect.Response[T], error),
 ) (*T, error) {
 	leaderlessSince := time.Now()
 	failures := 0
-	var last error
+	var lastErr error
 	for {
 		url, err := c.leader.find(ctx)
 		if err == nil {
 			var resp *T
-			began := time.Now()
-			resp, err = callNode(ctx, c, url, extraTime, call)
+			startedAt := time.Now()
+			resp, err = callNode(ctx, c, url, extraTimeout, call)
 			if err == nil {
 				return resp, nil
 			}
-			// Time spent on an apparent leader does not count towards LeaderWait.
-			if time.Since(began) > c.options.RPCTimeout/2 {
+			// A slow failure suggests that the node was the leader, so that time does not count as
+			// leaderless.
+			if time.Since(startedAt) > c.options.RPCTimeout/2 {
 				leaderlessSince = time.Now()
 			}
 			if connect.CodeOf(err) == connect.CodeUnimplemented {
-				return nil, fmt.Errorf("%s: %w: %w", what, ErrLeaderTooOld, err)
+				return nil, fmt.Errorf("%s: %w: %w", operation, ErrLeaderTooOld, err)
 			}
 			if isPermanentRejection(err) || isInvalidRequest(err) {
-				return nil, fmt.Errorf("%s: %w: %w", what, ErrNotHandedOver, err)
+				return nil, fmt.Errorf("%s: %w: %w", operation, ErrNotHandedOver, err)
 			}
 		}
-		if ctx.Err() == nil || last == nil { // keep the error that preceded the cancellation
-			last = err
+		if ctx.Err() == nil || lastErr == nil { // keep the error that preceded the cancellation
+			lastErr = err
 		}
 		switch {
 		case ctx.Err() != nil:
-			return nil, fmt.Errorf("%s: %w (%w)", what, ctx.Err(), last)
-		case c.lifetime.Err() != nil:
-			return nil, fmt.Errorf("%s: %w", what, ErrClosed)
+			return nil, fmt.Errorf("%s: %w (%w)", operation, ctx.Err(), lastErr)
+		case c.lifetimeCtx.Err() != nil:
+			return nil, fmt.Errorf("%s: %w", operation, ErrClosed)
 		case time.Since(leaderlessSince) > c.options.LeaderWait:
-			return nil, fmt.Errorf("%s: %w (%w)", what, ErrNoLeader, last)
+			return nil, fmt.Errorf("%s: %w (%w)", operation, ErrNoLeader, lastErr)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
 			notify.Pause(ctx, backoff(failures))
 		}
@@ -159,20 +163,20 @@ func callLeader[T any](
 
 // callNode makes one attempt at the node at url, and updates what is known about the leader.
 func callNode[T any](
-	ctx context.Context, c *Client, url string, extraTime time.Duration, call func(
+	ctx context.Context, c *Client, url string, extraTimeout time.Duration, call func(
 		context.Context, *node,
 	) (*connect.Response[T], error),
 ) (*T, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout+extraTime)
+	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout+extraTimeout)
 	defer cancel()
-	defer context.AfterFunc(c.lifetime, cancel)()
+	defer context.AfterFunc(c.lifetimeCtx, cancel)()
 	resp, err := call(ctx, c.node(url))
 	if err == nil {
 		c.leader.markLeader(url)
 		return resp.Msg, nil
 	}
-	if n, ok := asNotLeader(err); ok {
-		c.leader.followHint(url, n.GetLeaderApi())
+	if notLeader, ok := asNotLeader(err); ok {
+		c.leader.followRedirect(url, notLeader.GetLeaderApi())
 	} else if !isPermanentRejection(err) && connect.CodeOf(err) != connect.CodeCanceled {
 		c.leader.markFailed(url)
 	}
@@ -184,42 +188,42 @@ func callNode[T any](
 func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()
-	defer context.AfterFunc(c.lifetime, cancel)()
+	defer context.AfterFunc(c.lifetimeCtx, cancel)()
 	type nodeResult struct {
 		resp *wire.ClusterResponse
 		err  error
 	}
-	all := make(chan nodeResult, len(c.options.Endpoints))
+	results := make(chan nodeResult, len(c.options.Endpoints))
 	var requests sync.WaitGroup
 	for _, url := range c.options.Endpoints {
 		requests.Go(func() {
 			r, err := c.node(url).queue.Cluster(ctx, connect.NewRequest(&wire.ClusterRequest{}))
 			if err != nil {
-				all <- nodeResult{err: err}
+				results <- nodeResult{err: err}
 				return
 			}
-			all <- nodeResult{resp: r.Msg}
+			results <- nodeResult{resp: r.Msg}
 		})
 	}
 	defer requests.Wait()
 	defer cancel()
-	var best *wire.ClusterResponse
-	last := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
+	var firstResponse *wire.ClusterResponse
+	lastErr := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
 	for range c.options.Endpoints {
-		s := <-all
+		result := <-results
 		switch {
-		case s.err != nil:
-			last = s.err
-		case s.resp.GetLeader() != "":
-			return s.resp, nil
-		case best == nil:
-			best = s.resp
+		case result.err != nil:
+			lastErr = result.err
+		case result.resp.GetLeader() != "":
+			return result.resp, nil
+		case firstResponse == nil:
+			firstResponse = result.resp
 		}
 	}
-	if best == nil {
-		return nil, fmt.Errorf("describing the cluster: %w", last)
+	if firstResponse == nil {
+		return nil, fmt.Errorf("describing the cluster: %w", lastErr)
 	}
-	return best, nil
+	return firstResponse, nil
 }
 
 // PullTable reads a queue node's copy of the function table: the records newer than since, or all of them if
@@ -228,12 +232,12 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		c.mu.Lock()
-		first := c.pulls
-		c.pulls++
+		firstNodeIndex := c.tablePullCount
+		c.tablePullCount++
 		c.mu.Unlock()
 		var err error
 		for i := range c.options.Endpoints {
-			n := c.node(c.options.Endpoints[(first+i)%len(c.options.Endpoints)])
+			n := c.node(c.options.Endpoints[(firstNodeIndex+i)%len(c.options.Endpoints)])
 			var gotPage, wantsMore bool
 			gotPage, wantsMore, err = n.pullPages(ctx, since, c.options.RPCTimeout, yield)
 			if err == nil || !wantsMore {

@@ -154,7 +154,7 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 	testkit.Eventually(t, 20*time.Second, "it has tried a few times", func() bool {
 		client.mu.Lock()
 		defer client.mu.Unlock()
-		return client.failedStreams > 3
+		return client.failedStreamCount > 3
 	})
 	c.setLeader(c.nodes[1])
 	if err := <-opened; err != nil {

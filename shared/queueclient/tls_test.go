@@ -28,7 +28,7 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure := func(c *cluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
+	secure := func(c *fakeCluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
 	c := newCluster(t, 3, secure)
 	client := c.newClient(t, func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue")) })
 	for i, n := range c.nodes { // TLS must be used although hints have no scheme and the endpoints say http

@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ChangeWorkers registers and removes workers of one edge.
+// ChangeWorkers registers and removes the workers of one edge. A worker is a process that connects to an edge
+// over WebSocket to serve a function.
 func (c *Client) ChangeWorkers(ctx context.Context, r *wire.ChangeWorkersRequest) (*wire.ChangeWorkersResponse, error) {
 	return callLeader(ctx, c, "registering workers", 0,
 		func(ctx context.Context, n *node) (*connect.Response[wire.ChangeWorkersResponse], error) {
@@ -17,7 +18,7 @@ func (c *Client) ChangeWorkers(ctx context.Context, r *wire.ChangeWorkersRequest
 		})
 }
 
-// WatchWorkers reads the registered workers. It waits for a change, for up to wait_ms.
+// WatchWorkers reads the registered workers. It waits up to r.WaitMs milliseconds for a change.
 func (c *Client) WatchWorkers(ctx context.Context, r *wire.WatchWorkersRequest) (*wire.WatchWorkersResponse, error) {
 	return callLeader(ctx, c, "reading the workers", time.Duration(r.GetWaitMs())*time.Millisecond,
 		func(ctx context.Context, n *node) (*connect.Response[wire.WatchWorkersResponse], error) {
@@ -25,7 +26,8 @@ func (c *Client) WatchWorkers(ctx context.Context, r *wire.WatchWorkersRequest) 
 		})
 }
 
-// EndWorkerCall submits a worker's result when no attempt is waiting for it on the worker's connection.
+// EndWorkerCall submits a worker's result for an async call directly to the queue. An edge uses it when the
+// result arrives on a connection where no delivery attempt is waiting for it.
 func (c *Client) EndWorkerCall(ctx context.Context, r *wire.EndWorkerCallRequest) error {
 	_, err := callLeader(ctx, c, "submitting a worker's result", 0,
 		func(ctx context.Context, n *node) (*connect.Response[wire.EndWorkerCallResponse], error) {

@@ -2,6 +2,7 @@ package rest
 
 import "time"
 
-// processCPUTime returns the wall clock, so that the program never counts as idle. Only the CLI is built for
+// processCPUTime is a stub that returns the wall clock. The process then seems to use a whole CPU, so it
+// never counts as idle and GOMAXPROCS is never lowered. That is harmless, because only the CLI is built for
 // Windows.
 func processCPUTime() time.Duration { return time.Duration(time.Now().UnixNano()) }

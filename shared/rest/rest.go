@@ -1,10 +1,11 @@
-// Package rest lowers GOMAXPROCS to 1 while a program is idle, and raises it for busy event loops.
+// Package rest lets an idle program rest (it has nothing to do with REST APIs): it lowers GOMAXPROCS to 1
+// while the program is idle, and raises it for busy event loops.
 //
 // With GOMAXPROCS above 1, the Go runtime wakes a second thread whenever a goroutine becomes runnable. For
 // the heartbeats of an idle program, that wakeup costs more than the work itself.
 //
 // Setting GOMAXPROCS in the environment turns this package off. RUNTIME_TUNING=false turns off both this
-// package and package socket (see settings.Runtime).
+// package and the raw system calls of package socket (see settings.Runtime).
 package rest
 
 import (
@@ -21,15 +22,15 @@ import (
 const (
 	// checkInterval is how often the program's CPU time is read.
 	checkInterval = time.Second
-	// idleChecks is how many consecutive checks must find no activity before GOMAXPROCS is lowered.
-	idleChecks = 5
+	// idleChecksToReduce is how many consecutive checks must find no activity before GOMAXPROCS is lowered.
+	idleChecksToReduce = 5
 	// busyCPUTime is the CPU time per check above which the program counts as active, even without a call to
 	// MarkActive.
 	busyCPUTime = checkInterval / 20
 )
 
-// process is the only governor outside tests, because GOMAXPROCS is process-wide.
-var process = governor{reduceProcs: func() { runtime.GOMAXPROCS(1) }, restoreProcs: restoreProcs}
+// processGovernor is the only governor outside tests, because GOMAXPROCS is process-wide.
+var processGovernor = governor{reduceProcs: func() { runtime.GOMAXPROCS(1) }, restoreProcs: restoreProcs}
 
 // restoreProcs resets GOMAXPROCS to the runtime's default, or to minProcs if that is higher.
 func restoreProcs(minProcs int) {
@@ -41,11 +42,11 @@ func restoreProcs(minProcs int) {
 
 // MarkActive records that work is starting. If GOMAXPROCS was lowered, it is restored before MarkActive
 // returns. In a busy program, MarkActive only reads a flag. It is safe for concurrent use.
-func MarkActive() { process.markActive() }
+func MarkActive() { processGovernor.markActive() }
 
 // EnsureProcs keeps GOMAXPROCS at procs or more while the program is active, even on a machine with fewer
 // CPUs. It has no effect unless Start was called. It is safe for concurrent use.
-func EnsureProcs(procs int) { process.ensureProcs(procs) }
+func EnsureProcs(procs int) { processGovernor.ensureProcs(procs) }
 
 // Start manages GOMAXPROCS until stop is called. It does nothing if GOMAXPROCS is set in the environment.
 func Start() (stop func()) {
@@ -53,13 +54,13 @@ func Start() (stop func()) {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	process.setEnabled(true)
-	var monitoring sync.WaitGroup
-	monitoring.Go(func() { process.monitor(ctx, processCPUTime) })
+	processGovernor.setEnabled(true)
+	var monitorGoroutine sync.WaitGroup
+	monitorGoroutine.Go(func() { processGovernor.monitor(ctx, processCPUTime) })
 	return func() {
 		cancel()
-		monitoring.Wait()
-		process.setEnabled(false)
+		monitorGoroutine.Wait()
+		processGovernor.setEnabled(false)
 	}
 }
 
@@ -69,10 +70,10 @@ type governor struct {
 	restoreProcs func(minProcs int) // undoes reduceProcs
 	idle         atomic.Bool        // no activity since the last check
 
-	mu         sync.Mutex // guards the fields below, and serializes reduceProcs and restoreProcs
-	idleStreak int        // consecutive checks without activity; at idleChecks, GOMAXPROCS is 1
-	minProcs   int        // minimum GOMAXPROCS while active
-	enabled    bool       // GOMAXPROCS may be changed
+	mu             sync.Mutex // guards the fields below, and serializes reduceProcs and restoreProcs
+	idleCheckCount int        // consecutive checks without activity; at idleChecksToReduce, GOMAXPROCS is 1
+	minProcs       int        // minimum GOMAXPROCS while active
+	enabled        bool       // GOMAXPROCS may be changed
 }
 
 func (g *governor) setEnabled(enabled bool) {
@@ -88,7 +89,7 @@ func (g *governor) ensureProcs(procs int) {
 		return
 	}
 	g.minProcs = procs
-	if g.idleStreak < idleChecks {
+	if g.idleCheckCount < idleChecksToReduce {
 		g.restoreProcs(g.minProcs)
 	}
 }
@@ -99,14 +100,14 @@ func (g *governor) markActive() {
 	}
 }
 
-// leaveIdle resets the idle streak, and restores GOMAXPROCS if it was lowered.
+// leaveIdle resets the count of idle checks, and restores GOMAXPROCS if it was lowered.
 func (g *governor) leaveIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.idleStreak == idleChecks {
+	if g.idleCheckCount == idleChecksToReduce {
 		g.restoreProcs(g.minProcs)
 	}
-	g.idleStreak = 0
+	g.idleCheckCount = 0
 	g.idle.Store(false)
 }
 
@@ -115,31 +116,31 @@ func (g *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
 	defer g.leaveIdle()
 	tick := notify.NewTicker(checkInterval)
 	defer tick.Stop()
-	for before := cpuTime(); ; {
+	for previousCPUTime := cpuTime(); ; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		now := cpuTime()
-		if now-before > busyCPUTime {
+		currentCPUTime := cpuTime()
+		if currentCPUTime-previousCPUTime > busyCPUTime {
 			g.leaveIdle()
 		}
-		before = now
+		previousCPUTime = currentCPUTime
 		g.checkIdle()
 	}
 }
 
-// checkIdle extends the idle streak if there was no activity, and lowers GOMAXPROCS when it reaches
-// idleChecks.
+// checkIdle counts an idle check if there was no activity, and lowers GOMAXPROCS when the count reaches
+// idleChecksToReduce.
 func (g *governor) checkIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.idle.Swap(true) || g.idleStreak == idleChecks {
+	if !g.idle.Swap(true) || g.idleCheckCount == idleChecksToReduce {
 		return
 	}
-	g.idleStreak++
-	if g.idleStreak == idleChecks {
+	g.idleCheckCount++
+	if g.idleCheckCount == idleChecksToReduce {
 		g.reduceProcs()
 	}
 }

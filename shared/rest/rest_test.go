@@ -36,12 +36,12 @@ func startFakeProgram(t *testing.T) *fakeProgram {
 }
 
 // expectAfter waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
-func (p *fakeProgram) expectAfter(checks time.Duration, what string, reduced bool) {
+func (p *fakeProgram) expectAfter(checks time.Duration, description string, wantReduced bool) {
 	p.t.Helper()
 	<-time.After(checks * checkInterval)
 	synctest.Wait()
-	if got := p.reduced.Load(); got != reduced {
-		p.t.Errorf("%s: reduced %v, want %v", what, got, reduced)
+	if got := p.reduced.Load(); got != wantReduced {
+		p.t.Errorf("%s: reduced %v, want %v", description, got, wantReduced)
 	}
 }
 
@@ -49,13 +49,13 @@ func TestMarkActiveRestoresProcsImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := startFakeProgram(t)
-		w.expectAfter(idleChecks, "startup counts as activity", false)
+		w.expectAfter(idleChecksToReduce, "startup counts as activity", false)
 		w.expectAfter(1, "no work", true)
 		w.expectAfter(100, "still no work", true)
 		for range 3 {
 			w.markActive()
 			w.expectAfter(0, "work has begun", false)
-			w.expectAfter(idleChecks, "work comes now and then", false)
+			w.expectAfter(idleChecksToReduce, "work comes now and then", false)
 		}
 		w.expectAfter(1, "the work is over", true)
 		w.stop()
@@ -67,14 +67,14 @@ func TestCPUUseRestoresProcsAtNextCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		w := startFakeProgram(t)
-		w.expectAfter(idleChecks+1, "no work", true)
+		w.expectAfter(idleChecksToReduce+1, "no work", true)
 		w.cpuTime.Add(int64(busyCPUTime))
 		w.expectAfter(1, "little time was used", true)
-		for range 2 * idleChecks {
+		for range 2 * idleChecksToReduce {
 			w.cpuTime.Add(int64(busyCPUTime + 1))
 			w.expectAfter(1, "much time was used", false)
 		}
-		w.expectAfter(idleChecks, "the work is over", true)
+		w.expectAfter(idleChecksToReduce, "the work is over", true)
 	})
 }
 
@@ -115,9 +115,9 @@ func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 		end := Start()
 		EnsureProcs(c.need)
 		first := runtime.GOMAXPROCS(0)
-		for range idleChecks + 1 {
+		for range idleChecksToReduce + 1 {
 			if c.setting == "" {
-				process.checkIdle()
+				processGovernor.checkIdle()
 			}
 		}
 		MarkActive()

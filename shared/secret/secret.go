@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// maxSize is the maximum size of a secret file, in bytes. A larger file is assumed to be the wrong one.
-const maxSize = 64 << 10
+// maxFileBytes is the maximum size of a secret file. A larger file is assumed not to be a secret at all.
+const maxFileBytes = 64 << 10
 
 // Read returns the content of the file name in dir, without surrounding white space. If the file is missing
 // or empty, the error explains how to create it.
@@ -32,9 +32,9 @@ func Read(dir, name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("reading the secret %s in %s: %w", name, dir, err)
 	}
-	if info.Size() > maxSize {
+	if info.Size() > maxFileBytes {
 		return "", fmt.Errorf("reading the secret %s in %s: %d bytes, more than %d: not a secret of ours",
-			name, dir, info.Size(), maxSize)
+			name, dir, info.Size(), maxFileBytes)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {

@@ -11,7 +11,7 @@ func TestReadTrimsValueAndExplainsErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for name, content := range map[string]string{
-		"token-edge": " abc\n", "empty": "\n", "huge": strings.Repeat("x", maxSize+1),
+		"token-edge": " abc\n", "empty": "\n", "huge": strings.Repeat("x", maxFileBytes+1),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
 			t.Fatal(err)

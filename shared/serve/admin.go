@@ -14,8 +14,8 @@ import (
 // Admin describes the endpoints of a program's admin listener. A nil check always succeeds.
 type Admin struct {
 	Health  func() error // liveness; an error asks for a restart
-	Ready   func() error // readiness; an error asks not to be sent work
-	Metrics http.Handler // nil: 404
+	Ready   func() error // readiness; an error means that the program should get no traffic
+	Metrics http.Handler // serves /metrics; if nil, that path returns 404
 	Profile bool         // serve /debug/pprof/
 }
 
@@ -54,8 +54,8 @@ func probeHandler(check func() error, okText, failText string) http.HandlerFunc 
 	}
 }
 
-// healthTimeout bounds CheckReady. It is below the one second that orchestrators give a probe by default.
-const healthTimeout = 900 * time.Millisecond
+// readyCheckTimeout bounds CheckReady. It is below the one second that orchestrators give a probe by default.
+const readyCheckTimeout = 900 * time.Millisecond
 
 // CheckReady requests /ready from the program on this machine whose admin listener is configured as addr. An
 // empty or unspecified host means loopback. The error includes the reason that the program gave. CheckReady
@@ -68,7 +68,7 @@ func CheckReady(ctx context.Context, addr string) error {
 	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		host = "127.0.0.1"
 	}
-	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readyCheckTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+net.JoinHostPort(host, port)+"/ready", nil)
 	if err != nil {

@@ -21,35 +21,35 @@ import (
 // The caller cannot tell which, so it could not safely retry.
 type conn struct {
 	*net.TCPConn
-	remote net.Addr // saved because a detached socket that was reset no longer knows its peer
+	remoteAddr net.Addr // saved because a detached socket that was reset no longer knows its peer
 
 	bytesRead        atomic.Int64 // total since this conn was created
 	bytesReadAtIdle  atomic.Int64 // bytesRead when the connection became idle; negative while it is not idle
-	http2            atomic.Bool
+	isHTTP2          atomic.Bool
 	closed           atomic.Bool
 	readFailed       atomic.Bool // a read failed for a reason other than a deadline
 	ignoreDisconnect atomic.Bool // for the current request; see IgnoreDisconnect
 	watch            atomic.Pointer[Watch]
-	wakeMonitor      notify.Signal // the connTracker's signal; set before the first request
-	// mayStillSend is set if the last request had a body, more of which may still be arriving.
-	mayStillSend atomic.Bool
-	lingerer     *lingerer // shared by all connections of the listener
+	wakeMonitor      notify.Signal // wakes the server's monitor goroutine; set before the first request
+	// peerMayStillSend is set if the last request had a body, more of which may still be arriving.
+	peerMayStillSend atomic.Bool
+	lingerer         *lingerer // shared by all connections of the listener
 	// discardingBody is set while the server discards the rest of a request body. discardFailed is set if a
 	// read failed meanwhile; all later reads then return EOF. See DiscardBody.
 	discardingBody, discardFailed atomic.Bool
 	readInterrupted               atomic.Bool // makes a blocked read return without an error; see StopReading
 
-	onFastPath       atomic.Bool                        // served by fastPath, not by net/http
-	servedOnFastPath bool                               // at least one request was served by fastPath
-	readAhead        []byte                             // read by fastPath, and still to be read by net/http
-	handoverPending  atomic.Bool                        // handed over to net/http, which has not started reading
-	cancelRequest    atomic.Pointer[context.CancelFunc] // called when the caller disconnects; see requestContext
-	cache            atomic.Value                       // see ConnCache
-	crlf             crlfSkipper                        // skips line ends between two fast path requests
+	onFastPath        atomic.Bool                        // currently served by fastPath, which bypasses net/http
+	servedOnFastPath  bool                               // at least one request was served by fastPath
+	readAhead         []byte                             // read by fastPath, and still to be read by net/http
+	awaitsNetHTTPRead atomic.Bool                        // passed to net/http, which has not started reading
+	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the caller disconnects; see requestContext
+	handlerCache      atomic.Value                       // see ConnCache
+	crlfSkipper       crlfSkipper                        // skips line ends between two fast path requests
 
-	detached   atomic.Pointer[DetachedConn] // if set, the event loop has the socket, and a new conn will take it back
-	detachable bool                         // see MarkDetachable
-	backoff    detachBackoff
+	detachedConn  atomic.Pointer[DetachedConn] // set once an EventLoop owns the socket, which later returns as a new conn
+	detachable    bool                         // an EventLoop could have served the last request; see MarkDetachable
+	detachBackoff detachBackoff
 
 	// The remaining fields belong to connTracker and are guarded by its mutex.
 	state      http.ConnState
@@ -60,11 +60,13 @@ type conn struct {
 	evicted    bool         // being closed to stay within a connection limit
 }
 
-// http2PrefaceStart is what net/http peeks for on a new connection, with a read of exactly this length.
+// http2PrefaceStart is the start of the HTTP/2 client preface. net/http looks for it on each new connection,
+// with a read of exactly this length.
 const http2PrefaceStart = "PRI * HTTP/2.0"
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
+	// A one-byte read is net/http's background read, with which it detects a disconnect during a request.
 	if len(p) == 1 && !c.allowBackgroundRead() {
 		return 0, nil
 	}
@@ -84,7 +86,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.readAhead = c.readAhead[n:]
 		if len(c.readAhead) == 0 {
 			c.readAhead = nil // release the buffer
-			c.handoverPending.Store(false)
+			c.awaitsNetHTTPRead.Store(false)
 		}
 		return n, nil
 	}
@@ -103,18 +105,18 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 // RemoteAddr implements net.Conn.
-func (c *conn) RemoteAddr() net.Addr { return c.remote }
+func (c *conn) RemoteAddr() net.Addr { return c.remoteAddr }
 
-// Close implements net.Conn. If the caller may still be sending, the connection lingers in the background
-// (see lingerer). A second Close ends the lingering.
+// Close implements net.Conn. If the caller may still be sending, the rest of its input is discarded in the
+// background before the socket is closed (a lingering close). A second Close closes the socket at once.
 func (c *conn) Close() error {
 	c.closed.Store(true)
-	if p := c.detached.Load(); p != nil {
-		p.shutdown()
+	if detached := c.detachedConn.Load(); detached != nil {
+		detached.shutdown()
 		return nil
 	}
 	defer c.notifyDisconnect()
-	if c.mayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c) {
+	if c.peerMayStillSend.Swap(false) && !c.readFailed.Load() && c.lingerer.closeInBackground(c) {
 		return nil
 	}
 	return c.TCPConn.Close()
@@ -125,12 +127,12 @@ func (c *conn) setState(state http.ConnState) {
 	if c.ignoreDisconnect.Load() {
 		c.ignoreDisconnect.Store(false)
 	}
-	if c.mayStillSend.Load() {
-		c.mayStillSend.Store(false)
+	if c.peerMayStillSend.Load() {
+		c.peerMayStillSend.Store(false)
 		c.discardingBody.Store(false)
 	}
-	if state != http.StateNew && c.handoverPending.Load() {
-		c.handoverPending.Store(false)
+	if state != http.StateNew && c.awaitsNetHTTPRead.Load() {
+		c.awaitsNetHTTPRead.Store(false)
 	}
 	if state == http.StateIdle {
 		c.bytesReadAtIdle.Store(c.bytesRead.Load())
@@ -145,18 +147,18 @@ func (c *conn) isIdleWithoutInput() bool {
 }
 
 // hasUnreadInput reports whether bytes have arrived that have not been read yet.
-func (c *conn) hasUnreadInput() (found bool) {
-	if c.handoverPending.Load() {
+func (c *conn) hasUnreadInput() (hasInput bool) {
+	if c.awaitsNetHTTPRead.Load() {
 		return true
 	}
 	if raw, err := c.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // fails only if closed, and then there is no input
 			n, err := peekByte(fd)
-			found = err == nil && n > 0
+			hasInput = err == nil && n > 0
 		})
 	}
-	p := c.detached.Load() // loaded last, because the connection may just have been detached
-	return found || p != nil && p.hasUnreadInput()
+	detached := c.detachedConn.Load() // loaded last, because the connection may just have been detached
+	return hasInput || detached != nil && detached.hasUnreadInput()
 }
 
 // IsBroken reports whether the connection is closed or its socket has a pending error, such as a reset by the
@@ -179,8 +181,8 @@ func IsBroken(c net.Conn) (broken bool) {
 
 // unwrapConn returns the conn behind c, looking through TLS. It returns nil for any other type of connection.
 func unwrapConn(c net.Conn) *conn {
-	if secure, ok := c.(interface{ NetConn() net.Conn }); ok {
-		c = secure.NetConn()
+	if tlsConn, ok := c.(interface{ NetConn() net.Conn }); ok {
+		c = tlsConn.NetConn()
 	}
 	tracked, _ := c.(*conn)
 	return tracked
@@ -190,7 +192,7 @@ func unwrapConn(c net.Conn) *conn {
 // connection. All stored values must have the same type. It returns nil if r was not received by a Server.
 func ConnCache(r *http.Request) *atomic.Value {
 	if c := requestConn(r); c != nil {
-		return &c.cache
+		return &c.handlerCache
 	}
 	return nil
 }

@@ -16,31 +16,32 @@ const firstRequestGrace = 500 * time.Millisecond
 // connTracker tracks the open connections of a server by state, and enforces the connection limits. A
 // hijacked connection belongs to its handler and is no longer tracked.
 type connTracker struct {
-	limit           int                   // maximum number of open connections; 0 means no limit
+	maxConns        int                   // maximum number of open connections; 0 means no limit
 	perAddressLimit int                   // maximum per client address; 0 means no limit
 	isExempt        func(netip.Addr) bool // exempts addresses from perAddressLimit; may be nil
-	wakeMonitor     notify.Signal         // sent when a Watch starts; see monitor
+	wakeMonitor     notify.Signal         // wakes the monitor goroutine when a disconnect Watch starts
 
-	mu          sync.Mutex // guards the fields below, and the fields of conn that say so
-	open        map[*conn]struct{}
-	activeCount int
-	evictions   uint64
-	// idle is the sentinel of a circular list of idle connections. idle.next has been idle for longest.
-	idle conn
+	mu            sync.Mutex // guards the fields below, and the tracking fields of each conn
+	openConns     map[*conn]struct{}
+	activeCount   int
+	evictionCount uint64
+	// idleList is the sentinel of a circular list of idle connections. idleList.next has been idle for
+	// longest.
+	idleList conn
 	// openByNetwork counts the open connections of each address to which perAddressLimit applies.
 	openByNetwork map[netip.Prefix]int
-	// active is the sentinel of a circular list of connections with a request in progress.
-	active conn
+	// activeList is the sentinel of a circular list of connections with a request in progress.
+	activeList conn
 }
 
 func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) *connTracker {
-	s := &connTracker{
-		limit: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.New(),
-		open: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
+	ct := &connTracker{
+		maxConns: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.New(),
+		openConns: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
 	}
-	s.idle.prev, s.idle.next = &s.idle, &s.idle
-	s.active.prev, s.active.next = &s.active, &s.active
-	return s
+	ct.idleList.prev, ct.idleList.next = &ct.idleList, &ct.idleList
+	ct.activeList.prev, ct.activeList.next = &ct.activeList, &ct.activeList
+	return ct
 }
 
 // setState is the http.Server.ConnState hook. A connection is active while a request is in progress,
@@ -52,7 +53,7 @@ func (ct *connTracker) setState(c net.Conn, state http.ConnState) {
 	}
 	tracked.setState(state)
 	if victim := ct.applyState(tracked, state); victim != nil {
-		_ = victim.Close() // its reader will report StateClosed
+		_ = victim.Close() // the goroutine that reads the connection will report StateClosed
 	}
 }
 
@@ -70,16 +71,16 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 	switch state {
 	case http.StateNew:
 		c.acceptedAt = time.Now()
-		if _, known := ct.open[c]; known || c.evicted {
-			return nil // already tracked: the fast path has handed it over to net/http
+		if _, isTracked := ct.openConns[c]; isTracked || c.evicted {
+			return nil // already tracked: the fast path has passed this connection to net/http
 		}
-		ct.open[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
+		ct.openConns[c], c.wakeMonitor = struct{}{}, ct.wakeMonitor
 		overAddressLimit := ct.countByAddress(c)
-		if !overAddressLimit && (ct.limit == 0 || len(ct.open) <= ct.limit) {
+		if !overAddressLimit && (ct.maxConns == 0 || len(ct.openConns) <= ct.maxConns) {
 			return nil
 		}
 		victim = c
-		for oldest := ct.idle.next; oldest != &ct.idle; oldest = oldest.next {
+		for oldest := ct.idleList.next; oldest != &ct.idleList; oldest = oldest.next {
 			if !overAddressLimit || oldest.network == c.network {
 				victim = oldest
 				victim.unlink()
@@ -88,15 +89,15 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 		}
 		victim.evicted = true
 		ct.remove(victim)
-		ct.evictions++
+		ct.evictionCount++
 		return victim
 	case http.StateActive:
 		ct.activeCount++
-		c.linkBefore(&ct.active)
+		c.linkBefore(&ct.activeList)
 	case http.StateIdle:
 		c.idleSince = time.Now()
 		if !c.evicted {
-			c.linkBefore(&ct.idle)
+			c.linkBefore(&ct.idleList)
 		}
 	case http.StateClosed, http.StateHijacked:
 		ct.remove(c)
@@ -104,27 +105,27 @@ func (ct *connTracker) applyState(c *conn, state http.ConnState) (victim *conn) 
 	return nil
 }
 
-// replace tracks next in place of old, a connection that was detached. It returns false if the server has
-// closed the connection in the meantime.
-func (ct *connTracker) replace(old, next *conn) (kept bool) {
+// replace tracks replacement in place of old, when an event loop gives a socket back and the socket gets a
+// new conn. It returns false if the server has closed the connection in the meantime.
+func (ct *connTracker) replace(old, replacement *conn) (kept bool) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
-	next.state, next.acceptedAt, next.idleSince = old.state, old.acceptedAt, old.idleSince
-	next.network, next.evicted, next.wakeMonitor = old.network, old.evicted, old.wakeMonitor
-	next.setState(next.state)
-	if _, open := ct.open[old]; open {
-		delete(ct.open, old)
-		ct.open[next] = struct{}{}
+	replacement.state, replacement.acceptedAt, replacement.idleSince = old.state, old.acceptedAt, old.idleSince
+	replacement.network, replacement.evicted, replacement.wakeMonitor = old.network, old.evicted, old.wakeMonitor
+	replacement.setState(replacement.state)
+	if _, open := ct.openConns[old]; open {
+		delete(ct.openConns, old)
+		ct.openConns[replacement] = struct{}{}
 	}
 	if old.next != nil {
-		next.linkBefore(old.next)
+		replacement.linkBefore(old.next)
 		old.unlink()
 	}
 	return !old.evicted && !old.closed.Load()
 }
 
 // countByAddress counts a new connection towards its client address, and reports whether that address now
-// exceeds its limit. s.mu must be held.
+// exceeds its limit. ct.mu must be held.
 func (ct *connTracker) countByAddress(c *conn) (overLimit bool) {
 	if ct.perAddressLimit == 0 {
 		return false
@@ -146,12 +147,12 @@ func (ct *connTracker) countByAddress(c *conn) (overLimit bool) {
 	return ct.openByNetwork[c.network] > ct.perAddressLimit
 }
 
-// remove stops tracking a connection that is closed or about to be. s.mu must be held.
+// remove stops tracking a connection that is closed or about to be. ct.mu must be held.
 func (ct *connTracker) remove(c *conn) {
-	if _, open := ct.open[c]; !open {
+	if _, open := ct.openConns[c]; !open {
 		return
 	}
-	delete(ct.open, c)
+	delete(ct.openConns, c)
 	if !c.network.IsValid() {
 		return
 	}
@@ -183,24 +184,24 @@ func (ct *connTracker) hasNoRequests() bool {
 
 // closeUnused closes the connections that have neither a request in progress nor unread input. It returns how
 // many it left open because of unread input, which may be a request or merely an HTTP/2 acknowledgement.
-func (ct *connTracker) closeUnused() (withInput int) {
+func (ct *connTracker) closeUnused() (leftOpenCount int) {
 	for _, c := range ct.filter(func(c *conn) bool { return c.state != http.StateActive }) {
 		if c.hasUnreadInput() {
-			withInput++
+			leftOpenCount++
 			continue
 		}
-		_ = c.Close() // its reader will report StateClosed
+		_ = c.Close() // the goroutine that reads the connection will report StateClosed
 	}
-	return withInput
+	return leftOpenCount
 }
 
 // closeIdleHTTP1 closes the idle HTTP/1 connections that have received nothing since they became idle. It
 // returns the number of idle HTTP/1 connections that it found, closed or not.
-func (ct *connTracker) closeIdleHTTP1() (found int) {
-	idle := ct.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.http2.Load() })
+func (ct *connTracker) closeIdleHTTP1() (idleCount int) {
+	idle := ct.filter(func(c *conn) bool { return c.state == http.StateIdle && !c.isHTTP2.Load() })
 	for _, c := range idle {
 		if c.isIdleWithoutInput() {
-			_ = c.Close() // its reader will report StateClosed
+			_ = c.Close() // the goroutine that reads the connection will report StateClosed
 		}
 	}
 	return len(idle)
@@ -214,20 +215,20 @@ func (ct *connTracker) expectsFirstRequest() bool {
 }
 
 // filter returns a snapshot of the open connections that match.
-func (ct *connTracker) filter(match func(*conn) bool) (all []*conn) {
+func (ct *connTracker) filter(match func(*conn) bool) (matches []*conn) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
-	for c := range ct.open {
+	for c := range ct.openConns {
 		if match(c) {
-			all = append(all, c)
+			matches = append(matches, c)
 		}
 	}
-	return all
+	return matches
 }
 
 // stats returns the number of open connections, and the number closed so far to stay within a limit.
 func (ct *connTracker) stats() (open int, evicted uint64) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
-	return len(ct.open), ct.evictions
+	return len(ct.openConns), ct.evictionCount
 }

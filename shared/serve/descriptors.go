@@ -15,11 +15,12 @@ import (
 // File descriptors belong to the process, so when they run out, idle connections of all its servers are
 // closed.
 const (
-	// reclaimBatch is how many connections of each server are closed at a time.
-	reclaimBatch = 16
-	// reclaimPause is the time between two attempts to get a descriptor.
-	reclaimPause = 10 * time.Millisecond
-	// minIdleToReclaim protects connections that are in steady use, whose next request could cross the close.
+	// reclaimBatchSize is how many connections of each server are closed at a time.
+	reclaimBatchSize = 16
+	// reclaimRetryDelay is the time between two attempts to get a descriptor.
+	reclaimRetryDelay = 10 * time.Millisecond
+	// minIdleToReclaim is how long a connection must have been idle before it may be closed. A connection in
+	// steady use could be closed just as its next request arrives, which would lose that request.
 	minIdleToReclaim = time.Second
 	// exhaustionLogInterval is the minimum time between two warnings.
 	exhaustionLogInterval = time.Minute
@@ -27,10 +28,10 @@ const (
 
 var (
 	runningServers sync.Map // the set of *Server
-	// descriptorWaiters counts the requests in progress that wait for a descriptor. They take precedence over
+	// descriptorWaiterCount counts the requests in progress that wait for a descriptor. They take precedence over
 	// new connections.
-	descriptorWaiters atomic.Int64
-	lastExhaustionLog atomic.Int64 // Unix nanoseconds
+	descriptorWaiterCount atomic.Int64
+	lastExhaustionLogAt   atomic.Int64 // Unix nanoseconds
 )
 
 // isOutOfDescriptors reports whether err says that the process or the system can open no more files.
@@ -45,11 +46,11 @@ func RetryWithFreeDescriptor(ctx context.Context, timeout time.Duration, open fu
 	if !isOutOfDescriptors(err) {
 		return err
 	}
-	descriptorWaiters.Add(1)
-	defer descriptorWaiters.Add(-1)
+	descriptorWaiterCount.Add(1)
+	defer descriptorWaiterCount.Add(-1)
 	for deadline := time.Now().Add(timeout); isOutOfDescriptors(err) && time.Now().Before(deadline); err = open() {
 		reclaimDescriptors(err)
-		if !notify.Pause(ctx, reclaimPause) {
+		if !notify.Pause(ctx, reclaimRetryDelay) {
 			break
 		}
 	}
@@ -61,39 +62,40 @@ func reclaimDescriptors(cause error) {
 	now := time.Now()
 	for key := range runningServers.Range {
 		s := key.(*Server)
-		last := lastExhaustionLog.Load()
-		if now.UnixNano()-last >= int64(exhaustionLogInterval) && lastExhaustionLog.CompareAndSwap(last, now.UnixNano()) {
+		loggedAt := lastExhaustionLogAt.Load()
+		if now.UnixNano()-loggedAt >= int64(exhaustionLogInterval) &&
+			lastExhaustionLogAt.CompareAndSwap(loggedAt, now.UnixNano()) {
 			s.options.Log.Warn("out of file descriptors: idle connections are closed and new ones wait; "+
 				"raise the limit of open files (ulimit -n)", "err", cause)
 		}
-		for _, c := range s.conns.reclaimable(now) {
-			if c.isIdleWithoutInput() || (c.http2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) &&
+		for _, c := range s.conns.reclaimableConns(now) {
+			if c.isIdleWithoutInput() || (c.isHTTP2.Load() && c.bytesReadAtIdle.Load() >= 0 || c.bytesRead.Load() == 0) &&
 				!c.hasUnreadInput() {
-				_ = c.Close() // its reader will report StateClosed
+				_ = c.Close() // the goroutine that reads the connection will report StateClosed
 			}
 		}
 	}
 }
 
-// reclaimable returns up to reclaimBatch connections without a request: those that have never sent a byte, or else
-// those that have been idle for longest.
-func (ct *connTracker) reclaimable(now time.Time) (found []*conn) {
+// reclaimableConns returns up to reclaimBatchSize connections without a request: those that have never sent a
+// byte, or else those that have been idle for longest.
+func (ct *connTracker) reclaimableConns(now time.Time) (candidates []*conn) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
-	for c := range ct.open {
-		unused := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
-		if unused && now.Sub(c.acceptedAt) >= firstRequestGrace && !c.closed.Load() && len(found) < reclaimBatch {
-			found = append(found, c)
+	for c := range ct.openConns {
+		neverUsed := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
+		if neverUsed && now.Sub(c.acceptedAt) >= firstRequestGrace && !c.closed.Load() && len(candidates) < reclaimBatchSize {
+			candidates = append(candidates, c)
 		}
 	}
-	if len(found) > 0 {
-		return found
+	if len(candidates) > 0 {
+		return candidates
 	}
-	for c := ct.idle.next; c != &ct.idle && now.Sub(c.idleSince) >= minIdleToReclaim &&
-		len(found) < reclaimBatch; c = c.next {
+	for c := ct.idleList.next; c != &ct.idleList && now.Sub(c.idleSince) >= minIdleToReclaim &&
+		len(candidates) < reclaimBatchSize; c = c.next {
 		if !c.closed.Load() {
-			found = append(found, c)
+			candidates = append(candidates, c)
 		}
 	}
-	return found
+	return candidates
 }

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// An EventLoop serves fast path connections without a goroutine for each. See Options.Parking.
+// An EventLoop serves fast path connections (those that bypass net/http's server) without a goroutine for
+// each. It is configured in Options.Parking.
 type EventLoop interface {
 	// Park takes ownership of an idle connection.
 	Park(*DetachedConn)
@@ -25,19 +26,19 @@ func MarkDetachable(r *http.Request) {
 	}
 }
 
-// detachBackoff decides when to move a connection to the event loop again. A stay is one period that the
-// connection spends in the loop. Moving there and back costs more than a few requests save, so short stays
-// delay the next one exponentially.
+// detachBackoff decides when to move a connection to the event loop again. A detachment is one period that
+// the connection spends in the loop. Moving there and back costs more than a few requests save, so each short
+// detachment delays the next one exponentially.
 type detachBackoff struct {
-	shortStays       int // consecutive stays with fewer than minRequestsPerStay requests
-	detachableStreak int // consecutive detachable requests since the last stay
+	shortDetachments int // consecutive detachments with fewer than minRequestsPerDetachment requests
+	detachableStreak int // consecutive detachable requests since the last detachment
 }
 
 const (
-	// minRequestsPerStay is how many requests make a stay worth its cost.
-	minRequestsPerStay = 8
-	// maxShortStays caps the backoff at 4^maxShortStays requests.
-	maxShortStays = 6
+	// minRequestsPerDetachment is how many requests make a detachment worth its cost.
+	minRequestsPerDetachment = 8
+	// maxShortDetachments caps the backoff at 4^maxShortDetachments requests.
+	maxShortDetachments = 6
 )
 
 // shouldDetach counts a served request, and reports whether the connection should move to the event loop now.
@@ -47,15 +48,16 @@ func (b *detachBackoff) shouldDetach(detachable bool) bool {
 		return false
 	}
 	b.detachableStreak++
-	return b.shortStays < 2 || b.detachableStreak >= 1<<(2*b.shortStays)
+	return b.shortDetachments < 2 || b.detachableStreak >= 1<<(2*b.shortDetachments)
 }
 
-// afterStay returns the backoff that applies after a stay in which served requests were served.
-func (b *detachBackoff) afterStay(served int) detachBackoff {
-	if served >= minRequestsPerStay {
+// afterReattach returns the backoff that applies after the event loop has served requestCount requests and
+// given the connection back.
+func (b *detachBackoff) afterReattach(requestCount int) detachBackoff {
+	if requestCount >= minRequestsPerDetachment {
 		return detachBackoff{}
 	}
-	return detachBackoff{shortStays: min(b.shortStays+1, maxShortStays)}
+	return detachBackoff{shortDetachments: min(b.shortDetachments+1, maxShortDetachments)}
 }
 
 // A DetachedConn is a connection that was removed from Go's network poller and given to an EventLoop. It
@@ -67,32 +69,33 @@ func (b *detachBackoff) afterStay(served int) detachBackoff {
 type DetachedConn struct {
 	// FD is the non-blocking socket.
 	FD int
-	// Context and RemoteAddr are for the connection's requests.
+	// Context is the parent context of the connection's requests, and RemoteAddr is their
+	// http.Request.RemoteAddr.
 	Context    context.Context
 	RemoteAddr string
 
-	conn     *conn
-	fastPath *fastPath
-	served   int
+	conn         *conn
+	fastPath     *fastPath
+	requestCount int
 
-	mu       sync.Mutex // guards released, so that FD is not used after it was closed and possibly reused
-	released bool
+	mu         sync.Mutex // guards fdReleased, so that FD is not used after it was closed and possibly reused
+	fdReleased bool
 }
 
 // detach gives an idle connection to the server's EventLoop. If it returns false, the connection stays with
 // its goroutine.
-func (p *fastPath) detach(ctx context.Context, c *conn, remote string) bool {
+func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool {
 	fd, err := Duplicate(c.TCPConn)
 	if err != nil {
 		return false
 	}
-	detached := &DetachedConn{FD: fd, Context: ctx, RemoteAddr: remote, conn: c, fastPath: p}
-	c.detached.Store(detached)
+	detached := &DetachedConn{FD: fd, Context: ctx, RemoteAddr: remoteAddr, conn: c, fastPath: p}
+	c.detachedConn.Store(detached)
 	_ = c.TCPConn.Close()
 	if c.closed.Load() { // closed just before it was detached
 		detached.shutdown()
 	}
-	p.conns.Add(1)
+	p.connGoroutines.Add(1)
 	p.server.options.Parking.Park(detached)
 	return true
 }
@@ -106,19 +109,19 @@ func (d *DetachedConn) Begin() bool {
 
 // End records that the response to a request with the given method is complete.
 func (d *DetachedConn) End(method string) {
-	d.served++
-	d.conn.crlf = crlfSkipperAfter(method)
+	d.requestCount++
+	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	d.fastPath.server.conns.setState(d.conn, http.StateIdle)
 }
 
 // Close closes the connection.
 func (d *DetachedConn) Close() {
 	d.mu.Lock()
-	d.released = true
+	d.fdReleased = true
 	closeSocket(d.FD)
 	d.mu.Unlock()
 	d.fastPath.server.conns.setState(d.conn, http.StateClosed)
-	d.fastPath.conns.Done()
+	d.fastPath.connGoroutines.Done()
 }
 
 // Return gives the connection back to a goroutine of the server. readAhead is what has already been read of
@@ -133,7 +136,7 @@ func (d *DetachedConn) Return(readAhead []byte) {
 // Continue gives the connection back in the middle of a request. handler serves r in place of the server's
 // handler, and is always called. No part of the response may have been written.
 func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
-	d.conn.crlf = crlfSkipperAfter(r.Method)
+	d.conn.crlfSkipper = crlfSkipperAfter(r.Method)
 	go d.reattach(nil, func(ctx context.Context, c *conn) bool {
 		reqCtx := &requestContext{Context: ctx, conn: c}
 		return d.fastPath.serveRequest(c, r.WithContext(reqCtx), reqCtx, handler)
@@ -143,7 +146,7 @@ func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 // Finish gives the connection back together with the unwritten rest of a response. The caller must read the
 // rest within timeout; zero or less means no limit.
 func (d *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
-	d.conn.crlf = crlfSkipperAfter(method)
+	d.conn.crlfSkipper = crlfSkipperAfter(method)
 	go d.reattach(nil, func(_ context.Context, c *conn) bool {
 		if timeout > 0 && c.SetWriteDeadline(time.Now().Add(timeout)) != nil {
 			return false
@@ -155,9 +158,9 @@ func (d *DetachedConn) Finish(method string, rest []byte, timeout time.Duration)
 
 // reattach returns the socket to Go's poller and serves the connection on the calling goroutine.
 func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Context, *conn) (reusable bool)) {
-	defer d.fastPath.conns.Done()
+	defer d.fastPath.connGoroutines.Done()
 	d.mu.Lock()
-	d.released = true
+	d.fdReleased = true
 	d.mu.Unlock()
 	socket, err := Attach(d.FD)
 	if err != nil {
@@ -165,11 +168,12 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 	}
 	old := d.conn
 	c := &conn{
-		TCPConn: socket, remote: old.remote, lingerer: old.lingerer,
-		servedOnFastPath: true, crlf: old.crlf, readAhead: readAhead, backoff: old.backoff.afterStay(d.served),
+		TCPConn: socket, remoteAddr: old.remoteAddr, lingerer: old.lingerer,
+		servedOnFastPath: true, crlfSkipper: old.crlfSkipper, readAhead: readAhead,
+		detachBackoff: old.detachBackoff.afterReattach(d.requestCount),
 	}
 	c.onFastPath.Store(true)
-	if kept := d.fastPath.server.conns.replace(old, c); !kept || err != nil {
+	if stillOpen := d.fastPath.server.conns.replace(old, c); !stillOpen || err != nil {
 		_ = c.Close()
 	}
 	d.fastPath.serve(c, finishRequest)
@@ -179,7 +183,7 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 func (d *DetachedConn) shutdown() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.released {
+	if !d.fdReleased {
 		shutdownSocket(d.FD)
 	}
 }
@@ -189,7 +193,7 @@ func (d *DetachedConn) shutdown() {
 func (d *DetachedConn) hasUnreadInput() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.released {
+	if d.fdReleased {
 		return true
 	}
 	n, err := peekByte(uintptr(d.FD))

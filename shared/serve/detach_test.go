@@ -14,14 +14,14 @@ func TestDetachBacksOffAfterShortStays(t *testing.T) {
 		return requests
 	}
 	var got []int
-	for _, served := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerStay} {
-		got, backoff = append(got, requestsUntilDetach()), backoff.afterStay(served)
+	for _, served := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerDetachment} {
+		got, backoff = append(got, requestsUntilDetach()), backoff.afterReattach(served)
 	}
 	got = append(got, requestsUntilDetach())
 	if !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {
 		t.Errorf("detached after %v requests", got)
 	}
-	backoff = detachBackoff{shortStays: 2}
+	backoff = detachBackoff{shortDetachments: 2}
 	for i := range 100 {
 		if backoff.shouldDetach(i%10 != 0) {
 			t.Fatal("detached, although every tenth request is not detachable")

@@ -19,18 +19,18 @@ import (
 const FastPathBufferSize = 4 << 10
 
 // fastPath serves simple requests (see http1.ReadRequest) with the server's handler, bypassing net/http's
-// server. At its first other request, a connection is handed over to net/http for the rest of its lifetime,
-// together with the bytes already read. fastPath is also the net.Listener from which net/http accepts those
-// connections.
+// server. At the first request that is not simple, a connection is handed over to net/http for the rest of
+// its lifetime, together with the bytes already read. fastPath is also the net.Listener from which net/http
+// accepts those connections.
 type fastPath struct {
 	*drainingListener
 	server           *Server
-	root             context.Context   // parent of all request contexts
+	baseCtx          context.Context   // parent of all request contexts
 	handovers        chan acceptResult // what Accept returns to net/http
 	handoversStopped chan struct{}     // closed by stopHandovers
 	stopHandovers    func()
-	accepts          sync.WaitGroup
-	conns            sync.WaitGroup
+	acceptGoroutine  sync.WaitGroup
+	connGoroutines   sync.WaitGroup
 }
 
 // readBuffers pools the read buffers of fast path connections.
@@ -43,19 +43,19 @@ type acceptResult struct {
 
 func newFastPath(s *Server) *fastPath {
 	p := &fastPath{
-		drainingListener: s.listener, server: s, root: s.root, handovers: make(chan acceptResult),
+		drainingListener: s.listener, server: s, baseCtx: s.baseCtx, handovers: make(chan acceptResult),
 		handoversStopped: make(chan struct{}),
 	}
 	p.stopHandovers = sync.OnceFunc(func() { close(p.handoversStopped) })
-	p.accepts.Go(p.acceptLoop)
+	p.acceptGoroutine.Go(p.acceptLoop)
 	return p
 }
 
 // Accept implements net.Listener. It returns the connections that are handed over to net/http.
 func (p *fastPath) Accept() (net.Conn, error) {
 	select {
-	case a := <-p.handovers:
-		return a.conn, a.err
+	case result := <-p.handovers:
+		return result.conn, result.err
 	case <-p.handoversStopped:
 		return nil, errListenerClosed
 	}
@@ -74,9 +74,9 @@ func (p *fastPath) acceptLoop() {
 				return
 			}
 		default:
-			tracked := c.(*conn) // what drainingListener gives
+			tracked := c.(*conn) // drainingListener returns only this type
 			p.server.conns.setState(tracked, http.StateNew)
-			p.conns.Go(func() { p.serve(tracked, nil) })
+			p.connGoroutines.Go(func() { p.serve(tracked, nil) })
 		}
 	}
 }
@@ -91,14 +91,15 @@ func (p *fastPath) sendToNetHTTP(c net.Conn, err error) bool {
 	}
 }
 
-// serve serves c until it is handed over to net/http, detached or closed. finishRequest, if not nil,
-// completes the request that was in progress when the event loop gave the connection back.
+// serve serves c until it is handed over to net/http, detached (moved to the EventLoop) or closed.
+// finishRequest, if not nil, completes the request that was in progress when the event loop gave the
+// connection back.
 func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (reusable bool)) {
 	handedOver := false
 	defer func() {
-		// It is the value itself, as in net/http.
-		if failure := recover(); failure != nil && failure != http.ErrAbortHandler { //nolint:errorlint
-			p.server.http.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), failure, debug.Stack())
+		// As in net/http, only an unwrapped ErrAbortHandler suppresses the log line.
+		if panicValue := recover(); panicValue != nil && panicValue != http.ErrAbortHandler { //nolint:errorlint
+			p.server.httpServer.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), panicValue, debug.Stack())
 		}
 		if !handedOver {
 			_ = c.Close()
@@ -109,7 +110,7 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 	if !c.servedOnFastPath {
 		_ = c.SetReadDeadline(time.Now().Add(HeaderTimeout)) // fails only if closed, and then so does the read
 	}
-	ctx := p.server.http.ConnContext(p.root, c)
+	ctx := p.server.httpServer.ConnContext(p.baseCtx, c)
 	if finishRequest != nil {
 		if !finishRequest(ctx, c) {
 			return
@@ -122,11 +123,11 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 // serveRequests serves the simple requests of a connection. It reports whether net/http or the event loop now
 // owns the connection.
 func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
-	remote := c.RemoteAddr().String()
-	served := false                       // whether a handler has seen the buffer
+	remoteAddr := c.RemoteAddr().String()
+	bufferExposed := false                // whether a handler has seen the buffer
 	pooled := readBuffers.Get().(*[]byte) // the pool holds only this type
 	defer func() {
-		if !served { // otherwise a handler may still hold a request body that points into it
+		if !bufferExposed { // otherwise a handler may still hold a request body that points into it
 			readBuffers.Put(pooled)
 		}
 	}()
@@ -135,7 +136,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 		if err != nil {
 			return false
 		}
-		input := c.crlf.skip(buffer[:n])
+		input := c.crlfSkipper.skip(buffer[:n])
 		if len(input) == 0 {
 			p.server.conns.setState(c, http.StateIdle) // only line ends arrived
 			continue
@@ -154,19 +155,19 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			c.servedOnFastPath = true
 			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
 		}
-		r.RemoteAddr = remote
-		served, c.detachable = true, false
-		c.crlf = crlfSkipperAfter(r.Method)
+		r.RemoteAddr = remoteAddr
+		bufferExposed, c.detachable = true, false
+		c.crlfSkipper = crlfSkipperAfter(r.Method)
 		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
 			return false
 		}
-		input = c.crlf.skip(input[size:])
+		input = c.crlfSkipper.skip(input[size:])
 		if len(input) > 0 {
 			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
 		}
 		p.server.conns.setState(c, http.StateIdle)
-		if p.server.options.Parking != nil && c.backoff.shouldDetach(c.detachable) && !p.draining.Load() &&
-			p.detach(ctx, c, remote) {
+		if p.server.options.Parking != nil && c.detachBackoff.shouldDetach(c.detachable) && !p.draining.Load() &&
+			p.detach(ctx, c, remoteAddr) {
 			return true
 		}
 	}
@@ -174,20 +175,20 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 
 // crlfSkipper skips the line ends that old clients send after the body of a POST (RFC 9112 §2.2). Like
 // net/http, it skips up to four such bytes, however they are split across reads.
-type crlfSkipper struct{ allowed, skipped int }
+type crlfSkipper struct{ maxBytes, skippedBytes int }
 
 // crlfSkipperAfter returns the skipper for the input that follows a request with the given method.
 func crlfSkipperAfter(method string) crlfSkipper {
 	if method == http.MethodPost {
-		return crlfSkipper{allowed: 4}
+		return crlfSkipper{maxBytes: 4}
 	}
 	return crlfSkipper{}
 }
 
 // skip returns b without the leading line ends that may still be skipped.
 func (s *crlfSkipper) skip(b []byte) []byte {
-	for ; s.skipped < s.allowed && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
-		s.skipped++
+	for ; s.skippedBytes < s.maxBytes && len(b) > 0 && (b[0] == '\r' || b[0] == '\n'); b = b[1:] {
+		s.skippedBytes++
 	}
 	return b
 }
@@ -212,15 +213,15 @@ func (c *conn) readMore(input []byte, size int, timeout time.Duration) []byte {
 // connection, but it would send one if those bytes were handed over as a new connection.
 func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 	const minRequestBytes = 4
-	missing := minRequestBytes - c.crlf.skipped - len(*input)
-	if !c.servedOnFastPath || missing <= 0 {
+	missingBytes := minRequestBytes - c.crlfSkipper.skippedBytes - len(*input)
+	if !c.servedOnFastPath || missingBytes <= 0 {
 		return true
 	}
-	size := len(*input) + missing
+	size := len(*input) + missingBytes
 	if c.bytesReadAtIdle.Load() < 0 {
 		p.server.conns.setState(c, http.StateIdle) // makes it evictable, as it would be in net/http
 	}
-	*input = c.readMore(append(make([]byte, 0, size), *input...), size, p.server.http.IdleTimeout)
+	*input = c.readMore(append(make([]byte, 0, size), *input...), size, p.server.httpServer.IdleTimeout)
 	return len(*input) == size
 }
 
@@ -246,7 +247,7 @@ func (p *fastPath) serveRequest(
 func (p *fastPath) handOver(c *conn, readAhead []byte) bool {
 	c.onFastPath.Store(false)
 	c.readAhead = bytes.Clone(readAhead) // the buffer may be reused
-	c.handoverPending.Store(true)
+	c.awaitsNetHTTPRead.Store(true)
 	p.server.conns.setState(c, http.StateNew)
 	return p.sendToNetHTTP(c, nil)
 }
@@ -262,7 +263,7 @@ func (p *fastPath) recallDetached() {
 // handovers, because net/http accepts no connections once its own shutdown has begun.
 func (p *fastPath) finishHandovers(ctx context.Context) {
 	p.recallDetached()
-	p.accepts.Wait()
+	p.acceptGoroutine.Wait()
 	p.server.awaitFirstRequests(ctx)
 	p.server.closeIdle(ctx)
 	p.server.awaitFirstRequests(ctx) // for the connections that were just handed over
@@ -274,7 +275,7 @@ func (p *fastPath) finishHandovers(ctx context.Context) {
 func (p *fastPath) wait(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
-		p.conns.Wait()
+		p.connGoroutines.Wait()
 		close(done)
 	}()
 	select {
@@ -295,12 +296,12 @@ type requestContext struct {
 	context.Context // the connection's context
 	conn            *conn
 
-	mu        sync.Mutex      // guards the fields below
-	cancelCtx context.Context // nil until needed
-	cancel    context.CancelFunc
-	watch     Watch
-	watched   bool
-	done      bool
+	mu         sync.Mutex      // guards the fields below
+	cancelCtx  context.Context // nil until needed
+	cancel     context.CancelFunc
+	watch      Watch
+	isWatching bool
+	isFinished bool
 }
 
 // Value implements context.Context.
@@ -308,11 +309,11 @@ func (c *requestContext) Value(key any) any {
 	if key == (connKey{}) {
 		return c.conn
 	}
-	return c.current().Value(key)
+	return c.currentContext().Value(key)
 }
 
 // Err implements context.Context.
-func (c *requestContext) Err() error { return c.current().Err() }
+func (c *requestContext) Err() error { return c.currentContext().Err() }
 
 // Done implements context.Context.
 func (c *requestContext) Done() <-chan struct{} {
@@ -320,17 +321,17 @@ func (c *requestContext) Done() <-chan struct{} {
 	defer c.mu.Unlock()
 	c.initCancelCtx()
 	// startPolling fails if the handler has its own Watch, which cancels this context too.
-	if !c.done && !c.watched && !c.conn.ignoreDisconnect.Load() {
-		c.watched = c.watch.startPolling(c.conn)
+	if !c.isFinished && !c.isWatching && !c.conn.ignoreDisconnect.Load() {
+		c.isWatching = c.watch.startPolling(c.conn)
 	}
 	return c.cancelCtx.Done()
 }
 
-// current returns the context that Err and Value delegate to.
-func (c *requestContext) current() context.Context {
+// currentContext returns the context that Err and Value delegate to.
+func (c *requestContext) currentContext() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.done {
+	if c.isFinished {
 		c.initCancelCtx()
 	}
 	if c.cancelCtx == nil {
@@ -339,13 +340,13 @@ func (c *requestContext) current() context.Context {
 	return c.cancelCtx
 }
 
-// initCancelCtx creates cancelCtx if it does not exist yet. x.mu must be held.
+// initCancelCtx creates cancelCtx if it does not exist yet. c.mu must be held.
 func (c *requestContext) initCancelCtx() {
 	if c.cancelCtx != nil {
 		return
 	}
 	c.cancelCtx, c.cancel = context.WithCancel(c.Context)
-	if c.done {
+	if c.isFinished {
 		c.cancel()
 		return
 	}
@@ -359,13 +360,13 @@ func (c *requestContext) initCancelCtx() {
 func (c *requestContext) finish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.done = true
+	c.isFinished = true
 	if c.cancelCtx == nil {
 		return
 	}
 	c.cancel()
 	c.conn.cancelRequest.Store(nil)
-	if c.watched {
+	if c.isWatching {
 		c.watch.Stop()
 	}
 }

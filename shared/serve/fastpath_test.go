@@ -51,7 +51,7 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 		sent []string // each is sent after the response to the previous one
 		want string
 	}{
-		"one after the other": {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
+		"sequential requests": {[]string{get + host + "\r\n", get + host + "\r\n"}, "us us"},
 		"with a body": {[]string{
 			"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi", get + host + "\r\n",
 		}, "us us"},
@@ -64,8 +64,8 @@ func TestFastPathHandsOverAtFirstNonSimpleRequest(t *testing.T) {
 		"a large body": {[]string{
 			"POST / HTTP/1.1\r\n" + host + "Content-Length: 9000\r\n\r\n" + strings.Repeat("x", 9000),
 		}, "net/http"},
-		"an upgrade":  {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
-		"two at once": {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
+		"an upgrade":         {[]string{get + host + "Connection: Upgrade\r\nUpgrade: x\r\n\r\n"}, "net/http"},
+		"pipelined requests": {[]string{get + host + "\r\n" + get + host + "\r\n", ""}, "us net/http"},
 		"CRLF after a POST": {[]string{
 			"POST / HTTP/1.1\r\n" + host + "Content-Length: 2\r\n\r\nhi\r\n", get + host + "\r\n",
 		}, "us us"},

@@ -14,8 +14,8 @@ const (
 	lingerReadTimeout = 2 * time.Second
 	// lingerTimeout bounds the total time, like nginx's lingering_time.
 	lingerTimeout = 30 * time.Second
-	// maxLingering is how many connections of a listener may linger; further ones are closed at once.
-	maxLingering = 1000
+	// maxLingeringConns is how many connections of a listener may linger; further ones are closed at once.
+	maxLingeringConns = 1000
 )
 
 // lingerer performs a lingering close of connections whose callers may still be sending.
@@ -25,9 +25,10 @@ const (
 // broken connection instead of "413 Body too large". So lingerer closes the sending half, discards what still
 // arrives, and only then closes the connection (RFC 9112 §9.6).
 type lingerer struct {
-	mu        sync.Mutex // guards the fields below
-	open      int
-	allClosed chan struct{} // made at shutdown, which refuses further connections; closed when open is 0
+	mu             sync.Mutex // guards the fields below
+	lingeringCount int
+	// nil until shutdown, after which no connection may start lingering; closed when none is left
+	allClosed chan struct{}
 }
 
 // closeInBackground starts a lingering close of c. It returns false and leaves c open if too many connections
@@ -42,13 +43,13 @@ func (l *lingerer) closeInBackground(c *conn) bool {
 		if c.CloseWrite() != nil {
 			return
 		}
-		dropped := make([]byte, 16<<10)
-		for end := time.Now().Add(lingerTimeout); ; {
+		discardBuffer := make([]byte, 16<<10)
+		for deadline := time.Now().Add(lingerTimeout); ; {
 			now := time.Now()
-			if !now.Before(end) || c.SetReadDeadline(now.Add(lingerReadTimeout)) != nil {
+			if !now.Before(deadline) || c.SetReadDeadline(now.Add(lingerReadTimeout)) != nil {
 				return
 			}
-			if _, err := io.ReadAtLeast(c.TCPConn, dropped, 1); err != nil {
+			if _, err := io.ReadAtLeast(c.TCPConn, discardBuffer, 1); err != nil {
 				return
 			}
 		}
@@ -59,18 +60,18 @@ func (l *lingerer) closeInBackground(c *conn) bool {
 func (l *lingerer) acquire() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.allClosed != nil || l.open == maxLingering {
+	if l.allClosed != nil || l.lingeringCount == maxLingeringConns {
 		return false
 	}
-	l.open++
+	l.lingeringCount++
 	return true
 }
 
 func (l *lingerer) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.open--
-	if l.open == 0 && l.allClosed != nil {
+	l.lingeringCount--
+	if l.lingeringCount == 0 && l.allClosed != nil {
 		close(l.allClosed)
 	}
 }
@@ -79,7 +80,7 @@ func (l *lingerer) release() {
 func (l *lingerer) wait(ctx context.Context) {
 	l.mu.Lock()
 	l.allClosed = make(chan struct{})
-	if l.open == 0 {
+	if l.lingeringCount == 0 {
 		close(l.allClosed)
 	}
 	l.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// backlogEmptyAfter is how long Accept must block before the backlog is considered empty.
-	backlogEmptyAfter = 2 * time.Millisecond
+	// emptyBacklogTimeout is how long Accept must block before the backlog is considered empty.
+	emptyBacklogTimeout = 2 * time.Millisecond
 	// backlogDrainTimeout bounds the draining of the backlog if new connections keep arriving.
 	backlogDrainTimeout = 100 * time.Millisecond
 )
@@ -41,7 +41,7 @@ func (l *drainingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &conn{TCPConn: c, remote: c.RemoteAddr(), lingerer: &l.lingerer}, nil
+	return &conn{TCPConn: c, remoteAddr: c.RemoteAddr(), lingerer: &l.lingerer}, nil
 }
 
 // acceptWithFreeDescriptor accepts a connection. While the process is out of file descriptors, it closes idle
@@ -53,9 +53,9 @@ func (l *drainingListener) acceptWithFreeDescriptor() (*net.TCPConn, error) {
 			return c, err
 		}
 		reclaimDescriptors(err)
-		time.Sleep(reclaimPause)
-		for descriptorWaiters.Load() > 0 && !l.draining.Load() {
-			time.Sleep(reclaimPause)
+		time.Sleep(reclaimRetryDelay)
+		for descriptorWaiterCount.Load() > 0 && !l.draining.Load() {
+			time.Sleep(reclaimRetryDelay)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func (l *drainingListener) acceptOrDrain() (*net.TCPConn, error) {
 	if err == nil || !l.draining.Load() {
 		return c, err
 	}
-	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(backlogEmptyAfter)) == nil {
+	if now := time.Now(); now.Before(l.drainDeadline) && l.SetDeadline(now.Add(emptyBacklogTimeout)) == nil {
 		c, err = l.AcceptTCP()
 		if err == nil {
 			_ = l.SetDeadline(now) // makes the next Accept take this path too

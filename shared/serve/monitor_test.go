@@ -87,7 +87,7 @@ func TestIdleTimeoutIsOnTimeAfterMonitorSleep(t *testing.T) {
 			<-time.After(sleep)
 			c := newFakeConn(s, true, http.StateNew, http.StateIdle)
 			withInput := newFakeConn(s, true, http.StateNew, http.StateIdle)
-			withInput.handoverPending.Store(true)
+			withInput.awaitsNetHTTPRead.Store(true)
 			<-time.After(IdleTimeout - 1)
 			if c.closed.Load() {
 				t.Errorf("after sleeping %v: the connection was closed early", sleep)

@@ -32,16 +32,17 @@ const (
 	IdleTimeout = 60 * time.Second
 	// MaxHeaderBytes is the default size limit of a request header.
 	MaxHeaderBytes = 16 << 10
-	// maxStreams is how many requests an HTTP/2 client may have open on one connection, unless Options say otherwise.
-	maxStreams = 250
-	// By default, an HTTP/2 peer that is silent for pingAfter is pinged. Its connection is closed if it does
-	// not respond within pingTimeout, or accepts no data for writeTimeout.
-	pingAfter    = 15 * time.Second
+	// defaultMaxStreams is how many requests an HTTP/2 client may have open on one connection, unless Options
+	// say otherwise.
+	defaultMaxStreams = 250
+	// By default, an HTTP/2 peer that is silent for pingIdleTime is pinged. Its connection is closed if it
+	// does not respond within pingTimeout, or accepts no data for writeTimeout.
+	pingIdleTime = 15 * time.Second
 	pingTimeout  = 5 * time.Second
 	writeTimeout = 10 * time.Second
-	// idleBeforeClose is how long a server that is shutting down must have had no request in progress before
+	// shutdownIdleDelay is how long a server that is shutting down must have had no request in progress before
 	// it closes its connections.
-	idleBeforeClose = 100 * time.Millisecond
+	shutdownIdleDelay = 100 * time.Millisecond
 )
 
 // Options configures a Server.
@@ -52,13 +53,13 @@ type Options struct {
 	// MaxHeaderBytes limits the size of a request header; 0 means 16 KiB. HTTP/1 allows 4 KiB more, and
 	// HTTP/2 counts 32 extra bytes per field.
 	MaxHeaderBytes int
-	// IdleTimeout is how long a connection without a request stays open; 0: 60 s.
+	// IdleTimeout is how long a connection without a request stays open; 0 means 60 s.
 	IdleTimeout time.Duration
-	// MaxStreams is how many requests one HTTP/2 connection may have open; 0: 250.
+	// MaxStreams is how many requests one HTTP/2 connection may have open; 0 means 250.
 	MaxStreams int
-	// PeerSilence is how long an HTTP/2 peer may accept no data, and how long it may leave a ping
-	// unacknowledged. A paused caller does both. Zero means 10 s and 5 s respectively; a negative value means
-	// no limit.
+	// PeerSilence is the timeout for an unresponsive HTTP/2 peer, such as a suspended process. The connection
+	// is closed if the peer accepts no data, or leaves a ping unacknowledged, for this long. Zero means 10 s
+	// and 5 s respectively; a negative value means no limit.
 	PeerSilence time.Duration
 	// HTTP1Only disables HTTP/2.
 	HTTP1Only bool
@@ -70,8 +71,8 @@ type Options struct {
 	MaxPerAddress int
 	Unlimited     func(netip.Addr) bool
 	// Plain enables the fast path, which serves simple requests (nearly all) at less than half the cost of
-	// net/http's server. A connection is handed over to net/http at its first other request. Plain is ignored
-	// if TLS is set.
+	// net/http's server. A connection is handed over to net/http at its first request that is not simple.
+	// Plain is ignored if TLS is set.
 	Plain bool
 	// Parking, if set, is the event loop that takes over fast path connections whose handler has called
 	// MarkDetachable. The server takes them back when it shuts down.
@@ -84,12 +85,12 @@ type Options struct {
 
 // Server is one listener and its http.Server. Call New, Listen and Run once each, in that order.
 type Server struct {
-	options  Options
-	http     *http.Server
-	listener *drainingListener
-	root     context.Context // parent of all request contexts
-	abort    context.CancelFunc
-	conns    *connTracker
+	options       Options
+	httpServer    *http.Server
+	listener      *drainingListener
+	baseCtx       context.Context // parent of all request contexts
+	abortRequests context.CancelFunc
+	conns         *connTracker
 }
 
 // New returns a server that is not listening yet.
@@ -101,7 +102,7 @@ func New(o Options) *Server {
 		o.IdleTimeout = IdleTimeout
 	}
 	if o.MaxStreams == 0 {
-		o.MaxStreams = maxStreams
+		o.MaxStreams = defaultMaxStreams
 	}
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
@@ -109,8 +110,10 @@ func New(o Options) *Server {
 	protocols.SetUnencryptedHTTP2(o.TLS == nil && !o.HTTP1Only)
 	// Request contexts are canceled when the drain times out, so that no handler outlives Run by much.
 	root, abort := context.WithCancel(context.Background())
-	s := &Server{options: o, root: root, abort: abort, conns: newConnTracker(o.MaxConns, o.MaxPerAddress, o.Unlimited)}
-	s.http = &http.Server{
+	s := &Server{
+		options: o, baseCtx: root, abortRequests: abort, conns: newConnTracker(o.MaxConns, o.MaxPerAddress, o.Unlimited),
+	}
+	s.httpServer = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),
 		ConnState:         s.conns.setState,
 		ReadHeaderTimeout: HeaderTimeout,
@@ -134,7 +137,7 @@ func New(o Options) *Server {
 
 func (o *Options) http2Config() *http.HTTP2Config {
 	c := &http.HTTP2Config{
-		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingAfter, PingTimeout: pingTimeout,
+		MaxConcurrentStreams: o.MaxStreams, SendPingTimeout: pingIdleTime, PingTimeout: pingTimeout,
 		WriteByteTimeout: writeTimeout,
 	}
 	switch {
@@ -176,7 +179,7 @@ func (s *Server) Addr() net.Addr {
 // The caller is responsible for what precedes the shutdown (failing readiness, waiting for load balancers),
 // and for closing hijacked connections.
 func (s *Server) Run(ctx context.Context, drain time.Duration) error {
-	defer s.abort()
+	defer s.abortRequests()
 	if s.listener == nil {
 		return fmt.Errorf("serving %s: not listening", s.options.Name)
 	}
@@ -187,21 +190,21 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	monitor.Go(func() { s.conns.monitor(monitorCtx, s.options.IdleTimeout) })
 	defer monitor.Wait()
 	defer stopMonitor()
-	served := make(chan error, 1)
+	serveResult := make(chan error, 1)
 	var fast *fastPath
 	switch {
 	case s.options.TLS != nil:
-		go func() { served <- s.http.ServeTLS(s.listener, "", "") }()
+		go func() { serveResult <- s.httpServer.ServeTLS(s.listener, "", "") }()
 	case s.options.Plain:
 		fast = newFastPath(s)
 		defer fast.stopHandovers()
 		defer fast.recallDetached()
-		go func() { served <- s.http.Serve(fast) }()
+		go func() { serveResult <- s.httpServer.Serve(fast) }()
 	default:
-		go func() { served <- s.http.Serve(s.listener) }()
+		go func() { serveResult <- s.httpServer.Serve(s.listener) }()
 	}
 	select {
-	case err := <-served:
+	case err := <-serveResult:
 		return fmt.Errorf("serving %s: %w", s.options.Name, err)
 	case <-ctx.Done():
 	}
@@ -211,12 +214,12 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	if fast != nil {
 		fast.finishHandovers(drainCtx)
 	}
-	serveErr := <-served
+	serveErr := <-serveResult
 	s.awaitFirstRequests(drainCtx)
 	s.closeIdle(drainCtx)
-	var closing sync.WaitGroup
-	closing.Go(func() { s.closeOnceIdle(drainCtx) })
-	err := s.http.Shutdown(drainCtx)
+	var idleCloser sync.WaitGroup
+	idleCloser.Go(func() { s.closeOnceIdle(drainCtx) })
+	err := s.httpServer.Shutdown(drainCtx)
 	if fast != nil {
 		if waitErr := fast.wait(drainCtx); err == nil {
 			err = waitErr
@@ -224,10 +227,10 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	}
 	s.listener.lingerer.wait(drainCtx)
 	cancel()
-	closing.Wait()
+	idleCloser.Wait()
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.abort()
-		_ = s.http.Close()
+		s.abortRequests()
+		_ = s.httpServer.Close()
 		err = fmt.Errorf("draining %s: aborted requests still in progress after %v", s.options.Name, drain)
 	}
 	if err == nil && !errors.Is(serveErr, errListenerClosed) {
@@ -240,8 +243,8 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 // connection was closed as it arrived, because the caller could never learn its outcome.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
-		if c := requestConn(r); c != nil && !c.http2.Load() {
-			c.http2.Store(true)
+		if c := requestConn(r); c != nil && !c.isHTTP2.Load() {
+			c.isHTTP2.Store(true)
 		}
 	}
 	if s.listener.draining.Load() {
@@ -255,7 +258,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	s.options.Handler.ServeHTTP(w, r)
 	if r.ContentLength != 0 && r.ProtoMajor == 1 && http1.BodyOf(r) == nil {
 		if c := requestConn(r); c != nil {
-			c.mayStillSend.Store(true) // until the next request begins
+			c.peerMayStillSend.Store(true) // until the next request begins
 		}
 	}
 }
@@ -263,10 +266,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 // closeIdle closes the idle connections that have no unread input. It must run before http.Server.Shutdown,
 // which closes idle connections without checking for input.
 func (s *Server) closeIdle(ctx context.Context) {
-	const checks = 50
+	const maxChecks = 50
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for range checks {
+	for range maxChecks {
 		if s.conns.closeIdleHTTP1() == 0 {
 			return
 		}
@@ -281,44 +284,46 @@ func (s *Server) closeIdle(ctx context.Context) {
 // awaitFirstRequests waits until the first requests of newly accepted connections are being served. After
 // Shutdown, net/http would read such a request and close the connection without a response.
 func (s *Server) awaitFirstRequests(ctx context.Context) {
-	const checks = 4 // a connection becomes active slightly before its request is safe from Shutdown
+	// A connection counts as active slightly before its request is safe from Shutdown, so one check is not
+	// enough.
+	const requiredChecks = 4
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for passed := 0; passed < checks; passed++ {
+	for quietChecks := 0; quietChecks < requiredChecks; quietChecks++ {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
 		if s.conns.expectsFirstRequest() {
-			passed = -1
+			quietChecks = -1
 		}
 	}
 }
 
 // closeOnceIdle runs during shutdown. It closes the unused connections once no request has been in progress
-// for idleBeforeClose; a request that arrives at that moment is still served. Without it, net/http would keep
-// each idle HTTP/2 connection open for a second after its GOAWAY.
+// for shutdownIdleDelay; a request that arrives at that moment is still served. Without closeOnceIdle,
+// net/http would keep each idle HTTP/2 connection open for a second after its GOAWAY.
 func (s *Server) closeOnceIdle(ctx context.Context) {
-	const checks = 5
-	tick := time.NewTicker(idleBeforeClose / checks)
+	const requiredChecks = 5
+	tick := time.NewTicker(shutdownIdleDelay / requiredChecks)
 	defer tick.Stop()
-	for passed := 0; passed < checks; {
+	for quietChecks := 0; quietChecks < requiredChecks; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		passed++
-		if !s.conns.hasNoRequests() || passed == checks && s.conns.closeUnused() > 0 {
-			passed = 0
+		quietChecks++
+		if !s.conns.hasNoRequests() || quietChecks == requiredChecks && s.conns.closeUnused() > 0 {
+			quietChecks = 0
 		}
 	}
 }
 
 // Close releases a server on which Run will not be called.
 func (s *Server) Close() {
-	s.abort()
+	s.abortRequests()
 	if s.listener != nil {
 		_ = s.listener.Close()
 	}

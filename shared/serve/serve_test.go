@@ -37,10 +37,10 @@ func runServer(t *testing.T, s *Server, drain time.Duration) (stop context.Cance
 	return stop, runErr
 }
 
-func newClient(t *testing.T, h2 bool) *http.Client {
+func newClient(t *testing.T, useHTTP2 bool) *http.Client {
 	var p http.Protocols
-	p.SetHTTP1(!h2)
-	p.SetUnencryptedHTTP2(h2)
+	p.SetHTTP1(!useHTTP2)
+	p.SetUnencryptedHTTP2(useHTTP2)
 	transport := &http.Transport{Protocols: &p}
 	t.Cleanup(transport.CloseIdleConnections)
 	return &http.Client{Transport: transport}

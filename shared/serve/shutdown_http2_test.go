@@ -19,18 +19,18 @@ func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 	certificates := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certificates.Close()
 	for _, secure := range []bool{false, true} {
-		took := time.Hour
-		for attempt := 0; attempt < 5 && took > 900*time.Millisecond; attempt++ { // retried for busy machines
-			took = timeShutdownWithIdleConn(t, certificates, secure)
+		shutdownDuration := time.Hour
+		for attempt := 0; attempt < 5 && shutdownDuration > 900*time.Millisecond; attempt++ { // retried for busy machines
+			shutdownDuration = timeShutdownWithIdleConn(t, certificates, secure)
 		}
-		if took > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
-			t.Errorf("TLS %v: shutdown took %v with an idle connection", secure, took)
+		if shutdownDuration > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
+			t.Errorf("TLS %v: shutdown took %v with an idle connection", secure, shutdownDuration)
 		}
 	}
 }
 
 // timeShutdownWithIdleConn measures how long a shutdown takes while a client keeps an HTTP/2 connection open.
-func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secure bool) (took time.Duration) {
+func timeShutdownWithIdleConn(t *testing.T, certSource *httptest.Server, useTLS bool) (shutdownDuration time.Duration) {
 	t.Helper()
 	held := newBlockingHandler()
 	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
@@ -41,9 +41,9 @@ func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secur
 		}
 	})}
 	scheme, c := "http://", newClient(t, true)
-	if secure {
-		options.TLS, scheme = certificates.TLS, "https://"
-		c.Transport.(*http.Transport).TLSClientConfig = certificates.Client().Transport.(*http.Transport).TLSClientConfig
+	if useTLS {
+		options.TLS, scheme = certSource.TLS, "https://"
+		c.Transport.(*http.Transport).TLSClientConfig = certSource.Client().Transport.(*http.Transport).TLSClientConfig
 		c.Transport.(*http.Transport).Protocols.SetHTTP2(true)
 	}
 	s := New(options)
@@ -67,14 +67,14 @@ func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secur
 		return err
 	}
 	if err := get(t.Context(), "/"); err != nil {
-		t.Fatalf("TLS %v: %v", secure, err)
+		t.Fatalf("TLS %v: %v", useTLS, err)
 	}
 	heldErr := make(chan error, 1)
 	heldCtx, cancelHeld := context.WithCancel(t.Context())
 	go func() { heldErr <- get(heldCtx, "/held") }()
 	<-held.entered
 	if s.conns.hasNoRequests() {
-		t.Errorf("TLS %v: the request in progress is not counted", secure)
+		t.Errorf("TLS %v: the request in progress is not counted", useTLS)
 	}
 	cancelHeld()
 	<-heldErr
@@ -83,13 +83,13 @@ func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secur
 	began := time.Now()
 	stop()
 	if err := <-runErr; err != nil {
-		t.Errorf("TLS %v: %v", secure, err)
+		t.Errorf("TLS %v: %v", useTLS, err)
 	}
-	took = time.Since(began)
+	shutdownDuration = time.Since(began)
 	c.CloseIdleConnections()
 	testkit.Eventually(t, 5*time.Second, "no connection is remembered", func() bool {
 		open, _ := s.Conns()
 		return open == 0 && s.conns.hasNoRequests()
 	})
-	return took
+	return shutdownDuration
 }

@@ -14,13 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// attachTimeout is how long Attach waits for a free descriptor.
+// attachTimeout is how long AttachSocket waits for a free file descriptor.
 const attachTimeout = time.Minute
 
 // peekByte checks for a byte on the socket without consuming it and without blocking.
 func peekByte(fd uintptr) (int, error) {
-	var one [1]byte
-	n, _, err := syscall.Recvfrom(int(fd), one[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+	var buf [1]byte
+	n, _, err := syscall.Recvfrom(int(fd), buf[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	return n, err
 }
 
@@ -29,10 +29,10 @@ func socketError(fd uintptr) (int, error) {
 	return syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_ERROR)
 }
 
-// Duplicate returns a new descriptor for the socket of c. The descriptor is not registered with Go's network
+// DuplicateSocket returns a new descriptor for the socket of c. The descriptor is not registered with Go's network
 // poller, so closing c afterwards removes the socket from the poller.
-func Duplicate(c syscall.Conn) (fd int, err error) {
-	spares.refill() // Attach will need them
+func Duplicate /*→DuplicateSocket*/ (c syscall.Conn) (fd int, err error) {
+	spareDescriptors.refill() // reserve the descriptors that AttachSocket needs if the process runs out
 	raw, err := c.SyscallConn()
 	if err == nil {
 		var dupErr error
@@ -45,10 +45,11 @@ func Duplicate(c syscall.Conn) (fd int, err error) {
 	return fd, nil
 }
 
-// Attach turns a descriptor from Duplicate back into a connection. It always closes fd. If the process has no
-// free descriptor, Attach uses a spare one or waits, because a request may be in progress on the connection.
-func Attach(fd int) (*net.TCPConn, error) {
-	defer spares.refill()
+// AttachSocket turns a descriptor from DuplicateSocket back into a connection. It always closes fd. If the
+// process has no free descriptor, AttachSocket uses a reserved one or waits, because a request may be in
+// progress on the connection.
+func Attach /*→AttachSocket*/ (fd int) (*net.TCPConn, error) {
+	defer spareDescriptors.refill()
 	file := os.NewFile(uintptr(fd), "socket")
 	defer file.Close()
 	var c net.Conn
@@ -59,7 +60,7 @@ func Attach(fd int) (*net.TCPConn, error) {
 	err := RetryWithFreeDescriptor(context.Background(), attachTimeout, func() error {
 		err := attach()
 		if isOutOfDescriptors(err) {
-			return spares.retryWithSpares(err, attach)
+			return spareDescriptors.retryWithSpares(err, attach)
 		}
 		return err
 	})

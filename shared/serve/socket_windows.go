@@ -13,10 +13,10 @@ func peekByte(uintptr) (int, error) { return 0, errUnsupported }
 
 func socketError(uintptr) (int, error) { return 0, errUnsupported }
 
-// Duplicate fails on Windows.
+// DuplicateSocket fails on Windows.
 func Duplicate(syscall.Conn) (int, error) { return -1, errUnsupported }
 
-// Attach fails on Windows.
+// AttachSocket fails on Windows.
 func Attach(int) (*net.TCPConn, error) { return nil, errUnsupported }
 
 func closeSocket(int) {}

@@ -15,17 +15,17 @@ import (
 
 type roleKey struct{}
 
-// Role returns the caller's role as authenticated by RequireToken, or "" if the request did not pass through
-// it.
-func Role(ctx context.Context) string {
+// CallerRole returns the role of the calling program (such as edge or scaler) as authenticated by
+// RequireToken, or "" if the request did not pass through RequireToken.
+func Role /*→CallerRole*/ (ctx context.Context) string {
 	role, _ := ctx.Value(roleKey{}).(string)
 	return role
 }
 
 // RequireToken authenticates requests by `Authorization: Bearer <token>`, and responds with 401 to all
-// others. tokens maps each role to its token; a role with an empty token is never accepted. Over mutual TLS,
-// the caller's certificate must also name the role, so that a stolen token is not enough. Authorization is
-// left to next, which can call Role.
+// others. tokens maps each role (a kind of calling program, such as edge or scaler) to its token; a role with
+// an empty token is never accepted. Over mutual TLS, the caller's certificate must also name the role, so
+// that a stolen token is not enough. Authorization is left to next, which can call CallerRole.
 func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 	hashes := make(map[string][sha256.Size]byte, len(tokens))
 	for role, token := range tokens {
@@ -35,16 +35,16 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		given, found := sha256.Sum256([]byte(token)), ""
-		for role, want := range hashes { // compare all hashes, so that timing reveals nothing about a token
-			if subtle.ConstantTimeCompare(given[:], want[:]) == 1 {
-				found = role
+		presentedHash, callerRole := sha256.Sum256([]byte(token)), ""
+		for role, roleHash := range hashes { // compare all hashes, so that timing reveals nothing about a token
+			if subtle.ConstantTimeCompare(presentedHash[:], roleHash[:]) == 1 {
+				callerRole = role
 			}
 		}
-		if r.TLS != nil && !tlsconf.PeerHasName(r.TLS, found) {
-			found = ""
+		if r.TLS != nil && !tlsconf.PeerHasName(r.TLS, callerRole) {
+			callerRole = ""
 		}
-		if found == "" || !strings.EqualFold(scheme, "Bearer") {
+		if callerRole == "" || !strings.EqualFold(scheme, "Bearer") {
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			problem.Write(w, problem.Problem{
 				Type: problem.TypeForbidden, Status: http.StatusUnauthorized,
@@ -52,13 +52,13 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 			})
 			return
 		}
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), roleKey{}, found)))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), roleKey{}, callerRole)))
 	})
 }
 
-// Loopback reports whether the listen address addr (host:port) is reachable only from this machine. Host
+// IsLoopbackAddr reports whether the listen address addr (host:port) is reachable only from this machine. Host
 // names other than localhost are not resolved, and do not count as loopback.
-func Loopback(addr string) bool {
+func Loopback /*→IsLoopbackAddr*/ (addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return false

@@ -15,17 +15,18 @@ import (
 // A Watch closes an io.Closer when the caller of a request disconnects. It is like context.AfterFunc on the
 // request's context, at a tenth of the cost. The zero value is ready for use.
 //
-// net/http detects a disconnect with a background read, which it starts and aborts for every request at a
-// twelfth of the cost of a proxied call. A Watch that starts before that read suppresses it. If the request
-// is still in progress two monitor scans later, the Watch polls the connection itself. An early disconnect is
-// therefore noticed after up to two scans, and a later one immediately.
+// net/http detects a disconnect with a background read, which it starts and aborts for every request. That
+// accounts for a twelfth of the cost of a proxied call. A Watch that starts before that read suppresses it.
+// Instead, the server's monitor goroutine scans all watches periodically, and a Watch whose request is still
+// in progress at its second scan polls the connection itself. An early disconnect is therefore noticed after
+// up to two scans, and a later one immediately.
 type Watch struct {
-	conn         *conn
-	closer       io.Closer
-	disconnected atomic.Bool
-	readSkipped  atomic.Bool // net/http makes no background read during this request
-	state        atomic.Int32
-	pollDone     chan struct{} // closed when polling ends; set before state becomes watchPolling
+	conn                  *conn
+	closer                io.Closer
+	disconnected          atomic.Bool
+	backgroundReadSkipped atomic.Bool // net/http makes no background read during this request
+	state                 atomic.Int32
+	pollDone              chan struct{} // closed when polling ends; set before state becomes watchPolling
 }
 
 // The states of a Watch, in the order in which they occur.
@@ -49,7 +50,7 @@ func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	}
 	w.conn, w.closer = c, closer
 	w.state.Store(watchStarted)
-	w.readSkipped.Store(c.onFastPath.Load())
+	w.backgroundReadSkipped.Store(c.onFastPath.Load())
 	if !c.watch.CompareAndSwap(nil, w) {
 		return false // the request's context is already watching; see requestContext
 	}
@@ -85,8 +86,8 @@ func (w *Watch) Stop() bool {
 	return stillWatching
 }
 
-// Gone reports whether the caller has disconnected.
-func (w *Watch) Gone() bool { return w.disconnected.Load() }
+// Disconnected reports whether the caller has disconnected.
+func (w *Watch) Gone /*→Disconnected*/ () bool { return w.disconnected.Load() }
 
 // notifyDisconnect cancels the current request's context and triggers its Watch, if there are any.
 func (c *conn) notifyDisconnect() {
@@ -123,16 +124,17 @@ func IgnoreDisconnect(r *http.Request) {
 // allowBackgroundRead reports whether net/http's one-byte background read should reach the socket.
 func (c *conn) allowBackgroundRead() bool {
 	if w := c.watch.Load(); w != nil {
-		w.readSkipped.Store(true)
+		w.backgroundReadSkipped.Store(true)
 		return false
 	}
 	return !c.ignoreDisconnect.Load()
 }
 
-// advance is called on each monitor scan, and reports whether the watch must start polling now. That is the
+// advanceOnScan is called on each monitor scan, and reports whether the watch must start polling now. That is the
 // case on its second scan, provided that net/http makes no background read.
-func (w *Watch) advance() (startPolling bool) {
-	if !w.readSkipped.Load() || w.state.CompareAndSwap(watchStarted, watchScanned) || w.state.Load() != watchScanned {
+func (w *Watch) advanceOnScan() (startPolling bool) {
+	if !w.backgroundReadSkipped.Load() || w.state.CompareAndSwap(watchStarted, watchScanned) ||
+		w.state.Load() != watchScanned {
 		return false
 	}
 	w.pollDone = make(chan struct{})
@@ -153,7 +155,7 @@ func (w *Watch) pollForDisconnect() {
 	disconnected := false
 	err = raw.Read(func(fd uintptr) bool {
 		n, err := peekByte(fd)
-		// It is the errno itself.
+		// Recvfrom returns an unwrapped syscall.Errno, so err can be compared directly.
 		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint
 		return disconnected || err == nil
 	})

@@ -22,16 +22,16 @@ func (c chanCloser) Close() error { close(c); return nil }
 // watchServer is a server that blocks each request until its Watch fires or the test sends on release.
 type watchServer struct {
 	addr         string
-	started      chan bool // the result of Watch.Start
+	startResults chan bool // the result of Watch.Start
 	release      chan struct{}
-	stopped      chan bool // the result of Watch.Stop
+	stopResults  chan bool // the result of Watch.Stop
 	disconnected chan struct{}
 }
 
 func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 	t.Helper()
 	w := &watchServer{
-		started: make(chan bool, 1), release: make(chan struct{}), stopped: make(chan bool, 1),
+		startResults: make(chan bool, 1), release: make(chan struct{}), stopResults: make(chan bool, 1),
 		disconnected: make(chan struct{}, 1),
 	}
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
@@ -40,7 +40,7 @@ func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 		var watch Watch
 		closed := make(chanCloser)
 		ok := watch.Start(r, closed)
-		w.started <- ok
+		w.startResults <- ok
 		select {
 		case <-closed:
 			if !watch.Gone() {
@@ -50,7 +50,7 @@ func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 		case <-w.release:
 		}
 		if ok {
-			w.stopped <- watch.Stop()
+			w.stopResults <- watch.Stop()
 		}
 	})})
 	stop, _ := runServer(t, s, 50*time.Millisecond)
@@ -73,12 +73,12 @@ func (w *watchServer) dial(t *testing.T, request string) net.Conn {
 
 const simpleGet = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
-func receive[T any](t *testing.T, what string, from <-chan T) (v T) {
+func receive[T any](t *testing.T, description string, ch <-chan T) (v T) {
 	t.Helper()
 	select {
-	case v = <-from:
+	case v = <-ch:
 	case <-time.After(20 * time.Second):
-		t.Fatalf("%s: not within 20 s", what)
+		t.Fatalf("%s: not within 20 s", description)
 	}
 	return v
 }
@@ -94,12 +94,12 @@ func TestWatchDetectsDisconnect(t *testing.T) {
 			t.Parallel()
 			w, _ := startWatchServer(t)
 			c := w.dial(t, simpleGet)
-			if !receive(t, "watched", w.started) {
+			if !receive(t, "watched", w.startResults) {
 				t.Fatal("not watched")
 			}
 			disconnect(c)
 			receive(t, "gone", w.disconnected)
-			if receive(t, "stopped", w.stopped) {
+			if receive(t, "stopped", w.stopResults) {
 				t.Error("Stop returned true after a disconnect")
 			}
 		})
@@ -110,7 +110,7 @@ func TestWatchFiresWhenShutdownAbortsRequest(t *testing.T) {
 	t.Parallel()
 	w, stop := startWatchServer(t)
 	w.dial(t, simpleGet)
-	receive(t, "watched", w.started)
+	receive(t, "watched", w.startResults)
 	stop()
 	receive(t, "gone", w.disconnected)
 }
@@ -120,18 +120,18 @@ func TestStoppedWatchDoesNotAffectNextRequest(t *testing.T) {
 	w, _ := startWatchServer(t)
 	c := w.dial(t, simpleGet)
 	for range 3 {
-		if !receive(t, "watched", w.started) {
+		if !receive(t, "watched", w.startResults) {
 			t.Fatal("not watched")
 		}
 		w.release <- struct{}{}
-		if !receive(t, "stopped", w.stopped) {
+		if !receive(t, "stopped", w.stopResults) {
 			t.Error("something was closed")
 		}
 		if _, err := io.WriteString(c, simpleGet); err != nil { // the next one, on the same connection
 			t.Fatal(err)
 		}
 	}
-	receive(t, "watched", w.started)
+	receive(t, "watched", w.startResults)
 	_ = c.Close()
 	receive(t, "gone", w.disconnected)
 }
@@ -143,9 +143,9 @@ func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
 	} {
 		w, _ := startWatchServer(t)
 		w.dial(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", header))
-		if receive(t, header, w.started) {
+		if receive(t, header, w.startResults) {
 			t.Errorf("%s: watched", header)
-			<-w.stopped
+			<-w.stopResults
 		}
 		w.release <- struct{}{}
 	}
@@ -166,13 +166,13 @@ func TestWatchPreservesPipelinedRequest(t *testing.T) {
 	t.Parallel()
 	w, _ := startWatchServer(t)
 	c := w.dial(t, simpleGet+simpleGet)
-	receive(t, "watched", w.started)
+	receive(t, "watched", w.startResults)
 	<-time.After(5 * monitorInterval) // by now the watch has polled and seen the second request
 	w.release <- struct{}{}
-	if !receive(t, "stopped", w.stopped) {
+	if !receive(t, "stopped", w.stopResults) {
 		t.Error("something was closed")
 	}
-	receive(t, "the second is watched", w.started)
+	receive(t, "the second is watched", w.startResults)
 	_ = c.Close()
 	receive(t, "gone", w.disconnected)
 }
@@ -192,7 +192,7 @@ func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 		close(began)
 		<-closed
 		<-r.Context().Done() // net/http knows, too
-		if watch.readSkipped.Load() || watch.Stop() {
+		if watch.backgroundReadSkipped.Load() || watch.Stop() {
 			t.Error("net/http does not read")
 		}
 		close(gone)
@@ -261,12 +261,12 @@ func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 		}
 		// The error is ignored because the caller retries with a new request.
 		_ = testkit.Poll(t.Context(), 250*time.Millisecond, 5*time.Millisecond, func() error {
-			if !watch.readSkipped.Load() {
+			if !watch.backgroundReadSkipped.Load() {
 				return errors.New("no background read yet")
 			}
 			return nil
 		})
-		skipped <- watch.readSkipped.Load()
+		skipped <- watch.backgroundReadSkipped.Load()
 		watch.Stop()
 	})})
 	runServer(t, s, 0)

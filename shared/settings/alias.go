@@ -16,22 +16,22 @@ import (
 // a number whose unit is in the name.
 func (e environment) lookupAlias(alias string, t reflect.Type) (value, name string) {
 	key := canonicalName(alias)
-	if names := e.byCanonical[key]; len(names) > 0 {
+	if names := e.namesByCanonical[key]; len(names) > 0 {
 		name = names[0]
 		if slices.Contains(names, alias) {
 			name = alias
 		}
-		value = e.exact[name]
+		value = e.valueByName[name]
 	}
 	if t.Kind() == reflect.Slice {
 		var items []string
 		for i := 0; ; i++ {
-			names := e.byCanonical[key+":"+strconv.Itoa(i)]
+			names := e.namesByCanonical[key+":"+strconv.Itoa(i)]
 			if len(names) == 0 {
 				break
 			}
 			name = alias
-			items = append(items, e.exact[names[0]])
+			items = append(items, e.valueByName[names[0]])
 		}
 		if len(items) > 0 {
 			value = strings.Join(items, ",")
@@ -62,33 +62,33 @@ func convertDuration(name, value string) string {
 	return value
 }
 
-// SharedEnvironment is the name of a variable that, if not empty, declares that several SlimFaas programs
+// SharedEnvironmentVariable is the name of a variable that, if not empty, declares that several SlimFaas programs
 // share one environment. They then do not warn about unused SlimFaas for .NET settings, because another
 // program may read them. The launcher that sets the variable warns about those that no program reads.
-const SharedEnvironment = "SLIMFAAS_TOGETHER"
+const SharedEnvironment = /*→SharedEnvironmentVariable*/ "SLIMFAAS_TOGETHER"
 
 // unusedWarnings returns a warning for each variable that seems meant for this program but is not read:
 // unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
-func (e environment) unusedWarnings(prefix string, groups []group, used map[string]bool) []string {
-	var own []string
+func (e environment) unusedWarnings(prefix string, groups []settingGroup, usedAliases map[string]bool) []string {
+	var knownNames []string
 	for _, g := range groups {
 		for _, f := range g.fields {
-			own = append(own, f.name)
+			knownNames = append(knownNames, f.name)
 		}
 	}
 	var warnings []string
-	for name := range e.exact {
+	for name := range e.valueByName {
 		key := canonicalName(name)
 		switch {
-		case slices.Contains(own, name) || used[key] || used[withoutIndex(key)]:
+		case slices.Contains(knownNames, name) || usedAliases[key] || usedAliases[withoutIndex(key)]:
 		case prefix != "" && strings.HasPrefix(name, prefix) && !isServiceLink(name):
 			warning := fmt.Sprintf("%s is not a setting of this program", name)
-			if nearest := typed.Nearest(name, own); nearest != "" {
-				warning += fmt.Sprintf("; did you mean %s?", nearest)
+			if closestName := typed.Nearest(name, knownNames); closestName != "" {
+				warning += fmt.Sprintf("; did you mean %s?", closestName)
 			}
 			warnings = append(warnings, warning)
-		case e.exact[SharedEnvironment] == "":
-			if note, ok := dotnetNote(key, name); ok {
+		case e.valueByName[SharedEnvironment] == "":
+			if note, ok := explainUnusedDotnetSetting(key, name); ok {
 				warnings = append(warnings, fmt.Sprintf("%s is set and has no meaning for this program: %s", name, note))
 			}
 		}

@@ -1,6 +1,6 @@
 package settings
 
-// Together is the former name of [SharedEnvironment].
+// Together is the former name of [SharedEnvironmentVariable].
 //
-// Deprecated: Use SharedEnvironment.
+// Deprecated: Use SharedEnvironmentVariable.
 const Together = SharedEnvironment

@@ -2,10 +2,10 @@ package settings
 
 import "strings"
 
-// dotnetNotes holds the explanations shown when a SlimFaas for .NET setting is set but this program does not
-// read it. A key is a canonical name, or a prefix if it ends in ':'. The first match wins, so specific keys
-// come first.
-var dotnetNotes = []struct{ key, note string }{
+// unusedDotnetSettingNotes holds the explanations shown when a setting of SlimFaas for .NET (this product's
+// predecessor) is set but this program does not read it. A key is a canonical name (lower case, with ':' for
+// "__"), or a prefix if it ends in ':'. The first match wins, so specific keys come first.
+var unusedDotnetSettingNotes = []struct{ key, note string }{
 	{"slimfaas:allowunsecuressl", "certificates are verified always"},
 	{"slimfaas:enablefront", "there is no switch; activity is always tracked"},
 	{"slimfaas:jobsconfiguration", "the scaler reads it; with Docker, docker-driver does"},
@@ -73,16 +73,16 @@ var obsoleteDotnetNames = map[string]string{
 	"MOCK_KUBERNETES_FUNCTIONS":                                     "",
 }
 
-// dotnetNote explains why a SlimFaas for .NET variable is not read. key is the canonical form of name. It
-// returns false for any other variable.
-func dotnetNote(key, name string) (string, bool) {
+// explainUnusedDotnetSetting explains why a SlimFaas for .NET variable is not read. key is the canonical form
+// of name. It returns false for any other variable.
+func explainUnusedDotnetSetting(key, name string) (string, bool) {
 	if replacement, ok := obsoleteDotnetNames[name]; ok {
 		if replacement == "" {
 			return "the original removed it", true
 		}
 		return "an old name the original reads no more; it was replaced by " + replacement, true
 	}
-	for _, n := range dotnetNotes {
+	for _, n := range unusedDotnetSettingNotes {
 		if key == n.key || withoutIndex(key) == n.key || strings.HasSuffix(n.key, ":") && strings.HasPrefix(key, n.key) {
 			return n.note, true
 		}

@@ -75,29 +75,30 @@ func (f field) implicitUnit() time.Duration {
 	return 0
 }
 
-func errorUnless(ok bool, want string) error {
+func errorUnless(ok bool, hint string) error {
 	if ok {
 		return nil
 	}
-	return errors.New(want)
+	return errors.New(hint)
 }
 
-// bounds returns the range from the field's within tag. bounded is false if there is no such tag.
-func (f field) bounds() (minValue, maxValue int64, bounded bool) {
-	from, to, bounded := strings.Cut(f.structField.Tag.Get("within"), ",")
-	if !bounded {
+// bounds returns the range from the field's `within:"min,max"` tag. hasBounds is false if there is no such
+// tag.
+func (f field) bounds() (minValue, maxValue int64, hasBounds bool) {
+	minText, maxText, hasBounds := strings.Cut(f.structField.Tag.Get("within"), ",")
+	if !hasBounds {
 		return 0, 0, false
 	}
-	minValue, _ = strconv.ParseInt(from, 10, 64)
-	maxValue, _ = strconv.ParseInt(to, 10, 64)
+	minValue, _ = strconv.ParseInt(minText, 10, 64)
+	maxValue, _ = strconv.ParseInt(maxText, 10, 64)
 	return minValue, maxValue, true
 }
 
 // clamp limits a number to the field's bounds. It returns any other text unchanged.
 func (f field) clamp(value string) string {
-	minValue, maxValue, bounded := f.bounds()
+	minValue, maxValue, hasBounds := f.bounds()
 	n, ok := typed.Size(value)
-	if !bounded || !ok || n >= minValue && n <= maxValue {
+	if !hasBounds || !ok || n >= minValue && n <= maxValue {
 		return value
 	}
 	return strconv.FormatInt(min(max(n, minValue), maxValue), 10)

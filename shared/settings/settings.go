@@ -31,8 +31,8 @@ type Validator interface {
 	Validate() error
 }
 
-// Recorder is implemented by a configuration struct that has to tell a setting that was given from
-// one that has its default.
+// Recorder is implemented by a configuration struct that needs to know whether a setting was set explicitly
+// or has its default value.
 type Recorder interface {
 	// RecordGiven is called for each of the struct's own fields that the environment sets, also by an
 	// alias. name is as in the field's env tag.
@@ -54,28 +54,28 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 	vars := newEnvironment(environ)
 
 	var errs []error
-	used := map[string]bool{}
+	usedAliases := map[string]bool{}
 	for _, g := range groups {
-		complete := true
+		allParsed := true
 		for _, f := range g.fields {
-			values, from, notes := vars.lookup(f)
-			warnings = append(warnings, notes...)
+			values, sourceName, lookupWarnings := vars.lookup(f)
+			warnings = append(warnings, lookupWarnings...)
 			for _, name := range f.aliases {
-				used[canonicalName(name)] = true
+				usedAliases[canonicalName(name)] = true
 			}
 			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(values) > 0 {
 				recorder.RecordGiven(f.tagName)
 			}
-			if err := f.parse(values, from); err != nil {
-				complete = false
+			if err := f.parse(values, sourceName); err != nil {
+				allParsed = false
 				errs = append(errs, err)
 			}
 		}
-		if complete {
+		if allParsed {
 			errs = append(errs, validate(g.value))
 		}
 	}
-	warnings = append(warnings, vars.unusedWarnings(prefix, groups, used)...)
+	warnings = append(warnings, vars.unusedWarnings(prefix, groups, usedAliases)...)
 	slices.Sort(warnings)
 	return slices.Compact(warnings), errors.Join(errs...)
 }
@@ -95,44 +95,44 @@ func validate(v reflect.Value) error {
 
 // field is one setting in a configuration struct.
 type field struct {
-	value       reflect.Value
-	structField reflect.StructField
-	name        string // the environment variable, including the prefix
-	tagName     string // the name in the env tag, without the prefix
-	aliases     []string
-	secret      bool
-	order       int // position in declaration order, across all structs
+	value            reflect.Value
+	structField      reflect.StructField
+	name             string // the environment variable, including the prefix
+	tagName          string // the name in the env tag, without the prefix
+	aliases          []string
+	isSecret         bool
+	declarationIndex int // position in declaration order, across all structs
 }
 
-// group is one struct and the settings directly in it.
-type group struct {
+// settingGroup is one struct and the settings directly in it.
+type settingGroup struct {
 	value  reflect.Value
 	fields []field
 }
 
 // collectGroups returns v and its nested structs, inner ones first, so that an outer Validate sees validated
 // parts.
-func collectGroups(prefix string, v reflect.Value) ([]group, error) {
-	seen := map[string]string{}
-	var count int
-	groups, err := walkStruct(prefix, prefix, v, &count)
+func collectGroups(prefix string, v reflect.Value) ([]settingGroup, error) {
+	fieldByVariable := map[string]string{}
+	var fieldCount int
+	groups, err := walkStruct(prefix, prefix, v, &fieldCount)
 	if err != nil {
 		return nil, err
 	}
 	for _, g := range groups {
 		for _, f := range g.fields {
-			if other, duplicate := seen[f.name]; duplicate {
+			if other, duplicate := fieldByVariable[f.name]; duplicate {
 				return nil, fmt.Errorf("%s is read by two fields, %s and %s", f.name, other, f.structField.Name)
 			}
-			seen[f.name] = f.structField.Name
+			fieldByVariable[f.name] = f.structField.Name
 		}
 	}
 	return groups, nil
 }
 
-func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]group, error) {
-	var groups []group
-	current := group{value: v}
+func walkStruct(programPrefix, prefix string, v reflect.Value, fieldCount *int) ([]settingGroup, error) {
+	var groups []settingGroup
+	current := settingGroup{value: v}
 	for i := range v.NumField() {
 		sf := v.Type().Field(i)
 		if !sf.IsExported() {
@@ -143,10 +143,10 @@ func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]gr
 		case name == "-":
 		case name != "":
 			f := field{
-				value: v.Field(i), structField: sf, tagName: name, name: prefix + name, secret: sf.Tag.Get("secret") == "true",
-				order: *count,
+				value: v.Field(i), structField: sf, tagName: name, name: prefix + name, isSecret: sf.Tag.Get("secret") == "true",
+				declarationIndex: *fieldCount,
 			}
-			*count++
+			*fieldCount++
 			if sf.Tag.Get("shared") == "true" {
 				f.name = strings.TrimPrefix(prefix, programPrefix) + name
 			}
@@ -158,7 +158,7 @@ func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]gr
 			}
 			current.fields = append(current.fields, f)
 		case sf.Type.Kind() == reflect.Struct:
-			inner, err := walkStruct(programPrefix, prefix+sf.Tag.Get("envPrefix"), v.Field(i), count)
+			inner, err := walkStruct(programPrefix, prefix+sf.Tag.Get("envPrefix"), v.Field(i), fieldCount)
 			if err != nil {
 				return nil, err
 			}
@@ -171,66 +171,66 @@ func walkStruct(programPrefix, prefix string, v reflect.Value, count *int) ([]gr
 }
 
 // fieldsInOrder returns all settings in declaration order.
-func fieldsInOrder(groups []group) []field {
+func fieldsInOrder(groups []settingGroup) []field {
 	var fields []field
 	for _, g := range groups {
 		fields = append(fields, g.fields...)
 	}
-	slices.SortFunc(fields, func(a, b field) int { return a.order - b.order })
+	slices.SortFunc(fields, func(a, b field) int { return a.declarationIndex - b.declarationIndex })
 	return fields
 }
 
-// parse sets the field from values. from is the variable to name in errors. The field is passed to
+// parse sets the field from values. sourceName is the variable to name in errors. The field is passed to
 // caarlos0/env in a struct of its own, so that an error can be attributed to its variable.
-func (f field) parse(values map[string]string, from string) error {
-	holder := reflect.New(reflect.StructOf([]reflect.StructField{
+func (f field) parse(values map[string]string, sourceName string) error {
+	singleFieldStruct := reflect.New(reflect.StructOf([]reflect.StructField{
 		{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag},
 	}))
-	holder.Elem().Field(0).Set(f.value)
-	err := env.ParseWithOptions(holder.Interface(), env.Options{
+	singleFieldStruct.Elem().Field(0).Set(f.value)
+	err := env.ParseWithOptions(singleFieldStruct.Interface(), env.Options{
 		Environment: values,
 		Prefix:      strings.TrimSuffix(f.name, f.tagName),
 		FuncMap:     f.parsers(),
 	})
-	value, given := values[f.name]
-	if minValue, maxValue, bounded := f.bounds(); err == nil && bounded {
-		if n := holder.Elem().Field(0).Int(); n < minValue || n > maxValue {
-			return fmt.Errorf("reading %s=%q: expected a number from %d to %d", from, value, minValue, maxValue)
+	value, isSet := values[f.name]
+	if minValue, maxValue, hasBounds := f.bounds(); err == nil && hasBounds {
+		if n := singleFieldStruct.Elem().Field(0).Int(); n < minValue || n > maxValue {
+			return fmt.Errorf("reading %s=%q: expected a number from %d to %d", sourceName, value, minValue, maxValue)
 		}
 	}
 	if err == nil {
-		f.value.Set(holder.Elem().Field(0))
+		f.value.Set(singleFieldStruct.Elem().Field(0))
 		return nil
 	}
 	var parseErr env.ParseError
 	switch {
 	case !errors.As(err, &parseErr):
 		return fmt.Errorf("reading %s: %w", f.name, err)
-	case f.secret:
-		return fmt.Errorf("reading %s: expected %s (the value is secret)", from, typeName(f.structField.Type))
-	case !given || value == "":
+	case f.isSecret:
+		return fmt.Errorf("reading %s: expected %s (the value is secret)", sourceName, typeName(f.structField.Type))
+	case !isSet || value == "":
 		return fmt.Errorf("reading %s: its default %q is no %s: %w",
 			f.name, f.structField.Tag.Get("envDefault"), typeName(f.structField.Type), parseErr.Err)
 	default:
-		return fmt.Errorf("reading %s=%q: expected %s: %w", from, value, typeName(f.structField.Type), parseErr.Err)
+		return fmt.Errorf("reading %s=%q: expected %s: %w", sourceName, value, typeName(f.structField.Type), parseErr.Err)
 	}
 }
 
 // environment holds a program's environment variables, indexed by exact and by canonical name.
 type environment struct {
-	exact       map[string]string
-	byCanonical map[string][]string // canonical name → names as given, sorted
+	valueByName      map[string]string
+	namesByCanonical map[string][]string // canonical name → names as given, sorted
 }
 
 func newEnvironment(environ []string) environment {
-	e := environment{exact: map[string]string{}, byCanonical: map[string][]string{}}
+	e := environment{valueByName: map[string]string{}, namesByCanonical: map[string][]string{}}
 	for _, line := range environ {
 		if name, value, ok := strings.Cut(line, "="); ok && name != "" {
-			e.exact[name] = value
+			e.valueByName[name] = value
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(e.exact)) {
-		e.byCanonical[canonicalName(name)] = append(e.byCanonical[canonicalName(name)], name)
+	for _, name := range slices.Sorted(maps.Keys(e.valueByName)) {
+		e.namesByCanonical[canonicalName(name)] = append(e.namesByCanonical[canonicalName(name)], name)
 	}
 	return e
 }
@@ -242,31 +242,32 @@ func canonicalName(name string) string {
 
 // lookup returns an environment that has only the field's variable, and the name that the value came from.
 // The field's own name takes precedence, followed by its aliases in order.
-func (e environment) lookup(f field) (values map[string]string, from string, warnings []string) {
-	value := normalizeValue(f.structField.Type, e.exact[f.name])
-	from = f.name
+func (e environment) lookup(f field) (values map[string]string, sourceName string, warnings []string) {
+	value := normalizeValue(f.structField.Type, e.valueByName[f.name])
+	sourceName = f.name
 	for _, alias := range f.aliases {
-		given, name := e.lookupAlias(alias, f.structField.Type)
-		if clamped := f.clamp(given); clamped != given {
+		aliasValue, name := e.lookupAlias(alias, f.structField.Type)
+		if clamped := f.clamp(aliasValue); clamped != aliasValue {
 			if value == "" {
 				warnings = append(warnings,
-					fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, given, f.name, clamped))
+					fmt.Sprintf("%s=%s is out of the range of %s; %s is used", name, aliasValue, f.name, clamped))
 			}
-			given = clamped
+			aliasValue = clamped
 		}
 		switch {
-		case given == "":
+		case aliasValue == "":
 		case value == "":
-			value, from = given, name
-		case given != value && f.secret:
-			warnings = append(warnings, fmt.Sprintf("%s and %s are both set and differ; %s is used", from, name, from))
-		case given != value:
+			value, sourceName = aliasValue, name
+		case aliasValue != value && f.isSecret:
 			warnings = append(warnings,
-				fmt.Sprintf("%s=%q and %s=%q are both set and differ; %s is used", from, value, name, given, from))
+				fmt.Sprintf("%s and %s are both set and differ; %s is used", sourceName, name, sourceName))
+		case aliasValue != value:
+			warnings = append(warnings,
+				fmt.Sprintf("%s=%q and %s=%q are both set and differ; %s is used", sourceName, value, name, aliasValue, sourceName))
 		}
 	}
 	if value == "" {
-		return map[string]string{}, from, warnings
+		return map[string]string{}, sourceName, warnings
 	}
-	return map[string]string{f.name: value}, from, warnings
+	return map[string]string{f.name: value}, sourceName, warnings
 }

@@ -124,7 +124,7 @@ func TestDotnetAliases(t *testing.T) {
 		{"time span", []string{"Kestrel__Limits__KeepAliveTimeout=00:05:00"}, func(c config) bool {
 			return c.HTTP.Idle == 5*time.Minute
 		}},
-		{"level words", []string{"Logging__LogLevel__Default=Warning"}, func(c config) bool {
+		{".NET log level name", []string{"Logging__LogLevel__Default=Warning"}, func(c config) bool {
 			return c.Log.Level.Level() == slog.LevelWarn
 		}},
 		{"own name equal to the alias", []string{"EDGE_ORIGINS=x", "SlimFaas__CorsAllowOrigin= x"}, func(c config) bool {
@@ -169,19 +169,19 @@ func TestWarnings(t *testing.T) {
 	}{
 		{"both names, different", []string{"EDGE_ORIGINS=a", "SlimFaas__CorsAllowOrigin=b"},
 			`EDGE_ORIGINS="a" and SlimFaas__CorsAllowOrigin="b" are both set and differ; EDGE_ORIGINS is used`},
-		{"no meaning here",
+		{".NET setting that this program does not read",
 			[]string{"SlimData__WarmupRounds=3"}, "SlimData__WarmupRounds is set and has no meaning for this program"},
 		{"Kubernetes watch setting", []string{
 			"SlimFaas__KubernetesWatch__DebounceMilliseconds=300",
 		}, "has no meaning for this program: the cluster is always watched"},
-		{"new in 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
+		{"setting added in SlimFaas for .NET 0.88", []string{"SlimFaas__AsyncBodyOffloadThresholdBytes=1"},
 			"has no meaning for this program: the queue stores"},
 		{"setting with a replacement", []string{"OpenTelemetry__ExcludedUrls__0=/health"}, "OTEL_EXPORTER_OTLP_ENDPOINT"},
 		{"unknown to .NET too", []string{"SlimFaas:Ports=3"}, "the original does not know it either"},
-		{"renamed long ago", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced by SlimData__Directory"},
+		{"obsolete .NET name", []string{"SLIMDATA_DIRECTORY=/x"}, "replaced by SlimData__Directory"},
 		{"typo under our prefix", []string{"EDGE_ORIGIN=3"}, "did you mean EDGE_ORIGINS?"},
 		{"kubernetes service link", []string{"EDGE_SERVICE_HOST=1", "EDGE_PORT_80_TCP=2"}, ""},
-		{"not ours at all", []string{"PATH=/bin", "HOSTNAME=x", "NAMESPACE=y", "QUEUE_X=1"}, ""},
+		{"unrelated variables", []string{"PATH=/bin", "HOSTNAME=x", "NAMESPACE=y", "QUEUE_X=1"}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()

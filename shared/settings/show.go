@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// Effective returns the configuration as slog attributes. Names have no program prefix, secrets appear as
+// LogAttrs returns the configuration as slog attributes. Names have no program prefix, secrets appear as
 // "(set)", and passwords in URLs are redacted. cfg is a struct or a pointer to one.
-func Effective(cfg any) []any {
+func Effective /*→LogAttrs*/ (cfg any) []any {
 	groups, err := collectGroups("", addressableStruct(cfg))
 	if err != nil {
 		return []any{slog.String("settings", err.Error())}
@@ -36,7 +36,7 @@ func addressableStruct(cfg any) reflect.Value {
 }
 
 func (f field) displayValue() string {
-	if f.secret {
+	if f.isSecret {
 		if f.value.IsZero() {
 			return ""
 		}
@@ -80,19 +80,19 @@ func Markdown(prefix string, cfg any) string {
 	var b strings.Builder
 	b.WriteString("| name | type | default | meaning | also read |\n|---|---|---|---|---|\n")
 	for _, f := range fieldsInOrder(groups) {
-		def := "–"
+		defaultCell := "–"
 		if value, ok := f.structField.Tag.Lookup("envDefault"); ok && value != "" {
-			def = "`" + escapeCell(value) + "`"
+			defaultCell = "`" + escapeCell(value) + "`"
 		}
 		aliases := make([]string, len(f.aliases))
 		for i, alias := range f.aliases {
 			aliases[i] = "`" + escapeCell(alias) + "`"
 		}
 		doc := f.structField.Tag.Get("doc")
-		if f.secret {
+		if f.isSecret {
 			doc += " Never shown."
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), def, escapeCell(doc),
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", f.name, typeName(f.structField.Type), defaultCell, escapeCell(doc),
 			strings.Join(aliases, ", "))
 	}
 	return b.String()

@@ -14,7 +14,7 @@ func write(fd uintptr, p []byte) (int, error) { return rawSyscall(syscall.SYS_WR
 // rawSyscall reads or writes p without notifying the Go scheduler. p must not be empty.
 func rawSyscall(trap, fd uintptr, p []byte) (int, error) {
 	n, _, errno := syscall.RawSyscall(trap, fd,
-		uintptr(unsafe.Pointer(&p[0])), uintptr(len(p))) //nolint:gosec // the kernel keeps to the length
+		uintptr(unsafe.Pointer(&p[0])), uintptr(len(p))) //nolint:gosec // the kernel accesses at most len(p) bytes
 	if errno != 0 {
 		return 0, errno
 	}

@@ -9,9 +9,9 @@ import (
 	"syscall"
 )
 
-// maxRawWrite is the size of the largest raw write, in bytes. Larger writes keep the kernel busy for long
+// maxRawWriteBytes is the size of the largest raw write, in bytes. Larger writes keep the kernel busy for long
 // enough that the scheduler should know about them.
-const maxRawWrite = 4 << 10
+const maxRawWriteBytes = 4 << 10
 
 // WithRawSyscalls returns a connection that behaves like c, but uses raw system calls for reads and short
 // writes. It returns c itself if c is not a TCP connection, or if raw system calls are turned off (see
@@ -25,26 +25,26 @@ func WithRawSyscalls(c net.Conn) net.Conn {
 	if err != nil {
 		return c
 	}
-	q := &rawConn{TCPConn: tcp, raw: raw}
-	q.in.step, q.out.step = q.in.receive, q.out.send
-	return q
+	wrapped := &rawConn{TCPConn: tcp, raw: raw}
+	wrapped.reading.tryIO, wrapped.writing.tryIO = wrapped.reading.receive, wrapped.writing.send
+	return wrapped
 }
 
 type rawConn struct {
 	*net.TCPConn
-	raw     syscall.RawConn
-	in, out transfer
+	raw              syscall.RawConn
+	reading, writing transfer
 }
 
 // transfer is the state of the read or write in progress. It is part of the connection so that no call
 // allocates.
 type transfer struct {
-	step func(fd uintptr) (finished bool) // if it returns false, the poller waits for the socket and calls it again
+	tryIO func(fd uintptr) (finished bool) // if it returns false, Go's poller waits for the socket and calls it again
 
-	mu   sync.Mutex // held during a Read or Write; guards the fields below
-	buf  []byte
-	done int
-	err  error
+	mu        sync.Mutex // held during a Read or Write; guards the fields below
+	buf       []byte
+	bytesDone int
+	err       error
 }
 
 // Read implements net.Conn.
@@ -52,7 +52,7 @@ func (c *rawConn) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return c.TCPConn.Read(p)
 	}
-	n, err := c.in.run(p, c.raw.Read)
+	n, err := c.reading.run(p, c.raw.Read)
 	if err == nil && n == 0 {
 		return 0, io.EOF
 	}
@@ -61,10 +61,10 @@ func (c *rawConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *rawConn) Write(p []byte) (int, error) {
-	if len(p) == 0 || len(p) > maxRawWrite {
+	if len(p) == 0 || len(p) > maxRawWriteBytes {
 		return c.TCPConn.Write(p)
 	}
-	n, err := c.out.run(p, c.raw.Write)
+	n, err := c.writing.run(p, c.raw.Write)
 	return n, c.wrapError("write", err)
 }
 
@@ -85,18 +85,18 @@ func (c *rawConn) wrapError(op string, err error) error {
 func (t *transfer) run(p []byte, poll func(step func(fd uintptr) bool) error) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.buf, t.done, t.err = p, 0, nil
-	err := poll(t.step)
+	t.buf, t.bytesDone, t.err = p, 0, nil
+	err := poll(t.tryIO)
 	t.buf = nil
 	if err == nil {
 		err = t.err
 	}
-	return t.done, err
+	return t.bytesDone, err
 }
 
 func (t *transfer) receive(fd uintptr) (finished bool) {
 	for {
-		t.done, t.err = read(fd, t.buf)
+		t.bytesDone, t.err = read(fd, t.buf)
 		if !errors.Is(t.err, syscall.EINTR) {
 			return !errors.Is(t.err, syscall.EAGAIN)
 		}
@@ -104,10 +104,10 @@ func (t *transfer) receive(fd uintptr) (finished bool) {
 }
 
 func (t *transfer) send(fd uintptr) (finished bool) {
-	for t.done < len(t.buf) {
+	for t.bytesDone < len(t.buf) {
 		var n int
-		n, t.err = write(fd, t.buf[t.done:])
-		t.done += n
+		n, t.err = write(fd, t.buf[t.bytesDone:])
+		t.bytesDone += n
 		if t.err != nil && !errors.Is(t.err, syscall.EINTR) {
 			return !errors.Is(t.err, syscall.EAGAIN)
 		}

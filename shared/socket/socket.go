@@ -5,7 +5,7 @@
 // ordinary system call wakes that thread, which then runs every 20 µs until the program is idle again. A
 // call on a non-blocking socket never blocks, so the runtime does not need to know about it.
 //
-// RUNTIME_TUNING=false turns off both this package and package rest (see settings.Runtime).
+// RUNTIME_TUNING=false turns off both this package and the adjustment of GOMAXPROCS (see settings.Runtime).
 package socket
 
 import (

@@ -14,38 +14,40 @@ import (
 	"time"
 )
 
-// connPair returns both ends of a loopback connection. near is the one returned by dial.
-func connPair(t *testing.T, dial func(network, address string) (net.Conn, error)) (near net.Conn, far *net.TCPConn) {
+// connPair returns both ends of a loopback connection.
+func connPair(
+	t *testing.T, dial func(network, address string) (net.Conn, error),
+) (dialed net.Conn, accepted *net.TCPConn) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	near, err = dial("tcp", listener.Addr().String())
+	dialed, err = dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { near.Close() })
-	far, err = listener.AcceptTCP()
+	t.Cleanup(func() { dialed.Close() })
+	accepted, err = listener.AcceptTCP()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { far.Close() })
-	return near, far
+	t.Cleanup(func() { accepted.Close() })
+	return dialed, accepted
 }
 
 // The socket buffers fill up, so some writes block and some are partial.
 func TestAllBytesArriveInOrder(t *testing.T) {
 	t.Parallel()
-	near, far := connPair(t, new(Dialer).Dial)
+	dialed, accepted := connPair(t, new(Dialer).Dial)
 	sent := make([]byte, 16<<20)
 	rand.NewChaCha8([32]byte{}).Read(sent)
 	go func() {
-		defer near.Close()
+		defer dialed.Close()
 		for left := sent; len(left) > 0; {
 			size := min(rand.IntN(6<<10), len(left))
-			if n, err := near.Write(left[:size]); n != size || err != nil {
+			if n, err := dialed.Write(left[:size]); n != size || err != nil {
 				t.Errorf("wrote %d of %d bytes: %v", n, size, err)
 				return
 			}
@@ -53,7 +55,7 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 		}
 	}()
 	var got []byte
-	for reader, buffer := WithRawSyscalls(far), make([]byte, 500); ; {
+	for reader, buffer := WithRawSyscalls(accepted), make([]byte, 500); ; {
 		n, err := reader.Read(buffer)
 		got = append(got, buffer[:n]...)
 		if errors.Is(err, io.EOF) {
@@ -76,31 +78,31 @@ func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 		}
 		return err
 	}
-	timeout := func(near net.Conn, _ *net.TCPConn) { near.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
-	closed := func(near net.Conn, _ *net.TCPConn) { go near.Close() }
-	reset := func(_ net.Conn, far *net.TCPConn) { far.SetLinger(0); far.Close() }
+	timeout := func(dialed net.Conn, _ *net.TCPConn) { dialed.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
+	closed := func(dialed net.Conn, _ *net.TCPConn) { go dialed.Close() }
+	reset := func(_ net.Conn, accepted *net.TCPConn) { accepted.SetLinger(0); accepted.Close() }
 	for what, x := range map[string]struct {
-		cause func(near net.Conn, far *net.TCPConn)
+		cause func(dialed net.Conn, accepted *net.TCPConn)
 		call  func(net.Conn) error
 		want  error
 	}{
-		"late read":    {timeout, read, os.ErrDeadlineExceeded},
-		"late write":   {timeout, flood, os.ErrDeadlineExceeded},
-		"closed read":  {closed, read, net.ErrClosed},
-		"closed write": {closed, flood, net.ErrClosed},
-		"reset read":   {reset, read, syscall.ECONNRESET},
-		"reset write":  {reset, flood, syscall.ECONNRESET},
-		"end":          {func(_ net.Conn, far *net.TCPConn) { far.Close() }, read, io.EOF},
+		"read past deadline":  {timeout, read, os.ErrDeadlineExceeded},
+		"write past deadline": {timeout, flood, os.ErrDeadlineExceeded},
+		"read after close":    {closed, read, net.ErrClosed},
+		"write after close":   {closed, flood, net.ErrClosed},
+		"read after reset":    {reset, read, syscall.ECONNRESET},
+		"write after reset":   {reset, flood, syscall.ECONNRESET},
+		"end":                 {func(_ net.Conn, accepted *net.TCPConn) { accepted.Close() }, read, io.EOF},
 	} {
 		var texts []string
 		for _, dial := range []func(network, address string) (net.Conn, error){net.Dial, new(Dialer).Dial} {
-			near, far := connPair(t, dial)
-			x.cause(near, far)
-			err := x.call(near)
+			dialed, accepted := connPair(t, dial)
+			x.cause(dialed, accepted)
+			err := x.call(dialed)
 			if !errors.Is(err, x.want) {
 				t.Fatalf("%s: %v, want %v", what, err, x.want)
 			}
-			addresses := far.RemoteAddr().String() + "->" + far.LocalAddr().String()
+			addresses := accepted.RemoteAddr().String() + "->" + accepted.LocalAddr().String()
 			texts = append(texts, strings.Replace(err.Error(), addresses, "", 1))
 		}
 		if len(slices.Compact(texts)) != 1 {
@@ -110,10 +112,10 @@ func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 }
 
 func TestReadAndWriteDoNotAllocate(t *testing.T) {
-	near, far := connPair(t, new(Dialer).Dial)
-	reader, message := WithRawSyscalls(far), make([]byte, 1)
+	dialed, accepted := connPair(t, new(Dialer).Dial)
+	reader, message := WithRawSyscalls(accepted), make([]byte, 1)
 	if allocations := testing.AllocsPerRun(100, func() {
-		near.Write(message)
+		dialed.Write(message)
 		reader.Read(message)
 	}); allocations != 0 {
 		t.Errorf("a message allocates %v times", allocations)

@@ -16,26 +16,28 @@ import (
 )
 
 const (
-	// pullDelay is the delay between a mismatching digest and the pull. The missing records may still be
-	// queued in another subscription.
+	// pullDelay is the delay between receiving a digest (the leader's checksum of its function table) that
+	// differs from the local table, and pulling the missing records. Those records may be about to arrive on
+	// the bus.
 	pullDelay = 50 * time.Millisecond
 	// digestTTL is how long the leader's last digest is trusted. After that, there is no leader or the bus is
 	// down.
 	digestTTL = 3 * wire.DigestEvery
 	// pollInterval is how often the table is compared with the last digest, as a safety net.
 	pollInterval = 2 * time.Second
-	// leaderlessPollInterval is the interval of incremental pulls while no digests arrive. A record needs two
-	// pulls to reach an edge through a queue node, and async work may be at most 2 s late in total.
+	// leaderlessPollInterval is the interval of incremental pulls while no digests arrive. A record then
+	// reaches an edge in two pulls (scaler to queue node, queue node to edge), and together they must not
+	// delay async calls by more than 2 s.
 	leaderlessPollInterval = 400 * time.Millisecond
 	// pullTimeout bounds one pull, including all its pages.
 	pullTimeout = 15 * time.Second
 	// After a pull that failed or left a mismatch, the delay doubles from minBackoff to maxBackoff. Nothing
-	// can be served before the first sync, so until then the first fastUnsyncedPulls delays are capped at
+	// can be served before the first sync, so until then the first fastInitialPullCount delays are capped at
 	// maxUnsyncedBackoff.
-	minBackoff         = 50 * time.Millisecond
-	maxUnsyncedBackoff = 200 * time.Millisecond
-	fastUnsyncedPulls  = 50
-	maxBackoff         = time.Second
+	minBackoff           = 50 * time.Millisecond
+	maxUnsyncedBackoff   = 200 * time.Millisecond
+	fastInitialPullCount = 50
+	maxBackoff           = time.Second
 )
 
 // Bus is the part of *nc.Bus that a Follower uses.
@@ -50,39 +52,40 @@ type Bus interface {
 	OnReconnect(f func()) (stop func())
 }
 
-// A Follower keeps a Table equal to the leading scaler's. It applies the records published on the bus, and
-// pulls from a source whenever a digest shows a difference. Set the exported fields, and then call Run once.
+// A Follower keeps a copy of the function table equal to that of the leading scaler (the leader). It applies
+// the records published on the bus, and pulls records over RPC whenever a digest shows a difference. Set the
+// exported fields, and then call Run once.
 type Follower struct {
 	Table *Table
 	Bus   Bus
-	Name  string // identifies this process in replies to wire.TableAsk
+	Name  string // identifies this process when a new leader requests its digest
 	// Pull yields the pages of records newer than since, or of all records if since is nil. An error ends the
 	// sequence, and a source that is not synced must yield one. Pull is called repeatedly from one goroutine,
 	// and should use another source after a failure.
 	Pull func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log  *slog.Logger
 
-	lastDigest atomic.Pointer[receivedDigest]
-	forcePull  atomic.Bool   // pull even if the digest matches: after a reconnect, or for an oversized record
-	wakeup     notify.Signal // wakes Run
-	confirmed  *wire.Version // no record up to this version is missing; used only by Run
-	failures   int           // consecutive pulls that failed or left a mismatch
+	lastDigest       atomic.Pointer[receivedDigest]
+	forcePull        atomic.Bool   // pull even if the digest matches: after a reconnect, or for an oversized record
+	wakeup           notify.Signal // wakes Run
+	confirmedVersion *wire.Version // no record up to this version is missing; used only by Run
+	failureCount     int           // consecutive pulls that failed or left a mismatch
 }
 
 // receivedDigest is a digest from the leader and its time of arrival.
 type receivedDigest struct {
-	digest *wire.TableDigest
-	at     time.Time
+	digest     *wire.TableDigest
+	receivedAt time.Time
 }
 
-// Leader returns the last digest that a leader published under the table's epoch or a higher one. It returns
-// nil if none arrived in the last 3 s.
+// Leader returns the last digest that a leader published under the table's epoch (leadership term) or a
+// higher one. It returns nil if none arrived in the last 3 s.
 func (f *Follower) Leader() *wire.TableDigest {
-	h := f.lastDigest.Load()
-	if h == nil || time.Since(h.at) > digestTTL {
+	received := f.lastDigest.Load()
+	if received == nil || time.Since(received.receivedAt) > digestTTL {
 		return nil
 	}
-	return h.digest
+	return received.digest
 }
 
 // Run keeps the table up to date until ctx is done. It subscribes before its first pull, so that it misses no
@@ -92,7 +95,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	for subject, handle := range map[string]func([]byte, string){
 		wire.SubjectRecord:   f.onRecord,
 		wire.SubjectDigest:   f.onDigest,
-		wire.SubjectTableAsk: f.onAsk,
+		wire.SubjectTableAsk: f.onDigestRequest,
 	} {
 		stop, err := f.Bus.Subscribe(subject, handle)
 		if err != nil {
@@ -105,20 +108,20 @@ func (f *Follower) Run(ctx context.Context) error {
 		f.Log.Debug("bus subscriptions not confirmed yet", "err", err) // the reconnect triggers another pull
 	}
 	f.forcePull.Store(true)
-	wait := time.NewTimer(0)
-	defer wait.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-f.wakeup:
 			if !f.forcePull.Load() { // a digest differs: give the records time to arrive
-				wait.Reset(pullDelay)
+				timer.Reset(pullDelay)
 				continue
 			}
-		case <-wait.C:
+		case <-timer.C:
 		}
-		wait.Reset(f.syncOnce(ctx))
+		timer.Reset(f.syncOnce(ctx))
 	}
 }
 
@@ -130,17 +133,17 @@ func (f *Follower) requestPull() {
 
 // syncOnce pulls if necessary, and returns the delay until it should run again.
 func (f *Follower) syncOnce(ctx context.Context) time.Duration {
-	leader, forced := f.Leader(), f.forcePull.Swap(false)
-	if leader != nil && f.confirmDigest(leader) && (!forced || !f.Table.Synced()) {
-		f.markSynced(leader) // when the whole system starts, records arrive on the bus before any source is ready
-		f.failures = 0
+	leaderDigest, pullIsForced := f.Leader(), f.forcePull.Swap(false)
+	if leaderDigest != nil && f.confirmDigest(leaderDigest) && (!pullIsForced || !f.Table.Synced()) {
+		f.markSynced(leaderDigest) // when the whole system starts, records arrive on the bus before any source is ready
+		f.failureCount = 0
 		return pollInterval
 	}
-	since := f.confirmed
-	if f.failures > 0 || !f.Table.Synced() { // an incremental pull is not enough
-		since = nil
+	sinceVersion := f.confirmedVersion
+	if f.failureCount > 0 || !f.Table.Synced() { // an incremental pull is not enough
+		sinceVersion = nil
 	}
-	digest, err := f.pullAndApply(ctx, since, leader)
+	digest, err := f.pullAndApply(ctx, sinceVersion, leaderDigest)
 	switch {
 	case ctx.Err() != nil:
 		return 0
@@ -149,20 +152,20 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 		return f.recordFailure("pulling the function table", "err", err)
 	}
 	f.markSynced(digest)
-	if newer := f.Leader(); newer != nil {
-		leader = newer
+	if latestDigest := f.Leader(); latestDigest != nil {
+		leaderDigest = latestDigest
 	}
 	switch {
-	case leader != nil && !f.confirmDigest(leader):
+	case leaderDigest != nil && !f.confirmDigest(leaderDigest):
 		return f.recordFailure("the function table still differs from the leader's",
-			"count", leader.GetCount(), "epoch", leader.GetVersion().GetEpoch())
-	case leader == nil && !f.confirmDigest(digest) &&
+			"count", leaderDigest.GetCount(), "epoch", leaderDigest.GetVersion().GetEpoch())
+	case leaderDigest == nil && !f.confirmDigest(digest) &&
 		compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
 		return f.recordFailure("the function table still differs from its source",
 			"count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 	}
-	f.failures = 0
-	if leader == nil {
+	f.failureCount = 0
+	if leaderDigest == nil {
 		return leaderlessPollInterval
 	}
 	return pollInterval
@@ -182,8 +185,8 @@ func (f *Follower) confirmDigest(d *wire.TableDigest) bool {
 	if !f.Table.Matches(d) {
 		return false
 	}
-	if f.confirmed == nil || compareVersions(d.GetVersion(), f.confirmed) > 0 {
-		f.confirmed = d.GetVersion()
+	if f.confirmedVersion == nil || compareVersions(d.GetVersion(), f.confirmedVersion) > 0 {
+		f.confirmedVersion = d.GetVersion()
 	}
 	return true
 }
@@ -191,51 +194,52 @@ func (f *Follower) confirmDigest(d *wire.TableDigest) bool {
 // recordFailure counts a failure and returns the delay before the next pull. It logs once per series of
 // failures.
 func (f *Follower) recordFailure(message string, attributes ...any) time.Duration {
-	if f.failures == 3 { // a few failures are normal at startup, and when a digest overtakes its record
+	if f.failureCount == 3 { // a few failures are normal at startup, and when a digest overtakes its record
 		f.Log.Warn(message, attributes...) //nolint:sloglint // the message is one of three constants in syncOnce
 	}
-	limit := maxBackoff
-	if !f.Table.Synced() && f.failures < fastUnsyncedPulls {
-		limit = maxUnsyncedBackoff
+	maxDelay := maxBackoff
+	if !f.Table.Synced() && f.failureCount < fastInitialPullCount {
+		maxDelay = maxUnsyncedBackoff
 	}
-	pause := min(minBackoff<<min(f.failures, 10), limit)
-	f.failures++
-	return pause
+	delay := min(minBackoff<<min(f.failureCount, 10), maxDelay)
+	f.failureCount++
+	return delay
 }
 
 // pullAndApply pulls and applies each page as it arrives. It removes functions that the source does not list
 // only if the source is known to be complete, because a queue node may have missed a record that this table
 // has.
 func (f *Follower) pullAndApply(
-	ctx context.Context, since *wire.Version, leader *wire.TableDigest,
+	ctx context.Context, since *wire.Version, leaderDigest *wire.TableDigest,
 ) (*wire.TableDigest, error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	var digest *wire.TableDigest
-	full, listed := false, map[string]struct{}{}
+	isFullPull, listedNames := false, map[string]struct{}{}
 	for page, err := range f.Pull(ctx, since) {
 		if err != nil {
 			return nil, err
 		}
 		if digest == nil {
-			digest, full = page.GetDigest(), page.GetFull()
+			digest, isFullPull = page.GetDigest(), page.GetFull()
 			if digest == nil {
 				return nil, errors.New("the first page has no digest")
 			}
 		}
 		for _, r := range page.GetRecords() {
-			listed[r.GetName()] = struct{}{}
+			listedNames[r.GetName()] = struct{}{}
 			f.Table.Apply(r)
 		}
 	}
 	if digest == nil {
 		return nil, errors.New("the source sent nothing")
 	}
-	if full {
-		complete := digest.GetLeader() != "" || leader == nil ||
-			digest.GetVersion().GetEpoch() == leader.GetVersion().GetEpoch() && digest.GetCount() == leader.GetCount() &&
-				compareVersions(digest.GetVersion(), leader.GetVersion()) >= 0
-		f.Table.dropUnlisted(listed, digest.GetVersion(), complete)
+	if isFullPull {
+		sourceIsComplete := digest.GetLeader() != "" || leaderDigest == nil ||
+			digest.GetVersion().GetEpoch() == leaderDigest.GetVersion().GetEpoch() &&
+				digest.GetCount() == leaderDigest.GetCount() &&
+				compareVersions(digest.GetVersion(), leaderDigest.GetVersion()) >= 0
+		f.Table.dropUnlisted(listedNames, digest.GetVersion(), sourceIsComplete)
 	}
 	return digest, nil
 }
@@ -244,18 +248,19 @@ func (f *Follower) pullAndApply(
 // records of an older epoch: they come from a replaced leader, and the new leader republishes whatever is
 // still valid.
 func (f *Follower) onRecord(msg []byte, _ string) {
-	var a wire.RecordAnnouncement
-	if err := proto.Unmarshal(msg, &a); err != nil {
+	var announcement wire.RecordAnnouncement
+	if err := proto.Unmarshal(msg, &announcement); err != nil {
 		f.Log.Warn("unreadable message on the bus", "subject", wire.SubjectRecord, "err", err)
 		return
 	}
-	if r := a.GetRecord(); r != nil {
+	if r := announcement.GetRecord(); r != nil {
 		if r.GetVersion().GetEpoch() >= f.Table.Digest().GetVersion().GetEpoch() {
 			f.Table.Apply(r)
 		}
 		return
 	}
-	if e := f.Table.lookup(a.GetName()); e == nil || compareVersions(a.GetVersion(), e.Record.GetVersion()) > 0 {
+	if e := f.Table.lookup(announcement.GetName()); e == nil ||
+		compareVersions(announcement.GetVersion(), e.Record.GetVersion()) > 0 {
 		f.requestPull()
 	}
 }
@@ -272,13 +277,15 @@ func (f *Follower) onDigest(msg []byte, _ string) {
 	if last := f.lastDigest.Load(); last != nil && compareVersions(d.GetVersion(), last.digest.GetVersion()) < 0 {
 		return // reordered, or from a replaced leader
 	}
-	f.lastDigest.Store(&receivedDigest{digest: &d, at: time.Now()})
+	f.lastDigest.Store(&receivedDigest{digest: &d, receivedAt: time.Now()})
 	if !f.Table.Synced() || !f.Table.Matches(&d) {
 		f.wakeup.Send()
 	}
 }
 
-func (f *Follower) onAsk(_ []byte, reply string) {
+// onDigestRequest replies to a new leader with this table's digest. SupportsPause tells the leader that this
+// release honors paused functions.
+func (f *Follower) onDigestRequest(_ []byte, reply string) {
 	d := f.Table.Digest()
 	d.Sender, d.SupportsPause = f.Name, true
 	if err := f.Bus.Respond(reply, d); err != nil {

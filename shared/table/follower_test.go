@@ -84,12 +84,12 @@ func (b *fakeBus) reconnect() {
 // fixture is a Follower with a fake bus, the leader's table, and a replaceable source for pulls.
 type fixture struct {
 	*testing.T
-	bus      *fakeBus
-	leader   *Table // the leading scaler's table
-	local    *Table
-	follower *Follower
-	epoch    uint64
-	seq      uint64
+	bus           *fakeBus
+	leaderTable   *Table // the leading scaler's table
+	followerTable *Table
+	follower      *Follower
+	epoch         uint64
+	seq           uint64
 
 	mu     sync.Mutex      // guards the fields below
 	source *Table          // the table that pulls read; nil makes them fail
@@ -114,10 +114,12 @@ func (f *fixture) takePulls() []*wire.Version {
 func withFollower(t *testing.T, f func(b *fixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
-		b.leader.MarkSynced()
-		b.source = b.leader
-		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b.leaderTable.MarkSynced()
+		b.source = b.leaderTable
+		b.follower = &Follower{
+			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
+		}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
@@ -161,7 +163,7 @@ func (f *fixture) changeRecord(name string, deleted, lost bool) {
 	f.seq++
 	r := record(name, f.epoch, f.seq)
 	r.Deleted = deleted
-	f.leader.Apply(r)
+	f.leaderTable.Apply(r)
 	if !lost {
 		f.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: r})
 	}
@@ -170,7 +172,7 @@ func (f *fixture) changeRecord(name string, deleted, lost bool) {
 // runWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
 func (f *fixture) runWithDigests(seconds int) {
 	for range seconds {
-		d := f.leader.Digest()
+		d := f.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		f.bus.send(wire.SubjectDigest, d)
 		time.Sleep(wire.DigestEvery) // fake time
@@ -178,24 +180,24 @@ func (f *fixture) runWithDigests(seconds int) {
 	}
 }
 
-func (f *fixture) expectInSync(what string) {
+func (f *fixture) expectInSync(description string) {
 	f.Helper()
-	if !proto.Equal(f.leader.Digest(), f.local.Digest()) {
-		f.Errorf("%s: %v, the leader has %v", what, f.local.Digest(), f.leader.Digest())
+	if !proto.Equal(f.leaderTable.Digest(), f.followerTable.Digest()) {
+		f.Errorf("%s: %v, the leader has %v", description, f.followerTable.Digest(), f.leaderTable.Digest())
 	}
 }
 
-func (f *fixture) expectPulls(n int, what string) {
+func (f *fixture) expectPulls(n int, description string) {
 	f.Helper()
 	if pulls := f.takePulls(); len(pulls) != n {
-		f.Errorf("%s: %d pulls (%v), want %d", what, len(pulls), pulls, n)
+		f.Errorf("%s: %d pulls (%v), want %d", description, len(pulls), pulls, n)
 	}
 }
 
 func TestPublishedRecordsNeedNoPull(t *testing.T) {
 	withFollower(t, func(b *fixture) {
 		b.expectPulls(1, "at the start")
-		if !b.local.Synced() {
+		if !b.followerTable.Synced() {
 			t.Error("not synced after the first pull")
 		}
 		for range 30 {
@@ -233,7 +235,7 @@ func TestARecordThatIsOvertakenByTheDigestNeedsNoPull(t *testing.T) {
 		b.runWithDigests(1)
 		b.takePulls()
 		b.changeRecord("a", false, true)
-		d := b.leader.Digest()
+		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
 		time.Sleep(pullDelay / 2)
@@ -291,9 +293,9 @@ func TestANewLeadersTableReplacesTheOld(t *testing.T) {
 			b.changeRecord(name, false, false)
 		}
 		b.runWithDigests(2)
-		b.leader = New() // the new leader does not know "vanished"
-		b.leader.MarkSynced()
-		b.setSource(b.leader)
+		b.leaderTable = New() // the new leader does not know "vanished"
+		b.leaderTable.MarkSynced()
+		b.setSource(b.leaderTable)
 		b.epoch, b.seq = 2, 0
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
@@ -322,10 +324,10 @@ func TestASourceThatMissesARecordDoesNotRemoveIt(t *testing.T) {
 		b.changeRecord("c", false, true)
 		b.changeRecord("d", false, false)
 		b.runWithDigests(3)
-		if _, ok := b.local.Get("b"); !ok {
+		if _, ok := b.followerTable.Get("b"); !ok {
 			t.Error("b is gone because a source has missed it")
 		}
-		b.setSource(b.leader)
+		b.setSource(b.leaderTable)
 		b.runWithDigests(3)
 		b.expectInSync("with a better source")
 	})
@@ -337,7 +339,7 @@ func TestFollowerDropsDeletionsThatSourceForgot(t *testing.T) {
 		b.changeRecord("b", false, false)
 		b.changeRecord("b", true, false)
 		b.runWithDigests(2)
-		b.leader.Forget(0)
+		b.leaderTable.Forget(0)
 		b.runWithDigests(3)
 		b.expectInSync("after the source forgot")
 	})
@@ -347,9 +349,11 @@ func TestFollowerDropsDeletionsThatSourceForgot(t *testing.T) {
 func TestTableSyncsFromBusAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
-		b.leader.MarkSynced()
-		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b.leaderTable.MarkSynced()
+		b.follower = &Follower{
+			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
+		}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
@@ -357,24 +361,24 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
 		b.runWithDigests(1)
-		if b.local.Synced() {
+		if b.followerTable.Synced() {
 			t.Error("synced although a record that the digest counts is missing")
 		}
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("b", 1, 2)})
-		d := b.leader.Digest()
+		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
 		synctest.Wait()
-		if !b.local.Synced() {
+		if !b.followerTable.Synced() {
 			time.Sleep(pullDelay)
 			synctest.Wait()
 		}
-		if !b.local.Synced() {
+		if !b.followerTable.Synced() {
 			t.Error("not synced although the table matches the digest")
 		}
 		b.expectInSync("by the bus alone")
 		b.takePulls()
-		b.setSource(b.leader)
+		b.setSource(b.leaderTable)
 		b.runWithDigests(10)
 		b.expectPulls(0, "later, when a source could be asked")
 		stop()
@@ -385,25 +389,27 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leader: New(), local: New(), epoch: 1}
-		b.leader.MarkSynced()
+		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b.leaderTable.MarkSynced()
 		b.bus.disconnected = true
-		b.follower = &Follower{Table: b.local, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler)}
+		b.follower = &Follower{
+			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
+		}
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- b.follower.Run(ctx) }()
 		for _, span := range []struct {
 			length             time.Duration
 			minPulls, maxPulls int
-		}{{10 * time.Second, fastUnsyncedPulls - 2, fastUnsyncedPulls + 2}, {20 * time.Second, 18, 22}} {
+		}{{10 * time.Second, fastInitialPullCount - 2, fastInitialPullCount + 2}, {20 * time.Second, 18, 22}} {
 			time.Sleep(span.length)
 			synctest.Wait()
-			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.local.Synced() {
-				t.Errorf("%d pulls in %v, synced %v", n, span.length, b.local.Synced())
+			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.followerTable.Synced() {
+				t.Errorf("%d pulls in %v, synced %v", n, span.length, b.followerTable.Synced())
 			}
 		}
-		b.setSource(b.leader)
-		if err := b.local.WaitSynced(t.Context()); err != nil {
+		b.setSource(b.leaderTable)
+		if err := b.followerTable.WaitSynced(t.Context()); err != nil {
 			t.Error(err)
 		}
 		b.changeRecord("a", false, true)

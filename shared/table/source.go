@@ -10,14 +10,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ErrNotSynced means that the table has not been read from its source yet, and so cannot serve as a source
-// itself.
+// ErrNotSynced means that this copy of the function table has not been filled yet, so other programs cannot
+// pull records from it.
 var ErrNotSynced = errors.New("the function table has not been read yet")
 
-// pageBytes is the size limit of a page. A page with a single record may exceed it.
-const pageBytes = 256 << 10
+// maxPageBytes is the size limit of a page. A page with a single record may exceed it.
+const maxPageBytes = 256 << 10
 
-// Digest returns the table's current digest. The caller fills in the fields that identify the sender.
+// Digest returns a summary of the table (its highest version, record count and hash), with which two copies
+// can be compared. The caller fills in the fields that identify the sender.
 func (t *Table) Digest() *wire.TableDigest {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -26,15 +27,15 @@ func (t *Table) Digest() *wire.TableDigest {
 
 // Matches reports whether d describes the table's current state or a recent one.
 func (t *Table) Matches(d *wire.TableDigest) bool {
-	want := stateOf(d)
+	digestState := stateOf(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return want == t.state || t.recentStates.contains(want)
+	return digestState == t.state || t.recentStates.contains(digestState)
 }
 
-// Since returns the records newer than version, or all if version is nil, oldest first. It includes
+// RecordsSince returns the records newer than version, or all if version is nil, oldest first. It includes
 // deletions.
-func (t *Table) Since(version *wire.Version) []*wire.FunctionRecord {
+func (t *Table) Since /*→RecordsSince*/ (version *wire.Version) []*wire.FunctionRecord {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sinceLocked(version)
@@ -43,11 +44,11 @@ func (t *Table) Since(version *wire.Version) []*wire.FunctionRecord {
 func (t *Table) sinceLocked(version *wire.Version) []*wire.FunctionRecord {
 	var records []*wire.FunctionRecord
 	for i := range t.shards {
-		m := t.shards[i].Load()
-		if m == nil {
+		shard := t.shards[i].Load()
+		if shard == nil {
 			continue
 		}
-		for _, e := range *m {
+		for _, e := range *shard {
 			if version == nil || compareVersions(e.Record.Version, version) > 0 {
 				records = append(records, e.Record)
 			}
@@ -57,31 +58,32 @@ func (t *Table) sinceLocked(version *wire.Version) []*wire.FunctionRecord {
 	return records
 }
 
-// Pages serves a pull: it returns a consistent snapshot of the records newer than since, in pages of about
-// 256 KiB. If since is nil or of another epoch, it returns all records and sets Full. It returns ErrNotSynced
-// if the table is not synced. The caller fills in the leader and sender of the first page's digest.
+// Pages serves another program's pull request: it returns a consistent snapshot of the records newer than
+// since, in pages of about 256 KiB. If since is nil or belongs to another epoch (the term of another leading
+// scaler), it returns all records and sets Full. It returns ErrNotSynced if the table is not synced. The
+// caller fills in the leader and sender of the first page's digest.
 func (t *Table) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error) {
 	if !t.Synced() {
 		return nil, ErrNotSynced
 	}
 	t.mu.Lock()
-	full := since == nil || since.Epoch != t.state.epoch
-	if full {
+	isFullPull := since == nil || since.Epoch != t.state.epoch
+	if isFullPull {
 		since = nil
 	}
 	digest, records := t.state.digest(), t.sinceLocked(since)
 	t.mu.Unlock()
 	return func(yield func(*wire.PullResponse) bool) {
-		page, size := &wire.PullResponse{Digest: digest, Full: full}, 0
+		page, pageBytes := &wire.PullResponse{Digest: digest, Full: isFullPull}, 0
 		for _, r := range records {
-			n := proto.Size(r)
-			if size > 0 && size+n > pageBytes {
+			recordBytes := proto.Size(r)
+			if pageBytes > 0 && pageBytes+recordBytes > maxPageBytes {
 				if !yield(page) {
 					return
 				}
-				page, size = &wire.PullResponse{}, 0
+				page, pageBytes = &wire.PullResponse{}, 0
 			}
-			page.Records, size = append(page.Records, r), size+n
+			page.Records, pageBytes = append(page.Records, r), pageBytes+recordBytes
 		}
 		yield(page)
 	}, nil

@@ -1,9 +1,9 @@
 // Package table holds a program's copy of the function table (ADR 4).
 //
 // The table has one record per function. Records are replaced whole, and the higher version wins. A version
-// is the leading scaler's epoch and a sequence number. A deletion is a record marked as deleted, and a digest
-// is a checksum of the whole table. A read costs an atomic load and a map lookup, and never waits for a
-// writer.
+// is the leading scaler's epoch (its term as leader) and a sequence number. A deletion is a record marked as
+// deleted, and a digest is a checksum of the whole table. A read costs an atomic load and a map lookup, and
+// never waits for a writer.
 package table
 
 import (
@@ -29,7 +29,7 @@ const numShards = 256
 type Entry struct {
 	Record *wire.FunctionRecord
 	// Spec is the default specification if the record has none or it cannot be decoded. It is nil only in a
-	// table from NewOpaque.
+	// table from NewWithoutSpecs.
 	Spec *function.Specification
 	// Err is the error from decoding the specification. It affects only this function.
 	Err error
@@ -37,27 +37,27 @@ type Entry struct {
 
 // Table is the function table. It is safe for concurrent use. Create it with New.
 type Table struct {
-	seed   maphash.Seed
-	opaque bool // specifications are not decoded
-	shards [numShards]atomic.Pointer[map[string]*Entry]
+	seed             maphash.Seed
+	skipSpecDecoding bool
+	shards           [numShards]atomic.Pointer[map[string]*Entry]
 
 	synced     chan struct{} // closed by MarkSynced
 	syncedOnce sync.Once
 
-	mu           sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
-	state        state
-	recentStates stateHistory
-	deletedAt    map[string]time.Time // when each deletion was applied, on the monotonic clock
-	subs         []*func(*Entry)
-	pending      []*Entry // changes not yet passed to subscribers
-	notifying    bool     // a goroutine is calling the subscribers
+	mu             sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
+	state          state
+	recentStates   stateHistory
+	deletedAt      map[string]time.Time // when each deletion was applied, on the monotonic clock
+	subscribers    []*func(*Entry)
+	pendingChanges []*Entry // changes not yet passed to subscribers
+	notifying      bool     // a goroutine is calling the subscribers
 }
 
 // state identifies the content of the whole table.
 type state struct {
-	epoch, seq uint64 // the highest version
-	count      uint64
-	hash       uint64
+	epoch, seq  uint64 // the highest version
+	recordCount uint64
+	hash        uint64
 }
 
 // New returns an empty table that has not been synced.
@@ -65,11 +65,11 @@ func New() *Table {
 	return &Table{seed: maphash.MakeSeed(), synced: make(chan struct{}), deletedAt: map[string]time.Time{}}
 }
 
-// NewOpaque returns an empty table that saves memory by not decoding specifications, for a source that only serves its
-// records. Its entries have no Spec.
-func NewOpaque() *Table {
+// NewWithoutSpecs returns an empty table that saves memory by not decoding specifications, for a source that
+// only serves its records. Its entries have no Spec.
+func NewOpaque /*→NewWithoutSpecs*/ () *Table {
 	t := New()
-	t.opaque = true
+	t.skipSpecDecoding = true
 	return t
 }
 
@@ -79,11 +79,11 @@ func (t *Table) shardFor(name string) *atomic.Pointer[map[string]*Entry] {
 
 // lookup returns the entry for name, even if it is a deletion, or nil.
 func (t *Table) lookup(name string) *Entry {
-	m := t.shardFor(name).Load()
-	if m == nil {
+	entries := t.shardFor(name).Load()
+	if entries == nil {
 		return nil
 	}
-	return (*m)[name]
+	return (*entries)[name]
 }
 
 // Get returns the function with the given name, unless it is unknown or deleted.
@@ -99,8 +99,8 @@ func (t *Table) Get(name string) (*Entry, bool) {
 func (t *Table) All() []*Entry {
 	var all []*Entry
 	for i := range t.shards {
-		if m := t.shards[i].Load(); m != nil {
-			for _, e := range *m {
+		if entries := t.shards[i].Load(); entries != nil {
+			for _, e := range *entries {
 				if !e.Record.Deleted {
 					all = append(all, e)
 				}
@@ -124,40 +124,40 @@ func (t *Table) Apply(r *wire.FunctionRecord) (changed bool) {
 // ReplaceAll applies all records and removes every function that is not among them and not newer than upTo, the version
 // of the source they come from.
 func (t *Table) ReplaceAll(records []*wire.FunctionRecord, upTo *wire.Version) {
-	listed := make(map[string]struct{}, len(records))
+	listedNames := make(map[string]struct{}, len(records))
 	t.mu.Lock()
 	for _, r := range records {
-		listed[r.GetName()] = struct{}{}
+		listedNames[r.GetName()] = struct{}{}
 		t.applyLocked(r)
 	}
-	t.dropUnlistedLocked(listed, upTo, true)
+	t.dropUnlistedLocked(listedNames, upTo, true)
 	t.notifyAndUnlock()
 }
 
-// dropUnlisted is the removal step of ReplaceAll, for records that were already applied. Unless includeLive
-// is set, it removes only deletions.
-func (t *Table) dropUnlisted(listed map[string]struct{}, upTo *wire.Version, includeLive bool) {
+// dropUnlisted removes the records that are not in listedNames and not newer than upTo. Unless
+// dropLiveRecords is set, it removes only deletions.
+func (t *Table) dropUnlisted(listedNames map[string]struct{}, upTo *wire.Version, dropLiveRecords bool) {
 	t.mu.Lock()
-	t.dropUnlistedLocked(listed, upTo, includeLive)
+	t.dropUnlistedLocked(listedNames, upTo, dropLiveRecords)
 	t.notifyAndUnlock()
 }
 
-// Forget removes the deletions that are older than age, and returns how many. Only the source of the table calls it;
-// followers drop a deletion when a pull no longer lists it.
-func (t *Table) Forget(age time.Duration) int {
+// PurgeDeletions removes the deletion records that are older than age, and returns how many. Only the leading
+// scaler calls it; followers drop a deletion when a pull no longer lists it.
+func (t *Table) Forget /*→PurgeDeletions*/ (age time.Duration) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	forgotten := 0
-	for name, at := range t.deletedAt {
-		if time.Since(at) >= age {
+	purgedCount := 0
+	for name, deletedAt := range t.deletedAt {
+		if time.Since(deletedAt) >= age {
 			t.removeLocked(t.lookup(name))
-			forgotten++
+			purgedCount++
 		}
 	}
-	if forgotten > 0 {
+	if purgedCount > 0 {
 		t.recentStates.add(t.state)
 	}
-	return forgotten
+	return purgedCount
 }
 
 // applyLocked implements Apply. t.mu must be held.
@@ -172,7 +172,7 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 	if old != nil {
 		t.state.hash -= recordHash(old.Record)
 	} else {
-		t.state.count++
+		t.state.recordCount++
 	}
 	t.state.hash += recordHash(r)
 	if compareVersions(r.Version, t.state.version()) > 0 {
@@ -184,37 +184,38 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 		delete(t.deletedAt, r.Name)
 	}
 	e := &Entry{Record: r}
-	if !t.opaque {
+	if !t.skipSpecDecoding {
 		e = newEntry(r)
 	}
 	t.setEntryLocked(r.Name, e)
 	t.recentStates.add(t.state)
-	t.pending = append(t.pending, e)
+	t.pendingChanges = append(t.pendingChanges, e)
 	return true
 }
 
 // dropUnlistedLocked implements dropUnlisted. It raises the table's version to upTo, because the source's
-// newest record may be a deletion that it has since forgotten. t.mu must be held.
-func (t *Table) dropUnlistedLocked(listed map[string]struct{}, upTo *wire.Version, includeLive bool) {
+// newest record may be a deletion that it has since purged. t.mu must be held.
+func (t *Table) dropUnlistedLocked(listedNames map[string]struct{}, upTo *wire.Version, dropLiveRecords bool) {
 	changed := false
 	if compareVersions(upTo, t.state.version()) > 0 {
 		t.state.epoch, t.state.seq = upTo.GetEpoch(), upTo.GetSeq()
 		changed = true
 	}
 	for i := range t.shards {
-		m := t.shards[i].Load()
-		if m == nil {
+		entries := t.shards[i].Load()
+		if entries == nil {
 			continue
 		}
-		for name, e := range *m {
-			if _, ok := listed[name]; ok || compareVersions(e.Record.Version, upTo) > 0 || (!includeLive && !e.Record.Deleted) {
+		for name, e := range *entries {
+			if _, ok := listedNames[name]; ok || compareVersions(e.Record.Version, upTo) > 0 ||
+				(!dropLiveRecords && !e.Record.Deleted) {
 				continue
 			}
 			t.removeLocked(e)
 			changed = true
 			if !e.Record.Deleted { // subscribers see the removal as a deletion
 				deletion := &wire.FunctionRecord{Name: name, Version: e.Record.Version, Deleted: true}
-				t.pending = append(t.pending, newEntry(deletion))
+				t.pendingChanges = append(t.pendingChanges, newEntry(deletion))
 			}
 		}
 	}
@@ -226,7 +227,7 @@ func (t *Table) dropUnlistedLocked(listed map[string]struct{}, upTo *wire.Versio
 // removeLocked removes e without lowering the table's version. t.mu must be held.
 func (t *Table) removeLocked(e *Entry) {
 	t.state.hash -= recordHash(e.Record)
-	t.state.count--
+	t.state.recordCount--
 	delete(t.deletedAt, e.Record.Name)
 	t.setEntryLocked(e.Record.Name, nil)
 }
@@ -234,17 +235,17 @@ func (t *Table) removeLocked(e *Entry) {
 // setEntryLocked replaces the entry for name in a copy of its shard, or removes it if e is nil. t.mu must be
 // held.
 func (t *Table) setEntryLocked(name string, e *Entry) {
-	p := t.shardFor(name)
-	next := map[string]*Entry{}
-	if m := p.Load(); m != nil {
-		next = maps.Clone(*m)
+	shard := t.shardFor(name)
+	updated := map[string]*Entry{}
+	if entries := shard.Load(); entries != nil {
+		updated = maps.Clone(*entries)
 	}
 	if e == nil {
-		delete(next, name)
+		delete(updated, name)
 	} else {
-		next[name] = e
+		updated[name] = e
 	}
-	p.Store(&next)
+	shard.Store(&updated)
 }
 
 func newEntry(r *wire.FunctionRecord) *Entry {
@@ -262,11 +263,11 @@ func (t *Table) OnChange(f func(*Entry)) (stop func()) {
 	sub := &f
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.subs = append(slices.Clone(t.subs), sub)
+	t.subscribers = append(slices.Clone(t.subscribers), sub)
 	return func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.subs = slices.DeleteFunc(slices.Clone(t.subs), func(s *func(*Entry)) bool { return s == sub })
+		t.subscribers = slices.DeleteFunc(slices.Clone(t.subscribers), func(s *func(*Entry)) bool { return s == sub })
 	}
 }
 
@@ -279,9 +280,9 @@ func (t *Table) notifyAndUnlock() {
 		return
 	}
 	t.notifying = true
-	for len(t.pending) > 0 {
-		changes, subs := t.pending, t.subs
-		t.pending = nil
+	for len(t.pendingChanges) > 0 {
+		changes, subs := t.pendingChanges, t.subscribers
+		t.pendingChanges = nil
 		t.mu.Unlock()
 		for _, e := range changes {
 			for _, f := range subs {

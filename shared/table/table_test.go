@@ -217,7 +217,7 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 		}
 		n, count := 0, 0
 		for p := range pages {
-			if proto.Size(p) > pageBytes+1<<10 {
+			if proto.Size(p) > maxPageBytes+1<<10 {
 				t.Errorf("a page of %d bytes", proto.Size(p))
 			}
 			if (p.Digest != nil) != (n == 0) || p.Full != (n == 0 && c.full) {

@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// compareVersions orders versions by epoch, and then by sequence number. nil is the lowest.
+// compareVersions orders versions by epoch (the leading scaler's term), and then by sequence number. nil is
+// the lowest.
 func compareVersions(a, b *wire.Version) int {
 	return cmp.Or(cmp.Compare(a.GetEpoch(), b.GetEpoch()), cmp.Compare(a.GetSeq(), b.GetSeq()))
 }
@@ -18,37 +19,40 @@ func compareVersions(a, b *wire.Version) int {
 func recordHash(r *wire.FunctionRecord) uint64 {
 	h := fnv.New64a()
 	_, _ = io.WriteString(h, r.GetName())
-	var tail [17]byte // the zero byte ends the name
-	binary.BigEndian.PutUint64(tail[1:], r.GetVersion().GetEpoch())
-	binary.BigEndian.PutUint64(tail[9:], r.GetVersion().GetSeq())
-	_, _ = h.Write(tail[:])
+	var versionBytes [17]byte // a zero byte that terminates the name, then the epoch and the sequence number
+	binary.BigEndian.PutUint64(versionBytes[1:], r.GetVersion().GetEpoch())
+	binary.BigEndian.PutUint64(versionBytes[9:], r.GetVersion().GetSeq())
+	_, _ = h.Write(versionBytes[:])
 	return h.Sum64()
 }
 
 func (s state) version() *wire.Version { return &wire.Version{Epoch: s.epoch, Seq: s.seq} }
 
 func (s state) digest() *wire.TableDigest {
-	return &wire.TableDigest{Version: s.version(), Count: s.count, Hash: s.hash}
+	return &wire.TableDigest{Version: s.version(), Count: s.recordCount, Hash: s.hash}
 }
 
 func stateOf(d *wire.TableDigest) state {
-	return state{epoch: d.GetVersion().GetEpoch(), seq: d.GetVersion().GetSeq(), count: d.GetCount(), hash: d.GetHash()}
+	return state{
+		epoch: d.GetVersion().GetEpoch(), seq: d.GetVersion().GetSeq(), recordCount: d.GetCount(), hash: d.GetHash(),
+	}
 }
 
-// stateHistory is a ring of a table's most recent states. A digest describes its sender's table a moment ago,
-// and records that have arrived since must not look like a mismatch.
+// stateHistory is a ring buffer of a function table's most recent states. A digest (a checksum that another
+// program sends of its table) is slightly out of date when it arrives. It is therefore compared with recent
+// states too, so that records applied in the meantime do not look like a mismatch.
 type stateHistory struct {
-	states [512]state
-	next   int
+	states     [512]state
+	addedCount int
 }
 
 func (h *stateHistory) add(s state) {
-	h.states[h.next%len(h.states)] = s
-	h.next++
+	h.states[h.addedCount%len(h.states)] = s
+	h.addedCount++
 }
 
 func (h *stateHistory) contains(s state) bool {
-	for i := range min(h.next, len(h.states)) {
+	for i := range min(h.addedCount, len(h.states)) {
 		if h.states[i] == s {
 			return true
 		}

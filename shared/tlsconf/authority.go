@@ -18,15 +18,15 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// backdate is how far in the past a certificate's validity starts, to allow for clock skew.
-const backdate = time.Hour
+// clockSkewAllowance is how far in the past a certificate's validity starts, to allow for clock skew.
+const clockSkewAllowance = time.Hour
 
 // Authority is a CA that issues certificates for local development and tests. Elsewhere, operators use their
 // own CA, such as cert-manager.
 type Authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
-	pem         []byte
+	certPEM     []byte
 }
 
 // NewAuthority creates a self-signed CA that is valid for the given duration.
@@ -38,14 +38,14 @@ func NewAuthority(validity time.Duration) (*Authority, error) {
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber: randomSerial(), Subject: pkix.Name{CommonName: "SlimFaas internal links"},
-		NotBefore: now.Add(-backdate), NotAfter: now.Add(validity),
+		NotBefore: now.Add(-clockSkewAllowance), NotAfter: now.Add(validity),
 		KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true, IsCA: true, MaxPathLenZero: true,
 	}
-	raw, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("creating the CA certificate: %w", err)
 	}
-	return parseAuthority(raw, key)
+	return parseAuthority(der, key)
 }
 
 // LoadAuthority reads a CA that Save has written.
@@ -61,27 +61,27 @@ func LoadAuthority(certFile, keyFile string) (*Authority, error) {
 	return parseAuthority(pair.Certificate[0], key)
 }
 
-func parseAuthority(raw []byte, key *ecdsa.PrivateKey) (*Authority, error) {
-	certificate, err := x509.ParseCertificate(raw)
+func parseAuthority(der []byte, key *ecdsa.PrivateKey) (*Authority, error) {
+	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
 		return nil, fmt.Errorf("reading the CA: %w", err)
 	}
-	return &Authority{certificate: certificate, key: key, pem: encodePEM("CERTIFICATE", raw)}, nil
+	return &Authority{certificate: certificate, key: key, certPEM: encodePEM("CERTIFICATE", der)}, nil
 }
 
 // PEM returns the CA's certificate. To trust several CAs, concatenate their certificates in ca.crt.
-func (a *Authority) PEM() []byte { return a.pem }
+func (a *Authority) PEM() []byte { return a.certPEM }
 
 // NotAfter returns when the CA expires, and with it every certificate that it has issued.
 func (a *Authority) NotAfter() time.Time { return a.certificate.NotAfter }
 
 // Save writes the CA's certificate and key in PEM format.
 func (a *Authority) Save(certFile, keyFile string) error {
-	key, err := keyPEM(a.key)
+	key, err := encodeKeyPEM(a.key)
 	if err != nil {
 		return err
 	}
-	return errors.Join(atomicfile.WriteSync(keyFile, key), atomicfile.WriteSync(certFile, a.pem))
+	return errors.Join(atomicfile.WriteSync(keyFile, key), atomicfile.WriteSync(certFile, a.certPEM))
 }
 
 // Issue returns a PEM certificate and key for the DNS names, valid until notAfter for both servers and
@@ -91,26 +91,26 @@ func (a *Authority) Issue(notAfter time.Time, names ...string) (certificate, key
 	if err != nil {
 		return nil, nil, fmt.Errorf("making the key of %q: %w", names, err)
 	}
-	begin := time.Now()
-	if notAfter.Before(begin) {
-		begin = notAfter
+	validFrom := time.Now()
+	if notAfter.Before(validFrom) {
+		validFrom = notAfter
 	}
 	template := &x509.Certificate{
 		SerialNumber: randomSerial(), Subject: pkix.Name{CommonName: names[0]}, DNSNames: names,
-		NotBefore: begin.Add(-backdate), NotAfter: notAfter,
+		NotBefore: validFrom.Add(-clockSkewAllowance), NotAfter: notAfter,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,
 	}
-	raw, err := x509.CreateCertificate(rand.Reader, template, a.certificate, leafKey.Public(), a.key)
+	der, err := x509.CreateCertificate(rand.Reader, template, a.certificate, leafKey.Public(), a.key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("issuing the certificate of %q: %w", names, err)
 	}
-	key, err = keyPEM(leafKey)
+	key, err = encodeKeyPEM(leafKey)
 	if err != nil {
 		return nil, nil, err
 	}
-	return encodePEM("CERTIFICATE", raw), key, nil
+	return encodePEM("CERTIFICATE", der), key, nil
 }
 
 // Write issues a certificate and writes the files that Open reads to dir. bundle is the content of ca.crt; if
@@ -121,7 +121,7 @@ func (a *Authority) Write(dir string, bundle []byte, notAfter time.Time, names .
 		return err
 	}
 	if bundle == nil {
-		bundle = a.pem
+		bundle = a.certPEM
 	}
 	for _, f := range []struct {
 		name    string
@@ -134,17 +134,17 @@ func (a *Authority) Write(dir string, bundle []byte, notAfter time.Time, names .
 	return nil
 }
 
-func keyPEM(key *ecdsa.PrivateKey) ([]byte, error) {
-	raw, err := x509.MarshalPKCS8PrivateKey(key)
+func encodeKeyPEM(key *ecdsa.PrivateKey) ([]byte, error) {
+	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, fmt.Errorf("encoding a key: %w", err)
 	}
-	return encodePEM("PRIVATE KEY", raw), nil
+	return encodePEM("PRIVATE KEY", der), nil
 }
 
-func encodePEM(kind string, raw []byte) []byte {
+func encodePEM(blockType string, der []byte) []byte {
 	var b bytes.Buffer
-	_ = pem.Encode(&b, &pem.Block{Type: kind, Bytes: raw}) // writing to a buffer cannot fail
+	_ = pem.Encode(&b, &pem.Block{Type: blockType, Bytes: der}) // writing to a buffer cannot fail
 	return b.Bytes()
 }
 

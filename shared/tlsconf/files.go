@@ -51,18 +51,19 @@ type Files struct {
 	log           *slog.Logger
 	current       atomic.Pointer[credentials]
 
-	mu                 sync.Mutex   // guards the fields below
-	lastReloadError    string       // the last error logged; empty after a successful reload
-	expiryWarnedFor    *credentials // the credentials whose expiry was already logged
-	lastRejectionLog   time.Time
-	unloggedRejections int // since lastRejectionLog
+	mu                     sync.Mutex   // guards the fields below
+	lastReloadError        string       // the last error logged; empty after a successful reload
+	expiryWarnedFor        *credentials // the credentials whose expiry was already logged
+	lastRejectionLogAt     time.Time
+	unloggedRejectionCount int // since lastRejectionLogAt
 }
 
 // credentials is a validated snapshot of the three files.
 type credentials struct {
-	content     [3]string
-	certificate tls.Certificate // with its Leaf
-	roots       *x509.CertPool
+	// fileContents holds CAFile, CertFile and KeyFile, in that order.
+	fileContents [3]string
+	certificate  tls.Certificate // with its Leaf
+	roots        *x509.CertPool
 }
 
 // Open loads the files in dir. It returns nil and no error if dir is "" or has none of the files, which means
@@ -72,19 +73,19 @@ func Open(dir string, log *slog.Logger, requiredNames ...string) (*Files, error)
 	if dir == "" {
 		return nil, nil
 	}
-	var missing []string
+	var missingFiles []string
 	for _, name := range []string{CAFile, CertFile, KeyFile} {
 		if _, err := os.Stat(filepath.Join(dir, name)); errors.Is(err, fs.ErrNotExist) {
-			missing = append(missing, name)
+			missingFiles = append(missingFiles, name)
 		}
 	}
-	if len(missing) == 3 {
+	if len(missingFiles) == 3 {
 		return nil, nil
 	}
-	if len(missing) > 0 {
+	if len(missingFiles) > 0 {
 		return nil, fmt.Errorf(
 			"reading the certificates in %s: %s is missing: all of %s, %s and %s turn TLS on, none of them leaves it off",
-			dir, strings.Join(missing, " and "), CAFile, CertFile, KeyFile)
+			dir, strings.Join(missingFiles, " and "), CAFile, CertFile, KeyFile)
 	}
 	f := &Files{dir: dir, requiredNames: requiredNames, log: log}
 	if _, err := f.Reload(); err != nil {
@@ -105,36 +106,36 @@ func (f *Files) Reload() (changed bool, err error) {
 			return false, err
 		}
 	}
-	before := f.current.Load()
-	if before != nil && before.content == content {
+	previous := f.current.Load()
+	if previous != nil && previous.fileContents == content {
 		return false, nil
 	}
-	m, err := parseCredentials(content, f.requiredNames)
+	creds, err := parseCredentials(content, f.requiredNames)
 	if err != nil {
 		return false, fmt.Errorf("reading the certificates in %s: %w", f.dir, err)
 	}
-	f.current.Store(m)
-	return before != nil, nil
+	f.current.Store(creds)
+	return previous != nil, nil
 }
 
 func parseCredentials(content [3]string, requiredNames []string) (*credentials, error) {
-	m := &credentials{content: content, roots: x509.NewCertPool()}
-	if !m.roots.AppendCertsFromPEM([]byte(content[0])) {
+	creds := &credentials{fileContents: content, roots: x509.NewCertPool()}
+	if !creds.roots.AppendCertsFromPEM([]byte(content[0])) {
 		return nil, fmt.Errorf("%s holds no certificate in PEM", CAFile)
 	}
 	var err error
-	m.certificate, err = tls.X509KeyPair([]byte(content[1]), []byte(content[2]))
+	creds.certificate, err = tls.X509KeyPair([]byte(content[1]), []byte(content[2]))
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", CertFile, KeyFile, err)
 	}
-	if m.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		m.certificate.Leaf, err = x509.ParseCertificate(m.certificate.Certificate[0])
+	if creds.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
+		creds.certificate.Leaf, err = x509.ParseCertificate(creds.certificate.Certificate[0])
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", CertFile, err)
 		}
 	}
-	chain := []*x509.Certificate{m.certificate.Leaf}
-	for _, raw := range m.certificate.Certificate[1:] {
+	chain := []*x509.Certificate{creds.certificate.Leaf}
+	for _, raw := range creds.certificate.Certificate[1:] {
 		intermediate, err := x509.ParseCertificate(raw)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", CertFile, err)
@@ -142,17 +143,17 @@ func parseCredentials(content [3]string, requiredNames []string) (*credentials, 
 		chain = append(chain, intermediate)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := verifyChain(chain, m.roots, usage); err != nil {
+		if err := verifyChain(chain, creds.roots, usage); err != nil {
 			return nil, fmt.Errorf("%s against %s: %w", CertFile, CAFile, err)
 		}
 	}
 	for _, name := range requiredNames {
-		if !hasAnyName(m.certificate.Leaf, []string{name}) {
+		if !hasAnyName(creds.certificate.Leaf, []string{name}) {
 			return nil, fmt.Errorf("%s carries the DNS names %q, and needs %q for this program",
-				CertFile, m.certificate.Leaf.DNSNames, name)
+				CertFile, creds.certificate.Leaf.DNSNames, name)
 		}
 	}
-	return m, nil
+	return creds, nil
 }
 
 // Run reloads the files periodically until ctx is done, and logs changes, errors and an approaching expiry.
@@ -171,8 +172,8 @@ func (f *Files) Run(ctx context.Context) error {
 
 func (f *Files) reloadAndLog() {
 	changed, err := f.Reload()
-	m := f.current.Load()
-	leaf := m.certificate.Leaf
+	creds := f.current.Load()
+	leaf := creds.certificate.Leaf
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
@@ -185,9 +186,10 @@ func (f *Files) reloadAndLog() {
 	if changed {
 		f.log.Info("new certificates are in use", "names", leaf.DNSNames, "until", leaf.NotAfter)
 	}
-	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor &&
-		f.expiryWarnedFor != m {
-		f.expiryWarnedFor = m
+	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(
+		leaf.NotBefore)/expiryWarningDivisor &&
+		f.expiryWarnedFor != creds {
+		f.expiryWarnedFor = creds
 		f.log.Warn("the certificate expires soon: replace tls.crt and tls.key; no restart is needed", "until", leaf.NotAfter)
 	}
 }
@@ -257,13 +259,13 @@ func (f *Files) logRejection(leaf *x509.Certificate, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
-	if now.Sub(f.lastRejectionLog) < rejectionLogInterval {
-		f.unloggedRejections++
+	if now.Sub(f.lastRejectionLogAt) < rejectionLogInterval {
+		f.unloggedRejectionCount++
 		return
 	}
 	f.log.Warn("a peer's certificate is refused", "names", leaf.DNSNames, "until", leaf.NotAfter, "err", err,
-		"unlogged", f.unloggedRejections)
-	f.lastRejectionLog, f.unloggedRejections = now, 0
+		"unlogged", f.unloggedRejectionCount)
+	f.lastRejectionLogAt, f.unloggedRejectionCount = now, 0
 }
 
 // verifyChain verifies chain, which starts with the leaf, for any of the usages.
@@ -278,8 +280,8 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, usages ...x509
 
 // hasAnyName reports whether leaf has one of the DNS names. Wildcards do not match.
 func hasAnyName(leaf *x509.Certificate, names []string) bool {
-	return slices.ContainsFunc(leaf.DNSNames, func(have string) bool {
-		return slices.ContainsFunc(names, func(want string) bool { return strings.EqualFold(have, want) })
+	return slices.ContainsFunc(leaf.DNSNames, func(certName string) bool {
+		return slices.ContainsFunc(names, func(allowedName string) bool { return strings.EqualFold(certName, allowedName) })
 	})
 }
 

@@ -99,8 +99,8 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 		serverErr, clientErr string // substring of each side's error; empty means success
 	}{
 		{"an edge", edge.Client(Names("queue")), "", ""},
-		{"an edge that wants this very node", edge.Client(Names("queue-0")), "", ""},
-		{"an edge that wants another node", edge.Client(Names("queue-1")), "bad certificate",
+		{"an edge that expects this node's name", edge.Client(Names("queue-0")), "", ""},
+		{"an edge that expects another name", edge.Client(Names("queue-1")), "bad certificate",
 			`carries the DNS names ["queue" "queue-0"], expected one of ["queue-1"]`},
 		{"a queue node, where none is expected", queue.Client(Names("queue")),
 			`carries the DNS names ["queue" "queue-0"], expected one of ["edge" "scaler"]`, "bad certificate"},

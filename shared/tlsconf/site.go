@@ -14,23 +14,23 @@ import (
 	"github.com/slimfaas/slimfaas/shared/reload"
 )
 
-// Site is the server certificate of a public listener, which does not ask clients for certificates. Its files
-// are reloaded when they change. It is safe for concurrent use.
-type Site struct {
+// PublicCertificate is the server certificate of a public listener, which does not ask clients for
+// certificates. Its files are reloaded when they change. It is safe for concurrent use.
+type Site /*→PublicCertificate*/ struct {
 	certFile, keyFile string
 	log               *slog.Logger
-	current           atomic.Pointer[siteCertificate]
+	current           atomic.Pointer[loadedCertificate]
 }
 
-// siteCertificate is a parsed certificate, with the file contents that it was parsed from.
-type siteCertificate struct {
-	cert, key   string
-	certificate tls.Certificate
+// loadedCertificate is a parsed certificate, with the file contents that it was parsed from.
+type loadedCertificate struct {
+	certPEM, keyPEM string
+	certificate     tls.Certificate
 }
 
-// OpenSite loads a PEM certificate chain and its key. It returns nil and no error if both file names are
+// OpenPublicCertificate loads a PEM certificate chain and its key. It returns nil and no error if both file names are
 // empty, which means that TLS is off.
-func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {
+func OpenSite /*→OpenPublicCertificate*/ (certFile, keyFile string, log *slog.Logger) (*Site, error) {
 	if certFile == "" && keyFile == "" {
 		return nil, nil
 	}
@@ -58,23 +58,23 @@ func (s *Site) Reload() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("reading the key of the public certificate: %w", err)
 	}
-	before := s.current.Load()
-	if before != nil && before.cert == string(cert) && before.key == string(key) {
+	previous := s.current.Load()
+	if previous != nil && previous.certPEM == string(cert) && previous.keyPEM == string(key) {
 		return false, nil
 	}
-	next := &siteCertificate{cert: string(cert), key: string(key)}
-	next.certificate, err = tls.X509KeyPair(cert, key)
+	loaded := &loadedCertificate{certPEM: string(cert), keyPEM: string(key)}
+	loaded.certificate, err = tls.X509KeyPair(cert, key)
 	if err != nil {
 		return false, fmt.Errorf("reading the public certificate: %s and %s: %w", s.certFile, s.keyFile, err)
 	}
-	if next.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
-		next.certificate.Leaf, err = x509.ParseCertificate(next.certificate.Certificate[0])
+	if loaded.certificate.Leaf == nil { // only with GODEBUG=x509keypairleaf=0
+		loaded.certificate.Leaf, err = x509.ParseCertificate(loaded.certificate.Certificate[0])
 		if err != nil {
 			return false, fmt.Errorf("reading the public certificate: %s: %w", s.certFile, err)
 		}
 	}
-	s.current.Store(next)
-	return before != nil, nil
+	s.current.Store(loaded)
+	return previous != nil, nil
 }
 
 // Run reloads the files every two seconds until ctx is done. It logs an error once, and keeps the previous
@@ -97,7 +97,8 @@ func (s *Site) Run(ctx context.Context) error {
 // warnIfExpiring logs a warning if the certificate is about to expire.
 func (s *Site) warnIfExpiring() {
 	leaf := s.current.Load().certificate.Leaf
-	if left := time.Until(leaf.NotAfter); left < leaf.NotAfter.Sub(leaf.NotBefore)/expiryWarningDivisor {
+	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(
+		leaf.NotBefore)/expiryWarningDivisor {
 		s.log.Warn("the public certificate expires soon", "until", leaf.NotAfter)
 	}
 }

@@ -5,8 +5,8 @@ import "testing"
 func TestBatchShare(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ waiting, inFlight, want int }{
-		{1, 0, minBatchShare},
-		{minBatchShare, minBatchShare, minBatchShare},
+		{1, 0, minBatchLimit},
+		{minBatchLimit, minBatchLimit, minBatchLimit},
 		{490, 22, 256},
 		{511, 0, 256},
 		{3000, 0, MaxBatchOps},

@@ -9,9 +9,9 @@ import (
 )
 
 // Codec replaces Connect's protobuf codec, with the same name and encoding. It has a hand-written fast path
-// for what nearly all batches consist of: Accept operations and their results. That path uses no reflection,
-// and makes a few allocations per batch instead of six per operation. Everything else falls back to the
-// protobuf library. FuzzCodec checks that both agree (ADR 29).
+// for what nearly all batches consist of: Accept operations, which enqueue async calls, and their results.
+// That path uses no reflection, and makes a few allocations per batch instead of six per operation.
+// Everything else falls back to the protobuf library. FuzzCodec checks that both agree (ADR 29).
 type Codec struct{}
 
 // Name returns the name of the encoding in the content type.
@@ -43,13 +43,13 @@ func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 func (Codec) Unmarshal(data []byte, message any) error {
 	switch m := message.(type) {
 	case *SubmitRequest:
-		if ops, simple := decodeOps(data); simple {
+		if ops, isSimple := decodeOps(data); isSimple {
 			m.Reset()
 			m.Ops = ops
 			return nil
 		}
 	case *SubmitResponse:
-		if results, simple := decodeResults(data); simple {
+		if results, isSimple := decodeResults(data); isSimple {
 			m.Reset()
 			m.Results = results
 			return nil
@@ -64,12 +64,12 @@ func (Codec) Unmarshal(data []byte, message any) error {
 
 // OpSize returns the encoded size of op within a batch, in bytes.
 func OpSize(op *Op) int {
-	size := opSize(op)
+	size := opContentSize(op)
 	return 1 + protowire.SizeBytes(size)
 }
 
-// simpleAccept returns the Accept in op if the fast path can encode it, and nil otherwise.
-func simpleAccept(op *Op) *Accept {
+// fastPathAccept returns the Accept in op if the fast path can encode it, and nil otherwise.
+func fastPathAccept(op *Op) *Accept {
 	if a, ok := op.GetOp().(*Op_Accept); ok && a.Accept != nil && len(op.unknownFields) == 0 &&
 		len(a.Accept.unknownFields) == 0 &&
 		a.Accept.GetCallerKind() >= 0 && utf8.ValidString(a.Accept.GetFunction()) &&
@@ -80,21 +80,21 @@ func simpleAccept(op *Op) *Accept {
 	return nil
 }
 
-func opSize(op *Op) int {
-	if a := simpleAccept(op); a != nil {
+func opContentSize(op *Op) int {
+	if a := fastPathAccept(op); a != nil {
 		return 1 + protowire.SizeBytes(acceptSize(a))
 	}
 	return proto.Size(op)
 }
 
 func acceptSize(a *Accept) int {
-	size := sizeBytes(len(a.GetId())) + sizeBytes(len(a.GetFunction())) + sizeBytes(len(a.GetPayload())) +
-		sizeVarint(a.GetSize()) +
-		sizeVarint(a.GetDelayMs()) + sizeVarint(a.GetMaxAgeMs()) + sizeVarint(a.GetKeepResultMs()) +
-		sizeBytes(len(a.GetIdempotencyKey())) +
-		sizeBytes(len(a.GetRequestHash())) + sizeVarint(uint64(a.GetParts())) + sizeVarint(a.GetBodySize()) +
-		sizeVarint(a.GetRunSession()) +
-		sizeVarint(uint64(a.GetCallerKind())) + sizeBytes(len(a.GetCaller()))
+	size := bytesFieldSize(len(a.GetId())) + bytesFieldSize(len(a.GetFunction())) + bytesFieldSize(len(a.GetPayload())) +
+		varintFieldSize(a.GetSize()) +
+		varintFieldSize(a.GetDelayMs()) + varintFieldSize(a.GetMaxAgeMs()) + varintFieldSize(a.GetKeepResultMs()) +
+		bytesFieldSize(len(a.GetIdempotencyKey())) +
+		bytesFieldSize(len(a.GetRequestHash())) + varintFieldSize(uint64(a.GetParts())) + varintFieldSize(a.GetBodySize()) +
+		varintFieldSize(a.GetRunSession()) +
+		varintFieldSize(uint64(a.GetCallerKind())) + bytesFieldSize(len(a.GetCaller()))
 	if a.GetBodySum() != 0 {
 		size += 1 + protowire.SizeFixed32()
 	}
@@ -104,16 +104,16 @@ func acceptSize(a *Accept) int {
 	return size
 }
 
-// sizeBytes returns the encoded size of an n-byte field whose number is below 16. An empty field is omitted.
-func sizeBytes(n int) int {
+// bytesFieldSize returns the encoded size of an n-byte field whose number is below 16. An empty field is omitted.
+func bytesFieldSize(n int) int {
 	if n == 0 {
 		return 0
 	}
 	return 1 + protowire.SizeBytes(n)
 }
 
-// sizeVarint returns the encoded size of a varint field whose number is below 16. A zero field is omitted.
-func sizeVarint(v uint64) int {
+// varintFieldSize returns the encoded size of a varint field whose number is below 16. A zero field is omitted.
+func varintFieldSize(v uint64) int {
 	if v == 0 {
 		return 0
 	}
@@ -123,7 +123,7 @@ func sizeVarint(v uint64) int {
 func appendOps(b []byte, ops []*Op) ([]byte, error) {
 	for _, op := range ops {
 		b = protowire.AppendTag(b, 1, protowire.BytesType)
-		a := simpleAccept(op)
+		a := fastPathAccept(op)
 		if a == nil {
 			var err error
 			b, err = appendMessage(b, op)
@@ -144,7 +144,7 @@ func appendOps(b []byte, ops []*Op) ([]byte, error) {
 // appendMessage appends m with its length prefix, using the protobuf library.
 func appendMessage(b []byte, m proto.Message) ([]byte, error) {
 	b = protowire.AppendVarint(b, uint64(proto.Size(m)))
-	// Connect adds context.
+	// The error is not wrapped, because Connect does that.
 	return proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
 }
 
@@ -205,8 +205,9 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 			}
 			continue
 		}
-		size := sizeVarint(uint64(r.GetCode())) + sizeBytes(len(r.GetDetail())) + sizeVarint(r.GetIndex()) +
-			sizeVarint(protowire.EncodeBool(r.GetRepeated())) + sizeBytes(len(r.GetId())) + sizeVarint(uint64(r.GetReason()))
+		size := varintFieldSize(uint64(r.GetCode())) + bytesFieldSize(len(r.GetDetail())) + varintFieldSize(r.GetIndex()) +
+			varintFieldSize(protowire.EncodeBool(r.GetRepeated())) + bytesFieldSize(len(r.GetId())) +
+			varintFieldSize(uint64(r.GetReason()))
 		b = protowire.AppendVarint(b, uint64(size))
 		b = appendVarint(b, 1, uint64(r.GetCode()))
 		b = appendString(b, 2, r.GetDetail())
@@ -218,8 +219,8 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 	return b, nil
 }
 
-// countMessages counts the elements of repeated field 1 in data. simple is false if data has anything else.
-func countMessages(data []byte) (n int, simple bool) {
+// countMessages counts the elements of repeated field 1 in data. isSimple is false if data has anything else.
+func countMessages(data []byte) (n int, isSimple bool) {
 	for len(data) > 0 {
 		_, rest, ok := cutMessage(data)
 		if !ok {
@@ -245,32 +246,32 @@ func cutMessage(data []byte) (m, rest []byte, ok bool) {
 }
 
 // decodeOps decodes a batch that has only Accepts, each with its fields in order and at most once. Otherwise
-// simple is false. All decoded byte slices share one copy of data.
-func decodeOps(data []byte) (ops []*Op, simple bool) {
-	n, simple := countMessages(data)
-	if !simple || n == 0 {
-		return nil, simple
+// isSimple is false. All decoded byte slices share one copy of data.
+func decodeOps(data []byte) (ops []*Op, isSimple bool) {
+	n, isSimple := countMessages(data)
+	if !isSimple || n == 0 {
+		return nil, isSimple
 	}
 	data = append([]byte(nil), data...)
-	type slab struct {
+	type opStorage struct {
 		op     Op
-		kind   Op_Accept
+		oneof  Op_Accept
 		accept Accept
 	}
-	slabs := make([]slab, n)
+	storage := make([]opStorage, n)
 	ops = make([]*Op, n)
-	function := "" // of the previous Accept; usually the same, which saves an allocation
+	prevFunction := "" // the function name is usually repeated, and reusing it saves an allocation
 	for i := range ops {
 		var op []byte
 		op, data, _ = cutMessage(data)
-		raw, rest, ok := cutMessage(op)
-		s := &slabs[i]
-		if !ok || len(rest) > 0 || !s.accept.decode(raw, function) {
+		encoded, rest, ok := cutMessage(op)
+		s := &storage[i]
+		if !ok || len(rest) > 0 || !s.accept.decode(encoded, prevFunction) {
 			return nil, false
 		}
-		function = s.accept.Function
-		s.kind.Accept = &s.accept
-		s.op.Op = &s.kind
+		prevFunction = s.accept.Function
+		s.oneof.Accept = &s.accept
+		s.op.Op = &s.oneof
 		ops[i] = &s.op
 	}
 	return ops, true
@@ -279,7 +280,7 @@ func decodeOps(data []byte) (ops []*Op, simple bool) {
 // decode is the inverse of appendAccept, and returns false for any other encoding. It reuses prevFunction if
 // the function name is equal.
 func (a *Accept) decode(b []byte, prevFunction string) bool {
-	f := fieldReader{b: b}
+	f := fieldReader{unread: b}
 	for f.next() {
 		switch f.number {
 		case 1:
@@ -325,27 +326,27 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 	return !f.unsupported
 }
 
-// decodeResults decodes a batch of results that have no nested messages. Otherwise simple is false.
-func decodeResults(data []byte) (results []*OpResult, simple bool) {
-	n, simple := countMessages(data)
-	if !simple || n == 0 {
-		return nil, simple
+// decodeResults decodes a batch of results that have no nested messages. Otherwise isSimple is false.
+func decodeResults(data []byte) (results []*OpResult, isSimple bool) {
+	n, isSimple := countMessages(data)
+	if !isSimple || n == 0 {
+		return nil, isSimple
 	}
-	slab := make([]OpResult, n)
+	storage := make([]OpResult, n)
 	results = make([]*OpResult, n)
 	for i := range results {
-		var raw []byte
-		raw, data, _ = cutMessage(data)
-		if !slab[i].decode(raw) {
+		var encoded []byte
+		encoded, data, _ = cutMessage(data)
+		if !storage[i].decode(encoded) {
 			return nil, false
 		}
-		results[i] = &slab[i]
+		results[i] = &storage[i]
 	}
 	return results, true
 }
 
 func (r *OpResult) decode(b []byte) bool {
-	f := fieldReader{b: b}
+	f := fieldReader{unread: b}
 	for f.next() {
 		switch f.number {
 		case 1:
@@ -369,36 +370,36 @@ func (r *OpResult) decode(b []byte) bool {
 
 // fieldReader reads the fields of one message, which must be in ascending order and not repeat.
 type fieldReader struct {
-	b           []byte
+	unread      []byte
 	number      protowire.Number
 	wireType    protowire.Type
 	unsupported bool // the input is malformed or unusual, and is left to the protobuf library
 }
 
 func (f *fieldReader) next() bool {
-	if f.unsupported || len(f.b) == 0 {
+	if f.unsupported || len(f.unread) == 0 {
 		return false
 	}
-	number, kind, n := protowire.ConsumeTag(f.b)
+	number, wireType, n := protowire.ConsumeTag(f.unread)
 	if n < 0 || number <= f.number {
 		f.unsupported = true
 		return false
 	}
-	f.number, f.wireType, f.b = number, kind, f.b[n:]
+	f.number, f.wireType, f.unread = number, wireType, f.unread[n:]
 	return true
 }
 
-func (f *fieldReader) consume(kind protowire.Type, n int) bool {
-	if f.unsupported || f.wireType != kind || n < 0 {
+func (f *fieldReader) consume(wantType protowire.Type, n int) bool {
+	if f.unsupported || f.wireType != wantType || n < 0 {
 		f.unsupported = true
 		return false
 	}
-	f.b = f.b[n:]
+	f.unread = f.unread[n:]
 	return true
 }
 
 func (f *fieldReader) varint() uint64 {
-	v, n := protowire.ConsumeVarint(f.b)
+	v, n := protowire.ConsumeVarint(f.unread)
 	if !f.consume(protowire.VarintType, n) {
 		return 0
 	}
@@ -406,7 +407,7 @@ func (f *fieldReader) varint() uint64 {
 }
 
 func (f *fieldReader) fixed32() uint32 {
-	v, n := protowire.ConsumeFixed32(f.b)
+	v, n := protowire.ConsumeFixed32(f.unread)
 	if !f.consume(protowire.Fixed32Type, n) {
 		return 0
 	}
@@ -414,7 +415,7 @@ func (f *fieldReader) fixed32() uint32 {
 }
 
 func (f *fieldReader) bytes() []byte {
-	v, n := protowire.ConsumeBytes(f.b)
+	v, n := protowire.ConsumeBytes(f.unread)
 	if !f.consume(protowire.BytesType, n) {
 		return nil
 	}

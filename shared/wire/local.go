@@ -11,8 +11,8 @@ const (
 	LocalSocket = "local.sock" // file name in the state directory
 
 	LocalPathWatch  = "/v1/watch"  // GET → newline-delimited LocalEvent: the whole state, then changes
-	LocalPathScale  = "/v1/scale"  // POST LocalScale → LocalScaled
-	LocalPathWake   = "/v1/wake"   // POST LocalWake → LocalScaled
+	LocalPathScale  = "/v1/scale"  // POST LocalScale → LocalResponse
+	LocalPathWake   = "/v1/wake"   // POST LocalWake → LocalResponse
 	LocalPathStatus = "/v1/status" // GET → LocalStatus
 	// LocalPathOutput serves a replica's output. GET ?function=f&replica=r&tail=n&follow=true returns the
 	// last n lines as text, followed by new output. The default replica is the newest one, even if it has
@@ -47,17 +47,17 @@ type LocalWorkload struct {
 	Annotations map[string]string `json:"annotations"`
 	Wanted      int               `json:"wanted"`   // the number of replicas last requested
 	Revision    uint64            `json:"revision"` // of the last change of Wanted; see LocalScale.IfRevision
-	Fixed       bool              `json:"fixed"`    // has a debugUrl: one replica that is never scaled
-	// StoppedByUser is set if it was stopped outside SlimFaas. It stays down until a call, a wake or the user
-	// starts it.
+	Fixed       bool              `json:"fixed"`    // runs under a debugger (debugUrl): one replica, never scaled
+	// StoppedByUser is set if the workload was stopped outside SlimFaas. It stays down until a call, a wake
+	// or the user starts it.
 	StoppedByUser bool `json:"stoppedByUser,omitempty"`
-	// Finished is set if it exited by itself and must not be restarted. It counts as ready for its
-	// dependents.
+	// Finished is set if the workload exited by itself and must not be restarted. It counts as ready for the
+	// workloads that depend on it.
 	Finished bool `json:"finished,omitempty"`
 	// Restarting is set while a restart keeps the function at zero replicas.
 	Restarting bool `json:"restarting,omitempty"`
-	// Problems lists why it cannot run as a function, and Warnings lists less serious issues. Each entry
-	// suggests a fix.
+	// Problems lists why the workload cannot run as a function, and Warnings lists less serious issues. Each
+	// entry suggests a fix.
 	Problems []string `json:"problems,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -104,9 +104,10 @@ type LocalComponent struct {
 	Alive bool   `json:"alive"`
 }
 
-// LocalScale requests a number of replicas. The response is 412 if Epoch is lower than one that the agent has
-// seen, and 409 with the current state if IfRevision is not the workload's revision. Victims names the
-// replicas to stop first when scaling down.
+// LocalScale requests a number of replicas. Epoch is the leading scaler's term, and serves as a fencing
+// token: the response is 412 if it is lower than one that the agent has seen. The response is 409 with the
+// current state if IfRevision is not the workload's revision. Victims names the replicas to stop first when
+// scaling down.
 type LocalScale struct {
 	Function   string   `json:"function"`
 	Replicas   int      `json:"replicas"`
@@ -118,15 +119,16 @@ type LocalScale struct {
 	End bool `json:"-"`
 }
 
-// LocalWake scales a workload from zero to ReplicasAtStart. It succeeds without a change if the workload
-// already has replicas. It needs no epoch.
+// LocalWake scales a workload from zero to the function's ReplicasAtStart setting. It succeeds without a
+// change if the workload already has replicas. Any scaler may send it, so it has no epoch.
 type LocalWake struct {
 	Function   string `json:"function"`
 	IfRevision uint64 `json:"ifRevision,omitempty"` // 0 means any revision
 }
 
-// LocalScaled is the response to a scale or wake request. With status 409, it holds the conflicting state.
-type LocalScaled struct {
+// LocalResponse is the agent's response to a scale or wake request. With status 409, it holds the conflicting
+// state. The other routes use it as their error body, with only Error set.
+type LocalScaled /*→LocalResponse*/ struct {
 	Wanted   int    `json:"wanted"`
 	Revision uint64 `json:"revision"`
 	Error    string `json:"error,omitempty"`

@@ -2,8 +2,9 @@ package wire
 
 import "encoding/json"
 
-// LocalPathJoin adds functions, processes and jobs to a running stack: POST LocalJoin → newline-delimited
-// LocalJoined. They stay while the client keeps the connection open, and are shut down gracefully when it
+// LocalPathJoin is the route on which a client adds a project's functions, processes and jobs to a stack (a
+// SlimFaas installation on this machine) that is already running: POST LocalJoin → newline-delimited
+// LocalJoinEvent. They stay while the client keeps the connection open, and are shut down gracefully when it
 // closes for any reason. Both sides ignore unknown JSON fields, so they may be of different releases.
 const LocalPathJoin = "/v1/join"
 
@@ -13,27 +14,28 @@ type LocalJoin struct {
 	// same names, and so receives the calls queued for them.
 	Folder  string          `json:"folder"`
 	Environ []string        `json:"environ"` // NAME=value entries that its processes inherit
-	Parts   json.RawMessage `json:"parts"`   // a manifest.Parts, as defined in the deploy module
+	Parts   json.RawMessage `json:"parts"`   // the functions, processes and jobs, as a manifest.Parts
 	// ExactNames is set if the user chose the functions' names. They then take over a name that another
 	// directory used earlier, unless that directory is running or calls are stored under the name.
 	ExactNames bool `json:"exactNames,omitempty"`
 }
 
-// Types of LocalJoined.
+// Types of LocalJoinEvent.
 const (
-	LocalJoinedHere  = "joined" // the names are assigned, and the processes can start
-	LocalJoinedReady = "ready"  // every function can be called
-	LocalJoinedError = "error"  // the join has failed; Error has the reason
+	LocalJoinedHere  = /*→LocalJoinEventAccepted*/ "joined" // the names are assigned, and the processes can start
+	LocalJoinedReady = /*→LocalJoinEventReady*/ "ready"     // every function can be called
+	LocalJoinedError = /*→LocalJoinEventError*/ "error"     // the join has failed; Error has the reason
 )
 
-// LocalJoined is one line of the response to a join.
-type LocalJoined struct {
+// LocalJoinEvent is one line of the response to a join.
+type LocalJoined /*→LocalJoinEvent*/ struct {
 	Type  string            `json:"type"`
 	Names map[string]string `json:"names,omitempty"` // maps requested function names to assigned ones
 	// Processes and Jobs map the names of helper processes and jobs in the same way.
 	Processes map[string]string `json:"processes,omitempty"`
 	Jobs      map[string]string `json:"jobs,omitempty"`
-	// Renamed explains, by the name as written, why a function did not get that name and how to free it.
+	// Renamed explains, for each requested name that a function did not get, why not and how to free that
+	// name.
 	Renamed map[string]string `json:"renamed,omitempty"`
 	// Dashboard is the dashboard's URL. Supervisors of earlier releases do not send it.
 	Dashboard string `json:"dashboard,omitempty"`
@@ -44,7 +46,7 @@ type LocalJoined struct {
 }
 
 // LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
-// LocalRestart → LocalScaled with only Error set. The response does not wait for the restart. A sleeping
+// LocalRestart → LocalResponse with only Error set. The response does not wait for the restart. A sleeping
 // function stays asleep.
 const LocalPathRestart = "/v1/restart"
 

@@ -2,11 +2,12 @@ package wire
 
 import "encoding/json"
 
-// The job routes of the agent API. A job's configuration comes from the manifest or from container labels.
+// The job routes of the agent API, which is served by the process that runs replicas and jobs on one machine.
+// A job's configuration comes from the manifest or from container labels. A run is one execution of a job.
 // The scaler starts runs by job name, and watches for their results.
 const (
 	LocalPathRuns      = "/v1/runs"               // GET → stream of LocalEvent; POST LocalRunStart → LocalRun
-	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n stops the run if necessary, and forgets it
+	LocalPathRun       = "/v1/runs/{name}"        // DELETE ?epoch=n stops the run if necessary, and deletes it
 	LocalPathRunOutput = "/v1/runs/{name}/output" // GET ?tail=n&follow=true → the last n lines, then new output
 )
 
@@ -35,8 +36,8 @@ const (
 	LocalRunFailed    = "failed"
 )
 
-// LocalRunStart requests a run. If a run with that name exists, it is returned unchanged. The response is 412
-// if Epoch is lower than one that the agent has seen.
+// LocalRunStart requests a run. If a run with that name exists, it is returned unchanged. Epoch is the
+// leading scaler's term; the response is 412 if it is lower than one that the agent has seen.
 type LocalRunStart struct {
 	Name  string          `json:"name"` // the run's name
 	Job   string          `json:"job"`
@@ -57,18 +58,19 @@ type LocalRun struct {
 	// NoImage is set if the run's image is currently unavailable. Detail has the reason.
 	NoImage bool   `json:"noImage,omitempty"`
 	Host    string `json:"host,omitempty"` // its address while it runs; empty if it has none of its own
-	// Arriving is set while the run is getting an address, which it may use before Host reports it.
+	// Arriving is set while the run is being assigned a network address. The run may already send requests
+	// from that address before Host reports it.
 	Arriving bool `json:"arriving,omitempty"`
 	// StartedUnixMs is when the first attempt started, and EndedUnixMs is when the last one ended. Each is 0
 	// until then.
 	StartedUnixMs int64 `json:"startedUnixMs,omitempty"`
 	EndedUnixMs   int64 `json:"endedUnixMs,omitempty"`
-	// Output is the end of what the run printed, at most LocalRunOutput bytes, once it has ended.
+	// Output is the end of what the run printed, at most MaxLocalRunOutputBytes, once it has ended.
 	Output string `json:"output,omitempty"`
 }
 
 // Ended reports whether the last attempt has ended.
 func (r LocalRun) Ended() bool { return r.EndedUnixMs > 0 }
 
-// LocalRunOutput bounds LocalRun.Output, in bytes.
-const LocalRunOutput = 8 << 10
+// MaxLocalRunOutputBytes bounds LocalRun.Output, in bytes.
+const LocalRunOutput = /*→MaxLocalRunOutputBytes*/ 8 << 10

@@ -1,10 +1,10 @@
 package wire
 
-// LocalPathUsage measures the resource usage of replicas: GET → LocalUsage. Agents of earlier releases
-// respond with 404.
+// LocalPathUsage is the route on which an agent (the process that runs the replicas on one machine) reports
+// their resource usage: GET → LocalUsage. Agents of earlier releases respond with 404.
 const LocalPathUsage = "/v1/usage"
 
-// LocalUsage is one measurement.
+// LocalUsage is one measurement of the memory and CPU usage of functions and of SlimFaas itself.
 type LocalUsage struct {
 	// Replicas holds the average usage of one ready replica, by function. Functions without data are omitted.
 	Replicas map[string]LocalUse `json:"replicas"`
@@ -12,9 +12,9 @@ type LocalUsage struct {
 	Own LocalUse `json:"own"`
 }
 
-// LocalUse is an amount of memory and CPU usage.
-type LocalUse struct {
+// LocalResources is an amount of memory and CPU usage.
+type LocalUse /*→LocalResources*/ struct {
 	Memory      int64   `json:"memory"`                // in bytes
 	Cores       float64 `json:"cores"`                 // mean since the previous measurement; negative if unknown
-	KeepsMemory bool    `json:"keepsMemory,omitempty"` // the replica is paused, not stopped, when it sleeps
+	KeepsMemory bool    `json:"keepsMemory,omitempty"` // a sleeping replica is suspended, and so keeps its memory
 }

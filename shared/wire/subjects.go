@@ -1,5 +1,6 @@
-// Package wire defines what the programs send to one another: protobuf messages, bus subjects, shared limits,
-// and the types of the agent API (the names that start with Local).
+// Package wire defines what the programs send to one another: protobuf messages, subjects of the NATS bus,
+// shared limits, and the types of the agent API (the names that start with Local). An agent is the process
+// that starts replicas on one machine.
 package wire
 
 import "time"
@@ -7,9 +8,9 @@ import "time"
 // Subjects of the bus. No subject contains user input; names are in the payload. Each comment says who
 // publishes, who subscribes, and how a lost message is recovered.
 const (
-	// SubjectWake carries wakes from an edge to all scalers. The scaler that WakeGroup selects acts
-	// immediately. The edge repeats a lost wake, and a duplicate or late one is harmless because scaling up
-	// from zero is idempotent.
+	// SubjectWake carries an edge's request to start a sleeping function to all scalers. The scaler that
+	// WakeGroup selects acts immediately. The edge repeats a lost request, and a duplicate or late one is
+	// harmless because scaling up from zero is idempotent.
 	SubjectWake = "slimfaas.wake"
 	// WakeGroup is the queue group in which the bus selects the scaler that acts on a wake first.
 	WakeGroup = "slimfaas.wake.first"
@@ -19,45 +20,47 @@ const (
 	// SubjectRecord carries RecordAnnouncements from the leading scaler to edges and queue nodes. The next
 	// digest reveals a loss within a second.
 	SubjectRecord = "slimfaas.table.record"
-	// SubjectDigest carries the table digest from the leading scaler to edges and queue nodes, every second.
-	// The next one replaces a lost one.
+	// SubjectDigest carries the digest (a checksum) of the function table from the leading scaler to edges
+	// and queue nodes, every second. The next digest replaces a lost one.
 	SubjectDigest = "slimfaas.table.digest"
-	// SubjectTableAsk carries a new leading scaler's request for the digests of edges and queue nodes. The
-	// leader also sends it before a pause, to detect programs of earlier releases; scalers reply for that
-	// purpose.
-	SubjectTableAsk = "slimfaas.table.ask"
+	// SubjectDigestRequest carries a new leading scaler's request for the digests of edges and queue nodes.
+	// The leader also sends it before it pauses a function, to detect programs of earlier releases that would
+	// ignore the pause; scalers reply for that purpose.
+	SubjectTableAsk = /*→SubjectDigestRequest*/ "slimfaas.table.ask"
 	// SubjectLoad carries an edge's load, and the replicas that refuse connections, to all scalers and to
 	// edges whose dashboard is open. Changes are sent every second, and a full report every 5 s repairs
 	// losses.
 	SubjectLoad = "slimfaas.load"
-	// SubjectLoadAsk carries an edge's request for full load reports from the other edges, when its dashboard
+	// SubjectLoadRequest carries an edge's request for full load reports from the other edges, when its dashboard
 	// is opened or its health issues are requested. If it is lost, the edge asks again or waits for the next
 	// full report.
-	SubjectLoadAsk = "slimfaas.load.ask"
-	// SubjectAttempts carries an edge's request for the recent attempts of the other edges. After a loss, an
-	// operator sees an incomplete history.
+	SubjectLoadAsk = /*→SubjectLoadRequest*/ "slimfaas.load.ask"
+	// SubjectAttempts carries an edge's request for the other edges' recent attempts to deliver async calls.
+	// After a loss, an operator sees an incomplete history.
 	SubjectAttempts = "slimfaas.attempts"
-	// SubjectDemand carries demand from the queue's leader to all scalers. Changes are sent every second, and
-	// a full report every 5 s repairs losses.
+	// SubjectDemand carries each function's backlog of async calls from the queue's leader to all scalers.
+	// Changes are sent every second, and a full report every 5 s repairs losses.
 	SubjectDemand = "slimfaas.demand"
-	// SubjectFacts carries a notice from the queue's leader to all scalers when an override changes or a lock
-	// is released. After a loss, polling finds the override within 5 s and the lock within 1 s.
-	SubjectFacts = "slimfaas.facts"
+	// SubjectCoordinationChanged carries a notice from the queue's leader to all scalers when an operator's
+	// override changes or a lock is released. After a loss, polling finds the override within 5 s and the
+	// lock within 1 s.
+	SubjectFacts = /*→SubjectCoordinationChanged*/ "slimfaas.facts"
 	// SubjectJobs carries a notice from the queue's leader to all scalers when job runs change. The leading
 	// scaler also polls every second.
 	SubjectJobs = "slimfaas.jobs"
-	// SubjectExplain carries an edge's request to the leading scaler. After a loss, the edge times out and
-	// responds with 503.
+	// SubjectExplain carries an edge's request that the leading scaler explain its scaling decisions. After a
+	// loss, the edge times out and responds with 503.
 	SubjectExplain = "slimfaas.explain"
-	// SubjectStatsAsk carries an edge's request that the edges and the leading scaler submit their statistics
+	// SubjectStatsFlush carries an edge's request that the edges and the leading scaler submit their statistics
 	// and then reply. After a loss, up to a minute of statistics is missing from the result.
-	SubjectStatsAsk = "slimfaas.stats.ask"
+	SubjectStatsAsk = /*→SubjectStatsFlush*/ "slimfaas.stats.ask"
 	// SubjectEdgeHello carries each edge's announcement to the other edges, every second. After three losses
-	// in a row, they stop sharing events with that edge.
+	// in a row, they stop asking that edge to help deliver events.
 	SubjectEdgeHello = "slimfaas.edge.hello"
-	// SubjectEventShare, followed by a dot and the helper's incarnation, carries a share of an event's calls
-	// from the publishing edge to a helping edge. After a loss, the publishing edge makes the calls itself:
-	// all of them after EventAckWithin, or the remaining ones after EventHelperTimeout.
+	// SubjectEventShare carries a part of an event's deliveries from the edge that publishes the event to
+	// another edge, the helper. The subject is followed by a dot and the helper's incarnation (the ID of its
+	// current process). After a loss, the publishing edge makes the calls itself: all of them after
+	// EventAckTimeout, or the remaining ones after EventHelperTimeout.
 	SubjectEventShare = "slimfaas.event.share"
 )
 
@@ -85,43 +88,45 @@ const (
 	// meanwhile.
 	MaxBatchesInFlight = 2
 
-	// MaxAnswerBody is the largest response body of a function that is stored for the caller, in bytes.
-	MaxAnswerBody = 1 << 20
-	// MaxDelay, MaxAge and MaxKeepResult bound what a caller of an async call may ask for.
+	// MaxResponseBody is the largest response body of a function that is stored for the caller, in bytes.
+	MaxAnswerBody = /*→MaxResponseBody*/ 1 << 20
+	// MaxDelay, MaxAge and MaxResultRetention bound the options of an async call: the delay before its first
+	// attempt, the age at which it expires, and how long its result is stored.
 	MaxDelay      = 30 * 24 * time.Hour
 	MaxAge        = 365 * 24 * time.Hour
-	MaxKeepResult = 7 * 24 * time.Hour
+	MaxKeepResult = /*→MaxResultRetention*/ 7 * 24 * time.Hour
 	// MaxIdempotencyKey is the maximum length of an idempotency key, in bytes. A key is remembered for
 	// IdempotencyWindow, together with a request hash of RequestHashSize bytes.
 	MaxIdempotencyKey = 200
 	IdempotencyWindow = 24 * time.Hour
 	RequestHashSize   = 16
 
-	// HeartbeatEvery is the interval of session heartbeats.
-	HeartbeatEvery = time.Second
+	// HeartbeatInterval is the interval of session heartbeats.
+	HeartbeatEvery = /*→HeartbeatInterval*/ time.Second
 	// EdgeSessionTTL and ScalerSessionTTL are how long the queue's leader keeps a session without a
 	// heartbeat.
 	EdgeSessionTTL   = 4 * time.Second
 	ScalerSessionTTL = 8 * time.Second
-	// ReportEvery and FullReportEvery are the intervals of incremental and full load and demand reports.
-	ReportEvery     = time.Second
-	FullReportEvery = 5 * time.Second
-	// HelloEvery is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
+	// ReportInterval and FullReportInterval are the intervals of incremental and full load and demand
+	// reports.
+	ReportEvery     = /*→ReportInterval*/ time.Second
+	FullReportEvery = /*→FullReportInterval*/ 5 * time.Second
+	// HelloInterval is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
 	// of events.
-	HelloEvery   = time.Second
+	HelloEvery   = /*→HelloInterval*/ time.Second
 	EdgeHelloTTL = 3500 * time.Millisecond
-	// EventAckWithin is how long the publishing edge waits for a helper to acknowledge its share, and
+	// EventAckTimeout is how long the publishing edge waits for a helper to acknowledge its share, and
 	// EventHelperTimeout is how long the helper may be silent afterwards. A helper waits at most half of
 	// EventHelperTimeout for the signal to begin, so it never starts calls that the publishing edge has taken
 	// back.
-	EventAckWithin     = 200 * time.Millisecond
+	EventAckWithin     = /*→EventAckTimeout*/ 200 * time.Millisecond
 	EventHelperTimeout = 2 * time.Second
-	// DigestEvery is the interval of table digests.
-	DigestEvery = time.Second
-	// DeletionKept is how long a deleted function's record stays in the table.
-	DeletionKept = 10 * time.Minute
-	// ReplicaHintKept is how long an edge uses a replica from a ReplicaHint that no record has confirmed.
-	ReplicaHintKept = 30 * time.Second
+	// DigestInterval is the interval of table digests.
+	DigestEvery = /*→DigestInterval*/ time.Second
+	// DeletionRetention is how long a deleted function's record stays in the table.
+	DeletionKept = /*→DeletionRetention*/ 10 * time.Minute
+	// ReplicaHintTTL is how long an edge uses a replica from a ReplicaHint that no record has confirmed.
+	ReplicaHintKept = /*→ReplicaHintTTL*/ 30 * time.Second
 
 	// ScalerLock names the lock in the queue that the leading scaler holds.
 	ScalerLock = "scaler"

@@ -1,11 +1,12 @@
 package wire
 
 const (
-	// KindWorker is the FunctionRecord.Kind of a function that workers serve. The value comes from SlimFaas
-	// for .NET.
+	// KindWorker is the FunctionRecord.Kind of a function that is served by workers: processes that connect
+	// to an edge over WebSocket. The value comes from SlimFaas for .NET.
 	KindWorker = "WebSocket"
-	// WorkerSupportSuffix ends the incarnation of an edge that can call workers. The queue stores
-	// incarnations, so every leader can tell whether an older edge is running.
+	// WorkerSupportSuffix is appended to the incarnation (the unique ID of one process) of an edge that can
+	// call workers. The queue stores incarnations, so each of its leaders can tell whether an edge without
+	// worker support is running.
 	WorkerSupportSuffix = "-w"
 	// MaxWorkerChanges is how many workers may join in one request, and how many may leave.
 	MaxWorkerChanges = 512

@@ -12,20 +12,21 @@ import (
 
 // headerParser parses header fields, reusing its memory from one message to the next.
 type headerParser struct {
-	header http.Header
-	values []string
+	header       http.Header
+	valueStorage []string
 }
 
-// maxReusedFields is the size of the largest header whose memory is reused. A map never shrinks.
+// maxReusedFields is the number of fields in the largest header whose memory is reused. A larger header is
+// not kept, because a Go map never shrinks.
 const maxReusedFields = 32
 
-// parse parses n header lines, each ending in CRLF. It returns nil if Field rejects a line or accept rejects
-// a field.
-func (p *headerParser) parse(lines string, n int, accept func(name, value string) bool) http.Header {
-	if p.header == nil || n > len(p.values) || len(p.values) > maxReusedFields {
-		p.header, p.values = make(http.Header, n), make([]string, n)
+// parse parses lineCount header lines, each ending in CRLF. It returns nil if ParseField rejects a line or
+// accept rejects a field.
+func (p *headerParser) parse(lines string, lineCount int, accept func(name, value string) bool) http.Header {
+	if p.header == nil || lineCount > len(p.valueStorage) || len(p.valueStorage) > maxReusedFields {
+		p.header, p.valueStorage = make(http.Header, lineCount), make([]string, lineCount)
 	}
-	header, values := p.header, p.values
+	header, values := p.header, p.valueStorage
 	clear(header)
 	for i := 0; lines != ""; i++ {
 		var line string
@@ -46,16 +47,16 @@ func (p *headerParser) parse(lines string, n int, accept func(name, value string
 
 // findHeaderEnd returns the offset of the first empty line in b, and the number of lines before it. The
 // offset is -1 if there is no empty line.
-func findHeaderEnd(b []byte) (at, lines int) {
-	for ; ; lines++ {
-		n := bytes.IndexByte(b[at:], '\n')
+func findHeaderEnd(b []byte) (offset, lineCount int) {
+	for ; ; lineCount++ {
+		n := bytes.IndexByte(b[offset:], '\n')
 		if n < 0 {
 			return -1, 0
 		}
-		if n == 1 && b[at] == '\r' && at > 0 {
-			return at, lines
+		if n == 1 && b[offset] == '\r' && offset > 0 {
+			return offset, lineCount
 		}
-		at += n + 1
+		offset += n + 1
 	}
 }
 
@@ -80,35 +81,35 @@ func trimBlanks(s string) string {
 	return s
 }
 
-// Field parses a line of the form `Name: value`, and returns the name in canonical form. The name may contain
-// only letters, digits and hyphens, and the value must be Printable.
-func Field(line string) (name, value string, ok bool) {
+// ParseField parses a line of the form `Name: value`, and returns the name in canonical form. The name may
+// contain only letters, digits and hyphens, and the value must satisfy IsPrintable.
+func Field /*→ParseField*/ (line string) (name, value string, ok bool) {
 	colon := strings.IndexByte(line, ':')
 	if colon <= 0 {
 		return "", "", false
 	}
 	name, value = line[:colon], trimBlanks(line[colon+1:])
-	canonical, upper := true, true
+	isCanonical, startsWord := true, true
 	for _, c := range []byte(name) {
 		switch {
 		case 'a' <= c && c <= 'z':
-			canonical = canonical && !upper
+			isCanonical = isCanonical && !startsWord
 		case 'A' <= c && c <= 'Z':
-			canonical = canonical && upper
+			isCanonical = isCanonical && startsWord
 		case '0' <= c && c <= '9', c == '-':
 		default:
 			return "", "", false
 		}
-		upper = c == '-'
+		startsWord = c == '-'
 	}
-	if !canonical {
+	if !isCanonical {
 		name = textproto.CanonicalMIMEHeaderKey(name)
 	}
 	return name, value, Printable(value)
 }
 
-// Printable reports whether s contains only visible ASCII characters, spaces and tabs.
-func Printable(s string) bool {
+// IsPrintable reports whether s contains only visible ASCII characters, spaces and tabs.
+func Printable /*→IsPrintable*/ (s string) bool {
 	for _, c := range []byte(s) {
 		if c < ' ' && c != '\t' || c > '~' {
 			return false
@@ -117,9 +118,9 @@ func Printable(s string) bool {
 	return true
 }
 
-// Length parses a Content-Length. It returns -1 unless digits is 1 to 15 decimal digits, a form that all
+// ParseContentLength parses a Content-Length. It returns -1 unless digits is 1 to 15 decimal digits, a form that all
 // parsers agree on.
-func Length(digits string) (length int64) {
+func Length /*→ParseContentLength*/ (digits string) (length int64) {
 	const maxDigits = 15
 	if digits == "" || len(digits) > maxDigits {
 		return -1
@@ -137,10 +138,10 @@ func Length(digits string) (length int64) {
 func AppendField(b []byte, name, value string) []byte {
 	b = append(b, name...)
 	b = append(b, ": "...)
-	from := len(b)
+	valueStart := len(b)
 	b = append(b, value...)
 	if strings.IndexByte(value, '\r') >= 0 || strings.IndexByte(value, '\n') >= 0 {
-		for i := from; i < len(b); i++ {
+		for i := valueStart; i < len(b); i++ {
 			if b[i] == '\r' || b[i] == '\n' {
 				b[i] = ' '
 			}

@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// Body is the body of a simple message. It is entirely in memory.
+// Body is the body of a simple message, that is, of one that this package parses itself. It is entirely in
+// memory.
 type Body struct {
 	bytes.Reader
 	Bytes []byte // the entire body, regardless of how much has been read
@@ -49,8 +50,8 @@ func ReadRequest(ctx context.Context, b []byte) (r *http.Request, size int) {
 	return new(Requests).Read(ctx, b)
 }
 
-// Requests parses successive requests, reusing its memory. The zero value is ready for use.
-type Requests struct {
+// RequestParser parses successive requests, reusing its memory. The zero value is ready for use.
+type Requests /*→RequestParser*/ struct {
 	request http.Request
 	url     url.URL
 	body    Body
@@ -58,43 +59,43 @@ type Requests struct {
 }
 
 // Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
-func (re *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
-	end, lines := findHeaderEnd(b)
-	if end < 0 {
+func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
+	headerEnd, lineCount := findHeaderEnd(b)
+	if headerEnd < 0 {
 		return nil, 0
 	}
-	line, fields := cutLine(string(b[:end])) // copied, because handlers may keep the strings
+	line, fields := cutLine(string(b[:headerEnd])) // copied, because handlers may keep the strings
 	method, target, ok := parseRequestLine(line)
 	if !ok {
 		return nil, 0
 	}
-	targetURL := re.parseTarget(target)
+	targetURL := p.parseTarget(target)
 	if targetURL == nil {
 		return nil, 0
 	}
-	header := re.parser.parse(fields, lines-1, isSimpleRequestField)
+	header := p.parser.parse(fields, lineCount-1, isSimpleRequestField)
 	host, lengths := header["Host"], header["Content-Length"]
 	if len(host) != 1 || len(lengths) > 1 {
 		return nil, 0
 	}
 	delete(header, "Host")
-	r = &re.request
+	r = &p.request
 	*r = *(&http.Request{
 		Method: method, URL: targetURL, RequestURI: target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
 		Host: host[0], Header: header, Body: http.NoBody,
 	}).WithContext(ctx)
-	size = end + len("\r\n")
+	size = headerEnd + len("\r\n")
 	if len(lengths) == 0 {
 		return r, size
 	}
 	r.ContentLength = Length(lengths[0])
 	if r.ContentLength > 0 {
-		from := size
+		bodyStart := size
 		size += int(r.ContentLength)
 		if size > len(b) {
 			return nil, size
 		}
-		r.Body = re.body.resetTo(b[from:size:size])
+		r.Body = p.body.resetTo(b[bodyStart:size:size])
 	}
 	return r, size
 }
@@ -121,7 +122,7 @@ func parseRequestLine(line string) (method, target string, ok bool) {
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
 // nil if the target is invalid.
-func (re *Requests) parseTarget(target string) *url.URL {
+func (p *Requests) parseTarget(target string) *url.URL {
 	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {
@@ -131,8 +132,8 @@ func (re *Requests) parseTarget(target string) *url.URL {
 			return targetURL
 		}
 	}
-	re.url = url.URL{Path: path, RawQuery: query, ForceQuery: hasQuery && query == ""}
-	return &re.url
+	p.url = url.URL{Path: path, RawQuery: query, ForceQuery: hasQuery && query == ""}
+	return &p.url
 }
 
 // isSimpleRequestField reports whether a simple request may have this header field.

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// requests maps raw requests to whether they are simple.
-var requests = map[string]bool{
+// isSimpleByRequest maps raw requests to whether they are simple.
+var isSimpleByRequest = map[string]bool{
 	"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                     true,
 	"GET /a/../b%2F?q=%zz&&=# HTTP/1.1\r\nhost: x:80\r\n\r\n":                               true,
 	"GET //a HTTP/1.1\r\nHost: [::1]:80\r\nx-a:\t1 \r\nX-A:2\r\nCookie: a; b\r\n\r\nGET":    true,
@@ -51,7 +51,7 @@ var requests = map[string]bool{
 
 func TestSimpleRequestClassification(t *testing.T) {
 	t.Parallel()
-	for wire, simple := range requests {
+	for wire, simple := range isSimpleByRequest {
 		if got := compareRequestWithNetHTTP(t, []byte(wire)); got != simple {
 			t.Errorf("%q: simple %v, want %v", wire, got, simple)
 		}
@@ -61,41 +61,41 @@ func TestSimpleRequestClassification(t *testing.T) {
 // FuzzReadRequest checks that ReadRequest either declines its input or parses it exactly as http.ReadRequest
 // does.
 func FuzzReadRequest(f *testing.F) {
-	for wire := range requests {
+	for wire := range isSimpleByRequest {
 		f.Add([]byte(wire))
 	}
 	f.Fuzz(func(t *testing.T, wire []byte) { compareRequestWithNetHTTP(t, wire) })
 }
 
-// compareRequestWithNetHTTP reports whether ReadRequest accepts wire, and fails the test if net/http parses
+// compareRequestWithNetHTTP reports whether ReadRequest accepts input, and fails the test if net/http parses
 // it differently.
-func compareRequestWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
+func compareRequestWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	t.Helper()
-	ours, size := ReadRequest(t.Context(), bytes.Clone(wire))
+	ours, size := ReadRequest(t.Context(), bytes.Clone(input))
 	if ours == nil {
 		return false
 	}
-	source := bytes.NewReader(wire)
+	source := bytes.NewReader(input)
 	r := bufio.NewReader(source)
 	theirs, err := http.ReadRequest(r)
 	if err != nil {
-		t.Fatalf("%q is simple, and net/http returns %v", wire, err)
+		t.Fatalf("%q is simple, and net/http returns %v", input, err)
 	}
 	body, err := io.ReadAll(theirs.Body)
 	if err != nil {
-		t.Fatalf("the body of %q is there, and net/http returns %v", wire, err)
+		t.Fatalf("the body of %q is there, and net/http returns %v", input, err)
 	}
-	if read := len(wire) - source.Len() - r.Buffered(); read != size {
-		t.Fatalf("%q ends at %d, and for net/http at %d", wire, size, read)
+	if read := len(input) - source.Len() - r.Buffered(); read != size {
+		t.Fatalf("%q ends at %d, and for net/http at %d", input, size, read)
 	}
 	ourBody, _ := io.ReadAll(ours.Body)
 	if !bytes.Equal(ourBody, body) || !bytes.Equal(BodyOf(ours), body) {
-		t.Fatalf("the body of %q is %q, and for net/http %q", wire, ourBody, body)
+		t.Fatalf("the body of %q is %q, and for net/http %q", input, ourBody, body)
 	}
 	ours.Body, theirs.Body = nil, nil
 	theirs = theirs.WithContext(t.Context())
 	if !reflect.DeepEqual(ours, theirs) {
-		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", wire, ours, theirs)
+		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", input, ours, theirs)
 	}
 	if strings.ContainsAny(ours.Host, " /\\@,") {
 		t.Fatalf("the host %q", ours.Host)

@@ -21,8 +21,8 @@ func ReadResponse(r *bufio.Reader) *http.Response {
 	return resp
 }
 
-// Responses parses successive responses, reusing its memory. The zero value is ready for use.
-type Responses struct {
+// ResponseParser parses successive responses, reusing its memory. The zero value is ready for use.
+type Responses /*→ResponseParser*/ struct {
 	response http.Response
 	body     Body
 	parser   headerParser
@@ -32,23 +32,23 @@ type Responses struct {
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b.
 func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
-	end, lines := findHeaderEnd(b)
-	if end < 0 {
+	headerEnd, lineCount := findHeaderEnd(b)
+	if headerEnd < 0 {
 		return nil, 0
 	}
-	line, fields := cutLine(string(b[:end])) // a copy: the fields outlive the buffer
+	line, fields := cutLine(string(b[:headerEnd])) // copied, because the header fields outlive the buffer
 	status := parseStatusLine(line)
 	if status == 0 {
 		return nil, 0
 	}
-	header := r.parser.parse(fields, lines-1, isSimpleResponseField)
+	header := r.parser.parse(fields, lineCount-1, isSimpleResponseField)
 	lengths := header["Content-Length"]
 	if len(lengths) != 1 {
 		return nil, 0
 	}
-	length, from := Length(lengths[0]), end+len("\r\n")
-	size = from + int(length)
-	if length > int64(len(b)-from) {
+	length, bodyStart := Length(lengths[0]), headerEnd+len("\r\n")
+	size = bodyStart + int(length)
+	if length > int64(len(b)-bodyStart) {
 		return nil, size
 	}
 	r.response = http.Response{
@@ -56,7 +56,7 @@ func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 		Header: header, ContentLength: length, Body: http.NoBody,
 	}
 	if length > 0 {
-		r.response.Body = r.body.resetTo(b[from:size:size])
+		r.response.Body = r.body.resetTo(b[bodyStart:size:size])
 	}
 	return &r.response, size
 }
@@ -84,7 +84,7 @@ func isSimpleResponseField(name, value string) bool {
 		return Length(value) >= 0
 	case "Connection":
 		return strings.EqualFold(value, "keep-alive") // nginx and Node send this in every response
-	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // the last is rewritten by http.ReadResponse
+	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // http.ReadResponse rewrites Pragma
 		return false
 	}
 	return true

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// responses maps raw responses to whether they are simple.
-var responses = map[string]bool{
+// isSimpleByResponse maps raw responses to whether they are simple.
+var isSimpleByResponse = map[string]bool{
 	"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhelloHTTP/1.1":                    true,
 	"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n":                                                      true,
 	"HTTP/1.1 201 \r\nX-A:\r\nContent-Length: 1\r\n\r\nx":                                                      true,
@@ -47,15 +47,15 @@ var responses = map[string]bool{
 
 func TestSimpleResponseClassification(t *testing.T) {
 	t.Parallel()
-	for wire, simple := range responses {
+	for wire, simple := range isSimpleByResponse {
 		if got := compareResponseWithNetHTTP(t, []byte(wire)); got != simple {
 			t.Errorf("%q: simple %v, want %v", wire, got, simple)
 		}
 	}
 }
 
-// connectionValues maps values of the Connection field to whether a response with that value is simple.
-var connectionValues = map[string]bool{
+// isSimpleByConnectionValue maps values of the Connection field to whether a response with that value is simple.
+var isSimpleByConnectionValue = map[string]bool{
 	"keep-alive":                           true,
 	"Keep-Alive\r\nKeep-Alive: timeout=5":  true,
 	"\tKEEP-ALIVE ":                        true,
@@ -70,14 +70,14 @@ var connectionValues = map[string]bool{
 	"\u212aeep-alive":                      false, // Unicode folds the sign for Kelvin to k
 }
 
-func withConnection(value string) []byte {
+func responseWithConnectionField(value string) []byte {
 	return []byte("HTTP/1.1 200 OK\r\nConnection: " + value + "\r\nContent-Length: 1\r\n\r\nx")
 }
 
 func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 	t.Parallel()
-	for value, simple := range connectionValues {
-		if got := compareResponseWithNetHTTP(t, withConnection(value)); got != simple {
+	for value, simple := range isSimpleByConnectionValue {
+		if got := compareResponseWithNetHTTP(t, responseWithConnectionField(value)); got != simple {
 			t.Errorf("Connection: %q: simple %v, want %v", value, got, simple)
 		}
 	}
@@ -86,52 +86,52 @@ func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 // FuzzReadResponse checks that ReadResponse either declines its input without consuming it, or parses it
 // exactly as http.ReadResponse does.
 func FuzzReadResponse(f *testing.F) {
-	for wire := range responses {
+	for wire := range isSimpleByResponse {
 		f.Add([]byte(wire))
 	}
-	for value := range connectionValues {
-		f.Add(withConnection(value))
+	for value := range isSimpleByConnectionValue {
+		f.Add(responseWithConnectionField(value))
 	}
 	f.Fuzz(func(t *testing.T, wire []byte) { compareResponseWithNetHTTP(t, wire) })
 }
 
-// compareResponseWithNetHTTP reports whether ReadResponse accepts wire, and fails the test if net/http parses
-// it differently.
-func compareResponseWithNetHTTP(t *testing.T, wire []byte) (simple bool) {
+// compareResponseWithNetHTTP reports whether ReadResponse accepts input, and fails the test if net/http
+// parses it differently.
+func compareResponseWithNetHTTP(t *testing.T, input []byte) (simple bool) {
 	t.Helper()
-	r := bufio.NewReaderSize(bytes.NewReader(wire), 8<<10)
+	r := bufio.NewReaderSize(bytes.NewReader(input), 8<<10)
 	_, _ = r.Peek(1)
 	before := r.Buffered()
 	ours := ReadResponse(r)
 	if ours == nil {
 		if r.Buffered() != before {
-			t.Fatalf("%q is not simple, and %d bytes are gone", wire, before-r.Buffered())
+			t.Fatalf("%q is not simple, and %d bytes are gone", input, before-r.Buffered())
 		}
 		return false
 	}
-	library := bufio.NewReader(bytes.NewReader(wire))
+	library := bufio.NewReader(bytes.NewReader(input))
 	theirs, err := http.ReadResponse(library, nil)
 	if err != nil {
-		t.Fatalf("%q is simple, and net/http returns %v", wire, err)
+		t.Fatalf("%q is simple, and net/http returns %v", input, err)
 	}
 	if (ours.Body == http.NoBody) != (theirs.Body == http.NoBody) {
-		t.Fatalf("%q: a body %v, and for net/http %v", wire, ours.Body, theirs.Body)
+		t.Fatalf("%q: a body %v, and for net/http %v", input, ours.Body, theirs.Body)
 	}
 	buffered := BufferedBody(ours.Body)
 	ourBody, _ := io.ReadAll(ours.Body)
 	body, err := io.ReadAll(theirs.Body)
 	if err != nil || !bytes.Equal(ourBody, body) || !bytes.Equal(buffered, body) {
-		t.Fatalf("the body of %q is %q, and for net/http %q (%v)", wire, ourBody, body, err)
+		t.Fatalf("the body of %q is %q, and for net/http %q (%v)", input, ourBody, body, err)
 	}
 	ourRest, _ := io.ReadAll(r)
 	theirRest, _ := io.ReadAll(library)
 	if !bytes.Equal(ourRest, theirRest) {
-		t.Fatalf("%q: it is followed by %q, and for net/http %q", wire, ourRest, theirRest)
+		t.Fatalf("%q: it is followed by %q, and for net/http %q", input, ourRest, theirRest)
 	}
 	ours.Body, theirs.Body = nil, nil
 	ours.Status = strings.TrimLeft(ours.Status, " ")
 	if !reflect.DeepEqual(ours, theirs) {
-		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", wire, ours, theirs)
+		t.Fatalf("%q is\n%+v\nand for net/http\n%+v", input, ours, theirs)
 	}
 	return true
 }

@@ -13,45 +13,46 @@ import (
 )
 
 const (
-	// maxHeldBody is how many bytes of a body of unknown length are held back, as in net/http. A body that
-	// ends within them is sent with a Content-Length instead of chunked.
-	maxHeldBody = 2 << 10
+	// maxBodyPrefixBytes is how much of a body of unknown length is buffered before the header is sent, as in
+	// net/http. A body that ends within this limit is sent with a Content-Length instead of chunked.
+	maxBodyPrefixBytes = 2 << 10
 	// writeBufferSize is the size of the buffer in which a response is assembled, in bytes.
 	writeBufferSize = 4 << 10
 )
 
 var writeBuffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBufferSize); return &b }}
 
-// ResponseWriter writes the response to a simple request exactly as net/http's server would. It implements
-// http.ResponseWriter, and supports flushing and deadlines through http.ResponseController. A small response
-// is sent in one write. Every response must be finished with End or Drop.
+// ResponseWriter writes the response to a simple request (see ReadRequest) exactly as net/http's server
+// would. It implements http.ResponseWriter, and supports flushing and deadlines through
+// http.ResponseController. A small response is sent in one write. Every response must be either completed
+// with End or abandoned with Drop.
 type ResponseWriter struct {
 	conn         net.Conn
 	shuttingDown *atomic.Bool // see NewResponseWriter
 	header       http.Header
 
-	status       int   // 0 until WriteHeader is called
-	length       int64 // body length in bytes; -1 if unknown
-	written      int64 // body bytes so far
-	headerOpen   bool  // the header is unfinished because the body's framing is undecided
-	skipSniffing bool  // do not add a detected Content-Type
-	hasDate      bool
-	chunked      bool
-	closeAfter   bool // close the connection after the response
-	hasTrailers  bool
-	trailers     []string // names declared in the Trailer field
+	status           int   // 0 until WriteHeader is called
+	contentLength    int64 // -1 if unknown
+	bodyBytesWritten int64
+	headerUnfinished bool // the choice between Content-Length and chunked is still to be made
+	skipSniffing     bool // do not add a detected Content-Type
+	hasDate          bool
+	chunked          bool
+	closeAfterReply  bool // close the connection after the response
+	hasTrailers      bool
+	trailerNames     []string // names declared in the Trailer field
 
-	heldBody    []byte  // the start of a body of unknown length; see maxHeldBody
-	pooled      *[]byte // the pooled buffer behind out; nil before first use
-	out         []byte  // output not yet written to conn
-	err         error   // the first write error
-	hasDeadline bool    // the handler has set a deadline, which End must clear
+	bodyPrefix    []byte  // the buffered start of a body of unknown length
+	pooledBuffer  *[]byte // backs pendingOutput; nil before first use
+	pendingOutput []byte  // output not yet written to conn
+	err           error   // the first write error
+	hasDeadline   bool    // the handler has set a deadline, which End must clear
 }
 
 // NewResponseWriter returns a writer for one response on conn. If shuttingDown is set when the header is
 // finished, the response has "Connection: close" regardless of the handler.
 func NewResponseWriter(conn net.Conn, shuttingDown *atomic.Bool) *ResponseWriter {
-	return &ResponseWriter{conn: conn, shuttingDown: shuttingDown, header: make(http.Header, 8), length: -1}
+	return &ResponseWriter{conn: conn, shuttingDown: shuttingDown, header: make(http.Header, 8), contentLength: -1}
 }
 
 // Reset prepares the writer for another response after End or Drop, reusing its memory.
@@ -61,7 +62,7 @@ func (w *ResponseWriter) Reset() {
 		header = make(http.Header, 8)
 	}
 	clear(header)
-	*w = ResponseWriter{conn: w.conn, shuttingDown: w.shuttingDown, header: header, length: -1}
+	*w = ResponseWriter{conn: w.conn, shuttingDown: w.shuttingDown, header: header, contentLength: -1}
 }
 
 // Header implements http.ResponseWriter.
@@ -72,35 +73,35 @@ func (w *ResponseWriter) WriteHeader(status int) {
 	if w.status != 0 {
 		return
 	}
-	if w.pooled == nil {
-		w.pooled = writeBuffers.Get().(*[]byte)
-		w.out = (*w.pooled)[:0]
+	if w.pooledBuffer == nil {
+		w.pooledBuffer = writeBuffers.Get().(*[]byte)
+		w.pendingOutput = (*w.pooledBuffer)[:0]
 	}
-	w.out = appendStatus(w.out, status)
+	w.pendingOutput = appendStatus(w.pendingOutput, status)
 	if status < http.StatusOK { // informational: the final status follows
 		for name, values := range w.header {
 			if name != "Content-Length" && name != "Transfer-Encoding" {
 				w.appendFields(name, values)
 			}
 		}
-		w.out = append(w.out, "\r\n"...)
+		w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 		w.flush()
 		return
 	}
-	w.status, w.headerOpen = status, true
+	w.status, w.headerUnfinished = status, true
 	w.skipSniffing = !w.allowsBody()
 	for name, values := range w.header {
 		switch name {
 		case "Content-Length":
-			w.length = declaredLength(values)
-			if w.length < 0 || !w.allowsBody() {
+			w.contentLength = declaredLength(values)
+			if w.contentLength < 0 || !w.allowsBody() {
 				continue
 			}
 		case "Transfer-Encoding":
 			continue
 		case "Connection":
 			if len(values) > 0 && values[0] == "close" {
-				w.closeAfter = true
+				w.closeAfterReply = true
 				continue
 			}
 		case "Date":
@@ -143,7 +144,7 @@ func (w *ResponseWriter) declareTrailers(lists []string) {
 		for name := range strings.SplitSeq(list, ",") {
 			name = strings.TrimSpace(name)
 			if name != "" {
-				w.hasTrailers, w.trailers = true, append(w.trailers, http.CanonicalHeaderKey(name))
+				w.hasTrailers, w.trailerNames = true, append(w.trailerNames, http.CanonicalHeaderKey(name))
 			}
 		}
 	}
@@ -166,7 +167,7 @@ func (w *ResponseWriter) appendFields(name string, values []string) {
 		if value != "" && (value[0] <= ' ' || value[len(value)-1] <= ' ') {
 			value = strings.Trim(value, " \t\r\n")
 		}
-		w.out = AppendField(w.out, name, value)
+		w.pendingOutput = AppendField(w.pendingOutput, name, value)
 	}
 }
 
@@ -185,36 +186,37 @@ func appendStatus(b []byte, status int) []byte {
 	return append(b, "\r\n"...)
 }
 
-// finishHeader chooses the body's framing and ends the header. p is the start of the body, or all of it if
-// complete is set.
-func (w *ResponseWriter) finishHeader(p []byte, complete bool) {
-	w.headerOpen = false
+// finishHeader chooses between Content-Length and chunked encoding, and ends the header. p is the start of
+// the body, or all of it if isWholeBody is set.
+func (w *ResponseWriter) finishHeader(p []byte, isWholeBody bool) {
+	w.headerUnfinished = false
 	if !w.skipSniffing && len(p) > 0 {
-		w.out = AppendField(w.out, "Content-Type", http.DetectContentType(p))
+		w.pendingOutput = AppendField(w.pendingOutput, "Content-Type", http.DetectContentType(p))
 	}
 	if !w.hasDate {
-		w.out = append(w.out, dateLine()...)
+		w.pendingOutput = append(w.pendingOutput, dateLine()...)
 	}
 	switch {
-	case !w.allowsBody() || w.length >= 0:
-	case complete && !w.hasTrailers:
-		w.length = int64(len(p))
-		w.out = append(strconv.AppendInt(append(w.out, "Content-Length: "...), w.length, 10), "\r\n"...)
+	case !w.allowsBody() || w.contentLength >= 0:
+	case isWholeBody && !w.hasTrailers:
+		w.contentLength = int64(len(p))
+		w.pendingOutput = append(strconv.AppendInt(append(w.pendingOutput, "Content-Length: "...), w.contentLength, 10),
+			"\r\n"...)
 	default:
 		w.chunked = true
-		w.out = append(w.out, "Transfer-Encoding: chunked\r\n"...)
+		w.pendingOutput = append(w.pendingOutput, "Transfer-Encoding: chunked\r\n"...)
 	}
-	w.closeAfter = w.closeAfter || w.shuttingDown.Load()
-	if w.closeAfter {
-		w.out = append(w.out, "Connection: close\r\n"...)
+	w.closeAfterReply = w.closeAfterReply || w.shuttingDown.Load()
+	if w.closeAfterReply {
+		w.pendingOutput = append(w.pendingOutput, "Connection: close\r\n"...)
 	}
-	w.out = append(w.out, "\r\n"...)
+	w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 }
 
 // cachedDate is the formatted Date header line for one second.
 type cachedDate struct {
-	second int64 // Unix time
-	line   string
+	unixSecond int64
+	line       string
 }
 
 var lastDate atomic.Pointer[cachedDate]
@@ -224,7 +226,7 @@ var lastDate atomic.Pointer[cachedDate]
 func dateLine() string {
 	now := time.Now()
 	last := lastDate.Load()
-	if last == nil || last.second != now.Unix() {
+	if last == nil || last.unixSecond != now.Unix() {
 		last = &cachedDate{now.Unix(), "Date: " + now.UTC().Format(http.TimeFormat) + "\r\n"}
 		lastDate.Store(last)
 	}
@@ -242,12 +244,12 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 	case !w.allowsBody():
 		return 0, http.ErrBodyNotAllowed
 	}
-	w.written += int64(len(p))
-	if w.length >= 0 && w.written > w.length {
+	w.bodyBytesWritten += int64(len(p))
+	if w.contentLength >= 0 && w.bodyBytesWritten > w.contentLength {
 		return 0, http.ErrContentLength
 	}
-	if w.headerOpen && w.length < 0 && w.written <= maxHeldBody {
-		w.heldBody = append(w.heldBody, p...)
+	if w.headerUnfinished && w.contentLength < 0 && w.bodyBytesWritten <= maxBodyPrefixBytes {
+		w.bodyPrefix = append(w.bodyPrefix, p...)
 		return len(p), nil
 	}
 	w.startBody(p, false)
@@ -255,19 +257,19 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 	return len(p), w.err
 }
 
-// startBody finishes the header if it is still open, and writes the held part of the body. next is the data
-// that will follow, and is used only to detect the content type.
-func (w *ResponseWriter) startBody(next []byte, complete bool) {
-	if !w.headerOpen {
+// startBody finishes the header if it is unfinished, and writes the buffered start of the body. nextData is
+// the data that will follow, and is used only to detect the content type.
+func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
+	if !w.headerUnfinished {
 		return
 	}
-	held := w.heldBody
-	w.heldBody = nil
-	if len(held) > 0 {
-		next = held
+	prefix := w.bodyPrefix
+	w.bodyPrefix = nil
+	if len(prefix) > 0 {
+		nextData = prefix
 	}
-	w.finishHeader(next, complete)
-	w.writeBody(held)
+	w.finishHeader(nextData, isWholeBody)
+	w.writeBody(prefix)
 }
 
 // writeBody buffers or sends p, as a chunk if the response is chunked.
@@ -276,26 +278,26 @@ func (w *ResponseWriter) writeBody(p []byte) {
 		return
 	}
 	if w.chunked {
-		w.out = append(strconv.AppendInt(w.out, int64(len(p)), 16), "\r\n"...)
+		w.pendingOutput = append(strconv.AppendInt(w.pendingOutput, int64(len(p)), 16), "\r\n"...)
 	}
-	if len(w.out)+len(p) <= writeBufferSize {
-		w.out = append(w.out, p...)
+	if len(w.pendingOutput)+len(p) <= writeBufferSize {
+		w.pendingOutput = append(w.pendingOutput, p...)
 	} else if w.err == nil {
-		pieces := net.Buffers{w.out, p}
+		pieces := net.Buffers{w.pendingOutput, p}
 		_, w.err = pieces.WriteTo(w.conn)
-		w.out = w.out[:0]
+		w.pendingOutput = w.pendingOutput[:0]
 	}
 	if w.chunked {
-		w.out = append(w.out, "\r\n"...)
+		w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 	}
 }
 
 // flush sends the buffered output.
 func (w *ResponseWriter) flush() {
-	if len(w.out) > 0 && w.err == nil {
-		_, w.err = w.conn.Write(w.out)
+	if len(w.pendingOutput) > 0 && w.err == nil {
+		_, w.err = w.conn.Write(w.pendingOutput)
 	}
-	w.out = w.out[:0]
+	w.pendingOutput = w.pendingOutput[:0]
 }
 
 // FlushError sends the header and all buffered data. It is called by http.ResponseController.
@@ -328,20 +330,21 @@ func (w *ResponseWriter) End() (reusable bool) {
 	}
 	w.startBody(nil, true)
 	if w.chunked {
-		w.out = append(w.out, "0\r\n"...)
+		w.pendingOutput = append(w.pendingOutput, "0\r\n"...)
 		for name, values := range w.header {
-			if rest, ok := strings.CutPrefix(name, http.TrailerPrefix); ok || slices.Contains(w.trailers, name) {
-				w.appendFields(rest, values)
+			if trailerName, ok := strings.CutPrefix(name, http.TrailerPrefix); ok || slices.Contains(w.trailerNames, name) {
+				w.appendFields(trailerName, values)
 			}
 		}
-		w.out = append(w.out, "\r\n"...)
+		w.pendingOutput = append(w.pendingOutput, "\r\n"...)
 	}
 	w.flush()
 	defer w.Drop()
 	if w.hasDeadline && w.conn.SetDeadline(time.Time{}) != nil {
 		return false
 	}
-	return w.err == nil && !w.closeAfter && (!w.allowsBody() || w.length < 0 || w.length == w.written)
+	return w.err == nil && !w.closeAfterReply &&
+		(!w.allowsBody() || w.contentLength < 0 || w.contentLength == w.bodyBytesWritten)
 }
 
 // errResponseEnded is returned by writes after End or Drop.
@@ -349,9 +352,9 @@ var errResponseEnded = errors.New("response has already ended")
 
 // Drop abandons the response and releases its buffer. Later writes are discarded.
 func (w *ResponseWriter) Drop() {
-	if w.pooled != nil && cap(w.out) <= 4*writeBufferSize {
-		*w.pooled = w.out[:0]
-		writeBuffers.Put(w.pooled)
+	if w.pooledBuffer != nil && cap(w.pendingOutput) <= 4*writeBufferSize {
+		*w.pooledBuffer = w.pendingOutput[:0]
+		writeBuffers.Put(w.pooledBuffer)
 	}
-	w.pooled, w.out, w.err = nil, nil, errResponseEnded
+	w.pooledBuffer, w.pendingOutput, w.err = nil, nil, errResponseEnded
 }
