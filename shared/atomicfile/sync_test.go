@@ -18,10 +18,10 @@ func TestWriteSyncReplacesOnlyAfterSuccess(t *testing.T) {
 	if err := atomicfile.WriteSync(path, []byte("first")); err != nil {
 		t.Fatal(err)
 	}
-	failed := errors.New("failed")
+	prepareErr := errors.New("failed")
 	if err := atomicfile.WriteSyncWith(path, []byte("second"), func(string) error {
-		return failed
-	}); !errors.Is(err, failed) {
+		return prepareErr
+	}); !errors.Is(err, prepareErr) {
 		t.Errorf("got %v, want the error of prepare", err)
 	}
 	content, _ := os.ReadFile(path)

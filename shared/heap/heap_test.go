@@ -16,11 +16,13 @@ func heapGoal() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// waitForGoal waits until ok accepts the heap goal. The tuner runs in a cleanup, some time after a
-// collection.
-func waitForGoal(t *testing.T, want string, ok func(goal, live uint64) bool) {
+// waitForGoal waits until isExpected accepts the heap goal. The goal changes some time after a collection,
+// because gcTuner runs in a runtime cleanup.
+func waitForGoal(t *testing.T, description string, isExpected func(goal, live uint64) bool) {
 	t.Helper()
-	testkit.Eventually(t, 10*time.Second, "the heap goal is "+want, func() bool { return ok(heapGoal(), liveBytes()) })
+	testkit.Eventually(t, 10*time.Second, "the heap goal is "+description, func() bool {
+		return isExpected(heapGoal(), liveBytes())
+	})
 }
 
 func TestHeadroomFollowsLiveHeap(t *testing.T) {
@@ -32,12 +34,12 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom", hasMinHeadroom)
 
-	large := make([]byte, 4*minHeadroomBytes)
+	largeAllocation := make([]byte, 4*minHeadroomBytes)
 	runtime.GC()
 	waitForGoal(t, "about twice the live heap", func(goal, live uint64) bool {
 		return live > 4*minHeadroomBytes && goal < live*9/4
 	})
-	runtime.KeepAlive(large)
+	runtime.KeepAlive(largeAllocation)
 
 	runtime.GC()
 	waitForGoal(t, "the live heap plus minHeadroom again", func(goal, live uint64) bool {
@@ -51,14 +53,14 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 
 func TestGOGCDisablesTuning(t *testing.T) {
 	t.Setenv("GOGC", "50")
-	before := heapGoal()
+	goalBefore := heapGoal()
 	HoldFloor()()
-	if heapGoal() != before {
-		t.Errorf("the next collection is at %d bytes, was at %d", heapGoal(), before)
+	if heapGoal() != goalBefore {
+		t.Errorf("the next collection is at %d bytes, was at %d", heapGoal(), goalBefore)
 	}
 }
 
-func TestPercentFor(t *testing.T) {
+func TestGCPercentForLiveHeapSize(t *testing.T) {
 	for live, want := range map[uint64]int{
 		0: 800, 1 << 20: 800, 4 << 20: 800, 8 << 20: 400, 16 << 20: 200, 26 << 20: 200, 32 << 20: 200, 48 << 20: 133,
 		64 << 20: 100, 1 << 30: 100,

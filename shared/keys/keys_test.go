@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/tlsconf"
 )
 
-func TestMakeCreatesPrivateSecretsOnce(t *testing.T) {
+func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	if err := Make(dir); err != nil {
@@ -24,13 +24,13 @@ func TestMakeCreatesPrivateSecretsOnce(t *testing.T) {
 		"bus-edge.seed", "bus-edge.pub", "bus-queue.seed", "bus-queue.pub", "bus-scaler.seed", "bus-scaler.pub",
 		"routes.password", "token-edge", "token-queue", "token-scaler", "token-local",
 	}
-	first := map[string]string{}
+	originalSecrets := map[string]string{}
 	for _, name := range names {
 		value, err := secret.Read(dir, name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		first[name] = value
+		originalSecrets[name] = value
 		if info, err := os.Stat(filepath.Join(dir, name)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: mode %v, %v", name, info.Mode(), err)
 		}
@@ -38,8 +38,8 @@ func TestMakeCreatesPrivateSecretsOnce(t *testing.T) {
 	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("directory: %v, %v", info.Mode(), err)
 	}
-	if !nkeys.IsValidPublicUserKey(first["bus-edge.pub"]) {
-		t.Errorf("bus-edge.pub is no user key: %s", first["bus-edge.pub"])
+	if !nkeys.IsValidPublicUserKey(originalSecrets["bus-edge.pub"]) {
+		t.Errorf("bus-edge.pub is no user key: %s", originalSecrets["bus-edge.pub"])
 	}
 	if err := os.Remove(filepath.Join(dir, "token-edge")); err != nil {
 		t.Fatal(err)
@@ -52,19 +52,19 @@ func TestMakeCreatesPrivateSecretsOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if changed := value != first[name]; changed != (name == "token-edge") {
+		if changed := value != originalSecrets[name]; changed != (name == "token-edge") {
 			t.Errorf("%s: changed %v", name, changed)
 		}
 	}
 }
 
-func TestCertifyWritesRoleSecretsAndCertificate(t *testing.T) {
+func TestProvisionProcessWritesRoleSecretsAndCertificate(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
 	if err := Make(dir); err != nil {
 		t.Fatal(err)
 	}
-	var first []byte
+	var originalCA []byte
 	for range 2 { // a restart must keep the CA
 		for role, name := range map[string]string{"edge": "edge-0", "queue": "queue-1", "scaler": "scaler-0"} {
 			if err := Certify(dir, role, name); err != nil {
@@ -86,10 +86,10 @@ func TestCertifyWritesRoleSecretsAndCertificate(t *testing.T) {
 			}
 		}
 		ca, err := os.ReadFile(filepath.Join(dir, "authority", "ca.crt"))
-		if err != nil || first != nil && !bytes.Equal(ca, first) {
+		if err != nil || originalCA != nil && !bytes.Equal(ca, originalCA) {
 			t.Errorf("the CA changed or is unreadable: %v", err)
 		}
-		first = ca
+		originalCA = ca
 	}
 	if f, err := tlsconf.Open(dir, slog.New(slog.DiscardHandler)); f != nil || err != nil {
 		t.Errorf("the shared directory turns TLS on: %v, %v", f, err)

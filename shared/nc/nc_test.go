@@ -44,17 +44,17 @@ func decodeWake(t *testing.T, msg []byte) string {
 func TestMessagesArriveInOrder(t *testing.T) {
 	t.Parallel()
 	s := startServer(t)
-	from, to := connect(t, s), connect(t, s)
+	publisher, subscriber := connect(t, s), connect(t, s)
 	got := make(chan string, 100)
-	stop, err := to.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- decodeWake(t, msg) })
+	stop, err := subscriber.Subscribe(wire.SubjectWake, func(msg []byte, _ string) { got <- decodeWake(t, msg) })
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := to.Flush(t.Context()); err != nil {
+	if err := subscriber.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 100 {
-		if err := from.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", i+1))); err != nil {
+		if err := publisher.Publish(wire.SubjectWake, wakeMessage(strings.Repeat("f", i+1))); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -132,8 +132,8 @@ func TestDisconnectedBusFailsFastAndReconnects(t *testing.T) {
 	}
 	reconnected := make(chan struct{}, 10)
 	b.OnReconnect(func() { reconnected <- struct{}{} })
-	removedHook := make(chan struct{}, 10)
-	b.OnReconnect(func() { removedHook <- struct{}{} })() // registered and removed at once
+	removedHookCalls := make(chan struct{}, 10)
+	b.OnReconnect(func() { removedHookCalls <- struct{}{} })() // registered and removed at once
 	s.stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
@@ -153,7 +153,7 @@ func TestDisconnectedBusFailsFastAndReconnects(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("did not reconnect")
 	}
-	if len(removedHook) != 0 {
+	if len(removedHookCalls) != 0 {
 		t.Error("a removed hook was called")
 	}
 	if err := b.Flush(ctx); err != nil {
@@ -189,7 +189,7 @@ func TestUnresponsiveServerDoesNotBlockCallers(t *testing.T) {
 	if _, err := silent.Accept(); err != nil { // the library now holds its lock, waiting for the greeting
 		t.Fatal(err)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	if err := b.Publish(wire.SubjectWake, wakeMessage("f")); !errors.Is(err, ErrDisconnected) {
 		t.Errorf("Publish while disconnected: %v", err)
 	}
@@ -197,8 +197,8 @@ func TestUnresponsiveServerDoesNotBlockCallers(t *testing.T) {
 		stop()
 	}
 	b.Close()
-	if took := time.Since(began); took > dialTimeout/2 {
-		t.Errorf("unsubscribing and closing took %v while disconnected", took)
+	if elapsed := time.Since(startedAt); elapsed > dialTimeout/2 {
+		t.Errorf("unsubscribing and closing took %v while disconnected", elapsed)
 	}
 }
 
@@ -235,11 +235,11 @@ func TestSeedsAreReadOnceAndTrimmed(t *testing.T) {
 	good, bad := filepath.Join(dir, "bus-edge.seed"), filepath.Join(dir, "bad.seed")
 	_ = os.WriteFile(good, append(seed, '\n'), 0o600)
 	_ = os.WriteFile(bad, []byte("hello"), 0o600)
-	for file, ok := range map[string]bool{good: true, bad: false, filepath.Join(dir, "none"): false} {
+	for file, wantOK := range map[string]bool{good: true, bad: false, filepath.Join(dir, "none"): false} {
 		b, err := Connect(t.Context(), Options{
 			URLs: []string{"nats://" + s.addr}, SeedFile: file, Log: slog.New(slog.DiscardHandler),
 		})
-		if (err == nil) != ok {
+		if (err == nil) != wantOK {
 			t.Errorf("%s: %v", file, err)
 		}
 		if b != nil {

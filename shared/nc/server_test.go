@@ -23,9 +23,9 @@ type fakeServer struct {
 }
 
 type serverClient struct {
-	conn net.Conn
-	mu   sync.Mutex // guards writes and subs
-	subs map[string]string
+	conn         net.Conn
+	mu           sync.Mutex // guards writes and subjectsByID
+	subjectsByID map[string]string
 }
 
 func startServer(t *testing.T) *fakeServer {
@@ -51,7 +51,7 @@ func (s *fakeServer) start(t *testing.T) {
 			if err != nil {
 				return
 			}
-			c := &serverClient{conn: conn, subs: map[string]string{}}
+			c := &serverClient{conn: conn, subjectsByID: map[string]string{}}
 			s.mu.Lock()
 			s.clients[c] = true
 			s.mu.Unlock()
@@ -77,16 +77,16 @@ func (c *serverClient) write(format string, a ...any) {
 	fmt.Fprintf(c.conn, format, a...)
 }
 
-func (c *serverClient) matchingSubscriptions(subject string) (sids []string) {
+func (c *serverClient) matchingSubscriptions(subject string) (subscriptionIDs []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for sid, want := range c.subs {
-		prefix, _ := strings.CutSuffix(want, "*")
-		if want == subject || (prefix != want && strings.HasPrefix(subject, prefix)) {
-			sids = append(sids, sid)
+	for sid, pattern := range c.subjectsByID {
+		prefix, _ := strings.CutSuffix(pattern, "*")
+		if pattern == subject || (prefix != pattern && strings.HasPrefix(subject, prefix)) {
+			subscriptionIDs = append(subscriptionIDs, sid)
 		}
 	}
-	return sids
+	return subscriptionIDs
 }
 
 func (s *fakeServer) serve(c *serverClient) {
@@ -112,11 +112,11 @@ func (s *fakeServer) serve(c *serverClient) {
 			c.write("PONG\r\n")
 		case "SUB":
 			c.mu.Lock()
-			c.subs[args[len(args)-1]] = args[1]
+			c.subjectsByID[args[len(args)-1]] = args[1]
 			c.mu.Unlock()
 		case "UNSUB":
 			c.mu.Lock()
-			delete(c.subs, args[1])
+			delete(c.subjectsByID, args[1])
 			c.mu.Unlock()
 		case "PUB":
 			size, _ := strconv.Atoi(args[len(args)-1])
@@ -133,7 +133,7 @@ func (s *fakeServer) serve(c *serverClient) {
 	}
 }
 
-func (s *fakeServer) route(from *serverClient, subject, reply string, body []byte) {
+func (s *fakeServer) route(sender *serverClient, subject, reply string, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delivered := false
@@ -144,8 +144,8 @@ func (s *fakeServer) route(from *serverClient, subject, reply string, body []byt
 		}
 	}
 	if !delivered && reply != "" {
-		for _, sid := range from.matchingSubscriptions(reply) {
-			from.write("HMSG %s %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", reply, sid)
+		for _, sid := range sender.matchingSubscriptions(reply) {
+			sender.write("HMSG %s %s 16 16\r\nNATS/1.0 503\r\n\r\n\r\n", reply, sid)
 		}
 	}
 }

@@ -25,17 +25,17 @@ func TestSignalsAreCoalesced(t *testing.T) {
 	<-s
 }
 
-func TestAPauseEndsWithItsContext(t *testing.T) {
+func TestSleepEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		if !notify.Pause(t.Context(), time.Minute) || time.Since(began) != time.Minute {
-			t.Errorf("a pause of a minute took %v", time.Since(began))
+		startedAt := time.Now()
+		if !notify.Pause(t.Context(), time.Minute) || time.Since(startedAt) != time.Minute {
+			t.Errorf("a pause of a minute took %v", time.Since(startedAt))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if notify.Pause(ctx, time.Minute) || time.Since(began) != time.Minute+time.Second {
-			t.Errorf("the canceled pause took %v", time.Since(began)-time.Minute)
+		if notify.Pause(ctx, time.Minute) || time.Since(startedAt) != time.Minute+time.Second {
+			t.Errorf("the canceled pause took %v", time.Since(startedAt)-time.Minute)
 		}
 	})
 }

@@ -21,7 +21,8 @@ const devVersion = "dev"
 // Without that flag, as with `go install`, it is the module version from the build information.
 var Version = devVersion
 
-func init() { // Version is completed here, because -X works only on a variable with a constant initializer
+// The fallback is set in init, because -X works only on a variable with a constant initializer.
+func init() {
 	if info, ok := debug.ReadBuildInfo(); ok && Version == devVersion && info.Main.Version != "" &&
 		info.Main.Version != "(devel)" {
 		Version = info.Main.Version

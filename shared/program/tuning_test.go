@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/socket"
 )
 
-// newProgram returns a program named mill whose main function is run.
+// newProgram returns an example program, named "mill", whose main function is run.
 func newProgram(run func()) *program.Program[config] {
 	return &program.Program[config]{
 		Name: "mill",
@@ -27,7 +27,7 @@ func newProgram(run func()) *program.Program[config] {
 	}
 }
 
-// This test is not parallel, because it changes GOMAXPROCS and the socket switch for the whole process.
+// This test is not parallel, because it changes GOMAXPROCS and socket.SetEnabled for the whole process.
 func TestRuntimeTuningControlsGOMAXPROCSAndRawSyscalls(t *testing.T) {
 	defer socket.SetEnabled(true)
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
@@ -43,21 +43,21 @@ func TestRuntimeTuningControlsGOMAXPROCSAndRawSyscalls(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Setenv("GOMAXPROCS", tt.gomaxprocs)
-			var managedProcs, rawSyscalls bool
+			var procsAreManaged, usesRawSyscalls bool
 			p := newProgram(func() {
 				moreProcs := runtime.GOMAXPROCS(0) + 1
 				rest.EnsureProcs(moreProcs)
-				managedProcs = runtime.GOMAXPROCS(0) >= moreProcs
-				rawSyscalls = socket.Enabled()
+				procsAreManaged = runtime.GOMAXPROCS(0) >= moreProcs
+				usesRawSyscalls = socket.Enabled()
 			})
 			environ := []string{"MILL_NEEDS=wind", "RUNTIME_TUNING=" + tt.tuning}
 			status := p.Do(t.Context(), nil, program.Terminal{Environ: environ, Err: io.Discard})
 			if status != program.ExitOK {
 				t.Fatalf("exit status %d", status)
 			}
-			if managedProcs != tt.wantManagedProcs || rawSyscalls != tt.wantRawSyscalls {
+			if procsAreManaged != tt.wantManagedProcs || usesRawSyscalls != tt.wantRawSyscalls {
 				t.Errorf("GOMAXPROCS managed: %v, raw system calls: %v; want %v and %v",
-					managedProcs, rawSyscalls, tt.wantManagedProcs, tt.wantRawSyscalls)
+					procsAreManaged, usesRawSyscalls, tt.wantManagedProcs, tt.wantRawSyscalls)
 			}
 		})
 	}

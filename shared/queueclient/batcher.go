@@ -212,7 +212,7 @@ func (b *batcher) queuedOpCount() int {
 	return b.queuedOps
 }
 
-// takeBatch removes the next batch from the queue, limited by wire.BatchShare and wire.MaxBatchBytes. A
+// takeBatch removes the next batch from the queue, limited by wire.NextBatchLimit and wire.MaxBatchBytes. A
 // pendingOp that exceeds a limit by itself is sent alone.
 func (b *batcher) takeBatch() []*pendingOp {
 	b.mu.Lock()

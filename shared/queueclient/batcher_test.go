@@ -33,13 +33,13 @@ func TestOperationsAccumulateWhileTwoBatchesAreInFlight(t *testing.T) {
 	testkit.Eventually(t, 30*time.Second, "two batches are in flight and the rest is queued", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		sent := 0
+		sentOpCount := 0
 		for _, b := range n.batches {
-			sent += len(b)
+			sentOpCount += len(b)
 		}
 		client.batcher.mu.Lock()
 		defer client.batcher.mu.Unlock()
-		return n.inFlight == wire.MaxBatchesInFlight && sent+client.batcher.queuedOps == 3000
+		return n.inFlight == wire.MaxBatchesInFlight && sentOpCount+client.batcher.queuedOps == 3000
 	})
 	close(release)
 	callers.Wait()
@@ -135,13 +135,13 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 	defer n.mu.Unlock()
 	received := map[string][]byte{}
 	for _, batch := range n.batches {
-		total, accepts, currentID := 0, 0, ""
+		batchBytes, acceptCount, currentID := 0, 0, ""
 		for _, op := range batch {
-			total += proto.Size(op)
+			batchBytes += proto.Size(op)
 			switch {
 			case op.GetAccept() != nil:
 				a := op.GetAccept()
-				accepts++
+				acceptCount++
 				received[string(a.Id)] = bytes.Clone(a.Payload)
 				currentID = string(a.Id)
 				if a.Size != uint64(len(payloads[currentID])) || a.DelayMs != 5 {
@@ -156,8 +156,8 @@ func TestBatchesAreBoundedInBytesAndFramesStayTogether(t *testing.T) {
 				received[currentID] = append(received[currentID], f.Data...)
 			}
 		}
-		if total > wire.MaxBatchBytes && accepts > 1 {
-			t.Errorf("a batch of %d bytes with %d operations", total, accepts)
+		if batchBytes > wire.MaxBatchBytes && acceptCount > 1 {
+			t.Errorf("a batch of %d bytes with %d operations", batchBytes, acceptCount)
 		}
 	}
 	for id, want := range payloads {
@@ -179,10 +179,10 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 	n, release := c.nodes[0], make(chan struct{})
 	n.blockBatchesUntil(release)
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 10 * time.Second })
-	sent, cancelSent := context.WithCancel(t.Context())
-	waits, cancelWaiting := context.WithCancel(t.Context())
+	inFlightCtx, cancelInFlight := context.WithCancel(t.Context())
+	queuedCtx, cancelQueued := context.WithCancel(t.Context())
 	results := map[string]chan error{}
-	do := func(ctx context.Context, id string) {
+	submitInBackground := func(ctx context.Context, id string) {
 		done := make(chan error, 1)
 		results[id] = done
 		go func() {
@@ -190,26 +190,26 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 			done <- err
 		}()
 	}
-	do(sent, "sent")
+	submitInBackground(inFlightCtx, "sent")
 	testkit.Eventually(t, 20*time.Second, "one batch is in flight", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		return n.inFlight == 1
 	})
-	do(t.Context(), "stays")
+	submitInBackground(t.Context(), "stays")
 	testkit.Eventually(t, 20*time.Second, "two batches are in flight", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		return n.inFlight == 2
 	})
-	do(waits, "waits")
-	do(t.Context(), "waits too")
+	submitInBackground(queuedCtx, "waits")
+	submitInBackground(t.Context(), "waits too")
 	testkit.Eventually(t, 20*time.Second, "two wait", func() bool { return client.queueLen() == 2 })
-	cancelSent()
+	cancelInFlight()
 	if err := <-results["sent"]; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled while in flight: %v", err)
 	}
-	cancelWaiting()
+	cancelQueued()
 	if err := <-results["waits"]; !errors.Is(err, ErrNotHandedOver) || !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled while queued: %v", err)
 	}
@@ -222,7 +222,7 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 	if c.isCommitted("waits") {
 		t.Error("an operation that was not handed over was carried out")
 	}
-	if _, err := client.Do(sent, acceptOp("late")); !errors.Is(err, ErrNotHandedOver) || c.isCommitted("late") {
+	if _, err := client.Do(inFlightCtx, acceptOp("late")); !errors.Is(err, ErrNotHandedOver) || c.isCommitted("late") {
 		t.Errorf("with an already canceled context: %v", err)
 	}
 }
@@ -249,16 +249,16 @@ func TestCloseFailsAllOperations(t *testing.T) {
 		})
 	}
 	client.Close()
-	unknown := 0
+	unknownOutcomeCount := 0
 	for range 3 {
 		if err := <-done; errors.Is(err, ErrUnknown) {
-			unknown++
+			unknownOutcomeCount++
 		} else if !errors.Is(err, ErrClosed) {
 			t.Errorf("got %v", err)
 		}
 	}
-	if unknown != 2 {
-		t.Errorf("%d are unknown, two were in flight", unknown)
+	if unknownOutcomeCount != 2 {
+		t.Errorf("%d are unknown, two were in flight", unknownOutcomeCount)
 	}
 	if _, err := client.Do(t.Context(), acceptOp("late")); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
@@ -273,17 +273,17 @@ func TestQueueSizeIsBounded(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var callers sync.WaitGroup
 	payload := make([]byte, wire.MaxPayload)
-	full := make(chan error, 100)
+	queueFullErrs := make(chan error, 100)
 	for i := range 70 {
 		callers.Go(func() {
 			if _, err := client.Do(ctx, &wire.Op{
 				Op: &wire.Op_Accept{Accept: &wire.Accept{Id: fmt.Append(nil, i), Payload: payload}},
 			}); errors.Is(err, ErrFull) {
-				full <- err
+				queueFullErrs <- err
 			}
 		})
 	}
-	if err := <-full; !errors.Is(err, ErrNotHandedOver) {
+	if err := <-queueFullErrs; !errors.Is(err, ErrNotHandedOver) {
 		t.Error(err)
 	}
 	cancel()

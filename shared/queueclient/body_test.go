@@ -122,25 +122,26 @@ func TestBodyResumesAfterTruncatedMessage(t *testing.T) {
 	c.nodes[0].onReadPayload = func(_ context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error {
 		return send(content[r.GetOffset():])
 	}
-	for _, sent := range []string{"\x00\x00", "\x00\x00\x00\x00\x40part"} {
-		dying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	for _, truncatedResponse := range []string{"\x00\x00", "\x00\x00\x00\x00\x40part"} {
+		truncatingServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/connect+proto")
-			_, _ = io.WriteString(w, sent)
+			_, _ = io.WriteString(w, truncatedResponse)
 		}))
-		defer dying.Close()
-		truncating := connect.NewClient[wire.ReadPayloadRequest, wire.ReadPayloadResponse](dying.Client(), dying.URL+"/a/b")
+		defer truncatingServer.Close()
+		truncatingClient := connect.NewClient[wire.ReadPayloadRequest, wire.ReadPayloadResponse](truncatingServer.Client(),
+			truncatingServer.URL+"/a/b")
 		requests := 0
 		openAt := func(ctx context.Context, n *node, offset uint64) (*chunkStream, error) {
 			request := connect.NewRequest(&wire.ReadPayloadRequest{Offset: offset})
 			requests++
 			if requests == 1 {
-				return truncating.CallServerStream(ctx, request)
+				return truncatingClient.CallServerStream(ctx, request)
 			}
 			return n.payloads.ReadPayload(ctx, request)
 		}
 		got, err := readAll(c.newClient(t).newBody(timeoutCtx(t, 10*time.Second), uint64(len(content)), openAt))
 		if err != nil || !bytes.Equal(got, content) {
-			t.Errorf("after %q: %q, %v", sent, got, err)
+			t.Errorf("after %q: %q, %v", truncatedResponse, got, err)
 		}
 	}
 }

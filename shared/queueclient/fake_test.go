@@ -27,7 +27,7 @@ import (
 
 const token = "the-token"
 
-// fakeCluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
+// cluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
 type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
@@ -42,15 +42,15 @@ type fakeCluster struct {
 type fakeNode struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	wireconnect.UnimplementedTableServiceHandler
-	name        string
-	fakeCluster *fakeCluster
-	proxy       *testkit.Proxy
+	name    string
+	cluster *fakeCluster
+	proxy   *testkit.Proxy
 	// onSubmit, if set, intercepts Submit on the leader. If done is false, the batch is then committed as
 	// usual.
 	onSubmit func(ctx context.Context, r *wire.SubmitRequest) (resp *wire.SubmitResponse, err error, done bool)
 	// onDeliver, if set, replaces the Deliver handler.
 	onDeliver func(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
-	// onAsk handles Ask on the leader.
+	// onAsk handles the Ask RPC, a forwarded operator request, on the leader.
 	onAsk func() (*wire.AskResponse, error)
 	// onReadPayload handles ReadPayload on the leader.
 	onReadPayload func(ctx context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error
@@ -72,7 +72,7 @@ func newCluster(t testing.TB, size int, configure ...func(*fakeCluster)) *fakeCl
 		f(c)
 	}
 	for i := range size {
-		n := &fakeNode{name: fmt.Sprintf("queue-%d", i), fakeCluster: c}
+		n := &fakeNode{name: fmt.Sprintf("queue-%d", i), cluster: c}
 		c.nodes = append(c.nodes, n)
 		n.serve(t)
 	}
@@ -91,9 +91,9 @@ func (n *fakeNode) serve(t testing.TB) {
 	mux.Handle(wireconnect.NewAskServiceHandler(n))
 	mux.Handle(wireconnect.NewTableServiceHandler(n))
 	var p http.Protocols
-	p.SetUnencryptedHTTP2(n.fakeCluster.tls == nil)
-	p.SetHTTP2(n.fakeCluster.tls != nil)
-	server := &http.Server{Protocols: &p, TLSConfig: n.fakeCluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0),
+	p.SetUnencryptedHTTP2(n.cluster.tls == nil)
+	p.SetHTTP2(n.cluster.tls != nil)
+	server := &http.Server{Protocols: &p, TLSConfig: n.cluster.tls.Clone(), ErrorLog: log.New(io.Discard, "", 0),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.Header.Get("Authorization") != "Bearer "+token {
 				w.WriteHeader(http.StatusUnauthorized)
@@ -103,7 +103,7 @@ func (n *fakeNode) serve(t testing.TB) {
 		})}
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if n.fakeCluster.tls != nil {
+		if n.cluster.tls != nil {
 			_ = server.ServeTLS(l, "", "")
 		} else {
 			_ = server.Serve(l)
@@ -145,9 +145,9 @@ func (c *fakeCluster) isCommitted(id string) bool {
 }
 
 func (n *fakeNode) notLeaderError() error {
-	n.fakeCluster.mu.Lock()
-	leader := n.fakeCluster.leader
-	n.fakeCluster.mu.Unlock()
+	n.cluster.mu.Lock()
+	leader := n.cluster.leader
+	n.cluster.mu.Unlock()
 	detail := &wire.NotLeader{}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -166,9 +166,9 @@ func (n *fakeNode) notLeaderError() error {
 }
 
 func (n *fakeNode) isLeader() bool {
-	n.fakeCluster.mu.Lock()
-	defer n.fakeCluster.mu.Unlock()
-	return n.fakeCluster.leader == n
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	return n.cluster.leader == n
 }
 
 // opID returns the key of an operation in the fake log.
@@ -184,15 +184,15 @@ func opID(op *wire.Op) string {
 
 // commit applies a batch as the state machine would.
 func (n *fakeNode) commit(r *wire.SubmitRequest) *wire.SubmitResponse {
-	n.fakeCluster.mu.Lock()
-	defer n.fakeCluster.mu.Unlock()
-	n.fakeCluster.raftIndex++
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	n.cluster.raftIndex++
 	resp := &wire.SubmitResponse{}
 	for _, op := range r.Ops {
-		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.fakeCluster.raftIndex}
+		result := &wire.OpResult{Code: wire.Code_CODE_OK, Index: n.cluster.raftIndex}
 		if id := opID(op); id != "" {
-			result.Repeated = n.fakeCluster.log[id] > 0
-			n.fakeCluster.log[id]++
+			result.Repeated = n.cluster.log[id] > 0
+			n.cluster.log[id]++
 		}
 		resp.Results = append(resp.Results, result)
 	}
@@ -236,9 +236,9 @@ func (n *fakeNode) Submit(
 func (n *fakeNode) Cluster(
 	context.Context, *connect.Request[wire.ClusterRequest],
 ) (*connect.Response[wire.ClusterResponse], error) {
-	n.fakeCluster.mu.Lock()
-	leader := n.fakeCluster.leader
-	n.fakeCluster.mu.Unlock()
+	n.cluster.mu.Lock()
+	leader := n.cluster.leader
+	n.cluster.mu.Unlock()
 	resp := &wire.ClusterResponse{Node: n.name}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -259,7 +259,7 @@ func (n *fakeNode) GetCall(
 	if !n.isLeader() {
 		return nil, n.notLeaderError()
 	}
-	if !n.fakeCluster.isCommitted(string(r.Msg.Id)) {
+	if !n.cluster.isCommitted(string(r.Msg.Id)) {
 		return connect.NewResponse(&wire.GetCallResponse{}), nil
 	}
 	return connect.NewResponse(&wire.GetCallResponse{Call: &wire.Call{Id: r.Msg.Id}}), nil
@@ -332,7 +332,7 @@ func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 // TestMain fails the run if goroutines of this package have leaked.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	leaked := func() []string {
+	leakedStacks := func() []string {
 		stacks := make([]byte, 4<<20)
 		found := map[string]int{}
 		for g := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
@@ -345,7 +345,7 @@ func TestMain(m *testing.M) {
 	}
 	if code == 0 {
 		err := testkit.Poll(context.Background(), 5*time.Second, 10*time.Millisecond, func() error {
-			if stacks := leaked(); len(stacks) > 0 {
+			if stacks := leakedStacks(); len(stacks) > 0 {
 				return fmt.Errorf("leaked goroutines:\n%s", strings.Join(stacks, "\n\n"))
 			}
 			return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func TestClientFollowsLeaderHint(t *testing.T) {
+func TestClientFollowsLeaderRedirect(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	client := c.newClient(t)
@@ -50,7 +50,7 @@ func TestOperationSucceedsWhenLeaderStepsDown(t *testing.T) {
 	}
 }
 
-func TestClientRecoversFromHintToDeadNode(t *testing.T) {
+func TestClientRecoversFromRedirectToDeadNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	client := c.newClient(t, func(o *Options) { o.LeaderWait = 5 * time.Second })
@@ -81,14 +81,14 @@ func TestClientRecoversFromHintToDeadNode(t *testing.T) {
 func TestOperationsAreRetriedAfterLeaderPauses(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
-	const attempt = time.Second
-	client := c.newClient(t, func(o *Options) { o.RPCTimeout = attempt })
+	const attemptTimeout = time.Second
+	client := c.newClient(t, func(o *Options) { o.RPCTimeout = attemptTimeout })
 	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("before")); err != nil {
 		t.Fatal(err)
 	}
 	c.nodes[0].proxy.Pause()
 	c.setLeader(c.nodes[1])
-	began := time.Now()
+	startedAt := time.Now()
 	var callers sync.WaitGroup
 	for i := range 20 { // most wait behind the two batches that are stuck, longer than LeaderWait
 		callers.Go(func() {
@@ -98,8 +98,8 @@ func TestOperationsAreRetriedAfterLeaderPauses(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	if took := time.Since(began); took > 4*attempt {
-		t.Errorf("took %v with attempts of %v", took, attempt)
+	if elapsed := time.Since(startedAt); elapsed > 4*attemptTimeout {
+		t.Errorf("took %v with attempts of %v", elapsed, attemptTimeout)
 	}
 	c.nodes[0].proxy.Resume() // the delayed batches reach a node that is no longer the leader
 	if r, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("after")); err != nil {
@@ -113,12 +113,12 @@ func TestPausedFollowerCausesNoDelay(t *testing.T) {
 	c.setLeader(c.nodes[2])
 	c.nodes[0].proxy.Pause()
 	client := c.newClient(t, func(o *Options) { o.RPCTimeout = 30 * time.Second })
-	began := time.Now()
+	startedAt := time.Now()
 	if _, err := client.Do(timeoutCtx(t, 20*time.Second), acceptOp("id")); err != nil {
 		t.Fatal(err)
 	}
-	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("took %v", took)
+	if elapsed := time.Since(startedAt); elapsed > 2*time.Second {
+		t.Errorf("took %v", elapsed)
 	}
 }
 
@@ -143,24 +143,24 @@ func breakConnectionOnce(n *fakeNode, afterCommit bool) {
 
 func TestRetryAfterBrokenConnectionIsDeduplicated(t *testing.T) {
 	t.Parallel()
-	for _, after := range []bool{false, true} {
+	for _, afterCommit := range []bool{false, true} {
 		c := newCluster(t, 1)
-		breakConnectionOnce(c.nodes[0], after)
+		breakConnectionOnce(c.nodes[0], afterCommit)
 		r, err := c.newClient(t).Do(timeoutCtx(t, 5*time.Second), acceptOp("id"))
-		if err != nil || r.GetRepeated() != after {
-			t.Errorf("cut after the commit: %v; got %v, %v", after, r, err)
+		if err != nil || r.GetRepeated() != afterCommit {
+			t.Errorf("cut after the commit: %v; got %v, %v", afterCommit, r, err)
 		}
 	}
 }
 
-func TestRejectionAfterUnknownAttemptIsUnknown(t *testing.T) {
+func TestRejectedRetryKeepsOutcomeUnknown(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1)
 	n := c.nodes[0]
 	breakConnectionOnce(n, true)
-	first := n.onSubmit
+	breakFirstSubmit := n.onSubmit
 	n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
-		first(ctx, r)
+		breakFirstSubmit(ctx, r)
 		return respondWithCode(r, wire.Code_CODE_CONFLICT), nil, true
 	}
 	client := c.newClient(t)
@@ -229,7 +229,7 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 			c.setLeader(nil)
 			inject(c)
 			client := c.newClient(t, shortLeaderWait)
-			began := time.Now()
+			startedAt := time.Now()
 			var callers sync.WaitGroup
 			for i := range 50 {
 				callers.Go(func() {
@@ -244,8 +244,8 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 				t.Errorf("reading: %v", err)
 			}
 			callers.Wait()
-			if took := time.Since(began); took < 300*time.Millisecond || took > 3*time.Second {
-				t.Errorf("took %v with a wait of 300 ms", took)
+			if elapsed := time.Since(startedAt); elapsed < 300*time.Millisecond || elapsed > 3*time.Second {
+				t.Errorf("took %v with a wait of 300 ms", elapsed)
 			}
 			if client.batcher.queuedOps != 0 || client.batcher.queuedBytes != 0 {
 				t.Errorf("%d operations of %d bytes are still counted", client.batcher.queuedOps, client.batcher.queuedBytes)
@@ -284,12 +284,12 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 1))
 	var mu sync.Mutex
-	roll := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
+	randomInt := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
 	c := newCluster(t, 3)
-	var late sync.WaitGroup
+	var lateCommits sync.WaitGroup
 	for _, n := range c.nodes {
 		n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
-			switch roll(12) {
+			switch randomInt(12) {
 			case 0: // disconnect before the commit
 				n.proxy.Cut()
 				panic(http.ErrAbortHandler)
@@ -298,7 +298,7 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 				n.proxy.Cut()
 				panic(http.ErrAbortHandler)
 			case 2: // commit after the client has timed out
-				late.Go(func() {
+				lateCommits.Go(func() {
 					<-ctx.Done()
 					n.commit(r)
 				})
@@ -307,12 +307,12 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 			case 3:
 				return respondWithCode(r, wire.Code_CODE_UNAVAILABLE), nil, true
 			case 4:
-				if roll(2) == 0 {
+				if randomInt(2) == 0 {
 					n.commit(r)
 				}
 				return respondWithCode(r, wire.Code_CODE_UNKNOWN), nil, true
 			case 5:
-				c.setLeader(c.nodes[roll(3)])
+				c.setLeader(c.nodes[randomInt(3)])
 				return nil, n.notLeaderError(), true
 			case 6:
 				c.setLeader(nil)
@@ -327,15 +327,15 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 		o.LeaderWait = 50 * time.Millisecond
 		o.RPCTimeout = 50 * time.Millisecond
 	})
-	ended := make(chan struct{})
-	var nemesis sync.WaitGroup
-	nemesis.Go(func() {
+	callersDone := make(chan struct{})
+	var faultInjector sync.WaitGroup
+	faultInjector.Go(func() {
 		for {
 			select {
-			case <-ended:
+			case <-callersDone:
 				return
 			case <-time.After(20 * time.Millisecond):
-				c.setLeader(c.nodes[roll(3)])
+				c.setLeader(c.nodes[randomInt(3)])
 			}
 		}
 	})
@@ -345,7 +345,7 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 		callers.Go(func() {
 			for k := range 40 {
 				id := fmt.Sprintf("%d-%d", i, k)
-				ctx, stop := context.WithTimeout(t.Context(), time.Duration(20+roll(400))*time.Millisecond)
+				ctx, stop := context.WithTimeout(t.Context(), time.Duration(20+randomInt(400))*time.Millisecond)
 				r, err := client.Do(ctx, acceptOp(id))
 				stop()
 				switch {
@@ -363,8 +363,8 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 		})
 	}
 	callers.Wait()
-	close(ended)
-	nemesis.Wait()
+	close(callersDone)
+	faultInjector.Wait()
 	client.Close()
 	for _, n := range c.nodes {
 		testkit.Eventually(t, 20*time.Second, "nothing is in flight", func() bool {
@@ -373,14 +373,14 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 			return n.inFlight == 0
 		})
 	}
-	late.Wait()
-	count := map[string]int{}
+	lateCommits.Wait()
+	countByOutcome := map[string]int{}
 	outcomes.Range(func(id, outcome any) bool {
-		count[outcome.(string)]++
+		countByOutcome[outcome.(string)]++
 		if c.isCommitted(id.(string)) != (outcome == "ok") && outcome != "unknown" {
 			t.Errorf("%v ended as %v, committed: %v", id, outcome, c.isCommitted(id.(string)))
 		}
 		return true
 	})
-	t.Logf("outcomes: %v", count)
+	t.Logf("outcomes: %v", countByOutcome)
 }

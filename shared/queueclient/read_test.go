@@ -40,17 +40,18 @@ func TestReadsFollowTheLeader(t *testing.T) {
 	}
 }
 
-// The count that a redrive returns is only correct if the redrive ran once.
-func TestNonIdempotentAskIsNotRetried(t *testing.T) {
+// A redrive requeues dead letters and returns their number. That number is correct only if the redrive ran
+// once.
+func TestNonIdempotentOperatorRequestIsNotRetried(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)
 	client := c.newClient(t)
 	var executions atomic.Int64
-	var fails atomic.Bool
+	var shouldFail atomic.Bool
 	for _, n := range c.nodes {
 		n.onAsk = func() (*wire.AskResponse, error) {
 			executions.Add(1)
-			if fails.Load() {
+			if shouldFail.Load() {
 				return nil, connect.NewError(connect.CodeAborted, errors.New("some of them"))
 			}
 			return &wire.AskResponse{Status: 200}, nil
@@ -63,7 +64,7 @@ func TestNonIdempotentAskIsNotRetried(t *testing.T) {
 	if r, err := redrive(); err != nil || r.GetStatus() != 200 || executions.Load() != 1 {
 		t.Fatalf("with a follower as first endpoint: %v, %v, %d executions", r, err, executions.Load())
 	}
-	fails.Store(true)
+	shouldFail.Store(true)
 	if _, err := redrive(); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || executions.Load() != 2 {
 		t.Errorf("after an aborted attempt: %v, %d executions", err, executions.Load())
 	}
@@ -103,36 +104,36 @@ func TestDeliverFindsTheLeaderAgain(t *testing.T) {
 		t.Errorf("welcomed by %s", node)
 	}
 	c.setLeader(c.nodes[2])
-	began := time.Now()
+	startedAt := time.Now()
 	c.nodes[1].proxy.Pause() // the stream must break by itself
 	if m, err := s.Receive(); err == nil {
 		t.Errorf("received %v from a paused node", m)
 	}
-	if took := time.Since(began); took > 4*time.Second {
-		t.Errorf("a paused node was noticed after %v", took)
+	if elapsed := time.Since(startedAt); elapsed > 4*time.Second {
+		t.Errorf("a paused node was noticed after %v", elapsed)
 	}
 	_, node = open()
 	if node != "queue-2" {
 		t.Errorf("welcomed by %s", node)
 	}
-	last, _, err := client.Deliver(t.Context())
+	lastStream, _, err := client.Deliver(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = last.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{}}})
-	if _, err := last.Receive(); err != nil {
+	_ = lastStream.Send(&wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{}}})
+	if _, err := lastStream.Receive(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
+	receiveErr := make(chan error, 1)
 	go func() {
-		_, err := last.Receive()
-		ended <- err
+		_, err := lastStream.Receive()
+		receiveErr <- err
 	}()
 	client.Close()
-	if err := <-ended; err == nil {
+	if err := <-receiveErr; err == nil {
 		t.Error("a stream outlives its client")
 	}
-	_ = last.CloseResponse()
+	_ = lastStream.CloseResponse()
 	if _, _, err := client.Deliver(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Errorf("after Close: %v", err)
 	}
@@ -143,13 +144,13 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 	c := newCluster(t, 3)
 	c.setLeader(nil)
 	client := c.newClient(t)
-	opened := make(chan error, 1)
+	openErr := make(chan error, 1)
 	go func() {
 		s, _, err := client.Deliver(timeoutCtx(t, 10*time.Second))
 		if err == nil {
 			_ = s.CloseResponse()
 		}
-		opened <- err
+		openErr <- err
 	}()
 	testkit.Eventually(t, 20*time.Second, "it has tried a few times", func() bool {
 		client.mu.Lock()
@@ -157,7 +158,7 @@ func TestDeliverWaitsForALeader(t *testing.T) {
 		return client.failedStreamCount > 3
 	})
 	c.setLeader(c.nodes[1])
-	if err := <-opened; err != nil {
+	if err := <-openErr; err != nil {
 		t.Error(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -176,14 +177,14 @@ func TestPullTableUsesFirstSyncedNode(t *testing.T) {
 	c.nodes[0].proxy.Pause()
 	c.nodes[2].pages = want // node 1 is not synced
 	client := c.newClient(t)
-	pull := func() (n int, last error) {
+	pull := func() (pageCount int, lastErr error) {
 		for _, err := range client.PullTable(timeoutCtx(t, 10*time.Second), nil) {
 			if err != nil {
-				return n, err
+				return pageCount, err
 			}
-			n++
+			pageCount++
 		}
-		return n, nil
+		return pageCount, nil
 	}
 	for range 3 { // start once at each node
 		if n, err := pull(); n != 2 || err != nil {

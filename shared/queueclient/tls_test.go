@@ -28,8 +28,8 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure := func(c *fakeCluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
-	c := newCluster(t, 3, secure)
+	enableTLS := func(c *fakeCluster) { c.tls = newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge")) }
+	c := newCluster(t, 3, enableTLS)
 	client := c.newClient(t, func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue")) })
 	for i, n := range c.nodes { // TLS must be used although hints have no scheme and the endpoints say http
 		c.setLeader(n)
@@ -38,7 +38,7 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 			t.Fatalf("%s: %v", id, err)
 		}
 	}
-	for what, change := range map[string]func(*Options){
+	for name, misconfigure := range map[string]func(*Options){
 		"wrong server name":   func(o *Options) { o.TLS = newCertFiles(t, ca, "edge").Client(tlsconf.Names("vault")) },
 		"wrong client name":   func(o *Options) { o.TLS = newCertFiles(t, ca, "visitor").Client(tlsconf.Names("queue")) },
 		"an edge without TLS": func(*Options) {},
@@ -46,9 +46,10 @@ func TestTLSFollowsLeaderAndRejectsWrongCertificates(t *testing.T) {
 			o.TLS = newCertFiles(t, newOtherCA(t), "edge").Client(tlsconf.Names("queue"))
 		},
 	} {
-		if _, err := c.newClient(t, change, shortLeaderWait).Do(timeoutCtx(t, 5*time.Second), acceptOp(what)); err == nil ||
-			c.isCommitted(what) {
-			t.Errorf("%s: %v", what, err)
+		if _, err := c.newClient(t, misconfigure, shortLeaderWait).Do(timeoutCtx(t, 5*time.Second),
+			acceptOp(name)); err == nil ||
+			c.isCommitted(name) {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

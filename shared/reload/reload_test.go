@@ -16,19 +16,19 @@ func TestWatchReportsRepeatedErrorOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		results := []error{nil, errors.New("a"), errors.New("a"), errors.New("b"), nil, errors.New("b"), errors.New("b")}
 		calls := 0
-		var reported []string
+		var reportedErrors []string
 		ctx, cancel := context.WithCancel(t.Context())
-		began := time.Now()
+		startedAt := time.Now()
 		reload.Watch(ctx, func() error {
 			calls++
 			if calls == len(results) {
 				cancel()
 			}
 			return results[calls-1]
-		}, func(err error) { reported = append(reported, err.Error()) })
-		if want := []string{"a", "b", "b"}; !slices.Equal(reported, want) || calls != len(results) ||
-			time.Since(began) != time.Duration(len(results))*reload.Interval {
-			t.Errorf("reported %q after %d calls in %v", reported, calls, time.Since(began))
+		}, func(err error) { reportedErrors = append(reportedErrors, err.Error()) })
+		if want := []string{"a", "b", "b"}; !slices.Equal(reportedErrors, want) || calls != len(results) ||
+			time.Since(startedAt) != time.Duration(len(results))*reload.Interval {
+			t.Errorf("reported %q after %d calls in %v", reportedErrors, calls, time.Since(startedAt))
 		}
 	})
 }

@@ -19,20 +19,20 @@ type fakeProgram struct {
 }
 
 func startFakeProgram(t *testing.T) *fakeProgram {
-	w := &fakeProgram{t: t}
-	setReduced := func(to bool) func() {
+	p := &fakeProgram{t: t}
+	setReduced := func(reduced bool) func() {
 		return func() {
-			if w.reduced.Swap(to) == to {
-				t.Errorf("redundant change of GOMAXPROCS: reduced was already %v", to)
+			if p.reduced.Swap(reduced) == reduced {
+				t.Errorf("redundant change of GOMAXPROCS: reduced was already %v", reduced)
 			}
 		}
 	}
-	w.reduceProcs, w.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
-	ctx, end := context.WithCancel(t.Context())
-	w.stop = end
-	go w.monitor(ctx, func() time.Duration { return time.Duration(w.cpuTime.Load()) })
+	p.reduceProcs, p.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
+	ctx, stop := context.WithCancel(t.Context())
+	p.stop = stop
+	go p.monitor(ctx, func() time.Duration { return time.Duration(p.cpuTime.Load()) })
 	synctest.Wait()
-	return w
+	return p
 }
 
 // expectAfter waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
@@ -48,41 +48,41 @@ func (p *fakeProgram) expectAfter(checks time.Duration, description string, want
 func TestMarkActiveRestoresProcsImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := startFakeProgram(t)
-		w.expectAfter(idleChecksToReduce, "startup counts as activity", false)
-		w.expectAfter(1, "no work", true)
-		w.expectAfter(100, "still no work", true)
+		p := startFakeProgram(t)
+		p.expectAfter(idleChecksToReduce, "startup counts as activity", false)
+		p.expectAfter(1, "no work", true)
+		p.expectAfter(100, "still no work", true)
 		for range 3 {
-			w.markActive()
-			w.expectAfter(0, "work has begun", false)
-			w.expectAfter(idleChecksToReduce, "work comes now and then", false)
+			p.markActive()
+			p.expectAfter(0, "work has begun", false)
+			p.expectAfter(idleChecksToReduce, "work comes now and then", false)
 		}
-		w.expectAfter(1, "the work is over", true)
-		w.stop()
-		w.expectAfter(0, "the program ends", false)
+		p.expectAfter(1, "the work is over", true)
+		p.stop()
+		p.expectAfter(0, "the program ends", false)
 	})
 }
 
 func TestCPUUseRestoresProcsAtNextCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w := startFakeProgram(t)
-		w.expectAfter(idleChecksToReduce+1, "no work", true)
-		w.cpuTime.Add(int64(busyCPUTime))
-		w.expectAfter(1, "little time was used", true)
+		p := startFakeProgram(t)
+		p.expectAfter(idleChecksToReduce+1, "no work", true)
+		p.cpuTime.Add(int64(busyCPUTime))
+		p.expectAfter(1, "little time was used", true)
 		for range 2 * idleChecksToReduce {
-			w.cpuTime.Add(int64(busyCPUTime + 1))
-			w.expectAfter(1, "much time was used", false)
+			p.cpuTime.Add(int64(busyCPUTime + 1))
+			p.expectAfter(1, "much time was used", false)
 		}
-		w.expectAfter(idleChecksToReduce, "the work is over", true)
+		p.expectAfter(idleChecksToReduce, "the work is over", true)
 	})
 }
 
 func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 	runtime.SetDefaultGOMAXPROCS()
-	all := runtime.GOMAXPROCS(0)
-	for setting, idle := range map[string]int{"": 1, "7": all} {
-		t.Setenv("GOMAXPROCS", setting)
+	defaultProcs := runtime.GOMAXPROCS(0)
+	for envValue, wantIdleProcs := range map[string]int{"": 1, "7": defaultProcs} {
+		t.Setenv("GOMAXPROCS", envValue)
 		synctest.Test(t, func(t *testing.T) {
 			defer Start()()
 			for range 100 { // the CPU time is real, so some checks may find the process busy
@@ -92,12 +92,12 @@ func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 					break
 				}
 			}
-			if got := runtime.GOMAXPROCS(0); got != idle {
-				t.Errorf("GOMAXPROCS=%s: %d processors without work, want %d", setting, got, idle)
+			if got := runtime.GOMAXPROCS(0); got != wantIdleProcs {
+				t.Errorf("GOMAXPROCS=%s: %d processors without work, want %d", envValue, got, wantIdleProcs)
 			}
 			MarkActive()
-			if got := runtime.GOMAXPROCS(0); got != all {
-				t.Errorf("GOMAXPROCS=%s: %d processors at work, want %d", setting, got, all)
+			if got := runtime.GOMAXPROCS(0); got != defaultProcs {
+				t.Errorf("GOMAXPROCS=%s: %d processors at work, want %d", envValue, got, defaultProcs)
 			}
 		})
 	}
@@ -106,24 +106,24 @@ func TestIdleProgramLowersProcsUnlessGOMAXPROCSIsSet(t *testing.T) {
 func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 	runtime.SetDefaultGOMAXPROCS()
 	defer runtime.SetDefaultGOMAXPROCS()
-	all := runtime.GOMAXPROCS(0)
+	defaultProcs := runtime.GOMAXPROCS(0)
 	for _, c := range []struct {
 		setting    string
 		need, want int
-	}{{"7", all + 1, all}, {"", 1, all}, {"", all + 1, all + 1}} {
+	}{{"7", defaultProcs + 1, defaultProcs}, {"", 1, defaultProcs}, {"", defaultProcs + 1, defaultProcs + 1}} {
 		t.Setenv("GOMAXPROCS", c.setting)
-		end := Start()
+		stop := Start()
 		EnsureProcs(c.need)
-		first := runtime.GOMAXPROCS(0)
+		procsAtStart := runtime.GOMAXPROCS(0)
 		for range idleChecksToReduce + 1 {
 			if c.setting == "" {
 				processGovernor.checkIdle()
 			}
 		}
 		MarkActive()
-		if again := runtime.GOMAXPROCS(0); first != c.want || again != c.want {
-			t.Errorf("%+v: GOMAXPROCS is %d, and %d after an idle period", c, first, again)
+		if procsAfterIdle := runtime.GOMAXPROCS(0); procsAtStart != c.want || procsAfterIdle != c.want {
+			t.Errorf("%+v: GOMAXPROCS is %d, and %d after an idle period", c, procsAtStart, procsAfterIdle)
 		}
-		end()
+		stop()
 	}
 }

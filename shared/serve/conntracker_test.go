@@ -42,14 +42,14 @@ func (c rawClient) readResponse() bool {
 
 func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 	t.Parallel()
-	held := newBlockingHandler()
+	blocker := newBlockingHandler()
 	s := newServer(Options{Name: "test", MaxConns: 2, Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
 		if r.URL.Path == "/held" {
-			held.ServeHTTP(w, r)
+			blocker.ServeHTTP(w, r)
 		}
-	})}) // held until its connection is closed
+	})}) // a request blocks until its connection is closed
 	runServer(t, s, 0)
 	dial := func() rawClient {
 		c, err := net.Dial("tcp", s.Addr().String())
@@ -66,9 +66,9 @@ func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 		})
 	}
 	first, second := dial(), dial()
-	for i, d := range []rawClient{first, second} {
-		d.sendGet("/")
-		if !d.readResponse() {
+	for i, client := range []rawClient{first, second} {
+		client.sendGet("/")
+		if !client.readResponse() {
 			t.Fatalf("connection %d got no response", i)
 		}
 		waitForIdle(i + 1)
@@ -81,9 +81,9 @@ func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 	if !second.isOpen() {
 		t.Error("another was closed too")
 	}
-	<-held.entered
+	<-blocker.entered
 	second.sendGet("/held")
-	<-held.entered
+	<-blocker.entered
 	if fourth := dial(); fourth.readResponse() {
 		t.Error("a connection over the limit was served although none was idle")
 	}
@@ -116,15 +116,15 @@ func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		d := rawClient{t, c, bufio.NewReader(c)}
-		d.sendGet("/")
-		if !d.readResponse() {
+		client := rawClient{t, c, bufio.NewReader(c)}
+		client.sendGet("/")
+		if !client.readResponse() {
 			t.Fatal("a new connection got no response")
 		}
 		testkit.Eventually(t, 20*time.Second, "it is idle", func() bool {
 			return len(s.conns.filter(func(c *conn) bool { return c.state == http.StateIdle })) == 1
 		})
-		if _, err := d.Write([]byte(partial)); err != nil {
+		if _, err := client.Write([]byte(partial)); err != nil {
 			t.Fatal(err)
 		}
 		testkit.Eventually(t, 20*time.Second, "the beginning is read", func() bool {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDetachBacksOffAfterShortStays(t *testing.T) {
+func TestDetachBacksOffAfterShortDetachments(t *testing.T) {
 	t.Parallel()
 	var backoff detachBackoff
 	requestsUntilDetach := func() (requests int) {
@@ -14,8 +14,8 @@ func TestDetachBacksOffAfterShortStays(t *testing.T) {
 		return requests
 	}
 	var got []int
-	for _, served := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerDetachment} {
-		got, backoff = append(got, requestsUntilDetach()), backoff.afterReattach(served)
+	for _, requestCount := range []int{0, 1, 7, 0, 0, 0, 0, 0, minRequestsPerDetachment} {
+		got, backoff = append(got, requestsUntilDetach()), backoff.afterReattach(requestCount)
 	}
 	got = append(got, requestsUntilDetach())
 	if !slices.Equal(got, []int{1, 1, 16, 64, 256, 1024, 4096, 4096, 4096, 1}) {

@@ -215,8 +215,8 @@ var handlersByPath = map[string]http.HandlerFunc{
 func TestFastPathResponsesMatchNetHTTP(t *testing.T) {
 	t.Parallel()
 	var responses [2]map[string]string
-	for i, fast := range []bool{true, false} {
-		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: fast, Handler: http.HandlerFunc(func(
+	for i, useFastPath := range []bool{true, false} {
+		s := New(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Plain: useFastPath, Handler: http.HandlerFunc(func(
 			w http.ResponseWriter, r *http.Request,
 		) {
 			handlersByPath[r.URL.Path](w, r)

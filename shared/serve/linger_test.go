@@ -27,8 +27,8 @@ func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, shutdown := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx, 10*time.Second) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx, 10*time.Second) }()
 	conn, err := net.Dial("tcp", s.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestResponseReachesCallerThatIsStillSending(t *testing.T) {
 		t.Errorf("%s, closed: %v", resp.Status, resp.Close)
 	}
 	_ = conn.Close()
-	if err := <-ran; err != nil {
+	if err := <-runErr; err != nil {
 		t.Error(err)
 	}
 }
@@ -78,10 +78,10 @@ func TestUnreadBodyIsNeverParsedAsRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	ctx, shutdown := context.WithCancel(t.Context())
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx, 10*time.Second) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx, 10*time.Second) }()
 	const smuggled = "GET /smuggled HTTP/1.1\r\nHost: x\r\n\r\n     "
-	for path, late := range map[string]bool{"/first": false, "/late": true} {
+	for path, bodyArrivesLate := range map[string]bool{"/first": false, "/late": true} {
 		conn, err := net.Dial("tcp", s.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -92,28 +92,28 @@ func TestUnreadBodyIsNeverParsedAsRequest(t *testing.T) {
 		if _, err := http.ReadResponse(in, nil); err != nil {
 			t.Fatal(err)
 		}
-		if late {
+		if bodyArrivesLate {
 			if _, err := in.ReadByte(); err == nil { // expect EOF once the timeout passes
 				t.Error("read data, want EOF")
 			}
 		}
 		_, _ = conn.Write([]byte(smuggled + "GET /next HTTP/1.1\r\nHost: x\r\n\r\n"))
-		if _, err := http.ReadResponse(in, nil); (err != nil) != late {
-			t.Errorf("late %v: the next request: %v", late, err)
+		if _, err := http.ReadResponse(in, nil); (err != nil) != bodyArrivesLate {
+			t.Errorf("late %v: the next request: %v", bodyArrivesLate, err)
 		}
 		_ = conn.Close()
 	}
 	shutdown()
-	if err := <-ran; err != nil {
+	if err := <-runErr; err != nil {
 		t.Error(err)
 	}
 	close(paths)
-	var all []string
+	var servedPaths []string
 	for path := range paths {
-		all = append(all, path)
+		servedPaths = append(servedPaths, path)
 	}
-	slices.Sort(all)
-	if got := strings.Join(all, " "); got != "/first /late /next" {
+	slices.Sort(servedPaths)
+	if got := strings.Join(servedPaths, " "); got != "/first /late /next" {
 		t.Errorf("the server was asked for %s", got)
 	}
 }

@@ -31,8 +31,8 @@ func TestShutdownServesBacklog(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	ran := make(chan error, 1)
-	go func() { ran <- s.Run(ctx, 5*time.Second) }()
+	runErr := make(chan error, 1)
+	go func() { runErr <- s.Run(ctx, 5*time.Second) }()
 	for i, conn := range conns {
 		_, err := fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		if err != nil {
@@ -44,7 +44,7 @@ func TestShutdownServesBacklog(t *testing.T) {
 		}
 		_ = resp.Body.Close()
 	}
-	if err := <-ran; err != nil {
+	if err := <-runErr; err != nil {
 		t.Error(err)
 	}
 	if conn, err := net.Dial("tcp", s.Addr().String()); err == nil {

@@ -15,10 +15,10 @@ import (
 func TestMonitorSleepsUntilDeadlineOrSignal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		began, signal, scans := time.Now(), notify.New(), make(chan int64, 100)
+		startedAt, signal, scanTimesMs := time.Now(), notify.New(), make(chan int64, 100)
 		go scanRepeatedly(t.Context(), signal, func(now time.Time) time.Time {
-			scans <- now.Sub(began).Milliseconds()
-			if len(scans) < 3 {
+			scanTimesMs <- now.Sub(startedAt).Milliseconds()
+			if len(scanTimesMs) < 3 {
 				return now
 			}
 			return now.Add(time.Minute)
@@ -28,8 +28,8 @@ func TestMonitorSleepsUntilDeadlineOrSignal(t *testing.T) {
 		}
 		<-time.After(2 * time.Minute)
 		var got []int64
-		for len(scans) > 0 {
-			got = append(got, <-scans)
+		for len(scanTimesMs) > 0 {
+			got = append(got, <-scanTimesMs)
 		}
 		if want := []int64{0, 50, 100, 1000, 1050, 61050}; !slices.Equal(got, want) {
 			t.Errorf("scans at %v ms, want %v", got, want)
@@ -38,11 +38,11 @@ func TestMonitorSleepsUntilDeadlineOrSignal(t *testing.T) {
 }
 
 // newFakeConn returns a connection without a socket that has gone through the given states.
-func newFakeConn(s *connTracker, onFastPath bool, states ...http.ConnState) *conn {
+func newFakeConn(tracker *connTracker, onFastPath bool, states ...http.ConnState) *conn {
 	c := &conn{TCPConn: &net.TCPConn{}}
 	c.onFastPath.Store(onFastPath)
 	for _, state := range states {
-		s.setState(c, state)
+		tracker.setState(c, state)
 	}
 	return c
 }
@@ -53,10 +53,10 @@ func TestWatchStartsPollingOnTimeAfterMonitorSleep(t *testing.T) {
 		time.Millisecond, monitorInterval - 1, monitorInterval + 1, 7 * time.Second, time.Hour,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newConnTracker(0, 0, nil)
-			go s.monitor(t.Context(), IdleTimeout)
+			tracker := newConnTracker(0, 0, nil)
+			go tracker.monitor(t.Context(), IdleTimeout)
 			<-time.After(sleep)
-			c := newFakeConn(s, true, http.StateNew, http.StateActive)
+			c := newFakeConn(tracker, true, http.StateNew, http.StateActive)
 			var w Watch
 			if !w.Start(httptest.NewRequestWithContext(withConn(t.Context(), c), http.MethodGet, "/", nil), nil) {
 				t.Fatal("the request is not watched")
@@ -70,7 +70,7 @@ func TestWatchStartsPollingOnTimeAfterMonitorSleep(t *testing.T) {
 			if w.state.Load() != watchPolling {
 				t.Errorf("after sleeping %v: the watch is not polling after two scans", sleep)
 			}
-			if _, hasWaiting := s.scanWatches(); hasWaiting {
+			if _, mustRescan := tracker.scanWatches(); mustRescan {
 				t.Error("a polling watch keeps the monitor awake")
 			}
 		})
@@ -81,22 +81,22 @@ func TestIdleTimeoutIsOnTimeAfterMonitorSleep(t *testing.T) {
 	t.Parallel()
 	for _, sleep := range []time.Duration{0, time.Second, IdleTimeout - 1, IdleTimeout + 1, time.Hour + time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newConnTracker(0, 0, nil)
-			go s.monitor(t.Context(), IdleTimeout)
-			netHTTPConn := newFakeConn(s, false, http.StateNew, http.StateIdle)
+			tracker := newConnTracker(0, 0, nil)
+			go tracker.monitor(t.Context(), IdleTimeout)
+			netHTTPConn := newFakeConn(tracker, false, http.StateNew, http.StateIdle)
 			<-time.After(sleep)
-			c := newFakeConn(s, true, http.StateNew, http.StateIdle)
-			withInput := newFakeConn(s, true, http.StateNew, http.StateIdle)
-			withInput.awaitsNetHTTPRead.Store(true)
+			c := newFakeConn(tracker, true, http.StateNew, http.StateIdle)
+			connWithInput := newFakeConn(tracker, true, http.StateNew, http.StateIdle)
+			connWithInput.awaitsNetHTTPRead.Store(true)
 			<-time.After(IdleTimeout - 1)
 			if c.closed.Load() {
 				t.Errorf("after sleeping %v: the connection was closed early", sleep)
 			}
 			<-time.After(monitorInterval + 1)
 			synctest.Wait()
-			if !c.closed.Load() || withInput.closed.Load() || netHTTPConn.closed.Load() {
+			if !c.closed.Load() || connWithInput.closed.Load() || netHTTPConn.closed.Load() {
 				t.Errorf("after sleeping %v: closed: expired %v, with input %v, owned by net/http %v",
-					sleep, c.closed.Load(), withInput.closed.Load(), netHTTPConn.closed.Load())
+					sleep, c.closed.Load(), connWithInput.closed.Load(), netHTTPConn.closed.Load())
 			}
 		})
 	}

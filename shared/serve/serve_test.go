@@ -65,10 +65,10 @@ func (h blockingHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestDrainLetsRequestsFinish(t *testing.T) {
 	t.Parallel()
-	for _, h2 := range []bool{false, true} {
-		g := newBlockingHandler()
-		url, stop, runErr := startServer(t, Options{Handler: g}, 30*time.Second)
-		c := newClient(t, h2)
+	for _, useHTTP2 := range []bool{false, true} {
+		blocker := newBlockingHandler()
+		url, stop, runErr := startServer(t, Options{Handler: blocker}, 30*time.Second)
+		c := newClient(t, useHTTP2)
 		got := make(chan string, 1)
 		go func() {
 			resp, err := c.Get(url)
@@ -80,7 +80,7 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 			resp.Body.Close()
 			got <- string(body)
 		}()
-		<-g.entered
+		<-blocker.entered
 		stop()
 		for { // the listener must close while the request is still in progress
 			conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
@@ -91,38 +91,38 @@ func TestDrainLetsRequestsFinish(t *testing.T) {
 		}
 		select {
 		case err := <-runErr:
-			t.Fatalf("h2 %v: ended with a request open: %v", h2, err)
+			t.Fatalf("h2 %v: ended with a request open: %v", useHTTP2, err)
 		default:
 		}
-		close(g.release)
+		close(blocker.release)
 		if resp := <-got; !strings.HasPrefix(resp, "HTTP/") {
-			t.Errorf("h2 %v: the open request got %q", h2, resp)
+			t.Errorf("h2 %v: the open request got %q", useHTTP2, resp)
 		}
 		if err := <-runErr; err != nil {
-			t.Errorf("h2 %v: %v", h2, err)
+			t.Errorf("h2 %v: %v", useHTTP2, err)
 		}
 	}
 }
 
 func TestDrainTimeoutAbortsHandlers(t *testing.T) {
 	t.Parallel()
-	for _, h2 := range []bool{false, true} {
-		g := newBlockingHandler()
+	for _, useHTTP2 := range []bool{false, true} {
+		blocker := newBlockingHandler()
 		handlerDone := make(chan struct{})
 		url, stop, runErr := startServer(t, Options{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			g.ServeHTTP(w, r)
+			blocker.ServeHTTP(w, r)
 			close(handlerDone)
 		})}, 10*time.Millisecond)
-		c := newClient(t, h2)
+		c := newClient(t, useHTTP2)
 		go func() {
 			if resp, err := c.Get(url); err == nil {
 				resp.Body.Close()
 			}
 		}()
-		<-g.entered
+		<-blocker.entered
 		stop()
 		if err := <-runErr; err == nil || !strings.Contains(err.Error(), "draining test") {
-			t.Errorf("h2 %v: %v", h2, err)
+			t.Errorf("h2 %v: %v", useHTTP2, err)
 		}
 		<-handlerDone
 	}
@@ -189,8 +189,8 @@ func TestRequireTokenIdentifiesRole(t *testing.T) {
 
 func TestAdminEndpointsAndCheckReady(t *testing.T) {
 	t.Parallel()
-	var ready error
-	url, _, _ := startServer(t, Options{Handler: Admin{Ready: func() error { return ready }}.Handler()}, 0)
+	var readyErr error
+	url, _, _ := startServer(t, Options{Handler: Admin{Ready: func() error { return readyErr }}.Handler()}, 0)
 	addr := strings.TrimPrefix(url, "http://")
 	_, port, _ := net.SplitHostPort(addr)
 	for _, a := range []string{addr, ":" + port, "0.0.0.0:" + port} {
@@ -198,7 +198,7 @@ func TestAdminEndpointsAndCheckReady(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	ready = errors.New("the table has not been read")
+	readyErr = errors.New("the table has not been read")
 	if err := CheckReady(t.Context(), addr); err == nil ||
 		!strings.Contains(err.Error(), "NOT_READY: the table has not been read") {
 		t.Errorf("got %v", err)

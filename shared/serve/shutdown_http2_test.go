@@ -16,15 +16,15 @@ import (
 // active. This also holds with TLS, which wraps the connection in another type.
 func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 	t.Parallel()
-	certificates := httptest.NewTLSServer(http.NotFoundHandler())
-	defer certificates.Close()
-	for _, secure := range []bool{false, true} {
+	certSource := httptest.NewTLSServer(http.NotFoundHandler())
+	defer certSource.Close()
+	for _, useTLS := range []bool{false, true} {
 		shutdownDuration := time.Hour
 		for attempt := 0; attempt < 5 && shutdownDuration > 900*time.Millisecond; attempt++ { // retried for busy machines
-			shutdownDuration = timeShutdownWithIdleConn(t, certificates, secure)
+			shutdownDuration = timeShutdownWithIdleConn(t, certSource, useTLS)
 		}
 		if shutdownDuration > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
-			t.Errorf("TLS %v: shutdown took %v with an idle connection", secure, shutdownDuration)
+			t.Errorf("TLS %v: shutdown took %v with an idle connection", useTLS, shutdownDuration)
 		}
 	}
 }
@@ -32,12 +32,12 @@ func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 // timeShutdownWithIdleConn measures how long a shutdown takes while a client keeps an HTTP/2 connection open.
 func timeShutdownWithIdleConn(t *testing.T, certSource *httptest.Server, useTLS bool) (shutdownDuration time.Duration) {
 	t.Helper()
-	held := newBlockingHandler()
+	blocker := newBlockingHandler()
 	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
 		if r.URL.Path == "/held" {
-			held.ServeHTTP(w, r)
+			blocker.ServeHTTP(w, r)
 		}
 	})}
 	scheme, c := "http://", newClient(t, true)
@@ -69,23 +69,23 @@ func timeShutdownWithIdleConn(t *testing.T, certSource *httptest.Server, useTLS 
 	if err := get(t.Context(), "/"); err != nil {
 		t.Fatalf("TLS %v: %v", useTLS, err)
 	}
-	heldErr := make(chan error, 1)
-	heldCtx, cancelHeld := context.WithCancel(t.Context())
-	go func() { heldErr <- get(heldCtx, "/held") }()
-	<-held.entered
+	blockedErr := make(chan error, 1)
+	blockedCtx, cancelBlocked := context.WithCancel(t.Context())
+	go func() { blockedErr <- get(blockedCtx, "/held") }()
+	<-blocker.entered
 	if s.conns.hasNoRequests() {
 		t.Errorf("TLS %v: the request in progress is not counted", useTLS)
 	}
-	cancelHeld()
-	<-heldErr
+	cancelBlocked()
+	<-blockedErr
 	testkit.Eventually(t, 5*time.Second, "no request is in progress", s.conns.hasNoRequests)
 
-	began := time.Now()
+	startedAt := time.Now()
 	stop()
 	if err := <-runErr; err != nil {
 		t.Errorf("TLS %v: %v", useTLS, err)
 	}
-	shutdownDuration = time.Since(began)
+	shutdownDuration = time.Since(startedAt)
 	c.CloseIdleConnections()
 	testkit.Eventually(t, 5*time.Second, "no connection is remembered", func() bool {
 		open, _ := s.Conns()

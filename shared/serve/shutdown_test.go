@@ -18,19 +18,19 @@ import (
 func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 	t.Parallel()
 	const shutdowns, callers = 40, 16
-	lost := int64(0)
+	lostCount := int64(0)
 	for range shutdowns {
-		var started, responded, sent atomic.Int64
+		var startedCount, respondedCount, sentCount atomic.Int64
 		s := newServer(Options{
 			Name: "test", Log: slog.New(slog.DiscardHandler),
-			Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { started.Add(1) }),
+			Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { startedCount.Add(1) }),
 		})
 		if err := s.Listen(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}
 		ctx, shutdown := context.WithCancel(t.Context())
-		ran := make(chan error, 1)
-		go func() { ran <- s.Run(ctx, 5*time.Second) }()
+		runErr := make(chan error, 1)
+		go func() { runErr <- s.Run(ctx, 5*time.Second) }()
 		var conns [callers]net.Conn
 		for i := range conns { // dial all before any caller can trigger the shutdown
 			var err error
@@ -39,12 +39,12 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		var work sync.WaitGroup
+		var callerGoroutines sync.WaitGroup
 		for _, conn := range conns {
-			work.Go(func() {
+			callerGoroutines.Go(func() {
 				defer conn.Close()
 				for r := bufio.NewReader(conn); ; {
-					sent.Add(1)
+					sentCount.Add(1)
 					if _, err := fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n"); err != nil {
 						return
 					}
@@ -53,7 +53,7 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 						return
 					}
 					_ = resp.Body.Close()
-					if responded.Add(1) == 20*callers {
+					if respondedCount.Add(1) == 20*callers {
 						shutdown()
 					}
 					if resp.Close {
@@ -62,19 +62,19 @@ func TestShutdownRespondsToEveryStartedRequest(t *testing.T) {
 				}
 			})
 		}
-		if err := <-ran; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
-		work.Wait()
+		callerGoroutines.Wait()
 		shutdown()
-		if started.Load() != responded.Load() {
-			t.Errorf("%d requests reached the handler, and %d got a response", started.Load(), responded.Load())
+		if startedCount.Load() != respondedCount.Load() {
+			t.Errorf("%d requests reached the handler, and %d got a response", startedCount.Load(), respondedCount.Load())
 		}
-		lost += sent.Load() - responded.Load()
+		lostCount += sentCount.Load() - respondedCount.Load()
 	}
 	// A request can still arrive in the instant between the check for input and the close. Checking only
 	// connection states, as net/http does, loses about ten requests per shutdown.
-	if lost > shutdowns/4 {
-		t.Errorf("%d requests in %d shutdowns arrived on a connection that was being closed", lost, shutdowns)
+	if lostCount > shutdowns/4 {
+		t.Errorf("%d requests in %d shutdowns arrived on a connection that was being closed", lostCount, shutdowns)
 	}
 }

@@ -60,19 +60,19 @@ func TestTokenOverTLSRequiresCertificateOfSameRole(t *testing.T) {
 		body, _ := io.ReadAll(resp.Body)
 		return resp.StatusCode, string(body)
 	}
-	secure := strings.Replace(url, "http://", "https://", 1)
-	edge := newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue"))
+	httpsURL := strings.Replace(url, "http://", "https://", 1)
+	edgeTLS := newCertFiles(t, ca, "edge").Client(tlsconf.Names("queue"))
 	for _, c := range []struct {
 		what, url, token string
 		config           *tls.Config
 		status           int
 		body             string
 	}{
-		{"an edge", secure, "e", edge, http.StatusOK, "HTTP/2.0 edge"},
-		{"an edge with the scaler's token", secure, "s", edge, http.StatusUnauthorized, ""},
-		{"an edge without a token", secure, "", edge, http.StatusUnauthorized, ""},
-		{"a node of the queue", secure, "e", newCertFiles(t, ca, "queue").Client(tlsconf.Names("queue")), 0, ""},
-		{"no certificate", secure, "e", &tls.Config{InsecureSkipVerify: true}, 0, ""},
+		{"an edge", httpsURL, "e", edgeTLS, http.StatusOK, "HTTP/2.0 edge"},
+		{"an edge with the scaler's token", httpsURL, "s", edgeTLS, http.StatusUnauthorized, ""},
+		{"an edge without a token", httpsURL, "", edgeTLS, http.StatusUnauthorized, ""},
+		{"a node of the queue", httpsURL, "e", newCertFiles(t, ca, "queue").Client(tlsconf.Names("queue")), 0, ""},
+		{"no certificate", httpsURL, "e", &tls.Config{InsecureSkipVerify: true}, 0, ""},
 		{"no TLS", url, "e", nil, http.StatusBadRequest, ""},
 	} {
 		if status, body := get(c.url, c.token, c.config); status != c.status || c.body != "" && body != c.body {

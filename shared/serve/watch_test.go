@@ -179,7 +179,7 @@ func TestWatchPreservesPipelinedRequest(t *testing.T) {
 
 func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 	t.Parallel()
-	began, gone := make(chan struct{}), make(chan struct{})
+	handlerStarted, disconnectSeen := make(chan struct{}), make(chan struct{})
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		_ http.ResponseWriter, r *http.Request,
 	) {
@@ -189,24 +189,24 @@ func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 		if !watch.Start(r, closed) {
 			t.Error("not watched")
 		}
-		close(began)
+		close(handlerStarted)
 		<-closed
 		<-r.Context().Done() // net/http knows, too
 		if watch.backgroundReadSkipped.Load() || watch.Stop() {
 			t.Error("net/http does not read")
 		}
-		close(gone)
+		close(disconnectSeen)
 	})})
 	runServer(t, s, 0)
 	c := (&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
-	receive(t, "begun", began)
+	receive(t, "begun", handlerStarted)
 	_ = c.Close()
-	receive(t, "gone", gone)
+	receive(t, "gone", disconnectSeen)
 }
 
 func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	t.Parallel()
-	began, release, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
+	handlerStarted, release, cancelled := make(chan struct{}), make(chan struct{}), make(chan bool)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		_ http.ResponseWriter, r *http.Request,
 	) {
@@ -214,7 +214,7 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 			IgnoreDisconnect(r)
 		}
 		_, _ = io.Copy(io.Discard, r.Body)
-		began <- struct{}{}
+		handlerStarted <- struct{}{}
 		select {
 		case <-r.Context().Done():
 			cancelled <- true
@@ -226,7 +226,7 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	const ignoringPost = "POST /ignore HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
 	server := &watchServer{addr: s.Addr().String()}
 	c := server.dial(t, ignoringPost)
-	receive(t, "begun", began)
+	receive(t, "begun", handlerStarted)
 	_ = c.Close()
 	select {
 	case <-cancelled:
@@ -236,10 +236,10 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 		<-cancelled
 	}
 	c = server.dial(t, ignoringPost+simpleGet)
-	receive(t, "begun", began)
+	receive(t, "begun", handlerStarted)
 	release <- struct{}{}
 	<-cancelled
-	receive(t, "the next one", began)
+	receive(t, "the next one", handlerStarted)
 	_ = c.Close()
 	if !receive(t, "its caller gone", cancelled) {
 		t.Error("not cancelled")
@@ -251,7 +251,7 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 // byte of the next request would be lost, without any other test failing.
 func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 	t.Parallel()
-	skipped := make(chan bool, 1)
+	backgroundReadSkipped := make(chan bool, 1)
 	s := newServer(Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		_ http.ResponseWriter, r *http.Request,
 	) {
@@ -266,13 +266,13 @@ func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 			}
 			return nil
 		})
-		skipped <- watch.backgroundReadSkipped.Load()
+		backgroundReadSkipped <- watch.backgroundReadSkipped.Load()
 		watch.Stop()
 	})})
 	runServer(t, s, 0)
 	for range 20 { // net/http may start its read before the handler starts the Watch
 		(&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
-		if receive(t, "the background read was checked", skipped) {
+		if receive(t, "the background read was checked", backgroundReadSkipped) {
 			return
 		}
 	}

@@ -13,21 +13,21 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-type listeners struct {
+type listenerSettings struct {
 	Public string        `env:"PUBLIC_ADDRESS" envDefault:":5000" doc:"Where everybody calls."`
 	Idle   time.Duration `env:"IDLE" envDefault:"60s" alias:"Kestrel__Limits__KeepAliveTimeout" doc:"Idle connections close after this; 0 never."`
 	Header int           `env:"HEADER_BYTES" envDefault:"32" alias:"Kestrel__Limits__MaxRequestHeadersTotalSize" within:"10,64" doc:"Bytes."`
 	Limit  int           `env:"LIMIT" envDefault:"7" doc:"How many | at most."`
 }
 
-func (l listeners) Validate() error {
+func (l listenerSettings) Validate() error {
 	if l.Limit < 1 {
 		return errors.New("EDGE_HTTP_LIMIT: expected at least 1")
 	}
 	return nil
 }
 
-type trust struct {
+type trustSettings struct {
 	Proxies []netip.Prefix `env:"TRUSTED_PROXIES" alias:"SlimFaas__TrustedProxies" doc:"Networks."`
 	Origins []string       `env:"ORIGINS" envDefault:"*" alias:"SlimFaas__CorsAllowOrigin" doc:"Origins."`
 	Wait    time.Duration  `env:"WAIT" alias:"RaftClientHandler:ConnectTimeoutMilliseconds" doc:"Wait."`
@@ -37,8 +37,8 @@ type trust struct {
 
 type config struct {
 	Log   settings.Log
-	HTTP  listeners `envPrefix:"HTTP_"`
-	Trust trust
+	HTTP  listenerSettings `envPrefix:"HTTP_"`
+	Trust trustSettings
 	Name  string `env:"NAME,required" doc:"Name."`
 	State any    `env:"-"`
 }
@@ -87,8 +87,8 @@ func TestLenientValueSyntax(t *testing.T) {
 		fmt.Sprint(cfg.Trust.Proxies) != "[10.0.0.1/32 10.1.0.0/16]" {
 		t.Errorf("lists are %q and %v", cfg.Trust.Bus, cfg.Trust.Proxies)
 	}
-	var wrong config
-	if _, err := settings.Load("EDGE_", &wrong, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil ||
+	var invalidCfg config
+	if _, err := settings.Load("EDGE_", &invalidCfg, []string{"EDGE_NAME=e", "EDGE_WAIT=500"}); err == nil ||
 		!strings.Contains(err.Error(), "with its unit") {
 		t.Errorf("a duration with neither a unit nor a default: %v", err)
 	}
@@ -227,16 +227,16 @@ func TestValidateRunsOnlyIfItsFieldsParse(t *testing.T) {
 	}
 }
 
-func TestEffectiveHidesSecrets(t *testing.T) {
+func TestLogAttrsHideSecrets(t *testing.T) {
 	t.Parallel()
 	cfg, _ := load(t, "EDGE_TOKEN=hunter2", "EDGE_BUS=nats://u:pw@h:1,nats://h:2")
-	shown := fmt.Sprint(settings.Effective(cfg)...)
-	if strings.Contains(shown, "hunter2") || strings.Contains(shown, "pw") {
-		t.Errorf("a secret is shown: %s", shown)
+	logged := fmt.Sprint(settings.Effective(cfg)...)
+	if strings.Contains(logged, "hunter2") || strings.Contains(logged, "pw") {
+		t.Errorf("a secret is shown: %s", logged)
 	}
 	for _, want := range []string{"TOKEN=(set)", "HTTP_IDLE=1m0s", "BUS=nats://u:xxxxx@h:1,nats://h:2", "LOG_LEVEL=info"} {
-		if !strings.Contains(shown, want) {
-			t.Errorf("%q is missing in %s", want, shown)
+		if !strings.Contains(logged, want) {
+			t.Errorf("%q is missing in %s", want, logged)
 		}
 	}
 }
@@ -244,7 +244,7 @@ func TestEffectiveHidesSecrets(t *testing.T) {
 func TestMarkdownHasOneRowPerVariableInOrder(t *testing.T) {
 	t.Parallel()
 	page := settings.Markdown("EDGE_", &config{})
-	at := 0
+	offset := 0
 	for _, want := range []string{
 		"| `LOG_LEVEL` | log level | `info` |",
 		"| `EDGE_HTTP_PUBLIC_ADDRESS` | text | `:5000` | Where everybody calls. |  |",
@@ -253,11 +253,11 @@ func TestMarkdownHasOneRowPerVariableInOrder(t *testing.T) {
 		"| `EDGE_ORIGINS` | comma list of texts | `*` | Origins. | `SlimFaas__CorsAllowOrigin` |",
 		"| `EDGE_NAME` | text |",
 	} {
-		i := strings.Index(page[at:], want)
+		i := strings.Index(page[offset:], want)
 		if i < 0 {
 			t.Fatalf("%q is missing or out of order in\n%s", want, page)
 		}
-		at += i
+		offset += i
 	}
 }
 

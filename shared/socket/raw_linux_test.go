@@ -47,15 +47,15 @@ func TestRawSyscallsReturnCountsAndErrors(t *testing.T) {
 	}
 }
 
-// This test is not parallel, because it changes the switch for the whole process.
+// This test is not parallel, because SetEnabled affects the whole process.
 func TestSetEnabledControlsRawSyscalls(t *testing.T) {
 	defer SetEnabled(true)
-	expectRaw := func(when string, want bool) {
+	expectRaw := func(description string, want bool) {
 		t.Helper()
 		dialed, accepted := connPair(t, new(Dialer).Dial)
 		for name, c := range map[string]net.Conn{"dialed": dialed, "accepted": WithRawSyscalls(accepted)} {
 			if _, raw := c.(*rawConn); raw != want {
-				t.Errorf("%s: the %s connection is a %T", when, name, c)
+				t.Errorf("%s: the %s connection is a %T", description, name, c)
 			}
 		}
 	}

@@ -45,13 +45,13 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 	rand.NewChaCha8([32]byte{}).Read(sent)
 	go func() {
 		defer dialed.Close()
-		for left := sent; len(left) > 0; {
-			size := min(rand.IntN(6<<10), len(left))
-			if n, err := dialed.Write(left[:size]); n != size || err != nil {
+		for unsent := sent; len(unsent) > 0; {
+			size := min(rand.IntN(6<<10), len(unsent))
+			if n, err := dialed.Write(unsent[:size]); n != size || err != nil {
 				t.Errorf("wrote %d of %d bytes: %v", n, size, err)
 				return
 			}
-			left = left[size:]
+			unsent = unsent[size:]
 		}
 	}()
 	var got []byte
@@ -72,41 +72,41 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 	t.Parallel()
 	read := func(c net.Conn) error { _, err := c.Read(make([]byte, 1)); return err }
-	flood := func(c net.Conn) (err error) {
+	writeUntilError := func(c net.Conn) (err error) {
 		for block := make([]byte, 1000); err == nil; {
 			_, err = c.Write(block)
 		}
 		return err
 	}
-	timeout := func(dialed net.Conn, _ *net.TCPConn) { dialed.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
-	closed := func(dialed net.Conn, _ *net.TCPConn) { go dialed.Close() }
-	reset := func(_ net.Conn, accepted *net.TCPConn) { accepted.SetLinger(0); accepted.Close() }
-	for what, x := range map[string]struct {
+	setDeadline := func(dialed net.Conn, _ *net.TCPConn) { dialed.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
+	closeLocally := func(dialed net.Conn, _ *net.TCPConn) { go dialed.Close() }
+	resetByPeer := func(_ net.Conn, accepted *net.TCPConn) { accepted.SetLinger(0); accepted.Close() }
+	for name, x := range map[string]struct {
 		cause func(dialed net.Conn, accepted *net.TCPConn)
 		call  func(net.Conn) error
 		want  error
 	}{
-		"read past deadline":  {timeout, read, os.ErrDeadlineExceeded},
-		"write past deadline": {timeout, flood, os.ErrDeadlineExceeded},
-		"read after close":    {closed, read, net.ErrClosed},
-		"write after close":   {closed, flood, net.ErrClosed},
-		"read after reset":    {reset, read, syscall.ECONNRESET},
-		"write after reset":   {reset, flood, syscall.ECONNRESET},
+		"read past deadline":  {setDeadline, read, os.ErrDeadlineExceeded},
+		"write past deadline": {setDeadline, writeUntilError, os.ErrDeadlineExceeded},
+		"read after close":    {closeLocally, read, net.ErrClosed},
+		"write after close":   {closeLocally, writeUntilError, net.ErrClosed},
+		"read after reset":    {resetByPeer, read, syscall.ECONNRESET},
+		"write after reset":   {resetByPeer, writeUntilError, syscall.ECONNRESET},
 		"end":                 {func(_ net.Conn, accepted *net.TCPConn) { accepted.Close() }, read, io.EOF},
 	} {
-		var texts []string
+		var errorTexts []string
 		for _, dial := range []func(network, address string) (net.Conn, error){net.Dial, new(Dialer).Dial} {
 			dialed, accepted := connPair(t, dial)
 			x.cause(dialed, accepted)
 			err := x.call(dialed)
 			if !errors.Is(err, x.want) {
-				t.Fatalf("%s: %v, want %v", what, err, x.want)
+				t.Fatalf("%s: %v, want %v", name, err, x.want)
 			}
 			addresses := accepted.RemoteAddr().String() + "->" + accepted.LocalAddr().String()
-			texts = append(texts, strings.Replace(err.Error(), addresses, "", 1))
+			errorTexts = append(errorTexts, strings.Replace(err.Error(), addresses, "", 1))
 		}
-		if len(slices.Compact(texts)) != 1 {
-			t.Errorf("%s: the errors differ: %q", what, texts)
+		if len(slices.Compact(errorTexts)) != 1 {
+			t.Errorf("%s: the errors differ: %q", name, errorTexts)
 		}
 	}
 }

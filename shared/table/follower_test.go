@@ -121,12 +121,12 @@ func withFollower(t *testing.T, f func(b *fixture)) {
 			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- b.follower.Run(ctx) }()
+		runErr := make(chan error)
+		go func() { runErr <- b.follower.Run(ctx) }()
 		synctest.Wait()
 		f(b)
 		stop()
-		if err := <-ended; err != nil {
+		if err := <-runErr; err != nil {
 			t.Error(err)
 		}
 		if len(b.bus.handlers) != 0 || len(b.bus.hooks) != 0 {
@@ -230,7 +230,7 @@ func TestALostRecordIsPulledAfterTheNextDigest(t *testing.T) {
 	})
 }
 
-func TestARecordThatIsOvertakenByTheDigestNeedsNoPull(t *testing.T) {
+func TestRecordArrivingJustAfterDigestNeedsNoPull(t *testing.T) {
 	withFollower(t, func(b *fixture) {
 		b.runWithDigests(1)
 		b.takePulls()
@@ -333,7 +333,7 @@ func TestASourceThatMissesARecordDoesNotRemoveIt(t *testing.T) {
 	})
 }
 
-func TestFollowerDropsDeletionsThatSourceForgot(t *testing.T) {
+func TestFollowerDropsDeletionsThatSourcePurged(t *testing.T) {
 	withFollower(t, func(b *fixture) {
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, false)
@@ -355,8 +355,8 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- b.follower.Run(ctx) }()
+		runErr := make(chan error)
+		go func() { runErr <- b.follower.Run(ctx) }()
 		synctest.Wait()
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
@@ -382,7 +382,7 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		b.runWithDigests(10)
 		b.expectPulls(0, "later, when a source could be asked")
 		stop()
-		<-ended
+		<-runErr
 	})
 }
 
@@ -396,8 +396,8 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
 		}
 		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan error)
-		go func() { ended <- b.follower.Run(ctx) }()
+		runErr := make(chan error)
+		go func() { runErr <- b.follower.Run(ctx) }()
 		for _, span := range []struct {
 			length             time.Duration
 			minPulls, maxPulls int
@@ -417,11 +417,11 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 		synctest.Wait()
 		b.expectInSync("without any digest")
 		stop()
-		<-ended
+		<-runErr
 	})
 }
 
-func TestFollowerRepliesToTableAskWithDigest(t *testing.T) {
+func TestFollowerRepliesToDigestRequest(t *testing.T) {
 	withFollower(t, func(b *fixture) {
 		b.changeRecord("a", false, false)
 		b.bus.send(wire.SubjectTableAsk, &wire.TableAsk{Scaler: "scaler-1"})

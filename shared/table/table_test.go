@@ -134,7 +134,7 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 	}
 }
 
-func TestOnlyOldDeletionsAreForgotten(t *testing.T) {
+func TestOnlyOldDeletionsArePurged(t *testing.T) {
 	t.Parallel()
 	table := New()
 	table.Apply(record("a", 1, 1))
@@ -154,18 +154,18 @@ func TestOnlyOldDeletionsAreForgotten(t *testing.T) {
 func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	t.Parallel()
 	table := New()
-	seen := map[string]uint64{}
-	echoed := 0
+	lastSeqByName := map[string]uint64{}
+	nestedWriteCount := 0
 	table.OnChange(func(e *Entry) { // calls never overlap, so no lock is needed
-		if e.Record.Version.Seq <= seen[e.Record.Name] {
-			t.Errorf("%s: %d after %d", e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
+		if e.Record.Version.Seq <= lastSeqByName[e.Record.Name] {
+			t.Errorf("%s: %d after %d", e.Record.Name, e.Record.Version.Seq, lastSeqByName[e.Record.Name])
 		}
-		seen[e.Record.Name] = e.Record.Version.Seq
+		lastSeqByName[e.Record.Name] = e.Record.Version.Seq
 	})
 	stop := table.OnChange(func(e *Entry) {
 		if e.Record.Name != "echo" {
 			table.Apply(record("echo", 1, table.Digest().Version.Seq+1))
-			echoed++
+			nestedWriteCount++
 		}
 	})
 	var writers sync.WaitGroup
@@ -179,15 +179,15 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	writers.Wait()
 	stop()
 	for _, e := range table.All() {
-		if e.Record.Name != "echo" && seen[e.Record.Name] != e.Record.Version.Seq {
+		if e.Record.Name != "echo" && lastSeqByName[e.Record.Name] != e.Record.Version.Seq {
 			t.Errorf("%s is at %d, but the last notification was for %d",
-				e.Record.Name, e.Record.Version.Seq, seen[e.Record.Name])
+				e.Record.Name, e.Record.Version.Seq, lastSeqByName[e.Record.Name])
 		}
 	}
-	before := echoed
+	before := nestedWriteCount
 	table.Apply(record("f0", 1, 1<<20))
-	if echoed != before || before == 0 {
-		t.Errorf("echoed %d, then %d", before, echoed)
+	if nestedWriteCount != before || before == 0 {
+		t.Errorf("echoed %d, then %d", before, nestedWriteCount)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestTablesConverge(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		source := New()
 		source.MarkSynced()
-		var sent []*wire.FunctionRecord
+		var publishedRecords []*wire.FunctionRecord
 		seq, epoch := uint64(0), uint64(1)
 		for range random.IntN(60) + 1 {
 			if random.IntN(15) == 0 { // a new leader republishes all records in its own epoch
@@ -249,19 +249,19 @@ func TestTablesConverge(t *testing.T) {
 					seq++
 					r := record(e.Record.Name, epoch, seq)
 					source.Apply(r)
-					sent = append(sent, r)
+					publishedRecords = append(publishedRecords, r)
 				}
 			}
 			seq++
 			r := record(fmt.Sprint("f", random.IntN(9)), epoch, seq)
 			r.Deleted = random.IntN(4) == 0
 			source.Apply(r)
-			sent = append(sent, r)
+			publishedRecords = append(publishedRecords, r)
 		}
 		receiver := New()
-		for range len(sent) * 2 {
+		for range len(publishedRecords) * 2 {
 			if random.IntN(3) > 0 {
-				receiver.Apply(sent[random.IntN(len(sent))])
+				receiver.Apply(publishedRecords[random.IntN(len(publishedRecords))])
 			}
 		}
 		if random.IntN(2) == 0 {

@@ -88,13 +88,13 @@ func handshake(t *testing.T, server, client *tls.Config) (serverErr, clientErr e
 
 func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 	t.Parallel()
-	ours, foreign := newAuthority(t), newAuthority(t)
-	queue, _ := openNewFiles(t, ours, "queue", "queue-0")
-	edge, _ := openNewFiles(t, ours, "edge")
-	untrusted, _ := openNewFiles(t, foreign, "edge")
+	trustedCA, foreignCA := newAuthority(t), newAuthority(t)
+	queue, _ := openNewFiles(t, trustedCA, "queue", "queue-0")
+	edge, _ := openNewFiles(t, trustedCA, "edge")
+	untrusted, _ := openNewFiles(t, foreignCA, "edge")
 	server := queue.Server(Names("edge", "scaler"))
 	for _, c := range []struct {
-		what                 string
+		name                 string
 		client               *tls.Config
 		serverErr, clientErr string // substring of each side's error; empty means success
 	}{
@@ -119,7 +119,7 @@ func TestHandshakeRequiresTrustedCAAndExpectedName(t *testing.T) {
 			want string
 		}{{"server", serverErr, c.serverErr}, {"client", clientErr, c.clientErr}} {
 			if (side.err == nil) != (side.want == "") || side.err != nil && !strings.Contains(side.err.Error(), side.want) {
-				t.Errorf("%s: the %s says %v, expected %q", c.what, side.name, side.err, side.want)
+				t.Errorf("%s: the %s says %v, expected %q", c.name, side.name, side.err, side.want)
 			}
 		}
 	}
@@ -156,11 +156,11 @@ func TestExpiredPeersAreRefused(t *testing.T) {
 
 func TestCARotationAppliesToNewConnections(t *testing.T) {
 	t.Parallel()
-	old, next := newAuthority(t), newAuthority(t)
-	both := slices.Concat(old.PEM(), next.PEM())
-	queue, queueDir := openNewFiles(t, old, "queue")
-	edge, edgeDir := openNewFiles(t, old, "edge")
-	lagging, _ := openNewFiles(t, old, "edge")
+	oldCA, newCA := newAuthority(t), newAuthority(t)
+	bothCAs := slices.Concat(oldCA.PEM(), newCA.PEM())
+	queue, queueDir := openNewFiles(t, oldCA, "queue")
+	edge, edgeDir := openNewFiles(t, oldCA, "edge")
+	unrotatedEdge, _ := openNewFiles(t, oldCA, "edge")
 	server, client := queue.Server(Names("edge")), edge.Client(Names("queue"))
 	reloadAndConnect := func(step string) {
 		t.Helper()
@@ -176,22 +176,22 @@ func TestCARotationAppliesToNewConnections(t *testing.T) {
 	reloadAndConnect("before")
 	// Rotation: trust both CAs, replace the certificates, then drop the old CA.
 	for _, dir := range []string{queueDir, edgeDir} {
-		if err := atomicfile.Write(filepath.Join(dir, CAFile), both); err != nil {
+		if err := atomicfile.Write(filepath.Join(dir, CAFile), bothCAs); err != nil {
 			t.Fatal(err)
 		}
 		reloadAndConnect("both authorities")
 	}
-	writeFiles(t, next, queueDir, both, "queue")
+	writeFiles(t, newCA, queueDir, bothCAs, "queue")
 	reloadAndConnect("the queue's new certificate")
-	writeFiles(t, next, edgeDir, both, "edge")
+	writeFiles(t, newCA, edgeDir, bothCAs, "edge")
 	reloadAndConnect("both new certificates")
 	for _, dir := range []string{queueDir, edgeDir} {
-		if err := atomicfile.Write(filepath.Join(dir, CAFile), next.PEM()); err != nil {
+		if err := atomicfile.Write(filepath.Join(dir, CAFile), newCA.PEM()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	reloadAndConnect("the new authority alone")
-	if err, _ := handshake(t, server, clientWithoutVerification(lagging)); err == nil ||
+	if err, _ := handshake(t, server, clientWithoutVerification(unrotatedEdge)); err == nil ||
 		!strings.Contains(err.Error(), "unknown authority") {
 		t.Errorf("a certificate of the old authority: %v", err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/reload"
 )
 
-func writeSite(t *testing.T, a *Authority, dir string, names ...string) (certFile, keyFile string) {
+func writePublicCertificate(t *testing.T, a *Authority, dir string, names ...string) (certFile, keyFile string) {
 	t.Helper()
 	cert, key, err := a.Issue(time.Now().Add(time.Hour), names...)
 	if err != nil {
@@ -37,14 +37,14 @@ func (s *Site) servedNames(t *testing.T) string {
 	return strings.Join(c.Leaf.DNSNames, ",")
 }
 
-func TestSiteReloadsValidFilesOnly(t *testing.T) {
+func TestPublicCertificateReloadsValidFilesOnly(t *testing.T) {
 	t.Parallel()
 	a, err := NewAuthority(time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	certFile, keyFile := writeSite(t, a, dir, "one.example")
+	certFile, keyFile := writePublicCertificate(t, a, dir, "one.example")
 	synctest.Test(t, func(t *testing.T) {
 		s, err := OpenSite(certFile, keyFile, slog.New(slog.DiscardHandler))
 		if err != nil || s.servedNames(t) != "one.example" {
@@ -61,7 +61,7 @@ func TestSiteReloadsValidFilesOnly(t *testing.T) {
 		if got := s.servedNames(t); got != "one.example" {
 			t.Errorf("with a broken key: %s", got)
 		}
-		writeSite(t, a, dir, "two.example")
+		writePublicCertificate(t, a, dir, "two.example")
 		time.Sleep(2 * reload.Interval)
 		if got := s.servedNames(t); got != "two.example" {
 			t.Errorf("after a change: %s", got)
@@ -69,7 +69,7 @@ func TestSiteReloadsValidFilesOnly(t *testing.T) {
 	})
 }
 
-func TestOpenSiteRequiresBothFilesOrNeither(t *testing.T) {
+func TestOpenPublicCertificateRequiresBothFilesOrNeither(t *testing.T) {
 	t.Parallel()
 	log := slog.New(slog.DiscardHandler)
 	if s, err := OpenSite("", "", log); s != nil || err != nil {

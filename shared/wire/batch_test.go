@@ -2,7 +2,7 @@ package wire
 
 import "testing"
 
-func TestBatchShare(t *testing.T) {
+func TestNextBatchLimit(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ waiting, inFlight, want int }{
 		{1, 0, minBatchLimit},

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// isSimpleByRequest maps raw requests to whether they are simple.
+// isSimpleByRequest maps raw requests to whether they are simple, that is, whether ReadRequest parses them
+// instead of leaving them to net/http.
 var isSimpleByRequest = map[string]bool{
 	"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                     true,
 	"GET /a/../b%2F?q=%zz&&=# HTTP/1.1\r\nhost: x:80\r\n\r\n":                               true,
@@ -51,9 +52,9 @@ var isSimpleByRequest = map[string]bool{
 
 func TestSimpleRequestClassification(t *testing.T) {
 	t.Parallel()
-	for wire, simple := range isSimpleByRequest {
-		if got := compareRequestWithNetHTTP(t, []byte(wire)); got != simple {
-			t.Errorf("%q: simple %v, want %v", wire, got, simple)
+	for raw, wantSimple := range isSimpleByRequest {
+		if got := compareRequestWithNetHTTP(t, []byte(raw)); got != wantSimple {
+			t.Errorf("%q: simple %v, want %v", raw, got, wantSimple)
 		}
 	}
 }
@@ -61,10 +62,10 @@ func TestSimpleRequestClassification(t *testing.T) {
 // FuzzReadRequest checks that ReadRequest either declines its input or parses it exactly as http.ReadRequest
 // does.
 func FuzzReadRequest(f *testing.F) {
-	for wire := range isSimpleByRequest {
-		f.Add([]byte(wire))
+	for raw := range isSimpleByRequest {
+		f.Add([]byte(raw))
 	}
-	f.Fuzz(func(t *testing.T, wire []byte) { compareRequestWithNetHTTP(t, wire) })
+	f.Fuzz(func(t *testing.T, raw []byte) { compareRequestWithNetHTTP(t, raw) })
 }
 
 // compareRequestWithNetHTTP reports whether ReadRequest accepts input, and fails the test if net/http parses
@@ -85,8 +86,8 @@ func compareRequestWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	if err != nil {
 		t.Fatalf("the body of %q is there, and net/http returns %v", input, err)
 	}
-	if read := len(input) - source.Len() - r.Buffered(); read != size {
-		t.Fatalf("%q ends at %d, and for net/http at %d", input, size, read)
+	if consumedBytes := len(input) - source.Len() - r.Buffered(); consumedBytes != size {
+		t.Fatalf("%q ends at %d, and for net/http at %d", input, size, consumedBytes)
 	}
 	ourBody, _ := io.ReadAll(ours.Body)
 	if !bytes.Equal(ourBody, body) || !bytes.Equal(BodyOf(ours), body) {

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// isSimpleByResponse maps raw responses to whether they are simple.
+// isSimpleByResponse maps raw responses to whether they are simple, that is, whether ReadResponse parses them
+// instead of leaving them to net/http.
 var isSimpleByResponse = map[string]bool{
 	"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nhelloHTTP/1.1":                    true,
 	"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n":                                                      true,
@@ -47,9 +48,9 @@ var isSimpleByResponse = map[string]bool{
 
 func TestSimpleResponseClassification(t *testing.T) {
 	t.Parallel()
-	for wire, simple := range isSimpleByResponse {
-		if got := compareResponseWithNetHTTP(t, []byte(wire)); got != simple {
-			t.Errorf("%q: simple %v, want %v", wire, got, simple)
+	for raw, simple := range isSimpleByResponse {
+		if got := compareResponseWithNetHTTP(t, []byte(raw)); got != simple {
+			t.Errorf("%q: simple %v, want %v", raw, got, simple)
 		}
 	}
 }
@@ -67,7 +68,7 @@ var isSimpleByConnectionValue = map[string]bool{
 	"close\r\nConnection: keep-alive":      false,
 	"keep-alive\r\n , close":               false,
 	"keep-alive\r\nUpgrade: h2c":           false,
-	"\u212aeep-alive":                      false, // Unicode folds the sign for Kelvin to k
+	"\u212aeep-alive":                      false, // the Kelvin sign equals k under Unicode case folding
 }
 
 func responseWithConnectionField(value string) []byte {
@@ -86,31 +87,31 @@ func TestOnlyConnectionKeepAliveIsSimple(t *testing.T) {
 // FuzzReadResponse checks that ReadResponse either declines its input without consuming it, or parses it
 // exactly as http.ReadResponse does.
 func FuzzReadResponse(f *testing.F) {
-	for wire := range isSimpleByResponse {
-		f.Add([]byte(wire))
+	for raw := range isSimpleByResponse {
+		f.Add([]byte(raw))
 	}
 	for value := range isSimpleByConnectionValue {
 		f.Add(responseWithConnectionField(value))
 	}
-	f.Fuzz(func(t *testing.T, wire []byte) { compareResponseWithNetHTTP(t, wire) })
+	f.Fuzz(func(t *testing.T, raw []byte) { compareResponseWithNetHTTP(t, raw) })
 }
 
 // compareResponseWithNetHTTP reports whether ReadResponse accepts input, and fails the test if net/http
 // parses it differently.
-func compareResponseWithNetHTTP(t *testing.T, input []byte) (simple bool) {
+func compareResponseWithNetHTTP(t *testing.T, input []byte) (isSimple bool) {
 	t.Helper()
 	r := bufio.NewReaderSize(bytes.NewReader(input), 8<<10)
 	_, _ = r.Peek(1)
-	before := r.Buffered()
+	bufferedBefore := r.Buffered()
 	ours := ReadResponse(r)
 	if ours == nil {
-		if r.Buffered() != before {
-			t.Fatalf("%q is not simple, and %d bytes are gone", input, before-r.Buffered())
+		if r.Buffered() != bufferedBefore {
+			t.Fatalf("%q is not simple, and %d bytes are gone", input, bufferedBefore-r.Buffered())
 		}
 		return false
 	}
-	library := bufio.NewReader(bytes.NewReader(input))
-	theirs, err := http.ReadResponse(library, nil)
+	netHTTPReader := bufio.NewReader(bytes.NewReader(input))
+	theirs, err := http.ReadResponse(netHTTPReader, nil)
 	if err != nil {
 		t.Fatalf("%q is simple, and net/http returns %v", input, err)
 	}
@@ -123,10 +124,10 @@ func compareResponseWithNetHTTP(t *testing.T, input []byte) (simple bool) {
 	if err != nil || !bytes.Equal(ourBody, body) || !bytes.Equal(buffered, body) {
 		t.Fatalf("the body of %q is %q, and for net/http %q (%v)", input, ourBody, body, err)
 	}
-	ourRest, _ := io.ReadAll(r)
-	theirRest, _ := io.ReadAll(library)
-	if !bytes.Equal(ourRest, theirRest) {
-		t.Fatalf("%q: it is followed by %q, and for net/http %q", input, ourRest, theirRest)
+	ourUnread, _ := io.ReadAll(r)
+	theirUnread, _ := io.ReadAll(netHTTPReader)
+	if !bytes.Equal(ourUnread, theirUnread) {
+		t.Fatalf("%q: it is followed by %q, and for net/http %q", input, ourUnread, theirUnread)
 	}
 	ours.Body, theirs.Body = nil, nil
 	ours.Status = strings.TrimLeft(ours.Status, " ")
