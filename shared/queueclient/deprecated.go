@@ -29,7 +29,7 @@ func (c *Client) ListCalls(ctx context.Context, r *wire.ListCallsRequest) (*wire
 	return callLeader(ctx, c, "listing calls", 0, call)
 }
 
-// Redrive queues dead letters again. It returns ErrOutcomeUnknown if the request may or may not have been applied.
+// Redrive queues dead letters again. It returns ErrUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.RedriveResponse, error) {
@@ -39,7 +39,7 @@ func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.Red
 	return callLeaderOnce(ctx, c, "redriving dead letters", bulkOperationTimeout, call)
 }
 
-// Purge deletes dead letters. It returns ErrOutcomeUnknown if the request may or may not have been applied.
+// Purge deletes dead letters. It returns ErrUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeResponse, error) {
@@ -49,7 +49,7 @@ func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeRe
 	return callLeaderOnce(ctx, c, "purging dead letters", bulkOperationTimeout, call)
 }
 
-// CancelCalls cancels waiting calls. It returns ErrOutcomeUnknown if the request may or may not have been applied.
+// CancelCalls cancels waiting calls. It returns ErrUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*wire.CancelCallsResponse, error) {

@@ -1,6 +1,6 @@
 package settings
 
-// Together is the former name of [SharedEnvironmentVariable].
+// Together is the former name of [SharedEnvironment].
 //
-// Deprecated: Use SharedEnvironmentVariable.
+// Deprecated: Use SharedEnvironment.
 const Together = SharedEnvironment
