@@ -28,7 +28,7 @@ import (
 const token = "the-token"
 
 // cluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
-type cluster struct {
+type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
 
@@ -43,14 +43,14 @@ type fakeNode struct {
 	wireconnect.UnimplementedQueueServiceHandler
 	wireconnect.UnimplementedTableServiceHandler
 	name    string
-	cluster *cluster
+	cluster *fakeCluster
 	proxy   *testkit.Proxy
 	// onSubmit, if set, intercepts Submit on the leader. If done is false, the batch is then committed as
 	// usual.
 	onSubmit func(ctx context.Context, r *wire.SubmitRequest) (resp *wire.SubmitResponse, err error, done bool)
 	// onDeliver, if set, replaces the Deliver handler.
 	onDeliver func(ctx context.Context, s *connect.BidiStream[wire.DeliverUp, wire.DeliverDown]) error
-	// onAsk handles Ask on the leader.
+	// onAsk handles the Ask RPC, a forwarded operator request, on the leader.
 	onAsk func() (*wire.AskResponse, error)
 	// onReadPayload handles ReadPayload on the leader.
 	onReadPayload func(ctx context.Context, r *wire.ReadPayloadRequest, send func([]byte) error) error
@@ -58,16 +58,16 @@ type fakeNode struct {
 	pages []*wire.PullResponse
 
 	mu                    sync.Mutex // guards the fields below
-	fakeHint              string     // the leader address that it reports as a follower, if useFakeHint is set
-	useFakeHint           bool
+	reportedLeader        string     // the leader address that it names as a follower, if useReportedLeader is set
+	useReportedLeader     bool
 	batches               [][]*wire.Op
 	discardBatches        bool
 	inFlight, maxInFlight int // concurrent Submit calls, now and at the peak
-	rejections            int // NotLeader errors returned
+	notLeaderCount        int // NotLeader errors returned
 }
 
-func newCluster(t testing.TB, size int, configure ...func(*cluster)) *cluster {
-	c := &cluster{log: map[string]int{}}
+func newCluster(t testing.TB, size int, configure ...func(*fakeCluster)) *fakeCluster {
+	c := &fakeCluster{log: map[string]int{}}
 	for _, f := range configure {
 		f(c)
 	}
@@ -115,7 +115,7 @@ func (n *fakeNode) serve(t testing.TB) {
 	})
 }
 
-func (c *cluster) setLeader(n *fakeNode) {
+func (c *fakeCluster) setLeader(n *fakeNode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leader = n
@@ -125,7 +125,7 @@ func (c *cluster) setLeader(n *fakeNode) {
 func shortLeaderWait(o *Options) { o.LeaderWait = 300 * time.Millisecond }
 
 // newClient returns a client of all nodes, with timeouts that suit tests.
-func (c *cluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
+func (c *fakeCluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
 	o := Options{Token: token, LeaderWait: 10 * time.Second, RPCTimeout: 2 * time.Second}
 	for _, n := range c.nodes {
 		o.Endpoints = append(o.Endpoints, "http://"+n.proxy.Addr())
@@ -138,7 +138,7 @@ func (c *cluster) newClient(t testing.TB, configure ...func(*Options)) *Client {
 	return client
 }
 
-func (c *cluster) isCommitted(id string) bool {
+func (c *fakeCluster) isCommitted(id string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.log[id] > 0
@@ -151,10 +151,10 @@ func (n *fakeNode) notLeaderError() error {
 	detail := &wire.NotLeader{}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.rejections++
+	n.notLeaderCount++
 	switch {
-	case n.useFakeHint:
-		detail.LeaderApi = n.fakeHint
+	case n.useReportedLeader:
+		detail.LeaderApi = n.reportedLeader
 	case leader != nil:
 		detail.LeaderName, detail.LeaderApi = leader.name, leader.proxy.Addr()
 	}
@@ -245,9 +245,9 @@ func (n *fakeNode) Cluster(
 	switch {
 	case leader == n:
 		resp.Leader, resp.LeaderApi = n.name, n.proxy.Addr()
-	case n.useFakeHint && n.fakeHint != "":
-		resp.Leader, resp.LeaderApi = "somebody", n.fakeHint
-	case !n.useFakeHint && leader != nil:
+	case n.useReportedLeader && n.reportedLeader != "":
+		resp.Leader, resp.LeaderApi = "somebody", n.reportedLeader
+	case !n.useReportedLeader && leader != nil:
 		resp.Leader, resp.LeaderApi = leader.name, leader.proxy.Addr()
 	}
 	return connect.NewResponse(resp), nil
@@ -332,7 +332,7 @@ func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 // TestMain fails the run if goroutines of this package have leaked.
 func TestMain(m *testing.M) {
 	code := m.Run()
-	leaked := func() []string {
+	leakedStacks := func() []string {
 		stacks := make([]byte, 4<<20)
 		found := map[string]int{}
 		for g := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
@@ -345,7 +345,7 @@ func TestMain(m *testing.M) {
 	}
 	if code == 0 {
 		err := testkit.Poll(context.Background(), 5*time.Second, 10*time.Millisecond, func() error {
-			if stacks := leaked(); len(stacks) > 0 {
+			if stacks := leakedStacks(); len(stacks) > 0 {
 				return fmt.Errorf("leaked goroutines:\n%s", strings.Join(stacks, "\n\n"))
 			}
 			return nil
@@ -358,8 +358,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// holdBatches blocks every Submit until release is closed, and then commits it.
-func (n *fakeNode) holdBatches(release <-chan struct{}) {
+// blockBatchesUntil blocks every Submit until release is closed, and then commits it.
+func (n *fakeNode) blockBatchesUntil(release <-chan struct{}) {
 	n.onSubmit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		<-release
 		return nil, nil, false

@@ -16,34 +16,34 @@ import (
 // active. This also holds with TLS, which wraps the connection in another type.
 func TestIdleHTTP2ConnectionsDoNotDelayShutdown(t *testing.T) {
 	t.Parallel()
-	certificates := httptest.NewTLSServer(http.NotFoundHandler())
-	defer certificates.Close()
-	for _, secure := range []bool{false, true} {
-		took := time.Hour
-		for attempt := 0; attempt < 5 && took > 900*time.Millisecond; attempt++ { // retried for busy machines
-			took = timeShutdownWithIdleConn(t, certificates, secure)
+	certSource := httptest.NewTLSServer(http.NotFoundHandler())
+	defer certSource.Close()
+	for _, useTLS := range []bool{false, true} {
+		shutdownDuration := time.Hour
+		for attempt := 0; attempt < 5 && shutdownDuration > 900*time.Millisecond; attempt++ { // retried for busy machines
+			shutdownDuration = timeShutdownWithIdleConn(t, certSource, useTLS)
 		}
-		if took > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
-			t.Errorf("TLS %v: shutdown took %v with an idle connection", secure, took)
+		if shutdownDuration > 900*time.Millisecond { // net/http alone would wait one second after GOAWAY
+			t.Errorf("TLS %v: shutdown took %v with an idle connection", useTLS, shutdownDuration)
 		}
 	}
 }
 
 // timeShutdownWithIdleConn measures how long a shutdown takes while a client keeps an HTTP/2 connection open.
-func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secure bool) (took time.Duration) {
+func timeShutdownWithIdleConn(t *testing.T, certSource *httptest.Server, useTLS bool) (shutdownDuration time.Duration) {
 	t.Helper()
-	held := newBlockingHandler()
+	blocker := newBlockingHandler()
 	options := Options{Name: "test", Log: slog.New(slog.DiscardHandler), Handler: http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
 		if r.URL.Path == "/held" {
-			held.ServeHTTP(w, r)
+			blocker.ServeHTTP(w, r)
 		}
 	})}
 	scheme, c := "http://", newClient(t, true)
-	if secure {
-		options.TLS, scheme = certificates.TLS, "https://"
-		c.Transport.(*http.Transport).TLSClientConfig = certificates.Client().Transport.(*http.Transport).TLSClientConfig
+	if useTLS {
+		options.TLS, scheme = certSource.TLS, "https://"
+		c.Transport.(*http.Transport).TLSClientConfig = certSource.Client().Transport.(*http.Transport).TLSClientConfig
 		c.Transport.(*http.Transport).Protocols.SetHTTP2(true)
 	}
 	s := New(options)
@@ -67,29 +67,29 @@ func timeShutdownWithIdleConn(t *testing.T, certificates *httptest.Server, secur
 		return err
 	}
 	if err := get(t.Context(), "/"); err != nil {
-		t.Fatalf("TLS %v: %v", secure, err)
+		t.Fatalf("TLS %v: %v", useTLS, err)
 	}
-	heldErr := make(chan error, 1)
-	heldCtx, cancelHeld := context.WithCancel(t.Context())
-	go func() { heldErr <- get(heldCtx, "/held") }()
-	<-held.entered
+	blockedErr := make(chan error, 1)
+	blockedCtx, cancelBlocked := context.WithCancel(t.Context())
+	go func() { blockedErr <- get(blockedCtx, "/held") }()
+	<-blocker.entered
 	if s.conns.hasNoRequests() {
-		t.Errorf("TLS %v: the request in progress is not counted", secure)
+		t.Errorf("TLS %v: the request in progress is not counted", useTLS)
 	}
-	cancelHeld()
-	<-heldErr
+	cancelBlocked()
+	<-blockedErr
 	testkit.Eventually(t, 5*time.Second, "no request is in progress", s.conns.hasNoRequests)
 
-	began := time.Now()
+	startedAt := time.Now()
 	stop()
 	if err := <-runErr; err != nil {
-		t.Errorf("TLS %v: %v", secure, err)
+		t.Errorf("TLS %v: %v", useTLS, err)
 	}
-	took = time.Since(began)
+	shutdownDuration = time.Since(startedAt)
 	c.CloseIdleConnections()
 	testkit.Eventually(t, 5*time.Second, "no connection is remembered", func() bool {
 		open, _ := s.Conns()
 		return open == 0 && s.conns.hasNoRequests()
 	})
-	return took
+	return shutdownDuration
 }

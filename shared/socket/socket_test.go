@@ -14,46 +14,48 @@ import (
 	"time"
 )
 
-// connPair returns both ends of a loopback connection. near is the one returned by dial.
-func connPair(t *testing.T, dial func(network, address string) (net.Conn, error)) (near net.Conn, far *net.TCPConn) {
+// connPair returns both ends of a loopback connection.
+func connPair(
+	t *testing.T, dial func(network, address string) (net.Conn, error),
+) (dialed net.Conn, accepted *net.TCPConn) {
 	t.Helper()
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	near, err = dial("tcp", listener.Addr().String())
+	dialed, err = dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { near.Close() })
-	far, err = listener.AcceptTCP()
+	t.Cleanup(func() { dialed.Close() })
+	accepted, err = listener.AcceptTCP()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { far.Close() })
-	return near, far
+	t.Cleanup(func() { accepted.Close() })
+	return dialed, accepted
 }
 
 // The socket buffers fill up, so some writes block and some are partial.
 func TestAllBytesArriveInOrder(t *testing.T) {
 	t.Parallel()
-	near, far := connPair(t, new(Dialer).Dial)
+	dialed, accepted := connPair(t, new(Dialer).Dial)
 	sent := make([]byte, 16<<20)
 	rand.NewChaCha8([32]byte{}).Read(sent)
 	go func() {
-		defer near.Close()
-		for left := sent; len(left) > 0; {
-			size := min(rand.IntN(6<<10), len(left))
-			if n, err := near.Write(left[:size]); n != size || err != nil {
+		defer dialed.Close()
+		for unsent := sent; len(unsent) > 0; {
+			size := min(rand.IntN(6<<10), len(unsent))
+			if n, err := dialed.Write(unsent[:size]); n != size || err != nil {
 				t.Errorf("wrote %d of %d bytes: %v", n, size, err)
 				return
 			}
-			left = left[size:]
+			unsent = unsent[size:]
 		}
 	}()
 	var got []byte
-	for reader, buffer := WithRawSyscalls(far), make([]byte, 500); ; {
+	for reader, buffer := WithRawSyscalls(accepted), make([]byte, 500); ; {
 		n, err := reader.Read(buffer)
 		got = append(got, buffer[:n]...)
 		if errors.Is(err, io.EOF) {
@@ -70,50 +72,50 @@ func TestAllBytesArriveInOrder(t *testing.T) {
 func TestErrorsMatchOrdinaryConnection(t *testing.T) {
 	t.Parallel()
 	read := func(c net.Conn) error { _, err := c.Read(make([]byte, 1)); return err }
-	flood := func(c net.Conn) (err error) {
+	writeUntilError := func(c net.Conn) (err error) {
 		for block := make([]byte, 1000); err == nil; {
 			_, err = c.Write(block)
 		}
 		return err
 	}
-	timeout := func(near net.Conn, _ *net.TCPConn) { near.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
-	closed := func(near net.Conn, _ *net.TCPConn) { go near.Close() }
-	reset := func(_ net.Conn, far *net.TCPConn) { far.SetLinger(0); far.Close() }
-	for what, x := range map[string]struct {
-		cause func(near net.Conn, far *net.TCPConn)
+	setDeadline := func(dialed net.Conn, _ *net.TCPConn) { dialed.SetDeadline(time.Now().Add(50 * time.Millisecond)) }
+	closeLocally := func(dialed net.Conn, _ *net.TCPConn) { go dialed.Close() }
+	resetByPeer := func(_ net.Conn, accepted *net.TCPConn) { accepted.SetLinger(0); accepted.Close() }
+	for name, x := range map[string]struct {
+		cause func(dialed net.Conn, accepted *net.TCPConn)
 		call  func(net.Conn) error
 		want  error
 	}{
-		"late read":    {timeout, read, os.ErrDeadlineExceeded},
-		"late write":   {timeout, flood, os.ErrDeadlineExceeded},
-		"closed read":  {closed, read, net.ErrClosed},
-		"closed write": {closed, flood, net.ErrClosed},
-		"reset read":   {reset, read, syscall.ECONNRESET},
-		"reset write":  {reset, flood, syscall.ECONNRESET},
-		"end":          {func(_ net.Conn, far *net.TCPConn) { far.Close() }, read, io.EOF},
+		"read past deadline":  {setDeadline, read, os.ErrDeadlineExceeded},
+		"write past deadline": {setDeadline, writeUntilError, os.ErrDeadlineExceeded},
+		"read after close":    {closeLocally, read, net.ErrClosed},
+		"write after close":   {closeLocally, writeUntilError, net.ErrClosed},
+		"read after reset":    {resetByPeer, read, syscall.ECONNRESET},
+		"write after reset":   {resetByPeer, writeUntilError, syscall.ECONNRESET},
+		"end":                 {func(_ net.Conn, accepted *net.TCPConn) { accepted.Close() }, read, io.EOF},
 	} {
-		var texts []string
+		var errorTexts []string
 		for _, dial := range []func(network, address string) (net.Conn, error){net.Dial, new(Dialer).Dial} {
-			near, far := connPair(t, dial)
-			x.cause(near, far)
-			err := x.call(near)
+			dialed, accepted := connPair(t, dial)
+			x.cause(dialed, accepted)
+			err := x.call(dialed)
 			if !errors.Is(err, x.want) {
-				t.Fatalf("%s: %v, want %v", what, err, x.want)
+				t.Fatalf("%s: %v, want %v", name, err, x.want)
 			}
-			addresses := far.RemoteAddr().String() + "->" + far.LocalAddr().String()
-			texts = append(texts, strings.Replace(err.Error(), addresses, "", 1))
+			addresses := accepted.RemoteAddr().String() + "->" + accepted.LocalAddr().String()
+			errorTexts = append(errorTexts, strings.Replace(err.Error(), addresses, "", 1))
 		}
-		if len(slices.Compact(texts)) != 1 {
-			t.Errorf("%s: the errors differ: %q", what, texts)
+		if len(slices.Compact(errorTexts)) != 1 {
+			t.Errorf("%s: the errors differ: %q", name, errorTexts)
 		}
 	}
 }
 
 func TestReadAndWriteDoNotAllocate(t *testing.T) {
-	near, far := connPair(t, new(Dialer).Dial)
-	reader, message := WithRawSyscalls(far), make([]byte, 1)
+	dialed, accepted := connPair(t, new(Dialer).Dial)
+	reader, message := WithRawSyscalls(accepted), make([]byte, 1)
 	if allocations := testing.AllocsPerRun(100, func() {
-		near.Write(message)
+		dialed.Write(message)
 		reader.Read(message)
 	}); allocations != 0 {
 		t.Errorf("a message allocates %v times", allocations)
