@@ -199,7 +199,7 @@ func (s *testStack) pidOf(name string) int {
 
 func (s *testStack) client() *localapi.Client {
 	s.t.Helper()
-	token, err := secret.Read(filepath.Join(s.stateDir, "secrets"), keys.Local)
+	token, err := secret.Read(filepath.Join(s.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -471,7 +471,7 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 	if err != nil || workload == nil {
 		t.Fatalf("watching: %v, %v", workload, err)
 	}
-	code, scaled, err := s.client().Change(ctx, wire.LocalPathScale, wire.LocalScale{
+	code, scaled, err := s.client().PostScaleRequest(ctx, wire.LocalPathScale, wire.LocalScale{
 		Function: "hello", Replicas: 2, Epoch: 5, IfRevision: workload.Revision,
 	})
 	if err != nil || code != http.StatusOK || scaled.Wanted != 2 {
@@ -492,7 +492,7 @@ func TestAgentAPIWorksInDeepDirectoryAndRequiresToken(t *testing.T) {
 		{wire.LocalPathScale, map[string]any{"function": "hello", "bogus": 1}, http.StatusBadRequest},
 		{wire.LocalPathWake, wire.LocalWake{Function: "hello"}, http.StatusOK},
 	} {
-		if code, got, err := s.client().Change(ctx, c.path, c.request); err != nil || code != c.want ||
+		if code, got, err := s.client().PostScaleRequest(ctx, c.path, c.request); err != nil || code != c.want ||
 			code == http.StatusConflict && (got.Wanted != 2 || got.Revision != scaled.Revision) {
 			t.Errorf("%s %+v: %d %+v %v, want %d", c.path, c.request, code, got, err, c.want)
 		}

@@ -18,7 +18,7 @@ import (
 // the browser may open on another screen, or not at all.
 func (l *edgeLocator) openCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "open", Short: "Open the live page in your browser", GroupID: cli.System,
+		Use: "open", Short: "Open the live page in your browser", GroupID: cli.HelpGroupSystem,
 		Args: cli.ArgsBetween(0, 0, ""), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, _ []string) error {
 			edge, err := l.connect(c.Context())

@@ -23,7 +23,7 @@ func validateCommand(environ []string) *cobra.Command {
 		Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
 		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files, objects of Kubernetes, and values of the Helm chart.
 FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
-		GroupID: cli.System, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
+		GroupID: cli.HelpGroupSystem, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {
 			hasErrors := false
 			reports := make([]*check.Report, len(files))
@@ -42,7 +42,7 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 				}
 			}
 			if hasErrors {
-				return program.Misusef("something is wrong in these files")
+				return program.UsageErrorf("something is wrong in these files")
 			}
 			return nil
 		},
@@ -62,7 +62,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	if file != "-" {
 		opened, err := os.Open(file)
 		if err != nil {
-			return nil, program.Misusef("%w", err)
+			return nil, program.UsageErrorf("%w", err)
 		}
 		defer opened.Close()
 		in = opened
@@ -81,7 +81,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 		return &check.Report{}, local.ExecuteContext(c.Context())
 	}
 	if err != nil {
-		return nil, program.Misusef("%s: %w", file, err)
+		return nil, program.UsageErrorf("%s: %w", file, err)
 	}
 	printFindings(c, file, report.Findings)
 	if !report.HasErrors() {

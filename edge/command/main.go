@@ -39,7 +39,7 @@ var edgeProgram = program.Program[config]{
 func Main() { edgeProgram.Main() }
 
 func run(ctx context.Context, cfg *config, log *slog.Logger) error {
-	defer heap.HoldFloor()()
+	defer heap.EnsureHeadroom()()
 	options, err := cfg.appOptions()
 	if err != nil {
 		return err

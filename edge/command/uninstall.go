@@ -65,7 +65,7 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, terminal pr
 		if err == nil && result.GetCode() == wire.Code_CODE_OK {
 			break
 		}
-		if !notify.Pause(ctx, 500*time.Millisecond) {
+		if !notify.Sleep(ctx, 500*time.Millisecond) {
 			return fmt.Errorf("the queue did not record the request to wake all functions: %w", errors.Join(err, ctx.Err()))
 		}
 	}
@@ -118,7 +118,7 @@ func readWakeProgress(ctx context.Context, queue *queueclient.Client) (hold.Prog
 		}
 		tableIsPublished = tableIsPublished || page.GetDigest().GetVersion().GetEpoch() > 0
 		for _, record := range page.GetRecords() {
-			if !strings.HasPrefix(record.GetName(), job.TablePrefix) {
+			if !strings.HasPrefix(record.GetName(), job.FunctionKeyPrefix) {
 				records = append(records, record)
 			}
 		}

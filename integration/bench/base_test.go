@@ -30,10 +30,10 @@ func compareEdges(t *testing.T) {
 		return
 	}
 	ours, base := b.results[slimFaasContender], b.results[baseContender]
-	reportAgainstBase("edge_small_32", figures.Larger, ours["small_32"], base["small_32"], rateOf)
-	reportAgainstBase("edge_small_32_p50_us", figures.Smaller, ours["small_32"], base["small_32"], p50Micros)
-	reportAgainstBase("edge_small_1", figures.Larger, ours["small_1"], base["small_1"], rateOf)
-	reportAgainstBase("edge_event_32", figures.Larger, ours["event_32"], base["event_32"], rateOf)
+	reportAgainstBase("edge_small_32", figures.LargerIsBetter, ours["small_32"], base["small_32"], rateOf)
+	reportAgainstBase("edge_small_32_p50_us", figures.SmallerIsBetter, ours["small_32"], base["small_32"], p50Micros)
+	reportAgainstBase("edge_small_1", figures.LargerIsBetter, ours["small_1"], base["small_1"], rateOf)
+	reportAgainstBase("edge_event_32", figures.LargerIsBetter, ours["event_32"], base["event_32"], rateOf)
 }
 
 // compareQueues compares the rates at which the queues of the two builds accept and deliver calls. Both
@@ -76,7 +76,7 @@ func compareQueues(t *testing.T) {
 	for _, benchCase := range cases {
 		ours, base := benchCase, benchCase
 		ours.contender, base.contender = slimFaasContender, baseContender
-		reportAgainstBase(fmt.Sprintf("queue_%s_%d", benchCase.mode, benchCase.callers), figures.Larger,
+		reportAgainstBase(fmt.Sprintf("queue_%s_%d", benchCase.mode, benchCase.callers), figures.LargerIsBetter,
 			samplesByCase[ours], samplesByCase[base], rateOf)
 	}
 }
@@ -100,12 +100,12 @@ func p50Micros(s sample) float64 { return float64(s.p50) / 1e3 }
 
 // reportAgainstBase prints a result line that compares metric between the two builds, given one sample per
 // round.
-func reportAgainstBase(name string, better figures.Better, ours, base samples, metric func(sample) float64) {
+func reportAgainstBase(name string, better figures.Direction, ours, base samples, metric func(sample) float64) {
 	values := func(s samples) (perRound []float64) {
 		for _, roundSample := range s {
 			perRound = append(perRound, metric(roundSample))
 		}
 		return perRound
 	}
-	figures.AgainstBase(os.Stdout, name, better, values(ours), values(base))
+	figures.PrintAgainstBase(os.Stdout, name, better, values(ours), values(base))
 }

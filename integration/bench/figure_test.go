@@ -94,7 +94,7 @@ func reportAtMost(name, peerName string, ours, peer, threshold float64) {
 }
 
 func printResultLine(name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
-	figures.Line(os.Stdout, name, peerName, ours, peer, ratio, threshold, passed)
+	figures.Print(os.Stdout, name, peerName, ours, peer, ratio, threshold, passed)
 }
 
 // printTable prints rows in aligned columns. The first row is the heading.

@@ -41,7 +41,7 @@ func TestBenchMemory(t *testing.T) {
 	for name, mibByContender := range map[string]map[string]float64{
 		"backlog_memory_mib": startedEmptyMiB, "backlog_memory_restarted_mib": restartedMiB,
 	} {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, []float64{mibByContender[slimFaasContender]},
+		figures.PrintAgainstBase(os.Stdout, name, figures.SmallerIsBetter, []float64{mibByContender[slimFaasContender]},
 			[]float64{mibByContender[baseContender]})
 	}
 	ratio := restartedMiB[slimFaasContender] / startedEmptyMiB[slimFaasContender]

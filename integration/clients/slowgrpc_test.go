@@ -29,7 +29,7 @@ type slowService struct {
 }
 
 func (slowService) UnaryCall(ctx context.Context, in *testgrpc.SimpleRequest) (*testgrpc.SimpleResponse, error) {
-	if !notify.Pause(ctx, responseDelay) {
+	if !notify.Sleep(ctx, responseDelay) {
 		return nil, ctx.Err()
 	}
 	return &testgrpc.SimpleResponse{Payload: in.GetPayload()}, nil

@@ -143,11 +143,11 @@ func New(t testing.TB, opts Options) *Cluster {
 	}
 	firstReplicaPort := opts.FirstPort
 	if firstReplicaPort == 0 {
-		firstReplicaPort = FreeRange(t, opts.Ports)
+		firstReplicaPort = ReservePortRange(t, opts.Ports)
 	}
 	// The edges' ports are reserved after the replicas' ports, because reserving a large range makes the
 	// search start again at the lowest port. Each edge also needs its own port plus ten, for its dashboard.
-	c.firstEdgePort = FreeRange(t, opts.Edges+max(10, opts.Edges))
+	c.firstEdgePort = ReservePortRange(t, opts.Edges+max(10, opts.Edges))
 	c.manifestPath = filepath.Join(c.State, "manifest.yaml")
 	manifestYAML := fmt.Sprintf(`schemaVersion: 1
 name: integration

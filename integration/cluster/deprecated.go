@@ -8,7 +8,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Hints is the former name of [MessageFaults].
+// Hints is the former name of MessageFaults.
 //
 // Deprecated: Use MessageFaults.
 type Hints = MessageFaults
@@ -41,16 +41,23 @@ func (c *Cluster) Settled() (*wire.ClusterResponse, error) {
 	return c.LeaderView()
 }
 
-// OutsideAddress is the former name of [ExternalAddress].
+// OutsideAddress is the former name of ExternalAddress.
 //
 // Deprecated: Use ExternalAddress.
 func OutsideAddress(t testing.TB) string {
 	return ExternalAddress(t)
 }
 
-// Redirect is the former name of [RewriteEnv].
+// Redirect is the former name of RewriteEnv.
 //
 // Deprecated: Use RewriteEnv.
 func Redirect(variable string, expressions ...string) string {
 	return RewriteEnv(variable, expressions...)
+}
+
+// FreeRange is the former name of ReservePortRange.
+//
+// Deprecated: Use ReservePortRange.
+func FreeRange(t testing.TB, count int) int {
+	return ReservePortRange(t, count)
 }

@@ -26,7 +26,7 @@ var (
 
 // ReservePortRange reserves count consecutive ports until the test ends, and returns the first. The ports
 // have no listener and are not reserved by another test in this process.
-func FreeRange /*→ReservePortRange*/ (t testing.TB, count int) int {
+func ReservePortRange(t testing.TB, count int) int {
 	t.Helper()
 	portsMu.Lock()
 	defer portsMu.Unlock()

@@ -49,14 +49,15 @@ func testSavings(t *testing.T, s *stack) {
 	got, asleepFraction := reported.Total, 1-float64(timeAwake)/float64(time.UnixMilli(reported.Now).Sub(createdAt))
 	t.Logf("figure asleep %.1f %%, told %.1f %%; a replica has %.1f MB; %s %s",
 		100*asleepFraction, 100*got.Asleep, float64(got.ReplicaMemory)/1e6, reported.Text, reported.Basis)
-	if math.Abs(got.Asleep-asleepFraction) > 0.02 || got.Source != stats.Measured ||
+	if math.Abs(got.Asleep-asleepFraction) > 0.02 || got.Source != stats.SourceMeasured ||
 		math.Abs(float64(got.ReplicaMemory)/allocatedBytes-1) > 0.1 ||
 		math.Abs(float64(got.Memory)/(allocatedBytes*asleepFraction)-1) > 0.1 {
 		t.Errorf("it holds 200 MB and slept %.3f of its lifetime: %+v", asleepFraction, got)
 	}
 	// The tolerance is wide because SlimFaas reports a mean since it started, while docker stats shows the
 	// current value.
-	if slimFaasUsage, dockerStatsBytes := reported.Own, s.dockerStatsMemory(t); slimFaasUsage.Source != stats.Measured ||
+	if slimFaasUsage, dockerStatsBytes := reported.Own,
+		s.dockerStatsMemory(t); slimFaasUsage.Source != stats.SourceMeasured ||
 		math.Abs(float64(slimFaasUsage.Memory)/dockerStatsBytes-1) > 0.3 {
 		t.Errorf("SlimFaas itself: %+v, and docker stats shows %.0f", slimFaasUsage, dockerStatsBytes)
 	}

@@ -37,7 +37,7 @@ func TestDashboardShowsAllEdges(t *testing.T) {
 	defer bus.Close()
 	var loadReports, loadRequests atomic.Int64
 	for subject, count := range map[string]*atomic.Int64{
-		wire.SubjectLoad: &loadReports, wire.SubjectLoadAsk: &loadRequests,
+		wire.SubjectLoad: &loadReports, wire.SubjectLoadRequest: &loadRequests,
 	} {
 		if _, err := bus.Subscribe(subject, func([]byte, string) { count.Add(1) }); err != nil {
 			t.Fatal(err)

@@ -214,7 +214,7 @@ func (l *queueLoad) writeRandom(client *queueclient.Client, clientID int) {
 	result, err := client.Do(ctx, op)
 	o.Return = l.recorder.Now()
 	switch {
-	case err != nil && !errors.Is(err, queueclient.ErrUnknown):
+	case err != nil && !errors.Is(err, queueclient.ErrOutcomeUnknown):
 		return // nothing was submitted; stopAndVerify checks that this is true
 	case err != nil:
 		o.Seen = history.Indeterminate

@@ -271,7 +271,7 @@ func testRollingRestart(t *testing.T, c *cluster.Cluster) {
 					cancelCall()
 					calls.Add(1)
 					if err != nil {
-						tracked.outcomeUnknown.Store(errors.Is(err, queueclient.ErrUnknown))
+						tracked.outcomeUnknown.Store(errors.Is(err, queueclient.ErrOutcomeUnknown))
 						failedCount.Add(1)
 						t.Errorf("a write with a budget of 3 s failed: %v", err)
 						continue
@@ -341,7 +341,7 @@ func testRetryAfterUnknownOutcome(t *testing.T, c *cluster.Cluster) {
 						outcome = history.OK
 						break
 					}
-					if errors.Is(err, queueclient.ErrUnknown) {
+					if errors.Is(err, queueclient.ErrOutcomeUnknown) {
 						outcome = history.Unknown
 						unknownOutcomes.Add(1)
 					}

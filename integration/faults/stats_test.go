@@ -76,7 +76,7 @@ func testSavings(t *testing.T, c *cluster.Cluster, rec harness.Records) {
 	output := slimfaasOutput(c, "savings")
 	t.Logf("asleep %.4f, by the test %.4f; a replica has %d bytes\n%s", asleepFraction, want, got.ReplicaMemory, output)
 	if math.Abs(asleepFraction-want) > 0.02 || math.Abs(float64(got.ReplicaMemory)/200e6-1) > 0.1 ||
-		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.Measured ||
+		math.Abs(float64(got.Memory)/(got.Asleep*200e6)-1) > 0.1 || got.Source != stats.SourceMeasured ||
 		savingsAfter.Own.Memory == 0 {
 		t.Errorf("%+v", savingsAfter)
 	}

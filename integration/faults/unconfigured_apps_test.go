@@ -24,7 +24,7 @@ func TestUnconfiguredApplicationsWork(t *testing.T) {
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("needs python3")
 	}
-	fixedPort := cluster.FreeRange(t, 1)
+	fixedPort := cluster.ReservePortRange(t, 1)
 	const shortIdleAnnotations = `annotations: {SlimFaas/Function: "true", SlimFaas/TimeoutSecondBeforeSetReplicasMin: "1"}`
 	demoBinary := filepath.Join(cluster.Bin(), "demo-function")
 	c := cluster.Start(t, cluster.Options{Queues: 1, Functions: fmt.Sprintf(`
@@ -93,7 +93,7 @@ func TestStacksWithSharedPortRangeStaySeparate(t *testing.T) {
 	const functionCount = 10
 	var stacks [2]*cluster.Cluster
 	var recordsByStack [2]harness.Records
-	firstPort := cluster.FreeRange(t, 2*functionCount)
+	firstPort := cluster.ReservePortRange(t, 2*functionCount)
 	for i := range stacks {
 		recordsByStack[i] = harness.NewRecords(t)
 		var functions []harness.Function

@@ -13,17 +13,17 @@ import (
 const minRatioToBaseCommit = 0.95
 
 // Direction tells whether larger or smaller values of a measurement are better.
-type Better /*→Direction*/ int
+type Direction int
 
 // The directions in which a measurement can improve.
 const (
-	Larger/*→LargerIsBetter*/ Better = iota // for example, requests per second
-	Smaller                                 /*→SmallerIsBetter*/ // for example, latency or memory
+	LargerIsBetter  Direction = iota // for example, requests per second
+	SmallerIsBetter                  // for example, latency or memory
 )
 
 // Print prints a measurement of SlimFaas (ours) next to that of the system it is compared with (peer).
 // threshold describes the limit for ratio, such as ">=1.60", and passed is whether ratio met that limit.
-func Line /*→Print*/ (w io.Writer, name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
+func Print(w io.Writer, name, peerName string, ours, peer, ratio float64, threshold string, passed bool) {
 	verdict := "short"
 	if passed {
 		verdict = "ok"
@@ -36,16 +36,16 @@ func Line /*→Print*/ (w io.Writer, name, peerName string, ours, peer, ratio fl
 // those of an earlier commit. ours and base hold one value per round. A ratio above 1 means that ours is
 // better, in either direction. The ratio is the median of the per-round ratios, because background load
 // varies between rounds but affects both sides of a round alike.
-func AgainstBase /*→PrintAgainstBase*/ (w io.Writer, name string, direction Better, ours, base []float64) {
+func PrintAgainstBase(w io.Writer, name string, direction Direction, ours, base []float64) {
 	ratios := make([]float64, min(len(ours), len(base)))
 	for i := range ratios {
 		ratios[i] = ours[i] / base[i]
-		if direction == Smaller {
+		if direction == SmallerIsBetter {
 			ratios[i] = base[i] / ours[i]
 		}
 	}
 	ratio := Median(ratios)
-	Line(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minRatioToBaseCommit),
+	Print(w, name, "base", Median(ours), Median(base), ratio, fmt.Sprint(minRatioToBaseCommit),
 		ratio >= minRatioToBaseCommit)
 	fmt.Fprintf(w, "       by round %.2f\n", ratios)
 }

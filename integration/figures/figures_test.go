@@ -7,38 +7,38 @@ import (
 
 func TestAgainstBase(t *testing.T) {
 	for name, test := range map[string]struct {
-		direction  Better
+		direction  Direction
 		ours, base []float64
 		want       string
 	}{
 		"equal throughput": {
-			Larger, []float64{990, 500, 1000}, []float64{1000, 500, 990},
+			LargerIsBetter, []float64{990, 500, 1000}, []float64{1000, 500, 990},
 			"figure x ours=990 peer=base:990 ratio=1.00 bar=0.95 ok\n",
 		},
 		"one slow round is ignored": {
-			Larger, []float64{100, 1000, 1000}, []float64{1000, 1000, 1000},
+			LargerIsBetter, []float64{100, 1000, 1000}, []float64{1000, 1000, 1000},
 			"figure x ours=1000 peer=base:1000 ratio=1.00 bar=0.95 ok\n",
 		},
 		"lower throughput": {
-			Larger, []float64{900, 900, 900}, []float64{1000, 1000, 1000},
+			LargerIsBetter, []float64{900, 900, 900}, []float64{1000, 1000, 1000},
 			"figure x ours=900 peer=base:1000 ratio=0.90 bar=0.95 short\n",
 		},
 		"a shorter time is better": {
-			Smaller, []float64{2, 2, 2}, []float64{3, 3, 3},
+			SmallerIsBetter, []float64{2, 2, 2}, []float64{3, 3, 3},
 			"figure x ours=2.000 peer=base:3.000 ratio=1.50 bar=0.95 ok\n",
 		},
 		"a longer time is worse": {
-			Smaller, []float64{200, 200, 200}, []float64{150, 150, 150},
+			SmallerIsBetter, []float64{200, 200, 200}, []float64{150, 150, 150},
 			"figure x ours=200 peer=base:150 ratio=0.75 bar=0.95 short\n",
 		},
 		"nothing was measured": {
-			Larger, nil, nil,
+			LargerIsBetter, nil, nil,
 			"figure x ours=0.000 peer=base:0.000 ratio=0.00 bar=0.95 short\n",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder
-			AgainstBase(&out, "x", test.direction, test.ours, test.base)
+			PrintAgainstBase(&out, "x", test.direction, test.ours, test.base)
 			if line, _, _ := strings.Cut(out.String(), "       by round"); line != test.want {
 				t.Errorf("printed %q, want %q", line, test.want)
 			}

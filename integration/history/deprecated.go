@@ -7,19 +7,19 @@ func (c Counts) Holds() bool {
 	return c.IsConserved()
 }
 
-// ErrApart is the former name of [ErrIndexMismatch].
+// ErrApart is the former name of ErrIndexMismatch.
 //
 // Deprecated: Use ErrIndexMismatch.
 var ErrApart = ErrIndexMismatch
 
-// Agree is the former name of [CheckAgreement].
+// Agree is the former name of CheckAgreement.
 //
 // Deprecated: Use CheckAgreement.
 func Agree(nodes []Counters) error {
 	return CheckAgreement(nodes)
 }
 
-// Perhaps is the former name of [Indeterminate].
+// Perhaps is the former name of Indeterminate.
 //
 // Deprecated: Use Indeterminate.
 const Perhaps = Indeterminate

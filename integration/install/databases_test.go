@@ -112,7 +112,7 @@ functions:
 		}
 	}
 	up.CtrlC()
-	output := up.Printed()
+	output := up.Output()
 	for text, want := range map[string]int{
 		"database system is shut down": sleepCycles + 1, "DB saved on disk": sleepCycles + 1,
 		"not properly shut down": 0, "automatic recovery": 0, "SIGKILL": 0, "is down": 0,

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// MainJob is the former name of [RunSmokeTest].
+// MainJob is the former name of RunSmokeTest.
 //
 // Deprecated: Use RunSmokeTest.
 func MainJob(t testing.TB, m Machine, folder, wantBody string, command ...string) {
@@ -24,4 +24,11 @@ func (u *Up) Async(path string) {
 // Deprecated: Use WaitUntilAsleep.
 func (u *Up) Asleep(within time.Duration) {
 	u.WaitUntilAsleep(within)
+}
+
+// Printed is the former name of Output.
+//
+// Deprecated: Use Output.
+func (u *Up) Printed() string {
+	return u.Output()
 }

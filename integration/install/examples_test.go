@@ -276,7 +276,7 @@ func (e example) measureUnderSlimFaas(
 		e.check(t, up, dir)
 	}
 	up.CtrlC()
-	return firstLatency, wakeLatency, up.Printed()
+	return firstLatency, wakeLatency, up.Output()
 }
 
 // checkAssetWatchers checks that esbuild and Tailwind have built their output, and rebuild it after an edit. Both exit
@@ -289,7 +289,7 @@ func checkAssetWatchers(t *testing.T, up *Up, dir string) {
 			_, body, _ := get(t.Context(), up.URL+path)
 			return strings.Contains(body, want)
 		}) {
-			t.Fatalf("%s does not contain %q; up has printed:\n%s", path, want, up.Printed())
+			t.Fatalf("%s does not contain %q; up has printed:\n%s", path, want, up.Output())
 		}
 	}
 	waitForAsset("/assets/application.js", "console.log")
@@ -308,8 +308,8 @@ func checkAssetWatchers(t *testing.T, up *Up, dir string) {
 		waitForAsset("/assets/application.css", "."+class)
 	}
 	for _, banner := range []string{"> esbuild ", "> npx @tailwindcss/cli "} { // npm prints the script at each start
-		if starts := strings.Count(up.Printed(), banner); starts != 1 {
-			t.Errorf("%q was started %d times; up has printed:\n%s", banner, starts, up.Printed())
+		if starts := strings.Count(up.Output(), banner); starts != 1 {
+			t.Errorf("%q was started %d times; up has printed:\n%s", banner, starts, up.Output())
 		}
 	}
 }

@@ -139,9 +139,9 @@ func (m Machine) Up(t testing.TB, dir string, command ...string) *Up {
 	case match := <-urlMatches:
 		u.URL, u.Name = match[0], match[1]
 	case <-u.exited:
-		t.Fatalf("%v in %s has ended:\n%s", argv, dir, u.Printed())
+		t.Fatalf("%v in %s has ended:\n%s", argv, dir, u.Output())
 	case <-time.After(waitTimeout):
-		t.Fatalf("%v in %s did not print the application's URL:\n%s", argv, dir, u.Printed())
+		t.Fatalf("%v in %s did not print the application's URL:\n%s", argv, dir, u.Output())
 	}
 	// The check for leaked processes in CtrlC finds them by envMarker, so verify that both `up` and the
 	// application have it in their environment. Poll, because a process shows no environment during exec.
@@ -179,7 +179,7 @@ func localCommands(t testing.TB) func(context.Context, string, ...string) *exec.
 }
 
 // Output returns the output of `up` so far.
-func (u *Up) Printed /*→Output*/ () string {
+func (u *Up) Output() string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.output.String()
@@ -204,7 +204,7 @@ func (u *Up) Get(path, wantBody string) {
 	defer cancel()
 	if status, body, err := get(ctx, u.URL+path); err != nil || status != http.StatusOK ||
 		!strings.Contains(body, wantBody) {
-		u.t.Fatalf("GET %s%s: %d %q, %v; up has printed:\n%s", u.URL, path, status, body, err, u.Printed())
+		u.t.Fatalf("GET %s%s: %d %q, %v; up has printed:\n%s", u.URL, path, status, body, err, u.Output())
 	}
 }
 
@@ -289,11 +289,11 @@ func (u *Up) CtrlC() {
 	case <-u.exited:
 	case <-time.After(waitTimeout):
 		_ = syscall.Kill(-u.cmd.Process.Pid, syscall.SIGKILL)
-		u.t.Errorf("`slimfaas up` did not end within %v of Ctrl-C:\n%s", waitTimeout, u.Printed())
+		u.t.Errorf("`slimfaas up` did not end within %v of Ctrl-C:\n%s", waitTimeout, u.Output())
 		<-u.exited
 	}
 	if code := u.cmd.ProcessState.ExitCode(); code != 0 {
-		u.t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Printed())
+		u.t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, u.Output())
 	}
 	var leftoverProcesses map[int]string
 	if !waitUntil(waitTimeout, func() bool {

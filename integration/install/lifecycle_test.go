@@ -52,7 +52,7 @@ func readEventLog(dir string) string {
 func (up *Up) awaitEvent(line string, count int) {
 	up.t.Helper()
 	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(up.dir), line+"\n") >= count }) {
-		up.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(up.dir), up.Printed())
+		up.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(up.dir), up.Output())
 	}
 }
 
@@ -61,10 +61,10 @@ func (up *Up) awaitOutput(pattern string) []string {
 	up.t.Helper()
 	var match []string
 	if !waitUntil(waitTimeout, func() bool {
-		match = regexp.MustCompile(pattern).FindStringSubmatch(up.Printed())
+		match = regexp.MustCompile(pattern).FindStringSubmatch(up.Output())
 		return match != nil
 	}) {
-		up.t.Fatalf("up did not print %q:\n%s", pattern, up.Printed())
+		up.t.Fatalf("up did not print %q:\n%s", pattern, up.Output())
 	}
 	return match
 }
@@ -96,8 +96,8 @@ func TestApplicationsStopGracefully(t *testing.T) {
 			if files["Procfile"] != "" && !strings.Contains(events, "worker saved") {
 				t.Errorf("the worker was killed in its SIGTERM handler:\n%s", events)
 			}
-			if strings.Count(up.Printed(), "web says goodbye") != 3 || strings.Contains(up.Printed(), "SIGKILL") {
-				t.Errorf("up printed:\n%s", up.Printed())
+			if strings.Count(up.Output(), "web says goodbye") != 3 || strings.Contains(up.Output(), "SIGKILL") {
+				t.Errorf("up printed:\n%s", up.Output())
 			}
 		})
 	}
@@ -233,7 +233,7 @@ func TestRequestedNameIsHonouredWhenItIsFree(t *testing.T) {
 		t.Helper()
 		up := m.Up(t, dir)
 		if up.Name != name {
-			t.Fatalf("the function is %s, want %s:\n%s", up.Name, name, up.Printed())
+			t.Fatalf("the function is %s, want %s:\n%s", up.Name, name, up.Output())
 		}
 		up.awaitOutput(wantOutputPattern)
 		up.Get("/", filepath.Base(dir))

@@ -21,7 +21,7 @@ func stopUpInSharedStack(t *testing.T, up *Up, sig syscall.Signal) {
 	}
 	<-up.exited
 	if code := up.cmd.ProcessState.ExitCode(); sig == syscall.SIGINT && code != 0 {
-		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, up.Printed())
+		t.Errorf("`slimfaas up` has ended with %d after Ctrl-C:\n%s", code, up.Output())
 	}
 	up.envMarker = ""
 }
@@ -122,10 +122,10 @@ func TestEachDirectoryUsesItsOwnEnvironment(t *testing.T) {
 
 	// The second address that `up` prints is for programs that do not know *.localhost.
 	pathURLPattern := regexp.MustCompile(`http://\S+/function/second`)
-	if !waitUntil(waitTimeout, func() bool { return pathURLPattern.MatchString(second.Printed()) }) {
-		t.Fatalf("there is no address below /function/:\n%s", second.Printed())
+	if !waitUntil(waitTimeout, func() bool { return pathURLPattern.MatchString(second.Output()) }) {
+		t.Fatalf("there is no address below /function/:\n%s", second.Output())
 	}
-	second.URL = pathURLPattern.FindString(second.Printed())
+	second.URL = pathURLPattern.FindString(second.Output())
 	second.Get("/", "site two")
 	stopUpInSharedStack(t, second, syscall.SIGINT)
 }

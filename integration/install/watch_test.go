@@ -39,7 +39,7 @@ func TestWatch(t *testing.T) {
 	}
 	waitUntil(3*time.Second, func() bool {
 		if status, body, err := get(t.Context(), up.URL+"/"); status != http.StatusOK || body != initialBody || err != nil {
-			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", initialBody, body, status, err, up.Printed())
+			t.Fatalf("%q became %q (%d, %v) though nobody changed a file:\n%s", initialBody, body, status, err, up.Output())
 		}
 		return false // keep checking until the timeout
 	})
@@ -51,10 +51,10 @@ func TestWatch(t *testing.T) {
 		_, body, _ := get(t.Context(), up.URL+"/")
 		return strings.Contains(body, "version 2")
 	}) {
-		t.Fatalf("the change of a file was not seen:\n%s", up.Printed())
+		t.Fatalf("the change of a file was not seen:\n%s", up.Output())
 	}
-	if n := strings.Count(up.Printed(), "starts again"); n != 1 {
-		t.Errorf("started again %d times:\n%s", n, up.Printed())
+	if n := strings.Count(up.Output(), "starts again"); n != 1 {
+		t.Errorf("started again %d times:\n%s", n, up.Output())
 	}
 }
 

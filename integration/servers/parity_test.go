@@ -93,7 +93,7 @@ func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 			defer reader.Close() // unblocks the sending goroutine
 			go func() {
 				_, err := io.WriteString(writer, strings.Repeat("x", halfBodyBytes))
-				notify.Pause(t.Context(), pause)
+				notify.Sleep(t.Context(), pause)
 				if err == nil {
 					_, err = io.WriteString(writer, strings.Repeat("x", halfBodyBytes))
 				}
@@ -121,7 +121,7 @@ func testCallerPauses(t *testing.T, endpoints []endpoint, pause time.Duration) {
 			if err != nil {
 				return err
 			}
-			notify.Pause(t.Context(), pause) // simulate a slow reader
+			notify.Sleep(t.Context(), pause) // simulate a slow reader
 			bytesAfterPause, err := io.Copy(io.Discard, res.Body)
 			if wantBytes := int64(sizeMiB) << 20; err != nil || bytesBeforePause+bytesAfterPause != wantBytes {
 				return fmt.Errorf("%d of %d bytes: %w", bytesBeforePause+bytesAfterPause, wantBytes, err)

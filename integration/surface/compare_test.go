@@ -38,7 +38,7 @@ func TestCheckReportsUndeclaredJSON(t *testing.T) {
 	t.Parallel()
 	// Each line declares a path and its type. "sometimes" marks an optional field, and "{}" the values of a
 	// map.
-	schemas := TypesOf(Read(`json GET /x [].Name | text
+	schemas := ParseSchemas(Read(`json GET /x [].Name | text
 		json GET /x [].At | text or null
 		json GET /x [].Why | text, sometimes
 		json GET /x [].Of | array

@@ -11,12 +11,12 @@ import (
 // Schemas holds the JSON schemas that the programs declare. It maps a source of JSON, such as "GET /cluster",
 // to the types of its fields by path. In a path, "." separates field names, "[]" stands for the elements of
 // an array, and "{}" for the values of a map.
-type Types /*→Schemas*/ map[string]map[string]string
+type Schemas map[string]map[string]string
 
 // ParseSchemas builds Schemas from those entries of the public API list that have the form "json SOURCE PATH
 // | TYPE".
-func TypesOf /*→ParseSchemas*/ (facts Facts) Types {
-	schemas := Types{}
+func ParseSchemas(facts Facts) Schemas {
+	schemas := Schemas{}
 	for fact := range facts {
 		name, fieldType, _ := strings.Cut(fact, " | ")
 		sourceAndPath, ok := strings.CutPrefix(name, "json ")
@@ -35,7 +35,7 @@ func TypesOf /*→ParseSchemas*/ (facts Facts) Types {
 
 // Check returns the ways in which a decoded JSON value deviates from the schema of source. path locates the
 // value within the schema, and is empty for the whole document.
-func (s Types) Check(source, path string, value any) (problems []string) {
+func (s Schemas) Check(source, path string, value any) (problems []string) {
 	fields, ok := s[source]
 	if !ok {
 		return []string{source + " answers JSON that no program lists"}
@@ -63,8 +63,8 @@ func (c *checker) checkValue(path string, value any) {
 	actualType := typeOf(value)
 	// A declared type may be followed by two markers: surface.Null if the field is nullable, and
 	// surface.Sometimes if it is optional.
-	wantType, _, _ := strings.Cut(declaredType, surface.Sometimes)
-	wantType, nullable := strings.CutSuffix(wantType, surface.Null)
+	wantType, _, _ := strings.Cut(declaredType, surface.OptionalSuffix)
+	wantType, nullable := strings.CutSuffix(wantType, surface.NullableSuffix)
 	switch {
 	case isDeclared && wantType == surface.Any:
 		return
@@ -117,7 +117,7 @@ func (c *checker) checkObject(path string, object map[string]any) {
 	for field, declaredType := range c.typesByPath {
 		name, ok := strings.CutPrefix(field, prefix)
 		// Skip the fields of other objects, and those that are marked as optional (surface.Sometimes).
-		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(declaredType, surface.Sometimes) {
+		if !ok || strings.ContainsAny(name, ".[{") || strings.Contains(declaredType, surface.OptionalSuffix) {
 			continue
 		}
 		if _, present := object[name]; !present {

@@ -166,15 +166,15 @@ func (l sourceLiterals) addFacts(facts Facts) {
 // addStructFacts adds JSON schemas derived from types of module shared: the value of
 // SCALER_JOBS_CONFIGURATION and the output of `local status`.
 func addStructFacts(facts Facts) {
-	for _, fact := range surface.JSON("value SCALER_JOBS_CONFIGURATION", struct {
+	for _, fact := range surface.DescribeJSON("value SCALER_JOBS_CONFIGURATION", struct {
 		Configurations job.Configurations
 		Schedules      map[string][]job.Schedule
 	}{}) {
 		name, fieldType, _ := strings.Cut(fact, " | ")
 		fieldType, _, _ = strings.Cut(fieldType, ",")
-		facts.Add("%s | %s", name, strings.TrimSuffix(fieldType, surface.Null))
+		facts.Add("%s | %s", name, strings.TrimSuffix(fieldType, surface.NullableSuffix))
 	}
-	for _, fact := range surface.JSON("json local status", wire.LocalStatus{}) {
+	for _, fact := range surface.DescribeJSON("json local status", wire.LocalStatus{}) {
 		facts[fact] = true
 	}
 }

@@ -75,7 +75,7 @@ type stack struct {
 	t       *testing.T
 	cluster *cluster.Cluster
 	facts   Facts
-	schemas Types
+	schemas Schemas
 	routes  []*routePattern
 }
 
@@ -95,7 +95,7 @@ func startStack(t *testing.T, facts Facts) *stack {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stack{t: t, facts: facts, schemas: TypesOf(facts)}
+	s := &stack{t: t, facts: facts, schemas: ParseSchemas(facts)}
 	for fact := range facts {
 		name, _, _ := strings.Cut(fact, " | ")
 		parts := strings.Fields(name)

@@ -65,7 +65,8 @@ func TestTimingAgainstBase(t *testing.T) {
 		names = append(names, "idle_"+process+"_mib")
 	}
 	for _, name := range names {
-		figures.AgainstBase(os.Stdout, name, figures.Smaller, samples[cluster.Bin()][name], samples[baseBinDir][name])
+		figures.PrintAgainstBase(os.Stdout, name, figures.SmallerIsBetter, samples[cluster.Bin()][name],
+			samples[baseBinDir][name])
 	}
 }
 

@@ -184,7 +184,8 @@ func fillValues(data harness.DataClient, prefix string, count int, expiry func(i
 				if expiresAt := expiry(i); !expiresAt.IsZero() {
 					r.Query = fmt.Append(nil, "ttl=", time.Until(expiresAt).Milliseconds())
 				}
-				if got, err := client.AskData(data.T.Context(), r); err != nil || got.GetAnswer().GetStatus() != http.StatusOK {
+				if got, err := client.ForwardDataRequest(data.T.Context(), r); err != nil ||
+					got.GetAnswer().GetStatus() != http.StatusOK {
 					data.T.Errorf("value %d: %v %v", i, got, err)
 				}
 			}

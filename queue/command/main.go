@@ -62,7 +62,7 @@ func subcommands() map[string]func(context.Context, []string, program.Terminal) 
 // older copy. At the next start, the node gets a fresh copy of the state from the leader.
 func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 	if len(args) != 1 || strings.HasPrefix(args[0], "-") {
-		return program.Misusef(
+		return program.UsageErrorf(
 			"usage: queue rejoin INSTALLATION-ID (GET /cluster on an edge shows it, and so does the node's refusal)")
 	}
 	var c Config
@@ -81,12 +81,12 @@ func runRejoin(_ context.Context, args []string, t program.Terminal) error {
 
 func runNode(ctx context.Context, c *Config, log *slog.Logger) error {
 	// Keep the garbage collector from running often while the heap is still small, until the node stops.
-	defer heap.HoldFloor()()
+	defer heap.EnsureHeadroom()()
 	if err := c.Node.Complete(); err != nil {
 		return err
 	}
 	node, err := app.New(ctx, app.Config{
-		Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, Profile: c.Profile, Log: log,
+		Node: c.Node, Listen: c.Listen, Retention: c.Keep, Safety: c.Guard, EnableProfiling: c.Profile, Log: log,
 	})
 	if err != nil {
 		return fmt.Errorf("starting: %w", err)

@@ -36,7 +36,7 @@ func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) 
 		c.Name, _ = os.Hostname() // only restore needs the name, and it reports a missing one
 	}
 	operateSettings := operate.Settings{
-		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, API: c.APIAddress, Version: obs.Version,
+		Name: c.Name, DataDir: c.DataDir, SecretsDir: c.SecretsDir, APIListenAddress: c.APIAddress, Version: obs.Version,
 		ParseMember: func(text string) (raftnode.Member, error) {
 			m, err := app.ParseMember(text)
 			return raftnode.Member{
@@ -65,7 +65,7 @@ func runOperatorCommand(ctx context.Context, args []string, t program.Terminal) 
 			Name: m.Name, RaftAddress: m.RaftAddress, APIAddress: m.APIAddress, RoutesAddress: m.RoutesAddress,
 		})
 	}
-	err := operate.Run(ctx, args, operateSettings, operate.Terminal{In: t.In, Out: t.Out, Err: t.Err})
+	err := operate.Run(ctx, args, operateSettings, operate.Streams{In: t.In, Out: t.Out, Err: t.Err})
 	if errors.Is(err, context.Canceled) {
 		return errors.Join(err, errors.New("interrupted: the command can be repeated, it goes on where it was"))
 	}

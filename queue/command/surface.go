@@ -13,5 +13,6 @@ import (
 // operator subcommands, the HTTP routes and the metrics. Each package's Surface function contributes its own
 // items. The node's settings are not included.
 func publicInterface() []string {
-	return slices.Concat(operate.Surface(), httpapi.Surface(), obs.Surface(obs.Registry("queue"), metrics.Collector{}))
+	return slices.Concat(operate.Surface(), httpapi.Surface(),
+		obs.DescribeMetrics(obs.NewRegistry("queue"), metrics.Collector{}))
 }

@@ -41,14 +41,16 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	if _, err := settings.Load(envPrefix, &cfg, terminal.Environ); err != nil {
 		return err
 	}
-	log, err := obs.Logger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
 	if len(args) == 3 && args[0] == "init" && args[1] == "--dir" {
 		return certs.InitDirs(args[2], time.Now(), os.Lchown, log)
 	}
-	driver, err := kube.New(kube.Options{Kubeconfig: cfg.Cluster.Kubeconfig, Own: cfg.Cluster.OwnNamespace, Log: log})
+	driver, err := kube.New(kube.Options{
+		Kubeconfig: cfg.Cluster.Kubeconfig, OwnNamespace: cfg.Cluster.OwnNamespace, Log: log,
+	})
 	if err != nil {
 		return err
 	}
@@ -58,7 +60,7 @@ func runCerts(ctx context.Context, args []string, terminal program.Terminal) err
 	case args[0] == "renew" && (len(args) == 1 || len(args) == 2 && args[1] == "--force"):
 		return certs.Renew(ctx, driver, time.Now(), len(args) == 2, log)
 	}
-	return program.Misusef("unknown: scaler certs %q; try scaler certs --help", args)
+	return program.UsageErrorf("unknown: scaler certs %q; try scaler certs --help", args)
 }
 
 // normalizeFlags rewrites -flag as --flag, so that both forms are accepted, as in the other commands.

@@ -97,7 +97,7 @@ func (c *config) appOptions() (options app.Options, err error) {
 	var errs []error
 	tokens := map[string]*string{"token-scaler": &options.Token, "token-queue": &options.QueueToken}
 	if c.Orchestrator.Kind != kindKubernetes {
-		tokens[keys.Local] = &c.agentToken
+		tokens[keys.AgentTokenFile] = &c.agentToken
 	}
 	for name, token := range tokens {
 		*token, err = secret.Read(c.Identity.SecretsDir, name)
@@ -126,13 +126,16 @@ func (c *config) setOrchestrator(options *app.Options) error {
 		return nil
 	}
 	driver, err := kube.New(kube.Options{
-		Kubeconfig: c.Orchestrator.Kubeconfig, Own: c.Orchestrator.OwnNamespace, Namespaces: c.Orchestrator.Namespaces,
-		Jobs: parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
+		Kubeconfig: c.Orchestrator.Kubeconfig, OwnNamespace: c.Orchestrator.OwnNamespace,
+		Namespaces: c.Orchestrator.Namespaces,
+		Jobs:       parseJobsSetting(c.Orchestrator.Jobs, options.Log), Log: options.Log,
 	})
 	if err != nil {
 		return fmt.Errorf("%sORCHESTRATOR=%s: %w", envPrefix, kindKubernetes, err)
 	}
-	options.Orchestrator, options.Namespace, options.WatchedNamespaces = driver, driver.Namespace(), driver.Watched()
+	options.Orchestrator = driver
+	options.Namespace = driver.Namespace()
+	options.WatchedNamespaces = driver.WatchedNamespaces()
 	options.RunElection = driver.Elector(options.Name + "_" + rand.Text()).Run
 	return nil
 }

@@ -65,12 +65,12 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		args, childArgs = nil, args[1:]
 	}
 	if len(args) > 1 || len(args) == 1 && args[0] != "health" {
-		return program.Misusef("unknown: scaler docker-driver %q; try scaler docker-driver --help", args)
+		return program.UsageErrorf("unknown: scaler docker-driver %q; try scaler docker-driver --help", args)
 	}
 	if cfg.Shared.SecretsDir == "" {
-		return fmt.Errorf("%sSECRETS_DIR is empty: its file %s is what scalers must present", envPrefix, keys.Local)
+		return fmt.Errorf("%sSECRETS_DIR is empty: its file %s is what scalers must present", envPrefix, keys.AgentTokenFile)
 	}
-	token, err := secret.Read(cfg.Shared.SecretsDir, keys.Local)
+	token, err := secret.Read(cfg.Shared.SecretsDir, keys.AgentTokenFile)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 		return fmt.Errorf("%sNAMESPACES names %d: with Docker there is one, the value of the label SlimFaas/Namespace",
 			envPrefix, len(cfg.Shared.Namespaces))
 	}
-	log, err := obs.Logger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.NewLogger(terminal.Err, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func runDockerDriver(ctx context.Context, args []string, terminal program.Termin
 	for _, warning := range warnings {
 		log.Warn("configuration warning", "warning", warning)
 	}
-	log.Info("docker-driver starting", settings.Effective(&cfg)...)
+	log.Info("docker-driver starting", settings.LogAttrs(&cfg)...)
 	options := dockeragent.Options{
 		Networks: cfg.Docker.Networks, StateDir: cfg.Docker.Dir, Jobs: parseJobsSetting(cfg.Shared.Jobs, log), Log: log,
 	}
@@ -121,7 +121,7 @@ func publishedPortsEnv(ctx context.Context, driver *dockeragent.Driver, log *slo
 	// A Docker engine that is starting responds only once its containers are running, hence the long timeout.
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	ports, err := driver.Published(ctx)
+	ports, err := driver.PublishedPorts(ctx)
 	if err != nil {
 		log.Warn("cannot read this container's published ports from the Docker engine", "err", err,
 			"remedy", "set EDGE_PUBLISHED_PORTS, or the functions' port will not redirect to the dashboard")

@@ -46,15 +46,15 @@ type Line struct {
 }
 
 // NewLine converts the queue's description of a call to a Line.
-func LineOf /*→NewLine*/ (id callid.ID, c *wire.Call) Line {
-	line := Line{Status: StatusOf(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
+func NewLine(id callid.ID, c *wire.Call) Line {
+	line := Line{Status: NewStatus(id, c), Size: c.GetSize(), Replica: c.GetReplica()}
 	// Beginning holds the first bytes of the encoded request.
 	line.Method, line.Path = ParseRequestPrefix(c.GetBeginning())
 	return line
 }
 
 // NewStatus converts the queue's description of a call to a Status.
-func StatusOf /*→NewStatus*/ (id callid.ID, c *wire.Call) Status {
+func NewStatus(id callid.ID, c *wire.Call) Status {
 	s := Status{
 		ID: id.String(), Function: c.GetFunction(), State: States[c.GetState()],
 		Tries: c.GetTries(), MaxTries: c.GetMaxTries(),

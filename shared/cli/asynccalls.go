@@ -83,7 +83,7 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 	for i := range calls {
 		rows = append(rows, calls[i].tableRow())
 	}
-	if err := Table(c.OutOrStdout(), rows); err != nil {
+	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
 	if len(calls) == limit {
@@ -114,9 +114,9 @@ func (cs commandSet) callsCommand() *cobra.Command {
 		isID := len(args) == 1 && uuidPattern.MatchString(args[0])
 		switch {
 		case *wait && !isID:
-			return program.Misusef("--wait needs the id of a call, as `slimfaas call --async` prints it")
+			return program.UsageErrorf("--wait needs the id of a call, as `slimfaas call --async` prints it")
 		case *cancel && len(args) == 0:
-			return program.Misusef("--cancel needs the name of a function, or the id of a call")
+			return program.UsageErrorf("--cancel needs the name of a function, or the id of a call")
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			if isID {

@@ -41,7 +41,7 @@ func (r *requestOptions) build() (method string, header http.Header, body io.Rea
 		name, value, ok := strings.Cut(line, ":")
 		name = strings.TrimSpace(name)
 		if !ok || name == "" {
-			return "", nil, nil, program.Misusef("-H %q is no header; write 'Name: value'", line)
+			return "", nil, nil, program.UsageErrorf("-H %q is no header; write 'Name: value'", line)
 		}
 		header.Add(name, strings.TrimSpace(value))
 	}
@@ -216,7 +216,7 @@ func printDeliveries(out io.Writer, deliveries []byte) error {
 			d.Function, d.Replica, strconv.Itoa(d.Status), strconv.Itoa(d.DurationMs) + "ms", d.Error,
 		})
 	}
-	if err := Table(out, rows); err != nil || failedCount == 0 {
+	if err := PrintTable(out, rows); err != nil || failedCount == 0 {
 		return err
 	}
 	return fmt.Errorf("%d of %d deliveries failed", failedCount, len(results))

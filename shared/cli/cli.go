@@ -26,7 +26,7 @@ type Connect func(ctx context.Context) (*Edge, error)
 // New returns a root command with the given name and all subcommands that talk to an edge. The caller may add
 // more.
 func New(name, short string, connect Connect) *cobra.Command {
-	root := Group(&cobra.Command{Use: name, Short: short})
+	root := AsParentCommand(&cobra.Command{Use: name, Short: short})
 	root.AddGroup(&cobra.Group{ID: helpGroupFunctions, Title: "Functions:"}, &cobra.Group{
 		ID: helpGroupStoredState, Title: "What the queue keeps:",
 	}, &cobra.Group{ID: helpGroupSystem, Title: "The system:"})
@@ -69,11 +69,11 @@ const (
 )
 
 // HelpGroupSystem is the ID of the help group for commands about SlimFaas itself.
-const System = /*→HelpGroupSystem*/ helpGroupSystem
+const HelpGroupSystem = helpGroupSystem
 
 // AsParentCommand configures c as a parent of subcommands and returns it. Without arguments it prints its help, and for
 // an unknown subcommand it suggests a similar one.
-func Group /*→AsParentCommand*/ (c *cobra.Command) *cobra.Command {
+func AsParentCommand(c *cobra.Command) *cobra.Command {
 	c.Args = cobra.ArbitraryArgs
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if len(args) == 0 {
@@ -95,9 +95,9 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 		}); prefixMatch > 0 {
 			similar[0], similar[prefixMatch] = similar[prefixMatch], similar[0]
 		}
-		return program.Misusef("there is no command %q; did you mean %s?", word, strings.Join(similar, " or "))
+		return program.UsageErrorf("there is no command %q; did you mean %s?", word, strings.Join(similar, " or "))
 	}
-	return program.Misusef("there is no command %q; `%s --help` lists them", word, c.CommandPath())
+	return program.UsageErrorf("there is no command %q; `%s --help` lists them", word, c.CommandPath())
 }
 
 // Run executes one command line. The returned error is a single line that starts with the command's name and
@@ -105,7 +105,7 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 func Run(ctx context.Context, root *cobra.Command, args []string, t program.Terminal) error {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return program.Misusef("%w; `%s --help` shows what there is", err, c.CommandPath())
+		return program.UsageErrorf("%w; `%s --help` shows what there is", err, c.CommandPath())
 	})
 	root.SetArgs(append([]string{}, normalizeLongFlags(root, args)...)) // with nil, cobra would use os.Args
 	root.SetIn(t.In)
@@ -128,7 +128,7 @@ func Main(ctx context.Context, root *cobra.Command, args []string, t program.Ter
 	if ctx.Err() == nil || !errors.Is(err, context.Canceled) { // Ctrl-C needs no message
 		fmt.Fprintln(t.Err, err)
 	}
-	var failure program.Failure
+	var failure program.ExitStatusError
 	if errors.As(err, &failure) {
 		return failure.ExitStatus()
 	}
@@ -141,9 +141,10 @@ func ArgsBetween(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArg
 	return func(c *cobra.Command, args []string) error {
 		switch {
 		case len(args) < minArgs:
-			return program.Misusef("%s", tooFewMessage)
+			return program.UsageErrorf("%s", tooFewMessage)
 		case len(args) > maxArgs:
-			return program.Misusef("%q is one word too many; `%s --help` shows what there is", args[maxArgs], c.CommandPath())
+			return program.UsageErrorf("%q is one word too many; `%s --help` shows what there is",
+				args[maxArgs], c.CommandPath())
 		}
 		return nil
 	}
@@ -167,7 +168,7 @@ func PrintJSON(out io.Writer, v any) error {
 
 // PrintTable prints rows as aligned columns. The first row determines the number of columns. Control characters in
 // cells are escaped.
-func Table /*→PrintTable*/ (out io.Writer, rows [][]string) error {
+func PrintTable(out io.Writer, rows [][]string) error {
 	var text bytes.Buffer
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	for _, row := range rows {

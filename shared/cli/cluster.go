@@ -60,7 +60,7 @@ func (cs commandSet) clusterCommand() *cobra.Command {
 				edges = append(edges, edge.Name)
 			}
 			const noLeader = "NOBODY: `queue status` says more (docs/operations.md)"
-			return Table(c.OutOrStdout(), [][]string{
+			return PrintTable(c.OutOrStdout(), [][]string{
 				{"asked", e.url},
 				{"installation", cluster.Installation},
 				{"queue nodes", strings.Join(nodes, ", ")},

@@ -47,7 +47,7 @@ func (s *dataScope) path(id string, query url.Values) string {
 }
 
 func (cs commandSet) dataCommand() *cobra.Command {
-	c := Group(&cobra.Command{
+	c := AsParentCommand(&cobra.Command{
 		Use: "data", Short: "List, read, write and delete values and files", GroupID: helpGroupStoredState,
 		Example: "  slimfaas data put session-1 '{\"step\":2}' --ttl 10m\n  slimfaas data get session-1\n" +
 			"  slimfaas data put report @report.pdf --file\n  slimfaas data ls --file",
@@ -70,7 +70,8 @@ func (cs commandSet) dataCommand() *cobra.Command {
 func dataIDArgs(minArgs, maxArgs int, tooFewMessage string) cobra.PositionalArgs {
 	return cobra.MatchAll(ArgsBetween(minArgs, maxArgs, tooFewMessage), func(_ *cobra.Command, args []string) error {
 		if !data.ValidID(args[0]) {
-			return program.Misusef("%q is no id: an id has 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
+			return program.UsageErrorf("%q is no id: an id has 1 to %d letters, digits, dots, _ and -",
+				args[0], data.MaxIDLength)
 		}
 		return nil
 	})
@@ -84,7 +85,7 @@ func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			var entries []data.Listed
+			var entries []data.ListEntry
 			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &entries); err != nil {
 				return err
 			}
@@ -97,7 +98,7 @@ func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 	return c
 }
 
-func printIDs(c *cobra.Command, entries []data.Listed, limit int) error {
+func printIDs(c *cobra.Command, entries []data.ListEntry, limit int) error {
 	if len(entries) == 0 {
 		fmt.Fprintln(c.OutOrStdout(), "There is none.")
 		return nil
@@ -110,7 +111,7 @@ func printIDs(c *cobra.Command, entries []data.Listed, limit int) error {
 		}
 		rows = append(rows, []string{item.ID, expiry})
 	}
-	if err := Table(c.OutOrStdout(), rows); err != nil {
+	if err := PrintTable(c.OutOrStdout(), rows); err != nil {
 		return err
 	}
 	if len(entries) == limit {
@@ -146,7 +147,7 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 		query := url.Values{"id": {args[0]}}
 		if c.Flags().Changed("ttl") {
 			if *ttl < time.Millisecond {
-				return program.Misusef("--ttl is at least 1ms; leave it out for no end")
+				return program.UsageErrorf("--ttl is at least 1ms; leave it out for no end")
 			}
 			query.Set("ttl", strconv.FormatInt(ttl.Milliseconds(), 10))
 		}
@@ -182,7 +183,7 @@ func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, filename 
 		return nil, "", fmt.Errorf("reading what is to be stored: %w", err)
 	}
 	if info, err := file.Stat(); err == nil && info.IsDir() {
-		return nil, "", errors.Join(program.Misusef("%s is a folder; name a file", path), file.Close())
+		return nil, "", errors.Join(program.UsageErrorf("%s is a folder; name a file", path), file.Close())
 	}
 	return file, filepath.Base(path), nil
 }

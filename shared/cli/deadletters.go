@@ -18,7 +18,7 @@ import (
 // deadLettersCommand returns the `dead-letters` command. A dead letter is an async call that failed
 // permanently and is kept for inspection. Redriving it puts it back into the queue.
 func (cs commandSet) deadLettersCommand() *cobra.Command {
-	c := Group(&cobra.Command{
+	c := AsParentCommand(&cobra.Command{
 		Use: "dead-letters", Short: "Async calls that failed for good: list them, send them again, forget them",
 		GroupID: helpGroupStoredState,
 	})
@@ -112,7 +112,7 @@ func (cs commandSet) purgeCommand() *cobra.Command {
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *purgeAll == (len(args) == 2) {
-			return program.Misusef("write either the id of one dead letter or --all")
+			return program.UsageErrorf("write either the id of one dead letter or --all")
 		}
 		return cs.redriveOrPurge(c, args, *asJSON, http.MethodDelete, "", func(out io.Writer, n int) {
 			fmt.Fprintf(out, "%s of %s forgotten\n", pluralize(n, "dead letter"), args[0])
@@ -129,7 +129,7 @@ func (cs commandSet) redriveOrPurge(
 	path = deadLettersPath(args[0]) + path
 	if len(args) == 2 {
 		if !uuidPattern.MatchString(args[1]) {
-			return program.Misusef("%q is no id; `slimfaas dead-letters list %s` shows them", args[1], args[0])
+			return program.UsageErrorf("%q is no id; `slimfaas dead-letters list %s` shows them", args[1], args[0])
 		}
 		path += "?id=" + args[1]
 	}

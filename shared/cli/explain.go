@@ -185,5 +185,5 @@ func (result *explanation) print(out io.Writer) error {
 	addRows("not ready", result.NotReadyReasons...)
 	addRows("PROBLEM", result.Problems...)
 	addRows("warning", result.Warnings...)
-	return Table(out, rows)
+	return PrintTable(out, rows)
 }

@@ -179,7 +179,7 @@ func (e *Edge) watchFunctions(ctx context.Context, out io.Writer, asJSON bool) e
 			fmt.Fprint(out, rendered)
 			lastPrinted = rendered
 		}
-		if !notify.Pause(ctx, watchInterval) {
+		if !notify.Sleep(ctx, watchInterval) {
 			return nil
 		}
 	}
@@ -194,7 +194,7 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 	wait := c.Flags().Duration("wait", 0, "wait until it is ready, for at most 1m")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 || *wait > maxLongPoll {
-			return program.Misusef("--wait is at most %s", formatDuration(maxLongPoll))
+			return program.UsageErrorf("--wait is at most %s", formatDuration(maxLongPoll))
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			path := "/wake-function/" + url.PathEscape(args[0])
@@ -229,10 +229,10 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		replicas, err := strconv.ParseUint(args[1], 10, 31)
 		if err != nil {
-			return program.Misusef("%q is no number of replicas", args[1])
+			return program.UsageErrorf("%q is no number of replicas", args[1])
 		}
 		if *duration < time.Second {
-			return program.Misusef("--for %s is less than a second", *duration)
+			return program.UsageErrorf("--for %s is less than a second", *duration)
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var resp json.RawMessage

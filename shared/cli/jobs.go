@@ -52,7 +52,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 		for _, line := range *environment {
 			name, value, ok := strings.Cut(line, "=")
 			if !ok || name == "" {
-				return program.Misusef("--env %q is no variable; write NAME=value", line)
+				return program.UsageErrorf("--env %q is no variable; write NAME=value", line)
 			}
 			body.Environments = append(body.Environments, variable{name, value})
 		}
@@ -177,7 +177,7 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 					withProgramName(c.Root(), "There are none yet. docs/jobs.md shows how to make a job, `slimfaas run JOB` runs it."))
 				return nil
 			}
-			return Table(c.OutOrStdout(), table)
+			return PrintTable(c.OutOrStdout(), table)
 		})
 	}
 	return c
@@ -219,7 +219,7 @@ func printJobExplanation(out io.Writer, resp []byte) error {
 	for _, problem := range result.Problems {
 		rows = append(rows, []string{"  PROBLEM", problem})
 	}
-	return Table(out, rows)
+	return PrintTable(out, rows)
 }
 
 func jobRows(resp []byte) ([][]string, error) {

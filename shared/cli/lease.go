@@ -91,7 +91,7 @@ func (l *lease) acquire(ctx context.Context, giveUpAt time.Time, progressOut io.
 			lastHolder = holder
 			fmt.Fprintf(progressOut, "waiting: %v\n", err)
 		}
-		if !l.awaitChange(ctx, etag, pollTimeout) && !notify.Pause(ctx, leaseRetryInterval) {
+		if !l.awaitChange(ctx, etag, pollTimeout) && !notify.Sleep(ctx, leaseRetryInterval) {
 			return ctx.Err()
 		}
 	}
@@ -123,7 +123,7 @@ func (l *lease) awaitChange(ctx context.Context, etag string, timeout time.Durat
 // keepAlive renews the lock until ctx ends, and then returns nil. It returns an error at terminateAt at the latest
 // if the lock cannot be renewed.
 func (l *lease) keepAlive(ctx context.Context) error {
-	for notify.Pause(ctx, time.Until(l.renewAt())) {
+	for notify.Sleep(ctx, time.Until(l.renewAt())) {
 		renewCtx, cancel := context.WithDeadline(ctx, l.terminateAt())
 		err := l.renew(renewCtx)
 		cancel()
@@ -151,7 +151,7 @@ func (l *lease) renew(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		if !notify.Pause(ctx, leaseRetryInterval) {
+		if !notify.Sleep(ctx, leaseRetryInterval) {
 			return fmt.Errorf("the lock could not be renewed in time: %w", err)
 		}
 	}
@@ -173,7 +173,7 @@ func (l *lease) release(ctx context.Context) error {
 		} else if err == nil {
 			return nil
 		}
-		if err != nil && !isNotFound(err) && (!isTransient(err) || !notify.Pause(ctx, leaseRetryInterval)) {
+		if err != nil && !isNotFound(err) && (!isTransient(err) || !notify.Sleep(ctx, leaseRetryInterval)) {
 			return err
 		}
 	}

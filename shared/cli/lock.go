@@ -43,9 +43,10 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 		Args: func(c *cobra.Command, args []string) error {
 			switch {
 			case c.ArgsLenAtDash() != 1 || len(args) < 2:
-				return program.Misusef("name a lock, then -- and a command, as in `slimfaas lock migration -- ./migrate.sh`")
+				return program.UsageErrorf("name a lock, then -- and a command, as in `slimfaas lock migration -- ./migrate.sh`")
 			case !data.ValidID(args[0]):
-				return program.Misusef("%q is not a valid name: use 1 to %d letters, digits, dots, _ and -", args[0], data.MaxID)
+				return program.UsageErrorf("%q is not a valid name: use 1 to %d letters, digits, dots, _ and -",
+					args[0], data.MaxIDLength)
 			}
 			return nil
 		},
@@ -56,7 +57,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 	wait := c.Flags().Duration("wait", 0, "give up if the lock is taken for this long; without: wait indefinitely")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *ttl < time.Second || *wait < 0 {
-			return program.Misusef("--ttl must be at least 1s, and --wait must not be negative")
+			return program.UsageErrorf("--ttl must be at least 1s, and --wait must not be negative")
 		}
 		if _, err := exec.LookPath(args[1]); err != nil {
 			return exitError{err, exitCannotRun}

@@ -41,7 +41,7 @@ func (e *Edge) jobNames(ctx context.Context) (names []string) {
 
 // didYouMean returns a suggestion to append to an error message, or "" if none of names is similar to name.
 func didYouMean(name string, names []string) string {
-	if suggestion := typed.Nearest(name, names); suggestion != "" && suggestion != name {
+	if suggestion := typed.ClosestMatch(name, names); suggestion != "" && suggestion != name {
 		return " (did you mean " + suggestion + "?)"
 	}
 	return ""

@@ -30,7 +30,7 @@ type overview struct {
 func (o *overview) print(out io.Writer) error {
 	if len(o.Functions) == 0 {
 		fmt.Fprintln(out, `There is no function yet. The annotation SlimFaas/Function: "true" makes one.`)
-	} else if err := Table(out, functionRows(o.Functions)); err != nil {
+	} else if err := PrintTable(out, functionRows(o.Functions)); err != nil {
 		return err
 	}
 	for _, issue := range o.Issues {

@@ -41,7 +41,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 		"how long to wait until its replicas have stopped; 0 does not wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *wait < 0 {
-			return program.Misusef("--wait %s is negative", *wait)
+			return program.UsageErrorf("--wait %s is negative", *wait)
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			name := args[0]
@@ -111,7 +111,7 @@ func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name stri
 				lastReported = text
 			}
 		}
-		if !notify.Pause(ctx, sleepPollInterval) {
+		if !notify.Sleep(ctx, sleepPollInterval) {
 			return fmt.Errorf("%s is paused, but its replicas have not stopped yet; `slimfaas explain %[1]s` says why: %w",
 				name, ctx.Err())
 		}

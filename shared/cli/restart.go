@@ -51,7 +51,7 @@ The command ends when no call reaches an old replica any more.`,
 					fmt.Fprintln(c.ErrOrStderr(), "waits for calls that run: "+text)
 					lastReported = text
 				}
-				if !notify.Pause(ctx, restartPollInterval) {
+				if !notify.Sleep(ctx, restartPollInterval) {
 					return fmt.Errorf("the restart of %s goes on: %w", name, ctx.Err())
 				}
 				state.Restarting, state.WaitingFor = false, nil

@@ -56,7 +56,7 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 	}
 	requestedAt := time.Now()
 	for !state.isFinal() && time.Since(requestedAt) < sleepConfirmTimeout {
-		if !notify.Pause(ctx, sleepPollInterval) {
+		if !notify.Sleep(ctx, sleepPollInterval) {
 			return ctx.Err()
 		}
 		var next sleepState

@@ -29,7 +29,7 @@ func configureStatsCommand[T any](
 	asJSON, period := JSONFlag(c), c.Flags().String("range", defaultRange, "hour or week")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *period != "hour" && *period != "week" {
-			return program.Misusef("--range is hour or week, and not %q", *period)
+			return program.UsageErrorf("--range is hour or week, and not %q", *period)
 		}
 		path := "/" + c.Name()
 		if len(args) > 0 {
@@ -73,13 +73,13 @@ func (cs commandSet) historyCommand() *cobra.Command {
 func showHistory(out io.Writer, h stats.History) error {
 	fmt.Fprintf(out, "In %s:\n", h.Describe())
 	firstStepWithData := int((h.Since - h.From) / max(1, h.Step))
-	return Table(out, [][]string{
+	return PrintTable(out, [][]string{
 		{"calls", fmt.Sprint(h.Total.Calls), sparkline(h.Calls, firstStepWithData)},
 		{"errors", fmt.Sprint(h.Total.Errors), sparkline(h.Errors, firstStepWithData)},
-		{"a call took", stats.Number(h.Total.CallMs) + " ms", sparkline(h.CallMs, firstStepWithData)},
-		{"replicas", stats.Number(h.Total.Replicas), sparkline(h.Replicas, firstStepWithData)},
+		{"a call took", stats.FormatNumber(h.Total.CallMs) + " ms", sparkline(h.CallMs, firstStepWithData)},
+		{"replicas", stats.FormatNumber(h.Total.Replicas), sparkline(h.Replicas, firstStepWithData)},
 		{"wakes", fmt.Sprint(h.Total.Wakes), sparkline(h.Wakes, firstStepWithData)},
-		{"a wake took", stats.Number(h.Total.WakeMs) + " ms", sparkline(h.WakeMs, firstStepWithData)},
+		{"a wake took", stats.FormatNumber(h.Total.WakeMs) + " ms", sparkline(h.WakeMs, firstStepWithData)},
 	})
 }
 
@@ -127,7 +127,7 @@ func showSavings(out io.Writer, s stats.Savings) error {
 		rows = slices.Concat(rows, [][]string{{}}, savingRows("NAMESPACE", s.Namespaces))
 	}
 	fmt.Fprintln(out)
-	if err := Table(out, rows); err != nil {
+	if err := PrintTable(out, rows); err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "\n"+strings.ReplaceAll(printable.Escape(s.Basis), ". ", ".\n"))
@@ -140,13 +140,13 @@ func savingRows(title string, savings []stats.Saving) [][]string {
 	rows := [][]string{{title, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
 	for _, saving := range savings {
 		row := []string{
-			saving.Name, stats.Percent(saving.Asleep),
-			fmt.Sprintf("%s of %d", stats.Number(saving.Replicas), saving.ReplicasAtStart),
+			saving.Name, stats.FormatPercent(saving.Asleep),
+			fmt.Sprintf("%s of %d", stats.FormatNumber(saving.Replicas), saving.ReplicasAtStart),
 		}
 		if saving.Source == "" {
 			rows = append(rows, append(row, "", "", "not known"))
 		} else {
-			rows = append(rows, append(row, stats.Bytes(saving.Memory), stats.Number(saving.Cores), saving.Source))
+			rows = append(rows, append(row, stats.FormatBytes(saving.Memory), stats.FormatNumber(saving.Cores), saving.Source))
 		}
 	}
 	return rows

@@ -102,7 +102,7 @@ func (cs commandSet) streamFrames(ctx context.Context, frames chan<- topFrame) {
 			edge.Close()
 		}
 		frame.connErr = err
-		if ctx.Err() != nil || !send() || !notify.Pause(ctx, reconnectDelay) {
+		if ctx.Err() != nil || !send() || !notify.Sleep(ctx, reconnectDelay) {
 			return
 		}
 	}

@@ -107,7 +107,7 @@ func (v topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines
 		})
 	}
 	var text strings.Builder
-	_ = Table(&text, rows) // writing into memory does not fail
+	_ = PrintTable(&text, rows) // writing into memory does not fail
 	for row := range strings.Lines(text.String()) {
 		lines = append(lines, styledLine{text: strings.TrimSuffix(row, "\n")})
 	}

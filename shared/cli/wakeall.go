@@ -35,7 +35,7 @@ have been stopped at the same time, as by an uninstall.`,
 	undo := c.Flags().Bool("undo", false, "let functions go to sleep again")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *timeout < time.Second {
-			return program.Misusef("--timeout %s is less than a second", *timeout)
+			return program.UsageErrorf("--timeout %s is less than a second", *timeout)
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			method, body := http.MethodPut, any(map[string]any{"TimeoutSeconds": int64(*timeout / time.Second)})
@@ -73,7 +73,7 @@ func (e *Edge) operatorOnlyOrOutdatedError() error {
 // functions that are not awake. It returns an error if some are still not ready.
 func WaitUntilAwake(ctx context.Context, out io.Writer, poll func(context.Context) (hold.Progress, error)) error {
 	progress, err := poll(ctx)
-	for (err != nil || len(progress.Pending) > 0) && notify.Pause(ctx, wakeAllPollInterval) {
+	for (err != nil || len(progress.Pending) > 0) && notify.Sleep(ctx, wakeAllPollInterval) {
 		next, nextErr := poll(ctx)
 		if nextErr == nil {
 			progress, err = next, nil

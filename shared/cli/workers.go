@@ -15,7 +15,7 @@ import (
 // workersCommand returns the `workers` command. A worker is an external process that connects to an edge and
 // registers a name under which it receives calls.
 func (cs commandSet) workersCommand() *cobra.Command {
-	c := Group(&cobra.Command{
+	c := AsParentCommand(&cobra.Command{
 		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: helpGroupStoredState,
 	})
 	c.AddCommand(cs.listWorkersCommand(), cs.forgetWorkersCommand())
@@ -56,7 +56,7 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 					strconv.Itoa(registration.ConnectedWorkers), storedCalls,
 				})
 			}
-			return Table(c.OutOrStdout(), rows)
+			return PrintTable(c.OutOrStdout(), rows)
 		})
 	}
 	return c

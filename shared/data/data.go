@@ -15,8 +15,8 @@ import (
 
 // Limits, as in SlimFaas for .NET.
 const (
-	MaxValue = /*→MaxValueBytes*/ 1 << 20
-	MaxID    = /*→MaxIDLength*/ 200
+	MaxValueBytes = 1 << 20
+	MaxIDLength   = 200
 )
 
 // Error messages that SlimFaas for .NET sends as a JSON string with status 400. Its clients compare the text.
@@ -46,13 +46,13 @@ func TableName(t wire.DataTable) string {
 
 // ValidID reports whether id matches ^[A-Za-z0-9._-]{1,200}$.
 func ValidID(id string) bool {
-	return id != "" && len(id) <= MaxID && !strings.ContainsFunc(id, func(c rune) bool {
+	return id != "" && len(id) <= MaxIDLength && !strings.ContainsFunc(id, func(c rune) bool {
 		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '.' && c != '_' && c != '-'
 	})
 }
 
 // IsReservedID reports whether id is one of the file IDs that SlimFaas for .NET uses internally.
-func Reserved /*→IsReservedID*/ (id string) bool {
+func IsReservedID(id string) bool {
 	rest, ok := strings.CutPrefix(id, "sf-internal-")
 	return ok && strings.HasSuffix(rest, "-internal")
 }
@@ -86,7 +86,7 @@ func unescapeOrKeep(text string) string {
 }
 
 // ListEntry is an entry in the listing of a table.
-type Listed /*→ListEntry*/ struct {
+type ListEntry struct {
 	ID string `json:"id"`
 	// Ticks is the expiry time in .NET ticks. If the item never expires, it is -1, or null for hashsets.
 	Ticks *int64 `json:"expireAtUtcTicks"`
@@ -102,10 +102,10 @@ const (
 )
 
 // UnixMsToTicks converts Unix milliseconds to .NET ticks.
-func Ticks /*→UnixMsToTicks*/ (unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
+func UnixMsToTicks(unixMs int64) int64 { return unixMs*ticksPerMs + ticksAt1970 }
 
 // ExpiresAt returns when the item expires, or the zero time if it never does.
-func (l Listed) ExpiresAt() time.Time {
+func (l ListEntry) ExpiresAt() time.Time {
 	if l.Ticks == nil || *l.Ticks < 0 {
 		return time.Time{}
 	}
@@ -114,9 +114,9 @@ func (l Listed) ExpiresAt() time.Time {
 
 // Summary is the response of GET /data, for operators.
 type Summary struct {
-	Sets     Sum `json:"Sets"`
-	Hashsets Sum `json:"Hashsets"`
-	Files    Sum `json:"Files"`
+	Sets     TableUsage `json:"Sets"`
+	Hashsets TableUsage `json:"Hashsets"`
+	Files    TableUsage `json:"Files"`
 	// UsedBytes is the usage that counts against LimitBytes. Each item counts as at least 1 KiB, and files
 	// that are being written or deleted are included.
 	UsedBytes  uint64         `json:"UsedBytes"`
@@ -125,7 +125,7 @@ type Summary struct {
 }
 
 // TableUsage is the number and total size of the items in one table.
-type Sum /*→TableUsage*/ struct {
+type TableUsage struct {
 	Count uint64 `json:"Count"`
 	Bytes uint64 `json:"Bytes"`
 }

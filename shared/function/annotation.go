@@ -140,7 +140,7 @@ func Warnings(name string, annotations map[string]string) []string {
 			diag.addWarning("%s was removed from SlimFaas and is ignored; put %s: Untrusted on the deployments it lists",
 				key, AnnotationDefaultTrust)
 		default:
-			if suggestion := typed.Nearest(key, functionKeys); suggestion != "" {
+			if suggestion := typed.ClosestMatch(key, functionKeys); suggestion != "" {
 				diag.addWarning("%s is not known and ignored; did you mean %s?", truncate(key), suggestion)
 			} else {
 				diag.addWarning("%s is not known and ignored", truncate(key))

@@ -17,7 +17,7 @@ type annotationSet struct {
 
 // text returns the trimmed value of an annotation, and false if it is absent or blank.
 func (a annotationSet) text(key string) (string, bool) {
-	value := typed.Text(strings.ToValidUTF8(a.values[key], "\uFFFD"))
+	value := typed.Unquote(strings.ToValidUTF8(a.values[key], "\uFFFD"))
 	return value, value != ""
 }
 
@@ -83,7 +83,7 @@ func enumIndex(text string, words ...string) int {
 // truncated.
 func (a annotationSet) listItems(key string) ([]string, bool) {
 	text, _ := a.text(key)
-	items := typed.List(text, isSingleItemByKey[key])
+	items := typed.SplitList(text, isSingleItemByKey[key])
 	if len(items) > maxItems {
 		a.diag.addProblem(key, text, "at most %d items", maxItems)
 		return items[:maxItems], false
@@ -159,7 +159,7 @@ func (a annotationSet) warnMisspelledVisibility(subscription string) {
 	if !found {
 		return
 	}
-	if suggestion := typed.Nearest(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
+	if suggestion := typed.ClosestMatch(strings.TrimSpace(prefix), []string{"Public", "Private"}); suggestion != "" {
 		a.diag.addWarning(
 			"%s: %q is read as the whole name of the event, because %q is neither Public nor Private; did you mean %s:%s?",
 			AnnotationSubscribeEvents, truncate(subscription), prefix, suggestion, truncate(strings.TrimSpace(rest)))
@@ -176,7 +176,7 @@ func (a annotationSet) readHosts() []string {
 			a.warnIgnoredHost(item, "host names, as in app.example.com or *.example.com")
 			continue
 		}
-		if ReservedHost(host) {
+		if IsReservedHost(host) {
 			a.warnIgnoredHost(item, "a name that is nobody else's: no address, no single label, "+
 				"and none in a cluster (*.svc, *.cluster.local)")
 			continue

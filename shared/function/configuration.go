@@ -241,7 +241,7 @@ func (c RetryConfiguration) Timeout() time.Duration {
 
 // RetryDelay returns the delay before the next retry after the given number of attempts, or false if no retry is
 // left.
-func (c RetryConfiguration) Wait /*→RetryDelay*/ (attempts int) (time.Duration, bool) {
+func (c RetryConfiguration) RetryDelay(attempts int) (time.Duration, bool) {
 	if attempts < 1 || attempts > len(c.TimeoutRetries) {
 		return 0, false
 	}
@@ -249,7 +249,7 @@ func (c RetryConfiguration) Wait /*→RetryDelay*/ (attempts int) (time.Duration
 }
 
 // RetriesStatus reports whether a response with this status is retried.
-func (c RetryConfiguration) Retries /*→RetriesStatus*/ (status int) bool {
+func (c RetryConfiguration) RetriesStatus(status int) bool {
 	return slices.Contains(c.HttpStatusRetries, status)
 }
 
@@ -265,14 +265,14 @@ func (c RetryConfiguration) HasCustomRetries(status int) bool {
 	defaults := defaultRetries()
 	hasCustomDelays := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaults.TimeoutRetries)
 	hasCustomStatuses := c.OwnStatuses || !slices.Equal(c.HttpStatusRetries, defaults.HttpStatusRetries)
-	return hasCustomDelays && status == statusServiceUnavailable || hasCustomStatuses && c.Retries(status)
+	return hasCustomDelays && status == statusServiceUnavailable || hasCustomStatuses && c.RetriesStatus(status)
 }
 
 // IsSuccess reports whether a response with this status means that the work was done. 304 means that there
 // was nothing to do, unless HttpStatusRetries lists it.
 func (c RetryConfiguration) IsSuccess(status int) bool {
 	const notModified = 304
-	return status >= 200 && status < 300 || status == notModified && !c.Retries(status) ||
+	return status >= 200 && status < 300 || status == notModified && !c.RetriesStatus(status) ||
 		slices.Contains(c.HttpStatusSuccess, status)
 }
 

@@ -134,11 +134,11 @@ func TestRetrySchedule(t *testing.T) {
 	t.Parallel()
 	spec := mustParse(t, "Configuration", `{"DefaultAsync":{"HttpTimeout":3,"TimeoutRetries":[5,7]}}`)
 	async := spec.Configuration.DefaultAsync
-	if spec.MaxTries() != 3 || async.Timeout() != 3*time.Second || !async.Retries(504) || async.Retries(501) {
+	if spec.MaxTries() != 3 || async.Timeout() != 3*time.Second || !async.RetriesStatus(504) || async.RetriesStatus(501) {
 		t.Errorf("async %+v", async)
 	}
 	for tries, want := range map[int]time.Duration{0: 0, 1: 5 * time.Second, 2: 7 * time.Second, 3: 0} {
-		if wait, more := async.Wait(tries); wait != want || more != (want > 0) {
+		if wait, more := async.RetryDelay(tries); wait != want || more != (want > 0) {
 			t.Errorf("Wait(%d) = %v, %v", tries, wait, more)
 		}
 	}
@@ -340,7 +340,7 @@ func FuzzParse(f *testing.F) {
 		if last, ok := spec.LastWake(now); ok && (last.After(now) || now.Sub(last) > 50*time.Hour) {
 			t.Errorf("last wake %v", last)
 		}
-		if next, ok := spec.NextScheduled(now); ok && (!next.After(now) || next.Sub(now) > 50*time.Hour) {
+		if next, ok := spec.NextScheduleChange(now); ok && (!next.After(now) || next.Sub(now) > 50*time.Hour) {
 			t.Errorf("next %v", next)
 		}
 		if spec.IdleTimeout(now) < 0 {

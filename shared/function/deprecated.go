@@ -1,11 +1,15 @@
 package function
 
-import "github.com/slimfaas/slimfaas/shared/typed"
+import (
+	"time"
+
+	"github.com/slimfaas/slimfaas/shared/typed"
+)
 
 // Nearest returns the entry of words that is most similar to name, or "" if none is close.
 //
 // Deprecated: Use [typed.Nearest].
-func Nearest(name string, words []string) string { return typed.Nearest(name, words) }
+func Nearest(name string, words []string) string { return typed.ClosestMatch(name, words) }
 
 // ParseSize parses a positive number of bytes, such as 500000, 64Mi or 1.5G.
 //
@@ -22,7 +26,7 @@ func (s *Specification) TakesAsync(method, path string) bool {
 	return s.AsyncStatus(method, path, "", nil) != 0
 }
 
-// Unclear is the former name of [DiagnoseFunctionAnnotation].
+// Unclear is the former name of DiagnoseFunctionAnnotation.
 //
 // Deprecated: Use DiagnoseFunctionAnnotation.
 func Unclear(annotations map[string]string) string {
@@ -43,14 +47,63 @@ func (c RetryConfiguration) Done(status int) bool {
 	return c.IsSuccess(status)
 }
 
-// Undone is the former name of [ExplainUnsuccessfulStatus].
+// Undone is the former name of ExplainUnsuccessfulStatus.
 //
 // Deprecated: Use ExplainUnsuccessfulStatus.
 func Undone(section string, status int, location string) string {
 	return ExplainUnsuccessfulStatus(section, status, location)
 }
 
-// Never is the former name of [NoTimeout].
+// Never is the former name of NoTimeout.
 //
 // Deprecated: Use NoTimeout.
 const Never = NoTimeout
+
+// Wait is the former name of RetryDelay.
+//
+// Deprecated: Use RetryDelay.
+func (c RetryConfiguration) Wait(attempts int) (time.Duration, bool) {
+	return c.RetryDelay(attempts)
+}
+
+// Retries is the former name of RetriesStatus.
+//
+// Deprecated: Use RetriesStatus.
+func (c RetryConfiguration) Retries(status int) bool {
+	return c.RetriesStatus(status)
+}
+
+// HostName is the former name of NormalizeHost.
+//
+// Deprecated: Use NormalizeHost.
+func HostName(host string) string {
+	return NormalizeHost(host)
+}
+
+// HostCovers is the former name of WildcardMatchesHost.
+//
+// Deprecated: Use WildcardMatchesHost.
+func HostCovers(wildcard, host string) bool {
+	return WildcardMatchesHost(wildcard, host)
+}
+
+// ReservedHost is the former name of IsReservedHost.
+//
+// Deprecated: Use IsReservedHost.
+func ReservedHost(name string) bool {
+	return IsReservedHost(name)
+}
+
+// PortLine is the former name of PortAnnotationExample.
+//
+// Deprecated: Use PortAnnotationExample.
+func PortLine(failedPort int) string {
+	return PortAnnotationExample(failedPort)
+}
+
+// NextScheduled is the former name of NextScheduleChange.
+//
+// Deprecated: Use NextScheduleChange.
+func (s Specification) NextScheduled(now time.Time) (time.Time, bool) {
+	return s.NextScheduleChange(now)
+}

@@ -11,7 +11,7 @@ import (
 
 // NormalizeHost normalizes a Host header for comparison: it removes the port and a trailing dot, and converts to
 // lower case.
-func HostName /*→NormalizeHost*/ (host string) string {
+func NormalizeHost(host string) string {
 	if colon := strings.LastIndexByte(host, ':'); colon >= 0 && !strings.HasSuffix(host, "]") {
 		host = host[:colon]
 	}
@@ -31,13 +31,15 @@ func (s *Specification) OwnsHost(host string) bool {
 	if len(s.Hosts) == 0 {
 		return false
 	}
-	host = HostName(host)
-	return slices.ContainsFunc(s.Hosts, func(pattern string) bool { return pattern == host || HostCovers(pattern, host) })
+	host = NormalizeHost(host)
+	return slices.ContainsFunc(s.Hosts, func(pattern string) bool {
+		return pattern == host || WildcardMatchesHost(pattern, host)
+	})
 }
 
 // WildcardMatchesHost reports whether a wildcard such as *.example.com matches host, which may itself be a wildcard.
 // The star stands for one or more labels.
-func HostCovers /*→WildcardMatchesHost*/ (wildcard, host string) bool {
+func WildcardMatchesHost(wildcard, host string) bool {
 	suffix, isWildcard := strings.CutPrefix(wildcard, "*")
 	return isWildcard && len(host) > len(suffix) && strings.HasSuffix(host, suffix)
 }
@@ -97,7 +99,7 @@ func isUnderPath(path, prefix string) bool {
 // IsReservedHost reports whether a name normalized by NormalizeHost can never belong to a function: an IP
 // address, a single label, or a cluster-internal name. Such names address the edge itself or a Kubernetes
 // Service.
-func ReservedHost /*→IsReservedHost*/ (name string) bool {
+func IsReservedHost(name string) bool {
 	if _, err := netip.ParseAddr(strings.Trim(name, "[]")); err == nil {
 		return true
 	}

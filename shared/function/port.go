@@ -4,7 +4,7 @@ import "fmt"
 
 // PortAnnotationExample returns an example SlimFaas/Port annotation for error messages, with a port other
 // than failedPort.
-func PortLine /*→PortAnnotationExample*/ (failedPort int) string {
+func PortAnnotationExample(failedPort int) string {
 	examplePort := 8080
 	if failedPort == examplePort {
 		examplePort = 3000

@@ -93,7 +93,7 @@ func parseRule(item string) parsedRule {
 	var ok bool
 	r.path, r.visibility, ok = cutVisibility(item)
 	if !ok {
-		keywordIndex, rest := typed.Rule(item, "Public", "Private")
+		keywordIndex, rest := typed.CutKeyword(item, "Public", "Private")
 		name, after, found := strings.Cut(rest, ":")
 		if (!found || strings.Contains(name, "/")) && !strings.ContainsAny(rest, forbiddenInPath) {
 			name, after, found = strings.Cut(rest, "=")
@@ -101,7 +101,7 @@ func parseRule(item string) parsedRule {
 		switch {
 		case keywordIndex >= 0:
 			r.path, r.visibility = rest, Visibility(keywordIndex)
-		case typed.Enum(strings.Trim(rest, ":="), "Public", "Private") >= 0:
+		case typed.EnumIndex(strings.Trim(rest, ":="), "Public", "Private") >= 0:
 			r.path, r.visibility = "", Private
 		case found && name != "" && !strings.Contains(name, "/"):
 			r.path, r.visibility = after, Private
@@ -110,7 +110,7 @@ func parseRule(item string) parsedRule {
 			r.path, r.visibility, r.noKeyword = rest, Public, true
 		}
 	}
-	r.path = typed.Text(r.path)
+	r.path = typed.Unquote(r.path)
 	if r.problem == "" {
 		r.problem = checkRulePath(trimWildcard(r.path))
 	}
@@ -195,5 +195,5 @@ func trimGarbledKeyword(path string) string {
 }
 
 func resemblesPrivate(word string) bool {
-	return len(word) <= 2*len("private") && typed.Nearest(word, []string{"private", "privacy"}) == "private"
+	return len(word) <= 2*len("private") && typed.ClosestMatch(word, []string{"private", "privacy"}) == "private"
 }

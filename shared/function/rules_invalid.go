@@ -116,7 +116,7 @@ func (r parsedRule) privatePrefixes() (prefixes []string, isCertain bool) {
 func (r parsedRule) repairedPaths() []string {
 	var paths []string
 	for i, c := range r.rawItem {
-		repaired := parseRule(typed.Text(r.rawItem[:i] + r.rawItem[i+utf8.RuneLen(c):]))
+		repaired := parseRule(typed.Unquote(r.rawItem[:i] + r.rawItem[i+utf8.RuneLen(c):]))
 		if repaired.problem == "" && repaired.visibility == Private && !strings.Contains(repaired.path, "..") {
 			paths = append(paths, trimWildcard(repaired.path))
 		}

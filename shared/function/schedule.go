@@ -134,7 +134,7 @@ func (s Specification) IdleTimeout(now time.Time) time.Duration {
 
 // NextScheduleChange returns the first instant after now at which the result of LastWake or IdleTimeout may
 // change, or false if there is none.
-func (s Specification) NextScheduled /*→NextScheduleChange*/ (now time.Time) (time.Time, bool) {
+func (s Specification) NextScheduleChange(now time.Time) (time.Time, bool) {
 	var next time.Time
 	zone := s.Schedule.location()
 	consider := func(rule string, delay time.Duration) {

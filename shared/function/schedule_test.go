@@ -149,7 +149,7 @@ func TestNextScheduledMissesNoChange(t *testing.T) {
 		spec := mustParse(t, "Schedule", schedule)
 		for _, start := range []string{"2026-03-27 00:00Z", "2026-10-23 00:00Z", "2026-09-04 00:00Z"} {
 			now := mustParseTime(t, start)
-			next, _ := spec.NextScheduled(now)
+			next, _ := spec.NextScheduleChange(now)
 			for range 4 * 24 * 60 {
 				later := now.Add(time.Minute)
 				wakeBefore, _ := spec.LastWake(now)
@@ -159,13 +159,13 @@ func TestNextScheduledMissesNoChange(t *testing.T) {
 					t.Fatalf("%s: a change at %v, next was %v", schedule, later, next)
 				}
 				if !next.After(later) {
-					next, _ = spec.NextScheduled(later)
+					next, _ = spec.NextScheduleChange(later)
 				}
 				now = later
 			}
 		}
 	}
-	if next, ok := function.Default().NextScheduled(time.Unix(0, 0)); ok {
+	if next, ok := function.Default().NextScheduleChange(time.Unix(0, 0)); ok {
 		t.Errorf("next %v without a schedule", next)
 	}
 }

@@ -88,7 +88,7 @@ func (s section) warnUnknownFields() {
 		if s.knownFields[name] {
 			continue
 		}
-		if suggestion := typed.Nearest(name, known); suggestion != "" {
+		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
 			s.diag.addWarning("%s.%s is not known and ignored; did you mean %s?", s.path, truncate(name), suggestion)
 		} else {
 			s.diag.addWarning("%s.%s is not known and ignored", s.path, truncate(name))
@@ -185,7 +185,7 @@ var timeUnits = map[string]time.Duration{"seconds": time.Second, "milliseconds":
 // parse parses an integer, or a duration if b has a time unit, and reports whether it is valid and within b.
 func (b bounds) parse(text string) (int, bool) {
 	if unit := timeUnits[b.unit]; unit != 0 {
-		n, ok := typed.WholeUnits(text, unit)
+		n, ok := typed.ParseDurationInUnits(text, unit)
 		return n, ok && b.contains(n)
 	}
 	n, err := strconv.ParseInt(text, 10, 32)
@@ -210,7 +210,7 @@ func parseIntValue(value any, b bounds) (int, bool) {
 // number.
 func parseDurationValue(value any) (time.Duration, bool) {
 	text, ok := value.(string)
-	if !ok || typed.Text(text) == "0" {
+	if !ok || typed.Unquote(text) == "0" {
 		return 0, false
 	}
 	return typed.Duration(text, 0)

@@ -29,7 +29,7 @@ const (
 //
 // With a live heap above 16 MiB, the headroom is twice the live heap, up to 64 MiB. Larger heaps get Go's
 // default. GOMEMLIMIT still applies, and EnsureHeadroom does nothing if GOGC is set.
-func HoldFloor /*→EnsureHeadroom*/ () (release func()) {
+func EnsureHeadroom() (release func()) {
 	if os.Getenv("GOGC") != "" {
 		return func() {}
 	}

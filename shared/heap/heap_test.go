@@ -27,7 +27,7 @@ func waitForGoal(t *testing.T, description string, isExpected func(goal, live ui
 
 func TestHeadroomFollowsLiveHeap(t *testing.T) {
 	t.Setenv("GOGC", "")
-	release := HoldFloor()
+	release := EnsureHeadroom()
 	hasMinHeadroom := func(goal, live uint64) bool {
 		return goal-live >= minHeadroomBytes*9/10 && goal-live <= minHeadroomBytes*11/10
 	}
@@ -54,7 +54,7 @@ func TestHeadroomFollowsLiveHeap(t *testing.T) {
 func TestGOGCDisablesTuning(t *testing.T) {
 	t.Setenv("GOGC", "50")
 	goalBefore := heapGoal()
-	HoldFloor()()
+	EnsureHeadroom()()
 	if heapGoal() != goalBefore {
 		t.Errorf("the next collection is at %d bytes, was at %d", heapGoal(), goalBefore)
 	}

@@ -28,7 +28,7 @@ const (
 // PauseSubject returns the name under which a function's pause is stored. ownNamespace is the namespace that
 // SlimFaas runs in, and is empty outside Kubernetes. On Kubernetes the name always includes the function's
 // namespace, so that a pause survives a change of the watched namespaces.
-func Subject /*→PauseSubject*/ (function, namespace, ownNamespace string) string {
+func PauseSubject(function, namespace, ownNamespace string) string {
 	if ownNamespace == "" || namespace == "" || strings.HasSuffix(function, "."+namespace) {
 		return function
 	}

@@ -25,7 +25,7 @@ const (
 )
 
 // IsJob reports whether the annotations declare a job.
-func Annotated /*→IsJob*/ (annotations map[string]string) bool {
+func IsJob(annotations map[string]string) bool {
 	isJob, _ := typed.Bool(annotations[AnnotationJob])
 	return isJob
 }
@@ -33,24 +33,24 @@ func Annotated /*→IsJob*/ (annotations map[string]string) bool {
 // WithAnnotations applies annotations to c, fills in defaults and returns the result. c supplies what
 // annotations cannot express (image, environment, resources, retries), and a deadline that an annotation may
 // override. Invalid annotations are returned as errors and otherwise treated as absent.
-func (c Configuration) With /*→WithAnnotations*/ (annotations map[string]string) (Configuration, []error) {
+func (c Configuration) WithAnnotations(annotations map[string]string) (Configuration, []error) {
 	var errs []error
 	// As in SlimFaas for .NET, the whitelist defaults to the job's own image.
-	c.ImagesWhitelist = typed.List(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil)
-	c.DependsOn = typed.List(annotations[AnnotationDependsOn], nil)
+	c.ImagesWhitelist = typed.SplitList(cmp.Or(annotations[AnnotationImagesWhitelist], c.Image), nil)
+	c.DependsOn = typed.SplitList(annotations[AnnotationDependsOn], nil)
 	c.Visibility = Visibility(strings.TrimSpace(annotations[AnnotationVisibility]))
 	c.JobCallbackFunction = strings.TrimSpace(annotations[AnnotationCallbackFunction])
 	if text, ok := annotations[AnnotationNumberParallelJob]; ok {
 		n, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil {
-			errs = append(errs, invalidField(AnnotationNumberParallelJob, text, "a number from 1 to %d", MaxParallel))
+			errs = append(errs, invalidField(AnnotationNumberParallelJob, text, "a number from 1 to %d", MaxParallelRuns))
 		}
 		c.NumberParallelJob = n
 	}
 	if text, ok := annotations[AnnotationActiveDeadline]; ok {
-		n, valid := typed.WholeUnits(text, time.Second)
+		n, valid := typed.ParseDurationInUnits(text, time.Second)
 		if !valid || checkDeadline(n) != nil {
-			errs = append(errs, invalidField(AnnotationActiveDeadline, text, validDeadlineFormat, MaxActiveDeadline))
+			errs = append(errs, invalidField(AnnotationActiveDeadline, text, validDeadlineFormat, MaxActiveDeadlineSeconds))
 		} else {
 			c.ActiveDeadlineSeconds = &n
 		}

@@ -103,7 +103,7 @@ type Configuration struct {
 
 // WithoutEnvValues returns a copy of c without the values of its environment variables, which may be secret, for
 // components that only validate requests.
-func (c Configuration) WithoutValues /*→WithoutEnvValues*/ () Configuration {
+func (c Configuration) WithoutEnvValues() Configuration {
 	c.Environments = slices.Clone(c.Environments)
 	for i := range c.Environments {
 		c.Environments[i].Value = ""
@@ -118,7 +118,7 @@ func (c Configuration) Complete() (Configuration, []error) {
 	report := func(err error) { errs = append(errs, err) }
 	c.DependsOn = trimNames(c.DependsOn)
 	c.ImagesWhitelist = trimNames(c.ImagesWhitelist)
-	switch typed.Enum(string(c.Visibility), string(Public), string(Private), "") {
+	switch typed.EnumIndex(string(c.Visibility), string(Public), string(Private), "") {
 	case 0:
 		c.Visibility = Public
 	case 1, 2: // Private or empty
@@ -127,14 +127,15 @@ func (c Configuration) Complete() (Configuration, []error) {
 		report(invalidField("Visibility", string(c.Visibility), "Public or Private"))
 		c.Visibility = Private
 	}
-	if c.NumberParallelJob < 1 || c.NumberParallelJob > MaxParallel {
+	if c.NumberParallelJob < 1 || c.NumberParallelJob > MaxParallelRuns {
 		if c.NumberParallelJob != 0 {
-			report(invalidField("NumberParallelJob", fmt.Sprint(c.NumberParallelJob), "a number from 1 to %d", MaxParallel))
+			report(invalidField("NumberParallelJob", fmt.Sprint(c.NumberParallelJob), "a number from 1 to %d", MaxParallelRuns))
 		}
 		c.NumberParallelJob = 1
 	}
 	c.BackoffLimit = inRangeOrDefault(c.BackoffLimit, "BackoffLimit", MaxBackoffLimit, 1, report)
-	c.TtlSecondsAfterFinished = inRangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished", MaxTTL, 60, report)
+	c.TtlSecondsAfterFinished = inRangeOrDefault(c.TtlSecondsAfterFinished, "TtlSecondsAfterFinished",
+		MaxTTLSeconds, 60, report)
 	if c.ActiveDeadlineSeconds != nil {
 		if err := checkDeadline(*c.ActiveDeadlineSeconds); err != nil {
 			report(err)

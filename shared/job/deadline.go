@@ -6,13 +6,13 @@ import (
 )
 
 // ReasonDeadlineExceeded is the failure reason of a run that exceeded its deadline.
-const PastDeadline = /*→ReasonDeadlineExceeded*/ "it ran longer than ActiveDeadlineSeconds allows"
+const ReasonDeadlineExceeded = "it ran longer than ActiveDeadlineSeconds allows"
 
 const validDeadlineFormat = "whole seconds from 1 to %d"
 
 func checkDeadline(seconds int) error {
-	if seconds < 1 || seconds > MaxActiveDeadline {
-		return invalidField("ActiveDeadlineSeconds", fmt.Sprint(seconds), validDeadlineFormat, MaxActiveDeadline)
+	if seconds < 1 || seconds > MaxActiveDeadlineSeconds {
+		return invalidField("ActiveDeadlineSeconds", fmt.Sprint(seconds), validDeadlineFormat, MaxActiveDeadlineSeconds)
 	}
 	return nil
 }
@@ -26,7 +26,7 @@ func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds
 	if err := checkDeadline(*requested); err != nil {
 		return 0, err
 	}
-	if limit := c.ActiveDeadlineSeconds; limit != nil && *requested > *limit && caller != Owner {
+	if limit := c.ActiveDeadlineSeconds; limit != nil && *requested > *limit && caller != ConfigurationOwner {
 		return 0, invalidField("ActiveDeadlineSeconds", fmt.Sprint(*requested),
 			"at most %d, as the job's configuration says", *limit)
 	}

@@ -18,7 +18,7 @@ var durationFieldPattern = regexp.MustCompile(
 func durationsToSeconds(text string) string {
 	return durationFieldPattern.ReplaceAllStringFunc(text, func(field string) string {
 		parts := durationFieldPattern.FindStringSubmatch(field)
-		seconds, ok := typed.WholeUnits(parts[2], time.Second)
+		seconds, ok := typed.ParseDurationInUnits(parts[2], time.Second)
 		if !ok {
 			return field
 		}

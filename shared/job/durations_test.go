@@ -5,7 +5,7 @@ import "testing"
 func TestDurationsWithUnits(t *testing.T) {
 	t.Parallel()
 	const argument = `{"ActiveDeadlineSeconds":"1m"}`
-	c, errs := Configuration{}.With(map[string]string{
+	c, errs := Configuration{}.WithAnnotations(map[string]string{
 		AnnotationActiveDeadline: "10m",
 		AnnotationSchedules: `[{"Schedule":"0 8 * * *","Args":["{\"ActiveDeadlineSeconds\":\"1m\"}"],` +
 			`"StartingDeadlineSeconds": "1h", "ttlSecondsAfterFinished":"2d"}]`,

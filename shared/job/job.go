@@ -18,24 +18,24 @@ import (
 
 // Limits on configurations and requests.
 const (
-	MaxRequest      = /*→MaxRequestBytes*/ 256 << 10 // of the JSON that asks for one run
+	MaxRequestBytes = 256 << 10 // of the JSON that asks for one run
 	MaxBackoffLimit = 100
-	MaxTTL          = /*→MaxTTLSeconds*/ 30 * 24 * 60 * 60
-	MaxParallel     = /*→MaxParallelRuns*/ 10_000 // per job
+	MaxTTLSeconds   = 30 * 24 * 60 * 60
+	MaxParallelRuns = 10_000 // per job
 
-	MaxActiveDeadline = /*→MaxActiveDeadlineSeconds*/ math.MaxInt32
+	MaxActiveDeadlineSeconds = math.MaxInt32
 )
 
 // DefaultConfigurationName is the name of the configuration that applies to jobs without one of their own.
-const Default = /*→DefaultConfigurationName*/ "default"
+const DefaultConfigurationName = "default"
 
 // FunctionKeyPrefix precedes a job's name in the function table, the list of functions and jobs that the
 // leading scaler publishes to the edges. Function names cannot contain a slash, so the two kinds of key never
 // collide.
-const TablePrefix = /*→FunctionKeyPrefix*/ "job/"
+const FunctionKeyPrefix = "job/"
 
 // RunNameInfix separates the job's name from the eight-character suffix in the name of a run.
-const Infix = /*→RunNameInfix*/ "-slimfaas-job-"
+const RunNameInfix = "-slimfaas-job-"
 
 var namePattern = regexp.MustCompile(`^[a-z0-9_-]{3,30}$`)
 
@@ -58,7 +58,7 @@ func RunName(job string, id [16]byte) string {
 		sum := sha256.Sum256([]byte(job))
 		job = job[:32] + "-" + hex.EncodeToString(sum[:4])
 	}
-	return strings.ReplaceAll(job, "_", "-") + Infix + runSuffixEncoding.EncodeToString(id[11:])
+	return strings.ReplaceAll(job, "_", "-") + RunNameInfix + runSuffixEncoding.EncodeToString(id[11:])
 }
 
 // FieldError describes an invalid field value.

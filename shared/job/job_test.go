@@ -114,15 +114,17 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 			continue
 		}
 		for caller, want := range []string{test.rejectedForExternal, test.rejectedForInternal} {
-			_, err := c.Run(request, Caller(caller))
+			_, err := c.NewRun(request, Caller(caller))
 			var field *FieldError
 			if want == "" && err != nil || want != "" && (!errors.As(err, &field) || field.Field != want) {
 				t.Errorf("%s by caller %d: %v, want an error for field %q", test.body, caller, err, want)
 			}
 		}
 	}
-	run, err := c.Run(Request{Environments: []Variable{{Name: "NEW", Value: "n"}, {Name: "A", Value: "2"}}}, Internal)
-	run = c.Fill(run)
+	run, err := c.NewRun(Request{
+		Environments: []Variable{{Name: "NEW", Value: "n"}, {Name: "A", Value: "2"}},
+	}, InternalCaller)
+	run = c.ApplyToRun(run)
 	if want := []Variable{{Name: "A", Value: "2"}, c.Environments[1], {Name: "NEW", Value: "n"}}; err != nil ||
 		!reflect.DeepEqual(run.Environments, want) {
 		t.Errorf("%+v, %v", run.Environments, err)
@@ -130,7 +132,7 @@ func TestRequestPermissionsByCaller(t *testing.T) {
 	if c.Environments[0].Value != "1" {
 		t.Error("a request changed the configuration")
 	}
-	if _, err := mustParseConfiguration(t, `{}`).Run(Request{}, Outside); !errors.Is(err, ErrPrivate) {
+	if _, err := mustParseConfiguration(t, `{}`).NewRun(Request{}, ExternalCaller); !errors.Is(err, ErrPrivate) {
 		t.Errorf("private: %v", err)
 	}
 }
@@ -163,7 +165,7 @@ func TestResourcesAreCappedByConfiguration(t *testing.T) {
 	} {
 		c := Configuration{Visibility: Public, Resources: test.limit}
 		c, errs := c.Complete()
-		run, err := c.Run(Request{Resources: test.requested}, Outside)
+		run, err := c.NewRun(Request{Resources: test.requested}, ExternalCaller)
 		if err != nil || len(errs) > 0 || !reflect.DeepEqual(run.Resources, test.want) {
 			t.Errorf("asked %+v of %+v: %+v, %v %v", test.requested, test.limit, run.Resources, err, errs)
 		}
@@ -178,22 +180,22 @@ func TestRunDeadline(t *testing.T) {
 		want       time.Duration
 		isRejected bool
 	}{
-		{`{}`, 0, Outside, 0, false},
-		{`{}`, 5, Outside, 5 * time.Second, false},
-		{`{"ActiveDeadlineSeconds":60}`, 0, Outside, time.Minute, false},
-		{`{"ActiveDeadlineSeconds":60}`, 5, Outside, 5 * time.Second, false},
-		{`{"ActiveDeadlineSeconds":60}`, 60, Internal, time.Minute, false},
-		{`{"ActiveDeadlineSeconds":60}`, 61, Internal, 0, true},
-		{`{"ActiveDeadlineSeconds":60}`, 61, Owner, 61 * time.Second, false},
-		{`{}`, -1, Owner, 0, true},
-		{`{}`, MaxActiveDeadline + 1, Owner, 0, true},
+		{`{}`, 0, ExternalCaller, 0, false},
+		{`{}`, 5, ExternalCaller, 5 * time.Second, false},
+		{`{"ActiveDeadlineSeconds":60}`, 0, ExternalCaller, time.Minute, false},
+		{`{"ActiveDeadlineSeconds":60}`, 5, ExternalCaller, 5 * time.Second, false},
+		{`{"ActiveDeadlineSeconds":60}`, 60, InternalCaller, time.Minute, false},
+		{`{"ActiveDeadlineSeconds":60}`, 61, InternalCaller, 0, true},
+		{`{"ActiveDeadlineSeconds":60}`, 61, ConfigurationOwner, 61 * time.Second, false},
+		{`{}`, -1, ConfigurationOwner, 0, true},
+		{`{}`, MaxActiveDeadlineSeconds + 1, ConfigurationOwner, 0, true},
 	} {
 		configuration, request := mustParseConfiguration(t, c.configured), Request{}
 		configuration.Visibility = Public
 		if c.requested != 0 {
 			request.ActiveDeadlineSeconds = &c.requested
 		}
-		run, err := configuration.Run(request, c.caller)
+		run, err := configuration.NewRun(request, c.caller)
 		var field *FieldError
 		refused := errors.As(err, &field) && field.Field == "ActiveDeadlineSeconds"
 		got := configuration.Deadline(run)
@@ -203,7 +205,8 @@ func TestRunDeadline(t *testing.T) {
 	}
 	ten := 10
 	for text, want := range map[string]int{"7": 7, " 7 ": 7, "0": 10, "soon": 10, "-1": 10} {
-		c, errs := Configuration{ActiveDeadlineSeconds: &ten}.With(map[string]string{AnnotationActiveDeadline: text})
+		c, errs := Configuration{ActiveDeadlineSeconds: &ten}.WithAnnotations(
+			map[string]string{AnnotationActiveDeadline: text})
 		isReported := len(errs) == 1 && strings.Contains(errs[0].Error(), AnnotationActiveDeadline)
 		if *c.ActiveDeadlineSeconds != want || (want == 10) != isReported {
 			t.Errorf("annotated with %q: %d, %v", text, *c.ActiveDeadlineSeconds, errs)
@@ -257,10 +260,10 @@ func TestListedScheduleRoundTrips(t *testing.T) {
 func TestOwnerMayUseAnyImageAndSecret(t *testing.T) {
 	c := mustParseConfiguration(t, `{"Image":"img:1"}`)
 	request := Request{Image: "other:2", Environments: []Variable{{Name: "S", SecretRef: &KeyRef{Name: "keys", Key: "k"}}}}
-	if _, err := c.Run(request, Internal); err == nil {
+	if _, err := c.NewRun(request, InternalCaller); err == nil {
 		t.Error("an internal caller was allowed another image and Secret")
 	}
-	if run, err := c.Run(request, Owner); err != nil || run.Image != "other:2" {
+	if run, err := c.NewRun(request, ConfigurationOwner); err != nil || run.Image != "other:2" {
 		t.Errorf("%+v, %v", run, err)
 	}
 }
@@ -270,7 +273,7 @@ func TestVisibilityIsCaseInsensitive(t *testing.T) {
 	for text, want := range map[string]Visibility{
 		"public": Public, " PUBLIC ": Public, `"Public"`: Public, "private": Private, "": Private, "open": Private,
 	} {
-		c, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationVisibility: text})
+		c, errs := Configuration{Image: "a:1"}.WithAnnotations(map[string]string{AnnotationVisibility: text})
 		if c.Visibility != want || (len(errs) > 0) != (text == "open") {
 			t.Errorf("%q is %s, %v", text, c.Visibility, errs)
 		}
@@ -280,7 +283,7 @@ func TestVisibilityIsCaseInsensitive(t *testing.T) {
 func TestSchedulesAnnotationMustBeArray(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"0 8 * * *", "@daily", `{"Schedule":"0 8 * * *"}`} {
-		_, errs := Configuration{Image: "a:1"}.With(map[string]string{AnnotationSchedules: text})
+		_, errs := Configuration{Image: "a:1"}.WithAnnotations(map[string]string{AnnotationSchedules: text})
 		want := fmt.Sprintf(`SlimFaas/Schedules %q: expected a JSON array of schedules, as in [{"Schedule":"0 8 * * *"}]`,
 			text)
 		if len(errs) != 1 || errs[0].Error() != want {
@@ -291,7 +294,7 @@ func TestSchedulesAnnotationMustBeArray(t *testing.T) {
 
 func TestAnnotationsMakeAJob(t *testing.T) {
 	for text, want := range map[string]bool{"true": true, "True ": true, "false": false, "": false} {
-		if Annotated(map[string]string{AnnotationJob: text}) != want {
+		if IsJob(map[string]string{AnnotationJob: text}) != want {
 			t.Errorf("%s=%q", AnnotationJob, text)
 		}
 	}
@@ -299,7 +302,7 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 	base := Configuration{
 		Image: "img1:latest", BackoffLimit: &two, TtlSecondsAfterFinished: &hour, RestartPolicy: RestartOnFailure,
 	}
-	c, errs := base.With(map[string]string{
+	c, errs := base.WithAnnotations(map[string]string{
 		AnnotationImagesWhitelist: "img1:latest, img2:v2, img3:v3", AnnotationDependsOn: "jobA, jobB",
 		AnnotationNumberParallelJob: "5",
 		AnnotationVisibility:        "Public",
@@ -313,22 +316,23 @@ func TestAnnotationsMakeAJob(t *testing.T) {
 		c.NumberParallelJob != 5 || c.Visibility != Public || len(c.Schedules) != 2 {
 		t.Errorf("%+v", c)
 	}
-	if override, err := c.Run(c.Schedules[1].Request, Owner); err != nil || override.Image != "override:v2" {
+	if override, err := c.NewRun(c.Schedules[1].Request, ConfigurationOwner); err != nil ||
+		override.Image != "override:v2" {
 		t.Errorf("a schedule with an image of its own runs %+v, %v", override, err)
 	}
-	run, err := c.Run(c.Schedules[0].Request, Internal)
-	run = c.Fill(run)
+	run, err := c.NewRun(c.Schedules[0].Request, InternalCaller)
+	run = c.ApplyToRun(run)
 	if err != nil || run.Image != "img1:latest" || run.BackoffLimit != 2 || run.TtlSecondsAfterFinished != 3600 ||
 		run.RestartPolicy != RestartOnFailure || run.Args[1] != "43" {
 		t.Errorf("a scheduled run is %+v, %v", run, err)
 	}
 	for text, schedules := range map[string]int{"": 0, "[]": 0, "not json": 0} {
-		c, errs := Configuration{}.With(map[string]string{AnnotationSchedules: text})
+		c, errs := Configuration{}.WithAnnotations(map[string]string{AnnotationSchedules: text})
 		if len(c.Schedules) != schedules || (text == "not json") != (len(errs) == 1) {
 			t.Errorf("schedules %q: %+v, %v", text, c.Schedules, errs)
 		}
 	}
-	if c, _ := base.With(nil); !slices.Equal(c.ImagesWhitelist, []string{"img1:latest"}) {
+	if c, _ := base.WithAnnotations(nil); !slices.Equal(c.ImagesWhitelist, []string{"img1:latest"}) {
 		t.Errorf("without a whitelist the job has %q", c.ImagesWhitelist)
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 // HashIdempotencyKey hashes the idempotency key of a request that creates schedules. name is the job's name
 // as the caller wrote it.
-func KeyOf /*→HashIdempotencyKey*/ (name, idempotencyKey string) [16]byte {
+func HashIdempotencyKey(name, idempotencyKey string) [16]byte {
 	sum := sha256.Sum256([]byte("schedules\x00" + name + "\x00" + idempotencyKey))
 	return [16]byte(sum[:16])
 }
@@ -15,7 +15,7 @@ func KeyOf /*→HashIdempotencyKey*/ (name, idempotencyKey string) [16]byte {
 // DeriveScheduleID derives a UUID for the n-th schedule of a request with an idempotency key, so that
 // repeating the request yields the same ID. key is the result of HashIdempotencyKey, and scheduleJSON is the
 // schedule as encoded by encoding/json.
-func KeyedID /*→DeriveScheduleID*/ (key [16]byte, n int, scheduleJSON []byte) (id [16]byte) {
+func DeriveScheduleID(key [16]byte, n int, scheduleJSON []byte) (id [16]byte) {
 	prefix := binary.BigEndian.AppendUint32(key[:], uint32(n))
 	sum := sha256.Sum256(append(prefix, scheduleJSON...))
 	copy(id[:], sum[:])

@@ -44,12 +44,12 @@ type Caller int
 const (
 	// ExternalCaller may pass arguments, choose a whitelisted image, and override literal variables that the
 	// configuration defines. Other variables, such as NODE_OPTIONS or LD_PRELOAD, could inject code.
-	Outside/*→ExternalCaller*/ Caller = iota
+	ExternalCaller Caller = iota
 	// InternalCaller may also add literal variables and dependencies.
-	Internal /*→InternalCaller*/
+	InternalCaller
 	// ConfigurationOwner is the level of the schedules that are part of the job's configuration. They may
 	// name any image, Secret and ConfigMap.
-	Owner /*→ConfigurationOwner*/
+	ConfigurationOwner
 )
 
 // ErrPrivate is returned to an external caller of a private job. Its text does not reveal that the job
@@ -70,8 +70,8 @@ func ParseRequest(body []byte) (Request, error) {
 
 // NewRun validates a request against the completed configuration c and returns the resulting run. A value that c
 // does not permit causes a *FieldError, except that resources are capped at the configured ones.
-func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, error) {
-	if c.Visibility == Private && caller == Outside {
+func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
+	if c.Visibility == Private && caller == ExternalCaller {
 		return Run{}, ErrPrivate
 	}
 	run := Run{
@@ -84,7 +84,7 @@ func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, 
 		}
 	}
 	if request.Image != "" {
-		if caller != Owner && !c.permitsRequestedImage(request.Image) {
+		if caller != ConfigurationOwner && !c.permitsRequestedImage(request.Image) {
 			return Run{}, invalidField("Image", request.Image,
 				"the image of the job's configuration, or one of its ImagesWhitelist")
 		}
@@ -97,8 +97,8 @@ func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, 
 		run.BackoffLimit = *n
 	}
 	if n := request.TtlSecondsAfterFinished; n != nil {
-		if *n < 0 || *n > MaxTTL {
-			return Run{}, invalidField("TtlSecondsAfterFinished", fmt.Sprint(*n), "seconds from 0 to %d", MaxTTL)
+		if *n < 0 || *n > MaxTTLSeconds {
+			return Run{}, invalidField("TtlSecondsAfterFinished", fmt.Sprint(*n), "seconds from 0 to %d", MaxTTLSeconds)
 		}
 		run.TtlSecondsAfterFinished = *n
 	}
@@ -123,7 +123,7 @@ func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, 
 	if request.DependsOn != nil {
 		run.DependsOn = trimNames(request.DependsOn)
 		for _, function := range run.DependsOn {
-			if caller == Outside && !slices.Contains(c.DependsOn, function) {
+			if caller == ExternalCaller && !slices.Contains(c.DependsOn, function) {
 				return Run{}, invalidField("DependsOn", function, "functions that the job's configuration depends on")
 			}
 		}
@@ -133,7 +133,7 @@ func (c Configuration) Run /*→NewRun*/ (request Request, caller Caller) (Run, 
 }
 
 // ApplyToRun returns run with the configured image, resources and environment variables added.
-func (c Configuration) Fill /*→ApplyToRun*/ (run Run) Run {
+func (c Configuration) ApplyToRun(run Run) Run {
 	if run.Image == "" {
 		run.Image = c.Image
 	}
@@ -164,10 +164,10 @@ func (c Configuration) checkEnvironment(requested []Variable, caller Caller) err
 		switch {
 		case variable.countSources() > 1:
 			return invalidField(field, variable.Name, "one of Value, SecretRef, ConfigMapRef, FieldRef and ResourceFieldRef")
-		case caller != Owner && !variable.isLiteral() && !c.permitsReference(variable):
+		case caller != ConfigurationOwner && !variable.isLiteral() && !c.permitsReference(variable):
 			return invalidField(field, variable.Name,
 				"a plain value, or a Secret or ConfigMap that the job's configuration names")
-		case caller == Outside && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
+		case caller == ExternalCaller && !slices.ContainsFunc(c.Environments, func(configured Variable) bool {
 			return configured.Name == variable.Name && configured.isLiteral()
 		}):
 			return invalidField(field+".Name", variable.Name, "a plain variable that the job's configuration has")
@@ -194,7 +194,7 @@ func (c Configuration) permitsReference(variable Variable) bool {
 
 // AllowsImage reports whether a run may use image: either requests are permitted to ask for it, or one of the
 // configured schedules uses it.
-func (c Configuration) Allows /*→AllowsImage*/ (image string) bool {
+func (c Configuration) AllowsImage(image string) bool {
 	return c.permitsRequestedImage(image) || slices.ContainsFunc(c.Schedules, func(s Schedule) bool {
 		return s.Image == image
 	})

@@ -39,7 +39,7 @@ func (r *Resources) validate() error {
 
 // DockerLimits returns the memory limit in bytes and the CPU limit in billionths of a core, as Docker expects them.
 // Zero means no limit, as does a nil r.
-func (r *Resources) Bounds /*→DockerLimits*/ () (memory, nanoCPUs int64, err error) {
+func (r *Resources) DockerLimits() (memory, nanoCPUs int64, err error) {
 	if r == nil {
 		return 0, 0, nil
 	}

@@ -13,7 +13,7 @@ import (
 
 const (
 	// MaxScheduleBytes is the largest JSON of one schedule, in bytes.
-	MaxSchedule = /*→MaxScheduleBytes*/ 8 << 10
+	MaxScheduleBytes = 8 << 10
 	// MaxSchedules is the maximum number of schedules in one request.
 	MaxSchedules = 1_000
 )
@@ -106,8 +106,8 @@ func ParseSchedules(body []byte) (schedules []Schedule, isList bool, err error) 
 		if err == nil {
 			_, err = schedule.Check()
 		}
-		if err == nil && len(raw) > MaxSchedule {
-			err = fmt.Errorf("the schedule has %d bytes, the limit is %d", len(raw), MaxSchedule)
+		if err == nil && len(raw) > MaxScheduleBytes {
+			err = fmt.Errorf("the schedule has %d bytes, the limit is %d", len(raw), MaxScheduleBytes)
 		}
 		if err != nil && isList {
 			err = fmt.Errorf("schedule %d of the list: %w", i, err)

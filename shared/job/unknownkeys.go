@@ -41,7 +41,7 @@ func Warnings(annotations map[string]string) []string {
 
 func unknownKeyWarning(name, keyDescription string, known []string) string {
 	text := fmt.Sprintf("%s is no %s and is ignored", printable.Escape(truncate(name)), keyDescription)
-	if suggestion := typed.Nearest(name, known); suggestion != "" {
+	if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
 		text += "; did you mean " + suggestion + "?"
 	}
 	return text
@@ -59,7 +59,7 @@ func checkMisspelledFields(body []byte, prototype any) error {
 		if slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
 			continue
 		}
-		if suggestion := typed.Nearest(name, known); suggestion != "" {
+		if suggestion := typed.ClosestMatch(name, known); suggestion != "" {
 			return fmt.Errorf("%s: there is no such member; did you mean %s?", printable.Escape(truncate(name)), suggestion)
 		}
 	}

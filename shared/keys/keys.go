@@ -22,7 +22,7 @@ import (
 
 // AgentTokenFile is the file name of the token for the API of the agent, the process that starts replicas on
 // one machine.
-const Local = /*→AgentTokenFile*/ "token-local"
+const AgentTokenFile = "token-local"
 
 // AuthorityDir is the subdirectory of the secrets directory that holds the CA's ca.crt and ca.key. No program
 // is given access to it.
@@ -31,7 +31,7 @@ const AuthorityDir = "authority"
 const (
 	caValidity = 10 * 365 * 24 * time.Hour
 	// CertificateValidity is how long a certificate is valid.
-	CertificateLife = /*→CertificateValidity*/ 365 * 24 * time.Hour
+	CertificateValidity = 365 * 24 * time.Hour
 )
 
 // secretsByRole lists the secrets that ProvisionProcess copies into the directory of a process with each
@@ -40,12 +40,12 @@ var secretsByRole = map[string][]string{
 	"edge": {"bus-edge.seed", "token-edge"},
 	"queue": {"bus-queue.seed", "bus-edge.pub", "bus-queue.pub", "bus-scaler.pub", "routes.password", "token-edge",
 		"token-queue", "token-scaler"},
-	"scaler": {"bus-scaler.seed", "token-scaler", "token-queue", Local},
+	"scaler": {"bus-scaler.seed", "token-scaler", "token-queue", AgentTokenFile},
 }
 
 // EnsureSecrets creates the secrets that dir does not have yet: the keys for the NATS bus, the password with
 // which the bus servers connect to one another, and one token per role.
-func Make /*→EnsureSecrets*/ (dir string) error {
+func EnsureSecrets(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("creating the secrets directory: %w", err)
 	}
@@ -57,7 +57,7 @@ func Make /*→EnsureSecrets*/ (dir string) error {
 			return err
 		}
 	}
-	for _, name := range []string{"routes.password", "token-edge", "token-queue", "token-scaler", Local} {
+	for _, name := range []string{"routes.password", "token-edge", "token-queue", "token-scaler", AgentTokenFile} {
 		if _, err := secret.Read(dir, name); err == nil {
 			continue
 		}
@@ -72,7 +72,7 @@ func Make /*→EnsureSecrets*/ (dir string) error {
 
 // ProvisionProcess prepares the subdirectory name of dir for one process. It writes only the secrets that role needs,
 // and a new certificate for role, name and extraNames. The CA is created on first use.
-func Certify /*→ProvisionProcess*/ (dir, role, name string, extraNames ...string) error {
+func ProvisionProcess(dir, role, name string, extraNames ...string) error {
 	issuer, err := loadOrCreateCA(filepath.Join(dir, AuthorityDir))
 	if err != nil {
 		return err
@@ -90,13 +90,15 @@ func Certify /*→ProvisionProcess*/ (dir, role, name string, extraNames ...stri
 			return err
 		}
 	}
-	return issuer.Write(processDir, nil, time.Now().Add(CertificateLife), append([]string{role, name}, extraNames...)...)
+	return issuer.Write(processDir, nil, time.Now().Add(CertificateValidity),
+		append([]string{role, name}, extraNames...)...)
 }
 
 // loadOrCreateCA loads the CA in dir, or creates a new one if that is unreadable or close to expiry.
 func loadOrCreateCA(dir string) (*tlsconf.Authority, error) {
 	certFile, keyFile := filepath.Join(dir, "ca.crt"), filepath.Join(dir, "ca.key")
-	if ca, err := tlsconf.LoadAuthority(certFile, keyFile); err == nil && time.Until(ca.NotAfter()) > 2*CertificateLife {
+	if ca, err := tlsconf.LoadAuthority(certFile, keyFile); err == nil &&
+		time.Until(ca.NotAfter()) > 2*CertificateValidity {
 		return ca, nil
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {

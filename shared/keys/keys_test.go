@@ -17,7 +17,7 @@ import (
 func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
-	if err := Make(dir); err != nil {
+	if err := EnsureSecrets(dir); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{
@@ -44,7 +44,7 @@ func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "token-edge")); err != nil {
 		t.Fatal(err)
 	}
-	if err := Make(dir); err != nil {
+	if err := EnsureSecrets(dir); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range names {
@@ -61,13 +61,13 @@ func TestEnsureSecretsCreatesPrivateSecretsOnce(t *testing.T) {
 func TestProvisionProcessWritesRoleSecretsAndCertificate(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "secrets")
-	if err := Make(dir); err != nil {
+	if err := EnsureSecrets(dir); err != nil {
 		t.Fatal(err)
 	}
 	var originalCA []byte
 	for range 2 { // a restart must keep the CA
 		for role, name := range map[string]string{"edge": "edge-0", "queue": "queue-1", "scaler": "scaler-0"} {
-			if err := Certify(dir, role, name); err != nil {
+			if err := ProvisionProcess(dir, role, name); err != nil {
 				t.Fatal(err)
 			}
 			processDir := filepath.Join(dir, name)

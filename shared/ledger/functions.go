@@ -89,9 +89,9 @@ func (f *Functions) Components() []wire.LocalComponent {
 
 // ScaleResponse returns the response to a scale or wake request for a function. It is also sent if the request is
 // rejected.
-func (f *Functions) Scaled /*→ScaleResponse*/ (name string) wire.LocalScaled {
+func (f *Functions) ScaleResponse(name string) wire.LocalResponse {
 	state := f.Workload(name)
-	return wire.LocalScaled{Wanted: state.Wanted, Revision: state.Revision}
+	return wire.LocalResponse{Wanted: state.Wanted, Revision: state.Revision}
 }
 
 // AdmitScale validates a scale request. It rejects one from a deposed leader, whose epoch (leadership term)
@@ -102,7 +102,7 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 	defer f.mu.Unlock()
 	state, exists := f.workloads[request.Function]
 	if !exists {
-		return false, fmt.Errorf("scaling %q: %w", request.Function, localapi.ErrUnknown)
+		return false, fmt.Errorf("scaling %q: %w", request.Function, localapi.ErrUnknownFunction)
 	}
 	if err := f.checkEpoch("scaling", request.Function, request.Epoch); err != nil {
 		return false, err
@@ -128,7 +128,7 @@ func (f *Functions) AdmitWake(request wire.LocalWake) (mustStart bool, err error
 	state, exists := f.workloads[request.Function]
 	switch {
 	case !exists:
-		return false, fmt.Errorf("waking %q: %w", request.Function, localapi.ErrUnknown)
+		return false, fmt.Errorf("waking %q: %w", request.Function, localapi.ErrUnknownFunction)
 	case state.Wanted > 0:
 		return false, nil
 	case request.IfRevision != 0 && request.IfRevision != state.Revision:

@@ -35,7 +35,7 @@ func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 		t.Helper()
 		state.Name = "a"
 		f.Publish(state)
-		if got := f.Scaled("a"); got != (wire.LocalScaled{Wanted: state.Wanted, Revision: revision}) {
+		if got := f.ScaleResponse("a"); got != (wire.LocalResponse{Wanted: state.Wanted, Revision: revision}) {
 			t.Errorf("after %+v: got %+v, want revision %d", state, got, revision)
 		}
 	}
@@ -73,11 +73,11 @@ func TestAdmitScaleChecksEpochAndRevision(t *testing.T) {
 		{"too many", "awake", 1025, 7, 2, false, localapi.ErrInvalid},
 		{"negative", "awake", -1, 7, 2, false, localapi.ErrInvalid},
 		{"fixed", "fixed", 0, 7, 3, false, localapi.ErrInvalid},
-		{"unknown", "nobody", 1, 7, 0, false, localapi.ErrUnknown},
+		{"unknown", "nobody", 1, 7, 0, false, localapi.ErrUnknownFunction},
 		{"no revision", "awake", 0, 7, 0, false, localapi.ErrConflict},
-		{"an older epoch, for another function", "asleep", 1, 6, 1, false, localapi.ErrEpoch},
+		{"an older epoch, for another function", "asleep", 1, 6, 1, false, localapi.ErrStaleEpoch},
 		{"a newer epoch and another revision", "awake", 0, 9, 1, false, localapi.ErrConflict},
-		{"a rejected request has still raised the epoch", "awake", 0, 8, 2, false, localapi.ErrEpoch},
+		{"a rejected request has still raised the epoch", "awake", 0, 8, 2, false, localapi.ErrStaleEpoch},
 	} {
 		change, err := f.AdmitScale(wire.LocalScale{
 			Function: step.function, Replicas: step.replicas, Epoch: step.epoch, IfRevision: step.revision,
@@ -99,7 +99,7 @@ func TestAdmitWakeStartsOnlySleepingFunctions(t *testing.T) {
 		{Function: "asleep", IfRevision: 1}: {true, nil},
 		{Function: "asleep", IfRevision: 2}: {false, localapi.ErrConflict},
 		{Function: "awake", IfRevision: 1}:  {false, nil},
-		{Function: "nobody"}:                {false, localapi.ErrUnknown},
+		{Function: "nobody"}:                {false, localapi.ErrUnknownFunction},
 	} {
 		if asleep, err := f.AdmitWake(request); asleep != want.mustStart || !errors.Is(err, want.err) {
 			t.Errorf("%+v: %v, %v; want %v, %v", request, asleep, err, want.mustStart, want.err)

@@ -44,7 +44,7 @@ func (l *eventLog) Revision() uint64 {
 }
 
 // Watchers returns the number of open watches.
-func (l *eventLog) Watchers() int { return l.feed.Watchers() }
+func (l *eventLog) Watchers() int { return l.feed.WatcherCount() }
 
 // Unwatch ends a watch. It does nothing if the watch has already ended.
 func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
@@ -53,7 +53,7 @@ func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
 // check rejects it, because the request proves that a newer leader exists.
 func (l *eventLog) checkEpoch(action, name string, epoch uint64) error {
 	if epoch < l.highestEpoch {
-		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrEpoch, l.highestEpoch)
+		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrStaleEpoch, l.highestEpoch)
 	}
 	l.highestEpoch = epoch
 	return nil

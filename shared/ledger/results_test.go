@@ -71,7 +71,7 @@ func TestResultFileHoldsLastSavedResults(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectResults(t, file.Read, succeededRun, failedRun)
-	if err := file.Save(NewRuns(discardLog).Ended()); err != nil {
+	if err := file.Save(NewRuns(discardLog).FinishedRuns()); err != nil {
 		t.Fatal(err)
 	}
 	expectResults(t, file.Read)

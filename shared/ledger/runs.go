@@ -104,7 +104,7 @@ func (r *Runs) Run(name string) wire.LocalRun {
 }
 
 // FinishedRuns returns the finished runs, sorted by name.
-func (r *Runs) Ended /*→FinishedRuns*/ () []wire.LocalRun {
+func (r *Runs) FinishedRuns() []wire.LocalRun {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return filterFinished(sortedByKey(r.runs))

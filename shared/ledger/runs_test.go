@@ -22,7 +22,7 @@ func TestRunsWatchSendsStateThenChanges(t *testing.T) {
 		r.Publish(finishedRun)
 		r.PublishJob(wire.LocalJob{Name: "report", Configuration: []byte(`{"Image":"new"}`)})
 	}
-	if got := r.Ended(); !slices.Equal(got, []wire.LocalRun{finishedRun}) || len(r.Jobs()) != 1 {
+	if got := r.FinishedRuns(); !slices.Equal(got, []wire.LocalRun{finishedRun}) || len(r.Jobs()) != 1 {
 		t.Errorf("got finished runs %+v and jobs %+v", got, r.Jobs())
 	}
 	for range 2 {
@@ -50,13 +50,13 @@ func TestStartsAndDropsShareOneEpoch(t *testing.T) {
 	if err := errors.Join(r.AdmitStart("a", 5), r.AdmitDrop("a", 5)); err != nil {
 		t.Error(err)
 	}
-	if err := r.AdmitDrop("a", 4); !errors.Is(err, localapi.ErrEpoch) {
+	if err := r.AdmitDrop("a", 4); !errors.Is(err, localapi.ErrStaleEpoch) {
 		t.Errorf("AdmitDrop with a stale epoch: got %v, want ErrEpoch", err)
 	}
 	if err := r.AdmitDrop("a", 6); err != nil {
 		t.Error(err)
 	}
-	if err := r.AdmitStart("b", 5); !errors.Is(err, localapi.ErrEpoch) {
+	if err := r.AdmitStart("b", 5); !errors.Is(err, localapi.ErrStaleEpoch) {
 		t.Errorf("AdmitStart with a stale epoch: got %v, want ErrEpoch", err)
 	}
 }

@@ -51,7 +51,7 @@ func (f *Feed) Unwatch(w *Watcher) {
 }
 
 // WatcherCount returns the number of open watches.
-func (f *Feed) Watchers /*→WatcherCount*/ () int {
+func (f *Feed) WatcherCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.watchers)

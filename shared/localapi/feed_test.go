@@ -18,12 +18,12 @@ func TestFeedSendsStateThenEventsUntilUnwatch(t *testing.T) {
 		t.Errorf("got initial events %q, want the workload at revision 7 and then synced", w.First)
 	}
 	feed.Send(wire.LocalEvent{Type: wire.LocalEventDeleted, Name: "shop", Revision: 8})
-	if line := <-w.Next; !bytes.Contains(line, []byte(`"revision":8`)) || feed.Watchers() != 1 {
-		t.Errorf("got event %q and %d watchers, want revision 8 and 1 watcher", line, feed.Watchers())
+	if line := <-w.Next; !bytes.Contains(line, []byte(`"revision":8`)) || feed.WatcherCount() != 1 {
+		t.Errorf("got event %q and %d watchers, want revision 8 and 1 watcher", line, feed.WatcherCount())
 	}
 	feed.Unwatch(w)
-	if _, open := <-w.Next; open || feed.Watchers() != 0 {
-		t.Errorf("after Unwatch: channel open: %t, watchers: %d", open, feed.Watchers())
+	if _, open := <-w.Next; open || feed.WatcherCount() != 0 {
+		t.Errorf("after Unwatch: channel open: %t, watchers: %d", open, feed.WatcherCount())
 	}
 }
 
@@ -34,8 +34,8 @@ func TestFeedDropsSlowWatcher(t *testing.T) {
 	for range watchBufferSize + 1 {
 		feed.Send(wire.LocalEvent{Type: wire.LocalEventDeleted})
 	}
-	if len(w.Next) != watchBufferSize || feed.Watchers() != 0 {
-		t.Errorf("got %d buffered events and %d watchers, want %d and 0", len(w.Next), feed.Watchers(), watchBufferSize)
+	if len(w.Next) != watchBufferSize || feed.WatcherCount() != 0 {
+		t.Errorf("got %d buffered events and %d watchers, want %d and 0", len(w.Next), feed.WatcherCount(), watchBufferSize)
 	}
 	feed.Unwatch(w) // must not close the channel a second time
 }

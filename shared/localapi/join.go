@@ -17,13 +17,13 @@ import (
 const maxJoinBytes = 8 << 20
 
 // Joins lets a client, such as a second `slimfaas up`, add its apps to the installation that a local
-// supervisor is already running. A wire.LocalJoin is the request, and each wire.LocalJoined is one message of
+// supervisor is already running. A wire.LocalJoin is the request, and each wire.LocalJoinEvent is one message of
 // the streamed response.
 type Joins interface {
 	// Join runs the requested apps until ctx is done, and returns when they have been removed. send writes a
 	// message to the client and must not be called concurrently. Join returns the same errors as Backend.
 	// After the first message, an error reaches the client as the last message instead of as an HTTP status.
-	Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error
+	Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error
 }
 
 func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
@@ -31,8 +31,8 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	// No read deadline is set, because it would later close this long-lived connection. Slow clients are not
 	// a threat here: the client runs as the same user as the server.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{
-			Type: wire.LocalJoinedError, Error: "the body is not what it must be: " + err.Error(),
+		writeJSON(w, http.StatusBadRequest, wire.LocalJoinEvent{
+			Type: wire.LocalJoinEventError, Error: "the body is not what it must be: " + err.Error(),
 		})
 		return
 	}
@@ -45,7 +45,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.opts.Log.Debug("join rejected or ended", "folder", request.Folder, "err", err)
-	errorMessage := wire.LocalJoined{Type: wire.LocalJoinedError, Error: err.Error()}
+	errorMessage := wire.LocalJoinEvent{Type: wire.LocalJoinEventError, Error: err.Error()}
 	if stream.hasWritten {
 		stream.send(errorMessage)
 		return
@@ -61,7 +61,7 @@ type joinStream struct {
 	hasWritten bool
 }
 
-func (j *joinStream) send(message wire.LocalJoined) {
+func (j *joinStream) send(message wire.LocalJoinEvent) {
 	text, err := json.Marshal(message)
 	if err != nil { // cannot happen: the message holds only strings
 		return
@@ -90,16 +90,16 @@ var (
 )
 
 // JoinRejectedError is the error with which the supervisor rejects or ends a join.
-type Refused /*→JoinRejectedError*/ struct {
+type JoinRejectedError struct {
 	Status int
 	Reason string
 }
 
-func (r *Refused) Error() string { return r.Reason }
+func (r *JoinRejectedError) Error() string { return r.Reason }
 
 // Join adds apps to the running stack and calls onMessage for each message of the response. The apps stay
 // until Join returns, which it does when ctx is done or the supervisor exits.
-func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage func(wire.LocalJoined)) error {
+func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage func(wire.LocalJoinEvent)) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("encoding the join request: %w", err)
@@ -116,23 +116,23 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 	case http.StatusServiceUnavailable:
 		return ErrSupervisorUnavailable
 	default:
-		var failure wire.LocalJoined
+		var failure wire.LocalJoinEvent
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // only for the error message
 		if json.Unmarshal(text, &failure) != nil || failure.Error == "" {
 			failure.Error = fmt.Sprintf("it answered %s: %s", resp.Status, bytes.TrimSpace(text))
 		}
-		return &Refused{Status: resp.StatusCode, Reason: failure.Error}
+		return &JoinRejectedError{Status: resp.StatusCode, Reason: failure.Error}
 	}
 	for decoder := json.NewDecoder(resp.Body); ; {
-		var message wire.LocalJoined
+		var message wire.LocalJoinEvent
 		err := decoder.Decode(&message)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil:
 			return ErrSupervisorExited
-		case message.Type == wire.LocalJoinedError:
-			return &Refused{Status: http.StatusOK, Reason: message.Error}
+		case message.Type == wire.LocalJoinEventError:
+			return &JoinRejectedError{Status: http.StatusOK, Reason: message.Error}
 		}
 		onMessage(message)
 	}

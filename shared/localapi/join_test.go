@@ -19,11 +19,11 @@ type fakeJoins struct {
 	shutdown         chan struct{} // closed to simulate the supervisor's exit
 }
 
-func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error {
 	if request.Folder == "/busy" {
 		return ErrAlreadyRunning
 	}
-	send(wire.LocalJoined{Type: wire.LocalJoinedHere, Names: map[string]string{"shop": request.Folder}})
+	send(wire.LocalJoinEvent{Type: wire.LocalJoinEventAccepted, Names: map[string]string{"shop": request.Folder}})
 	select {
 	case <-ctx.Done():
 	case <-j.shutdown:
@@ -49,7 +49,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 
 	client := NewClient(dir, "key")
 	joinCtx, disconnect := context.WithCancel(t.Context())
-	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(message wire.LocalJoined) {
+	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(message wire.LocalJoinEvent) {
 		if message.Names["shop"] != "/one" {
 			t.Errorf("got message %+v", message)
 		}
@@ -58,7 +58,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if !errors.Is(err, context.Canceled) || <-joins.disconnectedDirs != "/one" {
 		t.Errorf("after the client left: %v", err)
 	}
-	var refused *Refused
+	var refused *JoinRejectedError
 	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/busy"}, nil); !errors.As(err, &refused) ||
 		refused.Status != http.StatusConflict || refused.Reason != "runs already" {
 		t.Errorf("rejected join: %v", err)
@@ -75,7 +75,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if resp.StatusCode != http.StatusConflict {
 		t.Errorf("with an unknown field: %s", resp.Status)
 	}
-	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) {
+	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoinEvent) {
 		close(joins.shutdown)
 	}); err == nil || !strings.Contains(err.Error(), "the stack ends") {
 		t.Errorf("join ended by the supervisor: %v", err)

@@ -106,21 +106,21 @@ func (c *Client) Status(ctx context.Context) (wire.LocalStatus, error) {
 
 // PostScaleRequest posts a scale or wake request to path. It returns the HTTP status and the function's current state,
 // which is also set if the request was rejected.
-func (c *Client) Change /*→PostScaleRequest*/ (
+func (c *Client) PostScaleRequest(
 	ctx context.Context, path string, request any,
-) (int, wire.LocalScaled, error) {
+) (int, wire.LocalResponse, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
-		return 0, wire.LocalScaled{}, fmt.Errorf("encoding a request: %w", err)
+		return 0, wire.LocalResponse{}, fmt.Errorf("encoding a request: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	resp, err := c.do(ctx, http.MethodPost, path, body)
 	if err != nil {
-		return 0, wire.LocalScaled{}, err
+		return 0, wire.LocalResponse{}, err
 	}
 	defer resp.Body.Close()
-	var result wire.LocalScaled
+	var result wire.LocalResponse
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBodyBytes)).Decode(&result); err != nil {
 		return resp.StatusCode, result, fmt.Errorf("reading the response: %w", err)
 	}

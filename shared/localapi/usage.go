@@ -98,7 +98,7 @@ func (s *consumerState) record(reading Reading) {
 // usageTotal sums the usage of several consumers, and counts for how many of them the memory and the CPU
 // usage are known.
 type usageTotal struct {
-	wire.LocalUse
+	wire.LocalResources
 	consumerCount, countWithMemory, countWithCores int
 }
 
@@ -124,16 +124,16 @@ func (m *usageMeter) aggregate(consumers []Consumer) wire.LocalUsage {
 		t.KeepsMemory = c.KeepsMemory
 		totals[c.Function] = t
 	}
-	usage := wire.LocalUsage{Replicas: map[string]wire.LocalUse{}}
+	usage := wire.LocalUsage{Replicas: map[string]wire.LocalResources{}}
 	for function, t := range totals {
 		// The empty function name collects the SlimFaas components, whose usage is reported in usage.Own.
 		switch {
 		case function == "" && t.countWithCores == t.consumerCount:
-			usage.Own = t.LocalUse
+			usage.Own = t.LocalResources
 		case function == "" && t.countWithMemory == t.consumerCount:
-			usage.Own = wire.LocalUse{Memory: t.Memory, Cores: -1}
+			usage.Own = wire.LocalResources{Memory: t.Memory, Cores: -1}
 		case function != "" && t.countWithMemory > 0:
-			mean := wire.LocalUse{Memory: t.Memory / int64(t.countWithMemory), Cores: -1, KeepsMemory: t.KeepsMemory}
+			mean := wire.LocalResources{Memory: t.Memory / int64(t.countWithMemory), Cores: -1, KeepsMemory: t.KeepsMemory}
 			if t.countWithCores > 0 {
 				mean.Cores = t.Cores / float64(t.countWithCores)
 			}

@@ -37,17 +37,19 @@ func TestUsageAveragesReplicasAndSumsComponents(t *testing.T) {
 		failingConsumer("d", "blog"),
 		steadyConsumer("edge", "", 10, 0.25), steadyConsumer("queue", "", 20, 0.25),
 	}
-	expect := func(stage string, shop, components wire.LocalUse) {
+	expect := func(stage string, shop, components wire.LocalResources) {
 		t.Helper()
-		want := wire.LocalUsage{Replicas: map[string]wire.LocalUse{"shop": shop}, Own: components}
+		want := wire.LocalUsage{Replicas: map[string]wire.LocalResources{"shop": shop}, Own: components}
 		if got := m.measure(t.Context(), consumers); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, expected %+v", stage, got, want)
 		}
 	}
-	expect("first reading, CPU usage unknown", wire.LocalUse{Memory: 200, Cores: -1}, wire.LocalUse{Memory: 30, Cores: -1})
-	expect("second reading", wire.LocalUse{Memory: 200, Cores: 0.75}, wire.LocalUse{Memory: 30, Cores: 0.5})
+	expect("first reading, CPU usage unknown",
+		wire.LocalResources{Memory: 200, Cores: -1}, wire.LocalResources{Memory: 30, Cores: -1})
+	expect("second reading", wire.LocalResources{Memory: 200, Cores: 0.75}, wire.LocalResources{Memory: 30, Cores: 0.5})
 	consumers = append(consumers, steadyConsumer("e", "shop", 500, 2), failingConsumer("scaler", ""))
-	expect("with a new replica and an unreadable component", wire.LocalUse{Memory: 300, Cores: 0.75}, wire.LocalUse{})
+	expect("with a new replica and an unreadable component",
+		wire.LocalResources{Memory: 300, Cores: 0.75}, wire.LocalResources{})
 	if got := m.measure(t.Context(), nil); len(got.Replicas) > 0 || len(m.statesByID) > 0 {
 		t.Errorf("without consumers: got usage %+v and %d remembered consumers", got, len(m.statesByID))
 	}

@@ -2,12 +2,12 @@ package nc
 
 import "google.golang.org/protobuf/proto"
 
-// ErrNobody is the former name of [ErrNoResponders].
+// ErrNobody is the former name of ErrNoResponders.
 //
 // Deprecated: Use ErrNoResponders.
 var ErrNobody = ErrNoResponders
 
-// ErrAway is the former name of [ErrDisconnected].
+// ErrAway is the former name of ErrDisconnected.
 //
 // Deprecated: Use ErrDisconnected.
 var ErrAway = ErrDisconnected

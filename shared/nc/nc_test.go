@@ -82,13 +82,13 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 	if _, err := requester.Request(t.Context(), wire.SubjectExplain, wakeMessage("f")); !errors.Is(err, ErrNoResponders) {
 		t.Errorf("without a subscriber: %v", err)
 	}
-	if replies, err := requester.RequestMany(t.Context(), wire.SubjectTableAsk, wakeMessage("f"),
+	if replies, err := requester.RequestMany(t.Context(), wire.SubjectDigestRequest, wakeMessage("f"),
 		time.Minute); len(replies) != 0 || err != nil {
 		t.Errorf("without a subscriber: %v, %v", replies, err)
 	}
 	for range 3 {
 		b := connect(t, s)
-		for _, subject := range []string{wire.SubjectExplain, wire.SubjectTableAsk} {
+		for _, subject := range []string{wire.SubjectExplain, wire.SubjectDigestRequest} {
 			if _, err := b.Subscribe(subject, func(msg []byte, reply string) {
 				if !strings.HasPrefix(reply, "_INBOX.edge.") {
 					t.Errorf("reply subject %q", reply)
@@ -109,7 +109,7 @@ func TestRepliesUseRoleInbox(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	for {
-		replies, err := requester.RequestMany(ctx, wire.SubjectTableAsk, wakeMessage("f"), 100*time.Millisecond)
+		replies, err := requester.RequestMany(ctx, wire.SubjectDigestRequest, wakeMessage("f"), 100*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ import (
 type Signal chan struct{}
 
 // NewSignal returns a Signal with no pending wakeup.
-func New /*→NewSignal*/ () Signal { return make(Signal, 1) }
+func NewSignal() Signal { return make(Signal, 1) }
 
 // Send wakes the receiver without blocking. It is safe for concurrent use.
 func (s Signal) Send() {
@@ -23,7 +23,7 @@ func (s Signal) Send() {
 }
 
 // Sleep sleeps for d. It returns false if ctx is done first.
-func Pause /*→Sleep*/ (ctx context.Context, d time.Duration) bool {
+func Sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {

@@ -11,7 +11,7 @@ import (
 
 func TestSignalsAreCoalesced(t *testing.T) {
 	t.Parallel()
-	s := notify.New()
+	s := notify.NewSignal()
 	for range 3 {
 		s.Send()
 	}
@@ -29,12 +29,12 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		startedAt := time.Now()
-		if !notify.Pause(t.Context(), time.Minute) || time.Since(startedAt) != time.Minute {
+		if !notify.Sleep(t.Context(), time.Minute) || time.Since(startedAt) != time.Minute {
 			t.Errorf("a pause of a minute took %v", time.Since(startedAt))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if notify.Pause(ctx, time.Minute) || time.Since(startedAt) != time.Minute+time.Second {
+		if notify.Sleep(ctx, time.Minute) || time.Since(startedAt) != time.Minute+time.Second {
 			t.Errorf("the canceled pause took %v", time.Since(startedAt)-time.Minute)
 		}
 	})

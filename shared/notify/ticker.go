@@ -10,7 +10,7 @@ import (
 //
 // Waking a process costs far more than most periodic work. Loops that wait for such aligned times share one
 // wakeup, and their messages reach the other programs while those are awake.
-func Next /*→NextAligned*/ (t time.Time, interval time.Duration) time.Time {
+func NextAligned(t time.Time, interval time.Duration) time.Time {
 	return t.Add(interval - t.Sub(t.Truncate(interval)))
 }
 
@@ -18,7 +18,7 @@ func Next /*→NextAligned*/ (t time.Time, interval time.Duration) time.Time {
 // returns the next multiple of d. See NextAligned for why alignment helps.
 func AlignedDeadline(d time.Duration) time.Time {
 	alignment := min(d, time.Second)
-	return Next(time.Now().Add(d-alignment), alignment)
+	return NextAligned(time.Now().Add(d-alignment), alignment)
 }
 
 // Ticker is like time.Ticker, but its first tick comes at AlignedDeadline, which is up to a second early.

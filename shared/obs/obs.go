@@ -31,7 +31,7 @@ func init() {
 
 // VersionLine returns the output of `<program> version`: the program, version, revision if known, Go version and
 // platform.
-func Describe /*→VersionLine*/ (program string) string {
+func VersionLine(program string) string {
 	revision := ""
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -45,7 +45,7 @@ func Describe /*→VersionLine*/ (program string) string {
 
 // NewLogger returns a logger that writes to w. level is debug, info (the default), warn or error. format is json
 // or text; the default is text if w is a terminal, and json otherwise.
-func Logger /*→NewLogger*/ (w io.Writer, level, format string) (*slog.Logger, error) {
+func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	var minLevel slog.Level
 	if level != "" {
 		if err := minLevel.UnmarshalText([]byte(level)); err != nil {
@@ -78,7 +78,7 @@ func isTerminal(w io.Writer) bool {
 
 // NewRegistry returns a registry with the Go runtime and process collectors, and the program's
 // slimfaas_build_info.
-func Registry /*→NewRegistry*/ (program string) *prometheus.Registry {
+func NewRegistry(program string) *prometheus.Registry {
 	r := prometheus.NewRegistry()
 	buildInfo := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "slimfaas_build_info", Help: "Always 1; the labels say which build this is.",

@@ -17,7 +17,7 @@ func TestLoggerFormatsAndLevels(t *testing.T) {
 		{"DEBUG", "text", "msg=detail"},
 	} {
 		var out bytes.Buffer
-		log, err := Logger(&out, c.level, c.format)
+		log, err := NewLogger(&out, c.level, c.format)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -31,7 +31,7 @@ func TestLoggerFormatsAndLevels(t *testing.T) {
 		}
 	}
 	for _, c := range [][2]string{{"loud", ""}, {"", "xml"}} {
-		if _, err := Logger(&bytes.Buffer{}, c[0], c[1]); err == nil {
+		if _, err := NewLogger(&bytes.Buffer{}, c[0], c[1]); err == nil {
 			t.Errorf("%v is accepted", c)
 		}
 	}
@@ -40,11 +40,11 @@ func TestLoggerFormatsAndLevels(t *testing.T) {
 func TestMetricsIncludeBuildInfo(t *testing.T) {
 	t.Parallel()
 	w := httptest.NewRecorder()
-	Handler(Registry("edge"), slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
+	Handler(NewRegistry("edge"), slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest("GET", "/metrics", nil))
 	if !strings.Contains(w.Body.String(), `slimfaas_build_info{`) || !strings.Contains(w.Body.String(), `program="edge"`) {
 		t.Errorf("status %d: %s", w.Code, w.Body)
 	}
-	if d := Describe("edge"); !strings.HasPrefix(d, "edge "+Version) {
+	if d := VersionLine("edge"); !strings.HasPrefix(d, "edge "+Version) {
 		t.Error(d)
 	}
 }

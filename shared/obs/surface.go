@@ -15,7 +15,7 @@ var descPattern = regexp.MustCompile(
 
 // DescribeMetrics returns one line per metric of the collectors, with its label names. The lines go into the
 // inventory of public interfaces with which incompatible changes are detected (see package surface).
-func Surface /*→DescribeMetrics*/ (collectors ...prometheus.Collector) (lines []string) {
+func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 	for _, c := range collectors {
 		descs := make(chan *prometheus.Desc)
 		go func() {

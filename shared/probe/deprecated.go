@@ -7,19 +7,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Asker is the former name of [Prober].
+// Asker is the former name of Prober.
 //
 // Deprecated: Use Prober.
 type Asker = Prober
 
-// Missing is the former name of [IsNotFound].
+// Missing is the former name of IsNotFound.
 //
 // Deprecated: Use IsNotFound.
 func Missing(err error) bool {
 	return IsNotFound(err)
 }
 
-// Again is the former name of [NotFoundRetryDelay].
+// Again is the former name of NotFoundRetryDelay.
 //
 // Deprecated: Use NotFoundRetryDelay.
 func Again(missingFor, minDelay time.Duration) time.Duration {

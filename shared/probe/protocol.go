@@ -48,7 +48,7 @@ func isClosed(err error) bool {
 // ProbeIdleConnection connects, sends nothing, and succeeds if the server sends a byte or keeps the
 // connection open for minOpenTime. It replaces the plain TCP probe behind a port forwarder, which accepts
 // connections even before its target does and then closes them. The error wraps ErrClosed in that case.
-func (p Prober) Hold /*→ProbeIdleConnection*/ (
+func (p Prober) ProbeIdleConnection(
 	ctx context.Context, host string, port int, minOpenTime time.Duration,
 ) error {
 	conn, err := p.dial(ctx, net.JoinHostPort(host, strconv.Itoa(port)))

@@ -89,7 +89,7 @@ func TestProbeIdleConnection(t *testing.T) {
 		"server that speaks first":   {sendAndWait("220 mail\r\n"), time.Minute, nil},
 		"server that waits":          {sendAndWait(""), 10 * time.Millisecond, nil},
 	} {
-		err := Prober{}.Hold(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.minOpenTime)
+		err := Prober{}.ProbeIdleConnection(t.Context(), "127.0.0.1", serveTCP(t, c.handle), c.minOpenTime)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}

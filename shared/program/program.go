@@ -54,7 +54,7 @@ type Terminal struct {
 }
 
 // ExitStatusError is an error that chooses the program's exit status.
-type Failure /*→ExitStatusError*/ interface {
+type ExitStatusError interface {
 	error
 	ExitStatus() int
 }
@@ -64,7 +64,7 @@ type usageError struct{ error }
 func (usageError) ExitStatus() int { return ExitUsage }
 
 // UsageErrorf returns an ExitStatusError with the status ExitUsage, for an invalid command line.
-func Misusef /*→UsageErrorf*/ (format string, values ...any) error {
+func UsageErrorf(format string, values ...any) error {
 	return usageError{fmt.Errorf(format, values...)}
 }
 
@@ -94,7 +94,7 @@ func (p *Program[C]) Do(ctx context.Context, args []string, t Terminal) (status 
 		_, _ = settings.Load(p.Prefix(), &cfg, t.Environ)
 		return p.reportError(serve.CheckReady(ctx, p.Admin(&cfg)), t)
 	case "version", "--version", "-version":
-		fmt.Fprintln(t.Out, obs.Describe(p.Name))
+		fmt.Fprintln(t.Out, obs.VersionLine(p.Name))
 	case "config-doc":
 		fmt.Fprint(t.Out, settings.Markdown(p.Prefix(), new(allSettings[C])))
 	case "help", "--help", "-help", "-h":
@@ -119,7 +119,7 @@ func (p *Program[C]) reportError(err error, t Terminal) int {
 		return ExitOK
 	}
 	fmt.Fprintf(t.Err, "%s: %s\n", p.Name, strings.TrimPrefix(err.Error(), p.Name+" "))
-	var statusErr Failure
+	var statusErr ExitStatusError
 	if errors.As(err, &statusErr) {
 		return statusErr.ExitStatus()
 	}
@@ -137,7 +137,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	var loaded allSettings[C]
 	warnings, err := settings.Load(p.Prefix(), &loaded, t.Environ)
 	cfg := &loaded.Program
-	log, logErr := obs.Logger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
+	log, logErr := obs.NewLogger(t.Err, p.Log(cfg).Level.String(), p.Log(cfg).Format)
 	if logErr != nil {
 		return p.reportError(logErr, t)
 	}
@@ -147,7 +147,7 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 	if err != nil {
 		err = fmt.Errorf("reading the configuration: %w", err)
 	} else {
-		log.Info("starting", append([]any{"version", obs.Version}, settings.Effective(&loaded)...)...)
+		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(&loaded)...)...)
 		socket.SetEnabled(loaded.Runtime.Tuning)
 		if loaded.Runtime.Tuning {
 			// Lower GOMAXPROCS whenever the program is idle, until run returns.

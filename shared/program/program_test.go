@@ -40,7 +40,7 @@ func TestExitStatusAndOutputOfCommands(t *testing.T) {
 		Commands: map[string]func(context.Context, []string, program.Terminal) error{
 			"grind": func(_ context.Context, args []string, _ program.Terminal) error {
 				if len(args) == 0 {
-					return program.Misusef("mill grind: expected what")
+					return program.UsageErrorf("mill grind: expected what")
 				}
 				return exitStatus7Error{errors.New("no room")}
 			},

@@ -13,7 +13,7 @@ import (
 // ForwardOperatorRequest forwards an HTTP request of the operator API, wrapped in an AskRequest, to the
 // leader. Only a GET is retried after it may have reached a leader. Other methods return ErrOutcomeUnknown in
 // that case.
-func (c *Client) Ask /*→ForwardOperatorRequest*/ (ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
+func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.AskResponse], error) {
 		return n.operatorRequests.Ask(ctx, connect.NewRequest(r))
 	}

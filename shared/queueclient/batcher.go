@@ -64,7 +64,7 @@ func (c *Client) Do(ctx context.Context, op *wire.Op) (*wire.OpResult, error) {
 
 func (b *batcher) submit(ctx context.Context, pending *pendingOp) (*wire.OpResult, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, err)
+		return nil, fmt.Errorf("%w: %w", ErrNotApplied, err)
 	}
 	if err := b.enqueue(pending); err != nil {
 		return nil, err
@@ -146,9 +146,9 @@ func (b *batcher) abandon(pending *pendingOp, cause error) (*wire.OpResult, erro
 		b.adjustQueued(pending, -1) // a sender removes it from the queue later
 	}
 	if pending.inFlight || pending.outcomeUnknown {
-		return nil, fmt.Errorf("%w: %w", ErrUnknown, cause)
+		return nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, cause)
 	}
-	return nil, fmt.Errorf("%w: %w", ErrNotHandedOver, cause)
+	return nil, fmt.Errorf("%w: %w", ErrNotApplied, cause)
 }
 
 // sendLoop sends batches until the queue is empty.
@@ -158,7 +158,7 @@ func (b *batcher) sendLoop() {
 		url, err := b.client.leader.find(b.client.lifetimeCtx)
 		if err != nil {
 			b.failOverdue()
-			notify.Pause(b.client.lifetimeCtx, backoff(failures))
+			notify.Sleep(b.client.lifetimeCtx, backoff(failures))
 			failures++
 			continue
 		}
@@ -174,7 +174,7 @@ func (b *batcher) sendLoop() {
 		// Follow the first NotLeader hint immediately. A second failure in a row means that an election is in
 		// progress.
 		if failures > 0 {
-			notify.Pause(b.client.lifetimeCtx, backoff(failures-1))
+			notify.Sleep(b.client.lifetimeCtx, backoff(failures-1))
 		}
 		failures++
 	}
@@ -219,7 +219,7 @@ func (b *batcher) takeBatch() []*pendingOp {
 	defer b.mu.Unlock()
 	var batch []*pendingOp
 	opCount, byteCount, consumedCount := 0, 0, 0
-	maxOps := wire.BatchShare(b.queuedOps, b.inFlightOps)
+	maxOps := wire.NextBatchLimit(b.queuedOps, b.inFlightOps)
 	for _, pending := range b.queue {
 		if !pending.finished {
 			if len(batch) > 0 && (opCount+len(pending.ops) > maxOps || byteCount+pending.sizeBytes > wire.MaxBatchBytes) {
@@ -279,7 +279,7 @@ func (c *Client) sendBatch(url string, batch []*pendingOp) batchOutcome {
 		return batchOutcome{err: err}
 	}
 	if isPermanentRejection(err) {
-		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotHandedOver, url, err), isPermanent: true}
+		return batchOutcome{err: fmt.Errorf("%w: %s: %w", ErrNotApplied, url, err), isPermanent: true}
 	}
 	c.leader.markFailed(url)
 	c.options.Log.Debug("batch submission failed",
@@ -317,17 +317,17 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome) bool
 		case result == nil && !outcome.maybeDelivered || code == wire.Code_CODE_UNAVAILABLE:
 			// Nothing happened in this attempt.
 			if outcome.isPermanent {
-				b.finish(pending, nil, fmt.Errorf("%w: %w", ErrUnknown, outcome.err))
+				b.finish(pending, nil, fmt.Errorf("%w: %w", ErrOutcomeUnknown, outcome.err))
 			} else {
 				retryOps = append(retryOps, pending)
 			}
 		case pending.noRetry && (result == nil || code == wire.Code_CODE_UNKNOWN):
-			b.finish(pending, nil, errors.Join(ErrUnknown, outcome.err))
+			b.finish(pending, nil, errors.Join(ErrOutcomeUnknown, outcome.err))
 		case result == nil || code == wire.Code_CODE_UNKNOWN:
 			pending.outcomeUnknown = true
 			retryOps = append(retryOps, pending)
 		case pending.outcomeUnknown: // rejected now, but an earlier attempt may have been applied
-			b.finish(pending, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrUnknown, code, result.GetDetail()))
+			b.finish(pending, nil, fmt.Errorf("%w: a retry returned %v: %s", ErrOutcomeUnknown, code, result.GetDetail()))
 		default:
 			b.finish(pending, result, nil)
 		}
@@ -398,7 +398,7 @@ func (b *batcher) failAll(cause error) {
 		switch {
 		case pending.finished:
 		case pending.outcomeUnknown:
-			b.finish(pending, nil, fmt.Errorf("%w: the client was closed", ErrUnknown))
+			b.finish(pending, nil, fmt.Errorf("%w: the client was closed", ErrOutcomeUnknown))
 		default:
 			b.finish(pending, nil, cause)
 		}

@@ -206,11 +206,11 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 	submitInBackground(t.Context(), "waits too")
 	testkit.Eventually(t, 20*time.Second, "two wait", func() bool { return client.queueLen() == 2 })
 	cancelInFlight()
-	if err := <-results["sent"]; !errors.Is(err, ErrUnknown) || !errors.Is(err, context.Canceled) {
+	if err := <-results["sent"]; !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled while in flight: %v", err)
 	}
 	cancelQueued()
-	if err := <-results["waits"]; !errors.Is(err, ErrNotHandedOver) || !errors.Is(err, context.Canceled) {
+	if err := <-results["waits"]; !errors.Is(err, ErrNotApplied) || !errors.Is(err, context.Canceled) {
 		t.Errorf("canceled while queued: %v", err)
 	}
 	close(release)
@@ -222,7 +222,7 @@ func TestCanceledCallerDoesNotAffectOthers(t *testing.T) {
 	if c.isCommitted("waits") {
 		t.Error("an operation that was not handed over was carried out")
 	}
-	if _, err := client.Do(inFlightCtx, acceptOp("late")); !errors.Is(err, ErrNotHandedOver) || c.isCommitted("late") {
+	if _, err := client.Do(inFlightCtx, acceptOp("late")); !errors.Is(err, ErrNotApplied) || c.isCommitted("late") {
 		t.Errorf("with an already canceled context: %v", err)
 	}
 }
@@ -251,7 +251,7 @@ func TestCloseFailsAllOperations(t *testing.T) {
 	client.Close()
 	unknownOutcomeCount := 0
 	for range 3 {
-		if err := <-done; errors.Is(err, ErrUnknown) {
+		if err := <-done; errors.Is(err, ErrOutcomeUnknown) {
 			unknownOutcomeCount++
 		} else if !errors.Is(err, ErrClosed) {
 			t.Errorf("got %v", err)
@@ -283,7 +283,7 @@ func TestQueueSizeIsBounded(t *testing.T) {
 			}
 		})
 	}
-	if err := <-queueFullErrs; !errors.Is(err, ErrNotHandedOver) {
+	if err := <-queueFullErrs; !errors.Is(err, ErrNotApplied) {
 		t.Error(err)
 	}
 	cancel()

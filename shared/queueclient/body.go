@@ -97,7 +97,7 @@ func (b *Body) Next() ([]byte, error) {
 		case isPermanentReadError(err) || time.Since(firstFailureAt) > bodyStallTimeout:
 			return nil, fmt.Errorf("reading a stored body, after %d of %d bytes: %w", b.offset, b.size, err)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
-			notify.Pause(b.ctx, backoff(failures))
+			notify.Sleep(b.ctx, backoff(failures))
 		}
 	}
 }

@@ -26,17 +26,17 @@ import (
 // Errors returned by the Client. Other definite failures, such as a wrong token, also wrap ErrNotApplied.
 var (
 	// ErrNotApplied means that the operation was not applied and never will be.
-	ErrNotHandedOver = /*→ErrNotApplied*/ errors.New("not handed over to the queue")
+	ErrNotApplied = errors.New("not handed over to the queue")
 	// ErrLeaderTooOld means that the leader runs an older release that does not support the operation.
-	ErrLeaderTooOld = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotHandedOver)
+	ErrLeaderTooOld = fmt.Errorf("the leader of the queue runs an older release: %w", ErrNotApplied)
 	// ErrOutcomeUnknown means that the operation may have been applied, or may still be.
-	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("handed over to the queue, outcome unknown")
+	ErrOutcomeUnknown = errors.New("handed over to the queue, outcome unknown")
 	// ErrNoLeader means that no leader was found within LeaderWait.
-	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotHandedOver)
+	ErrNoLeader = fmt.Errorf("the queue has no leader: %w", ErrNotApplied)
 	// ErrFull means that MaxWaitingOps or MaxWaitingBytes would be exceeded.
-	ErrFull = fmt.Errorf("too many operations wait for the queue: %w", ErrNotHandedOver)
+	ErrFull = fmt.Errorf("too many operations wait for the queue: %w", ErrNotApplied)
 	// ErrClosed means that Close was called.
-	ErrClosed = fmt.Errorf("the queue client is closed: %w", ErrNotHandedOver)
+	ErrClosed = fmt.Errorf("the queue client is closed: %w", ErrNotApplied)
 )
 
 // Timeouts and limits.

@@ -14,7 +14,7 @@ import (
 // ForwardDataRequest forwards a request of the /data API to the leader. A write that may have been applied
 // fails with ErrOutcomeUnknown; after any other error, nothing was changed. The client keeps r if it is a
 // write, so the caller must not modify it.
-func (c *Client) AskData /*→ForwardDataRequest*/ (
+func (c *Client) ForwardDataRequest(
 	ctx context.Context, r *wire.DataRequest,
 ) (*wire.DataResponse, error) {
 	isDryRun := r.GetTrial()

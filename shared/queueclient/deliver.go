@@ -41,7 +41,7 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 		c.failedStreamCount++ // reset by a Welcome
 		c.mu.Unlock()
 		if failureCount > 1 { // the first retry has no delay, because it usually follows a redirect to the leader
-			notify.Pause(ctx, min(minBackoff<<min(failureCount-2, 10), maxDeliverBackoff))
+			notify.Sleep(ctx, min(minBackoff<<min(failureCount-2, 10), maxDeliverBackoff))
 		}
 		url, err := c.leader.find(ctx)
 		switch {

@@ -29,7 +29,7 @@ func (c *Client) ListCalls(ctx context.Context, r *wire.ListCallsRequest) (*wire
 	return callLeader(ctx, c, "listing calls", 0, call)
 }
 
-// Redrive queues dead letters again. It returns ErrUnknown if the request may or may not have been applied.
+// Redrive queues dead letters again. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.RedriveResponse, error) {
@@ -39,7 +39,7 @@ func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.Red
 	return callLeaderOnce(ctx, c, "redriving dead letters", bulkOperationTimeout, call)
 }
 
-// Purge deletes dead letters. It returns ErrUnknown if the request may or may not have been applied.
+// Purge deletes dead letters. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeResponse, error) {
@@ -49,7 +49,7 @@ func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeRe
 	return callLeaderOnce(ctx, c, "purging dead letters", bulkOperationTimeout, call)
 }
 
-// CancelCalls cancels waiting calls. It returns ErrUnknown if the request may or may not have been applied.
+// CancelCalls cancels waiting calls. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
 // Deprecated: Use [Client.Ask].
 func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*wire.CancelCallsResponse, error) {
@@ -66,7 +66,7 @@ func (c *Client) HandIn(ctx context.Context, r *wire.StatsReport, origin time.Ti
 	return c.SubmitStats(ctx, r, origin)
 }
 
-// ErrOlder is the former name of [ErrLeaderTooOld].
+// ErrOlder is the former name of ErrLeaderTooOld.
 //
 // Deprecated: Use ErrLeaderTooOld.
 var ErrOlder = ErrLeaderTooOld
@@ -76,4 +76,37 @@ var ErrOlder = ErrLeaderTooOld
 // Deprecated: Use DemandWithHealth.
 func (c *Client) Trouble(ctx context.Context) (*wire.DemandReport, error) {
 	return c.DemandWithHealth(ctx)
+}
+
+// Ask is the former name of ForwardOperatorRequest.
+//
+// Deprecated: Use ForwardOperatorRequest.
+func (c *Client) Ask(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
+	return c.ForwardOperatorRequest(ctx, r)
+}
+
+// ErrNotHandedOver is the former name of ErrNotApplied.
+//
+// Deprecated: Use ErrNotApplied.
+var ErrNotHandedOver = ErrNotApplied
+
+// ErrUnknown is the former name of ErrOutcomeUnknown.
+//
+// Deprecated: Use ErrOutcomeUnknown.
+var ErrUnknown = ErrOutcomeUnknown
+
+// AskData is the former name of ForwardDataRequest.
+//
+// Deprecated: Use ForwardDataRequest.
+func (c *Client) AskData(
+	ctx context.Context, r *wire.DataRequest,
+) (*wire.DataResponse, error) {
+	return c.ForwardDataRequest(ctx, r)
+}
+
+// JobWork is the former name of ListJobWork.
+//
+// Deprecated: Use ListJobWork.
+func (c *Client) JobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+	return c.ListJobWork(ctx, r)
 }

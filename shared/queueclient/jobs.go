@@ -60,7 +60,7 @@ func (c *Client) ListJobSchedules(
 
 // ListJobWork returns the job runs and schedules that the leading scaler manages: the runs that have started,
 // the queued runs that it may start, the runs that r names, and the next page of schedules.
-func (c *Client) JobWork /*→ListJobWork*/ (ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+func (c *Client) ListJobWork(ctx context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	return callLeader(ctx, c, "reading the work of jobs", 0, func(
 		ctx context.Context, n *node,
 	) (*connect.Response[wire.JobWorkResponse], error) {

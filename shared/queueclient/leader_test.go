@@ -56,7 +56,7 @@ func TestClientRecoversFromRedirectToDeadNode(t *testing.T) {
 	client := c.newClient(t, func(o *Options) { o.LeaderWait = 5 * time.Second })
 	dead := c.nodes[0]
 	dead.proxy.Refuse()
-	dead.proxy.Cut()
+	dead.proxy.ResetConnections()
 	for _, n := range c.nodes[1:] { // both followers still name the dead node as leader
 		n.mu.Lock()
 		n.useReportedLeader, n.reportedLeader = true, dead.proxy.Addr()
@@ -131,7 +131,7 @@ func breakConnectionOnce(n *fakeNode, afterCommit bool) {
 			if afterCommit {
 				n.commit(r)
 			}
-			n.proxy.Cut()
+			n.proxy.ResetConnections()
 			broken = true
 		})
 		if broken {
@@ -164,8 +164,8 @@ func TestRejectedRetryKeepsOutcomeUnknown(t *testing.T) {
 		return respondWithCode(r, wire.Code_CODE_CONFLICT), nil, true
 	}
 	client := c.newClient(t)
-	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrUnknown) ||
-		errors.Is(err, ErrNotHandedOver) {
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); !errors.Is(err, ErrOutcomeUnknown) ||
+		errors.Is(err, ErrNotApplied) {
 		t.Errorf("got %v", err)
 	}
 	if r, err := client.Do(timeoutCtx(t, 5*time.Second), cancelOp("id")); err != nil ||
@@ -180,13 +180,13 @@ func TestUnknownOutcomeIsRetriedUntilDeadline(t *testing.T) {
 	n := c.nodes[0]
 	n.onSubmit = func(context.Context, *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 		c.setLeader(nil)
-		n.proxy.Cut()
+		n.proxy.ResetConnections()
 		panic(http.ErrAbortHandler)
 	}
 	// Allows for a slow first search on a busy machine.
 	client := c.newClient(t, func(o *Options) { o.LeaderWait = 2 * time.Second })
 	_, err := client.Do(timeoutCtx(t, 4*time.Second), acceptOp("id"))
-	if !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || !errors.Is(err, context.DeadlineExceeded) {
+	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNotApplied) || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -198,7 +198,7 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 		"all nodes are down": func(c *fakeCluster) {
 			for _, n := range c.nodes {
 				n.proxy.Refuse()
-				n.proxy.Cut()
+				n.proxy.ResetConnections()
 			}
 		},
 		"all nodes hang": func(c *fakeCluster) {
@@ -234,13 +234,13 @@ func TestErrNoLeaderIsReturnedAfterLeaderWait(t *testing.T) {
 			for i := range 50 {
 				callers.Go(func() {
 					if _, err := client.Do(timeoutCtx(t, 10*time.Second), acceptOp(fmt.Sprint(i))); !errors.Is(err, ErrNoLeader) ||
-						!errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) {
+						!errors.Is(err, ErrNotApplied) || errors.Is(err, ErrOutcomeUnknown) {
 						t.Errorf("got %v", err)
 					}
 				})
 			}
 			if _, err := client.GetCall(timeoutCtx(t, 10*time.Second), &wire.GetCallRequest{Id: []byte("x")}); !errors.Is(err,
-				ErrNotHandedOver) {
+				ErrNotApplied) {
 				t.Errorf("reading: %v", err)
 			}
 			callers.Wait()
@@ -266,11 +266,11 @@ func TestWrongTokenFailsImmediately(t *testing.T) {
 	c := newCluster(t, 3)
 	client := c.newClient(t, func(o *Options) { o.Token = "wrong"; o.LeaderWait = 20 * time.Second })
 	client.leader.markLeader("http://" + c.nodes[0].proxy.Addr())
-	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); !errors.Is(err, ErrNotHandedOver) ||
+	if _, err := client.Do(timeoutCtx(t, 5*time.Second), acceptOp("id")); !errors.Is(err, ErrNotApplied) ||
 		connect.CodeOf(err) != connect.CodeUnauthenticated {
 		t.Errorf("got %v", err)
 	}
-	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotHandedOver) ||
+	if _, err := client.Facts(timeoutCtx(t, 5*time.Second)); !errors.Is(err, ErrNotApplied) ||
 		!strings.Contains(err.Error(), "reading the facts") {
 		t.Errorf("got %v", err)
 	}
@@ -291,11 +291,11 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 		n.onSubmit = func(ctx context.Context, r *wire.SubmitRequest) (*wire.SubmitResponse, error, bool) {
 			switch randomInt(12) {
 			case 0: // disconnect before the commit
-				n.proxy.Cut()
+				n.proxy.ResetConnections()
 				panic(http.ErrAbortHandler)
 			case 1: // disconnect after the commit
 				n.commit(r)
-				n.proxy.Cut()
+				n.proxy.ResetConnections()
 				panic(http.ErrAbortHandler)
 			case 2: // commit after the client has timed out
 				lateCommits.Go(func() {
@@ -351,10 +351,10 @@ func TestReportedOutcomesMatchLogUnderRandomFaults(t *testing.T) {
 				switch {
 				case err == nil && r.GetCode() == wire.Code_CODE_OK:
 					outcomes.Store(id, "ok")
-				case err == nil && r.GetCode() == wire.Code_CODE_FULL, errors.Is(err, ErrNotHandedOver) &&
-					!errors.Is(err, ErrUnknown):
+				case err == nil && r.GetCode() == wire.Code_CODE_FULL, errors.Is(err, ErrNotApplied) &&
+					!errors.Is(err, ErrOutcomeUnknown):
 					outcomes.Store(id, "none")
-				case errors.Is(err, ErrUnknown) && !errors.Is(err, ErrNotHandedOver):
+				case errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrNotApplied):
 					outcomes.Store(id, "unknown")
 				default:
 					t.Errorf("%s: %v, %v", id, r, err)

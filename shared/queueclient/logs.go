@@ -29,7 +29,7 @@ func (c *Client) ReadLog(ctx context.Context, req *wire.ReadLogRequest, w io.Wri
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.lifetimeCtx, cancel)()
-	err := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
+	err := fmt.Errorf("no queue node is configured: %w", ErrNotApplied)
 	for _, url := range c.options.Endpoints {
 		var wroteOutput bool
 		wroteOutput, err = c.node(url).readLog(ctx, req, w)

@@ -38,7 +38,7 @@ func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error
 		}()
 	}
 	var newest *wire.FactsResponse
-	lastErr := ErrNotHandedOver
+	lastErr := ErrNotApplied
 	for range c.options.Endpoints {
 		r := <-results
 		switch {

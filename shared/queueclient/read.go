@@ -101,7 +101,7 @@ func callLeaderOnce[T any](
 		return nil, err
 	})
 	if unknownErr != nil {
-		return nil, fmt.Errorf("%s: %w: %w", operation, ErrUnknown, unknownErr)
+		return nil, fmt.Errorf("%s: %w: %w", operation, ErrOutcomeUnknown, unknownErr)
 	}
 	return resp, err
 }
@@ -141,7 +141,7 @@ func callLeader[T any](
 				return nil, fmt.Errorf("%s: %w: %w", operation, ErrLeaderTooOld, err)
 			}
 			if isPermanentRejection(err) || isInvalidRequest(err) {
-				return nil, fmt.Errorf("%s: %w: %w", operation, ErrNotHandedOver, err)
+				return nil, fmt.Errorf("%s: %w: %w", operation, ErrNotApplied, err)
 			}
 		}
 		if ctx.Err() == nil || lastErr == nil { // keep the error that preceded the cancellation
@@ -155,7 +155,7 @@ func callLeader[T any](
 		case time.Since(leaderlessSince) > c.options.LeaderWait:
 			return nil, fmt.Errorf("%s: %w (%w)", operation, ErrNoLeader, lastErr)
 		case failures > 0 || errors.Is(err, ErrNoLeader):
-			notify.Pause(ctx, backoff(failures))
+			notify.Sleep(ctx, backoff(failures))
 		}
 		failures++
 	}
@@ -208,7 +208,7 @@ func (c *Client) Cluster(ctx context.Context) (*wire.ClusterResponse, error) {
 	defer requests.Wait()
 	defer cancel()
 	var firstResponse *wire.ClusterResponse
-	lastErr := fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
+	lastErr := fmt.Errorf("no queue node is configured: %w", ErrNotApplied)
 	for range c.options.Endpoints {
 		result := <-results
 		switch {
@@ -248,7 +248,7 @@ func (c *Client) PullTable(ctx context.Context, since *wire.Version) iter.Seq2[*
 			}
 		}
 		if err == nil {
-			err = fmt.Errorf("no queue node is configured: %w", ErrNotHandedOver)
+			err = fmt.Errorf("no queue node is configured: %w", ErrNotApplied)
 		}
 		yield(nil, fmt.Errorf("pulling the function table: %w", err))
 	}

@@ -58,19 +58,19 @@ func TestNonIdempotentOperatorRequestIsNotRetried(t *testing.T) {
 		}
 	}
 	redrive := func() (*wire.AskResponse, error) {
-		return client.Ask(timeoutCtx(t, 20*time.Second), &wire.AskRequest{Method: "POST"})
+		return client.ForwardOperatorRequest(timeoutCtx(t, 20*time.Second), &wire.AskRequest{Method: "POST"})
 	}
 	c.setLeader(c.nodes[2])
 	if r, err := redrive(); err != nil || r.GetStatus() != 200 || executions.Load() != 1 {
 		t.Fatalf("with a follower as first endpoint: %v, %v, %d executions", r, err, executions.Load())
 	}
 	shouldFail.Store(true)
-	if _, err := redrive(); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNotHandedOver) || executions.Load() != 2 {
+	if _, err := redrive(); !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNotApplied) || executions.Load() != 2 {
 		t.Errorf("after an aborted attempt: %v, %d executions", err, executions.Load())
 	}
 	c.setLeader(nil)
 	client = c.newClient(t, shortLeaderWait)
-	if _, err := redrive(); !errors.Is(err, ErrNotHandedOver) || errors.Is(err, ErrUnknown) || executions.Load() != 2 {
+	if _, err := redrive(); !errors.Is(err, ErrNotApplied) || errors.Is(err, ErrOutcomeUnknown) || executions.Load() != 2 {
 		t.Errorf("without a leader: %v, %d times", err, executions.Load())
 	}
 }

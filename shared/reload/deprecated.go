@@ -1,6 +1,6 @@
 package reload
 
-// Every is the former name of [Interval].
+// Every is the former name of Interval.
 //
 // Deprecated: Use Interval.
 const Every = Interval

@@ -36,7 +36,7 @@ type connTracker struct {
 
 func newConnTracker(limit, perAddressLimit int, isExempt func(netip.Addr) bool) *connTracker {
 	ct := &connTracker{
-		maxConns: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.New(),
+		maxConns: limit, perAddressLimit: perAddressLimit, isExempt: isExempt, wakeMonitor: notify.NewSignal(),
 		openConns: map[*conn]struct{}{}, openByNetwork: map[netip.Prefix]int{},
 	}
 	ct.idleList.prev, ct.idleList.next = &ct.idleList, &ct.idleList

@@ -50,7 +50,7 @@ func RetryWithFreeDescriptor(ctx context.Context, timeout time.Duration, open fu
 	defer descriptorWaiterCount.Add(-1)
 	for deadline := time.Now().Add(timeout); isOutOfDescriptors(err) && time.Now().Before(deadline); err = open() {
 		reclaimDescriptors(err)
-		if !notify.Pause(ctx, reclaimRetryDelay) {
+		if !notify.Sleep(ctx, reclaimRetryDelay) {
 			break
 		}
 	}

@@ -85,7 +85,7 @@ type DetachedConn struct {
 // detach gives an idle connection to the server's EventLoop. If it returns false, the connection stays with
 // its goroutine.
 func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool {
-	fd, err := Duplicate(c.TCPConn)
+	fd, err := DuplicateSocket(c.TCPConn)
 	if err != nil {
 		return false
 	}
@@ -162,7 +162,7 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 	d.mu.Lock()
 	d.fdReleased = true
 	d.mu.Unlock()
-	socket, err := Attach(d.FD)
+	socket, err := AttachSocket(d.FD)
 	if err != nil {
 		socket = &net.TCPConn{} // all its methods fail, so the current request ends as if the caller had disconnected
 	}

@@ -45,7 +45,7 @@ func scanRepeatedly(ctx context.Context, signal notify.Signal, scan func(now tim
 		}
 		nextScanAt := scan(time.Now())
 		// Signals are coalesced during this pause, so a busy server pays for one wakeup per many requests.
-		if !notify.Pause(ctx, monitorInterval) {
+		if !notify.Sleep(ctx, monitorInterval) {
 			return
 		}
 		timer.Reset(time.Until(nextScanAt))

@@ -15,7 +15,7 @@ import (
 func TestMonitorSleepsUntilDeadlineOrSignal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		startedAt, signal, scanTimesMs := time.Now(), notify.New(), make(chan int64, 100)
+		startedAt, signal, scanTimesMs := time.Now(), notify.NewSignal(), make(chan int64, 100)
 		go scanRepeatedly(t.Context(), signal, func(now time.Time) time.Time {
 			scanTimesMs <- now.Sub(startedAt).Milliseconds()
 			if len(scanTimesMs) < 3 {

@@ -158,7 +158,7 @@ func TestRequireTokenIdentifiesRole(t *testing.T) {
 	t.Parallel()
 	h := RequireToken(map[string]string{"edge": "e-token", "scaler": "s-token", "nobody": ""},
 		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, _ = io.WriteString(w, Role(r.Context()))
+			_, _ = io.WriteString(w, CallerRole(r.Context()))
 		}))
 	url, _, _ := startServer(t, Options{Handler: h}, 0)
 	c := newClient(t, true)
@@ -222,7 +222,7 @@ func TestUnencryptedLinksRequireLoopback(t *testing.T) {
 		":3263": false, "0.0.0.0:3263": false, "[::]:1": false, "10.0.0.1:1": false, "localhost.example.com:1": false,
 		"127.0.0.1": false,
 	} {
-		if Loopback(addr) != loopback {
+		if IsLoopbackAddr(addr) != loopback {
 			t.Errorf("Loopback(%q) = %v", addr, !loopback)
 		}
 		if err := RefuseInsecure(addr, false); (err == nil) != loopback {

@@ -31,7 +31,7 @@ func socketError(fd uintptr) (int, error) {
 
 // DuplicateSocket returns a new descriptor for the socket of c. The descriptor is not registered with Go's network
 // poller, so closing c afterwards removes the socket from the poller.
-func Duplicate /*→DuplicateSocket*/ (c syscall.Conn) (fd int, err error) {
+func DuplicateSocket(c syscall.Conn) (fd int, err error) {
 	spareDescriptors.refill() // reserve the descriptors that AttachSocket needs if the process runs out
 	raw, err := c.SyscallConn()
 	if err == nil {
@@ -48,7 +48,7 @@ func Duplicate /*→DuplicateSocket*/ (c syscall.Conn) (fd int, err error) {
 // AttachSocket turns a descriptor from DuplicateSocket back into a connection. It always closes fd. If the
 // process has no free descriptor, AttachSocket uses a reserved one or waits, because a request may be in
 // progress on the connection.
-func Attach /*→AttachSocket*/ (fd int) (*net.TCPConn, error) {
+func AttachSocket(fd int) (*net.TCPConn, error) {
 	defer spareDescriptors.refill()
 	file := os.NewFile(uintptr(fd), "socket")
 	defer file.Close()

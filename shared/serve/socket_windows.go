@@ -14,10 +14,10 @@ func peekByte(uintptr) (int, error) { return 0, errUnsupported }
 func socketError(uintptr) (int, error) { return 0, errUnsupported }
 
 // DuplicateSocket fails on Windows.
-func Duplicate(syscall.Conn) (int, error) { return -1, errUnsupported }
+func DuplicateSocket(syscall.Conn) (int, error) { return -1, errUnsupported }
 
 // AttachSocket fails on Windows.
-func Attach(int) (*net.TCPConn, error) { return nil, errUnsupported }
+func AttachSocket(int) (*net.TCPConn, error) { return nil, errUnsupported }
 
 func closeSocket(int) {}
 

@@ -35,7 +35,7 @@ func TestTokenOverTLSRequiresCertificateOfSameRole(t *testing.T) {
 	handler := RequireToken(map[string]string{"edge": "e", "scaler": "s"}, http.HandlerFunc(func(
 		w http.ResponseWriter, r *http.Request,
 	) {
-		_, _ = io.WriteString(w, r.Proto+" "+Role(r.Context()))
+		_, _ = io.WriteString(w, r.Proto+" "+CallerRole(r.Context()))
 	}))
 	url, _, _ := startServer(t, Options{
 		Handler: handler, TLS: newCertFiles(t, ca, "queue").Server(tlsconf.Names("edge", "scaler")),

@@ -17,7 +17,7 @@ type roleKey struct{}
 
 // CallerRole returns the role of the calling program (such as edge or scaler) as authenticated by
 // RequireToken, or "" if the request did not pass through RequireToken.
-func Role /*→CallerRole*/ (ctx context.Context) string {
+func CallerRole(ctx context.Context) string {
 	role, _ := ctx.Value(roleKey{}).(string)
 	return role
 }
@@ -58,7 +58,7 @@ func RequireToken(tokens map[string]string, next http.Handler) http.Handler {
 
 // IsLoopbackAddr reports whether the listen address addr (host:port) is reachable only from this machine. Host
 // names other than localhost are not resolved, and do not count as loopback.
-func Loopback /*→IsLoopbackAddr*/ (addr string) bool {
+func IsLoopbackAddr(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return false
@@ -70,7 +70,7 @@ func Loopback /*→IsLoopbackAddr*/ (addr string) bool {
 // RefuseInsecure returns an error if addr is reachable from other machines, unless insecure (the …_INSECURE
 // setting) allows that. Call it before serving an internal link without TLS.
 func RefuseInsecure(addr string, insecure bool) error {
-	if insecure || Loopback(addr) {
+	if insecure || IsLoopbackAddr(addr) {
 		return nil
 	}
 	return fmt.Errorf("refusing to serve an internal link unencrypted on %s: other machines reach this address; "+

@@ -87,7 +87,7 @@ func (w *Watch) Stop() bool {
 }
 
 // Disconnected reports whether the caller has disconnected.
-func (w *Watch) Gone /*→Disconnected*/ () bool { return w.disconnected.Load() }
+func (w *Watch) Disconnected() bool { return w.disconnected.Load() }
 
 // notifyDisconnect cancels the current request's context and triggers its Watch, if there are any.
 func (c *conn) notifyDisconnect() {

@@ -43,7 +43,7 @@ func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 		w.startResults <- ok
 		select {
 		case <-closed:
-			if !watch.Gone() {
+			if !watch.Disconnected() {
 				t.Error("the closer was called, but Gone is false")
 			}
 			w.disconnected <- struct{}{}

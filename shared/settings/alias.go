@@ -65,7 +65,7 @@ func convertDuration(name, value string) string {
 // SharedEnvironmentVariable is the name of a variable that, if not empty, declares that several SlimFaas programs
 // share one environment. They then do not warn about unused SlimFaas for .NET settings, because another
 // program may read them. The launcher that sets the variable warns about those that no program reads.
-const SharedEnvironment = /*→SharedEnvironmentVariable*/ "SLIMFAAS_TOGETHER"
+const SharedEnvironmentVariable = "SLIMFAAS_TOGETHER"
 
 // unusedWarnings returns a warning for each variable that seems meant for this program but is not read:
 // unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
@@ -83,11 +83,11 @@ func (e environment) unusedWarnings(prefix string, groups []settingGroup, usedAl
 		case slices.Contains(knownNames, name) || usedAliases[key] || usedAliases[withoutIndex(key)]:
 		case prefix != "" && strings.HasPrefix(name, prefix) && !isServiceLink(name):
 			warning := fmt.Sprintf("%s is not a setting of this program", name)
-			if closestName := typed.Nearest(name, knownNames); closestName != "" {
+			if closestName := typed.ClosestMatch(name, knownNames); closestName != "" {
 				warning += fmt.Sprintf("; did you mean %s?", closestName)
 			}
 			warnings = append(warnings, warning)
-		case e.valueByName[SharedEnvironment] == "":
+		case e.valueByName[SharedEnvironmentVariable] == "":
 			if note, ok := explainUnusedDotnetSetting(key, name); ok {
 				warnings = append(warnings, fmt.Sprintf("%s is set and has no meaning for this program: %s", name, note))
 			}

@@ -1,6 +1,13 @@
 package settings
 
-// Together is the former name of [SharedEnvironment].
+// Together is the former name of SharedEnvironmentVariable.
 //
-// Deprecated: Use SharedEnvironment.
-const Together = SharedEnvironment
+// Deprecated: Use SharedEnvironmentVariable.
+const Together = SharedEnvironmentVariable
+
+// Effective is the former name of LogAttrs.
+//
+// Deprecated: Use LogAttrs.
+func Effective(cfg any) []any {
+	return LogAttrs(cfg)
+}

@@ -17,9 +17,9 @@ import (
 // of networks, it converts a single address such as 10.0.0.5 to 10.0.0.5/32.
 func normalizeValue(t reflect.Type, value string) string {
 	if !isList(t) {
-		return typed.Text(value)
+		return typed.Unquote(value)
 	}
-	items := typed.List(value, nil)
+	items := typed.SplitList(value, nil)
 	if t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[netip.Prefix]() {
 		for i, item := range items {
 			if address, err := netip.ParseAddr(item); err == nil {

@@ -230,7 +230,7 @@ func TestValidateRunsOnlyIfItsFieldsParse(t *testing.T) {
 func TestLogAttrsHideSecrets(t *testing.T) {
 	t.Parallel()
 	cfg, _ := load(t, "EDGE_TOKEN=hunter2", "EDGE_BUS=nats://u:pw@h:1,nats://h:2")
-	logged := fmt.Sprint(settings.Effective(cfg)...)
+	logged := fmt.Sprint(settings.LogAttrs(cfg)...)
 	if strings.Contains(logged, "hunter2") || strings.Contains(logged, "pw") {
 		t.Errorf("a secret is shown: %s", logged)
 	}

@@ -12,7 +12,7 @@ import (
 
 // LogAttrs returns the configuration as slog attributes. Names have no program prefix, secrets appear as
 // "(set)", and passwords in URLs are redacted. cfg is a struct or a pointer to one.
-func Effective /*→LogAttrs*/ (cfg any) []any {
+func LogAttrs(cfg any) []any {
 	groups, err := collectGroups("", addressableStruct(cfg))
 	if err != nil {
 		return []any{slog.String("settings", err.Error())}

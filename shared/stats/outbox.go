@@ -76,15 +76,15 @@ func (o *Outbox) Add(at time.Time, entry *wire.StatsEntry) {
 // CheckAndClearLoss reports whether entries were lost since the previous call, and clears the flag. Entries
 // are lost when the buffer overflows or the queue no longer has this sender's earlier reports. The caller
 // should then add its complete current state again.
-func (o *Outbox) Lost /*→CheckAndClearLoss*/ () bool { return o.entriesLost.Swap(false) }
+func (o *Outbox) CheckAndClearLoss() bool { return o.entriesLost.Swap(false) }
 
 // Run submits the buffered entries once a minute, whenever someone reads the statistics, and a final time
 // when ctx is done. Before each report it calls collect, which may add the latest entries. Empty reports are
 // not sent.
 func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, isFinal bool)) {
 	flushRequests := make(chan string, maxPendingFlushes)
-	// A message on SubjectStatsAsk asks for an immediate report. An empty wire.StatsAsk acknowledges it.
-	if stop, err := o.bus.Subscribe(wire.SubjectStatsAsk, func(_ []byte, replySubject string) {
+	// A message on SubjectStatsFlush asks for an immediate report. An empty wire.StatsAsk acknowledges it.
+	if stop, err := o.bus.Subscribe(wire.SubjectStatsFlush, func(_ []byte, replySubject string) {
 		select {
 		case flushRequests <- replySubject:
 		default:

@@ -26,12 +26,12 @@ type History struct {
 	CallMs   []float64 `json:"CallMs"`   // mean duration of a call
 	Replicas []float64 `json:"Replicas"` // mean number of replicas
 	WakeMs   []float64 `json:"WakeMs"`   // mean duration of a cold start
-	Total    Figures   `json:"Total"`
+	Total    Totals    `json:"Total"`
 }
 
 // Totals holds the counts (Calls, Errors, Wakes) and means (the rest) for a time span. A mean without
 // samples is 0.
-type Figures /*→Totals*/ struct {
+type Totals struct {
 	Calls    uint64  `json:"Calls"`
 	Errors   uint64  `json:"Errors"`
 	Wakes    uint64  `json:"Wakes"`
@@ -79,22 +79,22 @@ type Resources struct {
 
 // Values of Resources.Source. SourceRequests means the containers' declared resource requests.
 const (
-	Measured = /*→SourceMeasured*/ "measured"
-	Requests = /*→SourceRequests*/ "requests"
-	Mixed    = /*→SourceMixed*/ "mixed"
+	SourceMeasured = "measured"
+	SourceRequests = "requests"
+	SourceMixed    = "mixed"
 )
 
 // FormatBytes formats a size in decimal units, such as "3.1 GB".
-func Bytes /*→FormatBytes*/ (n int64) string {
+func FormatBytes(n int64) string {
 	value, units := float64(n)/1e6, []string{"MB", "GB", "TB"}
 	for math.Abs(value) >= 999.5 && len(units) > 1 {
 		value, units = value/1000, units[1:]
 	}
-	return Number(value) + " " + units[0]
+	return FormatNumber(value) + " " + units[0]
 }
 
 // FormatNumber formats n with fewer decimals the larger it is: "0.02", "2.4", "240".
-func Number /*→FormatNumber*/ (n float64) string {
+func FormatNumber(n float64) string {
 	scale := 1.0
 	switch magnitude := math.Abs(n); {
 	case magnitude < 0.005:
@@ -108,7 +108,7 @@ func Number /*→FormatNumber*/ (n float64) string {
 }
 
 // FormatPercent formats a fraction as a percentage. A value below 1 is never rounded up to "100 %".
-func Percent /*→FormatPercent*/ (fraction float64) string {
+func FormatPercent(fraction float64) string {
 	if fraction < 1 {
 		fraction = min(fraction, 0.99)
 	}

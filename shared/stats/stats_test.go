@@ -64,7 +64,7 @@ func TestOutboxBufferIsBounded(t *testing.T) {
 	for range 2*maxEntries - 1 {
 		o.Add(time.Now(), &wire.StatsEntry{Function: "a-function-with-a-name"})
 	}
-	if len(o.entries) > maxEntries || !o.Lost() || o.Lost() {
+	if len(o.entries) > maxEntries || !o.CheckAndClearLoss() || o.CheckAndClearLoss() {
 		t.Errorf("%d entries are buffered; want at most maxEntries, and a loss reported exactly once", len(o.entries))
 	}
 	if entries, more := o.takeBatch(); !more || proto.Size(&wire.StatsReport{Entries: entries}) > wire.MaxBatchBytes {
@@ -74,8 +74,9 @@ func TestOutboxBufferIsBounded(t *testing.T) {
 
 func TestFormatting(t *testing.T) {
 	for _, c := range [][2]string{
-		{Bytes(3_140_000_000), "3.1 GB"}, {Bytes(999_700_000), "1 GB"}, {Bytes(-204_000_000), "-204 MB"},
-		{Number(-0.001), "0"}, {Number(0.024), "0.02"}, {Percent(0.998), "99 %"}, {Percent(1), "100 %"},
+		{FormatBytes(3_140_000_000), "3.1 GB"}, {FormatBytes(999_700_000), "1 GB"}, {FormatBytes(-204_000_000), "-204 MB"},
+		{FormatNumber(-0.001), "0"}, {FormatNumber(0.024), "0.02"}, {FormatPercent(0.998), "99 %"},
+		{FormatPercent(1), "100 %"},
 		{Period{Now: 3_592_000}.Describe(), "the last hour"}, {Period{Now: 604_300_000}.Describe(), "the last week"},
 		{Period{Now: 400_000, Since: 100_000}.Describe(), "the last 5 minutes"},
 	} {

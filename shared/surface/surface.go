@@ -16,20 +16,20 @@ import (
 // Names of JSON types. NullableSuffix is appended for a field that may be null, and OptionalSuffix for one
 // that may be omitted.
 const (
-	Text      = "text"
-	Number    = "number"
-	Boolean   = "true/false"
-	Object    = "object"
-	Array     = "array"
-	Any       = "anything"
-	Null      = /*→NullableSuffix*/ " or null"
-	Sometimes = /*→OptionalSuffix*/ ", sometimes"
+	Text           = "text"
+	Number         = "number"
+	Boolean        = "true/false"
+	Object         = "object"
+	Array          = "array"
+	Any            = "anything"
+	NullableSuffix = " or null"
+	OptionalSuffix = ", sometimes"
 )
 
 // DescribeJSON returns one line for each field that encoding/json writes for the type of value. Each line
 // starts with linePrefix, such as `json GET /cluster`. In a field's path, [] stands for an array element and
 // {} for a map value.
-func JSON /*→DescribeJSON*/ (linePrefix string, value any) []string {
+func DescribeJSON(linePrefix string, value any) []string {
 	w := walker{prefix: linePrefix}
 	t := reflect.TypeOf(value)
 	for t.Kind() == reflect.Pointer {
@@ -50,7 +50,7 @@ type walker struct {
 func (w *walker) addField(path string, t reflect.Type, suffix string) {
 	nullSuffix := ""
 	for t.Kind() == reflect.Pointer {
-		t, nullSuffix = t.Elem(), Null
+		t, nullSuffix = t.Elem(), NullableSuffix
 	}
 	w.lines = append(w.lines, w.prefix+" "+path+" | "+typeName(t)+nullSuffix+suffix)
 	w.walkChildren(path, t)
@@ -112,7 +112,7 @@ func (w *walker) walkFields(path string, t reflect.Type) {
 			}
 			suffix := ""
 			if strings.Contains(options, "omit") {
-				suffix = Sometimes
+				suffix = OptionalSuffix
 				if f.Type.Kind() == reflect.Pointer { // nil is omitted rather than written as null
 					f.Type = f.Type.Elem()
 				}

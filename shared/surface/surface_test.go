@@ -30,7 +30,7 @@ type response struct {
 
 func TestJSONListsFieldsAsEncoded(t *testing.T) {
 	t.Parallel()
-	lines := surface.JSON("json GET /x", []response{{secret: 1}})
+	lines := surface.DescribeJSON("json GET /x", []response{{secret: 1}})
 	want := []string{
 		"json GET /x [].Name | text",
 		"json GET /x [].id | text",

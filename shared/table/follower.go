@@ -22,7 +22,7 @@ const (
 	pullDelay = 50 * time.Millisecond
 	// digestTTL is how long the leader's last digest is trusted. After that, there is no leader or the bus is
 	// down.
-	digestTTL = 3 * wire.DigestEvery
+	digestTTL = 3 * wire.DigestInterval
 	// pollInterval is how often the table is compared with the last digest, as a safety net.
 	pollInterval = 2 * time.Second
 	// leaderlessPollInterval is the interval of incremental pulls while no digests arrive. A record then
@@ -91,11 +91,11 @@ func (f *Follower) Leader() *wire.TableDigest {
 // Run keeps the table up to date until ctx is done. It subscribes before its first pull, so that it misses no
 // record. It returns an error only if it cannot subscribe.
 func (f *Follower) Run(ctx context.Context) error {
-	f.wakeup = notify.New()
+	f.wakeup = notify.NewSignal()
 	for subject, handle := range map[string]func([]byte, string){
-		wire.SubjectRecord:   f.onRecord,
-		wire.SubjectDigest:   f.onDigest,
-		wire.SubjectTableAsk: f.onDigestRequest,
+		wire.SubjectRecord:        f.onRecord,
+		wire.SubjectDigest:        f.onDigest,
+		wire.SubjectDigestRequest: f.onDigestRequest,
 	} {
 		stop, err := f.Bus.Subscribe(subject, handle)
 		if err != nil {

@@ -175,7 +175,7 @@ func (f *fixture) runWithDigests(seconds int) {
 		d := f.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		f.bus.send(wire.SubjectDigest, d)
-		time.Sleep(wire.DigestEvery) // fake time
+		time.Sleep(wire.DigestInterval) // fake time
 		synctest.Wait()
 	}
 }
@@ -339,7 +339,7 @@ func TestFollowerDropsDeletionsThatSourcePurged(t *testing.T) {
 		b.changeRecord("b", false, false)
 		b.changeRecord("b", true, false)
 		b.runWithDigests(2)
-		b.leaderTable.Forget(0)
+		b.leaderTable.PurgeDeletions(0)
 		b.runWithDigests(3)
 		b.expectInSync("after the source forgot")
 	})
@@ -424,7 +424,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 func TestFollowerRepliesToDigestRequest(t *testing.T) {
 	withFollower(t, func(b *fixture) {
 		b.changeRecord("a", false, false)
-		b.bus.send(wire.SubjectTableAsk, &wire.TableAsk{Scaler: "scaler-1"})
+		b.bus.send(wire.SubjectDigestRequest, &wire.TableAsk{Scaler: "scaler-1"})
 		if len(b.bus.replies) != 1 {
 			t.Fatalf("%d answers", len(b.bus.replies))
 		}

@@ -35,7 +35,7 @@ func (t *Table) Matches(d *wire.TableDigest) bool {
 
 // RecordsSince returns the records newer than version, or all if version is nil, oldest first. It includes
 // deletions.
-func (t *Table) Since /*→RecordsSince*/ (version *wire.Version) []*wire.FunctionRecord {
+func (t *Table) RecordsSince(version *wire.Version) []*wire.FunctionRecord {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.sinceLocked(version)

@@ -67,7 +67,7 @@ func New() *Table {
 
 // NewWithoutSpecs returns an empty table that saves memory by not decoding specifications, for a source that
 // only serves its records. Its entries have no Spec.
-func NewOpaque /*→NewWithoutSpecs*/ () *Table {
+func NewWithoutSpecs() *Table {
 	t := New()
 	t.skipSpecDecoding = true
 	return t
@@ -144,7 +144,7 @@ func (t *Table) dropUnlisted(listedNames map[string]struct{}, upTo *wire.Version
 
 // PurgeDeletions removes the deletion records that are older than age, and returns how many. Only the leading
 // scaler calls it; followers drop a deletion when a pull no longer lists it.
-func (t *Table) Forget /*→PurgeDeletions*/ (age time.Duration) int {
+func (t *Table) PurgeDeletions(age time.Duration) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	purgedCount := 0

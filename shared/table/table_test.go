@@ -126,7 +126,7 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 		t.Errorf("notifications: %v", notified)
 	}
 	other := New()
-	for _, r := range table.Since(nil) {
+	for _, r := range table.RecordsSince(nil) {
 		other.Apply(r)
 	}
 	if !other.Matches(table.Digest()) {
@@ -139,14 +139,14 @@ func TestOnlyOldDeletionsArePurged(t *testing.T) {
 	table := New()
 	table.Apply(record("a", 1, 1))
 	table.Apply(deletion("b", 1, 2))
-	if n := table.Forget(time.Hour); n != 0 {
+	if n := table.PurgeDeletions(time.Hour); n != 0 {
 		t.Errorf("forgot %d", n)
 	}
-	if n := table.Forget(0); n != 1 {
+	if n := table.PurgeDeletions(0); n != 1 {
 		t.Errorf("forgot %d", n)
 	}
 	table.Apply(record("b", 1, 3)) // the name may come back
-	if d := table.Digest(); d.Count != 2 || table.Forget(0) != 0 {
+	if d := table.Digest(); d.Count != 2 || table.PurgeDeletions(0) != 0 {
 		t.Errorf("%v", d)
 	}
 }
@@ -265,7 +265,7 @@ func TestTablesConverge(t *testing.T) {
 			}
 		}
 		if random.IntN(2) == 0 {
-			source.Forget(0)
+			source.PurgeDeletions(0)
 		}
 		var since *wire.Version
 		if random.IntN(2) == 0 {

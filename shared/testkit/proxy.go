@@ -56,7 +56,7 @@ func NewProxy(t testing.TB, target string) *Proxy {
 		p.Refuse()
 		p.Resume()
 		p.cancel()
-		p.Cut()
+		p.ResetConnections()
 		p.wg.Wait()
 	})
 	return p
@@ -99,7 +99,7 @@ func (p *Proxy) Refuse() {
 }
 
 // ResetConnections resets all open connections.
-func (p *Proxy) Cut /*→ResetConnections*/ () {
+func (p *Proxy) ResetConnections() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
@@ -131,7 +131,7 @@ func (p *Proxy) Resume() {
 }
 
 // SetFaults replaces the faults.
-func (p *Proxy) Set /*→SetFaults*/ (f Faults) {
+func (p *Proxy) SetFaults(f Faults) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.faults = f

@@ -93,7 +93,7 @@ func TestProxyResetRefuseAndAccept(t *testing.T) {
 	if err := roundTrip(5 * time.Second); err != nil {
 		t.Errorf("an open connection after Refuse: %v", err)
 	}
-	p.Cut()
+	p.ResetConnections()
 	if err := roundTrip(5 * time.Second); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("after Cut: %v", err)
 	}
@@ -112,16 +112,16 @@ func TestFaults(t *testing.T) {
 	t.Parallel()
 	p := NewProxy(t, startEchoServer(t))
 	_, roundTrip := dialProxy(t, p)
-	p.Set(Faults{Delay: 20 * time.Millisecond, Jitter: 5 * time.Millisecond})
+	p.SetFaults(Faults{Delay: 20 * time.Millisecond, Jitter: 5 * time.Millisecond})
 	startedAt := time.Now()
 	if err := roundTrip(5 * time.Second); err != nil || time.Since(startedAt) < 30*time.Millisecond {
 		t.Errorf("delayed: %v after %v", err, time.Since(startedAt))
 	}
-	p.Set(Faults{DropDown: true})
+	p.SetFaults(Faults{DropDown: true})
 	if err := roundTrip(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("responses dropped: %v", err)
 	}
-	p.Set(Faults{CutAfter: 10})
+	p.SetFaults(Faults{CutAfter: 10})
 	_, roundTrip = dialProxy(t, p)
 	if err := roundTrip(5 * time.Second); err != nil {
 		t.Errorf("before the cut: %v", err)

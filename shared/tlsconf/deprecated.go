@@ -2,6 +2,7 @@ package tlsconf
 
 import (
 	"crypto/tls"
+	"log/slog"
 
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
@@ -11,9 +12,21 @@ import (
 // Deprecated: Use [atomicfile.Write].
 func Replace(path string, content []byte) error { return atomicfile.Write(path, content) }
 
-// Carries is the former name of [PeerHasName].
+// Carries is the former name of PeerHasName.
 //
 // Deprecated: Use PeerHasName.
 func Carries(s *tls.ConnectionState, name string) bool {
 	return PeerHasName(s, name)
+}
+
+// Site is the former name of PublicCertificate.
+//
+// Deprecated: Use PublicCertificate.
+type Site = PublicCertificate
+
+// OpenSite is the former name of OpenPublicCertificate.
+//
+// Deprecated: Use OpenPublicCertificate.
+func OpenSite(certFile, keyFile string, log *slog.Logger) (*Site, error) {
+	return OpenPublicCertificate(certFile, keyFile, log)
 }

@@ -16,7 +16,7 @@ import (
 
 // PublicCertificate is the server certificate of a public listener, which does not ask clients for
 // certificates. Its files are reloaded when they change. It is safe for concurrent use.
-type Site /*→PublicCertificate*/ struct {
+type PublicCertificate struct {
 	certFile, keyFile string
 	log               *slog.Logger
 	current           atomic.Pointer[loadedCertificate]
@@ -30,7 +30,7 @@ type loadedCertificate struct {
 
 // OpenPublicCertificate loads a PEM certificate chain and its key. It returns nil and no error if both file names are
 // empty, which means that TLS is off.
-func OpenSite /*→OpenPublicCertificate*/ (certFile, keyFile string, log *slog.Logger) (*Site, error) {
+func OpenPublicCertificate(certFile, keyFile string, log *slog.Logger) (*PublicCertificate, error) {
 	if certFile == "" && keyFile == "" {
 		return nil, nil
 	}
@@ -38,7 +38,7 @@ func OpenSite /*→OpenPublicCertificate*/ (certFile, keyFile string, log *slog.
 		return nil, errors.New(
 			"reading the public certificate: a certificate and its key turn TLS on, and one of the two files is not named")
 	}
-	s := &Site{certFile: certFile, keyFile: keyFile, log: log}
+	s := &PublicCertificate{certFile: certFile, keyFile: keyFile, log: log}
 	if _, err := s.Reload(); err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func OpenSite /*→OpenPublicCertificate*/ (certFile, keyFile string, log *slog.
 }
 
 // Reload loads the files if they have changed. After an error, the previous certificate stays in use.
-func (s *Site) Reload() (changed bool, err error) {
+func (s *PublicCertificate) Reload() (changed bool, err error) {
 	cert, err := os.ReadFile(s.certFile)
 	if err != nil {
 		return false, fmt.Errorf("reading the public certificate: %w", err)
@@ -79,7 +79,7 @@ func (s *Site) Reload() (changed bool, err error) {
 
 // Run reloads the files every two seconds until ctx is done. It logs an error once, and keeps the previous
 // certificate.
-func (s *Site) Run(ctx context.Context) error {
+func (s *PublicCertificate) Run(ctx context.Context) error {
 	reload.Watch(ctx, func() error {
 		changed, err := s.Reload()
 		if changed {
@@ -95,7 +95,7 @@ func (s *Site) Run(ctx context.Context) error {
 }
 
 // warnIfExpiring logs a warning if the certificate is about to expire.
-func (s *Site) warnIfExpiring() {
+func (s *PublicCertificate) warnIfExpiring() {
 	leaf := s.current.Load().certificate.Leaf
 	if remainingValidity := time.Until(leaf.NotAfter); remainingValidity < leaf.NotAfter.Sub(
 		leaf.NotBefore)/expiryWarningDivisor {
@@ -105,7 +105,7 @@ func (s *Site) warnIfExpiring() {
 
 // Config returns a configuration for TLS 1.2 and 1.3 that always presents the most recently loaded
 // certificate.
-func (s *Site) Config() *tls.Config {
+func (s *PublicCertificate) Config() *tls.Config {
 	return &tls.Config{
 		MinVersion:     tls.VersionTLS12,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &s.current.Load().certificate, nil },

@@ -28,7 +28,7 @@ func writePublicCertificate(t *testing.T, a *Authority, dir string, names ...str
 	return certFile, keyFile
 }
 
-func (s *Site) servedNames(t *testing.T) string {
+func (s *PublicCertificate) servedNames(t *testing.T) string {
 	t.Helper()
 	c, err := s.Config().GetCertificate(&tls.ClientHelloInfo{})
 	if err != nil {
@@ -46,7 +46,7 @@ func TestPublicCertificateReloadsValidFilesOnly(t *testing.T) {
 	dir := t.TempDir()
 	certFile, keyFile := writePublicCertificate(t, a, dir, "one.example")
 	synctest.Test(t, func(t *testing.T) {
-		s, err := OpenSite(certFile, keyFile, slog.New(slog.DiscardHandler))
+		s, err := OpenPublicCertificate(certFile, keyFile, slog.New(slog.DiscardHandler))
 		if err != nil || s.servedNames(t) != "one.example" {
 			t.Fatalf("%v", err)
 		}
@@ -72,11 +72,11 @@ func TestPublicCertificateReloadsValidFilesOnly(t *testing.T) {
 func TestOpenPublicCertificateRequiresBothFilesOrNeither(t *testing.T) {
 	t.Parallel()
 	log := slog.New(slog.DiscardHandler)
-	if s, err := OpenSite("", "", log); s != nil || err != nil {
+	if s, err := OpenPublicCertificate("", "", log); s != nil || err != nil {
 		t.Errorf("none named: %v, %v", s, err)
 	}
 	for _, files := range [][2]string{{"x.crt", ""}, {"", "x.key"}, {"/nowhere/x.crt", "/nowhere/x.key"}} {
-		if s, err := OpenSite(files[0], files[1], log); s != nil || err == nil {
+		if s, err := OpenPublicCertificate(files[0], files[1], log); s != nil || err == nil {
 			t.Errorf("%q: no error", files)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // or a trailing slash or dot. A leading wildcard (*.example.com) is allowed. It reports whether the name is
 // valid.
 func Host(text string) (string, bool) {
-	text = strings.ToLower(Text(text))
+	text = strings.ToLower(Unquote(text))
 	if _, rest, ok := strings.Cut(text, "://"); ok {
 		u, err := url.Parse("http://" + rest)
 		if err != nil || u.User != nil || u.Path != "" && u.Path != "/" || u.RawQuery != "" {

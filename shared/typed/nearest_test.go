@@ -16,7 +16,7 @@ func TestClosestMatch(t *testing.T) {
 		{"SlimFaas/Entirely", ""}, // a shared prefix does not make names similar
 		{"", ""},
 	} {
-		if got := Nearest(tt.name, candidates); got != tt.want {
+		if got := ClosestMatch(tt.name, candidates); got != tt.want {
 			t.Errorf("ClosestMatch(%q) = %q, want %q", tt.name, got, tt.want)
 		}
 	}

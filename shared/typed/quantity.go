@@ -17,7 +17,7 @@ var durationUnits = map[string]string{
 // Duration parses a duration such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare number is multiplied by
 // unit. If unit is 0, the only valid bare number is 0.
 func Duration(text string, unit time.Duration) (time.Duration, bool) {
-	text = strings.ToLower(Text(text))
+	text = strings.ToLower(Unquote(text))
 	if d, err := time.ParseDuration(text); err == nil && (text != "0" || unit == 0) {
 		return d, true
 	}
@@ -56,7 +56,7 @@ var sizeUnits = map[string]float64{
 // Size parses a non-negative number of bytes, such as 500000, 64Mi, 1.5G or 64 MiB. The suffix "m" is
 // rejected as ambiguous: in Kubernetes it means a thousandth, which nobody intends.
 func Size(text string) (int64, bool) {
-	text = Text(text)
+	text = Unquote(text)
 	numberEnd := strings.IndexFunc(text, func(r rune) bool { return r != '.' && (r < '0' || r > '9') })
 	if numberEnd < 0 {
 		numberEnd = len(text)

@@ -21,7 +21,7 @@ var quotes = []struct{ open, close string }{
 
 // Unquote strips a byte order mark, surrounding whitespace and one pair of enclosing quotes from text. The
 // quotes are kept if the same kind also occurs inside.
-func Text /*→Unquote*/ (text string) string {
+func Unquote(text string) string {
 	text = strings.TrimSpace(strings.TrimPrefix(strings.TrimSpace(text), byteOrderMark))
 	for _, pair := range quotes {
 		inner, ok := strings.CutPrefix(text, pair.open)
@@ -41,8 +41,8 @@ func Text /*→Unquote*/ (text string) string {
 //
 // If isSingleItem is not nil and returns true for a string with a semicolon, that string is not split, unless
 // the semicolon is followed by whitespace.
-func List /*→SplitList*/ (text string, isSingleItem func(item string) bool) []string {
-	text = Text(text)
+func SplitList(text string, isSingleItem func(item string) bool) []string {
+	text = Unquote(text)
 	if strings.HasPrefix(text, "[") {
 		var items []string
 		if json.Unmarshal([]byte(text), &items) == nil {
@@ -67,7 +67,7 @@ func separatorIndex(text string, isSingleItem func(string) bool) int {
 			continue
 		}
 		followedBySpace := index+1 == len(text) || text[index+1] == ' ' || text[index+1] == '\t'
-		if followedBySpace || isSingleItem == nil || !isSingleItem(Text(text)) {
+		if followedBySpace || isSingleItem == nil || !isSingleItem(Unquote(text)) {
 			return index
 		}
 	}
@@ -77,7 +77,7 @@ func separatorIndex(text string, isSingleItem func(string) bool) int {
 func cleanItems(items []string) []string {
 	var result []string
 	for _, item := range items {
-		item = Text(item)
+		item = Unquote(item)
 		if item != "" {
 			result = append(result, item)
 		}
@@ -87,7 +87,7 @@ func cleanItems(items []string) []string {
 
 // Bool parses a boolean in any case: true, yes, on, 1, t or y, and false, no, off, 0, f or n.
 func Bool(text string) (value, ok bool) {
-	switch strings.ToLower(Text(text)) {
+	switch strings.ToLower(Unquote(text)) {
 	case "true", "yes", "on", "1", "t", "y":
 		return true, true
 	case "false", "no", "off", "0", "f", "n":
@@ -97,8 +97,8 @@ func Bool(text string) (value, ok bool) {
 }
 
 // EnumIndex returns the index of text in words, ignoring case, or -1.
-func Enum /*→EnumIndex*/ (text string, words ...string) int {
-	text = Text(text)
+func EnumIndex(text string, words ...string) int {
+	text = Unquote(text)
 	for i, word := range words {
 		if strings.EqualFold(text, word) {
 			return i
@@ -110,18 +110,18 @@ func Enum /*→EnumIndex*/ (text string, words ...string) int {
 // CutKeyword splits an item such as Private:/admin into a keyword, which it returns as an index into words, and the
 // rest. The separator may also be an equals sign or whitespace, and the keyword may come last
 // (/admin:Private). Without a keyword, it returns -1 and the whole item.
-func Rule /*→CutKeyword*/ (item string, words ...string) (keywordIndex int, rest string) {
-	item = Text(item)
+func CutKeyword(item string, words ...string) (keywordIndex int, rest string) {
+	item = Unquote(item)
 	if index := strings.IndexAny(item, ":= \t"); index > 0 {
-		keywordIndex = Enum(item[:index], words...)
+		keywordIndex = EnumIndex(item[:index], words...)
 		if keywordIndex >= 0 {
-			return keywordIndex, Text(strings.TrimLeft(item[index:], ":= \t"))
+			return keywordIndex, Unquote(strings.TrimLeft(item[index:], ":= \t"))
 		}
 	}
 	if index := strings.LastIndexAny(item, ": \t"); index > 0 {
-		keywordIndex = Enum(item[index+1:], words...)
+		keywordIndex = EnumIndex(item[index+1:], words...)
 		if keywordIndex >= 0 {
-			return keywordIndex, Text(strings.TrimRight(item[:index], ": \t"))
+			return keywordIndex, Unquote(strings.TrimRight(item[:index], ": \t"))
 		}
 	}
 	return -1, item

@@ -13,7 +13,7 @@ func TestUnquote(t *testing.T) {
 		"a": "a", " a\r\n": "a", "\ufeffa": "a", `"a b"`: "a b", `' a '`: "a", "“a”": "a",
 		`"a","b"`: `"a","b"`, `"a`: `"a`, `it's`: `it's`, `""`: "", `"`: `"`, "": "",
 	} {
-		if got := Text(input); got != want {
+		if got := Unquote(input); got != want {
 			t.Errorf("Unquote(%q) = %q, expected %q", input, got, want)
 		}
 	}
@@ -25,7 +25,7 @@ func TestSplitList(t *testing.T) {
 		"a\nb\n": {"a", "b"}, "a,\r\nb": {"a", "b"}, `"a,b"`: {"a", "b"}, `"a","b"`: {"a", "b"}, `["a", "b"]`: {"a", "b"},
 		"[a,b]": {"[a", "b]"}, "\ufeffa;b;": {"a", "b"}, "": nil, " , ;": nil, `""`: nil,
 	} {
-		if got := List(input, nil); !slices.Equal(got, want) {
+		if got := SplitList(input, nil); !slices.Equal(got, want) {
 			t.Errorf("SplitList(%q) = %q, expected %q", input, got, want)
 		}
 	}
@@ -33,7 +33,7 @@ func TestSplitList(t *testing.T) {
 	for input, want := range map[string][]string{
 		"/a;v=1,/b": {"/a;v=1", "/b"}, "/a;/b": {"/a", "/b"}, "/a; /b": {"/a", "/b"},
 	} {
-		if got := List(input, hasPathParameter); !slices.Equal(got, want) {
+		if got := SplitList(input, hasPathParameter); !slices.Equal(got, want) {
 			t.Errorf("SplitList(%q) of paths = %q, expected %q", input, got, want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestCutKeyword(t *testing.T) {
 		"Privat:/admin": {-1, "Privat:/admin"}, "/v1/items:batch": {-1, "/v1/items:batch"}, "/public": {-1, "/public"},
 		"Private:": {1, ""},
 	} {
-		if word, rest := Rule(item, "Public", "Private"); word != want.keywordIndex || rest != want.rest {
+		if word, rest := CutKeyword(item, "Public", "Private"); word != want.keywordIndex || rest != want.rest {
 			t.Errorf("CutKeyword(%q) = %d %q, expected %d %q", item, word, rest, want.keywordIndex, want.rest)
 		}
 	}
@@ -147,7 +147,7 @@ func TestListAcceptsAnySeparator(t *testing.T) {
 		case 3:
 			text = " " + text + ","
 		}
-		return slices.Equal(List(text, nil), want)
+		return slices.Equal(SplitList(text, nil), want)
 	}
 	if err := quick.Check(yieldsSameItems, nil); err != nil {
 		t.Error(err)

@@ -10,7 +10,7 @@ const minBatchLimit = 128
 // If one batch took all waiting operations, their callers would get their results and submit again all at
 // once, and the other batches would stay nearly empty. Client, leader, followers and disks would then take
 // turns instead of working in parallel.
-func BatchShare /*→NextBatchLimit*/ (waiting, inFlight int) int {
+func NextBatchLimit(waiting, inFlight int) int {
 	share := (waiting + inFlight + MaxBatchesInFlight - 1) / MaxBatchesInFlight
 	return min(max(share, minBatchLimit), MaxBatchOps)
 }

@@ -11,7 +11,7 @@ func TestNextBatchLimit(t *testing.T) {
 		{511, 0, 256},
 		{3000, 0, MaxBatchOps},
 	} {
-		if got := BatchShare(c.waiting, c.inFlight); got != c.want {
+		if got := NextBatchLimit(c.waiting, c.inFlight); got != c.want {
 			t.Errorf("BatchShare(%d, %d) = %d, want %d", c.waiting, c.inFlight, got, c.want)
 		}
 	}

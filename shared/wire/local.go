@@ -128,7 +128,7 @@ type LocalWake struct {
 
 // LocalResponse is the agent's response to a scale or wake request. With status 409, it holds the conflicting
 // state. The other routes use it as their error body, with only Error set.
-type LocalScaled /*→LocalResponse*/ struct {
+type LocalResponse struct {
 	Wanted   int    `json:"wanted"`
 	Revision uint64 `json:"revision"`
 	Error    string `json:"error,omitempty"`

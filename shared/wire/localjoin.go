@@ -22,13 +22,13 @@ type LocalJoin struct {
 
 // Types of LocalJoinEvent.
 const (
-	LocalJoinedHere  = /*→LocalJoinEventAccepted*/ "joined" // the names are assigned, and the processes can start
-	LocalJoinedReady = /*→LocalJoinEventReady*/ "ready"     // every function can be called
-	LocalJoinedError = /*→LocalJoinEventError*/ "error"     // the join has failed; Error has the reason
+	LocalJoinEventAccepted = "joined" // the names are assigned, and the processes can start
+	LocalJoinEventReady    = "ready"  // every function can be called
+	LocalJoinEventError    = "error"  // the join has failed; Error has the reason
 )
 
 // LocalJoinEvent is one line of the response to a join.
-type LocalJoined /*→LocalJoinEvent*/ struct {
+type LocalJoinEvent struct {
 	Type  string            `json:"type"`
 	Names map[string]string `json:"names,omitempty"` // maps requested function names to assigned ones
 	// Processes and Jobs map the names of helper processes and jobs in the same way.

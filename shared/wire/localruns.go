@@ -73,4 +73,4 @@ type LocalRun struct {
 func (r LocalRun) Ended() bool { return r.EndedUnixMs > 0 }
 
 // MaxLocalRunOutputBytes bounds LocalRun.Output, in bytes.
-const LocalRunOutput = /*→MaxLocalRunOutputBytes*/ 8 << 10
+const MaxLocalRunOutputBytes = 8 << 10

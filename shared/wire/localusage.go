@@ -7,13 +7,13 @@ const LocalPathUsage = "/v1/usage"
 // LocalUsage is one measurement of the memory and CPU usage of functions and of SlimFaas itself.
 type LocalUsage struct {
 	// Replicas holds the average usage of one ready replica, by function. Functions without data are omitted.
-	Replicas map[string]LocalUse `json:"replicas"`
+	Replicas map[string]LocalResources `json:"replicas"`
 	// Own is the total usage of SlimFaas's own programs. It is zero if unknown.
-	Own LocalUse `json:"own"`
+	Own LocalResources `json:"own"`
 }
 
 // LocalResources is an amount of memory and CPU usage.
-type LocalUse /*→LocalResources*/ struct {
+type LocalResources struct {
 	Memory      int64   `json:"memory"`                // in bytes
 	Cores       float64 `json:"cores"`                 // mean since the previous measurement; negative if unknown
 	KeepsMemory bool    `json:"keepsMemory,omitempty"` // a sleeping replica is suspended, and so keeps its memory

@@ -26,7 +26,7 @@ const (
 	// SubjectDigestRequest carries a new leading scaler's request for the digests of edges and queue nodes.
 	// The leader also sends it before it pauses a function, to detect programs of earlier releases that would
 	// ignore the pause; scalers reply for that purpose.
-	SubjectTableAsk = /*→SubjectDigestRequest*/ "slimfaas.table.ask"
+	SubjectDigestRequest = "slimfaas.table.ask"
 	// SubjectLoad carries an edge's load, and the replicas that refuse connections, to all scalers and to
 	// edges whose dashboard is open. Changes are sent every second, and a full report every 5 s repairs
 	// losses.
@@ -34,7 +34,7 @@ const (
 	// SubjectLoadRequest carries an edge's request for full load reports from the other edges, when its dashboard
 	// is opened or its health issues are requested. If it is lost, the edge asks again or waits for the next
 	// full report.
-	SubjectLoadAsk = /*→SubjectLoadRequest*/ "slimfaas.load.ask"
+	SubjectLoadRequest = "slimfaas.load.ask"
 	// SubjectAttempts carries an edge's request for the other edges' recent attempts to deliver async calls.
 	// After a loss, an operator sees an incomplete history.
 	SubjectAttempts = "slimfaas.attempts"
@@ -44,7 +44,7 @@ const (
 	// SubjectCoordinationChanged carries a notice from the queue's leader to all scalers when an operator's
 	// override changes or a lock is released. After a loss, polling finds the override within 5 s and the
 	// lock within 1 s.
-	SubjectFacts = /*→SubjectCoordinationChanged*/ "slimfaas.facts"
+	SubjectCoordinationChanged = "slimfaas.facts"
 	// SubjectJobs carries a notice from the queue's leader to all scalers when job runs change. The leading
 	// scaler also polls every second.
 	SubjectJobs = "slimfaas.jobs"
@@ -53,7 +53,7 @@ const (
 	SubjectExplain = "slimfaas.explain"
 	// SubjectStatsFlush carries an edge's request that the edges and the leading scaler submit their statistics
 	// and then reply. After a loss, up to a minute of statistics is missing from the result.
-	SubjectStatsAsk = /*→SubjectStatsFlush*/ "slimfaas.stats.ask"
+	SubjectStatsFlush = "slimfaas.stats.ask"
 	// SubjectEdgeHello carries each edge's announcement to the other edges, every second. After three losses
 	// in a row, they stop asking that edge to help deliver events.
 	SubjectEdgeHello = "slimfaas.edge.hello"
@@ -89,12 +89,12 @@ const (
 	MaxBatchesInFlight = 2
 
 	// MaxResponseBody is the largest response body of a function that is stored for the caller, in bytes.
-	MaxAnswerBody = /*→MaxResponseBody*/ 1 << 20
+	MaxResponseBody = 1 << 20
 	// MaxDelay, MaxAge and MaxResultRetention bound the options of an async call: the delay before its first
 	// attempt, the age at which it expires, and how long its result is stored.
-	MaxDelay      = 30 * 24 * time.Hour
-	MaxAge        = 365 * 24 * time.Hour
-	MaxKeepResult = /*→MaxResultRetention*/ 7 * 24 * time.Hour
+	MaxDelay           = 30 * 24 * time.Hour
+	MaxAge             = 365 * 24 * time.Hour
+	MaxResultRetention = 7 * 24 * time.Hour
 	// MaxIdempotencyKey is the maximum length of an idempotency key, in bytes. A key is remembered for
 	// IdempotencyWindow, together with a request hash of RequestHashSize bytes.
 	MaxIdempotencyKey = 200
@@ -102,31 +102,31 @@ const (
 	RequestHashSize   = 16
 
 	// HeartbeatInterval is the interval of session heartbeats.
-	HeartbeatEvery = /*→HeartbeatInterval*/ time.Second
+	HeartbeatInterval = time.Second
 	// EdgeSessionTTL and ScalerSessionTTL are how long the queue's leader keeps a session without a
 	// heartbeat.
 	EdgeSessionTTL   = 4 * time.Second
 	ScalerSessionTTL = 8 * time.Second
 	// ReportInterval and FullReportInterval are the intervals of incremental and full load and demand
 	// reports.
-	ReportEvery     = /*→ReportInterval*/ time.Second
-	FullReportEvery = /*→FullReportInterval*/ 5 * time.Second
+	ReportInterval     = time.Second
+	FullReportInterval = 5 * time.Second
 	// HelloInterval is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
 	// of events.
-	HelloEvery   = /*→HelloInterval*/ time.Second
-	EdgeHelloTTL = 3500 * time.Millisecond
+	HelloInterval = time.Second
+	EdgeHelloTTL  = 3500 * time.Millisecond
 	// EventAckTimeout is how long the publishing edge waits for a helper to acknowledge its share, and
 	// EventHelperTimeout is how long the helper may be silent afterwards. A helper waits at most half of
 	// EventHelperTimeout for the signal to begin, so it never starts calls that the publishing edge has taken
 	// back.
-	EventAckWithin     = /*→EventAckTimeout*/ 200 * time.Millisecond
+	EventAckTimeout    = 200 * time.Millisecond
 	EventHelperTimeout = 2 * time.Second
 	// DigestInterval is the interval of table digests.
-	DigestEvery = /*→DigestInterval*/ time.Second
+	DigestInterval = time.Second
 	// DeletionRetention is how long a deleted function's record stays in the table.
-	DeletionKept = /*→DeletionRetention*/ 10 * time.Minute
+	DeletionRetention = 10 * time.Minute
 	// ReplicaHintTTL is how long an edge uses a replica from a ReplicaHint that no record has confirmed.
-	ReplicaHintKept = /*→ReplicaHintTTL*/ 30 * time.Second
+	ReplicaHintTTL = 30 * time.Second
 
 	// ScalerLock names the lock in the queue that the leading scaler holds.
 	ScalerLock = "scaler"

@@ -21,7 +21,7 @@ func originAnnotations(environ []string) (map[string]string, error) {
 			annotations[function.AnnotationOwnHosts] = value
 		}
 	}
-	for _, item := range typed.List(annotations[function.AnnotationOwnHosts], nil) {
+	for _, item := range typed.SplitList(annotations[function.AnnotationOwnHosts], nil) {
 		if _, ok := function.ParseOwnHost(item); !ok {
 			return nil, fmt.Errorf("reading EDGE_OWN_HOSTS: %q: expected host names without wildcards, as in faas.example.com",
 				item)

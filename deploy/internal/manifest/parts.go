@@ -110,7 +110,7 @@ func withLocalHost(name string, annotations map[string]string) map[string]string
 	merged := withDefaults(annotations, nil)
 	if host := LocalhostName(name); host != "" {
 		// The list is parsed and joined again, because it may be quoted or a JSON array.
-		hosts := typed.List(merged[function.AnnotationHost], nil)
+		hosts := typed.SplitList(merged[function.AnnotationHost], nil)
 		merged[function.AnnotationHost] = strings.Join(append(hosts, host), ",")
 	}
 	return merged

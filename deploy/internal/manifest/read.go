@@ -299,7 +299,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
 	for _, text := range job.Warnings(annotations) {
 		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
 	}
-	if annotationNode := n.get("annotations").get("SlimFaas/Job"); annotationNode != nil && !job.Annotated(annotations) {
+	if annotationNode := n.get("annotations").get("SlimFaas/Job"); annotationNode != nil && !job.IsJob(annotations) {
 		r.addProblem(annotationNode, key+".annotations.SlimFaas/Job", `must be "true", found %s`,
 			annotationNode.displayValue())
 	} else if annotationNode == nil { // the annotation is implied under `jobs:`
@@ -310,7 +310,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
 	}
 	out.ShutdownTimeout = r.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
 		key+".shutdown.timeoutSeconds", 0)
-	ttlSeconds := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTL)
+	ttlSeconds := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTLSeconds)
 	backoffLimit := r.readInt(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
 	base := job.Configuration{TtlSecondsAfterFinished: &ttlSeconds, BackoffLimit: &backoffLimit}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
@@ -323,7 +323,7 @@ func (r *reader) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
 		m.Warnings = append(m.Warnings, r.problemAt(res, key+".resources", "is ignored: a local process has no limits"))
 	}
 	var errs []error
-	out.Configuration, errs = base.With(annotations)
+	out.Configuration, errs = base.WithAnnotations(annotations)
 	for _, configErr := range errs {
 		r.addProblem(n, key, "%s", configErr.Error())
 	}

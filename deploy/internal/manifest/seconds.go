@@ -12,7 +12,7 @@ func (r *reader) readSeconds(n *node, keyPath string, fallback, minSeconds, maxA
 	if n == nil {
 		return fallback
 	}
-	seconds, ok := typed.WholeUnits(n.text, time.Second)
+	seconds, ok := typed.ParseDurationInUnits(n.text, time.Second)
 	if !ok || seconds < minSeconds || seconds > maxAllowedSeconds {
 		r.addProblem(n, keyPath, "must be a whole number %d–%d of seconds, or a time such as 90s or 5m, found %s",
 			minSeconds, maxAllowedSeconds, n.displayValue())

@@ -100,7 +100,7 @@ func (c *clientSet) conflictingNames(
 			}
 		}
 		c.mu.Unlock()
-		if !ownerIsStopping || !notify.Pause(ctx, pollInterval) {
+		if !ownerIsStopping || !notify.Sleep(ctx, pollInterval) {
 			return conflicts, runningEntry
 		}
 	}

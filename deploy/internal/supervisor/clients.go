@@ -57,7 +57,7 @@ func newClientSet(s stateDir, stopStack func(error)) (*clientSet, error) {
 
 // stopIfUnused stops the stack if it has no client after firstClientTimeout.
 func (c *clientSet) stopIfUnused(ctx context.Context) {
-	notify.Pause(ctx, firstClientTimeout)
+	notify.Sleep(ctx, firstClientTimeout)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.clientCount == 0 && !c.stackIsStopping {
@@ -112,7 +112,7 @@ func (c *clientSet) acquireNames(
 		if s != nil || err != nil {
 			return s, names, err
 		}
-		if !notify.Pause(ctx, pollInterval) {
+		if !notify.Sleep(ctx, pollInterval) {
 			return nil, nil, fmt.Errorf("waiting for what leaves: %w", ctx.Err())
 		}
 	}
@@ -160,7 +160,7 @@ func (c *clientSet) tryAcquireNames(
 
 // Join implements localapi.Joins. It runs the project of one `slimfaas up` command until ctx is done or the
 // stack stops, and reports its progress through send.
-func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
+func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error {
 	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
@@ -181,14 +181,14 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	s.opts.Log.Info("client attached", "folder", request.Folder)
 	processes, err := s.startProject(parts)
 	if err == nil {
-		send(wire.LocalJoined{
-			Type: wire.LocalJoinedHere, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
+		send(wire.LocalJoinEvent{
+			Type: wire.LocalJoinEventAccepted, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
 			Renamed: s.clients.explainRenames(names[functionKind], conflictReasons),
 			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.userNotes, s.pauseNotes(parts.Functions)),
 		})
 		if s.waitUntilPublished(ctx, parts.Functions) {
 			s.wakeFunctionsWithDependencies(ctx, parts.Functions, request.Environ)
-			send(wire.LocalJoined{Type: wire.LocalJoinedReady})
+			send(wire.LocalJoinEvent{Type: wire.LocalJoinEventReady})
 		}
 		select {
 		case <-ctx.Done():
@@ -319,7 +319,7 @@ func (s *stack) waitUntilPublished(ctx context.Context, functions []manifest.Fun
 func (s *stack) pollEdges(ctx context.Context, isDone func(missingCount int) bool, functions []manifest.Function) bool {
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	for !isDone(len(s.unpublishedFunctions(ctx, client, functions))) {
-		if !notify.Pause(ctx, pollInterval) {
+		if !notify.Sleep(ctx, pollInterval) {
 			return false
 		}
 	}

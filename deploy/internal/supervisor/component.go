@@ -148,7 +148,7 @@ func (p launchPlan) issueCertificates() error {
 		{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName},
 	} {
 		for i := range component.count {
-			if err := keys.Certify(p.state.path("secrets"), component.role, component.name(i)); err != nil {
+			if err := keys.ProvisionProcess(p.state.path("secrets"), component.role, component.name(i)); err != nil {
 				return err
 			}
 		}

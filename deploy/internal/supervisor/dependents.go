@@ -63,7 +63,7 @@ func (s *stack) wakeViaEdge(ctx context.Context, name string, environ []string) 
 	defer cancel()
 	for {
 		err := edge.DoJSON(ctx, http.MethodPost, "/wake-function/"+name, nil, nil)
-		if err == nil || cli.IsPaused(err) || !notify.Pause(ctx, pollInterval) {
+		if err == nil || cli.IsPaused(err) || !notify.Sleep(ctx, pollInterval) {
 			return err
 		}
 	}

@@ -58,7 +58,7 @@ func (f *portForwarder) run(ctx context.Context, log *slog.Logger) {
 		}
 		if err != nil { // one connection failed, or file descriptors ran out
 			log.Warn("accepting connection failed", "address", f.listener.Addr().String(), "err", err)
-			notify.Pause(ctx, 100*time.Millisecond)
+			notify.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		f.conns.Go(func() { f.forwardConn(ctx, caller) })

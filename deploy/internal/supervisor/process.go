@@ -72,7 +72,7 @@ func (s *stack) handleRestart(request wire.LocalRestart) error {
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.processes, func(r *restarter) bool { return r.name == processName(request.Process) })
 	if i < 0 {
-		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknown)
+		return fmt.Errorf("restarting process %q: %w", request.Process, localapi.ErrUnknownFunction)
 	}
 	s.processes[i].restartRequested.Send()
 	return nil

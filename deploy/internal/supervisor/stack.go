@@ -87,7 +87,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err := s.writePrometheusTargets(assignedPorts); err != nil {
 		return err
 	}
-	token, err := secret.Read(s.path("secrets"), keys.Local)
+	token, err := secret.Read(s.path("secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func prepareStateDir(s stateDir, o Options) error {
 	if err := s.createDirs(o.Manifest.Cluster.Nodes); err != nil {
 		return err
 	}
-	return keys.Make(s.path("secrets"))
+	return keys.EnsureSecrets(s.path("secrets"))
 }
 
 // choosePortsWithFallback assigns all ports. If the stack accepts clients and the entry port is taken, it
@@ -357,7 +357,7 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 		policy = manifest.RestartNever
 	}
 	return &restarter{
-		name: name, buildSpec: spec, policy: policy, restartRequested: notify.New(),
+		name: name, buildSpec: spec, policy: policy, restartRequested: notify.NewSignal(),
 		host: s.host, publishStatus: s.fleet.SetComponent, skipGrace: s.opts.SkipGrace, log: s.opts.Log,
 		stop: make(chan struct{}),
 	}

@@ -54,7 +54,7 @@ func lockStateDir(ctx context.Context, dir string, timeout time.Duration) (state
 	}
 	err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	for deadline := time.Now().Add(timeout); errors.Is(err, unix.EWOULDBLOCK) && time.Now().Before(deadline) &&
-		notify.Pause(ctx, pollInterval); {
+		notify.Sleep(ctx, pollInterval); {
 		err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err != nil {

@@ -25,7 +25,7 @@ func bootstrap(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	log, err := obs.Logger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (c *config) childEnviron(environ []string, dockerHost string, port int) []s
 	if address == "" {
 		address = fmt.Sprintf(":%d", port)
 	}
-	return append(environ, settings.SharedEnvironment+"=true", envPrefix+"DATA_DIR="+c.DataDir,
+	return append(environ, settings.SharedEnvironmentVariable+"=true", envPrefix+"DATA_DIR="+c.DataDir,
 		"EDGE_PUBLIC_ADDRESS="+address,
 		"DOCKER_HOST="+dockerHost, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
@@ -81,7 +81,7 @@ func prepareDataDir(cfg config) error {
 	if err := os.MkdirAll(cfg.DataDir, 0o755); err != nil {
 		return fmt.Errorf("making the data directory: %w", err)
 	}
-	if err := keys.Make(cfg.secretsDir()); err != nil {
+	if err := keys.EnsureSecrets(cfg.secretsDir()); err != nil {
 		return err
 	}
 	if os.Getuid() != 0 {

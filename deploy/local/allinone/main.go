@@ -58,7 +58,7 @@ func run(args, environ []string, stdout, stderr io.Writer) error {
 		fmt.Fprint(stdout, settings.Markdown(envPrefix, &config{}))
 		return nil
 	case "version", "--version":
-		fmt.Fprintln(stdout, obs.Describe("slimfaas"))
+		fmt.Fprintln(stdout, obs.VersionLine("slimfaas"))
 		return nil
 	case "help", "--help", "-h":
 		fmt.Fprint(stdout, usage)
@@ -77,7 +77,7 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	if _, err := settings.Load(envPrefix, &cfg, environ); err != nil { // bootstrap has logged the warnings
 		return err
 	}
-	log, err := obs.Logger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
+	log, err := obs.NewLogger(stderr, cfg.Log.Level.String(), cfg.Log.Format)
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ type Caller struct {
 	// is a loopback caller on the internal listener. A function's replica is not covered by this field: it
 	// may call only the private functions of its own namespace, which package httpapi checks once the called
 	// function is known.
-	Internal/*→IsInternal*/ bool
+	IsInternal bool
 	// IsOperator is true if the caller's address makes it an operator. Package httpapi also sets it for
 	// callers that present an operator's API key.
 	IsOperator bool
@@ -86,7 +86,7 @@ func (r Rules) Identify(request Request) Caller {
 		return caller
 	}
 	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)
-	caller.Internal = inInternalNetwork || request.OnInternalListener && isLoopback
+	caller.IsInternal = inInternalNetwork || request.OnInternalListener && isLoopback
 	if request.OnInternalListener {
 		caller.IsOperator = hasOperatorAddress
 	} else {
@@ -115,7 +115,7 @@ func IsBrowserWithoutOrigin(r Request) bool {
 // own machine although browsers do not treat it as loopback. Browsers omit Sec-Fetch-Site for such addresses,
 // so any web page could use one to reach the dashboard's well-known port without being recognized.
 func isLoopbackAlias(host string) bool {
-	a, err := netip.ParseAddr(strings.Trim(function.HostName(host), "[]"))
+	a, err := netip.ParseAddr(strings.Trim(function.NormalizeHost(host), "[]"))
 	return err == nil && (a.IsUnspecified() || a.Is4In6())
 }
 
@@ -143,7 +143,7 @@ func isFromWebPage(r Request) bool {
 // isTrustedHost reports whether a Host header names this edge. An empty Host is trusted, because browsers
 // always send one.
 func (r Rules) isTrustedHost(host string) bool {
-	name := function.HostName(host)
+	name := function.NormalizeHost(host)
 	return name == "" || strings.HasSuffix(name, ".localhost") || r.IsEdgeHost(host)
 }
 
@@ -152,7 +152,7 @@ func (r Rules) isTrustedHost(host string) bool {
 // contains ".svc.", but anybody can register a.svc.example.org and point it at the edge. Such a name is
 // therefore not trusted if the request comes from a browser or from this machine.
 func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
-	name := function.HostName(request.Host)
+	name := function.NormalizeHost(request.Host)
 	_, domain, found := strings.Cut(name, ".svc.")
 	if !found || strings.HasSuffix(domain, ".local") || strings.HasSuffix(name, ".localhost") ||
 		slices.Contains(r.EdgeHostNames, name) {
@@ -166,8 +166,8 @@ func (r Rules) imitatesClusterName(request Request, caller netip.Addr) bool {
 // IsEdgeHost reports whether a Host header names the edge itself. No function can claim such a name with the
 // annotation SlimFaas/Host.
 func (r Rules) IsEdgeHost(host string) bool {
-	name := function.HostName(host)
-	return function.ReservedHost(name) || slices.Contains(r.EdgeHostNames, name)
+	name := function.NormalizeHost(host)
+	return function.IsReservedHost(name) || slices.Contains(r.EdgeHostNames, name)
 }
 
 // TrustsProxy reports whether a is the address of a trusted proxy.

@@ -108,7 +108,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 			addError("expected a name and a key, with a blank between them")
 			continue
 		}
-		name, key := typed.Text(strings.TrimSuffix(fields[0], ":")), typed.Text(fields[1])
+		name, key := typed.Unquote(strings.TrimSuffix(fields[0], ":")), typed.Unquote(fields[1])
 		keyHash := sha256.Sum256([]byte(key))
 		hexHash, isHashed := cutHashPrefix(key)
 		switch {
@@ -150,7 +150,7 @@ func parse(content string) (holders holdersByHash, diagnostics lineDiagnostics, 
 // cutHashPrefix returns the text after a "sha256:" prefix, in any of its accepted spellings.
 func cutHashPrefix(key string) (hexHash string, ok bool) {
 	separatorIndex := strings.IndexAny(key, ":=")
-	if separatorIndex < 0 || typed.Enum(key[:separatorIndex], "sha256", "sha-256") < 0 {
+	if separatorIndex < 0 || typed.EnumIndex(key[:separatorIndex], "sha256", "sha-256") < 0 {
 		return "", false
 	}
 	return key[separatorIndex+1:], true

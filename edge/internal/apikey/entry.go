@@ -30,7 +30,7 @@ var hashFormatRegexp = regexp.MustCompile(`(?i)^["'<(\[]?(` + strings.Join([]str
 // trimHolderName removes the punctuation that separates a holder's name from its key.
 func trimHolderName(field string) string {
 	const separators = ":,;"
-	return strings.TrimRight(typed.Text(strings.TrimRight(field, separators)), separators)
+	return strings.TrimRight(typed.Unquote(strings.TrimRight(field, separators)), separators)
 }
 
 // entrySkipReason returns why a line of the key file must be skipped, or "" if the line is valid. firstField

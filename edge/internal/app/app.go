@@ -76,12 +76,12 @@ type App struct {
 	tableFollower  *table.Follower
 	queueClient    *queueclient.Client
 	bus            *nc.Bus
-	tlsFiles       *tlsconf.Files  // nil if connections to the queue are not encrypted
-	publicCert     *tlsconf.Site   // nil if the public listener has no TLS
-	callerKeys     *apikey.Keys    // nil if callers' API keys are not configured
-	operatorKeys   *apikey.Keys    // nil if operators' API keys are not configured
-	tracer         *tracing.Tracer // nil if tracing is off
-	loadShedder    *shed.Shedder   // nil if load shedding is off
+	tlsFiles       *tlsconf.Files             // nil if connections to the queue are not encrypted
+	publicCert     *tlsconf.PublicCertificate // nil if the public listener has no TLS
+	callerKeys     *apikey.Keys               // nil if callers' API keys are not configured
+	operatorKeys   *apikey.Keys               // nil if operators' API keys are not configured
+	tracer         *tracing.Tracer            // nil if tracing is off
+	loadShedder    *shed.Shedder              // nil if load shedding is off
 	proxyCheck     proxyOverlapWarner
 	wakeMetrics    *metrics.Wakes
 	waker          *wake.Waker
@@ -123,7 +123,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	options.Listen.MaxConnections = fitConnectionLimit(options.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
 		options: options, log: log.With("edge", options.Name), loadTracker: load.NewTracker(), functionTable: table.New(),
-		recentAttempts: &recent.Log{Edge: options.Name},
+		recentAttempts: &recent.Log{EdgeName: options.Name},
 		shutdown:       make(chan struct{}),
 	}
 	a.proxyCheck = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
@@ -132,7 +132,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.publicCert, err = tlsconf.OpenSite(options.Listen.TLSCertFile, options.Listen.TLSKeyFile, a.log)
+	a.publicCert, err = tlsconf.OpenPublicCertificate(options.Listen.TLSCertFile, options.Listen.TLSKeyFile, a.log)
 	if err != nil {
 		return nil, err
 	}
@@ -184,72 +184,73 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	a.forwarder.CallerIdleTimeout = options.Sync.effectiveCallerIdleTimeout()
 	a.wakeMetrics = metrics.NewWakes()
 	a.waker = wake.New(wake.Options{
-		Name: options.Name, Epoch: a.functions.Epoch, MaxPerFunction: options.Sync.MaxPendingPerFunction,
-		MaxTotal: options.Sync.MaxPendingTotal, Rule: a.callerQuotaRule(),
+		EdgeName: options.Name, Epoch: a.functions.Epoch, MaxPendingPerFunction: options.Sync.MaxPendingPerFunction,
+		MaxPendingTotal: options.Sync.MaxPendingTotal, CallerQuota: a.callerQuotaRule(),
 		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakeMetrics.Observe,
 	})
 	a.functions.OnAvailable = a.waker.Recheck
 	a.asyncDeliverer = async.New(async.Options{
-		Name: options.Name, Address: options.Listen.InternalAddress, MaxHeld: options.Async.deliveryLimit(),
-		MaxBytes:     options.Async.MaxDeliveryBytes,
-		DrainTimeout: options.Drain.Timeout,
-		Open:         a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions,
+		EdgeName: options.Name, Address: options.Listen.InternalAddress, MaxAttempts: options.Async.deliveryLimit(),
+		MaxPayloadBytes: options.Async.MaxDeliveryBytes,
+		DrainTimeout:    options.Drain.Timeout,
+		OpenStream:      a.openDeliveryStream, Submit: a.submitOp, ReadBody: a.readBody, Replicas: a.functions,
 		Transport: transport, Log: a.log,
-		Tracer: a.tracer, Recent: a.recentAttempts,
+		Tracer: a.tracer, RecentAttempts: a.recentAttempts,
 	})
-	a.functions.SlotsChanged = a.asyncDeliverer.NotifySlotsChanged
+	a.functions.OnSlotsChanged = a.asyncDeliverer.NotifySlotsChanged
 	a.edgeRoster = &events.Roster{
 		Edge: options.Name, Incarnation: a.asyncDeliverer.Incarnation(),
 		Publish: func(m *wire.EdgeHello) error { return a.bus.Publish(wire.SubjectEdgeHello, m) },
 	}
 	a.eventPublisher = events.NewPublisher(events.Options{
 		Functions: a.functions, Transport: transport.ForEvents(), Wake: a.wakeAndWait,
-		Concurrency: options.Async.EventConcurrency,
-		Bus:         a.bus, Roster: a.edgeRoster, DrainTimeout: options.Drain.Timeout, Recent: a.recentAttempts, Log: a.log,
+		MaxConcurrentCalls: options.Async.EventConcurrency,
+		Bus:                a.bus, Roster: a.edgeRoster, DrainTimeout: options.Drain.Timeout,
+		RecentDeliveries: a.recentAttempts, Log: a.log,
 	})
 	a.loadReporter = &load.Reporter{
-		Tracker: a.loadTracker, Edge: options.Name, Incarnation: a.asyncDeliverer.Incarnation(), Epoch: a.functions.Epoch,
-		Draining: func(name string) []*wire.DrainReport {
+		Tracker: a.loadTracker, EdgeName: options.Name, Incarnation: a.asyncDeliverer.Incarnation(), Epoch: a.functions.Epoch,
+		DrainingReplicas: func(name string) []*wire.DrainReport {
 			if f, ok := a.functions.Get(name); ok {
-				return f.Draining()
+				return f.DrainingReplicas()
 			}
 			return nil
 		},
-		Busy: func(name string) []*wire.BusyReplica {
+		BusyReplicas: func(name string) []*wire.BusyReplica {
 			if f, ok := a.functions.Get(name); ok {
-				return f.Busy()
+				return f.BusyReplicas()
 			}
 			return nil
 		},
-		Refusing: func(name string) []string {
+		RefusingReplicas: func(name string) []string {
 			if f, ok := a.functions.Get(name); ok {
-				return f.Refusing()
+				return f.RefusingReplicas()
 			}
 			return nil
 		},
-		Full: func(name string) []string {
+		BacklogFullReplicas: func(name string) []string {
 			if f, ok := a.functions.Get(name); ok {
-				return f.FullReplicas()
+				return f.BacklogFullReplicas()
 			}
 			return nil
 		},
-		Unreachable: func(name string) []string {
+		UnreachableReplicas: func(name string) []string {
 			if f, ok := a.functions.Get(name); ok {
 				return f.UnreachableReplicas()
 			}
 			return nil
 		},
-		Ended: func(name string) (all, failed uint64) {
+		CallTotals: func(name string) (all, failed uint64) {
 			if f, ok := a.functions.Get(name); ok {
 				return f.Calls.Totals()
 			}
 			return 0, 0
 		},
-		Outcomes: func(name string, now time.Time) health.Calls {
+		Outcomes: func(name string, now time.Time) health.RecentCalls {
 			if f, ok := a.functions.Get(name); ok {
 				return f.Outcomes.Snapshot(now)
 			}
-			return health.Calls{}
+			return health.RecentCalls{}
 		},
 		Publish: func(m *wire.LoadReport) error { return a.bus.Publish(wire.SubjectLoad, m) },
 	}
@@ -272,13 +273,13 @@ func (a *App) newCollector() *dashboard.Collector {
 		FunctionTableDigest: a.tableDigest,
 		OtherEdgeIDs:        a.edgeRoster.Peers, FetchQueueStats: a.queueClient.DemandWithHealth,
 		FetchQueueMembers: a.queueClient.Cluster,
-		TypicalStartTime:  a.waker.TypicalStart,
+		TypicalStartTime:  a.waker.TypicalStartDuration,
 		StartedAt:         time.Now(),
 		SubscribeLoadReports: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
 		// the collector retries
-		RequestLoadReports: func() { _ = a.bus.Publish(wire.SubjectLoadAsk, &wire.LoadAsk{Edge: options.Name}) },
+		RequestLoadReports: func() { _ = a.bus.Publish(wire.SubjectLoadRequest, &wire.LoadAsk{Edge: options.Name}) },
 	}
 }
 
@@ -390,7 +391,7 @@ func (a *App) Run(ctx context.Context) error {
 	}
 	a.isStopping.Store(true)
 	if a.options.Drain.Delay > 0 {
-		notify.Pause(backgroundCtx, a.options.Drain.Delay)
+		notify.Sleep(backgroundCtx, a.options.Drain.Delay)
 	}
 	close(a.shutdown)
 	stopServing()
@@ -417,7 +418,7 @@ func (a *App) subscribeAll() (stop func()) {
 	unsubscribeFuncs := []func(){
 		subscribe(a, wire.SubjectReplicaHint, func(m *wire.ReplicaHint, _ string) { a.functions.AddHint(m) }),
 		subscribe(a, wire.SubjectEdgeHello, func(m *wire.EdgeHello, _ string) { a.edgeRoster.HandleHello(m) }),
-		subscribe(a, wire.SubjectLoadAsk, func(m *wire.LoadAsk, _ string) {
+		subscribe(a, wire.SubjectLoadRequest, func(m *wire.LoadAsk, _ string) {
 			if m.GetEdge() != a.options.Name {
 				a.loadTracker.RequestFullReport()
 			}
@@ -532,7 +533,7 @@ func CheckLinks(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool, err
 		case hasTLS:
 		case u.Scheme == "https" || u.Scheme == "tls":
 			errs = append(errs, fmt.Errorf("%s asks for TLS: put ca.crt, tls.crt and tls.key into EDGE_SECRETS_DIR", raw))
-		case serve.Loopback(u.Host):
+		case serve.IsLoopbackAddr(u.Host):
 		case links.Insecure:
 			sendsPlaintextRemotely = true
 		default:

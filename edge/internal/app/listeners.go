@@ -38,17 +38,17 @@ func (a *App) buildServers() {
 	uploadBudget := message.NewBudget(options.Async.MaxUploads, 0, quotaRule)
 	requestCounts := &counters.Requests{}
 	var eventLoops *eventloop.Loops // nil if the event loop is disabled or unsupported
-	registry := obs.Registry("edge")
+	registry := obs.NewRegistry("edge")
 	registry.MustRegister(&metrics.Collector{
-		Functions: a.functions, BusConnected: a.bus.Connected, BusOverruns: a.bus.Overruns,
-		Delivery:       func() (uint64, int) { s := a.asyncDeliverer.State(); return s.Session, s.Held },
-		Uploads:        uploadBudget.InFlight,
-		Conns:          func() (int, uint64) { return a.publicServer.Conns() },
-		EventLoopCalls: func() uint64 { return eventLoops.CompletedCalls() },
-		Shed:           func() uint64 { return a.loadShedder.RejectedCount() },
-		Requests:       requestCounts,
-		Events:         a.eventPublisher.EventCounts,
-		Shares:         a.eventPublisher.ShareCounts,
+		Functions: a.functions, BusConnected: a.bus.Connected, BusOverrunCount: a.bus.Overruns,
+		QueueSession:         func() (uint64, int) { s := a.asyncDeliverer.State(); return s.Session, s.HeldAttempts },
+		LargeUploads:         uploadBudget.InFlight,
+		Conns:                func() (int, uint64) { return a.publicServer.Conns() },
+		EventLoopCalls:       func() uint64 { return eventLoops.CompletedCalls() },
+		ShedRequests:         func() uint64 { return a.loadShedder.RejectedCount() },
+		Requests:             requestCounts,
+		EventCounts:          a.eventPublisher.EventCounts,
+		DelegatedEventCounts: a.eventPublisher.ShareCounts,
 	})
 	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),
 		metrics.Workers(a.workerHub.ConnCount))
@@ -64,14 +64,14 @@ func (a *App) buildServers() {
 		accessLog = accesslog.New(a.log, options.Traffic.AccessLogPerSecond)
 	}
 	api := httpapi.New(httpapi.Options{
-		Functions: a.functions, Access: options.AccessRules, Cors: validate.NewCors(options.Access.CorsAllowOrigin),
-		Keys:         a.callerKeys,
-		OperatorKeys: a.operatorKeys, Limits: options.Listen.requestLimits(), MaxBody: options.Sync.MaxBodyBytes,
+		Functions: a.functions, AccessRules: options.AccessRules, Cors: validate.NewCors(options.Access.CorsAllowOrigin),
+		CallerKeys:   a.callerKeys,
+		OperatorKeys: a.operatorKeys, Limits: options.Listen.requestLimits(), MaxBodyBytes: options.Sync.MaxBodyBytes,
 		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
-		Synced:                 a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
-		AccessLog: accessLog, Shed: a.loadShedder,
-		Tracer:   a.tracer,
-		Requests: requestCounts, Logger: a.log,
+		FunctionTableSynced:    a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
+		AccessLog: accessLog, LoadShedder: a.loadShedder,
+		Tracer:          a.tracer,
+		RequestCounters: requestCounts, Logger: a.log,
 		HealthIssues:  a.healthChecker.Issues,
 		StrictOrigins: options.Access.StrictOrigins, CorsIsDefault: !options.Access.corsIsExplicit,
 		NonBrowserAgents: options.Access.NonBrowserAgents,
@@ -80,7 +80,7 @@ func (a *App) buildServers() {
 	})
 	syncHandler := &call.Handler{
 		Waker: a.waker, Forwarder: a.forwarder,
-		Upgraded:     quota.NewPool("upgraded connections", int64(options.Listen.MaxUpgradedConns), quotaRule),
+		UpgradeSlots: quota.NewPool("upgraded connections", int64(options.Listen.MaxUpgradedConns), quotaRule),
 		EnqueueAsync: api.HandlerFor(route.AsyncFunction), WaitingPage: a.waitingPage,
 	}
 	api.HandleSync(syncHandler.Serve)
@@ -89,7 +89,7 @@ func (a *App) buildServers() {
 		QueueLengths: dashboard.NewQueueLengthReader(a.queueClient.Demand).Read, Shutdown: a.shutdown,
 		StreamSlots: quota.NewPool("status streams", int64(options.Listen.MaxLongPolls), quotaRule),
 	})
-	api.HandleHome(obs.Describe("edge"))
+	api.HandleHome(obs.VersionLine("edge"))
 	if options.Listen.EnableDashboard {
 		api.HandleDashboard(httpapi.DashboardRoutes{StreamEvents: a.dashboardFeed.Follow, InternalAddr: func() net.Addr {
 			return a.internalServer.Addr()
@@ -121,7 +121,7 @@ func (a *App) buildServers() {
 			"set EDGE_DATA_VISIBILITY=Private to restrict it to internal callers", "keys", a.callerKeys != nil)
 	}
 	api.HandleData(httpapi.DataRoutes{
-		IsPublic: dataIsPublic, SendToQueue: a.queueClient.AskData, Upload: uploader.UploadFile,
+		IsPublic: dataIsPublic, SendToQueue: a.queueClient.ForwardDataRequest, Upload: uploader.UploadFile,
 		DownloadRange: a.queueClient.ReadFileRange,
 		Download: func(ctx context.Context, file *wire.StoredFile) io.ReadCloser {
 			return async.NewChecksumReader(a.queueClient.ReadFile(ctx, file), file.GetSize(), file.GetSum())
@@ -155,7 +155,7 @@ func (a *App) buildServers() {
 			return a.recentAttempts.Gather(ctx, query, a.requestFromOtherEdges)
 		},
 	})
-	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.Ask, Log: a.log, FlushStats: func(
+	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log, FlushStats: func(
 		ctx context.Context,
 	) {
 		statsreport.FlushAll(ctx, a.bus, len(a.edgeRoster.Peers())+2) // the 2 are this edge and the leading scaler
@@ -166,7 +166,7 @@ func (a *App) buildServers() {
 		api.HandleHealth(a.checkReady, nil)
 	}
 	publicOptions := serve.Options{
-		Name: "public", Handler: markActive(api.Public()), Log: a.log, MaxConns: options.Listen.MaxConnections,
+		Name: "public", Handler: markActive(api.PublicHandler()), Log: a.log, MaxConns: options.Listen.MaxConnections,
 		IdleTimeout: options.Listen.IdleTimeout,
 		// Package validate enforces the configured header and URI limits. The HTTP server's own limit is set
 		// well above them, so that an oversized request gets the edge's error response. The response of

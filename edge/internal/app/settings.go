@@ -100,9 +100,9 @@ type Traffic struct {
 
 func (tr *Traffic) shedRule() shed.Rule {
 	return shed.Rule{
-		High: tr.ShedStartCPUPercent, Low: tr.ShedStopCPUPercent,
+		HighPercent: tr.ShedStartCPUPercent, LowPercent: tr.ShedStopCPUPercent,
 		Interval:   time.Duration(tr.CPUSampleIntervalMs) * time.Millisecond,
-		RetryAfter: time.Duration(tr.RetryAfterSeconds) * time.Second, Excluded: tr.ShedExemptPaths,
+		RetryAfter: time.Duration(tr.RetryAfterSeconds) * time.Second, ExcludedPaths: tr.ShedExemptPaths,
 	}
 }
 
@@ -154,7 +154,7 @@ func (d *Data) Validate() error {
 // isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
 func (d *Data) isPublic(log *slog.Logger) bool {
 	// SlimFaas for .NET also accepts 0 for Public and 1 for Private
-	index := typed.Enum(d.Visibility, "Public", "0", "Private", "1")
+	index := typed.EnumIndex(d.Visibility, "Public", "0", "Private", "1")
 	if index < 0 {
 		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", d.Visibility)
 	}
@@ -241,7 +241,7 @@ func (l *Listen) publicPort() int {
 }
 
 func (l *Listen) requestLimits() validate.Limits {
-	return validate.Limits{Header: l.MaxHeaderBytes, URI: l.MaxURIBytes}
+	return validate.Limits{MaxHeaderBytes: l.MaxHeaderBytes, MaxURIBytes: l.MaxURIBytes}
 }
 
 // deliveryLimit returns the maximum number of concurrent async deliveries, which is 0 if delivery is

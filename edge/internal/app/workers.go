@@ -71,7 +71,7 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		a.log.Warn("EDGE_WORKERS_OPEN is set: anyone may register as a worker and receive the calls of an unused name")
 	}
 	a.workerHub = worker.NewHub(worker.Options{
-		Queue: a.queueClient, Address: a.advertisedPeerAddress, Names: allowedNames,
+		Queue: a.queueClient, PeerAddress: a.advertisedPeerAddress, AllowedNames: allowedNames,
 		DrainTimeout: options.Drain.Timeout, Log: a.log,
 		ConnLimit: quota.NewPool("workers", int64(options.Workers.MaxWorkers), a.callerQuotaRule()),
 		Session:   func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.Node != "" },
@@ -80,13 +80,15 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		Name: "peers", Handler: a.workerHub.PeerHandler(token), Log: a.log, HTTP1Only: true,
 		MaxHeaderBytes: maxPeerHeaderBytes,
 	}
-	poolOptions := upstream.Options{MaxIdle: 512, IdleTimeout: serve.IdleTimeout / 2, MaxHeader: maxPeerHeaderBytes}
+	poolOptions := upstream.Options{
+		MaxIdlePerAddress: 512, IdleTimeout: serve.IdleTimeout / 2, MaxHeaderBytes: maxPeerHeaderBytes,
+	}
 	if a.tlsFiles != nil {
 		serverOptions.TLS = a.tlsFiles.Server(tlsconf.Names("edge"))
 		poolOptions.TLS = a.tlsFiles.Client(tlsconf.Names("edge"))
 	}
 	a.peerServer, a.peerPool = serve.New(serverOptions), upstream.NewPool(poolOptions)
-	return &worker.Transport{Hub: a.workerHub, Direct: a.replicaPool, Peers: a.peerPool, Token: token}, nil
+	return &worker.Transport{Hub: a.workerHub, Replicas: a.replicaPool, Peers: a.peerPool, Token: token}, nil
 }
 
 // listenForPeers opens the listener for other edges. Without TLS it binds to loopback, unless EDGE_INSECURE
@@ -101,7 +103,7 @@ func (a *App) listenForPeers(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading EDGE_PEER_ADDRESS: %w", err)
 	}
-	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.Loopback(address) {
+	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.IsLoopbackAddr(address) {
 		host = "127.0.0.1" // checkLinks allows only a local queue in this case, so all edges are local too
 	}
 	err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port))

@@ -104,9 +104,9 @@ func newAccept(id callid.ID, function string, payload []byte, opts message.CallO
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
 		DelayMs: ceilMilliseconds(opts.Delay), MaxAgeMs: ceilMilliseconds(opts.MaxAge),
-		KeepResultMs: ceilMilliseconds(opts.KeepResult),
+		KeepResultMs: ceilMilliseconds(opts.ResultTTL),
 		// From is the class of the caller, which selects the queue quota that the call counts against.
-		CallerKind: opts.From, Workload: opts.Workload,
+		CallerKind: opts.CallerKind, Workload: opts.Workload,
 	}
 }
 
@@ -140,7 +140,7 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 	switch {
 	case errors.Is(err, queueclient.ErrFull):
 		return refuse(wire.Code_CODE_FULL, false, err)
-	case errors.Is(err, queueclient.ErrNotHandedOver):
+	case errors.Is(err, queueclient.ErrNotApplied):
 		return refuse(wire.Code_CODE_UNAVAILABLE, false, err)
 	case err != nil:
 		// The call may have been committed, so it must not be reported as failed.

@@ -65,7 +65,7 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil
 	}}
 	id, err := a.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{
-		Delay: time.Nanosecond, MaxAge: time.Hour, KeepResult: 90 * time.Second, IdempotencyKey: "k",
+		Delay: time.Nanosecond, MaxAge: time.Hour, ResultTTL: 90 * time.Second, IdempotencyKey: "k",
 	})
 	if err != nil || id != originalID.String() {
 		t.Errorf("id %s (%v), want that of the first call, %s", id, err, originalID)
@@ -101,11 +101,11 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 		"outcome unknown":         {respondWith(wire.Code_CODE_UNKNOWN), wire.Code_CODE_UNKNOWN, true},
 		"internal error":          {respondWith(wire.Code_CODE_INTERNAL), wire.Code_CODE_INTERNAL, true},
 		"code of a newer release": {respondWith(wire.Code(99)), wire.Code(99), true},
-		"client: not sent": {failWith(fmt.Errorf("x: %w", queueclient.ErrNotHandedOver)),
+		"client: not sent": {failWith(fmt.Errorf("x: %w", queueclient.ErrNotApplied)),
 			wire.Code_CODE_UNAVAILABLE, false},
 		"client: no leader":   {failWith(queueclient.ErrNoLeader), wire.Code_CODE_UNAVAILABLE, false},
 		"client: full":        {failWith(queueclient.ErrFull), wire.Code_CODE_FULL, false},
-		"client: unknown":     {failWith(fmt.Errorf("x: %w", queueclient.ErrUnknown)), wire.Code_CODE_UNKNOWN, true},
+		"client: unknown":     {failWith(fmt.Errorf("x: %w", queueclient.ErrOutcomeUnknown)), wire.Code_CODE_UNKNOWN, true},
 		"client: other error": {failWith(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
 		_, err := Accepter{Submit: c.submit}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})

@@ -50,30 +50,30 @@ type Stream interface {
 
 // Options configures a Deliverer. A field is required unless its comment explains the zero value.
 type Options struct {
-	Name/*→EdgeName*/ string
-	Address string // this edge's address, for display only; may be empty
+	EdgeName string
+	Address  string // this edge's address, for display only; may be empty
 	// MaxAttempts is how many attempts the edge may hold at once. An attempt is held from its assignment
 	// until the queue acknowledges its result. With 0, the edge keeps its session but delivers nothing.
-	MaxHeld/*→MaxAttempts*/ uint32
+	MaxAttempts uint32
 	// MaxPayloadBytes is the approximate memory limit for the payloads of held attempts. Above three quarters
 	// of it, the edge asks for no more attempts. Function responses that are stored for callers to fetch
 	// later have a separate budget of the same size.
-	MaxBytes/*→MaxPayloadBytes*/ int64
+	MaxPayloadBytes int64
 	// DrainTimeout is how long shutdown waits for running attempts.
 	DrainTimeout time.Duration
 	// OpenStream opens a stream to the queue's leader and returns it with the node's name. It backs off when
 	// earlier streams ended before the handshake was complete.
-	Open/*→OpenStream*/ func(context.Context) (Stream, string, error)
+	OpenStream func(context.Context) (Stream, string, error)
 	// Submit submits an operation to the queue's leader.
 	Submit SubmitFunc
 	// ReadBody streams a large request body, which was uploaded in parts, from the queue's leader until ctx
 	// is canceled. fence is the fencing token of the attempt that needs the body.
-	ReadBody                              func(ctx context.Context, id []byte, fence, size uint64) ChunkReader
-	Replicas                              *replica.Set
-	Transport                             upstream.Transport // reaches the replicas
-	Log                                   *slog.Logger
-	Tracer                                *tracing.Tracer // nil disables tracing
-	Recent/*→RecentAttempts*/ *recent.Log // records recent attempts
+	ReadBody       func(ctx context.Context, id []byte, fence, size uint64) ChunkReader
+	Replicas       *replica.Set
+	Transport      upstream.Transport // reaches the replicas
+	Log            *slog.Logger
+	Tracer         *tracing.Tracer // nil disables tracing
+	RecentAttempts *recent.Log     // records recent attempts
 }
 
 // Deliverer maintains this edge's session with the queue, and makes the attempts that the queue grants to it.
@@ -119,7 +119,7 @@ func New(opts Options) *Deliverer {
 	return &Deliverer{
 		opts: opts, incarnation: uuid.NewString() + wire.WorkerSupportSuffix,
 		transport:      message.Transport{Upstream: opts.Transport},
-		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxBytes, quota.Rule{Percent: 100}),
+		responseBudget: message.NewBudget(math.MaxInt64, opts.MaxPayloadBytes, quota.Rule{Percent: 100}),
 		sessionOpened:  make(chan struct{}), heldAttempts: map[attemptKey]*attempt{},
 		expectedFirstAttempts: map[callid.ID]struct{}{},
 		functionWatchers:      map[string]map[notify.Signal]struct{}{},
@@ -143,17 +143,17 @@ func (d *Deliverer) Session(ctx context.Context) (uint64, error) {
 
 // State is a snapshot of a Deliverer, for status pages and metrics.
 type State struct {
-	Session                   uint64 // 0 if there is none yet
-	Node                      string // the connected queue node; empty while disconnected
-	Held/*→HeldAttempts*/ int // number of held attempts
-	PayloadBytes              int64 // size of their payloads
+	Session      uint64 // 0 if there is none yet
+	Node         string // the connected queue node; empty while disconnected
+	HeldAttempts int    // number of held attempts
+	PayloadBytes int64  // size of their payloads
 }
 
 // State returns the current state.
 func (d *Deliverer) State() State {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := State{Session: d.session, Held: len(d.heldAttempts), PayloadBytes: d.payloadBytes}
+	s := State{Session: d.session, HeldAttempts: len(d.heldAttempts), PayloadBytes: d.payloadBytes}
 	if d.conn != nil {
 		s.Node = d.conn.nodeName
 	}
@@ -205,7 +205,7 @@ var (
 func (d *Deliverer) runConnection(streamCtx context.Context) error {
 	ctx, cancel := context.WithCancel(streamCtx)
 	defer cancel()
-	stream, node, err := d.opts.Open(ctx)
+	stream, node, err := d.opts.OpenStream(ctx)
 	if err != nil {
 		return fmt.Errorf("connecting to the queue leader: %w", err)
 	}
@@ -273,9 +273,9 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 			d.unsentResults = append(d.unsentResults, a)
 		}
 	}
-	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.New(), sentCapacity: d.capacityLocked()}
+	c := &connection{nodeName: node, stream: stream, wakeWriter: notify.NewSignal(), sentCapacity: d.capacityLocked()}
 	return c, &wire.DeliverUp{Up: &wire.DeliverUp_Hello{Hello: &wire.Hello{
-		Name: d.opts.Name, Incarnation: d.incarnation, Address: d.opts.Address,
+		Name: d.opts.EdgeName, Incarnation: d.incarnation, Address: d.opts.Address,
 		// Held tells the leader which attempts this edge still has from earlier streams.
 		Capacity: &wire.Capacity{MaxHeld: c.sentCapacity}, Held: listAttempts(d.heldAttempts, d.expectedFirstAttempts),
 		Slots: &wire.SlotReport{Functions: d.opts.Replicas.SlotReport(true)},
@@ -310,7 +310,7 @@ func (d *Deliverer) clearConnection() {
 // writeLoop sends heartbeats, results and capacity changes until ctx is canceled or the stream fails. The
 // first heartbeat lists the held attempts.
 func (d *Deliverer) writeLoop(ctx context.Context, c *connection) {
-	tick := notify.NewTicker(wire.HeartbeatEvery)
+	tick := notify.NewTicker(wire.HeartbeatInterval)
 	defer tick.Stop()
 	heartbeatDue, withList := true, true
 	for {
@@ -393,10 +393,10 @@ func (d *Deliverer) capacityLocked() uint32 {
 	switch {
 	case d.draining:
 		return 0
-	case d.payloadBytes > d.opts.MaxBytes/4*3:
-		return min(d.opts.MaxHeld, uint32(len(d.heldAttempts)))
+	case d.payloadBytes > d.opts.MaxPayloadBytes/4*3:
+		return min(d.opts.MaxAttempts, uint32(len(d.heldAttempts)))
 	}
-	return d.opts.MaxHeld
+	return d.opts.MaxAttempts
 }
 
 // wakeWriterLocked makes writeLoop check for pending messages. d.mu must be held.
@@ -438,7 +438,7 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 	cancelAttempts()
 	waiter.Wait()
 	if !waitForClose(drained, shutdownStepTimeout) {
-		d.opts.Log.Warn("results not acknowledged before shutdown", "held", d.State().Held)
+		d.opts.Log.Warn("results not acknowledged before shutdown", "held", d.State().HeldAttempts)
 	}
 }
 

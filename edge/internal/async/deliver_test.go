@@ -55,7 +55,7 @@ func TestHelloHeartbeatAndCapacity(t *testing.T) {
 	if len(h.GetHeld()) != 1 || h.GetHeld()[0].GetFence() != 9 || !bytes.Equal(h.GetHeld()[0].GetId(), grant.GetId()) {
 		t.Errorf("list %v", h)
 	}
-	if got := edge.State(); got.Session != 41 || got.Held != 1 || got.PayloadBytes != int64(grant.GetSize()) ||
+	if got := edge.State(); got.Session != 41 || got.HeldAttempts != 1 || got.PayloadBytes != int64(grant.GetSize()) ||
 		got.Node == "" {
 		t.Errorf("state %+v", got)
 	}
@@ -405,7 +405,7 @@ func TestLargePayloadIsAssembledFromFrames(t *testing.T) {
 func TestCapacityDropsWhenPayloadMemoryIsLow(t *testing.T) {
 	t.Parallel()
 	queue := newFakeQueue(t)
-	edge := startEdge(t, queue, func(o *Options) { o.MaxBytes = 1000 })
+	edge := startEdge(t, queue, func(o *Options) { o.MaxPayloadBytes = 1000 })
 	unblock := make(chan struct{})
 	edge.startReplica(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -427,7 +427,7 @@ func TestCapacityDropsWhenPayloadMemoryIsLow(t *testing.T) {
 func TestEdgeWithZeroCapacityKeepsSession(t *testing.T) {
 	t.Parallel()
 	queue := newFakeQueue(t)
-	startEdge(t, queue, func(o *Options) { o.MaxHeld = 0 })
+	startEdge(t, queue, func(o *Options) { o.MaxAttempts = 0 })
 	stream := queue.nextStream()
 	if stream.hello.GetCapacity().GetMaxHeld() != 0 {
 		t.Errorf("hello %v", stream.hello)

@@ -15,8 +15,8 @@ import (
 func (d *Deliverer) ExpectFirstAttempt(id callid.ID) (session uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.conn == nil || d.draining || d.capacityLocked() < d.opts.MaxHeld ||
-		len(d.heldAttempts)+len(d.expectedFirstAttempts) >= int(d.opts.MaxHeld) {
+	if d.conn == nil || d.draining || d.capacityLocked() < d.opts.MaxAttempts ||
+		len(d.heldAttempts)+len(d.expectedFirstAttempts) >= int(d.opts.MaxAttempts) {
 		return 0
 	}
 	d.expectedFirstAttempts[id] = struct{}{}

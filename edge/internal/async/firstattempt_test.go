@@ -110,7 +110,7 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 		}
 		return nil
 	})
-	edge := startEdge(t, queue, func(o *Options) { o.MaxHeld = 1 })
+	edge := startEdge(t, queue, func(o *Options) { o.MaxAttempts = 1 })
 	acceptAndGetOfferedSession := func(o message.CallOptions) uint64 {
 		t.Helper()
 		if _, err := (Accepter{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}).Accept(t.Context(), "f",

@@ -61,10 +61,10 @@ func (d *Deliverer) admitGrantLocked(grant *wire.Grant) {
 		a.payloadSize, hasFullPayload = int64(len(grant.GetPayload()))+streamedBodyMemory, true
 	}
 	switch {
-	case d.draining || d.opts.MaxHeld == 0:
+	case d.draining || d.opts.MaxAttempts == 0:
 		d.rejectGrantLocked(releasedResult(a, "the edge takes no more calls"))
 		return
-	case len(d.heldAttempts) >= 2*int(d.opts.MaxHeld): // the leader is ignoring our capacity
+	case len(d.heldAttempts) >= 2*int(d.opts.MaxAttempts): // the leader is ignoring our capacity
 		d.rejectGrantLocked(releasedResult(a, "the edge holds too many calls"))
 		return
 	case a.payloadSize > wire.MaxPayload+streamedBodyMemory || a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
@@ -108,7 +108,7 @@ func (d *Deliverer) handleGrantFrame(frame *wire.GrantFrame) {
 func (d *Deliverer) startAttemptLocked(a *attempt) {
 	payload := a.grant.GetPayload()
 	a.grant.Payload = nil
-	if d.capacityLocked() < d.opts.MaxHeld {
+	if d.capacityLocked() < d.opts.MaxAttempts {
 		d.wakeWriterLocked() // little payload memory is left: report the reduced capacity
 	}
 	ctx, cancel := context.WithDeadline(d.attemptCtx, a.deadline)

@@ -81,7 +81,7 @@ func TestResultIncludesResponseWhenRequested(t *testing.T) {
 	}
 	stream.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetCount() == 0 })
 	reservation, err := edge.responseBudget.Reserve(quota.Caller{})
-	if err != nil || reservation.Grow(edge.opts.MaxBytes) != nil {
+	if err != nil || reservation.Grow(edge.opts.MaxPayloadBytes) != nil {
 		t.Error("the memory of kept responses was not released")
 	}
 }

@@ -76,11 +76,11 @@ func (d *Deliverer) runAttempt(
 	startedAt := time.Now()
 	result := d.sendRequest(ctx, a, lease, &request, extraHeaders, responseMemory)
 	duration := time.Since(startedAt)
-	lease.Function.Calls.Count(counters.Async, counters.ClassOf(int(result.GetStatus())), duration)
+	lease.Function.Calls.Record(counters.Async, counters.ClassOf(int(result.GetStatus())), duration)
 	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
 		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), duration)
 	}
-	d.opts.Recent.Add(&wire.Attempt{
+	d.opts.RecentAttempts.Add(&wire.Attempt{
 		Function: grant.GetFunction(), Call: slices.Clone(a.id[:]), Replica: grant.GetReplica(), Number: attemptIndex + 1,
 		BeganUnixMs: startedAt.UnixMilli(),
 		//nolint:gosec // not negative
@@ -178,7 +178,7 @@ func (d *Deliverer) OnFunctionChanged(function string) {
 }
 
 func (d *Deliverer) watchFunction(function string) (changed <-chan struct{}, stop func()) {
-	c := notify.New()
+	c := notify.NewSignal()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.functionWatchers[function] == nil {

@@ -87,7 +87,7 @@ func (u *Uploader) Accept(
 			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
 		}
 	}
-	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.From, checksum: crc32.New(castagnoli)}
+	up := &upload{Uploader: u, id: id, session: session, callerKind: opts.CallerKind, checksum: crc32.New(castagnoli)}
 	if opts.IdempotencyKey != "" {
 		up.bodyHash = sha256.New()
 	}
@@ -241,7 +241,7 @@ func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, 
 		switch {
 		case err == nil && code == wire.Code_CODE_OK:
 			return nil
-		case !isPreviousStored && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrUnknown)) &&
+		case !isPreviousStored && (code == wire.Code_CODE_CONFLICT || errors.Is(err, queueclient.ErrOutcomeUnknown)) &&
 			ctx.Err() == nil:
 			select {
 			case <-previousStored:
@@ -274,7 +274,7 @@ func (u *upload) submitPart(ctx context.Context, op *wire.Op) (*wire.OpResult, e
 		defer func() { <-u.partSlots }()
 		return u.Submit(ctx, op)
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %w", queueclient.ErrNotHandedOver, ctx.Err())
+		return nil, fmt.Errorf("%w: %w", queueclient.ErrNotApplied, ctx.Err())
 	}
 }
 

@@ -90,7 +90,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
 		idText, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", request,
-			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", KeepResult: time.Hour})
+			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", ResultTTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +113,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 func TestOutOfOrderPartIsResent(t *testing.T) {
 	t.Parallel()
 	// The client reports ErrUnknown if a retried part is rejected.
-	for _, rejectErr := range []error{nil, queueclient.ErrUnknown} {
+	for _, rejectErr := range []error{nil, queueclient.ErrOutcomeUnknown} {
 		queue := &fakeUploadQueue{}
 		secondPartArrived := make(chan struct{})
 		var once sync.Once
@@ -207,7 +207,7 @@ func TestFailedUploadIsAborted(t *testing.T) {
 		"queue has dropped the upload": {newBody(), failPart(2, &wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil),
 			fixedSession,
 			wire.Code_CODE_UNAVAILABLE, 1},
-		"outcome of a part unknown": {newBody(), failPart(0, nil, queueclient.ErrUnknown), fixedSession,
+		"outcome of a part unknown": {newBody(), failPart(0, nil, queueclient.ErrOutcomeUnknown), fixedSession,
 			wire.Code_CODE_UNAVAILABLE, 1},
 		"no session": {newBody(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
 	} {
@@ -253,7 +253,7 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 		wantOutcomeUnknown bool
 	}{
 		{&wire.OpResult{Code: wire.Code_CODE_FULL}, nil, false}, {&wire.OpResult{Code: wire.Code_CODE_CONFLICT}, nil, false},
-		{nil, queueclient.ErrNoLeader, false}, {nil, queueclient.ErrUnknown, true},
+		{nil, queueclient.ErrNoLeader, false}, {nil, queueclient.ErrOutcomeUnknown, true},
 	} {
 		queue := &fakeUploadQueue{intercept: func(op *wire.Op) (*wire.OpResult, error) {
 			if op.GetAccept() != nil {

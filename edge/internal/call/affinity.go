@@ -68,7 +68,7 @@ func parseAffinity(r *http.Request, spec *function.Specification) *affinity {
 }
 
 // pickReplica returns the replica that the caller is bound to, or nil if that replica is not usable now.
-func (a *affinity) pickReplica(info *httpapi.Request) *replica.Replica {
+func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
 	var bestReplica *replica.Replica
 	var bestRank string
 	for _, r := range info.Function.Replicas() {
@@ -99,7 +99,7 @@ const reservePollInterval = 20 * time.Millisecond
 // leaseReplica leases the caller's replica, waiting up to timeout if it is at its concurrency limit. It
 // returns false if there is no such replica, it goes away, or the wait ends.
 func (a *affinity) leaseReplica(
-	ctx context.Context, info *httpapi.Request, timeout time.Duration,
+	ctx context.Context, info *httpapi.RequestInfo, timeout time.Duration,
 ) (*replica.Lease, bool) {
 	if a == nil {
 		return nil, false
@@ -115,7 +115,7 @@ func (a *affinity) leaseReplica(
 		if time.Since(startedAt) >= timeout {
 			return nil, false
 		}
-		if !notify.Pause(ctx, reservePollInterval) {
+		if !notify.Sleep(ctx, reservePollInterval) {
 			return nil, false
 		}
 	}
@@ -123,13 +123,13 @@ func (a *affinity) leaseReplica(
 
 // responseHook returns a function that adds the token of the responding replica to the response header, or
 // nil if no token is needed.
-func (a *affinity) responseHook(r *http.Request, info *httpapi.Request) func(*replica.Replica, http.Header) {
+func (a *affinity) responseHook(r *http.Request, info *httpapi.RequestInfo) func(*replica.Replica, http.Header) {
 	if a == nil || a.mode == "client" {
 		return nil
 	}
 	// The cookie needs the function's path as the browser sees it, including any prefix added by a
 	// proxy.
-	proxyPrefix := (&header.Request{Header: r.Header, Proxied: info.Caller.ViaTrustedProxy}).ProxyPrefix()
+	proxyPrefix := (&header.Request{Header: r.Header, FromTrustedProxy: info.Caller.ViaTrustedProxy}).ProxyPrefix()
 	return func(responder *replica.Replica, responseHeader http.Header) {
 		token := replicaToken(info.Function, responder)
 		if a.mode == "header" {

@@ -30,7 +30,7 @@ func TestAffinityCookiePathIncludesProxyPrefix(t *testing.T) {
 	}{{true, "/apps/function/web"}, {false, "/function/web"}} {
 		r := httptest.NewRequest(http.MethodGet, "/function/web/x", nil)
 		r.Header.Set("X-Forwarded-Prefix", "/apps")
-		info := &httpapi.Request{
+		info := &httpapi.RequestInfo{
 			Route: route.Parse(r.RequestURI), Function: f, Caller: access.Caller{ViaTrustedProxy: c.viaTrustedProxy},
 		}
 		response := http.Header{}

@@ -36,7 +36,7 @@ type Handler struct {
 	Waker     *wake.Waker
 	Forwarder *proxy.Forwarder
 	// UpgradeSlots limits the open upgraded connections (WebSocket and the like).
-	Upgraded/*→UpgradeSlots*/ *quota.Pool
+	UpgradeSlots *quota.Pool
 	// EnqueueAsync submits the request as an async call.
 	EnqueueAsync httpapi.Handler
 	// WaitingPage is shown to browsers while a function starts.
@@ -44,12 +44,12 @@ type Handler struct {
 }
 
 // Serve makes a sync call. It is an httpapi.Handler.
-func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
+func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
 	if r.Header["Upgrade"] != nil {
 		if !h.acquireUpgradeSlot(w, info) {
 			return
 		}
-		defer h.Upgraded.Release(info.QuotaKey(), 1)
+		defer h.UpgradeSlots.Release(info.QuotaKey(), 1)
 	}
 	timeout := callTimeout(info.Function.Spec())
 	if !shouldWake(r, info) {
@@ -63,7 +63,7 @@ func (h *Handler) Serve(w http.ResponseWriter, r *http.Request, info *httpapi.Re
 // requests without a goroutine per connection. If a replica is available now and the response can be relayed
 // unchanged, it returns a call that has reserved (leased) that replica. Otherwise it returns false, and the
 // request must go to Serve.
-func (h *Handler) TryBegin /*→TryBeginCall*/ (r *http.Request, info *httpapi.Request) (proxy.Call, bool) {
+func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (proxy.Call, bool) {
 	policy := waitPolicyFor(r, info, callTimeout(info.Function.Spec()))
 	if r.Header["Upgrade"] != nil || !shouldWake(r, info) || policy.showWaitingPage {
 		return proxy.Call{}, false
@@ -80,18 +80,18 @@ func (h *Handler) TryBegin /*→TryBeginCall*/ (r *http.Request, info *httpapi.R
 	if !ok {
 		return proxy.Call{}, false
 	}
-	return newProxyCall(r, info, info.Start, lease, policy.callTimeout, sessionAffinity), true
+	return newProxyCall(r, info, info.ReceivedAt, lease, policy.callTimeout, sessionAffinity), true
 }
 
 // ContinueCall finishes a call that TryBeginCall started, on a goroutine that may block.
-func (h *Handler) Continue /*→ContinueCall*/ (
-	w http.ResponseWriter, r *http.Request, info *httpapi.Request, call proxy.Call,
+func (h *Handler) ContinueCall(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, call proxy.Call,
 ) {
 	h.forwardWithFailover(w, r, info, load.Sync, call)
 }
 
 // shouldWake reports whether a request wakes its function and keeps it awake.
-func shouldWake(r *http.Request, info *httpapi.Request) bool {
+func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
 	loadKind := r.Method
 	if r.Header["Upgrade"] != nil {
 		loadKind = function.KindWebSocket
@@ -100,7 +100,7 @@ func shouldWake(r *http.Request, info *httpapi.Request) bool {
 	if userAgents := r.Header["User-Agent"]; len(userAgents) > 0 {
 		userAgent = userAgents[0]
 	}
-	return info.Function.Spec().Wakes(loadKind, info.Rest, userAgent)
+	return info.Function.Spec().Wakes(loadKind, info.Subpath, userAgent)
 }
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
@@ -121,7 +121,7 @@ type waitPolicy struct {
 	showWaitingPage bool          // show the waiting page if the wait expires
 }
 
-func waitPolicyFor(r *http.Request, info *httpapi.Request, timeout time.Duration) waitPolicy {
+func waitPolicyFor(r *http.Request, info *httpapi.RequestInfo, timeout time.Duration) waitPolicy {
 	prefer := httpapi.ParsePreferences(r.Header["Prefer"])
 	policy := waitPolicy{
 		callTimeout: timeout, maxWait: timeout, respondAsync: prefer.RespondAsync,
@@ -147,7 +147,7 @@ func preferredWait(prefer httpapi.Preferences, timeout time.Duration) time.Durat
 }
 
 // serveAndWake serves a request that wakes its function and keeps it awake.
-func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *httpapi.Request, policy waitPolicy) {
+func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, policy waitPolicy) {
 	if policy.showWaitingPage {
 		w = &startupErrorWriter{
 			ResponseWriter: w, function: info.Function,
@@ -181,7 +181,7 @@ func (h *Handler) serveAndWake(w http.ResponseWriter, r *http.Request, info *htt
 // handleNoReplica responds to a call that could not acquire a replica: it enqueues the call, shows the
 // waiting page, or reports the error.
 func (h *Handler) handleNoReplica(
-	w http.ResponseWriter, r *http.Request, info *httpapi.Request, policy waitPolicy, err error,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, policy waitPolicy, err error,
 ) {
 	isCrashLooping := errors.Is(err, replica.ErrCrashLoop)
 	isNotReady := isCrashLooping || errors.Is(err, replica.ErrWaitTimeout)
@@ -198,7 +198,7 @@ func (h *Handler) handleNoReplica(
 	}
 	gaveUpBeforeTimeout := isNotReady && (isCrashLooping || policy.maxWait < policy.callTimeout)
 	if gaveUpBeforeTimeout {
-		info.ExpectedUnavailable = !isCrashLooping && len(info.Function.Ready()) == 0
+		info.ExpectedUnavailable = !isCrashLooping && len(info.Function.UsableReplicas()) == 0
 		h.Waker.Wake(info.Function) // keep starting the function, because the caller will retry
 	}
 	if policy.showWaitingPage && (gaveUpBeforeTimeout || errors.Is(err, replica.ErrInvalidConfig)) {
@@ -208,19 +208,21 @@ func (h *Handler) handleNoReplica(
 	h.writeNoReplicaError(w, info, policy.maxWait, err)
 }
 
-func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.Request) {
+func (h *Handler) writeWaitingPage(w http.ResponseWriter, info *httpapi.RequestInfo) {
 	info.ExpectedUnavailable = true
-	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStart(info.Function), info.Caller.Internal)
+	h.WaitingPage.write(w, info.Function, h.Waker.TypicalStartDuration(info.Function), info.Caller.IsInternal)
 }
 
 // ServeAwaitReady responds with 204 once a replica of the function is ready, or with an error if wait expires
 // first.
-func (h *Handler) ServeAwaitReady(w http.ResponseWriter, r *http.Request, info *httpapi.Request, wait time.Duration) {
-	if len(info.Function.Ready()) == 0 {
+func (h *Handler) ServeAwaitReady(
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, wait time.Duration,
+) {
+	if len(info.Function.UsableReplicas()) == 0 {
 		lease, _, err := h.Waker.AcquireDespiteCrashLoop(r.Context(), info.Function, info.QuotaKey(), wait)
 		if err == nil {
 			lease.End()
-		} else if len(info.Function.Ready()) == 0 { // if a replica is ready, the error only means that it is busy
+		} else if len(info.Function.UsableReplicas()) == 0 { // if a replica is ready, the error only means that it is busy
 			h.writeNoReplicaError(w, info, wait, err)
 			return
 		}
@@ -230,8 +232,8 @@ func (h *Handler) ServeAwaitReady(w http.ResponseWriter, r *http.Request, info *
 
 // acquireUpgradeSlot takes a slot for an upgraded connection, or refuses the request and returns false. These
 // connections are limited because they last as long as their callers like.
-func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Request) bool {
-	switch err := h.Upgraded.Take(info.QuotaKey(), 1); {
+func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.RequestInfo) bool {
+	switch err := h.UpgradeSlots.Take(info.QuotaKey(), 1); {
 	case err == nil:
 		return true
 	case errors.Is(err, quota.ErrCallerLimit):
@@ -248,7 +250,7 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 
 // serveWithoutWake serves a non-waking request.
 func (h *Handler) serveWithoutWake(
-	w http.ResponseWriter, r *http.Request, info *httpapi.Request, timeout time.Duration,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
 	lease, ok := info.Function.Choose(load.NonWaking, nil)
 	if !ok && info.Function.PausedBy() != "" {
@@ -258,7 +260,7 @@ func (h *Handler) serveWithoutWake(
 	if !ok && info.Function.HasFullBacklog() {
 		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
 		if !ok {
-			problem.Write(w, proxy.DialTimedOut(info.Function))
+			problem.Write(w, proxy.DialTimeoutProblem(info.Function))
 			return
 		}
 	}
@@ -276,7 +278,7 @@ func (h *Handler) serveWithoutWake(
 
 // forwardCall proxies the request, starting with the replica of firstLease.
 func (h *Handler) forwardCall(
-	w http.ResponseWriter, r *http.Request, info *httpapi.Request,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo,
 	firstLease *replica.Lease, loadKind load.Kind, timeout time.Duration, sessionAffinity *affinity,
 ) {
 	h.forwardWithFailover(w, r, info, loadKind, newProxyCall(r, info, time.Now(), firstLease, timeout, sessionAffinity))
@@ -284,7 +286,7 @@ func (h *Handler) forwardCall(
 
 // newProxyCall builds the proxy's description of a call whose first replica is already leased.
 func newProxyCall(
-	r *http.Request, info *httpapi.Request, startedAt time.Time, firstLease *replica.Lease, timeout time.Duration,
+	r *http.Request, info *httpapi.RequestInfo, startedAt time.Time, firstLease *replica.Lease, timeout time.Duration,
 	sessionAffinity *affinity,
 ) proxy.Call {
 	retryTimeout := timeout // bounds the wait for another replica, or for a retry
@@ -292,22 +294,22 @@ func newProxyCall(
 		retryTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
-		Path: info.Rest, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
-		Start: startedAt, First: firstLease,
-		ConnectTimeout: retryTimeout,
-		HeaderTimeout:  timeout,
-		KeepForwarded:  info.Caller.ViaTrustedProxy,
-		StreamIdle:     info.Function.Spec().StreamIdleTimeout,
-		OnResponse:     sessionAffinity.responseHook(r, info),
-		Internal:       info.Caller.Internal,
-		Truncated:      &info.ResponseAborted,
+		Path: info.Subpath, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
+		Start: startedAt, InitialLease: firstLease,
+		ConnectTimeout:       retryTimeout,
+		HeaderTimeout:        timeout,
+		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
+		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
+		OnResponse:           sessionAffinity.responseHook(r, info),
+		IsInternalCaller:     info.Caller.IsInternal,
+		ResponseTruncated:    &info.ResponseAborted,
 	}
 }
 
 // forwardWithFailover proxies a call. If a replica fails before it has received any part of the request, the
 // call is retried on another replica.
 func (h *Handler) forwardWithFailover(
-	w http.ResponseWriter, r *http.Request, info *httpapi.Request, loadKind load.Kind, call proxy.Call,
+	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, loadKind load.Kind, call proxy.Call,
 ) {
 	startedAt, retryTimeout := call.Start, call.ConnectTimeout
 	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
@@ -328,7 +330,7 @@ func (h *Handler) forwardWithFailover(
 		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), retryTimeout-time.Since(startedAt))
 		return lease, err == nil
 	}
-	call.Next, call.Wait = leaseNextReplica, wait
+	call.TryNextLease, call.WaitForLease = leaseNextReplica, wait
 	h.Forwarder.Serve(w, r, call)
 }
 
@@ -342,7 +344,7 @@ const (
 // does not use the Waker, because requests that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
 	for startedAt := time.Now(); f.HasFullBacklog() && time.Since(startedAt) < nonWakingTimeout &&
-		notify.Pause(ctx, nonWakingPollInterval); {
+		notify.Sleep(ctx, nonWakingPollInterval); {
 		if lease, ok := f.Choose(load.NonWaking, nil); ok {
 			return lease, true
 		}
@@ -356,7 +358,7 @@ const reconnectDelay = 100 * time.Millisecond
 // waitForRestart waits briefly for a function whose replicas all refuse connections because they are
 // restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
 // false if no restart is expected or too many requests are already pending.
-func (h *Handler) waitForRestart(ctx context.Context, info *httpapi.Request) bool {
+func (h *Handler) waitForRestart(ctx context.Context, info *httpapi.RequestInfo) bool {
 	if !info.Function.MayBeRestarting() {
 		return false
 	}
@@ -365,5 +367,5 @@ func (h *Handler) waitForRestart(ctx context.Context, info *httpapi.Request) boo
 		return false
 	}
 	defer release()
-	return notify.Pause(ctx, reconnectDelay)
+	return notify.Sleep(ctx, reconnectDelay)
 }

@@ -53,9 +53,9 @@ func TestCallerDisconnectIsNotAFailedCall(t *testing.T) {
 				}
 				f, _ := e.Functions.Get("app")
 				testkit.Eventually(t, 10*time.Second, "the outcome is recorded", func() bool {
-					return len(f.Outcomes.Snapshot(time.Now()).Last) > 0
+					return len(f.Outcomes.Snapshot(time.Now()).Latest) > 0
 				})
-				if recorded := f.Outcomes.Snapshot(time.Now()).Last; len(recorded) != 1 ||
+				if recorded := f.Outcomes.Snapshot(time.Now()).Latest; len(recorded) != 1 ||
 					recorded[0].Failed != c.functionDisconnects {
 					t.Errorf("recorded %+v", recorded)
 				}

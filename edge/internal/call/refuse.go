@@ -28,7 +28,7 @@ const crashRetryAfter = 30 * time.Second
 // writeNoReplicaError writes the error response for a call that got no replica after waiting for
 // waitDuration.
 func (h *Handler) writeNoReplicaError(
-	w http.ResponseWriter, info *httpapi.Request, waitDuration time.Duration, err error,
+	w http.ResponseWriter, info *httpapi.RequestInfo, waitDuration time.Duration, err error,
 ) {
 	f := info.Function
 	p := problem.Problem{Status: http.StatusServiceUnavailable, Type: problem.TypeNoReplica, Title: "No replica is ready"}
@@ -42,7 +42,7 @@ func (h *Handler) writeNoReplicaError(
 	switch {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		panic(http.ErrAbortHandler) // the caller disconnected, or the shutdown timed out
-	case errors.Is(err, replica.ErrGone):
+	case errors.Is(err, replica.ErrFunctionRemoved):
 		httpapi.Refuse(w, validate.NotFound())
 		return
 	case errors.Is(err, quota.ErrCallerLimit):
@@ -63,13 +63,13 @@ func (h *Handler) writeNoReplicaError(
 		p.Title, p.RetryAfter = "The function does not start", crashRetryAfter
 		p.Detail = f.Name() + " crashed or timed out at each of its last starts. SlimFaas keeps restarting it; " +
 			"send Prefer: wait=60 to wait for the next attempt. GET /explain/" + f.Name() + " shows the reason."
-		if info.Caller.Internal {
+		if info.Caller.IsInternal {
 			p.Detail += f.Diagnosis()
 		}
 	case hasConcurrencyLimit(f):
 		p = concurrencyLimitProblem(f)
 	case f.HasFullBacklog():
-		p = proxy.DialTimedOut(f)
+		p = proxy.DialTimeoutProblem(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
 		timeoutSource := "DefaultSync.HttpTimeout of SlimFaas/Configuration, or Prefer: wait"
@@ -78,7 +78,7 @@ func (h *Handler) writeNoReplicaError(
 		}
 		p.Detail = "No replica of " + f.Name() + " was ready within " + waitDuration.String() + " (" + timeoutSource +
 			"). GET /explain/" + f.Name() + " says what is awaited."
-		if info.Caller.Internal { // external callers get no details about the deployment
+		if info.Caller.IsInternal { // external callers get no details about the deployment
 			p.Detail += f.Diagnosis()
 			if unreadyDependencies := f.PendingDependencies(); len(unreadyDependencies) > 0 {
 				p.Detail += " It depends on " + strings.Join(unreadyDependencies, ", ") + ", not ready yet."
@@ -119,7 +119,9 @@ func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Func
 }
 
 // hasConcurrencyLimit reports whether the function has ready replicas and limits their concurrent calls.
-func hasConcurrencyLimit(f *replica.Function) bool { return f.HasSyncLimit() && len(f.Ready()) > 0 }
+func hasConcurrencyLimit(f *replica.Function) bool {
+	return f.HasSyncLimit() && len(f.UsableReplicas()) > 0
+}
 
 func concurrencyLimitProblem(f *replica.Function) problem.Problem {
 	return problem.Problem{

@@ -35,7 +35,7 @@ type HealthChecker struct {
 
 // NewHealthChecker returns a HealthChecker. The collector must not be used by anything else.
 func NewHealthChecker(collector *Collector) *HealthChecker {
-	return &HealthChecker{collector: collector, checkRequested: notify.New()}
+	return &HealthChecker{collector: collector, checkRequested: notify.NewSignal()}
 }
 
 // Run performs the requested checks until ctx is done.
@@ -105,7 +105,7 @@ func (c *Collector) pollOnce(ctx context.Context) {
 	})()
 	for range maxReportRequests {
 		c.RequestLoadReports()
-		if !notify.Pause(waitCtx, reportTimeout) {
+		if !notify.Sleep(waitCtx, reportTimeout) {
 			return
 		}
 	}

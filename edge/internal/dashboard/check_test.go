@@ -46,7 +46,7 @@ func TestScrapeDoesNotWaitForHungQueue(t *testing.T) {
 		if n := requests.Load(); n != 1 {
 			t.Errorf("got %d queue requests for three concurrent checks and an idle minute, want 1", n)
 		}
-		if series := scrape(); series != len(health.Kinds)+1 {
+		if series := scrape(); series != len(health.KindsBySeverity)+1 {
 			t.Errorf("the next scrape has %d series", series)
 		}
 	})

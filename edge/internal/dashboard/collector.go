@@ -125,7 +125,7 @@ func (c *Collector) Poll(ctx context.Context) {
 			c.RequestLoadReports()
 		}
 		c.pollQueue(ctx)
-		if !notify.Pause(ctx, queuePollInterval) {
+		if !notify.Sleep(ctx, queuePollInterval) {
 			return
 		}
 	}

@@ -52,7 +52,7 @@ func NewFeed(collect func(now time.Time) Snapshot, poll func(context.Context)) *
 	return &Feed{
 		collect:           collect,
 		poll:              poll,
-		firstViewerJoined: notify.New(),
+		firstViewerJoined: notify.NewSignal(),
 		done:              make(chan struct{}),
 		latestFrame:       &frame{superseded: make(chan struct{})},
 	}

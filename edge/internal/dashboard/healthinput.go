@@ -10,8 +10,8 @@ import (
 )
 
 // scalerDiscoveryTimeout is how long a newly started edge waits to hear from the leading scaler before it
-// reports that there is none. That scaler broadcasts a digest of the function table every wire.DigestEvery.
-const scalerDiscoveryTimeout = 3 * wire.DigestEvery
+// reports that there is none. That scaler broadcasts a digest of the function table every wire.DigestInterval.
+const scalerDiscoveryTimeout = 3 * wire.DigestInterval
 
 // systemHealthInput returns the system-wide input for health.Find. queueStats is nil if the queue has not
 // responded recently.
@@ -48,9 +48,9 @@ func functionHealthInput(
 ) health.Function {
 	record, history := f.Record(), f.StartHistory()
 	input := health.Function{
-		Name: f.Name(), AnnotationErrors: strings.Join(record.GetProblems(), "; "), CrashMessage: history.Crash,
-		StartingSince: history.StartingSince, TypicalStartTime: history.TypicalStart, ReadySince: history.ReadySince,
-		StartWasObserved: history.StartSeen, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
+		Name: f.Name(), AnnotationErrors: strings.Join(record.GetProblems(), "; "), CrashMessage: history.CrashDetail,
+		StartingSince: history.StartingSince, TypicalStartTime: history.TypicalStartDuration, ReadySince: history.ReadySince,
+		StartWasObserved: history.SawBecomeReady, RecentCalls: totalLoad.recentCalls, PendingSince: totalLoad.pendingSince,
 		RunningAsyncCalls: asyncCalls.running, AwaitingCallback: asyncCalls.awaitingCallback,
 		DeadLetters: asyncCalls.deadLetters,
 	}
@@ -58,7 +58,7 @@ func functionHealthInput(
 		input.NotReadyReason = reasons[0]
 	}
 	switch {
-	case !history.StartingSince.IsZero() && len(f.Ready()) > 0:
+	case !history.StartingSince.IsZero() && len(f.UsableReplicas()) > 0:
 		input.StartingSince = time.Time{} // a replica may serve sync calls before the orchestrator reports it ready
 	case f.PausedBy() != "": // no issue: the async calls of a paused function are meant to wait
 	case backlogIsCurrent && !totalLoad.isIncomplete:

@@ -41,7 +41,7 @@ func (r *QueueLengthReader) Read(ctx context.Context) (map[string]uint64, error)
 	if r.lastLengths != nil && r.lastRequestedAt.After(calledAt) {
 		return r.lastLengths, nil
 	}
-	if !notify.Pause(ctx, minFetchInterval-time.Since(r.lastRequestedAt)) {
+	if !notify.Sleep(ctx, minFetchInterval-time.Since(r.lastRequestedAt)) {
 		return nil, fmt.Errorf("waiting for the lengths of queues: %w", ctx.Err())
 	}
 	r.lastRequestedAt, r.lastLengths = time.Now(), nil

@@ -109,7 +109,7 @@ type loadTotal struct {
 	callsPerSecond, errorsPerSecond float64   // per second
 	lastActiveAt                    time.Time // when the last call ended; zero if there was none
 	isIncomplete                    bool      // some edge has not sent a full report yet
-	recentCalls                     health.Calls
+	recentCalls                     health.RecentCalls
 	// since when pending requests have waited without progress; zero if none wait
 	pendingSince time.Time
 }

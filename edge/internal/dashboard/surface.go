@@ -5,6 +5,6 @@ import "github.com/slimfaas/slimfaas/shared/surface"
 // Surface lists the JSON fields of the dashboard's event stream. Package surface compares this list between
 // releases to detect incompatible changes.
 func Surface() []string {
-	return append(surface.JSON("json GET /live whole", Snapshot{}),
-		surface.JSON("json GET /live change", snapshotDelta{})...)
+	return append(surface.DescribeJSON("json GET /live whole", Snapshot{}),
+		surface.DescribeJSON("json GET /live change", snapshotDelta{})...)
 }

@@ -62,30 +62,31 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 	e.Functions = replica.NewSet(e.Loads)
 	quotaRule := quota.Rule{Percent: 100, Log: log}
 	waker := wake.New(wake.Options{
-		Name: "edge-0", Epoch: e.Functions.Epoch, MaxPerFunction: 10, MaxTotal: 10, Rule: quotaRule,
+		EdgeName: "edge-0", Epoch: e.Functions.Epoch, MaxPendingPerFunction: 10, MaxPendingTotal: 10, CallerQuota: quotaRule,
 		Publish: func(*wire.Wake) error { return nil },
 	})
 	e.Functions.OnAvailable = waker.Recheck
 	pool := upstream.New()
 	apiOptions := httpapi.Options{
-		Functions: e.Functions, Cors: validate.NewCors("*"), Limits: validate.Limits{Header: 32 << 10, URI: 16 << 10},
-		MaxBody: 1 << 20, Synced: func() bool { return true },
-		Access: access.Rules{
+		Functions: e.Functions, Cors: validate.NewCors("*"),
+		Limits:       validate.Limits{MaxHeaderBytes: 32 << 10, MaxURIBytes: 16 << 10},
+		MaxBodyBytes: 1 << 20, FunctionTableSynced: func() bool { return true },
+		AccessRules: access.Rules{
 			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
 			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},
-		}, Requests: e.Requests,
+		}, RequestCounters: e.Requests,
 	}
 	if config.ConfigureAPI != nil {
 		config.ConfigureAPI(&apiOptions)
 	}
 	api := httpapi.New(apiOptions)
 	callHandler := &call.Handler{
-		Waker: waker, Forwarder: proxy.New(pool, log), Upgraded: quota.NewPool("upgraded connections", 10, quotaRule),
+		Waker: waker, Forwarder: proxy.New(pool, log), UpgradeSlots: quota.NewPool("upgraded connections", 10, quotaRule),
 	}
 	api.HandleSync(callHandler.Serve)
 	api.HandleHealth(func() error { return nil }, nil)
 	serverOptions := serve.Options{
-		Name: "public", Handler: api.Public(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
+		Name: "public", Handler: api.PublicHandler(), Log: log, Plain: config.FastPath, MaxHeaderBytes: 48 << 10,
 	}
 	if config.FastPath {
 		e.Loops = eventloop.New(eventloop.Options{

@@ -92,7 +92,7 @@ func (d *delivery) run(ctx context.Context) {
 		if !retryable || i >= len(d.retry.delays) {
 			return
 		}
-		if !notify.Pause(ctx, d.retry.delays[i]) {
+		if !notify.Sleep(ctx, d.retry.delays[i]) {
 			return
 		}
 	}
@@ -126,7 +126,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		return false
 	}
 	// The status is 0 if there was no response.
-	d.fn.Calls.Count(counters.Event, counters.ClassOf(resp.Status), time.Since(startedAt))
+	d.fn.Calls.Record(counters.Event, counters.ClassOf(resp.Status), time.Since(startedAt))
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.fn.Outcomes.Record(resp.Status)
 	}

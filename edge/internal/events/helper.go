@@ -96,7 +96,7 @@ func (p *Publisher) startShare(id string) {
 
 // runShare makes the calls of a share and reports each result to the origin.
 func (p *Publisher) runShare(ctx context.Context, o shareOffer) {
-	slots := make(chan struct{}, max(1, p.opts.Concurrency))
+	slots := make(chan struct{}, max(1, p.opts.MaxConcurrentCalls))
 	results := make(chan *wire.EventResult, maxResultsPerReply)
 	var callGoroutines sync.WaitGroup
 	pendingResults := 0

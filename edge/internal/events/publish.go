@@ -35,15 +35,15 @@ type Options struct {
 	Wake func(ctx context.Context, f *replica.Function, timeout time.Duration) error
 	// MaxConcurrentCalls limits the concurrent calls that this edge makes for one event or one share. A delivery
 	// that is waiting to retry does not count.
-	Concurrency/*→MaxConcurrentCalls*/ int
+	MaxConcurrentCalls int
 	// Bus and Roster, which lists the other edges, are needed to share large events. Without a Bus, this edge
 	// makes all calls.
 	Bus    Bus
 	Roster *Roster
 	// DrainTimeout is how long Close waits for running deliveries.
-	DrainTimeout                            time.Duration
-	Recent/*→RecentDeliveries*/ *recent.Log // records recent deliveries
-	Log                                     *slog.Logger
+	DrainTimeout     time.Duration
+	RecentDeliveries *recent.Log // records recent deliveries
+	Log              *slog.Logger
 }
 
 // Publisher delivers events. It is safe for concurrent use, and must be closed.
@@ -161,7 +161,7 @@ func (p *Publisher) permittedSubscribers(event string, caller access.Caller) []*
 	return slices.DeleteFunc(slices.Clone(p.opts.Functions.Subscribers(event)), func(f *replica.Function) bool {
 		subscription, ok := f.Spec().Subscription(event)
 		return !ok || !f.AcceptsEventsFrom(caller.Addr) ||
-			subscription.Visibility != function.Public && !caller.Internal && (caller.FromWebPage || !f.Trusts(caller.Addr))
+			subscription.Visibility != function.Public && !caller.IsInternal && (caller.FromWebPage || !f.Trusts(caller.Addr))
 	})
 }
 
@@ -182,7 +182,7 @@ func (p *Publisher) deliverEvent(
 		*replica.Function,
 	) bool,
 ) []*wire.EventResult {
-	callSlots := make(chan struct{}, max(1, p.opts.Concurrency))
+	callSlots := make(chan struct{}, max(1, p.opts.MaxConcurrentCalls))
 	resultsBySubscriber := make([][]*wire.EventResult, len(subscribers)) // each element is written by one goroutine
 	isPublicEvent := isPublicToAllSubscribers(event, subscribers)
 	newDeliveries := func(i int, f *replica.Function) (deliveries []*delivery) {
@@ -206,7 +206,7 @@ func (p *Publisher) deliverEvent(
 			startDeliveries(newDeliveries(i, f))
 			continue
 		}
-		if !f.Spec().EventsWake || len(f.Ready()) > 0 {
+		if !f.Spec().EventsWake || len(f.UsableReplicas()) > 0 {
 			shareable = append(shareable, newDeliveries(i, f)...)
 			continue
 		}
@@ -238,7 +238,7 @@ func (p *Publisher) deliverEvent(
 // recordOutcome counts a finished event. If any deliveries failed, it logs one line with the details of the
 // first failure.
 func (p *Publisher) recordOutcome(event string, results []*wire.EventResult) {
-	p.opts.Recent.AddEvent(event, time.Now().UnixMilli(), results)
+	p.opts.RecentDeliveries.AddEvent(event, time.Now().UnixMilli(), results)
 	var failed []*wire.EventResult
 	for _, r := range results {
 		if r.Error != "" {

@@ -40,7 +40,7 @@ func newPool(t *testing.T) *upstream.Pool {
 func newFixture(t *testing.T, concurrency int) *fixture {
 	set := replica.NewSet(load.NewTracker())
 	fx := &fixture{t: t, functions: set, publisher: NewPublisher(Options{
-		Functions: set, Transport: newPool(t), Concurrency: concurrency, DrainTimeout: 5 * time.Second,
+		Functions: set, Transport: newPool(t), MaxConcurrentCalls: concurrency, DrainTimeout: 5 * time.Second,
 		Log: slog.New(slog.DiscardHandler),
 	})}
 	t.Cleanup(fx.publisher.Close)
@@ -77,7 +77,7 @@ func newReplica(name string, address net.Addr, state wire.ReplicaState) *wire.Re
 
 func (f *fixture) mustPublish(event string, internal bool) (<-chan []*wire.EventResult, bool) {
 	f.t.Helper()
-	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{Internal: internal}, false,
+	report, permitted, err := f.publisher.Publish(f.t.Context(), event, access.Caller{IsInternal: internal}, false,
 		&wire.StoredRequest{
 			Method: "POST", Path: "/hello", Query: "x=1", Body: []byte("body"),
 		}, func() { f.onDoneCount.Add(1) })
@@ -267,7 +267,7 @@ func TestDrainingReplicaIsNotRetried(t *testing.T) {
 		t.Errorf("%d calls, %v", calls.Load(), got)
 	}
 	f, _ := fx.functions.Get("f")
-	if openCalls := f.Draining()[0].GetOpen(); openCalls != 0 {
+	if openCalls := f.DrainingReplicas()[0].GetOpen(); openCalls != 0 {
 		t.Errorf("%d calls still counted on the draining replica", openCalls)
 	}
 }

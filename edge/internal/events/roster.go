@@ -26,7 +26,7 @@ type Roster struct {
 
 // Run publishes a hello every second until ctx is canceled, and then announces that this edge is leaving.
 func (r *Roster) Run(ctx context.Context) {
-	tick := notify.NewTicker(wire.HelloEvery)
+	tick := notify.NewTicker(wire.HelloInterval)
 	defer tick.Stop()
 	for {
 		// The next hello makes up for a lost one.

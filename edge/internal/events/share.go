@@ -143,7 +143,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 		pending[[2]string{d.functionName, d.replicaName}] = d
 	}
 	helperStarted := false
-	timeout := time.NewTimer(wire.EventAckWithin)
+	timeout := time.NewTimer(wire.EventAckTimeout)
 	defer timeout.Stop()
 	for len(pending) > 0 {
 		var reply wire.EventShareReply
@@ -166,7 +166,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			helperStarted = true
 		case <-timeout.C:
 			if !helperStarted {
-				return p.reclaimShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckWithin))
+				return p.reclaimShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckTimeout))
 			}
 			p.shareCounts.timedOut.Add(1)
 			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls",

@@ -117,7 +117,7 @@ func newTestCluster(t *testing.T, edges, replicas int) *testCluster {
 			Name: "f", Version: &wire.Version{Epoch: 1, Seq: 1}, Wanted: int32(replicas), Replicas: records,
 		}, &spec)
 		edge := &fixture{t: t, functions: set, publisher: NewPublisher(Options{
-			Functions: set, Transport: newPool(t), Concurrency: 16, DrainTimeout: 5 * time.Second,
+			Functions: set, Transport: newPool(t), MaxConcurrentCalls: 16, DrainTimeout: 5 * time.Second,
 			Log: slog.New(slog.DiscardHandler), Bus: bus, Roster: rosters[i],
 		})}
 		t.Cleanup(edge.publisher.Close)
@@ -177,7 +177,7 @@ func TestOriginDeliversWhenHelperCannot(t *testing.T) {
 		"helper is shutting down": func(c *testCluster) { c.edges[1].publisher.Close() },
 		"helper is unreachable":   func(c *testCluster) { delete(c.fakeBus.publishers, "i1") },
 		"acknowledges too late": func(c *testCluster) {
-			c.beforeReply = func(int) { time.Sleep(wire.EventAckWithin + 100*time.Millisecond) }
+			c.beforeReply = func(int) { time.Sleep(wire.EventAckTimeout + 100*time.Millisecond) }
 		},
 		"helper is at capacity": func(c *testCluster) { c.edges[1].publisher.runningShares = maxRunningShares },
 		"function unknown":      func(c *testCluster) { *c.edges[1].functions = *replica.NewSet(load.NewTracker()) },
@@ -228,7 +228,7 @@ func TestLateOrDuplicateBeginIsIgnored(t *testing.T) {
 		set := replica.NewSet(load.NewTracker())
 		bus := &fakeBus{publishers: map[string]*Publisher{}, inboxes: map[string]chan []byte{"box": make(chan []byte, 100)}}
 		p := NewPublisher(Options{
-			Functions: set, Concurrency: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: bus,
+			Functions: set, MaxConcurrentCalls: 1, DrainTimeout: time.Second, Log: slog.New(slog.DiscardHandler), Bus: bus,
 			Roster: &Roster{},
 		})
 		defer p.Close()

@@ -24,27 +24,27 @@ const (
 
 // Call is the outcome of a finished call.
 type Call struct {
-	At/*→FinishedAt*/ time.Time
-	Failed bool
-	Status int // set if Failed; 0 means that there was no complete response
+	FinishedAt time.Time
+	Failed     bool
+	Status     int // set if Failed; 0 means that there was no complete response
 }
 
 // RecentCalls summarizes the recent calls of a function, on one edge or several.
-type Calls /*→RecentCalls*/ struct {
+type RecentCalls struct {
 	// up to RecentCallCount per edge, each edge's oldest first
-	Last/*→Latest*/ []Call
-	Ended /*→FinishedInWindow*/, Failed/*→FailedInWindow*/ uint64 // counts of calls within the last RateWindow
+	Latest                           []Call
+	FinishedInWindow, FailedInWindow uint64 // counts of calls within the last RateWindow
 
-	LastAttemptAt                                         time.Time // when the last attempt of an async call ended
-	AttemptDuration/*→SlowAttemptDuration*/ time.Duration // how long the slower successful attempts take
+	LastAttemptAt       time.Time     // when the last attempt of an async call ended
+	SlowAttemptDuration time.Duration // how long the slower successful attempts take
 }
 
 // Add merges the calls of another edge into c.
-func (c *Calls) Add(other Calls) {
-	c.Last = append(c.Last, other.Last...)
-	c.Ended, c.Failed = c.Ended+other.Ended, c.Failed+other.Failed
-	c.LastAttemptAt, c.AttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.AttemptDuration,
-		other.AttemptDuration)
+func (c *RecentCalls) Add(other RecentCalls) {
+	c.Latest = append(c.Latest, other.Latest...)
+	c.FinishedInWindow, c.FailedInWindow = c.FinishedInWindow+other.FinishedInWindow, c.FailedInWindow+other.FailedInWindow
+	c.LastAttemptAt, c.SlowAttemptDuration = latest(c.LastAttemptAt, other.LastAttemptAt), max(c.SlowAttemptDuration,
+		other.SlowAttemptDuration)
 }
 
 func hasFailed(c Call) bool { return c.Failed }
@@ -52,10 +52,12 @@ func hasFailed(c Call) bool { return c.Failed }
 // checkFailingCalls detects a function that fails more than a fifth of its calls.
 func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	c := f.RecentCalls
-	if c.Failed == 0 && !slices.ContainsFunc(c.Last, hasFailed) {
+	if c.FailedInWindow == 0 && !slices.ContainsFunc(c.Latest, hasFailed) {
 		return Issue{}, false
 	}
-	newestFirst := slices.SortedStableFunc(slices.Values(c.Last), func(a, b Call) int { return a.At.Compare(b.At) })
+	newestFirst := slices.SortedStableFunc(slices.Values(c.Latest), func(a, b Call) int {
+		return a.FinishedAt.Compare(b.FinishedAt)
+	})
 	slices.Reverse(newestFirst)
 	newestFailureIndex := slices.IndexFunc(newestFirst, hasFailed)
 	issue := Issue{
@@ -65,10 +67,11 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	if newestFailureIndex >= 0 {
 		issue.Reason = newestFirst[newestFailureIndex].describeFailure() + formatDetail(" What is known: ", f.NotReadyReason)
 	}
-	if c.Ended > busyCallCount {
-		scaledFailures := (c.Failed*RecentCallCount + c.Ended - 1) / c.Ended // failures per RecentCallCount calls, rounded up
+	if c.FinishedInWindow > busyCallCount {
+		// failures per RecentCallCount calls, rounded up
+		scaledFailures := (c.FailedInWindow*RecentCallCount + c.FinishedInWindow - 1) / c.FinishedInWindow
 		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, scaledFailures, RecentCallCount)
-		return issue, 5*c.Failed > c.Ended
+		return issue, 5*c.FailedInWindow > c.FinishedInWindow
 	}
 	sampleSize, failureCount := min(len(newestFirst), RecentCallCount), 0
 	for _, call := range newestFirst[:sampleSize] {
@@ -81,11 +84,11 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 	}
 	expiry := failureExpiry
 	if newestFailureIndex >= recoverySuccessCount ||
-		f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].At) {
+		f.StartWasObserved && f.ReadySince.After(newestFirst[newestFailureIndex].FinishedAt) {
 		expiry = recoveryDelay
 	}
 	issue.Text = fmt.Sprintf("%s fails %d of its last %d calls.", f.Name, failureCount, sampleSize)
-	return issue, !isOlderThan(newestFirst[newestFailureIndex].At, expiry, now)
+	return issue, !isOlderThan(newestFirst[newestFailureIndex].FinishedAt, expiry, now)
 }
 
 func (c Call) describeFailure() string {

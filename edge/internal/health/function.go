@@ -32,7 +32,7 @@ type Function struct {
 	ReadySince       time.Time
 	StartWasObserved bool // if false, the function may have been ready long before ReadySince
 
-	RecentCalls Calls
+	RecentCalls RecentCalls
 
 	PendingSince      time.Time // requests wait for a replica, and none has obtained one since this time
 	OldestAsyncDueAt  time.Time // when the oldest deliverable async call began to wait
@@ -104,7 +104,7 @@ func checkStuckCalls(f *Function, now time.Time) (Issue, bool) {
 	if !f.StartingSince.IsZero() || f.AnnotationErrors != "" {
 		return Issue{}, false
 	}
-	threshold := max(stallThreshold, 2*f.RecentCalls.AttemptDuration)
+	threshold := max(stallThreshold, 2*f.RecentCalls.SlowAttemptDuration)
 	if f.AwaitingCallback > 0 {
 		threshold = max(threshold, callbackStallThreshold)
 	}

@@ -32,7 +32,7 @@ const (
 
 // KindsBySeverity lists all kinds, most severe first. If one kind of issue can cause another, it is listed
 // first.
-var Kinds = /*→KindsBySeverity*/ []Kind{
+var KindsBySeverity = []Kind{
 	FunctionTableNotSynced, NoQueueLeader, NoLeadingScaler, Crashing, InvalidAnnotations, CallsFailing, SlowStart,
 	CallsStuck, NodeDown, ClockSkew, ScheduleFailing, DeadLetters,
 	StoreFull, NamespaceNotWatched,
@@ -96,9 +96,9 @@ func Find(input Input, now time.Time) []Issue {
 
 func (issue Issue) sortRank() int {
 	if issue.Severity == Critical {
-		return slices.Index(Kinds, issue.Kind)
+		return slices.Index(KindsBySeverity, issue.Kind)
 	}
-	return len(Kinds) + slices.Index(Kinds, issue.Kind)
+	return len(KindsBySeverity) + slices.Index(KindsBySeverity, issue.Kind)
 }
 
 // WorstByFunction returns the most severe issue of each function that has any. issues must be sorted most

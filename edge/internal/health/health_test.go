@@ -13,9 +13,9 @@ func secondsAgo(seconds time.Duration) time.Time { return now.Add(-seconds * tim
 
 // callsFinishedAgo returns calls that finished the given number of seconds ago, merged with others. pattern
 // has one character per call, oldest first: x is a failure and a dot is a success.
-func callsFinishedAgo(seconds time.Duration, pattern string, others ...Calls) (c Calls) {
+func callsFinishedAgo(seconds time.Duration, pattern string, others ...RecentCalls) (c RecentCalls) {
 	for _, call := range pattern {
-		c.Last = append(c.Last, Call{At: secondsAgo(seconds), Failed: call == 'x', Status: 500})
+		c.Latest = append(c.Latest, Call{FinishedAt: secondsAgo(seconds), Failed: call == 'x', Status: 500})
 	}
 	for _, other := range others {
 		c.Add(other)
@@ -42,7 +42,7 @@ func TestFailingCalls(t *testing.T) {
 	t.Parallel()
 	twentySuccesses := strings.Repeat(".", 20)
 	for name, c := range map[string]struct {
-		calls Calls
+		calls RecentCalls
 		want  string
 	}{
 		"exactly a fifth failed": {callsFinishedAgo(0, twentySuccesses[4:]+"xxxx"), ""},
@@ -58,9 +58,12 @@ func TestFailingCalls(t *testing.T) {
 			""},
 		"five successes, before the recovery delay": {callsFinishedAgo(4, "xxxxxx....."), "6 of its last 11"},
 		"five successes, after the recovery delay":  {callsFinishedAgo(6, "xxxxxx....."), ""},
-		"busy: high failure rate, last calls fine": {callsFinishedAgo(0, twentySuccesses, Calls{Ended: 1000, Failed: 201}),
+		"busy: high failure rate, last calls fine": {callsFinishedAgo(0, twentySuccesses,
+			RecentCalls{FinishedInWindow: 1000, FailedInWindow: 201}),
 			"5 of every 20"},
-		"busy: low failure rate, last calls failed": {callsFinishedAgo(0, "xxxxx", Calls{Ended: 1000, Failed: 50}), ""},
+		"busy: low failure rate, last calls failed": {callsFinishedAgo(0, "xxxxx", RecentCalls{
+			FinishedInWindow: 1000, FailedInWindow: 50,
+		}), ""},
 	} {
 		wantIssue(t, name, Input{Functions: []Function{{Name: "f", RecentCalls: c.calls}}}, c.want)
 	}
@@ -113,10 +116,10 @@ func TestFunctionIssues(t *testing.T) {
 			ReadySince: secondsAgo(1), OldestAsyncDueAt: longAgo, PendingSince: longAgo,
 		}, ""},
 		"old calls, but a recent attempt": {Function{
-			OldestAsyncDueAt: longAgo, RecentCalls: Calls{LastAttemptAt: secondsAgo(9)},
+			OldestAsyncDueAt: longAgo, RecentCalls: RecentCalls{LastAttemptAt: secondsAgo(9)},
 		}, ""},
 		"slow attempts raise the threshold": {Function{
-			OldestAsyncDueAt: secondsAgo(100), RecentCalls: Calls{AttemptDuration: time.Minute},
+			OldestAsyncDueAt: secondsAgo(100), RecentCalls: RecentCalls{SlowAttemptDuration: time.Minute},
 		}, ""},
 		"callback awaited briefly": {Function{OldestAsyncDueAt: secondsAgo(100), AwaitingCallback: 1}, ""},
 		"callback awaited too long": {Function{

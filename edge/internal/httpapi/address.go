@@ -16,13 +16,13 @@ import (
 // redirectToDashboard redirects a browser on this machine from the public listener to the dashboard. For any
 // other caller it writes nothing and returns false. The redirect grants no permission, because the internal
 // listener authorizes each request itself.
-func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *Request) bool {
+func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	internalAddr, ok := a.dashboard.InternalAddr().(*net.TCPAddr)
 	if !ok || info.Caller.ViaTrustedProxy {
 		return false
 	}
 	dashboardPort := a.PublishedPorts[internalAddr.Port]
-	callerOnInternalListener := a.Access.Identify(access.Request{
+	callerOnInternalListener := a.AccessRules.Identify(access.Request{
 		PeerAddr: info.Caller.Addr, Host: r.Host, OnInternalListener: true,
 	})
 	switch {
@@ -31,7 +31,7 @@ func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *
 	case dashboardPort == 0 || !usesLoopbackHost(r) || !callerOnInternalListener.IsOperator:
 		return false
 	}
-	host := function.HostName(r.Host)
+	host := function.NormalizeHost(r.Host)
 	if host == "[::1]" && (a.PublishedPorts[internalAddr.Port] > 0 || internalAddr.IP.To4() != nil) {
 		// The dashboard's port is published or bound only for IPv4.
 		host = "127.0.0.1"
@@ -45,7 +45,7 @@ func (a *API) redirectToDashboard(w http.ResponseWriter, r *http.Request, info *
 // usesLoopbackHost reports whether the request is addressed to a loopback host name. Forwarded requests do
 // not count, because proxies may send such a name on behalf of any caller.
 func usesLoopbackHost(r *http.Request) bool {
-	return slices.Contains([]string{"localhost", "127.0.0.1", "[::1]"}, function.HostName(r.Host)) &&
+	return slices.Contains([]string{"localhost", "127.0.0.1", "[::1]"}, function.NormalizeHost(r.Host)) &&
 		r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == ""
 }
 

@@ -13,7 +13,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 	t.Parallel()
 	const gateway = "172.18.0.1:4000"
 	fx := newDashboardFixture(t)
-	fx.api.Access = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
+	fx.api.AccessRules = access.Rules{OperatorNetworks: []netip.Prefix{netip.MustParsePrefix("172.18.0.1/32")}}
 	for _, c := range []struct {
 		dashboardPort                   int
 		peer, host, forwarded, location string
@@ -33,7 +33,7 @@ func TestRedirectToDashboardUsesPublishedPort(t *testing.T) {
 			r.RemoteAddr, r.Host = c.peer, c.host
 			r.Header.Set("Accept", "text/html")
 			r.Header.Set("X-Forwarded-For", c.forwarded)
-			fx.api.Public().ServeHTTP(w, r)
+			fx.api.PublicHandler().ServeHTTP(w, r)
 			return w
 		}
 		if w := get("/"); w.Header().Get("Location") != c.location || (w.Code == 200) != (c.location == "") {

@@ -15,8 +15,8 @@ import (
 // If r is an authorized sync call, AdmitSyncCall returns the request to forward, and the event loop must
 // later call EndAdmittedCall or ContinueAdmittedCall. Otherwise it returns nil without updating metrics or
 // logs. The event loop then discards what was written to w, and passes the raw request to PublicHandler.
-func (a *API) Admit /*→AdmitSyncCall*/ (w http.ResponseWriter, r *http.Request, info *Request) *http.Request {
-	if !a.Synced() || a.Shed.IsShedding() {
+func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) *http.Request {
+	if !a.FunctionTableSynced() || a.LoadShedder.IsShedding() {
 		return nil
 	}
 	r = a.beginRequest(w, r, info, false)
@@ -37,28 +37,28 @@ func (a *API) Admit /*→AdmitSyncCall*/ (w http.ResponseWriter, r *http.Request
 // previous admitted request on the same connection. It reuses the route and the caller in info, and only
 // repeats the authorization. If it returns false, the event loop must parse the request again and call
 // AdmitSyncCall with a new writer.
-func (a *API) AdmitAgain /*→AdmitRepeatedCall*/ (w http.ResponseWriter, r *http.Request, info *Request) bool {
-	if !info.isReusable || a.Shed.IsShedding() ||
+func (a *API) AdmitRepeatedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	if !info.isReusable || a.LoadShedder.IsShedding() ||
 		info.resolvedWith != a.currentResolveInputs(r, info.resolvedWith.identity, false) {
 		return false
 	}
-	info.Start, info.writer.ResponseWriter, info.writer.Status, info.writer.Bytes = time.Now(), w, 0, 0
+	info.ReceivedAt, info.writer.ResponseWriter, info.writer.Status, info.writer.BodyBytes = time.Now(), w, 0, 0
 	return a.authorize(&info.writer, r, info) && info.Family == route.Function
 }
 
 // MarkModified records that a handler has modified the http.Request, so that AdmitRepeatedCall does not reuse
 // it.
-func (info *Request) MarkModified() { info.isReusable = false }
+func (info *RequestInfo) MarkModified() { info.isReusable = false }
 
 // EndAdmittedCall counts and logs an admitted request whose response the event loop has sent.
-func (a *API) End /*→EndAdmittedCall*/ (r *http.Request, info *Request, status, bodyBytes int) {
-	info.writer.Status, info.writer.Bytes = status, int64(bodyBytes)
+func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status, bodyBytes int) {
+	info.writer.Status, info.writer.BodyBytes = status, int64(bodyBytes)
 	a.endRequest(r, info, true)
 }
 
 // ContinueAdmittedCall runs h for an admitted request that the event loop cannot finish without blocking, and
 // then counts and logs the request. w replaces the writer that was given to AdmitSyncCall.
-func (a *API) Continue /*→ContinueAdmittedCall*/ (w http.ResponseWriter, r *http.Request, info *Request, h Handler) {
+func (a *API) ContinueAdmittedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo, h Handler) {
 	maps.Copy(w.Header(), info.writer.Header())
 	info.writer.ResponseWriter = w
 	a.runHandler(r, info, h)

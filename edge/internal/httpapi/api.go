@@ -49,9 +49,9 @@ import (
 
 // Options configure the API.
 type Options struct {
-	Functions *replica.Set
-	Access/*→AccessRules*/ access.Rules
-	Cors validate.Cors
+	Functions   *replica.Set
+	AccessRules access.Rules
+	Cors        validate.Cors
 	// NonBrowserAgents identifies clients that are authorized by their address even though their User-Agent
 	// looks like a browser's.
 	NonBrowserAgents access.NonBrowserAgents
@@ -65,22 +65,22 @@ type Options struct {
 	Limits validate.Limits
 	// MaxBodyBytes is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
 	// 413.
-	MaxBody/*→MaxBodyBytes*/ int64
+	MaxBodyBytes int64
 	// CallerKeys are the callers' API keys. If it is nil, the edge's routes require no key, and external
 	// callers cannot call a function that requires one with SlimFaas/RequireKey.
-	Keys/*→CallerKeys*/ *apikey.Keys
+	CallerKeys *apikey.Keys
 	// OperatorKeys are the operators' API keys. It may be nil.
 	OperatorKeys *apikey.Keys
 	// AccessLog logs each request. LoadShedder refuses requests to the public listener during CPU overload.
 	// Either may be nil.
-	AccessLog *accesslog.Log
-	Shed/*→LoadShedder*/ *shed.Shedder
+	AccessLog   *accesslog.Log
+	LoadShedder *shed.Shedder
 	// Logger receives warnings about the edge's configuration. It may be nil.
 	Logger *slog.Logger
 	// Tracer creates a span for each request. It may be nil.
 	Tracer *tracing.Tracer
 	// RequestCounters counts requests for the metrics. It may be nil.
-	Requests/*→RequestCounters*/ *counters.Requests
+	RequestCounters *counters.Requests
 	// HealthIssues returns the current health issues, waiting at most until ctx is done. If it is nil, none
 	// are reported.
 	HealthIssues func(ctx context.Context) (issues []health.Issue, ok bool)
@@ -89,7 +89,7 @@ type Options struct {
 	// FunctionTableSynced reports whether the edge has received the complete function table, which is the
 	// scaler's list of all functions and their replicas. Until then, an unknown function gets 503 instead of
 	// 404.
-	Synced/*→FunctionTableSynced*/ func() bool
+	FunctionTableSynced func() bool
 	// AwaitFunctionTable blocks until FunctionTableSynced is true or ctx is done. If it is nil, requests do
 	// not wait.
 	AwaitFunctionTable func(ctx context.Context) error
@@ -102,7 +102,7 @@ type Options struct {
 }
 
 // A Handler responds to the authorized requests of one route family.
-type Handler func(w http.ResponseWriter, r *http.Request, info *Request)
+type Handler func(w http.ResponseWriter, r *http.Request, info *RequestInfo)
 
 // API dispatches requests. Set all handlers before the first request.
 type API struct {
@@ -135,5 +135,5 @@ func (a *API) Handle(family route.Family, h Handler) { a.handlers[family] = h }
 // HandlerFor returns a handler that delegates to the family's handler. That handler is looked up for each
 // request, so it may be registered later.
 func (a *API) HandlerFor(family route.Family) Handler {
-	return func(w http.ResponseWriter, r *http.Request, info *Request) { a.handlers[family](w, r, info) }
+	return func(w http.ResponseWriter, r *http.Request, info *RequestInfo) { a.handlers[family](w, r, info) }
 }

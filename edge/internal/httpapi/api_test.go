@@ -65,20 +65,20 @@ func newFixture(t testing.TB) *fixture {
 		}})
 	addFunction("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	fx.api = httpapi.New(httpapi.Options{
-		Functions: fx.functions, Limits: validate.Limits{Header: 16 << 10, URI: 12 << 10}, MaxBody: 100,
-		Cors:   validate.NewCors("*"),
-		Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
-		Synced: func() bool { return fx.functionTableSynced },
+		Functions: fx.functions, Limits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10}, MaxBodyBytes: 100,
+		Cors:                validate.NewCors("*"),
+		AccessRules:         access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
+		FunctionTableSynced: func() bool { return fx.functionTableSynced },
 	})
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
-		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Rest)
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Subpath)
 		_, _ = io.WriteString(w, "called")
 	})
-	fx.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx.api.Handle(route.Cluster, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		_, _ = io.WriteString(w, "cluster")
 	})
 	fx.api.HandleWake(func(f *replica.Function) { fx.wokenFunctions = append(fx.wokenFunctions, f.Name()) },
-		func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request, wait time.Duration) {
+		func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo, wait time.Duration) {
 			_, _ = fmt.Fprint(w, info.Function.Name(), " ", wait)
 		})
 	fx.api.HandleHealth(func() error {
@@ -129,7 +129,7 @@ func TestAccessByCallerAndPath(t *testing.T) {
 	fx.addFunction("open", function.Specification{DefaultVisibility: function.Private}, &wire.FunctionRecord{
 		Namespace: "elsewhere", TrustsOtherNamespaces: true,
 	})
-	public, internal := fx.api.Public(), fx.api.InternalHandler()
+	public, internal := fx.api.PublicHandler(), fx.api.InternalHandler()
 	for _, c := range []struct {
 		peer, method, target string
 		headers              []string
@@ -203,8 +203,8 @@ func TestAccessByCallerAndPath(t *testing.T) {
 			t.Errorf("/function/secret on the internal listener for %s: %d, want %d", peer, w.Code, status)
 		}
 	}
-	fx.api.OperatorRoutesOnPublic, fx.api.Access.OperatorsOnPublic = true, true
-	fx.api.Access.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	fx.api.OperatorRoutesOnPublic, fx.api.AccessRules.OperatorsOnPublic = true, true
+	fx.api.AccessRules.InternalNetworks = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	for peer, status := range map[string]int{externalPeer: 404, internalPeer: 404, loopbackPeer: 200} {
 		if w := doRequest(public, peer, "GET", "/cluster"); w.Code != status {
 			t.Errorf("/cluster on the public listener for %s: %d, want %d", peer, w.Code, status)
@@ -227,7 +227,7 @@ func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 	for name, c := range map[string]struct {
 		listener    http.Handler
 		wantSandbox bool
-	}{"internal": {fx.api.InternalHandler(), true}, "public": {fx.api.Public(), false}} {
+	}{"internal": {fx.api.InternalHandler(), true}, "public": {fx.api.PublicHandler(), false}} {
 		w := doRequest(c.listener, loopbackPeer, "GET", "/function/fibonacci/compute")
 		policy := w.Header().Get("Content-Security-Policy")
 		if w.Code != 200 || strings.HasPrefix(policy, "sandbox") != c.wantSandbox ||
@@ -240,7 +240,7 @@ func TestFunctionResponsesAreSandboxedOnInternalListener(t *testing.T) {
 func TestPathIsForwardedUnchanged(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	doRequest(fx.api.Public(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
+	doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/a//b/../c%2Fd/?x")
 	if len(fx.syncCalls) != 1 || fx.syncCalls[0] != "fibonacci /a//b/../c%2Fd/" {
 		t.Errorf("%q", fx.syncCalls)
 	}
@@ -250,7 +250,7 @@ func TestPathIsForwardedUnchanged(t *testing.T) {
 func TestStatusAndWake(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	public := fx.api.Public()
+	public := fx.api.PublicHandler()
 	w := doRequest(public, externalPeer, "GET", "/status-function/fibonacci")
 	if want := `{"NumberReady":1,"NumberRequested":2,"PodType":"Deployment","Visibility":"Public","Name":"fibonacci"}`; w.Body.String() != want ||
 		w.Header().Get("Content-Type") != "application/json; charset=utf-8" {
@@ -290,10 +290,11 @@ func TestStatusAndWake(t *testing.T) {
 	if len(fx.wokenFunctions) != 7 {
 		t.Errorf("woken %q", fx.wokenFunctions)
 	}
-	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool {
-		return true
-	}})
-	if w := doRequest(empty.Public(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
+	empty := httpapi.New(httpapi.Options{Functions: replica.NewSet(load.NewTracker()), MaxBodyBytes: 1,
+		FunctionTableSynced: func() bool {
+			return true
+		}})
+	if w := doRequest(empty.PublicHandler(), externalPeer, "GET", "/status-functions"); w.Body.String() != "[]" {
 		t.Errorf("no functions: %s", w.Body)
 	}
 }
@@ -305,7 +306,7 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 		syncDelay := 4 * time.Second
 		set := replica.NewSet(load.NewTracker())
 		api := httpapi.New(httpapi.Options{
-			Functions: set, MaxBody: 1, Synced: tableSynced.Load,
+			Functions: set, MaxBodyBytes: 1, FunctionTableSynced: tableSynced.Load,
 			AwaitFunctionTable: func(ctx context.Context) error {
 				select {
 				case <-time.After(syncDelay):
@@ -319,22 +320,22 @@ func TestRequestWaitsForFunctionTableAtStartup(t *testing.T) {
 			},
 		})
 		var called []string
-		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
-			called = append(called, info.Rest)
+		api.Handle(route.Function, func(_ http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+			called = append(called, info.Subpath)
 		})
 		api.HandleHealth(func() error { return io.EOF }, http.NotFoundHandler())
 		startedAt := time.Now()
-		if w := doRequest(api.Public(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(startedAt) != 0 {
+		if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/ready"); w.Code != 503 || time.Since(startedAt) != 0 {
 			t.Errorf("/ready: %d after %v", w.Code, time.Since(startedAt))
 		}
-		if w := doRequest(api.Public(), externalPeer, "GET", "/function/f/x"); w.Code != 200 ||
+		if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/function/f/x"); w.Code != 200 ||
 			time.Since(startedAt) != syncDelay {
 			t.Errorf("in time: %d after %v", w.Code, time.Since(startedAt))
 		}
 		tableSynced.Store(false)
 		syncDelay, startedAt = time.Minute, time.Now()
 		for _, wantWait := range []time.Duration{time.Second, 0} { // the wait ends 5 s after startup
-			if w := doRequest(api.Public(), externalPeer, "GET", "/function/g/x"); w.Code != 503 ||
+			if w := doRequest(api.PublicHandler(), externalPeer, "GET", "/function/g/x"); w.Code != 503 ||
 				time.Since(startedAt) != wantWait {
 				t.Errorf("too late: %d after %v", w.Code, time.Since(startedAt))
 			}
@@ -358,7 +359,7 @@ func TestChunkedRequestClosesConnection(t *testing.T) {
 		{[]string{"Content-Length: 4", chunked}, true},
 	} {
 		for _, target := range []string{"/function/fibonacci/x", "/nowhere", "/ready"} {
-			if w := doRequest(fx.api.Public(), externalPeer, "POST", target,
+			if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", target,
 				c.headers...); (w.Header().Get("Connection") == "close") != c.wantClose {
 				t.Errorf("%s with %q: Connection: %q", target, c.headers, w.Header().Get("Connection"))
 			}
@@ -370,7 +371,7 @@ func TestResponsesBeforeFunctionTableIsSynced(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.functionTableSynced = false
-	public := fx.api.Public()
+	public := fx.api.PublicHandler()
 	for _, target := range []string{"/function/wrong/x", "/wake-function/wrong", "/status-function/wrong"} {
 		if w := doRequest(public, externalPeer, "GET", target); w.Code != 503 || w.Header().Get("Retry-After") == "" {
 			t.Errorf("%s: got %d, want 503 with Retry-After", target, w.Code)
@@ -394,9 +395,9 @@ func TestPreflights(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.addFunction("keyed", function.Specification{RequireKey: true}, &wire.FunctionRecord{Namespace: "default"})
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
-		fx.syncCalls = append(fx.syncCalls, r.Method+" "+info.Rest)
-		if info.Rest == "/speaks" {
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		fx.syncCalls = append(fx.syncCalls, r.Method+" "+info.Subpath)
+		if info.Subpath == "/speaks" {
 			w.Header().Set("Access-Control-Allow-Origin", "https://a")
 			w.Header().Set("Access-Control-Allow-Credentials", "true")
 			w.WriteHeader(http.StatusOK)
@@ -415,7 +416,7 @@ func TestPreflights(t *testing.T) {
 		{"/cluster", "204", "", "", ""},
 	} {
 		fx.syncCalls = nil
-		w := doRequest(fx.api.Public(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "OPTIONS", c.target, "Origin: https://a",
 			"Access-Control-Request-Method: PUT")
 		h := w.Header()
 		if fmt.Sprint(w.Code) != c.status || h.Get("Access-Control-Allow-Origin") != c.origin ||
@@ -428,7 +429,7 @@ func TestPreflights(t *testing.T) {
 			t.Errorf("%s: %v %q", c.target, h, w.Body)
 		}
 	}
-	if w := doRequest(fx.api.Public(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "OPTIONS", "/function/keyed/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT", "Content-Length: 1"); w.Header().Get("Access-Control-Allow-Methods") == "" ||
 		len(fx.syncCalls) > 0 {
 		t.Errorf("a preflight with a body must not reach the function: %d, called %q", w.Code, fx.syncCalls)
@@ -439,7 +440,7 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	fx.addHooksFunction()
-	public := fx.api.Public()
+	public := fx.api.PublicHandler()
 	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT")
 	if w.Code != 204 || w.Header().Get("Access-Control-Allow-Origin") != "*" ||
@@ -502,7 +503,7 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		if w := doRequest(fx.api.Public(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
+		if w := doRequest(fx.api.PublicHandler(), externalPeer, c.method, c.target, headers...); w.Code != c.status ||
 			w.Body.String() != c.body {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.body)
 		}
@@ -514,7 +515,7 @@ func TestAsyncPathsAreEnqueued(t *testing.T) {
 func TestRawRequests(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	srv := httptest.NewServer(fx.api.Public())
+	srv := httptest.NewServer(fx.api.PublicHandler())
 	defer srv.Close()
 	for _, c := range []struct {
 		request string
@@ -554,7 +555,7 @@ func TestRawRequests(t *testing.T) {
 // script request. That response therefore needs CORS headers too.
 func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 	t.Parallel()
-	w := doRequest(newFixture(t).api.Public(), externalPeer, "GET", "/function/fibonacci/x")
+	w := doRequest(newFixture(t).api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/x")
 	if w.Header().Get("Access-Control-Allow-Origin") != "*" {
 		t.Errorf("%d %v", w.Code, w.Header())
 	}
@@ -562,7 +563,7 @@ func TestResponseWithoutOriginHasCORSHeader(t *testing.T) {
 
 func TestStatusRoutesSupportHEAD(t *testing.T) {
 	t.Parallel()
-	public := newFixture(t).api.Public()
+	public := newFixture(t).api.PublicHandler()
 	for _, path := range []string{"/status-functions", "/status-function/fibonacci"} {
 		if w := doRequest(public, externalPeer, "HEAD", path); w.Code != http.StatusOK {
 			t.Errorf("HEAD %s: %d", path, w.Code)

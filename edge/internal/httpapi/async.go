@@ -96,14 +96,14 @@ func (a *API) HandleAsync(routes AsyncRoutes) {
 	a.bodyLimits[route.AsyncFunction] = message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"}
 	a.Handle(route.AsyncFunction, routes.serveSubmit)
 	a.Handle(route.AsyncCallback, routes.serveCallback)
-	a.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.AsyncCall, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		if r.Method == http.MethodDelete {
 			a.serveCancelCall(routes, w, r, info)
 			return
 		}
 		a.serveCallStatus(routes, w, r, info)
 	})
-	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.AsyncResult, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		a.serveCallResult(routes, w, r, info)
 	})
 }
@@ -112,17 +112,17 @@ func (a *API) HandleAsync(routes AsyncRoutes) {
 // together with the largest allowed header and URI.
 func inlineBodyLimit(limits validate.Limits) int64 {
 	const overhead = 8 << 10 // header fields added by the edge, and the encoding
-	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.Header+limits.URI)-overhead)
+	return min(wire.MaxInlineBody, wire.MaxPayload-int64(limits.MaxHeaderBytes+limits.MaxURIBytes)-overhead)
 }
 
 // serveSubmit enqueues the request as an async call.
-func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *Request) {
+func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	options, err := message.ParseCallOptions(r.Header)
 	if err != nil {
 		writeBadRequest(w, err.Error())
 		return
 	}
-	options.From, options.Caller = a.api.classifyCaller(r, info)
+	options.CallerKind, options.Caller = a.api.classifyCaller(r, info)
 	options.Workload = info.Function.Record().GetWorkload()
 	if !a.checkDelayAllowed(w, options) || !checkCallFitsWorkers(w, r, info) {
 		return
@@ -144,7 +144,7 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 		return
 	}
 	id, err := a.Enqueue(r.Context(), info.Function.Name(),
-		message.NewStoredRequest(r, info.Rest, info.Query, body, info.ForwardedPrefix(),
+		message.NewStoredRequest(r, info.Subpath, info.Query, body, info.ForwardedPrefix(),
 			info.Caller.ViaTrustedProxy), options)
 	if err != nil {
 		a.writeAcceptError(w, err, options.IdempotencyKey != "")
@@ -154,14 +154,14 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 }
 
 // writeAccepted responds to a call that the queue has stored durably.
-func writeAccepted(w http.ResponseWriter, info *Request, id string) {
+func writeAccepted(w http.ResponseWriter, info *RequestInfo, id string) {
 	w.Header()[message.HeaderElementID] = []string{id}
 	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
 }
 
 // submitLargeBody enqueues a call whose body is streamed to the queue.
 func (a AsyncRoutes) submitLargeBody(
-	w http.ResponseWriter, r *http.Request, info *Request, body *message.BodyStream, options message.CallOptions,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, body *message.BodyStream, options message.CallOptions,
 ) {
 	defer body.Close()
 	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
@@ -182,7 +182,7 @@ func (a AsyncRoutes) submitLargeBody(
 	}
 	defer uploadSlot.Release()
 	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(),
-		message.NewStoredRequest(r, info.Rest, info.Query, nil, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy),
+		message.NewStoredRequest(r, info.Subpath, info.Query, nil, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy),
 		body, options)
 	var acceptErr AcceptError
 	switch {
@@ -248,7 +248,7 @@ func (a AsyncRoutes) writeAcceptError(w http.ResponseWriter, err error, hasIdemp
 // serveCallback serves /async-function-callback/{function}/{id}/{status}, where a function reports the result
 // of an async call to which it has responded with 202. Like SlimFaas for .NET, it responds with 200 whether
 // or not the call exists.
-func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info *Request) {
+func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	id, err := callid.Parse(info.Params[0])
 	if err != nil {
 		refuseInvalidCallID(w)
@@ -279,7 +279,7 @@ func (a AsyncRoutes) serveCallback(w http.ResponseWriter, r *http.Request, info 
 
 // serveCallStatus serves GET /async-calls/{id}. The caller needs permission to call the root path of the
 // call's function.
-func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound()) // no call has such an id
@@ -307,13 +307,13 @@ func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http
 		return
 	}
 	if a.checkCallAccess(w, info, call.GetFunction()) {
-		WriteJSON(w, callview.StatusOf(id, call))
+		WriteJSON(w, callview.NewStatus(id, call))
 	}
 }
 
 // checkCallAccess reports whether the caller may access the async calls of a function. If not, it responds as
 // if the call did not exist.
-func (a *API) checkCallAccess(w http.ResponseWriter, info *Request, function string) bool {
+func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, function string) bool {
 	if !a.exceptionCoversFunction(function, info) {
 		deleteCORSHeaders(w.Header())
 		Refuse(w, validate.NotFound())
@@ -323,9 +323,9 @@ func (a *API) checkCallAccess(w http.ResponseWriter, info *Request, function str
 	switch {
 	case exists && info.MayCall(f, ""):
 		return a.checkAPIKey(w, info, f) // reading a call needs the same key as making the call
-	case info.Caller.Internal:
+	case info.Caller.IsInternal:
 		return true
-	case !exists && !a.Synced():
+	case !exists && !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())

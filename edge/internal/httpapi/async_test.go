@@ -61,7 +61,7 @@ type asyncFixture struct {
 func newAsyncFixture(t *testing.T) *asyncFixture {
 	t.Helper()
 	fx := &asyncFixture{fixture: newFixture(t), opResult: &wire.OpResult{Code: wire.Code_CODE_OK}}
-	fx.api.MaxBody = 10 << 20
+	fx.api.MaxBodyBytes = 10 << 20
 	fx.api.HandleAsync(httpapi.AsyncRoutes{
 		MaxKeylessDelay: time.Hour,
 		Enqueue: func(
@@ -143,7 +143,7 @@ func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 		r.Header.Set("Accept", "text/x")
 		r.Header.Set("Slimfaas-Element-Id", "forged")
 		w := httptest.NewRecorder()
-		fx.api.Public().ServeHTTP(w, r)
+		fx.api.PublicHandler().ServeHTTP(w, r)
 		if w.Code != http.StatusAccepted || callIDHeader(w) != callID || w.Body.Len() != 0 {
 			t.Fatalf("%s: %d %v %s", method, w.Code, w.Header(), w.Body)
 		}
@@ -171,11 +171,11 @@ func TestAsyncCallsUseSyncAccessRules(t *testing.T) {
 		"/async-function/fibonacci//PRIVATE/x": 404,
 		"/async-function/fibonacci/%61dmin":    404, "/async-function/secret/x": 404, "/async-function/wrong": 404,
 	} {
-		if got := doRequest(fx.api.Public(), externalPeer, "POST", target); got.Code != want {
+		if got := doRequest(fx.api.PublicHandler(), externalPeer, "POST", target); got.Code != want {
 			t.Errorf("%s from outside: %d, want %d", target, got.Code, want)
 		}
 	}
-	if got := doRequest(fx.api.Public(), internalPeer, "POST", "/async-function/secret/x"); got.Code != 202 {
+	if got := doRequest(fx.api.PublicHandler(), internalPeer, "POST", "/async-function/secret/x"); got.Code != 202 {
 		t.Errorf("from inside: %d", got.Code)
 	}
 }
@@ -197,7 +197,7 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 	} {
 		fx := newAsyncFixture(t)
 		fx.acceptErr = c.err
-		w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
 		p := wantProblem(t, name, w, c.status)
 		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome ||
 			(w.Header().Get("Retry-After") != "") != c.wantRetryAfter {
@@ -210,18 +210,18 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 	fx := newAsyncFixture(t)
 	fx.acceptErr = io.ErrUnexpectedEOF
 	wantProblem(t, "error that is not an AcceptError",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"), 500)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci"), 500)
 }
 
 func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	t.Parallel()
 	fx := newAsyncFixture(t)
-	w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
+	w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci",
 		"Idempotency-Key: order 17", "SlimFaas-Delay: 90s", "slimfaas-max-age: 3600", "SlimFaas-Keep-Result: 1h30m")
 	want := message.CallOptions{
-		Delay: 90 * time.Second, MaxAge: time.Hour, KeepResult: 90 * time.Minute, IdempotencyKey: "order 17",
+		Delay: 90 * time.Second, MaxAge: time.Hour, ResultTTL: 90 * time.Minute, IdempotencyKey: "order 17",
 	}
-	fx.lastOptions.From, fx.lastOptions.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
+	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || fx.lastOptions != want {
 		t.Errorf("%d, options %+v", w.Code, fx.lastOptions)
 	}
@@ -230,8 +230,8 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 			t.Errorf("the function would get %s", h.GetName())
 		}
 	}
-	doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
-	fx.lastOptions.From, fx.lastOptions.Caller = 0, message.Caller{}
+	doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
+	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.Caller{}
 	if fx.lastOptions != (message.CallOptions{}) {
 		t.Errorf("nothing asked for: %+v", fx.lastOptions)
 	}
@@ -244,7 +244,7 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	} {
 		name, _, _ := strings.Cut(invalidHeader, ":")
 		p := wantProblem(t, invalidHeader,
-			doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci", invalidHeader), 400)
+			doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci", invalidHeader), 400)
 		if detail, _ := p["detail"].(string); !strings.Contains(detail, name) {
 			t.Errorf("%s is not named: %v", name, p["detail"])
 		}
@@ -253,12 +253,13 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 		t.Error("something was enqueued")
 	}
 	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
-	if p := wantProblem(t, "key reused", doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci",
-		"Idempotency-Key: k"), 422); p["outcome"] != "none" {
+	if p := wantProblem(t, "key reused",
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci",
+			"Idempotency-Key: k"), 422); p["outcome"] != "none" {
 		t.Errorf("%v", p)
 	}
 	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
-	w = doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
+	w = doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
 	if p := wantProblem(t, "queue full, with an idempotency key",
 		w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") ||
 		w.Header().Get("Retry-After") == "" {
@@ -270,10 +271,10 @@ func TestCancel(t *testing.T) {
 	t.Parallel()
 	fx := newAsyncFixture(t)
 	cancel := func(peer string) *httptest.ResponseRecorder {
-		return doRequest(fx.api.Public(), peer, "DELETE", "/async-calls/"+callID)
+		return doRequest(fx.api.PublicHandler(), peer, "DELETE", "/async-calls/"+callID)
 	}
 	wantProblem(t, "unknown", cancel(externalPeer), 404)
-	wantProblem(t, "malformed call ID", doRequest(fx.api.Public(), externalPeer, "DELETE", "/async-calls/17"), 404)
+	wantProblem(t, "malformed call ID", doRequest(fx.api.PublicHandler(), externalPeer, "DELETE", "/async-calls/17"), 404)
 	fx.call = &wire.Call{Function: "secret"}
 	wantProblem(t, "external caller, private function", cancel(externalPeer), 404)
 	if len(fx.ops) != 0 {
@@ -299,7 +300,7 @@ func TestResult(t *testing.T) {
 	t.Parallel()
 	fx := newAsyncFixture(t)
 	result := func(peer string) *httptest.ResponseRecorder {
-		return doRequest(fx.api.Public(), peer, "GET", "/async-calls/"+callID+"/result")
+		return doRequest(fx.api.PublicHandler(), peer, "GET", "/async-calls/"+callID+"/result")
 	}
 	wantProblem(t, "unknown", result(externalPeer), 404)
 	fx.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
@@ -346,7 +347,7 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 			r.ContentLength = -1
 		}
 		w := httptest.NewRecorder()
-		fx.api.Public().ServeHTTP(w, r)
+		fx.api.PublicHandler().ServeHTTP(w, r)
 		return w
 	}
 	for _, chunked := range []bool{false, true} {
@@ -380,7 +381,7 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 		r := httptest.NewRequest("POST", "/async-function/fibonacci", body)
 		r.RemoteAddr, r.ContentLength = externalPeer, 2<<20
 		w := httptest.NewRecorder()
-		fx.api.Public().ServeHTTP(w, r)
+		fx.api.PublicHandler().ServeHTTP(w, r)
 		return w
 	}
 	twoMiB := func() io.Reader { return io.LimitReader(endlessReader{}, 2<<20) }
@@ -442,13 +443,13 @@ func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	var calls sync.WaitGroup
 	for range 4 {
 		calls.Go(func() {
-			if w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
+			if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
 		})
 		<-entered
 	}
-	w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci")
+	w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
 	if p := wantProblem(t, "submission over the limit of four", w, 429); p["outcome"] != "none" ||
 		w.Header().Get("Retry-After") == "" {
 		t.Errorf("%v %v", p, w.Header())
@@ -456,7 +457,7 @@ func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	close(release)
 	calls.Wait()
 	fx.onAccept = nil
-	if w := doRequest(fx.api.Public(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 		t.Errorf("afterwards: %d", w.Code)
 	}
 }
@@ -468,7 +469,7 @@ func TestCallback(t *testing.T) {
 	for status, want := range map[string]bool{
 		"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false,
 	} {
-		w := doRequest(fx.api.Public(), externalPeer, "POST", path+"/"+status)
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/"+status)
 		c := fx.ops[len(fx.ops)-1].GetCallback()
 		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" ||
 			callid.ID(c.GetId()).String() != callID {
@@ -477,22 +478,22 @@ func TestCallback(t *testing.T) {
 	}
 	for _, code := range []wire.Code{wire.Code_CODE_NOT_FOUND, wire.Code_CODE_STALE, wire.Code_CODE_CONFLICT} {
 		fx.opResult = &wire.OpResult{Code: code}
-		if w := doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"); w.Code != 200 {
+		if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"); w.Code != 200 {
 			t.Errorf("%v: %d", code, w.Code)
 		}
 	}
 	fx.opResult = &wire.OpResult{Code: wire.Code_CODE_UNAVAILABLE}
-	wantProblem(t, "queue refuses", doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"), 503)
+	wantProblem(t, "queue refuses", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)
 	fx.submitOpErr = errors.New("gone")
-	wantProblem(t, "queue unavailable", doRequest(fx.api.Public(), externalPeer, "POST", path+"/success"), 503)
+	wantProblem(t, "queue unavailable", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)
 	opsBefore := len(fx.ops)
 	wantProblem(t, "malformed call ID",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
-	wantProblem(t, "wrong method", doRequest(fx.api.Public(), externalPeer, "GET", path+"/success"), 405)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
+	wantProblem(t, "wrong method", doRequest(fx.api.PublicHandler(), externalPeer, "GET", path+"/success"), 405)
 	wantProblem(t, "private",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
 	wantProblem(t, "unknown function",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
 	if len(fx.ops) != opsBefore {
 		t.Error("a refused callback was sent to the queue")
 	}
@@ -502,10 +503,10 @@ func TestAsyncCallStatus(t *testing.T) {
 	t.Parallel()
 	fx := newAsyncFixture(t)
 	get := func(peer, query string) *httptest.ResponseRecorder {
-		return doRequest(fx.api.Public(), peer, "GET", "/async-calls/"+callID+query)
+		return doRequest(fx.api.PublicHandler(), peer, "GET", "/async-calls/"+callID+query)
 	}
 	wantProblem(t, "unknown", get(externalPeer, ""), 404)
-	wantProblem(t, "malformed call ID", doRequest(fx.api.Public(), externalPeer, "GET", "/async-calls/17"), 404)
+	wantProblem(t, "malformed call ID", doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/async-calls/17"), 404)
 
 	at := time.Date(2026, 2, 3, 4, 5, 6, 7_000_000, time.UTC).UnixMilli()
 	fx.call = &wire.Call{

@@ -16,7 +16,7 @@ import (
 )
 
 // serveCancelCall serves DELETE /async-calls/{id}. Any caller who may read the call may cancel it.
-func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveCancelCall(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
@@ -70,7 +70,7 @@ func (a AsyncRoutes) writeReadError(w http.ResponseWriter, r *http.Request, id c
 }
 
 // serveCallResult serves GET /async-calls/{id}/result with the function's stored response.
-func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())

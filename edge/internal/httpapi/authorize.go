@@ -20,7 +20,7 @@ const sandboxPolicy = "sandbox allow-scripts allow-forms"
 
 // authorize reports whether a request, whose route and caller are already in info, may proceed to its
 // handler. If not, it has written the error response.
-func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *Request) bool {
+func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	requestRoute, onInternalListener := &info.Route, info.OnInternalListener
 	if requestRoute.Family.IsOperatorOnly() &&
 		(!info.Caller.IsOperator || !onInternalListener && !a.OperatorRoutesOnPublic) {
@@ -29,14 +29,14 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *Request) b
 	}
 	if requestRoute.Family.CallsFunction() {
 		f, ok := a.FindFunction(requestRoute.Name)
-		if (!ok || !info.MayCall(f, requestRoute.Rest)) && a.awaitJobRunAddress(r, info) {
+		if (!ok || !info.MayCall(f, requestRoute.Subpath)) && a.awaitJobRunAddress(r, info) {
 			f, ok = a.FindFunction(requestRoute.Name)
 		}
 		switch {
-		case !ok && !a.Synced():
+		case !ok && !a.FunctionTableSynced():
 			refuseFunctionTableNotSynced(w)
 			return false
-		case !ok || !info.MayCall(f, requestRoute.Rest):
+		case !ok || !info.MayCall(f, requestRoute.Subpath):
 			Refuse(w, validate.NotFound())
 			return false
 		}
@@ -50,7 +50,7 @@ func (a *API) authorize(w http.ResponseWriter, r *http.Request, info *Request) b
 			w.Header().Set("Content-Security-Policy", sandboxPolicy)
 		}
 		if requestRoute.RoutedByHost {
-			info.AcceptedStatus = f.Spec().AsyncStatus(r.Method, requestRoute.Rest, requestRoute.Query, r.Header)
+			info.AcceptedStatus = f.Spec().AsyncStatus(r.Method, requestRoute.Subpath, requestRoute.Query, r.Header)
 			if info.AcceptedStatus != 0 {
 				info.Family = route.AsyncFunction
 			}
@@ -89,27 +89,27 @@ func (a *API) FindFunction(name string) (*replica.Function, bool) {
 }
 
 // MayCall reports whether the caller may call the given path of the function. The path is not decoded.
-func (info *Request) MayCall(f *replica.Function, path string) bool {
+func (info *RequestInfo) MayCall(f *replica.Function, path string) bool {
 	return f.Spec().PathVisibility(path) == function.Public || info.isInternalTo(f)
 }
 
 // isInternal reports whether the caller is internal to f, which means that it may call f's private paths and
 // needs no API key. If the request concerns no particular function, f is nil, and being internal to any
 // function is enough.
-func (a *API) isInternal(info *Request, f *replica.Function) bool {
+func (a *API) isInternal(info *RequestInfo, f *replica.Function) bool {
 	if f == nil && info.Family == route.WakeFunction {
 		f, _ = a.FindFunction(info.Name)
 	}
 	if f != nil {
 		return info.isInternalTo(f)
 	}
-	return info.Caller.Internal || !info.Caller.FromWebPage && a.Functions.Trusts(info.Caller.Addr)
+	return info.Caller.IsInternal || !info.Caller.FromWebPage && a.Functions.Trusts(info.Caller.Addr)
 }
 
 // isInternalTo reports whether the caller is internal to the function, either by configuration or because it
 // is a replica that the function trusts.
-func (info *Request) isInternalTo(f *replica.Function) bool {
-	return info.Caller.Internal || !info.Caller.FromWebPage && f.Trusts(info.Caller.Addr)
+func (info *RequestInfo) isInternalTo(f *replica.Function) bool {
+	return info.Caller.IsInternal || !info.Caller.FromWebPage && f.Trusts(info.Caller.Addr)
 }
 
 // A job's process is recognized as an internal caller by its IP address. That address may reach the function
@@ -123,8 +123,8 @@ const (
 // awaitJobRunAddress delays a refusal while the caller might be a job run whose address is not in the
 // function table yet, and reports whether it waited. The wait does not depend on whether the function exists,
 // so its duration reveals nothing to an external caller.
-func (a *API) awaitJobRunAddress(r *http.Request, info *Request) bool {
-	if info.Caller.Internal || info.Caller.FromWebPage || info.Caller.ViaTrustedProxy ||
+func (a *API) awaitJobRunAddress(r *http.Request, info *RequestInfo) bool {
+	if info.Caller.IsInternal || info.Caller.FromWebPage || info.Caller.ViaTrustedProxy ||
 		!a.Functions.MayBeNewRun(info.Caller.Addr) {
 		return false
 	}
@@ -140,9 +140,9 @@ func (a *API) awaitJobRunAddress(r *http.Request, info *Request) bool {
 
 // checkAPIKey reports whether the caller has the required API key, and refuses the request if not. f is the
 // function that the request concerns, or nil.
-func (a *API) checkAPIKey(w http.ResponseWriter, info *Request, f *replica.Function) bool {
+func (a *API) checkAPIKey(w http.ResponseWriter, info *RequestInfo, f *replica.Function) bool {
 	var allowedHolders []string
-	keyIsRequired := info.Family.RequiresKey() && a.Keys != nil
+	keyIsRequired := info.Family.RequiresKey() && a.CallerKeys != nil
 	if f != nil && f.Spec().RequireKey {
 		keyIsRequired, allowedHolders = true, f.Spec().KeyHolders
 	}

@@ -13,12 +13,12 @@ import (
 
 // enforceBodyLimit limits how much of the request body can be read. If Content-Length already exceeds the limit, it
 // refuses the request and returns false.
-func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Request) bool {
+func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	functionMaxBytes := int64(0)
 	if info.Function != nil {
 		functionMaxBytes = info.Function.Spec().MaxBodySize
 	}
-	info.bodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBody)
+	info.bodyLimit = message.SyncLimit(functionMaxBytes, a.MaxBodyBytes)
 	if familyLimit, ok := a.bodyLimits[info.Family]; ok && familyLimit.Bytes < info.bodyLimit.Bytes {
 		info.bodyLimit = familyLimit
 	}
@@ -27,7 +27,7 @@ func (a *API) enforceBodyLimit(w http.ResponseWriter, r *http.Request, info *Req
 		if r.ProtoMajor == 1 {
 			w.Header().Set("Connection", "close") // otherwise net/http would drain the body
 		}
-		problem.Write(w, info.bodyLimit.TooLarge())
+		problem.Write(w, info.bodyLimit.TooLargeProblem())
 		return false
 	}
 	if r.Body != http.NoBody && http1.BodyOf(r) == nil {
@@ -54,8 +54,8 @@ func readBody(
 func refuseBody(w http.ResponseWriter, r *http.Request, err error, limit message.Limit) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge):
-		problem.Write(w, limit.TooLarge())
-	case errors.Is(err, message.ErrFull):
+		problem.Write(w, limit.TooLargeProblem())
+	case errors.Is(err, message.ErrBudgetExhausted):
 		refuseOverBudget(w)
 	case errors.Is(err, message.ErrCallerQuota):
 		RefuseOverQuota(w, "requests being taken")

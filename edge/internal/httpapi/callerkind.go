@@ -16,7 +16,7 @@ import (
 // kind selects the queue quota that a call counts against. It also returns a caller ID, which keeps the
 // idempotency keys of different callers apart. The ID is a hash of the name of the API key's holder, or else
 // of the Authorization header, or else of the address.
-func (a *API) classifyCaller(r *http.Request, info *Request) (kind wire.CallerKind, id message.Caller) {
+func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.CallerKind, id message.Caller) {
 	identityParts := []string{"caller", quota.CallerOf(info.KeyHolder, info.Caller.Addr).Name()}
 	if authorizations := r.Header["Authorization"]; info.KeyHolder == "" && len(authorizations) > 0 {
 		identityParts = append([]string{"authorization"}, authorizations...)
@@ -39,8 +39,8 @@ func (a *API) classifyCaller(r *http.Request, info *Request) (kind wire.CallerKi
 // access. The result lists the Namespaces in which the caller is internal, the caller's kind in all others
 // (Elsewhere), and whether it lacks an API key that is required there (LockedOut). It is nil if kind, which
 // comes from classifyCaller, applies in every namespace.
-func (a *API) namespaceTrust(info *Request, kind wire.CallerKind) *wire.JobNeighbor {
-	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || info.Caller.Internal {
+func (a *API) namespaceTrust(info *RequestInfo, kind wire.CallerKind) *wire.JobNeighbor {
+	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || info.Caller.IsInternal {
 		return nil
 	}
 	trust := &wire.JobNeighbor{
@@ -49,7 +49,7 @@ func (a *API) namespaceTrust(info *Request, kind wire.CallerKind) *wire.JobNeigh
 	if info.KeyHolder != "" {
 		trust.Elsewhere = wire.CallerKind_CALLER_KIND_KEY
 	} else {
-		trust.LockedOut = a.Keys != nil && info.Family.RequiresKey()
+		trust.LockedOut = a.CallerKeys != nil && info.Family.RequiresKey()
 	}
 	return trust
 }
@@ -58,7 +58,7 @@ func (a *API) namespaceTrust(info *Request, kind wire.CallerKind) *wire.JobNeigh
 // API keys are configured, callers without one are limited to MaxKeylessDelay, so that they cannot fill the
 // queue with calls that are not due for weeks.
 func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.CallOptions) bool {
-	if a.api.Keys == nil || a.MaxKeylessDelay <= 0 || options.From != wire.CallerKind_CALLER_KIND_OUTSIDE ||
+	if a.api.CallerKeys == nil || a.MaxKeylessDelay <= 0 || options.CallerKind != wire.CallerKind_CALLER_KIND_OUTSIDE ||
 		options.Delay <= a.MaxKeylessDelay {
 		return true
 	}

@@ -13,7 +13,7 @@ import (
 // request for a function is forwarded like any call, and info.IsPreflight is set. handleCORS responds to all
 // other preflight requests itself, and then returns true.
 func (a *API) handleCORS(
-	w http.ResponseWriter, r *http.Request, info *Request,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo,
 ) (responseWriter http.ResponseWriter, responded bool) {
 	if r.Header["Origin"] == nil {
 		return w, false
@@ -48,7 +48,7 @@ func (a *API) handleCORS(
 }
 
 // peekRoute returns the route of a request that has not been validated yet.
-func (a *API) peekRoute(r *http.Request, info *Request) route.Route {
+func (a *API) peekRoute(r *http.Request, info *RequestInfo) route.Route {
 	if functionName := a.functionForHost(r, a.identifyCaller(r, info), info.OnInternalListener); functionName != "" {
 		return route.ParseForHost(functionName, r.RequestURI)
 	}

@@ -37,9 +37,9 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 	t.Parallel()
 	b := newFixture(t)
 	requests := &counters.Requests{}
-	b.api.Requests = requests
-	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.Request) {
-		switch info.Rest {
+	b.api.RequestCounters = requests
+	b.api.Handle(route.Function, func(w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo) {
+		switch info.Subpath {
 		case "/compute/silent", "/compute/upgraded":
 		case "/compute/early":
 			w.WriteHeader(http.StatusEarlyHints)
@@ -58,7 +58,7 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 		for name, values := range header {
 			r.Header[name] = values
 		}
-		b.api.Public().ServeHTTP(httptest.NewRecorder(), r)
+		b.api.PublicHandler().ServeHTTP(httptest.NewRecorder(), r)
 	}
 	send("GET", "/function/fibonacci/compute/silent", nil)
 	send("GET", "/function/fibonacci/compute/early", nil)
@@ -94,11 +94,11 @@ func TestRequestsAreCountedByResponseClass(t *testing.T) {
 // BenchmarkRequest measures the API's overhead for a sync call, without a connection or a function.
 func BenchmarkRequest(b *testing.B) {
 	fx := newFixture(b)
-	fx.api.Requests = &counters.Requests{}
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx.api.RequestCounters = &counters.Requests{}
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.WriteHeader(http.StatusNoContent)
 	})
-	api := fx.api.Public()
+	api := fx.api.PublicHandler()
 	b.ReportAllocs()
 	r := httptest.NewRequest("GET", "/function/fibonacci/compute/x", nil)
 	w := discardWriter{}

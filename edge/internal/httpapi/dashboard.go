@@ -33,14 +33,14 @@ type DashboardRoutes struct {
 func (a *API) HandleDashboard(routes DashboardRoutes) {
 	a.dashboard = &routes
 	a.Handle(route.DashboardStream, routes.serveStream)
-	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *Request) {
-		if !info.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(info.Rest, "/")) {
+	a.Handle(route.DashboardFile, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+		if !info.OnInternalListener || !assets.Serve(w, r, strings.TrimPrefix(info.Subpath, "/")) {
 			Refuse(w, validate.NotFound())
 		}
 	})
 }
 
-func (d *DashboardRoutes) serveStream(w http.ResponseWriter, r *http.Request, _ *Request) {
+func (d *DashboardRoutes) serveStream(w http.ResponseWriter, r *http.Request, _ *RequestInfo) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")

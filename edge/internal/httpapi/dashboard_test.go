@@ -51,7 +51,7 @@ func TestLiveStreamIsForOperatorsOnly(t *testing.T) {
 		"a function's sandboxed page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/live", "Origin: null",
 			"Sec-Fetch-Site: cross-site").Code,
 		"a DNS rebinding page": doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "http://evil.example/live").Code,
-		"the public listener":  doRequest(fx.api.Public(), loopbackPeer, "GET", "/live").Code,
+		"the public listener":  doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/live").Code,
 	} {
 		if w != 404 {
 			t.Errorf("%s gets %d", caller, w)
@@ -94,7 +94,7 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 			t.Errorf("%s: %d", path, w.Code)
 		}
 	}
-	if w := doRequest(fx.api.Public(), externalPeer, "GET", "/front/app.js"); w.Code != 404 {
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/front/app.js"); w.Code != 404 {
 		t.Errorf("the public listener has the page's files: %d", w.Code)
 	}
 }
@@ -104,20 +104,20 @@ func TestDashboardFilesAreStaticAndHaveStrictCSP(t *testing.T) {
 func TestPublicRootRedirectsLocalOperatorsToDashboard(t *testing.T) {
 	t.Parallel()
 	fx := newDashboardFixture(t)
-	if w := doRequest(fx.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
+	if w := doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/", "Accept: text/html"); w.Code != 200 ||
 		strings.Contains(w.Body.String(), "1.2.3") {
 		t.Errorf("without OperatorsOnPublic: %d %s", w.Code, w.Body)
 	}
-	fx.api.Access = access.Rules{
+	fx.api.AccessRules = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
-	w := doRequest(fx.api.Public(), loopbackPeer, "GET", "/", "Accept: text/html")
+	w := doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/", "Accept: text/html")
 	if w.Code != 307 || w.Header().Get("Location") != "http://e:5001/" {
 		t.Errorf("a person on this machine gets %d %v", w.Code, w.Header())
 	}
 	for _, w := range []string{
-		doRequest(fx.api.Public(), loopbackPeer, "GET", "/").Body.String(), // not a browser
-		doRequest(fx.api.Public(), externalPeer, "GET", "/", "Accept: text/html").Body.String(),
+		doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/").Body.String(), // not a browser
+		doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/", "Accept: text/html").Body.String(),
 	} {
 		if !strings.Contains(w, "fibonacci") {
 			t.Errorf("got %s", w)

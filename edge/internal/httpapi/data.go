@@ -82,8 +82,8 @@ func (a *API) HandleData(routes DataRoutes) {
 
 // authorizeData reports whether the caller may use /data, and sets info.dataNamespace. If not, it has written
 // the refusal.
-func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Request) bool {
-	if !a.dataIsPublic && !a.Synced() { // the function table maps callers to namespaces
+func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	if !a.dataIsPublic && !a.FunctionTableSynced() { // the function table maps callers to namespaces
 		refuseFunctionTableNotSynced(w)
 		return false
 	}
@@ -95,7 +95,7 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 	case !a.dataIsPublic && !isInternal:
 		problem.Write(w, data.NotFound())
 		return false
-	case !isInternal && a.Keys != nil && info.KeyHolder == "":
+	case !isInternal && a.CallerKeys != nil && info.KeyHolder == "":
 		refuseAPIKey(w, false)
 		return false
 	}
@@ -105,11 +105,11 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 	}
 	switch requestedNamespace := data.ParseQuery(info.Query)["namespace"]; {
 	case requestedNamespace == "":
-	case !info.Caller.Internal &&
+	case !info.Caller.IsInternal &&
 		(!isInternal || !slices.Contains(a.Functions.TrustedIn(info.Caller.Addr), requestedNamespace)):
 		problem.Write(w, data.NotFound())
 		return false
-	case !info.Caller.Internal: // allowed: a replica requested a namespace that trusts it
+	case !info.Caller.IsInternal: // allowed: a replica requested a namespace that trusts it
 	case !function.ValidName(requestedNamespace):
 		writeBadRequest(w, "namespace is the name of a namespace, such as team-a.")
 		return false
@@ -125,7 +125,7 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 
 // parseDataRequest builds the request for the queue, without a body. It returns nil after refusing an invalid
 // request.
-func parseDataRequest(w http.ResponseWriter, r *http.Request, info *Request) *wire.DataRequest {
+func parseDataRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) *wire.DataRequest {
 	request := &wire.DataRequest{
 		Method: r.Method, Table: dataTables[info.Family], Namespace: info.dataNamespace, Id: []byte(info.Name),
 		Query: []byte(info.Query), IfMatch: toByteSlices(r.Header["If-Match"]),
@@ -179,7 +179,7 @@ func toByteSlices(values []string) (byteSlices [][]byte) {
 	return byteSlices
 }
 
-func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *Request) {
+func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	request := parseDataRequest(w, r, info)
 	if request == nil {
 		return
@@ -215,7 +215,7 @@ func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *Request)
 		return
 	case r.Method == http.MethodPost && info.Family != route.Counter:
 		serve.IgnoreDisconnect(r) // a write sent to the queue is applied even if the caller disconnects
-		request.Body, err = message.ReadBody(w, r, min(data.MaxValue, info.bodyLimit.Bytes), reservation)
+		request.Body, err = message.ReadBody(w, r, min(data.MaxValueBytes, info.bodyLimit.Bytes), reservation)
 		if err != nil {
 			refuseDataBody(w, r, info, err)
 			return
@@ -241,7 +241,7 @@ func (d DataRoutes) queryLeader(w http.ResponseWriter, r *http.Request, request 
 func (d DataRoutes) writeQueueError(w http.ResponseWriter, r *http.Request, request *wire.DataRequest, err error) {
 	p := data.Unavailable("the queue has no majority or cannot be reached. Ask again.")
 	switch {
-	case errors.Is(err, queueclient.ErrUnknown):
+	case errors.Is(err, queueclient.ErrOutcomeUnknown):
 		p = data.OutcomeUnknown(request.GetIdempotencyKey() != "")
 	case errors.Is(err, queueclient.ErrFull):
 		p = data.Busy("too many writes wait for the queue. Send the write again.", time.Second)
@@ -257,7 +257,8 @@ func (d DataRoutes) writeQueueError(w http.ResponseWriter, r *http.Request, requ
 // writeResponse relays the response of the queue's leader. A large body is charged to reservation, the
 // request's part of the memory budget, for as long as the caller takes to read it.
 func (d DataRoutes) writeResponse(
-	w http.ResponseWriter, r *http.Request, info *Request, response *wire.DataResponse, reservation *message.Reservation,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, response *wire.DataResponse,
+	reservation *message.Reservation,
 ) {
 	if response.GetFile() != nil {
 		reservation.Release()
@@ -291,13 +292,13 @@ func (d DataRoutes) writeResponse(
 
 // refuseDataBody writes the response for an error from reading the body of a /data request, or from reserving
 // memory for it.
-func refuseDataBody(w http.ResponseWriter, r *http.Request, info *Request, err error) {
+func refuseDataBody(w http.ResponseWriter, r *http.Request, info *RequestInfo, err error) {
 	switch {
 	case errors.Is(err, message.ErrTooLarge) && dataTables[info.Family] != wire.DataTable_DATA_TABLE_FILES:
 		problem.Write(w, data.TooLarge(fmt.Sprintf(
 			"A value may have %d bytes, and no setting raises this limit. POST /data/files takes up to EDGE_MAX_BODY_BYTES.",
-			min(data.MaxValue, info.bodyLimit.Bytes))))
-	case errors.Is(err, message.ErrFull):
+			min(data.MaxValueBytes, info.bodyLimit.Bytes))))
+	case errors.Is(err, message.ErrBudgetExhausted):
 		data.WriteProblem(w, data.Busy("this edge holds as many requests about data as it may. Ask again.", time.Second))
 	default:
 		refuseBody(w, r, err, info.bodyLimit)

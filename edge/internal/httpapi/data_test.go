@@ -91,10 +91,10 @@ func TestDataNamespaceByCaller(t *testing.T) {
 			fx.addFunction(fmt.Sprint("f", i), function.Specification{}, f.record)
 		}
 		if c.keysConfigured {
-			fx.api.Keys = loadKeys(t, "ci 0123456789abcdef0123\n")
+			fx.api.CallerKeys = loadKeys(t, "ci 0123456789abcdef0123\n")
 		}
 		fx.handleData(c.dataIsPublic, nil)
-		listener, peer := fx.api.Public(), strings.TrimSuffix(c.peer, ":4000")+":4000"
+		listener, peer := fx.api.PublicHandler(), strings.TrimSuffix(c.peer, ":4000")+":4000"
 		if c.peer == loopbackPeer {
 			listener = fx.api.InternalHandler()
 		}
@@ -124,14 +124,14 @@ func TestFailedDataWriteReportsOutcome(t *testing.T) {
 		status          int
 		outcome, detail string
 	}{
-		queueclient.ErrUnknown:      {503, "unknown", "Idempotency-Key"},
-		queueclient.ErrNoLeader:     {503, "none", "SlimData is unavailable"},
-		queueclient.ErrLeaderTooOld: {503, "none", "older release"},
-		queueclient.ErrFull:         {429, "none", "SlimData is busy"},
+		queueclient.ErrOutcomeUnknown: {503, "unknown", "Idempotency-Key"},
+		queueclient.ErrNoLeader:       {503, "none", "SlimData is unavailable"},
+		queueclient.ErrLeaderTooOld:   {503, "none", "older release"},
+		queueclient.ErrFull:           {429, "none", "SlimData is busy"},
 	} {
 		fx := newFixture(t)
 		fx.handleData(true, queueErr)
-		w := doRequest(fx.api.Public(), externalPeer, "POST", "/data/sets/a/incr")
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/data/sets/a/incr")
 		if body := w.Body.String(); w.Code != want.status || w.Header().Get("Outcome") != want.outcome ||
 			!strings.Contains(body, `"outcome":"`+want.outcome) || !strings.Contains(body, want.detail) {
 			t.Errorf("%v: %d %s", queueErr, w.Code, body)

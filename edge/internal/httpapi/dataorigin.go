@@ -23,7 +23,7 @@ func (a *API) publicDataCors() validate.Cors {
 // checkDataOrigin refuses a request for public data from a page whose origin is not allowed, and
 // reports whether the request may go on. Omitting the CORS headers would not be enough, because
 // browsers send a simple POST without a preflight.
-func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, info *Request) bool {
+func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	if !isCrossOrigin(r, info) {
 		return true
 	}
@@ -41,7 +41,7 @@ func (a *API) checkDataOrigin(w http.ResponseWriter, r *http.Request, info *Requ
 }
 
 // isCrossOrigin reports whether a page of another origin makes the request. Following a link does not count.
-func isCrossOrigin(r *http.Request, info *Request) bool {
+func isCrossOrigin(r *http.Request, info *RequestInfo) bool {
 	fetchSite, origin := r.Header.Get("Sec-Fetch-Site"), r.Header.Get("Origin")
 	if origin == "" {
 		return (fetchSite == "cross-site" || fetchSite == "same-site") && !isNavigation(r.Header)

@@ -29,7 +29,7 @@ func TestPagesNeedConfiguredOriginForPublicData(t *testing.T) {
 				fx.api.Cors = validate.NewCors(c.corsAllowOrigin)
 			}
 			fx.handleData(true, nil)
-			h := fx.api.Public()
+			h := fx.api.PublicHandler()
 			check := func(allowed bool, peer, method string, headers ...string) {
 				t.Helper()
 				r := localRequest("localhost", method+" /data/sets/a", headers...)

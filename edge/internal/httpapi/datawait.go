@@ -15,7 +15,7 @@ import (
 // A nil response means that no change was seen, and the value should be read normally. ok is false if an
 // error response has been written.
 func (d DataRoutes) waitForChange(
-	w http.ResponseWriter, r *http.Request, info *Request, request *wire.DataRequest,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, request *wire.DataRequest,
 ) (response *wire.DataResponse, ok bool) {
 	wait, release, ok := beginLongPoll(w, info, d.LongPollSlots, "data")
 	if !ok {

@@ -13,9 +13,9 @@ import (
 // serveDebug serves /debug/store and /debug/promql/eval, as in SlimFaas for .NET. They show the metrics that
 // are scraped from functions for autoscaling. The leading scaler stores these metrics, and serves them
 // through the same bus request as /explain.
-func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveDebug(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	request := &wire.ExplainRequest{}
-	switch what := strings.Trim(strings.ToLower(info.Rest), "/"); {
+	switch what := strings.Trim(strings.ToLower(info.Subpath), "/"); {
 	case what == "store" && r.Method == http.MethodGet:
 		request.Metrics = true
 	case what == "promql/eval" && r.Method == http.MethodPost:

@@ -76,7 +76,7 @@ func (o OperatorRoutes) listAttempts(ctx context.Context, query *wire.AttemptsAs
 }
 
 // serveCallDetails serves /async-calls/{id}/details.
-func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request, info *Request) {
+func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	id, err := callid.Parse(info.Name)
 	if err != nil {
 		Refuse(w, validate.NotFound())
@@ -95,7 +95,7 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 		Refuse(w, validate.NotFound())
 		return
 	}
-	details := callDetails{Line: callview.LineOf(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
+	details := callDetails{Line: callview.NewLine(id, call), Attempts: o.listAttempts(ctx, &wire.AttemptsAsk{Call: id[:]})}
 	var request wire.StoredRequest
 	if raw := response.GetRequest(); len(raw) > 0 && proto.Unmarshal(raw, &request) == nil {
 		details.Request = newMessageJSON(request.GetMethod()+" "+joinPathAndQuery(request.GetPath(), request.GetQuery()),
@@ -165,7 +165,7 @@ type activityResponse struct {
 	PublicAddress publicAddress `json:"Public"`
 }
 
-func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return

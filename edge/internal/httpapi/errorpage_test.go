@@ -38,7 +38,7 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 			"Accept: text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2",
 		}, false},
 	} {
-		w := doRequest(fx.api.Public(), externalPeer, c.method, "/function/nothing/", c.headers...)
+		w := doRequest(fx.api.PublicHandler(), externalPeer, c.method, "/function/nothing/", c.headers...)
 		want := problem.ContentType
 		if c.page {
 			want = "text/html; charset=utf-8"
@@ -56,13 +56,13 @@ func TestOnlyNavigationsGetErrorPages(t *testing.T) {
 func TestErrorPageEscapesTextAndKeepsHeaders(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		problem.Write(w, problem.Problem{
 			Status: 503, Type: "<x>type", Title: "<x>title", Detail: "<x>detail", RetryAfter: 3 * time.Second,
 		})
 	})
-	w := doRequest(fx.api.Public(), externalPeer, "GET", "/function/fibonacci/", navigationHeader)
+	w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/function/fibonacci/", navigationHeader)
 	if w.Code != 503 || w.Header().Get("Retry-After") != "3" || w.Header().Get("WWW-Authenticate") != "Bearer" ||
 		w.Header().Get("Cache-Control") != "no-store" || w.Header().Get("Refresh") != "" {
 		t.Errorf("got %d %v", w.Code, w.Header())
@@ -78,7 +78,7 @@ func TestErrorPagesReplaceErrorsOfQueueButNotOfFunctions(t *testing.T) {
 	t.Parallel()
 	const problemJSON = `{"type":"urn:slimfaas:invalid","title":"Malformed","status":400,"detail":"limit is a number"}`
 	fx := newFixture(t)
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 		w.Header().Set("Content-Type", problem.ContentType)
 		w.WriteHeader(http.StatusBadRequest)
 		_, _ = io.WriteString(w, problemJSON)

@@ -37,8 +37,8 @@ type EventRoutes struct {
 // HandleEvents registers /publish-event.
 func (a *API) HandleEvents(routes EventRoutes) {
 	a.bodyLimits[route.PublishEvent] = message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_EVENT_MAX_BODY_BYTES"}
-	a.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *Request) {
-		if !a.Synced() {
+	a.Handle(route.PublishEvent, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+		if !a.FunctionTableSynced() {
 			refuseFunctionTableNotSynced(w)
 			return
 		}
@@ -56,7 +56,7 @@ type eventResult struct {
 	DurationMs uint64 `json:"DurationMs"`
 }
 
-func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *Request) {
+func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	reservation, err := e.Budget.Reserve(info.QuotaKey())
 	if err != nil {
 		refuseBody(w, r, err, info.bodyLimit)
@@ -67,7 +67,7 @@ func (e EventRoutes) servePublish(w http.ResponseWriter, r *http.Request, info *
 		reservation.Release()
 		return
 	}
-	request := message.NewStoredRequest(r, info.Rest, info.Query, body, "", info.Caller.ViaTrustedProxy)
+	request := message.NewStoredRequest(r, info.Subpath, info.Query, body, "", info.Caller.ViaTrustedProxy)
 	forwardCredentials := strings.EqualFold(r.Header.Get(headerForwardCredentials), "true")
 	resultsCh, permitted, err := e.Publish(r.Context(), info.Name, info.Caller, forwardCredentials, request,
 		reservation.Release)

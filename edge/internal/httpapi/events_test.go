@@ -27,14 +27,14 @@ type eventsFixture struct {
 func newEventsFixture(t *testing.T) *eventsFixture {
 	t.Helper()
 	fx := &eventsFixture{fixture: newFixture(t)}
-	fx.api.MaxBody = 1 << 20
+	fx.api.MaxBodyBytes = 1 << 20
 	fx.api.HandleEvents(httpapi.EventRoutes{
 		Publish: func(
 			_ context.Context, event string, publisher access.Caller, _ bool, request *wire.StoredRequest, release func(),
 		) (<-chan []*wire.EventResult, bool, error) {
 			defer release()
 			fx.publishCalls++
-			if event != "reload" && (event != "inside" || !publisher.Internal && !fx.functions.Trusts(publisher.Addr)) {
+			if event != "reload" && (event != "inside" || !publisher.IsInternal && !fx.functions.Trusts(publisher.Addr)) {
 				return nil, false, nil
 			}
 			fx.published = append(fx.published, request)
@@ -55,7 +55,7 @@ func TestPublishResponses(t *testing.T) {
 	fx := newEventsFixture(t)
 	for _, method := range []string{"GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS"} {
 		for _, target := range []string{"/publish-event/reload", "/publish-event/reload/a%2Fb/?x=1"} {
-			if w := doRequest(fx.api.Public(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
+			if w := doRequest(fx.api.PublicHandler(), externalPeer, method, target); w.Code != 204 || w.Body.Len() != 0 {
 				t.Errorf("%s %s: %d %s", method, target, w.Code, w.Body)
 			}
 		}
@@ -63,19 +63,19 @@ func TestPublishResponses(t *testing.T) {
 	if got := fx.published[1]; got.GetMethod() != "GET" || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=1" {
 		t.Errorf("published %v", got)
 	}
-	wantProblem(t, "unknown", doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/toto"), 404)
+	wantProblem(t, "unknown", doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/toto"), 404)
 	wantProblem(t, "event name in different letter case",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/Reload"), 404)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/Reload"), 404)
 	wantProblem(t, "private event, external caller",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
-	if w := doRequest(fx.api.Public(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/inside", "X-Forwarded-For: 10.0.0.1"), 404)
+	if w := doRequest(fx.api.PublicHandler(), internalPeer, "POST", "/publish-event/inside"); w.Code != 204 {
 		t.Errorf("private, from inside: %d", w.Code)
 	}
 	for preference, want := range map[string]int{
 		"return=representation": 200, `RETURN="representation"; x=1`: 200, "respond-async, return=representation": 200,
 		"return=minimal": 204, "representation": 204,
 	} {
-		w := doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload", "Prefer: "+preference)
 		if w.Code != want {
 			t.Errorf("Prefer: %s: %d, want %d", preference, w.Code, want)
 		}
@@ -87,7 +87,7 @@ func TestPublishResponses(t *testing.T) {
 	r.RemoteAddr = externalPeer
 	w := httptest.NewRecorder()
 	before := fx.publishCalls
-	fx.api.Public().ServeHTTP(w, r)
+	fx.api.PublicHandler().ServeHTTP(w, r)
 	if p := wantProblem(t, "a large body", w, 413); !strings.Contains(fmt.Sprint(p["detail"]),
 		"(EDGE_EVENT_MAX_BODY_BYTES)") {
 		t.Errorf("the setting is not named: %v", p)
@@ -96,8 +96,8 @@ func TestPublishResponses(t *testing.T) {
 		t.Error("a body over the limit was published")
 	}
 	fx.publishErr = errors.New("stopping")
-	wantProblem(t, "stopping", doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
+	wantProblem(t, "stopping", doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload"), 503)
 	fx.functionTableSynced = false
 	wantProblem(t, "function table not synced",
-		doRequest(fx.api.Public(), externalPeer, "POST", "/publish-event/reload"), 503)
+		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/publish-event/reload"), 503)
 }

@@ -55,7 +55,7 @@ func sendSmallFile(w http.ResponseWriter, r *http.Request, fullResponse *wire.As
 
 // sendFile streams a file from the queue. If reading fails midway, it aborts the response so that the caller
 // notices that the file is incomplete.
-func (d DataRoutes) sendFile(w http.ResponseWriter, r *http.Request, info *Request, response *wire.DataResponse) {
+func (d DataRoutes) sendFile(w http.ResponseWriter, r *http.Request, info *RequestInfo, response *wire.DataResponse) {
 	storedFile := response.GetFile()
 	reply, byteRange, ok := selectFileRange(w, r, response.GetAnswer(), storedFile.GetSize())
 	if !ok || r.Method == http.MethodHead {

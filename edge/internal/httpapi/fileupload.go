@@ -15,7 +15,7 @@ import (
 
 // acquireTransferSlot takes a slot in pool for a file transfer. If none is free, it refuses the request and
 // returns false.
-func acquireTransferSlot(w http.ResponseWriter, info *Request, pool *quota.Pool) bool {
+func acquireTransferSlot(w http.ResponseWriter, info *RequestInfo, pool *quota.Pool) bool {
 	if pool.Take(info.QuotaKey(), 1) == nil {
 		return true
 	}
@@ -27,7 +27,7 @@ func acquireTransferSlot(w http.ResponseWriter, info *Request, pool *quota.Pool)
 // putFile stores a file. A file of at most wire.PartSize bytes is sent to the queue in a single request, and
 // a larger one is streamed in parts.
 func (d DataRoutes) putFile(
-	w http.ResponseWriter, r *http.Request, info *Request, request *wire.DataRequest, reservation *message.Reservation,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, request *wire.DataRequest, reservation *message.Reservation,
 ) {
 	request.ContentType = []byte(r.Header.Get("Content-Type"))
 	request.ContentDisposition = []byte(r.Header.Get("Content-Disposition"))
@@ -58,7 +58,7 @@ func (d DataRoutes) putFile(
 // streamUpload forwards a file to the queue while it is being received. mustCloseConn is true if the connection
 // is to be closed even after a complete upload.
 func (d DataRoutes) streamUpload(
-	w http.ResponseWriter, r *http.Request, info *Request, request *wire.DataRequest, body *message.BodyStream,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, request *wire.DataRequest, body *message.BodyStream,
 	mustCloseConn bool,
 ) {
 	if !d.checkUploadWouldFit(w, r, request, uint64(max(r.ContentLength, wire.PartSize))) {

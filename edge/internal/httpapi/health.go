@@ -10,8 +10,10 @@ import (
 // HandleHealth registers /health and /ready, which respond as in SlimFaas for .NET. checkReady returns nil if
 // the edge is ready. If metrics is not nil, it is registered for /metrics.
 func (a *API) HandleHealth(checkReady func() error, metrics http.Handler) {
-	a.Handle(route.Health, func(w http.ResponseWriter, _ *http.Request, _ *Request) { writeText(w, http.StatusOK, "OK") })
-	a.Handle(route.Ready, func(w http.ResponseWriter, _ *http.Request, _ *Request) {
+	a.Handle(route.Health, func(w http.ResponseWriter, _ *http.Request, _ *RequestInfo) {
+		writeText(w, http.StatusOK, "OK")
+	})
+	a.Handle(route.Ready, func(w http.ResponseWriter, _ *http.Request, _ *RequestInfo) {
 		if checkReady() != nil { // the error is not shown to public callers; the admin listener's /ready shows it
 			writeText(w, http.StatusServiceUnavailable, "NOT_READY")
 			return
@@ -19,7 +21,7 @@ func (a *API) HandleHealth(checkReady func() error, metrics http.Handler) {
 		writeText(w, http.StatusOK, "READY")
 	})
 	if metrics != nil {
-		a.Handle(route.Metrics, func(w http.ResponseWriter, r *http.Request, _ *Request) { metrics.ServeHTTP(w, r) })
+		a.Handle(route.Metrics, func(w http.ResponseWriter, r *http.Request, _ *RequestInfo) { metrics.ServeHTTP(w, r) })
 	}
 }
 

@@ -14,7 +14,7 @@ const healthCheckTimeout = 3 * time.Second
 
 // addHealthIssues adds the health issues to the response of GET /, if the request has the query parameter
 // "troubles" and the caller may use the operator routes.
-func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *Request) {
+func (a *API) addHealthIssues(response *homeResponse, r *http.Request, info *RequestInfo) {
 	if a.HealthIssues == nil || !info.Caller.IsOperator || !info.OnInternalListener && !a.OperatorRoutesOnPublic ||
 		!r.URL.Query().Has("troubles") {
 		return

@@ -22,7 +22,7 @@ func TestHealthIssuesAreShownOnlyToOperatorsOnRequest(t *testing.T) {
 		"no ?troubles":        doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/").Body.String(),
 		"an external caller":  doRequest(fx.api.InternalHandler(), externalPeer, "GET", "/?troubles").Body.String(),
 		"a function":          doRequest(fx.api.InternalHandler(), internalPeer, "GET", "/?troubles").Body.String(),
-		"the public listener": doRequest(fx.api.Public(), loopbackPeer, "GET", "/?troubles").Body.String(),
+		"the public listener": doRequest(fx.api.PublicHandler(), loopbackPeer, "GET", "/?troubles").Body.String(),
 	} {
 		if strings.Contains(body, "Trouble") || !strings.Contains(body, "fibonacci") {
 			t.Errorf("%s gets %s", caseName, body)

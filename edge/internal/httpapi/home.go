@@ -56,12 +56,12 @@ func stateFromReplicaCounts(f *replica.Function, s functionStatus) string {
 
 // maySeeDetails reports whether the caller may see the edge's version and the reasons for scaling decisions.
 // To an external caller, GET / reveals no more than /status-functions does.
-func (info *Request) maySeeDetails() bool {
-	return info.OnInternalListener || info.Caller.Internal || info.Caller.IsOperator
+func (info *RequestInfo) maySeeDetails() bool {
+	return info.OnInternalListener || info.Caller.IsInternal || info.Caller.IsOperator
 }
 
 // homeEntry returns the entry for f, with only the details that the caller may see.
-func (info *Request) homeEntry(f *replica.Function) homeFunction {
+func (info *RequestInfo) homeEntry(f *replica.Function) homeFunction {
 	s := info.visibleStatus(f)
 	entry := homeFunction{functionStatus: s, State: stateFromReplicaCounts(f, s)}
 	if info.maySeeDetails() && info.maySeeReplicaCount(f) || info.isInternalTo(f) {
@@ -84,7 +84,7 @@ func startingReplicas(f *replica.Function) (names []string) {
 // HandleHome registers GET /, an overview of the installation as HTML or JSON. On the internal listener,
 // browsers get the dashboard instead.
 func (a *API) HandleHome(version string) {
-	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Home, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		wantsPage := WantsHTMLPage(r)
 		if wantsPage && a.dashboard != nil {
 			if info.OnInternalListener && assets.Serve(w, r, "index.html") ||

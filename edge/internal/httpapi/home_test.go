@@ -44,7 +44,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		t.Errorf("%v %s", w.Header(), page)
 	}
 	for _, accept := range []string{"*/*", "text/html"} {
-		w := doRequest(fx.api.Public(), externalPeer, "GET", "/", "Accept: "+accept)
+		w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/", "Accept: "+accept)
 		if text := w.Body.String(); w.Code != 200 || !strings.Contains(text, "fibonacci") ||
 			strings.Contains(text, "annotations&gt;") || strings.Contains(text, "Broken") ||
 			strings.Contains(text, "edge &lt;") || strings.Contains(text, "Version") {
@@ -52,7 +52,7 @@ func TestHomeListsFunctionsAndLinks(t *testing.T) {
 		}
 	}
 	for _, l := range home.Links {
-		if w := doRequest(fx.api.Public(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
+		if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", l.Path); l.Path != "/metrics" && w.Code != 200 {
 			t.Errorf("the link %s leads to %d", l.Path, w.Code)
 		}
 	}
@@ -93,11 +93,11 @@ func TestPrivateReplicaCountsAreHiddenFromExternalCallers(t *testing.T) {
 		for path, part := range map[string]string{
 			"/status-function/vault": want.status, "/status-functions": want.status, "/": want.home,
 		} {
-			if w := doRequest(fx.api.Public(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
+			if w := doRequest(fx.api.PublicHandler(), peer, "GET", path); !strings.Contains(w.Body.String(), part) {
 				t.Errorf("%s reads at %s: %s\nwant in it: %s", peer, path, w.Body, part)
 			}
 		}
-		if w := doRequest(fx.api.Public(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
+		if w := doRequest(fx.api.PublicHandler(), peer, "GET", "/", "Accept: text/html"); strings.Contains(w.Body.String(),
 			"x: not a number") != (peer == internalPeer) {
 			t.Errorf("%s reads on the page: %s", peer, w.Body)
 		}

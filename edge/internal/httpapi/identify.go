@@ -17,7 +17,7 @@ type callerIdentity struct {
 // identifyCaller determines who the caller is and which host name the caller used. For most requests both
 // depend only on the connection and Host, so the result is cached for the connection's next
 // request.
-func (a *API) identifyCaller(r *http.Request, info *Request) *callerIdentity {
+func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity {
 	forwardedFor, fetchSite, origin := r.Header["X-Forwarded-For"], r.Header["Sec-Fetch-Site"], r.Header["Origin"]
 	request := access.Request{
 		ForwardedFor: forwardedFor, Host: r.Host, FetchSite: firstValue(fetchSite), Origin: firstValue(origin),
@@ -27,7 +27,7 @@ func (a *API) identifyCaller(r *http.Request, info *Request) *callerIdentity {
 		request.UserAgent = ""
 	}
 	isCacheable := len(forwardedFor)+len(fetchSite)+len(origin) == 0 && !access.IsBrowserWithoutOrigin(request)
-	rules := a.Access
+	rules := a.AccessRules
 	if info.strictException.host != "" { // annotations allow this host name for this route only, so do not cache
 		rules.EdgeHostNames, isCacheable = []string{info.strictException.host}, false
 	}

@@ -39,7 +39,7 @@ type JobRoutes struct {
 // HandleJobs registers /job, /jobs/status and /job-schedules.
 func (a *API) HandleJobs(routes JobRoutes) {
 	routes.api = a
-	a.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Job, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		jobName, err := job.ParseName(info.Name)
 		switch {
 		case err != nil:
@@ -50,7 +50,7 @@ func (a *API) HandleJobs(routes JobRoutes) {
 			routes.listRuns(w, r, info, jobName)
 		}
 	})
-	a.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.JobRun, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		jobName, err := job.ParseName(info.Name)
 		if err != nil {
 			writeBadRequest(w, "The "+err.Error()+".")
@@ -83,10 +83,10 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 		})
 		return nil, false
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, job.MaxRequest))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, job.MaxRequestBytes))
 	var tooLargeErr *http.MaxBytesError
 	if errors.As(err, &tooLargeErr) {
-		problem.Write(w, message.Limit{Bytes: job.MaxRequest}.TooLarge())
+		problem.Write(w, message.Limit{Bytes: job.MaxRequestBytes}.TooLargeProblem())
 		return nil, false
 	}
 	if err != nil {
@@ -97,13 +97,13 @@ func readJSONBody(w http.ResponseWriter, r *http.Request, example string) (body 
 }
 
 // submitRun enqueues a run. The queue validates the request against the job's configuration.
-func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
+func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	body, ok := readJSONBody(w, r, `{"Args":["42"]} or {}`)
 	if !ok {
 		return
 	}
 	options, err := message.ParseCallOptions(r.Header)
-	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.KeepResult != 0 {
+	if err != nil || options.Delay != 0 || options.MaxAge != 0 || options.ResultTTL != 0 {
 		writeBadRequest(w, "Of the headers for async calls a job knows Idempotency-Key only, one value of at most 200 bytes.")
 		return
 	}
@@ -172,7 +172,7 @@ func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) 
 					"They work when all queue nodes are upgraded."))
 		return
 	}
-	if id == "" || errors.Is(err, queueclient.ErrNotHandedOver) {
+	if id == "" || errors.Is(err, queueclient.ErrNotApplied) {
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"Nothing was done: the queue has no majority or cannot be reached. Ask again."))
 		return
@@ -184,7 +184,7 @@ func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) 
 	problem.Write(w, p)
 }
 
-func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID) {
 	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Cancel{
@@ -203,7 +203,9 @@ func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 }
 
-func (j JobRoutes) serveRunStatus(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+func (j JobRoutes) serveRunStatus(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID,
+) {
 	wait, release, ok := beginLongPoll(w, info, j.LongPollSlots, "runs")
 	if !ok {
 		return
@@ -255,7 +257,7 @@ func dotNetTicks(unixMs int64) int64 {
 	return ticksAtUnixEpoch + unixMs*int64(time.Millisecond/100)
 }
 
-func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
+func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
@@ -313,7 +315,7 @@ type runningJob struct {
 	StartTimestamp   int64  `json:"StartTimestamp"`
 }
 
-func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *Request) {
+func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
@@ -355,7 +357,7 @@ func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info 
 
 // writeUnconfirmedDeletion writes the error response for a DELETE that the queue did not confirm.
 func (j JobRoutes) writeUnconfirmedDeletion(w http.ResponseWriter, err error) {
-	if errors.Is(err, queueclient.ErrNotHandedOver) {
+	if errors.Is(err, queueclient.ErrNotApplied) {
 		j.writeQueueError(w, "", err)
 		return
 	}

@@ -104,8 +104,8 @@ func TestJobRequestsCarryCallerNamespaces(t *testing.T) {
 				Namespaces: []string{"default"}, Elsewhere: kindWithKey,
 			}},
 		} {
-			received, fx.api.Keys = nil, c.keys
-			w := send(fx.api.Public(), c.peer, route.method, route.path, route.body, c.header)
+			received, fx.api.CallerKeys = nil, c.keys
+			w := send(fx.api.PublicHandler(), c.peer, route.method, route.path, route.body, c.header)
 			if received == nil {
 				t.Errorf("%s %s from %s with %q: the queue was not asked: %d %s",
 					route.method, route.path, c.peer, c.header, w.Code, w.Body)
@@ -151,7 +151,7 @@ func TestFirstCallOfJobRunWaitsForItsAddress(t *testing.T) {
 		send := func(peer, path string, headers ...string) <-chan result {
 			results, startedAt := make(chan result, 1), time.Now()
 			go func() {
-				results <- result{doRequest(fx.api.Public(), peer, "GET", path, headers...).Code, time.Since(startedAt)}
+				results <- result{doRequest(fx.api.PublicHandler(), peer, "GET", path, headers...).Code, time.Since(startedAt)}
 			}()
 			return results
 		}

@@ -65,8 +65,8 @@ func TestAPIKeyRequirements(t *testing.T) {
 		{keys, externalPeer, "/status-functions", "", 200},
 	} {
 		fx := newFixture(t)
-		fx.api.Keys = c.keys
-		fx.api.Handle(route.PublishEvent, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		fx.api.CallerKeys = c.keys
+		fx.api.Handle(route.PublishEvent, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 			_, _ = io.WriteString(w, "published")
 		})
 		for name, holders := range map[string][]string{"keyed": nil, "partners": {"partner"}} {
@@ -77,7 +77,7 @@ func TestAPIKeyRequirements(t *testing.T) {
 		if c.header != "" {
 			headers = append(headers, c.header)
 		}
-		w := doRequest(fx.api.Public(), c.peer, "GET", c.target, headers...)
+		w := doRequest(fx.api.PublicHandler(), c.peer, "GET", c.target, headers...)
 		if w.Code != c.status {
 			t.Errorf("%s from %s with %q and keys %v: %d, want %d", c.target, c.peer, c.header, c.keys != nil, w.Code, c.status)
 		}
@@ -91,9 +91,10 @@ func TestAPIKeyRequirements(t *testing.T) {
 func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.api.Keys, fx.api.OperatorKeys = loadKeys(t, "ci the-key-of-the-ci\n"), loadKeys(t, "root the-key-of-an-operator\n")
+	fx.api.CallerKeys = loadKeys(t, "ci the-key-of-the-ci\n")
+	fx.api.OperatorKeys = loadKeys(t, "root the-key-of-an-operator\n")
 	var forwardedAuthorization []string
-	fx.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.Request) {
+	fx.api.Handle(route.Function, func(_ http.ResponseWriter, r *http.Request, _ *httpapi.RequestInfo) {
 		forwardedAuthorization = r.Header["Authorization"]
 	})
 	for _, peer := range []string{externalPeer, internalPeer} {
@@ -102,7 +103,7 @@ func TestAPIKeysAreNotForwardedToFunctions(t *testing.T) {
 			"Authorization: Bearer the-key-of-an-operator": nil,
 			"Authorization: Bearer its-own-token":          {"Bearer its-own-token"},
 		} {
-			if w := doRequest(fx.api.Public(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 ||
+			if w := doRequest(fx.api.PublicHandler(), peer, "GET", "/function/fibonacci/compute", header); w.Code != 200 ||
 				!slices.Equal(forwardedAuthorization, want) {
 				t.Errorf("from %s with %q: %d, and the function sees %q, want %q",
 					peer, header, w.Code, forwardedAuthorization, want)
@@ -115,10 +116,10 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 	t.Parallel()
 	keys := loadKeys(t, "ci the-key-of-the-ci\npartner the-key-of-a-partner\n")
 	fx := newAsyncFixture(t)
-	fx.api.Keys = keys
+	fx.api.CallerKeys = keys
 	send := func(peer string, headers ...string) message.CallOptions {
 		t.Helper()
-		if w := doRequest(fx.api.Public(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
+		if w := doRequest(fx.api.PublicHandler(), peer, "POST", "/async-function/fibonacci/x", headers...); w.Code != 202 {
 			t.Fatalf("from %s with %q: %d %s", peer, headers, w.Code, w.Body)
 		}
 		return fx.lastOptions
@@ -138,7 +139,7 @@ func TestCallerKindAndIDAreSentToQueue(t *testing.T) {
 		{internalPeer, "X: y", wire.CallerKind_CALLER_KIND_INTERNAL},
 		{internalPeer, "Origin: https://elsewhere.example", wire.CallerKind_CALLER_KIND_OUTSIDE},
 	} {
-		if got := send(c.peer, c.header).From; got != c.want {
+		if got := send(c.peer, c.header).CallerKind; got != c.want {
 			t.Errorf("from %s with %q: %v, want %v", c.peer, c.header, got, c.want)
 		}
 	}
@@ -179,8 +180,9 @@ func TestDelayIsLimitedWithoutAPIKey(t *testing.T) {
 		{keys, externalPeer, []string{delayOneMonth, ciKeyHeader}, 202}, {keys, internalPeer, []string{delayOneMonth}, 202},
 	} {
 		fx := newAsyncFixture(t)
-		fx.api.Keys = c.keys
-		if w := doRequest(fx.api.Public(), c.peer, "POST", "/async-function/fibonacci/x", c.headers...); w.Code != c.status {
+		fx.api.CallerKeys = c.keys
+		if w := doRequest(fx.api.PublicHandler(), c.peer, "POST", "/async-function/fibonacci/x",
+			c.headers...); w.Code != c.status {
 			t.Errorf("%q from %s, keys %v: %d, want %d", c.headers, c.peer, c.keys != nil, w.Code, c.status)
 		}
 	}

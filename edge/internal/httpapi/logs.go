@@ -54,12 +54,12 @@ type LogRoutes struct {
 
 // HandleLogs registers the operator routes GET /logs/{function} and GET /job/{name}/{id}/logs.
 func (a *API) HandleLogs(routes LogRoutes) {
-	a.Handle(route.Logs, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Logs, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		routes.serve(w, r, info, func(ctx context.Context, params logQuery, out *logStream) error {
 			return a.streamFunctionLogs(ctx, routes, info.Name, params, out)
 		})
 	})
-	a.Handle(route.JobLogs, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.JobLogs, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		routes.serve(w, r, info, func(ctx context.Context, params logQuery, out *logStream) error {
 			return routes.streamRunLogs(ctx, info.Name, info.Params[0], params, out)
 		})
@@ -102,7 +102,7 @@ var errLogSourceNotFound = errors.New("not found")
 
 // serve parses the query and streams the output of read to the caller.
 func (l LogRoutes) serve(
-	w http.ResponseWriter, r *http.Request, info *Request, read func(context.Context, logQuery, *logStream) error,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, read func(context.Context, logQuery, *logStream) error,
 ) {
 	params, err := parseLogQuery(info.Query)
 	if err != nil {

@@ -106,7 +106,7 @@ func (a *API) followAllReplicas(
 				delete(tails, replica)
 			}
 		}
-		if !notify.Pause(ctx, replicaPollInterval) {
+		if !notify.Sleep(ctx, replicaPollInterval) {
 			if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
 				return err
 			}

@@ -14,7 +14,7 @@ import (
 // slots until release is called. resourceName is a plural such as "calls" that says, in an error response,
 // what the request waits for. ok is false if the request has been refused.
 func beginLongPoll(
-	w http.ResponseWriter, info *Request, slots *quota.Pool, resourceName string,
+	w http.ResponseWriter, info *RequestInfo, slots *quota.Pool, resourceName string,
 ) (wait time.Duration, release func(), ok bool) {
 	wait, ok = parseWait(info.Query)
 	if !ok {

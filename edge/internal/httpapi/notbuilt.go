@@ -20,6 +20,6 @@ var notImplementedMessages = map[string]string{
 		"internal port shows what one function prints.",
 }
 
-func serveNotImplemented(w http.ResponseWriter, _ *http.Request, info *Request) {
+func serveNotImplemented(w http.ResponseWriter, _ *http.Request, info *RequestInfo) {
 	WriteNotImplemented(w, notImplementedMessages[info.Name])
 }

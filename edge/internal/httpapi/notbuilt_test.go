@@ -25,7 +25,7 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 		"GET /status-logs-stream?source=a":  "/logs/{function}",
 	} {
 		method, target, _ := strings.Cut(request, " ")
-		for port, handler := range map[string]http.Handler{"public": fx.api.Public(), "WebSocket": workerListener} {
+		for port, handler := range map[string]http.Handler{"public": fx.api.PublicHandler(), "WebSocket": workerListener} {
 			w := doRequest(handler, externalPeer, method, target)
 			if w.Code != http.StatusNotImplemented || w.Header().Get("Content-Type") != "application/problem+json" ||
 				!strings.Contains(w.Body.String(), want) {
@@ -42,11 +42,12 @@ func TestUnimplementedRoutesReturn501(t *testing.T) {
 	}
 
 	// Under a function's own host name, all paths go to the function.
-	if w := doRequest(fx.api.Public(), externalPeer, "GET", "http://hooks.example/data/sets"); w.Code != http.StatusOK ||
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET",
+		"http://hooks.example/data/sets"); w.Code != http.StatusOK ||
 		len(fx.syncCalls) != 1 || fx.syncCalls[0] != "hooks /data/sets" {
 		t.Errorf("the function's own /data: %d %s, called %q", w.Code, w.Body, fx.syncCalls)
 	}
-	if w := doRequest(fx.api.Public(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/database"); w.Code != http.StatusNotFound {
 		t.Errorf("unknown path: %d", w.Code)
 	}
 }

@@ -54,27 +54,29 @@ type OperatorRoutes struct {
 // HandleOperator registers /explain, /debug, /scale, /restart, /pause, /keep-awake, /cluster, /activity and
 // /async-calls/{id}/details.
 func (a *API) HandleOperator(o OperatorRoutes) {
-	a.Handle(route.Explain, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Explain, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		a.serveExplain(o, w, r, a.canonicalFunctionName(info.Name))
 	})
-	a.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.ExplainJob, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		name, err := job.ParseName(info.Params[0])
-		if info.Name+"/" != job.TablePrefix || err != nil {
+		if info.Name+"/" != job.FunctionKeyPrefix || err != nil {
 			Refuse(w, validate.NotFound())
 			return
 		}
-		a.serveExplain(o, w, r, job.TablePrefix+name)
+		a.serveExplain(o, w, r, job.FunctionKeyPrefix+name)
 	})
-	a.Handle(route.Scale, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveScale(o, w, r, info) })
-	a.Handle(route.Restart, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveRestart(o, w, r, info) })
-	a.Handle(route.Pause, func(w http.ResponseWriter, r *http.Request, info *Request) { a.servePause(o, w, r, info) })
-	a.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *Request) { a.serveKeepAwake(o, w, r) })
-	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, info *Request) { a.serveDebug(o, w, r, info) })
-	a.Handle(route.Cluster, func(w http.ResponseWriter, r *http.Request, _ *Request) { o.serveCluster(w, r) })
-	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Scale, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) { a.serveScale(o, w, r, info) })
+	a.Handle(route.Restart, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+		a.serveRestart(o, w, r, info)
+	})
+	a.Handle(route.Pause, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) { a.servePause(o, w, r, info) })
+	a.Handle(route.KeepAwake, func(w http.ResponseWriter, r *http.Request, _ *RequestInfo) { a.serveKeepAwake(o, w, r) })
+	a.Handle(route.Debug, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) { a.serveDebug(o, w, r, info) })
+	a.Handle(route.Cluster, func(w http.ResponseWriter, r *http.Request, _ *RequestInfo) { o.serveCluster(w, r) })
+	a.Handle(route.AsyncDetails, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		o.serveCallDetails(w, r, info)
 	})
-	a.Handle(route.Activity, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.Activity, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		a.serveActivity(o, w, r, info)
 	})
 }
@@ -102,7 +104,7 @@ func (a *API) serveExplain(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 	default:
 		o.Log.Warn("explain request to the scaler failed", "fn", name, "err", err)
 		f, ok := a.FindFunction(name)
-		if !ok && a.Synced() && !strings.HasPrefix(name, job.TablePrefix) {
+		if !ok && a.FunctionTableSynced() && !strings.HasPrefix(name, job.FunctionKeyPrefix) {
 			Refuse(w, validate.NotFound())
 			return
 		}
@@ -165,7 +167,7 @@ var replicaStateNames = map[wire.ReplicaState]string{
 func localFunctionStateOf(f *replica.Function) localFunctionState {
 	record := f.Record()
 	acceptsCalls := map[string]bool{}
-	for _, r := range f.Ready() {
+	for _, r := range f.UsableReplicas() {
 		acceptsCalls[r.Name] = true
 	}
 	state := localFunctionState{
@@ -183,11 +185,11 @@ func localFunctionStateOf(f *replica.Function) localFunctionState {
 }
 
 // findFunctionOrRefuse returns the function that the request names. If there is none, it writes the error response.
-func (a *API) findFunctionOrRefuse(w http.ResponseWriter, info *Request) (f *replica.Function, ok bool) {
+func (a *API) findFunctionOrRefuse(w http.ResponseWriter, info *RequestInfo) (f *replica.Function, ok bool) {
 	f, ok = a.FindFunction(info.Name)
 	switch {
 	case ok:
-	case !a.Synced():
+	case !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())

@@ -39,7 +39,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 	t.Helper()
 	fx := &operatorFixture{fixture: newFixture(t)}
 	fx.api.OperatorRoutesOnPublic = true
-	fx.api.MaxBody = 1 << 20
+	fx.api.MaxBodyBytes = 1 << 20
 	fx.explain = func(name string) (*wire.ExplainResponse, error) {
 		return &wire.ExplainResponse{Found: name == "fibonacci", Json: []byte(`{"Function":"` + name + `"}`)}, nil
 	}
@@ -135,7 +135,7 @@ func TestOperatorRoutesAreForInternalCallers(t *testing.T) {
 		{"GET", "/activity/fibonacci"}, {"GET", "/history"}, {"GET", "/savings/fibonacci"},
 		{"GET", "/workers"}, {"DELETE", "/workers/reports-*"},
 	} {
-		wantProblem(t, c.target+" from outside", doRequest(fx.api.Public(), externalPeer, c.method, c.target), 404)
+		wantProblem(t, c.target+" from outside", doRequest(fx.api.PublicHandler(), externalPeer, c.method, c.target), 404)
 		if got := doRequest(fx.api.InternalHandler(), loopbackPeer, c.method, c.target); got.Code != 200 {
 			t.Errorf("%s %s from inside: %d", c.method, c.target, got.Code)
 		}
@@ -181,7 +181,7 @@ func TestDebug(t *testing.T) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	wantProblem(t, "unknown path", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/other"), 404)
-	wantProblem(t, "an external caller", doRequest(fx.api.Public(), externalPeer, "GET", "/debug/store"), 404)
+	wantProblem(t, "an external caller", doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/debug/store"), 404)
 	fx.metricsResponse = &wire.ExplainResponse{}
 	wantProblem(t, "the scaler does not support the request",
 		doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/debug/store"), 503)
@@ -209,7 +209,7 @@ func TestRoutesForwardedToQueue(t *testing.T) {
 		{queueclient.ErrNoLeader, "GET", "unavailable", "Ask again"},
 		{queueclient.ErrNoLeader, "DELETE", "unavailable", "Nothing was done"},
 		{queueclient.ErrLeaderTooOld, "GET", "unavailable", "older release"},
-		{queueclient.ErrUnknown, "DELETE", "outcome-unknown", "perhaps all"},
+		{queueclient.ErrOutcomeUnknown, "DELETE", "outcome-unknown", "perhaps all"},
 	} {
 		fx.sendToLeaderErr = c.err
 		p := wantProblem(t, c.method,
@@ -404,7 +404,7 @@ func TestRestartIsDelegatedToScaler(t *testing.T) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
-	if w := doRequest(fx.api.Public(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
+	if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/restart/fibonacci"); w.Code != 404 {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}
 	fx.explain = func(string) (*wire.ExplainResponse, error) { return nil, errors.New("nobody leads") }

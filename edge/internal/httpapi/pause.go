@@ -28,14 +28,14 @@ const (
 
 // PausedProblem is the error response to a request for a function that is paused, or depends on a paused
 // function.
-func PausedProblem(f *replica.Function, info *Request) problem.Problem {
+func PausedProblem(f *replica.Function, info *RequestInfo) problem.Problem {
 	p := problem.Problem{
 		Status: http.StatusServiceUnavailable, Type: problem.TypePaused, Title: "The function is paused",
 		Detail: "An operator has paused " + f.Name() +
 			" for maintenance. Async calls are accepted, and wait until `slimfaas resume " + f.Name() + "`.",
 	}
 	if pausedFunction := f.PausedBy(); pausedFunction != "" && pausedFunction != f.Name() {
-		if !info.Caller.Internal && !info.Caller.IsOperator { // external callers do not learn the names of dependencies
+		if !info.Caller.IsInternal && !info.Caller.IsOperator { // external callers do not learn the names of dependencies
 			pausedFunction = "another function"
 		}
 		p.Title = "A dependency is paused"
@@ -53,7 +53,7 @@ func refusePaused(w http.ResponseWriter, f *replica.Function) {
 }
 
 // servePause serves PUT and DELETE /pause/{function}. Both are idempotent.
-func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return
@@ -85,7 +85,7 @@ func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	ctx, cancel = context.WithTimeout(r.Context(), pauseVisibleTimeout)
 	defer cancel()
 	for f.Paused() != wantsPause {
-		if !notify.Pause(ctx, pauseVisiblePollInterval) {
+		if !notify.Sleep(ctx, pauseVisiblePollInterval) {
 			w.WriteHeader(http.StatusAccepted) // stored, but no scaler has applied it yet
 			return
 		}
@@ -156,7 +156,7 @@ func (a *API) serveKeepAwake(o OperatorRoutes, w http.ResponseWriter, r *http.Re
 }
 
 func (a *API) writeKeepAwakeProgress(w http.ResponseWriter) {
-	if !a.Synced() {
+	if !a.FunctionTableSynced() {
 		refuseFunctionTableNotSynced(w)
 		return
 	}

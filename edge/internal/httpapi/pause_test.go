@@ -11,7 +11,7 @@ func TestPauseAndKeepAwakeAreForOperatorsOnly(t *testing.T) {
 	fx := newOperatorFixture(t)
 	for _, path := range []string{"/pause/fibonacci", "/keep-awake"} {
 		for _, method := range []string{"PUT", "DELETE"} {
-			public := doRequest(fx.api.Public(), externalPeer, method, path)
+			public := doRequest(fx.api.PublicHandler(), externalPeer, method, path)
 			internal := doRequest(fx.api.InternalHandler(), externalPeer, method, path)
 			if public.Code != 404 || internal.Code < 400 || len(fx.scaleOps) > 0 {
 				t.Errorf("%s %s: %d and %d, stored %v", method, path, public.Code, internal.Code, fx.scaleOps)

@@ -13,7 +13,7 @@ func TestListedNonBrowserAgentsKeepTheirPermissions(t *testing.T) {
 	fx := newFixture(t)
 	wantStatus := func(want int, peer string, headers ...string) {
 		t.Helper()
-		if w := doRequest(fx.api.Public(), peer, "GET", "/function/secret", headers...); w.Code != want {
+		if w := doRequest(fx.api.PublicHandler(), peer, "GET", "/function/secret", headers...); w.Code != want {
 			t.Errorf("%s %q with %q: got %d, want %d", peer, headers, fx.api.NonBrowserAgents, w.Code, want)
 		}
 	}

@@ -29,12 +29,12 @@ func TestUntrustedProxyHeaderIsLoggedOnce(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		api := httpapi.New(httpapi.Options{
-			Functions: replica.NewSet(load.NewTracker()), MaxBody: 1, Synced: func() bool { return true },
-			Logger: slog.New(slog.NewTextHandler(&log, nil)),
-			Access: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
+			Functions: replica.NewSet(load.NewTracker()), MaxBodyBytes: 1, FunctionTableSynced: func() bool { return true },
+			Logger:      slog.New(slog.NewTextHandler(&log, nil)),
+			AccessRules: access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		})
 		for range 3 {
-			doRequest(api.Public(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
+			doRequest(api.PublicHandler(), c.peer, "GET", "/function/f/", c.header, "X-Forwarded: no", "Accept: */*")
 		}
 		want := 0
 		if c.wantWarning {

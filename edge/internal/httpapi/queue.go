@@ -27,7 +27,7 @@ type QueueRoutes struct {
 // HandleQueue registers the routes that the queue's leader serves, such as /dead-letters and /history.
 func (a *API) HandleQueue(q QueueRoutes) {
 	for family := range route.QueueFamilies {
-		a.Handle(family, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		a.Handle(family, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 			if family == route.History || family == route.Savings {
 				q.FlushStats(r.Context())
 			}
@@ -39,10 +39,10 @@ func (a *API) HandleQueue(q QueueRoutes) {
 // queueMutationTimeout is the timeout for a mutating request, which may affect all dead letters of a function.
 const queueMutationTimeout = 60 * time.Second
 
-func (a *API) forwardToQueue(q QueueRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) forwardToQueue(q QueueRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	path, functionName := "/"+info.Family.FirstSegment(), info.Name
 	if functionName != "" {
-		path += "/{}" + strings.TrimSuffix(info.Rest, "/")
+		path += "/{}" + strings.TrimSuffix(info.Subpath, "/")
 	} else {
 		query, _ := url.ParseQuery(info.Query) // the queue reports an invalid query
 		functionName = query.Get("function")
@@ -88,7 +88,7 @@ func queueErrorProblem(err error, isMutation bool) problem.Problem {
 	case errors.Is(err, queueclient.ErrLeaderTooOld):
 		detail = "Nothing was done: the leader of the queue runs an older release. Upgrade the queue nodes, and ask again."
 	case !isMutation:
-	case errors.Is(err, queueclient.ErrNotHandedOver):
+	case errors.Is(err, queueclient.ErrNotApplied):
 		detail = "Nothing was done: the queue has no majority or cannot be reached. Ask again."
 	default:
 		code = wire.Code_CODE_UNKNOWN

@@ -13,8 +13,8 @@ import (
 
 // endRequest counts and logs a request, and ends its tracing span. responseCompleted is false if the response
 // was aborted.
-func (a *API) endRequest(r *http.Request, info *Request, responseCompleted bool) {
-	a.countRequest(r, info, time.Since(info.Start), responseCompleted)
+func (a *API) endRequest(r *http.Request, info *RequestInfo, responseCompleted bool) {
+	a.countRequest(r, info, time.Since(info.ReceivedAt), responseCompleted)
 	if a.AccessLog == nil && a.Tracer == nil {
 		return
 	}
@@ -29,8 +29,8 @@ func (a *API) endRequest(r *http.Request, info *Request, responseCompleted bool)
 
 // countRequest updates the request metrics. Like SlimFaas for .NET, it skips monitoring requests and requests
 // that were refused because of CPU overload.
-func (a *API) countRequest(r *http.Request, info *Request, duration time.Duration, responseCompleted bool) {
-	if a.Requests == nil || info.wasShed || isMonitoringRoute(info.Family) {
+func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Duration, responseCompleted bool) {
+	if a.RequestCounters == nil || info.wasShed || isMonitoringRoute(info.Family) {
 		return
 	}
 	statusClass := counters.ClassOf(info.writer.Status)
@@ -43,9 +43,9 @@ func (a *API) countRequest(r *http.Request, info *Request, duration time.Duratio
 	default:
 		statusClass = counters.Successful // net/http answers 200 if a handler writes nothing
 	}
-	a.Requests.Count(info.Family, r.Method, statusClass, duration)
+	a.RequestCounters.Record(info.Family, r.Method, statusClass, duration)
 	if info.Function != nil && info.Family == route.Function {
-		info.Function.Calls.Count(counters.Sync, statusClass, duration)
+		info.Function.Calls.Record(counters.Sync, statusClass, duration)
 		info.recordOutcome(duration, responseCompleted)
 	}
 }
@@ -57,17 +57,18 @@ func isMonitoringRoute(f route.Family) bool {
 }
 
 // logRequest writes a request to the access log.
-func (a *API) logRequest(r *http.Request, info *Request, aborted bool) {
+func (a *API) logRequest(r *http.Request, info *RequestInfo, aborted bool) {
 	if a.AccessLog == nil || isMonitoringRoute(info.Family) {
 		return
 	}
 	entry := accesslog.Entry{
-		Start: info.Start, Method: r.Method, UserAgent: r.UserAgent(), Status: info.writer.Status, Bytes: info.writer.Bytes,
-		Aborted: aborted, Trace: accesslog.TraceID(r.Header.Get("Traceparent")),
+		Start: info.ReceivedAt, Method: r.Method, UserAgent: r.UserAgent(), Status: info.writer.Status,
+		BodyBytes: info.writer.BodyBytes,
+		Aborted:   aborted, TraceID: accesslog.TraceID(r.Header.Get("Traceparent")),
 	}
 	entry.Path, _, _ = strings.Cut(r.RequestURI, "?")
 	if info.Caller.Addr.IsValid() {
-		entry.Caller = info.Caller.Addr.String()
+		entry.ClientAddr = info.Caller.Addr.String()
 	}
 	if info.Function != nil {
 		entry.Function = info.Function.Name()
@@ -82,7 +83,7 @@ const abandonedCallThreshold = 4 * time.Second
 // recordOutcome records the status of a sync call, from which package health computes the function's failure
 // rate. responseCompleted is false if the response was aborted. A missing or incomplete response is recorded
 // as status 0.
-func (info *Request) recordOutcome(duration time.Duration, responseCompleted bool) {
+func (info *RequestInfo) recordOutcome(duration time.Duration, responseCompleted bool) {
 	outcomes := &info.Function.Outcomes
 	switch {
 	case info.ExpectedUnavailable:

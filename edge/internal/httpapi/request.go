@@ -12,7 +12,7 @@ import (
 )
 
 // RequestInfo holds what the API has determined about an HTTP request: its route, its caller and its function.
-type Request /*→RequestInfo*/ struct {
+type RequestInfo struct {
 	route.Route
 	// Function is set for routes that call a function, once the caller has been authorized to call it.
 	Function *replica.Function
@@ -32,7 +32,7 @@ type Request /*→RequestInfo*/ struct {
 	// even after status 200.
 	ExpectedUnavailable, ResponseAborted bool
 	// ReceivedAt is the time at which the request was read.
-	Start/*→ReceivedAt*/ time.Time
+	ReceivedAt time.Time
 
 	resolvedWith resolveInputs
 	isReusable   bool // an identical next request on the connection may reuse this route and caller
@@ -48,8 +48,8 @@ type Request /*→RequestInfo*/ struct {
 
 // QuotaKey returns the identity to which per-caller limits apply. Internal callers get the zero value, which
 // has no per-caller limit.
-func (info *Request) QuotaKey() quota.Caller {
-	if info.Caller.Internal {
+func (info *RequestInfo) QuotaKey() quota.Caller {
+	if info.Caller.IsInternal {
 		return quota.Caller{}
 	}
 	return quota.CallerOf(info.KeyHolder, info.Caller.Addr)

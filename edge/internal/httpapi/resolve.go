@@ -23,14 +23,14 @@ type resolveInputs struct {
 
 func (a *API) currentResolveInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
 	return resolveInputs{
-		identity, a.functionForHost(r, identity, onInternalListener), a.Keys.Version(), a.OperatorKeys.Version(),
+		identity, a.functionForHost(r, identity, onInternalListener), a.CallerKeys.Version(), a.OperatorKeys.Version(),
 	}
 }
 
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
 // the response. It returns nil if it has already responded. AdmitRepeatedCall reuses the result for identical
 // requests, as long as the resolveInputs are unchanged and the edge is not shedding load.
-func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Request) http.ResponseWriter {
+func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
 	onInternalListener := info.OnInternalListener
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
 		r.Header["Upgrade"] = header.FilterUpgrades(offeredProtocols)
@@ -71,9 +71,9 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	info.Route = requestRoute
 	info.Caller = identity.caller
-	info.KeyHolder, _ = a.Keys.ExtractHolder(r.Header)
+	info.KeyHolder, _ = a.CallerKeys.ExtractHolder(r.Header)
 	if _, hasOperatorKey := a.OperatorKeys.ExtractHolder(r.Header); hasOperatorKey {
-		info.Caller.IsOperator, info.Caller.Internal = true, true
+		info.Caller.IsOperator, info.Caller.IsInternal = true, true
 	}
 	return w
 }
@@ -82,7 +82,7 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 // error's title is the message that SlimFaas for .NET sends.
 func (a *API) refuseIfOverloaded(w http.ResponseWriter, r *http.Request) bool {
 	path, _, _ := strings.Cut(r.RequestURI, "?")
-	retryAfter, shouldReject := a.Shed.ShouldReject(path)
+	retryAfter, shouldReject := a.LoadShedder.ShouldReject(path)
 	if shouldReject {
 		problem.Write(w, problem.Problem{
 			Type: "urn:slimfaas:overloaded", Title: "Service temporarily overloaded. Please retry later.",
@@ -116,7 +116,7 @@ const (
 
 // awaitFunctionTable blocks until a starting edge has the function table. Monitoring requests do not wait.
 func (a *API) awaitFunctionTable(r *http.Request) {
-	if a.Synced() || a.AwaitFunctionTable == nil {
+	if a.FunctionTableSynced() || a.AwaitFunctionTable == nil {
 		return
 	}
 	remaining := functionTableWaitTimeout - time.Since(a.startedAt)

@@ -11,7 +11,7 @@ import (
 // serveRestart serves /restart/{function}. It asks the leading scaler to start replacing all replicas of the
 // function, and returns the same JSON as /explain/{function}. That JSON has the field Restarting until all
 // replicas have been replaced.
-func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return

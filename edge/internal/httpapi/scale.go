@@ -23,7 +23,7 @@ type scaleRequest struct {
 	ForSeconds *int64 `json:"ForSeconds"`
 }
 
-func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	f, ok := a.findFunctionOrRefuse(w, info)
 	if !ok {
 		return

@@ -38,7 +38,7 @@ func TestExplainReportsWhyWorkloadIsNotAFunction(t *testing.T) {
 	if w.Code != http.StatusNotFound || !strings.Contains(w.Body.String(), "Rollout shop/web") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	w = doRequest(fx.api.Public(), externalPeer, "GET", "/explain/web")
+	w = doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/explain/web")
 	if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "Rollout") {
 		t.Errorf("an external caller: %d %s", w.Code, w.Body)
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func (j JobRoutes) handleSchedules() {
-	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		jobName, err := job.ParseName(info.Name)
 		switch {
 		case err != nil:
@@ -32,7 +32,7 @@ func (j JobRoutes) handleSchedules() {
 			j.listSchedules(w, r, info, jobName)
 		}
 	})
-	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	j.api.Handle(route.JobSchedule, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		jobName, err := job.ParseName(info.Name)
 		if err != nil {
 			writeBadRequest(w, "The "+err.Error()+".")
@@ -53,7 +53,7 @@ type scheduleID struct {
 
 // putSchedules atomically adds a schedule or a list of schedules. With an idempotency key, they replace any
 // schedules that were stored under the same key.
-func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
+func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	body, ok := readJSONBody(w, r, `{"Schedule":"0 8 * * 1-5","Args":["42"]}`)
 	if !ok {
 		return
@@ -84,7 +84,7 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 	}
 	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: putChange}})
 	switch {
-	case err != nil && !errors.Is(err, queueclient.ErrNotHandedOver):
+	case err != nil && !errors.Is(err, queueclient.ErrNotApplied):
 		j.Log.Warn("schedule request to the queue failed", "err", err)
 		p := problem.FromCode(wire.Code_CODE_UNKNOWN,
 			"This was handed to the queue, and whether it is there is not known. GET /job-schedules/"+jobName+" tells.")
@@ -114,7 +114,7 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 // gets a new ID. With a key, the IDs are derived from the key and the content, so a retry gets the same IDs.
 func newJobPut(jobName, idempotencyKey string, schedules []job.Schedule) (*wire.JobPut, error) {
 	putChange := &wire.JobPut{}
-	key := job.KeyOf(jobName, idempotencyKey)
+	key := job.HashIdempotencyKey(jobName, idempotencyKey)
 	if idempotencyKey != "" {
 		putChange.Key = key[:]
 	}
@@ -123,7 +123,7 @@ func newJobPut(jobName, idempotencyKey string, schedules []job.Schedule) (*wire.
 		if err != nil {
 			return nil, fmt.Errorf("encode a schedule: %w", err)
 		}
-		id := callid.ID(job.KeyedID(key, i, encoded))
+		id := callid.ID(job.DeriveScheduleID(key, i, encoded))
 		if idempotencyKey == "" {
 			id, err = callid.New()
 			if err != nil {
@@ -179,7 +179,7 @@ type listedSchedule struct {
 	Problem string `json:"Problem,omitempty"`
 }
 
-func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *Request, jobName string) {
+func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string) {
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
@@ -218,7 +218,9 @@ func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *R
 	WriteJSON(w, list)
 }
 
-func (j JobRoutes) deleteSchedule(w http.ResponseWriter, r *http.Request, info *Request, jobName string, id callid.ID) {
+func (j JobRoutes) deleteSchedule(
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, jobName string, id callid.ID,
+) {
 	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{

@@ -9,7 +9,7 @@ import (
 )
 
 // PublicHandler returns the handler of the public listener.
-func (a *API) Public /*→PublicHandler*/ () http.Handler {
+func (a *API) PublicHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { a.serve(w, r, false) })
 }
 
@@ -20,17 +20,17 @@ func (a *API) InternalHandler() http.Handler {
 }
 
 func (a *API) serve(w http.ResponseWriter, r *http.Request, onInternalListener bool) {
-	info := &Request{}
+	info := &RequestInfo{}
 	r = a.beginRequest(w, r, info, onInternalListener)
 	a.runHandler(r, info, a.dispatch)
 }
 
 // beginRequest initializes info for r, which has just been read. It returns r with its tracing span attached.
 func (a *API) beginRequest(
-	w http.ResponseWriter, r *http.Request, info *Request, onInternalListener bool,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, onInternalListener bool,
 ) *http.Request {
-	*info = Request{
-		OnInternalListener: onInternalListener, Start: time.Now(),
+	*info = RequestInfo{
+		OnInternalListener: onInternalListener, ReceivedAt: time.Now(),
 		writer: responseWriter{Writer: accesslog.Writer{ResponseWriter: w}, requestHeader: r.Header},
 	}
 	if a.Tracer != nil && !isMonitoringRoute(route.Parse(r.RequestURI).Family) {
@@ -40,7 +40,7 @@ func (a *API) beginRequest(
 }
 
 // runHandler calls h and then counts and logs the request, even if h panics.
-func (a *API) runHandler(r *http.Request, info *Request, h Handler) {
+func (a *API) runHandler(r *http.Request, info *RequestInfo, h Handler) {
 	responseCompleted := false
 	defer func() { a.endRequest(r, info, responseCompleted) }() // handlers abort with a panic
 	h(&info.writer, r, info)
@@ -52,7 +52,7 @@ func (a *API) runHandler(r *http.Request, info *Request, h Handler) {
 // Package eventloop bypasses dispatch, and calls resolveRequest and authorize through AdmitSyncCall with a
 // cancelled context. Add new checks to authorize so that both paths run them, and make them return as soon as
 // the request's context is done.
-func (a *API) dispatch(w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) dispatch(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	w = a.resolveRequest(w, r, info)
 	if w != nil && a.authorize(w, r, info) {
 		a.handlers[info.Family](w, r, info)

@@ -39,7 +39,7 @@ func fullStatus(f *replica.Function) functionStatus {
 
 // maySeeReplicaCount reports whether the caller may see how many replicas a function has, and the reason for
 // that number.
-func (info *Request) maySeeReplicaCount(f *replica.Function) bool {
+func (info *RequestInfo) maySeeReplicaCount(f *replica.Function) bool {
 	return f.Spec().DefaultVisibility == function.Public || info.Caller.IsOperator || info.isInternalTo(f)
 }
 
@@ -47,7 +47,7 @@ func (info *Request) maySeeReplicaCount(f *replica.Function) bool {
 // external caller sees 1 replica (awake) or 0 instead of the real count. The function cannot be hidden
 // completely, because web pages that use planet-saver, the browser library of SlimFaas for .NET, wake every
 // listed function and wait until each has a replica.
-func (info *Request) visibleStatus(f *replica.Function) functionStatus {
+func (info *RequestInfo) visibleStatus(f *replica.Function) functionStatus {
 	status := fullStatus(f)
 	if !info.maySeeReplicaCount(f) {
 		status.NumberReady, status.NumberRequested = min(status.NumberReady, 1), min(status.NumberRequested, 1)
@@ -55,19 +55,19 @@ func (info *Request) visibleStatus(f *replica.Function) functionStatus {
 	return status
 }
 
-func (a *API) serveFunctionStatus(w http.ResponseWriter, _ *http.Request, info *Request) {
+func (a *API) serveFunctionStatus(w http.ResponseWriter, _ *http.Request, info *RequestInfo) {
 	f, ok := a.FindFunction(info.Name)
 	switch {
 	case ok:
 		WriteJSON(w, info.visibleStatus(f))
-	case !a.Synced():
+	case !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.NotFound())
 	}
 }
 
-func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, info *Request) {
+func (a *API) serveFunctionList(w http.ResponseWriter, _ *http.Request, info *RequestInfo) {
 	// Omit functions that are served by WebSocket workers but have none connected. They cannot be woken, so a
 	// web page that waits until every listed function is ready would wait forever.
 	functions := slices.DeleteFunc(a.Functions.All(), func(f *replica.Function) bool {

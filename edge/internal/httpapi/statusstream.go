@@ -68,8 +68,8 @@ type queueState struct {
 
 // HandleStatusStream registers GET /status-functions-stream.
 func (a *API) HandleStatusStream(stream StatusStream) {
-	a.Handle(route.StatusStream, func(w http.ResponseWriter, r *http.Request, info *Request) {
-		if !a.Synced() {
+	a.Handle(route.StatusStream, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
+		if !a.FunctionTableSynced() {
 			refuseFunctionTableNotSynced(w)
 			return
 		}
@@ -88,7 +88,7 @@ func (a *API) HandleStatusStream(stream StatusStream) {
 
 // streamStates writes an event immediately and then every second, until the caller disconnects or the edge
 // shuts down.
-func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, info *Request, stream StatusStream) {
+func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, info *RequestInfo, stream StatusStream) {
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache")
@@ -119,7 +119,7 @@ func (a *API) streamStates(ctx context.Context, w http.ResponseWriter, info *Req
 // visibleState returns the current state as the caller may see it. An external caller sees only what
 // /status-functions shows. If the queue does not respond, Queues is empty, because a stale or zero length
 // would suggest that the work is done.
-func (a *API) visibleState(ctx context.Context, info *Request, stream StatusStream) stateEvent {
+func (a *API) visibleState(ctx context.Context, info *RequestInfo, stream StatusStream) stateEvent {
 	functions := a.Functions.All()
 	maySeeDetails := func(f *replica.Function) bool { return info.Caller.IsOperator || info.isInternalTo(f) }
 	var queueLengths map[string]uint64

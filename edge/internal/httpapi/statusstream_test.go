@@ -31,11 +31,12 @@ func readStateEvents(
 	secondClient.Go(func() {
 		defer close(shutdown)
 		<-time.After(2500 * time.Millisecond)
-		if w := doRequest(fx.api.Public(), peer, "GET", "/status-functions-stream"); w.Code != http.StatusTooManyRequests {
+		if w := doRequest(fx.api.PublicHandler(), peer, "GET",
+			"/status-functions-stream"); w.Code != http.StatusTooManyRequests {
 			t.Errorf("one stream too many: %d", w.Code)
 		}
 	})
-	w := doRequest(fx.api.Public(), peer, "GET", "/status-functions-stream?activity=false")
+	w := doRequest(fx.api.PublicHandler(), peer, "GET", "/status-functions-stream?activity=false")
 	secondClient.Wait()
 	for event := range strings.SplitSeq(strings.TrimSuffix(w.Body.String(), "\n\n"), "\n\n") {
 		data, ok := strings.CutPrefix(event, "event: state\ndata: ")
@@ -83,7 +84,7 @@ func TestStatusStreamShowsOnlyStatusListToExternalCallers(t *testing.T) {
 			t.Error("an external caller caused a request to the queue")
 			return nil, io.EOF
 		})
-		list := doRequest(fx.api.Public(), externalPeer, "GET", "/status-functions").Body.String()
+		list := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/status-functions").Body.String()
 		if want := `{"Functions":` + list + `,"Queues":[]}`; events[0] != want {
 			t.Errorf("%s, want %s", events[0], want)
 		}

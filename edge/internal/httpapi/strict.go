@@ -43,8 +43,8 @@ func (e strictException) allowedByAll(functions []*replica.Function) bool {
 }
 
 // checkHostAllowed refuses a request with an unknown host name, and reports whether the request may go on.
-func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Request) bool {
-	name := function.HostName(r.Host)
+func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+	name := function.NormalizeHost(r.Host)
 	if validate.IsRebindingSafeHost(name) {
 		return true
 	}
@@ -56,7 +56,7 @@ func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Req
 	case a.allowsHost(requestRoute, name):
 		info.strictException.host = name
 		return true
-	case !a.Synced():
+	case !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 	default:
 		Refuse(w, validate.HostNotAllowed(name))
@@ -68,11 +68,11 @@ func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Req
 // such a name go to the edge's own routes, even if the function's SlimFaas/Host matches the name.
 func (a *API) isListedInOwnHosts(name, host string) bool {
 	f, ok := a.Functions.Get(name)
-	return ok && slices.Contains(f.Spec().OwnHosts, function.HostName(host))
+	return ok && slices.Contains(f.Spec().OwnHosts, function.NormalizeHost(host))
 }
 
 // strictCors returns the CORS policy for a request with an Origin header.
-func (a *API) strictCors(r *http.Request, info *Request, requestRoute route.Route) validate.Cors {
+func (a *API) strictCors(r *http.Request, info *RequestInfo, requestRoute route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
 	policy := intersectCors(a.functionsThatMustAllow(requestRoute, strictException{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {
@@ -129,7 +129,7 @@ func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictException
 
 // exceptionCoversFunction reports whether the request needs no exception, or the annotations that control
 // access to the named function allow its exception.
-func (a *API) exceptionCoversFunction(name string, info *Request) bool {
+func (a *API) exceptionCoversFunction(name string, info *RequestInfo) bool {
 	if info.strictException == (strictException{}) {
 		return true
 	}
@@ -164,16 +164,16 @@ func (a *API) subscribersOf(event string) []*replica.Function {
 // that host name. It reports whether it has responded. The edge's routes other than / keep working under such
 // a name.
 func (a *API) refuseUnknownLocalhostName(
-	w http.ResponseWriter, r *http.Request, info *Request, requestRoute route.Route,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, requestRoute route.Route,
 ) bool {
 	if info.OnInternalListener || requestRoute.Family != route.Home && requestRoute.Family != route.Unknown {
 		return false
 	}
-	name := function.HostName(r.Host)
+	name := function.NormalizeHost(r.Host)
 	if !strings.HasSuffix(name, ".localhost") || a.allowsHost(route.Route{}, name) {
 		return false
 	}
-	if !a.Synced() {
+	if !a.FunctionTableSynced() {
 		refuseFunctionTableNotSynced(w)
 		return true
 	}

@@ -31,18 +31,18 @@ func newStrictFixture(t *testing.T) *asyncFixture {
 	fx := newAsyncFixture(t)
 	fx.functions = replica.NewSet(load.NewTracker())
 	fx.api.Functions, fx.api.StrictOrigins, fx.api.OperatorRoutesOnPublic = fx.functions, true, true
-	fx.api.Access = access.Rules{
+	fx.api.AccessRules = access.Rules{
 		InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, OperatorsOnPublic: true,
 	}
 	fx.api.HandleHome("test")
-	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.Request) {
-		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Rest)
+	fx.api.Handle(route.Function, func(w http.ResponseWriter, _ *http.Request, info *httpapi.RequestInfo) {
+		fx.syncCalls = append(fx.syncCalls, info.Function.Name()+" "+info.Subpath)
 		w.WriteHeader(http.StatusOK)
 	})
 	for _, family := range []route.Family{
 		route.PublishEvent, route.Logs, route.DeadLetters, route.Job, route.Sets, route.DashboardStream,
 	} {
-		fx.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.Request) {
+		fx.api.Handle(family, func(w http.ResponseWriter, _ *http.Request, _ *httpapi.RequestInfo) {
 			_, _ = io.WriteString(w, "ok")
 		})
 	}
@@ -118,7 +118,7 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 		"GET /health",
 		"GET /front/app.js", "GET /nothing", "GET /function/nothing", "TRACE /function/shop")
 	listeners := map[string]http.Handler{
-		"public": fx.api.Public(), "internal": fx.api.InternalHandler(),
+		"public": fx.api.PublicHandler(), "internal": fx.api.InternalHandler(),
 		"workers": fx.api.HandleWorkers(httpapi.WorkerRoutes{}),
 	}
 	for listener, h := range listeners {
@@ -143,13 +143,14 @@ func TestStrictRefusalsNameTheSettings(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "shop")
-	host := wantProblem(t, "host", sendLocal(fx.api.Public(), foreignHost, "GET /function/shop/"), http.StatusForbidden)
+	host := wantProblem(t, "host", sendLocal(fx.api.PublicHandler(), foreignHost, "GET /function/shop/"),
+		http.StatusForbidden)
 	for _, want := range []string{foreignHost, "SlimFaas/Host", "EDGE_OWN_HOSTS", "EDGE_CORS_ALLOW_ORIGIN"} {
 		if !strings.Contains(fmt.Sprint(host["detail"]), want) {
 			t.Errorf("%q lacks %s", host["detail"], want)
 		}
 	}
-	origin := wantProblem(t, "origin", sendPreflight(fx.api.Public(), "localhost", "PUT /async-function/shop/"),
+	origin := wantProblem(t, "origin", sendPreflight(fx.api.PublicHandler(), "localhost", "PUT /async-function/shop/"),
 		http.StatusForbidden)
 	if !strings.Contains(fmt.Sprint(origin["detail"]), "EDGE_CORS_ALLOW_ORIGIN") {
 		t.Errorf("%q lacks the setting", origin["detail"])
@@ -164,8 +165,8 @@ func TestAllowedOriginAppliesToItsFunctionOnly(t *testing.T) {
 			t.Helper()
 			for _, line := range lines {
 				for _, w := range []*httptest.ResponseRecorder{
-					sendLocal(fx.api.Public(), "localhost", line, "Origin: "+foreignOrigin),
-					sendPreflight(fx.api.Public(), "localhost", line),
+					sendLocal(fx.api.PublicHandler(), "localhost", line, "Origin: "+foreignOrigin),
+					sendPreflight(fx.api.PublicHandler(), "localhost", line),
 				} {
 					if got := w.Header().Get("Access-Control-Allow-Origin"); got != want {
 						t.Errorf("%s with %q allowed: Access-Control-Allow-Origin = %q, want %q", line, allowed, got, want)
@@ -198,7 +199,7 @@ func TestOwnHostAppliesToItsFunctionOnly(t *testing.T) {
 			}
 		}
 	}
-	public, internal := fx.api.Public(), fx.api.InternalHandler()
+	public, internal := fx.api.PublicHandler(), fx.api.InternalHandler()
 	// The function's wildcard host *.example matches foreignHost, but SlimFaas/OwnHosts takes precedence, so
 	// requests for that name reach the edge's own routes.
 	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationHost, "*.example",
@@ -223,7 +224,7 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "open", function.AnnotationOwnHosts, foreignHost, function.AnnotationCorsAllowOrigin, "*")
 	fx.addAnnotatedFunction(t, "closed")
-	h := fx.api.Public()
+	h := fx.api.PublicHandler()
 	for name, allowed := range map[string]bool{"open": true, "closed": false, "departed": false} {
 		fx.call, fx.ops = &wire.Call{Function: name}, nil
 		for _, line := range []string{"GET /async-calls/" + callID, "DELETE /async-calls/" + callID} {
@@ -261,9 +262,9 @@ func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
 		{localRequest(foreignHost, "POST /function/open/"), true, false},
 		{localRequest("open.localhost", "POST /", "Origin: "+foreignOrigin), true, false},
 	} {
-		var info httpapi.Request
-		r := fx.api.Admit(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
-		again := r != nil && fx.api.AdmitAgain(httptest.NewRecorder(), r, &info)
+		var info httpapi.RequestInfo
+		r := fx.api.AdmitSyncCall(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
+		again := r != nil && fx.api.AdmitRepeatedCall(httptest.NewRecorder(), r, &info)
 		if (r != nil) != c.admitted || again != c.admittedAgain {
 			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v",
 				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.admittedAgain)
@@ -275,7 +276,7 @@ func TestUnknownLocalhostNameIsNotFound(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "my-app", function.AnnotationOwnHosts, "faas.localhost")
-	h := fx.api.Public()
+	h := fx.api.PublicHandler()
 	for host, hint := range map[string]string{
 		"nope.localhost:30021": "slimfaas up", "acme.my-app.localhost": `SlimFaas/Host: "*.my-app.localhost"`,
 		"a.b.my-app.localhost": `"*.my-app.localhost"`,

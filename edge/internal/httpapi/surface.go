@@ -45,10 +45,10 @@ var requestTypes = map[string]any{
 // releases to detect incompatible changes.
 func Surface() (lines []string) {
 	for _, route := range slices.Sorted(maps.Keys(responseTypes)) {
-		lines = append(lines, surface.JSON("json "+route, responseTypes[route])...)
+		lines = append(lines, surface.DescribeJSON("json "+route, responseTypes[route])...)
 	}
 	for _, route := range slices.Sorted(maps.Keys(requestTypes)) {
-		lines = append(lines, surface.JSON("body "+route, requestTypes[route])...)
+		lines = append(lines, surface.DescribeJSON("body "+route, requestTypes[route])...)
 	}
 	return lines
 }

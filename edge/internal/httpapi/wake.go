@@ -15,10 +15,10 @@ import (
 // writes the response once a replica of info.Function is ready or the wait has expired.
 func (a *API) HandleWake(
 	startWake func(*replica.Function), respondWhenReady func(
-		w http.ResponseWriter, r *http.Request, info *Request, wait time.Duration,
+		w http.ResponseWriter, r *http.Request, info *RequestInfo, wait time.Duration,
 	),
 ) {
-	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, info *Request) {
+	a.Handle(route.WakeFunction, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		wait, waitIsValid := parseWait(info.Query)
 		f, ok := a.FindFunction(info.Name)
 		switch {
@@ -34,13 +34,13 @@ func (a *API) HandleWake(
 				return
 			}
 			w.WriteHeader(http.StatusNoContent)
-		case !a.Synced():
+		case !a.FunctionTableSynced():
 			refuseFunctionTableNotSynced(w)
 		default:
 			Refuse(w, validate.NotFound())
 		}
 	})
-	a.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *Request) {
+	a.Handle(route.WakeFunctions, func(w http.ResponseWriter, _ *http.Request, _ *RequestInfo) {
 		for _, f := range a.Functions.All() {
 			startWake(f)
 		}

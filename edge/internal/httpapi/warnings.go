@@ -25,7 +25,7 @@ func addWarning(w http.ResponseWriter, format string, args ...any) {
 // warnIfIdempotencyKeyIgnored adds a warning if the request has an Idempotency-Key that the route ignores,
 // and the caller might rely on it. Sync calls get no warning, because the header is forwarded to the
 // function.
-func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *Request) {
+func warnIfIdempotencyKeyIgnored(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	if r.Header[message.HeaderIdempotencyKey] == nil {
 		return
 	}

@@ -26,15 +26,17 @@ type WorkerRoutes struct {
 
 // HandleWorkers registers /ws, and returns the handler for the workers' own listener.
 func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
-	serveConnect := func(w http.ResponseWriter, r *http.Request, info *Request) {
+	serveConnect := func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		a.serveWorkerConnect(routes, w, r, info)
 	}
 	if routes.OnPublicListener {
 		a.Handle(route.Worker, serveConnect)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		info := &Request{}
-		a.runHandler(a.beginRequest(w, r, info, false), info, func(w http.ResponseWriter, r *http.Request, info *Request) {
+		info := &RequestInfo{}
+		a.runHandler(a.beginRequest(w, r, info, false), info, func(
+			w http.ResponseWriter, r *http.Request, info *RequestInfo,
+		) {
 			w = a.resolveRequest(w, r, info)
 			switch {
 			case w == nil:
@@ -51,14 +53,15 @@ func (a *API) HandleWorkers(routes WorkerRoutes) http.Handler {
 
 // serveWorkerConnect authenticates a worker and passes its connection to routes.Accept. The check matters
 // because a worker receives the calls of the name that it registers, including the callers' credentials.
-func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *http.Request, info *Request) {
+func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 	if !worker.IsUpgradeRequest(r) {
 		writeBadRequest(w, "Expected a WebSocket request.")
 		return
 	}
 	// WebSocket clients often cannot set headers, so the key may be in the URL.
 	_, password, _ := r.BasicAuth()
-	info.KeyHolder = cmp.Or(info.KeyHolder, a.Keys.HolderOf(password), a.Keys.HolderOf(r.URL.Query().Get("key")))
+	info.KeyHolder = cmp.Or(info.KeyHolder, a.CallerKeys.HolderOf(password),
+		a.CallerKeys.HolderOf(r.URL.Query().Get("key")))
 	if info.KeyHolder == "" {
 		a.awaitJobRunAddress(r, info)
 	}
@@ -71,17 +74,17 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 	switch {
 	case len(trustedNamespaces) > 0:
 		identity = worker.Identity{Namespace: trustedNamespaces[0]}
-	case caller.Internal:
+	case caller.IsInternal:
 	case info.KeyHolder != "":
-		identity.Holder, identity.AllowExternal = info.KeyHolder, routes.AllowAnyone
-		identity.Outdated = func() bool { return a.Keys.Version() != keysVersion }
+		identity.KeyOwner, identity.AllowExternal = info.KeyHolder, routes.AllowAnyone
+		identity.PermissionsChanged = func() bool { return a.CallerKeys.Version() != keysVersion }
 	case routes.AllowAnyone:
 		identity.AllowExternal = true
 		// A trusted replica may connect before the function table has its address, and is then taken for
 		// external. Once its address is known, this identity is outdated, so that the worker is authenticated
 		// again.
-		identity.Outdated = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
-	case !a.Synced():
+		identity.PermissionsChanged = func() bool { return !caller.FromWebPage && a.Functions.Trusts(caller.Addr) }
+	case !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
 		return
 	default:
@@ -108,7 +111,7 @@ func workerBodyLimit(maxMessageBytes int64, r *http.Request) message.Limit {
 
 // checkCallFitsWorkers lowers the body limit of an async call to what the function's workers accept. If
 // Content-Length exceeds it, it refuses the request and returns false.
-func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *Request) bool {
+func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	maxMessageBytes := info.Function.Spec().MaxMessage
 	if maxMessageBytes == 0 {
 		return true
@@ -117,7 +120,7 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *Request)
 		info.bodyLimit = limit
 	}
 	if r.ContentLength > info.bodyLimit.Bytes {
-		problem.Write(w, info.bodyLimit.TooLarge())
+		problem.Write(w, info.bodyLimit.TooLargeProblem())
 		return false
 	}
 	return true
@@ -126,14 +129,14 @@ func checkCallFitsWorkers(w http.ResponseWriter, r *http.Request, info *Request)
 // checkEventFitsWorkers refuses an event that is too large for a subscribed worker, and returns false in that
 // case.
 func (e EventRoutes) checkEventFitsWorkers(
-	w http.ResponseWriter, r *http.Request, info *Request, bodyBytes int64,
+	w http.ResponseWriter, r *http.Request, info *RequestInfo, bodyBytes int64,
 ) bool {
-	if bodyBytes < protocol.MinMessageLimit/4 || e.MaxWorkerMessageBytes == nil {
+	if bodyBytes < protocol.DefaultMaxMessageSize/4 || e.MaxWorkerMessageBytes == nil {
 		return true
 	}
 	maxMessageBytes := e.MaxWorkerMessageBytes(info.Name, info.Caller)
 	if limit := workerBodyLimit(maxMessageBytes, r); maxMessageBytes > 0 && bodyBytes > limit.Bytes {
-		problem.Write(w, limit.TooLarge())
+		problem.Write(w, limit.TooLargeProblem())
 		return false
 	}
 	return true

@@ -47,7 +47,7 @@ func TestWorkerAuthentication(t *testing.T) {
 		c.routes.Accept = accept
 		handler := fx.api.HandleWorkers(c.routes)
 		if c.onPublicListener {
-			handler = fx.api.Public()
+			handler = fx.api.PublicHandler()
 		}
 		w := doRequest(handler, c.peer, "GET", "/ws", "Connection: Upgrade", "Upgrade: websocket", c.header)
 		if got := fmt.Sprint(w.Code, " ", w.Body); !strings.HasPrefix(got, c.want) {
@@ -61,7 +61,7 @@ func TestOnlyWorkerNamesAreCaseInsensitive(t *testing.T) {
 	fx := newFixture(t)
 	fx.addFunction("thumbs", function.Specification{}, &wire.FunctionRecord{Kind: wire.KindWorker})
 	for name, want := range map[string]int{"Thumbs": http.StatusOK, "Fibonacci": http.StatusNotFound} {
-		if w := doRequest(fx.api.Public(), externalPeer, "GET", "/function/"+name+"/x"); w.Code != want {
+		if w := doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/function/"+name+"/x"); w.Code != want {
 			t.Errorf("%s: %d, want %d", name, w.Code, want)
 		}
 	}

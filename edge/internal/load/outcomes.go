@@ -14,14 +14,14 @@ const (
 )
 
 // encodeOutcomes converts recent call outcomes to the form in which they are reported to other edges.
-func encodeOutcomes(calls health.Calls, now time.Time) *wire.Outcomes {
+func encodeOutcomes(calls health.RecentCalls, now time.Time) *wire.Outcomes {
 	outcomes := &wire.Outcomes{
-		AgesMs: make([]uint64, len(calls.Last)), Failures: make([]uint32, len(calls.Last)),
-		Ended: calls.Ended, Failed: calls.Failed,
-		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.AttemptDuration.Milliseconds()),
+		AgesMs: make([]uint64, len(calls.Latest)), Failures: make([]uint32, len(calls.Latest)),
+		Ended: calls.FinishedInWindow, Failed: calls.FailedInWindow,
+		AttemptAgeMs: ageMs(calls.LastAttemptAt, now), AttemptTakesMs: uint64(calls.SlowAttemptDuration.Milliseconds()),
 	}
-	for i, call := range calls.Last {
-		outcomes.AgesMs[i] = ageMs(call.At, now)
+	for i, call := range calls.Latest {
+		outcomes.AgesMs[i] = ageMs(call.FinishedAt, now)
 		if call.Failed {
 			outcomes.Failures[i] = uint32(max(call.Status, codeNoResponse))
 		}
@@ -30,26 +30,26 @@ func encodeOutcomes(calls health.Calls, now time.Time) *wire.Outcomes {
 }
 
 // DecodeOutcomes returns the recent call outcomes in another edge's report, which arrived at receivedAt.
-func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.Calls {
+func DecodeOutcomes(load *wire.FunctionLoad, receivedAt, now time.Time) health.RecentCalls {
 	outcomes := load.GetOutcomes()
 	if outcomes == nil { // older edges report no outcomes; assume that the last activity was an async attempt
-		return health.Calls{LastAttemptAt: timeFromAge(receivedAt, load.GetAgeMs()+1)}
+		return health.RecentCalls{LastAttemptAt: timeFromAge(receivedAt, load.GetAgeMs()+1)}
 	}
-	calls := health.Calls{
-		LastAttemptAt:   timeFromAge(receivedAt, outcomes.GetAttemptAgeMs()),
-		AttemptDuration: time.Duration(outcomes.GetAttemptTakesMs()) * time.Millisecond,
+	calls := health.RecentCalls{
+		LastAttemptAt:       timeFromAge(receivedAt, outcomes.GetAttemptAgeMs()),
+		SlowAttemptDuration: time.Duration(outcomes.GetAttemptTakesMs()) * time.Millisecond,
 	}
-	calls.Last = make([]health.Call, min(len(outcomes.GetAgesMs()), len(outcomes.GetFailures()), health.RecentCallCount))
-	for i := range calls.Last {
-		call, failureCode := &calls.Last[i], outcomes.GetFailures()[i]
-		call.At, call.Failed = timeFromAge(receivedAt, outcomes.GetAgesMs()[i]), failureCode != codeSuccess
+	calls.Latest = make([]health.Call, min(len(outcomes.GetAgesMs()), len(outcomes.GetFailures()), health.RecentCallCount))
+	for i := range calls.Latest {
+		call, failureCode := &calls.Latest[i], outcomes.GetFailures()[i]
+		call.FinishedAt, call.Failed = timeFromAge(receivedAt, outcomes.GetAgesMs()[i]), failureCode != codeSuccess
 		if failureCode > codeNoResponse {
 			call.Status = int(failureCode)
 		}
 	}
 	// An edge stops reporting an idle function, so ignore totals that have become stale.
-	if n := len(calls.Last); n > 0 && now.Sub(calls.Last[n-1].At) < health.RateWindow {
-		calls.Ended, calls.Failed = outcomes.GetEnded(), outcomes.GetFailed()
+	if n := len(calls.Latest); n > 0 && now.Sub(calls.Latest[n-1].FinishedAt) < health.RateWindow {
+		calls.FinishedInWindow, calls.FailedInWindow = outcomes.GetEnded(), outcomes.GetFailed()
 	}
 	return calls
 }

@@ -29,8 +29,8 @@ const changeRepeatCount = 2
 // Reporter publishes a Tracker's counts to the scalers. It reports a function immediately when it becomes
 // active or idle, other changes every second, and all functions every 5 s in a full report of numbered parts.
 type Reporter struct {
-	Tracker *Tracker
-	Edge/*→EdgeName*/ string
+	Tracker  *Tracker
+	EdgeName string
 	// Incarnation distinguishes this process from earlier ones with the same EdgeName.
 	Incarnation string
 	// Epoch returns the function table's epoch, which increases whenever another scaler becomes the leader. A
@@ -38,20 +38,20 @@ type Reporter struct {
 	Epoch func() uint64
 	// DrainingReplicas returns a function's draining replicas, each with its open calls and the version of
 	// the function table record that marked it as draining.
-	Draining/*→DrainingReplicas*/ func(function string) []*wire.DrainReport
+	DrainingReplicas func(function string) []*wire.DrainReport
 	// BusyReplicas returns the replicas that have open calls and are not draining. This and the following
 	// callbacks, except Publish, may be nil.
-	Busy/*→BusyReplicas*/ func(function string) []*wire.BusyReplica
+	BusyReplicas func(function string) []*wire.BusyReplica
 	// RefusingReplicas returns the replicas that are marked ready but refuse every connection.
-	Refusing/*→RefusingReplicas*/ func(function string) []string
+	RefusingReplicas func(function string) []string
 	// BacklogFullReplicas returns the replicas whose accept backlog has recently been full.
-	Full/*→BacklogFullReplicas*/ func(function string) []string
+	BacklogFullReplicas func(function string) []string
 	// UnreachableReplicas returns the ready replicas that have never accepted a connection.
-	Unreachable/*→UnreachableReplicas*/ func(function string) []string
+	UnreachableReplicas func(function string) []string
 	// CallTotals returns how many calls of a function have ended, and how many of those failed.
-	Ended/*→CallTotals*/ func(function string) (total, failed uint64)
+	CallTotals func(function string) (total, failed uint64)
 	// Outcomes returns the outcomes of a function's most recent calls.
-	Outcomes func(function string, now time.Time) health.Calls
+	Outcomes func(function string, now time.Time) health.RecentCalls
 	// Publish sends a report on the bus. Repeats and full reports make up for lost ones.
 	Publish func(*wire.LoadReport) error
 
@@ -68,7 +68,7 @@ func (r *Reporter) Run(ctx context.Context) {
 	r.lastReported = map[string]*wire.FunctionLoad{}
 	r.reportedActivityAt = map[string]int64{}
 	r.repeatsLeft = map[string]int{}
-	changeTicker, fullTicker := notify.NewTicker(wire.ReportEvery), notify.NewTicker(wire.FullReportEvery)
+	changeTicker, fullTicker := notify.NewTicker(wire.ReportInterval), notify.NewTicker(wire.FullReportInterval)
 	defer changeTicker.Stop()
 	defer fullTicker.Stop()
 	gapTimer := time.NewTimer(0)
@@ -146,7 +146,8 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 // functions most of the time.
 func (r *Reporter) isKnownIdle(f *Function) bool {
 	lastActivityAt, lastReport := f.lastActivityAt.Load(), r.lastReported[f.name]
-	if f.activeCount.Load() != 0 || len(r.Draining(f.name)) > 0 || lastActivityAt != r.reportedActivityAt[f.name] ||
+	if f.activeCount.Load() != 0 || len(r.DrainingReplicas(f.name)) > 0 ||
+		lastActivityAt != r.reportedActivityAt[f.name] ||
 		len(r.refusingReplicas(f)) > 0 {
 		return false
 	}
@@ -177,7 +178,7 @@ func (r *Reporter) reportAll() {
 // measurement is included in the next report.
 func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
 	lastActivityAt = f.lastActivityAt.Load()
-	report = &wire.FunctionLoad{Function: f.name, Draining: r.Draining(f.name), Refusing: r.refusingReplicas(f)}
+	report = &wire.FunctionLoad{Function: f.name, Draining: r.DrainingReplicas(f.name), Refusing: r.refusingReplicas(f)}
 	report.InFlight, report.Streams = clampCount(f.inFlight.Load()), clampCount(f.streams.Load())
 	// On the wire, requests that are waiting for a replica are called "parked".
 	report.Parked, report.Deliveries = clampCount(f.pending.Load()), clampCount(f.deliveries.Load())
@@ -185,17 +186,17 @@ func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivity
 	report.Calls = encodeWorkCount(&f.syncBusyTime, f.tracker)
 	report.Work = encodeWorkCount(&f.deliveryBusyTime, f.tracker)
 	report.ReadAtUs = f.tracker.nowMicros()
-	if r.Busy != nil {
-		report.Busy = r.Busy(f.name)
+	if r.BusyReplicas != nil {
+		report.Busy = r.BusyReplicas(f.name)
 	}
-	if r.Full != nil {
-		report.Full = r.Full(f.name)
+	if r.BacklogFullReplicas != nil {
+		report.Full = r.BacklogFullReplicas(f.name)
 	}
-	if r.Unreachable != nil {
-		report.Unreachable = r.Unreachable(f.name)
+	if r.UnreachableReplicas != nil {
+		report.Unreachable = r.UnreachableReplicas(f.name)
 	}
-	if r.Ended != nil {
-		report.Ended, report.Failed = r.Ended(f.name)
+	if r.CallTotals != nil {
+		report.Ended, report.Failed = r.CallTotals(f.name)
 	}
 	if r.Outcomes != nil {
 		now := time.Now()
@@ -218,10 +219,10 @@ func encodeWorkCount(busy *busyTime, t *Tracker) *wire.WorkCount {
 }
 
 func (r *Reporter) refusingReplicas(f *Function) []string {
-	if r.Refusing == nil {
+	if r.RefusingReplicas == nil {
 		return nil
 	}
-	return r.Refusing(f.name)
+	return r.RefusingReplicas(f.name)
 }
 
 // hasActivity reports whether the report shows open calls, or replicas that are draining or failing.
@@ -269,7 +270,7 @@ func (r *Reporter) publish(functions []*wire.FunctionLoad, isFullReport bool) {
 	for i, part := range parts {
 		r.sequence++
 		message := &wire.LoadReport{
-			Edge: r.Edge, Incarnation: r.Incarnation, Epoch: r.reportedEpoch, Sequence: r.sequence, Full: isFullReport,
+			Edge: r.EdgeName, Incarnation: r.Incarnation, Epoch: r.reportedEpoch, Sequence: r.sequence, Full: isFullReport,
 			Functions: part,
 		}
 		if isFullReport {

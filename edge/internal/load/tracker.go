@@ -45,7 +45,7 @@ type Tracker struct {
 
 // NewTracker returns an empty Tracker.
 func NewTracker() *Tracker {
-	return &Tracker{createdAt: time.Now(), reporterSignal: notify.New(), functions: map[string]*Function{}}
+	return &Tracker{createdAt: time.Now(), reporterSignal: notify.NewSignal(), functions: map[string]*Function{}}
 }
 
 // Function returns the counters of a function, creating them on first use. name must come from the function

@@ -13,9 +13,9 @@ import (
 
 // Errors returned by ReadBody and by a Budget.
 var (
-	ErrTooLarge    = errors.New("the request body is over the limit")
-	ErrFull        = /*→ErrBudgetExhausted*/ errors.New("too many requests are being taken at this moment")
-	ErrCallerQuota = errors.New("this caller has as many requests being taken as one may")
+	ErrTooLarge        = errors.New("the request body is over the limit")
+	ErrBudgetExhausted = errors.New("too many requests are being taken at this moment")
+	ErrCallerQuota     = errors.New("this caller has as many requests being taken as one may")
 )
 
 // bodyIdleTimeout is how long a caller may pause in the middle of its body before the request fails.
@@ -41,7 +41,7 @@ func NewBudget(maxRequests, maxBytes int64, perCallerRule quota.Rule) *Budget {
 }
 
 // InFlight returns the number of requests that hold a Reservation.
-func (b *Budget) InFlight() int64 { return b.requests.Held() }
+func (b *Budget) InFlight() int64 { return b.requests.InUse() }
 
 // Reservation is the part of a Budget that one request uses. It must be released, and is not safe for
 // concurrent use.
@@ -73,7 +73,7 @@ func toBudgetError(err error) error {
 	if errors.Is(err, quota.ErrCallerLimit) {
 		return ErrCallerQuota
 	}
-	return ErrFull
+	return ErrBudgetExhausted
 }
 
 // Release returns the reservation to its Budget. Further calls do nothing.

@@ -60,7 +60,7 @@ func TestBodyIsReadWithinItsLimit(t *testing.T) {
 				t.Errorf("%s %s: %d bytes, %v; want %v", method, name, len(body), err, c.want)
 			}
 			reservation.Release()
-			if budget.bytes.Held() != 0 || budget.requests.Held() != 0 {
+			if budget.bytes.InUse() != 0 || budget.requests.InUse() != 0 {
 				t.Errorf("%s %s: the reservation was not fully released", method, name)
 			}
 		}
@@ -174,14 +174,14 @@ func TestBudgetIsShared(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := budget.Reserve(quota.Caller{}); !errors.Is(err, ErrFull) {
+	if _, err := budget.Reserve(quota.Caller{}); !errors.Is(err, ErrBudgetExhausted) {
 		t.Errorf("third reservation with a limit of two: %v", err)
 	}
 	if err := firstReservation.Grow(60); err != nil {
 		t.Error(err)
 	}
 	r := httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, 50)))
-	if _, err := ReadBody(httptest.NewRecorder(), r, 100, secondReservation); !errors.Is(err, ErrFull) {
+	if _, err := ReadBody(httptest.NewRecorder(), r, 100, secondReservation); !errors.Is(err, ErrBudgetExhausted) {
 		t.Errorf("110 bytes of 100: %v", err)
 	}
 	firstReservation.Release()

@@ -23,7 +23,7 @@ func SyncLimit(functionLimit, edgeLimit int64) Limit {
 }
 
 // TooLargeProblem returns the error response for a body over the limit.
-func (l Limit) TooLarge /*→TooLargeProblem*/ () problem.Problem {
+func (l Limit) TooLargeProblem() problem.Problem {
 	detail := fmt.Sprintf("A body may have %d bytes here", l.Bytes)
 	if l.Setting != "" {
 		detail += " (" + l.Setting + ")"

@@ -24,14 +24,14 @@ const (
 
 // CallOptions are the options of an async call. The zero value selects the defaults.
 type CallOptions struct {
-	Delay                                  time.Duration // delay before the first attempt
-	MaxAge                                 time.Duration // age of the call after which no attempt starts
-	KeepResult/*→ResultTTL*/ time.Duration // how long the function's response is stored
-	IdempotencyKey                         string
+	Delay          time.Duration // delay before the first attempt
+	MaxAge         time.Duration // age of the call after which no attempt starts
+	ResultTTL      time.Duration // how long the function's response is stored
+	IdempotencyKey string
 	// CallerKind is the class of the caller, and selects the queue quota that the call counts against. Caller
 	// scopes IdempotencyKey to one caller.
-	From/*→CallerKind*/ wire.CallerKind
-	Caller Caller
+	CallerKind wire.CallerKind
+	Caller     Caller
 	// Workload identifies the Kubernetes workload behind the function name when the call is accepted, so that
 	// the call is not delivered to another workload that later takes the name.
 	Workload string
@@ -51,7 +51,7 @@ func ParseCallOptions(h http.Header) (opts CallOptions, err error) {
 	}{
 		{HeaderDelay, "SlimFaas-Delay", &opts.Delay, 0, wire.MaxDelay},
 		{HeaderMaxAge, "SlimFaas-Max-Age", &opts.MaxAge, time.Millisecond, wire.MaxAge},
-		{HeaderKeepResult, "SlimFaas-Keep-Result", &opts.KeepResult, time.Millisecond, wire.MaxKeepResult},
+		{HeaderKeepResult, "SlimFaas-Keep-Result", &opts.ResultTTL, time.Millisecond, wire.MaxResultRetention},
 	} {
 		values := h[option.name]
 		if len(values) == 0 {

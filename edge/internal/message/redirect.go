@@ -34,7 +34,7 @@ func (o *outboundRequest) parseRedirect(resp *http.Response) (location redirect,
 	if err != nil {
 		return location, false
 	}
-	for _, host := range []string{o.host, o.locationRewriter.Replica, o.locationRewriter.Host, o.forwardedHost} {
+	for _, host := range []string{o.host, o.locationRewriter.ReplicaAddr, o.locationRewriter.Host, o.forwardedHost} {
 		location.isSameFunction = location.isSameFunction ||
 			host != "" && strings.EqualFold(trimDefaultPort(location.Host), trimDefaultPort(host))
 	}

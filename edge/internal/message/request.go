@@ -47,13 +47,13 @@ func NewStoredRequest(
 ) *wire.StoredRequest {
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if the address is unknown
 	request := header.Request{
-		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: viaProxy, Prefix: routePrefix,
+		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: viaProxy, Prefix: routePrefix,
 	}
 	fields := newHeaderBuilder(len(r.Header) + maxAddedFields)
 	if r.Host != "" {
 		fields.add(hostHeaderName, r.Host)
 	}
-	request.Fields(func(name, value string) {
+	request.YieldFields(func(name, value string) {
 		if name != "Expect" { // the body has been read
 			fields.add(name, value)
 		}
@@ -159,7 +159,7 @@ func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest 
 		prefix = header.Root
 	}
 	o := &outboundRequest{
-		host: header.Host(t.Spec, callerHost, t.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
+		host: header.UpstreamHost(t.Spec, callerHost, t.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
 	}
 	o.forwardedHost = headerValue(stored, "X-Forwarded-Host")
 	if !strings.HasPrefix(o.path, "/") {
@@ -169,7 +169,7 @@ func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest 
 		o.forwardedPrefix = strings.TrimSuffix(forwardedPrefix, upstreamPath[:len(upstreamPath)-len(o.path)])
 		o.path = upstreamPath
 	}
-	o.locationRewriter = header.LocationRewriter{Replica: t.Address, Host: callerHost, FixPaths: t.Spec.FixPaths}
+	o.locationRewriter = header.LocationRewriter{ReplicaAddr: t.Address, Host: callerHost, FixPaths: t.Spec.FixPaths}
 	if o.forwardedPrefix != header.Root {
 		o.locationRewriter.Prefix = o.forwardedPrefix
 	}
@@ -194,7 +194,7 @@ func (o *outboundRequest) buildRequestHeader(
 	if query := stored.GetQuery(); query != "" {
 		target += "?" + query
 	}
-	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: o.host, Fields: func(
+	return upstream.RequestHeader{Method: stored.GetMethod(), Target: target, Host: o.host, YieldFields: func(
 		yield func(name, value string),
 	) {
 		for _, h := range stored.GetHeaders() {

@@ -19,7 +19,7 @@ func toStoredResponse(resp *http.Response, reservation *Reservation) *wire.Store
 	switch body, err := readResponseBody(resp, reservation); {
 	case errors.Is(err, ErrTooLarge):
 		stored.Omitted = "it was larger than is kept (1 MiB)"
-	case errors.Is(err, ErrFull):
+	case errors.Is(err, ErrBudgetExhausted):
 		stored.Omitted = "the edge that took it had no memory left for answers at that moment"
 	case err != nil:
 		stored.Omitted = "it broke off"
@@ -32,19 +32,19 @@ func toStoredResponse(resp *http.Response, reservation *Reservation) *wire.Store
 	return stored
 }
 
-// readResponseBody reads at most wire.MaxAnswerBody bytes, and grows the memory reservation along with its
+// readResponseBody reads at most wire.MaxResponseBody bytes, and grows the memory reservation along with its
 // buffer.
 func readResponseBody(resp *http.Response, reservation *Reservation) ([]byte, error) {
-	if resp.ContentLength > wire.MaxAnswerBody && resp.Body != http.NoBody {
+	if resp.ContentLength > wire.MaxResponseBody && resp.Body != http.NoBody {
 		return nil, ErrTooLarge
 	}
 	var body []byte
 	for {
 		if len(body) == cap(body) {
-			if len(body) > wire.MaxAnswerBody {
+			if len(body) > wire.MaxResponseBody {
 				return nil, ErrTooLarge
 			}
-			growBy := min(max(resp.ContentLength, bufferGrowthBytes), wire.MaxAnswerBody-int64(len(body))) + 1
+			growBy := min(max(resp.ContentLength, bufferGrowthBytes), wire.MaxResponseBody-int64(len(body))) + 1
 			if err := reservation.Grow(growBy); err != nil {
 				return nil, err
 			}
@@ -53,7 +53,7 @@ func readResponseBody(resp *http.Response, reservation *Reservation) ([]byte, er
 		n, err := resp.Body.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		switch {
-		case len(body) > wire.MaxAnswerBody:
+		case len(body) > wire.MaxResponseBody:
 			return nil, ErrTooLarge
 		case errors.Is(err, io.EOF):
 			return body, nil

@@ -55,7 +55,7 @@ func (t Transport) SendEvent(
 
 // SendCall is like SendEvent for an async call, and takes the success statuses from the function's
 // DefaultAsync configuration. If body is not nil, it replaces the request's body. If responseMemory is not
-// nil, Response.Stored holds the response with a body of up to wire.MaxAnswerBody bytes, which are added to
+// nil, Response.Stored holds the response with a body of up to wire.MaxResponseBody bytes, which are added to
 // that reservation.
 func (t Transport) SendCall(
 	ctx context.Context, target Target, request *wire.StoredRequest, body *upstream.Body, extra http.Header,

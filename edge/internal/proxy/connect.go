@@ -78,7 +78,7 @@ func (f *Forwarder) dialReplica(
 	go func() {
 		select {
 		case <-x.lease.BacklogFreed():
-			shouldRedial <- notify.Pause(dialCtx, acceptDelay)
+			shouldRedial <- notify.Sleep(dialCtx, acceptDelay)
 			cancel()
 		case <-dialCtx.Done():
 			shouldRedial <- false
@@ -104,7 +104,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 	if !backlogFull && !slices.Contains(x.refusingReplicas, currentKey) { // a replica may refuse again after a wait
 		x.refusingReplicas = append(x.refusingReplicas, currentKey)
 	}
-	nextLease, ok := x.Next(func(r *replica.Replica) bool {
+	nextLease, ok := x.TryNextLease(func(r *replica.Replica) bool {
 		return r.IncarnationKey() == currentKey || slices.Contains(x.refusingReplicas, r.IncarnationKey())
 	})
 	if ok {
@@ -125,7 +125,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 		return nil
 	}
 	x.lease.End() // WaitForLease may need the concurrency slot that this lease holds
-	nextLease, ok = x.Wait()
+	nextLease, ok = x.WaitForLease()
 	if !ok {
 		return fmt.Errorf("%w: %w", reason, cause)
 	}

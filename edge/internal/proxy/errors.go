@@ -21,7 +21,7 @@ const maxReasonBytes = 300
 // prove that: net/http also cancels it when the read deadline of a slow body expires, before the goroutine
 // that reads the body has recorded the cause. This method therefore waits for that goroutine first.
 func (x *exchange) callerDisconnected() bool {
-	if x.inbound.Context().Err() == nil && !x.disconnectWatch.Gone() {
+	if x.inbound.Context().Err() == nil && !x.disconnectWatch.Disconnected() {
 		return false
 	}
 	if x.body != nil {
@@ -32,7 +32,7 @@ func (x *exchange) callerDisconnected() bool {
 
 // DialTimeoutProblem returns the problem to report when the ready replicas of f accepted no connection in time.
 // They count as busy if this edge has connected to one of them before, and as unreachable otherwise.
-func DialTimedOut /*→DialTimeoutProblem*/ (f *replica.Function) problem.Problem {
+func DialTimeoutProblem(f *replica.Function) problem.Problem {
 	functionName := f.Name()
 	if f.NeverReached() {
 		return problem.Problem{
@@ -67,7 +67,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 	}
 	switch {
 	case errors.As(err, &tooLargeErr):
-		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLargeErr.Limit).TooLarge()
+		p = message.SyncLimit(x.lease.Function.Spec().MaxBodySize, tooLargeErr.Limit).TooLargeProblem()
 	case x.bodyTooSlow.Load():
 		w.Header().Set("Connection", "close")
 		p = problem.Problem{
@@ -91,7 +91,7 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 				" (DefaultSync.HttpTimeout of SlimFaas/Configuration).",
 		}
 	case errors.Is(err, errAcceptTimeout):
-		p = DialTimedOut(x.lease.Function)
+		p = DialTimeoutProblem(x.lease.Function)
 	case errors.Is(err, errAllRefused):
 		p = problem.Problem{
 			RetryAfter: time.Second,
@@ -100,13 +100,13 @@ func (f *Forwarder) writeError(w http.ResponseWriter, x *exchange, err error) {
 			Detail: "Every ready replica refused the connection, or did not take it in time; nothing was sent. " +
 				"GET /explain tells what is known of them.",
 		}
-		if x.Internal {
+		if x.IsInternalCaller {
 			p.Detail += x.lease.Function.Diagnosis()
 		}
 	case errors.Is(err, upstream.ErrInvalidResponse): // not held against the replica: one bad request may cause this
 		p.Title, p.Detail = "The function's answer is no valid HTTP",
 			"The function has run, and what it answered cannot be passed on."
-		if x.Internal {
+		if x.IsInternalCaller {
 			text := printable.String(err.Error())
 			p.Detail += " " + strings.ToValidUTF8(text[:min(len(text), maxReasonBytes)], "")
 		}

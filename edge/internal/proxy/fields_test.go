@@ -27,7 +27,8 @@ func FuzzFields(f *testing.F) {
 			t.Skip()
 		}
 		x := &exchange{headerRules: header.Request{
-			Header: received.Header, Host: received.Host, Peer: "203.0.113.5", Proxied: fromTrustedProxy, Prefix: "/function/f",
+			Header: received.Header, Host: received.Host, PeerIP: "203.0.113.5", FromTrustedProxy: fromTrustedProxy,
+			Prefix: "/function/f",
 		}}
 		var fields []byte
 		x.yieldHeaderFields(func(name, value string) { fields = http1.AppendField(fields, name, value) })

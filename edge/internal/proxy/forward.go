@@ -57,30 +57,30 @@ type Call struct {
 	// Start is when the call began.
 	Start time.Time
 	// InitialLease is the lease of the replica to use. Serve ends the lease.
-	First/*→InitialLease*/ *replica.Lease
+	InitialLease *replica.Lease
 	// SentExchange, if not nil, is an exchange on which the whole request was already sent to the replica of
 	// InitialLease. See SteppedCall.
 	SentExchange upstream.Exchange
 	// TryNextLease leases an untried replica, if one is available without waiting.
-	Next/*→TryNextLease*/ func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool)
+	TryNextLease func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool)
 	// WaitForLease blocks until it can lease a replica, or returns false if waiting is pointless. The call
 	// holds no lease in the meantime.
-	Wait/*→WaitForLease*/ func() (*replica.Lease, bool)
+	WaitForLease func() (*replica.Lease, bool)
 	// ConnectTimeout limits how long after Start a busy replica is redialed.
 	ConnectTimeout time.Duration
 	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
 	// StreamIdleTimeout is the idle time after which a stream stops keeping the function awake. 0: never.
-	StreamIdle/*→StreamIdleTimeout*/ time.Duration
+	StreamIdleTimeout time.Duration
 	// OnResponse, if not nil, is called with the replica and its response header before the header is sent to
 	// the caller.
 	OnResponse func(*replica.Replica, http.Header)
 	// IsInternalCaller marks an internal caller, whose error responses include diagnostic details.
-	Internal/*→IsInternalCaller*/ bool
+	IsInternalCaller bool
 	// KeepForwardedHeaders keeps the X-Forwarded-* headers of the peer, a trusted proxy.
-	KeepForwarded/*→KeepForwardedHeaders*/ bool
+	KeepForwardedHeaders bool
 	// ResponseTruncated, if not nil, is set to true when the function, rather than the caller, cuts a response short.
-	Truncated/*→ResponseTruncated*/ *bool
+	ResponseTruncated *bool
 }
 
 // exchange holds the state of a Call in progress.
@@ -124,11 +124,11 @@ const maxDuration = time.Duration(1<<63 - 1)
 // Serve forwards r and writes the response to w. If the response fails after its header was sent, Serve
 // aborts the caller's connection by panicking with http.ErrAbortHandler.
 func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
-	x := &exchange{Call: c, lease: c.First, inbound: r, respHeader: w.Header()}
+	x := &exchange{Call: c, lease: c.InitialLease, inbound: r, respHeader: w.Header()}
 	x.initHeaderRules(r)
 	x.callerIdleTimeout = f.IdleTimeoutFor(x.lease.Function)
-	if c.StreamIdle > 0 {
-		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdle}
+	if c.StreamIdleTimeout > 0 {
+		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdleTimeout}
 		w = &activityWriter{w, x.idleMonitor}
 	}
 	defer func() {
@@ -178,9 +178,9 @@ var errResponseTruncated = errors.New("response truncated")
 // abortResponse aborts the caller's connection after relayResponse has failed. It sets ResponseTruncated,
 // which counts as a failure of the function, unless the caller left or the replica is being stopped.
 func (x *exchange) abortResponse(err error) {
-	if x.Truncated != nil && errors.Is(err, errResponseTruncated) {
-		callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Gone() || x.bodyUnreadable.Load()
-		*x.Truncated = !callerGone && x.lease.Usable()
+	if x.ResponseTruncated != nil && errors.Is(err, errResponseTruncated) {
+		callerGone := x.inbound.Context().Err() != nil || x.disconnectWatch.Disconnected() || x.bodyUnreadable.Load()
+		*x.ResponseTruncated = !callerGone && x.lease.Usable()
 	}
 	panic(http.ErrAbortHandler)
 }
@@ -192,7 +192,8 @@ func (x *exchange) initHeaderRules(r *http.Request) {
 	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
 	x.headerRules = header.Request{
-		Header: r.Header, Host: r.Host, Peer: peer, Secure: r.TLS != nil, Proxied: x.KeepForwarded, Prefix: x.Prefix,
+		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: x.KeepForwardedHeaders,
+		Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
 	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.headerRules.ProxyPrefix(), FixPaths: spec.FixPaths}
@@ -203,7 +204,7 @@ func (x *exchange) initHeaderRules(r *http.Request) {
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
-	return header.Host(x.lease.Function.Spec(), x.headerRules.Host, x.lease.Address)
+	return header.UpstreamHost(x.lease.Function.Spec(), x.headerRules.Host, x.lease.Address)
 }
 
 // startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.
@@ -254,7 +255,7 @@ func (x *exchange) processResponseHeader(respHeader http.Header) error {
 			delete(respHeader, name)
 		}
 	}
-	x.rewriter.Replica = x.lease.Address
+	x.rewriter.ReplicaAddr = x.lease.Address
 	x.rewriter.Rewrite(respHeader)
 	header.ResolveCORS(respHeader, x.respHeader)
 	if x.OnResponse != nil {

@@ -88,13 +88,13 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 		}
 		f.Serve(w, r, proxy.Call{
 			Start: time.Now(),
-			Path:  parsedRoute.Rest, Query: parsedRoute.Query, ForceQuery: parsedRoute.HasQuery, First: lease,
-			HeaderTimeout: p.callTimeout,
-			KeepForwarded: p.peerIsTrustedProxy, Internal: p.callerIsInternal,
-			Next: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
+			Path:  parsedRoute.Subpath, Query: parsedRoute.Query, ForceQuery: parsedRoute.HasQuery, InitialLease: lease,
+			HeaderTimeout:        p.callTimeout,
+			KeepForwardedHeaders: p.peerIsTrustedProxy, IsInternalCaller: p.callerIsInternal,
+			TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
 				return p.fn.Choose(load.Sync, wasTried)
 			},
-			Wait: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.callTimeout,
+			WaitForLease: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.callTimeout,
 		})
 	})
 	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler),

@@ -181,14 +181,14 @@ func (x *exchange) watchConn(ctx context.Context, r *http.Request, conn upstream
 // in so that the method value can be allocated once and reused.
 func (x *exchange) requestHeader(yieldFields func(yield func(name, value string))) upstream.RequestHeader {
 	return upstream.RequestHeader{
-		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), Fields: yieldFields,
-		Length: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
+		Method: x.inbound.Method, Target: requestTarget(x), Host: x.upstreamHost(), YieldFields: yieldFields,
+		ContentLength: x.contentLength(), Body: x.inlineBody, Trailer: x.trailer, Upgrade: upgradeProtocols(x.inbound),
 	}
 }
 
 // cancelCause returns why the exchange was canceled, or nil if it was not.
 func (x *exchange) cancelCause(ctx context.Context) error {
-	if x.disconnectWatch.Gone() {
+	if x.disconnectWatch.Disconnected() {
 		return context.Canceled // the caller has disconnected, but ctx may not be canceled yet
 	}
 	return context.Cause(ctx)
@@ -249,7 +249,7 @@ func (x *exchange) contentLength() int64 {
 
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
-	x.headerRules.Fields(yield)
+	x.headerRules.YieldFields(yield)
 	if header.ContainsToken(x.headerRules.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}

@@ -36,7 +36,7 @@ func (p *testProxy) postWithPauses(t *testing.T, chunkCount int, pause time.Dura
 	fmt.Fprint(c, "POST /function/fib HTTP/1.1\r\nHost: e\r\nTransfer-Encoding: chunked\r\n\r\n")
 	for range chunkCount {
 		fmt.Fprint(c, "1\r\nx\r\n")
-		notify.Pause(t.Context(), pause)
+		notify.Sleep(t.Context(), pause)
 	}
 	if pause > 0 { // otherwise stall until the edge responds
 		fmt.Fprint(c, "0\r\n\r\n")
@@ -100,7 +100,7 @@ func TestCallerIdleTimeoutAppliesToHTTP2Downloads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.wantComplete {
-			notify.Pause(t.Context(), c.pause)
+			notify.Sleep(t.Context(), c.pause)
 		} else {
 			testkit.Eventually(t, 10*time.Second, "the stalled caller is disconnected", func() bool {
 				return p.tracker.OpenCalls() == 0

@@ -42,7 +42,7 @@ type SteppedCall struct {
 	exchange     exchange
 	yieldFields  func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
 	encoder      upstream.Encoder
-	parser       http1.Responses
+	parser       http1.ResponseParser
 	writer       *http1.ResponseWriter
 	output       bufferConn // receives what writer writes
 	lastRequest  requestHeaderCache
@@ -112,7 +112,7 @@ func (s *SteppedCall) Begin() http.ResponseWriter {
 func (s *SteppedCall) AppendRequest(
 	b []byte, r *http.Request, c *Call, isRepeatedRequest bool,
 ) (_ []byte, reuse upstream.ReusePolicy) {
-	x, cache, lease := &s.exchange, &s.lastRequest, c.First
+	x, cache, lease := &s.exchange, &s.lastRequest, c.InitialLease
 	if spec := lease.Function.Spec(); !isRepeatedRequest || spec != cache.spec || lease.Address != cache.address {
 		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
 		x.initHeaderRules(r)
@@ -130,7 +130,7 @@ func (s *SteppedCall) AppendRequest(
 // response from the replica. It does not end the lease.
 func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
 	x, cache := &s.exchange, &s.lastResponse
-	x.rewriter.Replica = x.lease.Address
+	x.rewriter.ReplicaAddr = x.lease.Address
 	if len(received) == cache.Size && cache.matches(received, x, now) {
 		x.lease.MarkResponded()
 		return append(append(b, cache.encoded...), received[len(cache.receivedHeader):]...), cache.ResponseInfo

@@ -132,17 +132,17 @@ func TestRefusingReplicaIsReportedAfterOneSecond(t *testing.T) {
 		defer lease.End()
 		for range 10 {
 			lease.MarkDialFailed(true)
-			if got := f.Refusing(); len(got) != 0 {
+			if got := f.RefusingReplicas(); len(got) != 0 {
 				t.Fatalf("reported too early: %v", got)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
 		lease.MarkDialFailed(true)
-		if got := f.Refusing(); len(got) != 1 || got[0] != "fn-fib-1" {
+		if got := f.RefusingReplicas(); len(got) != 1 || got[0] != "fn-fib-1" {
 			t.Fatalf("after a second, Refusing = %v", got)
 		}
 		lease.MarkResponded()
-		if got := f.Refusing(); len(got) != 0 {
+		if got := f.RefusingReplicas(); len(got) != 0 {
 			t.Fatalf("still reported after a response: %v", got)
 		}
 	})

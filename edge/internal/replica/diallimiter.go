@@ -128,7 +128,7 @@ func (r *Replica) timedOutRecently() bool {
 }
 
 // BacklogFullReplicas lists the replicas that this edge has reached before, and whose dials have lately timed out.
-func (f *Function) FullReplicas /*→BacklogFullReplicas*/ () (names []string) {
+func (f *Function) BacklogFullReplicas() (names []string) {
 	for _, r := range f.Replicas() {
 		if r.timedOutRecently() && r.wasReached() {
 			names = append(names, r.Name)

@@ -42,7 +42,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if redialCount != 1 || !f.HasFullBacklog() || len(leaseUpTo(f, 1)) != 0 || len(f.FullReplicas()) != 1 {
+	if redialCount != 1 || !f.HasFullBacklog() || len(leaseUpTo(f, 1)) != 0 || len(f.BacklogFullReplicas()) != 1 {
 		t.Fatalf("%d calls may redial, full: %v", redialCount, f.HasFullBacklog())
 	}
 	if delivery, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {

@@ -99,14 +99,14 @@ func (f *Function) Load() *load.Function { return f.load }
 func (f *Function) Replicas() []*Replica { return f.snapshot.Load().replicas }
 
 // UsableReplicas returns the replicas that can take a call now.
-func (f *Function) Ready /*→UsableReplicas*/ () []*Replica {
+func (f *Function) UsableReplicas() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.Usable() })
 }
 
 // DrainingReplicas returns, for each draining replica, the record's version and the number of open calls.
 // Because the snapshot is read before the counter, a zero is final: a call that is counted later finds the
 // replica unusable and backs out.
-func (f *Function) Draining /*→DrainingReplicas*/ () []*wire.DrainReport {
+func (f *Function) DrainingReplicas() []*wire.DrainReport {
 	snapshot := f.snapshot.Load()
 	var reports []*wire.DrainReport
 	for _, r := range snapshot.replicas {
@@ -121,7 +121,7 @@ func (f *Function) Draining /*→DrainingReplicas*/ () []*wire.DrainReport {
 
 // BusyReplicas returns the replicas that have open calls and are not draining, busiest first, so that the scaler can
 // prefer to remove another. It returns nil if there is only one replica, since there is no choice then.
-func (f *Function) Busy /*→BusyReplicas*/ () []*wire.BusyReplica {
+func (f *Function) BusyReplicas() []*wire.BusyReplica {
 	const maxReplicas = 100 // this many 253-byte names fit in a bus message
 	snapshot := f.snapshot.Load()
 	if len(snapshot.replicas) < 2 {
@@ -189,7 +189,7 @@ const dialFailureConfirmDelay = time.Second
 
 // RefusingReplicas returns the usable replicas that have refused every connection from this edge for
 // dialFailureConfirmDelay.
-func (f *Function) Refusing /*→RefusingReplicas*/ () (names []string) {
+func (f *Function) RefusingReplicas() (names []string) {
 	for _, r := range f.snapshot.Load().replicas {
 		if r.state.isRefusalConfirmed() && r.state.isUsable() {
 			names = append(names, r.Name)
@@ -249,7 +249,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 		}
 		state := f.replicaStates[key]
 		if state == nil {
-			state = &replicaState{dialLimiter: dialLimiter{backlogFreed: notify.New()}}
+			state = &replicaState{dialLimiter: dialLimiter{backlogFreed: notify.NewSignal()}}
 		}
 		newStates[key] = state
 		entry := &Replica{
@@ -284,7 +284,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	for key, state := range f.replicaStates {
 		if newStates[key] == nil {
 			if state.inRecord {
-				f.removedUntil[key] = now.Add(2 * wire.ReplicaHintKept)
+				f.removedUntil[key] = now.Add(2 * wire.ReplicaHintTTL)
 			}
 			state.routingMode.Store(routingDisabled)
 			state.load.SetDraining(false)
@@ -301,7 +301,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 // window.
 func (f *Function) WokeWithin(window time.Duration) bool {
 	cutoff := time.Now().Add(-window).UnixNano()
-	ready := f.Ready()
+	ready := f.UsableReplicas()
 	return len(ready) > 0 && !slices.ContainsFunc(ready, func(r *Replica) bool {
 		return r.state.usableSince.Load() < cutoff
 	})

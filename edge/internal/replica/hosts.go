@@ -17,7 +17,7 @@ func (s *Set) ByHost(host string) (name string, ok bool) {
 	if hosts == nil {
 		return "", false
 	}
-	return hosts.find(function.HostName(host))
+	return hosts.find(function.NormalizeHost(host))
 }
 
 // hostTable maps host names to function names. Wildcards are keyed by what follows the star, such as

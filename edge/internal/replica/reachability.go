@@ -24,7 +24,7 @@ func (r *Replica) wasReached() bool {
 
 // NeverReached reports whether the function has usable replicas, and this edge has connected to none of them.
 func (f *Function) NeverReached() bool {
-	ready := f.Ready()
+	ready := f.UsableReplicas()
 	return len(ready) > 0 && !slices.ContainsFunc(ready, (*Replica).wasReached)
 }
 

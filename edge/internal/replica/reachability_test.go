@@ -16,8 +16,8 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 		defer lease.End()
 		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()
-			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.FullReplicas()) != wantBacklogFull {
-				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.FullReplicas())
+			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.BacklogFullReplicas()) != wantBacklogFull {
+				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.BacklogFullReplicas())
 			}
 		}
 		lease.MarkDialFailed(false)

@@ -58,7 +58,7 @@ func newSet(t *testing.T, rec *wire.FunctionRecord) (*replica.Set, *replica.Func
 // openCallsOnDrainingReplicas returns the number of open calls on each draining replica.
 func openCallsOnDrainingReplicas(f *replica.Function) map[string]int {
 	counts := map[string]int{}
-	for _, d := range f.Draining() {
+	for _, d := range f.DrainingReplicas() {
 		counts[d.Replica] = int(d.Open)
 	}
 	return counts
@@ -80,7 +80,7 @@ func TestLeasesAreSpreadEvenly(t *testing.T) {
 	if got["fn-fib-1"] != 2 || got["fn-fib-2"] != 2 || got["fn-fib-3"] != 2 {
 		t.Errorf("reservations %v, want 2 each", got)
 	}
-	if busy := f.Busy(); len(busy) != 3 || busy[0].GetOpen() != 2 {
+	if busy := f.BusyReplicas(); len(busy) != 3 || busy[0].GetOpen() != 2 {
 		t.Errorf("busy replicas: %v", busy)
 	}
 }
@@ -131,7 +131,7 @@ func TestUsabilityFollowsReplicaState(t *testing.T) {
 	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, starting), newReplica(3, draining),
 		newReplica(4, gone), newReplica(5, pending), noLongerReady, noPort))
 	var names []string
-	for _, r := range f.Ready() {
+	for _, r := range f.UsableReplicas() {
 		names = append(names, r.Name)
 	}
 	if !slices.Equal(names, []string{"fn-fib-1"}) {
@@ -165,26 +165,26 @@ func TestEdgeProbeAppliesOnlyUntilFirstReady(t *testing.T) {
 		}
 	}
 	r.EndProbe(f, false)
-	if len(f.Ready()) != 0 || notifications != 0 {
+	if len(f.UsableReplicas()) != 0 || notifications != 0 {
 		t.Fatal("a failed probe made the replica usable")
 	}
 	r.EndProbe(f, true)
-	if len(f.Ready()) != 1 || notifications != 1 {
+	if len(f.UsableReplicas()) != 1 || notifications != 1 {
 		t.Fatal("a successful probe did not make the replica usable")
 	}
 	s.Apply(newRecord(1, 2, newReplica(1, starting)), defaultSpec()) // the orchestrator lags behind: still usable
-	if len(f.Ready()) != 1 {
+	if len(f.UsableReplicas()) != 1 {
 		t.Fatal("a lagging record overrode the successful probe")
 	}
 	s.Apply(newRecord(1, 3, newReplica(1, ready)), defaultSpec())
 	s.Apply(newRecord(1, 4, newReplica(1, starting)), defaultSpec()) // after Ready, only the orchestrator decides
-	if len(f.Ready()) != 0 {
+	if len(f.UsableReplicas()) != 0 {
 		t.Fatal("a replica that is not ready any more is used")
 	}
 	restarted := newReplica(1, starting)
 	restarted.Instance = "life-1b"
 	s.Apply(newRecord(1, 5, restarted), defaultSpec())
-	if len(f.Ready()) != 0 || !f.Replicas()[0].NeedsProbe() {
+	if len(f.UsableReplicas()) != 0 || !f.Replicas()[0].NeedsProbe() {
 		t.Fatal("a new incarnation must be probed again")
 	}
 }
@@ -246,11 +246,11 @@ func TestHintLastsUntilRecordOrNewEpoch(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(3, 1))
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(1, ready)})
-	if len(f.Ready()) != 1 || !f.Ready()[0].IsHinted {
+	if len(f.UsableReplicas()) != 1 || !f.UsableReplicas()[0].IsHinted {
 		t.Fatal("the hinted replica is not used")
 	}
 	s.Apply(newRecord(3, 2), defaultSpec()) // same epoch, and the replica is not listed yet
-	if len(f.Ready()) != 1 {
+	if len(f.UsableReplicas()) != 1 {
 		t.Fatal("a record of the same epoch removed the hint")
 	}
 	s.Apply(newRecord(3, 3, newReplica(1, starting)), defaultSpec())
@@ -279,7 +279,7 @@ func TestStaleHintIsIgnored(t *testing.T) {
 		t.Fatal("a replica that has gone is used again")
 	}
 	s.Apply(newRecord(3, 3, newReplica(1, ready)), defaultSpec())
-	if len(f.Ready()) != 1 {
+	if len(f.UsableReplicas()) != 1 {
 		t.Fatal("a record did not bring the replica back")
 	}
 	// A hint for a replica that was never in a record is dropped when a connection is refused.
@@ -290,7 +290,7 @@ func TestStaleHintIsIgnored(t *testing.T) {
 		t.Fatal("the hinted replica is not used")
 	}
 	lease.MarkDialFailed(false)
-	if len(f.Ready()) != 1 {
+	if len(f.UsableReplicas()) != 1 {
 		t.Fatal("a dial timeout dropped the hint")
 	}
 	lease.MarkDialFailed(true)

@@ -31,7 +31,7 @@ type Set struct {
 	// pending requests can try again. Set it before the first Apply.
 	OnAvailable func(*Function) `json:"Woken"`
 	// OnSlotsChanged is called, outside locks, when SlotReport has something new. Set it before the first Apply.
-	SlotsChanged/*→OnSlotsChanged*/ func() `json:"SlotsChanged"`
+	OnSlotsChanged func() `json:"SlotsChanged"`
 
 	epoch            atomic.Uint64                     // the highest epoch applied
 	functions        sync.Map                          // name → *Function; read without a lock
@@ -82,7 +82,7 @@ func (s *Set) Apply(rec *wire.FunctionRecord, spec *function.Specification) {
 	if f == nil {
 		return
 	}
-	if len(f.Draining()) > 0 {
+	if len(f.DrainingReplicas()) > 0 {
 		f.load.MarkChanged()
 	}
 	if f.HasSyncLimit() {
@@ -120,7 +120,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 	if systemNamespace := rec.GetOwnNamespace(); systemNamespace != "" {
 		s.systemNamespaces.Store(systemNamespace, nil)
 	}
-	if strings.HasPrefix(rec.GetName(), job.TablePrefix) {
+	if strings.HasPrefix(rec.GetName(), job.FunctionKeyPrefix) {
 		s.applyJob(rec, spec)
 		return nil
 	}
@@ -160,7 +160,7 @@ func (s *Set) applyRecord(rec *wire.FunctionRecord, spec *function.Specification
 }
 
 // AddHint adds a replica that a scaler announced ahead of the function table. The hint is used until it
-// expires (after wire.ReplicaHintKept), or a record lists the replica or has a higher epoch. Hints for
+// expires (after wire.ReplicaHintTTL), or a record lists the replica or has a higher epoch. Hints for
 // unknown functions are ignored, because the access rules are in the record.
 func (s *Set) AddHint(hintMsg *wire.ReplicaHint) {
 	f, ok := s.Get(hintMsg.GetFunction())
@@ -168,7 +168,7 @@ func (s *Set) AddHint(hintMsg *wire.ReplicaHint) {
 		return
 	}
 	s.mu.Lock()
-	f.addHint(hintMsg.GetReplica(), time.Now().Add(wire.ReplicaHintKept))
+	f.addHint(hintMsg.GetReplica(), time.Now().Add(wire.ReplicaHintTTL))
 	s.mu.Unlock()
 	if s.OnAvailable != nil {
 		s.OnAvailable(f)

@@ -119,8 +119,8 @@ func (s *Set) markSlotsChanged(name string) {
 	}
 	s.slotReports.changedFunctions[name] = struct{}{}
 	s.slotReports.mu.Unlock()
-	if s.SlotsChanged != nil {
-		s.SlotsChanged()
+	if s.OnSlotsChanged != nil {
+		s.OnSlotsChanged()
 	}
 }
 

@@ -24,7 +24,7 @@ type slotFixture struct {
 
 func newSlotFixture(t *testing.T, perFunction, perReplica int) *slotFixture {
 	fx := &slotFixture{T: t, Set: NewSet(load.NewTracker())}
-	fx.SlotsChanged = func() { fx.reportRequests.Add(1) }
+	fx.OnSlotsChanged = func() { fx.reportRequests.Add(1) }
 	fx.spec = function.Specification{NumberParallelRequestSync: perFunction, NumberParallelRequestPerPodSync: perReplica}
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_READY)
 	return fx
@@ -215,7 +215,7 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	if _, ok := f.tryLease(pickedReplica, load.Sync, true); ok {
 		t.Error("the call has begun")
 	}
-	if open := f.Draining()[0].GetOpen(); open != 0 {
+	if open := f.DrainingReplicas()[0].GetOpen(); open != 0 {
 		t.Errorf("%d calls are open", open)
 	}
 }

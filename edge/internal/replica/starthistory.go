@@ -14,9 +14,9 @@ type StartHistory struct {
 	StartingSince time.Time
 	ReadySince    time.Time // zero if no replica is ready
 	// if false, it was already ready in the first record, at ReadySince
-	StartSeen/*→SawBecomeReady*/ bool
-	TypicalStart/*→TypicalStartDuration*/ time.Duration // moving average of start durations; 0 if none was seen
-	Crash/*→CrashDetail*/ string                        // status detail of a crashed replica that is not ready again
+	SawBecomeReady       bool
+	TypicalStartDuration time.Duration // moving average of start durations; 0 if none was seen
+	CrashDetail          string        // status detail of a crashed replica that is not ready again
 
 	crashedReplica    string // the replica that CrashDetail describes
 	hasRecord         bool   // at least one record was applied
@@ -35,32 +35,33 @@ func isStarting(r *wire.Replica) bool {
 
 // withRecord returns the history updated with a new record.
 func (h StartHistory) withRecord(record *wire.FunctionRecord, now time.Time) StartHistory {
-	updated := StartHistory{TypicalStart: h.TypicalStart, hasRecord: true}
+	updated := StartHistory{TypicalStartDuration: h.TypicalStartDuration, hasRecord: true}
 	for _, r := range record.GetReplicas() {
 		switch {
 		case !isStarting(r):
 		case IsCrashDetail(r.GetDetail()):
-			updated.crashedReplica, updated.Crash = r.GetName(), r.GetDetail()
+			updated.crashedReplica, updated.CrashDetail = r.GetName(), r.GetDetail()
 		case r.GetName() == h.crashedReplica: // the record omits the crash while the replica restarts
-			updated.crashedReplica, updated.Crash = h.crashedReplica, h.Crash
+			updated.crashedReplica, updated.CrashDetail = h.crashedReplica, h.CrashDetail
 		}
 	}
 	switch {
 	case slices.ContainsFunc(record.GetReplicas(), isReady):
-		updated.ReadySince, updated.StartSeen = h.ReadySince, h.StartSeen
+		updated.ReadySince, updated.SawBecomeReady = h.ReadySince, h.SawBecomeReady
 		if h.ReadySince.IsZero() {
-			updated.ReadySince, updated.StartSeen = now, h.hasRecord
+			updated.ReadySince, updated.SawBecomeReady = now, h.hasRecord
 		}
-		if startDuration := now.Sub(h.StartingSince); h.isStartMeasurable && h.TypicalStart == 0 {
-			updated.TypicalStart = startDuration
+		if startDuration := now.Sub(h.StartingSince); h.isStartMeasurable && h.TypicalStartDuration == 0 {
+			updated.TypicalStartDuration = startDuration
 		} else if h.isStartMeasurable {
-			updated.TypicalStart = (2*h.TypicalStart + startDuration) / 3
+			updated.TypicalStartDuration = (2*h.TypicalStartDuration + startDuration) / 3
 		}
 	case record.GetWanted() == 0: // the desired replica count is 0
 	case h.StartingSince.IsZero():
-		updated.StartingSince, updated.isStartMeasurable = now, h.hasRecord && h.ReadySince.IsZero() && updated.Crash == ""
+		updated.StartingSince, updated.isStartMeasurable = now, h.hasRecord && h.ReadySince.IsZero() &&
+			updated.CrashDetail == ""
 	default:
-		updated.StartingSince, updated.isStartMeasurable = h.StartingSince, h.isStartMeasurable && updated.Crash == ""
+		updated.StartingSince, updated.isStartMeasurable = h.StartingSince, h.isStartMeasurable && updated.CrashDetail == ""
 	}
 	return updated
 }

@@ -13,7 +13,7 @@ var (
 	// ErrWaitTimeout means that no replica became ready within the timeout.
 	ErrWaitTimeout = errors.New("no replica was ready in time")
 	// ErrFunctionRemoved means that the function was deleted while the request waited.
-	ErrGone = /*→ErrFunctionRemoved*/ errors.New("the function is gone")
+	ErrFunctionRemoved = errors.New("the function is gone")
 	// ErrInvalidConfig means that the function's annotations are invalid, so no scaler starts it.
 	ErrInvalidConfig = errors.New("the function is broken")
 	// ErrCrashLoop means that the function crashes at every start.

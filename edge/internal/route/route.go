@@ -78,7 +78,7 @@ type Route struct {
 	// Params are the remaining decoded parameters, such as the ID and status of a callback.
 	Params []string
 	// Subpath is the raw path after the name, with a leading slash. It is the path that the function receives.
-	Rest/*→Subpath*/ string
+	Subpath string
 	// Query is the raw query without the question mark. HasQuery is true if the target had one, even with an
 	// empty query.
 	Query    string
@@ -318,7 +318,7 @@ func ParseForHost(function, target string) Route {
 	if !strings.HasPrefix(path, "/") {
 		return Route{}
 	}
-	return Route{Family: Function, Name: function, Rest: path, Query: query, HasQuery: hasQuery, RoutedByHost: true}
+	return Route{Family: Function, Name: function, Subpath: path, Query: query, HasQuery: hasQuery, RoutedByHost: true}
 }
 
 // ForwardedPrefix returns the part of the caller's path that precedes Subpath, for X-Forwarded-Prefix.
@@ -380,9 +380,9 @@ func (p *pattern) match(path, remainingPath string) (Route, bool) {
 		r.Params = slices.Clone(paramValues[1:p.params])
 	}
 	if p.tail {
-		r.Rest = remainingPath
+		r.Subpath = remainingPath
 		if remainingPath == "" {
-			r.Rest = "/"
+			r.Subpath = "/"
 		}
 		return r, true
 	}

@@ -85,9 +85,9 @@ func TestParse(t *testing.T) {
 		if c.family == route.Unknown {
 			continue
 		}
-		if got.Name != c.name || got.Rest != c.subpath || got.Query != c.query {
+		if got.Name != c.name || got.Subpath != c.subpath || got.Query != c.query {
 			t.Errorf("%s: name %q rest %q query %q, want %q %q %q",
-				c.target, got.Name, got.Rest, got.Query, c.name, c.subpath, c.query)
+				c.target, got.Name, got.Subpath, got.Query, c.name, c.subpath, c.query)
 		}
 	}
 	callback := route.Parse("/async-function-callback/fib/0190/SUCCESS")
@@ -110,8 +110,8 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		path, _, _ := strings.Cut(target, "?")
-		if r.Rest != "" && r.Rest != "/" && !strings.HasSuffix(path, r.Rest) {
-			t.Fatalf("%q: rest %q is not what was sent", target, r.Rest)
+		if r.Subpath != "" && r.Subpath != "/" && !strings.HasSuffix(path, r.Subpath) {
+			t.Fatalf("%q: rest %q is not what was sent", target, r.Subpath)
 		}
 	})
 }
@@ -119,14 +119,14 @@ func FuzzParse(f *testing.F) {
 func TestParseForHost(t *testing.T) {
 	t.Parallel()
 	for target, want := range map[string]route.Route{
-		"/": {Family: route.Function, Name: "f", Rest: "/", RoutedByHost: true},
+		"/": {Family: route.Function, Name: "f", Subpath: "/", RoutedByHost: true},
 		"/metrics?a=%2F": {
-			Family: route.Function, Name: "f", Rest: "/metrics", Query: "a=%2F", HasQuery: true, RoutedByHost: true,
+			Family: route.Function, Name: "f", Subpath: "/metrics", Query: "a=%2F", HasQuery: true, RoutedByHost: true,
 		},
 		"//function/other/x?": {
-			Family: route.Function, Name: "f", Rest: "//function/other/x", HasQuery: true, RoutedByHost: true,
+			Family: route.Function, Name: "f", Subpath: "//function/other/x", HasQuery: true, RoutedByHost: true,
 		},
-		"http://app.example.com/a/": {Family: route.Function, Name: "f", Rest: "/a/", RoutedByHost: true},
+		"http://app.example.com/a/": {Family: route.Function, Name: "f", Subpath: "/a/", RoutedByHost: true},
 		"x":                         {},
 	} {
 		if got := route.ParseForHost("f", target); !reflect.DeepEqual(got, want) {

@@ -59,11 +59,11 @@ func (wq *waitQueue) enqueue(caller quota.Caller, ignoreCrashLoop bool) (*waiter
 		caller: caller, ignoreCrashLoop: ignoreCrashLoop, enqueuedAt: time.Now(), result: make(chan waitResult, 1),
 	}
 	wq.mu.Lock()
-	if len(wq.waiters) >= wq.waker.MaxPerFunction {
+	if len(wq.waiters) >= wq.waker.MaxPendingPerFunction {
 		wq.mu.Unlock()
 		return nil, replica.ErrTooManyPending
 	}
-	if limit := wq.waker.Rule.CallerLimit(int64(wq.waker.MaxPerFunction)); caller != (quota.Caller{}) &&
+	if limit := wq.waker.CallerQuota.CallerLimit(int64(wq.waker.MaxPendingPerFunction)); caller != (quota.Caller{}) &&
 		wq.countWaitersOf(caller) >= limit {
 		wq.mu.Unlock()
 		return nil, quota.ErrCallerLimit
@@ -159,7 +159,7 @@ func (wq *waitQueue) grantLeases() {
 	wq.mu.Lock()
 	defer wq.mu.Unlock()
 	if wq.function.Record().GetDeleted() {
-		wq.failWaiters(replica.ErrGone, func(*waiter) bool { return true })
+		wq.failWaiters(replica.ErrFunctionRemoved, func(*waiter) bool { return true })
 		return
 	}
 	if wq.function.PausedBy() != "" {
@@ -256,7 +256,7 @@ func (wq *waitQueue) publishWakeIfDue() (untilNextWake time.Duration, wakeNeeded
 		return wq.nextWakeAt.Sub(now), true
 	}
 	delay := wq.wakeBackoff
-	if err := wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.Name}); err != nil {
+	if err := wq.waker.Publish(&wire.Wake{Functions: []string{wq.function.Name()}, Edge: wq.waker.EdgeName}); err != nil {
 		delay = minWakeBackoff // the bus is down; retry soon, until the callers time out
 	} else {
 		wq.wakeBackoff = min(2*wq.wakeBackoff, maxWakeBackoff)

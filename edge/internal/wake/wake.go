@@ -36,7 +36,7 @@ const (
 
 // Options configures a Waker.
 type Options struct {
-	Name/*→EdgeName*/ string
+	EdgeName string
 	// Publish sends a wake on the bus.
 	Publish func(*wire.Wake) error
 	// Epoch returns the function table's current epoch, which increases whenever another scaler becomes the
@@ -48,8 +48,8 @@ type Options struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// MaxPendingPerFunction and MaxPendingTotal limit the pending requests, and CallerQuota limits one
 	// caller's share of each.
-	MaxPerFunction /*→MaxPendingPerFunction*/, MaxTotal/*→MaxPendingTotal*/ int
-	Rule/*→CallerQuota*/ quota.Rule
+	MaxPendingPerFunction, MaxPendingTotal int
+	CallerQuota                            quota.Rule
 }
 
 // Waker holds pending requests and wakes functions. Requests are served only while Run is running.
@@ -73,7 +73,7 @@ func New(o Options) *Waker {
 		Options: o, longTimeoutProber: newProber(o.Dial, probeTimeout),
 		shortTimeoutProber: newProber(o.Dial, shortConnectTimeout),
 		queues:             map[*replica.Function]*waitQueue{},
-		pendingQuota:       quota.NewPool("requests that wait for a replica", int64(o.MaxTotal), o.Rule),
+		pendingQuota:       quota.NewPool("requests that wait for a replica", int64(o.MaxPendingTotal), o.CallerQuota),
 	}
 }
 
@@ -110,7 +110,7 @@ func (w *Waker) queueFor(f *replica.Function) *waitQueue {
 	defer w.mu.Unlock()
 	q := w.queues[f]
 	if q == nil {
-		q = &waitQueue{waker: w, function: f, recheck: notify.New()}
+		q = &waitQueue{waker: w, function: f, recheck: notify.NewSignal()}
 		w.queues[f] = q
 	}
 	return q
@@ -164,7 +164,7 @@ func (w *Waker) acquire(
 		return lease, replica.WaitTimes{}, nil
 	}
 	if f.Record().GetDeleted() {
-		return nil, replica.WaitTimes{}, replica.ErrGone
+		return nil, replica.WaitTimes{}, replica.ErrFunctionRemoved
 	}
 	if f.PausedBy() != "" {
 		return nil, replica.WaitTimes{}, replica.ErrPaused
@@ -254,7 +254,7 @@ func (w *Waker) EstimateRemaining(f *replica.Function) (timeLeft time.Duration, 
 }
 
 // TypicalStartDuration returns the function's typical cold start time as seen by this edge, or 0 if it has seen none.
-func (w *Waker) TypicalStart /*→TypicalStartDuration*/ (f *replica.Function) time.Duration {
+func (w *Waker) TypicalStartDuration(f *replica.Function) time.Duration {
 	q := w.queueFor(f)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -280,7 +280,7 @@ func (w *Waker) Wake(f *replica.Function) {
 	q.mu.Unlock()
 	if keepAwake {
 		// If this wake is lost, the load report shows the activity too.
-		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.Name})
+		_ = w.Publish(&wire.Wake{Functions: []string{f.Name()}, Edge: w.EdgeName})
 		return
 	}
 	q.ensureRunning()

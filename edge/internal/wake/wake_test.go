@@ -58,7 +58,7 @@ func newFixtureWithDialer(
 	fx := &fixture{tracker: load.NewTracker(), startedAt: time.Now()}
 	fx.set = replica.NewSet(fx.tracker)
 	fx.waker = wake.New(wake.Options{
-		Name: "edge-0", Epoch: fx.set.Epoch, MaxPerFunction: 5, MaxTotal: 8, Dial: dial,
+		EdgeName: "edge-0", Epoch: fx.set.Epoch, MaxPendingPerFunction: 5, MaxPendingTotal: 8, Dial: dial,
 		Publish: func(m *wire.Wake) error {
 			fx.mu.Lock()
 			defer fx.mu.Unlock()
@@ -353,7 +353,7 @@ func TestWaking(t *testing.T) {
 		c := fx.acquireAsync(t.Context(), time.Minute)
 		synctest.Wait()
 		fx.set.Apply(&wire.FunctionRecord{Name: "fib", Version: &wire.Version{Epoch: 1, Seq: 99}, Deleted: true}, nil)
-		if res := <-c; !errors.Is(res.err, replica.ErrGone) || res.elapsed != 0 {
+		if res := <-c; !errors.Is(res.err, replica.ErrFunctionRemoved) || res.elapsed != 0 {
 			t.Errorf("%+v", res)
 		}
 	})

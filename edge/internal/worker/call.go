@@ -89,8 +89,8 @@ func (c *conn) newCall() *call {
 // follows from internal header fields, which only an edge can set.
 func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	r, internalHeader := protocol.NewRequest(h.Method, h.Target), http.Header{}
-	if h.Fields != nil {
-		h.Fields(func(name, value string) {
+	if h.YieldFields != nil {
+		h.YieldFields(func(name, value string) {
 			if header.IsReserved(name) {
 				internalHeader.Set(name, value)
 			} else if name != "Expect" && !header.IsHopByHop(name) {
@@ -103,8 +103,8 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 	if h.Host != "" && !strings.Contains(h.Host, "@") {
 		r.Headers["Host"] = []string{h.Host}
 	}
-	if h.Length > 0 { // lets a handler detect a truncated body
-		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.Length, 10)}
+	if h.ContentLength > 0 { // lets a handler detect a truncated body
+		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.ContentLength, 10)}
 	}
 	ca.method = h.Method
 	ca.id = internalHeader.Get(message.HeaderElementID)
@@ -137,7 +137,8 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 		ca.respondWithStatus(message.StatusEventWithheld)
 		return true, nil
 	}
-	if ca.kind != kindSync && (h.Length < 0 || ca.messagePrefix.MessageSize(h.Length) > ca.conn.maxMessageBytes) {
+	if ca.kind != kindSync &&
+		(h.ContentLength < 0 || ca.messagePrefix.MessageSize(h.ContentLength) > ca.conn.maxMessageBytes) {
 		ca.respondWithStatus(http.StatusRequestEntityTooLarge) // the worker's client would close the connection
 		return true, nil
 	}
@@ -147,7 +148,7 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	} else if err != nil {
 		return false, err
 	}
-	hasFullBody := h.Length == 0 || h.Body != nil
+	hasFullBody := h.ContentLength == 0 || h.Body != nil
 	switch {
 	case ca.kind == kindSync:
 		ca.startSyncCall(request, h.Body, hasFullBody)
@@ -245,7 +246,7 @@ func (ca *call) SendBody(body io.Reader, length int64) (readErr, writeErr error)
 	}
 	// Read the whole body first: a message that is cut short would break the connection.
 	reservedBytes := length
-	if length <= protocol.MinMessageLimit {
+	if length <= protocol.DefaultMaxMessageSize {
 		reservedBytes = 0 // small bodies are bounded by the limits on concurrent attempts and events
 	} else if err := ca.conn.hub.largeBodyBytes.Acquire(ca.ctx, reservedBytes); err != nil {
 		return nil, errAborted

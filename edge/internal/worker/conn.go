@@ -76,7 +76,7 @@ type conn struct {
 func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, maxMessageBytes int64) *conn {
 	c := &conn{
 		hub: h, id: newID(), identity: identity, maxMessageBytes: maxMessageBytes, ws: ws, writer: writer{ws: ws, socket: s},
-		registrationVerdicts: make(chan registrationVerdict, 1), listedInFunctionTable: notify.New(),
+		registrationVerdicts: make(chan registrationVerdict, 1), listedInFunctionTable: notify.NewSignal(),
 		resultSlots: make(chan struct{}, maxPendingResults),
 		activeCalls: map[string]*call{}, external: identity.AllowExternal,
 	}

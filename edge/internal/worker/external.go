@@ -14,10 +14,10 @@ import (
 // authorize decides whether the caller may register functionName, and whether it is then an external worker.
 // If it may not, refusalReason is not empty.
 func (i Identity) authorize(allowedNames Names, functionName string) (isExternal bool, refusalReason string) {
-	if i.Holder == "" {
+	if i.KeyOwner == "" {
 		return i.AllowExternal, ""
 	}
-	refusalReason = allowedNames.refusalReason(i.Holder, functionName)
+	refusalReason = allowedNames.refusalReason(i.KeyOwner, functionName)
 	if refusalReason != "" && i.AllowExternal {
 		return true, ""
 	}
@@ -29,8 +29,8 @@ func (i Identity) authorize(allowedNames Names, functionName string) (isExternal
 // namespace.
 func (i Identity) nameQuotaOwner() string {
 	switch {
-	case i.Holder != "":
-		return "key:" + i.Holder
+	case i.KeyOwner != "":
+		return "key:" + i.KeyOwner
 	case i.AllowExternal:
 		return "external"
 	}

@@ -12,7 +12,9 @@ import (
 func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 	ca := newConn(NewHub(Options{}), nil, nil, Identity{AllowExternal: true}, 1<<20).newCall()
 	defer ca.Close()
-	_, err := ca.Send(upstream.RequestHeader{Method: "POST", Target: "/", Fields: func(yield func(name, value string)) {
+	_, err := ca.Send(upstream.RequestHeader{Method: "POST", Target: "/", YieldFields: func(
+		yield func(name, value string),
+	) {
 		yield(message.HeaderEvent, "paid")
 	}})
 	if err != nil {

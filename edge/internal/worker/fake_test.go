@@ -97,7 +97,7 @@ func newTestEdge(t *testing.T, drainTimeout time.Duration) *testEdge {
 	queue.hub = NewHub(Options{
 		Queue:        queue,
 		Session:      func() (uint64, bool) { return testSession, true },
-		Address:      func(context.Context) (string, error) { return "", nil },
+		PeerAddress:  func(context.Context) (string, error) { return "", nil },
 		ConnLimit:    quota.NewPool("workers", 1000, quota.Rule{Percent: 100}),
 		DrainTimeout: drainTimeout,
 		Log:          slog.New(slog.DiscardHandler),
@@ -132,7 +132,7 @@ func (e *testEdge) startWithoutMonitor() {
 func (e *testEdge) awaitNoLeaks() {
 	e.t.Helper()
 	testkit.Eventually(e.t, testTimeout, "all connections are released", func() bool {
-		return e.hub.ConnCount() == 0 && e.hub.ConnLimit.Held() == 0
+		return e.hub.ConnCount() == 0 && e.hub.ConnLimit.InUse() == 0
 	})
 	testkit.Eventually(e.t, testTimeout, "all workers are unregistered", func() bool {
 		return e.queue.workerCount() == 0
@@ -287,7 +287,7 @@ type callResult struct {
 func runCall(ca *call, kind callKind, path string) callResult {
 	defer ca.Close()
 	sent, err := ca.Send(upstream.RequestHeader{
-		Method: http.MethodPost, Target: "/" + path, Fields: headerFieldsForKind(kind),
+		Method: http.MethodPost, Target: "/" + path, YieldFields: headerFieldsForKind(kind),
 	})
 	if err != nil {
 		return callResult{sent: sent, err: err}

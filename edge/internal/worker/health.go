@@ -51,7 +51,7 @@ func (p *pingTracker) tick(now time.Time, sawActivity, isBusy bool) (shouldPing 
 // monitorConns checks every connection once a second until ctx is canceled. It sleeps while there are no
 // connections.
 func (h *Hub) monitorConns(ctx context.Context) {
-	for notify.Pause(ctx, time.Until(notify.AlignedDeadline(time.Second))) {
+	for notify.Sleep(ctx, time.Until(notify.AlignedDeadline(time.Second))) {
 		conns := h.allConns()
 		currentSession, _ := h.Session()
 		now := time.Now()
@@ -80,7 +80,7 @@ func (c *conn) checkHealth(now time.Time, currentSession uint64) {
 	if registeredSession != currentSession {
 		c.hub.scheduleJoin(c) // the registration expired with the old session
 	}
-	if c.identity.Outdated != nil && c.identity.Outdated() {
+	if c.identity.PermissionsChanged != nil && c.identity.PermissionsChanged() {
 		c.startDrain()
 	}
 	receivedData, workerReadData := c.sawActivity.Swap(false), c.writer.socket.peerMadeProgress.Swap(false)

@@ -58,9 +58,9 @@ type Options struct {
 	// to the leader.
 	Session func() (id uint64, connected bool)
 	// PeerAddress returns the host:port at which other edges reach this edge's PeerHandler, or "" if they cannot.
-	Address/*→PeerAddress*/ func(context.Context) (string, error)
+	PeerAddress func(context.Context) (string, error)
 	// AllowedNames lists the function names that the owner of each API key may register.
-	Names/*→AllowedNames*/ Names
+	AllowedNames Names
 	// ConnLimit limits the number of worker connections, in total and per caller.
 	ConnLimit *quota.Pool
 	// DrainTimeout is how long a worker's open calls may continue once the worker has to disconnect.
@@ -75,13 +75,13 @@ type Identity struct {
 	Namespace string
 	// KeyOwner is the name of the API key's owner, and restricts the caller to the function names that
 	// Options.AllowedNames lists for that owner. If it is empty, the caller may register any name.
-	Holder/*→KeyOwner*/ string
+	KeyOwner string
 	// AllowExternal lets the caller register function names for which it has no permission. It is then an
 	// external worker, which gets neither private events nor the credentials of publishers.
 	AllowExternal bool
 	// PermissionsChanged reports whether the caller's permissions may have changed, so that it must reconnect. It may
 	// be nil.
-	Outdated/*→PermissionsChanged*/ func() bool
+	PermissionsChanged func() bool
 	// QuotaCaller identifies the caller in Options.ConnLimit.
 	QuotaCaller quota.Caller
 }
@@ -113,7 +113,7 @@ type Hub struct {
 func NewHub(o Options) *Hub {
 	h := &Hub{
 		Options: o, spools: spoolSpace{log: o.Log}, largeBodyBytes: semaphore.NewWeighted(maxMessageLimitBytes),
-		changesPending: notify.New(), connAdded: notify.New(),
+		changesPending: notify.NewSignal(), connAdded: notify.NewSignal(),
 		conns: map[string]*conn{}, pendingJoins: map[*conn]struct{}{}, pendingLeaves: map[string]struct{}{},
 		listedByFunction: map[string][]*conn{}, standbyConns: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
@@ -175,11 +175,11 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 // accepts.
 func parseMaxMessage(text string) (int64, error) {
 	if text == "" {
-		return protocol.MinMessageLimit, nil
+		return protocol.DefaultMaxMessageSize, nil
 	}
 	size, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || size < protocol.MinMessageLimit {
-		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.MinMessageLimit)
+	if err != nil || size < protocol.DefaultMaxMessageSize {
+		return 0, fmt.Errorf("maxMessage is a number of bytes, at least %d", protocol.DefaultMaxMessageSize)
 	}
 	return min(size, maxMessageLimitBytes), nil
 }

@@ -53,7 +53,7 @@ func (h *Hub) PeerHandler(token string) http.Handler {
 			rejectPeerRequest(w, http.StatusMisdirectedRequest, "The worker takes no calls.")
 			return
 		}
-		if requestHeader.Body == nil && requestHeader.Length != 0 {
+		if requestHeader.Body == nil && requestHeader.ContentLength != 0 {
 			w.WriteHeader(http.StatusProcessing)
 			defer startUpload(ca, r, controller)()
 		}
@@ -70,7 +70,9 @@ func rejectPeerRequest(w http.ResponseWriter, status int, detail string) {
 // it.
 func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 	target, err := url.QueryUnescape(r.Header.Get(headerTarget))
-	h = upstream.RequestHeader{Method: r.Method, Length: r.ContentLength, Fields: func(yield func(name, value string)) {
+	h = upstream.RequestHeader{Method: r.Method, ContentLength: r.ContentLength, YieldFields: func(
+		yield func(name, value string),
+	) {
 		for name, values := range r.Header {
 			for _, value := range values {
 				if name != "Content-Length" {
@@ -80,8 +82,8 @@ func parsePeerRequest(r *http.Request) (h upstream.RequestHeader, err error) {
 		}
 	}}
 	h.Host, h.Target, _ = strings.Cut(target, " ")
-	if err == nil && h.Length > 0 && r.Header.Get(headerStreamedBody) == "" {
-		h.Body = make([]byte, min(h.Length, protocol.MinMessageLimit))
+	if err == nil && h.ContentLength > 0 && r.Header.Get(headerStreamedBody) == "" {
+		h.Body = make([]byte, min(h.ContentLength, protocol.DefaultMaxMessageSize))
 		_, err = io.ReadFull(r.Body, h.Body)
 	}
 	return h, err

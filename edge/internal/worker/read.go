@@ -113,7 +113,7 @@ func (c *conn) handleRegister(m protocol.Message) error {
 		c.hub.Log.Warn("part of the worker configuration is ignored", "fn", registration.Name, "warning", warning)
 	}
 	c.hub.Log.Info("worker registered", "fn", registration.Name, "replica", wire.WorkerName(c.id),
-		"holder", c.identity.Holder, "external", c.isExternal())
+		"holder", c.identity.KeyOwner, "external", c.isExternal())
 	c.ws.SetReadLimit(maxBinaryMessageBytes)
 	_ = c.ws.SetReadDeadline(time.Time{}) // fails on a closed connection, as the next read does
 	c.mu.Lock()

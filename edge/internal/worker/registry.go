@@ -38,7 +38,7 @@ type registrationVerdict struct {
 // lists it. On success both results are empty. Otherwise permanentRefusal explains a permanent failure, or
 // retryReason a temporary one.
 func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason string) {
-	isExternal, permanentRefusal := c.identity.authorize(c.hub.Names, r.Name)
+	isExternal, permanentRefusal := c.identity.authorize(c.hub.AllowedNames, r.Name)
 	if permanentRefusal != "" {
 		return permanentRefusal, ""
 	}
@@ -56,7 +56,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 	c.asyncTimeout = time.Duration(r.Spec.Configuration.DefaultAsync.HttpTimeout) * time.Second
 	c.mu.Unlock()
 	v := c.requestVerdict()
-	if v.code == wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION && notify.Pause(c.ctx, 2*retryInterval) {
+	if v.code == wire.WorkerVerdict_WORKER_VERDICT_CONFIGURATION && notify.Sleep(c.ctx, 2*retryInterval) {
 		// The verdict means that the function's other workers have a different configuration. Ask once more,
 		// because the last of them may have just left another edge.
 		v = c.requestVerdict()
@@ -183,7 +183,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 			shouldBackOff = c.applyVerdict(v, change.GetSession()) || shouldBackOff
 		}
 		if shouldBackOff {
-			notify.Pause(ctx, retryInterval)
+			notify.Sleep(ctx, retryInterval)
 		}
 		h.changesPending.Send() // more may be pending than fit into one request
 	}
@@ -237,11 +237,11 @@ func (h *Hub) sendBatch(ctx context.Context, change *wire.ChangeWorkersRequest) 
 	defer cancel()
 	session, connected := h.Session()
 	for ; !connected; session, connected = h.Session() {
-		if !notify.Pause(ctx, retryInterval/10) {
+		if !notify.Sleep(ctx, retryInterval/10) {
 			return nil, errors.New("timed out waiting for a session with the queue")
 		}
 	}
-	address, err := h.Address(ctx)
+	address, err := h.PeerAddress(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -316,7 +316,7 @@ func (c *conn) submitResult(call string, status int) {
 		ctx, cancel := context.WithTimeout(h.ctx, resultTimeout)
 		defer cancel()
 		for err := h.Queue.EndWorkerCall(ctx, result); err != nil; err = h.Queue.EndWorkerCall(ctx, result) {
-			if !notify.Pause(ctx, retryInterval) {
+			if !notify.Sleep(ctx, retryInterval) {
 				h.Log.Warn("worker result not delivered to the queue; the call will be retried",
 					"fn", result.GetFunction(), "call", call, "err", err)
 				return

@@ -21,7 +21,7 @@ type spoolSpace struct {
 }
 
 func (ss *spoolSpace) newSpool() *spool {
-	return &spool{diskSpace: ss, readable: notify.New(), writable: notify.New()}
+	return &spool{diskSpace: ss, readable: notify.NewSignal(), writable: notify.NewSignal()}
 }
 
 // evictLargest discards the spool with the most unread bytes to make space for blocked, which may itself be

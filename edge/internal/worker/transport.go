@@ -22,7 +22,7 @@ const rejectionBackoff = 100 * time.Millisecond
 type Transport struct {
 	Hub *Hub
 	// Replicas reaches the replicas that listen on a port, and Peers reaches other edges.
-	Direct /*→Replicas*/, Peers upstream.Transport
+	Replicas, Peers upstream.Transport
 	// Token is the shared secret with which edges authenticate to each other.
 	Token string
 
@@ -35,7 +35,7 @@ type Transport struct {
 // ForEvents returns a transport for events. Unlike tr, it also reaches workers that do not respond to pings,
 // whose events are queued.
 func (tr *Transport) ForEvents() *Transport {
-	return &Transport{Hub: tr.Hub, Direct: tr.Direct, Peers: tr.Peers, Token: tr.Token, kind: kindEvent}
+	return &Transport{Hub: tr.Hub, Replicas: tr.Replicas, Peers: tr.Peers, Token: tr.Token, kind: kindEvent}
 }
 
 // Open implements upstream.Transport.
@@ -44,7 +44,7 @@ func (tr *Transport) Open(
 ) (upstream.Exchange, error) {
 	id, edgeAddress, isWorker := replica.ParseWorkerAddress(address)
 	if !isWorker {
-		return tr.Direct.Open(ctx, address, reusePolicy)
+		return tr.Replicas.Open(ctx, address, reusePolicy)
 	}
 	if localConn := tr.Hub.connByID(id); localConn != nil {
 		return localConn.openCall(tr.kind)
@@ -67,7 +67,7 @@ func (tr *Transport) RoundTripGRPC(request *http.Request) (*http.Response, error
 	if _, _, isWorker := replica.ParseWorkerAddress(request.URL.Host); isWorker {
 		return nil, errors.New("a worker takes no gRPC")
 	}
-	return tr.Direct.RoundTripGRPC(request)
+	return tr.Replicas.RoundTripGRPC(request)
 }
 
 func (c *conn) openCall(kind callKind) (upstream.Exchange, error) {
@@ -111,9 +111,9 @@ type relayedCall struct {
 // Send implements upstream.Exchange. It returns only once the other edge has reported whether the worker
 // accepts the call, so that a rejected call can go to another worker with its body unread.
 func (c *relayedCall) Send(h upstream.RequestHeader) (sent bool, err error) {
-	hasStreamedBody, fields, target := h.Length != 0 && h.Body == nil, h.Fields, h.Host+" "+h.Target
+	hasStreamedBody, fields, target := h.ContentLength != 0 && h.Body == nil, h.YieldFields, h.Host+" "+h.Target
 	h.Target, h.Host, h.Upgrade, h.Trailer = "/"+c.workerID, "edge", "", nil
-	h.Fields = func(yield func(name, value string)) {
+	h.YieldFields = func(yield func(name, value string)) {
 		yield(headerToken, c.transport.Token)
 		yield(headerTarget, url.QueryEscape(target))
 		if hasStreamedBody {

@@ -62,6 +62,6 @@ func checkDashboard(t *testing.T, container, name string) {
 		}
 		return nil
 	})
-	t.Logf("figure the container uses %s, a replica %s", stats.Bytes(savings.Own.Memory),
-		stats.Bytes(savings.Total.ReplicaMemory))
+	t.Logf("figure the container uses %s, a replica %s", stats.FormatBytes(savings.Own.Memory),
+		stats.FormatBytes(savings.Total.ReplicaMemory))
 }

@@ -20,10 +20,10 @@ func checkIdleCPU(t *testing.T, name string) {
 	if os.Getenv("SLIMFAAS_FULL") != "" {
 		window, maxPercent = time.Minute, 2
 		addSleepingFunctions(t, 19)
-		notify.Pause(t.Context(), 20*time.Second)
+		notify.Sleep(t.Context(), 20*time.Second)
 	}
 	cpuBefore, startedAt := containerCPUTime(t, name)
-	notify.Pause(t.Context(), window)
+	notify.Sleep(t.Context(), window)
 	cpuAfter, endedAt := containerCPUTime(t, name)
 	percent := 100 * float64(cpuAfter-cpuBefore) / float64(endedAt.Sub(startedAt))
 	t.Logf("figure idle container: %.2f %% of a core in %v", percent, window)

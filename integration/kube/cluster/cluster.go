@@ -24,10 +24,10 @@ import (
 // The bridge and its addresses are fixed, so only one cluster can run at a time.
 const (
 	// HostIP is the host's address as seen by pods and the API server. NodePorts listen on it.
-	Address = /*→HostIP*/ "10.244.0.1"
+	HostIP = "10.244.0.1"
 	// RegistryAddress is the address to push images to. The registry stands in for Docker Hub, so pods refer
 	// to the images without this address, for example as slimfaas/edge:dev.
-	Registry = /*→RegistryAddress*/ Address + ":5050"
+	RegistryAddress = HostIP + ":5050"
 
 	bridgeName         = "kube0"
 	podCIDR            = "10.244.0.0/24"
@@ -81,7 +81,7 @@ func (c *Cluster) logProgress(format string, args ...any) {
 }
 
 // CheckPrerequisites returns an error that names the prerequisites this machine lacks and how to install them, or nil.
-func Missing /*→CheckPrerequisites*/ () error {
+func CheckPrerequisites() error {
 	if os.Geteuid() != 0 {
 		return errors.New("a cluster needs root: containers, a bridge and iptables are made")
 	}
@@ -115,7 +115,7 @@ func MissingPackages() []string {
 // Up starts a cluster, after cleaning up what an earlier run left in the same directory. It fails if another
 // cluster is running there.
 func Up(ctx context.Context, options Options) (_ *Cluster, err error) {
-	if err := Missing(); err != nil {
+	if err := CheckPrerequisites(); err != nil {
 		return nil, err
 	}
 	c := &Cluster{Options: options, dir: options.Dir, startedAt: time.Now()}
@@ -181,7 +181,7 @@ func (c *Cluster) Down(ctx context.Context) error {
 }
 
 // LogTails returns the last maxBytesPerLog bytes of each component's log.
-func (c *Cluster) Logs /*→LogTails*/ (maxBytesPerLog int) string {
+func (c *Cluster) LogTails(maxBytesPerLog int) string {
 	var b strings.Builder
 	entries, _ := os.ReadDir(filepath.Join(c.dir, "log")) // a missing directory has no logs
 	for _, entry := range entries {
@@ -198,7 +198,7 @@ func (c *Cluster) Logs /*→LogTails*/ (maxBytesPerLog int) string {
 func (c *Cluster) createBridge(ctx context.Context) error {
 	_ = runCommand(ctx, "ip", "link", "del", bridgeName) // left by an earlier run
 	for _, args := range [][]string{
-		{"ip", "link", "add", bridgeName, "type", "bridge"}, {"ip", "addr", "add", Address + "/24", "dev", bridgeName},
+		{"ip", "link", "add", bridgeName, "type", "bridge"}, {"ip", "addr", "add", HostIP + "/24", "dev", bridgeName},
 		{"ip", "link", "set", bridgeName, "up"},
 		// Accept the pods' traffic explicitly, because dockerd, if it is running, makes the host drop
 		// forwarded packets by default.

@@ -70,13 +70,13 @@ func (c *Cluster) startControlPlane(ctx context.Context) error {
 		"--kubeconfig="+c.kubeconfigPath("kwok"),
 		"--manage-all-nodes=false", "--node-lease-duration-seconds=40",
 		"--manage-nodes-with-annotation-selector=kwok.x-k8s.io/node=fake",
-		"--node-ip="+Address, "--cidr=10.250.0.0/16")
+		"--node-ip="+HostIP, "--cidr=10.250.0.0/16")
 }
 
 // StartAPIServer starts the API server, or restarts it after StopComponent, and waits until it is ready.
 func (c *Cluster) StartAPIServer(ctx context.Context) error {
 	if err := c.startComponent("apiserver", c.binaryPath("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
-		"--bind-address="+Address, "--advertise-address="+Address, "--secure-port=6443",
+		"--bind-address="+HostIP, "--advertise-address="+HostIP, "--secure-port=6443",
 		"--service-cluster-ip-range="+serviceCIDR,
 		featureGatesFlag, "--authorization-mode=Node,RBAC", "--allow-privileged=true",
 		"--token-auth-file="+c.pkiPath("tokens.csv"), "--client-ca-file="+c.pkiPath("ca.crt"),
@@ -97,7 +97,7 @@ func (c *Cluster) StartAPIServer(ctx context.Context) error {
 }
 
 // StopComponent stops the named component, such as "apiserver" or "kubelet".
-func (c *Cluster) Stop /*→StopComponent*/ (name string) {
+func (c *Cluster) StopComponent(name string) {
 	if p, found := c.readPIDFiles()[name]; found {
 		p.stop(10 * time.Second)
 	}

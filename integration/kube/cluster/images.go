@@ -27,7 +27,7 @@ import (
 
 // startRegistry starts the registry and pushes the pause image that pod sandboxes use.
 func (c *Cluster) startRegistry(ctx context.Context) error {
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", Registry)
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", RegistryAddress)
 	if err != nil {
 		return fmt.Errorf("serve the registry: %w", err)
 	}
@@ -35,19 +35,19 @@ func (c *Cluster) startRegistry(ctx context.Context) error {
 		Handler: registry.New(registry.Logger(log.New(io.Discard, "", 0))), ReadHeaderTimeout: 10 * time.Second,
 	}
 	c.goroutines.Go(func() { _ = c.registry.Serve(listener) })
-	return Push(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
+	return PushImage(ctx, "slimfaas/pause:1", c.binaryPath("pause"))
 }
 
 // PushImage builds a FROM scratch image around one static binary and pushes it to the registry. The entrypoint is
 // named after the image, such as /edge for slimfaas/edge:dev, and runs as the unprivileged user 65532. env
 // holds NAME=value pairs.
-func Push /*→PushImage*/ (ctx context.Context, imageName, binaryPath string, env ...string) error {
+func PushImage(ctx context.Context, imageName, binaryPath string, env ...string) error {
 	entrypointName, _, _ := strings.Cut(path.Base(imageName), ":")
 	image, err := buildImage(binaryPath, entrypointName, env)
 	if err != nil {
 		return fmt.Errorf("make the image %s: %w", imageName, err)
 	}
-	reference, err := name.ParseReference(Registry+"/"+imageName, name.Insecure)
+	reference, err := name.ParseReference(RegistryAddress+"/"+imageName, name.Insecure)
 	if err != nil {
 		return fmt.Errorf("name the image: %w", err)
 	}

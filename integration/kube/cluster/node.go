@@ -15,7 +15,7 @@ func (c *Cluster) containerdSocket() string { return filepath.Join(c.dir, "conta
 // startNode starts containerd, the kubelet, kube-proxy and cluster DNS, and waits until the node is ready.
 func (c *Cluster) startNode(ctx context.Context) error {
 	mirrorConfig := fmt.Sprintf(
-		"server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", Registry)
+		"server = \"http://%[1]s\"\n[host.\"http://%[1]s\"]\n  capabilities = [\"pull\", \"resolve\"]\n", RegistryAddress)
 	files := map[string]string{
 		"cni/10-bridge.conflist": fmt.Sprintf(`{"cniVersion":"0.4.0","name":"%[1]s","plugins":[
  {"type":"bridge","bridge":"%[1]s","isGateway":true,"ipMasq":false,"hairpinMode":true,
@@ -74,7 +74,7 @@ makeIPTablesUtilChains: false
 registryPullQPS: 0
 eventRecordQPS: 0
 maxPods: 200
-`, c.dir, Address, c.containerdSocket()),
+`, c.dir, HostIP, c.containerdSocket()),
 		"proxy.yaml": fmt.Sprintf(`apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 bindAddress: %[2]s
@@ -87,7 +87,7 @@ mode: iptables
 conntrack: {maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}
 iptables: {minSyncPeriod: 10ms, syncPeriod: 30s}
 nodePortAddresses: ["%[2]s/32"]
-`, c.kubeconfigPath("proxy"), Address, nodeName, podCIDR),
+`, c.kubeconfigPath("proxy"), HostIP, nodeName, podCIDR),
 		"Corefile": fmt.Sprintf(`.:53 {
   bind %s
   errors
@@ -97,7 +97,7 @@ nodePortAddresses: ["%[2]s/32"]
     ttl 1
   }
 }
-`, Address, c.Kubeconfig()),
+`, HostIP, c.Kubeconfig()),
 	}
 	resolvConf, _ := os.ReadFile("/etc/resolv.conf")
 	files["resolv.conf"] = string(resolvConf)
@@ -145,7 +145,7 @@ func (c *Cluster) StartKubelet() error {
 	return c.startComponent("kubelet", c.binaryPath("kubelet"), "--config="+filepath.Join(c.dir, "kubelet.yaml"),
 		"--kubeconfig="+c.kubeconfigPath("kubelet"),
 		"--root-dir="+filepath.Join(c.dir, "kubelet"), "--cert-dir="+filepath.Join(c.dir, "kubelet", "pki"),
-		"--hostname-override="+nodeName, "--node-ip="+Address)
+		"--hostname-override="+nodeName, "--node-ip="+HostIP)
 }
 
 // kubeletSysctls lists the kernel settings that the kubelet changes. Down restores them.

@@ -91,7 +91,7 @@ func (c *Cluster) writeCredentials() error {
 	if err != nil {
 		return err
 	}
-	hostIP, serviceIP := net.ParseIP(Address), net.ParseIP(apiServerServiceIP)
+	hostIP, serviceIP := net.ParseIP(HostIP), net.ParseIP(apiServerServiceIP)
 	if err := ca.issueCertificate("apiserver", pkix.Name{CommonName: "kube-apiserver"},
 		[]string{
 			"localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local",
@@ -136,7 +136,7 @@ clusters: [{name: k, cluster: {server: "https://%s:6443", certificate-authority:
 users: [{name: u, user: {token: %s}}]
 contexts: [{name: c, context: {cluster: k, user: u}}]
 current-context: c
-`, Address, dir, token)
+`, HostIP, dir, token)
 		if err := os.WriteFile(c.kubeconfigPath(name), []byte(kubeconfig), 0o600); err != nil {
 			return fmt.Errorf("write the kubeconfig of %s: %w", name, err)
 		}

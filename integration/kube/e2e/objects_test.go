@@ -102,7 +102,7 @@ func TestInvalidWorkloadsDoNotAffectOthers(t *testing.T) {
 	}
 	if dir := os.Getenv("E2E_CLUSTER_DIR"); dir != "" {
 		t.Run("an image that comes later", func(t *testing.T) {
-			if err := cluster.Push(t.Context(), "slimfaas/comes-later:1",
+			if err := cluster.PushImage(t.Context(), "slimfaas/comes-later:1",
 				filepath.Join("..", "..", "..", "bin", "demo-function")); err != nil {
 				t.Fatal(err)
 			}

@@ -63,9 +63,9 @@ type Config struct {
 	Retention
 	Safety
 
-	Profile/*→EnableProfiling*/ bool // serve pprof on the admin listener
-	HousekeepingInterval             time.Duration // 0 selects the default of dispatch.Limits
-	Log                              *slog.Logger
+	EnableProfiling      bool          // serve pprof on the admin listener
+	HousekeepingInterval time.Duration // 0 selects the default of dispatch.Limits
+	Log                  *slog.Logger
 }
 
 // App is one queue node. New creates it and opens its listeners, and Run serves them.
@@ -110,7 +110,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err != nil {
 		return nil, err
 	}
-	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceUnset: notify.New()}
+	a := &App{config: c, log: c.Log, functionTable: table.New(), homeNamespaceUnset: notify.NewSignal()}
 	a.nameResolver = naming.NewResolver(a.functionTable, func() *wire.TableDigest { return a.tableFollower.Leader() })
 	if err := a.readSecrets(); err != nil {
 		return nil, err
@@ -142,10 +142,11 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		return nil, err
 	}
 	a.node, err = raftnode.Open(raftnode.Config{
-		Name: c.Name, Members: c.raftMembers(), Join: c.Join, ListenAddress: c.RaftAddress, TLS: a.tlsFiles, Dir: c.DataDir,
+		Name: c.Name, Members: c.raftMembers(), JoinExisting: c.Join, ListenAddress: c.RaftAddress, TLS: a.tlsFiles,
+		Dir:     c.DataDir,
 		LogKind: c.LogStore, Log: a.log,
-		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, Disk: c.diskLimits(),
-		Rejoin: c.RejoinInstallationID,
+		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, DiskLimits: c.diskLimits(),
+		RejoinClusterID: c.RejoinInstallationID,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft node: %w", err)
@@ -157,20 +158,21 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.dispatcher = dispatch.New(dispatch.Config{
 		Node: c.Name, Log: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
 		Bus: a.busClient, Limits: limits,
-		NotLeader: adapter.leaderHint, Logger: a.log,
+		LeaderRedirect: adapter.leaderHint, Logger: a.log,
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
 			return rpc.CheckResultQuota(m, c.FunctionQuotaPercent, a.node.AvailableBytes(), call, bytes)
 		},
 	})
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
-		Tokens:        a.secrets.tokens,
-		MaxUnfinished: c.MaxUnfinishedCalls, SharePercent: c.FunctionQuotaPercent, MaxKeys: c.MaxIdempotencyKeys,
-		MaxUploadBytes: c.MaxUploadBytes, StatsBytes: c.MaxStatsBytes,
+		Tokens:             a.secrets.tokens,
+		MaxUnfinishedCalls: c.MaxUnfinishedCalls, SharePercent: c.FunctionQuotaPercent,
+		MaxIdempotencyKeys: c.MaxIdempotencyKeys,
+		MaxUploadBytes:     c.MaxUploadBytes, StatsBytes: c.MaxStatsBytes,
 		WorkerFunctionRetention: c.OrphanedCallTimeout, Log: a.log,
 		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
 		Data: dataapi.Limits{
-			Bytes: c.MaxDataStoreBytes, Keys: c.MaxIdempotencyKeys, UploadIdle: c.UploadIdleTimeout,
+			MaxBytes: c.MaxDataStoreBytes, MaxIdempotencyKeys: c.MaxIdempotencyKeys, UploadIdleTimeout: c.UploadIdleTimeout,
 		},
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.peerClient.Read(ctx, req, send)
@@ -191,7 +193,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.node.OnLeading(service.RunDataSweeper)
 	a.functionTable.OnChange(service.OnFunctionChanged)
 	a.node.OnChange(service.NotifyWorkerWatchers)
-	a.node.OnLeading(service.LeadWorkers)
+	a.node.OnLeading(service.ManageWorkersAsLeader)
 	a.rpcServer = service
 
 	a.apiServer = serve.New(serve.Options{
@@ -200,7 +202,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	if err := a.apiServer.Listen(ctx, c.APIAddress); err != nil {
 		return nil, err
 	}
-	registry := obs.Registry("queue")
+	registry := obs.NewRegistry("queue")
 	registry.MustRegister(metrics.New(metrics.Sources{
 		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.busServer, Client: a.busClient, Table: a.functionTable,
 		Names: a.nameResolver,
@@ -208,7 +210,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	a.adminServer = serve.New(serve.Options{
 		Name: "admin", Log: a.log,
 		Handler: serve.Admin{
-			Health: a.checkHealth, Ready: a.checkReady, Metrics: obs.Handler(registry, a.log), Profile: c.Profile,
+			Health: a.checkHealth, Ready: a.checkReady, Metrics: obs.Handler(registry, a.log), Profile: c.EnableProfiling,
 		}.Handler(),
 	})
 	if err := a.adminServer.Listen(ctx, c.AdminAddress); err != nil {
@@ -307,7 +309,7 @@ func (a *App) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		a.log.Info("stopping")
-	case failure = <-a.node.Done():
+	case failure = <-a.node.FatalError():
 	case failure = <-backgroundTasks.firstError():
 	case failure = <-apiTasks.firstError():
 	}

@@ -160,7 +160,7 @@ func TestFollowerRedirectsToLeaderWithoutForwarding(t *testing.T) {
 	c.eventually("an installation id on every node", func() bool {
 		seen := map[string]bool{}
 		for _, r := range c.nodes {
-			r.node.View(func(m *fsm.Machine) { seen[m.Installation()] = true })
+			r.node.View(func(m *fsm.Machine) { seen[m.InstallationID()] = true })
 		}
 		return len(seen) == 1 && !seen[""]
 	})
@@ -302,13 +302,14 @@ func TestScalerLockFailover(t *testing.T) {
 		t.Fatalf("lock: %v", lockResult)
 	}
 	const attempts = 20
-	before := leader.node.Commit()
+	before := leader.node.CommitIndex()
 	for range attempts {
 		if r := acquire(sessionB); r.GetCode() != wire.Code_CODE_CONFLICT {
 			t.Fatalf("lock of two: %v", r)
 		}
 	}
-	if newEntries := leader.node.Commit() - before; newEntries > 1 { // the installation ID may be written concurrently
+	if newEntries := leader.node.CommitIndex() - before; newEntries > 1 {
+		// the installation ID may be written concurrently
 		t.Errorf("%d refusals have written %d entries", attempts, newEntries)
 	}
 	c.putFunction("sleeps", nil)
@@ -357,7 +358,7 @@ func TestDemandAndStateChangesArePublishedOnBus(t *testing.T) {
 			reports <- &r
 		}
 	})
-	_, err2 := bus.Subscribe(wire.SubjectFacts, func(m *nats.Msg) {
+	_, err2 := bus.Subscribe(wire.SubjectCoordinationChanged, func(m *nats.Msg) {
 		var f wire.FactsChanged
 		if proto.Unmarshal(m.Data, &f) == nil {
 			stateChanges <- &f

@@ -32,18 +32,18 @@ func (a *App) checkReady() error {
 	if err := a.busServer.Ready(); err != nil {
 		errs = append(errs, err)
 	}
-	isMember, _ := a.node.Member()
-	mayVote, noVoteReason := a.node.Trusted()
-	switch sinceLeaderContact := a.node.LastContact(); {
+	isMember, _ := a.node.OwnRole()
+	mayVote, noVoteReason := a.node.AdmissionStatus()
+	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {
 	case !mayVote:
 		errs = append(errs, fmt.Errorf("raft: this node has no vote yet: %s", noVoteReason))
 	case !isMember && len(a.node.Members()) > 0:
 		errs = append(errs, errors.New("raft: no member any more: this node was removed and can be stopped"))
 	case a.node.Leader() == "":
 		errs = append(errs, errors.New("raft: no leader is known"))
-	case a.node.IsLeader() && !a.node.Leading(): // won the election, but is still applying the log
+	case a.node.IsLeader() && !a.node.IsServingAsLeader(): // won the election, but is still applying the log
 		errs = append(errs, errors.New("raft: elected, catching up"))
-	case !a.node.IsLeader() && (sinceLeaderContact < 0 || sinceLeaderContact > a.node.StaleAfter()):
+	case !a.node.IsLeader() && (sinceLeaderContact < 0 || sinceLeaderContact > a.node.LeaderContactTimeout()):
 		errs = append(errs,
 			fmt.Errorf("raft: the leader has not been heard for %s", sinceLeaderContact.Round(time.Millisecond)))
 	}

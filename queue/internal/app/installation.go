@@ -16,7 +16,7 @@ import (
 func (a *App) ensureInstallationID(ctx context.Context) {
 	for {
 		var currentID string
-		a.node.View(func(m *fsm.Machine) { currentID = m.Installation() })
+		a.node.View(func(m *fsm.Machine) { currentID = m.InstallationID() })
 		if currentID != "" {
 			return
 		}
@@ -26,7 +26,7 @@ func (a *App) ensureInstallationID(ctx context.Context) {
 			[]raftcmd.Command{raftcmd.SetInstallation{ID: hex.EncodeToString(id[:])}}); err != nil {
 			a.log.Debug("setting the installation ID failed, retrying", "err", err)
 		}
-		if !notify.Pause(ctx, time.Second) {
+		if !notify.Sleep(ctx, time.Second) {
 			return
 		}
 	}

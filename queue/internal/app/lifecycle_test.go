@@ -190,7 +190,7 @@ func TestResponseIsStoredWhenRequested(t *testing.T) {
 	client := c.clientAs("edge", leader)
 	c.putFunction("f", withRetryDelays(), "f-0")
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
-	response := bytes.Repeat([]byte("answer "), wire.MaxAnswerBody/7) // too large to be batched into a shared log entry
+	response := bytes.Repeat([]byte("answer "), wire.MaxResponseBody/7) // too large to be batched into a shared log entry
 	getResult := func(id []byte) *wire.GetResultResponse {
 		r, err := client.GetResult(t.Context(), connect.NewRequest(&wire.GetResultRequest{Id: id}))
 		if err != nil {

@@ -24,7 +24,8 @@ func (n nodeAdapter) Membership() rpc.Membership {
 	// Pending is set while a membership change is uncommitted. Leading is set if this node is the leader and
 	// has caught up with the log.
 	membership := rpc.Membership{
-		Version: m.Version, Pending: m.Pending, Leading: n.Leading(), LastContact: n.LastContact(),
+		Version: m.Version, IsPending: m.Pending, IsLeader: n.IsServingAsLeader(),
+		SinceLeaderContact: n.TimeSinceLeaderContact(),
 	}
 	for _, member := range m.Members {
 		membership.Members = append(membership.Members, memberToWire(member))
@@ -48,7 +49,7 @@ func (n nodeAdapter) Change(ctx context.Context, change rpc.Change) error {
 	case rpc.Remove:
 		err = n.Remove(ctx, change.Member.GetName(), change.Version)
 	}
-	if errors.Is(err, raftnode.ErrChanged) {
+	if errors.Is(err, raftnode.ErrMembershipChanged) {
 		return fmt.Errorf("%w: %w", rpc.ErrMembershipChanged, err)
 	}
 	return toRPCError(err)

@@ -18,7 +18,7 @@ func (a *App) onTableChange(entry *table.Entry) {
 	for _, storedName := range a.nameResolver.TableChanged(entry.Record) {
 		a.dispatcher.FunctionChanged(storedName)
 	}
-	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHome() {
+	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHomeNamespace() {
 		a.homeNamespaceUnset.Send()
 	}
 }
@@ -28,8 +28,8 @@ func (a *App) onTableChange(entry *table.Entry) {
 // (see package naming). It runs on the leader.
 func (a *App) recordHomeNamespace(ctx context.Context) {
 	// Load the home namespace from the replicated state, in case an earlier leader recorded it.
-	a.node.View(a.nameResolver.Load)
-	if a.nameResolver.HasHome() || a.functionTable.WaitSynced(ctx) != nil {
+	a.node.View(a.nameResolver.LoadHomeNamespace)
+	if a.nameResolver.HasHomeNamespace() || a.functionTable.WaitSynced(ctx) != nil {
 		return
 	}
 	record := a.findOldestWorkload()
@@ -40,15 +40,15 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 			return
 		}
 	}
-	setHome := naming.RecordHome(record, time.Now())
+	setHome := naming.HomeNamespaceCommand(record, time.Now())
 	for {
 		_, _, err := a.node.Propose(ctx, []raftcmd.Command{setHome})
-		a.node.View(a.nameResolver.Load)
-		if a.nameResolver.HasHome() {
+		a.node.View(a.nameResolver.LoadHomeNamespace)
+		if a.nameResolver.HasHomeNamespace() {
 			break
 		}
 		a.log.Debug("recording the home namespace failed, retrying", "err", err)
-		if !notify.Pause(ctx, time.Second) {
+		if !notify.Sleep(ctx, time.Second) {
 			return
 		}
 	}
@@ -56,7 +56,7 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 	// under both its names.
 	for _, entry := range a.functionTable.All() {
 		a.dispatcher.FunctionChanged(entry.Record.GetName())
-		a.dispatcher.FunctionChanged(a.nameResolver.Stored(entry.Record.GetName(), entry.Record.GetWorkload()))
+		a.dispatcher.FunctionChanged(a.nameResolver.StoredName(entry.Record.GetName(), entry.Record.GetWorkload()))
 	}
 }
 

@@ -67,7 +67,7 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 			r.functionTable.MarkSynced()
 		}
 	}
-	k.eventually("the home namespace", k.leader.nameResolver.HasHome)
+	k.eventually("the home namespace", k.leader.nameResolver.HasHomeNamespace)
 }
 
 // submitWorkloadCall enqueues a call as if it came from an edge that knows the workload under this function
@@ -200,7 +200,7 @@ func TestCallsWaitForTheirNamespace(t *testing.T) {
 
 	k.publishTable("x", "api.x")
 	callInY := k.submitWorkloadCall("api", "api.y")
-	k.eventually("both calls of x run", func() bool { return k.leader.dispatcher.Stats().Runs == 2 })
+	k.eventually("both calls of x run", func() bool { return k.leader.dispatcher.Stats().Attempts == 2 })
 	for _, id := range [][]byte{firstID, staleEdgeID} {
 		if grant := k.edge.nextGrant(); string(grant.GetId()) != string(id) || grant.GetWorkload() != "api.x" {
 			t.Fatalf("got grant %v, want call %x for api.x", grant, id)

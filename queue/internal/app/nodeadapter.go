@@ -32,8 +32,9 @@ func toRPCError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, raftnode.ErrUnknown): // outcome unknown; checked first, because it may wrap the errors below
-		return fmt.Errorf("%w: %w", rpc.ErrUnknown, err)
+	case errors.Is(err, raftnode.ErrOutcomeUnknown):
+		// outcome unknown; checked first, because it may wrap the errors below
+		return fmt.Errorf("%w: %w", rpc.ErrOutcomeUnknown, err)
 	case errors.As(err, &notLeader):
 		return fmt.Errorf("%w: %w", rpc.ErrNotLeader, err)
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
@@ -75,7 +76,7 @@ func (n nodeAdapter) leaderHint() *wire.NotLeader {
 // Cluster returns the status of the cluster as this node knows it.
 func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 	status := &wire.ClusterResponse{
-		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.Applied(), CommitIndex: n.Commit(),
+		Node: n.Name(), Leader: n.leaderName(), Term: n.Term(), AppliedIndex: n.AppliedIndex(), CommitIndex: n.CommitIndex(),
 	}
 	status.LeaderApi = n.apiAddressOf(status.GetLeader())
 	clockSkews := n.SkewedClocks()
@@ -83,7 +84,7 @@ func (n nodeAdapter) Cluster() *wire.ClusterResponse {
 		member := memberToWire(m)
 		member.ClockSkewMs = clockSkews[m.Name].Milliseconds()
 		// SilentMs is the time since this node last heard from the member.
-		member.SilentMs = uint64(n.Silence(m.Name).Milliseconds())
+		member.SilentMs = uint64(n.TimeSinceContact(m.Name).Milliseconds())
 		status.Members = append(status.Members, member)
 	}
 	return status

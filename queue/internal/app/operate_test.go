@@ -54,7 +54,7 @@ func (c *cluster) runCommandWithSettings(s operate.Settings, args ...string) (st
 func (c *cluster) runCommandWithInput(in io.Reader, s operate.Settings, args ...string) (string, error) {
 	c.t.Helper()
 	var out, stderr bytes.Buffer
-	err := operate.Run(context.Background(), args, s, operate.Terminal{In: in, Out: &out, Err: &stderr})
+	err := operate.Run(context.Background(), args, s, operate.Streams{In: in, Out: &out, Err: &stderr})
 	c.t.Logf("queue %s: %v\n%.2000q%s", strings.Join(args, " "), err, out.String(), stderr.String())
 	return out.String(), err
 }
@@ -478,7 +478,7 @@ func TestBackupInspectRestoreAndRecover(t *testing.T) {
 		if _, err := restored.runCommandWithInput(strings.NewReader(backupBytes), s, "restore", "-"); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := restored.runCommandWithSettings(s, "restore", file); !errors.Is(err, raftnode.ErrHasState) {
+		if _, err := restored.runCommandWithSettings(s, "restore", file); !errors.Is(err, raftnode.ErrDirNotEmpty) {
 			t.Fatalf("restored over a state: %v", err)
 		}
 		restored.nodes = append(restored.nodes, restored.startNode(config))

@@ -109,7 +109,7 @@ func TestIdempotencyKeyConflictsOnlyForSameCaller(t *testing.T) {
 	c := newCluster(t, 3)
 	leader := c.waitForLeader()
 	c.eventually("all nodes support the command encoding with callers", func() bool {
-		return leader.node.Encoding() >= raftcmd.VersionCallers
+		return leader.node.CommonEncoding() >= raftcmd.VersionWithCaller
 	})
 	client := c.clientAs("edge", leader)
 	submit := func(hash byte, caller string) (id []byte, r *wire.OpResult) {
@@ -163,10 +163,11 @@ func TestDefaultLimitsKeepStoredDeadLetters(t *testing.T) {
 	const storedCount, storedAge = 1_000_000, 7 * 24 * time.Hour
 	limits := c.dispatchLimits()
 	if limits.MaxDeadLetters > 0 && limits.MaxDeadLetters < storedCount ||
-		limits.MaxDeadLettersPerFunction > 0 && limits.MaxDeadLettersPerFunction < storedCount || limits.DeadAge < storedAge {
+		limits.MaxDeadLettersPerFunction > 0 && limits.MaxDeadLettersPerFunction < storedCount ||
+		limits.DeadLetterRetention < storedAge {
 		t.Errorf("dead calls kept: %d, of one function %d, for %v; stored may be %d, for %v",
 			limits.MaxDeadLetters, limits.MaxDeadLettersPerFunction,
-			limits.DeadAge, storedCount, storedAge)
+			limits.DeadLetterRetention, storedCount, storedAge)
 	}
 }
 

@@ -54,19 +54,19 @@ type Listen struct {
 
 // Retention holds the settings that limit how much the queue stores, and for how long.
 type Retention struct {
-	MaxUnfinishedCalls                       uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
-	FunctionQuotaPercent                     uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
-	FinishedCallTTL                          time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
-	HistoryCount/*→MaxFinishedCalls*/ uint64               `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
-	MaxDeadLetters                           uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
-	MaxDeadLettersPerFunction                uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
-	MaxIdempotencyKeys                       uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
-	DeadLetterTTL                            time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
-	MaxUploadBytes                           uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
-	UploadIdleTimeout                        time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
-	MaxStatsBytes                            int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
-	MaxDataStoreBytes                        uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
-	OrphanedCallTimeout                      time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
+	MaxUnfinishedCalls        uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
+	FunctionQuotaPercent      uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
+	FinishedCallTTL           time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
+	MaxFinishedCalls          uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
+	MaxDeadLetters            uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
+	MaxDeadLettersPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
+	MaxIdempotencyKeys        uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
+	DeadLetterTTL             time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
+	MaxUploadBytes            uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
+	UploadIdleTimeout         time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
+	MaxStatsBytes             int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
+	MaxDataStoreBytes         uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
+	OrphanedCallTimeout       time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
@@ -91,7 +91,8 @@ func (s *Safety) Validate() error {
 		return fmt.Errorf("reading %sWRITE_TIMEOUT=%s: expected 500ms or more", settingsPrefix, s.WriteTimeout)
 	}
 	if err := (disk.Limits{
-		Refuse: s.DiskRejectCallsPercent, HandOver: s.DiskTransferLeadershipPercent, Ballast: s.DiskReserveBytes,
+		RejectCallsPercent: s.DiskRejectCallsPercent, TransferLeadershipPercent: s.DiskTransferLeadershipPercent,
+		BallastBytes: s.DiskReserveBytes,
 	}).Validate(); err != nil {
 		return fmt.Errorf("reading %sDISK_REFUSE_PERCENT, %sDISK_HANDOVER_PERCENT, %sDISK_BALLAST_BYTES: %w",
 			settingsPrefix, settingsPrefix, settingsPrefix, err)
@@ -156,7 +157,7 @@ type Members []Member
 func (m *Members) UnmarshalText(text []byte) error {
 	var list Members
 	seen := map[string]bool{}
-	for _, item := range typed.List(string(text), nil) {
+	for _, item := range typed.SplitList(string(text), nil) {
 		member, err := ParseMember(item)
 		if err != nil {
 			return err
@@ -225,15 +226,16 @@ func ParseMember(item string) (Member, error) {
 // dispatchLimits returns the retention limits that the dispatcher enforces.
 func (r *Retention) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
-		HistoryAge: r.FinishedCallTTL, MaxFinishedCalls: r.HistoryCount, MaxDeadLetters: r.MaxDeadLetters,
-		MaxDeadLettersPerFunction: r.MaxDeadLettersPerFunction, DeadAge: r.DeadLetterTTL,
-		OrphanDeadAge: r.OrphanedCallTimeout, UploadIdleTimeout: r.UploadIdleTimeout,
+		FinishedCallRetention: r.FinishedCallTTL, MaxFinishedCalls: r.MaxFinishedCalls, MaxDeadLetters: r.MaxDeadLetters,
+		MaxDeadLettersPerFunction: r.MaxDeadLettersPerFunction, DeadLetterRetention: r.DeadLetterTTL,
+		OrphanedCallTimeout: r.OrphanedCallTimeout, UploadIdleTimeout: r.UploadIdleTimeout,
 	}
 }
 
 // diskLimits returns the disk usage thresholds.
 func (s *Safety) diskLimits() disk.Limits {
 	return disk.Limits{
-		Refuse: s.DiskRejectCallsPercent, HandOver: s.DiskTransferLeadershipPercent, Ballast: s.DiskReserveBytes,
+		RejectCallsPercent: s.DiskRejectCallsPercent, TransferLeadershipPercent: s.DiskTransferLeadershipPercent,
+		BallastBytes: s.DiskReserveBytes,
 	}
 }

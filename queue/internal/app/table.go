@@ -39,7 +39,7 @@ func (a tableAdapter) ByTableName(name string) (dispatch.Function, bool) {
 	if !ok {
 		return dispatch.Function{Name: name}, false
 	}
-	return toDispatchFunction(a.nameResolver.Stored(name, entry.Record.GetWorkload()), entry), true
+	return toDispatchFunction(a.nameResolver.StoredName(name, entry.Record.GetWorkload()), entry), true
 }
 
 // toDispatchFunction converts an entry of the function table whose calls are stored under storedName.
@@ -54,7 +54,7 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 	for _, r := range entry.Record.GetReplicas() {
 		if r.GetState() == wire.ReplicaState_REPLICA_STATE_READY && r.GetName() != "" &&
 			len(r.GetName()) <= maxReplicaNameLen {
-			f.Ready = append(f.Ready, r.GetName())
+			f.ReadyReplicas = append(f.ReadyReplicas, r.GetName())
 			if worker := r.GetWorker(); worker != nil {
 				if f.WorkerSessions == nil {
 					f.WorkerSessions = map[string]uint64{}

@@ -29,7 +29,7 @@ func (a *App) openTLS() (err error) {
 		if err := serve.RefuseInsecure(listener.address, c.Insecure); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", listener.name, err))
 		}
-		reachableRemotely = reachableRemotely || !serve.Loopback(listener.address)
+		reachableRemotely = reachableRemotely || !serve.IsLoopbackAddr(listener.address)
 	}
 	if reachableRemotely && len(errs) == 0 {
 		a.log.Warn("internal links are not encrypted, and other machines reach them: QUEUE_INSECURE allows it")

@@ -36,9 +36,9 @@ type Node interface {
 	ReadBarrier(ctx context.Context) error
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
-	Part(seq uint64, number uint32) ([]byte, error)
+	BodyPart(seq uint64, number uint32) ([]byte, error)
 	// Refusal explains why no async calls are accepted (the disk is nearly full), or returns "" if they are.
-	Refusal() string
+	CallRejectionReason() string
 	// AvailableBytes returns how many more bytes the disk can take before async calls are refused.
 	AvailableBytes() int64
 	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every queue
@@ -51,9 +51,9 @@ type Node interface {
 
 // Limits configures a Service.
 type Limits struct {
-	Bytes/*→MaxBytes*/ uint64                      // total size of all items
-	Keys/*→MaxIdempotencyKeys*/ uint64             // number of idempotency keys; 0 means no limit
-	UploadIdle/*→UploadIdleTimeout*/ time.Duration // how long an upload may go without a part; 0 selects the maximum
+	MaxBytes           uint64        // total size of all items
+	MaxIdempotencyKeys uint64        // number of idempotency keys; 0 means no limit
+	UploadIdleTimeout  time.Duration // how long an upload may go without a part; 0 selects the maximum
 }
 
 // Service serves the /data API. Call OnApplied with each applied change, and run RunSweeper while the node is
@@ -74,10 +74,10 @@ type Service struct {
 
 // New returns a Service.
 func New(node Node, limits Limits, log *slog.Logger) *Service {
-	if limits.UploadIdle <= 0 || limits.UploadIdle > maxUploadIdleTimeout {
-		limits.UploadIdle = maxUploadIdleTimeout
+	if limits.UploadIdleTimeout <= 0 || limits.UploadIdleTimeout > maxUploadIdleTimeout {
+		limits.UploadIdleTimeout = maxUploadIdleTimeout
 	}
-	return &Service{node: node, limits: limits, log: log, sweepNow: notify.New()}
+	return &Service{node: node, limits: limits, log: log, sweepNow: notify.NewSignal()}
 }
 
 // dataRequest is the state of one request, including the response being built.
@@ -168,7 +168,7 @@ func (s *Service) allNodesSupport(version uint8) bool {
 
 // checkID refuses an ID that is malformed or reserved.
 func (r *dataRequest) checkID() error {
-	isReserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.Reserved(r.itemID)
+	isReserved := r.GetTable() == wire.DataTable_DATA_TABLE_FILES && data.IsReservedID(r.itemID)
 	switch {
 	case !data.ValidID(r.itemID):
 		r.w.Header().Set(data.HeaderDetail, data.IDRule)
@@ -196,10 +196,10 @@ func (s *Service) viewState(read func(*datafsm.State)) {
 // capacityBytes returns how many bytes all items may use in total, given that they use usedBytes now. They
 // get at most half of the disk space that async calls leave free.
 func (s *Service) capacityBytes(usedBytes uint64) uint64 {
-	if s.node.Refusal() != "" {
+	if s.node.CallRejectionReason() != "" {
 		return 0
 	}
-	return min(s.limits.Bytes, (usedBytes+uint64(s.node.AvailableBytes()))/2)
+	return min(s.limits.MaxBytes, (usedBytes+uint64(s.node.AvailableBytes()))/2)
 }
 
 func toRaftCommand(c *wire.DataCommand) (raftcmd.Command, error) {
@@ -237,7 +237,7 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 func (s *Service) Summary(m *fsm.Machine) data.Summary {
 	const maxExpiringItems = 10
 	state := fsm.StateOf[*datafsm.State](m)
-	summary := data.Summary{UsedBytes: state.UsedBytes(), LimitBytes: s.limits.Bytes, EndingSoon: []data.ExpiringItem{}}
+	summary := data.Summary{UsedBytes: state.UsedBytes(), LimitBytes: s.limits.MaxBytes, EndingSoon: []data.ExpiringItem{}}
 	summary.Sets.Count, summary.Sets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_SETS)
 	summary.Hashsets.Count, summary.Hashsets.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_HASHSETS)
 	summary.Files.Count, summary.Files.Bytes = state.TableSize(wire.DataTable_DATA_TABLE_FILES)

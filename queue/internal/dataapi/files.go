@@ -29,7 +29,7 @@ var ErrFileGone = errors.New("the parts of the file are gone")
 func (s *Service) PutPartCommand(p *wire.PutPart) (raftcmd.Command, error) {
 	now := time.Now()
 	c := &wire.DataCommand{NowUnixMs: now.UnixMilli(), Command: &wire.DataCommand_Part{Part: &wire.DataPart{
-		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdle).UnixMilli(),
+		Id: p.GetId(), Number: p.GetNumber(), Data: p.GetData(), EndUnixMs: now.Add(s.limits.UploadIdleTimeout).UnixMilli(),
 	}}}
 	s.viewState(func(state *datafsm.State) {
 		c.MaxBytes = s.capacityBytes(state.UsedBytes())
@@ -66,7 +66,7 @@ func (s *Service) ReadFile(ctx context.Context, r *wire.ReadFileRequest, send fu
 		s.sweepNow.Send()
 	}()
 	for offset := r.GetOffset(); offset < r.GetSize(); {
-		part, err := s.node.Part(r.GetSeq(), uint32(offset/wire.PartSize))
+		part, err := s.node.BodyPart(r.GetSeq(), uint32(offset/wire.PartSize))
 		offsetInPart := offset % wire.PartSize
 		if err != nil || offsetInPart >= uint64(len(part)) {
 			return fmt.Errorf("reading at byte %d: %w", offset, errors.Join(ErrFileGone, err))

@@ -39,7 +39,7 @@ func (s *Service) commitSequenceFloor(ctx context.Context) {
 			}
 			s.log.Debug("raising the sequence of ETags failed, retrying", "err", err)
 		}
-		if !notify.Pause(ctx, retryInterval) {
+		if !notify.Sleep(ctx, retryInterval) {
 			return
 		}
 	}

@@ -41,6 +41,6 @@ func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
 		return nil
 	}
 	return &wire.FullDataStore{
-		CapacityBytes: capacity, LimitedByDisk: capacity < s.limits.Bytes, Refusing: isRefusingWrites,
+		CapacityBytes: capacity, LimitedByDisk: capacity < s.limits.MaxBytes, Refusing: isRefusingWrites,
 	}
 }

@@ -57,11 +57,11 @@ func (r *dataRequest) serveList(ctx context.Context) error {
 	}
 	// The expiry time is given in .NET ticks. As in SlimFaas for .NET, "never" is null for a hashset and -1
 	// otherwise.
-	listed := make([]data.Listed, len(entries))
+	listed := make([]data.ListEntry, len(entries))
 	for i, e := range entries {
 		listed[i].ID = e.id
 		if e.expiresAtMs != 0 {
-			listed[i].Ticks = new(data.Ticks(e.expiresAtMs))
+			listed[i].Ticks = new(data.UnixMsToTicks(e.expiresAtMs))
 		} else if r.GetTable() != wire.DataTable_DATA_TABLE_HASHSETS {
 			listed[i].Ticks = new(int64(-1))
 		}

@@ -21,16 +21,16 @@ type writableNode struct {
 	sequenceFloor  uint64
 }
 
-func (n *writableNode) KindVersion(string) uint8 { return n.commandVersion }
-func (n *writableNode) SequenceFloor() uint64    { return n.sequenceFloor }
-func (*writableNode) Refusal() string            { return "" }
-func (*writableNode) AvailableBytes() int64      { return 1 << 40 }
+func (n *writableNode) KindVersion(string) uint8  { return n.commandVersion }
+func (n *writableNode) SequenceFloor() uint64     { return n.sequenceFloor }
+func (*writableNode) CallRejectionReason() string { return "" }
+func (*writableNode) AvailableBytes() int64       { return 1 << 40 }
 
 func newWritableService(capacity uint64) (*writableNode, *Service) {
 	node := &writableNode{
 		localNode: localNode{machine: fsm.New(datafsm.Kind), onApplied: func() {}}, commandVersion: datafsm.Version2,
 	}
-	return node, New(node, Limits{Bytes: capacity}, slog.New(slog.DiscardHandler))
+	return node, New(node, Limits{MaxBytes: capacity}, slog.New(slog.DiscardHandler))
 }
 
 // writeValue writes a value of this size, and returns its ETag, or 0 if the write is refused.
@@ -75,8 +75,8 @@ func TestLeaderRaisesSequenceOnceWithoutAWrite(t *testing.T) {
 	node.sequenceFloor = 1000
 	s.commitSequenceFloor(t.Context())
 	s.commitSequenceFloor(t.Context())
-	if node.machine.Sequence() != 1000 || node.machine.Applied() != 1 {
-		t.Errorf("the sequence is %d after %d entries", node.machine.Sequence(), node.machine.Applied())
+	if node.machine.Sequence() != 1000 || node.machine.AppliedIndex() != 1 {
+		t.Errorf("the sequence is %d after %d entries", node.machine.Sequence(), node.machine.AppliedIndex())
 	}
 }
 

@@ -36,7 +36,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	// An ETag of 0 means that the item does not exist.
 	item := s.getItem(key)
 	for {
-		isNotModified := datafsm.Matches(ifNoneMatch, item.ETag)
+		isNotModified := datafsm.MatchesETag(ifNoneMatch, item.ETag)
 		if (isNotModified || ifNoneMatch == nil && item.ETag == 0) && time.Now().Before(deadline) {
 			current, err := s.awaitChange(ctx, key, &item, deadline)
 			if err != nil {
@@ -49,7 +49,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 			return newProblemError(data.NotFound())
 		}
 		r.setETag(item.ETag)
-		if ifMatch != nil && !datafsm.Matches(ifMatch, item.ETag) {
+		if ifMatch != nil && !datafsm.MatchesETag(ifMatch, item.ETag) {
 			return preconditionFailed(item.ETag)
 		}
 		r.w.Header().Set("Cache-Control", "private, no-cache")
@@ -104,7 +104,7 @@ func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err
 	header.Set("Content-Type", "application/octet-stream")
 	header.Set("X-Content-Type-Options", "nosniff")
 	if isFile {
-		storedType, name := item.File()
+		storedType, name := item.FileMetadata()
 		contentType, encoding := splitEncoding(storedType)
 		header.Set("Content-Type", contentType)
 		if encoding != "" {

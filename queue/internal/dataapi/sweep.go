@@ -53,7 +53,7 @@ func (s *Service) RunSweeper(ctx context.Context) {
 		case <-s.sweepNow:
 		case <-ctx.Done():
 		}
-		if !notify.Pause(ctx, minSweepInterval) {
+		if !notify.Sleep(ctx, minSweepInterval) {
 			return
 		}
 	}
@@ -69,7 +69,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 		var retiredFiles []uint64
 		s.viewState(func(state *datafsm.State) {
 			nextExpiryUnixMs, hasExpiry = state.NextExpiry()
-			retiredFiles = slices.Collect(state.Retired)
+			retiredFiles = slices.Collect(state.DeletedFileSeqs)
 		})
 		now := time.Now()
 		// after viewState, so that a reader that saw the file before it was retired is counted
@@ -97,7 +97,7 @@ func (s *Service) sweep(ctx context.Context, freeNotBefore time.Time) (nextSweep
 			s.log.Debug("removing expired data failed; retrying later", "err", err)
 			return now.Add(retryInterval)
 		}
-		if freeCount == 0 && !lastResult.More || !notify.Pause(ctx, expireBatchPause) {
+		if freeCount == 0 && !lastResult.HasMore || !notify.Sleep(ctx, expireBatchPause) {
 			return now
 		}
 	}

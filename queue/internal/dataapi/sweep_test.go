@@ -23,9 +23,9 @@ type localNode struct {
 func (n *localNode) View(read func(*fsm.Machine)) { read(n.machine) }
 
 func (n *localNode) Propose(_ context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error) {
-	results, _, _ := n.machine.Apply(n.machine.Applied()+1, raftcmd.Batch{Commands: commands})
+	results, _, _ := n.machine.Apply(n.machine.AppliedIndex()+1, raftcmd.Batch{Commands: commands})
 	n.onApplied()
-	return results, n.machine.Applied(), nil
+	return results, n.machine.AppliedIndex(), nil
 }
 
 // The sweeper frees the parts of replaced files in batches. An expired value must be removed along with the

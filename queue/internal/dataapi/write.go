@@ -63,7 +63,7 @@ func (r *dataRequest) prepareWrite(readBarrier func() error) (*PreparedWrite, er
 	fits := func() (fits bool) {
 		s.viewState(func(state *datafsm.State) {
 			w.capacity = s.capacityBytes(state.UsedBytes())
-			fits = !hasBody && !r.GetTrial() || state.Fits(write, w.size, w.capacity)
+			fits = !hasBody && !r.GetTrial() || state.FitsQuota(write, w.size, w.capacity)
 		})
 		return fits
 	}
@@ -183,7 +183,7 @@ func (s *Service) storeFullError(size, capacity uint64) error {
 	var hasExpiry bool
 	s.viewState(func(state *datafsm.State) { nextExpiryUnixMs, hasExpiry = state.NextReclaimTime() })
 	reason := fmt.Sprintf("all data together may have %d bytes (QUEUE_STORE_BYTES)", capacity)
-	if capacity < s.limits.Bytes {
+	if capacity < s.limits.MaxBytes {
 		reason = fmt.Sprintf("the disk of the queue leaves %d bytes for data, less than QUEUE_STORE_BYTES", capacity)
 	}
 	if wait := time.Until(time.UnixMilli(nextExpiryUnixMs)); hasExpiry && wait <= maxSuggestedRetryDelay &&

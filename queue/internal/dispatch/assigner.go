@@ -80,7 +80,7 @@ func newAssigner(
 	m *fsm.Machine, now time.Time, lookupFunction func(string) (Function, bool), tableSynced bool, limits Limits,
 ) *assigner {
 	a := &assigner{
-		appliedIndex:        m.Applied(),
+		appliedIndex:        m.AppliedIndex(),
 		tableSynced:         tableSynced,
 		queues:              map[string]*functionQueue{},
 		attempts:            map[raftcmd.ID]*attempt{},
@@ -106,7 +106,7 @@ func newAssigner(
 	for _, override := range m.Overrides() {
 		a.pauses.applyOverride(override)
 	}
-	for c := range m.Unfinished() {
+	for c := range m.UnfinishedCalls() {
 		a.onCallChanged(fsm.Change{Call: c}, now, true)
 	}
 	a.tick(now)
@@ -154,7 +154,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 	case fsm.Running:
 		a.onAttemptStarted(q, c.Call, now, isInitialLoad)
 		return
-	case fsm.Awaiting:
+	case fsm.AwaitingCallback:
 		a.onAttemptAwaiting(q, currentAttempt, c.Call, now)
 		return
 	}
@@ -173,12 +173,12 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 		}
 		q.dueCalls.Push(queuedCall{c.Call.Seq, c.Call.ID})
 		a.markRunnable(q)
-	case fsm.Waiting:
+	case fsm.Delayed:
 		q.delayedCalls.Push(delayedCall{dueTimeMs(c.Call, now), queuedCall{c.Call.Seq, c.Call.ID}})
 		a.promoteDueCalls(q, now)
 	default:
 		delete(a.firstBusyResponseAt, c.Call.ID)
-		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Waiting) {
+		if currentAttempt == nil && (c.PreviousState == fsm.Queued || c.PreviousState == fsm.Delayed) {
 			if pending := a.pendingGrants[c.Call.ID]; pending == nil {
 				q.cancelledSeqs[c.Call.Seq] = struct{}{}
 			}
@@ -289,17 +289,17 @@ func (a *assigner) detachFromSession(att *attempt, updatedCall fsm.Call) {
 // isResultOf reports whether updatedCall is in the state that applying f produces.
 func isResultOf(f *raftcmd.Finish, updatedCall fsm.Call) bool {
 	if f.Outcome == raftcmd.OutcomeReleased {
-		return updatedCall.State == fsm.Queued || updatedCall.State == fsm.Waiting
+		return updatedCall.State == fsm.Queued || updatedCall.State == fsm.Delayed
 	}
 	return updatedCall.State == stateAfterOutcome[f.Outcome] && updatedCall.LastStatus == f.Status
 }
 
 var stateAfterOutcome = map[raftcmd.Outcome]fsm.State{
-	raftcmd.OutcomeSucceeded: fsm.Succeeded,
-	raftcmd.OutcomeRetry:     fsm.Waiting,
-	raftcmd.OutcomePostponed: fsm.Waiting,
-	raftcmd.OutcomeDead:      fsm.Dead,
-	raftcmd.OutcomeAwaiting:  fsm.Awaiting,
+	raftcmd.OutcomeSucceeded:        fsm.Succeeded,
+	raftcmd.OutcomeRetry:            fsm.Delayed,
+	raftcmd.OutcomePostponed:        fsm.Delayed,
+	raftcmd.OutcomeDead:             fsm.Dead,
+	raftcmd.OutcomeAwaitingCallback: fsm.AwaitingCallback,
 }
 
 func (a *assigner) releaseSlot(att *attempt) {
@@ -331,7 +331,7 @@ func (a *assigner) finishAttempt(att *attempt, result attemptResult, now time.Ti
 	f.ID, f.Fence = att.ID, att.Fence
 	att.finishCommand = &f
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
-	if f.Outcome != raftcmd.OutcomeAwaiting && f.Outcome != raftcmd.OutcomeReleased {
+	if f.Outcome != raftcmd.OutcomeAwaitingCallback && f.Outcome != raftcmd.OutcomeReleased {
 		a.releaseSlot(att)
 	}
 	if att.session != nil {
@@ -407,7 +407,7 @@ func (a *assigner) tick(now time.Time) {
 			continue
 		}
 		awaitedEvent := "result"
-		if d.State == fsm.Awaiting {
+		if d.State == fsm.AwaitingCallback {
 			awaitedEvent = "callback"
 		}
 		text := fmt.Sprintf(

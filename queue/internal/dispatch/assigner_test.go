@@ -154,16 +154,16 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 	grants := fx.sendGrants(edge)
 	fx.respond(edge, grants[1], 202)
 	fx.proposeUntilIdle()
-	if fx.getCall(withCallback).State != fsm.Awaiting || edge.attempts[withCallback] != nil ||
+	if fx.getCall(withCallback).State != fsm.AwaitingCallback || edge.attempts[withCallback] != nil ||
 		fx.assigner.queues["f"].usedSlots != 2 {
 		t.Fatalf("after the 202: %+v, %d slots", fx.getCall(withCallback), fx.assigner.queues["f"].usedSlots)
 	}
 	fx.advanceClock(29*time.Second, edge)
-	if fx.getCall(withoutResult).State != fsm.Running || fx.getCall(withCallback).State != fsm.Awaiting {
+	if fx.getCall(withoutResult).State != fsm.Running || fx.getCall(withCallback).State != fsm.AwaitingCallback {
 		t.Fatal("ended early")
 	}
 	fx.advanceClock(2*time.Second, edge)
-	if c := fx.getCall(withCallback); c.State != fsm.Waiting ||
+	if c := fx.getCall(withCallback); c.State != fsm.Delayed ||
 		!strings.HasPrefix(c.LastError, "no callback within 30s (DefaultAsync.HttpTimeout") || c.Attempts != 1 {
 		t.Fatalf("awaiting: %+v", c)
 	}
@@ -171,7 +171,7 @@ func TestAttemptAndCallbackTimeouts(t *testing.T) {
 		t.Fatal("the attempt was ended before timeoutGrace had passed")
 	}
 	fx.advanceClock(5*time.Second, edge)
-	if c := fx.getCall(withoutResult); c.State != fsm.Waiting ||
+	if c := fx.getCall(withoutResult); c.State != fsm.Delayed ||
 		!strings.HasPrefix(c.LastError, "no result within 30s (DefaultAsync.HttpTimeout") {
 		t.Fatalf("call without a result: %+v", c)
 	}
@@ -197,11 +197,11 @@ func TestNewLeaderRestartsTimeouts(t *testing.T) {
 		t.Fatal("a session without heartbeats did not expire")
 	}
 	fx.advanceClock(24 * time.Second)
-	if c := fx.getCall(id); c.State != fsm.Awaiting {
+	if c := fx.getCall(id); c.State != fsm.AwaitingCallback {
 		t.Fatalf("the callback timeout was not restarted: %+v", c)
 	}
 	fx.advanceClock(2 * time.Second)
-	if c := fx.getCall(id); c.State != fsm.Waiting {
+	if c := fx.getCall(id); c.State != fsm.Delayed {
 		t.Fatalf("call %+v", c)
 	}
 }
@@ -219,7 +219,7 @@ func TestNewLeaderRetriesAttemptsOfEndedSessions(t *testing.T) {
 	})
 	fx.changeLeader()
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Waiting || c.LastError != "edge lost" || c.Attempts != 1 {
+	if c := fx.getCall(id); c.State != fsm.Delayed || c.LastError != "edge lost" || c.Attempts != 1 {
 		t.Fatalf("call %+v", c)
 	}
 }

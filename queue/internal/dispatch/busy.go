@@ -152,7 +152,7 @@ func (q *functionQueue) addThrottleInfo(demand *wire.FunctionDemand, now time.Ti
 	}
 	effectiveLimit := 0
 	var lastBusy *replicaThrottle
-	for _, name := range q.Ready {
+	for _, name := range q.ReadyReplicas {
 		throttle := q.throttles[name]
 		if throttle == nil {
 			effectiveLimit += q.replicaLimit()

@@ -123,7 +123,7 @@ func TestThrottleConvergesToReplicaCapacity(t *testing.T) {
 				totalCapacity += replicas[i].capacity
 			}
 			spec := function.Default()
-			fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: names}
+			fx.functions["f"] = Function{Name: "f", Spec: &spec, ReadyReplicas: names}
 			fx.assigner.setFunction(fx.functions["f"], true, fx.now)
 			edge := fx.connectEdge("edge-0", 100)
 			var ids []raftcmd.ID
@@ -205,7 +205,7 @@ func TestAlwaysBusyFunctionIsCalledRarely(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	spec := function.Default()
-	fx.functions["f"] = Function{Name: "f", Spec: &spec, Ready: []string{"f-0"}}
+	fx.functions["f"] = Function{Name: "f", Spec: &spec, ReadyReplicas: []string{"f-0"}}
 	fx.assigner.setFunction(fx.functions["f"], true, fx.now)
 	edge := fx.connectEdge("edge-0", 100)
 	for range 50 {

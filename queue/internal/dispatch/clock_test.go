@@ -14,7 +14,7 @@ func (fx *fixture) wantRunsAfter(id raftcmd.ID, delay time.Duration) {
 	for _, step := range []struct {
 		advanceBy time.Duration
 		want      fsm.State
-	}{{delay - time.Millisecond, fsm.Waiting}, {time.Millisecond, fsm.Running}} {
+	}{{delay - time.Millisecond, fsm.Delayed}, {time.Millisecond, fsm.Running}} {
 		fx.now = fx.now.Add(step.advanceBy)
 		for _, s := range fx.assigner.sessions {
 			s.lastSeenAt = fx.now

@@ -20,7 +20,7 @@ func (fx *fixture) acceptWithDirectGrant(
 	commands := []raftcmd.Command{raftcmd.Accept{ID: id, Function: name, Payload: []byte("x")}}
 	reserved = fx.assigner.reserveSlot(id, name, s.ID, fx.now)
 	if reserved != nil {
-		commands = append(commands, (&Reservation{fx.assigner, reserved}).Grant())
+		commands = append(commands, (&Reservation{fx.assigner, reserved}).GrantCommand())
 	}
 	if results := fx.commit(commands...); reserved != nil {
 		grantResult = &results[1]
@@ -59,7 +59,7 @@ func (fx *fixture) acceptWithDirectGrantAndFault(name string, s *session, fault 
 		fx.commit(commands...)
 		return nil
 	}
-	grant := (&Reservation{fx.assigner, reservation}).Grant()
+	grant := (&Reservation{fx.assigner, reservation}).GrantCommand()
 	switch fault {
 	case commitAfterRollback:
 		fx.completeReservation(reservation, nil)
@@ -156,7 +156,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		edge := fx.connectEdge("edge-0", 1)
 		id := raftcmd.ID{1}
 		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
-		grant := (&Reservation{fx.assigner, reservation}).Grant()
+		grant := (&Reservation{fx.assigner, reservation}).GrantCommand()
 		fx.commit(raftcmd.EndSession{Session: edge.ID})
 		results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
 		if fx.completeReservation(reservation, &results[1]) != nil || results[1].Code != fsm.Stale {
@@ -175,7 +175,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		id := raftcmd.ID{1}
 		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
 		fx.assigner.closeStream(edge)
-		results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).Grant())
+		results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).GrantCommand())
 		if g := fx.completeReservation(reservation, &results[1]); g != nil {
 			t.Errorf("the edge was sent a grant that has been released: %v", g)
 		}
@@ -190,7 +190,7 @@ func TestFailedReservationReleasesSlot(t *testing.T) {
 		edge := fx.connectEdge("edge-0", 1)
 		id := raftcmd.ID{1}
 		reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
-		grant := (&Reservation{fx.assigner, reservation}).Grant()
+		grant := (&Reservation{fx.assigner, reservation}).GrantCommand()
 		fx.completeReservation(reservation, nil)
 		fx.commit(raftcmd.Accept{ID: id, Function: "f"}, grant)
 		fx.proposeUntilIdle()
@@ -249,8 +249,8 @@ func TestCallSubmittedTwiceIsGrantedOnce(t *testing.T) {
 	fx.assigner.queues["f"].dueCalls.Pop()
 	reservation := fx.assigner.reserveSlot(id, "f", edge.ID, fx.now)
 	fx.assigner.queues["f"].dueCalls.Push(queuedCall{fx.getCall(id).Seq, id})
-	results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).Grant())
-	if !results[0].Repeated || fx.completeReservation(reservation, &results[1]) == nil {
+	results := fx.commit(raftcmd.Accept{ID: id, Function: "f"}, (&Reservation{fx.assigner, reservation}).GrantCommand())
+	if !results[0].IsDuplicate || fx.completeReservation(reservation, &results[1]) == nil {
 		t.Fatalf("%+v", results)
 	}
 	fx.assigner.markRunnable(fx.assigner.queues["f"])

@@ -80,8 +80,8 @@ type Config struct {
 	// or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
 	// LeaderRedirect returns the message that redirects an edge to the current leader.
-	NotLeader/*→LeaderRedirect*/ func() *wire.NotLeader
-	Logger *slog.Logger
+	LeaderRedirect func() *wire.NotLeader
+	Logger         *slog.Logger
 }
 
 // Dispatcher dispatches calls while this node is the leader, and rejects requests otherwise.
@@ -119,7 +119,7 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 	d.config.Log.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.config.Names.Load(m)
+		d.config.Names.LoadHomeNamespace(m)
 		a = newAssigner(m, time.Now(), d.config.Table.Function, d.config.Table.Synced(), d.config.Limits)
 		a.lookupByTableName = d.config.Table.ByTableName
 		d.assigner = a
@@ -265,7 +265,7 @@ func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 	}
 	if ctx.Err() == nil {
 		d.log.Warn("dispatch proposal failed, retrying", "err", err, "commands", len(b.commands))
-		notify.Pause(ctx, proposeRetryDelay)
+		notify.Sleep(ctx, proposeRetryDelay)
 	}
 	d.withAssigner(a, func(time.Time) { a.onBatchFailed(b) })
 	d.wakeProposer.Send()
@@ -277,10 +277,10 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 	term := d.config.Log.Term()
 	var sequence uint64
 	var lastFullReportAt time.Time
-	tick := notify.NewTicker(wire.ReportEvery)
+	tick := notify.NewTicker(wire.ReportInterval)
 	defer tick.Stop()
 	for {
-		isFullReport := time.Since(lastFullReportAt) >= wire.FullReportEvery
+		isFullReport := time.Since(lastFullReportAt) >= wire.FullReportInterval
 		var demands []*wire.FunctionDemand
 		d.withAssigner(a, func(now time.Time) { demands = a.takeDemand(isFullReport, now) })
 		if isFullReport {
@@ -300,7 +300,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 		case <-ctx.Done():
 			return
 		}
-		notify.Pause(ctx, time.Until(earliestNextReportAt))
+		notify.Sleep(ctx, time.Until(earliestNextReportAt))
 	}
 }
 
@@ -314,12 +314,12 @@ func (d *Dispatcher) runHintPublisher(ctx context.Context, a *assigner) {
 			jobsIndex, a.jobsChangedIndex = a.jobsChangedIndex, 0
 		})
 		if overrideOrLockIndex > 0 { // the wire package calls overrides and locks "facts"
-			d.publish(wire.SubjectFacts, &wire.FactsChanged{Index: overrideOrLockIndex})
+			d.publish(wire.SubjectCoordinationChanged, &wire.FactsChanged{Index: overrideOrLockIndex})
 		}
 		if jobsIndex > 0 {
 			d.publish(wire.SubjectJobs, &wire.JobsChanged{Index: jobsIndex})
 		}
-		notify.Pause(ctx, minHintInterval)
+		notify.Sleep(ctx, minHintInterval)
 		select {
 		case <-d.wakeHintPublisher:
 		case <-ctx.Done():
@@ -440,7 +440,7 @@ func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
 // usePublicNames replaces the stored names in a list by those that scalers and edges know.
 func (d *Dispatcher) usePublicNames(demands []*wire.FunctionDemand) {
 	for _, f := range demands {
-		f.Function = d.config.Names.Public(f.GetFunction())
+		f.Function = d.config.Names.PublicName(f.GetFunction())
 	}
 }
 
@@ -458,12 +458,12 @@ func (d *Dispatcher) Drain() {
 
 // Stats holds values for metrics. All but DirectGrants are zero while the node is not the leader.
 type Stats struct {
-	Leading                        bool
-	Runs/*→Attempts*/ int          // attempts in progress, including those that await a callback
-	Granting/*→PendingGrants*/ int // grants being proposed
-	Sessions                       int
-	Streams                        int
-	Direct/*→DirectGrants*/ uint64 // first attempts granted on submission, since the process started
+	Leading       bool
+	Attempts      int // attempts in progress, including those that await a callback
+	PendingGrants int // grants being proposed
+	Sessions      int
+	Streams       int
+	DirectGrants  uint64 // first attempts granted on submission, since the process started
 }
 
 // Stats returns the current values.
@@ -472,10 +472,10 @@ func (d *Dispatcher) Stats() Stats {
 	defer d.mu.Unlock()
 	a := d.assigner
 	if a == nil {
-		return Stats{Direct: d.directGrantCount}
+		return Stats{DirectGrants: d.directGrantCount}
 	}
 	return Stats{
-		Leading: true, Runs: len(a.attempts), Granting: len(a.pendingGrants), Sessions: len(a.sessions),
-		Streams: len(a.connectedEdges), Direct: d.directGrantCount,
+		Leading: true, Attempts: len(a.attempts), PendingGrants: len(a.pendingGrants), Sessions: len(a.sessions),
+		Streams: len(a.connectedEdges), DirectGrants: d.directGrantCount,
 	}
 }

@@ -28,7 +28,7 @@ type edgeStream struct {
 }
 
 func newEdgeStream() *edgeStream {
-	return &edgeStream{wakeWriter: notify.New(), done: make(chan struct{})}
+	return &edgeStream{wakeWriter: notify.NewSignal(), done: make(chan struct{})}
 }
 
 func (s *edgeStream) enqueue(item outboundItem) {

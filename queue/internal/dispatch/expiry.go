@@ -30,7 +30,7 @@ func (a *assigner) trackExpiry(c fsm.Call, now time.Time) {
 		}
 		return
 	}
-	isPending := c.State == fsm.Queued || c.State == fsm.Waiting
+	isPending := c.State == fsm.Queued || c.State == fsm.Delayed
 	if _, tracked := a.expiryTrackedCalls[c.ID]; tracked && !(isPending && c.ExpireUnixMs < now.UnixMilli()) {
 		return
 	}

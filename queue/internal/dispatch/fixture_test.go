@@ -41,7 +41,7 @@ func (fx *fixture) changeLeader() {
 func (fx *fixture) setFunction(name string, limit, limitPerReplica int, replicas ...string) {
 	s := specWithRetries([]int{10, 20}, 500)
 	s.NumberParallelRequest, s.NumberParallelRequestPerPod = limit, limitPerReplica
-	fx.functions[name] = Function{Name: name, Spec: s, Ready: replicas}
+	fx.functions[name] = Function{Name: name, Spec: s, ReadyReplicas: replicas}
 	fx.assigner.setFunction(fx.functions[name], true, fx.now)
 }
 

@@ -12,9 +12,9 @@ import (
 
 // Function is the dispatcher's view of an entry in the function table.
 type Function struct {
-	Name                             string                  // the name under which its calls are stored
-	Spec                             *function.Specification // nil if the function is not in the function table
-	Ready/*→ReadyReplicas*/ []string // names of the replicas that may be called
+	Name          string                  // the name under which its calls are stored
+	Spec          *function.Specification // nil if the function is not in the function table
+	ReadyReplicas []string                // names of the replicas that may be called
 	// WorkerSessions maps each replica that is a worker to the session of the edge that holds its connection.
 	WorkerSessions map[string]uint64
 	// TableName is the name that edges and scalers use. If it is empty, they use Name.
@@ -73,9 +73,9 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 		return &c.queued
 	case fsm.Running:
 		return &c.running
-	case fsm.Awaiting:
+	case fsm.AwaitingCallback:
 		return &c.awaitingCallback
-	case fsm.Waiting:
+	case fsm.Delayed:
 		return &c.delayed
 	default:
 		return nil
@@ -161,7 +161,7 @@ func (q *functionQueue) pickReplica(now time.Time) (replica string, ok bool) {
 		return "", false
 	}
 	fewestSlots := q.replicaLimit()
-	for _, name := range q.Ready {
+	for _, name := range q.ReadyReplicas {
 		if usableAt, isSkipped := q.skipReplicaUntil[name]; isSkipped && now.Before(usableAt) {
 			continue
 		}
@@ -218,7 +218,7 @@ func (q *functionQueue) pruneSkippedReplicas(now time.Time) {
 
 // isReplicaReady reports whether the replica may be called.
 func (q *functionQueue) isReplicaReady(replica string) bool {
-	for _, name := range q.Ready {
+	for _, name := range q.ReadyReplicas {
 		if name == replica {
 			return true
 		}

@@ -44,7 +44,7 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 	if len(candidates) == 0 {
 		return
 	}
-	cutoffMs := time.Now().Add(-d.config.Limits.OrphanDeadAge).UnixMilli()
+	cutoffMs := time.Now().Add(-d.config.Limits.OrphanedCallTimeout).UnixMilli()
 	expiredIDs := map[raftcmd.ID]bool{}
 	d.config.Log.View(func(m *fsm.Machine) {
 		for _, candidate := range candidates {
@@ -62,11 +62,11 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 	now := time.Now()
 	limits := d.config.Limits
-	cmd := raftcmd.Forget{
-		BeforeUnixMs:     now.Add(-limits.HistoryAge).UnixMilli(),
-		DeadBeforeUnixMs: now.Add(-limits.DeadAge).UnixMilli(),
-		MaxFinishedCalls: limits.MaxFinishedCalls,
-		Limit:            maxDropsPerCommand,
+	cmd := raftcmd.CollectGarbage{
+		FinishedBeforeUnixMs: now.Add(-limits.FinishedCallRetention).UnixMilli(),
+		DeadBeforeUnixMs:     now.Add(-limits.DeadLetterRetention).UnixMilli(),
+		MaxFinishedCalls:     limits.MaxFinishedCalls,
+		Limit:                maxDropsPerCommand,
 	}
 	hasGarbage := false
 	d.config.Log.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(cmd) })
@@ -78,7 +78,7 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 		d.log.Debug("garbage collection failed, will retry", "err", err)
 		return false
 	}
-	return results[0].More
+	return results[0].HasMore
 }
 
 // cleanUpKinds proposes the cleanup commands of all kinds, the pluggable state machines (see fsm.Kind).
@@ -94,7 +94,7 @@ func (d *Dispatcher) cleanUpKinds(ctx context.Context) (hasMore bool) {
 		d.log.Debug("cleanup of expired kind records failed, will retry", "err", err)
 		return false
 	}
-	return slices.ContainsFunc(results, func(r fsm.Result) bool { return r.More })
+	return slices.ContainsFunc(results, func(r fsm.Result) bool { return r.HasMore })
 }
 
 // trimDeadLetters deletes the oldest dead letters of functions that have too many, and logs how many, since

@@ -132,7 +132,7 @@ func TestRetryAfterBlocksReplicaWithoutUsingAttempt(t *testing.T) {
 	grants := fx.sendGrants(edge)
 	blockedReplica := grants[0].Replica
 	fx.respondBusy(edge, grants[0], 429, 30*time.Second)
-	if c := fx.getCall(first); c.State != fsm.Waiting || c.Attempts != 0 || c.LastStatus != 429 ||
+	if c := fx.getCall(first); c.State != fsm.Delayed || c.Attempts != 0 || c.LastStatus != 429 ||
 		c.NextAttemptUnixMs != fx.unixMsAfter(30*time.Second) {
 		t.Fatalf("the call: %+v", c)
 	}

@@ -6,9 +6,9 @@ import "time"
 type Limits struct {
 	// FinishedCallRetention is how long succeeded and cancelled calls are retained. It is at least
 	// minFinishedCallRetention.
-	HistoryAge/*→FinishedCallRetention*/ time.Duration
+	FinishedCallRetention time.Duration
 	// DeadLetterRetention is how long dead letters are retained. The default is 7 days.
-	DeadAge/*→DeadLetterRetention*/ time.Duration
+	DeadLetterRetention time.Duration
 	// MaxFinishedCalls limits the number of retained succeeded and cancelled calls.
 	MaxFinishedCalls uint64
 	// MaxDeadLetters limits the dead letters of all functions together. The function with the most loses its oldest.
@@ -17,7 +17,7 @@ type Limits struct {
 	MaxDeadLettersPerFunction uint64
 	// OrphanedCallTimeout is how long the calls of a deleted function wait before they become dead letters. The default
 	// is 24 hours.
-	OrphanDeadAge/*→OrphanedCallTimeout*/ time.Duration
+	OrphanedCallTimeout time.Duration
 	// UploadIdleTimeout is how long an upload is kept without a new part. The default is 60 seconds.
 	UploadIdleTimeout time.Duration
 	// HousekeepingInterval is how often these limits are enforced. The default is 30 seconds.
@@ -29,12 +29,12 @@ type Limits struct {
 const minFinishedCallRetention = 10 * time.Minute
 
 func (l Limits) withDefaults() Limits {
-	l.HistoryAge = max(l.HistoryAge, minFinishedCallRetention)
-	if l.DeadAge <= 0 {
-		l.DeadAge = 7 * 24 * time.Hour
+	l.FinishedCallRetention = max(l.FinishedCallRetention, minFinishedCallRetention)
+	if l.DeadLetterRetention <= 0 {
+		l.DeadLetterRetention = 7 * 24 * time.Hour
 	}
-	if l.OrphanDeadAge <= 0 {
-		l.OrphanDeadAge = 24 * time.Hour
+	if l.OrphanedCallTimeout <= 0 {
+		l.OrphanedCallTimeout = 24 * time.Hour
 	}
 	if l.UploadIdleTimeout <= 0 {
 		l.UploadIdleTimeout = time.Minute

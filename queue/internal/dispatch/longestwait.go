@@ -30,7 +30,7 @@ func (q *functionQueue) longestWait(m *fsm.Machine, now time.Time) (longest time
 	calls := q.dueCalls.Items() // heap order: the first items are roughly the next calls
 	for _, queued := range calls[:min(len(calls), waitSampleSize)] {
 		c, ok := m.Call(queued.id)
-		if !ok || c.State != fsm.Queued && c.State != fsm.Waiting {
+		if !ok || c.State != fsm.Queued && c.State != fsm.Delayed {
 			continue
 		}
 		dueSince := time.UnixMilli(max(c.EnqueuedUnixMs, c.NextAttemptUnixMs))

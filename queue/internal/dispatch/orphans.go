@@ -14,7 +14,8 @@ const maxOrphansPerRound = 2048
 // isLongDeleted reports whether the queue's function has been missing from the function table for at least
 // OrphanedCallTimeout.
 func (a *assigner) isLongDeleted(q *functionQueue, now time.Time) bool {
-	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() && now.Sub(q.missingSince) >= a.limits.OrphanDeadAge
+	return a.tableSynced && q.Spec == nil && !q.missingSince.IsZero() &&
+		now.Sub(q.missingSince) >= a.limits.OrphanedCallTimeout
 }
 
 // postponeOrphans restarts the orphan timeout of functions whose Kubernetes namespace no scaler watches. Such
@@ -94,7 +95,7 @@ func (a *assigner) finishOrphan(att *attempt, q *functionQueue, now time.Time) {
 	}
 	att.finishCommand = &raftcmd.Finish{
 		ID: att.ID, Fence: att.Fence, Outcome: raftcmd.OutcomeDead,
-		Error: fmt.Sprintf("function has not been in the table for %s", a.limits.OrphanDeadAge),
+		Error: fmt.Sprintf("function has not been in the table for %s", a.limits.OrphanedCallTimeout),
 	}
 	a.attemptsToFinish = append(a.attemptsToFinish, att)
 	a.releaseSlot(att)

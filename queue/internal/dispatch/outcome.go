@@ -98,10 +98,10 @@ func (p retryPolicy) finishForResponse(nowMs int64, result attemptResult) raftcm
 	case p.isBusyResponse(result):
 		return p.postponeCall(nowMs, result)
 	case result.status == statusAccepted && p.expectsCallback():
-		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaiting, Status: result.status}
+		return raftcmd.Finish{Outcome: raftcmd.OutcomeAwaitingCallback, Status: result.status}
 	case result.status == statusAccepted:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}
-	case config.Retries(status):
+	case config.RetriesStatus(status):
 		return p.retryOrFail(nowMs, result.status, fmt.Sprintf("status %d", result.status))
 	case status >= 200 && status < 300, status == statusNotModified:
 		return raftcmd.Finish{Outcome: raftcmd.OutcomeSucceeded, Status: result.status}

@@ -76,7 +76,7 @@ func TestDecideOutcome(t *testing.T) {
 			}, wantOutcome: raftcmd.OutcomeDead, wantStatus: 500, wantError: "status 500 is not retried",
 		},
 		"202 awaits a callback, even if configured as retryable": {
-			spec: twoRetries, attempts: 3, result: responded(202), wantOutcome: raftcmd.OutcomeAwaiting, wantStatus: 202,
+			spec: twoRetries, attempts: 3, result: responded(202), wantOutcome: raftcmd.OutcomeAwaitingCallback, wantStatus: 202,
 		},
 		"202 without callbacks": {
 			spec: noCallback, attempts: 1, result: responded(202), wantOutcome: raftcmd.OutcomeSucceeded, wantStatus: 202,

@@ -75,7 +75,7 @@ func TestCallIsRetriedWithinItsExtendedAge(t *testing.T) {
 	fx.proposeUntilIdle()
 	fx.respond(edge, fx.sendGrants(edge)[0], 500)
 	fx.proposeUntilIdle()
-	if c := fx.getCall(id); c.State != fsm.Waiting || c.Attempts != 1 {
+	if c := fx.getCall(id); c.State != fsm.Delayed || c.Attempts != 1 {
 		t.Fatalf("after its first attempt: %+v", c)
 	}
 }

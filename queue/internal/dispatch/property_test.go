@@ -45,7 +45,7 @@ func TestRandomEventsPreserveInvariants(t *testing.T) {
 			case 0, 1:
 				fx.acceptCall(names[random.IntN(3)])
 			case 2:
-				options := raftcmd.AcceptOptions{KeepResultMs: uint64(random.IntN(2))}
+				options := raftcmd.AcceptOptions{ResponseRetentionMs: uint64(random.IntN(2))}
 				if random.IntN(2) == 0 {
 					options.NotBeforeUnixMs = fx.now.UnixMilli() + int64(random.IntN(5000))
 				}
@@ -201,9 +201,9 @@ func (fx *fixture) checkInvariants(seed uint64) {
 			fx.t.Fatalf("seed %d: hash of %s", seed, s.Name)
 		}
 	}
-	for c := range fx.machine.Unfinished() {
+	for c := range fx.machine.UnfinishedCalls() {
 		switch c.State {
-		case fsm.Queued, fsm.Waiting:
+		case fsm.Queued, fsm.Delayed:
 			if queueEntries[c.ID] == 0 {
 				fx.t.Fatalf("seed %d: waiting call %s is in no queue", seed, c.ID)
 			}

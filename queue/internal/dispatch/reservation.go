@@ -34,14 +34,14 @@ func (d *Dispatcher) Reserve(id raftcmd.ID, function string, sessionID uint64) *
 }
 
 // GrantCommand returns the command to propose directly after the Accept.
-func (r *Reservation) Grant /*→GrantCommand*/ () raftcmd.Grant {
+func (r *Reservation) GrantCommand() raftcmd.Grant {
 	return raftcmd.Grant{ID: r.id, Session: r.session.ID, Replica: r.replica, MaxAttempts: maxAttempts(r.spec)}
 }
 
 // CompleteReservation completes a reservation with the result of its Grant command. grantResult is nil if the
 // command was not proposed or its outcome is unknown. It returns the grant to send to the edge, without the
 // payload, or nil if no attempt was started or the attempt has already ended.
-func (d *Dispatcher) Settle /*→CompleteReservation*/ (r *Reservation, grantResult *fsm.Result) (grant *wire.Grant) {
+func (d *Dispatcher) CompleteReservation(r *Reservation, grantResult *fsm.Result) (grant *wire.Grant) {
 	d.withAssigner(r.assigner, func(now time.Time) {
 		if grantResult == nil || grantResult.Code != fsm.OK {
 			// The call has a sequence number only if its Accept was applied, and only then must it be

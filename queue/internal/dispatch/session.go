@@ -285,9 +285,9 @@ func stateName(s fsm.State) string {
 		return "queued"
 	case fsm.Running:
 		return "running"
-	case fsm.Awaiting:
+	case fsm.AwaitingCallback:
 		return "awaiting its callback"
-	case fsm.Waiting:
+	case fsm.Delayed:
 		return "waiting"
 	case fsm.Succeeded:
 		return "succeeded"

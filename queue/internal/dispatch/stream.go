@@ -79,7 +79,7 @@ func (d *Dispatcher) Deliver(
 
 // sendRedirect tells the edge which node is the leader.
 func (d *Dispatcher) sendRedirect(send func(*wire.DeliverDown) error) error {
-	return send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.NotLeader()}})
+	return send(&wire.DeliverDown{Down: &wire.DeliverDown_NotLeader{NotLeader: d.config.LeaderRedirect()}})
 }
 
 // attachEdge attaches a new stream to the edge's session, first opening the session if necessary.

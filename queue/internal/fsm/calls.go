@@ -16,7 +16,7 @@ const maxErrorBytes = 500
 
 func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	if a.hasCall(cmd.ID) {
-		return Result{Repeated: true, ID: cmd.ID}
+		return Result{IsDuplicate: true, ID: cmd.ID}
 	}
 	if cmd.Function == "" {
 		return Result{Code: Invalid, Detail: "function is empty"}
@@ -27,7 +27,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	}
 	if cmd.Key != "" {
 		if keyResult := a.claimKey(cmd); keyResult != nil {
-			if keyResult.Repeated && bodyUpload != nil {
+			if keyResult.IsDuplicate && bodyUpload != nil {
 				a.dropUpload(bodyUpload)
 			}
 			return *keyResult
@@ -50,10 +50,10 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	}
 	a.putRecord(BucketPayload, a.arenaNumberKey(newCall.seq), payload)
 	if cmd.PayloadOffset != 0 {
-		a.ops[len(a.ops)-1].Source = Source{Index: a.entryIndex, Offset: cmd.PayloadOffset}
+		a.ops[len(a.ops)-1].LogLocation = LogLocation{Index: a.entryIndex, Offset: cmd.PayloadOffset}
 	}
-	if cmd.ExpireUnixMs != 0 || cmd.KeepResultMs != 0 || bodyUpload != nil {
-		newCall.extras = &callExtras{expiresAtMs: cmd.ExpireUnixMs, responseRetentionMs: cmd.KeepResultMs}
+	if cmd.ExpireUnixMs != 0 || cmd.ResponseRetentionMs != 0 || bodyUpload != nil {
+		newCall.extras = &callExtras{expiresAtMs: cmd.ExpireUnixMs, responseRetentionMs: cmd.ResponseRetentionMs}
 	}
 	if bodyUpload != nil {
 		newCall.extras.uploadedBody = &Body{
@@ -65,7 +65,7 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	a.Machine.addRequestUsage(newCall)
 	if cmd.NotBeforeUnixMs > a.nowMs {
 		newCall.nextAttemptAtMs = cmd.NotBeforeUnixMs
-		a.setCallState(newCall, Waiting)
+		a.setCallState(newCall, Delayed)
 	} else {
 		a.setCallState(newCall, Queued)
 	}
@@ -79,7 +79,7 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if target.state != Queued && target.state != Waiting {
+	if target.state != Queued && target.state != Delayed {
 		return Result{Code: Conflict, Detail: "call is neither queued nor waiting"}
 	}
 	if !a.isSessionLive(cmd.Session) {
@@ -116,9 +116,9 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		target.attempt = nil
 		a.setCallState(target, previousState)
 		return Result{}
-	case raftcmd.OutcomeAwaiting:
-		if target.state == Awaiting {
-			return Result{Repeated: true}
+	case raftcmd.OutcomeAwaitingCallback:
+		if target.state == AwaitingCallback {
+			return Result{IsDuplicate: true}
 		}
 	case raftcmd.OutcomeSucceeded, raftcmd.OutcomeRetry, raftcmd.OutcomeDead, raftcmd.OutcomePostponed:
 	default:
@@ -131,9 +131,9 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		a.retainResponse(target, cmd.Response)
 	}
 	switch cmd.Outcome {
-	case raftcmd.OutcomeAwaiting:
+	case raftcmd.OutcomeAwaitingCallback:
 		target.attempt.sessionID = 0
-		a.setCallState(target, Awaiting)
+		a.setCallState(target, AwaitingCallback)
 	case raftcmd.OutcomeRetry, raftcmd.OutcomePostponed:
 		if cmd.Outcome == raftcmd.OutcomePostponed {
 			target.attemptCount--
@@ -141,7 +141,7 @@ func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
 		a.dropResponse(target)
 		target.attempt = nil
 		target.nextAttemptAtMs = cmd.NextAttemptUnixMs
-		a.setCallState(target, Waiting)
+		a.setCallState(target, Delayed)
 	case raftcmd.OutcomeSucceeded:
 		a.finishCall(target, Succeeded)
 	case raftcmd.OutcomeDead:
@@ -155,7 +155,7 @@ func (a *applier) cancelCall(cmd raftcmd.Cancel) Result {
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if target.state != Queued && target.state != Waiting {
+	if target.state != Queued && target.state != Delayed {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
 	a.finishCall(target, Cancelled)
@@ -167,7 +167,7 @@ func (a *applier) expireCall(cmd raftcmd.Expire) Result {
 	if !ok {
 		return Result{Code: NotFound, Detail: "no such call"}
 	}
-	if target.state != Queued && target.state != Waiting {
+	if target.state != Queued && target.state != Delayed {
 		return Result{Code: Conflict, Detail: "call runs or has ended"}
 	}
 	target.lastError = truncateError(cmd.Error)
@@ -246,9 +246,9 @@ func (c *Counters) countTransition(from, to State) {
 		c.Queued--
 	case Running:
 		c.Running--
-	case Awaiting:
+	case AwaitingCallback:
 		c.Awaiting--
-	case Waiting:
+	case Delayed:
 		c.Waiting--
 	}
 	switch to {
@@ -256,9 +256,9 @@ func (c *Counters) countTransition(from, to State) {
 		c.Queued++
 	case Running:
 		c.Running++
-	case Awaiting:
+	case AwaitingCallback:
 		c.Awaiting++
-	case Waiting:
+	case Delayed:
 		c.Waiting++
 	case Succeeded:
 		c.Succeeded++
@@ -274,17 +274,17 @@ func (c *call) toCall() Call {
 	snapshot := Call{
 		ID: c.id, Seq: c.seq, Function: c.function.name, State: c.state, Attempts: c.attemptCount, MaxAttempts: c.maxAttempts,
 		EnqueuedUnixMs: c.enqueuedAtMs, StartedUnixMs: c.startedAtMs, FinishedUnixMs: c.finishedAtMs,
-		LastStatus: c.lastStatus, LastError: c.lastError, Size: c.payloadSize, FinishOrder: c.finishOrder,
+		LastStatus: c.lastStatus, LastError: c.lastError, PayloadSize: c.payloadSize, FinishOrder: c.finishOrder,
 		External: c.isExternal,
 	}
 	if extras := c.extras; extras != nil {
 		snapshot.ExpireUnixMs = extras.expiresAtMs
 		snapshot.RetainResponse = extras.responseRetentionMs > 0
 		snapshot.ResponseSeq = extras.responseSeq
-		snapshot.RetainedUntilMs = extras.responseExpiresAtMs
+		snapshot.ResponseExpiresUnixMs = extras.responseExpiresAtMs
 		snapshot.Body = extras.uploadedBody
 	}
-	if c.state == Waiting {
+	if c.state == Delayed {
 		snapshot.NextAttemptUnixMs = c.nextAttemptAtMs
 	}
 	if c.attempt != nil {

@@ -128,7 +128,7 @@ func applyCallCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 		return a.redriveDeadLetters(c), true
 	case raftcmd.Purge:
 		return a.purgeDeadLetters(c), true
-	case raftcmd.Forget:
+	case raftcmd.CollectGarbage:
 		return a.collectGarbage(c), true
 	default:
 		return Result{}, false

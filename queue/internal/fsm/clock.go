@@ -17,7 +17,7 @@ type ClockRewinder interface {
 func (a *applier) rewindClock(c raftcmd.RewindClock) Result {
 	oldNowMs := a.nowMs
 	if c.ToUnixMs >= oldNowMs {
-		return Result{Repeated: true}
+		return Result{IsDuplicate: true}
 	}
 	a.Machine.nowMs = c.ToUnixMs
 	for _, name := range sortedKeys(a.lastActivityMs) {

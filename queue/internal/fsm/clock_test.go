@@ -13,12 +13,12 @@ func TestRewindClockKeepsDeadlinesAndResetsHighWaterMarks(t *testing.T) {
 	const correctMs, aheadMs = int64(1e12), int64(2e12)
 	m := New()
 	apply := func(nowMs int64, c raftcmd.Command) Result {
-		results, _, _ := m.Apply(m.Applied()+1, raftcmd.Batch{NowUnixMs: nowMs, Commands: []raftcmd.Command{c}})
+		results, _, _ := m.Apply(m.AppliedIndex()+1, raftcmd.Batch{NowUnixMs: nowMs, Commands: []raftcmd.Command{c}})
 		return results[0]
 	}
 	delayedAccept := func(id byte, nowMs int64, key string) raftcmd.Accept {
 		return raftcmd.Accept{ID: raftcmd.ID{id}, Function: "f", AcceptOptions: raftcmd.AcceptOptions{
-			NotBeforeUnixMs: nowMs + 1000, Key: key, KeyUntilUnixMs: nowMs + 1000,
+			NotBeforeUnixMs: nowMs + 1000, Key: key, KeyExpiresUnixMs: nowMs + 1000,
 		}}
 	}
 	recordActivity := func(atMs int64) raftcmd.Command {
@@ -29,22 +29,22 @@ func TestRewindClockKeepsDeadlinesAndResetsHighWaterMarks(t *testing.T) {
 
 	apply(correctMs, raftcmd.RewindClock{ToUnixMs: correctMs})
 	apply(correctMs, raftcmd.RewindClock{ToUnixMs: aheadMs})
-	if m.Now() != correctMs {
-		t.Fatalf("the clock is at %d, want %d", m.Now(), correctMs)
+	if m.NowUnixMs() != correctMs {
+		t.Fatalf("the clock is at %d, want %d", m.NowUnixMs(), correctMs)
 	}
 	apply(correctMs, delayedAccept(2, correctMs, "after"))
 	for id, wantDueMs := range map[byte]int64{1: aheadMs + 1000, 2: correctMs + 1000} {
-		if c, _ := m.Call(raftcmd.ID{id}); c.State != Waiting || c.NextAttemptUnixMs != wantDueMs {
+		if c, _ := m.Call(raftcmd.ID{id}); c.State != Delayed || c.NextAttemptUnixMs != wantDueMs {
 			t.Errorf("call %d is %+v, want it to wait until %d", id, c, wantDueMs)
 		}
 	}
 	for _, key := range []string{"before", "after"} {
-		if r := apply(correctMs, delayedAccept(3, correctMs, key)); !r.Repeated {
+		if r := apply(correctMs, delayedAccept(3, correctMs, key)); !r.IsDuplicate {
 			t.Errorf("the key %q is forgotten: %+v", key, r)
 		}
 	}
 	apply(correctMs+5, recordActivity(correctMs+5))
-	if got := m.Activities(); len(got) != 1 || got[0].AtUnixMs != correctMs+5 {
+	if got := m.LastActivities(); len(got) != 1 || got[0].AtUnixMs != correctMs+5 {
 		t.Errorf("activities %+v, want one at %d", got, correctMs+5)
 	}
 }

@@ -43,7 +43,7 @@ func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove 
 	var storeOps int64
 	for c := f.deadLetters.first; c != nil && c.finishOrder <= selector.MaxFinishOrder; c = f.deadLetters.first {
 		if selector.Limit > 0 && storeOps >= int64(selector.Limit) {
-			result.More = true
+			result.HasMore = true
 			break
 		}
 		storeOps += c.storeOpsToDrop()

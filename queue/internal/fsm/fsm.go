@@ -33,10 +33,10 @@ type Result struct {
 	// IsDuplicate reports that the command had already taken effect: the ID or idempotency key of an Accept
 	// was known, the call was already awaiting its callback, the session was already open, or the lock was
 	// already held.
-	Repeated/*→IsDuplicate*/ bool
-	More/*→HasMore*/ bool // CollectGarbage, Redrive, Purge: work remains, so propose the command again
-	ID                    raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
-	Count                 uint64     // Redrive, Purge: the number of calls affected
+	IsDuplicate bool
+	HasMore     bool       // CollectGarbage, Redrive, Purge: work remains, so propose the command again
+	ID          raftcmd.ID // Accept: the call's ID, or the original call's ID for a duplicate key
+	Count       uint64     // Redrive, Purge: the number of calls affected
 }
 
 // Bucket identifies a key space in the store.
@@ -68,12 +68,12 @@ type Op struct {
 	Key    []byte
 	Value  []byte
 	// LogLocation is set if Value appears verbatim in the log entry.
-	Source/*→LogLocation*/ Source
+	LogLocation LogLocation
 }
 
 // LogLocation locates a value in the Raft log, so that the store can refer to it instead of writing it again. The
 // zero value means that the value is not in the log.
-type Source /*→LogLocation*/ struct {
+type LogLocation struct {
 	Index  uint64 // log index of the entry
 	Offset uint32 // byte offset in the entry's data
 }
@@ -83,13 +83,13 @@ type State uint8
 
 // Values of State.
 const (
-	Queued    State = 1 + iota // ready for an attempt
-	Running                    // an edge is making an attempt
-	Awaiting                   /*→AwaitingCallback*/ // the function responded with 202, and its callback is pending
-	Waiting                    /*→Delayed*/          // not due yet: scheduled for later, or backing off before a retry
-	Succeeded                  // final
-	Dead                       // final: failed permanently, and kept as a dead letter
-	Cancelled                  // final
+	Queued           State = 1 + iota // ready for an attempt
+	Running                           // an edge is making an attempt
+	AwaitingCallback                  // the function responded with 202, and its callback is pending
+	Delayed                           // not due yet: scheduled for later, or backing off before a retry
+	Succeeded                         // final
+	Dead                              // final: failed permanently, and kept as a dead letter
+	Cancelled                         // final
 )
 
 // Call is a snapshot of an async call, without its payload. Times are Unix milliseconds, and 0 if unset.
@@ -109,15 +109,15 @@ type Call struct {
 	LastError         string
 	Session           uint64 // ID of the delivering edge's session; set while Running
 	// fencing token of the attempt; set while Running or AwaitingCallback
-	Fence                                           uint64
-	Replica                                         string // set while Running or AwaitingCallback
-	Size/*→PayloadSize*/ uint32                     // payload size in bytes, excluding Body
-	Body                                            *Body  // nil unless the body was uploaded in parts; read-only
-	FinishOrder                                     uint64 // increases with each call that finishes; 0 while unfinished
-	RetainResponse                                  bool   // the caller asked for the response to be retained
-	ResponseSeq                                     uint64 // payload sequence number of the retained response; 0 if none
-	RetainedUntilMs/*→ResponseExpiresUnixMs*/ int64 // when the retained response expires; set once the call has finished
-	External                                        bool // sent by an external caller without an API key
+	Fence                 uint64
+	Replica               string // set while Running or AwaitingCallback
+	PayloadSize           uint32 // payload size in bytes, excluding Body
+	Body                  *Body  // nil unless the body was uploaded in parts; read-only
+	FinishOrder           uint64 // increases with each call that finishes; 0 while unfinished
+	RetainResponse        bool   // the caller asked for the response to be retained
+	ResponseSeq           uint64 // payload sequence number of the retained response; 0 if none
+	ResponseExpiresUnixMs int64  // when the retained response expires; set once the call has finished
+	External              bool   // sent by an external caller without an API key
 }
 
 // Topic identifies the type of object that a Change describes.

@@ -8,7 +8,7 @@ import (
 
 // collectGarbage deletes expired responses, finished calls, dead letters, idempotency keys, sessions and
 // replica overrides. The result has HasMore set if cmd.Limit left work undone.
-func (a *applier) collectGarbage(cmd raftcmd.Forget) Result {
+func (a *applier) collectGarbage(cmd raftcmd.CollectGarbage) Result {
 	remainingWork := int64(cmd.Limit)
 	if cmd.Limit == 0 {
 		remainingWork = math.MaxInt64
@@ -37,7 +37,7 @@ func (a *applier) collectGarbage(cmd raftcmd.Forget) Result {
 	a.dropExpiredSessions(cmd)
 	a.expireOverrides()
 	return Result{
-		More: a.hasExpiredResponse() || a.hasFinishedCallToDrop(cmd) || a.functionWithExpiredDeadLetter(cmd) != nil ||
+		HasMore: a.hasExpiredResponse() || a.hasFinishedCallToDrop(cmd) || a.functionWithExpiredDeadLetter(cmd) != nil ||
 			a.hasExpiredKey(),
 	}
 }
@@ -45,16 +45,16 @@ func (a *applier) collectGarbage(cmd raftcmd.Forget) Result {
 // hasFinishedCallToDrop reports whether cmd requires a finished call to be dropped, because of its age or
 // because there are too many. The oldest finished call is dropped first. If only calls with retained
 // responses remain, the one whose response expires first is dropped.
-func (m *Machine) hasFinishedCallToDrop(cmd raftcmd.Forget) bool {
+func (m *Machine) hasFinishedCallToDrop(cmd raftcmd.CollectGarbage) bool {
 	if cmd.MaxFinishedCalls > 0 && uint64(m.finishedCalls.length+m.callsByResponseExpiry.Len()) > cmd.MaxFinishedCalls {
 		return true
 	}
-	return m.finishedCalls.first != nil && m.finishedCalls.first.finishedAtMs < cmd.BeforeUnixMs
+	return m.finishedCalls.first != nil && m.finishedCalls.first.finishedAtMs < cmd.FinishedBeforeUnixMs
 }
 
 // functionWithExpiredDeadLetter returns the function that has the oldest of the dead letters that cmd
 // requires to be dropped, or nil if there is none.
-func (m *Machine) functionWithExpiredDeadLetter(cmd raftcmd.Forget) *function {
+func (m *Machine) functionWithExpiredDeadLetter(cmd raftcmd.CollectGarbage) *function {
 	var oldestOwner *function
 	// Only leaders of older releases set MaxDeadLetters, a limit that drops the oldest dead letters
 	// regardless of their function.

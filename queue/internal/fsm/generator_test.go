@@ -143,8 +143,8 @@ func (g *generator) randomCommand(nowMs int64) raftcmd.Command {
 			Function: g.randomName("f-", 3), Replicas: int32(g.IntN(4) - 1), UntilUnixMs: nowMs + int64(g.IntN(4000)),
 		}
 	case roll < 99:
-		return raftcmd.Forget{
-			BeforeUnixMs: nowMs - int64(g.IntN(20000)), DeadBeforeUnixMs: nowMs - int64(g.IntN(40000)),
+		return raftcmd.CollectGarbage{
+			FinishedBeforeUnixMs: nowMs - int64(g.IntN(20000)), DeadBeforeUnixMs: nowMs - int64(g.IntN(40000)),
 			MaxFinishedCalls: uint64(g.IntN(20)), MaxDeadLetters: uint64(g.IntN(40)), Limit: uint32(g.IntN(10)),
 		}
 	default:
@@ -206,11 +206,11 @@ func (g *generator) randomOptions(nowMs int64) (o raftcmd.AcceptOptions) {
 		o.ExpireUnixMs = nowMs + int64(g.IntN(4000))
 	}
 	if g.IntN(2) == 0 {
-		o.KeepResultMs = uint64(g.IntN(8000))
+		o.ResponseRetentionMs = uint64(g.IntN(8000))
 	}
 	if g.IntN(3) == 0 {
 		o.Key, o.RequestHash = g.randomName("k-", 10), raftcmd.Hash{byte(g.IntN(4))}
-		o.KeyUntilUnixMs, o.MaxKeys = nowMs+int64(g.IntN(6000)), uint64(g.IntN(15))
+		o.KeyExpiresUnixMs, o.MaxKeys = nowMs+int64(g.IntN(6000)), uint64(g.IntN(15))
 	}
 	return o
 }

@@ -63,7 +63,7 @@ func (m *Machine) lookupKey(cmd raftcmd.Accept) (result *Result, digests []keyDi
 	existing, ok := m.unexpiredKey(primaryDigest)
 	switch {
 	case ok && existing.requestHash == cmd.RequestHash:
-		return &Result{Repeated: true, ID: existing.callID}, nil
+		return &Result{IsDuplicate: true, ID: existing.callID}, nil
 	case ok && (existing.caller == cmd.Caller || existing.caller == raftcmd.Caller{} || cmd.Caller == raftcmd.Caller{}):
 		return keyConflictResult(), nil
 	case !ok && m.secondaryKeyCount == 0:
@@ -71,7 +71,7 @@ func (m *Machine) lookupKey(cmd raftcmd.Accept) (result *Result, digests []keyDi
 	}
 	requestDigest := digestOf(cmd.Function, cmd.Key, string(cmd.RequestHash[:]))
 	if duplicate, ok := m.unexpiredKey(requestDigest); ok {
-		return &Result{Repeated: true, ID: duplicate.callID}, nil
+		return &Result{IsDuplicate: true, ID: duplicate.callID}, nil
 	}
 	callerDigest := digestOf(cmd.Function, cmd.Key, string(cmd.Caller[:]))
 	if _, ok := m.unexpiredKey(callerDigest); ok { // a different request, or requestDigest would have matched
@@ -108,7 +108,7 @@ func (a *applier) claimKey(cmd raftcmd.Accept) *Result {
 		return &Result{Code: Full, Detail: "as many idempotency keys are remembered as may be"}
 	}
 	k := keyRecord{
-		callID: cmd.ID, requestHash: cmd.RequestHash, expiresAtMs: cmd.KeyUntilUnixMs, caller: cmd.Caller,
+		callID: cmd.ID, requestHash: cmd.RequestHash, expiresAtMs: cmd.KeyExpiresUnixMs, caller: cmd.Caller,
 		isExternal:  cmd.External,
 		isSecondary: len(digests) > 1,
 	}

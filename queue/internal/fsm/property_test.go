@@ -177,7 +177,7 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 	for i, c := range b.Commands {
 		a, ok := c.(raftcmd.Accept)
 		r := results[i]
-		if !ok || a.Key == "" || r.Repeated && r.ID == a.ID {
+		if !ok || a.Key == "" || r.IsDuplicate && r.ID == a.ID {
 			continue // no key, or a duplicate by ID
 		}
 		pair := [2]string{a.Function, a.Key}
@@ -185,17 +185,17 @@ func (model keyModel) check(m *Machine, b raftcmd.Batch, results []Result) error
 		sameRequestIndex := slices.IndexFunc(uses, func(u keyUse) bool { return u.hash == a.RequestHash })
 		usedBySameCaller := slices.ContainsFunc(uses, func(u keyUse) bool { return u.caller == a.Caller })
 		switch {
-		case sameRequestIndex >= 0 && (!r.Repeated || r.ID != uses[sameRequestIndex].id):
+		case sameRequestIndex >= 0 && (!r.IsDuplicate || r.ID != uses[sameRequestIndex].id):
 			return errors.New("a duplicate was not recognized")
 		case sameRequestIndex >= 0:
 		case usedBySameCaller && r.Code != Conflict:
 			return errors.New("a caller reused a key for a different request without a conflict")
 		case usedBySameCaller:
 		case r.Code == OK:
-			if r.Repeated {
+			if r.IsDuplicate {
 				return errors.New("a new key was treated as a duplicate")
 			}
-			uses = append(uses, keyUse{a.ID, a.RequestHash, a.Caller, a.KeyUntilUnixMs})
+			uses = append(uses, keyUse{a.ID, a.RequestHash, a.Caller, a.KeyExpiresUnixMs})
 		case r.Code == Conflict && a.Body != (raftcmd.Body{}): // the upload does not match, so the key stays unused
 		case r.Code != Full || a.MaxKeys == 0:
 			return errors.New("a new key was refused")
@@ -225,11 +225,11 @@ func checkUsage(m *Machine, store memStore) error {
 	}
 	bytesOf := func(c Call) uint64 {
 		if c.Body != nil {
-			return uint64(c.Size) + c.Body.Size
+			return uint64(c.PayloadSize) + c.Body.Size
 		}
-		return uint64(c.Size)
+		return uint64(c.PayloadSize)
 	}
-	for c := range m.Unfinished() {
+	for c := range m.UnfinishedCalls() {
 		add(c.Function, c.External, Usage{Calls: 1, Bytes: bytesOf(c)})
 	}
 	for c := range m.DeadLetters() {
@@ -315,12 +315,12 @@ func checkInvariants(m *Machine, store memStore) error {
 		return errors.New("uploads are miscounted or exceed their limits")
 	}
 	lastSeq := uint64(0)
-	for c := range m.Unfinished() {
+	for c := range m.UnfinishedCalls() {
 		if c.Seq <= lastSeq {
 			return errors.New("unfinished calls are out of order")
 		}
 		lastSeq = c.Seq
-		if !isResponseConsistent(c) || c.ResponseSeq != 0 && c.State != Awaiting {
+		if !isResponseConsistent(c) || c.ResponseSeq != 0 && c.State != AwaitingCallback {
 			return errors.New("retained response of an unfinished call is inconsistent")
 		}
 		n := gauges[c.Function]
@@ -329,11 +329,11 @@ func checkInvariants(m *Machine, store memStore) error {
 			gauges[c.Function] = n
 		}
 		n.countTransition(0, c.State)
-		if running := c.State == Running || c.State == Awaiting; running != (c.Fence != 0) ||
+		if running := c.State == Running || c.State == AwaitingCallback; running != (c.Fence != 0) ||
 			(c.State == Running) != (c.Session != 0) {
 			return errors.New("fence or session does not match the state")
 		}
-		if (c.State == Waiting) != (c.NextAttemptUnixMs != 0) {
+		if (c.State == Delayed) != (c.NextAttemptUnixMs != 0) {
 			return errors.New("next attempt time does not match the state")
 		}
 		if _, ok := store[BucketPayload][string(numberKey(c.Seq))]; !ok {
@@ -348,7 +348,7 @@ func checkInvariants(m *Machine, store memStore) error {
 		if c.Body != nil {
 			return errors.New("a succeeded or cancelled call still has its body")
 		}
-		if !isResponseConsistent(c) || (c.ResponseSeq != 0) != (c.RetainedUntilMs != 0) {
+		if !isResponseConsistent(c) || (c.ResponseSeq != 0) != (c.ResponseExpiresUnixMs != 0) {
 			return errors.New("retained response of a finished call is inconsistent")
 		}
 	}

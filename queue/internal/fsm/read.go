@@ -9,13 +9,13 @@ import (
 )
 
 // AppliedIndex returns the index of the last applied entry.
-func (m *Machine) Applied /*→AppliedIndex*/ () uint64 { return m.appliedIndex }
+func (m *Machine) AppliedIndex() uint64 { return m.appliedIndex }
 
 // NowUnixMs returns the machine's clock in Unix milliseconds, which is the latest timestamp of an applied batch.
-func (m *Machine) Now /*→NowUnixMs*/ () int64 { return m.nowMs }
+func (m *Machine) NowUnixMs() int64 { return m.nowMs }
 
 // InstallationID returns the ID of this installation. It is empty until the first leader sets it.
-func (m *Machine) Installation /*→InstallationID*/ () string { return m.installationID }
+func (m *Machine) InstallationID() string { return m.installationID }
 
 // Call returns the call with the given ID, if it is unfinished or still in the history.
 func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
@@ -31,7 +31,7 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 
 // UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
 // acceptance.
-func (m *Machine) Unfinished /*→UnfinishedCalls*/ () iter.Seq[Call] {
+func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
 	return func(yield func(Call) bool) {
 		outsideBacklog := make([]*call, 0, m.unfinishedCalls.length)
 		for c := m.unfinishedCalls.first; c != nil; c = c.next {
@@ -129,7 +129,7 @@ func (m *Machine) CallCounts() (unfinished, finished, dead int) {
 
 // HasGarbage reports whether cmd would remove anything. The leader uses it to avoid proposing a command that
 // has no effect.
-func (m *Machine) HasGarbage(cmd raftcmd.Forget) bool {
+func (m *Machine) HasGarbage(cmd raftcmd.CollectGarbage) bool {
 	if m.hasExpiredResponse() || m.hasFinishedCallToDrop(cmd) || m.functionWithExpiredDeadLetter(cmd) != nil ||
 		m.hasExpiredKey() {
 		return true
@@ -186,7 +186,7 @@ func (m *Machine) Lock(name string) (Lock, bool) {
 }
 
 // LastActivities returns the last activity of each function that was ever active, sorted by name.
-func (m *Machine) Activities /*→LastActivities*/ () []raftcmd.Activity {
+func (m *Machine) LastActivities() []raftcmd.Activity {
 	all := make([]raftcmd.Activity, 0, len(m.lastActivityMs))
 	for _, name := range sortedKeys(m.lastActivityMs) {
 		all = append(all, raftcmd.Activity{Function: name, AtUnixMs: m.lastActivityMs[name]})

@@ -99,7 +99,7 @@ func (m *Machine) decodeCall(key, value []byte) (*call, error) {
 	c.lastError = r.readString()
 	c.payloadSize = uint32(r.readUint())
 	c.finishOrder = r.readUint()
-	if c.state == Running || c.state == Awaiting {
+	if c.state == Running || c.state == AwaitingCallback {
 		c.attempt = &attempt{
 			sessionID: r.readUint(), fence: r.readUint(), replica: r.readString(), previousState: State(r.readUint()),
 			previousStartedAtMs: r.readInt(),

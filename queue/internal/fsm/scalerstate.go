@@ -57,7 +57,7 @@ func (a *applier) setInstallation(c raftcmd.SetInstallation) Result {
 		a.changes = append(a.changes, Change{Topic: TopicInstallation})
 		return Result{}
 	case c.ID:
-		return Result{Repeated: true}
+		return Result{IsDuplicate: true}
 	default:
 		return Result{Code: Conflict, Detail: "installation is " + a.installationID}
 	}

@@ -119,7 +119,7 @@ func (s *scriptRunner) runBlock(lines []string) string {
 
 func (s *scriptRunner) printState(out *strings.Builder) {
 	m := s.machine
-	for c := range m.Unfinished() {
+	for c := range m.UnfinishedCalls() {
 		fmt.Fprintf(out, "%s\n", formatCall(c))
 	}
 	for c := range m.Finished() {
@@ -140,14 +140,14 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	for _, l := range m.Locks() {
 		fmt.Fprintf(out, "lock %s session=%d token=%d\n", l.Name, l.Session, l.Token)
 	}
-	for _, a := range m.Activities() {
+	for _, a := range m.LastActivities() {
 		fmt.Fprintf(out, "activity %s at=%d\n", a.Function, a.AtUnixMs)
 	}
 	for _, o := range m.Overrides() {
 		fmt.Fprintf(out, "override %s replicas=%d until=%d\n", o.Function, o.Replicas, o.UntilUnixMs)
 	}
-	if m.Installation() != "" {
-		fmt.Fprintf(out, "installation %s\n", m.Installation())
+	if m.InstallationID() != "" {
+		fmt.Fprintf(out, "installation %s\n", m.InstallationID())
 	}
 	for _, u := range m.Uploads() {
 		fmt.Fprintf(out, "upload %s\n", formatUpload(u))
@@ -155,7 +155,7 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	if m.KeyCount() != 0 {
 		fmt.Fprintf(out, "keys %d\n", m.KeyCount())
 	}
-	for c := range m.Unfinished() {
+	for c := range m.UnfinishedCalls() {
 		if _, ok := s.storedRecords[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
 			s.t.Errorf("no payload for %s", formatCall(c))
 		}
@@ -174,8 +174,9 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	switch words[0] {
 	case "accept":
 		o := raftcmd.AcceptOptions{
-			NotBeforeUnixMs: f.getInt("notbefore"), ExpireUnixMs: f.getInt("expire"), KeepResultMs: uint64(f.getInt("keep")),
-			Key: f["key"], KeyUntilUnixMs: f.getInt("until"), MaxKeys: uint64(f.getInt("maxkeys")),
+			NotBeforeUnixMs: f.getInt("notbefore"), ExpireUnixMs: f.getInt("expire"),
+			ResponseRetentionMs: uint64(f.getInt("keep")),
+			Key:                 f["key"], KeyExpiresUnixMs: f.getInt("until"), MaxKeys: uint64(f.getInt("maxkeys")),
 		}
 		copy(o.RequestHash[:], f["hash"])
 		var caller raftcmd.Caller
@@ -202,7 +203,7 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	case "finish":
 		outcome := map[string]raftcmd.Outcome{
 			"succeeded": raftcmd.OutcomeSucceeded, "retry": raftcmd.OutcomeRetry, "dead": raftcmd.OutcomeDead,
-			"awaiting": raftcmd.OutcomeAwaiting, "released": raftcmd.OutcomeReleased,
+			"awaiting": raftcmd.OutcomeAwaitingCallback, "released": raftcmd.OutcomeReleased,
 			"postponed": raftcmd.OutcomePostponed,
 		}[f["outcome"]]
 		return raftcmd.Finish{
@@ -236,9 +237,10 @@ func (s *scriptRunner) parseCommand(line string) raftcmd.Command {
 	case "override":
 		return raftcmd.SetOverride{Function: operand, Replicas: int32(f.getInt("replicas")), UntilUnixMs: f.getInt("until")}
 	case "forget": // garbage collection
-		return raftcmd.Forget{
-			BeforeUnixMs: f.getInt("before"), DeadBeforeUnixMs: f.getInt("dead"), MaxFinishedCalls: uint64(f.getInt("keep")),
-			MaxDeadLetters: uint64(f.getInt("keepdead")), Limit: uint32(f.getInt("limit")),
+		return raftcmd.CollectGarbage{
+			FinishedBeforeUnixMs: f.getInt("before"), DeadBeforeUnixMs: f.getInt("dead"),
+			MaxFinishedCalls: uint64(f.getInt("keep")),
+			MaxDeadLetters:   uint64(f.getInt("keepdead")), Limit: uint32(f.getInt("limit")),
 		}
 	case "install":
 		return raftcmd.SetInstallation{ID: operand}
@@ -285,7 +287,7 @@ func formatResult(r Result) string {
 	if r.Index != 0 {
 		out += fmt.Sprintf(" index=%d", r.Index)
 	}
-	if r.Repeated {
+	if r.IsDuplicate {
 		out += " repeated"
 		if r.ID != (raftcmd.ID{}) {
 			out += "=" + formatID(r.ID)
@@ -294,7 +296,7 @@ func formatResult(r Result) string {
 	if r.Count != 0 {
 		out += fmt.Sprintf(" count=%d", r.Count)
 	}
-	if r.More {
+	if r.HasMore {
 		out += " more"
 	}
 	if r.Detail != "" {
@@ -313,7 +315,7 @@ func formatCall(c Call) string {
 	}{
 		{"enqueued", c.EnqueuedUnixMs}, {"started", c.StartedUnixMs}, {"next", c.NextAttemptUnixMs},
 		{"finished", c.FinishedUnixMs},
-		{"expire", c.ExpireUnixMs}, {"answer", int64(c.ResponseSeq)}, {"kept", c.RetainedUntilMs},
+		{"expire", c.ExpireUnixMs}, {"answer", int64(c.ResponseSeq)}, {"kept", c.ResponseExpiresUnixMs},
 		{"status", int64(c.LastStatus)}, {"session", int64(c.Session)}, {"fence", int64(c.Fence)},
 	} {
 		if field.value != 0 {

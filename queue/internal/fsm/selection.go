@@ -9,14 +9,15 @@ import (
 
 // Selection is a filter for unfinished calls.
 type Selection struct {
-	Function                  string  // empty selects all functions
-	States                    []State // empty selects all unfinished states
-	After/*→AfterSeq*/ uint64 // only calls with a higher Call.Seq
-	UpTo/*→MaxSeq*/ uint64    // only calls up to this Call.Seq; 0 means no upper bound
+	Function string  // empty selects all functions
+	States   []State // empty selects all unfinished states
+	AfterSeq uint64  // only calls with a higher Call.Seq
+	MaxSeq   uint64  // only calls up to this Call.Seq; 0 means no upper bound
 }
 
 func (s Selection) matches(seq uint64, state State) bool {
-	return seq > s.After && (s.UpTo == 0 || seq <= s.UpTo) && (len(s.States) == 0 || slices.Contains(s.States, state))
+	return seq > s.AfterSeq && (s.MaxSeq == 0 || seq <= s.MaxSeq) &&
+		(len(s.States) == 0 || slices.Contains(s.States, state))
 }
 
 // LastSeq returns the most recently allocated sequence number.

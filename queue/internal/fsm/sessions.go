@@ -48,11 +48,11 @@ func loadSessionRecord(m *Machine, op Op) (handled bool, err error) {
 
 // isGarbage reports whether cmd drops the session, which it does if the session expired before cmd's cutoff
 // time.
-func (s *Session) isGarbage(cmd raftcmd.Forget) bool {
-	return s.Expired && s.EndedUnixMs < cmd.BeforeUnixMs
+func (s *Session) isGarbage(cmd raftcmd.CollectGarbage) bool {
+	return s.Expired && s.EndedUnixMs < cmd.FinishedBeforeUnixMs
 }
 
-func (a *applier) dropExpiredSessions(cmd raftcmd.Forget) {
+func (a *applier) dropExpiredSessions(cmd raftcmd.CollectGarbage) {
 	for _, id := range sortedKeys(a.sessions) {
 		if s := a.sessions[id]; s.isGarbage(cmd) {
 			a.dropSession(s)
@@ -67,7 +67,7 @@ func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	if id, ok := a.sessionsByName[cmd.Name]; ok {
 		existing := a.sessions[id]
 		if !existing.Expired && existing.Incarnation == cmd.Incarnation {
-			return Result{Index: id, Repeated: true}
+			return Result{Index: id, IsDuplicate: true}
 		}
 		a.dropSession(existing)
 	}
@@ -152,7 +152,7 @@ func (a *applier) acquireLock(cmd raftcmd.AcquireLock) Result {
 		return rejection
 	}
 	if heldLock, ok := a.locks[cmd.Lock]; ok {
-		return Result{Index: heldLock.Token, Repeated: true}
+		return Result{Index: heldLock.Token, IsDuplicate: true}
 	}
 	l := Lock{Name: cmd.Lock, Session: cmd.Session, Token: a.issueToken()}
 	a.locks[l.Name] = l

@@ -6,7 +6,7 @@ import "github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 // result is NotFound if the call has never been attempted or has already finished.
 func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Result {
 	c, ok := e.applier.findForUpdate(id)
-	if !ok || !c.toCall().WasAttemptedBy(function) {
+	if !ok || !c.toCall().IsUnfinishedAndAttempted(function) {
 		return Result{Code: NotFound, Detail: "no such call of this function is under way"}
 	}
 	c.lastStatus, c.lastError = status, ""
@@ -16,6 +16,6 @@ func (e *Entry) MarkSucceeded(id raftcmd.ID, function string, status uint32) Res
 
 // IsUnfinishedAndAttempted reports whether c is an unfinished call of the given function for which an attempt
 // has started, so that the function may have received it.
-func (c Call) WasAttemptedBy /*→IsUnfinishedAndAttempted*/ (function string) bool {
+func (c Call) IsUnfinishedAndAttempted(function string) bool {
 	return c.Function == function && c.State < Succeeded && c.StartedUnixMs != 0
 }

@@ -61,7 +61,7 @@ func (a *applier) putPart(cmd raftcmd.PutPart) Result {
 	case u != nil && u.sessionID != cmd.Session:
 		return Result{Code: Conflict, Detail: "upload is another session's"}
 	case u != nil && cmd.Number < u.partCount:
-		return Result{Repeated: true}
+		return Result{IsDuplicate: true}
 	case u != nil && (cmd.Number > u.partCount || u.size != uint64(u.partCount)*uint64(u.partSize)):
 		return Result{Code: Conflict, Detail: "part does not follow the last one"}
 	case u != nil && size > uint64(u.partSize):

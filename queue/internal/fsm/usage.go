@@ -54,7 +54,7 @@ func (m *Machine) updateCallUsage(c *call, from, to State) {
 }
 
 func (s State) isUnfinished() bool {
-	return s == Queued || s == Running || s == Awaiting || s == Waiting
+	return s == Queued || s == Running || s == AwaitingCallback || s == Delayed
 }
 
 // addRequestUsage adds the size of a call's stored request to the usage.

@@ -43,7 +43,7 @@ type CallStore interface {
 // had no attempt yet, a Waiting call waits for a retry, and an Awaiting call waits for the function's
 // callback.
 var statesByName = map[string][]fsm.State{
-	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.Awaiting}, "waiting": {fsm.Waiting},
+	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.AwaitingCallback}, "waiting": {fsm.Delayed},
 }
 
 func (r request) stateParam() string { return strings.ToLower(r.query.Get("state")) }
@@ -179,7 +179,7 @@ func (r request) id(parameter string) (raftcmd.ID, error) {
 func toCallSummaries(calls []*wire.Call, err error) (any, error) {
 	lines := make([]callview.Line, len(calls))
 	for i, c := range calls {
-		lines[i] = callview.LineOf(callid.ID(c.GetId()), c)
+		lines[i] = callview.NewLine(callid.ID(c.GetId()), c)
 	}
 	return lines, err
 }

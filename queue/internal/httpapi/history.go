@@ -37,7 +37,7 @@ func (r request) readStats(
 	isKnownFunction := false
 	if err := r.Read(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
-		query.nowUnixMs = max(time.Now().UnixMilli(), m.Now())
+		query.nowUnixMs = max(time.Now().UnixMilli(), m.NowUnixMs())
 		isKnownFunction = query.function == "" || state.HasFunction(query.function)
 		read(state, query)
 	}); err != nil {
@@ -68,7 +68,7 @@ func (r request) getHistory(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	history := stats.History{
-		Period: query.period(dataStartUnixMs), From: query.timeRange.From(query.nowUnixMs), Step: query.timeRange.Step(),
+		Period: query.period(dataStartUnixMs), From: query.timeRange.StartMs(query.nowUnixMs), Step: query.timeRange.StepMs(),
 	}
 	var total statsfsm.Sums
 	for i, sums := range steps {
@@ -85,8 +85,8 @@ func (r request) getHistory(ctx context.Context) (any, error) {
 }
 
 // toCountsAndAverages converts sums that were collected over durationMs to the values that the API reports.
-func toCountsAndAverages(s statsfsm.Sums, durationMs int64) stats.Figures {
-	return stats.Figures{
+func toCountsAndAverages(s statsfsm.Sums, durationMs int64) stats.Totals {
+	return stats.Totals{
 		Calls: s.Calls, Errors: s.Errors, Wakes: s.Wakes, Replicas: roundedMean(float64(s.ReplicaMs), float64(durationMs)),
 		CallMs: roundedMean(1000*s.CallSeconds, float64(s.Calls)), WakeMs: roundedMean(1000*s.WakeSeconds, float64(s.Wakes)),
 	}

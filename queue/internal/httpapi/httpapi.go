@@ -80,10 +80,10 @@ var routes = map[string]route{
 func Surface() (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(routes)) {
 		if responseType := routes[name].responseType; responseType != nil {
-			lines = append(lines, surface.JSON("json "+name, responseType)...)
+			lines = append(lines, surface.DescribeJSON("json "+name, responseType)...)
 		}
 	}
-	return append(lines, surface.JSON("json GET /data/sets", []data.Listed{})...)
+	return append(lines, surface.DescribeJSON("json GET /data/sets", []data.ListEntry{})...)
 }
 
 // routeError is an error that is sent to the caller as a problem response.

@@ -63,9 +63,9 @@ func TestSavingsAddUp(t *testing.T) {
 		name, namespace string, createdAfterMs, awakeMs, replicas int64, usage *wire.StatsUse,
 	) statsfsm.SleepSummary {
 		return statsfsm.SleepSummary{
-			Name: name, Watched: [][2]int64{{weekMs + createdAfterMs, 2 * weekMs}}, AwakeMs: awakeMs,
-			ReplicaMs: awakeMs * replicas,
-			Level:     &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, Use: usage,
+			Name: name, ObservedIntervals: [][2]int64{{weekMs + createdAfterMs, 2 * weekMs}}, AwakeMs: awakeMs,
+			ReplicaMs:    awakeMs * replicas,
+			ReplicaState: &wire.StatsLevel{ReplicasAtStart: 2, Namespace: namespace}, ResourceUsage: usage,
 		}
 	}
 	// Requested means that the values are Kubernetes resource requests, not measurements.

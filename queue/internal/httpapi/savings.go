@@ -18,7 +18,7 @@ func (r request) getSavings(ctx context.Context) (any, error) {
 	var summaries []statsfsm.SleepSummary
 	var systemUsage *wire.StatsUse
 	query, err := r.readStats(ctx, statsfsm.Week, func(s *statsfsm.State, query statsQuery) {
-		summaries, systemUsage = s.SleepSummaries(query.function, query.timeRange, query.nowUnixMs), s.SystemUse()
+		summaries, systemUsage = s.SleepSummaries(query.function, query.timeRange, query.nowUnixMs), s.SystemResourceUsage()
 	})
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func computeSavings(
 	for i, f := range summaries {
 		saving := averageSaving(summaries[i:i+1], observedMs)
 		// Level is the function's last reported replica state.
-		saving.Name, saving.Namespace = f.Name, f.Level.GetNamespace()
+		saving.Name, saving.Namespace = f.Name, f.ReplicaState.GetNamespace()
 		s.Functions, namespaces[saving.Namespace] = append(s.Functions, saving), append(namespaces[saving.Namespace], f)
 	}
 	for _, name := range slices.Sorted(maps.Keys(namespaces)) {
@@ -63,7 +63,7 @@ func computeSavings(
 func observedSpan(summaries []statsfsm.SleepSummary) (startUnixMs, observedMs int64) {
 	var spans [][2]int64
 	for _, f := range summaries {
-		spans = append(spans, f.Watched...) // the start and end of each interval in which the function existed
+		spans = append(spans, f.ObservedIntervals...) // the start and end of each interval in which the function existed
 	}
 	slices.SortFunc(spans, func(a, b [2]int64) int { return cmp.Compare(a[0], b[0]) })
 	var coveredUntilMs int64
@@ -80,19 +80,19 @@ func averageSaving(summaries []statsfsm.SleepSummary, periodMs int64) (s stats.S
 	var existedMs, asleepMs, replicaMs, savedByteMs, savedCoreMs float64
 	for i, f := range summaries {
 		_, observedMs := observedSpan(summaries[i : i+1])
-		replicasAtStart, perReplica := int64(f.Level.GetReplicasAtStart()), resourcesOf(f.Use)
+		replicasAtStart, perReplica := int64(f.ReplicaState.GetReplicasAtStart()), resourcesOf(f.ResourceUsage)
 		savedReplicaMs := float64(replicasAtStart*observedMs - f.ReplicaMs)
 		existedMs += float64(observedMs)
 		asleepMs += float64(max(0, observedMs-f.AwakeMs))
 		replicaMs += float64(f.ReplicaMs)
 		savedCoreMs += savedReplicaMs * perReplica.Cores
-		if !f.Use.GetKeepsMemory() { // a replica that sleeps by being paused frees no memory
+		if !f.ResourceUsage.GetKeepsMemory() { // a replica that sleeps by being paused frees no memory
 			savedByteMs += savedReplicaMs * float64(perReplica.Memory)
 		}
 		s.ReplicasAtStart += replicasAtStart
 		s.Source = cmp.Or(s.Source, perReplica.Source)
 		if perReplica.Source != "" && perReplica.Source != s.Source {
-			s.Source = stats.Mixed
+			s.Source = stats.SourceMixed
 		}
 		if len(summaries) == 1 {
 			s.ReplicaMemory, s.ReplicaCores = perReplica.Memory, perReplica.Cores
@@ -110,9 +110,9 @@ func resourcesOf(usage *wire.StatsUse) stats.Resources {
 	r := stats.Resources{Memory: usage.GetBytes().GetValue(), Cores: float64(usage.GetMicrocores().GetValue()) / 1e6}
 	switch {
 	case usage.GetRequested(): // the values are Kubernetes resource requests, not measurements
-		r.Source = stats.Requests
+		r.Source = stats.SourceRequests
 	case usage != nil:
-		r.Source = stats.Measured
+		r.Source = stats.SourceMeasured
 	}
 	return r
 }
@@ -121,7 +121,7 @@ func summaryText(s stats.Savings) string {
 	if s.Total.Seconds == 0 {
 		return "No function has been watched yet."
 	}
-	text := fmt.Sprintf("Asleep %s of %s", stats.Percent(s.Total.Asleep), s.Describe())
+	text := fmt.Sprintf("Asleep %s of %s", stats.FormatPercent(s.Total.Asleep), s.Describe())
 	if freedText := formatResources(s.Total.Memory, s.Total.Cores); freedText != "" {
 		text += "; " + freedText + " free on average"
 	}
@@ -135,9 +135,9 @@ func summaryText(s stats.Savings) string {
 func formatResources(memory int64, cores float64) string {
 	var parts []string
 	if memory >= 1e5 {
-		parts = append(parts, stats.Bytes(memory)+" of memory")
+		parts = append(parts, stats.FormatBytes(memory)+" of memory")
 	}
-	switch n := stats.Number(max(0, cores)); n {
+	switch n := stats.FormatNumber(max(0, cores)); n {
 	case "0":
 	case "1":
 		parts = append(parts, "1 core")
@@ -148,10 +148,10 @@ func formatResources(memory int64, cores float64) string {
 }
 
 var sourceTexts = map[string]string{
-	stats.Measured: "The figures come from what replicas really used.",
-	stats.Requests: "The figures come from what replicas request.",
-	stats.Mixed:    "The figures come from what some replicas really used, and from what others request.",
-	"":             "What a replica uses is not known yet.",
+	stats.SourceMeasured: "The figures come from what replicas really used.",
+	stats.SourceRequests: "The figures come from what replicas request.",
+	stats.SourceMixed:    "The figures come from what some replicas really used, and from what others request.",
+	"":                   "What a replica uses is not known yet.",
 }
 
 // methodologyText explains to the user how the numbers in s were obtained.
@@ -159,9 +159,9 @@ func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string 
 	sentences := []string{sourceTexts[s.Total.Source]}
 	var unknownUsageCount, pausedCount int
 	for _, f := range summaries {
-		if f.Use == nil {
+		if f.ResourceUsage == nil {
 			unknownUsageCount++
-		} else if f.Use.GetKeepsMemory() {
+		} else if f.ResourceUsage.GetKeepsMemory() {
 			pausedCount++
 		}
 	}
@@ -176,7 +176,7 @@ func methodologyText(s stats.Savings, summaries []statsfsm.SleepSummary) string 
 		sentences = append(sentences, "A paused container keeps its memory.")
 	}
 	if systemUsageText := formatResources(s.Own.Memory, s.Own.Cores); systemUsageText != "" {
-		verb := map[string]string{stats.Measured: "uses", stats.Requests: "requests"}[s.Own.Source]
+		verb := map[string]string{stats.SourceMeasured: "uses", stats.SourceRequests: "requests"}[s.Own.Source]
 		sentences = append(sentences, "SlimFaas itself "+verb+" "+systemUsageText+".")
 	}
 	return strings.Join(sentences, " ")

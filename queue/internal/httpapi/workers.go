@@ -40,7 +40,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 			name := entry.Record.GetName()
 			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
 				names = append(names, workerName{
-					name, workerfsm.QuotaOwner(entry.Record), entry.Workers, workerfsm.HasStoredCalls(m, name),
+					name, workerfsm.QuotaOwner(entry.Record), entry.WorkerCount, workerfsm.HasStoredCalls(m, name),
 				})
 			}
 		}

@@ -27,7 +27,9 @@ func collectData(m *fsm.Machine) []prometheus.Metric {
 	gauge := func(d *prometheus.Desc, v uint64, labels ...string) prometheus.Metric {
 		return prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(v), labels...)
 	}
-	metrics := []prometheus.Metric{gauge(dataUsedBytes, state.UsedBytes()), gauge(dataIdempotencyKeys, state.KeyCount())}
+	metrics := []prometheus.Metric{
+		gauge(dataUsedBytes, state.UsedBytes()), gauge(dataIdempotencyKeys, state.IdempotencyKeyCount()),
+	}
 	for dataTable := wire.DataTable_DATA_TABLE_SETS; dataTable <= wire.DataTable_DATA_TABLE_FILES; dataTable++ {
 		count, size := state.TableSize(dataTable)
 		metrics = append(metrics, gauge(dataItems, count, data.TableName(dataTable)),

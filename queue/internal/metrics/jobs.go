@@ -76,7 +76,7 @@ func snapshotJobs(m *fsm.Machine, withSchedules bool) (snapshot jobSnapshot) {
 	if state == nil {
 		return snapshot
 	}
-	for _, jobConfig := range state.Configured().GetJobs() {
+	for _, jobConfig := range state.Config().GetJobs() {
 		snapshot.counts[jobConfig.GetName()] = runCounts{} // start counters at 0, so that the first increase is visible
 	}
 	for name, j := range state.Jobs() {
@@ -99,14 +99,15 @@ func (s jobSnapshot) collect(out chan<- prometheus.Metric, now time.Time) {
 	for name, c := range s.counts {
 		// Counts.Accepted includes the runs that schedules started, but the metric does not.
 		for d, n := range map[*prometheus.Desc]uint64{
-			runsAccepted: c.Accepted - c.Fired, runsStartedBySchedule: c.Fired, runsSucceeded: c.Succeeded, runsFailed: c.Failed,
+			runsAccepted: c.Accepted - c.Scheduled, runsStartedBySchedule: c.Scheduled, runsSucceeded: c.Succeeded,
+			runsFailed:    c.Failed,
 			runsCancelled: c.Cancelled,
 		} {
 			out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(n), name)
 		}
 		out <- prometheus.MustNewConstMetric(runsQueued, prometheus.GaugeValue, float64(c.queued), name)
 		out <- prometheus.MustNewConstMetric(runsRunning, prometheus.GaugeValue, float64(c.running), name)
-		out <- prometheus.MustNewConstSummary(runWaitSeconds, c.Started, float64(c.WaitedMs)/1000, nil, name)
+		out <- prometheus.MustNewConstSummary(runWaitSeconds, c.Started, float64(c.TotalWaitMs)/1000, nil, name)
 	}
 	for i := range s.schedules {
 		sched := &s.schedules[i]

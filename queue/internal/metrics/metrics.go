@@ -23,23 +23,23 @@ type Node interface {
 	Leader() string
 	Term() uint64
 	// Commit returns the Raft commit index.
-	Commit() uint64
+	CommitIndex() uint64
 	// Skews returns the offset of each other node's clock from this node's, by node name.
-	Skews() map[string]time.Duration
+	ClockSkews() map[string]time.Duration
 	// SkewedClocks returns the members whose clocks are too far off for them to become the leader.
 	SkewedClocks() map[string]time.Duration
 	Name() string
 	// Disk returns the usage of the data disk, how critical that usage is, and the size in bytes of the
 	// reserve file that is deleted when the disk fills up.
-	Disk() (space disk.Space, level disk.Level, ballast int64)
+	DiskStatus() (space disk.Space, level disk.Level, ballast int64)
 	// WriteStall returns the duration of a disk write that is taking too long, or 0 if there is none.
 	WriteStall() time.Duration
 	// Votes reports whether this node takes part in elections, and describes its membership status.
-	Votes() (votes bool, standing string)
+	VotingStatus() (votes bool, standing string)
 	// StateSize returns the size of the state file and the free space within it, in bytes.
 	StateSize() (file, free int64)
-	// PayloadsInLog returns the size of the payloads that are stored only in the Raft log, in bytes.
-	PayloadsInLog() int64
+	// PayloadBytesInLog returns the size of the payloads that are stored only in the Raft log, in bytes.
+	PayloadBytesInLog() int64
 }
 
 // Sources are the components from which a Collector reads.
@@ -54,8 +54,8 @@ type Sources struct {
 	Log interface{ LogStats() raftnode.LogStats }
 	Bus interface {
 		Peers() []string
-		Clients() int
-		SlowConsumers() int64
+		ClientCount() int
+		SlowConsumerCount() int64
 	}
 	// Client is this node's bus client. Overruns counts how often it was too slow to read its messages.
 	Client interface{ Overruns() uint64 }
@@ -203,8 +203,8 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	var dataMetrics []prometheus.Metric
 	now, nodeIsLeader := time.Now(), c.sources.Node.IsLeader()
 	c.sources.Node.View(func(m *fsm.Machine) {
-		c.sources.Names.Load(m)
-		index, hash, functions = m.Applied(), m.Hash(), m.Counters()
+		c.sources.Names.LoadHomeNamespace(m)
+		index, hash, functions = m.AppliedIndex(), m.Hash(), m.Counters()
 		unfinished, finished, deadCalls = m.CallCounts()
 		keyCount = m.KeyCount()
 		uploadCount, uploadSize = m.UploadSizes()
@@ -221,7 +221,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	fileBytes, freeBytes := c.sources.Node.StateSize()
 	gauge(stateBytes, float64(fileBytes))
 	gauge(stateFreeBytes, float64(freeBytes))
-	gauge(logPayloadBytes, float64(c.sources.Node.PayloadsInLog()))
+	gauge(logPayloadBytes, float64(c.sources.Node.PayloadBytesInLog()))
 	oldestWait = c.usePublicNames(functions, oldestWait)
 	for _, f := range append(functions, c.functionsWithoutCalls(functions)...) {
 		counter(callsAccepted, f.Accepted, f.Function)
@@ -262,31 +262,31 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	counter(logFsyncs, logStats.Fsyncs)
 	counter(logEntries, logStats.Entries)
 	counter(logBytes, logStats.Bytes)
-	out <- prometheus.MustNewConstMetric(logSeconds, prometheus.CounterValue, logStats.Spent.Seconds())
+	out <- prometheus.MustNewConstMetric(logSeconds, prometheus.CounterValue, logStats.AppendDuration.Seconds())
 
 	stats := c.sources.Dispatcher.Stats()
 	gauge(isLeader, boolToFloat(nodeIsLeader))
 	gauge(term, float64(c.sources.Node.Term()))
-	gauge(commitIndex, float64(c.sources.Node.Commit()))
-	gauge(slotsInUse, float64(stats.Runs)) // attempts in progress
-	gauge(grantsProposed, float64(stats.Granting))
+	gauge(commitIndex, float64(c.sources.Node.CommitIndex()))
+	gauge(slotsInUse, float64(stats.Attempts)) // attempts in progress
+	gauge(grantsProposed, float64(stats.PendingGrants))
 	gauge(edgeStreams, float64(stats.Streams))
-	counter(attemptsGrantedOnAccept, stats.Direct)
+	counter(attemptsGrantedOnAccept, stats.DirectGrants)
 	gauge(functionTableSynced, boolToFloat(c.sources.Table.Synced()))
-	for peer, d := range c.sources.Node.Skews() {
+	for peer, d := range c.sources.Node.ClockSkews() {
 		gauge(clockSkew, d.Seconds(), peer)
 	}
 	gauge(clockWithinTolerance, boolToFloat(c.sources.Node.SkewedClocks()[c.sources.Node.Name()] == 0))
-	space, level, ballastBytes := c.sources.Node.Disk()
-	gauge(diskUsedRatio, space.Used/100)
+	space, level, ballastBytes := c.sources.Node.DiskStatus()
+	gauge(diskUsedRatio, space.UsedPercent/100)
 	gauge(diskLevel, float64(level))
 	gauge(diskReserveBytes, float64(ballastBytes))
 	gauge(writeStallSeconds, c.sources.Node.WriteStall().Seconds())
-	voting, _ := c.sources.Node.Votes()
+	voting, _ := c.sources.Node.VotingStatus()
 	gauge(isVoter, boolToFloat(voting))
 	gauge(busPeers, float64(len(c.sources.Bus.Peers())))
-	gauge(busClients, float64(c.sources.Bus.Clients()))
-	counter(busSlowConsumers, uint64(max(0, c.sources.Bus.SlowConsumers())))
+	gauge(busClients, float64(c.sources.Bus.ClientCount()))
+	counter(busSlowConsumers, uint64(max(0, c.sources.Bus.SlowConsumerCount())))
 	counter(busOverruns, c.sources.Client.Overruns())
 }
 
@@ -296,12 +296,13 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 func (c Collector) usePublicNames(
 	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
 ) map[string]time.Duration {
-	if !c.sources.Names.HasHome() { // SlimFaas's own namespace is not recorded, so the two kinds of name are the same
+	if !c.sources.Names.HasHomeNamespace() {
+		// SlimFaas's own namespace is not recorded, so the two kinds of name are the same
 		return oldestWait
 	}
 	renamed := make(map[string]time.Duration, len(functions))
 	for i, f := range functions {
-		name := c.sources.Names.Public(f.Function)
+		name := c.sources.Names.PublicName(f.Function)
 		for _, isTaken := renamed[name]; isTaken; _, isTaken = renamed[name] {
 			name += "@"
 		}

@@ -31,7 +31,7 @@ const (
 
 // HomeNamespaceCommand returns the command that records the home namespace, given the record of any
 // Kubernetes workload.
-func RecordHome /*→HomeNamespaceCommand*/ (record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
+func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
 	name := homeOverridePrefix
 	// The record has a short name only if a single namespace is watched.
 	if record.GetName() != record.GetWorkload() {

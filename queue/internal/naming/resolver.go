@@ -50,14 +50,14 @@ func (r *Resolver) loadedHome() (home homeNamespace, ok bool) {
 }
 
 // HasHomeNamespace reports whether the record of the home namespace has been loaded.
-func (r *Resolver) HasHome /*→HasHomeNamespace*/ () bool {
+func (r *Resolver) HasHomeNamespace() bool {
 	_, ok := r.loadedHome()
 	return ok
 }
 
 // LoadHomeNamespace reads the home namespace from the state, if it is recorded and not loaded yet.
-func (r *Resolver) Load /*→LoadHomeNamespace*/ (m *fsm.Machine) {
-	if r == nil || r.HasHome() {
+func (r *Resolver) LoadHomeNamespace(m *fsm.Machine) {
+	if r == nil || r.HasHomeNamespace() {
 		return
 	}
 	for _, override := range m.Overrides() {
@@ -110,11 +110,11 @@ func (r *Resolver) TableChanged(record *wire.FunctionRecord) []string {
 		r.workloadsByTableName[name] = currentWorkload
 	}
 	r.mu.Unlock()
-	return slices.Compact([]string{name, r.Stored(name, previousWorkload), r.Stored(name, currentWorkload)})
+	return slices.Compact([]string{name, r.StoredName(name, previousWorkload), r.StoredName(name, currentWorkload)})
 }
 
 // StoredName returns the stored name of the function whose record has this name and workload.
-func (r *Resolver) Stored /*→StoredName*/ (name, workload string) string {
+func (r *Resolver) StoredName(name, workload string) string {
 	home, ok := r.loadedHome()
 	if !ok || workload == "" {
 		return name
@@ -156,7 +156,7 @@ func isNewer(a, b *wire.FunctionRecord) bool {
 // PublicName returns the name by which edges, scalers and operators know the calls of a stored name. It never
 // returns the name of another function, because that function would be woken for the calls, and its access
 // rules would apply.
-func (r *Resolver) Public /*→PublicName*/ (storedName string) string {
+func (r *Resolver) PublicName(storedName string) string {
 	home, ok := r.loadedHome()
 	if !ok {
 		return storedName
@@ -198,14 +198,14 @@ func (r *Resolver) IsOwnShortName(name string) bool {
 // StoredNameFromPublic is the inverse of PublicName. A name that is not in the function table is ambiguous,
 // since "a.b" may be a short name or name.namespace. The reading under which m has counted calls is
 // preferred.
-func (r *Resolver) Parse /*→StoredNameFromPublic*/ (m *fsm.Machine, publicName string) string {
-	r.Load(m)
+func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) string {
+	r.LoadHomeNamespace(m)
 	home, ok := r.loadedHome()
 	if !ok || publicName == "" {
 		return publicName
 	}
 	if e, ok := r.table.Get(publicName); ok {
-		return r.Stored(publicName, e.Record.GetWorkload())
+		return r.StoredName(publicName, e.Record.GetWorkload())
 	}
 	if strings.Contains(publicName, namespaceSeparator) {
 		return home.encode(home.decode(publicName))
@@ -230,7 +230,7 @@ func (r *Resolver) IsUnwatched(m *fsm.Machine, storedName string) bool {
 	}
 	watched := r.watchedNamespaces()
 	_, found := r.Lookup(storedName)
-	if found || watched == nil || fsm.StateOf[*worker.State](m).Has(storedName) {
+	if found || watched == nil || fsm.StateOf[*worker.State](m).HasFunction(storedName) {
 		return false
 	}
 	namespace := home.decode(storedName).namespace

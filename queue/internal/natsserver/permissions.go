@@ -40,21 +40,21 @@ var subjectRules = []subjectRule{
 	{wire.SubjectReplicaHint, []Role{RoleScaler}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectRecord, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}}, // a function table entry
 	{wire.SubjectDigest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}}, // a function table summary
-	{wire.SubjectTableAsk, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
+	{wire.SubjectDigestRequest, []Role{RoleScaler}, []Role{RoleEdge, RoleQueue, RoleScaler}},
 	{wire.SubjectLoad, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
-	{wire.SubjectLoadAsk, []Role{RoleEdge}, []Role{RoleEdge}},
+	{wire.SubjectLoadRequest, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectAttempts, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectDemand, []Role{RoleQueue}, []Role{RoleScaler}},
-	{wire.SubjectFacts, []Role{RoleQueue}, []Role{RoleScaler}}, // a replica override or a lock has changed
+	{wire.SubjectCoordinationChanged, []Role{RoleQueue}, []Role{RoleScaler}}, // a replica override or a lock has changed
 	{wire.SubjectJobs, []Role{RoleQueue}, []Role{RoleScaler}},
 	{wire.SubjectExplain, []Role{RoleEdge}, []Role{RoleScaler}},
-	{wire.SubjectStatsAsk, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
+	{wire.SubjectStatsFlush, []Role{RoleEdge}, []Role{RoleEdge, RoleScaler}},
 	{wire.SubjectEdgeHello, []Role{RoleEdge}, []Role{RoleEdge}},
 	{wire.SubjectEventShare + ".*", []Role{RoleEdge}, []Role{RoleEdge}}, // ends in an edge process's ID
 
 	// Replies to SubjectExplain, SubjectEventShare and SubjectAttempts.
 	{RoleEdge.Inbox(), []Role{RoleEdge, RoleScaler}, []Role{RoleEdge}},
-	// Replies to SubjectTableAsk.
+	// Replies to SubjectDigestRequest.
 	{RoleScaler.Inbox(), []Role{RoleEdge, RoleQueue, RoleScaler}, []Role{RoleScaler}},
 	{RoleQueue.Inbox(), nil, []Role{RoleQueue}}, // the queue sends no requests
 }

@@ -201,10 +201,10 @@ func (s *Server) Peers() []string {
 }
 
 // ClientCount returns the number of open client connections.
-func (s *Server) Clients /*→ClientCount*/ () int { return s.nats.NumClients() }
+func (s *Server) ClientCount() int { return s.nats.NumClients() }
 
 // SlowConsumerCount returns the number of clients that were disconnected for not reading fast enough.
-func (s *Server) SlowConsumers /*→SlowConsumerCount*/ () int64 { return s.nats.NumSlowConsumers() }
+func (s *Server) SlowConsumerCount() int64 { return s.nats.NumSlowConsumers() }
 
 // URL returns the URL at which a client on this machine can connect.
 func (s *Server) URL() string {

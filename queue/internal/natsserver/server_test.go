@@ -162,14 +162,16 @@ func TestRepliesReachRequestingRoleInbox(t *testing.T) {
 	keys := newKeyring(t)
 	s := startServer(t, Config{Node: "queue-0", Keys: keys.publicKeys})
 	queue, _ := keys.connect(t, s.URL(), RoleQueue)
-	if _, err := queue.Subscribe(wire.SubjectTableAsk, func(m *nats.Msg) { _ = m.Respond([]byte("digest")) }); err != nil {
+	if _, err := queue.Subscribe(wire.SubjectDigestRequest, func(m *nats.Msg) {
+		_ = m.Respond([]byte("digest"))
+	}); err != nil {
 		t.Fatal(err)
 	}
 	if err := queue.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	scaler, _ := keys.connect(t, s.URL(), RoleScaler)
-	reply, err := scaler.Request(wire.SubjectTableAsk, nil, 2*time.Second)
+	reply, err := scaler.Request(wire.SubjectDigestRequest, nil, 2*time.Second)
 	if err != nil || string(reply.Data) != "digest" {
 		t.Fatalf("reply %v, error %v", reply, err)
 	}

@@ -222,7 +222,7 @@ func runRestore(_ context.Context, inv *invocation) error {
 		if oldDataDir != "" {
 			inv.printLine("the old data is in %s", oldDataDir)
 		}
-	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrHasState) {
+	} else if err := restoreInto(inv.dataDir); errors.Is(err, raftnode.ErrDirNotEmpty) {
 		return fmt.Errorf("%w (--move-aside keeps the old data in a subdirectory)", err)
 	} else if err != nil {
 		return fmt.Errorf("%w (the directory must be emptied before the next try if it was empty before)", err)

@@ -63,7 +63,7 @@ func (inv *invocation) newClient() (*clusterClient, error) {
 		for _, m := range inv.Members {
 			client.addEndpoint(m.APIAddress)
 		}
-		client.addEndpoint(localAddress(inv.API))
+		client.addEndpoint(localAddress(inv.APIListenAddress))
 	}
 	if len(client.endpoints) == 0 {
 		return nil, usagef("no API is known: give --api or set QUEUE_MEMBERS")
@@ -205,7 +205,7 @@ func (c *clusterClient) retryOnLeader(ctx context.Context, step leaderStep) erro
 				lastErr = err
 			}
 		}
-		if !notify.Pause(ctx, retryInterval) {
+		if !notify.Sleep(ctx, retryInterval) {
 			return fmt.Errorf("giving up (%w); last: %w", ctx.Err(), lastErr)
 		}
 	}

@@ -133,11 +133,12 @@ func (inv *invocation) inspectDirectory(path string) (report *inspectReport, err
 		report.Directory = &directoryReport{
 			Problems: problems,
 			Path:     path, Node: inspection.Name, Term: inspection.Term, VotedTerm: inspection.VotedTerm,
-			VotedFor: inspection.VotedFor, FirstLogIndex: inspection.FirstLog,
-			LastLogIndex: inspection.LastLog,
-			LastLogTerm:  inspection.LogTerm, LogFileBytes: inspection.LogFileBytes, LogPayloadBytes: inspection.LogPayloadBytes,
-			Snapshots: append([]raftnode.SnapshotInfo{}, inspection.Snapshots...),
-			Members:   append([]raftnode.Member{}, inspection.Members...), MembersIndex: inspection.MembersIndex,
+			VotedFor: inspection.VotedFor, FirstLogIndex: inspection.FirstLogIndex,
+			LastLogIndex: inspection.LastLogIndex,
+			LastLogTerm:  inspection.LastLogTerm, LogFileBytes: inspection.LogFileBytes,
+			LogPayloadBytes: inspection.LogPayloadBytes,
+			Snapshots:       append([]raftnode.SnapshotInfo{}, inspection.Snapshots...),
+			Members:         append([]raftnode.Member{}, inspection.Members...), MembersIndex: inspection.MembersIndex,
 		}
 		return nil
 	})
@@ -168,7 +169,7 @@ func (inv *invocation) inspectBackup(path string) (report *inspectReport, err er
 
 func newInspectReport(state *fsm.Machine, index uint64) *inspectReport {
 	report := &inspectReport{
-		Installation: state.Installation(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()),
+		Installation: state.InstallationID(), Index: index, Hash: fmt.Sprintf("%016x", state.Hash()),
 		Functions: []functionCounts{},
 	}
 	for _, f := range state.Counters() {

@@ -44,16 +44,16 @@ func usagef(format string, args ...any) error {
 // Settings holds the settings of the node in whose environment the command runs. All of them may be empty,
 // because flags can supply the values.
 type Settings struct {
-	Name, DataDir, SecretsDir       string
-	Members                         []raftnode.Member
-	API/*→APIListenAddress*/ string // listen address of this node's API
-	ParseMember                     func(string) (raftnode.Member, error)
-	FormatMembers                   func([]raftnode.Member) string
-	Version                         string
+	Name, DataDir, SecretsDir string
+	Members                   []raftnode.Member
+	APIListenAddress          string // listen address of this node's API
+	ParseMember               func(string) (raftnode.Member, error)
+	FormatMembers             func([]raftnode.Member) string
+	Version                   string
 }
 
 // Streams holds the standard streams of a command.
-type Terminal /*→Streams*/ struct {
+type Streams struct {
 	In       io.Reader
 	Out, Err io.Writer
 }
@@ -67,7 +67,7 @@ type command struct {
 // invocation holds the settings, streams, arguments and flag values of one run of a command.
 type invocation struct {
 	Settings
-	Terminal
+	Streams
 	positionalArgs []string
 	log            *slog.Logger
 
@@ -120,13 +120,13 @@ func findCommand(name string) (command, bool) {
 }
 
 // Run runs the subcommand named by args[0] with the remaining arguments.
-func Run(ctx context.Context, args []string, s Settings, t Terminal) error {
+func Run(ctx context.Context, args []string, s Settings, t Streams) error {
 	command, ok := findCommand(args[0])
 	if !ok {
 		return usagef("%q is no command", args[0])
 	}
 	inv := &invocation{
-		Settings: s, Terminal: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Settings: s, Streams: t, log: slog.New(slog.NewTextHandler(t.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	flags := inv.newFlagSet(command)
 	unparsedArgs := args[1:]

@@ -11,8 +11,8 @@ import (
 // result with the recorded public API, so that no field is renamed or removed by accident.
 func Surface() []string {
 	return slices.Concat(
-		surface.JSON("json queue status", clusterStatus{}),
-		surface.JSON("json queue members", []*wire.Member{}),
-		surface.JSON("json queue inspect", inspectReport{}),
+		surface.DescribeJSON("json queue status", clusterStatus{}),
+		surface.DescribeJSON("json queue members", []*wire.Member{}),
+		surface.DescribeJSON("json queue inspect", inspectReport{}),
 	)
 }

@@ -18,13 +18,13 @@ const Version = 6
 // VersionWithCaller is the first version in which an Accept identifies its sender (Accept.External and
 // Accept.Caller). Setting these fields on every call would stop older nodes, so a leader sets them only when
 // all cluster members are known to support this version.
-const VersionCallers = /*→VersionWithCaller*/ 4
+const VersionWithCaller = 4
 
 // VersionWithKinds is the first version that supports KindCommand.
-const VersionKinds = /*→VersionWithKinds*/ 5
+const VersionWithKinds = 5
 
 // VersionWithRewindClock is the first version that supports RewindClock.
-const VersionRewind = /*→VersionWithRewindClock*/ 6
+const VersionWithRewindClock = 6
 
 // maxOpcode holds the highest valid opcode of each encoding version.
 var maxOpcode = [Version + 1]opcode{
@@ -43,7 +43,7 @@ const (
 	MaxIdempotencyKeyBytes = 200
 	// MaxEntryBytes is the maximum size of an encoded entry in bytes. It fits one payload of wire.MaxPayload bytes
 	// plus the other fields of its command.
-	MaxEntry = /*→MaxEntryBytes*/ 1<<20 + 128<<10
+	MaxEntryBytes = 1<<20 + 128<<10
 	// MaxCommands is the maximum number of commands in an entry.
 	MaxCommands = 1 << 12
 	// HeaderSize is the size in bytes of the entry header: version, checksum and timestamp.
@@ -134,7 +134,7 @@ func (f Finish) opcode() opcode {
 	return opFinish
 }
 
-func (f Forget) opcode() opcode {
+func (f CollectGarbage) opcode() opcode {
 	if f.MaxDeadLetters > 0 {
 		return opCollectGarbageWithMaxDead
 	}
@@ -166,7 +166,7 @@ func Encode(b Batch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Assemble(b.NowUnixMs, commands), nil
+	return AssembleEntry(b.NowUnixMs, commands), nil
 }
 
 // AssembleEntry builds an entry from commands encoded by EncodeCommands. The caller must respect
@@ -175,7 +175,7 @@ func Encode(b Batch) ([]byte, error) {
 // An entry consists of the version byte, the CRC-32C of everything after the checksum (little endian), the
 // timestamp (8 bytes, big endian) and the commands. Each command is an opcode byte, a uvarint length and a
 // body.
-func Assemble /*→AssembleEntry*/ (nowUnixMs int64, commands [][]byte) []byte {
+func AssembleEntry(nowUnixMs int64, commands [][]byte) []byte {
 	size := HeaderSize
 	for _, c := range commands {
 		size += len(c)
@@ -308,8 +308,8 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 		w.writeString(c.Function, MaxNameBytes)
 		w.writeInt(int64(c.Replicas))
 		w.writeInt(c.UntilUnixMs)
-	case Forget:
-		w.writeInt(c.BeforeUnixMs)
+	case CollectGarbage:
+		w.writeInt(c.FinishedBeforeUnixMs)
 		w.writeInt(c.DeadBeforeUnixMs)
 		w.writeUint(c.MaxFinishedCalls)
 		w.writeUint(uint64(c.Limit))
@@ -326,7 +326,7 @@ func (w *writer) writeCommand(c Command) ([]byte, error) {
 	default:
 		return nil, fmt.Errorf("encoding %T: %w", c, ErrMalformed)
 	}
-	if w.tooLarge || HeaderSize+len(w.buf)-offset > MaxEntry {
+	if w.tooLarge || HeaderSize+len(w.buf)-offset > MaxEntryBytes {
 		return nil, fmt.Errorf("encoding %T: %w", c, ErrTooLarge)
 	}
 	// Write the header directly before the body, into the space reserved above, so that the payload need not
@@ -350,7 +350,7 @@ func Decode(entry []byte) (Batch, error) {
 	if entry[0] == 0 || entry[0] > Version {
 		return Batch{}, VersionError{Version: entry[0]}
 	}
-	if len(entry) < HeaderSize || len(entry) > MaxEntry {
+	if len(entry) < HeaderSize || len(entry) > MaxEntryBytes {
 		return Batch{}, fmt.Errorf("decoding an entry of %d bytes: %w", len(entry), ErrMalformed)
 	}
 	if binary.LittleEndian.Uint32(entry[1:5]) != crc32.Checksum(entry[5:], castagnoli) {
@@ -474,8 +474,9 @@ func decodeCommand(op opcode, body []byte, bodyEndOffset int) (Command, error) {
 		}
 		c = o
 	case opCollectGarbage, opCollectGarbageWithMaxDead:
-		f := Forget{
-			BeforeUnixMs: r.readInt(), DeadBeforeUnixMs: r.readInt(), MaxFinishedCalls: r.readUint(), Limit: r.readUint32(),
+		f := CollectGarbage{
+			FinishedBeforeUnixMs: r.readInt(), DeadBeforeUnixMs: r.readInt(), MaxFinishedCalls: r.readUint(),
+			Limit: r.readUint32(),
 		}
 		if op == opCollectGarbageWithMaxDead {
 			f.MaxDeadLetters = r.readUint()
@@ -530,17 +531,17 @@ func (a Accept) encodingFlags() (flags acceptFlags) {
 func (w *writer) writeOptions(o AcceptOptions) {
 	w.writeInt(o.NotBeforeUnixMs)
 	w.writeInt(o.ExpireUnixMs)
-	w.writeUint(o.KeepResultMs)
+	w.writeUint(o.ResponseRetentionMs)
 	w.writeString(o.Key, MaxIdempotencyKeyBytes)
 	w.buf = append(w.buf, o.RequestHash[:]...)
-	w.writeInt(o.KeyUntilUnixMs)
+	w.writeInt(o.KeyExpiresUnixMs)
 	w.writeUint(o.MaxKeys)
 }
 
 func (r *reader) readOptions() AcceptOptions {
 	return AcceptOptions{
-		NotBeforeUnixMs: r.readInt(), ExpireUnixMs: r.readInt(), KeepResultMs: r.readUint(),
-		Key: r.readString(MaxIdempotencyKeyBytes), RequestHash: Hash(r.readID()), KeyUntilUnixMs: r.readInt(),
+		NotBeforeUnixMs: r.readInt(), ExpireUnixMs: r.readInt(), ResponseRetentionMs: r.readUint(),
+		Key: r.readString(MaxIdempotencyKeyBytes), RequestHash: Hash(r.readID()), KeyExpiresUnixMs: r.readInt(),
 		MaxKeys: r.readUint(),
 	}
 }

@@ -24,23 +24,23 @@ func sampleCommands() []Command {
 		RecordActivity{Activities: []Activity{{Function: "a", AtUnixMs: 1}, {Function: "b", AtUnixMs: 2}}},
 		RecordActivity{},
 		SetOverride{Function: "a", Replicas: -1, UntilUnixMs: 3},
-		Forget{BeforeUnixMs: 1, DeadBeforeUnixMs: 2, MaxFinishedCalls: 3, Limit: 4},
+		CollectGarbage{FinishedBeforeUnixMs: 1, DeadBeforeUnixMs: 2, MaxFinishedCalls: 3, Limit: 4},
 		SetInstallation{ID: "x"},
 		RewindClock{ToUnixMs: 1 << 40},
 		Accept{ID: id, Function: "f", Payload: []byte("body"), AcceptOptions: AcceptOptions{
-			NotBeforeUnixMs: 1, ExpireUnixMs: -2, KeepResultMs: 3, Key: "k", RequestHash: Hash{4, 15: 5},
-			KeyUntilUnixMs: 6, MaxKeys: 7,
+			NotBeforeUnixMs: 1, ExpireUnixMs: -2, ResponseRetentionMs: 3, Key: "k", RequestHash: Hash{4, 15: 5},
+			KeyExpiresUnixMs: 6, MaxKeys: 7,
 		}},
 		Finish{ID: id, Fence: 1, Outcome: OutcomePostponed, Status: 429, NextAttemptUnixMs: 7},
 		Finish{ID: id, Fence: 1, Outcome: OutcomeSucceeded, Status: 200, Response: []byte("answer")},
 		Expire{ID: id, Error: "expired"},
 		Redrive{DeadLetterSelector{Function: "f", ID: id}},
 		Purge{DeadLetterSelector{Function: "f", MaxFinishOrder: 9, Limit: 8}},
-		Forget{BeforeUnixMs: 1, MaxDeadLetters: 5},
+		CollectGarbage{FinishedBeforeUnixMs: 1, MaxDeadLetters: 5},
 		Accept{ID: id, Function: "f", Payload: []byte("head"), Body: Body{Parts: 3, Size: 9, Checksum: 1 << 31}},
 		Accept{
 			ID: id, Function: "f", Payload: []byte{}, Body: Body{Parts: 1, Size: 1},
-			AcceptOptions: AcceptOptions{KeepResultMs: 3},
+			AcceptOptions: AcceptOptions{ResponseRetentionMs: 3},
 		},
 		PutPart{ID: id, Session: 12, Number: 7, MaxBytes: 1 << 30, MaxUploads: 4096, Data: []byte("part")},
 		DropUpload{ID: id, LastPartIndex: 99},
@@ -175,7 +175,7 @@ func TestEncoderEnforcesSizeLimits(t *testing.T) {
 	t.Parallel()
 	for _, c := range []Command{
 		Accept{Function: strings.Repeat("f", MaxNameBytes+1)},
-		Accept{Payload: make([]byte, MaxEntry)},
+		Accept{Payload: make([]byte, MaxEntryBytes)},
 		Finish{Error: strings.Repeat("e", MaxErrorBytes+1)},
 		OpenSession{Address: strings.Repeat("a", MaxNameBytes+1)},
 	} {
@@ -199,7 +199,7 @@ func FuzzDecode(f *testing.F) {
 		if len(commands) == 0 {
 			return
 		}
-		b, err := Decode(Assemble(5, [][]byte{commands})) // AssembleEntry adds a valid checksum
+		b, err := Decode(AssembleEntry(5, [][]byte{commands})) // AssembleEntry adds a valid checksum
 		if err != nil {
 			return
 		}

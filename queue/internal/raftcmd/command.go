@@ -88,16 +88,16 @@ type AcceptOptions struct {
 	// when the leader dead-letters the call, unless it is running; 0 means never
 	ExpireUnixMs int64
 	// how long the response is retained after the call finishes; 0 means not at all
-	KeepResultMs/*→ResponseRetentionMs*/ uint64
+	ResponseRetentionMs uint64
 
 	// Key is the idempotency key. Until KeyExpiresUnixMs, another Accept for the same function with the same
 	// key and RequestHash is a duplicate, regardless of its sender. With a different hash it is a conflict if
 	// it comes from the same caller, and a separate call otherwise. If Key is empty, the fields below are
 	// ignored.
-	Key         string
-	RequestHash Hash
-	KeyUntilUnixMs/*→KeyExpiresUnixMs*/ int64
-	MaxKeys uint64 // a new key is rejected as full when this many are stored; 0 means no limit
+	Key              string
+	RequestHash      Hash
+	KeyExpiresUnixMs int64
+	MaxKeys          uint64 // a new key is rejected as full when this many are stored; 0 means no limit
 }
 
 // Hash is a digest of a request. It detects the reuse of an idempotency key for a different request.
@@ -123,7 +123,7 @@ const (
 	OutcomeDead              // the call has failed permanently and becomes a dead letter
 	// OutcomeAwaitingCallback means that the function responded with 202 and will report the result by callback. The
 	// call keeps its concurrency slot but no longer belongs to a session.
-	OutcomeAwaiting /*→OutcomeAwaitingCallback*/
+	OutcomeAwaitingCallback
 	// OutcomeReleased means that the request was never sent. The call returns to its previous state and queue
 	// position, and the attempt is not counted.
 	OutcomeReleased
@@ -231,11 +231,11 @@ type SetOverride struct {
 //   - expired sessions that ended before FinishedBeforeUnixMs.
 //
 // Payloads are removed together with their calls.
-type Forget /*→CollectGarbage*/ struct {
-	BeforeUnixMs/*→FinishedBeforeUnixMs*/ int64
-	DeadBeforeUnixMs int64
-	MaxFinishedCalls uint64 // maximum number of finished calls, excluding dead letters; 0 means no limit
-	MaxDeadLetters   uint64 // maximum number of dead letters across all functions; 0 means no limit
+type CollectGarbage struct {
+	FinishedBeforeUnixMs int64
+	DeadBeforeUnixMs     int64
+	MaxFinishedCalls     uint64 // maximum number of finished calls, excluding dead letters; 0 means no limit
+	MaxDeadLetters       uint64 // maximum number of dead letters across all functions; 0 means no limit
 	// Limit is the maximum number of calls, responses and keys that this command removes. It keeps the
 	// command fast. 0 means no limit.
 	Limit uint32

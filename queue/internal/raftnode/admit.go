@@ -45,7 +45,7 @@ func (p *peers) runAdmission(ctx context.Context) {
 			p.node.log.Info("node admitted as a member", "after", time.Since(startedAt).String())
 			return
 		}
-		if mayVote, reason := p.node.Trusted(); !mayVote && !warned && time.Since(startedAt) > 5*time.Second {
+		if mayVote, reason := p.node.AdmissionStatus(); !mayVote && !warned && time.Since(startedAt) > 5*time.Second {
 			warned = true
 			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", reason,
 				"answered", p.countVoters(func(peer *admission.Peer) bool { return peer.HasResponded }))

@@ -59,8 +59,8 @@ func newApplier(s *statestore.Store, log *slog.Logger, fail func(error)) (*appli
 	a := &applier{store: s, log: log, failNode: fail, machine: machine}
 	a.listeners.Store(&[]func(uint64, []fsm.Change){})
 	a.appliedIndex.init()
-	a.appliedIndex.advance(machine.Applied())
-	a.logGrowth.snapshotDue = notify.New()
+	a.appliedIndex.advance(machine.AppliedIndex())
+	a.logGrowth.snapshotDue = notify.NewSignal()
 	return a, nil
 }
 
@@ -132,7 +132,7 @@ func (a *applier) applyBatch(logs []*raft.Log, responses []any) (err error) {
 // decodeEntry decodes an entry. It fails if this release does not know all of the entry's commands.
 func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 	b, err = raftcmd.Decode(entry)
-	if err == nil && entry[0] >= raftcmd.VersionKinds {
+	if err == nil && entry[0] >= raftcmd.VersionWithKinds {
 		a.readMachine(func(m *fsm.Machine) { err = m.CheckKinds(b) })
 	}
 	return b, err
@@ -144,7 +144,7 @@ func (a *applier) decodeEntry(entry []byte) (b raftcmd.Batch, err error) {
 func (a *applier) skipApplied(logs []*raft.Log, responses []any) ([]*raft.Log, []any) {
 	skipCount := 0
 	a.readMachine(func(m *fsm.Machine) {
-		for skipCount < len(logs) && logs[skipCount].Index <= m.Applied() {
+		for skipCount < len(logs) && logs[skipCount].Index <= m.AppliedIndex() {
 			skipCount++
 		}
 	})

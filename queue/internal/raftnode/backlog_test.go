@@ -32,14 +32,14 @@ func handleBacklogCommand(n *Node, verb string, number uint64) string {
 		var out string
 		n.View(func(m *fsm.Machine) {
 			unfinished, _, _ := m.CallCounts()
-			out = fmt.Sprintf("%d %d %d", m.Applied(), m.Hash(), unfinished)
+			out = fmt.Sprintf("%d %d %d", m.AppliedIndex(), m.Hash(), unfinished)
 		})
 		return out
 	case "payloads":
 		var calls []fsm.Call
 		n.View(func(m *fsm.Machine) {
 			callCount := 0
-			for c := range m.Unfinished() {
+			for c := range m.UnfinishedCalls() {
 				callCount++
 				if callCount%100 == 0 {
 					calls = append(calls, c)
@@ -48,7 +48,7 @@ func handleBacklogCommand(n *Node, verb string, number uint64) string {
 		})
 		startedAt := time.Now()
 		for _, c := range calls {
-			if payload, err := n.Payload(c.Seq); err != nil || uint32(len(payload)) != c.Size {
+			if payload, err := n.Payload(c.Seq); err != nil || uint32(len(payload)) != c.PayloadSize {
 				return fmt.Sprintf("payload of %d: %d bytes, %v", c.Seq, len(payload), err)
 			}
 		}

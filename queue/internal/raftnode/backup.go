@@ -25,7 +25,7 @@ func (n *Node) Backup(ctx context.Context) (*BackupStream, error) {
 	if err := n.ReadBarrier(ctx); err != nil {
 		return nil, err
 	}
-	appliedIndex := n.Applied()
+	appliedIndex := n.AppliedIndex()
 	if n.applier.failed.Load() {
 		return nil, errNodeFailed // a failed node's state must not be backed up
 	}

@@ -68,7 +68,7 @@ type batcher struct {
 }
 
 func newBatcher(n *Node) *batcher {
-	return &batcher{node: n, workReady: notify.New(), raftStopped: make(chan struct{})}
+	return &batcher{node: n, workReady: notify.NewSignal(), raftStopped: make(chan struct{})}
 }
 
 // Propose appends the commands to the log, in order. It returns their results and the index of the last entry
@@ -108,7 +108,7 @@ func (n *Node) Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.R
 			if !isFirstEntry {
 				result.err = fmt.Errorf("proposing the first %d of %d commands went well, then: %w (%w)",
 					len(results), len(commands),
-					ErrUnknown, result.err)
+					ErrOutcomeUnknown, result.err)
 			}
 			return nil, 0, result.err
 		}
@@ -154,7 +154,7 @@ func (b *batcher) propose(ctx context.Context, commands [][]byte) proposalResult
 	case result := <-p.result: // the result arrived at the same moment
 		return result
 	default:
-		return proposalResult{err: ErrUnknown}
+		return proposalResult{err: ErrOutcomeUnknown}
 	}
 }
 
@@ -276,7 +276,7 @@ func (b *batcher) commitBatch(batch []*proposal) {
 	for _, p := range batch {
 		commands = append(commands, p.commands...)
 	}
-	entry := raftcmd.Assemble(now.UnixMilli(), commands)
+	entry := raftcmd.AssembleEntry(now.UnixMilli(), commands)
 	future := b.node.raft.Apply(entry, enqueueTimeout)
 	applyDone := make(chan error, 1)
 	// This goroutine leaks only if Raft shuts down with the entry pending, because the future then never
@@ -295,7 +295,7 @@ func (b *batcher) commitBatch(batch []*proposal) {
 	results, ok := future.Response().([]fsm.Result)
 	if !ok || len(results) != len(commands) {
 		b.completeAll(batch, proposalResult{
-			err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrUnknown),
+			err: fmt.Errorf("entry %d was committed and not applied here: %w", future.Index(), ErrOutcomeUnknown),
 		})
 		return
 	}
@@ -323,7 +323,7 @@ func (n *Node) translateApplyError(err error) error {
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return ErrBusy
 	default:
-		return fmt.Errorf("%w (%w)", ErrUnknown, err)
+		return fmt.Errorf("%w (%w)", ErrOutcomeUnknown, err)
 	}
 }
 

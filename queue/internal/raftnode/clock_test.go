@@ -218,7 +218,7 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 	var used atomic.Int64
 	n := newCluster(t, 1, func(config *Config) {
 		config.statDisk = func(string) (disk.Space, error) {
-			return disk.Space{Used: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
+			return disk.Space{UsedPercent: float64(used.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	}).nodes[0]
 	for _, step := range []struct {
@@ -226,6 +226,6 @@ func TestLogFullNamesTheDisk(t *testing.T) {
 		want        string
 	}{{98, "the disk of the queue node queue-0 is 98 % full"}, {86, ""}} {
 		used.Store(step.usedPercent)
-		eventually(t, "the reason "+step.want, func() bool { return n.LogFull() == step.want })
+		eventually(t, "the reason "+step.want, func() bool { return n.LogFullReason() == step.want })
 	}
 }

@@ -52,7 +52,7 @@ func (l clockLease) isValidAt(wallNow time.Time) bool {
 func (n *Node) acquireClockLease(ctx context.Context) (clockLease, bool) {
 	startedAt, warned := time.Now(), false
 	for attempt := 0; ctx.Err() == nil; attempt++ {
-		if attempt > 1 && !notify.Pause(ctx, clockRetryInterval) {
+		if attempt > 1 && !notify.Sleep(ctx, clockRetryInterval) {
 			break
 		}
 		if attempt > 0 {
@@ -120,14 +120,14 @@ func (n *Node) monitorClockLease(ctx context.Context, lease clockLease) {
 
 // stateClockAheadBy returns how far the state's clock is ahead of wall.
 func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
-	n.View(func(m *fsm.Machine) { aheadBy = time.UnixMilli(m.Now()).Sub(wallNow) })
+	n.View(func(m *fsm.Machine) { aheadBy = time.UnixMilli(m.NowUnixMs()).Sub(wallNow) })
 	return aheadBy
 }
 
 // needsRewind reports whether the state's clock is ahead of wallNow and can be set back. That takes a
 // RewindClock log entry, so every member must be able to read this command, and the disk must have space.
 func (n *Node) needsRewind(wallNow time.Time) bool {
-	return n.stateClockAheadBy(wallNow) > clockTolerance && n.Encoding() >= raftcmd.VersionRewind &&
+	return n.stateClockAheadBy(wallNow) > clockTolerance && n.CommonEncoding() >= raftcmd.VersionWithRewindClock &&
 		n.disk.Level() < disk.LevelHaltLog
 }
 

@@ -99,7 +99,7 @@ func (c *cluster) waitForLeader() int {
 	leaderIndex := -1
 	eventually(c.t, "a leader that has caught up", func() bool {
 		for i, n := range c.nodes {
-			if n != nil && n.Leading() {
+			if n != nil && n.IsServingAsLeader() {
 				leaderIndex = i
 				return true
 			}
@@ -152,7 +152,7 @@ func (c *cluster) mustPropose(commands []raftcmd.Command) []fsm.Result {
 	var results []fsm.Result
 	eventually(c.t, "accepted proposal", func() bool {
 		r, _, err := c.nodes[c.waitForLeader()].Propose(context.Background(), commands)
-		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrUnknown) { // retries are idempotent
+		if err != nil && !isNotSubmitted(err) && !errors.Is(err, ErrOutcomeUnknown) { // retries are idempotent
 			c.t.Fatal(err)
 		}
 		results = r

@@ -23,7 +23,7 @@ type Config struct {
 	// first start, the log determines the membership and this list only supplies addresses.
 	Members []Member
 	// JoinExisting makes a node with an empty directory wait to be added to a cluster instead of bootstrapping one.
-	Join/*→JoinExisting*/ bool
+	JoinExisting bool
 	// ListenAddress is the host:port on which the node accepts Raft connections.
 	ListenAddress string
 	// TLS secures connections between nodes; nil disables it. Each node's certificate must carry its name.
@@ -61,10 +61,10 @@ type Config struct {
 	WriteTimeout time.Duration
 	// DiskLimits sets the disk usage limits. The defaults reject calls at 85 %, transfer leadership at 90 %,
 	// and reserve 64 MiB in a ballast file, which is deleted to make space when the disk fills up.
-	Disk/*→DiskLimits*/ disk.Limits
+	DiskLimits disk.Limits
 	// RejoinClusterID is the installation ID of the cluster whose leader should fill an empty directory with
 	// its data. Without it, an empty directory is rejected if the cluster already exists.
-	Rejoin/*→RejoinClusterID*/ string
+	RejoinClusterID string
 
 	// Tests set these to inject disk faults.
 	statDisk    func(dir string) (disk.Space, error)
@@ -105,10 +105,10 @@ func (c Config) withDefaults() (Config, error) {
 	if c.statDisk == nil {
 		c.statDisk = disk.Stat
 	}
-	if c.Disk == (disk.Limits{}) {
-		c.Disk = disk.Limits{Refuse: 85, HandOver: 90, Ballast: 64 << 20}
+	if c.DiskLimits == (disk.Limits{}) {
+		c.DiskLimits = disk.Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90, BallastBytes: 64 << 20}
 	}
-	if err := c.Disk.Validate(); err != nil {
+	if err := c.DiskLimits.Validate(); err != nil {
 		return c, err
 	}
 	if _, ok := c.findMember(c.Name); !ok {

@@ -18,7 +18,7 @@ func TestNewEncodingRequiresSupportFromAllMembers(t *testing.T) {
 	}
 	wantEncoding := func(situation string, encoding byte) {
 		t.Helper()
-		if got := n.Encoding(); got != encoding {
+		if got := n.CommonEncoding(); got != encoding {
 			t.Errorf("%s: version %d, want %d", situation, got, encoding)
 		}
 	}

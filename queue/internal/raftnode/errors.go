@@ -6,7 +6,7 @@ import "errors"
 // Raft.
 var (
 	// ErrOutcomeUnknown means that the proposal was submitted, but may or may not be committed.
-	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("outcome unknown: handed over, not known to be committed")
+	ErrOutcomeUnknown = errors.New("outcome unknown: handed over, not known to be committed")
 	// ErrBusy means that too many proposals are queued, or that the proposal timed out in the queue.
 	ErrBusy = errors.New("not handed over: too much is waiting")
 	// ErrDiskFull means that the disk is too full for the log to grow.

@@ -54,7 +54,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	c.waitForLeader()
 	c.mustPropose(acceptCallCommands(2, nil))
 	select {
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		t.Fatalf("a full disk stopped the node: %v", err)
 	default:
 	}
@@ -62,7 +62,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 	appendErr.Store(&ioErr)
 	_, _, _ = n.Propose(t.Context(), acceptCallCommands(3, nil))
 	select {
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		if !errors.Is(err, syscall.EIO) {
 			t.Errorf("ended with %v", err)
 		}

@@ -66,7 +66,8 @@ func (n *Node) watchDisk() {
 		if successor == "" {
 			continue // no other node has enough space
 		}
-		n.log.Warn("disk nearly full; transferring leadership", "to", successor, "used_percent", int(n.disk.Space().Used))
+		n.log.Warn("disk nearly full; transferring leadership",
+			"to", successor, "used_percent", int(n.disk.Space().UsedPercent))
 		if err := n.transferLeadership(n.lifetime, successor); err != nil {
 			n.log.Warn("leadership transfer failed", "to", successor, "err", err)
 		}
@@ -96,9 +97,9 @@ func (n *Node) watchElections() {
 
 // CallRejectionReason returns the reason why this node currently rejects new calls, or "" if it accepts them.
 // It rejects calls when its own disk is nearly full, or when no majority of nodes has enough space.
-func (n *Node) Refusal /*→CallRejectionReason*/ () string {
+func (n *Node) CallRejectionReason() string {
 	if n.disk.Level() >= disk.LevelRejectCalls {
-		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
+		return fmt.Sprintf("the disk of %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
 	if n.peers.diskLevelBlocksQuorum(disk.LevelRejectCalls) {
 		return "the disks of most nodes are nearly full"
@@ -108,9 +109,9 @@ func (n *Node) Refusal /*→CallRejectionReason*/ () string {
 
 // LogFullReason returns the reason why the log accepts no entries at all, or "" if it can grow. The log stops when
 // this node's disk is full, or when no majority of nodes has space.
-func (n *Node) LogFull /*→LogFullReason*/ () string {
+func (n *Node) LogFullReason() string {
 	if n.disk.Level() >= disk.LevelHaltLog {
-		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().Used)
+		return fmt.Sprintf("the disk of the queue node %s is %.0f %% full", n.config.Name, n.disk.Space().UsedPercent)
 	}
 	if n.peers.diskLevelBlocksQuorum(disk.LevelHaltLog) {
 		return "the disks of most queue nodes are full"
@@ -121,12 +122,12 @@ func (n *Node) LogFull /*→LogFullReason*/ () string {
 // AvailableBytes returns how many more bytes fit on the disk before this node rejects calls.
 func (n *Node) AvailableBytes() int64 {
 	space := n.disk.Space()
-	return int64(max(0, n.config.Disk.Refuse-space.Used) / 100 * float64(space.TotalBytes))
+	return int64(max(0, n.config.DiskLimits.RejectCallsPercent-space.UsedPercent) / 100 * float64(space.TotalBytes))
 }
 
 // DiskStatus returns the disk usage and level from the last check, and the size of the ballast file, which
 // reserves space for essential writes.
-func (n *Node) Disk /*→DiskStatus*/ () (space disk.Space, level disk.Level, ballastBytes int64) {
+func (n *Node) DiskStatus() (space disk.Space, level disk.Level, ballastBytes int64) {
 	return n.disk.Space(), n.disk.Level(), n.disk.BallastBytes()
 }
 
@@ -140,22 +141,22 @@ func (n *Node) WriteStall() time.Duration {
 }
 
 // VotingStatus reports whether this node takes part in elections, and returns the name of its admission state.
-func (n *Node) Votes /*→VotingStatus*/ () (isVoting bool, stateName string) {
-	_, isVoting = n.Member()
+func (n *Node) VotingStatus() (isVoting bool, stateName string) {
+	_, isVoting = n.OwnRole()
 	state := n.peers.state()
 	return isVoting && state.MayVote(), state.String()
 }
 
 // AdmissionStatus reports whether this node's data directory is known to be complete, so that the node may
 // vote. If not, waitReason explains what the node is waiting for.
-func (n *Node) Trusted /*→AdmissionStatus*/ () (mayVote bool, waitReason string) {
+func (n *Node) AdmissionStatus() (mayVote bool, waitReason string) {
 	switch state := n.peers.state(); state {
 	case admission.Empty:
 		return false, "the data directory is empty: waits until all other nodes of the first start are up"
 	case admission.AwaitingAdd:
 		return false, "not a member yet: waits for `queue add` at a member"
 	case admission.Refilling:
-		if isMember, _ := n.Member(); !isMember {
+		if isMember, _ := n.OwnRole(); !isMember {
 			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name +
 				"? `queue members`)"
 		}

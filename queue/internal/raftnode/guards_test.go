@@ -60,7 +60,7 @@ func (c *cluster) startExpectingRejectedDir(i int) error {
 	c.nodes[i] = n
 	defer c.kill(i)
 	select {
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		if n.peers.state() == admission.Admitted {
 			c.t.Error("a node that refuses its directory has had a vote")
 		}
@@ -99,7 +99,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			n.peers.mu.Lock()
 			recorded := n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex
 			n.peers.mu.Unlock()
-			if recorded < c.nodes[victim].Commit() {
+			if recorded < c.nodes[victim].CommitIndex() {
 				return false
 			}
 		}
@@ -148,7 +148,7 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			for i, n := range c.nodes {
 				if i != victim {
 					n.peers.mu.Lock()
-					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >= c.nodes[victim].Commit()
+					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >= c.nodes[victim].CommitIndex()
 					n.peers.mu.Unlock()
 				}
 			}
@@ -193,7 +193,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 	// The wiped node must neither vote nor campaign, and must report its lost log.
 	n := c.start(wiped)
 	select {
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		if !errors.Is(err, ErrLostLog) {
 			t.Fatalf("%v", err)
 		}
@@ -361,19 +361,19 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	var proposer sync.WaitGroup
 	proposer.Go(func() {
 		_, _, err := n.Propose(t.Context(), acceptCallCommands(1, nil))
-		if took := time.Since(startedAt); took > proposeTimeout+time.Second || !errors.Is(err, ErrUnknown) {
+		if took := time.Since(startedAt); took > proposeTimeout+time.Second || !errors.Is(err, ErrOutcomeUnknown) {
 			t.Errorf("the caller was answered %v after %v", err, took)
 		}
 	})
 	eventually(t, "another leader", func() bool {
 		for i, other := range c.nodes {
-			if i != oldLeader && other.Leading() {
+			if i != oldLeader && other.IsServingAsLeader() {
 				return true
 			}
 		}
 		return false
 	})
-	if n.Leading() || n.IsLeader() {
+	if n.IsServingAsLeader() || n.IsLeader() {
 		t.Error("the hung node still says that it leads")
 	}
 	t.Logf("another leads after %v", time.Since(startedAt).Round(time.Millisecond))
@@ -405,15 +405,15 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 		usedPercent := &diskUsedPercents[nextNode.Add(1)-1]
 		config.Log = slog.New(slog.NewTextHandler(&logs, nil))
 		config.statDisk = func(string) (disk.Space, error) {
-			return disk.Space{Used: float64(usedPercent.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
+			return disk.Space{UsedPercent: float64(usedPercent.Load()), FreeBytes: 1 << 30, TotalBytes: 2 << 30}, nil
 		}
 	})
 	c.waitForAdmission()
 	leader := c.waitForLeader()
 	n, usedPercent := c.nodes[leader], &diskUsedPercents[leader]
 	usedPercent.Store(86)
-	eventually(t, "refusal", func() bool { return n.Refusal() != "" })
-	if n.disk.Level() != disk.LevelRejectCalls || !n.Leading() {
+	eventually(t, "refusal", func() bool { return n.CallRejectionReason() != "" })
+	if n.disk.Level() != disk.LevelRejectCalls || !n.IsServingAsLeader() {
 		t.Fatalf("at 86 %%: %v", n.disk.Level())
 	}
 	usedPercent.Store(91)
@@ -437,7 +437,7 @@ func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	}
 	usedPercent.Store(20)
 	c.waitForEqualStates()
-	eventually(t, "calls to be accepted again", func() bool { return n.Refusal() == "" })
+	eventually(t, "calls to be accepted again", func() bool { return n.CallRejectionReason() == "" })
 }
 
 // logBuffer collects log output. It is safe for concurrent use.

@@ -51,8 +51,8 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 		return fmt.Errorf("looking for state: %w. %s", err, admission.RejoinAdvice(identity.ClusterID))
 	}
 	contents := admission.Directory{
-		Path: dir, NodeName: n.config.Name, HasLog: hasLog, RejoinRequested: n.config.Rejoin != "",
-		JoinRequested:    n.config.Join,
+		Path: dir, NodeName: n.config.Name, HasLog: hasLog, RejoinRequested: n.config.RejoinClusterID != "",
+		JoinRequested:    n.config.JoinExisting,
 		OtherMemberCount: len(n.config.Members) - 1,
 	}
 	if hasIdentity {
@@ -107,8 +107,8 @@ func (n *Node) initEmptyDir(libraryConfig *raft.Config, state admission.State) e
 	n.peers.setState(state)
 	switch state {
 	case admission.Refilling:
-		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.Rejoin)
-		return n.startEpoch(disk.Identity{NodeName: n.config.Name, ClusterID: n.config.Rejoin, IsRefilling: true})
+		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.RejoinClusterID)
+		return n.startEpoch(disk.Identity{NodeName: n.config.Name, ClusterID: n.config.RejoinClusterID, IsRefilling: true})
 	case admission.Unconfirmed: // a single-node cluster
 		if err := raft.BootstrapCluster(libraryConfig, n.checksummedLog, n.checksummedLog, n.snapshots, n.network,
 			toRaftConfiguration(n.config.Members)); err != nil {

@@ -22,11 +22,11 @@ import (
 // Report describes the data directory of a stopped node.
 type Report struct {
 	// of the owning node; empty if the directory has no identity
-	Name                                                                                   string
-	Term                                                                                   uint64
-	VotedTerm                                                                              uint64
-	VotedFor                                                                               string
-	FirstLog /*→FirstLogIndex*/, LastLog /*→LastLogIndex*/, LogTerm/*→LastLogTerm*/ uint64 // 0 if the log is empty
+	Name                                     string
+	Term                                     uint64
+	VotedTerm                                uint64
+	VotedFor                                 string
+	FirstLogIndex, LastLogIndex, LastLogTerm uint64 // 0 if the log is empty
 	// total size of the log's files
 	LogFileBytes int64
 	// total size of the payloads stored only in the log
@@ -119,7 +119,7 @@ func (d *offlineDir) replayLog(r *Report) error {
 		return err
 	}
 	r.StateIndex = d.store.DurableIndex()
-	err = d.forEachEntry(max(r.FirstLog, r.StateIndex+1), r.LastLog, func(l *raft.Log) error {
+	err = d.forEachEntry(max(r.FirstLogIndex, r.StateIndex+1), r.LastLogIndex, func(l *raft.Log) error {
 		if l.Index > r.StateIndex+1 {
 			return fmt.Errorf("entries %d to %d are missing", r.StateIndex+1, l.Index-1)
 		}

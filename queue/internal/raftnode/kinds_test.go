@@ -43,7 +43,7 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 				delete(book.notes, name)
 				e.Delete([]byte(name))
 				e.DeletePayload(n.seq)
-				return fsm.Result{More: true}
+				return fsm.Result{HasMore: true}
 			}
 		}
 		return fsm.Result{}
@@ -55,7 +55,7 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	// The note's name serves as an idempotency key, so a second write returns the first one's result.
 	if earlierResult := e.ClaimKey(raftcmd.Accept{Function: "note", ID: callID(e.Index()),
 		AcceptOptions: raftcmd.AcceptOptions{
-			Key: string(name), KeyUntilUnixMs: e.NowUnixMs() + 1e6,
+			Key: string(name), KeyExpiresUnixMs: e.NowUnixMs() + 1e6,
 		}}); earlierResult != nil {
 		return *earlierResult
 	}
@@ -152,7 +152,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	if first, second := <-kindEvents, <-kindEvents; first != "notify" || second != "a" {
 		t.Errorf("got changes %v and %v", first, second)
 	}
-	if r := c.mustPropose(writeNote("a", "2", neverExpires))[0]; !r.Repeated {
+	if r := c.mustPropose(writeNote("a", "2", neverExpires))[0]; !r.IsDuplicate {
 		t.Errorf("the key of a note: %+v", r)
 	}
 	if r := c.mustPropose([]raftcmd.Command{raftcmd.KindCommand{Kind: noteKind.Number, Body: []byte("?")}})[0]; r.Code !=
@@ -184,7 +184,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	checkNotes("after a snapshot")
 
 	eventually(t, "votes of all", func() bool { // wait until the restarted node is admitted
-		voting, _ := c.nodes[lagging].Votes()
+		voting, _ := c.nodes[lagging].VotingStatus()
 		return voting
 	})
 	c.restoreFromBackup()
@@ -211,7 +211,7 @@ func TestKindDeletesExpiredRecords(t *testing.T) {
 	if m.Hash() == emptyHash || len(m.CleanupCommands(49)) != 0 {
 		t.Fatal("the hash did not change, or a note expired early")
 	}
-	if r := apply(3, m.CleanupCommands(100)); !r.More {
+	if r := apply(3, m.CleanupCommands(100)); !r.HasMore {
 		t.Fatalf("the expired note was not deleted: %+v", r)
 	}
 	if len(m.CleanupCommands(100)) != 0 || len(fsm.StateOf[*notebook](m).notes) != 1 {

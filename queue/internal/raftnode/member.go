@@ -15,7 +15,7 @@ import (
 )
 
 // ErrMembershipChanged means that the membership no longer has the expected version. Nothing was changed.
-var ErrChanged = /*→ErrMembershipChanged*/ errors.New("the membership has changed meanwhile")
+var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
 // Member is a member of the cluster. Addresses are host:port, and are resolved at each dial. RoutesAddress is
 // where the member's embedded message bus accepts connections from those of other members. It and APIAddress
@@ -210,7 +210,7 @@ func (n *Node) Membership() Membership {
 func (n *Node) Members() []Member { return n.Membership().Members }
 
 // OwnRole reports whether this node is in the latest membership it knows, and whether it is a voter.
-func (n *Node) Member /*→OwnRole*/ () (isMember, isVoter bool) {
+func (n *Node) OwnRole() (isMember, isVoter bool) {
 	s := n.addresses.suffrageOf(n.config.Name)
 	return s != admission.NotMember, s == admission.Voter
 }
@@ -244,7 +244,7 @@ func (n *Node) Promote(ctx context.Context, name string, expectedVersion uint64)
 			})
 		}
 	}
-	return fmt.Errorf("promoting %s: %w", name, ErrChanged)
+	return fmt.Errorf("promoting %s: %w", name, ErrMembershipChanged)
 }
 
 // Remove removes a member, with the errors of AddNonvoter.
@@ -265,7 +265,7 @@ func (n *Node) changeMembership(
 		return n.notLeaderError()
 	}
 	if n.Membership().Version != expectedVersion {
-		return fmt.Errorf("%s: %w", operation, ErrChanged)
+		return fmt.Errorf("%s: %w", operation, ErrMembershipChanged)
 	}
 	err := n.awaitFuture(ctx, func() error { return startChange().Error() })
 	switch {
@@ -276,7 +276,7 @@ func (n *Node) changeMembership(
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return fmt.Errorf("%s: %w", operation, ErrBusy)
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown), errors.Is(err, ctx.Err()):
-		return fmt.Errorf("%s: %w (%w)", operation, ErrUnknown, err)
+		return fmt.Errorf("%s: %w (%w)", operation, ErrOutcomeUnknown, err)
 	default:
 		return fmt.Errorf("%s: %w", operation, err)
 	}

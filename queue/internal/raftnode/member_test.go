@@ -41,7 +41,7 @@ func TestMembershipChangeWithStaleVersionIsRejected(t *testing.T) {
 	if err := leader.AddNonvoter(ctx, added, initial.Version); err != nil {
 		t.Fatal(err)
 	}
-	if err := leader.Remove(ctx, "queue-9", initial.Version); !errors.Is(err, ErrChanged) {
+	if err := leader.Remove(ctx, "queue-9", initial.Version); !errors.Is(err, ErrMembershipChanged) {
 		t.Fatalf("change with a stale version: %v", err)
 	}
 	afterAdd := leader.Membership()
@@ -69,7 +69,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	leader := c.nodes[c.waitForLeader()]
 	config := c.configs[0]
-	config.Name, config.Dir, config.Join = "queue-9", t.TempDir(), true
+	config.Name, config.Dir, config.JoinExisting = "queue-9", t.TempDir(), true
 	config.Members = append([]Member{{Name: "queue-9", RaftAddress: testkit.FreeAddresses(t, 1)[0]}}, config.Members...)
 	config.ListenAddress = config.Members[0].RaftAddress
 	for range 2 { // a restart before it was added changes nothing
@@ -93,12 +93,12 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.mustPropose(acceptCallCommands(1, []byte("x")))
-	eventually(t, "the entry on the new node", func() bool { return n.Applied() >= leader.Applied() })
+	eventually(t, "the entry on the new node", func() bool { return n.AppliedIndex() >= leader.AppliedIndex() })
 	identity, found, err := disk.ReadIdentity(config.Dir)
 	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)
 	}
-	if member, voter := n.Member(); !member || voter {
+	if member, voter := n.OwnRole(); !member || voter {
 		t.Errorf("member %v, voter %v", member, voter)
 	}
 }

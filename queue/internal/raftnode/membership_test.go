@@ -24,7 +24,7 @@ func (c *cluster) startJoiner(name string) int {
 	c.t.Helper()
 	self := Member{Name: name, RaftAddress: testkit.FreeAddresses(c.t, 1)[0]}
 	config := c.configs[0]
-	config.Name, config.Dir, config.Join = name, c.t.TempDir(), true
+	config.Name, config.Dir, config.JoinExisting = name, c.t.TempDir(), true
 	config.Members = append([]Member{self}, config.Members...)
 	config.ListenAddress = self.RaftAddress
 	c.configs, c.nodes = append(c.configs, config), append(c.nodes, nil)
@@ -55,11 +55,11 @@ func (c *cluster) addVoters(nodes ...int) {
 		})
 		eventually(c.t, "all entries on the new node", func() bool {
 			select {
-			case err := <-c.nodes[i].Done():
+			case err := <-c.nodes[i].FatalError():
 				c.t.Fatalf("%s stops with %v", c.nodes[i].Name(), err)
 			default:
 			}
-			return c.nodes[i].Applied() >= c.nodes[c.waitForLeader()].Applied()
+			return c.nodes[i].AppliedIndex() >= c.nodes[c.waitForLeader()].AppliedIndex()
 		})
 		c.changeMembership("promotion", func(leader *Node, version uint64) error {
 			return leader.Promote(c.t.Context(), c.configs[i].Name, version)
@@ -85,11 +85,11 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	})
 	eventually(t, "first entry", func() bool { return c.nodes[node1].peers.state() != admission.AwaitingAdd })
 	c.kill(node1) // during the refill
-	c.configs[node1].Join = false
+	c.configs[node1].JoinExisting = false
 	c.start(node1)
 	c.addVoters(node1, node2)
 	for range 2 { // once while the new nodes may still be catching up, and once after
-		if votes, stateName := c.nodes[node1].Votes(); !votes {
+		if votes, stateName := c.nodes[node1].VotingStatus(); !votes {
 			t.Errorf("a voter with a new directory has no vote: %s", stateName)
 		}
 		c.kill(node1)
@@ -125,7 +125,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	}
 	eventually(t, "removed nodes to be forgotten", func() bool {
 		for _, i := range []int{0, node2, node4} {
-			if skews := c.nodes[i].Skews(); len(skews) != 2 {
+			if skews := c.nodes[i].ClockSkews(); len(skews) != 2 {
 				return false
 			}
 			if _, majority := c.nodes[i].peers.otherVoters(); majority != 2 {
@@ -151,7 +151,7 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	}
 	// The leader may commit the promotion before the new voter has received it.
 	eventually(t, "vote of a voter with a new directory", func() bool {
-		votes, _ := c.nodes[1].Votes()
+		votes, _ := c.nodes[1].VotingStatus()
 		return votes
 	})
 	c.kill(0)
@@ -170,7 +170,7 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 
 	nonMember := c.startJoiner("queue-9")
 	c.kill(nonMember)
-	c.configs[nonMember].Join = false
+	c.configs[nonMember].JoinExisting = false
 	if err := c.startExpectingRejectedDir(nonMember); !errors.Is(err, ErrLostLog) ||
 		!strings.Contains(err.Error(), "QUEUE_JOIN") || strings.Contains(err.Error(), "queue rejoin") {
 		t.Errorf("a node the cluster does not know: %v", err)
@@ -186,13 +186,13 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	c.kill(victim)
 	replaceDir(t, originalConfigs[victim].Dir, "")
 	for _, join := range []bool{true, false} {
-		c.configs[victim].Join = join
+		c.configs[victim].JoinExisting = join
 		if err := c.startExpectingRejectedDir(victim); !errors.Is(err, ErrLostLog) ||
 			!strings.Contains(err.Error(), "queue rejoin the-cluster") {
 			t.Errorf("a voter that lost its directory, QUEUE_JOIN=%v: %v", join, err)
 		}
 	}
-	c.configs[victim].Join, c.configs[victim].Rejoin = true, "the-cluster"
+	c.configs[victim].JoinExisting, c.configs[victim].RejoinClusterID = true, "the-cluster"
 	c.start(victim)
 	c.waitForAdmission()
 	c.waitForEqualStates()
@@ -240,7 +240,7 @@ func TestWipedFirstNodeStopsInsteadOfFormingSecondCluster(t *testing.T) {
 	})
 	for _, other := range c.nodes[1:] {
 		select {
-		case err := <-other.Done():
+		case err := <-other.FatalError():
 			t.Errorf("%s stops with %v", other.Name(), err)
 		default:
 		}
@@ -282,12 +282,12 @@ func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, 
 		t.Fatal(err)
 	}
 	c.nodes[0] = n
-	eventually(t, "a cluster of its own", n.Leading)
+	eventually(t, "a cluster of its own", n.IsServingAsLeader)
 	if _, _, err := n.Propose(t.Context(), []raftcmd.Command{raftcmd.SetInstallation{ID: "another"}}); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case stopErr = <-n.Done():
+	case stopErr = <-n.FatalError():
 	case <-time.After(30 * time.Second):
 	}
 	return c, n, stopErr
@@ -317,7 +317,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Admitted })
 	c.mustPropose(acceptCallCommands(1, nil))
 	select {
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		t.Errorf("a removed node has stopped a member: %v", err)
 	default:
 	}
@@ -340,13 +340,13 @@ func TestForeignNodeStopsOnlyItself(t *testing.T) {
 		return c.nodes[0].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil &&
 			c.nodes[1].gate.CheckOutgoing(raft.ServerID(n.Name())) != nil
 	})
-	if err := <-n.Done(); !errors.Is(err, ErrForeignDir) {
+	if err := <-n.FatalError(); !errors.Is(err, ErrForeignDir) {
 		t.Errorf("it stops with %v", err)
 	}
 	c.mustPropose(acceptCallCommands(1, nil))
 	for _, healthy := range c.nodes[:2] {
 		select {
-		case err := <-healthy.Done():
+		case err := <-healthy.FatalError():
 			t.Errorf("%s stops with %v", healthy.Name(), err)
 		default:
 		}
@@ -401,7 +401,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 		upToDate := 0
 		for _, n := range c.nodes[1:] {
 			n.peers.mu.Lock()
-			if n.peers.admission.Peers["queue-0"].CurrentProgress.CommitIndex >= c.nodes[0].Commit() {
+			if n.peers.admission.Peers["queue-0"].CurrentProgress.CommitIndex >= c.nodes[0].CommitIndex() {
 				upToDate++
 			}
 			n.peers.mu.Unlock()
@@ -459,7 +459,7 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 	c.kill(0)
 	dir := c.configs[0].Dir
 	if r, err := Inspect(dir, t.TempDir(), testLog(t)); err != nil || len(r.Problems) != 0 ||
-		r.State.Installation() != "the-cluster" {
+		r.State.InstallationID() != "the-cluster" {
 		t.Fatalf("intact directory: %+v, %v", r, err)
 	}
 	path := filepath.Join(dir, logstore.BoltFile)
@@ -491,7 +491,7 @@ func TestCorruptDirectoryCanBeInspectedButNotRecovered(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.start(0)
-	eventually(t, "a leader alone", n.Leading)
+	eventually(t, "a leader alone", n.IsServingAsLeader)
 	n.View(func(m *fsm.Machine) {
 		if _, ok := m.Call(callID(2)); !ok {
 			t.Error("a call is lost")

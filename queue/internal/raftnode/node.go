@@ -116,7 +116,7 @@ func Open(config Config) (_ *Node, err error) {
 	if cacheDropped {
 		config.Log.Warn("a write failed in an earlier run; rereading the data directory from disk", "dir", config.Dir)
 	}
-	if n.disk, err = disk.NewDisk(config.Dir, config.Disk, config.statDisk, config.Log); err != nil {
+	if n.disk, err = disk.NewDisk(config.Dir, config.DiskLimits, config.statDisk, config.Log); err != nil {
 		return nil, fmt.Errorf("checking the disk: %w", err)
 	}
 	if n.config.MaxPayloadLogBytes == 0 {
@@ -227,7 +227,7 @@ func (n *Node) campaignNow() {
 
 // FatalError returns a channel that receives the node's fatal error, such as an unreadable entry, a panic while
 // applying, or a failed write. Nothing more is applied after that, and the program must exit.
-func (n *Node) Done /*→FatalError*/ () <-chan error { return n.fatalErr }
+func (n *Node) FatalError() <-chan error { return n.fatalErr }
 
 // markDirIfDiskError makes the next start bypass the page cache if err is a disk failure.
 func (n *Node) markDirIfDiskError(err error) {
@@ -291,13 +291,13 @@ func (n *Node) LogStats() LogStats { return n.countedLog.Stats() }
 func (n *Node) StateSize() (fileBytes, freeBytes int64) { return n.applier.store.Space() }
 
 // PayloadBytesInLog returns the total size of the payloads that are stored only in the log.
-func (n *Node) PayloadsInLog /*→PayloadBytesInLog*/ () int64 {
+func (n *Node) PayloadBytesInLog() int64 {
 	return n.applier.store.ReferencedBytes()
 }
 
 // BodyPart returns one numbered part of a large request body, which is identified by its sequence number. It
 // returns statestore.ErrNotFound if the body was deleted.
-func (n *Node) Part /*→BodyPart*/ (seq uint64, number uint32) ([]byte, error) {
+func (n *Node) BodyPart(seq uint64, number uint32) ([]byte, error) {
 	return n.applier.readPart(seq, number)
 }
 

@@ -62,7 +62,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 					ackedIDs = append(ackedIDs, id)
 				case isNotSubmitted(err):
 					rejectedIDs = append(rejectedIDs, id)
-				case errors.Is(err, ErrUnknown):
+				case errors.Is(err, ErrOutcomeUnknown):
 					unknownOutcomeIDs = append(unknownOutcomeIDs, id)
 				default:
 					t.Errorf("unexpected: %v", err)
@@ -113,7 +113,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 		})
 		for call := range c.unfinishedCalls(n) {
 			payload, err := n.Payload(call.Seq)
-			if err != nil || uint32(len(payload)) != call.Size {
+			if err != nil || uint32(len(payload)) != call.PayloadSize {
 				t.Fatalf("node %d, payload of %d: %d bytes, %v", i, call.Seq, len(payload), err)
 			}
 		}
@@ -124,7 +124,7 @@ func TestProposalOutcomesHoldWhenLeadersCrash(t *testing.T) {
 // View.
 func (c *cluster) unfinishedCalls(n *Node) func(func(fsm.Call) bool) {
 	var all []fsm.Call
-	n.View(func(m *fsm.Machine) { all = slices.Collect(m.Unfinished()) })
+	n.View(func(m *fsm.Machine) { all = slices.Collect(m.UnfinishedCalls()) })
 	return slices.Values(all)
 }
 
@@ -150,7 +150,7 @@ func TestRestartAndSnapshotGiveTheSameState(t *testing.T) {
 	if payload, err := c.nodes[0].Payload(50); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
 	}
-	if results := c.mustPropose(acceptCallCommands(7, nil)); !results[0].Repeated {
+	if results := c.mustPropose(acceptCallCommands(7, nil)); !results[0].IsDuplicate {
 		t.Fatalf("an id from before the restart: %+v", results)
 	}
 }
@@ -186,7 +186,7 @@ func TestLaggingFollowerCatchesUpBySnapshot(t *testing.T) {
 	})
 	eventually(t, "listeners to be notified of the snapshot", restored.Load) // after the state can be seen
 	for call := range c.unfinishedCalls(restarted) {
-		if payload, err := restarted.Payload(call.Seq); err != nil || uint32(len(payload)) != call.Size {
+		if payload, err := restarted.Payload(call.Seq); err != nil || uint32(len(payload)) != call.PayloadSize {
 			t.Fatalf("payload of %d: %d bytes, %v", call.Seq, len(payload), err)
 		}
 	}
@@ -257,7 +257,7 @@ func TestReadBarrierShowsWhatWasCommittedBefore(t *testing.T) {
 	for i := uint64(0); successfulReads < 200; i++ {
 		n := c.nodes[c.waitForLeader()]
 		if _, _, err := n.Propose(t.Context(), acceptCallCommands(i+1, nil)); err != nil {
-			if t.Context().Err() != nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
+			if t.Context().Err() != nil || !errors.Is(err, ErrOutcomeUnknown) && !isNotSubmitted(err) {
 				t.Fatal(err)
 			}
 			continue // the leader changed, as it may on a busy machine
@@ -290,7 +290,7 @@ func TestProposalsFailInTimeWithoutQuorum(t *testing.T) {
 	for i := range uint64(100) {
 		calls.Go(func() {
 			_, _, err := n.Propose(t.Context(), acceptCallCommands(10+i, nil))
-			if err == nil || !errors.Is(err, ErrUnknown) && !isNotSubmitted(err) {
+			if err == nil || !errors.Is(err, ErrOutcomeUnknown) && !isNotSubmitted(err) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -393,10 +393,10 @@ func TestUnreadableEntryStopsNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	var version raftcmd.VersionError
-	if err := <-n.Done(); !errors.As(err, &version) || version.Version != 99 {
+	if err := <-n.FatalError(); !errors.As(err, &version) || version.Version != 99 {
 		t.Fatalf("done: %v", err)
 	}
-	if _, _, err := n.Propose(t.Context(), acceptCallCommands(2, nil)); !errors.Is(err, ErrUnknown) {
+	if _, _, err := n.Propose(t.Context(), acceptCallCommands(2, nil)); !errors.Is(err, ErrOutcomeUnknown) {
 		t.Fatalf("propose on a failed node: %v", err)
 	}
 	n.View(func(m *fsm.Machine) {

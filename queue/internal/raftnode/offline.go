@@ -17,8 +17,8 @@ import (
 
 // Errors from the functions that work on a stopped node's directory.
 var (
-	ErrNoRaftLog = errors.New("the data directory holds no raft log")
-	ErrHasState  = /*→ErrDirNotEmpty*/ errors.New("the data directory is not empty")
+	ErrNoRaftLog   = errors.New("the data directory holds no raft log")
+	ErrDirNotEmpty = errors.New("the data directory is not empty")
 )
 
 // Keys under which Raft stores its term and vote.
@@ -107,8 +107,8 @@ func (d *offlineDir) describeLog(r *Report) (err error) {
 	if candidate, err := d.checksummedLog.Get(keyLastVoteCandidate); err == nil {
 		r.VotedFor, _, _ = decodeAddress(raft.ServerAddress(candidate))
 	}
-	if r.FirstLog, err = d.checksummedLog.FirstIndex(); err == nil {
-		r.LastLog, err = d.checksummedLog.LastIndex()
+	if r.FirstLogIndex, err = d.checksummedLog.FirstIndex(); err == nil {
+		r.LastLogIndex, err = d.checksummedLog.LastIndex()
 	}
 	if err != nil {
 		return fmt.Errorf("reading the range of the log: %w", err)
@@ -123,8 +123,8 @@ func (d *offlineDir) describeLog(r *Report) (err error) {
 	if len(snapshots) > 0 {
 		r.Members, r.MembersIndex = decodeMembers(snapshots[0].Configuration), snapshots[0].ConfigurationIndex
 	}
-	err = d.forEachEntry(r.FirstLog, r.LastLog, func(l *raft.Log) error {
-		r.LogTerm = l.Term
+	err = d.forEachEntry(r.FirstLogIndex, r.LastLogIndex, func(l *raft.Log) error {
+		r.LastLogTerm = l.Term
 		if l.Type == raft.LogConfiguration && l.Index > r.MembersIndex {
 			r.Members, r.MembersIndex = decodeMembers(raft.DecodeConfiguration(l.Data)), l.Index
 		}

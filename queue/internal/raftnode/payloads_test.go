@@ -53,7 +53,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 	c.kill(0)
 	c.configs[0].Dir = crashImage // as kill -9 would leave it
 	n = c.start(0)
-	eventually(t, "leading", n.Leading)
+	eventually(t, "leading", n.IsServingAsLeader)
 	checkPayloads(n, allSeqs...)
 
 	for i := range uint64(calls) {
@@ -103,7 +103,7 @@ func TestCorruptPayloadStopsNodeDuringCompaction(t *testing.T) {
 	if err := n.takeSnapshot(); err == nil { // errors.Is would not work here, because Raft does not wrap the cause
 		t.Error("the log was compacted past a corrupt payload")
 	}
-	if err := <-n.Done(); !errors.Is(err, statestore.ErrDamaged) {
+	if err := <-n.FatalError(); !errors.Is(err, statestore.ErrDamaged) {
 		t.Error(err)
 	}
 }

@@ -97,7 +97,7 @@ func (v clockVerdict) allowsLeader(name string) bool {
 // majority, so its next status requests will succeed.
 func (n *Node) compareClocks() clockVerdict {
 	var stateUnixMs int64
-	n.View(func(m *fsm.Machine) { stateUnixMs = m.Now() })
+	n.View(func(m *fsm.Machine) { stateUnixMs = m.NowUnixMs() })
 	wallNow := n.config.Clock()
 	var reachable, unreachable []clockReading
 	voterCount := 0

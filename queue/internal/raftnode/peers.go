@@ -60,11 +60,11 @@ type peers struct {
 
 // oldestEncoding is the command encoding assumed for a node that has not reported one. Releases that do not
 // report it can read version 3, the last one before calls identified their caller.
-const oldestEncoding = raftcmd.VersionCallers - 1
+const oldestEncoding = raftcmd.VersionWithCaller - 1
 
 func newPeers(n *Node) *peers {
 	p := &peers{
-		node: n, recheckMembership: notify.New(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir},
+		node: n, recheckMembership: notify.NewSignal(), admission: admission.Node{Name: n.config.Name, Dir: n.config.Dir},
 	}
 	raw, err := os.ReadFile(p.filePath())
 	if err != nil {
@@ -140,7 +140,7 @@ func (p *peers) updateCommonVersions() {
 
 // CommonEncoding returns the newest command encoding that every member can read. For a member that is down,
 // its last report is used. An entry in a newer encoding would stop the members that cannot read it.
-func (n *Node) Encoding /*→CommonEncoding*/ () byte {
+func (n *Node) CommonEncoding() byte {
 	return max(byte(n.peers.commonEncoding.Load()), oldestEncoding)
 }
 
@@ -151,8 +151,9 @@ func (p *peers) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
 	s := admission.Status{
-		ClusterID: n.clusterID(), State: p.state().String(), DiskUsedPercent: space.Used, DiskLevel: uint8(n.disk.Level()),
-		UnixMs: n.config.Clock().UnixMilli(), Incarnation: n.incarnation, EncodingVersion: raftcmd.Version,
+		ClusterID: n.clusterID(), State: p.state().String(), DiskUsedPercent: space.UsedPercent,
+		DiskLevel: uint8(n.disk.Level()),
+		UnixMs:    n.config.Clock().UnixMilli(), Incarnation: n.incarnation, EncodingVersion: raftcmd.Version,
 		KindVersions: kindVersions(),
 	}
 	s.Address, _, _ = decodeAddress(n.transport.LocalAddr())
@@ -248,7 +249,7 @@ func runOnSignal(ctx context.Context, wake notify.Signal, idleInterval time.Dura
 			case <-ctx.Done():
 			}
 		}
-		if !notify.Pause(ctx, time.Until(earliestNextAt)) || ctx.Err() != nil {
+		if !notify.Sleep(ctx, time.Until(earliestNextAt)) || ctx.Err() != nil {
 			return
 		}
 	}
@@ -303,7 +304,7 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 		if state := p.state(); state != admission.Admitted && state != admission.AwaitingAdd {
 			delay = admissionStatusInterval
 		}
-		if !notify.Pause(ctx, delay) {
+		if !notify.Sleep(ctx, delay) {
 			return
 		}
 	}
@@ -443,7 +444,7 @@ func (p *peers) saveRecords() {
 }
 
 // ClockSkews returns, for each peer that has responded, how far its clock is ahead of this node's.
-func (n *Node) Skews /*→ClockSkews*/ () map[string]time.Duration {
+func (n *Node) ClockSkews() map[string]time.Duration {
 	n.peers.mu.Lock()
 	defer n.peers.mu.Unlock()
 	skews := map[string]time.Duration{}
@@ -457,7 +458,7 @@ func (n *Node) Skews /*→ClockSkews*/ () map[string]time.Duration {
 
 // clusterID returns the installation ID from the state machine, or else from the identity file.
 func (n *Node) clusterID() (id string) {
-	n.View(func(m *fsm.Machine) { id = m.Installation() })
+	n.View(func(m *fsm.Machine) { id = m.InstallationID() })
 	if id == "" {
 		id = n.identity.Load().ClusterID
 	}

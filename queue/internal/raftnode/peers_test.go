@@ -14,7 +14,7 @@ import (
 func TestRunOnSignalSchedule(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		startedAt, wake, checkTimesMs := time.Now(), notify.New(), make(chan int64, 100)
+		startedAt, wake, checkTimesMs := time.Now(), notify.NewSignal(), make(chan int64, 100)
 		go runOnSignal(t.Context(), wake, membershipResyncInterval, func() (retry bool) {
 			checkTimesMs <- time.Since(startedAt).Milliseconds()
 			return len(checkTimesMs) < 3
@@ -46,7 +46,7 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return !slices.ContainsFunc(c.nodes, func(n *Node) bool { return !cond(n) })
 		})
 	}
-	hasNewestEncoding := func(n *Node) bool { return n.Encoding() == raftcmd.Version }
+	hasNewestEncoding := func(n *Node) bool { return n.CommonEncoding() == raftcmd.Version }
 	addAndRemoveMember := func() {
 		t.Helper()
 		unreachable := Member{Name: "queue-9", RaftAddress: "127.0.0.1:1"}
@@ -54,20 +54,20 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return leader.AddNonvoter(t.Context(), unreachable, version)
 		})
 		waitForAllNodes("oldest encoding while a member has not reported", func(n *Node) bool {
-			return n.Encoding() == oldestEncoding && n.Silence(unreachable.Name) > 0
+			return n.CommonEncoding() == oldestEncoding && n.TimeSinceContact(unreachable.Name) > 0
 		})
 		c.changeMembership("removal", func(leader *Node, version uint64) error {
 			return leader.Remove(t.Context(), unreachable.Name, version)
 		})
 		waitForAllNodes("newest encoding", func(n *Node) bool {
-			return hasNewestEncoding(n) && n.Silence(unreachable.Name) == 0
+			return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) == 0
 		})
 	}
 	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
 	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
 	waitForAllNodes("answers of both others", func(n *Node) bool {
-		return n.peers.state() == admission.Admitted && len(n.Skews()) == 2 && hasNewestEncoding(n)
+		return n.peers.state() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
 	})
 	addAndRemoveMember()
 }

@@ -42,7 +42,7 @@ type processConfig struct {
 
 func TestMain(m *testing.M) {
 	if config := os.Getenv(nodeProcessEnv); config != "" {
-		defer heap.HoldFloor()() // tunes the garbage collector as the queue's main function does
+		defer heap.EnsureHeadroom()() // tunes the garbage collector as the queue's main function does
 		if err := runNodeProcess(config); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
@@ -118,7 +118,7 @@ func runNodeProcess(encoded string) error {
 	select {
 	case <-stdinClosed:
 		return nil // exit without stopping the node, like a crash
-	case err := <-n.Done():
+	case err := <-n.FatalError():
 		return err
 	}
 }
@@ -163,7 +163,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 		n.View(func(m *fsm.Machine) { _, found = m.Call(callID(id)) })
 		return yesNo[found]
 	case "leading":
-		return yesNo[n.Leading()]
+		return yesNo[n.IsServingAsLeader()]
 	case "hash":
 		var hash uint64
 		n.View(func(m *fsm.Machine) { hash = m.Hash() })
@@ -175,7 +175,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 	case "ids":
 		var out strings.Builder
 		n.View(func(m *fsm.Machine) {
-			for c := range m.Unfinished() {
+			for c := range m.UnfinishedCalls() {
 				fmt.Fprintf(&out, "%d ", binary.BigEndian.Uint64(c.ID[8:]))
 			}
 		})
@@ -189,7 +189,7 @@ func handleControlCommand(n *controlledNode, verb string, id uint64) string {
 func payloadChecksum(n *Node) (sum uint64, err error) {
 	var seqs []uint64
 	n.View(func(m *fsm.Machine) {
-		for c := range m.Unfinished() {
+		for c := range m.UnfinishedCalls() {
 			seqs = append(seqs, c.Seq)
 		}
 	})

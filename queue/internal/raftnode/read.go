@@ -107,7 +107,7 @@ func (n *Node) Leader() string {
 func (n *Node) IsLeader() bool { return n.raft.State() == raft.Leader && !n.gate.isolated.Load() }
 
 // IsServingAsLeader reports whether this node is the leader and has applied everything committed before its term.
-func (n *Node) Leading /*→IsServingAsLeader*/ () bool {
+func (n *Node) IsServingAsLeader() bool {
 	term, _ := n.leadership.currentTerm()
 	return term != nil
 }
@@ -117,17 +117,17 @@ func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
 // AppliedIndex returns the index up to which entries are visible through View and Payload. Raft's internal entries
 // may be above it.
-func (n *Node) Applied /*→AppliedIndex*/ () uint64 {
+func (n *Node) AppliedIndex() uint64 {
 	index, _ := n.applier.appliedIndex.get()
 	return index
 }
 
 // CommitIndex returns the highest index that this node knows to be committed.
-func (n *Node) Commit /*→CommitIndex*/ () uint64 { return n.raft.CommitIndex() }
+func (n *Node) CommitIndex() uint64 { return n.raft.CommitIndex() }
 
 // TimeSinceLeaderContact returns the time since this follower last heard from its leader. It is 0 on the leader, and
 // negative if there has been no contact.
-func (n *Node) LastContact /*→TimeSinceLeaderContact*/ () time.Duration {
+func (n *Node) TimeSinceLeaderContact() time.Duration {
 	if n.IsLeader() {
 		return 0
 	}
@@ -143,7 +143,7 @@ const minLeaderContactTimeout = 3 * time.Second
 
 // LeaderContactTimeout returns the TimeSinceLeaderContact above which a follower counts as having lost its
 // leader. It allows for two heartbeats, whose interval grows with the election timeout.
-func (n *Node) StaleAfter /*→LeaderContactTimeout*/ () time.Duration {
+func (n *Node) LeaderContactTimeout() time.Duration {
 	return max(minLeaderContactTimeout, 2*n.transport.Pacer.Interval())
 }
 

@@ -60,7 +60,7 @@ func Recover(dir string, self Member, log *slog.Logger) (result *RecoveryResult,
 	}
 	identity := disk.Identity{NodeName: survivor.Name}
 	applier.readMachine(func(m *fsm.Machine) {
-		identity.ClusterID, identity.SequenceFloor = m.Installation(), chooseSequenceFloor(m.Sequence(), time.Now())
+		identity.ClusterID, identity.SequenceFloor = m.InstallationID(), chooseSequenceFloor(m.Sequence(), time.Now())
 	})
 	if err := resetIdentity(dir, dataDir.checksummedLog, identity); err != nil {
 		return nil, err

@@ -50,7 +50,7 @@ func TestPacingDoesNotDelayReadsOrWrites(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) { config.ElectionTimeout = timeout })
 	eventually(t, "members", func() bool {
 		for _, n := range c.nodes {
-			if votes, _ := n.Votes(); !votes {
+			if votes, _ := n.VotingStatus(); !votes {
 				return false
 			}
 		}
@@ -92,7 +92,9 @@ func TestRestartedFollowerInIdleClusterAppliesItsLog(t *testing.T) {
 	follower := (c.waitForLeader() + 1) % 3
 	c.kill(follower)
 	n := c.start(follower)
-	eventually(t, "the leader's commit index", func() bool { return n.Commit() == c.nodes[c.waitForLeader()].Commit() })
+	eventually(t, "the leader's commit index", func() bool {
+		return n.CommitIndex() == c.nodes[c.waitForLeader()].CommitIndex()
+	})
 	c.waitForEqualStates()
 }
 
@@ -139,7 +141,7 @@ func TestAppendRequestSizeIsBounded(t *testing.T) { // not parallel: heavy
 	if maxAppendEntries.Load() < 5*transport.MaxAppendEntries {
 		t.Errorf("no message was long: %d entries at most", maxAppendEntries.Load())
 	}
-	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntry); maxAppendBytes.Load() < limit/2 ||
+	if limit := int64(transport.MaxAppendEntries * raftcmd.MaxEntryBytes); maxAppendBytes.Load() < limit/2 ||
 		maxAppendBytes.Load() > limit || maxAppendEntries.Load() > transport.MaxExtendedEntries {
 		t.Errorf("largest message: %d entries, %d bytes, limits %d and %d",
 			maxAppendEntries.Load(), maxAppendBytes.Load(), transport.MaxExtendedEntries, limit)

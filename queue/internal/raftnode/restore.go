@@ -32,7 +32,7 @@ func Restore(
 		logstore.BoltFile, disk.IdentityFile, logstore.SnapshotFile, "snapshots", logstore.SegmentsDir, stateDir, peersFile,
 	} {
 		if _, err := os.Stat(filepath.Join(dir, fileName)); !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("%s has %s: %w", dir, fileName, errors.Join(ErrHasState, err))
+			return fmt.Errorf("%s has %s: %w", dir, fileName, errors.Join(ErrDirNotEmpty, err))
 		}
 	}
 	diskLog, err := logstore.OpenDiskLog(dir, LogBolt) // an empty log can later be opened as either kind
@@ -70,7 +70,8 @@ func Restore(
 		return fmt.Errorf("writing the term: %w", err)
 	}
 	return resetIdentity(dir, checksummedLog, disk.Identity{
-		NodeName: nodeName, ClusterID: state.Installation(), SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
+		NodeName: nodeName, ClusterID: state.InstallationID(),
+		SequenceFloor: chooseSequenceFloor(state.Sequence(), time.Now()),
 	})
 }
 

@@ -25,18 +25,18 @@ func TestRestartResumesFromStoredState(t *testing.T) {
 	}
 	c.waitForEqualStates()
 	var hash, applied uint64
-	c.nodes[0].View(func(m *fsm.Machine) { hash, applied = m.Hash(), m.Applied() })
+	c.nodes[0].View(func(m *fsm.Machine) { hash, applied = m.Hash(), m.AppliedIndex() })
 	for i := range c.nodes {
 		c.kill(i)
 	}
 	restarted := c.start(0) // without a quorum, no entry can be applied from the log
 	restarted.View(func(m *fsm.Machine) {
-		if m.Hash() != hash || m.Applied() != applied {
-			t.Fatalf("at %d, was at %d", m.Applied(), applied)
+		if m.Hash() != hash || m.AppliedIndex() != applied {
+			t.Fatalf("at %d, was at %d", m.AppliedIndex(), applied)
 		}
 	})
-	if restarted.Applied() != applied {
-		t.Fatalf("Applied() = %d", restarted.Applied())
+	if restarted.AppliedIndex() != applied {
+		t.Fatalf("Applied() = %d", restarted.AppliedIndex())
 	}
 	if payload, err := restarted.Payload(20); err != nil || string(payload) != "payload" {
 		t.Fatalf("payload %q, %v", payload, err)
@@ -105,7 +105,7 @@ func TestReplayedEntriesAreNotAppliedTwice(t *testing.T) {
 	want := c.waitForEqualStates()
 	c.kill(0)
 	n := c.start(0)
-	eventually(t, "leading", n.Leading) // all of the log is applied by then
+	eventually(t, "leading", n.IsServingAsLeader) // all of the log is applied by then
 	n.View(func(m *fsm.Machine) {
 		if m.Hash() != want {
 			t.Fatalf("another state: %+v", m.Sessions())
@@ -132,7 +132,7 @@ func TestStateIsDurableBeforeCompaction(t *testing.T) {
 	c.kill(0)
 	c.configs[0].Dir = crashImage
 	n := c.start(0)
-	eventually(t, "leading", n.Leading)
+	eventually(t, "leading", n.IsServingAsLeader)
 	if c.waitForEqualStates() != want {
 		t.Fatal("another state")
 	}
@@ -157,7 +157,7 @@ func TestCorruptPayloadStopsNodeInsteadOfBeingServed(t *testing.T) {
 	if got, err := n.Payload(1); !errors.Is(err, statestore.ErrDamaged) || got != nil {
 		t.Fatalf("%q, %v", got, err)
 	}
-	if err := <-n.Done(); !errors.Is(err, statestore.ErrDamaged) {
+	if err := <-n.FatalError(); !errors.Is(err, statestore.ErrDamaged) {
 		t.Fatal(err)
 	}
 }
@@ -182,7 +182,7 @@ func TestRecoverFromSingleNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := c.start(0)
-	eventually(t, "a leader alone", n.Leading)
+	eventually(t, "a leader alone", n.IsServingAsLeader)
 	for i := range uint64(20) { // these payloads were stored in the log, which recovery discards
 		if payload, err := n.Payload(i + 1); err != nil || !bytes.Equal(payload, bytes.Repeat([]byte{byte(i + 1)}, 1000)) {
 			t.Fatalf("payload %d: %q: %v", i+1, payload, err)
@@ -210,10 +210,10 @@ func TestHashesAreEqualAtEqualIndex(t *testing.T) {
 			n.View(func(m *fsm.Machine) {
 				mu.Lock()
 				defer mu.Unlock()
-				if hashesByIndex[m.Applied()] == nil {
-					hashesByIndex[m.Applied()] = map[int]uint64{}
+				if hashesByIndex[m.AppliedIndex()] == nil {
+					hashesByIndex[m.AppliedIndex()] = map[int]uint64{}
 				}
-				hashesByIndex[m.Applied()][i] = m.Hash()
+				hashesByIndex[m.AppliedIndex()][i] = m.Hash()
 			})
 		})
 	}

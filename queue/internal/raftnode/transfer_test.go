@@ -20,10 +20,10 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 	var lastCallNumber atomic.Uint64
 	for round := range 20 {
 		leader := c.nodes[round%3]
-		eventually(t, "leader", leader.Leading)
+		eventually(t, "leader", leader.IsServingAsLeader)
 		ctx, cancel := context.WithTimeout(t.Context(), transport.RepeatInterval/2)
 		var writers sync.WaitGroup
-		commitBefore := leader.Commit()
+		commitBefore := leader.CommitIndex()
 		for range 4 {
 			writers.Go(func() {
 				for err := error(nil); err == nil; {
@@ -31,7 +31,7 @@ func TestLeadershipTransferDuringWritesDoesNotBlock(t *testing.T) {
 				}
 			})
 		}
-		eventually(t, "writes", func() bool { return leader.Commit() > commitBefore+2 })
+		eventually(t, "writes", func() bool { return leader.CommitIndex() > commitBefore+2 })
 		err := leader.TransferTo(ctx, c.configs[(round+1)%3].Name)
 		cancel()
 		writers.Wait()

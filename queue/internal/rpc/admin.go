@@ -39,11 +39,11 @@ var ErrMembershipChanged = errors.New("the membership has changed meanwhile")
 
 // Membership is the cluster's Raft configuration, as one node knows it.
 type Membership struct {
-	Members                    []*wire.Member
-	Version                    uint64 // changes with every configuration; 0 if none is known
-	Pending/*→IsPending*/ bool // not yet known to be committed
-	Leading/*→IsLeader*/ bool
-	LastContact/*→SinceLeaderContact*/ time.Duration // negative if the leader was never heard from
+	Members            []*wire.Member
+	Version            uint64 // changes with every configuration; 0 if none is known
+	IsPending          bool   // not yet known to be committed
+	IsLeader           bool
+	SinceLeaderContact time.Duration // negative if the leader was never heard from
 }
 
 // ChangeKind is the type of a membership change.
@@ -115,15 +115,15 @@ func (a *Admin) Node(
 ) (*connect.Response[wire.NodeResponse], error) {
 	m := a.config.Cluster.Membership()
 	resp := &wire.NodeResponse{
-		Cluster: a.config.Node.Cluster(), ConfigurationVersion: m.Version, ConfigurationPending: m.Pending,
-		Leading:       m.Leading,
-		LastContactMs: m.LastContact.Milliseconds(), Version: a.config.Version,
+		Cluster: a.config.Node.Cluster(), ConfigurationVersion: m.Version, ConfigurationPending: m.IsPending,
+		Leading:       m.IsLeader,
+		LastContactMs: m.SinceLeaderContact.Milliseconds(), Version: a.config.Version,
 	}
-	if m.LastContact < 0 {
+	if m.SinceLeaderContact < 0 {
 		resp.LastContactMs = -1
 	}
 	a.config.Node.View(func(m *fsm.Machine) {
-		resp.Cluster.Installation = m.Installation()
+		resp.Cluster.Installation = m.InstallationID()
 		unfinished, _, dead := m.CallCounts()
 		resp.Unfinished, resp.Dead = uint64(unfinished), uint64(dead)
 	})
@@ -135,7 +135,7 @@ func (a *Admin) AddMember(
 	ctx context.Context, r *connect.Request[wire.AddMemberRequest],
 ) (*connect.Response[wire.ChangeResponse], error) {
 	requested, m := r.Msg.GetMember(), a.config.Cluster.Membership()
-	if !m.Leading {
+	if !m.IsLeader {
 		return nil, a.config.NotLeader()
 	}
 	if err := validateMember(requested); err != nil {
@@ -179,7 +179,7 @@ func (a *Admin) PromoteMember(
 	ctx context.Context, r *connect.Request[wire.PromoteMemberRequest],
 ) (*connect.Response[wire.ChangeResponse], error) {
 	m := a.config.Cluster.Membership()
-	if !m.Leading {
+	if !m.IsLeader {
 		return nil, a.config.NotLeader()
 	}
 	member := findMember(m.Members, r.Msg.GetName())
@@ -245,7 +245,7 @@ func (a *Admin) RemoveMember(
 	ctx context.Context, r *connect.Request[wire.RemoveMemberRequest],
 ) (*connect.Response[wire.ChangeResponse], error) {
 	m := a.config.Cluster.Membership()
-	if !m.Leading {
+	if !m.IsLeader {
 		return nil, a.config.NotLeader()
 	}
 	member := findMember(m.Members, r.Msg.GetName())
@@ -293,7 +293,7 @@ func (a *Admin) Transfer(
 	ctx context.Context, r *connect.Request[wire.TransferRequest],
 ) (*connect.Response[wire.TransferResponse], error) {
 	m, targetName := a.config.Cluster.Membership(), r.Msg.GetTo()
-	if !m.Leading {
+	if !m.IsLeader {
 		return nil, a.config.NotLeader()
 	}
 	if targetName == a.config.Name {
@@ -325,7 +325,7 @@ func (a *Admin) Backup(
 		Size:          uint64(snapshot.Size),
 		CreatedUnixMs: time.Now().UnixMilli(),
 	}
-	a.config.Node.View(func(m *fsm.Machine) { header.Installation = m.Installation() })
+	a.config.Node.View(func(m *fsm.Machine) { header.Installation = m.InstallationID() })
 	if err := out.Send(&wire.BackupResponse{Part: &wire.BackupResponse_Header{Header: header}}); err != nil {
 		return err
 	}
@@ -383,7 +383,7 @@ func (a *Admin) toRPCError(err error) error {
 		return a.config.NotLeader()
 	case errors.Is(err, ErrMembershipChanged):
 		return connect.NewError(connect.CodeAborted, err)
-	case errors.Is(err, ErrUnknown):
+	case errors.Is(err, ErrOutcomeUnknown):
 		return connect.NewError(connect.CodeUnknown, err)
 	default:
 		return connect.NewError(connect.CodeUnavailable, err)

@@ -89,7 +89,7 @@ func (s *Server) ReadPayload(
 		if ctx.Err() != nil {
 			return connect.NewError(connect.CodeCanceled, ctx.Err())
 		}
-		data, err := s.config.Node.Part(body.Seq, n)
+		data, err := s.config.Node.BodyPart(body.Seq, n)
 		if err != nil {
 			if s.runningAttemptBody(id, r.Msg.GetFence()) == nil {
 				return errAttemptNotRunning

@@ -88,7 +88,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 func (s *Server) lookupRun(id []byte) (jobCatalog *wire.JobConfigure, run *wire.JobRun) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
-			jobCatalog, run = state.Configured(), runSummary(state.Run(raftcmd.ID(id)))
+			jobCatalog, run = state.Config(), runSummary(state.Run(raftcmd.ID(id)))
 		}
 	})
 	return jobCatalog, run

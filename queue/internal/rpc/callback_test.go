@@ -34,7 +34,7 @@ func TestNewLeaderWaitsForStateBeforeBuildingJobCallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		committed := fsm.New(jobfsm.Kind)
 		apply := func(index uint64, change *wire.JobChange) {
-			c, err := jobfsm.Command(change)
+			c, err := jobfsm.EncodeCommand(change)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -29,7 +29,7 @@ func (l leaderAPI) ListUnfinished(
 		if !found && page.After != (raftcmd.ID{}) {
 			return nil, false
 		}
-		selection.Function, selection.After = l.config.Names.Parse(m, selection.Function), cursorCall.Seq
+		selection.Function, selection.AfterSeq = l.config.Names.StoredNameFromPublic(m, selection.Function), cursorCall.Seq
 		return m.Select(selection, pageSize(page.Limit)), true
 	})
 }
@@ -58,7 +58,7 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 			errors.New("only calls of one function that wait can be cancelled"))
 	}
 	if selection.States == nil {
-		selection.States = []fsm.State{fsm.Queued, fsm.Waiting}
+		selection.States = []fsm.State{fsm.Queued, fsm.Delayed}
 	}
 	function, cursorID, remainingCalls := selection.Function, bounds.After, int(bounds.Limit)
 	if remainingCalls == 0 {
@@ -68,7 +68,7 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 	count, err := l.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
 		// UpTo is 0 only in the first batch, which sets it to the newest call so that later arrivals are not
 		// canceled.
-		if selection.UpTo == 0 {
+		if selection.MaxSeq == 0 {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
@@ -76,14 +76,14 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 		var batch []fsm.Call
 		limit := min(remainingCalls, cancelBatchSize)
 		l.config.Node.View(func(m *fsm.Machine) {
-			if selection.UpTo == 0 {
+			if selection.MaxSeq == 0 {
 				cursorCall, ok := m.Call(cursorID)
 				if !ok && cursorID != (raftcmd.ID{}) {
 					cursorErr = httpapi.ErrUnknownCursor
 					return
 				}
-				selection.Function = l.config.Names.Parse(m, function)
-				selection.After, selection.UpTo = cursorCall.Seq, m.LastSeq()
+				selection.Function = l.config.Names.StoredNameFromPublic(m, function)
+				selection.AfterSeq, selection.MaxSeq = cursorCall.Seq, m.LastSeq()
 			}
 			batch = m.Select(selection, limit)
 		})
@@ -103,7 +103,7 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 				processed++
 			}
 		}
-		selection.After = batch[len(batch)-1].Seq
+		selection.AfterSeq = batch[len(batch)-1].Seq
 		remainingCalls -= len(batch)
 		return processed, len(batch) == limit && remainingCalls > 0, nil
 	})
@@ -125,7 +125,7 @@ func (s *Server) runInBatches(
 		case err == nil && !hasMore:
 			return count, nil
 		case err == nil:
-		case count == 0 && !errors.Is(err, ErrUnknown) && !errors.Is(err, context.DeadlineExceeded) &&
+		case count == 0 && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, context.DeadlineExceeded) &&
 			!errors.Is(err, context.Canceled):
 			return 0, s.toRPCError(err)
 		default:

@@ -55,7 +55,7 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 func (su *submission) logFullReason() string {
 	if !su.logFullChecked {
 		su.logFullChecked = true
-		if reason := su.server.config.Node.LogFull(); reason != "" && su.server.config.Node.IsLeader() {
+		if reason := su.server.config.Node.LogFullReason(); reason != "" && su.server.config.Node.IsLeader() {
 			su.cachedLogFullReason = reason
 		}
 	}

@@ -31,7 +31,7 @@ func pageSize(limit uint32) int {
 // ListDeadLetters lists dead letters, newest first.
 func (l leaderAPI) ListDeadLetters(ctx context.Context, function string, page httpapi.Page) ([]*wire.Call, error) {
 	return l.listPage(ctx, func(m *fsm.Machine) (selected []fsm.Call, found bool) {
-		calls, found := m.DeadLettersOf(l.config.Names.Parse(m, function), page.After)
+		calls, found := m.DeadLettersOf(l.config.Names.StoredNameFromPublic(m, function), page.After)
 		if !found {
 			return nil, false
 		}
@@ -94,6 +94,6 @@ func (s *Server) applyToDeadLetters(
 		if err != nil {
 			return 0, false, err
 		}
-		return results[0].Count, results[0].More, nil
+		return results[0].Count, results[0].HasMore, nil
 	})
 }

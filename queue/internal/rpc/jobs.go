@@ -28,7 +28,7 @@ const (
 	// largest limit.
 	defaultListedRuns, maxListedRuns = 1_000, 10_000
 	// maxQueuedRunsPerJobForScaler limits the queued runs of one job that are reported to the scaler.
-	maxQueuedRunsPerJobForScaler = job.MaxParallel
+	maxQueuedRunsPerJobForScaler = job.MaxParallelRuns
 )
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
@@ -39,7 +39,7 @@ var _ wireconnect.JobServiceHandler = (*Server)(nil)
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {
-	role := serve.Role(ctx)
+	role := serve.CallerRole(ctx)
 	changes := r.Msg.GetChanges()
 	if len(changes) == 0 || len(changes) > wire.MaxBatchOps {
 		return nil, connect.NewError(connect.CodeInvalidArgument,
@@ -66,7 +66,7 @@ func (s *Server) Change(
 			results[i] = refusal
 			continue
 		}
-		c, err := jobfsm.Command(change)
+		c, err := jobfsm.EncodeCommand(change)
 		if err != nil {
 			results[i] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Detail: err.Error()}
 			continue
@@ -77,7 +77,7 @@ func (s *Server) Change(
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		commandResults, _, err := s.config.Node.Propose(ctx, commands)
-		if errors.Is(err, ErrUnknown) {
+		if errors.Is(err, ErrOutcomeUnknown) {
 			return nil, connect.NewError(connect.CodeUnknown, err)
 		}
 		if err != nil {
@@ -85,7 +85,7 @@ func (s *Server) Change(
 		}
 		for i, result := range commandResults {
 			results[changeIndexes[i]] = &wire.OpResult{
-				Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.Repeated, Id: result.ID[:],
+				Code: toWireCode(result.Code), Detail: result.Detail, Repeated: result.IsDuplicate, Id: result.ID[:],
 			}
 		}
 	}
@@ -138,9 +138,9 @@ func (s *Server) admitJobChange(ctx context.Context, change *wire.JobChange) (re
 }
 
 func (s *Server) admitRunSubmission(submit *wire.JobSubmit) (refusal *wire.OpResult) {
-	if len(submit.GetRequest()) > job.MaxRequest {
+	if len(submit.GetRequest()) > job.MaxRequestBytes {
 		return refusalf(wire.Code_CODE_TOO_LARGE, "the request has %d bytes, the limit is %d",
-			len(submit.GetRequest()), job.MaxRequest)
+			len(submit.GetRequest()), job.MaxRequestBytes)
 	}
 	request, err := job.ParseRequest(submit.GetRequest())
 	if err != nil {
@@ -188,7 +188,7 @@ const jobsUnsupportedDetail = "a queue node runs an older release, which knows n
 func (s *Server) jobCatalog() (catalog *wire.JobConfigure) {
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
-			catalog = state.Configured()
+			catalog = state.Config()
 		}
 	})
 	return catalog
@@ -202,13 +202,13 @@ func (s *Server) awaitJobCatalog(ctx context.Context) {
 	if s.config.Node.KindVersion(jobfsm.Kind.Name) == 0 {
 		return
 	}
-	for startedAt := time.Now(); s.jobCatalog() == nil && time.Since(startedAt) < timeout && notify.Pause(ctx, interval); {
+	for startedAt := time.Now(); s.jobCatalog() == nil && time.Since(startedAt) < timeout && notify.Sleep(ctx, interval); {
 	}
 }
 
 // usableJobCatalog returns the job configurations, or the reason why no run or schedule can be accepted now.
 func (s *Server) usableJobCatalog() (catalog *wire.JobConfigure, refusal *wire.OpResult) {
-	if reason := s.config.Node.Refusal(); reason != "" {
+	if reason := s.config.Node.CallRejectionReason(); reason != "" {
 		return nil, &wire.OpResult{Code: wire.Code_CODE_FULL, Reason: wire.Reason_REASON_DISK, Detail: reason}
 	}
 	catalog = s.jobCatalog()
@@ -233,7 +233,7 @@ func buildRun(
 	if err != nil {
 		return "", c, run, refusalf(wire.Code_CODE_NOT_FOUND, "%v", err)
 	}
-	run, err = c.Run(request, caller)
+	run, err = c.NewRun(request, caller)
 	if errors.Is(err, job.ErrPrivate) {
 		return "", c, run, jobNotFound(requestedName)
 	}
@@ -250,7 +250,7 @@ func jobNotFound(name string) *wire.OpResult {
 // findJobConfig returns the configuration of the named job, falling back to job.Default. It returns nil if
 // there is neither.
 func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfiguration {
-	for _, requestedName := range []string{name, job.Default} {
+	for _, requestedName := range []string{name, job.DefaultConfigurationName} {
 		for _, jobConfig := range catalog.GetJobs() {
 			if jobConfig.GetName() == requestedName {
 				return jobConfig
@@ -265,7 +265,7 @@ func parseJobConfig(catalog *wire.JobConfigure, name string) (string, job.Config
 	jobConfig := findJobConfig(catalog, name)
 	if jobConfig == nil {
 		return "", job.Configuration{}, fmt.Errorf("there is no job %s, and no configuration %q for all others",
-			name, job.Default)
+			name, job.DefaultConfigurationName)
 	}
 	var configuration job.Configuration
 	if err := json.Unmarshal(jobConfig.GetConfiguration(), &configuration); err != nil {
@@ -285,10 +285,10 @@ func (s *Server) checkRunQuota(name string, kind wire.CallerKind) *wire.OpResult
 	var totalRuns, runsOfJob, anonymousRuns int
 	s.config.Node.View(func(m *fsm.Machine) {
 		for jobName, j := range fsm.StateOf[*jobfsm.State](m).Jobs() {
-			totalRuns += j.Unfinished()
-			anonymousRuns += j.External
+			totalRuns += j.UnfinishedCount()
+			anonymousRuns += j.UnfinishedExternal
 			if jobName == name {
-				runsOfJob = j.Unfinished()
+				runsOfJob = j.UnfinishedCount()
 			}
 		}
 	})
@@ -316,7 +316,7 @@ func (s *Server) canSeeRun(id []byte, name string, caller principal) (found bool
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil && len(id) == len(raftcmd.ID{}) {
 			run := state.Run(raftcmd.ID(id))
-			found = run != nil && visibleJobName(state.Configured(), name, caller) == run.GetJob()
+			found = run != nil && visibleJobName(state.Config(), name, caller) == run.GetJob()
 		}
 	})
 	return found
@@ -335,7 +335,7 @@ func (s *Server) GetRun(
 	err := s.longPoll(ctx, id, r.Msg.GetWaitMs(), func() (finished bool, err error) {
 		err = s.readJobs(ctx, func(state *jobfsm.State) {
 			run = nil
-			if storedRun := state.Run(id); storedRun != nil && visibleJobName(state.Configured(), r.Msg.GetJob(),
+			if storedRun := state.Run(id); storedRun != nil && visibleJobName(state.Config(), r.Msg.GetJob(),
 				principalOf(r.Msg)) == storedRun.GetJob() {
 				run = runSummary(storedRun)
 			}
@@ -404,7 +404,7 @@ func (s *Server) ListRuns(
 	}
 	resp := &wire.ListJobRunsResponse{}
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		name := visibleJobName(state.Configured(), r.Msg.GetJob(), principalOf(r.Msg))
+		name := visibleJobName(state.Config(), r.Msg.GetJob(), principalOf(r.Msg))
 		resp.Found = name != ""
 		j := state.Jobs()[name]
 		if j == nil {
@@ -434,7 +434,7 @@ func (s *Server) ListJobs(
 	resp := &wire.ListJobsResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		catalog = state.Configured()
+		catalog = state.Config()
 		resp.Unavailable = catalog.GetUnavailable()
 		if catalog == nil {
 			resp.Unavailable = "no scaler has said yet which jobs there are"

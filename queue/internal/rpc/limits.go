@@ -72,7 +72,7 @@ func (c *Config) quotaOf(limit uint64) uint64 {
 func (a *quotaChecker) computeQuota(freeBytes int64) fsm.Usage {
 	quotaOf := a.config.quotaOf
 	return fsm.Usage{
-		Calls: quotaOf(a.config.MaxUnfinished), Keys: quotaOf(a.config.MaxKeys),
+		Calls: quotaOf(a.config.MaxUnfinishedCalls), Keys: quotaOf(a.config.MaxIdempotencyKeys),
 		Bytes: quotaOf(a.totalUsage.Bytes + uint64(max(freeBytes, 1))),
 	}
 }
@@ -124,7 +124,7 @@ func (a *quotaChecker) fitsEveryLimit(commands []raftcmd.Command) bool {
 		}
 	}
 	strictest := anonymousLimit(a.quota)
-	return fits(a.totalUsage.Calls, commandCount, a.config.MaxUnfinished) &&
+	return fits(a.totalUsage.Calls, commandCount, a.config.MaxUnfinishedCalls) &&
 		fits(a.totalUsage.Calls, commandCount, strictest.Calls) &&
 		fits(a.totalUsage.Bytes, bytes, strictest.Bytes) && fits(a.totalUsage.Keys, 2*commandCount, strictest.Keys)
 }
@@ -132,7 +132,7 @@ func (a *quotaChecker) fitsEveryLimit(commands []raftcmd.Command) bool {
 // checkCommand admits c and adds it to the usage, or returns why it is refused. detail is empty if c is
 // admitted.
 func (a *quotaChecker) checkCommand(c raftcmd.Command) (reason wire.Reason, detail string) {
-	limit := a.config.MaxUnfinished
+	limit := a.config.MaxUnfinishedCalls
 	isQueueFull := limit > 0 && a.totalUsage.Calls >= limit
 	if p, ok := c.(raftcmd.PutPart); ok && p.Number == 0 && isQueueFull { // refuse before the caller uploads the rest
 		return 0, fmt.Sprintf("%d calls wait already, the limit is %d", a.totalUsage.Calls, limit)

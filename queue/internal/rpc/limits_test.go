@@ -85,7 +85,7 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		raftIndex += 3
 		m.Apply(raftIndex, raftcmd.Batch{Commands: []raftcmd.Command{
 			raftcmd.Accept{
-				ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{KeepResultMs: 1000},
+				ID: id, Function: function, External: outside, AcceptOptions: raftcmd.AcceptOptions{ResponseRetentionMs: 1000},
 			},
 			raftcmd.Grant{ID: id, Session: 1},
 		}})
@@ -129,7 +129,7 @@ func TestKeptResultsUseAtMostHalfOfQuota(t *testing.T) {
 		t.Errorf("all calls hold %+v", totalUsage)
 	}
 	// Forget is the garbage collection command.
-	m.Apply(raftIndex+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.Forget{}}})
+	m.Apply(raftIndex+2, raftcmd.Batch{NowUnixMs: 2000, Commands: []raftcmd.Command{raftcmd.CollectGarbage{}}})
 	if m.TotalUsage().ResponseBytes != 0 || m.TotalUsage().Bytes != 0 || m.ExternalUsage().ResponseBytes != 0 ||
 		m.UsageOf("video").ResponseBytes != 0 {
 		t.Errorf("after expiry, calls hold %+v", m.TotalUsage())

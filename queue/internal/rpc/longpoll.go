@@ -84,7 +84,7 @@ func (w *longPollWaiters) add(id raftcmd.ID) (wakeups <-chan struct{}, stop func
 	if w.count >= maxLongPolls {
 		return nil, nil, false
 	}
-	signal := notify.New()
+	signal := notify.NewSignal()
 	w.byID[id] = append(w.byID[id], signal)
 	w.count++
 	return signal, func() { w.remove(id, signal) }, true

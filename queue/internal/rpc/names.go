@@ -18,23 +18,25 @@ func (s *Server) storageNameForNewCall(ctx context.Context, function, workload s
 		}
 		workload = e.Record.GetWorkload()
 	}
-	if workload != "" && !s.config.Names.HasHome() {
+	if workload != "" && !s.config.Names.HasHomeNamespace() {
 		// Storage names depend on which namespace is SlimFaas's own (the home namespace). A node that is
 		// about to become leader may not have applied the Raft entry that records it yet.
 		err := s.config.Node.ReadBarrier(ctx)
 		if err != nil {
 			return "", err
 		}
-		s.config.Node.View(s.config.Names.Load)
+		s.config.Node.View(s.config.Names.LoadHomeNamespace)
 	}
-	return s.config.Names.Stored(function, workload), nil
+	return s.config.Names.StoredName(function, workload), nil
 }
 
 // resolveStorageName returns the storage name for a function name that an operator or an edge has given.
 func (s *Server) resolveStorageName(function string) (storageName string) {
-	s.config.Node.View(func(m *fsm.Machine) { storageName = s.config.Names.Parse(m, function) })
+	s.config.Node.View(func(m *fsm.Machine) { storageName = s.config.Names.StoredNameFromPublic(m, function) })
 	return storageName
 }
 
 // PublicName converts a storage name to the function name that operators see.
-func (l leaderAPI) PublicName(storageName string) string { return l.config.Names.Public(storageName) }
+func (l leaderAPI) PublicName(storageName string) string {
+	return l.config.Names.PublicName(storageName)
+}

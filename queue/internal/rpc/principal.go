@@ -45,9 +45,9 @@ func (p principal) accessTo(
 func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 	switch kind {
 	case wire.CallerKind_CALLER_KIND_OUTSIDE, wire.CallerKind_CALLER_KIND_KEY:
-		return job.Outside
+		return job.ExternalCaller
 	default:
-		return job.Internal
+		return job.InternalCaller
 	}
 }
 
@@ -59,7 +59,7 @@ func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) s
 		return ""
 	}
 	kind, visible := caller.accessTo(catalog, findJobConfig(catalog, name))
-	if !visible || configuration.Visibility == job.Private && jobPermissionsOf(kind) == job.Outside {
+	if !visible || configuration.Visibility == job.Private && jobPermissionsOf(kind) == job.ExternalCaller {
 		return ""
 	}
 	return resolvedName
@@ -83,6 +83,6 @@ func (p principal) canSeeSchedule(
 		jobConfig = nil // the job is gone, so its namespace is unknown
 	}
 	kind, visible := p.accessTo(catalog, jobConfig)
-	return visible && (resolvedName != "" || jobPermissionsOf(kind) != job.Outside) &&
+	return visible && (resolvedName != "" || jobPermissionsOf(kind) != job.ExternalCaller) &&
 		(kind != wire.CallerKind_CALLER_KIND_OUTSIDE || schedule.GetCallerKind() == kind)
 }

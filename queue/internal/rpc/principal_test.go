@@ -79,7 +79,9 @@ func TestScheduleVisibility(t *testing.T) {
 	t.Parallel()
 	catalog := newTwoNamespaceCatalog(t)
 	catalog.Jobs = append(catalog.Jobs,
-		newJobCatalog(t, map[string]job.Configuration{job.Default: {Image: "i", Visibility: job.Public}}).GetJobs()...)
+		newJobCatalog(t, map[string]job.Configuration{
+			job.DefaultConfigurationName: {Image: "i", Visibility: job.Public},
+		}).GetJobs()...)
 	catalog.Jobs[len(catalog.Jobs)-1].Namespace = "team-a"
 	teamACaller := principal{internalCaller, &wire.JobNeighbor{Namespaces: []string{"team-a"}, Elsewhere: anonymousCaller}}
 	for _, c := range []struct {
@@ -102,7 +104,7 @@ func TestScheduleVisibility(t *testing.T) {
 		{"b-private", internalCaller, "b-private", teamACaller, false},
 		{"b-public", internalCaller, "b-public", teamACaller, false}, // like any anonymous caller
 		{"b-public", anonymousCaller, "b-public", teamACaller, true},
-		{job.Default, internalCaller, "rose", principal{kind: internalCaller}, true},
+		{job.DefaultConfigurationName, internalCaller, "rose", principal{kind: internalCaller}, true},
 		{"gone", internalCaller, "gone", principal{kind: internalCaller}, true},
 		{"gone", internalCaller, "gone", teamACaller, false}, // the job's namespace is unknown
 	} {

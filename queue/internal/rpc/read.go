@@ -67,7 +67,7 @@ func (s *Server) describeCalls(calls []fsm.Call) []*wire.Call {
 	remainingBytes := maxListReadBytes
 	for i, c := range calls {
 		described[i] = s.describeCall(c)
-		remainingBytes -= int(c.Size)
+		remainingBytes -= int(c.PayloadSize)
 		if remainingBytes >= 0 {
 			request := s.loadRequest(c)
 			// Beginning is the preview: the first bytes of the encoded request.
@@ -94,12 +94,12 @@ func (s *Server) describeCall(c fsm.Call) *wire.Call {
 			maxAttempts = uint32(1 + len(e.Spec.Configuration.DefaultAsync.TimeoutRetries))
 		}
 	}
-	size := uint64(c.Size)
+	size := uint64(c.PayloadSize)
 	if c.Body != nil {
 		size += c.Body.Size
 	}
 	return &wire.Call{
-		Id: c.ID[:], Function: s.config.Names.Public(c.Function), State: wire.CallState(c.State), Tries: c.Attempts,
+		Id: c.ID[:], Function: s.config.Names.PublicName(c.Function), State: wire.CallState(c.State), Tries: c.Attempts,
 		MaxTries:       maxAttempts,
 		EnqueuedUnixMs: c.EnqueuedUnixMs, StartedUnixMs: c.StartedUnixMs, NextTryUnixMs: c.NextAttemptUnixMs,
 		FinishedUnixMs: c.FinishedUnixMs, LastStatus: c.LastStatus, LastError: c.LastError, Size: size, Replica: c.Replica,
@@ -122,7 +122,7 @@ func (s *Server) GetResult(
 		return connect.NewResponse(&wire.GetResultResponse{}), nil
 	}
 	resp := &wire.GetResultResponse{Call: s.describeCall(call)}
-	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.RetainedUntilMs <= time.Now().UnixMilli() {
+	if call.FinishedUnixMs == 0 || call.ResponseSeq == 0 || call.ResponseExpiresUnixMs <= time.Now().UnixMilli() {
 		return connect.NewResponse(resp), nil
 	}
 	resp.Answer, err = s.config.Node.Payload(call.ResponseSeq)

@@ -130,7 +130,7 @@ var rolesByProcedure = map[string][]string{
 }
 
 func (roleInterceptor) authorize(ctx context.Context, procedure string) error {
-	role := serve.Role(ctx)
+	role := serve.CallerRole(ctx)
 	for _, r := range rolesByProcedure[procedure] {
 		if r == role {
 			return nil

@@ -38,19 +38,19 @@ func (s *Server) admitSchedulePut(put *wire.JobPut) (refusal *wire.OpResult) {
 	// The optional key names a set of schedules, which a later put with the same key replaces as a whole.
 	key := put.GetKey()
 	put.Key = nil
-	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionKeys {
+	if len(key) > 0 && s.config.Node.KindVersion(jobfsm.Kind.Name) < jobfsm.VersionIdempotencyKeys {
 		key = nil // an older node does not support keys; the result shows the caller that it was ignored
 	}
-	if len(key) != 0 && len(key) != len(job.KeyOf("", "")) || len(put.GetSchedules()) == 0 {
+	if len(key) != 0 && len(key) != len(job.HashIdempotencyKey("", "")) || len(put.GetSchedules()) == 0 {
 		return refusalf(wire.Code_CODE_INVALID, "a key of schedules has 16 bytes, and there is at least one schedule")
 	}
 	for i, sched := range put.GetSchedules() {
 		if len(sched.GetId()) != len(raftcmd.ID{}) {
 			return refusalf(wire.Code_CODE_INVALID, "the id of a schedule has 16 bytes")
 		}
-		if len(sched.GetSchedule()) > job.MaxSchedule {
+		if len(sched.GetSchedule()) > job.MaxScheduleBytes {
 			return refusalf(wire.Code_CODE_TOO_LARGE, "the schedule has %d bytes, the limit is %d",
-				len(sched.GetSchedule()), job.MaxSchedule)
+				len(sched.GetSchedule()), job.MaxScheduleBytes)
 		}
 		schedule, err := job.ParseSchedule(sched.GetSchedule())
 		if err == nil {
@@ -179,7 +179,7 @@ func (s *Server) admitScheduleDeletion(drop *wire.JobDrop) (refusal *wire.OpResu
 	s.config.Node.View(func(m *fsm.Machine) {
 		if state := fsm.StateOf[*jobfsm.State](m); state != nil {
 			sched := state.Schedule(drop.GetId())
-			catalog, caller := state.Configured(), principalOf(drop)
+			catalog, caller := state.Config(), principalOf(drop)
 			isVisible = sched != nil && caller.canSeeSchedule(catalog, sched, drop.GetJob(),
 				visibleJobName(catalog, drop.GetJob(), caller))
 		}
@@ -256,7 +256,7 @@ func missingJobDetail(sched *wire.JobSchedule) string {
 // schedule comes from the job's configuration, not from an API caller.
 func scheduleCaller(sched *wire.JobSchedule) job.Caller {
 	if sched.GetConfigured() {
-		return job.Owner
+		return job.ConfigurationOwner
 	}
 	return jobPermissionsOf(sched.GetCallerKind())
 }
@@ -300,7 +300,7 @@ func fillScheduleDetails(catalog *wire.JobConfigure, schedules []*wire.JobSchedu
 			err = errors.New(missingJobDetail(sched))
 		}
 		if err == nil {
-			_, err = configuration.Run(schedule.Request, scheduleCaller(sched))
+			_, err = configuration.NewRun(schedule.Request, scheduleCaller(sched))
 		}
 		if err != nil {
 			sched.Problem = err.Error()
@@ -336,7 +336,7 @@ func (s *Server) ListSchedules(
 	resp := &wire.ListJobSchedulesResponse{}
 	var catalog *wire.JobConfigure
 	err := s.readJobs(ctx, func(state *jobfsm.State) {
-		catalog = state.Configured()
+		catalog = state.Config()
 		caller := principalOf(r.Msg)
 		name := visibleJobName(catalog, r.Msg.GetJob(), caller)
 		for _, sched := range state.Schedules() {

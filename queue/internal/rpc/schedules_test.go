@@ -27,8 +27,8 @@ func newJobCatalog(t *testing.T, jobs map[string]job.Configuration) *wire.JobCon
 
 func TestFillScheduleDetails(t *testing.T) {
 	catalog := newJobCatalog(t, map[string]job.Configuration{
-		"daisy":     {Image: "img:1", BackoffLimit: new(4), Visibility: job.Private},
-		job.Default: {Image: "img:0", BackoffLimit: new(5)},
+		"daisy":                      {Image: "img:1", BackoffLimit: new(4), Visibility: job.Private},
+		job.DefaultConfigurationName: {Image: "img:0", BackoffLimit: new(5)},
 	})
 	const internalCaller, externalCaller = wire.CallerKind_CALLER_KIND_INTERNAL, wire.CallerKind_CALLER_KIND_OUTSIDE
 	future := time.Now().Add(time.Hour)

@@ -56,7 +56,7 @@ var (
 	// ErrNotLeader means that this node is not the leader, and that nothing was proposed.
 	ErrNotLeader = errors.New("node does not lead")
 	// ErrOutcomeUnknown means that the commands were proposed, and may or may not have been committed.
-	ErrUnknown = /*→ErrOutcomeUnknown*/ errors.New("outcome unknown")
+	ErrOutcomeUnknown = errors.New("outcome unknown")
 )
 
 // Node is the part of the Raft node that the Server uses.
@@ -72,20 +72,20 @@ type Node interface {
 	Payload(seq uint64) ([]byte, error)
 	// Refusal returns a message that explains why no calls are accepted (the disk is nearly full), or "" if
 	// they are.
-	Refusal() string
-	// LogFull returns a message that explains why full disks prevent all writes, or "" if the log can grow.
-	LogFull() string
+	CallRejectionReason() string
+	// LogFullReason returns a message that explains why full disks prevent all writes, or "" if the log can grow.
+	LogFullReason() string
 	// AvailableBytes returns how many more bytes this node's disk can take before calls are refused.
 	AvailableBytes() int64
 	// Encoding returns the newest command encoding that every member can read.
-	Encoding() byte
+	CommonEncoding() byte
 	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every member
 	// can read, or 0 if a member does not have that state machine.
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
 	// Part reads one part of the body stored under a sequence number.
-	Part(seq uint64, number uint32) ([]byte, error)
+	BodyPart(seq uint64, number uint32) ([]byte, error)
 	// Cluster returns the members and the leader as this node knows them. It leaves the Installation field
 	// unset.
 	Cluster() *wire.ClusterResponse
@@ -115,7 +115,7 @@ type Dispatcher interface {
 	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
 	// Settle ends a reservation. granted is the result of the command that starts the attempt, or nil if that
 	// was not committed. If the attempt has started, Settle returns the grant, which assigns it to the edge.
-	Settle(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
+	CompleteReservation(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
 }
 
 // Config configures a Server.
@@ -132,13 +132,13 @@ type Config struct {
 	// worker has left. 0 means no limit.
 	MaxDepartedNames int
 	// MaxUnfinishedCalls limits the unfinished calls of all functions together. 0 means no limit.
-	MaxUnfinished/*→MaxUnfinishedCalls*/ uint64
+	MaxUnfinishedCalls uint64
 	// SharePercent is the quota, as a percentage of the queue's calls, bytes and idempotency keys, of each
 	// function and of all anonymous external callers together. 0 and 100 mean no quota.
 	SharePercent uint64
 	// MaxIdempotencyKeys limits the stored idempotency keys; beyond it, calls with a new key are refused. 0
 	// means no limit.
-	MaxKeys/*→MaxIdempotencyKeys*/ uint64
+	MaxIdempotencyKeys uint64
 	// MaxUploadBytes limits the total size of uploaded bodies whose calls are not accepted yet. 0 means no
 	// limit.
 	MaxUploadBytes uint64
@@ -171,7 +171,7 @@ var (
 func New(c Config) *Server {
 	return &Server{
 		config: c, waiters: longPollWaiters{byID: map[raftcmd.ID][]notify.Signal{}}, data: dataapi.New(c.Node, c.Data, c.Log),
-		workerNames: workerNameTracker{claimAdded: notify.New()},
+		workerNames: workerNameTracker{claimAdded: notify.NewSignal()},
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 // before any call is refused.
 func (s *Server) statsBudgetBytes() int64 {
 	const freeSpaceDivisor = 8
-	if s.config.Node.Refusal() != "" {
+	if s.config.Node.CallRejectionReason() != "" {
 		return 0
 	}
 	return min(s.config.StatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
@@ -45,7 +45,7 @@ func (s *Server) HandIn(
 	ctx context.Context, r *connect.Request[wire.StatsReport],
 ) (*connect.Response[wire.StatsReceipt], error) {
 	report := r.Msg
-	if err := validateStatsReport(serve.Role(ctx), report); err != nil {
+	if err := validateStatsReport(serve.CallerRole(ctx), report); err != nil {
 		return nil, err
 	}
 	var hasNoStats bool

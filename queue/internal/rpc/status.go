@@ -25,10 +25,10 @@ func (s *Server) Facts(
 			return nil, s.toRPCError(err)
 		}
 	}
-	role := serve.Role(ctx)
+	role := serve.CallerRole(ctx)
 	resp := &wire.FactsResponse{NowUnixMs: time.Now().UnixMilli()}
 	s.config.Node.View(func(m *fsm.Machine) {
-		resp.AppliedIndex = m.Applied()
+		resp.AppliedIndex = m.AppliedIndex()
 		for _, override := range m.Overrides() {
 			if override.UntilUnixMs > resp.GetNowUnixMs() {
 				resp.Overrides = append(resp.Overrides, &wire.Override{
@@ -59,7 +59,7 @@ func (s *Server) Facts(
 				Name: lock.Name, Session: lock.Session, Token: lock.Token, Holder: sessionNames[lock.Session],
 			})
 		}
-		for _, activity := range m.Activities() {
+		for _, activity := range m.LastActivities() {
 			resp.History = append(resp.History, &wire.LastActivity{Function: activity.Function, AtUnixMs: activity.AtUnixMs})
 		}
 	})
@@ -91,7 +91,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 		functions = m.Counters()
 		for _, f := range functions {
 			if f.Unfinished() > 0 && s.config.Names.IsUnwatched(m, f.Function) {
-				report.Unwatched = append(report.Unwatched, s.config.Names.Public(f.Function))
+				report.Unwatched = append(report.Unwatched, s.config.Names.PublicName(f.Function))
 			}
 		}
 	})
@@ -104,7 +104,7 @@ func (s *Server) addHealthDetails(report *wire.DemandReport) {
 		if f.DeadLetters == 0 {
 			continue
 		}
-		name := s.config.Names.Public(f.Function)
+		name := s.config.Names.PublicName(f.Function)
 		d := byFunction[name]
 		if d == nil {
 			d = &wire.FunctionDemand{Function: name}
@@ -136,6 +136,6 @@ func (s *Server) Cluster(
 	context.Context, *connect.Request[wire.ClusterRequest],
 ) (*connect.Response[wire.ClusterResponse], error) {
 	cluster := s.config.Node.Cluster()
-	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.Installation() })
+	s.config.Node.View(func(m *fsm.Machine) { cluster.Installation = m.InstallationID() })
 	return connect.NewResponse(cluster), nil
 }

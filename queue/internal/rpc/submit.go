@@ -27,7 +27,7 @@ func (s *Server) Submit(
 		return nil, connect.NewError(connect.CodeInvalidArgument,
 			fmt.Errorf("%d operations, more than %d", len(ops), maxOpsPerSubmit))
 	}
-	role := serve.Role(ctx)
+	role := serve.CallerRole(ctx)
 	if err := authorizeOps(role, ops); err != nil {
 		return nil, err
 	}
@@ -51,7 +51,8 @@ func (s *Server) Submit(
 		switch {
 		case err == nil:
 			batch.setResults(results, index)
-		case errors.Is(err, ErrUnknown) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded):
+		case errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, context.Canceled) ||
+			errors.Is(err, context.DeadlineExceeded):
 			batch.failProposedOps(wire.Code_CODE_UNKNOWN, "handed over, and not known to be committed")
 		case errors.Is(err, ErrNotLeader):
 			return nil, s.NotLeader()
@@ -251,7 +252,7 @@ func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
 	accept := raftcmd.Accept{ID: id, Function: storageName, Payload: payload, AcceptOptions: options, Body: body}
-	if su.server.config.Node.Encoding() >= raftcmd.VersionCallers {
+	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
 		// every node can read the fields that describe the caller
 		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 		if options.Key != "" {
@@ -262,7 +263,7 @@ func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.
 	// A nonzero RunSession means that the submitting edge offers to make the first attempt itself.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
 		if reservation := su.server.config.Dispatcher.Reserve(id, storageName, a.GetRunSession()); reservation != nil {
-			su.addCommand(reservation.Grant(), commandOrigin{firstOp: opIndex, reservation: reservation})
+			su.addCommand(reservation.GrantCommand(), commandOrigin{firstOp: opIndex, reservation: reservation})
 		}
 	}
 	return consumed
@@ -277,7 +278,7 @@ func (su *submission) releaseReservations() {
 
 func (su *submission) releaseReservation(o *commandOrigin) {
 	if o.reservation != nil {
-		su.server.config.Dispatcher.Settle(o.reservation, nil)
+		su.server.config.Dispatcher.CompleteReservation(o.reservation, nil)
 		o.reservation = nil
 	}
 }
@@ -291,7 +292,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 		limit     time.Duration
 	}{
 		{"delay", a.GetDelayMs(), wire.MaxDelay}, {"max age", a.GetMaxAgeMs(), wire.MaxAge},
-		{"keep result", a.GetKeepResultMs(), wire.MaxKeepResult},
+		{"keep result", a.GetKeepResultMs(), wire.MaxResultRetention},
 	} {
 		if option.ms > uint64(option.limit.Milliseconds()) {
 			return options, fmt.Sprintf("%s is %d ms, at most %s is allowed", option.fieldName, option.ms, option.limit)
@@ -304,7 +305,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 	if ms := a.GetMaxAgeMs(); ms > 0 {
 		options.ExpireUnixMs = now + int64(ms)
 	}
-	options.KeepResultMs = a.GetKeepResultMs()
+	options.ResponseRetentionMs = a.GetKeepResultMs()
 	key := a.GetIdempotencyKey()
 	switch {
 	case key == "":
@@ -315,8 +316,8 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 		return options, fmt.Sprintf("request hash has %d bytes, want %d", len(a.GetRequestHash()), len(options.RequestHash))
 	}
 	options.Key, options.RequestHash = key, raftcmd.Hash(a.GetRequestHash())
-	options.KeyUntilUnixMs = su.stateClockUnixMs() + wire.IdempotencyWindow.Milliseconds()
-	options.MaxKeys = su.server.config.MaxKeys
+	options.KeyExpiresUnixMs = su.stateClockUnixMs() + wire.IdempotencyWindow.Milliseconds()
+	options.MaxKeys = su.server.config.MaxIdempotencyKeys
 	return options, ""
 }
 
@@ -325,7 +326,7 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 // previous leader's clock was ahead, that clock is later than the wall clock until the leader corrects it.
 func (su *submission) stateClockUnixMs() int64 {
 	if su.stateUnixMs == 0 {
-		su.server.config.Node.View(func(m *fsm.Machine) { su.stateUnixMs = max(m.Now(), su.now.UnixMilli()) })
+		su.server.config.Node.View(func(m *fsm.Machine) { su.stateUnixMs = max(m.NowUnixMs(), su.now.UnixMilli()) })
 	}
 	return su.stateUnixMs
 }
@@ -334,7 +335,7 @@ func (su *submission) stateClockUnixMs() int64 {
 // is already stored passes, so that its retry is still confirmed.
 func (su *submission) refuseIfDiskFull(id raftcmd.ID, opIndex, count int) bool {
 	if !su.diskChecked { // once per batch, because it checks the disks of all members
-		su.diskChecked, su.diskRefusal = true, su.server.config.Node.Refusal()
+		su.diskChecked, su.diskRefusal = true, su.server.config.Node.CallRejectionReason()
 	}
 	detail := su.diskRefusal
 	if detail == "" {
@@ -409,18 +410,18 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 		if o.reservation != nil {
 			su.origins[i].reservation = nil
 			// Run returns the first attempt to the submitting edge.
-			su.results[o.firstOp].Run = su.server.config.Dispatcher.Settle(o.reservation, &results[i])
+			su.results[o.firstOp].Run = su.server.config.Dispatcher.CompleteReservation(o.reservation, &results[i])
 			continue
 		}
 		r := &opResults[i]
-		r.Code, r.Detail, r.Repeated = toWireCode(results[i].Code), results[i].Detail, results[i].Repeated
+		r.Code, r.Detail, r.Repeated = toWireCode(results[i].Code), results[i].Detail, results[i].IsDuplicate
 		if r.GetCode() == wire.Code_CODE_OK {
 			r.Index = index
 		}
 		if results[i].Index != 0 {
 			r.Index = results[i].Index
 		}
-		if a, ok := su.commands[i].(raftcmd.Accept); ok && results[i].Repeated && results[i].ID != a.ID {
+		if a, ok := su.commands[i].(raftcmd.Accept); ok && results[i].IsDuplicate && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]
 		}

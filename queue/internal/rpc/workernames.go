@@ -63,7 +63,7 @@ func (n *workerNameTracker) isOverDepartedNameQuota(owner string) bool {
 func (s *Server) OnFunctionChanged(e *table.Entry) {
 	if !e.Record.GetDeleted() && e.Record.GetKind() != wire.KindWorker {
 		s.workerNames.recordClaim(e.Record.GetName())
-		s.workerNames.recordClaim(s.config.Names.Stored(e.Record.GetName(), e.Record.GetWorkload()))
+		s.workerNames.recordClaim(s.config.Names.StoredName(e.Record.GetName(), e.Record.GetWorkload()))
 	}
 }
 
@@ -72,7 +72,7 @@ func (s *Server) OnFunctionChanged(e *table.Entry) {
 func (s *Server) releaseClaimedNames(ctx context.Context) {
 	s.workerNames.swapClaims(map[string]bool{})
 	defer s.workerNames.swapClaims(nil)
-	s.config.Node.View(s.config.Names.Load)
+	s.config.Node.View(s.config.Names.LoadHomeNamespace)
 	for _, e := range s.config.Table.All() {
 		s.OnFunctionChanged(e)
 	}
@@ -93,7 +93,7 @@ func (s *Server) releaseClaimedNames(ctx context.Context) {
 		_, err := s.proposeWorkerCommands(ctx, releaseCommand)
 		if err != nil {
 			s.config.Log.Debug("releasing worker names failed; retrying", "err", err)
-			notify.Pause(ctx, maxWatchGap)
+			notify.Sleep(ctx, maxWatchGap)
 		} else {
 			s.config.Log.Info("worker names taken over by workloads", "names", releaseCommand.GetForget())
 		}
@@ -127,7 +127,7 @@ func (s *Server) expireWorkerNames(ctx context.Context) {
 		if err != nil {
 			s.config.Log.Debug("deleting departed worker names failed; retrying", "err", err)
 		}
-		notify.Pause(ctx, minNameScanInterval)
+		notify.Sleep(ctx, minNameScanInterval)
 		select {
 		case <-changed:
 		case <-rescan:

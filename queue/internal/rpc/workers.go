@@ -102,7 +102,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 		if p.homeNamespace == "" || f.GetNamespace() == p.homeNamespace {
 			f.Namespace = ""
 		}
-		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.Has(f.GetName())
+		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.HasFunction(f.GetName())
 		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsOwnShortName(f.GetName())
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
@@ -195,7 +195,7 @@ func (s *Server) EndWorkerCall(
 	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
 		return nil, err
 	}
-	if !call.WasAttemptedBy(result.GetFunction()) {
+	if !call.IsUnfinishedAndAttempted(result.GetFunction()) {
 		return resp, nil
 	}
 	finish, isRunning, err := s.config.Dispatcher.WorkerResult(id, result.GetFunction(), result.GetStatus())
@@ -204,7 +204,7 @@ func (s *Server) EndWorkerCall(
 		return nil, s.NotLeader()
 	case finish.Outcome == raftcmd.OutcomeSucceeded:
 		_, err = s.proposeWorkerCommands(ctx, &wire.WorkerCommand{Succeeded: result})
-	case isRunning && finish.Outcome != raftcmd.OutcomeAwaiting:
+	case isRunning && finish.Outcome != raftcmd.OutcomeAwaitingCallback:
 		_, _, err = s.config.Node.Propose(ctx, []raftcmd.Command{finish})
 	}
 	if err != nil {

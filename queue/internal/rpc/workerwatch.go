@@ -93,7 +93,7 @@ func (s *Server) Drain() {
 
 // ManageWorkersAsLeader unregisters the workers of edges whose session has ended, and manages worker names. It must run
 // while this node is the leader, and returns when ctx is canceled.
-func (s *Server) LeadWorkers /*→ManageWorkersAsLeader*/ (ctx context.Context) {
+func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	w := &s.workerWatchers
@@ -108,7 +108,7 @@ func (s *Server) LeadWorkers /*→ManageWorkersAsLeader*/ (ctx context.Context) 
 		if removeOrphans != nil {
 			if _, err := s.proposeWorkerCommands(ctx, removeOrphans); err != nil {
 				s.config.Log.Debug("removing orphaned workers failed; retrying", "err", err)
-				notify.Pause(ctx, maxWatchGap)
+				notify.Sleep(ctx, maxWatchGap)
 			}
 			continue
 		}

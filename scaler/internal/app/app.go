@@ -96,7 +96,7 @@ type App struct {
 // New creates a scaler and opens its listeners. Call Run to start it.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
-		Options: options, lockMayBeFree: notify.New(), pausesChanged: notify.New(),
+		Options: options, lockMayBeFree: notify.NewSignal(), pausesChanged: notify.NewSignal(),
 		explainRequests: make(chan explainRequest, explainWorkers), querySlots: make(chan struct{}, maxConcurrentQueries),
 	}
 	tlsConf, err := a.loadTLS()
@@ -158,7 +158,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	})
 	var mayHaveDemand notify.Signal // stays nil unless the queue's election is used, whose heartbeats signal it
 	if a.RunElection == nil {
-		mayHaveDemand = notify.New()
+		mayHaveDemand = notify.NewSignal()
 	}
 	a.controller = controller.New(controller.Options{
 		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.queueDemand,

@@ -66,7 +66,7 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 	response := &wire.ExplainResponse{}
 	var result any
 	var err error
-	name, isJob := strings.CutPrefix(pending.request.GetFunction(), job.TablePrefix)
+	name, isJob := strings.CutPrefix(pending.request.GetFunction(), job.FunctionKeyPrefix)
 	switch query := pending.request.GetQuery(); {
 	case query != nil:
 		select {

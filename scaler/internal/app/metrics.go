@@ -15,7 +15,7 @@ import (
 // newRegistry returns a registry with this scaler's metrics. The per-function gauges have the same names as
 // in SlimFaas for .NET, and only the leader exports them.
 func (a *App) newRegistry() *prometheus.Registry {
-	registry := obs.Registry("scaler")
+	registry := obs.NewRegistry("scaler")
 	registry.MustRegister(collector{a})
 	return registry
 }
@@ -142,9 +142,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	counter(drainsDesc, totals.CancelledDrains, "cancelled")
 	ch <- prometheus.MustNewConstSummary(passDurationDesc, totals.Passes, totals.TotalPassTime.Seconds(), nil)
 	gauge(longestPassDesc, totals.LongestPass.Seconds())
-	if lister, countsLists := c.app.Orchestrator.(interface{ Lists() uint64 }); countsLists {
-		counter(listRequestsDesc, lister.Lists())
-		counter(legacyListRequestsDesc, lister.Lists())
+	if lister, countsLists := c.app.Orchestrator.(interface{ ListCount() uint64 }); countsLists {
+		counter(listRequestsDesc, lister.ListCount())
+		counter(legacyListRequestsDesc, lister.ListCount())
 	}
 	counter(busOverrunsDesc, c.app.bus.Overruns())
 }

@@ -31,7 +31,7 @@ func (a *App) watchPauses(ctx context.Context) error {
 		err := a.readPauses(ctx, time.Since(startedAt) > staleReadDelay)
 		if err != nil {
 			a.Log.Debug("cannot read paused functions; retrying", "err", err)
-			notify.Pause(ctx, backoff)
+			notify.Sleep(ctx, backoff)
 			backoff = min(2*backoff, pausesReadTimeout)
 			continue
 		}

@@ -23,13 +23,13 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		}
 	}
 	for subject, handle := range map[string]func(msg []byte, reply string){
-		wire.SubjectWake:     a.onWake,
-		wire.SubjectLoad:     a.onLoad,
-		wire.SubjectDemand:   a.onDemand,
-		wire.SubjectFacts:    a.onQueueStateChanged,
-		wire.SubjectJobs:     func([]byte, string) { a.jobs.NotifyQueueChanged() },
-		wire.SubjectExplain:  a.onExplain,
-		wire.SubjectTableAsk: a.onTableAsk,
+		wire.SubjectWake:                a.onWake,
+		wire.SubjectLoad:                a.onLoad,
+		wire.SubjectDemand:              a.onDemand,
+		wire.SubjectCoordinationChanged: a.onQueueStateChanged,
+		wire.SubjectJobs:                func([]byte, string) { a.jobs.NotifyQueueChanged() },
+		wire.SubjectExplain:             a.onExplain,
+		wire.SubjectDigestRequest:       a.onTableAsk,
 	} {
 		stop, err := a.bus.Subscribe(subject, handle)
 		if err != nil {

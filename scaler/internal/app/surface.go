@@ -14,13 +14,13 @@ import (
 // edges relay from it. Settings and commands are listed elsewhere.
 func Surface() []string {
 	return slices.Concat(
-		surface.JSON("json GET /explain/{}", controller.Explanation{}),
-		surface.JSON("json PUT /scale/{}", controller.Explanation{}),
-		surface.JSON("json GET /explain/{}/{}", jobs.Explanation{}),
-		surface.JSON("json GET /debug/store", triggers.StoreStats{}),
-		surface.JSON("json POST /debug/promql/eval", struct {
+		surface.DescribeJSON("json GET /explain/{}", controller.Explanation{}),
+		surface.DescribeJSON("json PUT /scale/{}", controller.Explanation{}),
+		surface.DescribeJSON("json GET /explain/{}/{}", jobs.Explanation{}),
+		surface.DescribeJSON("json GET /debug/store", triggers.StoreStats{}),
+		surface.DescribeJSON("json POST /debug/promql/eval", struct {
 			Value float64 `json:"value"`
 		}{}),
-		obs.Surface(obs.Registry("scaler"), collector{}),
+		obs.DescribeMetrics(obs.NewRegistry("scaler"), collector{}),
 	)
 }

@@ -28,15 +28,15 @@ func (a *App) watchWorkers(ctx context.Context) error {
 		list, err := a.queue.WatchWorkers(ctx, request)
 		switch {
 		case errors.Is(err, queueclient.ErrLeaderTooOld):
-			notify.Pause(ctx, time.Second)
+			notify.Sleep(ctx, time.Second)
 		case err != nil:
 			a.Log.Debug("cannot read workers; retrying", "err", err)
-			notify.Pause(ctx, 100*time.Millisecond)
+			notify.Sleep(ctx, 100*time.Millisecond)
 		// Known is the last revision that this scaler has applied.
 		case list.GetRevision() != request.GetKnown() || list.GetPartial(): // a name can expire without a new revision
 			request.Known = list.GetRevision()
 			a.workloads.UpdateWorkers(list)
-			notify.Pause(ctx, min(time.Duration(a.workloads.ConnectedWorkers())*delayPerWorker, 250*time.Millisecond))
+			notify.Sleep(ctx, min(time.Duration(a.workloads.ConnectedWorkers())*delayPerWorker, 250*time.Millisecond))
 		}
 	}
 	return nil

@@ -97,7 +97,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 	if err != nil {
 		return err
 	}
-	if ca.NotAfter().Before(now.Add(2 * keys.CertificateLife)) {
+	if ca.NotAfter().Before(now.Add(2 * keys.CertificateValidity)) {
 		return fmt.Errorf("the authority of %s ends at %s: replace it in the three steps of docs/security.md",
 			CASecret, ca.NotAfter().Format(time.RFC3339))
 	}
@@ -106,7 +106,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 		return err
 	}
 	expiry, err := earliestExpiry(oldTLSData)
-	if err == nil && expiry.Sub(now) > keys.CertificateLife/3 && !force {
+	if err == nil && expiry.Sub(now) > keys.CertificateValidity/3 && !force {
 		log.Info("certificates do not need renewal yet", "until", expiry)
 		return nil
 	}
@@ -123,7 +123,7 @@ func Renew(ctx context.Context, store SecretStore, now time.Time, force bool, lo
 	if err := store.ReplaceSecret(ctx, TLSSecret, version, updated); err != nil {
 		return err
 	}
-	log.Info("certificates renewed", "until", now.Add(keys.CertificateLife))
+	log.Info("certificates renewed", "until", now.Add(keys.CertificateValidity))
 	return nil
 }
 
@@ -193,7 +193,7 @@ func exportSecrets(ctx context.Context, store SecretStore) (dir string, exists m
 
 // generateSecrets generates whatever dir lacks, and returns the data of each Secret by name.
 func generateSecrets(dir string) (map[string]map[string][]byte, error) {
-	if err := keys.Make(dir); err != nil {
+	if err := keys.EnsureSecrets(dir); err != nil {
 		return nil, err
 	}
 	var queueNodeNames []string
@@ -206,7 +206,7 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 		if role == "queue" {
 			extraNames = queueNodeNames
 		}
-		if err := keys.Certify(dir, role, role, extraNames...); err != nil {
+		if err := keys.ProvisionProcess(dir, role, role, extraNames...); err != nil {
 			return nil, err
 		}
 		for fileName, secretKey := range map[string]string{
@@ -225,7 +225,7 @@ func generateSecrets(dir string) (map[string]map[string][]byte, error) {
 			return nil, fmt.Errorf("read the secrets: %w", err)
 		}
 		for _, entry := range entries {
-			if entry.IsDir() || entry.Name() == keys.Local {
+			if entry.IsDir() || entry.Name() == keys.AgentTokenFile {
 				continue
 			}
 			content, err := os.ReadFile(filepath.Join(sourceDir, entry.Name()))

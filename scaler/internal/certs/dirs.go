@@ -31,7 +31,7 @@ const (
 // chown is os.Lchown outside tests. It is needed because the programs run as a different user.
 func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) error, log *slog.Logger) error {
 	caDir := filepath.Join(dir, caDirName)
-	if err := keys.Make(caDir); err != nil {
+	if err := keys.EnsureSecrets(caDir); err != nil {
 		return err
 	}
 	for _, role := range roles {
@@ -42,10 +42,10 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 					extraNames = append(extraNames, fmt.Sprintf("queue-%d", i))
 				}
 			}
-			if err := keys.Certify(caDir, role, role, extraNames...); err != nil {
+			if err := keys.ProvisionProcess(caDir, role, role, extraNames...); err != nil {
 				return err
 			}
-			log.Info("certificate issued", "for", role, "until", now.Add(keys.CertificateLife))
+			log.Info("certificate issued", "for", role, "until", now.Add(keys.CertificateValidity))
 		}
 		entries, err := os.ReadDir(filepath.Join(caDir, role))
 		if err != nil {
@@ -58,7 +58,8 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 			}
 		}
 	}
-	if err := installSecret(filepath.Join(caDir, keys.Local), filepath.Join(dir, driverDirName), 0, chown); err != nil {
+	if err := installSecret(filepath.Join(caDir, keys.AgentTokenFile), filepath.Join(dir, driverDirName), 0,
+		chown); err != nil {
 		return err
 	}
 	log.Info("all secrets exist", "dir", dir)
@@ -78,7 +79,7 @@ func hasValidCertificate(caDir, role string, now time.Time) bool {
 		return false
 	}
 	expiry, err := parseExpiry(certificate)
-	return err == nil && expiry.Sub(now) > keys.CertificateLife/3
+	return err == nil && expiry.Sub(now) > keys.CertificateValidity/3
 }
 
 // installSecret atomically copies a secret into a program's directory, readable only by the user ownerID. The

@@ -38,10 +38,10 @@ func TestInitDirsInstallsAndRenewsSecrets(t *testing.T) {
 	}
 	now := time.Now()
 	firstCert := initAndReadQueueCert(now)
-	if initAndReadQueueCert(now.Add(keys.CertificateLife/2)) != firstCert {
+	if initAndReadQueueCert(now.Add(keys.CertificateValidity/2)) != firstCert {
 		t.Error("a certificate was replaced halfway through its lifetime")
 	}
-	if initAndReadQueueCert(now.Add(keys.CertificateLife*3/4)) == firstCert {
+	if initAndReadQueueCert(now.Add(keys.CertificateValidity*3/4)) == firstCert {
 		t.Error("a certificate close to expiry was not replaced")
 	}
 	// Files are chowned under their temporary name, which ends in .new.

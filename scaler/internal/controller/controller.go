@@ -155,7 +155,8 @@ func (c *counters) recordPass(elapsed time.Duration) {
 // New returns a controller that is not leading yet.
 func New(options Options) *Controller {
 	return &Controller{
-		Options: options, demandChanged: notify.New(), queueStateChanged: notify.New(), leaderTasks: make(chan leaderTask),
+		Options: options, demandChanged: notify.NewSignal(), queueStateChanged: notify.NewSignal(),
+		leaderTasks:      make(chan leaderTask),
 		processStartedAt: time.Now(),
 	}
 }

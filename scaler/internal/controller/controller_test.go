@@ -43,7 +43,7 @@ func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 			}
 			fx.waitUntil("published as asleep", time.Second, func() bool { return fx.recordSummary("hello") == "0 " })
 		})
-		if got := fx.orchestrator.Log(); !slices.Equal(got, []string{"wake hello 1", "scale hello 0 [hello-0]"}) {
+		if got := fx.orchestrator.RequestLog(); !slices.Equal(got, []string{"wake hello 1", "scale hello 0 [hello-0]"}) {
 			t.Errorf("requests: %v", got)
 		}
 	})
@@ -80,7 +80,7 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 			fx.waitUntil("stopped", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("published", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
-		if got := fx.orchestrator.Log(); !slices.Equal(got[len(got)-2:],
+		if got := fx.orchestrator.RequestLog(); !slices.Equal(got[len(got)-2:],
 			[]string{"scale hello 2 [hello-1]", "scale hello 1 [hello-2]"}) {
 			t.Errorf("requests: %v", got)
 		}
@@ -239,13 +239,15 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 		for _, name := range names {
 			wg.Go(func() {
 				if _, err := fx.orchestrator.Scale(fx.t.Context(),
-					orchestrator.Request{Function: name, Replicas: 1, IfRevision: fx.orchestrator.Get(name).Revision}); err != nil {
+					orchestrator.ScaleRequest{
+						Function: name, Replicas: 1, IfRevision: fx.orchestrator.Get(name).Revision,
+					}); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		wg.Wait()
-		requestsBefore := len(fx.orchestrator.Log())
+		requestsBefore := len(fx.orchestrator.RequestLog())
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(10 * time.Second)
@@ -260,10 +262,10 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 			fx.edges[0].mu.Unlock()
 			fx.edges[0].sendReport(false)
 			fx.waitUntil("the first requests are sent", 10*time.Second, func() bool {
-				return len(fx.orchestrator.Log()) > requestsBefore
+				return len(fx.orchestrator.RequestLog()) > requestsBefore
 			})
 			fx.sleep(500 * time.Millisecond)
-			firstRequests := fx.orchestrator.Log()[requestsBefore:]
+			firstRequests := fx.orchestrator.RequestLog()[requestsBefore:]
 			if len(firstRequests) != maxInFlight {
 				t.Errorf("%d requests at one time, want %d", len(firstRequests), maxInFlight)
 			}
@@ -467,7 +469,7 @@ func TestDependenciesStartFirst(t *testing.T) {
 			fx.sendFullReports()
 			fx.edges[0].addPending("shop", 1)
 			fx.waitUntil("shop up", time.Second, func() bool { return fx.requestedReplicas("shop") == 1 })
-			if got := fx.orchestrator.Log(); !slices.Equal(got, []string{"wake disk 1", "wake db 1", "wake shop 1"}) {
+			if got := fx.orchestrator.RequestLog(); !slices.Equal(got, []string{"wake disk 1", "wake db 1", "wake shop 1"}) {
 				t.Errorf("started in the order %v", got)
 			}
 			fx.edges[0].addPending("shop", -1)
@@ -495,7 +497,7 @@ func TestLostScaleResponseIsResolved(t *testing.T) {
 					_ = fx.runAsLeader(1, func() {
 						fx.sendFullReports()
 						var failureCount atomic.Int32
-						fx.orchestrator.Fail(func(request string, afterEffect bool) error {
+						fx.orchestrator.SetFailHook(func(request string, afterEffect bool) error {
 							if strings.HasPrefix(request, "scale") && afterEffect == tookEffect && failureCount.Load() < 3 {
 								failureCount.Add(1)
 								return orchestrator.ErrUnreachable
@@ -566,7 +568,7 @@ func TestDeletedFunctionGetsTombstone(t *testing.T) {
 			if count != 2 {
 				t.Errorf("the digest counts %d records, want the deletion too", count)
 			}
-			fx.sleep(wire.DeletionKept + 2*time.Second)
+			fx.sleep(wire.DeletionRetention + 2*time.Second)
 			fx.mu.Lock()
 			count = fx.digests[len(fx.digests)-1].GetCount()
 			fx.mu.Unlock()

@@ -43,10 +43,10 @@ type rateLimitedOrchestrator struct {
 }
 
 func (driver *rateLimitedOrchestrator) Scale(
-	ctx context.Context, request orchestrator.Request,
-) (orchestrator.Scaled, error) {
+	ctx context.Context, request orchestrator.ScaleRequest,
+) (orchestrator.ScaleResult, error) {
 	if err := driver.limiter.Wait(ctx); err != nil {
-		return orchestrator.Scaled{}, err
+		return orchestrator.ScaleResult{}, err
 	}
 	driver.mu.Lock()
 	defer driver.mu.Unlock()
@@ -64,7 +64,7 @@ func (driver *rateLimitedOrchestrator) Scale(
 	}
 	driver.workloadByName[request.Function] = wl
 	driver.workloads.Workload(wl)
-	return orchestrator.Scaled{Wanted: wl.Wanted, Revision: wl.Revision}, nil
+	return orchestrator.ScaleResult{Wanted: wl.Wanted, Revision: wl.Revision}, nil
 }
 
 // TestBenchFlashCrowd runs 10,000 functions for an hour of virtual time. After 30 minutes each suddenly needs

@@ -97,7 +97,7 @@ func (t *leaderTerm) drainDeadline(st *functionState) time.Time {
 // drainCandidates returns the replicas that exist and were not asked to stop. The list is needed only
 // for a shrink, and is nil otherwise.
 func (t *leaderTerm) drainCandidates(
-	f *workload.Function, st *functionState, currentScale orchestrator.Scaled,
+	f *workload.Function, st *functionState, currentScale orchestrator.ScaleResult,
 ) []drain.Replica {
 	if st.decision.Replicas >= currentScale.Wanted {
 		return nil
@@ -143,7 +143,9 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 
 // pruneStoppingReplicas removes from st.stopping the replicas that are gone, and those that the orchestrator
 // has kept after all.
-func (st *functionState) pruneStoppingReplicas(now time.Time, f *workload.Function, currentScale orchestrator.Scaled) {
+func (st *functionState) pruneStoppingReplicas(
+	now time.Time, f *workload.Function, currentScale orchestrator.ScaleResult,
+) {
 	if len(st.stopping) == 0 {
 		return
 	}

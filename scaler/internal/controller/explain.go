@@ -141,8 +141,8 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: "+
 			"so they are no internal callers, and may not call private functions")
 	}
-	if f.NoScaleDown != "" {
-		e.Warnings = append(e.Warnings, f.NoScaleDown)
+	if f.NoScaleDownReason != "" {
+		e.Warnings = append(e.Warnings, f.NoScaleDownReason)
 	}
 	if len(st.backlogFullReplicas) > 0 {
 		e.Warnings = append(e.Warnings, backlogFullAdvice(st.backlogFullReplicas))
@@ -196,10 +196,10 @@ func backlogFullAdvice(replicas []string) string {
 }
 
 func externalScaler(f *workload.Function) string {
-	if f.FixedBy == "" && f.Autoscaler != "" {
+	if f.ManagedBy == "" && f.Autoscaler != "" {
 		return f.Autoscaler + ", while the function is awake"
 	}
-	return f.FixedBy
+	return f.ManagedBy
 }
 
 func describePort(f *workload.Function) string {

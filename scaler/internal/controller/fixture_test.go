@@ -55,7 +55,7 @@ func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 			t: t, orchestrator: orchestratortest.NewFake(),
 			queue: &fakeQueue{lastActiveAt: map[string]time.Time{}, overrides: map[string]override{}},
 		}
-		fx.orchestrator.StartTime = 100 * time.Millisecond
+		fx.orchestrator.StartupDelay = 100 * time.Millisecond
 		for _, name := range edges {
 			fx.addEdge(name)
 		}
@@ -92,7 +92,7 @@ func (fx *fixture) runAsLeader(token uint64, body func()) error {
 	wg.Go(func() { _ = fx.waker.Run(ctx) })
 	wg.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
 	wg.Go(func() {
-		fullReportTicker := time.NewTicker(wire.FullReportEvery)
+		fullReportTicker := time.NewTicker(wire.FullReportInterval)
 		defer fullReportTicker.Stop()
 		for {
 			select {
@@ -129,7 +129,7 @@ func (fx *fixture) waitUntil(description string, timeout time.Duration, cond fun
 	startedAt := time.Now()
 	for !cond() {
 		if time.Since(startedAt) > timeout {
-			fx.t.Fatalf("%s: not within %s; requests so far %v", description, timeout, fx.orchestrator.Log())
+			fx.t.Fatalf("%s: not within %s; requests so far %v", description, timeout, fx.orchestrator.RequestLog())
 		}
 		fx.sleep(10 * time.Millisecond)
 	}
@@ -141,7 +141,7 @@ func (fx *fixture) assertNever(description string, duration time.Duration, cond 
 	fx.t.Helper()
 	for startedAt := time.Now(); time.Since(startedAt) < duration; {
 		if cond() {
-			fx.t.Fatalf("%s, after %s; requests %v", description, time.Since(startedAt), fx.orchestrator.Log())
+			fx.t.Fatalf("%s, after %s; requests %v", description, time.Since(startedAt), fx.orchestrator.RequestLog())
 		}
 		fx.sleep(50 * time.Millisecond)
 	}
@@ -179,10 +179,10 @@ func (fx *fixture) recordSummary(name string) string {
 func (fx *fixture) scaleDirectly(name string, replicas int) {
 	f := fx.orchestrator.Get(name)
 	if _, err := fx.orchestrator.Scale(fx.t.Context(),
-		orchestrator.Request{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
+		orchestrator.ScaleRequest{Function: name, Replicas: replicas, IfRevision: f.Revision}); err != nil {
 		fx.t.Fatal(err)
 	}
-	fx.sleep(fx.orchestrator.StartTime)
+	fx.sleep(fx.orchestrator.StartupDelay)
 }
 
 func (fx *fixture) explain(name string) *controller.Explanation {

@@ -15,7 +15,7 @@ import (
 // is done.
 func (c *Controller) PublishJobAddresses(ctx context.Context, name, namespace string, runs []*wire.Replica) error {
 	return c.runAsLeader(ctx, queueSnapshot{}, func(t *leaderTerm) {
-		recordName := job.TablePrefix + name
+		recordName := job.FunctionKeyPrefix + name
 		if len(runs) == 0 {
 			if record := t.Publisher.Delete(time.Now(), recordName); record != nil {
 				t.announceRecord(record)

@@ -35,12 +35,14 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 			expectScaledBy(hpa, 2)
 			fx.scaleDirectly("f", 12) // as the HPA does
 			expectScaledBy(hpa, 12)
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy = true, keda })
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.ExternallyManaged, f.ManagedBy = true, keda })
 			expectScaledBy(keda, 12)
 			fx.edges[0].addCalls("f", "f-0", -8)
 			expectScaledBy(keda, 12) // KEDA also decides when it sleeps
 			fx.edges[0].addCalls("f", "f-0", 8)
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Fixed, f.FixedBy, f.Autoscaler = false, "", "" })
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) {
+				f.ExternallyManaged, f.ManagedBy, f.Autoscaler = false, "", ""
+			})
 			// Eight calls plus 10% headroom need nine replicas.
 			fx.waitUntil("without an external autoscaler, SlimFaas scales it", 3*time.Minute, func() bool {
 				return fx.requestedReplicas("f") == 9

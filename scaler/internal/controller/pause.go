@@ -46,7 +46,7 @@ func (t *leaderTerm) pauseRefusal(name string) string {
 	if st.input.HasInvalidConfig || st.input.ExternallyManaged {
 		return st.decision.Reason
 	}
-	return f.NoScaleDown
+	return f.NoScaleDownReason
 }
 
 // scalerNames lists the running scalers. On Kubernetes they have no sessions in the queue, so their pods are used.
@@ -71,7 +71,8 @@ func (c *Controller) checkPauseSupport(ctx context.Context, scalers []string) (r
 	for range supportCheckAttempts {
 		// A TableAsk requests a digest of the function table from every program. Each digest says whether its
 		// sender supports pauses.
-		responses, err := c.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: c.Name}, digestRequestTimeout)
+		responses, err := c.Bus.RequestMany(ctx, wire.SubjectDigestRequest, &wire.TableAsk{Scaler: c.Name},
+			digestRequestTimeout)
 		if err != nil {
 			return "", fmt.Errorf("asking which programs support pauses: %w", err)
 		}

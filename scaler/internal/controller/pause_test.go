@@ -51,10 +51,10 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 		"edge-1 is of an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
 		"slimfaas-scaler-b does not answer": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
 		"volumes would be deleted": func(fx *fixture) {
-			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "its volumes would be deleted" })
+			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "its volumes would be deleted" })
 		},
 		"belong to someone else": func(fx *fixture) {
-			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.Fixed = true })
+			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.ExternallyManaged = true })
 		},
 	} {
 		runWithFixture(t, twoEdges, func(fx *fixture) {

@@ -9,13 +9,13 @@ import (
 // scaled down, and cancels its restart. The orchestrator's driver refuses such a request anyway; this keeps
 // the replicas from being drained for nothing.
 func (st *functionState) preventScaleDown(f *workload.Function, currentReplicas int) {
-	if f.NoScaleDown == "" {
+	if f.NoScaleDownReason == "" {
 		return
 	}
 	st.restart = nil
 	d := &st.decision
 	if d.Replicas < currentReplicas {
 		d.Replicas, d.Kind = currentReplicas, decide.NoChange
-		d.Reason, d.WhatWouldChangeIt = f.NoScaleDown, "a change of the workload that allows scaling down"
+		d.Reason, d.WhatWouldChangeIt = f.NoScaleDownReason, "a change of the workload that allows scaling down"
 	}
 }

@@ -25,7 +25,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 			runWithFixture(t, twoEdges, func(fx *fixture) {
 				fx.orchestrator.Add("db", annotations)
 				fx.scaleDirectly("db", 2)
-				fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = protectionReason })
+				fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = protectionReason })
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(time.Second)
@@ -39,7 +39,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 						fx.lastRecord("db").GetNoScaleDown() != protectionReason {
 						t.Errorf("explained as %+v", e)
 					}
-					fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDown = "" })
+					fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "" })
 					fx.waitUntil("scaled down once allowed", 10*time.Minute, func() bool { return fx.requestedReplicas("db") < 2 })
 				})
 			})

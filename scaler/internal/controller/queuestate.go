@@ -43,7 +43,7 @@ type queuePoller struct {
 }
 
 func newQueuePoller(queue Queue, log *slog.Logger) *queuePoller {
-	return &queuePoller{queue: queue, log: log, refreshRequested: notify.New(), snapshots: make(chan queueSnapshot)}
+	return &queuePoller{queue: queue, log: log, refreshRequested: notify.NewSignal(), snapshots: make(chan queueSnapshot)}
 }
 
 func (p *queuePoller) run(ctx context.Context, changeNotices <-chan struct{}) {

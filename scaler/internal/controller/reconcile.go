@@ -34,7 +34,7 @@ type functionState struct {
 	backoff         time.Duration
 	// lastResponse is the scale that the orchestrator last returned. It is kept while the watch still shows
 	// one of staleRevisions.
-	lastResponse   *orchestrator.Scaled
+	lastResponse   *orchestrator.ScaleResult
 	staleRevisions []orchestrator.Revision
 
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
@@ -152,8 +152,8 @@ func (t *leaderTerm) decisionInputs(
 		st.wakeErr = wakeErrors[name]
 		st.unreachableReplicas = load.UnreachableReplicas
 		input := &decide.Function{
-			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.Problems) > 0, ExternallyManaged: fn.Fixed,
-			ManagedBy:          fn.FixedBy,
+			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.Problems) > 0, ExternallyManaged: fn.ExternallyManaged,
+			ManagedBy:          fn.ManagedBy,
 			ExternalAutoscaler: fn.Autoscaler,
 			StoppedByUser:      fn.StoppedByUser, ExitedSuccessfully: fn.Finished,
 			RequestedReplicas: st.currentScale(fn).Wanted, ReadyReplicas: fn.ReadyReplicas(),
@@ -230,18 +230,18 @@ func maxTime(a, b time.Time) time.Time {
 
 // currentScale returns the newest known replica count and revision of a function: those from the
 // orchestrator's watch, unless the response to a scale request was newer.
-func (st *functionState) currentScale(f *workload.Function) orchestrator.Scaled {
+func (st *functionState) currentScale(f *workload.Function) orchestrator.ScaleResult {
 	if st.lastResponse != nil && f.Revision != st.lastResponse.Revision && slices.Contains(st.staleRevisions, f.Revision) {
 		return *st.lastResponse
 	}
 	st.lastResponse, st.staleRevisions = nil, nil
-	return orchestrator.Scaled{Wanted: f.Wanted, Revision: f.Revision}
+	return orchestrator.ScaleResult{Wanted: f.Wanted, Revision: f.Revision}
 }
 
 // recordResponse records the orchestrator's response to a scale request whose precondition was ifRevision.
 // That revision and all known earlier ones are now stale. Any other revision in the watch may be newer than
 // the response, and takes precedence.
-func (st *functionState) recordResponse(ifRevision orchestrator.Revision, response orchestrator.Scaled) {
+func (st *functionState) recordResponse(ifRevision orchestrator.Revision, response orchestrator.ScaleResult) {
 	if st.lastResponse != nil {
 		st.staleRevisions = append(st.staleRevisions, st.lastResponse.Revision)
 	} else {

@@ -133,7 +133,9 @@ func TestAllReadyResultsAreHandledTogether(t *testing.T) {
 		term.results = make(chan taskResult)
 		for name := range term.states {
 			term.requestsInFlight++
-			term.tasks.Go(func() { term.deliverResult(t.Context(), taskResult{request: orchestrator.Request{Function: name}}) })
+			term.tasks.Go(func() {
+				term.deliverResult(t.Context(), taskResult{request: orchestrator.ScaleRequest{Function: name}})
+			})
 		}
 		synctest.Wait()
 		term.waitForEvent(t.Context(), time.Now().Add(time.Hour), time.NewTimer(time.Hour), nil, nil, nil,

@@ -26,15 +26,15 @@ const (
 type scaleUp struct {
 	function *workload.Function
 	state    *functionState
-	current  orchestrator.Scaled
+	current  orchestrator.ScaleResult
 }
 
 // taskResult is what a background task reports to the leader's goroutine.
 type taskResult struct {
-	request        orchestrator.Request
+	request        orchestrator.ScaleRequest
 	replicasBefore int // saved because the watch may show the new count before the response arrives
 	victims        []drain.Victim
-	response       orchestrator.Scaled
+	response       orchestrator.ScaleResult
 	err            error
 	savedActivity  map[string]time.Time // set instead of the other fields when activity was saved
 }
@@ -54,7 +54,7 @@ func (t *leaderTerm) planScaleUp(
 			return st.retryAt
 		}
 		// Repeat the request. Its revision precondition reveals whether the first one took effect.
-		t.sendScaleRequest(ctx, f, st, orchestrator.Request{
+		t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 			Function: f.Name, Replicas: max(targetReplicas, st.drain.RemainingReplicas), Victims: stoppableNames(st.drain),
 			ForceStop: st.restart != nil,
 			Epoch:     t.epoch, IfRevision: current.Revision,
@@ -86,7 +86,7 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 		return cmp.Compare(a.current.Wanted*b.state.decision.Replicas, b.current.Wanted*a.state.decision.Replicas)
 	})
 	for _, up := range t.scaleUps[:min(len(t.scaleUps), max(maxRequestsInFlight-t.requestsInFlight, 0))] {
-		t.sendScaleRequest(ctx, up.function, up.state, orchestrator.Request{
+		t.sendScaleRequest(ctx, up.function, up.state, orchestrator.ScaleRequest{
 			Function: up.function.Name, Replicas: up.state.decision.Replicas, Epoch: t.epoch, IfRevision: up.current.Revision,
 		})
 	}
@@ -96,7 +96,7 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 
 // requestScaleDown asks the orchestrator to stop the victims that have finished draining.
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
-	t.sendScaleRequest(ctx, f, st, orchestrator.Request{
+	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain),
 		ForceStop: st.restart != nil,
 		Epoch:     t.epoch, IfRevision: st.currentScale(f).Revision,
@@ -116,7 +116,7 @@ func stoppableNames(d *drain.Drain) []string {
 
 // sendScaleRequest sends a request in the background, provided that this scaler still holds the leader lock.
 func (t *leaderTerm) sendScaleRequest(
-	ctx context.Context, f *workload.Function, st *functionState, request orchestrator.Request,
+	ctx context.Context, f *workload.Function, st *functionState, request orchestrator.ScaleRequest,
 ) {
 	if !t.holdsLock() {
 		return
@@ -177,7 +177,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 	}
 	st.requestInFlight = false
 	now := time.Now()
-	var conflict *orchestrator.Conflict
+	var conflict *orchestrator.ConflictError
 	switch {
 	case result.err == nil:
 		t.counters.scaleRequests.Add(1)

@@ -54,8 +54,8 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	if r.finalReplicas == 0 || len(r.oldReplicas) == 0 {
 		return ""
 	}
-	if f.NoScaleDown != "" {
-		return "a restart scales it down first, and " + f.NoScaleDown
+	if f.NoScaleDownReason != "" {
+		return "a restart scales it down first, and " + f.NoScaleDownReason
 	}
 	r.allAtOnce = r.finalReplicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
 	st.restart = r

@@ -89,7 +89,7 @@ func TestRestartIsRolling(t *testing.T) {
 				t.Error("a restart woke a function")
 			}
 		})
-		if log := fmt.Sprint(fx.orchestrator.Log()); strings.Contains(log, "hello 0") {
+		if log := fmt.Sprint(fx.orchestrator.RequestLog()); strings.Contains(log, "hello 0") {
 			t.Errorf("all were stopped at one time: %s", log)
 		}
 	})

@@ -80,7 +80,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 
 // runLoop runs a reconcile pass after each event.
 func (t *leaderTerm) runLoop(ctx context.Context, workloadsChanged <-chan struct{}, poller *queuePoller) {
-	digestTicker := notify.NewTicker(wire.DigestEvery)
+	digestTicker := notify.NewTicker(wire.DigestInterval)
 	defer digestTicker.Stop()
 	saveTicker := notify.NewTicker(activitySaveInterval)
 	defer saveTicker.Stop()
@@ -105,7 +105,7 @@ func (t *leaderTerm) runLoop(ctx context.Context, workloadsChanged <-chan struct
 		if t.throttle(ctx, min(4*time.Since(passStartedAt), maxPassDelay), workloadsChanged) {
 			nextPassAt = passStartedAt // reconcile again at once
 		}
-		if deadline := passStartedAt.Add(2 * wire.DigestEvery); nextPassAt.IsZero() || nextPassAt.After(deadline) {
+		if deadline := passStartedAt.Add(2 * wire.DigestInterval); nextPassAt.IsZero() || nextPassAt.After(deadline) {
 			nextPassAt = deadline // the digest ticker triggers a pass before then
 		}
 		timer.Reset(max(time.Until(nextPassAt), time.Millisecond))
@@ -135,7 +135,7 @@ func (t *leaderTerm) waitForEvent(
 		case <-timer.C:
 		case <-digestTicks:
 			t.publishDigest()
-			t.Publisher.PruneDeletions(time.Now(), wire.DeletionKept)
+			t.Publisher.PruneDeletions(time.Now(), wire.DeletionRetention)
 		case <-saveTicks:
 			t.saveActivityAsync(ctx)
 		case snapshot := <-poller.snapshots:
@@ -193,7 +193,8 @@ func (t *leaderTerm) waitForSync(ctx context.Context, workloadsChanged <-chan st
 // leader published a function table, it also inherits state from that table.
 func (t *leaderTerm) chooseEpoch(ctx context.Context, fencingToken uint64) uint64 {
 	highestEpoch, tableExists := max(fencingToken, t.lastEpoch), false
-	responses, err := t.Bus.RequestMany(ctx, wire.SubjectTableAsk, &wire.TableAsk{Scaler: t.Name}, digestRequestTimeout)
+	responses, err := t.Bus.RequestMany(ctx, wire.SubjectDigestRequest, &wire.TableAsk{Scaler: t.Name},
+		digestRequestTimeout)
 	if err != nil {
 		t.Log.Warn("cannot request table digests from other programs", "err", err)
 	}
@@ -220,14 +221,14 @@ func (t *leaderTerm) pollDemand(ctx context.Context) {
 		report, err := t.Queue.Demand(requestCtx)
 		cancel()
 		if err != nil {
-			notify.Pause(ctx, demandInterval/2)
+			notify.Sleep(ctx, demandInterval/2)
 			continue
 		}
 		if t.Demand.ApplySnapshot(requestedAt, time.Now(), report) {
 			t.NotifyDemandChanged()
 		}
 		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
-			notify.Pause(ctx, time.Until(notify.AlignedDeadline(demandInterval)))
+			notify.Sleep(ctx, time.Until(notify.AlignedDeadline(demandInterval)))
 			continue
 		}
 		select {

@@ -46,9 +46,9 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 			unblock: func(fx *fixture) { fx.orchestrator.SetComponent("edge-1", false) },
 		},
 		"the orchestrator is unreachable": {
-			duringTerm:  func(fx *fixture) { fx.workloads.Lost(errors.New("gone")) },
+			duringTerm:  func(fx *fixture) { fx.workloads.WatchLost(errors.New("gone")) },
 			wantBlocker: "orchestrator is not being watched",
-			unblock:     func(fx *fixture) { fx.orchestrator.Interrupt() },
+			unblock:     func(fx *fixture) { fx.orchestrator.InterruptWatches() },
 		},
 	}
 	for name, test := range tests {
@@ -135,7 +135,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 		fx.orchestrator.Add("hello", idleTimeout10s)
 		f := fx.orchestrator.Get("hello")
 		if _, err := fx.orchestrator.Scale(t.Context(),
-			orchestrator.Request{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
+			orchestrator.ScaleRequest{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		err := fx.runAsLeader(1, func() {
@@ -180,11 +180,11 @@ func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 	runWithFixture(t, nil, func(fx *fixture) {
 		hostAnnotation := map[string]string{"SlimFaas/Host": "shop.example.com"}
 		fx.orchestrator.Add("shop", hostAnnotation)
-		fx.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.Created = time.Now() })
+		fx.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.CreatedAt = time.Now() })
 		_ = fx.runAsLeader(1, func() { fx.sleep(time.Second) })
 
 		fx.orchestrator.Add("older", hostAnnotation)
-		fx.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.Created = time.Now().Add(-time.Hour) })
+		fx.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.CreatedAt = time.Now().Add(-time.Hour) })
 		fx.mu.Lock()
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
 		fx.mu.Unlock()

@@ -16,8 +16,8 @@ const maxUnavailableReasons = 3
 // status. It lists the orchestrator's errors on creating a replica, and the replicas that are reported ready
 // but refuse the edges' connections or cannot be reached. Each sentence says what to configure.
 func (st *functionState) unavailableReasons(f *workload.Function) (reasons []string) {
-	if f.Refusal != "" {
-		reasons = append(reasons, f.Refusal)
+	if f.ReplicaCreateError != "" {
+		reasons = append(reasons, f.ReplicaCreateError)
 	}
 	if st.wakeErr != nil && f.Wanted == 0 {
 		reasons = append(reasons, st.wakeErr.Error())
@@ -38,7 +38,7 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 		}
 		if r.Worker != nil {
 			reasons = append(reasons, fmt.Sprintf("an edge cannot reach the worker %s at %q: the worker's edge has ended, "+
-				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.Edge))
+				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.EdgeAddress))
 			continue
 		}
 		port, portReason := uint32(f.Spec.Port), "" //nolint:gosec // 0 to 65535
@@ -48,7 +48,7 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 		if r.PortReason != "" {
 			portReason = " (" + r.PortReason + ")"
 		}
-		exampleAnnotation := function.PortLine(int(port))
+		exampleAnnotation := function.PortAnnotationExample(int(port))
 		reasons = append(reasons, fmt.Sprintf(`%s is called ready, but refuses connections to its port %d%s: `+
 			`if its application listens on another port, write that one: %s; `+
 			"if it listens on 127.0.0.1 only, let it listen on 0.0.0.0; a network policy or firewall may also reject the edges",

@@ -29,9 +29,11 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 				})
 			}
 			waitForReason("")
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "no pod can be made: exceeded quota" })
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) {
+				f.ReplicaCreateError = "no pod can be made: exceeded quota"
+			})
 			waitForReason("exceeded quota")
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Refusal = "" })
+			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.ReplicaCreateError = "" })
 			waitForReason("")
 
 			reportRefusingReplicas := func(sequence uint64, replicas ...string) {
@@ -47,7 +49,7 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 			waitForReason("")
 
 			fx.orchestrator.Add("g", nil)
-			fx.orchestrator.Fail(func(request string, _ bool) error {
+			fx.orchestrator.SetFailHook(func(request string, _ bool) error {
 				if strings.HasPrefix(request, "wake g") {
 					return fmt.Errorf("%w: label the namespace", orchestrator.ErrRefused)
 				}

@@ -65,7 +65,7 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 // workers.
 func explainWorkers(now time.Time, fn *workload.Function) string {
 	f := &decide.Function{
-		Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.FixedBy, RequestedReplicas: fn.Wanted,
+		Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.ManagedBy, RequestedReplicas: fn.Wanted,
 	}
 	return decide.NewEvaluator(now, []*decide.Function{f}).Decide(f).Reason
 }

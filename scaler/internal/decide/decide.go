@@ -97,9 +97,9 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 			}
 		}
 	}
-	// NextScheduled loads a time zone, so skip it when there are no rules.
+	// NextScheduleChange loads a time zone, so skip it when there are no rules.
 	if rules := f.Spec.Schedule.Default; len(rules.WakeUp)+len(rules.ScaleDownTimeout) > 0 {
-		if next, ok := f.Spec.NextScheduled(ev.now); ok {
+		if next, ok := f.Spec.NextScheduleChange(ev.now); ok {
 			d.ReevaluateAt = earliest(d.ReevaluateAt, next)
 		}
 	}

@@ -45,7 +45,7 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	}
 	d.mu.Unlock()
 	if source == nil {
-		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknown, function, replica)
+		return fmt.Errorf("%w: %s has no container %q", localapi.ErrUnknownFunction, function, replica)
 	}
 	return d.engine.streamLogs(ctx, w, source.state.ID, tailLines, func(*container.InspectResponse) bool { return follow })
 }

@@ -129,7 +129,7 @@ func parseEngineTime(text string) time.Time {
 
 // stopTimeoutFromLabel returns the value of SlimFaas/StopTimeoutSeconds, if it is set and valid.
 func stopTimeoutFromLabel(c *container.Config) (timeout time.Duration, found bool) {
-	seconds, ok := typed.WholeUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
+	seconds, ok := typed.ParseDurationInUnits(c.Labels[function.AnnotationStopTimeoutSeconds], time.Second)
 	return time.Duration(seconds) * time.Second, ok && seconds >= 0
 }
 

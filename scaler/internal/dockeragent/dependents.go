@@ -22,7 +22,7 @@ type dependentService struct {
 // dependentService.
 func dependentFromLabels(image string, labels map[string]string) (dep dependentService, ok bool) {
 	if labels[composeDependsOn] == "" || labels[composeOneOff] == "True" ||
-		isFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(image) {
+		isFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(image) {
 		return dep, false
 	}
 	dep = dependentService{project: labels[composeProject], service: labels[composeService]}

@@ -135,12 +135,12 @@ func New(o Options) (*Driver, error) {
 }
 
 // Scale implements localapi.Backend.
-func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
+func (d *Driver) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
 	// Scaled does not scale: it returns the function's current replica count and revision.
-	before := d.ledger.Scaled(s.Function)
+	before := d.ledger.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
@@ -154,15 +154,15 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 		}
 		d.reconcile(w)
 	}
-	return d.ledger.Scaled(s.Function), err
+	return d.ledger.ScaleResponse(s.Function), err
 }
 
 // Wake implements localapi.Backend.
-func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
+func (d *Driver) Wake(s wire.LocalWake) (wire.LocalResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
-	before := d.ledger.Scaled(s.Function)
+	before := d.ledger.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("waking %q: %w", s.Function, err)
 	}
@@ -173,7 +173,7 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	d.opts.Log.Info("waking function", "fn", s.Function, "to", replicas)
 	w.plan.Scale(time.Now(), replicas, nil)
 	d.reconcile(w)
-	after := d.ledger.Scaled(s.Function)
+	after := d.ledger.ScaleResponse(s.Function)
 	if after.Wanted > 0 {
 		return after, nil
 	}
@@ -189,7 +189,7 @@ func (d *Driver) findScalable(name string) (*workload, error) {
 	w := d.workloadByName[name]
 	switch {
 	case w == nil || w.plan.IsOrphaned():
-		return nil, localapi.ErrUnknown
+		return nil, localapi.ErrUnknownFunction
 	case d.shuttingDown:
 		return w, localapi.ErrStopping
 	case d.engineUnreachable:

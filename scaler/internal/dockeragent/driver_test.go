@@ -161,7 +161,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 			})
 		})
 	if _, err := scaler.Scale(t.Context(),
-		orchestrator.Request{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
+		orchestrator.ScaleRequest{Function: "early", Epoch: 1, IfRevision: recorder.Get(t, "early").Revision}); err != nil {
 		t.Fatal(err)
 	}
 	recorder.WaitForWorkload(t, "early", "to sleep, so that its clone is removed before the next function starts",
@@ -264,7 +264,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 	env.startAgent()
 	scaler, _ := env.connectScaler()
 	recorder := orchestratortest.Watch(t, scaler)
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+	if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
 	}); err != nil {
 		t.Fatal(err)
@@ -319,7 +319,7 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 	scaler, _ := env.connectScaler()
 	t.Run("while a scaler watches", func(t *testing.T) {
 		recorder := orchestratortest.Watch(t, scaler)
-		if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+		if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 			Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
 		}); err != nil {
 			t.Fatal(err)
@@ -385,7 +385,7 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 		!strings.Contains(warnings[0], "twin-") {
 		t.Errorf("twice: %q", warnings)
 	}
-	if _, err := scaler.Scale(t.Context(), orchestrator.Request{
+	if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: "shared", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "shared").Revision,
 	}); err != nil {
 		t.Fatal(err)
@@ -476,7 +476,8 @@ func TestAPICannotReachOtherContainers(t *testing.T) {
 		if _, err := scaler.Wake(t.Context(), name, "", 1); !errors.Is(err, orchestrator.ErrNotFound) {
 			t.Errorf("wake %q: %v", name, err)
 		}
-		if _, err := scaler.Scale(t.Context(), orchestrator.Request{Function: name, Replicas: 1, Epoch: 1}); !errors.Is(err,
+		if _, err := scaler.Scale(t.Context(),
+			orchestrator.ScaleRequest{Function: name, Replicas: 1, Epoch: 1}); !errors.Is(err,
 			orchestrator.ErrNotFound) {
 			t.Errorf("scale %q: %v", name, err)
 		}

@@ -292,7 +292,7 @@ func (e *engine) streamLogs(
 			return err
 		}
 		if inspected == nil {
-			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
+			return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 		}
 		options.Follow = shouldFollow(inspected)
 		if err := e.copyLogs(ctx, w, inspected, options); err != nil {
@@ -302,7 +302,7 @@ func (e *engine) streamLogs(
 			return nil
 		}
 		options.Tail, options.Since = "all", time.Now().Format(time.RFC3339Nano)
-		if !notify.Pause(ctx, logReopenDelay) {
+		if !notify.Sleep(ctx, logReopenDelay) {
 			return ctx.Err()
 		}
 	}

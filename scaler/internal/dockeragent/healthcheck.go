@@ -89,7 +89,7 @@ func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness,
 		case errors.Is(err, errCheckFailed) && time.Since(startedAt) > notReadyReportDelay:
 			d.reportNotReady(ctx, w, r, info, "its health check fails: "+cmp.Or(lastLine, err.Error()))
 		}
-		if !notify.Pause(ctx, nextCheckDelay(time.Since(startedAt), info.healthInterval)) {
+		if !notify.Sleep(ctx, nextCheckDelay(time.Since(startedAt), info.healthInterval)) {
 			return
 		}
 	}
@@ -171,7 +171,7 @@ func (e *engine) execCommand(
 		if !execState.Running {
 			return string(tail), execState.ExitCode, nil
 		}
-		if !notify.Pause(ctx, execPollInterval) {
+		if !notify.Sleep(ctx, execPollInterval) {
 			return "", 0, ctx.Err()
 		}
 	}

@@ -50,7 +50,7 @@ func jobFromContainer(c *container.InspectResponse, sourceImage *image.InspectRe
 		}
 	}
 	t.problems = append(t.problems, job.Warnings(c.Config.Labels)...)
-	configuration, errs := base.With(c.Config.Labels)
+	configuration, errs := base.WithAnnotations(c.Config.Labels)
 	t.configuration = configuration
 	for _, err := range errs {
 		t.problems = append(t.problems, err.Error())
@@ -77,7 +77,7 @@ func resourceLimits(hostConfig *container.HostConfig) *job.Resources {
 
 // toWire returns the job as it is published to scalers, which do not need the values of its variables.
 func (t *jobTemplate) toWire(namespace string) (*wire.LocalJob, error) {
-	encoded, err := json.Marshal(t.configuration.WithoutValues())
+	encoded, err := json.Marshal(t.configuration.WithoutEnvValues())
 	if err != nil {
 		return nil, fmt.Errorf("encoding the configuration of job %s: %w", t.name, err)
 	}
@@ -98,11 +98,11 @@ func (t *jobTemplate) runSpec(
 		request.ActiveDeadlineSeconds = &requested.ActiveDeadlineSeconds
 	}
 	// Run starts nothing: it validates the request with the rights of the job's owner, and applies defaults.
-	resolved, err := t.configuration.Run(request, job.Owner)
+	resolved, err := t.configuration.NewRun(request, job.ConfigurationOwner)
 	if err != nil {
 		return nil, err
 	}
-	if requested.Image != "" && !t.configuration.Allows(requested.Image) {
+	if requested.Image != "" && !t.configuration.AllowsImage(requested.Image) {
 		return nil, fmt.Errorf("the image %q is neither the job's own nor in its ImagesWhitelist", requested.Image)
 	}
 	var spec *containerSpec
@@ -110,7 +110,7 @@ func (t *jobTemplate) runSpec(
 		spec = specFromContainer(t.sourceContainer, runName)
 	} else {
 		spec = minimalSpec(runName, t.configuration.Image, networks)
-		resolved = t.configuration.Fill(resolved)
+		resolved = t.configuration.ApplyToRun(resolved)
 	}
 	config, hostConfig := spec.options.Config, spec.options.HostConfig
 	if requested.Image != "" && requested.Image != t.configuration.Image {
@@ -133,7 +133,7 @@ func (t *jobTemplate) runSpec(
 		})
 		config.Env = append(config.Env, variable.Name+"="+variable.Value)
 	}
-	memory, nanoCPUs, err := resolved.Resources.Bounds() // Docker has no equivalent of resource requests
+	memory, nanoCPUs, err := resolved.Resources.DockerLimits() // Docker has no equivalent of resource requests
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func runStateOf(c *container.InspectResponse, networks []string) (run wire.Local
 	retriesLeft := state.ExitCode != 0 && policy.IsOnFailure() && c.RestartCount < policy.MaximumRetryCount
 	if !deadline.IsZero() && (!finishedAt.Before(deadline) || retriesLeft && !time.Now().Before(deadline)) {
 		run.State, run.EndedUnixMs = wire.LocalRunFailed, finishedAt.UnixMilli()
-		run.Detail = job.PastDeadline + "; " + describeExit(state)
+		run.Detail = job.ReasonDeadlineExceeded + "; " + describeExit(state)
 		return run, 0
 	}
 	if state.ExitCode == 0 {

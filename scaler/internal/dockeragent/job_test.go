@@ -132,7 +132,7 @@ func TestRunDeadline(t *testing.T) {
 		}
 		expired, remaining := checkDeadline(inspected)
 		state, _ := runStateOf(inspected, nil)
-		pastDeadline := strings.HasPrefix(state.Detail, job.PastDeadline)
+		pastDeadline := strings.HasPrefix(state.Detail, job.ReasonDeadlineExceeded)
 		if expired != c.wantStop || (remaining > 0) != c.wantRecheck || state.State != c.wantState ||
 			pastDeadline != c.wantPastDeadline {
 			t.Errorf("%s: stop %t, again in %v, %+v", name, expired, remaining, state)

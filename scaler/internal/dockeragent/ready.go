@@ -154,7 +154,7 @@ func (info *containerInfo) explainProbeError(err error) string {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return fmt.Sprintf(`nothing takes connections on its port %d: if it listens on another, add to its labels: %s; `+
 			`if it listens on 127.0.0.1 only, let it listen on 0.0.0.0`,
-			info.port, function.PortLine(info.port))
+			info.port, function.PortAnnotationExample(info.port))
 	}
 	if errors.Is(err, probe.ErrNotHTTP) || errors.Is(err, probe.ErrClosed) {
 		return fmt.Sprintf(`%v; if this is not an HTTP/1 server, set the label %s: '{"tcp": true}'`,

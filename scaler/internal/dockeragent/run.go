@@ -46,7 +46,7 @@ func (r *runManager) superviseRun(state wire.LocalRun, spec *containerSpec) *job
 		name:            state.Name,
 		id:              state.ID,
 		job:             state.Job,
-		wakeup:          notify.New(),
+		wakeup:          notify.NewSignal(),
 		firstStateKnown: make(chan struct{}),
 		spec:            spec,
 		isFinal:         state.Ended(),
@@ -154,10 +154,10 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		return 0, false
 	}
 	var tail tailBuffer
-	// LocalRunOutput is the byte limit of tail. Docker counts lines, but as many lines always fill the
+	// MaxLocalRunOutputBytes is the byte limit of tail. Docker counts lines, but as many lines always fill the
 	// buffer.
 	if err := r.engine.copyLogs(ctx, &tail, ctr,
-		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.LocalRunOutput)}); err != nil {
+		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.MaxLocalRunOutputBytes)}); err != nil {
 		if ctx.Err() != nil {
 			return 0, false
 		}
@@ -272,13 +272,13 @@ func (r *runManager) deleteRun(tracked *jobRun) {
 	r.ledger.Delete(tracked.name)
 }
 
-// tailBuffer is a writer that keeps only the last bytes written to it, up to wire.LocalRunOutput, the size
+// tailBuffer is a writer that keeps only the last bytes written to it, up to wire.MaxLocalRunOutputBytes, the size
 // limit for a run's published output.
 type tailBuffer []byte
 
 func (b *tailBuffer) Write(p []byte) (int, error) {
 	*b = append(*b, p...)
-	if excess := len(*b) - wire.LocalRunOutput; excess > 0 {
+	if excess := len(*b) - wire.MaxLocalRunOutputBytes; excess > 0 {
 		*b = append((*b)[:0], (*b)[excess:]...)
 	}
 	return len(p), nil

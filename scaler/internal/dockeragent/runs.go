@@ -58,7 +58,7 @@ func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, [
 		ownProjectAndNetworks: ownProjectAndNetworks,
 		ledger:                ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
 		requestSlots:     make(chan struct{}, maxConcurrentRequests),
-		functionsChanged: notify.New(), templates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
+		functionsChanged: notify.NewSignal(), templates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
 	}
 }
 
@@ -87,7 +87,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	t := r.templates[request.Job]
 	switch {
 	case t == nil:
-		return refuse(localapi.ErrUnknown, "there is no job %q", request.Job)
+		return refuse(localapi.ErrUnknownFunction, "there is no job %q", request.Job)
 	case r.runs[request.Name] != nil:
 		return r.ledger.Run(request.Name), nil
 	}
@@ -128,7 +128,7 @@ func (r *runManager) Output(ctx context.Context, w io.Writer, name string, tailL
 	tracked := r.runs[name]
 	r.mu.Unlock()
 	if tracked == nil {
-		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
+		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 	}
 	return r.engine.streamLogs(ctx, w, name, tailLines, func(c *container.InspectResponse) bool {
 		_, recheckDelay := runStateOf(c, nil)
@@ -219,7 +219,7 @@ func (r *runManager) syncAll(ctx context.Context) error {
 					Name: name, ID: labels[labelRunID], Job: labels[labelJobName], State: wire.LocalRunPending,
 				}))
 			}
-		case job.Annotated(labels) && labels[composeOneOff] != "True" && !isTemporaryComposeName(containers[i].Names[0][1:]):
+		case job.IsJob(labels) && labels[composeOneOff] != "True" && !isTemporaryComposeName(containers[i].Names[0][1:]):
 			templateIDs = append(templateIDs, containers[i].ID)
 		}
 	}

@@ -75,7 +75,7 @@ func (r *runRecorder) Job(job orchestrator.Job) { r.applyChange(func() { r.jobs[
 func (r *runRecorder) JobDeleted(name string)   { r.applyChange(func() { delete(r.jobs, name) }) }
 func (r *runRecorder) Run(run orchestrator.Run) { r.applyChange(func() { r.runs[run.Name] = run }) }
 func (r *runRecorder) RunDeleted(name string)   { r.applyChange(func() { delete(r.runs, name) }) }
-func (r *runRecorder) RunsLost(error)           {}
+func (r *runRecorder) RunWatchLost(error)       {}
 
 // waitForRun waits until the named run satisfies match, and returns it.
 func (r *runRecorder) waitForRun(
@@ -120,7 +120,7 @@ func hasEnded(run orchestrator.Run) bool { return run.Phase.Ended() }
 // recordRuns watches a scaler's jobs and runs until the test ends.
 func recordRuns(t *testing.T, scaler orchestrator.Runner) *runRecorder {
 	t.Helper()
-	recorder := &runRecorder{changed: notify.New()}
+	recorder := &runRecorder{changed: notify.NewSignal()}
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = scaler.WatchRuns(ctx, recorder) })
@@ -217,7 +217,7 @@ func TestRunIsStoppedAtDeadline(t *testing.T) {
 	expectDeadlineFailure := func(name string) {
 		t.Helper()
 		run := recorder.waitForRun(t, name, "over", hasEnded)
-		duration, namesDeadline := run.Ended.Sub(run.Started), strings.HasPrefix(run.Detail, job.PastDeadline)
+		duration, namesDeadline := run.EndedAt.Sub(run.StartedAt), strings.HasPrefix(run.Detail, job.ReasonDeadlineExceeded)
 		if run.Phase != orchestrator.RunFailed || !namesDeadline || duration < 2*time.Second {
 			t.Errorf("after %v it ended as %+v", duration, run)
 		}
@@ -257,7 +257,9 @@ func TestUnstartableRunsReportReason(t *testing.T) {
 		hasEnded); run.Output != "fine\n" {
 		t.Errorf("it ended as %+v", run)
 	}
-	run := recorder.waitForRun(t, missingImageRun, "without an image", func(r orchestrator.Run) bool { return r.NoImage })
+	run := recorder.waitForRun(t, missingImageRun, "without an image", func(r orchestrator.Run) bool {
+		return r.ImageUnavailable
+	})
 	if run.Phase != orchestrator.RunPending || !strings.Contains(run.Detail, "127.0.0.1:9/nowhere:1") {
 		t.Errorf("without an image it is %+v", run)
 	}

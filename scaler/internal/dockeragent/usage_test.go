@@ -40,13 +40,13 @@ func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		usageByFunction = usage.Replicas
+		usageByFunction = usage.PerReplica
 		return len(usageByFunction) >= 2 && usageByFunction["stops"].Cores >= 0 && usageByFunction["pauses"].Cores >= 0
 	})
 	t.Logf("figure containers that hold 100 MB: %+v", usageByFunction)
 	for name, resources := range usageByFunction {
-		if name == "sleeps" || resources.Memory < 100e6 || resources.Memory > 120e6 ||
-			resources.KeepsMemory != (name == "pauses") {
+		if name == "sleeps" || resources.MemoryBytes < 100e6 || resources.MemoryBytes > 120e6 ||
+			resources.KeepsMemoryAsleep != (name == "pauses") {
 			t.Errorf("%s: %+v", name, resources)
 		}
 	}

@@ -72,7 +72,7 @@ func followWithReconnect(
 			log.Warn("Docker engine is unreachable, retrying", "err", err, "pause", backoff)
 		}
 		onDisconnect()
-		if !notify.Pause(ctx, backoff) {
+		if !notify.Sleep(ctx, backoff) {
 			return ctx.Err()
 		}
 		backoff = min(2*backoff, maxBackoff)

@@ -79,7 +79,7 @@ type Elector struct {
 
 // New makes an elector.
 func New(options Options) *Elector {
-	return &Elector{Options: options, heartbeatFoundLockFree: notify.New()}
+	return &Elector{Options: options, heartbeatFoundLockFree: notify.NewSignal()}
 }
 
 // ErrResign is returned by a lead function to release the lock and stand for election again.
@@ -146,7 +146,7 @@ func (e *Elector) runSession(ctx context.Context, session uint64, lead func(cont
 		switch {
 		case held && e.isSessionValid(session):
 			e.runTerm(sessionCtx, session, token, lead)
-			notify.Pause(sessionCtx, retryInterval) // let the other scalers react to the release first
+			notify.Sleep(sessionCtx, retryInterval) // let the other scalers react to the release first
 		case !held && err == nil && e.NoticesAvailable != nil && e.NoticesAvailable():
 			e.waitForRetry(sessionCtx, time.Until(notify.AlignedDeadline(retryIntervalWithNotices)), e.heartbeatFoundLockFree)
 		default:
@@ -214,7 +214,7 @@ func (e *Elector) acquireLock(ctx context.Context, session uint64) (token uint64
 
 // sendHeartbeats sends heartbeats until the queue ends the session or ctx ends.
 func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
-	ticker := notify.NewTicker(wire.HeartbeatEvery)
+	ticker := notify.NewTicker(wire.HeartbeatInterval)
 	defer ticker.Stop()
 	for {
 		sentAt := time.Now()

@@ -200,7 +200,7 @@ func TestStandbyTakesOverWhenLeaderStops(t *testing.T) {
 // be free. It returns the signal that delivers them.
 func startWithLockNotices(t *testing.T, q election.Queue, name string, connected bool) (*candidate, notify.Signal) {
 	t.Helper()
-	lockNotice := notify.New()
+	lockNotice := notify.NewSignal()
 	return startCandidateWith(t, election.Options{
 		Queue: q, Name: name, Incarnation: "1", LockMayBeFree: lockNotice, NoticesAvailable: func() bool { return connected },
 	}), lockNotice
@@ -240,7 +240,7 @@ func TestHowSoonAFreeLockIsTaken(t *testing.T) {
 func TestIdleScalersSendFewOperations(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		q, demand := newFakeQueue(), notify.New()
+		q, demand := newFakeQueue(), notify.NewSignal()
 		q.hasNoCalls = true
 		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveDemand: demand})
 		advance(time.Second)
@@ -252,7 +252,7 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 		}
 		q.hasNoCalls = false
 		q.mu.Unlock()
-		advance(wire.HeartbeatEvery)
+		advance(wire.HeartbeatInterval)
 		if len(demand) == 0 {
 			t.Error("the leader is not told that the queue has calls")
 		}

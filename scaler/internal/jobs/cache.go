@@ -26,7 +26,7 @@ var _ orchestrator.RunSink = (*orchestratorCache)(nil)
 
 func newOrchestratorCache() *orchestratorCache {
 	return &orchestratorCache{
-		changed: notify.New(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
+		changed: notify.NewSignal(), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
 	}
 }
 
@@ -69,11 +69,11 @@ func (c *orchestratorCache) Run(run orchestrator.Run) { c.update(func() { c.runs
 // RunDeleted implements orchestrator.RunSink.
 func (c *orchestratorCache) RunDeleted(name string) { c.update(func() { delete(c.runs, name) }) }
 
-// RunsLost implements orchestrator.RunSink. It is called when the watch is disconnected.
-func (c *orchestratorCache) RunsLost(err error) {
+// RunWatchLost implements orchestrator.RunSink. It is called when the watch is disconnected.
+func (c *orchestratorCache) RunWatchLost(err error) {
 	c.update(func() {
 		c.synced, c.unavailableReason = false, ""
-		if cannotRun := (*orchestrator.CannotRun)(nil); errors.As(err, &cannotRun) {
+		if cannotRun := (*orchestrator.JobsUnavailableError)(nil); errors.As(err, &cannotRun) {
 			c.unavailableReason = cannotRun.Remedy
 		}
 	})

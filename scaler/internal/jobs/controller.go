@@ -39,7 +39,7 @@ const (
 
 // Queue is what jobs need of the queue.
 type Queue interface {
-	JobWork(ctx context.Context, request *wire.JobWorkRequest) (*wire.JobWorkResponse, error)
+	ListJobWork(ctx context.Context, request *wire.JobWorkRequest) (*wire.JobWorkResponse, error)
 	ChangeJobs(ctx context.Context, changes []*wire.JobChange) ([]*wire.OpResult, error)
 }
 
@@ -72,7 +72,7 @@ type Controller struct {
 
 // New makes a controller.
 func New(o Options) *Controller {
-	return &Controller{Options: o, cache: newOrchestratorCache(), queueChanged: notify.New()}
+	return &Controller{Options: o, cache: newOrchestratorCache(), queueChanged: notify.NewSignal()}
 }
 
 // NotifyQueueChanged signals that jobs or runs have changed in the queue. It never blocks.
@@ -169,7 +169,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
 	for name, configured := range jobs {
 		input.Jobs[name] = configured.Configuration
-		//nolint:gosec // at most job.MaxParallel
+		//nolint:gosec // at most job.MaxParallelRuns
 		request.Queued = max(request.GetQueued(), uint32(configured.Configuration.NumberParallelJob+queuedRunsReadAhead))
 	}
 	// Also lists the runs that the orchestrator has, so that the queue returns their records even if they
@@ -183,7 +183,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	for id := range t.runSpecs {
 		request.Read = append(request.Read, id[:])
 	}
-	work, err := t.Queue.JobWork(ctx, request)
+	work, err := t.Queue.ListJobWork(ctx, request)
 	if err != nil {
 		return 0, fmt.Errorf("read runs from the queue: %w", err)
 	}
@@ -265,7 +265,7 @@ func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs 
 				"job", name, "bytes", totalScheduleBytes, "limit", maxSchedulesBytes)
 		}
 		configured.Configuration.Schedules = nil
-		encoded, err := json.Marshal(configured.Configuration.WithoutValues())
+		encoded, err := json.Marshal(configured.Configuration.WithoutEnvValues())
 		if err != nil {
 			return fmt.Errorf("encode the configuration of job %s: %w", name, err)
 		}

@@ -16,7 +16,7 @@ import (
 // queueWithOneRun is a queue with one waiting run that depends on db.
 type queueWithOneRun struct{ fakeQueue }
 
-func (*queueWithOneRun) JobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+func (*queueWithOneRun) ListJobWork(context.Context, *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	id := uuid.New()
 	run := &wire.JobRun{Id: id[:], Job: "report", Request: []byte(`{"DependsOn":["db"]}`)}
 	return &wire.JobWorkResponse{Runs: []*wire.JobRun{run}}, nil

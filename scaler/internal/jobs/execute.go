@@ -43,7 +43,7 @@ func (t *leaderTerm) executePlan(
 	}
 	for name, observed := range input.ObservedRuns {
 		record := queueRecords[name]
-		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || observed.Phase.Ended() || observed.NoImage {
+		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || observed.Phase.Ended() || observed.ImageUnavailable {
 			continue
 		}
 		progress := newRunReport(record, observed, wire.JobRunState_JOB_RUN_STATE_BEGUN)
@@ -53,7 +53,7 @@ func (t *leaderTerm) executePlan(
 		}
 	}
 	for _, run := range input.Runs {
-		if !input.ObservedRuns[run.Name].Started.IsZero() && !run.HasEnded {
+		if !input.ObservedRuns[run.Name].StartedAt.IsZero() && !run.HasEnded {
 			delete(t.imageBackoffs, input.imageOf(run)) // the image was pulled
 		}
 	}
@@ -91,11 +91,11 @@ func newRunReport(record *wire.JobRun, observed orchestrator.Run, state wire.Job
 		ExitCode: int32(observed.ExitCode), Detail: observed.Detail, Output: []byte(observed.Output),
 		BegunUnixMs: record.GetBegunUnixMs(),
 	}
-	if !observed.Started.IsZero() {
-		run.BegunUnixMs = observed.Started.UnixMilli()
+	if !observed.StartedAt.IsZero() {
+		run.BegunUnixMs = observed.StartedAt.UnixMilli()
 	}
-	if !observed.Ended.IsZero() {
-		run.EndedUnixMs = observed.Ended.UnixMilli()
+	if !observed.EndedAt.IsZero() {
+		run.EndedUnixMs = observed.EndedAt.UnixMilli()
 	}
 	return run
 }

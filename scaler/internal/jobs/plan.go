@@ -76,7 +76,7 @@ func NewPlan(in PlanInput) Plan {
 		}
 		slotsUsed[run.Job]++
 		observed, exists := in.ObservedRuns[run.Name]
-		if !exists || !observed.Phase.Ended() && !observed.NoImage {
+		if !exists || !observed.Phase.Ended() && !observed.ImageUnavailable {
 			imagesInUse[in.imageOf(run)] = true
 		}
 		p.addWakes(run.Spec.DependsOn)
@@ -122,7 +122,7 @@ func (p *Plan) planBegunRun(in PlanInput, run Run) {
 		p.ToStart = append(p.ToStart, run)
 	case observed.Phase.Ended():
 		p.ToMarkEnded = append(p.ToMarkEnded, observed)
-	case observed.NoImage:
+	case observed.ImageUnavailable:
 		p.ToRequeue = append(p.ToRequeue, run)
 	}
 }

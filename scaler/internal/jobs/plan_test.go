@@ -74,7 +74,7 @@ func observedRun(name string, phase orchestrator.RunPhase) orchestrator.Run {
 
 func TestPlans(t *testing.T) {
 	const running, failed = orchestrator.RunRunning, orchestrator.RunFailed
-	noImage := orchestrator.Run{Name: "a", NoImage: true}
+	noImage := orchestrator.Run{Name: "a", ImageUnavailable: true}
 	for _, c := range []struct {
 		name          string
 		runs          []Run
@@ -134,7 +134,7 @@ func TestPlans(t *testing.T) {
 func TestCacheKeepsJobsWhenWatchIsLost(t *testing.T) {
 	cache := newOrchestratorCache()
 	cache.ResetRuns([]orchestrator.Job{{Name: "j"}}, nil)
-	cache.RunsLost(orchestrator.ErrUnreachable)
+	cache.RunWatchLost(orchestrator.ErrUnreachable)
 	if jobs, _, _, synced := cache.snapshot(); jobs["j"].Name != "j" || synced {
 		t.Errorf("jobs %v, synced %t", jobs, synced)
 	}

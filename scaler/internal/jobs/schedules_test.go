@@ -42,7 +42,7 @@ func (q *fakeQueue) addSchedule(schedule string) {
 	})
 }
 
-func (q *fakeQueue) JobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
+func (q *fakeQueue) ListJobWork(_ context.Context, r *wire.JobWorkRequest) (*wire.JobWorkResponse, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.readCount++

@@ -23,11 +23,11 @@ type Orchestrator interface {
 	Watch(ctx context.Context, sink Sink) error
 	// Scale sets a function's replica count. It fails with *ConflictError, ErrStaleEpoch, ErrNotFound or
 	// ErrUnreachable.
-	Scale(ctx context.Context, request Request) (Scaled, error)
+	Scale(ctx context.Context, request ScaleRequest) (ScaleResult, error)
 	// Wake scales a function from 0 to replicasAtStart. If the function already has replicas, Wake succeeds
 	// and changes nothing. It needs no epoch, because it never lowers the count. If the function is at 0 and
 	// ifRevision is neither empty nor current, Wake fails with *ConflictError.
-	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (Scaled, error)
+	Wake(ctx context.Context, function string, ifRevision Revision, replicasAtStart int) (ScaleResult, error)
 }
 
 // Maintainer is an Orchestrator with background work that only the leading scaler may do.
@@ -53,7 +53,7 @@ type Sink interface {
 	// Component delivers the new state of one of SlimFaas's own processes.
 	Component(Component)
 	// WatchLost reports that the watch broke. The sink's state is stale until the next Reset.
-	Lost /*→WatchLost*/ (err error)
+	WatchLost(err error)
 }
 
 // Revision is an opaque version of a workload's scale, and can only be compared for equality. As a
@@ -62,24 +62,24 @@ type Revision string
 
 // Workload is one function as the orchestrator runs it. It is immutable once it has been passed to a Sink.
 type Workload struct {
-	Key                              string // unique among all workloads; equal to Name if the driver's names are unique
-	Name                             string
-	Namespace                        string
-	Kind                             string // Deployment or StatefulSet, as /status-function shows it
-	Annotations                      map[string]string
-	Created/*→CreatedAt*/ time.Time  // creation time of the object; zero if unknown
-	Wanted                           int // desired replica count
-	Revision                         Revision
-	TemplateHash                     string // changes with the pod template; empty if the driver has none
-	Fixed/*→ExternallyManaged*/ bool // never scaled, because something else owns its replica count
-	FixedBy/*→ManagedBy*/ string     // describes that owner; empty if the function is redirected to a developer's debugUrl
+	Key               string // unique among all workloads; equal to Name if the driver's names are unique
+	Name              string
+	Namespace         string
+	Kind              string // Deployment or StatefulSet, as /status-function shows it
+	Annotations       map[string]string
+	CreatedAt         time.Time // creation time of the object; zero if unknown
+	Wanted            int       // desired replica count
+	Revision          Revision
+	TemplateHash      string // changes with the pod template; empty if the driver has none
+	ExternallyManaged bool   // never scaled, because something else owns its replica count
+	ManagedBy         string // describes that owner; empty if the function is redirected to a developer's debugUrl
 	// Autoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at AutoscalerMin
 	// or above and is inactive at 0, so SlimFaas scales such a workload only to and from 0.
 	Autoscaler    string
 	AutoscalerMin int
 	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
-	NoScaleDown/*→NoScaleDownReason*/ string
+	NoScaleDownReason string
 	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
@@ -94,9 +94,9 @@ type Workload struct {
 	Problems []string
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
-	Refusal/*→ReplicaCreateError*/ string
+	ReplicaCreateError string
 	// Warnings are human-readable warnings of one sentence each.
-	Notes/*→Warnings*/ []string
+	Notes []string
 
 	Replicas []Replica
 }
@@ -129,10 +129,10 @@ type Replica struct {
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.
-	Health/*→ReadinessProbe*/ *function.Health
+	ReadinessProbe *function.Health
 	// StartupProbe, if not nil, is a probe that must succeed once before ReadinessProbe is run.
-	Startup/*→StartupProbe*/ *function.Health
-	WasReady bool // it has been ready at some time since it last started
+	StartupProbe *function.Health
+	WasReady     bool // it has been ready at some time since it last started
 	// Unschedulable means that a quota or the scheduler has no capacity for the replica, so scaling up would
 	// not help.
 	Unschedulable bool
@@ -143,8 +143,8 @@ type Replica struct {
 
 // Worker names the edge that holds the connection of a worker.
 type Worker struct {
-	Edge/*→EdgeAddress*/ string // host:port at which other edges reach that edge
-	Session                     uint64 // the edge's session with the queue, under which the worker is registered
+	EdgeAddress string // host:port at which other edges reach that edge
+	Session     uint64 // the edge's session with the queue, under which the worker is registered
 }
 
 // Component is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.
@@ -154,7 +154,7 @@ type Component struct {
 }
 
 // ScaleRequest asks for a number of replicas.
-type Request /*→ScaleRequest*/ struct {
+type ScaleRequest struct {
 	Function string
 	Replicas int
 	// Victims are the replicas to stop first when scaling down. A driver that cannot choose ignores them.
@@ -170,18 +170,18 @@ type Request /*→ScaleRequest*/ struct {
 }
 
 // ScaleResult is a workload's desired replica count and revision after a request.
-type Scaled /*→ScaleResult*/ struct {
+type ScaleResult struct {
 	Wanted   int
 	Revision Revision
 }
 
 // ConflictError is the error for a request whose revision is out of date. It carries the workload's current state.
-type Conflict /*→ConflictError*/ struct {
+type ConflictError struct {
 	Function string
-	Current  Scaled
+	Current  ScaleResult
 }
 
-func (c *Conflict) Error() string {
+func (c *ConflictError) Error() string {
 	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s",
 		c.Function, c.Current.Wanted, c.Current.Revision)
 }

@@ -45,15 +45,15 @@ type RunSink interface {
 	RunDeleted(name string)
 	// RunWatchLost reports that the watch broke. The sink's state is stale until the next ResetRuns. If err
 	// is a *JobsUnavailableError, ResetRuns is not called again until the setup is fixed.
-	RunsLost /*→RunWatchLost*/ (err error)
+	RunWatchLost(err error)
 }
 
 // JobsUnavailableError is the error of an orchestrator that lacks the setup or permissions to run jobs.
-type CannotRun /*→JobsUnavailableError*/ struct {
+type JobsUnavailableError struct {
 	Remedy string // what is missing and how to fix it, for callers and operators
 }
 
-func (r *CannotRun) Error() string { return r.Remedy }
+func (r *JobsUnavailableError) Error() string { return r.Remedy }
 
 // Job is one job that the orchestrator can run.
 type Job struct {
@@ -97,9 +97,9 @@ type Run struct {
 	ExitCode int    // of the last attempt that ended
 	Detail   string // human-readable reason why it failed or is waiting
 	// ImageUnavailable means that the image is currently unavailable. Detail says why.
-	NoImage/*→ImageUnavailable*/ bool
-	Host           string // address while it runs; empty if it is the node's address or not yet known
-	AddressPending bool   // Host is not reported yet, but the run may already be using it
-	Started /*→StartedAt*/, Ended/*→EndedAt*/ time.Time
-	Output string // tail of its output, set once it has ended
+	ImageUnavailable   bool
+	Host               string // address while it runs; empty if it is the node's address or not yet known
+	AddressPending     bool   // Host is not reported yet, but the run may already be using it
+	StartedAt, EndedAt time.Time
+	Output             string // tail of its output, set once it has ended
 }

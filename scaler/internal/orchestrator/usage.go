@@ -12,19 +12,19 @@ type Meter interface {
 type Usage struct {
 	// PerReplica holds the average usage of one ready replica, by workload Key. Workloads without data are
 	// omitted.
-	Replicas/*→PerReplica*/ map[string]Resources
+	PerReplica map[string]Resources
 	// SlimFaas is the total usage of SlimFaas's own programs, or the zero value if unknown.
-	Own/*→SlimFaas*/ Resources
+	SlimFaas Resources
 }
 
 // Resources is an amount of memory and CPU.
 type Resources struct {
-	Memory/*→MemoryBytes*/ int64 // in bytes
+	MemoryBytes int64 // in bytes
 	// Cores is the mean CPU usage since the previous measurement. It is negative if unknown, as in the first
 	// measurement.
 	Cores float64
 	// FromRequests means that the amounts are Kubernetes resource requests rather than measured usage.
-	Requested/*→FromRequests*/ bool
+	FromRequests bool
 	// KeepsMemoryAsleep means that sleeping frees no memory, because the replica is paused rather than stopped.
-	KeepsMemory/*→KeepsMemoryAsleep*/ bool
+	KeepsMemoryAsleep bool
 }

@@ -52,7 +52,7 @@ func (p *Publisher) BeginTerm(epoch uint64) {
 	defer p.mu.Unlock()
 	p.leading, p.epoch, p.seq = true, epoch, 0
 	// An opaque table stores records without decoding their specifications.
-	p.table, p.records, p.deletedAt = table.NewOpaque(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
+	p.table, p.records, p.deletedAt = table.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 	p.table.MarkSynced() // this table is the source of truth
 }
 
@@ -93,7 +93,7 @@ func (p *Publisher) qualifiedWorkloadName(record *wire.FunctionRecord) string {
 	name := record.GetName()
 	switch {
 	case len(p.WatchedNamespaces) == 0, record.GetDeleted(), record.GetKind() == wire.KindWorker,
-		strings.HasPrefix(name, job.TablePrefix):
+		strings.HasPrefix(name, job.FunctionKeyPrefix):
 		return ""
 	case len(p.WatchedNamespaces) == 1 && p.WatchedNamespaces[0] != "*":
 		return name + "." + p.WatchedNamespaces[0]
@@ -156,7 +156,7 @@ func (p *Publisher) PruneDeletions(now time.Time, maxAge time.Duration) {
 			delete(p.records, name)
 		}
 	}
-	p.table.Forget(maxAge)
+	p.table.PurgeDeletions(maxAge)
 }
 
 // ErrNotLeading is returned by Pages on a scaler that does not lead.

@@ -21,7 +21,8 @@ func TestRecordConvertsReplicas(t *testing.T) {
 	neverDraining := func(string, string) bool { return false }
 	replica := func(phase orchestrator.Phase) orchestrator.Replica {
 		return orchestrator.Replica{
-			Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase, Health: &function.Health{},
+			Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase,
+			ReadinessProbe: &function.Health{},
 		}
 	}
 	tests := map[string]struct {
@@ -37,7 +38,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 		"starting with a health path": {
 			replica: func() orchestrator.Replica {
 				r := replica(orchestrator.Starting)
-				r.Health = &function.Health{Path: "/health"}
+				r.ReadinessProbe = &function.Health{Path: "/health"}
 				return r
 			}(),
 			want: &wire.Replica{
@@ -49,7 +50,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 			editSpec: func(s *function.Specification) { s.ProbeEarly = false },
 			replica: func() orchestrator.Replica {
 				r := replica(orchestrator.Starting)
-				r.Health = &function.Health{Path: "/health"}
+				r.ReadinessProbe = &function.Health{Path: "/health"}
 				return r
 			}(),
 			want: &wire.Replica{
@@ -58,7 +59,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 			},
 		},
 		"no probe if the replica has none that an edge can send": {
-			replica: func() orchestrator.Replica { r := replica(orchestrator.Starting); r.Health = nil; return r }(),
+			replica: func() orchestrator.Replica { r := replica(orchestrator.Starting); r.ReadinessProbe = nil; return r }(),
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_STARTING, Ports: []uint32{80, 81},
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE},

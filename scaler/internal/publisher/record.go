@@ -25,7 +25,7 @@ func BuildRecord(
 		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == decide.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
-		NoScaleDown:           f.NoScaleDown,
+		NoScaleDown:           f.NoScaleDownReason,
 		Replicas:              make([]*wire.Replica, 0, len(f.Replicas)),
 	}
 	for i := range f.Replicas {
@@ -52,7 +52,7 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		SharedAddress: r.SharedAddress,
 	}
 	if w := r.Worker; w != nil {
-		replica.Worker = &wire.WorkerPlace{Edge: w.Edge, Session: w.Session}
+		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}
 	}
 	replica.Probe, replica.Startup = selectProbes(spec, r)
 	switch r.Phase {
@@ -95,8 +95,8 @@ func selectProbes(spec *function.Specification, r *orchestrator.Replica) (readin
 		return probe.ToWire(nil), nil
 	case spec.Health != nil:
 		return probe.ToWire(spec.Health), nil
-	case r.Health == nil || r.Startup == nil:
-		return probe.ToWire(r.Health), nil
+	case r.ReadinessProbe == nil || r.StartupProbe == nil:
+		return probe.ToWire(r.ReadinessProbe), nil
 	}
-	return probe.ToWire(r.Health), probe.ToWire(r.Startup)
+	return probe.ToWire(r.ReadinessProbe), probe.ToWire(r.StartupProbe)
 }

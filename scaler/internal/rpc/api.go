@@ -42,7 +42,7 @@ var _ wireconnect.TableServiceHandler = (*tableService)(nil)
 func (s *tableService) Pull(
 	ctx context.Context, request *connect.Request[wire.PullRequest], stream *connect.ServerStream[wire.PullResponse],
 ) error {
-	if callerRole := serve.Role(ctx); callerRole != roleQueue {
+	if callerRole := serve.CallerRole(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes pull the table from a scaler"))
 	}
 	pages, err := s.table.Pages(request.Msg.GetSince())

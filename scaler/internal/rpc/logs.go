@@ -41,7 +41,7 @@ func NewLogService(driver orchestrator.Orchestrator) *LogService {
 func (l *LogService) Read(
 	ctx context.Context, request *connect.Request[wire.ReadLogRequest], stream *connect.ServerStream[wire.ReadLogResponse],
 ) error {
-	if callerRole := serve.Role(ctx); callerRole != roleQueue {
+	if callerRole := serve.CallerRole(ctx); callerRole != roleQueue {
 		return connect.NewError(connect.CodePermissionDenied, errors.New("only queue nodes read logs from a scaler"))
 	}
 	select {

@@ -98,7 +98,7 @@ type trackedFunction struct {
 func (t *Triggers) Run(ctx context.Context) {
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
-	workloadsChanged := notify.New()
+	workloadsChanged := notify.NewSignal()
 	t.Workloads.Notify(workloadsChanged)
 	defer t.Workloads.StopNotify(workloadsChanged)
 	var refreshes sync.WaitGroup
@@ -190,7 +190,7 @@ func (t *Triggers) applyWorkloads(workloads *workload.Snapshot) (obsolete []*fun
 // needsTriggers reports whether a function's triggers must be evaluated.
 func needsTriggers(f *workload.Function) bool {
 	s := f.Spec.Scale
-	if s == nil || len(s.Triggers) == 0 || len(f.Problems) > 0 || f.Fixed || f.Autoscaler != "" {
+	if s == nil || len(s.Triggers) == 0 || len(f.Problems) > 0 || f.ExternallyManaged || f.Autoscaler != "" {
 		return false
 	}
 	return f.Wanted > 0 || s.ScaleFromZero

@@ -32,7 +32,9 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, replicasAreLocal bool) *fixture {
-	fx := &fixture{t: t, workloads: workload.New(time.Now, slog.New(slog.DiscardHandler)), readingsChanged: notify.New()}
+	fx := &fixture{
+		t: t, workloads: workload.New(time.Now, slog.New(slog.DiscardHandler)), readingsChanged: notify.NewSignal(),
+	}
 	fx.builtin.Store(&triggers.BuiltinMetrics{})
 	fx.triggers = triggers.New(triggers.Options{
 		Workloads: fx.workloads, ReplicasAreLocal: replicasAreLocal,

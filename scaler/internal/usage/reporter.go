@@ -115,22 +115,22 @@ func (r *deltaReporter) recordUsage(now time.Time, measurement orchestrator.Usag
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, f := range r.functions {
-		resources, isMeasured := measurement.Replicas[f.workload.Key]
+		resources, isMeasured := measurement.PerReplica[f.workload.Key]
 		if !isMeasured {
 			continue
 		}
 		load := loads[name]
 		// Requested marks values taken from the pod's resource requests instead of measured. Negative Cores
 		// means unknown.
-		if !resources.Requested &&
+		if !resources.FromRequests &&
 			(load.HasOpenCalls() || load.LastActiveAt.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
 			resources.Cores = -1
 		}
 		f.samples.add(resources)
 	}
 	// Own is the usage of SlimFaas' own programs.
-	if measurement.Own != (orchestrator.Resources{}) {
-		r.systemSamples.add(measurement.Own)
+	if measurement.SlimFaas != (orchestrator.Resources{}) {
+		r.systemSamples.add(measurement.SlimFaas)
 	}
 	r.measuredAt = now
 }
@@ -168,7 +168,7 @@ type usageSamples struct {
 }
 
 func (s *usageSamples) add(resources orchestrator.Resources) {
-	if resources.Requested {
+	if resources.FromRequests {
 		if resources == s.lastSample {
 			return
 		}
@@ -176,7 +176,7 @@ func (s *usageSamples) add(resources orchestrator.Resources) {
 	}
 	s.lastSample, s.needsReport = resources, s.needsReport || !s.bytes.everSampled ||
 		resources.Cores >= 0 && !s.microcores.everSampled
-	s.bytes.add(resources.Memory)
+	s.bytes.add(resources.MemoryBytes)
 	if resources.Cores >= 0 {
 		s.microcores.add(int64(resources.Cores * 1e6))
 	}
@@ -189,8 +189,8 @@ func (s *usageSamples) takeMeans() *wire.StatsUse {
 		return nil
 	}
 	return &wire.StatsUse{
-		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.lastSample.Requested,
-		KeepsMemory: s.lastSample.KeepsMemory,
+		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.lastSample.FromRequests,
+		KeepsMemory: s.lastSample.KeepsMemoryAsleep,
 	}
 }
 

@@ -42,7 +42,7 @@ func TestOnlyChangesAreReported(t *testing.T) {
 	}
 	measure := func(resources orchestrator.Resources, openCalls int) func() {
 		return func() {
-			measurement := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{"key": resources}}
+			measurement := orchestrator.Usage{PerReplica: map[string]orchestrator.Resources{"key": resources}}
 			reporter.recordUsage(now, measurement, map[string]demand.Load{"f": {InFlight: openCalls}})
 		}
 	}
@@ -55,14 +55,14 @@ func TestOnlyChangesAreReported(t *testing.T) {
 		{"nothing changes", setReplicas(0), ""},
 		{"a wake", setReplicas(1), "1 replicas"},
 		{"the replica becomes ready", setReplicas(1, orchestrator.Replica{Phase: orchestrator.Ready}), "woke in 3"},
-		{"CPU during a start is ignored", measure(orchestrator.Resources{Memory: 100, Cores: 1}, 0), "uses 100 and 0"},
-		{"CPU during a call is ignored", measure(orchestrator.Resources{Memory: 200, Cores: 1}, 1), ""},
-		{"an idle replica", measure(orchestrator.Resources{Memory: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
-		{"still idle", measure(orchestrator.Resources{Memory: 500, Cores: 0.5}, 0), ""},
+		{"CPU during a start is ignored", measure(orchestrator.Resources{MemoryBytes: 100, Cores: 1}, 0), "uses 100 and 0"},
+		{"CPU during a call is ignored", measure(orchestrator.Resources{MemoryBytes: 200, Cores: 1}, 1), ""},
+		{"an idle replica", measure(orchestrator.Resources{MemoryBytes: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
+		{"still idle", measure(orchestrator.Resources{MemoryBytes: 500, Cores: 0.5}, 0), ""},
 		{"sleep", setReplicas(0), "0 replicas, uses 500 and 500000"},
-		{"a resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 1),
+		{"a resource request", measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromRequests: true}, 1),
 			"uses 7 and 1000000"},
-		{"the same resource request", measure(orchestrator.Resources{Memory: 7, Cores: 1, Requested: true}, 0), ""},
+		{"the same resource request", measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromRequests: true}, 0), ""},
 		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
 		{"the function is deleted", func() { workloads.Deleted("key") }, "Gone"},
 		{"the term ends", func() { reporter.finishReport(now, true) }, "Ends"},

@@ -43,7 +43,7 @@ type Options struct {
 
 // Run watches the functions during one term of the leading scaler, until ctx ends.
 func Run(ctx context.Context, o Options) {
-	workloadsChanged, measureRequested := notify.New(), notify.New()
+	workloadsChanged, measureRequested := notify.NewSignal(), notify.NewSignal()
 	o.Workloads.Notify(workloadsChanged)
 	defer o.Workloads.StopNotify(workloadsChanged)
 	reporter := &deltaReporter{emit: o.Outbox.Add, workloads: o.Workloads.Snapshot}
@@ -52,7 +52,7 @@ func Run(ctx context.Context, o Options) {
 	tasks.Go(func() {
 		o.Outbox.Run(ctx, func(now time.Time, isFinalReport bool) {
 			// Lost reports that entries may not have reached the queue, so everything is sent again.
-			if o.Outbox.Lost() {
+			if o.Outbox.CheckAndClearLoss() {
 				reporter.reset()
 				measureRequested.Send()
 			}
@@ -66,7 +66,7 @@ func Run(ctx context.Context, o Options) {
 	for {
 		functionCount := reporter.reportChanges(time.Now())
 		measureRequested.Send()
-		notify.Pause(ctx, time.Duration(functionCount)*delayPerFunction)
+		notify.Sleep(ctx, time.Duration(functionCount)*delayPerFunction)
 		select {
 		case <-workloadsChanged:
 		case <-ctx.Done():
@@ -90,7 +90,7 @@ func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, measu
 		case <-time.After(delay):
 		case <-measureRequested:
 			burstEndsAt, emptyMeasurements = time.Now().Add(burstDuration), 0
-			if !notify.Pause(ctx, measureDelay) {
+			if !notify.Sleep(ctx, measureDelay) {
 				return
 			}
 		}
@@ -102,7 +102,7 @@ func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, measu
 			continue
 		}
 		emptyMeasurements++
-		if len(measurement.Replicas) > 0 {
+		if len(measurement.PerReplica) > 0 {
 			emptyMeasurements = 0
 		}
 		reporter.recordUsage(time.Now(), measurement, o.Loads.ByFunction())

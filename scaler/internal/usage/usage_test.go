@@ -20,14 +20,15 @@ type countingMeter struct {
 
 func (m *countingMeter) Usage(context.Context) (orchestrator.Usage, error) {
 	m.calls.Add(1)
-	return orchestrator.Usage{Replicas: m.replicas}, nil
+	return orchestrator.Usage{PerReplica: m.replicas}, nil
 }
 
 func TestMeasurementBurstEndsEarlyWithoutReplicas(t *testing.T) {
 	t.Parallel()
-	for wantMeasurements, replicas := range map[int32]map[string]orchestrator.Resources{2: nil, 13: {"f": {Memory: 1}}} {
+	for wantMeasurements, replicas := range map[int32]map[string]orchestrator.Resources{2: nil,
+		13: {"f": {MemoryBytes: 1}}} {
 		synctest.Test(t, func(t *testing.T) {
-			meter, measureRequested := &countingMeter{replicas: replicas}, notify.New()
+			meter, measureRequested := &countingMeter{replicas: replicas}, notify.NewSignal()
 			go Options{Meter: meter, Loads: &demand.Loads{}}.measureLoop(t.Context(), &deltaReporter{}, measureRequested)
 			for range 2 {
 				measureRequested.Send()

@@ -114,7 +114,7 @@ func (w *pendingWake) comparePriority(other *pendingWake) int {
 // New makes a waker; Run does the work.
 func New(options Options) *Waker {
 	return &Waker{
-		Options: options, workAvailable: notify.New(),
+		Options: options, workAvailable: notify.NewSignal(),
 		pending: map[string]*pendingWake{}, lastWakeAt: map[string]time.Time{}, lastRefusal: map[string]refusal{},
 	}
 }
@@ -327,7 +327,7 @@ func (w *Waker) startDueWakes(
 func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
 	startedAt := time.Now()
 	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.StartCount(f.Spec))
-	var conflict *orchestrator.Conflict
+	var conflict *orchestrator.ConflictError
 	if errors.As(err, &conflict) {
 		response = conflict.Current
 		if response.Wanted > 0 {
@@ -378,7 +378,8 @@ func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []str
 		}
 		visited[f.Name] = true
 		functions = append(functions, &decide.Function{
-			Name: f.Name, Spec: f.Spec, HasInvalidConfig: len(f.Problems) > 0, ExternallyManaged: f.Fixed, ManagedBy: f.FixedBy,
+			Name: f.Name, Spec: f.Spec, HasInvalidConfig: len(f.Problems) > 0, ExternallyManaged: f.ExternallyManaged,
+			ManagedBy:          f.ManagedBy,
 			ExternalAutoscaler: f.Autoscaler,
 			StoppedByUser:      f.StoppedByUser, ExitedSuccessfully: f.Finished, Paused: workloads.IsPaused(f),
 			RequestedReplicas: f.Wanted, ReadyReplicas: f.ReadyReplicas(), SchedulingFailure: f.SchedulingFailure(),

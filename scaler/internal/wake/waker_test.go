@@ -34,7 +34,7 @@ func runWithFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		fx := &fixture{t: t, orchestrator: orchestratortest.NewFake()}
-		fx.orchestrator.StartTime = 100 * time.Millisecond
+		fx.orchestrator.StartupDelay = 100 * time.Millisecond
 		var wg sync.WaitGroup
 		for range 2 {
 			workloads := workload.New(time.Now, slog.New(slog.DiscardHandler))
@@ -77,7 +77,7 @@ func (fx *fixture) sleep(d time.Duration) {
 
 func (fx *fixture) expectRequests(want ...string) {
 	fx.t.Helper()
-	if got := fx.orchestrator.Log(); !slices.Equal(got, want) {
+	if got := fx.orchestrator.RequestLog(); !slices.Equal(got, want) {
 		fx.t.Errorf("requests %v, want %v", got, want)
 	}
 }
@@ -113,7 +113,7 @@ func TestAssignedScalerWakesImmediately(t *testing.T) {
 func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.WakeTime = 50 * time.Millisecond
+		fx.orchestrator.WakeDelay = 50 * time.Millisecond
 		const n = 400
 		for i := range n {
 			fx.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
@@ -126,7 +126,7 @@ func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 			fx.wakers[i%2].WakeNow(name)
 		}
 		fx.sleep(2 * time.Second)
-		if got := len(fx.orchestrator.Log()); got != n {
+		if got := len(fx.orchestrator.RequestLog()); got != n {
 			t.Errorf("%d of %d are raised", got, n)
 		}
 		requests := fx.wakers[0].RequestCount() + fx.wakers[1].RequestCount()
@@ -160,7 +160,7 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 					fx.sleep(10 * time.Second) // let the wake expire
 					f := fx.orchestrator.Get("hello")
 					if _, err := fx.orchestrator.Scale(t.Context(),
-						orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+						orchestrator.ScaleRequest{Function: "hello", IfRevision: f.Revision}); err != nil {
 						t.Fatal(err)
 					}
 					wantRequests = append(wantRequests, "scale hello 0 []")
@@ -195,7 +195,7 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("shop")
 		fx.sleep(time.Second)
-		got := fx.orchestrator.Log()
+		got := fx.orchestrator.RequestLog()
 		if len(got) != 4 {
 			t.Fatalf("requests %v", got)
 		}
@@ -209,7 +209,7 @@ func TestDependenciesFirstWithoutALeader(t *testing.T) {
 func TestUnrepeatedWakeExpires(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.StartupDelay = 10 * time.Second
 		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		fx.orchestrator.Add("db", nil)
 		fx.sleep(time.Millisecond)
@@ -222,7 +222,7 @@ func TestUnrepeatedWakeExpires(t *testing.T) {
 func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.StartTime = 10 * time.Second
+		fx.orchestrator.StartupDelay = 10 * time.Second
 		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
 		fx.orchestrator.Add("db", nil)
 		fx.sleep(time.Millisecond)
@@ -240,7 +240,7 @@ func TestFailedWakeIsRetried(t *testing.T) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
 		var failures atomic.Int32
-		fx.orchestrator.Fail(func(_ string, afterEffect bool) error {
+		fx.orchestrator.SetFailHook(func(_ string, afterEffect bool) error {
 			if !afterEffect && failures.Add(1) <= 4 {
 				return orchestrator.ErrUnreachable
 			}
@@ -257,12 +257,12 @@ func TestReconnectResetsBackoff(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
-		fx.orchestrator.Fail(func(string, bool) error { return orchestrator.ErrUnreachable })
+		fx.orchestrator.SetFailHook(func(string, bool) error { return orchestrator.ErrUnreachable })
 		fx.broadcastWake("hello")
 		fx.sleep(1700 * time.Millisecond) // the next attempt would come in half a second
-		fx.orchestrator.Fail(nil)
+		fx.orchestrator.SetFailHook(nil)
 		fx.expectRequests()
-		fx.orchestrator.Interrupt()
+		fx.orchestrator.InterruptWatches()
 		fx.sleep(time.Millisecond)
 		fx.expectRequests("wake hello 1")
 	})
@@ -273,7 +273,7 @@ func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.Add("hello", nil)
 		fx.sleep(time.Millisecond)
-		fx.orchestrator.Interrupt() // the scalers' snapshots are stale for a moment
+		fx.orchestrator.InterruptWatches() // the scalers' snapshots are stale for a moment
 		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
 		fx.broadcastWake("hello")
 		fx.sleep(time.Second)
@@ -290,7 +290,7 @@ func TestWakeRightAfterScaleToZero(t *testing.T) {
 		fx.sleep(200 * time.Millisecond)
 		f := fx.orchestrator.Get("hello")
 		if _, err := fx.orchestrator.Scale(t.Context(),
-			orchestrator.Request{Function: "hello", IfRevision: f.Revision}); err != nil {
+			orchestrator.ScaleRequest{Function: "hello", IfRevision: f.Revision}); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

@@ -40,12 +40,12 @@ func ParseHostRules(items []string) (HostRules, error) {
 func (r HostRules) refusalReason(namespace, host string) string {
 	hasOwnRules, conflictingRule := false, ""
 	for _, rule := range r.rules {
-		switch covers := rule.pattern == host || function.HostCovers(rule.pattern, host); {
+		switch covers := rule.pattern == host || function.WildcardMatchesHost(rule.pattern, host); {
 		case covers && rule.namespace == namespace:
 			return ""
 		case rule.namespace == namespace:
 			hasOwnRules = true
-		case covers || function.HostCovers(host, rule.pattern):
+		case covers || function.WildcardMatchesHost(host, rule.pattern):
 			conflictingRule = rule.pattern + " to the namespace " + rule.namespace
 		}
 	}

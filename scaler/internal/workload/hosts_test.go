@@ -55,7 +55,7 @@ func TestHostNameHasOneOwner(t *testing.T) {
 	noon := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	newFunction := func(name, namespace string, age time.Duration, hosts ...string) *Function {
 		return &Function{
-			Workload: orchestrator.Workload{Name: name, Namespace: namespace, Created: noon.Add(-age)},
+			Workload: orchestrator.Workload{Name: name, Namespace: namespace, CreatedAt: noon.Add(-age)},
 			Spec:     &function.Specification{Hosts: hosts},
 		}
 	}

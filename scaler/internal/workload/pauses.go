@@ -50,7 +50,7 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 
 // PauseSubject returns the name under which a pause of the function is stored.
 func (s *Set) PauseSubject(fn *Function) string {
-	return hold.Subject(fn.Name, fn.Namespace, s.Namespace)
+	return hold.PauseSubject(fn.Name, fn.Namespace, s.Namespace)
 }
 
 // PausesKnown reports whether the pauses have been read. Until then, no function may be started.
@@ -61,7 +61,7 @@ func (v *Snapshot) PausedSince(f *Function) (since time.Time, paused bool) {
 	if len(v.pauses.pausedAt) == 0 || f.Kind == wire.KindWorker {
 		return time.Time{}, false
 	}
-	since, paused = v.pauses.pausedAt[hold.Subject(f.Name, f.Namespace, v.pauses.ownNamespace)]
+	since, paused = v.pauses.pausedAt[hold.PauseSubject(f.Name, f.Namespace, v.pauses.ownNamespace)]
 	return since, paused
 }
 

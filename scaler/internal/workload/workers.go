@@ -120,12 +120,12 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		Workload: orchestrator.Workload{
 			Key: wire.KindWorker + "/" + record.GetName(), Name: record.GetName(), Kind: wire.KindWorker,
 			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), Wanted: len(workers),
-			Fixed: true, FixedBy: "workers, which dial in",
+			ExternallyManaged: true, ManagedBy: "workers, which dial in",
 		},
 		FirstSeenAt: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
 	}
 	if len(workers) == 0 {
-		fn.FixedBy += "; none is connected"
+		fn.ManagedBy += "; none is connected"
 	}
 	spec, err := function.Decode(record.GetSpecification())
 	if err != nil {
@@ -140,7 +140,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		}
 		r := orchestrator.Replica{
 			Name: wire.WorkerName(w.GetId()), Instance: w.GetId(), Phase: orchestrator.Ready, WasReady: true,
-			Worker: &orchestrator.Worker{Edge: w.GetEdge(), Session: w.GetSession()},
+			Worker: &orchestrator.Worker{EdgeAddress: w.GetEdge(), Session: w.GetSession()},
 		}
 		if w.GetSilent() {
 			r.Phase, r.Detail = orchestrator.NotReady, "the worker answers no ping"

@@ -38,10 +38,10 @@ type Function struct {
 
 // createdAt returns the workload's creation time, or when it was first seen if the orchestrator gives none.
 func (f *Function) createdAt() time.Time {
-	if f.Created.IsZero() {
+	if f.CreatedAt.IsZero() {
 		return f.FirstSeenAt
 	}
-	return f.Created
+	return f.CreatedAt
 }
 
 // ReadyReplicas counts the replicas the orchestrator calls ready.
@@ -244,7 +244,7 @@ func (s *Set) Component(component orchestrator.Component) {
 }
 
 // Lost implements orchestrator.Sink. It is called when the orchestrator's watch is disconnected.
-func (s *Set) Lost(error) {
+func (s *Set) WatchLost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watchConnected = false

@@ -62,7 +62,7 @@ func TestResetRemovesUnlistedWorkloads(t *testing.T) {
 	workloads, _ := newSet()
 	workloads.Reset([]orchestrator.Workload{newWorkload("a"), newWorkload("b")},
 		[]orchestrator.Component{{Name: "edge-0", Alive: true}})
-	workloads.Lost(errors.New("gone"))
+	workloads.WatchLost(errors.New("gone"))
 	if snapshot := workloads.Snapshot(); snapshot.WatchConnected || !snapshot.Synced || len(snapshot.Functions) != 2 {
 		t.Errorf("after a loss: %+v", snapshot)
 	}
@@ -129,7 +129,7 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 		"workload":  func() { workloads.Workload(newWorkload("a")); workloads.Workload(newWorkload("b")) },
 		"deleted":   func() { workloads.Deleted("a") },
 		"component": func() { workloads.Component(orchestrator.Component{Name: "edge-0"}) },
-		"lost":      func() { workloads.Lost(nil) },
+		"lost":      func() { workloads.WatchLost(nil) },
 	} {
 		change()
 		select {
@@ -139,7 +139,7 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 		}
 	}
 	workloads.StopNotify(changed)
-	workloads.Lost(nil)
+	workloads.WatchLost(nil)
 	if len(changed) != 0 {
 		t.Error("notified after StopNotify")
 	}

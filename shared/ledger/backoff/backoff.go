@@ -22,7 +22,7 @@ func Delay(failures int) time.Duration {
 
 // NextCrashCount returns the number of consecutive crashes, given the previous number and the uptime of the replica
 // that has just crashed.
-func Crashes /*→NextCrashCount*/ (previousCount int, uptime time.Duration) int {
+func NextCrashCount(previousCount int, uptime time.Duration) int {
 	if uptime > ResetAfter {
 		return 1
 	}

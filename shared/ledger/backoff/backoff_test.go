@@ -19,7 +19,7 @@ func TestBackoffDoublesToHalfAMinute(t *testing.T) {
 func TestCrashCountResetsAfterTenSecondsOfUptime(t *testing.T) {
 	t.Parallel()
 	for uptime, want := range map[time.Duration]int{0: 4, 10 * time.Second: 4, 10*time.Second + 1: 1} {
-		if got := backoff.Crashes(3, uptime); got != want {
+		if got := backoff.NextCrashCount(3, uptime); got != want {
 			t.Errorf("crash count after an uptime of %v = %d, want %d", uptime, got, want)
 		}
 	}

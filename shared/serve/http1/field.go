@@ -31,7 +31,7 @@ func (p *headerParser) parse(lines string, lineCount int, accept func(name, valu
 	for i := 0; lines != ""; i++ {
 		var line string
 		line, lines = cutLine(lines)
-		name, value, ok := Field(line)
+		name, value, ok := ParseField(line)
 		if !ok || !accept(name, value) {
 			return nil
 		}
@@ -83,7 +83,7 @@ func trimBlanks(s string) string {
 
 // ParseField parses a line of the form `Name: value`, and returns the name in canonical form. The name may
 // contain only letters, digits and hyphens, and the value must satisfy IsPrintable.
-func Field /*→ParseField*/ (line string) (name, value string, ok bool) {
+func ParseField(line string) (name, value string, ok bool) {
 	colon := strings.IndexByte(line, ':')
 	if colon <= 0 {
 		return "", "", false
@@ -105,11 +105,11 @@ func Field /*→ParseField*/ (line string) (name, value string, ok bool) {
 	if !isCanonical {
 		name = textproto.CanonicalMIMEHeaderKey(name)
 	}
-	return name, value, Printable(value)
+	return name, value, IsPrintable(value)
 }
 
 // IsPrintable reports whether s contains only visible ASCII characters, spaces and tabs.
-func Printable /*→IsPrintable*/ (s string) bool {
+func IsPrintable(s string) bool {
 	for _, c := range []byte(s) {
 		if c < ' ' && c != '\t' || c > '~' {
 			return false
@@ -120,7 +120,7 @@ func Printable /*→IsPrintable*/ (s string) bool {
 
 // ParseContentLength parses a Content-Length. It returns -1 unless digits is 1 to 15 decimal digits, a form that all
 // parsers agree on.
-func Length /*→ParseContentLength*/ (digits string) (length int64) {
+func ParseContentLength(digits string) (length int64) {
 	const maxDigits = 15
 	if digits == "" || len(digits) > maxDigits {
 		return -1

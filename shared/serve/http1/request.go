@@ -47,11 +47,11 @@ func BufferedBody(body io.ReadCloser) []byte {
 // A simple request keeps its connection open, has a common method and one Host, has either no body or a
 // Content-Length, and has no field that negotiates anything about the connection.
 func ReadRequest(ctx context.Context, b []byte) (r *http.Request, size int) {
-	return new(Requests).Read(ctx, b)
+	return new(RequestParser).Read(ctx, b)
 }
 
 // RequestParser parses successive requests, reusing its memory. The zero value is ready for use.
-type Requests /*→RequestParser*/ struct {
+type RequestParser struct {
 	request http.Request
 	url     url.URL
 	body    Body
@@ -59,7 +59,7 @@ type Requests /*→RequestParser*/ struct {
 }
 
 // Read is like ReadRequest, but the request is valid only until the next Read. Its strings stay valid.
-func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
+func (p *RequestParser) Read(ctx context.Context, b []byte) (r *http.Request, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0
@@ -88,7 +88,7 @@ func (p *Requests) Read(ctx context.Context, b []byte) (r *http.Request, size in
 	if len(lengths) == 0 {
 		return r, size
 	}
-	r.ContentLength = Length(lengths[0])
+	r.ContentLength = ParseContentLength(lengths[0])
 	if r.ContentLength > 0 {
 		bodyStart := size
 		size += int(r.ContentLength)
@@ -122,7 +122,7 @@ func parseRequestLine(line string) (method, target string, ok bool) {
 
 // parseTarget is url.ParseRequestURI with a shortcut for the common paths that need no decoding. It returns
 // nil if the target is invalid.
-func (p *Requests) parseTarget(target string) *url.URL {
+func (p *RequestParser) parseTarget(target string) *url.URL {
 	path, query, hasQuery := strings.Cut(target, "?")
 	for _, c := range []byte(path) {
 		switch {
@@ -142,7 +142,7 @@ func isSimpleRequestField(name, value string) bool {
 	case "Connection":
 		return strings.EqualFold(value, "keep-alive")
 	case "Content-Length":
-		return Length(value) >= 0
+		return ParseContentLength(value) >= 0
 	case "Host":
 		return isSimpleHost(value)
 	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma":

@@ -14,7 +14,7 @@ import (
 // open. Its body points into r's buffer, and is valid only until the next read from r.
 func ReadResponse(r *bufio.Reader) *http.Response {
 	buffered, _ := r.Peek(r.Buffered()) // cannot fail for buffered bytes
-	resp, size := new(Responses).Read(buffered)
+	resp, size := new(ResponseParser).Read(buffered)
 	if resp != nil {
 		_, _ = r.Discard(size) // cannot fail either
 	}
@@ -22,7 +22,7 @@ func ReadResponse(r *bufio.Reader) *http.Response {
 }
 
 // ResponseParser parses successive responses, reusing its memory. The zero value is ready for use.
-type Responses /*→ResponseParser*/ struct {
+type ResponseParser struct {
 	response http.Response
 	body     Body
 	parser   headerParser
@@ -31,7 +31,7 @@ type Responses /*→ResponseParser*/ struct {
 // Read is like ReadResponse for the response at the start of b, and also returns its size in bytes. A nil
 // response with a positive size is simple but incomplete. The response is valid until the next Read, and its
 // body points into b.
-func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
+func (r *ResponseParser) Read(b []byte) (resp *http.Response, size int) {
 	headerEnd, lineCount := findHeaderEnd(b)
 	if headerEnd < 0 {
 		return nil, 0
@@ -46,7 +46,7 @@ func (r *Responses) Read(b []byte) (resp *http.Response, size int) {
 	if len(lengths) != 1 {
 		return nil, 0
 	}
-	length, bodyStart := Length(lengths[0]), headerEnd+len("\r\n")
+	length, bodyStart := ParseContentLength(lengths[0]), headerEnd+len("\r\n")
 	size = bodyStart + int(length)
 	if length > int64(len(b)-bodyStart) {
 		return nil, size
@@ -67,10 +67,10 @@ const statusLinePrefix = "HTTP/1.1 "
 // malformed, or the status is informational or never has a body.
 func parseStatusLine(line string) (status int) {
 	digits, ok := strings.CutPrefix(line, statusLinePrefix)
-	if !ok || len(digits) < 4 || digits[3] != ' ' || !Printable(line) {
+	if !ok || len(digits) < 4 || digits[3] != ' ' || !IsPrintable(line) {
 		return 0
 	}
-	status = int(Length(digits[:3]))
+	status = int(ParseContentLength(digits[:3]))
 	if status < http.StatusOK || status > 599 || status == http.StatusNoContent || status == http.StatusNotModified {
 		return 0
 	}
@@ -81,7 +81,7 @@ func parseStatusLine(line string) (status int) {
 func isSimpleResponseField(name, value string) bool {
 	switch name {
 	case "Content-Length":
-		return Length(value) >= 0
+		return ParseContentLength(value) >= 0
 	case "Connection":
 		return strings.EqualFold(value, "keep-alive") // nginx and Node send this in every response
 	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // http.ReadResponse rewrites Pragma

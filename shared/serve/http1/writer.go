@@ -129,7 +129,7 @@ func declaredLength(values []string) int64 {
 	if len(values) == 0 {
 		return -1
 	}
-	if n := Length(values[0]); n >= 0 {
+	if n := ParseContentLength(values[0]); n >= 0 {
 		return n
 	}
 	n, err := strconv.ParseInt(values[0], 10, 64)

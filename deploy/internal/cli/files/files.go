@@ -35,7 +35,7 @@ Files and folders whose names begin with a dot are not served, but for .well-kno
 func New(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "files [FOLDER]", Short: "Serve the files of a folder, as for a static site", Long: longHelp,
-		GroupID: cli.System,
+		GroupID: cli.HelpGroupSystem,
 		Args:    cli.ArgsBetween(0, 1, ""),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir := "."
@@ -47,9 +47,9 @@ func New(environ []string) *cobra.Command {
 				return fmt.Errorf("finding the folder: %w", err)
 			}
 			if info, err := os.Stat(dir); err != nil {
-				return program.Misusef("%w", err)
+				return program.UsageErrorf("%w", err)
 			} else if !info.IsDir() {
-				return program.Misusef("%s is no folder", dir)
+				return program.UsageErrorf("%s is no folder", dir)
 			}
 			port := "0"
 			for _, line := range environ {

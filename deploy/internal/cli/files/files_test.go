@@ -126,8 +126,8 @@ func TestHandlerServesOnlyVisibleFiles(t *testing.T) {
 func TestCommandServesUntilCanceled(t *testing.T) {
 	t.Parallel()
 	read, write := io.Pipe()
-	root := cli.Group(&cobra.Command{Use: "slimfaas", SilenceErrors: true, SilenceUsage: true})
-	root.AddGroup(&cobra.Group{ID: cli.System})
+	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas", SilenceErrors: true, SilenceUsage: true})
+	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem})
 	root.AddCommand(New([]string{"PORT=0"}))
 	root.SetArgs([]string{"files", writeTestSite(t)})
 	root.SetOut(write)

@@ -53,7 +53,7 @@ const (
 func New(environ []string, programs ProgramSource) *cobra.Command {
 	o := &options{environ: environ, programSource: programs}
 	c := &cobra.Command{
-		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.System,
+		Use: "local", Short: "Run SlimFaas on this machine, without containers", Long: longHelp, GroupID: cli.HelpGroupSystem,
 	}
 	flags := c.PersistentFlags()
 	flags.StringArrayVarP(&o.files, "file", "f", nil, "manifest (default slimfaas.local.yaml)")
@@ -79,7 +79,7 @@ func New(environ []string, programs ProgramSource) *cobra.Command {
 	}
 	version := &cobra.Command{
 		Use: "version", Short: "Print the version", Args: noArgs,
-		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.Describe("local")) },
+		Run: func(c *cobra.Command, _ []string) { fmt.Fprintln(c.OutOrStdout(), obs.VersionLine("local")) },
 	}
 	help := &cobra.Command{
 		Use: "help", Short: "Show this help", Hidden: true, Args: noArgs,
@@ -134,13 +134,13 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	vars := manifest.NewVariables(environ)
 	shadowedNames, err := vars.AddFiles(envFiles)
 	if err != nil {
-		return nil, program.Misusef("%w", err)
+		return nil, program.UsageErrorf("%w", err)
 	}
 	files = splitFileList(files)
 	if len(files) == 0 {
 		files = []string{DefaultFile}
 		if _, err := os.Stat(DefaultFile); errors.Is(err, fs.ErrNotExist) {
-			return nil, program.Misusef(
+			return nil, program.UsageErrorf(
 				"%s: cannot be read: there is none here. Name a manifest with -f, or type `slimfaas init`, which writes one "+
 					"for the application of this folder", DefaultFile)
 		}
@@ -162,7 +162,7 @@ func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
 func asUsageError(err error) error {
 	var invalid manifest.InvalidError
 	if errors.As(err, &invalid) {
-		return program.Misusef("%w", err)
+		return program.UsageErrorf("%w", err)
 	}
 	return err
 }
@@ -233,8 +233,8 @@ func (o *options) missingProgramWarnings(m *manifest.Manifest) (warnings []strin
 
 // Main runs a command line of bin/local.
 func Main(ctx context.Context, args []string, t program.Terminal) int {
-	root := cli.Group(&cobra.Command{Use: "slimfaas"})
-	root.AddGroup(&cobra.Group{ID: cli.System, Title: "Commands:"})
+	root := cli.AsParentCommand(&cobra.Command{Use: "slimfaas"})
+	root.AddGroup(&cobra.Group{ID: cli.HelpGroupSystem, Title: "Commands:"})
 	root.AddCommand(New(t.Environ, SameDirectory))
 	return cli.Main(ctx, root, append([]string{"local"}, args...), t)
 }

@@ -63,7 +63,7 @@ func FindRunningStacks(ctx context.Context, dir string, environ []string) (stack
 
 // fetchStatus requests the status from the supervisor of a state directory.
 func fetchStatus(ctx context.Context, dir string) (wire.LocalStatus, error) {
-	token, err := secret.Read(filepath.Join(dir, "secrets"), keys.Local)
+	token, err := secret.Read(filepath.Join(dir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return wire.LocalStatus{}, fmt.Errorf("nothing has run in %s: %w", dir, err)
 	}
@@ -128,7 +128,7 @@ func (o *options) statusCommand() *cobra.Command {
 			return cli.PrintJSON(c.OutOrStdout(), status)
 		}
 		fmt.Fprintf(c.OutOrStdout(), "%s  %s\n\n", status.Name, status.URL)
-		return cli.Table(c.OutOrStdout(), statusRows(status))
+		return cli.PrintTable(c.OutOrStdout(), statusRows(status))
 	}
 	return c
 }

@@ -56,15 +56,15 @@ type commandOrigin struct{ command, sourceFile string }
 // application instead.
 func (o *options) loadApplication(dir string, args []string) (*application, error) {
 	if o.name != "" && !manifest.IsValidFunctionName(o.name) {
-		return nil, program.Misusef("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
+		return nil, program.UsageErrorf("%q cannot be the name of a function: use %s", o.name, manifest.FunctionNameRule)
 	}
 	_, err := os.Stat(filepath.Join(dir, local.DefaultFile))
 	if len(args) > 0 && len(o.files) > 0 {
-		return nil, program.Misusef("give a manifest or a command, not both")
+		return nil, program.UsageErrorf("give a manifest or a command, not both")
 	}
 	if len(args) == 0 && (len(o.files) > 0 || !errors.Is(err, fs.ErrNotExist)) {
 		if o.saveManifest {
-			return nil, program.Misusef("--save writes what was found without a manifest, and there is one")
+			return nil, program.UsageErrorf("--save writes what was found without a manifest, and there is one")
 		}
 		m, err := local.Read(o.files, o.envFiles, o.environ)
 		if err != nil {
@@ -104,7 +104,7 @@ func (o *options) applyNameFlag(a *application) error {
 		return nil
 	}
 	if len(a.manifest.Functions) != 1 {
-		return program.Misusef("--name is for one function, and here are %d: the manifest names them",
+		return program.UsageErrorf("--name is for one function, and here are %d: the manifest names them",
 			len(a.manifest.Functions))
 	}
 	oldName := a.manifest.Functions[0].Name
@@ -119,7 +119,7 @@ func saveManifest(dir string, a *application) error {
 	//nolint:gosec // not secret
 	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
-		return program.Misusef("%s is there already: remove it first", local.DefaultFile)
+		return program.UsageErrorf("%s is there already: remove it first", local.DefaultFile)
 	}
 	if err != nil {
 		return fmt.Errorf("saving the manifest: %w", err)

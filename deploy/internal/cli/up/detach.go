@@ -73,7 +73,7 @@ func startAndAwaitReady(ctx context.Context, child *exec.Cmd, sessions sessionRe
 		_ = child.Wait() // the child has written the reason for its exit to the log
 	}()
 	for !sessions.isReady(child.Process.Pid) {
-		if !notify.Pause(ctx, pollInterval) {
+		if !notify.Sleep(ctx, pollInterval) {
 			_ = child.Process.Signal(syscall.SIGTERM) // fails only if it has exited
 			<-exited
 		}

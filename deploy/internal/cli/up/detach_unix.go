@@ -29,7 +29,7 @@ func lockFile(ctx context.Context, path string) (release func(), err error) {
 		if err == nil {
 			return func() { file.Close() }, nil
 		}
-		if !errors.Is(err, unix.EWOULDBLOCK) || !notify.Pause(ctx, pollInterval) {
+		if !errors.Is(err, unix.EWOULDBLOCK) || !notify.Sleep(ctx, pollInterval) {
 			file.Close()
 			return nil, fmt.Errorf("waiting for the lock %s: %w", path, errors.Join(ctx.Err(), err))
 		}

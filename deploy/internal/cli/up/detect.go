@@ -15,7 +15,7 @@ import (
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
 	detected, err := detect.DetectNamed(name, dir, argv, environ)
 	if err != nil {
-		return nil, program.Misusef("%w", err) // a usage error
+		return nil, program.UsageErrorf("%w", err) // a usage error
 	}
 	m, err := manifest.ReadText(filepath.Join(dir, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 // NewDown returns the command that stops what `slimfaas up` runs for the working directory.
 func NewDown(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "down", Short: "Stop what `slimfaas up` runs for this folder", GroupID: cli.System,
+		Use: "down", Short: "Stop what `slimfaas up` runs for this folder", GroupID: cli.HelpGroupSystem,
 		Long: `Stop this folder's functions, processes and jobs gracefully, as Ctrl-C does, and wait until they have exited.
 
 Other folders keep running. Pending async calls are kept for the next ` + "`slimfaas up`.",
@@ -84,7 +84,7 @@ func (s runningSession) stop(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("stopping `slimfaas up` (pid %d): %w", s.pid, err)
 	}
 	for !s.hasExited() {
-		if !notify.Pause(ctx, pollInterval) {
+		if !notify.Sleep(ctx, pollInterval) {
 			return fmt.Errorf("no longer waiting; the shutdown continues: %w", ctx.Err())
 		}
 	}

@@ -72,7 +72,7 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 			}
 			return
 		}
-		notify.Pause(ctx, logPollInterval)
+		notify.Sleep(ctx, logPollInterval)
 	}
 }
 

@@ -15,7 +15,7 @@ func NewInit(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use: "init [-- COMMAND…]", Aliases: []string{"new"}, Short: "Write a manifest for the web application in this folder",
 		Long: "Write " + local.DefaultFile +
-			" for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.System,
+			" for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.HelpGroupSystem,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error {
 			dir, err := os.Getwd()

@@ -47,7 +47,7 @@ type session struct {
 
 	logs           *logFollower
 	client         *localapi.Client
-	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
+	joinResult     wire.LocalJoinEvent // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
 }
 
@@ -72,7 +72,7 @@ func (s *session) run(ctx context.Context) error {
 		}
 		joinStartedAt := time.Now()
 		err := s.join(ctx, request)
-		var refused *localapi.Refused
+		var refused *localapi.JoinRejectedError
 		switch {
 		case ctx.Err() != nil:
 			s.awaitShutdown()
@@ -85,7 +85,7 @@ func (s *session) run(ctx context.Context) error {
 			if unavailableSince.IsZero() {
 				unavailableSince = joinStartedAt
 			}
-			notify.Pause(ctx, pollInterval)
+			notify.Sleep(ctx, pollInterval)
 		case errors.As(err, &refused):
 			return err
 		case !crashedAt.IsZero() && time.Since(joinStartedAt) < minStableUptime:
@@ -104,11 +104,11 @@ func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	return s.client.Join(ctx, request, func(reply wire.LocalJoined) {
+	return s.client.Join(ctx, request, func(reply wire.LocalJoinEvent) {
 		switch reply.Type {
-		case wire.LocalJoinedHere:
+		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply
-		case wire.LocalJoinedReady:
+		case wire.LocalJoinEventReady:
 			s.printSummary()
 			wg.Go(func() { s.reportManifestEdits(ctx) })
 			wg.Go(func() { s.streamOutput(ctx) })
@@ -219,7 +219,7 @@ func (s *session) streamOutput(ctx context.Context) {
 			}
 			return true
 		})
-		notify.Pause(ctx, pollInterval)
+		notify.Sleep(ctx, pollInterval)
 	}
 }
 
@@ -273,7 +273,7 @@ func (s *session) awaitShutdown() {
 		if !s.isStillRunning(status) {
 			return
 		}
-		notify.Pause(ctx, pollInterval)
+		notify.Sleep(ctx, pollInterval)
 	}
 }
 

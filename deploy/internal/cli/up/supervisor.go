@@ -63,7 +63,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 			return nil, fmt.Errorf("SlimFaas does not start: %s", l.exitReason())
 		default:
 		}
-		if !notify.Pause(ctx, pollInterval) {
+		if !notify.Sleep(ctx, pollInterval) {
 			stop()
 			return nil, fmt.Errorf("waiting for SlimFaas to start: %w (its log: %s)",
 				ctx.Err(), filepath.Join(l.stateDir, supervisorLogName))
@@ -73,7 +73,7 @@ func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*l
 
 // tryConnect returns a client for the running supervisor, or nil if none responds.
 func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
-	token, err := secret.Read(filepath.Join(l.stateDir, "secrets"), keys.Local)
+	token, err := secret.Read(filepath.Join(l.stateDir, "secrets"), keys.AgentTokenFile)
 	if err != nil {
 		return nil
 	}

@@ -45,7 +45,7 @@ func New(environ []string) *cobra.Command {
 	c := &cobra.Command{
 		Use: "up [-- COMMAND…]", Short: "Run the web application in this folder, and let it sleep when nobody calls it",
 		Long: longHelp, Example: examples,
-		GroupID: cli.System, ValidArgsFunction: cobra.NoFileCompletions,
+		GroupID: cli.HelpGroupSystem, ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, args) },
 	}
 	flags := c.Flags()

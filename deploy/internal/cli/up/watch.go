@@ -99,7 +99,7 @@ func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart)
 	if s.supervisorIsEarlierRelease() {
 		return s.restartThroughEdge(ctx, request)
 	}
-	_, result, err := s.client.Change(ctx, wire.LocalPathRestart, request)
+	_, result, err := s.client.PostScaleRequest(ctx, wire.LocalPathRestart, request)
 	if err == nil && result.Error != "" {
 		return errors.New(result.Error)
 	}
@@ -128,7 +128,7 @@ func (s *session) reportManifestEdits(ctx context.Context) {
 		remedy = "run `slimfaas down`, then `slimfaas up -d`"
 	}
 	lastContents := map[string][]byte{}
-	for isFirstPoll := true; isFirstPoll || notify.Pause(ctx, manifestPollInterval); isFirstPoll = false {
+	for isFirstPoll := true; isFirstPoll || notify.Sleep(ctx, manifestPollInterval); isFirstPoll = false {
 		for _, path := range s.app.sourceFiles {
 			var content []byte
 			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // reading a pipe could block

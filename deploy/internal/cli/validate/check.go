@@ -171,9 +171,9 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 			r.Findings = append(r.Findings, Finding{Line: n.Line, Name: name, IsError: isError, Text: text})
 		}
 	}
-	if job.Annotated(annotations) {
+	if job.IsJob(annotations) {
 		r.JobCount++
-		_, errs := job.Configuration{}.With(annotations)
+		_, errs := job.Configuration{}.WithAnnotations(annotations)
 		for _, configErr := range errs {
 			addFindings(true, configErr.Error())
 		}
@@ -200,7 +200,7 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 
 // didYouMean returns a suggestion of the closest known name, or "".
 func didYouMean(name string, known []string) string {
-	if nearest := typed.Nearest(name, known); nearest != "" {
+	if nearest := typed.ClosestMatch(name, known); nearest != "" {
 		return "; did you mean " + nearest + "?"
 	}
 	return ""

@@ -25,7 +25,7 @@ func (r *Report) checkDependents(n *yaml.Node) {
 	for _, name := range slices.Sorted(maps.Keys(services)) {
 		dependent := services[name]
 		labels := readListOrMapping(&dependent.Labels)
-		if function.IsFunction(labels) || job.Annotated(labels) || function.IsSlimFaasImage(dependent.Image) {
+		if function.IsFunction(labels) || job.IsJob(labels) || function.IsSlimFaasImage(dependent.Image) {
 			continue
 		}
 		for _, dependencyName := range slices.Sorted(maps.Keys(readListOrMapping(&dependent.DependsOn))) {

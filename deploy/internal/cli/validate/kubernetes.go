@@ -71,7 +71,8 @@ func (r *Report) checkObject(n *yaml.Node) {
 	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
 		r.warn(spec.Replicas.Line, name, function.ReplicasWarning)
 	}
-	if warning := function.VolumeProtection(annotations); warning != "" && spec.Retention.WhenScaled.Value == "Delete" {
+	if warning := function.ExplainScaleDownBlockedByVolumes(annotations); warning != "" &&
+		spec.Retention.WhenScaled.Value == "Delete" {
 		r.warn(spec.Retention.WhenScaled.Line, name, warning)
 	}
 	r.workloads = append(r.workloads, workload{n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels})

@@ -96,13 +96,13 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	j, jobExists := r.jobs[request.Job]
 	switch {
 	case !jobExists && !r.opts.DynamicJobs:
-		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknown)
+		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknownFunction)
 	case request.Name == "" || strings.Trim(request.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", localapi.ErrInvalid, request.Name)
 	case r.runs[request.Name] != nil:
 		return r.runStates.Run(request.Name), nil
 	}
-	for _, variable := range j.Configuration.Fill(requested).Environments {
+	for _, variable := range j.Configuration.ApplyToRun(requested).Environments {
 		if variable.SecretRef != nil || variable.ConfigMapRef != nil || variable.FieldRef != nil ||
 			variable.ResourceFieldRef != nil {
 			return wire.LocalRun{}, fmt.Errorf("starting %s: %w: the variable %s refers to an object of Kubernetes",
@@ -121,7 +121,7 @@ func (r *Runner) startOrWait(rn *run, state wire.LocalRun) {
 	j, jobExists := r.jobs[rn.job]
 	rn.presence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
 	if jobExists {
-		rn.effectiveConfig = j.Configuration.Fill(rn.requestedConfig)
+		rn.effectiveConfig = j.Configuration.ApplyToRun(rn.requestedConfig)
 		r.runGoroutines.Go(func() { r.runWithRetries(j, rn) })
 	} else {
 		rn.presence, state.Detail = jobAbsent, "its job is not here: it waits for `slimfaas up` in the folder of the job"
@@ -203,7 +203,7 @@ func (r *Runner) finishRun(rn *run, isFinal, timedOut bool, exitCode int, detail
 	r.publishResult(rn, isFinal, func(published *wire.LocalRun) {
 		published.State = wire.LocalRunSucceeded
 		if timedOut {
-			detail = strings.TrimSuffix(job.PastDeadline+"; "+detail, "; ")
+			detail = strings.TrimSuffix(job.ReasonDeadlineExceeded+"; "+detail, "; ")
 		}
 		if exitCode != 0 || timedOut {
 			published.State = wire.LocalRunFailed
@@ -240,7 +240,7 @@ func (r *Runner) runAttempt(
 	})
 	process, err := r.opts.Host.Start(process.Spec{
 		Name: rn.name, Argv: slices.Concat(j.Command, rn.effectiveConfig.Args), Dir: j.Dir,
-		Env: r.buildEnv(j, rn), OutputTailBytes: wire.LocalRunOutput, Owner: notice.Job(j.Name),
+		Env: r.buildEnv(j, rn), OutputTailBytes: wire.MaxLocalRunOutputBytes, Owner: notice.Job(j.Name),
 		GracePeriod: cmp.Or(j.ShutdownTimeout, defaultGracePeriod),
 	})
 	if err != nil {

@@ -104,7 +104,7 @@ func newStartRequest(
 	t *testing.T, configuration job.Configuration, name string, request job.Request,
 ) wire.LocalRunStart {
 	t.Helper()
-	runConfig, err := configuration.Run(request, job.Internal)
+	runConfig, err := configuration.NewRun(request, job.InternalCaller)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +124,7 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 		run.StartedUnixMs == 0 {
 		t.Errorf("%+v", run)
 	}
-	if err := r.DropRun("ends", 4); !errors.Is(err, localapi.ErrEpoch) {
+	if err := r.DropRun("ends", 4); !errors.Is(err, localapi.ErrStaleEpoch) {
 		t.Errorf("a deposed leader dropped it: %v", err)
 	}
 	var log strings.Builder
@@ -135,7 +135,7 @@ func TestFinishedRunKeepsOutputUntilDropped(t *testing.T) {
 		t.Error(err)
 	}
 	waitForState(wire.LocalEventRunDeleted)
-	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknown) {
+	if err := r.Output(t.Context(), &log, "ends", 2, false); !errors.Is(err, localapi.ErrUnknownFunction) {
 		t.Errorf("the dropped run still has output: %v", err)
 	}
 }
@@ -188,7 +188,7 @@ func TestRunFailsAfterItsDeadline(t *testing.T) {
 			})
 			run := waitForState(wire.LocalRunFailed)
 			elapsedMs := run.EndedUnixMs - run.StartedUnixMs
-			if !strings.HasPrefix(run.Detail, job.PastDeadline) || run.Output != "begun\n" || elapsedMs < 900 ||
+			if !strings.HasPrefix(run.Detail, job.ReasonDeadlineExceeded) || run.Output != "begun\n" || elapsedMs < 900 ||
 				elapsedMs > 9_000 {
 				t.Errorf("after %d ms it is %+v", elapsedMs, run)
 			}

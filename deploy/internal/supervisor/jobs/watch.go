@@ -31,7 +31,7 @@ func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines
 		err = r.opts.Host.CopyLog(ctx, w, name, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
-		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknown)
+		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)
 	}
 	return err
 }

@@ -137,7 +137,7 @@ func NewHost(o Options) (*Host, error) {
 	}
 	h := &Host{
 		opts: o, devNull: null,
-		startRequests: make(chan startRequest), sweepRequested: notify.New(), sigchld: make(chan os.Signal, 1),
+		startRequests: make(chan startRequest), sweepRequested: notify.NewSignal(), sigchld: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
 		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{},
 		lastWarnings: map[notice.Owner][]string{},
@@ -262,7 +262,7 @@ func (h *Host) forkOne(r startRequest) (*Process, error) {
 	p := &Process{
 		Name: r.spec.Name, PID: pid, StartedAt: time.Now(), host: h, mark: r.mark,
 		exited: make(chan struct{}), done: make(chan struct{}), outputDone: make(chan struct{}),
-		stopRequested: notify.New(), killRequested: notify.New(),
+		stopRequested: notify.NewSignal(), killRequested: notify.NewSignal(),
 	}
 	if info, err := readProcess(pid); err == nil {
 		p.startTicks = info.startTicks

@@ -149,12 +149,12 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 
 // Scale sets the number of replicas. It rejects a request whose epoch (the scaler's fencing token) or
 // revision is outdated.
-func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
+func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]
 	if w != nil && f.stopping {
-		return f.publisher.Scaled(s.Function), fmt.Errorf("scaling %s: %w", s.Function, localapi.ErrStopping)
+		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("scaling %s: %w", s.Function, localapi.ErrStopping)
 	}
 	mustScale, err := f.publisher.AdmitScale(s)
 	if mustScale {
@@ -162,17 +162,17 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 		w.scaledForRestart = s.End // the scaler sets End when it scales down for a restart
 		f.setDesiredReplicas(w, s.Replicas, s.Victims)
 	}
-	return f.publisher.Scaled(s.Function), err
+	return f.publisher.ScaleResponse(s.Function), err
 }
 
 // Wake scales a function from zero to ReplicasAtStart, or at least 1. It succeeds without a change if the
 // function already has replicas.
-func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
+func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]
 	if w != nil && f.stopping {
-		return f.publisher.Scaled(s.Function), fmt.Errorf("waking %s: %w", s.Function, localapi.ErrStopping)
+		return f.publisher.ScaleResponse(s.Function), fmt.Errorf("waking %s: %w", s.Function, localapi.ErrStopping)
 	}
 	asleep, err := f.publisher.AdmitWake(s)
 	if asleep {
@@ -180,7 +180,7 @@ func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 		f.opts.Log.Info("waking function", "fn", s.Function, "to", n)
 		f.setDesiredReplicas(w, n, nil)
 	}
-	return f.publisher.Scaled(s.Function), err
+	return f.publisher.ScaleResponse(s.Function), err
 }
 
 // setDesiredReplicas scales a workload to n replicas. New ones take the lowest free indexes; chooseToStop picks those

@@ -227,7 +227,7 @@ func TestWakeScalesOnlyFromZero(t *testing.T) {
 		localapi.ErrConflict) {
 		t.Errorf("waking under an old revision: %v, want a conflict", err)
 	}
-	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknown) {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: "nobody"}); !errors.Is(err, localapi.ErrUnknownFunction) {
 		t.Errorf("waking nobody: %v", err)
 	}
 }
@@ -245,7 +245,7 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 	}{
 		{"stale epoch", wire.LocalScale{
 			Function: fixture.functionName, Replicas: 0, Epoch: 6, IfRevision: current.Revision,
-		}, localapi.ErrEpoch},
+		}, localapi.ErrStaleEpoch},
 		{"stale revision", wire.LocalScale{
 			Function: fixture.functionName, Replicas: 0, Epoch: 7, IfRevision: current.Revision - 1,
 		}, localapi.ErrConflict},
@@ -253,19 +253,19 @@ func TestScaleRejectsStaleEpochAndRevision(t *testing.T) {
 		{"negative replica count", wire.LocalScale{
 			Function: fixture.functionName, Replicas: -1, Epoch: 7, IfRevision: current.Revision,
 		}, localapi.ErrInvalid},
-		{"unknown function", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknown},
+		{"unknown function", wire.LocalScale{Function: "nobody", Replicas: 1, Epoch: 7}, localapi.ErrUnknownFunction},
 		{"newer epoch, stale revision", wire.LocalScale{
 			Function: fixture.functionName, Replicas: 0, Epoch: 9, IfRevision: 1,
 		}, localapi.ErrConflict},
 		{"epoch older than that of the rejected request", wire.LocalScale{
 			Function: fixture.functionName, Replicas: 0, Epoch: 8, IfRevision: current.Revision,
-		}, localapi.ErrEpoch},
+		}, localapi.ErrStaleEpoch},
 	} {
 		scaled, err := fixture.fleet.Scale(c.scale)
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, err, c.want)
 		}
-		if !errors.Is(c.want, localapi.ErrUnknown) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
+		if !errors.Is(c.want, localapi.ErrUnknownFunction) && (scaled.Wanted != 1 || scaled.Revision != current.Revision) {
 			t.Errorf("%s: returned %+v, want the current state", c.name, scaled)
 		}
 	}

@@ -58,7 +58,8 @@ func TestRemoveDrainsFunctionAndFreesItsName(t *testing.T) {
 	if _, workloads := fixture.fleet.Status(); len(workloads) != 1 || workloads[0].Name != other.Name {
 		t.Errorf("when it has left there are %+v", workloads)
 	}
-	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); !errors.Is(err, localapi.ErrUnknown) {
+	if _, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName}); !errors.Is(err,
+		localapi.ErrUnknownFunction) {
 		t.Errorf("waking what has left: %v", err)
 	}
 	other.Name = fixture.functionName

@@ -127,7 +127,9 @@ func (m *monitor) needsForwarderProbe() bool {
 func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Context) error {
 	if m.needsForwarderProbe() {
 		// Hold succeeds if the connection stays open for the given time.
-		return func(ctx context.Context) error { return prober.Hold(ctx, host, port, minConnectionLifetime) }
+		return func(ctx context.Context) error {
+			return prober.ProbeIdleConnection(ctx, host, port, minConnectionLifetime)
+		}
 	}
 	check := m.health.nextCheck(now)
 	return func(ctx context.Context) error { return prober.Probe(ctx, host, port, &check) }

@@ -51,7 +51,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 		if outcome.wasReady {
 			uptime = time.Since(startedAt)
 		}
-		crashCount = backoff.Crashes(crashCount, uptime)
+		crashCount = backoff.NextCrashCount(crashCount, uptime)
 		restartDelay := backoff.Delay(crashCount)
 		detail := fmt.Sprintf("%s; crash %d, again in %v", outcome.reason, crashCount, restartDelay)
 		if f.opts.NoRestart {

@@ -22,7 +22,7 @@ func (f *Fleet) Restart(name string) error {
 	w := f.workloads[name]
 	switch {
 	case w == nil:
-		return fmt.Errorf("restarting %q: %w", name, localapi.ErrUnknown)
+		return fmt.Errorf("restarting %q: %w", name, localapi.ErrUnknownFunction)
 	case f.stopping:
 		return fmt.Errorf("restarting %s: %w", name, localapi.ErrStopping)
 	case w.fn.DebugURL != "":

@@ -25,7 +25,7 @@ func (f *Fleet) Revision() uint64 { return f.publisher.Revision() }
 func (f *Fleet) publish(w *workload) {
 	if !w.removed {
 		f.publisher.Publish(f.describeWorkload(w))
-		w.revision = f.publisher.Scaled(w.fn.Name).Revision
+		w.revision = f.publisher.ScaleResponse(w.fn.Name).Revision
 	}
 }
 
@@ -51,7 +51,7 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 		err = f.opts.Host.CopyLog(ctx, w, replica, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
-		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknown, replica)
+		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknownFunction, replica)
 	}
 	return err
 }

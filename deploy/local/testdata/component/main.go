@@ -56,7 +56,7 @@ func main() {
 
 // listFunctions responds with the supervisor's workloads. The working directory is the state directory.
 func listFunctions(w http.ResponseWriter, r *http.Request) {
-	token, err := secret.Read("secrets", keys.Local)
+	token, err := secret.Read("secrets", keys.AgentTokenFile)
 	if err != nil {
 		panic(err)
 	}

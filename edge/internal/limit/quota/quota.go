@@ -112,7 +112,7 @@ func (p *Pool) Release(c Caller, n int64) {
 }
 
 // InUse returns the number of units in use by all callers.
-func (p *Pool) Held /*→InUse*/ () int64 {
+func (p *Pool) InUse() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.totalInUse

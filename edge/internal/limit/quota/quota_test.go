@@ -40,13 +40,13 @@ func TestPoolLimitsEachCallerToItsShare(t *testing.T) {
 	if err := p.Take(Caller{}, 3); !errors.Is(err, ErrFull) {
 		t.Errorf("Take beyond the capacity: %v", err)
 	}
-	if err := p.Take(Caller{}, 2); err != nil || p.Held() != 10 {
-		t.Errorf("Take of the remainder by an internal caller: %v, %d held", err, p.Held())
+	if err := p.Take(Caller{}, 2); err != nil || p.InUse() != 10 {
+		t.Errorf("Take of the remainder by an internal caller: %v, %d held", err, p.InUse())
 	}
 	p.Release(external, 5)
 	p.Release(CallerOf("ci", netip.Addr{}), 3)
 	p.Release(Caller{}, 2)
-	if p.Held() != 0 || len(p.inUseByCaller) != 0 {
-		t.Errorf("%d held by %v after everything was released", p.Held(), p.inUseByCaller)
+	if p.InUse() != 0 || len(p.inUseByCaller) != 0 {
+		t.Errorf("%d held by %v after everything was released", p.InUse(), p.inUseByCaller)
 	}
 }

@@ -51,7 +51,7 @@ func TestSheddingStartsAtCgroupLimit(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	sheddingStarted := false
-	s := New(Rule{High: 80, Low: 60, Interval: minInterval}, func(bool, float64) {
+	s := New(Rule{HighPercent: 80, LowPercent: 60, Interval: minInterval}, func(bool, float64) {
 		sheddingStarted = true
 		cancel()
 	})

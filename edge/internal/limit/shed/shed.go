@@ -20,13 +20,13 @@ import (
 // Rule configures when requests are shed.
 type Rule struct {
 	// Shedding starts when CPU usage reaches HighPercent, and stops when it falls to LowPercent.
-	High /*→HighPercent*/, Low/*→LowPercent*/ float64
+	HighPercent, LowPercent float64
 	// Interval is the time between CPU measurements.
 	Interval time.Duration
 	// RetryAfter is the delay suggested to rejected callers. Zero omits it.
 	RetryAfter time.Duration
 	// ExcludedPaths lists paths that are never rejected. They match exactly, ignoring case.
-	Excluded/*→ExcludedPaths*/ []string
+	ExcludedPaths []string
 }
 
 // minInterval is the shortest meaningful interval, since the kernel accounts CPU time in 10 ms ticks.
@@ -35,8 +35,9 @@ const minInterval = 100 * time.Millisecond
 // Validate checks the rule against the same constraints as SlimFaas for .NET.
 func (r Rule) Validate() error {
 	var errs []error
-	if r.Low < 0 || r.High > 100 || r.Low >= r.High {
-		errs = append(errs, fmt.Errorf("limits of %v %% and %v %%: expected 0 <= low < high <= 100", r.Low, r.High))
+	if r.LowPercent < 0 || r.HighPercent > 100 || r.LowPercent >= r.HighPercent {
+		errs = append(errs, fmt.Errorf("limits of %v %% and %v %%: expected 0 <= low < high <= 100",
+			r.LowPercent, r.HighPercent))
 	}
 	if r.Interval < minInterval {
 		errs = append(errs, fmt.Errorf("an interval of %v: expected at least %v", r.Interval, minInterval))
@@ -50,9 +51,9 @@ func (r Rule) Validate() error {
 // shouldShed returns the next state, given the current one and the CPU usage of the last interval.
 func (r Rule) shouldShed(shedding bool, usagePercent float64) bool {
 	switch {
-	case usagePercent >= r.High:
+	case usagePercent >= r.HighPercent:
 		return true
-	case usagePercent <= r.Low:
+	case usagePercent <= r.LowPercent:
 		return false
 	}
 	return shedding
@@ -118,7 +119,7 @@ func (s *Shedder) ShouldReject(path string) (retryAfter time.Duration, reject bo
 	if s == nil || !s.isShedding.Load() {
 		return 0, false
 	}
-	if slices.ContainsFunc(s.rule.Excluded, func(e string) bool { return strings.EqualFold(e, path) }) {
+	if slices.ContainsFunc(s.rule.ExcludedPaths, func(e string) bool { return strings.EqualFold(e, path) }) {
 		return 0, false
 	}
 	s.rejectedCount.Add(1)

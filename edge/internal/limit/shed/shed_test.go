@@ -11,7 +11,10 @@ import (
 func TestSheddingHasHysteresis(t *testing.T) {
 	t.Parallel()
 	var transitions []float64
-	s := New(Rule{High: 80, Low: 60, Interval: time.Second, RetryAfter: 5 * time.Second, Excluded: []string{"/health"}},
+	s := New(Rule{
+		HighPercent: 80, LowPercent: 60, Interval: time.Second, RetryAfter: 5 * time.Second,
+		ExcludedPaths: []string{"/health"},
+	},
 		func(_ bool, percent float64) { transitions = append(transitions, percent) })
 	for _, step := range []struct {
 		percent      float64
@@ -40,15 +43,15 @@ func TestSheddingHasHysteresis(t *testing.T) {
 
 func TestValidateRejectsInvalidRules(t *testing.T) {
 	t.Parallel()
-	validRule := Rule{High: 80, Low: 60, Interval: time.Second}
+	validRule := Rule{HighPercent: 80, LowPercent: 60, Interval: time.Second}
 	if err := validRule.Validate(); err != nil {
 		t.Error(err)
 	}
 	for name, invalidate := range map[string]func(*Rule){
-		"low over high":       func(r *Rule) { r.Low = 90 },
-		"low equals high":     func(r *Rule) { r.Low = 80 },
-		"negative low":        func(r *Rule) { r.Low = -1 },
-		"high over 100":       func(r *Rule) { r.High = 101 },
+		"low over high":       func(r *Rule) { r.LowPercent = 90 },
+		"low equals high":     func(r *Rule) { r.LowPercent = 80 },
+		"negative low":        func(r *Rule) { r.LowPercent = -1 },
+		"high over 100":       func(r *Rule) { r.HighPercent = 101 },
 		"interval too short":  func(r *Rule) { r.Interval = 99 * time.Millisecond },
 		"negative RetryAfter": func(r *Rule) { r.RetryAfter = -1 },
 	} {

@@ -78,7 +78,7 @@ func (e *testEdge) sendRaw(t testing.TB, plan sendPlan, idleTimeout time.Duratio
 		t.Fatal(err)
 	}
 	defer c.Close()
-	responded, allWritten := notify.New(), make(chan struct{})
+	responded, allWritten := notify.NewSignal(), make(chan struct{})
 	go func() {
 		defer close(allWritten)
 		plan.write(c, responded)

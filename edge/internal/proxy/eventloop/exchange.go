@@ -25,13 +25,13 @@ type exchange struct {
 
 	request *http.Request
 	// admission is the result of the routing and access checks.
-	admission     httpapi.Request
+	admission     httpapi.RequestInfo
 	call          proxy.Call        // InitialLease is nil until the request is admitted and has a replica
 	replicaConn   *upstream.RawConn // nil until the request is sent
 	unsentRequest []byte            // the part of the request that did not fit in the socket buffer
 	rawResponse   []byte            // bytes received from the replica so far
 
-	parser      http1.Requests
+	parser      http1.RequestParser
 	steppedCall *proxy.SteppedCall
 	headerLen   int // length of the header within rawRequest
 }
@@ -46,7 +46,7 @@ func (l *loop) beginExchange(c *callerConn, x *exchange) {
 	}
 	c.exchange, c.openIndex = x, len(l.openConns)
 	l.openConns = append(l.openConns, c)
-	x.rawRequest, x.rawResponse, x.unsentRequest, x.call.First = x.rawRequest[:0], x.rawResponse[:0], nil, nil
+	x.rawRequest, x.rawResponse, x.unsentRequest, x.call.InitialLease = x.rawRequest[:0], x.rawResponse[:0], nil, nil
 	x.handOffAt = l.now.Add(partialReadTimeout)
 }
 
@@ -92,7 +92,7 @@ func (l *loop) readRequest(c *callerConn) {
 	}
 	x := c.exchange
 	x.rawRequest = append(x.rawRequest, data...) // a repeated request overwrites the previous body in place
-	isRepeatedRequest = isRepeatedRequest && l.API.AdmitAgain(x.steppedCall.Begin(), x.request, &x.admission)
+	isRepeatedRequest = isRepeatedRequest && l.API.AdmitRepeatedCall(x.steppedCall.Begin(), x.request, &x.admission)
 	if !isRepeatedRequest {
 		r, requestBytes := x.parser.Read(c.canceledCtx, x.rawRequest)
 		if r == nil && requestBytes > len(x.rawRequest) && requestBytes <= serve.FastPathBufferSize && !c.maybeReadable {
@@ -101,7 +101,7 @@ func (l *loop) readRequest(c *callerConn) {
 		x.request = nil
 		if r != nil && requestBytes == len(x.rawRequest) {
 			r.RemoteAddr, x.headerLen = c.RemoteAddr, requestBytes-int(r.ContentLength)
-			x.request = l.API.Admit(x.steppedCall.Begin(), r, &x.admission)
+			x.request = l.API.AdmitSyncCall(x.steppedCall.Begin(), r, &x.admission)
 		}
 	}
 	if x.request == nil || !l.sendRequest(c, isRepeatedRequest) {
@@ -114,14 +114,14 @@ func (l *loop) readRequest(c *callerConn) {
 func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
 	x := c.exchange
 	var ok bool
-	x.call, ok = l.Calls.TryBegin(x.request, &x.admission)
+	x.call, ok = l.Calls.TryBeginCall(x.request, &x.admission)
 	if !ok {
 		return false
 	}
 	var reuse upstream.ReusePolicy
 	l.writeBuf, reuse = x.steppedCall.AppendRequest(l.writeBuf[:0], x.request, &x.call, isRepeatedRequest)
-	lease := x.call.First
-	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admission.Start)
+	lease := x.call.InitialLease
+	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admission.ReceivedAt)
 	if conn == nil {
 		return false // dialing would block
 	}
@@ -177,8 +177,8 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 	l.connsByFD[x.replicaConn.FD] = nil
 	l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
 	x.replicaConn = nil
-	x.call.First.End()
-	l.API.End(x.request, &x.admission, info.Status, info.BodySize)
+	x.call.InitialLease.End()
+	l.API.EndAdmittedCall(x.request, &x.admission, info.Status, info.BodySize)
 	l.completedCalls.Add(1)
 	method, fn := x.request.Method, x.admission.Function
 	c.requestCache.store(l.takeExchange(c))
@@ -213,7 +213,7 @@ func (l *loop) handOff(c *callerConn) {
 	case x == nil:
 		// There is no request in progress.
 		c.Return(nil)
-	case x.call.First == nil:
+	case x.call.InitialLease == nil:
 		// The request was not admitted, so the server parses it again from the start.
 		c.Return(bytes.Clone(x.rawRequest))
 		exchangePool.Put(x)
@@ -230,7 +230,9 @@ func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange)
 	if x.replicaConn != nil {
 		x.call.SentExchange = lo.Pool.Resume(x.replicaConn, x.unsentRequest, x.rawResponse)
 	}
-	lo.API.Continue(w, r, &x.admission, func(w http.ResponseWriter, r *http.Request, admission *httpapi.Request) {
-		lo.Calls.Continue(w, r, admission, x.call)
+	lo.API.ContinueAdmittedCall(w, r, &x.admission, func(
+		w http.ResponseWriter, r *http.Request, admission *httpapi.RequestInfo,
+	) {
+		lo.Calls.ContinueCall(w, r, admission, x.call)
 	})
 }

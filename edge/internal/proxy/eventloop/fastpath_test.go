@@ -140,7 +140,7 @@ func TestFastPathDoesNotCallDrainedReplica(t *testing.T) {
 	record.Replicas[0].State = wire.ReplicaState_REPLICA_STATE_DRAINING
 	e.Functions.Apply(record, f.Spec())
 	testkit.Eventually(t, 20*time.Second, "the replica is drained", func() bool {
-		return f.Draining()[0].GetOpen() == 0
+		return f.DrainingReplicas()[0].GetOpen() == 0
 	})
 	draining.takeRequests() // from now on, the replica could be stopped
 	remaining.takeRequests()

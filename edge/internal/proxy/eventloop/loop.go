@@ -124,8 +124,8 @@ func (l *loop) recoverPanic(c *callerConn) {
 	}
 	l.Log.Error("panic serving call in event loop", "panic", panicValue, "stack", string(debug.Stack()))
 	if x := c.exchange; x != nil {
-		if x.call.First != nil {
-			x.call.First.End()
+		if x.call.InitialLease != nil {
+			x.call.InitialLease.End()
 		}
 		if x.replicaConn != nil {
 			l.connsByFD[x.replicaConn.FD] = nil

@@ -476,7 +476,7 @@ func TestPanicClosesOnlyOneConnection(t *testing.T) {
 	t.Parallel()
 	var panicNext atomic.Bool
 	e, client := startEdgeWithLoopConn(t, edgetest.Config{ConfigureAPI: func(o *httpapi.Options) {
-		o.Synced = func() bool {
+		o.FunctionTableSynced = func() bool {
 			if panicNext.Swap(false) {
 				panic("a fault in a rule")
 			}

@@ -188,7 +188,7 @@ func FuzzOneValueChanges(f *testing.F) {
 	keys, _ := loadKeys(f)
 	edgePairs := newEdgePairPool(f, func(useFastPath bool, address string) *testEdge {
 		e := startEdge(f, edgetest.Config{FastPath: useFastPath, ConfigureAPI: func(o *httpapi.Options) {
-			o.Keys, o.Cors = keys, validate.NewCors("https://shop.example")
+			o.CallerKeys, o.Cors = keys, validate.NewCors("https://shop.example")
 		}}, address)
 		e.setFunction("locked", function.Specification{RequireKey: true, KeyHolders: []string{"partner"}, MaxBodySize: 100})
 		e.setFunction("sticky", function.Specification{SessionAffinity: "header:X-Session"})
@@ -300,7 +300,7 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 	keys, file := loadKeys(t)
 	runInBackground(t, keys.Run)
 	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
-		o.Keys = keys
+		o.CallerKeys = keys
 	}}, startRecordingReplica(t).address)
 	e.setFunction("app", function.Specification{RequireKey: true})
 	request := strings.Replace(rawGET("/x"), "\r\n\r\n", "\r\nAuthorization: Bearer "+partnerKey+"\r\n\r\n", 1)
@@ -322,9 +322,11 @@ func TestRepeatedRequestSeesRevokedKey(t *testing.T) {
 func TestRepeatedRequestIsShedAndCountedOnce(t *testing.T) {
 	t.Parallel()
 	// With these thresholds, the shedder rejects all requests once it runs.
-	shedder := shed.New(shed.Rule{High: 0, Low: -1, Interval: 100 * time.Millisecond}, func(bool, float64) {})
+	shedder := shed.New(shed.Rule{
+		HighPercent: 0, LowPercent: -1, Interval: 100 * time.Millisecond,
+	}, func(bool, float64) {})
 	e := startEdge(t, edgetest.Config{FastPath: true, ConfigureAPI: func(o *httpapi.Options) {
-		o.Shed = shedder
+		o.LoadShedder = shedder
 	}}, startRecordingReplica(t).address)
 	client := e.dial(t, externalCaller)
 	e.moveToEventLoop(client, rawGET("/x"))

@@ -13,7 +13,7 @@ import (
 // forwardedFields returns the header fields that are forwarded for r, as sorted lines.
 func forwardedFields(r header.Request) string {
 	var lines []string
-	r.Fields(func(name, value string) { lines = append(lines, name+": "+value) })
+	r.YieldFields(func(name, value string) { lines = append(lines, name+": "+value) })
 	slices.Sort(lines)
 	return strings.Join(lines, "\n")
 }
@@ -30,7 +30,7 @@ func TestFieldsKeepsForwardedHeadersOnlyFromTrustedProxy(t *testing.T) {
 		"X-Forwarded-Port": {"666"}, "X-Forwarded-Ssl": {"on"}, "X-Real-Ip": {"10.0.0.1"}, "X_real_ip": {"10.0.0.1"},
 		"X-Really": {"1"}, "My_field": {"1"},
 	}
-	request := header.Request{Header: incoming, Host: "edge:80", Peer: "203.0.113.9", Prefix: "/function/f"}
+	request := header.Request{Header: incoming, Host: "edge:80", PeerIP: "203.0.113.9", Prefix: "/function/f"}
 	if got, want := forwardedFields(request), `Accept: a
 Accept: b
 My_field: 1
@@ -41,7 +41,7 @@ X-Forwarded-Proto: http
 X-Really: 1`; got != want {
 		t.Errorf("from an untrusted peer:\n%s", got)
 	}
-	request.Proxied = true
+	request.FromTrustedProxy = true
 	if got, want := forwardedFields(request), `Accept: a
 Accept: b
 Forwarded: for=10.0.0.1
@@ -84,7 +84,7 @@ func TestUpstreamHostAndPath(t *testing.T) {
 		{&function.Specification{}, "edge:30021", "10.1.1.1:80"},
 		{&function.Specification{PreserveHost: true}, "edge:30021", "edge:30021"},
 	} {
-		if got := header.Host(c.spec, c.requestedHost, "10.1.1.1:80"); got != c.want {
+		if got := header.UpstreamHost(c.spec, c.requestedHost, "10.1.1.1:80"); got != c.want {
 			t.Errorf("Host for %q = %q, want %q", c.requestedHost, got, c.want)
 		}
 	}
@@ -122,7 +122,7 @@ func TestFilterUpgrades(t *testing.T) {
 
 func TestRewriteLocationsAndCookies(t *testing.T) {
 	t.Parallel()
-	prefixed := header.LocationRewriter{Replica: "10.1.1.1:80", Host: "edge:30021", Prefix: "/function/f"}
+	prefixed := header.LocationRewriter{ReplicaAddr: "10.1.1.1:80", Host: "edge:30021", Prefix: "/function/f"}
 	fixPaths, ownHost, behindProxy := prefixed, prefixed, prefixed
 	fixPaths.FixPaths = true
 	ownHost.Prefix, ownHost.Host = "", "app.example.com"

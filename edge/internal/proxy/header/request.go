@@ -18,11 +18,11 @@ type Request struct {
 	// Host is the host that the caller requested, including the port if it sent one.
 	Host string
 	// PeerIP is the connection's remote address without the port, or empty if unknown.
-	Peer/*→PeerIP*/ string
+	PeerIP string
 	// IsTLS is set if the request arrived over TLS.
-	Secure/*→IsTLS*/ bool
+	IsTLS bool
 	// FromTrustedProxy is set if the peer is a trusted proxy, whose X-Forwarded-* and Forwarded fields are kept.
-	Proxied/*→FromTrustedProxy*/ bool
+	FromTrustedProxy bool
 	// Prefix is the path under which the caller reached the function: /function/NAME, or / for the function's
 	// own host name. If it is empty, the edge adds nothing to X-Forwarded-Prefix.
 	Prefix string
@@ -30,7 +30,7 @@ type Request struct {
 
 // YieldFields calls yield for each value of each header field to send to the function. It omits Host and the body
 // framing fields, which the transport writes.
-func (r *Request) Fields /*→YieldFields*/ (yield func(name, value string)) {
+func (r *Request) YieldFields(yield func(name, value string)) {
 	connectionTokens := r.Header["Connection"]
 	for name, values := range r.Header {
 		if !r.shouldForward(name, connectionTokens) {
@@ -49,7 +49,7 @@ func (r *Request) ShouldForward(name string) bool {
 }
 
 func (r *Request) shouldForward(name string, connectionTokens []string) bool {
-	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.Proxied || !IsProxyOnly(name)) &&
+	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.FromTrustedProxy || !IsProxyOnly(name)) &&
 		!ContainsToken(connectionTokens, name)
 }
 
@@ -57,18 +57,18 @@ func (r *Request) shouldForward(name string, connectionTokens []string) bool {
 // come from a trusted proxy.
 func (r *Request) yieldForwardedFields(yield func(name, value string)) {
 	var proxyHeader Header // nil unless the peer is a trusted proxy
-	if r.Proxied {
+	if r.FromTrustedProxy {
 		proxyHeader = r.Header
 	}
-	if r.Peer != "" {
-		chain := r.Peer
+	if r.PeerIP != "" {
+		chain := r.PeerIP
 		if priorHops := proxyHeader["X-Forwarded-For"]; len(priorHops) > 0 {
-			chain = strings.Join(priorHops, ", ") + ", " + r.Peer
+			chain = strings.Join(priorHops, ", ") + ", " + r.PeerIP
 		}
 		yield("X-Forwarded-For", chain)
 	}
 	proto := "http"
-	if r.Secure {
+	if r.IsTLS {
 		proto = "https"
 	}
 	yieldOrDefault(proxyHeader, "X-Forwarded-Host", r.Host, yield)
@@ -93,7 +93,7 @@ func yieldOrDefault(proxyHeader Header, name, defaultValue string, yield func(na
 
 // ProxyPrefix returns the path under which a trusted proxy exposes this edge, or "" if there is none.
 func (r *Request) ProxyPrefix() string {
-	if values := r.Header["X-Forwarded-Prefix"]; r.Proxied && len(values) > 0 {
+	if values := r.Header["X-Forwarded-Prefix"]; r.FromTrustedProxy && len(values) > 0 {
 		return values[0]
 	}
 	return ""
@@ -127,7 +127,7 @@ func UpstreamPath(spec *function.Specification, name, prefix, path string) (upst
 
 // UpstreamHost returns the Host to send to the function. That is the requested host if the function owns it or sets
 // SlimFaas/PreserveHost, and otherwise the replica's address (host:port), as in SlimFaas for .NET.
-func Host /*→UpstreamHost*/ (spec *function.Specification, requestedHost, replicaAddr string) string {
+func UpstreamHost(spec *function.Specification, requestedHost, replicaAddr string) string {
 	if requestedHost != "" && (spec.PreserveHost || spec.OwnsHost(requestedHost)) {
 		return requestedHost
 	}

@@ -9,7 +9,7 @@ import (
 // those under which the caller reaches the function.
 type LocationRewriter struct {
 	// ReplicaAddr is the address (host:port) of the replica that responded.
-	Replica/*→ReplicaAddr*/ string
+	ReplicaAddr string
 	// Host is the host that the caller requested.
 	Host string
 	// ProxyPrefix is the path under which a proxy in front exposes this edge, if any.
@@ -68,7 +68,7 @@ func (r *LocationRewriter) Rewrite(respHeader Header) {
 func (r *LocationRewriter) rewriteURL(location string) (rewritten string, changed bool) {
 	authority, path := splitAuthority(location)
 	switch {
-	case authority != "" && strings.EqualFold(authority, r.Replica):
+	case authority != "" && strings.EqualFold(authority, r.ReplicaAddr):
 		return r.externalPath(path), true
 	case !r.FixPaths || r.Prefix == "" || !strings.HasPrefix(path, "/") || hasPathPrefix(path, r.ProxyPrefix+r.Prefix):
 		return location, false

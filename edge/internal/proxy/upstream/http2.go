@@ -13,7 +13,7 @@ func newHTTP2Transport(o Options) *http.Transport {
 		Protocols:              &protocols,
 		DisableCompression:     true,
 		IdleConnTimeout:        o.IdleTimeout,
-		MaxResponseHeaderBytes: int64(o.MaxHeader),
+		MaxResponseHeaderBytes: int64(o.MaxHeaderBytes),
 	}
 }
 

@@ -59,8 +59,8 @@ func (e *Encoder) appendRequest(b []byte, h RequestHeader, singleUse bool) []byt
 	if singleUse {
 		e.buf = append(e.buf, "Connection: close\r\n"...)
 	}
-	if h.Fields != nil {
-		h.Fields(e.appendField)
+	if h.YieldFields != nil {
+		h.YieldFields(e.appendField)
 	}
 	b, e.buf = append(append(e.buf, "\r\n"...), h.Body...), nil
 	return b
@@ -77,14 +77,14 @@ func appendRequestStart(b []byte, h RequestHeader) []byte {
 		b = http1.AppendField(append(b, "Connection: Upgrade\r\n"...), "Upgrade", h.Upgrade)
 	}
 	switch {
-	case h.Length < 0:
+	case h.ContentLength < 0:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 		for name := range h.Trailer {
 			b = http1.AppendField(b, "Trailer", name)
 		}
-	case h.Length > 0 || h.Method == http.MethodPost || h.Method == http.MethodPut || h.Method == http.MethodPatch:
+	case h.ContentLength > 0 || h.Method == http.MethodPost || h.Method == http.MethodPut || h.Method == http.MethodPatch:
 		b = append(b, "Content-Length: "...)
-		b = strconv.AppendInt(b, h.Length, 10)
+		b = strconv.AppendInt(b, h.ContentLength, 10)
 		b = append(b, "\r\n"...)
 	}
 	return b

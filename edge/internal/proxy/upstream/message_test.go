@@ -36,10 +36,10 @@ func TestRequestHeaderEncoding(t *testing.T) {
 			Method: "GET", Target: "/a b\r\nX: y\x7f", Host: "h",
 		}, "GET /a%20b%0D%0AX:%20y%7F HTTP/1.1\r\nHost: h\r\n"},
 		"known length": {RequestHeader{
-			Method: "GET", Target: "/", Host: "h", Length: 5,
+			Method: "GET", Target: "/", Host: "h", ContentLength: 5,
 		}, "GET / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n"},
 		"unknown length": {RequestHeader{
-			Method: "GET", Target: "/", Host: "h", Length: -1,
+			Method: "GET", Target: "/", Host: "h", ContentLength: -1,
 		}, "GET / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n"},
 		"POST without body": {RequestHeader{Method: "POST", Target: "/", Host: "h"},
 			"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n"},
@@ -222,7 +222,7 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 	}))
 	defer server.Close()
 	address := server.Listener.Addr().String()
-	pool := NewPool(Options{MaxIdle: 1, IdleTimeout: time.Minute, MaxHeader: 10000})
+	pool := NewPool(Options{MaxIdlePerAddress: 1, IdleTimeout: time.Minute, MaxHeaderBytes: 10000})
 	defer pool.Close()
 	getConn := func() *Conn {
 		c, err := pool.getConn(t.Context(), address, ReuseAny)

@@ -15,7 +15,7 @@ import (
 
 // New returns a Pool with the edge's default limits.
 func New() *Pool {
-	return NewPool(Options{MaxIdle: 512, IdleTimeout: 1500 * time.Millisecond, MaxHeader: 64 << 10})
+	return NewPool(Options{MaxIdlePerAddress: 512, IdleTimeout: 1500 * time.Millisecond, MaxHeaderBytes: 64 << 10})
 }
 
 // readBufferSize, in bytes, fits almost every response header and many whole responses.
@@ -25,13 +25,13 @@ const readBufferSize = 8 << 10
 type Options struct {
 	// MaxIdlePerAddress is the number of idle connections kept per address; 0 keeps none. If it is below the number of
 	// concurrent calls, nearly every call has to dial.
-	MaxIdle/*→MaxIdlePerAddress*/ int
+	MaxIdlePerAddress int
 	// IdleTimeout is how long an idle connection is kept. It should be shorter than the servers' own timeouts
 	// (2 s and up) so that the pool closes first, because a request that races with the function's close may
 	// not be retryable.
 	IdleTimeout time.Duration
 	// MaxHeaderBytes limits the size in bytes of a response header, including any 1xx responses before it.
-	MaxHeader/*→MaxHeaderBytes*/ int
+	MaxHeaderBytes int
 	// TLS, if not nil, is used on every connection. Such a pool cannot supply RawConns.
 	TLS *tls.Config
 }
@@ -173,7 +173,7 @@ func (p *Pool) markUnreliable(address string) {
 func (p *Pool) putIdle(address string, pooled idleConn) {
 	p.mu.Lock()
 	idle := p.idleByAddress[address]
-	if p.closed || len(idle) >= p.options.MaxIdle {
+	if p.closed || len(idle) >= p.options.MaxIdlePerAddress {
 		p.mu.Unlock()
 		pooled.close()
 		return
@@ -261,7 +261,7 @@ type Conn struct {
 }
 
 func newConn(netConn net.Conn, pool *Pool, address string) *Conn {
-	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeader}
+	c := &Conn{Conn: netConn, pool: pool, address: address, maxHeaderBytes: pool.options.MaxHeaderBytes}
 	c.reader = bufio.NewReaderSize((*headerLimitReader)(c), readBufferSize)
 	c.peeker.init(netConn)
 	return c

@@ -52,7 +52,7 @@ func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now t
 			pooled.watcher.Unwatch(pooled.raw.FD)
 		default:
 			// The pool dials only TCP, so the assertion holds.
-			fd, err := serve.Duplicate(pooled.conn.Conn.(syscall.Conn))
+			fd, err := serve.DuplicateSocket(pooled.conn.Conn.(syscall.Conn))
 			pooled.close()
 			if err != nil {
 				return nil
@@ -94,7 +94,7 @@ func (p *Pool) Resume(rawConn *RawConn, unsent, received []byte) Exchange {
 // toNetConn moves b to Go's netpoller. On failure the connection is closed.
 func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
 	rawConn.watcher.Unwatch(rawConn.FD)
-	netConn, err := serve.Attach(rawConn.FD)
+	netConn, err := serve.AttachSocket(rawConn.FD)
 	if err != nil {
 		return nil, fmt.Errorf("taking over a connection to %s: %w", rawConn.address, err)
 	}

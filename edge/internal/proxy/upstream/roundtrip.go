@@ -45,7 +45,7 @@ type Peer struct {
 func RoundTrip(
 	ctx context.Context, transport Transport, peer Peer, h RequestHeader, body Body, handleResponse func(*http.Response),
 ) error {
-	h.Length = body.Size
+	h.ContentLength = body.Size
 	if body.Open == nil && body.Size <= maxInlineBodyBytes {
 		h.Body = body.Bytes
 	}
@@ -114,7 +114,7 @@ func runExchange(
 	if err != nil {
 		return anyBytesSent, err
 	}
-	if h.Length > 0 && h.Body == nil {
+	if h.ContentLength > 0 && h.Body == nil {
 		bodyUpload = startUpload(ctx, exchange, body)
 	}
 	resp, err = exchange.ReadResponse(func(*http.Response) {})

@@ -96,9 +96,9 @@ type RequestHeader struct {
 	Target string
 	Host   string
 	// YieldFields, if not nil, yields the header fields other than Host, Upgrade and the body framing.
-	Fields/*→YieldFields*/ func(yield func(name, value string))
+	YieldFields func(yield func(name, value string))
 	// ContentLength is the body's length in bytes, or -1 for a chunked body of unknown length.
-	Length/*→ContentLength*/ int64
+	ContentLength int64
 	// Body, if not nil, is the whole body, which is written together with the header. Otherwise use SendBody.
 	Body []byte
 	// Trailer holds the trailers of a chunked body. Their names are declared in the header, and their values

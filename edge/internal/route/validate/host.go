@@ -8,7 +8,7 @@ import (
 // IsRebindingSafeHost reports whether a host name is safe from DNS rebinding, because no web site can control
 // what it resolves to. Safe names are IP addresses, localhost and its subdomains (RFC 6761), and the names
 // under which containers reach their host, such as host.docker.internal. An empty name is safe too, since
-// browsers always send one. name must be in lower case and have no port, as returned by function.HostName.
+// browsers always send one. name must be in lower case and have no port, as returned by function.NormalizeHost.
 func IsRebindingSafeHost(name string) bool {
 	if name == "" || name == "localhost" || strings.HasSuffix(name, ".localhost") {
 		return true

@@ -20,7 +20,7 @@ func TestIsRebindingSafeHost(t *testing.T) {
 		},
 	} {
 		for _, host := range hosts {
-			if got := validate.IsRebindingSafeHost(function.HostName(host)); got != want {
+			if got := validate.IsRebindingSafeHost(function.NormalizeHost(host)); got != want {
 				t.Errorf("IsLocalHost(%q) = %v, want %v", host, got, want)
 			}
 		}

@@ -16,8 +16,8 @@ const MaxHeaders = 100
 
 // Limits holds the size limits of a request, in bytes. Zero means no limit.
 type Limits struct {
-	Header/*→MaxHeaderBytes*/ int // names and values together
-	URI/*→MaxURIBytes*/ int       // path and query, as sent
+	MaxHeaderBytes int // names and values together
+	MaxURIBytes    int // path and query, as sent
 }
 
 // Request holds the parts of an HTTP request that Check inspects.
@@ -94,10 +94,10 @@ func methodNotAllowed(method string, allowedMethods []string) Refusal {
 }
 
 func checkSize(request Request, limits Limits) Refusal {
-	if limits.URI > 0 && len(request.Target) > limits.URI {
+	if limits.MaxURIBytes > 0 && len(request.Target) > limits.MaxURIBytes {
 		return Refusal{
 			Status: 414, Type: "uri-too-long", Title: "URI too long",
-			Detail: fmt.Sprintf("Path and query may have %d bytes together (EDGE_MAX_URI_BYTES).", limits.URI),
+			Detail: fmt.Sprintf("Path and query may have %d bytes together (EDGE_MAX_URI_BYTES).", limits.MaxURIBytes),
 		}
 	}
 	fieldCount, headerBytes := 0, 0
@@ -107,11 +107,11 @@ func checkSize(request Request, limits Limits) Refusal {
 			headerBytes += len(name) + len(v)
 		}
 	}
-	if fieldCount > MaxHeaders || limits.Header > 0 && headerBytes > limits.Header {
+	if fieldCount > MaxHeaders || limits.MaxHeaderBytes > 0 && headerBytes > limits.MaxHeaderBytes {
 		return Refusal{
 			Status: 431, Type: "headers-too-large", Title: "Request header fields too large",
 			Detail: fmt.Sprintf("A request may have %d header lines of %d bytes together (EDGE_MAX_HEADER_BYTES).",
-				MaxHeaders, limits.Header),
+				MaxHeaders, limits.MaxHeaderBytes),
 		}
 	}
 	return Refusal{}

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-var limits = validate.Limits{Header: 16 << 10, URI: 12 << 10}
+var limits = validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10}
 
 func TestCheck(t *testing.T) {
 	t.Parallel()
@@ -52,8 +52,8 @@ func TestCheck(t *testing.T) {
 		{"GET", "/function/" + strings.Repeat("a", 254), nil, 404},
 		{"GET", "/function/fib/../other", nil, 0}, // the rest of the path is passed to the function
 		{"GET", "/function/fib/" + strings.Repeat("a", 8000), nil, 0},
-		{"GET", "/function/fib/" + strings.Repeat("a", limits.URI), nil, 414},
-		{"GET", "/function/fib?" + strings.Repeat("a", limits.URI), nil, 414},
+		{"GET", "/function/fib/" + strings.Repeat("a", limits.MaxURIBytes), nil, 414},
+		{"GET", "/function/fib?" + strings.Repeat("a", limits.MaxURIBytes), nil, 414},
 		{"GET", "/function/fib", tooManyHeaders, 431},
 		{"GET", "/function/fib", oversizedHeader, 431},
 		{"GET", "/async-function-callback/fib/1/success", nil, 405},
@@ -165,7 +165,7 @@ func FuzzCheck(f *testing.F) {
 		switch {
 		case !r.Family.AllowsMethod(method) || method == "TRACE" || method == "CONNECT":
 			t.Errorf("%q %q: %v does not allow the method", method, target, r.Family)
-		case len(target) > limits.URI || len(name)+len(value) > limits.Header:
+		case len(target) > limits.MaxURIBytes || len(name)+len(value) > limits.MaxHeaderBytes:
 			t.Errorf("%q %.80q: over the limits", method, target)
 		case strings.ContainsRune(target, 0):
 			t.Errorf("%q %q: a NUL", method, target)

@@ -17,16 +17,16 @@ const (
 
 // Entry describes a completed request.
 type Entry struct {
-	Start                        time.Time
-	Method                       string
-	Path                         string // as sent, without its query, which often carries secrets
-	Function                     string // empty if the request matched no function
-	Caller/*→ClientAddr*/ string // client address, resolved through trusted proxies
-	UserAgent                    string
-	Trace/*→TraceID*/ string     // trace ID from the traceparent header, if any
-	Status                       int // 0 if the connection was closed or hijacked for an upgrade
-	Bytes/*→BodyBytes*/ int64    // size of the response body
-	Aborted                      bool // the response was cut short
+	Start      time.Time
+	Method     string
+	Path       string // as sent, without its query, which often carries secrets
+	Function   string // empty if the request matched no function
+	ClientAddr string // client address, resolved through trusted proxies
+	UserAgent  string
+	TraceID    string // trace ID from the traceparent header, if any
+	Status     int    // 0 if the connection was closed or hijacked for an upgrade
+	BodyBytes  int64  // size of the response body
+	Aborted    bool   // the response was cut short
 }
 
 // Log writes entries. Safe for concurrent use.
@@ -58,8 +58,8 @@ func (l *Log) Write(e Entry) {
 	}
 	attrs := []slog.Attr{
 		slog.String("method", truncate(e.Method)), slog.String("path", truncate(e.Path)), slog.Int("status", e.Status),
-		slog.Int64("bytes", e.Bytes),
-		slog.Float64("ms", float64(now.Sub(e.Start).Microseconds())/1000), slog.String("caller", e.Caller),
+		slog.Int64("bytes", e.BodyBytes),
+		slog.Float64("ms", float64(now.Sub(e.Start).Microseconds())/1000), slog.String("caller", e.ClientAddr),
 	}
 	if e.Function != "" {
 		attrs = append(attrs, slog.String("fn", e.Function))
@@ -67,8 +67,8 @@ func (l *Log) Write(e Entry) {
 	if e.UserAgent != "" {
 		attrs = append(attrs, slog.String("agent", truncate(e.UserAgent)))
 	}
-	if e.Trace != "" {
-		attrs = append(attrs, slog.String("trace", e.Trace))
+	if e.TraceID != "" {
+		attrs = append(attrs, slog.String("trace", e.TraceID))
 	}
 	if e.Aborted {
 		attrs = append(attrs, slog.Bool("aborted", true))
@@ -119,8 +119,8 @@ func TraceID(traceparent string) string {
 // Writer is an http.ResponseWriter that records the response's status and size.
 type Writer struct {
 	http.ResponseWriter
-	Status int // 0 until the header is written
-	Bytes/*→BodyBytes*/ int64
+	Status    int // 0 until the header is written
+	BodyBytes int64
 }
 
 // WriteHeader implements http.ResponseWriter.
@@ -137,7 +137,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 		w.Status = http.StatusOK
 	}
 	n, err := w.ResponseWriter.Write(p)
-	w.Bytes += int64(n)
+	w.BodyBytes += int64(n)
 	return n, err
 }
 

@@ -17,9 +17,9 @@ func TestLineHasAllFieldsAndTruncatedPath(t *testing.T) {
 	start := time.Unix(100, 0)
 	l.now = func() time.Time { return start.Add(1500 * time.Microsecond) }
 	l.Write(Entry{
-		Start: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", Caller: "192.0.2.1",
+		Start: start, Method: "GET", Path: "/function/f/" + strings.Repeat("a", 300), Function: "f", ClientAddr: "192.0.2.1",
 		UserAgent: "curl",
-		Trace:     "t", Status: 200, Bytes: 5, Aborted: true,
+		TraceID:   "t", Status: 200, BodyBytes: 5, Aborted: true,
 	})
 	var line map[string]any
 	if err := json.Unmarshal(out.Bytes(), &line); err != nil {
@@ -85,7 +85,7 @@ func TestWriterRecordsOnlyFinalStatus(t *testing.T) {
 	w := &Writer{ResponseWriter: recorder}
 	w.WriteHeader(201)
 	_, _ = w.Write([]byte("hello"))
-	if w.Status != 201 || w.Bytes != 5 || w.Unwrap() != recorder {
+	if w.Status != 201 || w.BodyBytes != 5 || w.Unwrap() != recorder {
 		t.Errorf("%+v", w)
 	}
 	if w := (&Writer{ResponseWriter: httptest.NewRecorder()}); func() int {

@@ -117,7 +117,7 @@ type Function struct {
 }
 
 // Record records a completed call.
-func (f *Function) Count /*→Record*/ (kind Kind, class Class, duration time.Duration) {
+func (f *Function) Record(kind Kind, class Class, duration time.Duration) {
 	loadOrCreate(&f.byKind[kind]).Record(class, duration)
 }
 

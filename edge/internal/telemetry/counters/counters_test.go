@@ -47,8 +47,8 @@ func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 	for kind := range f.ByKind {
 		t.Errorf("%v before any call", kind)
 	}
-	f.Count(Event, ServerError, 3*time.Second)
-	f.Count(Event, ServerError, time.Second)
+	f.Record(Event, ServerError, 3*time.Second)
+	f.Record(Event, ServerError, time.Second)
 	for kind, calls := range f.ByKind {
 		if got := calls.Stats()[ServerError]; kind != Event || got.Count != 2 || got.TotalSeconds != 4 {
 			t.Errorf("%v: %+v", kind, got)
@@ -58,7 +58,7 @@ func TestByKindYieldsOnlyCountedKinds(t *testing.T) {
 
 func TestRecordDoesNotAllocate(t *testing.T) {
 	var f Function
-	if n := testing.AllocsPerRun(100, func() { f.Count(Event, ServerError, time.Second) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { f.Record(Event, ServerError, time.Second) }); n != 0 {
 		t.Errorf("a call takes %v allocations", n)
 	}
 }
@@ -68,7 +68,7 @@ func BenchmarkCount(b *testing.B) {
 	b.ReportAllocs()
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
-			f.Count(Sync, Successful, 700*time.Microsecond)
+			f.Record(Sync, Successful, 700*time.Microsecond)
 		}
 	})
 }

@@ -44,7 +44,7 @@ func (o *Outcomes) Record(status int) {
 	defer o.mu.Unlock()
 	now := time.Now()
 	o.expireAndTimestamp(now)
-	o.add(health.Call{At: now, Failed: true, Status: status}, 1)
+	o.add(health.Call{FinishedAt: now, Failed: true, Status: status}, 1)
 }
 
 // RecordAttempt is like Record for an attempt of an async call, which also shows that the function's queue is
@@ -60,15 +60,16 @@ func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 }
 
 // Snapshot returns the recent outcomes.
-func (o *Outcomes) Snapshot(now time.Time) health.Calls {
+func (o *Outcomes) Snapshot(now time.Time) health.RecentCalls {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.expireAndTimestamp(now)
-	calls := health.Calls{
-		Last: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, AttemptDuration: o.attemptDuration,
+	calls := health.RecentCalls{
+		Latest: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, SlowAttemptDuration: o.attemptDuration,
 	}
 	for _, bucket := range o.buckets {
-		calls.Ended, calls.Failed = calls.Ended+bucket.endedCalls, calls.Failed+bucket.failedCalls
+		calls.FinishedInWindow, calls.FailedInWindow = calls.FinishedInWindow+bucket.endedCalls,
+			calls.FailedInWindow+bucket.failedCalls
 	}
 	return calls
 }
@@ -78,11 +79,11 @@ func (o *Outcomes) expireAndTimestamp(now time.Time) {
 	o.buckets = slices.DeleteFunc(o.buckets, func(bucket secondBucket) bool {
 		return now.Sub(bucket.startAt) > health.RateWindow
 	})
-	for len(o.recentCalls) > 0 && now.Sub(o.recentCalls[0].At) > outcomeTTL {
+	for len(o.recentCalls) > 0 && now.Sub(o.recentCalls[0].FinishedAt) > outcomeTTL {
 		o.recentCalls = o.recentCalls[1:]
 	}
 	if n := o.unstampedSuccesses.Swap(0); n > 0 {
-		o.add(health.Call{At: now}, n)
+		o.add(health.Call{FinishedAt: now}, n)
 	}
 }
 
@@ -93,8 +94,8 @@ func (o *Outcomes) add(call health.Call, count uint64) {
 	for range copies {
 		o.recentCalls = append(o.recentCalls, call)
 	}
-	if len(o.buckets) == 0 || call.At.Sub(o.buckets[len(o.buckets)-1].startAt) >= time.Second {
-		o.buckets = append(o.buckets, secondBucket{startAt: call.At})
+	if len(o.buckets) == 0 || call.FinishedAt.Sub(o.buckets[len(o.buckets)-1].startAt) >= time.Second {
+		o.buckets = append(o.buckets, secondBucket{startAt: call.FinishedAt})
 	}
 	bucket := &o.buckets[len(o.buckets)-1]
 	bucket.endedCalls += count

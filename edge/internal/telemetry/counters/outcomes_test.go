@@ -19,16 +19,16 @@ func TestOutcomesKeepOrderAndExpire(t *testing.T) {
 	now := time.Now()
 	// In pattern, "x" is a failed call and "." a successful one.
 	calls, pattern := o.Snapshot(now), ""
-	for _, call := range calls.Last {
+	for _, call := range calls.Latest {
 		pattern += map[bool]string{true: "x", false: "."}[call.Failed]
 	}
-	if pattern != "................x.x." || calls.Ended != 104 || calls.Failed != 2 {
-		t.Errorf("%s, and %d of %d have failed", pattern, calls.Failed, calls.Ended)
+	if pattern != "................x.x." || calls.FinishedInWindow != 104 || calls.FailedInWindow != 2 {
+		t.Errorf("%s, and %d of %d have failed", pattern, calls.FailedInWindow, calls.FinishedInWindow)
 	}
-	if snapshot := o.Snapshot(now.Add(time.Minute)); len(snapshot.Last) != 20 || snapshot.Ended != 0 {
+	if snapshot := o.Snapshot(now.Add(time.Minute)); len(snapshot.Latest) != 20 || snapshot.FinishedInWindow != 0 {
 		t.Errorf("after a minute: %+v", snapshot)
 	}
-	if snapshot := o.Snapshot(now.Add(time.Hour)); len(snapshot.Last) != 0 {
+	if snapshot := o.Snapshot(now.Add(time.Hour)); len(snapshot.Latest) != 0 {
 		t.Errorf("after an hour: %+v", snapshot)
 	}
 }

@@ -23,7 +23,7 @@ type Requests struct {
 }
 
 // Record records a completed request.
-func (r *Requests) Count /*→Record*/ (family route.Family, method string, class Class, duration time.Duration) {
+func (r *Requests) Record(family route.Family, method string, class Class, duration time.Duration) {
 	methodIndex := 0
 	for methodIndex < len(methods)-1 && methods[methodIndex] != method {
 		methodIndex++

@@ -47,7 +47,7 @@ func (findIssues HealthCollector) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(issueDesc, prometheus.GaugeValue, 1, string(issue.Kind), issue.Function)
 		}
 	}
-	for _, kind := range health.Kinds {
+	for _, kind := range health.KindsBySeverity {
 		ch <- prometheus.MustNewConstMetric(issueCountDesc, prometheus.GaugeValue, counts[kind], string(kind))
 	}
 }

@@ -20,25 +20,25 @@ type Collector struct {
 	Functions    *replica.Set `json:"Functions"`
 	BusConnected func() bool  `json:"BusConnected"`
 	// BusOverrunCount returns how often bus messages were dropped because this edge consumed them too slowly.
-	BusOverruns/*→BusOverrunCount*/ func() uint64 `json:"BusOverruns"`
+	BusOverrunCount func() uint64 `json:"BusOverruns"`
 	// QueueSession returns the ID of the edge's session with the queue (0 if none), and the number of async
 	// call attempts that the queue has assigned to it.
-	Delivery/*→QueueSession*/ func() (session uint64, attemptsInProgress int) `json:"Delivery"`
+	QueueSession func() (session uint64, attemptsInProgress int) `json:"Delivery"`
 	// LargeUploads returns the number of bodies over 1 MiB that are being received.
-	Uploads/*→LargeUploads*/ func() int64 `json:"Uploads"`
+	LargeUploads func() int64 `json:"Uploads"`
 	// Conns returns the public listener's open connections, and how many it has closed to enforce its limit.
 	Conns func() (open int, rejected uint64) `json:"Conns"`
 	// EventLoopCalls returns the number of sync calls that the event loop has served.
 	EventLoopCalls func() uint64 `json:"Looped"`
 	// ShedRequests returns the number of requests rejected because of CPU overload.
-	Shed/*→ShedRequests*/ func() uint64 `json:"Shed"`
+	ShedRequests func() uint64 `json:"Shed"`
 	// Requests counts the completed requests.
 	Requests *counters.Requests `json:"Requests"`
 	// EventCounts returns the number of published events by outcome.
-	Events/*→EventCounts*/ func() (delivered, failed, withoutSubscriber uint64) `json:"Events"`
+	EventCounts func() (delivered, failed, withoutSubscriber uint64) `json:"Events"`
 	// DelegatedEventCounts counts, by outcome, how often this edge asked another edge to deliver a large
 	// event to some of the subscribers. After a timeout, this edge makes those deliveries itself.
-	Shares/*→DelegatedEventCounts*/ func() (deliveredByPeer, declined, timedOut uint64) `json:"Shares"`
+	DelegatedEventCounts func() (deliveredByPeer, declined, timedOut uint64) `json:"Shares"`
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
@@ -116,23 +116,23 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 		busConnected = 1
 	}
 	sendGauge(busConnectedDesc, busConnected)
-	sessionID, attempts := c.Delivery()
+	sessionID, attempts := c.QueueSession()
 	sendGauge(sessionDesc, float64(sessionID))
 	sendGauge(attemptsHeldDesc, float64(attempts))
-	sendGauge(uploadsDesc, float64(c.Uploads()))
+	sendGauge(uploadsDesc, float64(c.LargeUploads()))
 	open, rejected := c.Conns()
 	sendGauge(connsDesc, float64(open))
 	ch <- prometheus.MustNewConstMetric(rejectedConnsDesc, prometheus.CounterValue, float64(rejected))
 	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.EventLoopCalls()))
-	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.Shed()))
+	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.ShedRequests()))
 	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue, float64(c.Functions.SuspicionCount()))
-	deliveredByPeer, declined, timedOut := c.Shares()
+	deliveredByPeer, declined, timedOut := c.DelegatedEventCounts()
 	for outcome, n := range map[string]uint64{"helped": deliveredByPeer, "not_taken": declined, "silent": timedOut} {
 		ch <- prometheus.MustNewConstMetric(delegatedEventsDesc, prometheus.CounterValue, float64(n), outcome)
 	}
-	delivered, failed, withoutSubscriber := c.Events()
+	delivered, failed, withoutSubscriber := c.EventCounts()
 	for outcome, n := range map[string]uint64{"delivered": delivered, "failed": failed, "unheard": withoutSubscriber} {
 		ch <- prometheus.MustNewConstMetric(eventsDesc, prometheus.CounterValue, float64(n), outcome)
 	}
-	ch <- prometheus.MustNewConstMetric(busOverrunsDesc, prometheus.CounterValue, float64(c.BusOverruns()))
+	ch <- prometheus.MustNewConstMetric(busOverrunsDesc, prometheus.CounterValue, float64(c.BusOverrunCount()))
 }

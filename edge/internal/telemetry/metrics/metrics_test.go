@@ -61,12 +61,12 @@ func newCollector(functionCount int) *metrics.Collector {
 	}
 	return &metrics.Collector{
 		Functions: set, Requests: &counters.Requests{},
-		BusConnected: func() bool { return true }, BusOverruns: func() uint64 { return 0 },
-		Delivery: func() (uint64, int) { return 1, 0 }, Uploads: func() int64 { return 0 },
-		Conns:          func() (int, uint64) { return 0, 0 },
-		EventLoopCalls: func() uint64 { return 0 },
-		Shed:           func() uint64 { return 0 },
-		Shares:         func() (_, _, _ uint64) { return }, Events: func() (_, _, _ uint64) { return },
+		BusConnected: func() bool { return true }, BusOverrunCount: func() uint64 { return 0 },
+		QueueSession: func() (uint64, int) { return 1, 0 }, LargeUploads: func() int64 { return 0 },
+		Conns:                func() (int, uint64) { return 0, 0 },
+		EventLoopCalls:       func() uint64 { return 0 },
+		ShedRequests:         func() uint64 { return 0 },
+		DelegatedEventCounts: func() (_, _, _ uint64) { return }, EventCounts: func() (_, _, _ uint64) { return },
 	}
 }
 
@@ -82,7 +82,7 @@ func TestSleepingFunctionsExportNoSeries(t *testing.T) {
 		f, _ := largeCollector.Functions.Get("f7")
 		endPending := f.Load().BeginPending()
 		endPending()
-		f.Calls.Count(counters.Sync, counters.Successful, 20*time.Millisecond)
+		f.Calls.Record(counters.Sync, counters.Successful, 20*time.Millisecond)
 		seriesWhileAwake := len(gatherSeries(t, largeCollector)) - baselineSeries
 		time.Sleep(time.Hour)
 		seriesWhileAsleep := len(gatherSeries(t, largeCollector)) - baselineSeries
@@ -99,10 +99,10 @@ func TestCallAndRequestSeries(t *testing.T) {
 	t.Parallel()
 	c := newCollector(1)
 	f, _ := c.Functions.Get("f0")
-	f.Calls.Count(counters.Async, counters.ClientError, 20*time.Millisecond)
-	f.Calls.Count(counters.Async, counters.Aborted, 2*time.Second)
-	c.Requests.Count(route.Function, "POST", counters.ServerError, time.Second)
-	c.Requests.Count(route.Unknown, "BREW", counters.ClientError, time.Second)
+	f.Calls.Record(counters.Async, counters.ClientError, 20*time.Millisecond)
+	f.Calls.Record(counters.Async, counters.Aborted, 2*time.Second)
+	c.Requests.Record(route.Function, "POST", counters.ServerError, time.Second)
+	c.Requests.Record(route.Unknown, "BREW", counters.ClientError, time.Second)
 	series := gatherSeries(t, c)
 	for _, want := range []string{
 		"slimfaas_edge_calls_total{code=2xx,function=f0,kind=async} 0",

@@ -22,7 +22,7 @@ func (l *Log) Gather(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error),
 ) ([]*wire.Attempt, error) {
-	query.Edge = l.Edge
+	query.Edge = l.EdgeName
 	attempts := l.Find(query).GetAttempts()
 	responses, err := askOtherEdges(ctx, wire.SubjectAttempts, query, gatherTimeout)
 	if err != nil {

@@ -20,7 +20,7 @@ const (
 
 // Log holds the recent attempts of one edge. It is safe for concurrent use. Adding to a nil Log does nothing.
 type Log struct {
-	Edge/*→EdgeName*/ string
+	EdgeName string
 
 	mu sync.Mutex // guards rings
 	// rings holds successful calls, successful events, failed calls and failed events separately, so that a
@@ -39,7 +39,7 @@ func (l *Log) Add(a *wire.Attempt) {
 	if l == nil {
 		return
 	}
-	a.Edge, a.Event, a.Error = l.Edge, truncate(a.GetEvent()), truncate(a.GetError())
+	a.Edge, a.Event, a.Error = l.EdgeName, truncate(a.GetEvent()), truncate(a.GetError())
 	ringIndex := 0
 	if a.GetEvent() != "" {
 		ringIndex = 1

@@ -16,7 +16,7 @@ import (
 
 func TestFailuresOutliveSuccesses(t *testing.T) {
 	t.Parallel()
-	l := &recent.Log{Edge: "edge-0"}
+	l := &recent.Log{EdgeName: "edge-0"}
 	callID := []byte("the call")
 	l.Add(&wire.Attempt{Function: "f", Call: callID, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
 	l.AddEvent("e", 100, []*wire.EventResult{
@@ -45,7 +45,7 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 
 func TestGatherMergesOtherEdges(t *testing.T) {
 	t.Parallel()
-	localLog, remoteLog := &recent.Log{Edge: "one"}, &recent.Log{Edge: "two"}
+	localLog, remoteLog := &recent.Log{EdgeName: "one"}, &recent.Log{EdgeName: "two"}
 	localLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
 	remoteLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
 	attempts, err := localLog.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(

@@ -19,7 +19,7 @@ func FlushAll(ctx context.Context, bus *nc.Bus, expectedResponses int) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	var responseCount atomic.Int64
-	unsubscribe, err := bus.RequestStream(wire.SubjectStatsAsk, &wire.StatsAsk{}, func(_ []byte, err error) {
+	unsubscribe, err := bus.RequestStream(wire.SubjectStatsFlush, &wire.StatsAsk{}, func(_ []byte, err error) {
 		if err != nil || responseCount.Add(1) >= int64(expectedResponses) {
 			cancel()
 		}

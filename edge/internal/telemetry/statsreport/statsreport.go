@@ -22,7 +22,7 @@ func Run(ctx context.Context, functions *replica.Set, outbox *stats.Outbox) {
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	sender.Go(func() { outbox.Run(ctx, func(now time.Time, _ bool) { s.sampleAll(now) }) })
-	for notify.Pause(ctx, time.Until(time.Now().Truncate(sampleInterval).Add(sampleInterval))) {
+	for notify.Sleep(ctx, time.Until(time.Now().Truncate(sampleInterval).Add(sampleInterval))) {
 		s.sampleAll(time.Now())
 	}
 }

@@ -29,7 +29,7 @@ const (
 	MaxTextSize = 64 << 10
 	// DefaultMaxMessageSize is the message size, in bytes, that every client accepts. A worker may announce a
 	// larger limit, but not a smaller one.
-	MinMessageLimit = /*→DefaultMaxMessageSize*/ 1 << 20
+	DefaultMaxMessageSize = 1 << 20
 	// maxDepth limits the nesting of a worker's JSON.
 	maxDepth = 32
 	// maxCorrelationIDLength limits the correlationId, in bytes, because replies echo it.

@@ -27,8 +27,8 @@ func TestPathIsDecodedOnceExceptSlashes(t *testing.T) {
 // A decoded character can take more bytes in JSON than its percent escape did: %3C becomes \u003c.
 func TestMaxBodySizeAccountsForDecodedPath(t *testing.T) {
 	target := "/" + strings.Repeat("%3C", 2000)
-	maxBody := MaxBodySize(MinMessageLimit, "", target, nil)
-	if size := NewRequest("POST", target).EventPrefix("id", "name").MessageSize(maxBody); size > MinMessageLimit {
+	maxBody := MaxBodySize(DefaultMaxMessageSize, "", target, nil)
+	if size := NewRequest("POST", target).EventPrefix("id", "name").MessageSize(maxBody); size > DefaultMaxMessageSize {
 		t.Errorf("a body of %d bytes makes a message of %d", maxBody, size)
 	}
 }

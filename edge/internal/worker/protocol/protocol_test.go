@@ -151,8 +151,8 @@ func FuzzEncodeWorkerMessages(f *testing.F) {
 			if err != nil || !bytes.Equal(m.Payload.Body, body) || prefix.MessageSize(int64(len(body))) != int64(len(encoded)) {
 				t.Errorf("%s: %v", encoded, err)
 			}
-			if maxBody := MaxBodySize(MinMessageLimit, "", target, r.Headers); maxBody > 0 &&
-				prefix.MessageSize(maxBody) > MinMessageLimit {
+			if maxBody := MaxBodySize(DefaultMaxMessageSize, "", target, r.Headers); maxBody > 0 &&
+				prefix.MessageSize(maxBody) > DefaultMaxMessageSize {
 				t.Errorf("%d bytes do not fit", maxBody)
 			}
 		}

@@ -57,7 +57,7 @@ func run(ctx context.Context) (err error) {
 		if packages := cluster.MissingPackages(); len(packages) > 0 {
 			fmt.Println(strings.Join(packages, " "))
 		}
-		return cluster.Missing()
+		return cluster.CheckPrerequisites()
 	}
 	if flag.NArg() == 0 {
 		return errors.New("no command: kubecluster -- command")
@@ -70,7 +70,7 @@ func run(ctx context.Context) (err error) {
 	for _, imageSpec := range imageSpecs {
 		parts := strings.Split(imageSpec, ",")
 		name, binary, _ := strings.Cut(parts[0], "=")
-		if err := cluster.Push(ctx, name, binary, parts[1:]...); err != nil {
+		if err := cluster.PushImage(ctx, name, binary, parts[1:]...); err != nil {
 			return err
 		}
 	}
@@ -81,7 +81,7 @@ func run(ctx context.Context) (err error) {
 		"E2E_CLUSTER_DIR="+options.Dir)
 	if err := command.Run(); err != nil {
 		if *logTailBytes > 0 {
-			fmt.Fprintln(os.Stderr, c.Logs(*logTailBytes))
+			fmt.Fprintln(os.Stderr, c.LogTails(*logTailBytes))
 		}
 		return fmt.Errorf("%s: %w", flag.Arg(0), err)
 	}

@@ -168,7 +168,7 @@ func (a applier) expireItems(remainingWork int) fsm.Result {
 			a.dropItem(t, &expired[i])
 		}
 	}
-	return fsm.Result{More: remainingWork <= 0}
+	return fsm.Result{HasMore: remainingWork <= 0}
 }
 
 // putPart stores one part of a file upload.
@@ -179,7 +179,7 @@ func (a applier) putPart(part *wire.DataPart) fsm.Result {
 	case size == 0 || size > wire.PartSize || part.GetEndUnixMs() <= 0:
 		return fsm.Result{Code: fsm.Invalid, Detail: "part is empty or too large, or has no end"}
 	case part.GetNumber() < upload.Parts:
-		return fsm.Result{Repeated: true}
+		return fsm.Result{IsDuplicate: true}
 	case part.GetNumber() > upload.Parts || upload.Size%wire.PartSize != 0:
 		return fsm.Result{Code: fsm.Conflict, Detail: "part does not follow the last one"}
 	case a.usedBytes+ChargedBytes(upload.Size+size) > a.maxBytes+upload.Size:

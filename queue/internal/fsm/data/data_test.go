@@ -49,7 +49,7 @@ func (fx *fixture) apply(c *wire.DataCommand) fsm.Result {
 		fx.t.Fatal(err)
 	}
 	batch := raftcmd.Batch{Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}}}
-	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, batch)
+	results, _, ops := fx.machine.Apply(fx.machine.AppliedIndex()+1, batch)
 	for _, op := range ops {
 		if op.Value == nil {
 			delete(fx.store[op.Bucket], string(op.Key))
@@ -75,9 +75,9 @@ func (fx *fixture) putPart(id string, number uint32, size int) fsm.Result {
 // download is in progress.
 func (fx *fixture) removeExpired() {
 	fx.t.Helper()
-	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).More {
+	for fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Expire{Expire: 3}}).HasMore {
 	}
-	for _, seq := range slices.Collect(fx.state().Retired) {
+	for _, seq := range slices.Collect(fx.state().DeletedFileSeqs) {
 		fx.apply(&wire.DataCommand{Command: &wire.DataCommand_Free{Free: seq}})
 	}
 }
@@ -85,7 +85,7 @@ func (fx *fixture) removeExpired() {
 // restart loads the machine from the store.
 func (fx *fixture) restart() {
 	fx.t.Helper()
-	loaded, err := fsm.Load(fx.machine.Applied(), func(yield func(fsm.Op) error) error {
+	loaded, err := fsm.Load(fx.machine.AppliedIndex(), func(yield func(fsm.Op) error) error {
 		for b, pairs := range fx.store {
 			for _, key := range slices.Sorted(maps.Keys(pairs)) {
 				if fsm.Bucket(b) == fsm.BucketPayload {
@@ -241,7 +241,8 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	first := fx.wantCode("first write", increment("a", "1"), fsm.OK)
 	fx.wantCode("another key", increment("b", "1"), fsm.OK)
 	fx.restart()
-	if duplicate := increment("a", "1"); !duplicate.Repeated || duplicate.Detail != "1" || duplicate.Index != first.Index {
+	if duplicate := increment("a", "1"); !duplicate.IsDuplicate || duplicate.Detail != "1" ||
+		duplicate.Index != first.Index {
 		t.Errorf("duplicate: %+v, original: %+v", duplicate, first)
 	}
 	fx.wantCode("same key with a different request", increment("a", "2"), fsm.Invalid)

@@ -22,7 +22,7 @@ func (s *State) Get(t wire.DataTable, key string, nowMs int64) (Item, bool) {
 }
 
 // FileMetadata returns the content type and the name of a file item.
-func (it *Item) File /*→FileMetadata*/ () (contentType, name string) {
+func (it *Item) FileMetadata() (contentType, name string) {
 	contentType, name, _ = strings.Cut(it.Inline, "\n")
 	return contentType, name
 }
@@ -47,7 +47,7 @@ func (s *State) List(t wire.DataTable, namespace, prefix, afterID string, nowMs 
 func (s *State) UsedBytes() uint64 { return s.usedBytes }
 
 // FitsQuota reports whether a write of the given size would currently stay within the quota of maxBytes.
-func (s *State) Fits /*→FitsQuota*/ (w *wire.DataWrite, size, maxBytes uint64) bool {
+func (s *State) FitsQuota(w *wire.DataWrite, size, maxBytes uint64) bool {
 	if w.GetUpload() != nil { // the parts are stored before the file that they replace is removed
 		return s.usedBytes+ChargedBytes(size) <= maxBytes
 	}
@@ -78,7 +78,7 @@ func (s *State) NextExpiry() (atMs int64, ok bool) {
 }
 
 // DeletedFileSeqs yields the sequence numbers of deleted files whose parts are waiting to be freed.
-func (s *State) Retired /*→DeletedFileSeqs*/ (yield func(seq uint64) bool) {
+func (s *State) DeletedFileSeqs(yield func(seq uint64) bool) {
 	for r := range s.indexes[tableDeletedFiles].recordsFrom("") {
 		if it, _ := r.decodeItem(); !yield(it.Seq) {
 			return
@@ -93,7 +93,7 @@ func (s *State) TableSize(t wire.DataTable) (count, size uint64) {
 }
 
 // IdempotencyKeyCount returns the number of stored idempotency keys.
-func (s *State) KeyCount /*→IdempotencyKeyCount*/ () uint64 {
+func (s *State) IdempotencyKeyCount() uint64 {
 	return s.totals[tableIdempotencyKeys].count
 }
 

@@ -60,12 +60,12 @@ func replayResult(keyItem *Item, idempotencyKey *wire.DataKey) fsm.Result {
 	}
 	etagText, detail, _ := strings.Cut(savedResult, " ")
 	etag, _ := strconv.ParseUint(etagText, 10, 64)
-	return fsm.Result{Repeated: true, Index: etag, Detail: detail}
+	return fsm.Result{IsDuplicate: true, Index: etag, Detail: detail}
 }
 
 // MatchesETag reports whether etag matches the tags of an If-Match or If-None-Match condition. An ETag of 0 means
 // that the item does not exist, and never matches.
-func Matches /*→MatchesETag*/ (tags *wire.DataTags, etag uint64) bool {
+func MatchesETag(tags *wire.DataTags, etag uint64) bool {
 	return etag != 0 && (tags.GetAny() || slices.Contains(tags.GetTags(), etag))
 }
 
@@ -77,7 +77,8 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	if stored.IsExpired(a.nowMs) {
 		current = Item{}
 	}
-	if w.GetIfMatch() != nil && !Matches(w.GetIfMatch(), current.ETag) || Matches(w.GetIfNoneMatch(), current.ETag) {
+	if w.GetIfMatch() != nil && !MatchesETag(w.GetIfMatch(), current.ETag) ||
+		MatchesETag(w.GetIfNoneMatch(), current.ETag) {
 		return fsm.Result{Code: fsm.Stale, Index: current.ETag}
 	}
 	item, detail, rejection := a.prepareItem(t, w, &current)

@@ -27,10 +27,12 @@ import (
 )
 
 // VersionIdempotencyKeys is the first command version in which schedules may have an idempotency key.
-const VersionKeys = /*→VersionIdempotencyKeys*/ 2
+const VersionIdempotencyKeys = 2
 
 // Kind registers the job state machine. Its commands are wire.JobChange messages.
-var Kind = fsm.Kind{Number: 1, Name: "job", Version: VersionKeys, New: func() fsm.KindState { return newState() }}
+var Kind = fsm.Kind{
+	Number: 1, Name: "job", Version: VersionIdempotencyKeys, New: func() fsm.KindState { return newState() },
+}
 
 // Retention of finished runs and idempotency keys.
 const (
@@ -70,22 +72,22 @@ type State struct {
 
 // Job holds the runs of one job. Each list is in order of submission.
 type Job struct {
-	Queued, Active, Finished            []*wire.JobRun
-	External/*→UnfinishedExternal*/ int // number of unfinished runs from external callers without an API key
+	Queued, Active, Finished []*wire.JobRun
+	UnfinishedExternal       int // number of unfinished runs from external callers without an API key
 	Counts
 }
 
 // Counts holds the lifetime totals of a job. Accepted equals Succeeded + Failed + Cancelled plus the queued
 // and active runs.
 type Counts struct {
-	Accepted, Succeeded, Failed, Cancelled   uint64
-	Fired/*→Scheduled*/ uint64               // accepted runs that a schedule started
-	Started, WaitedMs/*→TotalWaitMs*/ uint64 // runs whose first attempt has begun, and their total wait until then
+	Accepted, Succeeded, Failed, Cancelled uint64
+	Scheduled                              uint64 // accepted runs that a schedule started
+	Started, TotalWaitMs                   uint64 // runs whose first attempt has begun, and their total wait until then
 }
 
 // counterFields returns pointers to the counters, in the order in which they are stored.
 func (c *Counts) counterFields() [7]*uint64 {
-	return [...]*uint64{&c.Accepted, &c.Succeeded, &c.Failed, &c.Cancelled, &c.Fired, &c.Started, &c.WaitedMs}
+	return [...]*uint64{&c.Accepted, &c.Succeeded, &c.Failed, &c.Cancelled, &c.Scheduled, &c.Started, &c.TotalWaitMs}
 }
 
 // Changed is the notification that a run has changed. ID is zero if the schedules have changed instead.
@@ -105,17 +107,17 @@ func (s *State) Run(id raftcmd.ID) *wire.JobRun { return s.runs[id] }
 
 // Config returns the configuration of the jobs that can be run, or nil if no scaler has sent one yet. The
 // value is immutable.
-func (s *State) Configured /*→Config*/ () *wire.JobConfigure { return s.config }
+func (s *State) Config() *wire.JobConfigure { return s.config }
 
 // Jobs returns all jobs that have ever had a run, by name. The caller must not modify or retain any part of
 // the result.
 func (s *State) Jobs() map[string]*Job { return s.jobs }
 
 // UnfinishedCount returns the number of queued and active runs.
-func (j *Job) Unfinished /*→UnfinishedCount*/ () int { return len(j.Queued) + len(j.Active) }
+func (j *Job) UnfinishedCount() int { return len(j.Queued) + len(j.Active) }
 
 // EncodeCommand encodes a change as a Raft log command.
-func Command /*→EncodeCommand*/ (c *wire.JobChange) (raftcmd.Command, error) {
+func EncodeCommand(c *wire.JobChange) (raftcmd.Command, error) {
 	body, err := proto.MarshalOptions{Deterministic: true}.Marshal(c)
 	if err != nil {
 		return nil, fmt.Errorf("encoding job change: %w", err)
@@ -159,13 +161,13 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	}
 	id := raftcmd.ID(c.GetId())
 	if s.runs[id] != nil {
-		return fsm.Result{Repeated: true, ID: id}
+		return fsm.Result{IsDuplicate: true, ID: id}
 	}
 	isExternal := c.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
 	if c.GetIdempotencyKey() != "" {
 		accept := raftcmd.Accept{ID: id, Function: "job/" + c.GetJob(), External: isExternal,
 			AcceptOptions: raftcmd.AcceptOptions{
-				Key: c.GetIdempotencyKey(), KeyUntilUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
+				Key: c.GetIdempotencyKey(), KeyExpiresUnixMs: e.NowUnixMs() + idempotencyKeyTTLMs,
 			}}
 		copy(accept.RequestHash[:], c.GetRequestHash())
 		copy(accept.Caller[:], c.GetCaller())
@@ -183,7 +185,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	j.Queued = insertRun(j.Queued, run)
 	j.Accepted++
 	if isExternal {
-		j.External++
+		j.UnfinishedExternal++
 	}
 	s.saveRun(e, run)
 	s.saveCounters(e, run.GetJob())
@@ -267,7 +269,7 @@ func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		j := s.getOrCreateJob(run.GetJob())
 		j.Started++
 		// The two times come from different clocks, so their difference may be negative.
-		j.WaitedMs += uint64(max(0, reportedRun.GetBegunUnixMs()-run.GetQueuedUnixMs()))
+		j.TotalWaitMs += uint64(max(0, reportedRun.GetBegunUnixMs()-run.GetQueuedUnixMs()))
 		s.saveCounters(e, run.GetJob())
 	}
 	run.BegunUnixMs, run.Attempts = reportedRun.GetBegunUnixMs(), reportedRun.GetAttempts()
@@ -312,7 +314,7 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 		e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: true})
 		return fsm.Result{ID: raftcmd.ID(run.GetId())}
 	case run.GetCancel(): // cancellation was already requested
-		return fsm.Result{ID: raftcmd.ID(run.GetId()), Repeated: true}
+		return fsm.Result{ID: raftcmd.ID(run.GetId()), IsDuplicate: true}
 	}
 	run.Cancel = true
 	wasQueued := run.GetState() == wire.JobRunState_JOB_RUN_STATE_QUEUED
@@ -373,7 +375,7 @@ func (s *State) dropExpiredRuns(e *fsm.Entry) fsm.Result {
 	for _, name := range s.sortedJobNames() {
 		for j := s.jobs[name]; j.hasExpiredRun(e.NowUnixMs()); droppedCount++ {
 			if droppedCount == maxRunsPerCleanup {
-				return fsm.Result{More: true}
+				return fsm.Result{HasMore: true}
 			}
 			run := j.Finished[0]
 			j.Finished = j.Finished[1:]
@@ -452,7 +454,7 @@ func (s *State) setRunState(run *wire.JobRun, newState wire.JobRunState) {
 	targetList := j.listFor(run)
 	*targetList = insertRun(*targetList, run)
 	if isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-		j.External--
+		j.UnfinishedExternal--
 	}
 	switch newState {
 	case wire.JobRunState_JOB_RUN_STATE_SUCCEEDED:
@@ -544,7 +546,7 @@ func (s *State) Load(key, value []byte) error {
 		targetList := j.listFor(run)
 		*targetList = insertRun(*targetList, run)
 		if !isFinished(run) && run.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE {
-			j.External++
+			j.UnfinishedExternal++
 		}
 	default:
 		return fmt.Errorf("malformed job record of %d bytes with key %q", len(value), key)

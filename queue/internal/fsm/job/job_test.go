@@ -34,7 +34,7 @@ func (fx *fixture) apply(changes ...*wire.JobChange) []fsm.Result {
 	fx.t.Helper()
 	var commands []raftcmd.Command
 	for _, change := range changes {
-		c, err := Command(change)
+		c, err := EncodeCommand(change)
 		if err != nil {
 			fx.t.Fatal(err)
 		}
@@ -126,10 +126,10 @@ func TestRunLifecycle(t *testing.T) {
 		}
 	}
 	j := fx.state().Jobs()["daisy"]
-	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.Unfinished() != 0 {
-		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.Unfinished(), want)
+	if want := (Counts{Accepted: 3, Succeeded: 1, Cancelled: 2}); j.Counts != want || j.UnfinishedCount() != 0 {
+		t.Errorf("counted %+v and %d unfinished, want %+v", j.Counts, j.UnfinishedCount(), want)
 	}
-	if duplicate := fx.apply(submitChange(1))[0]; !duplicate.Repeated {
+	if duplicate := fx.apply(submitChange(1))[0]; !duplicate.IsDuplicate {
 		t.Errorf("a repeated submit is %+v", duplicate)
 	}
 	if results := fx.apply(cancelChange(1), cancelChange(1)); results[0].Code != fsm.OK ||
@@ -214,11 +214,11 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 			t.Fatalf("seed %d: the records give the schedules %v, the machine has %v", seed, reloaded.schedules, s.schedules)
 		}
 		for name, j := range s.Jobs() {
-			if j.Accepted != j.Succeeded+j.Failed+j.Cancelled+uint64(j.Unfinished()) {
-				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.Unfinished())
+			if j.Accepted != j.Succeeded+j.Failed+j.Cancelled+uint64(j.UnfinishedCount()) {
+				t.Fatalf("seed %d: %+v and %d unfinished", seed, j.Counts, j.UnfinishedCount())
 			}
 			reloadedJob := reloaded.Jobs()[name]
-			if reloadedJob == nil || j.Counts != reloadedJob.Counts || j.External != reloadedJob.External ||
+			if reloadedJob == nil || j.Counts != reloadedJob.Counts || j.UnfinishedExternal != reloadedJob.UnfinishedExternal ||
 				!equalRuns(j.Queued, reloadedJob.Queued) ||
 				!equalRuns(j.Active, reloadedJob.Active) || !equalRuns(j.Finished, reloadedJob.Finished) ||
 				s.highestEpoch != reloaded.highestEpoch {

@@ -211,7 +211,7 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 		return fsm.Result{Code: fsm.Full, Detail: "the run before has not ended"}
 	}
 	submitResult := s.submitRun(e, c.GetRun())
-	if submitResult.Code != fsm.OK || submitResult.Repeated {
+	if submitResult.Code != fsm.OK || submitResult.IsDuplicate {
 		return submitResult
 	}
 	if isPreviousRunUnfinished && c.GetConcurrency() == wire.JobConcurrency_JOB_CONCURRENCY_REPLACE {
@@ -222,7 +222,7 @@ func (s *State) fireSchedule(e *fsm.Entry, c *wire.JobFire) fsm.Result {
 	run := s.runs[submitResult.ID]
 	run.Schedule, run.InstantUnixMs = sched.GetId(), sched.GetLastUnixMs()
 	s.saveRun(e, run)
-	s.getOrCreateJob(run.GetJob()).Fired++
+	s.getOrCreateJob(run.GetJob()).Scheduled++
 	s.saveCounters(e, run.GetJob())
 	return submitResult
 }

@@ -136,7 +136,7 @@ func TestConfiguredSchedulesFollowConfiguration(t *testing.T) {
 	if after := fx.state().SchedulesAfter(1); len(after) != 1 || after[0].GetPlace() != 5 {
 		t.Errorf("schedules after position 1: %v", after)
 	}
-	if fx.state().Configured().GetSchedules() != nil {
+	if fx.state().Config().GetSchedules() != nil {
 		t.Error("schedules are kept twice")
 	}
 }

@@ -29,13 +29,13 @@ func (s *Sums) Add(other Sums) {
 func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
 
 // SystemResourceUsage returns the resource usage of SlimFaas itself, or nil if it is unknown. The value is immutable.
-func (s *State) SystemUse /*→SystemResourceUsage*/ () *wire.StatsUse { return s.meta.GetOwn() }
+func (s *State) SystemResourceUsage() *wire.StatsUse { return s.meta.GetOwn() }
 
 // Steps returns a function's totals for each step (time bucket) of range r, which ends at now. An empty name
 // sums all functions. availableSinceMs is the time from which data is available.
 func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableSinceMs int64) {
 	steps, availableSinceMs = make([]Sums, r.stepCount()), now
-	firstStepMs := r.From(now)
+	firstStepMs := r.StartMs(now)
 	windowStartMs, windowEndMs := s.observedWindow(r, now)
 	// A function's replica count (its Level) is added to the steps only when it changes, so the time since
 	// the last change (LevelSince) is still missing. replicaDeltas[i] is the sum of the current replica
@@ -45,28 +45,28 @@ func (s *State) Steps(name string, r Range, now int64) (steps []Sums, availableS
 		earliestDataMs := now
 		for stepStartMs, sums := range f.stepsBetween(r, windowStartMs, now) {
 			earliestDataMs = min(earliestDataMs, stepStartMs)
-			steps[(stepStartMs-firstStepMs)/r.Step()].Add(Sums{
+			steps[(stepStartMs-firstStepMs)/r.StepMs()].Add(Sums{
 				Calls: uint64(sums.Calls), Errors: uint64(sums.Errors), Wakes: uint64(sums.Wakes),
 				ReplicaMs:   int64(sums.ReplicaMs),
 				CallSeconds: float64(sums.CallSeconds), WakeSeconds: float64(sums.WakeSeconds),
 			})
 		}
 		// Watched holds the intervals during which the function existed.
-		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliestDataMs+r.Step() {
+		if len(f.Watched) > 0 && f.Watched[0].GetFrom() < earliestDataMs+r.StepMs() {
 			earliestDataMs = f.Watched[0].GetFrom()
 		}
 		availableSinceMs = min(availableSinceMs, max(windowStartMs, earliestDataMs))
 		if sinceMs, replicaCount := max(windowStartMs, f.GetLevelSince()),
 			int64(f.GetLevel().GetReplicas()); sinceMs < windowEndMs {
-			i := (sinceMs - firstStepMs) / r.Step()
+			i := (sinceMs - firstStepMs) / r.StepMs()
 			replicaDeltas[i] += replicaCount
-			steps[i].ReplicaMs -= replicaCount * (sinceMs % r.Step())
+			steps[i].ReplicaMs -= replicaCount * (sinceMs % r.StepMs())
 		}
 	}
 	var replicas int64
 	for i := range steps {
 		replicas += replicaDeltas[i]
-		steps[i].ReplicaMs += replicas * min(r.Step(), max(0, windowEndMs-firstStepMs-int64(i)*r.Step()))
+		steps[i].ReplicaMs += replicas * min(r.StepMs(), max(0, windowEndMs-firstStepMs-int64(i)*r.StepMs()))
 	}
 	return steps, availableSinceMs
 }
@@ -77,10 +77,10 @@ type SleepSummary struct {
 	Name string
 	// ObservedIntervals lists the [start, end] intervals during which the function existed and SlimFaas was
 	// running.
-	Watched/*→ObservedIntervals*/ [][2]int64
+	ObservedIntervals  [][2]int64
 	AwakeMs, ReplicaMs int64 // time with at least one replica; running time summed over all replicas
-	Level/*→ReplicaState*/ *wire.StatsLevel
-	Use/*→ResourceUsage*/ *wire.StatsUse // CPU and memory of a replica; nil if unknown
+	ReplicaState       *wire.StatsLevel
+	ResourceUsage      *wire.StatsUse // CPU and memory of a replica; nil if unknown
 }
 
 // SleepSummaries returns the summary of the named function or, for an empty name, of all existing functions
@@ -88,17 +88,17 @@ type SleepSummary struct {
 func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []SleepSummary) {
 	windowStartMs, windowEndMs := s.observedWindow(r, now)
 	for f := range s.selectFunctions(name) {
-		summary := SleepSummary{Name: f.GetName(), Level: f.GetLevel(), Use: f.GetUse()}
+		summary := SleepSummary{Name: f.GetName(), ReplicaState: f.GetLevel(), ResourceUsage: f.GetUse()}
 		for _, span := range f.GetWatched() {
 			if startMs, endMs := max(windowStartMs, span.GetFrom()), min(windowEndMs,
 				cmp.Or(span.GetTo(), windowEndMs)); startMs < endMs {
-				summary.Watched = append(summary.Watched, [2]int64{startMs, endMs})
+				summary.ObservedIntervals = append(summary.ObservedIntervals, [2]int64{startMs, endMs})
 			}
 		}
-		if f.Level == nil || len(summary.Watched) == 0 {
+		if f.Level == nil || len(summary.ObservedIntervals) == 0 {
 			continue
 		}
-		for _, sums := range f.stepsBetween(r, summary.Watched[0][0], now) {
+		for _, sums := range f.stepsBetween(r, summary.ObservedIntervals[0][0], now) {
 			summary.AwakeMs += int64(sums.AwakeMs)
 			summary.ReplicaMs += int64(sums.ReplicaMs)
 		}
@@ -115,7 +115,7 @@ func (s *State) SleepSummaries(name string, r Range, now int64) (summaries []Sle
 // observedWindow returns the part of a range for which replica counts are known: from the retention cutoff
 // (KeptFrom) until now, or until the reporting scaler's term as leader ended.
 func (s *State) observedWindow(r Range, now int64) (startMs, endMs int64) {
-	return max(r.From(now), s.meta.KeptFrom[r]), min(now, cmp.Or(s.meta.GetTerm().GetTo(), now))
+	return max(r.StartMs(now), s.meta.KeptFrom[r]), min(now, cmp.Or(s.meta.GetTerm().GetTo(), now))
 }
 
 // selectFunctions yields the named function, or all functions if name is empty.
@@ -135,8 +135,9 @@ func (f *function) stepsBetween(r Range, from, to int64) iter.Seq2[int64, *step]
 	return func(yield func(int64, *step) bool) {
 		for _, p := range f.pages[r] {
 			for i := range p.steps {
-				stepStartMs := p.number*r.pageDurationMs() + int64(i)*r.Step()
-				if stepStartMs+r.Step() > from && stepStartMs <= to && p.steps[i] != (step{}) && !yield(stepStartMs, &p.steps[i]) {
+				stepStartMs := p.number*r.pageDurationMs() + int64(i)*r.StepMs()
+				if stepStartMs+r.StepMs() > from && stepStartMs <= to && p.steps[i] != (step{}) &&
+					!yield(stepStartMs, &p.steps[i]) {
 					return
 				}
 			}

@@ -18,7 +18,7 @@ func (s *State) MemoryBytes() int64 {
 // s.meta.KeptFrom holds the time before which each range's pages have already been dropped.
 func (s *State) dropExpiredPages(now int64) {
 	for r := range numRanges {
-		if firstKeptPage := r.From(now) / r.pageDurationMs(); firstKeptPage*r.pageDurationMs() > s.meta.KeptFrom[r] {
+		if firstKeptPage := r.StartMs(now) / r.pageDurationMs(); firstKeptPage*r.pageDurationMs() > s.meta.KeptFrom[r] {
 			s.dropPagesBefore(r, firstKeptPage, now)
 		}
 	}

@@ -82,8 +82,8 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 		s.dropAll()
 		return result
 	}
-	result.Repeated = s.checkAndRecordSequence(&report)
-	if !result.Repeated {
+	result.IsDuplicate = s.checkAndRecordSequence(&report)
+	if !result.IsDuplicate {
 		now := e.NowUnixMs()
 		s.dropExpiredPages(now)
 		for _, entry := range report.GetEntries() {

@@ -88,7 +88,7 @@ func (fx *fixture) total(name string, r Range) (total Sums) {
 // it had replicas.
 func (fx *fixture) observedAndAwakeMs(name string) (observedMs, awakeMs int64) {
 	for _, s := range fx.SleepSummaries(name, Week, fx.nowMs) {
-		for _, span := range s.Watched {
+		for _, span := range s.ObservedIntervals {
 			observedMs += span[1] - span[0]
 		}
 		awakeMs += s.AwakeMs
@@ -145,12 +145,12 @@ func TestStepsMatchEventModel(t *testing.T) {
 			want := make([]Sums, r.stepCount())
 			var awakeMs int64
 			for i := range want {
-				from := r.From(fx.nowMs) + int64(i)*r.Step()
+				from := r.StartMs(fx.nowMs) + int64(i)*r.StepMs()
 				for _, e := range events {
-					ms := max(0, min(e.to, from+r.Step())-max(e.from, from))
+					ms := max(0, min(e.to, from+r.StepMs())-max(e.from, from))
 					want[i].ReplicaMs += e.replicas * ms
 					awakeMs += min(e.replicas, 1) * ms
-					if e.from >= from && e.from < from+r.Step() {
+					if e.from >= from && e.from < from+r.StepMs() {
 						want[i].Calls += uint64(e.calls)
 					}
 				}
@@ -197,7 +197,7 @@ func TestDuplicateReportIsCountedOnce(t *testing.T) {
 	fx := newFixture(t)
 	report := &wire.StatsReport{Sender: 9, Sequence: 1, Entries: []*wire.StatsEntry{callsEntry("f", 3, 1)}}
 	fx.apply(report)
-	if result := fx.apply(report); !result.Repeated || fx.total("f", Hour).Calls != 3 {
+	if result := fx.apply(report); !result.IsDuplicate || fx.total("f", Hour).Calls != 3 {
 		t.Errorf("%+v, and %+v", result, fx.total("f", Hour))
 	}
 }

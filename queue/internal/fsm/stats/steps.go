@@ -21,15 +21,15 @@ const (
 func (r Range) String() string { return [numRanges]string{"hour", "week"}[r] }
 
 // StepMs returns the length of one step in milliseconds.
-func (r Range) Step /*→StepMs*/ () int64 { return [numRanges]int64{10_000, 600_000}[r] }
+func (r Range) StepMs() int64 { return [numRanges]int64{10_000, 600_000}[r] }
 
 func (r Range) stepCount() int64      { return [numRanges]int64{360, 1008}[r] }
-func (r Range) durationMs() int64     { return r.stepCount() * r.Step() }
-func (r Range) pageDurationMs() int64 { return stepsPerPage * r.Step() }
+func (r Range) durationMs() int64     { return r.stepCount() * r.StepMs() }
+func (r Range) pageDurationMs() int64 { return stepsPerPage * r.StepMs() }
 
 // StartMs returns the start time of the range's first step, given that its last step contains now.
-func (r Range) From /*→StartMs*/ (now int64) int64 {
-	return (now/r.Step() - r.stepCount() + 1) * r.Step()
+func (r Range) StartMs(now int64) int64 {
+	return (now/r.StepMs() - r.stepCount() + 1) * r.StepMs()
 }
 
 // step holds the totals of one time interval. The fields are stored in this order, four bytes each.
@@ -88,7 +88,7 @@ func (s *State) addReplicaTime(f *function, startMs, endMs int64, replicas uint3
 	}
 	for r := range numRanges {
 		for atMs := max(startMs, s.meta.KeptFrom[r]); atMs < endMs; {
-			durationMs := min(endMs-atMs, r.Step()-atMs%r.Step())
+			durationMs := min(endMs-atMs, r.StepMs()-atMs%r.StepMs())
 			s.addToStep(f, r, atMs, step{
 				AwakeMs: uint32(durationMs), ReplicaMs: uint32(min(durationMs*int64(replicas), math.MaxUint32)),
 			})
@@ -104,6 +104,6 @@ func (s *State) addToStep(f *function, r Range, atMs int64, sums step) {
 		f.pages[r] = slices.Insert(f.pages[r], i, &page{number: pageNumber})
 		s.pageCount++
 	}
-	f.pages[r][i].steps[atMs/r.Step()%stepsPerPage].add(sums)
+	f.pages[r][i].steps[atMs/r.StepMs()%stepsPerPage].add(sums)
 	s.dirty[f.pageKey(r, pageNumber)] = true
 }

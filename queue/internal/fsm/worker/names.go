@@ -30,8 +30,8 @@ const (
 
 // FunctionInfo describes a function that is served by workers.
 type FunctionInfo struct {
-	Record                      *wire.WorkerFunction
-	Workers/*→WorkerCount*/ int // number of connected workers
+	Record      *wire.WorkerFunction
+	WorkerCount int // number of connected workers
 }
 
 // Functions yields all worker functions in no particular order.
@@ -46,7 +46,7 @@ func (s *State) Functions() iter.Seq[FunctionInfo] {
 }
 
 // HasFunction reports whether a name belongs to workers, connected or not.
-func (s *State) Has /*→HasFunction*/ (name string) bool { return s.functions[name] != nil }
+func (s *State) HasFunction(name string) bool { return s.functions[name] != nil }
 
 // HasStoredCalls reports whether unfinished calls or dead letters are stored under a name.
 func HasStoredCalls(m *fsm.Machine, name string) bool {
@@ -62,7 +62,7 @@ func HasStoredCalls(m *fsm.Machine, name string) bool {
 func (s *State) ReleaseNamesCommand(names map[string]bool) *wire.WorkerCommand {
 	c := &wire.WorkerCommand{}
 	for name := range names {
-		if s.Has(name) {
+		if s.HasFunction(name) {
 			c.Forget = append(c.Forget, name) // functions to delete
 		}
 	}

@@ -55,7 +55,8 @@ func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
 	}
 	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
 	fx.applyWorkerCommand(fx.ReleaseNamesCommand(workloadNames))
-	if fx.ReleaseNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 || !fx.Has("other") {
+	if fx.ReleaseNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 ||
+		!fx.HasFunction("other") {
 		t.Errorf("left: %v and %v", fx.functions, fx.workers)
 	}
 }
@@ -125,7 +126,7 @@ func TestChangesKeepReaderUpToDate(t *testing.T) {
 			if random.IntN(2) == 0 {
 				c = &wire.WorkerCommand{Leaves: []string{fmt.Sprint(id)}, Forget: []string{fmt.Sprint("f", random.IntN(6))}}
 			}
-			fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
+			fx.machine.Apply(fx.machine.AppliedIndex()+1, raftcmd.Batch{
 				NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: encodeRecord(c)}},
 			})
 		}

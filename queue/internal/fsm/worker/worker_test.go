@@ -34,7 +34,7 @@ func newFixture(t *testing.T) *fixture {
 // apply applies a command, and checks that a node which starts from the records has the same state.
 func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 	fx.t.Helper()
-	results, _, ops := fx.machine.Apply(fx.machine.Applied()+1, raftcmd.Batch{
+	results, _, ops := fx.machine.Apply(fx.machine.AppliedIndex()+1, raftcmd.Batch{
 		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {

@@ -37,8 +37,8 @@ func TestAppendAfterTruncationUsesBallast(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	diskFullErr := fmt.Errorf("writing: %w", syscall.ENOSPC)
-	stat := func(string) (disk.Space, error) { return disk.Space{Used: 20, TotalBytes: 1 << 30}, nil }
-	limits := disk.Limits{Refuse: 85, HandOver: 90, Ballast: 4096}
+	stat := func(string) (disk.Space, error) { return disk.Space{UsedPercent: 20, TotalBytes: 1 << 30}, nil }
+	limits := disk.Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90, BallastBytes: 4096}
 	d, err := disk.NewDisk(dir, limits, stat, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -48,8 +48,8 @@ func (c *CountedLog) IsMonotonic() bool {
 
 // LogStats is what this node has written to its log since it started.
 type LogStats struct {
-	Appends, Fsyncs, Entries, Bytes        uint64
-	Spent/*→AppendDuration*/ time.Duration // total time in appends, including fsyncs
+	Appends, Fsyncs, Entries, Bytes uint64
+	AppendDuration                  time.Duration // total time in appends, including fsyncs
 }
 
 // Stats returns the statistics of all successful appends.
@@ -57,6 +57,6 @@ func (c *CountedLog) Stats() LogStats {
 	appends := c.appends.Load()
 	return LogStats{
 		Appends: appends, Fsyncs: appends * c.FsyncsPerAppend, Entries: c.entries.Load(), Bytes: c.bytes.Load(),
-		Spent: time.Duration(c.appendNanoseconds.Load()),
+		AppendDuration: time.Duration(c.appendNanoseconds.Load()),
 	}
 }

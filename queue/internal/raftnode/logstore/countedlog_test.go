@@ -16,7 +16,7 @@ func TestEveryAppendIsCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := log.Stats()
-	if s.Appends != 2 || s.Fsyncs != 4 || s.Entries != 3 || s.Bytes != 6 || s.Spent <= 0 {
+	if s.Appends != 2 || s.Fsyncs != 4 || s.Entries != 3 || s.Bytes != 6 || s.AppendDuration <= 0 {
 		t.Errorf("stats %+v", s)
 	}
 }

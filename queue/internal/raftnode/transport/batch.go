@@ -4,7 +4,7 @@ import "github.com/hashicorp/raft"
 
 const (
 	// MaxAppendEntries limits the entries that the Raft library puts into one request. It is low because the
-	// library has no limit in bytes: 16 entries of the maximum size (raftcmd.MaxEntry) are 18 MiB.
+	// library has no limit in bytes: 16 entries of the maximum size (raftcmd.MaxEntryBytes) are 18 MiB.
 	// extendBatch adds more if they are small.
 	MaxAppendEntries = 16
 	// maxExtendedBytes is the size up to which extendBatch adds entries to a request.

@@ -71,7 +71,7 @@ type Options struct {
 func NewGuardedTransport(lifetime context.Context, network *raft.NetworkTransport, options Options) *GuardedTransport {
 	return &GuardedTransport{
 		NetworkTransport: network,
-		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatDelayed: notify.New()},
+		Pacer:            Pacer{interval: options.ElectionTimeout / TicksPerTimeout, heartbeatDelayed: notify.NewSignal()},
 		lifetime:         lifetime,
 		gate:             options.Gate,
 		raft:             options.Raft,

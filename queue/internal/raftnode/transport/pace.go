@@ -73,7 +73,7 @@ func (p *Pacer) NoteAppend(index uint64) {
 // delayHeartbeat waits for the first tick after confirmedAt, the send time of the last acknowledged request.
 // Heartbeats from a new leader, or to a follower that is late, are therefore not delayed.
 func (p *Pacer) delayHeartbeat(ctx context.Context, confirmedAt time.Time) {
-	tickAt := notify.Next(confirmedAt, p.interval)
+	tickAt := notify.NextAligned(confirmedAt, p.interval)
 	if time.Until(tickAt) <= 0 {
 		return
 	}
@@ -102,7 +102,7 @@ func (p *Pacer) TriggerHeartbeats(ctx context.Context, trigger func()) {
 // index, a leadership transfer begins, or stop is closed.
 func (p *Pacer) delayRepeat(stop <-chan struct{}, index uint64) bool {
 	logChanged := p.eventChan(&p.logChanged, func() bool { return p.lastIndex > index || p.pendingTransfers > 0 })
-	return logChanged != nil && waitForTick(notify.Next(time.Now(), p.interval), logChanged, stop)
+	return logChanged != nil && waitForTick(notify.NextAligned(time.Now(), p.interval), logChanged, stop)
 }
 
 // eventChan returns the channel for an event, or nil if happened reports true. happened is called with mu

@@ -20,7 +20,7 @@ const (
 // measureDelay calls wait shortly after a tick and returns how long it blocked. If interrupt is not nil, it
 // is called shortly after wait starts.
 func measureDelay(wait, interrupt func()) time.Duration {
-	<-time.After(time.Until(notify.Next(time.Now(), testTick).Add(smallDelay)))
+	<-time.After(time.Until(notify.NextAligned(time.Now(), testTick).Add(smallDelay)))
 	if interrupt != nil {
 		defer time.AfterFunc(smallDelay, interrupt).Stop()
 	}
@@ -40,7 +40,7 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
-		p := &Pacer{interval: testTick, heartbeatDelayed: notify.New()}
+		p := &Pacer{interval: testTick, heartbeatDelayed: notify.NewSignal()}
 		delayRecentHeartbeat := func() { p.delayHeartbeat(ctx, time.Now().Add(-smallDelay)) }
 		wantDelay(t, "idle cluster", measureDelay(delayRecentHeartbeat, nil), untilNextTick)
 		wantDelay(t, "a new leader", measureDelay(func() { p.delayHeartbeat(ctx, time.Time{}) }, nil), 0)
@@ -58,8 +58,8 @@ func TestHeartbeatIsHeldOnlyWhileIdle(t *testing.T) {
 func TestBlockedTriggerDoesNotDelayHeartbeats(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		p := &Pacer{interval: testTick, heartbeatDelayed: notify.New()}
-		triggered := notify.New()
+		p := &Pacer{interval: testTick, heartbeatDelayed: notify.NewSignal()}
+		triggered := notify.NewSignal()
 		go p.TriggerHeartbeats(t.Context(), func() {
 			triggered.Send()
 			<-t.Context().Done()

@@ -43,30 +43,32 @@ func (l Level) String() string {
 
 // Limits configures the usage thresholds and the ballast.
 type Limits struct {
-	Refuse/*→RejectCallsPercent*/ float64          // usage in percent at which calls are rejected
-	HandOver/*→TransferLeadershipPercent*/ float64 // usage in percent at which leadership is transferred
-	Ballast/*→BallastBytes*/ int64                 // bytes to reserve, at most a twentieth of the disk; 0 for none
+	RejectCallsPercent        float64 // usage in percent at which calls are rejected
+	TransferLeadershipPercent float64 // usage in percent at which leadership is transferred
+	BallastBytes              int64   // bytes to reserve, at most a twentieth of the disk; 0 for none
 }
 
 // Validate returns an error if the limits are out of range or inconsistent.
 func (l Limits) Validate() error {
-	if l.Refuse > 0 && l.Refuse < 1 || l.HandOver > 0 && l.HandOver < 1 {
+	if l.RejectCallsPercent > 0 && l.RejectCallsPercent < 1 ||
+		l.TransferLeadershipPercent > 0 && l.TransferLeadershipPercent < 1 {
 		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%: expected percent, 85 and not 0.85",
-			l.Refuse, l.HandOver)
+			l.RejectCallsPercent, l.TransferLeadershipPercent)
 	}
-	if l.Refuse <= 0 || l.HandOver < l.Refuse || l.HandOver >= 100 || l.Ballast < 0 {
+	if l.RejectCallsPercent <= 0 || l.TransferLeadershipPercent < l.RejectCallsPercent ||
+		l.TransferLeadershipPercent >= 100 || l.BallastBytes < 0 {
 		return fmt.Errorf("disk limits: refuse at %g %%, hand over at %g %%, ballast of %d bytes: "+
 			"expected 0 < refuse ≤ hand over < 100, ballast ≥ 0",
-			l.Refuse, l.HandOver, l.Ballast)
+			l.RejectCallsPercent, l.TransferLeadershipPercent, l.BallastBytes)
 	}
 	return nil
 }
 
 // Space is the usage of a file system.
 type Space struct {
-	Used/*→UsedPercent*/ float64 // percent of the space available to unprivileged processes
-	FreeBytes                    int64 // bytes
-	TotalBytes                   int64 // bytes
+	UsedPercent float64 // percent of the space available to unprivileged processes
+	FreeBytes   int64   // bytes
+	TotalBytes  int64   // bytes
 }
 
 // Stat returns the usage of the file system that contains dir.
@@ -83,7 +85,7 @@ func spaceFromStatfs(s *syscall.Statfs_t) Space {
 	bytesPerBlock := blockSize(s)
 	space := Space{FreeBytes: int64(s.Bavail) * bytesPerBlock, TotalBytes: int64(s.Blocks) * bytesPerBlock}
 	if usableBlocks := usedBlocks + s.Bavail; usableBlocks > 0 {
-		space.Used = 100 * float64(usedBlocks) / float64(usableBlocks)
+		space.UsedPercent = 100 * float64(usedBlocks) / float64(usableBlocks)
 	}
 	return space
 }
@@ -148,7 +150,7 @@ func (d *Disk) Check() error {
 		return err
 	}
 	previousLevel := d.level
-	d.space, d.level = space, d.limits.levelFor(space.Used, d.level)
+	d.space, d.level = space, d.limits.levelFor(space.UsedPercent, d.level)
 	if d.level >= LevelTransferLeadership && previousLevel < LevelTransferLeadership {
 		d.shrinkBallast(d.ballastBytes / 2)
 	} else if d.level == LevelNormal {
@@ -156,7 +158,7 @@ func (d *Disk) Check() error {
 	}
 	if d.level != previousLevel {
 		d.log.Warn("disk usage level changed",
-			"level", d.level.String(), "was", previousLevel.String(), "used_percent", int(space.Used),
+			"level", d.level.String(), "was", previousLevel.String(), "used_percent", int(space.UsedPercent),
 			"free_bytes", space.FreeBytes)
 	}
 	return nil
@@ -165,7 +167,8 @@ func (d *Disk) Check() error {
 // levelFor returns the level for a usage in percent, given the previous level.
 func (l Limits) levelFor(usedPercent float64, previousLevel Level) Level {
 	thresholds := [...]float64{
-		LevelRejectCalls: l.Refuse, LevelTransferLeadership: l.HandOver, LevelHaltLog: (l.HandOver + 100) / 2,
+		LevelRejectCalls: l.RejectCallsPercent, LevelTransferLeadership: l.TransferLeadershipPercent,
+		LevelHaltLog: (l.TransferLeadershipPercent + 100) / 2,
 	}
 	for level := LevelHaltLog; level > LevelNormal; level-- {
 		threshold := thresholds[level]
@@ -220,12 +223,12 @@ func (d *Disk) shrinkBallast(keepBytes int64) (released bool) {
 // reserveBallast creates the ballast, unless that would bring usage close to RejectCallsPercent. A failure is
 // only logged, because the node does not need the ballast until the disk fills. The caller holds mu.
 func (d *Disk) reserveBallast() {
-	size := min(d.limits.Ballast, d.space.TotalBytes/ballastDiskDivisor)
+	size := min(d.limits.BallastBytes, d.space.TotalBytes/ballastDiskDivisor)
 	if d.ballastBytes >= size || size <= 0 {
 		return
 	}
-	if percentWithBallast := d.space.Used +
-		100*float64(size)/float64(d.space.TotalBytes); percentWithBallast >= d.limits.Refuse-hysteresisPercent {
+	if percentWithBallast := d.space.UsedPercent +
+		100*float64(size)/float64(d.space.TotalBytes); percentWithBallast >= d.limits.RejectCallsPercent-hysteresisPercent {
 		return
 	}
 	if err := allocate(d.ballastPath(), size); err != nil {

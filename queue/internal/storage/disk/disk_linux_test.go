@@ -24,7 +24,7 @@ func TestSpaceUsesFragmentSize(t *testing.T) {
 		"no fragment size":           {0, 512, 512_000, 204_800},
 	} {
 		s := &syscall.Statfs_t{Frsize: c.frsize, Bsize: c.bsize, Blocks: 1000, Bfree: 400, Bavail: 400}
-		want := Space{Used: 60, FreeBytes: c.wantFree, TotalBytes: c.wantTotal}
+		want := Space{UsedPercent: 60, FreeBytes: c.wantFree, TotalBytes: c.wantTotal}
 		if got := spaceFromStatfs(s); got != want {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}

@@ -14,7 +14,7 @@ import (
 
 func TestLevelThresholdsAndHysteresis(t *testing.T) {
 	t.Parallel()
-	limits := Limits{Refuse: 85, HandOver: 90}
+	limits := Limits{RejectCallsPercent: 85, TransferLeadershipPercent: 90}
 	for _, c := range []struct {
 		usedPercent   float64
 		previousLevel Level
@@ -36,9 +36,9 @@ func TestLevelThresholdsAndHysteresis(t *testing.T) {
 // The ballast is a file that reserves space, and is released to let essential writes succeed on a full disk.
 func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 	t.Parallel()
-	space := Space{Used: 20, TotalBytes: 100 << 20}
+	space := Space{UsedPercent: 20, TotalBytes: 100 << 20}
 	d := &Disk{dir: t.TempDir(), limits: Limits{
-		Refuse: 85, HandOver: 90, Ballast: 1 << 20,
+		RejectCallsPercent: 85, TransferLeadershipPercent: 90, BallastBytes: 1 << 20,
 	}, log: slog.New(slog.DiscardHandler),
 		stat: func(string) (Space, error) { return space, nil }}
 	ballastFileSize := func() int64 {
@@ -52,7 +52,7 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 		usedPercent      float64
 		wantBallastBytes int64
 	}{{20, 1 << 20}, {86, 1 << 20}, {91, 1 << 19}, {92, 1 << 19}, {86, 1 << 19}, {82.5, 1 << 19}, {50, 1 << 20}} {
-		space.Used = step.usedPercent
+		space.UsedPercent = step.usedPercent
 		if err := d.Check(); err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,8 @@ func TestBallastShrinksWhenDiskFillsAndIsRestored(t *testing.T) {
 
 func TestWriteRetriesAfterReleasingBallast(t *testing.T) {
 	t.Parallel()
-	d, err := NewDisk(t.TempDir(), Limits{Refuse: 98, HandOver: 99, Ballast: 4096}, Stat, slog.New(slog.DiscardHandler))
+	d, err := NewDisk(t.TempDir(), Limits{RejectCallsPercent: 98, TransferLeadershipPercent: 99, BallastBytes: 4096},
+		Stat, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

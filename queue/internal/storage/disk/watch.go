@@ -65,7 +65,7 @@ func (w *WriteWatch) Monitor(
 	ctx context.Context, limit time.Duration, report func(oldestAge time.Duration) (keepPolling bool),
 ) {
 	minInterval := max(limit/10, time.Millisecond)
-	for delay := minInterval; notify.Pause(ctx, delay); {
+	for delay := minInterval; notify.Sleep(ctx, delay); {
 		checkedAt, oldestAge := time.Now(), w.OldestWriteAge()
 		delay = minInterval
 		if !report(oldestAge) {

@@ -83,7 +83,7 @@ func seqKey(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) 
 type seqValue struct {
 	seq         uint64
 	value       []byte
-	logPosition fsm.Source
+	logPosition fsm.LogLocation
 }
 
 // newBlock encodes values, which must be sorted by sequence number, as a block.

@@ -52,7 +52,7 @@ func (m *payloadModel) commitRandomLayer() {
 		delete(m.deleted, seq)
 		op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(seq), Value: payload}
 		if m.log != nil && m.rand.IntN(8) > 0 { // the rest stand for stored responses, which have no source in the log
-			op.Source = fsm.Source{Index: m.index, Offset: uint32(len(entry))}
+			op.LogLocation = fsm.LogLocation{Index: m.index, Offset: uint32(len(entry))}
 			entry = append(entry, payload...)
 		}
 		ops = append(ops, op)

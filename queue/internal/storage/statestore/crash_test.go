@@ -61,8 +61,8 @@ func entryAt(index uint64) raftcmd.Batch {
 	}
 	// Garbage-collect old finished calls and dead letters.
 	if index%10 == 0 {
-		b.Commands = append(b.Commands, raftcmd.Forget{
-			BeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400,
+		b.Commands = append(b.Commands, raftcmd.CollectGarbage{
+			FinishedBeforeUnixMs: int64(index) - 200, DeadBeforeUnixMs: int64(index) - 400,
 		})
 	}
 	return b
@@ -84,7 +84,7 @@ func applyUntilKilled(dir string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for index := m.Applied() + 1; ; index++ {
+	for index := m.AppliedIndex() + 1; ; index++ {
 		_, _, ops := m.Apply(index, entryAt(index))
 		if err := s.Commit(index, ops); err != nil {
 			return err
@@ -109,7 +109,7 @@ type memoryModel struct {
 }
 
 func (m *memoryModel) advanceTo(index uint64) {
-	for next := m.machine.Applied() + 1; next <= index; next++ {
+	for next := m.machine.AppliedIndex() + 1; next <= index; next++ {
 		_, _, ops := m.machine.Apply(next, entryAt(next))
 		for _, op := range ops {
 			key := string([]byte{byte(op.Bucket)}) + string(op.Key)
@@ -144,8 +144,9 @@ func TestKilledProcessLeavesConsistentState(t *testing.T) {
 			t.Fatal(err)
 		}
 		durableIndex := s.DurableIndex()
-		if durableIndex > committed+1 || durableIndex < replay.machine.Applied() {
-			t.Fatalf("state is at %d, was at %d before, %d was committed", durableIndex, replay.machine.Applied(), committed)
+		if durableIndex > committed+1 || durableIndex < replay.machine.AppliedIndex() {
+			t.Fatalf("state is at %d, was at %d before, %d was committed",
+				durableIndex, replay.machine.AppliedIndex(), committed)
 		}
 		unflushedEntries += committed - min(durableIndex, committed)
 		replay.advanceTo(durableIndex)
@@ -155,7 +156,7 @@ func TestKilledProcessLeavesConsistentState(t *testing.T) {
 		}
 	}
 	t.Logf("at entry %d in the end; %d entries to replay after each kill, on average",
-		replay.machine.Applied(), unflushedEntries/uint64(rounds))
+		replay.machine.AppliedIndex(), unflushedEntries/uint64(rounds))
 }
 
 // runAndKill starts the child process, kills it after it has printed the given number of lines, and returns

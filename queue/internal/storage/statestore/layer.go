@@ -45,7 +45,7 @@ func (l *layer) isFull() bool { return l.sizeBytes >= maxLayerBytes }
 
 func (l *layer) put(op fsm.Op) {
 	if len(op.Key) == seqKeySize {
-		l.sizeBytes += l.bySeq[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.Source)
+		l.sizeBytes += l.bySeq[op.Bucket].put(binary.BigEndian.Uint64(op.Key), op.Value, op.LogLocation)
 	} else {
 		if l.byName[op.Bucket] == nil {
 			l.byName[op.Bucket] = map[string][]byte{}

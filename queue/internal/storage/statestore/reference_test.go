@@ -61,7 +61,9 @@ func newModelWithReference(t *testing.T) (model *payloadModel, payload []byte) {
 	model = newPayloadModel(t, 1, true)
 	payload = model.randomBytes(1000)
 	model.index, model.lastSeq = 1, 7
-	op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, Source: fsm.Source{Index: 1, Offset: 5}}
+	op := fsm.Op{
+		Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, LogLocation: fsm.LogLocation{Index: 1, Offset: 5},
+	}
 	if err := errors.Join(model.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), model.store.Commit(1, []fsm.Op{op}),
 		model.store.Flush(1)); err != nil {
 		t.Fatal(err)
@@ -212,7 +214,9 @@ func TestReleasedEntriesAreNotReferenced(t *testing.T) {
 	t.Parallel()
 	model := newPayloadModel(t, 1, true)
 	payload := model.randomBytes(1000)
-	op := fsm.Op{Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, Source: fsm.Source{Index: 1, Offset: 5}}
+	op := fsm.Op{
+		Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, LogLocation: fsm.LogLocation{Index: 1, Offset: 5},
+	}
 	if err := errors.Join(model.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), model.store.Commit(1, []fsm.Op{op}),
 		model.store.ReleaseLog(1), model.log.TruncateFront(1), model.store.Flush(1)); err != nil {
 		t.Fatal(err)

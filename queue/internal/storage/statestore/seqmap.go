@@ -29,7 +29,7 @@ const (
 type seqPage struct {
 	present uint64 // one bit for each value
 	values  [seqPageSize][]byte
-	sources *[seqPageSize]fsm.Source // where each value is in the Raft log; nil until one is known
+	sources *[seqPageSize]fsm.LogLocation // where each value is in the Raft log; nil until one is known
 }
 
 func (m *seqMap) findPage(seq uint64) *seqPage {
@@ -44,7 +44,7 @@ func (m *seqMap) findPage(seq uint64) *seqPage {
 }
 
 // put stores a value and its position in the log. It returns an estimate of the bytes that it allocated.
-func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocatedBytes int) {
+func (m *seqMap) put(seq uint64, value []byte, source fsm.LogLocation) (allocatedBytes int) {
 	p := m.findPage(seq)
 	if p == nil {
 		if m.pages == nil {
@@ -62,8 +62,8 @@ func (m *seqMap) put(seq uint64, value []byte, source fsm.Source) (allocatedByte
 		m.count++
 	}
 	p.values[i] = value
-	if p.sources == nil && source != (fsm.Source{}) {
-		p.sources = &[seqPageSize]fsm.Source{}
+	if p.sources == nil && source != (fsm.LogLocation{}) {
+		p.sources = &[seqPageSize]fsm.LogLocation{}
 		allocatedBytes += pageSourcesBytes
 	}
 	if p.sources != nil {

@@ -22,7 +22,7 @@ func TestSeqMapMatchesBuiltinMap(t *testing.T) {
 			if random.IntN(4) == 0 {
 				value = nil
 			}
-			seqs.put(seq, value, fsm.Source{})
+			seqs.put(seq, value, fsm.LogLocation{})
 			want[seq] = value
 			probe := random.Uint64N(seqRange)
 			got, known := seqs.get(probe)

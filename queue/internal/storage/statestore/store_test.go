@@ -77,7 +77,7 @@ func TestStateAndPayloadsRoundTrip(t *testing.T) {
 	commitCall(t, m, s, 1, "one")
 	commitCall(t, m, s, 2, "")
 	loaded := flushAndLoad(t, s)
-	if loaded.Hash() != m.Hash() || loaded.Applied() != 2 {
+	if loaded.Hash() != m.Hash() || loaded.AppliedIndex() != 2 {
 		t.Fatal("loaded state differs")
 	}
 	if p, err := s.Payload(1); err != nil || string(p) != "one" {
@@ -118,7 +118,7 @@ func TestSnapshotIsIsolatedAndRestorable(t *testing.T) {
 	if err := other.InstallIncoming(); err != nil {
 		t.Fatal(err)
 	}
-	if got := flushAndLoad(t, other); got.Hash() != want || got.Applied() != 1 {
+	if got := flushAndLoad(t, other); got.Hash() != want || got.AppliedIndex() != 1 {
 		t.Fatal("restored state differs")
 	}
 	if p, err := other.Payload(1); err != nil || string(p) != "one" {

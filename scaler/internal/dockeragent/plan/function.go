@@ -281,7 +281,7 @@ func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventM
 	case ctr.ExitCode == 0 && !ctr.AlwaysRestarts && !(exitEventMissed && ctr.WasReady):
 		ctr.shouldRun, ctr.stopCause = false, CauseCompleted
 	default:
-		ctr.crashCount = backoff.Crashes(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
+		ctr.crashCount = backoff.NextCrashCount(ctr.crashCount, ctr.ExitedAt.Sub(ctr.StartedAt))
 		eventDelay := maxStopEventDelay
 		if f.EngineIsPodman {
 			eventDelay = maxPodmanStopEventDelay

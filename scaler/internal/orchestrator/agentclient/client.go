@@ -65,10 +65,10 @@ func New(options Options) *Driver {
 func (d *Driver) Close() { d.client.CloseIdleConnections() }
 
 // Scale implements orchestrator.Orchestrator.
-func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
+func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
 	revision, err := parseRevision(request.IfRevision)
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, err)
+		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, err)
 	}
 	path := wire.LocalPathScale
 	if request.ForceStop {
@@ -84,49 +84,49 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orche
 // agent derives the same count from the function's SlimFaas/ReplicasAtStart annotation.
 func (d *Driver) Wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, _ int,
-) (orchestrator.Scaled, error) {
+) (orchestrator.ScaleResult, error) {
 	revision, err := parseRevision(ifRevision)
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("wake %s: %w", function, err)
+		return orchestrator.ScaleResult{}, fmt.Errorf("wake %s: %w", function, err)
 	}
 	return d.postScale(ctx, wire.LocalPathWake, function, wire.LocalWake{Function: function, IfRevision: revision})
 }
 
 // postScale sends a scale or wake request, and maps the response status to the errors of package
 // orchestrator.
-func (d *Driver) postScale(ctx context.Context, path, function string, body any) (orchestrator.Scaled, error) {
+func (d *Driver) postScale(ctx context.Context, path, function string, body any) (orchestrator.ScaleResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	encoded, err := json.Marshal(body)
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("encode the request for %s: %w", function, err)
+		return orchestrator.ScaleResult{}, fmt.Errorf("encode the request for %s: %w", function, err)
 	}
 	request, err := d.newRequest(ctx, http.MethodPost, path, bytes.NewReader(encoded))
 	if err != nil {
-		return orchestrator.Scaled{}, err
+		return orchestrator.ScaleResult{}, err
 	}
 	response, err := d.client.Do(request)
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
+		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
 	defer response.Body.Close() //nolint:errcheck // a body that was only read
 	rawBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("%s %s: read response: %w: %w",
+		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",
 			path, function, orchestrator.ErrUnreachable, err)
 	}
-	var decoded wire.LocalScaled // the resulting replica count and revision, or an error message
+	var decoded wire.LocalResponse // the resulting replica count and revision, or an error message
 	decodeErr := json.Unmarshal(rawBody, &decoded)
-	state := orchestrator.Scaled{Wanted: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
+	state := orchestrator.ScaleResult{Wanted: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {
-			return orchestrator.Scaled{}, fmt.Errorf("%s %s: decode response: %w: %w",
+			return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: decode response: %w: %w",
 				path, function, orchestrator.ErrUnreachable, decodeErr)
 		}
 		return state, nil
 	case http.StatusConflict:
-		return state, fmt.Errorf("%s %s: %w", path, function, &orchestrator.Conflict{Function: function, Current: state})
+		return state, fmt.Errorf("%s %s: %w", path, function, &orchestrator.ConflictError{Function: function, Current: state})
 	case http.StatusPreconditionFailed:
 		return state, fmt.Errorf("%s %s: %w", path, function, orchestrator.ErrStaleEpoch)
 	case http.StatusNotFound:

@@ -191,7 +191,7 @@ func TestTruncatedResponseIsUnreachable(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() { _ = server.Close(); wg.Wait() })
-	_, err = newDriver(t, socket, "").Scale(t.Context(), orchestrator.Request{Function: "f", Replicas: 1})
+	_, err = newDriver(t, socket, "").Scale(t.Context(), orchestrator.ScaleRequest{Function: "f", Replicas: 1})
 	if !errors.Is(err, orchestrator.ErrUnreachable) {
 		t.Errorf("got %v, want ErrUnreachable", err)
 	}
@@ -211,10 +211,10 @@ func TestUsageCoversReadyReplicasAndOwnPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		usage, err = d.Usage(t.Context())
-		return len(usage.Replicas) > 0 && usage.Replicas["pair"].Cores >= 0 && usage.Own.Memory > 0
+		return len(usage.PerReplica) > 0 && usage.PerReplica["pair"].Cores >= 0 && usage.SlimFaas.MemoryBytes > 0
 	})
-	perReplica := usage.Replicas["pair"].Memory
-	if len(usage.Replicas) != 1 || perReplica < 100e6 || perReplica > 120e6 || usage.Own.Memory > 100e6 {
+	perReplica := usage.PerReplica["pair"].MemoryBytes
+	if len(usage.PerReplica) != 1 || perReplica < 100e6 || perReplica > 120e6 || usage.SlimFaas.MemoryBytes > 100e6 {
 		t.Errorf("each replica of pair holds 100 MB: %+v", usage)
 	}
 }
@@ -230,7 +230,7 @@ func TestUsageIsEmptyForOlderAgent(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = server.Serve(listener) })
 	t.Cleanup(func() { _ = server.Close(); wg.Wait() })
-	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.Replicas) > 0 {
+	if usage, err := newDriver(t, socket, "").Usage(t.Context()); err != nil || len(usage.PerReplica) > 0 {
 		t.Errorf("%+v, %v", usage, err)
 	}
 }

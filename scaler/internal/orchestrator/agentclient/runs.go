@@ -81,7 +81,7 @@ func responseError(response *http.Response, operation string) error {
 	}
 	//nolint:errcheck // only used in the error message
 	rawBody, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
-	var errorBody wire.LocalScaled          // every route reports errors in this type's Error field
+	var errorBody wire.LocalResponse        // every route reports errors in this type's Error field
 	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
 	sentinel := orchestrator.ErrRefused
 	switch response.StatusCode {
@@ -133,7 +133,7 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 		return &runEventHandler{
 			driver: d, sink: sink, snapshotJobs: map[string]orchestrator.Job{}, snapshotRuns: map[string]orchestrator.Run{},
 		}
-	}, sink.RunsLost)
+	}, sink.RunWatchLost)
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return ctx.Err()
 	}
@@ -212,9 +212,9 @@ func runFromWire(wireRun *wire.LocalRun) orchestrator.Run {
 	return orchestrator.Run{
 		Name: wireRun.Name, ID: wireRun.ID, Job: wireRun.Job, Phase: runPhases[wireRun.State], Attempts: wireRun.Attempts,
 		ExitCode: wireRun.ExitCode, Detail: wireRun.Detail,
-		NoImage: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving,
-		Started: timeFromUnixMs(wireRun.StartedUnixMs),
-		Ended:   timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
+		ImageUnavailable: wireRun.NoImage, Host: wireRun.Host, AddressPending: wireRun.Arriving,
+		StartedAt: timeFromUnixMs(wireRun.StartedUnixMs),
+		EndedAt:   timeFromUnixMs(wireRun.EndedUnixMs), Output: wireRun.Output,
 	}
 }
 

@@ -43,14 +43,17 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	}
 	// measured.Own is the total usage of SlimFaas's own processes.
 	usage = orchestrator.Usage{
-		Replicas: make(map[string]orchestrator.Resources, len(measured.Replicas)), Own: resourcesFromWire(measured.Own),
+		PerReplica: make(map[string]orchestrator.Resources, len(measured.Replicas)),
+		SlimFaas:   resourcesFromWire(measured.Own),
 	}
 	for function, perReplica := range measured.Replicas {
-		usage.Replicas[function] = resourcesFromWire(perReplica)
+		usage.PerReplica[function] = resourcesFromWire(perReplica)
 	}
 	return usage, nil
 }
 
-func resourcesFromWire(wireUsage wire.LocalUse) orchestrator.Resources {
-	return orchestrator.Resources{Memory: wireUsage.Memory, Cores: wireUsage.Cores, KeepsMemory: wireUsage.KeepsMemory}
+func resourcesFromWire(wireUsage wire.LocalResources) orchestrator.Resources {
+	return orchestrator.Resources{
+		MemoryBytes: wireUsage.Memory, Cores: wireUsage.Cores, KeepsMemoryAsleep: wireUsage.KeepsMemory,
+	}
 }

@@ -33,7 +33,9 @@ const (
 
 // Watch implements orchestrator.Orchestrator.
 func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
-	return d.watch(ctx, wire.LocalPathWatch, func() eventHandler { return &workloadEventHandler{sink: sink} }, sink.Lost)
+	return d.watch(ctx, wire.LocalPathWatch, func() eventHandler {
+		return &workloadEventHandler{sink: sink}
+	}, sink.WatchLost)
 }
 
 // eventHandler consumes the events of one watch connection.
@@ -60,7 +62,7 @@ func (d *Driver) watch(
 		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
 			d.log.Warn("agent watch ended, reconnecting", "err", err, "pause", backoff)
 		}
-		if !notify.Pause(ctx, backoff+rand.N(backoff/4)) { //nolint:gosec // jitter
+		if !notify.Sleep(ctx, backoff+rand.N(backoff/4)) { //nolint:gosec // jitter
 			return ctx.Err()
 		}
 		backoff = min(2*backoff, maxBackoff)
@@ -193,8 +195,9 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 	// src.Fixed means that something other than SlimFaas controls the replica count.
 	workload := orchestrator.Workload{
 		Key: src.Name, Name: src.Name, Namespace: src.Namespace, Kind: "Deployment",
-		Annotations: src.Annotations, Wanted: src.Wanted, Revision: formatRevision(src.Revision), Fixed: src.Fixed,
-		StoppedByUser: src.StoppedByUser, Finished: src.Finished, Problems: src.Problems, Notes: src.Warnings,
+		Annotations: src.Annotations, Wanted: src.Wanted, Revision: formatRevision(src.Revision),
+		ExternallyManaged: src.Fixed,
+		StoppedByUser:     src.StoppedByUser, Finished: src.Finished, Problems: src.Problems, Notes: src.Warnings,
 		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
 	for i := range src.Replicas {
@@ -206,7 +209,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	replica := orchestrator.Replica{
 		Name: src.Name, Instance: src.Instance, Host: src.Host, Detail: src.Detail,
-		Health: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
+		ReadinessProbe: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 	}
 	if src.Port > 0 && src.Port < 1<<16 {
 		replica.Ports = []uint32{uint32(src.Port)}

@@ -61,8 +61,8 @@ func (o *workloadObject) revision() orchestrator.Revision {
 	return orchestrator.Revision(o.uid[:min(len(o.uid), 8)] + "." + strconv.FormatInt(o.generation, 10))
 }
 
-func (o *workloadObject) scaleState() orchestrator.Scaled {
-	return orchestrator.Scaled{Wanted: o.replicas, Revision: o.revision()}
+func (o *workloadObject) scaleState() orchestrator.ScaleResult {
+	return orchestrator.ScaleResult{Wanted: o.replicas, Revision: o.revision()}
 }
 
 // noScaleDownReason returns why the object's replicas must never be lowered, or "" if they may be.
@@ -70,7 +70,7 @@ func (o *workloadObject) noScaleDownReason() string {
 	if !o.deletesVolumesOnScaleDown {
 		return ""
 	}
-	return function.VolumeProtection(o.annotations)
+	return function.ExplainScaleDownBlockedByVolumes(o.annotations)
 }
 
 // autoscaler holds the fields of a HorizontalPodAutoscaler that the driver uses.
@@ -450,26 +450,26 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
-		Created: o.createdAt,
-		Wanted:  o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
-		NoScaleDown: o.noScaleDownReason(),
+		CreatedAt: o.createdAt,
+		Wanted:    o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
+		NoScaleDownReason: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
-		w.Refusal = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
+		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}
 	if a := cluster.autoscalerByTarget[r]; a != nil {
 		w.Autoscaler, w.AutoscalerMin = "HorizontalPodAutoscaler "+a.name, a.minReplicas
 		if a.isManagedByKEDA && !overridesAutoscaler(o) {
-			w.Fixed, w.FixedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
+			w.ExternallyManaged, w.ManagedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
 		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
 			// Such an autoscaler stays active at 0, and would stop a function that a call has woken.
-			w.Fixed = true
-			w.FixedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
+			w.ExternallyManaged = true
+			w.ManagedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
 		}
 	}
 	if dotnetName := cluster.dotnetInstalls[r.namespace]; dotnetName != "" {
-		w.Fixed = true
-		w.FixedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
+		w.ExternallyManaged = true
+		w.ManagedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
 			r.namespace, dotnetName)
 	}
 	pods, hints := cluster.podsByOwner[r], cluster.portHintsFor(o)
@@ -485,7 +485,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
 			"let the scaler mark them: component deletion-cost")
 	}
-	if !w.Fixed {
+	if !w.ExternallyManaged {
 		w.Notes = append(w.Notes, cluster.scalingWarnings(o, hints.services)...)
 	}
 	if o.startsPodsInOrder {

@@ -171,16 +171,16 @@ func TestAutoscalers(t *testing.T) {
 	if changed := cluster.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []workloadRef{web}) {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ := cluster.buildWorkload(web); w.Fixed || w.AutoscalerMin != 2 ||
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.AutoscalerMin != 2 ||
 		!strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
 		t.Errorf("%+v", w)
 	}
 	cluster.putAutoscaler("ns", testAutoscaler(true))
-	if w, _ := cluster.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "KEDA") {
+	if w, _ := cluster.buildWorkload(web); !w.ExternallyManaged || !strings.Contains(w.ManagedBy, "KEDA") {
 		t.Errorf("%+v", w)
 	}
 	cluster.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Autoscaler": "slimfaas"}))
-	if w, _ := cluster.buildWorkload(web); w.Fixed {
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged {
 		t.Errorf("%+v", w)
 	}
 	// Since Kubernetes 1.37, an autoscaler may scale to 0 by itself, even right after a call has woken the
@@ -188,15 +188,15 @@ func TestAutoscalers(t *testing.T) {
 	scalesToZero := testAutoscaler(false)
 	scalesToZero.minReplicas = 0
 	cluster.putAutoscaler("ns", scalesToZero)
-	if w, _ := cluster.buildWorkload(web); w.Fixed {
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged {
 		t.Errorf("SlimFaas/Autoscaler: slimfaas was ignored: %+v", w)
 	}
 	cluster.putObject(testDeployment("web", 3, 1, nil))
-	if w, _ := cluster.buildWorkload(web); !w.Fixed || !strings.Contains(w.FixedBy, "scales to 0 itself") {
+	if w, _ := cluster.buildWorkload(web); !w.ExternallyManaged || !strings.Contains(w.ManagedBy, "scales to 0 itself") {
 		t.Errorf("%+v", w)
 	}
 	cluster.removeAutoscaler("ns", "h")
-	if w, _ := cluster.buildWorkload(web); w.Fixed || w.Autoscaler != "" {
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.Autoscaler != "" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -212,8 +212,8 @@ func TestNothingIsScaledInNamespaceWithSlimFaasForDotnet(t *testing.T) {
 		"axaguildev/slimfaas-mcp:1":            false, "slimfaas/queue:dev": false,
 	} {
 		changed := cluster.putObject(testStatefulSet("slimfaas", image))
-		if w, _ := cluster.buildWorkload(web); w.Fixed != isDotnet ||
-			isDotnet && !strings.Contains(w.FixedBy, "StatefulSet slimfaas") {
+		if w, _ := cluster.buildWorkload(web); w.ExternallyManaged != isDotnet ||
+			isDotnet && !strings.Contains(w.ManagedBy, "StatefulSet slimfaas") {
 			t.Errorf("%s: %+v", image, w)
 		}
 		if isDotnet && !slices.Contains(changed, web) {

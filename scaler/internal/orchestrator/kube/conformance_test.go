@@ -101,7 +101,7 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 	if err := clientcmd.WriteToFile(*config, relayKubeconfig); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: relayKubeconfig, Own: namespace})
+	driver, err := New(Options{Kubeconfig: relayKubeconfig, OwnNamespace: namespace})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestConformanceOfJobs(t *testing.T) {
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: file, Own: namespace})
+	driver, err := New(Options{Kubeconfig: file, OwnNamespace: namespace})
 	if err != nil {
 		t.Fatal(err)
 	}

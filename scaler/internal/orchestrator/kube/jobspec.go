@@ -46,7 +46,8 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 		RestartPolicy:           job.RestartPolicy(template.Template.Spec.RestartPolicy),
 	}
 	// A deadline outside the supported range stays in the template, so it still applies to runs.
-	if deadline := template.ActiveDeadlineSeconds; deadline != nil && *deadline > 0 && *deadline <= job.MaxActiveDeadline {
+	if deadline := template.ActiveDeadlineSeconds; deadline != nil && *deadline > 0 &&
+		*deadline <= job.MaxActiveDeadlineSeconds {
 		base.ActiveDeadlineSeconds = new(int(*deadline))
 	}
 	if len(template.Template.Spec.Containers) > 0 { // the API server guarantees this
@@ -57,7 +58,7 @@ func configurationFromCronJob(c *batchv1.CronJob) (configuration job.Configurati
 		}
 	}
 	problems = append(problems, job.Warnings(c.Annotations)...)
-	configuration, errs := base.With(c.Annotations)
+	configuration, errs := base.WithAnnotations(c.Annotations)
 	for _, err := range errs {
 		problems = append(problems, err.Error())
 	}
@@ -135,7 +136,7 @@ func buildJob(
 	kubeJob.Spec.Selector, kubeJob.Spec.ManualSelector, kubeJob.Spec.Suspend = nil, nil, nil
 	//nolint:gosec // at most job.MaxBackoffLimit
 	kubeJob.Spec.BackoffLimit = new(int32(run.BackoffLimit))
-	//nolint:gosec // at most job.MaxTTL and an hour
+	//nolint:gosec // at most job.MaxTTLSeconds and an hour
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	// A run must never have two pods at the same time.
 	kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)
@@ -315,38 +316,38 @@ func runFromJob(j *batchv1.Job, pods map[string]*corev1.Pod) orchestrator.Run {
 			if !startedAt.IsZero() || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil {
 				attempts++
 			}
-			if !startedAt.IsZero() && (run.Started.IsZero() || startedAt.Before(run.Started)) {
-				run.Started = startedAt
+			if !startedAt.IsZero() && (run.StartedAt.IsZero() || startedAt.Before(run.StartedAt)) {
+				run.StartedAt = startedAt
 			}
 			anyRestarted = anyRestarted || status.RestartCount > 0
 		}
 		if terminated {
 			attempts = max(attempts, 1) // evicted before it started, or the node was lost
 		} else if detail, isImageError := pendingReason(pod); detail != "" && run.Detail == "" {
-			run.Detail, run.NoImage = detail, isImageError
+			run.Detail, run.ImageUnavailable = detail, isImageError
 		}
 		run.Attempts += attempts
 	}
 	run.Attempts = max(run.Attempts, int(j.Status.Failed+j.Status.Succeeded)) // pods may have been deleted
-	if (anyRestarted || run.Started.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
-		run.Started = j.Status.StartTime.Time // the first attempt's own start time is lost
+	if (anyRestarted || run.StartedAt.IsZero() && run.Attempts > 0) && j.Status.StartTime != nil {
+		run.StartedAt = j.Status.StartTime.Time // the first attempt's own start time is lost
 	}
 	lastAttempt := lastEndedAttempt(j, pods)
 	if lastAttempt != nil {
 		run.ExitCode = int(lastAttempt.ExitCode)
 	}
-	run.NoImage = run.NoImage && run.Attempts == 0
+	run.ImageUnavailable = run.ImageUnavailable && run.Attempts == 0
 	switch success, failure := trueJobCondition(j, batchv1.JobComplete), trueJobCondition(j, batchv1.JobFailed); {
 	case success != nil:
-		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunSucceeded, "", success.LastTransitionTime.Time, ""
+		run.Phase, run.Detail, run.EndedAt, run.Host = orchestrator.RunSucceeded, "", success.LastTransitionTime.Time, ""
 		if j.Status.CompletionTime != nil {
-			run.Ended = j.Status.CompletionTime.Time
+			run.EndedAt = j.Status.CompletionTime.Time
 		}
 	case failure != nil:
-		run.Phase, run.Detail, run.Ended, run.Host = orchestrator.RunFailed, describeFailure(failure, lastAttempt,
+		run.Phase, run.Detail, run.EndedAt, run.Host = orchestrator.RunFailed, describeFailure(failure, lastAttempt,
 			pods), failure.LastTransitionTime.Time, ""
 	case j.DeletionTimestamp != nil: // it counts against the job's parallelism until its pods have terminated
-		run.Phase, run.Detail, run.NoImage = orchestrator.RunRunning, "it is being stopped", false
+		run.Phase, run.Detail, run.ImageUnavailable = orchestrator.RunRunning, "it is being stopped", false
 	case anyRunning, lastAttempt != nil && lastAttempt.ExitCode == 0:
 		run.Phase, run.Detail = orchestrator.RunRunning, ""
 	case trueJobCondition(j, batchv1.JobFailureTarget) != nil: // JobFailed follows once its pods have terminated
@@ -402,7 +403,7 @@ func describeFailure(failure *batchv1.JobCondition, lastAttempt *endedAttempt, p
 	switch failure.Reason {
 	case batchv1.JobReasonBackoffLimitExceeded: // evident from the run's attempt count
 	case batchv1.JobReasonDeadlineExceeded:
-		reasons = append(reasons, job.PastDeadline)
+		reasons = append(reasons, job.ReasonDeadlineExceeded)
 	default:
 		reasons = append(reasons, cmp.Or(failure.Message, failure.Reason))
 	}
@@ -443,7 +444,7 @@ func describeExit(e *endedAttempt) string {
 func trimCronJob(object any) (any, error) {
 	if c, ok := object.(*batchv1.CronJob); ok {
 		c.Status = batchv1.CronJobStatus{}
-		if !job.Annotated(c.Annotations) {
+		if !job.IsJob(c.Annotations) {
 			c.Spec = batchv1.CronJobSpec{}
 		}
 		c.Annotations = relevantAnnotations(c.Annotations, nil)

@@ -60,9 +60,9 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 		t.Fatalf("%+v %v", configuration, problems)
 	}
 	// Run starts nothing: it validates the request, here that of an external caller, and applies defaults.
-	run, err := configuration.Run(job.Request{
+	run, err := configuration.NewRun(job.Request{
 		Args: []string{"--for", "$(TOKEN)"}, Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}},
-	}, job.Outside)
+	}, job.ExternalCaller)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestConfiguredJobWithoutCronJob(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		resolved, err := configurations[name].Run(job.Request{}, job.Internal)
+		resolved, err := configurations[name].NewRun(job.Request{}, job.InternalCaller)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -196,16 +196,16 @@ func TestRunFromJob(t *testing.T) {
 		"without a pod": {want: orchestrator.Run{}},
 		"without an image": {
 			pods: []*corev1.Pod{pod("1", corev1.PodPending, 0, waiting("ErrImagePull"), noState)},
-			want: orchestrator.Run{Detail: "container main: ErrImagePull", NoImage: true, Host: "10.0.0.1"},
+			want: orchestrator.Run{Detail: "container main: ErrImagePull", ImageUnavailable: true, Host: "10.0.0.1"},
 		},
 		"running": {
 			pods: []*corev1.Pod{pod("1", corev1.PodRunning, 0, running, noState)},
-			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: unixTime(10).Time, Host: "10.0.0.1"},
+			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, StartedAt: unixTime(10).Time, Host: "10.0.0.1"},
 		},
 		"first pod failed, second not created yet": {
 			pods: []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
 				Detail: "exit status 3; attempt 1, it will be tried again",
 			},
 		},
@@ -215,7 +215,7 @@ func TestRunFromJob(t *testing.T) {
 				pod("2", corev1.PodPending, 0, waiting("ErrImagePull"), noState),
 			},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
+				Phase: orchestrator.RunRetrying, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
 				Detail: "exit status 3; attempt 1, it will be tried again", Host: "10.0.0.2",
 			},
 		},
@@ -223,7 +223,7 @@ func TestRunFromJob(t *testing.T) {
 			status: statusWithCondition(batchv1.JobFailureTarget, batchv1.JobReasonBackoffLimitExceeded),
 			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 3, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRunning, Attempts: 1, ExitCode: 3, Started: unixTime(5).Time,
+				Phase: orchestrator.RunRunning, Attempts: 1, ExitCode: 3, StartedAt: unixTime(5).Time,
 				Detail: "it has failed, and its pods are being ended",
 			},
 		},
@@ -235,18 +235,18 @@ func TestRunFromJob(t *testing.T) {
 			status: batchv1.JobStatus{StartTime: new(unixTime(1))},
 			pods:   []*corev1.Pod{pod("1", corev1.PodRunning, 2, running, terminated(5, 3, "Error"))},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, Started: unixTime(1).Time, Host: "10.0.0.1",
+				Phase: orchestrator.RunRunning, Attempts: 3, ExitCode: 3, StartedAt: unixTime(1).Time, Host: "10.0.0.1",
 			},
 		},
 		"pod succeeded, Job not yet complete": {
 			pods: []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, terminated(5, 0, "Completed"), noState)},
-			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, Started: unixTime(5).Time},
+			want: orchestrator.Run{Phase: orchestrator.RunRunning, Attempts: 1, StartedAt: unixTime(5).Time},
 		},
 		"succeeded": {
 			status: statusWithCondition(batchv1.JobComplete, ""),
 			pods:   []*corev1.Pod{pod("1", corev1.PodSucceeded, 0, terminated(5, 0, "Completed"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunSucceeded, Attempts: 1, Started: unixTime(5).Time, Ended: unixTime(99).Time,
+				Phase: orchestrator.RunSucceeded, Attempts: 1, StartedAt: unixTime(5).Time, EndedAt: unixTime(99).Time,
 			},
 		},
 		"out of memory": {
@@ -256,7 +256,7 @@ func TestRunFromJob(t *testing.T) {
 				pod("2", corev1.PodFailed, 0, terminated(15, 137, "OOMKilled"), noState),
 			},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, Started: unixTime(5).Time, Ended: unixTime(99).Time,
+				Phase: orchestrator.RunFailed, Attempts: 2, ExitCode: 137, StartedAt: unixTime(5).Time, EndedAt: unixTime(99).Time,
 				Detail: "killed: it needed more memory than its limit (OOMKilled)",
 			},
 		},
@@ -264,8 +264,8 @@ func TestRunFromJob(t *testing.T) {
 			status: statusWithCondition(batchv1.JobFailed, batchv1.JobReasonDeadlineExceeded),
 			pods:   []*corev1.Pod{pod("1", corev1.PodFailed, 0, terminated(5, 137, "Error"), noState)},
 			want: orchestrator.Run{
-				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, Started: unixTime(5).Time, Ended: unixTime(99).Time,
-				Detail: job.PastDeadline + "; exit status 137 (signal: killed)",
+				Phase: orchestrator.RunFailed, Attempts: 1, ExitCode: 137, StartedAt: unixTime(5).Time, EndedAt: unixTime(99).Time,
+				Detail: job.ReasonDeadlineExceeded + "; exit status 137 (signal: killed)",
 			},
 		},
 	} {

@@ -56,7 +56,7 @@ type Options struct {
 	Kubeconfig string
 	// OwnNamespace is the namespace of the SlimFaas installation, which holds its Lease and its pods. It defaults to
 	// the pod's namespace, or else the kubeconfig's.
-	Own/*→OwnNamespace*/ string
+	OwnNamespace string
 	// Namespaces are watched for functions. The default is OwnNamespace, and "*" means all namespaces.
 	Namespaces []string
 	// Jobs are the configured jobs, in addition to those defined by CronJobs.
@@ -120,7 +120,7 @@ func New(options Options) (*Driver, error) {
 		forbiddenSince:           map[string]time.Time{},
 		markedPods:               map[string]time.Time{},
 		sleepRecords:             sleepRecords{},
-		sleepRecordsChanged:      notify.New(),
+		sleepRecordsChanged:      notify.NewSignal(),
 		pendingEvents:            make(chan *corev1.Event, maxPendingEvents),
 	}
 	d.namespaces, err = parseNamespaces(options.Namespaces, ownNamespace)
@@ -148,7 +148,7 @@ func New(options Options) (*Driver, error) {
 
 // loadConfig returns the client configuration and the namespace that this scaler runs in.
 func loadConfig(options Options) (config *rest.Config, ownNamespace string, err error) {
-	ownNamespace = options.Own
+	ownNamespace = options.OwnNamespace
 	if options.Kubeconfig == "" {
 		config, err = rest.InClusterConfig()
 		if err == nil {
@@ -207,7 +207,7 @@ func parseNamespaces(configured []string, ownNamespace string) ([]string, error)
 func (d *Driver) Namespace() string { return d.ownNamespace }
 
 // WatchedNamespaces returns the namespaces of the functions, or "*" for all.
-func (d *Driver) Watched /*→WatchedNamespaces*/ () []string {
+func (d *Driver) WatchedNamespaces() []string {
 	if len(d.namespaces) == 1 && d.namespaces[0] == "" {
 		return []string{allNamespaces}
 	}
@@ -215,7 +215,7 @@ func (d *Driver) Watched /*→WatchedNamespaces*/ () []string {
 }
 
 // ListCount returns the number of full listings requested from the API server so far.
-func (d *Driver) Lists /*→ListCount*/ () uint64 { return d.listCount.Load() }
+func (d *Driver) ListCount() uint64 { return d.listCount.Load() }
 
 // singleNamespace returns the watched namespace if there is exactly one, and otherwise "".
 func (d *Driver) singleNamespace() string {

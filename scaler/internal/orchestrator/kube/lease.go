@@ -68,7 +68,7 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term e
 		if acquired {
 			e.runTerm(ctx, lead)
 		}
-		notify.Pause(ctx, retryPeriod+rand.N(retryPeriod/5)) //nolint:gosec // jitter
+		notify.Sleep(ctx, retryPeriod+rand.N(retryPeriod/5)) //nolint:gosec // jitter
 	}
 	return ctx.Err()
 }

@@ -59,7 +59,7 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 			d.log.Warn("a sleeping workload that stops being a function may stay at 0 replicas", "err", err,
 				"hint", "check that the scaler's Roles and the ConfigMap "+sleepingConfigMap+" are those of this release")
 		}
-		notify.Pause(ctx, minMaintenanceInterval)
+		notify.Sleep(ctx, minMaintenanceInterval)
 		select {
 		case <-ctx.Done():
 		case <-d.sleepRecordsChanged:

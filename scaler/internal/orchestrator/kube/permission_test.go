@@ -44,7 +44,7 @@ func TestConformanceOfForbiddenNamespace(t *testing.T) {
 		t.Fatal(err)
 	}
 	driver, err := New(Options{
-		Kubeconfig: kubeconfig, Own: allowedNamespace, Namespaces: []string{forbiddenNamespace, allowedNamespace},
+		Kubeconfig: kubeconfig, OwnNamespace: allowedNamespace, Namespaces: []string{forbiddenNamespace, allowedNamespace},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func TestConformanceOfForbiddenNamespace(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	recorder := &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}, changed: make(chan struct{}, 1)}
 	wg.Go(func() { _ = driver.Watch(ctx, recorder) })
 	recorder.waitForFunction(t, "single."+allowedNamespace)
 

@@ -52,10 +52,10 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	}
 	switch {
 	case target.container == nil:
-		r.Health = &function.Health{}
+		r.ReadinessProbe = &function.Health{}
 	case hasOtherReadinessConditions(pod, target.container):
 	default:
-		r.Health, r.Startup = edgeProbes(target.container, status, target.port)
+		r.ReadinessProbe, r.StartupProbe = edgeProbes(target.container, status, target.port)
 	}
 	r.Phase, r.Detail, r.Unschedulable = podPhase(pod, status, r.WasReady)
 	if r.Phase == orchestrator.Ready {

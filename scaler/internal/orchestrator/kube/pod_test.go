@@ -268,8 +268,8 @@ func TestPortsAndProbes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			got := replicaFromPodAlone(test.pod)
-			if len(got.Ports) != len(test.wantPorts) || (got.Health == nil) != test.wantNoEarlyProbe ||
-				got.Health != nil && got.Health.Path != test.wantProbePath || got.Startup != nil {
+			if len(got.Ports) != len(test.wantPorts) || (got.ReadinessProbe == nil) != test.wantNoEarlyProbe ||
+				got.ReadinessProbe != nil && got.ReadinessProbe.Path != test.wantProbePath || got.StartupProbe != nil {
 				t.Fatalf("got %+v", got)
 			}
 			for i := range got.Ports {
@@ -312,9 +312,9 @@ func TestStartupProbeRunsFirst(t *testing.T) {
 			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", StartupProbe: execProbe})
 		}), nil, nil},
 	} {
-		if got := replicaFromPodAlone(test.pod); !reflect.DeepEqual(got.Health, test.wantReadiness) ||
-			!reflect.DeepEqual(got.Startup, test.wantStartup) {
-			t.Errorf("%s: Health = %+v, Startup = %+v", name, got.Health, got.Startup)
+		if got := replicaFromPodAlone(test.pod); !reflect.DeepEqual(got.ReadinessProbe, test.wantReadiness) ||
+			!reflect.DeepEqual(got.StartupProbe, test.wantStartup) {
+			t.Errorf("%s: Health = %+v, Startup = %+v", name, got.ReadinessProbe, got.StartupProbe)
 		}
 	}
 }
@@ -364,7 +364,7 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		got := trimmed.(*corev1.Pod)
 		gotOwner, _ := podOwner(got)
 		if r := replicaFromPodAlone(got); r.Phase != want.Phase || r.Detail != want.Detail || r.Instance != want.Instance ||
-			!reflect.DeepEqual(r.Health, want.Health) || !reflect.DeepEqual(r.Startup, want.Startup) ||
+			!reflect.DeepEqual(r.ReadinessProbe, want.ReadinessProbe) || !reflect.DeepEqual(r.StartupProbe, want.StartupProbe) ||
 			r.WasReady != want.WasReady || gotOwner != wantOwner {
 			t.Errorf("%s: %+v, want %+v", name, r, want)
 		}

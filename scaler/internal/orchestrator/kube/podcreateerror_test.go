@@ -36,8 +36,8 @@ func TestPodCreateErrorIncludesRemedy(t *testing.T) {
 		cluster := newClusterCache("ns")
 		cluster.putObject(objectFromDeployment(d))
 		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-		if !strings.Contains(w.Refusal, message) || !strings.Contains(w.Refusal, remedy) {
-			t.Errorf("%s\nlacks %q", w.Refusal, remedy)
+		if !strings.Contains(w.ReplicaCreateError, message) || !strings.Contains(w.ReplicaCreateError, remedy) {
+			t.Errorf("%s\nlacks %q", w.ReplicaCreateError, remedy)
 		}
 	}
 }

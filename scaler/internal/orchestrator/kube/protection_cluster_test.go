@@ -71,7 +71,7 @@ func (env *limitedUserEnv) kubectl(args ...string) string {
 // test ends.
 func (env *limitedUserEnv) startLeader() (d *Driver, stop func()) {
 	env.t.Helper()
-	d, err := New(Options{Kubeconfig: env.kubeconfig, Own: env.namespace})
+	d, err := New(Options{Kubeconfig: env.kubeconfig, OwnNamespace: env.namespace})
 	if err != nil {
 		env.t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func (env *limitedUserEnv) startLeader() (d *Driver, stop func()) {
 		wg.Wait()
 	}
 	env.t.Cleanup(stop)
-	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	recorder := &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}, changed: make(chan struct{}, 1)}
 	wg.Go(func() { _ = d.Watch(ctx, recorder) })
 	recorder.waitForFunction(env.t, "single")
 	wg.Go(func() { d.Maintain(ctx, func(string, string) bool { return false }) })
@@ -92,7 +92,7 @@ func (env *limitedUserEnv) startLeader() (d *Driver, stop func()) {
 func (env *limitedUserEnv) scaleToOneThenZero(d *Driver, name string) {
 	env.t.Helper()
 	for _, replicas := range []int{1, 0} {
-		if _, err := d.Scale(env.t.Context(), orchestrator.Request{Function: name, Replicas: replicas}); err != nil {
+		if _, err := d.Scale(env.t.Context(), orchestrator.ScaleRequest{Function: name, Replicas: replicas}); err != nil {
 			env.t.Fatal(err)
 		}
 	}
@@ -183,7 +183,7 @@ func TestConformanceOfWarnings(t *testing.T) {
 	env.kubectl("expose", "deployment", "clean", "--port=8080")
 	env.waitForText("Service clean selects its pods", replicasAndWarnings("clean"))
 	sleepThenUndoWith := func(command ...string) {
-		if _, err := d.Scale(t.Context(), orchestrator.Request{Function: "clean"}); err != nil {
+		if _, err := d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "clean"}); err != nil {
 			t.Fatal(err)
 		}
 		env.kubectl(command...)

@@ -21,10 +21,10 @@ func offlineDriver() *Driver {
 	d := &Driver{
 		log: slog.New(slog.DiscardHandler), cluster: newClusterCache("ns"), publishedWorkloads: map[workloadRef]bool{},
 		sleepRecords:        sleepRecords{},
-		sleepRecordsChanged: notify.New(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
+		sleepRecordsChanged: notify.NewSignal(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
 	d.activeSession = &watchSession{
-		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.Scaled{}},
+		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}},
 		isPollingCreateError: map[workloadRef]bool{},
 		startCreateErrorPoll: func(workloadRef) {},
 	}
@@ -56,11 +56,11 @@ func TestStatefulSetThatDeletesVolumesIsNotScaledDown(t *testing.T) {
 		}
 		d := offlineDriver()
 		d.cacheAndPublish(objectFromStatefulSet(set))
-		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDown != "") != wantProtected {
-			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allowDeletion, w.NoScaleDown)
+		if w, _, _ := d.lookupFunction("db"); (w.NoScaleDownReason != "") != wantProtected {
+			t.Fatalf("AllowVolumeDeletion %q: NoScaleDown = %q", allowDeletion, w.NoScaleDownReason)
 		}
 		for replicas := 0; wantProtected && replicas < 3; replicas++ {
-			_, err := d.Scale(t.Context(), orchestrator.Request{Function: "db", Replicas: replicas})
+			_, err := d.Scale(t.Context(), orchestrator.ScaleRequest{Function: "db", Replicas: replicas})
 			if !errors.Is(err, orchestrator.ErrRefused) || errors.Is(err, orchestrator.ErrUnreachable) {
 				t.Errorf("scaling to %d: %v", replicas, err)
 			}

@@ -85,12 +85,12 @@ func (d *Driver) WatchRuns(ctx context.Context, sink orchestrator.RunSink) error
 		if synced {
 			lastSyncedEndedAt = time.Now()
 		}
-		lacksPermission := errors.As(err, new(*orchestrator.CannotRun))
+		lacksPermission := errors.As(err, new(*orchestrator.JobsUnavailableError))
 		// An API server that has just started briefly forbids everything.
 		if lacksPermission && time.Since(lastSyncedEndedAt) < forbiddenGracePeriod {
 			lacksPermission, err = false, fmt.Errorf("%w: previously granted permission was denied", orchestrator.ErrUnreachable)
 		}
-		sink.RunsLost(err)
+		sink.RunWatchLost(err)
 		if lacksPermission {
 			d.log.Info("jobs cannot be run", "reason", err)
 			if !d.waitForJobPermission(ctx) {
@@ -161,7 +161,7 @@ func (d *Driver) canRunJobsIn(ctx context.Context, namespace string) (bool, erro
 
 // waitForJobPermission waits until jobs may be run in some namespace. It returns false if ctx is done first.
 func (d *Driver) waitForJobPermission(ctx context.Context) bool {
-	for notify.Pause(ctx, d.permissionPollInterval) {
+	for notify.Sleep(ctx, d.permissionPollInterval) {
 		if allowed, _, err := d.jobNamespaces(ctx); err == nil && len(allowed) > 0 {
 			return true
 		}
@@ -176,7 +176,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	case err != nil:
 		return false, err
 	case len(allowed) == 0:
-		return false, &orchestrator.CannotRun{
+		return false, &orchestrator.JobsUnavailableError{
 			Remedy: "the scaler may not run jobs: add the component deploy/kubernetes/components/jobs to the overlay, " +
 				"or to the scaler's Role the rules " + jobPermissions,
 		}
@@ -221,7 +221,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 		d.log.Warn("jobs are not run in some namespaces", "namespaces", denied, "add to the scaler's Role in them",
 			jobPermissions)
 		wg.Go(func() {
-			for notify.Pause(ctx, d.permissionPollInterval) {
+			for notify.Sleep(ctx, d.permissionPollInterval) {
 				if current, _, err := d.jobNamespaces(ctx); err == nil && !slices.Equal(current, allowed) {
 					abort(errPermissionGranted)
 				}
@@ -321,7 +321,7 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 	switch {
 	case chosen == nil && !isConfigured:
 		return jobDefinition{}, false
-	case chosen == nil || isConfigured && name == job.Default:
+	case chosen == nil || isConfigured && name == job.DefaultConfigurationName:
 		definition := jobDefinition{
 			Job: orchestrator.Job{Name: name, Namespace: s.defaultJobNamespace(), Configuration: configuration},
 		}
@@ -373,7 +373,7 @@ func (s *runSession) runState(name string) orchestrator.Run {
 	switch {
 	case !run.Phase.Ended() || cached == nil:
 	case !cached.isRead:
-		run.Phase, run.Ended = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
+		run.Phase, run.EndedAt = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
 	default:
 		run.Output = cached.text
 		if cached.missingReason != "" {
@@ -412,7 +412,7 @@ func (s *runSession) putCronJob(c *batchv1.CronJob) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	old := s.cronJobs[key]
-	isJob := job.Annotated(c.Annotations)
+	isJob := job.IsJob(c.Annotations)
 	if _, err := job.ParseName(c.Name); isJob && err != nil {
 		if old == nil {
 			s.log.Warn("CronJob ignored: its name is not a valid job name", "namespace", c.Namespace, "err", err)
@@ -498,7 +498,7 @@ func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 	timeoutCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	text, err := s.readOutputTail(timeoutCtx, request)
-	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Pause(timeoutCtx, reconnectInterval) {
+	for err != nil && !isForbidden(err) && !apierrors.IsNotFound(err) && notify.Sleep(timeoutCtx, reconnectInterval) {
 		text, err = s.readOutputTail(timeoutCtx, request)
 	}
 	if ctx.Err() != nil {
@@ -524,7 +524,7 @@ func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 // pollPodlessJobs periodically publishes why Jobs have no pod, for example a quota, a missing service account
 // or Pod Security. The reason appears only in their Events.
 func (s *runSession) pollPodlessJobs(ctx context.Context) {
-	for notify.Pause(ctx, podlessPollInterval) {
+	for notify.Sleep(ctx, podlessPollInterval) {
 		var podless []workloadRef
 		s.runMu.Lock()
 		for name, j := range s.jobs {

@@ -21,9 +21,9 @@ const maxScaleAttempts = 5
 // Scale implements orchestrator.Orchestrator. Kubernetes chooses which pods to delete, and the watch reports
 // the result. For a Deployment, request.Victims, the pods that the scaler would prefer to lose, are passed as
 // a hint if the scaler may patch pods. A StatefulSet always loses its highest ordinals.
-func (d *Driver) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
+func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
 	if d.observeEpochIsStale(request.Epoch) {
-		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
+		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
 	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
 		orchestrator.Workload, *workloadObject,
@@ -46,7 +46,7 @@ func (d *Driver) observeEpochIsStale(epoch uint64) bool {
 // autoscaler's minimum, to which it would otherwise be raised about twelve seconds later.
 func (d *Driver) Wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
-) (orchestrator.Scaled, error) {
+) (orchestrator.ScaleResult, error) {
 	return d.setReplicas(ctx, function, ifRevision, nil,
 		"it was called, or is needed by a schedule, a dependent or ReplicasMin", func(
 			w orchestrator.Workload, o *workloadObject,
@@ -81,16 +81,16 @@ func (d *Driver) setReplicas(
 	desiredReplicas func(
 		orchestrator.Workload, *workloadObject,
 	) int,
-) (orchestrator.Scaled, error) {
+) (orchestrator.ScaleResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for range maxScaleAttempts {
 		w, o, err := d.lookupFunction(function)
 		if err != nil {
-			return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", function, err)
+			return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 		}
-		if w.Fixed {
-			return o.scaleState(), fmt.Errorf("scale %s: %w: %s", function, orchestrator.ErrRefused, w.FixedBy)
+		if w.ExternallyManaged {
+			return o.scaleState(), fmt.Errorf("scale %s: %w: %s", function, orchestrator.ErrRefused, w.ManagedBy)
 		}
 		replicas := desiredReplicas(w, o)
 		if replicas == o.replicas {
@@ -98,7 +98,7 @@ func (d *Driver) setReplicas(
 		}
 		if ifRevision != "" && ifRevision != o.revision() {
 			return o.scaleState(), fmt.Errorf("scale %s: %w",
-				function, &orchestrator.Conflict{Function: function, Current: o.scaleState()})
+				function, &orchestrator.ConflictError{Function: function, Current: o.scaleState()})
 		}
 		if replicas > 0 && replicas < o.replicas {
 			d.markVictims(ctx, o, victims)
@@ -128,7 +128,7 @@ func (d *Driver) setReplicas(
 	}
 	_, o, err := d.lookupFunction(function)
 	if err != nil {
-		return orchestrator.Scaled{}, fmt.Errorf("scale %s: %w", function, err)
+		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", function, err)
 	}
 	return o.scaleState(), fmt.Errorf("scale %s: %w: it changed %d times meanwhile",
 		function, orchestrator.ErrRefused, maxScaleAttempts)

@@ -22,7 +22,7 @@ import (
 // scaleRecorder is a Sink that records the replica count and revision of each function.
 type scaleRecorder struct {
 	mu             sync.Mutex
-	scales         map[string]orchestrator.Scaled
+	scales         map[string]orchestrator.ScaleResult
 	lostWatchCount int
 	changed        chan struct{}
 }
@@ -31,7 +31,7 @@ func (s *scaleRecorder) record(workloads ...orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range workloads {
-		s.scales[workloads[i].Name] = orchestrator.Scaled{Wanted: workloads[i].Wanted, Revision: workloads[i].Revision}
+		s.scales[workloads[i].Name] = orchestrator.ScaleResult{Wanted: workloads[i].Wanted, Revision: workloads[i].Revision}
 	}
 	select {
 	case s.changed <- struct{}{}:
@@ -45,14 +45,14 @@ func (s *scaleRecorder) Reset(workloads []orchestrator.Workload, _ []orchestrato
 func (s *scaleRecorder) Workload(w orchestrator.Workload) { s.record(w) }
 func (s *scaleRecorder) Deleted(string)                   {}
 func (s *scaleRecorder) Component(orchestrator.Component) {}
-func (s *scaleRecorder) Lost(error) {
+func (s *scaleRecorder) WatchLost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lostWatchCount++
 }
 
 // waitForFunction waits until a function has been published, and returns its state.
-func (s *scaleRecorder) waitForFunction(t *testing.T, function string) orchestrator.Scaled {
+func (s *scaleRecorder) waitForFunction(t *testing.T, function string) orchestrator.ScaleResult {
 	t.Helper()
 	for timeout := time.After(20 * time.Second); ; {
 		s.mu.Lock()
@@ -107,7 +107,7 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	if err := clientcmd.WriteToFile(*throttledConfig, file); err != nil {
 		t.Fatal(err)
 	}
-	driver, err := New(Options{Kubeconfig: file, Own: namespace})
+	driver, err := New(Options{Kubeconfig: file, OwnNamespace: namespace})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	recorder := &scaleRecorder{scales: map[string]orchestrator.Scaled{}, changed: make(chan struct{}, 1)}
+	recorder := &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}, changed: make(chan struct{}, 1)}
 	wg.Go(func() { _ = driver.Watch(ctx, recorder) })
 	initialState := recorder.waitForFunction(t, "single")
 

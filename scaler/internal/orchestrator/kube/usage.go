@@ -24,10 +24,10 @@ func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 }
 
 func (cluster *clusterCache) usage() orchestrator.Usage {
-	usage := orchestrator.Usage{Replicas: map[string]orchestrator.Resources{}}
+	usage := orchestrator.Usage{PerReplica: map[string]orchestrator.Resources{}}
 	for r, o := range cluster.workloads {
 		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
-			usage.Replicas[r.key()] = o.requests.toResources()
+			usage.PerReplica[r.key()] = o.requests.toResources()
 		}
 	}
 	var slimfaasTotal podRequests
@@ -36,7 +36,7 @@ func (cluster *clusterCache) usage() orchestrator.Usage {
 			slimfaasTotal.millicores+requests.millicores
 	}
 	if slimfaasTotal != (podRequests{}) {
-		usage.Own = slimfaasTotal.toResources()
+		usage.SlimFaas = slimfaasTotal.toResources()
 	}
 	return usage
 }
@@ -53,7 +53,7 @@ func (cluster *clusterCache) putOwnPod(pod *corev1.Pod) {
 type podRequests struct{ memoryBytes, millicores int64 }
 
 func (r podRequests) toResources() orchestrator.Resources {
-	return orchestrator.Resources{Memory: r.memoryBytes, Cores: float64(r.millicores) / 1000, Requested: true}
+	return orchestrator.Resources{MemoryBytes: r.memoryBytes, Cores: float64(r.millicores) / 1000, FromRequests: true}
 }
 
 func requestsOf(pod *corev1.PodSpec) podRequests {

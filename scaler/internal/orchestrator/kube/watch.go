@@ -51,7 +51,7 @@ func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		sink.Lost(err)
+		sink.WatchLost(err)
 		d.log.Warn("API server watch ended, restarting it", "err", err)
 		if time.Since(startedAt) < minHealthyWatchDuration { // it was probably refused, and an immediate retry would be too
 			if err := sleepWithJitter(ctx); err != nil {

@@ -60,7 +60,7 @@ func TestThrottledWatchDoesNotRelist(t *testing.T) {
 	if err := clientcmd.WriteToFile(*config, file); err != nil {
 		t.Fatal(err)
 	}
-	d, err := New(Options{Kubeconfig: file, Own: "ns"})
+	d, err := New(Options{Kubeconfig: file, OwnNamespace: "ns"})
 	if err != nil {
 		t.Fatal(err)
 	}

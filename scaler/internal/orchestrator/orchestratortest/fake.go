@@ -16,12 +16,12 @@ import (
 // Fake is an in-memory orchestrator. It passes the conformance suite, and can inject delays and failures.
 type Fake struct {
 	// StartupDelay is how long a replica takes to be ready.
-	StartTime/*→StartupDelay*/ time.Duration
+	StartupDelay time.Duration
 	// ScaleResponseDelay delays the response to Scale after the change is applied, so that the watch reports
 	// it first.
 	ScaleResponseDelay time.Duration
 	// WakeDelay delays a wake before it is applied.
-	WakeTime/*→WakeDelay*/ time.Duration
+	WakeDelay time.Duration
 	// IgnoreVictims stops the newest replicas instead of those that a scale request names as Victims, like
 	// Kubernetes without the pod deletion cost.
 	IgnoreVictims bool
@@ -95,13 +95,13 @@ func (f *Fake) SetComponent(name string, alive bool) {
 
 // SetFailHook installs a hook whose error makes a request fail. The hook is called before and after the request is
 // applied; an error from the second call simulates a lost response.
-func (f *Fake) Fail /*→SetFailHook*/ (fail func(request string, applied bool) error) {
+func (f *Fake) SetFailHook(fail func(request string, applied bool) error) {
 	f.withLock(func() { f.failHook = fail })
 }
 
 // RequestLog lists the requests that changed something, each with the function, the new replica count and any
 // victims: "wake f 1", "scale f 0 [f-0]".
-func (f *Fake) Log /*→RequestLog*/ () []string {
+func (f *Fake) RequestLog() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.requestLog)
@@ -115,7 +115,7 @@ func (f *Fake) Get(name string) orchestrator.Workload {
 }
 
 // InterruptWatches breaks every watch.
-func (f *Fake) Interrupt /*→InterruptWatches*/ () {
+func (f *Fake) InterruptWatches() {
 	f.withLock(func() {
 		for _, interrupted := range f.sinks {
 			close(interrupted)
@@ -170,7 +170,7 @@ func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 			f.withLock(func() { delete(f.sinks, sink) })
 			return ctx.Err()
 		case <-interrupted:
-			sink.Lost(errWatchInterrupted)
+			sink.WatchLost(errWatchInterrupted)
 		}
 	}
 }
@@ -178,27 +178,27 @@ func (f *Fake) Watch(ctx context.Context, sink orchestrator.Sink) error {
 // Wake implements orchestrator.Orchestrator.
 func (f *Fake) Wake(
 	ctx context.Context, function string, ifRevision orchestrator.Revision, replicasAtStart int,
-) (orchestrator.Scaled, error) {
-	if f.WakeTime > 0 {
+) (orchestrator.ScaleResult, error) {
+	if f.WakeDelay > 0 {
 		select {
-		case <-time.After(f.WakeTime):
+		case <-time.After(f.WakeDelay):
 		case <-ctx.Done():
-			return orchestrator.Scaled{}, ctx.Err()
+			return orchestrator.ScaleResult{}, ctx.Err()
 		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.injectedError("wake "+function, false); err != nil {
-		return orchestrator.Scaled{}, err
+		return orchestrator.ScaleResult{}, err
 	}
 	w := f.workloads[function]
 	switch {
 	case w == nil:
-		return orchestrator.Scaled{}, orchestrator.ErrNotFound
+		return orchestrator.ScaleResult{}, orchestrator.ErrNotFound
 	case w.Wanted > 0:
 		return scaleState(w), nil
 	case ifRevision != "" && ifRevision != w.Revision:
-		return scaleState(w), &orchestrator.Conflict{Function: function, Current: scaleState(w)}
+		return scaleState(w), &orchestrator.ConflictError{Function: function, Current: scaleState(w)}
 	}
 	f.requestLog = append(f.requestLog, fmt.Sprintf("wake %s %d", function, replicasAtStart))
 	f.setReplicas(w, replicasAtStart, nil)
@@ -206,7 +206,7 @@ func (f *Fake) Wake(
 }
 
 // Scale implements orchestrator.Orchestrator.
-func (f *Fake) Scale(ctx context.Context, request orchestrator.Request) (orchestrator.Scaled, error) {
+func (f *Fake) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
 	scaled, err := f.applyScale(request)
 	if f.ScaleResponseDelay > 0 {
 		select {
@@ -217,20 +217,20 @@ func (f *Fake) Scale(ctx context.Context, request orchestrator.Request) (orchest
 	return scaled, err
 }
 
-func (f *Fake) applyScale(request orchestrator.Request) (orchestrator.Scaled, error) {
+func (f *Fake) applyScale(request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err := f.injectedError("scale "+request.Function, false); err != nil {
-		return orchestrator.Scaled{}, err
+		return orchestrator.ScaleResult{}, err
 	}
 	w := f.workloads[request.Function]
 	switch {
 	case w == nil:
-		return orchestrator.Scaled{}, orchestrator.ErrNotFound
+		return orchestrator.ScaleResult{}, orchestrator.ErrNotFound
 	case request.Epoch < f.highestEpoch:
 		return scaleState(w), orchestrator.ErrStaleEpoch
 	case request.IfRevision != w.Revision:
-		return scaleState(w), &orchestrator.Conflict{Function: request.Function, Current: scaleState(w)}
+		return scaleState(w), &orchestrator.ConflictError{Function: request.Function, Current: scaleState(w)}
 	}
 	f.highestEpoch = request.Epoch
 	if request.Replicas != w.Wanted {
@@ -248,8 +248,8 @@ func (f *Fake) injectedError(request string, applied bool) error {
 	return f.failHook(request, applied)
 }
 
-func scaleState(w *orchestrator.Workload) orchestrator.Scaled {
-	return orchestrator.Scaled{Wanted: w.Wanted, Revision: w.Revision}
+func scaleState(w *orchestrator.Workload) orchestrator.ScaleResult {
+	return orchestrator.ScaleResult{Wanted: w.Wanted, Revision: w.Revision}
 }
 
 // setReplicas starts or stops replicas immediately. The caller holds mu.
@@ -273,9 +273,9 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
 			//nolint:gosec // a port
 			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instanceCount%20000)},
-			Phase: orchestrator.Starting, Health: &function.Health{Path: "/health"},
+			Phase: orchestrator.Starting, ReadinessProbe: &function.Health{Path: "/health"},
 		})
-		time.AfterFunc(f.StartTime, func() { f.markReady(w.Name, instance) })
+		time.AfterFunc(f.StartupDelay, func() { f.markReady(w.Name, instance) })
 	}
 	f.publishWorkload(w)
 }

@@ -11,13 +11,13 @@ func TestFakeConformance(t *testing.T) {
 	t.Parallel()
 	orchestratortest.Run(t, func(*testing.T) orchestratortest.Fixture {
 		fake := orchestratortest.NewFake()
-		fake.StartTime = time.Millisecond
+		fake.StartupDelay = time.Millisecond
 		fake.Add("single", nil)
 		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
 		return orchestratortest.Fixture{
 			Orchestrator: fake, OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0",
-			InterruptWatch: fake.Interrupt,
+			InterruptWatch: fake.InterruptWatches,
 		}
 	})
 }

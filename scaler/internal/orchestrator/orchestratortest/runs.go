@@ -60,7 +60,7 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 		mustStart(t, r)
 		run := recorder.waitForEnd(t, r.Name)
 		if run.Phase != orchestrator.RunSucceeded || run.ID != r.ID || run.Job != r.Job || run.Attempts != 1 ||
-			run.Output != "a b c\n" || run.Started.IsZero() || run.Ended.Before(run.Started) {
+			run.Output != "a b c\n" || run.StartedAt.IsZero() || run.EndedAt.Before(run.StartedAt) {
 			t.Errorf("published run = %+v", run)
 		}
 		mustStart(t, r) // repeat the start, like a new leader that has not yet seen the run end
@@ -142,7 +142,7 @@ func (rr *runRecorder) Job(job orchestrator.Job) { rr.applyChange(func() { rr.jo
 func (rr *runRecorder) JobDeleted(name string)   { rr.applyChange(func() { delete(rr.jobs, name) }) }
 func (rr *runRecorder) Run(run orchestrator.Run) { rr.applyChange(func() { rr.runs[run.Name] = run }) }
 func (rr *runRecorder) RunDeleted(name string)   { rr.applyChange(func() { delete(rr.runs, name) }) }
-func (rr *runRecorder) RunsLost(error)           {}
+func (rr *runRecorder) RunWatchLost(error)       {}
 
 // waitUntil waits until condition, which is called with mu held after each change, returns true.
 func (rr *runRecorder) waitUntil(t *testing.T, description string, condition func() bool) {

@@ -113,7 +113,7 @@ func testWakeIsIdempotent(t *testing.T, fixture Fixture, recorder *Recorder) {
 	}
 	for _, precondition := range []orchestrator.Revision{"", revision, first.Revision} {
 		again, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, precondition, 1)
-		var conflict *orchestrator.Conflict
+		var conflict *orchestrator.ConflictError
 		if errors.As(err, &conflict) {
 			again, err = conflict.Current, nil
 		}
@@ -128,7 +128,7 @@ func testWakeConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, initial.Revision)
 	scaledDown := mustScale(t, fixture, fixture.OneReplicaFunction, 0, scaledUp.Revision)
 	_, err := fixture.Orchestrator.Wake(t.Context(), fixture.OneReplicaFunction, initial.Revision, 1)
-	var conflict *orchestrator.Conflict
+	var conflict *orchestrator.ConflictError
 	if !errors.As(err, &conflict) || conflict.Current != scaledDown {
 		t.Fatalf("got %v, want a conflict that says %+v", err, scaledDown)
 	}
@@ -166,7 +166,7 @@ func testUnknownFunction(t *testing.T, fixture Fixture, _ *Recorder) {
 		t.Errorf("wake: %v", err)
 	}
 	if _, err := fixture.Orchestrator.Scale(t.Context(),
-		orchestrator.Request{Function: unknownName, Replicas: 1, Epoch: 1}); !errors.Is(err, orchestrator.ErrNotFound) {
+		orchestrator.ScaleRequest{Function: unknownName, Replicas: 1, Epoch: 1}); !errors.Is(err, orchestrator.ErrNotFound) {
 		t.Errorf("scale: %v", err)
 	}
 }
@@ -174,10 +174,10 @@ func testUnknownFunction(t *testing.T, fixture Fixture, _ *Recorder) {
 func testScaleConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 	initial := recorder.Get(t, fixture.OneReplicaFunction)
 	scaledUp := mustScale(t, fixture, fixture.OneReplicaFunction, 1, initial.Revision)
-	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: fixture.OneReplicaFunction, Replicas: 0, Epoch: 1, IfRevision: initial.Revision,
 	})
-	var conflict *orchestrator.Conflict
+	var conflict *orchestrator.ConflictError
 	if !errors.As(err, &conflict) || conflict.Current != scaledUp {
 		t.Fatalf("got %v, want a conflict that says %+v", err, scaledUp)
 	}
@@ -185,13 +185,13 @@ func testScaleConflict(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func testStaleEpoch(t *testing.T, fixture Fixture, recorder *Recorder) {
 	revision := recorder.Get(t, fixture.OneReplicaFunction).Revision
-	scaledUp, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+	scaledUp, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: fixture.OneReplicaFunction, Replicas: 1, Epoch: 7, IfRevision: revision,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+	_, err = fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: fixture.OneReplicaFunction, Replicas: 0, Epoch: 6, IfRevision: scaledUp.Revision,
 	})
 	if !errors.Is(err, orchestrator.ErrStaleEpoch) {
@@ -209,7 +209,7 @@ func testVictimsStopFirst(t *testing.T, fixture Fixture, recorder *Recorder) {
 			return countReady(w) == 3
 		})
 	victim := liveReplicaNames(withThreeReplicas)[0]
-	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+	_, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: fixture.TwoReplicaFunction, Replicas: 2, Victims: []string{victim}, Epoch: 1, IfRevision: scaledUp.Revision,
 	})
 	if err != nil {
@@ -254,9 +254,9 @@ func testWatchResumes(t *testing.T, fixture Fixture, recorder *Recorder) {
 
 func mustScale(
 	t *testing.T, fixture Fixture, function string, replicas int, revision orchestrator.Revision,
-) orchestrator.Scaled {
+) orchestrator.ScaleResult {
 	t.Helper()
-	scaled, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.Request{
+	scaled, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: function, Replicas: replicas, Epoch: 1, IfRevision: revision,
 	})
 	if err != nil || scaled.Wanted != replicas {
@@ -362,7 +362,7 @@ func (r *Recorder) Component(component orchestrator.Component) {
 }
 
 // Lost implements orchestrator.Sink.
-func (r *Recorder) Lost(error) { r.applyChange(func() { r.lostWatchCount++ }) }
+func (r *Recorder) WatchLost(error) { r.applyChange(func() { r.lostWatchCount++ }) }
 
 func (r *Recorder) applyChange(apply func()) {
 	r.mu.Lock()
