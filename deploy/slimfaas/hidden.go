@@ -20,7 +20,8 @@ func hiddenCommands() []*cobra.Command {
 			Use: "deploy", Short: "Say where functions come from", Hidden: true, Args: cobra.ArbitraryArgs,
 			RunE: func(*cobra.Command, []string) error {
 				return errors.New("nothing has to be deployed: on this machine `slimfaas up` runs the application of a folder; " +
-					`on Kubernetes a Deployment with the annotation SlimFaas/Function: "true" is a function, and in a compose file a service with that label`)
+					`on Kubernetes a Deployment with the annotation SlimFaas/Function: "true" is a function, ` +
+					`and in a compose file a service with that label`)
 			},
 		},
 	}

@@ -28,8 +28,8 @@ const longHelp = `SlimFaas puts HTTP services to sleep when nobody calls them, a
 
 The other commands ask the SlimFaas that runs on this machine: that of this folder or of ` + "`slimfaas up`" +
 	`, else what answers on the usual
-ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, through kubectl. SLIMFAAS_URL names any other, and
-SLIMFAAS_API_KEY is shown there.`
+ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, through kubectl. SLIMFAAS_URL
+names any other, and SLIMFAAS_API_KEY is shown there.`
 
 func main() {
 	if program := programs[filepath.Base(os.Args[0])]; program != nil {

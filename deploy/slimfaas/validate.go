@@ -21,7 +21,8 @@ func validateCommand(environ []string) *cobra.Command {
 	return &cobra.Command{
 		Use:   "validate FILE…",
 		Short: "Check the annotations in local manifests, compose files, Kubernetes objects and chart values",
-		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files, objects of Kubernetes, and values of the Helm chart.
+		Long: `Say what SlimFaas makes of files before anything runs: local manifests, compose files,
+objects of Kubernetes, and values of the Helm chart.
 FILE - is the standard input. The command ends with 0 if everything can be used, and with 2 if something is wrong.`,
 		GroupID: cli.HelpGroupSystem, Args: cli.ArgsBetween(1, math.MaxInt, "name the files to check"),
 		RunE: func(c *cobra.Command, files []string) error {

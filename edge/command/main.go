@@ -16,7 +16,8 @@ const usage = `usage: edge [command]
 
   (none)      run; configured by environment variables, see docs/configuration.md
   ls          list the functions, their state and why
-  …           so do top, explain, wake, wake-all, pause, resume, scale, call, publish, calls, dead-letters, run, jobs and cluster
+  …           so do top, explain, wake, wake-all, pause, resume, scale, call, publish, calls,
+              dead-letters, run, jobs and cluster
               ask an edge; each has --help
   pre-uninstall
               wake-all for an uninstall hook: needs only the queue, and always exits with 0

@@ -81,7 +81,7 @@ func (s *stack) wakeReplicas(t *testing.T, function string, replicas int) (ids [
 		ids = s.listContainers(t, function, "running")
 		if err := json.Unmarshal([]byte(respBody), &functionStatus); err != nil || functionStatus.NumberReady != replicas ||
 			len(ids) != replicas {
-			return fmt.Errorf("%d run; %s %v", len(ids), respBody, err)
+			return fmt.Errorf("%d run; %s %w", len(ids), respBody, err)
 		}
 		return nil
 	})
@@ -123,7 +123,7 @@ func testReadmeExamples(t *testing.T, s *stack) {
 				"return=representation")
 			var deliveries []struct{ Status int }
 			if err := json.Unmarshal([]byte(respBody), &deliveries); err != nil || len(deliveries) != 2 {
-				return fmt.Errorf("%v: %s", err, respBody)
+				return fmt.Errorf("%w: %s", err, respBody)
 			}
 			return nil
 		})

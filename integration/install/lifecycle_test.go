@@ -17,7 +17,9 @@ import (
 const gracefulApp = `const fs = require('node:fs'), who = process.argv[2]
 const log = event => fs.appendFileSync('events.log', who + ' ' + event + '\n')
 let stopping
-process.on('SIGTERM', () => stopping ??= setTimeout(() => { log('saved'); console.log(who, 'says goodbye'); process.exit() }, 300))
+process.on('SIGTERM', () => stopping ??= setTimeout(() => {
+  log('saved'); console.log(who, 'says goodbye'); process.exit()
+}, 300))
 process.stdin.on('end', () => log('lost stdin')).resume()
 if (who === 'worker') setInterval(() => {}, 1000)
 else require('node:http').createServer((req, res) => res.end('ok')).listen(process.env.PORT)
@@ -49,22 +51,22 @@ func readEventLog(dir string) string {
 }
 
 // awaitEvent waits until events.log contains line at least count times.
-func (up *Up) awaitEvent(line string, count int) {
-	up.t.Helper()
-	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(up.dir), line+"\n") >= count }) {
-		up.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(up.dir), up.Output())
+func (u *Up) awaitEvent(line string, count int) {
+	u.t.Helper()
+	if !waitUntil(waitTimeout, func() bool { return strings.Count(readEventLog(u.dir), line+"\n") >= count }) {
+		u.t.Fatalf("%q did not happen %d times:\n%s\nup printed:\n%s", line, count, readEventLog(u.dir), u.Output())
 	}
 }
 
 // awaitOutput waits until `up` has printed a match of pattern, and returns the submatches.
-func (up *Up) awaitOutput(pattern string) []string {
-	up.t.Helper()
+func (u *Up) awaitOutput(pattern string) []string {
+	u.t.Helper()
 	var match []string
 	if !waitUntil(waitTimeout, func() bool {
-		match = regexp.MustCompile(pattern).FindStringSubmatch(up.Output())
+		match = regexp.MustCompile(pattern).FindStringSubmatch(u.Output())
 		return match != nil
 	}) {
-		up.t.Fatalf("up did not print %q:\n%s", pattern, up.Output())
+		u.t.Fatalf("up did not print %q:\n%s", pattern, u.Output())
 	}
 	return match
 }

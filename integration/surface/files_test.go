@@ -252,13 +252,13 @@ var validationErrorPattern = regexp.MustCompile(`(?m)^(?:slimfaas local: )?\S+: 
 
 // addManifestFacts adds the keys of the local manifest. It discovers them level by level: given an unknown
 // key, `local validate` lists the keys that are valid in its place.
-func (term programRunner) addManifestFacts(facts Facts) {
+func (runner programRunner) addManifestFacts(facts Facts) {
 	const unknownKey = "nobodys"
 	unknown := yamlMap{unknownKey: yamlMap{unknownKey: "1"}}
 	pending := map[string]yamlMap{"": {}} // keys to probe in the next round, by the path of their mapping
 	for round := 0; len(pending) > 0; round++ {
 		if round > 8 {
-			term.t.Fatal("the manifest keys nest too deeply")
+			runner.t.Fatal("the manifest keys nest too deeply")
 		}
 		probe := yamlMap{}
 		for path := range pending {
@@ -276,13 +276,13 @@ func (term programRunner) addManifestFacts(facts Facts) {
 		}
 		text, err := json.Marshal(probe) // JSON is YAML
 		if err != nil {
-			term.t.Fatal(err)
+			runner.t.Fatal(err)
 		}
-		file := filepath.Join(term.t.TempDir(), "manifest.yaml")
+		file := filepath.Join(runner.t.TempDir(), "manifest.yaml")
 		if err := os.WriteFile(file, text, 0o600); err != nil {
-			term.t.Fatal(err)
+			runner.t.Fatal(err)
 		}
-		_, stderr, _ := term.run("local", nil, "validate", "-f", file)
+		_, stderr, _ := runner.run("local", nil, "validate", "-f", file)
 		next := map[string]yamlMap{}
 		for _, match := range validationErrorPattern.FindAllStringSubmatch(stderr, -1) {
 			path := match[1]

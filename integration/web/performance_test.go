@@ -251,7 +251,9 @@ func timeReferenceTable(b browser) time.Duration {
 func timeToFirstRowsMs(b browser, address string) float64 {
 	b.t.Helper()
 	const script = `(function look() {
-		if (document.querySelector('tbody tr')) requestAnimationFrame(() => setTimeout(() => { window.rows = performance.now() }));
+		if (document.querySelector('tbody tr')) requestAnimationFrame(() => setTimeout(() => {
+			window.rows = performance.now()
+		}));
 		else requestAnimationFrame(look);
 	})()`
 	p := b.newTab()

@@ -21,8 +21,8 @@ const usage = `queue: one node of the SlimFaas queue
 
   queue             run the node; configuration comes from QUEUE_* variables (docs/configuration.md)
   queue health      ask the node on this machine whether it is ready; exit status 0 or 1
-  queue rejoin ID   give up what is in this node's data directory and have the leader fill it at the next start; ID is the
-                    installation id of the cluster, and the node must not run
+  queue rejoin ID   give up what is in this node's data directory and have the leader fill it at
+                    the next start; ID is the installation id of the cluster, and the node must not run
   queue version     print the version
   queue config-doc  print the documentation of the configuration
 

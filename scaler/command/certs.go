@@ -14,12 +14,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const certsUsage = `scaler certs makes the secrets of an installation: in Kubernetes in the namespace it runs in, or with --dir in folders.
+const certsUsage = `scaler certs makes the secrets of an installation: in Kubernetes in the
+namespace it runs in, or with --dir in folders.
 
-  scaler certs init              make the Secrets slimfaas-ca, slimfaas-bus and slimfaas-tls where they are not there yet
-  scaler certs renew [--force]   replace the certificates when less than a third of their life is left; programs read them again
-  scaler certs init --dir DIR    make and renew what each program reads in a folder of its own: DIR/edge, queue, scaler and docker-driver.
-                                 DIR/ca keeps the authority, for this command alone. It runs as root, for the others run as user 65532.
+  scaler certs init              make the Secrets slimfaas-ca, slimfaas-bus and slimfaas-tls where
+                                 they are not there yet
+  scaler certs renew [--force]   replace the certificates when less than a third of their life is
+                                 left; programs read them again
+  scaler certs init --dir DIR    make and renew what each program reads in a folder of its own:
+                                 DIR/edge, queue, scaler and docker-driver.
+                                 DIR/ca keeps the authority, for this command alone. It runs as
+                                 root, for the others run as user 65532.
 
 Settings: SCALER_KUBECONFIG, SCALER_OWN_NAMESPACE, LOG_LEVEL, LOG_FORMAT.
 `

@@ -18,14 +18,18 @@ import (
 	"github.com/slimfaas/slimfaas/shared/settings"
 )
 
-const dockerDriverUsage = `scaler docker-driver starts, stops and clones containers for the scalers, and runs jobs in containers. It is the only program that needs the Docker socket.
+const dockerDriverUsage = `scaler docker-driver starts, stops and clones containers for the
+scalers, and runs jobs in containers. It is the only program that needs the Docker socket.
 
   scaler docker-driver                 run: serve scalers on a unix socket in SCALER_DOCKER_DIR
-  scaler docker-driver -- COMMAND…     the same, and beside it a command, as user 65532 where this is root; they end together
+  scaler docker-driver -- COMMAND…     the same, and beside it a command, as user 65532 where this
+                                       is root; they end together
   scaler docker-driver health          ask the one that runs there: ends 0 or 1
-  scaler docker-driver sweep [--all]   remove the clones and runs that a killed installation left; --all: all on the engine
+  scaler docker-driver sweep [--all]   remove the clones and runs that a killed installation left;
+                                       --all: all on the engine
 
-Settings: DOCKER_HOST, SCALER_DOCKER_DIR, SCALER_DOCKER_NETWORKS, SCALER_NAMESPACES, SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR
+Settings: DOCKER_HOST, SCALER_DOCKER_DIR, SCALER_DOCKER_NETWORKS, SCALER_NAMESPACES,
+SCALER_JOBS_CONFIGURATION, SCALER_SECRETS_DIR
 (its token-local is what scalers present), LOG_LEVEL, LOG_FORMAT; see docs/configuration.md.
 `
 

@@ -40,7 +40,7 @@ func Parse(s string) (ID, error) {
 
 // Time returns the ID's creation time, with millisecond precision.
 func (id ID) Time() time.Time {
-	return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:8]) >> 16)) //nolint:gosec // 48 bits
+	return time.UnixMilli(int64(binary.BigEndian.Uint64(id[:8]) >> 16))
 }
 
 // String returns the canonical, lower-case form of the ID.

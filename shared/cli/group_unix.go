@@ -57,7 +57,7 @@ func isForeground(terminal *os.File) bool {
 // keep running after the lock that protects it has expired. The shell detects that as the end of its standard
 // input. Where there is no /bin/sh, as in the edge's image, there is no watchdog.
 func (g *processGroup) startWatchdog() {
-	//nolint:gosec,noctx // ended by close
+	//nolint:noctx // ended by close
 	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.pgid))
 	watchdog.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdin, err := watchdog.StdinPipe()

@@ -85,7 +85,7 @@ The exit status is COMMAND's, 75 if the lock is still taken after --wait, and 1 
 // runLocked runs a command and renews the lease until the command has ended. When ctx ends, the command is stopped
 // while the lease is still renewed.
 func runLocked(ctx context.Context, c *cobra.Command, lockLease *lease, argv []string) error {
-	command := exec.Command(argv[0], argv[1:]...) //nolint:gosec,noctx // the user's own command, stopped below
+	command := exec.Command(argv[0], argv[1:]...) //nolint:noctx // the user's own command, stopped below
 	command.Env = append(os.Environ(), "SLIMFAAS_LOCK_NUMBER="+strings.Trim(lockLease.etag, `"`))
 	command.Stdin, command.Stdout, command.Stderr = c.InOrStdin(), c.OutOrStdout(), c.ErrOrStderr()
 	command.WaitDelay = time.Second

@@ -25,6 +25,6 @@ func WritePaused(dir string, names []string) error {
 
 // ReadPaused returns the paused functions of a state directory, or none if there is no list.
 func ReadPaused(dir string) []string {
-	data, _ := os.ReadFile(filepath.Join(dir, PausedFile)) //nolint:gosec // the stack's own directory
+	data, _ := os.ReadFile(filepath.Join(dir, PausedFile)) // the stack's own directory
 	return strings.Fields(string(data))
 }

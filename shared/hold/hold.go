@@ -106,7 +106,7 @@ func FindKeepAwake(overrides []*wire.Override) (KeepAwake, bool) {
 // the operator gives up.
 func KeepAwakeOp(timeout time.Duration) *wire.Op {
 	seconds := min(max(timeout/3*2/time.Second, 0), math.MaxInt32)
-	return setOverride(keepAwakeName, int32(seconds), overrideLifetime) //nolint:gosec // bounded above
+	return setOverride(keepAwakeName, int32(seconds), overrideLifetime)
 }
 
 // AllowSleepOp returns the operation that undoes KeepAwakeOp.
@@ -115,6 +115,6 @@ func AllowSleepOp() *wire.Op { return setOverride(keepAwakeName, -1, 0) }
 // setOverride returns the operation that stores an override. A replica count of -1 deletes it.
 func setOverride(name string, replicas int32, ttl time.Duration) *wire.Op {
 	return &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
-		Function: name, Replicas: replicas, ForMs: uint64(ttl.Milliseconds()), //nolint:gosec // not negative
+		Function: name, Replicas: replicas, ForMs: uint64(ttl.Milliseconds()),
 	}}}
 }

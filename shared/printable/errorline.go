@@ -27,9 +27,11 @@ var (
 	// footerPattern matches what runtimes and build tools print after the error.
 	footerPattern = compileLinePattern(
 		`Node\.js v\d.*|Bun v\d.*|\(Use .node --trace-.*`,
-		`npm (?:error|ERR!)(?: +(?:A complete log .*|\S+\.log|To see a list of scripts.*|npm run|(?:code|path|workspace|location|command) .*|`+
+		`npm (?:error|ERR!)(?: +(?:A complete log .*|\S+\.log|To see a list of scripts.*|npm run|(?:code|path|`+
+			`workspace|location|command) .*|`+
 			`Lifecycle script .*|in workspace: .*|at location: .*))?|npm notice.*`,
-		`\s*ELIFECYCLE.*|error Command failed with exit code.*|info Visit https://yarnpkg.*|error: script ".*" exited with code.*`,
+		`\s*ELIFECYCLE.*|error Command failed with exit code.*|info Visit https://yarnpkg.*|`+
+			`error: script ".*" exited with code.*`,
 		`exit status \d+|make(?:\[\d+\])?: \*\*\* .*`,
 		`note: .*RUST_BACKTRACE.*`,
 		`\(Background on this error at: .*`,

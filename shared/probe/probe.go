@@ -225,10 +225,10 @@ func ToWire(health *function.Health) *wire.Probe {
 	case health == nil || health.None || health.SuccessThreshold > 1:
 		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_NONE}
 	case health.Path == "":
-		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP, Port: uint32(health.Port)} //nolint:gosec // 0–65535
+		return &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP, Port: uint32(health.Port)}
 	}
 	return &wire.Probe{
-		Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: health.Path, Port: uint32(health.Port), //nolint:gosec // 0–65535
+		Kind: wire.ProbeKind_PROBE_KIND_HTTP, Path: health.Path, Port: uint32(health.Port),
 		Headers: health.Headers, Contains: health.Contains,
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 // ListDead returns a page of dead letters.
 //
-// Deprecated: Use [Client.Ask].
+// Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) ListDead(ctx context.Context, r *wire.ListDeadRequest) (*wire.ListDeadResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.ListDeadResponse], error) {
 		return n.queue.ListDead(ctx, connect.NewRequest(r))
@@ -21,7 +21,7 @@ func (c *Client) ListDead(ctx context.Context, r *wire.ListDeadRequest) (*wire.L
 
 // ListCalls returns a page of unfinished calls.
 //
-// Deprecated: Use [Client.Ask].
+// Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) ListCalls(ctx context.Context, r *wire.ListCallsRequest) (*wire.ListCallsResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.ListCallsResponse], error) {
 		return n.queue.ListCalls(ctx, connect.NewRequest(r))
@@ -31,7 +31,7 @@ func (c *Client) ListCalls(ctx context.Context, r *wire.ListCallsRequest) (*wire
 
 // Redrive queues dead letters again. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
-// Deprecated: Use [Client.Ask].
+// Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.RedriveResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.RedriveResponse], error) {
 		return n.queue.Redrive(ctx, connect.NewRequest(r))
@@ -41,7 +41,7 @@ func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.Red
 
 // Purge deletes dead letters. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
-// Deprecated: Use [Client.Ask].
+// Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.PurgeResponse], error) {
 		return n.queue.Purge(ctx, connect.NewRequest(r))
@@ -51,7 +51,7 @@ func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeRe
 
 // CancelCalls cancels waiting calls. It returns ErrOutcomeUnknown if the request may or may not have been applied.
 //
-// Deprecated: Use [Client.Ask].
+// Deprecated: Use [Client.ForwardOperatorRequest].
 func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*wire.CancelCallsResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.CancelCallsResponse], error) {
 		return n.queue.CancelCalls(ctx, connect.NewRequest(r))

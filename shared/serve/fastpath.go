@@ -98,7 +98,8 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 	handedOver := false
 	defer func() {
 		// As in net/http, only an unwrapped ErrAbortHandler suppresses the log line.
-		if panicValue := recover(); panicValue != nil && panicValue != http.ErrAbortHandler { //nolint:errorlint
+		//nolint:errorlint // as in net/http, only the unwrapped error counts
+		if panicValue := recover(); panicValue != nil && panicValue != http.ErrAbortHandler {
 			p.server.httpServer.ErrorLog.Printf("http: panic serving %v: %v\n%s", c.RemoteAddr(), panicValue, debug.Stack())
 		}
 		if !handedOver {

@@ -127,7 +127,7 @@ func TestFastPathClosesIdleConnections(t *testing.T) {
 	}
 	_, _ = io.Copy(io.Discard, resp.Body)
 	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
-	if _, err := r.ReadByte(); err != io.EOF { //nolint:errorlint // a Reader gives EOF itself
+	if _, err := r.ReadByte(); err != io.EOF { // a Reader gives EOF itself
 		t.Errorf("the connection has not ended: %v", err)
 	}
 }

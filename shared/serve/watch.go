@@ -156,7 +156,8 @@ func (w *Watch) pollForDisconnect() {
 	err = raw.Read(func(fd uintptr) bool {
 		n, err := peekByte(fd)
 		// Recvfrom returns an unwrapped syscall.Errno, so err can be compared directly.
-		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR //nolint:errorlint
+		//nolint:errorlint // as in net/http, only the unwrapped error counts
+		disconnected = err == nil && n == 0 || err != nil && err != syscall.EAGAIN && err != syscall.EINTR
 		return disconnected || err == nil
 	})
 	if disconnected {

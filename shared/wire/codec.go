@@ -306,7 +306,7 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 		case 9:
 			a.RequestHash = f.bytes()
 		case 10:
-			a.Parts = uint32(f.varint()) //nolint:gosec // the library truncates too
+			a.Parts = uint32(f.varint()) // the library truncates too
 		case 11:
 			a.BodySize = f.varint()
 		case 12:
@@ -314,7 +314,7 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 		case 13:
 			a.RunSession = f.varint()
 		case 14:
-			a.CallerKind = CallerKind(f.varint()) //nolint:gosec // the library truncates too
+			a.CallerKind = CallerKind(f.varint()) // the library truncates too
 		case 15:
 			a.Caller = f.bytes()
 		case 16:
@@ -350,7 +350,7 @@ func (r *OpResult) decode(b []byte) bool {
 	for f.next() {
 		switch f.number {
 		case 1:
-			r.Code = Code(f.varint()) //nolint:gosec // the library truncates too
+			r.Code = Code(f.varint()) // the library truncates too
 		case 2:
 			r.Detail = f.validString(f.bytes())
 		case 3:
@@ -360,7 +360,7 @@ func (r *OpResult) decode(b []byte) bool {
 		case 5:
 			r.Id = append([]byte(nil), f.bytes()...)
 		case 15:
-			r.Reason = Reason(f.varint()) //nolint:gosec // as above
+			r.Reason = Reason(f.varint())
 		default:
 			return false
 		}

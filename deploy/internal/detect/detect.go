@@ -48,11 +48,11 @@ var detectors = []func(project) (*startCommand, error){
 // replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
 // to do.
 func Detect(dir string, argv, environ []string) (Application, error) {
-	return DetectNamed("", dir, argv, environ)
+	return WithName("", dir, argv, environ)
 }
 
-// DetectNamed is like Detect, but gives the application a name. An empty name is derived from the project.
-func DetectNamed(name, dir string, argv, environ []string) (Application, error) {
+// WithName is like Detect, but gives the application a name. An empty name is derived from the project.
+func WithName(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("finding the folder: %w", err)

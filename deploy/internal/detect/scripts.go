@@ -76,7 +76,8 @@ func (p packageJSON) calledScripts(words []string) (scripts []string) {
 
 var (
 	assetToolPattern = regexp.MustCompile(
-		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|parcel (?:watch|build))(?:[ @]|$)`)
+		`^(?:encore|tailwindcss|tailwind|@tailwindcss/cli|postcss|sass|node-sass|lessc|tsc|babel|mix|vite build|` +
+			`parcel (?:watch|build))(?:[ @]|$)`)
 	bundlerPattern      = regexp.MustCompile(`^(?:esbuild|webpack|rollup)(?: |$)`)
 	serverPluginPattern = regexp.MustCompile(`serve|browser-sync|nodemon|plugin-run`)
 )

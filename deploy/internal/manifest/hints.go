@@ -22,7 +22,8 @@ var (
 		"labels":                                                        "use annotations",
 		"image build volumes container": "a manifest runs commands on this machine; " +
 			"for containers, see docs/compose.md",
-		"stopgraceperiod graceperiod terminationgraceperiodseconds killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
+		"stopgraceperiod graceperiod terminationgraceperiodseconds " +
+			"killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}
 
 	functionHints = indexHints(commandHints, keyHints{

@@ -28,7 +28,7 @@ func (s stateDir) writePrometheusTargets(assignedPorts ports.Assignments) error 
 	if err != nil {
 		return fmt.Errorf("encoding the targets for Prometheus: %w", err)
 	}
-	//nolint:gosec // Prometheus may be another user
+	// Prometheus may be another user
 	if err := os.WriteFile(s.path("prometheus.json"), content, 0o644); err != nil {
 		return fmt.Errorf("writing the targets for Prometheus: %w", err)
 	}

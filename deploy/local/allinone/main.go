@@ -30,7 +30,8 @@ const usage = `This image is SlimFaas in one container. It needs the Docker sock
 Functions answer on port 30021, and the live page is at http://127.0.0.1:30031/. Keep 127.0.0.1 before that port: who
 reaches the page can stop functions and read their logs.
 
-Any container with the label SlimFaas/Function=true on a network of this one is a function. To ask a container that runs:
+Any container with the label SlimFaas/Function=true on a network of this one is a function. To ask
+a container that runs:
 
   docker exec NAME /edge ls                  list the functions
   docker exec NAME /edge explain FUNCTION    why it has the replicas it has

@@ -83,8 +83,7 @@ func (d *Deliverer) runAttempt(
 	d.opts.RecentAttempts.Add(&wire.Attempt{
 		Function: grant.GetFunction(), Call: slices.Clone(a.id[:]), Replica: grant.GetReplica(), Number: attemptIndex + 1,
 		BeganUnixMs: startedAt.UnixMilli(),
-		//nolint:gosec // not negative
-		TookMs: uint64(duration.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
+		TookMs:      uint64(duration.Milliseconds()), Status: result.GetStatus(), Error: result.GetError(),
 	})
 	span.End(result.GetStatus(), result.GetError())
 	return result

@@ -65,7 +65,7 @@ func (p *peerLoads) applyReport(now time.Time, report *wire.LoadReport) {
 	edge.lastSequence = report.GetSequence()
 	for _, load := range report.GetFunctions() {
 		reported := edge.loadsByFunction[load.GetFunction()]
-		//nolint:gosec // an overflow only distorts the displayed rate
+		// an overflow only distorts the displayed rate
 		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond
 		if reported == nil {
 			reported = &reportedLoad{}
@@ -144,7 +144,6 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 		}
 		if idleMs := reported.load.GetAgeMs(); reported.load.GetActiveBefore() &&
 			idleMs < uint64(maxActivityAge/time.Millisecond) {
-			//nolint:gosec // checked above
 			if lastActiveAt := reported.receivedAt.Add(-time.Duration(idleMs) * time.Millisecond); lastActiveAt.After(
 				total.lastActiveAt) {
 				total.lastActiveAt = lastActiveAt

@@ -72,7 +72,7 @@ func retryPolicyFromTarget(t *wire.EventTarget) retryPolicy {
 }
 
 func durationFromMs(ms uint64) time.Duration {
-	return time.Duration(min(ms, uint64((24*time.Hour).Milliseconds()))) * time.Millisecond //nolint:gosec // bounded
+	return time.Duration(min(ms, uint64((24*time.Hour).Milliseconds()))) * time.Millisecond
 }
 
 // run calls the replica and retries according to the policy. Each attempt gets the full timeout, whereas

@@ -214,7 +214,8 @@ func (a AsyncRoutes) writeAcceptError(w http.ResponseWriter, err error, hasIdemp
 		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" +
 			acceptErr.ID() + " tells; sending it again may run it twice."
 		if hasIdempotencyKey {
-			detail = "The call was handed to the queue, and whether it is enqueued is not known. Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
+			detail = "The call was handed to the queue, and whether it is enqueued is not known. " +
+				"Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
 		}
 		w.Header()[message.HeaderElementID] = []string{acceptErr.ID()}
 	case code == wire.Code_CODE_FULL:

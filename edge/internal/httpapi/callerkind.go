@@ -73,7 +73,7 @@ func (a AsyncRoutes) checkDelayAllowed(w http.ResponseWriter, options message.Ca
 // queueFullDetail returns the error message for a call that the queue rejected because it is full.
 func queueFullDetail(err error, hasIdempotencyKey bool) string {
 	reason := wire.Reason_REASON_UNSPECIFIED
-	if r, ok := err.(interface{ Reason() wire.Reason }); ok { //nolint:errorlint // already unwrapped
+	if r, ok := err.(interface{ Reason() wire.Reason }); ok { // already unwrapped
 		reason = r.Reason()
 	}
 	text := "the queue is full"

@@ -38,7 +38,7 @@ func selectFileRange(
 	if status == http.StatusPartialContent {
 		header["Content-Range"] = fmt.Sprintf("bytes %d-%d/%d", byteRange.Offset, byteRange.Offset+byteRange.Length-1, size)
 	}
-	return &wire.AskResponse{Status: uint32(status), Header: header}, byteRange, true //nolint:gosec // a status is small
+	return &wire.AskResponse{Status: uint32(status), Header: header}, byteRange, true // a status is small
 }
 
 // sendSmallFile responds with a file that is small enough to be included in the queue's response.

@@ -47,7 +47,8 @@ func DialTimeoutProblem(f *replica.Function) problem.Problem {
 		Status: http.StatusServiceUnavailable, Type: problem.TypeFull, Title: "The function is busy",
 		Detail: "The ready replicas of " + functionName +
 			" took no more connections in time; nothing was sent. They do fewer things at once than they " +
-			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", or as many as one replica does at once, lets the others wait in order.`,
+			`get calls. SlimFaas/NumberParallelRequestPerPodSync: "1", ` +
+			`or as many as one replica does at once, lets the others wait in order.`,
 		RetryAfter: time.Second,
 	}
 }

@@ -51,7 +51,7 @@ func (f *Forwarder) attemptRequest(
 		finishUpload = f.startUpload(r, x, conn)
 		defer finishUpload()
 	}
-	//nolint:bodyclose // Close would drain the body
+	// Close would drain the body
 	resp, err = conn.ReadResponse(func(informational *http.Response) { relayInformational(w, r, informational) })
 	if err != nil && x.reuse != upstream.ReuseIfReliable &&
 		upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {

@@ -92,7 +92,7 @@ func (f *Forwarder) relayBody(w http.ResponseWriter, resp *http.Response, buffer
 				}
 			}
 		}
-		if err == io.EOF { //nolint:errorlint // Read returns io.EOF unwrapped
+		if err == io.EOF { // Read returns io.EOF unwrapped
 			return nil
 		}
 		if err != nil {

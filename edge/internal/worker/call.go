@@ -284,7 +284,7 @@ func (ca *call) streamBody(body io.Reader, length int64) (readErr, writeErr erro
 			continue
 		}
 		chunkPool.Put(buffer)
-		if err != io.EOF { //nolint:errorlint // readers do not wrap EOF
+		if err != io.EOF { // readers do not wrap EOF
 			return err, nil
 		}
 		if bytesSent < length {

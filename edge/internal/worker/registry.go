@@ -262,7 +262,7 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	// Silent means that the worker does not respond to pings.
 	return &wire.WorkerJoin{Function: c.function, Worker: &wire.Worker{
 		Id: c.id, Function: c.function.GetName(), Silent: c.unresponsive.Load(),
-		MaxMessage: uint64(c.maxMessageBytes), //nolint:gosec // the value is not negative
+		MaxMessage: uint64(c.maxMessageBytes), // the value is not negative
 	}}
 }
 
@@ -309,7 +309,7 @@ func (c *conn) submitResult(call string, status int) {
 		return
 	}
 	result := &wire.EndWorkerCallRequest{
-		Id: id[:], Function: c.function.GetName(), Status: uint32(status), //nolint:gosec // a status is 200 to 999
+		Id: id[:], Function: c.function.GetName(), Status: uint32(status), // a status is 200 to 999
 	}
 	c.resultSenders.Go(func() {
 		defer func() { <-c.resultSlots }()

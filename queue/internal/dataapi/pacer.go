@@ -36,6 +36,6 @@ func (p *expiryPacer) nextBatchSize(now time.Time) uint32 {
 	if now.Sub(time.UnixMilli(p.lastFullUnixMs.Load())).Abs() < fastExpiryPeriod {
 		return maxExpireBatchSize
 	}
-	//nolint:gosec // the size is at most maxExpireBatchSize
+	// the size is at most maxExpireBatchSize
 	return uint32(min(minExpireBatchSize+changes, maxExpireBatchSize))
 }

@@ -93,7 +93,7 @@ func (l clockLease) allowsLeader(v clockVerdict, name string) bool {
 // transferToOneOf transfers leadership to a random successor, so that one that cannot take over does not
 // block the others.
 func (n *Node) transferToOneOf(ctx context.Context, successors []string) {
-	successor := successors[rand.N(len(successors))] //nolint:gosec // not a secret
+	successor := successors[rand.N(len(successors))]
 	if err := n.transferLeadership(ctx, successor); err != nil {
 		n.log.Debug("leadership transfer failed", "to", successor, "err", err)
 	}

@@ -148,7 +148,8 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 			for i, n := range c.nodes {
 				if i != victim {
 					n.peers.mu.Lock()
-					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >= c.nodes[victim].CommitIndex()
+					ok = ok && n.peers.admission.Peers[c.configs[victim].Name].CurrentProgress.CommitIndex >=
+						c.nodes[victim].CommitIndex()
 					n.peers.mu.Unlock()
 				}
 			}

@@ -15,7 +15,7 @@ const (
 // current time in microseconds. A queue issues less than one number per microsecond, so the floor exceeds
 // every number issued so far, even those issued after an earlier restore of the same backup.
 func chooseSequenceFloor(lastSequence uint64, now time.Time) uint64 {
-	floor := uint64(min(max(now.UnixMicro(), 0), maxClockFloor)) //nolint:gosec // not negative
+	floor := uint64(min(max(now.UnixMicro(), 0), maxClockFloor))
 	if floor <= lastSequence {
 		return lastSequence + fallbackSequenceJump
 	}

@@ -42,7 +42,7 @@ func (s *Server) ChangeWorkers(
 			return nil, s.toRPCError(err)
 		}
 		for i, result := range results[len(results)-len(plan.joinIndexes):] {
-			//nolint:gosec // Count holds a verdict
+			// Count holds a verdict
 			plan.response.Verdicts[plan.joinIndexes[i]] = wire.WorkerVerdict(result.Count)
 			if result.Code != fsm.OK {
 				plan.response.NotNow = result.Detail

@@ -138,7 +138,7 @@ func (s *Server) WatchWorkers(
 		}
 	}()
 	waitMs := min(r.Msg.GetWaitMs(), uint64(maxLongPollDuration.Milliseconds()))
-	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond) //nolint:gosec // the wait is bounded
+	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond) // the wait is bounded
 	defer timeout.Stop()
 	for {
 		changed, isServing := w.nextChange()

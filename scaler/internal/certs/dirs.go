@@ -90,7 +90,7 @@ func installSecret(sourcePath, dir string, ownerID int, chown func(path string, 
 		return fmt.Errorf("reading a secret: %w", err)
 	}
 	targetPath := filepath.Join(dir, filepath.Base(sourcePath))
-	//nolint:gosec // the program's user must enter it; the files are private
+	// the program's user must enter it; the files are private
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("creating the directory of %s: %w", targetPath, err)
 	}

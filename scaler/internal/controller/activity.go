@@ -28,7 +28,7 @@ func (t *leaderTerm) flushActivity(ctx context.Context, _ time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, queueTimeout/2)
 	defer cancel()
 	if ops, _ := t.unsavedActivity(); len(ops) > 0 {
-		_ = t.writeActivity(ctx, ops) //nolint:errcheck // writeActivity logs the error
+		_ = t.writeActivity(ctx, ops) // writeActivity logs the error
 	}
 }
 
@@ -52,7 +52,6 @@ func (t *leaderTerm) unsavedActivity() ([]*wire.Op, map[string]time.Time) {
 		}
 		activeAtByFunction[name] = activeAt
 		age := max(now.Sub(activeAt), 0).Milliseconds()
-		//nolint:gosec // not negative
 		batch.Activities = append(batch.Activities, &wire.Activity{Function: name, AgeMs: uint64(age)})
 	}
 	return ops, activeAtByFunction

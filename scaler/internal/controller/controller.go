@@ -144,7 +144,7 @@ type counters struct {
 }
 
 func (c *counters) recordPass(elapsed time.Duration) {
-	ns := uint64(max(elapsed, 0)) //nolint:gosec // not negative
+	ns := uint64(max(elapsed, 0))
 	c.passes.Add(1)
 	c.totalPassNanos.Add(ns)
 	for old := c.longestPassNanos.Load(); ns > old &&

@@ -269,8 +269,7 @@ func (c *Controller) Totals() Totals {
 		ScaleRequests: c.counters.scaleRequests.Load(), CompletedDrains: c.counters.completedDrains.Load(),
 		CancelledDrains: c.counters.cancelledDrains.Load(),
 		FailedRequests:  c.counters.failedRequests.Load(),
-		//nolint:gosec // of durations
-		Passes: c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()),
+		Passes:          c.counters.passes.Load(), TotalPassTime: time.Duration(c.counters.totalPassNanos.Load()),
 		LongestPass: time.Duration(c.counters.longestPassNanos.Load()),
 	}
 }

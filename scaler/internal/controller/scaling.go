@@ -46,7 +46,7 @@ func (t *leaderTerm) scalingInputs(
 		Counts: scale.Counts{
 			SyncCalls:  toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight),
 			Deliveries: toCallCounters(counts.Deliveries, f.OpenCalls.Deliveries),
-			Pending:    f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)), //nolint:gosec // clamped
+			Pending:    f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)),
 			OldestQueuedAge: oldestQueuedAge,
 		}}
 }

@@ -41,7 +41,7 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 				"or edges may not connect to each other's EDGE_PEER_ADDRESS", r.Name, r.Worker.EdgeAddress))
 			continue
 		}
-		port, portReason := uint32(f.Spec.Port), "" //nolint:gosec // 0 to 65535
+		port, portReason := uint32(f.Spec.Port), ""
 		if port == 0 && len(r.Ports) > 0 {
 			port = r.Ports[0]
 		}

@@ -89,5 +89,5 @@ func (l *Loads) Counts(now time.Time, function string) Counts {
 // microseconds converts us to a duration, capped at 100 years to prevent overflow.
 func microseconds(us uint64) time.Duration {
 	const maxMicros = uint64(100 * 365 * 24 * time.Hour / time.Microsecond)
-	return time.Duration(min(us, maxMicros)) * time.Microsecond //nolint:gosec // clamped
+	return time.Duration(min(us, maxMicros)) * time.Microsecond
 }

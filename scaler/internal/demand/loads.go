@@ -155,7 +155,7 @@ func (e *edgeLoad) recordPart(sequence uint64, part, parts uint32) {
 		e.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
 	e.fullReport.receivedParts[part] = true
-	if uint32(len(e.fullReport.receivedParts)) < parts { //nolint:gosec // at most parts
+	if uint32(len(e.fullReport.receivedParts)) < parts {
 		return
 	}
 	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool { return f.sequence < e.fullReport.firstSequence })
@@ -282,5 +282,5 @@ func hasOpenCalls(f *wire.FunctionLoad) bool {
 // milliseconds converts ms to a duration, capped at a year to prevent overflow.
 func milliseconds(ms uint64) time.Duration {
 	const year = uint64(365 * 24 * time.Hour / time.Millisecond)
-	return time.Duration(min(ms, year)) * time.Millisecond //nolint:gosec // clamped
+	return time.Duration(min(ms, year)) * time.Millisecond
 }

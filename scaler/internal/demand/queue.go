@@ -85,7 +85,7 @@ func (q *Queue) recordPart(term, sequence uint64, part, parts uint32) {
 		q.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
 	q.fullReport.receivedParts[part] = true
-	if uint32(len(q.fullReport.receivedParts)) < parts { //nolint:gosec // at most parts
+	if uint32(len(q.fullReport.receivedParts)) < parts {
 		return
 	}
 	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool {

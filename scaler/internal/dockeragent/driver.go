@@ -106,7 +106,7 @@ func New(o Options) (*Driver, error) {
 	}
 	// Scalers remember the revision (version number) of each function across a restart of the agent. Counting
 	// from the current time ensures that no revision is reused.
-	lastRevision := uint64(time.Now().UnixMicro()) //nolint:gosec // positive until the year 294247
+	lastRevision := uint64(time.Now().UnixMicro()) // positive until the year 294247
 	d := &Driver{
 		opts: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), initialSyncDone: make(chan struct{}),
 		requestSlots: make(chan struct{}, maxConcurrentRequests), checkSlots: make(chan struct{}, maxConcurrentChecks),

@@ -169,7 +169,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
 	for name, configured := range jobs {
 		input.Jobs[name] = configured.Configuration
-		//nolint:gosec // at most job.MaxParallelRuns
+		// at most job.MaxParallelRuns
 		request.Queued = max(request.GetQueued(), uint32(configured.Configuration.NumberParallelJob+queuedRunsReadAhead))
 	}
 	// Also lists the runs that the orchestrator has, so that the queue returns their records even if they

@@ -86,7 +86,6 @@ func (t *leaderTerm) executePlan(
 // newRunReport merges the orchestrator's status of a run into the queue's record of it.
 func newRunReport(record *wire.JobRun, observed orchestrator.Run, state wire.JobRunState) *wire.JobRun {
 	run := &wire.JobRun{
-		//nolint:gosec // small
 		Id: record.GetId(), State: state, Attempts: max(uint32(max(observed.Attempts, 0)), record.GetAttempts()),
 		ExitCode: int32(observed.ExitCode), Detail: observed.Detail, Output: []byte(observed.Output),
 		BegunUnixMs: record.GetBegunUnixMs(),

@@ -95,7 +95,7 @@ type Workload struct {
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
 	ReplicaCreateError string
-	// Warnings are human-readable warnings of one sentence each.
+	// Notes are human-readable warnings of one sentence each.
 	Notes []string
 
 	Replicas []Replica

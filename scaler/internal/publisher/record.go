@@ -20,7 +20,6 @@ func BuildRecord(
 	) bool,
 ) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
-		//nolint:gosec // bounded
 		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)),
 		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == decide.ReasonIdle,
@@ -76,7 +75,7 @@ func orderPorts(spec *function.Specification, ports []uint32) []uint32 {
 	if spec.Port <= 0 {
 		return ports
 	}
-	callPort := uint32(spec.Port) //nolint:gosec // 1–65535
+	callPort := uint32(spec.Port)
 	ordered := []uint32{callPort}
 	for _, port := range ports {
 		if port != callPort {

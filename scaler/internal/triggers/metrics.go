@@ -299,7 +299,8 @@ func (m *functionMetrics) evaluateTriggers(
 func replicaEndpoints(f *workload.Function, useReplicaPort bool) (endpoints []endpoint, noEndpointsReason string) {
 	annotation := func(name string) string { return strings.TrimSpace(f.Annotations["prometheus.io/"+name]) }
 	if !slices.Contains([]string{"true", "1", "yes"}, strings.ToLower(annotation("scrape"))) {
-		return nil, `its pods are not asked for metrics: write the annotations prometheus.io/scrape: "true" and prometheus.io/port`
+		return nil, `its pods are not asked for metrics: write the annotations prometheus.io/scrape: ` +
+			`"true" and prometheus.io/port`
 	}
 	port, err := strconv.ParseUint(annotation("port"), 10, 16)
 	if !useReplicaPort && (err != nil || port == 0) {

@@ -81,7 +81,7 @@ func scrape(ctx context.Context, client *http.Client, target endpoint, neededSer
 	if err != nil {
 		return nil, redactURL(err)
 	}
-	defer response.Body.Close() //nolint:errcheck // the body has been read
+	defer response.Body.Close() // the body has been read
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
 		return nil, newScrapeError("http_status",
@@ -196,7 +196,7 @@ var readerPool = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, max
 // filterLines returns the lines of body whose metric name is selected.
 func (s selectors) filterLines(body io.Reader) ([]byte, error) {
 	var selectedLines []byte
-	reader, totalBytes := readerPool.Get().(*bufio.Reader), 0 //nolint:errcheck // the pool holds only *bufio.Reader
+	reader, totalBytes := readerPool.Get().(*bufio.Reader), 0 // the pool holds only *bufio.Reader
 	reader.Reset(body)
 	defer func() {
 		reader.Reset(nil)

@@ -207,7 +207,7 @@ func scrapeInterval(s *function.Scale) time.Duration {
 // over time.
 func scrapeOffset(name string, interval time.Duration) time.Duration {
 	h := fnv.New32a()
-	h.Write([]byte(name)) //nolint:errcheck // never fails
+	h.Write([]byte(name))
 	return time.Duration(int64(h.Sum32()) % int64(interval))
 }
 

@@ -140,7 +140,7 @@ func (w *Waker) recordWakes(functions []string, headStart time.Duration) {
 	w.workAvailable.Send()
 }
 
-// Raise wakes a function on the leader's decision. If a wake request is already pending, the assigned scaler
+// RequestWake wakes a function on the leader's decision. If a wake request is already pending, the assigned scaler
 // keeps its head start.
 func (w *Waker) RequestWake(function string) {
 	w.mu.Lock()

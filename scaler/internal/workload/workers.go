@@ -147,7 +147,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}
-	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) //nolint:gosec // edges bound the size
+	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) // edges bound the size
 	fn.Spec = &spec
 	return fn
 }

@@ -243,7 +243,7 @@ func (s *Set) Component(component orchestrator.Component) {
 	s.invalidateSnapshot()
 }
 
-// Lost implements orchestrator.Sink. It is called when the orchestrator's watch is disconnected.
+// WatchLost implements orchestrator.Sink. It is called when the orchestrator's watch is disconnected.
 func (s *Set) WatchLost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,9 +25,10 @@ const longHelp = `Run SlimFaas and its functions on this machine.
 
 ` + "`up`" + ` runs in the foreground until Ctrl-C, and prints "ready URL" when a call would succeed.
 
-Several manifests merge from left to right, null removes; a comma separates them, too. Variables named EDGE_*, QUEUE_*, SCALER_* and LOG_* of
-the environment reach the programs of that name. SLIMFAAS_LOCAL_TLS=true (or false) overrides cluster.tls of the manifest: links between the
-programs are then mutual TLS, with certificates made in the state directory.`
+Several manifests merge from left to right, null removes; a comma separates them, too. Variables named EDGE_*,
+QUEUE_*, SCALER_* and LOG_* of the environment reach the programs of that name. SLIMFAAS_LOCAL_TLS=true (or
+false) overrides cluster.tls of the manifest: links between the programs are then mutual TLS, with
+certificates made in the state directory.`
 
 // options holds the command-line flags of `local`.
 type options struct {

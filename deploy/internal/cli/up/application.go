@@ -116,7 +116,6 @@ func (o *options) applyNameFlag(a *application) error {
 
 // saveManifest writes the generated manifest to dir. It never overwrites a file.
 func saveManifest(dir string, a *application) error {
-	//nolint:gosec // not secret
 	file, err := os.OpenFile(filepath.Join(dir, local.DefaultFile), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
 	if errors.Is(err, fs.ErrExist) {
 		return program.UsageErrorf("%s is there already: remove it first", local.DefaultFile)

@@ -37,7 +37,6 @@ func (o *options) startDetached(c *cobra.Command, command []string, sessions ses
 	}
 	defer log.Close()
 	stopCopying := startCopyingLog(c.Context(), log.Name(), c.OutOrStdout())
-	//nolint:gosec // this program
 	child := exec.CommandContext(context.WithoutCancel(c.Context()), self, o.backgroundArgs(command)...)
 	child.Env, child.Stdout, child.Stderr, child.SysProcAttr = o.environ, log, log, detachedProcAttr()
 	err = startAndAwaitReady(c.Context(), child, sessions)

@@ -13,7 +13,7 @@ import (
 // detectApplication generates the manifest for the project in dir. It fails if the executable of a start
 // command is missing, because every start would fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
-	detected, err := detect.DetectNamed(name, dir, argv, environ)
+	detected, err := detect.WithName(name, dir, argv, environ)
 	if err != nil {
 		return nil, program.UsageErrorf("%w", err) // a usage error
 	}

@@ -13,7 +13,8 @@ import (
 // NewInit returns the command that writes a manifest for the working directory without running it.
 func NewInit(environ []string) *cobra.Command {
 	return &cobra.Command{
-		Use: "init [-- COMMAND…]", Aliases: []string{"new"}, Short: "Write a manifest for the web application in this folder",
+		Use: "init [-- COMMAND…]", Aliases: []string{"new"},
+		Short: "Write a manifest for the web application in this folder",
 		Long: "Write " + local.DefaultFile +
 			" for the web application in this folder. `slimfaas up` then runs what the file says.", GroupID: cli.HelpGroupSystem,
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -16,7 +16,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		return []wire.LocalReplica{{Name: "fn-shop-0", State: state, Detail: detail}}
 	}
 	for _, c := range []struct {
-		elapsedSeconds  time.Duration
+		elapsedSeconds  int
 		desiredReplicas int
 		replicas        []wire.LocalReplica
 		want            []string
@@ -35,7 +35,7 @@ func TestStatusTrackerReportsEachChangeOnce(t *testing.T) {
 		{14, 1, replica(wire.LocalStopping, ""), nil}, // a restart
 		{15, 1, replica(wire.LocalReady, ""), []string{"is awake"}},
 	} {
-		now := startedAt.Add(c.elapsedSeconds * time.Second)
+		now := startedAt.Add(time.Duration(c.elapsedSeconds) * time.Second)
 		got := append(tracker.overdueMessages(now),
 			tracker.update(&wire.LocalWorkload{Name: "shop", Wanted: c.desiredReplicas, Replicas: c.replicas}, now)...)
 		if !slices.Equal(got, c.want) {

@@ -105,7 +105,6 @@ func (l stackLocation) startSupervisor(
 		return nil, nil, fmt.Errorf("opening the supervisor's log: %w", err)
 	}
 	defer log.Close()
-	//nolint:gosec // this program
 	c := exec.CommandContext(context.WithoutCancel(ctx), executable, SuperviseCommand, l.stateDir, string(settings))
 	c.Env, c.Stdout, c.Stderr, c.SysProcAttr = environ, log, log, detachedProcAttr()
 	if err := c.Start(); err != nil {

@@ -18,8 +18,10 @@ import (
 
 const longHelp = `Run the web application in this folder. It sleeps when nobody calls it, and its next call wakes it.
 
-Without a command, slimfaas.local.yaml says what runs; without that file, slimfaas looks at what is in the folder, and says what it found.
-Several folders share one SlimFaas, and their applications can call one another. Ctrl-C ends what this folder has brought.
+Without a command, slimfaas.local.yaml says what runs; without that file, slimfaas looks at what is
+in the folder, and says what it found.
+Several folders share one SlimFaas, and their applications can call one another. Ctrl-C ends what
+this folder has brought.
 Nothing is written into the folder. Async calls that wait are kept, and go on when the folder comes up again.`
 
 const examples = `  slimfaas up                                 # what is in this folder

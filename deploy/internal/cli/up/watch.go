@@ -34,7 +34,8 @@ type watchTarget struct {
 
 // watcherCommandPattern matches `--watch`, `tsc -w`, `cargo watch`, `rails tailwindcss:watch` and `yarn watch:css`.
 var watcherCommandPattern = regexp.MustCompile(
-	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|webpack)\s(?:.*\s)?-w)(?:\s|$)`)
+	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|` +
+		`webpack)\s(?:.*\s)?-w)(?:\s|$)`)
 
 // watchTargets returns the targets by working directory.
 func (s *session) watchTargets() map[string][]watchTarget {

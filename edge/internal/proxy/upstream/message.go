@@ -133,7 +133,7 @@ func (c *Conn) SendBody(body io.Reader, length int64) (readErr, writeErr error) 
 			}
 		}
 		switch {
-		case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
+		case err == io.EOF: // Read returns io.EOF unwrapped
 			if _, err := c.Conn.Write(lastChunk(c.trailer)); err != nil {
 				return nil, fmt.Errorf("ending the body: %w", err)
 			}
@@ -178,9 +178,9 @@ func (c *Conn) sendFixedLength(body io.Reader, length int64, buffer []byte) (rea
 			}
 		}
 		switch {
-		case err == io.EOF && sentBytes < length: //nolint:errorlint // Read returns io.EOF unwrapped
+		case err == io.EOF && sentBytes < length: // Read returns io.EOF unwrapped
 			return io.ErrUnexpectedEOF, nil
-		case err == io.EOF: //nolint:errorlint // as above
+		case err == io.EOF:
 			return nil, nil
 		case err != nil:
 			return err, nil
@@ -209,7 +209,7 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 	defer func() { c.readingHeader = false }()
 	if request == nil {
 		switch _, err := c.reader.Peek(1); {
-		case err == io.EOF: //nolint:errorlint // Read returns io.EOF unwrapped
+		case err == io.EOF: // Read returns io.EOF unwrapped
 			return nil, fmt.Errorf("reading the answer: %w", io.ErrUnexpectedEOF)
 		case err != nil:
 			return nil, fmt.Errorf("reading the answer: %w", err)

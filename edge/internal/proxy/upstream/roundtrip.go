@@ -186,7 +186,7 @@ type eofTracker struct {
 
 func (e *eofTracker) Read(p []byte) (int, error) {
 	n, err := e.Reader.Read(p)
-	e.sawEOF = e.sawEOF || err == io.EOF //nolint:errorlint // Read returns io.EOF unwrapped
+	e.sawEOF = e.sawEOF || err == io.EOF // Read returns io.EOF unwrapped
 	return n, err
 }
 

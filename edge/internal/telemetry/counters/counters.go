@@ -34,7 +34,7 @@ func ClassOf(status int) Class {
 	if status < http.StatusContinue || status > 599 {
 		return Aborted
 	}
-	return Class(status / 100) //nolint:gosec // 1 to 5
+	return Class(status / 100)
 }
 
 // NumBuckets is the number of duration buckets: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and one for
@@ -58,7 +58,7 @@ type histogram struct {
 // Record records a completed call.
 func (c *Calls) Record(class Class, duration time.Duration) {
 	hist := &c.byClass[class]
-	nanos := uint64(max(duration, 1)) //nolint:gosec // at least 1, so the conversion is safe
+	nanos := uint64(max(duration, 1)) // at least 1, so the conversion is safe
 	hist.totalNanos.Add(nanos)
 	hist.buckets[min(bits.Len64((nanos-1)/uint64(time.Millisecond)), NumBuckets-1)].Add(1)
 }
@@ -75,7 +75,7 @@ type ClassStats struct {
 func (c *Calls) Stats() (statsByClass [numClasses]ClassStats) {
 	for class := range statsByClass {
 		stats, hist := &statsByClass[class], &c.byClass[class]
-		//nolint:gosec // fits for 292 years
+		// fits for 292 years
 		stats.Class, stats.TotalSeconds = Class(class), time.Duration(hist.totalNanos.Load()).Seconds()
 		for i := range hist.buckets {
 			stats.Count += hist.buckets[i].Load()
@@ -140,7 +140,7 @@ func (f *Function) Totals() (total, failed uint64) {
 				n += calls.byClass[class].buckets[i].Load()
 			}
 			total += n
-			if Class(class) == ServerError || Class(class) == Aborted { //nolint:gosec // there are only six classes
+			if Class(class) == ServerError || Class(class) == Aborted { // there are only six classes
 				failed += n
 			}
 		}

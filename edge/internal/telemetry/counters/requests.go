@@ -43,7 +43,7 @@ func (r *Requests) All(yield func(RouteStats) bool) {
 	for family := range r.byRouteAndMethod {
 		for methodIndex := range methods {
 			calls := r.byRouteAndMethod[family][methodIndex].Load()
-			//nolint:gosec // the index is a valid route.Family
+			// the index is a valid route.Family
 			if calls != nil && !yield(RouteStats{methods[methodIndex], route.Family(family).Endpoint(), calls}) {
 				return
 			}

@@ -64,7 +64,7 @@ func (l *Log) AddEvent(event string, nowUnixMs int64, results []*wire.EventResul
 		l.Add(&wire.Attempt{
 			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(),
 			Error:       r.GetError(),
-			BeganUnixMs: nowUnixMs - int64(r.GetDurationMs()), TookMs: r.GetDurationMs(), //nolint:gosec // a duration
+			BeganUnixMs: nowUnixMs - int64(r.GetDurationMs()), TookMs: r.GetDurationMs(),
 		})
 	}
 }

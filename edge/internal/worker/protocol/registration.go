@@ -126,8 +126,8 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 		Configuration configuration `json:"Configuration"`
 	}
 	c, defaults := &request.Configuration, function.Default()
-	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             //nolint:gosec // the default is 10
-	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) //nolint:gosec // the default is 10
+	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             // the default is 10
+	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) // the default is 10
 	err := json.Unmarshal(payload, &request)
 	r := &Registration{OriginalName: strings.TrimSpace(request.FunctionName)}
 	r.Name = strings.ToLower(r.OriginalName)

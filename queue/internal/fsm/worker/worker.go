@@ -104,7 +104,7 @@ func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 	return ids
 }
 
-//nolint:gosec // the value is not negative
+// the value is not negative
 func verdictResult(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
 
 func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {

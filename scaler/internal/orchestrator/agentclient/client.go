@@ -109,7 +109,7 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
-	defer response.Body.Close() //nolint:errcheck // a body that was only read
+	defer response.Body.Close() // a body that was only read
 	rawBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",

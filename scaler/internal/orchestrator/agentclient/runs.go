@@ -57,7 +57,7 @@ func (d *Driver) sendCommand(ctx context.Context, method, path, operation string
 	if err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
-	defer response.Body.Close() //nolint:errcheck // a body that was only read
+	defer response.Body.Close() // a body that was only read
 	return responseError(response, operation)
 }
 
@@ -79,7 +79,7 @@ func responseError(response *http.Response, operation string) error {
 	if response.StatusCode < 300 {
 		return nil
 	}
-	//nolint:errcheck // only used in the error message
+	// only used in the error message
 	rawBody, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	var errorBody wire.LocalResponse        // every route reports errors in this type's Error field
 	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
@@ -117,7 +117,7 @@ func (d *Driver) copyOutput(
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
 	}
-	defer response.Body.Close() //nolint:errcheck // a body that was only read
+	defer response.Body.Close() // a body that was only read
 	if err := responseError(response, "read the output of "+runOrFunction); err != nil {
 		return err
 	}

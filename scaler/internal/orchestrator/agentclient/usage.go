@@ -30,7 +30,7 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err != nil {
 		return usage, fmt.Errorf("get replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
-	defer response.Body.Close() //nolint:errcheck // a body that was only read
+	defer response.Body.Close() // a body that was only read
 	if response.StatusCode == http.StatusNotFound {
 		return usage, nil
 	}

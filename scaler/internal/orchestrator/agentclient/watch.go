@@ -62,7 +62,7 @@ func (d *Driver) watch(
 		if backoff < maxBackoff { // stop logging once the backoff is at its maximum
 			d.log.Warn("agent watch ended, reconnecting", "err", err, "pause", backoff)
 		}
-		if !notify.Sleep(ctx, backoff+rand.N(backoff/4)) { //nolint:gosec // jitter
+		if !notify.Sleep(ctx, backoff+rand.N(backoff/4)) {
 			return ctx.Err()
 		}
 		backoff = min(2*backoff, maxBackoff)
@@ -91,9 +91,9 @@ func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandle
 	if err != nil {
 		return false, fmt.Errorf("open the watch: %w", preferCancelCause(ctx, err))
 	}
-	defer response.Body.Close() //nolint:errcheck // a body that was only read
+	defer response.Body.Close() // a body that was only read
 	if response.StatusCode != http.StatusOK {
-		text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) //nolint:errcheck // only used in the error message
+		text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // only used in the error message
 		return false, fmt.Errorf("open the watch: %w: status %d: %s", orchestrator.ErrRefused, response.StatusCode, text)
 	}
 

@@ -416,7 +416,6 @@ func (cluster *clusterCache) portHintsFor(o *workloadObject) portHints {
 	if o == nil {
 		return portHints{}
 	}
-	//nolint:errcheck // 0 means unset
 	port, _ := strconv.ParseUint(strings.TrimSpace(o.annotations[function.AnnotationPort]), 10, 16)
 	return portHints{
 		annotatedPort: uint32(port), services: cluster.servicesOf(o),
@@ -505,7 +504,8 @@ func flagMissingPort(replicas []orchestrator.Replica) {
 	for i := range replicas {
 		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.Gone {
 			r.Phase = orchestrator.Pending
-			r.Detail = `nothing names the port to call: make a Service for it, add ports: [{containerPort: 8080}] to its container, or SlimFaas/Port: "8080"`
+			r.Detail = `nothing names the port to call: make a Service for it, add ports: [{containerPort: ` +
+				`8080}] to its container, or SlimFaas/Port: "8080"`
 		}
 	}
 }

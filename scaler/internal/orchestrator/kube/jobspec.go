@@ -134,9 +134,9 @@ func buildJob(
 		ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec,
 	}
 	kubeJob.Spec.Selector, kubeJob.Spec.ManualSelector, kubeJob.Spec.Suspend = nil, nil, nil
-	//nolint:gosec // at most job.MaxBackoffLimit
+	// at most job.MaxBackoffLimit
 	kubeJob.Spec.BackoffLimit = new(int32(run.BackoffLimit))
-	//nolint:gosec // at most job.MaxTTLSeconds and an hour
+	// at most job.MaxTTLSeconds and an hour
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	// A run must never have two pods at the same time.
 	kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)

@@ -46,7 +46,7 @@ const (
 	// allNamespaces is the wildcard in Options.Namespaces.
 	allNamespaces = "*"
 	// namespaceFile is where a pod reads its own namespace.
-	namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace" //nolint:gosec // a path
+	namespaceFile = "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
 )
 
 // Options configures a Driver.

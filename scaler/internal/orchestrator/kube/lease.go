@@ -68,7 +68,7 @@ func (e *Elector) Run(ctx context.Context, lead func(ctx context.Context, term e
 		if acquired {
 			e.runTerm(ctx, lead)
 		}
-		notify.Sleep(ctx, retryPeriod+rand.N(retryPeriod/5)) //nolint:gosec // jitter
+		notify.Sleep(ctx, retryPeriod+rand.N(retryPeriod/5))
 	}
 	return ctx.Err()
 }
@@ -171,7 +171,7 @@ var (
 
 // runTerm calls lead, renews the Lease until lead returns, and then releases it.
 func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, election.Term) error) {
-	fencingToken := uint64(derefOrZero(e.heldLease.Spec.LeaseTransitions)) + 1 //nolint:gosec // counts from 0
+	fencingToken := uint64(derefOrZero(e.heldLease.Spec.LeaseTransitions)) + 1
 	termCtx, endTerm := context.WithCancelCause(ctx)
 	defer endTerm(nil)
 	e.log.Info("leading", "token", fencingToken, "lease", leaseName)

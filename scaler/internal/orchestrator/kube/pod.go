@@ -157,14 +157,14 @@ func toEdgeProbe(c *corev1.Container, probe *corev1.Probe, port uint32) *functio
 // portNumber resolves a numeric or named port of a container. It returns 0 if there is no such port.
 func portNumber(c *corev1.Container, port intstr.IntOrString) uint32 {
 	if port.Type == intstr.Int {
-		return uint32(max(port.IntVal, 0)) //nolint:gosec // not negative
+		return uint32(max(port.IntVal, 0))
 	}
 	for _, p := range c.Ports {
 		if p.Name == port.StrVal {
-			return uint32(max(p.ContainerPort, 0)) //nolint:gosec // not negative
+			return uint32(max(p.ContainerPort, 0))
 		}
 	}
-	n, _ := strconv.ParseUint(port.StrVal, 10, 16) //nolint:errcheck // 0 is no port
+	n, _ := strconv.ParseUint(port.StrVal, 10, 16)
 	return uint32(n)
 }
 

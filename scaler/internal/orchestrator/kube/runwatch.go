@@ -537,7 +537,8 @@ func (s *runSession) pollPodlessJobs(ctx context.Context) {
 		for _, r := range podless {
 			text, err := s.fetchPodCreateError(ctx, r)
 			if isForbidden(err) {
-				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], resources: [events], verbs: [list]}`
+				text = `no pod is made, and the scaler may not read why; add to its Role: {apiGroups: [""], ` +
+					`resources: [events], verbs: [list]}`
 			}
 			s.runMu.Lock()
 			if s.jobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {

@@ -66,7 +66,7 @@ func (d *Driver) Watch(ctx context.Context, sink orchestrator.Sink) error {
 
 // sleepWithJitter waits for reconnectInterval ± 50 %, or until ctx is done.
 func sleepWithJitter(ctx context.Context) error {
-	timer := time.NewTimer(reconnectInterval/2 + rand.N(reconnectInterval)) //nolint:gosec // jitter
+	timer := time.NewTimer(reconnectInterval/2 + rand.N(reconnectInterval))
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():

@@ -271,7 +271,6 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		f.instanceCount++
 		instance := strconv.Itoa(f.instanceCount)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
-			//nolint:gosec // a port
 			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instanceCount%20000)},
 			Phase: orchestrator.Starting, ReadinessProbe: &function.Health{Path: "/health"},
 		})

@@ -33,7 +33,7 @@ func NewRelay(t *testing.T, network, target string) *Relay {
 	}
 	r.Address = listener.Addr().String()
 	var wg sync.WaitGroup
-	t.Cleanup(func() { listener.Close(); r.Cut(0); wg.Wait() }) //nolint:errcheck // test cleanup
+	t.Cleanup(func() { listener.Close(); r.Cut(0); wg.Wait() })
 	wg.Go(func() {
 		for {
 			clientConn, err := listener.Accept()
@@ -55,9 +55,9 @@ func (r *Relay) proxyConn(ctx context.Context, clientConn net.Conn, network, tar
 	}
 	r.mu.Unlock()
 	if refused {
-		clientConn.Close() //nolint:errcheck // the connection is being rejected
+		clientConn.Close() // the connection is being rejected
 		if err == nil {
-			upstream.Close() //nolint:errcheck // never used
+			upstream.Close()
 		}
 		return
 	}
@@ -84,8 +84,8 @@ func copyAndClose(dst, src net.Conn) {
 			break
 		}
 	}
-	dst.Close() //nolint:errcheck // both ends are done
-	src.Close() //nolint:errcheck // both ends are done
+	dst.Close() // both ends are done
+	src.Close() // both ends are done
 }
 
 // Cut closes every connection, and rejects new ones for the duration refuseFor.
@@ -94,6 +94,6 @@ func (r *Relay) Cut(refuseFor time.Duration) {
 	defer r.mu.Unlock()
 	r.refuseUntil = time.Now().Add(refuseFor)
 	for conn := range r.openConns {
-		conn.Close() //nolint:errcheck // the connection is being cut
+		conn.Close() // the connection is being cut
 	}
 }

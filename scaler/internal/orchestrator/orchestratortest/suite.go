@@ -361,7 +361,7 @@ func (r *Recorder) Component(component orchestrator.Component) {
 	r.applyChange(func() { r.componentAlive[component.Name] = component.Alive })
 }
 
-// Lost implements orchestrator.Sink.
+// WatchLost implements orchestrator.Sink.
 func (r *Recorder) WatchLost(error) { r.applyChange(func() { r.lostWatchCount++ }) }
 
 func (r *Recorder) applyChange(apply func()) {
