@@ -59,7 +59,7 @@ func TestConfigurationComesFromTheEnvironment(t *testing.T) {
 		t.Fatal(err, warnings)
 	}
 	if c.Node.DataDir != "/database" || len(c.Node.Members) != 3 || c.Node.Members[2].APIAddress != "c:3263" ||
-		c.Listen.BusAddress != ":4222" || c.Keep.MaxFinishedCalls != 1_000_000 {
+		c.Listen.BusAddress != ":4222" || c.Keep.HistoryCount != 1_000_000 {
 		t.Errorf("%+v", c)
 	}
 	_, err = settings.Load(envPrefix, &Config{}, []string{

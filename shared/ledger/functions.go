@@ -89,9 +89,9 @@ func (f *Functions) Components() []wire.LocalComponent {
 
 // ScaleResponse returns the response to a scale or wake request for a function. It is also sent if the request is
 // rejected.
-func (f *Functions) ScaleResponse(name string) wire.LocalResponse {
+func (f *Functions) ScaleResponse(name string) wire.LocalScaled {
 	state := f.Workload(name)
-	return wire.LocalResponse{Wanted: state.Wanted, Revision: state.Revision}
+	return wire.LocalScaled{Wanted: state.Wanted, Revision: state.Revision}
 }
 
 // AdmitScale validates a scale request. It rejects one from a deposed leader, whose epoch (leadership term)

@@ -35,7 +35,7 @@ func TestFunctionRevisionChangesOnlyWithWanted(t *testing.T) {
 		t.Helper()
 		state.Name = "a"
 		f.Publish(state)
-		if got := f.ScaleResponse("a"); got != (wire.LocalResponse{Wanted: state.Wanted, Revision: revision}) {
+		if got := f.ScaleResponse("a"); got != (wire.LocalScaled{Wanted: state.Wanted, Revision: revision}) {
 			t.Errorf("after %+v: got %+v, want revision %d", state, got, revision)
 		}
 	}

@@ -17,13 +17,13 @@ import (
 const maxJoinBytes = 8 << 20
 
 // Joins lets a client, such as a second `slimfaas up`, add its apps to the installation that a local
-// supervisor is already running. A wire.LocalJoin is the request, and each wire.LocalJoinEvent is one message of
+// supervisor is already running. A wire.LocalJoin is the request, and each wire.LocalJoined is one message of
 // the streamed response.
 type Joins interface {
 	// Join runs the requested apps until ctx is done, and returns when they have been removed. send writes a
 	// message to the client and must not be called concurrently. Join returns the same errors as Backend.
 	// After the first message, an error reaches the client as the last message instead of as an HTTP status.
-	Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error
+	Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error
 }
 
 func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +31,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 	// No read deadline is set, because it would later close this long-lived connection. Slow clients are not
 	// a threat here: the client runs as the same user as the server.
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxJoinBytes)).Decode(&request); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalJoinEvent{
+		writeJSON(w, http.StatusBadRequest, wire.LocalJoined{
 			Type: wire.LocalJoinEventError, Error: "the body is not what it must be: " + err.Error(),
 		})
 		return
@@ -45,7 +45,7 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.opts.Log.Debug("join rejected or ended", "folder", request.Folder, "err", err)
-	errorMessage := wire.LocalJoinEvent{Type: wire.LocalJoinEventError, Error: err.Error()}
+	errorMessage := wire.LocalJoined{Type: wire.LocalJoinEventError, Error: err.Error()}
 	if stream.hasWritten {
 		stream.send(errorMessage)
 		return
@@ -61,7 +61,7 @@ type joinStream struct {
 	hasWritten bool
 }
 
-func (j *joinStream) send(message wire.LocalJoinEvent) {
+func (j *joinStream) send(message wire.LocalJoined) {
 	text, err := json.Marshal(message)
 	if err != nil { // cannot happen: the message holds only strings
 		return
@@ -99,7 +99,7 @@ func (r *JoinRejectedError) Error() string { return r.Reason }
 
 // Join adds apps to the running stack and calls onMessage for each message of the response. The apps stay
 // until Join returns, which it does when ctx is done or the supervisor exits.
-func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage func(wire.LocalJoinEvent)) error {
+func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage func(wire.LocalJoined)) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("encoding the join request: %w", err)
@@ -116,7 +116,7 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 	case http.StatusServiceUnavailable:
 		return ErrSupervisorUnavailable
 	default:
-		var failure wire.LocalJoinEvent
+		var failure wire.LocalJoined
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, maxBodyBytes)) // only for the error message
 		if json.Unmarshal(text, &failure) != nil || failure.Error == "" {
 			failure.Error = fmt.Sprintf("it answered %s: %s", resp.Status, bytes.TrimSpace(text))
@@ -124,7 +124,7 @@ func (c *Client) Join(ctx context.Context, request wire.LocalJoin, onMessage fun
 		return &JoinRejectedError{Status: resp.StatusCode, Reason: failure.Error}
 	}
 	for decoder := json.NewDecoder(resp.Body); ; {
-		var message wire.LocalJoinEvent
+		var message wire.LocalJoined
 		err := decoder.Decode(&message)
 		switch {
 		case err != nil && ctx.Err() != nil:

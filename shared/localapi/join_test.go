@@ -19,11 +19,11 @@ type fakeJoins struct {
 	shutdown         chan struct{} // closed to simulate the supervisor's exit
 }
 
-func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error {
+func (j *fakeJoins) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	if request.Folder == "/busy" {
 		return ErrAlreadyRunning
 	}
-	send(wire.LocalJoinEvent{Type: wire.LocalJoinEventAccepted, Names: map[string]string{"shop": request.Folder}})
+	send(wire.LocalJoined{Type: wire.LocalJoinEventAccepted, Names: map[string]string{"shop": request.Folder}})
 	select {
 	case <-ctx.Done():
 	case <-j.shutdown:
@@ -49,7 +49,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 
 	client := NewClient(dir, "key")
 	joinCtx, disconnect := context.WithCancel(t.Context())
-	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(message wire.LocalJoinEvent) {
+	err = client.Join(joinCtx, wire.LocalJoin{Folder: "/one"}, func(message wire.LocalJoined) {
 		if message.Names["shop"] != "/one" {
 			t.Errorf("got message %+v", message)
 		}
@@ -75,7 +75,7 @@ func TestJoinLastsWhileConnectionIsOpen(t *testing.T) {
 	if resp.StatusCode != http.StatusConflict {
 		t.Errorf("with an unknown field: %s", resp.Status)
 	}
-	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoinEvent) {
+	if err := client.Join(t.Context(), wire.LocalJoin{Folder: "/two"}, func(wire.LocalJoined) {
 		close(joins.shutdown)
 	}); err == nil || !strings.Contains(err.Error(), "the stack ends") {
 		t.Errorf("join ended by the supervisor: %v", err)

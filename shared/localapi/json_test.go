@@ -46,7 +46,7 @@ func TestMessageJSONIsStable(t *testing.T) {
 		},
 		wire.LocalScale{Function: "shop", Replicas: 2, Victims: []string{"fn-shop-0"}, Epoch: 3, IfRevision: 7},
 		wire.LocalWake{Function: "shop", IfRevision: 7},
-		wire.LocalResponse{Wanted: 2, Revision: 8, Error: "error"},
+		wire.LocalScaled{Wanted: 2, Revision: 8, Error: "error"},
 		wire.LocalStatus{
 			Name: "stack", URL: "http://127.0.0.1:1",
 			Components: []wire.LocalComponent{component}, Workloads: []wire.LocalWorkload{{}},

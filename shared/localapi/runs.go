@@ -46,7 +46,7 @@ func (s *Server) registerRunRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("DELETE "+wire.LocalPathRun, func(w http.ResponseWriter, r *http.Request) {
 		epoch, err := strconv.ParseUint(r.FormValue("epoch"), 10, 64)
 		if err != nil {
-			writeJSON(w, http.StatusBadRequest, wire.LocalResponse{Error: "epoch is missing or no number"})
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "epoch is missing or no number"})
 			return
 		}
 		if err := s.opts.Runs.DropRun(r.PathValue("name"), epoch); err != nil {
@@ -69,7 +69,7 @@ func (s *Server) outputHandler(
 	return func(w http.ResponseWriter, r *http.Request) {
 		tailLines, err := strconv.Atoi(r.FormValue("tail"))
 		if err != nil || tailLines < 0 || tailLines > maxTailLines {
-			writeJSON(w, http.StatusBadRequest, wire.LocalResponse{
+			writeJSON(w, http.StatusBadRequest, wire.LocalScaled{
 				Error: "tail is no number from 0 to " + strconv.Itoa(maxTailLines),
 			})
 			return
@@ -109,8 +109,8 @@ func (f *flushWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// writeError responds with err. The API uses wire.LocalResponse as the body of every error response.
+// writeError responds with err. The API uses wire.LocalScaled as the body of every error response.
 func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	s.opts.Log.Debug("request rejected", "path", r.URL.Path, "err", err)
-	writeJSON(w, statusCode(err), wire.LocalResponse{Error: err.Error()})
+	writeJSON(w, statusCode(err), wire.LocalScaled{Error: err.Error()})
 }

@@ -1,6 +1,6 @@
 // Package localapi implements the server and the client of the agent API, whose messages are defined in
 // shared/wire/local.go. Over a Unix socket, a scaler uses it to watch, scale and wake functions and to run
-// jobs. wire.LocalResponse is the response to a scale request, and also the body of every error response.
+// jobs. wire.LocalScaled is the response to a scale request, and also the body of every error response.
 //
 // An agent is the process that starts the replicas on one machine: the local supervisor (bin/local) for
 // processes, or `scaler docker-driver` for containers. An epoch numbers the terms of leading scalers, so that
@@ -49,10 +49,10 @@ var (
 type Backend interface {
 	// Scale sets the replica count if the request's epoch and revision are current. It returns the current
 	// state even with an error.
-	Scale(request wire.LocalScale) (wire.LocalResponse, error)
+	Scale(request wire.LocalScale) (wire.LocalScaled, error)
 	// Wake scales a function from 0 to ReplicasAtStart, and to at least 1. It succeeds if the function
 	// already has replicas.
-	Wake(request wire.LocalWake) (wire.LocalResponse, error)
+	Wake(request wire.LocalWake) (wire.LocalScaled, error)
 	// Status lists all components and functions.
 	Status() ([]wire.LocalComponent, []wire.LocalWorkload)
 	// Watch starts a watch, and Unwatch ends it.
@@ -103,7 +103,7 @@ func New(o Options) *Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+wire.LocalPathWatch, s.watchHandler(o.Backend.Watch, o.Backend.Unwatch))
 	mux.HandleFunc("POST "+wire.LocalPathScale, func(w http.ResponseWriter, r *http.Request) {
-		changeHandler(s, func(request wire.LocalScale) (wire.LocalResponse, error) {
+		changeHandler(s, func(request wire.LocalScale) (wire.LocalScaled, error) {
 			request.End = r.URL.Query().Get("end") == "true"
 			return o.Backend.Scale(request)
 		})(w, r)
@@ -124,8 +124,8 @@ func New(o Options) *Server {
 	if o.Restart != nil {
 		mux.HandleFunc("POST "+wire.LocalPathRestart, changeHandler(s, func(
 			request wire.LocalRestart,
-		) (wire.LocalResponse, error) {
-			return wire.LocalResponse{}, o.Restart(request)
+		) (wire.LocalScaled, error) {
+			return wire.LocalScaled{}, o.Restart(request)
 		}))
 	}
 	if o.Joins != nil {
@@ -153,7 +153,7 @@ func (s *Server) requireToken(next http.Handler) http.Handler {
 	expectedHeader := []byte("Bearer " + s.opts.Token)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if subtle.ConstantTimeCompare([]byte(r.Header.Get("Authorization")), expectedHeader) != 1 {
-			writeJSON(w, http.StatusUnauthorized, wire.LocalResponse{Error: "the token is missing or wrong"})
+			writeJSON(w, http.StatusUnauthorized, wire.LocalScaled{Error: "the token is missing or wrong"})
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -161,7 +161,7 @@ func (s *Server) requireToken(next http.Handler) http.Handler {
 }
 
 // changeHandler returns a handler that decodes a request, applies it, and responds with the resulting state.
-func changeHandler[T any](s *Server, apply func(T) (wire.LocalResponse, error)) http.HandlerFunc {
+func changeHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var request T
 		if !s.decodeRequest(w, r, &request) {
@@ -185,7 +185,7 @@ func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, target an
 	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(target); err != nil {
-		writeJSON(w, http.StatusBadRequest, wire.LocalResponse{Error: "the body is not what it must be: " + err.Error()})
+		writeJSON(w, http.StatusBadRequest, wire.LocalScaled{Error: "the body is not what it must be: " + err.Error()})
 		return false
 	}
 	return true

@@ -108,19 +108,19 @@ func (c *Client) Status(ctx context.Context) (wire.LocalStatus, error) {
 // which is also set if the request was rejected.
 func (c *Client) PostScaleRequest(
 	ctx context.Context, path string, request any,
-) (int, wire.LocalResponse, error) {
+) (int, wire.LocalScaled, error) {
 	body, err := json.Marshal(request)
 	if err != nil {
-		return 0, wire.LocalResponse{}, fmt.Errorf("encoding a request: %w", err)
+		return 0, wire.LocalScaled{}, fmt.Errorf("encoding a request: %w", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	resp, err := c.do(ctx, http.MethodPost, path, body)
 	if err != nil {
-		return 0, wire.LocalResponse{}, err
+		return 0, wire.LocalScaled{}, err
 	}
 	defer resp.Body.Close()
-	var result wire.LocalResponse
+	var result wire.LocalScaled
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxBodyBytes)).Decode(&result); err != nil {
 		return resp.StatusCode, result, fmt.Errorf("reading the response: %w", err)
 	}

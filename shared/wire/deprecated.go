@@ -22,11 +22,6 @@ func BatchShare(waiting, inFlight int) int {
 	return NextBatchLimit(waiting, inFlight)
 }
 
-// LocalScaled is the former name of LocalResponse.
-//
-// Deprecated: Use LocalResponse.
-type LocalScaled = LocalResponse
-
 // LocalJoinedHere is the former name of LocalJoinEventAccepted.
 //
 // Deprecated: Use LocalJoinEventAccepted.
@@ -41,11 +36,6 @@ const LocalJoinedReady = LocalJoinEventReady
 //
 // Deprecated: Use LocalJoinEventError.
 const LocalJoinedError = LocalJoinEventError
-
-// LocalJoined is the former name of LocalJoinEvent.
-//
-// Deprecated: Use LocalJoinEvent.
-type LocalJoined = LocalJoinEvent
 
 // LocalRunOutput is the former name of MaxLocalRunOutputBytes.
 //

@@ -11,8 +11,8 @@ const (
 	LocalSocket = "local.sock" // file name in the state directory
 
 	LocalPathWatch  = "/v1/watch"  // GET → newline-delimited LocalEvent: the whole state, then changes
-	LocalPathScale  = "/v1/scale"  // POST LocalScale → LocalResponse
-	LocalPathWake   = "/v1/wake"   // POST LocalWake → LocalResponse
+	LocalPathScale  = "/v1/scale"  // POST LocalScale → LocalScaled
+	LocalPathWake   = "/v1/wake"   // POST LocalWake → LocalScaled
 	LocalPathStatus = "/v1/status" // GET → LocalStatus
 	// LocalPathOutput serves a replica's output. GET ?function=f&replica=r&tail=n&follow=true returns the
 	// last n lines as text, followed by new output. The default replica is the newest one, even if it has
@@ -126,9 +126,9 @@ type LocalWake struct {
 	IfRevision uint64 `json:"ifRevision,omitempty"` // 0 means any revision
 }
 
-// LocalResponse is the agent's response to a scale or wake request. With status 409, it holds the conflicting
+// LocalScaled is the agent's response to a scale or wake request. With status 409, it holds the conflicting
 // state. The other routes use it as their error body, with only Error set.
-type LocalResponse struct {
+type LocalScaled struct {
 	Wanted   int    `json:"wanted"`
 	Revision uint64 `json:"revision"`
 	Error    string `json:"error,omitempty"`

@@ -4,7 +4,7 @@ import "encoding/json"
 
 // LocalPathJoin is the route on which a client adds a project's functions, processes and jobs to a stack (a
 // SlimFaas installation on this machine) that is already running: POST LocalJoin → newline-delimited
-// LocalJoinEvent. They stay while the client keeps the connection open, and are shut down gracefully when it
+// LocalJoined. They stay while the client keeps the connection open, and are shut down gracefully when it
 // closes for any reason. Both sides ignore unknown JSON fields, so they may be of different releases.
 const LocalPathJoin = "/v1/join"
 
@@ -20,15 +20,15 @@ type LocalJoin struct {
 	ExactNames bool `json:"exactNames,omitempty"`
 }
 
-// Types of LocalJoinEvent.
+// Types of LocalJoined.
 const (
 	LocalJoinEventAccepted = "joined" // the names are assigned, and the processes can start
 	LocalJoinEventReady    = "ready"  // every function can be called
 	LocalJoinEventError    = "error"  // the join has failed; Error has the reason
 )
 
-// LocalJoinEvent is one line of the response to a join.
-type LocalJoinEvent struct {
+// LocalJoined is one line of the response to a join.
+type LocalJoined struct {
 	Type  string            `json:"type"`
 	Names map[string]string `json:"names,omitempty"` // maps requested function names to assigned ones
 	// Processes and Jobs map the names of helper processes and jobs in the same way.
@@ -46,7 +46,7 @@ type LocalJoinEvent struct {
 }
 
 // LocalPathRestart restarts a function or a process immediately, even during its crash backoff: POST
-// LocalRestart → LocalResponse with only Error set. The response does not wait for the restart. A sleeping
+// LocalRestart → LocalScaled with only Error set. The response does not wait for the restart. A sleeping
 // function stays asleep.
 const LocalPathRestart = "/v1/restart"
 

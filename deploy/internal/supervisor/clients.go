@@ -160,7 +160,7 @@ func (c *clientSet) tryAcquireNames(
 
 // Join implements localapi.Joins. It runs the project of one `slimfaas up` command until ctx is done or the
 // stack stops, and reports its progress through send.
-func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoinEvent)) error {
+func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
 	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
@@ -181,14 +181,14 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	s.opts.Log.Info("client attached", "folder", request.Folder)
 	processes, err := s.startProject(parts)
 	if err == nil {
-		send(wire.LocalJoinEvent{
+		send(wire.LocalJoined{
 			Type: wire.LocalJoinEventAccepted, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
 			Renamed: s.clients.explainRenames(names[functionKind], conflictReasons),
 			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.userNotes, s.pauseNotes(parts.Functions)),
 		})
 		if s.waitUntilPublished(ctx, parts.Functions) {
 			s.wakeFunctionsWithDependencies(ctx, parts.Functions, request.Environ)
-			send(wire.LocalJoinEvent{Type: wire.LocalJoinEventReady})
+			send(wire.LocalJoined{Type: wire.LocalJoinEventReady})
 		}
 		select {
 		case <-ctx.Done():
@@ -220,7 +220,7 @@ func (s *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 // startProject starts a project's functions, jobs and processes, either all of them or none.
 func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err error) {
 	for i, f := range parts.Functions {
-		parts.Functions[i] = f.WithLocalhostName()
+		parts.Functions[i] = f.WithHost()
 	}
 	processPorts := make([]int, len(parts.Processes))
 	for i, p := range parts.Processes {

@@ -273,7 +273,7 @@ func newStack(
 	if o.DockerDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
-			functions[i] = f.WithLocalhostName()
+			functions[i] = f.WithHost()
 		}
 	}
 	r.fleet = replicas.New(replicas.Options{

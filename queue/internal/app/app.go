@@ -146,7 +146,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Dir:     c.DataDir,
 		LogKind: c.LogStore, Log: a.log,
 		ElectionTimeout: c.ElectionTimeout, WriteTimeout: c.WriteTimeout, DiskLimits: c.diskLimits(),
-		RejoinClusterID: c.RejoinInstallationID,
+		RejoinClusterID: c.Rejoin,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("opening the raft node: %w", err)
@@ -160,19 +160,19 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 		Bus: a.busClient, Limits: limits,
 		LeaderRedirect: adapter.leaderHint, Logger: a.log,
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
-			return rpc.CheckResultQuota(m, c.FunctionQuotaPercent, a.node.AvailableBytes(), call, bytes)
+			return rpc.CheckResultQuota(m, c.SharePercent, a.node.AvailableBytes(), call, bytes)
 		},
 	})
 	service := rpc.New(rpc.Config{
 		Name: c.Name, Node: adapter, Dispatcher: a.dispatcher, Table: a.functionTable, Names: a.nameResolver,
 		Tokens:             a.secrets.tokens,
-		MaxUnfinishedCalls: c.MaxUnfinishedCalls, SharePercent: c.FunctionQuotaPercent,
-		MaxIdempotencyKeys: c.MaxIdempotencyKeys,
-		MaxUploadBytes:     c.MaxUploadBytes, StatsBytes: c.MaxStatsBytes,
-		WorkerFunctionRetention: c.OrphanedCallTimeout, Log: a.log,
+		MaxUnfinishedCalls: c.MaxUnfinished, SharePercent: c.SharePercent,
+		MaxIdempotencyKeys: c.MaxKeys,
+		MaxUploadBytes:     c.MaxUploadBytes, StatsBytes: c.StatsBytes,
+		WorkerFunctionRetention: c.OrphanDeadAfter, Log: a.log,
 		MaxDepartedNames: c.MaxDisconnectedWorkerNames,
 		Data: dataapi.Limits{
-			MaxBytes: c.MaxDataStoreBytes, MaxIdempotencyKeys: c.MaxIdempotencyKeys, UploadIdleTimeout: c.UploadIdleTimeout,
+			MaxBytes: c.StoreBytes, MaxIdempotencyKeys: c.MaxKeys, UploadIdleTimeout: c.UploadIdle,
 		},
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
 			return a.peerClient.Read(ctx, req, send)

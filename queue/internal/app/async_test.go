@@ -326,7 +326,7 @@ func TestLargePayloadIsDeliveredInFrames(t *testing.T) {
 
 func TestFullQueueRejectsNewCallsButAcceptsDuplicates(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinishedCalls = 2 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished = 2 })
 	client := c.clientAs("edge", c.waitForLeader())
 	firstID := c.submitCall(client, "f")
 	r := c.submit(client, acceptOp(newID(), "f", "x"), acceptOp(newID(), "f", "x"), acceptOp(firstID, "f", "x"),

@@ -40,7 +40,7 @@ func withIdempotencyKey(key string, hash byte) func(*wire.Accept) {
 
 func TestIdempotencyKeyDeduplicatesAndDetectsConflicts(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxIdempotencyKeys, config.MaxUnfinishedCalls = 2, 3 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.MaxUnfinished = 2, 3 })
 	client := c.clientAs("edge", c.waitForLeader())
 	first := c.submitCallWith(client, "f", withIdempotencyKey("k", 1))
 	c.submitCallWith(client, "g", withIdempotencyKey("k", 1))

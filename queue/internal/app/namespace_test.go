@@ -248,7 +248,7 @@ func TestCallOfUnknownNamespaceWaits(t *testing.T) {
 func TestCallsOfUnwatchedNamespaceDoNotExpireAsOrphans(t *testing.T) {
 	t.Parallel()
 	k := newKubeQueue(t, 1, func(c *Config) {
-		c.OrphanedCallTimeout, c.HousekeepingInterval = 100*time.Millisecond, 20*time.Millisecond
+		c.OrphanDeadAfter, c.HousekeepingInterval = 100*time.Millisecond, 20*time.Millisecond
 	})
 	k.scaledToZero = true
 	k.publishTable("x", "api.x")

@@ -26,7 +26,7 @@ const (
 // delay.
 func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinishedCalls, config.FunctionQuotaPercent = 12, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUnfinished, config.SharePercent = 12, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
 	maxDelayMs := uint64(wire.MaxDelay.Milliseconds())
 	submit := func(function string, callerKind wire.CallerKind) *wire.OpResult {
@@ -73,7 +73,7 @@ func TestQuotaLimitsExternalCallersAndEachFunction(t *testing.T) {
 
 func TestQuotaLimitsIdempotencyKeys(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxIdempotencyKeys, config.FunctionQuotaPercent = 4, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxKeys, config.SharePercent = 4, 50 })
 	client := c.clientAs("edge", c.waitForLeader())
 	submit := func(function, key string, hash byte, callerKind wire.CallerKind, caller string) *wire.OpResult {
 		op := acceptOp(newID(), function, "x")
@@ -177,7 +177,7 @@ func TestDeadLetterEvictionSparesOtherFunctions(t *testing.T) {
 	t.Parallel()
 	var log syncBuffer
 	c := newCluster(t, 1, func(config *Config) {
-		config.MaxDeadLetters, config.MaxDeadLettersPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
+		config.DeadCount, config.DeadPerFunction, config.HousekeepingInterval = 10, 8, 20*time.Millisecond
 		config.Log = slog.New(slog.NewTextHandler(&log, nil))
 	})
 	client := c.clientAs("edge", c.waitForLeader())

@@ -54,19 +54,19 @@ type Listen struct {
 
 // Retention holds the settings that limit how much the queue stores, and for how long.
 type Retention struct {
-	MaxUnfinishedCalls        uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
-	FunctionQuotaPercent      uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
-	FinishedCallTTL           time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
-	MaxFinishedCalls          uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
-	MaxDeadLetters            uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
-	MaxDeadLettersPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
-	MaxIdempotencyKeys        uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
-	DeadLetterTTL             time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
-	MaxUploadBytes            uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
-	UploadIdleTimeout         time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
-	MaxStatsBytes             int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
-	MaxDataStoreBytes         uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
-	OrphanedCallTimeout       time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
+	MaxUnfinished   uint64        `env:"MAX_UNFINISHED" envDefault:"2000000" doc:"Waiting and running calls of all functions; more is 429. 0: no limit."`
+	SharePercent    uint64        `env:"SHARE_PERCENT" envDefault:"50" doc:"One function's share of QUEUE_MAX_UNFINISHED, QUEUE_MAX_IDEMPOTENCY_KEYS and the disk's room for calls. All external callers without a key have such a share together. More is 429. 100: all."`
+	HistoryAge      time.Duration `env:"HISTORY_AGE" envDefault:"10m" doc:"How long a succeeded or cancelled call is remembered, at least 10m."`
+	HistoryCount    uint64        `env:"HISTORY_COUNT" envDefault:"1000000" doc:"How many succeeded and cancelled calls are remembered at most; the oldest go first. 0: no limit."`
+	DeadCount       uint64        `env:"DEAD_COUNT" envDefault:"1000000" doc:"Dead calls kept for all functions; beyond, the function with the most loses its oldest. 0: no limit."`
+	DeadPerFunction uint64        `env:"DEAD_COUNT_PER_FUNCTION" doc:"How many dead calls of one function are kept at most; its oldest go first. 0: as many as QUEUE_DEAD_COUNT."`
+	MaxKeys         uint64        `env:"MAX_IDEMPOTENCY_KEYS" envDefault:"1000000" doc:"Idempotency keys remembered, each for a full 24h; further keys get 429. Writes to /data have as many again. 0: no limit."`
+	DeadAge         time.Duration `env:"DEAD_AGE" envDefault:"168h" doc:"How long a dead call is kept, payload included."`
+	MaxUploadBytes  uint64        `env:"MAX_UPLOAD_BYTES" envDefault:"1073741824" doc:"Bytes of all unfinished uploads of bodies over 1 MiB; more is 429. External callers without a key get QUEUE_SHARE_PERCENT of these bytes. 0: no limit."`
+	UploadIdle      time.Duration `env:"UPLOAD_IDLE" envDefault:"60s" doc:"How long a living edge's upload may pause before being dropped."`
+	StatsBytes      int64         `env:"STATS_BYTES" envDefault:"33554432" doc:"Bytes for the statistics of the last hour and week; beyond, the oldest steps go. An always busy function needs 40 KiB. 0: none are kept."`
+	StoreBytes      uint64        `env:"STORE_BYTES" envDefault:"1073741824" doc:"How many bytes all values and files of /data may have together. Each counts at least 1 KiB. 0: none are taken."`
+	OrphanDeadAfter time.Duration `env:"ORPHAN_DEAD_AFTER" envDefault:"24h" doc:"How long calls of a function that is gone wait for it before they are dead. A function of workers is gone so long after its last worker has left."`
 
 	MaxDisconnectedWorkerNames int `env:"MAX_DEPARTED_NAMES" envDefault:"1000" doc:"Names of departed workers kept for each key holder or namespace; beyond, the oldest without stored calls are evicted. 0: no limit."`
 }
@@ -74,12 +74,12 @@ type Retention struct {
 // Safety holds the settings that protect against unresponsive peers, a slow or full disk, and a lost data
 // directory. The "ballast" is a file that reserves disk space and is deleted when the disk is nearly full.
 type Safety struct {
-	ElectionTimeout               time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
-	WriteTimeout                  time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
-	DiskRejectCallsPercent        float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
-	DiskTransferLeadershipPercent float64       `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
-	DiskReserveBytes              int64         `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
-	RejoinInstallationID          string        `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
+	ElectionTimeout time.Duration `env:"ELECTION_TIMEOUT" envDefault:"500ms" doc:"How long nodes wait for a silent leader, and a leader for silent nodes. Equal on every node; 100ms to 30s. Raise the timeout for distant or starved nodes."`
+	WriteTimeout    time.Duration `env:"WRITE_TIMEOUT" envDefault:"3s" doc:"How long one write to the data directory may take before a leader goes silent, so that another node is elected."`
+	DiskRefuse      float64       `env:"DISK_REFUSE_PERCENT" envDefault:"85" doc:"Use of the disk from which no calls are accepted."`
+	DiskHandOver    float64       `env:"DISK_HANDOVER_PERCENT" envDefault:"90" doc:"Use of the disk from which the node frees ballast, and lets a node with room lead. Half-way to 100, the log stops growing."`
+	DiskBallast     int64         `env:"DISK_BALLAST_BYTES" envDefault:"67108864" doc:"Space set aside for a disk that fills up, in bytes, at most a twentieth of the disk. 0: none."`
+	Rejoin          string        `env:"REJOIN" doc:"Installation id of the cluster that may fill this node's empty data directory. Set the id for a single start after a member's data is lost ('queue rejoin' does the same for a refused directory). Empty: an existing cluster refuses an empty directory. New nodes use QUEUE_JOIN."`
 }
 
 // Validate implements settings.Validator.
@@ -91,8 +91,8 @@ func (s *Safety) Validate() error {
 		return fmt.Errorf("reading %sWRITE_TIMEOUT=%s: expected 500ms or more", settingsPrefix, s.WriteTimeout)
 	}
 	if err := (disk.Limits{
-		RejectCallsPercent: s.DiskRejectCallsPercent, TransferLeadershipPercent: s.DiskTransferLeadershipPercent,
-		BallastBytes: s.DiskReserveBytes,
+		RejectCallsPercent: s.DiskRefuse, TransferLeadershipPercent: s.DiskHandOver,
+		BallastBytes: s.DiskBallast,
 	}).Validate(); err != nil {
 		return fmt.Errorf("reading %sDISK_REFUSE_PERCENT, %sDISK_HANDOVER_PERCENT, %sDISK_BALLAST_BYTES: %w",
 			settingsPrefix, settingsPrefix, settingsPrefix, err)
@@ -131,21 +131,21 @@ func (node *Node) Validate() error {
 // Validate implements settings.Validator.
 func (r *Retention) Validate() error {
 	switch {
-	case r.FunctionQuotaPercent < 1 || r.FunctionQuotaPercent > 100:
-		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, r.FunctionQuotaPercent)
-	case r.FinishedCallTTL < 10*time.Minute:
+	case r.SharePercent < 1 || r.SharePercent > 100:
+		return fmt.Errorf("reading %sSHARE_PERCENT=%d: expected 1 to 100", settingsPrefix, r.SharePercent)
+	case r.HistoryAge < 10*time.Minute:
 		return fmt.Errorf("reading %sHISTORY_AGE=%s: expected 10m or more, in which a repeated accept is recognised",
-			settingsPrefix, r.FinishedCallTTL)
-	case r.MaxStatsBytes < 0:
-		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, r.MaxStatsBytes)
-	case r.DeadLetterTTL <= 0:
-		return fmt.Errorf("reading %sDEAD_AGE=%s: expected more than 0", settingsPrefix, r.DeadLetterTTL)
-	case r.UploadIdleTimeout <= 0:
-		return fmt.Errorf("reading %sUPLOAD_IDLE=%s: expected more than 0", settingsPrefix, r.UploadIdleTimeout)
+			settingsPrefix, r.HistoryAge)
+	case r.StatsBytes < 0:
+		return fmt.Errorf("reading %sSTATS_BYTES=%d: expected 0 or more", settingsPrefix, r.StatsBytes)
+	case r.DeadAge <= 0:
+		return fmt.Errorf("reading %sDEAD_AGE=%s: expected more than 0", settingsPrefix, r.DeadAge)
+	case r.UploadIdle <= 0:
+		return fmt.Errorf("reading %sUPLOAD_IDLE=%s: expected more than 0", settingsPrefix, r.UploadIdle)
 	case r.MaxDisconnectedWorkerNames < 0:
 		return fmt.Errorf("reading %sMAX_DEPARTED_NAMES=%d: expected 0 or more", settingsPrefix, r.MaxDisconnectedWorkerNames)
-	case r.OrphanedCallTimeout <= 0:
-		return fmt.Errorf("reading %sORPHAN_DEAD_AFTER=%s: expected more than 0", settingsPrefix, r.OrphanedCallTimeout)
+	case r.OrphanDeadAfter <= 0:
+		return fmt.Errorf("reading %sORPHAN_DEAD_AFTER=%s: expected more than 0", settingsPrefix, r.OrphanDeadAfter)
 	}
 	return nil
 }
@@ -226,16 +226,16 @@ func ParseMember(item string) (Member, error) {
 // dispatchLimits returns the retention limits that the dispatcher enforces.
 func (r *Retention) dispatchLimits() dispatch.Limits {
 	return dispatch.Limits{
-		FinishedCallRetention: r.FinishedCallTTL, MaxFinishedCalls: r.MaxFinishedCalls, MaxDeadLetters: r.MaxDeadLetters,
-		MaxDeadLettersPerFunction: r.MaxDeadLettersPerFunction, DeadLetterRetention: r.DeadLetterTTL,
-		OrphanedCallTimeout: r.OrphanedCallTimeout, UploadIdleTimeout: r.UploadIdleTimeout,
+		FinishedCallRetention: r.HistoryAge, MaxFinishedCalls: r.HistoryCount, MaxDeadLetters: r.DeadCount,
+		MaxDeadLettersPerFunction: r.DeadPerFunction, DeadLetterRetention: r.DeadAge,
+		OrphanedCallTimeout: r.OrphanDeadAfter, UploadIdleTimeout: r.UploadIdle,
 	}
 }
 
 // diskLimits returns the disk usage thresholds.
 func (s *Safety) diskLimits() disk.Limits {
 	return disk.Limits{
-		RejectCallsPercent: s.DiskRejectCallsPercent, TransferLeadershipPercent: s.DiskTransferLeadershipPercent,
-		BallastBytes: s.DiskReserveBytes,
+		RejectCallsPercent: s.DiskRefuse, TransferLeadershipPercent: s.DiskHandOver,
+		BallastBytes: s.DiskBallast,
 	}
 }

@@ -93,7 +93,7 @@ func TestUploadedBodyIsReadSeparatelyFromGrant(t *testing.T) {
 // byte.
 func TestExternalUploadsLeaveCapacityForOtherCallers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.FunctionQuotaPercent = 10, 50 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.SharePercent = 10, 50 })
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
@@ -117,7 +117,7 @@ func TestExternalUploadsLeaveCapacityForOtherCallers(t *testing.T) {
 
 func TestUploadLimits(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.MaxUnfinishedCalls = 10, 1 })
+	c := newCluster(t, 1, func(config *Config) { config.MaxUploadBytes, config.MaxUnfinished = 10, 1 })
 	leader := c.waitForLeader()
 	client := c.clientAs("edge", leader)
 	edge := c.attachEdge(leader, "edge-0", "a", 10)
@@ -141,7 +141,7 @@ func TestUploadLimits(t *testing.T) {
 		{acceptUploadOp(firstID, 2, 8, 0), wire.Code_CODE_CONFLICT},
 		{putPartOp(secondID, edge.welcome.GetSession(), 0, []byte("12")), wire.Code_CODE_OK},
 		{acceptUploadOp(firstID, 1, 8, 0), wire.Code_CODE_OK},
-		// The queue is at MaxUnfinishedCalls, so it rejects a new upload whose call it could not accept.
+		// The queue is at MaxUnfinished, so it rejects a new upload whose call it could not accept.
 		{putPartOp(thirdID, edge.welcome.GetSession(), 0, []byte("x")), wire.Code_CODE_FULL},
 		{acceptUploadOp(secondID, 1, 2, 0), wire.Code_CODE_FULL},
 		{acceptUploadOp(firstID, 1, 8, 0), wire.Code_CODE_OK}, // duplicate of an accepted call

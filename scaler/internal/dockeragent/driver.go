@@ -135,7 +135,7 @@ func New(o Options) (*Driver, error) {
 }
 
 // Scale implements localapi.Backend.
-func (d *Driver) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
+func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
@@ -158,7 +158,7 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
 }
 
 // Wake implements localapi.Backend.
-func (d *Driver) Wake(s wire.LocalWake) (wire.LocalResponse, error) {
+func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)

@@ -55,7 +55,7 @@ func TestFunctionJSONIsStable(t *testing.T) {
 	defer d.Unwatch(watcher)
 	// First holds the events of the initial snapshot, and the channel Next those that follow.
 	transcript := bytes.NewBuffer(bytes.Join(watcher.First, nil))
-	recordResponse := func(scaled wire.LocalResponse, err error) {
+	recordResponse := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)
 		fmt.Fprintf(transcript, "%s %v\n", text, err)
 	}

@@ -47,7 +47,7 @@ type session struct {
 
 	logs           *logFollower
 	client         *localapi.Client
-	joinResult     wire.LocalJoinEvent // the supervisor's reply, with the names assigned in the stack
+	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
 }
 
@@ -104,7 +104,7 @@ func (s *session) join(ctx context.Context, request wire.LocalJoin) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	return s.client.Join(ctx, request, func(reply wire.LocalJoinEvent) {
+	return s.client.Join(ctx, request, func(reply wire.LocalJoined) {
 		switch reply.Type {
 		case wire.LocalJoinEventAccepted:
 			s.joinResult = reply

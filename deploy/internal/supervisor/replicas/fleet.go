@@ -149,7 +149,7 @@ func (f *Fleet) startInitialReplicas(w *workload) {
 
 // Scale sets the number of replicas. It rejects a request whose epoch (the scaler's fencing token) or
 // revision is outdated.
-func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
+func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]
@@ -167,7 +167,7 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalResponse, error) {
 
 // Wake scales a function from zero to ReplicasAtStart, or at least 1. It succeeds without a change if the
 // function already has replicas.
-func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalResponse, error) {
+func (f *Fleet) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.workloads[s.Function]

@@ -25,7 +25,7 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 	watch := f.Watch()
 	defer f.Unwatch(watch)
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
-	record := func(scaled wire.LocalResponse, err error) {
+	record := func(scaled wire.LocalScaled, err error) {
 		text, _ := json.Marshal(scaled)
 		fmt.Fprintf(transcript, "%s %v\n", text, err)
 	}

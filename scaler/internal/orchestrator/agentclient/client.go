@@ -115,7 +115,7 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",
 			path, function, orchestrator.ErrUnreachable, err)
 	}
-	var decoded wire.LocalResponse // the resulting replica count and revision, or an error message
+	var decoded wire.LocalScaled // the resulting replica count and revision, or an error message
 	decodeErr := json.Unmarshal(rawBody, &decoded)
 	state := orchestrator.ScaleResult{Wanted: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {

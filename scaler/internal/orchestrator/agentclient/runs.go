@@ -81,7 +81,7 @@ func responseError(response *http.Response, operation string) error {
 	}
 	// only used in the error message
 	rawBody, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
-	var errorBody wire.LocalResponse        // every route reports errors in this type's Error field
+	var errorBody wire.LocalScaled          // every route reports errors in this type's Error field
 	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
 	sentinel := orchestrator.ErrRefused
 	switch response.StatusCode {
