@@ -14,6 +14,6 @@ import (
 // compares this list between releases to detect incompatible changes.
 func listSurface() []string {
 	return slices.Concat(route.Surface(), httpapi.Surface(), dashboard.Surface(),
-		obs.DescribeMetrics(obs.NewRegistry("edge"), &metrics.Collector{}, metrics.NewWakes(),
-			metrics.HealthCollector(nil), metrics.Workers(nil)))
+		obs.DescribeMetrics(obs.NewRegistry("edge"), &metrics.Collector{}, metrics.NewWakeHistogram(),
+			metrics.HealthCollector(nil), metrics.NewWorkersGauge(nil)))
 }

@@ -61,6 +61,7 @@ func wakeAllThroughQueue(ctx context.Context, timeout time.Duration, terminal pr
 	}
 	defer queue.Close()
 	for {
+		// The keep-awake override makes the scalers wake every function and keep it awake.
 		result, err := queue.Do(ctx, hold.KeepAwakeOp(time.Until(deadline)))
 		if err == nil && result.GetCode() == wire.Code_CODE_OK {
 			break
@@ -91,7 +92,7 @@ func dialQueue(terminal program.Terminal) (*queueclient.Client, error) {
 	if tlsFiles != nil {
 		tlsConfig = tlsFiles.Client(tlsconf.Names("queue"))
 	}
-	_, err = app.CheckLinks(links, tlsFiles != nil)
+	_, err = app.CheckQueueURLs(links, tlsFiles != nil)
 	if err != nil {
 		return nil, err
 	}

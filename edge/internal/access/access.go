@@ -78,11 +78,11 @@ type Caller struct {
 func (r Rules) Identify(request Request) Caller {
 	caller := r.resolveForwardedFor(request.PeerAddr, request.ForwardedFor)
 	isLoopback := caller.Addr.IsLoopback()
-	hostNamesEdge := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
+	hostIsTrusted := r.isTrustedHost(request.Host) && !r.imitatesClusterName(request, caller.Addr)
 	hasOperatorAddress := request.OnInternalListener && (isLoopback || anyPrefixContains(r.OperatorNetworks, caller.Addr))
-	caller.FromWebPage = isFromWebPage(request) || isLoopback && !hostNamesEdge ||
+	caller.FromWebPage = isFromWebPage(request) || isLoopback && !hostIsTrusted ||
 		IsBrowserWithoutOrigin(request) && (!hasOperatorAddress || isLoopbackAlias(request.Host))
-	if caller.FromWebPage || !hostNamesEdge || !caller.Addr.IsValid() {
+	if caller.FromWebPage || !hostIsTrusted || !caller.Addr.IsValid() {
 		return caller
 	}
 	inInternalNetwork := anyPrefixContains(r.InternalNetworks, caller.Addr)

@@ -178,10 +178,10 @@ func (k *Keys) reloadAndLog() error {
 	return err
 }
 
-// ExtractHolder returns the name of the holder of the API key that the request presents in Header or in
+// AuthenticateAndStripKey returns the name of the holder of the API key that the request presents in Header or in
 // Authorization: Bearer. It also deletes every known key from Authorization, whether or not the route
 // requires one, so that a function never receives a key with which it could call other functions.
-func (k *Keys) ExtractHolder(h http.Header) (name string, ok bool) {
+func (k *Keys) AuthenticateAndStripKey(h http.Header) (name string, ok bool) {
 	if k == nil {
 		return "", false
 	}

@@ -59,7 +59,7 @@ func TestExtractReadsBothHeaders(t *testing.T) {
 		"empty key":                 {http.Header{Header: {""}}, "", false},
 		"oversized key":             {http.Header{Header: {strings.Repeat("a", maxKeyLength+1)}}, "", false},
 	} {
-		got, ok := keys.ExtractHolder(c.header)
+		got, ok := keys.AuthenticateAndStripKey(c.header)
 		if got != c.want || ok != (c.want != "") {
 			t.Errorf("%s: %q, %v", name, got, ok)
 		}
@@ -70,7 +70,7 @@ func TestExtractReadsBothHeaders(t *testing.T) {
 			t.Errorf("%s: Authorization stays: %v", name, keepsAuthorization)
 		}
 	}
-	if _, ok := (*Keys)(nil).ExtractHolder(http.Header{Header: {ciKey}}); ok {
+	if _, ok := (*Keys)(nil).AuthenticateAndStripKey(http.Header{Header: {ciKey}}); ok {
 		t.Error("without a file there is a holder")
 	}
 }
@@ -90,7 +90,7 @@ func TestReloadKeepsPreviousKeysOnError(t *testing.T) {
 	} {
 		writeFile(t, file, step.content)
 		_ = keys.reloadAndLog()
-		if got, _ := keys.ExtractHolder(http.Header{Header: {step.key}}); got != step.want {
+		if got, _ := keys.AuthenticateAndStripKey(http.Header{Header: {step.key}}); got != step.want {
 			t.Errorf("with %q, %q is of %q", step.content, step.key, got)
 		}
 	}

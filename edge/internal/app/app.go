@@ -82,8 +82,8 @@ type App struct {
 	operatorKeys   *apikey.Keys               // nil if operators' API keys are not configured
 	tracer         *tracing.Tracer            // nil if tracing is off
 	loadShedder    *shed.Shedder              // nil if load shedding is off
-	proxyCheck     proxyOverlapWarner
-	wakeMetrics    *metrics.Wakes
+	proxyWarner    proxyOverlapWarner
+	wakeMetrics    *metrics.WakeHistogram
 	waker          *wake.Waker
 	loadReporter   *load.Reporter
 	replicaPool    *upstream.Pool // connections to replicas
@@ -91,7 +91,7 @@ type App struct {
 	asyncDeliverer *async.Deliverer
 	eventPublisher *events.Publisher
 	edgeRoster     *events.Roster
-	recentAttempts *recent.Log
+	recentAttempts *recent.AttemptLog
 	waitingPage    call.WaitingPage
 	dashboardFeed  *dashboard.Feed
 	healthChecker  *dashboard.HealthChecker
@@ -123,10 +123,10 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	options.Listen.MaxConnections = fitConnectionLimit(options.Listen.MaxConnections, openFileLimit(), log)
 	a := &App{
 		options: options, log: log.With("edge", options.Name), loadTracker: load.NewTracker(), functionTable: table.New(),
-		recentAttempts: &recent.Log{EdgeName: options.Name},
+		recentAttempts: &recent.AttemptLog{EdgeName: options.Name},
 		shutdown:       make(chan struct{}),
 	}
-	a.proxyCheck = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
+	a.proxyWarner = proxyOverlapWarner{rules: options.AccessRules, log: a.log}
 	var err error
 	a.tlsFiles, err = tlsconf.Open(options.Links.SecretsDir, a.log, "edge")
 	if err != nil {
@@ -148,7 +148,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkLinks(); err != nil {
+	if err := a.checkQueueURLs(); err != nil {
 		return nil, err
 	}
 	a.tracer = tracing.New(ctx, options.Name, obs.Version, os.Getenv, a.log)
@@ -182,13 +182,13 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	}
 	a.forwarder = proxy.New(transport, a.log)
 	a.forwarder.CallerIdleTimeout = options.Sync.effectiveCallerIdleTimeout()
-	a.wakeMetrics = metrics.NewWakes()
+	a.wakeMetrics = metrics.NewWakeHistogram()
 	a.waker = wake.New(wake.Options{
 		EdgeName: options.Name, Epoch: a.functions.Epoch, MaxPendingPerFunction: options.Sync.MaxPendingPerFunction,
 		MaxPendingTotal: options.Sync.MaxPendingTotal, CallerQuota: a.callerQuotaRule(),
 		Publish: func(m *wire.Wake) error { return a.bus.Publish(wire.SubjectWake, m) }, OnWaited: a.wakeMetrics.Observe,
 	})
-	a.functions.OnAvailable = a.waker.Recheck
+	a.functions.OnAvailable = a.waker.RetryPending
 	a.asyncDeliverer = async.New(async.Options{
 		EdgeName: options.Name, Address: options.Listen.InternalAddress, MaxAttempts: options.Async.deliveryLimit(),
 		MaxPayloadBytes: options.Async.MaxDeliveryBytes,
@@ -230,7 +230,7 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 		},
 		BacklogFullReplicas: func(name string) []string {
 			if f, ok := a.functions.Get(name); ok {
-				return f.BacklogFullReplicas()
+				return f.ReplicasWithFullAcceptBacklog()
 			}
 			return nil
 		},
@@ -258,15 +258,15 @@ func New(ctx context.Context, options Options, log *slog.Logger) (*App, error) {
 	a.tableFollower = &table.Follower{
 		Table: a.functionTable, Bus: a.bus, Name: options.Name, Pull: a.queueClient.PullTable, Log: a.log,
 	}
-	collector := a.newCollector()
-	a.healthChecker = dashboard.NewHealthChecker(a.newCollector())
+	collector := a.newDashboardCollector()
+	a.healthChecker = dashboard.NewHealthChecker(a.newDashboardCollector())
 	a.dashboardFeed = dashboard.NewFeed(collector.Collect, collector.Poll)
 	a.buildServers()
 	return a, nil
 }
 
-// newCollector returns a dashboard collector. A collector is stateful, so each consumer needs its own.
-func (a *App) newCollector() *dashboard.Collector {
+// newDashboardCollector returns a dashboard collector. A collector is stateful, so each consumer needs its own.
+func (a *App) newDashboardCollector() *dashboard.Collector {
 	options := a.options
 	return &dashboard.Collector{
 		Edge: options.Name, Version: obs.Version, Functions: a.functions, FunctionTableSynced: a.functionTable.Synced,
@@ -278,7 +278,7 @@ func (a *App) newCollector() *dashboard.Collector {
 		SubscribeLoadReports: func(handle func(*wire.LoadReport)) (stop func()) {
 			return subscribe(a, wire.SubjectLoad, func(m *wire.LoadReport, _ string) { handle(m) })
 		},
-		// the collector retries
+		// An error is ignored, because the collector repeats the request.
 		RequestLoadReports: func() { _ = a.bus.Publish(wire.SubjectLoadRequest, &wire.LoadAsk{Edge: options.Name}) },
 	}
 }
@@ -300,7 +300,7 @@ func (a *App) applyRecord(e *table.Entry) {
 	a.functions.Apply(e.Record, e.Spec)
 	a.asyncDeliverer.OnFunctionChanged(e.Record.GetName())
 	a.workerHub.OnRecordChanged(e.Record)
-	a.proxyCheck.warnIfReplicaIsProxy(e.Record)
+	a.proxyWarner.warnIfReplicaIsProxy(e.Record)
 	if e.Err != nil {
 		a.log.Warn("invalid function specification; using defaults", "fn", e.Record.GetName(), "err", e.Err)
 	}
@@ -510,20 +510,20 @@ func (a *App) tableDigest() *wire.TableDigest {
 	return d
 }
 
-// checkLinks refuses to send the token and bus traffic unencrypted to another machine, unless EDGE_INSECURE
+// checkQueueURLs refuses to send the token and bus traffic unencrypted to another machine, unless EDGE_INSECURE
 // is set.
-func (a *App) checkLinks() error {
-	sendsPlaintextRemotely, err := CheckLinks(a.options.Links, a.tlsFiles != nil)
+func (a *App) checkQueueURLs() error {
+	sendsPlaintextRemotely, err := CheckQueueURLs(a.options.Links, a.tlsFiles != nil)
 	if sendsPlaintextRemotely && err == nil {
 		a.log.Warn("links to the queue are not encrypted, and leave this machine: EDGE_INSECURE allows it")
 	}
 	return err
 }
 
-// CheckLinks validates the URLs of the queue nodes and the bus. It returns an error if one is malformed, or
+// CheckQueueURLs validates the URLs of the queue nodes and the bus. It returns an error if one is malformed, or
 // would be used without TLS although TLS is required. sendsPlaintextRemotely is true if EDGE_INSECURE has
 // allowed an unencrypted connection to another machine.
-func CheckLinks(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool, err error) {
+func CheckQueueURLs(links QueueLinks, hasTLS bool) (sendsPlaintextRemotely bool, err error) {
 	var errs []error
 	for _, raw := range slices.Concat(links.QueueAPIURLs, links.BusURLs) {
 		u, err := url.Parse(strings.TrimSpace(raw))

@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// reservedDescriptors is the number of file descriptors set aside for listeners, event loops, links to the
-// queue, and files.
+// reservedDescriptors is the number of file descriptors set aside for listeners, event loops, connections to
+// the queue, and files.
 const reservedDescriptors = 64
 
 // openFileLimit returns RLIMIT_NOFILE, which the Go runtime raises to the hard limit at startup.

@@ -48,10 +48,10 @@ func (a *App) buildServers() {
 		ShedRequests:         func() uint64 { return a.loadShedder.RejectedCount() },
 		Requests:             requestCounts,
 		EventCounts:          a.eventPublisher.EventCounts,
-		DelegatedEventCounts: a.eventPublisher.ShareCounts,
+		DelegatedEventCounts: a.eventPublisher.DelegationCounts,
 	})
 	registry.MustRegister(a.wakeMetrics, metrics.HealthCollector(a.healthChecker.Issues),
-		metrics.Workers(a.workerHub.ConnCount))
+		metrics.NewWorkersGauge(a.workerHub.ConnCount))
 	metricsHandler := obs.Handler(registry, a.log)
 
 	if options.Traffic.ShedLoad {
@@ -66,7 +66,7 @@ func (a *App) buildServers() {
 	api := httpapi.New(httpapi.Options{
 		Functions: a.functions, AccessRules: options.AccessRules, Cors: validate.NewCors(options.Access.CorsAllowOrigin),
 		CallerKeys:   a.callerKeys,
-		OperatorKeys: a.operatorKeys, Limits: options.Listen.requestLimits(), MaxBodyBytes: options.Sync.MaxBodyBytes,
+		OperatorKeys: a.operatorKeys, RequestLimits: options.Listen.requestLimits(), MaxBodyBytes: options.Sync.MaxBodyBytes,
 		OperatorRoutesOnPublic: options.Listen.OperatorRoutesOnPublic,
 		FunctionTableSynced:    a.functionTable.Synced, AwaitFunctionTable: a.functionTable.WaitSynced,
 		AccessLog: accessLog, LoadShedder: a.loadShedder,
@@ -91,23 +91,23 @@ func (a *App) buildServers() {
 	})
 	api.HandleHome(obs.VersionLine("edge"))
 	if options.Listen.EnableDashboard {
-		api.HandleDashboard(httpapi.DashboardRoutes{StreamEvents: a.dashboardFeed.Follow, InternalAddr: func() net.Addr {
+		api.HandleDashboard(httpapi.DashboardRoutes{StreamEvents: a.dashboardFeed.Subscribe, InternalAddr: func() net.Addr {
 			return a.internalServer.Addr()
 		}})
 	}
 	submissionBudget := message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule)
-	accepter := async.Accepter{Submit: a.submitOp, Deliverer: a.asyncDeliverer}
+	enqueuer := async.Enqueuer{Submit: a.submitOp, Deliverer: a.asyncDeliverer}
 	uploader := async.NewUploader(a.submitOp, func(ctx context.Context) (uint64, error) {
 		return a.asyncDeliverer.Session(ctx)
 	})
 	longPollSlots := quota.NewPool("requests that wait for calls", int64(options.Listen.MaxLongPolls), quotaRule)
 	api.HandleAsync(httpapi.AsyncRoutes{
-		Enqueue: accepter.Accept,
+		Enqueue: enqueuer.Enqueue,
 		EnqueueStreamed: func(
 			ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
 			options message.CallOptions,
 		) (string, error) {
-			return uploader.Accept(ctx, function, request, body, options)
+			return uploader.Enqueue(ctx, function, request, body, options)
 		},
 		SubmitOp: a.submitOp, GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult,
 		LongPollSlots: longPollSlots, SubmissionBudget: submissionBudget, UploadBudget: uploadBudget,
@@ -142,17 +142,17 @@ func (a *App) buildServers() {
 		Shutdown: a.shutdown, Log: a.log,
 	})
 	api.HandleEvents(httpapi.EventRoutes{
-		Publish: a.eventPublisher.Publish, MaxWorkerMessageBytes: a.eventPublisher.MaxWorkerMessage,
+		Publish: a.eventPublisher.Publish, MaxWorkerMessageBytes: a.eventPublisher.MaxWorkerMessageBytes,
 		Budget:       message.NewBudget(options.Async.MaxSubmissions, options.Async.MaxSubmissionBytes, quotaRule),
 		MaxBodyBytes: options.Async.MaxEventBodyBytes,
 	})
 	api.HandleOperator(httpapi.OperatorRoutes{
 		BusRequest: a.requestOnBus, SubmitOp: a.submitOp, FetchQueueMembers: a.queueClient.Cluster,
-		FetchQueueState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
+		FetchCoordinationState: a.queueClient.Facts, FunctionTableDigest: a.tableDigest,
 		MaxReplicas: options.Async.MaxManualReplicas, Log: a.log,
 		CallReader: httpapi.CallReader{GetCall: a.queueClient.GetCall, GetResult: a.queueClient.GetResult},
 		CollectAttempts: func(ctx context.Context, query *wire.AttemptsAsk) ([]*wire.Attempt, error) {
-			return a.recentAttempts.Gather(ctx, query, a.requestFromOtherEdges)
+			return a.recentAttempts.FindOnAllEdges(ctx, query, a.requestFromOtherEdges)
 		},
 	})
 	api.HandleQueue(httpapi.QueueRoutes{SendToLeader: a.queueClient.ForwardOperatorRequest, Log: a.log, FlushStats: func(
@@ -172,15 +172,19 @@ func (a *App) buildServers() {
 		// well above them, so that an oversized request gets the edge's error response. The response of
 		// net/http would not name the exceeded limit, and would close an HTTP/2 connection.
 		MaxHeaderBytes: 2 * (options.Listen.MaxHeaderBytes + options.Listen.MaxURIBytes),
-		PeerSilence:    options.Sync.effectiveCallerIdleTimeout(),
+		// PeerSilence is the timeout for an unresponsive HTTP/2 peer.
+		PeerSilence: options.Sync.effectiveCallerIdleTimeout(),
 	}
 	if options.Listen.MaxConnections > 0 {
 		publicOptions.MaxPerAddress = int(quotaRule.CallerLimit(int64(options.Listen.MaxConnections)))
+		// Addresses that many callers share are exempt from MaxPerAddress.
 		publicOptions.Unlimited = options.AccessRules.IsSharedAddress
 	}
 	internalOptions := publicOptions
 	internalOptions.Name, internalOptions.Handler = "internal", markActive(api.InternalHandler())
 	internalOptions.MaxConns, internalOptions.MaxPerAddress = 0, 0
+	// Plain enables the server's fast path for simple requests, and Parking names the event loops that take
+	// over idle connections.
 	publicOptions.Plain = options.Listen.FastPath
 	if options.Listen.EventLoop {
 		eventLoops = eventloop.New(eventloop.Options{API: api, Calls: syncHandler, Pool: a.replicaPool, Log: a.log})

@@ -153,7 +153,8 @@ func (d *Data) Validate() error {
 
 // isPublic reports whether external callers may use /data. An invalid value means private, as in annotations.
 func (d *Data) isPublic(log *slog.Logger) bool {
-	// SlimFaas for .NET also accepts 0 for Public and 1 for Private
+	// SlimFaas for .NET also accepts "0" for Public and "1" for Private, so the first two entries mean
+	// public.
 	index := typed.EnumIndex(d.Visibility, "Public", "0", "Private", "1")
 	if index < 0 {
 		log.Warn("EDGE_DATA_VISIBILITY is neither Public nor Private, so data is private", "value", d.Visibility)

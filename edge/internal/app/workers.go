@@ -34,7 +34,7 @@ type Workers struct {
 // Validate implements settings.Validator.
 func (w *Workers) Validate() error {
 	errs := []error{requirePositive(map[string]int64{"MAX_WORKERS": int64(w.MaxWorkers)})}
-	if _, err := worker.ParseNames(w.AllowedNames); err != nil {
+	if _, err := worker.ParseNameAllowlist(w.AllowedNames); err != nil {
 		errs = append(errs, fmt.Errorf("EDGE_WORKERS: %w", err))
 	}
 	if _, err := strconv.ParseUint(w.WebSocketPort, 10, 16); w.WebSocketPort != "" && err != nil {
@@ -63,7 +63,7 @@ const maxPeerHeaderBytes = 256 << 10
 // these workers from other edges. It returns the transport that reaches both workers and ordinary replicas.
 func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 	options := a.options
-	allowedNames, err := worker.ParseNames(options.Workers.AllowedNames)
+	allowedNames, err := worker.ParseNameAllowlist(options.Workers.AllowedNames)
 	if err != nil {
 		return nil, fmt.Errorf("reading EDGE_WORKERS: %w", err)
 	}
@@ -74,7 +74,7 @@ func (a *App) setUpWorkers(token string) (*worker.Transport, error) {
 		Queue: a.queueClient, PeerAddress: a.advertisedPeerAddress, AllowedNames: allowedNames,
 		DrainTimeout: options.Drain.Timeout, Log: a.log,
 		ConnLimit: quota.NewPool("workers", int64(options.Workers.MaxWorkers), a.callerQuotaRule()),
-		Session:   func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.Node != "" },
+		Session:   func() (uint64, bool) { s := a.asyncDeliverer.State(); return s.Session, s.QueueNode != "" },
 	})
 	serverOptions := serve.Options{
 		Name: "peers", Handler: a.workerHub.PeerHandler(token), Log: a.log, HTTP1Only: true,
@@ -104,7 +104,7 @@ func (a *App) listenForPeers(ctx context.Context) error {
 		return fmt.Errorf("reading EDGE_PEER_ADDRESS: %w", err)
 	}
 	if a.tlsFiles == nil && !a.options.Links.Insecure && !serve.IsLoopbackAddr(address) {
-		host = "127.0.0.1" // checkLinks allows only a local queue in this case, so all edges are local too
+		host = "127.0.0.1" // checkQueueURLs allows only a local queue in this case, so all edges are local too
 	}
 	err = a.peerServer.Listen(ctx, net.JoinHostPort(host, port))
 	if errors.Is(err, syscall.EADDRINUSE) {
@@ -144,7 +144,7 @@ func localAddressTowards(ctx context.Context, urls []string) (netip.Addr, error)
 	for _, raw := range urls {
 		u, err := url.Parse(strings.TrimSpace(raw))
 		if err != nil {
-			continue // checkLinks has already rejected it
+			continue // checkQueueURLs has already rejected it
 		}
 		conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "udp", net.JoinHostPort(u.Hostname(), "1"))
 		if err != nil {

@@ -1,4 +1,4 @@
-// Package async implements the edge's part of async calls. The Accepter and the Uploader store new calls in
+// Package async implements the edge's part of async calls. The Enqueuer and the Uploader store new calls in
 // the queue; a call is accepted once the queue reports it durable. The Deliverer sends calls to replicas when
 // the queue's leader assigns them to this edge.
 //
@@ -29,8 +29,8 @@ const AcceptTimeout = 5 * time.Second
 // SubmitFunc submits one operation to the queue's leader. queueclient.Client.Do is an implementation.
 type SubmitFunc func(context.Context, *wire.Op) (*wire.OpResult, error)
 
-// RefusedError reports that the queue did not confirm a call.
-type RefusedError struct {
+// EnqueueError reports that the queue did not confirm a call.
+type EnqueueError struct {
 	id             callid.ID
 	code           wire.Code
 	reason         wire.Reason
@@ -38,7 +38,7 @@ type RefusedError struct {
 	err            error
 }
 
-func (e *RefusedError) Error() string {
+func (e *EnqueueError) Error() string {
 	outcome := "nothing was handed over"
 	if e.outcomeUnknown {
 		outcome = "handed over, outcome unknown"
@@ -47,34 +47,34 @@ func (e *RefusedError) Error() string {
 }
 
 // Unwrap returns the underlying error.
-func (e *RefusedError) Unwrap() error { return e.err }
+func (e *EnqueueError) Unwrap() error { return e.err }
 
 // ID returns the ID that was assigned to the call, even if the call was not stored.
-func (e *RefusedError) ID() string { return e.id.String() }
+func (e *EnqueueError) ID() string { return e.id.String() }
 
 // Code returns the class of the failure.
-func (e *RefusedError) Code() wire.Code { return e.code }
+func (e *EnqueueError) Code() wire.Code { return e.code }
 
 // Reason identifies the limit that was reached if the queue is full.
-func (e *RefusedError) Reason() wire.Reason { return e.reason }
+func (e *EnqueueError) Reason() wire.Reason { return e.reason }
 
 // OutcomeUnknown reports whether the call was submitted and may have been committed. If it returns false, the
 // call is certain not to be stored.
-func (e *RefusedError) OutcomeUnknown() bool { return e.outcomeUnknown }
+func (e *EnqueueError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
-// Accepter stores async calls whose body fits into a single queue operation (wire.Op). Uploader stores larger
+// Enqueuer stores async calls whose body fits into a single queue operation (wire.Op). Uploader stores larger
 // ones.
-type Accepter struct {
+type Enqueuer struct {
 	Submit SubmitFunc
 	// Deliverer, if not nil, lets the queue return a call's first attempt in its response when the call need
 	// not wait. This edge then makes the attempt at once (ADR 17).
 	Deliverer *Deliverer
 }
 
-// Accept stores a call in the queue and returns its ID once the call is durable. It waits at most
-// AcceptTimeout. Any error after the ID was generated is a *RefusedError. If the idempotency key was already
-// used for the same request, Accept stores nothing and returns the ID of the first call.
-func (a Accepter) Accept(
+// Enqueue stores a call in the queue and returns its ID once the call is durable. It waits at most
+// AcceptTimeout. Any error after the ID was generated is a *EnqueueError. If the idempotency key was already
+// used for the same request, Enqueue stores nothing and returns the ID of the first call.
+func (a Enqueuer) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, opts message.CallOptions,
 ) (string, error) {
 	id, err := callid.New()
@@ -82,7 +82,7 @@ func (a Accepter) Accept(
 		return "", err
 	}
 	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+		return "", &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	payload, err := proto.Marshal(request)
 	if err != nil {
@@ -92,28 +92,28 @@ func (a Accepter) Accept(
 		return refuse(wire.Code_CODE_TOO_LARGE, false,
 			fmt.Errorf("the request with its headers takes %d bytes of at most %d", len(payload), wire.MaxPayload))
 	}
-	accept := newAccept(id, function, payload, opts)
+	accept := newAcceptOp(id, function, payload, opts)
 	if opts.IdempotencyKey != "" {
 		hash := message.Fingerprint(request)
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
-	return a.submitAccept(ctx, id, accept)
+	return a.submitAcceptOp(ctx, id, accept)
 }
 
-func newAccept(id callid.ID, function string, payload []byte, opts message.CallOptions) *wire.Accept {
+func newAcceptOp(id callid.ID, function string, payload []byte, opts message.CallOptions) *wire.Accept {
 	return &wire.Accept{
 		Id: id[:], Function: function, Payload: payload, Size: uint64(len(payload)),
 		DelayMs: ceilMilliseconds(opts.Delay), MaxAgeMs: ceilMilliseconds(opts.MaxAge),
 		KeepResultMs: ceilMilliseconds(opts.ResultTTL),
-		// From is the class of the caller, which selects the queue quota that the call counts against.
+		// CallerKind selects the queue quota that the call counts against.
 		CallerKind: opts.CallerKind, Workload: opts.Workload,
 	}
 }
 
-// submitAccept submits accept to the queue, and converts the outcome to a call ID or a *RefusedError.
-func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
+// submitAcceptOp submits accept to the queue, and converts the outcome to a call ID or a *EnqueueError.
+func (a Enqueuer) submitAcceptOp(ctx context.Context, id callid.ID, accept *wire.Accept) (string, error) {
 	refuse := func(code wire.Code, outcomeUnknown bool, err error) (string, error) {
-		return "", &RefusedError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
+		return "", &EnqueueError{id: id, code: code, outcomeUnknown: outcomeUnknown, err: err}
 	}
 	if a.Deliverer != nil && accept.GetParts() == 0 && accept.GetDelayMs() == 0 {
 		// With a nonzero RunSession, this edge offers to make the call's first attempt itself.
@@ -135,7 +135,7 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 		if attempt != nil {
 			attempt.Payload, attempt.Size = accept.GetPayload(), uint64(len(accept.GetPayload()))
 		}
-		a.Deliverer.ResolveFirstAttempt(id, session, attempt)
+		a.Deliverer.StartOrCancelFirstAttempt(id, session, attempt)
 	}
 	switch {
 	case errors.Is(err, queueclient.ErrFull):
@@ -155,7 +155,7 @@ func (a Accepter) submitAccept(ctx context.Context, id callid.ID, accept *wire.A
 		return id.String(), nil
 	case wire.Code_CODE_CONFLICT, wire.Code_CODE_INVALID, wire.Code_CODE_TOO_LARGE, wire.Code_CODE_FULL,
 		wire.Code_CODE_UNAVAILABLE:
-		return "", &RefusedError{
+		return "", &EnqueueError{
 			id: id, code: code, reason: result.GetReason(),
 			err: fmt.Errorf("the queue answered %v: %s", code, result.GetDetail()),
 		}

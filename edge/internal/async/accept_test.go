@@ -36,7 +36,7 @@ func TestAcceptStoresCompleteRequest(t *testing.T) {
 			Method: "POST", Path: "/a%20b", Query: "x", Body: make([]byte, size),
 			Headers: []*wire.Header{{Name: "A", Values: []string{"b"}}},
 		}
-		idText, err := Accepter{Submit: q.newClient().Do}.Accept(t.Context(), "f", request, message.CallOptions{})
+		idText, err := Enqueuer{Submit: q.newClient().Do}.Enqueue(t.Context(), "f", request, message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -60,11 +60,11 @@ func TestAcceptForwardsCallOptions(t *testing.T) {
 	t.Parallel()
 	var got *wire.Accept
 	originalID, _ := callid.New()
-	a := Accepter{Submit: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
+	a := Enqueuer{Submit: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 		got = op.GetAccept()
 		return &wire.OpResult{Code: wire.Code_CODE_OK, Repeated: true, Id: originalID[:]}, nil
 	}}
-	id, err := a.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{
+	id, err := a.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{
 		Delay: time.Nanosecond, MaxAge: time.Hour, ResultTTL: 90 * time.Second, IdempotencyKey: "k",
 	})
 	if err != nil || id != originalID.String() {
@@ -108,8 +108,8 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 		"client: unknown":     {failWith(fmt.Errorf("x: %w", queueclient.ErrOutcomeUnknown)), wire.Code_CODE_UNKNOWN, true},
 		"client: other error": {failWith(errFake), wire.Code_CODE_UNKNOWN, true},
 	} {
-		_, err := Accepter{Submit: c.submit}.Accept(t.Context(), "f", postRequest("/"), message.CallOptions{})
-		var refused *RefusedError
+		_, err := Enqueuer{Submit: c.submit}.Enqueue(t.Context(), "f", postRequest("/"), message.CallOptions{})
+		var refused *EnqueueError
 		if !errors.As(err, &refused) {
 			t.Errorf("%s: %v", name, err)
 			continue
@@ -119,9 +119,9 @@ func TestAcceptMapsFailuresToRefusedError(t *testing.T) {
 			t.Errorf("%s: code %v, unknown %v, id %q", name, refused.Code(), refused.OutcomeUnknown(), refused.ID())
 		}
 	}
-	_, err := Accepter{Submit: respondWith(wire.Code_CODE_OK)}.Accept(t.Context(), "f",
+	_, err := Enqueuer{Submit: respondWith(wire.Code_CODE_OK)}.Enqueue(t.Context(), "f",
 		&wire.StoredRequest{Body: make([]byte, wire.MaxPayload+1)}, message.CallOptions{})
-	var refused *RefusedError
+	var refused *EnqueueError
 	if !errors.As(err, &refused) || refused.Code() != wire.Code_CODE_TOO_LARGE || refused.OutcomeUnknown() {
 		t.Errorf("over the limit: %v", err)
 	}

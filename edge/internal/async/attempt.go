@@ -14,15 +14,15 @@ import (
 // attemptKey identifies one attempt of a call. The edge can briefly track two attempts of the same call, if
 // the queue assigns the new one before it withdraws the old one.
 type attemptKey struct {
-	id    callid.ID
-	fence uint64 // fencing token, with which the queue rejects the results of superseded attempts
+	id           callid.ID
+	fencingToken uint64 // lets the queue reject the results of superseded attempts
 }
 
 func newAttemptKey(id []byte, fence uint64) (attemptKey, bool) {
 	if len(id) != len(callid.ID{}) {
 		return attemptKey{}, false
 	}
-	return attemptKey{id: callid.ID(id), fence: fence}, true
+	return attemptKey{id: callid.ID(id), fencingToken: fence}, true
 }
 
 // attempt is the state of one attempt, from the message with which the queue assigns it to this edge (the
@@ -57,15 +57,16 @@ func newHeartbeat(
 	return heartbeat
 }
 
-// listAttempts lists the attempts for the queue. It includes, with fence 0, the calls that this edge is
-// submitting and whose first attempt may come back in the queue's response.
+// listAttempts returns one wire.Held entry for each attempt that this edge holds. It includes, with a fencing
+// token of 0, the calls that this edge is submitting and whose first attempt may come back in the queue's
+// response.
 func listAttempts(attempts map[attemptKey]*attempt, expectedFirstAttempts map[callid.ID]struct{}) []*wire.Held {
 	list := make([]*wire.Held, 0, len(attempts)+len(expectedFirstAttempts))
 	for id := range expectedFirstAttempts {
 		list = append(list, &wire.Held{Id: id[:]})
 	}
 	for k := range attempts {
-		list = append(list, &wire.Held{Id: k.id[:], Fence: k.fence})
+		list = append(list, &wire.Held{Id: k.id[:], Fence: k.fencingToken})
 	}
 	return list
 }
@@ -74,7 +75,7 @@ func (k attemptKey) hash() uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write(k.id[:]) // a hash never fails
 	var fence [8]byte
-	binary.BigEndian.PutUint64(fence[:], k.fence)
+	binary.BigEndian.PutUint64(fence[:], k.fencingToken)
 	_, _ = h.Write(fence[:])
 	return h.Sum64()
 }

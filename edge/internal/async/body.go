@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// streamedBodyMemory estimates the memory, in bytes, that a body needs while it is streamed from the queue to
+// streamedBodyMemoryBytes estimates the memory, in bytes, that a body needs while it is streamed from the queue to
 // a function.
-const streamedBodyMemory = 1 << 20
+const streamedBodyMemoryBytes = 1 << 20
 
 var errChecksum = errors.New("the stored body does not match its checksum")
 

@@ -72,17 +72,17 @@ type Options struct {
 	Replicas       *replica.Set
 	Transport      upstream.Transport // reaches the replicas
 	Log            *slog.Logger
-	Tracer         *tracing.Tracer // nil disables tracing
-	RecentAttempts *recent.Log     // records recent attempts
+	Tracer         *tracing.Tracer    // nil disables tracing
+	RecentAttempts *recent.AttemptLog // records recent attempts
 }
 
-// Deliverer maintains this edge's session with the queue, and makes the attempts that the queue grants to it.
-// Create it with New and call Run once.
+// Deliverer delivers async calls to replicas. It maintains this edge's session with the queue, and makes the
+// delivery attempts that the queue's leader assigns (grants) to it. Create it with New and call Run once.
 type Deliverer struct {
 	opts              Options
 	incarnation       string
 	transport         message.Transport
-	responseBudget    *message.Budget // memory for kept responses, until the queue has stored them
+	responseBudget    *message.Budget // memory for function responses, until the queue has stored them
 	attemptGoroutines sync.WaitGroup
 
 	acceptTimeouts        timeoutContextCache // for submissions whose response may carry the first attempt
@@ -92,7 +92,8 @@ type Deliverer struct {
 	expectedFirstAttempts map[callid.ID]struct{} // calls being submitted whose response may carry the first attempt
 	payloadBytes          int64                  // payload size of the held attempts
 	unsentResults         []*attempt             // attempts whose result is still to be sent on this connection
-	// results that the leader could not record; resent with the next heartbeat
+	// resultsToResend holds the attempts whose result the leader could not record. They are resent with the
+	// next heartbeat.
 	resultsToResend []*attempt
 	rejections      []*wire.TryResult // unsent results for grants that were rejected, and so never held
 	session         uint64            // 0 until the first welcome
@@ -100,7 +101,7 @@ type Deliverer struct {
 	conn            *connection       // nil while disconnected
 	draining        bool
 	drained         chan struct{} // during a drain, closed once no attempt is held
-	// by function; signaled when its function table entry changes
+	// functionWatchers holds, by function name, the signals to send when the function's table entry changes.
 	functionWatchers map[string]map[notify.Signal]struct{}
 }
 
@@ -144,7 +145,7 @@ func (d *Deliverer) Session(ctx context.Context) (uint64, error) {
 // State is a snapshot of a Deliverer, for status pages and metrics.
 type State struct {
 	Session      uint64 // 0 if there is none yet
-	Node         string // the connected queue node; empty while disconnected
+	QueueNode    string // the connected queue node; empty while disconnected
 	HeldAttempts int    // number of held attempts
 	PayloadBytes int64  // size of their payloads
 }
@@ -155,7 +156,7 @@ func (d *Deliverer) State() State {
 	defer d.mu.Unlock()
 	s := State{Session: d.session, HeldAttempts: len(d.heldAttempts), PayloadBytes: d.payloadBytes}
 	if d.conn != nil {
-		s.Node = d.conn.nodeName
+		s.QueueNode = d.conn.nodeName
 	}
 	return s
 }
@@ -264,7 +265,7 @@ func (d *Deliverer) newConnection(stream Stream, node string) (*connection, *wir
 	defer d.mu.Unlock()
 	for _, a := range d.heldAttempts {
 		if a.isPayloadIncomplete() {
-			d.setResultLocked(a, releasedResult(a, "the stream broke while the request came"))
+			d.setResultLocked(a, notAttemptedResult(a, "the stream broke while the request came"))
 		}
 	}
 	d.unsentResults, d.resultsToResend = nil, nil // all results are sent again
@@ -416,7 +417,7 @@ func (d *Deliverer) drain(cancelAttempts func()) {
 	drained := d.drained
 	for _, a := range d.heldAttempts {
 		if a.isPayloadIncomplete() {
-			d.setResultLocked(a, releasedResult(a, "the edge takes no more calls"))
+			d.setResultLocked(a, notAttemptedResult(a, "the edge takes no more calls"))
 		}
 	}
 	if len(d.heldAttempts) == 0 {

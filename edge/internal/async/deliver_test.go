@@ -56,7 +56,7 @@ func TestHelloHeartbeatAndCapacity(t *testing.T) {
 		t.Errorf("list %v", h)
 	}
 	if got := edge.State(); got.Session != 41 || got.HeldAttempts != 1 || got.PayloadBytes != int64(grant.GetSize()) ||
-		got.Node == "" {
+		got.QueueNode == "" {
 		t.Errorf("state %+v", got)
 	}
 }
@@ -89,7 +89,7 @@ func TestAttemptCarriesRequestAndAttemptHeaders(t *testing.T) {
 			}
 			grant := newGrant(t, uint64(attempt), request)
 			grant.TryNumber = attempt
-			copy(grant.GetId(), []byte{0x01, 0x7f, 0x22, 0xe2, 0x79, 0xb0}) // the time of RFC 9562's example
+			copy(grant.GetId(), []byte{0x01, 0x7f, 0x22, 0xe2, 0x79, 0xb0}) // the UUIDv7 timestamp of RFC 9562's example
 			stream.sendGrant(grant)
 			got := mustReceive(t, "the call", calls)
 			if got.method != method || got.uri != "/a%2Fb/?q=%20" || got.body != string(request.GetBody()) ||
@@ -174,6 +174,7 @@ func TestRefusedConnectionCountsAsAttempt(t *testing.T) {
 	checkResult(t, stream.awaitResult(), grant, outcomeNoResponse, 0, "connection refused")
 }
 
+// A released attempt is given back to the queue without counting against the call's attempts.
 func TestAttemptIsReleasedWhenBusyReplicaBecomesUnready(t *testing.T) {
 	t.Parallel()
 	queue := newFakeQueue(t)
@@ -274,7 +275,7 @@ func TestResultIsResentUntilAcknowledged(t *testing.T) {
 	checkResult(t, secondStream.awaitResult(), fastGrant, outcomeResponded, 200, "")
 	secondStream.sendGrant(fastGrant) // duplicate grant: the result is resent, the function is not called again
 	checkResult(t, secondStream.awaitResult(), fastGrant, outcomeResponded, 200, "")
-	// not recorded, so it is resent
+	// CODE_UNKNOWN means that the queue may not have recorded the result, so it is resent.
 	secondStream.sendAck(&wire.TryResult{Id: fastGrant.GetId(), Fence: 1}, wire.Code_CODE_UNKNOWN)
 	checkResult(t, secondStream.awaitResult(), fastGrant, outcomeResponded, 200, "")
 	secondStream.sendAck(&wire.TryResult{Id: fastGrant.GetId(), Fence: 1}, wire.Code_CODE_OK)
@@ -335,7 +336,7 @@ func TestWithdrawCancelsAttemptWithoutResult(t *testing.T) {
 			Down: &wire.DeliverDown_Withdraw{Withdraw: &wire.Withdraw{Id: grant.GetId(), Fence: fence, Reason: "callback came"}},
 		})
 	}
-	withdraw(99) // wrong fence, so it is ignored
+	withdraw(99) // wrong fencing token, so it is ignored
 	withdraw(1)
 	mustReceive(t, "the end of the call", callCanceled)
 	next := newGrant(t, 2, postRequest("/next"))

@@ -10,7 +10,7 @@ import (
 // wire.Accept.RunSession. It returns 0 and does nothing if the edge has no capacity or is not connected to
 // the queue.
 //
-// Until ResolveFirstAttempt is called, the edge includes the call when it lists its attempts for the queue,
+// Until StartOrCancelFirstAttempt is called, the edge includes the call when it lists its attempts for the queue,
 // so that the queue does not consider the attempt lost while its response to the submission is in transit.
 func (d *Deliverer) ExpectFirstAttempt(id callid.ID) (session uint64) {
 	d.mu.Lock()
@@ -23,15 +23,15 @@ func (d *Deliverer) ExpectFirstAttempt(id callid.ID) (session uint64) {
 	return d.session
 }
 
-// ResolveFirstAttempt must be called with the result of each ExpectFirstAttempt that returned a session. If
+// StartOrCancelFirstAttempt must be called with the result of each ExpectFirstAttempt that returned a session. If
 // the queue's response assigned the first attempt to this edge, grant is that assignment and the attempt
 // starts. Otherwise grant is nil.
-func (d *Deliverer) ResolveFirstAttempt(id callid.ID, session uint64, grant *wire.Grant) {
+func (d *Deliverer) StartOrCancelFirstAttempt(id callid.ID, session uint64, grant *wire.Grant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.expectedFirstAttempts, id)
 	if grant == nil || session != d.session { // the queue has reassigned the old session's attempts
 		return
 	}
-	d.admitGrantLocked(grant)
+	d.acceptGrantLocked(grant)
 }

@@ -48,7 +48,7 @@ func TestFirstAttemptIsMadeFromMemory(t *testing.T) {
 	for _, bodySize := range []int{4, wire.MaxFrame + 10} {
 		request := postRequest("/x")
 		request.Body = make([]byte, bodySize)
-		id, err := Accepter{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}.Accept(t.Context(), "f", request,
+		id, err := Enqueuer{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}.Enqueue(t.Context(), "f", request,
 			message.CallOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -93,7 +93,7 @@ func TestExpectedCallIsListedAsHeld(t *testing.T) {
 	}
 	reconnected.sendWelcome(6) // a new session: the grants of the old one were reassigned
 	reconnected.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() })
-	edge.ResolveFirstAttempt(id, 5, &wire.Grant{Id: id[:], Function: "f", Fence: 9, Replica: "r"})
+	edge.StartOrCancelFirstAttempt(id, 5, &wire.Grant{Id: id[:], Function: "f", Fence: 9, Replica: "r"})
 	reconnected.sendMessage(&wire.DeliverDown{Down: &wire.DeliverDown_ListHeld{ListHeld: &wire.ListHeld{}}})
 	if h := reconnected.awaitHeartbeat(func(h *wire.HeldHeartbeat) bool { return h.GetListed() }); len(h.GetHeld()) != 0 {
 		t.Errorf("an attempt of the lost session is still held: %v", h)
@@ -113,7 +113,7 @@ func TestFirstAttemptIsRequestedOnlyWhenPossible(t *testing.T) {
 	edge := startEdge(t, queue, func(o *Options) { o.MaxAttempts = 1 })
 	acceptAndGetOfferedSession := func(o message.CallOptions) uint64 {
 		t.Helper()
-		if _, err := (Accepter{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}).Accept(t.Context(), "f",
+		if _, err := (Enqueuer{Submit: queue.newClient().Do, Deliverer: edge.Deliverer}).Enqueue(t.Context(), "f",
 			postRequest("/"),
 			o); err != nil {
 			t.Fatal(err)

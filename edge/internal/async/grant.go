@@ -27,7 +27,7 @@ func (d *Deliverer) handleMessage(c *connection, received *wire.DeliverDown) {
 		d.wakeWriterLocked()
 		d.mu.Unlock()
 	case *wire.DeliverDown_Slots: // a new assignment of concurrency slots for sync calls
-		d.opts.Replicas.ApplySlotOrder(m.Slots)
+		d.opts.Replicas.ApplySlotAssignment(m.Slots)
 		c.slotsVersion.Store(m.Slots.GetVersion())
 	case *wire.DeliverDown_Welcome:
 		d.handleWelcome(c, m.Welcome)
@@ -37,12 +37,12 @@ func (d *Deliverer) handleMessage(c *connection, received *wire.DeliverDown) {
 func (d *Deliverer) handleGrant(grant *wire.Grant) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.admitGrantLocked(grant)
+	d.acceptGrantLocked(grant)
 }
 
-// admitGrantLocked adds the granted attempt to d.heldAttempts, or rejects it. An admitted attempt starts at
+// acceptGrantLocked adds the granted attempt to d.heldAttempts, or rejects it. An admitted attempt starts at
 // once if its payload is complete. d.mu must be held.
-func (d *Deliverer) admitGrantLocked(grant *wire.Grant) {
+func (d *Deliverer) acceptGrantLocked(grant *wire.Grant) {
 	key, ok := newAttemptKey(grant.GetId(), grant.GetFence())
 	if !ok {
 		d.opts.Log.Error("received a grant with an invalid call ID", "fn", grant.GetFunction())
@@ -58,16 +58,17 @@ func (d *Deliverer) admitGrantLocked(grant *wire.Grant) {
 	a := &attempt{attemptKey: key, grant: grant, payloadSize: int64(max(grant.GetSize(), uint64(len(grant.GetPayload()))))}
 	hasFullPayload := int64(len(grant.GetPayload())) == a.payloadSize
 	if grant.GetBodySize() > 0 { // the body is streamed from the queue during the attempt
-		a.payloadSize, hasFullPayload = int64(len(grant.GetPayload()))+streamedBodyMemory, true
+		a.payloadSize, hasFullPayload = int64(len(grant.GetPayload()))+streamedBodyMemoryBytes, true
 	}
 	switch {
 	case d.draining || d.opts.MaxAttempts == 0:
-		d.rejectGrantLocked(releasedResult(a, "the edge takes no more calls"))
+		d.rejectGrantLocked(notAttemptedResult(a, "the edge takes no more calls"))
 		return
 	case len(d.heldAttempts) >= 2*int(d.opts.MaxAttempts): // the leader is ignoring our capacity
-		d.rejectGrantLocked(releasedResult(a, "the edge holds too many calls"))
+		d.rejectGrantLocked(notAttemptedResult(a, "the edge holds too many calls"))
 		return
-	case a.payloadSize > wire.MaxPayload+streamedBodyMemory || a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
+	case a.payloadSize > wire.MaxPayload+streamedBodyMemoryBytes ||
+		a.payloadSize > wire.MaxPayload && grant.GetBodySize() == 0:
 		d.rejectGrantLocked(noResponseResult(a, "the stored request is larger than an edge takes"))
 		return
 	}
@@ -94,7 +95,7 @@ func (d *Deliverer) handleGrantFrame(frame *wire.GrantFrame) {
 	}
 	if frame.GetOffset() != uint64(len(a.partialPayload)) ||
 		int64(len(a.partialPayload)+len(frame.GetData())) > a.payloadSize {
-		d.setResultLocked(a, releasedResult(a, "the pieces of the request do not fit together"))
+		d.setResultLocked(a, notAttemptedResult(a, "the pieces of the request do not fit together"))
 		return
 	}
 	a.partialPayload = append(a.partialPayload, frame.GetData()...)

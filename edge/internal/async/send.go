@@ -46,16 +46,16 @@ func (d *Deliverer) runAttempt(
 	ctx context.Context, a *attempt, payload []byte, responseMemory *message.Reservation,
 ) *wire.TryResult {
 	grant := a.grant
-	lease, ok := d.reserveReplica(ctx, grant.GetFunction(), grant.GetReplica())
+	lease, ok := d.leaseReplica(ctx, grant.GetFunction(), grant.GetReplica())
 	if !ok {
-		return releasedResult(a, "the replica takes no calls as this edge sees it")
+		return notAttemptedResult(a, "the replica takes no calls as this edge sees it")
 	}
 	defer lease.End()
 	// Just after the set of watched namespaces has changed, the function name may refer to a different
 	// Kubernetes workload on this edge than it did when the call was accepted.
 	acceptedWorkload, currentWorkload := grant.GetWorkload(), lease.Function.Record().GetWorkload()
 	if acceptedWorkload != "" && currentWorkload != "" && acceptedWorkload != currentWorkload {
-		return releasedResult(a, "the function is another workload as this edge sees it")
+		return notAttemptedResult(a, "the function is another workload as this edge sees it")
 	}
 	var request wire.StoredRequest
 	if err := proto.Unmarshal(payload, &request); err != nil {
@@ -64,7 +64,7 @@ func (d *Deliverer) runAttempt(
 	}
 	attemptIndex := max(grant.GetTryNumber(), 1) - 1 // functions count from 0, the queue from 1
 	extraHeaders := http.Header{
-		message.HeaderElementID: {a.id.String()},
+		message.HeaderCallID: {a.id.String()},
 		message.HeaderLastTry: {strconv.FormatBool(grant.GetMaxTries() > 0 &&
 			grant.GetTryNumber() >= grant.GetMaxTries())},
 		message.HeaderTryNumber:  {strconv.FormatUint(uint64(attemptIndex), 10)},
@@ -76,7 +76,7 @@ func (d *Deliverer) runAttempt(
 	startedAt := time.Now()
 	result := d.sendRequest(ctx, a, lease, &request, extraHeaders, responseMemory)
 	duration := time.Since(startedAt)
-	lease.Function.Calls.Record(counters.Async, counters.ClassOf(int(result.GetStatus())), duration)
+	lease.Function.Calls.Record(counters.Async, counters.StatusClassOf(int(result.GetStatus())), duration)
 	if !errors.Is(ctx.Err(), context.Canceled) { // canceled means withdrawn or shutting down
 		lease.Function.Outcomes.RecordAttempt(int(result.GetStatus()), duration)
 	}
@@ -106,11 +106,11 @@ func (d *Deliverer) sendRequest(
 			lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		}
 		if message.IsDialError(err) && lease.Function.HasWorkers() {
-			return releasedResult(a, "the worker has left its edge, or cannot be reached")
+			return notAttemptedResult(a, "the worker has left its edge, or cannot be reached")
 		}
 		if dialErr, ok := errors.AsType[*upstream.DialError](err); ok && dialErr.Timeout() && !lease.Usable() {
 			// A single-threaded server may be too busy to answer its health checks as well.
-			return releasedResult(a, "the replica was busy, and ceased to be ready before it took the connection")
+			return notAttemptedResult(a, "the replica was busy, and ceased to be ready before it took the connection")
 		}
 		if errors.Is(context.Cause(ctx), errStopped) {
 			return noResponseResult(a, errStopped.Error())
@@ -133,16 +133,16 @@ func (d *Deliverer) sendRequest(
 	return result
 }
 
-// reserveReplica leases the named replica for an attempt. If this edge does not see the replica as ready yet,
+// leaseReplica leases the named replica for an attempt. If this edge does not see the replica as ready yet,
 // it waits up to maxFunctionTableLag, unless the replica is draining or gone.
-func (d *Deliverer) reserveReplica(ctx context.Context, function, replicaName string) (*replica.Lease, bool) {
+func (d *Deliverer) leaseReplica(ctx context.Context, function, replicaName string) (*replica.Lease, bool) {
 	changed, stop := d.watchFunction(function)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, maxFunctionTableLag)
 	defer cancel()
 	for {
 		if f, ok := d.opts.Replicas.Get(function); ok {
-			if lease, ok := f.Reserve(replicaName, load.Delivery); ok {
+			if lease, ok := f.TryLeaseNamedReplica(replicaName, load.Delivery); ok {
 				return lease, true
 			}
 			if isDrainingOrGone(f, replicaName) {
@@ -195,12 +195,12 @@ func (d *Deliverer) watchFunction(function string) (changed <-chan struct{}, sto
 }
 
 func newResult(a *attempt, outcome wire.TryOutcome, reason string) *wire.TryResult {
-	return &wire.TryResult{Id: a.id[:], Fence: a.fence, Outcome: outcome, Error: reason}
+	return &wire.TryResult{Id: a.id[:], Fence: a.fencingToken, Outcome: outcome, Error: reason}
 }
 
-// releasedResult returns a result that gives the attempt back to the queue because nothing was sent to the
+// notAttemptedResult returns a result that gives the attempt back to the queue because nothing was sent to the
 // function. It does not count against the call's maximum number of attempts.
-func releasedResult(a *attempt, reason string) *wire.TryResult {
+func notAttemptedResult(a *attempt, reason string) *wire.TryResult {
 	return newResult(a, wire.TryOutcome_TRY_OUTCOME_RELEASED, reason)
 }
 

@@ -62,9 +62,9 @@ type Body interface {
 	SetReadTimeout(t time.Duration)
 }
 
-// Accept is like Accepter.Accept, but reads the request body from body. If reading fails, it returns that
+// Enqueue is like Enqueuer.Enqueue, but reads the request body from body. If reading fails, it returns that
 // error and no call is stored.
-func (u *Uploader) Accept(
+func (u *Uploader) Enqueue(
 	ctx context.Context, function string, request *wire.StoredRequest, body Body, opts message.CallOptions,
 ) (string, error) {
 	id, err := callid.New()
@@ -74,16 +74,16 @@ func (u *Uploader) Accept(
 	payload, err := proto.Marshal(request)
 	switch {
 	case err != nil:
-		return "", &RefusedError{id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err)}
+		return "", &EnqueueError{id: id, code: wire.Code_CODE_INVALID, err: fmt.Errorf("encoding the request: %w", err)}
 	case len(payload) > wire.MaxFrame:
-		return "", &RefusedError{
+		return "", &EnqueueError{
 			id: id, code: wire.Code_CODE_TOO_LARGE,
 			err: fmt.Errorf("the request without its body takes %d bytes of at most %d", len(payload), wire.MaxFrame),
 		}
 	}
 	session, err := u.awaitSession(ctx)
 	if err != nil {
-		return "", &RefusedError{
+		return "", &EnqueueError{
 			id: id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("this edge has no session with the queue yet: %w", err),
 		}
 	}
@@ -95,14 +95,14 @@ func (u *Uploader) Accept(
 		up.abortUpload(ctx)
 		return "", err
 	}
-	accept := newAccept(id, function, payload, opts)
+	accept := newAcceptOp(id, function, payload, opts)
 	accept.Parts, accept.BodySize, accept.BodySum = up.partCount, up.bytesRead, up.checksum.Sum32()
 	if opts.IdempotencyKey != "" {
 		hash := message.FingerprintStreamed(request, up.bytesRead, [sha256.Size]byte(up.bodyHash.Sum(nil)))
 		accept.IdempotencyKey, accept.RequestHash, accept.Caller = opts.IdempotencyKey, hash[:], opts.Caller[:]
 	}
-	callID, err := Accepter{Submit: u.Submit}.submitAccept(ctx, id, accept)
-	var refused *RefusedError
+	callID, err := Enqueuer{Submit: u.Submit}.submitAcceptOp(ctx, id, accept)
+	var refused *EnqueueError
 	if errors.As(err, &refused) && !refused.outcomeUnknown {
 		up.abortUpload(ctx)
 	}
@@ -115,7 +115,7 @@ var ErrQueueFull = errors.New("the queue has no room for the file")
 // UploadFile uploads body in parts and then calls createFile, which must tell the queue to create the file
 // from them. Parts that remain unused are dropped. If needsHash is set, the upload includes the SHA-256 of
 // the body, which is needed with an idempotency key. The error is ErrQueueFull (with the size so far), a
-// *RefusedError, or a read error.
+// *EnqueueError, or a read error.
 func (u *Uploader) UploadFile(
 	ctx context.Context, body Body, needsHash bool, createFile func(*wire.DataUpload),
 ) (size uint64, err error) {
@@ -129,7 +129,7 @@ func (u *Uploader) UploadFile(
 	}
 	defer up.abortUpload(ctx)
 	err = up.sendParts(ctx, body)
-	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.code == wire.Code_CODE_FULL {
+	if refused, ok := errors.AsType[*EnqueueError](err); ok && refused.code == wire.Code_CODE_FULL {
 		return up.bytesRead, ErrQueueFull
 	} else if err != nil {
 		return up.bytesRead, err
@@ -229,7 +229,7 @@ func readPart(data []byte, body io.Reader) (n int, err error) {
 }
 
 // storePart submits one part. If the queue rejects it because it overtook the previous part, storePart waits for
-// previousStored and submits it again. The error is a *RefusedError.
+// previousStored and submits it again. The error is a *EnqueueError.
 func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, previousStored <-chan struct{}) error {
 	ctx, stop := context.WithTimeout(ctx, partSubmitTimeout)
 	defer stop()
@@ -252,7 +252,7 @@ func (u *upload) storePart(ctx context.Context, partNumber uint32, data []byte, 
 		case errors.Is(err, queueclient.ErrNoLeader) && ctx.Err() == nil:
 			continue // keep waiting for a leader until partSubmitTimeout
 		}
-		refusal := &RefusedError{
+		refusal := &EnqueueError{
 			id: u.id, code: wire.Code_CODE_UNAVAILABLE, err: fmt.Errorf("part %d of the body: %w", partNumber, err),
 		}
 		switch {

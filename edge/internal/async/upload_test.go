@@ -89,7 +89,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 		queue := &fakeUploadQueue{}
 		sent := patternBytes(size)
 		request := &wire.StoredRequest{Method: "POST", Path: "/x"}
-		idText, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", request,
+		idText, err := NewUploader(queue.submit, fixedSession).Enqueue(t.Context(), "f", request,
 			testBody{iotest.HalfReader(bytes.NewReader(sent))}, message.CallOptions{IdempotencyKey: "k", ResultTTL: time.Hour})
 		if err != nil {
 			t.Fatal(err)
@@ -112,7 +112,7 @@ func TestUploadStoresCompleteBody(t *testing.T) {
 // Two parts are in flight at once, on connections that do not preserve their order.
 func TestOutOfOrderPartIsResent(t *testing.T) {
 	t.Parallel()
-	// The client reports ErrUnknown if a retried part is rejected.
+	// The client reports ErrOutcomeUnknown if a retried part is rejected.
 	for _, rejectErr := range []error{nil, queueclient.ErrOutcomeUnknown} {
 		queue := &fakeUploadQueue{}
 		secondPartArrived := make(chan struct{})
@@ -133,7 +133,7 @@ func TestOutOfOrderPartIsResent(t *testing.T) {
 			return nil, nil
 		}
 		sent := patternBytes(4 * wire.PartSize)
-		if _, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+		if _, err := NewUploader(queue.submit, fixedSession).Enqueue(t.Context(), "f", postRequest("/"),
 			testBody{bytes.NewReader(sent)}, message.CallOptions{}); err != nil || !bytes.Equal(queue.stored, sent) {
 			t.Errorf("%d bytes of %d: %v", len(queue.stored), len(sent), err)
 		}
@@ -164,7 +164,7 @@ func TestPartsInFlightAreLimitedPerEdge(t *testing.T) {
 	var uploads sync.WaitGroup
 	for range 5 {
 		uploads.Go(func() {
-			if _, err := u.Accept(t.Context(), "f", postRequest("/"),
+			if _, err := u.Enqueue(t.Context(), "f", postRequest("/"),
 				testBody{bytes.NewReader(patternBytes(6 * wire.PartSize))}, message.CallOptions{}); err != nil {
 				t.Error(err)
 			}
@@ -212,9 +212,9 @@ func TestFailedUploadIsAborted(t *testing.T) {
 		"no session": {newBody(), nil, noSession, wire.Code_CODE_UNAVAILABLE, 0},
 	} {
 		queue := &fakeUploadQueue{intercept: c.intercept}
-		_, err := NewUploader(queue.submit, c.session).Accept(t.Context(), "f", postRequest("/"), testBody{c.body},
+		_, err := NewUploader(queue.submit, c.session).Enqueue(t.Context(), "f", postRequest("/"), testBody{c.body},
 			message.CallOptions{})
-		var refused *RefusedError
+		var refused *EnqueueError
 		switch isRefused := errors.As(err, &refused); {
 		case c.code == 0 && (isRefused || !errors.Is(err, errRead)), c.code != 0 &&
 			(!isRefused || refused.Code() != c.code || refused.OutcomeUnknown()):
@@ -237,7 +237,7 @@ func TestUploadIsAbortedWhenCallerDisconnects(t *testing.T) {
 		cancel()
 		_ = bodyWriter.CloseWithError(context.Canceled)
 	}()
-	if _, err := NewUploader(queue.submit, fixedSession).Accept(ctx, "f", postRequest("/"), testBody{bodyReader},
+	if _, err := NewUploader(queue.submit, fixedSession).Enqueue(ctx, "f", postRequest("/"), testBody{bodyReader},
 		message.CallOptions{}); err == nil || queue.dropCount != 1 {
 		t.Errorf("%v, %d drops", err, queue.dropCount)
 	}
@@ -261,9 +261,9 @@ func TestUploadIsAbortedOnlyIfAcceptDefinitelyFailed(t *testing.T) {
 			}
 			return nil, nil
 		}}
-		_, err := NewUploader(queue.submit, fixedSession).Accept(t.Context(), "f", postRequest("/"),
+		_, err := NewUploader(queue.submit, fixedSession).Enqueue(t.Context(), "f", postRequest("/"),
 			testBody{bytes.NewReader(patternBytes(10))}, message.CallOptions{})
-		var refused *RefusedError
+		var refused *EnqueueError
 		if !errors.As(err, &refused) || refused.OutcomeUnknown() != c.wantOutcomeUnknown ||
 			(queue.dropCount == 0) != c.wantOutcomeUnknown {
 			t.Errorf("%v %v: %v, %d drops", c.result, c.err, err, queue.dropCount)
@@ -357,7 +357,8 @@ func TestTruncatedBodyCreatesNeitherCallNorFile(t *testing.T) {
 	}
 	queue := &fakeUploadQueue{}
 	u := NewUploader(queue.submit, fixedSession)
-	if _, err := u.Accept(t.Context(), "f", &wire.StoredRequest{}, newTruncatedBody(), message.CallOptions{}); err == nil {
+	if _, err := u.Enqueue(t.Context(), "f", &wire.StoredRequest{}, newTruncatedBody(),
+		message.CallOptions{}); err == nil {
 		t.Errorf("the call was accepted: %v", queue.accept)
 	}
 	_, err := u.UploadFile(t.Context(), newTruncatedBody(), false, func(uploaded *wire.DataUpload) {

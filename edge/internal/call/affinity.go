@@ -18,12 +18,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// affinityCookie is the name of the cookie that binds a caller to a replica. Its value is a replicaToken. It
-// is used if the annotation SlimFaas/SessionAffinity is "cookie".
+// affinityCookie is the name of the cookie that binds a caller to a replica (a sticky session). Its value is
+// a replicaToken. It is used if the annotation SlimFaas/SessionAffinity is "cookie".
 const affinityCookie = "slimfaas-replica"
 
-// With header affinity, the function names its sessions in a header of its own. The edge prefixes that
-// header's value with a replicaToken and tokenSeparator in responses, and removes the prefix from requests.
+// With header affinity, the function returns its session ID in a header, which the caller sends back. The
+// edge prefixes that header's value with a replicaToken and tokenSeparator in responses, and removes the
+// prefix from requests.
 const (
 	tokenLength    = 16
 	tokenSeparator = "~"
@@ -93,8 +94,8 @@ func (a *affinity) pickReplica(info *httpapi.RequestInfo) *replica.Replica {
 	return bestReplica
 }
 
-// reservePollInterval is the interval between attempts to reserve a replica that is at its concurrency limit.
-const reservePollInterval = 20 * time.Millisecond
+// leasePollInterval is the interval between attempts to lease a replica that is at its concurrency limit.
+const leasePollInterval = 20 * time.Millisecond
 
 // leaseReplica leases the caller's replica, waiting up to timeout if it is at its concurrency limit. It
 // returns false if there is no such replica, it goes away, or the wait ends.
@@ -109,13 +110,13 @@ func (a *affinity) leaseReplica(
 		if target == nil || len(info.Function.PendingDependencies()) > 0 {
 			return nil, false // the call falls back to waiting for any replica
 		}
-		if lease, ok := info.Function.Reserve(target.Name, load.Sync); ok {
+		if lease, ok := info.Function.TryLeaseNamedReplica(target.Name, load.Sync); ok {
 			return lease, true
 		}
 		if time.Since(startedAt) >= timeout {
 			return nil, false
 		}
-		if !notify.Sleep(ctx, reservePollInterval) {
+		if !notify.Sleep(ctx, leasePollInterval) {
 			return nil, false
 		}
 	}

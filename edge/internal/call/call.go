@@ -74,7 +74,7 @@ func (h *Handler) TryBeginCall(r *http.Request, info *httpapi.RequestInfo) (prox
 	if sessionAffinity == nil {
 		lease, ok = wake.TryAcquire(info.Function)
 	} else {
-		info.MarkModified() // the affinity token may have been removed from the header
+		info.DisableRequestReuse() // parseAffinity may have edited the request's header
 		lease, ok = sessionAffinity.leaseReplica(r.Context(), info, 0)
 	}
 	if !ok {
@@ -92,15 +92,15 @@ func (h *Handler) ContinueCall(
 
 // shouldWake reports whether a request wakes its function and keeps it awake.
 func shouldWake(r *http.Request, info *httpapi.RequestInfo) bool {
-	loadKind := r.Method
+	methodOrWebSocket := r.Method
 	if r.Header["Upgrade"] != nil {
-		loadKind = function.KindWebSocket
+		methodOrWebSocket = function.KindWebSocket
 	}
 	userAgent := ""
 	if userAgents := r.Header["User-Agent"]; len(userAgents) > 0 {
 		userAgent = userAgents[0]
 	}
-	return info.Function.Spec().Wakes(loadKind, info.Subpath, userAgent)
+	return info.Function.Spec().Wakes(methodOrWebSocket, info.Subpath, userAgent)
 }
 
 // callTimeout returns the function's timeout. It applies to the wait for a replica, and then again to the
@@ -248,23 +248,23 @@ func (h *Handler) acquireUpgradeSlot(w http.ResponseWriter, info *httpapi.Reques
 	return false
 }
 
-// serveWithoutWake serves a non-waking request.
+// serveWithoutWake serves a non-waking request: one that is proxied only if a replica is already running.
 func (h *Handler) serveWithoutWake(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, timeout time.Duration,
 ) {
-	lease, ok := info.Function.Choose(load.NonWaking, nil)
+	lease, ok := info.Function.TryLeaseReplica(load.NonWaking, nil)
 	if !ok && info.Function.PausedBy() != "" {
 		h.writeNoReplicaError(w, info, 0, replica.ErrPaused)
 		return
 	}
-	if !ok && info.Function.HasFullBacklog() {
+	if !ok && info.Function.HasFullAcceptBacklog() {
 		lease, ok = h.awaitFreeReplica(r.Context(), info.Function)
 		if !ok {
 			problem.Write(w, proxy.DialTimeoutProblem(info.Function))
 			return
 		}
 	}
-	if !ok && hasConcurrencyLimit(info.Function) {
+	if !ok && isReadyWithConcurrencyLimit(info.Function) {
 		problem.Write(w, concurrencyLimitProblem(info.Function))
 		return
 	}
@@ -289,14 +289,14 @@ func newProxyCall(
 	r *http.Request, info *httpapi.RequestInfo, startedAt time.Time, firstLease *replica.Lease, timeout time.Duration,
 	sessionAffinity *affinity,
 ) proxy.Call {
-	retryTimeout := timeout // bounds the wait for another replica, or for a retry
+	failoverTimeout := timeout // bounds redials and the wait for another replica
 	if prefer := httpapi.ParsePreferences(r.Header["Prefer"]); prefer.HasWait {
-		retryTimeout = preferredWait(prefer, timeout)
+		failoverTimeout = preferredWait(prefer, timeout)
 	}
 	return proxy.Call{
 		Path: info.Subpath, Query: info.Query, ForceQuery: info.HasQuery, Prefix: info.ForwardedPrefix(),
 		Start: startedAt, InitialLease: firstLease,
-		ConnectTimeout:       retryTimeout,
+		FailoverTimeout:      failoverTimeout,
 		HeaderTimeout:        timeout,
 		KeepForwardedHeaders: info.Caller.ViaTrustedProxy,
 		StreamIdleTimeout:    info.Function.Spec().StreamIdleTimeout,
@@ -311,9 +311,9 @@ func newProxyCall(
 func (h *Handler) forwardWithFailover(
 	w http.ResponseWriter, r *http.Request, info *httpapi.RequestInfo, loadKind load.Kind, call proxy.Call,
 ) {
-	startedAt, retryTimeout := call.Start, call.ConnectTimeout
+	startedAt, failoverTimeout := call.Start, call.FailoverTimeout
 	leaseNextReplica := func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
-		return info.Function.Choose(loadKind, wasTried)
+		return info.Function.TryLeaseReplica(loadKind, wasTried)
 	}
 	wait := func() (*replica.Lease, bool) {
 		if loadKind != load.Sync {
@@ -321,13 +321,13 @@ func (h *Handler) forwardWithFailover(
 		}
 		hasUsableReplica := len(info.Function.PendingDependencies()) == 0 &&
 			slices.ContainsFunc(info.Function.Replicas(), (*replica.Replica).Usable)
-		if hasUsableReplica && (time.Since(startedAt) >= retryTimeout ||
-			!info.Function.HasFullBacklog() && !h.waitForRestart(r.Context(), info)) {
+		if hasUsableReplica && (time.Since(startedAt) >= failoverTimeout ||
+			!info.Function.HasFullAcceptBacklog() && !h.backOffIfRestarting(r.Context(), info)) {
 			return nil, false // all replicas were tried
 		}
 		// Either the replicas that refused the connection are no longer usable, or a usable replica is busy.
 		// In both cases a replica may become available, so wait for one as a new call would.
-		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), retryTimeout-time.Since(startedAt))
+		lease, _, err := h.Waker.Acquire(r.Context(), info.Function, info.QuotaKey(), failoverTimeout-time.Since(startedAt))
 		return lease, err == nil
 	}
 	call.TryNextLease, call.WaitForLease = leaseNextReplica, wait
@@ -343,9 +343,9 @@ const (
 // awaitFreeReplica polls until a replica can accept a non-waking request, or nonWakingTimeout expires. It
 // does not use the Waker, because requests that wait there wake the function.
 func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*replica.Lease, bool) {
-	for startedAt := time.Now(); f.HasFullBacklog() && time.Since(startedAt) < nonWakingTimeout &&
+	for startedAt := time.Now(); f.HasFullAcceptBacklog() && time.Since(startedAt) < nonWakingTimeout &&
 		notify.Sleep(ctx, nonWakingPollInterval); {
-		if lease, ok := f.Choose(load.NonWaking, nil); ok {
+		if lease, ok := f.TryLeaseReplica(load.NonWaking, nil); ok {
 			return lease, true
 		}
 	}
@@ -355,10 +355,11 @@ func (h *Handler) awaitFreeReplica(ctx context.Context, f *replica.Function) (*r
 // reconnectDelay is the delay before retrying replicas that refuse connections.
 const reconnectDelay = 100 * time.Millisecond
 
-// waitForRestart waits briefly for a function whose replicas all refuse connections because they are
-// restarting. Nothing has been sent yet, so the call may wait as if the function were asleep. It returns
-// false if no restart is expected or too many requests are already pending.
-func (h *Handler) waitForRestart(ctx context.Context, info *httpapi.RequestInfo) bool {
+// backOffIfRestarting sleeps for reconnectDelay if the function's replicas probably refuse connections
+// because they are restarting, and reports whether the call should then be tried again. Nothing has been sent
+// yet, so the call may wait as if the function were asleep. It returns false at once if no restart is
+// expected or too many requests are already pending.
+func (h *Handler) backOffIfRestarting(ctx context.Context, info *httpapi.RequestInfo) bool {
 	if !info.Function.MayBeRestarting() {
 		return false
 	}

@@ -66,9 +66,9 @@ func (h *Handler) writeNoReplicaError(
 		if info.Caller.IsInternal {
 			p.Detail += f.Diagnosis()
 		}
-	case hasConcurrencyLimit(f):
+	case isReadyWithConcurrencyLimit(f):
 		p = concurrencyLimitProblem(f)
-	case f.HasFullBacklog():
+	case f.HasFullAcceptBacklog():
 		p = proxy.DialTimeoutProblem(f)
 	default:
 		p.RetryAfter = retryAfter(5 * time.Second)
@@ -91,10 +91,10 @@ func (h *Handler) writeNoReplicaError(
 // headerAsleep marks a response that the edge sent on behalf of a sleeping function.
 const headerAsleep = "SlimFaas-Asleep"
 
-// writeAsleepResponse responds to a non-waking request for a function without a ready replica. If the
-// function is able to start, requests that its annotations identify as uptime monitors get a success status.
-// All other requests get 503, so that crawlers and caches do not store this response as the function's
-// content.
+// writeAsleepResponse responds to a request that must not wake its function, when the function has no ready
+// replica. If the function is able to start, requests that its annotations identify as uptime monitors get a
+// success status. All other requests get 503, so that crawlers and caches do not store this response as the
+// function's content.
 func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Function) {
 	status := f.Spec().AsleepStatus(r.Method, r.UserAgent())
 	title, message := "The function sleeps", " sleeps, and starts when it is called.\n"
@@ -118,8 +118,8 @@ func writeAsleepResponse(w http.ResponseWriter, r *http.Request, f *replica.Func
 	}
 }
 
-// hasConcurrencyLimit reports whether the function has ready replicas and limits their concurrent calls.
-func hasConcurrencyLimit(f *replica.Function) bool {
+// isReadyWithConcurrencyLimit reports whether the function has ready replicas and limits their concurrent calls.
+func isReadyWithConcurrencyLimit(f *replica.Function) bool {
 	return f.HasSyncLimit() && len(f.UsableReplicas()) > 0
 }
 

@@ -74,9 +74,9 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 		QueueLeader: c.queueLeader, QueueNodeCount: c.queueNodeCount,
 		QueuePollIsRecent: now.Sub(c.queuePolledAt) < maxQueueDataAge,
 	}
-	demand := c.queueStats
+	queueStats := c.queueStats
 	if system.QueueLeader == "" || now.Sub(c.queueStatsAt) > maxQueueDataAge {
-		demand = nil
+		queueStats = nil
 	}
 	c.mu.Unlock()
 	if !system.QueuePollIsRecent { // stale, because polling stops while nobody views the dashboard
@@ -88,7 +88,7 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 	functions := c.Functions.All()
 	c.sampleCallCounts(functions, now)
 	snapshot := Snapshot{NowUnixMs: now.UnixMilli(), System: system, Functions: make([]FunctionRow, 0, len(functions))}
-	healthInput := c.systemHealthInput(system, demand, now)
+	healthInput := c.systemHealthInput(system, queueStats, now)
 	healthInput.Functions = make([]health.Function, 0, len(functions))
 	for _, f := range functions {
 		row := DescribeFunction(f)
@@ -109,7 +109,8 @@ func (c *Collector) Collect(now time.Time) Snapshot {
 			row.SleepsAt = unixMilliOrZero(predictSleepTime(f, totalLoad.lastActiveAt, now))
 		}
 		snapshot.Functions = append(snapshot.Functions, row)
-		healthInput.Functions = append(healthInput.Functions, functionHealthInput(f, &totalLoad, asyncCalls, demand != nil))
+		healthInput.Functions = append(healthInput.Functions,
+			functionHealthInput(f, &totalLoad, asyncCalls, queueStats != nil))
 	}
 	snapshot.addHealthIssues(healthInput, now)
 	return snapshot
@@ -138,9 +139,9 @@ func (c *Collector) pollQueue(parent context.Context) {
 	if err != nil {
 		cluster = &wire.ClusterResponse{}
 	}
-	var demand *wire.DemandReport
+	var queueStats *wire.DemandReport
 	if cluster.GetLeader() != "" {
-		demand, err = c.FetchQueueStats(ctx)
+		queueStats, err = c.FetchQueueStats(ctx)
 	}
 	if parent.Err() != nil { // polling was stopped, so an error does not mean that the queue is down
 		return
@@ -151,19 +152,19 @@ func (c *Collector) pollQueue(parent context.Context) {
 	if n := len(cluster.GetMembers()); n > 0 {
 		c.queueNodeCount = n
 	}
-	if err == nil && demand != nil { // keep the previous counts while the queue is unreachable
-		c.backlogs = toBacklogs(demand, c.backlogs, c.queuePolledAt)
-		c.queueStats, c.queueStatsAt = demand, c.queuePolledAt
+	if err == nil && queueStats != nil { // keep the previous counts while the queue is unreachable
+		c.backlogs = toBacklogs(queueStats, c.backlogs, c.queuePolledAt)
+		c.queueStats, c.queueStatsAt = queueStats, c.queuePolledAt
 	}
 }
 
 // toBacklogs converts the queue's statistics to backlogs by function name. Calls that wait for a retry or a
 // delay (GetWaiting) are counted as queued. It keeps the previous oldestDueAt if the new value is nearly the
 // same, so that the displayed time does not jitter.
-func toBacklogs(demand *wire.DemandReport, previousBacklogs map[string]backlog, now time.Time) map[string]backlog {
+func toBacklogs(queueStats *wire.DemandReport, previousBacklogs map[string]backlog, now time.Time) map[string]backlog {
 	const tolerance = 2 * time.Second // allows for varying network latency
-	functions := make(map[string]backlog, len(demand.GetFunctions()))
-	for _, stats := range demand.GetFunctions() {
+	functions := make(map[string]backlog, len(queueStats.GetFunctions()))
+	for _, stats := range queueStats.GetFunctions() {
 		asyncCalls := backlog{queued: stats.GetQueued() + stats.GetWaiting(), deadLetters: stats.GetDead()}
 		asyncCalls.running, asyncCalls.awaitingCallback = stats.GetRunning(), stats.GetAwaiting()
 		if ms := stats.GetOldestMs(); ms > 0 {

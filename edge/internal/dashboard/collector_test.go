@@ -114,7 +114,8 @@ func TestCallRatesAndPredictedSleep(t *testing.T) {
 		collector.Collect(time.Now())
 		for i := range 50 {
 			end := f.Load().BeginPending()
-			f.Calls.Record(counters.Sync, []counters.Class{counters.Successful, counters.ServerError}[i%2], time.Millisecond)
+			f.Calls.Record(counters.Sync, []counters.StatusClass{counters.Successful, counters.ServerError}[i%2],
+				time.Millisecond)
 			end()
 			time.Sleep(100 * time.Millisecond)
 			collector.Collect(time.Now())

@@ -23,7 +23,7 @@ const (
 	pingInterval = time.Second
 )
 
-// ErrShutdown is returned by Follow when the edge shuts down. Viewers should reconnect to another edge.
+// ErrShutdown is returned by Subscribe when the edge shuts down. Viewers should reconnect to another edge.
 var ErrShutdown = errors.New("the edge is shutting down")
 
 // Feed broadcasts one stream of server-sent events to all viewers. Create it with NewFeed.
@@ -91,6 +91,7 @@ func (f *Feed) publishWhileWatched(ctx context.Context) {
 			if !changed {
 				eventName = "ping"
 			}
+			// "whole" is the protocol's name for the event that carries a full snapshot.
 			f.publishFrame(encodeEvent(eventName, changes), func() []byte { return encodeEvent("whole", snapshot) })
 			lastSnapshot, lastSentAt = snapshot, now
 		}
@@ -110,20 +111,20 @@ func (f *Feed) hasViewers() bool {
 	return f.viewerCount > 0
 }
 
-func (f *Feed) publishFrame(changes []byte, full func() []byte) {
+func (f *Feed) publishFrame(changes []byte, encodeSnapshot func() []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	previousFrame := f.latestFrame
 	f.latestFrame = &frame{
-		sequence: previousFrame.sequence + 1, deltaEvent: changes, snapshotEvent: sync.OnceValue(full),
+		sequence: previousFrame.sequence + 1, deltaEvent: changes, snapshotEvent: sync.OnceValue(encodeSnapshot),
 		superseded: make(chan struct{}),
 	}
 	close(previousFrame.superseded)
 }
 
-// Follow calls write with each message until ctx is done, write fails or the edge shuts down. A viewer that
+// Subscribe calls write with each message until ctx is done, write fails or the edge shuts down. A viewer that
 // misses a frame gets the latest full snapshot instead, so messages never queue up.
-func (f *Feed) Follow(ctx context.Context, write func([]byte) error) error {
+func (f *Feed) Subscribe(ctx context.Context, write func([]byte) error) error {
 	f.addViewer()
 	defer f.removeViewer()
 	var lastSentSequence uint64

@@ -19,7 +19,7 @@ type feedFixture struct {
 	feed          *dashboard.Feed
 	functions     atomic.Pointer[[]dashboard.FunctionRow]
 	snapshotCount atomic.Int64
-	activePollers atomic.Int64 // currently running
+	activePollers atomic.Int64 // running calls of NewFeed's poll callback, which runs only while there are viewers
 }
 
 // runWithFeed runs f in a synctest bubble with a running feed.
@@ -66,7 +66,7 @@ func (f *feedFixture) addViewer(t *testing.T) *viewer {
 
 func (f *feedFixture) follow(ctx context.Context, v *viewer) {
 	go func() {
-		v.result <- f.feed.Follow(ctx, func(message []byte) error {
+		v.result <- f.feed.Subscribe(ctx, func(message []byte) error {
 			v.messages <- message
 			<-v.unblock
 			return nil
@@ -107,6 +107,7 @@ func TestViewerGetsSnapshotThenDeltas(t *testing.T) {
 		if fixture.activePollers.Load() != 1 {
 			t.Errorf("%d pollers with one viewer, want 1", fixture.activePollers.Load())
 		}
+		// "whole" is the protocol's name for the event that carries a full snapshot.
 		if len(first) != 1 || !strings.HasPrefix(first[0], "event: whole\n") || !strings.Contains(first[0], `"Name":"b"`) {
 			t.Fatalf("first came %q", first)
 		}
@@ -214,7 +215,7 @@ func TestShutdownEndsStreams(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		go feed.Run(ctx)
 		followResult := make(chan error)
-		go func() { followResult <- feed.Follow(t.Context(), func([]byte) error { return nil }) }()
+		go func() { followResult <- feed.Subscribe(t.Context(), func([]byte) error { return nil }) }()
 		synctest.Wait()
 		stop()
 		if err := <-followResult; !errors.Is(err, dashboard.ErrShutdown) {

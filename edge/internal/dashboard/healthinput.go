@@ -62,7 +62,7 @@ func functionHealthInput(
 		input.StartingSince = time.Time{} // a replica may serve sync calls before the orchestrator reports it ready
 	case f.PausedBy() != "": // no issue: the async calls of a paused function are meant to wait
 	case backlogIsCurrent && !totalLoad.isIncomplete:
-		// with partial data, a moving queue could be mistaken for a stuck one
+		// Set only with complete data. Otherwise a moving queue could be mistaken for a stuck one.
 		input.OldestAsyncDueAt = asyncCalls.oldestDueAt
 	}
 	return input

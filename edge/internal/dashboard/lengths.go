@@ -51,6 +51,7 @@ func (r *QueueLengthReader) Read(ctx context.Context) (map[string]uint64, error)
 	}
 	r.lastLengths = make(map[string]uint64, len(report.GetFunctions()))
 	for _, stats := range report.GetFunctions() {
+		// Awaiting calls wait for a callback, and Waiting calls for a retry or a delay.
 		r.lastLengths[stats.GetFunction()] = stats.GetQueued() + stats.GetRunning() + stats.GetAwaiting() + stats.GetWaiting()
 	}
 	return r.lastLengths, nil

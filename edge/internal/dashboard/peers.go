@@ -65,7 +65,7 @@ func (p *peerLoads) applyReport(now time.Time, report *wire.LoadReport) {
 	edge.lastSequence = report.GetSequence()
 	for _, load := range report.GetFunctions() {
 		reported := edge.loadsByFunction[load.GetFunction()]
-		// an overflow only distorts the displayed rate
+		// ReadAtUs is the time at which that edge read its counters.
 		sampledAt := time.Duration(load.GetReadAtUs()) * time.Microsecond
 		if reported == nil {
 			reported = &reportedLoad{}
@@ -106,11 +106,11 @@ func (e *peerEdge) trackFullReport(report *wire.LoadReport) {
 // loadTotal is the load of one function, summed over several edges.
 type loadTotal struct {
 	inFlight, pendingRequests       int64
-	callsPerSecond, errorsPerSecond float64   // per second
+	callsPerSecond, errorsPerSecond float64
 	lastActiveAt                    time.Time // when the last call ended; zero if there was none
 	isIncomplete                    bool      // some edge has not sent a full report yet
 	recentCalls                     health.RecentCalls
-	// since when pending requests have waited without progress; zero if none wait
+	// pendingSince is when pending requests last made progress, or zero if none wait.
 	pendingSince time.Time
 }
 
@@ -138,7 +138,7 @@ func (p *peerLoads) addLoadTo(total *loadTotal, now time.Time, edgeIDs []string,
 			total.pendingSince = at
 		}
 		if now.Sub(reported.receivedAt) < rateWindowSamples*sampleInterval {
-			// an older report means no calls: edges omit idle functions
+			// Edges omit idle functions, so an older report means that there were no calls.
 			calls, errors := reported.callCounts.ratesPerSecond()
 			total.callsPerSecond, total.errorsPerSecond = total.callsPerSecond+calls, total.errorsPerSecond+errors
 		}
@@ -179,10 +179,10 @@ func (c *counterHistory) add(sample counterSample) {
 	n := len(samples)
 	switch {
 	case n == 0 || sample.finishedCalls < samples[n-1].finishedCalls || sample.timestamp < samples[n-1].timestamp:
-		// the first sample, or the counter was reset
+		// This is the first sample, or the counter was reset.
 		samples = counterHistory{sample}
 	case sample.timestamp-samples[n-1].timestamp > rateWindowSamples*sampleInterval:
-		// a gap in the reports means that no calls ended until recently
+		// A gap in the reports means that no calls ended until recently.
 		samples = counterHistory{
 			{
 				timestamp: sample.timestamp - sampleInterval, finishedCalls: samples[n-1].finishedCalls,
@@ -202,8 +202,8 @@ func (c counterHistory) ratesPerSecond() (calls, errors float64) {
 	if len(c) < 2 {
 		return 0, 0
 	}
-	firstPartSequence, last := c[0], c[len(c)-1]
-	seconds := max(last.timestamp-firstPartSequence.timestamp, sampleInterval).Seconds()
-	return float64(last.finishedCalls-firstPartSequence.finishedCalls) / seconds,
-		float64(max(last.failedCalls, firstPartSequence.failedCalls)-firstPartSequence.failedCalls) / seconds
+	first, last := c[0], c[len(c)-1]
+	seconds := max(last.timestamp-first.timestamp, sampleInterval).Seconds()
+	return float64(last.finishedCalls-first.finishedCalls) / seconds,
+		float64(max(last.failedCalls, first.failedCalls)-first.failedCalls) / seconds
 }

@@ -65,12 +65,12 @@ func Start(t testing.TB, config Config, replicaAddrs ...string) *Edge {
 		EdgeName: "edge-0", Epoch: e.Functions.Epoch, MaxPendingPerFunction: 10, MaxPendingTotal: 10, CallerQuota: quotaRule,
 		Publish: func(*wire.Wake) error { return nil },
 	})
-	e.Functions.OnAvailable = waker.Recheck
+	e.Functions.OnAvailable = waker.RetryPending
 	pool := upstream.New()
 	apiOptions := httpapi.Options{
 		Functions: e.Functions, Cors: validate.NewCors("*"),
-		Limits:       validate.Limits{MaxHeaderBytes: 32 << 10, MaxURIBytes: 16 << 10},
-		MaxBodyBytes: 1 << 20, FunctionTableSynced: func() bool { return true },
+		RequestLimits: validate.Limits{MaxHeaderBytes: 32 << 10, MaxURIBytes: 16 << 10},
+		MaxBodyBytes:  1 << 20, FunctionTableSynced: func() bool { return true },
 		AccessRules: access.Rules{
 			TrustedProxies:   []netip.Prefix{netip.MustParsePrefix("127.0.0.3/32")},
 			InternalNetworks: []netip.Prefix{netip.MustParsePrefix("127.0.0.4/32")},

@@ -22,11 +22,11 @@ type delivery struct {
 	functionName     string
 	replicaName      string
 	eventName        string
-	retry            retryPolicy
+	retryPolicy      retryPolicy
 	callSlots        chan struct{} // semaphore that limits the event's concurrent calls
 	request          *wire.StoredRequest
 	stripCredentials bool // do not forward the publisher's credentials
-	isPublicEvent    bool // external workers may get the event
+	isPublicEvent    bool // workers that connected without credentials may get the event
 	result           *wire.EventResult
 }
 
@@ -35,7 +35,7 @@ func newDelivery(
 	request *wire.StoredRequest,
 ) *delivery {
 	return &delivery{
-		publisher: p, fn: f, functionName: function, replicaName: replicaName, retry: retry, callSlots: slots,
+		publisher: p, fn: f, functionName: function, replicaName: replicaName, retryPolicy: retry, callSlots: slots,
 		request: request,
 		result:  &wire.EventResult{Function: function, Replica: replicaName},
 	}
@@ -60,8 +60,8 @@ func retryPolicyFromConfig(c function.RetryConfiguration) retryPolicy {
 	return r
 }
 
-// retryPolicyFromTarget returns the policy that another edge sent when it delegated deliveries to this edge.
-func retryPolicyFromTarget(t *wire.EventTarget) retryPolicy {
+// delegatedRetryPolicy returns the policy that another edge sent when it delegated deliveries to this edge.
+func delegatedRetryPolicy(t *wire.EventTarget) retryPolicy {
 	r := retryPolicy{
 		attemptTimeout: max(time.Second, durationFromMs(t.GetTimeoutMs())), retryableStatuses: t.GetRetryStatuses(),
 	}
@@ -89,10 +89,10 @@ func (d *delivery) run(ctx context.Context) {
 		}
 		retryable := d.runAttempt(ctx)
 		<-d.callSlots
-		if !retryable || i >= len(d.retry.delays) {
+		if !retryable || i >= len(d.retryPolicy.delays) {
 			return
 		}
-		if !notify.Sleep(ctx, d.retry.delays[i]) {
+		if !notify.Sleep(ctx, d.retryPolicy.delays[i]) {
 			return
 		}
 	}
@@ -109,13 +109,13 @@ func (d *delivery) outgoingRequest() *wire.StoredRequest {
 // runAttempt calls the replica once and reports whether the call may be retried. As in SlimFaas for .NET, a
 // timeout counts as status 504. A connection failure is always retryable.
 func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
-	lease, ok := d.fn.ReserveForEvent(d.replicaName)
+	lease, ok := d.fn.TryLeaseForEvent(d.replicaName)
 	if !ok {
 		d.result.Error = "the replica is not ready any more"
 		return false
 	}
 	defer lease.End()
-	ctx, cancel := context.WithTimeout(ctx, d.retry.attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.retryPolicy.attemptTimeout)
 	defer cancel()
 	d.result.Tries++
 	startedAt := time.Now()
@@ -126,7 +126,7 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		return false
 	}
 	// The status is 0 if there was no response.
-	d.fn.Calls.Record(counters.Event, counters.ClassOf(resp.Status), time.Since(startedAt))
+	d.fn.Calls.Record(counters.Event, counters.StatusClassOf(resp.Status), time.Since(startedAt))
 	if !errors.Is(ctx.Err(), context.Canceled) {
 		d.fn.Outcomes.Record(resp.Status)
 	}
@@ -136,20 +136,20 @@ func (d *delivery) runAttempt(ctx context.Context) (retryable bool) {
 		if lease.IsWorker() && resp.Status == message.StatusEventBacklogFull {
 			d.result.Error = "the worker answers no ping, and its backlog of events is full"
 		}
-		return slices.Contains(d.retry.retryableStatuses, uint32(resp.Status))
+		return slices.Contains(d.retryPolicy.retryableStatuses, uint32(resp.Status))
 	}
 	return d.recordFailure(ctx, lease, err)
 }
 
 // recordFailure records why there was no response, and reports whether the call may be retried.
 func (d *delivery) recordFailure(ctx context.Context, lease *replica.Lease, err error) (retryable bool) {
-	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retry.attemptTimeout, "DefaultPublish")
+	d.result.Status, d.result.Error = 0, message.DescribeError(err, d.retryPolicy.attemptTimeout, "DefaultPublish")
 	if message.IsDialError(err) {
 		lease.MarkDialFailed(errors.Is(err, syscall.ECONNREFUSED))
 		return true
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return slices.Contains(d.retry.retryableStatuses, 504)
+		return slices.Contains(d.retryPolicy.retryableStatuses, 504)
 	}
 	return ctx.Err() == nil
 }

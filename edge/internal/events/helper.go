@@ -104,7 +104,7 @@ func (p *Publisher) runShare(ctx context.Context, o shareOffer) {
 		f, isKnownFunction := p.opts.Functions.Get(t.GetFunction())
 		for _, name := range t.GetReplicas() {
 			pendingResults++
-			d := newDelivery(p, f, t.GetFunction(), name, retryPolicyFromTarget(t), slots, o.share.GetRequest())
+			d := newDelivery(p, f, t.GetFunction(), name, delegatedRetryPolicy(t), slots, o.share.GetRequest())
 			d.eventName = o.share.GetEvent()
 			d.stripCredentials = t.GetWithoutCredentials()
 			callGoroutines.Go(func() {

@@ -42,17 +42,17 @@ type Options struct {
 	Roster *Roster
 	// DrainTimeout is how long Close waits for running deliveries.
 	DrainTimeout     time.Duration
-	RecentDeliveries *recent.Log // records recent deliveries
+	RecentDeliveries *recent.AttemptLog // records recent deliveries
 	Log              *slog.Logger
 }
 
 // Publisher delivers events. It is safe for concurrent use, and must be closed.
 type Publisher struct {
-	opts          Options
-	transport     message.Transport
-	runningEvents sync.WaitGroup
-	shareCounts   struct{ completed, declined, timedOut atomic.Uint64 }
-	eventCounts   struct{ delivered, failed, noRecipients atomic.Uint64 }
+	opts             Options
+	transport        message.Transport
+	runningEvents    sync.WaitGroup
+	delegationCounts struct{ completed, declined, timedOut atomic.Uint64 }
+	eventCounts      struct{ delivered, failed, noRecipients atomic.Uint64 }
 
 	mu                  sync.Mutex // guards the fields below
 	cancelByEventNumber map[uint64]context.CancelFunc
@@ -62,10 +62,10 @@ type Publisher struct {
 	runningShares       int                   // shares of other edges that this edge is delivering
 }
 
-// ShareCounts returns how many of this edge's shares a helper has completed, declined, or stopped reporting
+// DelegationCounts returns how many of this edge's shares a helper has completed, declined, or stopped reporting
 // on.
-func (p *Publisher) ShareCounts() (completed, declined, timedOut uint64) {
-	return p.shareCounts.completed.Load(), p.shareCounts.declined.Load(), p.shareCounts.timedOut.Load()
+func (p *Publisher) DelegationCounts() (completed, declined, timedOut uint64) {
+	return p.delegationCounts.completed.Load(), p.delegationCounts.declined.Load(), p.delegationCounts.timedOut.Load()
 }
 
 // EventCounts returns how many events were delivered to every replica, failed for at least one, or found no
@@ -178,7 +178,8 @@ func (p *Publisher) credentialsFilter(caller access.Caller, forwardToAll bool) f
 // deliverEvent calls every ready replica of the subscribers and waits for the results. A subscriber with
 // SlimFaas/EventsWake that has no ready replica is woken first.
 func (p *Publisher) deliverEvent(
-	ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest, getsCredentials func(
+	ctx context.Context, event string, subscribers []*replica.Function, request *wire.StoredRequest,
+	mayGetCredentials func(
 		*replica.Function,
 	) bool,
 ) []*wire.EventResult {
@@ -189,7 +190,7 @@ func (p *Publisher) deliverEvent(
 		retry := retryPolicyFromConfig(f.Spec().Configuration.DefaultPublish)
 		for _, r := range f.EventTargets() {
 			d := newDelivery(p, f, f.Name(), r.Name, retry, callSlots, request)
-			d.eventName, d.stripCredentials, d.isPublicEvent = event, !getsCredentials(f), isPublicEvent
+			d.eventName, d.stripCredentials, d.isPublicEvent = event, !mayGetCredentials(f), isPublicEvent
 			resultsBySubscriber[i], deliveries = append(resultsBySubscriber[i], d.result), append(deliveries, d)
 		}
 		return deliveries
@@ -228,7 +229,7 @@ func (p *Publisher) deliverEvent(
 	}
 	startDeliveries(local)
 	callGoroutines.Wait()
-	// so that the report is never null
+	// Start from an empty slice, so that the report is never nil.
 	results := slices.Concat([]*wire.EventResult{}, slices.Concat(resultsBySubscriber...))
 	results = slices.DeleteFunc(results, p.isWithheld)
 	p.recordOutcome(event, results)

@@ -64,7 +64,7 @@ func planShares(
 		for len(unassigned) > 0 {
 			part := unassigned[0]
 			unassigned = unassigned[1:]
-			// Taker is the name of the origin.
+			// Taker is the protocol's name for the origin, the edge that received the event.
 			m := &wire.EventShare{Taker: originEdge, Event: event, Request: request, Targets: groupByFunction(part)}
 			switch {
 			case proto.Size(m) <= maxShareBytes:
@@ -84,11 +84,11 @@ func groupByFunction(calls []*delivery) (targets []*wire.EventTarget) {
 	for i, d := range calls {
 		if i == 0 || calls[i-1].functionName != d.functionName {
 			t := &wire.EventTarget{
-				Function: d.functionName, TimeoutMs: uint64(d.retry.attemptTimeout.Milliseconds()),
-				RetryStatuses:      d.retry.retryableStatuses,
+				Function: d.functionName, TimeoutMs: uint64(d.retryPolicy.attemptTimeout.Milliseconds()),
+				RetryStatuses:      d.retryPolicy.retryableStatuses,
 				WithoutCredentials: d.stripCredentials,
 			}
-			for _, delay := range d.retry.delays {
+			for _, delay := range d.retryPolicy.delays {
 				t.RetryDelaysMs = append(t.RetryDelaysMs, uint64(delay.Milliseconds()))
 			}
 			targets = append(targets, t)
@@ -168,7 +168,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			if !helperStarted {
 				return p.reclaimShare(s, fmt.Errorf("no acknowledgement within %v", wire.EventAckTimeout))
 			}
-			p.shareCounts.timedOut.Add(1)
+			p.delegationCounts.timedOut.Add(1)
 			p.opts.Log.Warn("helper edge stopped reporting on a shared event; repeating its calls",
 				"helper", s.helperIncarnation, "calls", len(pending))
 			return appendPending(undelivered, pending)
@@ -193,7 +193,7 @@ func (p *Publisher) delegateShare(ctx context.Context, s *share) (undelivered []
 			d.result.DurationMs = r.GetDurationMs()
 		}
 	}
-	p.shareCounts.completed.Add(1)
+	p.delegationCounts.completed.Add(1)
 	return undelivered
 }
 
@@ -201,7 +201,7 @@ var errRefused = errors.New("refused")
 
 // reclaimShare counts a share that its helper did not accept, and returns all its calls.
 func (p *Publisher) reclaimShare(s *share, err error) []*delivery {
-	p.shareCounts.declined.Add(1)
+	p.delegationCounts.declined.Add(1)
 	p.opts.Log.Debug("helper edge did not accept its share of an event",
 		"helper", s.helperIncarnation, "calls", len(s.calls), "err", err)
 	return s.calls

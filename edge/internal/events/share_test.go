@@ -152,7 +152,7 @@ func TestLargeEventIsShared(t *testing.T) {
 	c := newTestCluster(t, 3, 100)
 	report, _ := c.edges[0].mustPublish("e", false)
 	c.checkDeliveredOnce(t, <-report)
-	if completed, declined, timedOut := c.edges[0].publisher.ShareCounts(); completed != 2 || declined != 0 ||
+	if completed, declined, timedOut := c.edges[0].publisher.DelegationCounts(); completed != 2 || declined != 0 ||
 		timedOut != 0 {
 		t.Errorf("shares: %d completed, %d declined, %d timed out", completed, declined, timedOut)
 	}
@@ -217,7 +217,7 @@ func TestOnlyUnreportedCallsOfFailedHelperAreRepeated(t *testing.T) {
 			t.Errorf("replica %d was called %d times", i, n)
 		}
 	}
-	if _, _, timedOut := c.edges[0].publisher.ShareCounts(); timedOut != 1 {
+	if _, _, timedOut := c.edges[0].publisher.DelegationCounts(); timedOut != 1 {
 		t.Errorf("%d shares timed out, want 1", timedOut)
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// MaxWorkerMessage returns the largest message size, in bytes, that all workers receiving this event accept.
-// It returns 0 if no worker receives it.
-func (p *Publisher) MaxWorkerMessage(event string, caller access.Caller) (maxBytes int64) {
+// MaxWorkerMessageBytes returns the largest message size that all workers (replicas connected by WebSocket)
+// receiving this event accept. It returns 0 if no worker receives it.
+func (p *Publisher) MaxWorkerMessageBytes(event string, caller access.Caller) (maxBytes int64) {
 	for _, f := range p.permittedSubscribers(event, caller) {
 		if workerLimit := f.Spec().MaxMessage; workerLimit > 0 && (maxBytes == 0 || workerLimit < maxBytes) &&
 			len(f.EventTargets()) > 0 {

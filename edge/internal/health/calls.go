@@ -31,12 +31,12 @@ type Call struct {
 
 // RecentCalls summarizes the recent calls of a function, on one edge or several.
 type RecentCalls struct {
-	// up to RecentCallCount per edge, each edge's oldest first
+	// Latest holds up to RecentCallCount calls per edge, each edge's oldest first.
 	Latest                           []Call
 	FinishedInWindow, FailedInWindow uint64 // counts of calls within the last RateWindow
 
 	LastAttemptAt       time.Time     // when the last attempt of an async call ended
-	SlowAttemptDuration time.Duration // how long the slower successful attempts take
+	SlowAttemptDuration time.Duration // decaying maximum of the duration of successful attempts
 }
 
 // Add merges the calls of another edge into c.
@@ -68,7 +68,7 @@ func checkFailingCalls(f *Function, now time.Time) (Issue, bool) {
 		issue.Reason = newestFirst[newestFailureIndex].describeFailure() + formatDetail(" What is known: ", f.NotReadyReason)
 	}
 	if c.FinishedInWindow > busyCallCount {
-		// failures per RecentCallCount calls, rounded up
+		// Scale to failures per RecentCallCount calls, rounded up.
 		scaledFailures := (c.FailedInWindow*RecentCallCount + c.FinishedInWindow - 1) / c.FinishedInWindow
 		issue.Text = fmt.Sprintf("%s fails %d of every %d calls.", f.Name, scaledFailures, RecentCallCount)
 		return issue, 5*c.FailedInWindow > c.FinishedInWindow

@@ -24,7 +24,7 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 		return nil
 	}
 	info.isReusable = a.Tracer == nil && len(w.Header()) == 0
-	if a.StrictOrigins && (info.strictException.host != "" || r.Header["Origin"] != nil) {
+	if a.StrictOrigins && (info.strictOriginsExemption.host != "" || r.Header["Origin"] != nil) {
 		info.isReusable = false // the result depends on annotations, which may change
 	}
 	if !a.authorize(&info.writer, r, info) || info.Family != route.Function {
@@ -33,22 +33,22 @@ func (a *API) AdmitSyncCall(w http.ResponseWriter, r *http.Request, info *Reques
 	return r
 }
 
-// AdmitRepeatedCall is a faster AdmitSyncCall for a request whose header is identical to that of r, the
+// AdmitCachedCall is a faster AdmitSyncCall for a request whose header is identical to that of r, the
 // previous admitted request on the same connection. It reuses the route and the caller in info, and only
 // repeats the authorization. If it returns false, the event loop must parse the request again and call
 // AdmitSyncCall with a new writer.
-func (a *API) AdmitRepeatedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
+func (a *API) AdmitCachedCall(w http.ResponseWriter, r *http.Request, info *RequestInfo) bool {
 	if !info.isReusable || a.LoadShedder.IsShedding() ||
-		info.resolvedWith != a.currentResolveInputs(r, info.resolvedWith.identity, false) {
+		info.admissionInputs != a.currentAdmissionInputs(r, info.admissionInputs.identity, false) {
 		return false
 	}
 	info.ReceivedAt, info.writer.ResponseWriter, info.writer.Status, info.writer.BodyBytes = time.Now(), w, 0, 0
 	return a.authorize(&info.writer, r, info) && info.Family == route.Function
 }
 
-// MarkModified records that a handler has modified the http.Request, so that AdmitRepeatedCall does not reuse
-// it.
-func (info *RequestInfo) MarkModified() { info.isReusable = false }
+// DisableRequestReuse records that a handler may have modified the http.Request, so that the event loop
+// parses the next request again instead of passing this one to AdmitCachedCall.
+func (info *RequestInfo) DisableRequestReuse() { info.isReusable = false }
 
 // EndAdmittedCall counts and logs an admitted request whose response the event loop has sent.
 func (a *API) EndAdmittedCall(r *http.Request, info *RequestInfo, status, bodyBytes int) {

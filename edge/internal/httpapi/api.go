@@ -61,8 +61,8 @@ type Options struct {
 	// StrictOrigins refuses unknown host names, and replaces Cors with each function's own
 	// SlimFaas/CorsAllowOrigin. See strict.go.
 	StrictOrigins bool
-	// Limits bounds the size of a request's header and URI.
-	Limits validate.Limits
+	// RequestLimits bounds the size of a request's header and URI.
+	RequestLimits validate.Limits
 	// MaxBodyBytes is the maximum request body size in bytes, unless the function sets its own. Larger bodies get
 	// 413.
 	MaxBodyBytes int64

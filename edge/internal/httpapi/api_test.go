@@ -65,7 +65,8 @@ func newFixture(t testing.TB) *fixture {
 		}})
 	addFunction("my.dotted", function.Specification{}, &wire.FunctionRecord{})
 	fx.api = httpapi.New(httpapi.Options{
-		Functions: fx.functions, Limits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10}, MaxBodyBytes: 100,
+		Functions: fx.functions, RequestLimits: validate.Limits{MaxHeaderBytes: 16 << 10, MaxURIBytes: 12 << 10},
+		MaxBodyBytes:        100,
 		Cors:                validate.NewCors("*"),
 		AccessRules:         access.Rules{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 		FunctionTableSynced: func() bool { return fx.functionTableSynced },
@@ -96,8 +97,8 @@ func (f *fixture) addFunction(name string, spec function.Specification, rec *wir
 	f.functions.Apply(rec, &spec)
 }
 
-// addHooksFunction adds a function with its own host name, async paths and body limit.
-func (f *fixture) addHooksFunction() {
+// addWebhookFunction adds a function with its own host name, async paths and body limit.
+func (f *fixture) addWebhookFunction() {
 	f.addFunction("hooks", function.Specification{
 		Hosts: []string{"hooks.example"}, AsyncPaths: []string{"hook", "keel"}, AsyncStatuses: map[string]int{"keel": 200},
 		MaxBodySize: 200,
@@ -439,7 +440,7 @@ func TestPreflights(t *testing.T) {
 func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.addHooksFunction()
+	fx.addWebhookFunction()
 	public := fx.api.PublicHandler()
 	w := doRequest(public, externalPeer, "OPTIONS", "/function/secret/x", "Origin: https://a",
 		"Access-Control-Request-Method: PUT")
@@ -474,7 +475,7 @@ func TestRefusedPreflightsAndOversizedBodiesDoNotReachFunction(t *testing.T) {
 func TestAsyncPathsAreEnqueued(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.addHooksFunction()
+	fx.addWebhookFunction()
 	fx.api.HandleAsync(httpapi.AsyncRoutes{
 		Enqueue: func(context.Context, string, *wire.StoredRequest, message.CallOptions) (string, error) {
 			return "id", nil

@@ -33,17 +33,18 @@ const (
 	headerOutcome = "Outcome"
 )
 
-// AsyncRoutes serves the routes for async calls, and holds their dependencies.
+// AsyncRoutes serves the routes for async calls, which are stored in the queue and delivered later. Its
+// func-typed fields send requests to the queue.
 type AsyncRoutes struct {
-	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an AcceptError.
+	// Enqueue enqueues a call and returns its ID once the call is durable. The error may be an EnqueueError.
 	Enqueue func(
-		ctx context.Context, function string, request *wire.StoredRequest, routes message.CallOptions,
+		ctx context.Context, function string, request *wire.StoredRequest, options message.CallOptions,
 	) (id string, err error)
 	// EnqueueStreamed is like Enqueue for a large body, which it streams to the queue. It may also return an
 	// error from reading body.
 	EnqueueStreamed func(
 		ctx context.Context, function string, request *wire.StoredRequest, body *message.BodyStream,
-		routes message.CallOptions,
+		options message.CallOptions,
 	) (id string, err error)
 	// SubmitOp submits a state change, such as a cancellation, to the queue's leader.
 	SubmitOp func(context.Context, *wire.Op) (*wire.OpResult, error)
@@ -81,8 +82,8 @@ func (l *throttledLog) warn(log *slog.Logger, text string, err error) {
 	log.Warn(text, "err", err, "more", l.suppressedCount.Swap(0)) //nolint:sloglint // the callers' texts are constants
 }
 
-// AcceptError is the error for a call whose acceptance the queue did not confirm.
-type AcceptError interface {
+// EnqueueError is the error for a call whose acceptance the queue did not confirm.
+type EnqueueError interface {
 	error
 	ID() string
 	Code() wire.Code
@@ -92,7 +93,7 @@ type AcceptError interface {
 
 // HandleAsync registers /async-function, /async-function-callback and /async-calls/{id}.
 func (a *API) HandleAsync(routes AsyncRoutes) {
-	routes.warnings, routes.api, routes.maxInlineBodyBytes = &throttledLog{}, a, inlineBodyLimit(a.Limits)
+	routes.warnings, routes.api, routes.maxInlineBodyBytes = &throttledLog{}, a, inlineBodyLimit(a.RequestLimits)
 	a.bodyLimits[route.AsyncFunction] = message.Limit{Bytes: routes.MaxBodyBytes, Setting: "EDGE_MAX_ASYNC_BODY"}
 	a.Handle(route.AsyncFunction, routes.serveSubmit)
 	a.Handle(route.AsyncCallback, routes.serveCallback)
@@ -147,7 +148,7 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 		message.NewStoredRequest(r, info.Subpath, info.Query, body, info.ForwardedPrefix(),
 			info.Caller.ViaTrustedProxy), options)
 	if err != nil {
-		a.writeAcceptError(w, err, options.IdempotencyKey != "")
+		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
 		return
 	}
 	writeAccepted(w, info, id)
@@ -155,7 +156,7 @@ func (a AsyncRoutes) serveSubmit(w http.ResponseWriter, r *http.Request, info *R
 
 // writeAccepted responds to a call that the queue has stored durably.
 func writeAccepted(w http.ResponseWriter, info *RequestInfo, id string) {
-	w.Header()[message.HeaderElementID] = []string{id}
+	w.Header()[message.HeaderCallID] = []string{id}
 	w.WriteHeader(cmp.Or(info.AcceptedStatus, http.StatusAccepted))
 }
 
@@ -163,15 +164,15 @@ func writeAccepted(w http.ResponseWriter, info *RequestInfo, id string) {
 func (a AsyncRoutes) submitLargeBody(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, body *message.BodyStream, options message.CallOptions,
 ) {
-	defer body.Close()
+	defer body.ClearReadDeadline()
 	uploadSlot, err := a.UploadBudget.Reserve(info.QuotaKey())
 	if errors.Is(err, message.ErrCallerQuota) {
-		body.Abandon()
+		body.CloseConnAfterResponse()
 		RefuseOverQuota(w, "bodies over 1 MiB being taken")
 		return
 	}
 	if err != nil {
-		body.Abandon()
+		body.CloseConnAfterResponse()
 		p := problem.FromCode(wire.Code_CODE_UNAVAILABLE,
 			"This edge is taking as many bodies over 1 MiB as it may at one time (EDGE_ASYNC_UPLOADS). "+
 				"Nothing was done with this one; send it again.")
@@ -184,42 +185,42 @@ func (a AsyncRoutes) submitLargeBody(
 	id, err := a.EnqueueStreamed(r.Context(), info.Function.Name(),
 		message.NewStoredRequest(r, info.Subpath, info.Query, nil, info.ForwardedPrefix(), info.Caller.ViaTrustedProxy),
 		body, options)
-	var acceptErr AcceptError
+	var enqueueErr EnqueueError
 	switch {
 	case err == nil:
 		writeAccepted(w, info, id)
-	case errors.As(err, &acceptErr):
-		body.Abandon()
-		a.writeAcceptError(w, err, options.IdempotencyKey != "")
+	case errors.As(err, &enqueueErr):
+		body.CloseConnAfterResponse()
+		a.writeEnqueueError(w, err, options.IdempotencyKey != "")
 	default:
-		body.Abandon()
+		body.CloseConnAfterResponse()
 		refuseBody(w, r, err, info.bodyLimit)
 	}
 }
 
-// writeAcceptError tells the caller whether a call that failed with err was enqueued, and how to retry.
-func (a AsyncRoutes) writeAcceptError(w http.ResponseWriter, err error, hasIdempotencyKey bool) {
-	var acceptErr AcceptError
-	if !errors.As(err, &acceptErr) {
+// writeEnqueueError tells the caller whether a call that failed with err was enqueued, and how to retry.
+func (a AsyncRoutes) writeEnqueueError(w http.ResponseWriter, err error, hasIdempotencyKey bool) {
+	var enqueueErr EnqueueError
+	if !errors.As(err, &enqueueErr) {
 		a.Log.Error("accepting a call", "err", err)
 		problem.Write(w,
 			problem.FromCode(wire.Code_CODE_INTERNAL, "The call was not enqueued; the reason is in the log of this edge."))
 		return
 	}
-	code, outcome := acceptErr.Code(), "none"
+	code, outcome := enqueueErr.Code(), "none"
 	detail := "Nothing was enqueued: the queue has no majority or cannot be reached. Send the call again."
 	switch {
-	case acceptErr.OutcomeUnknown():
+	case enqueueErr.OutcomeUnknown():
 		code, outcome = wire.Code_CODE_UNKNOWN, "unknown"
 		detail = "The call was handed to the queue, and whether it is enqueued is not known. GET /async-calls/" +
-			acceptErr.ID() + " tells; sending it again may run it twice."
+			enqueueErr.ID() + " tells; sending it again may run it twice."
 		if hasIdempotencyKey {
 			detail = "The call was handed to the queue, and whether it is enqueued is not known. " +
 				"Send it again with the same " + message.HeaderIdempotencyKey + ": it is enqueued once."
 		}
-		w.Header()[message.HeaderElementID] = []string{acceptErr.ID()}
+		w.Header()[message.HeaderCallID] = []string{enqueueErr.ID()}
 	case code == wire.Code_CODE_FULL:
-		detail = queueFullDetail(acceptErr, hasIdempotencyKey)
+		detail = queueFullDetail(enqueueErr, hasIdempotencyKey)
 	case code == wire.Code_CODE_TOO_LARGE:
 		detail = "Nothing was enqueued: the request with its headers is larger than a queued call may be (64 KiB beside a " +
 			"body of up to 1 MiB, 256 KiB beside a larger one)."
@@ -315,7 +316,7 @@ func (a *API) serveCallStatus(routes AsyncRoutes, w http.ResponseWriter, r *http
 // checkCallAccess reports whether the caller may access the async calls of a function. If not, it responds as
 // if the call did not exist.
 func (a *API) checkCallAccess(w http.ResponseWriter, info *RequestInfo, function string) bool {
-	if !a.exceptionCoversFunction(function, info) {
+	if !a.exemptionCoversFunction(function, info) {
 		deleteCORSHeaders(w.Header())
 		Refuse(w, validate.NotFound())
 		return false

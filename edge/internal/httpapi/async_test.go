@@ -29,30 +29,30 @@ const maxAsyncBody = 3 << 20
 
 const callID = "01990000-0000-7000-8000-00000000abcd"
 
-// fakeAcceptError implements httpapi.AcceptError.
-type fakeAcceptError struct {
+// fakeEnqueueError implements httpapi.EnqueueError.
+type fakeEnqueueError struct {
 	code           wire.Code
 	outcomeUnknown bool
 }
 
-func (e fakeAcceptError) Error() string        { return "made up" }
-func (e fakeAcceptError) ID() string           { return callID }
-func (e fakeAcceptError) Code() wire.Code      { return e.code }
-func (e fakeAcceptError) OutcomeUnknown() bool { return e.outcomeUnknown }
+func (e fakeEnqueueError) Error() string        { return "made up" }
+func (e fakeEnqueueError) ID() string           { return callID }
+func (e fakeEnqueueError) Code() wire.Code      { return e.code }
+func (e fakeEnqueueError) OutcomeUnknown() bool { return e.outcomeUnknown }
 
 // asyncFixture is an API with a fake queue.
 type asyncFixture struct {
 	*fixture
-	accepted          []*wire.StoredRequest
+	enqueuedRequests  []*wire.StoredRequest
 	lastOptions       message.CallOptions
-	acceptedFunctions []string
-	acceptErr         error
-	onAccept          func() // if set, runs inside Enqueue and EnqueueStreamed
-	ops               []*wire.Op
+	enqueuedFunctions []string
+	enqueueErr        error
+	onEnqueue         func() // if set, runs inside Enqueue and EnqueueStreamed
+	submittedOps      []*wire.Op
 	opResult          *wire.OpResult
 	submitOpErr       error
 	lastGetCall       *wire.GetCallRequest
-	call              *wire.Call
+	storedCall        *wire.Call
 	getCallErr        error
 	storedResponse    *wire.StoredAnswer
 	streamedBytes     int64 // bytes of the last large body
@@ -68,43 +68,44 @@ func newAsyncFixture(t *testing.T) *asyncFixture {
 			_ context.Context, function string, request *wire.StoredRequest, o message.CallOptions,
 		) (string, error) {
 			fx.lastOptions = o
-			if fx.onAccept != nil {
-				fx.onAccept()
+			if fx.onEnqueue != nil {
+				fx.onEnqueue()
 				return callID, nil
 			}
-			if fx.acceptErr != nil {
-				return "", fx.acceptErr
+			if fx.enqueueErr != nil {
+				return "", fx.enqueueErr
 			}
-			fx.acceptedFunctions, fx.accepted = append(fx.acceptedFunctions, function), append(fx.accepted, request)
+			fx.enqueuedFunctions, fx.enqueuedRequests = append(fx.enqueuedFunctions,
+				function), append(fx.enqueuedRequests, request)
 			return callID, nil
 		},
 		EnqueueStreamed: func(
 			_ context.Context, _ string, request *wire.StoredRequest, body *message.BodyStream, _ message.CallOptions,
 		) (string, error) {
-			if fx.onAccept != nil {
-				fx.onAccept()
+			if fx.onEnqueue != nil {
+				fx.onEnqueue()
 				return callID, nil
 			}
 			n, err := io.Copy(io.Discard, body)
 			if err != nil {
 				return "", fmt.Errorf("reading it: %w", err)
 			}
-			if fx.acceptErr != nil {
-				return "", fx.acceptErr
+			if fx.enqueueErr != nil {
+				return "", fx.enqueueErr
 			}
-			fx.accepted, fx.streamedBytes = append(fx.accepted, request), n
+			fx.enqueuedRequests, fx.streamedBytes = append(fx.enqueuedRequests, request), n
 			return callID, nil
 		},
 		SubmitOp: func(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
-			fx.ops = append(fx.ops, op)
+			fx.submittedOps = append(fx.submittedOps, op)
 			return fx.opResult, fx.submitOpErr
 		},
 		GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
 			fx.lastGetCall = r
-			return &wire.GetCallResponse{Call: fx.call}, fx.getCallErr
+			return &wire.GetCallResponse{Call: fx.storedCall}, fx.getCallErr
 		},
 		GetResult: func(context.Context, *wire.GetResultRequest) (*wire.GetResultResponse, error) {
-			r := &wire.GetResultResponse{Call: fx.call}
+			r := &wire.GetResultResponse{Call: fx.storedCall}
 			if fx.storedResponse != nil {
 				r.Answer, _ = proto.Marshal(fx.storedResponse)
 			}
@@ -119,7 +120,7 @@ func newAsyncFixture(t *testing.T) *asyncFixture {
 
 // callIDHeader reads the call ID header with its exact capitalization, which older clients rely on.
 func callIDHeader(w *httptest.ResponseRecorder) string {
-	return strings.Join(map[string][]string(w.Header())[message.HeaderElementID], ",")
+	return strings.Join(map[string][]string(w.Header())[message.HeaderCallID], ",")
 }
 
 // wantProblem checks that w is a SlimFaas problem response with the given status, and returns its fields.
@@ -147,7 +148,7 @@ func TestAsyncCallIsStoredUnchanged(t *testing.T) {
 		if w.Code != http.StatusAccepted || callIDHeader(w) != callID || w.Body.Len() != 0 {
 			t.Fatalf("%s: %d %v %s", method, w.Code, w.Header(), w.Body)
 		}
-		got := fx.accepted[len(fx.accepted)-1]
+		got := fx.enqueuedRequests[len(fx.enqueuedRequests)-1]
 		if got.GetMethod() != method || got.GetPath() != "/a%2Fb/" || got.GetQuery() != "x=%20" ||
 			string(got.GetBody()) != "the body" {
 			t.Errorf("%s: stored %v", method, got)
@@ -188,15 +189,15 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 		outcome        string
 		wantRetryAfter bool
 	}{
-		"none":                        {fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
-		"unknown":                     {fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
-		"internal error in the queue": {fakeAcceptError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
-		"full":                        {fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none", true},
-		"too large":                   {fakeAcceptError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
-		"rejected as invalid":         {fakeAcceptError{wire.Code_CODE_INVALID, false}, 500, "none", false},
+		"none":                        {fakeEnqueueError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none", true},
+		"unknown":                     {fakeEnqueueError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown", true},
+		"internal error in the queue": {fakeEnqueueError{wire.Code_CODE_INTERNAL, true}, 503, "unknown", true},
+		"full":                        {fakeEnqueueError{wire.Code_CODE_FULL, false}, 429, "none", true},
+		"too large":                   {fakeEnqueueError{wire.Code_CODE_TOO_LARGE, false}, 413, "none", false},
+		"rejected as invalid":         {fakeEnqueueError{wire.Code_CODE_INVALID, false}, 500, "none", false},
 	} {
 		fx := newAsyncFixture(t)
-		fx.acceptErr = c.err
+		fx.enqueueErr = c.err
 		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
 		p := wantProblem(t, name, w, c.status)
 		if p["outcome"] != c.outcome || w.Header().Get("Outcome") != c.outcome ||
@@ -208,7 +209,7 @@ func TestAcceptErrorsReportOutcome(t *testing.T) {
 		}
 	}
 	fx := newAsyncFixture(t)
-	fx.acceptErr = io.ErrUnexpectedEOF
+	fx.enqueueErr = io.ErrUnexpectedEOF
 	wantProblem(t, "error that is not an AcceptError",
 		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci"), 500)
 }
@@ -221,21 +222,21 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 	want := message.CallOptions{
 		Delay: 90 * time.Second, MaxAge: time.Hour, ResultTTL: 90 * time.Minute, IdempotencyKey: "order 17",
 	}
-	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.Caller{} // see TestCallerKindAndIDAreSentToQueue
+	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.CallerID{} // see TestCallerKindAndIDAreSentToQueue
 	if w.Code != 202 || fx.lastOptions != want {
 		t.Errorf("%d, options %+v", w.Code, fx.lastOptions)
 	}
-	for _, h := range fx.accepted[0].GetHeaders() { // only Idempotency-Key is forwarded to the function
+	for _, h := range fx.enqueuedRequests[0].GetHeaders() { // only Idempotency-Key is forwarded to the function
 		if strings.HasPrefix(strings.ToLower(h.GetName()), "slimfaas-") {
 			t.Errorf("the function would get %s", h.GetName())
 		}
 	}
 	doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci")
-	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.Caller{}
+	fx.lastOptions.CallerKind, fx.lastOptions.Caller = 0, message.CallerID{}
 	if fx.lastOptions != (message.CallOptions{}) {
 		t.Errorf("nothing asked for: %+v", fx.lastOptions)
 	}
-	acceptedBefore := len(fx.accepted)
+	enqueuedBefore := len(fx.enqueuedRequests)
 	for _, invalidHeader := range []string{
 		"Idempotency-Key: ", "Idempotency-Key: " + strings.Repeat("k", 201), "Idempotency-Key: a\r\nIdempotency-Key: b",
 		"SlimFaas-Delay: soon", "SlimFaas-Delay: -1s", "SlimFaas-Delay: 721h", "SlimFaas-Max-Age: 0",
@@ -249,16 +250,16 @@ func TestAsyncOptionHeadersAreParsed(t *testing.T) {
 			t.Errorf("%s is not named: %v", name, p["detail"])
 		}
 	}
-	if len(fx.accepted) != acceptedBefore {
+	if len(fx.enqueuedRequests) != enqueuedBefore {
 		t.Error("something was enqueued")
 	}
-	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_CONFLICT}
+	fx.enqueueErr = fakeEnqueueError{code: wire.Code_CODE_CONFLICT}
 	if p := wantProblem(t, "key reused",
 		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci",
 			"Idempotency-Key: k"), 422); p["outcome"] != "none" {
 		t.Errorf("%v", p)
 	}
-	fx.acceptErr = fakeAcceptError{code: wire.Code_CODE_FULL}
+	fx.enqueueErr = fakeEnqueueError{code: wire.Code_CODE_FULL}
 	w = doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci", "Idempotency-Key: k")
 	if p := wantProblem(t, "queue full, with an idempotency key",
 		w, 429); !strings.Contains(p["detail"].(string), "Idempotency-Key") ||
@@ -275,14 +276,14 @@ func TestCancel(t *testing.T) {
 	}
 	wantProblem(t, "unknown", cancel(externalPeer), 404)
 	wantProblem(t, "malformed call ID", doRequest(fx.api.PublicHandler(), externalPeer, "DELETE", "/async-calls/17"), 404)
-	fx.call = &wire.Call{Function: "secret"}
+	fx.storedCall = &wire.Call{Function: "secret"}
 	wantProblem(t, "external caller, private function", cancel(externalPeer), 404)
-	if len(fx.ops) != 0 {
+	if len(fx.submittedOps) != 0 {
 		t.Fatal("the queue was asked to cancel what the caller may not see")
 	}
-	fx.call.Function = "fibonacci"
-	if w := cancel(externalPeer); w.Code != 204 || len(fx.ops) != 1 || fx.ops[0].GetCancel() == nil {
-		t.Errorf("%d, %v", w.Code, fx.ops)
+	fx.storedCall.Function = "fibonacci"
+	if w := cancel(externalPeer); w.Code != 204 || len(fx.submittedOps) != 1 || fx.submittedOps[0].GetCancel() == nil {
+		t.Errorf("%d, %v", w.Code, fx.submittedOps)
 	}
 	for code, status := range map[wire.Code]int{
 		wire.Code_CODE_CONFLICT: 409, wire.Code_CODE_NOT_FOUND: 404, wire.Code_CODE_INVALID: 500,
@@ -303,9 +304,9 @@ func TestResult(t *testing.T) {
 		return doRequest(fx.api.PublicHandler(), peer, "GET", "/async-calls/"+callID+"/result")
 	}
 	wantProblem(t, "unknown", result(externalPeer), 404)
-	fx.call = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
+	fx.storedCall = &wire.Call{Function: "fibonacci", State: wire.CallState_CALL_STATE_RUNNING}
 	wantProblem(t, "call still running", result(externalPeer), 409)
-	fx.call.State, fx.call.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
+	fx.storedCall.State, fx.storedCall.FinishedUnixMs = wire.CallState_CALL_STATE_SUCCEEDED, 1
 	wantProblem(t, "response not stored", result(externalPeer), 404)
 	fx.storedResponse = &wire.StoredAnswer{
 		Status: 203, Headers: []*wire.Header{{Name: "X-A", Values: []string{"1", "2"}}}, Body: []byte("hello"),
@@ -330,7 +331,7 @@ func TestResult(t *testing.T) {
 		"it was larger") {
 		t.Errorf("%v", p)
 	}
-	fx.call.Function = "secret"
+	fx.storedCall.Function = "secret"
 	wantProblem(t, "external caller, private function", result(externalPeer), 404)
 	fx.getCallErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", result(externalPeer), 503)
@@ -352,12 +353,12 @@ func TestAsyncBodiesAreBounded(t *testing.T) {
 	}
 	for _, chunked := range []bool{false, true} {
 		if w := send(1<<20, chunked); w.Code != 202 || fx.streamedBytes != 0 ||
-			len(fx.accepted[len(fx.accepted)-1].GetBody()) != 1<<20 {
+			len(fx.enqueuedRequests[len(fx.enqueuedRequests)-1].GetBody()) != 1<<20 {
 			t.Errorf("1 MiB, chunked %v: %d %s, %d streamed", chunked, w.Code, w.Body, fx.streamedBytes)
 		}
 		for _, size := range []int{1<<20 + 1, maxAsyncBody} {
 			if w := send(size, chunked); w.Code != 202 || callIDHeader(w) != callID || fx.streamedBytes != int64(size) ||
-				len(fx.accepted[len(fx.accepted)-1].GetBody()) != 0 {
+				len(fx.enqueuedRequests[len(fx.enqueuedRequests)-1].GetBody()) != 0 {
 				t.Errorf("%d bytes, chunked %v: %d %s, %d streamed", size, chunked, w.Code, w.Body, fx.streamedBytes)
 			}
 			fx.streamedBytes = 0
@@ -386,27 +387,27 @@ func TestLargeBodyErrorsAreReported(t *testing.T) {
 	}
 	twoMiB := func() io.Reader { return io.LimitReader(endlessReader{}, 2<<20) }
 	for _, c := range []struct {
-		fakeAcceptError
+		fakeEnqueueError
 		status  int
 		outcome string
 	}{
-		{fakeAcceptError{wire.Code_CODE_FULL, false}, 429, "none"},
-		{fakeAcceptError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"},
-		{fakeAcceptError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
+		{fakeEnqueueError{wire.Code_CODE_FULL, false}, 429, "none"},
+		{fakeEnqueueError{wire.Code_CODE_UNAVAILABLE, false}, 503, "none"},
+		{fakeEnqueueError{wire.Code_CODE_UNKNOWN, true}, 503, "unknown"},
 	} {
-		fx.acceptErr = c.fakeAcceptError
+		fx.enqueueErr = c.fakeEnqueueError
 		w := send(twoMiB())
 		if p := wantProblem(t, "refused", w, c.status); p["outcome"] != c.outcome || w.Header().Get("Retry-After") == "" ||
 			w.Header().Get("Connection") != "close" {
-			t.Errorf("%v: %v %v", c.fakeAcceptError, p, w.Header())
+			t.Errorf("%v: %v %v", c.fakeEnqueueError, p, w.Header())
 		}
 	}
-	fx.acceptErr = nil
+	fx.enqueueErr = nil
 	wantProblem(t, "body ends prematurely",
 		send(io.MultiReader(strings.NewReader("begin"), iotest.ErrReader(io.ErrUnexpectedEOF))), 400)
 
 	release, entered := make(chan struct{}), make(chan struct{}, 2)
-	fx.onAccept = func() {
+	fx.onEnqueue = func() {
 		entered <- struct{}{}
 		<-release
 	}
@@ -436,7 +437,7 @@ func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	t.Parallel()
 	fx := newAsyncFixture(t)
 	release, entered := make(chan struct{}), make(chan struct{}, 4)
-	fx.onAccept = func() {
+	fx.onEnqueue = func() {
 		entered <- struct{}{}
 		<-release
 	}
@@ -456,7 +457,7 @@ func TestAsyncBudgetLimitsConcurrentSubmissions(t *testing.T) {
 	}
 	close(release)
 	calls.Wait()
-	fx.onAccept = nil
+	fx.onEnqueue = nil
 	if w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function/fibonacci"); w.Code != 202 {
 		t.Errorf("afterwards: %d", w.Code)
 	}
@@ -470,7 +471,7 @@ func TestCallback(t *testing.T) {
 		"success": true, "Success": true, "SUCCESS": true, "error": false, "anything": false,
 	} {
 		w := doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/"+status)
-		c := fx.ops[len(fx.ops)-1].GetCallback()
+		c := fx.submittedOps[len(fx.submittedOps)-1].GetCallback()
 		if w.Code != 200 || w.Body.Len() != 0 || c.GetSuccess() != want || c.GetFunction() != "fibonacci" ||
 			callid.ID(c.GetId()).String() != callID {
 			t.Errorf("%s: %d %s, %v", status, w.Code, w.Body, c)
@@ -486,7 +487,7 @@ func TestCallback(t *testing.T) {
 	wantProblem(t, "queue refuses", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)
 	fx.submitOpErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", doRequest(fx.api.PublicHandler(), externalPeer, "POST", path+"/success"), 503)
-	opsBefore := len(fx.ops)
+	opsBefore := len(fx.submittedOps)
 	wantProblem(t, "malformed call ID",
 		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/fibonacci/1/success"), 400)
 	wantProblem(t, "wrong method", doRequest(fx.api.PublicHandler(), externalPeer, "GET", path+"/success"), 405)
@@ -494,7 +495,7 @@ func TestCallback(t *testing.T) {
 		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/secret/"+callID+"/success"), 404)
 	wantProblem(t, "unknown function",
 		doRequest(fx.api.PublicHandler(), externalPeer, "POST", "/async-function-callback/wrong/"+callID+"/success"), 404)
-	if len(fx.ops) != opsBefore {
+	if len(fx.submittedOps) != opsBefore {
 		t.Error("a refused callback was sent to the queue")
 	}
 }
@@ -509,7 +510,7 @@ func TestAsyncCallStatus(t *testing.T) {
 	wantProblem(t, "malformed call ID", doRequest(fx.api.PublicHandler(), externalPeer, "GET", "/async-calls/17"), 404)
 
 	at := time.Date(2026, 2, 3, 4, 5, 6, 7_000_000, time.UTC).UnixMilli()
-	fx.call = &wire.Call{
+	fx.storedCall = &wire.Call{
 		Function: "fibonacci", State: wire.CallState_CALL_STATE_AWAITING, Tries: 1, MaxTries: 4, EnqueuedUnixMs: at,
 		StartedUnixMs: at + 1000,
 	}
@@ -525,11 +526,11 @@ func TestAsyncCallStatus(t *testing.T) {
 		wire.CallState_CALL_STATE_SUCCEEDED: "Succeeded", wire.CallState_CALL_STATE_DEAD: "Dead",
 		wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 	} {
-		fx.call.State = state
-		fx.call.LastStatus = 503
-		fx.call.LastError = "status 503"
-		fx.call.NextTryUnixMs = at
-		fx.call.FinishedUnixMs = at
+		fx.storedCall.State = state
+		fx.storedCall.LastStatus = 503
+		fx.storedCall.LastError = "status 503"
+		fx.storedCall.NextTryUnixMs = at
+		fx.storedCall.FinishedUnixMs = at
 		var got map[string]any
 		if err := json.Unmarshal(get(externalPeer, "").Body.Bytes(), &got); err != nil || got["State"] != name ||
 			got["LastStatus"] != 503.0 ||
@@ -547,12 +548,12 @@ func TestAsyncCallStatus(t *testing.T) {
 	for _, query := range []string{"?wait=soon", "?wait=-1s", "?wait=%zz"} {
 		wantProblem(t, query, get(externalPeer, query), 400)
 	}
-	fx.call.Function = "secret"
+	fx.storedCall.Function = "secret"
 	wantProblem(t, "external caller, private function", get(externalPeer, ""), 404)
 	if got := get(internalPeer, ""); got.Code != 200 {
 		t.Errorf("of a private function, from inside: %d", got.Code)
 	}
-	fx.call.Function = "forgotten"
+	fx.storedCall.Function = "forgotten"
 	wantProblem(t, "external caller, deleted function", get(externalPeer, ""), 404)
 	fx.getCallErr = errors.New("gone")
 	wantProblem(t, "queue unavailable", get(externalPeer, ""), 503)

@@ -96,7 +96,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 		problem.Write(w, problem.FromCode(wire.Code_CODE_CONFLICT, "The call has not ended yet: it is "+
 			callview.States[call.GetState()]+". GET /async-calls/"+id.String()+"?wait=60s answers when it has."))
 	case len(response.GetAnswer()) == 0:
-		refuseNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, "+
+		writeNoResult(w, "Nothing is kept of what the function answered: the call was sent without SlimFaas-Keep-Result, "+
 			"the time it asked for is over, or the function never answered.")
 	default:
 		var storedResponse wire.StoredAnswer
@@ -110,7 +110,7 @@ func (a *API) serveCallResult(routes AsyncRoutes, w http.ResponseWriter, r *http
 	}
 }
 
-func refuseNoResult(w http.ResponseWriter, detail string) {
+func writeNoResult(w http.ResponseWriter, detail string) {
 	Refuse(w, validate.Refusal{Status: http.StatusNotFound, Type: "no-result", Title: "No result is kept", Detail: detail})
 }
 
@@ -119,7 +119,7 @@ func refuseNoResult(w http.ResponseWriter, detail string) {
 // could use the operator routes.
 func writeStoredResponse(w http.ResponseWriter, storedResponse *wire.StoredAnswer, onInternalListener bool) {
 	if omissionReason := storedResponse.GetOmitted(); omissionReason != "" {
-		refuseNoResult(w, "The function answered "+strconv.Itoa(int(storedResponse.GetStatus()))+
+		writeNoResult(w, "The function answered "+strconv.Itoa(int(storedResponse.GetStatus()))+
 			", and the body of that answer was not kept: "+omissionReason+".")
 		return
 	}

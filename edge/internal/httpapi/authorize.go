@@ -125,7 +125,7 @@ const (
 // so its duration reveals nothing to an external caller.
 func (a *API) awaitJobRunAddress(r *http.Request, info *RequestInfo) bool {
 	if info.Caller.IsInternal || info.Caller.FromWebPage || info.Caller.ViaTrustedProxy ||
-		!a.Functions.MayBeNewRun(info.Caller.Addr) {
+		!a.Functions.MayBeNewJobRun(info.Caller.Addr) {
 		return false
 	}
 	defer a.jobRunWaiters.Add(-1)
@@ -134,23 +134,23 @@ func (a *API) awaitJobRunAddress(r *http.Request, info *RequestInfo) bool {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), jobRunWaitTimeout)
 	defer cancel()
-	a.Functions.WaitForRunAddress(ctx, info.Caller.Addr)
+	a.Functions.WaitForJobRunAddress(ctx, info.Caller.Addr)
 	return true
 }
 
 // checkAPIKey reports whether the caller has the required API key, and refuses the request if not. f is the
 // function that the request concerns, or nil.
 func (a *API) checkAPIKey(w http.ResponseWriter, info *RequestInfo, f *replica.Function) bool {
-	var allowedHolders []string
+	var allowedKeyHolders []string
 	keyIsRequired := info.Family.RequiresKey() && a.CallerKeys != nil
 	if f != nil && f.Spec().RequireKey {
-		keyIsRequired, allowedHolders = true, f.Spec().KeyHolders
+		keyIsRequired, allowedKeyHolders = true, f.Spec().KeyHolders
 	}
 	if !keyIsRequired || info.IsPreflight || a.isInternal(info, f) { // browsers send no key with a preflight
 		return true
 	}
 	keyIsKnown := info.KeyHolder != ""
-	if keyIsKnown && apikey.IsHolderAllowed(info.KeyHolder, allowedHolders) {
+	if keyIsKnown && apikey.IsHolderAllowed(info.KeyHolder, allowedKeyHolders) {
 		return true
 	}
 	refuseAPIKey(w, keyIsKnown)

@@ -16,7 +16,7 @@ import (
 // kind selects the queue quota that a call counts against. It also returns a caller ID, which keeps the
 // idempotency keys of different callers apart. The ID is a hash of the name of the API key's holder, or else
 // of the Authorization header, or else of the address.
-func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.CallerKind, id message.Caller) {
+func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.CallerKind, id message.CallerID) {
 	identityParts := []string{"caller", quota.CallerOf(info.KeyHolder, info.Caller.Addr).Name()}
 	if authorizations := r.Header["Authorization"]; info.KeyHolder == "" && len(authorizations) > 0 {
 		identityParts = append([]string{"authorization"}, authorizations...)
@@ -34,17 +34,17 @@ func (a *API) classifyCaller(r *http.Request, info *RequestInfo) (kind wire.Call
 	return kind, id
 }
 
-// namespaceTrust describes a caller that is internal only to some namespaces, such as a function's replica.
+// callerNamespaceTrust describes a caller that is internal only to some namespaces, such as a function's replica.
 // Only the queue knows each job's namespace, so the edge sends this description and the queue decides on
 // access. The result lists the Namespaces in which the caller is internal, the caller's kind in all others
 // (Elsewhere), and whether it lacks an API key that is required there (LockedOut). It is nil if kind, which
 // comes from classifyCaller, applies in every namespace.
-func (a *API) namespaceTrust(info *RequestInfo, kind wire.CallerKind) *wire.JobNeighbor {
+func (a *API) callerNamespaceTrust(info *RequestInfo, kind wire.CallerKind) *wire.JobNeighbor {
 	if kind != wire.CallerKind_CALLER_KIND_INTERNAL || info.Caller.IsInternal {
 		return nil
 	}
 	trust := &wire.JobNeighbor{
-		Namespaces: a.Functions.TrustedIn(info.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE,
+		Namespaces: a.Functions.NamespacesTrusting(info.Caller.Addr), Elsewhere: wire.CallerKind_CALLER_KIND_OUTSIDE,
 	}
 	if info.KeyHolder != "" {
 		trust.Elsewhere = wire.CallerKind_CALLER_KIND_KEY

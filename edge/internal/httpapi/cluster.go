@@ -34,7 +34,7 @@ type clusterMember struct {
 
 type clusterScaler struct {
 	Leader string `json:"Leader"` // empty if no leading scaler is known
-	Epoch  uint64 `json:"Epoch"`  // the term of the scaler that wrote this edge's function table
+	Epoch  uint64 `json:"Epoch"`  // election term of the scaler that published the function table
 }
 
 type clusterEdge struct {
@@ -70,9 +70,10 @@ func (o OperatorRoutes) serveCluster(w http.ResponseWriter, r *http.Request) {
 			IsVoter: member.GetVoter(),
 		})
 	}
-	// Each edge has a session in the queue, and the leading scaler may hold a lock there. Neither can be read
-	// while the queue has no leader, but the member list is still useful then.
-	if state, err := o.FetchQueueState(ctx); err != nil {
+	// Each edge has a session in the queue, and the leading scaler may hold a lock there. A session is live
+	// unless it has ended or its edge has stopped responding (Vanished). Neither sessions nor locks can be
+	// read while the queue has no leader, but the member list is still useful then.
+	if state, err := o.FetchCoordinationState(ctx); err != nil {
 		o.Log.Warn("reading sessions and locks", "err", err)
 	} else {
 		status.Edges = []clusterEdge{}

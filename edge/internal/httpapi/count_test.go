@@ -19,14 +19,14 @@ func readCounts(t *testing.T, fx *fixture, requests *counters.Requests) (functio
 	for kind, calls := range f.Calls.ByKind {
 		for _, stats := range calls.Stats() {
 			if stats.Count > 0 {
-				function[kind.String()+" "+stats.Class.String()] += stats.Count
+				function[kind.String()+" "+stats.StatusClass.String()] += stats.Count
 			}
 		}
 	}
 	for routeCounters := range requests.All {
 		for _, stats := range routeCounters.Calls.Stats() {
 			if stats.Count > 0 {
-				all[routeCounters.Method+" "+routeCounters.Endpoint+" "+stats.Class.String()] += stats.Count
+				all[routeCounters.Method+" "+routeCounters.Endpoint+" "+stats.StatusClass.String()] += stats.Count
 			}
 		}
 	}

@@ -20,7 +20,7 @@ const streamWriteTimeout = 20 * time.Second
 // errFirstMessageSent ends the stream for a request with ?once.
 var errFirstMessageSent = errors.New("only one message was requested")
 
-// DashboardRoutes serves the dashboard's routes, and holds their dependencies.
+// DashboardRoutes serves the dashboard's static files and its stream of updates.
 type DashboardRoutes struct {
 	// StreamEvents calls write with each encoded server-sent event, until ctx is done or write fails.
 	StreamEvents func(ctx context.Context, write func([]byte) error) error

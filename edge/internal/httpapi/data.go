@@ -36,8 +36,8 @@ const (
 	dataWriteTimeout = time.Minute
 )
 
-// DataRoutes serves the /data routes, which store values and files in the queue, and holds their
-// dependencies.
+// DataRoutes serves the /data routes, a key-value and file store. The data is kept by the queue service,
+// which is also the installation's replicated store.
 type DataRoutes struct {
 	IsPublic    bool // external callers may use /data
 	SendToQueue func(context.Context, *wire.DataRequest) (*wire.DataResponse, error)
@@ -56,7 +56,7 @@ type DataRoutes struct {
 	Log                                       *slog.Logger
 	warnings                                  *throttledLog
 	watches                                   *watchSet
-	largeResponses                            *sync.Map // responses in transit that are already charged to a memory budget
+	chargedResponses                          *sync.Map // responses in transit that are already charged to a memory budget
 }
 
 // dataTables maps each /data route family to its table in the queue. It is zero for other families.
@@ -71,7 +71,7 @@ var dataTables = [route.Home + 1]wire.DataTable{
 func (a *API) HandleData(routes DataRoutes) {
 	routes.warnings = &throttledLog{}
 	routes.watches = &watchSet{byVersion: map[valueVersion]*watch{}}
-	routes.largeResponses = &sync.Map{}
+	routes.chargedResponses = &sync.Map{}
 	a.dataIsPublic = routes.IsPublic
 	for family, table := range dataTables {
 		if table != 0 {
@@ -106,7 +106,7 @@ func (a *API) authorizeData(w http.ResponseWriter, r *http.Request, info *Reques
 	switch requestedNamespace := data.ParseQuery(info.Query)["namespace"]; {
 	case requestedNamespace == "":
 	case !info.Caller.IsInternal &&
-		(!isInternal || !slices.Contains(a.Functions.TrustedIn(info.Caller.Addr), requestedNamespace)):
+		(!isInternal || !slices.Contains(a.Functions.NamespacesTrusting(info.Caller.Addr), requestedNamespace)):
 		problem.Write(w, data.NotFound())
 		return false
 	case !info.Caller.IsInternal: // allowed: a replica requested a namespace that trusts it
@@ -221,13 +221,15 @@ func (d DataRoutes) serve(w http.ResponseWriter, r *http.Request, info *RequestI
 			return
 		}
 	}
-	if response := d.queryLeader(w, r, request); response != nil {
+	if response := d.queryQueueLeader(w, r, request); response != nil {
 		d.writeResponse(w, r, info, response, reservation)
 	}
 }
 
-// queryLeader sends a request to the queue's leader. On failure it writes the error response and returns nil.
-func (d DataRoutes) queryLeader(w http.ResponseWriter, r *http.Request, request *wire.DataRequest) *wire.DataResponse {
+// queryQueueLeader sends a request to the queue's leader. On failure it writes the error response and returns nil.
+func (d DataRoutes) queryQueueLeader(
+	w http.ResponseWriter, r *http.Request, request *wire.DataRequest,
+) *wire.DataResponse {
 	ctx, cancel := context.WithTimeout(r.Context(), dataTimeout)
 	defer cancel()
 	response, err := d.SendToQueue(ctx, request)
@@ -268,9 +270,9 @@ func (d DataRoutes) writeResponse(
 	reply := response.GetAnswer()
 	size := len(reply.GetBody())
 	if size > maxUnbudgetedResponseBytes {
-		if _, alreadyCharged := d.largeResponses.LoadOrStore(reply, nil); !alreadyCharged {
-			// several long polls may share one response
-			defer d.largeResponses.Delete(reply)
+		if _, alreadyCharged := d.chargedResponses.LoadOrStore(reply, nil); !alreadyCharged {
+			// Several long polls may share one response, so only the first is charged for it.
+			defer d.chargedResponses.Delete(reply)
 			if err := reservation.Grow(int64(size)); err != nil {
 				refuseDataBody(w, r, info, err)
 				return

@@ -11,9 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// waitForChange implements long polling: if the request has ?wait=, it blocks until the stored value changes.
-// A nil response means that no change was seen, and the value should be read normally. ok is false if an
-// error response has been written.
+// waitForChange implements long polling: if the request has ?wait=, it blocks until the value stored in the
+// queue service (which holds the /data store) changes. A nil response means that no change was seen, and the
+// value should be read normally. ok is false if an error response has been written.
 func (d DataRoutes) waitForChange(
 	w http.ResponseWriter, r *http.Request, info *RequestInfo, request *wire.DataRequest,
 ) (response *wire.DataResponse, ok bool) {

@@ -62,15 +62,15 @@ func (o OperatorRoutes) listAttempts(ctx context.Context, query *wire.AttemptsAs
 	}
 	entries := []attemptJSON{}
 	for _, a := range attempts {
-		line := attemptJSON{
+		entry := attemptJSON{
 			Event: a.GetEvent(), Edge: a.GetEdge(), Replica: a.GetReplica(), Number: a.GetNumber(),
 			StartedAt:  callview.FormatTime(a.GetBeganUnixMs()),
 			DurationMs: a.GetTookMs(), Status: a.GetStatus(), Error: a.GetError(),
 		}
 		if id := a.GetCall(); len(id) == len(callid.ID{}) {
-			line.CallID = callid.ID(id).String()
+			entry.CallID = callid.ID(id).String()
 		}
-		entries = append(entries, line)
+		entries = append(entries, entry)
 	}
 	return entries
 }
@@ -109,9 +109,9 @@ func (o OperatorRoutes) serveCallDetails(w http.ResponseWriter, r *http.Request,
 		len(result.GetAnswer()) > 0 {
 		var storedResponse wire.StoredAnswer
 		if proto.Unmarshal(result.GetAnswer(), &storedResponse) == nil {
-			line := strings.TrimSpace(fmt.Sprint(storedResponse.GetStatus(), " ",
+			statusLine := strings.TrimSpace(fmt.Sprint(storedResponse.GetStatus(), " ",
 				http.StatusText(int(storedResponse.GetStatus()))))
-			details.Response = newMessageJSON(line, storedResponse.GetHeaders(), storedResponse.GetBody(),
+			details.Response = newMessageJSON(statusLine, storedResponse.GetHeaders(), storedResponse.GetBody(),
 				storedResponse.GetOmitted())
 		}
 	}
@@ -178,11 +178,11 @@ func (a *API) serveActivity(o OperatorRoutes, w http.ResponseWriter, r *http.Req
 	for _, s := range f.Spec().SubscribeEvents {
 		result.Subscriptions = append(result.Subscriptions, s.Name)
 	}
-	for _, line := range o.listAttempts(r.Context(), &wire.AttemptsAsk{Function: f.Name()}) {
-		if line.Event != "" {
-			result.EventAttempts = append(result.EventAttempts, line)
+	for _, attempt := range o.listAttempts(r.Context(), &wire.AttemptsAsk{Function: f.Name()}) {
+		if attempt.Event != "" {
+			result.EventAttempts = append(result.EventAttempts, attempt)
 		} else {
-			result.CallAttempts = append(result.CallAttempts, line)
+			result.CallAttempts = append(result.CallAttempts, attempt)
 		}
 	}
 	WriteJSON(w, result)

@@ -27,7 +27,7 @@ func (w *responseWriter) RenderProblem(p problem.Problem, header http.Header) (b
 		return nil, false
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")
-	// no frame-ancestors: a frame may show the error
+	// The policy omits frame-ancestors, so that the error page can be shown in a frame.
 	header.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 	return renderErrorPage(p), true
 }

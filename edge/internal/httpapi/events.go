@@ -17,7 +17,7 @@ import (
 // namespaces.
 const headerForwardCredentials = "Slimfaas-Forward-Credentials"
 
-// EventRoutes serves /publish-event, and holds its dependencies.
+// EventRoutes serves /publish-event, which delivers a request to every replica of the subscribed functions.
 type EventRoutes struct {
 	// Publish starts delivering an event, and sends the result for each replica on resultsCh. permitted is
 	// false if the publisher may not reach any subscriber. release is called once, when the request's memory

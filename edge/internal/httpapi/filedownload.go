@@ -16,8 +16,9 @@ import (
 )
 
 // selectFileRange applies the request's Range header to fullResponse, the queue's 200 response for a whole
-// file of the given size. It returns the status and header to send, and the byte range of the body. If the
-// range is not satisfiable, it responds with 416 and returns false.
+// file of the given size (a wire.AskResponse is an HTTP status, header and body). It returns the status and
+// header to send, and the byte range of the body. If the range is not satisfiable, it responds with 416 and
+// returns false.
 func selectFileRange(
 	w http.ResponseWriter, r *http.Request, fullResponse *wire.AskResponse, size uint64,
 ) (*wire.AskResponse, data.Range, bool) {

@@ -37,19 +37,19 @@ func (d DataRoutes) putFile(
 	case err != nil:
 		refuseDataBody(w, r, info, err)
 	case bodyStream != nil:
-		defer bodyStream.Close()
-		// Any response that is sent before the whole body has been read must close the connection. Abandon
-		// arranges that in advance by setting Connection: close, and leaves the body readable. streamUpload
-		// removes the header again after a complete upload, unless it was already set here.
+		defer bodyStream.ClearReadDeadline()
+		// Any response that is sent before the whole body has been read must close the connection, so
+		// Connection: close is set in advance. streamUpload removes the header again after a complete upload,
+		// unless it was already set here.
 		mustCloseConn := w.Header().Get("Connection") != ""
-		bodyStream.Abandon()
+		bodyStream.CloseConnAfterResponse()
 		if acquireTransferSlot(w, info, d.UploadSlots) {
 			defer d.UploadSlots.Release(info.QuotaKey(), 1)
 			d.streamUpload(w, r, info, request, bodyStream, mustCloseConn)
 		}
 	default:
 		request.Body = body
-		if response := d.queryLeader(w, r, request); response != nil {
+		if response := d.queryQueueLeader(w, r, request); response != nil {
 			relayResponse(w, response.GetAnswer())
 		}
 	}
@@ -65,21 +65,21 @@ func (d DataRoutes) streamUpload(
 		return
 	}
 	size, err := d.Upload(r.Context(), body, request.GetIdempotencyKey() != "", func(upload *wire.DataUpload) {
-		body.Close()
+		body.ClearReadDeadline()
 		if !mustCloseConn {
 			w.Header().Del("Connection")
 		}
 		request.Upload = upload
-		if response := d.queryLeader(w, r, request); response != nil {
+		if response := d.queryQueueLeader(w, r, request); response != nil {
 			relayResponse(w, response.GetAnswer())
 		}
 	})
-	_, rejectedByQueue := errors.AsType[AcceptError](err)
+	_, rejectedByQueue := errors.AsType[EnqueueError](err)
 	switch {
 	case err == nil:
 	case errors.Is(err, async.ErrQueueFull):
 		if d.checkUploadWouldFit(w, r, request, max(size, uint64(max(r.ContentLength, 0)))) {
-			// other uploads used up the space
+			// The file would fit now, so concurrent uploads had used up the space.
 			data.WriteProblem(w, data.Busy("other files took the room (QUEUE_STORE_BYTES). Send the file again.", time.Second))
 		}
 	case rejectedByQueue:
@@ -96,7 +96,7 @@ func (d DataRoutes) checkUploadWouldFit(
 	w http.ResponseWriter, r *http.Request, request *wire.DataRequest, size uint64,
 ) bool {
 	request.Trial, request.Upload = true, &wire.DataUpload{Size: size}
-	response := d.queryLeader(w, r, request)
+	response := d.queryQueueLeader(w, r, request)
 	request.Trial = false
 	if response == nil {
 		return false

@@ -28,8 +28,8 @@ func (a *API) identifyCaller(r *http.Request, info *RequestInfo) *callerIdentity
 	}
 	isCacheable := len(forwardedFor)+len(fetchSite)+len(origin) == 0 && !access.IsBrowserWithoutOrigin(request)
 	rules := a.AccessRules
-	if info.strictException.host != "" { // annotations allow this host name for this route only, so do not cache
-		rules.EdgeHostNames, isCacheable = []string{info.strictException.host}, false
+	if info.strictOriginsExemption.host != "" { // annotations allow this host name for this route only, so do not cache
+		rules.EdgeHostNames, isCacheable = []string{info.strictOriginsExemption.host}, false
 	}
 	connCache := serve.ConnCache(r)
 	if isCacheable && connCache != nil {

@@ -22,8 +22,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// JobRoutes serves the routes for jobs and their schedules, and holds their dependencies. A run is one
-// execution of a job. The function fields are methods of the queue client.
+// JobRoutes serves the routes for jobs and their schedules. A run is one execution of a job. Set the
+// func-typed fields to the queue client's methods.
 type JobRoutes struct {
 	ApplyChanges func(context.Context, []*wire.JobChange) ([]*wire.OpResult, error)
 	GetRun       func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
@@ -67,7 +67,7 @@ func (a *API) HandleJobs(routes JobRoutes) {
 		}
 	})
 	a.Handle(route.JobsStatus, routes.serveJobsStatus)
-	routes.handleSchedules()
+	routes.registerScheduleRoutes()
 }
 
 // readJSONBody reads a JSON request body. On failure it writes the error response, which may quote example,
@@ -114,7 +114,9 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	submit := &wire.JobSubmit{Id: id[:], Job: jobName, Request: body}
 	kind, callerID := j.api.classifyCaller(r, info)
-	submit.CallerKind, submit.Neighbor = kind, j.api.namespaceTrust(info, kind)
+	// The Neighbor field of each job request lists the namespaces in which the caller counts as internal. It
+	// is nil if CallerKind applies in all of them.
+	submit.CallerKind, submit.Neighbor = kind, j.api.callerNamespaceTrust(info, kind)
 	if options.IdempotencyKey != "" {
 		hash := sha256.Sum256(body)
 		submit.IdempotencyKey = options.IdempotencyKey
@@ -139,7 +141,7 @@ func (j JobRoutes) submitRun(w http.ResponseWriter, r *http.Request, info *Reque
 		if len(result.GetId()) == len(id) {
 			id = callid.ID(result.GetId()) // the id of the first run with this idempotency key
 		}
-		w.Header()[message.HeaderElementID] = []string{id.String()}
+		w.Header()[message.HeaderCallID] = []string{id.String()}
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
 		w.Header().Set("Location", "/job/"+jobName+"/"+id.String())
 		w.WriteHeader(http.StatusAccepted)
@@ -180,7 +182,7 @@ func (j JobRoutes) writeQueueError(w http.ResponseWriter, id string, err error) 
 	p := problem.FromCode(wire.Code_CODE_UNKNOWN,
 		"The run was handed to the queue, and whether it is there is not known. GET /job/{name}/"+id+" tells.")
 	p.Extra = map[string]any{"outcome": "unknown"}
-	w.Header()[message.HeaderElementID] = []string{id}
+	w.Header()[message.HeaderCallID] = []string{id}
 	problem.Write(w, p)
 }
 
@@ -188,7 +190,7 @@ func (j JobRoutes) cancelRun(w http.ResponseWriter, r *http.Request, info *Reque
 	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Cancel{
-			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)},
+			Cancel: &wire.JobCancel{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind)},
 		},
 	})
 	switch {
@@ -215,7 +217,7 @@ func (j JobRoutes) serveRunStatus(
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.GetRun(ctx, &wire.GetJobRunRequest{
-		Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
+		Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
 		WaitMs: uint64(wait.Milliseconds()),
 	})
 	if err != nil {
@@ -262,7 +264,7 @@ func (j JobRoutes) listRuns(w http.ResponseWriter, r *http.Request, info *Reques
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.ListRuns(ctx, &wire.ListJobRunsRequest{
-		Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
+		Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
 	})
 	switch {
 	case err != nil:
@@ -319,11 +321,14 @@ func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info 
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
-	response, err := j.ListJobs(ctx, &wire.ListJobsRequest{CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)})
+	response, err := j.ListJobs(ctx, &wire.ListJobsRequest{
+		CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
+	})
 	switch {
 	case err != nil:
 		j.writeQueueError(w, "", err)
 		return
+	// Unavailable is the reason why this installation cannot run jobs, or empty if it can.
 	case response.GetUnavailable() != "":
 		problem.Write(w, problem.FromCode(wire.Code_CODE_UNAVAILABLE, "There are no jobs: "+response.GetUnavailable()+"."))
 		return
@@ -335,6 +340,7 @@ func (j JobRoutes) serveJobsStatus(w http.ResponseWriter, r *http.Request, info 
 			j.Log.Error("invalid job configuration", "job", entry.GetJob().GetName(), "err", err)
 			continue
 		}
+		// Queued is the number of waiting runs, and Begun lists the runs that have started.
 		item := jobStatus{
 			Name: entry.GetJob().GetName(), Visibility: configuration.Visibility, Image: configuration.Image,
 			ImagesWhitelist:   append([]string{}, configuration.ImagesWhitelist...),

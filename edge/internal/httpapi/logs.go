@@ -43,7 +43,7 @@ const (
 	runPollInterval = 250 * time.Millisecond
 )
 
-// LogRoutes serves the routes that stream the output of functions and job runs, and holds their dependencies.
+// LogRoutes serves the routes that stream the output of functions and of job runs (executions of a job).
 type LogRoutes struct {
 	ReadLog     func(ctx context.Context, request *wire.ReadLogRequest, w io.Writer) error
 	GetRun      func(context.Context, *wire.GetJobRunRequest) (*wire.GetJobRunResponse, error)
@@ -120,13 +120,13 @@ func (l LogRoutes) serve(
 	if params.follow {
 		headerTimer := time.AfterFunc(logHeaderDelay, out.flushHeader)
 		defer headerTimer.Stop()
-		ended := make(chan struct{})
-		defer close(ended)
+		handlerDone := make(chan struct{})
+		defer close(handlerDone)
 		go func() {
 			select {
 			case <-l.Shutdown:
 				cancel()
-			case <-ended:
+			case <-handlerDone:
 			}
 		}()
 	}

@@ -24,9 +24,9 @@ const (
 
 // replicaTail follows the output of one replica.
 type replicaTail struct {
-	lastRecord *wire.Replica // the replica's entry in the function table at the last poll
-	stop       context.CancelFunc
-	done       chan struct{}
+	lastSeenEntry *wire.Replica // the replica's entry in the function table at the last poll
+	stop          context.CancelFunc
+	done          chan struct{}
 	// hasOutput may be read only after done is closed.
 	hasOutput bool
 	out       io.Writer
@@ -53,8 +53,8 @@ func (r *replicaTail) needsRestart(current *wire.Replica) bool {
 	if !r.isDone() {
 		return false
 	}
-	becameReady := isReady(current) && !isReady(r.lastRecord)
-	return !r.hasOutput || becameReady || current.GetInstance() != r.lastRecord.GetInstance()
+	becameReady := isReady(current) && !isReady(r.lastSeenEntry)
+	return !r.hasOutput || becameReady || current.GetInstance() != r.lastSeenEntry.GetInstance()
 }
 
 func isReady(r *wire.Replica) bool { return r.GetState() == wire.ReplicaState_REPLICA_STATE_READY }
@@ -97,10 +97,10 @@ func (a *API) followAllReplicas(
 			if tail := tails[r.GetName()]; tail == nil || tail.needsRestart(r) {
 				tails[r.GetName()] = startTail(r)
 			}
-			tails[r.GetName()].lastRecord = r
+			tails[r.GetName()].lastSeenEntry = r
 		}
 		for replica, tail := range tails { // keep a removed replica's running tail, as the replica may return
-			wasRemoved := !slices.Contains(replicas, tail.lastRecord)
+			wasRemoved := !slices.Contains(replicas, tail.lastSeenEntry)
 			if wasRemoved && (tail.isDone() || len(tails) > maxMergedReplicas) {
 				tail.stop()
 				delete(tails, replica)

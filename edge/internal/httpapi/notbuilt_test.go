@@ -13,7 +13,7 @@ import (
 func TestUnimplementedRoutesReturn501(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
-	fx.addHooksFunction()
+	fx.addWebhookFunction()
 	workerListener := fx.api.HandleWorkers(httpapi.WorkerRoutes{})
 	for request, want := range map[string]string{
 		"GET /data/streams/orders":          "not built yet",

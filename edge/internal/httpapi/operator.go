@@ -25,20 +25,20 @@ const (
 	// no ForSeconds. maxScaleDuration is the longest that a request may ask for.
 	defaultScaleDuration = 60 * time.Second
 	maxScaleDuration     = 30 * 24 * time.Hour
-	maxScaleBodyBytes    = 4 << 10 // bytes
+	maxScaleBodyBytes    = 4 << 10
 )
 
 // OperatorRoutes serves the routes with which an administrator (operator) inspects and controls the
-// installation, and holds their dependencies.
+// installation.
 type OperatorRoutes struct {
 	// BusRequest sends a request on the bus and returns the first reply, or an error if ctx is done first.
 	BusRequest func(ctx context.Context, subject string, m proto.Message) ([]byte, error)
 	// SubmitOp submits a state change to the queue's leader. FetchQueueMembers returns the queue's nodes.
-	// FetchQueueState returns the sessions of connected edges and scalers, the locks, and operators' scaling
-	// overrides.
-	SubmitOp          func(context.Context, *wire.Op) (*wire.OpResult, error)
-	FetchQueueMembers func(context.Context) (*wire.ClusterResponse, error)
-	FetchQueueState   func(context.Context) (*wire.FactsResponse, error)
+	// FetchCoordinationState returns what the queue stores besides calls: the sessions of connected edges and
+	// scalers, the locks, and operators' scaling overrides.
+	SubmitOp               func(context.Context, *wire.Op) (*wire.OpResult, error)
+	FetchQueueMembers      func(context.Context) (*wire.ClusterResponse, error)
+	FetchCoordinationState func(context.Context) (*wire.FactsResponse, error)
 	// FunctionTableDigest returns the summary of this edge's function table: its version and the leading
 	// scaler.
 	FunctionTableDigest func() *wire.TableDigest

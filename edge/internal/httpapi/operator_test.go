@@ -22,17 +22,17 @@ import (
 // operatorFixture is an API with a fake scaler and a fake queue.
 type operatorFixture struct {
 	*fixture
-	explain         func(name string) (*wire.ExplainResponse, error)
-	onRestart       func(*wire.ExplainResponse) // modifies the response to a restart
-	metricsRequest  *wire.ExplainRequest        // the last one received
-	metricsResponse *wire.ExplainResponse
-	scaleOps        []*wire.SetScale
-	submitOpErr     error
-	clusterErr      error
-	stateErr        error
-	queueRequest    *wire.AskRequest // the last one received
-	sendToLeaderErr error
-	storedRequest   *wire.StoredRequest // returned for /details
+	explain             func(name string) (*wire.ExplainResponse, error)
+	onRestart           func(*wire.ExplainResponse) // modifies the response to a restart
+	metricsRequest      *wire.ExplainRequest        // the last one received
+	metricsResponse     *wire.ExplainResponse
+	scaleOps            []*wire.SetScale
+	submitOpErr         error
+	fetchMembersErr     error
+	stateAndAttemptsErr error
+	queueRequest        *wire.AskRequest // the last one received
+	sendToLeaderErr     error
+	storedRequest       *wire.StoredRequest // returned for /details
 }
 
 func newOperatorFixture(t *testing.T) *operatorFixture {
@@ -72,9 +72,9 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 		FetchQueueMembers: func(context.Context) (*wire.ClusterResponse, error) {
 			return &wire.ClusterResponse{
 				Node: "queue-1", Leader: "queue-0", AppliedIndex: 9, Members: []*wire.Member{{Name: "queue-0", Voter: true}},
-			}, fx.clusterErr
+			}, fx.fetchMembersErr
 		},
-		FetchQueueState: func(context.Context) (*wire.FactsResponse, error) {
+		FetchCoordinationState: func(context.Context) (*wire.FactsResponse, error) {
 			return &wire.FactsResponse{
 				Sessions: []*wire.Session{
 					{Id: 3, Name: "edge-0", Kind: wire.SessionKind_SESSION_KIND_EDGE},
@@ -82,7 +82,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 					{Id: 5, Name: "edge-1", Kind: wire.SessionKind_SESSION_KIND_EDGE, Vanished: true, EndedUnixMs: 1},
 				},
 				Locks: []*wire.Lock{{Name: wire.ScalerLock, Holder: "scaler-0"}},
-			}, fx.stateErr
+			}, fx.stateAndAttemptsErr
 		},
 		FunctionTableDigest: func() *wire.TableDigest {
 			return &wire.TableDigest{Version: &wire.Version{Epoch: 6}, Leader: "scaler-with-lease"}
@@ -91,7 +91,7 @@ func newOperatorFixture(t *testing.T) *operatorFixture {
 		CollectAttempts: func(_ context.Context, ask *wire.AttemptsAsk) ([]*wire.Attempt, error) {
 			return []*wire.Attempt{
 				{Call: ask.GetCall(), Edge: "edge-1", Replica: "f-0", Number: 1, BeganUnixMs: 1, TookMs: 5, Status: 500},
-			}, fx.stateErr
+			}, fx.stateAndAttemptsErr
 		},
 		CallReader: httpapi.CallReader{
 			GetCall: func(_ context.Context, r *wire.GetCallRequest) (*wire.GetCallResponse, error) {
@@ -323,12 +323,12 @@ func TestCluster(t *testing.T) {
 		len(cluster.Edges) != 1 || cluster.Edges[0].Name != "edge-0" || cluster.Edges[0].Session != 3 {
 		t.Errorf("cluster %+v", cluster)
 	}
-	fx.stateErr = errors.New("no leader")
+	fx.stateAndAttemptsErr = errors.New("no leader")
 	cluster = getCluster()
 	if cluster.Edges != nil || cluster.Queue.Leader != "queue-0" {
 		t.Errorf("without facts: %+v", cluster)
 	}
-	fx.clusterErr = errors.New("nobody")
+	fx.fetchMembersErr = errors.New("nobody")
 	wantProblem(t, "no queue node reachable", doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster"), 503)
 }
 

@@ -64,11 +64,13 @@ func (a *API) servePause(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), queueTimeout)
 	defer cancel()
-	state, err := o.FetchQueueState(ctx)
+	state, err := o.FetchCoordinationState(ctx)
 	if err != nil {
 		o.writeUnconfirmedChange(w, err)
 		return
 	}
+	// A pause is stored under the record's PauseSubject, or under the function's name if there is none.
+	// Package hold builds and reads the scaling overrides for pausing and for keeping awake.
 	pauseKey := cmp.Or(f.Record().GetPauseSubject(), f.Name())
 	activePause, isPaused := hold.ActivePauses(state.GetOverrides())[pauseKey]
 	var ops []*wire.Op

@@ -32,7 +32,7 @@ func TestPauseIsRefusedUnderAnOlderScaler(t *testing.T) {
 func TestClusterNamesTheScalerWithoutALockInTheQueue(t *testing.T) {
 	t.Parallel()
 	fx := newOperatorFixture(t)
-	fx.stateErr = errors.New("no leader")
+	fx.stateAndAttemptsErr = errors.New("no leader")
 	if w := doRequest(fx.api.InternalHandler(), loopbackPeer, "GET", "/cluster"); !strings.Contains(w.Body.String(),
 		`"Leader":"scaler-with-lease"`) {
 		t.Errorf("%d %s", w.Code, w.Body)

@@ -25,7 +25,7 @@ func (u *untrustedProxyWarner) warnIfForwardedByUntrusted(r *http.Request, calle
 		return
 	}
 	for name := range r.Header {
-		if header.IsProxyOnly(name) && u.hasWarned.CompareAndSwap(false, true) {
+		if header.IsForwardingHeader(name) && u.hasWarned.CompareAndSwap(false, true) {
 			u.log.Warn("ignoring forwarding headers from an untrusted caller; if it is your proxy, "+
 				"add its address to EDGE_TRUSTED_PROXIES (logged once)", "header", name, "caller", caller.Addr.String())
 		}

@@ -15,7 +15,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// QueueRoutes holds the dependencies of the operator routes that the edge forwards to the queue.
+// QueueRoutes configures the operator routes that the edge forwards to the queue. A wire.AskRequest is such a
+// forwarded HTTP request, and a wire.AskResponse its response.
 type QueueRoutes struct {
 	// SendToLeader sends a request to the queue's leader.
 	SendToLeader func(context.Context, *wire.AskRequest) (*wire.AskResponse, error)

@@ -33,7 +33,7 @@ func (a *API) countRequest(r *http.Request, info *RequestInfo, duration time.Dur
 	if a.RequestCounters == nil || info.wasShed || isMonitoringRoute(info.Family) {
 		return
 	}
-	statusClass := counters.ClassOf(info.writer.Status)
+	statusClass := counters.StatusClassOf(info.writer.Status)
 	switch {
 	case !responseCompleted:
 		statusClass = counters.Aborted

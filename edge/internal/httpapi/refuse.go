@@ -42,7 +42,8 @@ func RefuseOverQuota(w http.ResponseWriter, resourceName string) {
 	})
 }
 
-// refuseFunctionTableNotSynced refuses a request because this edge has not read the function table yet.
+// refuseFunctionTableNotSynced responds with 503 because this edge has just started and has not received the
+// function table, the scaler's list of functions and replicas.
 func refuseFunctionTableNotSynced(w http.ResponseWriter) {
 	problem.Write(w, problem.Problem{
 		RetryAfter: time.Second,

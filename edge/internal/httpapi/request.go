@@ -34,14 +34,18 @@ type RequestInfo struct {
 	// ReceivedAt is the time at which the request was read.
 	ReceivedAt time.Time
 
-	resolvedWith resolveInputs
-	isReusable   bool // an identical next request on the connection may reuse this route and caller
-	span         tracing.RequestSpan
-	bodyLimit    message.Limit
-	writer       responseWriter // wraps the server's writer; stored by value to save an allocation
-	wasShed      bool           // the request was refused because of CPU overload
+	// admissionInputs is the configuration from which Route and Caller were derived. They may be reused only
+	// while it is unchanged.
+	admissionInputs admissionInputs
+	isReusable      bool // an identical next request on the connection may reuse this route and caller
+	span            tracing.RequestSpan
+	bodyLimit       message.Limit
+	writer          responseWriter // wraps the server's writer; stored by value to save an allocation
+	wasShed         bool           // the request was refused because of CPU overload
 
-	strictException strictException // the host name or origin that annotations allowed; see Options.StrictOrigins
+	// strictOriginsExemption is the host name or origin that Options.StrictOrigins would refuse, but that the
+	// functions' annotations allow.
+	strictOriginsExemption strictOriginsExemption
 
 	dataNamespace string // the namespace of /data requests; empty means SlimFaas's own
 }

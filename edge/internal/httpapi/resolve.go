@@ -13,23 +13,25 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// resolveInputs is everything that the result of resolveRequest depends on, apart from the request and its
+// admissionInputs is everything that the result of resolveRequest depends on, apart from the request and its
 // connection. A cached result is valid as long as these inputs compare equal.
-type resolveInputs struct {
+type admissionInputs struct {
 	identity                 *callerIdentity
 	hostFunction             string
 	callerKeys, operatorKeys apikey.Version
 }
 
-func (a *API) currentResolveInputs(r *http.Request, identity *callerIdentity, onInternalListener bool) resolveInputs {
-	return resolveInputs{
+func (a *API) currentAdmissionInputs(
+	r *http.Request, identity *callerIdentity, onInternalListener bool,
+) admissionInputs {
+	return admissionInputs{
 		identity, a.functionForHost(r, identity, onInternalListener), a.CallerKeys.Version(), a.OperatorKeys.Version(),
 	}
 }
 
 // resolveRequest determines the caller and the route, stores them in info, and returns the writer to use for
-// the response. It returns nil if it has already responded. AdmitRepeatedCall reuses the result for identical
-// requests, as long as the resolveInputs are unchanged and the edge is not shedding load.
+// the response. It returns nil if it has already responded. AdmitCachedCall reuses the result for requests
+// with an identical header, as long as the admissionInputs are unchanged and the edge is not shedding load.
 func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *RequestInfo) http.ResponseWriter {
 	onInternalListener := info.OnInternalListener
 	if offeredProtocols := r.Header["Upgrade"]; offeredProtocols != nil {
@@ -57,11 +59,11 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	a.awaitFunctionTable(r)
 	identity := a.identifyCaller(r, info)
-	info.resolvedWith = a.currentResolveInputs(r, identity, onInternalListener)
-	requestHead := validate.Request{
-		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: info.resolvedWith.hostFunction,
+	info.admissionInputs = a.currentAdmissionInputs(r, identity, onInternalListener)
+	toValidate := validate.Request{
+		Method: r.Method, Target: r.RequestURI, Header: r.Header, HostFunction: info.admissionInputs.hostFunction,
 	}
-	requestRoute, refusal := validate.Check(requestHead, a.Limits)
+	requestRoute, refusal := validate.Check(toValidate, a.RequestLimits)
 	if a.StrictOrigins && a.refuseUnknownLocalhostName(w, r, info, requestRoute) {
 		return nil
 	}
@@ -71,8 +73,8 @@ func (a *API) resolveRequest(w http.ResponseWriter, r *http.Request, info *Reque
 	}
 	info.Route = requestRoute
 	info.Caller = identity.caller
-	info.KeyHolder, _ = a.CallerKeys.ExtractHolder(r.Header)
-	if _, hasOperatorKey := a.OperatorKeys.ExtractHolder(r.Header); hasOperatorKey {
+	info.KeyHolder, _ = a.CallerKeys.AuthenticateAndStripKey(r.Header)
+	if _, hasOperatorKey := a.OperatorKeys.AuthenticateAndStripKey(r.Header); hasOperatorKey {
 		info.Caller.IsOperator, info.Caller.IsInternal = true, true
 	}
 	return w
@@ -100,15 +102,15 @@ func (a *API) functionForHost(r *http.Request, identity *callerIdentity, onInter
 	if onInternalListener || identity.isEdgeHost {
 		return ""
 	}
-	name, _ := a.Functions.ByHost(r.Host)
+	name, _ := a.Functions.FunctionNameForHost(r.Host)
 	if name != "" && a.StrictOrigins && a.isListedInOwnHosts(name, r.Host) {
 		return ""
 	}
 	return name
 }
 
-// An edge receives the function table within milliseconds of starting, but a load balancer without health
-// checks may send requests even earlier.
+// An edge receives the function table (the scaler's list of functions and replicas) within milliseconds of
+// starting, but a load balancer without health checks may send requests even earlier.
 const (
 	functionTableWaitTimeout = 5 * time.Second // measured from the start of the edge
 	maxFunctionTableWaiters  = 1000

@@ -20,6 +20,8 @@ func (a *API) serveRestart(o OperatorRoutes, w http.ResponseWriter, r *http.Requ
 		refusePaused(w, f)
 		return
 	}
+	// ExplainRequest is the scaler's general request about a function; Restart makes it start a restart
+	// first.
 	response, err := o.queryLeadingScaler(r.Context(), &wire.ExplainRequest{Function: f.Name(), Restart: true})
 	switch {
 	case err != nil:

@@ -39,6 +39,8 @@ func (a *API) serveScale(o OperatorRoutes, w http.ResponseWriter, r *http.Reques
 		})
 		return
 	}
+	// NoScaleDown is the reason why the function must not be scaled down, and Wanted is its desired replica
+	// count.
 	if record := f.Record(); record.GetNoScaleDown() != "" && replicas < record.GetWanted() {
 		problem.Write(w, problem.Problem{
 			Status: http.StatusConflict, Type: "urn:slimfaas:not-scaled-down", Title: "The function cannot be scaled down",

@@ -20,7 +20,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func (j JobRoutes) handleSchedules() {
+func (j JobRoutes) registerScheduleRoutes() {
 	j.api.Handle(route.JobSchedules, func(w http.ResponseWriter, r *http.Request, info *RequestInfo) {
 		jobName, err := job.ParseName(info.Name)
 		switch {
@@ -47,7 +47,7 @@ func (j JobRoutes) handleSchedules() {
 	})
 }
 
-type scheduleID struct {
+type idResponse struct {
 	ID string `json:"Id"`
 }
 
@@ -76,11 +76,12 @@ func (j JobRoutes) putSchedules(w http.ResponseWriter, r *http.Request, info *Re
 		j.writeQueueError(w, "", err)
 		return
 	}
-	putChange.Neighbor = j.api.namespaceTrust(info, kind)
-	ids := make([]scheduleID, 0, len(schedules))
+	// Neighbor lists the namespaces in which the caller counts as internal.
+	putChange.Neighbor = j.api.callerNamespaceTrust(info, kind)
+	ids := make([]idResponse, 0, len(schedules))
 	for _, entry := range putChange.GetSchedules() {
 		entry.CallerKind = kind
-		ids = append(ids, scheduleID{callid.ID(entry.GetId()).String()})
+		ids = append(ids, idResponse{callid.ID(entry.GetId()).String()})
 	}
 	result, err := j.applyChange(r, &wire.JobChange{Change: &wire.JobChange_Put{Put: putChange}})
 	switch {
@@ -184,7 +185,7 @@ func (j JobRoutes) listSchedules(w http.ResponseWriter, r *http.Request, info *R
 	defer cancel()
 	kind, _ := j.api.classifyCaller(r, info)
 	response, err := j.ListSchedules(ctx, &wire.ListJobSchedulesRequest{
-		Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind),
+		Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind),
 	})
 	switch {
 	case err != nil:
@@ -224,7 +225,7 @@ func (j JobRoutes) deleteSchedule(
 	kind, _ := j.api.classifyCaller(r, info)
 	result, err := j.applyChange(r, &wire.JobChange{
 		Change: &wire.JobChange_Drop{
-			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.namespaceTrust(info, kind)},
+			Drop: &wire.JobDrop{Id: id[:], Job: jobName, CallerKind: kind, Neighbor: j.api.callerNamespaceTrust(info, kind)},
 		},
 	})
 	switch {
@@ -255,6 +256,7 @@ func scheduleStatuses(configuration job.Configuration, schedules []*wire.JobSche
 	list := make([]scheduleStatus, 0, len(schedules))
 	for _, entry := range schedules {
 		item := scheduleStatus{ID: callid.ID(entry.GetId()).String(), DependsOn: []string{}, Problem: entry.GetProblem()}
+		// Configured means that the schedule comes from the job's configuration, not from the API.
 		if entry.GetConfigured() {
 			item.ID = item.ID[:8]
 		}

@@ -23,7 +23,8 @@ const (
 	queueLengthTimeout = 900 * time.Millisecond
 )
 
-// StatusStream holds the dependencies of GET /status-functions-stream.
+// StatusStream configures GET /status-functions-stream, which sends the state of all functions as server-sent
+// events.
 type StatusStream struct {
 	// QueueLengths returns the number of unfinished async calls of each function. StreamSlots limits the open
 	// streams.

@@ -17,14 +17,14 @@ import (
 // host name or an origin is accepted only if every function that the request can affect allows it. One
 // project thus cannot expose the functions of another.
 
-// strictException holds a request's host name and origin if strict mode would refuse them, and only
-// annotations allow them. A field is empty if the request needs no exception for it.
-type strictException struct {
+// strictOriginsExemption holds a request's host name and origin if strict mode would refuse them, and only
+// annotations allow them. A field is empty if the request needs no exemption for it.
+type strictOriginsExemption struct {
 	host, origin string
 }
 
 // allowedBy reports whether a function's annotations allow the host name and the origin.
-func (e strictException) allowedBy(f *replica.Function) bool {
+func (e strictOriginsExemption) allowedBy(f *replica.Function) bool {
 	spec := f.Spec()
 	if e.host != "" && !slices.Contains(spec.OwnHosts, e.host) {
 		return false
@@ -32,8 +32,8 @@ func (e strictException) allowedBy(f *replica.Function) bool {
 	return e.origin == "" || validate.NewCors(spec.CorsAllowOrigin).Allows(e.origin)
 }
 
-// allowedByAll reports whether functions is not empty, and all of them allow the exception.
-func (e strictException) allowedByAll(functions []*replica.Function) bool {
+// allowedByAll reports whether functions is not empty, and all of them allow the exemption.
+func (e strictOriginsExemption) allowedByAll(functions []*replica.Function) bool {
 	for _, f := range functions {
 		if !e.allowedBy(f) {
 			return false
@@ -54,7 +54,7 @@ func (a *API) checkHostAllowed(w http.ResponseWriter, r *http.Request, info *Req
 	case requestRoute.RoutedByHost:
 		return true
 	case a.allowsHost(requestRoute, name):
-		info.strictException.host = name
+		info.strictOriginsExemption.host = name
 		return true
 	case !a.FunctionTableSynced():
 		refuseFunctionTableNotSynced(w)
@@ -74,9 +74,9 @@ func (a *API) isListedInOwnHosts(name, host string) bool {
 // strictCors returns the CORS policy for a request with an Origin header.
 func (a *API) strictCors(r *http.Request, info *RequestInfo, requestRoute route.Route) validate.Cors {
 	origin := r.Header.Get("Origin")
-	policy := intersectCors(a.functionsThatMustAllow(requestRoute, strictException{origin: origin}))
+	policy := intersectCors(a.functionsThatMustAllow(requestRoute, strictOriginsExemption{origin: origin}))
 	if policy.Allows(origin) && !isSameOrigin(r) {
-		info.strictException.origin = origin
+		info.strictOriginsExemption.origin = origin
 	}
 	return policy
 }
@@ -104,16 +104,16 @@ func intersectCors(functions []*replica.Function) validate.Cors {
 // allowsHost reports whether annotations allow a route to be used under a host name that is neither local nor
 // claimed by a function.
 func (a *API) allowsHost(requestRoute route.Route, name string) bool {
-	e := strictException{host: name}
+	e := strictOriginsExemption{host: name}
 	return e.allowedByAll(a.functionsThatMustAllow(requestRoute, e))
 }
 
-// functionsThatMustAllow returns the functions that all have to allow an exception on a route.
-func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictException) []*replica.Function {
+// functionsThatMustAllow returns the functions that all have to allow an exemption on a route.
+func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictOriginsExemption) []*replica.Function {
 	switch requestRoute.Family {
 	case route.Unknown, route.Health, route.Ready, route.AsyncCall, route.AsyncResult:
 		// These routes reveal nothing about a function by themselves, so it is enough that any one function
-		// allows the exception. The function that an async call belongs to is known only after the queue has
+		// allows the exemption. The function that an async call belongs to is known only after the queue has
 		// responded, so checkCallAccess checks that function later.
 		return slices.DeleteFunc(a.annotatedFunctions(), func(f *replica.Function) bool { return !e.allowedBy(f) })
 	case route.PublishEvent:
@@ -127,14 +127,14 @@ func (a *API) functionsThatMustAllow(requestRoute route.Route, e strictException
 	return a.annotatedFunctions()
 }
 
-// exceptionCoversFunction reports whether the request needs no exception, or the annotations that control
-// access to the named function allow its exception.
-func (a *API) exceptionCoversFunction(name string, info *RequestInfo) bool {
-	if info.strictException == (strictException{}) {
+// exemptionCoversFunction reports whether the request needs no exemption from strict mode, or the annotations
+// that control access to the named function allow its exemption.
+func (a *API) exemptionCoversFunction(name string, info *RequestInfo) bool {
+	if info.strictOriginsExemption == (strictOriginsExemption{}) {
 		return true
 	}
 	f, ok := a.FindFunction(name)
-	return ok && info.strictException.allowedByAll(a.functionsControllingAccess(f))
+	return ok && info.strictOriginsExemption.allowedByAll(a.functionsControllingAccess(f))
 }
 
 // functionsControllingAccess returns the functions whose annotations control access to the given ones. These
@@ -186,7 +186,7 @@ func (a *API) refuseUnknownLocalhostName(
 // unknownHostHint returns advice for the user on how to make an unknown host name work.
 func (a *API) unknownHostHint(name string) string {
 	for _, parentDomain, ok := strings.Cut(name, "."); ok; _, parentDomain, ok = strings.Cut(parentDomain, ".") {
-		if owner, isClaimed := a.Functions.ByHost(parentDomain); isClaimed {
+		if owner, isClaimed := a.Functions.FunctionNameForHost(parentDomain); isClaimed {
 			return "To send subdomains to " + owner + `, give it the annotation SlimFaas/Host: "*.` + parentDomain + `".`
 		}
 	}

@@ -112,7 +112,7 @@ func TestStrictOriginsProtectEveryRoute(t *testing.T) {
 	t.Parallel()
 	fx := newStrictFixture(t)
 	fx.addAnnotatedFunction(t, "shop")
-	fx.call = &wire.Call{Function: "shop"}
+	fx.storedCall = &wire.Call{Function: "shop"}
 	lines := append(requestLinesFor("shop"), multiFunctionRequestLines...)
 	lines = append(lines, "GET /async-calls/"+callID, "POST /job/j", "GET /data/sets", "GET /live", "GET /ws",
 		"GET /health",
@@ -226,7 +226,7 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 	fx.addAnnotatedFunction(t, "closed")
 	h := fx.api.PublicHandler()
 	for name, allowed := range map[string]bool{"open": true, "closed": false, "departed": false} {
-		fx.call, fx.ops = &wire.Call{Function: name}, nil
+		fx.storedCall, fx.submittedOps = &wire.Call{Function: name}, nil
 		for _, line := range []string{"GET /async-calls/" + callID, "DELETE /async-calls/" + callID} {
 			if w := sendLocal(h, foreignHost, line); (w.Code < 300) != allowed {
 				t.Errorf("%s of %s by host name: got %d", line, name, w.Code)
@@ -236,11 +236,11 @@ func TestExceptionsCoverOnlyOwnAsyncCalls(t *testing.T) {
 				t.Errorf("%s of %s from a page: got %d %v", line, name, w.Code, w.Header())
 			}
 		}
-		if cancelled := len(fx.ops) > 0; cancelled != allowed {
+		if cancelled := len(fx.submittedOps) > 0; cancelled != allowed {
 			t.Errorf("call of %s: cancelled = %v", name, cancelled)
 		}
 	}
-	fx.call = &wire.Call{Function: "closed"}
+	fx.storedCall = &wire.Call{Function: "closed"}
 	if w := sendLocal(h, "localhost:1", "DELETE /async-calls/"+callID,
 		"Origin: http://localhost:1"); w.Code != http.StatusNoContent {
 		t.Errorf("a page of the edge's own origin: got %d %s", w.Code, w.Body)
@@ -264,7 +264,7 @@ func TestEventLoopDoesNotReuseExceptions(t *testing.T) {
 	} {
 		var info httpapi.RequestInfo
 		r := fx.api.AdmitSyncCall(httptest.NewRecorder(), c.request.WithContext(cancelledCtx), &info)
-		again := r != nil && fx.api.AdmitRepeatedCall(httptest.NewRecorder(), r, &info)
+		again := r != nil && fx.api.AdmitCachedCall(httptest.NewRecorder(), r, &info)
 		if (r != nil) != c.admitted || again != c.admittedAgain {
 			t.Errorf("%s %v: admitted = %v, again = %v; want %v, %v",
 				c.request.Host, c.request.Header, r != nil, again, c.admitted, c.admittedAgain)

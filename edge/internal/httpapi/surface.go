@@ -27,9 +27,9 @@ var responseTypes = map[string]any{
 	"GET /job/{}/{}":                 job.Status{},
 	"GET /jobs/status":               []jobStatus{},
 	"GET /status-jobs":               []jobStatus{},
-	"POST /job/{}":                   scheduleID{},
+	"POST /job/{}":                   idResponse{},
 	"GET /job-schedules/{}":          []listedSchedule{},
-	"POST /job-schedules/{}":         scheduleID{},
+	"POST /job-schedules/{}":         idResponse{},
 	"PUT /scale/{} without a scaler": localFunctionState{},
 }
 
@@ -41,8 +41,8 @@ var requestTypes = map[string]any{
 	"POST /job-schedules/{}": job.Schedule{},
 }
 
-// Surface lists the JSON fields of requests and responses. Package surface compares this list between
-// releases to detect incompatible changes.
+// Surface lists the JSON fields of requests and responses, as part of the API surface. Package surface
+// compares this list between releases to detect incompatible changes.
 func Surface() (lines []string) {
 	for _, route := range slices.Sorted(maps.Keys(responseTypes)) {
 		lines = append(lines, surface.DescribeJSON("json "+route, responseTypes[route])...)

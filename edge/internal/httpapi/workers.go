@@ -13,8 +13,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/problem"
 )
 
-// WorkerRoutes holds the dependencies of /ws. A worker is a process that connects there by WebSocket, and
-// registers a function name to receive that function's calls.
+// WorkerRoutes configures /ws. A worker is a process that connects there by WebSocket, and registers a
+// function name to receive that function's calls.
 type WorkerRoutes struct {
 	// Accept takes over the connection of an authorized worker.
 	Accept func(http.ResponseWriter, *http.Request, worker.Identity)
@@ -68,9 +68,9 @@ func (a *API) serveWorkerConnect(routes WorkerRoutes, w http.ResponseWriter, r *
 	caller := info.Caller
 	var trustedNamespaces []string
 	if !caller.FromWebPage {
-		trustedNamespaces = a.Functions.TrustedIn(caller.Addr)
+		trustedNamespaces = a.Functions.NamespacesTrusting(caller.Addr)
 	}
-	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.resolvedWith.callerKeys
+	identity, keysVersion := worker.Identity{QuotaCaller: info.QuotaKey()}, info.admissionInputs.callerKeys
 	switch {
 	case len(trustedNamespaces) > 0:
 		identity = worker.Identity{Namespace: trustedNamespaces[0]}

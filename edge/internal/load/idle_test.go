@@ -23,7 +23,7 @@ func TestReporterSkipsIdleFunctions(t *testing.T) {
 	}
 	r.reportAll()
 	activeFunction := tracker.Function("f-77")
-	call, _ := activeFunction.Begin(&Replica{}, Sync)
+	call, _ := activeFunction.BeginCall(&Replica{}, Sync)
 	reports = nil
 	if allocations := testing.AllocsPerRun(1, func() { r.reportChanges(true) }); allocations > 50 {
 		t.Errorf("a report of one function allocates %.0f times", allocations)

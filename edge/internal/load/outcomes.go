@@ -7,7 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Special values of wire.Outcomes.Failures. All others are HTTP status codes.
+// Special values of wire.Outcomes.Failures, which has one entry for each recent call, failed or not. All
+// other values are HTTP status codes.
 const (
 	codeSuccess    = 0
 	codeNoResponse = 1

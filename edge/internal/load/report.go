@@ -122,7 +122,7 @@ func (r *Reporter) reportChanges(urgentOnly bool) {
 		if !markedChanged && r.repeatsLeft[f.name] == 0 && r.isKnownIdle(f) {
 			continue
 		}
-		current, lastActivityAt := r.measure(f)
+		current, lastActivityAt := r.readCounters(f)
 		switch {
 		case markedChanged || r.differsFromLastReport(current, lastActivityAt):
 			r.repeatsLeft[f.name] = changeRepeatCount
@@ -165,7 +165,7 @@ func (r *Reporter) reportAll() {
 		if r.isKnownIdle(f) {
 			continue // r.lastReported was just cleared, so this means that it was never called
 		}
-		current, lastActivityAt := r.measure(f)
+		current, lastActivityAt := r.readCounters(f)
 		r.lastReported[f.name], r.reportedActivityAt[f.name] = current, lastActivityAt
 		if hasActivity(current) || current.ActiveBefore {
 			functions = append(functions, current)
@@ -174,9 +174,9 @@ func (r *Reporter) reportAll() {
 	r.publish(functions, true)
 }
 
-// measure reads a function's counters. lastActivityAt is read first, so that a call that ends during the
+// readCounters reads a function's counters. lastActivityAt is read first, so that a call that ends during the
 // measurement is included in the next report.
-func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
+func (r *Reporter) readCounters(f *Function) (report *wire.FunctionLoad, lastActivityAt int64) {
 	lastActivityAt = f.lastActivityAt.Load()
 	report = &wire.FunctionLoad{Function: f.name, Draining: r.DrainingReplicas(f.name), Refusing: r.refusingReplicas(f)}
 	report.InFlight, report.Streams = clampCount(f.inFlight.Load()), clampCount(f.streams.Load())
@@ -190,6 +190,7 @@ func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivity
 		report.Busy = r.BusyReplicas(f.name)
 	}
 	if r.BacklogFullReplicas != nil {
+		// Full lists the replicas whose accept backlog is full.
 		report.Full = r.BacklogFullReplicas(f.name)
 	}
 	if r.UnreachableReplicas != nil {
@@ -203,6 +204,7 @@ func (r *Reporter) measure(f *Function) (report *wire.FunctionLoad, lastActivity
 		report.Outcomes, report.ParkedStillMs = encodeOutcomes(r.Outcomes(f.name, now), now), ageMs(f.PendingSince(), now)
 	}
 	if lastActivityAt != 0 {
+		// ActiveBefore says that the function has been called, and AgeMs how long ago its last call ended.
 		report.ActiveBefore, report.AgeMs = true, uint64(max(0, f.tracker.nowNanos()-lastActivityAt))/uint64(time.Millisecond)
 	}
 	return report, lastActivityAt

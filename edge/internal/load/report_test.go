@@ -72,13 +72,13 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			f, r := fx.tracker.Function("fib"), &load.Replica{}
-			a, _ := f.Begin(r, load.Sync)
+			a, _ := f.BeginCall(r, load.Sync)
 			got := fx.bus.takeReports()
 			if len(got) != 1 || got[0].Full || got[0].Functions[0].InFlight != 1 || got[0].Functions[0].ActiveBefore {
 				t.Fatalf("after the first call: %v", got)
 			}
 			time.Sleep(100 * time.Millisecond)
-			b, openCalls := f.Begin(r, load.Sync)
+			b, openCalls := f.BeginCall(r, load.Sync)
 			if openCalls != 2 {
 				t.Errorf("open %d", openCalls)
 			}
@@ -109,7 +109,7 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			fx.tracker.Function("never")
-			c, _ := fx.tracker.Function("fib").Begin(&load.Replica{}, load.Delivery)
+			c, _ := fx.tracker.Function("fib").BeginCall(&load.Replica{}, load.Delivery)
 			c.End()
 			time.Sleep(1500 * time.Millisecond)
 			fx.bus.takeReports()
@@ -132,10 +132,10 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			f, r := fx.tracker.Function("fib"), &load.Replica{}
-			longCall, _ := f.Begin(r, load.Sync)
+			longCall, _ := f.BeginCall(r, load.Sync)
 			time.Sleep(1100 * time.Millisecond)
 			fx.bus.takeReports()
-			c, _ := f.Begin(r, load.Sync)
+			c, _ := f.BeginCall(r, load.Sync)
 			c.End()
 			time.Sleep(time.Second)
 			if got := fx.bus.takeReports(); len(got) != 1 || !got[0].Functions[0].ActiveBefore {
@@ -148,8 +148,8 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			f, r, other := fx.tracker.Function("fib"), &load.Replica{}, &load.Replica{}
-			callOnOtherReplica, _ := f.Begin(other, load.Sync)
-			c, _ := f.Begin(r, load.Sync)
+			callOnOtherReplica, _ := f.BeginCall(other, load.Sync)
+			c, _ := f.BeginCall(r, load.Sync)
 			time.Sleep(1100 * time.Millisecond)
 			fx.bus.takeReports()
 			r.SetDraining(true)
@@ -195,7 +195,7 @@ func TestReports(t *testing.T) {
 				t.Fatalf("pending request not reported: %v", got)
 			}
 			endPending()
-			fx.tracker.Function("woken").Touch()
+			fx.tracker.Function("woken").RecordActivity()
 			time.Sleep(time.Second)
 			got := fx.bus.takeReports()
 			lastFunctions := got[len(got)-1].Functions
@@ -209,7 +209,7 @@ func TestReports(t *testing.T) {
 			fx := startReporter(t)
 			f, r := fx.tracker.Function("fib"), &load.Replica{}
 			for range 1000 {
-				c, _ := f.Begin(r, load.Sync)
+				c, _ := f.BeginCall(r, load.Sync)
 				time.Sleep(100 * time.Microsecond)
 				c.End()
 			}
@@ -222,7 +222,7 @@ func TestReports(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			fx := startReporter(t)
 			for i := range 2000 {
-				fx.tracker.Function(fmt.Sprint(strings.Repeat("f", 100), i)).Touch()
+				fx.tracker.Function(fmt.Sprint(strings.Repeat("f", 100), i)).RecordActivity()
 			}
 			fx.tracker.RequestFullReport()
 			got := fx.bus.takeReports()

@@ -129,10 +129,10 @@ type Function struct {
 	isMarkedChanged   atomic.Bool // listed in Tracker.changedFunctions
 }
 
-// Begin counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
+// BeginCall counts a call on a replica, and returns the replica's open calls including this one. Afterwards the
 // caller must check again that the replica is usable, and End the call at once if it is not. This order
 // guarantees that a draining replica gets no call after it was reported with zero open calls.
-func (f *Function) Begin(r *Replica, kind Kind) (call Call, openCalls int64) {
+func (f *Function) BeginCall(r *Replica, kind Kind) (call Call, openCalls int64) {
 	// Restore GOMAXPROCS, which package rest lowers while the edge is idle.
 	rest.MarkActive()
 	openCalls = r.openCalls.Add(1)
@@ -206,8 +206,8 @@ func (f *Function) PendingSince() time.Time {
 	return f.tracker.createdAt.Add(time.Duration(f.pendingProgressAt.Load()))
 }
 
-// Touch records activity without a call, such as an explicit wake.
-func (f *Function) Touch() { f.lastActivityAt.Store(f.tracker.nowNanos()) }
+// RecordActivity records activity without a call, such as an explicit wake.
+func (f *Function) RecordActivity() { f.lastActivityAt.Store(f.tracker.nowNanos()) }
 
 // MarkChanged requests an immediate report of this function, whether or not its counts have changed.
 func (f *Function) MarkChanged() {

@@ -8,7 +8,7 @@ func TestNonWakingCallIsNotActivity(t *testing.T) {
 	tracker := NewTracker()
 	f := tracker.Function("f")
 	var r Replica
-	call, openCalls := f.Begin(&r, NonWaking)
+	call, openCalls := f.BeginCall(&r, NonWaking)
 	call.MarkStreaming()
 	if openCalls != 1 || r.OpenCalls() != 1 || f.Counts() != (Counts{}) || tracker.OpenCalls() != 0 {
 		t.Errorf("open %d, %+v", openCalls, f.Counts())
@@ -24,7 +24,7 @@ func TestIdleStreamIsNotActivity(t *testing.T) {
 	t.Parallel()
 	tracker := NewTracker()
 	f, r := tracker.Function("chat"), &Replica{}
-	stream, _ := f.Begin(r, Sync)
+	stream, _ := f.BeginCall(r, Sync)
 	stream.MarkIdle() // no effect before MarkStreaming
 	stream.MarkStreaming()
 	checkCounts := func(stage string, want Counts) {

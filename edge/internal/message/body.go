@@ -35,6 +35,7 @@ type Budget struct {
 // perCallerRule sets the fraction that one caller may use.
 func NewBudget(maxRequests, maxBytes int64, perCallerRule quota.Rule) *Budget {
 	return &Budget{
+		// The strings name the pools in log messages. "Being taken" means being received and held in memory.
 		requests: quota.NewPool("requests being taken", maxRequests, perCallerRule),
 		bytes:    quota.NewPool("bytes being taken", maxBytes, perCallerRule),
 	}
@@ -124,7 +125,7 @@ func ReadOrStreamBody(
 	for int64(len(body)) <= maxInlineBytes {
 		if len(body) == cap(body) {
 			if err := memory.Grow(bufferGrowthBytes); err != nil {
-				stream.Close()
+				stream.ClearReadDeadline()
 				return nil, nil, stream.closeAfterResponse(err)
 			}
 			body = append(make([]byte, 0, cap(body)+bufferGrowthBytes), body...)
@@ -133,10 +134,10 @@ func ReadOrStreamBody(
 		body = body[:len(body)+n]
 		switch {
 		case errors.Is(err, io.EOF):
-			stream.Close()
+			stream.ClearReadDeadline()
 			return body, nil, nil
 		case err != nil:
-			stream.Close()
+			stream.ClearReadDeadline()
 			return nil, nil, err
 		}
 	}
@@ -202,20 +203,21 @@ func (s *BodyStream) closeAfterResponse(err error) error {
 	return err
 }
 
-// Abandon gives up on the rest of the body. The connection is closed after the response.
-func (s *BodyStream) Abandon() { _ = s.closeAfterResponse(nil) }
+// CloseConnAfterResponse makes the server close the connection after the response instead of reading the rest
+// of the body. The body stays readable until then.
+func (s *BodyStream) CloseConnAfterResponse() { _ = s.closeAfterResponse(nil) }
 
-// Close clears the read deadline, so that net/http can detect a disconnect of the caller again.
-func (s *BodyStream) Close() { _ = s.controller.SetReadDeadline(time.Time{}) }
+// ClearReadDeadline clears the read deadline, so that net/http can detect a disconnect of the caller again.
+func (s *BodyStream) ClearReadDeadline() { _ = s.controller.SetReadDeadline(time.Time{}) }
 
 func readAllWithinBudget(w http.ResponseWriter, r *http.Request, maxBytes int64, memory *Reservation) ([]byte, error) {
-	control := http.NewResponseController(w)
+	controller := http.NewResponseController(w)
 	// Clear the deadline, so that net/http can detect a disconnect again. Test writers may not support
 	// deadlines.
-	defer func() { _ = control.SetReadDeadline(time.Time{}) }()
+	defer func() { _ = controller.SetReadDeadline(time.Time{}) }()
 	source := http.MaxBytesReader(w, r.Body, maxBytes)
 	var body []byte
-	for began := time.Now(); ; {
+	for startedAt := time.Now(); ; {
 		if len(body) == cap(body) {
 			growBy := int64(bufferGrowthBytes)
 			if r.ContentLength > 0 { // one spare byte for the read that returns io.EOF
@@ -226,7 +228,7 @@ func readAllWithinBudget(w http.ResponseWriter, r *http.Request, maxBytes int64,
 			}
 			body = append(make([]byte, 0, int64(cap(body))+growBy), body...)
 		}
-		_ = control.SetReadDeadline(bodyrate.Deadline(began, time.Now(), int64(len(body)), bodyIdleTimeout))
+		_ = controller.SetReadDeadline(bodyrate.Deadline(startedAt, time.Now(), int64(len(body)), bodyIdleTimeout))
 		n, err := source.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		var tooLarge *http.MaxBytesError

@@ -113,7 +113,7 @@ func TestReadOrStreamBody(t *testing.T) {
 			}
 			stream.SetReadTimeout(time.Minute)
 			body, err = io.ReadAll(stream)
-			stream.Close()
+			stream.ClearReadDeadline()
 		}
 		if !errors.Is(err, c.err) || err == nil && !bytes.Equal(body, sent) {
 			t.Errorf("%s: %d bytes, %v; want %v", name, len(body), err, c.err)

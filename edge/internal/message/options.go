@@ -31,14 +31,14 @@ type CallOptions struct {
 	// CallerKind is the class of the caller, and selects the queue quota that the call counts against. Caller
 	// scopes IdempotencyKey to one caller.
 	CallerKind wire.CallerKind
-	Caller     Caller
+	Caller     CallerID
 	// Workload identifies the Kubernetes workload behind the function name when the call is accepted, so that
 	// the call is not delivered to another workload that later takes the name.
 	Workload string
 }
 
-// Caller is an opaque identifier that is the same for all requests of one caller.
-type Caller [8]byte
+// CallerID is an opaque identifier that is the same for all requests of one caller.
+type CallerID [8]byte
 
 // ParseCallOptions reads the options from the headers of a call. The text of an error is meant for the
 // caller.

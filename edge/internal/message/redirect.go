@@ -59,9 +59,9 @@ func (r redirect) String() string {
 	return strings.ToValidUTF8(text, "?")
 }
 
-// redirectAsksForRepeat reports whether a redirect asks for the same request at another location. 303, and in practice
+// redirectAsksForResend reports whether a redirect asks for the same request at another location. 303, and in practice
 // 302 after a POST, mean that the work is done and point to its result (RFC 9110, 15.4).
-func redirectAsksForRepeat(status int, method string) bool {
+func redirectAsksForResend(status int, method string) bool {
 	switch status {
 	case http.StatusMovedPermanently, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
 		return true
@@ -77,7 +77,7 @@ func redirectAsksForRepeat(status int, method string) bool {
 func (o *outboundRequest) followSlashRedirect(
 	location redirect, status int, spec *function.Specification, stored *wire.StoredRequest,
 ) *outboundRequest {
-	if !redirectAsksForRepeat(status, stored.GetMethod()) || o.followedRedirect || !location.isSameFunction {
+	if !redirectAsksForResend(status, stored.GetMethod()) || o.followedRedirect || !location.isSameFunction {
 		return nil
 	}
 	path, hasEmptyQuery := strings.CutSuffix(o.path, "?") // an empty query is preserved

@@ -20,10 +20,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Headers that a function receives with an async call. Their case is that of SlimFaas for .NET, because some
-// clients compare it.
+// Headers that a function receives with an async call. Their spelling is that of SlimFaas for .NET, which
+// calls a queued call an "element" and an attempt a "try". The letter case is kept too, because some clients
+// compare it.
 const (
-	HeaderElementID = "SlimFaas-Element-Id"
+	HeaderCallID    = "SlimFaas-Element-Id"
 	HeaderLastTry   = "Slimfaas-Last-Try"
 	HeaderTryNumber = "SlimFaas-Try-Number"
 	// HeaderAcceptedAt is the time at which the call was accepted, in Unix milliseconds.
@@ -133,7 +134,7 @@ type Target struct {
 	OnConnect func()
 }
 
-// TargetOf returns the Target for the replica of a lease.
+// TargetOf returns the Target for the replica that the load balancer has reserved (leased) for a request.
 func TargetOf(lease *replica.Lease) Target {
 	return Target{
 		Function: lease.Function.Name(), Spec: lease.Function.Spec(), Address: lease.Address, ReplicaStatus: lease.Replica,
@@ -156,7 +157,7 @@ func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest 
 	callerHost, forwardedPrefix := headerValue(stored, hostHeaderName), headerValue(stored, "X-Forwarded-Prefix")
 	prefix := ""
 	if t.Spec.OwnsHost(callerHost) {
-		prefix = header.Root
+		prefix = header.RootPrefix
 	}
 	o := &outboundRequest{
 		host: header.UpstreamHost(t.Spec, callerHost, t.Address), path: stored.GetPath(), forwardedPrefix: forwardedPrefix,
@@ -170,7 +171,7 @@ func (t Target) newOutboundRequest(stored *wire.StoredRequest) *outboundRequest 
 		o.path = upstreamPath
 	}
 	o.locationRewriter = header.LocationRewriter{ReplicaAddr: t.Address, Host: callerHost, FixPaths: t.Spec.FixPaths}
-	if o.forwardedPrefix != header.Root {
+	if o.forwardedPrefix != header.RootPrefix {
 		o.locationRewriter.Prefix = o.forwardedPrefix
 	}
 	return o

@@ -154,7 +154,7 @@ func TestMethodBodyAndHeadersArrive(t *testing.T) {
 				{Name: "X-Latin-1", Values: []string{"caf\xe9"}},
 			}}
 			resp, err := transport.SendEvent(t.Context(), targetAt(address), marshalRoundTrip(t, stored),
-				http.Header{HeaderElementID: {"the-id"}})
+				http.Header{HeaderCallID: {"the-id"}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -142,7 +142,7 @@ func (x *exchange) decideKeepAlive(status int) {
 	unreadBytes := x.inbound.ContentLength - x.bodyBytesRead.Load()
 	switch {
 	case x.bodyTooSlow.Load(), x.bodyUnreadable.Load(), unreadBytes > maxDiscardBytes:
-	case x.bodyBytesRead.Load() == 0 && x.headerRules.Header["Expect"] != nil: // the caller is waiting for 100 Continue
+	case x.bodyBytesRead.Load() == 0 && x.inboundInfo.Header["Expect"] != nil: // the caller is waiting for 100 Continue
 	case x.inbound.ContentLength >= 0 && serve.CanDiscardBody(x.inbound):
 		x.serverDiscardsBody = true
 		return

@@ -213,7 +213,7 @@ func TestMalformedBodyGets400WithoutSuspectingReplica(t *testing.T) {
 			}
 		}
 		p.waitForIdle(t)
-		if n := p.replicaSet.SuspicionCount(); n != 0 {
+		if n := p.replicaSet.TimesReplicasAvoided(); n != 0 {
 			t.Errorf("%s: the replica was suspected", name)
 		}
 	}

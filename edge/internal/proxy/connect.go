@@ -24,15 +24,16 @@ const (
 	// the kernel drops the SYN silently and retransmits it only after a second, so the edge gives up early
 	// and dials again.
 	minBusyDialTimeout = 50 * time.Millisecond
-	// dialsPerFullTimeout allows for slow networks: one in this many dials to a busy replica gets the full
-	// upstream.DialTimeout.
-	dialsPerFullTimeout = 4
+	// fullTimeoutEveryNthDial allows for slow networks: one in this many dials to a busy replica gets the
+	// whole upstream.DialTimeout instead of the short timeout.
+	fullTimeoutEveryNthDial = 4
 	// acceptDelay is how soon after a response a single-threaded server accepts its next connection.
 	acceptDelay = time.Millisecond
 )
 
-// connect opens an exchange with the call's replica, failing over to another if the dial fails. Nothing has
-// been sent yet, so the call may also wait for a replica to become available.
+// connect returns a connection to the call's replica, ready for one request and response, and fails over to
+// another replica if the dial fails. Nothing has been sent yet, so the call may also wait for a replica to
+// become available.
 func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange, error) {
 	for {
 		conn, backlogFull, err := f.dialReplica(ctx, x)
@@ -57,19 +58,20 @@ func (f *Forwarder) connect(ctx context.Context, x *exchange) (upstream.Exchange
 	}
 }
 
-// dialReplica opens an exchange with the call's replica. backlogFull reports that the replica neither
-// accepted nor refused the connection. A dial to a replica that is known to be busy uses a short timeout. The
-// dial is also abandoned when another call to that replica ends, because the replica then has room and a new
-// dial succeeds sooner than the kernel's retransmission.
+// dialReplica makes one attempt to connect to the call's replica. backlogFull reports that the replica
+// neither accepted nor refused the connection, which suggests that its TCP accept backlog is full. A dial to
+// a replica that is known to be busy uses a short timeout. The dial is also abandoned when another call to
+// that replica ends, because the replica can then accept again and a new dial succeeds sooner than the
+// kernel's retransmission.
 func (f *Forwarder) dialReplica(
 	ctx context.Context, x *exchange,
 ) (conn upstream.Exchange, backlogFull bool, err error) {
 	if !x.lease.IsDialLimited() {
-		conn, err = f.transport.Open(ctx, x.lease.Address, x.reuse)
+		conn, err = f.transport.Open(ctx, x.lease.Address, x.reusePolicy)
 		return conn, err != nil && isDialTimeout(err), err
 	}
 	timeout := minBusyDialTimeout + rand.N(minBusyDialTimeout)
-	if (x.dialTimeoutCount+1)%dialsPerFullTimeout == 0 {
+	if (x.dialTimeoutCount+1)%fullTimeoutEveryNthDial == 0 {
 		timeout = upstream.DialTimeout
 	}
 	dialCtx, cancel := context.WithTimeout(ctx, timeout)
@@ -84,7 +86,7 @@ func (f *Forwarder) dialReplica(
 			shouldRedial <- false
 		}
 	}()
-	conn, err = f.transport.Open(dialCtx, x.lease.Address, x.reuse)
+	conn, err = f.transport.Open(dialCtx, x.lease.Address, x.reusePolicy)
 	cancel()
 	redial := <-shouldRedial
 	return conn, err != nil && (redial || isDialTimeout(err)), err
@@ -120,7 +122,7 @@ func (x *exchange) failOver(cause error, backlogFull bool) error {
 	if backlogFull {
 		reason = errAcceptTimeout
 	}
-	if backlogFull && time.Since(x.Start) < x.ConnectTimeout && x.lease.TryRedial() {
+	if backlogFull && time.Since(x.Start) < x.FailoverTimeout && x.lease.TryRedial() {
 		x.dialTimeoutCount++
 		return nil
 	}

@@ -58,16 +58,17 @@ type Call struct {
 	Start time.Time
 	// InitialLease is the lease of the replica to use. Serve ends the lease.
 	InitialLease *replica.Lease
-	// SentExchange, if not nil, is an exchange on which the whole request was already sent to the replica of
-	// InitialLease. See SteppedCall.
+	// SentExchange, if not nil, is a connection to the replica of InitialLease on which the event loop has
+	// already sent the whole request. Serve then only reads the response.
 	SentExchange upstream.Exchange
 	// TryNextLease leases an untried replica, if one is available without waiting.
 	TryNextLease func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool)
 	// WaitForLease blocks until it can lease a replica, or returns false if waiting is pointless. The call
 	// holds no lease in the meantime.
 	WaitForLease func() (*replica.Lease, bool)
-	// ConnectTimeout limits how long after Start a busy replica is redialed.
-	ConnectTimeout time.Duration
+	// FailoverTimeout limits the total time, counted from Start, for redialing a busy replica and waiting for
+	// another.
+	FailoverTimeout time.Duration
 	// HeaderTimeout limits the wait for the response header, counted from the last byte of the request body.
 	HeaderTimeout time.Duration
 	// StreamIdleTimeout is the idle time after which a stream stops keeping the function awake. 0: never.
@@ -86,13 +87,13 @@ type Call struct {
 // exchange holds the state of a Call in progress.
 type exchange struct {
 	Call
-	headerRules        header.Request
+	inboundInfo        header.Request
 	rewriter           header.LocationRewriter
 	respHeader         http.Header // sent to the caller
 	lease              *replica.Lease
-	reuse              upstream.ReusePolicy // ReuseAny: may be retried; ReuseNever: is being retried
+	reusePolicy        upstream.ReusePolicy // ReuseAny: may be retried; ReuseNever: is being retried
 	idleMonitor        *streamIdleMonitor   // nil if the stream always counts as load
-	refusingReplicas   []string             // IncarnationKeys of those that refused the connection
+	refusingReplicas   []string             // incarnation keys of replicas that refused the connection
 	waitedForReplica   bool                 // the header timeout must restart after connecting
 	dialTimeoutCount   int                  // consecutive timeouts on the current replica
 	callerIdleTimeout  time.Duration        // function.Never disables it
@@ -125,7 +126,7 @@ const maxDuration = time.Duration(1<<63 - 1)
 // aborts the caller's connection by panicking with http.ErrAbortHandler.
 func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 	x := &exchange{Call: c, lease: c.InitialLease, inbound: r, respHeader: w.Header()}
-	x.initHeaderRules(r)
+	x.initHeaderRewriting(r)
 	x.callerIdleTimeout = f.IdleTimeoutFor(x.lease.Function)
 	if c.StreamIdleTimeout > 0 {
 		x.idleMonitor = &streamIdleMonitor{idleTimeout: c.StreamIdleTimeout}
@@ -159,7 +160,7 @@ func (f *Forwarder) Serve(w http.ResponseWriter, r *http.Request, c Call) {
 		defer h2Writer.stop()
 		w = h2Writer
 	}
-	x.reuse = upstream.ReusePolicyFor(r.Method, x.body != nil || x.inlineBody != nil)
+	x.reusePolicy = upstream.ReusePolicyFor(r.Method, x.body != nil || x.inlineBody != nil)
 	if isGRPC(r) {
 		f.serveGRPC(w, r, x)
 	} else {
@@ -185,26 +186,26 @@ func (x *exchange) abortResponse(err error) {
 	panic(http.ErrAbortHandler)
 }
 
-// initHeaderRules collects what package header needs to know about the request and the function.
-func (x *exchange) initHeaderRules(r *http.Request) {
+// initHeaderRewriting collects what package header needs to know about the request and the function.
+func (x *exchange) initHeaderRewriting(r *http.Request) {
 	function := x.lease.Function
 	spec := function.Spec()
 	x.Path, x.Prefix = header.UpstreamPath(spec, function.Name(), x.Prefix, x.Path)
 	peer, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if there is no peer address
-	x.headerRules = header.Request{
+	x.inboundInfo = header.Request{
 		Header: r.Header, Host: r.Host, PeerIP: peer, IsTLS: r.TLS != nil, FromTrustedProxy: x.KeepForwardedHeaders,
 		Prefix: x.Prefix,
 	}
 	x.trailer = x.declaredTrailers()
-	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.headerRules.ProxyPrefix(), FixPaths: spec.FixPaths}
-	if x.Prefix != header.Root {
+	x.rewriter = header.LocationRewriter{Host: r.Host, ProxyPrefix: x.inboundInfo.ProxyPrefix(), FixPaths: spec.FixPaths}
+	if x.Prefix != header.RootPrefix {
 		x.rewriter.Prefix, x.rewriter.SharedOrigin = x.Prefix, true
 	}
 }
 
 // upstreamHost returns the Host that the function sees.
 func (x *exchange) upstreamHost() string {
-	return header.UpstreamHost(x.lease.Function.Spec(), x.headerRules.Host, x.lease.Address)
+	return header.UpstreamHost(x.lease.Function.Spec(), x.inboundInfo.Host, x.lease.Address)
 }
 
 // startHeaderTimer starts a timer that calls cancel unless the response header arrives within HeaderTimeout.

@@ -28,8 +28,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// fastPathEnv is set when this package's tests run a second time with the server's fast path
-// (EDGE_FAST_LANE).
+// fastPathEnv is set when this package's tests run a second time with the server's fast path, its own parser
+// for simple requests. serve.Options.Plain turns the fast path on.
 const fastPathEnv = "SLIMFAAS_TEST_PLAIN"
 
 func TestPackageAgainOnFastPath(t *testing.T) {
@@ -45,7 +45,7 @@ type testProxy struct {
 	record     *wire.FunctionRecord
 	fn         *replica.Function
 	tracker    *load.Tracker
-	// callTimeout is both the connect timeout and the response header timeout.
+	// callTimeout is both the failover timeout and the response header timeout.
 	callTimeout        time.Duration
 	peerIsTrustedProxy bool
 	callerIsInternal   bool
@@ -81,7 +81,7 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 	p.forwarder = f
 	p.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		parsedRoute := route.Parse(r.RequestURI)
-		lease, ok := p.fn.Choose(load.Sync, nil)
+		lease, ok := p.fn.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			http.Error(w, "no replica", http.StatusTeapot)
 			return
@@ -92,9 +92,9 @@ func startProxy(t *testing.T, addresses ...string) *testProxy {
 			HeaderTimeout:        p.callTimeout,
 			KeepForwardedHeaders: p.peerIsTrustedProxy, IsInternalCaller: p.callerIsInternal,
 			TryNextLease: func(wasTried func(*replica.Replica) bool) (*replica.Lease, bool) {
-				return p.fn.Choose(load.Sync, wasTried)
+				return p.fn.TryLeaseReplica(load.Sync, wasTried)
 			},
-			WaitForLease: func() (*replica.Lease, bool) { return nil, false }, ConnectTimeout: p.callTimeout,
+			WaitForLease: func() (*replica.Lease, bool) { return nil, false }, FailoverTimeout: p.callTimeout,
 		})
 	})
 	srv := serve.New(serve.Options{Name: "test", Plain: os.Getenv(fastPathEnv) != "", Log: slog.New(slog.DiscardHandler),
@@ -321,6 +321,7 @@ func TestFailoverSkipsDeadReplicas(t *testing.T) {
 // A lost packet, or a machine too busy to accept within one dial timeout, must not fail the call.
 func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 	t.Parallel()
+	// The listener's accept backlog is full, so dials time out until unblock is called.
 	listener, unblock := testkit.FullListener(t)
 	srv := &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }),
@@ -351,10 +352,11 @@ func TestReplicaWithFullBacklogIsRedialed(t *testing.T) {
 
 func TestBusyReplicaGets503AfterConnectTimeout(t *testing.T) {
 	t.Parallel()
+	// The listener's accept backlog is full, so dials time out.
 	listener, _ := testkit.FullListener(t)
 	p := startProxy(t, listener.Addr().String())
 	// A replica that has responded before counts as busy rather than unreachable when its dials time out.
-	earlierLease, _ := p.fn.Choose(load.Sync, nil)
+	earlierLease, _ := p.fn.TryLeaseReplica(load.Sync, nil)
 	earlierLease.MarkResponded()
 	earlierLease.End()
 	p.callTimeout = 800 * time.Millisecond
@@ -434,8 +436,8 @@ func TestUpstreamFailuresMapToProblems(t *testing.T) {
 	}
 }
 
-// An invalid response is reported differently from a failed connection, and does not make the load balancer
-// avoid the replica.
+// An invalid response gives a 502 whose parse error only internal callers see. It does not make the load
+// balancer avoid the replica.
 func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 	t.Parallel()
 	for response, reason := range map[string]string{
@@ -451,7 +453,7 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 			_, _ = io.WriteString(c, response)
 		}))
 		for _, p.callerIsInternal = range []bool{false, true} {
-			for range 3 { // enough failures to mark the replica as faulty, if they counted against it
+			for range 3 { // enough failures for the replica to be avoided, if they counted against it
 				resp, body := p.sendRaw(t, "GET", "GET /function/fib HTTP/1.1\r\nHost: e\r\n\r\n")
 				if resp.StatusCode != 502 || !strings.Contains(body, "no valid HTTP") ||
 					strings.Contains(body, reason) != p.callerIsInternal {
@@ -459,7 +461,7 @@ func TestInvalidResponseIsExplainedOnlyToInternalCallers(t *testing.T) {
 				}
 			}
 		}
-		if n := p.replicaSet.SuspicionCount(); n != 0 {
+		if n := p.replicaSet.TimesReplicasAvoided(); n != 0 {
 			t.Errorf("%.80q: the replica is suspected", response)
 		}
 	}

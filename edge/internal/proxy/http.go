@@ -41,7 +41,7 @@ func (f *Forwarder) attemptRequest(
 	var resp *http.Response
 	defer func() {
 		if stopWatch() && reusable {
-			conn.Done(resp)
+			conn.Release(resp)
 		} else {
 			_ = conn.Close()
 		}
@@ -51,9 +51,9 @@ func (f *Forwarder) attemptRequest(
 		finishUpload = f.startUpload(r, x, conn)
 		defer finishUpload()
 	}
-	// Close would drain the body
+	// resp.Body is deliberately not closed, because Close would read it to its end.
 	resp, err = conn.ReadResponse(func(informational *http.Response) { relayInformational(w, r, informational) })
-	if err != nil && x.reuse != upstream.ReuseIfReliable &&
+	if err != nil && x.reusePolicy != upstream.ReuseIfReliable &&
 		upstream.ClosedBeforeResponse(conn, x.failureCause(ctx, err)) && x.prepareRetry(ctx, err) {
 		return true
 	}
@@ -80,7 +80,7 @@ func (f *Forwarder) attemptRequest(
 		x.abortResponse(err)
 	}
 	reusable = finishUpload()
-	if x.qualifiesForStepping(resp) {
+	if x.qualifiesForEventLoop(resp) {
 		serve.MarkDetachable(r)
 	}
 	return false
@@ -90,8 +90,8 @@ func (f *Forwarder) attemptRequest(
 // 9110 section 9.2.2, ADR 21), and reports whether a retry is possible. The request is retried once on a new
 // connection to the same replica, and then on other replicas if that one is shutting down.
 func (x *exchange) prepareRetry(ctx context.Context, err error) bool {
-	if x.reuse != upstream.ReuseNever && x.lease.Usable() {
-		x.reuse = upstream.ReuseNever
+	if x.reusePolicy != upstream.ReuseNever && x.lease.Usable() {
+		x.reusePolicy = upstream.ReuseNever
 		return true
 	}
 	return x.awaitShutdownNotice(ctx) && x.failOver(err, false) == nil
@@ -103,7 +103,7 @@ const maxStaleConns = 64
 const (
 	// shutdownNoticeTimeout is how much later than a replica an edge may learn that the replica is shutting
 	// down. The orchestrator signals the process directly, while the edge learns it through the function
-	// table.
+	// table, the scaler's published list of functions and replicas.
 	shutdownNoticeTimeout = 150 * time.Millisecond
 	shutdownPollInterval  = 5 * time.Millisecond
 )
@@ -130,8 +130,8 @@ func (x *exchange) awaitShutdownNotice(ctx context.Context) bool {
 	return true
 }
 
-// sendHeader connects and writes the request header, unless that was already done on Call.SentExchange.
-// stopWatch stops watching for cancellation and reports whether conn is still open.
+// sendHeader connects and writes the request header, unless the event loop has already sent the request
+// (Call.SentExchange). stopWatch stops watching for cancellation and reports whether conn is still open.
 func (f *Forwarder) sendHeader(
 	ctx context.Context, r *http.Request, x *exchange,
 ) (conn upstream.Exchange, stopWatch func() bool, err error) {
@@ -209,7 +209,7 @@ func (x *exchange) failureCause(ctx context.Context, err error) error {
 // startUpload sends the request body in the background, so that both sides can stream at once. The returned
 // function ends the upload and reports whether the whole body was sent.
 func (f *Forwarder) startUpload(r *http.Request, x *exchange, conn upstream.Exchange) (finish func() bool) {
-	sentWholeBody := false // valid once body.done is closed
+	sentWholeBody := false // valid once body.closed is closed
 	body := x.newBodyReader(r.Body)
 	go func() {
 		defer func() { _ = body.Close() }()
@@ -249,8 +249,8 @@ func (x *exchange) contentLength() int64 {
 
 // yieldHeaderFields yields the header fields the function gets.
 func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
-	x.headerRules.YieldFields(yield)
-	if header.ContainsToken(x.headerRules.Header["Te"], "trailers") {
+	x.inboundInfo.YieldFields(yield)
+	if header.ContainsToken(x.inboundInfo.Header["Te"], "trailers") {
 		yield("Te", "trailers")
 	}
 }
@@ -260,7 +260,7 @@ func (x *exchange) yieldHeaderFields(yield func(name, value string)) {
 func (x *exchange) declaredTrailers() http.Header {
 	var trailers http.Header
 	for name := range x.inbound.Trailer {
-		if x.headerRules.ShouldForward(name) {
+		if x.inboundInfo.ShouldForward(name) {
 			if trailers == nil {
 				trailers = http.Header{}
 			}

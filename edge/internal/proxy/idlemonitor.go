@@ -11,8 +11,9 @@ import (
 )
 
 // streamIdleMonitor watches a streaming response or upgraded connection. After idleTimeout without traffic
-// (SlimFaas/StreamIdleTimeout) it marks the call's lease as idle, so that the function can scale to zero. The
-// next byte makes the stream count as load again. The methods of a nil monitor do nothing.
+// (SlimFaas/StreamIdleTimeout) it marks the call's lease (its claim on the replica, which counts as load) as
+// idle, so that the function can scale to zero. The next byte makes the stream count as load again. The
+// methods of a nil monitor do nothing.
 type streamIdleMonitor struct {
 	idleTimeout    time.Duration
 	lastActivityAt atomic.Int64 // unix nanoseconds of the last byte

@@ -129,10 +129,10 @@ func TestFailoverFromDrainingReplicaOnlyWhenSafe(t *testing.T) {
 			p = startProxy(t, failingAddr, healthyAddr)
 			// Keep a lease on the healthy replica, so that the balancer picks the failing one (fn-fib-0) for
 			// the call.
-			healthyLease, _ := p.fn.Choose(load.Sync, nil)
+			healthyLease, _ := p.fn.TryLeaseReplica(load.Sync, nil)
 			if healthyLease.Name == "fn-fib-0" {
 				healthyLease.End()
-				healthyLease, _ = p.fn.Choose(load.Sync, nil)
+				healthyLease, _ = p.fn.TryLeaseReplica(load.Sync, nil)
 			}
 			defer healthyLease.End()
 			req, err := http.NewRequestWithContext(t.Context(), c.method, p.url+"/function/fib", strings.NewReader(c.body))

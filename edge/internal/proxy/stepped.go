@@ -15,30 +15,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// Limits on a SteppedCall.
+// Limits on a call that the event loop serves. A call that exceeds them continues on a goroutine.
 const (
-	// MaxSteppedResponseBytes is the maximum size of a response, including its header, in bytes.
-	MaxSteppedResponseBytes = 32 << 10
-	// SteppedTimeout is the maximum wait for the response. It is shorter than any function's timeout.
-	SteppedTimeout = 500 * time.Millisecond
+	// MaxEventLoopResponseBytes is the maximum size of a response, including its header, in bytes.
+	MaxEventLoopResponseBytes = 32 << 10
+	// EventLoopResponseTimeout is the maximum wait for the response. It is shorter than any function's timeout.
+	EventLoopResponseTimeout = 500 * time.Millisecond
 )
 
-// qualifiesForStepping reports whether the call that ended with resp was small and fast enough to be served
-// as a SteppedCall.
-func (x *exchange) qualifiesForStepping(resp *http.Response) bool {
-	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxSteppedResponseBytes &&
-		time.Since(x.Start) < SteppedTimeout && !x.lease.Function.HasWorkers()
+// qualifiesForEventLoop reports whether the call that ended with resp was small and fast enough for the event
+// loop to serve the connection's next calls.
+func (x *exchange) qualifiesForEventLoop(resp *http.Response) bool {
+	return x.body == nil && !resp.Close && resp.ContentLength >= 0 && resp.ContentLength < MaxEventLoopResponseBytes &&
+		time.Since(x.Start) < EventLoopResponseTimeout && !x.lease.Function.HasWorkers()
 }
 
-// SteppedCall is the non-blocking form of Forwarder.Serve, which its user advances step by step. It is for
-// code that does its own socket I/O, such as the event loop. It handles only simple messages: fully buffered
-// ones with a known length. Any other call must continue in Serve, with Call.SentExchange set if the request
-// was already written.
+// CallCodec encodes a request for a replica and translates its response for the caller, as Forwarder.Serve
+// does, but without any I/O. It is for the event loop, which does its own socket I/O. It handles only simple
+// messages: fully buffered ones with a known length. Any other call must continue in Serve, with
+// Call.SentExchange set if the request was already written.
 //
-// A SteppedCall is reused for one call after another, each going through Begin, AppendRequest and
+// A CallCodec is reused for one call after another, each going through ResetResponseWriter, AppendRequest and
 // AppendResponse. Header rewriting is deterministic, so it caches the last header in each direction together
 // with its inputs.
-type SteppedCall struct {
+type CallCodec struct {
 	exchange     exchange
 	yieldFields  func(yield func(name, value string)) // exchange.yieldHeaderFields, bound once
 	encoder      upstream.Encoder
@@ -71,9 +71,9 @@ type responseHeaderCache struct {
 type ResponseInfo struct {
 	// Status is 0 if the response is incomplete or not simple.
 	Status int
-	// Size is the length in bytes of a simple response as the replica sends it, and BodySize is the body's
-	// share.
-	Size, BodySize int
+	// ExpectedBytes is the total length of a simple response as the replica sends it, even if only a part has
+	// arrived. BodyBytes is the length of its body.
+	ExpectedBytes, BodyBytes int
 }
 
 // bufferConn is a net.Conn that collects what is written to it.
@@ -87,20 +87,20 @@ func (c *bufferConn) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// neverShuttingDown is the shutdown flag for all stepped responses. It stays false, because a server that
-// shuts down first takes its connections back from the event loop.
+// neverShuttingDown is the shutdown flag for all responses of a CallCodec. It stays false, because a server
+// that shuts down first takes its connections back from the event loop.
 var neverShuttingDown atomic.Bool
 
-// NewSteppedCall returns a SteppedCall that is ready for Begin.
-func NewSteppedCall() *SteppedCall {
-	s := &SteppedCall{lastResponse: responseHeaderCache{edgeHeader: http.Header{}}}
+// NewCallCodec returns a CallCodec. Call ResetResponseWriter before each call.
+func NewCallCodec() *CallCodec {
+	s := &CallCodec{lastResponse: responseHeaderCache{edgeHeader: http.Header{}}}
 	s.yieldFields, s.writer = s.exchange.yieldHeaderFields, http1.NewResponseWriter(&s.output, &neverShuttingDown)
 	return s
 }
 
-// Begin starts the next call and returns the writer to pass to the edge's routing and access checks. Only the
-// header fields that they set on the writer are used.
-func (s *SteppedCall) Begin() http.ResponseWriter {
+// ResetResponseWriter prepares for the next call and returns the writer to pass to the edge's routing and
+// access checks. Only the header fields that they set on the writer are used.
+func (s *CallCodec) ResetResponseWriter() http.ResponseWriter {
 	s.writer.Drop()
 	s.writer.Reset()
 	s.output.bytes = nil
@@ -108,14 +108,15 @@ func (s *SteppedCall) Begin() http.ResponseWriter {
 }
 
 // AppendRequest appends to b the request to send to the call's replica, and returns its connection reuse
-// policy. isRepeatedRequest indicates that r equals the previous request except for the content of its body.
-func (s *SteppedCall) AppendRequest(
-	b []byte, r *http.Request, c *Call, isRepeatedRequest bool,
+// policy. matchesCachedHeader indicates that r equals the previous request except for the content of its
+// body.
+func (s *CallCodec) AppendRequest(
+	b []byte, r *http.Request, c *Call, matchesCachedHeader bool,
 ) (_ []byte, reuse upstream.ReusePolicy) {
 	x, cache, lease := &s.exchange, &s.lastRequest, c.InitialLease
-	if spec := lease.Function.Spec(); !isRepeatedRequest || spec != cache.spec || lease.Address != cache.address {
+	if spec := lease.Function.Spec(); !matchesCachedHeader || spec != cache.spec || lease.Address != cache.address {
 		*x = exchange{Call: *c, lease: lease, inbound: r, inlineBody: http1.BodyOf(r)}
-		x.initHeaderRules(r)
+		x.initHeaderRewriting(r)
 		reqHeader := x.requestHeader(s.yieldFields)
 		reqHeader.Body = nil
 		*cache = requestHeaderCache{
@@ -128,16 +129,16 @@ func (s *SteppedCall) AppendRequest(
 
 // AppendResponse appends to b the response for the caller, provided that received holds exactly one simple
 // response from the replica. It does not end the lease.
-func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
+func (s *CallCodec) AppendResponse(b, received []byte, now time.Time) ([]byte, ResponseInfo) {
 	x, cache := &s.exchange, &s.lastResponse
 	x.rewriter.ReplicaAddr = x.lease.Address
-	if len(received) == cache.Size && cache.matches(received, x, now) {
+	if len(received) == cache.ExpectedBytes && cache.matches(received, x, now) {
 		x.lease.MarkResponded()
 		return append(append(b, cache.encoded...), received[len(cache.receivedHeader):]...), cache.ResponseInfo
 	}
 	resp, size := s.parser.Read(received) //nolint:bodyclose // the body is a slice of received
 	if resp == nil || size != len(received) {
-		return b, ResponseInfo{Size: size}
+		return b, ResponseInfo{ExpectedBytes: size}
 	}
 	clear(cache.edgeHeader)
 	maps.Copy(cache.edgeHeader, x.respHeader)
@@ -148,7 +149,7 @@ func (s *SteppedCall) AppendResponse(b, received []byte, now time.Time) ([]byte,
 	out := s.output.bytes
 	s.output.bytes = nil
 	bodySize := len(http1.BufferedBody(resp.Body))
-	cache.ResponseInfo = ResponseInfo{Status: resp.StatusCode, Size: size, BodySize: bodySize}
+	cache.ResponseInfo = ResponseInfo{Status: resp.StatusCode, ExpectedBytes: size, BodyBytes: bodySize}
 	cache.receivedHeader, cache.rewriter, cache.dateUnix = cache.receivedHeader[:0], x.rewriter, now.Unix()
 	if x.OnResponse == nil {
 		cache.receivedHeader = append(cache.receivedHeader, received[:size-bodySize]...)

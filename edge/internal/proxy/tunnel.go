@@ -54,7 +54,7 @@ func runTunnel(
 	defer callerConn.Close()
 	functionConn, earlyFunctionBytes := conn.Detach()
 	handshake.Write(earlyFunctionBytes)
-	// peeking at buffered bytes cannot fail
+	// The caller may have sent bytes before the upgrade was confirmed. Peeking at buffered bytes cannot fail.
 	earlyCallerBytes, _ := callerBuffer.Reader.Peek(callerBuffer.Reader.Buffered())
 	closeBoth := sync.OnceFunc(func() {
 		_ = callerConn.Close()

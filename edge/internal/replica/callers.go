@@ -20,7 +20,7 @@ type addressOwner struct {
 
 // addAddresses indexes the addresses of a snapshot's replicas. s.mu must be held.
 func (s *Set) addAddresses(snapshot *functionSnapshot) {
-	for addr, owner := range snapshot.addressOwners() {
+	for addr, owner := range snapshot.ownersByAddress() {
 		// Copy on write, for lock-free readers.
 		s.addressOwners.Store(addr, append(slices.Clone(s.ownersOf(addr)), owner))
 	}
@@ -28,7 +28,7 @@ func (s *Set) addAddresses(snapshot *functionSnapshot) {
 
 // removeAddresses undoes addAddresses. s.mu must be held.
 func (s *Set) removeAddresses(snapshot *functionSnapshot) {
-	for addr, owner := range snapshot.addressOwners() {
+	for addr, owner := range snapshot.ownersByAddress() {
 		owners := slices.Clone(s.ownersOf(addr))
 		if i := slices.Index(owners, owner); i >= 0 {
 			owners = slices.Delete(owners, i, i+1)
@@ -57,9 +57,9 @@ func (s *Set) applyJob(rec *wire.FunctionRecord, spec *function.Specification) {
 	s.expectedRuns.update(time.Now(), oldSnapshot, s.jobs)
 }
 
-// addressOwners returns the addresses that identify a caller: those that belong exclusively to a live replica
+// ownersByAddress returns the addresses that identify a caller: those that belong exclusively to a live replica
 // or run.
-func (snapshot *functionSnapshot) addressOwners() map[netip.Addr]addressOwner {
+func (snapshot *functionSnapshot) ownersByAddress() map[netip.Addr]addressOwner {
 	ownerByAddr := map[netip.Addr]addressOwner{}
 	for _, r := range snapshot.record.GetReplicas() {
 		addr, err := netip.ParseAddr(r.GetHost())
@@ -82,8 +82,8 @@ func (s *Set) ownersOf(addr netip.Addr) []addressOwner {
 }
 
 // Trusts reports whether the function treats a caller at addr as internal, which gives it access to private
-// routes. That holds for job runs and replicas of Trusted functions in the same namespace, or in any
-// namespace if namespaces trust each other.
+// routes. That holds for job runs and for replicas of functions whose annotations declare them Trusted, in
+// the same namespace, or in any namespace if namespaces trust each other.
 func (f *Function) Trusts(addr netip.Addr) bool {
 	return slices.ContainsFunc(f.set.ownersOf(addr), func(owner addressOwner) bool {
 		return owner.isTrusted && f.sharesNamespace(owner)
@@ -95,8 +95,8 @@ func (s *Set) Trusts(addr netip.Addr) bool {
 	return slices.ContainsFunc(s.ownersOf(addr), func(owner addressOwner) bool { return owner.isTrusted })
 }
 
-// TrustedIn returns the namespaces in which a caller at addr is internal.
-func (s *Set) TrustedIn(addr netip.Addr) (namespaces []string) {
+// NamespacesTrusting returns the namespaces in which a caller at addr is internal.
+func (s *Set) NamespacesTrusting(addr netip.Addr) (namespaces []string) {
 	for _, owner := range s.ownersOf(addr) {
 		if owner.isTrusted && !slices.Contains(namespaces, owner.namespace) {
 			namespaces = append(namespaces, owner.namespace)

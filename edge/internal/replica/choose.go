@@ -31,64 +31,64 @@ const (
 type Lease struct {
 	*Replica
 	Function        *Function
-	call            load.Call
+	countedCall     load.Call
 	slots           heldSlots
 	holdsDialPermit bool // counted by the replica's dialLimiter
 }
 
-// Choose leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
+// TryLeaseReplica leases the least loaded usable replica. skip, if not nil, excludes replicas that were already tried.
 // It returns false if no replica is available now, a sync concurrency limit is reached, or the function is
 // waiting for a dependency.
-func (f *Function) Choose(kind load.Kind, skip func(*Replica) bool) (*Lease, bool) {
+func (f *Function) TryLeaseReplica(kind load.Kind, skip func(*Replica) bool) (*Lease, bool) {
 	if kind == load.Sync && len(f.PendingDependencies()) > 0 {
 		return nil, false
 	}
 	if f.Spec().NumberParallelRequestSync > 0 && !f.slots.hasCapacity() {
 		return nil, false
 	}
-	// tryLease fails only if the function table changed, a limit was reached or a trial call began since
-	// pickReplica, so a few attempts are enough.
+	// leaseIfWithinLimits fails only if the function table changed, a limit was reached or a trial call began
+	// since pickReplica, so a few attempts are enough.
 	for range 4 {
 		r := f.pickReplica(skip)
 		if r == nil {
 			return nil, false
 		}
-		if lease, ok := f.tryLease(r, kind, true); ok {
+		if lease, ok := f.leaseIfWithinLimits(r, kind, true); ok {
 			return lease, true
 		}
 	}
 	return nil, false
 }
 
-// Reserve leases the named replica regardless of its load and warm-up limit. It returns false if the replica
-// is not available now.
-func (f *Function) Reserve(name string, kind load.Kind) (*Lease, bool) {
+// TryLeaseNamedReplica leases the named replica regardless of its load and warm-up limit. It returns false if
+// the replica is not available now.
+func (f *Function) TryLeaseNamedReplica(name string, kind load.Kind) (*Lease, bool) {
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.Usable() {
-			return f.tryLease(r, kind, false)
+			return f.leaseIfWithinLimits(r, kind, false)
 		}
 	}
 	return nil, false
 }
 
-// tryLease leases r if its limits allow. It counts the call before checking that r is still usable, so that a
-// draining replica gets no call after it was reported with zero open calls.
-func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Lease, bool) {
+// leaseIfWithinLimits leases r if its limits allow. It counts the call before checking that r is still
+// usable, so that a draining replica gets no call after it was reported with zero open calls.
+func (f *Function) leaseIfWithinLimits(r *Replica, kind load.Kind, enforceWarmup bool) (*Lease, bool) {
 	slots, ok := f.acquireSlots(r, kind)
 	if !ok {
 		return nil, false
 	}
 	holdsDialPermit := false
-	if kind != load.Delivery { // the queue limits deliveries
+	if kind != load.Delivery { // async calls and events are not subject to the dial cap
 		holdsDialPermit, ok = r.state.dialLimiter.acquire()
 		if !ok {
 			f.releaseSlots(r.state, slots)
 			return nil, false
 		}
 	}
-	call, openCalls := f.load.Begin(&r.state.load, kind)
+	call, openCalls := f.load.BeginCall(&r.state.load, kind)
 	if !r.state.isUsable() ||
-		enforceWarmup && (r.state.warmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
+		enforceWarmup && (r.state.isWarmingUp.Load() && openCalls > f.warmupLimit() || !r.state.admitTrial()) {
 		call.End()
 		f.releaseSlots(r.state, slots)
 		if holdsDialPermit {
@@ -96,7 +96,7 @@ func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Le
 		}
 		return nil, false
 	}
-	return &Lease{Replica: r, Function: f, call: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
+	return &Lease{Replica: r, Function: f, countedCall: call, slots: slots, holdsDialPermit: holdsDialPermit}, true
 }
 
 // warmupLimit returns the maximum number of open calls on a replica that is warming up, which the first
@@ -104,11 +104,11 @@ func (f *Function) tryLease(r *Replica, kind load.Kind, enforceWarmup bool) (*Le
 func (f *Function) warmupLimit() int64 { return int64(max(1, f.Spec().NumberParallelRequestPerPod)) }
 
 // pickReplica returns the best replica for a call, or nil if there is none. It also returns nil if the best
-// replica refuses connections while another merely has a full backlog, because waiting for the latter is
-// better.
+// replica refuses connections while another merely has a full TCP accept backlog, because waiting for the
+// latter is better.
 func (f *Function) pickReplica(skip func(*Replica) bool) *Replica {
 	best := f.leastLoaded(skip)
-	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullBacklog() {
+	if best != nil && best.state.refusingSince.Load() != 0 && best.isSuspected() && f.HasFullAcceptBacklog() {
 		return nil
 	}
 	return best
@@ -140,7 +140,7 @@ func (f *Function) preferredOf(best, r *Replica, skip func(*Replica) bool) *Repl
 	if !r.Usable() || !r.state.dialLimiter.hasCapacity() || skip != nil && skip(r) {
 		return best
 	}
-	if r.state.warmingUp.Load() && r.state.load.OpenCalls() >= f.warmupLimit() {
+	if r.state.isWarmingUp.Load() && r.state.load.OpenCalls() >= f.warmupLimit() {
 		return best
 	}
 	if f.Spec().NumberParallelRequestPerPodSync > 0 && !r.state.slots.hasCapacity() {
@@ -222,7 +222,7 @@ func (l *Lease) markSuspected() {
 		state.suspectedUntil.CompareAndSwap(suspectedUntil,
 			now.Add(suspicionDuration(state.suspicionCount.Load()+1)).UnixNano()) {
 		state.suspicionCount.Add(1)
-		l.Function.set.suspicionCount.Add(1)
+		l.Function.set.timesReplicasAvoided.Add(1)
 	}
 }
 
@@ -243,7 +243,7 @@ func (l *Lease) MarkResponded() {
 		state.suspicionCount.Store(0)
 		state.suspectedUntil.Store(0)
 	}
-	if state.warmingUp.Load() && state.warmupResponseCount.Add(1) >= WarmupResponses && state.warmingUp.Swap(false) {
+	if state.isWarmingUp.Load() && state.warmupResponseCount.Add(1) >= WarmupResponses && state.isWarmingUp.Swap(false) {
 		l.Function.set.notifyAvailable(l.Function)
 	}
 }
@@ -300,18 +300,18 @@ func (l *Lease) IsShuttingDown() bool {
 }
 
 // MarkStreaming records that the response header was sent or the connection was upgraded.
-func (l *Lease) MarkStreaming() { l.call.MarkStreaming() }
+func (l *Lease) MarkStreaming() { l.countedCall.MarkStreaming() }
 
 // MarkIdle stops a silent stream from keeping the function awake, until MarkActive. It must not be called
 // concurrently with End.
-func (l *Lease) MarkIdle() { l.call.MarkIdle() }
+func (l *Lease) MarkIdle() { l.countedCall.MarkIdle() }
 
 // MarkActive undoes MarkIdle.
-func (l *Lease) MarkActive() { l.call.MarkActive() }
+func (l *Lease) MarkActive() { l.countedCall.MarkActive() }
 
 // End releases the lease. Only the first call changes the load counts.
 func (l *Lease) End() {
-	l.call.End()
+	l.countedCall.End()
 	slots := l.slots
 	l.slots = heldSlots{}
 	l.Function.releaseSlots(l.state, slots)
@@ -320,7 +320,7 @@ func (l *Lease) End() {
 	if dialsLimited {
 		l.state.dialLimiter.onCallEnded()
 	}
-	if dialsLimited || l.state.warmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
+	if dialsLimited || l.state.isWarmingUp.Load() || slots != (heldSlots{}) && l.Function.load.Pending() > 0 {
 		l.Function.set.notifyAvailable(l.Function)
 	}
 }

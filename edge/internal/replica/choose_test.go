@@ -15,7 +15,7 @@ func distributeCalls(t *testing.T, f *replica.Function, n int) map[string]int {
 	t.Helper()
 	got := map[string]int{}
 	for range n {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			t.Fatal("no replica")
 		}
@@ -60,7 +60,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		time.Sleep(time.Minute)
 		failCall := func() {
 			t.Helper()
-			lease, ok := f.Reserve("fn-fib-1", load.Sync)
+			lease, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
 			if !ok {
 				t.Fatal("cannot be reserved")
 			}
@@ -73,8 +73,8 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 			t.Errorf("after two failed calls it gets %d of 10", got)
 		}
 		failCall()
-		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 || s.SuspicionCount() != 1 {
-			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.SuspicionCount())
+		if got := distributeCalls(t, f, 10)["fn-fib-1"]; got != 0 || s.TimesReplicasAvoided() != 1 {
+			t.Errorf("after three it gets %d of 10; %d suspicions", got, s.TimesReplicasAvoided())
 		}
 		// Single trial calls follow at growing intervals.
 		for i, pause := range []time.Duration{
@@ -89,7 +89,7 @@ func TestFailingReplicaIsAvoidedAndRetriedWithBackoff(t *testing.T) {
 		}
 		time.Sleep(31 * time.Second)
 		for range 2 { // one of these is the trial
-			lease, _ := f.Choose(load.Sync, nil)
+			lease, _ := f.TryLeaseReplica(load.Sync, nil)
 			lease.MarkResponded()
 			lease.End()
 		}
@@ -105,7 +105,7 @@ func TestOnlyReplicaIsUsedEvenIfSuspected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
 		for i := range 100 {
-			lease, ok := f.Choose(load.Sync, nil)
+			lease, ok := f.TryLeaseReplica(load.Sync, nil)
 			if !ok {
 				t.Fatalf("call %d finds no replica", i)
 			}
@@ -128,7 +128,7 @@ func TestRefusingReplicaIsReportedAfterOneSecond(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-		lease, _ := f.Choose(load.Sync, nil)
+		lease, _ := f.TryLeaseReplica(load.Sync, nil)
 		defer lease.End()
 		for range 10 {
 			lease.MarkDialFailed(true)

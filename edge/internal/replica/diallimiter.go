@@ -115,9 +115,9 @@ func (r *Replica) isBacklogFull() bool {
 	return r.Usable() && r.state.dialLimiter.limit.Load() != 0 && r.state.refusingSince.Load() == 0
 }
 
-// HasFullBacklog reports whether dials to any of the function's replicas are capped because its backlog is
-// full.
-func (f *Function) HasFullBacklog() bool {
+// HasFullAcceptBacklog reports whether dials to any of the function's replicas are capped because that
+// replica's TCP accept backlog is full.
+func (f *Function) HasFullAcceptBacklog() bool {
 	return slices.ContainsFunc(f.Replicas(), (*Replica).isBacklogFull)
 }
 
@@ -127,8 +127,9 @@ func (r *Replica) timedOutRecently() bool {
 		r.state.refusingSince.Load() == 0
 }
 
-// BacklogFullReplicas lists the replicas that this edge has reached before, and whose dials have lately timed out.
-func (f *Function) BacklogFullReplicas() (names []string) {
+// ReplicasWithFullAcceptBacklog lists the replicas that this edge has reached before, and whose dials have
+// lately timed out.
+func (f *Function) ReplicasWithFullAcceptBacklog() (names []string) {
 	for _, r := range f.Replicas() {
 		if r.timedOutRecently() && r.wasReached() {
 			names = append(names, r.Name)

@@ -12,7 +12,7 @@ import (
 // leaseUpTo takes as many leases as are available, up to n.
 func leaseUpTo(f *replica.Function, n int) (leases []*replica.Lease) {
 	for range n {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			break
 		}
@@ -27,8 +27,8 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 	notifications := 0
 	s.OnAvailable = func(*replica.Function) { notifications++ }
 	initialLeases := leaseUpTo(f, 100)
-	if len(initialLeases) != 100 || f.HasFullBacklog() {
-		t.Fatalf("%d leases before any timeout, full: %v", len(initialLeases), f.HasFullBacklog())
+	if len(initialLeases) != 100 || f.HasFullAcceptBacklog() {
+		t.Fatalf("%d leases before any timeout, full: %v", len(initialLeases), f.HasFullAcceptBacklog())
 	}
 	initialLeases[0].MarkReached()
 	for _, lease := range initialLeases[50:] { // these dials time out
@@ -42,10 +42,11 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if redialCount != 1 || !f.HasFullBacklog() || len(leaseUpTo(f, 1)) != 0 || len(f.BacklogFullReplicas()) != 1 {
-		t.Fatalf("%d calls may redial, full: %v", redialCount, f.HasFullBacklog())
+	if redialCount != 1 || !f.HasFullAcceptBacklog() || len(leaseUpTo(f, 1)) != 0 ||
+		len(f.ReplicasWithFullAcceptBacklog()) != 1 {
+		t.Fatalf("%d calls may redial, full: %v", redialCount, f.HasFullAcceptBacklog())
 	}
-	if delivery, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {
+	if delivery, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
 		t.Error("the dial cap was applied to a delivery")
 	} else {
 		delivery.End()
@@ -69,7 +70,7 @@ func TestDialCapStartsAtOneAndDoubles(t *testing.T) {
 			lease.End()
 		}
 	}
-	if f.HasFullBacklog() {
+	if f.HasFullAcceptBacklog() {
 		t.Error("the cap was never lifted")
 	}
 }
@@ -78,8 +79,8 @@ func TestBusyReplicaIsPreferredToRefusingOne(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-		busyLease, _ := f.Reserve("fn-fib-1", load.Sync)
-		refusingLease, _ := f.Reserve("fn-fib-2", load.Sync)
+		busyLease, _ := f.TryLeaseNamedReplica("fn-fib-1", load.Sync)
+		refusingLease, _ := f.TryLeaseNamedReplica("fn-fib-2", load.Sync)
 		busyLease.MarkDialFailed(false)
 		if leases := leaseUpTo(f, 1); len(leases) != 1 || leases[0].Name != "fn-fib-2" {
 			t.Fatalf("%v, want the other one", leases)

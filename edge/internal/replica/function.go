@@ -42,7 +42,7 @@ type Function struct {
 	mu sync.Mutex // guards writers of snapshot and the fields below
 	// replicaStates is keyed by incarnationKey.
 	replicaStates map[string]*replicaState
-	hints         []hint
+	hints         []replicaHint
 	crashes       crashTracker
 	// removedUntil holds replicas that were dropped from the record, by incarnationKey, with each entry's
 	// expiry. A late hint for one of them must be ignored, or the removed replica would get calls until the
@@ -62,9 +62,9 @@ type functionSnapshot struct {
 	history           StartHistory
 }
 
-// hint is a replica that a scaler announced directly, ahead of the function table. It is used until it
+// replicaHint is a replica that a scaler announced directly, ahead of the function table. It is used until it
 // expires or a record arrives from a newer leading scaler, which shows as a higher epoch.
-type hint struct {
+type replicaHint struct {
 	replica   *wire.Replica
 	epoch     uint64
 	expiresAt time.Time
@@ -88,8 +88,8 @@ func (f *Function) Record() *wire.FunctionRecord { return f.snapshot.Load().reco
 // Spec returns the specification in Record. The caller must not modify it.
 func (f *Function) Spec() *function.Specification { return f.snapshot.Load().spec }
 
-// PendingDependencies returns the dependencies that are still starting. Calls wait for them even if the
-// function's own replicas are ready.
+// PendingDependencies returns the dependencies that are still starting (the record's Awaited field). Calls
+// wait for them even if the function's own replicas are ready.
 func (f *Function) PendingDependencies() []string { return f.Record().GetAwaited() }
 
 // Load returns the function's load counters.
@@ -203,7 +203,7 @@ func (f *Function) applyRecord(rec *wire.FunctionRecord, spec *function.Specific
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	epoch := rec.GetVersion().GetEpoch()
-	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool { return epoch > h.epoch || rec.GetDeleted() })
+	f.hints = slices.DeleteFunc(f.hints, func(h replicaHint) bool { return epoch > h.epoch || rec.GetDeleted() })
 	f.rebuildSnapshot(rec, spec)
 }
 
@@ -215,8 +215,10 @@ func (f *Function) addHint(r *wire.Replica, expiresAt time.Time) {
 	if time.Now().Before(f.removedUntil[key]) {
 		return
 	}
-	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool { return incarnationKeyOf(h.replica) == key })
-	f.hints = append(f.hints, hint{replica: r, epoch: snapshot.record.GetVersion().GetEpoch(), expiresAt: expiresAt})
+	f.hints = slices.DeleteFunc(f.hints, func(h replicaHint) bool { return incarnationKeyOf(h.replica) == key })
+	f.hints = append(f.hints, replicaHint{
+		replica: r, epoch: snapshot.record.GetVersion().GetEpoch(), expiresAt: expiresAt,
+	})
 	f.rebuildSnapshot(snapshot.record, snapshot.spec)
 }
 
@@ -225,7 +227,7 @@ func (f *Function) dropHint(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	hintCount := len(f.hints)
-	f.hints = slices.DeleteFunc(f.hints, func(s hint) bool { return incarnationKeyOf(s.replica) == key })
+	f.hints = slices.DeleteFunc(f.hints, func(s replicaHint) bool { return incarnationKeyOf(s.replica) == key })
 	if len(f.hints) < hintCount {
 		snapshot := f.snapshot.Load()
 		f.rebuildSnapshot(snapshot.record, snapshot.spec)
@@ -242,7 +244,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 	}
 	newSnapshot.history = oldSnapshot.history.withRecord(rec, time.Now())
 	newStates := map[string]*replicaState{}
-	addReplica := func(r *wire.Replica, sourceHint *hint) {
+	addReplica := func(r *wire.Replica, sourceHint *replicaHint) {
 		key := incarnationKeyOf(r)
 		if r.GetWorker() == nil && (r.GetHost() == "" || len(r.GetPorts()) == 0) || newStates[key] != nil {
 			return
@@ -274,7 +276,7 @@ func (f *Function) rebuildSnapshot(rec *wire.FunctionRecord, spec *function.Spec
 		addReplica(r, nil)
 	}
 	now := time.Now()
-	f.hints = slices.DeleteFunc(f.hints, func(h hint) bool {
+	f.hints = slices.DeleteFunc(f.hints, func(h replicaHint) bool {
 		return now.After(h.expiresAt) || newStates[incarnationKeyOf(h.replica)] != nil
 	})
 	for i := range f.hints {

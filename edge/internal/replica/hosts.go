@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// ByHost returns the name of the function that owns a host name. A port in host is ignored.
-func (s *Set) ByHost(host string) (name string, ok bool) {
+// FunctionNameForHost returns the name of the function that owns a host name. A port in host is ignored.
+func (s *Set) FunctionNameForHost(host string) (name string, ok bool) {
 	loadTable := s.hostIndex.Load()
 	if loadTable == nil {
 		return "", false

@@ -63,18 +63,18 @@ func (e *expectedRunAddresses) changeSignal() <-chan struct{} {
 	return e.changed
 }
 
-// MayBeNewRun reports whether a caller at addr could be a job run whose address is not in the function table
+// MayBeNewJobRun reports whether a caller at addr could be a job run whose address is not in the function table
 // yet.
-func (s *Set) MayBeNewRun(addr netip.Addr) bool {
+func (s *Set) MayBeNewJobRun(addr netip.Addr) bool {
 	expectedUntil := s.expectedRuns.expectedUntil.Load()
 	return expectedUntil != 0 && time.Now().UnixNano() < expectedUntil && len(s.ownersOf(addr)) == 0
 }
 
-// WaitForRunAddress waits until addr is known, no run's address is expected any more, or ctx ends.
-func (s *Set) WaitForRunAddress(ctx context.Context, addr netip.Addr) {
+// WaitForJobRunAddress waits until addr is known, no run's address is expected any more, or ctx ends.
+func (s *Set) WaitForJobRunAddress(ctx context.Context, addr netip.Addr) {
 	for {
 		changed := s.expectedRuns.changeSignal()
-		if !s.MayBeNewRun(addr) {
+		if !s.MayBeNewJobRun(addr) {
 			return
 		}
 		select {

@@ -12,12 +12,12 @@ func TestReplicaIsUnreachableUntilItAcceptsAConnection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		_, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-		lease, _ := f.Choose(load.Sync, nil)
+		lease, _ := f.TryLeaseReplica(load.Sync, nil)
 		defer lease.End()
 		checkCounts := func(stage string, wantUnreachable, wantBacklogFull int) {
 			t.Helper()
-			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.BacklogFullReplicas()) != wantBacklogFull {
-				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.BacklogFullReplicas())
+			if len(f.UnreachableReplicas()) != wantUnreachable || len(f.ReplicasWithFullAcceptBacklog()) != wantBacklogFull {
+				t.Errorf("%s: unreachable %q, full %q", stage, f.UnreachableReplicas(), f.ReplicasWithFullAcceptBacklog())
 			}
 		}
 		lease.MarkDialFailed(false)

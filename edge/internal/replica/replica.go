@@ -43,8 +43,8 @@ type replicaState struct {
 	passedReadinessProbe atomic.Bool  // as run by this edge
 	everUsable           atomic.Bool  // ensures that markUsable runs only once
 	wasReady             atomic.Bool  // once set, this edge's own probe no longer counts
-	warmingUp            atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
-	warmupResponseCount  atomic.Int32 // counted while warmingUp
+	isWarmingUp          atomic.Bool  // newly woken, so limited to NumberParallelRequestPerPod
+	warmupResponseCount  atomic.Int32 // counted while isWarmingUp
 	openProbes           atomic.Int32
 	usableSince          atomic.Int64
 	slowStartSince       atomic.Int64 // start of its traffic ramp-up; 0 once that is over
@@ -92,7 +92,7 @@ func (s *replicaState) updateRoutingMode(r *wire.Replica, isColdStart bool) {
 func (s *replicaState) markUsable(isFirstReplica bool) {
 	s.usableSince.Store(time.Now().UnixNano())
 	if isFirstReplica {
-		s.warmingUp.Store(true)
+		s.isWarmingUp.Store(true)
 	} else {
 		s.slowStartSince.Store(time.Now().UnixNano())
 	}

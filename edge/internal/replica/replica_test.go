@@ -64,14 +64,15 @@ func openCallsOnDrainingReplicas(f *replica.Function) map[string]int {
 	return counts
 }
 
-// Six open leases on three ready replicas must be spread as two per replica.
+// A lease is one call's claim on a replica. Six open leases on three ready replicas must be spread as two per
+// replica.
 func TestLeasesAreSpreadEvenly(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t,
 		newRecord(1, 1, newReplica(1, ready), newReplica(2, ready), newReplica(3, ready), newReplica(4, pending)))
 	got := map[string]int{}
 	for range 6 {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			t.Fatal("no replica")
 		}
@@ -85,8 +86,8 @@ func TestLeasesAreSpreadEvenly(t *testing.T) {
 	}
 }
 
-// With 100 concurrent leases per replica, each gets 50 to 150. The run with 20
-// replicas covers the choice between two random ones.
+// With 100 concurrent leases per replica, each gets 50 to 150. With 20 replicas, the load balancer compares
+// two random ones instead of all.
 func TestConcurrentReservationsAreSpread(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{3, 20} {
@@ -100,7 +101,7 @@ func TestConcurrentReservationsAreSpread(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 100 * n {
 			callers.Go(func() {
-				lease, ok := f.Choose(load.Sync, nil)
+				lease, ok := f.TryLeaseReplica(load.Sync, nil)
 				if !ok {
 					t.Error("no replica")
 					return
@@ -142,13 +143,13 @@ func TestUsabilityFollowsReplicaState(t *testing.T) {
 			t.Errorf("%s: NeedsProbe = %v, want %v", r.Name, r.NeedsProbe(), want)
 		}
 	}
-	if _, ok := f.Reserve("fn-fib-3", load.Delivery); ok {
+	if _, ok := f.TryLeaseNamedReplica("fn-fib-3", load.Delivery); ok {
 		t.Error("a draining replica was reserved")
 	}
-	if _, ok := f.Reserve("fn-fib-9", load.Delivery); ok {
+	if _, ok := f.TryLeaseNamedReplica("fn-fib-9", load.Delivery); ok {
 		t.Error("an unknown replica was reserved")
 	}
-	if _, ok := f.Choose(load.Sync, func(r *replica.Replica) bool { return true }); ok {
+	if _, ok := f.TryLeaseReplica(load.Sync, func(r *replica.Replica) bool { return true }); ok {
 		t.Error("a replica that was tried already was chosen")
 	}
 }
@@ -197,23 +198,23 @@ func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 	s.Apply(newRecord(1, 2, newReplica(1, ready)), spec)
 	var leases []*replica.Lease
 	for range 2 {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			t.Fatal("no replica")
 		}
 		leases = append(leases, lease)
 	}
-	if _, ok := f.Choose(load.Sync, nil); ok {
+	if _, ok := f.TryLeaseReplica(load.Sync, nil); ok {
 		t.Fatal("a third call went to a just-woken replica that may have two")
 	}
-	if d, ok := f.Reserve("fn-fib-1", load.Delivery); !ok {
+	if d, ok := f.TryLeaseNamedReplica("fn-fib-1", load.Delivery); !ok {
 		t.Fatal("the warm-up limit was applied to a delivery")
 	} else {
 		d.End()
 	}
 	leases[0].End()
 	for range 10 {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			t.Fatal("no capacity after a call ended")
 		}
@@ -221,7 +222,7 @@ func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 		lease.End()
 	}
 	for range 20 {
-		if _, ok := f.Choose(load.Sync, nil); !ok {
+		if _, ok := f.TryLeaseReplica(load.Sync, nil); !ok {
 			t.Fatal("still limited after ten responses")
 		}
 	}
@@ -230,11 +231,11 @@ func TestWarmupLimitEndsAfterTenResponses(t *testing.T) {
 func TestFailedDialMakesOtherReplicasPreferred(t *testing.T) {
 	t.Parallel()
 	_, f := newSet(t, newRecord(1, 1, newReplica(1, ready), newReplica(2, ready)))
-	failedLease, _ := f.Choose(load.Sync, nil)
+	failedLease, _ := f.TryLeaseReplica(load.Sync, nil)
 	failedLease.MarkDialFailed(true)
 	failedLease.End()
 	for range 5 {
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if !ok || lease.Name == failedLease.Name {
 			t.Fatalf("the unreachable replica was chosen again while there is another")
 		}
@@ -285,7 +286,7 @@ func TestStaleHintIsIgnored(t *testing.T) {
 	// A hint for a replica that was never in a record is dropped when a connection is refused.
 	s.Apply(newRecord(3, 4), defaultSpec())
 	s.AddHint(&wire.ReplicaHint{Function: "fib", Replica: newReplica(2, ready)})
-	lease, ok := f.Choose(load.Sync, nil)
+	lease, ok := f.TryLeaseReplica(load.Sync, nil)
 	if !ok {
 		t.Fatal("the hinted replica is not used")
 	}
@@ -320,7 +321,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 				mu.Lock()
 				reportedZeroBefore := reportedZero["fn-fib-1"]
 				mu.Unlock()
-				lease, ok := f.Choose(load.Sync, nil)
+				lease, ok := f.TryLeaseReplica(load.Sync, nil)
 				if !ok {
 					continue
 				}
@@ -367,7 +368,7 @@ func TestNoCallBeginsAfterADrainingReplicaReportedZero(t *testing.T) {
 func TestOpenCallsSurviveReplicaReappearingAsDraining(t *testing.T) {
 	t.Parallel()
 	s, f := newSet(t, newRecord(1, 1, newReplica(1, ready)))
-	lease, _ := f.Choose(load.Sync, nil)
+	lease, _ := f.TryLeaseReplica(load.Sync, nil)
 	s.Apply(newRecord(2, 1), defaultSpec())
 	s.Apply(newRecord(2, 2, newReplica(1, draining)), defaultSpec())
 	if openCallsOnDrainingReplicas(f)["fn-fib-1"] != 1 {
@@ -414,7 +415,7 @@ func TestHostNamesBelongToOneFunction(t *testing.T) {
 	}
 	checkOwner := func(host, name string) {
 		t.Helper()
-		if got, ok := s.ByHost(host); got != name || ok != (name != "") {
+		if got, ok := s.FunctionNameForHost(host); got != name || ok != (name != "") {
 			t.Errorf("ByHost(%s) = %q, %v; want %q", host, got, ok, name)
 		}
 	}

@@ -43,7 +43,7 @@ type Set struct {
 
 	slotReports slotReportState
 
-	suspicionCount atomic.Uint64
+	timesReplicasAvoided atomic.Uint64
 
 	expectedRuns expectedRunAddresses
 
@@ -106,8 +106,9 @@ func (s *Set) GetInOwnNamespace(name string) (*Function, bool) {
 	return nil, false
 }
 
-// SuspicionCount returns how many times a replica became suspected because of failed dials or calls.
-func (s *Set) SuspicionCount() uint64 { return s.suspicionCount.Load() }
+// TimesReplicasAvoided returns how many times the load balancer began to avoid a replica as possibly faulty,
+// because of failed dials or calls.
+func (s *Set) TimesReplicasAvoided() uint64 { return s.timesReplicasAvoided.Load() }
 
 // Epoch returns the highest epoch of the records applied, or 0 before the first.
 func (s *Set) Epoch() uint64 { return s.epoch.Load() }

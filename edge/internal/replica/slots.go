@@ -212,11 +212,11 @@ func (f *Function) slotUsage() (pools []*wire.Slots) {
 	return pools
 }
 
-// ApplySlotOrder applies an assignment of slots sent by the queue's leader. Slots for unknown functions or
+// ApplySlotAssignment applies an assignment of slots sent by the queue's leader. Slots for unknown functions or
 // replicas are given back with the next report.
-func (s *Set) ApplySlotOrder(order *wire.SlotOrder) {
+func (s *Set) ApplySlotAssignment(assignment *wire.SlotOrder) {
 	affected := map[*Function]struct{}{}
-	for _, grant := range order.GetShares() {
+	for _, grant := range assignment.GetShares() {
 		s.markSlotsChanged(grant.GetFunction())
 		f, ok := s.Get(grant.GetFunction())
 		if !ok {

@@ -48,7 +48,7 @@ func (s *slotFixture) grantSlots(function, replica string, granted uint32) {
 	if replica != "" {
 		grant.Instance = "life"
 	}
-	s.ApplySlotOrder(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{grant}})
+	s.ApplySlotAssignment(&wire.SlotOrder{Version: 1, Shares: []*wire.SlotShare{grant}})
 }
 
 // formatReport formats SlotReport as each function's name followed by replica=held/wanted for each pool. The
@@ -77,7 +77,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	f := fx.function()
 	tryLease := func(want bool) *Lease {
 		t.Helper()
-		lease, ok := f.Choose(load.Sync, nil)
+		lease, ok := f.TryLeaseReplica(load.Sync, nil)
 		if ok != want {
 			t.Fatalf("a call may begin: %v, want %v", ok, want)
 		}
@@ -96,7 +96,7 @@ func TestSyncCallNeedsFunctionAndReplicaSlots(t *testing.T) {
 	fx.checkReport(false, "f =3/1 f-0=1/1")
 	fx.checkReport(false, "")
 	fx.checkReport(true, "f =3/1 f-0=1/1")
-	if delivery, ok := f.Reserve("f-0", load.Delivery); !ok {
+	if delivery, ok := f.TryLeaseNamedReplica("f-0", load.Delivery); !ok {
 		t.Error("a delivery was made to wait for a sync call's slot")
 	} else {
 		delivery.End()
@@ -121,14 +121,14 @@ func TestRevokedSlotIsReturnedWhenCallEnds(t *testing.T) {
 	t.Parallel()
 	fx := newSlotFixture(t, 0, 5)
 	fx.grantSlots("f", "f-0", 2)
-	lease, ok := fx.function().Choose(load.Sync, nil)
+	lease, ok := fx.function().TryLeaseReplica(load.Sync, nil)
 	if !ok {
 		t.Fatal("no slot")
 	}
 	fx.checkReport(false, "f f-0=2/1")
 	fx.grantSlots("f", "f-0", 0)
 	fx.checkReport(false, "f f-0=1/1")
-	if _, ok := fx.function().Choose(load.Sync, nil); ok {
+	if _, ok := fx.function().TryLeaseReplica(load.Sync, nil); ok {
 		t.Fatal("another call began")
 	}
 	before := fx.reportRequests.Load()
@@ -145,7 +145,7 @@ func TestSlotsOfDrainingReplicaAreReturned(t *testing.T) {
 	t.Parallel()
 	fx := newSlotFixture(t, 0, 5)
 	fx.grantSlots("f", "f-0", 4)
-	lease, _ := fx.function().Choose(load.Sync, nil)
+	lease, _ := fx.function().TryLeaseReplica(load.Sync, nil)
 	fx.checkReport(false, "f f-0=4/1")
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
 	fx.checkReport(false, "f f-0=1/1")
@@ -212,7 +212,7 @@ func TestLeaseFailsIfReplicaDrainsAfterBeingPicked(t *testing.T) {
 	f := fx.function()
 	pickedReplica := f.pickReplica(nil)
 	fx.setReplicaState(wire.ReplicaState_REPLICA_STATE_DRAINING)
-	if _, ok := f.tryLease(pickedReplica, load.Sync, true); ok {
+	if _, ok := f.leaseIfWithinLimits(pickedReplica, load.Sync, true); ok {
 		t.Error("the call has begun")
 	}
 	if open := f.DrainingReplicas()[0].GetOpen(); open != 0 {

@@ -10,10 +10,12 @@ import (
 // StartHistory summarizes a function's cold starts. It is derived from the function's records in the function
 // table, which all edges receive, so every edge sees the same history whether or not it has callers.
 type StartHistory struct {
-	// since when replicas are wanted but none is ready; otherwise zero
+	// StartingSince is when the scaler began to want replicas while none was ready. It is zero at other
+	// times.
 	StartingSince time.Time
 	ReadySince    time.Time // zero if no replica is ready
-	// if false, it was already ready in the first record, at ReadySince
+	// SawBecomeReady is false if the function was already ready in the first record that this edge received.
+	// ReadySince is then the time of that record.
 	SawBecomeReady       bool
 	TypicalStartDuration time.Duration // moving average of start durations; 0 if none was seen
 	CrashDetail          string        // status detail of a crashed replica that is not ready again

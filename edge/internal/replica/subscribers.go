@@ -9,8 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// eventIndex has what publishing needs to know about all functions, so that an event costs nothing for functions that
-// do not subscribe to it. Writers hold Set.mu; readers take no lock.
+// eventIndex maps event names to the functions that subscribe to them, so that publishing need not scan all
+// functions. It also tracks whether the functions span several namespaces, which publishing must know.
+// Writers hold Set.mu; readers take no lock.
 type eventIndex struct {
 	subscribers              sync.Map             // event name → []*Function, sorted by name and never modified
 	functionCountByNamespace map[string]int       // number of functions in each namespace

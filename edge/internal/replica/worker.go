@@ -35,16 +35,16 @@ func (f *Function) EventTargets() []*Replica {
 	return slices.DeleteFunc(slices.Clone(f.Replicas()), func(r *Replica) bool { return !r.IsWorker() && !r.Usable() })
 }
 
-// ReserveForEvent leases the named replica for an event. It returns false if the replica is no longer among
+// TryLeaseForEvent leases the named replica for an event. It returns false if the replica is no longer among
 // the EventTargets.
-func (f *Function) ReserveForEvent(name string) (*Lease, bool) {
+func (f *Function) TryLeaseForEvent(name string) (*Lease, bool) {
 	if !f.HasWorkers() {
-		return f.Reserve(name, load.Delivery)
+		return f.TryLeaseNamedReplica(name, load.Delivery)
 	}
 	for _, r := range f.Replicas() {
 		if r.Name == name && r.IsWorker() {
-			call, _ := f.load.Begin(&r.state.load, load.Delivery)
-			return &Lease{Replica: r, Function: f, call: call}, true
+			call, _ := f.load.BeginCall(&r.state.load, load.Delivery)
+			return &Lease{Replica: r, Function: f, countedCall: call}, true
 		}
 	}
 	return nil, false

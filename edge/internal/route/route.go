@@ -267,9 +267,9 @@ func (f Family) ForbidsCrossOrigin() bool {
 // RequiresKey reports whether external callers need an API key, if the edge has keys.
 func (f Family) RequiresKey() bool { return patternByFamily[f].requiresKey }
 
-// Endpoint returns the family's path template for metrics, such as /function/{functionName}/{**functionPath}.
+// PathTemplate returns the family's path template for metrics, such as /function/{functionName}/{**functionPath}.
 // It is empty for monitoring and unimplemented routes.
-func (f Family) Endpoint() string { return patternByFamily[f].metricsLabel }
+func (f Family) PathTemplate() string { return patternByFamily[f].metricsLabel }
 
 // CallsFunction reports whether the family's routes call the function in Route.Name. Access then depends on
 // whether that function declares the requested path public or private.

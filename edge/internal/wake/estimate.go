@@ -2,7 +2,7 @@ package wake
 
 import "time"
 
-// startEstimator estimates how long a function's cold start takes from earlier ones. It is guarded by
+// startEstimator estimates the duration of a function's cold start from its earlier starts. It is guarded by
 // waitQueue.mu.
 type startEstimator struct {
 	startedAt       time.Time     // zero if no start is in progress

@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	probeInterval = 25 * time.Millisecond
-	maxOpenProbes = 2 // per replica
-	probeTimeout  = time.Second
+	probeInterval       = 25 * time.Millisecond
+	maxConcurrentProbes = 2 // per replica
+	probeTimeout        = time.Second
 	// shortConnectTimeout is the connect timeout of a probe that starts while another is still open on the
 	// same replica. A network may drop the first packet to an address it has no route to yet. The kernel
 	// retransmits only after a second, whereas a new connection sends a packet at once. The first probe gets
@@ -23,7 +23,7 @@ const (
 	shortConnectTimeout = 50 * time.Millisecond
 )
 
-// startProbes starts a probe on each replica that needs one and has fewer than maxOpenProbes open. It reports
+// startProbes starts a probe on each replica that needs one and has fewer than maxConcurrentProbes open. It reports
 // whether any replica still needs probing.
 func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.WaitGroup) bool {
 	anyNeedsProbe := false
@@ -35,7 +35,7 @@ func (wq *waitQueue) startProbes(ctx context.Context, probeGoroutines *sync.Wait
 		if wq.probeBackoff.isBackingOff(r, time.Now()) {
 			continue
 		}
-		openProbes := r.BeginProbe(maxOpenProbes)
+		openProbes := r.BeginProbe(maxConcurrentProbes)
 		if openProbes == 0 {
 			continue
 		}

@@ -45,7 +45,7 @@ type waiter struct {
 	result          chan waitResult // capacity 1
 }
 
-// waitResult is a lease, or the reason why the waiter gets none.
+// waitResult is a lease (the request's claim on a replica), or the reason why the waiter gets none.
 type waitResult struct {
 	lease     *replica.Lease
 	waitTimes replica.WaitTimes
@@ -169,7 +169,7 @@ func (wq *waitQueue) grantLeases() {
 	}
 	grantedCount := 0
 	for _, w := range wq.waiters {
-		lease, ok := wq.function.Choose(load.Sync, nil)
+		lease, ok := wq.function.TryLeaseReplica(load.Sync, nil)
 		if !ok {
 			break
 		}

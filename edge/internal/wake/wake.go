@@ -116,10 +116,10 @@ func (w *Waker) queueFor(f *replica.Function) *waitQueue {
 	return q
 }
 
-// Recheck makes the function's pending requests try again. Call it after anything that may have made a
+// RetryPending makes the function's pending requests try again. Call it after anything that may have made a
 // replica available, such as a function table update, a successful probe or a finished call. It is cheap if
 // no request is waiting.
-func (w *Waker) Recheck(f *replica.Function) {
+func (w *Waker) RetryPending(f *replica.Function) {
 	w.mu.Lock()
 	q := w.queues[f]
 	if q != nil && f.Record().GetDeleted() {
@@ -154,7 +154,7 @@ func TryAcquire(f *replica.Function) (*replica.Lease, bool) {
 	if f.Load().Pending() > 0 {
 		return nil, false // pending requests go first
 	}
-	return f.Choose(load.Sync, nil)
+	return f.TryLeaseReplica(load.Sync, nil)
 }
 
 func (w *Waker) acquire(
@@ -239,7 +239,7 @@ func (w *Waker) finishWait(result waitResult) (*replica.Lease, replica.WaitTimes
 	return result.lease, result.waitTimes, nil
 }
 
-// EstimateRemaining estimates the time left until the function's cold start completes. known is false if this
+// EstimateRemaining estimates the time left until the function's cold start completes. ok is false if this
 // edge has not seen an earlier start.
 func (w *Waker) EstimateRemaining(f *replica.Function) (timeLeft time.Duration, ok bool) {
 	w.mu.Lock()
@@ -268,7 +268,7 @@ func (w *Waker) Wake(f *replica.Function) {
 	if f.PausedBy() != "" {
 		return
 	}
-	f.Load().Touch()
+	f.Load().RecordActivity()
 	q := w.queueFor(f)
 	now := time.Now()
 	q.mu.Lock()

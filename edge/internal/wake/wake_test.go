@@ -32,7 +32,8 @@ const (
 	draining = wire.ReplicaState_REPLICA_STATE_DRAINING
 )
 
-// fixture is a running Waker for the function "fib", with a fake bus that records the wakes.
+// fixture is a running Waker for the function "fib", with a fake bus that records the wakes, which are the
+// messages that ask the scalers to start the function.
 type fixture struct {
 	set     *replica.Set
 	fn      *replica.Function
@@ -69,7 +70,7 @@ func newFixtureWithDialer(
 			return fx.publishErr
 		},
 	})
-	fx.set.OnAvailable = fx.waker.Recheck
+	fx.set.OnAvailable = fx.waker.RetryPending
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() { defer close(done); fx.waker.Run(ctx) }()

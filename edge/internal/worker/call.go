@@ -52,7 +52,7 @@ const (
 // call is one request to a worker that is connected to this edge. It implements upstream.Exchange.
 type call struct {
 	conn      *conn
-	ctx       context.Context // canceled by Done or Close
+	ctx       context.Context // canceled by Release or Close
 	cancel    context.CancelFunc
 	admission chan bool // receives one value: whether the call may be sent to the worker
 
@@ -61,7 +61,8 @@ type call struct {
 	id            string
 	method        string
 	messagePrefix protocol.MessagePrefix
-	// isWithheldEvent is set for a private event addressed to an external worker, which must not receive it.
+	// isWithheldEvent is set for a private event addressed to an external worker (one that is not authorized
+	// for its function name, but was let in by EDGE_WORKERS_OPEN), which must not receive it.
 	isWithheldEvent bool
 
 	responseDeadline time.Time
@@ -107,7 +108,7 @@ func (ca *call) buildRequest(h *upstream.RequestHeader) protocol.Request {
 		r.Headers["Content-Length"] = []string{strconv.FormatInt(h.ContentLength, 10)}
 	}
 	ca.method = h.Method
-	ca.id = internalHeader.Get(message.HeaderElementID)
+	ca.id = internalHeader.Get(message.HeaderCallID)
 	if ca.id != "" {
 		attempt, _ := strconv.Atoi(internalHeader.Get(message.HeaderTryNumber))
 		ca.kind = kindAsync
@@ -153,7 +154,7 @@ func (ca *call) Send(h upstream.RequestHeader) (sent bool, err error) {
 	case ca.kind == kindSync:
 		ca.startSyncCall(request, h.Body, hasFullBody)
 	case hasFullBody:
-		ca.sendMessage(h.Body, 0)
+		ca.sendAsTextMessage(h.Body, 0)
 	}
 	return true, nil
 }
@@ -212,10 +213,10 @@ func (ca *call) startSyncCall(request protocol.Request, body []byte, hasFullBody
 	ca.conn.writer.send(frames...)
 }
 
-// sendMessage sends an async call or an event as one text message. reservedBytes were acquired for body from
+// sendAsTextMessage sends an async call or an event as one text message. reservedBytes were acquired for body from
 // the semaphore Hub.largeBodyBytes; they are released when the message has been written or added to the event
 // backlog.
-func (ca *call) sendMessage(body []byte, reservedBytes int64) {
+func (ca *call) sendAsTextMessage(body []byte, reservedBytes int64) {
 	ca.requestStarted.Store(true)
 	ca.requestComplete.Store(true)
 	if ca.kind == kindEvent && ca.tryQueueEvent(body) {
@@ -256,7 +257,7 @@ func (ca *call) SendBody(body io.Reader, length int64) (readErr, writeErr error)
 		ca.conn.hub.largeBodyBytes.Release(reservedBytes)
 		return fmt.Errorf("reading the body: %w", err), nil
 	}
-	ca.sendMessage(buffered, reservedBytes)
+	ca.sendAsTextMessage(buffered, reservedBytes)
 	return nil, nil
 }
 
@@ -369,8 +370,8 @@ func (ca *call) Buffered() int {
 // Detach implements upstream.Exchange. A worker never switches protocols.
 func (*call) Detach() (net.Conn, []byte) { return nil, nil }
 
-// Done implements upstream.Exchange.
-func (ca *call) Done(*http.Response) { ca.endExchange(!ca.requestComplete.Load()) }
+// Release implements upstream.Exchange.
+func (ca *call) Release(*http.Response) { ca.endExchange(!ca.requestComplete.Load()) }
 
 // Close implements upstream.Exchange.
 func (ca *call) Close() error {

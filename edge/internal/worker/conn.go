@@ -47,7 +47,7 @@ type conn struct {
 
 	registrationVerdicts  chan registrationVerdict // whether the queue accepted the initial registration
 	listedInFunctionTable notify.Signal            // signaled when this edge's function table lists the worker
-	resultSlots           chan struct{}            // semaphore for results in flight to the queue
+	resultSemaphore       chan struct{}            // semaphore for results in flight to the queue
 	resultSenders         sync.WaitGroup
 	sawActivity           atomic.Bool // something was received since the last checkHealth
 	unresponsive          atomic.Bool // pings are unanswered; written with mu held
@@ -77,8 +77,8 @@ func newConn(h *Hub, ws *websocket.Conn, s *bufferedSocket, identity Identity, m
 	c := &conn{
 		hub: h, id: newID(), identity: identity, maxMessageBytes: maxMessageBytes, ws: ws, writer: writer{ws: ws, socket: s},
 		registrationVerdicts: make(chan registrationVerdict, 1), listedInFunctionTable: notify.NewSignal(),
-		resultSlots: make(chan struct{}, maxPendingResults),
-		activeCalls: map[string]*call{}, external: identity.AllowExternal,
+		resultSemaphore: make(chan struct{}, maxPendingResults),
+		activeCalls:     map[string]*call{}, external: identity.AllowExternal,
 	}
 	c.ctx, c.cancel = context.WithCancel(h.ctx)
 	return c
@@ -176,8 +176,8 @@ func (c *conn) hasOtherCalls() bool {
 	return len(c.activeCalls)+len(c.waitingCalls) > 1
 }
 
-// isExternal reports whether the worker has no permission for its function name, and was admitted only
-// because the setting EDGE_WORKERS_OPEN is on.
+// isExternal reports whether the worker is not authorized to serve its function name, and was admitted only
+// because the setting EDGE_WORKERS_OPEN lets anyone register an unused name.
 func (c *conn) isExternal() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -204,7 +204,7 @@ func (c *conn) startDrain() {
 		c.closeLocked(websocket.CloseTryAgainLater, "this edge stops")
 	case phaseActive:
 		c.phase, c.drainTimer = phaseDraining, time.AfterFunc(c.hub.DrainTimeout, c.forceDrain)
-		c.hub.scheduleLeave(c.id)
+		c.hub.scheduleUnregister(c.id)
 		c.dispatchWaitingCallsLocked()
 	case phaseDraining, phaseClosed:
 	}
@@ -236,7 +236,7 @@ func (c *conn) closeLocked(code int, reason string) {
 		return
 	}
 	if c.session != 0 && c.phase != phaseDraining {
-		c.hub.scheduleLeave(c.id)
+		c.hub.scheduleUnregister(c.id)
 	}
 	c.phase = phaseClosed
 	if c.drainTimer != nil {

@@ -6,14 +6,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// A worker is external if it has no permission for its function name and was admitted only because the
-// setting EDGE_WORKERS_OPEN is on. An external worker gets only events that the publishing edge has marked as
-// public, and gets them without credentials. The edge to which the worker is connected enforces these rules,
-// because no other edge knows that the worker is external.
+// A worker is external if it is not authorized to serve its function name, and was admitted only because the
+// setting EDGE_WORKERS_OPEN lets anyone register an unused name. An external worker gets only events that the
+// publishing edge has marked as public, and gets them without credentials. The edge to which the worker is
+// connected enforces these rules, because no other edge knows that the worker is external.
 
 // authorize decides whether the caller may register functionName, and whether it is then an external worker.
 // If it may not, refusalReason is not empty.
-func (i Identity) authorize(allowedNames Names, functionName string) (isExternal bool, refusalReason string) {
+func (i Identity) authorize(allowedNames NameAllowlist, functionName string) (isExternal bool, refusalReason string) {
 	if i.KeyOwner == "" {
 		return i.AllowExternal, ""
 	}
@@ -40,7 +40,7 @@ func (i Identity) nameQuotaOwner() string {
 // removeCredentials deletes the publisher's credentials, and the proxy headers, which can carry tokens too.
 func removeCredentials(r protocol.Request) {
 	for name := range r.Headers {
-		if name == "Authorization" || name == "Cookie" || header.IsProxyOnly(name) {
+		if name == "Authorization" || name == "Cookie" || header.IsForwardingHeader(name) {
 			delete(r.Headers, name)
 		}
 	}

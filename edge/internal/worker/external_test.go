@@ -8,11 +8,11 @@ import (
 )
 
 // Edges of the previous release do not mark events as public, so an unmarked event must be treated as
-// private. A worker that was admitted without permission for its name (an external worker) must not get it.
+// private. An external worker (one that connected from outside without credentials) must not receive it.
 func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
-	ca := newConn(NewHub(Options{}), nil, nil, Identity{AllowExternal: true}, 1<<20).newCall()
-	defer ca.Close()
-	_, err := ca.Send(upstream.RequestHeader{Method: "POST", Target: "/", YieldFields: func(
+	workerCall := newConn(NewHub(Options{}), nil, nil, Identity{AllowExternal: true}, 1<<20).newCall()
+	defer workerCall.Close()
+	_, err := workerCall.Send(upstream.RequestHeader{Method: "POST", Target: "/", YieldFields: func(
 		yield func(name, value string),
 	) {
 		yield(message.HeaderEvent, "paid")
@@ -20,8 +20,8 @@ func TestUnmarkedEventIsWithheldFromExternalWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	response, err := ca.ReadResponse(nil)
-	if err != nil || response.StatusCode != message.StatusEventWithheld || ca.requestStarted.Load() {
-		t.Errorf("got %+v, %v; sent: %t", response, err, ca.requestStarted.Load())
+	response, err := workerCall.ReadResponse(nil)
+	if err != nil || response.StatusCode != message.StatusEventWithheld || workerCall.requestStarted.Load() {
+		t.Errorf("got %+v, %v; sent: %t", response, err, workerCall.requestStarted.Load())
 	}
 }

@@ -305,7 +305,7 @@ func headerFieldsForKind(kind callKind) func(yield func(name, value string)) {
 	return func(yield func(name, value string)) {
 		switch kind {
 		case kindAsync:
-			yield(message.HeaderElementID, uuid.Must(uuid.NewV7()).String())
+			yield(message.HeaderCallID, uuid.Must(uuid.NewV7()).String())
 		case kindEvent:
 			yield(message.HeaderEvent, "news")
 		case kindSync:

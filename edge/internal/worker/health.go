@@ -78,7 +78,7 @@ func (c *conn) checkHealth(now time.Time, currentSession uint64) {
 		return
 	}
 	if registeredSession != currentSession {
-		c.hub.scheduleJoin(c) // the registration expired with the old session
+		c.hub.scheduleRegister(c) // the registration expired with the old session
 	}
 	if c.identity.PermissionsChanged != nil && c.identity.PermissionsChanged() {
 		c.startDrain()
@@ -112,6 +112,6 @@ func (c *conn) setUnresponsive(unresponsive bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.unresponsive.Store(unresponsive)
-	c.hub.scheduleJoin(c)
+	c.hub.scheduleRegister(c)
 	c.dispatchWaitingCallsLocked()
 }

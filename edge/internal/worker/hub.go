@@ -38,8 +38,8 @@ import (
 )
 
 const (
-	// maxMessageLimitBytes is the largest effective value of the maxMessageBytes query parameter, in bytes. It also
-	// limits the total size of the large async call and event bodies that are in memory at one time.
+	// maxMessageLimitBytes is the largest effective value of the maxMessage query parameter. It also limits
+	// the total size of the large async call and event bodies that are in memory at one time.
 	maxMessageLimitBytes = 96 << 20
 	// maxSpoolBytes limits the total size of the temporary files that buffer unread responses.
 	maxSpoolBytes = 1 << 30
@@ -60,7 +60,7 @@ type Options struct {
 	// PeerAddress returns the host:port at which other edges reach this edge's PeerHandler, or "" if they cannot.
 	PeerAddress func(context.Context) (string, error)
 	// AllowedNames lists the function names that the owner of each API key may register.
-	AllowedNames Names
+	AllowedNames NameAllowlist
 	// ConnLimit limits the number of worker connections, in total and per caller.
 	ConnLimit *quota.Pool
 	// DrainTimeout is how long a worker's open calls may continue once the worker has to disconnect.
@@ -100,13 +100,13 @@ type Hub struct {
 	changesPending notify.Signal  // wakes syncRegistrations
 	connAdded      notify.Signal  // wakes monitorConns
 
-	mu               sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
-	conns            map[string]*conn
-	pendingJoins     map[*conn]struct{}  // workers to register or update in the next request
-	pendingLeaves    map[string]struct{} // IDs of workers to unregister in the next request
-	listedByFunction map[string][]*conn  // this edge's workers in the function table, by function name
-	standbyConns     map[*conn]struct{}  // workers that wait because a workload has taken their function name
-	draining         bool
+	mu                    sync.Mutex // guards the fields below; lock order: conn.mu, then Hub.mu
+	conns                 map[string]*conn
+	pendingJoins          map[*conn]struct{}  // workers to register or update in the next request
+	pendingLeaves         map[string]struct{} // IDs of workers to unregister in the next request
+	listedConnsByFunction map[string][]*conn  // this edge's workers in the function table, by function name
+	standbyConns          map[*conn]struct{}  // workers that wait because a workload has taken their function name
+	draining              bool
 }
 
 // NewHub returns a Hub without workers.
@@ -115,7 +115,7 @@ func NewHub(o Options) *Hub {
 		Options: o, spools: spoolSpace{log: o.Log}, largeBodyBytes: semaphore.NewWeighted(maxMessageLimitBytes),
 		changesPending: notify.NewSignal(), connAdded: notify.NewSignal(),
 		conns: map[string]*conn{}, pendingJoins: map[*conn]struct{}{}, pendingLeaves: map[string]struct{}{},
-		listedByFunction: map[string][]*conn{}, standbyConns: map[*conn]struct{}{},
+		listedConnsByFunction: map[string][]*conn{}, standbyConns: map[*conn]struct{}{},
 		upgrader: websocket.Upgrader{
 			ReadBufferSize: 4 << 10, WriteBufferSize: chunkSize, WriteBufferPool: &sync.Pool{},
 			HandshakeTimeout: closeLingerTimeout,
@@ -171,8 +171,8 @@ func (h *Hub) Accept(w http.ResponseWriter, r *http.Request, identity Identity) 
 	}
 }
 
-// parseMaxMessage parses the maxMessageBytes query parameter, with which a worker states the largest message it
-// accepts.
+// parseMaxMessage parses the maxMessage query parameter, with which a worker states the size in bytes of the
+// largest message that it accepts.
 func parseMaxMessage(text string) (int64, error) {
 	if text == "" {
 		return protocol.DefaultMaxMessageSize, nil

@@ -7,13 +7,13 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// Names maps the owner of an API key to the function names that workers with that key may register. A
+// NameAllowlist maps the owner of an API key to the function names that workers with that key may register. A
 // trailing * matches any suffix.
-type Names map[string][]string
+type NameAllowlist map[string][]string
 
-// ParseNames parses items such as partner=billing and partner=reports-*.
-func ParseNames(items []string) (Names, error) {
-	names := Names{}
+// ParseNameAllowlist parses items such as partner=billing and partner=reports-*.
+func ParseNameAllowlist(items []string) (NameAllowlist, error) {
+	names := NameAllowlist{}
 	for _, item := range items {
 		keyOwner, name, _ := strings.Cut(item, "=")
 		keyOwner, name = strings.TrimSpace(keyOwner), strings.ToLower(strings.TrimSpace(name))
@@ -31,7 +31,7 @@ func ParseNames(items []string) (Names, error) {
 
 // refusalReason returns why keyOwner's workers may not register name, as a message for them, or "" if they
 // may.
-func (n Names) refusalReason(keyOwner, name string) string {
+func (n NameAllowlist) refusalReason(keyOwner, name string) string {
 	for _, pattern := range n[keyOwner] {
 		if prefix, isWildcard := strings.CutSuffix(pattern, "*"); pattern == name ||
 			isWildcard && strings.HasPrefix(name, prefix) {

@@ -3,7 +3,7 @@ package worker
 import "testing"
 
 func TestNamesRestrictEachKeyHolder(t *testing.T) {
-	names, err := ParseNames([]string{"partner=Billing", " partner = reports-* ", "all=*"})
+	names, err := ParseNameAllowlist([]string{"partner=Billing", " partner = reports-* ", "all=*"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -16,7 +16,7 @@ func TestNamesRestrictEachKeyHolder(t *testing.T) {
 		}
 	}
 	for _, invalid := range []string{"billing", "=billing", "partner=", "partner=*-reports", "partner=a b"} {
-		if _, err := ParseNames([]string{invalid}); err == nil {
+		if _, err := ParseNameAllowlist([]string{invalid}); err == nil {
 			t.Errorf("ParseNames accepted %q", invalid)
 		}
 	}

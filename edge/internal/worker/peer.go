@@ -147,5 +147,5 @@ func relayResponse(w http.ResponseWriter, controller *http.ResponseController, c
 		}
 		remainingBytes -= int64(n)
 	}
-	ca.Done(resp)
+	ca.Release(resp)
 }

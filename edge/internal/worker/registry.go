@@ -90,7 +90,7 @@ func (c *conn) register(r *protocol.Registration) (permanentRefusal, retryReason
 
 // requestVerdict submits the registration of a new worker and waits for the queue's verdict.
 func (c *conn) requestVerdict() registrationVerdict {
-	c.hub.scheduleJoin(c)
+	c.hub.scheduleRegister(c)
 	select {
 	case v := <-c.registrationVerdicts:
 		return v
@@ -99,17 +99,17 @@ func (c *conn) requestVerdict() registrationVerdict {
 	}
 }
 
-// scheduleJoin adds a join, which registers the worker or updates its status, to the next request to the
+// scheduleRegister adds a join, which registers the worker or updates its status, to the next request to the
 // queue. The request carries the state that c has when it is sent.
-func (h *Hub) scheduleJoin(c *conn) {
+func (h *Hub) scheduleRegister(c *conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.pendingJoins[c] = struct{}{}
 	h.changesPending.Send()
 }
 
-// scheduleLeave adds a leave, which unregisters the worker, to the next request to the queue.
-func (h *Hub) scheduleLeave(id string) {
+// scheduleUnregister adds a leave, which unregisters the worker, to the next request to the queue.
+func (h *Hub) scheduleUnregister(id string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.pendingLeaves[id] = struct{}{}
@@ -134,7 +134,7 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 			c.listedInFunctionTable.Send()
 			listedConns = append(listedConns, c)
 		} else {
-			h.scheduleLeave(r.GetInstance())
+			h.scheduleUnregister(r.GetInstance())
 		}
 	}
 	h.updateStandby(record, listedConns)
@@ -145,14 +145,14 @@ func (h *Hub) OnRecordChanged(record *wire.FunctionRecord) {
 func (h *Hub) syncRegistrations(ctx context.Context) {
 	var standbyRetry <-chan time.Time
 	for ctx.Err() == nil {
-		if standbyRetry == nil && h.hasStandby() {
+		if standbyRetry == nil && h.hasStandbyWorkers() {
 			standbyRetry = time.After(standbyRetryInterval)
 		}
 		select {
 		case <-h.changesPending:
 		case <-standbyRetry:
 			standbyRetry = nil
-			h.retryStandby()
+			h.reregisterStandbyWorkers()
 		case <-ctx.Done():
 			return
 		}
@@ -171,7 +171,7 @@ func (h *Hub) syncRegistrations(ctx context.Context) {
 			}
 			resp = &wire.ChangeWorkersResponse{NotNow: "the queue does not answer"}
 			for _, id := range change.GetLeaves() {
-				h.scheduleLeave(id)
+				h.scheduleUnregister(id)
 			}
 		}
 		shouldBackOff := err != nil
@@ -223,7 +223,7 @@ func (h *Hub) takeBatch() (change *wire.ChangeWorkersRequest, joiningConns []*co
 	size := 0
 	for _, c := range batch {
 		if size > wire.MaxBatchBytes {
-			h.scheduleJoin(c)
+			h.scheduleRegister(c)
 		} else if j := c.joinRequest(); j != nil {
 			change.Joins, joiningConns, size = append(change.Joins, j), append(joiningConns, c), size+proto.Size(j)
 		}
@@ -262,7 +262,7 @@ func (c *conn) joinRequest() *wire.WorkerJoin {
 	// Silent means that the worker does not respond to pings.
 	return &wire.WorkerJoin{Function: c.function, Worker: &wire.Worker{
 		Id: c.id, Function: c.function.GetName(), Silent: c.unresponsive.Load(),
-		MaxMessage: uint64(c.maxMessageBytes), // the value is not negative
+		MaxMessage: uint64(c.maxMessageBytes),
 	}}
 }
 
@@ -278,12 +278,12 @@ func (c *conn) applyVerdict(v registrationVerdict, session uint64) (willRetry bo
 	switch {
 	case phase >= phaseDraining:
 		if isRegistered {
-			c.hub.scheduleLeave(c.id)
+			c.hub.scheduleUnregister(c.id)
 		}
 	case isFirstRegistration:
 		c.registrationVerdicts <- v // buffered, and requestVerdict is waiting
 	case v.code == wire.WorkerVerdict_WORKER_VERDICT_UNSPECIFIED:
-		c.hub.scheduleJoin(c)
+		c.hub.scheduleRegister(c)
 		return true
 	case v.code == wire.WorkerVerdict_WORKER_VERDICT_WORKLOAD, v.code == wire.WorkerVerdict_WORKER_VERDICT_STORED_CALLS:
 		c.hub.putOnStandby(c)
@@ -304,15 +304,15 @@ func (c *conn) submitResult(call string, status int) {
 	}
 	h := c.hub
 	select {
-	case c.resultSlots <- struct{}{}:
+	case c.resultSemaphore <- struct{}{}:
 	case <-h.ctx.Done():
 		return
 	}
 	result := &wire.EndWorkerCallRequest{
-		Id: id[:], Function: c.function.GetName(), Status: uint32(status), // a status is 200 to 999
+		Id: id[:], Function: c.function.GetName(), Status: uint32(status),
 	}
 	c.resultSenders.Go(func() {
-		defer func() { <-c.resultSlots }()
+		defer func() { <-c.resultSemaphore }()
 		ctx, cancel := context.WithTimeout(h.ctx, resultTimeout)
 		defer cancel()
 		for err := h.Queue.EndWorkerCall(ctx, result); err != nil; err = h.Queue.EndWorkerCall(ctx, result) {

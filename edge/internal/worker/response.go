@@ -52,7 +52,7 @@ func parseResponseHeader(payload []byte) (*http.Response, error) {
 		if err != nil || len(lengths) > 1 {
 			return nil, fmt.Errorf("the Content-Length %.100q is not one number", lengths)
 		}
-		r.ContentLength = int64(length) // the length was parsed with 63 bits
+		r.ContentLength = int64(length) // cannot overflow: the length was parsed with 63 bits
 	}
 	return r, nil
 }

@@ -20,7 +20,7 @@ func (h *Hub) updateStandby(record *wire.FunctionRecord, listedConns []*conn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	name := record.GetName()
-	for _, c := range h.listedByFunction[name] {
+	for _, c := range h.listedConnsByFunction[name] {
 		if record.GetKind() != wire.KindWorker && h.conns[c.id] == c {
 			h.Log.Warn("worker on standby: a workload or its stored calls have taken the function name", "fn", name)
 			h.standbyConns[c] = struct{}{}
@@ -31,9 +31,9 @@ func (h *Hub) updateStandby(record *wire.FunctionRecord, listedConns []*conn) {
 		delete(h.standbyConns, c)
 	}
 	if len(listedConns) == 0 {
-		delete(h.listedByFunction, name)
+		delete(h.listedConnsByFunction, name)
 	} else {
-		h.listedByFunction[name] = listedConns
+		h.listedConnsByFunction[name] = listedConns
 	}
 }
 
@@ -44,16 +44,16 @@ func (h *Hub) putOnStandby(c *conn) {
 	h.standbyConns[c] = struct{}{}
 }
 
-// hasStandby reports whether any worker is on standby.
-func (h *Hub) hasStandby() bool {
+// hasStandbyWorkers reports whether any worker is on standby.
+func (h *Hub) hasStandbyWorkers() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.standbyConns) > 0
 }
 
-// retryStandby schedules the workers on standby to be registered with the queue again, and forgets those that
-// have disconnected.
-func (h *Hub) retryStandby() {
+// reregisterStandbyWorkers schedules the workers on standby to be registered with the queue again, and drops
+// those that have disconnected.
+func (h *Hub) reregisterStandbyWorkers() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for c := range h.standbyConns {

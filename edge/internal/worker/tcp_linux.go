@@ -41,5 +41,5 @@ func withSocketFD(c net.Conn, f func(fd int)) {
 	if err != nil {
 		return
 	}
-	_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // a descriptor fits an int
+	_ = raw.Control(func(fd uintptr) { f(int(fd)) })
 }

@@ -18,7 +18,8 @@ import (
 // write the header and the body separately.
 const partialReadTimeout = 10 * time.Millisecond
 
-// exchange holds one request and its response, from the first byte on. Exchanges are pooled.
+// exchange holds one request and its response while the event loop serves them, from the first byte on.
+// Whatever would block is handed off to a goroutine of the HTTP server. Exchanges are pooled.
 type exchange struct {
 	rawRequest []byte    // bytes received from the caller so far
 	handOffAt  time.Time // when to stop waiting and hand the exchange off to a goroutine
@@ -31,12 +32,13 @@ type exchange struct {
 	unsentRequest []byte            // the part of the request that did not fit in the socket buffer
 	rawResponse   []byte            // bytes received from the replica so far
 
-	parser      http1.RequestParser
-	steppedCall *proxy.SteppedCall
-	headerLen   int // length of the header within rawRequest
+	parser http1.RequestParser
+	// codec encodes the request for the replica and translates the response, without doing I/O.
+	codec     *proxy.CallCodec
+	headerLen int // length of the header within rawRequest
 }
 
-var exchangePool = sync.Pool{New: func() any { return &exchange{steppedCall: proxy.NewSteppedCall()} }}
+var exchangePool = sync.Pool{New: func() any { return &exchange{codec: proxy.NewCallCodec()} }}
 
 // beginExchange starts an exchange on an idle connection. It reuses x, or takes one from the pool if x is
 // nil.
@@ -44,8 +46,8 @@ func (l *loop) beginExchange(c *callerConn, x *exchange) {
 	if x == nil {
 		x = exchangePool.Get().(*exchange)
 	}
-	c.exchange, c.openIndex = x, len(l.openConns)
-	l.openConns = append(l.openConns, c)
+	c.exchange, c.busyIndex = x, len(l.busyConns)
+	l.busyConns = append(l.busyConns, c)
 	x.rawRequest, x.rawResponse, x.unsentRequest, x.call.InitialLease = x.rawRequest[:0], x.rawResponse[:0], nil, nil
 	x.handOffAt = l.now.Add(partialReadTimeout)
 }
@@ -56,10 +58,10 @@ func (l *loop) takeExchange(c *callerConn) *exchange {
 	if x == nil {
 		return nil
 	}
-	last := len(l.openConns) - 1
-	l.openConns[c.openIndex] = l.openConns[last]
-	l.openConns[c.openIndex].openIndex = c.openIndex
-	l.openConns[last], l.openConns, c.exchange = nil, l.openConns[:last], nil
+	last := len(l.busyConns) - 1
+	l.busyConns[c.busyIndex] = l.busyConns[last]
+	l.busyConns[c.busyIndex].busyIndex = c.busyIndex
+	l.busyConns[last], l.busyConns, c.exchange = nil, l.busyConns[:last], nil
 	return x
 }
 
@@ -84,16 +86,18 @@ func (l *loop) readRequest(c *callerConn) {
 	}
 	c.maybeReadable = n == freeBytes || c.peerClosed
 	data := l.readBuf[:n]
-	isRepeatedRequest := false
+	matchesCachedHeader := false
 	if c.exchange == nil {
-		isRepeatedRequest = c.requestCache.exchange != nil && c.requestCache.exchange.hasSameHeaderAndSize(data)
+		matchesCachedHeader = c.requestCache.exchange != nil && c.requestCache.exchange.hasSameHeaderAndSize(data)
 		l.beginExchange(c, c.requestCache.exchange)
 		c.requestCache.exchange = nil
 	}
 	x := c.exchange
-	x.rawRequest = append(x.rawRequest, data...) // a repeated request overwrites the previous body in place
-	isRepeatedRequest = isRepeatedRequest && l.API.AdmitRepeatedCall(x.steppedCall.Begin(), x.request, &x.admission)
-	if !isRepeatedRequest {
+	// The body of a cached x.request points into rawRequest, so this append also replaces that body.
+	x.rawRequest = append(x.rawRequest, data...)
+	matchesCachedHeader = matchesCachedHeader && l.API.AdmitCachedCall(x.codec.ResetResponseWriter(), x.request,
+		&x.admission)
+	if !matchesCachedHeader {
 		r, requestBytes := x.parser.Read(c.canceledCtx, x.rawRequest)
 		if r == nil && requestBytes > len(x.rawRequest) && requestBytes <= serve.FastPathBufferSize && !c.maybeReadable {
 			return // the body is still to come
@@ -101,17 +105,17 @@ func (l *loop) readRequest(c *callerConn) {
 		x.request = nil
 		if r != nil && requestBytes == len(x.rawRequest) {
 			r.RemoteAddr, x.headerLen = c.RemoteAddr, requestBytes-int(r.ContentLength)
-			x.request = l.API.AdmitSyncCall(x.steppedCall.Begin(), r, &x.admission)
+			x.request = l.API.AdmitSyncCall(x.codec.ResetResponseWriter(), r, &x.admission)
 		}
 	}
-	if x.request == nil || !l.sendRequest(c, isRepeatedRequest) {
+	if x.request == nil || !l.sendRequest(c, matchesCachedHeader) {
 		l.handOff(c)
 	}
 }
 
 // sendRequest writes an admitted request to a replica. It returns false if the call must be handed off to a
 // goroutine.
-func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
+func (l *loop) sendRequest(c *callerConn, matchesCachedHeader bool) bool {
 	x := c.exchange
 	var ok bool
 	x.call, ok = l.Calls.TryBeginCall(x.request, &x.admission)
@@ -119,7 +123,7 @@ func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
 		return false
 	}
 	var reuse upstream.ReusePolicy
-	l.writeBuf, reuse = x.steppedCall.AppendRequest(l.writeBuf[:0], x.request, &x.call, isRepeatedRequest)
+	l.writeBuf, reuse = x.codec.AppendRequest(l.writeBuf[:0], x.request, &x.call, matchesCachedHeader)
 	lease := x.call.InitialLease
 	conn := l.Pool.TakeRaw(lease.Address, reuse, l.poller, x.admission.ReceivedAt)
 	if conn == nil {
@@ -130,8 +134,9 @@ func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
 		conn.Close() // the function has just closed the connection and received nothing
 		return false
 	}
+	// false means that no dial timeout delayed the connection, which came from the pool.
 	lease.MarkConnected(false)
-	x.replicaConn, x.handOffAt = conn, l.now.Add(proxy.SteppedTimeout)
+	x.replicaConn, x.handOffAt = conn, l.now.Add(proxy.EventLoopResponseTimeout)
 	l.mapFD(conn.FD, c)
 	if c.peerClosed {
 		x.handOffAt = l.now.Add(partialReadTimeout)
@@ -146,7 +151,7 @@ func (l *loop) sendRequest(c *callerConn, isRepeatedRequest bool) bool {
 // readResponse reads from a replica and responds to the caller once the response is complete.
 func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 	x := c.exchange
-	freeBytes := proxy.MaxSteppedResponseBytes - len(x.rawResponse)
+	freeBytes := proxy.MaxEventLoopResponseBytes - len(x.rawResponse)
 	n, errno := read(x.replicaConn.FD, l.readBuf[:freeBytes])
 	if errno == syscall.EAGAIN {
 		return
@@ -157,7 +162,8 @@ func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 		data = x.rawResponse
 	}
 	var info proxy.ResponseInfo
-	l.writeBuf, info = x.steppedCall.AppendResponse(l.writeBuf[:0], data, l.now)
+	l.writeBuf, info = x.codec.AppendResponse(l.writeBuf[:0], data, l.now)
+	// Status stays 0 until the response is complete, and also if the loop cannot relay it.
 	if info.Status != 0 {
 		l.writeResponse(c, info)
 		return
@@ -166,7 +172,7 @@ func (l *loop) readResponse(c *callerConn, peerClosed bool) {
 		x.rawResponse = append(x.rawResponse, data...)
 		x.handOffAt = l.now.Add(partialReadTimeout)
 	}
-	if n <= 0 || peerClosed || info.Size <= len(data) || info.Size > proxy.MaxSteppedResponseBytes {
+	if n <= 0 || peerClosed || info.ExpectedBytes <= len(data) || info.ExpectedBytes > proxy.MaxEventLoopResponseBytes {
 		l.handOff(c)
 	}
 }
@@ -178,7 +184,7 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 	l.Pool.PutRaw(x.replicaConn, l.now) // before the lease ends, so that a waiting call can reuse it
 	x.replicaConn = nil
 	x.call.InitialLease.End()
-	l.API.EndAdmittedCall(x.request, &x.admission, info.Status, info.BodySize)
+	l.API.EndAdmittedCall(x.request, &x.admission, info.Status, info.BodyBytes)
 	l.completedCalls.Add(1)
 	method, fn := x.request.Method, x.admission.Function
 	c.requestCache.store(l.takeExchange(c))
@@ -190,10 +196,12 @@ func (l *loop) writeResponse(c *callerConn, info proxy.ResponseInfo) {
 		return
 	case n < len(l.writeBuf):
 		l.unregister(c)
-		// The socket buffer is full, so let a goroutine write the remainder.
+		// The socket buffer is full, so give the connection back to the HTTP server, which writes the
+		// remainder.
 		c.Finish(method, bytes.Clone(l.writeBuf[max(n, 0):]), l.Calls.Forwarder.IdleTimeoutFor(fn))
 		return
 	}
+	// Mark the connection as idle. It stays with this loop.
 	c.End(method)
 	c.recentlyActive = true
 	if targetLoop := c.moveToLoop; targetLoop != nil {
@@ -211,7 +219,7 @@ func (l *loop) handOff(c *callerConn) {
 	x := l.takeExchange(c)
 	switch {
 	case x == nil:
-		// There is no request in progress.
+		// There is no request in progress, so the server takes the connection back with no unparsed bytes.
 		c.Return(nil)
 	case x.call.InitialLease == nil:
 		// The request was not admitted, so the server parses it again from the start.
@@ -221,14 +229,15 @@ func (l *loop) handOff(c *callerConn) {
 		if x.replicaConn != nil {
 			l.connsByFD[x.replicaConn.FD] = nil
 		}
+		// The server takes the connection back, and runs this handler in place of its usual one.
 		c.Continue(x.request, func(w http.ResponseWriter, r *http.Request) { l.resumeCall(w, r, x) })
 	}
 }
 
-// resumeCall completes a call on the caller's goroutine.
+// resumeCall completes a call after a hand-off, on the HTTP server's goroutine for the connection.
 func (lo *Loops) resumeCall(w http.ResponseWriter, r *http.Request, x *exchange) {
 	if x.replicaConn != nil {
-		x.call.SentExchange = lo.Pool.Resume(x.replicaConn, x.unsentRequest, x.rawResponse)
+		x.call.SentExchange = lo.Pool.ResumeAsExchange(x.replicaConn, x.unsentRequest, x.rawResponse)
 	}
 	lo.API.ContinueAdmittedCall(w, r, &x.admission, func(
 		w http.ResponseWriter, r *http.Request, admission *httpapi.RequestInfo,

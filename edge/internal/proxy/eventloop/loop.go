@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	// deadlineCheckInterval is how often a loop with open exchanges checks their deadlines.
+	// deadlineCheckInterval is how often a loop with exchanges in progress checks their deadlines.
 	deadlineCheckInterval = 20 * time.Millisecond
 	// noTimeout makes poller.wait block without a timeout.
 	noTimeout time.Duration = -1
 )
 
-// callerConn is a caller's connection while a loop owns it.
+// callerConn is an HTTP client's connection while a loop owns it. Its Return method gives it back to the HTTP
+// server, which is called a hand-off.
 type callerConn struct {
 	*serve.DetachedConn
 	canceledCtx  context.Context // makes the routing and access checks fail instead of blocking
 	exchange     *exchange       // nil: the connection is idle
 	requestCache requestCache
-	openIndex    int // index in loop.openConns while exchange is set
+	busyIndex    int // index in loop.busyConns while exchange is set
 	// maybeReadable is set if data may have arrived since the last read. The poller is edge-triggered.
 	maybeReadable  bool
 	peerClosed     bool  // the poller has reported a hangup
@@ -50,14 +51,14 @@ type loop struct {
 	// connsByFD maps a caller's descriptor, and during an exchange also the replica's, to the caller's
 	// connection.
 	connsByFD []*callerConn
-	openConns []*callerConn // connections with an exchange in progress
+	busyConns []*callerConn // connections with an exchange in progress
 	now       time.Time     // when the last wait returned
 	readBuf   []byte
 	writeBuf  []byte
 }
 
 func newLoop(loops *Loops, p *poller) *loop {
-	return &loop{Loops: loops, poller: p, readBuf: make([]byte, proxy.MaxSteppedResponseBytes)}
+	return &loop{Loops: loops, poller: p, readBuf: make([]byte, proxy.MaxEventLoopResponseBytes)}
 }
 
 func (l *loop) run() {
@@ -70,7 +71,7 @@ func (l *loop) run() {
 	spareProcs := int32(runtime.GOMAXPROCS(0)) - 1 // leave one scheduler P for the rest of the program
 	for {
 		timeout := noTimeout
-		if len(l.openConns) > 0 {
+		if len(l.busyConns) > 0 {
 			timeout = deadlineCheckInterval
 		}
 		events, woken := l.poller.wait(timeout, l.usage.shouldHoldP() && l.startedCount.Load() <= spareProcs)
@@ -170,8 +171,8 @@ func (l *loop) handOffAll() {
 
 // handOffOverdue hands off the exchanges that have passed their deadline.
 func (l *loop) handOffOverdue() {
-	for i := range slices.Backward(l.openConns) { // backward, because handOff moves the last element to index i
-		if c := l.openConns[i]; !l.now.Before(c.exchange.handOffAt) {
+	for i := range slices.Backward(l.busyConns) { // backward, because handOff moves the last element to index i
+		if c := l.busyConns[i]; !l.now.Before(c.exchange.handOffAt) {
 			l.handOff(c)
 		}
 	}
@@ -182,18 +183,18 @@ func (l *loop) rebalance(now time.Time) {
 	if l.usage.busyFraction(now) <= l.BusyThreshold {
 		return
 	}
-	var activeConns []*callerConn
+	var recentlyActiveConns []*callerConn
 	for fd, c := range l.connsByFD {
 		if c != nil && c.FD == fd && c.recentlyActive {
-			c.recentlyActive, activeConns = false, append(activeConns, c)
+			c.recentlyActive, recentlyActiveConns = false, append(recentlyActiveConns, c)
 		}
 	}
-	if len(activeConns) < 2 {
+	if len(recentlyActiveConns) < 2 {
 		return
 	}
 	targetLoop := l.pickSpareLoop(l, now)
-	for i := 1; i < len(activeConns); i += 2 {
-		activeConns[i].moveToLoop = targetLoop
+	for i := 1; i < len(recentlyActiveConns); i += 2 {
+		recentlyActiveConns[i].moveToLoop = targetLoop
 	}
 }
 

@@ -175,7 +175,7 @@ func TestIdleConnectionsHaveNoGoroutines(t *testing.T) { // not parallel: counts
 
 func TestStalledResponseResumes(t *testing.T) {
 	t.Parallel()
-	longBody := strings.Repeat("long ", proxy.MaxSteppedResponseBytes/4)
+	longBody := strings.Repeat("long ", proxy.MaxEventLoopResponseBytes/4)
 	const statusLine, lengthFive = "HTTP/1.1 200 OK\r\n", "Content-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct{ beforeStall, afterStall, body string }{
 		"in the header":  {statusLine + "Content-Le", "ngth: 5\r\n\r\nhello", "hello"},
@@ -197,7 +197,7 @@ func TestStalledResponseResumes(t *testing.T) {
 				<-time.After(<-pauses)
 				_, _ = io.WriteString(replicaConn, c.afterStall)
 			}))
-			for _, pause := range []time.Duration{time.Millisecond, proxy.SteppedTimeout + 200*time.Millisecond} {
+			for _, pause := range []time.Duration{time.Millisecond, proxy.EventLoopResponseTimeout + 200*time.Millisecond} {
 				pauses <- pause
 				got := client.roundTrip(rawGET("/halts"))
 				if got.body != c.body || got.header.Get("Access-Control-Allow-Origin") != "*" || calls.Swap(0) != 1 {
@@ -267,7 +267,7 @@ func TestCallInFlightIsNotReauthorized(t *testing.T) {
 	callStarted := make(chan struct{})
 	e, client := startEdgeWithLoopConn(t, edgetest.Config{}, startScriptedReplica(t, func(c net.Conn, _ *http.Request) {
 		close(callStarted)
-		<-time.After(proxy.SteppedTimeout + 200*time.Millisecond)
+		<-time.After(proxy.EventLoopResponseTimeout + 200*time.Millisecond)
 		_, _ = io.WriteString(c, okResponse)
 	}))
 	client.send(rawGET("/slow"))
@@ -307,7 +307,7 @@ func TestPartialWriteToSlowCallerIsCompleted(t *testing.T) {
 	}))
 	_ = client.Conn.(*net.TCPConn).SetReadBuffer(size)
 	sentCount := 0
-	// The sockets hold some megabytes.
+	// Send requests without reading until the caller's socket buffers, which hold some megabytes, are full.
 	for socketIsFull := false; !socketIsFull && sentCount < cap(called); sentCount++ {
 		client.send(rawGET("/large?" + strconv.Itoa(sentCount)))
 		select {

@@ -1,10 +1,10 @@
 // Package eventloop serves small, fast sync calls to running functions on epoll loops, without a goroutine
-// per connection.
+// per connection. The HTTP server detaches a connection and passes it here after a call that a loop could
+// have served.
 //
-// The HTTP server detaches a connection and passes it here after a call that a loop could have served. A loop
-// only does socket I/O. It shares all routing, access checks and header logic with the goroutine path (the
-// ordinary handler, with one goroutine per connection) through packages httpapi and call and
-// proxy.SteppedCall. Anything unusual or blocking is handed off to a goroutine, even in the middle of a call.
+// A loop only does socket I/O. It shares all routing, access checks and header logic with the goroutine path
+// (the ordinary handler, with one goroutine per connection) through package httpapi, package call and
+// proxy.CallCodec. Anything unusual or blocking is handed off to a goroutine, even in the middle of a call.
 // See ADR 46.
 package eventloop
 
@@ -55,7 +55,8 @@ func New(o Options) *Loops {
 	return &Loops{Options: o}
 }
 
-// Park takes over an idle connection from the HTTP server.
+// Park takes over an idle connection from the HTTP server, and serves its next requests on a loop. The names
+// Park and Recall are those of the interface through which package serve uses the loops.
 func (lo *Loops) Park(detached *serve.DetachedConn) { lo.assignConn(newCallerConn(detached), nil) }
 
 // assignConn assigns an idle connection to targetLoop, or if that is nil, to one chosen by pickLoop.

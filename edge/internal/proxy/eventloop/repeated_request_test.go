@@ -351,7 +351,7 @@ func TestChangesOfOtherFunctionsKeepCallsInTheLoop(t *testing.T) {
 		}
 	}
 	if loopCalls := e.Loops.CompletedCalls() - loopCallsBefore; loopCalls < calls*9/10 {
-		// slow responses leave the loop on a busy machine
+		// On a busy machine, some calls are slow enough to be handed off to a goroutine.
 		t.Errorf("the loop has made %d of %d calls", loopCalls, calls)
 	}
 }
@@ -421,7 +421,7 @@ func TestAffinityTokenIsStrippedFromEachRequest(t *testing.T) {
 		}
 	}
 	loopCalls = e.Loops.CompletedCalls() - loopCalls
-	if loopCalls < 10 { // slow responses leave the loop on a busy machine
+	if loopCalls < 10 { // on a busy machine, slow calls are handed off to a goroutine
 		t.Errorf("the loop has made %d of 20 calls", loopCalls)
 	}
 }

@@ -95,7 +95,7 @@ func TestUpstreamHostAndPath(t *testing.T) {
 		{false, "/function/f", "/x", "/function/f"},
 		{true, "/function/f", "/function/f/x", ""},
 		{true, "/function/f.team", "/function/f/x", ""},
-		{true, header.Root, "/x", header.Root},
+		{true, header.RootPrefix, "/x", header.RootPrefix},
 		{true, "", "/function/f/x", ""}, // an event
 	} {
 		path, forwardedPrefix := header.UpstreamPath(&function.Specification{KeepPrefix: c.keepPrefix}, "f", c.prefix, "/x")

@@ -49,7 +49,8 @@ func (r *Request) ShouldForward(name string) bool {
 }
 
 func (r *Request) shouldForward(name string, connectionTokens []string) bool {
-	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) && (r.FromTrustedProxy || !IsProxyOnly(name)) &&
+	return !IsHopByHop(name) && !IsReserved(name) && !isSetByEdge(name) &&
+		(r.FromTrustedProxy || !IsForwardingHeader(name)) &&
 		!ContainsToken(connectionTokens, name)
 }
 
@@ -105,21 +106,21 @@ func JoinPrefix(proxyPrefix, prefix string) string {
 		return prefix
 	}
 	proxyPrefix = strings.TrimRight(proxyPrefix, "/")
-	if prefix == Root && proxyPrefix != "" {
+	if prefix == RootPrefix && proxyPrefix != "" {
 		return proxyPrefix
 	}
 	return proxyPrefix + prefix
 }
 
-// Root is the prefix of a function that is called by a host name of its own.
-const Root = "/"
+// RootPrefix is the prefix of a function that is called by a host name of its own.
+const RootPrefix = "/"
 
 // UpstreamPath returns the path that the function sees and its X-Forwarded-Prefix. path is the raw path after
 // the function's name, and prefix is the one under which the caller reached the function. With
 // SlimFaas/KeepPrefix the function gets the full path and no prefix, because frameworks would otherwise add
 // the prefix to links twice.
 func UpstreamPath(spec *function.Specification, name, prefix, path string) (upstreamPath, forwardedPrefix string) {
-	if !spec.KeepPrefix || prefix == Root {
+	if !spec.KeepPrefix || prefix == RootPrefix {
 		return path, prefix
 	}
 	return "/function/" + name + path, ""
@@ -181,12 +182,12 @@ func isSetByEdge(name string) bool {
 		"Content-Length", "Host":
 		return true
 	}
-	return strings.IndexByte(name, '_') >= 0 && IsProxyOnly(name)
+	return strings.IndexByte(name, '_') >= 0 && IsForwardingHeader(name)
 }
 
-// IsProxyOnly reports whether a field describes the original client, such as X-Forwarded-Port,
+// IsForwardingHeader reports whether a field describes the original client, such as X-Forwarded-Port,
 // X-Forwarded-Ssl or X-Real-IP. Frameworks trust these fields, so only a trusted proxy may send them.
-func IsProxyOnly(name string) bool {
+func IsForwardingHeader(name string) bool {
 	return hasFieldPrefix(name, "x-forwarded-") || name == "Forwarded" ||
 		len(name) == len("x-real-ip") && hasFieldPrefix(name, "x-real-ip")
 }

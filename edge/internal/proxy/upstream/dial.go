@@ -19,8 +19,8 @@ const (
 	// RedialTimeout is the total time for which dials that time out are repeated, if there is no other
 	// replica to use. A packet may have been lost, or either machine may be overloaded.
 	RedialTimeout = 3 * time.Second
-	// descriptorTimeout is how long a dial waits for a free file descriptor.
-	descriptorTimeout = 5 * time.Second
+	// freeDescriptorTimeout is how long a dial waits for a free file descriptor.
+	freeDescriptorTimeout = 5 * time.Second
 )
 
 // DialError reports that no connection was made, so nothing was sent.
@@ -42,7 +42,7 @@ func (e *DialError) Timeout() bool {
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: DialTimeout, KeepAlive: 15 * time.Second, Control: checkDialAddress}
 	var conn net.Conn
-	err := serve.RetryWithFreeDescriptor(ctx, descriptorTimeout, func() (err error) {
+	err := serve.RetryWithFreeDescriptor(ctx, freeDescriptorTimeout, func() (err error) {
 		conn, err = dialer.DialContext(ctx, network, address)
 		return err
 	})

@@ -29,7 +29,7 @@ const maxPooledHeaderBufferBytes = 64 << 10
 func (c *Conn) Send(h RequestHeader) (anyBytesSent bool, err error) {
 	buffer := headerBuffers.Get().(*[]byte)
 	b := c.encoder.appendRequest((*buffer)[:0], h, c.singleUse)
-	c.method, c.upgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
+	c.method, c.offeredUpgrade, c.trailer = h.Method, h.Upgrade, h.Trailer
 	n, err := c.Conn.Write(b)
 	if cap(b) <= maxPooledHeaderBufferBytes {
 		*buffer = b
@@ -194,7 +194,7 @@ var headRequest = &http.Request{Method: http.MethodHead}
 // ReadResponse implements Exchange.
 func (c *Conn) ReadResponse(on1xx func(*http.Response)) (*http.Response, error) {
 	resp, err := c.readFinalResponse(on1xx)
-	if err != nil && c.reused && ClosedBeforeResponse(c, err) {
+	if err != nil && c.wasReused && ClosedBeforeResponse(c, err) {
 		c.pool.markUnreliable(c.address)
 	}
 	return resp, err
@@ -229,11 +229,11 @@ func (c *Conn) readFinalResponse(on1xx func(*http.Response)) (*http.Response, er
 			return nil, fmt.Errorf("reading the answer: %w", err)
 		case err != nil:
 			return nil, fmt.Errorf("reading the answer: %w: %w", ErrInvalidResponse, err)
-		case resp.StatusCode == http.StatusSwitchingProtocols && c.upgrade == "":
+		case resp.StatusCode == http.StatusSwitchingProtocols && c.offeredUpgrade == "":
 			return nil, fmt.Errorf("reading the answer: 101 to a request that asked for no upgrade: %w", ErrInvalidResponse)
-		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.upgrade, resp.Header.Get("Upgrade")):
+		case resp.StatusCode == http.StatusSwitchingProtocols && !wasOffered(c.offeredUpgrade, resp.Header.Get("Upgrade")):
 			return nil, fmt.Errorf("reading the answer: a switch to %q where %q was asked for: %w",
-				resp.Header.Get("Upgrade"), c.upgrade, ErrInvalidResponse)
+				resp.Header.Get("Upgrade"), c.offeredUpgrade, ErrInvalidResponse)
 		case resp.StatusCode == http.StatusSwitchingProtocols:
 			return resp, nil
 		case resp.StatusCode < 100 || resp.StatusCode > 999:

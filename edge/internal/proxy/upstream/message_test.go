@@ -246,32 +246,32 @@ func TestPoolReusesConnectionsUntilExpiredOrClosed(t *testing.T) {
 		return string(body)
 	}
 	first, second := getConn(), getConn()
-	if first.reused || roundTrip(first) == roundTrip(second) {
+	if first.wasReused || roundTrip(first) == roundTrip(second) {
 		t.Fatal("two concurrent exchanges share a connection")
 	}
 	firstLocalAddr := first.LocalAddr().String()
-	first.Done(&http.Response{})
-	second.Done(&http.Response{}) // exceeds MaxIdlePerAddress
+	first.Release(&http.Response{})
+	second.Release(&http.Response{}) // exceeds MaxIdlePerAddress
 	if pool.IdleCount() != 1 {
 		t.Fatalf("%d are idle", pool.IdleCount())
 	}
 	first = getConn()
-	if !first.reused || first.LocalAddr().String() != firstLocalAddr || roundTrip(first) != firstLocalAddr {
+	if !first.wasReused || first.LocalAddr().String() != firstLocalAddr || roundTrip(first) != firstLocalAddr {
 		t.Error("an idle connection is not used again")
 	}
-	first.Done(&http.Response{})
+	first.Release(&http.Response{})
 	server.CloseClientConnections()
 	testkit.Eventually(t, 5*time.Second, "the close is visible on the idle connection", func() bool {
 		return !first.peeker.isIdle()
 	})
-	if fresh := getConn(); fresh.reused {
+	if fresh := getConn(); fresh.wasReused {
 		t.Error("the pool returned a connection that the function had closed")
 	} else {
 		roundTrip(fresh)
-		fresh.Done(&http.Response{})
+		fresh.Release(&http.Response{})
 	}
 	pool.options.IdleTimeout = 0
-	if fresh := getConn(); fresh.reused {
+	if fresh := getConn(); fresh.wasReused {
 		t.Error("the pool returned an expired connection")
 	} else {
 		_ = fresh.Close()

@@ -252,10 +252,10 @@ type Conn struct {
 	headerBytesLeft int // what remains of maxHeaderBytes for the current response
 	readingHeader   bool
 	headerErr       error  // the last read error while readingHeader
-	reused          bool   // has carried an earlier request
+	wasReused       bool   // has carried an earlier request
 	singleUse       bool   // sends "Connection: close"
 	method          string // of the last request
-	upgrade         string // Upgrade field of the last request
+	offeredUpgrade  string // Upgrade field of the last request
 	trailer         http.Header
 	encoder         Encoder
 }
@@ -283,13 +283,13 @@ func (c *Conn) SetResponseDeadline(now, deadline time.Time) error {
 	return nil
 }
 
-// Done implements Exchange. It returns the connection to the pool if it can be reused.
-func (c *Conn) Done(resp *http.Response) {
+// Release implements Exchange. It returns the connection to the pool if it can be reused.
+func (c *Conn) Release(resp *http.Response) {
 	switch {
 	case c.singleUse: // let the function close first, so that TIME_WAIT does not exhaust the edge's ports
 		time.AfterFunc(closeGracePeriod, func() { _ = c.Close() })
 	case c.isReusable(resp):
-		c.reused = true
+		c.wasReused = true
 		c.pool.putIdle(c.address, idleConn{conn: c, idleSince: time.Now()})
 	default:
 		_ = c.Close()
@@ -328,7 +328,7 @@ func (l *headerLimitReader) read(p []byte) (int, error) {
 	n := copy(p, l.prefetched)
 	l.prefetched = l.prefetched[n:]
 	if len(l.prefetched) == 0 {
-		l.prefetched = nil // lets the buffer go
+		l.prefetched = nil // let the garbage collector free the buffer
 	}
 	return n, nil
 }

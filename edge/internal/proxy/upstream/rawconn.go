@@ -36,7 +36,7 @@ type RawConn struct {
 func (c *RawConn) Close() { _ = syscall.Close(c.FD) }
 
 // TakeRaw takes an idle connection to address and registers it with watcher. It returns nil if a new
-// connection would have to be dialed. Release the result with PutRaw, Resume or Close.
+// connection would have to be dialed. Release the result with PutRaw, ResumeAsExchange or Close.
 func (p *Pool) TakeRaw(address string, reuse ReusePolicy, watcher Watcher, now time.Time) *RawConn {
 	for {
 		pooled, found, _ := p.takeIdle(address, reuse, watcher)
@@ -73,10 +73,10 @@ func (p *Pool) PutRaw(rawConn *RawConn, now time.Time) {
 	p.putIdle(rawConn.address, idleConn{raw: rawConn, watcher: rawConn.watcher, idleSince: now})
 }
 
-// Resume converts a RawConn with a request in flight into an Exchange. unsent is the part of the request
-// still to be written, and received is the part of the response already read. The next step is ReadResponse,
-// which also reports any failure of Resume.
-func (p *Pool) Resume(rawConn *RawConn, unsent, received []byte) Exchange {
+// ResumeAsExchange converts a RawConn with a request in flight into an Exchange, for blocking use. unsent is
+// the part of the request still to be written, and received is the part of the response already read. The
+// next step is ReadResponse, which also reports any failure of the conversion.
+func (p *Pool) ResumeAsExchange(rawConn *RawConn, unsent, received []byte) Exchange {
 	c, err := p.toNetConn(rawConn)
 	if err != nil {
 		return newConn(&net.TCPConn{}, p, rawConn.address) // a closed connection, so that ReadResponse fails
@@ -91,7 +91,7 @@ func (p *Pool) Resume(rawConn *RawConn, unsent, received []byte) Exchange {
 	return c
 }
 
-// toNetConn moves b to Go's netpoller. On failure the connection is closed.
+// toNetConn moves rawConn to Go's netpoller. On failure the connection is closed.
 func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
 	rawConn.watcher.Unwatch(rawConn.FD)
 	netConn, err := serve.AttachSocket(rawConn.FD)
@@ -99,6 +99,6 @@ func (p *Pool) toNetConn(rawConn *RawConn) (*Conn, error) {
 		return nil, fmt.Errorf("taking over a connection to %s: %w", rawConn.address, err)
 	}
 	c := newConn(netConn, p, rawConn.address)
-	c.reused = true
+	c.wasReused = true
 	return c, nil
 }

@@ -103,7 +103,7 @@ func runExchange(
 	var resp *http.Response
 	defer func() {
 		if stopWatch() && reusable {
-			exchange.Done(resp)
+			exchange.Release(resp)
 			return
 		}
 		_ = exchange.Close()

@@ -62,8 +62,8 @@ func ClosedBeforeResponse(x Exchange, err error) bool {
 }
 
 // Exchange carries one request to a replica and its response back. Call Send and ReadResponse, read the
-// response body, and finish with Done or Close. It is for use by one goroutine, except that SendBody may run
-// on a second one and Close may be called from any.
+// response body, and finish with Release or Close. It is for use by one goroutine, except that SendBody may
+// run on a second one and Close may be called from any.
 type Exchange interface {
 	// Send writes the request header. If anyBytesSent is false, a retry is safe.
 	Send(h RequestHeader) (anyBytesSent bool, err error)
@@ -82,9 +82,10 @@ type Exchange interface {
 	// Detach returns the underlying connection after a 101 response, and any bytes already received after its
 	// header.
 	Detach() (raw net.Conn, buffered []byte)
-	// Done ends the exchange after the response body has been fully read.
-	Done(resp *http.Response)
-	// Close aborts the exchange unless it is done.
+	// Release ends the exchange after the response body has been fully read, so that its connection can be
+	// reused.
+	Release(resp *http.Response)
+	// Close aborts the exchange unless it has been released.
 	Close() error
 }
 

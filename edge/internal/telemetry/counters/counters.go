@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Class is a class of HTTP status codes.
-type Class uint8
+// StatusClass is a class of HTTP status codes.
+type StatusClass uint8
 
 // The classes of HTTP, from 1xx to 5xx, and one for calls without a status.
 const (
 	// Aborted calls got no complete response: the caller left, or the function failed or timed out.
-	Aborted Class = iota
+	Aborted StatusClass = iota
 	Informational
 	Successful
 	Redirected
@@ -25,16 +25,16 @@ const (
 )
 
 // String returns the class as SlimFaas for .NET labels it, such as "2xx".
-func (c Class) String() string {
+func (c StatusClass) String() string {
 	return [numClasses]string{"aborted", "1xx", "2xx", "3xx", "4xx", "5xx"}[c]
 }
 
-// ClassOf returns the class of a status. An invalid status counts as Aborted.
-func ClassOf(status int) Class {
+// StatusClassOf returns the class of a status. An invalid status counts as Aborted.
+func StatusClassOf(status int) StatusClass {
 	if status < http.StatusContinue || status > 599 {
 		return Aborted
 	}
-	return Class(status / 100)
+	return StatusClass(status / 100)
 }
 
 // NumBuckets is the number of duration buckets: up to 1, 2, 4 … 4,194,304 ms (70 minutes), and one for
@@ -56,7 +56,7 @@ type histogram struct {
 }
 
 // Record records a completed call.
-func (c *Calls) Record(class Class, duration time.Duration) {
+func (c *Calls) Record(class StatusClass, duration time.Duration) {
 	hist := &c.byClass[class]
 	nanos := uint64(max(duration, 1)) // at least 1, so the conversion is safe
 	hist.totalNanos.Add(nanos)
@@ -65,7 +65,7 @@ func (c *Calls) Record(class Class, duration time.Duration) {
 
 // ClassStats is a snapshot of the calls in one status class.
 type ClassStats struct {
-	Class            Class
+	StatusClass      StatusClass
 	Count            uint64
 	TotalSeconds     float64            // total duration
 	CumulativeCounts [NumBuckets]uint64 // calls that took at most each bucket's bound; the last has all
@@ -75,8 +75,8 @@ type ClassStats struct {
 func (c *Calls) Stats() (statsByClass [numClasses]ClassStats) {
 	for class := range statsByClass {
 		stats, hist := &statsByClass[class], &c.byClass[class]
-		// fits for 292 years
-		stats.Class, stats.TotalSeconds = Class(class), time.Duration(hist.totalNanos.Load()).Seconds()
+		// The total in nanoseconds fits a Duration for 292 years.
+		stats.StatusClass, stats.TotalSeconds = StatusClass(class), time.Duration(hist.totalNanos.Load()).Seconds()
 		for i := range hist.buckets {
 			stats.Count += hist.buckets[i].Load()
 			stats.CumulativeCounts[i] = stats.Count
@@ -85,7 +85,7 @@ func (c *Calls) Stats() (statsByClass [numClasses]ClassStats) {
 	return statsByClass
 }
 
-// Add adds the counts of other to s. It leaves s.Class unchanged.
+// Add adds the counts of other to s. It leaves s.StatusClass unchanged.
 func (s *ClassStats) Add(other ClassStats) {
 	s.Count += other.Count
 	s.TotalSeconds += other.TotalSeconds
@@ -117,7 +117,7 @@ type Function struct {
 }
 
 // Record records a completed call.
-func (f *Function) Record(kind Kind, class Class, duration time.Duration) {
+func (f *Function) Record(kind Kind, class StatusClass, duration time.Duration) {
 	loadOrCreate(&f.byKind[kind]).Record(class, duration)
 }
 
@@ -140,7 +140,7 @@ func (f *Function) Totals() (total, failed uint64) {
 				n += calls.byClass[class].buckets[i].Load()
 			}
 			total += n
-			if Class(class) == ServerError || Class(class) == Aborted { // there are only six classes
+			if StatusClass(class) == ServerError || StatusClass(class) == Aborted {
 				failed += n
 			}
 		}

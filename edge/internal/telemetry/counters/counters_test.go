@@ -35,7 +35,7 @@ func TestClassOf(t *testing.T) {
 		0: "aborted", 99: "aborted", 101: "1xx", 200: "2xx", 308: "3xx", 404: "4xx", 599: "5xx", 600: "aborted",
 		999: "aborted",
 	} {
-		if got := ClassOf(status).String(); got != want {
+		if got := StatusClassOf(status).String(); got != want {
 			t.Errorf("%d is %s, want %s", status, got, want)
 		}
 	}

@@ -19,11 +19,11 @@ const outcomeTTL = 10 * time.Minute
 type Outcomes struct {
 	unstampedSuccesses atomic.Uint64 // counted, but not yet in recentCalls or buckets
 
-	mu              sync.Mutex     // guards the fields below
-	recentCalls     []health.Call  // oldest first
-	buckets         []secondBucket // covering health.RateWindow, oldest first
-	lastAttemptAt   time.Time
-	attemptDuration time.Duration
+	mu                  sync.Mutex     // guards the fields below
+	recentCalls         []health.Call  // oldest first
+	buckets             []secondBucket // covering health.RateWindow, oldest first
+	lastAttemptAt       time.Time
+	slowAttemptDuration time.Duration
 }
 
 // secondBucket counts the calls that ended within one second.
@@ -55,7 +55,7 @@ func (o *Outcomes) RecordAttempt(status int, duration time.Duration) {
 	defer o.mu.Unlock()
 	o.lastAttemptAt = time.Now()
 	if !isFailure(status) {
-		o.attemptDuration = max(duration, o.attemptDuration-o.attemptDuration/8) // a decaying maximum
+		o.slowAttemptDuration = max(duration, o.slowAttemptDuration-o.slowAttemptDuration/8) // a decaying maximum
 	}
 }
 
@@ -65,7 +65,7 @@ func (o *Outcomes) Snapshot(now time.Time) health.RecentCalls {
 	defer o.mu.Unlock()
 	o.expireAndTimestamp(now)
 	calls := health.RecentCalls{
-		Latest: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, SlowAttemptDuration: o.attemptDuration,
+		Latest: slices.Clone(o.recentCalls), LastAttemptAt: o.lastAttemptAt, SlowAttemptDuration: o.slowAttemptDuration,
 	}
 	for _, bucket := range o.buckets {
 		calls.FinishedInWindow, calls.FailedInWindow = calls.FinishedInWindow+bucket.endedCalls,

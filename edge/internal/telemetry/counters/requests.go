@@ -23,7 +23,7 @@ type Requests struct {
 }
 
 // Record records a completed request.
-func (r *Requests) Record(family route.Family, method string, class Class, duration time.Duration) {
+func (r *Requests) Record(family route.Family, method string, class StatusClass, duration time.Duration) {
 	methodIndex := 0
 	for methodIndex < len(methods)-1 && methods[methodIndex] != method {
 		methodIndex++
@@ -43,8 +43,7 @@ func (r *Requests) All(yield func(RouteStats) bool) {
 	for family := range r.byRouteAndMethod {
 		for methodIndex := range methods {
 			calls := r.byRouteAndMethod[family][methodIndex].Load()
-			// the index is a valid route.Family
-			if calls != nil && !yield(RouteStats{methods[methodIndex], route.Family(family).Endpoint(), calls}) {
+			if calls != nil && !yield(RouteStats{methods[methodIndex], route.Family(family).PathTemplate(), calls}) {
 				return
 			}
 		}

@@ -31,13 +31,14 @@ func collectCalls(ch chan<- prometheus.Metric, f *replica.Function) {
 		var total counters.ClassStats
 		for _, stats := range calls.Stats() {
 			// Export 2xx and 5xx from zero, or Prometheus would not see the first call as an increase.
-			if stats.Count > 0 || stats.Class == counters.Successful || stats.Class == counters.ServerError {
+			if stats.Count > 0 || stats.StatusClass == counters.Successful || stats.StatusClass == counters.ServerError {
 				ch <- prometheus.MustNewConstMetric(callsDesc, prometheus.CounterValue, float64(stats.Count), f.Name(),
-					kind.String(), stats.Class.String())
+					kind.String(), stats.StatusClass.String())
 			}
 			total.Add(stats)
 		}
-		collectHistogram(ch, callSecondsDesc, total, 2, f.Name(), kind.String()) // up to 1 ms, 4 ms … 70 min
+		// Export every second bucket, which gives the upper bounds 1 ms, 4 ms, …, 70 min.
+		collectHistogram(ch, callSecondsDesc, total, 2, f.Name(), kind.String())
 	}
 }
 
@@ -45,7 +46,7 @@ func collectRequests(ch chan<- prometheus.Metric, requests *counters.Requests) {
 	for route := range requests.All {
 		for _, stats := range route.Calls.Stats() {
 			if stats.Count > 0 {
-				labels := []string{stats.Class.String(), route.Method, route.Endpoint}
+				labels := []string{stats.StatusClass.String(), route.Method, route.Endpoint}
 				ch <- prometheus.MustNewConstMetric(requestsDesc, prometheus.CounterValue, float64(stats.Count), labels...)
 				collectHistogram(ch, requestSecondsDesc, stats, 1, labels...)
 			}

@@ -125,7 +125,8 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(rejectedConnsDesc, prometheus.CounterValue, float64(rejected))
 	ch <- prometheus.MustNewConstMetric(eventLoopCallsDesc, prometheus.CounterValue, float64(c.EventLoopCalls()))
 	ch <- prometheus.MustNewConstMetric(shedDesc, prometheus.CounterValue, float64(c.ShedRequests()))
-	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue, float64(c.Functions.SuspicionCount()))
+	ch <- prometheus.MustNewConstMetric(suspicionsDesc, prometheus.CounterValue,
+		float64(c.Functions.TimesReplicasAvoided()))
 	deliveredByPeer, declined, timedOut := c.DelegatedEventCounts()
 	for outcome, n := range map[string]uint64{"helped": deliveredByPeer, "not_taken": declined, "silent": timedOut} {
 		ch <- prometheus.MustNewConstMetric(delegatedEventsDesc, prometheus.CounterValue, float64(n), outcome)

@@ -8,14 +8,14 @@ import (
 	"github.com/slimfaas/slimfaas/edge/internal/replica"
 )
 
-// Wakes is a histogram of how long requests waited for a replica, by phase. It has no function label, which
+// WakeHistogram is a histogram of how long requests waited for a replica, by phase. It has no function label, which
 // would create too many series. The Server-Timing header has the phases of each call.
-type Wakes struct{ *prometheus.HistogramVec }
+type WakeHistogram struct{ *prometheus.HistogramVec }
 
-// NewWakes returns the histogram. Its buckets range from 1 ms, for a replica that was almost ready, to an
+// NewWakeHistogram returns the histogram. Its buckets range from 1 ms, for a replica that was almost ready, to an
 // hour.
-func NewWakes() *Wakes {
-	return &Wakes{prometheus.NewHistogramVec(prometheus.HistogramOpts{
+func NewWakeHistogram() *WakeHistogram {
+	return &WakeHistogram{prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "slimfaas_edge_wake_seconds",
 		Help: "Time that requests waited for a replica: wake, until the function was wanted; " +
 			"start, until a replica had an address; probe, until it could be used; all together.",
@@ -24,7 +24,7 @@ func NewWakes() *Wakes {
 }
 
 // Observe records a request that got its replica after a wait.
-func (w *Wakes) Observe(waitTimes replica.WaitTimes) {
+func (w *WakeHistogram) Observe(waitTimes replica.WaitTimes) {
 	for phase, duration := range map[string]time.Duration{
 		"wake": waitTimes.Wake, "start": waitTimes.Start, "probe": waitTimes.Probe,
 		"all": waitTimes.Wake + waitTimes.Start + waitTimes.Probe,

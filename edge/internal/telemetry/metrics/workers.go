@@ -2,9 +2,9 @@ package metrics
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Workers returns a collector for the number of workers, the replicas that connect to this edge over
+// NewWorkersGauge returns a collector for the number of workers, the replicas that connect to this edge over
 // WebSocket.
-func Workers(countConnected func() int) prometheus.Collector {
+func NewWorkersGauge(countConnected func() int) prometheus.Collector {
 	return prometheus.NewGaugeFunc(
 		prometheus.GaugeOpts{Name: "slimfaas_edge_workers", Help: "Connections of workers that this edge holds."},
 		func() float64 { return float64(countConnected()) })

@@ -15,9 +15,9 @@ import (
 // gatherTimeout is how long other edges have to respond.
 const gatherTimeout = 250 * time.Millisecond
 
-// Gather returns the delivery attempts that match query, from this log and from the other edges. If it
+// FindOnAllEdges returns the delivery attempts that match query, from this log and from the other edges. If it
 // returns an error, the attempts are incomplete but include those of this edge.
-func (l *Log) Gather(
+func (l *AttemptLog) FindOnAllEdges(
 	ctx context.Context, query *wire.AttemptsAsk, askOtherEdges func(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error),

@@ -18,8 +18,9 @@ const (
 	maxTextBytes = 200
 )
 
-// Log holds the recent attempts of one edge. It is safe for concurrent use. Adding to a nil Log does nothing.
-type Log struct {
+// AttemptLog holds the recent attempts of one edge. It is safe for concurrent use. Adding to a nil
+// AttemptLog does nothing.
+type AttemptLog struct {
 	EdgeName string
 
 	mu sync.Mutex // guards rings
@@ -35,7 +36,7 @@ type ring struct {
 }
 
 // Add records a finished attempt. The log takes ownership of a.
-func (l *Log) Add(a *wire.Attempt) {
+func (l *AttemptLog) Add(a *wire.Attempt) {
 	if l == nil {
 		return
 	}
@@ -59,7 +60,7 @@ func (l *Log) Add(a *wire.Attempt) {
 }
 
 // AddEvent records the deliveries of an event that has just finished.
-func (l *Log) AddEvent(event string, nowUnixMs int64, results []*wire.EventResult) {
+func (l *AttemptLog) AddEvent(event string, nowUnixMs int64, results []*wire.EventResult) {
 	for _, r := range results {
 		l.Add(&wire.Attempt{
 			Function: r.GetFunction(), Event: event, Replica: r.GetReplica(), Number: r.GetTries(), Status: r.GetStatus(),
@@ -69,9 +70,9 @@ func (l *Log) AddEvent(event string, nowUnixMs int64, results []*wire.EventResul
 	}
 }
 
-// Find returns the attempts of the queried call or, if the query names no call, of the queried function,
-// newest first.
-func (l *Log) Find(query *wire.AttemptsAsk) *wire.Attempts {
+// Find returns the attempts of the call that query names or, if it names no call, of its function, newest
+// first.
+func (l *AttemptLog) Find(query *wire.AttemptsAsk) *wire.Attempts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var found []*wire.Attempt

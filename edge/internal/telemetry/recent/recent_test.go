@@ -16,7 +16,7 @@ import (
 
 func TestFailuresOutliveSuccesses(t *testing.T) {
 	t.Parallel()
-	l := &recent.Log{EdgeName: "edge-0"}
+	l := &recent.AttemptLog{EdgeName: "edge-0"}
 	callID := []byte("the call")
 	l.Add(&wire.Attempt{Function: "f", Call: callID, Number: 1, BeganUnixMs: 1, Error: strings.Repeat("é", 1000)})
 	l.AddEvent("e", 100, []*wire.EventResult{
@@ -45,10 +45,10 @@ func TestFailuresOutliveSuccesses(t *testing.T) {
 
 func TestGatherMergesOtherEdges(t *testing.T) {
 	t.Parallel()
-	localLog, remoteLog := &recent.Log{EdgeName: "one"}, &recent.Log{EdgeName: "two"}
+	localLog, remoteLog := &recent.AttemptLog{EdgeName: "one"}, &recent.AttemptLog{EdgeName: "two"}
 	localLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 1, Status: 500})
 	remoteLog.Add(&wire.Attempt{Call: []byte("c"), BeganUnixMs: 2, Status: 200})
-	attempts, err := localLog.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+	attempts, err := localLog.FindOnAllEdges(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
 		_ context.Context, _ string, query proto.Message, _ time.Duration,
 	) ([][]byte, error) {
 		resp, err := proto.Marshal(remoteLog.Find(query.(*wire.AttemptsAsk)))
@@ -57,7 +57,7 @@ func TestGatherMergesOtherEdges(t *testing.T) {
 	if err != nil || len(attempts) != 2 || attempts[0].GetEdge() != "two" || attempts[1].GetEdge() != "one" {
 		t.Errorf("%v, %v", attempts, err)
 	}
-	attempts, err = localLog.Gather(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
+	attempts, err = localLog.FindOnAllEdges(t.Context(), &wire.AttemptsAsk{Call: []byte("c")}, func(
 		context.Context, string, proto.Message, time.Duration,
 	) ([][]byte, error) {
 		return nil, errors.New("bus unavailable")

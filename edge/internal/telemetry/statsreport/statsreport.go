@@ -50,18 +50,18 @@ func (s *sampler) sampleAll(now time.Time) {
 	midpoint := now.Add(-now.Sub(s.lastSampleAt) / 2)
 	current := make(map[*replica.Function]callTotals, len(s.lastTotals))
 	for _, f := range s.functions.All() {
-		current[f] = s.submitDelta(f, midpoint)
+		current[f] = s.addDeltaEntry(f, midpoint)
 	}
 	for f := range s.lastTotals {
 		if _, exists := current[f]; !exists {
-			s.submitDelta(f, midpoint) // the last calls of a removed function
+			s.addDeltaEntry(f, midpoint) // the last calls of a removed function
 		}
 	}
 	s.lastSampleAt, s.lastTotals = now, current
 }
 
-// submitDelta adds an entry if the function was called since the last sample, and returns its current totals.
-func (s *sampler) submitDelta(f *replica.Function, sampledAt time.Time) (current callTotals) {
+// addDeltaEntry adds an entry if the function was called since the last sample, and returns its current totals.
+func (s *sampler) addDeltaEntry(f *replica.Function, sampledAt time.Time) (current callTotals) {
 	lastTotals := s.lastTotals[f]
 	current.calls, current.errors = f.Calls.Totals()
 	if current.calls == lastTotals.calls {

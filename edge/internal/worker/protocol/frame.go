@@ -57,7 +57,7 @@ func (f Frame) Append(b []byte) []byte {
 	if f.Type == RequestEnd || f.Type == ResponseEnd {
 		flags = flagLastFrame
 	}
-	return binary.BigEndian.AppendUint32(append(b, flags), uint32(f.Length)) // frames are small
+	return binary.BigEndian.AppendUint32(append(b, flags), uint32(f.Length)) // a frame's length fits 32 bits
 }
 
 // ResponseHeader is the payload of a ResponseStart frame.

@@ -126,8 +126,8 @@ func ParseRegistration(payload []byte) (*Registration, error) {
 		Configuration configuration `json:"Configuration"`
 	}
 	c, defaults := &request.Configuration, function.Default()
-	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)             // the default is 10
-	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod) // the default is 10
+	c.NumberParallelRequest = int32(defaults.NumberParallelRequest)
+	c.NumberParallelRequestPerPod = int32(defaults.NumberParallelRequestPerPod)
 	err := json.Unmarshal(payload, &request)
 	r := &Registration{OriginalName: strings.TrimSpace(request.FunctionName)}
 	r.Name = strings.ToLower(r.OriginalName)
@@ -212,8 +212,8 @@ func computeFingerprint(s function.Specification, rawConfiguration string) []byt
 	for _, e := range events {
 		_, _ = fmt.Fprintf(h, " event %q %d", e.Name, e.Visibility)
 	}
-	for _, request := range paths {
-		_, _ = fmt.Fprintf(h, " path %q %d", request.Path, request.Visibility)
+	for _, rule := range paths {
+		_, _ = fmt.Fprintf(h, " path %q %d", rule.Path, rule.Visibility)
 	}
 	return h.Sum(nil)
 }
