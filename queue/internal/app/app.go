@@ -79,9 +79,9 @@ type App struct {
 	node          *raftnode.Node
 	busClient     *nc.Bus
 	functionTable *table.Table
-	nameResolver  *naming.Resolver // maps function names to the names under which calls are stored
-	tableFollower *table.Follower  // keeps functionTable in sync with the leading scaler
-	peerClient    *rpc.Puller      // fetches the function table and log entries from other processes
+	nameResolver  *naming.Resolver   // maps function names to the names under which calls are stored
+	tableFollower *table.Follower    // keeps functionTable in sync with the leading scaler
+	clusterClient *rpc.ClusterClient // makes RPCs to the leading scaler and the other queue nodes
 	rpcServer     *rpc.Server
 	dispatcher    *dispatch.Dispatcher
 	apiServer     *serve.Server
@@ -156,7 +156,7 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	limits := c.dispatchLimits()
 	limits.HousekeepingInterval = c.HousekeepingInterval
 	a.dispatcher = dispatch.New(dispatch.Config{
-		Node: c.Name, Log: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
+		NodeName: c.Name, Raft: a.node, Table: tableAdapter{a.functionTable, a.nameResolver}, Names: a.nameResolver,
 		Bus: a.busClient, Limits: limits,
 		LeaderRedirect: adapter.leaderHint, Logger: a.log,
 		CheckResponseQuota: func(m *fsm.Machine, call fsm.Call, bytes uint64) string {
@@ -175,19 +175,19 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 			MaxBytes: c.StoreBytes, MaxIdempotencyKeys: c.MaxKeys, UploadIdleTimeout: c.UploadIdle,
 		},
 		ReadLog: func(ctx context.Context, req *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error {
-			return a.peerClient.Read(ctx, req, send)
+			return a.clusterClient.StreamLog(ctx, req, send)
 		},
 	})
 	a.initTableFollower(linkTLS.tablePull)
 	admin := rpc.NewAdmin(rpc.AdminConfig{
-		Name: c.Name, Node: adapter, Cluster: adapter, Peers: a.peerClient, NotLeader: service.NotLeader,
+		Name: c.Name, Node: adapter, Cluster: adapter, Peers: a.clusterClient, NotLeader: service.NotLeader,
 		Version: obs.Version, Log: a.log,
 	})
 	a.functionTable.OnChange(a.onTableChange)
-	a.node.OnChange(a.dispatcher.Changed)
+	a.node.OnChange(a.dispatcher.OnApplied)
 	a.node.OnChange(service.OnApplied)
 	// OnLeading callbacks start when this node becomes the Raft leader.
-	a.node.OnLeading(a.dispatcher.Lead)
+	a.node.OnLeading(a.dispatcher.RunAsLeader)
 	a.node.OnLeading(a.ensureInstallationID)
 	a.node.OnLeading(a.recordHomeNamespace)
 	a.node.OnLeading(service.RunDataSweeper)
@@ -204,7 +204,8 @@ func New(ctx context.Context, c Config) (_ *App, err error) {
 	}
 	registry := obs.NewRegistry("queue")
 	registry.MustRegister(metrics.New(metrics.Sources{
-		Node: a.node, Dispatcher: a.dispatcher, Log: a.node, Bus: a.busServer, Client: a.busClient, Table: a.functionTable,
+		Node: a.node, Dispatcher: a.dispatcher, RaftLog: a.node, BusServer: a.busServer, BusClient: a.busClient,
+		Table: a.functionTable,
 		Names: a.nameResolver,
 	}))
 	a.adminServer = serve.New(serve.Options{
@@ -316,7 +317,7 @@ func (a *App) Run(ctx context.Context) error {
 	a.draining.Store(true)
 	// Each shutdown step has its own timeout, so that the cancellation of ctx does not cut it short.
 	transferCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadershipTransferTimeout)
-	if err := a.node.Transfer(transferCtx); err != nil {
+	if err := a.node.TransferToAnyVoter(transferCtx); err != nil {
 		a.log.Warn("leadership transfer failed", "err", err)
 	}
 	cancel()
@@ -332,7 +333,7 @@ func (a *App) Run(ctx context.Context) error {
 	defer cancel()
 	nodeErr := a.node.Stop(stopCtx)
 	backgroundErr := backgroundTasks.stop()
-	a.peerClient.Close()
+	a.clusterClient.Close()
 	a.log.Info("stopped")
 	return errors.Join(failure, nodeErr, backgroundErr)
 }

@@ -494,7 +494,7 @@ func TestNoCallIsLostUnderLoadAndLeaderChanges(t *testing.T) {
 	for round := range 2 {
 		c.eventually("progress", func() bool { return acceptedCount.Load() > int64((round+1)*callers*callsPerCaller/3) })
 		transferCtx, stop := context.WithTimeout(t.Context(), 3*time.Second)
-		if err := c.waitForLeader().node.Transfer(transferCtx); err != nil {
+		if err := c.waitForLeader().node.TransferToAnyVoter(transferCtx); err != nil {
 			t.Logf("hand-over %d: %v", round, err)
 		}
 		stop()

@@ -16,7 +16,7 @@ func (a *App) checkHealth() error {
 		}
 	default:
 	}
-	if stallDuration := a.node.WriteStall(); stallDuration > 0 {
+	if stallDuration := a.node.WriteStallDuration(); stallDuration > 0 {
 		return fmt.Errorf("a write to the data directory has been hanging for %s", stallDuration.Round(time.Second))
 	}
 	return nil
@@ -32,7 +32,7 @@ func (a *App) checkReady() error {
 	if err := a.busServer.Ready(); err != nil {
 		errs = append(errs, err)
 	}
-	isMember, _ := a.node.OwnRole()
+	isMember, _ := a.node.OwnMembership()
 	mayVote, noVoteReason := a.node.AdmissionStatus()
 	switch sinceLeaderContact := a.node.TimeSinceLeaderContact(); {
 	case !mayVote:

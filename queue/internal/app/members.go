@@ -21,8 +21,8 @@ func memberToWire(m raftnode.Member) *wire.Member {
 // Membership returns the Raft membership in the types of package rpc.
 func (n nodeAdapter) Membership() rpc.Membership {
 	m := n.Node.Membership()
-	// Pending is set while a membership change is uncommitted. Leading is set if this node is the leader and
-	// has caught up with the log.
+	// IsPending is set while a membership change is uncommitted. IsLeader is set if this node is the Raft
+	// leader and has caught up with the log.
 	membership := rpc.Membership{
 		Version: m.Version, IsPending: m.Pending, IsLeader: n.IsServingAsLeader(),
 		SinceLeaderContact: n.TimeSinceLeaderContact(),
@@ -33,20 +33,20 @@ func (n nodeAdapter) Membership() rpc.Membership {
 	return membership
 }
 
-// Change adds, promotes or removes one member. It fails with rpc.ErrMembershipChanged if the Raft
+// ChangeMembership adds, promotes or removes one member. It fails with rpc.ErrMembershipChanged if the Raft
 // configuration is no longer at change.Version.
-func (n nodeAdapter) Change(ctx context.Context, change rpc.Change) error {
+func (n nodeAdapter) ChangeMembership(ctx context.Context, change rpc.Change) error {
 	var err error
 	switch change.Kind {
-	case rpc.Add:
+	case rpc.AddNonvoter:
 		m := change.Member
 		err = n.AddNonvoter(ctx, raftnode.Member{
 			Name: m.GetName(), RaftAddress: m.GetRaftAddress(), APIAddress: m.GetApiAddress(),
 			RoutesAddress: m.GetRoutesAddress(),
 		}, change.Version)
-	case rpc.Promote:
+	case rpc.PromoteToVoter:
 		err = n.Promote(ctx, change.Member.GetName(), change.Version)
-	case rpc.Remove:
+	case rpc.RemoveMember:
 		err = n.Remove(ctx, change.Member.GetName(), change.Version)
 	}
 	if errors.Is(err, raftnode.ErrMembershipChanged) {

@@ -15,8 +15,8 @@ import (
 // the name under which its calls are stored, which can differ from the name in the function table (see
 // package naming).
 func (a *App) onTableChange(entry *table.Entry) {
-	for _, storedName := range a.nameResolver.TableChanged(entry.Record) {
-		a.dispatcher.FunctionChanged(storedName)
+	for _, storedName := range a.nameResolver.ApplyTableChange(entry.Record) {
+		a.dispatcher.OnFunctionChanged(storedName)
 	}
 	if entry.Record.GetWorkload() != "" && !a.nameResolver.HasHomeNamespace() {
 		a.homeNamespaceUnset.Send()
@@ -55,8 +55,8 @@ func (a *App) recordHomeNamespace(ctx context.Context) {
 	// The watched namespaces may have changed meanwhile, so make the dispatcher look up every function again
 	// under both its names.
 	for _, entry := range a.functionTable.All() {
-		a.dispatcher.FunctionChanged(entry.Record.GetName())
-		a.dispatcher.FunctionChanged(a.nameResolver.StoredName(entry.Record.GetName(), entry.Record.GetWorkload()))
+		a.dispatcher.OnFunctionChanged(entry.Record.GetName())
+		a.dispatcher.OnFunctionChanged(a.nameResolver.StoredName(entry.Record.GetName(), entry.Record.GetWorkload()))
 	}
 }
 

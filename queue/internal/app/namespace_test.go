@@ -62,7 +62,7 @@ func (k *kubeQueue) publishTable(namespaces string, workloads ...string) {
 	}
 	for _, r := range k.nodes {
 		if r != nil {
-			r.nameResolver.SetWatched(watched)
+			r.nameResolver.SetWatchedNamespaces(watched)
 			r.functionTable.ReplaceAll(records, &wire.Version{Epoch: k.epoch, Seq: uint64(len(records))})
 			r.functionTable.MarkSynced()
 		}

@@ -69,14 +69,14 @@ func toDispatchFunction(storedName string, entry *table.Entry) dispatch.Function
 // initTableFollower sets up the follower that keeps the local copy of the function table current. It pulls
 // from the leading scaler and falls back to the other queue nodes.
 func (a *App) initTableFollower(tlsConfig *tls.Config) {
-	a.peerClient = rpc.NewPuller(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
+	a.clusterClient = rpc.NewClusterClient(a.secrets.tokens[rpc.RoleQueue], tlsConfig, func() string {
 		if leader := a.tableFollower.Leader(); leader != nil {
 			return leader.GetLeaderApi()
 		}
 		return a.leadingScalerAddress()
 	}, a.peerAPIAddresses)
 	a.tableFollower = &table.Follower{
-		Table: a.functionTable, Bus: a.busClient, Name: a.config.Name, Pull: a.peerClient.Pull, Log: a.log,
+		Table: a.functionTable, Bus: a.busClient, Name: a.config.Name, Pull: a.clusterClient.PullTable, Log: a.log,
 	}
 }
 
@@ -103,7 +103,7 @@ func (a *App) leadingScalerAddress() (address string) {
 // notifyTableSynced waits for the first full sync of the function table and then notifies the dispatcher.
 func (a *App) notifyTableSynced(ctx context.Context) error {
 	if a.functionTable.WaitSynced(ctx) == nil {
-		a.dispatcher.TableSynced()
+		a.dispatcher.OnTableSynced()
 	}
 	return nil
 }

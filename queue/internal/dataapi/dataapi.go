@@ -3,7 +3,7 @@
 //
 // The package turns writes into commands for the state machine in fsm/data, enforces the size limits, serves
 // reads and long polls, and removes expired items. A large file is stored in parts. When a file is replaced
-// or deleted, its old version is retired, and its parts are freed once no edge is reading them.
+// or deleted, its old version is retired (kept but unreachable), and its parts are freed once no edge is reading them.
 package dataapi
 
 import (
@@ -37,7 +37,8 @@ type Node interface {
 	View(read func(*fsm.Machine))
 	Payload(seq uint64) ([]byte, error)
 	BodyPart(seq uint64, number uint32) ([]byte, error)
-	// Refusal explains why no async calls are accepted (the disk is nearly full), or returns "" if they are.
+	// CallRejectionReason explains why no async calls are accepted (the disk is nearly full), or returns ""
+	// if they are.
 	CallRejectionReason() string
 	// AvailableBytes returns how many more bytes the disk can take before async calls are refused.
 	AvailableBytes() int64
@@ -220,8 +221,8 @@ func (s *Service) OnApplied(changes []fsm.Change) {
 		if changes[i].Topic != fsm.TopicKind {
 			continue
 		}
-		switch change := changes[i].Kind.Event.(type) {
-		case datafsm.Changed: // the table and key of an item that has changed
+		switch change := changes[i].KindChange.Event.(type) {
+		case datafsm.ItemKey: // the table and key of an item that has changed
 			s.pacer.recordChange()
 			s.watchers.wake(change)
 		case datafsm.ExpiryScheduled: // an item's expiry time, in Unix milliseconds

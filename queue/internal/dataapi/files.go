@@ -47,7 +47,7 @@ func DropUploadCommand(id []byte) (raftcmd.Command, error) {
 
 // pinFile keeps the parts of a file from being freed until the edge that gets the response has had time to
 // read them.
-func (s *Service) pinFile(key datafsm.Changed, item *datafsm.Item) error {
+func (s *Service) pinFile(key datafsm.ItemKey, item *datafsm.Item) error {
 	s.readers.expectReader(item.Seq, time.Now())
 	if s.getItem(key).ETag != item.ETag { // replaced or deleted before it was pinned, so its parts may have been freed
 		return ErrFileGone

@@ -23,8 +23,8 @@ type refusedWrite struct {
 	bytes     uint64
 }
 
-// FullStore describes the store if it is full or nearly full, and otherwise returns nil.
-func (s *Service) FullStore(now time.Time) *wire.FullDataStore {
+// FullStoreStatus describes the store if it is full or nearly full, and otherwise returns nil.
+func (s *Service) FullStoreStatus(now time.Time) *wire.FullDataStore {
 	var usedBytes uint64
 	s.viewState(func(state *datafsm.State) { usedBytes = state.UsedBytes() })
 	if usedBytes == 0 { // an empty store is not full, even if its capacity is 0

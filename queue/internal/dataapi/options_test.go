@@ -49,7 +49,7 @@ func writeValue(t *testing.T, s *Service, id string, size int) uint64 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return results[0].Index
+	return results[0].IssuedID
 }
 
 // After a restore from a backup, new ETags must exceed the sequence floor. The floor applies only once every
@@ -98,7 +98,7 @@ func TestFullStoreReportFollowsUsageAndRefusals(t *testing.T) {
 		{id: "a", size: 99_500, checkAfter: refusalReportPeriod, wantReport: true, wantRefusing: true},
 	} {
 		writeValue(t, s, step.id, step.size)
-		got := s.FullStore(time.Now().Add(step.checkAfter))
+		got := s.FullStoreStatus(time.Now().Add(step.checkAfter))
 		if (got != nil) != step.wantReport || got.GetRefusing() != step.wantRefusing || got.GetLimitedByDisk() {
 			t.Errorf("step %d, %+v: got %v", i, step, got)
 		}

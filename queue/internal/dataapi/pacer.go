@@ -36,6 +36,6 @@ func (p *expiryPacer) nextBatchSize(now time.Time) uint32 {
 	if now.Sub(time.UnixMilli(p.lastFullUnixMs.Load())).Abs() < fastExpiryPeriod {
 		return maxExpireBatchSize
 	}
-	// the size is at most maxExpireBatchSize
+	// The conversion is safe, because the size is at most maxExpireBatchSize.
 	return uint32(min(minExpireBatchSize+changes, maxExpireBatchSize))
 }

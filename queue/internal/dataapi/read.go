@@ -25,7 +25,7 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 		return err
 	}
 	s := r.service
-	key := datafsm.Changed{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.itemID)}
+	key := datafsm.ItemKey{Table: r.GetTable(), Key: datafsm.Key(r.GetNamespace(), r.itemID)}
 	ifNoneMatch, _ := parseETags(r.GetIfNoneMatch()) // a cache may hold another server's ETag
 	ifMatch, _ := parseETags(r.GetIfMatch())
 	deadline := time.Now().Add(
@@ -76,15 +76,14 @@ func (r *dataRequest) serveItem(ctx context.Context) error {
 	}
 }
 
-// getItem returns the current item, or the zero Item if there is none. A datafsm.Changed serves as the key,
-// because it consists of an item's table and key.
-func (s *Service) getItem(key datafsm.Changed) (item datafsm.Item) {
+// getItem returns the current item, or the zero Item if there is none.
+func (s *Service) getItem(key datafsm.ItemKey) (item datafsm.Item) {
 	s.viewState(func(state *datafsm.State) { item, _ = state.Get(key.Table, key.Key, time.Now().UnixMilli()) })
 	return item
 }
 
 // writeContent responds with the content of an item. If it fails, no status has been written.
-func (r *dataRequest) writeContent(key datafsm.Changed, item *datafsm.Item) (err error) {
+func (r *dataRequest) writeContent(key datafsm.ItemKey, item *datafsm.Item) (err error) {
 	header, isFile := r.w.Header(), key.Table == wire.DataTable_DATA_TABLE_FILES
 	var body []byte
 	switch {

@@ -16,7 +16,7 @@ const maxLongPolls = 10_000
 // awaitChange waits until the item changes or expires, or until the deadline. It returns the current item,
 // which may be unchanged.
 func (s *Service) awaitChange(
-	ctx context.Context, key datafsm.Changed, item *datafsm.Item, deadline time.Time,
+	ctx context.Context, key datafsm.ItemKey, item *datafsm.Item, deadline time.Time,
 ) (datafsm.Item, error) {
 	changed, unregister, ok := s.watchers.register(key)
 	if !ok {
@@ -48,11 +48,10 @@ func (s *Service) awaitChange(
 	return s.getItem(key), nil
 }
 
-// watchSet holds the pending long polls, by the item that they wait for. A datafsm.Changed serves as the key,
-// because it consists of an item's table and key. The zero value is ready to use.
+// watchSet holds the pending long polls, by the item that they wait for. The zero value is ready to use.
 type watchSet struct {
 	mu           sync.Mutex // guards the fields below, and itemWatch.waiterCount
-	byKey        map[datafsm.Changed]*itemWatch
+	byKey        map[datafsm.ItemKey]*itemWatch
 	totalWaiters int
 }
 
@@ -61,7 +60,7 @@ type itemWatch struct {
 	waiterCount int
 }
 
-func (w *watchSet) register(key datafsm.Changed) (changed <-chan struct{}, unregister func(), ok bool) {
+func (w *watchSet) register(key datafsm.ItemKey) (changed <-chan struct{}, unregister func(), ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.totalWaiters >= maxLongPolls {
@@ -70,7 +69,7 @@ func (w *watchSet) register(key datafsm.Changed) (changed <-chan struct{}, unreg
 	entry := w.byKey[key]
 	if entry == nil {
 		if w.byKey == nil {
-			w.byKey = map[datafsm.Changed]*itemWatch{}
+			w.byKey = map[datafsm.ItemKey]*itemWatch{}
 		}
 		entry = &itemWatch{changed: make(chan struct{})}
 		w.byKey[key] = entry
@@ -88,7 +87,7 @@ func (w *watchSet) register(key datafsm.Changed) (changed <-chan struct{}, unreg
 	}, true
 }
 
-func (w *watchSet) wake(key datafsm.Changed) {
+func (w *watchSet) wake(key datafsm.ItemKey) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if entry := w.byKey[key]; entry != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // maxSuggestedRetryDelay decides the response to a write that does not fit. If an item expires within this
-// time, the caller is told to retry; otherwise the write is refused for good.
+// time, the caller is told to retry; otherwise the write is refused permanently.
 const maxSuggestedRetryDelay = time.Minute
 
 // PreparedWrite is a validated write. Propose its Command, and pass the result to Response.
@@ -98,7 +98,7 @@ func (r *dataRequest) serveDryRun(readBarrier func() error) error {
 // Response returns the response for the result of w.Command.
 func (w *PreparedWrite) Response(result fsm.Result) *wire.DataResponse {
 	r := w.request
-	r.setETag(result.Index) // for a data command, Index holds the item's ETag
+	r.setETag(result.IssuedID) // for a data command, IssuedID is the item's ETag
 	var err error
 	switch {
 	case result.Code == fsm.OK:
@@ -138,7 +138,7 @@ func (r *dataRequest) writeSuccess(idOrValue string) {
 func errorForResult(result fsm.Result) error {
 	switch {
 	case result.Code == fsm.Stale:
-		return preconditionFailed(result.Index)
+		return preconditionFailed(result.IssuedID)
 	case result.Code == fsm.Conflict:
 		p := problem.FromCode(wire.Code_CODE_CONFLICT, result.Detail)
 		p.Title = "Key/value command failed"

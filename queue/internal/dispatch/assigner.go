@@ -67,7 +67,7 @@ type attemptDeadline struct {
 	*attempt
 }
 
-// queueTimer is a time at which a function's queue must be checked, because a waiting call becomes due or a
+// queueTimer is a time at which a function's queue must be checked, because a delayed call becomes due or a
 // skipped replica becomes usable.
 type queueTimer struct {
 	at time.Time
@@ -134,7 +134,7 @@ func (a *assigner) applyChanges(index uint64, changes []fsm.Change, now time.Tim
 				a.overrideOrLockChangedIndex = index
 			}
 		case fsm.TopicKind:
-			if c.Kind.Kind == job.Kind.Number {
+			if c.KindChange.Kind == job.Kind.Number {
 				a.jobsChangedIndex = index
 			}
 		case fsm.TopicUpload:
@@ -155,7 +155,7 @@ func (a *assigner) onCallChanged(c fsm.Change, now time.Time, isInitialLoad bool
 		a.onAttemptStarted(q, c.Call, now, isInitialLoad)
 		return
 	case fsm.AwaitingCallback:
-		a.onAttemptAwaiting(q, currentAttempt, c.Call, now)
+		a.onAwaitingCallback(q, currentAttempt, c.Call, now)
 		return
 	}
 	if currentAttempt != nil {
@@ -233,9 +233,9 @@ func (a *assigner) onAttemptStarted(q *functionQueue, c fsm.Call, now time.Time,
 	att.session.send(outboundItem{grant: att})
 }
 
-// onAttemptAwaiting handles a call whose function responded with 202. The call keeps its concurrency slot but
+// onAwaitingCallback handles a call whose function responded with 202. The call keeps its concurrency slot but
 // no longer belongs to a session.
-func (a *assigner) onAttemptAwaiting(q *functionQueue, att *attempt, c fsm.Call, now time.Time) {
+func (a *assigner) onAwaitingCallback(q *functionQueue, att *attempt, c fsm.Call, now time.Time) {
 	if att == nil {
 		att = &attempt{functionQueue: q, spec: q.Spec, holdsSlot: true}
 		if att.spec == nil {
@@ -482,7 +482,7 @@ func (a *assigner) recheckWallClock(now time.Time) {
 	a.expireCalls(now)
 }
 
-// promoteDueCalls makes the waiting calls that have become due eligible for a grant, and sets a timer for the
+// promoteDueCalls makes the delayed calls that have become due eligible for a grant, and sets a timer for the
 // next one.
 func (a *assigner) promoteDueCalls(q *functionQueue, now time.Time) {
 	nowMs := now.UnixMilli()

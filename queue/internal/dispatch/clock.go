@@ -7,7 +7,7 @@ import (
 	"github.com/slimfaas/slimfaas/queue/internal/raftcmd"
 )
 
-// dueTimeMs returns when a waiting call is due on this leader's clock, in Unix milliseconds.
+// dueTimeMs returns when a delayed call is due on this leader's clock, in Unix milliseconds.
 //
 // If the call was accepted or last attempted in the future, its timestamps come from a clock that was ahead.
 // Its whole delay then starts now, so the call is never early, and is not late by the clock's error. The

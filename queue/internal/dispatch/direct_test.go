@@ -35,7 +35,7 @@ func (fx *fixture) completeReservation(reservation *pendingGrant, grantResult *f
 		fx.assigner.rollBackGrant(reservation, reservation.seq != 0)
 		return nil
 	}
-	return fx.assigner.directGrant(reservation.id, grantResult.Index, fx.now)
+	return fx.assigner.directGrant(reservation.id, grantResult.IssuedID, fx.now)
 }
 
 // proposalFault selects how the proposal of an Accept and its Grant goes wrong.

@@ -41,10 +41,10 @@ const (
 	maxDropsPerCommand = 10_000
 )
 
-// Log is the part of the Raft node that the dispatcher uses.
-type Log interface {
+// RaftNode is the part of the Raft node that the dispatcher uses.
+type RaftNode interface {
 	// Propose commits commands and returns their results and log index. It returns within a few seconds. By
-	// then, Dispatcher.Changed has been called for everything that was committed.
+	// then, Dispatcher.OnApplied has been called for everything that was committed.
 	Propose(ctx context.Context, commands []raftcmd.Command) ([]fsm.Result, uint64, error)
 	// View calls read with the state machine, which does not change during the call.
 	View(read func(*fsm.Machine))
@@ -70,12 +70,12 @@ type Bus interface {
 
 // Config holds the dependencies and settings of a Dispatcher.
 type Config struct {
-	Node   string
-	Log    Log
-	Table  Table
-	Names  *naming.Resolver
-	Bus    Bus
-	Limits Limits
+	NodeName string
+	Raft     RaftNode
+	Table    Table
+	Names    *naming.Resolver
+	Bus      Bus
+	Limits   Limits
 	// CheckResponseQuota returns the reason why a response of the given size cannot be retained for the call,
 	// or "" if it can. If it is nil, there is no quota.
 	CheckResponseQuota func(m *fsm.Machine, c fsm.Call, bytes uint64) string
@@ -92,7 +92,7 @@ type Dispatcher struct {
 	wakeDemandReporter notify.Signal // a call count has reached or left zero
 	wakeHintPublisher  notify.Signal // an override, a lock or a job run has changed
 
-	// mu guards the fields below and the whole assigner. It may be taken inside Log.View, but Log.View must
+	// mu guards the fields below and the whole assigner. It may be taken inside RaftNode.View, but View must
 	// not be called while it is held.
 	mu               sync.Mutex
 	assigner         *assigner // nil while this node is not the leader
@@ -100,7 +100,7 @@ type Dispatcher struct {
 	directGrantCount uint64    // number of first attempts granted in the log entry that accepted the call
 }
 
-// New returns a Dispatcher. The caller must arrange for the Raft node to call Lead and Changed.
+// New returns a Dispatcher. The caller must arrange for the Raft node to call RunAsLeader and OnApplied.
 func New(c Config) *Dispatcher {
 	c.Limits = c.Limits.withDefaults()
 	return &Dispatcher{
@@ -112,11 +112,11 @@ func New(c Config) *Dispatcher {
 // ErrNotLeading means that this node is not the leader, or has not yet applied all entries of earlier terms.
 var ErrNotLeading = errors.New("node does not lead")
 
-// Lead dispatches calls until ctx is cancelled, and returns soon afterwards. The node calls it on becoming
+// RunAsLeader dispatches calls until ctx is cancelled, and returns soon afterwards. The node calls it on becoming
 // leader, with a context that ends when the leadership does.
-func (d *Dispatcher) Lead(ctx context.Context) {
+func (d *Dispatcher) RunAsLeader(ctx context.Context) {
 	var a *assigner
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.config.Names.LoadHomeNamespace(m)
@@ -124,7 +124,7 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 		a.lookupByTableName = d.config.Table.ByTableName
 		d.assigner = a
 	})
-	d.log.Info("dispatching", "term", d.config.Log.Term(), "calls", len(a.attempts), "functions", len(a.queues))
+	d.log.Info("dispatching", "term", d.config.Raft.Term(), "calls", len(a.attempts), "functions", len(a.queues))
 	var wg sync.WaitGroup
 	wg.Go(func() { d.runProposer(ctx, a) })
 	wg.Go(func() { d.runDemandReporter(ctx, a) })
@@ -140,9 +140,9 @@ func (d *Dispatcher) Lead(ctx context.Context) {
 	}
 }
 
-// Changed passes the changes of a log entry to the dispatcher. The node calls it for every entry, in order.
+// OnApplied passes the changes of a log entry to the dispatcher. The node calls it for every entry, in order.
 // It does not block.
-func (d *Dispatcher) Changed(index uint64, changes []fsm.Change) {
+func (d *Dispatcher) OnApplied(index uint64, changes []fsm.Change) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -154,8 +154,8 @@ func (d *Dispatcher) Changed(index uint64, changes []fsm.Change) {
 	}
 }
 
-// FunctionChanged reloads the function with the given stored name from the table.
-func (d *Dispatcher) FunctionChanged(storedName string) {
+// OnFunctionChanged reloads the function with the given stored name from the table.
+func (d *Dispatcher) OnFunctionChanged(storedName string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != nil {
@@ -165,8 +165,8 @@ func (d *Dispatcher) FunctionChanged(storedName string) {
 	}
 }
 
-// TableSynced tells the dispatcher that the function table is complete for the first time.
-func (d *Dispatcher) TableSynced() {
+// OnTableSynced tells the dispatcher that the function table is complete for the first time.
+func (d *Dispatcher) OnTableSynced() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner != nil {
@@ -257,7 +257,7 @@ func (d *Dispatcher) collectBatch(a *assigner) (b batch, nextTickAt time.Time) {
 
 func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 	d.omitResponsesOverQuota(b.commands)
-	results, _, err := d.config.Log.Propose(ctx, b.commands)
+	results, _, err := d.config.Raft.Propose(ctx, b.commands)
 	if err == nil {
 		d.withAssigner(a, func(now time.Time) { a.onBatchCommitted(b, results, now) })
 		d.wakeProposer.Send()
@@ -274,7 +274,7 @@ func (d *Dispatcher) proposeBatch(ctx context.Context, a *assigner, b batch) {
 // runDemandReporter publishes demand until ctx ends. It reports immediately when a count reaches or leaves
 // zero, sends other changes every second, and sends a full report every five seconds.
 func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
-	term := d.config.Log.Term()
+	term := d.config.Raft.Term()
 	var sequence uint64
 	var lastFullReportAt time.Time
 	tick := notify.NewTicker(wire.ReportInterval)
@@ -290,7 +290,7 @@ func (d *Dispatcher) runDemandReporter(ctx context.Context, a *assigner) {
 		d.usePublicNames(demands)
 		for _, r := range splitReport(demands, isFullReport) {
 			sequence++
-			r.Node, r.Term, r.Sequence = d.config.Node, term, sequence
+			r.Node, r.Term, r.Sequence = d.config.NodeName, term, sequence
 			d.publish(wire.SubjectDemand, r)
 		}
 		earliestNextReportAt := time.Now().Add(minReportInterval)
@@ -337,7 +337,7 @@ func (d *Dispatcher) publish(subject string, m proto.Message) {
 }
 
 // Heartbeat keeps a scaler's session alive. live is false if the session has ended or belongs to another
-// incarnation.
+// incarnation (another run of the scaler's process).
 func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -347,9 +347,11 @@ func (d *Dispatcher) Heartbeat(id uint64, incarnation string) (live bool, err er
 	return d.assigner.renewSession(id, incarnation, time.Now()), nil
 }
 
-// Callback returns the command that finishes an attempt according to the function's callback. found is false
+// CommandForCallback returns the command that finishes an attempt according to the function's callback. found is false
 // if the call has no attempt in progress for this function.
-func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error) {
+func (d *Dispatcher) CommandForCallback(
+	id raftcmd.ID, function string, success bool,
+) (f raftcmd.Finish, found bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.assigner == nil {
@@ -359,10 +361,10 @@ func (d *Dispatcher) Callback(id raftcmd.ID, function string, success bool) (f r
 	return f, found, nil
 }
 
-// WorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
+// CommandForWorkerResult returns the command for the status that a worker has reported for a call. If an attempt is in
 // progress, hasAttempt is true and the command finishes that attempt. Otherwise only the command's Outcome is
 // meaningful.
-func (d *Dispatcher) WorkerResult(
+func (d *Dispatcher) CommandForWorkerResult(
 	id raftcmd.ID, function string, status uint32,
 ) (f raftcmd.Finish, hasAttempt bool, err error) {
 	d.mu.Lock()
@@ -386,7 +388,7 @@ func (d *Dispatcher) Demand() (*wire.DemandReport, error) {
 	d.addLongestWaits(demands)
 	d.usePublicNames(demands)
 	return &wire.DemandReport{
-		Node: d.config.Node, Term: d.config.Log.Term(), Full: true, Parts: 1, Functions: demands,
+		Node: d.config.NodeName, Term: d.config.Raft.Term(), Full: true, Parts: 1, Functions: demands,
 	}, nil
 }
 
@@ -422,7 +424,7 @@ func (d *Dispatcher) addLongestWaits(demands []*wire.FunctionDemand) {
 	if !slices.ContainsFunc(demands, func(f *wire.FunctionDemand) bool { return f.GetQueued()+f.GetWaiting() > 0 }) {
 		return
 	}
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if d.assigner == nil {

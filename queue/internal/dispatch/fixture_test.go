@@ -76,7 +76,7 @@ func (fx *fixture) acceptCallWithOptions(name string, options raftcmd.AcceptOpti
 // stream to it.
 func (fx *fixture) connectEdge(name string, capacity uint32) *session {
 	r := fx.commit(raftcmd.OpenSession{Name: name, Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE)})
-	s := fx.assigner.sessions[r[0].Index]
+	s := fx.assigner.sessions[r[0].IssuedID]
 	fx.assigner.attachStream(s, &wire.Hello{Capacity: &wire.Capacity{MaxHeld: capacity}}, "queue-0", fx.now)
 	return s
 }

@@ -85,9 +85,9 @@ func (c *callCounts) counterFor(s fsm.State) *uint64 {
 func newFunctionQueue(name string) *functionQueue {
 	return &functionQueue{
 		Function: Function{Name: name},
-		dueCalls: priority.New(func(a, throttle queuedCall) bool { return a.seq < throttle.seq }),
-		delayedCalls: priority.New(func(a, throttle delayedCall) bool {
-			return a.dueAtMs < throttle.dueAtMs || a.dueAtMs == throttle.dueAtMs && a.seq < throttle.seq
+		dueCalls: priority.New(func(a, b queuedCall) bool { return a.seq < b.seq }),
+		delayedCalls: priority.New(func(a, b delayedCall) bool {
+			return a.dueAtMs < b.dueAtMs || a.dueAtMs == b.dueAtMs && a.seq < b.seq
 		}),
 		cancelledSeqs:    map[uint64]struct{}{},
 		slotsByReplica:   map[string]int{},

@@ -17,7 +17,7 @@ func TestScalersAreNotifiedOfReleasedLock(t *testing.T) {
 	} {
 		fx := newFixture(t)
 		openSession := raftcmd.OpenSession{Name: "s", Incarnation: "i", Kind: uint8(wire.SessionKind_SESSION_KIND_SCALER)}
-		session := fx.commit(openSession)[0].Index
+		session := fx.commit(openSession)[0].IssuedID
 		fx.commit(raftcmd.AcquireLock{Lock: "l", Session: session})
 		if fx.assigner.overrideOrLockChangedIndex != 0 {
 			t.Error("scalers are notified of an acquired lock")

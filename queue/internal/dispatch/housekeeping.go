@@ -35,7 +35,7 @@ func (d *Dispatcher) runHousekeeping(ctx context.Context, a *assigner) {
 // OrphanedCallTimeout.
 func (d *Dispatcher) expireOrphans(a *assigner) {
 	var candidates []queuedCall
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		d.withAssigner(a, func(now time.Time) {
 			a.postponeOrphans(func(storedName string) bool { return d.config.Names.IsUnwatched(m, storedName) }, now)
 			candidates = a.findOrphans(now)
@@ -46,7 +46,7 @@ func (d *Dispatcher) expireOrphans(a *assigner) {
 	}
 	cutoffMs := time.Now().Add(-d.config.Limits.OrphanedCallTimeout).UnixMilli()
 	expiredIDs := map[raftcmd.ID]bool{}
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		for _, candidate := range candidates {
 			if c, ok := m.Call(candidate.id); ok && c.EnqueuedUnixMs <= cutoffMs {
 				expiredIDs[candidate.id] = true
@@ -69,11 +69,11 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 		Limit:                maxDropsPerCommand,
 	}
 	hasGarbage := false
-	d.config.Log.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(cmd) })
+	d.config.Raft.View(func(m *fsm.Machine) { hasGarbage = m.HasGarbage(cmd) })
 	if !hasGarbage {
 		return false
 	}
-	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{cmd})
+	results, _, err := d.config.Raft.Propose(ctx, []raftcmd.Command{cmd})
 	if err != nil {
 		d.log.Debug("garbage collection failed, will retry", "err", err)
 		return false
@@ -85,11 +85,11 @@ func (d *Dispatcher) collectGarbage(ctx context.Context) (hasMore bool) {
 // hasMore is true if it should be called again.
 func (d *Dispatcher) cleanUpKinds(ctx context.Context) (hasMore bool) {
 	var commands []raftcmd.Command
-	d.config.Log.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
+	d.config.Raft.View(func(m *fsm.Machine) { commands = m.CleanupCommands(time.Now().UnixMilli()) })
 	if len(commands) == 0 {
 		return false
 	}
-	results, _, err := d.config.Log.Propose(ctx, commands)
+	results, _, err := d.config.Raft.Propose(ctx, commands)
 	if err != nil {
 		d.log.Debug("cleanup of expired kind records failed, will retry", "err", err)
 		return false
@@ -122,14 +122,14 @@ func (d *Dispatcher) trimDeadLetters(ctx context.Context) {
 func (d *Dispatcher) purgeExcessDeadLetters(ctx context.Context) (function string, count uint64) {
 	cmd := raftcmd.Purge{DeadLetterSelector: raftcmd.DeadLetterSelector{MaxFinishOrder: math.MaxUint64}}
 	var excess uint64
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		cmd.Function, excess = m.ExcessDeadLetters(d.config.Limits.MaxDeadLettersPerFunction, d.config.Limits.MaxDeadLetters)
 	})
 	if excess == 0 {
 		return "", 0
 	}
 	cmd.Limit = uint32(min(excess, maxDropsPerCommand))
-	results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{cmd})
+	results, _, err := d.config.Raft.Propose(ctx, []raftcmd.Command{cmd})
 	if err != nil {
 		d.log.Debug("purging dead letters failed, will retry", "fn", cmd.Function, "err", err)
 		return "", 0

@@ -49,7 +49,7 @@ func (d *Dispatcher) CompleteReservation(r *Reservation, grantResult *fsm.Result
 			r.assigner.rollBackGrant(r.pendingGrant, r.seq != 0)
 			return
 		}
-		grant = r.assigner.directGrant(r.id, grantResult.Index, now)
+		grant = r.assigner.directGrant(r.id, grantResult.IssuedID, now)
 		if grant != nil {
 			d.directGrantCount++
 		}

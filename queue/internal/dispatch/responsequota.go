@@ -20,7 +20,7 @@ func (d *Dispatcher) omitResponsesOverQuota(commands []raftcmd.Command) {
 		}
 		batchResponseBytes += uint64(len(finish.Response))
 		var reason string
-		d.config.Log.View(func(m *fsm.Machine) {
+		d.config.Raft.View(func(m *fsm.Machine) {
 			if call, exists := m.Call(finish.ID); exists {
 				reason = d.config.CheckResponseQuota(m, call, batchResponseBytes)
 			}

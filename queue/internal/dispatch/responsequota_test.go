@@ -25,7 +25,7 @@ func TestResponseOverQuotaIsReplacedByReason(t *testing.T) {
 	t.Parallel()
 	fx := newFixture(t)
 	first, second, third := fx.acceptCall("f"), fx.acceptCall("f"), fx.acceptCall("f")
-	d := New(Config{Log: readOnlyLog{fx.machine}, CheckResponseQuota: func(
+	d := New(Config{Raft: readOnlyLog{fx.machine}, CheckResponseQuota: func(
 		_ *fsm.Machine, c fsm.Call, bytes uint64,
 	) string {
 		if c.Function == "f" && bytes > 15 {

@@ -48,7 +48,8 @@ func (a *assigner) removeSession(s *session, now time.Time) {
 	}
 }
 
-// findSession returns the live session with the given name and incarnation, or nil.
+// findSession returns the live session with the given name and incarnation (the ID of one run of the
+// process), or nil.
 func (a *assigner) findSession(name, incarnation string) *session {
 	for _, s := range a.sessions {
 		if s.Name == name && s.Incarnation == incarnation && !s.isExpiring {
@@ -188,10 +189,10 @@ func (a *assigner) reconcileGrants(s *session, edgeGrants []*wire.Held, now time
 	}
 }
 
-// handleResult handles the result of an attempt from an edge. isFromFuture is true if the attempt's fencing
-// token, a log index, is newer than anything this node has applied, so that the node cannot evaluate the
-// result.
-func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.Time) (isFromFuture bool) {
+// handleResult handles the result of an attempt from an edge. isFenceUnapplied is true if the attempt's
+// fencing token, a log index, is newer than anything this node has applied, so that the node cannot evaluate
+// the result.
+func (a *assigner) handleResult(s *session, reported *wire.TryResult, now time.Time) (isFenceUnapplied bool) {
 	id, ok := parseCallID(reported.GetId())
 	if !ok {
 		return false

@@ -24,8 +24,9 @@ var ErrInvalidHello = errors.New(
 	"stream must begin with a hello that has name and incarnation, of at most 253 bytes each")
 
 // Deliver serves the delivery stream of one edge until the stream, the edge's session or this node's
-// leadership ends. The edge sends wire.DeliverUp messages and receives wire.DeliverDown messages. abort must
-// unblock any pending receive or send. It is called once, when an attached stream ends.
+// leadership ends. In the wire protocol, DeliverUp is any message from the edge to the queue, and DeliverDown
+// any message from the queue to the edge. abort must unblock any pending receive or send. It is called once,
+// when an attached stream ends.
 func (d *Dispatcher) Deliver(
 	ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
 ) error {
@@ -43,6 +44,7 @@ func (d *Dispatcher) Deliver(
 		d.log.Debug("stream refused", "edge", hello.GetName(), "err", err)
 		return d.sendRedirect(send)
 	}
+	// Held lists the attempts that the edge still has in progress from an earlier stream.
 	d.log.Info("edge attached", "edge", s.Name, "session", s.ID, "holds", len(hello.GetHeld()))
 	writerDone := make(chan struct{})
 	var wg sync.WaitGroup
@@ -101,7 +103,7 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 		if d.isNonEdgeSession(hello.GetName()) {
 			return nil, nil, nil, errors.New("name is in use by a live session that is not an edge's")
 		}
-		results, _, err := d.config.Log.Propose(ctx, []raftcmd.Command{raftcmd.OpenSession{
+		results, _, err := d.config.Raft.Propose(ctx, []raftcmd.Command{raftcmd.OpenSession{
 			Name: hello.GetName(), Incarnation: hello.GetIncarnation(), Kind: uint8(wire.SessionKind_SESSION_KIND_EDGE),
 			Address: hello.GetAddress(),
 		}})
@@ -111,13 +113,13 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 		if results[0].Code != fsm.OK {
 			return nil, nil, nil, fmt.Errorf("opening the session: %s", results[0].Detail)
 		}
-		id = results[0].Index
+		id = results[0].IssuedID
 	}
 	var stream *edgeStream
 	d.withAssigner(a, func(now time.Time) {
 		s = a.sessions[id]
 		if s != nil && !s.isExpiring && !d.draining {
-			stream = a.attachStream(s, hello, d.config.Node, now)
+			stream = a.attachStream(s, hello, d.config.NodeName, now)
 		}
 	})
 	if stream == nil {
@@ -130,7 +132,7 @@ func (d *Dispatcher) attachEdge(ctx context.Context, hello *wire.Hello) (*assign
 // isNonEdgeSession reports whether a live session that is not an edge's has this name. Opening an edge
 // session with the name would end that session.
 func (d *Dispatcher) isNonEdgeSession(name string) (isNonEdge bool) {
-	d.config.Log.View(func(m *fsm.Machine) {
+	d.config.Raft.View(func(m *fsm.Machine) {
 		s, ok := m.SessionNamed(name)
 		isNonEdge = ok && !s.Expired && s.Kind != uint8(wire.SessionKind_SESSION_KIND_EDGE)
 	})
@@ -212,7 +214,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 		d.wakeProposer.Send()
 		return nil
 	}
-	payload, err := d.config.Log.Payload(att.Seq)
+	payload, err := d.config.Raft.Payload(att.Seq)
 	if err != nil {
 		d.log.Error("reading call payload failed, releasing the call", "fn", att.Function, "id", att.ID.String(), "err", err)
 		d.withAssigner(a, func(now time.Time) {
@@ -226,6 +228,7 @@ func (d *Dispatcher) sendGrant(a *assigner, att *attempt, send func(*wire.Delive
 	firstFrame := payload[:min(len(payload), wire.MaxFrame)]
 	grant := &wire.Grant{
 		Id: att.ID[:], Function: function, Workload: workload, Fence: att.Fence, Replica: att.Replica,
+		// DeadlineMs is the attempt's timeout, a duration and not a point in time.
 		DeadlineMs: uint64(timeout.Milliseconds()), TryNumber: att.Attempts, MaxTries: max(att.MaxAttempts, att.Attempts),
 		Payload: firstFrame, Size: uint64(len(payload)), KeepResult: att.RetainResponse,
 	}

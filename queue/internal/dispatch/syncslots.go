@@ -109,12 +109,12 @@ func (s *syncSlots) applyReport(session uint64, report *wire.SlotReport, isIniti
 			if held, wanted := min(p.GetHeld(), slots.MaxSlots), min(p.GetWanted(), slots.MaxSlots); isInitial {
 				pool.ResetShare(session, held, wanted)
 			} else {
-				pool.Report(session, held, wanted, appliedVersion)
+				pool.RecordReport(session, held, wanted, appliedVersion)
 			}
 		}
 		for key, pool := range pools {
 			if _, ok := reportedPools[key]; !ok {
-				pool.Report(session, 0, 0, appliedVersion)
+				pool.RecordReport(session, 0, 0, appliedVersion)
 			}
 		}
 		s.dropEmptyPools(f.GetFunction())

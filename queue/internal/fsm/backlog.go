@@ -10,7 +10,7 @@ import (
 // backlog is a compact store, in order of acceptance, for calls that have not changed since they were
 // accepted. A million such calls must fit in memory, so each takes only 40 bytes in a chunk, which the
 // garbage collector does not scan, and about 13 bytes in the index. A call that changes moves to
-// Machine.calls permanently.
+// Machine.callsOutsideBacklog permanently.
 //
 // The position of a call is its chunk number times chunkSize plus its offset in the chunk.
 type backlog struct {
@@ -39,8 +39,8 @@ type compactCall struct {
 	sizeAndExternalBit uint32 // payload size, combined with externalBit
 }
 
-// externalBit is set in compactCall.size for a call from an external caller. No payload is large enough to
-// need this bit.
+// externalBit is set in compactCall.sizeAndExternalBit for a call from an external caller. No payload is
+// large enough to need this bit.
 const externalBit = 1 << 31
 
 func (c *compactCall) isExternal() bool { return c.sizeAndExternalBit&externalBit != 0 }
@@ -122,7 +122,7 @@ func (b *backlog) all() iter.Seq[*compactCall] {
 
 // hasCall reports whether a call with this ID exists, in the backlog or elsewhere.
 func (m *Machine) hasCall(id raftcmd.ID) bool {
-	if _, ok := m.calls[id]; ok {
+	if _, ok := m.callsOutsideBacklog[id]; ok {
 		return true
 	}
 	_, ok := m.backlog.find(id)
@@ -132,7 +132,7 @@ func (m *Machine) hasCall(id raftcmd.ID) bool {
 // findForUpdate returns a call that is about to change. It first moves the call out of the backlog if
 // necessary.
 func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
-	if c, ok := m.calls[id]; ok {
+	if c, ok := m.callsOutsideBacklog[id]; ok {
 		return c, true
 	}
 	position, ok := m.backlog.find(id)
@@ -141,8 +141,8 @@ func (m *Machine) findForUpdate(id raftcmd.ID) (*call, bool) {
 	}
 	c := m.expandCall(m.backlog.remove(position))
 	c.storedHash = recordHash(BucketCall, numberKey(c.seq), encodeCall(c))
-	m.calls[id] = c
-	m.unfinishedCalls.push(c)
+	m.callsOutsideBacklog[id] = c
+	m.unfinishedOutsideBacklog.push(c)
 	return c, true
 }
 
@@ -161,8 +161,8 @@ func (m *Machine) moveToBacklog(c *call) {
 	if c.seq <= m.backlog.lastSeq || !c.isCompactable() {
 		return
 	}
-	delete(m.calls, c.id)
-	m.unfinishedCalls.remove(c)
+	delete(m.callsOutsideBacklog, c.id)
+	m.unfinishedOutsideBacklog.remove(c)
 	size := c.payloadSize
 	if c.isExternal {
 		size |= externalBit

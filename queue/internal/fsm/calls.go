@@ -41,8 +41,8 @@ func (a *applier) acceptCall(cmd raftcmd.Accept) Result {
 	newCall.enqueuedAtMs = a.nowMs
 	newCall.payloadSize = uint32(len(cmd.Payload))
 	newCall.isExternal = cmd.External
-	a.calls[cmd.ID] = newCall
-	a.unfinishedCalls.push(newCall)
+	a.callsOutsideBacklog[cmd.ID] = newCall
+	a.unfinishedOutsideBacklog.push(newCall)
 	newCall.function.counters.Accepted++
 	payload := cmd.Payload
 	if payload == nil {
@@ -93,7 +93,7 @@ func (a *applier) grantAttempt(cmd raftcmd.Grant) Result {
 	target.maxAttempts = cmd.MaxAttempts
 	target.startedAtMs = a.nowMs
 	a.setCallState(target, Running)
-	return Result{Index: a.entryIndex}
+	return Result{IssuedID: a.entryIndex}
 }
 
 func (a *applier) finishAttempt(cmd raftcmd.Finish) Result {
@@ -183,7 +183,7 @@ func (a *applier) finishCall(c *call, state State) {
 	c.finishedAtMs = a.nowMs
 	a.Machine.lastFinishOrder++
 	c.finishOrder = a.lastFinishOrder
-	a.unfinishedCalls.remove(c)
+	a.unfinishedOutsideBacklog.remove(c)
 	if state != Dead {
 		a.removePayload(c)
 	}

@@ -15,16 +15,17 @@ type callState struct {
 	totalUsage    Usage // of all calls
 	externalUsage Usage // of calls from external callers without an API key
 
-	backlog           backlog              // calls unchanged since they were accepted
-	calls             map[raftcmd.ID]*call // all other calls
-	functions         map[string]*function
-	functionsByNumber []*function // indexed by function.number
-	// Each call in calls is also in exactly one of these: unfinishedCalls (unordered), finishedCalls (in
-	// finish order), callsByResponseExpiry (finished calls whose response is still retained), or its
-	// function's deadLetters (in finish order).
-	unfinishedCalls, finishedCalls callList
-	callsByResponseExpiry          priority.Heap[*call]
-	deadLetterCount                int // across all functions
+	// compact storage for the queued calls that have not changed since they were accepted
+	backlog             backlog
+	callsOutsideBacklog map[raftcmd.ID]*call // all other calls
+	functions           map[string]*function
+	functionsByNumber   []*function // indexed by function.number
+	// Each call in callsOutsideBacklog is also in exactly one of these: unfinishedOutsideBacklog (unordered),
+	// finishedCalls (in finish order), callsByResponseExpiry (finished calls whose response is still
+	// retained), or its function's deadLetters (in finish order).
+	unfinishedOutsideBacklog, finishedCalls callList
+	callsByResponseExpiry                   priority.Heap[*call]
+	deadLetterCount                         int // across all functions
 
 	uploads     map[raftcmd.ID]*upload
 	uploadBytes uint64 // total size of uploads
@@ -41,7 +42,7 @@ type callState struct {
 func newCallState() callState {
 	return callState{
 		backlog:               backlog{positionByID: newIDTable()},
-		calls:                 make(map[raftcmd.ID]*call),
+		callsOutsideBacklog:   make(map[raftcmd.ID]*call),
 		callsByResponseExpiry: priority.New(responseExpiresBefore),
 		uploads:               make(map[raftcmd.ID]*upload),
 		idempotencyKeys:       make(map[keyDigest]keyRecord),
@@ -169,7 +170,7 @@ func (m *Machine) loadCall(op Op) error {
 		return err
 	}
 	m.updateCallHash(c, op.Key, op.Value)
-	m.calls[c.id] = c
+	m.callsOutsideBacklog[c.id] = c
 	if !c.state.isUnfinished() {
 		if c.state == Dead { // dead letters keep their payload, other finished calls do not
 			m.addRequestUsage(c)
@@ -180,7 +181,7 @@ func (m *Machine) loadCall(op Op) error {
 	c.function.counters.countTransition(0, c.state)
 	m.updateCallUsage(c, 0, c.state)
 	m.addRequestUsage(c)
-	m.unfinishedCalls.push(c)
+	m.unfinishedOutsideBacklog.push(c)
 	m.moveToBacklog(c)
 	return nil
 }

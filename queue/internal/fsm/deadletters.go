@@ -13,7 +13,7 @@ func (a *applier) redriveDeadLetters(cmd raftcmd.Redrive) Result {
 		if c.extras != nil {
 			c.extras.expiresAtMs = 0 // otherwise the call would expire again at once
 		}
-		a.unfinishedCalls.push(c)
+		a.unfinishedOutsideBacklog.push(c)
 		c.function.counters.Redriven++
 		a.setCallState(c, Queued)
 	})
@@ -32,7 +32,7 @@ func (a *applier) forEachDeadLetter(selector raftcmd.DeadLetterSelector, remove 
 		return Result{}
 	}
 	if selector.ID != (raftcmd.ID{}) {
-		c := a.calls[selector.ID]
+		c := a.callsOutsideBacklog[selector.ID]
 		if c == nil || c.function != f || c.state != Dead {
 			return Result{}
 		}

@@ -18,8 +18,8 @@ func (m *Machine) forEachRecord(yield func(Op) error) error {
 		add(BucketMeta, metaKeyInstallation, []byte(m.installationID))
 	}
 	add(BucketMeta, metaKeyState, m.encodeMetadata())
-	calls := make([]*call, 0, len(m.calls)+m.backlog.callCount)
-	for _, c := range m.calls {
+	calls := make([]*call, 0, len(m.callsOutsideBacklog)+m.backlog.callCount)
+	for _, c := range m.callsOutsideBacklog {
 		calls = append(calls, c)
 	}
 	for compact := range m.backlog.all() {

@@ -4,7 +4,7 @@
 //
 // The machine tracks async calls, the sessions of edges and scalers, locks, uploads and idempotency keys. A
 // dead letter is a call that failed permanently and is kept so that an operator can redrive (requeue) or
-// purge it. Other replicated state is plugged in as a Kind.
+// purge it. Other replicated state is plugged in as a Kind (a pluggable state machine, such as that of jobs).
 //
 // The package is deterministic, so that all nodes reach the same state: it reads no clock, does no I/O,
 // starts no goroutines, and never lets map iteration order affect its output.
@@ -27,9 +27,9 @@ const (
 
 // Result is the outcome of a command.
 type Result struct {
-	Code   Code
-	Detail string
-	Index  uint64 // the session ID, lock token or fencing token that was issued; otherwise 0
+	Code     Code
+	Detail   string
+	IssuedID uint64 // the session ID, lock token, fencing token or ETag that the command issued; otherwise 0
 	// IsDuplicate reports that the command had already taken effect: the ID or idempotency key of an Accept
 	// was known, the call was already awaiting its callback, the session was already open, or the lock was
 	// already held.
@@ -56,9 +56,9 @@ const (
 	BucketOverride       // function → replica count set by an operator
 	BucketIdempotencyKey // digest of function and idempotency key → key record
 	BucketUpload         // id → upload record
-	BucketKind           // kind number and key → a record of a Kind; the bucket is created on first use
+	BucketKindRecords    // Kind.Number and key → a record of a pluggable state machine; created on first use
 
-	NumBuckets = int(BucketKind) + 1 // number of buckets
+	NumBuckets = int(BucketKindRecords) + 1 // number of buckets
 )
 
 // Op is a store operation. It writes Value under Key, or deletes the key if Value is nil. All operations of
@@ -108,7 +108,7 @@ type Call struct {
 	LastStatus        uint32
 	LastError         string
 	Session           uint64 // ID of the delivering edge's session; set while Running
-	// fencing token of the attempt; set while Running or AwaitingCallback
+	// Fence is the fencing token of the attempt. It is set while Running or AwaitingCallback.
 	Fence                 uint64
 	Replica               string // set while Running or AwaitingCallback
 	PayloadSize           uint32 // payload size in bytes, excluding Body
@@ -131,6 +131,7 @@ const (
 	TopicOverride
 	TopicInstallation
 	TopicUpload
+	// TopicKind is a change inside a pluggable state machine (a Kind).
 	TopicKind
 )
 
@@ -142,20 +143,22 @@ type Change struct {
 	Call          Call  // TopicCall
 	PreviousState State // TopicCall: the previous state, or 0 for a new call
 
-	Session  *Session    // TopicSession
-	Lock     *Lock       // TopicLock; its Session is 0 if the lock was released
-	Override *Override   // TopicOverride; its Replicas is negative if the override was removed
-	Upload   *Upload     // TopicUpload
-	Kind     *KindChange // TopicKind
+	Session    *Session    // TopicSession
+	Lock       *Lock       // TopicLock; its Session is 0 if the lock was released
+	Override   *Override   // TopicOverride; its Replicas is negative if the override was removed
+	Upload     *Upload     // TopicUpload
+	KindChange *KindChange // TopicKind
 }
 
 // Session is the session of an edge or a scaler. It is live until it is closed or expires. A closed session
 // is dropped immediately, whereas an expired one is kept for a while with Expired set.
 type Session struct {
-	ID          uint64 // log index of the opening entry, or the next free number if that is taken
+	// ID is the log index of the opening entry, or the last issued ID plus one if that is higher, because one
+	// entry may open several sessions.
+	ID          uint64
 	Name        string
 	Incarnation string // distinguishes restarts of a process that keeps its name
-	Kind        uint8  // wire.SessionKind
+	Kind        uint8  // edge or scaler, as a wire.SessionKind
 	Address     string
 	Expired     bool
 	Ended       bool  // set only in a Change: closed, expired or replaced by another incarnation
@@ -166,7 +169,7 @@ type Session struct {
 type Lock struct {
 	Name    string
 	Session uint64 // 0 in a Change that reports a release
-	Token   uint64 // fencing token that increases across all locks; issued like Session.ID
+	Token   uint64 // fencing token; drawn from the same increasing sequence as Session.ID
 }
 
 // Override is a replica count that an operator has set for a function.
@@ -182,7 +185,8 @@ type Override struct {
 // Accepted + Redriven = Succeeded + Dead + Cancelled + Queued + Running + Awaiting + Waiting
 type Counters struct {
 	Accepted, Redriven, Succeeded, Dead, Cancelled uint64 // Redriven counts dead letters that were requeued
-	// Awaiting counts the calls in state AwaitingCallback, and Waiting those in state Delayed.
+	// Awaiting counts the calls that await the function's callback (state AwaitingCallback). Waiting counts
+	// those that are scheduled for later or back off before a retry (state Delayed).
 	Queued, Running, Awaiting, Waiting uint64
 }
 

@@ -98,7 +98,7 @@ func (a *applier) dropCall(c *call) {
 		a.finishedCalls.remove(c)
 	}
 	a.dropResponse(c)
-	delete(a.calls, c.id)
+	delete(a.callsOutsideBacklog, c.id)
 	a.updateCallHash(c, nil, nil)
 	c.isDropped = true
 	a.deleteRecord(BucketCall, numberKey(c.seq))

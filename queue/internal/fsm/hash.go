@@ -38,7 +38,7 @@ func (m *Machine) updateHash(bucket Bucket, key, value []byte) {
 		bucket == BucketMeta && string(key) == string(metaKeyState) {
 		return
 	}
-	if bucket == BucketKind && len(key) > 0 && m.kindByNumber(key[0]).suppliesRemovedValues {
+	if bucket == BucketKindRecords && len(key) > 0 && m.kindByNumber(key[0]).suppliesRemovedValues {
 		if value != nil { // Entry.Remove has already subtracted the hash of a deleted record
 			m.recordHashSum += recordHash(bucket, key, value)
 		}

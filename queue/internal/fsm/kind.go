@@ -78,11 +78,11 @@ func (e *Entry) NowUnixMs() int64 { return e.applier.nowMs }
 
 // Put stores a record. Key and value are copied. Keys are private to the kind.
 func (e *Entry) Put(key, value []byte) {
-	e.applier.putRecord(BucketKind, e.storeKey(key), append([]byte{}, value...))
+	e.applier.putRecord(BucketKindRecords, e.storeKey(key), append([]byte{}, value...))
 }
 
 // Delete removes a record, if present.
-func (e *Entry) Delete(key []byte) { e.applier.deleteRecord(BucketKind, e.storeKey(key)) }
+func (e *Entry) Delete(key []byte) { e.applier.deleteRecord(BucketKindRecords, e.storeKey(key)) }
 
 // Add stores a record under a key that is not in use. Kinds that set SuppliesRemovedValues use it instead of
 // Put.
@@ -90,7 +90,7 @@ func (e *Entry) Add(key, value []byte) { e.Put(key, value) }
 
 // Remove removes the record that Add has stored with this key and this value.
 func (e *Entry) Remove(key, value []byte) {
-	e.applier.Machine.recordHashSum -= recordHash(BucketKind, e.storeKey(key), value)
+	e.applier.Machine.recordHashSum -= recordHash(BucketKindRecords, e.storeKey(key), value)
 	e.Delete(key)
 }
 
@@ -101,7 +101,7 @@ func (e *Entry) NextSeq() uint64 {
 }
 
 // PutPart stores one part of a large value under a sequence number from NextSeq. It can be read with
-// raftnode.Node.Part. The machine takes ownership of part.
+// raftnode.Node.BodyPart. The machine takes ownership of part.
 func (e *Entry) PutPart(seq uint64, number uint32, part []byte) {
 	e.applier.putRecord(BucketPayload, PartKey(seq, number), part)
 }
@@ -135,7 +135,9 @@ func (e *Entry) ClaimKey(c raftcmd.Accept) *Result { return e.applier.claimKey(c
 
 // Notify sends event to the machine's watchers once the entry has been applied.
 func (e *Entry) Notify(event any) {
-	e.applier.changes = append(e.applier.changes, Change{Topic: TopicKind, Kind: &KindChange{Kind: e.kind, Event: event}})
+	e.applier.changes = append(e.applier.changes, Change{
+		Topic: TopicKind, KindChange: &KindChange{Kind: e.kind, Event: event},
+	})
 }
 
 // kindInstance holds the state of a registered kind. The zero value stands for an unknown kind.
@@ -190,7 +192,7 @@ func applyKindCommand(a *applier, c raftcmd.Command) (r Result, handled bool) {
 }
 
 func loadKindRecord(m *Machine, o Op) (handled bool, err error) {
-	if o.Bucket != BucketKind {
+	if o.Bucket != BucketKindRecords {
 		return false, nil
 	}
 	if len(o.Key) == 0 {

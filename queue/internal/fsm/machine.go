@@ -136,8 +136,8 @@ func (a *applier) deleteRecord(b Bucket, key []byte) {
 	a.ops = append(a.ops, Op{Bucket: b, Key: key})
 }
 
-// issueToken returns a new session ID or lock token. It is the entry's index or, if that has already been
-// issued, the next free number.
+// issueToken returns a new session ID or lock token. It is normally the entry's log index. One entry may
+// issue several tokens, so it is the previous token plus one if that is higher.
 func (a *applier) issueToken() uint64 {
 	a.Machine.lastToken = max(a.entryIndex, a.Machine.lastToken+1)
 	return a.Machine.lastToken

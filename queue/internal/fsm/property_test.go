@@ -235,7 +235,7 @@ func checkUsage(m *Machine, store memStore) error {
 	for c := range m.DeadLetters() {
 		add(c.Function, c.External, Usage{Bytes: bytesOf(c)})
 	}
-	for _, c := range m.calls {
+	for _, c := range m.callsOutsideBacklog {
 		if x := c.extras; x != nil && x.responseSeq != 0 {
 			n := uint64(len(store[BucketPayload][string(numberKey(x.responseSeq))]))
 			add(c.function.name, c.isExternal, Usage{Bytes: n, ResponseBytes: n})
@@ -377,7 +377,8 @@ func checkInvariants(m *Machine, store memStore) error {
 		}
 	}
 	unfinished, finished, dead := m.CallCounts()
-	if unfinished+finished+dead != len(m.calls)+m.backlog.callCount || unfinished+finished+dead != len(store[BucketCall]) {
+	if unfinished+finished+dead != len(m.callsOutsideBacklog)+m.backlog.callCount ||
+		unfinished+finished+dead != len(store[BucketCall]) {
 		return errors.New("lists, index and store do not hold the same calls")
 	}
 	if len(m.idempotencyKeys) != m.keysByExpiry.Len() || len(m.idempotencyKeys) != len(store[BucketIdempotencyKey]) {

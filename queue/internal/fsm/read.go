@@ -17,9 +17,9 @@ func (m *Machine) NowUnixMs() int64 { return m.nowMs }
 // InstallationID returns the ID of this installation. It is empty until the first leader sets it.
 func (m *Machine) InstallationID() string { return m.installationID }
 
-// Call returns the call with the given ID, if it is unfinished or still in the history.
+// Call returns the call with the given ID, if it is unfinished, or has finished and is still retained.
 func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
-	if c, ok := m.calls[id]; ok {
+	if c, ok := m.callsOutsideBacklog[id]; ok {
 		return c.toCall(), true
 	}
 	position, ok := m.backlog.find(id)
@@ -32,9 +32,11 @@ func (m *Machine) Call(id raftcmd.ID) (Call, bool) {
 // UnfinishedCalls yields the calls that are Queued, Running, AwaitingCallback or Delayed, in order of
 // acceptance.
 func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
+	// Merge the two places where unfinished calls are kept: the backlog, which holds untouched queued calls
+	// in compact form and in order, and an unordered list of all the others.
 	return func(yield func(Call) bool) {
-		outsideBacklog := make([]*call, 0, m.unfinishedCalls.length)
-		for c := m.unfinishedCalls.first; c != nil; c = c.next {
+		outsideBacklog := make([]*call, 0, m.unfinishedOutsideBacklog.length)
+		for c := m.unfinishedOutsideBacklog.first; c != nil; c = c.next {
 			outsideBacklog = append(outsideBacklog, c)
 		}
 		slices.SortFunc(outsideBacklog, func(a, b *call) int { return cmp.Compare(a.seq, b.seq) })
@@ -57,12 +59,11 @@ func (m *Machine) UnfinishedCalls() iter.Seq[Call] {
 	}
 }
 
-// ExcessDeadLetters returns the function that should drop dead letters next, and how many. It picks the
-// function that has the most. If that function exceeds maxPerFunction, excess is the difference. Otherwise,
-// if all functions together exceed maxTotal, excess is at most the difference between its count and the
-// second highest count, but at least 1.
-//
-// A limit of 0 means no limit. The name is empty if neither limit is exceeded.
+// ExcessDeadLetters returns the function that has the most dead letters, and how many of them to delete next.
+// If that function exceeds maxPerFunction, excess is the amount over that limit. Otherwise it is the amount
+// by which all functions together exceed maxTotal, capped so that the function is trimmed only down to the
+// next largest one (but by at least 1). A limit of 0 means no limit. The name is empty if neither limit is
+// exceeded.
 func (m *Machine) ExcessDeadLetters(maxPerFunction, maxTotal uint64) (function string, excess uint64) {
 	var highestCount, secondHighestCount uint64
 	for name, f := range m.functions {
@@ -91,7 +92,7 @@ func (m *Machine) DeadLettersOf(function string, afterID raftcmd.ID) (calls iter
 	f := m.functions[function]
 	switch {
 	case afterID != (raftcmd.ID{}):
-		c := m.calls[afterID]
+		c := m.callsOutsideBacklog[afterID]
 		if c == nil || c.state != Dead || c.function != f {
 			return nil, false
 		}
@@ -118,12 +119,12 @@ func (m *Machine) IsDuplicate(cmd raftcmd.Accept) bool {
 	return result != nil
 }
 
-// KeyCount returns the number of stored idempotency keys.
-func (m *Machine) KeyCount() int { return len(m.idempotencyKeys) }
+// IdempotencyKeyCount returns the number of stored idempotency keys.
+func (m *Machine) IdempotencyKeyCount() int { return len(m.idempotencyKeys) }
 
 // CallCounts returns the numbers of unfinished calls, finished calls and dead letters.
 func (m *Machine) CallCounts() (unfinished, finished, dead int) {
-	return m.unfinishedCalls.length + m.backlog.callCount, m.finishedCalls.length + m.callsByResponseExpiry.Len(),
+	return m.unfinishedOutsideBacklog.length + m.backlog.callCount, m.finishedCalls.length + m.callsByResponseExpiry.Len(),
 		m.deadLetterCount
 }
 

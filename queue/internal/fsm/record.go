@@ -130,7 +130,7 @@ func encodeCounters(counters Counters) []byte {
 	return b
 }
 
-// decodeCounters restores the totals in n. The gauges are recomputed from the call records instead.
+// decodeCounters restores the totals in counters. The gauges are recomputed from the call records instead.
 func decodeCounters(counters *Counters, value []byte) error {
 	r := recordReader{buf: value}
 	counters.Accepted = r.readUint()

@@ -152,8 +152,8 @@ func (s *scriptRunner) printState(out *strings.Builder) {
 	for _, u := range m.Uploads() {
 		fmt.Fprintf(out, "upload %s\n", formatUpload(u))
 	}
-	if m.KeyCount() != 0 {
-		fmt.Fprintf(out, "keys %d\n", m.KeyCount())
+	if m.IdempotencyKeyCount() != 0 {
+		fmt.Fprintf(out, "keys %d\n", m.IdempotencyKeyCount())
 	}
 	for c := range m.UnfinishedCalls() {
 		if _, ok := s.storedRecords[fmt.Sprintf("payload/%d", c.Seq)]; !ok {
@@ -284,8 +284,8 @@ var (
 
 func formatResult(r Result) string {
 	out := codeNames[r.Code]
-	if r.Index != 0 {
-		out += fmt.Sprintf(" index=%d", r.Index)
+	if r.IssuedID != 0 {
+		out += fmt.Sprintf(" index=%d", r.IssuedID)
 	}
 	if r.IsDuplicate {
 		out += " repeated"

@@ -67,7 +67,7 @@ func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	if id, ok := a.sessionsByName[cmd.Name]; ok {
 		existing := a.sessions[id]
 		if !existing.Expired && existing.Incarnation == cmd.Incarnation {
-			return Result{Index: id, IsDuplicate: true}
+			return Result{IssuedID: id, IsDuplicate: true}
 		}
 		a.dropSession(existing)
 	}
@@ -78,7 +78,7 @@ func (a *applier) openSession(cmd raftcmd.OpenSession) Result {
 	a.sessionsByName[session.Name] = session.ID
 	a.putRecord(BucketSession, numberKey(session.ID), encodeSession(session))
 	a.emitSessionChange(*session)
-	return Result{Index: session.ID}
+	return Result{IssuedID: session.ID}
 }
 
 func (a *applier) endSession(cmd raftcmd.EndSession) Result {
@@ -152,13 +152,13 @@ func (a *applier) acquireLock(cmd raftcmd.AcquireLock) Result {
 		return rejection
 	}
 	if heldLock, ok := a.locks[cmd.Lock]; ok {
-		return Result{Index: heldLock.Token, IsDuplicate: true}
+		return Result{IssuedID: heldLock.Token, IsDuplicate: true}
 	}
 	l := Lock{Name: cmd.Lock, Session: cmd.Session, Token: a.issueToken()}
 	a.locks[l.Name] = l
 	a.putRecord(BucketLock, []byte(l.Name), encodeLock(l))
 	a.changes = append(a.changes, Change{Topic: TopicLock, Lock: &l})
-	return Result{Index: l.Token}
+	return Result{IssuedID: l.Token}
 }
 
 func (a *applier) releaseLock(cmd raftcmd.ReleaseLock) Result {

@@ -91,7 +91,7 @@ func (m *Machine) subtractResponseUsage(c *call) {
 // sequence number.
 func (m *Machine) LoadResponseSizes(payloadSize func(seq uint64) (uint64, error)) error {
 	var callsWithResponse []*call
-	for _, c := range m.calls {
+	for _, c := range m.callsOutsideBacklog {
 		if c.extras != nil && c.extras.responseSeq != 0 {
 			callsWithResponse = append(callsWithResponse, c)
 		}

@@ -39,9 +39,9 @@ type CallStore interface {
 	PurgeDead(ctx context.Context, function string, id raftcmd.ID) (count uint64, err error)
 }
 
-// statesByName maps the values of the state parameter to the states of unfinished calls. A Queued call has
-// had no attempt yet, a Waiting call waits for a retry, and an Awaiting call waits for the function's
-// callback.
+// statesByName maps the values of the state parameter to the states of unfinished calls. A Queued call is
+// ready for an attempt, a Delayed call is not due yet, and an AwaitingCallback call waits for the function to
+// report its result.
 var statesByName = map[string][]fsm.State{
 	"": nil, "queued": {fsm.Queued}, "running": {fsm.Running, fsm.AwaitingCallback}, "waiting": {fsm.Delayed},
 }
@@ -108,7 +108,7 @@ type deadLetterCount struct {
 // countDeadLetters lists the functions that have dead letters, including functions that no longer exist.
 func (r request) countDeadLetters(ctx context.Context) (any, error) {
 	counts := []deadLetterCount{}
-	err := r.Read(ctx, func(m *fsm.Machine) {
+	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for _, f := range m.Counters() {
 			if f.DeadLetters > 0 {
 				counts = append(counts, deadLetterCount{r.PublicName(f.Function), f.DeadLetters})

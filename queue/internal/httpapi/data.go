@@ -10,6 +10,6 @@ import (
 // summarizeData serves GET /data, which reports the number and size of the stored values and files.
 func (r request) summarizeData(ctx context.Context) (any, error) {
 	var summary data.Summary
-	err := r.Read(ctx, func(m *fsm.Machine) { summary = r.DataSummary(m) })
+	err := r.ReadState(ctx, func(m *fsm.Machine) { summary = r.DataSummary(m) })
 	return summary, err
 }

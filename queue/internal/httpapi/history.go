@@ -35,7 +35,7 @@ func (r request) readStats(
 		return query, badRequest("range is hour or week.")
 	}
 	isKnownFunction := false
-	if err := r.Read(ctx, func(m *fsm.Machine) {
+	if err := r.ReadState(ctx, func(m *fsm.Machine) {
 		state := fsm.StateOf[*statsfsm.State](m)
 		query.nowUnixMs = max(time.Now().UnixMilli(), m.NowUnixMs())
 		isKnownFunction = query.function == "" || state.HasFunction(query.function)
@@ -43,7 +43,7 @@ func (r request) readStats(
 	}); err != nil {
 		return query, err
 	}
-	if reason := r.StatsUnavailable(); reason != "" {
+	if reason := r.StatsUnavailableReason(); reason != "" {
 		return query, newRouteError(wire.Code_CODE_CONFLICT, reason)
 	}
 	if !isKnownFunction {

@@ -28,18 +28,18 @@ var ErrNoRoute = errors.New("this release has no such route")
 // Queue is the part of the leader that the routes use.
 type Queue interface {
 	CallStore
-	// Read calls read with a state that includes everything committed so far.
-	Read(ctx context.Context, read func(*fsm.Machine)) error
+	// ReadState calls read with a state that includes everything committed so far.
+	ReadState(ctx context.Context, read func(*fsm.Machine)) error
 	// PublicName converts the name under which a function's calls are stored, which may include a namespace,
 	// to the function name that operators see.
 	PublicName(storedName string) string
-	// StatsUnavailable returns a message that explains why no statistics are kept, or "" if they are.
-	StatsUnavailable() string
+	// StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are.
+	StatsUnavailableReason() string
 	// DataSummary summarizes the stored values and files.
 	DataSummary(*fsm.Machine) data.Summary
-	// ForgetWorkerNames deletes function names that workers registered and that have no connected worker any
+	// DeleteWorkerNames deletes function names that workers registered and that have no connected worker any
 	// more.
-	ForgetWorkerNames(ctx context.Context, names []string) error
+	DeleteWorkerNames(ctx context.Context, names []string) error
 }
 
 // request is an operator's request. The route handlers are its methods.
@@ -72,7 +72,7 @@ var routes = map[string]route{
 	"GET /savings":                  {request.getSavings, stats.Savings{}},
 	"GET /savings/{}":               {request.getSavings, stats.Savings{}},
 	"GET /workers":                  {request.listWorkerNames, []workerName{}},
-	"DELETE /workers/{}":            {request.forgetWorkerNames, forgottenNames{}},
+	"DELETE /workers/{}":            {request.deleteWorkerNames, deleteNamesResponse{}},
 }
 
 // Surface returns one line for each JSON field of each response. Package surface collects such lines into an

@@ -14,9 +14,9 @@ import (
 // emptyQueue is a leader with an empty state.
 type emptyQueue struct{ Queue }
 
-func (emptyQueue) StatsUnavailable() string { return "" }
+func (emptyQueue) StatsUnavailableReason() string { return "" }
 
-func (emptyQueue) Read(_ context.Context, read func(*fsm.Machine)) error {
+func (emptyQueue) ReadState(_ context.Context, read func(*fsm.Machine)) error {
 	read(fsm.New(statsfsm.Kind))
 	return nil
 }

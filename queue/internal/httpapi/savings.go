@@ -46,7 +46,7 @@ func computeSavings(
 	namespaces := map[string][]statsfsm.SleepSummary{}
 	for i, f := range summaries {
 		saving := averageSaving(summaries[i:i+1], observedMs)
-		// Level is the function's last reported replica state.
+		// ReplicaState is the function's last reported state, which includes its namespace.
 		saving.Name, saving.Namespace = f.Name, f.ReplicaState.GetNamespace()
 		s.Functions, namespaces[saving.Namespace] = append(s.Functions, saving), append(namespaces[saving.Namespace], f)
 	}

@@ -21,8 +21,8 @@ type workerName struct {
 	HasStoredCalls bool `json:"HasCalls"`
 }
 
-// forgottenNames is the response to DELETE /workers/{name}. It counts the names that were deleted and kept.
-type forgottenNames struct {
+// deleteNamesResponse is the response to DELETE /workers/{name}. It counts the names that were deleted and kept.
+type deleteNamesResponse struct {
 	Forgotten int `json:"Forgotten"`
 	Kept      int `json:"Kept"` // names that match, but have workers or stored calls
 }
@@ -35,7 +35,7 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 		return nil, badRequest("A star is allowed only at the end of a name, as in reports-*.")
 	}
 	names := []workerName{}
-	err := r.Read(ctx, func(m *fsm.Machine) {
+	err := r.ReadState(ctx, func(m *fsm.Machine) {
 		for entry := range fsm.StateOf[*workerfsm.State](m).Functions() {
 			name := entry.Record.GetName()
 			if name == prefix || isWildcard && strings.HasPrefix(name, prefix) {
@@ -51,9 +51,9 @@ func (r request) findWorkerNames(ctx context.Context) ([]workerName, error) {
 
 func (r request) listWorkerNames(ctx context.Context) (any, error) { return r.findWorkerNames(ctx) }
 
-// forgetWorkerNames serves DELETE /workers/{name}. It deletes the matching names that have neither connected
+// deleteWorkerNames serves DELETE /workers/{name}. It deletes the matching names that have neither connected
 // workers nor stored calls.
-func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
+func (r request) deleteWorkerNames(ctx context.Context) (any, error) {
 	if r.function == "" {
 		return nil, badRequest("Name what to forget, as in DELETE /workers/reports-*.")
 	}
@@ -79,5 +79,7 @@ func (r request) forgetWorkerNames(ctx context.Context) (any, error) {
 			toDelete = append(toDelete, name.Name)
 		}
 	}
-	return forgottenNames{Forgotten: len(toDelete), Kept: len(names) - len(toDelete)}, r.ForgetWorkerNames(ctx, toDelete)
+	return deleteNamesResponse{
+		Forgotten: len(toDelete), Kept: len(names) - len(toDelete),
+	}, r.DeleteWorkerNames(ctx, toDelete)
 }

@@ -22,22 +22,23 @@ type Node interface {
 	IsLeader() bool
 	Leader() string
 	Term() uint64
-	// Commit returns the Raft commit index.
+	// CommitIndex returns the Raft commit index.
 	CommitIndex() uint64
-	// Skews returns the offset of each other node's clock from this node's, by node name.
+	// ClockSkews returns the offset of each other node's clock from this node's, by node name.
 	ClockSkews() map[string]time.Duration
 	// SkewedClocks returns the members whose clocks are too far off for them to become the leader.
 	SkewedClocks() map[string]time.Duration
 	Name() string
-	// Disk returns the usage of the data disk, how critical that usage is, and the size in bytes of the
-	// reserve file that is deleted when the disk fills up.
+	// DiskStatus returns the usage of the data disk, how critical that usage is, and the size in bytes of the
+	// ballast, a file that reserves space and is deleted when the disk fills up.
 	DiskStatus() (space disk.Space, level disk.Level, ballast int64)
-	// WriteStall returns the duration of a disk write that is taking too long, or 0 if there is none.
-	WriteStall() time.Duration
-	// Votes reports whether this node takes part in elections, and describes its membership status.
-	VotingStatus() (votes bool, standing string)
-	// StateSize returns the size of the state file and the free space within it, in bytes.
-	StateSize() (file, free int64)
+	// WriteStallDuration returns the duration of a disk write that is taking too long, or 0 if there is none.
+	WriteStallDuration() time.Duration
+	// VotingStatus reports whether this node takes part in elections, and returns the name of its admission
+	// state.
+	VotingStatus() (isVoting bool, admissionState string)
+	// StateFileSize returns the size of the state file and the free space within it, in bytes.
+	StateFileSize() (file, free int64)
 	// PayloadBytesInLog returns the size of the payloads that are stored only in the Raft log, in bytes.
 	PayloadBytesInLog() int64
 }
@@ -51,16 +52,16 @@ type Sources struct {
 		// without getting one. It returns nil on a follower.
 		LongestWaits(m *fsm.Machine, now time.Time) map[string]time.Duration
 	}
-	Log interface{ LogStats() raftnode.LogStats }
-	Bus interface {
+	RaftLog   interface{ LogStats() raftnode.LogStats }
+	BusServer interface {
 		Peers() []string
 		ClientCount() int
 		SlowConsumerCount() int64
 	}
-	// Client is this node's bus client. Overruns counts how often it was too slow to read its messages.
-	Client interface{ Overruns() uint64 }
-	Table  Table
-	Names  *naming.Resolver
+	// BusClient is this node's bus client. Overruns counts how often it was too slow to read its messages.
+	BusClient interface{ Overruns() uint64 }
+	Table     Table
+	Names     *naming.Resolver
 }
 
 // Table is the function table.
@@ -206,7 +207,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		c.sources.Names.LoadHomeNamespace(m)
 		index, hash, functions = m.AppliedIndex(), m.Hash(), m.Counters()
 		unfinished, finished, deadCalls = m.CallCounts()
-		keyCount = m.KeyCount()
+		keyCount = m.IdempotencyKeyCount()
 		uploadCount, uploadSize = m.UploadSizes()
 		oldestWait = c.sources.Dispatcher.LongestWaits(m, now)
 		jobState, dataMetrics = snapshotJobs(m, nodeIsLeader), collectData(m)
@@ -218,7 +219,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	})
 	gauge(appliedIndex, float64(index))
 	gauge(stateHash, float64(hash>>12))
-	fileBytes, freeBytes := c.sources.Node.StateSize()
+	fileBytes, freeBytes := c.sources.Node.StateFileSize()
 	gauge(stateBytes, float64(fileBytes))
 	gauge(stateFreeBytes, float64(freeBytes))
 	gauge(logPayloadBytes, float64(c.sources.Node.PayloadBytesInLog()))
@@ -257,7 +258,7 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 		out <- metric
 	}
 
-	logStats := c.sources.Log.LogStats()
+	logStats := c.sources.RaftLog.LogStats()
 	counter(logAppends, logStats.Appends)
 	counter(logFsyncs, logStats.Fsyncs)
 	counter(logEntries, logStats.Entries)
@@ -281,13 +282,13 @@ func (c Collector) Collect(out chan<- prometheus.Metric) {
 	gauge(diskUsedRatio, space.UsedPercent/100)
 	gauge(diskLevel, float64(level))
 	gauge(diskReserveBytes, float64(ballastBytes))
-	gauge(writeStallSeconds, c.sources.Node.WriteStall().Seconds())
+	gauge(writeStallSeconds, c.sources.Node.WriteStallDuration().Seconds())
 	voting, _ := c.sources.Node.VotingStatus()
 	gauge(isVoter, boolToFloat(voting))
-	gauge(busPeers, float64(len(c.sources.Bus.Peers())))
-	gauge(busClients, float64(c.sources.Bus.ClientCount()))
-	counter(busSlowConsumers, uint64(max(0, c.sources.Bus.SlowConsumerCount())))
-	counter(busOverruns, c.sources.Client.Overruns())
+	gauge(busPeers, float64(len(c.sources.BusServer.Peers())))
+	gauge(busClients, float64(c.sources.BusServer.ClientCount()))
+	counter(busSlowConsumers, uint64(max(0, c.sources.BusServer.SlowConsumerCount())))
+	counter(busOverruns, c.sources.BusClient.Overruns())
 }
 
 // usePublicNames replaces the names in functions, which are those under which calls are stored, with the
@@ -297,7 +298,7 @@ func (c Collector) usePublicNames(
 	functions []fsm.FunctionCounters, oldestWait map[string]time.Duration,
 ) map[string]time.Duration {
 	if !c.sources.Names.HasHomeNamespace() {
-		// SlimFaas's own namespace is not recorded, so the two kinds of name are the same
+		// Without a home namespace (see package naming), stored and public names are the same.
 		return oldestWait
 	}
 	renamed := make(map[string]time.Duration, len(functions))

@@ -24,20 +24,20 @@ import (
 // effect never expires, under a name that no function can have. The prefix and the separator are part of the
 // stored format.
 const (
-	homeOverridePrefix = "home-namespace/" // followed by the namespace, which is empty if there is no home
-	homeOverrideTTL    = 100 * 365 * 24 * time.Hour
+	homeMarkerPrefix   = "home-namespace/" // followed by the namespace, which is empty if there is no home
+	homeMarkerTTL      = 100 * 365 * 24 * time.Hour
 	namespaceSeparator = "@"
 )
 
 // HomeNamespaceCommand returns the command that records the home namespace, given the record of any
 // Kubernetes workload.
 func HomeNamespaceCommand(record *wire.FunctionRecord, now time.Time) raftcmd.SetOverride {
-	name := homeOverridePrefix
+	name := homeMarkerPrefix
 	// The record has a short name only if a single namespace is watched.
 	if record.GetName() != record.GetWorkload() {
 		name += record.GetNamespace()
 	}
-	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeOverrideTTL).UnixMilli()}
+	return raftcmd.SetOverride{Function: name, UntilUnixMs: now.Add(homeMarkerTTL).UnixMilli()}
 }
 
 // Qualified returns a stored name with its namespace, if it has one, in the usual form name.namespace.

@@ -25,7 +25,7 @@ type Resolver struct {
 	digest func() *wire.TableDigest
 
 	home                  atomic.Pointer[homeNamespace]
-	ownNamespace          atomic.Pointer[string]   // the namespace in which SlimFaas runs
+	installNamespace      atomic.Pointer[string]   // the namespace in which SlimFaas is installed; may differ from home
 	lastWatchedNamespaces atomic.Pointer[[]string] // the watched namespaces, as last reported by a leading scaler
 
 	mu                   sync.Mutex
@@ -49,19 +49,21 @@ func (r *Resolver) loadedHome() (home homeNamespace, ok bool) {
 	return *h, true
 }
 
-// HasHomeNamespace reports whether the record of the home namespace has been loaded.
+// HasHomeNamespace reports whether LoadHomeNamespace has found the home namespace.
 func (r *Resolver) HasHomeNamespace() bool {
 	_, ok := r.loadedHome()
 	return ok
 }
 
-// LoadHomeNamespace reads the home namespace from the state, if it is recorded and not loaded yet.
+// LoadHomeNamespace reads the home namespace from the state machine, if it is recorded there and not loaded
+// yet. It is recorded as a marker: a pseudo replica override whose function name is homeMarkerPrefix plus the
+// namespace.
 func (r *Resolver) LoadHomeNamespace(m *fsm.Machine) {
 	if r == nil || r.HasHomeNamespace() {
 		return
 	}
 	for _, override := range m.Overrides() {
-		if namespace, ok := strings.CutPrefix(override.Function, homeOverridePrefix); ok {
+		if namespace, ok := strings.CutPrefix(override.Function, homeMarkerPrefix); ok {
 			home := homeNamespace(namespace)
 			r.home.Store(&home)
 			return
@@ -69,13 +71,15 @@ func (r *Resolver) LoadHomeNamespace(m *fsm.Machine) {
 	}
 }
 
-// SetWatched records which namespaces the leading scaler watches.
-func (r *Resolver) SetWatched(namespaces []string) { r.lastWatchedNamespaces.Store(&namespaces) }
+// SetWatchedNamespaces records which namespaces the leading scaler watches.
+func (r *Resolver) SetWatchedNamespaces(namespaces []string) {
+	r.lastWatchedNamespaces.Store(&namespaces)
+}
 
 // watchedNamespaces returns the watched namespaces, or nil if no scaler has named them yet.
 func (r *Resolver) watchedNamespaces() []string {
 	if namespaces := r.digest().GetNamespaces(); len(namespaces) > 0 {
-		r.SetWatched(namespaces)
+		r.SetWatchedNamespaces(namespaces)
 	}
 	if last := r.lastWatchedNamespaces.Load(); last != nil {
 		return *last
@@ -97,8 +101,9 @@ func (r *Resolver) soleWatchedNamespace(home homeNamespace) string {
 	}
 }
 
-// TableChanged must be called for each change of the table. It returns the stored names whose Lookup may have changed.
-func (r *Resolver) TableChanged(record *wire.FunctionRecord) []string {
+// ApplyTableChange updates the Resolver for a changed record of the function table, and must be called for
+// each change. It returns the stored names whose Lookup may have changed.
+func (r *Resolver) ApplyTableChange(record *wire.FunctionRecord) []string {
 	name, currentWorkload := record.GetName(), record.GetWorkload()
 	r.mu.Lock()
 	previousWorkload := r.workloadsByTableName[name]
@@ -106,7 +111,7 @@ func (r *Resolver) TableChanged(record *wire.FunctionRecord) []string {
 		delete(r.workloadsByTableName, name)
 	} else {
 		ownNamespace := record.GetOwnNamespace()
-		r.ownNamespace.Store(&ownNamespace)
+		r.installNamespace.Store(&ownNamespace)
 		r.workloadsByTableName[name] = currentWorkload
 	}
 	r.mu.Unlock()
@@ -181,23 +186,23 @@ func (r *Resolver) isNameInUse(name string) bool {
 		return true
 	}
 	e, ok := r.table.Get(parseWorkload(name).name)
-	return ok && e.Record.GetWorkload() == name || r.IsOwnShortName(name)
+	return ok && e.Record.GetWorkload() == name || r.IsShortNameInInstallNamespace(name)
 }
 
-// IsOwnShortName reports whether name is the short name of a workload in SlimFaas's own namespace that the
-// table lists as name.namespace.
-func (r *Resolver) IsOwnShortName(name string) bool {
-	if r == nil || r.ownNamespace.Load() == nil {
+// IsShortNameInInstallNamespace reports whether name is the short name of a workload that runs in the
+// namespace where SlimFaas is installed, and that the function table lists as name.namespace.
+func (r *Resolver) IsShortNameInInstallNamespace(name string) bool {
+	if r == nil || r.installNamespace.Load() == nil {
 		return false
 	}
-	qualified := workload{name, *r.ownNamespace.Load()}.qualified()
+	qualified := workload{name, *r.installNamespace.Load()}.qualified()
 	e, ok := r.table.Get(qualified)
 	return ok && e.Record.GetWorkload() == qualified
 }
 
 // StoredNameFromPublic is the inverse of PublicName. A name that is not in the function table is ambiguous,
-// since "a.b" may be a short name or name.namespace. The reading under which m has counted calls is
-// preferred.
+// since "a.b" may be a short name or name.namespace. The result is then the first of these two candidates
+// that has ever had a call in m. If neither has, the name is treated as a short name.
 func (r *Resolver) StoredNameFromPublic(m *fsm.Machine, publicName string) string {
 	r.LoadHomeNamespace(m)
 	home, ok := r.loadedHome()

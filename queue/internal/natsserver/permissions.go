@@ -32,8 +32,9 @@ type subjectRule struct {
 	subscribers []Role
 }
 
-// subjectRules lists all allowed traffic on the bus; the server denies everything else. Subjects whose names
-// end in Ask carry requests. Replies go to the inbox of the requesting role, so each replying role may
+// subjectRules lists all allowed traffic on the bus; the server denies everything else.
+//
+// Some subjects carry requests. Replies go to the inbox of the requesting role, so each replying role may
 // publish there. Inboxes are allowed per role, because those of individual clients have random names.
 var subjectRules = []subjectRule{
 	{wire.SubjectWake, []Role{RoleEdge}, []Role{RoleScaler}},

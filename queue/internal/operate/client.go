@@ -99,8 +99,7 @@ func stripScheme(endpoint string) string {
 	return strings.TrimRight(endpoint, "/")
 }
 
-// localAddress returns the address at which this machine reaches a listen address, or "" if listen is
-// invalid.
+// localAddress returns the address at which this machine reaches listenAddress, or "" if that is invalid.
 func localAddress(listenAddress string) string {
 	host, port, err := net.SplitHostPort(listenAddress)
 	if err != nil {

@@ -207,7 +207,7 @@ func (inv *invocation) removeMembers(ctx context.Context, client *clusterClient,
 	return nil
 }
 
-// validateRemoval rejects a removal that would leave no voters or, unless allowEvenVoters is set, an even number.
+// validateRemoval rejects a removal that would leave no voters or, unless allowEven is set, an even number.
 func validateRemoval(leaderInfo *wire.NodeResponse, names []string, allowEven bool) error {
 	currentVoters := voterNames(leaderInfo)
 	remainingVoters := slices.DeleteFunc(slices.Clone(currentVoters), func(name string) bool {

@@ -109,7 +109,7 @@ func runInspect(_ context.Context, inv *invocation) error {
 	return err
 }
 
-// withTempDir calls use with an empty temporary directory and removes the directory afterwards.
+// withTempDir calls fn with an empty temporary directory and removes the directory afterwards.
 func withTempDir(fn func(dir string) error) (err error) {
 	dir, err := os.MkdirTemp("", "queue-inspect-")
 	if err != nil {

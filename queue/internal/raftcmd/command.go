@@ -85,9 +85,9 @@ type DropUpload struct {
 // AcceptOptions holds the per-call options that a caller may request. The zero value requests none.
 type AcceptOptions struct {
 	NotBeforeUnixMs int64 // earliest time of the first attempt; 0 means immediately
-	// when the leader dead-letters the call, unless it is running; 0 means never
+	// ExpireUnixMs is when the leader dead-letters the call, unless it is running; 0 means never.
 	ExpireUnixMs int64
-	// how long the response is retained after the call finishes; 0 means not at all
+	// ResponseRetentionMs is how long the response is retained after the call finishes; 0 means not at all.
 	ResponseRetentionMs uint64
 
 	// Key is the idempotency key. Until KeyExpiresUnixMs, another Accept for the same function with the same

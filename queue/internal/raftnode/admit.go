@@ -48,7 +48,7 @@ func (p *peers) runAdmission(ctx context.Context) {
 		if mayVote, reason := p.node.AdmissionStatus(); !mayVote && !warned && time.Since(startedAt) > 5*time.Second {
 			warned = true
 			p.node.log.Warn("node cannot vote yet", "standing", state.String(), "why", reason,
-				"answered", p.countVoters(func(peer *admission.Peer) bool { return peer.HasResponded }))
+				"answered", p.countOtherVoters(func(peer *admission.Peer) bool { return peer.HasResponded }))
 		}
 		if nextState != state {
 			continue
@@ -69,7 +69,7 @@ func (n *Node) transitionState(from, to admission.State) error {
 	case admission.Refilling, admission.NewlyAdded:
 		return n.finishRefill()
 	default:
-		n.peers.setState(to)
+		n.peers.setAdmissionState(to)
 		return nil
 	}
 }

@@ -96,7 +96,7 @@ func TestBatcherRejectsWhenFullOrClosed(t *testing.T) {
 func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	t.Parallel()
 	growth := &logGrowth{snapshotDue: make(chan struct{}, 1)}
-	growth.setLimits(1000, 100)
+	growth.setSnapshotThresholds(1000, 100)
 	entry := func(sizeBytes int) []*raft.Log { return []*raft.Log{{Data: make([]byte, sizeBytes)}} }
 	isSnapshotDue := func() bool {
 		select {
@@ -117,7 +117,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	for range 40 {
 		growth.add(entry(10))
 	}
-	if got := growth.startSnapshot(250); got != 25 {
+	if got := growth.resetAndCountTrailingEntries(250); got != 25 {
 		t.Fatalf("250 trailing bytes of 10-byte entries are %d entries", got)
 	}
 	for range 100 {
@@ -126,7 +126,7 @@ func TestLogGrowthTriggersSnapshot(t *testing.T) {
 	if !isSnapshotDue() {
 		t.Fatal("not due at the limit of entries")
 	}
-	if got := growth.startSnapshot(1); got != transport.MaxAppendEntries {
+	if got := growth.resetAndCountTrailingEntries(1); got != transport.MaxAppendEntries {
 		t.Fatalf("at least one message of entries is kept, got %d", got)
 	}
 }

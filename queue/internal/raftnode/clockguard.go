@@ -34,7 +34,8 @@ const (
 // clockLease is a leader's permission to use its wall clock. It ends when the clock jumps.
 type clockLease struct {
 	grantedAtWall, grantedAtMonotonic time.Time // one moment, read from both clocks
-	// the tie-break preferred another node's clock, but that node did not take over
+	// tieBreakTimedOut is set if the tie-break preferred another node's clock, but that node did not take
+	// over.
 	tieBreakTimedOut bool
 	// clockWasInDoubt is set if the clock was not trusted at first, or the state's clock was rewound.
 	// Commands that were prepared before the lease may then carry wrong times.
@@ -118,7 +119,7 @@ func (n *Node) monitorClockLease(ctx context.Context, lease clockLease) {
 	}
 }
 
-// stateClockAheadBy returns how far the state's clock is ahead of wall.
+// stateClockAheadBy returns how far the state's clock is ahead of wallNow.
 func (n *Node) stateClockAheadBy(wallNow time.Time) (aheadBy time.Duration) {
 	n.View(func(m *fsm.Machine) { aheadBy = time.UnixMilli(m.NowUnixMs()).Sub(wallNow) })
 	return aheadBy

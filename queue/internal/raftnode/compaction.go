@@ -29,7 +29,7 @@ func (n *Node) prepareCompaction(compactUpTo uint64) (uint64, error) {
 		keepBytes := min(max(n.config.TrailingBytes, maxLogToPayloadRatio*referencedBytes), n.config.MaxPayloadLogBytes)
 		compactUpTo = min(compactUpTo, max(firstReferencedIndex, n.diskLog.TailStartIndex(keepBytes))-1)
 	}
-	err = n.store.ReleaseLog(compactUpTo)
+	err = n.store.CopyPayloadsFromLog(compactUpTo)
 	if errors.Is(err, statestore.ErrDamaged) {
 		n.fail(err) // stop the node now, instead of when the corrupt payload is next read
 	}

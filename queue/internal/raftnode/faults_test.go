@@ -75,7 +75,7 @@ func TestLogWriteErrorStopsNodeUnlessDiskIsFull(t *testing.T) {
 		t.Helper()
 		c.kill(0)
 		eventually(t, fmt.Sprintf("disk failure marker present: %t", want), func() bool {
-			marked, err := disk.DropCacheIfMarked(copyDir(t, c.configs[0].Dir))
+			marked, err := disk.EvictPageCacheIfWriteFailed(copyDir(t, c.configs[0].Dir))
 			return marked == want && err == nil
 		})
 	}

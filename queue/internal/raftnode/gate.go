@@ -113,7 +113,7 @@ func (g *admissionGate) rpcHeader() raft.RPCHeader {
 // CheckCampaign implements transport.Gate. A node with a full disk does not campaign if another could lead.
 func (g *admissionGate) CheckCampaign(to raft.ServerID) error {
 	switch {
-	case !g.node.peers.state().MayVote():
+	case !g.node.peers.admissionState().MayVote():
 		return admission.ErrNoVote
 	case g.node.disk.Level() >= disk.LevelHaltLog && g.node.peers.hasVoterWithSpace():
 		return admission.ErrDiskFull

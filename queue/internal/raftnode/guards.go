@@ -131,9 +131,9 @@ func (n *Node) DiskStatus() (space disk.Space, level disk.Level, ballastBytes in
 	return n.disk.Space(), n.disk.Level(), n.disk.BallastBytes()
 }
 
-// WriteStall returns the duration of the longest write in progress if it exceeds WriteTimeout, and 0
+// WriteStallDuration returns the duration of the longest write in progress if it exceeds WriteTimeout, and 0
 // otherwise.
-func (n *Node) WriteStall() time.Duration {
+func (n *Node) WriteStallDuration() time.Duration {
 	if oldestWriteAge := n.writeWatch.OldestWriteAge(); oldestWriteAge > n.config.WriteTimeout {
 		return oldestWriteAge
 	}
@@ -142,21 +142,21 @@ func (n *Node) WriteStall() time.Duration {
 
 // VotingStatus reports whether this node takes part in elections, and returns the name of its admission state.
 func (n *Node) VotingStatus() (isVoting bool, stateName string) {
-	_, isVoting = n.OwnRole()
-	state := n.peers.state()
+	_, isVoting = n.OwnMembership()
+	state := n.peers.admissionState()
 	return isVoting && state.MayVote(), state.String()
 }
 
 // AdmissionStatus reports whether this node's data directory is known to be complete, so that the node may
 // vote. If not, waitReason explains what the node is waiting for.
 func (n *Node) AdmissionStatus() (mayVote bool, waitReason string) {
-	switch state := n.peers.state(); state {
+	switch state := n.peers.admissionState(); state {
 	case admission.Empty:
 		return false, "the data directory is empty: waits until all other nodes of the first start are up"
 	case admission.AwaitingAdd:
 		return false, "not a member yet: waits for `queue add` at a member"
 	case admission.Refilling:
-		if isMember, _ := n.OwnRole(); !isMember {
+		if isMember, _ := n.OwnMembership(); !isMember {
 			return false, "the leader has not begun to fill the data directory (has the cluster a member " + n.config.Name +
 				"? `queue members`)"
 		}

@@ -35,13 +35,13 @@ func (c *cluster) waitForAdmission() {
 		for _, n := range c.nodes {
 			if n != nil && c.t.Failed() {
 				progress := n.gate.leaderProgress.Load()
-				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peers.state(), progress, n.raft.Stats())
+				c.t.Logf("%s is %v, leader progress %+v, raft %v", n.Name(), n.peers.admissionState(), progress, n.raft.Stats())
 			}
 		}
 	}()
 	eventually(c.t, "admission of every node", func() bool {
 		for _, n := range c.nodes {
-			if n != nil && n.peers.state() != admission.Admitted {
+			if n != nil && n.peers.admissionState() != admission.Admitted {
 				return false
 			}
 		}
@@ -61,12 +61,12 @@ func (c *cluster) startExpectingRejectedDir(i int) error {
 	defer c.kill(i)
 	select {
 	case err := <-n.FatalError():
-		if n.peers.state() == admission.Admitted {
+		if n.peers.admissionState() == admission.Admitted {
 			c.t.Error("a node that refuses its directory has had a vote")
 		}
 		return err
 	case <-time.After(10 * time.Second):
-		c.t.Fatalf("the directory was not refused within 10 s, standing %v", n.peers.state())
+		c.t.Fatalf("the directory was not refused within 10 s, standing %v", n.peers.admissionState())
 		return nil
 	}
 }
@@ -112,8 +112,8 @@ func TestLostOrRolledBackDirectoryIsRejectedUntilRejoin(t *testing.T) {
 	}{
 		{"raft.db rolled back", func() {
 			replaceFile(t, filepath.Join(dir, "raft.db"), filepath.Join(olderCopyDir, "raft.db"))
-		}, ErrOlderCopy},
-		{"directory rolled back", func() { replaceDir(t, dir, olderCopyDir) }, ErrOlderCopy},
+		}, ErrRolledBackDir},
+		{"directory rolled back", func() { replaceDir(t, dir, olderCopyDir) }, ErrRolledBackDir},
 		{"directory deleted", func() { replaceDir(t, dir, "") }, ErrLostLog},
 		{"log emptied", func() { _ = os.Truncate(filepath.Join(dir, "raft.db"), 0) }, ErrLostLog},
 		{"identity lost", func() { _ = os.Remove(filepath.Join(dir, "member")) }, ErrLostLog},
@@ -199,7 +199,7 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 			t.Fatalf("%v", err)
 		}
 	case <-time.After(15 * time.Second):
-		t.Fatalf("the blank node was not refused, standing %v", n.peers.state())
+		t.Fatalf("the blank node was not refused, standing %v", n.peers.admissionState())
 	}
 	if c.nodes[lagging].IsLeader() || n.IsLeader() {
 		t.Fatal("a leader was elected that lacks what was acknowledged")
@@ -210,8 +210,10 @@ func TestEmptyNodeDoesNotVote(t *testing.T) {
 	}
 	n = c.start(wiped)
 	laggingPeers := c.nodes[lagging].peers
+	// The wiped node is a voter in the Raft configuration, but it reports the state Refilling: it must
+	// receive the log from a leader before it may vote.
 	eventually(t, "status exchange with the refilling node", func() bool {
-		return laggingPeers.countVoters(func(o *admission.Peer) bool {
+		return laggingPeers.countOtherVoters(func(o *admission.Peer) bool {
 			return o.HasResponded && o.LastStatus.State == admission.Refilling.String()
 		}) == 1
 	})
@@ -350,7 +352,7 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.WriteTimeout = 500 * time.Millisecond
 		diskLock := &diskLocks[nextNode.Add(1)-1]
-		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, diskLock} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
 	})
 	c.waitForAdmission()
 	oldLeader := c.waitForLeader()
@@ -380,23 +382,25 @@ func TestLeaderWithStalledWritesIsReplaced(t *testing.T) {
 	t.Logf("another leads after %v", time.Since(startedAt).Round(time.Millisecond))
 	proposer.Wait()
 	resume()
-	eventually(t, "the old one follows", func() bool { return !n.gate.isolated.Load() && n.WriteStall() == 0 })
+	eventually(t, "the old one follows", func() bool { return !n.gate.isolated.Load() && n.WriteStallDuration() == 0 })
 	c.mustPropose(acceptCallCommands(2, nil))
 	c.waitForEqualStates()
 }
 
-// hangingFile blocks appends while diskLock is locked for writing.
-type hangingFile struct {
+// stallingFile blocks appends while diskLock is locked for writing.
+type stallingFile struct {
 	logstore.File
 	diskLock *sync.RWMutex
 }
 
-func (h hangingFile) StoreLogs(logs []*raft.Log) error {
+func (h stallingFile) StoreLogs(logs []*raft.Log) error {
 	h.diskLock.RLock()
 	defer h.diskLock.RUnlock()
 	return h.File.StoreLogs(logs)
 }
 
+// As a disk fills up, the node first rejects calls, then transfers its leadership, and finally stops
+// appending to its log.
 func TestFillingDiskRejectsCallsThenTransfersThenHalts(t *testing.T) {
 	t.Parallel()
 	var logs logBuffer

@@ -18,9 +18,9 @@ import (
 
 // Reasons for rejecting a data directory.
 var (
-	ErrForeignDir = admission.ErrForeignDir
-	ErrLostLog    = admission.ErrLostLog
-	ErrOlderCopy  = admission.ErrRolledBackDir
+	ErrForeignDir    = admission.ErrForeignDir
+	ErrLostLog       = admission.ErrLostLog
+	ErrRolledBackDir = admission.ErrRolledBackDir
 )
 
 // firstRefilledEpoch is the first epoch (count of starts) of a directory that was filled by the leader or
@@ -68,7 +68,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 	case !hasIdentity && !hasLog:
 		return n.initEmptyDir(libraryConfig, state)
 	case hasIdentity && identity.IsRefilling && identity.Epoch == 0: // written by PrepareRejoin
-		n.peers.setState(state)
+		n.peers.setAdmissionState(state)
 		return n.startEpoch(identity)
 	}
 	withRejoinAdvice := func(err error) error {
@@ -91,7 +91,7 @@ func (n *Node) checkDataDir(libraryConfig *raft.Config) error {
 		identity.DirectoryID = logCopy.DirectoryID
 	}
 	n.peers.admission.ProgressAtStart = admission.Progress{Term: term, CommitIndex: lastIndex}
-	n.peers.setState(state)
+	n.peers.setAdmissionState(state)
 	return n.startEpoch(identity)
 }
 
@@ -104,7 +104,7 @@ func toAdmissionIdentity(identity disk.Identity) *admission.Identity {
 
 // initEmptyDir prepares an empty data directory for the given initial state.
 func (n *Node) initEmptyDir(libraryConfig *raft.Config, state admission.State) error {
-	n.peers.setState(state)
+	n.peers.setAdmissionState(state)
 	switch state {
 	case admission.Refilling:
 		n.log.Warn("rejoining with an empty data directory; the leader will fill it", "cluster", n.config.RejoinClusterID)
@@ -130,7 +130,7 @@ func (n *Node) bootstrapCluster() error {
 	if err := n.startEpoch(disk.Identity{NodeName: n.config.Name}); err != nil {
 		return err
 	}
-	n.peers.setState(admission.Unconfirmed)
+	n.peers.setAdmissionState(admission.Unconfirmed)
 	return nil
 }
 
@@ -141,18 +141,19 @@ func (n *Node) joinCluster(cluster string) error {
 	}); err != nil {
 		return err
 	}
-	n.peers.setState(admission.NewlyAdded)
+	n.peers.setAdmissionState(admission.NewlyAdded)
 	return nil
 }
 
-// finishRefill records that this node has caught up and is a full member.
+// finishRefill records that the leader has finished copying its data to this node, which is now a full
+// member.
 func (n *Node) finishRefill() error {
 	if err := n.updateIdentity(func(identity *disk.Identity) {
 		identity.IsRefilling, identity.IsNewNode = false, false
 	}); err != nil {
 		return err
 	}
-	n.peers.setState(admission.Admitted)
+	n.peers.setAdmissionState(admission.Admitted)
 	return nil
 }
 

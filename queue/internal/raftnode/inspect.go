@@ -21,7 +21,8 @@ import (
 
 // Report describes the data directory of a stopped node.
 type Report struct {
-	// of the owning node; empty if the directory has no identity
+	// Name is the name of the node that owns the directory. It is empty if the directory has no identity
+	// file.
 	Name                                     string
 	Term                                     uint64
 	VotedTerm                                uint64

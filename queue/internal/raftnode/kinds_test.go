@@ -67,7 +67,7 @@ func (book *notebook) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	if string(name) == "notify" {
 		return e.Accept(raftcmd.Accept{ID: callID(1000), Function: "notifier", Payload: text})
 	}
-	return fsm.Result{Index: e.Index()}
+	return fsm.Result{IssuedID: e.Index()}
 }
 
 func (book *notebook) Load(key, value []byte) error {
@@ -107,7 +107,7 @@ func TestCustomKindSurvivesRestartSnapshotAndRestore(t *testing.T) {
 	c.nodes[0].OnChange(func(_ uint64, changes []fsm.Change) {
 		for _, change := range changes {
 			if change.Topic == fsm.TopicKind {
-				kindEvents <- change.Kind.Event
+				kindEvents <- change.KindChange.Event
 			}
 		}
 	})
@@ -262,7 +262,7 @@ func TestUnknownKindIsAnError(t *testing.T) {
 		t.Error("a command of an unknown kind was accepted")
 	}
 	load := func(yield func(fsm.Op) error) error {
-		return yield(fsm.Op{Bucket: fsm.BucketKind, Key: []byte{noteKind.Number, 'a'}, Value: make([]byte, 16)})
+		return yield(fsm.Op{Bucket: fsm.BucketKindRecords, Key: []byte{noteKind.Number, 'a'}, Value: make([]byte, 16)})
 	}
 	if _, err := fsm.Load(1, load); err == nil {
 		t.Error("a record of an unknown kind was ignored")

@@ -51,7 +51,7 @@ func TestManyReadersDuringADiskStallCauseNoElection(t *testing.T) {
 	c := newCluster(t, 3, func(config *Config) {
 		config.ElectionTimeout, config.WriteTimeout = electionTimeout, time.Minute
 		diskLock := &diskLocks[openedNodes.Add(1)-1]
-		config.wrapLogFile = func(f logstore.File) logstore.File { return hangingFile{f, diskLock} }
+		config.wrapLogFile = func(f logstore.File) logstore.File { return stallingFile{f, diskLock} }
 	})
 	c.waitForAdmission()
 	leaderIndex := c.waitForLeader()

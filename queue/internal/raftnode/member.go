@@ -209,8 +209,8 @@ func (n *Node) Membership() Membership {
 // Members returns the members of Membership.
 func (n *Node) Members() []Member { return n.Membership().Members }
 
-// OwnRole reports whether this node is in the latest membership it knows, and whether it is a voter.
-func (n *Node) OwnRole() (isMember, isVoter bool) {
+// OwnMembership reports whether this node is in the latest membership it knows, and whether it is a voter.
+func (n *Node) OwnMembership() (isMember, isVoter bool) {
 	s := n.addresses.suffrageOf(n.config.Name)
 	return s != admission.NotMember, s == admission.Voter
 }

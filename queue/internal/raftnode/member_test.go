@@ -98,7 +98,7 @@ func TestJoiningNodeDoesNotBootstrapAndRecordsBeingAdded(t *testing.T) {
 	if err != nil || !found || identity.NodeName != "queue-9" || !identity.IsNewNode {
 		t.Errorf("%v %v: identified as %+v", found, err, identity)
 	}
-	if member, voter := n.OwnRole(); !member || voter {
+	if member, voter := n.OwnMembership(); !member || voter {
 		t.Errorf("member %v, voter %v", member, voter)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-// startJoiner starts a node that waits to be added, and returns its index.
-func (c *cluster) startJoiner(name string) int {
+// startJoiningNode starts a node that waits to be added, and returns its index.
+func (c *cluster) startJoiningNode(name string) int {
 	c.t.Helper()
 	self := Member{Name: name, RaftAddress: testkit.FreeAddresses(c.t, 1)[0]}
 	config := c.configs[0]
@@ -37,7 +37,7 @@ func (c *cluster) member(i int) Member {
 	return m
 }
 
-// changeMembership runs step on the current leader until it succeeds.
+// changeMembership runs change on the current leader until it succeeds.
 func (c *cluster) changeMembership(description string, change func(leader *Node, version uint64) error) {
 	c.t.Helper()
 	eventually(c.t, description, func() bool {
@@ -76,15 +76,15 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	for i := range uint64(50) { // more than the log keeps: the first node that is added gets a snapshot
 		c.mustPropose(acceptCallCommands(i+1, make([]byte, 100)))
 	}
-	node1, node2 := c.startJoiner("queue-1"), c.startJoiner("queue-2")
-	if state := c.nodes[node1].peers.state(); state != admission.AwaitingAdd {
+	node1, node2 := c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2")
+	if state := c.nodes[node1].peers.admissionState(); state != admission.AwaitingAdd {
 		t.Fatalf("a node that waits is %v", state)
 	}
 	c.changeMembership("addition", func(leader *Node, version uint64) error {
 		return leader.AddNonvoter(t.Context(), c.member(node1), version)
 	})
-	eventually(t, "first entry", func() bool { return c.nodes[node1].peers.state() != admission.AwaitingAdd })
-	c.kill(node1) // during the refill
+	eventually(t, "first entry", func() bool { return c.nodes[node1].peers.admissionState() != admission.AwaitingAdd })
+	c.kill(node1) // while the leader may still be copying its data to the node
 	c.configs[node1].JoinExisting = false
 	c.start(node1)
 	c.addVoters(node1, node2)
@@ -105,7 +105,7 @@ func TestClusterGrowsAndShrinksDespiteCrashes(t *testing.T) {
 	c.kill(c.waitForLeader())
 	c.mustPropose(acceptCallCommands(101, nil)) // the nodes that were added are a majority
 
-	node3, node4 := c.startJoiner("queue-3"), c.startJoiner("queue-4")
+	node3, node4 := c.startJoiningNode("queue-3"), c.startJoiningNode("queue-4")
 	for i := range c.nodes {
 		if c.nodes[i] == nil {
 			c.start(i)
@@ -145,8 +145,8 @@ func TestPromotedNodeVotesImmediately(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.mustPropose(acceptCallCommands(1, nil))
-	c.addVoters(c.startJoiner("queue-1"))
-	if state := c.nodes[1].peers.state(); state != admission.NewlyAdded {
+	c.addVoters(c.startJoiningNode("queue-1"))
+	if state := c.nodes[1].peers.admissionState(); state != admission.NewlyAdded {
 		t.Logf("this machine is slow: the node is %v already", state)
 	}
 	// The leader may commit the promotion before the new voter has received it.
@@ -168,7 +168,7 @@ func TestEmptyDirectoryErrorAdvisesJoinOrRejoin(t *testing.T) {
 	c.waitForAdmission()
 	originalConfigs := c.configs
 
-	nonMember := c.startJoiner("queue-9")
+	nonMember := c.startJoiningNode("queue-9")
 	c.kill(nonMember)
 	c.configs[nonMember].JoinExisting = false
 	if err := c.startExpectingRejectedDir(nonMember); !errors.Is(err, ErrLostLog) ||
@@ -204,7 +204,7 @@ func TestNodeRejoinsGrownCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 	c.waitForAdmission()
 	if err := c.nodes[c.waitForLeader()].TransferTo(t.Context(), "queue-2"); err != nil && !isNotSubmitted(err) {
 		t.Fatal(err)
@@ -271,7 +271,7 @@ func wipeAndRestartFirstNode(t *testing.T, prepare func(*cluster)) (c *cluster, 
 	t.Helper()
 	c = newCluster(t, 1, nil)
 	c.mustPropose([]raftcmd.Command{raftcmd.SetInstallation{ID: "the-cluster"}})
-	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 	c.waitForAdmission()
 	c.kill(0)
 	c.mustPropose(acceptCallCommands(1, nil))
@@ -314,7 +314,7 @@ func TestRemovedNodeRecordsAreIgnored(t *testing.T) {
 	removedPeers.mu.Unlock()
 	c.kill(other)
 	n := c.start(other)
-	eventually(t, "its vote", func() bool { return n.peers.state() == admission.Admitted })
+	eventually(t, "its vote", func() bool { return n.peers.admissionState() == admission.Admitted })
 	c.mustPropose(acceptCallCommands(1, nil))
 	select {
 	case err := <-n.FatalError():
@@ -444,7 +444,7 @@ func TestRestoredDirectoriesGetNewIDsAndFormCluster(t *testing.T) {
 			c.start(i)
 		}
 	}
-	if err := c.startExpectingRejectedDir(0); !errors.Is(err, ErrOlderCopy) {
+	if err := c.startExpectingRejectedDir(0); !errors.Is(err, ErrRolledBackDir) {
 		t.Errorf("a restored node beside old ones: %v", err)
 	}
 }

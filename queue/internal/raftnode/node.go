@@ -109,7 +109,7 @@ func Open(config Config) (_ *Node, err error) {
 	if err := os.MkdirAll(config.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the data directory: %w", err)
 	}
-	cacheDropped, err := disk.DropCacheIfMarked(config.Dir)
+	cacheDropped, err := disk.EvictPageCacheIfWriteFailed(config.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -184,13 +184,13 @@ func Open(config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("making the log cache: %w", err)
 	}
-	n.transport.Log = cache
+	n.transport.LogStore = cache
 	if n.raft, err = startRaft(libraryConfig, n.applier, cache, n.checksummedLog, n.snapshots, n.transport); err != nil {
 		return nil, err
 	}
 	n.leaderChecks.verify = func() error { return n.raft.VerifyLeader().Error() }
 	n.addresses.raft.Store(n.raft)
-	n.peers.setMembers(n.peers.servers())
+	n.peers.setMembers(n.peers.currentServers())
 	n.batcher = newBatcher(n)
 	n.leadership = newLeadership(n)
 	if len(config.Members) == 1 && len(n.addresses.currentMembers()) == 1 { // no other node can be leader
@@ -260,7 +260,7 @@ func (n *Node) stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	n.batcher.close(ctx)
-	transferErr := n.Transfer(ctx)
+	transferErr := n.TransferToAnyVoter(ctx)
 	if transferErr != nil {
 		n.log.Warn("stopping without transferring leadership", "err", transferErr)
 	}
@@ -287,8 +287,8 @@ func (n *Node) Payload(seq uint64) ([]byte, error) { return n.applier.readPayloa
 // LogStats returns what this node has written to its log since it started.
 func (n *Node) LogStats() LogStats { return n.countedLog.Stats() }
 
-// StateSize returns the size of the state file and the free space within it, in bytes.
-func (n *Node) StateSize() (fileBytes, freeBytes int64) { return n.applier.store.Space() }
+// StateFileSize returns the size of the state file and the free space within it, in bytes.
+func (n *Node) StateFileSize() (fileBytes, freeBytes int64) { return n.applier.store.FileSize() }
 
 // PayloadBytesInLog returns the total size of the payloads that are stored only in the log.
 func (n *Node) PayloadBytesInLog() int64 {

@@ -44,7 +44,8 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 	if _, err := os.Stat(filepath.Join(dir, logstore.BoltFile)); errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrNoRaftLog)
 	}
-	if _, err := disk.DropCacheIfMarked(dir); err != nil {
+	// If a write failed in the last run, the page cache may show data that never reached the disk.
+	if _, err := disk.EvictPageCacheIfWriteFailed(dir); err != nil {
 		return nil, err
 	}
 	d := &offlineDir{log: log}
@@ -76,7 +77,8 @@ func openOffline(dir string, log *slog.Logger) (_ *offlineDir, err error) {
 		return nil, errors.Join(fmt.Errorf("opening the store: %w", err), d.diskLog.Close())
 	}
 	d.snapshots.StateStore = d.store
-	d.checksummedLog.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.ReleaseLog(last) }
+	// The state store references payloads in the log, so it must copy them before the log is compacted.
+	d.checksummedLog.BeforeCompact = func(last uint64) (uint64, error) { return last, d.store.CopyPayloadsFromLog(last) }
 	return d, nil
 }
 

@@ -40,7 +40,7 @@ func TestLogIsRetainedForPayloads(t *testing.T) {
 		t.Fatalf("%d bytes are referred to from entry %d on, the log begins at %d: %v",
 			referencedBytes, firstReferencedIndex, firstIndex, err)
 	}
-	if stateFileBytes, _ := n.StateSize(); stateFileBytes > calls*payloadBytes {
+	if stateFileBytes, _ := n.StateFileSize(); stateFileBytes > calls*payloadBytes {
 		t.Errorf("the state file has %d bytes, so it holds the payloads too", stateFileBytes)
 	}
 	allSeqs := make([]uint64, calls)

@@ -101,7 +101,7 @@ func (n *Node) compareClocks() clockVerdict {
 	wallNow := n.config.Clock()
 	var reachable, unreachable []clockReading
 	voterCount := 0
-	for _, server := range n.peers.servers() {
+	for _, server := range n.peers.currentServers() {
 		if server.Voter {
 			voterCount++
 		}

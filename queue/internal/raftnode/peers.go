@@ -76,8 +76,8 @@ func newPeers(n *Node) *peers {
 	return p
 }
 
-// servers returns all members, including this node.
-func (p *peers) servers() []admission.Server {
+// currentServers returns all members, including this node.
+func (p *peers) currentServers() []admission.Server {
 	members := p.node.addresses.currentMembers()
 	servers := make([]admission.Server, len(members))
 	for i, m := range members {
@@ -89,7 +89,7 @@ func (p *peers) servers() []admission.Server {
 // withAdmission calls f with the admission state locked and its membership up to date. Every message from a
 // leader passes through here, so this is also where a follower notices membership changes.
 func (p *peers) withAdmission(f func(adm *admission.Node)) {
-	servers := p.servers()
+	servers := p.currentServers()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Equal(servers, p.lastServers) {
@@ -99,14 +99,14 @@ func (p *peers) withAdmission(f func(adm *admission.Node)) {
 	f(&p.admission)
 }
 
-// state returns this node's admission state.
-func (p *peers) state() admission.State {
+// admissionState returns this node's admission state.
+func (p *peers) admissionState() admission.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.admission.State
 }
 
-func (p *peers) setState(s admission.State) {
+func (p *peers) setAdmissionState(s admission.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.admission.SetState(s)
@@ -114,7 +114,7 @@ func (p *peers) setState(s admission.State) {
 
 // otherVoters returns the names of the other voters and the quorum size.
 func (p *peers) otherVoters() (others []string, quorumSize int) {
-	p.withAdmission(func(adm *admission.Node) { others, quorumSize = adm.OtherVoters(), adm.Majority() })
+	p.withAdmission(func(adm *admission.Node) { others, quorumSize = adm.OtherVoters(), adm.QuorumSize() })
 	return others, quorumSize
 }
 
@@ -151,7 +151,7 @@ func (p *peers) ownStatus() admission.Status {
 	n := p.node
 	space := n.disk.Space()
 	s := admission.Status{
-		ClusterID: n.clusterID(), State: p.state().String(), DiskUsedPercent: space.UsedPercent,
+		ClusterID: n.clusterID(), State: p.admissionState().String(), DiskUsedPercent: space.UsedPercent,
 		DiskLevel: uint8(n.disk.Level()),
 		UnixMs:    n.config.Clock().UnixMilli(), Incarnation: n.incarnation, EncodingVersion: raftcmd.Version,
 		KindVersions: kindVersions(),
@@ -207,7 +207,7 @@ func (p *peers) watchMembership(ctx context.Context) {
 	p.node.raft.RegisterObserver(observer)
 	defer p.node.raft.DeregisterObserver(observer)
 	runOnSignal(ctx, p.recheckMembership, p.node.config.membershipResyncInterval, func() (checkAgain bool) {
-		servers := p.servers()
+		servers := p.currentServers()
 		p.setMembers(servers)
 		for name, cancel := range pollers {
 			if !slices.ContainsFunc(servers, func(s admission.Server) bool { return s.Name == name }) {
@@ -229,7 +229,7 @@ func (p *peers) watchMembership(ctx context.Context) {
 			}
 		}
 		retry := p.queryRejectedLeader()
-		return retry || p.state() != admission.Admitted
+		return retry || p.admissionState() != admission.Admitted
 	})
 }
 
@@ -301,7 +301,7 @@ func (p *peers) pollPeer(ctx context.Context, name string) {
 		delay := time.Until(notify.AlignedDeadline(statusInterval))
 		// A node that waits to be added is admitted by the leader, not by its peers, so it need not poll
 		// faster.
-		if state := p.state(); state != admission.Admitted && state != admission.AwaitingAdd {
+		if state := p.admissionState(); state != admission.Admitted && state != admission.AwaitingAdd {
 			delay = admissionStatusInterval
 		}
 		if !notify.Sleep(ctx, delay) {
@@ -369,9 +369,10 @@ func (p *peers) pollPeerOnce(name string) error {
 	return nil
 }
 
-// countVoters returns the number of other voters for which match returns true.
-func (p *peers) countVoters(match func(*admission.Peer) bool) (n int) {
-	p.withAdmission(func(adm *admission.Node) { n = adm.CountVoters(match) })
+// countOtherVoters returns the number of other members that are voters in the Raft configuration, admitted or
+// not, and for which match returns true.
+func (p *peers) countOtherVoters(match func(*admission.Peer) bool) (n int) {
+	p.withAdmission(func(adm *admission.Node) { n = adm.CountOtherVoters(match) })
 	return n
 }
 
@@ -403,7 +404,7 @@ func (p *peers) voterWithMostSpace() (name string) {
 // disk first.
 func (p *peers) diskLevelBlocksQuorum(level disk.Level) bool {
 	others, quorumSize := p.otherVoters()
-	votersAtLevel := p.countVoters(func(peer *admission.Peer) bool {
+	votersAtLevel := p.countOtherVoters(func(peer *admission.Peer) bool {
 		return peer.HasResponded && disk.Level(peer.LastStatus.DiskLevel) >= level
 	})
 	return len(others)+1-votersAtLevel < quorumSize

@@ -63,11 +63,11 @@ func TestMembershipChangesAreNoticedWithoutResync(t *testing.T) {
 			return hasNewestEncoding(n) && n.TimeSinceContact(unreachable.Name) == 0
 		})
 	}
-	waitForAllNodes("member", func(n *Node) bool { return n.peers.state() == admission.Admitted })
+	waitForAllNodes("member", func(n *Node) bool { return n.peers.admissionState() == admission.Admitted })
 	addAndRemoveMember() // a single-node leader receives no messages that could wake it
-	c.addVoters(c.startJoiner("queue-1"), c.startJoiner("queue-2"))
+	c.addVoters(c.startJoiningNode("queue-1"), c.startJoiningNode("queue-2"))
 	waitForAllNodes("answers of both others", func(n *Node) bool {
-		return n.peers.state() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
+		return n.peers.admissionState() == admission.Admitted && len(n.ClockSkews()) == 2 && hasNewestEncoding(n)
 	})
 	addAndRemoveMember()
 }

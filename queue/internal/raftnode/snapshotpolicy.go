@@ -19,9 +19,9 @@ type logGrowth struct {
 	bytesSinceSnapshot   int64
 	entriesSinceSnapshot int
 
-	limitBytes   int64
-	limitEntries int
-	snapshotDue  notify.Signal // sent when a limit is reached
+	thresholdBytes   int64
+	thresholdEntries int
+	snapshotDue      notify.Signal // sent when a threshold is reached
 }
 
 func (g *logGrowth) add(logs []*raft.Log) {
@@ -33,17 +33,17 @@ func (g *logGrowth) add(logs []*raft.Log) {
 		g.bytesSinceSnapshot += int64(len(l.Data))
 	}
 	g.entriesSinceSnapshot += len(logs)
-	if g.limitBytes == 0 {
+	if g.thresholdBytes == 0 {
 		return // runSnapshots has not started yet
 	}
-	if g.bytesSinceSnapshot >= g.limitBytes || g.entriesSinceSnapshot >= g.limitEntries {
+	if g.bytesSinceSnapshot >= g.thresholdBytes || g.entriesSinceSnapshot >= g.thresholdEntries {
 		g.snapshotDue.Send()
 	}
 }
 
-// startSnapshot resets the counters and returns the number of entries in the last trailingBytes of the log,
-// but at least MaxAppendEntries.
-func (g *logGrowth) startSnapshot(trailingBytes int64) (trailingEntries uint64) {
+// resetAndCountTrailingEntries resets the counters for a new snapshot, and returns how many entries the log
+// should keep after it: those in its last trailingBytes, but at least MaxAppendEntries.
+func (g *logGrowth) resetAndCountTrailingEntries(trailingBytes int64) (trailingEntries uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.bytesSinceSnapshot, g.entriesSinceSnapshot = 0, 0
@@ -68,16 +68,16 @@ func (g *logGrowth) reset() {
 	g.bytesSinceSnapshot, g.entriesSinceSnapshot = 0, 0
 }
 
-func (g *logGrowth) setLimits(bytes int64, entries int) {
+func (g *logGrowth) setSnapshotThresholds(bytes int64, entries int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.limitBytes, g.limitEntries = bytes, entries
+	g.thresholdBytes, g.thresholdEntries = bytes, entries
 }
 
 // runSnapshots takes a snapshot whenever the log has grown enough, until the node stops.
 func (n *Node) runSnapshots() {
 	growth := &n.applier.logGrowth
-	growth.setLimits(n.config.SnapshotBytes, n.config.SnapshotEntries)
+	growth.setSnapshotThresholds(n.config.SnapshotBytes, n.config.SnapshotEntries)
 	for {
 		select {
 		case <-n.lifetime.Done():
@@ -93,7 +93,7 @@ func (n *Node) runSnapshots() {
 // takeSnapshot takes a snapshot and compacts the log down to about Config.TrailingBytes.
 func (n *Node) takeSnapshot() error {
 	reloadable := n.raft.ReloadableConfig()
-	reloadable.TrailingLogs = n.applier.logGrowth.startSnapshot(n.config.TrailingBytes)
+	reloadable.TrailingLogs = n.applier.logGrowth.resetAndCountTrailingEntries(n.config.TrailingBytes)
 	if entries, ok := n.diskLog.TrailingEntries(n.config.TrailingBytes); ok {
 		reloadable.TrailingLogs = max(entries, transport.MaxAppendEntries)
 	}

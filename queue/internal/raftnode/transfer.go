@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Transfer transfers leadership to another member. It returns nil if this node is not the leader or is the
+// TransferToAnyVoter transfers leadership to another member. It returns nil if this node is not the leader or is the
 // only voter.
-func (n *Node) Transfer(ctx context.Context) error {
+func (n *Node) TransferToAnyVoter(ctx context.Context) error {
 	if n.voterCount() == 1 || n.raft.State() != raft.Leader {
 		return nil
 	}

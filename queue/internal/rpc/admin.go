@@ -51,13 +51,13 @@ type ChangeKind uint8
 
 // Values of ChangeKind.
 const (
-	Add     ChangeKind = 1 + iota // as a non-voter
-	Promote                       // to a voter
-	Remove
+	AddNonvoter    ChangeKind = 1 + iota // as a non-voter
+	PromoteToVoter                       // to a voter
+	RemoveMember
 )
 
-// Change is a membership change. It applies only if the membership still has the given Version. Promote and
-// Remove need only the member's name.
+// Change is a membership change. It applies only if the membership still has the given Version.
+// PromoteToVoter and RemoveMember need only the member's name.
 type Change struct {
 	Kind    ChangeKind
 	Member  *wire.Member
@@ -75,7 +75,7 @@ type Snapshot struct {
 // or ErrMembershipChanged.
 type Cluster interface {
 	Membership() Membership
-	Change(ctx context.Context, c Change) error
+	ChangeMembership(ctx context.Context, c Change) error
 	// TransferTo transfers the leadership to the named voter or, if name is empty, to the most up-to-date
 	// one.
 	TransferTo(ctx context.Context, name string) error
@@ -109,7 +109,7 @@ var _ wireconnect.AdminServiceHandler = (*Admin)(nil)
 // NewAdmin returns an Admin.
 func NewAdmin(c AdminConfig) *Admin { return &Admin{c} }
 
-// Node describes this node.
+// Node is the RPC that returns this node's status: its Raft state, the membership and the call counts.
 func (a *Admin) Node(
 	context.Context, *connect.Request[wire.NodeRequest],
 ) (*connect.Response[wire.NodeResponse], error) {
@@ -158,7 +158,7 @@ func (a *Admin) AddMember(
 		return nil, connect.NewError(connect.CodeFailedPrecondition,
 			fmt.Errorf("there are %d members; no more than %d are of use", len(m.Members), maxMembers))
 	}
-	return a.applyChange(ctx, Change{Kind: Add, Member: requested, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: AddNonvoter, Member: requested, Version: r.Msg.GetConfigurationVersion()})
 }
 
 func validateMember(m *wire.Member) error {
@@ -192,7 +192,7 @@ func (a *Admin) PromoteMember(
 	if err := a.checkCaughtUp(ctx, member); err != nil {
 		return nil, connect.NewError(connect.CodeUnavailable, err)
 	}
-	return a.applyChange(ctx, Change{Kind: Promote, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: PromoteToVoter, Member: member, Version: r.Msg.GetConfigurationVersion()})
 }
 
 // checkCaughtUp returns an error unless member keeps up with the log. It polls the member itself, because the
@@ -261,7 +261,7 @@ func (a *Admin) RemoveMember(
 			return nil, connect.NewError(connect.CodeFailedPrecondition, err)
 		}
 	}
-	return a.applyChange(ctx, Change{Kind: Remove, Member: member, Version: r.Msg.GetConfigurationVersion()})
+	return a.applyChange(ctx, Change{Kind: RemoveMember, Member: member, Version: r.Msg.GetConfigurationVersion()})
 }
 
 // checkQuorumWithout returns an error if the voters other than excludedName have no live majority.
@@ -356,7 +356,7 @@ func (a *Admin) applyChange(ctx context.Context, c Change) (*connect.Response[wi
 	}
 	ctx, cancel := context.WithTimeout(ctx, membershipChangeTimeout)
 	defer cancel()
-	if err := a.config.Cluster.Change(ctx, c); err != nil {
+	if err := a.config.Cluster.ChangeMembership(ctx, c); err != nil {
 		return nil, a.toRPCError(err)
 	}
 	updated := a.config.Cluster.Membership()

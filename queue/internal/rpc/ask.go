@@ -29,9 +29,9 @@ func (s *Server) Ask(
 // leaderAPI implements httpapi.Queue. Its methods return RPC errors.
 type leaderAPI struct{ *Server }
 
-// Read calls read with a state machine that includes everything committed so far. It fails unless this node
+// ReadState calls read with a state machine that includes everything committed so far. It fails unless this node
 // is the leader.
-func (l leaderAPI) Read(ctx context.Context, read func(*fsm.Machine)) error {
+func (l leaderAPI) ReadState(ctx context.Context, read func(*fsm.Machine)) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := l.config.Node.ReadBarrier(ctx); err != nil {

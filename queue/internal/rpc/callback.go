@@ -54,7 +54,7 @@ func (s *Server) buildJobCallback(ctx context.Context, finalState *wire.JobRun) 
 		s.config.Log.Error("job completion callback not sent", "job", run.GetJob(), "err", err)
 		return nil, nil // a wrong annotation must not keep the run from ending
 	}
-	name, err = s.storageNameForNewCall(ctx, name, "")
+	name, err = s.storedNameForNewCall(ctx, name, "")
 	if err != nil {
 		return nil, err
 	}

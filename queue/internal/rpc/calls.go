@@ -41,7 +41,7 @@ func (l leaderAPI) listPage(
 ) ([]*wire.Call, error) {
 	var calls []fsm.Call
 	var found bool
-	if err := l.Read(ctx, func(m *fsm.Machine) { calls, found = selectCalls(m) }); err != nil {
+	if err := l.ReadState(ctx, func(m *fsm.Machine) { calls, found = selectCalls(m) }); err != nil {
 		return nil, err
 	}
 	if !found {
@@ -66,8 +66,8 @@ func (l leaderAPI) CancelWaiting(ctx context.Context, selection fsm.Selection, b
 	}
 	var cursorErr error
 	count, err := l.runInBatches(ctx, func(ctx context.Context) (processed uint64, hasMore bool, err error) {
-		// UpTo is 0 only in the first batch, which sets it to the newest call so that later arrivals are not
-		// canceled.
+		// MaxSeq is 0 only in the first batch, which sets it to the newest call so that later arrivals are
+		// not canceled.
 		if selection.MaxSeq == 0 {
 			if err := l.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err

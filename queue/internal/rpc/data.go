@@ -33,10 +33,10 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 		return nil
 	}
 	write, refusal, err := su.server.data.Prepare(r, func() error {
-		if su.barrierDone { // one barrier covers all writes of the batch, which arrived before it
+		if su.readBarrierDone { // one barrier covers all writes of the batch, which arrived before it
 			return nil
 		}
-		su.barrierDone = true
+		su.readBarrierDone = true
 		return su.server.config.Node.ReadBarrier(ctx)
 	})
 	switch {
@@ -45,7 +45,7 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 	case refusal != nil:
 		su.results[opIndex] = &wire.OpResult{Code: wire.Code_CODE_INVALID, Data: refusal}
 	default:
-		su.addCommand(write.Command, commandOrigin{firstOp: opIndex, opCount: 1, write: write})
+		su.addCommand(write.Command, commandOrigin{firstOp: opIndex, opCount: 1, dataWrite: write})
 	}
 	return nil
 }
@@ -53,8 +53,8 @@ func (su *submission) addDataWrite(ctx context.Context, r *wire.DataRequest, opI
 // logFullReason returns why full disks keep the Raft log from growing, or "". It asks the node once per
 // batch. On a follower it returns "", so that the client is redirected whatever the state of the disk.
 func (su *submission) logFullReason() string {
-	if !su.logFullChecked {
-		su.logFullChecked = true
+	if !su.isLogFullReasonCached {
+		su.isLogFullReasonCached = true
 		if reason := su.server.config.Node.LogFullReason(); reason != "" && su.server.config.Node.IsLeader() {
 			su.cachedLogFullReason = reason
 		}

@@ -75,7 +75,7 @@ func (s *Server) applyToDeadLetters(
 			if err := s.config.Node.ReadBarrier(ctx); err != nil {
 				return 0, false, err
 			}
-			selector.Function = cmp.Or(s.resolveStorageName(function), function)
+			selector.Function = cmp.Or(s.resolveStoredName(function), function)
 		}
 		// In the first batch, limit the selection to the dead letters that exist now.
 		if selector.ID == (raftcmd.ID{}) && selector.MaxFinishOrder == 0 {

@@ -33,9 +33,9 @@ const (
 
 var _ wireconnect.JobServiceHandler = (*Server)(nil)
 
-// Change applies a batch of changes to jobs. Edges submit and cancel runs, and create (Put) and delete (Drop)
-// schedules. Scalers publish the job configurations (Configure), start the run of a due schedule (Fire), and
-// report the progress of runs (Begin, Report).
+// Change is the RPC that applies a batch of changes to jobs. Edges submit and cancel runs, and create (Put)
+// and delete (Drop) schedules. Scalers publish the job configurations (Configure), start the run of a due
+// schedule (Fire), and report the progress of runs (Begin, Report).
 func (s *Server) Change(
 	ctx context.Context, r *connect.Request[wire.JobChangeRequest],
 ) (*connect.Response[wire.JobChangeResponse], error) {
@@ -247,8 +247,8 @@ func jobNotFound(name string) *wire.OpResult {
 	return refusalf(wire.Code_CODE_NOT_FOUND, "there is no job %s", name)
 }
 
-// findJobConfig returns the configuration of the named job, falling back to job.Default. It returns nil if
-// there is neither.
+// findJobConfig returns the configuration of the named job, falling back to the default configuration. It
+// returns nil if there is neither.
 func findJobConfig(catalog *wire.JobConfigure, name string) *wire.JobConfiguration {
 	for _, requestedName := range []string{name, job.DefaultConfigurationName} {
 		for _, jobConfig := range catalog.GetJobs() {

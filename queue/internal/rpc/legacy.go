@@ -91,7 +91,8 @@ func parseSelection(r selectionRequest) (fsm.Selection, httpapi.Page, error) {
 	switch state := r.GetState(); state {
 	case wire.CallState_CALL_STATE_UNSPECIFIED:
 	case wire.CallState_CALL_STATE_RUNNING, wire.CallState_CALL_STATE_AWAITING:
-		// Awaiting means waiting for the function's callback; users see both as running
+		// An AwaitingCallback call waits for the function to report its result. Users see both states as
+		// running.
 		selection.States = []fsm.State{fsm.Running, fsm.AwaitingCallback}
 	case wire.CallState_CALL_STATE_QUEUED, wire.CallState_CALL_STATE_WAITING:
 		selection.States = []fsm.State{fsm.State(state)} // the enums have the same numbers

@@ -31,7 +31,7 @@ func (su *submission) refuseOverQuota() {
 			machine: m, config: &su.server.config, totalUsage: m.TotalUsage(), anonymousUsage: m.ExternalUsage(),
 		}
 		checker.quota = checker.computeQuota(freeBytes)
-		if checker.fitsEveryLimit(su.commands) {
+		if checker.batchFitsAllLimits(su.commands) {
 			return
 		}
 		checker.addedByFunction = map[string]fsm.Usage{}
@@ -111,9 +111,9 @@ func anonymousLimit(quota fsm.Usage) fsm.Usage {
 	}
 }
 
-// fitsEveryLimit reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
+// batchFitsAllLimits reports whether the whole batch fits under the strictest limit, which is the usual case. Then no
 // call needs a check of its own.
-func (a *quotaChecker) fitsEveryLimit(commands []raftcmd.Command) bool {
+func (a *quotaChecker) batchFitsAllLimits(commands []raftcmd.Command) bool {
 	fits := func(used, additional, limit uint64) bool { return limit == 0 || used+additional <= limit }
 	commandCount, bytes := uint64(len(commands)), uint64(0)
 	if a.quota.Bytes > 0 {

@@ -25,7 +25,7 @@ func TestByteQuotaLimitsFunctionsAndAnonymousCallers(t *testing.T) {
 			addedByFunction: map[string]fsm.Usage{},
 		}
 		checker.quota = checker.computeQuota(freeBytes - usedBytes)
-		passedFastCheck := checker.fitsEveryLimit([]raftcmd.Command{c})
+		passedFastCheck := checker.batchFitsAllLimits([]raftcmd.Command{c})
 		reason, detail = checker.checkCommand(c)
 		if detail != "" {
 			if passedFastCheck {

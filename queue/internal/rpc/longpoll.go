@@ -64,7 +64,7 @@ func (s *Server) OnApplied(_ uint64, changes []fsm.Change) {
 			s.waiters.wake(c.Call.ID)
 		}
 		if c.Topic == fsm.TopicKind { // a change in a pluggable state machine, such as that of jobs
-			if run, ok := c.Kind.Event.(jobfsm.Changed); ok && run.Finished {
+			if run, ok := c.KindChange.Event.(jobfsm.ChangeEvent); ok && run.Finished {
 				s.waiters.wake(run.ID)
 			}
 		}

@@ -51,8 +51,8 @@ func jobPermissionsOf(kind wire.CallerKind) job.Caller {
 	}
 }
 
-// visibleJobName returns the name of the job configuration that applies to name: name itself, or the fallback
-// job.Default. It returns "" if there is none or the caller may not see it.
+// visibleJobName returns the name of the job configuration that applies to name: name itself, or that of the
+// default configuration. It returns "" if there is none or the caller may not see it.
 func visibleJobName(catalog *wire.JobConfigure, name string, caller principal) string {
 	resolvedName, configuration, err := parseJobConfig(catalog, name)
 	if err != nil {

@@ -17,28 +17,30 @@ import (
 )
 
 const (
-	pullDialTimeout  = 500 * time.Millisecond
-	pullPingInterval = time.Second      // idle time before a ping, and the timeout of that ping
-	pullIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would cost CPU at both ends
+	clientDialTimeout  = 500 * time.Millisecond
+	clientPingInterval = time.Second      // idle time before a ping, and the timeout of that ping
+	clientIdleTimeout  = 10 * time.Second // closes an unused connection, whose pings would cost CPU at both ends
 )
 
-// Puller is this node's client for other programs. It fetches the function table from the leading scaler or,
-// failing that, from another queue node. It also relays logs and queries peers.
-type Puller struct {
+// ClusterClient makes this node's outgoing RPCs, to the leading scaler and to the other queue nodes. It
+// fetches the function table, relays the log output of replicas and job runs, and asks other nodes for the
+// membership.
+type ClusterClient struct {
 	client *http.Client
 	token  string
 	scheme string // http:// or https://
-	// leaderAddress returns the host:port of the leading scaler's API, or "" if none is known.
-	leaderAddress func() string
-	peerAddresses func() []string // current host:port of the other nodes' APIs
-	nextPeerIndex int             // index of the peer to try next
-	failedSource  string          // the source of the last Pull, if that failed
+	// scalerLeaderAddress returns the host:port of the leading scaler's API, or "" if none is known.
+	scalerLeaderAddress func() string
+	peerAddresses       func() []string // current host:port of the other nodes' APIs
+	nextPeerIndex       int             // index of the peer to try next
+	failedSource        string          // the address at which the last PullTable failed; empty if it succeeded
 }
 
-// NewPuller returns a Puller that authenticates with token. If tlsConfig is nil, it does not use TLS.
-func NewPuller(
-	token string, tlsConfig *tls.Config, leaderAddress func() string, peerAddresses func() []string,
-) *Puller {
+// NewClusterClient returns a ClusterClient that authenticates with token. If tlsConfig is nil, it does not
+// use TLS.
+func NewClusterClient(
+	token string, tlsConfig *tls.Config, scalerLeaderAddress func() string, peerAddresses func() []string,
+) *ClusterClient {
 	var protocols http.Protocols
 	protocols.SetHTTP2(tlsConfig != nil)
 	protocols.SetUnencryptedHTTP2(tlsConfig == nil)
@@ -48,27 +50,29 @@ func NewPuller(
 	}
 	transport := &http.Transport{
 		Protocols:   &protocols,
-		DialContext: (&net.Dialer{Timeout: pullDialTimeout}).DialContext,
+		DialContext: (&net.Dialer{Timeout: clientDialTimeout}).DialContext,
 		// Cloned because the transport adds HTTP/2 settings to it.
 		TLSClientConfig:     tlsConfig.Clone(),
-		TLSHandshakeTimeout: pullDialTimeout + pullPingInterval,
-		IdleConnTimeout:     pullIdleTimeout,
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: pullPingInterval, PingTimeout: pullPingInterval},
+		TLSHandshakeTimeout: clientDialTimeout + clientPingInterval,
+		IdleConnTimeout:     clientIdleTimeout,
+		HTTP2:               &http.HTTP2Config{SendPingTimeout: clientPingInterval, PingTimeout: clientPingInterval},
 	}
-	return &Puller{
-		client: &http.Client{Transport: transport}, token: token, scheme: scheme, leaderAddress: leaderAddress,
+	return &ClusterClient{
+		client: &http.Client{Transport: transport}, token: token, scheme: scheme, scalerLeaderAddress: scalerLeaderAddress,
 		peerAddresses: peerAddresses,
 	}
 }
 
 // Close closes idle connections.
-func (p *Puller) Close() { p.client.CloseIdleConnections() }
+func (p *ClusterClient) Close() { p.client.CloseIdleConnections() }
 
-// Pull yields the pages of the function table from one source. After a failure, the next call tries another
-// source.
-func (p *Puller) Pull(ctx context.Context, sinceVersion *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+// PullTable yields the pages of the function table from the leading scaler or, if that is unknown or failed
+// the last time, from another queue node.
+func (p *ClusterClient) PullTable(
+	ctx context.Context, sinceVersion *wire.Version,
+) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
-		source := p.leaderAddress()
+		source := p.scalerLeaderAddress()
 		if source == "" || source == p.failedSource {
 			if peers := p.peerAddresses(); len(peers) > 0 {
 				source = peers[p.nextPeerIndex%len(peers)]
@@ -80,15 +84,15 @@ func (p *Puller) Pull(ctx context.Context, sinceVersion *wire.Version) iter.Seq2
 			yield(nil, errors.New("no scaler leads, as far as this node knows"))
 			return
 		}
-		if err := p.pullFrom(ctx, source, sinceVersion, yield); err != nil {
+		if err := p.pullTableFrom(ctx, source, sinceVersion, yield); err != nil {
 			p.failedSource = source
 			yield(nil, fmt.Errorf("pulling from %s: %w", source, err))
 		}
 	}
 }
 
-// pullFrom passes the pages from source to yield until yield returns false.
-func (p *Puller) pullFrom(
+// pullTableFrom passes the pages from source to yield until yield returns false.
+func (p *ClusterClient) pullTableFrom(
 	ctx context.Context, source string, sinceVersion *wire.Version, yield func(*wire.PullResponse, error) bool,
 ) error {
 	request := connect.NewRequest(&wire.PullRequest{Since: sinceVersion})
@@ -106,11 +110,12 @@ func (p *Puller) pullFrom(
 	return stream.Err()
 }
 
-// Read streams a log from the leading scaler to send.
-func (p *Puller) Read(
+// StreamLog fetches the log output of a replica or a job run from the leading scaler, and calls send for each
+// message.
+func (p *ClusterClient) StreamLog(
 	ctx context.Context, logRequest *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error,
 ) error {
-	source := p.leaderAddress()
+	source := p.scalerLeaderAddress()
 	if source == "" {
 		return connect.NewError(connect.CodeUnavailable, errors.New("no scaler leads, as far as this node knows"))
 	}
@@ -131,7 +136,7 @@ func (p *Puller) Read(
 
 // Cluster returns the members and the leader as another node knows them. address is the host:port of that
 // node's API.
-func (p *Puller) Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error) {
+func (p *ClusterClient) Cluster(ctx context.Context, address string) (*wire.ClusterResponse, error) {
 	request := connect.NewRequest(&wire.ClusterRequest{})
 	request.Header().Set("Authorization", "Bearer "+p.token)
 	resp, err := wireconnect.NewQueueServiceClient(p.client, p.scheme+address).Cluster(ctx, request)

@@ -247,7 +247,7 @@ func (s *Server) admitScheduledRun(ctx context.Context, fire *wire.JobFire) (ref
 }
 
 // missingJobDetail returns the message for a schedule whose job no longer exists. Such a schedule does not
-// fall back to job.Default.
+// fall back to the default job configuration.
 func missingJobDetail(sched *wire.JobSchedule) string {
 	return "there is no job " + sched.GetJob() + " any more"
 }

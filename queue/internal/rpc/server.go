@@ -46,9 +46,9 @@ const (
 	maxUploads = 4096
 	// maxNameBytes limits the name of a function, session or lock, in bytes.
 	maxNameBytes = 253
-	// maxStorageNameBytes limits the name under which a function's calls are stored, which may include a
+	// maxStoredNameBytes limits the name under which a function's calls are stored, which may include a
 	// namespace.
-	maxStorageNameBytes = 2 * maxNameBytes
+	maxStoredNameBytes = 2 * maxNameBytes
 )
 
 // Errors of a proposal or a read. Any other error also means that nothing was proposed.
@@ -70,21 +70,21 @@ type Node interface {
 	// Payload reads the payload stored under a sequence number, such as a call's request or its kept
 	// response.
 	Payload(seq uint64) ([]byte, error)
-	// Refusal returns a message that explains why no calls are accepted (the disk is nearly full), or "" if
-	// they are.
+	// CallRejectionReason returns a message that explains why no calls are accepted (the disk is nearly
+	// full), or "" if they are.
 	CallRejectionReason() string
 	// LogFullReason returns a message that explains why full disks prevent all writes, or "" if the log can grow.
 	LogFullReason() string
 	// AvailableBytes returns how many more bytes this node's disk can take before calls are refused.
 	AvailableBytes() int64
-	// Encoding returns the newest command encoding that every member can read.
+	// CommonEncoding returns the newest encoding version of Raft commands that every member can read.
 	CommonEncoding() byte
 	// KindVersion returns the newest command version of a pluggable state machine (a kind) that every member
 	// can read, or 0 if a member does not have that state machine.
 	KindVersion(kind string) uint8
 	// SequenceFloor is the number that new ETags must exceed after a restore or a recovery, or 0.
 	SequenceFloor() uint64
-	// Part reads one part of the body stored under a sequence number.
+	// BodyPart reads one part of the large request body stored under a sequence number.
 	BodyPart(seq uint64, number uint32) ([]byte, error)
 	// Cluster returns the members and the leader as this node knows them. It leaves the Installation field
 	// unset.
@@ -100,21 +100,23 @@ type Dispatcher interface {
 	Deliver(
 		ctx context.Context, receive func() (*wire.DeliverUp, error), send func(*wire.DeliverDown) error, abort func(),
 	) error
-	// Heartbeat renews a session, and reports whether it is still live.
+	// Heartbeat renews a session, and reports whether it is still live. incarnation is the ID of the
+	// session's process.
 	Heartbeat(session uint64, incarnation string) (live bool, err error)
-	// Callback and WorkerResult return the command that finishes the current attempt of a call, for a
-	// function's callback and for a worker's result respectively.
-	Callback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
-	WorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
+	// CommandForCallback and CommandForWorkerResult return the command that finishes the current attempt of a
+	// call, for a function's callback and for a worker's result respectively.
+	CommandForCallback(id raftcmd.ID, function string, success bool) (f raftcmd.Finish, found bool, err error)
+	CommandForWorkerResult(id raftcmd.ID, function string, status uint32) (f raftcmd.Finish, running bool, err error)
 	// Demand reports the numbers of queued and running calls per function, from which the scaler derives
 	// replica counts.
 	Demand() (*wire.DemandReport, error)
 	IsIdle() bool
 	// Reserve reserves a concurrency slot for the first attempt of a call that is being accepted. It returns
-	// nil if the call has to wait in the queue. Every reservation must be passed to Settle.
+	// nil if the call has to wait in the queue. Every reservation must be passed to CompleteReservation.
 	Reserve(id raftcmd.ID, function string, session uint64) *dispatch.Reservation
-	// Settle ends a reservation. granted is the result of the command that starts the attempt, or nil if that
-	// was not committed. If the attempt has started, Settle returns the grant, which assigns it to the edge.
+	// CompleteReservation ends a reservation. granted is the result of the command that starts the attempt,
+	// or nil if that was not committed. If the attempt has started, it returns the grant, the message that
+	// assigns the attempt to the edge.
 	CompleteReservation(r *dispatch.Reservation, granted *fsm.Result) *wire.Grant
 }
 
@@ -146,7 +148,8 @@ type Config struct {
 	StatsBytes int64
 	// Data holds the limits for values and files.
 	Data dataapi.Limits
-	// ReadLog streams a log from the leading scaler; see Puller.
+	// ReadLog streams the log output of a replica or a job run from the leading scaler; see
+	// ClusterClient.StreamLog.
 	ReadLog func(ctx context.Context, request *wire.ReadLogRequest, send func(*wire.ReadLogResponse) error) error
 	Log     *slog.Logger
 }

@@ -25,8 +25,8 @@ func (s *Server) statsBudgetBytes() int64 {
 	return min(s.config.StatsBytes, s.config.Node.AvailableBytes()/freeSpaceDivisor)
 }
 
-// StatsUnavailable returns a message that explains why no statistics are kept, or "" if they are.
-func (l leaderAPI) StatsUnavailable() string {
+// StatsUnavailableReason returns a message that explains why no statistics are kept, or "" if they are.
+func (l leaderAPI) StatsUnavailableReason() string {
 	switch {
 	case l.config.StatsBytes == 0:
 		return "The queue keeps no statistics, because QUEUE_STATS_BYTES is 0."
@@ -49,7 +49,7 @@ func (s *Server) HandIn(
 		return nil, err
 	}
 	var hasNoStats bool
-	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) {
+	if err := (leaderAPI{s}).ReadState(ctx, func(m *fsm.Machine) {
 		hasNoStats = fsm.StateOf[*statsfsm.State](m).IsEmpty()
 	}); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func (s *Server) HandIn(
 		return nil, s.toRPCError(err)
 	}
 	if report.Room == 0 { // operators wait for this line before they downgrade to a release without statistics
-		s.config.Log.Info("statistics deleted", "reason", leaderAPI{s}.StatsUnavailable())
+		s.config.Log.Info("statistics deleted", "reason", leaderAPI{s}.StatsUnavailableReason())
 	}
 	return connect.NewResponse(&wire.StatsReceipt{BeginAnew: results[0].Code == fsm.Stale || report.Room == 0}), nil
 }

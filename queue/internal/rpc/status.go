@@ -13,8 +13,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Facts is the RPC that returns a consistent snapshot of the sessions, the locks, the time of each function's
-// last activity, and the manual scale overrides.
+// Facts is the RPC that returns the coordination state: a consistent snapshot of the sessions, the locks, the
+// time of each function's last activity, and the manual scale overrides. The names of the RPC and its
+// messages are fixed by the wire protocol.
 func (s *Server) Facts(
 	ctx context.Context, r *connect.Request[wire.FactsRequest],
 ) (*connect.Response[wire.FactsResponse], error) {
@@ -49,6 +50,7 @@ func (s *Server) Facts(
 				incarnation = ""
 			}
 			resp.Sessions = append(resp.Sessions, &wire.Session{
+				// Vanished is the protocol's name for a session that timed out instead of being closed.
 				Id: session.ID, Name: session.Name, Incarnation: incarnation, Kind: wire.SessionKind(session.Kind),
 				Address:  session.Address,
 				Vanished: session.Expired, EndedUnixMs: session.EndedUnixMs,
@@ -59,6 +61,7 @@ func (s *Server) Facts(
 				Name: lock.Name, Session: lock.Session, Token: lock.Token, Holder: sessionNames[lock.Session],
 			})
 		}
+		// Despite its name, History holds only the latest activity of each function.
 		for _, activity := range m.LastActivities() {
 			resp.History = append(resp.History, &wire.LastActivity{Function: activity.Function, AtUnixMs: activity.AtUnixMs})
 		}
@@ -66,7 +69,7 @@ func (s *Server) Facts(
 	return connect.NewResponse(resp), nil
 }
 
-// Demand reports the numbers of queued and running calls of every function that has any.
+// Demand is the RPC that returns the numbers of queued and running calls of every function that has any.
 func (s *Server) Demand(
 	_ context.Context, r *connect.Request[wire.DemandRequest],
 ) (*connect.Response[wire.DemandReport], error) {
@@ -74,7 +77,7 @@ func (s *Server) Demand(
 	if err != nil {
 		return nil, s.NotLeader()
 	}
-	if r.Msg.GetWithTrouble() { // the caller wants to detect health issues
+	if r.Msg.GetWithTrouble() { // WithTrouble asks for the details that health checks need
 		s.addHealthDetails(report)
 	}
 	return connect.NewResponse(report), nil
@@ -85,7 +88,7 @@ func (s *Server) Demand(
 // dead letters. It adds an entry for each function that has only dead letters.
 func (s *Server) addHealthDetails(report *wire.DemandReport) {
 	report.Members, report.LateSchedules = s.config.Node.Cluster().GetMembers(), s.lateSchedules(time.Now())
-	report.FullDataStore = s.data.FullStore(time.Now())
+	report.FullDataStore = s.data.FullStoreStatus(time.Now())
 	var functions []fsm.FunctionCounters
 	s.config.Node.View(func(m *fsm.Machine) {
 		functions = m.Counters()
@@ -127,6 +130,7 @@ func (s *Server) Heartbeat(
 	}
 	resp := &wire.HeartbeatResponse{Code: wire.Code_CODE_OK, NoDemand: s.config.Dispatcher.IsIdle()}
 	lock := raftcmd.AcquireLock{Lock: wire.ScalerLock, Session: r.Msg.GetSession()}
+	// LockTaken tells the scaler that another scaler holds the leader lock.
 	s.config.Node.View(func(m *fsm.Machine) { resp.LockTaken = m.CheckAcquireLock(lock).Code == fsm.Conflict })
 	return connect.NewResponse(resp), nil
 }

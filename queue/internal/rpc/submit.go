@@ -67,20 +67,20 @@ func (s *Server) Submit(
 // submission is the state of one Submit request. Its methods take the index of an operation, and either add a
 // command for that operation or store its refusal in results.
 type submission struct {
-	server      *Server
-	role        string // the client's role
-	now         time.Time
-	results     []*wire.OpResult // one per operation
-	commands    []raftcmd.Command
-	origins     []commandOrigin // one per command
-	diskChecked bool            // diskRefusal is set
-	diskRefusal string          // caches Node.Refusal
+	server                  *Server
+	role                    string // the client's role
+	now                     time.Time
+	results                 []*wire.OpResult // one per operation
+	commands                []raftcmd.Command
+	origins                 []commandOrigin // one per command
+	isRejectionReasonCached bool
+	cachedRejectionReason   string // result of Node.CallRejectionReason
 
-	barrierDone bool // a read barrier has confirmed the leadership
+	readBarrierDone bool // a read barrier has confirmed the leadership
 
-	stateUnixMs         int64 // caches stateClockUnixMs
-	logFullChecked      bool  // cachedLogFullReason is set
-	cachedLogFullReason string
+	cachedStateClockUnixMs int64 // 0 until stateClockUnixMs is called
+	isLogFullReasonCached  bool
+	cachedLogFullReason    string
 }
 
 // commandOrigin is the range of operations that a command stems from. An accept, which submits a new call,
@@ -89,8 +89,8 @@ type submission struct {
 type commandOrigin struct {
 	firstOp, opCount int
 	isCallback       bool
-	reservation      *dispatch.Reservation // for a grant, until it is passed to Dispatcher.Settle
-	write            *dataapi.PreparedWrite
+	reservation      *dispatch.Reservation // for a grant, until it is passed to Dispatcher.CompleteReservation
+	dataWrite        *dataapi.PreparedWrite
 }
 
 // addOp turns the operation at opIndex into a command or a refusal. It returns how many operations it
@@ -98,11 +98,11 @@ type commandOrigin struct {
 func (su *submission) addOp(ctx context.Context, ops []*wire.Op, opIndex int) (consumed int, err error) {
 	switch op := ops[opIndex].GetOp().(type) {
 	case *wire.Op_Accept:
-		storageName, err := su.server.storageNameForNewCall(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
+		storedName, err := su.server.storedNameForNewCall(ctx, op.Accept.GetFunction(), op.Accept.GetWorkload())
 		if err != nil {
 			return 0, err
 		}
-		return su.addAccept(op.Accept, storageName, ops, opIndex), nil
+		return su.addAccept(op.Accept, storedName, ops, opIndex), nil
 	case *wire.Op_AcceptFrame:
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, "frame does not follow its accept")
 	case *wire.Op_PutPart:
@@ -179,27 +179,27 @@ func (su *submission) parseID(raw []byte, opIndex, count int) (id raftcmd.ID, ok
 }
 
 // checkName reports whether value is a valid name, and refuses the operation if not.
-func (su *submission) checkName(what, value string, opIndex int) bool {
+func (su *submission) checkName(fieldName, value string, opIndex int) bool {
 	if value == "" {
-		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, what+" is empty")
+		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID, fieldName+" is empty")
 		return false
 	}
-	return su.checkLength(what, value, opIndex)
+	return su.checkLength(fieldName, value, opIndex)
 }
 
 // checkLength reports whether value is at most maxNameBytes long, and refuses the operation if not.
-func (su *submission) checkLength(what, value string, opIndex int) bool {
+func (su *submission) checkLength(fieldName, value string, opIndex int) bool {
 	if len(value) > maxNameBytes {
 		su.refuseOps(opIndex, 1, wire.Code_CODE_INVALID,
-			fmt.Sprintf("%s has %d bytes, at most %d are allowed", what, len(value), maxNameBytes))
+			fmt.Sprintf("%s has %d bytes, at most %d are allowed", fieldName, len(value), maxNameBytes))
 		return false
 	}
 	return true
 }
 
-// addAccept adds an accept together with the frames that follow it, and returns the number of operations
-// consumed. storageName is the function name under which the call is stored.
-func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.Op, opIndex int) (consumed int) {
+// addAccept adds an accept (a new call) together with the frames that follow it, and returns the number of
+// operations consumed. storedName is the function name under which the call is stored.
+func (su *submission) addAccept(a *wire.Accept, storedName string, ops []*wire.Op, opIndex int) (consumed int) {
 	consumed = 1
 	for opIndex+consumed < len(ops) && bytes.Equal(ops[opIndex+consumed].GetAcceptFrame().GetId(), a.GetId()) &&
 		ops[opIndex+consumed].GetAcceptFrame() != nil {
@@ -219,7 +219,7 @@ func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.
 	case len(a.GetFunction()) > maxNameBytes:
 		return refuse(wire.Code_CODE_INVALID,
 			fmt.Sprintf("function has %d bytes, at most %d are allowed", len(a.GetFunction()), maxNameBytes))
-	case storageName == "" || len(storageName) > maxStorageNameBytes:
+	case storedName == "" || len(storedName) > maxStoredNameBytes:
 		return refuse(wire.Code_CODE_INVALID, "workload is not of the form name.namespace")
 	case su.refuseIfDiskFull(id, opIndex, consumed):
 		return consumed
@@ -251,7 +251,7 @@ func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.
 	if (body.Parts == 0) != (body.Size == 0) || body.Parts == 0 && body.Checksum != 0 {
 		return refuse(wire.Code_CODE_INVALID, "parts and size of the body do not go together")
 	}
-	accept := raftcmd.Accept{ID: id, Function: storageName, Payload: payload, AcceptOptions: options, Body: body}
+	accept := raftcmd.Accept{ID: id, Function: storedName, Payload: payload, AcceptOptions: options, Body: body}
 	if su.server.config.Node.CommonEncoding() >= raftcmd.VersionWithCaller {
 		// every node can read the fields that describe the caller
 		accept.External = a.GetCallerKind() == wire.CallerKind_CALLER_KIND_OUTSIDE
@@ -262,7 +262,7 @@ func (su *submission) addAccept(a *wire.Accept, storageName string, ops []*wire.
 	su.addCommand(accept, commandOrigin{firstOp: opIndex, opCount: consumed})
 	// A nonzero RunSession means that the submitting edge offers to make the first attempt itself.
 	if a.GetRunSession() != 0 && options.NotBeforeUnixMs == 0 && body.Parts == 0 {
-		if reservation := su.server.config.Dispatcher.Reserve(id, storageName, a.GetRunSession()); reservation != nil {
+		if reservation := su.server.config.Dispatcher.Reserve(id, storedName, a.GetRunSession()); reservation != nil {
 			su.addCommand(reservation.GrantCommand(), commandOrigin{firstOp: opIndex, reservation: reservation})
 		}
 	}
@@ -325,19 +325,21 @@ func (su *submission) acceptOptions(a *wire.Accept) (options raftcmd.AcceptOptio
 // idempotency keys. The state machine has its own clock, which follows the timestamps in the Raft log. If a
 // previous leader's clock was ahead, that clock is later than the wall clock until the leader corrects it.
 func (su *submission) stateClockUnixMs() int64 {
-	if su.stateUnixMs == 0 {
-		su.server.config.Node.View(func(m *fsm.Machine) { su.stateUnixMs = max(m.NowUnixMs(), su.now.UnixMilli()) })
+	if su.cachedStateClockUnixMs == 0 {
+		su.server.config.Node.View(func(m *fsm.Machine) {
+			su.cachedStateClockUnixMs = max(m.NowUnixMs(), su.now.UnixMilli())
+		})
 	}
-	return su.stateUnixMs
+	return su.cachedStateClockUnixMs
 }
 
 // refuseIfDiskFull refuses an accept while the disk is nearly full, and reports whether it did. A call that
 // is already stored passes, so that its retry is still confirmed.
 func (su *submission) refuseIfDiskFull(id raftcmd.ID, opIndex, count int) bool {
-	if !su.diskChecked { // once per batch, because it checks the disks of all members
-		su.diskChecked, su.diskRefusal = true, su.server.config.Node.CallRejectionReason()
+	if !su.isRejectionReasonCached { // once per batch, because it checks the disks of all members
+		su.isRejectionReasonCached, su.cachedRejectionReason = true, su.server.config.Node.CallRejectionReason()
 	}
-	detail := su.diskRefusal
+	detail := su.cachedRejectionReason
 	if detail == "" {
 		return false
 	}
@@ -360,13 +362,13 @@ func (su *submission) addCallback(ctx context.Context, c *wire.Callback, opIndex
 	if !ok {
 		return nil
 	}
-	dispatcher, storageName := su.server.config.Dispatcher, su.server.resolveStorageName(c.GetFunction())
-	finish, found, err := dispatcher.Callback(id, storageName, c.GetSuccess())
+	dispatcher, storedName := su.server.config.Dispatcher, su.server.resolveStoredName(c.GetFunction())
+	finish, found, err := dispatcher.CommandForCallback(id, storedName, c.GetSuccess())
 	if err == nil && !found {
 		if err := su.server.config.Node.ReadBarrier(ctx); err != nil {
 			return err
 		}
-		finish, found, err = dispatcher.Callback(id, su.server.resolveStorageName(c.GetFunction()), c.GetSuccess())
+		finish, found, err = dispatcher.CommandForCallback(id, su.server.resolveStoredName(c.GetFunction()), c.GetSuccess())
 	}
 	if err != nil {
 		return ErrNotLeader
@@ -418,15 +420,15 @@ func (su *submission) setResults(results []fsm.Result, index uint64) {
 		if r.GetCode() == wire.Code_CODE_OK {
 			r.Index = index
 		}
-		if results[i].Index != 0 {
-			r.Index = results[i].Index
+		if results[i].IssuedID != 0 {
+			r.Index = results[i].IssuedID
 		}
 		if a, ok := su.commands[i].(raftcmd.Accept); ok && results[i].IsDuplicate && results[i].ID != a.ID {
 			id := results[i].ID
 			r.Id = id[:]
 		}
-		if o.write != nil {
-			r.Detail, r.Data = "", o.write.Response(results[i])
+		if o.dataWrite != nil {
+			r.Detail, r.Data = "", o.dataWrite.Response(results[i])
 		}
 		if o.isCallback && r.GetCode() == wire.Code_CODE_STALE {
 			r.Code, r.Detail = wire.Code_CODE_NOT_FOUND, noAttemptDetail

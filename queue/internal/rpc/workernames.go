@@ -23,9 +23,12 @@ const minNameScanInterval = time.Second
 type workerNameTracker struct {
 	claimAdded notify.Signal // signaled when claimedNames grows
 
-	mu              sync.Mutex
-	claimedNames    map[string]bool // names claimed since the last check; nil unless this node is the leader
-	ownersOverQuota map[string]bool // quota owners with too many departed names, none of which can be evicted
+	mu           sync.Mutex
+	claimedNames map[string]bool // names claimed since the last check; nil unless this node is the leader
+	// ownersOverQuota holds the owners of names (API key holders or namespaces, see workerfsm.QuotaOwner)
+	// that exceed Config.MaxDepartedNames, because their departed names still have stored calls and cannot be
+	// deleted.
+	ownersOverQuota map[string]bool
 }
 
 // recordClaim notes that a workload has the name.
@@ -67,9 +70,10 @@ func (s *Server) OnFunctionChanged(e *table.Entry) {
 	}
 }
 
-// releaseClaimedNames unregisters workers as soon as a workload takes their name, until ctx is canceled.
-// Otherwise the workers would get the workload's stored calls once the workload is removed.
-func (s *Server) releaseClaimedNames(ctx context.Context) {
+// deleteClaimedNames deletes a worker name and unregisters its workers as soon as a workload takes the name,
+// until ctx is canceled. Otherwise the workers would get the workload's stored calls once the workload is
+// removed.
+func (s *Server) deleteClaimedNames(ctx context.Context) {
 	s.workerNames.swapClaims(map[string]bool{})
 	defer s.workerNames.swapClaims(nil)
 	s.config.Node.View(s.config.Names.LoadHomeNamespace)
@@ -83,30 +87,31 @@ func (s *Server) releaseClaimedNames(ctx context.Context) {
 			return
 		}
 		claims := s.workerNames.swapClaims(map[string]bool{})
-		var releaseCommand *wire.WorkerCommand
+		var deleteCommand *wire.WorkerCommand
 		s.config.Node.View(func(m *fsm.Machine) {
-			releaseCommand = fsm.StateOf[*workerfsm.State](m).ReleaseNamesCommand(claims)
+			deleteCommand = fsm.StateOf[*workerfsm.State](m).DeleteNamesCommand(claims)
 		})
-		if releaseCommand == nil {
+		if deleteCommand == nil {
 			continue
 		}
-		_, err := s.proposeWorkerCommands(ctx, releaseCommand)
+		_, err := s.proposeWorkerCommands(ctx, deleteCommand)
 		if err != nil {
 			s.config.Log.Debug("releasing worker names failed; retrying", "err", err)
-			notify.Sleep(ctx, maxWatchGap)
+			// Before retrying, pause for about as long as it takes to find a new queue leader.
+			notify.Sleep(ctx, maxWatchReconnectDelay)
 		} else {
-			s.config.Log.Info("worker names taken over by workloads", "names", releaseCommand.GetForget())
+			s.config.Log.Info("worker names taken over by workloads", "names", deleteCommand.GetForget())
 		}
-		// Forget lists the names that the command deletes.
-		for _, name := range releaseCommand.GetForget() {
+		// Forget is the protocol's field for the names that the command deletes.
+		for _, name := range deleteCommand.GetForget() {
 			s.workerNames.recordClaim(name) // check again: a worker may have joined in between
 		}
 	}
 }
 
-// expireWorkerNames deletes departed names that have expired or exceed Config.MaxDepartedNames, until ctx is
+// deleteExpiredNames deletes departed names that have expired or exceed Config.MaxDepartedNames, until ctx is
 // canceled.
-func (s *Server) expireWorkerNames(ctx context.Context) {
+func (s *Server) deleteExpiredNames(ctx context.Context) {
 	defer s.workerNames.setOwnersOverQuota(nil)
 	for ctx.Err() == nil {
 		changed, _ := s.workerWatchers.nextChange()
@@ -123,7 +128,7 @@ func (s *Server) expireWorkerNames(ctx context.Context) {
 			toDelete = append(toDelete, toEvict...)
 		})
 		s.workerNames.setOwnersOverQuota(ownersOverQuota)
-		err := leaderAPI{s}.ForgetWorkerNames(ctx, toDelete)
+		err := leaderAPI{s}.DeleteWorkerNames(ctx, toDelete)
 		if err != nil {
 			s.config.Log.Debug("deleting departed worker names failed; retrying", "err", err)
 		}
@@ -136,8 +141,8 @@ func (s *Server) expireWorkerNames(ctx context.Context) {
 	}
 }
 
-// ForgetWorkerNames deletes departed names. A name that has gained a worker in the meantime stays.
-func (l leaderAPI) ForgetWorkerNames(ctx context.Context, names []string) error {
+// DeleteWorkerNames deletes departed names. A name that has gained a worker in the meantime stays.
+func (l leaderAPI) DeleteWorkerNames(ctx context.Context, names []string) error {
 	for chunk := range slices.Chunk(names, wire.MaxWorkerChanges) {
 		_, err := l.proposeWorkerCommands(ctx, &wire.WorkerCommand{Forget: chunk})
 		if err != nil {

@@ -103,7 +103,7 @@ func (p *workerPlan) build(m *fsm.Machine, change *wire.ChangeWorkersRequest) {
 			f.Namespace = ""
 		}
 		isNameTaken, isNewName := p.server.isWorkloadName(f.GetName()), !state.HasFunction(f.GetName())
-		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsOwnShortName(f.GetName())
+		isNameTaken = isNameTaken || isNewName && p.server.config.Names.IsShortNameInInstallNamespace(f.GetName())
 		switch {
 		case registered != nil && registered.GetSession() == p.session && !isNameTaken:
 			// already registered in this session: the join only updates the worker's status, so it needs no
@@ -179,8 +179,9 @@ func (s *Server) proposeWorkerCommands(
 	return results, err
 }
 
-// EndWorkerCall records a result that a worker sent on a different connection than the attempt used. A
-// success counts even while the call waits for a retry. A failure counts only for a running attempt.
+// EndWorkerCall is the RPC that records the result of an async call, which a worker sent on a different
+// connection than the attempt used. A success counts even while the call waits for a retry. A failure counts
+// only for a running attempt.
 func (s *Server) EndWorkerCall(
 	ctx context.Context, r *connect.Request[wire.EndWorkerCallRequest],
 ) (*connect.Response[wire.EndWorkerCallResponse], error) {
@@ -192,13 +193,13 @@ func (s *Server) EndWorkerCall(
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var call fsm.Call
-	if err := (leaderAPI{s}).Read(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
+	if err := (leaderAPI{s}).ReadState(ctx, func(m *fsm.Machine) { call, _ = m.Call(id) }); err != nil {
 		return nil, err
 	}
 	if !call.IsUnfinishedAndAttempted(result.GetFunction()) {
 		return resp, nil
 	}
-	finish, isRunning, err := s.config.Dispatcher.WorkerResult(id, result.GetFunction(), result.GetStatus())
+	finish, isRunning, err := s.config.Dispatcher.CommandForWorkerResult(id, result.GetFunction(), result.GetStatus())
 	switch {
 	case err != nil:
 		return nil, s.NotLeader()

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// maxWatchGap is the longest expected pause between two WatchWorkers calls of a live scaler, including
+	// maxWatchReconnectDelay is the longest expected pause between two WatchWorkers calls of a live scaler, including
 	// the time to find a new queue leader.
-	maxWatchGap = time.Second
+	maxWatchReconnectDelay = time.Second
 	// nameExpiryInterval is how often the leader scans for expired worker names, while there are any.
 	nameExpiryInterval = 5 * time.Second
 )
@@ -54,14 +54,14 @@ func (w *workerWatchers) nextChange() (changed <-chan struct{}, isServing bool) 
 	return w.changed, w.isLeader && !w.isStopping
 }
 
-// awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchGap for one.
+// awaitWatcher reports whether a scaler is watching, after waiting up to maxWatchReconnectDelay for one.
 func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, isWatching bool) {
-	ctx, cancel := context.WithTimeout(ctx, maxWatchGap)
+	ctx, cancel := context.WithTimeout(ctx, maxWatchReconnectDelay)
 	defer cancel()
 	for {
 		changed, _ := w.nextChange()
 		w.mu.Lock()
-		namespace, isWatching = w.namespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchGap
+		namespace, isWatching = w.namespace, w.activeWatches > 0 || time.Since(w.lastResponseAt) < maxWatchReconnectDelay
 		w.mu.Unlock()
 		if isWatching {
 			return namespace, true
@@ -79,7 +79,7 @@ func (w *workerWatchers) awaitWatcher(ctx context.Context) (namespace string, is
 func (s *Server) NotifyWorkerWatchers(_ uint64, changes []fsm.Change) {
 	for i := range changes {
 		c := &changes[i]
-		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.Kind.Kind == workerfsm.Kind.Number {
+		if c.Topic == fsm.TopicSession || c.Topic == fsm.TopicKind && c.KindChange.Kind == workerfsm.Kind.Number {
 			s.workerWatchers.updateAndNotify(func() {})
 			return
 		}
@@ -99,8 +99,8 @@ func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 	w := &s.workerWatchers
 	w.updateAndNotify(func() { w.isLeader = true })
 	defer w.updateAndNotify(func() { w.isLeader = false })
-	tasks.Go(func() { s.releaseClaimedNames(ctx) })
-	tasks.Go(func() { s.expireWorkerNames(ctx) })
+	tasks.Go(func() { s.deleteClaimedNames(ctx) })
+	tasks.Go(func() { s.deleteExpiredNames(ctx) })
 	for ctx.Err() == nil {
 		changed, _ := w.nextChange()
 		var removeOrphans *wire.WorkerCommand
@@ -108,7 +108,7 @@ func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 		if removeOrphans != nil {
 			if _, err := s.proposeWorkerCommands(ctx, removeOrphans); err != nil {
 				s.config.Log.Debug("removing orphaned workers failed; retrying", "err", err)
-				notify.Sleep(ctx, maxWatchGap)
+				notify.Sleep(ctx, maxWatchReconnectDelay)
 			}
 			continue
 		}
@@ -124,7 +124,7 @@ func (s *Server) ManageWorkersAsLeader(ctx context.Context) {
 func (s *Server) WatchWorkers(
 	ctx context.Context, r *connect.Request[wire.WatchWorkersRequest],
 ) (*connect.Response[wire.WatchWorkersResponse], error) {
-	if err := (leaderAPI{s}).Read(ctx, func(*fsm.Machine) {}); err != nil {
+	if err := (leaderAPI{s}).ReadState(ctx, func(*fsm.Machine) {}); err != nil {
 		return nil, err
 	}
 	w := &s.workerWatchers

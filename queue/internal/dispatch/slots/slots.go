@@ -31,10 +31,10 @@ type share struct {
 	version  uint64 // of the message that set granted; 0 if the session reported the value itself
 }
 
-// Report records a session's report. held is the number of slots that it uses or may use, wanted is the
+// RecordReport records a session's report. held is the number of slots that it uses or may use, wanted is the
 // number that it could use now, and appliedVersion is the version of the last Grant that it had applied at
 // the time.
-func (p *Pool) Report(session uint64, held, wanted uint32, appliedVersion uint64) {
+func (p *Pool) RecordReport(session uint64, held, wanted uint32, appliedVersion uint64) {
 	if p.shares == nil {
 		p.shares = map[uint64]*share{}
 	}
@@ -55,11 +55,11 @@ func (p *Pool) Report(session uint64, held, wanted uint32, appliedVersion uint64
 	s.removeIfUnused(p, session)
 }
 
-// ResetShare is like Report for a session that has just connected. Grants from its previous connection that
-// it does not report are considered lost.
+// ResetShare is like RecordReport for a session that has just connected. Grants from its previous connection
+// that it does not report are considered lost.
 func (p *Pool) ResetShare(session uint64, held, wanted uint32) {
 	delete(p.shares, session)
-	p.Report(session, held, wanted, 0)
+	p.RecordReport(session, held, wanted, 0)
 }
 
 // RemoveSession frees the share of a session.

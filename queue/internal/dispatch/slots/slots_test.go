@@ -69,7 +69,7 @@ func TestSingleSlotRotates(t *testing.T) {
 	p.ResetShare(1, 0, 1)
 	p.ResetShare(2, 0, 1)
 	p.Plan(1, rotationStart, 1)
-	p.Report(1, 1, 1, 1)
+	p.RecordReport(1, 1, 1, 1)
 	_, nextRotationAt := p.Plan(1, rotationStart, 2)
 	if nextRotationAt.Sub(rotationStart) != RotationInterval {
 		t.Fatalf("next rotation after %v, want %v", nextRotationAt.Sub(rotationStart), RotationInterval)
@@ -77,11 +77,11 @@ func TestSingleSlotRotates(t *testing.T) {
 	if grants, _ := p.Plan(1, nextRotationAt, 3); formatGrants(grants) != "1:0 " {
 		t.Fatalf("at the next rotation: %q", formatGrants(grants))
 	}
-	p.Report(1, 1, 1, 3) // its call is still running
+	p.RecordReport(1, 1, 1, 3) // its call is still running
 	if grants, _ := p.Plan(1, nextRotationAt, 4); len(grants) > 0 {
 		t.Fatalf("before the slot was released: %q", formatGrants(grants))
 	}
-	p.Report(1, 0, 1, 3)
+	p.RecordReport(1, 0, 1, 3)
 	if grants, _ := p.Plan(1, nextRotationAt, 5); formatGrants(grants) != "2:1 " {
 		t.Fatalf("after the slot was released: %q", formatGrants(grants))
 	}
@@ -157,7 +157,7 @@ func (sim *simulation) deliverReport(e *edge) {
 		e.hasReported = true
 		sim.pool.ResetShare(e.session, m.held, m.wanted)
 	} else {
-		sim.pool.Report(e.session, m.held, m.wanted, m.version)
+		sim.pool.RecordReport(e.session, m.held, m.wanted, m.version)
 	}
 	sim.plan()
 }

@@ -31,8 +31,9 @@ type State struct {
 	usedBytes uint64 // bytes charged against the storage quota
 }
 
-// Changed is the notification that an item was written or deleted.
-type Changed struct {
+// ItemKey identifies an item. It is also the event with which watchers are notified that the item was written
+// or deleted.
+type ItemKey struct {
 	Table wire.DataTable
 	Key   string
 }

@@ -195,10 +195,10 @@ func TestRandomWritesMatchModel(t *testing.T) {
 		}
 		newValue, code := oldValue.applyWrite(w)
 		if result := fx.wantCode(fmt.Sprint(step, w, oldValue), fx.write(w), code); code == fsm.OK {
-			if result.Index <= highestETag {
-				t.Fatalf("step %d: the ETag %d follows %d", step, result.Index, highestETag)
+			if result.IssuedID <= highestETag {
+				t.Fatalf("step %d: the ETag %d follows %d", step, result.IssuedID, highestETag)
 			}
-			highestETag = result.Index
+			highestETag = result.IssuedID
 			newValue.etag *= highestETag
 		}
 		model[id] = newValue
@@ -223,7 +223,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 func (fx *fixture) wantEmpty() {
 	fx.t.Helper()
 	fx.restart()
-	if records, payloads := len(fx.store[fsm.BucketKind]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
+	if records, payloads := len(fx.store[fsm.BucketKindRecords]), len(fx.store[fsm.BucketPayload]); records+payloads > 0 ||
 		fx.state().UsedBytes() > 0 {
 		fx.t.Errorf("%d records and %d payloads are left, and %d bytes are charged",
 			records, payloads, fx.state().UsedBytes())
@@ -242,7 +242,7 @@ func TestIdempotencyKeyDeduplicatesUntilExpiry(t *testing.T) {
 	fx.wantCode("another key", increment("b", "1"), fsm.OK)
 	fx.restart()
 	if duplicate := increment("a", "1"); !duplicate.IsDuplicate || duplicate.Detail != "1" ||
-		duplicate.Index != first.Index {
+		duplicate.IssuedID != first.IssuedID {
 		t.Errorf("duplicate: %+v, original: %+v", duplicate, first)
 	}
 	fx.wantCode("same key with a different request", increment("a", "2"), fsm.Invalid)

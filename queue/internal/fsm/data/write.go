@@ -18,9 +18,9 @@ const (
 	DetailUploadIncomplete = "the parts of the file are not all there"           // fsm.NotFound
 )
 
-// applyWrite executes a write unless its idempotency key marks it as a duplicate. In the result, Index is the
-// ETag and Detail is the item's ID or the counter's new value. A failed precondition yields fsm.Stale with
-// the current ETag.
+// applyWrite executes a write unless its idempotency key marks it as a duplicate. In the result, IssuedID is
+// the ETag and Detail is the item's ID or the counter's new value. A failed precondition yields fsm.Stale
+// with the current ETag.
 func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 	t := table(w.GetTable())
 	if t < tableSets || t > tableFiles || w.GetChange() == nil {
@@ -45,7 +45,7 @@ func (a applier) applyWrite(w *wire.DataWrite) fsm.Result {
 		// Remember the key until its expiry (EndUnixMs), with the hash of the request and the result.
 		a.addItem(tableIdempotencyKeys, &Item{
 			Key: string(idempotencyKey.GetDigest()), ETag: a.entry.NextSeq(), ExpiresAtMs: idempotencyKey.GetEndUnixMs(),
-			Inline: string(idempotencyKey.GetRequest()) + strconv.FormatUint(result.Index, 10) + " " + result.Detail,
+			Inline: string(idempotencyKey.GetRequest()) + strconv.FormatUint(result.IssuedID, 10) + " " + result.Detail,
 		})
 	}
 	return result
@@ -60,7 +60,7 @@ func replayResult(keyItem *Item, idempotencyKey *wire.DataKey) fsm.Result {
 	}
 	etagText, detail, _ := strings.Cut(savedResult, " ")
 	etag, _ := strconv.ParseUint(etagText, 10, 64)
-	return fsm.Result{IsDuplicate: true, Index: etag, Detail: detail}
+	return fsm.Result{IsDuplicate: true, IssuedID: etag, Detail: detail}
 }
 
 // MatchesETag reports whether etag matches the tags of an If-Match or If-None-Match condition. An ETag of 0 means
@@ -79,7 +79,7 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	}
 	if w.GetIfMatch() != nil && !MatchesETag(w.GetIfMatch(), current.ETag) ||
 		MatchesETag(w.GetIfNoneMatch(), current.ETag) {
-		return fsm.Result{Code: fsm.Stale, Index: current.ETag}
+		return fsm.Result{Code: fsm.Stale, IssuedID: current.ETag}
 	}
 	item, detail, rejection := a.prepareItem(t, w, &current)
 	switch {
@@ -91,14 +91,14 @@ func (a applier) executeWrite(t table, w *wire.DataWrite) fsm.Result {
 	if exists {
 		a.dropItem(t, &stored)
 	}
-	a.entry.Notify(Changed{Table: w.GetTable(), Key: key})
+	a.entry.Notify(ItemKey{Table: w.GetTable(), Key: key})
 	if item == nil {
-		return fsm.Result{Index: a.entry.NextSeq(), Detail: detail}
+		return fsm.Result{IssuedID: a.entry.NextSeq(), Detail: detail}
 	}
 	a.storeContent(t, w, item)
 	item.Key = key
 	a.addItem(t, item)
-	return fsm.Result{Index: item.ETag, Detail: detail}
+	return fsm.Result{IssuedID: item.ETag, Detail: detail}
 }
 
 // prepareItem computes the item that results from a write, without its key and ETag, and the Detail of the

@@ -36,7 +36,7 @@ func (s *State) RewindClock(e *fsm.Entry, fromUnixMs int64) {
 	}
 	slices.SortFunc(s.schedules, func(a, b *wire.JobSchedule) int { return cmp.Compare(a.GetPlace(), b.GetPlace()) })
 	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
-	e.Notify(Changed{})
+	e.Notify(ChangeEvent{})
 }
 
 // wasSetByFastClock reports whether a schedule's last due time is in the future only because the clock was

@@ -90,8 +90,8 @@ func (c *Counts) counterFields() [7]*uint64 {
 	return [...]*uint64{&c.Accepted, &c.Succeeded, &c.Failed, &c.Cancelled, &c.Scheduled, &c.Started, &c.TotalWaitMs}
 }
 
-// Changed is the notification that a run has changed. ID is zero if the schedules have changed instead.
-type Changed struct {
+// ChangeEvent is the notification that a run has changed. ID is zero if the schedules have changed instead.
+type ChangeEvent struct {
 	ID       raftcmd.ID
 	Finished bool
 }
@@ -189,7 +189,7 @@ func (s *State) submitRun(e *fsm.Entry, c *wire.JobSubmit) fsm.Result {
 	}
 	s.saveRun(e, run)
 	s.saveCounters(e, run.GetJob())
-	e.Notify(Changed{ID: id})
+	e.Notify(ChangeEvent{ID: id})
 	return fsm.Result{ID: id}
 }
 
@@ -246,7 +246,7 @@ func (s *State) beginRun(e *fsm.Entry, c *wire.JobBegin) fsm.Result {
 	s.setRunState(run, wire.JobRunState_JOB_RUN_STATE_BEGUN)
 	run.Detail = ""
 	s.saveRun(e, run)
-	e.Notify(Changed{ID: raftcmd.ID(run.GetId())})
+	e.Notify(ChangeEvent{ID: raftcmd.ID(run.GetId())})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -292,7 +292,7 @@ func (s *State) applyReport(e *fsm.Entry, c *wire.JobReport) fsm.Result {
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: hasFinished})
+	e.Notify(ChangeEvent{ID: raftcmd.ID(run.GetId()), Finished: hasFinished})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 
@@ -311,7 +311,7 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 			j.Finished = slices.Delete(j.Finished, i, i+1)
 		}
 		s.deleteRun(e, run)
-		e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: true})
+		e.Notify(ChangeEvent{ID: raftcmd.ID(run.GetId()), Finished: true})
 		return fsm.Result{ID: raftcmd.ID(run.GetId())}
 	case run.GetCancel(): // cancellation was already requested
 		return fsm.Result{ID: raftcmd.ID(run.GetId()), IsDuplicate: true}
@@ -325,7 +325,7 @@ func (s *State) cancelRun(e *fsm.Entry, c *wire.JobCancel) fsm.Result {
 		enqueueCallback(e, c.GetCallback())
 	}
 	s.saveRun(e, run)
-	e.Notify(Changed{ID: raftcmd.ID(run.GetId()), Finished: wasQueued})
+	e.Notify(ChangeEvent{ID: raftcmd.ID(run.GetId()), Finished: wasQueued})
 	return fsm.Result{ID: raftcmd.ID(run.GetId())}
 }
 

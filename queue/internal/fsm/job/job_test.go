@@ -203,7 +203,7 @@ func TestRandomCommandsMatchReloadedState(t *testing.T) {
 		}
 		reloaded := newState()
 		for _, op := range sortedOps(fx.store) {
-			if op.Bucket == fsm.BucketKind {
+			if op.Bucket == fsm.BucketKindRecords {
 				if err := reloaded.Load(op.Key[1:], op.Value); err != nil {
 					t.Fatal(err)
 				}

@@ -148,7 +148,7 @@ func (s *State) addSchedule(e *fsm.Entry, sched *wire.JobSchedule) {
 	// position misses no schedule.
 	e.Put([]byte{recordLastPosition}, binary.BigEndian.AppendUint64(nil, s.lastSchedulePosition))
 	s.saveSchedule(e, sched)
-	e.Notify(Changed{})
+	e.Notify(ChangeEvent{})
 }
 
 func (s *State) dropSchedule(e *fsm.Entry, c *wire.JobDrop) fsm.Result {

@@ -26,7 +26,7 @@ func TestReportsAreCountedAfterClockRewind(t *testing.T) {
 		Commands: []raftcmd.Command{raftcmd.RewindClock{ToUnixMs: correctMs}},
 	})
 	for _, op := range ops {
-		if op.Bucket == fsm.BucketKind {
+		if op.Bucket == fsm.BucketKindRecords {
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}

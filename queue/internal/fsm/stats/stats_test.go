@@ -56,9 +56,9 @@ func (fx *fixture) apply(report *wire.StatsReport) fsm.Result {
 		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{raftcmd.KindCommand{Kind: Kind.Number, Body: body}},
 	})
 	for _, op := range ops {
-		if op.Bucket == fsm.BucketKind && op.Value == nil {
+		if op.Bucket == fsm.BucketKindRecords && op.Value == nil {
 			delete(fx.records, string(op.Key[1:]))
-		} else if op.Bucket == fsm.BucketKind {
+		} else if op.Bucket == fsm.BucketKindRecords {
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}

@@ -57,9 +57,9 @@ func HasStoredCalls(m *fsm.Machine, name string) bool {
 	return m.CountersOf(name).Unfinished() > 0
 }
 
-// ReleaseNamesCommand returns the command that deletes the worker functions with the given names and
+// DeleteNamesCommand returns the command that deletes the worker functions with the given names and
 // unregisters their workers. It returns nil if none of the names belongs to workers.
-func (s *State) ReleaseNamesCommand(names map[string]bool) *wire.WorkerCommand {
+func (s *State) DeleteNamesCommand(names map[string]bool) *wire.WorkerCommand {
 	c := &wire.WorkerCommand{}
 	for name := range names {
 		if s.HasFunction(name) {

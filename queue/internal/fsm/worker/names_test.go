@@ -30,7 +30,7 @@ func (fx *fixture) joinAndLeave(record *wire.WorkerFunction) {
 
 func (fx *fixture) storeDeadLetter(id raftcmd.ID, name string) {
 	fx.apply(raftcmd.Accept{ID: id, Function: name})
-	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).Index
+	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).IssuedID
 	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeDead, Error: "failed"})
 }
 
@@ -54,8 +54,8 @@ func TestReleaseRemovesConnectedAndUnusedNames(t *testing.T) {
 		fx.applyWorkerCommand(joinCommand(id, &wire.WorkerFunction{Name: name}))
 	}
 	workloadNames := map[string]bool{"departed": true, "connected": true, "unknown": true}
-	fx.applyWorkerCommand(fx.ReleaseNamesCommand(workloadNames))
-	if fx.ReleaseNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 ||
+	fx.applyWorkerCommand(fx.DeleteNamesCommand(workloadNames))
+	if fx.DeleteNamesCommand(workloadNames) != nil || len(fx.functions) != 1 || len(fx.workers) != 1 ||
 		!fx.HasFunction("other") {
 		t.Errorf("left: %v and %v", fx.functions, fx.workers)
 	}

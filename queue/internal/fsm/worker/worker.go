@@ -37,8 +37,8 @@ const (
 	workerKeyPrefix   = "w"
 )
 
-// Changed is the notification that a record has changed.
-type Changed struct{}
+// ChangeEvent is the notification that a record has changed.
+type ChangeEvent struct{}
 
 // State holds all registered workers and their functions. The records that its methods return are immutable.
 type State struct {
@@ -65,7 +65,7 @@ func (s *State) Apply(e *fsm.Entry, body []byte) fsm.Result {
 	s.journal.beginCommand(s.revision())
 	defer func() {
 		if s.hashSum != oldHashSum {
-			e.Notify(Changed{})
+			e.Notify(ChangeEvent{})
 		}
 	}()
 	workersToRemove := slices.Concat(s.workersOfSessions(c.GetEndedSessions()), c.GetLeaves())
@@ -104,7 +104,7 @@ func (s *State) workersOfSessions(sessions []uint64) (ids []string) {
 	return ids
 }
 
-// the value is not negative
+// verdictResult returns a result whose Count says whether a worker was registered, or why it was refused.
 func verdictResult(v wire.WorkerVerdict) fsm.Result { return fsm.Result{Count: uint64(v)} }
 
 func (s *State) registerWorker(e *fsm.Entry, join *wire.WorkerJoin) fsm.Result {

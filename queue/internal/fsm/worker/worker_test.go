@@ -27,7 +27,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	m := fsm.New(Kind)
 	fx := &fixture{State: fsm.StateOf[*State](m), t: t, machine: m, nowMs: 5000, records: map[string][]byte{}}
-	fx.session = fx.apply(raftcmd.OpenSession{Name: "edge"}).Index
+	fx.session = fx.apply(raftcmd.OpenSession{Name: "edge"}).IssuedID
 	return fx
 }
 
@@ -38,9 +38,9 @@ func (fx *fixture) apply(c raftcmd.Command) fsm.Result {
 		NowUnixMs: fx.nowMs, Commands: []raftcmd.Command{c},
 	})
 	for _, op := range ops {
-		if op.Bucket == fsm.BucketKind && op.Value == nil {
+		if op.Bucket == fsm.BucketKindRecords && op.Value == nil {
 			delete(fx.records, string(op.Key[1:]))
-		} else if op.Bucket == fsm.BucketKind {
+		} else if op.Bucket == fsm.BucketKindRecords {
 			fx.records[string(op.Key[1:])] = op.Value
 		}
 	}
@@ -144,7 +144,7 @@ func TestSuccessReportFinishesOnlyAttemptedCalls(t *testing.T) {
 	}
 	fx.apply(raftcmd.Accept{ID: id, Function: "f"})
 	reportSuccess("f", fsm.NotFound)
-	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).Index
+	fence := fx.apply(raftcmd.Grant{ID: id, Session: fx.session}).IssuedID
 	fx.apply(raftcmd.Finish{ID: id, Fence: fence, Outcome: raftcmd.OutcomeRetry, NextAttemptUnixMs: 9000, Error: "cut"})
 	reportSuccess("other", fsm.NotFound)
 	reportSuccess("f", fsm.OK)

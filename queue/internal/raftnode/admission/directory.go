@@ -9,8 +9,8 @@ type Identity struct {
 	ClusterID   string // installation ID; empty if not known yet
 	// Epoch counts how often a node has started on the directory.
 	Epoch uint64
-	// IsRefilling is set while the leader copies its data into the directory. IsNewNode is set in addition if
-	// no node of this name was a voter when the directory was created.
+	// IsRefilling is set while the leader copies its data into a new or wiped directory. IsNewNode is set in
+	// addition if no node of this name was a voter when the directory was created.
 	IsRefilling, IsNewNode bool
 }
 

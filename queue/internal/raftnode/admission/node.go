@@ -75,8 +75,8 @@ func (n *Node) PeerRecords() map[string]PeerRecord {
 	return records
 }
 
-// Majority returns the number of voters that form a quorum.
-func (n *Node) Majority() int {
+// QuorumSize returns the number of voters that form a quorum.
+func (n *Node) QuorumSize() int {
 	voters := 0
 	for _, s := range n.Members {
 		if s.Voter {
@@ -96,8 +96,9 @@ func (n *Node) OtherVoters() (others []string) {
 	return others
 }
 
-// CountVoters returns the number of other voters for which match returns true.
-func (n *Node) CountVoters(match func(*Peer) bool) (count int) {
+// CountOtherVoters returns the number of other members that are voters in the Raft configuration and for
+// which match returns true. Their admission state may not let them vote yet.
+func (n *Node) CountOtherVoters(match func(*Peer) bool) (count int) {
 	for _, name := range n.OtherVoters() {
 		if peer := n.Peers[name]; peer != nil && match(peer) {
 			count++
@@ -166,7 +167,7 @@ func (n *Node) HandleStatusResponse(name string, ownStatus, peerStatus Status) (
 			peer.InOtherCluster, peer.ConfirmedOurLog = true, false
 		}
 		// If most other voters belong to another cluster, this node has the wrong directory.
-		if 2*n.CountVoters(func(peer *Peer) bool { return peer.InOtherCluster }) > len(n.OtherVoters()) {
+		if 2*n.CountOtherVoters(func(peer *Peer) bool { return peer.InOtherCluster }) > len(n.OtherVoters()) {
 			return isNewlyForeign, fmt.Errorf("%s is of cluster %s, %s says this is cluster %s: %w",
 				n.Dir, ownStatus.ClusterID, name, peerStatus.ClusterID, ErrForeignDir)
 		}
@@ -236,7 +237,7 @@ type RefillProgress struct {
 	Elapsed            time.Duration // since the leader first sent its commit index; 0 if it has not
 	LeaderProgress     Progress      // the leader's latest term and commit index
 	AppliedIndex       uint64        // index of the last entry that the node has applied
-	TermAtLeaderCommit uint64        // term of the node's own entry at LeaderProgress.Commit; 0 if it has none
+	TermAtLeaderCommit uint64        // term of the node's own entry at LeaderProgress.CommitIndex; 0 if it has none
 }
 
 // isComplete reports whether the node has everything that the leader had committed, including an entry from
@@ -264,11 +265,11 @@ func (n *Node) NextState(refill RefillProgress) (State, error) {
 			return Admitted, nil
 		}
 	case Unconfirmed:
-		confirmations := n.CountVoters(func(peer *Peer) bool { return peer.ConfirmedOurLog })
+		confirmations := n.CountOtherVoters(func(peer *Peer) bool { return peer.ConfirmedOurLog })
 		if slices.Contains(n.Members, Server{Name: n.Name, Voter: true}) {
 			confirmations++ // a voter confirms itself
 		}
-		if confirmations >= n.Majority() {
+		if confirmations >= n.QuorumSize() {
 			return Admitted, nil
 		}
 	case Admitted:
@@ -281,10 +282,10 @@ func (n *Node) NextState(refill RefillProgress) (State, error) {
 // node starting a moment later would then find a running cluster and conclude that it had lost its data.
 func (n *Node) nextStateFromEmpty() (State, error) {
 	otherVoterCount := len(n.OtherVoters())
-	if n.CountVoters(func(peer *Peer) bool { return peer.ReportedEmptyDir }) >= otherVoterCount {
+	if n.CountOtherVoters(func(peer *Peer) bool { return peer.ReportedEmptyDir }) >= otherVoterCount {
 		return Unconfirmed, nil
 	}
-	if n.CountVoters(func(peer *Peer) bool {
+	if n.CountOtherVoters(func(peer *Peer) bool {
 		return peer.ReportedEmptyDir || !peer.HasResponded || peer.LastStatus.State == AwaitingAdd.String()
 	}) >= otherVoterCount {
 		return Empty, nil
@@ -342,7 +343,7 @@ var (
 // MessageType is the type of an incoming Raft message.
 type MessageType uint8
 
-// Values of Message.
+// Values of MessageType.
 const (
 	VoteRequest MessageType = iota // a vote or pre-vote request
 	TimeoutNow                     // an order to start an election immediately

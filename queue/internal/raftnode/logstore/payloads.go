@@ -13,17 +13,17 @@ type payloadLog struct{ segments *wal.Log }
 
 // PayloadReader returns the state store's view of the log. It returns nil with LogBolt, so that the store
 // copies payloads.
-func (d *DiskLog) PayloadReader() statestore.Log {
+func (d *DiskLog) PayloadReader() statestore.RaftLog {
 	if d.segments == nil {
 		return nil
 	}
 	return payloadLog{d.segments}
 }
 
-// Bounds implements statestore.Log.
+// Bounds implements statestore.RaftLog.
 func (p payloadLog) Bounds() (first, last uint64) { return p.segments.Bounds() }
 
-// ReadData implements statestore.Log. An entry's data follows its header and checksum.
+// ReadData implements statestore.RaftLog. An entry's data follows its header and checksum.
 func (p payloadLog) ReadData(index uint64, offset uint32, buf []byte) error {
 	err := p.segments.ReadPart(index, entryHeaderSize+checksumSize+int64(offset), buf)
 	switch {

@@ -32,7 +32,7 @@ func (g *GuardedTransport) extendBatch(req *raft.AppendEntriesRequest) {
 	entries, lastIndex := req.Entries, r.LastIndex()
 	for index := entries[len(entries)-1].Index + 1; index <= lastIndex && len(entries) < MaxExtendedEntries; index++ {
 		next := new(raft.Log)
-		if err := g.Log.GetLog(index, next); err != nil {
+		if err := g.LogStore.GetLog(index, next); err != nil {
 			break // the library handles the error when it reaches this entry
 		}
 		totalBytes += len(next.Data)

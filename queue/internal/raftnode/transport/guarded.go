@@ -37,11 +37,13 @@ type Gate interface {
 // while its disk is stalled (ADR 15).
 type GuardedTransport struct {
 	*raft.NetworkTransport
-	// Log is the log from which requests are extended; see extendBatch. Set it before Raft starts.
-	Log raft.LogStore
+	// LogStore supplies further entries to add to outgoing AppendEntries requests, so that a lagging follower
+	// catches up faster. Set it before Raft starts.
+	LogStore raft.LogStore
 	// Confirmations tracks the followers' acknowledgements of this node's leadership.
 	Confirmations Confirmations
-	// Pacer delays the messages of an idle leader.
+	// Pacer lowers the heartbeat rate while the leader is idle, and sends to all followers at once, to save
+	// CPU.
 	Pacer Pacer
 
 	lifetime        context.Context // done when the node stops

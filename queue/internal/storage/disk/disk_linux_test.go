@@ -59,7 +59,7 @@ func TestMarkedDirectoryIsReadFromDisk(t *testing.T) {
 	if err := MarkWriteFailure(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := DropCacheIfMarked(dir); err != nil {
+	if _, err := EvictPageCacheIfWriteFailed(dir); err != nil {
 		t.Fatal(err)
 	}
 	if !readHitsDisk() {
@@ -106,7 +106,7 @@ func TestBlockIsUsableAfterFailedFirstWrite(t *testing.T) {
 			if err := MarkWriteFailure(dir); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := DropCacheIfMarked(dir); err != nil {
+			if _, err := EvictPageCacheIfWriteFailed(dir); err != nil {
 				t.Fatal(err)
 			}
 			checkContent("after the failure", syncedData)

@@ -161,7 +161,7 @@ func TestCacheIsDroppedOncePerMarker(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if dropped, err := DropCacheIfMarked(dir); dropped != step.wantDropped || err != nil {
+		if dropped, err := EvictPageCacheIfWriteFailed(dir); dropped != step.wantDropped || err != nil {
 			t.Errorf("marked %t: dropped %t, %v", step.markFailure, dropped, err)
 		}
 		if content, err := os.ReadFile(path); string(content) != "written" {

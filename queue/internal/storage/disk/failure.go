@@ -29,9 +29,9 @@ func MarkWriteFailure(dir string) error {
 	return f.Close()
 }
 
-// DropCacheIfMarked evicts the directory's files from the page cache if MarkWriteFailure was called on it, so
+// EvictPageCacheIfWriteFailed evicts the directory's files from the page cache if MarkWriteFailure was called on it, so
 // that later reads see what is on disk. It then removes the marker. No process may have the files in use.
-func DropCacheIfMarked(dir string) (wasMarked bool, err error) {
+func EvictPageCacheIfWriteFailed(dir string) (wasMarked bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, fmt.Errorf("opening the data directory: %w", err)

@@ -109,15 +109,15 @@ func (m *payloadModel) commitRandomLayer() {
 func (m *payloadModel) compactLog() {
 	m.t.Helper()
 	upTo := m.rand.Uint64N(m.index + 1)
-	if err := errors.Join(m.store.ReleaseLog(upTo), m.log.TruncateFront(upTo)); err != nil {
+	if err := errors.Join(m.store.CopyPayloadsFromLog(upTo), m.log.TruncateFront(upTo)); err != nil {
 		m.t.Fatal(err)
 	}
 }
 
-// readableLog adapts a wal.Log to Log.
-type readableLog struct{ *wal.Log }
+// walAdapter adapts a wal.Log to RaftLog.
+type walAdapter struct{ *wal.Log }
 
-func (l readableLog) ReadData(index uint64, offset uint32, part []byte) error {
+func (l walAdapter) ReadData(index uint64, offset uint32, part []byte) error {
 	err := l.ReadPart(index, int64(offset), part)
 	if errors.Is(err, wal.ErrNotFound) {
 		return ErrCompacted
@@ -125,16 +125,16 @@ func (l readableLog) ReadData(index uint64, offset uint32, part []byte) error {
 	return err
 }
 
-type newestSegment struct{ first uint64 }
+type memoryNewestStore struct{ first uint64 }
 
-func (n *newestSegment) Load() (uint64, error)    { return n.first, nil }
-func (n *newestSegment) Store(first uint64) error { n.first = first; return nil }
+func (n *memoryNewestStore) Load() (uint64, error)    { return n.first, nil }
+func (n *memoryNewestStore) Store(first uint64) error { n.first = first; return nil }
 
 func (m *payloadModel) open() {
 	m.t.Helper()
-	var log Log
+	var log RaftLog
 	if m.log != nil {
-		log = readableLog{m.log}
+		log = walAdapter{m.log}
 	}
 	s, err := Open(m.dir, m.index, log)
 	if err != nil {
@@ -242,7 +242,7 @@ func newPayloadModel(t *testing.T, seed uint64, withLog bool) *payloadModel {
 	}
 	if withLog {
 		model.logDir = t.TempDir()
-		log, err := wal.Open(model.logDir, &newestSegment{})
+		log, err := wal.Open(model.logDir, &memoryNewestStore{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -359,7 +359,7 @@ func TestOpenUpgradesOlderAndRejectsNewerVersion(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, kindsVersion+1) })
+	editFile(func(tx *bbolt.Tx) error { return putMeta(tx, keyVersion, fileVersionWithKinds+1) })
 	if _, err := Open(dir, 5, nil); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("a newer version: %v", err)
 	}

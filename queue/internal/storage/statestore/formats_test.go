@@ -19,7 +19,7 @@ func TestEachFormatHasCompatibilityFixture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, max(stateVersion, kindsVersion))
+	currentFormat := fmt.Sprintf("log %d state %d", raftcmd.Version, max(fileVersionBase, fileVersionWithKinds))
 	newestListedFormat := ""
 	for line := range strings.Lines(string(list)) {
 		format, commit, found := strings.Cut(strings.TrimSpace(line), " after ")

@@ -36,11 +36,11 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 		}
 	}
 	commit(1, fsm.Op{Bucket: fsm.BucketLock, Key: []byte("scaler"), Value: []byte("1")})
-	if got := version(); got != stateVersion {
+	if got := version(); got != fileVersionBase {
 		t.Errorf("without a kind: version %d", got)
 	}
-	commit(2, fsm.Op{Bucket: fsm.BucketKind, Key: []byte{1, 'a'}, Value: []byte("record")})
-	if got := version(); got != kindsVersion {
+	commit(2, fsm.Op{Bucket: fsm.BucketKindRecords, Key: []byte{1, 'a'}, Value: []byte("record")})
+	if got := version(); got != fileVersionWithKinds {
 		t.Errorf("with a record of a kind: version %d", got)
 	}
 	if err := s.Close(); err != nil {
@@ -52,11 +52,11 @@ func TestFirstKindRecordRaisesFileVersion(t *testing.T) {
 	defer func() { _ = s.Close() }()
 	kindRecords := ""
 	if err := s.ForEachRecord(func(op fsm.Op) error {
-		if op.Bucket == fsm.BucketKind {
+		if op.Bucket == fsm.BucketKindRecords {
 			kindRecords += string(op.Key[1:]) + string(op.Value)
 		}
 		return nil
-	}); err != nil || kindRecords != "arecord" || version() != kindsVersion {
+	}); err != nil || kindRecords != "arecord" || version() != fileVersionWithKinds {
 		t.Errorf("after a restart: %q, version %d, %v", kindRecords, version(), err)
 	}
 }

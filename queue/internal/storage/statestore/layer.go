@@ -196,14 +196,14 @@ func (w *writeTx) writeBucket(bucket fsm.Bucket, seqValues []seqValue, namedValu
 // created on first use. That raises the file's version, so that releases without kinds reject the file.
 func (w *writeTx) openBucket(bucket fsm.Bucket) (*bbolt.Bucket, error) {
 	b := w.tx.Bucket(bucketNames[bucket])
-	if b != nil || bucket != fsm.BucketKind {
+	if b != nil || bucket != fsm.BucketKindRecords {
 		return b, nil
 	}
 	b, err := w.tx.CreateBucket(bucketNames[bucket])
 	if err != nil {
 		return nil, fmt.Errorf("making the bucket of durable kinds: %w", err)
 	}
-	return b, putMeta(w.tx, keyVersion, kindsVersion)
+	return b, putMeta(w.tx, keyVersion, fileVersionWithKinds)
 }
 
 // put stores a value, or deletes the key if the value is nil. The caller may reuse key afterwards.

@@ -69,7 +69,7 @@ func TestBodyPartsAreReadableAndDeletedWithCall(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantDeleted()
-	if file, free := s.Space(); free < partCount*partBytes || free > file {
+	if file, free := s.FileSize(); free < partCount*partBytes || free > file {
 		t.Errorf("%d bytes of %d are free", free, file)
 	}
 }

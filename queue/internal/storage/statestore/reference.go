@@ -19,11 +19,11 @@ import (
 // (8), the offset in the entry's data (4), the length (4), and the checksum that the payload would have in
 // the file (4). The list ends with its own checksum. Integers are big-endian.
 //
-// Two operations copy payloads from the log into the file: ReleaseLog, before the log is compacted, and
+// Two operations copy payloads from the log into the file: CopyPayloadsFromLog, before the log is compacted, and
 // Snapshot, before the file is copied.
 
-// Log gives the store access to referenced payloads. Its methods must be safe for concurrent use.
-type Log interface {
+// RaftLog gives the store access to referenced payloads. Its methods must be safe for concurrent use.
+type RaftLog interface {
 	// ReadData fills buf with an entry's data, starting at offset. It returns ErrCompacted if the log does
 	// not have the entry.
 	ReadData(index uint64, offset uint32, buf []byte) error
@@ -31,7 +31,7 @@ type Log interface {
 	Bounds() (first, last uint64)
 }
 
-// ErrCompacted is returned by a Log that does not have the requested entry.
+// ErrCompacted is returned by a RaftLog that does not have the requested entry.
 var ErrCompacted = errors.New("the log does not have this entry")
 
 const (
@@ -220,10 +220,10 @@ func (w *writeTx) removeReferences(seqs []uint64) (notFound []uint64, err error)
 func (s *Store) referenceFloor() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.log == nil || s.pendingSnapshots > 0 {
+	if s.raftLog == nil || s.pendingSnapshots > 0 {
 		return maxLogIndex
 	}
-	return s.releasedIndex
+	return s.compactableIndex
 }
 
 // ReferencedBytes returns the total size of the payloads that are stored only in the log.
@@ -282,8 +282,8 @@ func (s *Store) checkReferences() (err error) {
 		return nil
 	}
 	var logFirst, logLast uint64
-	if s.log != nil {
-		logFirst, logLast = s.log.Bounds()
+	if s.raftLog != nil {
+		logFirst, logLast = s.raftLog.Bounds()
 	}
 	if logFirst == 0 || firstReferenced < logFirst || lastReferenced > logLast {
 		return fmt.Errorf("payloads are in entries %d to %d of the log, which has %d to %d: %w",
@@ -292,11 +292,11 @@ func (s *Store) checkReferences() (err error) {
 	return nil
 }
 
-// ReleaseLog copies the payloads of all entries up to upTo into the file. Once it succeeds, the log may be
+// CopyPayloadsFromLog copies the payloads of all entries up to upTo into the file. Once it succeeds, the log may be
 // compacted up to that entry. The other effects of these entries must already be in the file; see Flush.
-func (s *Store) ReleaseLog(upTo uint64) error {
+func (s *Store) CopyPayloadsFromLog(upTo uint64) error {
 	s.mu.Lock()
-	s.releasedIndex = max(s.releasedIndex, upTo) // applies to transactions that start from now on
+	s.compactableIndex = max(s.compactableIndex, upTo) // applies to transactions that start from now on
 	s.mu.Unlock()
 	return s.copyAllFromLog(upTo)
 }
@@ -366,10 +366,10 @@ func (s *Store) copyBatchFromLog(upTo uint64) (hasMore bool, err error) {
 
 // readFromLog reads and verifies a referenced payload. value must have the payload's length.
 func (s *Store) readFromLog(r reference, value []byte) error {
-	if s.log == nil {
+	if s.raftLog == nil {
 		return ErrCompacted
 	}
-	if err := s.log.ReadData(r.index, r.offset, value); err != nil {
+	if err := s.raftLog.ReadData(r.index, r.offset, value); err != nil {
 		return err
 	}
 	if valueChecksum(fsm.BucketPayload, seqKey(r.seq), value) != r.checksum {

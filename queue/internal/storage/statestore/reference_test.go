@@ -46,7 +46,7 @@ func TestPayloadsAreReferencedUntilCompaction(t *testing.T) {
 	if layersWithReferences < 20 || blocks < 3 {
 		t.Errorf("%d layers with references, never more than %d blocks: this tests nothing", layersWithReferences, blocks)
 	}
-	if err := model.store.ReleaseLog(model.index); err != nil {
+	if err := model.store.CopyPayloadsFromLog(model.index); err != nil {
 		t.Fatal(err)
 	}
 	model.checkStore()
@@ -120,7 +120,7 @@ func TestDanglingReferenceIsAnError(t *testing.T) {
 	if err := model.store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(model.dir, 1, readableLog{model.log}); !errors.Is(err, ErrBehindLog) {
+	if _, err := Open(model.dir, 1, walAdapter{model.log}); !errors.Is(err, ErrBehindLog) {
 		t.Errorf("opening it: %v", err)
 	}
 	if _, err := Open(model.dir, 1, nil); !errors.Is(err, ErrBehindLog) {
@@ -146,7 +146,7 @@ func TestCorruptReferencedPayloadIsDetected(t *testing.T) {
 	if _, err := model.store.Payload(7); !errors.Is(err, ErrDamaged) {
 		t.Errorf("reading it: %v", err)
 	}
-	if err := model.store.ReleaseLog(1); !errors.Is(err, ErrDamaged) {
+	if err := model.store.CopyPayloadsFromLog(1); !errors.Is(err, ErrDamaged) {
 		t.Errorf("bringing it into the file: %v", err)
 	}
 }
@@ -172,7 +172,7 @@ func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 		})
 	}
 	for upTo := range model.index {
-		if err := errors.Join(model.store.ReleaseLog(upTo+1), model.log.TruncateFront(upTo+1)); err != nil {
+		if err := errors.Join(model.store.CopyPayloadsFromLog(upTo+1), model.log.TruncateFront(upTo+1)); err != nil {
 			t.Error(err)
 		}
 	}
@@ -183,7 +183,7 @@ func TestPayloadsAreReadableDuringCompaction(t *testing.T) {
 
 // compactOnReadLog is a Log that calls compact just before its first read.
 type compactOnReadLog struct {
-	Log
+	RaftLog
 	hasCompacted atomic.Bool
 	compact      func()
 }
@@ -192,19 +192,19 @@ func (l *compactOnReadLog) ReadData(index uint64, offset uint32, part []byte) er
 	if !l.hasCompacted.Swap(true) {
 		l.compact() // calls ReadData again
 	}
-	return l.Log.ReadData(index, offset, part)
+	return l.RaftLog.ReadData(index, offset, part)
 }
 
 func TestReadRetriesAfterConcurrentCompaction(t *testing.T) {
 	t.Parallel()
 	model, payload := newModelWithReference(t)
-	log := &compactOnReadLog{Log: model.store.log}
+	log := &compactOnReadLog{RaftLog: model.store.raftLog}
 	log.compact = func() {
-		if err := errors.Join(model.store.ReleaseLog(1), model.log.TruncateFront(1)); err != nil {
+		if err := errors.Join(model.store.CopyPayloadsFromLog(1), model.log.TruncateFront(1)); err != nil {
 			t.Error(err)
 		}
 	}
-	model.store.log = log
+	model.store.raftLog = log
 	if got, err := model.store.Payload(7); err != nil || !bytes.Equal(got, payload) {
 		t.Errorf("%d bytes, want %d: %v", len(got), len(payload), err)
 	}
@@ -218,7 +218,7 @@ func TestReleasedEntriesAreNotReferenced(t *testing.T) {
 		Bucket: fsm.BucketPayload, Key: seqKey(7), Value: payload, LogLocation: fsm.LogLocation{Index: 1, Offset: 5},
 	}
 	if err := errors.Join(model.log.Append(1, [][][]byte{{[]byte("entry"), payload}}), model.store.Commit(1, []fsm.Op{op}),
-		model.store.ReleaseLog(1), model.log.TruncateFront(1), model.store.Flush(1)); err != nil {
+		model.store.CopyPayloadsFromLog(1), model.log.TruncateFront(1), model.store.Flush(1)); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := model.store.Payload(7); err != nil || !bytes.Equal(got, payload) {

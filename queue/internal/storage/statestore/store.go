@@ -75,14 +75,14 @@ var (
 	keyVersion = []byte("version")
 )
 
-// stateVersion is the version of a new file. Version 1 has no blocks and does not record its version, 2 has
-// no blocks of call records, and 3 has no references to the log.
-const stateVersion = 4
+// fileVersionBase is the format version of a new file. Version 1 has no blocks and does not record its
+// version, 2 has no blocks of call records, and 3 has no references to the log.
+const fileVersionBase = 4
 
-// kindsVersion is the version of a file that contains records of kinds (pluggable state machines). The
+// fileVersionWithKinds is the version of a file that contains records of kinds (pluggable state machines). The
 // version is only raised with the first such record, so that a release without kinds can open the file until
 // then, and rejects it afterwards.
-const kindsVersion = 5
+const fileVersionWithKinds = 5
 
 // metaChecksumID identifies bucketMeta in checksums.
 const metaChecksumID fsm.Bucket = 255
@@ -90,8 +90,8 @@ const metaChecksumID fsm.Bucket = 255
 // Store is the persistent state of one node. Commit and InstallIncoming must be called from a single
 // goroutine; the other methods are safe for concurrent use.
 type Store struct {
-	dir string
-	log Log // if nil, all payloads are stored in the file
+	dir     string
+	raftLog RaftLog // if nil, all payloads are stored in the file
 	// referencedBytes is the total size of the payloads that are stored only in the log.
 	referencedBytes atomic.Int64
 
@@ -119,22 +119,22 @@ type Store struct {
 	// installingSnapshot is set while the file is being replaced. No layer is written meanwhile.
 	installingSnapshot bool
 	hasIncoming        bool // a received snapshot waits for InstallIncoming
-	// Log entries up to releasedIndex may be deleted, so the file must not reference them. While
+	// Log entries up to compactableIndex may be deleted, so the file must not reference them. While
 	// pendingSnapshots is above 0, a snapshot needs a self-contained file, so no references are written at
 	// all.
-	releasedIndex    uint64
+	compactableIndex uint64
 	pendingSnapshots int
 	writer           sync.WaitGroup
 }
 
 // Open opens the state in dir, creating dir if needed. If the state's index is below minIndex, Open installs
-// a received snapshot that reaches minIndex, or else returns ErrBehindLog. Payloads that are in log are
-// stored as references; if log is nil, all payloads must be in the file.
-func Open(dir string, minIndex uint64, log Log) (*Store, error) {
+// a received snapshot that reaches minIndex, or else returns ErrBehindLog. Payloads that are in raftLog are
+// stored as references; if raftLog is nil, all payloads must be in the file.
+func Open(dir string, minIndex uint64, raftLog RaftLog) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w", err)
 	}
-	s := &Store{dir: dir, log: log, active: newLayer(), stopRetrying: make(chan struct{})}
+	s := &Store{dir: dir, raftLog: raftLog, active: newLayer(), stopRetrying: make(chan struct{})}
 	s.changed.L = &s.mu
 	s.writeLayerFunc = s.writeLayer
 	db, applied, err := openState(s.path(stateFile))
@@ -241,10 +241,10 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 		if err != nil {
 			return err
 		}
-		if version > kindsVersion {
-			return fmt.Errorf("version %d, this program knows %d: %w", version, kindsVersion, ErrNewerVersion)
+		if version > fileVersionWithKinds {
+			return fmt.Errorf("version %d, this program knows %d: %w", version, fileVersionWithKinds, ErrNewerVersion)
 		}
-		outdated = version < stateVersion
+		outdated = version < fileVersionBase
 		index, err = getMeta(tx, keyApplied)
 		return err
 	})
@@ -259,14 +259,14 @@ func openState(path string) (_ *bbolt.DB, index uint64, err error) {
 
 // initSchema creates the buckets of a new file, or upgrades a file of an older version.
 func initSchema(tx *bbolt.Tx) error {
-	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKind]), bucketMeta, bucketReferences,
+	for _, name := range append(slices.Clone(bucketNames[:fsm.BucketKindRecords]), bucketMeta, bucketReferences,
 		payloadLayout.blocksBucketName, payloadLayout.liveBitsBucketName, callLayout.blocksBucketName,
 		callLayout.liveBitsBucketName) {
 		if _, err := tx.CreateBucketIfNotExists(name); err != nil {
 			return fmt.Errorf("making its buckets: %w", err)
 		}
 	}
-	return putMeta(tx, keyVersion, stateVersion)
+	return putMeta(tx, keyVersion, fileVersionBase)
 }
 
 // getMeta reads a number from bucketMeta. It returns 0 if the key is missing.
@@ -489,7 +489,7 @@ func (s *Store) ForEachRecord(yield func(fsm.Op) error) (err error) {
 				continue
 			}
 			bucket := tx.Bucket(name)
-			if bucket == nil && b == fsm.BucketKind {
+			if bucket == nil && b == fsm.BucketKindRecords {
 				continue
 			}
 			err := bucket.ForEach(func(key, stored []byte) error {
@@ -526,9 +526,9 @@ func (s *Store) usedBytes() (size int64) {
 	return size
 }
 
-// Space returns the size of the state file and the free space within it, in bytes. It ignores unflushed
+// FileSize returns the size of the state file and the free space within it, in bytes. It ignores unflushed
 // layers.
-func (s *Store) Space() (fileBytes, freeBytes int64) {
+func (s *Store) FileSize() (fileBytes, freeBytes int64) {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
 	stats := s.db.Stats()

@@ -19,7 +19,7 @@ func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	}
 	log.append(2, "b", "c") // different records, which fit into the previous segment
 	log.reopen()
-	log.wantRecords(1, "a", "b", "c")
+	log.expectRecords(1, "a", "b", "c")
 	// Earlier releases could leave an empty segment as the newest file.
 	s, err := createSegment(log.dir, 3, smallSegmentSize)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	log.newestStore.first = 3
 	_ = s.file.Close()
 	log.reopen()
-	log.wantRecords(1, "a", "b", "c")
+	log.expectRecords(1, "a", "b", "c")
 
 	log.newestStore.nextErr = syscall.ENOSPC
 	if err := log.Append(4, [][][]byte{{make([]byte, smallSegmentSize)}}); !errors.Is(err, syscall.ENOSPC) {
@@ -38,7 +38,7 @@ func TestFailedSegmentCreationLeavesLogUsable(t *testing.T) {
 	largeRecord := strings.Repeat("x", smallSegmentSize)
 	log.append(5, largeRecord) // starts a segment after the one that failed
 	log.reopen()
-	log.wantRecords(1, "a", "b", "c", "d", largeRecord)
+	log.expectRecords(1, "a", "b", "c", "d", largeRecord)
 }
 
 func TestTruncationOnFullDiskCanBeRetried(t *testing.T) {
@@ -68,7 +68,7 @@ func TestTruncationOnFullDiskCanBeRetried(t *testing.T) {
 			t.Fatalf("%s, tried again: %v", tc.name, err)
 		}
 		log.reopen()
-		log.wantRecords(1, tc.want...)
+		log.expectRecords(1, tc.want...)
 	}
 }
 
@@ -98,14 +98,14 @@ func TestAppendAndTruncateOnFullDisk(t *testing.T) {
 		t.Fatalf("appended more than there is room for: %v", err)
 	}
 	log.append(3, "c")
-	log.wantRecords(1, "a", "b", "c")
+	log.expectRecords(1, "a", "b", "c")
 	log.reopen()
-	log.wantRecords(1, "a", "b", "c")
+	log.expectRecords(1, "a", "b", "c")
 	if err := log.TruncateBack(2); err != nil {
 		t.Fatal(err)
 	}
 	log.reopen()
-	log.wantRecords(1, "a")
+	log.expectRecords(1, "a")
 	log.append(2, "d")
 	log.segments[len(log.segments)-1].fileSize = 1 << 20 // too large to preallocate again after truncation
 	if err := log.TruncateBack(2); err != nil {
@@ -116,5 +116,5 @@ func TestAppendAndTruncateOnFullDisk(t *testing.T) {
 	}
 	log.append(2, "e")
 	log.reopen()
-	log.wantRecords(1, "a", "e")
+	log.expectRecords(1, "a", "e")
 }

@@ -35,7 +35,7 @@ func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 		for i := first; i <= last; i++ {
 			data = append(data, largeRecord(i))
 		}
-		log.wantRecords(first, data...)
+		log.expectRecords(first, data...)
 	}
 	appendLargeRecords(8) // one file each
 	if err := log.TruncateFront(6); err != nil {
@@ -66,15 +66,15 @@ func TestObsoleteSegmentFilesAreReused(t *testing.T) {
 		t.Errorf("a full segment that was used before has %d bytes, of which %d are records", fullSegmentInfo.Size(), end)
 	}
 	log.append(last+1, "short") // fits into the rest of a reused file
-	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
+	log.expectRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
 	log.reopen()
-	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
+	log.expectRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11), "short")
 	if n := countSpares(); n != 0 {
 		t.Errorf("%d spare files after a start", n)
 	}
 	log.append(last+2, "goes on")
 	log.reopen()
-	log.wantRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11),
+	log.expectRecords(7, largeRecord(7), largeRecord(8), largeRecord(9), largeRecord(10), largeRecord(11),
 		"short", "goes on")
 }
 
@@ -99,10 +99,10 @@ func TestReusedFileWithoutRecordsIsIgnored(t *testing.T) {
 		_ = s.file.Close()
 		log.newestStore.first = savedNewestIndex
 		log.reopen()
-		log.wantRecords(3, largeRecord)
+		log.expectRecords(3, largeRecord)
 		log.append(4, "other")
 		log.reopen()
-		log.wantRecords(3, largeRecord, "other")
+		log.expectRecords(3, largeRecord, "other")
 	}
 }
 

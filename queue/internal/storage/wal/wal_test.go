@@ -81,8 +81,8 @@ func (l *testLog) append(first uint64, data ...string) {
 	}
 }
 
-// wantRecords checks that the log holds exactly data, starting at index first.
-func (l *testLog) wantRecords(first uint64, data ...string) {
+// expectRecords checks that the log holds exactly data, starting at index first.
+func (l *testLog) expectRecords(first uint64, data ...string) {
 	l.t.Helper()
 	gotFirst, gotLast := l.Bounds()
 	if len(data) == 0 {
@@ -130,18 +130,18 @@ func (l *testLog) editFile(path string, f func(content []byte)) {
 func TestRecordsSurviveReopen(t *testing.T) {
 	t.Parallel()
 	log := newTestLog(t)
-	log.wantRecords(0)
+	log.expectRecords(0)
 	log.append(7, "a", "", "ccc")
 	log.append(10, "d")
-	log.wantRecords(7, "a", "", "ccc", "d")
+	log.expectRecords(7, "a", "", "ccc", "d")
 	log.reopen()
-	log.wantRecords(7, "a", "", "ccc", "d")
+	log.expectRecords(7, "a", "", "ccc", "d")
 	if err := log.Append(12, [][][]byte{{{1}}}); err == nil {
 		t.Error("an append that leaves a gap succeeded")
 	}
 	log.append(11, "e")
 	log.reopen()
-	log.wantRecords(7, "a", "", "ccc", "d", "e")
+	log.expectRecords(7, "a", "", "ccc", "d", "e")
 }
 
 func TestTornAppendIsDiscarded(t *testing.T) {
@@ -152,10 +152,10 @@ func TestTornAppendIsDiscarded(t *testing.T) {
 	// Simulate a power failure during the append: its third record reached the disk, but its second did not.
 	log.editFile(log.newestFile(), func(c []byte) { c[bytes.Index(c, []byte("third"))] = 0 })
 	log.reopen()
-	log.wantRecords(1, "first", "second")
+	log.expectRecords(1, "first", "second")
 	log.append(3, "THIRD")
 	log.reopen()
-	log.wantRecords(1, "first", "second", "THIRD") // "fourth" must not reappear, although its index and offset fit
+	log.expectRecords(1, "first", "second", "THIRD") // "fourth" must not reappear, although its index and offset fit
 }
 
 // Power fails during an append of about 40 KB, leaving an arbitrary subset of its sectors on disk. All
@@ -255,7 +255,7 @@ func testTornAppend(t *testing.T, reused bool) {
 			t.Fatalf("%s: the log ends at %d", description, lastIndex)
 		}
 		all := slices.Concat(syncedRecords, tornRecords[:survivingCount])
-		log.wantRecords(first, all...)
+		log.expectRecords(first, all...)
 		log.append(first+uint64(len(all)), "goes on")
 		if err := log.Close(); err != nil {
 			t.Fatal(err)
@@ -263,7 +263,7 @@ func testTornAppend(t *testing.T, reused bool) {
 		if log.Log, err = open(log.dir, log.newestStore, segmentSize); err != nil {
 			t.Fatalf("%s, gone on: %v", description, err)
 		}
-		log.wantRecords(first, append(slices.Clone(all), "goes on")...)
+		log.expectRecords(first, append(slices.Clone(all), "goes on")...)
 	}
 	for i := firstChangedSector; i <= lastChangedSector+1; i++ {
 		checkTorn(fmt.Sprintf("the first %d sectors", i-firstChangedSector), func(j int) bool { return j < i })
@@ -370,7 +370,7 @@ func TestEmptyNewestSegmentIsIgnored(t *testing.T) {
 			t.Fatal(err)
 		}
 		log.reopen()
-		log.wantRecords(1, "a")
+		log.expectRecords(1, "a")
 	}
 	s, err := createSegment(log.dir, 2, smallSegmentSize) // a header but no records
 	if err != nil {
@@ -379,10 +379,10 @@ func TestEmptyNewestSegmentIsIgnored(t *testing.T) {
 	log.newestStore.first = 2
 	_ = s.file.Close()
 	log.reopen()
-	log.wantRecords(1, "a")
+	log.expectRecords(1, "a")
 	log.reopen()
 	log.append(2, "b")
-	log.wantRecords(1, "a", "b")
+	log.expectRecords(1, "a", "b")
 }
 
 func TestFailedAppendLeavesNoRecords(t *testing.T) {
@@ -407,7 +407,7 @@ func TestFailedAppendLeavesNoRecords(t *testing.T) {
 	log.writeErr = nil // continue as if the error had been recoverable
 	log.append(2, "B")
 	log.reopen()
-	log.wantRecords(1, "a", "B")
+	log.expectRecords(1, "a", "B")
 	if err := os.Chmod(log.dir, 0o500); err != nil {
 		t.Fatal(err)
 	}
@@ -440,7 +440,7 @@ func TestLogRejectsAppendsAfterFailedWrite(t *testing.T) {
 	}
 	log.Log = nil
 	log.reopen()
-	log.wantRecords(1, "a")
+	log.expectRecords(1, "a")
 }
 
 // After random appends, truncations and reopens, the log must hold the same records as a slice.
@@ -494,7 +494,7 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 						}
 					}
 				}
-				log.wantRecords(first, model...)
+				log.expectRecords(first, model...)
 			}
 		})
 	}
