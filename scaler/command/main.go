@@ -25,7 +25,7 @@ Settings are environment variables named SCALER_…; see docs/configuration.md.
 `
 
 var scalerProgram = program.Program[config]{
-	Name: "scaler", Usage: usage, Run: run, Surface: app.Surface,
+	Name: "scaler", Usage: usage, Run: run, Surface: app.DescribePublicAPI,
 	Commands: map[string]func(context.Context, []string, program.Terminal) error{
 		"certs": ignoreCancellation(runCerts), "docker-driver": ignoreCancellation(runDockerDriver),
 	},

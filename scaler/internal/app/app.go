@@ -52,8 +52,8 @@ type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	// ReplicasAreLocal is true if functions run as processes on this machine.
 	ReplicasAreLocal bool
-	// LocalStateDir is the state directory of the local stack (functions run as processes by bin/local). The
-	// scaler writes the list of paused functions there. It is empty on other platforms.
+	// LocalStateDir is the state directory of bin/local, which runs functions as processes on this machine.
+	// The scaler writes the list of paused functions there. It is empty on other platforms.
 	LocalStateDir string
 	// Namespace is the namespace that SlimFaas runs in. It is empty if the orchestrator has only one.
 	Namespace string
@@ -73,19 +73,19 @@ type Options struct {
 // App is one scaler.
 type App struct {
 	Options
-	workloads     *workload.Set
-	loads         *demand.Loads
-	queueDemand   *demand.Queue
-	publisher     *publisher.Publisher
-	queue         *queueclient.Client
-	bus           *nc.Bus
-	waker         *wake.Waker
-	jobs          *jobs.Controller
-	triggers      *triggers.Triggers
-	controller    *controller.Controller
-	api, admin    *serve.Server
-	tls           *tlsconf.Files // nil if internal connections are unencrypted
-	lockMayBeFree notify.Signal
+	workloads           *workload.Set
+	edgeLoads           *demand.Loads
+	queueDemand         *demand.QueueDemand
+	publisher           *publisher.Publisher
+	queue               *queueclient.Client
+	bus                 *nc.Bus
+	waker               *wake.Waker
+	jobs                *jobs.Controller
+	triggers            *triggers.Triggers
+	controller          *controller.Controller
+	api, admin          *serve.Server
+	tls                 *tlsconf.Files // nil if internal connections are unencrypted
+	leaderLockMayBeFree notify.Signal
 	// pausesChanged is signalled when the paused functions should be read again.
 	pausesChanged   notify.Signal
 	explainRequests chan explainRequest
@@ -96,8 +96,8 @@ type App struct {
 // New creates a scaler and opens its listeners. Call Run to start it.
 func New(ctx context.Context, options Options) (*App, error) {
 	a := &App{
-		Options: options, lockMayBeFree: notify.NewSignal(), pausesChanged: notify.NewSignal(),
-		explainRequests: make(chan explainRequest, explainWorkers), querySlots: make(chan struct{}, maxConcurrentQueries),
+		Options: options, leaderLockMayBeFree: notify.NewSignal(), pausesChanged: notify.NewSignal(),
+		explainRequests: make(chan explainRequest, explainWorkerCount), querySlots: make(chan struct{}, maxConcurrentQueries),
 	}
 	tlsConf, err := a.loadTLS()
 	if err != nil {
@@ -107,7 +107,7 @@ func New(ctx context.Context, options Options) (*App, error) {
 	a.workloads.HostRules, a.workloads.NamespacesTrustEachOther = options.HostRules, options.NamespacesTrustEachOther
 	a.workloads.Namespace = options.Namespace
 	a.workloads.MarkPausesUnknown()
-	a.loads, a.queueDemand = demand.NewLoads(), demand.NewQueue()
+	a.edgeLoads, a.queueDemand = demand.NewLoads(), demand.NewQueueDemand()
 
 	// Open the admin listener first, so that readiness probes can connect from the start.
 	a.admin = serve.New(serve.Options{Name: "admin", Log: options.Log, Handler: serve.Admin{
@@ -161,13 +161,14 @@ func New(ctx context.Context, options Options) (*App, error) {
 		mayHaveDemand = notify.NewSignal()
 	}
 	a.controller = controller.New(controller.Options{
-		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, Loads: a.loads, Demand: a.queueDemand,
-		Publisher: a.publisher,
-		Bus:       a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, ReadTable: a.queue.PullTable,
+		Name: options.Name, Orchestrator: a.Orchestrator, Workloads: a.workloads, EdgeLoads: a.edgeLoads,
+		QueueDemand: a.queueDemand,
+		Publisher:   a.publisher,
+		Bus:         a.bus, Queue: queueAdapter{a.queue}, Waker: a.waker, Triggers: a.triggers, ReadTable: a.queue.PullTable,
 		Log:              options.Log,
 		IdleDrainTimeout: options.IdleDrainTimeout, ManualDrainTimeout: options.ManualDrainTimeout,
 		VanishedEdgeGracePeriod: options.VanishedEdgeGracePeriod,
-		MayHaveDemand:           mayHaveDemand,
+		MayHaveQueuedCalls:      mayHaveDemand,
 	})
 	runner, _ := a.Orchestrator.(orchestrator.Runner)
 	jobOptions := jobs.Options{
@@ -187,8 +188,8 @@ func New(ctx context.Context, options Options) (*App, error) {
 		a.RunElection = election.New(election.Options{
 			Queue: queueAdapter{a.queue}, Name: options.Name, Incarnation: rand.Text(), Address: advertisedAddr,
 			Log:              options.Log,
-			LockMayBeFree:    a.lockMayBeFree,
-			NoticesAvailable: a.bus.Connected, MayHaveDemand: mayHaveDemand,
+			LockMayBeFree:    a.leaderLockMayBeFree,
+			NoticesAvailable: a.bus.Connected, MayHaveQueuedCalls: mayHaveDemand,
 		}).Run
 	}
 	return a, nil
@@ -221,7 +222,7 @@ func (a *App) Run(ctx context.Context) error {
 	startTask("worker watch", a.watchWorkers)
 	startTask("pause watch", a.watchPauses)
 	startTask("job watch", a.jobs.Watch)
-	for range explainWorkers {
+	for range explainWorkerCount {
 		startTask("explain worker", a.runExplainWorker)
 	}
 	unsubscribe, err := a.subscribe()
@@ -251,7 +252,7 @@ func (a *App) Run(ctx context.Context) error {
 // the leader's tasks during each term.
 func (a *App) runElection(ctx context.Context) error {
 	workloadsChanged := make(chan struct{}, 1)
-	a.workloads.Notify(workloadsChanged)
+	a.workloads.NotifyOnChange(workloadsChanged)
 	defer a.workloads.StopNotify(workloadsChanged)
 	for !a.workloads.Snapshot().Synced {
 		select {
@@ -273,9 +274,11 @@ func (a *App) runElection(ctx context.Context) error {
 		tasks.Go(func() {
 			meter, _ := a.Orchestrator.(orchestrator.Meter)
 			outbox := stats.NewOutbox(a.queue.SubmitStats, a.bus, a.Log)
-			usage.Run(termCtx, usage.Options{Workloads: a.workloads, Loads: a.loads, Meter: meter, Outbox: outbox, Log: a.Log})
+			usage.Run(termCtx, usage.Options{
+				Workloads: a.workloads, Loads: a.edgeLoads, Meter: meter, Outbox: outbox, Log: a.Log,
+			})
 		})
-		return a.controller.Lead(ctx, term.Token, term.Valid)
+		return a.controller.Lead(ctx, term.FencingToken, term.HoldsLock)
 	})
 }
 
@@ -293,7 +296,7 @@ func (a *App) isFunctionReady(name string) bool {
 	if !known {
 		return !a.workloads.IsDisconnected(name)
 	}
-	return function.Finished || function.ReadyReplicas() > 0
+	return function.RanToCompletion || function.ReadyReplicas() > 0
 }
 
 // checkReady returns nil once the bus is connected and the orchestrator's state has been read. Otherwise the

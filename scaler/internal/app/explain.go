@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// explainWorkers is the number of explain requests handled at once, and also the number that may wait.
+	// explainWorkerCount is the number of explain requests handled at once, and also the number that may wait.
 	// Further requests are dropped and time out at the sender.
-	explainWorkers = 64
+	explainWorkerCount = 64
 	// maxConcurrentQueries limits how many explain requests evaluate a PromQL query at once.
 	maxConcurrentQueries = 4
 	// explainTimeout is how long an edge waits for the response to an explain request.
 	explainTimeout = 2 * time.Second
 )
 
-// explainRequest is a request from the bus that is waiting for a worker.
+// explainRequest is a request from the bus, normally for the reasons behind a function's replica count, that
+// is waiting to be handled.
 type explainRequest struct {
 	request      *wire.ExplainRequest
 	replySubject string
@@ -101,7 +102,7 @@ func (a *App) handleExplain(ctx context.Context, pending explainRequest) {
 			return // another scaler leads and will respond, or the bus is down
 		}
 		if diagnoser, ok := a.Orchestrator.(orchestrator.Diagnoser); ok && !response.Found {
-			response.Problem = diagnoser.WhyNoFunction(name)
+			response.Problem = diagnoser.ExplainMissingFunction(name)
 		}
 	}
 	if response.Found && result != nil {

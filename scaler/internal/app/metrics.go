@@ -133,7 +133,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(leadingDesc, isLeading)
 	gauge(epochDesc, float64(c.app.controller.Epoch()))
 	gauge(functionsDesc, float64(len(c.app.workloads.Snapshot().Functions)))
-	gauge(edgesDesc, float64(len(c.app.loads.Edges())))
+	gauge(edgesDesc, float64(len(c.app.edgeLoads.Edges())))
 	totals := c.app.controller.Totals()
 	counter(wakeRequestsDesc, c.app.waker.RequestCount())
 	counter(scaleRequestsDesc, totals.ScaleRequests, "done")

@@ -36,9 +36,10 @@ func (a *App) watchPauses(ctx context.Context) error {
 			continue
 		}
 		backoff = pausesInitialBackoff
-		paused := a.workloads.Snapshot().PausedSubjects()
+		paused := a.workloads.Snapshot().PausedKeys()
 		if a.LocalStateDir != "" && (!everSaved || !slices.Equal(paused, savedPauses)) {
-			// The local stack reads this list so that it does not start paused functions itself.
+			// bin/local, which runs functions as processes on this machine, reads this list so that it does
+			// not start paused functions itself.
 			err = hold.WritePaused(a.LocalStateDir, paused)
 			if err != nil {
 				a.Log.Warn("the local stack may start paused functions", "err", err)
@@ -53,7 +54,7 @@ func (a *App) watchPauses(ctx context.Context) error {
 // waitForPauseChange blocks until the pauses may have changed. A standby scaler also returns at each poll
 // interval. The leader does not need to, because its controller polls.
 func (a *App) waitForPauseChange(ctx context.Context) {
-	knownPauses := a.workloads.Snapshot().PausedSubjects()
+	knownPauses := a.workloads.Snapshot().PausedKeys()
 	for {
 		select {
 		case <-ctx.Done():
@@ -61,7 +62,7 @@ func (a *App) waitForPauseChange(ctx context.Context) {
 		case <-a.pausesChanged:
 			return
 		case <-time.After(time.Until(notify.AlignedDeadline(pausesPollInterval))):
-			if a.controller.Epoch() == 0 || !slices.Equal(knownPauses, a.workloads.Snapshot().PausedSubjects()) {
+			if a.controller.Epoch() == 0 || !slices.Equal(knownPauses, a.workloads.Snapshot().PausedKeys()) {
 				return
 			}
 		}
@@ -87,9 +88,9 @@ func (a *App) readPauses(ctx context.Context, allowStale bool) error {
 	return err
 }
 
-// onTableAsk responds to the leader's request for function table digests. The response only tells the leader
-// that this scaler supports pauses.
-func (a *App) onTableAsk(_ []byte, replySubject string) {
+// onDigestRequest responds when the leading scaler asks all programs for a digest of their function table. A
+// scaler keeps no copy of the table, so the response only tells the leader that this scaler supports pauses.
+func (a *App) onDigestRequest(_ []byte, replySubject string) {
 	err := a.bus.Respond(replySubject, &wire.TableDigest{Leader: a.Name, Sender: a.Name, SupportsPause: true})
 	if err != nil {
 		a.Log.Debug("response to the leader's table request not sent", "err", err)

@@ -23,13 +23,13 @@ func (a *App) subscribe() (unsubscribe func(), err error) {
 		}
 	}
 	for subject, handle := range map[string]func(msg []byte, reply string){
-		wire.SubjectWake:                a.onWake,
-		wire.SubjectLoad:                a.onLoad,
-		wire.SubjectDemand:              a.onDemand,
+		wire.SubjectWake:                a.onBroadcastWake,
+		wire.SubjectLoad:                a.onEdgeLoadReport,
+		wire.SubjectDemand:              a.onQueueDemandReport,
 		wire.SubjectCoordinationChanged: a.onQueueStateChanged,
 		wire.SubjectJobs:                func([]byte, string) { a.jobs.NotifyQueueChanged() },
 		wire.SubjectExplain:             a.onExplain,
-		wire.SubjectDigestRequest:       a.onTableAsk,
+		wire.SubjectDigestRequest:       a.onDigestRequest,
 	} {
 		stop, err := a.bus.Subscribe(subject, handle)
 		if err != nil {
@@ -56,8 +56,9 @@ func (a *App) decodeMessage(subject string, msg []byte, message proto.Message) b
 	return true
 }
 
-// onWake handles the copy of a wake that every scaler receives. This scaler acts on it only as a backup.
-func (a *App) onWake(msg []byte, _ string) {
+// onBroadcastWake handles the copy of a wake request that every scaler receives. This scaler acts on it only
+// if the assigned scaler fails to.
+func (a *App) onBroadcastWake(msg []byte, _ string) {
 	var wake wire.Wake
 	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
 		a.waker.WakeAsBackup(wake.GetFunctions())
@@ -65,8 +66,8 @@ func (a *App) onWake(msg []byte, _ string) {
 	}
 }
 
-// onAssignedWake handles a wake that the bus assigned to this scaler alone. onWake also receives it, in
-// either order.
+// onAssignedWake handles a wake request that the bus assigned to this scaler alone. onBroadcastWake also
+// receives it, in either order.
 func (a *App) onAssignedWake(msg []byte, _ string) {
 	var wake wire.Wake
 	if a.decodeMessage(wire.SubjectWake, msg, &wake) {
@@ -74,14 +75,14 @@ func (a *App) onAssignedWake(msg []byte, _ string) {
 	}
 }
 
-func (a *App) onLoad(msg []byte, _ string) {
+func (a *App) onEdgeLoadReport(msg []byte, _ string) {
 	var report wire.LoadReport
-	if a.decodeMessage(wire.SubjectLoad, msg, &report) && a.loads.Apply(time.Now(), &report) {
+	if a.decodeMessage(wire.SubjectLoad, msg, &report) && a.edgeLoads.Apply(time.Now(), &report) {
 		a.controller.NotifyDemandChanged()
 	}
 }
 
-func (a *App) onDemand(msg []byte, _ string) {
+func (a *App) onQueueDemandReport(msg []byte, _ string) {
 	var report wire.DemandReport
 	if !a.decodeMessage(wire.SubjectDemand, msg, &report) || !a.queueDemand.Apply(time.Now(), &report) {
 		return
@@ -104,18 +105,19 @@ func (a *App) onDemand(msg []byte, _ string) {
 // onQueueStateChanged handles the notice that the queue's sessions, locks or overrides have changed.
 func (a *App) onQueueStateChanged([]byte, string) {
 	a.controller.NotifyQueueStateChanged()
-	a.lockMayBeFree.Send()
+	a.leaderLockMayBeFree.Send()
 	a.pausesChanged.Send()
 }
 
 // builtinMetrics returns the metrics of a function that triggers can use without scraping.
 func (a *App) builtinMetrics(function string) triggers.BuiltinMetrics {
-	counts, asyncCalls := a.loads.Counts(time.Now(), function), a.queueDemand.Function(function)
+	counts, asyncCalls := a.edgeLoads.Counts(time.Now(), function), a.queueDemand.ForFunction(function)
 	return triggers.BuiltinMetrics{
 		QueuedCalls: asyncCalls.Queued, RunningCalls: asyncCalls.Running + asyncCalls.AwaitingCallback,
 		DelayedCalls:     asyncCalls.Delayed,
 		SyncCallsStarted: counts.SyncCalls.Started, SyncCallSeconds: counts.SyncCalls.BusyTime.Seconds(),
-		DeliveriesStarted: counts.Deliveries.Started, DeliverySeconds: counts.Deliveries.BusyTime.Seconds(),
+		AsyncAndEventCallsStarted: counts.AsyncAndEventCalls.Started,
+		AsyncAndEventCallSeconds:  counts.AsyncAndEventCalls.BusyTime.Seconds(),
 	}
 }
 

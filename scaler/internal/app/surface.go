@@ -10,9 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/surface"
 )
 
-// Surface lists the scaler's public API for compatibility checks: its metrics, and the JSON responses that
+// DescribePublicAPI lists the scaler's public API for compatibility checks: its metrics, and the JSON responses that
 // edges relay from it. Settings and commands are listed elsewhere.
-func Surface() []string {
+func DescribePublicAPI() []string {
 	return slices.Concat(
 		surface.DescribeJSON("json GET /explain/{}", controller.Explanation{}),
 		surface.DescribeJSON("json PUT /scale/{}", controller.Explanation{}),

@@ -13,9 +13,9 @@ import (
 const (
 	// workersLongPollTimeout is how long the queue holds a WatchWorkers request while nothing changes.
 	workersLongPollTimeout = 20 * time.Second
-	// delayPerWorker, times the number of connected workers, is the delay between two requests. It lets
+	// pollDelayPerWorker, times the number of connected workers, is the delay between two requests. It lets
 	// changes accumulate into batches.
-	delayPerWorker = 20 * time.Microsecond
+	pollDelayPerWorker = 20 * time.Microsecond
 )
 
 // watchWorkers tracks the workers (processes that connect to an edge to serve a function) that are registered
@@ -32,11 +32,12 @@ func (a *App) watchWorkers(ctx context.Context) error {
 		case err != nil:
 			a.Log.Debug("cannot read workers; retrying", "err", err)
 			notify.Sleep(ctx, 100*time.Millisecond)
-		// Known is the last revision that this scaler has applied.
-		case list.GetRevision() != request.GetKnown() || list.GetPartial(): // a name can expire without a new revision
+		// request.Known is the revision of the worker list that this scaler last applied.
+		case list.GetRevision() != request.GetKnown() || list.GetPartial():
+			// a function's registration can expire without a new revision
 			request.Known = list.GetRevision()
 			a.workloads.UpdateWorkers(list)
-			notify.Sleep(ctx, min(time.Duration(a.workloads.ConnectedWorkers())*delayPerWorker, 250*time.Millisecond))
+			notify.Sleep(ctx, min(time.Duration(a.workloads.ConnectedWorkerCount())*pollDelayPerWorker, 250*time.Millisecond))
 		}
 	}
 	return nil

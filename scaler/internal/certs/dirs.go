@@ -66,8 +66,8 @@ func InitDirs(dir string, now time.Time, chown func(path string, uid, gid int) e
 	return nil
 }
 
-// hasValidCertificate reports whether a role has a certificate from the current CA that is not yet due for
-// renewal.
+// hasValidCertificate reports whether a role (edge, queue or scaler) has a certificate from the current CA
+// that is not yet due for renewal.
 func hasValidCertificate(caDir, role string, now time.Time) bool {
 	certificate, err := os.ReadFile(filepath.Join(caDir, role, tlsconf.CertFile))
 	if err != nil {
@@ -90,7 +90,8 @@ func installSecret(sourcePath, dir string, ownerID int, chown func(path string, 
 		return fmt.Errorf("reading a secret: %w", err)
 	}
 	targetPath := filepath.Join(dir, filepath.Base(sourcePath))
-	// the program's user must enter it; the files are private
+	// The directory is world-readable, because the program's user must be able to enter it. The files are
+	// private.
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("creating the directory of %s: %w", targetPath, err)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// saveActivityAsync stores in the queue when each function was last active, so that the next leader knows how
-// long each has been idle. It writes in the background.
+// saveActivityAsync stores in the queue service when each function was last active, so that the next leading
+// scaler knows how long each has been idle. It writes in the background.
 func (t *leaderTerm) saveActivityAsync(ctx context.Context) {
 	ops, activeAtByFunction := t.unsavedActivity()
 	if len(ops) == 0 {

@@ -22,7 +22,7 @@ func TestInvalidScaleRuleAffectsOnlyItsFunction(t *testing.T) {
 		}
 		functionByRule := map[string]string{}
 		addFunction := func(name, rule string) {
-			fx.orchestrator.Add(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
+			fx.orchestrator.AddFunction(name, map[string]string{"SlimFaas/ReplicasMin": "2", "SlimFaas/Scale": rule})
 			fx.scaleDirectly(name, 2)
 		}
 		for rule := range wantProblemByRule {

@@ -35,15 +35,16 @@ func newBenchLeader(annotations map[string]string) *benchLeader {
 		name := fmt.Sprintf("function-%d", i)
 		workloads[i] = orchestrator.Workload{Key: name, Name: name, Kind: "Deployment", Annotations: annotations}
 		if i < benchActiveFunctions {
-			workloads[i].Wanted, workloads[i].Replicas = 1, []orchestrator.Replica{
+			workloads[i].DesiredReplicas, workloads[i].Replicas = 1, []orchestrator.Replica{
 				{Name: name + "-0", Phase: orchestrator.Ready},
 			}
 		}
 	}
 	workloadSet.Reset(workloads, nil)
 	leader := New(Options{
-		Workloads: workloadSet, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
-		Bus: nopDeps{}, Waker: nopDeps{},
+		Workloads: workloadSet, EdgeLoads: demand.NewLoads(), QueueDemand: demand.NewQueueDemand(),
+		Publisher: publisher.New("s", ""),
+		Bus:       nopDeps{}, Waker: nopDeps{},
 		Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.BeginTerm(1)
@@ -63,7 +64,7 @@ func (l *benchLeader) runSecond(t *testing.T, now time.Time) {
 			Calls: &wire.WorkCount{Begun: 40 * l.sequence, BusyUs: 4_000_000 * l.sequence},
 		})
 	}
-	l.Loads.Apply(now, report)
+	l.EdgeLoads.Apply(now, report)
 	startedAt := time.Now()
 	l.reconcile(t.Context(), now, l.sequence == 1)
 	l.passDurations = append(l.passDurations, time.Since(startedAt))

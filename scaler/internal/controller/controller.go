@@ -28,8 +28,8 @@ import (
 const (
 	// newLeaderScaleDownDelay is how long a new leader waits before it scales anything down.
 	newLeaderScaleDownDelay = 5 * time.Second
-	// digestRequestTimeout is how long the leader collects responses when it asks the other programs for their
-	// table digests.
+	// digestRequestTimeout is how long the leader collects responses when it asks the other programs for a
+	// digest (a summary) of their copy of the function table.
 	digestRequestTimeout = 300 * time.Millisecond
 	// queueStateInterval is how often the queue's state is polled, in case a change notice was lost.
 	queueStateInterval = 5 * time.Second
@@ -81,8 +81,8 @@ type Queue interface {
 
 // Waker scales functions up from zero.
 type Waker interface {
-	// RequestWake asks for a function to be woken, and never blocks.
-	RequestWake(function string)
+	// WakeForLeader asks for a function to be woken, and never blocks.
+	WakeForLeader(function string)
 	// LastWakes returns the time of each function's last wake request.
 	LastWakes() map[string]time.Time
 	// WakeErrors returns, by function, the error with which the orchestrator refused a wake.
@@ -96,21 +96,21 @@ type Triggers interface {
 	Readings(now time.Time, function string, rules *function.Scale) []scale.TriggerReading
 }
 
-// Options configure a Controller. All are required except MayHaveDemand.
+// Options configure a Controller. All are required except MayHaveQueuedCalls.
 type Options struct {
 	Name         string // of this scaler
 	Orchestrator orchestrator.Orchestrator
 	Workloads    *workload.Set
-	Loads        *demand.Loads
-	Demand       *demand.Queue
+	EdgeLoads    *demand.Loads
+	QueueDemand  *demand.QueueDemand
 	Publisher    *publisher.Publisher
 	Bus          Bus
 	Queue        Queue
 	Waker        Waker
 	Triggers     Triggers
-	// MayHaveDemand is signalled every demandInterval unless the queue is known to be empty. If it is nil,
+	// MayHaveQueuedCalls is signalled every demandInterval unless the queue is known to be empty. If it is nil,
 	// demand is always polled at that interval.
-	MayHaveDemand <-chan struct{}
+	MayHaveQueuedCalls <-chan struct{}
 	// ReadTable reads the function table from a queue node.
 	ReadTable func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log       *slog.Logger

@@ -22,16 +22,16 @@ var (
 func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			if fx.requestedReplicas("hello") != 0 {
 				t.Fatal("discovering a function must not wake it")
 			}
-			fx.edges[0].addPending("hello", 1)
+			fx.edges[0].addWaitingCalls("hello", 1)
 			fx.waitUntil("woken", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("published as ready", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
-			fx.edges[0].addPending("hello", -1)
+			fx.edges[0].addWaitingCalls("hello", -1)
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.assertNever("scaled down with an open call", 30*time.Second, func() bool {
 				return fx.recordSummary("hello") != "1 READY"
@@ -52,7 +52,7 @@ func TestFunctionWakesAndSleepsAfterIdleTimeout(t *testing.T) {
 func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.scaleDirectly("hello", 3)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -90,7 +90,7 @@ func TestReplicaStopsOnlyAfterAllEdgesDrained(t *testing.T) {
 func TestOperatorScaleDownEndsAtDrainTimeout(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.scaleDirectly("hello", 2)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -111,21 +111,21 @@ func TestOperatorScaleDownEndsAtDrainTimeout(t *testing.T) {
 func TestCallCancelsDrain(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
 			fx.sendFullReports()
-			fx.edges[1].setMuted(true) // the edge applies the drain but does not report, so the drain waits
+			fx.edges[1].setMuted(true) // the edge stops routing but does not say so, so the drain waits
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
 			drainingSeq := fx.lastRecord("hello").GetVersion().GetSeq()
-			fx.edges[0].addPending("hello", 1)
+			fx.edges[0].addWaitingCalls("hello", 1)
 			fx.waitUntil("ready again", 100*time.Millisecond, func() bool { return fx.recordSummary("hello") == "1 READY" })
 			if fx.lastRecord("hello").GetVersion().GetSeq() <= drainingSeq {
 				t.Error("Ready must have a higher version than Draining")
 			}
 			fx.edges[1].setMuted(false)
-			fx.edges[0].addPending("hello", -1)
+			fx.edges[0].addWaitingCalls("hello", -1)
 			fx.waitUntil("asleep in the end", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
 		})
 	})
@@ -134,7 +134,7 @@ func TestCallCancelsDrain(t *testing.T) {
 func TestWakeCancelsDrain(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
@@ -142,7 +142,7 @@ func TestWakeCancelsDrain(t *testing.T) {
 			fx.edges[1].setMuted(true)
 			fx.waitUntil("draining", 20*time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
 			fx.waker.WakeAsBackup([]string{"hello", "unknown"})
-			fx.leader.NotifyDemandChanged()
+			fx.scalerController.NotifyDemandChanged()
 			fx.waitUntil("ready again", 100*time.Millisecond, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
 	})
@@ -151,12 +151,12 @@ func TestWakeCancelsDrain(t *testing.T) {
 func TestCallAfterScaleToZeroCausesColdStart(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.waitUntil("asleep", 20*time.Second, func() bool { return fx.requestedReplicas("hello") == 0 })
-			fx.edges[0].addPending("hello", 1)
+			fx.edges[0].addWaitingCalls("hello", 1)
 			fx.waitUntil("awake", 100*time.Millisecond, func() bool { return fx.requestedReplicas("hello") == 1 })
 			fx.waitUntil("ready", time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 		})
@@ -169,7 +169,7 @@ func TestLateScaleResponseDoesNotHideWake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -187,7 +187,7 @@ func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.ScaleResponseDelay = 500 * time.Millisecond
-		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
+		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -205,7 +205,7 @@ func TestChangeIsRecordedWhenWatchPrecedesResponse(t *testing.T) {
 func TestChangedTargetAppliesWithinASecond(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":4}}`})
+		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":4}}`})
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -214,7 +214,7 @@ func TestChangedTargetAppliesWithinASecond(t *testing.T) {
 			if n := fx.requestedReplicas("hello"); n != 1 {
 				t.Fatalf("4 calls, 4 for each replica: it has %d", n)
 			}
-			fx.orchestrator.Add("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
+			fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 			fx.waitUntil("a replica for each call", time.Second, func() bool { return fx.requestedReplicas("hello") == 4 })
 		})
 	})
@@ -233,7 +233,7 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 				name = fmt.Sprintf("b-far-%03d", i)
 			}
 			names = append(names, name)
-			fx.orchestrator.Add(name, map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
+			fx.orchestrator.AddFunction(name, map[string]string{"SlimFaas/Scale": `{"Target":{"Concurrency":1}}`})
 		}
 		var wg sync.WaitGroup
 		for _, name := range names {
@@ -283,7 +283,7 @@ func TestFlashCrowdScalesLargestDeficitFirst(t *testing.T) {
 func TestVanishedEdgeBlocksScaleDownForAMinute(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		fx.queue.lastActiveAt["hello"] = time.Now().Add(-time.Hour)
 		fx.expireEdge("edge-1")
@@ -300,7 +300,7 @@ func TestVanishedEdgeBlocksScaleDownForAMinute(t *testing.T) {
 func TestDiscoveryCountsAsActivityAndIsPersisted(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("old", idleTimeout10s)
+		fx.orchestrator.AddFunction("old", idleTimeout10s)
 		fx.scaleDirectly("old", 1)
 		fx.queue.lastActiveAt["again"] = time.Now().Add(-time.Hour)
 		_ = fx.runAsLeader(1, func() {
@@ -309,7 +309,7 @@ func TestDiscoveryCountsAsActivityAndIsPersisted(t *testing.T) {
 				return fx.requestedReplicas("old") == 0
 			})
 			// A function that reappears starts its idle timeout now, whatever its stored history says.
-			fx.orchestrator.Add("again", idleTimeout10s)
+			fx.orchestrator.AddFunction("again", idleTimeout10s)
 			if _, err := fx.orchestrator.Wake(t.Context(), "again", "", 1); err != nil {
 				t.Fatal(err)
 			}
@@ -327,7 +327,7 @@ func TestDiscoveryCountsAsActivityAndIsPersisted(t *testing.T) {
 func TestActivityIsPersistedSparingly(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -354,7 +354,7 @@ func TestActivityIsPersistedSparingly(t *testing.T) {
 func TestOverrideScalesUpAndDownAndExpires(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)
@@ -379,13 +379,13 @@ func TestOverrideScalesUpAndDownAndExpires(t *testing.T) {
 func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		reportDemand := func(sequence uint64, calls *wire.FunctionDemand) {
 			calls.Function = "hello"
 			fx.demand.Apply(time.Now(), &wire.DemandReport{
 				Term: 2, Sequence: sequence, Functions: []*wire.FunctionDemand{calls},
 			})
-			fx.leader.NotifyDemandChanged()
+			fx.scalerController.NotifyDemandChanged()
 		}
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
@@ -416,7 +416,7 @@ func TestQueuedCallsWakeAndKeepAwake(t *testing.T) {
 func TestQueuedCallsWakeWithoutTheBus(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(10 * time.Second)
 			fx.queue.mu.Lock()
@@ -435,8 +435,8 @@ func TestEmptyQueueIsPolledOnlyAfterDemandSignal(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		mayHaveDemand := make(chan struct{}, 1)
-		fx.leader.MayHaveDemand = mayHaveDemand
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.scalerController.MayHaveQueuedCalls = mayHaveDemand
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(11 * time.Second)
 			fx.queue.mu.Lock()
@@ -458,21 +458,21 @@ func TestEmptyQueueIsPolledOnlyAfterDemandSignal(t *testing.T) {
 func TestDependenciesStartFirst(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("shop", map[string]string{
+		fx.orchestrator.AddFunction("shop", map[string]string{
 			"SlimFaas/DependsOn": "db", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
 		})
-		fx.orchestrator.Add("db", map[string]string{
+		fx.orchestrator.AddFunction("db", map[string]string{
 			"SlimFaas/DependsOn": "disk", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
 		})
-		fx.orchestrator.Add("disk", idleTimeout10s)
+		fx.orchestrator.AddFunction("disk", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
-			fx.edges[0].addPending("shop", 1)
+			fx.edges[0].addWaitingCalls("shop", 1)
 			fx.waitUntil("shop up", time.Second, func() bool { return fx.requestedReplicas("shop") == 1 })
 			if got := fx.orchestrator.RequestLog(); !slices.Equal(got, []string{"wake disk 1", "wake db 1", "wake shop 1"}) {
 				t.Errorf("started in the order %v", got)
 			}
-			fx.edges[0].addPending("shop", -1)
+			fx.edges[0].addWaitingCalls("shop", -1)
 			fx.edges[0].addCalls("shop", "shop-0", 1)
 			fx.assertNever("a dependency asleep", 30*time.Second, func() bool {
 				return fx.requestedReplicas("db") != 1 || fx.requestedReplicas("disk") != 1
@@ -492,7 +492,7 @@ func TestLostScaleResponseIsResolved(t *testing.T) {
 			t.Run(name+" "+callCase, func(t *testing.T) {
 				t.Parallel()
 				runWithFixture(t, twoEdges, func(fx *fixture) {
-					fx.orchestrator.Add("hello", idleTimeout10s)
+					fx.orchestrator.AddFunction("hello", idleTimeout10s)
 					fx.scaleDirectly("hello", 1)
 					_ = fx.runAsLeader(1, func() {
 						fx.sendFullReports()
@@ -506,7 +506,7 @@ func TestLostScaleResponseIsResolved(t *testing.T) {
 						})
 						fx.waitUntil("the scale-down request fails", 20*time.Second, func() bool { return failureCount.Load() > 0 })
 						if callArrives {
-							fx.edges[0].addPending("hello", 1)
+							fx.edges[0].addWaitingCalls("hello", 1)
 							fx.waitUntil("a ready replica", 10*time.Second, func() bool { return fx.recordSummary("hello") == "1 READY" })
 							fx.assertNever("flapping", 5*time.Second, func() bool { return fx.recordSummary("hello") != "1 READY" })
 						} else {
@@ -523,8 +523,8 @@ func TestLostScaleResponseIsResolved(t *testing.T) {
 func TestMisconfiguredFunctionDoesNotAffectOthers(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("good", idleTimeout10s)
-		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "many"})
+		fx.orchestrator.AddFunction("good", idleTimeout10s)
+		fx.orchestrator.AddFunction("bad", map[string]string{"SlimFaas/ReplicasMin": "many"})
 		fx.scaleDirectly("good", 1)
 		fx.scaleDirectly("bad", 2)
 		_ = fx.runAsLeader(1, func() {
@@ -542,7 +542,7 @@ func TestMisconfiguredFunctionDoesNotAffectOthers(t *testing.T) {
 			if e := fx.explain("bad"); len(e.Problems) != 1 || !strings.Contains(e.Reason, "problems") {
 				t.Errorf("explain: %+v", e)
 			}
-			fx.orchestrator.Add("bad", idleTimeout10s)
+			fx.orchestrator.AddFunction("bad", idleTimeout10s)
 			fx.waitUntil("the corrected function is asleep", 20*time.Second, func() bool {
 				return fx.requestedReplicas("bad") == 0
 			})
@@ -553,11 +553,11 @@ func TestMisconfiguredFunctionDoesNotAffectOthers(t *testing.T) {
 func TestDeletedFunctionGetsTombstone(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
-		fx.orchestrator.Add("other", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("other", idleTimeout10s)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
-			fx.orchestrator.Remove("hello")
+			fx.orchestrator.RemoveFunction("hello")
 			fx.waitUntil("published as deleted", 100*time.Millisecond, func() bool {
 				return fx.lastRecord("hello").GetDeleted()
 			})
@@ -582,7 +582,7 @@ func TestDeletedFunctionGetsTombstone(t *testing.T) {
 func TestRecordsDoNotChangeWithTheNumberOfCalls(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()

@@ -51,20 +51,20 @@ func (driver *rateLimitedOrchestrator) Scale(
 	driver.mu.Lock()
 	defer driver.mu.Unlock()
 	wl := driver.workloadByName[request.Function]
-	driver.changes = append(driver.changes, scaleEvent{time.Now(), request.Function, wl.Wanted, request.Replicas})
-	wl.Wanted, wl.Revision = request.Replicas, orchestrator.Revision(strconv.Itoa(len(driver.changes)))
+	driver.changes = append(driver.changes, scaleEvent{time.Now(), request.Function, wl.DesiredReplicas, request.Replicas})
+	wl.DesiredReplicas, wl.Revision = request.Replicas, orchestrator.Revision(strconv.Itoa(len(driver.changes)))
 	wl.Replicas = slices.DeleteFunc(slices.Clone(wl.Replicas), func(r orchestrator.Replica) bool {
 		return slices.Contains(request.Victims, r.Name)
 	})
-	for i := 0; len(wl.Replicas) < wl.Wanted; i++ {
+	for i := 0; len(wl.Replicas) < wl.DesiredReplicas; i++ {
 		r := orchestrator.Replica{Name: fmt.Sprintf("%s-%d", wl.Name, i), Phase: orchestrator.Ready}
 		if !slices.ContainsFunc(wl.Replicas, func(other orchestrator.Replica) bool { return other.Name == r.Name }) {
 			wl.Replicas = append(wl.Replicas, r)
 		}
 	}
 	driver.workloadByName[request.Function] = wl
-	driver.workloads.Workload(wl)
-	return orchestrator.ScaleResult{Wanted: wl.Wanted, Revision: wl.Revision}, nil
+	driver.workloads.WorkloadChanged(wl)
+	return orchestrator.ScaleResult{DesiredReplicas: wl.DesiredReplicas, Revision: wl.Revision}, nil
 }
 
 // TestBenchFlashCrowd runs 10,000 functions for an hour of virtual time. After 30 minutes each suddenly needs
@@ -88,7 +88,7 @@ func TestBenchFlashCrowd(t *testing.T) {
 		for i := range names {
 			names[i] = fmt.Sprintf("function-%04d", i)
 			workloads[i] = orchestrator.Workload{
-				Key: names[i], Name: names[i], Kind: "Deployment", Wanted: 1,
+				Key: names[i], Name: names[i], Kind: "Deployment", DesiredReplicas: 1,
 				Replicas: []orchestrator.Replica{{Name: names[i] + "-0", Phase: orchestrator.Ready}},
 				Annotations: map[string]string{
 					"SlimFaas/Function": "true", "SlimFaas/Scale": fmt.Sprintf(`{"Target":{"Concurrency":%d}}`, callsPerReplica),
@@ -98,12 +98,13 @@ func TestBenchFlashCrowd(t *testing.T) {
 		}
 		workloadSet.Reset(workloads, nil)
 		leader := New(Options{
-			Workloads: workloadSet, Loads: demand.NewLoads(), Demand: demand.NewQueue(), Publisher: publisher.New("s", ""),
-			Bus: nopDeps{}, Waker: nopDeps{},
+			Workloads: workloadSet, EdgeLoads: demand.NewLoads(), QueueDemand: demand.NewQueueDemand(),
+			Publisher: publisher.New("s", ""),
+			Bus:       nopDeps{}, Waker: nopDeps{},
 			Triggers: triggers.New(triggers.Options{}), Orchestrator: driver, Log: log,
 		})
 		leader.Publisher.BeginTerm(1)
-		leader.Demand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
+		leader.QueueDemand.ApplySnapshot(time.Now(), time.Now(), &wire.DemandReport{})
 		term := &leaderTerm{
 			Controller: leader, holdsLock: func() bool { return true }, states: map[string]*functionState{},
 			savedActivity: map[string]time.Time{}, latestActivity: map[string]time.Time{},
@@ -141,16 +142,16 @@ func TestBenchFlashCrowd(t *testing.T) {
 						},
 					})
 				}
-				term.Loads.Apply(now, report)
+				term.EdgeLoads.Apply(now, report)
 				lastReportAt = now
 			}
 			term.queueState = queueState{readAt: now}
-			term.handleReadyResults()
+			term.handlePendingResults()
 			term.reconcile(t.Context(), now, sequence == 1)
 			time.Sleep(passInterval)
 			synctest.Wait()
 		}
-		term.handleReadyResults()
+		term.handlePendingResults()
 		reportCrowdResults(t, driver, startedAt.Add(crowdStart), startedAt.Add(crowdEnd), names, replicasNeeded)
 	})
 }
@@ -182,9 +183,9 @@ func reportCrowdResults(
 	waitsByNeed := map[int][]time.Duration{} // time to the first scale-up, by replicas needed
 	slowest := time.Duration(0)
 	for i, name := range names {
-		if driver.workloadByName[name].Wanted != 1 || lastChangeAfter[name] == 0 {
+		if driver.workloadByName[name].DesiredReplicas != 1 || lastChangeAfter[name] == 0 {
 			t.Fatalf("%s has %d replicas at the end, and got more after %s",
-				name, driver.workloadByName[name].Wanted, lastChangeAfter[name])
+				name, driver.workloadByName[name].DesiredReplicas, lastChangeAfter[name])
 		}
 		waitsByNeed[replicasNeeded(i)] = append(waitsByNeed[replicasNeeded(i)], firstChangeAfter[name])
 		slowest = max(slowest, lastChangeAfter[name])

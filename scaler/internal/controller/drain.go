@@ -12,20 +12,21 @@ import (
 	"github.com/slimfaas/slimfaas/scaler/internal/workload"
 )
 
-// advanceDrain starts, advances or cancels the drain of the replicas that the function's decision removes,
-// and returns what to do next. A non-empty scaleDownBlocker is the reason why nothing may scale down now.
+// advanceDrain starts, advances or cancels a drain: the wait for open calls to end on the victims, the
+// replicas that are to be stopped. It returns what to do next. A non-empty scaleDownBlocker is the reason why
+// nothing may scale down now.
 func (t *leaderTerm) advanceDrain(
 	now time.Time, f *workload.Function, st *functionState, scaleDownBlocker string,
 ) drain.Action {
 	currentScale := st.currentScale(f)
-	st.preventScaleDown(f, currentScale.Wanted)
+	st.preventScaleDown(f, currentScale.DesiredReplicas)
 	st.pruneStoppingReplicas(now, f, currentScale)
 	st.waitingFor = ""
-	if st.requestInFlight {
+	if st.scaleRequestInFlight {
 		return drain.Wait
 	}
-	if st.outcomeUnknown {
-		if st.lastResponse == nil && f.Revision != st.lastPublished.function.Revision {
+	if st.scaleOutcomeUnknown {
+		if st.lastScaleResponse == nil && f.Revision != st.lastPublished.function.Revision {
 			st.assumeVictimsStopped(now) // the workload has changed since the unanswered request
 		} else {
 			st.waitingFor = "the orchestrator's answer"
@@ -43,7 +44,7 @@ func (t *leaderTerm) advanceDrain(
 	previousDrain := st.drain
 	var action drain.Action
 	st.drain, action, st.waitingFor = drain.Step(st.drain, drain.Input{
-		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.Wanted,
+		Now: now, TargetReplicas: st.decision.Replicas, RequestedReplicas: currentScale.DesiredReplicas,
 		Replicas:       t.drainCandidates(f, st, currentScale),
 		StopsByOrdinal: f.Kind == "StatefulSet",
 		StopAllAtOnce:  st.decision.Kind == decide.IdleScaleDown, ScaleDownBlocker: scaleDownBlocker,
@@ -99,15 +100,15 @@ func (t *leaderTerm) drainDeadline(st *functionState) time.Time {
 func (t *leaderTerm) drainCandidates(
 	f *workload.Function, st *functionState, currentScale orchestrator.ScaleResult,
 ) []drain.Replica {
-	if st.decision.Replicas >= currentScale.Wanted {
+	if st.decision.Replicas >= currentScale.DesiredReplicas {
 		return nil
 	}
-	openCalls := t.Loads.OpenCallsByReplica(f.Name)
+	openCalls := t.EdgeLoads.OpenCallsByReplica(f.Name)
 	candidates := make([]drain.Replica, 0, len(f.Replicas))
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		victim := drain.Victim{Name: r.Name, Instance: r.Instance}
-		if r.Phase == orchestrator.Gone || slices.Contains(st.stopping, victim) {
+		victim := drain.Victim{Name: r.Name, Instance: r.IncarnationID}
+		if r.Phase == orchestrator.TerminatingOrFailed || slices.Contains(st.stoppingReplicas, victim) {
 			continue
 		}
 		candidates = append(candidates, drain.Replica{
@@ -134,19 +135,19 @@ func (t *leaderTerm) drainReportLookup(function string) func(edge string, victim
 		if i < 0 {
 			return drain.Report{}
 		}
-		version, openCalls, ok := t.Loads.DrainReport(t.queueState.liveEdges[i], function, victim.Name)
+		version, openCalls, ok := t.EdgeLoads.DrainReport(t.queueState.liveEdges[i], function, victim.Name)
 		return drain.Report{
 			Version: drain.Version{Epoch: version.GetEpoch(), Seq: version.GetSeq()}, OpenCalls: openCalls, HasReported: ok,
 		}
 	}
 }
 
-// pruneStoppingReplicas removes from st.stopping the replicas that are gone, and those that the orchestrator
-// has kept after all.
+// pruneStoppingReplicas removes from st.stoppingReplicas the replicas that are gone, and those that the
+// orchestrator has kept after all.
 func (st *functionState) pruneStoppingReplicas(
 	now time.Time, f *workload.Function, currentScale orchestrator.ScaleResult,
 ) {
-	if len(st.stopping) == 0 {
+	if len(st.stoppingReplicas) == 0 {
 		return
 	}
 	const stopGracePeriod = 3 * time.Second // the orchestrator may take a moment to start stopping a victim
@@ -154,27 +155,28 @@ func (st *functionState) pruneStoppingReplicas(
 	existingCount := 0
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		if r.Phase == orchestrator.Gone {
+		if r.Phase == orchestrator.TerminatingOrFailed {
 			continue
 		}
 		existingCount++
-		if victim := (drain.Victim{Name: r.Name, Instance: r.Instance}); slices.Contains(st.stopping, victim) {
+		if victim := (drain.Victim{Name: r.Name, Instance: r.IncarnationID}); slices.Contains(st.stoppingReplicas, victim) {
 			stillRunning = append(stillRunning, victim)
 		}
 	}
-	if st.lastResponse == nil && !st.requestInFlight && !st.outcomeUnknown {
-		if surplus := max(existingCount-currentScale.Wanted, 0); surplus < len(stillRunning) &&
+	if st.lastScaleResponse == nil && !st.scaleRequestInFlight && !st.scaleOutcomeUnknown {
+		if surplus := max(existingCount-currentScale.DesiredReplicas, 0); surplus < len(stillRunning) &&
 			now.Sub(st.stoppingSince) > stopGracePeriod {
 			stillRunning = stillRunning[:surplus]
 		}
-		st.stopping = stillRunning
+		st.stoppingReplicas = stillRunning
 	}
 }
 
-// assumeVictimsStopped clears outcomeUnknown by assuming that the last request took effect.
+// assumeVictimsStopped clears scaleOutcomeUnknown by assuming that the last scale request took effect.
 func (st *functionState) assumeVictimsStopped(now time.Time) {
-	st.outcomeUnknown = false
+	st.scaleOutcomeUnknown = false
 	if st.drain != nil {
-		st.stopping, st.stoppingSince, st.drain = append(st.stopping, st.drain.Stoppable...), now, st.drain.Remainder()
+		st.stoppingReplicas, st.stoppingSince, st.drain = append(st.stoppingReplicas, st.drain.Stoppable...), now,
+			st.drain.WithoutStoppable()
 	}
 }

@@ -30,7 +30,7 @@ type Explanation struct {
 	ScaledBy string `json:"ScaledBy,omitempty"`
 	// Scaling is set while a function with a scaling target or metric triggers is awake, and SlimFaas alone
 	// changes the replicas.
-	Scaling *Scaling `json:"Scaling,omitempty"`
+	Scaling *ScalingExplanation `json:"Scaling,omitempty"`
 	// AsyncLimitNote describes the reduced async concurrency of a function that reported being busy. It is empty
 	// if the configured limit applies.
 	AsyncLimitNote string `json:"AsyncCalls,omitempty"`
@@ -48,8 +48,8 @@ type Explanation struct {
 	Leader          string   `json:"Leader"`
 }
 
-// ReplicaCounts counts a function's replicas. Wanted is the number requested from the orchestrator, and the
-// other fields count existing replicas.
+// ReplicaCounts counts a function's replicas. Requested is the number requested from the orchestrator, and
+// the other fields count existing replicas.
 type ReplicaCounts struct {
 	Requested int `json:"Wanted"`
 	Ready     int `json:"Ready"`
@@ -112,23 +112,23 @@ func (c *Controller) Explain(ctx context.Context, function string) (explanation 
 func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	workloads := t.Workloads.Snapshot()
 	f, st := workloads.Functions[name], t.states[name]
-	if f == nil || st == nil || st.input == nil {
+	if f == nil || st == nil || st.decisionInput == nil {
 		return nil, false
 	}
-	d, input := st.decision, st.input
+	d, input := st.decision, st.decisionInput
 	e := &Explanation{
 		Function: name, DecidedReplicas: d.Replicas, Reason: d.Reason, WhatWouldChangeIt: d.WhatWouldChangeIt,
 		Restarting:      st.restart != nil,
 		WaitingFor:      concatNonNil(d.DepsBlockingStart, d.DepsBlockingCalls),
 		Port:            describePort(f),
 		NotReadyReasons: notReadyReasons(f, st.lastPublished.unavailableReasons),
-		Problems:        concatNonNil(f.Problems),
-		Warnings:        concatNonNil(f.Warnings, f.Notes, d.Warnings),
+		Problems:        concatNonNil(f.ConfigErrors),
+		Warnings:        concatNonNil(f.Warnings, f.DriverWarnings, d.Warnings),
 		Epoch:           t.epoch, Leader: t.Name,
 		Replicas: countReplicas(f, st), Scaling: st.explainScaling(now), ScaledBy: externalScaler(f),
 		Inputs: DecisionInputs{
-			InFlight: input.OpenCalls.InFlight, Streams: input.OpenCalls.Streams, Pending: input.OpenCalls.Pending,
-			Deliveries: input.OpenCalls.Deliveries,
+			InFlight: input.OpenCalls.InFlight, Streams: input.OpenCalls.Streams, Pending: input.OpenCalls.WaitingForReplica,
+			Deliveries: input.OpenCalls.AsyncAndEventCalls,
 			Queued:     input.AsyncCalls.Queued, Running: input.AsyncCalls.Running,
 			AwaitingCallback:   input.AsyncCalls.AwaitingCallback,
 			Delayed:            input.AsyncCalls.Delayed,
@@ -137,7 +137,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 			DependsOn: concatNonNil(f.Spec.DependsOn), LiveEdges: concatNonNil(t.liveEdgeNames()),
 		},
 	}
-	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.SharedAddress }) {
+	if slices.ContainsFunc(f.Replicas, func(r orchestrator.Replica) bool { return r.HasSharedAddress }) {
 		e.Warnings = append(e.Warnings, "its pods have the address of their node (hostNetwork), which others have, too: "+
 			"so they are no internal callers, and may not call private functions")
 	}
@@ -161,7 +161,7 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	if !input.AsyncCalls.NextAttemptAt.IsZero() {
 		e.Inputs.NextAttemptInMs = millisPtr(max(input.AsyncCalls.NextAttemptAt.Sub(now), 0))
 	}
-	if lastActiveAt := maxTime(input.LastActiveAt, input.DiscoveredOrStartedAt); !lastActiveAt.IsZero() {
+	if lastActiveAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt); !lastActiveAt.IsZero() {
 		e.Inputs.LastActiveAgoMs = millisPtr(max(now.Sub(lastActiveAt), 0))
 	}
 	if async := input.AsyncCalls; async.ConcurrencyLimit > 0 {
@@ -174,9 +174,9 @@ func (t *leaderTerm) explain(now time.Time, name string) (*Explanation, bool) {
 	if !t.queueState.readAt.IsZero() {
 		e.Inputs.QueueReadAgoMs = millisPtr(now.Sub(t.queueState.readAt))
 	}
-	if input.Override != nil && now.Before(input.Override.ExpiresAt) {
+	if input.ReplicaOverride != nil && now.Before(input.ReplicaOverride.ExpiresAt) {
 		e.Inputs.Override = &Override{
-			Replicas: input.Override.Replicas, RemainingMs: input.Override.ExpiresAt.Sub(now).Milliseconds(),
+			Replicas: input.ReplicaOverride.Replicas, RemainingMs: input.ReplicaOverride.ExpiresAt.Sub(now).Milliseconds(),
 		}
 	}
 	return e, true
@@ -196,15 +196,15 @@ func backlogFullAdvice(replicas []string) string {
 }
 
 func externalScaler(f *workload.Function) string {
-	if f.ManagedBy == "" && f.Autoscaler != "" {
-		return f.Autoscaler + ", while the function is awake"
+	if f.ManagedBy == "" && f.ExternalAutoscaler != "" {
+		return f.ExternalAutoscaler + ", while the function is awake"
 	}
 	return f.ManagedBy
 }
 
 func describePort(f *workload.Function) string {
 	for i := range f.Replicas {
-		if r := &f.Replicas[i]; r.PortReason != "" && len(r.Ports) > 0 && r.Phase != orchestrator.Gone {
+		if r := &f.Replicas[i]; r.PortReason != "" && len(r.Ports) > 0 && r.Phase != orchestrator.TerminatingOrFailed {
 			return fmt.Sprintf("%d (%s)", r.Ports[0], r.PortReason)
 		}
 	}
@@ -216,8 +216,8 @@ func notReadyReasons(f *workload.Function, unavailableReasons []string) []string
 	reasons := append([]string{}, unavailableReasons...)
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
-		if r.Phase != orchestrator.Ready && r.Detail != "" && len(reasons) < maxReasons {
-			reasons = append(reasons, r.Name+": "+r.Detail)
+		if r.Phase != orchestrator.Ready && r.NotReadyReason != "" && len(reasons) < maxReasons {
+			reasons = append(reasons, r.Name+": "+r.NotReadyReason)
 		}
 	}
 	return reasons
@@ -228,9 +228,9 @@ func countReplicas(f *workload.Function, st *functionState) ReplicaCounts {
 	for i := range f.Replicas {
 		r := &f.Replicas[i]
 		switch {
-		case r.Phase == orchestrator.Gone:
+		case r.Phase == orchestrator.TerminatingOrFailed:
 		case slices.ContainsFunc(st.lastPublished.draining, func(v drain.Victim) bool {
-			return v.Name == r.Name && v.Instance == r.Instance
+			return v.Name == r.Name && v.Instance == r.IncarnationID
 		}):
 			c.Draining++
 		case r.Phase == orchestrator.Ready:

@@ -40,11 +40,11 @@ type fixture struct {
 	digests     []*wire.TableDigest
 	peerDigests []*wire.TableDigest // the other programs' responses to the leader's request for table digests
 
-	workloads *workload.Set
-	loads     *demand.Loads
-	demand    *demand.Queue
-	waker     *wake.Waker
-	leader    *controller.Controller
+	workloads        *workload.Set
+	loads            *demand.Loads
+	demand           *demand.QueueDemand
+	waker            *wake.Waker
+	scalerController *controller.Controller
 }
 
 // runWithFixture runs test in a synctest bubble, with a fixture that has the named edges.
@@ -68,14 +68,14 @@ func runWithFixture(t *testing.T, edges []string, test func(fx *fixture)) {
 func (fx *fixture) resetScaler() {
 	log := slog.New(slog.DiscardHandler)
 	fx.workloads = workload.New(time.Now, log)
-	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueue()
+	fx.loads, fx.demand = demand.NewLoads(), demand.NewQueueDemand()
 	fx.waker = wake.New(wake.Options{
 		Orchestrator: fx.orchestrator, Workloads: fx.workloads, Log: log,
 		PublishHint: func(string, *workload.Function, *orchestrator.Replica) {},
-		IsLeading:   func() bool { return fx.leader.Epoch() != 0 },
+		IsLeading:   func() bool { return fx.scalerController.Epoch() != 0 },
 	})
-	fx.leader = controller.New(controller.Options{
-		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, Loads: fx.loads, Demand: fx.demand,
+	fx.scalerController = controller.New(controller.Options{
+		Name: "scaler-0", Orchestrator: fx.orchestrator, Workloads: fx.workloads, EdgeLoads: fx.loads, QueueDemand: fx.demand,
 		Publisher: publisher.New("scaler-0", "here:1"), Bus: fakeBus{fx}, Queue: fx.queue, Waker: fx.waker,
 		Triggers: triggers.New(triggers.Options{}), Log: log, ReadTable: fx.pullTable,
 		IdleDrainTimeout: 30 * time.Second, ManualDrainTimeout: 300 * time.Second, VanishedEdgeGracePeriod: 60 * time.Second,
@@ -90,7 +90,7 @@ func (fx *fixture) runAsLeader(token uint64, body func()) error {
 	var leadErr error
 	wg.Go(func() { _ = fx.orchestrator.Watch(ctx, fx.workloads) })
 	wg.Go(func() { _ = fx.waker.Run(ctx) })
-	wg.Go(func() { leadErr = fx.leader.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
+	wg.Go(func() { leadErr = fx.scalerController.Lead(ctx, token, func() bool { return ctx.Err() == nil }) })
 	wg.Go(func() {
 		fullReportTicker := time.NewTicker(wire.FullReportInterval)
 		defer fullReportTicker.Stop()
@@ -122,7 +122,7 @@ func (fx *fixture) sleep(d time.Duration) {
 	synctest.Wait()
 }
 
-// expiresAt advances the fake clock until cond is true, and returns how long that took. It fails the test
+// waitUntil advances the fake clock until cond is true, and returns how long that took. It fails the test
 // after timeout.
 func (fx *fixture) waitUntil(description string, timeout time.Duration, cond func() bool) time.Duration {
 	fx.t.Helper()
@@ -147,7 +147,9 @@ func (fx *fixture) assertNever(description string, duration time.Duration, cond 
 	}
 }
 
-func (fx *fixture) requestedReplicas(name string) int { return fx.orchestrator.Get(name).Wanted }
+func (fx *fixture) requestedReplicas(name string) int {
+	return fx.orchestrator.Get(name).DesiredReplicas
+}
 
 // lastRecord returns the last record announced for a function.
 func (fx *fixture) lastRecord(name string) *wire.FunctionRecord {
@@ -187,7 +189,7 @@ func (fx *fixture) scaleDirectly(name string, replicas int) {
 
 func (fx *fixture) explain(name string) *controller.Explanation {
 	fx.t.Helper()
-	e, found, err := fx.leader.Explain(fx.t.Context(), name)
+	e, found, err := fx.scalerController.Explain(fx.t.Context(), name)
 	if err != nil || !found {
 		fx.t.Fatalf("explain %s: %v, %v", name, found, err)
 	}
@@ -220,8 +222,8 @@ func (b fakeBus) Publish(subject string, message proto.Message) error {
 	return nil
 }
 
-func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, wg time.Duration) ([][]byte, error) {
-	timer := time.NewTimer(wg)
+func (b fakeBus) RequestMany(ctx context.Context, _ string, _ proto.Message, timeout time.Duration) ([][]byte, error) {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -262,7 +264,7 @@ type fakeEdge struct {
 	epoch        uint64
 	records      map[string]*wire.FunctionRecord
 	openCalls    map[string]map[string]int // by function and replica
-	pendingCalls map[string]int
+	waitingCalls map[string]int
 	lastActiveAt map[string]time.Time
 }
 
@@ -270,7 +272,7 @@ func (fx *fixture) addEdge(name string) *fakeEdge {
 	e := &fakeEdge{
 		fixture: fx, name: name, incarnation: "1", records: map[string]*wire.FunctionRecord{},
 		openCalls:    map[string]map[string]int{},
-		pendingCalls: map[string]int{}, lastActiveAt: map[string]time.Time{},
+		waitingCalls: map[string]int{}, lastActiveAt: map[string]time.Time{},
 	}
 	fx.edges = append(fx.edges, e)
 	fx.queue.mu.Lock()
@@ -323,10 +325,10 @@ func (e *fakeEdge) addCalls(function, replica string, n int) {
 	e.sendReport(false)
 }
 
-// addPending adds n calls that wait for a replica, or removes them if n is negative.
-func (e *fakeEdge) addPending(function string, n int) {
+// addWaitingCalls adds n calls that wait for a replica, or removes them if n is negative.
+func (e *fakeEdge) addWaitingCalls(function string, n int) {
 	e.mu.Lock()
-	e.pendingCalls[function] += n
+	e.waitingCalls[function] += n
 	e.lastActiveAt[function] = time.Now()
 	e.mu.Unlock()
 	e.sendReport(false)
@@ -344,8 +346,8 @@ func (e *fakeEdge) sendReport(full bool) {
 		Edge: e.name, Incarnation: e.incarnation, Epoch: e.epoch, Sequence: e.sequence, Full: full, Parts: 1,
 	}
 	for name, record := range e.records {
-		// "Parked" is the protocol's name for pending calls.
-		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.pendingCalls[name])}
+		// "Parked" is the protocol's name for calls that wait for a replica.
+		load := &wire.FunctionLoad{Function: name, Parked: uint32(e.waitingCalls[name])}
 		for _, open := range e.openCalls[name] {
 			load.InFlight += uint32(open)
 		}
@@ -365,19 +367,19 @@ func (e *fakeEdge) sendReport(full bool) {
 	}
 	e.mu.Unlock()
 	if e.fixture.loads.Apply(time.Now(), report) {
-		e.fixture.leader.NotifyDemandChanged()
+		e.fixture.scalerController.NotifyDemandChanged()
 	}
 }
 
 // fakeQueue implements controller.Queue in memory.
 type fakeQueue struct {
-	mu           sync.Mutex
-	unavailable  bool
-	sessions     []*wire.Session
-	lastActiveAt map[string]time.Time
-	overrides    map[string]override
-	demand       *wire.DemandReport
-	operations   int // number of successful calls of Do
+	mu             sync.Mutex
+	unavailable    bool
+	sessions       []*wire.Session
+	lastActiveAt   map[string]time.Time
+	overrides      map[string]override
+	demand         *wire.DemandReport
+	operationTotal int // number of successful calls of Do
 }
 
 type override struct {
@@ -394,7 +396,7 @@ func (q *fakeQueue) setUnavailable(down bool) {
 func (q *fakeQueue) operationCount() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.operations
+	return q.operationTotal
 }
 
 func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
@@ -403,7 +405,7 @@ func (q *fakeQueue) Do(_ context.Context, op *wire.Op) (*wire.OpResult, error) {
 	if q.unavailable {
 		return nil, context.DeadlineExceeded
 	}
-	q.operations++
+	q.operationTotal++
 	for _, activity := range op.GetRecordActivity().GetActivities() {
 		q.lastActiveAt[activity.GetFunction()] = time.Now().Add(-time.Duration(activity.GetAgeMs()) * time.Millisecond)
 	}
@@ -452,7 +454,7 @@ func (fx *fixture) setOverride(name string, replicas int, duration time.Duration
 	fx.queue.mu.Lock()
 	fx.queue.overrides[name] = override{replicas, time.Now().Add(duration)}
 	fx.queue.mu.Unlock()
-	fx.leader.NotifyQueueStateChanged()
+	fx.scalerController.NotifyQueueStateChanged()
 	synctest.Wait()
 }
 
@@ -471,5 +473,5 @@ func (fx *fixture) expireEdge(name string) {
 			e.setIgnoreRecords(true)
 		}
 	}
-	fx.leader.NotifyQueueStateChanged()
+	fx.scalerController.NotifyQueueStateChanged()
 }

@@ -13,14 +13,14 @@ import (
 func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.blockJobRecords = make(chan struct{})
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(6 * time.Second)
 			var callers sync.WaitGroup
 			callers.Go(func() {
 				runs := []*wire.Replica{{Name: "run"}}
-				if err := fx.leader.PublishJobAddresses(fx.t.Context(), "report", "", runs); err != nil {
+				if err := fx.scalerController.PublishJobAddresses(fx.t.Context(), "report", "", runs); err != nil {
 					t.Error(err)
 				}
 			})
@@ -29,16 +29,16 @@ func TestConcurrentExplainRequestsShareReconcilePass(t *testing.T) {
 			fx.sleep(time.Millisecond)
 			for range 50 {
 				callers.Go(func() {
-					if e, _, err := fx.leader.Explain(fx.t.Context(), "hello"); err != nil || e.DecidedReplicas != 3 {
+					if e, _, err := fx.scalerController.Explain(fx.t.Context(), "hello"); err != nil || e.DecidedReplicas != 3 {
 						t.Errorf("explained as %+v, %v; want the operator's 3 replicas", e, err)
 					}
 				})
 			}
 			fx.sleep(time.Millisecond)
-			passesBefore := fx.leader.Totals().Passes
+			passesBefore := fx.scalerController.Totals().Passes
 			close(fx.blockJobRecords)
 			callers.Wait()
-			if passes := fx.leader.Totals().Passes - passesBefore; passes > 10 {
+			if passes := fx.scalerController.Totals().Passes - passesBefore; passes > 10 {
 				t.Errorf("50 calls took %d passes", passes)
 			}
 		})

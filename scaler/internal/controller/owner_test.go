@@ -14,10 +14,12 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 	t.Parallel()
 	const hpa, keda = "HorizontalPodAutoscaler f", "managed by KEDA (HorizontalPodAutoscaler f)"
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
-		fx.orchestrator.Add("f", map[string]string{
+		fx.orchestrator.AddFunction("f", map[string]string{
 			"SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10", "SlimFaas/Scale": `{"Target":{"Concurrency":1}}`,
 		})
-		fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.Autoscaler, f.AutoscalerMin = hpa, 2 })
+		fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) {
+			f.ExternalAutoscaler, f.AutoscalerMinReplicas = hpa, 2
+		})
 		fx.scaleDirectly("f", 2)
 		_ = fx.runAsLeader(1, func() {
 			expectScaledBy := func(autoscaler string, replicas int) {
@@ -35,13 +37,13 @@ func TestExternalAutoscalerOwnsReplicas(t *testing.T) {
 			expectScaledBy(hpa, 2)
 			fx.scaleDirectly("f", 12) // as the HPA does
 			expectScaledBy(hpa, 12)
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.ExternallyManaged, f.ManagedBy = true, keda })
+			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) { f.ExternallyManaged, f.ManagedBy = true, keda })
 			expectScaledBy(keda, 12)
 			fx.edges[0].addCalls("f", "f-0", -8)
 			expectScaledBy(keda, 12) // KEDA also decides when it sleeps
 			fx.edges[0].addCalls("f", "f-0", 8)
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) {
-				f.ExternallyManaged, f.ManagedBy, f.Autoscaler = false, "", ""
+			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) {
+				f.ExternallyManaged, f.ManagedBy, f.ExternalAutoscaler = false, "", ""
 			})
 			// Eight calls plus 10% headroom need nine replicas.
 			fx.waitUntil("without an external autoscaler, SlimFaas scales it", 3*time.Minute, func() bool {

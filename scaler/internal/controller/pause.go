@@ -40,16 +40,17 @@ func (c *Controller) CheckPause(ctx context.Context, function string) (refusal s
 
 func (t *leaderTerm) pauseRefusal(name string) string {
 	f, st := t.Workloads.Snapshot().Functions[name], t.states[name]
-	if f == nil || st == nil || st.input == nil {
+	if f == nil || st == nil || st.decisionInput == nil {
 		return t.workerFunctionRefusal(name) // if empty, the caller reports an unknown function
 	}
-	if st.input.HasInvalidConfig || st.input.ExternallyManaged {
+	if st.decisionInput.HasInvalidConfig || st.decisionInput.ExternallyManaged {
 		return st.decision.Reason
 	}
 	return f.NoScaleDownReason
 }
 
-// scalerNames lists the running scalers. On Kubernetes they have no sessions in the queue, so their pods are used.
+// scalerNames lists the running scalers. It normally takes them from their sessions with the queue service.
+// On Kubernetes they have none, so their pods are used.
 func (t *leaderTerm) scalerNames() []string {
 	if len(t.queueState.scalers) > 0 {
 		return t.queueState.scalers
@@ -121,20 +122,20 @@ func (t *leaderTerm) keepAwakeStage(now time.Time) (stage decide.KeepAwakeStage,
 // keepAwakeStatus returns the function's keep-awake status for its record.
 func (st *functionState) keepAwakeStatus() wire.KeepAwake {
 	switch {
-	case st.input.KeepAwakeStage == decide.KeepAwakeOff:
+	case st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff:
 		return wire.KeepAwake_KEEP_AWAKE_UNSPECIFIED
-	case st.input.Paused || st.decision.Kind == decide.Unmanaged:
+	case st.decisionInput.Paused || st.decision.Kind == decide.Unmanaged:
 		return wire.KeepAwake_KEEP_AWAKE_SKIPPED
 	}
 	return wire.KeepAwake_KEEP_AWAKE_KEPT
 }
 
-// allReplicasAsVictims lists every replica of f as draining, so that a paused function takes no new calls
-// even before its drain begins.
-func allReplicasAsVictims(f *workload.Function) []drain.Victim {
+// allReplicaIDs identifies every replica of f. A paused function publishes them all as draining, so that it
+// takes no new calls even before its drain begins.
+func allReplicaIDs(f *workload.Function) []drain.Victim {
 	var victims []drain.Victim
 	for i := range f.Replicas {
-		victims = append(victims, drain.Victim{Name: f.Replicas[i].Name, Instance: f.Replicas[i].Instance})
+		victims = append(victims, drain.Victim{Name: f.Replicas[i].Name, Instance: f.Replicas[i].IncarnationID})
 	}
 	return victims
 }

@@ -20,7 +20,7 @@ func (fx *fixture) applyOverrideOp(op *wire.Op) {
 func TestPausedFunctionIsStoppedAgainWhenSomethingStartsIt(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("db", map[string]string{"SlimFaas/ReplicasMin": "2"})
+		fx.orchestrator.AddFunction("db", map[string]string{"SlimFaas/ReplicasMin": "2"})
 		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("ready", time.Minute, func() bool { return fx.recordSummary("db") == "2 READY READY" })
 			fx.applyOverrideOp(hold.PauseOp("db"))
@@ -51,19 +51,21 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 		"edge-1 is of an earlier release":   func(fx *fixture) { fx.peerDigests = []*wire.TableDigest{{Sender: "edge-1"}} },
 		"slimfaas-scaler-b does not answer": func(fx *fixture) { fx.orchestrator.SetComponent("slimfaas-scaler-b", true) },
 		"volumes would be deleted": func(fx *fixture) {
-			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "its volumes would be deleted" })
+			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) {
+				f.NoScaleDownReason = "its volumes would be deleted"
+			})
 		},
 		"belong to someone else": func(fx *fixture) {
-			fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.ExternallyManaged = true })
+			fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.ExternallyManaged = true })
 		},
 	} {
 		runWithFixture(t, twoEdges, func(fx *fixture) {
-			fx.orchestrator.Add("db", nil)
+			fx.orchestrator.AddFunction("db", nil)
 			fx.orchestrator.SetComponent("scaler-0", true)
 			prepare(fx)
 			_ = fx.runAsLeader(1, func() {
 				fx.sleep(time.Second)
-				refusal, err := fx.leader.CheckPause(fx.t.Context(), "db")
+				refusal, err := fx.scalerController.CheckPause(fx.t.Context(), "db")
 				if err != nil || !strings.Contains(refusal, wantRefusal) || wantRefusal == "" && refusal != "" {
 					t.Errorf("want %q, got %q, %v", wantRefusal, refusal, err)
 				}
@@ -75,12 +77,12 @@ func TestPauseIsRefusedIfItCannotBeEnforced(t *testing.T) {
 func TestChangedTemplateStartsSleepingFunctionOnce(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("api", map[string]string{
+		fx.orchestrator.AddFunction("api", map[string]string{
 			"SlimFaas/WakeOnDeploy": "true", "SlimFaas/ReplicasAtStart": "3", "SlimFaas/TimeoutSecondBeforeSetReplicasMin": "10",
 		})
 		_ = fx.runAsLeader(1, func() {
 			fx.assertNever("started without a change", 10*time.Second, func() bool { return fx.requestedReplicas("api") > 0 })
-			fx.orchestrator.Edit("api", func(f *orchestrator.Workload) { f.TemplateHash = "new" })
+			fx.orchestrator.EditWorkload("api", func(f *orchestrator.Workload) { f.TemplateHash = "new" })
 			fx.waitUntil("one replica runs", 2*time.Second, func() bool { return fx.recordSummary("api") == "1 READY" })
 			fx.waitUntil("asleep again", time.Minute, func() bool { return fx.requestedReplicas("api") == 0 })
 			fx.assertNever("started again", time.Minute, func() bool { return fx.requestedReplicas("api") > 0 })

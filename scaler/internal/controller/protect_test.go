@@ -23,9 +23,9 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, twoEdges, func(fx *fixture) {
-				fx.orchestrator.Add("db", annotations)
+				fx.orchestrator.AddFunction("db", annotations)
 				fx.scaleDirectly("db", 2)
-				fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = protectionReason })
+				fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = protectionReason })
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(time.Second)
@@ -39,7 +39,7 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 						fx.lastRecord("db").GetNoScaleDown() != protectionReason {
 						t.Errorf("explained as %+v", e)
 					}
-					fx.orchestrator.Edit("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "" })
+					fx.orchestrator.EditWorkload("db", func(f *orchestrator.Workload) { f.NoScaleDownReason = "" })
 					fx.waitUntil("scaled down once allowed", 10*time.Minute, func() bool { return fx.requestedReplicas("db") < 2 })
 				})
 			})
@@ -50,14 +50,14 @@ func TestProtectedWorkloadIsNeverDrained(t *testing.T) {
 func TestUnreachableReplicaIsExplainedUnlessAnotherEdgeFindsItBusy(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
-		fx.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
+		fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("f is ready", 2*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
 			reportLoad := func(edge string, load *wire.FunctionLoad) {
 				fx.loads.Apply(time.Now(), &wire.LoadReport{
 					Edge: edge, Incarnation: "1", Sequence: 1, Functions: []*wire.FunctionLoad{load},
 				})
-				fx.leader.NotifyDemandChanged()
+				fx.scalerController.NotifyDemandChanged()
 			}
 			suggestsNetworkPolicy := func() bool {
 				return strings.Contains(strings.Join(fx.lastRecord("f").GetObstacles(), "\n"), "network policy")

@@ -20,7 +20,8 @@ func (t *leaderTerm) publish(subject string, message proto.Message) {
 	}
 }
 
-// announceRecord publishes a record's new version, and includes the record if it fits in the message.
+// announceRecord tells edges and queue nodes that a function's record in the function table has a new
+// version. It includes the record if it fits in the message.
 func (t *leaderTerm) announceRecord(record *wire.FunctionRecord) {
 	message := &wire.RecordAnnouncement{Name: record.GetName(), Version: record.GetVersion()}
 	if proto.Size(record) <= wire.MaxInlineRecord {

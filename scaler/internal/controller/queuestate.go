@@ -14,7 +14,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// queueState is the latest state read from the queue, with times converted to this process's clock.
+// queueState is the latest state read from the queue service, with times converted to this process's clock.
+// Besides async calls, that service stores the sessions of edges and scalers, the functions' activity times
+// and the operators' overrides.
 type queueState struct {
 	readAt        time.Time // when the read began; zero if never read
 	lastActiveAt  map[string]time.Time
@@ -28,7 +30,7 @@ type queueState struct {
 // keepAwakeRequest is an operator's request to keep every function awake.
 type keepAwakeRequest struct{ requestedAt, dependencyWaitEndsAt time.Time }
 
-// queueSnapshot is a response to Queue.Facts, with the times at which the read started and ended.
+// queueSnapshot is one read of that state (Queue.Facts), with the times at which the read started and ended.
 type queueSnapshot struct {
 	readStartedAt, readEndedAt time.Time
 	response                   *wire.FactsResponse
@@ -97,7 +99,7 @@ func (t *leaderTerm) applySnapshot(snapshot queueSnapshot) {
 		isLive[edge] = true
 	}
 	workloads := t.Workloads.Snapshot()
-	t.Loads.Prune(time.Now(), func(e demand.Edge) bool { return isLive[e] }, func(name string) bool {
+	t.EdgeLoads.Prune(time.Now(), func(e demand.Edge) bool { return isLive[e] }, func(name string) bool {
 		return workloads.Functions[name] != nil
 	})
 	for name, activeAt := range t.queueState.lastActiveAt {
@@ -125,7 +127,7 @@ func newQueueState(snapshot queueSnapshot) queueState {
 			Replicas: int(override.GetReplicas()), ExpiresAt: toLocal(override.GetUntilUnixMs()),
 		}
 	}
-	// Package hold decodes the pauses and keep-awake requests that are stored among the overrides.
+	// A request to keep every function awake is stored as a special override.
 	if request, ok := hold.FindKeepAwake(snapshot.response.GetOverrides()); ok {
 		state.keepAwake = &keepAwakeRequest{
 			requestedAt: toLocal(request.Since), dependencyWaitEndsAt: toLocal(request.Since).Add(request.OrderTimeout),
@@ -159,11 +161,11 @@ func (t *leaderTerm) scaleDownBlocker(now time.Time, workloads *workload.Snapsho
 		return "the queue cannot be read"
 	case !workloads.WatchConnected:
 		return "the orchestrator is not being watched"
-	case !t.Demand.HasFullReport():
+	case !t.QueueDemand.HasFullReport():
 		return "the queue has not said what it holds"
 	}
 	reports := map[demand.Edge]demand.EdgeStatus{}
-	for _, report := range t.Loads.Edges() {
+	for _, report := range t.EdgeLoads.Edges() {
 		reports[report.Edge] = report
 	}
 	for _, edge := range t.queueState.liveEdges {

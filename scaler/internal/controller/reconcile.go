@@ -13,7 +13,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// functionState is what a term remembers about one function between reconcile passes.
+// functionState is what the leading scaler remembers about one function between reconcile passes.
 type functionState struct {
 	lastActiveAt time.Time // last open or queued work, or wake, that this term saw
 	hadWork      bool      // there was open or queued work in the last pass
@@ -24,25 +24,25 @@ type functionState struct {
 	unreadySince                   time.Time // since when the function has been awake without a ready replica
 	drain                          *drain.Drain
 	forcedToSleepAt                time.Time // last pass in which an operator kept it at zero replicas
-	// stopping are replicas that were asked to stop and may still exist. They must not be called.
-	stopping      []drain.Victim
-	stoppingSince time.Time
+	// stoppingReplicas are replicas that were asked to stop and may still exist. They must not be called.
+	stoppingReplicas []drain.Victim
+	stoppingSince    time.Time
 
-	requestInFlight bool
-	outcomeUnknown  bool // the last scale request may or may not have taken effect
-	retryAt         time.Time
-	backoff         time.Duration
-	// lastResponse is the scale that the orchestrator last returned. It is kept while the watch still shows
+	scaleRequestInFlight bool
+	scaleOutcomeUnknown  bool // the last scale request may or may not have taken effect
+	retryAt              time.Time
+	backoff              time.Duration
+	// lastScaleResponse is the scale that the orchestrator last returned. It is kept while the watch still shows
 	// one of staleRevisions.
-	lastResponse   *orchestrator.ScaleResult
-	staleRevisions []orchestrator.Revision
+	lastScaleResponse *orchestrator.ScaleResult
+	staleRevisions    []orchestrator.Revision
 
 	scalingHistory      *scale.History // nil if the function has neither Target nor triggers
 	timeAtReplicaMax    time.Duration  // total time limited by ReplicaMax
 	lastCappedAt        time.Time      // time of the last pass if ReplicaMax applied in it, else zero
 	restart             *restart       // nil unless a restart is in progress
 	decision            decide.Decision
-	input               *decide.Function
+	decisionInput       *decide.Function
 	refusingReplicas    []string // ready replicas that refuse the edges' connections
 	backlogFullReplicas []string // ready replicas whose accept backlog is full
 	unreachableReplicas []string // ready replicas that have never accepted an edge's connection
@@ -76,7 +76,7 @@ func (t *leaderTerm) reconcile(
 	_, nextPassAt = t.keepAwakeStage(now)
 	for _, input := range functions {
 		st, fn := t.states[input.Name], workloads.Functions[input.Name]
-		st.input, st.decision = input, evaluator.Decide(input)
+		st.decisionInput, st.decision = input, evaluator.Decide(input)
 		if st.decision.Kind == decide.ManualOverride && st.decision.Replicas == 0 {
 			st.forcedToSleepAt = now
 		}
@@ -134,8 +134,8 @@ func earliestAfter(a, b, now time.Time) time.Time {
 func (t *leaderTerm) decisionInputs(
 	now time.Time, workloads *workload.Snapshot, scaleDownBlocker string,
 ) []*decide.Function {
-	loads := t.Loads.ByFunction()
-	asyncCalls := t.Demand.ByFunction()
+	loads := t.EdgeLoads.ByFunction()
+	asyncCalls := t.QueueDemand.ByFunction()
 	lastWakeAt := t.Waker.LastWakes()
 	wakeErrors := t.Waker.WakeErrors()
 	inputs := make([]*decide.Function, 0, len(workloads.Functions))
@@ -152,25 +152,27 @@ func (t *leaderTerm) decisionInputs(
 		st.wakeErr = wakeErrors[name]
 		st.unreachableReplicas = load.UnreachableReplicas
 		input := &decide.Function{
-			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.Problems) > 0, ExternallyManaged: fn.ExternallyManaged,
+			Name: name, Spec: fn.Spec, HasInvalidConfig: len(fn.ConfigErrors) > 0, ExternallyManaged: fn.ExternallyManaged,
 			ManagedBy:          fn.ManagedBy,
-			ExternalAutoscaler: fn.Autoscaler,
-			StoppedByUser:      fn.StoppedByUser, ExitedSuccessfully: fn.Finished,
-			RequestedReplicas: st.currentScale(fn).Wanted, ReadyReplicas: fn.ReadyReplicas(),
+			ExternalAutoscaler: fn.ExternalAutoscaler,
+			StoppedByUser:      fn.StoppedByUser, ExitedSuccessfully: fn.RanToCompletion,
+			RequestedReplicas: st.currentScale(fn).DesiredReplicas, ReadyReplicas: fn.ReadyReplicas(),
 			ExistingReplicas: fn.ExistingReplicas(), SchedulingFailure: fn.SchedulingFailure(),
 			OpenCalls: decide.OpenCalls{
-				InFlight: load.InFlight, Streams: load.Streams, Pending: load.Pending, Deliveries: load.Deliveries,
+				InFlight: load.InFlight, Streams: load.Streams, WaitingForReplica: load.WaitingForReplica,
+				AsyncAndEventCalls: load.AsyncAndEventCalls,
 			},
-			AsyncCalls: decide.AsyncCalls(calls),
-			LastWakeAt: lastWakeAt[name],
-			Override:   t.queueState.overrides[name],
-			DeployedAt: fn.DeployedAt,
+			AsyncCalls:        decide.AsyncCalls(calls),
+			LastWakeRequestAt: lastWakeAt[name],
+			ReplicaOverride:   t.queueState.overrides[name],
+			DeployedAt:        fn.DeployedAt,
 		}
 		pausedSince, paused := workloads.PausedSince(fn)
 		input.Paused = paused
 		input.StartedWhilePaused = paused && fn.ScaledFromZeroAt.After(pausedSince)
 		input.KeepAwakeStage = keepAwake
-		if input.StartedWhilePaused && st.input != nil && st.input.RequestedReplicas == 0 && input.RequestedReplicas > 0 {
+		if input.StartedWhilePaused && st.decisionInput != nil && st.decisionInput.RequestedReplicas == 0 &&
+			input.RequestedReplicas > 0 {
 			t.Log.Warn("something started a paused function; stopping it again", "fn", name)
 		}
 		switch {
@@ -189,24 +191,24 @@ func (t *leaderTerm) decisionInputs(
 			}
 		}
 		st.wasReconciled, input.ReadySince = true, st.readySince
-		input.Scaling = t.scalingInputs(now, st, input, scaleDownBlocker)
-		_, triggerReplicas := input.TriggerDemand()
+		input.AutoscalerInputs = t.scalingInputs(now, st, input, scaleDownBlocker)
+		_, triggerReplicas := input.HighestTriggerDemand()
 		if hasWork := load.HasOpenCalls() || calls.Queued+calls.Running+calls.AwaitingCallback > 0 ||
 			triggerReplicas > 0; hasWork || st.hadWork {
 			st.lastActiveAt, st.hadWork = now, hasWork // work that has just ended counts as activity until now
 		}
-		if input.LastWakeAt.After(st.lastActiveAt) {
-			st.lastActiveAt = input.LastWakeAt
+		if input.LastWakeRequestAt.After(st.lastActiveAt) {
+			st.lastActiveAt = input.LastWakeRequestAt
 		}
-		input.LastReportedActiveAt = maxTime(load.LastActiveAt, st.lastActiveAt)
-		input.LastActiveAt = maxTime(input.LastReportedActiveAt, t.queueState.lastActiveAt[name])
-		if fn.CreatedAfterSync || input.LastActiveAt.IsZero() {
+		input.LastLiveTrafficAt = maxTime(load.LastActiveAt, st.lastActiveAt)
+		input.LastKnownActivityAt = maxTime(input.LastLiveTrafficAt, t.queueState.lastActiveAt[name])
+		if fn.CreatedAfterSync || input.LastKnownActivityAt.IsZero() {
 			input.DiscoveredOrStartedAt = fn.FirstSeenAt
 		}
 		// A function that was scaled up, even with kubectl or docker, stays up for at least the
 		// idle time.
 		input.DiscoveredOrStartedAt = maxTime(input.DiscoveredOrStartedAt, fn.ScaledFromZeroAt)
-		if activeAt := maxTime(input.LastActiveAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() &&
+		if activeAt := maxTime(input.LastKnownActivityAt, input.DiscoveredOrStartedAt); !t.queueState.readAt.IsZero() &&
 			activeAt.After(t.latestActivity[name]) {
 			t.latestActivity[name] = activeAt
 		}
@@ -231,22 +233,23 @@ func maxTime(a, b time.Time) time.Time {
 // currentScale returns the newest known replica count and revision of a function: those from the
 // orchestrator's watch, unless the response to a scale request was newer.
 func (st *functionState) currentScale(f *workload.Function) orchestrator.ScaleResult {
-	if st.lastResponse != nil && f.Revision != st.lastResponse.Revision && slices.Contains(st.staleRevisions, f.Revision) {
-		return *st.lastResponse
+	if st.lastScaleResponse != nil && f.Revision != st.lastScaleResponse.Revision &&
+		slices.Contains(st.staleRevisions, f.Revision) {
+		return *st.lastScaleResponse
 	}
-	st.lastResponse, st.staleRevisions = nil, nil
-	return orchestrator.ScaleResult{Wanted: f.Wanted, Revision: f.Revision}
+	st.lastScaleResponse, st.staleRevisions = nil, nil
+	return orchestrator.ScaleResult{DesiredReplicas: f.DesiredReplicas, Revision: f.Revision}
 }
 
-// recordResponse records the orchestrator's response to a scale request whose precondition was ifRevision.
+// recordScaleResponse records the orchestrator's response to a scale request whose precondition was ifRevision.
 // That revision and all known earlier ones are now stale. Any other revision in the watch may be newer than
 // the response, and takes precedence.
-func (st *functionState) recordResponse(ifRevision orchestrator.Revision, response orchestrator.ScaleResult) {
-	if st.lastResponse != nil {
-		st.staleRevisions = append(st.staleRevisions, st.lastResponse.Revision)
+func (st *functionState) recordScaleResponse(ifRevision orchestrator.Revision, response orchestrator.ScaleResult) {
+	if st.lastScaleResponse != nil {
+		st.staleRevisions = append(st.staleRevisions, st.lastScaleResponse.Revision)
 	} else {
 		st.staleRevisions = nil
 	}
 	st.staleRevisions = append(st.staleRevisions, ifRevision)
-	st.lastResponse = &response
+	st.lastScaleResponse = &response
 }

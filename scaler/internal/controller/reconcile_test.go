@@ -28,7 +28,7 @@ func (nopDeps) RequestMany(context.Context, string, proto.Message, time.Duration
 	return nil, nil
 }
 
-func (nopDeps) RequestWake(string) {}
+func (nopDeps) WakeForLeader(string) {}
 
 func (nopDeps) LastWakes() map[string]time.Time { return nil }
 
@@ -45,7 +45,7 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set
 	for i := range n {
 		name := fmt.Sprintf("function-%d", i)
 		workloads = append(workloads, orchestrator.Workload{
-			Key: name, Name: name, Kind: "Deployment", Wanted: 1,
+			Key: name, Name: name, Kind: "Deployment", DesiredReplicas: 1,
 			Replicas: []orchestrator.Replica{{Name: name + "-0", Phase: orchestrator.Ready}},
 		})
 		report.Functions = append(report.Functions, &wire.FunctionLoad{Function: name, InFlight: 1})
@@ -54,7 +54,8 @@ func newReconciledTerm(t testing.TB, n int, bus Bus) (*leaderTerm, *workload.Set
 	loads := demand.NewLoads()
 	loads.Apply(time.Now(), report)
 	leader := New(Options{
-		Workloads: workloadSet, Loads: loads, Demand: demand.NewQueue(), Publisher: publisher.New("s", ""), Bus: bus,
+		Workloads: workloadSet, EdgeLoads: loads, QueueDemand: demand.NewQueueDemand(),
+		Publisher: publisher.New("s", ""), Bus: bus,
 		Waker: nopDeps{}, Triggers: triggers.New(triggers.Options{}), Log: log,
 	})
 	leader.Publisher.BeginTerm(1)
@@ -93,9 +94,9 @@ func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 	bus := &recordingBus{}
 	term, workloadSet := newReconciledTerm(t, 1000, bus)
 	bus.names = nil
-	workloadSet.Workload(orchestrator.Workload{
-		Key: "function-7", Name: "function-7", Kind: "Deployment", Wanted: 1,
-		Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.Gone}},
+	workloadSet.WorkloadChanged(orchestrator.Workload{
+		Key: "function-7", Name: "function-7", Kind: "Deployment", DesiredReplicas: 1,
+		Replicas: []orchestrator.Replica{{Name: "function-7-0", Phase: orchestrator.TerminatingOrFailed}},
 	})
 	term.publishReplicaChanges()
 	if !slices.Equal(bus.names, []string{"function-7"}) {
@@ -103,7 +104,9 @@ func TestReplicaChangeIsPublishedBetweenPasses(t *testing.T) {
 	}
 	term.publishReplicaChanges()
 	term.holdsLock = func() bool { return false }
-	workloadSet.Workload(orchestrator.Workload{Key: "function-8", Name: "function-8", Kind: "Deployment", Wanted: 1})
+	workloadSet.WorkloadChanged(orchestrator.Workload{
+		Key: "function-8", Name: "function-8", Kind: "Deployment", DesiredReplicas: 1,
+	})
 	term.publishReplicaChanges()
 	if len(bus.names) != 1 {
 		t.Errorf("published %v: twice, or after the term ended", bus.names)
@@ -116,7 +119,9 @@ func TestMetricsReportUnreadySince(t *testing.T) {
 	if f := term.FunctionMetrics()[0]; !f.UnreadySince.IsZero() {
 		t.Errorf("a ready function: %+v", f)
 	}
-	workloadSet.Reset([]orchestrator.Workload{{Key: "function-0", Name: "function-0", Kind: "Deployment", Wanted: 1}}, nil)
+	workloadSet.Reset([]orchestrator.Workload{
+		{Key: "function-0", Name: "function-0", Kind: "Deployment", DesiredReplicas: 1},
+	}, nil)
 	lostAt := time.Now()
 	for _, offset := range []time.Duration{0, time.Minute} {
 		term.reconcile(t.Context(), lostAt.Add(offset), false)

@@ -22,11 +22,11 @@ type recordInputs struct {
 	// unavailableReasons explain to users why no replica takes calls.
 	unavailableReasons     []string
 	blockingPausedFunction string
-	keepAwake              wire.KeepAwake
+	keepAwakeStatus        wire.KeepAwake
 }
 
 // publishReplicaChanges republishes the functions whose replicas have changed, using the last decision, so
-// that edges learn of a ready or terminating pod before the next pass.
+// that edges learn of a ready or terminating pod before the next reconcile pass.
 func (t *leaderTerm) publishReplicaChanges() {
 	if !t.holdsLock() {
 		return
@@ -34,7 +34,7 @@ func (t *leaderTerm) publishReplicaChanges() {
 	workloads := t.Workloads.Snapshot()
 	for name, fn := range workloads.Functions {
 		st := t.states[name]
-		if st == nil || st.outcomeUnknown || st.lastPublished.function == nil || st.lastPublished.function == fn {
+		if st == nil || st.scaleOutcomeUnknown || st.lastPublished.function == nil || st.lastPublished.function == fn {
 			continue
 		}
 		if record := t.updateRecord(fn, st); record != nil {
@@ -46,8 +46,8 @@ func (t *leaderTerm) publishReplicaChanges() {
 // updateRecord builds the function's record and stores it in the function table. It returns nil if nothing
 // has changed.
 func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire.FunctionRecord {
-	requestedReplicas := st.currentScale(f).Wanted
-	draining := st.stopping
+	requestedReplicas := st.currentScale(f).DesiredReplicas
+	draining := st.stoppingReplicas
 	if st.drain != nil {
 		draining = append(slices.Clone(draining), st.drain.Victims...)
 		// An edge repeats its wake request until the record shows that replicas are requested. Draining
@@ -56,19 +56,19 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 		requestedReplicas = min(requestedReplicas, st.decision.Replicas)
 	}
 	if st.decision.BlockingPausedFunction == f.Name {
-		draining, requestedReplicas = allReplicasAsVictims(f), 0
+		draining, requestedReplicas = allReplicaIDs(f), 0
 	}
 	inputs := recordInputs{
 		function: f, reason: st.decision.Reason, depsBlockingCalls: st.decision.DepsBlockingCalls,
 		requestedReplicas: requestedReplicas, draining: draining,
 		version: st.lastPublished.version, unavailableReasons: st.unavailableReasons(f),
 	}
-	inputs.blockingPausedFunction, inputs.keepAwake = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
+	inputs.blockingPausedFunction, inputs.keepAwakeStatus = st.decision.BlockingPausedFunction, st.keepAwakeStatus()
 	sameUnavailableReasons := slices.Equal(st.lastPublished.unavailableReasons, inputs.unavailableReasons)
 	if st.lastPublished.function == f && st.lastPublished.reason == inputs.reason &&
 		st.lastPublished.requestedReplicas == requestedReplicas &&
 		st.lastPublished.blockingPausedFunction == inputs.blockingPausedFunction &&
-		st.lastPublished.keepAwake == inputs.keepAwake &&
+		st.lastPublished.keepAwakeStatus == inputs.keepAwakeStatus &&
 		slices.Equal(st.lastPublished.depsBlockingCalls, inputs.depsBlockingCalls) &&
 		slices.Equal(st.lastPublished.draining, draining) && sameUnavailableReasons {
 		return nil
@@ -83,8 +83,8 @@ func (t *leaderTerm) updateRecord(f *workload.Function, st *functionState) *wire
 	})
 	newRecord.Awaited = inputs.depsBlockingCalls
 	newRecord.PausedBy = inputs.blockingPausedFunction
-	newRecord.KeepAwake = inputs.keepAwake
-	if subject := t.Workloads.PauseSubject(f); subject != f.Name {
+	newRecord.KeepAwake = inputs.keepAwakeStatus
+	if subject := t.Workloads.PauseKey(f); subject != f.Name {
 		newRecord.PauseSubject = subject
 	}
 	record, changed := t.Publisher.Set(newRecord)

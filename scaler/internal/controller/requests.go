@@ -46,10 +46,10 @@ func (t *leaderTerm) planScaleUp(
 ) time.Time {
 	current := st.currentScale(f)
 	targetReplicas := st.decision.Replicas
-	if st.requestInFlight {
+	if st.scaleRequestInFlight {
 		return time.Time{}
 	}
-	if st.outcomeUnknown {
+	if st.scaleOutcomeUnknown {
 		if now.Before(st.retryAt) {
 			return st.retryAt
 		}
@@ -61,7 +61,8 @@ func (t *leaderTerm) planScaleUp(
 		})
 		return time.Time{}
 	}
-	if st.decision.Kind == decide.Unmanaged || targetReplicas <= current.Wanted || !t.Workloads.Snapshot().PausesKnown() {
+	if st.decision.Kind == decide.Unmanaged || targetReplicas <= current.DesiredReplicas ||
+		!t.Workloads.Snapshot().PausesKnown() {
 		return time.Time{}
 	}
 	if now.Before(st.retryAt) {
@@ -69,9 +70,9 @@ func (t *leaderTerm) planScaleUp(
 	}
 	// The waker always waits for dependencies. A request to keep every function awake may have to skip that
 	// wait, so it bypasses the waker.
-	if current.Wanted == 0 && targetReplicas == decide.StartCount(f.Spec) &&
-		st.input.KeepAwakeStage == decide.KeepAwakeOff {
-		t.Waker.RequestWake(f.Name)
+	if current.DesiredReplicas == 0 && targetReplicas == decide.ReplicasOnWake(f.Spec) &&
+		st.decisionInput.KeepAwakeStage == decide.KeepAwakeOff {
+		t.Waker.WakeForLeader(f.Name)
 		return now.Add(time.Second)
 	}
 	t.scaleUps = append(t.scaleUps, scaleUp{f, st, current})
@@ -83,7 +84,8 @@ func (t *leaderTerm) planScaleUp(
 // ends.
 func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 	slices.SortStableFunc(t.scaleUps, func(a, b scaleUp) int {
-		return cmp.Compare(a.current.Wanted*b.state.decision.Replicas, b.current.Wanted*a.state.decision.Replicas)
+		return cmp.Compare(a.current.DesiredReplicas*b.state.decision.Replicas,
+			b.current.DesiredReplicas*a.state.decision.Replicas)
 	})
 	for _, up := range t.scaleUps[:min(len(t.scaleUps), max(maxRequestsInFlight-t.requestsInFlight, 0))] {
 		t.sendScaleRequest(ctx, up.function, up.state, orchestrator.ScaleRequest{
@@ -94,7 +96,8 @@ func (t *leaderTerm) requestScaleUps(ctx context.Context) {
 	t.scaleUps = t.scaleUps[:0]
 }
 
-// requestScaleDown asks the orchestrator to stop the victims that have finished draining.
+// requestScaleDown asks the orchestrator to stop the victims (the replicas chosen to stop) that have no open
+// calls left.
 func (t *leaderTerm) requestScaleDown(ctx context.Context, f *workload.Function, st *functionState) {
 	t.sendScaleRequest(ctx, f, st, orchestrator.ScaleRequest{
 		Function: f.Name, Replicas: st.drain.RemainingReplicas, Victims: stoppableNames(st.drain),
@@ -126,9 +129,9 @@ func (t *leaderTerm) sendScaleRequest(
 		victims = st.drain.Stoppable
 	}
 	request.Reason = st.decision.Reason
-	st.requestInFlight = true
+	st.scaleRequestInFlight = true
 	t.requestsInFlight++
-	replicasBefore := st.currentScale(f).Wanted
+	replicasBefore := st.currentScale(f).DesiredReplicas
 	t.Log.Info("scaling", "fn", f.Name, "from", replicasBefore, "to", request.Replicas, "victims", request.Victims,
 		"reason", st.decision.Reason)
 	t.tasks.Go(func() {
@@ -147,9 +150,9 @@ func (t *leaderTerm) deliverResult(ctx context.Context, result taskResult) {
 	}
 }
 
-// handleReadyResults handles all other results that are ready. With many functions a pass is slow,
-// and handling a single result per pass would allow only a few requests a second.
-func (t *leaderTerm) handleReadyResults() {
+// handlePendingResults handles all task results that are waiting. With many functions a reconcile pass is
+// slow, and handling a single result per pass would allow only a few requests a second.
+func (t *leaderTerm) handlePendingResults() {
 	for {
 		select {
 		case result := <-t.results:
@@ -172,32 +175,32 @@ func (t *leaderTerm) handleResult(result taskResult) {
 	}
 	t.requestsInFlight--
 	st := t.states[result.request.Function]
-	if st == nil || st.input == nil {
+	if st == nil || st.decisionInput == nil {
 		return
 	}
-	st.requestInFlight = false
+	st.scaleRequestInFlight = false
 	now := time.Now()
 	var conflict *orchestrator.ConflictError
 	switch {
 	case result.err == nil:
 		t.counters.scaleRequests.Add(1)
 		st.backoff, st.retryAt = 0, time.Time{}
-		st.recordResponse(result.request.IfRevision, result.response)
+		st.recordScaleResponse(result.request.IfRevision, result.response)
 		if st.scalingHistory != nil && result.request.Replicas != result.replicasBefore {
 			st.scalingHistory.RecordChange(now, result.replicasBefore, result.request.Replicas, st.decision.Reason)
 		}
 		if len(result.victims) > 0 && result.request.Replicas < result.replicasBefore {
 			t.counters.completedDrains.Add(1)
-			st.stopping, st.stoppingSince = append(st.stopping, result.victims...), now
+			st.stoppingReplicas, st.stoppingSince = append(st.stoppingReplicas, result.victims...), now
 		}
-		st.outcomeUnknown = false
+		st.scaleOutcomeUnknown = false
 		if st.drain != nil {
-			st.drain = st.drain.Remainder()
+			st.drain = st.drain.WithoutStoppable()
 		}
 	case errors.As(result.err, &conflict):
 		st.backoff, st.retryAt = 0, now.Add(initialBackoff)
-		st.recordResponse(result.request.IfRevision, conflict.Current)
-		if st.outcomeUnknown {
+		st.recordScaleResponse(result.request.IfRevision, conflict.Current)
+		if st.scaleOutcomeUnknown {
 			st.assumeVictimsStopped(now)
 		}
 	case errors.Is(result.err, orchestrator.ErrStaleEpoch):
@@ -208,7 +211,7 @@ func (t *leaderTerm) handleResult(result taskResult) {
 		st.backoff = min(max(2*st.backoff, initialBackoff), maxBackoff)
 		st.retryAt = now.Add(st.backoff)
 		if errors.Is(result.err, orchestrator.ErrUnreachable) && st.drain != nil {
-			st.outcomeUnknown = true
+			st.scaleOutcomeUnknown = true
 		}
 		t.Log.Warn("scale request failed", "fn", result.request.Function, "err", result.err, "again", st.backoff)
 	}

@@ -21,7 +21,7 @@ const restartProgressTimeout = 10 * time.Minute
 type restart struct {
 	oldReplicas          []drain.Victim
 	finalReplicas        int // replica count at the end
-	batchTarget          int // replica count after the current batch is drained; -1 between batches
+	replicasAfterBatch   int // replica count after the current batch is drained; -1 between batches
 	oldCountAtBatchStart int // 0 before the first batch
 	allAtOnce            bool
 	lastProgressAt       time.Time // when the last drain began or ended
@@ -37,17 +37,17 @@ func (c *Controller) Restart(ctx context.Context, function string) (refusal stri
 
 func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	f, st := t.Workloads.Snapshot().Functions[name], t.states[name]
-	if f == nil || st == nil || st.input == nil {
+	if f == nil || st == nil || st.decisionInput == nil {
 		return t.workerFunctionRefusal(name) // if empty, the caller reports an unknown function
 	}
 	if st.decision.Kind == decide.Unmanaged {
 		return st.decision.Reason
 	}
-	r := &restart{finalReplicas: st.currentScale(f).Wanted, batchTarget: -1, lastProgressAt: now}
+	r := &restart{finalReplicas: st.currentScale(f).DesiredReplicas, replicasAfterBatch: -1, lastProgressAt: now}
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
-		victim := drain.Victim{Name: replica.Name, Instance: replica.Instance}
-		if replica.Phase != orchestrator.Gone && !slices.Contains(st.stopping, victim) {
+		victim := drain.Victim{Name: replica.Name, Instance: replica.IncarnationID}
+		if replica.Phase != orchestrator.TerminatingOrFailed && !slices.Contains(st.stoppingReplicas, victim) {
 			r.oldReplicas = append(r.oldReplicas, victim)
 		}
 	}
@@ -57,7 +57,7 @@ func (t *leaderTerm) beginRestart(now time.Time, name string) (refusal string) {
 	if f.NoScaleDownReason != "" {
 		return "a restart scales it down first, and " + f.NoScaleDownReason
 	}
-	r.allAtOnce = r.finalReplicas == 1 || f.Kind == "StatefulSet" || f.Autoscaler != ""
+	r.allAtOnce = r.finalReplicas == 1 || f.Kind == "StatefulSet" || f.ExternalAutoscaler != ""
 	st.restart = r
 	t.Log.Info("restarting", "fn", name, "replicas", r.finalReplicas)
 	return ""
@@ -78,32 +78,32 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 	if d.Kind == decide.IdleScaleDown {
 		r.finalReplicas = d.Replicas
 	}
-	requested := st.currentScale(f).Wanted
+	requested := st.currentScale(f).DesiredReplicas
 	oldCount, newReadyCount := 0, 0
 	for i := range f.Replicas {
 		replica := &f.Replicas[i]
 		switch {
-		case replica.Phase == orchestrator.Gone:
-		case r.isOldReplica(drain.Victim{Name: replica.Name, Instance: replica.Instance}):
+		case replica.Phase == orchestrator.TerminatingOrFailed:
+		case r.isOldReplica(drain.Victim{Name: replica.Name, Instance: replica.IncarnationID}):
 			oldCount++
 		case replica.Phase == orchestrator.Ready:
 			newReadyCount++
 		}
 	}
-	if r.batchTarget >= 0 && (requested <= r.batchTarget || oldCount == 0) {
-		r.batchTarget, r.lastProgressAt = -1, now
+	if r.replicasAfterBatch >= 0 && (requested <= r.replicasAfterBatch || oldCount == 0) {
+		r.replicasAfterBatch, r.lastProgressAt = -1, now
 	}
 	switch {
 	case oldCount == 0 && requested >= r.finalReplicas:
 		st.restart = nil
 		return
-	case r.batchTarget < 0 && oldCount > 0 && requested >= r.finalReplicas && newReadyCount >= requested-oldCount:
+	case r.replicasAfterBatch < 0 && oldCount > 0 && requested >= r.finalReplicas && newReadyCount >= requested-oldCount:
 		// No progress means that the orchestrator stopped other replicas instead of the old ones.
 		r.allAtOnce = r.allAtOnce || r.oldCountAtBatchStart > 0 && oldCount >= r.oldCountAtBatchStart
 		r.oldCountAtBatchStart, r.lastProgressAt = oldCount, now
-		r.batchTarget = requested - min(oldCount, max(requested/4, 1))
+		r.replicasAfterBatch = requested - min(oldCount, max(requested/4, 1))
 		if r.allAtOnce {
-			r.batchTarget = 0
+			r.replicasAfterBatch = 0
 		}
 	}
 	*d = decide.Decision{
@@ -112,9 +112,9 @@ func (st *functionState) applyRestart(now time.Time, f *workload.Function) {
 		Reason: "an operator restarts it", WhatWouldChangeIt: "new replicas in place of all old ones",
 	}
 	switch {
-	case r.batchTarget > 0:
-		d.Replicas, d.Kind = r.batchTarget, decide.ManualOverride
-	case r.batchTarget == 0: // callers are waiting, so use the shorter idle drain timeout
+	case r.replicasAfterBatch > 0:
+		d.Replicas, d.Kind = r.replicasAfterBatch, decide.ManualOverride
+	case r.replicasAfterBatch == 0: // callers are waiting, so use the shorter idle drain timeout
 		d.Replicas, d.Kind = 0, decide.IdleScaleDown
 	}
 }

@@ -10,7 +10,8 @@ import (
 
 func (fx *fixture) requestRestart(name, wantRefusal string) {
 	fx.t.Helper()
-	if refusal, err := fx.leader.Restart(fx.t.Context(), name); err != nil || !strings.Contains(refusal, wantRefusal) ||
+	if refusal, err := fx.scalerController.Restart(fx.t.Context(), name); err != nil ||
+		!strings.Contains(refusal, wantRefusal) ||
 		(refusal == "") != (wantRefusal == "") {
 		fx.t.Fatalf("restart %s: %q, %v", name, refusal, err)
 	}
@@ -19,7 +20,7 @@ func (fx *fixture) requestRestart(name, wantRefusal string) {
 // replicaInstances returns "name instance" for each of a function's replicas.
 func (fx *fixture) replicaInstances(name string) (instances []string) {
 	for _, r := range fx.orchestrator.Get(name).Replicas {
-		instances = append(instances, r.Name+" "+r.Instance)
+		instances = append(instances, r.Name+" "+r.IncarnationID)
 	}
 	return instances
 }
@@ -27,7 +28,7 @@ func (fx *fixture) replicaInstances(name string) (instances []string) {
 func TestRestartDrainsSingleReplica(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasMin": "1"})
+		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -36,7 +37,7 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 			fx.edges[0].addCalls("hello", "hello-0", 1)
 			fx.requestRestart("hello", "")
 			fx.waitUntil("draining", time.Second, func() bool { return fx.recordSummary("hello") == "0 DRAINING" })
-			fx.edges[1].addPending("hello", 1)
+			fx.edges[1].addWaitingCalls("hello", 1)
 			fx.assertNever("stopped with an open call", 10*time.Second, func() bool {
 				return fx.requestedReplicas("hello") != 1
 			})
@@ -48,7 +49,7 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 				current := fx.replicaInstances("hello")
 				return len(current) == 1 && current[0] != oldInstances[0] && fx.recordSummary("hello") == "1 READY"
 			})
-			fx.edges[1].addPending("hello", -1)
+			fx.edges[1].addWaitingCalls("hello", -1)
 			if fx.explain("hello").Restarting {
 				t.Error("still restarting")
 			}
@@ -60,9 +61,9 @@ func TestRestartDrainsSingleReplica(t *testing.T) {
 func TestRestartIsRolling(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
-		fx.orchestrator.Add("asleep", nil)
-		fx.orchestrator.Add("broken", map[string]string{"SlimFaas/ReplicasMin": "x"})
+		fx.orchestrator.AddFunction("hello", nil)
+		fx.orchestrator.AddFunction("asleep", nil)
+		fx.orchestrator.AddFunction("broken", map[string]string{"SlimFaas/ReplicasMin": "x"})
 		fx.scaleDirectly("hello", 8)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -99,7 +100,7 @@ func TestRestartCompletesWhenOrchestratorPicksVictims(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
 		fx.orchestrator.IgnoreVictims = true
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.scaleDirectly("hello", 4)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()

@@ -14,7 +14,7 @@ import (
 // be woken only by a call.
 func (t *leaderTerm) scalingInputs(
 	now time.Time, st *functionState, f *decide.Function, incompleteReason string,
-) *decide.Scaling {
+) *decide.AutoscalerInputs {
 	rules := f.Spec.Scale
 	if rules == nil || rules.Target == nil && len(rules.Triggers) == 0 {
 		st.scalingHistory = nil
@@ -32,9 +32,9 @@ func (t *leaderTerm) scalingInputs(
 		if len(triggers) == 0 {
 			return nil
 		}
-		return &decide.Scaling{History: st.scalingHistory, Triggers: triggers}
+		return &decide.AutoscalerInputs{History: st.scalingHistory, Triggers: triggers}
 	}
-	counts := t.Loads.Counts(now, f.Name)
+	counts := t.EdgeLoads.Counts(now, f.Name)
 	var oldestQueuedAge time.Duration
 	if !f.AsyncCalls.OldestDueAt.IsZero() {
 		oldestQueuedAge = max(now.Sub(f.AsyncCalls.OldestDueAt), 0)
@@ -42,11 +42,11 @@ func (t *leaderTerm) scalingInputs(
 	toCallCounters := func(c demand.CallCounters, open int) scale.CallCounters {
 		return scale.CallCounters{Started: c.Started, BusyTime: c.BusyTime, InProgress: open}
 	}
-	return &decide.Scaling{History: st.scalingHistory, IncompleteReason: incompleteReason, Triggers: triggers,
+	return &decide.AutoscalerInputs{History: st.scalingHistory, IncompleteReason: incompleteReason, Triggers: triggers,
 		Counts: scale.Counts{
-			SyncCalls:  toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight),
-			Deliveries: toCallCounters(counts.Deliveries, f.OpenCalls.Deliveries),
-			Pending:    f.OpenCalls.Pending, Queued: int(min(f.AsyncCalls.Queued, 1<<31)),
+			SyncCalls:          toCallCounters(counts.SyncCalls, f.OpenCalls.InFlight),
+			AsyncAndEventCalls: toCallCounters(counts.AsyncAndEventCalls, f.OpenCalls.AsyncAndEventCalls),
+			WaitingForReplica:  f.OpenCalls.WaitingForReplica, Queued: int(min(f.AsyncCalls.Queued, 1<<31)),
 			OldestQueuedAge: oldestQueuedAge,
 		}}
 }
@@ -66,8 +66,8 @@ func (st *functionState) updateTimeAtReplicaMax(now time.Time) time.Duration {
 	return st.timeAtReplicaMax
 }
 
-// Scaling explains the autoscaler's replica count for an awake function.
-type Scaling struct {
+// ScalingExplanation explains the autoscaler's replica count for an awake function.
+type ScalingExplanation struct {
 	Recommended int      `json:"Wanted"`    // what the signals ask for
 	Replicas    int      `json:"Replicas"`  // the count after applying the limits
 	SuggestOnly bool     `json:"Suggested"` // Mode is Suggest: nothing is changed
@@ -102,13 +102,13 @@ type Change struct {
 	Reason string `json:"Reason"`
 }
 
-func (st *functionState) explainScaling(now time.Time) *Scaling {
+func (st *functionState) explainScaling(now time.Time) *ScalingExplanation {
 	d := st.decision.Scaling
 	if d == nil {
 		return nil
 	}
-	s := &Scaling{
-		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.input.Spec.Scale.Suggest,
+	s := &ScalingExplanation{
+		Recommended: d.RecommendedReplicas, Replicas: d.Replicas, SuggestOnly: st.decisionInput.Spec.Scale.Suggest,
 		Signals: []Signal{},
 		Limits:  []Limit{}, Changes: []Change{},
 	}

@@ -25,7 +25,7 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, twoEdges, func(fx *fixture) {
-				fx.orchestrator.Add("hello", nil)
+				fx.orchestrator.AddFunction("hello", nil)
 				_ = fx.runAsLeader(1, func() {
 					fx.sendFullReports()
 					fx.sleep(6 * time.Second)
@@ -46,8 +46,8 @@ func TestSleepAfterAnotherCommandStartsNothing(t *testing.T) {
 func TestDependencyStaysAsleepUntilNewActivity(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("store", nil)
-		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "store"})
+		fx.orchestrator.AddFunction("store", nil)
+		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "store"})
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(6 * time.Second)

@@ -29,9 +29,9 @@ type leaderTerm struct {
 	tasks            sync.WaitGroup
 	resignErr        error
 
-	// workerSpec is the last specification published for a function without connected workers. Records with
-	// an equal specification share its memory.
-	workerSpec []byte
+	// lastWorkerSpec is the last specification published for a function whose workers (processes that connect
+	// to an edge to serve it) have all disconnected. Records with an equal specification share its memory.
+	lastWorkerSpec []byte
 
 	inheritedKeepAwake bool // the previous leader kept every function awake
 }
@@ -53,7 +53,7 @@ func (c *Controller) Lead(ctx context.Context, fencingToken uint64, holdsLock fu
 	t.tasks.Go(func() { t.pollDemand(ctx) })
 
 	workloadsChanged := make(chan struct{}, 1)
-	c.Workloads.Notify(workloadsChanged)
+	c.Workloads.NotifyOnChange(workloadsChanged)
 	defer c.Workloads.StopNotify(workloadsChanged)
 	if !t.waitForSync(ctx, workloadsChanged) {
 		return ctx.Err()
@@ -142,7 +142,7 @@ func (t *leaderTerm) waitForEvent(
 			t.applySnapshot(snapshot)
 		case result := <-t.results:
 			t.handleResult(result)
-			t.handleReadyResults()
+			t.handlePendingResults()
 		case task := <-t.leaderTasks:
 			t.runLeaderTasks(ctx, task)
 			return true
@@ -189,8 +189,9 @@ func (t *leaderTerm) waitForSync(ctx context.Context, workloadsChanged <-chan st
 	return true
 }
 
-// chooseEpoch returns an epoch above fencingToken and every epoch that other programs report. If an earlier
-// leader published a function table, it also inherits state from that table.
+// chooseEpoch returns the number of this term of leadership, which is above fencingToken and every epoch that
+// other programs report. If an earlier leader published a function table, it also inherits state from that
+// table.
 func (t *leaderTerm) chooseEpoch(ctx context.Context, fencingToken uint64) uint64 {
 	highestEpoch, tableExists := max(fencingToken, t.lastEpoch), false
 	responses, err := t.Bus.RequestMany(ctx, wire.SubjectDigestRequest, &wire.TableAsk{Scaler: t.Name},
@@ -224,15 +225,15 @@ func (t *leaderTerm) pollDemand(ctx context.Context) {
 			notify.Sleep(ctx, demandInterval/2)
 			continue
 		}
-		if t.Demand.ApplySnapshot(requestedAt, time.Now(), report) {
+		if t.QueueDemand.ApplySnapshot(requestedAt, time.Now(), report) {
 			t.NotifyDemandChanged()
 		}
-		if t.MayHaveDemand == nil || len(report.GetFunctions()) > 0 {
+		if t.MayHaveQueuedCalls == nil || len(report.GetFunctions()) > 0 {
 			notify.Sleep(ctx, time.Until(notify.AlignedDeadline(demandInterval)))
 			continue
 		}
 		select {
-		case <-t.MayHaveDemand:
+		case <-t.MayHaveQueuedCalls:
 		case <-time.After(time.Until(notify.AlignedDeadline(idleDemandInterval))):
 		case <-ctx.Done():
 		}

@@ -14,7 +14,7 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 	t.Parallel()
 	const idleFor = 20 * time.Second
 	prepare := func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		fx.queue.lastActiveAt["hello"] = time.Now().Add(-time.Hour)
 	}
@@ -79,7 +79,7 @@ func TestNewLeaderDoesNotScaleDownWithIncompleteState(t *testing.T) {
 func TestFailoverKeepsActiveFunctionAwake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 1)
 		_ = fx.runAsLeader(1, func() {
 			fx.sendFullReports()
@@ -103,7 +103,7 @@ func TestFailoverKeepsActiveFunctionAwake(t *testing.T) {
 func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		fx.scaleDirectly("hello", 2)
 		_ = fx.runAsLeader(1, func() {
 			fx.sleep(time.Second)
@@ -122,8 +122,8 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 			if got := fx.recordSummary("hello"); got != "2 READY READY" {
 				t.Errorf("the new leader published %q", got)
 			}
-			if fx.leader.Epoch() != 18 {
-				t.Errorf("epoch %d, want one more than anybody has seen", fx.leader.Epoch())
+			if fx.scalerController.Epoch() != 18 {
+				t.Errorf("epoch %d, want one more than anybody has seen", fx.scalerController.Epoch())
 			}
 		})
 	})
@@ -132,7 +132,7 @@ func TestFailoverDuringDrainRepublishesTable(t *testing.T) {
 func TestNewerEpochEndsTerm(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, twoEdges, func(fx *fixture) {
-		fx.orchestrator.Add("hello", idleTimeout10s)
+		fx.orchestrator.AddFunction("hello", idleTimeout10s)
 		f := fx.orchestrator.Get("hello")
 		if _, err := fx.orchestrator.Scale(t.Context(),
 			orchestrator.ScaleRequest{Function: "hello", Replicas: 1, Epoch: 99, IfRevision: f.Revision}); err != nil {
@@ -141,7 +141,7 @@ func TestNewerEpochEndsTerm(t *testing.T) {
 		err := fx.runAsLeader(1, func() {
 			fx.sendFullReports()
 			fx.sleep(20 * time.Second)
-			if fx.leader.Epoch() != 0 {
+			if fx.scalerController.Epoch() != 0 {
 				t.Error("it still leads")
 			}
 		})
@@ -179,12 +179,12 @@ func TestNewLeaderKeepsHostNameOwners(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, nil, func(fx *fixture) {
 		hostAnnotation := map[string]string{"SlimFaas/Host": "shop.example.com"}
-		fx.orchestrator.Add("shop", hostAnnotation)
-		fx.orchestrator.Edit("shop", func(o *orchestrator.Workload) { o.CreatedAt = time.Now() })
+		fx.orchestrator.AddFunction("shop", hostAnnotation)
+		fx.orchestrator.EditWorkload("shop", func(o *orchestrator.Workload) { o.CreatedAt = time.Now() })
 		_ = fx.runAsLeader(1, func() { fx.sleep(time.Second) })
 
-		fx.orchestrator.Add("older", hostAnnotation)
-		fx.orchestrator.Edit("older", func(o *orchestrator.Workload) { o.CreatedAt = time.Now().Add(-time.Hour) })
+		fx.orchestrator.AddFunction("older", hostAnnotation)
+		fx.orchestrator.EditWorkload("older", func(o *orchestrator.Workload) { o.CreatedAt = time.Now().Add(-time.Hour) })
 		fx.mu.Lock()
 		fx.peerDigests = []*wire.TableDigest{{Version: fx.records[len(fx.records)-1].GetVersion()}}
 		fx.mu.Unlock()

@@ -19,7 +19,7 @@ func (st *functionState) unavailableReasons(f *workload.Function) (reasons []str
 	if f.ReplicaCreateError != "" {
 		reasons = append(reasons, f.ReplicaCreateError)
 	}
-	if st.wakeErr != nil && f.Wanted == 0 {
+	if st.wakeErr != nil && f.DesiredReplicas == 0 {
 		reasons = append(reasons, st.wakeErr.Error())
 	}
 	for i := range f.Replicas {

@@ -15,7 +15,7 @@ import (
 func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, []string{"edge-0"}, func(fx *fixture) {
-		fx.orchestrator.Add("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
+		fx.orchestrator.AddFunction("f", map[string]string{"SlimFaas/ReplicasMin": "1"})
 		_ = fx.runAsLeader(1, func() {
 			fx.waitUntil("f is ready", 2*time.Second, func() bool { return fx.recordSummary("f") == "1 READY" })
 			waitForReason := func(want string) {
@@ -29,11 +29,11 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 				})
 			}
 			waitForReason("")
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) {
+			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) {
 				f.ReplicaCreateError = "no pod can be made: exceeded quota"
 			})
 			waitForReason("exceeded quota")
-			fx.orchestrator.Edit("f", func(f *orchestrator.Workload) { f.ReplicaCreateError = "" })
+			fx.orchestrator.EditWorkload("f", func(f *orchestrator.Workload) { f.ReplicaCreateError = "" })
 			waitForReason("")
 
 			reportRefusingReplicas := func(sequence uint64, replicas ...string) {
@@ -41,14 +41,14 @@ func TestUnavailableReasonsAppearInRecordAndExplanation(t *testing.T) {
 					Edge: "edge-1", Incarnation: "1", Sequence: sequence,
 					Functions: []*wire.FunctionLoad{{Function: "f", Refusing: replicas}},
 				})
-				fx.leader.NotifyDemandChanged()
+				fx.scalerController.NotifyDemandChanged()
 			}
 			reportRefusingReplicas(1, fx.lastRecord("f").GetReplicas()[0].GetName())
 			waitForReason(`SlimFaas/Port: "8080"`)
 			reportRefusingReplicas(2)
 			waitForReason("")
 
-			fx.orchestrator.Add("g", nil)
+			fx.orchestrator.AddFunction("g", nil)
 			fx.orchestrator.SetFailHook(func(request string, _ bool) error {
 				if strings.HasPrefix(request, "wake g") {
 					return fmt.Errorf("%w: label the namespace", orchestrator.ErrRefused)

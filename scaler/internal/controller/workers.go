@@ -47,13 +47,13 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 	if fn == nil {
 		return t.Publisher.Delete(now, name)
 	}
-	record := publisher.BuildRecord(fn, fn.Wanted, explainWorkers(now, fn), nil, func(string, string) bool {
+	record := publisher.BuildRecord(fn, fn.DesiredReplicas, workerFunctionReason(now, fn), nil, func(string, string) bool {
 		return false
 	})
-	if bytes.Equal(record.GetSpecification(), t.workerSpec) {
-		record.Specification = t.workerSpec
+	if bytes.Equal(record.GetSpecification(), t.lastWorkerSpec) {
+		record.Specification = t.lastWorkerSpec
 	}
-	t.workerSpec = record.GetSpecification()
+	t.lastWorkerSpec = record.GetSpecification()
 	record, changed := t.Publisher.Set(record)
 	if !changed {
 		return nil
@@ -61,11 +61,11 @@ func (t *leaderTerm) updateWorkerRecord(now time.Time, name string) *wire.Functi
 	return record
 }
 
-// explainWorkers returns the decision reason that a reconcile pass would give for a function served by
+// workerFunctionReason returns the decision reason that a reconcile pass would give for a function served by
 // workers.
-func explainWorkers(now time.Time, fn *workload.Function) string {
+func workerFunctionReason(now time.Time, fn *workload.Function) string {
 	f := &decide.Function{
-		Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.ManagedBy, RequestedReplicas: fn.Wanted,
+		Name: fn.Name, Spec: fn.Spec, ExternallyManaged: true, ManagedBy: fn.ManagedBy, RequestedReplicas: fn.DesiredReplicas,
 	}
 	return decide.NewEvaluator(now, []*decide.Function{f}).Decide(f).Reason
 }
@@ -77,5 +77,5 @@ func (t *leaderTerm) workerFunctionRefusal(name string) string {
 	if fn == nil {
 		return ""
 	}
-	return explainWorkers(time.Now(), fn)
+	return workerFunctionReason(time.Now(), fn)
 }

@@ -119,11 +119,11 @@ func (ev *Evaluator) Decide(f *Function) Decision {
 // the dependencies that must be ready before f starts.
 func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision {
 	need := ev.needs[f.Name]
-	startCount, minReplicas := StartCount(f.Spec), f.Spec.ReplicasMin
+	startCount, minReplicas := ReplicasOnWake(f.Spec), f.Spec.ReplicasMin
 	idleTimeout := f.Spec.IdleTimeout(ev.now)
 	isIdle := !ev.now.Before(need.lastActivityAt.Add(idleTimeout)) && need.cause == ""
 	mustRun := need.cause != "" ||
-		(need.wokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.wokenByOthersAt.Add(idleTimeout)))
+		(need.lastWokenByOthersAt.After(f.ForcedToSleepAt) && ev.now.Before(need.lastWokenByOthersAt.Add(idleTimeout)))
 
 	if pinnedReplicas, ok := f.activeOverride(ev.now); ok && (pinnedReplicas > 0 || f.KeepAwakeStage == KeepAwakeOff) {
 		return ev.decideOverride(f, need, pinnedReplicas, startCount)
@@ -143,7 +143,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			d.Replicas = startCount
 			d.Reason = ev.awakeReason(need)
 			d.WhatWouldChangeIt = ev.describeSleep(need, minReplicas, idleTimeout)
-			if _, triggerReplicas := f.TriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
+			if _, triggerReplicas := f.HighestTriggerDemand(); triggerReplicas > 0 && ev.workCause(f) == "" {
 				d.Replicas = max(triggerReplicas, minReplicas)
 			}
 			if need.cause == causeDeployed {
@@ -167,7 +167,7 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 		}
 	}
 	if isIdle && f.RequestedReplicas > minReplicas {
-		startDeadline := latestTime(need.lastActivityAt, f.LastWakeAt).Add(max(idleTimeout, f.effectiveStartTimeout()))
+		startDeadline := latestTime(need.lastActivityAt, f.LastWakeRequestAt).Add(max(idleTimeout, f.effectiveStartTimeout()))
 		switch {
 		case f.ReadyReplicas == 0 && ev.now.Before(startDeadline):
 			return Decision{
@@ -175,10 +175,10 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 				Reason:            "it is starting: its idle time begins when a replica is ready",
 				WhatWouldChangeIt: "a ready replica, or none until " + startDeadline.UTC().Format(time.RFC3339),
 			}
-		case need.runningDependent != "":
+		case need.dependentWithReplicas != "":
 			return Decision{
-				Replicas: f.RequestedReplicas, Reason: need.runningDependent + ", which depends on it, has not ended yet",
-				WhatWouldChangeIt: "the end of " + need.runningDependent,
+				Replicas: f.RequestedReplicas, Reason: need.dependentWithReplicas + ", which depends on it, has not ended yet",
+				WhatWouldChangeIt: "the end of " + need.dependentWithReplicas,
 			}
 		}
 	}
@@ -211,8 +211,8 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 			Replicas: f.RequestedReplicas, Reason: ev.awakeReason(need),
 			WhatWouldChangeIt: ev.describeSleep(need, minReplicas, idleTimeout),
 		}
-		if need.cause == "" || !f.LastWakeAt.IsZero() {
-			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeAt.Add(WakeTTL))
+		if need.cause == "" || !f.LastWakeRequestAt.IsZero() {
+			d.ReevaluateAt = latestTime(need.lastActivityAt.Add(idleTimeout), f.LastWakeRequestAt.Add(WakeTTL))
 		}
 		if f.AsyncCalls.NextAttemptAt.After(ev.now) {
 			d.ReevaluateAt = earliest(d.ReevaluateAt, f.AsyncCalls.NextAttemptAt)
@@ -224,17 +224,17 @@ func (ev *Evaluator) decideReplicas(f *Function, unreadyDeps []string) Decision 
 
 // applyAutoscaling adjusts d to the load of an awake function that has a scaling target or metric triggers.
 func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
-	if f.Scaling == nil || f.ExternalAutoscaler != "" {
+	if f.AutoscalerInputs == nil || f.ExternalAutoscaler != "" {
 		return
 	}
 	in := scale.Input{
-		Now: ev.now, Scale: f.Spec.Scale, CurrentReplicas: f.RequestedReplicas, MinReplicas: StartCount(f.Spec),
-		Counts:           f.Scaling.Counts,
-		IncompleteReason: f.Scaling.IncompleteReason,
+		Now: ev.now, Rules: f.Spec.Scale, CurrentReplicas: f.RequestedReplicas, MinReplicas: ReplicasOnWake(f.Spec),
+		Counts:           f.AutoscalerInputs.Counts,
+		IncompleteReason: f.AutoscalerInputs.IncompleteReason,
 		MaxAsyncCalls:    f.Spec.NumberParallelRequest, MaxAsyncCallsPerReplica: f.asyncCallsPerReplica(),
-		Triggers: f.Scaling.Triggers,
+		Triggers: f.AutoscalerInputs.Triggers,
 	}
-	autoscaled := f.Scaling.History.Decide(in)
+	autoscaled := f.AutoscalerInputs.History.Decide(in)
 	d.Scaling, d.ReevaluateAt = &autoscaled, earliest(d.ReevaluateAt, autoscaled.ReevaluateAt)
 	if autoscaled.Replicas != f.RequestedReplicas && !f.Spec.Scale.Suggest {
 		d.Replicas, d.Kind, d.Reason = autoscaled.Replicas, Autoscale, autoscaled.Reason
@@ -246,11 +246,11 @@ func (ev *Evaluator) applyAutoscaling(f *Function, d *Decision) {
 // over an override of zero: the function runs, and returns to zero as soon as the work is done.
 func (ev *Evaluator) decideOverride(f *Function, need wakeNeed, pinnedReplicas, startCount int) Decision {
 	d := Decision{
-		Replicas: pinnedReplicas, Kind: ManualOverride, ReevaluateAt: f.Override.ExpiresAt,
-		Reason:            fmt.Sprintf("an operator asked for %d", f.Override.Replicas),
-		WhatWouldChangeIt: "the end of the operator's time at " + f.Override.ExpiresAt.UTC().Format(time.RFC3339),
+		Replicas: pinnedReplicas, Kind: ManualOverride, ReevaluateAt: f.ReplicaOverride.ExpiresAt,
+		Reason:            fmt.Sprintf("an operator asked for %d", f.ReplicaOverride.Replicas),
+		WhatWouldChangeIt: "the end of the operator's time at " + f.ReplicaOverride.ExpiresAt.UTC().Format(time.RFC3339),
 	}
-	if pinnedReplicas != f.Override.Replicas {
+	if pinnedReplicas != f.ReplicaOverride.Replicas {
 		d.Reason += fmt.Sprintf(", the function allows %d", pinnedReplicas)
 	}
 	if pinnedReplicas == 0 && need.cause != "" {

@@ -38,7 +38,7 @@ func TestDecideOneFunction(t *testing.T) {
 		"asleep and nobody calls": {func(*decide.Function) {}, 0, decide.NoChange, "sleeps", time.Time{}},
 		"asleep and just discovered: stays asleep": {func(f *decide.Function) { f.DiscoveredOrStartedAt = noon },
 			0, decide.NoChange, "sleeps", time.Time{}},
-		"asleep with recent history only": {func(f *decide.Function) { f.LastActiveAt = ago(time.Second) },
+		"asleep with recent history only": {func(f *decide.Function) { f.LastKnownActivityAt = ago(time.Second) },
 			0, decide.NoChange, "sleeps", time.Time{}},
 		"awake and just discovered: counts as activity": {func(f *decide.Function) {
 			f.RequestedReplicas, f.DiscoveredOrStartedAt = 1, noon
@@ -46,25 +46,25 @@ func TestDecideOneFunction(t *testing.T) {
 			1, decide.NoChange, "active within", noon.Add(10 * time.Second)},
 		"awake, never active": {func(f *decide.Function) { f.RequestedReplicas = 1 }, 0, decide.IdleScaleDown,
 			"no activity for its idle time of 10s", time.Time{}},
-		"a pending call wakes": {func(f *decide.Function) { f.OpenCalls.Pending = 1 }, 1, decide.ScaleUp,
+		"a pending call wakes": {func(f *decide.Function) { f.OpenCalls.WaitingForReplica = 1 }, 1, decide.ScaleUp,
 			"wait for a replica",
 			time.Time{}},
 		"a queued call wakes": {func(f *decide.Function) { f.AsyncCalls.Queued = 1 }, 1, decide.ScaleUp, "queued",
 			time.Time{}},
 		"a recent wake request wakes": {func(f *decide.Function) {
-			f.LastWakeAt = ago(time.Second)
+			f.LastWakeRequestAt = ago(time.Second)
 		}, 1, decide.ScaleUp, "wake",
 			time.Time{}},
-		"an old wake request does not wake": {func(f *decide.Function) { f.LastWakeAt = ago(time.Minute) },
+		"an old wake request does not wake": {func(f *decide.Function) { f.LastWakeRequestAt = ago(time.Minute) },
 			0, decide.NoChange, "sleeps", time.Time{}},
-		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.LastWakeAt, f.Spec.ReplicasAtStart = noon, 3 },
+		"a wake starts ReplicasAtStart": {func(f *decide.Function) { f.LastWakeRequestAt, f.Spec.ReplicasAtStart = noon, 3 },
 			3, decide.ScaleUp, "wake", time.Time{}},
 		"a wake starts at least ReplicasMin": {func(f *decide.Function) {
-			f.LastWakeAt, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2
+			f.LastWakeRequestAt, f.Spec.ReplicasAtStart, f.Spec.ReplicasMin = noon, 1, 2
 		},
 			2, decide.ScaleUp, "wake", time.Time{}},
 		"a wake starts one when ReplicasAtStart is 0": {func(f *decide.Function) {
-			f.LastWakeAt, f.Spec.ReplicasAtStart = noon, 0
+			f.LastWakeRequestAt, f.Spec.ReplicasAtStart = noon, 0
 		},
 			1, decide.ScaleUp, "wake", time.Time{}},
 		"a delayed call that is due wakes": {func(f *decide.Function) {
@@ -78,14 +78,14 @@ func TestDecideOneFunction(t *testing.T) {
 		"a delayed call due in a minute does not keep it awake": {func(f *decide.Function) {
 			f.RequestedReplicas = 1
 			f.ReadyReplicas = 1
-			f.LastActiveAt = ago(11 * time.Second)
+			f.LastKnownActivityAt = ago(11 * time.Second)
 			f.AsyncCalls.Delayed = 1
 			f.AsyncCalls.NextAttemptAt = noon.Add(time.Minute)
 		}, 0, decide.IdleScaleDown, "no activity", noon.Add(time.Minute)},
 		"a delayed call due in a second keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas = 1
 			f.ReadyReplicas = 1
-			f.LastActiveAt = ago(11 * time.Second)
+			f.LastKnownActivityAt = ago(11 * time.Second)
 			f.AsyncCalls.Delayed = 1
 			f.AsyncCalls.NextAttemptAt = noon.Add(time.Second)
 		}, 1, decide.NoChange, "due in a moment", noon.Add(time.Second)},
@@ -93,29 +93,31 @@ func TestDecideOneFunction(t *testing.T) {
 			f.StoppedByUser, f.Spec.ReplicasMin = true, 1
 		},
 			0, decide.NoChange, "its user stopped it", time.Time{}},
-		"its user stopped it: a call starts it": {func(f *decide.Function) { f.StoppedByUser, f.OpenCalls.Pending = true, 1 },
+		"its user stopped it: a call starts it": {func(f *decide.Function) {
+			f.StoppedByUser, f.OpenCalls.WaitingForReplica = true, 1
+		},
 			1, decide.ScaleUp, "wait for a replica", time.Time{}},
 		"exited successfully: nothing starts it": {func(f *decide.Function) {
-			f.ExitedSuccessfully, f.OpenCalls.Pending, f.Spec.ReplicasMin = true, 1, 1
+			f.ExitedSuccessfully, f.OpenCalls.WaitingForReplica, f.Spec.ReplicasMin = true, 1, 1
 		},
 			0, decide.Unmanaged, "finished", time.Time{}},
 		"active just within the idle time": {func(f *decide.Function) {
-			f.RequestedReplicas, f.LastActiveAt = 2, ago(10*time.Second-1)
+			f.RequestedReplicas, f.LastKnownActivityAt = 2, ago(10*time.Second-1)
 		},
 			2, decide.NoChange, "active within", noon.Add(1)},
 		"idle for exactly the idle time": {func(f *decide.Function) {
-			f.RequestedReplicas, f.ReadyReplicas, f.LastActiveAt = 2, 2, ago(10*time.Second)
+			f.RequestedReplicas, f.ReadyReplicas, f.LastKnownActivityAt = 2, 2, ago(10*time.Second)
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"a start that takes longer than the idle time": {func(f *decide.Function) {
-			f.RequestedReplicas, f.LastActiveAt = 1, ago(time.Minute)
+			f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(time.Minute)
 		},
 			1, decide.NoChange, "it is starting", noon.Add(9 * time.Minute)},
 		"ready a moment ago, after a long start": {func(f *decide.Function) {
-			f.RequestedReplicas, f.ReadyReplicas, f.LastActiveAt, f.ReadySince = 1, 1, ago(time.Minute), ago(time.Second)
+			f.RequestedReplicas, f.ReadyReplicas, f.LastKnownActivityAt, f.ReadySince = 1, 1, ago(time.Minute), ago(time.Second)
 		}, 1, decide.NoChange, "active within", noon.Add(9 * time.Second)},
 		"sleeps if no replica gets ready within the start timeout": {func(f *decide.Function) {
-			f.RequestedReplicas, f.LastActiveAt = 1, ago(10*time.Minute)
+			f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(10*time.Minute)
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"idle goes to ReplicasMin": {func(f *decide.Function) { f.RequestedReplicas, f.Spec.ReplicasMin = 4, 2 },
@@ -127,18 +129,18 @@ func TestDecideOneFunction(t *testing.T) {
 		},
 			2, decide.ScaleUp, "ReplicasMin is 2", time.Time{}},
 		"an idle timeout of 0 sleeps at once": {func(f *decide.Function) {
-			f.RequestedReplicas, f.ReadyReplicas, f.LastActiveAt, f.Spec.TimeoutSecondBeforeSetReplicasMin = 1, 1, noon, 0
+			f.RequestedReplicas, f.ReadyReplicas, f.LastKnownActivityAt, f.Spec.TimeoutSecondBeforeSetReplicasMin = 1, 1, noon, 0
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"a slow call keeps it awake": {func(f *decide.Function) {
-			f.RequestedReplicas, f.OpenCalls.InFlight, f.LastActiveAt = 1, 1, ago(time.Hour)
+			f.RequestedReplicas, f.OpenCalls.InFlight, f.LastKnownActivityAt = 1, 1, ago(time.Hour)
 		},
 			1, decide.NoChange, "in progress", time.Time{}},
 		"an open stream keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.OpenCalls.Streams = 1, 1
 		}, 1, decide.NoChange, "in progress", time.Time{}},
 		"a delivery keeps it awake": {func(f *decide.Function) {
-			f.RequestedReplicas, f.OpenCalls.Deliveries = 1, 1
+			f.RequestedReplicas, f.OpenCalls.AsyncAndEventCalls = 1, 1
 		}, 1, decide.NoChange, "deliveries", time.Time{}},
 		"a running call keeps it awake": {func(f *decide.Function) {
 			f.RequestedReplicas, f.AsyncCalls.Running = 1, 1
@@ -148,7 +150,7 @@ func TestDecideOneFunction(t *testing.T) {
 		},
 			1, decide.NoChange, "callback", time.Time{}},
 		"more replicas than at start stay while active": {func(f *decide.Function) {
-			f.RequestedReplicas, f.LastActiveAt = 7, ago(time.Second)
+			f.RequestedReplicas, f.LastKnownActivityAt = 7, ago(time.Second)
 		},
 			7, decide.NoChange, "active within", noon.Add(9 * time.Second)},
 		"a function with an invalid configuration is not scaled": {func(f *decide.Function) {
@@ -167,7 +169,7 @@ func TestDecideOneFunction(t *testing.T) {
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"with an external autoscaler it wakes": {func(f *decide.Function) {
-			f.LastWakeAt, f.ExternalAutoscaler = noon, "HorizontalPodAutoscaler web"
+			f.LastWakeRequestAt, f.ExternalAutoscaler = noon, "HorizontalPodAutoscaler web"
 		},
 			1, decide.ScaleUp, "wake", time.Time{}},
 		"an externally managed function is not scaled": {func(f *decide.Function) {
@@ -175,7 +177,7 @@ func TestDecideOneFunction(t *testing.T) {
 		}, 1, decide.Unmanaged,
 			"someone else", time.Time{}},
 		"unschedulable replica blocks scale-up": {func(f *decide.Function) {
-			f.OpenCalls.Pending, f.SchedulingFailure = 1, "exceeded quota"
+			f.OpenCalls.WaitingForReplica, f.SchedulingFailure = 1, "exceeded quota"
 		},
 			0, decide.NoChange, "exceeded quota", time.Time{}},
 		"unschedulable replica does not block sleep": {func(f *decide.Function) {
@@ -187,38 +189,38 @@ func TestDecideOneFunction(t *testing.T) {
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"operator asks for more": {func(f *decide.Function) {
-			f.RequestedReplicas, f.Override = 1, &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Minute)}
+			f.RequestedReplicas, f.ReplicaOverride = 1, &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Minute)}
 		},
 			3, decide.ManualOverride, "operator asked for 3", noon.Add(time.Minute)},
 		"an override scales down despite open calls": {func(f *decide.Function) {
 			f.RequestedReplicas = 3
 			f.OpenCalls.InFlight = 5
-			f.Override = &decide.Override{Replicas: 1, ExpiresAt: noon.Add(time.Minute)}
+			f.ReplicaOverride = &decide.Override{Replicas: 1, ExpiresAt: noon.Add(time.Minute)}
 		}, 1, decide.ManualOverride, "operator asked for 1", noon.Add(time.Minute)},
 		"operator keeps an idle function": {func(f *decide.Function) {
-			f.RequestedReplicas, f.Override = 2, &decide.Override{Replicas: 2, ExpiresAt: noon.Add(time.Minute)}
+			f.RequestedReplicas, f.ReplicaOverride = 2, &decide.Override{Replicas: 2, ExpiresAt: noon.Add(time.Minute)}
 		},
 			2, decide.ManualOverride, "operator", noon.Add(time.Minute)},
 		"an override is raised to ReplicasMin": {func(f *decide.Function) {
 			f.RequestedReplicas = 3
 			f.Spec.ReplicasMin = 2
-			f.Override = &decide.Override{Replicas: 0, ExpiresAt: noon.Add(time.Minute)}
+			f.ReplicaOverride = &decide.Override{Replicas: 0, ExpiresAt: noon.Add(time.Minute)}
 		}, 2, decide.ManualOverride, "allows 2", noon.Add(time.Minute)},
 		"an override is capped at ReplicaMax": {func(f *decide.Function) {
 			f.Spec.Scale = &function.Scale{ReplicaMax: &five}
-			f.Override = &decide.Override{Replicas: 9, ExpiresAt: noon.Add(time.Minute)}
+			f.ReplicaOverride = &decide.Override{Replicas: 9, ExpiresAt: noon.Add(time.Minute)}
 		}, 5, decide.ManualOverride, "allows 5", noon.Add(time.Minute)},
 		"override has expired": {func(f *decide.Function) {
-			f.RequestedReplicas, f.Override = 2, &decide.Override{Replicas: 2, ExpiresAt: noon}
+			f.RequestedReplicas, f.ReplicaOverride = 2, &decide.Override{Replicas: 2, ExpiresAt: noon}
 		},
 			0, decide.IdleScaleDown, "no activity", time.Time{}},
 		"an override of zero puts it to sleep at once": {func(f *decide.Function) {
 			f.RequestedReplicas = 2
-			f.LastActiveAt = ago(time.Second)
-			f.Override = &decide.Override{ExpiresAt: noon.Add(time.Minute)}
+			f.LastKnownActivityAt = ago(time.Second)
+			f.ReplicaOverride = &decide.Override{ExpiresAt: noon.Add(time.Minute)}
 		}, 0, decide.ManualOverride, "operator asked for 0", noon.Add(time.Minute)},
 		"pending work takes precedence over an override of zero": {func(f *decide.Function) {
-			f.OpenCalls.Pending, f.Override = 1, &decide.Override{ExpiresAt: noon.Add(time.Minute)}
+			f.OpenCalls.WaitingForReplica, f.ReplicaOverride = 1, &decide.Override{ExpiresAt: noon.Add(time.Minute)}
 		}, 1, decide.ManualOverride, "but calls wait", noon.Add(time.Minute)},
 		"a schedule wakes": {func(f *decide.Function) {
 			f.Spec.Schedule.TimeZoneID, f.Spec.Schedule.Default.WakeUp = "UTC", []string{"12:00"}
@@ -228,7 +230,7 @@ func TestDecideOneFunction(t *testing.T) {
 			f.RequestedReplicas, f.Spec.Schedule.TimeZoneID, f.Spec.Schedule.Default.WakeUp = 1, "UTC", []string{"11:00"}
 		}, 0, decide.IdleScaleDown, "no activity", noon.Add(23 * time.Hour)},
 		"the idle time follows the time of day": {func(f *decide.Function) {
-			f.RequestedReplicas, f.LastActiveAt = 1, ago(30*time.Second)
+			f.RequestedReplicas, f.LastKnownActivityAt = 1, ago(30*time.Second)
 			f.Spec.Schedule.TimeZoneID = "UTC"
 			f.Spec.Schedule.Default.ScaleDownTimeout = []function.ScaleDownTimeout{
 				{Time: "08:00", Value: 60}, {Time: "21:00", Value: 10},
@@ -266,10 +268,10 @@ func combine(edits ...func(*decide.Function)) func(*decide.Function) {
 	}
 }
 
-func withPendingCall(f *decide.Function)   { f.OpenCalls.Pending = 1 }
+func withPendingCall(f *decide.Function)   { f.OpenCalls.WaitingForReplica = 1 }
 func withReadyReplica(f *decide.Function)  { f.RequestedReplicas, f.ReadyReplicas = 1, 1 }
 func withInvalidConfig(f *decide.Function) { f.HasInvalidConfig = true }
-func idleForAnHour(f *decide.Function)     { f.LastActiveAt = ago(time.Hour) }
+func idleForAnHour(f *decide.Function)     { f.LastKnownActivityAt = ago(time.Hour) }
 func wakesWithAnyFunction(f *decide.Function) {
 	f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest = true
 }
@@ -383,7 +385,7 @@ func TestDecideWithDependencies(t *testing.T) {
 		"recent reported activity wakes a dependency that sleeps": {
 			functions: []*decide.Function{
 				newFunction("a", combine(dependsOn("b"), withReadyReplica, func(f *decide.Function) {
-					f.LastActiveAt, f.LastReportedActiveAt = ago(time.Second), ago(time.Second)
+					f.LastKnownActivityAt, f.LastLiveTrafficAt = ago(time.Second), ago(time.Second)
 				})),
 				newFunction("b", nil),
 			},
@@ -394,7 +396,7 @@ func TestDecideWithDependencies(t *testing.T) {
 				newFunction("a", combine(dependsOn("b"), withReadyReplica, func(f *decide.Function) { f.Spec.ReplicasMin = 1 })),
 				newFunction("b", nil),
 				newFunction("c", combine(dependsOn("d"), withReadyReplica, func(f *decide.Function) {
-					f.LastActiveAt = ago(time.Second)
+					f.LastKnownActivityAt = ago(time.Second)
 				})),
 				newFunction("d", nil),
 			},
@@ -403,7 +405,7 @@ func TestDecideWithDependencies(t *testing.T) {
 		"a dependency does not sleep before those that need it": {
 			functions: []*decide.Function{
 				newFunction("shop", combine(dependsOn("db"), withReadyReplica, func(f *decide.Function) {
-					f.LastActiveAt, f.Spec.TimeoutSecondBeforeSetReplicasMin = ago(time.Minute), 300
+					f.LastKnownActivityAt, f.Spec.TimeoutSecondBeforeSetReplicasMin = ago(time.Minute), 300
 				})),
 				newFunction("db", combine(withReadyReplica, idleForAnHour)),
 			},
@@ -510,7 +512,7 @@ func BenchmarkTenThousandFunctions(b *testing.B) {
 func TestUserStoppedDependencyIsNotWoken(t *testing.T) {
 	t.Parallel()
 	app := newFunction("app", func(f *decide.Function) {
-		f.Spec.DependsOn, f.OpenCalls.Pending = []string{"db", "migration"}, 1
+		f.Spec.DependsOn, f.OpenCalls.WaitingForReplica = []string{"db", "migration"}, 1
 	})
 	db := newFunction("db", nil)
 	migration := newFunction("migration", func(f *decide.Function) { f.ExitedSuccessfully = true })

@@ -19,12 +19,12 @@ type Evaluator struct {
 
 // wakeNeed is what keeps a function awake: its own work and that of the functions that depend on it.
 type wakeNeed struct {
-	cause               string    // why it must run now, as stable text for users; empty if it need not
-	lastActivityAt      time.Time // latest activity that restarts its idle timeout
-	sourceFunction      string    // the other function that cause or lastActivityAt comes from; empty if they are its own
-	runningDependent    string    // a dependent that still has replicas and must stop first
-	wakesDependenciesAt time.Time // latest activity that wakes its dependencies
-	wokenByOthersAt     time.Time // latest activity of other functions that wakes this one
+	cause                     string    // why it must run now, as stable text for users; empty if it need not
+	lastActivityAt            time.Time // latest activity that restarts its idle timeout
+	sourceFunction            string    // where cause or lastActivityAt comes from; empty if from itself
+	dependentWithReplicas     string    // a dependent that still has replicas and must stop first
+	lastPropagatingActivityAt time.Time // the part of lastActivityAt that wakes its dependencies
+	lastWokenByOthersAt       time.Time // latest activity of other functions that wakes this one
 }
 
 // NewEvaluator analyzes all functions together. They must not be modified while the result is in use.
@@ -46,6 +46,7 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 		anyFunctionNeed.merge(f.Name, ownNeed, "")
 	}
 	for _, f := range functions {
+		// This annotation, named as in SlimFaas for .NET, means "wake whenever any other function must run".
 		if f.Spec.ReplicasStartAsSoonAsOneFunctionRetrieveARequest && !f.Paused {
 			need := evaluator.needs[f.Name]
 			if anyFunctionNeed.sourceFunction != f.Name {
@@ -59,26 +60,30 @@ func NewEvaluator(now time.Time, functions []*Function) *Evaluator {
 	return evaluator
 }
 
-// ownNeed returns f's need without that of its dependents.
+// ownNeed returns f's need without that of its dependents. Every kind of activity restarts f's idle timeout,
+// but only traffic, wake requests and schedules also wake its dependencies. Stored history, being discovered
+// and becoming ready do not.
 func (ev *Evaluator) ownNeed(f *Function) wakeNeed {
 	if f.Paused { // its waiting calls must not keep its dependencies awake
 		return wakeNeed{}
 	}
 	n := wakeNeed{
-		cause:               ev.wakeCause(f),
-		lastActivityAt:      latestTime(f.DiscoveredOrStartedAt, f.LastActiveAt, f.LastWakeAt, f.ReadySince),
-		wakesDependenciesAt: latestTime(f.LastReportedActiveAt, f.LastWakeAt),
+		cause: ev.wakeCause(f),
+		lastActivityAt: latestTime(f.DiscoveredOrStartedAt, f.LastKnownActivityAt, f.LastWakeRequestAt,
+			f.ReadySince),
+		lastPropagatingActivityAt: latestTime(f.LastLiveTrafficAt, f.LastWakeRequestAt),
 	}
 	if n.cause != "" {
-		n.lastActivityAt, n.wakesDependenciesAt = ev.now, ev.now
+		n.lastActivityAt, n.lastPropagatingActivityAt = ev.now, ev.now
 		return n
 	}
 	if f.HasInvalidConfig {
 		return n
 	}
+	// LastWake is the most recent wake-up time in the function's schedule.
 	if scheduledWakeAt, ok := f.Spec.LastWake(ev.now); ok {
-		n.lastActivityAt, n.wakesDependenciesAt = latestTime(n.lastActivityAt,
-			scheduledWakeAt), latestTime(n.wakesDependenciesAt, scheduledWakeAt)
+		n.lastActivityAt, n.lastPropagatingActivityAt = latestTime(n.lastActivityAt,
+			scheduledWakeAt), latestTime(n.lastPropagatingActivityAt, scheduledWakeAt)
 		if ev.now.Before(scheduledWakeAt.Add(f.Spec.IdleTimeout(ev.now))) {
 			n.cause = "its schedule woke it"
 		}
@@ -93,7 +98,7 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 	if cause := ev.workCause(f); cause != "" {
 		return cause
 	}
-	if trigger, replicas := f.TriggerDemand(); replicas > 0 {
+	if trigger, replicas := f.HighestTriggerDemand(); replicas > 0 {
 		return "its trigger " + trigger + " asks for replicas"
 	}
 	if f.RequestedReplicas == 0 && f.isVerifyingDeploy(ev.now) {
@@ -105,11 +110,11 @@ func (ev *Evaluator) wakeCause(f *Function) string {
 // workCause describes the work or wake request that f must run for, or returns "".
 func (ev *Evaluator) workCause(f *Function) string {
 	switch {
-	case f.OpenCalls.Pending > 0:
+	case f.OpenCalls.WaitingForReplica > 0:
 		return "calls wait for a replica"
 	case f.OpenCalls.InFlight > 0 || f.OpenCalls.Streams > 0:
 		return "calls are in progress"
-	case f.OpenCalls.Deliveries > 0:
+	case f.OpenCalls.AsyncAndEventCalls > 0:
 		return "deliveries are in progress"
 	case f.AsyncCalls.Running > 0:
 		return "queued calls are running"
@@ -119,7 +124,7 @@ func (ev *Evaluator) workCause(f *Function) string {
 		return "queued calls await their callback"
 	case f.AsyncCalls.Delayed > 0 && !f.AsyncCalls.NextAttemptAt.IsZero() && !ev.now.Before(f.AsyncCalls.NextAttemptAt):
 		return "a waiting call is due"
-	case !f.LastWakeAt.IsZero() && ev.now.Before(f.LastWakeAt.Add(WakeTTL)):
+	case !f.LastWakeRequestAt.IsZero() && ev.now.Before(f.LastWakeRequestAt.Add(WakeTTL)):
 		return "a wake was asked for"
 	case f.KeepAwakeStage != KeepAwakeOff:
 		return causeKeepAwake
@@ -153,7 +158,9 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 			}
 			dependencyNeed := ev.needs[name]
 			switch {
-			case slices.Contains(ev.cycles[f.Name], name): // on a cycle only real work counts, or no member could sleep
+			// Within a cycle, merely being awake must not keep a dependency awake, or the members would keep
+			// each other awake forever.
+			case slices.Contains(ev.cycles[f.Name], name):
 				dependencyNeed.merge(f.Name, directNeeds[f.Name], f.Name+", which depends on it, has work")
 			case directNeeds[f.Name].cause == "":
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, is awake")
@@ -161,7 +168,7 @@ func (ev *Evaluator) propagateNeeds(functions []*Function) {
 				dependencyNeed.merge(f.Name, dependentNeed, f.Name+", which depends on it, has work")
 			}
 			if f.ExistingReplicas > 0 && !slices.Contains(ev.cycles[f.Name], name) {
-				dependencyNeed.runningDependent = f.Name
+				dependencyNeed.dependentWithReplicas = f.Name
 			}
 			ev.needs[name] = dependencyNeed
 		}
@@ -217,7 +224,7 @@ func (n *wakeNeed) merge(otherName string, other wakeNeed, causeText string) {
 			n.sourceFunction = otherName
 		}
 	}
-	n.wokenByOthersAt = latestTime(n.wokenByOthersAt, other.wakesDependenciesAt, other.wokenByOthersAt)
+	n.lastWokenByOthersAt = latestTime(n.lastWokenByOthersAt, other.lastPropagatingActivityAt, other.lastWokenByOthersAt)
 }
 
 // unreadyDependencies returns the dependencies that f must wait for before it starts, and warnings about
@@ -226,8 +233,8 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 	for _, name := range f.Spec.DependsOn {
 		dep, known := ev.byName[name]
 		switch {
-		// A "processes:" entry names a plain process of the local stack, not a function, so it is not waited
-		// for here.
+		// A "processes:" entry names an ordinary process that bin/local starts on a developer's machine. It
+		// is not a function, so it is not waited for here.
 		case strings.HasPrefix(strings.ToLower(name), "processes:"):
 		case !known:
 			warnings = append(warnings, "DependsOn names "+name+", which is no function here: it counts as ready")
@@ -254,7 +261,7 @@ func (ev *Evaluator) unreadyDependencies(f *Function) (unready, warnings []strin
 // readyThreshold returns how many ready replicas f needs before its dependents may start: its start count,
 // unless it is meant to have fewer.
 func (ev *Evaluator) readyThreshold(f *Function) int {
-	threshold := StartCount(f.Spec)
+	threshold := ReplicasOnWake(f.Spec)
 	if f.ExternallyManaged {
 		threshold = 1
 	}

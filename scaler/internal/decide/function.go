@@ -61,19 +61,19 @@ type Function struct {
 	OpenCalls  OpenCalls
 	AsyncCalls AsyncCalls
 
-	// Scaling holds the autoscaler's inputs, or nil if the function is not autoscaled.
-	Scaling *Scaling
+	// AutoscalerInputs holds the autoscaler's inputs, or nil if the function is not autoscaled.
+	AutoscalerInputs *AutoscalerInputs
 
 	// DiscoveredOrStartedAt is when a function without history was first seen, or when it was last scaled up from zero. It
 	// starts the idle timeout but wakes no other function.
 	DiscoveredOrStartedAt time.Time
-	// LastActiveAt is the latest known activity, including the history stored in the queue.
-	LastActiveAt time.Time
-	// LastReportedActiveAt is the latest activity reported to this scaler. Unlike stored history, it also wakes the
-	// function's dependencies.
-	LastReportedActiveAt time.Time
-	// LastWakeAt is when the last wake request arrived.
-	LastWakeAt time.Time
+	// LastKnownActivityAt is the later of LastLiveTrafficAt and the activity time that earlier leaders stored
+	// in the queue. It restarts the idle timeout.
+	LastKnownActivityAt time.Time
+	// LastLiveTrafficAt is when this scaler last saw calls or other work for the function. Unlike the stored
+	// activity time, it also wakes the function's dependencies.
+	LastLiveTrafficAt time.Time
+	LastWakeRequestAt time.Time
 	// DeployedAt is when the pod template changed while the function slept. It is reset once the function has
 	// run and gone back to sleep.
 	DeployedAt time.Time
@@ -82,40 +82,40 @@ type Function struct {
 	Paused, StartedWhilePaused bool
 	// KeepAwakeStage is the stage of an operator's request to keep every function awake.
 	KeepAwakeStage KeepAwakeStage
-	// Override is the replica count pinned by an operator, or nil.
-	Override *Override
+	// ReplicaOverride is the replica count pinned by an operator, or nil.
+	ReplicaOverride *Override
 	// ForcedToSleepAt is the last time at which an operator kept the function at zero replicas. Earlier
 	// activity of other functions does not wake it.
 	ForcedToSleepAt time.Time
 }
 
-// Scaling holds the measurements of a function that has a scaling target or metric triggers.
-type Scaling struct {
+// AutoscalerInputs holds the measurements of a function that has a scaling target or metric triggers.
+type AutoscalerInputs struct {
 	History          *scale.History
 	Counts           scale.Counts
 	IncompleteReason string // why Counts is incomplete; empty if it is complete
 	Triggers         []scale.TriggerReading
 }
 
-// TriggerDemand returns the trigger that asks for the most replicas, and that number.
-func (f *Function) TriggerDemand() (trigger string, replicas int) {
-	if f.Scaling == nil || f.ExternalAutoscaler != "" {
+// HighestTriggerDemand returns the trigger that asks for the most replicas, and that number.
+func (f *Function) HighestTriggerDemand() (trigger string, replicas int) {
+	if f.AutoscalerInputs == nil || f.ExternalAutoscaler != "" {
 		return "", 0
 	}
-	return scale.TriggerDemand(f.Spec.Scale, f.RequestedReplicas, f.Scaling.Triggers)
+	return scale.TriggerDemand(f.Spec.Scale, f.RequestedReplicas, f.AutoscalerInputs.Triggers)
 }
 
 // OpenCalls counts the calls in progress or waiting at all edges.
 type OpenCalls struct {
-	InFlight   int // sync calls that a replica is serving
-	Streams    int // the InFlight calls that are streaming or upgraded
-	Pending    int // calls that wait for a replica
-	Deliveries int // async attempts and event calls
+	InFlight           int // sync calls that a replica is serving
+	Streams            int // the InFlight calls that are streaming or upgraded
+	WaitingForReplica  int
+	AsyncAndEventCalls int // async attempts and event deliveries in progress
 }
 
 // Any reports whether there is any open call.
 func (o OpenCalls) Any() bool {
-	return o.InFlight > 0 || o.Streams > 0 || o.Pending > 0 || o.Deliveries > 0
+	return o.InFlight > 0 || o.Streams > 0 || o.WaitingForReplica > 0 || o.AsyncAndEventCalls > 0
 }
 
 // AsyncCalls counts a function's async calls in the queue, by state.
@@ -167,8 +167,8 @@ func (f *Function) isStartOverdue(now time.Time) bool {
 		!now.Before(f.UnreadySince.Add(f.effectiveStartTimeout()))
 }
 
-// StartCount is how many replicas a wake starts: ReplicasAtStart, but at least ReplicasMin and 1.
-func StartCount(spec *function.Specification) int {
+// ReplicasOnWake is how many replicas a wake starts: ReplicasAtStart, but at least ReplicasMin and 1.
+func ReplicasOnWake(spec *function.Specification) int {
 	if spec == nil {
 		return 1
 	}
@@ -178,10 +178,10 @@ func StartCount(spec *function.Specification) int {
 // activeOverride returns the pinned replica count, clamped to the function's limits, if an override is in
 // effect.
 func (f *Function) activeOverride(now time.Time) (int, bool) {
-	if f.Override == nil || !now.Before(f.Override.ExpiresAt) {
+	if f.ReplicaOverride == nil || !now.Before(f.ReplicaOverride.ExpiresAt) {
 		return 0, false
 	}
-	n := max(f.Override.Replicas, f.Spec.ReplicasMin, 0)
+	n := max(f.ReplicaOverride.Replicas, f.Spec.ReplicasMin, 0)
 	if f.Spec.Scale != nil && f.Spec.Scale.ReplicaMax != nil {
 		n = min(n, max(*f.Spec.Scale.ReplicaMax, f.Spec.ReplicasMin))
 	}

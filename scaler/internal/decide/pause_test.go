@@ -10,12 +10,12 @@ import (
 func TestNothingWakesPausedFunction(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(*decide.Function){
-		"sync call":   func(f *decide.Function) { f.OpenCalls.Pending = 1 },
+		"sync call":   func(f *decide.Function) { f.OpenCalls.WaitingForReplica = 1 },
 		"async call":  func(f *decide.Function) { f.AsyncCalls.Queued = 1 },
-		"wake":        func(f *decide.Function) { f.LastWakeAt = noon },
+		"wake":        func(f *decide.Function) { f.LastWakeRequestAt = noon },
 		"ReplicasMin": func(f *decide.Function) { f.Spec.ReplicasMin = 2 },
 		"operator override": func(f *decide.Function) {
-			f.Override = &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Hour)}
+			f.ReplicaOverride = &decide.Override{Replicas: 3, ExpiresAt: noon.Add(time.Hour)}
 		},
 		"wake-all": func(f *decide.Function) { f.KeepAwakeStage = decide.WakeIgnoringDependencies },
 		"starts with any other function": func(f *decide.Function) {
@@ -31,7 +31,7 @@ func TestNothingWakesPausedFunction(t *testing.T) {
 		paused := newFunction("api", edit)
 		paused.Paused, paused.Spec.DependsOn = true, []string{"db"}
 		dependent := newFunction("web", func(f *decide.Function) {
-			f.Spec.DependsOn, f.OpenCalls.Pending = []string{"api"}, 1
+			f.Spec.DependsOn, f.OpenCalls.WaitingForReplica = []string{"api"}, 1
 		})
 		evaluator := decide.NewEvaluator(noon, []*decide.Function{paused, dependent, newFunction("db", nil)})
 		if d := evaluator.Decide(paused); d.Replicas != 0 || d.BlockingPausedFunction != "api" {
@@ -92,7 +92,7 @@ func TestKeepAwakeWaitsForDependenciesOnlyInFirstStage(t *testing.T) {
 	} {
 		web := newFunction("web", func(f *decide.Function) {
 			f.KeepAwakeStage, f.Spec.DependsOn, f.Spec.ReplicasAtStart = c.stage, []string{"db"}, 2
-			f.Override = &decide.Override{ExpiresAt: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
+			f.ReplicaOverride = &decide.Override{ExpiresAt: noon.Add(time.Hour)} // an earlier `slimfaas sleep`
 		})
 		if d := decide.NewEvaluator(noon,
 			[]*decide.Function{web, newFunction("db", c.editDB)}).Decide(web); d.Replicas != c.wantReplicas {

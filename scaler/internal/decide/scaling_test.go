@@ -54,10 +54,12 @@ func TestTriggersAndSleep(t *testing.T) {
 		f := newFunction("f", func(f *decide.Function) {
 			f.RequestedReplicas = tt.currentReplicas
 			f.ReadyReplicas = tt.currentReplicas
-			f.LastActiveAt = ago(time.Hour)
+			f.LastKnownActivityAt = ago(time.Hour)
 			f.ExternalAutoscaler = tt.externalAutoscaler
 			f.Spec.Scale = &rules
-			f.Scaling = &decide.Scaling{History: &scale.History{}, Triggers: []scale.TriggerReading{tt.reading}}
+			f.AutoscalerInputs = &decide.AutoscalerInputs{
+				History: &scale.History{}, Triggers: []scale.TriggerReading{tt.reading},
+			}
 		})
 		if d := decide.NewEvaluator(noon, []*decide.Function{f}).Decide(f); d.Replicas != tt.wantReplicas {
 			t.Errorf("%s: %d replicas, want %d (%s)", name, d.Replicas, tt.wantReplicas, d.Reason)
@@ -73,16 +75,16 @@ func TestAutoscalingPrecedence(t *testing.T) {
 		want int
 	}{
 		"scales to the open calls":        {func(*decide.Function) {}, 3},
-		"does not scale without a Target": {func(f *decide.Function) { f.Scaling = nil }, 1},
+		"does not scale without a Target": {func(f *decide.Function) { f.AutoscalerInputs = nil }, 1},
 		"an override takes precedence": {func(f *decide.Function) {
-			f.Override = &decide.Override{Replicas: 2, ExpiresAt: noon.Add(time.Hour)}
+			f.ReplicaOverride = &decide.Override{Replicas: 2, ExpiresAt: noon.Add(time.Hour)}
 		}, 2},
 		"an HPA takes precedence":        {func(f *decide.Function) { f.ExternalAutoscaler = "the HPA f" }, 1},
 		"Suggest changes nothing":        {func(f *decide.Function) { f.Spec.Scale.Suggest = true }, 1},
 		"unschedulable replica":          {func(f *decide.Function) { f.SchedulingFailure = "no memory" }, 1},
 		"ReplicasAtStart is the minimum": {func(f *decide.Function) { f.Spec.ReplicasAtStart = 5 }, 5},
 		"without calls it sleeps": {func(f *decide.Function) {
-			f.OpenCalls, f.LastActiveAt = decide.OpenCalls{}, ago(time.Minute)
+			f.OpenCalls, f.LastKnownActivityAt = decide.OpenCalls{}, ago(time.Minute)
 		}, 0},
 	} {
 		var history scale.History
@@ -90,12 +92,12 @@ func TestAutoscalingPrecedence(t *testing.T) {
 		for second := range 6 {
 			now := noon.Add(time.Duration(second) * time.Second)
 			f := newFunction("f", func(f *decide.Function) {
-				f.RequestedReplicas, f.ReadyReplicas, f.OpenCalls.InFlight, f.LastActiveAt = 1, 1, 12, now
+				f.RequestedReplicas, f.ReadyReplicas, f.OpenCalls.InFlight, f.LastKnownActivityAt = 1, 1, 12, now
 				f.Spec.Scale = &function.Scale{Target: &function.Target{Concurrency: 4}}
 				counters := scale.CallCounters{
 					Started: uint64(12 + 12*second), InProgress: 12, BusyTime: time.Duration(12*second) * time.Second,
 				}
-				f.Scaling = &decide.Scaling{History: &history, Counts: scale.Counts{SyncCalls: counters}}
+				f.AutoscalerInputs = &decide.AutoscalerInputs{History: &history, Counts: scale.Counts{SyncCalls: counters}}
 				tt.edit(f)
 			})
 			d = decide.NewEvaluator(now, []*decide.Function{f}).Decide(f)

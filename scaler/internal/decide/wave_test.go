@@ -22,12 +22,12 @@ func TestSquareWavesChangeTheScaleAtMostTwicePerIdleTime(t *testing.T) {
 			now := noon.Add(elapsed)
 			f.OpenCalls = decide.OpenCalls{}
 			if hasCalls := elapsed%period < period/2; hasCalls && f.RequestedReplicas == 0 {
-				f.OpenCalls.Pending = 1
+				f.OpenCalls.WaitingForReplica = 1
 			} else if hasCalls {
 				f.OpenCalls.InFlight = 1
 			}
 			if f.OpenCalls.Any() {
-				f.LastActiveAt, f.LastReportedActiveAt = now, now
+				f.LastKnownActivityAt, f.LastLiveTrafficAt = now, now
 			}
 			if d := decide.NewEvaluator(now, []*decide.Function{f}).Decide(f); d.Replicas != f.RequestedReplicas {
 				f.RequestedReplicas, f.ReadyReplicas = d.Replicas, d.Replicas

@@ -15,7 +15,7 @@ type CallCounters struct {
 
 // Counts holds one function's counters, summed over all edges. Only the difference between two readings is
 // meaningful.
-type Counts struct{ SyncCalls, Deliveries CallCounters }
+type Counts struct{ SyncCalls, AsyncAndEventCalls CallCounters }
 
 // measurementTime returns when the edge read its counters, on this process's clock. An edge reports times as
 // offsets from its own start. Each report gives an estimate of that start which is too late by the network
@@ -42,17 +42,18 @@ func (l *Loads) accumulate(edge *edgeLoad, current *functionLoad) {
 	previous := edge.functions[name]
 	switch {
 	case current.load.GetReadAtUs() == 0:
-		// edges of the previous release report only open calls, assumed constant between reports
+		// Edges of the previous release report no counters, only their open calls, which are assumed to stay
+		// constant between reports.
 		if previous != nil {
 			counts.extrapolate(previous, current.measuredAt)
 		}
 	case previous != nil:
 		counts.SyncCalls.addDelta(previous.load.GetCalls(), current.load.GetCalls())
-		// The report's Work field holds the counters of deliveries: async attempts and event calls.
-		counts.Deliveries.addDelta(previous.load.GetWork(), current.load.GetWork())
+		// The report's Work field holds the counters of async attempts and event deliveries.
+		counts.AsyncAndEventCalls.addDelta(previous.load.GetWork(), current.load.GetWork())
 	case edge.HasFullReport: // the function was absent from a full report, so its counters were zero
 		counts.SyncCalls.addDelta(nil, current.load.GetCalls())
-		counts.Deliveries.addDelta(nil, current.load.GetWork())
+		counts.AsyncAndEventCalls.addDelta(nil, current.load.GetWork())
 	}
 	l.callCounts[name] = counts
 }
@@ -70,7 +71,7 @@ func (c *Counts) extrapolate(f *functionLoad, now time.Time) {
 	elapsed := max(now.Sub(f.measuredAt), 0)
 	const maxCalls = 1 << 20 // per edge; keeps a nonsensical value from overflowing
 	c.SyncCalls.BusyTime += time.Duration(min(f.load.GetInFlight(), maxCalls)) * elapsed
-	c.Deliveries.BusyTime += time.Duration(min(f.load.GetDeliveries(), maxCalls)) * elapsed
+	c.AsyncAndEventCalls.BusyTime += time.Duration(min(f.load.GetDeliveries(), maxCalls)) * elapsed
 }
 
 // Counts returns a function's counters, extrapolated from the last reports to now.

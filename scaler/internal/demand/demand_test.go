@@ -219,7 +219,7 @@ func demandReport(term, sequence uint64, full bool, functions map[string]uint64)
 
 func TestDemandFollowsTheNewestLeader(t *testing.T) {
 	t.Parallel()
-	q := demand.NewQueue()
+	q := demand.NewQueueDemand()
 	expectQueued := func(stepName string, want map[string]uint64) {
 		t.Helper()
 		got := q.ByFunction()
@@ -257,7 +257,7 @@ func TestDemandFollowsTheNewestLeader(t *testing.T) {
 
 func TestNextAttemptIsConvertedToLocalTime(t *testing.T) {
 	t.Parallel()
-	q := demand.NewQueue()
+	q := demand.NewQueueDemand()
 	q.Apply(startTime, &wire.DemandReport{Term: 1, Sequence: 1, Functions: []*wire.FunctionDemand{
 		{Function: "a", Waiting: 1, HasNextTry: true, NextTryInMs: 1500}, {Function: "b", Waiting: 1},
 	}})

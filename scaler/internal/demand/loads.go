@@ -35,9 +35,10 @@ type Edge struct {
 	Incarnation string
 }
 
-// Load is the work at all edges for one function.
+// Load is the work at all edges for one function. InFlight counts the sync calls that replicas are serving,
+// and Streams those of them that are streaming or upgraded.
 type Load struct {
-	InFlight, Streams, Pending, Deliveries int
+	InFlight, Streams, WaitingForReplica, AsyncAndEventCalls int
 	// RefusingReplicas names the ready replicas that refuse an edge's connections.
 	RefusingReplicas []string
 	// BacklogFullReplicas names the ready replicas whose accept backlog is full.
@@ -48,15 +49,15 @@ type Load struct {
 	LastActiveAt time.Time
 }
 
-// HasOpenCalls reports whether any call is in progress or pending.
+// HasOpenCalls reports whether any call is in progress or waiting for a replica.
 func (l Load) HasOpenCalls() bool {
-	return l.InFlight > 0 || l.Streams > 0 || l.Pending > 0 || l.Deliveries > 0
+	return l.InFlight > 0 || l.Streams > 0 || l.WaitingForReplica > 0 || l.AsyncAndEventCalls > 0
 }
 
 // EdgeStatus describes how current the reports from one edge are.
 type EdgeStatus struct {
 	Edge          Edge
-	Epoch         uint64 // the highest leader epoch that the edge has reported under
+	Epoch         uint64 // the newest term of a leading scaler that the edge has seen
 	ReceivedAt    time.Time
 	HasFullReport bool // a full report has been received
 }
@@ -71,10 +72,10 @@ type Loads struct {
 
 type edgeLoad struct {
 	EdgeStatus
-	startedAt  time.Time // estimated start of the edge's clock; zero if it reports no times
-	sequence   uint64
-	functions  map[string]*functionLoad
-	fullReport fullReport
+	startedAt          time.Time // estimated start of the edge's clock; zero if it reports no times
+	sequence           uint64
+	functions          map[string]*functionLoad
+	fullReportProgress fullReportProgress
 }
 
 type functionLoad struct {
@@ -83,8 +84,8 @@ type functionLoad struct {
 	sequence   uint64    // of the report that contained it
 }
 
-// fullReport tracks the parts received of a report that covers all functions.
-type fullReport struct {
+// fullReportProgress tracks the parts received of a report that covers all functions.
+type fullReportProgress struct {
 	firstSequence uint64
 	partCount     uint32
 	receivedParts map[uint32]bool
@@ -110,8 +111,9 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 		l.edges[key] = edge
 	}
 	sequence := report.GetSequence()
-	isNextPart := report.GetFull() && sequence == edge.sequence && !edge.fullReport.receivedParts[report.GetPart()] &&
-		edge.fullReport.firstSequence == sequence
+	isNextPart := report.GetFull() && sequence == edge.sequence &&
+		!edge.fullReportProgress.receivedParts[report.GetPart()] &&
+		edge.fullReportProgress.firstSequence == sequence
 	if sequence <= edge.sequence && !isNextPart {
 		return false
 	}
@@ -147,18 +149,20 @@ func (l *Loads) Apply(now time.Time, report *wire.LoadReport) bool {
 // recordPart records one part of a full report. Once all have arrived, functions that none of them listed are
 // removed.
 func (e *edgeLoad) recordPart(sequence uint64, part, parts uint32) {
-	if part == 0 || e.fullReport.partCount != parts || e.fullReport.receivedParts == nil {
+	if part == 0 || e.fullReportProgress.partCount != parts || e.fullReportProgress.receivedParts == nil {
 		if part != 0 {
-			e.fullReport = fullReport{}
+			e.fullReportProgress = fullReportProgress{}
 			return // the first part was lost; wait for the next full report
 		}
-		e.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
+		e.fullReportProgress = fullReportProgress{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
-	e.fullReport.receivedParts[part] = true
-	if uint32(len(e.fullReport.receivedParts)) < parts {
+	e.fullReportProgress.receivedParts[part] = true
+	if uint32(len(e.fullReportProgress.receivedParts)) < parts {
 		return
 	}
-	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool { return f.sequence < e.fullReport.firstSequence })
+	maps.DeleteFunc(e.functions, func(_ string, f *functionLoad) bool {
+		return f.sequence < e.fullReportProgress.firstSequence
+	})
 	e.HasFullReport = true
 }
 
@@ -187,9 +191,9 @@ func (l *Loads) ByFunction() map[string]Load {
 			sum := sums[name]
 			sum.InFlight += int(f.load.GetInFlight())
 			sum.Streams += int(f.load.GetStreams())
-			// "Parked" is the protocol's name for pending calls, which wait for a replica.
-			sum.Pending += int(f.load.GetParked())
-			sum.Deliveries += int(f.load.GetDeliveries())
+			// "Parked" is the protocol's name for calls that wait for a replica.
+			sum.WaitingForReplica += int(f.load.GetParked())
+			sum.AsyncAndEventCalls += int(f.load.GetDeliveries())
 			for _, replica := range f.load.GetRefusing() {
 				if !slices.Contains(sum.RefusingReplicas, replica) {
 					sum.RefusingReplicas = append(sum.RefusingReplicas, replica)

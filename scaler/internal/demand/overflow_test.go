@@ -36,7 +36,7 @@ func TestHugeValuesDoNotOverflow(t *testing.T) {
 		t.Errorf("old: %+v", got)
 	}
 
-	queue := demand.NewQueue()
+	queue := demand.NewQueueDemand()
 	queue.Apply(startTime,
 		&wire.DemandReport{Term: math.MaxUint64, Sequence: 1, Full: true, Functions: []*wire.FunctionDemand{
 			{

@@ -20,15 +20,16 @@ type AsyncCalls struct {
 	BusyAt                                     time.Time // when it did so
 }
 
-// Queue holds the latest demand, that is, the async call counts, reported by the queue's leader. It is safe
-// for concurrent use.
-type Queue struct {
-	mu            sync.Mutex
-	raftTerm      uint64
-	sequence      uint64
-	hasFullReport bool // a full report has been received, in any Raft term
-	functions     map[string]*queueEntry
-	fullReport    fullReport
+// QueueDemand holds the latest async call counts that the Raft leader of the queue service has reported. A
+// report lists either the functions that have changed or, as a full report in one or more parts, all of them.
+// QueueDemand is safe for concurrent use.
+type QueueDemand struct {
+	mu                 sync.Mutex
+	raftTerm           uint64
+	sequence           uint64
+	hasFullReport      bool // a full report has been received, in any Raft term
+	functions          map[string]*queueEntry
+	fullReportProgress fullReportProgress
 }
 
 type queueEntry struct {
@@ -38,13 +39,13 @@ type queueEntry struct {
 	receivedAt time.Time
 }
 
-// NewQueue returns an empty Queue.
-func NewQueue() *Queue { return &Queue{functions: map[string]*queueEntry{}} }
+// NewQueueDemand returns an empty QueueDemand.
+func NewQueueDemand() *QueueDemand { return &QueueDemand{functions: map[string]*queueEntry{}} }
 
 // Apply records a report received at now, and returns false if it is stale or a duplicate. Entries from an
 // earlier leader stay until the new one has sent a full report: too much demand only keeps a function awake
 // longer, whereas too little would put it to sleep.
-func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
+func (q *QueueDemand) Apply(now time.Time, report *wire.DemandReport) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	term, sequence := report.GetTerm(), report.GetSequence()
@@ -52,10 +53,10 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 		return false
 	}
 	if term > q.raftTerm {
-		q.raftTerm, q.sequence, q.fullReport = term, 0, fullReport{}
+		q.raftTerm, q.sequence, q.fullReportProgress = term, 0, fullReportProgress{}
 	}
-	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReport.receivedParts != nil &&
-		!q.fullReport.receivedParts[report.GetPart()] && q.fullReport.firstSequence == sequence
+	isNextPart := report.GetFull() && sequence == q.sequence && q.fullReportProgress.receivedParts != nil &&
+		!q.fullReportProgress.receivedParts[report.GetPart()] && q.fullReportProgress.firstSequence == sequence
 	if sequence <= q.sequence && !isNextPart && q.sequence != 0 {
 		return false
 	}
@@ -76,26 +77,26 @@ func (q *Queue) Apply(now time.Time, report *wire.DemandReport) bool {
 
 // recordPart records one part of a full report. Once all have arrived, functions that none of them listed are
 // removed.
-func (q *Queue) recordPart(term, sequence uint64, part, parts uint32) {
-	if part == 0 || q.fullReport.partCount != parts || q.fullReport.receivedParts == nil {
+func (q *QueueDemand) recordPart(term, sequence uint64, part, parts uint32) {
+	if part == 0 || q.fullReportProgress.partCount != parts || q.fullReportProgress.receivedParts == nil {
 		if part != 0 {
-			q.fullReport = fullReport{}
+			q.fullReportProgress = fullReportProgress{}
 			return
 		}
-		q.fullReport = fullReport{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
+		q.fullReportProgress = fullReportProgress{firstSequence: sequence, partCount: parts, receivedParts: map[uint32]bool{}}
 	}
-	q.fullReport.receivedParts[part] = true
-	if uint32(len(q.fullReport.receivedParts)) < parts {
+	q.fullReportProgress.receivedParts[part] = true
+	if uint32(len(q.fullReportProgress.receivedParts)) < parts {
 		return
 	}
 	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool {
-		return f.raftTerm < term || f.sequence < q.fullReport.firstSequence
+		return f.raftTerm < term || f.sequence < q.fullReportProgress.firstSequence
 	})
 	q.hasFullReport = true
 }
 
 // ByFunction returns the async calls of every function.
-func (q *Queue) ByFunction() map[string]AsyncCalls {
+func (q *QueueDemand) ByFunction() map[string]AsyncCalls {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	byName := make(map[string]AsyncCalls, len(q.functions))
@@ -105,8 +106,8 @@ func (q *Queue) ByFunction() map[string]AsyncCalls {
 	return byName
 }
 
-// Function returns the async calls of one function.
-func (q *Queue) Function(name string) AsyncCalls {
+// ForFunction returns the async calls of one function.
+func (q *QueueDemand) ForFunction(name string) AsyncCalls {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if f := q.functions[name]; f != nil {
@@ -116,7 +117,7 @@ func (q *Queue) Function(name string) AsyncCalls {
 }
 
 // HasFullReport reports whether a full report has been received.
-func (q *Queue) HasFullReport() bool {
+func (q *QueueDemand) HasFullReport() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.hasFullReport
@@ -124,7 +125,7 @@ func (q *Queue) HasFullReport() bool {
 
 // ApplySnapshot records a complete report that was requested at requestedAt. Entries received since then are
 // newer, and are kept. It reports whether any call count changed.
-func (q *Queue) ApplySnapshot(requestedAt, now time.Time, report *wire.DemandReport) (changed bool) {
+func (q *QueueDemand) ApplySnapshot(requestedAt, now time.Time, report *wire.DemandReport) (changed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if report.GetTerm() < q.raftTerm {
@@ -132,7 +133,7 @@ func (q *Queue) ApplySnapshot(requestedAt, now time.Time, report *wire.DemandRep
 	}
 	previous := maps.Clone(q.functions)
 	if report.GetTerm() > q.raftTerm {
-		q.raftTerm, q.sequence, q.fullReport = report.GetTerm(), 0, fullReport{}
+		q.raftTerm, q.sequence, q.fullReportProgress = report.GetTerm(), 0, fullReportProgress{}
 	}
 	maps.DeleteFunc(q.functions, func(_ string, f *queueEntry) bool { return f.receivedAt.Before(requestedAt) })
 	for _, f := range report.GetFunctions() {
@@ -155,12 +156,15 @@ func (calls AsyncCalls) callCounts() [4]uint64 {
 }
 
 func newAsyncCalls(now time.Time, f *wire.FunctionDemand) AsyncCalls {
+	// In the protocol, Awaiting counts the calls that await their callback, and Waiting those that are
+	// delayed.
 	calls := AsyncCalls{
 		Queued: f.GetQueued(), Running: f.GetRunning(), AwaitingCallback: f.GetAwaiting(), Delayed: f.GetWaiting(),
 	}
 	if f.GetHasNextTry() {
 		calls.NextAttemptAt = now.Add(milliseconds(f.GetNextTryInMs()))
 	}
+	// OldestMs is how long the oldest queued call has been due.
 	if f.GetOldestMs() > 0 {
 		calls.OldestDueAt = now.Add(-milliseconds(f.GetOldestMs()))
 	}

@@ -16,17 +16,17 @@ import (
 )
 
 // Watch implements localapi.Backend.
-func (d *Driver) Watch() *localapi.Watcher { return d.ledger.Watch() }
+func (d *Driver) Watch() *localapi.Watcher { return d.publishedState.Watch() }
 
 // Unwatch implements localapi.Backend.
-func (d *Driver) Unwatch(w *localapi.Watcher) { d.ledger.Unwatch(w) }
+func (d *Driver) Unwatch(w *localapi.Watcher) { d.publishedState.Unwatch(w) }
 
 // Revision implements localapi.Backend.
-func (d *Driver) Revision() uint64 { return d.ledger.Revision() }
+func (d *Driver) Revision() uint64 { return d.publishedState.Revision() }
 
 // Status implements localapi.Backend.
 func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
-	return d.ledger.Components(), d.ledger.Workloads()
+	return d.publishedState.Components(), d.publishedState.Workloads()
 }
 
 // Output implements localapi.Backend. It copies the log of the named replica to w, or that of the most
@@ -35,7 +35,7 @@ func (d *Driver) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
 func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error {
 	d.mu.Lock()
 	var source *containerInfo
-	if active := d.workloadByName[function]; active != nil {
+	if active := d.activeWorkloadByName[function]; active != nil {
 		for _, info := range active.containers {
 			if info.state.Name == replica ||
 				replica == "" && (source == nil || info.state.StartedAt.After(source.state.StartedAt)) {
@@ -50,21 +50,21 @@ func (d *Driver) Output(ctx context.Context, w io.Writer, function, replica stri
 	return d.engine.streamLogs(ctx, w, source.state.ID, tailLines, func(*container.InspectResponse) bool { return follow })
 }
 
-// publishWorkload writes a function's state to the ledger, the store that connected scalers watch, and logs
-// new problems and warnings. The caller holds d.mu.
+// publishWorkload makes a function's state visible to the connected scalers, and logs new problems and
+// warnings. The caller holds d.mu.
 func (d *Driver) publishWorkload(w *workload) {
-	if d.workloadByName[w.name] != w {
+	if d.activeWorkloadByName[w.name] != w {
 		return
 	}
-	if w.plan.IsOrphaned() {
-		d.ledger.Delete(w.name)
+	if w.planner.IsOrphaned() {
+		d.publishedState.Delete(w.name)
 		return
 	}
-	previousState, state := d.ledger.Workload(w.name), w.toWire()
+	previousState, state := d.publishedState.Workload(w.name), w.toWire()
 	d.addComposeDependencies(w, state.Annotations)
 	state.Warnings = append(state.Warnings, d.nameConflictWarnings(w)...)
 	state.Warnings = append(state.Warnings, d.dependentWarnings(w)...)
-	if !d.ledger.Publish(state) {
+	if !d.publishedState.Publish(state) {
 		return
 	}
 	for _, r := range state.Replicas {
@@ -105,14 +105,14 @@ func (d *Driver) nameConflictWarnings(w *workload) []string {
 // toWire returns the workload as it is published to scalers.
 func (w *workload) toWire() wire.LocalWorkload {
 	state := wire.LocalWorkload{
-		Name: w.name, Annotations: w.annotations(), Wanted: w.plan.DesiredReplicas(), Replicas: []wire.LocalReplica{},
-		StoppedByUser: w.plan.StoppedByUser(), Finished: w.plan.HasFinished(), Problems: w.problems(),
+		Name: w.name, Annotations: w.annotations(), Wanted: w.planner.DesiredReplicas(), Replicas: []wire.LocalReplica{},
+		StoppedByUser: w.planner.StoppedByUser(), Finished: w.planner.HasFinished(), Problems: w.problems(),
 	}
 	if primary := w.primaryContainer(); primary != nil {
 		state.Namespace = primary.namespace
 		state.Warnings = slices.Clone(primary.warnings)
 	}
-	for _, r := range w.plan.Replicas() {
+	for _, r := range w.planner.Replicas() {
 		state.Replicas = append(state.Replicas, w.replicaToWire(r))
 	}
 	return state

@@ -86,7 +86,7 @@ func newContainerInfo(c *container.InspectResponse, networks []string) *containe
 		ExitCode:         c.State.ExitCode,
 		IsBeingRecreated: labels[composeProject] != "" && isTemporaryComposeName(name), StopTimeout: stopTimeoutOf(c.Config),
 	}
-	info.state.Number, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
+	info.state.ReplicaNumber, _ = strconv.Atoi(cmp.Or(labels[labelCloneNumber], labels[composeNumber], "1"))
 	if policy := c.HostConfig.RestartPolicy; policy.IsAlways() || policy.IsUnlessStopped() {
 		info.state.AlwaysRestarts = true
 	}

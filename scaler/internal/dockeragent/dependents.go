@@ -33,8 +33,8 @@ func dependentFromLabels(image string, labels map[string]string) (dep dependentS
 	return dep, true
 }
 
-// refreshDependents replaces d.dependents with the services that Docker lists. An error is only logged,
-// because the list is used for nothing but warnings.
+// refreshDependents replaces d.dependents with the dependent services of all containers that Docker lists. An
+// error is only logged, because the list is used for nothing but warnings.
 func (d *Driver) refreshDependents(ctx context.Context) {
 	containers, err := d.engine.listByLabels(ctx, composeDependsOn)
 	if err != nil {

@@ -21,13 +21,13 @@ func TestServiceThatDependsOnFunctionIsWarnedAbout(t *testing.T) {
 	}
 	warnsAbout := func(service string) func(orchestrator.Workload) bool {
 		return func(w orchestrator.Workload) bool {
-			return strings.Contains(strings.Join(w.Notes, "\n"), "service "+service+" depends on it")
+			return strings.Contains(strings.Join(w.DriverWarnings, "\n"), "service "+service+" depends on it")
 		}
 	}
 	preexistingID := createServiceDependingOnRedis("early")
 	env.startAgent()
 	agentClient, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, agentClient)
+	recorder := orchestratortest.StartRecorder(t, agentClient)
 	recorder.WaitForWorkload(t, "redis", "a warning about a listed service", warnsAbout("early"))
 	createServiceDependingOnRedis("late")
 	recorder.WaitForWorkload(t, "redis", "a warning about a new service", warnsAbout("late"))

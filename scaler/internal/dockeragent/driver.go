@@ -4,8 +4,7 @@
 //
 // A function's originals are the containers that its user created. The agent starts and stops them, but never
 // creates or removes them. The first original is the primary, whose labels configure the function. For more
-// replicas, the agent creates clones of the primary. The ledger is the state that the agent publishes to
-// scalers.
+// replicas, the agent creates clones of the primary.
 //
 // Package plan decides what to do with a function's containers. This package observes the engine, executes
 // the decisions and publishes the result.
@@ -56,32 +55,32 @@ type Options struct {
 
 // Driver runs the functions of one engine. It implements localapi.Backend.
 type Driver struct {
-	opts            Options
-	engine          *engine
-	ledger          *ledger.Functions // the state that scalers watch; written only under mu
-	runs            *runManager
-	networks        []string      // networks shared with the edges; nil means all
-	ownProject      string        // the agent's own Compose project, if any
-	ownContainerID  string        // ID of the agent's own container, if any
-	initialSyncDone chan struct{} // closed after the first full sync
-	wg              sync.WaitGroup
-	requestSlots    chan struct{} // semaphore for mutating engine requests
-	checkSlots      chan struct{} // semaphore for health checks
+	opts             Options
+	engine           *engine
+	publishedState   *ledger.Functions // what scalers watch; written only under mu
+	runs             *runManager
+	networks         []string      // networks shared with the edges; nil means all
+	ownProject       string        // the agent's own Compose project, if any
+	ownContainerID   string        // ID of the agent's own container, if any
+	initialSyncDone  chan struct{} // closed after the first full sync
+	wg               sync.WaitGroup
+	requestSlots     chan struct{} // semaphore for mutating engine requests
+	healthCheckSlots chan struct{} // semaphore for health checks
 
-	mu                  sync.Mutex // guards the fields below; never held while blocking
-	rootCtx             context.Context
-	hasSynced           bool // the first full sync is complete
-	engineUnreachable   bool // the engine is unreachable, so no actions are started
-	shuttingDown        bool
-	stopHistory         stopHistory
-	workloads           map[workloadKey]*workload
-	workloadByContainer map[string]*workload // by container ID
-	workloadByName      map[string]*workload // the active workload for each function name
-	refreshLocks        map[string]*refreshLock
-	dependents          map[string]dependentService // by container ID
-	restoredStopCauses  map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
-	savedStopCauses     map[string]plan.StopCause   // the same, as last written to the state file
-	savedStartTimes     map[string]time.Time        // start times in the state file, by container ID; see savedState
+	mu                   sync.Mutex // guards the fields below; never held while blocking
+	rootCtx              context.Context
+	hasSynced            bool // the first full sync is complete
+	engineUnreachable    bool // the engine is unreachable, so no actions are started
+	shuttingDown         bool
+	stopHistory          stopHistory
+	workloads            map[workloadKey]*workload
+	workloadByContainer  map[string]*workload // by container ID
+	activeWorkloadByName map[string]*workload // the active workload for each function name
+	refreshLocks         map[string]*refreshLock
+	dependents           map[string]dependentService // by container ID
+	restoredStopCauses   map[string]plan.StopCause   // why containers had stopped, by ID, as loaded from the state file
+	savedStopCauses      map[string]plan.StopCause   // the same, as last written to the state file
+	savedStartTimes      map[string]time.Time        // start times in the state file, by container ID; see savedState
 }
 
 // workloadKey identifies a workload. Two Compose projects may use the same function name.
@@ -90,7 +89,7 @@ type workloadKey struct{ project, name string }
 // workload holds one function's containers, and the planner that decides which of them should run.
 type workload struct {
 	workloadKey
-	plan              plan.Function
+	planner           plan.Function
 	containers        map[string]*containerInfo // by container ID
 	readiness         map[string]*readiness     // by container ID
 	reconcileTimer    *time.Timer
@@ -108,14 +107,16 @@ func New(o Options) (*Driver, error) {
 	// from the current time ensures that no revision is reused.
 	lastRevision := uint64(time.Now().UnixMicro()) // positive until the year 294247
 	d := &Driver{
-		opts: o, engine: engine, ledger: ledger.NewFunctions(o.Log, lastRevision), initialSyncDone: make(chan struct{}),
-		requestSlots: make(chan struct{}, maxConcurrentRequests), checkSlots: make(chan struct{}, maxConcurrentChecks),
+		opts: o, engine: engine, publishedState: ledger.NewFunctions(o.Log, lastRevision),
+		initialSyncDone:   make(chan struct{}),
+		requestSlots:      make(chan struct{}, maxConcurrentRequests),
+		healthCheckSlots:  make(chan struct{}, maxConcurrentChecks),
 		engineUnreachable: true,
 		stopHistory:       stopHistory{},
 		dependents:        map[string]dependentService{},
 		workloads:         map[workloadKey]*workload{}, workloadByContainer: map[string]*workload{},
-		workloadByName: map[string]*workload{},
-		refreshLocks:   map[string]*refreshLock{},
+		activeWorkloadByName: map[string]*workload{},
+		refreshLocks:         map[string]*refreshLock{},
 	}
 	d.runs = newRunManager(o, engine, func() (string, []string) {
 		d.mu.Lock()
@@ -139,22 +140,22 @@ func (d *Driver) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
-	// Scaled does not scale: it returns the function's current replica count and revision.
-	before := d.ledger.ScaleResponse(s.Function)
+	// ScaleResponse returns the function's current replica count and revision.
+	before := d.publishedState.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("scaling %q: %w", s.Function, err)
 	}
-	shouldApply, err := d.ledger.AdmitScale(s)
+	shouldApply, err := d.publishedState.AdmitScale(s)
 	if shouldApply {
 		d.opts.Log.Info("scaling function",
 			"fn", s.Function, "from", before.Wanted, "to", s.Replicas, "epoch", s.Epoch)
-		w.plan.Scale(time.Now(), s.Replicas, s.Victims)
+		w.planner.Scale(time.Now(), s.Replicas, s.Victims)
 		if s.End { // stop the removed replicas even if the function normally pauses them
-			w.plan.ForceStop()
+			w.planner.ForceStop()
 		}
 		d.reconcile(w)
 	}
-	return d.ledger.ScaleResponse(s.Function), err
+	return d.publishedState.ScaleResponse(s.Function), err
 }
 
 // Wake implements localapi.Backend.
@@ -162,23 +163,23 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	w, err := d.findScalable(s.Function)
-	before := d.ledger.ScaleResponse(s.Function)
+	before := d.publishedState.ScaleResponse(s.Function)
 	if err != nil {
 		return before, fmt.Errorf("waking %q: %w", s.Function, err)
 	}
-	if isAsleep, err := d.ledger.AdmitWake(s); !isAsleep {
+	if isAsleep, err := d.publishedState.AdmitWake(s); !isAsleep {
 		return before, err
 	}
 	replicas := w.replicasAtStart()
 	d.opts.Log.Info("waking function", "fn", s.Function, "to", replicas)
-	w.plan.Scale(time.Now(), replicas, nil)
+	w.planner.Scale(time.Now(), replicas, nil)
 	d.reconcile(w)
-	after := d.ledger.ScaleResponse(s.Function)
+	after := d.publishedState.ScaleResponse(s.Function)
 	if after.Wanted > 0 {
 		return after, nil
 	}
 	reason := "compose is replacing its container at this moment"
-	if w.plan.HasFinished() {
+	if w.planner.HasFinished() {
 		reason = "it has finished with exit code 0; if it is a server, add to its service: restart: unless-stopped"
 	}
 	return after, fmt.Errorf("waking %s: %w: %s", s.Function, localapi.ErrInvalid, reason)
@@ -186,9 +187,9 @@ func (d *Driver) Wake(s wire.LocalWake) (wire.LocalScaled, error) {
 
 // findScalable returns the named workload, and an error if it cannot be scaled now. The caller holds d.mu.
 func (d *Driver) findScalable(name string) (*workload, error) {
-	w := d.workloadByName[name]
+	w := d.activeWorkloadByName[name]
 	switch {
-	case w == nil || w.plan.IsOrphaned():
+	case w == nil || w.planner.IsOrphaned():
 		return nil, localapi.ErrUnknownFunction
 	case d.shuttingDown:
 		return w, localapi.ErrStopping
@@ -207,24 +208,25 @@ func (w *workload) replicasAtStart() int {
 	return max(1, spec.ReplicasAtStart, spec.ReplicasMin)
 }
 
-// reconcile starts the actions that w's plan calls for, schedules the next pass, and publishes w. The caller
-// holds d.mu.
+// reconcile starts the actions that w's planner calls for, schedules the next pass, and publishes w. The
+// caller holds d.mu.
 func (d *Driver) reconcile(w *workload) {
 	if w.reconcileTimer != nil {
 		w.reconcileTimer.Stop()
 	}
-	if w.plan.IsEmpty() {
+	if w.planner.IsEmpty() {
 		d.removeWorkload(w)
 		return
 	}
-	w.plan.EngineIsPodman = d.engine.isPodman.Load()
+	w.planner.EngineIsPodman = d.engine.isPodman.Load()
 	if primary := w.primaryContainer(); primary != nil {
-		w.plan.PausesToSleep = primary.pausesToSleep()
-		w.plan.UnclonableReason = primary.unclonableReason()
-		w.plan.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
+		w.planner.PausesToSleep = primary.pausesToSleep()
+		w.planner.UnclonableReason = primary.unclonableReason()
+		w.planner.SettingsHash = primary.cloneSpec("", 0).options.Config.Labels[labelSettingsHash]
 	}
-	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && d.workloadByName[w.name] == w && len(w.problems()) == 0 {
-		actions, nextPassAt := w.plan.NextActions(time.Now())
+	if !d.engineUnreachable && !d.shuttingDown && d.hasSynced && d.activeWorkloadByName[w.name] == w &&
+		len(w.problems()) == 0 {
+		actions, nextPassAt := w.planner.NextActions(time.Now())
 		for _, a := range actions {
 			d.startAction(w, a)
 		}
@@ -248,10 +250,10 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 	if a.Kind == plan.CreateClone {
 		primary := w.primaryContainer()
 		if primary == nil {
-			w.plan.RecordActionResult(time.Now(), a, "there is no container to make it from")
+			w.planner.RecordActionResult(time.Now(), a, "there is no container to make it from")
 			return
 		}
-		spec = primary.cloneSpec(w.plan.CloneName(a.Number), a.Number)
+		spec = primary.cloneSpec(w.planner.CloneName(a.Number), a.Number)
 	}
 	ctx := d.rootCtx
 	d.wg.Go(func() {
@@ -274,7 +276,7 @@ func (d *Driver) startAction(w *workload, a plan.Action) {
 		} else {
 			log.Info("container action completed", "action", a.Kind.String())
 		}
-		recordResult := func() { w.plan.RecordActionResult(time.Now(), a, failureText) }
+		recordResult := func() { w.planner.RecordActionResult(time.Now(), a, failureText) }
 		if id != "" {
 			d.refreshContainer(ctx, id, false, recordResult)
 			return
@@ -334,8 +336,8 @@ func isBetterPrimary(a, b *containerInfo) bool {
 	if a.state.IsBeingRecreated != b.state.IsBeingRecreated {
 		return !a.state.IsBeingRecreated
 	}
-	if a.state.Number != b.state.Number {
-		return a.state.Number < b.state.Number
+	if a.state.ReplicaNumber != b.state.ReplicaNumber {
+		return a.state.ReplicaNumber < b.state.ReplicaNumber
 	}
 	return a.createdAt.After(b.createdAt) // of two with the same number, prefer the newer
 }
@@ -418,18 +420,19 @@ func (w *workload) problems() []string {
 func (d *Driver) removeWorkload(w *workload) {
 	delete(d.workloads, w.workloadKey)
 	d.republishProject(w)
-	if d.workloadByName[w.name] != w {
+	if d.activeWorkloadByName[w.name] != w {
 		return
 	}
-	d.ledger.Delete(w.name)
-	delete(d.workloadByName, w.name)
+	d.publishedState.Delete(w.name)
+	delete(d.activeWorkloadByName, w.name)
 	d.chooseActiveWorkload(w.name)
 }
 
-// chooseActiveWorkload chooses the active workload for a function name, unless there already is one. It
-// prefers the agent's own Compose project, and then the oldest container. The caller holds d.mu.
+// chooseActiveWorkload chooses which workload serves a function name that several Compose projects may use,
+// unless one already does. It prefers the agent's own project, and then the oldest container. The caller
+// holds d.mu.
 func (d *Driver) chooseActiveWorkload(name string) {
-	if d.workloadByName[name] != nil {
+	if d.activeWorkloadByName[name] != nil {
 		return
 	}
 	candidates := slices.DeleteFunc(slices.Collect(maps.Values(d.workloads)), func(w *workload) bool {
@@ -447,7 +450,7 @@ func (d *Driver) chooseActiveWorkload(name string) {
 		}
 		return a.oldestCreationTime().Compare(b.oldestCreationTime())
 	})
-	d.workloadByName[name] = winner
+	d.activeWorkloadByName[name] = winner
 	d.reconcile(winner)
 }
 

@@ -42,7 +42,7 @@ func hasReadyReplicas(n int) func(orchestrator.Workload) bool {
 				readyCount++
 			}
 		}
-		return readyCount == n && w.Wanted == n && len(w.Replicas) == n
+		return readyCount == n && w.DesiredReplicas == n && len(w.Replicas) == n
 	}
 }
 
@@ -100,7 +100,7 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	id := env.createFunction("web", nil, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	docker := env.engine.api()
 
 	must[client.ContainerStartResult](t)(docker.ContainerStart(t.Context(), id, client.ContainerStartOptions{}))
@@ -113,10 +113,10 @@ func TestUserDockerCommandsAreReported(t *testing.T) {
 	recorder.WaitForWorkload(t, "web", "to be awake after a call", func(w orchestrator.Workload) bool {
 		return !w.StoppedByUser && hasReadyReplicas(1)(w)
 	})
-	firstInstance := recorder.Get(t, "web").Replicas[0].Instance
+	firstInstance := recorder.Get(t, "web").Replicas[0].IncarnationID
 	must[client.ContainerRestartResult](t)(docker.ContainerRestart(t.Context(), id, client.ContainerRestartOptions{}))
 	recorder.WaitForWorkload(t, "web", "a new instance after `docker restart`", func(w orchestrator.Workload) bool {
-		return hasReadyReplicas(1)(w) && w.Replicas[0].Instance != firstInstance
+		return hasReadyReplicas(1)(w) && w.Replicas[0].IncarnationID != firstInstance
 	})
 	must[client.ContainerPauseResult](t)(docker.ContainerPause(t.Context(), id, client.ContainerPauseOptions{}))
 	recorder.WaitForWorkload(t, "web", "to be paused by its user", func(w orchestrator.Workload) bool {
@@ -142,7 +142,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	dockerStart(preexistingID) // `compose up` starts functions and the agent concurrently
 	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that was running before the agent",
 		hasReadyReplicas(2))
 	oldReplicas := recorder.Get(t, "early").Replicas
@@ -157,7 +157,9 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	recorder.WaitForWorkload(t, "early", "a clone in addition to the container that restarted while the agent was down",
 		func(w orchestrator.Workload) bool {
 			return hasReadyReplicas(2)(w) && !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-				return slices.ContainsFunc(oldReplicas, func(old orchestrator.Replica) bool { return old.Instance == r.Instance })
+				return slices.ContainsFunc(oldReplicas, func(old orchestrator.Replica) bool {
+					return old.IncarnationID == r.IncarnationID
+				})
 			})
 		})
 	if _, err := scaler.Scale(t.Context(),
@@ -166,7 +168,7 @@ func TestUserStartScalesToReplicasAtStart(t *testing.T) {
 	}
 	recorder.WaitForWorkload(t, "early", "to sleep, so that its clone is removed before the next function starts",
 		func(w orchestrator.Workload) bool {
-			return w.Wanted == 0 && len(w.Replicas) == 0
+			return w.DesiredReplicas == 0 && len(w.Replicas) == 0
 		})
 	dockerStart(env.createFunction("pair", twoReplicaLabels, nil))
 	recorder.WaitForWorkload(t, "pair", "a clone in addition to the container that the user started", hasReadyReplicas(2))
@@ -195,7 +197,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	})
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	mustWake(t, scaler, "task")
 	recorder.WaitForWorkload(t, "task", "to run", hasReadyReplicas(1))
 	// Signal the process directly, so that the engine sees it exit by itself. The demo function then exits
@@ -204,7 +206,7 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	recorder.WaitForWorkload(t, "task", "to have finished", func(w orchestrator.Workload) bool {
-		return w.Finished && hasReadyReplicas(0)(w)
+		return w.RanToCompletion && hasReadyReplicas(0)(w)
 	})
 	if _, err := scaler.Wake(t.Context(), "task", "", 1); !errors.Is(err, orchestrator.ErrRefused) ||
 		!strings.Contains(err.Error(), "restart: unless-stopped") {
@@ -214,8 +216,9 @@ func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	must[client.ContainerStartResult](t)(
 		env.engine.api().ContainerStart(t.Context(), crashingID, client.ContainerStartOptions{}))
 	w := recorder.WaitForWorkload(t, "crash", "to be reported as crashing", func(w orchestrator.Workload) bool {
-		return w.Wanted == 1 && len(w.Replicas) == 1 && strings.Contains(w.Replicas[0].Detail, "exit code 1") &&
-			strings.Contains(w.Replicas[0].Detail, "crash 2")
+		return w.DesiredReplicas == 1 && len(w.Replicas) == 1 &&
+			strings.Contains(w.Replicas[0].NotReadyReason, "exit code 1") &&
+			strings.Contains(w.Replicas[0].NotReadyReason, "crash 2")
 	})
 	if w.Replicas[0].Phase != orchestrator.Pending {
 		t.Errorf("%+v", w.Replicas[0])
@@ -263,7 +266,7 @@ func TestCloneCopiesSettings(t *testing.T) {
 	hashBeforeStart := cloneSettingsHash()
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
 	}); err != nil {
@@ -318,7 +321,7 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 	stopAgent := env.startAgent()
 	scaler, _ := env.connectScaler()
 	t.Run("while a scaler watches", func(t *testing.T) {
-		recorder := orchestratortest.Watch(t, scaler)
+		recorder := orchestratortest.StartRecorder(t, scaler)
 		if _, err := scaler.Scale(t.Context(), orchestrator.ScaleRequest{
 			Function: "web", Replicas: 2, Epoch: 1, IfRevision: recorder.Get(t, "web").Revision,
 		}); err != nil {
@@ -336,7 +339,7 @@ func TestClonesOutliveAgentOnlyWhileScalersRun(t *testing.T) {
 		}
 	})
 	testkit.Eventually(t, 10*time.Second, "the scaler's watch has ended", func() bool {
-		return env.driver.ledger.Watchers() == 0
+		return env.driver.publishedState.Watchers() == 0
 	})
 	stopAgent()
 	if remainingClones := env.cloneIDs(); len(remainingClones) != 0 {
@@ -360,27 +363,27 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	env.createFunction("twin", map[string]string{labelApp: "twice", composeProject: "two"}, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 
-	if problems := recorder.Get(t, "offline").Problems; len(problems) != 1 ||
+	if problems := recorder.Get(t, "offline").SetupErrors; len(problems) != 1 ||
 		!strings.Contains(problems[0], "networks: [") {
 		t.Errorf("offline: %q", problems)
 	}
-	if problems := recorder.Get(t, "host").Problems; len(problems) != 1 ||
+	if problems := recorder.Get(t, "host").SetupErrors; len(problems) != 1 ||
 		!strings.Contains(problems[0], "remove network_mode:") {
 		t.Errorf("host: %q", problems)
 	}
-	if problems := recorder.Get(t, "fleeting").Problems; len(problems) != 1 || !strings.Contains(problems[0], "--rm") {
+	if problems := recorder.Get(t, "fleeting").SetupErrors; len(problems) != 1 || !strings.Contains(problems[0], "--rm") {
 		t.Errorf("fleeting: %q", problems)
 	}
 	if _, err := scaler.Wake(t.Context(), "offline", "", 1); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("waking an unreachable function: %v, want ErrRefused", err)
 	}
-	if warnings := recorder.Get(t, "many").Notes; len(warnings) != 1 ||
+	if warnings := recorder.Get(t, "many").DriverWarnings; len(warnings) != 1 ||
 		!strings.Contains(warnings[0], `SlimFaas/Port: "80"`) {
 		t.Errorf("many: %q", warnings)
 	}
-	if warnings := recorder.Get(t, "twice").Notes; len(warnings) != 1 ||
+	if warnings := recorder.Get(t, "twice").DriverWarnings; len(warnings) != 1 ||
 		!strings.Contains(warnings[0], `app: "twice-2"`) ||
 		!strings.Contains(warnings[0], "twin-") {
 		t.Errorf("twice: %q", warnings)
@@ -393,8 +396,8 @@ func TestMisconfigurationIsReportedWithFix(t *testing.T) {
 	w := recorder.WaitForWorkload(t, "shared", "one ready replica", func(w orchestrator.Workload) bool {
 		return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool { return r.Phase == orchestrator.Ready })
 	})
-	if w.Wanted != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-		return r.Unschedulable && strings.Contains(r.Detail, `SlimFaas/CloneSharedVolumes: "true"`)
+	if w.DesiredReplicas != 1 || !slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
+		return r.Unschedulable && strings.Contains(r.NotReadyReason, `SlimFaas/CloneSharedVolumes: "true"`)
 	}) {
 		t.Errorf("shared: %+v", w)
 	}
@@ -416,7 +419,7 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 	})
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	for name, wantDetail := range map[string]string{
 		"elsewhere": `SlimFaas/Port: "8080"`, "lost": "answered 404", "unhealthy": "no such file",
 		"crashes": "docker logs crashes-",
@@ -425,7 +428,7 @@ func TestUnreadyReplicaReportsReason(t *testing.T) {
 		startedAt := time.Now()
 		recorder.WaitForWorkload(t, name, "a detail with "+wantDetail, func(w orchestrator.Workload) bool {
 			return slices.ContainsFunc(w.Replicas, func(r orchestrator.Replica) bool {
-				return strings.Contains(r.Detail, wantDetail)
+				return strings.Contains(r.NotReadyReason, wantDetail)
 			})
 		})
 		t.Logf("%s: reported after %v", name, time.Since(startedAt))
@@ -450,7 +453,7 @@ func TestDependsOnIsDerivedFromCompose(t *testing.T) {
 		}), nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	dependsOn := func(names string) func(orchestrator.Workload) bool {
 		return func(w orchestrator.Workload) bool { return w.Annotations["SlimFaas/DependsOn"] == names }
 	}
@@ -469,7 +472,7 @@ func TestAPICannotReachOtherContainers(t *testing.T) {
 	id := env.createFunction("private", map[string]string{labelFunction: "false"}, nil)
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	for _, name := range []string{
 		"private", "private-" + env.namespace, id, id[:12], "/private-" + env.namespace, "../containers/" + id,
 	} {

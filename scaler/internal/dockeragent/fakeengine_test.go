@@ -111,7 +111,7 @@ func TestEventsIdentifyUserStops(t *testing.T) {
 		fixture := newEventFixture(t)
 		fixture.shop.State.ExitCode = c.exitCode
 		fixture.sendEvents("shop", 0, c.events)
-		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
 		}
 	}
@@ -135,7 +135,7 @@ func TestSlowEngineShutdownIsNotUserStop(t *testing.T) {
 		fixture.sendEvents("slow", c.otherSignaledAgo, "kill=15")
 		fixture.sendEvents("slow", c.otherStoppedAgo, "kill=9 die stop")
 		fixture.handleDisconnect()
-		if got := fixture.workloadByContainer["shop"].plan.StoppedByUser(); got != c.wantUserStop {
+		if got := fixture.workloadByContainer["shop"].planner.StoppedByUser(); got != c.wantUserStop {
 			t.Errorf("%s: StoppedByUser() = %v", name, got)
 		}
 	}

@@ -69,12 +69,12 @@ func nextCheckDelay(elapsed, engineInterval time.Duration) time.Duration {
 func (d *Driver) checkUntilReady(ctx context.Context, w *workload, r *readiness, info *containerInfo) {
 	for startedAt := time.Now(); ; {
 		select {
-		case d.checkSlots <- struct{}{}:
+		case d.healthCheckSlots <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
 		lastLine, err := d.engine.runHealthCheck(ctx, info.state.ID, info.healthCommand)
-		<-d.checkSlots
+		<-d.healthCheckSlots
 		switch {
 		case ctx.Err() != nil:
 			return

@@ -72,7 +72,7 @@ func TestCommandHealthCheckRunsEarly(t *testing.T) {
 		withHealthCheck(4*time.Second, passingCheck...))
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	for _, c := range []struct {
 		name             string
 		minTime, maxTime time.Duration

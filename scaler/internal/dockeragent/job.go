@@ -97,7 +97,7 @@ func (t *jobTemplate) runSpec(
 	if requested.ActiveDeadlineSeconds != 0 {
 		request.ActiveDeadlineSeconds = &requested.ActiveDeadlineSeconds
 	}
-	// Run starts nothing: it validates the request with the rights of the job's owner, and applies defaults.
+	// NewRun validates the request with the permissions of the job's owner, and applies defaults.
 	resolved, err := t.configuration.NewRun(request, job.ConfigurationOwner)
 	if err != nil {
 		return nil, err

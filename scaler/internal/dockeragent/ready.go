@@ -164,6 +164,6 @@ func (info *containerInfo) explainProbeError(err error) string {
 }
 
 func (info *containerInfo) newProber() probe.Prober {
-	// Stays makes the prober not follow redirects.
+	// The Stays field means "do not follow redirects".
 	return probe.Prober{UserAgent: "slimfaas-docker-driver", Stays: info.probeIgnoresRedirects}
 }

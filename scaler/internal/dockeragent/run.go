@@ -35,12 +35,12 @@ const retryDelay = time.Second
 
 // adoptRun takes over a run that a previous agent process started. The caller holds r.mu.
 func (r *runManager) adoptRun(state wire.LocalRun) *jobRun {
-	r.ledger.Adopt(state)
+	r.publishedState.Adopt(state)
 	return r.superviseRun(state, nil)
 }
 
 // superviseRun starts the goroutine that calls advanceRun until the run is deleted. state must already be in
-// r.ledger, the store that scalers watch. The caller holds r.mu.
+// r.publishedState, which scalers watch. The caller holds r.mu.
 func (r *runManager) superviseRun(state wire.LocalRun, spec *containerSpec) *jobRun {
 	tracked := &jobRun{
 		name:            state.Name,
@@ -154,8 +154,8 @@ func (r *runManager) advanceRun(ctx context.Context, tracked *jobRun) (recheckDe
 		return 0, false
 	}
 	var tail tailBuffer
-	// MaxLocalRunOutputBytes is the byte limit of tail. Docker counts lines, but as many lines always fill the
-	// buffer.
+	// Docker tails by lines, not bytes. A line has at least one byte, so asking for MaxLocalRunOutputBytes
+	// lines is enough to fill tail.
 	if err := r.engine.copyLogs(ctx, &tail, ctr,
 		client.ContainerLogsOptions{Tail: strconv.Itoa(wire.MaxLocalRunOutputBytes)}); err != nil {
 		if ctx.Err() != nil {
@@ -250,8 +250,9 @@ func (r *runManager) publishRun(tracked *jobRun, state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	state.Name, state.ID, state.Job = tracked.name, tracked.id, tracked.job
-	state.Attempts = max(state.Attempts, r.ledger.Run(tracked.name).Attempts) // an engine restart resets the count
-	r.ledger.Publish(state)
+	// An engine restart resets the count.
+	state.Attempts = max(state.Attempts, r.publishedState.Run(tracked.name).Attempts)
+	r.publishedState.Publish(state)
 	tracked.signalFirstState()
 }
 
@@ -269,7 +270,7 @@ func (r *runManager) deleteRun(tracked *jobRun) {
 	defer r.mu.Unlock()
 	tracked.signalFirstState()
 	delete(r.runs, tracked.name)
-	r.ledger.Delete(tracked.name)
+	r.publishedState.Delete(tracked.name)
 }
 
 // tailBuffer is a writer that keeps only the last bytes written to it, up to wire.MaxLocalRunOutputBytes, the size

@@ -23,7 +23,7 @@ func (r *runManager) saveResults() (savedNames map[string]bool, err error) {
 	if r.stateDir == "" {
 		return savedNames, nil
 	}
-	results := r.ledger.FinishedRuns()
+	results := r.publishedState.FinishedRuns()
 	if err := r.resultsFile().Save(results); err != nil {
 		return nil, fmt.Errorf("writing run results: %w", err)
 	}

@@ -39,7 +39,7 @@ type runManager struct {
 	// functionsChanged signals that a function, which jobs may depend on, was added or removed.
 	functionsChanged notify.Signal
 
-	ledger          *ledger.Runs  // the state that scalers watch; written only under mu
+	publishedState  *ledger.Runs  // what scalers watch; written only under mu
 	initialSyncDone chan struct{} // closed after the first full sync
 	wg              sync.WaitGroup
 	requestSlots    chan struct{} // semaphore for short engine requests
@@ -48,7 +48,7 @@ type runManager struct {
 	rootCtx           context.Context
 	engineUnreachable bool // the engine is unreachable; a full sync follows the reconnect
 	shuttingDown      bool
-	templates         map[string]*jobTemplate
+	jobTemplates      map[string]*jobTemplate
 	runs              map[string]*jobRun
 }
 
@@ -56,9 +56,9 @@ func newRunManager(o Options, e *engine, ownProjectAndNetworks func() (string, [
 	return &runManager{
 		engine: e, log: o.Log, stateDir: o.StateDir, namespace: o.Namespace, configuredJobs: o.Jobs,
 		ownProjectAndNetworks: ownProjectAndNetworks,
-		ledger:                ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
+		publishedState:        ledger.NewRuns(o.Log), initialSyncDone: make(chan struct{}),
 		requestSlots:     make(chan struct{}, maxConcurrentRequests),
-		functionsChanged: notify.NewSignal(), templates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
+		functionsChanged: notify.NewSignal(), jobTemplates: map[string]*jobTemplate{}, runs: map[string]*jobRun{},
 	}
 }
 
@@ -81,22 +81,22 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 	if r.shuttingDown || r.engineUnreachable {
 		return refuse(localapi.ErrStopping, "the Docker engine does not answer")
 	}
-	if err := r.ledger.AdmitStart(request.Name, request.Epoch); err != nil {
+	if err := r.publishedState.AdmitStart(request.Name, request.Epoch); err != nil {
 		return wire.LocalRun{}, err
 	}
-	t := r.templates[request.Job]
+	t := r.jobTemplates[request.Job]
 	switch {
 	case t == nil:
 		return refuse(localapi.ErrUnknownFunction, "there is no job %q", request.Job)
 	case r.runs[request.Name] != nil:
-		return r.ledger.Run(request.Name), nil
+		return r.publishedState.Run(request.Name), nil
 	}
 	spec, err := t.runSpec(request.Name, request.ID, r.namespace, project, requested, networks)
 	if err != nil {
 		return refuse(localapi.ErrInvalid, "%v", err)
 	}
 	pending := wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job, State: wire.LocalRunPending}
-	r.ledger.Publish(pending)
+	r.publishedState.Publish(pending)
 	r.superviseRun(pending, spec)
 	return pending, nil
 }
@@ -106,7 +106,7 @@ func (r *runManager) StartRun(request wire.LocalRunStart) (wire.LocalRun, error)
 func (r *runManager) DropRun(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.ledger.AdmitDrop(name, epoch); err != nil {
+	if err := r.publishedState.AdmitDrop(name, epoch); err != nil {
 		return err
 	}
 	if tracked := r.runs[name]; tracked != nil {
@@ -117,10 +117,10 @@ func (r *runManager) DropRun(name string, epoch uint64) error {
 }
 
 // WatchRuns implements localapi.Runs.
-func (r *runManager) WatchRuns() *localapi.Watcher { return r.ledger.Watch() }
+func (r *runManager) WatchRuns() *localapi.Watcher { return r.publishedState.Watch() }
 
 // UnwatchRuns implements localapi.Runs.
-func (r *runManager) UnwatchRuns(w *localapi.Watcher) { r.ledger.Unwatch(w) }
+func (r *runManager) UnwatchRuns(w *localapi.Watcher) { r.publishedState.Unwatch(w) }
 
 // Output implements localapi.Runs.
 func (r *runManager) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
@@ -280,17 +280,17 @@ func (r *runManager) loadJobs(ctx context.Context, ids []string) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.templates = templates
+	r.jobTemplates = templates
 	for _, t := range templates {
 		published, err := t.toWire(r.namespace)
 		if err != nil {
 			return err
 		}
-		r.ledger.PublishJob(*published)
+		r.publishedState.PublishJob(*published)
 	}
-	for _, published := range r.ledger.Jobs() {
+	for _, published := range r.publishedState.Jobs() {
 		if templates[published.Name] == nil {
-			r.ledger.DeleteJob(published.Name)
+			r.publishedState.DeleteJob(published.Name)
 		}
 	}
 	return nil

@@ -38,7 +38,7 @@ func TestConformanceOfJobs(t *testing.T) {
 	env.createJob("endless", "sleep", "10m")
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+	orchestratortest.RunJobSuite(t, orchestratortest.JobFixture{
 		Runner: scaler, EchoJob: "echoes", FailingJob: "fails", LongRunningJob: "endless",
 	})
 }
@@ -71,11 +71,15 @@ func (r *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Run
 		}
 	})
 }
-func (r *runRecorder) Job(job orchestrator.Job) { r.applyChange(func() { r.jobs[job.Name] = job }) }
-func (r *runRecorder) JobDeleted(name string)   { r.applyChange(func() { delete(r.jobs, name) }) }
-func (r *runRecorder) Run(run orchestrator.Run) { r.applyChange(func() { r.runs[run.Name] = run }) }
-func (r *runRecorder) RunDeleted(name string)   { r.applyChange(func() { delete(r.runs, name) }) }
-func (r *runRecorder) RunWatchLost(error)       {}
+func (r *runRecorder) JobChanged(job orchestrator.Job) {
+	r.applyChange(func() { r.jobs[job.Name] = job })
+}
+func (r *runRecorder) JobDeleted(name string) { r.applyChange(func() { delete(r.jobs, name) }) }
+func (r *runRecorder) RunChanged(run orchestrator.Run) {
+	r.applyChange(func() { r.runs[run.Name] = run })
+}
+func (r *runRecorder) RunDeleted(name string) { r.applyChange(func() { delete(r.runs, name) }) }
+func (r *runRecorder) RunWatchLost(error)     {}
 
 // waitForRun waits until the named run satisfies match, and returns it.
 func (r *runRecorder) waitForRun(
@@ -115,7 +119,7 @@ func (r *runRecorder) waitForDeletion(t *testing.T, name string) {
 	}
 }
 
-func hasEnded(run orchestrator.Run) bool { return run.Phase.Ended() }
+func hasEnded(run orchestrator.Run) bool { return run.Phase.IsTerminal() }
 
 // recordRuns watches a scaler's jobs and runs until the test ends.
 func recordRuns(t *testing.T, scaler orchestrator.Runner) *runRecorder {
@@ -130,7 +134,7 @@ func recordRuns(t *testing.T, scaler orchestrator.Runner) *runRecorder {
 
 func newRunRequest(jobName string, run job.Run) orchestrator.RunRequest {
 	id := uuid.New()
-	return orchestrator.RunRequest{Name: job.RunName(jobName, id), Job: jobName, ID: id.String(), Run: run, Epoch: 1}
+	return orchestrator.RunRequest{Name: job.RunName(jobName, id), Job: jobName, ID: id.String(), Spec: run, Epoch: 1}
 }
 
 func (env *engineEnv) startRun(scaler orchestrator.Runner, jobName string, run job.Run) (name string) {
@@ -201,7 +205,7 @@ func TestRunCopiesJobContainer(t *testing.T) {
 	if err := scaler.StartRun(t.Context(), misnamedRequest); !errors.Is(err, orchestrator.ErrRefused) {
 		t.Errorf("a run name that does not match its ID: %v", err)
 	}
-	if err := scaler.DropRun(t.Context(), misnamedRequest.Name, 1); err != nil ||
+	if err := scaler.DeleteRun(t.Context(), misnamedRequest.Name, 1); err != nil ||
 		env.inspect(misnamedRequest.Name) == nil {
 		t.Errorf("dropping a container that is not a run: %v", err)
 	}
@@ -227,8 +231,8 @@ func TestRunIsStoppedAtDeadline(t *testing.T) {
 	recorder.waitForRun(t, adoptedRun, "running", func(r orchestrator.Run) bool {
 		return r.Phase == orchestrator.RunRunning
 	})
-	// with a scaler connected, the agent leaves the run's container on exit
-	functionWatch := orchestratortest.Watch(t, scaler)
+	// This watch makes the scaler count as connected, so the agent leaves the run's container on exit.
+	functionWatch := orchestratortest.StartRecorder(t, scaler)
 	functionWatch.WaitForSnapshotAfter(t, 0)
 	stopAgent()
 	env.startAgent()
@@ -282,13 +286,13 @@ func TestRunsOutliveAgent(t *testing.T) {
 	isRunning := func(r orchestrator.Run) bool { return r.Phase == orchestrator.RunRunning }
 	recorder.waitForRun(t, shortRun, "running", isRunning)
 	recorder.waitForRun(t, longRun, "running", isRunning)
-	functionWatch := orchestratortest.Watch(t, scaler) // with a scaler connected, the agent leaves the containers on exit
+	functionWatch := orchestratortest.StartRecorder(t, scaler) // keeps the scaler connected, so the runs survive
 	functionWatch.WaitForSnapshotAfter(t, 0)
 	stopAgent()
 	startedAt := env.inspect(longRun).State.StartedAt
 	unstarted := newRunRequest("brief", job.Run{})
-	spec, err := env.driver.runs.templates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "",
-		unstarted.Run, nil)
+	spec, err := env.driver.runs.jobTemplates["brief"].runSpec(unstarted.Name, unstarted.ID, env.namespace, "",
+		unstarted.Spec, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -330,7 +334,7 @@ func TestRunResultsOutliveContainers(t *testing.T) {
 		run.Output == "" {
 		t.Errorf("it ended as %+v", run)
 	}
-	if err := scaler.DropRun(t.Context(), shortRun, 1); err != nil {
+	if err := scaler.DeleteRun(t.Context(), shortRun, 1); err != nil {
 		t.Error(err)
 	}
 	recorder.waitForDeletion(t, shortRun)

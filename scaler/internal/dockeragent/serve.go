@@ -23,9 +23,9 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	wg.Go(func() {
 		// Serve only after the first listing of all containers. Otherwise a scaler would conclude that the
 		// functions not yet listed had been deleted.
-		for _, syncDone := range []chan struct{}{d.initialSyncDone, d.runs.initialSyncDone} {
+		for _, initialSyncDone := range []chan struct{}{d.initialSyncDone, d.runs.initialSyncDone} {
 			select {
-			case <-syncDone:
+			case <-initialSyncDone:
 			case <-runCtx.Done():
 				return
 			}
@@ -48,7 +48,7 @@ func (d *Driver) Serve(ctx context.Context, token string) error {
 	case <-ctx.Done():
 	case <-runCtx.Done():
 	}
-	connectedScalers := d.ledger.Watchers() // count them before they are disconnected
+	connectedScalers := d.publishedState.Watchers() // count them before they are disconnected
 	d.mu.Lock()
 	d.shuttingDown = true
 	d.mu.Unlock()

@@ -23,9 +23,13 @@ const (
 	saveInterval = 5 * time.Second
 )
 
-// savedState is the content of the state file. It lists the IDs of containers that must stay stopped, by
-// reason. ServerStartTimes has the last seen start time of each container that has been ready at some time,
-// which shows that it is a long-running server and not a task that runs to completion.
+// savedState is the content of the state file. StoppedByUser and Finished list the IDs of containers that
+// must stay stopped.
+//
+// ServerStartTimes lists the containers that have been ready at some time. They are long-running servers, so
+// an exit with code 0 does not mean that they have finished. The value is the container's last start time,
+// from which the next process tells whether the user has started it in the meantime. Its JSON key, "lives",
+// is kept so that existing files can be read.
 type savedState struct {
 	StoppedByUser    []string             `json:"stoppedByUser"`
 	Finished         []string             `json:"finished"`
@@ -52,13 +56,14 @@ func (d *Driver) loadState() (causes map[string]plan.StopCause, startTimes map[s
 			"err", err)
 	}
 	for _, id := range state.StoppedByUser {
-		causes[id] = plan.CauseUser
+		causes[id] = plan.CauseStoppedByUser
 	}
 	for _, id := range state.Finished {
 		causes[id] = plan.CauseCompleted
 	}
+	// These containers are known to be servers. Why they stopped, if they have, was not saved.
 	for id := range state.ServerStartTimes {
-		causes[id] = plan.CauseUnknownAfterReady
+		causes[id] = plan.CauseUnexplainedServerStop
 	}
 	return causes, state.ServerStartTimes
 }
@@ -70,9 +75,9 @@ func (d *Driver) saveState(userStopCutoff time.Time) {
 	d.mu.Lock()
 	causes, startTimes := map[string]plan.StopCause{}, map[string]time.Time{}
 	for _, w := range d.workloads {
-		for id, cause := range w.plan.StopCausesToSave(userStopCutoff) {
+		for id, cause := range w.planner.StopCausesToSave(userStopCutoff) {
 			causes[id] = cause
-			if cause == plan.CauseUnknownAfterReady {
+			if cause == plan.CauseUnexplainedServerStop {
 				startTimes[id] = w.containers[id].state.StartedAt
 			}
 		}
@@ -92,7 +97,7 @@ func (d *Driver) saveState(userStopCutoff time.Time) {
 		})
 	}
 	state := savedState{
-		StoppedByUser: idsWithCause(plan.CauseUser), Finished: idsWithCause(plan.CauseCompleted),
+		StoppedByUser: idsWithCause(plan.CauseStoppedByUser), Finished: idsWithCause(plan.CauseCompleted),
 		ServerStartTimes: startTimes,
 	}
 	encoded, err := json.Marshal(state)

@@ -66,7 +66,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	}
 	env.startAgent()
 	scaler, _ := env.connectScaler()
-	recorder := orchestratortest.Watch(t, scaler)
+	recorder := orchestratortest.StartRecorder(t, scaler)
 	dockerStop := func(name string) {
 		if _, err := env.engine.api().ContainerStop(t.Context(), ids[name], client.ContainerStopOptions{}); err != nil {
 			t.Fatal(err)
@@ -95,7 +95,7 @@ func TestUserStoppedContainerStaysStopped(t *testing.T) {
 	}
 	for name := range ids {
 		recorder.WaitForWorkload(t, name, "to be stopped by its user", func(w orchestrator.Workload) bool {
-			return w.StoppedByUser && !w.Finished && hasReadyReplicas(0)(w)
+			return w.StoppedByUser && !w.RanToCompletion && hasReadyReplicas(0)(w)
 		})
 	}
 	for _, clone := range env.cloneIDs() {

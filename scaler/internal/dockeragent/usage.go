@@ -41,11 +41,11 @@ func (d *Driver) listConsumers(ctx context.Context) (consumers []localapi.Consum
 	if d.engineUnreachable {
 		return nil
 	}
-	for name, w := range d.workloadByName {
-		for _, r := range w.plan.Replicas() {
+	for name, w := range d.activeWorkloadByName {
+		for _, r := range w.planner.Replicas() {
 			if r.Phase == plan.Up && w.containers[r.ID] != nil && w.readiness[r.ID].isReady {
 				// KeepsMemory means that sleeping frees no memory, because the container is only paused.
-				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.plan.PausesToSleep})
+				add(r.ID, localapi.Consumer{ID: w.replicaToWire(r).Instance, Function: name, KeepsMemory: w.planner.PausesToSleep})
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func TestUsageCoversOnlyReadyContainers(t *testing.T) {
 	t.Logf("figure containers that hold 100 MB: %+v", usageByFunction)
 	for name, resources := range usageByFunction {
 		if name == "sleeps" || resources.MemoryBytes < 100e6 || resources.MemoryBytes > 120e6 ||
-			resources.KeepsMemoryAsleep != (name == "pauses") {
+			resources.RetainsMemoryWhileAsleep != (name == "pauses") {
 			t.Errorf("%s: %+v", name, resources)
 		}
 	}

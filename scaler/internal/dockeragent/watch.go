@@ -90,7 +90,7 @@ func (d *Driver) handleDisconnect() {
 	d.engineUnreachable = true
 	shutdownStartedAt := d.stopHistory.estimateShutdownStart(time.Now())
 	for _, w := range d.workloads {
-		w.plan.RecordDisconnect(shutdownStartedAt)
+		w.planner.RecordDisconnect(shutdownStartedAt)
 	}
 }
 
@@ -154,16 +154,16 @@ func (d *Driver) handleEvent(ctx context.Context, e events.Message) {
 		switch e.Action { // the others only trigger a refresh
 		case events.ActionKill:
 			if signal, ok := e.Actor.Attributes["signal"]; !ok { // Podman
-				w.plan.RecordUnknownSignal(id, at)
+				w.planner.RecordUnknownSignal(id, at)
 			} else if isTerminationSignal(signal, w.containers[id]) {
-				w.plan.RecordTerminationSignal(id, at)
+				w.planner.RecordTerminationSignal(id, at)
 			}
 		case podmanEventCleanup:
-			w.plan.RecordCleanupEvent(time.Now(), id, at)
+			w.planner.RecordCleanupEvent(time.Now(), id, at)
 		case events.ActionStop:
-			w.plan.RecordStopEvent(time.Now(), id, at)
+			w.planner.RecordStopEvent(time.Now(), id, at)
 		case events.ActionDie:
-			w.plan.RecordDieEvent(id, at)
+			w.planner.RecordDieEvent(id, at)
 		}
 	}
 	lock := d.refreshLockFor(id)
@@ -260,7 +260,7 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 		info = nil
 	}
 	if old := d.workloadByContainer[id]; old != nil && (info == nil || old.workloadKey != info.workloadKey()) {
-		old.plan.RemoveContainer(id)
+		old.planner.RemoveContainer(id)
 		if r := old.readiness[id]; r != nil && r.cancelProbing != nil {
 			r.cancelProbing()
 		}
@@ -284,21 +284,21 @@ func (d *Driver) updateContainer(id string, info *containerInfo, fullSync bool) 
 	d.workloadByContainer[id], w.containers[id] = w, info
 	d.updateReadiness(w, info)
 	info.state.WasReady = w.readiness[id].wasReady
-	w.plan.IdleTimeout = info.idleTimeout()
-	previousReplicas := w.plan.DesiredReplicas()
-	w.plan.Observe(time.Now(), info.state, d.restoredStopCauses[id], fullSync)
+	w.planner.IdleTimeout = info.idleTimeout()
+	previousReplicas := w.planner.DesiredReplicas()
+	w.planner.Observe(time.Now(), info.state, d.restoredStopCauses[id], fullSync)
 	if !d.hasSynced {
 		return
 	}
 	if !info.state.IsClone {
-		w.plan.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
+		w.planner.AdjustAfterUserStart(time.Now(), previousReplicas, w.replicasAtStart(),
 			old == nil || old.state.StartedAt.IsZero())
 	}
 	if isNewWorkload {
 		d.republishProject(w)
 	}
 	d.chooseActiveWorkload(w.name)
-	if active := d.workloadByName[w.name]; active != w {
+	if active := d.activeWorkloadByName[w.name]; active != w {
 		d.reconcile(active) // to publish the warning about the name conflict
 	}
 }
@@ -354,7 +354,7 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	if !d.hasSynced {
 		for _, w := range d.workloads {
 			if d.isNewlyStarted(w) { // `compose up` started it before or together with this process
-				w.plan.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
+				w.planner.AdjustAfterUserStart(time.Now(), 0, w.replicasAtStart(), false)
 			}
 		}
 		close(d.initialSyncDone)
@@ -362,13 +362,14 @@ func (d *Driver) syncAll(ctx context.Context, isFirstSyncOfConnection bool) erro
 	d.engineUnreachable, d.hasSynced = false, true
 	d.restoredStopCauses = map[string]plan.StopCause{}
 	for _, w := range d.workloads {
-		w.plan.RecordReconnect()
+		w.planner.RecordReconnect()
 		d.chooseActiveWorkload(w.name)
 	}
 	for _, w := range d.workloads {
 		d.reconcile(w)
 	}
-	d.opts.Log.Info("containers synced", "functions", len(d.workloadByName), "containers", len(d.workloadByContainer))
+	d.opts.Log.Info("containers synced",
+		"functions", len(d.activeWorkloadByName), "containers", len(d.workloadByContainer))
 	return nil
 }
 
@@ -381,7 +382,7 @@ func (d *Driver) containersToInspect(list []container.Summary, isFirstSyncOfConn
 	for i := range list {
 		id := list[i].ID
 		listed[id] = true
-		if w := d.workloadByContainer[id]; isFirstSyncOfConnection || w == nil || !w.plan.IsAsleep(id) ||
+		if w := d.workloadByContainer[id]; isFirstSyncOfConnection || w == nil || !w.planner.IsAsleep(id) ||
 			!w.containers[id].matchesListing(&list[i]) {
 			ids = append(ids, id)
 		}

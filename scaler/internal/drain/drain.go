@@ -20,7 +20,8 @@ func (v Version) Before(other Version) bool {
 	return v.Epoch < other.Epoch || v.Epoch == other.Epoch && v.Seq < other.Seq
 }
 
-// Victim identifies one incarnation of a replica that was chosen to stop.
+// Victim identifies one incarnation of a replica that was chosen to stop. Instance changes when a replica of
+// the same name restarts.
 type Victim struct{ Name, Instance string }
 
 // Replica is a candidate victim: a replica that exists and is not already stopping.
@@ -203,8 +204,8 @@ func (d *Drain) findStoppable(previous *Drain, in Input) (waitingFor string, edg
 	return waitingFor, edgeListIsFresh
 }
 
-// Remainder returns the drain without its Stoppable victims, or nil if none is left.
-func (d *Drain) Remainder() *Drain {
+// WithoutStoppable returns the drain without its Stoppable victims, or nil if none is left.
+func (d *Drain) WithoutStoppable() *Drain {
 	remainder := *d
 	remainder.Victims = slices.DeleteFunc(slices.Clone(d.Victims), func(v Victim) bool {
 		return slices.Contains(d.Stoppable, v)

@@ -198,7 +198,7 @@ func (s *script) expectStopped(wantRemaining int, victims ...drain.Victim) *scri
 	s.in.Replicas = slices.DeleteFunc(s.in.Replicas, func(r drain.Replica) bool {
 		return slices.Contains(victims, r.Victim)
 	})
-	s.drain = s.drain.Remainder()
+	s.drain = s.drain.WithoutStoppable()
 	return s
 }
 

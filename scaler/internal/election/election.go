@@ -37,7 +37,7 @@ type Queue interface {
 }
 
 // Options configures an Elector. All fields are required except LockMayBeFree, NoticesAvailable and
-// MayHaveDemand.
+// MayHaveQueuedCalls.
 type Options struct {
 	Queue       Queue
 	Name        string // of this scaler
@@ -49,23 +49,23 @@ type Options struct {
 	// NoticesAvailable reports whether signals on LockMayBeFree are currently being delivered. Nil means
 	// never.
 	NoticesAvailable func() bool
-	// MayHaveDemand is signalled after each heartbeat, unless the queue reports that no function has calls.
-	MayHaveDemand notify.Signal
+	// MayHaveQueuedCalls is signalled after each heartbeat, unless the queue reports that no function has calls.
+	MayHaveQueuedCalls notify.Signal
 }
 
 // Term is one period of leadership.
 type Term struct {
-	Session uint64
-	Token   uint64 // the lock's fencing token, which increases with each term
-	valid   func() bool
+	Session      uint64
+	FencingToken uint64 // increases with each term
+	holdsLock    func() bool
 }
 
-// Valid reports whether the lock is certainly still held. Check it before every side effect.
-func (t Term) Valid() bool { return t.valid() }
+// HoldsLock reports whether the lock is certainly still held. Check it before every side effect.
+func (t Term) HoldsLock() bool { return t.holdsLock() }
 
 // NewTerm makes a term for tests and for a scaler that needs no election.
 func NewTerm(session, token uint64, valid func() bool) Term {
-	return Term{Session: session, Token: token, valid: valid}
+	return Term{Session: session, FencingToken: token, holdsLock: valid}
 }
 
 // Elector takes part in elections.
@@ -177,7 +177,7 @@ func (e *Elector) runTerm(ctx context.Context, session, token uint64, lead func(
 	mu.Unlock()
 	defer expiry.Stop()
 	e.Log.Info("leading", "token", token, "session", session)
-	err := lead(ctx, Term{Session: session, Token: token, valid: func() bool {
+	err := lead(ctx, Term{Session: session, FencingToken: token, holdsLock: func() bool {
 		return ctx.Err() == nil && e.isSessionValid(session)
 	}})
 	e.Log.Info("no longer leading", "token", token, "reason", termEndReason(ctx, err))
@@ -225,7 +225,7 @@ func (e *Elector) sendHeartbeats(ctx context.Context, session uint64) error {
 			e.heartbeatFoundLockFree.Send()
 		}
 		if !response.GetNoDemand() {
-			e.MayHaveDemand.Send()
+			e.MayHaveQueuedCalls.Send()
 		}
 		switch {
 		case ctx.Err() != nil:

@@ -149,7 +149,7 @@ func startCandidateWith(t *testing.T, options election.Options) *candidate {
 		defer close(c.done)
 		_ = elector.Run(ctx, func(ctx context.Context, term election.Term) error {
 			c.mu.Lock()
-			c.leads, c.termTokens = true, append(c.termTokens, term.Token)
+			c.leads, c.termTokens = true, append(c.termTokens, term.FencingToken)
 			c.mu.Unlock()
 			defer func() {
 				c.mu.Lock()
@@ -242,7 +242,7 @@ func TestIdleScalersSendFewOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, demand := newFakeQueue(), notify.NewSignal()
 		q.hasNoCalls = true
-		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveDemand: demand})
+		startCandidateWith(t, election.Options{Queue: q, Name: "scaler-0", Incarnation: "1", MayHaveQueuedCalls: demand})
 		advance(time.Second)
 		startWithLockNotices(t, q, "scaler-1", true)
 		advance(time.Minute)

@@ -26,7 +26,7 @@ func addressesByJob(
 	byJob := map[string]runAddresses{}
 	for name, run := range observedRuns {
 		job, isConfigured := jobs[run.Job]
-		if !isConfigured || run.Host == "" && !run.AddressPending || run.Phase.Ended() {
+		if !isConfigured || run.Host == "" && !run.AddressPending || run.Phase.IsTerminal() {
 			continue
 		}
 		if byJob[run.Job].addresses == nil {

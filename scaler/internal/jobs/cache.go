@@ -15,7 +15,7 @@ type orchestratorCache struct {
 	changed notify.Signal
 
 	mu                sync.Mutex // guards what follows
-	synced            bool
+	isSynced          bool
 	jobs              map[string]orchestrator.Job
 	runs              map[string]orchestrator.Run
 	jobsVersion       uint64 // incremented whenever jobs changes
@@ -48,13 +48,13 @@ func (c *orchestratorCache) ResetRuns(jobs []orchestrator.Job, runs []orchestrat
 		for _, run := range runs {
 			c.runs[run.Name] = run
 		}
-		c.synced, c.unavailableReason = true, ""
+		c.isSynced, c.unavailableReason = true, ""
 		c.jobsVersion++
 	})
 }
 
-// Job implements orchestrator.RunSink.
-func (c *orchestratorCache) Job(job orchestrator.Job) {
+// JobChanged implements orchestrator.RunSink.
+func (c *orchestratorCache) JobChanged(job orchestrator.Job) {
 	c.update(func() { c.jobs[job.Name] = job; c.jobsVersion++ })
 }
 
@@ -63,8 +63,10 @@ func (c *orchestratorCache) JobDeleted(name string) {
 	c.update(func() { delete(c.jobs, name); c.jobsVersion++ })
 }
 
-// Run implements orchestrator.RunSink.
-func (c *orchestratorCache) Run(run orchestrator.Run) { c.update(func() { c.runs[run.Name] = run }) }
+// RunChanged implements orchestrator.RunSink.
+func (c *orchestratorCache) RunChanged(run orchestrator.Run) {
+	c.update(func() { c.runs[run.Name] = run })
+}
 
 // RunDeleted implements orchestrator.RunSink.
 func (c *orchestratorCache) RunDeleted(name string) { c.update(func() { delete(c.runs, name) }) }
@@ -72,7 +74,7 @@ func (c *orchestratorCache) RunDeleted(name string) { c.update(func() { delete(c
 // RunWatchLost implements orchestrator.RunSink. It is called when the watch is disconnected.
 func (c *orchestratorCache) RunWatchLost(err error) {
 	c.update(func() {
-		c.synced, c.unavailableReason = false, ""
+		c.isSynced, c.unavailableReason = false, ""
 		if cannotRun := (*orchestrator.JobsUnavailableError)(nil); errors.As(err, &cannotRun) {
 			c.unavailableReason = cannotRun.Remedy
 		}
@@ -92,5 +94,5 @@ func (c *orchestratorCache) snapshot() (
 ) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.synced
+	return maps.Clone(c.jobs), maps.Clone(c.runs), c.jobsVersion, c.isSynced
 }

@@ -67,7 +67,7 @@ type Controller struct {
 	Options
 	cache        *orchestratorCache
 	queueChanged notify.Signal
-	lastPass     atomic.Pointer[passResult]
+	lastPass     atomic.Pointer[reconcileResult]
 }
 
 // New makes a controller.
@@ -106,8 +106,8 @@ type leaderTerm struct {
 	inFlight map[string]bool // names of runs with a request under way
 }
 
-// Lead manages runs until ctx is done. epoch returns the leader's epoch, or 0 until it publishes the function
-// table.
+// Lead manages runs while this scaler is the leader, until ctx is done. epoch returns the fencing token of
+// this term of leadership, or 0 until the term has been assigned one.
 func (c *Controller) Lead(ctx context.Context, epoch func() uint64) {
 	t := &leaderTerm{
 		Controller: c, imageBackoffs: map[string]ImageBackoff{}, blockedInstants: map[[16]byte]time.Time{},
@@ -169,17 +169,18 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	request := &wire.JobWorkRequest{Queued: queuedRunsReadAhead, SchedulesAfter: t.scheduleCursor}
 	for name, configured := range jobs {
 		input.Jobs[name] = configured.Configuration
-		// at most job.MaxParallelRuns
+		// NumberParallelJob is at most job.MaxParallelRuns, so the sum fits in a uint32.
 		request.Queued = max(request.GetQueued(), uint32(configured.Configuration.NumberParallelJob+queuedRunsReadAhead))
 	}
-	// Also lists the runs that the orchestrator has, so that the queue returns their records even if they
-	// have ended.
+	// request.Also lists the runs that the orchestrator has, so that the queue returns their records even if
+	// they have ended.
 	for _, run := range observedRuns {
 		if id, err := uuid.Parse(run.ID); err == nil {
 			request.Also = append(request.Also, id[:])
 		}
 	}
-	// Read lists the runs whose specifications are cached here, so that the queue need not send them again.
+	// request.Read lists the runs whose specifications are cached here, so that the queue need not send them
+	// again.
 	for id := range t.runSpecs {
 		request.Read = append(request.Read, id[:])
 	}
@@ -209,7 +210,7 @@ func (t *leaderTerm) reconcile(ctx context.Context, epoch uint64) (time.Duration
 	if len(plan.FunctionsToWake) > 0 {
 		t.Wake(plan.FunctionsToWake)
 	}
-	t.lastPass.Store(&passResult{input: input, waitReasons: plan.WaitReasons})
+	t.lastPass.Store(&reconcileResult{input: input, waitReasons: plan.WaitReasons})
 	t.logWaitReasons(plan.WaitReasons)
 	if t.loadSchedules(work) {
 		return 0, nil
@@ -270,9 +271,9 @@ func (t *leaderTerm) sendConfigurations(ctx context.Context, epoch uint64, jobs 
 			return fmt.Errorf("encode the configuration of job %s: %w", name, err)
 		}
 		configure.Jobs = append(configure.Jobs, &wire.JobConfiguration{
-			Name: name, Namespace: configured.Namespace, Configuration: encoded, Problems: configured.Problems,
+			Name: name, Namespace: configured.Namespace, Configuration: encoded, Problems: configured.ConfigWarnings,
 		})
-		for _, problem := range configured.Problems {
+		for _, problem := range configured.ConfigWarnings {
 			t.Log.Warn("invalid job setting", "job", name, "problem", problem)
 		}
 	}
@@ -305,8 +306,8 @@ func (t *leaderTerm) applyChanges(ctx context.Context, changes ...*wire.JobChang
 	return allResults, nil
 }
 
-// decodeRun converts the queue's record of a run. specs supplies the specifications that the queue does not
-// send again.
+// decodeRun converts the queue's record of a run. cachedSpecs supplies the specifications that the queue does
+// not send again.
 func decodeRun(run *wire.JobRun, cachedSpecs map[[16]byte]job.Run) (Run, error) {
 	id, err := uuid.FromBytes(run.GetId())
 	if err != nil {

@@ -43,7 +43,8 @@ func (t *leaderTerm) executePlan(
 	}
 	for name, observed := range input.ObservedRuns {
 		record := queueRecords[name]
-		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || observed.Phase.Ended() || observed.ImageUnavailable {
+		if record.GetState() != wire.JobRunState_JOB_RUN_STATE_BEGUN || observed.Phase.IsTerminal() ||
+			observed.ImageUnavailable {
 			continue
 		}
 		progress := newRunReport(record, observed, wire.JobRunState_JOB_RUN_STATE_BEGUN)
@@ -58,7 +59,7 @@ func (t *leaderTerm) executePlan(
 		}
 	}
 	reportCount := len(changes)
-	for _, run := range plan.ToBegin {
+	for _, run := range plan.ToMarkBegunAndStart {
 		changes = append(changes, &wire.JobChange{
 			Change: &wire.JobChange_Begin{Begin: &wire.JobBegin{Id: run.ID[:], Epoch: epoch}},
 		})
@@ -67,18 +68,18 @@ func (t *leaderTerm) executePlan(
 	if err != nil {
 		return err
 	}
-	for i, run := range plan.ToBegin {
+	for i, run := range plan.ToMarkBegunAndStart {
 		if result := results[reportCount+i]; result.GetCode() != wire.Code_CODE_OK {
 			t.Log.Debug("run not started", "run", run.Name, "reason", result.GetDetail())
 			continue
 		}
 		t.startRun(ctx, epoch, run)
 	}
-	for _, run := range plan.ToStart {
+	for _, run := range plan.ToRetryStart {
 		t.startRun(ctx, epoch, run)
 	}
 	for _, name := range plan.ToRemove {
-		t.sendRunRequest(ctx, name, "drop", func(ctx context.Context) error { return t.Runner.DropRun(ctx, name, epoch) })
+		t.sendRunRequest(ctx, name, "drop", func(ctx context.Context) error { return t.Runner.DeleteRun(ctx, name, epoch) })
 	}
 	return nil
 }
@@ -104,7 +105,7 @@ func newRunReport(record *wire.JobRun, observed orchestrator.Run, state wire.Job
 func (t *leaderTerm) startRun(ctx context.Context, epoch uint64, run Run) {
 	t.sendRunRequest(ctx, run.Name, "start", func(ctx context.Context) error {
 		err := t.Runner.StartRun(ctx, orchestrator.RunRequest{
-			Name: run.Name, Job: run.Job, ID: uuid.UUID(run.ID).String(), Run: run.Spec, Epoch: epoch,
+			Name: run.Name, Job: run.Job, ID: uuid.UUID(run.ID).String(), Spec: run.Spec, Epoch: epoch,
 		})
 		if !errors.Is(err, orchestrator.ErrRefused) && !errors.Is(err, orchestrator.ErrNotFound) {
 			return err

@@ -32,8 +32,8 @@ type ExplainedRun struct {
 	Reason string `json:"Why"`   // what it waits for, or its status in the orchestrator
 }
 
-// passResult is the outcome of a reconcile pass, kept for Explain.
-type passResult struct {
+// reconcileResult is the outcome of a reconcile pass, kept for Explain.
+type reconcileResult struct {
 	input       PlanInput
 	waitReasons map[string]string
 }
@@ -47,7 +47,7 @@ func (c *Controller) Explain(name, leader string) (e Explanation, found bool) {
 	e = Explanation{
 		Job: name, NumberParallelJob: configured.Configuration.NumberParallelJob,
 		DependsOn:           append([]string{}, configured.Configuration.DependsOn...),
-		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.Problems...),
+		UnreadyDependencies: []string{}, Runs: []ExplainedRun{}, Problems: append([]string{}, configured.ConfigWarnings...),
 		Leader: leader,
 	}
 	for _, function := range c.ResolveDependencies(configured.Namespace, e.DependsOn) {

@@ -50,15 +50,15 @@ type ImageBackoff struct {
 
 // Plan lists the actions of one reconcile pass.
 type Plan struct {
-	ToBegin         []Run              // mark as begun in the queue, then start
-	ToStart         []Run              // begun in the queue but unknown to the orchestrator: start (again)
-	ToMarkEnded     []orchestrator.Run // ended in the orchestrator
-	ToMarkCancelled []Run              // cancelled and no longer running
-	ToRequeue       []Run              // image unavailable: release their slots
-	ToRemove        []string           // stop and remove from the orchestrator
-	FunctionsToWake []string           // functions that runs depend on
-	WaitReasons     map[string]string  // why each queued run does not begin, by run name
-	ReplanAt        time.Time          // when to plan again even without an event; zero for never
+	ToMarkBegunAndStart []Run              // queued runs that may start now
+	ToRetryStart        []Run              // begun in the queue, but unknown to the orchestrator
+	ToMarkEnded         []orchestrator.Run // ended in the orchestrator
+	ToMarkCancelled     []Run              // cancelled and no longer running
+	ToRequeue           []Run              // image unavailable: release their slots
+	ToRemove            []string           // stop and remove from the orchestrator
+	FunctionsToWake     []string           // functions that runs depend on
+	WaitReasons         map[string]string  // why each queued run does not begin, by run name
+	ReplanAt            time.Time          // when to plan again even without an event; zero for never
 
 	blockedBy map[string]string // by job: what its first queued run is waiting for
 }
@@ -76,7 +76,7 @@ func NewPlan(in PlanInput) Plan {
 		}
 		slotsUsed[run.Job]++
 		observed, exists := in.ObservedRuns[run.Name]
-		if !exists || !observed.Phase.Ended() && !observed.ImageUnavailable {
+		if !exists || !observed.Phase.IsTerminal() && !observed.ImageUnavailable {
 			imagesInUse[in.imageOf(run)] = true
 		}
 		p.addWakes(run.Spec.DependsOn)
@@ -112,15 +112,15 @@ func (in PlanInput) imageOf(run Run) string {
 func (p *Plan) planBegunRun(in PlanInput, run Run) {
 	observed, exists := in.ObservedRuns[run.Name]
 	switch {
-	case exists && observed.Phase.Ended() && run.CancelRequested, !exists && run.CancelRequested:
+	case exists && observed.Phase.IsTerminal() && run.CancelRequested, !exists && run.CancelRequested:
 		p.ToMarkCancelled = append(p.ToMarkCancelled, run)
 	case run.CancelRequested:
 		p.ToRemove = append(p.ToRemove, run.Name)
 	case !exists && run.SpecMissing:
 		// A later response will include Spec, once the earlier runs have been read.
 	case !exists:
-		p.ToStart = append(p.ToStart, run)
-	case observed.Phase.Ended():
+		p.ToRetryStart = append(p.ToRetryStart, run)
+	case observed.Phase.IsTerminal():
 		p.ToMarkEnded = append(p.ToMarkEnded, observed)
 	case observed.ImageUnavailable:
 		p.ToRequeue = append(p.ToRequeue, run)
@@ -174,7 +174,7 @@ func (p *Plan) planQueuedRun(in PlanInput, run Run, slotsUsed map[string]int, im
 		}
 		slotsUsed[run.Job]++
 		imagesInUse[image] = true
-		p.ToBegin = append(p.ToBegin, run)
+		p.ToMarkBegunAndStart = append(p.ToMarkBegunAndStart, run)
 	}
 }
 

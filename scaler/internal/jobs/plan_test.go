@@ -13,16 +13,16 @@ import (
 
 var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
 
-// formatPlan renders a plan on one line. Each name has a prefix for its list: + ToBegin, ? ToStart, =
+// formatPlan renders a plan on one line. Each name has a prefix for its list: + ToMarkBegunAndStart, ? ToRetryStart, =
 // ToMarkEnded, ~ ToMarkCancelled, < ToRequeue, - ToRemove and ! FunctionsToWake. Waiting runs are in
 // brackets.
 func formatPlan(p Plan) string {
 	var parts []string
 	add := func(sign, name string) { parts = append(parts, sign+name) }
-	for _, run := range p.ToBegin {
+	for _, run := range p.ToMarkBegunAndStart {
 		add("+", run.Name)
 	}
-	for _, run := range p.ToStart {
+	for _, run := range p.ToRetryStart {
 		add("?", run.Name)
 	}
 	for _, run := range p.ToMarkEnded {

@@ -44,8 +44,8 @@ func (t *leaderTerm) loadSchedules(work *wire.JobWorkResponse) (readAgain bool) 
 	return len(work.GetSchedules()) > 0
 }
 
-// fireDueSchedules creates runs for the schedules that are due. The queue accepts each instant only once, so
-// repeats are safe.
+// fireDueSchedules creates runs for the schedules that are due. The queue creates at most one run for each
+// instant (a point in time that a schedule matches), so repeats are safe.
 func (t *leaderTerm) fireDueSchedules(ctx context.Context, epoch uint64) error {
 	due, missed := t.calendar.TakeDue(time.Now(), maxFiredPerPass)
 	for _, d := range missed {

@@ -3,7 +3,7 @@
 // interfaces, and all of them pass the conformance suite in orchestratortest.
 //
 // A workload is the orchestrator's object behind one function, such as a Deployment. A replica is one
-// process, container or pod of a workload. A component is one of SlimFaas's own processes. An epoch is the
+// process, container or pod of a workload. A component is one of SlimFaasTotal's own processes. An epoch is the
 // fencing token of a leading scaler; it grows with each change of leader.
 package orchestrator
 
@@ -38,20 +38,20 @@ type Maintainer interface {
 
 // Diagnoser is an Orchestrator that can explain why a workload was not recognized as a function.
 type Diagnoser interface {
-	// WhyNoFunction returns a human-readable reason, or "" if none is known.
-	WhyNoFunction(name string) string
+	// ExplainMissingFunction returns a human-readable reason, or "" if none is known.
+	ExplainMissingFunction(name string) string
 }
 
 // Sink receives what Watch sees, from one goroutine at a time. None of its methods may block.
 type Sink interface {
 	// Reset replaces the sink's state with a full snapshot. Anything that is not listed does not exist.
 	Reset(workloads []Workload, components []Component)
-	// Workload delivers the complete new state of one workload.
-	Workload(Workload)
-	// Deleted reports that the workload with the given Key was deleted.
-	Deleted(key string)
-	// Component delivers the new state of one of SlimFaas's own processes.
-	Component(Component)
+	// WorkloadChanged delivers the complete new state of one workload.
+	WorkloadChanged(Workload)
+	// WorkloadDeleted reports that the workload with the given Key was deleted.
+	WorkloadDeleted(key string)
+	// ComponentChanged delivers the new state of one of SlimFaasTotal's own processes.
+	ComponentChanged(Component)
 	// WatchLost reports that the watch broke. The sink's state is stale until the next Reset.
 	WatchLost(err error)
 }
@@ -68,35 +68,36 @@ type Workload struct {
 	Kind              string // Deployment or StatefulSet, as /status-function shows it
 	Annotations       map[string]string
 	CreatedAt         time.Time // creation time of the object; zero if unknown
-	Wanted            int       // desired replica count
+	DesiredReplicas   int       // desired replica count
 	Revision          Revision
 	TemplateHash      string // changes with the pod template; empty if the driver has none
 	ExternallyManaged bool   // never scaled, because something else owns its replica count
 	ManagedBy         string // describes that owner; empty if the function is redirected to a developer's debugUrl
-	// Autoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at AutoscalerMin
-	// or above and is inactive at 0, so SlimFaas scales such a workload only to and from 0.
-	Autoscaler    string
-	AutoscalerMin int
+	// ExternalAutoscaler names an external autoscaler, or is empty. That autoscaler keeps the count at
+	// AutoscalerMinReplicas or above and is inactive at 0, so SlimFaasTotal scales such a workload only to
+	// and from 0.
+	ExternalAutoscaler    string
+	AutoscalerMinReplicas int
 	// NoScaleDownReason is the reason why the replica count must never be lowered, or empty if it may be. The
 	// driver refuses such requests.
 	NoScaleDownReason string
-	// StoppedByUser means that the workload was stopped outside SlimFaas. It stays down until a call, a wake
+	// StoppedByUser means that the workload was stopped outside SlimFaasTotal. It stays down until a call, a wake
 	// or its user starts it.
 	StoppedByUser bool
-	// Finished means that the workload ran to completion. It counts as ready for its dependents and is never
+	// RanToCompletion means that the workload ran to completion. It counts as ready for its dependents and is never
 	// started.
-	Finished bool
+	RanToCompletion bool
 	// StartTimeout is how long replicas may take to become ready before the start counts as failed; 0 if
 	// unspecified.
 	StartTimeout time.Duration
-	// Problems explain why the workload cannot run as a function, each with a fix. A workload with problems
+	// SetupErrors explain why the workload cannot run as a function, each with a fix. A workload that has any
 	// is not scaled.
-	Problems []string
+	SetupErrors []string
 	// ReplicaCreateError explains why the orchestrator refuses to create replicas and how to fix that; empty if no
 	// refusal is known.
 	ReplicaCreateError string
-	// Notes are human-readable warnings of one sentence each.
-	Notes []string
+	// DriverWarnings are the driver's warnings for users, of one sentence each.
+	DriverWarnings []string
 
 	Replicas []Replica
 }
@@ -106,26 +107,26 @@ type Phase int
 
 // Replica phases. Calls are never routed to the zero value.
 const (
-	Gone     Phase = iota // terminating or failed permanently
-	Pending               // no address yet, or waiting to be restarted
-	Starting              // has an address, but has not been ready since it started
-	NotReady              // was ready, but is not now
+	TerminatingOrFailed Phase = iota // terminating, or failed permanently; still listed
+	Pending                          // no address yet, or waiting to be restarted
+	Starting                         // has an address, but has not been ready since it started
+	NotReady                         // was ready, but is not now
 	Ready
 )
 
 // Replica is one process, container or pod of a workload.
 type Replica struct {
-	Name     string
-	Instance string // changes when a replica of the same name restarts
-	Host     string // address without port; empty before it is assigned and after termination
-	// SharedAddress means that Host does not identify the replica as a caller, as for a pod on the host
+	Name          string
+	IncarnationID string // changes when a replica of the same name restarts
+	Host          string // address without port; empty before it is assigned and after termination
+	// HasSharedAddress means that Host does not identify the replica as a caller, as for a pod on the host
 	// network.
-	SharedAddress bool
-	Ports         []uint32
+	HasSharedAddress bool
+	Ports            []uint32
 	// PortReason describes how Ports[0], which receives the calls, was chosen; empty if there was no choice.
-	PortReason string
-	Phase      Phase
-	Detail     string // human-readable reason why it is not ready
+	PortReason     string
+	Phase          Phase
+	NotReadyReason string // for users; empty if there is none
 	// ReadinessProbe is a probe that an edge may run to detect readiness before the orchestrator does. It is nil if
 	// an edge cannot reproduce the readiness check (exec, gRPC, a readiness gate) and must wait for the
 	// orchestrator.
@@ -137,7 +138,7 @@ type Replica struct {
 	// not help.
 	Unschedulable bool
 	// Worker is set for a replica that is a worker: a process that opens a connection to an edge (the
-	// SlimFaas proxy) and receives calls over it. No orchestrator runs it, and it has no address.
+	// SlimFaasTotal proxy) and receives calls over it. No orchestrator runs it, and it has no address.
 	Worker *Worker
 }
 
@@ -147,7 +148,7 @@ type Worker struct {
 	Session     uint64 // the edge's session with the queue, under which the worker is registered
 }
 
-// Component is one of SlimFaas's own processes, such as edge-0, queue-1 or scaler-0.
+// Component is one of SlimFaasTotal's own processes, such as edge-0, queue-1 or scaler-0.
 type Component struct {
 	Name  string
 	Alive bool
@@ -171,8 +172,8 @@ type ScaleRequest struct {
 
 // ScaleResult is a workload's desired replica count and revision after a request.
 type ScaleResult struct {
-	Wanted   int
-	Revision Revision
+	DesiredReplicas int
+	Revision        Revision
 }
 
 // ConflictError is the error for a request whose revision is out of date. It carries the workload's current state.
@@ -183,7 +184,7 @@ type ConflictError struct {
 
 func (c *ConflictError) Error() string {
 	return fmt.Sprintf("%s was changed by another: it has %d replicas at revision %s",
-		c.Function, c.Current.Wanted, c.Current.Revision)
+		c.Function, c.Current.DesiredReplicas, c.Current.Revision)
 }
 
 // Errors that callers test for with errors.Is.

@@ -17,31 +17,31 @@ type Runner interface {
 	// StartRun starts a run. If a run of that name exists, StartRun succeeds and changes nothing. It fails
 	// with ErrStaleEpoch, ErrNotFound (no such job), ErrUnreachable or ErrRefused (retrying would not help).
 	StartRun(ctx context.Context, request RunRequest) error
-	// DropRun stops a run if it is still running, and deletes it. Dropping an unknown run succeeds. epoch is
-	// the fencing token of the requesting leader.
-	DropRun(ctx context.Context, name string, epoch uint64) error
-	// Output copies the last lines of a run's output to w. With follow, it keeps streaming new output.
-	Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
+	// DeleteRun stops a run if it is still running, and deletes it. Deleting an unknown run succeeds. epoch
+	// is the fencing token of the requesting leader.
+	DeleteRun(ctx context.Context, name string, epoch uint64) error
+	// CopyRunOutput copies the last lines of a run's output to w. With follow, it keeps streaming new output.
+	CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error
 }
 
 // OutputReader is implemented by orchestrators that keep the output of replicas. It is safe for concurrent
 // use.
 type OutputReader interface {
-	// ReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
+	// CopyReplicaOutput copies the last lines of a replica's output to w. With follow, it keeps streaming until
 	// the replica is removed. An empty replica selects the function's newest one, running or not. It fails
 	// with ErrNotFound (no output is left), ErrUnreachable or ErrRefused.
-	ReplicaOutput(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error
+	CopyReplicaOutput(ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool) error
 }
 
 // RunSink receives what WatchRuns sees, from one goroutine at a time. None of its methods may block.
 type RunSink interface {
 	// ResetRuns replaces the sink's state with a full snapshot. Anything that is not listed does not exist.
 	ResetRuns(jobs []Job, runs []Run)
-	// Job delivers the complete new configuration of one job, and JobDeleted reports its deletion.
-	Job(Job)
+	// JobChanged delivers the complete new configuration of one job, and JobDeleted reports its deletion.
+	JobChanged(Job)
 	JobDeleted(name string)
-	// Run delivers the complete new state of one run, and RunDeleted reports its deletion.
-	Run(Run)
+	// RunChanged delivers the complete new state of one run, and RunDeleted reports its deletion.
+	RunChanged(Run)
 	RunDeleted(name string)
 	// RunWatchLost reports that the watch broke. The sink's state is stale until the next ResetRuns. If err
 	// is a *JobsUnavailableError, ResetRuns is not called again until the setup is fixed.
@@ -57,10 +57,10 @@ func (r *JobsUnavailableError) Error() string { return r.Remedy }
 
 // Job is one job that the orchestrator can run.
 type Job struct {
-	Name          string // lower case
-	Namespace     string
-	Configuration job.Configuration // with defaults filled in
-	Problems      []string          // configuration errors; the job still runs, without the affected settings
+	Name           string // lower case
+	Namespace      string
+	Configuration  job.Configuration // with defaults filled in
+	ConfigWarnings []string          // invalid settings; the job still runs without them
 }
 
 // RunRequest asks for a run.
@@ -68,7 +68,7 @@ type RunRequest struct {
 	Name  string // of the run, see job.RunName
 	Job   string
 	ID    string // the ID that the queue gave the run; drivers store it in a label
-	Run   job.Run
+	Spec  job.Run
 	Epoch uint64 // fencing token of the requesting leader; refused if lower than one seen before
 }
 
@@ -84,8 +84,8 @@ const (
 	RunFailed                    // terminal
 )
 
-// Ended reports whether p is a terminal phase.
-func (p RunPhase) Ended() bool { return p >= RunSucceeded }
+// IsTerminal reports whether p is a terminal phase.
+func (p RunPhase) IsTerminal() bool { return p >= RunSucceeded }
 
 // Run is the orchestrator's state of one run.
 type Run struct {

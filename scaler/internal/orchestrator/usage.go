@@ -8,23 +8,23 @@ type Meter interface {
 	Usage(ctx context.Context) (Usage, error)
 }
 
-// Usage is one measurement of the memory and CPU used by functions and by SlimFaas itself.
+// Usage is one measurement of the memory and CPU used by functions and by SlimFaasTotal itself.
 type Usage struct {
 	// PerReplica holds the average usage of one ready replica, by workload Key. Workloads without data are
 	// omitted.
 	PerReplica map[string]Resources
-	// SlimFaas is the total usage of SlimFaas's own programs, or the zero value if unknown.
-	SlimFaas Resources
+	// SlimFaasTotal is the total usage of SlimFaasTotal's own programs, or the zero value if unknown.
+	SlimFaasTotal Resources
 }
 
 // Resources is an amount of memory and CPU.
 type Resources struct {
-	MemoryBytes int64 // in bytes
+	MemoryBytes int64
 	// Cores is the mean CPU usage since the previous measurement. It is negative if unknown, as in the first
 	// measurement.
 	Cores float64
-	// FromRequests means that the amounts are Kubernetes resource requests rather than measured usage.
-	FromRequests bool
-	// KeepsMemoryAsleep means that sleeping frees no memory, because the replica is paused rather than stopped.
-	KeepsMemoryAsleep bool
+	// FromResourceRequests means that the amounts are Kubernetes resource requests rather than measured usage.
+	FromResourceRequests bool
+	// RetainsMemoryWhileAsleep means that sleeping frees no memory, because the replica is paused rather than stopped.
+	RetainsMemoryWhileAsleep bool
 }

@@ -46,12 +46,13 @@ func New(scalerName, apiAddress string) *Publisher {
 	return &Publisher{scalerName: scalerName, apiAddress: apiAddress}
 }
 
-// BeginTerm starts an empty table for a new epoch.
+// BeginTerm starts an empty table when this scaler becomes the leader. epoch is the number of that term of
+// leadership.
 func (p *Publisher) BeginTerm(epoch uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.leading, p.epoch, p.seq = true, epoch, 0
-	// An opaque table stores records without decoding their specifications.
+	// The scaler only serves the records, so the table need not decode their specifications.
 	p.table, p.records, p.deletedAt = table.NewWithoutSpecs(), map[string]*wire.FunctionRecord{}, map[string]time.Time{}
 	p.table.MarkSynced() // this table is the source of truth
 }

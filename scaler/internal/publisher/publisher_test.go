@@ -21,7 +21,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 	neverDraining := func(string, string) bool { return false }
 	replica := func(phase orchestrator.Phase) orchestrator.Replica {
 		return orchestrator.Replica{
-			Name: "r", Instance: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase,
+			Name: "r", IncarnationID: "1", Host: "10.0.0.1", Ports: []uint32{80, 81}, Phase: phase,
 			ReadinessProbe: &function.Health{},
 		}
 	}
@@ -96,7 +96,7 @@ func TestRecordConvertsReplicas(t *testing.T) {
 			},
 		},
 		"a terminated replica is never draining": {
-			replica: replica(orchestrator.Gone), draining: func(string, string) bool { return true },
+			replica: replica(orchestrator.TerminatingOrFailed), draining: func(string, string) bool { return true },
 			want: &wire.Replica{
 				State: wire.ReplicaState_REPLICA_STATE_GONE, Ports: []uint32{80, 81},
 				Probe: &wire.Probe{Kind: wire.ProbeKind_PROBE_KIND_TCP},

@@ -20,8 +20,10 @@ func BuildRecord(
 	) bool,
 ) *wire.FunctionRecord {
 	record := &wire.FunctionRecord{
+		// In the record, Wanted is the requested replica count, and Obstacles says why no replica accepts
+		// calls.
 		Name: f.Name, Specification: function.Encode(*f.Spec), Wanted: int32(min(requestedReplicas, 1<<20)),
-		Problems: f.Problems, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
+		Problems: f.ConfigErrors, Kind: f.Kind, Namespace: f.Namespace, Reason: reason, Obstacles: unavailableReasons,
 		Idle:                  reason == decide.ReasonIdle,
 		TrustsOtherNamespaces: f.TrustsOtherNamespaces,
 		NoScaleDown:           f.NoScaleDownReason,
@@ -46,9 +48,9 @@ func IsRoutable(r *orchestrator.Replica) bool {
 // BuildReplica converts a replica to its form in the function table.
 func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.Replica {
 	replica := &wire.Replica{
-		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.Detail, Instance: r.Instance,
+		Name: r.Name, Host: r.Host, Ports: orderPorts(spec, r.Ports), Detail: r.NotReadyReason, Instance: r.IncarnationID,
 		WasReady:      r.WasReady,
-		SharedAddress: r.SharedAddress,
+		SharedAddress: r.HasSharedAddress,
 	}
 	if w := r.Worker; w != nil {
 		replica.Worker = &wire.WorkerPlace{Edge: w.EdgeAddress, Session: w.Session}
@@ -61,7 +63,7 @@ func BuildReplica(spec *function.Specification, r *orchestrator.Replica) *wire.R
 		replica.State = wire.ReplicaState_REPLICA_STATE_STARTING
 	case orchestrator.Pending:
 		replica.State = wire.ReplicaState_REPLICA_STATE_PENDING
-	case orchestrator.Gone:
+	case orchestrator.TerminatingOrFailed:
 		replica.State = wire.ReplicaState_REPLICA_STATE_GONE
 	default:
 		replica.State = wire.ReplicaState_REPLICA_STATE_GONE

@@ -56,9 +56,9 @@ func (l *LogService) Read(
 	err := orchestrator.ErrNotFound
 	switch {
 	case msg.GetFunction() == "" && l.jobRunner != nil:
-		err = l.jobRunner.Output(ctx, out, msg.GetRun(), tailLines, msg.GetFollow())
+		err = l.jobRunner.CopyRunOutput(ctx, out, msg.GetRun(), tailLines, msg.GetFollow())
 	case msg.GetFunction() != "" && l.replicaLogs != nil:
-		err = l.replicaLogs.ReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), tailLines, msg.GetFollow())
+		err = l.replicaLogs.CopyReplicaOutput(ctx, out, msg.GetFunction(), msg.GetReplica(), tailLines, msg.GetFollow())
 	}
 	switch {
 	case err == nil:

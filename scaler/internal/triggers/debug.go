@@ -39,10 +39,10 @@ func (t *Triggers) Evaluate(ctx context.Context, function string, request *wire.
 
 // storesFor returns the sample stores of one function, or of all if function is empty. source names an
 // external metrics source, or is empty for the function's own replicas.
-func (t *Triggers) storesFor(function, source string) queryable {
+func (t *Triggers) storesFor(function, source string) storeSet {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var stores queryable
+	var stores storeSet
 	for _, name := range slices.Sorted(maps.Keys(t.functions)) { // a fixed lock order prevents deadlocks
 		if s := t.functions[name].snapshot.stores[source]; s != nil && (function == "" || function == name) {
 			stores = append(stores, s)
@@ -52,7 +52,7 @@ func (t *Triggers) storesFor(function, source string) queryable {
 }
 
 // newestSampleTime returns the time of the newest sample, or zero if there is none.
-func (q queryable) newestSampleTime() time.Time {
+func (q storeSet) newestSampleTime() time.Time {
 	defer q.lock()()
 	var newestUnixMs int64
 	for _, s := range q {
@@ -77,7 +77,7 @@ type StoreStats struct {
 // StoreStats counts the samples stored for all triggers.
 func (t *Triggers) StoreStats() StoreStats {
 	t.mu.Lock()
-	var stores queryable
+	var stores storeSet
 	names := map[string]bool{}
 	for _, f := range t.functions {
 		stores = slices.AppendSeq(stores, maps.Values(f.snapshot.stores))

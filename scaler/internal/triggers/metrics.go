@@ -242,9 +242,9 @@ func (j *scrapeJob) addBuiltinSamples(
 	add("slimfaas_function_queue_in_flight_items", float64(builtin.RunningCalls))
 	add("slimfaas_function_queue_retry_pending_items", float64(builtin.DelayedCalls))
 	add("slimfaas_function_calls_total", float64(builtin.SyncCallsStarted), "kind", "sync")
-	add("slimfaas_function_calls_total", float64(builtin.DeliveriesStarted), "kind", "async")
+	add("slimfaas_function_calls_total", float64(builtin.AsyncAndEventCallsStarted), "kind", "async")
 	add("slimfaas_function_call_seconds_total", builtin.SyncCallSeconds, "kind", "sync")
-	add("slimfaas_function_call_seconds_total", builtin.DeliverySeconds, "kind", "async")
+	add("slimfaas_function_call_seconds_total", builtin.AsyncAndEventCallSeconds, "kind", "async")
 	if j.store.add("", now, retention, samples) != nil {
 		return // the store is full, which the scrapes will report
 	}
@@ -280,7 +280,7 @@ func (m *functionMetrics) evaluateTriggers(
 			continue
 		}
 		job := m.jobs[trigger.Source]
-		value, err := trigger.query.evaluate(ctx, queryable{job.store}, interval, now)
+		value, err := trigger.query.evaluate(ctx, storeSet{job.store}, interval, now)
 		readings[i].Value, readings[i].IncompleteReason = value, job.incompleteReason(now, trigger.query,
 			trigger.Source != "")
 		switch {

@@ -150,7 +150,7 @@ var errQueryTimeout = fmt.Errorf("the query takes longer than %s: use a shorter 
 
 // evaluate returns the query's value at now.
 func (q *query) evaluate(
-	ctx context.Context, stores queryable, interval time.Duration, now time.Time,
+	ctx context.Context, stores storeSet, interval time.Duration, now time.Time,
 ) (float64, error) {
 	defer stores.lock()()
 	instantQuery, err := engine.NewInstantQuery(ctx, stores,

@@ -41,7 +41,7 @@ func parseNumber(t *testing.T, text string) float64 {
 		t.Fatal(err)
 	}
 	q := &query{text: expr.String()}
-	value, err := q.evaluate(t.Context(), queryable{newNonEmptyStore()}, time.Second, time.Unix(0, 0))
+	value, err := q.evaluate(t.Context(), storeSet{newNonEmptyStore()}, time.Second, time.Unix(0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestVanishedSeriesIsStale(t *testing.T) {
 		}
 	}
 	sum := func(second int64) float64 {
-		got, err := (&query{text: "sum(jobs_open)"}).evaluate(t.Context(), queryable{s}, time.Minute, time.Unix(second, 0))
+		got, err := (&query{text: "sum(jobs_open)"}).evaluate(t.Context(), storeSet{s}, time.Minute, time.Unix(second, 0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -141,7 +141,7 @@ func TestQueriesMatchSlimFaasDotNet(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			value, err := q.evaluate(t.Context(), queryable{storeOf(t, tt.series...)}, 10*time.Second,
+			value, err := q.evaluate(t.Context(), storeSet{storeOf(t, tt.series...)}, 10*time.Second,
 				time.Unix(tt.evalSecond, 0))
 			if errors.Is(err, errNoData) {
 				value = math.NaN()
@@ -191,7 +191,7 @@ func TestExpensiveQueryIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = q.evaluate(t.Context(), queryable{s}, time.Second, time.Unix(360, 0))
+	_, err = q.evaluate(t.Context(), storeSet{s}, time.Second, time.Unix(360, 0))
 	if err == nil || !strings.Contains(err.Error(), "shorter range") {
 		t.Errorf("%v", err)
 	}

@@ -81,7 +81,7 @@ func scrape(ctx context.Context, client *http.Client, target endpoint, neededSer
 	if err != nil {
 		return nil, redactURL(err)
 	}
-	defer response.Body.Close() // the body has been read
+	defer response.Body.Close()
 	switch {
 	case response.StatusCode >= 300 && response.StatusCode < 400:
 		return nil, newScrapeError("http_status",

@@ -146,10 +146,10 @@ func (s *store) dropSeries(cutoff time.Time, keep func(targetName string) bool) 
 
 func (s *store) clear() { s.dropSeries(time.Time{}, func(string) bool { return false }) }
 
-// queryable exposes a set of stores to the PromQL engine.
-type queryable []*store
+// storeSet exposes a set of stores to the PromQL engine.
+type storeSet []*store
 
-func (q queryable) lock() (unlock func()) {
+func (q storeSet) lock() (unlock func()) {
 	for _, s := range q {
 		s.mu.RLock()
 	}
@@ -161,13 +161,13 @@ func (q queryable) lock() (unlock func()) {
 }
 
 // Querier implements storage.Queryable.
-func (q queryable) Querier(minUnixMs, maxUnixMs int64) (storage.Querier, error) {
+func (q storeSet) Querier(minUnixMs, maxUnixMs int64) (storage.Querier, error) {
 	return &querier{stores: q, minUnixMs: minUnixMs, maxUnixMs: maxUnixMs}, nil
 }
 
 // querier implements storage.Querier for one query.
 type querier struct {
-	stores               queryable
+	stores               storeSet
 	minUnixMs, maxUnixMs int64
 	samplesRead          int
 }

@@ -42,9 +42,9 @@ const (
 
 // BuiltinMetrics holds the metrics of a function that need no scrape.
 type BuiltinMetrics struct {
-	QueuedCalls, RunningCalls, DelayedCalls uint64 // async calls: due, in progress, and waiting for a retry
-	SyncCallsStarted, DeliveriesStarted     uint64 // cumulative; a delivery is an async attempt or event call
-	SyncCallSeconds, DeliverySeconds        float64
+	QueuedCalls, RunningCalls, DelayedCalls     uint64 // async calls: due, in progress, and waiting for a retry
+	SyncCallsStarted, AsyncAndEventCallsStarted uint64 // cumulative, like the call seconds
+	SyncCallSeconds, AsyncAndEventCallSeconds   float64
 }
 
 // Options configures Triggers. All fields are required except ReplicasAreLocal.
@@ -99,7 +99,7 @@ func (t *Triggers) Run(ctx context.Context) {
 	ticker := time.NewTicker(tickInterval)
 	defer ticker.Stop()
 	workloadsChanged := notify.NewSignal()
-	t.Workloads.Notify(workloadsChanged)
+	t.Workloads.NotifyOnChange(workloadsChanged)
 	defer t.Workloads.StopNotify(workloadsChanged)
 	var refreshes sync.WaitGroup
 	defer func() {
@@ -190,10 +190,10 @@ func (t *Triggers) applyWorkloads(workloads *workload.Snapshot) (obsolete []*fun
 // needsTriggers reports whether a function's triggers must be evaluated.
 func needsTriggers(f *workload.Function) bool {
 	s := f.Spec.Scale
-	if s == nil || len(s.Triggers) == 0 || len(f.Problems) > 0 || f.ExternallyManaged || f.Autoscaler != "" {
+	if s == nil || len(s.Triggers) == 0 || len(f.ConfigErrors) > 0 || f.ExternallyManaged || f.ExternalAutoscaler != "" {
 		return false
 	}
-	return f.Wanted > 0 || s.ScaleFromZero
+	return f.DesiredReplicas > 0 || s.ScaleFromZero
 }
 
 func scrapeInterval(s *function.Scale) time.Duration {

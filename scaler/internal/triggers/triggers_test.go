@@ -54,7 +54,8 @@ func newFixture(t *testing.T, replicasAreLocal bool) *fixture {
 // setFunction adds or replaces a function with the given SlimFaas/Scale annotation and one replica at each
 // address.
 func (f *fixture) setFunction(name, scaleAnnotation string, requestedReplicas int, replicas ...string) {
-	wl := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment", Wanted: requestedReplicas,
+	wl := orchestrator.Workload{Key: name, Name: name, Namespace: "d", Kind: "Deployment",
+		DesiredReplicas: requestedReplicas,
 		Annotations: map[string]string{
 			"SlimFaas/Function": "true", "SlimFaas/Scale": scaleAnnotation, "prometheus.io/scrape": "true",
 			"prometheus.io/port": "9090",
@@ -72,7 +73,7 @@ func (f *fixture) setFunction(name, scaleAnnotation string, requestedReplicas in
 			Name: fmt.Sprintf("%s-%d", name, i), Host: host, Ports: []uint32{uint32(number)}, Phase: orchestrator.Ready,
 		})
 	}
-	f.workloads.Workload(wl)
+	f.workloads.WorkloadChanged(wl)
 }
 
 // waitForReading waits until the reading of a function's first trigger satisfies cond. It checks only when
@@ -261,7 +262,7 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 	})
 	var goodHistory scale.History
 	if d := goodHistory.Decide(scale.Input{
-		Now: time.Now(), Scale: fx.workloads.Snapshot().Functions["good"].Spec.Scale, CurrentReplicas: 1,
+		Now: time.Now(), Rules: fx.workloads.Snapshot().Functions["good"].Spec.Scale, CurrentReplicas: 1,
 		Triggers: []scale.TriggerReading{goodReading},
 	}); d.Replicas != 2 {
 		t.Errorf("the good function gets %d replicas, want 2: %+v", d.Replicas, d)
@@ -273,7 +274,7 @@ func TestBadMetricsAffectOnlyTheirFunction(t *testing.T) {
 		var history scale.History
 		rules := fx.workloads.Snapshot().Functions[names[caseName]].Spec.Scale
 		if d := history.Decide(scale.Input{
-			Now: time.Now(), Scale: rules, CurrentReplicas: 7, Triggers: []scale.TriggerReading{r},
+			Now: time.Now(), Rules: rules, CurrentReplicas: 7, Triggers: []scale.TriggerReading{r},
 		}); d.Replicas != 7 {
 			t.Errorf("%s: 7 replicas become %d: %+v", caseName, d.Replicas, r)
 		}

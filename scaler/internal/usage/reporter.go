@@ -29,7 +29,7 @@ type deltaReporter struct {
 type functionState struct {
 	workload         *workload.Function
 	reportedReplicas *wire.StatsLevel
-	wokenAt          time.Time // zero unless a cold start is in progress
+	coldStartBeganAt time.Time // zero unless a cold start is in progress
 	changedAt        time.Time
 	samples          usageSamples
 }
@@ -51,12 +51,12 @@ func (r *deltaReporter) reportChanges(now time.Time) int {
 		r.reportTermStart(now, functions)
 	}
 	for name, current := range functions {
-		if !current.Finished {
+		if !current.RanToCompletion {
 			r.reportFunction(now, name, current)
 		}
 	}
 	for name, f := range r.functions {
-		if current := functions[name]; current == nil || current.Finished {
+		if current := functions[name]; current == nil || current.RanToCompletion {
 			r.reportSamples(now, name, &f.samples)
 			r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Gone{Gone: true}})
 			delete(r.functions, name)
@@ -71,7 +71,7 @@ func (r *deltaReporter) reportTermStart(now time.Time, functions map[string]*wor
 	r.functions = make(map[string]*functionState, len(functions))
 	termStart := &wire.StatsBeginning{}
 	for name, current := range functions {
-		if !current.Finished {
+		if !current.RanToCompletion {
 			termStart.Functions = append(termStart.Functions, crc32.ChecksumIEEE([]byte(name)))
 		}
 	}
@@ -86,25 +86,25 @@ func (r *deltaReporter) reportFunction(now time.Time, name string, current *work
 		r.functions[name] = f
 	case f.workload == current:
 		return
-	case current.Wanted == 0:
-		f.wokenAt = time.Time{}
+	case current.DesiredReplicas == 0:
+		f.coldStartBeganAt = time.Time{}
 	case !current.ScaledFromZeroAt.Equal(f.workload.ScaledFromZeroAt):
-		f.wokenAt = current.ScaledFromZeroAt
+		f.coldStartBeganAt = current.ScaledFromZeroAt
 	}
 	f.workload, f.changedAt = current, now
 	// A StatsLevel is a function's requested replica count, with the count that it has when it is awake.
 	replicas := &wire.StatsLevel{
-		Replicas: uint32(current.Wanted), Namespace: current.Namespace,
+		Replicas: uint32(current.DesiredReplicas), Namespace: current.Namespace,
 		ReplicasAtStart: uint32(max(1, current.Spec.ReplicasAtStart, current.Spec.ReplicasMin)),
 	}
 	if !proto.Equal(replicas, f.reportedReplicas) {
 		f.reportedReplicas, r.replicasChanged = replicas, true
 		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_Level{Level: replicas}})
 	}
-	if !f.wokenAt.IsZero() && current.ReadyReplicas() > 0 {
-		coldStartSeconds := float32(now.Sub(f.wokenAt).Seconds())
+	if !f.coldStartBeganAt.IsZero() && current.ReadyReplicas() > 0 {
+		coldStartSeconds := float32(now.Sub(f.coldStartBeganAt).Seconds())
 		r.emit(now, &wire.StatsEntry{Function: name, What: &wire.StatsEntry_WakeSeconds{WakeSeconds: coldStartSeconds}})
-		f.wokenAt = time.Time{}
+		f.coldStartBeganAt = time.Time{}
 	}
 }
 
@@ -120,17 +120,16 @@ func (r *deltaReporter) recordUsage(now time.Time, measurement orchestrator.Usag
 			continue
 		}
 		load := loads[name]
-		// Requested marks values taken from the pod's resource requests instead of measured. Negative Cores
-		// means unknown.
-		if !resources.FromRequests &&
+		// Values taken from a pod's resource requests do not depend on its load. Negative Cores means
+		// unknown.
+		if !resources.FromResourceRequests &&
 			(load.HasOpenCalls() || load.LastActiveAt.After(r.measuredAt) || f.changedAt.After(r.measuredAt)) {
 			resources.Cores = -1
 		}
 		f.samples.add(resources)
 	}
-	// Own is the usage of SlimFaas' own programs.
-	if measurement.SlimFaas != (orchestrator.Resources{}) {
-		r.systemSamples.add(measurement.SlimFaas)
+	if measurement.SlimFaasTotal != (orchestrator.Resources{}) {
+		r.systemSamples.add(measurement.SlimFaasTotal)
 	}
 	r.measuredAt = now
 }
@@ -168,7 +167,7 @@ type usageSamples struct {
 }
 
 func (s *usageSamples) add(resources orchestrator.Resources) {
-	if resources.FromRequests {
+	if resources.FromResourceRequests {
 		if resources == s.lastSample {
 			return
 		}
@@ -189,8 +188,8 @@ func (s *usageSamples) takeMeans() *wire.StatsUse {
 		return nil
 	}
 	return &wire.StatsUse{
-		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.lastSample.FromRequests,
-		KeepsMemory: s.lastSample.KeepsMemoryAsleep,
+		Bytes: s.bytes.takeMean(), Microcores: s.microcores.takeMean(), Requested: s.lastSample.FromResourceRequests,
+		KeepsMemory: s.lastSample.RetainsMemoryWhileAsleep,
 	}
 }
 

@@ -37,7 +37,9 @@ func TestOnlyChangesAreReported(t *testing.T) {
 	}
 	setReplicas := func(requested int, replicas ...orchestrator.Replica) func() {
 		return func() {
-			workloads.Workload(orchestrator.Workload{Key: "key", Name: "f", Wanted: requested, Replicas: replicas})
+			workloads.WorkloadChanged(orchestrator.Workload{
+				Key: "key", Name: "f", DesiredReplicas: requested, Replicas: replicas,
+			})
 		}
 	}
 	measure := func(resources orchestrator.Resources, openCalls int) func() {
@@ -60,11 +62,12 @@ func TestOnlyChangesAreReported(t *testing.T) {
 		{"an idle replica", measure(orchestrator.Resources{MemoryBytes: 400, Cores: 0.25}, 0), "uses 300 and 250000"},
 		{"still idle", measure(orchestrator.Resources{MemoryBytes: 500, Cores: 0.5}, 0), ""},
 		{"sleep", setReplicas(0), "0 replicas, uses 500 and 500000"},
-		{"a resource request", measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromRequests: true}, 1),
+		{"a resource request", measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromResourceRequests: true}, 1),
 			"uses 7 and 1000000"},
-		{"the same resource request", measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromRequests: true}, 0), ""},
+		{"the same resource request",
+			measure(orchestrator.Resources{MemoryBytes: 7, Cores: 1, FromResourceRequests: true}, 0), ""},
 		{"the queue has lost everything", reporter.reset, "Begins, 0 replicas"},
-		{"the function is deleted", func() { workloads.Deleted("key") }, "Gone"},
+		{"the function is deleted", func() { workloads.WorkloadDeleted("key") }, "Gone"},
 		{"the term ends", func() { reporter.finishReport(now, true) }, "Ends"},
 	} {
 		now, emitted = now.Add(3*time.Second), nil

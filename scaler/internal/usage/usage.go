@@ -16,20 +16,20 @@ import (
 )
 
 const (
-	// A change of the workloads starts a burst of measurements: after measureDelay, usage is measured every
-	// burstInterval for burstDuration. Otherwise it is measured every steadyInterval.
-	measureDelay   = 2 * time.Second
-	burstInterval  = 5 * time.Second
-	burstDuration  = time.Minute
-	steadyInterval = 5 * time.Minute
-	measureTimeout = 30 * time.Second
+	// A change of the workloads starts a burst of measurements: after firstMeasurementDelay, usage is
+	// measured every burstInterval for burstDuration. Otherwise it is measured every steadyInterval.
+	firstMeasurementDelay = 2 * time.Second
+	burstInterval         = 5 * time.Second
+	burstDuration         = time.Minute
+	steadyInterval        = 5 * time.Minute
+	measureTimeout        = 30 * time.Second
 	// maxEmptyMeasurements is how many consecutive measurements without a replica end a burst early. It is 2
 	// because the CPU usage of SlimFaas' own programs is computed from the difference between two
 	// measurements.
 	maxEmptyMeasurements = 2
-	// delayPerFunction, times the number of functions, is the pause after each scan. It keeps scanning
-	// thousands of functions cheap.
-	delayPerFunction = 50 * time.Microsecond
+	// reportPausePerFunction, times the number of functions, is the pause after each call of reportChanges.
+	// That call visits every function, so the pause bounds its CPU usage when there are thousands.
+	reportPausePerFunction = 50 * time.Microsecond
 )
 
 // Options configures Run.
@@ -41,17 +41,17 @@ type Options struct {
 	Log       *slog.Logger
 }
 
-// Run watches the functions during one term of the leading scaler, until ctx ends.
+// Run reports the statistics until ctx is done. It is called each time this scaler becomes the leader.
 func Run(ctx context.Context, o Options) {
 	workloadsChanged, measureRequested := notify.NewSignal(), notify.NewSignal()
-	o.Workloads.Notify(workloadsChanged)
+	o.Workloads.NotifyOnChange(workloadsChanged)
 	defer o.Workloads.StopNotify(workloadsChanged)
 	reporter := &deltaReporter{emit: o.Outbox.Add, workloads: o.Workloads.Snapshot}
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	tasks.Go(func() {
 		o.Outbox.Run(ctx, func(now time.Time, isFinalReport bool) {
-			// Lost reports that entries may not have reached the queue, so everything is sent again.
+			// If entries may have been lost on the way to the queue, send everything again.
 			if o.Outbox.CheckAndClearLoss() {
 				reporter.reset()
 				measureRequested.Send()
@@ -66,7 +66,7 @@ func Run(ctx context.Context, o Options) {
 	for {
 		functionCount := reporter.reportChanges(time.Now())
 		measureRequested.Send()
-		notify.Sleep(ctx, time.Duration(functionCount)*delayPerFunction)
+		notify.Sleep(ctx, time.Duration(functionCount)*reportPausePerFunction)
 		select {
 		case <-workloadsChanged:
 		case <-ctx.Done():
@@ -90,7 +90,7 @@ func (o Options) measureLoop(ctx context.Context, reporter *deltaReporter, measu
 		case <-time.After(delay):
 		case <-measureRequested:
 			burstEndsAt, emptyMeasurements = time.Now().Add(burstDuration), 0
-			if !notify.Sleep(ctx, measureDelay) {
+			if !notify.Sleep(ctx, firstMeasurementDelay) {
 				return
 			}
 		}

@@ -22,7 +22,7 @@ import (
 const (
 	// maxConcurrentWakes limits the requests in flight to the orchestrator. More would not wake functions
 	// sooner, and would slow down other clients. With 64, an API server on two cores took 4 s for each of 500
-	// requests, and the Lease was lost.
+	// requests, and the leading scaler failed to renew its Kubernetes Lease.
 	maxConcurrentWakes = 8
 	// watchLagTimeout is how long the orchestrator's watch may take to show a successful wake before the
 	// request is repeated.
@@ -33,8 +33,8 @@ const (
 	// wake that is younger than this may come from a call made after the stop, so the stop does not cancel
 	// it.
 	userStopLag = 250 * time.Millisecond
-	// wakeRetention is how long wake times and refusals are kept.
-	wakeRetention = time.Minute
+	// wakeHistoryRetention is how long wake times and refusals are kept.
+	wakeHistoryRetention = time.Minute
 
 	initialBackoff = 50 * time.Millisecond
 	maxBackoff     = time.Second
@@ -44,14 +44,14 @@ const (
 type Options struct {
 	Orchestrator orchestrator.Orchestrator
 	Workloads    *workload.Set
-	// PublishHint publishes the address of one new replica.
+	// PublishHint tells edges the address of one new replica directly, ahead of the function table.
 	PublishHint func(function string, f *workload.Function, r *orchestrator.Replica)
 	// IsLeading reports whether this scaler leads, in which case its function table makes hints unnecessary.
 	IsLeading func() bool
 	Log       *slog.Logger
 }
 
-// Waker scales functions up from zero. WakeAsBackup, WakeNow and RequestWake never block.
+// Waker scales functions up from zero. WakeAsBackup, WakeNow and WakeForLeader never block.
 type Waker struct {
 	Options
 	workAvailable notify.Signal
@@ -84,9 +84,9 @@ type refusal struct {
 	at  time.Time
 }
 
-// isOverruledByStop reports whether the user stopped the function after the wake, which cancels the wake.
-func (w *pendingWake) isOverruledByStop(f *workload.Function, now time.Time) bool {
-	return w.wasAwake && !w.inFlight && f.Wanted == 0 && f.StoppedByUser &&
+// isCancelledByUserStop reports whether the user stopped the function after the wake, which cancels the wake.
+func (w *pendingWake) isCancelledByUserStop(f *workload.Function, now time.Time) bool {
+	return w.wasAwake && !w.inFlight && f.DesiredReplicas == 0 && f.StoppedByUser &&
 		now.Sub(w.expiresAt.Add(-decide.WakeTTL)) > userStopLag
 }
 
@@ -131,7 +131,7 @@ func (w *Waker) recordWakes(functions []string, headStart time.Duration) {
 	workloads := w.Workloads.Snapshot()
 	w.mu.Lock()
 	for _, name := range functions {
-		if f := workloads.Functions[name]; f != nil && len(f.Problems) == 0 && !workloads.IsPaused(f) {
+		if f := workloads.Functions[name]; f != nil && len(f.ConfigErrors) == 0 && !workloads.IsPaused(f) {
 			w.lastWakeAt[f.Name] = now
 			w.addPending(f.Name, now, headStart)
 		}
@@ -140,9 +140,9 @@ func (w *Waker) recordWakes(functions []string, headStart time.Duration) {
 	w.workAvailable.Send()
 }
 
-// RequestWake wakes a function on the leader's decision. If a wake request is already pending, the assigned scaler
-// keeps its head start.
-func (w *Waker) RequestWake(function string) {
+// WakeForLeader wakes a function because the leading scaler has decided so. If a wake from the bus is already
+// pending, the scaler that it was assigned to keeps its head start.
+func (w *Waker) WakeForLeader(function string) {
 	w.mu.Lock()
 	now := time.Now()
 	if pw := w.pending[function]; pw == nil || pw.sendAt.IsZero() {
@@ -197,7 +197,7 @@ func (w *Waker) WakeErrors() map[string]error {
 func (w *Waker) dropCancelled(workloads *workload.Snapshot, now time.Time) {
 	for name, pw := range w.pending {
 		if f := workloads.Functions[name]; f != nil &&
-			(pw.isOverruledByStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
+			(pw.isCancelledByUserStop(f, now) || workloads.IsPaused(f) && !pw.inFlight) {
 			delete(w.pending, name)
 			delete(w.lastWakeAt, name)
 		}
@@ -214,7 +214,7 @@ func (w *Waker) RequestCount() uint64 {
 // Run wakes functions until ctx is done, and then waits for the requests in flight.
 func (w *Waker) Run(ctx context.Context) error {
 	workloadsChanged := make(chan struct{}, 1)
-	w.Workloads.Notify(workloadsChanged)
+	w.Workloads.NotifyOnChange(workloadsChanged)
 	defer w.Workloads.StopNotify(workloadsChanged)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -252,8 +252,8 @@ func (w *Waker) startDueWakes(
 		}
 	}
 	w.dropCancelled(workloads, now)
-	maps.DeleteFunc(w.lastWakeAt, func(_ string, at time.Time) bool { return now.Sub(at) > wakeRetention })
-	maps.DeleteFunc(w.lastRefusal, func(_ string, r refusal) bool { return now.Sub(r.at) > wakeRetention })
+	maps.DeleteFunc(w.lastWakeAt, func(_ string, at time.Time) bool { return now.Sub(at) > wakeHistoryRetention })
+	maps.DeleteFunc(w.lastRefusal, func(_ string, r refusal) bool { return now.Sub(r.at) > wakeHistoryRetention })
 	toWake := map[string]bool{}
 	for name, pw := range w.pending {
 		if now.After(pw.expiresAt) && !pw.inFlight {
@@ -265,7 +265,7 @@ func (w *Waker) startDueWakes(
 		if f == nil {
 			continue
 		}
-		if f.Wanted > 0 {
+		if f.DesiredReplicas > 0 {
 			pw.sendAt, pw.wasAwake = time.Time{}, true
 			hints.track(name, now)
 			continue
@@ -326,11 +326,11 @@ func (w *Waker) startDueWakes(
 // sendWake sends one request to the orchestrator and records the outcome.
 func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orchestrator.Revision) {
 	startedAt := time.Now()
-	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.StartCount(f.Spec))
+	response, err := w.Orchestrator.Wake(ctx, f.Name, revision, decide.ReplicasOnWake(f.Spec))
 	var conflict *orchestrator.ConflictError
 	if errors.As(err, &conflict) {
 		response = conflict.Current
-		if response.Wanted > 0 {
+		if response.DesiredReplicas > 0 {
 			err = nil // another scaler was faster
 		}
 	}
@@ -357,7 +357,7 @@ func (w *Waker) sendWake(ctx context.Context, f *workload.Function, revision orc
 	}
 	w.mu.Unlock()
 	if err == nil {
-		w.Log.Info("raised", "fn", f.Name, "replicas", response.Wanted, "took", now.Sub(startedAt))
+		w.Log.Info("raised", "fn", f.Name, "replicas", response.DesiredReplicas, "took", now.Sub(startedAt))
 	} else if ctx.Err() == nil {
 		w.Log.Warn("wake request failed; will retry", "fn", f.Name, "err", err)
 	}
@@ -378,11 +378,11 @@ func nextToStart(now time.Time, workloads *workload.Snapshot, name string) []str
 		}
 		visited[f.Name] = true
 		functions = append(functions, &decide.Function{
-			Name: f.Name, Spec: f.Spec, HasInvalidConfig: len(f.Problems) > 0, ExternallyManaged: f.ExternallyManaged,
+			Name: f.Name, Spec: f.Spec, HasInvalidConfig: len(f.ConfigErrors) > 0, ExternallyManaged: f.ExternallyManaged,
 			ManagedBy:          f.ManagedBy,
-			ExternalAutoscaler: f.Autoscaler,
-			StoppedByUser:      f.StoppedByUser, ExitedSuccessfully: f.Finished, Paused: workloads.IsPaused(f),
-			RequestedReplicas: f.Wanted, ReadyReplicas: f.ReadyReplicas(), SchedulingFailure: f.SchedulingFailure(),
+			ExternalAutoscaler: f.ExternalAutoscaler,
+			StoppedByUser:      f.StoppedByUser, ExitedSuccessfully: f.RanToCompletion, Paused: workloads.IsPaused(f),
+			RequestedReplicas: f.DesiredReplicas, ReadyReplicas: f.ReadyReplicas(), SchedulingFailure: f.SchedulingFailure(),
 		})
 		toVisit = append(toVisit, f.Spec.DependsOn...)
 	}

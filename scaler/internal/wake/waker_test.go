@@ -85,7 +85,7 @@ func (fx *fixture) expectRequests(want ...string) {
 func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
+		fx.orchestrator.AddFunction("hello", map[string]string{"SlimFaas/ReplicasAtStart": "2", "SlimFaas/ReplicasMin": "0"})
 		fx.sleep(time.Millisecond)
 		for range 20 {
 			fx.broadcastWake("hello")
@@ -98,7 +98,7 @@ func TestRepeatedWakesCauseOneRequest(t *testing.T) {
 func TestAssignedScalerWakesImmediately(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello") // the fake clock does not advance
 		fx.expectRequests("wake hello 1")
@@ -116,7 +116,7 @@ func TestWakeStormIsSharedWithoutDuplicates(t *testing.T) {
 		fx.orchestrator.WakeDelay = 50 * time.Millisecond
 		const n = 400
 		for i := range n {
-			fx.orchestrator.Add(fmt.Sprintf("storm-%d", i), nil)
+			fx.orchestrator.AddFunction(fmt.Sprintf("storm-%d", i), nil)
 		}
 		fx.sleep(time.Millisecond)
 		for i := range n {
@@ -141,12 +141,12 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 	t.Parallel()
 	for name, afterWake := range map[string]func(*wake.Waker){
 		"nobody leads":     func(*wake.Waker) {},
-		"the backup leads": func(leader *wake.Waker) { leader.RequestWake("hello") },
+		"the backup leads": func(leader *wake.Waker) { leader.WakeForLeader("hello") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			runWithFixture(t, func(fx *fixture) {
-				fx.orchestrator.Add("hello", nil)
+				fx.orchestrator.AddFunction("hello", nil)
 				fx.sleep(time.Millisecond)
 				var wantRequests []string
 				for range 2 { // and a second time after it has slept
@@ -174,7 +174,7 @@ func TestBackupWakesIfAssignedScalerIsDead(t *testing.T) {
 func TestUnknownAndMisconfiguredFunctionsAreIgnored(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
+		fx.orchestrator.AddFunction("bad", map[string]string{"SlimFaas/ReplicasMin": "x"})
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("bad", "nobody", "", strings.Repeat("x", 10_000))
 		fx.sleep(5 * time.Second)
@@ -188,10 +188,10 @@ func TestUnknownAndMisconfiguredFunctionsAreIgnored(t *testing.T) {
 func TestDependenciesFirstWithoutALeader(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
-		fx.orchestrator.Add("db", map[string]string{"SlimFaas/DependsOn": "disk"})
-		fx.orchestrator.Add("mail", nil)
-		fx.orchestrator.Add("disk", nil)
+		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "db, mail"})
+		fx.orchestrator.AddFunction("db", map[string]string{"SlimFaas/DependsOn": "disk"})
+		fx.orchestrator.AddFunction("mail", nil)
+		fx.orchestrator.AddFunction("disk", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("shop")
 		fx.sleep(time.Second)
@@ -210,8 +210,8 @@ func TestUnrepeatedWakeExpires(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.StartupDelay = 10 * time.Second
-		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		fx.orchestrator.Add("db", nil)
+		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.AddFunction("db", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("shop")
 		fx.sleep(time.Minute)
@@ -223,8 +223,8 @@ func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.orchestrator.StartupDelay = 10 * time.Second
-		fx.orchestrator.Add("shop", map[string]string{"SlimFaas/DependsOn": "db"})
-		fx.orchestrator.Add("db", nil)
+		fx.orchestrator.AddFunction("shop", map[string]string{"SlimFaas/DependsOn": "db"})
+		fx.orchestrator.AddFunction("db", nil)
 		fx.sleep(time.Millisecond)
 		for range 11 {
 			fx.broadcastWake("shop")
@@ -237,7 +237,7 @@ func TestRepeatedWakeWaitsForSlowDependency(t *testing.T) {
 func TestFailedWakeIsRetried(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		var failures atomic.Int32
 		fx.orchestrator.SetFailHook(func(_ string, afterEffect bool) error {
@@ -255,7 +255,7 @@ func TestFailedWakeIsRetried(t *testing.T) {
 func TestReconnectResetsBackoff(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.orchestrator.SetFailHook(func(string, bool) error { return orchestrator.ErrUnreachable })
 		fx.broadcastWake("hello")
@@ -271,10 +271,10 @@ func TestReconnectResetsBackoff(t *testing.T) {
 func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.orchestrator.InterruptWatches() // the scalers' snapshots are stale for a moment
-		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
+		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) { f.Revision = "other" })
 		fx.broadcastWake("hello")
 		fx.sleep(time.Second)
 		fx.expectRequests("wake hello 1")
@@ -284,7 +284,7 @@ func TestWakeSucceedsWithStaleRevision(t *testing.T) {
 func TestWakeRightAfterScaleToZero(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")
 		fx.sleep(200 * time.Millisecond)
@@ -304,11 +304,13 @@ func TestWakeRightAfterScaleToZero(t *testing.T) {
 func TestUserStopCancelsEarlierWake(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")
 		fx.sleep(time.Second)
-		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) { f.Wanted, f.Replicas, f.StoppedByUser = 0, nil, true })
+		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) {
+			f.DesiredReplicas, f.Replicas, f.StoppedByUser = 0, nil, true
+		})
 		synctest.Wait()
 		if lastWakes := fx.wakers[0].LastWakes(); len(lastWakes) != 0 {
 			t.Errorf("still woken: %v", lastWakes)
@@ -324,10 +326,10 @@ func TestUserStopCancelsEarlierWake(t *testing.T) {
 func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
-		fx.orchestrator.Edit("hello", func(f *orchestrator.Workload) {
+		fx.orchestrator.AddFunction("hello", nil)
+		fx.orchestrator.EditWorkload("hello", func(f *orchestrator.Workload) {
 			f.Replicas = []orchestrator.Replica{
-				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, Detail: "exceeded quota"},
+				{Name: "hello-0", Phase: orchestrator.Pending, Unschedulable: true, NotReadyReason: "exceeded quota"},
 			}
 		})
 		fx.sleep(time.Millisecond)
@@ -340,7 +342,7 @@ func TestUnschedulableFunctionIsNotWoken(t *testing.T) {
 func TestHintsAreSentWithoutLeader(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")
 		fx.sleep(10 * time.Millisecond)
@@ -366,7 +368,7 @@ func TestLeaderSendsNoHints(t *testing.T) {
 	t.Parallel()
 	runWithFixture(t, func(fx *fixture) {
 		fx.leading.Store(true)
-		fx.orchestrator.Add("hello", nil)
+		fx.orchestrator.AddFunction("hello", nil)
 		fx.sleep(time.Millisecond)
 		fx.broadcastWake("hello")
 		fx.sleep(10 * time.Second)

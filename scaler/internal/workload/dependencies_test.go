@@ -50,7 +50,7 @@ func TestDependencyThatAppearsLaterIsResolved(t *testing.T) {
 	set, _ := newSet()
 	set.Reset([]orchestrator.Workload{workloadInNamespace("shop", "web.shop", "db")}, nil)
 	before := set.Snapshot()
-	set.Workload(workloadInNamespace("shop", "db.shop", ""))
+	set.WorkloadChanged(workloadInNamespace("shop", "db.shop", ""))
 	if got := set.Snapshot().Functions["web.shop"].Spec.DependsOn; !slices.Equal(got, []string{"db.shop"}) {
 		t.Errorf("DependsOn = %q, want db.shop", got)
 	}

@@ -65,7 +65,7 @@ func TestDisconnectedFunctionsAreReportedOnceAndLeftOutOfSnapshot(t *testing.T) 
 
 func TestDisconnectedFunctionsAreInSnapshotWhenNeeded(t *testing.T) {
 	set := newSetWithDisconnected()
-	set.Workload(orchestrator.Workload{
+	set.WorkloadChanged(orchestrator.Workload{
 		Key: "app", Name: "app", Namespace: "team", Annotations: map[string]string{"SlimFaas/DependsOn": "old-1"},
 	})
 	set.IncludeDisconnected("old-2")
@@ -82,12 +82,12 @@ func TestQualifiedWorkloadNameShadowsDisconnectedFunction(t *testing.T) {
 		Partial: true, Functions: []*wire.WorkerFunction{newWorkerRecord("app.team", 5000)},
 	})
 	set.TakeWorkerChanges()
-	set.Workload(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
+	set.WorkloadChanged(orchestrator.Workload{Key: "app", Name: "app", Namespace: "team"})
 	expectWorkerChanges(t, set, "app.team")
 	if set.WorkerFunction("app.team") != nil {
 		t.Error("the departed name hides the workload")
 	}
-	set.Deleted("app")
+	set.WorkloadDeleted("app")
 	expectWorkerChanges(t, set, "app.team")
 	if set.WorkerFunction("app.team") == nil {
 		t.Error("the departed name did not return")

@@ -74,8 +74,8 @@ func TestHostNameHasOneOwner(t *testing.T) {
 			(len(f.Warnings) > 0) != (name == "newer" || name == "thief") {
 			t.Errorf("%s has %q, want %q; warnings %q", name, got, want, f.Warnings)
 		}
-		if len(f.Problems) > 0 {
-			t.Errorf("%s is broken by a refused host name: %q", name, f.Problems)
+		if len(f.ConfigErrors) > 0 {
+			t.Errorf("%s is broken by a refused host name: %q", name, f.ConfigErrors)
 		}
 	}
 	// An older function cannot take a name from its owner, unless the owner is gone or no longer claims it.

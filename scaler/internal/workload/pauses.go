@@ -13,7 +13,7 @@ import (
 // replaced, never modified.
 type pauseState struct {
 	notReadYet   bool
-	pausedAt     map[string]time.Time // when this scaler learned of each pause, by PauseSubject
+	pausedAt     map[string]time.Time // when this scaler learned of each pause, by Set.PauseKey
 	ownNamespace string
 }
 
@@ -24,8 +24,8 @@ func (s *Set) MarkPausesUnknown() {
 	s.pauses.notReadYet, s.snapshot = true, nil
 }
 
-// SetPauses takes the pauses from the operators' overrides, as read from the queue at readAt. It ignores a
-// read older than the last.
+// SetPauses takes the pauses from the operators' overrides (manual settings stored in the queue service), as
+// read at readAt. It ignores a read older than the last.
 func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -34,7 +34,6 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	}
 	s.pausesReadAt = readAt
 	pausedAt := map[string]time.Time{}
-	// Package hold decodes the pauses that are stored among the overrides.
 	for subject := range hold.ActivePauses(overrides) {
 		learnedAt, known := s.pauses.pausedAt[subject]
 		if !known {
@@ -48,8 +47,8 @@ func (s *Set) SetPauses(readAt time.Time, overrides []*wire.Override) {
 	}
 }
 
-// PauseSubject returns the name under which a pause of the function is stored.
-func (s *Set) PauseSubject(fn *Function) string {
+// PauseKey returns the name under which a pause of the function is stored.
+func (s *Set) PauseKey(fn *Function) string {
 	return hold.PauseSubject(fn.Name, fn.Namespace, s.Namespace)
 }
 
@@ -71,6 +70,6 @@ func (v *Snapshot) IsPaused(f *Function) bool {
 	return paused
 }
 
-// PausedSubjects returns the sorted names under which pauses are stored (see Set.PauseSubject), including
-// those of functions that do not exist at the moment.
-func (v *Snapshot) PausedSubjects() []string { return slices.Sorted(maps.Keys(v.pauses.pausedAt)) }
+// PausedKeys returns the sorted names under which pauses are stored (see Set.PauseKey), including those of
+// functions that do not exist at the moment.
+func (v *Snapshot) PausedKeys() []string { return slices.Sorted(maps.Keys(v.pauses.pausedAt)) }

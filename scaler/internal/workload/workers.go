@@ -22,12 +22,12 @@ func (s *Set) UpdateWorkers(list *wire.WatchWorkersResponse) {
 	}
 }
 
-// ConnectedWorkers returns the number of workers of all functions.
-func (s *Set) ConnectedWorkers() (count int) {
+// ConnectedWorkerCount returns the number of workers of all functions.
+func (s *Set) ConnectedWorkerCount() (count int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, fn := range s.workerFunctions {
-		count += fn.Wanted
+		count += fn.DesiredReplicas
 	}
 	return count
 }
@@ -119,7 +119,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 	fn := &Function{
 		Workload: orchestrator.Workload{
 			Key: wire.KindWorker + "/" + record.GetName(), Name: record.GetName(), Kind: wire.KindWorker,
-			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), Wanted: len(workers),
+			Namespace: cmp.Or(record.GetNamespace(), s.Namespace), DesiredReplicas: len(workers),
 			ExternallyManaged: true, ManagedBy: "workers, which dial in",
 		},
 		FirstSeenAt: s.now(), TrustsOtherNamespaces: s.NamespacesTrustEachOther || s.Namespace == "",
@@ -129,7 +129,7 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 	}
 	spec, err := function.Decode(record.GetSpecification())
 	if err != nil {
-		spec.DefaultVisibility, fn.Problems = function.Private, []string{err.Error()}
+		spec.DefaultVisibility, fn.ConfigErrors = function.Private, []string{err.Error()}
 	}
 	slices.SortFunc(workers, func(a, b *wire.Worker) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	// The function's message size limit is the smallest among its workers.
@@ -139,15 +139,15 @@ func (s *Set) newWorkerFunction(record *wire.WorkerFunction, workers []*wire.Wor
 			maxMessageBytes = w.GetMaxMessage()
 		}
 		r := orchestrator.Replica{
-			Name: wire.WorkerName(w.GetId()), Instance: w.GetId(), Phase: orchestrator.Ready, WasReady: true,
+			Name: wire.WorkerName(w.GetId()), IncarnationID: w.GetId(), Phase: orchestrator.Ready, WasReady: true,
 			Worker: &orchestrator.Worker{EdgeAddress: w.GetEdge(), Session: w.GetSession()},
 		}
 		if w.GetSilent() {
-			r.Phase, r.Detail = orchestrator.NotReady, "the worker answers no ping"
+			r.Phase, r.NotReadyReason = orchestrator.NotReady, "the worker answers no ping"
 		}
 		fn.Replicas = append(fn.Replicas, r)
 	}
-	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) // edges bound the size
+	spec.MaxMessage = cmp.Or(int64(maxMessageBytes), spec.MaxMessage) // edges enforce this limit
 	fn.Spec = &spec
 	return fn
 }

@@ -38,7 +38,8 @@ func TestWorkerFunctionsDoNotShadowWorkloads(t *testing.T) {
 		if len(snapshot.Functions) != 2 || snapshot.Functions["shop"].Kind != "StatefulSet" {
 			t.Errorf("the functions are %v", snapshot.Functions)
 		}
-		if !f.ExternallyManaged || f.Wanted != 2 || f.ReadyReplicas() != 1 || f.Spec.MaxMessage != 5 || f.Namespace != want ||
+		if !f.ExternallyManaged || f.DesiredReplicas != 2 || f.ReadyReplicas() != 1 || f.Spec.MaxMessage != 5 ||
+			f.Namespace != want ||
 			f.TrustsOtherNamespaces != (ownNamespace == "") {
 			t.Errorf("with the namespace %q: %+v", ownNamespace, f)
 		}

@@ -16,12 +16,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// Function is a workload with its parsed specification. It is immutable once it is part of a View.
+// Function is a workload with its parsed specification. It is immutable once it is part of a Snapshot.
 type Function struct {
 	orchestrator.Workload
-	Spec     *function.Specification // never nil; with Problems it holds what could be read
-	Problems []string                // from its annotations and from the orchestrator
-	Warnings []string                // of its annotations
+	Spec         *function.Specification // never nil; with ConfigErrors it holds what could be read
+	ConfigErrors []string                // from its annotations and from the orchestrator
+	Warnings     []string                // of its annotations
 	// FirstSeenAt is when this scaler first saw it.
 	FirstSeenAt time.Time
 	// ScaledFromZeroAt is when this scaler last saw it scale up from zero, for any reason. It is zero if that never
@@ -62,7 +62,7 @@ func (f *Function) countInPhase(phases ...orchestrator.Phase) int {
 func (f *Function) ExistingReplicas() int {
 	n := 0
 	for i := range f.Replicas {
-		if r := &f.Replicas[i]; r.Phase != orchestrator.Gone || r.Host != "" {
+		if r := &f.Replicas[i]; r.Phase != orchestrator.TerminatingOrFailed || r.Host != "" {
 			n++
 		}
 	}
@@ -73,7 +73,7 @@ func (f *Function) ExistingReplicas() int {
 func (f *Function) SchedulingFailure() string {
 	for i := range f.Replicas {
 		if f.Replicas[i].Unschedulable {
-			return cmp.Or(f.Replicas[i].Detail, "it cannot be placed")
+			return cmp.Or(f.Replicas[i].NotReadyReason, "it cannot be placed")
 		}
 	}
 	return ""
@@ -90,10 +90,10 @@ type Snapshot struct {
 	pauses pauseState
 }
 
-// Set collects updates from the orchestrator and the queue, and builds Views from them. It implements
+// Set collects updates from the orchestrator and the queue, and builds Snapshots from them. It implements
 // orchestrator.Sink and is safe for concurrent use.
 type Set struct {
-	// HostRules restricts the use of host names. Set it before the first View.
+	// HostRules restricts the use of host names. Set it before the first call of Snapshot.
 	HostRules HostRules
 	// NamespacesTrustEachOther makes replicas internal callers of functions in every namespace. Set it before
 	// the first workload.
@@ -130,14 +130,14 @@ func New(now func() time.Time, log *slog.Logger) *Set {
 	return &Set{now: now, log: log, byKey: map[string]*Function{}, componentAlive: map[string]bool{}}
 }
 
-// Notify registers a channel of capacity 1 that is signalled, without blocking, after each change.
-func (s *Set) Notify(changed notify.Signal) {
+// NotifyOnChange registers a channel of capacity 1 that is signalled, without blocking, after each change.
+func (s *Set) NotifyOnChange(changed notify.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watchers = append(s.watchers, changed)
 }
 
-// StopNotify removes a channel given to Notify.
+// StopNotify removes a channel given to NotifyOnChange.
 func (s *Set) StopNotify(changed notify.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,24 +219,24 @@ func (s *Set) Reset(workloads []orchestrator.Workload, components []orchestrator
 	s.invalidateSnapshot()
 }
 
-// Workload implements orchestrator.Sink.
-func (s *Set) Workload(workload orchestrator.Workload) {
+// WorkloadChanged implements orchestrator.Sink.
+func (s *Set) WorkloadChanged(workload orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byKey[workload.Key] = s.newFunction(s.byKey[workload.Key], workload)
 	s.invalidateSnapshot()
 }
 
-// Deleted implements orchestrator.Sink.
-func (s *Set) Deleted(key string) {
+// WorkloadDeleted implements orchestrator.Sink.
+func (s *Set) WorkloadDeleted(key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.byKey, key)
 	s.invalidateSnapshot()
 }
 
-// Component implements orchestrator.Sink.
-func (s *Set) Component(component orchestrator.Component) {
+// ComponentChanged implements orchestrator.Sink.
+func (s *Set) ComponentChanged(component orchestrator.Component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.componentAlive[component.Name] = component.Alive
@@ -256,19 +256,19 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	fn := &Function{Workload: workload, TrustsOtherNamespaces: s.NamespacesTrustEachOther}
 	if old != nil {
 		fn.FirstSeenAt, fn.CreatedAfterSync, fn.ScaledFromZeroAt = old.FirstSeenAt, old.CreatedAfterSync, old.ScaledFromZeroAt
-		if old.Wanted == 0 && workload.Wanted > 0 {
+		if old.DesiredReplicas == 0 && workload.DesiredReplicas > 0 {
 			fn.ScaledFromZeroAt = s.now()
 		}
 		switch {
-		// It has run and gone back to sleep, so DeployedAt is reset
-		case old.Wanted > 0 && workload.Wanted == 0:
-		case workload.Wanted == 0 && old.TemplateHash != workload.TemplateHash:
+		// It has run and gone back to sleep, so DeployedAt is left at zero.
+		case old.DesiredReplicas > 0 && workload.DesiredReplicas == 0:
+		case workload.DesiredReplicas == 0 && old.TemplateHash != workload.TemplateHash:
 			fn.DeployedAt = s.now()
 		default:
 			fn.DeployedAt = old.DeployedAt
 		}
-		if maps.Equal(old.Annotations, workload.Annotations) && slices.Equal(old.Workload.Problems, workload.Problems) {
-			fn.Spec, fn.Problems, fn.Warnings = old.Spec, old.Problems, old.Warnings
+		if maps.Equal(old.Annotations, workload.Annotations) && slices.Equal(old.Workload.SetupErrors, workload.SetupErrors) {
+			fn.Spec, fn.ConfigErrors, fn.Warnings = old.Spec, old.ConfigErrors, old.Warnings
 			return fn
 		}
 	} else {
@@ -276,9 +276,9 @@ func (s *Set) newFunction(old *Function, workload orchestrator.Workload) *Functi
 	}
 	spec, problems := function.Parse(workload.Name, workload.Annotations)
 	fn.Spec = &spec
-	fn.Problems = slices.Concat(problems.Strings(), workload.Problems)
+	fn.ConfigErrors = slices.Concat(problems.Strings(), workload.SetupErrors)
 	fn.Warnings = function.Warnings(workload.Name, workload.Annotations)
-	for _, problem := range fn.Problems {
+	for _, problem := range fn.ConfigErrors {
 		s.log.Error("invalid function configuration", "fn", workload.Name, "problem", problem)
 	}
 	for _, warning := range fn.Warnings {

@@ -36,8 +36,8 @@ func TestFirstSeenIsRemembered(t *testing.T) {
 	}
 	workloads.Reset([]orchestrator.Workload{newWorkload("old")}, nil)
 	clock.now = clock.now.Add(time.Minute)
-	workloads.Workload(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
-	workloads.Workload(newWorkload("new"))
+	workloads.WorkloadChanged(newWorkload("old", "SlimFaas/ReplicasMin", "1"))
+	workloads.WorkloadChanged(newWorkload("new"))
 	snapshot := workloads.Snapshot()
 	if old := snapshot.Functions["old"]; old.CreatedAfterSync || old.FirstSeenAt != time.Unix(1000, 0) ||
 		old.Spec.ReplicasMin != 1 {
@@ -46,12 +46,12 @@ func TestFirstSeenIsRemembered(t *testing.T) {
 	if fresh := snapshot.Functions["new"]; !fresh.CreatedAfterSync || fresh.FirstSeenAt != clock.now {
 		t.Errorf("new: %+v", fresh)
 	}
-	workloads.Deleted("old")
+	workloads.WorkloadDeleted("old")
 	if workloads.Snapshot().Functions["old"] != nil {
 		t.Error("deleted, and still there")
 	}
 	clock.now = clock.now.Add(time.Minute)
-	workloads.Workload(newWorkload("old"))
+	workloads.WorkloadChanged(newWorkload("old"))
 	if old := workloads.Snapshot().Functions["old"]; !old.CreatedAfterSync || old.FirstSeenAt != clock.now {
 		t.Errorf("one that comes back is seen anew: %+v", old)
 	}
@@ -85,14 +85,14 @@ func TestProblemsAffectOnlyTheirFunction(t *testing.T) {
 		newWorkload("No"),
 	}, nil)
 	snapshot := workloads.Snapshot()
-	if n := len(snapshot.Functions["bad"].Problems); n != 2 {
-		t.Errorf("%d problems, want both: %v", n, snapshot.Functions["bad"].Problems)
+	if n := len(snapshot.Functions["bad"].ConfigErrors); n != 2 {
+		t.Errorf("%d problems, want both: %v", n, snapshot.Functions["bad"].ConfigErrors)
 	}
-	if len(snapshot.Functions["good"].Problems) != 0 {
+	if len(snapshot.Functions["good"].ConfigErrors) != 0 {
 		t.Error("the good one has problems")
 	}
-	if len(snapshot.Functions["No"].Problems) != 1 {
-		t.Errorf("a name that cannot be called: %v", snapshot.Functions["No"].Problems)
+	if len(snapshot.Functions["No"].ConfigErrors) != 1 {
+		t.Errorf("a name that cannot be called: %v", snapshot.Functions["No"].ConfigErrors)
 	}
 	if snapshot.Functions["bad"].Spec == nil {
 		t.Error("a broken function has a nil Spec")
@@ -111,7 +111,7 @@ func TestDeploymentWinsNameConflict(t *testing.T) {
 		if twin.Kind != "Deployment" || !strings.Contains(strings.Join(twin.Warnings, " "), "set/twin") {
 			t.Errorf("%s counts, warnings %q", twin.Kind, twin.Warnings)
 		}
-		workloads.Deleted("deployment/twin")
+		workloads.WorkloadDeleted("deployment/twin")
 		if twin := workloads.Snapshot().Functions["twin"]; twin == nil || twin.Kind != "StatefulSet" ||
 			len(twin.Warnings) != 0 {
 			t.Errorf("the other one takes its place: %+v", twin)
@@ -123,12 +123,12 @@ func TestEveryChangeNotifiesWatchers(t *testing.T) {
 	t.Parallel()
 	workloads, _ := newSet()
 	changed := make(chan struct{}, 1)
-	workloads.Notify(changed)
+	workloads.NotifyOnChange(changed)
 	for name, change := range map[string]func(){
 		"reset":     func() { workloads.Reset(nil, nil) },
-		"workload":  func() { workloads.Workload(newWorkload("a")); workloads.Workload(newWorkload("b")) },
-		"deleted":   func() { workloads.Deleted("a") },
-		"component": func() { workloads.Component(orchestrator.Component{Name: "edge-0"}) },
+		"workload":  func() { workloads.WorkloadChanged(newWorkload("a")); workloads.WorkloadChanged(newWorkload("b")) },
+		"deleted":   func() { workloads.WorkloadDeleted("a") },
+		"component": func() { workloads.ComponentChanged(orchestrator.Component{Name: "edge-0"}) },
 		"lost":      func() { workloads.WatchLost(nil) },
 	} {
 		change()

@@ -108,9 +108,9 @@ func (h *History) applyStabilization(d *Decision, in Input, scaleUpReplicas, sca
 // applyPolicies limits the change from the current to the desired replica count by the rate policies for that
 // direction, and returns the allowed count.
 func (h *History) applyPolicies(d *Decision, in Input, desired int) int {
-	direction, isScaleUp := in.Scale.Behavior.ScaleDown, desired > in.CurrentReplicas
+	direction, isScaleUp := in.Rules.Behavior.ScaleDown, desired > in.CurrentReplicas
 	if isScaleUp {
-		direction = in.Scale.Behavior.ScaleUp
+		direction = in.Rules.Behavior.ScaleUp
 	}
 	if desired == in.CurrentReplicas || len(direction.Policies) == 0 && direction.SelectPolicy != "Disabled" {
 		return desired

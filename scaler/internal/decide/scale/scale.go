@@ -31,10 +31,10 @@ type CallCounters struct {
 
 // Counts holds one function's call counters at one moment, summed over all edges.
 type Counts struct {
-	SyncCalls  CallCounters // sync calls, including streams
-	Deliveries CallCounters // async attempts and event deliveries
-	Pending    int          // calls that wait for a replica
-	Queued     int          // calls in the queue that are due
+	SyncCalls          CallCounters // sync calls, including streams
+	AsyncAndEventCalls CallCounters // async attempts and event deliveries
+	WaitingForReplica  int
+	Queued             int // calls in the queue that are due
 	// OldestQueuedAge is how long the oldest queued call has waited.
 	OldestQueuedAge time.Duration
 }
@@ -50,7 +50,7 @@ type TriggerReading struct {
 // Input holds the inputs of one decision.
 type Input struct {
 	Now   time.Time
-	Scale *function.Scale
+	Rules *function.Scale
 	// CurrentReplicas is the replica count requested from the orchestrator. It excludes terminating replicas and a
 	// rollout's surge.
 	CurrentReplicas int
@@ -98,14 +98,14 @@ type Decision struct {
 	Limits              []Limit
 	// Reason is stable as long as the count is.
 	Reason string
-	// Next is the latest time for the next evaluation.
+	// ReevaluateAt is the latest time for the next evaluation.
 	ReevaluateAt time.Time
 }
 
 // Decide evaluates one function. A caller that acts on the decision must call RecordChange. In Suggest mode,
 // where decisions are only shown to users, Decide records the change itself.
 func (h *History) Decide(in Input) Decision {
-	if !in.Scale.Suggest {
+	if !in.Rules.Suggest {
 		return h.evaluate(in)
 	}
 	if h.hasEvaluated {
@@ -123,7 +123,7 @@ func (h *History) evaluate(in Input) Decision {
 	if !h.hasEvaluated {
 		h.hasEvaluated = true
 		// Treat the current count as a recommendation, since a previous leader may have had reasons for it.
-		h.recordRecommendation(in.Now, in.CurrentReplicas, in.CurrentReplicas, in.Scale.Behavior)
+		h.recordRecommendation(in.Now, in.CurrentReplicas, in.CurrentReplicas, in.Rules.Behavior)
 	}
 	h.addSample(in.Now, in.Counts)
 	if in.IncompleteReason != "" {
@@ -146,11 +146,11 @@ func (h *History) evaluate(in Input) Decision {
 	case !allSignalsKnown && scaleDownReplicas < replicas:
 		d.RecommendedReplicas = replicas
 		d.addLimit("not everything is known", replicas, "what is missing may raise the number and never lowers it")
-	case in.Counts.Pending > 0 && scaleDownReplicas < replicas:
+	case in.Counts.WaitingForReplica > 0 && scaleDownReplicas < replicas:
 		d.RecommendedReplicas = replicas
-		d.addLimit("waiting calls", replicas, "%d calls wait for a replica", in.Counts.Pending)
+		d.addLimit("waiting calls", replicas, "%d calls wait for a replica", in.Counts.WaitingForReplica)
 	default:
-		h.recordRecommendation(in.Now, scaleUpReplicas, scaleDownReplicas, in.Scale.Behavior)
+		h.recordRecommendation(in.Now, scaleUpReplicas, scaleDownReplicas, in.Rules.Behavior)
 		replicas = h.applyStabilization(&d, in, scaleUpReplicas, scaleDownReplicas)
 		replicas = h.applyPolicies(&d, in, replicas)
 	}
@@ -177,7 +177,7 @@ func (d *Decision) addLimit(name string, replicas int, format string, values ...
 }
 
 func clampReplicas(d *Decision, in Input, replicas int) int {
-	if replicaMax := in.Scale.ReplicaMax; replicaMax != nil && replicas > max(*replicaMax, in.MinReplicas) {
+	if replicaMax := in.Rules.ReplicaMax; replicaMax != nil && replicas > max(*replicaMax, in.MinReplicas) {
 		replicas = max(*replicaMax, in.MinReplicas)
 		d.addLimit("ReplicaMax", replicas, "ReplicaMax is %d", *replicaMax)
 	}

@@ -101,7 +101,7 @@ func TestPublishedExamplesOfTheHPA(t *testing.T) {
 			for i, step := range tt.steps {
 				now = now.Add(time.Duration(step.afterSeconds) * time.Second)
 				d := history.Decide(scale.Input{
-					Now: now, Scale: &function.Scale{Behavior: tt.behavior}, CurrentReplicas: current,
+					Now: now, Rules: &function.Scale{Behavior: tt.behavior}, CurrentReplicas: current,
 					Triggers: []scale.TriggerReading{{Trigger: trigger, Value: step.value}},
 				})
 				if d.Replicas != step.wantReplicas {
@@ -136,7 +136,7 @@ func TestHighestTriggerWins(t *testing.T) {
 	} {
 		var history scale.History
 		d := history.Decide(scale.Input{
-			Now: noon, Scale: &function.Scale{ReplicaMax: tt.replicaMax}, CurrentReplicas: 3, Triggers: tt.readings,
+			Now: noon, Rules: &function.Scale{ReplicaMax: tt.replicaMax}, CurrentReplicas: 3, Triggers: tt.readings,
 		})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
@@ -165,12 +165,12 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 		"a value of 0 is known, and counts": {[]scale.TriggerReading{reading(0, "")}, 0},
 	} {
 		var history scale.History
-		d := history.Decide(scale.Input{Now: noon, Scale: &function.Scale{}, CurrentReplicas: 5, Triggers: tt.readings})
+		d := history.Decide(scale.Input{Now: noon, Rules: &function.Scale{}, CurrentReplicas: 5, Triggers: tt.readings})
 		if d.Replicas != tt.want {
 			t.Errorf("%s: %d, want %d", name, d.Replicas, tt.want)
 		}
 	}
-	f := scaledFunction{
+	f := simulatedFunction{
 		replicas: 5, incompleteReason: "edge-2 has not reported", scale: parseScale(t, `{"Target":{"Concurrency":8}}`),
 	}
 	for range 200 {
@@ -190,7 +190,7 @@ func TestIncompleteDataNeverScalesDown(t *testing.T) {
 // An average may cause a scale-down only once its whole window has complete counts.
 func TestGapInCountsIsNotLowLoad(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{
+	f := simulatedFunction{
 		replicas: 8, scale: parseScale(t,
 			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
 	}
@@ -210,7 +210,7 @@ func TestGapInCountsIsNotLowLoad(t *testing.T) {
 // A new leader must observe a full averaging window first, even if there is no stabilization window.
 func TestNoScaleDownBeforeFullAveragingWindow(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{
+	f := simulatedFunction{
 		replicas: 8, scale: parseScale(t,
 			`{"Target":{"Concurrency":8},"Behavior":{"ScaleDown":{"StabilizationWindowSeconds":0}}}`),
 	}
@@ -235,8 +235,8 @@ func parseScale(t *testing.T, text string) *function.Scale {
 	return spec.Scale
 }
 
-// scaledFunction simulates a function whose replica count follows every decision.
-type scaledFunction struct {
+// simulatedFunction simulates a function whose replica count follows every decision.
+type simulatedFunction struct {
 	scale            *function.Scale
 	incompleteReason string
 	history          scale.History
@@ -247,7 +247,7 @@ type scaledFunction struct {
 }
 
 // runSecond simulates one second in which openCalls are in progress, and finishedCalls end and are replaced.
-func (f *scaledFunction) runSecond(finishedCalls, openCalls int) {
+func (f *simulatedFunction) runSecond(finishedCalls, openCalls int) {
 	f.elapsed += time.Second
 	f.counts.SyncCalls.Started += uint64(max(finishedCalls+openCalls-f.counts.SyncCalls.InProgress, 0))
 	f.counts.SyncCalls.InProgress = openCalls
@@ -255,10 +255,10 @@ func (f *scaledFunction) runSecond(finishedCalls, openCalls int) {
 	f.decide()
 }
 
-func (f *scaledFunction) decide() {
+func (f *simulatedFunction) decide() {
 	now := noon.Add(f.elapsed)
 	f.lastDecision = f.history.Decide(scale.Input{
-		Now: now, Scale: f.scale, CurrentReplicas: f.replicas, MinReplicas: 1, Counts: f.counts,
+		Now: now, Rules: f.scale, CurrentReplicas: f.replicas, MinReplicas: 1, Counts: f.counts,
 		IncompleteReason: f.incompleteReason, MaxAsyncCalls: 100,
 		MaxAsyncCallsPerReplica: 10,
 	})
@@ -270,7 +270,7 @@ func (f *scaledFunction) decide() {
 
 func TestConcurrencyTargetAndFormula(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	f := simulatedFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	for range 100 {
 		f.runSecond(8, 8)
 	}
@@ -301,7 +301,8 @@ func TestConcurrencyTargetAndFormula(t *testing.T) {
 	}
 }
 
-// This is a short version of `make bench-scale`.
+// When the load rises tenfold, the autoscaler must neither overshoot nor use more pod time than Knative's
+// algorithm. This is a short version of `make bench-scale`.
 func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 	t.Parallel()
 	for _, traceIndex := range []int{0, 2} {
@@ -317,12 +318,13 @@ func TestTenfoldLoadDoesNotOvershoot(t *testing.T) {
 
 func TestQueueSeconds(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := simulatedFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued = 1000
 	for range 10 { // ten calls run, each takes half a second: 20 end in a second, and as many arrive
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.CallCounters{
-			Started: f.counts.Deliveries.Started + 20, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second,
+		f.counts.AsyncAndEventCalls = scale.CallCounters{
+			Started: f.counts.AsyncAndEventCalls.Started + 20, InProgress: 10,
+			BusyTime: f.counts.AsyncAndEventCalls.BusyTime + 10*time.Second,
 		}
 		f.decide()
 	}
@@ -341,7 +343,7 @@ func TestQueueSeconds(t *testing.T) {
 // 64 callers arrive at once, and each repeats a call that takes half a second.
 func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
+	f := simulatedFunction{replicas: 1, scale: parseScale(t, `{"Target":{"Concurrency":8}}`)}
 	peak := 0
 	for range 100 {
 		f.counts.SyncCalls = scale.CallCounters{
@@ -359,12 +361,12 @@ func TestInitialCallDurationIsNotOverestimated(t *testing.T) {
 // Ten calls run that take minutes. Their duration so far already shows that one replica is too few.
 func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":60}}`)}
+	f := simulatedFunction{replicas: 1, scale: parseScale(t, `{"Target":{"QueueSeconds":60}}`)}
 	f.counts.Queued = 50
 	for range 31 {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.CallCounters{
-			Started: 10, InProgress: 10, BusyTime: f.counts.Deliveries.BusyTime + 10*time.Second,
+		f.counts.AsyncAndEventCalls = scale.CallCounters{
+			Started: 10, InProgress: 10, BusyTime: f.counts.AsyncAndEventCalls.BusyTime + 10*time.Second,
 		}
 		f.decide()
 	}
@@ -376,12 +378,13 @@ func TestQueueSecondsWhileNoCallHasEnded(t *testing.T) {
 
 func TestOverdueQueuedCallBlocksScaleDown(t *testing.T) {
 	t.Parallel()
-	f := scaledFunction{replicas: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
+	f := simulatedFunction{replicas: 5, scale: parseScale(t, `{"Target":{"QueueSeconds":10}}`)}
 	f.counts.Queued, f.counts.OldestQueuedAge = 1, 11*time.Second
 	step := func() {
 		f.elapsed += time.Second
-		f.counts.Deliveries = scale.CallCounters{
-			Started: f.counts.Deliveries.Started + 1, InProgress: 1, BusyTime: f.counts.Deliveries.BusyTime + time.Second,
+		f.counts.AsyncAndEventCalls = scale.CallCounters{
+			Started: f.counts.AsyncAndEventCalls.Started + 1, InProgress: 1,
+			BusyTime: f.counts.AsyncAndEventCalls.BusyTime + time.Second,
 		}
 		f.decide()
 	}
@@ -443,7 +446,7 @@ func TestRandomHistoriesMatchReferenceHPA(t *testing.T) {
 				})
 			}
 			d := history.Decide(scale.Input{
-				Now: now, Scale: rules, CurrentReplicas: current, MinReplicas: minReplicas, Triggers: readings,
+				Now: now, Rules: rules, CurrentReplicas: current, MinReplicas: minReplicas, Triggers: readings,
 			})
 			want := reference.decide(now, current, readings)
 			if d.Replicas != want {
@@ -522,7 +525,7 @@ func (h *referenceHPA) policyLimit(now time.Time, current int, d function.ScaleD
 	if len(d.Policies) == 0 {
 		return current + sign*1_000_000
 	}
-	var changes []int // how far each policy lets the number go
+	var changes []int // the change in replicas that each policy allows
 	for _, p := range d.Policies {
 		start := current
 		for _, c := range h.changes {

@@ -25,15 +25,18 @@ const (
 
 // sample is a reading of the call counters.
 type sample struct {
-	at         time.Time
-	calls      CallCounters
-	deliveries CallCounters
-	pending    int
-	queued     int
+	at                 time.Time
+	syncCalls          CallCounters
+	asyncAndEventCalls CallCounters
+	waitingForReplica  int
+	queued             int
 }
 
 func (h *History) addSample(now time.Time, c Counts) {
-	h.latestSample = sample{at: now, calls: c.SyncCalls, deliveries: c.Deliveries, pending: c.Pending, queued: c.Queued}
+	h.latestSample = sample{
+		at: now, syncCalls: c.SyncCalls, asyncAndEventCalls: c.AsyncAndEventCalls, waitingForReplica: c.WaitingForReplica,
+		queued: c.Queued,
+	}
 	if n := len(h.samples); n > 0 && now.Sub(h.samples[n-1].at) < EvalInterval {
 		return
 	}
@@ -128,10 +131,10 @@ func (h *History) measureLoad(
 
 func (h *History) computeSignals(in Input) []Signal {
 	var signals []Signal
-	if target := in.Scale.Target; target != nil {
+	if target := in.Rules.Target; target != nil {
 		totalLoad := h.measureLoad(&h.meanCallSeconds, func(s sample) CallCounters {
-			return s.calls.plus(s.deliveries)
-		}, func(s sample) int { return s.pending })
+			return s.syncCalls.plus(s.asyncAndEventCalls)
+		}, func(s sample) int { return s.waitingForReplica })
 		unknownReason := cmp.Or(in.IncompleteReason, totalLoad.unknownReason)
 		if target.Concurrency > 0 {
 			signals = append(signals,
@@ -174,7 +177,9 @@ func targetSignal(name string, value, target float64, describe func() string, un
 // queueSignal recommends enough replicas to clear the backlog within targetSeconds while new calls keep
 // arriving.
 func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
-	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) CallCounters { return s.deliveries }, func(s sample) int {
+	l := h.measureLoad(&h.meanDeliverySeconds, func(s sample) CallCounters {
+		return s.asyncAndEventCalls
+	}, func(s sample) int {
 		return s.queued
 	})
 	backlog := float64(in.Counts.Queued)
@@ -196,7 +201,7 @@ func (h *History) queueSignal(in Input, targetSeconds float64) Signal {
 		cmp.Or(in.IncompleteReason, l.unknownReason))
 	s.Value, s.Target = backlog, targetSeconds
 	if oldestAge := in.Counts.OldestQueuedAge; oldestAge.Seconds() > targetSeconds {
-		// the target is already missed, so do not scale down
+		// The target is already missed, so do not scale down.
 		s.ScaleDownFloor = max(s.ScaleDownFloor, in.CurrentReplicas)
 		formula := s.Formula
 		s.Formula = func() string {
@@ -237,7 +242,7 @@ func triggerSignal(in Input, r TriggerReading) Signal {
 		ratio = r.Value / (trigger.Threshold * float64(replicas))
 		s.Replicas = ceilReplicas(r.Value / trigger.Threshold)
 	}
-	behavior := in.Scale.Behavior
+	behavior := in.Rules.Behavior
 	withinTolerance := in.CurrentReplicas > 0 && ratio >= 1-behavior.ScaleDown.Tolerance &&
 		ratio <= 1+behavior.ScaleUp.Tolerance
 	if withinTolerance {
@@ -275,7 +280,7 @@ func TriggerDemand(rules *function.Scale, currentReplicas int, triggers []Trigge
 		if currentReplicas == 0 && (!rules.ScaleFromZero || r.Trigger.Source == "") {
 			continue
 		}
-		s := triggerSignal(Input{Scale: rules, CurrentReplicas: currentReplicas}, r)
+		s := triggerSignal(Input{Rules: rules, CurrentReplicas: currentReplicas}, r)
 		if r.UnknownReason != "" && r.Trigger.Source != "" && r.Trigger.Threshold > 0 {
 			s.Replicas = currentReplicas
 		}

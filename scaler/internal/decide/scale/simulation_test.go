@@ -243,13 +243,13 @@ func ourAlgorithm() algorithm {
 	return func(s simState) int {
 		now := noon.Add(time.Duration(s.nowSeconds * float64(time.Second)))
 		d := history.Decide(scale.Input{
-			Now: now, Scale: spec.Scale, CurrentReplicas: s.requestedReplicas, MinReplicas: 1,
+			Now: now, Rules: spec.Scale, CurrentReplicas: s.requestedReplicas, MinReplicas: 1,
 			Counts: scale.Counts{
 				SyncCalls: scale.CallCounters{
 					Started: uint64(s.startedCalls), InProgress: s.openCalls,
 					BusyTime: time.Duration(s.busySeconds * float64(time.Second)),
 				},
-				Pending: s.waitingCalls,
+				WaitingForReplica: s.waitingCalls,
 			},
 		})
 		if d.Replicas != s.requestedReplicas {

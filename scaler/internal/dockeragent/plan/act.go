@@ -41,7 +41,7 @@ func (f *Function) NextActions(now time.Time) (actions []Action, nextCallAt time
 			} else {
 				ctr.actionInProgress, ctr.action, ctr.actionStartedAt = true, kind, now
 			}
-			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.Number})
+			actions = append(actions, Action{Kind: kind, ID: ctr.ID, Number: ctr.ReplicaNumber})
 		}
 	}
 	for _, number := range slices.Sorted(maps.Keys(f.pendingClones)) {
@@ -125,7 +125,7 @@ func (f *Function) nextAction(ctr *trackedContainer) (kind ActionKind, dueAt tim
 // Observe. errorText is empty on success.
 func (f *Function) RecordActionResult(now time.Time, a Action, errorText string) {
 	if a.Kind == CreateClone {
-		f.finishClone(now, a, errorText)
+		f.recordCloneResult(now, a, errorText)
 		return
 	}
 	ctr := f.containers[a.ID]
@@ -141,8 +141,8 @@ func (f *Function) RecordActionResult(now time.Time, a Action, errorText string)
 	ctr.lastError, ctr.nextActionAt = errorText, now.Add(backoff.Delay(ctr.failureCount))
 }
 
-// finishClone records the outcome of a CreateClone action, and schedules a retry if it failed.
-func (f *Function) finishClone(now time.Time, a Action, errorText string) {
+// recordCloneResult records the outcome of a CreateClone action, and schedules a retry if it failed.
+func (f *Function) recordCloneResult(now time.Time, a Action, errorText string) {
 	pending := f.pendingClones[a.Number]
 	if pending == nil {
 		return // Observe has already seen the clone, or it is no longer wanted

@@ -31,8 +31,8 @@ type Container struct {
 	// IsClone means that the agent created the container. All others are originals, which the agent starts
 	// and stops but never creates or removes.
 	IsClone bool
-	// Number orders a function's containers. Compose assigns it for originals, and the agent for clones.
-	Number int
+	// ReplicaNumber orders a function's containers. Compose assigns it for originals, and the agent for clones.
+	ReplicaNumber int
 	// SettingsHash identifies the settings that a clone was created from.
 	SettingsHash string
 	Status       Status
@@ -65,12 +65,12 @@ type StopCause int
 // Values of StopCause.
 const (
 	CauseUnknown           StopCause = iota
-	CauseAgent                       // the Docker agent, on behalf of a scaler
-	CauseUser                        // someone else stopped, killed or paused it
+	CauseStoppedByAgent              // the Docker agent, on behalf of a scaler
+	CauseStoppedByUser               // someone else stopped, killed or paused it
 	CauseCompleted                   // it exited with code 0, and its restart policy leaves it stopped
 	CausePresumedCompleted           // like CauseCompleted, but the exit was not observed; a call may restart it
 	CauseCrash
-	CauseUnknownAfterReady // unknown, but it was once ready, so it is a server and has not completed
+	CauseUnexplainedServerStop // unknown, but it was once ready, so it is not a completed task
 )
 
 // ActionKind is the type of an Action.

@@ -116,7 +116,7 @@ func (f *Function) IsOrphaned() bool { return len(f.originals()) == 0 }
 // StoppedByUser reports whether the user stopped one of the originals and has not started it since.
 func (f *Function) StoppedByUser() bool {
 	return slices.ContainsFunc(f.originals(), func(ctr *trackedContainer) bool {
-		return !ctr.shouldRun && ctr.stopCause == CauseUser
+		return !ctr.shouldRun && ctr.stopCause == CauseStoppedByUser
 	})
 }
 
@@ -138,10 +138,10 @@ func (f *Function) StopCausesToSave(userStopCutoff time.Time) map[string]StopCau
 		switch {
 		case ctr.IsClone:
 		case !ctr.shouldRun &&
-			(ctr.stopCause == CauseCompleted || ctr.stopCause == CauseUser && ctr.signaledAt.Before(userStopCutoff)):
+			(ctr.stopCause == CauseCompleted || ctr.stopCause == CauseStoppedByUser && ctr.signaledAt.Before(userStopCutoff)):
 			causes[id] = ctr.stopCause
 		case ctr.isServer:
-			causes[id] = CauseUnknownAfterReady
+			causes[id] = CauseUnexplainedServerStop
 		}
 	}
 	return causes
@@ -159,7 +159,7 @@ func (f *Function) successorOf(ctr *trackedContainer) *trackedContainer {
 		return nil
 	}
 	for _, other := range f.originals() {
-		if other != ctr && !other.IsBeingRecreated && other.Number == ctr.Number {
+		if other != ctr && !other.IsBeingRecreated && other.ReplicaNumber == ctr.ReplicaNumber {
 			return other
 		}
 	}
@@ -179,7 +179,8 @@ func (f *Function) sortedContainers(keep func(*trackedContainer) bool) []*tracke
 		if a.IsClone != b.IsClone {
 			return cmp.Compare(btoi(a.IsClone), btoi(b.IsClone))
 		}
-		return cmp.Or(cmp.Compare(btoi(a.IsBeingRecreated), btoi(b.IsBeingRecreated)), cmp.Compare(a.Number, b.Number),
+		return cmp.Or(cmp.Compare(btoi(a.IsBeingRecreated), btoi(b.IsBeingRecreated)),
+			cmp.Compare(a.ReplicaNumber, b.ReplicaNumber),
 			cmp.Compare(a.Name, b.Name))
 	})
 	return matching
@@ -223,7 +224,7 @@ func (f *Function) Observe(now time.Time, c Container, savedCause StopCause, ful
 	case c.Status == Paused && old.Status != Paused:
 		ctr.pauseCount++
 		if ctr.shouldRun && !(ctr.actionInProgress && ctr.action == Pause) {
-			ctr.shouldRun, ctr.stopCause = false, CauseUser
+			ctr.shouldRun, ctr.stopCause = false, CauseStoppedByUser
 		}
 	case c.isUp() && (!old.isUp() || !c.StartedAt.Equal(old.StartedAt)):
 		if !ctr.shouldRun && !ctr.actionInProgress {
@@ -244,7 +245,7 @@ func (f *Function) IsAsleep(id string) bool {
 func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause) {
 	ctr := &trackedContainer{
 		Container: c, shouldRun: c.isUp(), stopCause: savedCause, classifiedExitAt: c.ExitedAt,
-		isServer: c.WasReady || savedCause == CauseUnknownAfterReady,
+		isServer: c.WasReady || savedCause == CauseUnexplainedServerStop,
 	}
 	if f.containers == nil {
 		f.containers, f.pendingClones = map[string]*trackedContainer{}, map[int]*pendingClone{}
@@ -254,8 +255,8 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 		ctr.recreateDeadline = now.Add(recreateTimeout)
 	}
 	switch {
-	case c.IsClone && f.pendingClones[c.Number] != nil:
-		delete(f.pendingClones, c.Number)
+	case c.IsClone && f.pendingClones[c.ReplicaNumber] != nil:
+		delete(f.pendingClones, c.ReplicaNumber)
 		ctr.shouldRun = true
 	case ctr.shouldRun:
 		ctr.stopCause = CauseUnknown
@@ -271,7 +272,7 @@ func (f *Function) addContainer(now time.Time, c Container, savedCause StopCause
 func (f *Function) classifyExit(now time.Time, ctr *trackedContainer, exitEventMissed bool) {
 	switch {
 	case ctr.actionInProgress && ctr.action != Start && ctr.action != Unpause, !ctr.shouldRun:
-		ctr.stopCause = CauseAgent
+		ctr.stopCause = CauseStoppedByAgent
 		if ctr.delayRemoval {
 			ctr.nextActionAt = now.Add(delayAfterUserStop)
 		}
@@ -326,7 +327,7 @@ func (f *Function) RecordCleanupEvent(now time.Time, id string, at time.Time) {
 // between two restarts. The agent's own stops also cause it, and are ignored.
 func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 	ctr := f.containers[id]
-	if ctr == nil || ctr.isStopping() || ctr.stopCause == CauseAgent || at.Before(ctr.StartedAt) {
+	if ctr == nil || ctr.isStopping() || ctr.stopCause == CauseStoppedByAgent || at.Before(ctr.StartedAt) {
 		return
 	}
 	ctr.signaledAt = at
@@ -339,14 +340,14 @@ func (f *Function) RecordStopEvent(now time.Time, id string, at time.Time) {
 // markStoppedByUser keeps a container stopped that the user has stopped. If it was the last wanted original,
 // the clones are stopped too, because Compose does not show them to the user.
 func (f *Function) markStoppedByUser(now time.Time, ctr *trackedContainer) {
-	ctr.shouldRun, ctr.stopCause, ctr.nextActionAt = false, CauseUser, now.Add(delayAfterUserStop)
+	ctr.shouldRun, ctr.stopCause, ctr.nextActionAt = false, CauseStoppedByUser, now.Add(delayAfterUserStop)
 	if ctr.IsClone || slices.ContainsFunc(f.originals(), func(o *trackedContainer) bool { return o.shouldRun }) {
 		return
 	}
 	clear(f.pendingClones)
 	for _, c := range f.containers {
 		if c.IsClone && c.shouldRun {
-			c.shouldRun, c.stopCause, c.delayRemoval = false, CauseAgent, true
+			c.shouldRun, c.stopCause, c.delayRemoval = false, CauseStoppedByAgent, true
 		}
 	}
 }
@@ -363,7 +364,7 @@ func (f *Function) RecordDieEvent(id string, at time.Time) {
 // wanted again.
 func (f *Function) RecordDisconnect(shutdownStartedAt time.Time) {
 	for _, ctr := range f.containers {
-		if !ctr.shouldRun && ctr.stopCause == CauseUser && ctr.signaledAt.After(shutdownStartedAt) {
+		if !ctr.shouldRun && ctr.stopCause == CauseStoppedByUser && ctr.signaledAt.After(shutdownStartedAt) {
 			ctr.shouldRun, ctr.stopCause = true, CauseCrash
 		}
 	}
@@ -438,7 +439,7 @@ func (f *Function) removeReplica(victims []string) {
 			break
 		}
 	}
-	victim.shouldRun, victim.stopCause, victim.crashCount = false, CauseAgent, 0
+	victim.shouldRun, victim.stopCause, victim.crashCount = false, CauseStoppedByAgent, 0
 }
 
 // addReplica raises the desired count by one, preferring a stopped original to a new clone. It reports whether
@@ -467,7 +468,7 @@ func (f *Function) nextFreeNumber() int {
 	for n := 2; ; n++ {
 		taken := f.pendingClones[n] != nil
 		for _, ctr := range f.containers {
-			taken = taken || ctr.Number == n
+			taken = taken || ctr.ReplicaNumber == n
 		}
 		if !taken {
 			return n

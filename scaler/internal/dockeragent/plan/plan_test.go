@@ -20,7 +20,7 @@ type simulation struct {
 	function   Function
 	now        time.Time
 	containers map[string]*Container
-	actions    []string // executed since the last expect
+	actions    []string // executed since the last expectReplicasAndActions
 	dropEvents bool     // simulates lost engine events
 	nextCallAt time.Time
 }
@@ -32,28 +32,28 @@ func newSimulation(t *testing.T) *simulation {
 	}
 }
 
-// createAndStart creates an original, a container of the user's own, and starts it, as `docker-compose up`
+// createAndStartByUser creates an original, a container of the user's own, and starts it, as `docker-compose up`
 // does.
-func (sim *simulation) createAndStart(id string) *simulation {
+func (sim *simulation) createAndStartByUser(id string) *simulation {
 	sim.containers[id] = &Container{
-		ID: id, Name: id, Number: len(sim.containers) + 1, Status: Created, StopTimeout: 10 * time.Second,
+		ID: id, Name: id, ReplicaNumber: len(sim.containers) + 1, Status: Created, StopTimeout: 10 * time.Second,
 	}
 	sim.observe(id)
-	return sim.start(id)
+	return sim.startByUser(id)
 }
 
 func (sim *simulation) observe(id string) {
 	sim.function.Observe(sim.now, *sim.containers[id], CauseUnknown, false)
 }
 
-func (sim *simulation) start(id string) *simulation {
+func (sim *simulation) startByUser(id string) *simulation {
 	sim.now = sim.now.Add(time.Second)
 	sim.containers[id].Status, sim.containers[id].StartedAt = Running, sim.now
 	sim.observe(id)
 	return sim
 }
 
-// exit makes a container's process exit with code. signalled means that the user sent it a signal first.
+// exit makes a container's process exit with code. signaledByUser means that the user sent it a signal first.
 func (sim *simulation) exit(id string, code int, signaledByUser bool) *simulation {
 	sim.now = sim.now.Add(time.Second)
 	if signaledByUser && !sim.dropEvents {
@@ -105,7 +105,7 @@ func (sim *simulation) execute(a Action) {
 	if a.Kind == CreateClone {
 		id := fmt.Sprintf("clone%d", a.Number)
 		sim.containers[id] = &Container{
-			ID: id, Name: sim.function.CloneName(a.Number), IsClone: true, Number: a.Number,
+			ID: id, Name: sim.function.CloneName(a.Number), IsClone: true, ReplicaNumber: a.Number,
 			SettingsHash: sim.function.SettingsHash, Status: Created,
 		}
 		sim.observe(id)
@@ -132,8 +132,8 @@ func (sim *simulation) execute(a Action) {
 	sim.function.RecordActionResult(sim.now, a, "")
 }
 
-// expect checks the desired replica count, and the actions executed since the last call.
-func (sim *simulation) expect(wanted int, actions ...string) *simulation {
+// expectReplicasAndActions checks the desired replica count, and the actions executed since the last call.
+func (sim *simulation) expectReplicasAndActions(wanted int, actions ...string) *simulation {
 	sim.t.Helper()
 	if !slices.Equal(sim.actions, actions) {
 		sim.t.Errorf("asked the engine for %q, want %q", sim.actions, actions)
@@ -152,9 +152,9 @@ func (sim *simulation) scale(n int, victims ...string) *simulation {
 
 func TestScaleStopsAndStartsOriginal(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").advance(time.Minute).expect(1)
-	sim.scale(0).advance(0).expect(0, "stop a")
-	sim.scale(1).advance(0).expect(1, "start a")
+	sim := newSimulation(t).createAndStartByUser("a").advance(time.Minute).expectReplicasAndActions(1)
+	sim.scale(0).advance(0).expectReplicasAndActions(0, "stop a")
+	sim.scale(1).advance(0).expectReplicasAndActions(1, "start a")
 	if sim.function.StoppedByUser() || sim.function.HasFinished() {
 		t.Error("a stop by the agent was taken for a user stop or a completion")
 	}
@@ -162,38 +162,39 @@ func TestScaleStopsAndStartsOriginal(t *testing.T) {
 
 func TestClonesStartLastAndStopFirst(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").createAndStart("b").scale(0).advance(0).expect(0, "stop a", "stop b")
-	sim.scale(3).advance(0).expect(3, "start a", "start b", "clone", "start clone3")
-	sim.scale(2).advance(0).expect(2, "stop clone3", "remove clone3")
-	sim.scale(1, "a").advance(0).expect(1, "stop a")
+	sim := newSimulation(t).createAndStartByUser("a").createAndStartByUser("b").scale(0).advance(
+		0).expectReplicasAndActions(0, "stop a", "stop b")
+	sim.scale(3).advance(0).expectReplicasAndActions(3, "start a", "start b", "clone", "start clone3")
+	sim.scale(2).advance(0).expectReplicasAndActions(2, "stop clone3", "remove clone3")
+	sim.scale(1, "a").advance(0).expectReplicasAndActions(1, "stop a")
 }
 
 func TestUserStartAddsReplicas(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a")
+	sim := newSimulation(t).createAndStartByUser("a")
 	sim.function.AdjustAfterUserStart(sim.now, 0, 2, true)
-	sim.advance(0).expect(2, "clone", "start clone2")
-	sim.createAndStart("b")
+	sim.advance(0).expectReplicasAndActions(2, "clone", "start clone2")
+	sim.createAndStartByUser("b")
 	sim.function.AdjustAfterUserStart(sim.now, 2, 2, true)
-	sim.advance(0).expect(2, "stop clone2", "remove clone2")
+	sim.advance(0).expectReplicasAndActions(2, "stop clone2", "remove clone2")
 	sim.function.AdjustAfterUserStart(sim.now, 2, 3, false) // nobody started anything
-	sim.advance(0).expect(2)
+	sim.advance(0).expectReplicasAndActions(2)
 }
 
 func TestPauseModePausesOriginalAndRemovesClones(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(t)
 	sim.function.PausesToSleep = true
-	sim.createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
-	sim.scale(0).advance(0).expect(0, "pause a", "stop clone2", "remove clone2")
-	sim.scale(1).advance(0).expect(1, "unpause a")
+	sim.createAndStartByUser("a").scale(2).advance(0).expectReplicasAndActions(2, "clone", "start clone2")
+	sim.scale(0).advance(0).expectReplicasAndActions(0, "pause a", "stop clone2", "remove clone2")
+	sim.scale(1).advance(0).expectReplicasAndActions(1, "unpause a")
 	if pauses := sim.function.Replicas()[0].PauseCount; pauses != 1 {
 		t.Errorf("PauseCount = %d after one pause", pauses)
 	}
 	sim.scale(0).function.ForceStop()
-	sim.advance(0).expect(0, "stop a")
-	sim.scale(1).advance(0).expect(1, "start a")
-	sim.scale(0).advance(0).expect(0, "pause a")
+	sim.advance(0).expectReplicasAndActions(0, "stop a")
+	sim.scale(1).advance(0).expectReplicasAndActions(1, "start a")
+	sim.scale(0).advance(0).expectReplicasAndActions(0, "pause a")
 }
 
 func TestUserActionsTakePrecedence(t *testing.T) {
@@ -219,14 +220,14 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 		"restarts, and the stop event is late": {wantReplicas: 1, userAction: func(sim *simulation) {
 			sim.exit("a", 0, true)
 			stoppedAt := sim.now
-			sim.start("a")
+			sim.startByUser("a")
 			sim.function.RecordStopEvent(sim.now, "a", stoppedAt)
 		}},
-		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).start("a") }, wantReplicas: 1},
+		"stops and starts": {userAction: func(sim *simulation) { sim.exit("a", 0, true).startByUser("a") }, wantReplicas: 1},
 		"restarts, and the exit is not observed": {wantReplicas: 1, userAction: func(sim *simulation) {
 			sim.function.RecordTerminationSignal("a", sim.now.Add(time.Second))
 			sim.function.RecordDieEvent("a", sim.now.Add(time.Second))
-			sim.start("a")
+			sim.startByUser("a")
 		}},
 		"removes": {userAction: func(sim *simulation) { sim.exit("a", 137, true).remove("a") }},
 		"pauses": {
@@ -239,15 +240,15 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 			sim.observe("a")
 		}},
 		"starts a sleeping container": {
-			wantReplicas: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).start("a") },
+			wantReplicas: 1, userAction: func(sim *simulation) { sim.scale(0).advance(0).startByUser("a") },
 			wantActions: []string{"stop a"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			sim := newSimulation(t).createAndStart("a")
+			sim := newSimulation(t).createAndStartByUser("a")
 			test.userAction(sim)
-			sim.advance(time.Minute).expect(test.wantReplicas, test.wantActions...)
+			sim.advance(time.Minute).expectReplicasAndActions(test.wantReplicas, test.wantActions...)
 			if got := sim.function.StoppedByUser(); got != test.wantUserStop {
 				t.Errorf("stopped by its user: %v", got)
 			}
@@ -258,17 +259,19 @@ func TestUserActionsTakePrecedence(t *testing.T) {
 // Compose does not know about clones, so stopping a service stops only its originals.
 func TestUserStopAlsoStopsClones(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
+	sim := newSimulation(t).createAndStartByUser("a").scale(2).advance(0).expectReplicasAndActions(2, "clone",
+		"start clone2")
 	// The clone's removal is delayed, because Compose may be about to remove it.
-	sim.exit("a", 0, true).advance(delayAfterUserStop-time.Millisecond).expect(0, "stop clone2")
-	sim.advance(time.Second).expect(0, "remove clone2")
+	sim.exit("a", 0, true).advance(delayAfterUserStop-time.Millisecond).expectReplicasAndActions(0, "stop clone2")
+	sim.advance(time.Second).expectReplicasAndActions(0, "remove clone2")
 }
 
 func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
-	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expect(1) // Compose may be about to remove the container
-	sim.advance(time.Millisecond).expect(1, "start a")
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
+	// Compose may be about to remove the container
+	sim.scale(1).advance(delayAfterUserStop - time.Millisecond).expectReplicasAndActions(1)
+	sim.advance(time.Millisecond).expectReplicasAndActions(1, "start a")
 	if sim.function.StoppedByUser() {
 		t.Error("StoppedByUser is still true")
 	}
@@ -276,24 +279,25 @@ func TestWakeAfterUserStopIsDelayed(t *testing.T) {
 
 func TestUnrequestedExitIsCompletionOrCrash(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").exit("a", 0, false).advance(time.Hour).expect(0)
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, false).advance(time.Hour).expectReplicasAndActions(0)
 	if !sim.function.HasFinished() {
 		t.Error("exit code 0 and no restart policy: it has finished")
 	}
-	sim.scale(1).advance(time.Hour).expect(0) // a wake does not start a finished function
-	sim.start("a").advance(time.Minute).expect(1)
+	sim.scale(1).advance(time.Hour).expectReplicasAndActions(0) // a wake does not start a finished function
+	sim.startByUser("a").advance(time.Minute).expectReplicasAndActions(1)
 
-	sim = newSimulation(t).createAndStart("a").exit("a", 1, false)
+	sim = newSimulation(t).createAndStartByUser("a").exit("a", 1, false)
 	if replicas := sim.function.Replicas(); len(replicas) != 1 || !strings.Contains(replicas[0].Detail, "exit code 1") {
 		t.Errorf("%+v", replicas)
 	}
-	sim.advance(maxStopEventDelay).expect(1, "start a")          // the first crash waits only for a possible stop event
-	sim.exit("a", 1, false).advance(maxStopEventDelay).expect(1) // the second waits one second
-	sim.advance(time.Second).expect(1, "start a")
-	sim.exit("a", 1, false).advance(time.Second).expect(1) // the third waits two seconds
-	sim.advance(time.Second).expect(1, "start a")
+	// the first crash waits only for a possible stop event
+	sim.advance(maxStopEventDelay).expectReplicasAndActions(1, "start a")
+	sim.exit("a", 1, false).advance(maxStopEventDelay).expectReplicasAndActions(1) // the second waits one second
+	sim.advance(time.Second).expectReplicasAndActions(1, "start a")
+	sim.exit("a", 1, false).advance(time.Second).expectReplicasAndActions(1) // the third waits two seconds
+	sim.advance(time.Second).expectReplicasAndActions(1, "start a")
 	sim.now = sim.now.Add(backoff.ResetAfter) // it ran well for a while
-	sim.exit("a", 1, false).advance(maxStopEventDelay).expect(1, "start a")
+	sim.exit("a", 1, false).advance(maxStopEventDelay).expectReplicasAndActions(1, "start a")
 }
 
 func TestExitWhileAgentWasDown(t *testing.T) {
@@ -310,13 +314,13 @@ func TestExitWhileAgentWasDown(t *testing.T) {
 		"a migration exited early":  {container: exitedAfter(time.Second), wantFinished: true, startsOnWake: true},
 		"a server was put to sleep": {container: exitedAfter(time.Hour), startsOnWake: true},
 		"a server exited early": {
-			container: exitedAfter(time.Second), savedCause: CauseUnknownAfterReady, startsOnWake: true,
+			container: exitedAfter(time.Second), savedCause: CauseUnexplainedServerStop, startsOnWake: true,
 		},
 		"a migration that was seen to finish": {
 			container: exitedAfter(time.Hour), savedCause: CauseCompleted, wantFinished: true,
 		},
 		"stopped by the user": {
-			container: exitedAfter(time.Second), savedCause: CauseUser, startsOnWake: true,
+			container: exitedAfter(time.Second), savedCause: CauseStoppedByUser, startsOnWake: true,
 		},
 		"a server with restart: always": {
 			container:    func() Container { c := exitedAfter(time.Second); c.AlwaysRestarts = true; return c }(),
@@ -327,7 +331,7 @@ func TestExitWhileAgentWasDown(t *testing.T) {
 			t.Parallel()
 			f := Function{IdleTimeout: 5 * time.Minute}
 			f.Observe(startTime, test.container, test.savedCause, true)
-			if f.HasFinished() != test.wantFinished || f.StoppedByUser() != (test.savedCause == CauseUser) ||
+			if f.HasFinished() != test.wantFinished || f.StoppedByUser() != (test.savedCause == CauseStoppedByUser) ||
 				f.DesiredReplicas() != 0 {
 				t.Errorf("finished %v, stopped by its user %v, wanted %d", f.HasFinished(), f.StoppedByUser(), f.DesiredReplicas())
 			}
@@ -342,21 +346,21 @@ func TestExitWhileAgentWasDown(t *testing.T) {
 func TestServersRestartAfterEngineRestart(t *testing.T) {
 	t.Parallel()
 	// The engine sent events for the stops during its shutdown.
-	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
 	sim.function.RecordDisconnect(sim.now.Add(-time.Minute))
 	sim.function.RecordReconnect()
-	sim.advance(0).expect(1, "start a")
+	sim.advance(0).expectReplicasAndActions(1, "start a")
 	// The engine sent no events.
-	sim = newSimulation(t).createAndStart("a")
+	sim = newSimulation(t).createAndStartByUser("a")
 	sim.containers["a"].WasReady, sim.dropEvents = true, true
 	sim.exit("a", 0, true)
 	sim.function.Observe(sim.now, *sim.containers["a"], CauseUnknown, true)
-	sim.advance(maxStopEventDelay).expect(1, "start a")
+	sim.advance(maxStopEventDelay).expectReplicasAndActions(1, "start a")
 }
 
 func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").scale(0)
+	sim := newSimulation(t).createAndStartByUser("a").scale(0)
 	actions, _ := sim.function.NextActions(sim.now)
 	if len(actions) != 1 || actions[0].Kind != Stop {
 		t.Fatal(actions)
@@ -377,15 +381,16 @@ func TestWakeDuringSlowStopKillsContainer(t *testing.T) {
 	sim.containers["a"].Status, sim.containers["a"].ExitedAt, sim.containers["a"].ExitCode = Exited, sim.now, 137
 	sim.observe("a")
 	sim.function.RecordActionResult(sim.now, actions[0], "")
-	sim.advance(0).expect(1, "start a")
+	sim.advance(0).expectReplicasAndActions(1, "start a")
 }
 
 func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").scale(2).advance(0).expect(2, "clone", "start clone2")
+	sim := newSimulation(t).createAndStartByUser("a").scale(2).advance(0).expectReplicasAndActions(2, "clone",
+		"start clone2")
 	sim.function.SettingsHash = "new"
-	sim.advance(0).expect(2, "stop clone2", "clone", "remove clone2", "start clone3")
-	sim.remove("a").advance(0).expect(0, "stop clone3", "remove clone3")
+	sim.advance(0).expectReplicasAndActions(2, "stop clone2", "clone", "remove clone2", "start clone3")
+	sim.remove("a").advance(0).expectReplicasAndActions(0, "stop clone3", "remove clone3")
 	if !sim.function.IsEmpty() {
 		t.Error("something is left")
 	}
@@ -393,9 +398,9 @@ func TestStaleClonesAreReplacedAndOrphansRemoved(t *testing.T) {
 
 func TestUnclonableFunctionReportsReason(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a")
+	sim := newSimulation(t).createAndStartByUser("a")
 	sim.function.UnclonableReason = "it writes to a volume"
-	sim.scale(3).advance(time.Hour).expect(1)
+	sim.scale(3).advance(time.Hour).expectReplicasAndActions(1)
 	if r := sim.function.Replicas(); len(r) != 2 || r[1].Phase != Uncreatable ||
 		r[1].Detail != sim.function.UnclonableReason {
 		t.Errorf("%+v", r)
@@ -404,39 +409,39 @@ func TestUnclonableFunctionReportsReason(t *testing.T) {
 
 func TestFailedActionIsReportedAndRetried(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").scale(0).advance(0).expect(0, "stop a").scale(1)
+	sim := newSimulation(t).createAndStartByUser("a").scale(0).advance(0).expectReplicasAndActions(0, "stop a").scale(1)
 	actions, _ := sim.function.NextActions(sim.now)
 	sim.function.RecordActionResult(sim.now, actions[0], "port is already allocated")
 	if r := sim.function.Replicas(); r[0].Phase != Waiting || r[0].Detail != "port is already allocated" {
 		t.Errorf("%+v", r)
 	}
-	sim.advance(time.Second-1).expect(1).advance(1).expect(1, "start a")
+	sim.advance(time.Second-1).expectReplicasAndActions(1).advance(1).expectReplicasAndActions(1, "start a")
 }
 
 func TestComposeRecreatesContainer(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim := newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.scale(1).advance(time.Second).expect(0) // Compose would fail if the old container ran again
-	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
+	sim.scale(1).advance(time.Second).expectReplicasAndActions(0) // Compose would fail if the old container ran again
+	sim.containers["b"] = &Container{ID: "b", Name: "a", ReplicaNumber: 1}
 	sim.observe("b")
-	sim.start("b").remove("a").advance(time.Hour).expect(1)
+	sim.startByUser("b").remove("a").advance(time.Hour).expectReplicasAndActions(1)
 
 	// A wake during the recreate goes to the new container.
-	sim = newSimulation(t).createAndStart("a").exit("a", 0, true).scale(1)
+	sim = newSimulation(t).createAndStartByUser("a").exit("a", 0, true).scale(1)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	sim.containers["b"] = &Container{ID: "b", Name: "a", Number: 1}
+	sim.containers["b"] = &Container{ID: "b", Name: "a", ReplicaNumber: 1}
 	sim.observe("b")
-	sim.advance(time.Hour).expect(1, "start b")
-	sim.remove("a").advance(time.Hour).expect(1)
+	sim.advance(time.Hour).expectReplicasAndActions(1, "start b")
+	sim.remove("a").advance(time.Hour).expectReplicasAndActions(1)
 
-	sim = newSimulation(t).createAndStart("a").exit("a", 0, true)
+	sim = newSimulation(t).createAndStartByUser("a").exit("a", 0, true)
 	sim.containers["a"].IsBeingRecreated = true
 	sim.observe("a")
-	// after the timeout, Compose is presumed to have failed
-	sim.advance(recreateTimeout).scale(1).advance(0).expect(1, "start a")
+	// After the timeout, Compose is presumed to have failed.
+	sim.advance(recreateTimeout).scale(1).advance(0).expectReplicasAndActions(1, "start a")
 }
 
 // Podman sends a cleanup event after each exit, and a second one for a requested stop.
@@ -501,7 +506,7 @@ func TestStoppingContainerGetsNoCalls(t *testing.T) {
 
 func TestNotAsleepUntilExitCauseIsKnown(t *testing.T) {
 	t.Parallel()
-	sim := newSimulation(t).createAndStart("a").advance(time.Minute)
+	sim := newSimulation(t).createAndStartByUser("a").advance(time.Minute)
 	expectAsleep := func(when string, asleep bool) {
 		t.Helper()
 		if got := sim.function.IsAsleep("a"); got != asleep {

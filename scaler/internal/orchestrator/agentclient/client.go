@@ -109,7 +109,7 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: %w: %w", path, function, orchestrator.ErrUnreachable, err)
 	}
-	defer response.Body.Close() // a body that was only read
+	defer response.Body.Close()
 	rawBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return orchestrator.ScaleResult{}, fmt.Errorf("%s %s: read response: %w: %w",
@@ -117,7 +117,7 @@ func (d *Driver) postScale(ctx context.Context, path, function string, body any)
 	}
 	var decoded wire.LocalScaled // the resulting replica count and revision, or an error message
 	decodeErr := json.Unmarshal(rawBody, &decoded)
-	state := orchestrator.ScaleResult{Wanted: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
+	state := orchestrator.ScaleResult{DesiredReplicas: decoded.Wanted, Revision: formatRevision(decoded.Revision)}
 	switch response.StatusCode {
 	case http.StatusOK:
 		if decodeErr != nil {

@@ -138,7 +138,7 @@ func TestConformance(t *testing.T) {
 		relay := orchestratortest.NewRelay(t, "unix", filepath.Join(stateDir, wire.LocalSocket))
 		return orchestratortest.Fixture{
 			Orchestrator:       newDriver(t, relay.Address, readToken(t, stateDir)),
-			OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0",
+			OneReplicaFunction: "single", TwoReplicaFunction: "pair", LiveComponentName: "edge-0",
 			InterruptWatch: func() { relay.Cut(0) },
 		}
 	})
@@ -149,7 +149,7 @@ func TestConformanceOfJobs(t *testing.T) {
 		t.Skip("starts real processes")
 	}
 	stateDir := startSupervisor(t)
-	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+	orchestratortest.RunJobSuite(t, orchestratortest.JobFixture{
 		Runner: newDriver(t, filepath.Join(stateDir, wire.LocalSocket), readToken(t, stateDir)), EchoJob: "echoes",
 		FailingJob: "fails", LongRunningJob: "endless",
 	})
@@ -211,10 +211,10 @@ func TestUsageCoversReadyReplicasAndOwnPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		usage, err = d.Usage(t.Context())
-		return len(usage.PerReplica) > 0 && usage.PerReplica["pair"].Cores >= 0 && usage.SlimFaas.MemoryBytes > 0
+		return len(usage.PerReplica) > 0 && usage.PerReplica["pair"].Cores >= 0 && usage.SlimFaasTotal.MemoryBytes > 0
 	})
 	perReplica := usage.PerReplica["pair"].MemoryBytes
-	if len(usage.PerReplica) != 1 || perReplica < 100e6 || perReplica > 120e6 || usage.SlimFaas.MemoryBytes > 100e6 {
+	if len(usage.PerReplica) != 1 || perReplica < 100e6 || perReplica > 120e6 || usage.SlimFaasTotal.MemoryBytes > 100e6 {
 		t.Errorf("each replica of pair holds 100 MB: %+v", usage)
 	}
 }

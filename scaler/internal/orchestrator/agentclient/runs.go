@@ -26,7 +26,7 @@ var (
 // StartRun implements orchestrator.Runner. It asks the agent, the process that starts containers or local
 // processes for the scaler, to start one run of a job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
-	encodedRun, err := json.Marshal(request.Run)
+	encodedRun, err := json.Marshal(request.Spec)
 	if err != nil {
 		return fmt.Errorf("encode the run %s: %w", request.Name, err)
 	}
@@ -39,8 +39,9 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 	return d.sendCommand(ctx, http.MethodPost, wire.LocalPathRuns, "start run "+request.Name, bytes.NewReader(body))
 }
 
-// DropRun implements orchestrator.Runner. It stops and deletes a run. epoch is the leader's fencing token.
-func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
+// DeleteRun implements orchestrator.Runner. It stops and deletes a run. epoch is the fencing token of the
+// leading scaler.
+func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error {
 	path := runPath(wire.LocalPathRun, name) + "?epoch=" + strconv.FormatUint(epoch, 10)
 	return d.sendCommand(ctx, http.MethodDelete, path, "drop run "+name, nil)
 }
@@ -57,7 +58,7 @@ func (d *Driver) sendCommand(ctx context.Context, method, path, operation string
 	if err != nil {
 		return fmt.Errorf("%s: %w", operation, err)
 	}
-	defer response.Body.Close() // a body that was only read
+	defer response.Body.Close()
 	return responseError(response, operation)
 }
 
@@ -79,7 +80,7 @@ func responseError(response *http.Response, operation string) error {
 	if response.StatusCode < 300 {
 		return nil
 	}
-	// only used in the error message
+	// A read error is ignored, because the body is only used in the error message.
 	rawBody, _ := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	var errorBody wire.LocalScaled          // every route reports errors in this type's Error field
 	_ = json.Unmarshal(rawBody, &errorBody) // a body that is not JSON is shown as is
@@ -95,13 +96,13 @@ func responseError(response *http.Response, operation string) error {
 	return fmt.Errorf("%s: %w: %s", operation, sentinel, errorMessage(errorBody.Error, rawBody))
 }
 
-// Output implements orchestrator.Runner.
-func (d *Driver) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+// CopyRunOutput implements orchestrator.Runner.
+func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	return d.copyOutput(ctx, w, runPath(wire.LocalPathRunOutput, name), url.Values{}, name, tailLines, follow)
 }
 
-// ReplicaOutput implements orchestrator.OutputReader.
-func (d *Driver) ReplicaOutput(
+// CopyReplicaOutput implements orchestrator.OutputReader.
+func (d *Driver) CopyReplicaOutput(
 	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
 ) error {
 	return d.copyOutput(ctx, w, wire.LocalPathOutput, url.Values{"function": {function}, "replica": {replica}}, function,
@@ -117,7 +118,7 @@ func (d *Driver) copyOutput(
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", runOrFunction, err)
 	}
-	defer response.Body.Close() // a body that was only read
+	defer response.Body.Close()
 	if err := responseError(response, "read the output of "+runOrFunction); err != nil {
 		return err
 	}
@@ -162,7 +163,7 @@ func (r *runEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int)
 			break
 		}
 		if r.snapshotDelivered {
-			r.sink.Job(decoded)
+			r.sink.JobChanged(decoded)
 		} else {
 			r.snapshotJobs[decoded.Name] = decoded
 		}
@@ -175,7 +176,7 @@ func (r *runEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int)
 			break
 		}
 		if run := runFromWire(event.Run); r.snapshotDelivered {
-			r.sink.Run(run)
+			r.sink.RunChanged(run)
 		} else {
 			r.snapshotRuns[run.Name] = run
 		}
@@ -192,7 +193,7 @@ func (r *runEventHandler) handleEvent(event wire.LocalEvent) (bufferedCount int)
 }
 
 func jobFromWire(wireJob *wire.LocalJob) (orchestrator.Job, error) {
-	decoded := orchestrator.Job{Name: wireJob.Name, Namespace: wireJob.Namespace, Problems: wireJob.Problems}
+	decoded := orchestrator.Job{Name: wireJob.Name, Namespace: wireJob.Namespace, ConfigWarnings: wireJob.Problems}
 	var configuration job.Configuration
 	if err := json.Unmarshal(wireJob.Configuration, &configuration); err != nil {
 		return decoded, fmt.Errorf("decode the configuration: %w", err)

@@ -30,7 +30,7 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	if err != nil {
 		return usage, fmt.Errorf("get replica usage: %w: %w", orchestrator.ErrUnreachable, err)
 	}
-	defer response.Body.Close() // a body that was only read
+	defer response.Body.Close()
 	if response.StatusCode == http.StatusNotFound {
 		return usage, nil
 	}
@@ -43,8 +43,8 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 	}
 	// measured.Own is the total usage of SlimFaas's own processes.
 	usage = orchestrator.Usage{
-		PerReplica: make(map[string]orchestrator.Resources, len(measured.Replicas)),
-		SlimFaas:   resourcesFromWire(measured.Own),
+		PerReplica:    make(map[string]orchestrator.Resources, len(measured.Replicas)),
+		SlimFaasTotal: resourcesFromWire(measured.Own),
 	}
 	for function, perReplica := range measured.Replicas {
 		usage.PerReplica[function] = resourcesFromWire(perReplica)
@@ -54,6 +54,6 @@ func (d *Driver) Usage(ctx context.Context) (usage orchestrator.Usage, err error
 
 func resourcesFromWire(wireUsage wire.LocalResources) orchestrator.Resources {
 	return orchestrator.Resources{
-		MemoryBytes: wireUsage.Memory, Cores: wireUsage.Cores, KeepsMemoryAsleep: wireUsage.KeepsMemory,
+		MemoryBytes: wireUsage.Memory, Cores: wireUsage.Cores, RetainsMemoryWhileAsleep: wireUsage.KeepsMemory,
 	}
 }

@@ -91,7 +91,7 @@ func (d *Driver) watchOnce(ctx context.Context, path string, handler eventHandle
 	if err != nil {
 		return false, fmt.Errorf("open the watch: %w", preferCancelCause(ctx, err))
 	}
-	defer response.Body.Close() // a body that was only read
+	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
 		text, _ := io.ReadAll(io.LimitReader(response.Body, 200)) // only used in the error message
 		return false, fmt.Errorf("open the watch: %w: status %d: %s", orchestrator.ErrRefused, response.StatusCode, text)
@@ -172,13 +172,13 @@ func forwardEvent(sink orchestrator.Sink, event wire.LocalEvent) {
 	switch event.Type {
 	case wire.LocalEventWorkload:
 		if event.Workload != nil {
-			sink.Workload(workloadFromWire(event.Workload))
+			sink.WorkloadChanged(workloadFromWire(event.Workload))
 		}
 	case wire.LocalEventDeleted:
-		sink.Deleted(event.Name)
+		sink.WorkloadDeleted(event.Name)
 	case wire.LocalEventComponent:
 		if event.Component != nil {
-			sink.Component(orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive})
+			sink.ComponentChanged(orchestrator.Component{Name: event.Component.Name, Alive: event.Component.Alive})
 		}
 	}
 }
@@ -195,10 +195,11 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 	// src.Fixed means that something other than SlimFaas controls the replica count.
 	workload := orchestrator.Workload{
 		Key: src.Name, Name: src.Name, Namespace: src.Namespace, Kind: "Deployment",
-		Annotations: src.Annotations, Wanted: src.Wanted, Revision: formatRevision(src.Revision),
+		Annotations: src.Annotations, DesiredReplicas: src.Wanted, Revision: formatRevision(src.Revision),
 		ExternallyManaged: src.Fixed,
-		StoppedByUser:     src.StoppedByUser, Finished: src.Finished, Problems: src.Problems, Notes: src.Warnings,
-		Replicas: make([]orchestrator.Replica, 0, len(src.Replicas)),
+		StoppedByUser:     src.StoppedByUser, RanToCompletion: src.Finished, SetupErrors: src.Problems,
+		DriverWarnings: src.Warnings,
+		Replicas:       make([]orchestrator.Replica, 0, len(src.Replicas)),
 	}
 	for i := range src.Replicas {
 		workload.Replicas = append(workload.Replicas, replicaFromWire(&src.Replicas[i]))
@@ -208,7 +209,7 @@ func workloadFromWire(src *wire.LocalWorkload) orchestrator.Workload {
 
 func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	replica := orchestrator.Replica{
-		Name: src.Name, Instance: src.Instance, Host: src.Host, Detail: src.Detail,
+		Name: src.Name, IncarnationID: src.Instance, Host: src.Host, NotReadyReason: src.Detail,
 		ReadinessProbe: src.Health, WasReady: src.WasReady, Unschedulable: src.Unplaced, PortReason: src.PortReason,
 	}
 	if src.Port > 0 && src.Port < 1<<16 {
@@ -217,7 +218,7 @@ func replicaFromWire(src *wire.LocalReplica) orchestrator.Replica {
 	hasAddress := replica.Host != "" && len(replica.Ports) > 0
 	switch {
 	case src.State == wire.LocalStopping:
-		replica.Phase = orchestrator.Gone
+		replica.Phase = orchestrator.TerminatingOrFailed
 	// A replica that is ready without an address is a background process that receives no calls, and is not
 	// Pending.
 	case src.State == wire.LocalBackoff || !hasAddress && src.State != wire.LocalReady:

@@ -46,8 +46,8 @@ type workloadObject struct {
 	replicasOwnership         replicasOwnership
 	dotnetImage               string // set if the workload is SlimFaas for .NET
 	podLabels                 map[string]string
-	requests                  podRequests // of one pod
-	podCreateError            string      // see deploymentPodCreateError; always empty for a StatefulSet
+	resourceRequests          podResourceRequests // of one pod
+	podCreateError            string              // see deploymentPodCreateError; always empty for a StatefulSet
 	// containerNames and previousContainerNames come from the current and the previous template. Pods of both
 	// exist during a rollout.
 	containerNames, previousContainerNames []string
@@ -62,7 +62,7 @@ func (o *workloadObject) revision() orchestrator.Revision {
 }
 
 func (o *workloadObject) scaleState() orchestrator.ScaleResult {
-	return orchestrator.ScaleResult{Wanted: o.replicas, Revision: o.revision()}
+	return orchestrator.ScaleResult{DesiredReplicas: o.replicas, Revision: o.revision()}
 }
 
 // noScaleDownReason returns why the object's replicas must never be lowered, or "" if they may be.
@@ -73,8 +73,8 @@ func (o *workloadObject) noScaleDownReason() string {
 	return function.ExplainScaleDownBlockedByVolumes(o.annotations)
 }
 
-// autoscaler holds the fields of a HorizontalPodAutoscaler that the driver uses.
-type autoscaler struct {
+// hpaInfo holds the fields of a HorizontalPodAutoscaler that the driver uses.
+type hpaInfo struct {
 	name            string
 	target          workloadRef
 	minReplicas     int
@@ -91,20 +91,21 @@ type trackedPod struct {
 // clusterCache is the in-memory state of all watched objects. Methods that change it return the affected
 // workloads. It is not safe for concurrent use.
 type clusterCache struct {
-	namespace          string // empty if several are watched; function names then include the namespace
-	workloads          map[workloadRef]*workloadObject
-	pods               map[string]*trackedPod // by namespace/name
-	podsByOwner        map[workloadRef]map[string]*trackedPod
-	autoscalers        map[string]*autoscaler // by namespace/name
-	autoscalerByTarget map[workloadRef]*autoscaler
-	dotnetInstalls     map[string]string               // name of the SlimFaas for .NET StatefulSet, by namespace
-	services           map[string][]*servicePort       // by namespace/name
-	servicesByLabel    map[string][]*servicePort       // by serviceIndexKey
-	podCreateErrors    map[workloadRef]string          // why a StatefulSet's pods cannot be created, from its Events
-	servicesForbidden  map[string]bool                 // namespaces whose Services may not be read; "" means all
-	podPatchForbidden  map[string]bool                 // likewise for setting the pod deletion cost
-	ownPodRequests     map[string]podRequests          // of SlimFaas's own running pods, by name
-	replicaChanges     map[workloadRef][]replicaChange // the last changes of each function's replicas, oldest first
+	namespace                 string // empty if several are watched; function names then include the namespace
+	workloads                 map[workloadRef]*workloadObject
+	pods                      map[string]*trackedPod // by namespace/name
+	podsByOwner               map[workloadRef]map[string]*trackedPod
+	autoscalers               map[string]*hpaInfo // by namespace/name
+	autoscalerByTarget        map[workloadRef]*hpaInfo
+	dotnetSlimFaasByNamespace map[string]string         // name of the SlimFaas for .NET StatefulSet, by namespace
+	services                  map[string][]*servicePort // by namespace/name
+	servicesByLabel           map[string][]*servicePort // by serviceIndexKey
+	// why a StatefulSet's pods cannot be created, from its Events
+	podCreateErrors   map[workloadRef]string
+	servicesForbidden map[string]bool                 // namespaces whose Services may not be read; "" means all
+	podPatchForbidden map[string]bool                 // namespaces whose pods may not be patched; "" means all
+	ownPodRequests    map[string]podResourceRequests  // of SlimFaas's own running pods, by name
+	replicaChanges    map[workloadRef][]replicaChange // the last changes of each function's replicas, oldest first
 	// unscalableOwners holds the owners, such as a DaemonSet, of pods that are annotated as a function but
 	// cannot be scaled by SlimFaas. The key is the pod's namespace/name.
 	unscalableOwners map[string]workloadRef
@@ -115,11 +116,11 @@ func newClusterCache(namespace string) *clusterCache {
 	return &clusterCache{
 		namespace: namespace, workloads: map[workloadRef]*workloadObject{}, pods: map[string]*trackedPod{},
 		podsByOwner: map[workloadRef]map[string]*trackedPod{},
-		autoscalers: map[string]*autoscaler{}, autoscalerByTarget: map[workloadRef]*autoscaler{},
-		dotnetInstalls: map[string]string{},
-		services:       map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
+		autoscalers: map[string]*hpaInfo{}, autoscalerByTarget: map[workloadRef]*hpaInfo{},
+		dotnetSlimFaasByNamespace: map[string]string{},
+		services:                  map[string][]*servicePort{}, servicesByLabel: map[string][]*servicePort{},
 		servicesForbidden: map[string]bool{}, podPatchForbidden: map[string]bool{}, podCreateErrors: map[workloadRef]string{},
-		ownPodRequests: map[string]podRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
+		ownPodRequests: map[string]podResourceRequests{}, replicaChanges: map[workloadRef][]replicaChange{},
 		unscalableOwners: map[string]workloadRef{},
 	}
 }
@@ -179,8 +180,8 @@ func objectFromDeployment(d *appsv1.Deployment) *workloadObject {
 		replicas:        replicasOrDefault(d.Spec.Replicas),
 		annotations:     relevantAnnotations(d.Annotations, d.Spec.Template.Annotations),
 		createdAt:       d.CreationTimestamp.Time, podCreateError: deploymentPodCreateError(d),
-		requests:  requestsOf(&d.Spec.Template.Spec),
-		podLabels: d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
+		resourceRequests: resourceRequestsOf(&d.Spec.Template.Spec),
+		podLabels:        d.Spec.Template.Labels, containerNames: containerNames(d.Spec.Template.Spec.Containers),
 		templateHash:      templateHash(&d.Spec.Template),
 		replicasOwnership: readReplicasOwnership(&d.ObjectMeta),
 	}
@@ -203,7 +204,7 @@ func objectFromStatefulSet(s *appsv1.StatefulSet) *workloadObject {
 		resourceVersion: s.ResourceVersion,
 		replicas:        replicasOrDefault(s.Spec.Replicas),
 		annotations:     relevantAnnotations(s.Annotations, s.Spec.Template.Annotations),
-		createdAt:       s.CreationTimestamp.Time, requests: requestsOf(&s.Spec.Template.Spec),
+		createdAt:       s.CreationTimestamp.Time, resourceRequests: resourceRequestsOf(&s.Spec.Template.Spec),
 		startsPodsInOrder: s.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 		podLabels:         s.Spec.Template.Labels, containerNames: containerNames(s.Spec.Template.Spec.Containers),
 		templateHash:      templateHash(&s.Spec.Template),
@@ -229,8 +230,8 @@ func isDotnetImage(image string) bool {
 	return path == "axaguildev/slimfaas" || strings.HasSuffix(path, "/axaguildev/slimfaas")
 }
 
-func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *autoscaler {
-	a := &autoscaler{name: h.Name, minReplicas: replicasOrDefault(h.Spec.MinReplicas)}
+func autoscalerFromHPA(h *autoscalingv2.HorizontalPodAutoscaler) *hpaInfo {
+	a := &hpaInfo{name: h.Name, minReplicas: replicasOrDefault(h.Spec.MinReplicas)}
 	a.target = workloadRef{h.Namespace, h.Spec.ScaleTargetRef.Kind, h.Spec.ScaleTargetRef.Name}
 	for i := range h.OwnerReferences {
 		a.isManagedByKEDA = a.isManagedByKEDA || h.OwnerReferences[i].Kind == "ScaledObject"
@@ -259,8 +260,8 @@ func (cluster *clusterCache) putObject(o *workloadObject) (changed []workloadRef
 	}
 	cluster.workloads[o.workloadRef] = o
 	changed = append(changed, o.workloadRef)
-	if o.dotnetImage != "" && cluster.dotnetInstalls[o.namespace] == "" {
-		cluster.dotnetInstalls[o.namespace] = o.name
+	if o.dotnetImage != "" && cluster.dotnetSlimFaasByNamespace[o.namespace] == "" {
+		cluster.dotnetSlimFaasByNamespace[o.namespace] = o.name
 		changed = cluster.workloadsIn(o.namespace)
 	}
 	return changed
@@ -270,8 +271,8 @@ func (cluster *clusterCache) removeObject(r workloadRef) (changed []workloadRef)
 	delete(cluster.workloads, r)
 	delete(cluster.podCreateErrors, r)
 	delete(cluster.replicaChanges, r)
-	if r.kind == kindStatefulSet && cluster.dotnetInstalls[r.namespace] == r.name {
-		delete(cluster.dotnetInstalls, r.namespace)
+	if r.kind == kindStatefulSet && cluster.dotnetSlimFaasByNamespace[r.namespace] == r.name {
+		delete(cluster.dotnetSlimFaasByNamespace, r.namespace)
 		return append(cluster.workloadsIn(r.namespace), r)
 	}
 	return []workloadRef{r}
@@ -328,7 +329,7 @@ func (cluster *clusterCache) removePod(namespace, name string) []workloadRef {
 	return []workloadRef{old.owner}
 }
 
-func (cluster *clusterCache) putAutoscaler(namespace string, a *autoscaler) []workloadRef {
+func (cluster *clusterCache) putAutoscaler(namespace string, a *hpaInfo) []workloadRef {
 	changed := append(cluster.removeAutoscaler(namespace, a.name), a.target)
 	cluster.autoscalers[namespace+"/"+a.name] = a
 	cluster.autoscalerByTarget[a.target] = a
@@ -449,15 +450,15 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	}
 	w = orchestrator.Workload{
 		Key: r.key(), Name: cluster.functionName(r), Namespace: r.namespace, Kind: r.kind, Annotations: o.annotations,
-		CreatedAt: o.createdAt,
-		Wanted:    o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
+		CreatedAt:       o.createdAt,
+		DesiredReplicas: o.replicas, Revision: o.revision(), StartTimeout: o.progressDeadline, TemplateHash: o.templateHash,
 		NoScaleDownReason: o.noScaleDownReason(),
 	}
 	if o.replicas > 0 {
 		w.ReplicaCreateError = cmp.Or(o.podCreateError, cluster.podCreateErrors[r])
 	}
 	if a := cluster.autoscalerByTarget[r]; a != nil {
-		w.Autoscaler, w.AutoscalerMin = "HorizontalPodAutoscaler "+a.name, a.minReplicas
+		w.ExternalAutoscaler, w.AutoscalerMinReplicas = "HorizontalPodAutoscaler "+a.name, a.minReplicas
 		if a.isManagedByKEDA && !overridesAutoscaler(o) {
 			w.ExternallyManaged, w.ManagedBy = true, fmt.Sprintf("managed by KEDA (HorizontalPodAutoscaler %s)", a.name)
 		} else if a.minReplicas == 0 && !overridesAutoscaler(o) {
@@ -466,7 +467,7 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 			w.ManagedBy = fmt.Sprintf("managed by HorizontalPodAutoscaler %s, which scales to 0 itself (minReplicas: 0)", a.name)
 		}
 	}
-	if dotnetName := cluster.dotnetInstalls[r.namespace]; dotnetName != "" {
+	if dotnetName := cluster.dotnetSlimFaasByNamespace[r.namespace]; dotnetName != "" {
 		w.ExternallyManaged = true
 		w.ManagedBy = fmt.Sprintf("an upstream SlimFaas runs in namespace %s (StatefulSet %s): remove it, two would fight",
 			r.namespace, dotnetName)
@@ -477,15 +478,17 @@ func (cluster *clusterCache) buildWorkload(r workloadRef) (w orchestrator.Worklo
 	}
 	flagMissingPort(w.Replicas)
 	if hints.annotatedPort == 0 && (cluster.servicesForbidden[r.namespace] || cluster.servicesForbidden[""]) {
-		w.Notes = append(w.Notes, "the scaler may not read Services, so the port to call is taken from the pods alone; "+
-			"let it get, list and watch them, or write "+function.AnnotationPort)
+		w.DriverWarnings = append(w.DriverWarnings,
+			"the scaler may not read Services, so the port to call is taken from the pods alone; "+
+				"let it get, list and watch them, or write "+function.AnnotationPort)
 	}
 	if r.kind == kindDeployment && o.annotations["SlimFaas/Scale"] != "" && cluster.isPodPatchForbidden(r.namespace) {
-		w.Notes = append(w.Notes, "Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
-			"let the scaler mark them: component deletion-cost")
+		w.DriverWarnings = append(w.DriverWarnings,
+			"Kubernetes chooses which of its pods go when it shrinks, and may choose one with calls; "+
+				"let the scaler mark them: component deletion-cost")
 	}
 	if !w.ExternallyManaged {
-		w.Notes = append(w.Notes, cluster.scalingWarnings(o, hints.services)...)
+		w.DriverWarnings = append(w.DriverWarnings, cluster.scalingWarnings(o, hints.services)...)
 	}
 	if o.startsPodsInOrder {
 		explainOrderedStart(w.Replicas, o.name)
@@ -502,22 +505,23 @@ func (cluster *clusterCache) isPodPatchForbidden(namespace string) bool {
 // flagMissingPort marks replicas without a known port as Pending, and explains how to declare one.
 func flagMissingPort(replicas []orchestrator.Replica) {
 	for i := range replicas {
-		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.Gone {
+		if r := &replicas[i]; len(r.Ports) == 0 && r.Phase != orchestrator.TerminatingOrFailed {
 			r.Phase = orchestrator.Pending
-			r.Detail = `nothing names the port to call: make a Service for it, add ports: [{containerPort: ` +
+			r.NotReadyReason = `nothing names the port to call: make a Service for it, add ports: [{containerPort: ` +
 				`8080}] to its container, or SlimFaas/Port: "8080"`
 		}
 	}
 }
 
-// explainOrderedStart appends to the Detail of each unready replica of an ordered StatefulSet that later pods
+// explainOrderedStart appends to the NotReadyReason of each unready replica of an ordered StatefulSet that later pods
 // are waiting for that replica.
 func explainOrderedStart(replicas []orchestrator.Replica, statefulSetName string) {
 	for i := range replicas {
 		r := &replicas[i]
 		if r.Phase == orchestrator.Starting || r.Phase == orchestrator.NotReady || r.Phase == orchestrator.Pending {
 			ordinal := strings.TrimPrefix(r.Name, statefulSetName+"-")
-			r.Detail = strings.TrimPrefix(r.Detail+"; ", "; ") + "later pods wait for ordinal " + ordinal + " (OrderedReady)"
+			r.NotReadyReason = strings.TrimPrefix(r.NotReadyReason+"; ",
+				"; ") + "later pods wait for ordinal " + ordinal + " (OrderedReady)"
 		}
 	}
 }

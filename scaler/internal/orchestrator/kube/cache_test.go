@@ -48,7 +48,7 @@ func TestWorkloadIncludesPodSeenBeforeIt(t *testing.T) {
 	}
 	w, ok := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
 	// Of the three annotations, example.org/team is dropped as irrelevant.
-	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.Wanted != 1 || w.Revision != "01234567.3" ||
+	if !ok || w.Key != "ns/Deployment/web" || w.Name != "web" || w.DesiredReplicas != 1 || w.Revision != "01234567.3" ||
 		len(w.Replicas) != 1 || len(w.Annotations) != 2 {
 		t.Errorf("%v %+v", ok, w)
 	}
@@ -92,7 +92,7 @@ func TestOlderGenerationIsIgnored(t *testing.T) {
 	if changed := cluster.putObject(testDeployment("web", 3, 0, nil)); changed != nil {
 		t.Errorf("an older one changed %v", changed)
 	}
-	if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.Wanted != 2 {
+	if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); w.DesiredReplicas != 2 {
 		t.Errorf("%+v", w)
 	}
 }
@@ -139,7 +139,7 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	cluster.putPod(testPod(func(p *corev1.Pod) { p.Spec.Containers[0] = corev1.Container{Name: "web"} }))
 	cluster.putObject(testDeployment("web", 1, 1, nil))
 	if w, _ := cluster.buildWorkload(web); w.Replicas[0].Phase != orchestrator.Pending ||
-		!strings.Contains(w.Replicas[0].Detail, "SlimFaas/Port") {
+		!strings.Contains(w.Replicas[0].NotReadyReason, "SlimFaas/Port") {
 		t.Errorf("%+v", w.Replicas[0])
 	}
 	cluster.putObject(testDeployment("web", 2, 1, map[string]string{"SlimFaas/Port": "80"}))
@@ -148,7 +148,7 @@ func TestPodWithoutPortIsPendingWithHint(t *testing.T) {
 	}
 }
 
-func testAutoscaler(ownedByKEDA bool) *autoscaler {
+func testAutoscaler(ownedByKEDA bool) *hpaInfo {
 	minReplicas := int32(2)
 	h := &autoscalingv2.HorizontalPodAutoscaler{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "h"},
@@ -171,8 +171,8 @@ func TestAutoscalers(t *testing.T) {
 	if changed := cluster.putAutoscaler("ns", testAutoscaler(false)); !slices.Equal(changed, []workloadRef{web}) {
 		t.Errorf("changed %v", changed)
 	}
-	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.AutoscalerMin != 2 ||
-		!strings.Contains(w.Autoscaler, "HorizontalPodAutoscaler h") {
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.AutoscalerMinReplicas != 2 ||
+		!strings.Contains(w.ExternalAutoscaler, "HorizontalPodAutoscaler h") {
 		t.Errorf("%+v", w)
 	}
 	cluster.putAutoscaler("ns", testAutoscaler(true))
@@ -196,7 +196,7 @@ func TestAutoscalers(t *testing.T) {
 		t.Errorf("%+v", w)
 	}
 	cluster.removeAutoscaler("ns", "h")
-	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.Autoscaler != "" {
+	if w, _ := cluster.buildWorkload(web); w.ExternallyManaged || w.ExternalAutoscaler != "" {
 		t.Errorf("%+v", w)
 	}
 }
@@ -248,8 +248,9 @@ func TestMissingDeletionCostPermissionCausesWarning(t *testing.T) {
 		cluster := newClusterCache("ns")
 		cluster.podPatchForbidden[test.forbiddenNamespace] = true
 		cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Scale": test.scaleAnnotation}))
-		if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(w.Notes) != test.wantWarnings {
-			t.Errorf("%+v: %q", test, w.Notes)
+		if w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"}); len(
+			w.DriverWarnings) != test.wantWarnings {
+			t.Errorf("%+v: %q", test, w.DriverWarnings)
 		}
 	}
 }

@@ -108,7 +108,7 @@ func newClusterFixture(t *testing.T) (fixture orchestratortest.Fixture, namespac
 	fixture.Orchestrator = driver
 	fixture.OneReplicaFunction = "single"
 	fixture.TwoReplicaFunction = "pair"
-	fixture.Component = "edge-0"
+	fixture.LiveComponentName = "edge-0"
 	fixture.VictimsAreHints = true
 	fixture.GatedFunction, fixture.OpenReadinessGate = "held", func(t *testing.T) {
 		pods := strings.Fields(kubectl(t, "", "-n", namespace, "get", "pods", "-l", "app=held", "-o", "name"))
@@ -168,7 +168,7 @@ func TestConformanceOfJobs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	orchestratortest.RunJobs(t, orchestratortest.JobFixture{
+	orchestratortest.RunJobSuite(t, orchestratortest.JobFixture{
 		Runner: driver, EchoJob: "echoes", FailingJob: "fails", LongRunningJob: "endless",
 	})
 }

@@ -16,9 +16,9 @@ import (
 const (
 	// deletionCostAnnotation is a hint to the ReplicaSet controller about which pods to delete first.
 	deletionCostAnnotation = "controller.kubernetes.io/pod-deletion-cost"
-	// unmarkDelay is how long a pod that was marked with a low deletion cost may survive a scale-down before
+	// deletionCostTTL is how long a pod that was marked with a low deletion cost may survive a scale-down before
 	// the mark is removed.
-	unmarkDelay = 5 * time.Second
+	deletionCostTTL = 5 * time.Second
 )
 
 // markVictims gives a low deletion cost to the victims, the pods that the scaler has drained of calls, so
@@ -40,7 +40,7 @@ func (d *Driver) markVictims(ctx context.Context, o *workloadObject, victims []s
 			return
 		case err == nil:
 			d.mu.Lock()
-			d.markedPods[o.namespace+"/"+name] = time.Now()
+			d.deletionCostSetAt[o.namespace+"/"+name] = time.Now()
 			d.mu.Unlock()
 		}
 	}
@@ -64,9 +64,10 @@ func (d *Driver) patchDeletionCost(ctx context.Context, namespace, pod, jsonValu
 		Param("fieldManager", userAgent).Body(body).Do(ctx).Error()
 }
 
-// unmarkLoop periodically removes the deletion cost from pods that survived a scale-down, until ctx is done.
-func (s *watchSession) unmarkLoop(ctx context.Context) {
-	ticker := time.NewTicker(unmarkDelay)
+// removeDeletionCostsLoop periodically removes the deletion cost from pods that survived a scale-down, until
+// ctx is done.
+func (s *watchSession) removeDeletionCostsLoop(ctx context.Context) {
+	ticker := time.NewTicker(deletionCostTTL)
 	defer ticker.Stop()
 	for {
 		select {
@@ -80,24 +81,24 @@ func (s *watchSession) unmarkLoop(ctx context.Context) {
 			cancel()
 			if err == nil || apierrors.IsNotFound(err) || isForbidden(err) {
 				s.mu.Lock()
-				delete(s.markedPods, pod.namespace+"/"+pod.name)
+				delete(s.deletionCostSetAt, pod.namespace+"/"+pod.name)
 				s.mu.Unlock()
 			}
 		}
 	}
 }
 
-// survivingVictims returns the pods that were marked at least unmarkDelay ago and are not terminating. It
-// removes pods that are terminating or deleted from markedPods.
+// survivingVictims returns the pods that were marked at least deletionCostTTL ago and are not terminating. It
+// removes pods that are terminating or deleted from deletionCostSetAt.
 func (s *watchSession) survivingVictims(now time.Time) (survivors []workloadRef) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for key, markedAt := range s.markedPods {
+	for key, markedAt := range s.deletionCostSetAt {
 		tracked := s.cluster.pods[key]
 		switch {
-		case tracked == nil || s.cluster.replicaOf(tracked).Phase == orchestrator.Gone:
-			delete(s.markedPods, key)
-		case now.Sub(markedAt) >= unmarkDelay:
+		case tracked == nil || s.cluster.replicaOf(tracked).Phase == orchestrator.TerminatingOrFailed:
+			delete(s.deletionCostSetAt, key)
+		case now.Sub(markedAt) >= deletionCostTTL:
 			survivors = append(survivors, workloadRef{namespace: tracked.pod.Namespace, name: tracked.pod.Name})
 		}
 	}

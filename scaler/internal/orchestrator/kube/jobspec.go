@@ -127,16 +127,16 @@ func buildJob(
 	template *batchv1.JobTemplateSpec, c job.Configuration, request orchestrator.RunRequest, ownNamespace string,
 ) (*batchv1.Job, error) {
 	t := template.DeepCopy()
-	run := request.Run
+	run := request.Spec
 	t.Labels, t.Spec.Template.Labels = withRunLabels(t.Labels, request,
 		ownNamespace), withRunLabels(t.Spec.Template.Labels, request, ownNamespace)
 	kubeJob := &batchv1.Job{
 		ObjectMeta: metav1.ObjectMeta{Name: request.Name, Labels: t.Labels, Annotations: t.Annotations}, Spec: t.Spec,
 	}
 	kubeJob.Spec.Selector, kubeJob.Spec.ManualSelector, kubeJob.Spec.Suspend = nil, nil, nil
-	// at most job.MaxBackoffLimit
+	// BackoffLimit was validated against job.MaxBackoffLimit, so it fits in an int32.
 	kubeJob.Spec.BackoffLimit = new(int32(run.BackoffLimit))
-	// at most job.MaxTTLSeconds and an hour
+	// The TTL was validated against job.MaxTTLSeconds, so the sum fits in an int32.
 	kubeJob.Spec.TTLSecondsAfterFinished = new(int32(run.TtlSecondsAfterFinished + int(extraJobTTL.Seconds())))
 	// A run must never have two pods at the same time.
 	kubeJob.Spec.PodReplacementPolicy = new(batchv1.Failed)

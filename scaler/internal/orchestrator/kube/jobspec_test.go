@@ -59,7 +59,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 		configuration.Environments[1].SecretRef.Name != "keys" {
 		t.Fatalf("%+v %v", configuration, problems)
 	}
-	// Run starts nothing: it validates the request, here that of an external caller, and applies defaults.
+	// NewRun validates the request, here that of an external caller, and applies defaults.
 	run, err := configuration.NewRun(job.Request{
 		Args: []string{"--for", "$(TOKEN)"}, Environments: []job.Variable{{Name: "PLACE", Value: "a$b"}},
 	}, job.ExternalCaller)
@@ -68,7 +68,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	}
 	originalCron := cron.DeepCopy()
 	kubeJob, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{
-		Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Run: run,
+		Name: "report-slimfaas-job-1", Job: "report", ID: "an-id", Spec: run,
 	}, "home")
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestRunInheritsCronJobTemplate(t *testing.T) {
 	// A deadline of 0 occurs in runs that were queued by a release whose requests had no deadline.
 	for requested, want := range map[int]int64{0: 60, 5: 5} {
 		run.ActiveDeadlineSeconds = requested
-		kubeJob, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Run: run}, "home")
+		kubeJob, err := buildJob(&cron.Spec.JobTemplate, configuration, orchestrator.RunRequest{Spec: run}, "home")
 		if err != nil || *kubeJob.Spec.ActiveDeadlineSeconds != want {
 			t.Errorf("asked for %d s it may run %v s, %v; want %d", requested, kubeJob.Spec.ActiveDeadlineSeconds, err, want)
 		}
@@ -124,7 +124,7 @@ func TestConfiguredJobWithoutCronJob(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return buildJob(template, configurations[name], orchestrator.RunRequest{Name: "x", Job: name, Run: resolved}, "home")
+		return buildJob(template, configurations[name], orchestrator.RunRequest{Name: "x", Job: name, Spec: resolved}, "home")
 	}
 	kubeJob, err := buildKubeJob("make_it")
 	if err != nil {

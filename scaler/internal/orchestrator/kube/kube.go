@@ -78,23 +78,23 @@ type Driver struct {
 
 	mu                       sync.Mutex
 	cluster                  *clusterCache        // nil until the first listing completes
-	activeSession            *watchSession        // nil until the session has listed everything
+	activeWatch              *watchSession        // the running watch; nil until it has listed everything
 	publishedWorkloads       map[workloadRef]bool // those that Watch has reported and not yet reported as deleted
-	highestEpoch             uint64               // highest fencing token of a leader seen in a request
+	highestEpoch             uint64               // highest fencing token seen in a request of a leading scaler
 	loggedMissingPermissions map[string]bool      // see logMissingPermission
 	permissionPollInterval   time.Duration        // overridden by tests
 	// forbiddenSince has an entry for each namespace that was once readable: the time since which listing it
 	// has been forbidden, or zero. Only the Watch goroutine uses it.
-	forbiddenSince   map[string]time.Time
-	markedPods       map[string]time.Time              // when each pod got a low deletion cost, by namespace/name
-	sleepRecords     sleepRecords                      // the workloads that SlimFaas scaled to zero
-	reportedProblems map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
+	forbiddenSince    map[string]time.Time
+	deletionCostSetAt map[string]time.Time              // when each pod got a low deletion cost, by namespace/name
+	sleepRecords      sleepRecords                      // the workloads that SlimFaas scaled to zero
+	lastProblemCheck  map[workloadRef]problemCheckState // for warning Events; nil unless this scaler leads
 
 	sleepRecordsChanged notify.Signal // wakes Maintain, which saves and acts on sleepRecords
 	pendingEvents       chan *corev1.Event
 
-	runMu            sync.Mutex
-	activeRunSession *runSession // the watch of jobs; nil until its first listing completes
+	runMu          sync.Mutex
+	activeJobWatch *runSession // the watch of jobs; nil until its first listing completes
 }
 
 var _ orchestrator.Orchestrator = (*Driver)(nil)
@@ -118,7 +118,7 @@ func New(options Options) (*Driver, error) {
 		publishedWorkloads:       map[workloadRef]bool{},
 		loggedMissingPermissions: map[string]bool{},
 		forbiddenSince:           map[string]time.Time{},
-		markedPods:               map[string]time.Time{},
+		deletionCostSetAt:        map[string]time.Time{},
 		sleepRecords:             sleepRecords{},
 		sleepRecordsChanged:      notify.NewSignal(),
 		pendingEvents:            make(chan *corev1.Event, maxPendingEvents),

@@ -157,8 +157,8 @@ func (e *Elector) recordLeaseWrite(lease *coordinationv1.Lease, sentAt time.Time
 	return true, nil
 }
 
-// leadDeadline returns the time at which the leader must stop writing unless it renews the Lease.
-func (e *Elector) leadDeadline() time.Time {
+// leadershipDeadline returns the time at which the leader must stop writing unless it renews the Lease.
+func (e *Elector) leadershipDeadline() time.Time {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.renewedAt.Add(renewDeadline - renewSafetyMargin)
@@ -178,7 +178,7 @@ func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, electi
 	leadResult := make(chan error, 1)
 	go func() {
 		leadResult <- lead(termCtx, election.NewTerm(0, fencingToken, func() bool {
-			return termCtx.Err() == nil && time.Now().Before(e.leadDeadline())
+			return termCtx.Err() == nil && time.Now().Before(e.leadershipDeadline())
 		}))
 	}()
 	err := e.renewLoop(ctx, endTerm, leadResult)
@@ -194,7 +194,7 @@ func (e *Elector) runTerm(ctx context.Context, lead func(context.Context, electi
 func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc, leadResult <-chan error) error {
 	ticker := time.NewTicker(retryPeriod)
 	defer ticker.Stop()
-	deadline := time.NewTimer(time.Until(e.leadDeadline()))
+	deadline := time.NewTimer(time.Until(e.leadershipDeadline()))
 	defer deadline.Stop()
 	var leaseLost bool
 	for {
@@ -202,7 +202,7 @@ func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc
 		case err := <-leadResult:
 			return err
 		case <-deadline.C:
-			if remaining := time.Until(e.leadDeadline()); remaining > 0 {
+			if remaining := time.Until(e.leadershipDeadline()); remaining > 0 {
 				deadline.Reset(remaining)
 				continue
 			}
@@ -228,13 +228,13 @@ func (e *Elector) renewLoop(ctx context.Context, endTerm context.CancelCauseFunc
 					leaseLost = true
 				}
 			case <-deadline.C:
-				if time.Until(e.leadDeadline()) <= 0 {
+				if time.Until(e.leadershipDeadline()) <= 0 {
 					endTerm(errRenewDeadline)
 					leaseLost = true
 				}
 				<-mayHoldLease // bounded by leaseRequestTimeout
 			}
-			deadline.Reset(max(time.Until(e.leadDeadline()), 0))
+			deadline.Reset(max(time.Until(e.leadershipDeadline()), 0))
 		}
 	}
 }

@@ -124,11 +124,11 @@ func TestLeaseHasOneHolder(t *testing.T) {
 		firstTerm := <-a.terms
 		b := startCandidate(t, "b", client, 0)
 		time.Sleep(time.Minute)
-		if len(b.terms) != 0 || len(a.termEnds) != 0 || !firstTerm.Valid() {
-			t.Errorf("two lead, or none: %d %d %v", len(b.terms), len(a.termEnds), firstTerm.Valid())
+		if len(b.terms) != 0 || len(a.termEnds) != 0 || !firstTerm.HoldsLock() {
+			t.Errorf("two lead, or none: %d %d %v", len(b.terms), len(a.termEnds), firstTerm.HoldsLock())
 		}
-		if firstTerm.Token != 1 {
-			t.Errorf("token %d", firstTerm.Token)
+		if firstTerm.FencingToken != 1 {
+			t.Errorf("token %d", firstTerm.FencingToken)
 		}
 	})
 }
@@ -147,8 +147,8 @@ func TestLeaseIsReleasedAfterLeaderShutsDown(t *testing.T) {
 		if elapsed := time.Since(startedAt); elapsed < a.shutdownDelay || elapsed > a.shutdownDelay+3*time.Second {
 			t.Errorf("the next leads after %v", elapsed)
 		}
-		if secondTerm.Token <= 1 {
-			t.Errorf("token %d does not grow", secondTerm.Token)
+		if secondTerm.FencingToken <= 1 {
+			t.Errorf("token %d does not grow", secondTerm.FencingToken)
 		}
 	})
 }
@@ -173,12 +173,12 @@ func TestTermEndsBeforeLeaseExpiresWhenAPIServerFails(t *testing.T) {
 					elapsed < renewDeadline-renewSafetyMargin-2*retryPeriod {
 					t.Errorf("the term ended %v after the API server failed", elapsed)
 				}
-				if term.Valid() {
+				if term.HoldsLock() {
 					t.Error("a term that ended is valid")
 				}
 				client.setFault(nil)
-				if nextTerm := <-a.terms; nextTerm.Token < term.Token {
-					t.Errorf("token %d after %d", nextTerm.Token, term.Token)
+				if nextTerm := <-a.terms; nextTerm.FencingToken < term.FencingToken {
+					t.Errorf("token %d after %d", nextTerm.FencingToken, term.FencingToken)
 				}
 			})
 		})
@@ -202,8 +202,8 @@ func TestDeadLeaderIsReplacedInTime(t *testing.T) {
 		if elapsed := time.Since(startedAt); elapsed > 20*time.Second {
 			t.Errorf("another leads after %v", elapsed)
 		}
-		if secondTerm.Token != 2 {
-			t.Errorf("token %d", secondTerm.Token)
+		if secondTerm.FencingToken != 2 {
+			t.Errorf("token %d", secondTerm.FencingToken)
 		}
 		if len(a.termEnds) != 1 {
 			t.Error("both lead")

@@ -15,7 +15,7 @@ const (
 	// repeatWarningsInterval is shorter than the hour for which Kubernetes keeps an Event.
 	repeatWarningsInterval = 30 * time.Minute
 	// minMaintenanceInterval is the minimum time between two iterations of Maintain, so that changes to many
-	// sleep records are saved in one write.
+	// sleep records (see Maintain) are saved in one write.
 	minMaintenanceInterval = 500 * time.Millisecond
 	// maintenanceRetryDelay is the time until a failed pass is repeated.
 	maintenanceRetryDelay = 5 * time.Second
@@ -76,15 +76,17 @@ func (d *Driver) Maintain(ctx context.Context, mustStayAtZero func(name, namespa
 	}
 }
 
-// setLeading records whether this scaler is the leader. Only the leader records warning Events.
+// setLeading records whether this scaler is the elected leader of the scalers. Only the leader records
+// warning Events.
 func (d *Driver) setLeading(leading bool) {
 	d.mu.Lock()
-	d.reportedProblems = nil
+	d.lastProblemCheck = nil
 	if leading {
-		d.reportedProblems = map[workloadRef]problemCheckState{}
+		d.lastProblemCheck = map[workloadRef]problemCheckState{}
 		if d.cluster != nil {
-			// The replica changes seen as a standby are useless for warnings, because a standby cannot tell
-			// the leader's scale-downs from a user's.
+			// Warnings about something that resets a workload's replicas are based on the recorded replica
+			// changes. Those seen as a standby are useless, because a standby cannot tell the leader's
+			// scale-downs from a user's.
 			clear(d.cluster.replicaChanges)
 		}
 	}
@@ -99,14 +101,14 @@ func (d *Driver) setLeading(leading bool) {
 func (d *Driver) repeatWarnings() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.activeSession == nil {
+	if d.activeWatch == nil {
 		return
 	}
-	clear(d.reportedProblems)
+	clear(d.lastProblemCheck)
 	for r := range d.cluster.workloads {
 		d.reportProblems(r)
 	}
 	for r := range d.cluster.replicaChanges {
-		d.activeSession.publishWorkloads([]workloadRef{r})
+		d.activeWatch.publishWorkloads([]workloadRef{r})
 	}
 }

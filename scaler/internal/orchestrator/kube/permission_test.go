@@ -56,6 +56,7 @@ func TestConformanceOfForbiddenNamespace(t *testing.T) {
 	defer cancel()
 	recorder := &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}, changed: make(chan struct{}, 1)}
 	wg.Go(func() { _ = driver.Watch(ctx, recorder) })
+	// createTestNamespace puts a function named "single" into each namespace.
 	recorder.waitForFunction(t, "single."+allowedNamespace)
 
 	kubectl(t, fmt.Sprintf(readerRoleManifest, forbiddenNamespace, user), "apply", "-f", "-")

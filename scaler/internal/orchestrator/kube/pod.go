@@ -46,7 +46,7 @@ func podOwner(pod *corev1.Pod) (workloadRef, bool) {
 func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestrator.Replica {
 	status := containerStatus(pod, target.container)
 	r := orchestrator.Replica{
-		Name: pod.Name, Instance: instanceID(pod, status), Host: podAddress(pod), SharedAddress: pod.Spec.HostNetwork,
+		Name: pod.Name, IncarnationID: instanceID(pod, status), Host: podAddress(pod), HasSharedAddress: pod.Spec.HostNetwork,
 		Ports: podPorts(pod, target.port), PortReason: target.portSource,
 		WasReady: wasReady || wasReadySinceStart(pod, status),
 	}
@@ -57,7 +57,7 @@ func replicaFromPod(pod *corev1.Pod, target callTarget, wasReady bool) orchestra
 	default:
 		r.ReadinessProbe, r.StartupProbe = edgeProbes(target.container, status, target.port)
 	}
-	r.Phase, r.Detail, r.Unschedulable = podPhase(pod, status, r.WasReady)
+	r.Phase, r.NotReadyReason, r.Unschedulable = podPhase(pod, status, r.WasReady)
 	if r.Phase == orchestrator.Ready {
 		r.WasReady = true
 	}
@@ -205,11 +205,12 @@ func podPhase(
 ) (phase orchestrator.Phase, detail string, unschedulable bool) {
 	switch {
 	case pod.DeletionTimestamp != nil:
-		return orchestrator.Gone, "terminating", false
+		return orchestrator.TerminatingOrFailed, "terminating", false
 	case pod.Status.Phase == corev1.PodFailed:
-		return orchestrator.Gone, "failed: " + cmp.Or(pod.Status.Message, pod.Status.Reason, "its containers ended"), false
+		return orchestrator.TerminatingOrFailed, "failed: " + cmp.Or(pod.Status.Message, pod.Status.Reason,
+			"its containers ended"), false
 	case pod.Status.Phase == corev1.PodSucceeded:
-		return orchestrator.Gone, "its containers ended", false
+		return orchestrator.TerminatingOrFailed, "its containers ended", false
 	}
 	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled != nil && scheduled.Status == corev1.ConditionFalse {
 		return orchestrator.Pending, fmt.Sprintf("%s: %s",

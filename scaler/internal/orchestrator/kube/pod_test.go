@@ -66,9 +66,9 @@ func withWaitingContainer(reason, message string, restarts int32) func(*corev1.P
 	}
 }
 
-// replicaFromPodAlone converts a pod as if nothing were known about its workload, its Services or its past
+// replicaFromPodWithoutHints converts a pod as if nothing were known about its workload, its Services or its past
 // readiness.
-func replicaFromPodAlone(pod *corev1.Pod) orchestrator.Replica {
+func replicaFromPodWithoutHints(pod *corev1.Pod) orchestrator.Replica {
 	return replicaFromPod(pod, portHints{}.chooseTarget(pod), false)
 }
 
@@ -97,11 +97,11 @@ func TestPodPhase(t *testing.T) {
 		},
 		"terminating, though ready": {
 			pod:       testPod(func(p *corev1.Pod) { now := metav1.NewTime(containerStartTime); p.DeletionTimestamp = &now }),
-			wantPhase: orchestrator.Gone, wantDetail: "terminating",
+			wantPhase: orchestrator.TerminatingOrFailed, wantDetail: "terminating",
 		},
 		"evicted": {
 			pod:       testPod(func(p *corev1.Pod) { p.Status.Phase, p.Status.Reason = corev1.PodFailed, "Evicted" }),
-			wantPhase: orchestrator.Gone, wantDetail: "failed: Evicted",
+			wantPhase: orchestrator.TerminatingOrFailed, wantDetail: "failed: Evicted",
 		},
 		"unschedulable": {
 			pod: testPod(func(p *corev1.Pod) {
@@ -139,9 +139,9 @@ func TestPodPhase(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := replicaFromPodAlone(test.pod)
+			got := replicaFromPodWithoutHints(test.pod)
 			if got.Phase != test.wantPhase || got.WasReady != test.wantWasReady || got.Unschedulable != test.wantUnschedulable ||
-				got.Detail != test.wantDetail {
+				got.NotReadyReason != test.wantDetail {
 				t.Errorf("got %+v", got)
 			}
 		})
@@ -151,7 +151,8 @@ func TestPodPhase(t *testing.T) {
 func TestContainerRestartChangesInstance(t *testing.T) {
 	t.Parallel()
 	restarted := testPod(func(p *corev1.Pod) { p.Status.ContainerStatuses[0].RestartCount = 1 })
-	if a, b := replicaFromPodAlone(testPod()).Instance, replicaFromPodAlone(restarted).Instance; a == b {
+	if a, b := replicaFromPodWithoutHints(testPod()).IncarnationID,
+		replicaFromPodWithoutHints(restarted).IncarnationID; a == b {
 		t.Errorf("both instances are %q", a)
 	}
 }
@@ -267,7 +268,7 @@ func TestPortsAndProbes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			got := replicaFromPodAlone(test.pod)
+			got := replicaFromPodWithoutHints(test.pod)
 			if len(got.Ports) != len(test.wantPorts) || (got.ReadinessProbe == nil) != test.wantNoEarlyProbe ||
 				got.ReadinessProbe != nil && got.ReadinessProbe.Path != test.wantProbePath || got.StartupProbe != nil {
 				t.Fatalf("got %+v", got)
@@ -312,7 +313,7 @@ func TestStartupProbeRunsFirst(t *testing.T) {
 			p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "proxy", StartupProbe: execProbe})
 		}), nil, nil},
 	} {
-		if got := replicaFromPodAlone(test.pod); !reflect.DeepEqual(got.ReadinessProbe, test.wantReadiness) ||
+		if got := replicaFromPodWithoutHints(test.pod); !reflect.DeepEqual(got.ReadinessProbe, test.wantReadiness) ||
 			!reflect.DeepEqual(got.StartupProbe, test.wantStartup) {
 			t.Errorf("%s: Health = %+v, Startup = %+v", name, got.ReadinessProbe, got.StartupProbe)
 		}
@@ -355,7 +356,7 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		"was ready": testPod(notReadySince(containerStartTime.Add(time.Minute))),
 		"gated":     testPod(withReadinessGate), "has a sidecar": testPod(withProbedSidecar),
 	} {
-		want := replicaFromPodAlone(pod)
+		want := replicaFromPodWithoutHints(pod)
 		wantOwner, _ := podOwner(pod)
 		trimmed, err := trimPod(pod.DeepCopy())
 		if err != nil {
@@ -363,7 +364,8 @@ func TestTrimPodKeepsUsedFields(t *testing.T) {
 		}
 		got := trimmed.(*corev1.Pod)
 		gotOwner, _ := podOwner(got)
-		if r := replicaFromPodAlone(got); r.Phase != want.Phase || r.Detail != want.Detail || r.Instance != want.Instance ||
+		if r := replicaFromPodWithoutHints(got); r.Phase != want.Phase || r.NotReadyReason != want.NotReadyReason ||
+			r.IncarnationID != want.IncarnationID ||
 			!reflect.DeepEqual(r.ReadinessProbe, want.ReadinessProbe) || !reflect.DeepEqual(r.StartupProbe, want.StartupProbe) ||
 			r.WasReady != want.WasReady || gotOwner != wantOwner {
 			t.Errorf("%s: %+v, want %+v", name, r, want)

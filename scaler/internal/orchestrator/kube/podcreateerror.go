@@ -72,8 +72,8 @@ func (cluster *clusterCache) isMissingPod(r workloadRef) bool {
 	}
 	for _, tracked := range cluster.podsByOwner[r] {
 		phase := cluster.replicaOf(tracked).Phase
-		if phase == orchestrator.Gone || o.startsPodsInOrder && phase != orchestrator.Ready {
-			return false // the next pod waits for this one
+		if phase == orchestrator.TerminatingOrFailed || o.startsPodsInOrder && phase != orchestrator.Ready {
+			return false // the controller creates no further pod until this one is gone or ready
 		}
 	}
 	return len(cluster.podsByOwner[r]) < o.replicas

@@ -37,7 +37,7 @@ func (d *Driver) copyLog(ctx context.Context, w io.Writer, namespace, pod string
 	if err != nil {
 		return err
 	}
-	defer stream.Close() // a body that was only read
+	defer stream.Close()
 	if _, err := io.Copy(w, stream); err != nil {
 		return fmt.Errorf("read the log of pod %s: %w", pod, err)
 	}

@@ -226,8 +226,8 @@ func TestForbiddenServicesCauseWarning(t *testing.T) {
 		cluster.putObject(testDeployment("web", 1, 1, map[string]string{"SlimFaas/Port": test.portAnnotation}))
 		cluster.putPod(testPod())
 		w, _ := cluster.buildWorkload(workloadRef{"ns", kindDeployment, "web"})
-		if len(w.Notes) != test.wantWarnings ||
-			test.wantWarnings > 0 && !strings.Contains(w.Notes[0], "may not read Services") ||
+		if len(w.DriverWarnings) != test.wantWarnings ||
+			test.wantWarnings > 0 && !strings.Contains(w.DriverWarnings[0], "may not read Services") ||
 			w.Replicas[0].Ports[0] != 8080 {
 			t.Errorf("%+v: %+v", test, w)
 		}

@@ -23,15 +23,15 @@ type problemCheckState struct {
 // reportProblems records warning Events for a workload's new problems, if this scaler is the leader. The
 // caller holds d.mu.
 func (d *Driver) reportProblems(r workloadRef) {
-	if d.reportedProblems == nil {
+	if d.lastProblemCheck == nil {
 		return
 	}
 	o := d.cluster.workloads[r]
 	if o == nil || len(o.annotations) == 0 {
-		delete(d.reportedProblems, r)
+		delete(d.lastProblemCheck, r)
 		return
 	}
-	lastCheck := d.reportedProblems[r]
+	lastCheck := d.lastProblemCheck[r]
 	if lastCheck.uid != o.uid {
 		lastCheck = problemCheckState{}
 	}
@@ -44,7 +44,7 @@ func (d *Driver) reportProblems(r workloadRef) {
 	if failure != "" && failure != lastCheck.startFailure {
 		d.recordEvent(o, corev1.EventTypeWarning, reasonFailedStart, failure)
 	}
-	d.reportedProblems[r] = problemCheckState{uid: o.uid, annotations: o.annotations, startFailure: failure}
+	d.lastProblemCheck[r] = problemCheckState{uid: o.uid, annotations: o.annotations, startFailure: failure}
 }
 
 // annotationProblems lists what is invalid or ignored in the annotations of a function, or of a workload that was

@@ -170,7 +170,7 @@ func TestConformanceOfWarnings(t *testing.T) {
 	replicasAndWarnings := func(name string) func() string {
 		return func() string {
 			w, _, _ := d.lookupFunction(name)
-			return fmt.Sprint(w.Wanted, w.Notes)
+			return fmt.Sprint(w.DesiredReplicas, w.DriverWarnings)
 		}
 	}
 	env.waitForText("sets spec.replicas", replicasAndWarnings("single"))

@@ -23,7 +23,7 @@ func offlineDriver() *Driver {
 		sleepRecords:        sleepRecords{},
 		sleepRecordsChanged: notify.NewSignal(), pendingEvents: make(chan *corev1.Event, maxPendingEvents),
 	}
-	d.activeSession = &watchSession{
+	d.activeWatch = &watchSession{
 		Driver: d, sink: &scaleRecorder{scales: map[string]orchestrator.ScaleResult{}},
 		isPollingCreateError: map[workloadRef]bool{},
 		startCreateErrorPoll: func(workloadRef) {},
@@ -105,7 +105,7 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 	} {
 		d := offlineDriver()
 		d.cacheAndPublish(asFunction(1, 3))
-		d.recordSleep(asFunction(1, 3))
+		d.rememberScaledToZero(asFunction(1, 3))
 		for _, o := range c.observed {
 			d.cacheAndPublish(o)
 		}
@@ -123,7 +123,7 @@ func TestOnlyWorkloadsThatSlimFaasPutToSleepAreRestored(t *testing.T) {
 func TestPausedWorkloadIsNotRestored(t *testing.T) {
 	t.Parallel()
 	d := offlineDriver()
-	d.recordSleep(testDeployment("web", 1, 1, nil))
+	d.rememberScaledToZero(testDeployment("web", 1, 1, nil))
 	d.cacheAndPublish(testDeployment("web", 3, 0, map[string]string{"SlimFaas/Function": "false"}))
 	postponed, err := d.restoreWorkloads(t.Context(), func(name, namespace string) bool {
 		return name == "web" && namespace == "ns"
@@ -176,7 +176,7 @@ func TestLeaderRecordsEachProblemOnce(t *testing.T) {
 		pod.Status = corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{
 			{Name: "app", State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}},
 		}}
-		d.activeSession.publishWorkloads(d.cluster.putPod(pod))
+		d.activeWatch.publishWorkloads(d.cluster.putPod(pod))
 	}
 	expectEvents("without its image", reasonFailedStart)
 }
@@ -204,8 +204,9 @@ func TestRepeatedlyUndoneScalingCausesWarning(t *testing.T) {
 			d.cacheAndPublish(reset)
 		}
 		w, o, _ := d.lookupFunction("web")
-		if strings.Contains(fmt.Sprint(w.Notes), c.fieldManager+`") keeps resetting its replicas to 2`) != c.wantWarning {
-			t.Errorf("%s: notes %q", name, w.Notes)
+		if strings.Contains(fmt.Sprint(w.DriverWarnings),
+			c.fieldManager+`") keeps resetting its replicas to 2`) != c.wantWarning {
+			t.Errorf("%s: notes %q", name, w.DriverWarnings)
 		}
 		if lateWarning := resetWarning(d.cluster.replicaChanges[o.workloadRef],
 			time.Now().Add(resetWindow)); lateWarning != "" {
@@ -234,11 +235,12 @@ func TestAnnotatedPodsOfUnscalableOwnersAreExplained(t *testing.T) {
 		}
 		d := offlineDriver()
 		d.cluster.putPod(pod)
-		if reason := d.WhyNoFunction("web.ns"); !strings.Contains(reason, c.want) || (reason == "") != (c.want == "") {
+		if reason := d.ExplainMissingFunction("web.ns"); !strings.Contains(reason, c.want) ||
+			(reason == "") != (c.want == "") {
 			t.Errorf("%s: %q, want %q", c.kind, reason, c.want)
 		}
 		d.cluster.removePod("ns", "web-0")
-		if reason := d.WhyNoFunction("web"); reason != "" {
+		if reason := d.ExplainMissingFunction("web"); reason != "" {
 			t.Errorf("%s without pods: %q", c.kind, reason)
 		}
 	}

@@ -21,11 +21,11 @@ import (
 // StartRun implements orchestrator.Runner. It creates the Kubernetes Job for one run of a SlimFaas job.
 func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) error {
 	wrapErr := func(err error) error { return fmt.Errorf("start run %s: %w", request.Name, err) }
-	if d.observeEpochIsStale(request.Epoch) {
+	if d.recordEpoch(request.Epoch) {
 		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	d.runMu.Lock()
-	s := d.activeRunSession
+	s := d.activeJobWatch
 	if s == nil {
 		d.runMu.Unlock()
 		return wrapErr(fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable))
@@ -54,7 +54,7 @@ func (d *Driver) StartRun(ctx context.Context, request orchestrator.RunRequest) 
 // appear to be missing, and the caller would start it again.
 func (s *runSession) waitForJobInCache(ctx context.Context, name string) {
 	s.runMu.Lock()
-	if s.jobs[name] != nil {
+	if s.kubeJobs[name] != nil {
 		s.runMu.Unlock()
 		return
 	}
@@ -99,11 +99,12 @@ func isRBACDenial(message string) bool {
 	return found && strings.Contains(afterUser, `" cannot `) && !strings.Contains(message, "denied the request")
 }
 
-// DropRun implements orchestrator.Runner. It deletes a run's Job in the foreground, so that the run still
-// counts against the job's parallelism while its pods are terminating. epoch is the leader's fencing token.
-func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
+// DeleteRun implements orchestrator.Runner. It deletes a run's Job with foreground propagation, so that the
+// run still counts against the job's parallelism while its pods are terminating. epoch is the fencing token
+// of the leading scaler.
+func (d *Driver) DeleteRun(ctx context.Context, name string, epoch uint64) error {
 	wrapErr := func(err error) error { return fmt.Errorf("drop run %s: %w", name, err) }
-	if d.observeEpochIsStale(epoch) {
+	if d.recordEpoch(epoch) {
 		return wrapErr(orchestrator.ErrStaleEpoch)
 	}
 	j, _, err := d.lookupRun(name)
@@ -132,18 +133,18 @@ func (d *Driver) DropRun(ctx context.Context, name string, epoch uint64) error {
 func (d *Driver) lookupRun(name string) (*batchv1.Job, map[string]*corev1.Pod, error) {
 	d.runMu.Lock()
 	defer d.runMu.Unlock()
-	if d.activeRunSession == nil {
+	if d.activeJobWatch == nil {
 		return nil, nil, fmt.Errorf("%w: the jobs are not listed yet", orchestrator.ErrUnreachable)
 	}
-	j := d.activeRunSession.jobs[name]
+	j := d.activeJobWatch.kubeJobs[name]
 	if j == nil {
 		return nil, nil, fmt.Errorf("%w: there is no such run", orchestrator.ErrNotFound)
 	}
-	return j, maps.Clone(d.activeRunSession.pods[name]), nil
+	return j, maps.Clone(d.activeJobWatch.pods[name]), nil
 }
 
-// Output implements orchestrator.Runner. It reads the log of the run's newest pod.
-func (d *Driver) Output(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
+// CopyRunOutput implements orchestrator.Runner. It reads the log of the run's newest pod.
+func (d *Driver) CopyRunOutput(ctx context.Context, w io.Writer, name string, tailLines int, follow bool) error {
 	j, pods, err := d.lookupRun(name)
 	if err != nil {
 		return fmt.Errorf("read the output of %s: %w", name, err)
@@ -178,9 +179,9 @@ func (d *Driver) copyOutput(
 	return fmt.Errorf("read the output of %s: %w: %w", runOrFunction, orchestrator.ErrUnreachable, err)
 }
 
-// ReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
+// CopyReplicaOutput implements orchestrator.OutputReader. It reads the log of the first container in the
 // function's template.
-func (d *Driver) ReplicaOutput(
+func (d *Driver) CopyReplicaOutput(
 	ctx context.Context, w io.Writer, function, replica string, tailLines int, follow bool,
 ) error {
 	_, o, err := d.lookupFunction(function)

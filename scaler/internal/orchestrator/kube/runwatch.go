@@ -52,7 +52,7 @@ type runSession struct {
 	// Guarded by Driver.runMu:
 	snapshotDelivered bool                              // the sink has received the snapshot
 	cronJobs          map[string]*batchv1.CronJob       // those that define jobs, by namespace/name
-	jobs              map[string]*batchv1.Job           // by run name, which is unique across namespaces
+	kubeJobs          map[string]*batchv1.Job           // by run name, which is unique across namespaces
 	pods              map[string]map[string]*corev1.Pod // by run name, then pod name
 	outputs           map[string]*attemptOutput         // by run name
 	podlessReasons    map[string]string                 // why a run has no pod, by run name
@@ -68,7 +68,7 @@ type outputRequest struct {
 // attemptOutput is the tail of the output of a run's last ended attempt.
 type attemptOutput struct {
 	containerID   string // identifies the attempt
-	isRead        bool   // false while the output is being read
+	isFetched     bool   // false while the output is being read
 	text          string
 	missingReason string // why the output could not be read
 }
@@ -184,7 +184,7 @@ func (d *Driver) watchRunsOnce(ctx context.Context, sink orchestrator.RunSink) (
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	s := &runSession{
-		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, jobs: map[string]*batchv1.Job{},
+		Driver: d, sink: sink, cronJobs: map[string]*batchv1.CronJob{}, kubeJobs: map[string]*batchv1.Job{},
 		pods:    map[string]map[string]*corev1.Pod{},
 		outputs: map[string]*attemptOutput{}, podlessReasons: map[string]string{}, jobWaiters: map[string]chan struct{}{},
 	}
@@ -245,7 +245,7 @@ func (s *runSession) startInformers(
 			{informerSpec{cronJobs, &batchv1.CronJob{}, trimCronJob}, func(o any) {
 				s.putCronJob(o.(*batchv1.CronJob))
 			}, s.removeCronJob},
-			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putJob(o.(*batchv1.Job)) }, s.removeJob},
+			{informerSpec{jobs, &batchv1.Job{}, trimJob}, func(o any) { s.putKubeJob(o.(*batchv1.Job)) }, s.removeKubeJob},
 			{informerSpec{pods, &corev1.Pod{}, trimPod}, func(o any) {
 				s.putPod(o.(*corev1.Pod), false)
 			}, func(namespace, name string) {
@@ -279,18 +279,18 @@ func (s *runSession) publishSnapshot() {
 			jobs = append(jobs, definition.Job)
 		}
 	}
-	runs := make([]orchestrator.Run, 0, len(s.jobs))
-	for name := range s.jobs {
+	runs := make([]orchestrator.Run, 0, len(s.kubeJobs))
+	for name := range s.kubeJobs {
 		runs = append(runs, s.runState(name))
 	}
-	s.snapshotDelivered, s.activeRunSession = true, s
+	s.snapshotDelivered, s.activeJobWatch = true, s
 	s.sink.ResetRuns(jobs, runs)
 }
 
 func (s *runSession) stopPublishing() {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	s.snapshotDelivered, s.activeRunSession = false, nil
+	s.snapshotDelivered, s.activeJobWatch = false, nil
 }
 
 // jobDefinition is a job together with the template for its runs.
@@ -327,7 +327,7 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 		}
 		template, err := templateFromConfiguration(name, configuration)
 		if err != nil {
-			definition.Problems = append(definition.Problems, err.Error())
+			definition.ConfigWarnings = append(definition.ConfigWarnings, err.Error())
 			template = &batchv1.JobTemplateSpec{}
 		}
 		definition.template = template
@@ -336,9 +336,9 @@ func (s *runSession) lookupJob(name string) (jobDefinition, bool) {
 	definition := jobDefinition{
 		Job: orchestrator.Job{Name: name, Namespace: chosen.Namespace}, template: &chosen.Spec.JobTemplate,
 	}
-	definition.Configuration, definition.Problems = configurationFromCronJob(chosen)
+	definition.Configuration, definition.ConfigWarnings = configurationFromCronJob(chosen)
 	if duplicateCount > 0 {
-		definition.Problems = append(definition.Problems, fmt.Sprintf(
+		definition.ConfigWarnings = append(definition.ConfigWarnings, fmt.Sprintf(
 			"%d more CronJobs of this name are in other namespaces and are not used: the one of %s is",
 			duplicateCount, chosen.Namespace))
 	}
@@ -357,7 +357,7 @@ func (d *Driver) defaultJobNamespace() string {
 // runState returns the state of a run, with its output if it has ended. It starts reading the output of a
 // newly ended attempt. The caller holds runMu.
 func (s *runSession) runState(name string) orchestrator.Run {
-	j := s.jobs[name]
+	j := s.kubeJobs[name]
 	run := runFromJob(j, s.pods[name])
 	if run.Detail == "" && run.Phase == orchestrator.RunPending {
 		run.Detail = s.podlessReasons[name]
@@ -371,8 +371,8 @@ func (s *runSession) runState(name string) orchestrator.Run {
 		})
 	}
 	switch {
-	case !run.Phase.Ended() || cached == nil:
-	case !cached.isRead:
+	case !run.Phase.IsTerminal() || cached == nil:
+	case !cached.isFetched:
 		run.Phase, run.EndedAt = orchestrator.RunRunning, time.Time{} // report the end only once the output is read
 	default:
 		run.Output = cached.text
@@ -388,11 +388,11 @@ func (s *runSession) publishRun(name string) {
 	if !s.snapshotDelivered {
 		return
 	}
-	if s.jobs[name] == nil {
+	if s.kubeJobs[name] == nil {
 		s.sink.RunDeleted(name)
 		return
 	}
-	s.sink.Run(s.runState(name))
+	s.sink.RunChanged(s.runState(name))
 }
 
 // publishJob sends the sink a job's current configuration or its deletion. The caller holds runMu.
@@ -401,7 +401,7 @@ func (s *runSession) publishJob(name string) {
 		return
 	}
 	if definition, ok := s.lookupJob(name); ok {
-		s.sink.Job(definition.Job)
+		s.sink.JobChanged(definition.Job)
 	} else {
 		s.sink.JobDeleted(name)
 	}
@@ -442,10 +442,10 @@ func (s *runSession) removeCronJob(namespace, name string) {
 	}
 }
 
-func (s *runSession) putJob(j *batchv1.Job) {
+func (s *runSession) putKubeJob(j *batchv1.Job) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	s.jobs[j.Name] = j
+	s.kubeJobs[j.Name] = j
 	if waiter := s.jobWaiters[j.Name]; waiter != nil {
 		close(waiter)
 		delete(s.jobWaiters, j.Name)
@@ -453,10 +453,10 @@ func (s *runSession) putJob(j *batchv1.Job) {
 	s.publishRun(j.Name)
 }
 
-func (s *runSession) removeJob(_, name string) {
+func (s *runSession) removeKubeJob(_, name string) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
-	delete(s.jobs, name)
+	delete(s.kubeJobs, name)
 	delete(s.outputs, name)
 	delete(s.podlessReasons, name)
 	s.publishRun(name)
@@ -488,7 +488,7 @@ func (s *runSession) putPod(pod *corev1.Pod, deleted bool) {
 		s.pods[runName][pod.Name] = pod
 		delete(s.podlessReasons, runName)
 	}
-	if s.jobs[runName] != nil {
+	if s.kubeJobs[runName] != nil {
 		s.publishRun(runName)
 	}
 }
@@ -516,7 +516,7 @@ func (s *runSession) fetchOutput(ctx context.Context, request outputRequest) {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
 	if cached := s.outputs[request.runName]; cached != nil && cached.containerID == request.ContainerID {
-		cached.isRead, cached.text, cached.missingReason = true, text, missingReason
+		cached.isFetched, cached.text, cached.missingReason = true, text, missingReason
 		s.publishRun(request.runName)
 	}
 }
@@ -527,7 +527,7 @@ func (s *runSession) pollPodlessJobs(ctx context.Context) {
 	for notify.Sleep(ctx, podlessPollInterval) {
 		var podless []workloadRef
 		s.runMu.Lock()
-		for name, j := range s.jobs {
+		for name, j := range s.kubeJobs {
 			if len(s.pods[name]) == 0 && len(j.Status.Conditions) == 0 && j.DeletionTimestamp == nil &&
 				time.Since(j.CreationTimestamp.Time) > podlessPollInterval {
 				podless = append(podless, workloadRef{namespace: j.Namespace, kind: kindJob, name: name})
@@ -541,7 +541,7 @@ func (s *runSession) pollPodlessJobs(ctx context.Context) {
 					`resources: [events], verbs: [list]}`
 			}
 			s.runMu.Lock()
-			if s.jobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {
+			if s.kubeJobs[r.name] != nil && len(s.pods[r.name]) == 0 && text != "" && s.podlessReasons[r.name] != text {
 				s.podlessReasons[r.name] = text
 				s.publishRun(r.name)
 			}

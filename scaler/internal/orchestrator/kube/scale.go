@@ -22,7 +22,7 @@ const maxScaleAttempts = 5
 // the result. For a Deployment, request.Victims, the pods that the scaler would prefer to lose, are passed as
 // a hint if the scaler may patch pods. A StatefulSet always loses its highest ordinals.
 func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (orchestrator.ScaleResult, error) {
-	if d.observeEpochIsStale(request.Epoch) {
+	if d.recordEpoch(request.Epoch) {
 		return orchestrator.ScaleResult{}, fmt.Errorf("scale %s: %w", request.Function, orchestrator.ErrStaleEpoch)
 	}
 	return d.setReplicas(ctx, request.Function, request.IfRevision, request.Victims, request.Reason, func(
@@ -32,9 +32,9 @@ func (d *Driver) Scale(ctx context.Context, request orchestrator.ScaleRequest) (
 	})
 }
 
-// observeEpochIsStale records epoch, the fencing token of the requesting leader, and reports whether a higher
-// one was seen before.
-func (d *Driver) observeEpochIsStale(epoch uint64) bool {
+// recordEpoch records epoch, the fencing token of the requesting leader. It returns true if the epoch is
+// stale, that is, if a higher one was seen before.
+func (d *Driver) recordEpoch(epoch uint64) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	stale := epoch < d.highestEpoch
@@ -54,7 +54,7 @@ func (d *Driver) Wake(
 			if o.replicas > 0 {
 				return o.replicas
 			}
-			return max(replicasAtStart, w.AutoscalerMin, 1)
+			return max(replicasAtStart, w.AutoscalerMinReplicas, 1)
 		})
 }
 
@@ -108,14 +108,14 @@ func (d *Driver) setReplicas(
 		case err == nil:
 			scaled := d.cacheScaleResult(o, replicas, resourceVersion)
 			if replicas == 0 {
-				d.recordSleep(o)
+				d.rememberScaledToZero(o)
 			}
 			d.recordScaleEvent(o, replicas, reason)
 			return scaled.scaleState(), nil
 		case !apierrors.IsConflict(err):
 			err = d.classifyScaleError(err, o)
 			if replicas == 0 && errors.Is(err, orchestrator.ErrUnreachable) {
-				d.recordSleep(o) // the request may have been applied
+				d.rememberScaledToZero(o) // the request may have been applied
 			}
 			return o.scaleState(), fmt.Errorf("scale %s to %d: %w", function, replicas, err)
 		}
@@ -177,8 +177,8 @@ func (d *Driver) cacheScaleResult(o *workloadObject, replicas int, resourceVersi
 	defer d.mu.Unlock()
 	d.cluster.putObject(&scaled)
 	d.cluster.attributeChangeToScaler(o.workloadRef, scaled.generation)
-	if d.activeSession != nil {
-		d.activeSession.publishWorkloads([]workloadRef{o.workloadRef})
+	if d.activeWatch != nil {
+		d.activeWatch.publishWorkloads([]workloadRef{o.workloadRef})
 	}
 	return &scaled
 }
@@ -188,8 +188,8 @@ func (d *Driver) cacheAndPublish(o *workloadObject) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	changed := d.cluster.putObject(o)
-	if d.activeSession != nil {
-		d.activeSession.publishWorkloads(changed)
+	if d.activeWatch != nil {
+		d.activeWatch.publishWorkloads(changed)
 	}
 }
 

@@ -47,8 +47,8 @@ func wakeReplicaCount(o *workloadObject, fallback int) int {
 	return max(spec.ReplicasAtStart, spec.ReplicasMin, 1)
 }
 
-// recordSleep records that the scaler has asked for zero replicas of o.
-func (d *Driver) recordSleep(o *workloadObject) {
+// rememberScaledToZero creates the sleepRecord for o, after the scaler has asked for zero replicas of it.
+func (d *Driver) rememberScaledToZero(o *workloadObject) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sleepRecords[o.uid] = sleepRecord{
@@ -71,7 +71,7 @@ func (d *Driver) updateSleepRecord(r workloadRef) {
 	}
 	d.sleepRecordsChanged.Send()
 	switch {
-	case o.generation < record.Generation: // the watch has not shown the sleep yet
+	case o.generation < record.Generation: // the watch has not shown the scale to zero yet
 	case o.replicas > 0:
 		delete(d.sleepRecords, o.uid)
 	case o.generation > record.Generation+1:
@@ -126,7 +126,7 @@ func (d *Driver) restoreWorkloads(
 func (d *Driver) findWorkloadsToRestore() map[*workloadObject]int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.activeSession == nil {
+	if d.activeWatch == nil {
 		return nil // no watch is running, so the cache may be out of date
 	}
 	toRestore := map[*workloadObject]int{}
@@ -160,7 +160,7 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 		stored[uid] = record // an invalid entry is removed by the next save
 		if err == nil && record.Replicas > 0 && record.Generation > d.sleepRecords[uid].Generation {
 			d.sleepRecords[uid] = record
-			if d.activeSession != nil {
+			if d.activeWatch != nil {
 				d.updateSleepRecord(record.ref())
 			}
 		}
@@ -168,7 +168,8 @@ func (d *Driver) loadSleepRecords(ctx context.Context) (sleepRecords, error) {
 	return stored, nil
 }
 
-// saveSleepRecords writes the differences between the records in memory and stored, and returns what is stored now.
+// saveSleepRecords brings the ConfigMap up to date with the records in memory. stored is what the ConfigMap
+// holds, and the result is what it holds afterwards.
 func (d *Driver) saveSleepRecords(ctx context.Context, stored sleepRecords) (sleepRecords, error) {
 	d.mu.Lock()
 	current := maps.Clone(d.sleepRecords)

@@ -31,7 +31,9 @@ func (s *scaleRecorder) record(workloads ...orchestrator.Workload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range workloads {
-		s.scales[workloads[i].Name] = orchestrator.ScaleResult{Wanted: workloads[i].Wanted, Revision: workloads[i].Revision}
+		s.scales[workloads[i].Name] = orchestrator.ScaleResult{
+			DesiredReplicas: workloads[i].DesiredReplicas, Revision: workloads[i].Revision,
+		}
 	}
 	select {
 	case s.changed <- struct{}{}:
@@ -42,9 +44,9 @@ func (s *scaleRecorder) record(workloads ...orchestrator.Workload) {
 func (s *scaleRecorder) Reset(workloads []orchestrator.Workload, _ []orchestrator.Component) {
 	s.record(workloads...)
 }
-func (s *scaleRecorder) Workload(w orchestrator.Workload) { s.record(w) }
-func (s *scaleRecorder) Deleted(string)                   {}
-func (s *scaleRecorder) Component(orchestrator.Component) {}
+func (s *scaleRecorder) WorkloadChanged(w orchestrator.Workload) { s.record(w) }
+func (s *scaleRecorder) WorkloadDeleted(string)                  {}
+func (s *scaleRecorder) ComponentChanged(orchestrator.Component) {}
 func (s *scaleRecorder) WatchLost(error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +127,7 @@ func TestConformanceOfThrottledAPIServer(t *testing.T) {
 	defer outageTimer.Stop()
 	startedAt := time.Now()
 	scaled, err := driver.Wake(ctx, "single", initialState.Revision, 1)
-	if err != nil || scaled.Wanted != 1 {
+	if err != nil || scaled.DesiredReplicas != 1 {
 		t.Fatalf("%+v %v", scaled, err)
 	}
 	if took := time.Since(startedAt); took < outage || took > outage+3*time.Second {

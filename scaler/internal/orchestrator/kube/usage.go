@@ -26,42 +26,44 @@ func (d *Driver) Usage(context.Context) (orchestrator.Usage, error) {
 func (cluster *clusterCache) usage() orchestrator.Usage {
 	usage := orchestrator.Usage{PerReplica: map[string]orchestrator.Resources{}}
 	for r, o := range cluster.workloads {
-		if o.requests != (podRequests{}) && function.IsFunction(o.annotations) {
-			usage.PerReplica[r.key()] = o.requests.toResources()
+		if o.resourceRequests != (podResourceRequests{}) && function.IsFunction(o.annotations) {
+			usage.PerReplica[r.key()] = o.resourceRequests.toResources()
 		}
 	}
-	var slimfaasTotal podRequests
+	var slimfaasTotal podResourceRequests
 	for _, requests := range cluster.ownPodRequests {
 		slimfaasTotal.memoryBytes, slimfaasTotal.millicores = slimfaasTotal.memoryBytes+requests.memoryBytes,
 			slimfaasTotal.millicores+requests.millicores
 	}
-	if slimfaasTotal != (podRequests{}) {
-		usage.SlimFaas = slimfaasTotal.toResources()
+	if slimfaasTotal != (podResourceRequests{}) {
+		usage.SlimFaasTotal = slimfaasTotal.toResources()
 	}
 	return usage
 }
 
-// putOwnPod records the requests of one of SlimFaas's own pods while it is running.
+// putOwnPod records the resource requests of one of SlimFaas's own pods while it is running.
 func (cluster *clusterCache) putOwnPod(pod *corev1.Pod) {
 	delete(cluster.ownPodRequests, pod.Name)
 	if pod.Status.Phase == corev1.PodRunning {
-		cluster.ownPodRequests[pod.Name] = requestsOf(&pod.Spec)
+		cluster.ownPodRequests[pod.Name] = resourceRequestsOf(&pod.Spec)
 	}
 }
 
-// podRequests is the memory and CPU that a pod requests.
-type podRequests struct{ memoryBytes, millicores int64 }
+// podResourceRequests is the memory and CPU that a pod requests.
+type podResourceRequests struct{ memoryBytes, millicores int64 }
 
-func (r podRequests) toResources() orchestrator.Resources {
-	return orchestrator.Resources{MemoryBytes: r.memoryBytes, Cores: float64(r.millicores) / 1000, FromRequests: true}
+func (r podResourceRequests) toResources() orchestrator.Resources {
+	return orchestrator.Resources{
+		MemoryBytes: r.memoryBytes, Cores: float64(r.millicores) / 1000, FromResourceRequests: true,
+	}
 }
 
-func requestsOf(pod *corev1.PodSpec) podRequests {
+func resourceRequestsOf(pod *corev1.PodSpec) podResourceRequests {
 	total := sumRequests(pod)
 	if total == nil {
-		return podRequests{}
+		return podResourceRequests{}
 	}
-	return podRequests{memoryBytes: total.Requests.Memory().Value(), millicores: total.Requests.Cpu().MilliValue()}
+	return podResourceRequests{memoryBytes: total.Requests.Memory().Value(), millicores: total.Requests.Cpu().MilliValue()}
 }
 
 // sumRequests returns a running pod's requests in the form of pod-level requests, or nil if it has none.

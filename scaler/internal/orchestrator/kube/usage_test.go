@@ -34,7 +34,7 @@ func decodeAndTrim[T any](t *testing.T, trim func(any) (any, error), objectJSON 
 func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 	t.Parallel()
 	const oneContainer = `"containers": [` + containerWithRequests + `]`
-	for podSpecJSON, want := range map[string]podRequests{
+	for podSpecJSON, want := range map[string]podResourceRequests{
 		`"containers": [{}]`: {},
 		oneContainer:         {200e6, 250},
 		`"containers": [` + containerWithRequests + `,` + containerWithRequests + `]`:                  {400e6, 500},
@@ -48,7 +48,7 @@ func TestUsageOfSleepingFunctionIsItsRequests(t *testing.T) {
 		cluster.putObject(objectFromDeployment(decodeAndTrim[appsv1.Deployment](t, trimDeployment, objectJSON)))
 		cluster.putObject(objectFromStatefulSet(decodeAndTrim[appsv1.StatefulSet](t, trimStatefulSet, objectJSON)))
 		for _, key := range []string{"ns/Deployment/web", "ns/StatefulSet/web"} {
-			if got, known := cluster.usage().PerReplica[key]; known != (want != podRequests{}) ||
+			if got, known := cluster.usage().PerReplica[key]; known != (want != podResourceRequests{}) ||
 				known && got != want.toResources() {
 				t.Errorf("%s with %s: %+v, expected %+v", key, podSpecJSON, got, want)
 			}
@@ -66,8 +66,8 @@ func TestSlimFaasUsageCountsOnlyRunningPods(t *testing.T) {
 		cluster.putOwnPod(decodeAndTrim[corev1.Pod](t, trimOwnPod, `{"metadata": {"name": "`+pod[0]+`"},
 			"spec": {"containers": [`+containerWithRequests+`]}, "status": {"phase": "`+pod[1]+`"}}`))
 	}
-	if got := cluster.usage().SlimFaas; got != (orchestrator.Resources{MemoryBytes: 400e6, Cores: 0.5,
-		FromRequests: true}) {
+	if got := cluster.usage().SlimFaasTotal; got != (orchestrator.Resources{MemoryBytes: 400e6, Cores: 0.5,
+		FromResourceRequests: true}) {
 		t.Errorf("two pods run: %+v", got)
 	}
 }

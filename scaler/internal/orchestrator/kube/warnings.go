@@ -207,8 +207,8 @@ func (cluster *clusterCache) unscalableWarning(name string) string {
 
 var _ orchestrator.Diagnoser = (*Driver)(nil)
 
-// WhyNoFunction implements orchestrator.Diagnoser.
-func (d *Driver) WhyNoFunction(name string) string {
+// ExplainMissingFunction implements orchestrator.Diagnoser.
+func (d *Driver) ExplainMissingFunction(name string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.cluster == nil {

@@ -36,7 +36,7 @@ const (
 	defaultPermissionPollInterval = 30 * time.Second
 )
 
-// errPermissionGranted ends a session so that the next one can use a newly granted permission.
+// errPermissionGranted ends a watchSession so that the next one can use a newly granted permission.
 var errPermissionGranted = errors.New("a missing permission was granted")
 
 // Watch implements orchestrator.Orchestrator. After a watch fails, it lists everything again, so no change is
@@ -138,7 +138,7 @@ func (d *Driver) watchOnce(ctx context.Context, sink orchestrator.Sink) error {
 	s.publishSnapshot()
 	defer s.stopPublishing()
 
-	wg.Go(func() { s.unmarkLoop(ctx) })
+	wg.Go(func() { s.removeDeletionCostsLoop(ctx) })
 	if len(missingPermissions) > 0 {
 		wg.Go(func() { s.pollPermissions(ctx, missingPermissions) })
 	}
@@ -167,7 +167,7 @@ func (s *watchSession) publishSnapshot() {
 			s.startCreateErrorPoll(r)
 		}
 	}
-	s.Driver.activeSession, s.snapshotDelivered = s, true
+	s.Driver.activeWatch, s.snapshotDelivered = s, true
 	s.sink.Reset(workloads, components)
 }
 
@@ -175,7 +175,7 @@ func (s *watchSession) publishSnapshot() {
 func (s *watchSession) stopPublishing() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.Driver.activeSession, s.snapshotDelivered = nil, false
+	s.Driver.activeWatch, s.snapshotDelivered = nil, false
 }
 
 // watchedResource describes how one resource type is watched in one namespace.
@@ -262,12 +262,12 @@ func (d *Driver) watchedResources() (resources []watchedResource) {
 			exampleObject:     &corev1.Pod{}, trim: trimOwnPod,
 			put: func(s *watchSession, o any) []workloadRef {
 				s.sessionCache.putOwnPod(o.(*corev1.Pod))
-				s.putComponent(componentFromPod(o.(*corev1.Pod)))
+				s.updateOwnPodStatus(componentFromPod(o.(*corev1.Pod)))
 				return nil
 			},
 			remove: func(s *watchSession, _, name string) []workloadRef {
 				delete(s.sessionCache.ownPodRequests, name)
-				s.putComponent(orchestrator.Component{Name: name})
+				s.updateOwnPodStatus(orchestrator.Component{Name: name})
 				return nil
 			},
 		})
@@ -487,10 +487,10 @@ func (s *watchSession) publishWorkloads(changed []workloadRef) {
 		}
 		if w, ok := s.cluster.buildWorkload(r); ok {
 			s.publishedWorkloads[r] = true
-			s.sink.Workload(w)
+			s.sink.WorkloadChanged(w)
 		} else if s.publishedWorkloads[r] {
 			delete(s.publishedWorkloads, r)
-			s.sink.Deleted(r.key())
+			s.sink.WorkloadDeleted(r.key())
 		}
 	}
 }
@@ -505,14 +505,14 @@ func (s *watchSession) workloadsSelectedBy(services []*servicePort) []workloadRe
 	return s.sessionCache.workloadsSelectedBy(services)
 }
 
-// putComponent stores the state of one of SlimFaas's own pods, and publishes it if it changed. The caller
+// updateOwnPodStatus stores the state of one of SlimFaas's own pods, and publishes it if it changed. The caller
 // holds mu.
-func (s *watchSession) putComponent(component orchestrator.Component) {
+func (s *watchSession) updateOwnPodStatus(component orchestrator.Component) {
 	if old, known := s.components[component.Name]; known && old == component {
 		return
 	}
 	s.components[component.Name] = component
 	if s.snapshotDelivered {
-		s.sink.Component(component)
+		s.sink.ComponentChanged(component)
 	}
 }

@@ -48,8 +48,8 @@ func NewFake() *Fake {
 	}
 }
 
-// Add adds a function, or changes its annotations. SlimFaas/Function is added to them.
-func (f *Fake) Add(name string, annotations map[string]string) {
+// AddFunction adds a function, or changes its annotations. SlimFaas/Function is added to them.
+func (f *Fake) AddFunction(name string, annotations map[string]string) {
 	f.withLock(func() {
 		merged := map[string]string{"SlimFaas/Function": "true"}
 		for key, value := range annotations {
@@ -65,18 +65,18 @@ func (f *Fake) Add(name string, annotations map[string]string) {
 	})
 }
 
-// Remove removes a function with its replicas.
-func (f *Fake) Remove(name string) {
+// RemoveFunction removes a function with its replicas.
+func (f *Fake) RemoveFunction(name string) {
 	f.withLock(func() {
 		delete(f.workloads, name)
 		for sink := range f.sinks {
-			sink.Deleted(name)
+			sink.WorkloadDeleted(name)
 		}
 	})
 }
 
-// Edit applies edit to a workload and publishes the result.
-func (f *Fake) Edit(name string, edit func(*orchestrator.Workload)) {
+// EditWorkload applies edit to a workload and publishes the result.
+func (f *Fake) EditWorkload(name string, edit func(*orchestrator.Workload)) {
 	f.withLock(func() {
 		edit(f.workloads[name])
 		f.publishWorkload(f.workloads[name])
@@ -88,7 +88,7 @@ func (f *Fake) SetComponent(name string, alive bool) {
 	f.withLock(func() {
 		f.componentAlive[name] = alive
 		for sink := range f.sinks {
-			sink.Component(orchestrator.Component{Name: name, Alive: alive})
+			sink.ComponentChanged(orchestrator.Component{Name: name, Alive: alive})
 		}
 	})
 }
@@ -143,7 +143,7 @@ func cloneWorkload(w *orchestrator.Workload) orchestrator.Workload {
 
 func (f *Fake) publishWorkload(w *orchestrator.Workload) {
 	for sink := range f.sinks {
-		sink.Workload(cloneWorkload(w))
+		sink.WorkloadChanged(cloneWorkload(w))
 	}
 }
 
@@ -195,7 +195,7 @@ func (f *Fake) Wake(
 	switch {
 	case w == nil:
 		return orchestrator.ScaleResult{}, orchestrator.ErrNotFound
-	case w.Wanted > 0:
+	case w.DesiredReplicas > 0:
 		return scaleState(w), nil
 	case ifRevision != "" && ifRevision != w.Revision:
 		return scaleState(w), &orchestrator.ConflictError{Function: function, Current: scaleState(w)}
@@ -233,7 +233,7 @@ func (f *Fake) applyScale(request orchestrator.ScaleRequest) (orchestrator.Scale
 		return scaleState(w), &orchestrator.ConflictError{Function: request.Function, Current: scaleState(w)}
 	}
 	f.highestEpoch = request.Epoch
-	if request.Replicas != w.Wanted {
+	if request.Replicas != w.DesiredReplicas {
 		f.requestLog = append(f.requestLog,
 			fmt.Sprintf("scale %s %d %v", request.Function, request.Replicas, request.Victims))
 		f.setReplicas(w, request.Replicas, request.Victims)
@@ -249,12 +249,12 @@ func (f *Fake) injectedError(request string, applied bool) error {
 }
 
 func scaleState(w *orchestrator.Workload) orchestrator.ScaleResult {
-	return orchestrator.ScaleResult{Wanted: w.Wanted, Revision: w.Revision}
+	return orchestrator.ScaleResult{DesiredReplicas: w.DesiredReplicas, Revision: w.Revision}
 }
 
 // setReplicas starts or stops replicas immediately. The caller holds mu.
 func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []string) {
-	w.Wanted, w.Revision = wanted, f.nextRevision()
+	w.DesiredReplicas, w.Revision = wanted, f.nextRevision()
 	for len(w.Replicas) > wanted {
 		i := slices.IndexFunc(w.Replicas, func(r orchestrator.Replica) bool { return slices.Contains(victims, r.Name) })
 		if i < 0 || f.IgnoreVictims {
@@ -271,7 +271,7 @@ func (f *Fake) setReplicas(w *orchestrator.Workload, wanted int, victims []strin
 		f.instanceCount++
 		instance := strconv.Itoa(f.instanceCount)
 		w.Replicas = append(w.Replicas, orchestrator.Replica{
-			Name: name, Instance: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instanceCount%20000)},
+			Name: name, IncarnationID: instance, Host: "127.0.0.1", Ports: []uint32{uint32(40000 + f.instanceCount%20000)},
 			Phase: orchestrator.Starting, ReadinessProbe: &function.Health{Path: "/health"},
 		})
 		time.AfterFunc(f.StartupDelay, func() { f.markReady(w.Name, instance) })
@@ -287,7 +287,7 @@ func (f *Fake) markReady(name, instance string) {
 		return
 	}
 	for i := range w.Replicas {
-		if w.Replicas[i].Instance == instance {
+		if w.Replicas[i].IncarnationID == instance {
 			w.Replicas = slices.Clone(w.Replicas)
 			w.Replicas[i].Phase, w.Replicas[i].WasReady = orchestrator.Ready, true
 			f.publishWorkload(w)

@@ -12,11 +12,11 @@ func TestFakeConformance(t *testing.T) {
 	orchestratortest.Run(t, func(*testing.T) orchestratortest.Fixture {
 		fake := orchestratortest.NewFake()
 		fake.StartupDelay = time.Millisecond
-		fake.Add("single", nil)
-		fake.Add("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
+		fake.AddFunction("single", nil)
+		fake.AddFunction("pair", map[string]string{"SlimFaas/ReplicasAtStart": "2"})
 		fake.SetComponent("edge-0", true)
 		return orchestratortest.Fixture{
-			Orchestrator: fake, OneReplicaFunction: "single", TwoReplicaFunction: "pair", Component: "edge-0",
+			Orchestrator: fake, OneReplicaFunction: "single", TwoReplicaFunction: "pair", LiveComponentName: "edge-0",
 			InterruptWatch: fake.InterruptWatches,
 		}
 	})

@@ -55,7 +55,7 @@ func (r *Relay) proxyConn(ctx context.Context, clientConn net.Conn, network, tar
 	}
 	r.mu.Unlock()
 	if refused {
-		clientConn.Close() // the connection is being rejected
+		clientConn.Close()
 		if err == nil {
 			upstream.Close()
 		}
@@ -84,8 +84,8 @@ func copyAndClose(dst, src net.Conn) {
 			break
 		}
 	}
-	dst.Close() // both ends are done
-	src.Close() // both ends are done
+	dst.Close()
+	src.Close()
 }
 
 // Cut closes every connection, and rejects new ones for the duration refuseFor.
@@ -94,6 +94,6 @@ func (r *Relay) Cut(refuseFor time.Duration) {
 	defer r.mu.Unlock()
 	r.refuseUntil = time.Now().Add(refuseFor)
 	for conn := range r.openConns {
-		conn.Close() // the connection is being cut
+		conn.Close()
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// JobFixture is the fixture for RunJobs: a Runner with three jobs reserved for the test.
+// JobFixture is the fixture for RunJobSuite: a Runner with three jobs reserved for the test.
 type JobFixture struct {
 	Runner orchestrator.Runner
 	// These are job names. EchoJob prints its arguments and exits. FailingJob prints "no such book" and
@@ -22,8 +22,9 @@ type JobFixture struct {
 	EchoJob, FailingJob, LongRunningJob string
 }
 
-// RunJobs runs the conformance suite for orchestrator.Runner, which starts and drops (deletes) runs of jobs.
-func RunJobs(t *testing.T, jobs JobFixture) {
+// RunJobSuite runs the conformance suite for orchestrator.Runner, which starts and deletes runs (single
+// executions) of jobs.
+func RunJobSuite(t *testing.T, jobs JobFixture) {
 	t.Helper()
 	recorder := &runRecorder{
 		changed: make(chan struct{}, 1), jobs: map[string]orchestrator.Job{}, runs: map[string]orchestrator.Run{},
@@ -41,7 +42,7 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 		id := uuid.New()
 		return orchestrator.RunRequest{
 			Name: job.RunName(name, id), Job: name, ID: id.String(), Epoch: 7,
-			Run: job.Run{Args: args, BackoffLimit: 1, TtlSecondsAfterFinished: 600, RestartPolicy: job.RestartNever},
+			Spec: job.Run{Args: args, BackoffLimit: 1, TtlSecondsAfterFinished: 600, RestartPolicy: job.RestartNever},
 		}
 	}
 	mustStart := func(t *testing.T, r orchestrator.RunRequest) {
@@ -65,21 +66,21 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 		}
 		mustStart(t, r) // repeat the start, like a new leader that has not yet seen the run end
 		var output strings.Builder
-		if err := jobs.Runner.Output(t.Context(), &output, r.Name, 10, false); err != nil ||
+		if err := jobs.Runner.CopyRunOutput(t.Context(), &output, r.Name, 10, false); err != nil ||
 			!strings.Contains(output.String(), "a b c\n") {
 			t.Errorf("its output is %q, %v", output.String(), err)
 		}
 		if afterRestart := recorder.waitForEnd(t, r.Name); afterRestart != run {
 			t.Errorf("run was started again: %+v", afterRestart)
 		}
-		recorder.dropAndWait(t, jobs.Runner, r)
+		recorder.deleteRunAndWait(t, jobs.Runner, r)
 	})
 	t.Run("a running run can be dropped", func(t *testing.T) {
 		r := newRequest(jobs.LongRunningJob)
 		mustStart(t, r)
 		recorder.waitUntil(t, "it runs", func() bool { return recorder.runs[r.Name].Phase == orchestrator.RunRunning })
-		recorder.dropAndWait(t, jobs.Runner, r)
-		if err := jobs.Runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
+		recorder.deleteRunAndWait(t, jobs.Runner, r)
+		if err := jobs.Runner.DeleteRun(t.Context(), r.Name, r.Epoch); err != nil {
 			t.Errorf("dropping it again: %v", err)
 		}
 	})
@@ -89,7 +90,7 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 			!strings.Contains(run.Output, "no such book") {
 			t.Errorf("published run = %+v", run)
 		}
-		recorder.dropAndWait(t, jobs.Runner, failingRequest)
+		recorder.deleteRunAndWait(t, jobs.Runner, failingRequest)
 	})
 	t.Run("unknown jobs and stale epochs are refused", func(t *testing.T) {
 		if err := jobs.Runner.StartRun(t.Context(), newRequest("unheard-of")); !errors.Is(err, orchestrator.ErrNotFound) {
@@ -100,7 +101,7 @@ func RunJobs(t *testing.T, jobs JobFixture) {
 		if err := jobs.Runner.StartRun(t.Context(), staleRequest); !errors.Is(err, orchestrator.ErrStaleEpoch) {
 			t.Errorf("a start of an old epoch: %v", err)
 		}
-		if err := jobs.Runner.DropRun(t.Context(), staleRequest.Name, staleRequest.Epoch); !errors.Is(err,
+		if err := jobs.Runner.DeleteRun(t.Context(), staleRequest.Name, staleRequest.Epoch); !errors.Is(err,
 			orchestrator.ErrStaleEpoch) {
 			t.Errorf("a drop of an old epoch: %v", err)
 		}
@@ -138,11 +139,15 @@ func (rr *runRecorder) ResetRuns(jobs []orchestrator.Job, runs []orchestrator.Ru
 		}
 	})
 }
-func (rr *runRecorder) Job(job orchestrator.Job) { rr.applyChange(func() { rr.jobs[job.Name] = job }) }
-func (rr *runRecorder) JobDeleted(name string)   { rr.applyChange(func() { delete(rr.jobs, name) }) }
-func (rr *runRecorder) Run(run orchestrator.Run) { rr.applyChange(func() { rr.runs[run.Name] = run }) }
-func (rr *runRecorder) RunDeleted(name string)   { rr.applyChange(func() { delete(rr.runs, name) }) }
-func (rr *runRecorder) RunWatchLost(error)       {}
+func (rr *runRecorder) JobChanged(job orchestrator.Job) {
+	rr.applyChange(func() { rr.jobs[job.Name] = job })
+}
+func (rr *runRecorder) JobDeleted(name string) { rr.applyChange(func() { delete(rr.jobs, name) }) }
+func (rr *runRecorder) RunChanged(run orchestrator.Run) {
+	rr.applyChange(func() { rr.runs[run.Name] = run })
+}
+func (rr *runRecorder) RunDeleted(name string) { rr.applyChange(func() { delete(rr.runs, name) }) }
+func (rr *runRecorder) RunWatchLost(error)     {}
 
 // waitUntil waits until condition, which is called with mu held after each change, returns true.
 func (rr *runRecorder) waitUntil(t *testing.T, description string, condition func() bool) {
@@ -168,14 +173,14 @@ func (rr *runRecorder) waitForEnd(t *testing.T, name string) (run orchestrator.R
 	t.Helper()
 	rr.waitUntil(t, name+" has ended", func() bool {
 		run = rr.runs[name]
-		return run.Phase.Ended()
+		return run.Phase.IsTerminal()
 	})
 	return run
 }
 
-func (rr *runRecorder) dropAndWait(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
+func (rr *runRecorder) deleteRunAndWait(t *testing.T, runner orchestrator.Runner, r orchestrator.RunRequest) {
 	t.Helper()
-	if err := runner.DropRun(t.Context(), r.Name, r.Epoch); err != nil {
+	if err := runner.DeleteRun(t.Context(), r.Name, r.Epoch); err != nil {
 		t.Fatal(err)
 	}
 	rr.waitUntil(t, r.Name+" is deleted", func() bool { _, exists := rr.runs[r.Name]; return !exists })

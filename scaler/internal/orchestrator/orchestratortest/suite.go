@@ -29,8 +29,8 @@ type Fixture struct {
 	// which a kubelet may otherwise never report. Leave it empty if the orchestrator always shows that state.
 	GatedFunction     string
 	OpenReadinessGate func(t *testing.T)
-	// Component optionally names one of SlimFaas's own processes that is alive.
-	Component string
+	// LiveComponentName optionally names one of SlimFaas's own processes that is alive.
+	LiveComponentName string
 	// VictimsAreHints means that the orchestrator may ignore which replicas a scale-down asks to stop (its
 	// Victims), as the ReplicaSet controller does.
 	VictimsAreHints bool
@@ -56,7 +56,7 @@ func Run(t *testing.T, newFixture func(t *testing.T) Fixture) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fixture := newFixture(t)
-			recorder := Watch(t, fixture.Orchestrator)
+			recorder := StartRecorder(t, fixture.Orchestrator)
 			test(t, fixture, recorder)
 		})
 	}
@@ -65,16 +65,16 @@ func Run(t *testing.T, newFixture func(t *testing.T) Fixture) {
 func testInitialSnapshot(t *testing.T, fixture Fixture, recorder *Recorder) {
 	for _, name := range []string{fixture.OneReplicaFunction, fixture.TwoReplicaFunction} {
 		workload := recorder.WaitForWorkload(t, name, "to be listed", func(orchestrator.Workload) bool { return true })
-		if workload.Wanted != 0 || len(liveReplicaNames(workload)) != 0 {
+		if workload.DesiredReplicas != 0 || len(liveReplicaNames(workload)) != 0 {
 			t.Errorf("%s should sleep at first: %+v", name, workload)
 		}
 		if workload.Annotations["SlimFaas/Function"] != "true" || workload.Kind == "" || workload.Revision == "" {
 			t.Errorf("%s is incomplete: %+v", name, workload)
 		}
 	}
-	if fixture.Component != "" {
-		recorder.WaitFor(t, fixture.Component+" to be reported alive", func(r *Recorder) bool {
-			return r.componentAlive[fixture.Component]
+	if fixture.LiveComponentName != "" {
+		recorder.WaitFor(t, fixture.LiveComponentName+" to be reported alive", func(r *Recorder) bool {
+			return r.componentAlive[fixture.LiveComponentName]
 		})
 	}
 }
@@ -83,7 +83,7 @@ func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
 	name := cmp.Or(fixture.GatedFunction, fixture.TwoReplicaFunction)
 	before := recorder.Get(t, name)
 	scaled, err := fixture.Orchestrator.Wake(t.Context(), name, before.Revision, 2)
-	if err != nil || scaled.Wanted != 2 || scaled.Revision == before.Revision {
+	if err != nil || scaled.DesiredReplicas != 2 || scaled.Revision == before.Revision {
 		t.Fatalf("wake: %+v, %v", scaled, err)
 	}
 	if fixture.GatedFunction != "" {
@@ -93,10 +93,10 @@ func testWakeStartsReplicas(t *testing.T, fixture Fixture, recorder *Recorder) {
 		fixture.OpenReadinessGate(t)
 	}
 	after := recorder.WaitForWorkload(t, name, "two ready replicas", func(w orchestrator.Workload) bool {
-		return w.Revision == scaled.Revision && w.Wanted == 2 && countReady(w) == 2
+		return w.Revision == scaled.Revision && w.DesiredReplicas == 2 && countReady(w) == 2
 	})
 	for _, replica := range after.Replicas {
-		if replica.Host == "" || len(replica.Ports) == 0 || replica.Instance == "" || !replica.WasReady {
+		if replica.Host == "" || len(replica.Ports) == 0 || replica.IncarnationID == "" || !replica.WasReady {
 			t.Errorf("a ready replica is incomplete: %+v", replica)
 		}
 	}
@@ -117,7 +117,7 @@ func testWakeIsIdempotent(t *testing.T, fixture Fixture, recorder *Recorder) {
 		if errors.As(err, &conflict) {
 			again, err = conflict.Current, nil
 		}
-		if err != nil || again.Wanted != 1 || again.Revision != first.Revision {
+		if err != nil || again.DesiredReplicas != 1 || again.Revision != first.Revision {
 			t.Errorf("wake with precondition %q: %+v, %v; want the state of the first, %+v", precondition, again, err, first)
 		}
 	}
@@ -146,14 +146,15 @@ func testReplicaOutput(t *testing.T, fixture Fixture, recorder *Recorder) {
 		return countReady(w) == 1
 	})
 	for _, replica := range []string{"", awake.Replicas[0].Name} {
-		if err := reader.ReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica, 10, false); err != nil {
+		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, fixture.OneReplicaFunction, replica, 10,
+			false); err != nil {
 			t.Errorf("of replica %q: %v", replica, err)
 		}
 	}
 	for function, replica := range map[string]string{
 		"nobody-knows-me": "", fixture.OneReplicaFunction: "nobody-knows-me-0",
 	} {
-		if err := reader.ReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
+		if err := reader.CopyReplicaOutput(t.Context(), io.Discard, function, replica, 10, false); !errors.Is(err,
 			orchestrator.ErrNotFound) {
 			t.Errorf("of replica %q of %s: %v", replica, function, err)
 		}
@@ -231,7 +232,7 @@ func testScaleToZero(t *testing.T, fixture Fixture, recorder *Recorder) {
 	})
 	scaledDown := mustScale(t, fixture, fixture.OneReplicaFunction, 0, scaledUp.Revision)
 	recorder.WaitForWorkload(t, fixture.OneReplicaFunction, "no replica", func(w orchestrator.Workload) bool {
-		return w.Wanted == 0 && w.Revision == scaledDown.Revision && len(liveReplicaNames(w)) == 0
+		return w.DesiredReplicas == 0 && w.Revision == scaledDown.Revision && len(liveReplicaNames(w)) == 0
 	})
 }
 
@@ -259,7 +260,7 @@ func mustScale(
 	scaled, err := fixture.Orchestrator.Scale(t.Context(), orchestrator.ScaleRequest{
 		Function: function, Replicas: replicas, Epoch: 1, IfRevision: revision,
 	})
-	if err != nil || scaled.Wanted != replicas {
+	if err != nil || scaled.DesiredReplicas != replicas {
 		t.Fatalf("scale %s to %d: %+v, %v", function, replicas, scaled, err)
 	}
 	return scaled
@@ -290,7 +291,7 @@ func countStarting(w orchestrator.Workload) int {
 func liveReplicaNames(w orchestrator.Workload) []string {
 	var names []string
 	for _, replica := range w.Replicas {
-		if replica.Phase != orchestrator.Gone {
+		if replica.Phase != orchestrator.TerminatingOrFailed {
 			names = append(names, replica.Name)
 		}
 	}
@@ -310,9 +311,9 @@ type Recorder struct {
 
 var _ orchestrator.Sink = (*Recorder)(nil)
 
-// Watch starts a watch into a new Recorder and waits for the initial snapshot. The watch stops when the test
+// StartRecorder starts a watch into a new Recorder and waits for the initial snapshot. The watch stops when the test
 // ends.
-func Watch(t *testing.T, driver orchestrator.Orchestrator) *Recorder {
+func StartRecorder(t *testing.T, driver orchestrator.Orchestrator) *Recorder {
 	t.Helper()
 	recorder := &Recorder{
 		changed: make(chan struct{}), workloads: map[string]orchestrator.Workload{}, componentAlive: map[string]bool{},
@@ -345,19 +346,19 @@ func (r *Recorder) Reset(workloads []orchestrator.Workload, components []orchest
 	})
 }
 
-// Workload implements orchestrator.Sink.
-func (r *Recorder) Workload(workload orchestrator.Workload) {
+// WorkloadChanged implements orchestrator.Sink.
+func (r *Recorder) WorkloadChanged(workload orchestrator.Workload) {
 	r.applyChange(func() {
 		r.workloads[workload.Name] = workload
 		r.history = append(r.history, workload)
 	})
 }
 
-// Deleted implements orchestrator.Sink.
-func (r *Recorder) Deleted(key string) { r.applyChange(func() { delete(r.workloads, key) }) }
+// WorkloadDeleted implements orchestrator.Sink.
+func (r *Recorder) WorkloadDeleted(key string) { r.applyChange(func() { delete(r.workloads, key) }) }
 
-// Component implements orchestrator.Sink.
-func (r *Recorder) Component(component orchestrator.Component) {
+// ComponentChanged implements orchestrator.Sink.
+func (r *Recorder) ComponentChanged(component orchestrator.Component) {
 	r.applyChange(func() { r.componentAlive[component.Name] = component.Alive })
 }
 
