@@ -9,7 +9,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Status is the state of a call as returned by /async-calls. Unknown values are null. Tries counts attempts.
+// Status is the state of an async call as returned by /async-calls. Unknown values are null. A "try" in the
+// field names is one attempt to deliver the call to its function.
 type Status struct {
 	ID         string  `json:"Id"`
 	Function   string  `json:"Function"`
@@ -35,7 +36,7 @@ var States = map[wire.CallState]string{
 	wire.CallState_CALL_STATE_CANCELLED: "Cancelled",
 }
 
-// Line is an entry in the list of calls that operators see. It adds details of the request to Status.
+// Line is one row of the list of async calls that operators see. It adds details of the request to Status.
 type Line struct {
 	Status
 	// Method and Path are empty if the request is no longer stored.

@@ -16,7 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// uuidPattern matches the ID of a call or run. No function can have such a name.
+// uuidPattern matches the ID of an async call or a job run. No function name matches it, so it tells whether
+// an argument is an ID or a name.
 var uuidPattern = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
 
 // maxLongPoll is the longest time for which an edge delays its response to a request with a wait parameter.
@@ -24,16 +25,16 @@ const maxLongPoll = time.Minute
 
 // asyncCall is the status of an async call as the API returns it.
 type asyncCall struct {
-	ID         string  `json:"Id"`
-	Function   string  `json:"Function"`
-	State      string  `json:"State"`
-	Tries      int     `json:"Tries"`
-	MaxTries   int     `json:"MaxTries"`
-	EnqueuedAt *string `json:"EnqueuedAt"`
-	NextTryAt  *string `json:"NextTryAt"`
-	FinishedAt *string `json:"FinishedAt"`
-	LastError  *string `json:"LastError"`
-	LastStatus *int    `json:"LastStatus"`
+	ID            string  `json:"Id"`
+	Function      string  `json:"Function"`
+	State         string  `json:"State"`
+	Attempts      int     `json:"Tries"`
+	MaxAttempts   int     `json:"MaxTries"`
+	EnqueuedAt    *string `json:"EnqueuedAt"`
+	NextAttemptAt *string `json:"NextTryAt"`
+	FinishedAt    *string `json:"FinishedAt"`
+	LastError     *string `json:"LastError"`
+	LastStatus    *int    `json:"LastStatus"`
 }
 
 func (c *asyncCall) tableRow() []string {
@@ -45,13 +46,15 @@ func (c *asyncCall) tableRow() []string {
 		lastFailure = *c.LastError
 	}
 	return []string{
-		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Tries, c.MaxTries), relativeTime(c.EnqueuedAt),
-		relativeTime(cmp.Or(c.FinishedAt, c.NextTryAt)), lastFailure,
+		c.ID, c.Function, c.State, fmt.Sprintf("%d of %d", c.Attempts, c.MaxAttempts), relativeTime(c.EnqueuedAt),
+		relativeTime(cmp.Or(c.FinishedAt, c.NextAttemptAt)), lastFailure,
 	}
 }
 
-func callTableHeader(endColumnTitle string) []string {
-	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", endColumnTitle, "LAST ANSWER"}
+// callTableHeader returns the column titles for asyncCall.tableRow. timeColumnTitle is the title of the
+// column that shows when the call finished or will be retried.
+func callTableHeader(timeColumnTitle string) []string {
+	return []string{"ID", "FUNCTION", "STATE", "TRIES", "SENT", timeColumnTitle, "LAST ANSWER"}
 }
 
 // relativeTime formats an RFC 3339 time as "in 5s" or "5s ago". It returns "" for nil.
@@ -92,7 +95,7 @@ func printCalls(c *cobra.Command, resp []byte, header []string, limit int, empty
 	return nil
 }
 
-func limitFlag(c *cobra.Command) *int {
+func addLimitFlag(c *cobra.Command) *int {
 	return c.Flags().Int("limit", 100, "the most calls to list, up to 1000")
 }
 
@@ -106,7 +109,7 @@ func (cs commandSet) callsCommand() *cobra.Command {
 	}
 	state := c.Flags().String("state", "",
 		"only those that are queued, running or waiting (for their time, or another try)")
-	limit := limitFlag(c)
+	limit := addLimitFlag(c)
 	wait := c.Flags().Bool("wait", false, "wait until the call with this id has ended")
 	cancel := c.Flags().Bool("cancel", false, "cancel the call, or all calls of the function that no replica has")
 	asJSON := JSONFlag(c)

@@ -1,5 +1,6 @@
-// Package cli implements the commands that query and control SlimFaas through an edge's HTTP API, such as ls,
-// call and logs. Both the slimfaas tool and the edge binary offer them.
+// Package cli implements the commands that query and control SlimFaas, such as ls, call and logs. They use
+// the HTTP API of an edge, the proxy that receives calls to functions. Both the slimfaas tool and the edge
+// binary offer them.
 package cli
 
 import (
@@ -19,8 +20,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// Connect locates the edge that the commands talk to. It is called after the command line has been parsed,
-// and never for --help.
+// Connect is a callback that locates the edge and returns a client for it. It is called after the command
+// line has been parsed, and never for --help.
 type Connect func(ctx context.Context) (*Edge, error)
 
 // New returns a root command with the given name and all subcommands that talk to an edge. The caller may add
@@ -101,7 +102,7 @@ func UnknownCommandError(c *cobra.Command, word string) error {
 }
 
 // Run executes one command line. The returned error is a single line that starts with the command's name and
-// says what to do. For a usage error it is a program.Failure.
+// says what to do. A usage error wraps a program.ExitStatusError.
 func Run(ctx context.Context, root *cobra.Command, args []string, t program.Terminal) error {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {

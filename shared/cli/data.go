@@ -21,15 +21,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// dataScope is the part of the data store that a command's flags select: a namespace, and one of the tables
-// of plain values (the default), hashsets or files.
+// dataScope is the part of the key-value store that a command's flags select: a namespace, and one of three
+// tables, which hold plain values (the default, served as /data/sets), hashsets and files.
 type dataScope struct {
 	useFiles, useHashsets bool
 	namespace             string
 }
 
-// path returns the path of an id, or of the table if id is empty.
-func (s *dataScope) path(id string, query url.Values) string {
+// urlPath returns the URL path and query for the item with the given id, or for the whole table if id is
+// empty.
+func (s *dataScope) urlPath(id string, query url.Values) string {
 	path := "/data/sets"
 	switch {
 	case s.useFiles:
@@ -86,7 +87,7 @@ func (cs commandSet) listDataCommand(scope *dataScope) *cobra.Command {
 		query := url.Values{"limit": {strconv.Itoa(*limit)}, "after": {*after}, "prefix": args}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
 			var entries []data.ListEntry
-			if err := e.DoJSON(ctx, http.MethodGet, scope.path("", query), nil, &entries); err != nil {
+			if err := e.DoJSON(ctx, http.MethodGet, scope.urlPath("", query), nil, &entries); err != nil {
 				return err
 			}
 			if *asJSON {
@@ -126,7 +127,7 @@ func (cs commandSet) getDataCommand(scope *dataScope) *cobra.Command {
 		Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				err := e.sendAndCopyResponse(ctx, http.MethodGet, scope.path(args[0], url.Values{}), nil, nil, c.OutOrStdout())
+				err := e.sendAndCopyResponse(ctx, http.MethodGet, scope.urlPath(args[0], url.Values{}), nil, nil, c.OutOrStdout())
 				if isNotFound(err) && !scope.useFiles {
 					return fmt.Errorf("%w; for a file, add --file", err)
 				}
@@ -151,7 +152,7 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 			}
 			query.Set("ttl", strconv.FormatInt(ttl.Milliseconds(), 10))
 		}
-		body, filename, err := openDataSource(c, args[1])
+		body, filename, err := openValueArgument(c, args[1])
 		if err != nil {
 			return err
 		}
@@ -162,15 +163,15 @@ func (cs commandSet) putDataCommand(scope *dataScope) *cobra.Command {
 			header.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": filename}))
 		}
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-			return e.sendAndCopyResponse(ctx, http.MethodPost, scope.path("", query), header, body, io.Discard)
+			return e.sendAndCopyResponse(ctx, http.MethodPost, scope.urlPath("", query), header, body, io.Discard)
 		})
 	}
 	return c
 }
 
-// openDataSource opens an argument of the form TEXT, @FILE or @- (standard input). filename is the file's
+// openValueArgument opens an argument of the form TEXT, @FILE or @- (standard input). filename is the file's
 // base name, or "" if the argument is not a file.
-func openDataSource(c *cobra.Command, arg string) (body io.ReadCloser, filename string, err error) {
+func openValueArgument(c *cobra.Command, arg string) (body io.ReadCloser, filename string, err error) {
 	path, isFile := strings.CutPrefix(arg, "@")
 	switch {
 	case !isFile:
@@ -193,7 +194,7 @@ func (cs commandSet) removeDataCommand(scope *dataScope) *cobra.Command {
 		Use: "rm ID", Short: "Delete a value or a file", Args: dataIDArgs(1, 1, "name an id; `slimfaas data ls` lists them"),
 		RunE: func(c *cobra.Command, args []string) error {
 			return cs.withEdge(c, func(ctx context.Context, e *Edge) error {
-				return e.DoJSON(ctx, http.MethodDelete, scope.path(args[0], url.Values{}), nil, nil)
+				return e.DoJSON(ctx, http.MethodDelete, scope.urlPath(args[0], url.Values{}), nil, nil)
 			})
 		},
 	}

@@ -31,7 +31,7 @@ func (cs commandSet) listDeadLettersCommand() *cobra.Command {
 		Use: "list [FUNCTION]", Short: "List the dead letters of one function, or of all", Args: ArgsBetween(0, 1, ""),
 		ValidArgsFunction: cs.completeFunctionNames,
 	}
-	limit := limitFlag(c)
+	limit := addLimitFlag(c)
 	asJSON := JSONFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return cs.withEdge(c, func(ctx context.Context, e *Edge) error {

@@ -35,7 +35,8 @@ func EdgeFromEnv(environ []string) (address, key string) {
 	return address, key
 }
 
-// Edge is an HTTP client for one edge.
+// Edge is an HTTP client for one edge, the SlimFaas proxy that receives calls to functions and serves the
+// API.
 type Edge struct {
 	url, apiKey string
 	http        *http.Client
@@ -117,8 +118,9 @@ type responseError struct {
 
 func (r *responseError) Error() string { return r.message }
 
-// isNotFound reports whether err is a 404 that does not state its cause. The resource may be missing, or the
-// route may be for operators only.
+// isNotFound reports whether err is a 404 response, which means that the resource is missing or that the
+// route is for operators only. It excludes the problem type not-a-function, whose message already explains
+// the cause and should be shown unchanged.
 func isNotFound(err error) bool {
 	var r *responseError
 	return errors.As(err, &r) && r.status == http.StatusNotFound && r.problemType != "urn:slimfaas:not-a-function"

@@ -17,15 +17,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// explanation is the response of /explain: the leading scaler's reasons for a function's replica count.
+// explanation is the response of /explain. It gives the reasons for a function's replica count, according to
+// the leading scaler (the elected process that decides replica counts).
 type explanation struct {
-	Function          string `json:"Function"`
-	Reason            string `json:"Reason"`
-	WhatWouldChangeIt string `json:"WhatWouldChangeIt"`
-	ScaledBy          string `json:"ScaledBy"`   // an external autoscaler that controls the replica count, if any
-	AsyncCalls        string `json:"AsyncCalls"` // why the concurrency of async calls is reduced, if it is
-	Port              string `json:"Port"`
-	Leader            string `json:"Leader"`
+	Function            string `json:"Function"`
+	Reason              string `json:"Reason"`
+	ChangeCondition     string `json:"WhatWouldChangeIt"`
+	ExternalAutoscaler  string `json:"ScaledBy"`   // an external autoscaler that controls the replica count, if any
+	AsyncThrottleReason string `json:"AsyncCalls"` // why the concurrency of async calls is reduced; empty if it is not
+	PortExplanation     string `json:"Port"`
+	LeadingScaler       string `json:"Leader"`
 
 	Pause *struct {
 		ReplicasStopped bool `json:"Stopped"`
@@ -47,13 +48,13 @@ type explanation struct {
 		AwaitingRetry    int `json:"Waiting"`
 
 		LastActiveAgoMs *int64   `json:"LastActiveAgoMs"`
-		NextTryInMs     *int64   `json:"NextTryInMs"`
+		NextAttemptInMs *int64   `json:"NextTryInMs"`
 		DependsOn       []string `json:"DependsOn"`
 	} `json:"Facts"`
 	Scaling *struct {
-		Wanted   int  `json:"Wanted"`
-		Replicas int  `json:"Replicas"`
-		IsDryRun bool `json:"Suggested"`
+		DesiredReplicas int  `json:"Wanted"`
+		Replicas        int  `json:"Replicas"`
+		IsDryRun        bool `json:"Suggested"`
 
 		Signals []struct {
 			Name          string `json:"Name"`
@@ -71,7 +72,7 @@ type explanation struct {
 			Reason string `json:"Reason"`
 		} `json:"Changes"`
 	} `json:"Scaling"`
-	WaitingFor      []string `json:"Awaited"` // what delays a start or a stop, such as dependencies or open calls
+	WaitingFor      []string `json:"Awaited"` // what delays a start or a stop, such as dependencies or calls in progress
 	NotReadyReasons []string `json:"NotReady"`
 	Problems        []string `json:"Problems"`
 	Warnings        []string `json:"Warnings"`
@@ -101,7 +102,7 @@ func (cs commandSet) explainCommand() *cobra.Command {
 				}
 				return e.unknownJobError(ctx, job)
 			case isNotFound(err):
-				return e.explainFunctionNotFound(ctx, args[0])
+				return e.diagnoseFunctionNotFound(ctx, args[0])
 			case err != nil:
 				return err
 			case *asJSON:
@@ -143,22 +144,22 @@ func (result *explanation) print(out io.Writer) error {
 		}
 	}
 	activity := &result.Activity
-	addRows("changes with", result.WhatWouldChangeIt)
+	addRows("changes with", result.ChangeCondition)
 	addRows("replicas", formatCounts(
 		"wanted", result.Replicas.Desired, "ready", result.Replicas.Ready, "starting", result.Replicas.Starting,
 		"finishing their calls",
 		result.Replicas.Draining,
 	))
-	addRows("scaled by", result.ScaledBy)
+	addRows("scaled by", result.ExternalAutoscaler)
 	addRows("calls", formatCounts(
 		"running", activity.InFlight+activity.EventDeliveries, "open streams",
 		activity.OpenStreams, "held until it is ready", activity.AwaitingReplica,
 		"in the queue", activity.QueuedAsync, "waiting for another try", activity.AwaitingRetry, "waiting for a callback",
 		activity.AwaitingCallback,
 	))
-	addRows("async calls", result.AsyncCalls)
-	if activity.NextTryInMs != nil {
-		addRows("next try", "in "+formatDuration(time.Duration(*activity.NextTryInMs)*time.Millisecond))
+	addRows("async calls", result.AsyncThrottleReason)
+	if activity.NextAttemptInMs != nil {
+		addRows("next try", "in "+formatDuration(time.Duration(*activity.NextAttemptInMs)*time.Millisecond))
 	}
 	if activity.LastActiveAgoMs != nil {
 		addRows("last used", formatDuration(time.Duration(*activity.LastActiveAgoMs)*time.Millisecond)+" ago")
@@ -181,7 +182,7 @@ func (result *explanation) print(out io.Writer) error {
 	}
 	addRows("depends on", strings.Join(activity.DependsOn, ", "))
 	addRows("waits for", strings.Join(result.WaitingFor, ", "))
-	addRows("port", result.Port)
+	addRows("port", result.PortExplanation)
 	addRows("not ready", result.NotReadyReasons...)
 	addRows("PROBLEM", result.Problems...)
 	addRows("warning", result.Warnings...)

@@ -46,7 +46,8 @@ type Function struct {
 	// Paused is true while an operator has paused the function, which keeps it at zero replicas.
 	Paused bool `json:"Paused,omitempty"`
 
-	// Trouble is the kind of the function's most severe health issue, and TroubleText describes it.
+	// Trouble names the kind of the function's most severe health issue, and TroubleText describes that issue
+	// to users. Both are empty for a healthy function.
 	Trouble     string `json:"Trouble,omitempty"`
 	TroubleText string `json:"TroubleText,omitempty"`
 }
@@ -66,15 +67,17 @@ func (e *Edge) hasFunction(ctx context.Context, name string) bool {
 	return e.DoJSON(ctx, http.MethodGet, "/status-function/"+url.PathEscape(name), nil, nil) == nil
 }
 
-// explainFunctionNotFound returns the error for a 404 from a route about a function. Operator-only routes
+// diagnoseFunctionNotFound returns the error for a 404 from a route about a function. Operator-only routes
 // also respond with 404 to other callers, so it checks whether the function exists.
-func (e *Edge) explainFunctionNotFound(ctx context.Context, name string) error {
+func (e *Edge) diagnoseFunctionNotFound(ctx context.Context, name string) error {
 	if e.hasFunction(ctx, name) {
 		return e.operatorOnlyError()
 	}
 	return e.UnknownFunctionError(ctx, name)
 }
 
+// operatorOnlyError returns the error for a route that the edge hides from this caller because it is not an
+// operator.
 func (e *Edge) operatorOnlyError() error {
 	return fmt.Errorf("%s tells this to operators only: ask from inside the container, "+
 		"as in `docker exec NAME /edge ls`, or its port 5001", e.url)
@@ -206,7 +209,7 @@ func (cs commandSet) wakeCommand() *cobra.Command {
 			defer cancel()
 			err := e.doJSONNoTimeout(ctx, http.MethodPost, path, nil, nil)
 			if isNotFound(err) {
-				return e.explainFunctionNotFound(ctx, args[0])
+				return e.diagnoseFunctionNotFound(ctx, args[0])
 			}
 			if err == nil {
 				fmt.Fprintln(c.OutOrStdout(), args[0]+message)
@@ -240,7 +243,7 @@ func (cs commandSet) scaleCommand() *cobra.Command {
 			err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(args[0]), body, &resp)
 			switch {
 			case isNotFound(err):
-				return e.explainFunctionNotFound(ctx, args[0])
+				return e.diagnoseFunctionNotFound(ctx, args[0])
 			case err != nil:
 				return err
 			case *asJSON:

@@ -17,7 +17,7 @@ import (
 // processGroup is a command and the processes that it starts.
 type processGroup struct {
 	pgid          int
-	terminal      *os.File // the terminal given to the group, or nil
+	terminal      *os.File // the terminal whose foreground this group has taken over, or nil
 	watchdog      *exec.Cmd
 	watchdogStdin io.WriteCloser
 }
@@ -30,13 +30,14 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	if in, ok := command.Stdin.(*os.File); ok && isForeground(in) {
 		g.terminal = in
 		command.SysProcAttr.Foreground, command.SysProcAttr.Ctty = true, int(in.Fd())
-		// disables Ctrl-Z: the group inherits this, and the user's shell would not notice if it were
-		// suspended
+		// Disable Ctrl-Z. The command inherits the ignored signal. If it were suspended, the user's shell
+		// would not notice, because the shell waits only for this process.
 		signal.Ignore(syscall.SIGTSTP)
 	}
 	err := command.Start()
 	if g.terminal != nil {
-		// lets this process write to the terminal from the background, and return to the foreground
+		// Ignoring SIGTTOU lets this process write to the terminal from the background, and later return to
+		// the foreground.
 		signal.Ignore(syscall.SIGTTOU)
 	}
 	if err != nil {
@@ -53,9 +54,10 @@ func isForeground(terminal *os.File) bool {
 	return err == nil && foregroundGroup == syscall.Getpgrp()
 }
 
-// startWatchdog starts a shell that kills the group if this process dies, because the command would otherwise
-// keep running after the lock that protects it has expired. The shell detects that as the end of its standard
-// input. Where there is no /bin/sh, as in the edge's image, there is no watchdog.
+// startWatchdog starts a shell that kills the group if this process dies. This process renews a distributed
+// lock on the command's behalf (`slimfaas lock`), and the command must not outlive that lock. The shell
+// detects the death as the end of its standard input. Where there is no /bin/sh, as in the edge's image,
+// there is no watchdog.
 func (g *processGroup) startWatchdog() {
 	//nolint:noctx // ended by close
 	watchdog := exec.Command("/bin/sh", "-c", `read -r line || kill -s KILL -- "-$0"`, strconv.Itoa(g.pgid))

@@ -17,7 +17,8 @@ func startGroup(command *exec.Cmd) (*processGroup, error) {
 	return &processGroup{command.Process}, nil
 }
 
-// isAlive always returns false: terminate has already killed the processes, so there is nothing to wait for.
+// isAlive always returns false. It is called only after terminate, which on Windows has already killed the
+// processes, so there is nothing to wait for.
 func (g *processGroup) isAlive() bool { return false }
 func (g *processGroup) kill()         { _ = g.process.Kill() }
 func (g *processGroup) close()        {}

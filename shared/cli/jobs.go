@@ -62,7 +62,7 @@ func (cs commandSet) runCommand() *cobra.Command {
 			path := "/job/" + url.PathEscape(args[0])
 			err := e.DoJSON(ctx, http.MethodPost, path, body, &resp)
 			if isNotFound(err) {
-				if c.ArgsLenAtDash() == 0 { // as in `slimfaas run -- npm start`
+				if c.ArgsLenAtDash() == 0 { // probably meant a local command, as in `slimfaas run -- npm start`
 					return fmt.Errorf("`slimfaas run` runs a job, and there is no job %q; "+
 						"to run the application of this folder, type `slimfaas up -- %s`",
 						args[0], strings.Join(args, " "))
@@ -125,7 +125,7 @@ type jobStatus struct {
 	Name        string     `json:"Name"`
 	Visibility  string     `json:"Visibility"`
 	QueueLength int        `json:"QueueLength"`
-	RunningJobs []struct{} `json:"RunningJobs"`
+	ActiveRuns  []struct{} `json:"RunningJobs"`
 	Problems    []string   `json:"Problems"`
 }
 
@@ -186,14 +186,14 @@ func (cs commandSet) jobsCommand() *cobra.Command {
 // printJobExplanation prints the response of /explain/job, which says why a job's runs are waiting.
 func printJobExplanation(out io.Writer, resp []byte) error {
 	var result struct {
-		Job               string   `json:"Job"`
-		Reason            string   `json:"Reason"`
-		Running           int      `json:"Running"`
-		Queued            int      `json:"Queued"`
-		NumberParallelJob int      `json:"NumberParallelJob"`
-		AwaitedFunctions  []string `json:"Awaited"`
-		Problems          []string `json:"Problems"`
-		Runs              []struct {
+		Job              string   `json:"Job"`
+		Reason           string   `json:"Reason"`
+		Running          int      `json:"Running"`
+		Queued           int      `json:"Queued"`
+		MaxParallelRuns  int      `json:"NumberParallelJob"`
+		AwaitedFunctions []string `json:"Awaited"`
+		Problems         []string `json:"Problems"`
+		Runs             []struct {
 			ID         string `json:"ID"`
 			Name       string `json:"Name"`
 			State      string `json:"State"`
@@ -206,7 +206,7 @@ func printJobExplanation(out io.Writer, resp []byte) error {
 	fmt.Fprintf(out, "%s: %s.\n", result.Job, printable.Escape(result.Reason))
 	rows := [][]string{
 		{"  runs", formatCounts("running", result.Running, "waiting", result.Queued)},
-		{"  at once", strconv.Itoa(result.NumberParallelJob) + " (NumberParallelJob)"},
+		{"  at once", strconv.Itoa(result.MaxParallelRuns) + " (NumberParallelJob)"},
 	}
 	for _, function := range result.AwaitedFunctions {
 		rows = append(rows, []string{"  waits for", function})
@@ -228,7 +228,7 @@ func jobRows(resp []byte) ([][]string, error) {
 	rows := [][]string{{"JOB", "VISIBILITY", "RUNNING", "WAITING", "PROBLEMS"}}
 	for _, job := range jobs {
 		rows = append(rows, []string{
-			job.Name, job.Visibility, strconv.Itoa(len(job.RunningJobs)), strconv.Itoa(job.QueueLength),
+			job.Name, job.Visibility, strconv.Itoa(len(job.ActiveRuns)), strconv.Itoa(job.QueueLength),
 			strings.Join(job.Problems, "; "),
 		})
 	}
@@ -237,15 +237,15 @@ func jobRows(resp []byte) ([][]string, error) {
 
 func runRows(resp []byte) ([][]string, error) {
 	var runs []struct {
-		ID               string `json:"Id"`
-		Status           string `json:"Status"`
-		InQueueTimestamp int64  `json:"InQueueTimestamp"`
-		StartTimestamp   int64  `json:"StartTimestamp"`
+		ID             string `json:"Id"`
+		Status         string `json:"Status"`
+		QueuedAtTicks  int64  `json:"InQueueTimestamp"`
+		StartedAtTicks int64  `json:"StartTimestamp"`
 	}
 	err := json.Unmarshal(resp, &runs)
 	rows := [][]string{{"ID", "STATE", "ASKED FOR", "STARTED"}}
 	for _, run := range runs {
-		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.InQueueTimestamp), formatTicks(run.StartTimestamp)})
+		rows = append(rows, []string{run.ID, run.Status, formatTicks(run.QueuedAtTicks), formatTicks(run.StartedAtTicks)})
 	}
 	return rows, err
 }

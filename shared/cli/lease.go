@@ -116,7 +116,7 @@ func (l *lease) awaitChange(ctx context.Context, etag string, timeout time.Durat
 		return false
 	}
 	query := url.Values{"wait": {fmt.Sprintf("%dms", timeout.Milliseconds()+1)}}
-	_, _, err := l.request(ctx, timeout+requestTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
+	_, _, err := l.sendRequest(ctx, timeout+requestTimeout, http.MethodGet, query, http.Header{"If-None-Match": {etag}})
 	return err == nil || isNotFound(err)
 }
 
@@ -167,7 +167,7 @@ func (l *lease) release(ctx context.Context) error {
 		}
 	}
 	for l.etag != "" {
-		_, _, err := l.request(ctx, releaseTimeout, http.MethodDelete, url.Values{}, http.Header{"If-Match": {l.etag}})
+		_, _, err := l.sendRequest(ctx, releaseTimeout, http.MethodDelete, url.Values{}, http.Header{"If-Match": {l.etag}})
 		if statusOf(err) == http.StatusPreconditionFailed {
 			_, _, err = l.read(ctx) // a renewal that timed out may have changed the ETag since
 		} else if err == nil {
@@ -187,7 +187,7 @@ func (l *lease) createOrRenew(ctx context.Context, timeout time.Duration) error 
 		condition = http.Header{"If-Match": {l.etag}}
 	}
 	sentAt := time.Now()
-	_, etag, err := l.request(ctx, timeout, http.MethodPost, url.Values{
+	_, etag, err := l.sendRequest(ctx, timeout, http.MethodPost, url.Values{
 		"ttl": {strconv.FormatInt(l.ttl.Milliseconds(), 10)},
 	}, condition)
 	if err == nil && etag == "" {
@@ -204,7 +204,7 @@ func (l *lease) createOrRenew(ctx context.Context, timeout time.Duration) error 
 // read returns the lock's value and ETag. It stores the ETag in l.etag if the value is ours, and clears
 // l.etag if it is not.
 func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
-	holder, etag, err = l.request(ctx, l.ttl/3, http.MethodGet, url.Values{}, nil)
+	holder, etag, err = l.sendRequest(ctx, l.ttl/3, http.MethodGet, url.Values{}, nil)
 	switch {
 	case err == nil && holder == l.holderID:
 		l.etag = etag
@@ -214,7 +214,7 @@ func (l *lease) read(ctx context.Context) (holder, etag string, err error) {
 	return holder, etag, err
 }
 
-func (l *lease) request(
+func (l *lease) sendRequest(
 	ctx context.Context, timeout time.Duration, method string, query url.Values, header http.Header,
 ) (value, etag string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -223,7 +223,7 @@ func (l *lease) request(
 	if method == http.MethodPost {
 		body = strings.NewReader(l.holderID)
 	}
-	response, err := l.edge.send(ctx, method, l.scope.path(l.name, query), header, body)
+	response, err := l.edge.send(ctx, method, l.scope.urlPath(l.name, query), header, body)
 	if err != nil {
 		return "", "", err
 	}

@@ -19,8 +19,9 @@ const liveIdleTimeout = 3 * time.Second
 
 var errStreamIdle = errors.New("the edge is silent")
 
-// liveState is the dashboard state accumulated from the /live stream. Each message of the stream has the same
-// fields and holds only what changed. A liveState is immutable.
+// liveState is the state of the functions and health issues, accumulated from /live, the server-sent event
+// stream that feeds the dashboard. Each message of the stream is decoded into a liveState too, and holds only
+// what changed. A liveState is immutable.
 type liveState struct {
 	NowUnixMs        int64          `json:"Now"`
 	System           *liveSystem    `json:"System"`

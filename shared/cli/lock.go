@@ -27,7 +27,7 @@ type exitError struct {
 	status int
 }
 
-// ExitStatus implements program.Failure.
+// ExitStatus implements program.ExitStatusError.
 func (e exitError) ExitStatus() int { return e.status }
 
 func (cs commandSet) lockCommand() *cobra.Command {

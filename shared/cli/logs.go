@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Logs selects the output that Edge.Logs shows.
+// Logs holds the options of Edge.Logs: whose output to show, and how much of it.
 type Logs struct {
 	Name    string // a function or a job
 	Replica string // a replica of the function; empty selects all
@@ -78,7 +78,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 		var respErr *responseError
 		switch {
 		case isNotFound(err), errors.As(err, &respErr) && respErr.status == http.StatusBadRequest:
-			// no job can have such a name
+			// The name is neither a function nor a job. A 400 means that it is not even a valid job name.
 			suggestion := didYouMean(opts.Name, append(e.functionNames(ctx), e.jobNames(ctx)...))
 			return logsUnavailableError{
 				fmt.Errorf("there is no function and no job %q here%s; `slimfaas ls` and `slimfaas jobs` list them",
@@ -105,7 +105,7 @@ func (e *Edge) Logs(ctx context.Context, out io.Writer, opts Logs) error {
 func (e *Edge) explainLogsError(ctx context.Context, err error, name string) error {
 	var respErr *responseError
 	if isNotFound(err) && errors.As(err, &respErr) && respErr.problemType != "urn:slimfaas:no-output" {
-		return e.explainFunctionNotFound(ctx, name)
+		return e.diagnoseFunctionNotFound(ctx, name)
 	}
 	return err
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/printable"
 )
 
-// overviewPath requests the functions together with the current health issues. The issues are omitted by
-// older edges and for callers that are not operators.
+// overviewPath is the URL path that lists the functions together with the current health issues, which the
+// API calls troubles. The issues are omitted by older edges and for callers that are not operators.
 const overviewPath = "/?troubles"
 
 // healthIssue is a problem that the edge has detected, described for users.

@@ -17,7 +17,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/program"
 )
 
-// defaultPauseWait outlasts the scaler's default drain timeout and a replica's shutdown.
+// defaultPauseWait is how long the pause command waits for the replicas to stop. It is longer than the
+// default time that running calls get to finish, plus the time that a replica takes to shut down.
 const defaultPauseWait = 6 * time.Minute
 
 // IsPaused reports whether an edge refused a request because the function, or one that it depends on, is paused.
@@ -50,7 +51,7 @@ pause survives restarts of SlimFaas. The command returns when the last replica h
 				return err
 			}
 			if *wait > 0 {
-				err = e.waitUntilStopped(ctx, c, name, *wait)
+				err = e.waitUntilReplicasStopped(ctx, c, name, *wait)
 			}
 			if err == nil {
 				fmt.Fprintf(c.OutOrStdout(), withProgramName(c.Root(), "%s is paused; `slimfaas resume %[1]s` ends that\n"), name)
@@ -90,8 +91,10 @@ func (e *Edge) setPaused(ctx context.Context, method, name string) error {
 	return e.UnknownFunctionError(ctx, name)
 }
 
-// waitUntilStopped waits until a paused function has no replica left, not even a terminating one.
-func (e *Edge) waitUntilStopped(ctx context.Context, c *cobra.Command, name string, timeout time.Duration) error {
+// waitUntilReplicasStopped waits until a paused function has no replica left, not even a terminating one.
+func (e *Edge) waitUntilReplicasStopped(
+	ctx context.Context, c *cobra.Command, name string, timeout time.Duration,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	lastReported := ""

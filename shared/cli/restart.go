@@ -37,7 +37,7 @@ The command ends when no call reaches an old replica any more.`,
 			err := e.DoJSON(ctx, http.MethodPost, "/restart/"+url.PathEscape(name), nil, &state)
 			switch {
 			case isNotFound(err):
-				return e.explainFunctionNotFound(ctx, name)
+				return e.diagnoseFunctionNotFound(ctx, name)
 			case err != nil:
 				return err
 			case !state.Restarting && state.Replicas.Desired == 0:

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// zeroReplicasSeconds is how long the request for zero replicas is valid. Running calls may finish during
-	// this time.
-	zeroReplicasSeconds = 10
-	// sleepConfirmTimeout is how long the command waits for the function's calls to end. It exceeds the 3 s
-	// for which a recent wake request keeps a function awake.
+	// zeroReplicasTTLSeconds is how long the sleep command's request to scale to zero replicas stays in
+	// effect. Running calls may finish during this time.
+	zeroReplicasTTLSeconds = 10
+	// sleepConfirmTimeout is how long the command waits for the function's calls to end. A wake request keeps
+	// a function awake for 3 s, so the timeout is longer than that.
 	sleepConfirmTimeout = 4 * time.Second
 	sleepPollInterval   = 100 * time.Millisecond
 )
@@ -46,11 +46,11 @@ Work is never interrupted. If calls, streams, a schedule or another function kee
 func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error {
 	var state sleepState
 	err := e.DoJSON(ctx, http.MethodPut, "/scale/"+url.PathEscape(name), map[string]any{
-		"Replicas": 0, "ForSeconds": zeroReplicasSeconds,
+		"Replicas": 0, "ForSeconds": zeroReplicasTTLSeconds,
 	}, &state)
 	switch {
 	case isNotFound(err):
-		return e.explainFunctionNotFound(ctx, name)
+		return e.diagnoseFunctionNotFound(ctx, name)
 	case err != nil:
 		return err
 	}
@@ -66,14 +66,14 @@ func (e *Edge) putToSleep(ctx context.Context, out io.Writer, name string) error
 		}
 		state = next
 	}
-	state.print(out, name, zeroReplicasSeconds*time.Second-time.Since(requestedAt))
+	state.print(out, name, zeroReplicasTTLSeconds*time.Second-time.Since(requestedAt))
 	return nil
 }
 
 // sleepState is the /explain response for a function for which zero replicas were requested.
 type sleepState struct {
 	explanation
-	DecidedReplicas *int `json:"Decision"` // nil if no scaler has responded
+	DecidedReplicas *int `json:"Decision"` // the replica count that the scaler chose; nil if no scaler has responded
 }
 
 // zeroRequestedReasonPrefix begins the scaler's reason while the request for zero replicas is in effect.
@@ -81,9 +81,9 @@ const zeroRequestedReasonPrefix = "an operator asked for 0"
 
 func (s *sleepState) staysAwake() bool { return s.DecidedReplicas != nil && *s.DecidedReplicas > 0 }
 
-// isFinal reports whether further waiting cannot change the outcome. It can while the request for zero
-// replicas is delayed by running calls, and while the scaler waits for the edges to confirm that the replicas
-// are idle, because a new call would keep the function awake.
+// isFinal reports whether further waiting cannot change the outcome. The outcome is still open in two cases:
+// running calls delay the request for zero replicas, or the scaler is waiting for the edges to confirm that
+// the replicas are idle, during which a new call would keep the function awake.
 func (s *sleepState) isFinal() bool {
 	if s.staysAwake() {
 		return !strings.HasPrefix(s.Reason, zeroRequestedReasonPrefix)
@@ -132,9 +132,9 @@ func (s *sleepState) print(out io.Writer, name string, remaining time.Duration) 
 		}
 	case len(s.WaitingFor) > 0:
 		fmt.Fprintf(out, "%s is not asleep yet; waiting for: %s\n", name, printable.Escape(strings.Join(s.WaitingFor, ", ")))
-	case s.Activity.NextTryInMs != nil:
+	case s.Activity.NextAttemptInMs != nil:
 		fmt.Fprintf(out, "%s goes to sleep, and wakes in %s for a waiting async call\n",
-			name, formatDuration(time.Duration(*s.Activity.NextTryInMs)*time.Millisecond))
+			name, formatDuration(time.Duration(*s.Activity.NextAttemptInMs)*time.Millisecond))
 	default:
 		fmt.Fprintln(out, name+" goes to sleep")
 	}

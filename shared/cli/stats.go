@@ -39,7 +39,7 @@ func configureStatsCommand[T any](
 			var resp T
 			switch err := e.DoJSON(ctx, http.MethodGet, path+"?range="+*period, nil, &resp); {
 			case isNotFound(err):
-				return e.explainMissingStats(ctx, args)
+				return e.diagnoseStatsNotFound(ctx, args)
 			case err != nil:
 				return err
 			case *asJSON:
@@ -51,8 +51,8 @@ func configureStatsCommand[T any](
 	return c
 }
 
-// explainMissingStats returns an error that explains a 404 from a statistics route.
-func (e *Edge) explainMissingStats(ctx context.Context, args []string) error {
+// diagnoseStatsNotFound returns an error that explains a 404 from a statistics route.
+func (e *Edge) diagnoseStatsNotFound(ctx context.Context, args []string) error {
 	switch {
 	case len(args) > 0 && !slices.Contains(e.functionNames(ctx), args[0]):
 		return e.UnknownFunctionError(ctx, args[0])
@@ -136,7 +136,7 @@ func showSavings(out io.Writer, s stats.Savings) error {
 
 // savingRows returns the table rows for the savings, largest first.
 func savingRows(title string, savings []stats.Saving) [][]string {
-	slices.SortStableFunc(savings, func(cs, b stats.Saving) int { return cmp.Compare(b.Memory, cs.Memory) })
+	slices.SortStableFunc(savings, func(a, b stats.Saving) int { return cmp.Compare(b.Memory, a.Memory) })
 	rows := [][]string{{title, "ASLEEP", "REPLICAS", "FREE MEMORY", "FREE CORES", "SOURCE"}}
 	for _, saving := range savings {
 		row := []string{

@@ -80,7 +80,8 @@ func (cs commandSet) runInteractiveTop(c *cobra.Command, out *os.File) error {
 }
 
 // streamFrames sends a frame for each update or connection failure, and closes the channel when ctx is done.
-// After a failure it locates the edge again, because a Kubernetes port-forward ends when its edge pod does.
+// After a failure it connects from scratch, because the connection may run through a Kubernetes port-forward,
+// which ends together with the edge's pod.
 func (cs commandSet) streamFrames(ctx context.Context, frames chan<- topFrame) {
 	defer close(frames)
 	var frame topFrame

@@ -20,20 +20,20 @@ type topFrame struct {
 }
 
 // render returns the lines that fit a window of the given size. The summary takes at most half of the height.
-func (v topFrame) render(width, height int) []styledLine {
+func (frame topFrame) render(width, height int) []styledLine {
 	var lines []styledLine
-	for _, sentence := range v.summaryLines() {
+	for _, sentence := range frame.summaryLines() {
 		for _, text := range wrapWords(printable.Escape(sentence.text), width) {
 			lines = append(lines, styledLine{text, sentence.style})
 		}
 	}
 	lines = append(lines[:min(len(lines), max(1, height/2))], styledLine{})
 	const reservedLines = 2 // the table header and the footer
-	visibleFunctions := v.sortedFunctions()[:max(0, min(len(v.Functions), height-len(lines)-reservedLines))]
-	lines = append(lines, v.renderTable(visibleFunctions, width)...)
-	if v.edgeURL != "" {
+	visibleFunctions := frame.sortedFunctions()[:max(0, min(len(frame.Functions), height-len(lines)-reservedLines))]
+	lines = append(lines, frame.renderTable(visibleFunctions, width)...)
+	if frame.edgeURL != "" {
 		footer := fmt.Sprintf("q ends   %d of %s   %s",
-			len(visibleFunctions), pluralize(len(v.Functions), "function"), v.edgeURL)
+			len(visibleFunctions), pluralize(len(frame.Functions), "function"), frame.edgeURL)
 		lines = append(lines, styledLine{footer, faint})
 	}
 	for i := range lines {
@@ -43,31 +43,31 @@ func (v topFrame) render(width, height int) []styledLine {
 }
 
 // summaryLines returns the lines above the table, which list the health issues or state that there are none.
-func (v topFrame) summaryLines() []styledLine {
+func (frame topFrame) summaryLines() []styledLine {
 	awakeCount := 0
-	for _, f := range v.Functions {
+	for _, f := range frame.Functions {
 		if f.State != "Asleep" && f.State != "Broken" {
 			awakeCount++
 		}
 	}
 	totals := styledLine{
-		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(v.Functions)-awakeCount),
+		text: fmt.Sprintf("%s awake, %d asleep.", pluralize(awakeCount, "function"), len(frame.Functions)-awakeCount),
 	}
 	switch {
-	case v.connErr != nil:
+	case frame.connErr != nil:
 		return []styledLine{
 			{"No word from the edge.", red}, {text: "What you see is old. The table goes on when the edge is back."},
-			{v.connErr.Error(), faint},
+			{frame.connErr.Error(), faint},
 		}
-	case v.Issues == nil:
+	case frame.Issues == nil:
 		return []styledLine{{"This edge is of an older release, and does not say whether all is well.", bold}, totals}
-	case len(v.Issues) == 0 && len(v.Functions) == 0:
+	case len(frame.Issues) == 0 && len(frame.Functions) == 0:
 		return []styledLine{{"There is no function yet.", green}}
-	case len(v.Issues) == 0:
+	case len(frame.Issues) == 0:
 		return []styledLine{{"All is well.", green}, totals}
 	}
 	var lines []styledLine
-	for i, issue := range v.Issues {
+	for i, issue := range frame.Issues {
 		color := yellow
 		if issue.Severity == "bad" {
 			color = red
@@ -81,22 +81,22 @@ func (v topFrame) summaryLines() []styledLine {
 }
 
 // sortedFunctions returns functions with a health issue first, then those that are awake, then the rest.
-func (v topFrame) sortedFunctions() []liveFunction {
+func (frame topFrame) sortedFunctions() []liveFunction {
 	rank := func(f liveFunction) int {
 		return slices.Index([]bool{f.IssueText != "", f.State != "Asleep", true}, true)
 	}
-	return slices.SortedFunc(slices.Values(v.Functions), func(a, b liveFunction) int {
+	return slices.SortedFunc(slices.Values(frame.Functions), func(a, b liveFunction) int {
 		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Name, b.Name))
 	})
 }
 
-func (v topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
+func (frame topFrame) renderTable(visibleFunctions []liveFunction, width int) (lines []styledLine) {
 	rows := [][]string{{"FUNCTION", "STATE", "READY", "CALLS/S", "ERRORS/S", "RUN", "WAIT", "WHY"}}
 	for _, f := range visibleFunctions {
 		reason := strings.TrimPrefix(f.Reason, "it sleeps: ")
-		if f.SleepsAtUnixMs > v.NowUnixMs {
+		if f.SleepsAtUnixMs > frame.NowUnixMs {
 			reason = "sleeps in " +
-				formatDuration(max(time.Second, time.Duration(f.SleepsAtUnixMs-v.NowUnixMs)*time.Millisecond))
+				formatDuration(max(time.Second, time.Duration(f.SleepsAtUnixMs-frame.NowUnixMs)*time.Millisecond))
 		}
 		rows = append(rows, []string{
 			truncate(f.Name, max(width/3, len(rows[0][0]))), displayState(f.State, f.Paused),

@@ -64,7 +64,8 @@ have been stopped at the same time, as by an uninstall.`,
 	return c
 }
 
-// operatorOnlyOrOutdatedError explains a 404 from a route that earlier releases lack.
+// operatorOnlyOrOutdatedError returns the error for a 404 from an operator-only route that earlier releases
+// do not have. Either cause is possible, so the message names both.
 func (e *Edge) operatorOnlyOrOutdatedError() error {
 	return fmt.Errorf("%w. If you are an operator, the edge is of an earlier release: upgrade it", e.operatorOnlyError())
 }

@@ -18,7 +18,7 @@ func (cs commandSet) workersCommand() *cobra.Command {
 	c := AsParentCommand(&cobra.Command{
 		Use: "workers", Short: "List the names that workers have registered, or forget them", GroupID: helpGroupStoredState,
 	})
-	c.AddCommand(cs.listWorkersCommand(), cs.forgetWorkersCommand())
+	c.AddCommand(cs.listWorkersCommand(), cs.removeWorkerNamesCommand())
 	return c
 }
 
@@ -62,7 +62,7 @@ func (cs commandSet) listWorkersCommand() *cobra.Command {
 	return c
 }
 
-func (cs commandSet) forgetWorkersCommand() *cobra.Command {
+func (cs commandSet) removeWorkerNamesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "forget NAME", Short: "Remove the name of workers that have left; a final * matches any text",
 		Long: `Remove the name of workers that have left. A final * matches any text.

@@ -86,7 +86,8 @@ func Parse(expression, zone string) (Schedule, error) {
 		zone:            location,
 		hasWildcardHour: strings.HasPrefix(fieldTexts[1], "*"),
 	}
-	// The library searches only five years ahead, so start in a leap year to find 29 February.
+	// Reject a schedule that never fires. The library searches only five years ahead, so the search starts in
+	// a leap year in order to find 29 February.
 	if schedule.spec.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return Schedule{}, fmt.Errorf("schedule %q is never due: %w", expression, ErrNever)
 	}
@@ -142,8 +143,8 @@ var fieldSpecs = [5]fieldSpec{
 	{"month", 1, 12, "JANFEBMARAPRMAYJUNJULAUGSEPOCTNOVDEC"}, {"day of week", 0, 7, "SUNMONTUEWEDTHUFRISAT"},
 }
 
-// isDay reports whether f is the day of month or the day of week, in which `?` is allowed.
-func (f fieldSpec) isDay() bool { return f.isWeekday() || f.max == 31 }
+// isDayField reports whether f is the day of month or the day of week, in which `?` is allowed.
+func (f fieldSpec) isDayField() bool { return f.isDayOfWeek() || f.max == 31 }
 
 // parseValue parses a number or a three-letter name.
 func (f fieldSpec) parseValue(text string) (int, bool) {
@@ -155,11 +156,11 @@ func (f fieldSpec) parseValue(text string) (int, bool) {
 	return parseDigits(text)
 }
 
-func (f fieldSpec) isWeekday() bool { return f.max == 7 }
+func (f fieldSpec) isDayOfWeek() bool { return f.max == 7 }
 
 // parse returns a bit set of the values that text selects.
 func (f fieldSpec) parse(text string) (uint64, error) {
-	if text == "?" && f.isDay() {
+	if text == "?" && f.isDayField() {
 		text = "*"
 	}
 	var bits uint64
@@ -169,7 +170,7 @@ func (f fieldSpec) parse(text string) (uint64, error) {
 			return 0, &FieldError{Field: f.name, Text: text, Want: f.describeSyntax()}
 		}
 		for value := first; value <= last; value += step {
-			if f.isWeekday() {
+			if f.isDayOfWeek() {
 				bits |= 1 << (value % 7) // 0 and 7 are both Sunday
 			} else {
 				bits |= 1 << value
@@ -184,7 +185,7 @@ func (f fieldSpec) parse(text string) (uint64, error) {
 
 func (f fieldSpec) describeSyntax() string {
 	names := ""
-	if f.isWeekday() {
+	if f.isDayOfWeek() {
 		names = " (0 and 7 are Sunday) or names such as MON"
 	} else if f.names != "" {
 		names = " or names such as JAN"
@@ -204,7 +205,7 @@ func (f fieldSpec) parseRange(part string) (first, last, step int, ok bool) {
 		}
 	}
 	last = f.max
-	if f.isWeekday() {
+	if f.isDayOfWeek() {
 		last = 6 // `*` and `a/n` end on Saturday
 	}
 	if values == "*" {
@@ -218,7 +219,7 @@ func (f fieldSpec) parseRange(part string) (first, last, step int, ok bool) {
 	switch {
 	case isRange:
 		last, ok = f.parseValue(lastText)
-		if last == 0 && f.isWeekday() && first > 0 {
+		if last == 0 && f.isDayOfWeek() && first > 0 {
 			last = 7 // FRI-SUN
 		}
 		if !ok || last > f.max || last < first {

@@ -76,7 +76,8 @@ func (s Schedule) Latest(after, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// wallClock returns the local date and time of day, written as if they were UTC.
+// wallClock returns the date and time of day that a clock shows at local, labeled as UTC. The cron library is
+// given such values so that it never sees a daylight saving transition.
 func wallClock(local time.Time) time.Time {
 	return time.Date(local.Year(), local.Month(), local.Day(), local.Hour(), local.Minute(), local.Second(),
 		local.Nanosecond(), time.UTC)

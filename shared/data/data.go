@@ -146,14 +146,16 @@ func NotFound() problem.Problem {
 		"Nothing has this id, or the data is not for this caller. Data is private unless EDGE_DATA_VISIBILITY is Public.")
 }
 
-// Unavailable returns the problem for a request that had no effect because the queue is unavailable.
+// Unavailable returns the problem for a request that had no effect because the queue, which stores the data,
+// is unavailable. The title says SlimData, the name of the data store in SlimFaas for .NET.
 func Unavailable(reason string) problem.Problem {
 	p := problem.FromCode(wire.Code_CODE_UNAVAILABLE, "Nothing was done: "+reason)
 	p.Title, p.Extra = "SlimData is unavailable", map[string]any{"outcome": "none"}
 	return p
 }
 
-// ReasonOutdatedQueue is the reason to pass to Unavailable during an upgrade from a release without /data.
+// ReasonOutdatedQueue is the reason to pass to Unavailable if a queue node still runs a release that has no
+// /data routes.
 const ReasonOutdatedQueue = "a queue node runs an older release, which keeps no data. " +
 	"Finish the upgrade of the queue nodes."
 
@@ -193,8 +195,9 @@ func WriteProblem(w http.ResponseWriter, p problem.Problem) {
 	problem.Write(w, p)
 }
 
-// WriteText writes an error message as a JSON string. If w has a problem.Renderer, which formats errors
-// differently, that produces the body instead. text must not need JSON escaping.
+// WriteText writes an error response whose body is text as a JSON string, as SlimFaas for .NET does. If w has
+// a problem.Renderer, which formats errors differently, the renderer produces the body instead. text must not
+// need JSON escaping.
 func WriteText(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	body, rendered := problem.Render(w, problem.Problem{Status: status, Title: http.StatusText(status), Detail: text})

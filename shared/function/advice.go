@@ -9,24 +9,26 @@ import (
 // The warnings below are shared by `slimfaas explain`, which sees running workloads, and `slimfaas validate`, which
 // sees their files.
 
-// ReplicasWarning is for a function whose Kubernetes manifest sets spec.replicas.
+// ReplicasWarning is the warning text for a function whose Kubernetes manifest sets spec.replicas.
 const ReplicasWarning = "its manifest sets spec.replicas, so applying it overrides SlimFaas and may wake or stop the " +
 	"function; remove the field and use " + AnnotationReplicasAtStart
 
-// ServiceWarning is for a function whose pods are selected by the named Kubernetes Service.
+// ServiceWarning returns the warning text for a function whose pods are selected by the named Kubernetes
+// Service.
 func ServiceWarning(service string) string {
 	return "Service " + service + " selects its pods: calls to that Service bypass the edge, so they neither wake the " +
 		"function nor keep it awake; call it through SlimFaas, or name it in the " + AnnotationDependsOn + " of its callers"
 }
 
-// UnscalableWarning is for annotated pods whose owner, such as "Rollout shop", is of a kind that cannot be scaled.
+// UnscalableWarning returns the warning text for annotated pods whose owner, such as "Rollout shop", is of a
+// kind that SlimFaas cannot scale.
 func UnscalableWarning(owner string) string {
 	return owner + " is annotated with " + AnnotationFunction + " but is no function: SlimFaas can scale only " +
 		"Deployments and StatefulSets of apps/v1"
 }
 
-// DependentServiceWarning is for a function that is a dependency of the named Compose service, where that
-// service is not itself a function.
+// DependentServiceWarning returns the warning text for a function that is a dependency of the named Compose
+// service, where that service is not itself a function.
 func DependentServiceWarning(service string) string {
 	return "service " + service + " depends on it but is no function, so its connections neither wake the function nor " +
 		"keep it awake; make " + service + " a function, or set " + AnnotationReplicasMin + `: "1" here`

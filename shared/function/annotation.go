@@ -28,7 +28,7 @@ const (
 	AnnotationConfiguration                     = "SlimFaas/Configuration"
 	AnnotationSchedule                          = "SlimFaas/Schedule"
 	AnnotationScale                             = "SlimFaas/Scale"
-	// Extensions that SlimFaas for .NET does not have.
+	// Extensions: annotations that SlimFaas for .NET, the predecessor of this implementation, does not have.
 	AnnotationHealth           = "SlimFaas/Health"
 	AnnotationProbeEarly       = "SlimFaas/ProbeEarly"
 	AnnotationStreamIdle       = "SlimFaas/StreamIdleTimeout"
@@ -181,7 +181,7 @@ func parseSpecification(name string, annotations map[string]string, diag *diagno
 	}
 	spec.ProbeEarly = reader.boolean(AnnotationProbeEarly, true)
 	if text, ok := reader.text(AnnotationHealth); ok {
-		if root, ok := parseDocument(AnnotationHealth, text, diag); ok {
+		if root, ok := parseJSONAnnotation(AnnotationHealth, text, diag); ok {
 			health := readHealth(root)
 			spec.Health = &health
 		}

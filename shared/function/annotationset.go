@@ -21,8 +21,9 @@ func (a annotationSet) text(key string) (string, bool) {
 	return value, value != ""
 }
 
-// whole returns a whole-number (32-bit integer) annotation, or defaultValue. As in .NET, surrounding
-// whitespace and a sign are allowed. If b has a time unit, a duration such as "5m" is accepted too.
+// whole reads a whole-number (32-bit integer) annotation, and returns defaultValue if it is absent or
+// invalid. As in .NET, surrounding whitespace and a sign are allowed. If b has a time unit, a duration such
+// as "5m" is accepted too.
 func (a annotationSet) whole(key string, defaultValue int, b bounds) int {
 	text, ok := a.text(key)
 	if !ok {
@@ -83,7 +84,7 @@ func enumIndex(text string, words ...string) int {
 // truncated.
 func (a annotationSet) listItems(key string) ([]string, bool) {
 	text, _ := a.text(key)
-	items := typed.SplitList(text, isSingleItemByKey[key])
+	items := typed.SplitList(text, semicolonCheckByAnnotation[key])
 	if len(items) > maxItems {
 		a.diag.addProblem(key, text, "at most %d items", maxItems)
 		return items[:maxItems], false
@@ -91,10 +92,10 @@ func (a annotationSet) listItems(key string) ([]string, bool) {
 	return items, true
 }
 
-// isSingleItemByKey covers the list annotations in which a semicolon does not always separate items: paths
-// may have parameters, as in /orders;v=2, and event names may contain anything. Each function reports whether
-// a string with a semicolon is a single item.
-var isSingleItemByKey = map[string]func(string) bool{
+// semicolonCheckByAnnotation has an entry for each list annotation in which a semicolon does not always
+// separate items: paths may have parameters, as in /orders;v=2, and event names may contain anything. The
+// entry reports whether a string with a semicolon is a single item.
+var semicolonCheckByAnnotation = map[string]func(string) bool{
 	AnnotationPathsStartWithVisibility: hasPathParameters,
 	AnnotationNoWakePaths:              hasPathParameters,
 	AnnotationAsyncPaths:               hasPathParameters,
@@ -120,9 +121,9 @@ func (a annotationSet) stringList(key string) []string {
 	return names
 }
 
-// cutVisibility splits an item of the form `Public:rest` or `Private:rest`. It returns false for any other
+// cutVisibilityPrefix splits an item of the form `Public:rest` or `Private:rest`. It returns false for any other
 // item.
-func cutVisibility(item string) (rest string, v Visibility, ok bool) {
+func cutVisibilityPrefix(item string) (rest string, v Visibility, ok bool) {
 	prefix, rest, found := strings.Cut(item, ":")
 	if !found {
 		return "", 0, false
@@ -138,7 +139,7 @@ func (a annotationSet) readSubscriptions(defaultValue Visibility) []Subscription
 	items, _ := a.listItems(AnnotationSubscribeEvents)
 	var subscriptions []Subscription
 	for _, item := range items {
-		name, v, ok := cutVisibility(item)
+		name, v, ok := cutVisibilityPrefix(item)
 		if !ok {
 			name, v = item, defaultValue
 			a.warnMisspelledVisibility(item)
@@ -188,8 +189,9 @@ func (a annotationSet) readHosts() []string {
 	return hosts
 }
 
-// readOwnHosts reads SlimFaas/OwnHosts, the host names under which the edge itself may be addressed for this
-// function's routes. Invalid names are skipped with a warning.
+// readOwnHosts reads SlimFaas/OwnHosts, which lists host names of the edge (the proxy) itself, under which
+// this function may be called by path. In contrast, SlimFaas/Host lists names that belong to the function.
+// Invalid names are skipped with a warning.
 func (a annotationSet) readOwnHosts() []string {
 	var hosts []string
 	for _, item := range a.stringList(AnnotationOwnHosts) {
@@ -235,7 +237,7 @@ func (a annotationSet) readNoWakePaths() []string {
 	var paths []string
 	for _, item := range a.stringList(key) {
 		kind := ""
-		if hasKindPrefix(item) {
+		if hasMethodPrefix(item) {
 			kindEnd := strings.IndexByte(item, ':') + 1
 			kind, item = item[:kindEnd], item[kindEnd:]
 		}
@@ -271,8 +273,9 @@ func (a annotationSet) readAsyncPaths() (paths []string, statuses map[string]int
 	return paths, statuses
 }
 
-// readNoWakeUserAgents reads SlimFaas/NoWakeUserAgents as User-Agent substrings, and the statuses that they
-// get while the function sleeps.
+// readNoWakeUserAgents reads SlimFaas/NoWakeUserAgents, which lists User-Agent substrings of requests that
+// must not wake the function. statuses maps a substring to the HTTP status that such requests get while the
+// function sleeps.
 func (a annotationSet) readNoWakeUserAgents() (userAgents []string, statuses map[string]int) {
 	for _, item := range a.stringList(AnnotationNoWakeUserAgents) {
 		userAgent, status := a.cutStatus(AnnotationNoWakeUserAgents, item)

@@ -43,7 +43,7 @@ func defaultRetries() RetryConfiguration {
 // known.
 func readConfiguration(text string, diag *diagnostics) Configuration {
 	c := Default().Configuration
-	root, ok := parseDocument(AnnotationConfiguration, text, diag)
+	root, ok := parseJSONAnnotation(AnnotationConfiguration, text, diag)
 	if !ok {
 		return c
 	}
@@ -87,7 +87,7 @@ const (
 )
 
 func readScale(text string, diag *diagnostics) *Scale {
-	root, ok := parseDocument(AnnotationScale, text, diag)
+	root, ok := parseJSONAnnotation(AnnotationScale, text, diag)
 	if !ok {
 		return nil
 	}
@@ -129,8 +129,8 @@ func readScale(text string, diag *diagnostics) *Scale {
 	}
 	fallbackWindowSeconds := 0 // used instead of the default if ScaleDown is given without a window
 	if scale.Target != nil && len(scale.Triggers) == 0 {
-		defaultUp, defaultDown = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: targetWindowSeconds}
-		fallbackWindowSeconds = targetWindowSeconds
+		defaultUp, defaultDown = ScaleDirection{}, ScaleDirection{StabilizationWindowSeconds: defaultTargetWindowSeconds}
+		fallbackWindowSeconds = defaultTargetWindowSeconds
 	}
 	behavior, _ := root.section("Behavior")
 	scale.Behavior.ScaleUp = readDirection(behavior, "ScaleUp", defaultUp, 0)
@@ -140,8 +140,9 @@ func readScale(text string, diag *diagnostics) *Scale {
 	return &scale
 }
 
-// targetWindowSeconds is the default scale-down stabilization window of a function with a Target.
-const targetWindowSeconds = 60
+// defaultTargetWindowSeconds is the default scale-down stabilization window of a function that scales by a
+// Target (a desired load per replica) instead of by metric triggers.
+const defaultTargetWindowSeconds = 60
 
 func readTarget(scale section) *Target {
 	s, ok := scale.section("Target")
@@ -255,12 +256,14 @@ func (c RetryConfiguration) RetriesStatus(status int) bool {
 
 const statusServiceUnavailable = 503
 
-// HasCustomRetries reports whether the user explicitly configured retries for this status. It matters for
-// statuses such as 503, which otherwise mean that the function is busy.
+// HasCustomRetries reports whether the user explicitly configured retries for this status. Without such a
+// configuration, a status like 503 is taken to mean that the function is busy rather than that the attempt
+// failed.
 //
-// That is the case if HttpStatusRetries was set and lists the status or, for 503, if TimeoutRetries was set.
-// OwnStatuses and OwnTimeouts record that they were set. Older scalers do not send these flags, so a list
-// that differs from the default also counts as set.
+// Retries count as configured if the user set HttpStatusRetries and it lists the status or, for 503 only, if
+// the user set TimeoutRetries. The flags OwnStatuses and OwnTimeouts record that the user set those two
+// lists. Specifications written by older releases lack the flags, so a list that differs from the default
+// also counts as set.
 func (c RetryConfiguration) HasCustomRetries(status int) bool {
 	defaults := defaultRetries()
 	hasCustomDelays := c.OwnTimeouts || !slices.Equal(c.TimeoutRetries, defaults.TimeoutRetries)

@@ -78,7 +78,7 @@ func readHealth(s section) Health {
 		})) {
 		s.reportInvalid("path", h.Path, "a path that starts with /")
 	}
-	usesTCP := s.readTCPProbe(&h)
+	usesTCP := s.readTCPField(&h)
 	usesHTTP := h.Path != "" || len(h.Headers) > 0 || h.Contains != ""
 	switch {
 	case h.None && (usesTCP || usesHTTP || h.Port > 0 || h.SuccessThreshold > 1):
@@ -92,9 +92,9 @@ func readHealth(s section) Health {
 	return h
 }
 
-// readTCPProbe reports whether the field "tcp" selects a TCP probe. The field is a bool or a port, which is
+// readTCPField reports whether the field "tcp" selects a TCP probe. The field is a bool or a port, which is
 // stored in h.
-func (s section) readTCPProbe(h *Health) bool {
+func (s section) readTCPField(h *Health) bool {
 	value, ok := s.get("tcp")
 	if !ok || value == nil {
 		return false
@@ -111,8 +111,8 @@ func (s section) readTCPProbe(h *Health) bool {
 	return true
 }
 
-// texts returns the object of HTTP header names and values in the named field. Numbers are converted to
-// strings.
+// texts reads the named field as a map of strings, which must be valid HTTP header names and values. Numbers
+// are converted to strings.
 func (s section) texts(name string) map[string]string {
 	inner, ok := s.section(name)
 	if !ok {

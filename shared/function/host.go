@@ -18,15 +18,15 @@ func NormalizeHost(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts, which list the host names under which
-// the edge itself may be addressed. Wildcards are not valid there.
+// ParseOwnHost parses one name of EDGE_OWN_HOSTS or SlimFaas/OwnHosts. Both list host names of the edge (the
+// SlimFaas proxy) itself, as opposed to names that belong to a function. Wildcards are not valid there.
 func ParseOwnHost(text string) (host string, ok bool) {
 	host, ok = typed.Host(text)
 	return host, ok && !strings.HasPrefix(host, "*")
 }
 
-// OwnsHost reports whether a Host header matches one of the names in SlimFaas/Host, which route requests to
-// this function. It is unrelated to SlimFaas/OwnHosts.
+// OwnsHost reports whether a Host header matches one of the function's own host names, which are listed in
+// SlimFaas/Host. Despite the similar name, it does not consult SlimFaas/OwnHosts.
 func (s *Specification) OwnsHost(host string) bool {
 	if len(s.Hosts) == 0 {
 		return false
@@ -47,11 +47,12 @@ func WildcardMatchesHost(wildcard, host string) bool {
 // StatusAccepted is the default response status for an accepted async call.
 const StatusAccepted = 202
 
-// AsyncStatus returns the status to respond with if SlimFaas/AsyncPaths makes a request on one of the
-// function's hosts an async call, and 0 otherwise. path is given as for NormalizePath.
+// AsyncStatus decides whether a request to one of the function's hosts becomes an async call, that is, is
+// queued and acknowledged at once. If SlimFaas/AsyncPaths says so, it returns the HTTP status of the
+// acknowledgment, and otherwise 0. path is the raw request path, without the query.
 //
 // GET, HEAD and OPTIONS are never async, because webhook senders use them to verify an address and need the
-// response. Senders that verify with POST are covered by SlimFaas/AsyncExcept.
+// function's response. For senders that verify with POST, SlimFaas/AsyncExcept lists exceptions.
 func (s *Specification) AsyncStatus(method, path, query string, header map[string][]string) int {
 	if len(s.AsyncPaths) == 0 || method == "GET" || method == "HEAD" || method == "OPTIONS" {
 		return 0

@@ -59,9 +59,10 @@ func (s *Specification) Wakes(kind, path, userAgent string) bool {
 	if len(s.NoWakePaths) > 0 {
 		path = NormalizePath(path)
 		if slices.ContainsFunc(s.NoWakePaths, func(entry string) bool {
-			// only a kind can match here: kinds are upper case, normalized paths lower case
+			// An entry may be limited to one kind of request, as in "GET:mcp". The cut cannot remove a part
+			// of the path by mistake, because kinds are upper case and normalized paths are lower case.
 			prefix, sameKind := strings.CutPrefix(entry, kind+":")
-			return strings.HasPrefix(path, prefix) && (sameKind || !hasKindPrefix(entry))
+			return strings.HasPrefix(path, prefix) && (sameKind || !hasMethodPrefix(entry))
 		}) {
 			return false
 		}
@@ -80,8 +81,9 @@ func (s *Specification) matchNoWakeUserAgent(userAgent string) string {
 	return ""
 }
 
-// AsleepStatus returns the status configured for a non-waking request while the function is asleep and
-// healthy, or 0 if the default response applies.
+// AsleepStatus returns the HTTP status that NoWakeStatuses configures for a request with this user agent,
+// which must not wake the function, while the function is asleep and healthy. It returns 0 if the default
+// response applies.
 func (s *Specification) AsleepStatus(method, userAgent string) int {
 	if len(s.NoWakeStatuses) == 0 || method != "GET" && method != "HEAD" {
 		return 0
@@ -89,9 +91,9 @@ func (s *Specification) AsleepStatus(method, userAgent string) int {
 	return s.NoWakeStatuses[s.matchNoWakeUserAgent(userAgent)]
 }
 
-// hasKindPrefix reports whether an entry of NoWakePaths starts with an HTTP method or KindWebSocket, as in
+// hasMethodPrefix reports whether an entry of NoWakePaths starts with an HTTP method or KindWebSocket, as in
 // GET:mcp.
-func hasKindPrefix(item string) bool {
+func hasMethodPrefix(item string) bool {
 	kind, _, ok := strings.Cut(item, ":")
 	return ok && kind != "" && strings.Trim(kind, "ABCDEFGHIJKLMNOPQRSTUVWXYZ") == ""
 }

@@ -77,8 +77,8 @@ func (d *diagnostics) allProblems() Problems {
 	return d.problems
 }
 
-// truncate limits a value to 80 runes, to keep log lines readable and the function table, which carries the
-// problems to the edges, small.
+// truncate limits a value to 80 runes. That keeps log lines readable, and keeps small the function records in
+// which problems are sent to the edges.
 func truncate(value string) string {
 	const limit = 80
 	runeCount := 0

@@ -20,12 +20,12 @@ import (
 
 // parsedRule is one item of the list, split into keyword and path.
 type parsedRule struct {
-	rawItem    string
-	path       string
-	visibility Visibility
-	noKeyword  bool   // the item is a bare path, without Public or Private
-	problem    string // why the rule is invalid; empty if it is valid
-	joinedPath string // the private path that results if this item and the next are one rule split by a stray comma
+	rawItem             string
+	path                string
+	visibility          Visibility
+	noKeyword           bool   // the item is a bare path, without Public or Private
+	problem             string // why the rule is invalid; empty if it is valid
+	rejoinedPrivatePath string // the private path of this item plus the next, if a stray comma split them
 }
 
 // pathRules parses SlimFaas/PathsStartWithVisibility. It returns false if the caller must make paths without
@@ -37,8 +37,8 @@ func (a annotationSet) pathRules() ([]PathRule, bool) {
 	var rules []PathRule
 	invalidCount := 0
 	for _, r := range parseRules(items) {
-		if r.joinedPath != "" {
-			rules = append(rules, PathRule{Path: r.joinedPath, Visibility: Private})
+		if r.rejoinedPrivatePath != "" {
+			rules = append(rules, PathRule{Path: r.rejoinedPrivatePath, Visibility: Private})
 		}
 		if r.problem == "" {
 			rules = append(rules, PathRule{Path: trimWildcard(r.path), Visibility: r.visibility})
@@ -91,7 +91,7 @@ func parseRules(items []string) []parsedRule {
 func parseRule(item string) parsedRule {
 	r := parsedRule{rawItem: item}
 	var ok bool
-	r.path, r.visibility, ok = cutVisibility(item)
+	r.path, r.visibility, ok = cutVisibilityPrefix(item)
 	if !ok {
 		keywordIndex, rest := typed.CutKeyword(item, "Public", "Private")
 		name, after, found := strings.Cut(rest, ":")

@@ -47,7 +47,7 @@ func TestInvalidPrivateRulesFailClosed(t *testing.T) {
 		"": {"Public:/admin/{id}", "/admin/{id}", "Public:https://shop.example.com/admin"},
 	} {
 		for _, value := range values {
-			_, got := privatePaths(value)
+			_, got := parseAndListPrivatePaths(value)
 			_, hasWarning := parseRules("Public", value)
 			if got != want || !hasWarning {
 				t.Errorf("%q makes %q private, want %q; reported: %t", value, got, want, hasWarning)

@@ -46,14 +46,14 @@ func (r parsedRule) mayBePrivate() bool {
 
 // detectSplitRule checks whether two adjacent rules may be a single rule with a stray comma in it, as in
 // `Private:,/admin`. If so, it marks the part without a keyword as invalid, and records the private path of
-// the joined rule in first.joinedPath.
+// the joined rule in first.rejoinedPrivatePath.
 func detectSplitRule(first, second *parsedRule) {
 	if first.problem == "" && second.problem == "" || len(first.rawItem)+len(second.rawItem) > maxInvalidRuleLength {
 		return
 	}
 	joined := parseRule(first.rawItem + second.rawItem)
 	if joined.problem == "" && joined.visibility == Private {
-		first.joinedPath = trimWildcard(joined.path)
+		first.rejoinedPrivatePath = trimWildcard(joined.path)
 	}
 	for _, pair := range [][2]*parsedRule{{first, second}, {second, first}} {
 		r, neighbor := pair[0], pair[1]
@@ -91,7 +91,7 @@ func (r parsedRule) privatePrefixes() (prefixes []string, isCertain bool) {
 	isCertain = true
 	path := trimWildcard(r.path)
 	if r.mayBePrivate() {
-		words := splitPaths(trimGarbledKeyword(r.path))
+		words := splitIntoPathCandidates(trimGarbledKeyword(r.path))
 		isCertain = len(words) > 0
 		for _, word := range words {
 			prefix, ok := literalPrefix(word)
@@ -137,8 +137,9 @@ func dropRedundantPrefixes(prefixes []string) []string {
 	return kept
 }
 
-// splitPaths splits the text of an invalid rule into the words that may be paths, without keywords and quotes.
-func splitPaths(text string) []string {
+// splitIntoPathCandidates splits the text of an invalid rule into the words that may be paths, without
+// keywords and quotes.
+func splitIntoPathCandidates(text string) []string {
 	text = embeddedKeyword.ReplaceAllString(text, " ")
 	text = unknownKeyword.ReplaceAllStringFunc(text, func(match string) string { return ": " + match[1:] })
 	var spaced strings.Builder

@@ -8,9 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// privatePaths parses a value of SlimFaas/PathsStartWithVisibility and returns which of /admin/x, /secret and
-// /other it makes private.
-func privatePaths(value string) (spec function.Specification, paths string) {
+// parseAndListPrivatePaths parses a value of SlimFaas/PathsStartWithVisibility and returns which of /admin/x,
+// /secret and /other it makes private.
+func parseAndListPrivatePaths(value string) (spec function.Specification, paths string) {
 	spec, _ = function.Parse("f", map[string]string{function.AnnotationPathsStartWithVisibility: value})
 	for _, path := range []string{"/admin/x", "/secret", "/other"} {
 		if spec.PathVisibility(path) == function.Private {
@@ -53,7 +53,7 @@ func TestPathRuleSpellings(t *testing.T) {
 		"/admin,Public:":                     {"", true},
 		"Private:/admin;v=1":                 {"", false},
 	} {
-		_, got := privatePaths(value)
+		_, got := parseAndListPrivatePaths(value)
 		warned := len(function.Warnings("f", map[string]string{function.AnnotationPathsStartWithVisibility: value})) > 0
 		if got != want.private || warned != want.warns {
 			t.Errorf("%q makes %q private, warns: %t; want %q, %t", value, got, warned, want.private, want.warns)
@@ -79,7 +79,7 @@ func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 		}
 		value := pick("", "\ufeff", " ",
 			"\n") + strings.Join(items, pick(",", ", ", ";", "; ", "\n", "\r\n", " ,\n")) + pick("", ",", "\r\n", ";")
-		if _, paths := privatePaths(value); !strings.Contains(paths, "/admin/x") {
+		if _, paths := parseAndListPrivatePaths(value); !strings.Contains(paths, "/admin/x") {
 			t.Fatalf("%q leaves /admin public; private paths: %q", value, paths)
 		}
 	}
@@ -88,7 +88,8 @@ func TestPrivateRuleAppliesInEverySpelling(t *testing.T) {
 func FuzzPathRules(f *testing.F) {
 	f.Add("Private:/admin,Public:/x")
 	f.Fuzz(func(t *testing.T, value string) {
-		if spec, _ := privatePaths("Private:/admin," + value); spec.PathVisibility("/admin/x") != function.Private {
+		if spec, _ := parseAndListPrivatePaths("Private:/admin," + value); spec.PathVisibility(
+			"/admin/x") != function.Private {
 			t.Errorf("%q overrides the first, private rule", value)
 		}
 	})

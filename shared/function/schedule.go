@@ -10,7 +10,7 @@ import (
 
 func readSchedule(text string, diag *diagnostics) Schedule {
 	schedule := Default().Schedule
-	root, ok := parseDocument(AnnotationSchedule, text, diag)
+	root, ok := parseJSONAnnotation(AnnotationSchedule, text, diag)
 	if !ok {
 		return schedule
 	}
@@ -93,7 +93,8 @@ func (s Schedule) location() *time.Location {
 	return time.UTC
 }
 
-// LastWake returns the latest scheduled wake at or before now, or false if none is scheduled.
+// LastWake returns the latest time at or before now at which the function's schedule wakes it, or false if
+// the schedule has no wake-up times.
 func (s Specification) LastWake(now time.Time) (time.Time, bool) {
 	rules := s.Schedule.Default.WakeUp
 	if len(rules) == 0 {
@@ -164,11 +165,11 @@ func sameDay(a, b time.Time, zone *time.Location) bool {
 	return ya == yb && ma == mb && da == db
 }
 
-// nearbyOccurrences returns the instants of the local time rule from two local days before now until one day
-// after. It goes two days back because a clock change can move an occurrence to the next day. SlimFaas for
-// .NET uses the UTC day instead, which is wrong around midnight in zones far from UTC.
-func nearbyOccurrences(now time.Time, rule string, zone *time.Location) []time.Time {
-	minute, ok := minuteOfDay(rule)
+// nearbyOccurrences returns the instants at which timeOfDay ("HH:mm") occurs in zone, from two local days
+// before now until one day after. It goes two days back because a clock change can move an occurrence to the
+// next day. SlimFaas for .NET uses the UTC day instead, which is wrong around midnight in zones far from UTC.
+func nearbyOccurrences(now time.Time, timeOfDay string, zone *time.Location) []time.Time {
+	minute, ok := minuteOfDay(timeOfDay)
 	if !ok {
 		return nil
 	}

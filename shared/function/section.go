@@ -31,9 +31,9 @@ type section struct {
 	diag        *diagnostics
 }
 
-// parseDocument parses the value of a JSON annotation. It returns false if the value is null, or if it is not
+// parseJSONAnnotation parses the value of a JSON annotation. It returns false if the value is null, or if it is not
 // a JSON object, which is reported as a problem.
-func parseDocument(key, text string, diag *diagnostics) (section, bool) {
+func parseJSONAnnotation(key, text string, diag *diagnostics) (section, bool) {
 	s := section{path: key, knownFields: map[string]bool{}, diag: diag}
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
@@ -96,7 +96,8 @@ func (s section) warnUnknownFields() {
 	}
 }
 
-// reportInvalid records a problem with the named field. want is a format string that describes a valid value.
+// reportInvalid records a problem with the named field. expectedFormat and args describe a valid value, in
+// the manner of fmt.Sprintf.
 func (s section) reportInvalid(name string, value any, expectedFormat string, args ...any) {
 	text, err := json.Marshal(value)
 	if err != nil {

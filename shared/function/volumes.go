@@ -1,8 +1,8 @@
 package function
 
-// ExplainScaleDownBlockedByVolumes is for a StatefulSet whose volumes Kubernetes deletes on a scale-down
-// (whenScaled: Delete). It returns a message saying that SlimFaas will not scale it down, or "" if the
-// annotations allow the deletion.
+// ExplainScaleDownBlockedByVolumes is called with the annotations of a StatefulSet whose volumes Kubernetes
+// deletes on a scale-down (whenScaled: Delete). It returns a message saying that SlimFaas will not scale the
+// StatefulSet down, or "" if the annotations allow the deletion.
 func ExplainScaleDownBlockedByVolumes(annotations map[string]string) string {
 	set := annotationSet{annotations, &diagnostics{}}
 	if set.boolean(AnnotationAllowVolumeDeletion, false) {

@@ -13,9 +13,10 @@ import (
 const (
 	// minHeadroomBytes is the headroom that even the smallest heap gets.
 	minHeadroomBytes = 32 << 20
-	// maxDoubledHeadroomBytes is the largest headroom that is granted by doubling the live heap. For
-	// comparison, an edge needs 26 MiB for 10,000 functions, and about 5 KiB per call.
-	maxDoubledHeadroomBytes = 2 * minHeadroomBytes
+	// maxBoostedHeadroomBytes caps the headroom of a medium-sized heap, which gets twice its live size
+	// instead of Go's default of once. For comparison, the proxy's live heap is 26 MiB with 10,000 functions,
+	// plus about 5 KiB per call.
+	maxBoostedHeadroomBytes = 2 * minHeadroomBytes
 
 	// defaultPercent is Go's default GOGC, at which the headroom equals the live heap.
 	defaultPercent = 100
@@ -77,7 +78,7 @@ func (g *gcTuner) setPercent(percent int) {
 // collection.
 func gcPercentFor(liveHeapBytes uint64) int {
 	liveHeapBytes = max(liveHeapBytes, 1)
-	headroom := max(liveHeapBytes, minHeadroomBytes, min(2*liveHeapBytes, maxDoubledHeadroomBytes))
+	headroom := max(liveHeapBytes, minHeadroomBytes, min(2*liveHeapBytes, maxBoostedHeadroomBytes))
 	return int(min(headroom*defaultPercent/liveHeapBytes, maxPercent))
 }
 

@@ -9,9 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// PausedFile is the file that lists the paused functions, one per line, in the state directory of a local
-// installation. The queue stores the authoritative list. Scalers write this copy for the local supervisor,
-// which starts functions before the queue is up.
+// PausedFile is the file that lists the functions that an operator has paused, one per line, in the state
+// directory of a single-machine installation. It is only a copy of the list that the queue stores. The scaler
+// writes it for the local supervisor, which starts the functions' processes before the queue is up and must
+// not start paused ones.
 const PausedFile = "paused.txt"
 
 // WritePaused replaces the list of paused functions in a state directory.
@@ -25,6 +26,6 @@ func WritePaused(dir string, names []string) error {
 
 // ReadPaused returns the paused functions of a state directory, or none if there is no list.
 func ReadPaused(dir string) []string {
-	data, _ := os.ReadFile(filepath.Join(dir, PausedFile)) // the stack's own directory
+	data, _ := os.ReadFile(filepath.Join(dir, PausedFile)) // an unreadable file counts as empty
 	return strings.Fields(string(data))
 }

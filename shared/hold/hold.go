@@ -1,7 +1,10 @@
-// Package hold encodes two open-ended operator instructions, pausing a function and keeping all functions
-// awake, as scale overrides. A scale override is a replica count with an expiry time that the queue stores
-// under a function's name. The instructions use reserved names that no function can have, so they need no
-// Raft command or record format of their own.
+// Package hold encodes the two ways in which an operator can put autoscaling on hold indefinitely: pausing a
+// function, which holds it at zero replicas, and keeping all functions awake. Both are stored as scale
+// overrides.
+//
+// A scale override is a replica count with an expiry time that the queue stores under a function's name. This
+// package uses reserved names that no function can have, so it needs no Raft command or record format of its
+// own.
 package hold
 
 import (
@@ -17,17 +20,20 @@ import (
 // is therefore given a fixed lifetime, so that its creation time can be derived. The names and lifetimes are
 // part of the stored format.
 const (
-	pausedPrefix  = "paused/"     // followed by the function's PauseSubject
-	resumedPrefix = "resumed/"    // followed by the PauseSubject, "/" and the start of the pause in Unix milliseconds
-	keepAwakeName = "keep-awake/" // the override's replica count holds KeepAwake.OrderTimeout in seconds
+	activePausePrefix = "paused/"     // followed by the function's key (see PauseSubject)
+	endedPausePrefix  = "resumed/"    // followed by the key, "/" and the pause's start in Unix milliseconds
+	keepAwakeName     = "keep-awake/" // its replica count is reused to store a timeout in seconds; see KeepAwakeOp
 
 	overrideLifetime = 10 * 365 * 24 * time.Hour // the longest that the queue accepts
-	resumedLifetime  = 2 * 365 * 24 * time.Hour  // exceeds the longest time for which the queue keeps an async call
+	// endedPauseRetention is the lifetime of the override that records an ended pause. The queue subtracts
+	// ended pauses from the age of waiting async calls, so the record must outlive every such call.
+	endedPauseRetention = 2 * 365 * 24 * time.Hour
 )
 
-// PauseSubject returns the name under which a function's pause is stored. ownNamespace is the namespace that
-// SlimFaas runs in, and is empty outside Kubernetes. On Kubernetes the name always includes the function's
-// namespace, so that a pause survives a change of the watched namespaces.
+// PauseSubject returns the key under which a function's pause is stored: the function's name, qualified by
+// its namespace. (It is not a bus subject.) ownNamespace is the namespace that SlimFaas runs in, and is empty
+// outside Kubernetes. On Kubernetes the key always includes the function's namespace, so that a pause
+// survives a change of the watched namespaces.
 func PauseSubject(function, namespace, ownNamespace string) string {
 	if ownNamespace == "" || namespace == "" || strings.HasSuffix(function, "."+namespace) {
 		return function
@@ -38,26 +44,26 @@ func PauseSubject(function, namespace, ownNamespace string) string {
 // Pause is a period in which a function is or was paused. Start and End are Unix milliseconds on the queue's
 // clock.
 type Pause struct {
-	Subject string // the function, as named by PauseSubject
+	Subject string // the key of the paused function, as returned by PauseSubject
 	Start   int64
 	End     int64 // 0 while the function is paused
 }
 
 // ParsePause returns the pause that an override stands for, if any.
 func ParsePause(name string, untilUnixMs int64) (Pause, bool) {
-	if subject, ok := strings.CutPrefix(name, pausedPrefix); ok {
-		return Pause{Subject: subject, Start: untilUnixMs - overrideLifetime.Milliseconds()}, true
+	if functionKey, ok := strings.CutPrefix(name, activePausePrefix); ok {
+		return Pause{Subject: functionKey, Start: untilUnixMs - overrideLifetime.Milliseconds()}, true
 	}
-	rest, ok := strings.CutPrefix(name, resumedPrefix)
+	rest, ok := strings.CutPrefix(name, endedPausePrefix)
 	if !ok {
 		return Pause{}, false
 	}
-	subject, startText, _ := strings.Cut(rest, "/")
+	functionKey, startText, _ := strings.Cut(rest, "/")
 	start, err := strconv.ParseInt(startText, 10, 64)
-	return Pause{Subject: subject, Start: start, End: untilUnixMs - resumedLifetime.Milliseconds()}, err == nil
+	return Pause{Subject: functionKey, Start: start, End: untilUnixMs - endedPauseRetention.Milliseconds()}, err == nil
 }
 
-// ActivePauses returns the pauses that have not ended, by subject.
+// ActivePauses returns the pauses that have not ended, by function key.
 func ActivePauses(overrides []*wire.Override) map[string]Pause {
 	active := map[string]Pause{}
 	for _, o := range overrides {
@@ -69,22 +75,24 @@ func ActivePauses(overrides []*wire.Override) map[string]Pause {
 }
 
 // PauseOp returns the operation that starts a pause.
-func PauseOp(subject string) *wire.Op { return setOverride(pausedPrefix+subject, 0, overrideLifetime) }
+func PauseOp(functionKey string) *wire.Op {
+	return setOverrideOp(activePausePrefix+functionKey, 0, overrideLifetime)
+}
 
 // ResumeOps returns the operations that end a pause, to be run in order. The first records the period, so that the
 // queue does not count it towards the maximum age of waiting calls.
 func ResumeOps(p Pause) []*wire.Op {
 	return []*wire.Op{
-		setOverride(resumedPrefix+p.Subject+"/"+strconv.FormatInt(p.Start, 10), 0, resumedLifetime),
-		setOverride(pausedPrefix+p.Subject, -1, 0),
+		setOverrideOp(endedPausePrefix+p.Subject+"/"+strconv.FormatInt(p.Start, 10), 0, endedPauseRetention),
+		setOverrideOp(activePausePrefix+p.Subject, -1, 0),
 	}
 }
 
 // KeepAwake is the instruction to keep every function awake.
 type KeepAwake struct {
 	Since int64 // when the instruction was given, in Unix milliseconds on the queue's clock
-	// OrderTimeout is how long functions are started in dependency order. After that, the remaining ones
-	// start without waiting for their dependencies.
+	// OrderTimeout is how long the dependency order is respected when the functions are started. After that
+	// time, the remaining ones start without waiting for their dependencies.
 	OrderTimeout time.Duration
 }
 
@@ -106,14 +114,14 @@ func FindKeepAwake(overrides []*wire.Override) (KeepAwake, bool) {
 // the operator gives up.
 func KeepAwakeOp(timeout time.Duration) *wire.Op {
 	seconds := min(max(timeout/3*2/time.Second, 0), math.MaxInt32)
-	return setOverride(keepAwakeName, int32(seconds), overrideLifetime)
+	return setOverrideOp(keepAwakeName, int32(seconds), overrideLifetime)
 }
 
 // AllowSleepOp returns the operation that undoes KeepAwakeOp.
-func AllowSleepOp() *wire.Op { return setOverride(keepAwakeName, -1, 0) }
+func AllowSleepOp() *wire.Op { return setOverrideOp(keepAwakeName, -1, 0) }
 
-// setOverride returns the operation that stores an override. A replica count of -1 deletes it.
-func setOverride(name string, replicas int32, ttl time.Duration) *wire.Op {
+// setOverrideOp returns the operation that stores an override. A replica count of -1 deletes it.
+func setOverrideOp(name string, replicas int32, ttl time.Duration) *wire.Op {
 	return &wire.Op{Op: &wire.Op_SetScale{SetScale: &wire.SetScale{
 		Function: name, Replicas: replicas, ForMs: uint64(ttl.Milliseconds()),
 	}}}

@@ -15,7 +15,7 @@ type Progress struct {
 	Skipped []Function `json:"Skipped"` // paused, or not scaled by SlimFaas and without replicas
 }
 
-// Function is a function that is not awake, with the reason.
+// Function identifies a function that is not awake yet or was skipped, and gives the reason.
 type Function struct {
 	Name   string `json:"Name"`
 	Wanted int    `json:"Wanted"` // the desired number of replicas

@@ -74,6 +74,6 @@ func (c Configuration) WithAnnotations(annotations map[string]string) (Configura
 			c.Schedules = append(c.Schedules, schedule)
 		}
 	}
-	completed, validationErrs := c.Complete()
-	return completed, append(errs, validationErrs...)
+	withDefaults, validationErrs := c.Complete()
+	return withDefaults, append(errs, validationErrs...)
 }

@@ -89,15 +89,16 @@ type Configuration struct {
 	// TtlSecondsAfterFinished is how long the pod or container of a finished run is kept.
 	TtlSecondsAfterFinished *int          `json:"TtlSecondsAfterFinished"`
 	RestartPolicy           RestartPolicy `json:"RestartPolicy"`
-	// ActiveDeadlineSeconds (extension) limits the total duration of a run, including all attempts and the
-	// delays between them. Nil means no limit.
+	// ActiveDeadlineSeconds limits the total duration of a run, including all attempts and the delays between
+	// them. Nil means no limit. SlimFaas for .NET does not have this field.
 	ActiveDeadlineSeconds *int `json:"ActiveDeadlineSeconds,omitempty"`
 	// Resources is both the default for a run and the maximum that a request may ask for.
 	Resources    *Resources `json:"Resources"`
 	DependsOn    []string   `json:"DependsOn"` // functions kept ready before and during a run
 	Environments []Variable `json:"Environments,omitempty"`
 	Schedules    []Schedule `json:"Schedules,omitempty"`
-	// JobCallbackFunction (extension), if set, names the function that receives the result of each run.
+	// JobCallbackFunction, if set, names the function that receives the result of each run. SlimFaas for .NET
+	// does not have this field.
 	JobCallbackFunction string `json:"JobCallbackFunction,omitempty"`
 }
 
@@ -196,8 +197,8 @@ func trimNames(list []string) []string {
 // Configurations maps lower-case job names to their configurations.
 type Configurations map[string]Configuration
 
-// ParseConfigurations parses the value of SlimFaas__JobsConfiguration into completed configurations. It
-// returns an error, which names the job, for each invalid name or setting.
+// ParseConfigurations parses the value of the setting SlimFaas__JobsConfiguration, and fills in each job's
+// defaults. It returns an error, which names the job, for each invalid name or setting.
 func ParseConfigurations(text string) (Configurations, []error) {
 	var document struct {
 		Configurations map[string]Configuration `json:"Configurations"`

@@ -17,8 +17,9 @@ func checkDeadline(seconds int) error {
 	return nil
 }
 
-// requestedDeadline validates the deadline of a request, and returns 0 if it has none. Only schedules in the
-// job's own configuration (ConfigurationOwner) may exceed the configured deadline.
+// requestedDeadline validates the deadline that a request for a run asks for, and returns 0 if it asks for
+// none. Only the privilege level ConfigurationOwner, which the schedules in the job's own configuration have,
+// may exceed the configured deadline.
 func (c Configuration) requestedDeadline(requested *int, caller Caller) (seconds int, err error) {
 	if requested == nil {
 		return 0, nil

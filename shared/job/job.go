@@ -1,9 +1,9 @@
 // Package job defines jobs and validates requests to run them. A job's [Configuration] sets defaults and
-// limits, a [Request] asks for one execution, and the resulting [Run] is what an agent or Kubernetes
-// executes. A [Schedule] issues a request at cron times.
+// limits, a [Request] asks for one execution, and the resulting [Run] is executed as a process, a container
+// or a Kubernetes Job. A [Schedule] issues a request at cron times. All SlimFaas programs share these rules.
+// The package has no side effects.
 //
-// Edges, scalers and agents all use these rules. The package has no side effects. Fields marked "(extension)"
-// do not exist in SlimFaas for .NET.
+// Fields marked "(extension)" do not exist in SlimFaas for .NET, the predecessor of this implementation.
 package job
 
 import (

@@ -15,15 +15,16 @@ type Request struct {
 	BackoffLimit            *int          `json:"BackoffLimit,omitempty"`
 	TtlSecondsAfterFinished *int          `json:"TtlSecondsAfterFinished,omitempty"`
 	RestartPolicy           RestartPolicy `json:"RestartPolicy,omitempty"`
-	ActiveDeadlineSeconds   *int          `json:"ActiveDeadlineSeconds,omitempty"` // extension
+	ActiveDeadlineSeconds   *int          `json:"ActiveDeadlineSeconds,omitempty"` // absent in SlimFaas for .NET
 	Resources               *Resources    `json:"Resources,omitempty"`
 	Environments            []Variable    `json:"Environments,omitempty"`
 	DependsOn               []string      `json:"DependsOn,omitempty"`
 }
 
-// Run is one execution of a job: a validated Request, which is sent as JSON. The scaler or agent that
-// executes it adds the configured image, resources and variables with Configuration.ApplyToRun, so that their
-// values, which may be secret, never have to be stored or transmitted with it.
+// Run is the specification of one execution of a job: a validated Request, which is sent as JSON. It omits
+// the configured image, resources and variables. The process that executes the run adds them with
+// Configuration.ApplyToRun, so that their values, which may be secret, are never stored or transmitted with
+// it.
 type Run struct {
 	Args                    []string      `json:"Args,omitempty"`
 	Image                   string        `json:"Image,omitempty"`         // empty selects the configured image
@@ -68,8 +69,9 @@ func ParseRequest(body []byte) (Request, error) {
 	return *request, nil
 }
 
-// NewRun validates a request against the completed configuration c and returns the resulting run. A value that c
-// does not permit causes a *FieldError, except that resources are capped at the configured ones.
+// NewRun validates a request against c, whose defaults must have been filled in by Complete, and returns the
+// resulting run. A value that c does not permit causes a *FieldError, except that resources are capped at the
+// configured ones.
 func (c Configuration) NewRun(request Request, caller Caller) (Run, error) {
 	if c.Visibility == Private && caller == ExternalCaller {
 		return Run{}, ErrPrivate

@@ -23,11 +23,12 @@ type Schedule struct {
 	Request
 	Schedule string `json:"Schedule"`           // five fields, see package cron
 	TimeZone string `json:"TimeZone,omitempty"` // an IANA zone; empty means UTC
-	// ConcurrencyPolicy and StartingDeadlineSeconds (extension) work as in a Kubernetes CronJob.
+	// ConcurrencyPolicy and StartingDeadlineSeconds work as in a Kubernetes CronJob. Like Since, they do not
+	// exist in SlimFaas for .NET.
 	ConcurrencyPolicy       ConcurrencyPolicy `json:"ConcurrencyPolicy,omitempty"`
 	StartingDeadlineSeconds *int              `json:"StartingDeadlineSeconds,omitempty"` // 0 or nil means no deadline
-	// Since (extension) is the schedule's start time in RFC 3339 format. If it is empty, the schedule starts
-	// when it is first seen. If it is in the past, the latest missed occurrence runs immediately.
+	// Since is the schedule's start time in RFC 3339 format. If it is empty, the schedule starts when
+	// SlimFaas first learns of it. If it is in the past, the latest missed occurrence runs immediately.
 	Since string `json:"Since,omitempty"`
 }
 
@@ -37,7 +38,8 @@ type ConcurrencyPolicy string
 // Values of ConcurrencyPolicy. Empty is Allow.
 const (
 	Allow ConcurrencyPolicy = "Allow"
-	// wait for the previous run, then start the latest missed one unless StartingDeadlineSeconds has passed
+	// Forbid waits for the previous run, and then starts the latest missed one unless StartingDeadlineSeconds
+	// has passed.
 	Forbid  ConcurrencyPolicy = "Forbid"
 	Replace ConcurrencyPolicy = "Replace" // cancel the previous run
 )
@@ -65,7 +67,7 @@ func (s Schedule) Check() (cron.Schedule, error) {
 	return parsed, nil
 }
 
-// StartUnixMs returns Since in Unix milliseconds, or 0 if the schedule starts when it is first seen.
+// StartUnixMs returns Since in Unix milliseconds, or 0 if Since is empty.
 func (s Schedule) StartUnixMs() int64 {
 	since, err := time.Parse(time.RFC3339, s.Since)
 	if err != nil {

@@ -56,7 +56,8 @@ func formatTime(unixMs int64) *string {
 func StateOf(run *wire.JobRun) string {
 	switch run.GetState() {
 	case wire.JobRunState_JOB_RUN_STATE_BEGUN:
-		// The run has been assigned to an orchestrator, but its process has not started yet.
+		// BEGUN means that the run has been assigned to an orchestrator. Its process has started only once
+		// the start time is set.
 		if run.GetBegunUnixMs() == 0 {
 			return "Pending"
 		}

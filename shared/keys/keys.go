@@ -1,6 +1,6 @@
-// Package keys generates the secrets of an installation, in a directory that only its owner can read. Local
-// programs are given that directory, and in Kubernetes its files become Secrets. No secret is ever passed in
-// arguments or in the environment.
+// Package keys generates the secrets (keys, tokens and certificates) of an installation, in a directory that
+// only its owner can read. On a single machine the programs read that directory, and in Kubernetes its files
+// become Secrets. No secret is ever passed in arguments or in the environment.
 package keys
 
 import (

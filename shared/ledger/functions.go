@@ -12,8 +12,9 @@ import (
 // maxReplicas is the largest replica count that a request may ask for.
 const maxReplicas = 1024
 
-// Functions holds the state that an agent (the process that starts replicas on one machine) publishes about
-// its functions and about the SlimFaas components that it runs. A function's state is called a workload.
+// Functions is the versioned record (the ledger) of what an agent runs: its functions, and the SlimFaas
+// components. An agent is the process that starts replicas on one machine; scalers watch this record and send
+// it scale requests. A function's state is called a workload.
 type Functions struct {
 	eventLog
 	workloads  map[string]wire.LocalWorkload
@@ -104,14 +105,14 @@ func (f *Functions) AdmitScale(request wire.LocalScale) (mustScale bool, err err
 	if !exists {
 		return false, fmt.Errorf("scaling %q: %w", request.Function, localapi.ErrUnknownFunction)
 	}
-	if err := f.checkEpoch("scaling", request.Function, request.Epoch); err != nil {
+	if err := f.checkAndAdvanceEpoch("scaling", request.Function, request.Epoch); err != nil {
 		return false, err
 	}
 	switch {
 	case request.Replicas < 0 || request.Replicas > maxReplicas:
 		return false, fmt.Errorf("scaling %s to %d replicas: %w: 0–%d",
 			request.Function, request.Replicas, localapi.ErrInvalid, maxReplicas)
-	case state.Fixed: // the user runs the only replica, under a debugger
+	case state.Fixed: // the replica count is fixed at one, because the user runs that replica under a debugger
 		return false, fmt.Errorf("scaling %s: %w: debugUrl gives it one replica that is never scaled",
 			request.Function, localapi.ErrInvalid)
 	case request.IfRevision != state.Revision:

@@ -1,10 +1,11 @@
-// Package ledger holds the state that an agent publishes to scalers: its functions, its jobs, and the runs
-// (executions) of those jobs with their results.
+// Package ledger is an agent's versioned, in-memory record of what it runs: its functions, its jobs, and the
+// runs (executions) of those jobs with their results. An agent is the process that starts replicas and job
+// runs on one machine. It publishes the record to scalers, which decide what should run, through the API of
+// package localapi.
 //
-// An agent is the process that starts replicas and job runs on one machine. It serves the API of package
-// localapi. The agent records each new state in [Functions] or [Runs], which give each change a sequence
-// number, its revision, and send it to the watching scalers. An epoch numbers the terms of leading scalers,
-// so that requests from a deposed leader can be rejected.
+// The agent records each new state in [Functions] or [Runs], which give each change a sequence number, its
+// revision, and send it to the watching scalers. An epoch numbers the terms of leading scalers, so that
+// requests from a deposed leader can be rejected.
 //
 // All methods are safe for concurrent use, and none blocks on a watcher. The Admit methods validate a
 // scaler's request. An agent must hold its own lock from such a call until it has published the resulting
@@ -49,9 +50,9 @@ func (l *eventLog) Watchers() int { return l.feed.WatcherCount() }
 // Unwatch ends a watch. It does nothing if the watch has already ended.
 func (l *eventLog) Unwatch(w *localapi.Watcher) { l.feed.Unwatch(w) }
 
-// checkEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a later
+// checkAndAdvanceEpoch rejects a request from a deposed leader. Any other request raises the epoch, even if a later
 // check rejects it, because the request proves that a newer leader exists.
-func (l *eventLog) checkEpoch(action, name string, epoch uint64) error {
+func (l *eventLog) checkAndAdvanceEpoch(action, name string, epoch uint64) error {
 	if epoch < l.highestEpoch {
 		return fmt.Errorf("%s %s under epoch %d: %w (%d)", action, name, epoch, localapi.ErrStaleEpoch, l.highestEpoch)
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Runs holds the state that an agent (the process that executes jobs on one machine) publishes about its jobs
-// and their runs.
+// Runs is the versioned record (the ledger) of an agent's jobs and their runs. An agent is the process that
+// executes jobs on one machine, and a run is one execution. Scalers watch the record, and ask the agent to
+// start and remove runs.
 type Runs struct {
 	eventLog
 	jobs map[string]wire.LocalJob
@@ -26,19 +27,19 @@ func NewRuns(log *slog.Logger, jobs ...wire.LocalJob) *Runs {
 	return r
 }
 
-// AdmitStart returns an error if a request to start a run comes from a deposed leader, that is, if its epoch
-// (leadership term) is lower than one seen before.
+// AdmitStart returns an error if a request to start a run comes from a scaler that is no longer the leader,
+// that is, if its epoch (leadership term) is lower than one seen before.
 func (r *Runs) AdmitStart(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.checkEpoch("starting", name, epoch)
+	return r.checkAndAdvanceEpoch("starting", name, epoch)
 }
 
 // AdmitDrop is like AdmitStart, but for a request to stop and remove a run.
 func (r *Runs) AdmitDrop(name string, epoch uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.checkEpoch("dropping", name, epoch)
+	return r.checkAndAdvanceEpoch("dropping", name, epoch)
 }
 
 // PublishJob records the complete configuration of a job, and notifies watchers if it changed.
@@ -78,8 +79,8 @@ func (r *Runs) Publish(state wire.LocalRun) {
 	}
 }
 
-// Adopt records a run inherited from an earlier agent process without sending an event. Only watches that
-// start later see the run.
+// Adopt records a run inherited from an earlier agent process. Unlike Publish it sends no event, so only
+// watches that start later see the run.
 func (r *Runs) Adopt(state wire.LocalRun) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

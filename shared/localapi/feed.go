@@ -28,9 +28,9 @@ func NewFeed(log *slog.Logger) *Feed {
 	return &Feed{log: log, watchers: map[*Watcher]struct{}{}}
 }
 
-// Watch starts a watch. Its snapshot, Watcher.First, holds initialEvents followed by a `synced` event, all
-// with the given revision (sequence number). Later events arrive on Watcher.Next. Call Unwatch to end the
-// watch.
+// Watch starts a watch. Watcher.First holds its initial snapshot: initialEvents, followed by a `synced` event
+// that marks their end, all with the given revision (sequence number). Later events arrive on the channel
+// Watcher.Next. Call Unwatch to end the watch.
 func (f *Feed) Watch(initialEvents []wire.LocalEvent, revision uint64) *Watcher {
 	w := &Watcher{Next: make(chan []byte, watchBufferSize)}
 	for _, e := range append(slices.Clip(initialEvents), wire.LocalEvent{Type: wire.LocalEventSynced}) {

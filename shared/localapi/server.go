@@ -103,12 +103,12 @@ func New(o Options) *Server {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+wire.LocalPathWatch, s.watchHandler(o.Backend.Watch, o.Backend.Unwatch))
 	mux.HandleFunc("POST "+wire.LocalPathScale, func(w http.ResponseWriter, r *http.Request) {
-		changeHandler(s, func(request wire.LocalScale) (wire.LocalScaled, error) {
+		newMutationHandler(s, func(request wire.LocalScale) (wire.LocalScaled, error) {
 			request.End = r.URL.Query().Get("end") == "true"
 			return o.Backend.Scale(request)
 		})(w, r)
 	})
-	mux.HandleFunc("POST "+wire.LocalPathWake, changeHandler(s, o.Backend.Wake))
+	mux.HandleFunc("POST "+wire.LocalPathWake, newMutationHandler(s, o.Backend.Wake))
 	mux.HandleFunc("GET "+wire.LocalPathStatus, s.handleStatus)
 	mux.HandleFunc("GET "+wire.LocalPathOutput, s.outputHandler(func(
 		r *http.Request, w io.Writer, lines int, follow bool,
@@ -122,7 +122,7 @@ func New(o Options) *Server {
 		mux.HandleFunc("GET "+wire.LocalPathUsage, s.handleUsage)
 	}
 	if o.Restart != nil {
-		mux.HandleFunc("POST "+wire.LocalPathRestart, changeHandler(s, func(
+		mux.HandleFunc("POST "+wire.LocalPathRestart, newMutationHandler(s, func(
 			request wire.LocalRestart,
 		) (wire.LocalScaled, error) {
 			return wire.LocalScaled{}, o.Restart(request)
@@ -160,8 +160,8 @@ func (s *Server) requireToken(next http.Handler) http.Handler {
 	})
 }
 
-// changeHandler returns a handler that decodes a request, applies it, and responds with the resulting state.
-func changeHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) http.HandlerFunc {
+// newMutationHandler returns a handler that decodes a request, applies it, and responds with the resulting state.
+func newMutationHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var request T
 		if !s.decodeRequest(w, r, &request) {
@@ -176,7 +176,7 @@ func changeHandler[T any](s *Server, apply func(T) (wire.LocalScaled, error)) ht
 	}
 }
 
-// decodeRequest decodes the JSON body into into. If that fails, it responds with 400 and returns false.
+// decodeRequest decodes the JSON body into target. If that fails, it responds with 400 and returns false.
 func (s *Server) decodeRequest(w http.ResponseWriter, r *http.Request, target any) bool {
 	// The server's ReadTimeout is not used, because it would also end watches.
 	if err := http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)); err != nil {

@@ -17,8 +17,8 @@ const (
 	measureTimeout      = 3 * time.Second
 )
 
-// Consumer is a process or container whose resource usage is measured: a ready replica, or a SlimFaas
-// component.
+// Consumer is a consumer of memory and CPU whose usage is measured: the process or container of a ready
+// replica, or of a SlimFaas component.
 type Consumer struct {
 	ID          string // changes when the consumer restarts
 	Function    string // empty for a SlimFaas component
@@ -36,16 +36,16 @@ type Reading struct {
 
 // usageMeter computes memory and CPU usage from successive readings. It measures only on request.
 type usageMeter struct {
-	mu         sync.Mutex // held during a measurement
-	round      int        // counts the measurements
-	statesByID map[string]*consumerState
+	mu           sync.Mutex // held during a measurement
+	currentRound int        // counts the measurements
+	statesByID   map[string]*consumerState
 }
 
 // consumerState holds the latest measurements of one consumer.
 type consumerState struct {
-	lastRound   int     // the round in which it was last read
-	lastReading Reading // zero before the first reading
-	cores       float64 // CPU usage between the last two readings; negative if unknown
+	lastReadRound int     // the round in which it was last read
+	lastReading   Reading // zero before the first reading
+	cores         float64 // CPU usage between the last two readings; negative if unknown
 }
 
 func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
@@ -59,7 +59,7 @@ func (s *Server) handleUsage(w http.ResponseWriter, r *http.Request) {
 func (m *usageMeter) measure(ctx context.Context, consumers []Consumer) wire.LocalUsage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.round++
+	m.currentRound++
 	states := make(map[string]*consumerState, len(consumers))
 	for _, c := range consumers {
 		states[c.ID] = m.statesByID[c.ID]
@@ -68,13 +68,13 @@ func (m *usageMeter) measure(ctx context.Context, consumers []Consumer) wire.Loc
 		}
 	}
 	m.statesByID = states
-	slices.SortStableFunc(consumers, func(state, b Consumer) int {
-		return states[state.ID].lastRound - states[b.ID].lastRound
+	slices.SortStableFunc(consumers, func(a, b Consumer) int {
+		return states[a.ID].lastReadRound - states[b.ID].lastReadRound
 	})
 	var wg sync.WaitGroup
 	for _, c := range consumers[:min(len(consumers), maxReadingsPerRound)] {
 		state := states[c.ID]
-		state.lastRound = m.round
+		state.lastReadRound = m.currentRound
 		wg.Go(func() {
 			// Failures are expected: the consumer may just have exited, and some systems report no usage.
 			if reading, err := c.Read(ctx); err == nil && reading.Memory > 0 {

@@ -73,11 +73,11 @@ type Options struct {
 
 // Bus is a connection to the bus that reconnects automatically. It is safe for concurrent use.
 type Bus struct {
-	conn         *nats.Conn
-	log          *slog.Logger
-	overrunCount atomic.Uint64
-	connected    atomic.Bool   // maintained by the library's connect and disconnect callbacks
-	closed       chan struct{} // closed when the library closes the connection permanently
+	conn              *nats.Conn
+	log               *slog.Logger
+	slowConsumerCount atomic.Uint64
+	connected         atomic.Bool   // maintained by the library's connect and disconnect callbacks
+	closed            chan struct{} // closed when the library closes the connection permanently
 
 	mu              sync.Mutex // guards the fields below
 	reconnectHooks  []*func()
@@ -143,7 +143,7 @@ func Connect(ctx context.Context, o Options) (*Bus, error) {
 		return nil, fmt.Errorf("connecting to the bus: %w", err)
 	}
 	b.conn = conn
-	if conn.IsConnected() { // wait for the callback, so that later OnReconnect hooks do not see this connection
+	if conn.IsConnected() { // wait for onConnect, or it might run OnReconnect hooks that are added after we return
 		select {
 		case <-firstConnect:
 		case <-ctx.Done():
@@ -188,7 +188,7 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 		subject = s.Subject
 	}
 	if errors.Is(err, nats.ErrSlowConsumer) {
-		b.overrunCount.Add(1)
+		b.slowConsumerCount.Add(1)
 		b.log.Warn("slow bus consumer: dropping messages", "subject", subject)
 		return
 	}
@@ -199,7 +199,7 @@ func (b *Bus) onError(_ *nats.Conn, s *nats.Subscription, err error) {
 func (b *Bus) Connected() bool { return b.connected.Load() }
 
 // Overruns counts how often a subscription began to drop messages because its handler was too slow.
-func (b *Bus) Overruns() uint64 { return b.overrunCount.Load() }
+func (b *Bus) Overruns() uint64 { return b.slowConsumerCount.Load() }
 
 // Closed returns a channel that is closed when the connection is closed permanently. Only Close should cause
 // that; a program that observes it otherwise should exit.
@@ -275,7 +275,7 @@ func (b *Bus) subscribe(subject, group string, handle nats.MsgHandler) (stop fun
 	if err := s.SetPendingLimits(maxPendingMessages, maxPendingBytes); err != nil {
 		return nil, fmt.Errorf("bounding the subscription to %s: %w", subject, err)
 	}
-	// Fails only when the connection is closed.
+	// Unsubscribe fails only if the connection is closed, so its error is ignored.
 	return func() { b.callWithoutBlocking(func() { _ = s.Unsubscribe() }) }, nil
 }
 

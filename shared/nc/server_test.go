@@ -128,12 +128,12 @@ func (s *fakeServer) serve(c *serverClient) {
 			if len(args) == 4 {
 				reply = args[2]
 			}
-			s.route(c, args[1], reply, body[:size])
+			s.deliverToSubscribers(c, args[1], reply, body[:size])
 		}
 	}
 }
 
-func (s *fakeServer) route(sender *serverClient, subject, reply string, body []byte) {
+func (s *fakeServer) deliverToSubscribers(sender *serverClient, subject, reply string, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delivered := false

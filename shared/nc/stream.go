@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// replyStreams routes the replies to the RequestStream calls of one connection. They share one subscription,
-// because the server limits subscriptions per client, and an edge may need many streams at once: it opens one
-// for each other edge that helps it to deliver an event with many subscribers.
+// replyStreams routes the replies to the RequestStream calls of one NATS connection. All calls share one
+// subscription, because the server limits the subscriptions per client, and a client may need many streams at
+// once.
 type replyStreams struct {
 	mu          sync.Mutex // guards the fields below
 	inboxPrefix string     // subject prefix of all replies; empty until the first stream

@@ -28,8 +28,10 @@ type logWindow struct {
 	writeNewest     func(repeated int) // writes the newest suppressed line; nil if there is none
 }
 
-// Write calls write now, or within a second on another goroutine, unless a newer line of the same kind
-// replaces it. repeated is the number of other lines that the written one stands for.
+// Write calls write, which logs one line, subject to the rate limit of kind. If the limit allows, write is
+// called immediately. Otherwise it is called within a second on another goroutine, unless a newer line of the
+// same kind replaces it. write's argument is the number of suppressed lines, which it should include in its
+// message.
 func (l *LogLimiter) Write(kind string, write func(repeated int)) {
 	l.mu.Lock()
 	window := l.windowsByKind[kind]

@@ -13,8 +13,9 @@ import (
 var descPattern = regexp.MustCompile(
 	`^Desc\{fqName: "([^"]*)",.* constLabels: \{(.*)\}, variableLabels: \{([^}]*)\}\}$`)
 
-// DescribeMetrics returns one line per metric of the collectors, with its label names. The lines go into the
-// inventory of public interfaces with which incompatible changes are detected (see package surface).
+// DescribeMetrics returns one line per metric of the collectors, with its label names. Tests compare these
+// lines with a checked-in list of the public API (its "surface"), to detect a metric or label that was
+// renamed or removed.
 func DescribeMetrics(collectors ...prometheus.Collector) (lines []string) {
 	for _, c := range collectors {
 		descs := make(chan *prometheus.Desc)

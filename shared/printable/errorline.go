@@ -72,7 +72,7 @@ func ErrorLine(output string, maxBytes int) string {
 // findError returns the line near the end of lines that states the error, or "" if they hold nothing but
 // stack frames and footers.
 func findError(lines []string) string {
-	lines, hadTrace := trimTrailer(trimGradleReport(lines))
+	lines, hadTrace := trimTraceAndFooter(trimGradleReport(lines))
 	if len(lines) == 0 {
 		return ""
 	}
@@ -105,8 +105,8 @@ func findError(lines []string) string {
 	return last
 }
 
-// trimTrailer removes stack traces, footers and empty lines from the end.
-func trimTrailer(lines []string) (rest []string, hadTrace bool) {
+// trimTraceAndFooter removes stack traces, footers and empty lines from the end.
+func trimTraceAndFooter(lines []string) (rest []string, hadTrace bool) {
 	for len(lines) > 0 {
 		last := len(lines) - 1
 		switch line := lines[last]; {

@@ -34,8 +34,8 @@ type Prober struct {
 	UserAgent string
 	Dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	Connect   time.Duration // the timeout for connecting; if 0, only the context applies
-	// Stays makes the prober stay on the first URL instead of following redirects. Every redirect then counts
-	// as a success, as with curl without -L.
+	// Stays disables following redirects: the prober stays on the first URL. Every redirect then counts as a
+	// success, as with curl without -L.
 	Stays bool
 }
 
@@ -142,7 +142,9 @@ func (p Prober) get(
 		}
 		request.Header.Set(name, value)
 	}
-	// A server that sends a greeting may have closed the connection already. Its bytes can still be read.
+	// A non-HTTP server may send a banner and close the connection before the request is written. The write
+	// error is ignored then, because the banner can still be read and shows that the server does not speak
+	// HTTP.
 	if err := request.Write(conn); err != nil && !isClosed(err) {
 		return nil, noResponseError(ctx, health, err)
 	}
@@ -216,10 +218,10 @@ func noResponseError(ctx context.Context, health *function.Health, err error) er
 	return fmt.Errorf("GET %s was not answered: %w", health.Path, err)
 }
 
-// ToWire converts a probe to the protobuf form that edges receive, so that they can probe a starting replica
-// themselves. The result has the kind NONE if edges must instead wait for the orchestrator to report the
-// replica ready. That includes any SuccessThreshold above 1, because only the orchestrator counts consecutive
-// successes.
+// ToWire converts a probe to the protobuf form that edges (the proxies) receive, so that they can probe a
+// starting replica themselves. The result has the kind NONE if edges must instead wait for the orchestrator,
+// such as Kubernetes, to report the replica ready. That includes any SuccessThreshold above 1, because only
+// the orchestrator counts consecutive successes.
 func ToWire(health *function.Health) *wire.Probe {
 	switch {
 	case health == nil || health.None || health.SuccessThreshold > 1:

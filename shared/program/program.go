@@ -46,7 +46,8 @@ type Program[C any] struct {
 	Surface func() []string
 }
 
-// Terminal is the environment and the standard streams of a command.
+// Terminal holds the environment variables and the standard streams of a command. The streams need not be a
+// TTY.
 type Terminal struct {
 	Environ  []string // NAME=value entries, as from os.Environ
 	In       io.Reader
@@ -150,7 +151,8 @@ func (p *Program[C]) run(ctx context.Context, t Terminal) int {
 		log.Info("starting", append([]any{"version", obs.Version}, settings.LogAttrs(&loaded)...)...)
 		socket.SetEnabled(loaded.Runtime.Tuning)
 		if loaded.Runtime.Tuning {
-			// Lower GOMAXPROCS whenever the program is idle, until run returns.
+			// Package rest lowers GOMAXPROCS while the program is idle ("at rest"). The deferred call stops
+			// that.
 			defer rest.Start()()
 		}
 		err = p.Run(ctx, cfg, log)

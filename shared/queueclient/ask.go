@@ -10,9 +10,11 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ForwardOperatorRequest forwards an HTTP request of the operator API, wrapped in an AskRequest, to the
-// leader. Only a GET is retried after it may have reached a leader. Other methods return ErrOutcomeUnknown in
-// that case.
+// ForwardOperatorRequest forwards an HTTP request of the operator API to the queue's Raft leader. An
+// AskRequest is the protobuf envelope of such an HTTP request, and an AskResponse that of its response.
+//
+// Only a GET is retried after it may have reached a leader. Other methods return ErrOutcomeUnknown in that
+// case.
 func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest) (*wire.AskResponse, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.AskResponse], error) {
 		return n.operatorRequests.Ask(ctx, connect.NewRequest(r))
@@ -20,11 +22,11 @@ func (c *Client) ForwardOperatorRequest(ctx context.Context, r *wire.AskRequest)
 	if r.GetMethod() == http.MethodGet {
 		return callLeader(ctx, c, "asking the queue", 0, call)
 	}
-	return callLeaderOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)
+	return callLeaderAtMostOnce(ctx, c, "asking the queue", bulkOperationTimeout, call)
 }
 
-// SubmitStats sends a report of usage statistics to the leader, through the HandIn RPC. The times in the
-// report are milliseconds since origin.
+// SubmitStats sends a report of usage statistics to the queue's leader; HandIn is the name of that RPC. The
+// times in the report are milliseconds since origin.
 func (c *Client) SubmitStats(ctx context.Context, r *wire.StatsReport, origin time.Time) (*wire.StatsReceipt, error) {
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.StatsReceipt], error) {
 		r.NowMs = time.Since(origin).Milliseconds()

@@ -38,8 +38,9 @@ type pendingOp struct {
 	err    error
 }
 
-// batcher groups operations into batches and sends them in order. At most wire.MaxBatchesInFlight batches are
-// in flight, and operations that arrive meanwhile form the next one. No timer is involved.
+// batcher groups operations into batches and sends them in order to the queue's Raft leader. Each batch is
+// sent by a sender, a goroutine that runs sendLoop. At most wire.MaxBatchesInFlight batches are in flight,
+// and operations that arrive meanwhile form the next one. No timer is involved.
 type batcher struct {
 	client *Client
 
@@ -157,14 +158,14 @@ func (b *batcher) sendLoop() {
 	for b.continueOrDeregisterSender() {
 		url, err := b.client.leader.find(b.client.lifetimeCtx)
 		if err != nil {
-			b.failOverdue()
+			b.failLeaderlessOps()
 			notify.Sleep(b.client.lifetimeCtx, backoff(failures))
 			failures++
 			continue
 		}
 		b.yieldToCallers()
 		batch := b.takeBatch()
-		if len(batch) == 0 { // the other sender took the operations, or they were abandoned
+		if len(batch) == 0 { // another sendLoop took the operations, or they were abandoned
 			continue
 		}
 		if b.finishOrRequeue(batch, b.client.sendBatch(url, batch)) {
@@ -337,7 +338,7 @@ func (b *batcher) finishOrRequeue(batch []*pendingOp, outcome batchOutcome) bool
 	}
 	b.queue = slices.Insert(b.queue, 0, retryOps...)
 	if !leaderResponded {
-		b.failOverdueLocked(cmp.Or(outcome.err, ErrNoLeader))
+		b.failLeaderlessOpsLocked(cmp.Or(outcome.err, ErrNoLeader))
 	}
 	return leaderResponded
 }
@@ -353,16 +354,17 @@ func firstFailure(results []*wire.OpResult) *wire.OpResult {
 	return results[0]
 }
 
-// failOverdue fails the operations that have waited LeaderWait for a leader.
-func (b *batcher) failOverdue() {
+// failLeaderlessOps fails the operations that have waited LeaderWait for a leader.
+func (b *batcher) failLeaderlessOps() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.failOverdueLocked(ErrNoLeader)
+	b.failLeaderlessOpsLocked(ErrNoLeader)
 }
 
-// failOverdueLocked is failOverdue with a cause, for callers that hold b.mu. Operations with an unknown
-// outcome stay queued, because the next leader can resolve them. Their callers' contexts limit that wait.
-func (b *batcher) failOverdueLocked(cause error) {
+// failLeaderlessOpsLocked is failLeaderlessOps with a cause, for callers that hold b.mu. Operations with an
+// unknown outcome stay queued, because the next leader can resolve them. Their callers' contexts limit that
+// wait.
+func (b *batcher) failLeaderlessOpsLocked(cause error) {
 	if !errors.Is(cause, ErrNoLeader) {
 		cause = fmt.Errorf("%w: %w", ErrNoLeader, cause)
 	}

@@ -58,8 +58,8 @@ func TestOperationsAccumulateWhileTwoBatchesAreInFlight(t *testing.T) {
 	}
 }
 
-// If one batch took nearly all operations, so would the next, because its callers all submit again at the
-// same time.
+// Batches must be of similar size. If one took nearly all operations, so would the next, because its callers
+// all submit again at the same time.
 func TestRepeatingCallersAreSplitEvenlyBetweenBatches(t *testing.T) {
 	t.Parallel()
 	const numCallers, rounds = 600, 5

@@ -42,12 +42,12 @@ type openFunc func(ctx context.Context, n *node, offset uint64) (*chunkStream, e
 // Body reads a stored file, or the stored request body of an async call that is being delivered, from the
 // queue's leader. Only Close may be called concurrently with other methods.
 type Body struct {
-	client            *Client
-	ctx               context.Context
-	cancel            context.CancelFunc
-	stopWatchingClose func() bool
-	openAt            openFunc
-	size              uint64
+	client                  *Client
+	ctx                     context.Context
+	cancel                  context.CancelFunc
+	stopCancelOnClientClose func() bool
+	openAt                  openFunc
+	size                    uint64
 
 	offset       uint64
 	nodeURL      string
@@ -67,7 +67,7 @@ func (c *Client) ReadBody(ctx context.Context, id []byte, fence, size uint64) *B
 func (c *Client) newBody(ctx context.Context, size uint64, openAt openFunc) *Body {
 	ctx, cancel := context.WithCancel(ctx)
 	return &Body{
-		client: c, ctx: ctx, cancel: cancel, stopWatchingClose: context.AfterFunc(c.lifetimeCtx, cancel),
+		client: c, ctx: ctx, cancel: cancel, stopCancelOnClientClose: context.AfterFunc(c.lifetimeCtx, cancel),
 		openAt: openAt, size: size,
 	}
 }
@@ -158,7 +158,7 @@ func (b *Body) closeStream() {
 
 // Close stops the reading, and interrupts a blocked Next. It may be called from any goroutine.
 func (b *Body) Close() {
-	b.stopWatchingClose()
+	b.stopCancelOnClientClose()
 	b.cancel()
 }
 

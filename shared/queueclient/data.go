@@ -11,9 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ForwardDataRequest forwards a request of the /data API to the leader. A write that may have been applied
-// fails with ErrOutcomeUnknown; after any other error, nothing was changed. The client keeps r if it is a
-// write, so the caller must not modify it.
+// ForwardDataRequest forwards a request of the /data API (the key-value and file store) to the queue's
+// leader. A write that may have been applied fails with ErrOutcomeUnknown; after any other error, nothing was
+// changed. If r is a write, the client may still use it after returning, so the caller must not modify it.
 func (c *Client) ForwardDataRequest(
 	ctx context.Context, r *wire.DataRequest,
 ) (*wire.DataResponse, error) {

@@ -22,18 +22,18 @@ const maxDeliverBackoff = time.Second
 // wire.DeliverDown is one from the queue to the edge. One goroutine may call Send while another calls
 // Receive.
 type Stream struct {
-	client            *Client
-	url               string
-	conn              *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
-	cancel            context.CancelFunc
-	stopWatchingClose func() bool
-	closeOnce         sync.Once
+	client                  *Client
+	url                     string
+	conn                    *connect.BidiStreamForClient[wire.DeliverUp, wire.DeliverDown]
+	cancel                  context.CancelFunc
+	stopCancelOnClientClose func() bool
+	closeOnce               sync.Once
 }
 
-// Deliver opens a delivery stream to the leader, and returns it with the node's URL. Only the first Receive
-// shows whether that node is still the leader, which confirms the stream with a Welcome message. While there
-// is no leader, or streams keep ending before their Welcome, Deliver backs off from 50 ms to 1 s, until ctx
-// is done. ctx also bounds the stream's lifetime.
+// Deliver opens a delivery stream to the queue's Raft leader, and returns it with the node's URL. The node
+// may have lost its leadership, which only the first Receive shows: a leader's first message is a Welcome.
+// While there is no leader, or streams keep ending before their Welcome, Deliver backs off from 50 ms to 1 s,
+// until ctx is done. ctx also bounds the stream's lifetime.
 func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 	for {
 		c.mu.Lock()
@@ -57,7 +57,7 @@ func (c *Client) Deliver(ctx context.Context) (*Stream, string, error) {
 		// HTTP/2 does not notice a canceled context while it is reading the request body, so close that too.
 		context.AfterFunc(streamCtx, func() { _ = conn.CloseRequest() })
 		return &Stream{
-			client: c, url: url, conn: conn, cancel: cancel, stopWatchingClose: context.AfterFunc(c.lifetimeCtx, cancel),
+			client: c, url: url, conn: conn, cancel: cancel, stopCancelOnClientClose: context.AfterFunc(c.lifetimeCtx, cancel),
 		}, url, nil
 	}
 }
@@ -104,7 +104,7 @@ func (s *Stream) CloseRequest() error { return s.conn.CloseRequest() }
 func (s *Stream) CloseResponse() error {
 	var err error
 	s.closeOnce.Do(func() {
-		s.stopWatchingClose()
+		s.stopCancelOnClientClose()
 		s.cancel()
 		err = s.conn.CloseResponse()
 	})

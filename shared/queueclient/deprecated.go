@@ -36,7 +36,7 @@ func (c *Client) Redrive(ctx context.Context, r *wire.RedriveRequest) (*wire.Red
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.RedriveResponse], error) {
 		return n.queue.Redrive(ctx, connect.NewRequest(r))
 	}
-	return callLeaderOnce(ctx, c, "redriving dead letters", bulkOperationTimeout, call)
+	return callLeaderAtMostOnce(ctx, c, "redriving dead letters", bulkOperationTimeout, call)
 }
 
 // Purge deletes dead letters. It returns ErrOutcomeUnknown if the request may or may not have been applied.
@@ -46,7 +46,7 @@ func (c *Client) Purge(ctx context.Context, r *wire.PurgeRequest) (*wire.PurgeRe
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.PurgeResponse], error) {
 		return n.queue.Purge(ctx, connect.NewRequest(r))
 	}
-	return callLeaderOnce(ctx, c, "purging dead letters", bulkOperationTimeout, call)
+	return callLeaderAtMostOnce(ctx, c, "purging dead letters", bulkOperationTimeout, call)
 }
 
 // CancelCalls cancels waiting calls. It returns ErrOutcomeUnknown if the request may or may not have been applied.
@@ -56,7 +56,7 @@ func (c *Client) CancelCalls(ctx context.Context, r *wire.CancelCallsRequest) (*
 	call := func(ctx context.Context, n *node) (*connect.Response[wire.CancelCallsResponse], error) {
 		return n.queue.CancelCalls(ctx, connect.NewRequest(r))
 	}
-	return callLeaderOnce(ctx, c, "cancelling calls", bulkOperationTimeout, call)
+	return callLeaderAtMostOnce(ctx, c, "cancelling calls", bulkOperationTimeout, call)
 }
 
 // HandIn is the former name of SubmitStats.

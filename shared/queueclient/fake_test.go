@@ -27,7 +27,8 @@ import (
 
 const token = "the-token"
 
-// cluster is a fake queue cluster. Its nodes share one log, and at most one of them is the leader.
+// fakeCluster is a fake queue cluster. Its nodes share one log of committed operations, and at most one of
+// them is the leader.
 type fakeCluster struct {
 	nodes []*fakeNode
 	tls   *tls.Config // nil: unencrypted
@@ -74,13 +75,13 @@ func newCluster(t testing.TB, size int, configure ...func(*fakeCluster)) *fakeCl
 	for i := range size {
 		n := &fakeNode{name: fmt.Sprintf("queue-%d", i), cluster: c}
 		c.nodes = append(c.nodes, n)
-		n.serve(t)
+		n.startServer(t)
 	}
 	c.leader = c.nodes[0]
 	return c
 }
 
-func (n *fakeNode) serve(t testing.TB) {
+func (n *fakeNode) startServer(t testing.TB) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +122,8 @@ func (c *fakeCluster) setLeader(n *fakeNode) {
 	c.leader = n
 }
 
-// shortLeaderWait is for tests in which no leader appears. The others wait long enough for a busy machine.
+// shortLeaderWait is a client option for tests in which no leader appears. It shortens the wait for a leader,
+// which otherwise is long enough for a busy machine.
 func shortLeaderWait(o *Options) { o.LeaderWait = 300 * time.Millisecond }
 
 // newClient returns a client of all nodes, with timeouts that suit tests.
@@ -312,6 +314,7 @@ func (n *fakeNode) Pull(
 	return nil
 }
 
+// acceptOp returns an operation that enqueues an async call with the given ID.
 func acceptOp(id string) *wire.Op {
 	return &wire.Op{
 		Op: &wire.Op_Accept{Accept: &wire.Accept{Id: []byte(id), Function: "f", Payload: []byte("x"), Size: 1}},

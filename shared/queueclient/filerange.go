@@ -7,11 +7,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// ReadFileRange reads length bytes of a file from offset on. The range must lie within the file. Unlike a whole file, a
-// range cannot be compared with the file's checksum.
+// ReadFileRange returns a reader for length bytes of a stored file, starting at offset. The range must lie
+// within the file. The data is not verified, because the stored checksum covers only the whole file.
 func (c *Client) ReadFileRange(ctx context.Context, file *wire.StoredFile, offset, length uint64) io.ReadCloser {
-	// The leader sends a file in whole parts of wire.PartSize bytes, so the stream ends with the part that
-	// has the range's last byte. Seq is the sequence number that identifies the file in the queue.
+	// The queue sends a file in whole parts of wire.PartSize bytes, so the requested end is rounded up to a
+	// multiple of that, and rangeReader drops the excess. Seq is the sequence number that identifies the file
+	// in the queue.
 	streamEnd := min(file.GetSize(), (offset+length+wire.PartSize-1)/wire.PartSize*wire.PartSize)
 	body := c.ReadFile(ctx, &wire.StoredFile{Seq: file.GetSeq(), Size: streamEnd})
 	body.offset = offset

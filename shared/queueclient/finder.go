@@ -15,13 +15,12 @@ import (
 const (
 	// probeTimeout bounds one round of asking the nodes for their leader.
 	probeTimeout = 500 * time.Millisecond
-	// distrustPeriod is how long after a node's failure other nodes are not trusted when they name it as
-	// leader.
+	// distrustPeriod is how long after a node has failed we ignore other nodes that still name it as leader.
 	distrustPeriod = time.Second
 )
 
-// leaderFinder caches the leader's URL. When that is unknown, it asks all nodes concurrently, so that a dead
-// or paused node causes no delay.
+// leaderFinder caches the URL of the queue's Raft leader. When that is unknown, it asks all nodes
+// concurrently, so that a dead or paused node causes no delay.
 type leaderFinder struct {
 	client *Client
 
@@ -78,7 +77,7 @@ func (f *leaderFinder) runSearch(s *leaderSearch) {
 				return
 			}
 			leader := nodeURL(resp.Msg.GetLeaderApi(), f.client.options.TLS)
-			if f.isCredible(leader, resp.Msg.GetLeader() == resp.Msg.GetNode()) {
+			if f.isCredibleLeader(leader, resp.Msg.GetLeader() == resp.Msg.GetNode()) {
 				select {
 				case leaders <- leader:
 				case <-ctx.Done():
@@ -104,9 +103,9 @@ func (f *leaderFinder) runSearch(s *leaderSearch) {
 	close(s.done)
 }
 
-// isCredible reports whether to accept url as the leader. A node that failed recently is accepted only if it
+// isCredibleLeader reports whether to accept url as the leader. A node that failed recently is accepted only if it
 // names itself as leader, because the other nodes may not have noticed its failure yet.
-func (f *leaderFinder) isCredible(url string, selfReported bool) bool {
+func (f *leaderFinder) isCredibleLeader(url string, selfReported bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return selfReported || time.Now().After(f.distrustedUntil[url])
@@ -130,7 +129,8 @@ func (f *leaderFinder) followRedirect(fromURL, leaderAPI string) {
 	f.leaderURL = url
 }
 
-// markFailed stops using url as the leader, and ignores other nodes that name it for distrustPeriod.
+// markFailed stops using url as the leader. For distrustPeriod, other nodes that name url as leader are
+// ignored.
 func (f *leaderFinder) markFailed(url string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

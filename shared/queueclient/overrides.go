@@ -9,9 +9,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Overrides reads from the leader the overrides that operators have set on functions, such as a pause. They
-// are one part of the Facts RPC, which returns the queue's coordination state; its other parts are left
-// empty.
+// Overrides reads from the queue's leader the scale overrides: replica counts, including pauses, that
+// operators have set by hand. It uses the Facts RPC, which returns the queue's coordination state (sessions,
+// locks, activity and overrides), and requests only the overrides.
 func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
 	return callLeader(ctx, c, "reading the overrides", 0, func(
 		ctx context.Context, n *node,
@@ -20,8 +20,8 @@ func (c *Client) Overrides(ctx context.Context) (*wire.FactsResponse, error) {
 	})
 }
 
-// StaleOverrides reads the overrides from every reachable node, and returns the most recent response. It
-// works without a leader, but may miss the latest changes.
+// StaleOverrides is like Overrides, but allows a stale read. It asks every reachable node and returns the
+// most recent response, so it works without a leader but may miss the latest changes.
 func (c *Client) StaleOverrides(ctx context.Context) (*wire.FactsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.RPCTimeout)
 	defer cancel()

@@ -55,8 +55,8 @@ func (c *Client) Demand(ctx context.Context) (*wire.DemandReport, error) {
 	})
 }
 
-// DemandWithHealth is like Demand, and adds the data for health checks (which WithTrouble requests), such as
-// the age of waiting calls and the number of dead letters.
+// DemandWithHealth is like Demand, but sets WithTrouble, which asks the queue to include the data needed to
+// detect health issues, such as the age of waiting calls and the number of permanently failed ones.
 func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, error) {
 	return callLeader(ctx, c, "reading the demand", 0, func(
 		ctx context.Context, n *node,
@@ -65,7 +65,8 @@ func (c *Client) DemandWithHealth(ctx context.Context) (*wire.DemandReport, erro
 	})
 }
 
-// Heartbeat keeps a scaler's session alive.
+// Heartbeat renews a scaler's session with the queue. The session expires without heartbeats, like an etcd
+// lease.
 func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire.HeartbeatResponse, error) {
 	return callLeader(ctx, c, "keeping the session", 0, func(
 		ctx context.Context, n *node,
@@ -77,9 +78,9 @@ func (c *Client) Heartbeat(ctx context.Context, r *wire.HeartbeatRequest) (*wire
 // bulkOperationTimeout bounds an operation on all dead letters or waiting calls of a function.
 const bulkOperationTimeout = 60 * time.Second
 
-// callLeaderOnce is like callLeader for an RPC that is not idempotent. It returns ErrOutcomeUnknown instead
+// callLeaderAtMostOnce is like callLeader for an RPC that is not idempotent. It returns ErrOutcomeUnknown instead
 // of retrying an attempt that may have been applied.
-func callLeaderOnce[T any](
+func callLeaderAtMostOnce[T any](
 	ctx context.Context, c *Client, operation string, extraTimeout time.Duration, call func(
 		context.Context, *node,
 	) (*connect.Response[T], error),

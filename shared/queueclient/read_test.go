@@ -40,8 +40,8 @@ func TestReadsFollowTheLeader(t *testing.T) {
 	}
 }
 
-// A redrive requeues dead letters and returns their number. That number is correct only if the redrive ran
-// once.
+// A redrive requeues dead letters (permanently failed calls) and returns their number. That number is correct
+// only if the redrive ran once, so the request must not be retried.
 func TestNonIdempotentOperatorRequestIsNotRetried(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3)

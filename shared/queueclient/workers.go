@@ -26,8 +26,9 @@ func (c *Client) WatchWorkers(ctx context.Context, r *wire.WatchWorkersRequest) 
 		})
 }
 
-// EndWorkerCall submits a worker's result for an async call directly to the queue. An edge uses it when the
-// result arrives on a connection where no delivery attempt is waiting for it.
+// EndWorkerCall submits a worker's result for an async call directly to the queue, which completes the call.
+// Normally the result is reported by the delivery attempt that is waiting for it. An edge uses this method if
+// the result arrives on a connection where no attempt is waiting.
 func (c *Client) EndWorkerCall(ctx context.Context, r *wire.EndWorkerCallRequest) error {
 	_, err := callLeader(ctx, c, "submitting a worker's result", 0,
 		func(ctx context.Context, n *node) (*connect.Response[wire.EndWorkerCallResponse], error) {

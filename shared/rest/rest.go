@@ -22,15 +22,16 @@ import (
 const (
 	// checkInterval is how often the program's CPU time is read.
 	checkInterval = time.Second
-	// idleChecksToReduce is how many consecutive checks must find no activity before GOMAXPROCS is lowered.
-	idleChecksToReduce = 5
+	// idleChecksBeforeLowering is how many consecutive checks must find no activity before GOMAXPROCS is
+	// lowered.
+	idleChecksBeforeLowering = 5
 	// busyCPUTime is the CPU time per check above which the program counts as active, even without a call to
 	// MarkActive.
 	busyCPUTime = checkInterval / 20
 )
 
 // processGovernor is the only governor outside tests, because GOMAXPROCS is process-wide.
-var processGovernor = governor{reduceProcs: func() { runtime.GOMAXPROCS(1) }, restoreProcs: restoreProcs}
+var processGovernor = governor{lowerProcs: func() { runtime.GOMAXPROCS(1) }, restoreProcs: restoreProcs}
 
 // restoreProcs resets GOMAXPROCS to the runtime's default, or to minProcs if that is higher.
 func restoreProcs(minProcs int) {
@@ -66,12 +67,12 @@ func Start() (stop func()) {
 
 // A governor tracks whether the program is idle, and changes GOMAXPROCS accordingly.
 type governor struct {
-	reduceProcs  func()             // sets GOMAXPROCS to 1
-	restoreProcs func(minProcs int) // undoes reduceProcs
+	lowerProcs   func()             // sets GOMAXPROCS to 1
+	restoreProcs func(minProcs int) // undoes lowerProcs
 	idle         atomic.Bool        // no activity since the last check
 
-	mu             sync.Mutex // guards the fields below, and serializes reduceProcs and restoreProcs
-	idleCheckCount int        // consecutive checks without activity; at idleChecksToReduce, GOMAXPROCS is 1
+	mu             sync.Mutex // guards the fields below, and serializes lowerProcs and restoreProcs
+	idleCheckCount int        // consecutive checks without activity, up to idleChecksBeforeLowering
 	minProcs       int        // minimum GOMAXPROCS while active
 	enabled        bool       // GOMAXPROCS may be changed
 }
@@ -89,7 +90,7 @@ func (g *governor) ensureProcs(procs int) {
 		return
 	}
 	g.minProcs = procs
-	if g.idleCheckCount < idleChecksToReduce {
+	if g.idleCheckCount < idleChecksBeforeLowering {
 		g.restoreProcs(g.minProcs)
 	}
 }
@@ -104,7 +105,7 @@ func (g *governor) markActive() {
 func (g *governor) leaveIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.idleCheckCount == idleChecksToReduce {
+	if g.idleCheckCount == idleChecksBeforeLowering {
 		g.restoreProcs(g.minProcs)
 	}
 	g.idleCheckCount = 0
@@ -132,15 +133,15 @@ func (g *governor) monitor(ctx context.Context, cpuTime func() time.Duration) {
 }
 
 // checkIdle counts an idle check if there was no activity, and lowers GOMAXPROCS when the count reaches
-// idleChecksToReduce.
+// idleChecksBeforeLowering.
 func (g *governor) checkIdle() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.idle.Swap(true) || g.idleCheckCount == idleChecksToReduce {
+	if !g.idle.Swap(true) || g.idleCheckCount == idleChecksBeforeLowering {
 		return
 	}
 	g.idleCheckCount++
-	if g.idleCheckCount == idleChecksToReduce {
-		g.reduceProcs()
+	if g.idleCheckCount == idleChecksBeforeLowering {
+		g.lowerProcs()
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// fakeProgram is a governor whose CPU time the test controls, and which only records changes of GOMAXPROCS.
+// fakeProgram wraps a governor, which lowers GOMAXPROCS while a program is idle. The test controls its CPU
+// time, and changes of GOMAXPROCS are only recorded.
 type fakeProgram struct {
 	governor
 	t       *testing.T
@@ -27,7 +28,7 @@ func startFakeProgram(t *testing.T) *fakeProgram {
 			}
 		}
 	}
-	p.reduceProcs, p.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
+	p.lowerProcs, p.restoreProcs = setReduced(true), func(int) { setReduced(false)() }
 	ctx, stop := context.WithCancel(t.Context())
 	p.stop = stop
 	go p.monitor(ctx, func() time.Duration { return time.Duration(p.cpuTime.Load()) })
@@ -35,8 +36,8 @@ func startFakeProgram(t *testing.T) *fakeProgram {
 	return p
 }
 
-// expectAfter waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
-func (p *fakeProgram) expectAfter(checks time.Duration, description string, wantReduced bool) {
+// expectLoweredAfterChecks waits for the given number of checks, and then verifies whether GOMAXPROCS is reduced.
+func (p *fakeProgram) expectLoweredAfterChecks(checks time.Duration, description string, wantReduced bool) {
 	p.t.Helper()
 	<-time.After(checks * checkInterval)
 	synctest.Wait()
@@ -49,17 +50,17 @@ func TestMarkActiveRestoresProcsImmediately(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := startFakeProgram(t)
-		p.expectAfter(idleChecksToReduce, "startup counts as activity", false)
-		p.expectAfter(1, "no work", true)
-		p.expectAfter(100, "still no work", true)
+		p.expectLoweredAfterChecks(idleChecksBeforeLowering, "startup counts as activity", false)
+		p.expectLoweredAfterChecks(1, "no work", true)
+		p.expectLoweredAfterChecks(100, "still no work", true)
 		for range 3 {
 			p.markActive()
-			p.expectAfter(0, "work has begun", false)
-			p.expectAfter(idleChecksToReduce, "work comes now and then", false)
+			p.expectLoweredAfterChecks(0, "work has begun", false)
+			p.expectLoweredAfterChecks(idleChecksBeforeLowering, "work comes now and then", false)
 		}
-		p.expectAfter(1, "the work is over", true)
+		p.expectLoweredAfterChecks(1, "the work is over", true)
 		p.stop()
-		p.expectAfter(0, "the program ends", false)
+		p.expectLoweredAfterChecks(0, "the program ends", false)
 	})
 }
 
@@ -67,14 +68,14 @@ func TestCPUUseRestoresProcsAtNextCheck(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		p := startFakeProgram(t)
-		p.expectAfter(idleChecksToReduce+1, "no work", true)
+		p.expectLoweredAfterChecks(idleChecksBeforeLowering+1, "no work", true)
 		p.cpuTime.Add(int64(busyCPUTime))
-		p.expectAfter(1, "little time was used", true)
-		for range 2 * idleChecksToReduce {
+		p.expectLoweredAfterChecks(1, "little time was used", true)
+		for range 2 * idleChecksBeforeLowering {
 			p.cpuTime.Add(int64(busyCPUTime + 1))
-			p.expectAfter(1, "much time was used", false)
+			p.expectLoweredAfterChecks(1, "much time was used", false)
 		}
-		p.expectAfter(idleChecksToReduce, "the work is over", true)
+		p.expectLoweredAfterChecks(idleChecksBeforeLowering, "the work is over", true)
 	})
 }
 
@@ -115,7 +116,7 @@ func TestEnsureProcsAppliesUnlessGOMAXPROCSIsSet(t *testing.T) {
 		stop := Start()
 		EnsureProcs(c.need)
 		procsAtStart := runtime.GOMAXPROCS(0)
-		for range idleChecksToReduce + 1 {
+		for range idleChecksBeforeLowering + 1 {
 			if c.setting == "" {
 				processGovernor.checkIdle()
 			}

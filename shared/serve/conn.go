@@ -18,7 +18,10 @@ import (
 //
 // net/http considers a connection idle until it has parsed the next request, and closes idle connections on
 // shutdown. A request that arrived a moment earlier would then be either lost or started without a response.
-// The caller cannot tell which, so it could not safely retry.
+// The client cannot tell which, so it could not safely retry.
+//
+// A conn is served by net/http or by fastPath, a cheaper server for simple HTTP/1.1 requests. It can also be
+// detached: its socket is taken out of Go's network poller and served by an EventLoop.
 type conn struct {
 	*net.TCPConn
 	remoteAddr net.Addr // saved because a detached socket that was reset no longer knows its peer
@@ -29,7 +32,7 @@ type conn struct {
 	closed           atomic.Bool
 	readFailed       atomic.Bool // a read failed for a reason other than a deadline
 	ignoreDisconnect atomic.Bool // for the current request; see IgnoreDisconnect
-	watch            atomic.Pointer[Watch]
+	disconnectWatch  atomic.Pointer[Watch]
 	wakeMonitor      notify.Signal // wakes the server's monitor goroutine; set before the first request
 	// peerMayStillSend is set if the last request had a body, more of which may still be arriving.
 	peerMayStillSend atomic.Bool
@@ -43,7 +46,7 @@ type conn struct {
 	servedOnFastPath  bool                               // at least one request was served by fastPath
 	readAhead         []byte                             // read by fastPath, and still to be read by net/http
 	awaitsNetHTTPRead atomic.Bool                        // passed to net/http, which has not started reading
-	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the caller disconnects; see requestContext
+	cancelRequest     atomic.Pointer[context.CancelFunc] // called when the client disconnects; see requestContext
 	handlerCache      atomic.Value                       // see ConnCache
 	crlfSkipper       crlfSkipper                        // skips line ends between two fast path requests
 
@@ -107,12 +110,12 @@ func (c *conn) Read(p []byte) (int, error) {
 // RemoteAddr implements net.Conn.
 func (c *conn) RemoteAddr() net.Addr { return c.remoteAddr }
 
-// Close implements net.Conn. If the caller may still be sending, the rest of its input is discarded in the
+// Close implements net.Conn. If the client may still be sending, the rest of its input is discarded in the
 // background before the socket is closed (a lingering close). A second Close closes the socket at once.
 func (c *conn) Close() error {
 	c.closed.Store(true)
 	if detached := c.detachedConn.Load(); detached != nil {
-		detached.shutdown()
+		detached.shutDownSocket()
 		return nil
 	}
 	defer c.notifyDisconnect()

@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// firstRequestGrace is how long a new connection is expected to take to send its first request.
-const firstRequestGrace = 500 * time.Millisecond
+// firstRequestGracePeriod is how long a new connection may take to send its first request before it counts as
+// unused.
+const firstRequestGracePeriod = 500 * time.Millisecond
 
 // connTracker tracks the open connections of a server by state, and enforces the connection limits. A
 // hijacked connection belongs to its handler and is no longer tracked.
@@ -210,7 +211,7 @@ func (ct *connTracker) closeIdleHTTP1() (idleCount int) {
 // expectsFirstRequest reports whether a recently accepted connection has yet to send its first request.
 func (ct *connTracker) expectsFirstRequest() bool {
 	return len(ct.filter(func(c *conn) bool {
-		return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGrace
+		return c.state == http.StateNew && time.Since(c.acceptedAt) < firstRequestGracePeriod
 	})) > 0
 }
 

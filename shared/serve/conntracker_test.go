@@ -102,7 +102,8 @@ func TestMaxConnsEvictsLongestIdleOrRejectsNewConnection(t *testing.T) {
 	}
 }
 
-// Otherwise a caller could hold a connection slot by sending a single byte.
+// A connection with an incomplete request must be evictable. Otherwise a client could hold a
+// connection slot by sending a single byte.
 func TestConnectionWithPartialRequestIsEvictable(t *testing.T) {
 	t.Parallel()
 	s := newServer(Options{

@@ -84,7 +84,8 @@ func (ct *connTracker) reclaimableConns(now time.Time) (candidates []*conn) {
 	defer ct.mu.Unlock()
 	for c := range ct.openConns {
 		neverUsed := c.state == http.StateNew && c.idleSince.IsZero() && c.bytesRead.Load() == 0
-		if neverUsed && now.Sub(c.acceptedAt) >= firstRequestGrace && !c.closed.Load() && len(candidates) < reclaimBatchSize {
+		if neverUsed && now.Sub(c.acceptedAt) >= firstRequestGracePeriod && !c.closed.Load() &&
+			len(candidates) < reclaimBatchSize {
 			candidates = append(candidates, c)
 		}
 	}

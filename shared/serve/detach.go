@@ -9,9 +9,10 @@ import (
 )
 
 // An EventLoop serves fast path connections (those that bypass net/http's server) without a goroutine for
-// each. It is configured in Options.Parking.
+// each. It is configured in Options.Parking. To park a connection means to move it to the event loop; it is
+// then called detached.
 type EventLoop interface {
-	// Park takes ownership of an idle connection.
+	// Park moves an idle connection into the event loop, which serves its next requests.
 	Park(*DetachedConn)
 	// Recall gives all connections back to the server, and waits until that is done. Connections passed to
 	// Park afterwards are given back immediately.
@@ -93,7 +94,7 @@ func (p *fastPath) detach(ctx context.Context, c *conn, remoteAddr string) bool 
 	c.detachedConn.Store(detached)
 	_ = c.TCPConn.Close()
 	if c.closed.Load() { // closed just before it was detached
-		detached.shutdown()
+		detached.shutDownSocket()
 	}
 	p.connGoroutines.Add(1)
 	p.server.options.Parking.Park(detached)
@@ -143,7 +144,7 @@ func (d *DetachedConn) Continue(r *http.Request, handler http.HandlerFunc) {
 	})
 }
 
-// Finish gives the connection back together with the unwritten rest of a response. The caller must read the
+// Finish gives the connection back together with the unwritten rest of a response. The client must read the
 // rest within timeout; zero or less means no limit.
 func (d *DetachedConn) Finish(method string, rest []byte, timeout time.Duration) {
 	d.conn.crlfSkipper = crlfSkipperAfter(method)
@@ -164,7 +165,7 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 	d.mu.Unlock()
 	socket, err := AttachSocket(d.FD)
 	if err != nil {
-		socket = &net.TCPConn{} // all its methods fail, so the current request ends as if the caller had disconnected
+		socket = &net.TCPConn{} // all its methods fail, so the current request ends as if the client had disconnected
 	}
 	old := d.conn
 	c := &conn{
@@ -179,8 +180,8 @@ func (d *DetachedConn) reattach(readAhead []byte, finishRequest func(context.Con
 	d.fastPath.serve(c, finishRequest)
 }
 
-// shutdown shuts the socket down, so that the event loop reads EOF.
-func (d *DetachedConn) shutdown() {
+// shutDownSocket shuts the socket down, so that the event loop reads EOF.
+func (d *DetachedConn) shutDownSocket() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.fdReleased {

@@ -125,10 +125,10 @@ func (p *fastPath) serve(c *conn, finishRequest func(context.Context, *conn) (re
 // owns the connection.
 func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool) {
 	remoteAddr := c.RemoteAddr().String()
-	bufferExposed := false                // whether a handler has seen the buffer
+	bufferSharedWithHandler := false      // whether a handler has seen the buffer
 	pooled := readBuffers.Get().(*[]byte) // the pool holds only this type
 	defer func() {
-		if !bufferExposed { // otherwise a handler may still hold a request body that points into it
+		if !bufferSharedWithHandler { // otherwise a handler may still hold a request body that points into it
 			readBuffers.Put(pooled)
 		}
 	}()
@@ -149,7 +149,7 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			r, size = http1.ReadRequest(reqCtx, input)
 		}
 		if r == nil {
-			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
+			return p.awaitRequestStart(c, &input) && p.handOverToNetHTTP(c, input)
 		}
 		p.server.conns.setState(c, http.StateActive)
 		if !c.servedOnFastPath {
@@ -157,14 +157,14 @@ func (p *fastPath) serveRequests(ctx context.Context, c *conn) (handedOver bool)
 			_ = c.SetReadDeadline(time.Time{}) // from now on connTracker enforces the idle timeout
 		}
 		r.RemoteAddr = remoteAddr
-		bufferExposed, c.detachable = true, false
+		bufferSharedWithHandler, c.detachable = true, false
 		c.crlfSkipper = crlfSkipperAfter(r.Method)
 		if !p.serveRequest(c, r, reqCtx, p.server.handle) {
 			return false
 		}
 		input = c.crlfSkipper.skip(input[size:])
 		if len(input) > 0 {
-			return p.awaitRequestStart(c, &input) && p.handOver(c, input)
+			return p.awaitRequestStart(c, &input) && p.handOverToNetHTTP(c, input)
 		}
 		p.server.conns.setState(c, http.StateIdle)
 		if p.server.options.Parking != nil && c.detachBackoff.shouldDetach(c.detachable) && !p.draining.Load() &&
@@ -210,8 +210,11 @@ func (c *conn) readMore(input []byte, size int, timeout time.Duration) []byte {
 }
 
 // awaitRequestStart waits until four bytes of the next request have arrived, counting skipped line ends, and
-// reports whether they did. net/http sends no response to a caller that disconnects earlier on a reused
-// connection, but it would send one if those bytes were handed over as a new connection.
+// reports whether they did.
+//
+// It mimics net/http, which closes a reused connection without a response if the client disconnects before
+// sending four bytes. A connection that is handed over is new to net/http, which would respond to such a
+// fragment with an error.
 func (p *fastPath) awaitRequestStart(c *conn, input *[]byte) bool {
 	const minRequestBytes = 4
 	missingBytes := minRequestBytes - c.crlfSkipper.skippedBytes - len(*input)
@@ -243,9 +246,9 @@ func (p *fastPath) serveRequest(
 	return w.End()
 }
 
-// handOver gives a connection to net/http, which reads readAhead first. It returns false if the server is
+// handOverToNetHTTP gives a connection to net/http, which reads readAhead first. It returns false if the server is
 // shutting down and handovers have stopped.
-func (p *fastPath) handOver(c *conn, readAhead []byte) bool {
+func (p *fastPath) handOverToNetHTTP(c *conn, readAhead []byte) bool {
 	c.onFastPath.Store(false)
 	c.readAhead = bytes.Clone(readAhead) // the buffer may be reused
 	c.awaitsNetHTTPRead.Store(true)
@@ -266,7 +269,7 @@ func (p *fastPath) finishHandovers(ctx context.Context) {
 	p.recallDetached()
 	p.acceptGoroutine.Wait()
 	p.server.awaitFirstRequests(ctx)
-	p.server.closeIdle(ctx)
+	p.server.closeIdleConns(ctx)
 	p.server.awaitFirstRequests(ctx) // for the connections that were just handed over
 	p.stopHandovers()
 }
@@ -290,7 +293,7 @@ func (p *fastPath) wait(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// requestContext is the context of a fast path request. It is canceled when the caller disconnects or the
+// requestContext is the context of a fast path request. It is canceled when the client disconnects or the
 // response is complete. Most requests finish without a call to Done, so the cancelable context and the
 // disconnect watch are created lazily.
 type requestContext struct {
@@ -321,7 +324,8 @@ func (c *requestContext) Done() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.initCancelCtx()
-	// startPolling fails if the handler has its own Watch, which cancels this context too.
+	// startPolling fails if the handler has already started a disconnect Watch. That Watch cancels this
+	// context too.
 	if !c.isFinished && !c.isWatching && !c.conn.ignoreDisconnect.Load() {
 		c.isWatching = c.watch.startPolling(c.conn)
 	}
@@ -352,7 +356,7 @@ func (c *requestContext) initCancelCtx() {
 		return
 	}
 	c.conn.cancelRequest.Store(&c.cancel)
-	if c.conn.readFailed.Load() || c.conn.closed.Load() { // the caller has already disconnected
+	if c.conn.readFailed.Load() || c.conn.closed.Load() { // the client has already disconnected
 		c.cancel()
 	}
 }

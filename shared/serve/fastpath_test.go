@@ -26,7 +26,8 @@ func newServer(o Options) *Server {
 	return New(o)
 }
 
-// The fast path must be invisible to callers, so every test must also pass with it.
+// The fast path, which serves simple requests without net/http's server, must be invisible to clients, so
+// every test must also pass with it.
 func TestAllAgainWithFastPath(t *testing.T) {
 	t.Parallel()
 	testkit.RerunWithEnv(t, fastPathEnv, "NetHTTPReads")
@@ -127,7 +128,7 @@ func TestFastPathClosesIdleConnections(t *testing.T) {
 	}
 	_, _ = io.Copy(io.Discard, resp.Body)
 	_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
-	if _, err := r.ReadByte(); err != io.EOF { // a Reader gives EOF itself
+	if _, err := r.ReadByte(); err != io.EOF { // bufio.Reader returns io.EOF unwrapped
 		t.Errorf("the connection has not ended: %v", err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 // Limits on lingering connections.
 const (
-	// lingerReadTimeout is how long a caller may send nothing before its lingering connection is closed.
+	// lingerReadTimeout is how long a client may send nothing before its lingering connection is closed.
 	lingerReadTimeout = 2 * time.Second
 	// lingerTimeout bounds the total time, like nginx's lingering_time.
 	lingerTimeout = 30 * time.Second
@@ -18,7 +18,7 @@ const (
 	maxLingeringConns = 1000
 )
 
-// lingerer performs a lingering close of connections whose callers may still be sending.
+// lingerer performs a lingering close of connections whose clients may still be sending.
 //
 // Many clients send the whole request before they read the response. Closing a connection on which bytes are
 // still arriving makes the kernel reset it, and the reset discards the unread response: the client sees a
@@ -90,7 +90,7 @@ func (l *lingerer) wait(ctx context.Context) {
 	}
 }
 
-// StopReading interrupts a read of the request body that is blocked on the caller. The read returns no bytes
+// StopReading interrupts a read of the request body that is blocked on the client. The read returns no bytes
 // and no error, because net/http would treat an error as a disconnect and cancel every later request on the
 // connection. DiscardBody must be called afterwards.
 func StopReading(r *http.Request) {

@@ -18,7 +18,7 @@ const (
 var errListenerClosed = errors.New("listener closed after draining its backlog")
 
 // drainingListener accepts the connections in its backlog before it closes. Closing a listener resets every
-// connection that the kernel has established but the program has not accepted, which a caller behind a load
+// connection that the kernel has established but the program has not accepted, which a client behind a load
 // balancer sees as a request without a response.
 type drainingListener struct {
 	*net.TCPListener

@@ -10,11 +10,12 @@ import (
 // monitorInterval is the minimum time between two scans of a server's connections.
 const monitorInterval = 50 * time.Millisecond
 
-// monitor runs until ctx is done. It starts disconnect polling for long-running requests (see Watch), and
-// closes fast path connections (those served without net/http) that have been idle for idleTimeout.
+// monitor runs until ctx is done, and has two tasks. For requests that run for long, it starts the polling
+// with which their Watch detects a client disconnect. It also closes fast path connections (those served
+// without net/http) that have been idle for idleTimeout.
 func (ct *connTracker) monitor(ctx context.Context, idleTimeout time.Duration) {
 	scanRepeatedly(ctx, ct.wakeMonitor, func(now time.Time) time.Time {
-		watchesToPoll, mustRescan := ct.scanWatches()
+		watchesToPoll, mustRescan := ct.advanceDisconnectWatches()
 		for _, w := range watchesToPoll {
 			go w.pollForDisconnect() // Watch.Stop waits for this goroutine
 		}
@@ -52,15 +53,16 @@ func scanRepeatedly(ctx context.Context, signal notify.Signal, scan func(now tim
 	}
 }
 
-// scanWatches returns the watches that must start polling their connection now. mustRescan reports whether
-// another watch may have to start at a later scan.
-func (ct *connTracker) scanWatches() (watchesToPoll []*Watch, mustRescan bool) {
+// advanceDisconnectWatches advances the Watch of each request in progress, and returns those that must now
+// start polling their connection for a client disconnect. mustRescan reports whether another Watch may have
+// to start at a later scan.
+func (ct *connTracker) advanceDisconnectWatches() (watchesToPoll []*Watch, mustRescan bool) {
 	ct.mu.Lock()
 	defer ct.mu.Unlock()
 	for c := ct.activeList.next; c != &ct.activeList; c = c.next {
-		switch w := c.watch.Load(); {
+		switch w := c.disconnectWatch.Load(); {
 		case w == nil:
-		case w.advanceOnScan():
+		case w.advanceAfterScan():
 			watchesToPoll = append(watchesToPoll, w)
 		case w.state.Load() < watchPolling:
 			mustRescan = true

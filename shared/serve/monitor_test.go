@@ -70,7 +70,7 @@ func TestWatchStartsPollingOnTimeAfterMonitorSleep(t *testing.T) {
 			if w.state.Load() != watchPolling {
 				t.Errorf("after sleeping %v: the watch is not polling after two scans", sleep)
 			}
-			if _, mustRescan := tracker.scanWatches(); mustRescan {
+			if _, mustRescan := tracker.advanceDisconnectWatches(); mustRescan {
 				t.Error("a polling watch keeps the monitor awake")
 			}
 		})

@@ -173,12 +173,12 @@ func (s *Server) Addr() net.Addr {
 }
 
 // Run serves until ctx is done. It then accepts the connections in the backlog, closes the listener, and
-// gives requests in progress up to drain to finish before it aborts them. It returns an error if it had to
-// abort requests, and returns immediately if serving fails.
+// gives requests in progress up to drainTimeout to finish before it aborts them. It returns an error if it
+// had to abort requests, and returns immediately if serving fails.
 //
-// The caller is responsible for what precedes the shutdown (failing readiness, waiting for load balancers),
-// and for closing hijacked connections.
-func (s *Server) Run(ctx context.Context, drain time.Duration) error {
+// The code that calls Run is responsible for what precedes the shutdown (failing readiness, waiting for load
+// balancers), and for closing hijacked connections.
+func (s *Server) Run(ctx context.Context, drainTimeout time.Duration) error {
 	defer s.abortRequests()
 	if s.listener == nil {
 		return fmt.Errorf("serving %s: not listening", s.options.Name)
@@ -209,16 +209,16 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	case <-ctx.Done():
 	}
 	s.listener.startDrain()
-	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drain)
+	drainCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	if fast != nil {
 		fast.finishHandovers(drainCtx)
 	}
 	serveErr := <-serveResult
 	s.awaitFirstRequests(drainCtx)
-	s.closeIdle(drainCtx)
+	s.closeIdleConns(drainCtx)
 	var idleCloser sync.WaitGroup
-	idleCloser.Go(func() { s.closeOnceIdle(drainCtx) })
+	idleCloser.Go(func() { s.closeConnsWhenServerIdle(drainCtx) })
 	err := s.httpServer.Shutdown(drainCtx)
 	if fast != nil {
 		if waitErr := fast.wait(drainCtx); err == nil {
@@ -231,7 +231,7 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		s.abortRequests()
 		_ = s.httpServer.Close()
-		err = fmt.Errorf("draining %s: aborted requests still in progress after %v", s.options.Name, drain)
+		err = fmt.Errorf("draining %s: aborted requests still in progress after %v", s.options.Name, drainTimeout)
 	}
 	if err == nil && !errors.Is(serveErr, errListenerClosed) {
 		err = fmt.Errorf("serving %s: %w", s.options.Name, serveErr)
@@ -240,7 +240,7 @@ func (s *Server) Run(ctx context.Context, drain time.Duration) error {
 }
 
 // handle wraps the configured handler. During shutdown it adds "Connection: close", and skips a request whose
-// connection was closed as it arrived, because the caller could never learn its outcome.
+// connection was closed as it arrived, because the client could never learn its outcome.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor == 2 {
 		if c := requestConn(r); c != nil && !c.isHTTP2.Load() {
@@ -263,9 +263,9 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// closeIdle closes the idle connections that have no unread input. It must run before http.Server.Shutdown,
+// closeIdleConns closes the idle connections that have no unread input. It must run before http.Server.Shutdown,
 // which closes idle connections without checking for input.
-func (s *Server) closeIdle(ctx context.Context) {
+func (s *Server) closeIdleConns(ctx context.Context) {
 	const maxChecks = 50
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -284,8 +284,8 @@ func (s *Server) closeIdle(ctx context.Context) {
 // awaitFirstRequests waits until the first requests of newly accepted connections are being served. After
 // Shutdown, net/http would read such a request and close the connection without a response.
 func (s *Server) awaitFirstRequests(ctx context.Context) {
-	// A connection counts as active slightly before its request is safe from Shutdown, so one check is not
-	// enough.
+	// net/http reports a connection as active slightly before it checks whether Shutdown has begun, so
+	// several checks in a row must find no connection that is waiting.
 	const requiredChecks = 4
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -301,10 +301,10 @@ func (s *Server) awaitFirstRequests(ctx context.Context) {
 	}
 }
 
-// closeOnceIdle runs during shutdown. It closes the unused connections once no request has been in progress
-// for shutdownIdleDelay; a request that arrives at that moment is still served. Without closeOnceIdle,
-// net/http would keep each idle HTTP/2 connection open for a second after its GOAWAY.
-func (s *Server) closeOnceIdle(ctx context.Context) {
+// closeConnsWhenServerIdle runs during shutdown. It closes the unused connections once no request has been in
+// progress for shutdownIdleDelay; a request that arrives at that moment is still served. Otherwise net/http
+// would keep each idle HTTP/2 connection open for a second after its GOAWAY.
+func (s *Server) closeConnsWhenServerIdle(ctx context.Context) {
 	const requiredChecks = 5
 	tick := time.NewTicker(shutdownIdleDelay / requiredChecks)
 	defer tick.Stop()

@@ -13,10 +13,10 @@ func peekByte(uintptr) (int, error) { return 0, errUnsupported }
 
 func socketError(uintptr) (int, error) { return 0, errUnsupported }
 
-// DuplicateSocket fails on Windows.
+// DuplicateSocket would return a new descriptor for a connection's socket. It always fails on Windows.
 func DuplicateSocket(syscall.Conn) (int, error) { return -1, errUnsupported }
 
-// AttachSocket fails on Windows.
+// AttachSocket would turn such a descriptor back into a connection. It always fails on Windows.
 func AttachSocket(int) (*net.TCPConn, error) { return nil, errUnsupported }
 
 func closeSocket(int) {}

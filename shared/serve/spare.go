@@ -12,10 +12,10 @@ import (
 // spareDescriptorCount is how many file descriptors are kept in reserve.
 const spareDescriptorCount = 4
 
-// spareDescriptors holds open file descriptors that AttachSocket can close when the process has run out.
-// AttachSocket briefly needs a second descriptor to turn a socket back into a net.Conn. It cannot just wait
-// for one, because all others may belong to requests that are themselves waiting for AttachSocket. It is safe
-// for concurrent use.
+// spareDescriptors holds open file descriptors that can be closed to make room when the process has run out.
+// It is for AttachSocket, which turns a raw socket into a net.Conn and briefly needs a second descriptor to
+// do so. AttachSocket cannot just wait for one, because all others may belong to requests that are themselves
+// waiting for AttachSocket. The pool is safe for concurrent use.
 var spareDescriptors spareDescriptorPool
 
 type spareDescriptorPool struct {

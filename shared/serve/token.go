@@ -68,7 +68,7 @@ func IsLoopbackAddr(addr string) bool {
 }
 
 // RefuseInsecure returns an error if addr is reachable from other machines, unless insecure (the …_INSECURE
-// setting) allows that. Call it before serving an internal link without TLS.
+// setting) allows that. Call it before listening without TLS for connections from other SlimFaas programs.
 func RefuseInsecure(addr string, insecure bool) error {
 	if insecure || IsLoopbackAddr(addr) {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/serve/http1"
 )
 
-// A Watch closes an io.Closer when the caller of a request disconnects. It is like context.AfterFunc on the
+// A Watch closes an io.Closer when the client of a request disconnects. It is like context.AfterFunc on the
 // request's context, at a tenth of the cost. The zero value is ready for use.
 //
 // net/http detects a disconnect with a background read, which it starts and aborts for every request. That
@@ -37,7 +37,7 @@ const (
 	watchStopped
 )
 
-// Start watches the caller of r. It returns false and watches nothing if the request cannot be watched: it
+// Start watches the client of r. It returns false and watches nothing if the request cannot be watched: it
 // uses HTTP/2 or TLS, is an upgrade, has a body that is still to be read, or was not received by a Server. A
 // stopped Watch may be started again.
 func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
@@ -51,11 +51,11 @@ func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 	w.conn, w.closer = c, closer
 	w.state.Store(watchStarted)
 	w.backgroundReadSkipped.Store(c.onFastPath.Load())
-	if !c.watch.CompareAndSwap(nil, w) {
+	if !c.disconnectWatch.CompareAndSwap(nil, w) {
 		return false // the request's context is already watching; see requestContext
 	}
 	c.wakeMonitor.Send()
-	if c.readFailed.Load() || c.closed.Load() { // the caller has already disconnected
+	if c.readFailed.Load() || c.closed.Load() { // the client has already disconnected
 		c.notifyDisconnect()
 	}
 	return true
@@ -66,18 +66,18 @@ func (w *Watch) Start(r *http.Request, closer io.Closer) bool {
 func (w *Watch) startPolling(c *conn) bool {
 	w.conn, w.pollDone = c, make(chan struct{})
 	w.state.Store(watchPolling)
-	if !c.watch.CompareAndSwap(nil, w) {
+	if !c.disconnectWatch.CompareAndSwap(nil, w) {
 		return false
 	}
 	go w.pollForDisconnect()
 	return true
 }
 
-// Stop ends the watch. It returns false if the caller has disconnected, in which case the closer has been or
+// Stop ends the watch. It returns false if the client has disconnected, in which case the closer has been or
 // is being called.
 func (w *Watch) Stop() bool {
 	c := w.conn
-	stillWatching := c.watch.CompareAndSwap(w, nil)
+	stillWatching := c.disconnectWatch.CompareAndSwap(w, nil)
 	if w.state.Swap(watchStopped) == watchPolling {
 		_ = c.SetReadDeadline(time.Unix(1, 0)) // interrupts the poll; fails only if closed, which also ends it
 		<-w.pollDone
@@ -86,7 +86,7 @@ func (w *Watch) Stop() bool {
 	return stillWatching
 }
 
-// Disconnected reports whether the caller has disconnected.
+// Disconnected reports whether the client has disconnected.
 func (w *Watch) Disconnected() bool { return w.disconnected.Load() }
 
 // notifyDisconnect cancels the current request's context and triggers its Watch, if there are any.
@@ -94,12 +94,12 @@ func (c *conn) notifyDisconnect() {
 	if cancel := c.cancelRequest.Load(); cancel != nil {
 		(*cancel)()
 	}
-	w := c.watch.Load()
+	w := c.disconnectWatch.Load()
 	if w == nil {
 		return
 	}
 	w.disconnected.Store(true) // must be set before Stop can return false
-	if c.watch.CompareAndSwap(w, nil) && w.closer != nil {
+	if c.disconnectWatch.CompareAndSwap(w, nil) && w.closer != nil {
 		_ = w.closer.Close()
 	}
 }
@@ -114,7 +114,7 @@ func (c *conn) onReadError(err error) {
 }
 
 // IgnoreDisconnect saves the cost of watching the connection during r. The request's context is then not
-// canceled if the caller disconnects. Use it only in handlers that block for a few seconds at most.
+// canceled if the client disconnects. Use it only in handlers that block for a few seconds at most.
 func IgnoreDisconnect(r *http.Request) {
 	if c := requestConn(r); c != nil && r.ProtoMajor == 1 && r.TLS == nil {
 		c.ignoreDisconnect.Store(true)
@@ -123,16 +123,16 @@ func IgnoreDisconnect(r *http.Request) {
 
 // allowBackgroundRead reports whether net/http's one-byte background read should reach the socket.
 func (c *conn) allowBackgroundRead() bool {
-	if w := c.watch.Load(); w != nil {
+	if w := c.disconnectWatch.Load(); w != nil {
 		w.backgroundReadSkipped.Store(true)
 		return false
 	}
 	return !c.ignoreDisconnect.Load()
 }
 
-// advanceOnScan is called on each monitor scan, and reports whether the watch must start polling now. That is the
+// advanceAfterScan is called on each monitor scan, and reports whether the watch must start polling now. That is the
 // case on its second scan, provided that net/http makes no background read.
-func (w *Watch) advanceOnScan() (startPolling bool) {
+func (w *Watch) advanceAfterScan() (startPolling bool) {
 	if !w.backgroundReadSkipped.Load() || w.state.CompareAndSwap(watchStarted, watchScanned) ||
 		w.state.Load() != watchScanned {
 		return false
@@ -144,7 +144,7 @@ func (w *Watch) advanceOnScan() (startPolling bool) {
 	return true
 }
 
-// pollForDisconnect blocks until the connection has input (which it leaves unread), the caller disconnects,
+// pollForDisconnect blocks until the connection has input (which it leaves unread), the client disconnects,
 // or Stop is called.
 func (w *Watch) pollForDisconnect() {
 	defer close(w.pollDone)

@@ -15,6 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
+// chanCloser is an io.Closer that closes its channel, so that a test can wait for Close.
 type chanCloser chan struct{}
 
 func (c chanCloser) Close() error { close(c); return nil }
@@ -58,7 +59,7 @@ func startWatchServer(t *testing.T) (*watchServer, context.CancelFunc) {
 	return w, stop
 }
 
-func (w *watchServer) dial(t *testing.T, request string) net.Conn {
+func (w *watchServer) dialAndSend(t *testing.T, request string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", w.addr)
 	if err != nil {
@@ -73,7 +74,7 @@ func (w *watchServer) dial(t *testing.T, request string) net.Conn {
 
 const simpleGet = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 
-func receive[T any](t *testing.T, description string, ch <-chan T) (v T) {
+func mustReceive[T any](t *testing.T, description string, ch <-chan T) (v T) {
 	t.Helper()
 	select {
 	case v = <-ch:
@@ -93,13 +94,13 @@ func TestWatchDetectsDisconnect(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w, _ := startWatchServer(t)
-			c := w.dial(t, simpleGet)
-			if !receive(t, "watched", w.startResults) {
+			c := w.dialAndSend(t, simpleGet)
+			if !mustReceive(t, "watched", w.startResults) {
 				t.Fatal("not watched")
 			}
 			disconnect(c)
-			receive(t, "gone", w.disconnected)
-			if receive(t, "stopped", w.stopResults) {
+			mustReceive(t, "gone", w.disconnected)
+			if mustReceive(t, "stopped", w.stopResults) {
 				t.Error("Stop returned true after a disconnect")
 			}
 		})
@@ -109,31 +110,31 @@ func TestWatchDetectsDisconnect(t *testing.T) {
 func TestWatchFiresWhenShutdownAbortsRequest(t *testing.T) {
 	t.Parallel()
 	w, stop := startWatchServer(t)
-	w.dial(t, simpleGet)
-	receive(t, "watched", w.startResults)
+	w.dialAndSend(t, simpleGet)
+	mustReceive(t, "watched", w.startResults)
 	stop()
-	receive(t, "gone", w.disconnected)
+	mustReceive(t, "gone", w.disconnected)
 }
 
 func TestStoppedWatchDoesNotAffectNextRequest(t *testing.T) {
 	t.Parallel()
 	w, _ := startWatchServer(t)
-	c := w.dial(t, simpleGet)
+	c := w.dialAndSend(t, simpleGet)
 	for range 3 {
-		if !receive(t, "watched", w.startResults) {
+		if !mustReceive(t, "watched", w.startResults) {
 			t.Fatal("not watched")
 		}
 		w.release <- struct{}{}
-		if !receive(t, "stopped", w.stopResults) {
+		if !mustReceive(t, "stopped", w.stopResults) {
 			t.Error("something was closed")
 		}
-		if _, err := io.WriteString(c, simpleGet); err != nil { // the next one, on the same connection
+		if _, err := io.WriteString(c, simpleGet); err != nil { // the next request, on the same connection
 			t.Fatal(err)
 		}
 	}
-	receive(t, "watched", w.startResults)
+	mustReceive(t, "watched", w.startResults)
 	_ = c.Close()
-	receive(t, "gone", w.disconnected)
+	mustReceive(t, "gone", w.disconnected)
 }
 
 func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
@@ -142,8 +143,8 @@ func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
 		"Content-Length: 5", "Transfer-Encoding: chunked", "Connection: Upgrade\r\nUpgrade: x",
 	} {
 		w, _ := startWatchServer(t)
-		w.dial(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", header))
-		if receive(t, header, w.startResults) {
+		w.dialAndSend(t, fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\n%s\r\n\r\n", header))
+		if mustReceive(t, header, w.startResults) {
 			t.Errorf("%s: watched", header)
 			<-w.stopResults
 		}
@@ -165,16 +166,16 @@ func TestWatchStartRejectsUnsupportedRequests(t *testing.T) {
 func TestWatchPreservesPipelinedRequest(t *testing.T) {
 	t.Parallel()
 	w, _ := startWatchServer(t)
-	c := w.dial(t, simpleGet+simpleGet)
-	receive(t, "watched", w.startResults)
+	c := w.dialAndSend(t, simpleGet+simpleGet)
+	mustReceive(t, "watched", w.startResults)
 	<-time.After(5 * monitorInterval) // by now the watch has polled and seen the second request
 	w.release <- struct{}{}
-	if !receive(t, "stopped", w.stopResults) {
+	if !mustReceive(t, "stopped", w.stopResults) {
 		t.Error("something was closed")
 	}
-	receive(t, "the second is watched", w.startResults)
+	mustReceive(t, "the second is watched", w.startResults)
 	_ = c.Close()
-	receive(t, "gone", w.disconnected)
+	mustReceive(t, "gone", w.disconnected)
 }
 
 func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
@@ -191,17 +192,17 @@ func TestWatchDetectsDisconnectWhileNetHTTPReads(t *testing.T) {
 		}
 		close(handlerStarted)
 		<-closed
-		<-r.Context().Done() // net/http knows, too
+		<-r.Context().Done() // net/http must notice the disconnect too
 		if watch.backgroundReadSkipped.Load() || watch.Stop() {
 			t.Error("net/http does not read")
 		}
 		close(disconnectSeen)
 	})})
 	runServer(t, s, 0)
-	c := (&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
-	receive(t, "begun", handlerStarted)
+	c := (&watchServer{addr: s.Addr().String()}).dialAndSend(t, simpleGet)
+	mustReceive(t, "begun", handlerStarted)
 	_ = c.Close()
-	receive(t, "gone", disconnectSeen)
+	mustReceive(t, "gone", disconnectSeen)
 }
 
 func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
@@ -225,8 +226,8 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 	runServer(t, s, 0)
 	const ignoringPost = "POST /ignore HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
 	server := &watchServer{addr: s.Addr().String()}
-	c := server.dial(t, ignoringPost)
-	receive(t, "begun", handlerStarted)
+	c := server.dialAndSend(t, ignoringPost)
+	mustReceive(t, "begun", handlerStarted)
 	_ = c.Close()
 	select {
 	case <-cancelled:
@@ -235,13 +236,13 @@ func TestIgnoreDisconnectAppliesToOneRequest(t *testing.T) {
 		release <- struct{}{}
 		<-cancelled
 	}
-	c = server.dial(t, ignoringPost+simpleGet)
-	receive(t, "begun", handlerStarted)
+	c = server.dialAndSend(t, ignoringPost+simpleGet)
+	mustReceive(t, "begun", handlerStarted)
 	release <- struct{}{}
 	<-cancelled
-	receive(t, "the next one", handlerStarted)
+	mustReceive(t, "the next one", handlerStarted)
 	_ = c.Close()
-	if !receive(t, "its caller gone", cancelled) {
+	if !mustReceive(t, "its caller gone", cancelled) {
 		t.Error("not cancelled")
 	}
 }
@@ -271,8 +272,8 @@ func TestNetHTTPReadsOneByteDuringARequest(t *testing.T) {
 	})})
 	runServer(t, s, 0)
 	for range 20 { // net/http may start its read before the handler starts the Watch
-		(&watchServer{addr: s.Addr().String()}).dial(t, simpleGet)
-		if receive(t, "the background read was checked", backgroundReadSkipped) {
+		(&watchServer{addr: s.Addr().String()}).dialAndSend(t, simpleGet)
+		if mustReceive(t, "the background read was checked", backgroundReadSkipped) {
 			return
 		}
 	}

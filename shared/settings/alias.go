@@ -11,9 +11,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// lookupAlias returns the value of a SlimFaas for .NET setting in this package's notation, and the spelling
-// under which it was set. In .NET, lists are written as A__0, A__1 and so on, and durations as hh:mm:ss or as
-// a number whose unit is in the name.
+// lookupAlias returns the value of alias, which is a setting's name in SlimFaas for .NET (this product's
+// predecessor), and the spelling under which it was set. The value is converted from .NET's notation, in
+// which lists are written as A__0, A__1 and so on, and durations as hh:mm:ss or as a number whose unit is in
+// the name.
 func (e environment) lookupAlias(alias string, t reflect.Type) (value, name string) {
 	key := canonicalName(alias)
 	if names := e.namesByCanonical[key]; len(names) > 0 {
@@ -67,9 +68,11 @@ func convertDuration(name, value string) string {
 // program may read them. The launcher that sets the variable warns about those that no program reads.
 const SharedEnvironmentVariable = "SLIMFAAS_TOGETHER"
 
-// unusedWarnings returns a warning for each variable that seems meant for this program but is not read:
+// warningsForUnusedVariables returns a warning for each variable that seems meant for this program but is not read:
 // unknown names with its prefix, and SlimFaas for .NET settings that have no effect here.
-func (e environment) unusedWarnings(prefix string, groups []settingGroup, usedAliases map[string]bool) []string {
+func (e environment) warningsForUnusedVariables(
+	prefix string, groups []settingGroup, usedAliases map[string]bool,
+) []string {
 	var knownNames []string
 	for _, g := range groups {
 		for _, f := range g.fields {
@@ -108,8 +111,8 @@ func withoutIndex(key string) string {
 	return key[:i]
 }
 
-// isServiceLink reports whether name looks like a variable that Kubernetes sets for a Service named like the
-// program.
+// isServiceLink reports whether name looks like one of the variables, such as EDGE_SERVICE_HOST, that
+// Kubernetes sets for each Service. They have the program's prefix if a Service is named like the program.
 func isServiceLink(name string) bool {
 	return strings.Contains(name, "_SERVICE_HOST") || strings.Contains(name, "_SERVICE_PORT") ||
 		strings.HasSuffix(name, "_PORT") || strings.Contains(name, "_TCP") || strings.Contains(name, "_UDP")

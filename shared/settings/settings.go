@@ -66,7 +66,7 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 			if recorder, ok := g.value.Addr().Interface().(Recorder); ok && len(values) > 0 {
 				recorder.RecordGiven(f.tagName)
 			}
-			if err := f.parse(values, sourceName); err != nil {
+			if err := f.parseAndSet(values, sourceName); err != nil {
 				allParsed = false
 				errs = append(errs, err)
 			}
@@ -75,7 +75,7 @@ func Load(prefix string, cfg any, environ []string) (warnings []string, err erro
 			errs = append(errs, validate(g.value))
 		}
 	}
-	warnings = append(warnings, vars.unusedWarnings(prefix, groups, usedAliases)...)
+	warnings = append(warnings, vars.warningsForUnusedVariables(prefix, groups, usedAliases)...)
 	slices.Sort(warnings)
 	return slices.Compact(warnings), errors.Join(errs...)
 }
@@ -180,9 +180,9 @@ func fieldsInOrder(groups []settingGroup) []field {
 	return fields
 }
 
-// parse sets the field from values. sourceName is the variable to name in errors. The field is passed to
+// parseAndSet sets the field from values. sourceName is the variable to name in errors. The field is passed to
 // caarlos0/env in a struct of its own, so that an error can be attributed to its variable.
-func (f field) parse(values map[string]string, sourceName string) error {
+func (f field) parseAndSet(values map[string]string, sourceName string) error {
 	singleFieldStruct := reflect.New(reflect.StructOf([]reflect.StructField{
 		{Name: f.structField.Name, Type: f.structField.Type, Tag: f.structField.Tag},
 	}))

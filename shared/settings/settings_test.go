@@ -43,7 +43,7 @@ type config struct {
 	State any    `env:"-"`
 }
 
-func load(t *testing.T, environ ...string) (config, []string) {
+func mustLoad(t *testing.T, environ ...string) (config, []string) {
 	t.Helper()
 	var cfg config
 	warnings, err := settings.Load("EDGE_", &cfg, append([]string{"EDGE_NAME=edge-0"}, environ...))
@@ -55,7 +55,7 @@ func load(t *testing.T, environ ...string) (config, []string) {
 
 func TestDefaultsApplyAndEmptyCountsAsMissing(t *testing.T) {
 	t.Parallel()
-	cfg, warnings := load(t, "EDGE_HTTP_LIMIT=")
+	cfg, warnings := mustLoad(t, "EDGE_HTTP_LIMIT=")
 	if cfg.HTTP.Public != ":5000" || cfg.HTTP.Idle != time.Minute || cfg.HTTP.Limit != 7 || cfg.Name != "edge-0" {
 		t.Errorf("cfg = %+v", cfg)
 	}
@@ -66,7 +66,7 @@ func TestDefaultsApplyAndEmptyCountsAsMissing(t *testing.T) {
 
 func TestSharedNamesHaveNoPrefixAndListsAreNormalized(t *testing.T) {
 	t.Parallel()
-	cfg, warnings := load(t, "LOG_LEVEL=debug", "EDGE_TRUSTED_PROXIES= 10.0.0.0/8 , ::1,", "EDGE_HTTP_IDLE=90s")
+	cfg, warnings := mustLoad(t, "LOG_LEVEL=debug", "EDGE_TRUSTED_PROXIES= 10.0.0.0/8 , ::1,", "EDGE_HTTP_IDLE=90s")
 	if cfg.Log.Level.Level() != slog.LevelDebug || cfg.HTTP.Idle != 90*time.Second {
 		t.Errorf("cfg = %+v", cfg)
 	}
@@ -78,7 +78,7 @@ func TestSharedNamesHaveNoPrefixAndListsAreNormalized(t *testing.T) {
 
 func TestLenientValueSyntax(t *testing.T) {
 	t.Parallel()
-	cfg, _ := load(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc",
+	cfg, _ := mustLoad(t, `EDGE_HTTP_PUBLIC_ADDRESS=":8080"`, "EDGE_HTTP_IDLE=300", "EDGE_BUS=\ufeffa; b\r\nc",
 		"EDGE_TRUSTED_PROXIES=10.0.0.1;10.1.0.0/16", "EDGE_WAIT=10 min")
 	if cfg.HTTP.Public != ":8080" || cfg.HTTP.Idle != 5*time.Minute || cfg.Trust.Wait != 10*time.Minute {
 		t.Errorf("cfg = %+v", cfg)
@@ -133,7 +133,7 @@ func TestDotnetAliases(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			cfg, warnings := load(t, tt.environ...)
+			cfg, warnings := mustLoad(t, tt.environ...)
 			if !tt.check(cfg) || len(warnings) != 0 {
 				t.Errorf("cfg = %+v, warnings %q", cfg, warnings)
 			}
@@ -144,7 +144,7 @@ func TestDotnetAliases(t *testing.T) {
 func TestOutOfRangeNumberIsClampedOnlyForAlias(t *testing.T) {
 	t.Parallel()
 	for value, want := range map[string]int{"131072": 64, "1": 10, "1Mi": 64, "50": 50} {
-		cfg, warnings := load(t, "Kestrel__Limits__MaxRequestHeadersTotalSize="+value)
+		cfg, warnings := mustLoad(t, "Kestrel__Limits__MaxRequestHeadersTotalSize="+value)
 		if cfg.HTTP.Header != want || (len(warnings) == 0) != (value == "50") {
 			t.Errorf("alias value %s gives %d, warnings %q", value, cfg.HTTP.Header, warnings)
 		}
@@ -185,7 +185,7 @@ func TestWarnings(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			_, warnings := load(t, tt.environ...)
+			_, warnings := mustLoad(t, tt.environ...)
 			if tt.want == "" && len(warnings) == 0 {
 				return
 			}
@@ -229,7 +229,7 @@ func TestValidateRunsOnlyIfItsFieldsParse(t *testing.T) {
 
 func TestLogAttrsHideSecrets(t *testing.T) {
 	t.Parallel()
-	cfg, _ := load(t, "EDGE_TOKEN=hunter2", "EDGE_BUS=nats://u:pw@h:1,nats://h:2")
+	cfg, _ := mustLoad(t, "EDGE_TOKEN=hunter2", "EDGE_BUS=nats://u:pw@h:1,nats://h:2")
 	logged := fmt.Sprint(settings.LogAttrs(cfg)...)
 	if strings.Contains(logged, "hunter2") || strings.Contains(logged, "pw") {
 		t.Errorf("a secret is shown: %s", logged)

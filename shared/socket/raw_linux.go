@@ -9,8 +9,9 @@ import (
 	"syscall"
 )
 
-// maxRawWriteBytes is the size of the largest raw write, in bytes. Larger writes keep the kernel busy for long
-// enough that the scheduler should know about them.
+// maxRawWriteBytes is the size of the largest write that is made as a raw system call, that is, without
+// notifying the Go scheduler. Larger writes keep the kernel busy for long enough that the scheduler should
+// know about them.
 const maxRawWriteBytes = 4 << 10
 
 // WithRawSyscalls returns a connection that behaves like c, but uses raw system calls for reads and short

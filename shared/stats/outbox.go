@@ -83,7 +83,8 @@ func (o *Outbox) CheckAndClearLoss() bool { return o.entriesLost.Swap(false) }
 // not sent.
 func (o *Outbox) Run(ctx context.Context, collect func(now time.Time, isFinal bool)) {
 	flushRequests := make(chan string, maxPendingFlushes)
-	// A message on SubjectStatsFlush asks for an immediate report. An empty wire.StatsAsk acknowledges it.
+	// A message on SubjectStatsFlush asks for an immediate report. The reply, an empty wire.StatsAsk message,
+	// tells the requester that the report has been sent.
 	if stop, err := o.bus.Subscribe(wire.SubjectStatsFlush, func(_ []byte, replySubject string) {
 		select {
 		case flushRequests <- replySubject:
@@ -131,7 +132,7 @@ func (o *Outbox) flush(ctx context.Context) {
 			return
 		}
 		o.unackedReport.Entries = nil
-		if receipt.GetBeginAnew() { // the queue has lost this sender's earlier reports
+		if receipt.GetBeginAnew() { // the queue lost our earlier reports, and asks for the full state again
 			o.entriesLost.Store(true)
 		}
 	}

@@ -43,7 +43,8 @@ type Totals struct {
 // Savings is the response of GET /savings.
 type Savings struct {
 	Period
-	// Text summarizes Total in a sentence, and Basis explains how the numbers were obtained.
+	// Text summarizes Total in a sentence for users, and Basis is a paragraph that tells them how the numbers
+	// were obtained.
 	Text       string    `json:"Text"`
 	Basis      string    `json:"Basis"`
 	Total      Saving    `json:"Total"`
@@ -52,7 +53,8 @@ type Savings struct {
 	Functions  []Saving  `json:"Functions"`
 }
 
-// Saving describes what scaling to zero has saved for one function or a group of functions.
+// Saving describes what scaling to zero has saved for one function or a group of functions. Savings lists
+// many of them.
 type Saving struct {
 	Name      string  `json:"Name"`
 	Namespace string  `json:"Namespace"`

@@ -1,4 +1,4 @@
-// Package surface describes a program's public interface as lines of text, so that tests can detect
+// Package surface describes a program's public API surface as lines of text, so that tests can detect
 // incompatible changes. Each line names one element, such as a JSON field, followed by " | " and its
 // guaranteed properties. The hidden `surface` command of each program prints its lines, and
 // integration/surface holds the combined list.

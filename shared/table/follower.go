@@ -32,15 +32,15 @@ const (
 	// pullTimeout bounds one pull, including all its pages.
 	pullTimeout = 15 * time.Second
 	// After a pull that failed or left a mismatch, the delay doubles from minBackoff to maxBackoff. Nothing
-	// can be served before the first sync, so until then the first fastInitialPullCount delays are capped at
+	// can be served before the first sync, so until then the first maxFastRetries delays are capped at
 	// maxUnsyncedBackoff.
-	minBackoff           = 50 * time.Millisecond
-	maxUnsyncedBackoff   = 200 * time.Millisecond
-	fastInitialPullCount = 50
-	maxBackoff           = time.Second
+	minBackoff         = 50 * time.Millisecond
+	maxUnsyncedBackoff = 200 * time.Millisecond
+	maxFastRetries     = 50
+	maxBackoff         = time.Second
 )
 
-// Bus is the part of *nc.Bus that a Follower uses.
+// Bus is the part of the NATS client (*nc.Bus) that a Follower uses.
 type Bus interface {
 	// Subscribe calls handle for each message, in order. handle may keep msg.
 	Subscribe(subject string, handle func(msg []byte, reply string)) (stop func(), err error)
@@ -59,14 +59,18 @@ type Follower struct {
 	Table *Table
 	Bus   Bus
 	Name  string // identifies this process when a new leader requests its digest
-	// Pull yields the pages of records newer than since, or of all records if since is nil. An error ends the
-	// sequence, and a source that is not synced must yield one. Pull is called repeatedly from one goroutine,
-	// and should use another source after a failure.
+	// Pull reads from a source, which is a scaler or a queue node. It yields the pages of records newer than
+	// since, or of all records if since is nil. An error ends the sequence. If the source has not synced its
+	// own table yet, Pull must yield an error.
+	//
+	// Pull is called repeatedly from one goroutine, and should use another source after a failure.
 	Pull func(ctx context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error]
 	Log  *slog.Logger
 
-	lastDigest       atomic.Pointer[receivedDigest]
-	forcePull        atomic.Bool   // pull even if the digest matches: after a reconnect, or for an oversized record
+	lastDigest atomic.Pointer[receivedDigest]
+	// forcePull makes Run pull even if the digest matches. It is set after a reconnect, and when a record was
+	// too large for the bus, so that only its version was announced.
+	forcePull        atomic.Bool
 	wakeup           notify.Signal // wakes Run
 	confirmedVersion *wire.Version // no record up to this version is missing; used only by Run
 	failureCount     int           // consecutive pulls that failed or left a mismatch
@@ -78,8 +82,8 @@ type receivedDigest struct {
 	receivedAt time.Time
 }
 
-// Leader returns the last digest that a leader published under the table's epoch (leadership term) or a
-// higher one. It returns nil if none arrived in the last 3 s.
+// Leader returns the leader's digest, not its identity: the last digest that a leader published under the
+// table's epoch (leadership term) or a higher one. It returns nil if none arrived in the last 3 s.
 func (f *Follower) Leader() *wire.TableDigest {
 	received := f.lastDigest.Load()
 	if received == nil || time.Since(received.receivedAt) > digestTTL {
@@ -134,13 +138,15 @@ func (f *Follower) requestPull() {
 // syncOnce pulls if necessary, and returns the delay until it should run again.
 func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 	leaderDigest, pullIsForced := f.Leader(), f.forcePull.Swap(false)
-	if leaderDigest != nil && f.confirmDigest(leaderDigest) && (!pullIsForced || !f.Table.Synced()) {
-		f.markSynced(leaderDigest) // when the whole system starts, records arrive on the bus before any source is ready
+	if leaderDigest != nil && f.confirmIfMatches(leaderDigest) && (!pullIsForced || !f.Table.Synced()) {
+		// The table already matches the leader's, so even the initial forced pull is skipped: at cluster
+		// startup, records arrive on the bus before any source can serve a pull.
+		f.markSynced(leaderDigest)
 		f.failureCount = 0
 		return pollInterval
 	}
 	sinceVersion := f.confirmedVersion
-	if f.failureCount > 0 || !f.Table.Synced() { // an incremental pull is not enough
+	if f.failureCount > 0 || !f.Table.Synced() { // after a failure, and before the first sync, pull all records
 		sinceVersion = nil
 	}
 	digest, err := f.pullAndApply(ctx, sinceVersion, leaderDigest)
@@ -149,19 +155,19 @@ func (f *Follower) syncOnce(ctx context.Context) time.Duration {
 		return 0
 	case err != nil:
 		f.forcePull.Store(true)
-		return f.recordFailure("pulling the function table", "err", err)
+		return f.backoffAfterFailure("pulling the function table", "err", err)
 	}
 	f.markSynced(digest)
 	if latestDigest := f.Leader(); latestDigest != nil {
 		leaderDigest = latestDigest
 	}
 	switch {
-	case leaderDigest != nil && !f.confirmDigest(leaderDigest):
-		return f.recordFailure("the function table still differs from the leader's",
+	case leaderDigest != nil && !f.confirmIfMatches(leaderDigest):
+		return f.backoffAfterFailure("the function table still differs from the leader's",
 			"count", leaderDigest.GetCount(), "epoch", leaderDigest.GetVersion().GetEpoch())
-	case leaderDigest == nil && !f.confirmDigest(digest) &&
+	case leaderDigest == nil && !f.confirmIfMatches(digest) &&
 		compareVersions(digest.GetVersion(), f.Table.Digest().GetVersion()) >= 0:
-		return f.recordFailure("the function table still differs from its source",
+		return f.backoffAfterFailure("the function table still differs from its source",
 			"count", digest.GetCount(), "epoch", digest.GetVersion().GetEpoch())
 	}
 	f.failureCount = 0
@@ -180,8 +186,8 @@ func (f *Follower) markSynced(digest *wire.TableDigest) {
 	}
 }
 
-// confirmDigest reports whether the table matches d. If so, later incremental pulls start from d's version.
-func (f *Follower) confirmDigest(d *wire.TableDigest) bool {
+// confirmIfMatches reports whether the table matches d. If so, later incremental pulls start from d's version.
+func (f *Follower) confirmIfMatches(d *wire.TableDigest) bool {
 	if !f.Table.Matches(d) {
 		return false
 	}
@@ -191,14 +197,14 @@ func (f *Follower) confirmDigest(d *wire.TableDigest) bool {
 	return true
 }
 
-// recordFailure counts a failure and returns the delay before the next pull. It logs once per series of
-// failures.
-func (f *Follower) recordFailure(message string, attributes ...any) time.Duration {
-	if f.failureCount == 3 { // a few failures are normal at startup, and when a digest overtakes its record
+// backoffAfterFailure counts a failed pull and returns the delay before the next one. It logs message once
+// per series of failures.
+func (f *Follower) backoffAfterFailure(message string, attributes ...any) time.Duration {
+	if f.failureCount == 3 { // a few failures are normal at startup, or if a digest precedes its record
 		f.Log.Warn(message, attributes...) //nolint:sloglint // the message is one of three constants in syncOnce
 	}
 	maxDelay := maxBackoff
-	if !f.Table.Synced() && f.failureCount < fastInitialPullCount {
+	if !f.Table.Synced() && f.failureCount < maxFastRetries {
 		maxDelay = maxUnsyncedBackoff
 	}
 	delay := min(minBackoff<<min(f.failureCount, 10), maxDelay)
@@ -206,9 +212,10 @@ func (f *Follower) recordFailure(message string, attributes ...any) time.Duratio
 	return delay
 }
 
-// pullAndApply pulls and applies each page as it arrives. It removes functions that the source does not list
-// only if the source is known to be complete, because a queue node may have missed a record that this table
-// has.
+// pullAndApply pulls and applies each page as it arrives. After a full pull, it also removes the functions
+// that the source did not list, but only if the source is authoritative: it is the leader, it has caught up
+// with the leader's digest, or no leader is known. A queue node that lags behind may have missed a record
+// that this table has.
 func (f *Follower) pullAndApply(
 	ctx context.Context, since *wire.Version, leaderDigest *wire.TableDigest,
 ) (*wire.TableDigest, error) {
@@ -235,18 +242,18 @@ func (f *Follower) pullAndApply(
 		return nil, errors.New("the source sent nothing")
 	}
 	if isFullPull {
-		sourceIsComplete := digest.GetLeader() != "" || leaderDigest == nil ||
+		sourceIsAuthoritative := digest.GetLeader() != "" || leaderDigest == nil ||
 			digest.GetVersion().GetEpoch() == leaderDigest.GetVersion().GetEpoch() &&
 				digest.GetCount() == leaderDigest.GetCount() &&
 				compareVersions(digest.GetVersion(), leaderDigest.GetVersion()) >= 0
-		f.Table.dropUnlisted(listedNames, digest.GetVersion(), sourceIsComplete)
+		f.Table.dropUnlisted(listedNames, digest.GetVersion(), sourceIsAuthoritative)
 	}
 	return digest, nil
 }
 
-// onRecord applies a published record, or requests a pull if only its version was announced. It ignores
-// records of an older epoch: they come from a replaced leader, and the new leader republishes whatever is
-// still valid.
+// onRecord applies a record that the leader published. If the record was too large for the bus and only its
+// version was announced, it requests a pull. It ignores records of an older epoch: they come from a replaced
+// leader, and the new leader republishes whatever is still valid.
 func (f *Follower) onRecord(msg []byte, _ string) {
 	var announcement wire.RecordAnnouncement
 	if err := proto.Unmarshal(msg, &announcement); err != nil {

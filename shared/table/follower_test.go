@@ -81,8 +81,9 @@ func (b *fakeBus) reconnect() {
 	}
 }
 
-// fixture is a Follower with a fake bus, the leader's table, and a replaceable source for pulls.
-type fixture struct {
+// followerFixture is a Follower with a fake bus, the leading scaler's table, and a replaceable table from
+// which the Follower pulls.
+type followerFixture struct {
 	*testing.T
 	bus           *fakeBus
 	leaderTable   *Table // the leading scaler's table
@@ -96,14 +97,14 @@ type fixture struct {
 	pulls  []*wire.Version // the since argument of each pull
 }
 
-func (f *fixture) setSource(source *Table) {
+func (f *followerFixture) setSource(source *Table) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.source = source
 }
 
 // takePulls returns and clears the recorded pulls.
-func (f *fixture) takePulls() []*wire.Version {
+func (f *followerFixture) takePulls() []*wire.Version {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	defer func() { f.pulls = nil }()
@@ -111,10 +112,10 @@ func (f *fixture) takePulls() []*wire.Version {
 }
 
 // withFollower runs f in a synctest bubble, with a follower that has finished its first pull.
-func withFollower(t *testing.T, f func(b *fixture)) {
+func withFollower(t *testing.T, f func(b *followerFixture)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b := &followerFixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
 		b.leaderTable.MarkSynced()
 		b.source = b.leaderTable
 		b.follower = &Follower{
@@ -135,7 +136,7 @@ func withFollower(t *testing.T, f func(b *fixture)) {
 	})
 }
 
-func (f *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
+func (f *followerFixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.PullResponse, error] {
 	return func(yield func(*wire.PullResponse, error) bool) {
 		f.mu.Lock()
 		f.pulls = append(f.pulls, since)
@@ -159,9 +160,9 @@ func (f *fixture) pull(_ context.Context, since *wire.Version) iter.Seq2[*wire.P
 }
 
 // changeRecord changes the leader's table, and publishes the record unless lost is set.
-func (f *fixture) changeRecord(name string, deleted, lost bool) {
+func (f *followerFixture) changeRecord(name string, deleted, lost bool) {
 	f.seq++
-	r := record(name, f.epoch, f.seq)
+	r := newRecord(name, f.epoch, f.seq)
 	r.Deleted = deleted
 	f.leaderTable.Apply(r)
 	if !lost {
@@ -169,8 +170,8 @@ func (f *fixture) changeRecord(name string, deleted, lost bool) {
 	}
 }
 
-// runWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
-func (f *fixture) runWithDigests(seconds int) {
+// advanceWithDigests advances the clock by the given number of seconds, and publishes a digest in each.
+func (f *followerFixture) advanceWithDigests(seconds int) {
 	for range seconds {
 		d := f.leaderTable.Digest()
 		d.Leader = "scaler-0"
@@ -180,14 +181,14 @@ func (f *fixture) runWithDigests(seconds int) {
 	}
 }
 
-func (f *fixture) expectInSync(description string) {
+func (f *followerFixture) expectInSync(description string) {
 	f.Helper()
 	if !proto.Equal(f.leaderTable.Digest(), f.followerTable.Digest()) {
 		f.Errorf("%s: %v, the leader has %v", description, f.followerTable.Digest(), f.leaderTable.Digest())
 	}
 }
 
-func (f *fixture) expectPulls(n int, description string) {
+func (f *followerFixture) expectPulls(n int, description string) {
 	f.Helper()
 	if pulls := f.takePulls(); len(pulls) != n {
 		f.Errorf("%s: %d pulls (%v), want %d", description, len(pulls), pulls, n)
@@ -195,7 +196,7 @@ func (f *fixture) expectPulls(n int, description string) {
 }
 
 func TestPublishedRecordsNeedNoPull(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.expectPulls(1, "at the start")
 		if !b.followerTable.Synced() {
 			t.Error("not synced after the first pull")
@@ -204,7 +205,7 @@ func TestPublishedRecordsNeedNoPull(t *testing.T) {
 			for _, name := range []string{"a", "b", "c"} {
 				b.changeRecord(name, false, false)
 			}
-			b.runWithDigests(1)
+			b.advanceWithDigests(1)
 		}
 		b.expectInSync("after 30 s")
 		b.expectPulls(0, "while nothing is lost")
@@ -212,42 +213,42 @@ func TestPublishedRecordsNeedNoPull(t *testing.T) {
 }
 
 func TestALostRecordIsPulledAfterTheNextDigest(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
-		b.runWithDigests(3)
+		b.advanceWithDigests(3)
 		b.takePulls()
 		b.changeRecord("b", false, true)
-		b.changeRecord("c", false, false) // its higher version must not hide that b is missing
-		b.runWithDigests(1)
+		b.changeRecord("c", false, false) // its higher version must not hide that the record "b" is missing
+		b.advanceWithDigests(1)
 		b.expectInSync("one digest later")
 		if pulls := b.takePulls(); len(pulls) != 1 || pulls[0].GetSeq() != 1 {
 			t.Errorf("pulls since %v, want one since what was confirmed last", pulls)
 		}
 		b.changeRecord("a", true, true)
-		b.runWithDigests(1)
+		b.advanceWithDigests(1)
 		b.expectInSync("after a lost deletion")
 		b.expectPulls(1, "a lost deletion")
 	})
 }
 
 func TestRecordArrivingJustAfterDigestNeedsNoPull(t *testing.T) {
-	withFollower(t, func(b *fixture) {
-		b.runWithDigests(1)
+	withFollower(t, func(b *followerFixture) {
+		b.advanceWithDigests(1)
 		b.takePulls()
 		b.changeRecord("a", false, true)
 		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
 		time.Sleep(pullDelay / 2)
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("a", 1, 1)})
-		b.runWithDigests(1)
+		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("a", 1, 1)})
+		b.advanceWithDigests(1)
 		b.expectInSync("after both")
 		b.expectPulls(0, "in the wrong order")
 	})
 }
 
 func TestALargeRecordIsPulledAtOnce(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, true)
 		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Name: "a", Version: &wire.Version{Epoch: 1, Seq: 1}})
 		synctest.Wait()
@@ -260,7 +261,7 @@ func TestALargeRecordIsPulledAtOnce(t *testing.T) {
 }
 
 func TestReconnectTriggersPull(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, true)
 		b.bus.reconnect()
 		synctest.Wait()
@@ -269,40 +270,40 @@ func TestReconnectTriggersPull(t *testing.T) {
 }
 
 func TestWithoutTheBusTheTableIsPolled(t *testing.T) {
-	withFollower(t, func(b *fixture) {
-		b.runWithDigests(1)
+	withFollower(t, func(b *followerFixture) {
+		b.advanceWithDigests(1)
 		b.bus.disconnected = true
 		for range 10 {
 			b.changeRecord("a", false, false)
 			b.changeRecord("b", b.seq%3 == 0, false)
-			b.runWithDigests(7)
+			b.advanceWithDigests(7)
 			b.expectInSync("some seconds later")
 		}
 		if n := len(b.takePulls()); n > 200 {
 			t.Errorf("%d pulls in 70 s", n)
 		}
 		b.changeRecord("a", false, false)
-		b.runWithDigests(1)
+		b.advanceWithDigests(1)
 		b.expectInSync("one second later, after a long bus outage")
 	})
 }
 
 func TestANewLeadersTableReplacesTheOld(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		for _, name := range []string{"a", "b", "vanished"} {
 			b.changeRecord(name, false, false)
 		}
-		b.runWithDigests(2)
+		b.advanceWithDigests(2)
 		b.leaderTable = New() // the new leader does not know "vanished"
 		b.leaderTable.MarkSynced()
 		b.setSource(b.leaderTable)
 		b.epoch, b.seq = 2, 0
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
-		// From the old leader.
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("vanished", 1, 99)})
+		// Late messages from the old leader.
+		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("vanished", 1, 99)})
 		b.bus.send(wire.SubjectDigest, &wire.TableDigest{Version: &wire.Version{Epoch: 1, Seq: 99}, Count: 3})
-		b.runWithDigests(2)
+		b.advanceWithDigests(2)
 		b.expectInSync("under the new leader")
 		if d := b.follower.Leader(); d.GetVersion().GetEpoch() != 2 {
 			t.Errorf("the leader's digest is %v", d)
@@ -311,45 +312,46 @@ func TestANewLeadersTableReplacesTheOld(t *testing.T) {
 }
 
 func TestASourceThatMissesARecordDoesNotRemoveIt(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, false)
-		b.runWithDigests(2)
-		incomplete := New() // a queue node that has missed b
+		b.advanceWithDigests(2)
+		incomplete := New() // the table of a queue node that has missed the record "b"
 		incomplete.MarkSynced()
-		incomplete.Apply(record("a", 1, 1))
-		incomplete.Apply(record("d", 1, 4))
+		incomplete.Apply(newRecord("a", 1, 1))
+		incomplete.Apply(newRecord("d", 1, 4))
 		b.setSource(incomplete)
 		b.seq = 2
 		b.changeRecord("c", false, true)
 		b.changeRecord("d", false, false)
-		b.runWithDigests(3)
+		b.advanceWithDigests(3)
 		if _, ok := b.followerTable.Get("b"); !ok {
 			t.Error("b is gone because a source has missed it")
 		}
 		b.setSource(b.leaderTable)
-		b.runWithDigests(3)
+		b.advanceWithDigests(3)
 		b.expectInSync("with a better source")
 	})
 }
 
 func TestFollowerDropsDeletionsThatSourcePurged(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, false)
 		b.changeRecord("b", true, false)
-		b.runWithDigests(2)
+		b.advanceWithDigests(2)
 		b.leaderTable.PurgeDeletions(0)
-		b.runWithDigests(3)
+		b.advanceWithDigests(3)
 		b.expectInSync("after the source forgot")
 	})
 }
 
-// When the whole system starts, no source can be pulled yet, but the leader publishes its records on the bus.
+// When the whole system starts, no program can serve a pull yet, but the leader publishes its records on the
+// bus.
 func TestTableSyncsFromBusAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b := &followerFixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
 		b.leaderTable.MarkSynced()
 		b.follower = &Follower{
 			Table: b.followerTable, Bus: b.bus, Name: "edge-0", Pull: b.pull, Log: slog.New(slog.DiscardHandler),
@@ -360,11 +362,11 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		synctest.Wait()
 		b.changeRecord("a", false, false)
 		b.changeRecord("b", false, true)
-		b.runWithDigests(1)
+		b.advanceWithDigests(1)
 		if b.followerTable.Synced() {
 			t.Error("synced although a record that the digest counts is missing")
 		}
-		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: record("b", 1, 2)})
+		b.bus.send(wire.SubjectRecord, &wire.RecordAnnouncement{Record: newRecord("b", 1, 2)})
 		d := b.leaderTable.Digest()
 		d.Leader = "scaler-0"
 		b.bus.send(wire.SubjectDigest, d)
@@ -379,7 +381,7 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 		b.expectInSync("by the bus alone")
 		b.takePulls()
 		b.setSource(b.leaderTable)
-		b.runWithDigests(10)
+		b.advanceWithDigests(10)
 		b.expectPulls(0, "later, when a source could be asked")
 		stop()
 		<-runErr
@@ -389,7 +391,7 @@ func TestTableSyncsFromBusAlone(t *testing.T) {
 func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b := &fixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
+		b := &followerFixture{T: t, bus: newFakeBus(), leaderTable: New(), followerTable: New(), epoch: 1}
 		b.leaderTable.MarkSynced()
 		b.bus.disconnected = true
 		b.follower = &Follower{
@@ -401,7 +403,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 		for _, span := range []struct {
 			length             time.Duration
 			minPulls, maxPulls int
-		}{{10 * time.Second, fastInitialPullCount - 2, fastInitialPullCount + 2}, {20 * time.Second, 18, 22}} {
+		}{{10 * time.Second, maxFastRetries - 2, maxFastRetries + 2}, {20 * time.Second, 18, 22}} {
 			time.Sleep(span.length)
 			synctest.Wait()
 			if n := len(b.takePulls()); n < span.minPulls || n > span.maxPulls || b.followerTable.Synced() {
@@ -422,7 +424,7 @@ func TestFailingSourceIsRetriedWithBackoff(t *testing.T) {
 }
 
 func TestFollowerRepliesToDigestRequest(t *testing.T) {
-	withFollower(t, func(b *fixture) {
+	withFollower(t, func(b *followerFixture) {
 		b.changeRecord("a", false, false)
 		b.bus.send(wire.SubjectDigestRequest, &wire.TableAsk{Scaler: "scaler-1"})
 		if len(b.bus.replies) != 1 {

@@ -22,15 +22,16 @@ const maxPageBytes = 256 << 10
 func (t *Table) Digest() *wire.TableDigest {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.state.digest()
+	return t.current.digest()
 }
 
-// Matches reports whether d describes the table's current state or a recent one.
+// Matches reports whether d describes the table's current state or a recent one. Recent states count because
+// the table may have changed while the digest was in transit.
 func (t *Table) Matches(d *wire.TableDigest) bool {
-	digestState := stateOf(d)
+	digestState := fingerprintOf(d)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return digestState == t.state || t.recentStates.contains(digestState)
+	return digestState == t.current || t.recentFingerprints.contains(digestState)
 }
 
 // RecordsSince returns the records newer than version, or all if version is nil, oldest first. It includes
@@ -38,10 +39,10 @@ func (t *Table) Matches(d *wire.TableDigest) bool {
 func (t *Table) RecordsSince(version *wire.Version) []*wire.FunctionRecord {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.sinceLocked(version)
+	return t.recordsSinceLocked(version)
 }
 
-func (t *Table) sinceLocked(version *wire.Version) []*wire.FunctionRecord {
+func (t *Table) recordsSinceLocked(version *wire.Version) []*wire.FunctionRecord {
 	var records []*wire.FunctionRecord
 	for i := range t.shards {
 		shard := t.shards[i].Load()
@@ -67,11 +68,11 @@ func (t *Table) Pages(since *wire.Version) (iter.Seq[*wire.PullResponse], error)
 		return nil, ErrNotSynced
 	}
 	t.mu.Lock()
-	isFullPull := since == nil || since.Epoch != t.state.epoch
+	isFullPull := since == nil || since.Epoch != t.current.epoch
 	if isFullPull {
 		since = nil
 	}
-	digest, records := t.state.digest(), t.sinceLocked(since)
+	digest, records := t.current.digest(), t.recordsSinceLocked(since)
 	t.mu.Unlock()
 	return func(yield func(*wire.PullResponse) bool) {
 		page, pageBytes := &wire.PullResponse{Digest: digest, Full: isFullPull}, 0

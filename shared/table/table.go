@@ -44,17 +44,17 @@ type Table struct {
 	synced     chan struct{} // closed by MarkSynced
 	syncedOnce sync.Once
 
-	mu             sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
-	state          state
-	recentStates   stateHistory
-	deletedAt      map[string]time.Time // when each deletion was applied, on the monotonic clock
-	subscribers    []*func(*Entry)
-	pendingChanges []*Entry // changes not yet passed to subscribers
-	notifying      bool     // a goroutine is calling the subscribers
+	mu                 sync.Mutex // guards the fields below and writes to shards; never held while a subscriber runs
+	current            fingerprint
+	recentFingerprints fingerprintHistory
+	deletedAt          map[string]time.Time // when each deletion was applied, on the monotonic clock
+	subscribers        []*func(*Entry)
+	pendingChanges     []*Entry // changes not yet passed to subscribers
+	notifying          bool     // a goroutine is calling the subscribers
 }
 
-// state identifies the content of the whole table.
-type state struct {
+// fingerprint identifies the content of the whole table. It is the in-memory form of a digest.
+type fingerprint struct {
 	epoch, seq  uint64 // the highest version
 	recordCount uint64
 	hash        uint64
@@ -65,8 +65,8 @@ func New() *Table {
 	return &Table{seed: maphash.MakeSeed(), synced: make(chan struct{}), deletedAt: map[string]time.Time{}}
 }
 
-// NewWithoutSpecs returns an empty table that saves memory by not decoding specifications, for a source that
-// only serves its records. Its entries have no Spec.
+// NewWithoutSpecs returns an empty table that saves memory by not decoding specifications. It is for a
+// program that only passes records on to others. Its entries have no Spec.
 func NewWithoutSpecs() *Table {
 	t := New()
 	t.skipSpecDecoding = true
@@ -121,8 +121,8 @@ func (t *Table) Apply(r *wire.FunctionRecord) (changed bool) {
 	return changed
 }
 
-// ReplaceAll applies all records and removes every function that is not among them and not newer than upTo, the version
-// of the source they come from.
+// ReplaceAll applies all records, which are a snapshot of another table at version upTo. It removes every
+// function that is not among them, unless its record is newer than upTo.
 func (t *Table) ReplaceAll(records []*wire.FunctionRecord, upTo *wire.Version) {
 	listedNames := make(map[string]struct{}, len(records))
 	t.mu.Lock()
@@ -134,8 +134,9 @@ func (t *Table) ReplaceAll(records []*wire.FunctionRecord, upTo *wire.Version) {
 	t.notifyAndUnlock()
 }
 
-// dropUnlisted removes the records that are not in listedNames and not newer than upTo. Unless
-// dropLiveRecords is set, it removes only deletions.
+// dropUnlisted removes the records that are missing from a snapshot of another table, which has listedNames
+// and the version upTo. Records newer than upTo stay. Unless dropLiveRecords is set, it removes only
+// deletions.
 func (t *Table) dropUnlisted(listedNames map[string]struct{}, upTo *wire.Version, dropLiveRecords bool) {
 	t.mu.Lock()
 	t.dropUnlistedLocked(listedNames, upTo, dropLiveRecords)
@@ -155,7 +156,7 @@ func (t *Table) PurgeDeletions(age time.Duration) int {
 		}
 	}
 	if purgedCount > 0 {
-		t.recentStates.add(t.state)
+		t.recentFingerprints.add(t.current)
 	}
 	return purgedCount
 }
@@ -170,13 +171,13 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 		return false
 	}
 	if old != nil {
-		t.state.hash -= recordHash(old.Record)
+		t.current.hash -= recordHash(old.Record)
 	} else {
-		t.state.recordCount++
+		t.current.recordCount++
 	}
-	t.state.hash += recordHash(r)
-	if compareVersions(r.Version, t.state.version()) > 0 {
-		t.state.epoch, t.state.seq = r.Version.Epoch, r.Version.Seq
+	t.current.hash += recordHash(r)
+	if compareVersions(r.Version, t.current.version()) > 0 {
+		t.current.epoch, t.current.seq = r.Version.Epoch, r.Version.Seq
 	}
 	if r.Deleted {
 		t.deletedAt[r.Name] = time.Now()
@@ -188,17 +189,17 @@ func (t *Table) applyLocked(r *wire.FunctionRecord) bool {
 		e = newEntry(r)
 	}
 	t.setEntryLocked(r.Name, e)
-	t.recentStates.add(t.state)
+	t.recentFingerprints.add(t.current)
 	t.pendingChanges = append(t.pendingChanges, e)
 	return true
 }
 
-// dropUnlistedLocked implements dropUnlisted. It raises the table's version to upTo, because the source's
-// newest record may be a deletion that it has since purged. t.mu must be held.
+// dropUnlistedLocked implements dropUnlisted. It also raises the table's version to upTo, which no record may
+// carry: the other table's newest record may be a deletion that it has since purged. t.mu must be held.
 func (t *Table) dropUnlistedLocked(listedNames map[string]struct{}, upTo *wire.Version, dropLiveRecords bool) {
 	changed := false
-	if compareVersions(upTo, t.state.version()) > 0 {
-		t.state.epoch, t.state.seq = upTo.GetEpoch(), upTo.GetSeq()
+	if compareVersions(upTo, t.current.version()) > 0 {
+		t.current.epoch, t.current.seq = upTo.GetEpoch(), upTo.GetSeq()
 		changed = true
 	}
 	for i := range t.shards {
@@ -220,14 +221,14 @@ func (t *Table) dropUnlistedLocked(listedNames map[string]struct{}, upTo *wire.V
 		}
 	}
 	if changed {
-		t.recentStates.add(t.state)
+		t.recentFingerprints.add(t.current)
 	}
 }
 
 // removeLocked removes e without lowering the table's version. t.mu must be held.
 func (t *Table) removeLocked(e *Entry) {
-	t.state.hash -= recordHash(e.Record)
-	t.state.recordCount--
+	t.current.hash -= recordHash(e.Record)
+	t.current.recordCount--
 	delete(t.deletedAt, e.Record.Name)
 	t.setEntryLocked(e.Record.Name, nil)
 }
@@ -296,7 +297,7 @@ func (t *Table) notifyAndUnlock() {
 }
 
 // MarkSynced permanently marks the table as complete. A Follower calls it after its first pull, and the
-// source after it has built the table.
+// leading scaler after it has built the table.
 func (t *Table) MarkSynced() { t.syncedOnce.Do(func() { close(t.synced) }) }
 
 // Synced reports whether MarkSynced was called. Until then, a function that is missing from the table may

@@ -15,12 +15,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-func record(name string, epoch, seq uint64) *wire.FunctionRecord {
+func newRecord(name string, epoch, seq uint64) *wire.FunctionRecord {
 	return &wire.FunctionRecord{Name: name, Version: &wire.Version{Epoch: epoch, Seq: seq}, Wanted: int32(seq)}
 }
 
-func deletion(name string, epoch, seq uint64) *wire.FunctionRecord {
-	r := record(name, epoch, seq)
+func newDeletionRecord(name string, epoch, seq uint64) *wire.FunctionRecord {
+	r := newRecord(name, epoch, seq)
 	r.Deleted = true
 	return r
 }
@@ -39,15 +39,15 @@ func TestTheHigherVersionWins(t *testing.T) {
 		r       *wire.FunctionRecord
 		changed bool
 	}{
-		{record("a", 1, 5), true},
-		{record("a", 1, 5), false},
-		{record("a", 1, 4), false},
-		{record("a", 2, 1), true},
-		{record("a", 1, 9), false},
-		{record("b", 1, 9), true},
-		{deletion("b", 2, 2), true},
-		{record("b", 2, 1), false},
-		{record("", 9, 9), false},
+		{newRecord("a", 1, 5), true},
+		{newRecord("a", 1, 5), false},
+		{newRecord("a", 1, 4), false},
+		{newRecord("a", 2, 1), true},
+		{newRecord("a", 1, 9), false},
+		{newRecord("b", 1, 9), true},
+		{newDeletionRecord("b", 2, 2), true},
+		{newRecord("b", 2, 1), false},
+		{newRecord("", 9, 9), false},
 		{&wire.FunctionRecord{Name: "c"}, false},
 		{nil, false},
 	} {
@@ -74,8 +74,8 @@ func TestTheHigherVersionWins(t *testing.T) {
 func TestHashMatchesWireDefinition(t *testing.T) {
 	t.Parallel()
 	table := New()
-	table.Apply(record("a", 1, 2))
-	table.Apply(record("bc", 1, 258))
+	table.Apply(newRecord("a", 1, 2))
+	table.Apply(newRecord("bc", 1, 258))
 	want := uint64(0)
 	for _, identity := range []string{
 		"a\x00" + "\x00\x00\x00\x00\x00\x00\x00\x01" + "\x00\x00\x00\x00\x00\x00\x00\x02",
@@ -95,7 +95,7 @@ func TestInvalidSpecificationAffectsOnlyItsFunction(t *testing.T) {
 	table := New()
 	spec := function.Default()
 	spec.ReplicasMin = 7
-	good, bad := record("good", 1, 1), record("bad", 1, 2)
+	good, bad := newRecord("good", 1, 1), newRecord("bad", 1, 2)
 	good.Specification, bad.Specification = function.Encode(spec), []byte("{")
 	table.Apply(good)
 	table.Apply(bad)
@@ -112,12 +112,13 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 	table := New()
 	var notified []string
 	table.OnChange(func(e *Entry) { notified = append(notified, fmt.Sprint(e.Record.Name, " ", e.Record.Deleted)) })
-	table.Apply(record("old", 1, 1))
-	table.Apply(record("kept", 1, 2))
-	table.Apply(record("newer", 1, 9))
-	table.Apply(deletion("gone", 1, 3))
+	table.Apply(newRecord("old", 1, 1))
+	table.Apply(newRecord("kept", 1, 2))
+	table.Apply(newRecord("newer", 1, 9))
+	table.Apply(newDeletionRecord("gone", 1, 3))
 	notified = nil
-	table.ReplaceAll([]*wire.FunctionRecord{record("kept", 1, 2), record("new", 1, 5)}, &wire.Version{Epoch: 1, Seq: 6})
+	table.ReplaceAll([]*wire.FunctionRecord{newRecord("kept", 1, 2), newRecord("new", 1, 5)},
+		&wire.Version{Epoch: 1, Seq: 6})
 	if got := namesWithVersions(table.All()); !slices.Equal(got, []string{"kept@1.2", "new@1.5", "newer@1.9"}) {
 		t.Errorf("live: %v", got)
 	}
@@ -137,15 +138,15 @@ func TestReplaceAllRemovesWhatIsNotListedUnlessNewer(t *testing.T) {
 func TestOnlyOldDeletionsArePurged(t *testing.T) {
 	t.Parallel()
 	table := New()
-	table.Apply(record("a", 1, 1))
-	table.Apply(deletion("b", 1, 2))
+	table.Apply(newRecord("a", 1, 1))
+	table.Apply(newDeletionRecord("b", 1, 2))
 	if n := table.PurgeDeletions(time.Hour); n != 0 {
 		t.Errorf("forgot %d", n)
 	}
 	if n := table.PurgeDeletions(0); n != 1 {
 		t.Errorf("forgot %d", n)
 	}
-	table.Apply(record("b", 1, 3)) // the name may come back
+	table.Apply(newRecord("b", 1, 3)) // the name may come back
 	if d := table.Digest(); d.Count != 2 || table.PurgeDeletions(0) != 0 {
 		t.Errorf("%v", d)
 	}
@@ -164,7 +165,7 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	})
 	stop := table.OnChange(func(e *Entry) {
 		if e.Record.Name != "echo" {
-			table.Apply(record("echo", 1, table.Digest().Version.Seq+1))
+			table.Apply(newRecord("echo", 1, table.Digest().Version.Seq+1))
 			nestedWriteCount++
 		}
 	})
@@ -172,7 +173,7 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 	for w := range 4 {
 		writers.Go(func() {
 			for i := range 200 {
-				table.Apply(record(fmt.Sprint("f", (w+i)%7), 1, uint64(i*4+w+1)))
+				table.Apply(newRecord(fmt.Sprint("f", (w+i)%7), 1, uint64(i*4+w+1)))
 			}
 		})
 	}
@@ -185,7 +186,7 @@ func TestSubscribersGetChangesInOrderAndMayWrite(t *testing.T) {
 		}
 	}
 	before := nestedWriteCount
-	table.Apply(record("f0", 1, 1<<20))
+	table.Apply(newRecord("f0", 1, 1<<20))
 	if nestedWriteCount != before || before == 0 {
 		t.Errorf("echoed %d, then %d", before, nestedWriteCount)
 	}
@@ -199,7 +200,7 @@ func TestPagesSplitSnapshotIntoBoundedPages(t *testing.T) {
 	}
 	table.MarkSynced()
 	for i := range 100 {
-		r := record(fmt.Sprintf("f%03d", i), 3, uint64(i+1))
+		r := newRecord(fmt.Sprintf("f%03d", i), 3, uint64(i+1))
 		r.Reason = string(make([]byte, 10<<10))
 		table.Apply(r)
 	}
@@ -247,13 +248,13 @@ func TestTablesConverge(t *testing.T) {
 				seq = 0
 				for _, e := range source.All() {
 					seq++
-					r := record(e.Record.Name, epoch, seq)
+					r := newRecord(e.Record.Name, epoch, seq)
 					source.Apply(r)
 					publishedRecords = append(publishedRecords, r)
 				}
 			}
 			seq++
-			r := record(fmt.Sprint("f", random.IntN(9)), epoch, seq)
+			r := newRecord(fmt.Sprint("f", random.IntN(9)), epoch, seq)
 			r.Deleted = random.IntN(4) == 0
 			source.Apply(r)
 			publishedRecords = append(publishedRecords, r)
@@ -290,7 +291,7 @@ func TestTablesConverge(t *testing.T) {
 func TestReadersNeedNoLock(t *testing.T) {
 	t.Parallel()
 	table := New()
-	table.Apply(record("a", 1, 1))
+	table.Apply(newRecord("a", 1, 1))
 	table.mu.Lock() // simulates a stuck writer
 	defer table.mu.Unlock()
 	if _, ok := table.Get("a"); !ok || len(table.All()) != 1 {
@@ -301,7 +302,7 @@ func TestReadersNeedNoLock(t *testing.T) {
 func BenchmarkGet(b *testing.B) {
 	table := New()
 	for i := range 10_000 {
-		table.Apply(record(fmt.Sprint("function-", i), 1, uint64(i+1)))
+		table.Apply(newRecord(fmt.Sprint("function-", i), 1, uint64(i+1)))
 	}
 	b.RunParallel(func(p *testing.PB) {
 		for p.Next() {
@@ -315,13 +316,13 @@ func BenchmarkGet(b *testing.B) {
 func BenchmarkApply(b *testing.B) {
 	table := New()
 	for i := range 10_000 {
-		table.Apply(record(fmt.Sprint("function-", i), 1, uint64(i+1)))
+		table.Apply(newRecord(fmt.Sprint("function-", i), 1, uint64(i+1)))
 	}
 	all := table.All()
 	seq := uint64(10_000)
 	b.ResetTimer()
 	for i := range b.N {
 		seq++
-		table.Apply(record(all[i%len(all)].Record.Name, 1, seq))
+		table.Apply(newRecord(all[i%len(all)].Record.Name, 1, seq))
 	}
 }

@@ -26,32 +26,35 @@ func recordHash(r *wire.FunctionRecord) uint64 {
 	return h.Sum64()
 }
 
-func (s state) version() *wire.Version { return &wire.Version{Epoch: s.epoch, Seq: s.seq} }
+func (s fingerprint) version() *wire.Version { return &wire.Version{Epoch: s.epoch, Seq: s.seq} }
 
-func (s state) digest() *wire.TableDigest {
+func (s fingerprint) digest() *wire.TableDigest {
 	return &wire.TableDigest{Version: s.version(), Count: s.recordCount, Hash: s.hash}
 }
 
-func stateOf(d *wire.TableDigest) state {
-	return state{
+func fingerprintOf(d *wire.TableDigest) fingerprint {
+	return fingerprint{
 		epoch: d.GetVersion().GetEpoch(), seq: d.GetVersion().GetSeq(), recordCount: d.GetCount(), hash: d.GetHash(),
 	}
 }
 
-// stateHistory is a ring buffer of a function table's most recent states. A digest (a checksum that another
-// program sends of its table) is slightly out of date when it arrives. It is therefore compared with recent
-// states too, so that records applied in the meantime do not look like a mismatch.
-type stateHistory struct {
-	states     [512]state
+// fingerprintHistory is a ring buffer of the most recent fingerprints (version, record count and hash) of a
+// function table.
+//
+// A digest, which is the fingerprint that another program sends of its table, is slightly out of date when it
+// arrives. It is therefore compared with recent fingerprints too, so that records applied in the meantime do
+// not look like a mismatch.
+type fingerprintHistory struct {
+	states     [512]fingerprint
 	addedCount int
 }
 
-func (h *stateHistory) add(s state) {
+func (h *fingerprintHistory) add(s fingerprint) {
 	h.states[h.addedCount%len(h.states)] = s
 	h.addedCount++
 }
 
-func (h *stateHistory) contains(s state) bool {
+func (h *fingerprintHistory) contains(s fingerprint) bool {
 	for i := range min(h.addedCount, len(h.states)) {
 		if h.states[i] == s {
 			return true

@@ -18,7 +18,8 @@ import (
 type FragileDisk struct {
 	t          testing.TB
 	mountPoint string
-	// the loop device's backing file; while it is immutable, every disk write fails with an I/O error
+	// image is the loop device's backing file. While it is immutable, every disk write fails with an I/O
+	// error.
 	image         *os.File
 	originalFlags int // the inode flags of image
 }

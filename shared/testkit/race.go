@@ -2,4 +2,4 @@
 
 package testkit
 
-const raceDetector = true
+const raceDetectorEnabled = true

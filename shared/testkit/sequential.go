@@ -7,7 +7,7 @@ import "testing"
 // packages that call Sequential and runs their tests again without the detector.
 func Sequential(t testing.TB) {
 	t.Helper()
-	if raceDetector {
+	if raceDetectorEnabled {
 		t.Skip("sequential: runs without the race detector")
 	}
 }

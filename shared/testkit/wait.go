@@ -14,8 +14,8 @@ const PollInterval = 2 * time.Millisecond
 
 // Poll calls check until it returns nil, the timeout passes or ctx is done, and returns the last error.
 //
-// It pauses for interval between calls. After a slow call it pauses for up to five times as long, because on
-// a busy machine frequent polling would take CPU time from the work that the test is waiting for.
+// It pauses for interval between calls. After a slow call it pauses for up to 5 × interval, because on a
+// busy machine frequent polling would take CPU time from the work that the test is waiting for.
 func Poll(ctx context.Context, timeout, interval time.Duration, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

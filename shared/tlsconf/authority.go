@@ -113,8 +113,8 @@ func (a *Authority) Issue(notAfter time.Time, names ...string) (certificate, key
 	return encodePEM("CERTIFICATE", der), key, nil
 }
 
-// Write issues a certificate and writes the files that Open reads to dir. bundle is the content of ca.crt; if
-// it is nil, only this CA is trusted.
+// Write issues a certificate for the DNS names, and writes ca.crt, tls.crt and tls.key to dir. bundle holds
+// the PEM certificates of all CAs to trust, and becomes ca.crt; if it is nil, only this CA is trusted.
 func (a *Authority) Write(dir string, bundle []byte, notAfter time.Time, names ...string) error {
 	certificate, key, err := a.Issue(notAfter, names...)
 	if err != nil {

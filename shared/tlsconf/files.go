@@ -209,7 +209,7 @@ func (f *Files) Client(names func() []string) *tls.Config {
 	return f.newConfig(names, x509.ExtKeyUsageServerAuth)
 }
 
-// Mesh returns one configuration for both directions, for peers that dial one another.
+// Mesh returns one configuration that serves as both client and server, for peers that dial one another.
 func (f *Files) Mesh(names func() []string) *tls.Config {
 	return f.newConfig(names, x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth)
 }
@@ -230,7 +230,8 @@ func (f *Files) newConfig(names func() []string, usages ...x509.ExtKeyUsage) *tl
 		ClientAuth:             tls.RequireAnyClientCert,
 		VerifyConnection:       func(s tls.ConnectionState) error { return f.verifyPeer(s, names(), usages) },
 		SessionTicketsDisabled: true,
-		// Small initial records help browsers get a first byte sooner. Here they would only add writes.
+		// Go starts a connection with small TLS records so that browsers get a first byte sooner. Between our
+		// programs they would only add writes.
 		DynamicRecordSizingDisabled: true,
 	}
 }

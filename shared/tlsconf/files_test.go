@@ -36,7 +36,7 @@ func newAuthority(t *testing.T) *Authority {
 func openNewFiles(t *testing.T, a *Authority, names ...string) (*Files, string) {
 	t.Helper()
 	dir := t.TempDir()
-	writeFiles(t, a, dir, nil, names...)
+	issueCertFiles(t, a, dir, nil, names...)
 	f, err := Open(dir, discardLog, names...)
 	if err != nil || f == nil {
 		t.Fatal(f, err)
@@ -44,9 +44,11 @@ func openNewFiles(t *testing.T, a *Authority, names ...string) (*Files, string) 
 	return f, dir
 }
 
-func writeFiles(t *testing.T, a *Authority, dir string, bundle []byte, names ...string) {
+// issueCertFiles has ca issue a new certificate for dnsNames, and writes it to dir with its key. caBundle
+// holds the CAs to trust; nil means only ca.
+func issueCertFiles(t *testing.T, ca *Authority, dir string, caBundle []byte, dnsNames ...string) {
 	t.Helper()
-	if err := a.Write(dir, bundle, time.Now().Add(time.Hour), names...); err != nil {
+	if err := ca.Write(dir, caBundle, time.Now().Add(time.Hour), dnsNames...); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -181,9 +183,9 @@ func TestCARotationAppliesToNewConnections(t *testing.T) {
 		}
 		reloadAndConnect("both authorities")
 	}
-	writeFiles(t, newCA, queueDir, bothCAs, "queue")
+	issueCertFiles(t, newCA, queueDir, bothCAs, "queue")
 	reloadAndConnect("the queue's new certificate")
-	writeFiles(t, newCA, edgeDir, bothCAs, "edge")
+	issueCertFiles(t, newCA, edgeDir, bothCAs, "edge")
 	reloadAndConnect("both new certificates")
 	for _, dir := range []string{queueDir, edgeDir} {
 		if err := atomicfile.Write(filepath.Join(dir, CAFile), newCA.PEM()); err != nil {
@@ -262,7 +264,7 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 		// The synctest clock starts in the year 2000, so the certificates must be issued inside the bubble.
 		a := newAuthority(t)
 		dir := t.TempDir()
-		writeFiles(t, a, dir, nil, "edge")
+		issueCertFiles(t, a, dir, nil, "edge")
 		f, err := Open(dir, slog.New(slog.NewTextHandler(&log, nil)), "edge")
 		if err != nil {
 			t.Fatal(err)
@@ -280,7 +282,7 @@ func TestRunReloadsFilesAndLogsErrorsOnce(t *testing.T) {
 		if got := strings.Count(log.String(), "cannot be used"); got != 1 {
 			t.Errorf("logged %d times:\n%s", got, &log)
 		}
-		writeFiles(t, a, dir, nil, "edge")
+		issueCertFiles(t, a, dir, nil, "edge")
 		time.Sleep(reloadInterval)
 		synctest.Wait()
 		if !strings.Contains(log.String(), "new certificates are in use") || !f.NotAfter().After(before) {

@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// NormalizeFile converts the content of a text file to UTF-8 with LF line endings and no byte order mark. It
-// decodes UTF-16, as written by Windows PowerShell, if there is a byte order mark.
+// NormalizeFile converts the content of a text file that a user typed to UTF-8 with LF line endings and no
+// byte order mark. It decodes UTF-16, as written by Windows PowerShell, if there is a byte order mark.
 func NormalizeFile(content string) string {
 	switch {
 	case strings.HasPrefix(content, "\xff\xfe"):

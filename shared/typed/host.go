@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// Host extracts a lower-case host name from text, which may be copied from a browser with a scheme, a port,
-// or a trailing slash or dot. A leading wildcard (*.example.com) is allowed. It reports whether the name is
-// valid.
+// Host parses a host name as a user typed or pasted it, and returns it in lower case. The text may be copied
+// from a browser, with a scheme, a port, or a trailing slash or dot. A leading wildcard (*.example.com) is
+// allowed. The second result reports whether the name is valid.
 func Host(text string) (string, bool) {
 	text = strings.ToLower(Unquote(text))
 	if _, rest, ok := strings.Cut(text, "://"); ok {

@@ -14,8 +14,8 @@ var durationUnits = map[string]string{
 	"msec": "1ms", "millisecond": "1ms", "milliseconds": "1ms",
 }
 
-// Duration parses a duration such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare number is multiplied by
-// unit. If unit is 0, the only valid bare number is 0.
+// Duration parses a duration as a user typed it, such as 90s, 1h30m, 10 minutes, 2d or 00:05:00. A bare
+// number is multiplied by unit. If unit is 0, the only valid bare number is 0.
 func Duration(text string, unit time.Duration) (time.Duration, bool) {
 	text = strings.ToLower(Unquote(text))
 	if d, err := time.ParseDuration(text); err == nil && (text != "0" || unit == 0) {

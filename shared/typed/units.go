@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// ParseDurationInUnits parses a duration as a 32-bit number of units. The text is either an integer, which counts
-// units, or a duration as for Duration: with a unit of one second, both 300 and 5m yield 300. A duration that
-// would have to be rounded, such as 1500ms, is invalid.
+// ParseDurationInUnits parses a duration that a user typed, and returns it as a 32-bit number of units. The
+// text is either an integer, which counts units, or a duration as for Duration: with a unit of one second,
+// both 300 and 5m yield 300. A duration that would have to be rounded, such as 1500ms, is invalid.
 func ParseDurationInUnits(text string, unit time.Duration) (int, bool) {
 	text = Unquote(text)
 	if n, err := strconv.ParseInt(text, 10, 32); err == nil {

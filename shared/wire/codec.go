@@ -43,13 +43,13 @@ func (Codec) MarshalAppend(b []byte, message any) ([]byte, error) {
 func (Codec) Unmarshal(data []byte, message any) error {
 	switch m := message.(type) {
 	case *SubmitRequest:
-		if ops, isSimple := decodeOps(data); isSimple {
+		if ops, fitsFastPath := decodeOps(data); fitsFastPath {
 			m.Reset()
 			m.Ops = ops
 			return nil
 		}
 	case *SubmitResponse:
-		if results, isSimple := decodeResults(data); isSimple {
+		if results, fitsFastPath := decodeResults(data); fitsFastPath {
 			m.Reset()
 			m.Results = results
 			return nil
@@ -219,8 +219,9 @@ func appendResults(b []byte, results []*OpResult) ([]byte, error) {
 	return b, nil
 }
 
-// countMessages counts the elements of repeated field 1 in data. isSimple is false if data has anything else.
-func countMessages(data []byte) (n int, isSimple bool) {
+// countMessages counts the elements of repeated field 1 in data. fitsFastPath is false if data has anything
+// else.
+func countMessages(data []byte) (n int, fitsFastPath bool) {
 	for len(data) > 0 {
 		_, rest, ok := cutMessage(data)
 		if !ok {
@@ -246,11 +247,11 @@ func cutMessage(data []byte) (m, rest []byte, ok bool) {
 }
 
 // decodeOps decodes a batch that has only Accepts, each with its fields in order and at most once. Otherwise
-// isSimple is false. All decoded byte slices share one copy of data.
-func decodeOps(data []byte) (ops []*Op, isSimple bool) {
-	n, isSimple := countMessages(data)
-	if !isSimple || n == 0 {
-		return nil, isSimple
+// fitsFastPath is false. All decoded byte slices share one copy of data.
+func decodeOps(data []byte) (ops []*Op, fitsFastPath bool) {
+	n, fitsFastPath := countMessages(data)
+	if !fitsFastPath || n == 0 {
+		return nil, fitsFastPath
 	}
 	data = append([]byte(nil), data...)
 	type opStorage struct {
@@ -326,11 +327,11 @@ func (a *Accept) decode(b []byte, prevFunction string) bool {
 	return !f.unsupported
 }
 
-// decodeResults decodes a batch of results that have no nested messages. Otherwise isSimple is false.
-func decodeResults(data []byte) (results []*OpResult, isSimple bool) {
-	n, isSimple := countMessages(data)
-	if !isSimple || n == 0 {
-		return nil, isSimple
+// decodeResults decodes a batch of results that have no nested messages. Otherwise fitsFastPath is false.
+func decodeResults(data []byte) (results []*OpResult, fitsFastPath bool) {
+	n, fitsFastPath := countMessages(data)
+	if !fitsFastPath || n == 0 {
+		return nil, fitsFastPath
 	}
 	storage := make([]OpResult, n)
 	results = make([]*OpResult, n)

@@ -14,7 +14,7 @@ import (
 
 // compareWithLibrary checks that Codec and the protobuf library encode m identically, and that both decode it
 // back to m.
-func compareWithLibrary(t *testing.T, m, target1, target2 proto.Message) {
+func compareWithLibrary(t *testing.T, m, decodeTarget1, decodeTarget2 proto.Message) {
 	t.Helper()
 	ours, oursErr := Codec{}.Marshal(m)
 	theirs, theirsErr := proto.MarshalOptions{Deterministic: true}.Marshal(m)
@@ -27,14 +27,14 @@ func compareWithLibrary(t *testing.T, m, target1, target2 proto.Message) {
 	if !bytes.Equal(ours, theirs) {
 		t.Fatalf("encoded as\n%x, by the library as\n%x", ours, theirs)
 	}
-	if err := (Codec{}).Unmarshal(ours, target1); err != nil {
+	if err := (Codec{}).Unmarshal(ours, decodeTarget1); err != nil {
 		t.Fatal(err)
 	}
-	if err := proto.Unmarshal(ours, target2); err != nil {
+	if err := proto.Unmarshal(ours, decodeTarget2); err != nil {
 		t.Fatal(err)
 	}
-	if !proto.Equal(target1, m) || !proto.Equal(target2, m) {
-		t.Fatalf("decoded as\n%v\nby the library as\n%v, was\n%v", target1, target2, m)
+	if !proto.Equal(decodeTarget1, m) || !proto.Equal(decodeTarget2, m) {
+		t.Fatalf("decoded as\n%v\nby the library as\n%v, was\n%v", decodeTarget1, decodeTarget2, m)
 	}
 }
 

@@ -47,7 +47,7 @@ type LocalWorkload struct {
 	Annotations map[string]string `json:"annotations"`
 	Wanted      int               `json:"wanted"`   // the number of replicas last requested
 	Revision    uint64            `json:"revision"` // of the last change of Wanted; see LocalScale.IfRevision
-	Fixed       bool              `json:"fixed"`    // runs under a debugger (debugUrl): one replica, never scaled
+	Fixed       bool              `json:"fixed"`    // runs under a debugger, so its replica count is fixed at one
 	// StoppedByUser is set if the workload was stopped outside SlimFaas. It stays down until a call, a wake
 	// or the user starts it.
 	StoppedByUser bool `json:"stoppedByUser,omitempty"`
@@ -92,8 +92,8 @@ type LocalReplica struct {
 	// HealthPath repeats the path of Health, for scripts that read the older format of `status --json`.
 	HealthPath string `json:"healthPath,omitempty"`
 	WasReady   bool   `json:"wasReady,omitempty"`
-	// Unplaced is set if the replica cannot be created, so that requesting more would not help. Detail has
-	// the reason.
+	// Unplaced is set if the replica cannot be created, like an unschedulable pod, so that requesting more
+	// replicas would not help. Detail has the reason.
 	Unplaced bool `json:"unplaced,omitempty"`
 }
 
@@ -114,8 +114,8 @@ type LocalScale struct {
 	Victims    []string `json:"victims,omitempty"`
 	Epoch      uint64   `json:"epoch"`
 	IfRevision uint64   `json:"ifRevision"`
-	// End makes removed replicas exit even if they would normally be paused. It is sent as ?end=true, because
-	// older agents reject unknown JSON fields.
+	// End makes removed replicas terminate, even those whose container would normally only be paused
+	// (frozen). It is sent as ?end=true, because older agents reject unknown JSON fields.
 	End bool `json:"-"`
 }
 

@@ -15,8 +15,9 @@ type LocalJoin struct {
 	Folder  string          `json:"folder"`
 	Environ []string        `json:"environ"` // NAME=value entries that its processes inherit
 	Parts   json.RawMessage `json:"parts"`   // the functions, processes and jobs, as a manifest.Parts
-	// ExactNames is set if the user chose the functions' names. They then take over a name that another
-	// directory used earlier, unless that directory is running or calls are stored under the name.
+	// ExactNames is set if the user chose the functions' names explicitly. A function then gets its requested
+	// name even if a project in another directory used it earlier, unless that project is running or async
+	// calls are still stored under the name.
 	ExactNames bool `json:"exactNames,omitempty"`
 }
 
@@ -27,7 +28,7 @@ const (
 	LocalJoinEventError    = "error"  // the join has failed; Error has the reason
 )
 
-// LocalJoined is one line of the response to a join.
+// LocalJoined is one progress event of a join, sent as one line of the streamed response.
 type LocalJoined struct {
 	Type  string            `json:"type"`
 	Names map[string]string `json:"names,omitempty"` // maps requested function names to assigned ones

@@ -36,14 +36,17 @@ const (
 	LocalRunFailed    = "failed"
 )
 
-// LocalRunStart requests a run. If a run with that name exists, it is returned unchanged. Epoch is the
-// leading scaler's term; the response is 412 if it is lower than one that the agent has seen.
+// LocalRunStart is the body of a request to start a run. If a run with that name exists, it is returned
+// unchanged. Epoch is the leading scaler's term; the response is 412 if it is lower than one that the agent
+// has seen.
 type LocalRunStart struct {
-	Name  string          `json:"name"` // the run's name
-	Job   string          `json:"job"`
-	ID    string          `json:"id,omitempty"` // the run's ID in the queue, used for labels
-	Epoch uint64          `json:"epoch"`
-	Run   json.RawMessage `json:"run"` // a job.Run
+	Name  string `json:"name"` // the run's name
+	Job   string `json:"job"`
+	ID    string `json:"id,omitempty"` // the run's ID in the queue, used for labels
+	Epoch uint64 `json:"epoch"`
+	// Run is the specification of what to execute: the arguments, image, variables and limits, as a JSON
+	// job.Run.
+	Run json.RawMessage `json:"run"`
 }
 
 // LocalRun is the current state of one run.
@@ -58,8 +61,8 @@ type LocalRun struct {
 	// NoImage is set if the run's image is currently unavailable. Detail has the reason.
 	NoImage bool   `json:"noImage,omitempty"`
 	Host    string `json:"host,omitempty"` // its address while it runs; empty if it has none of its own
-	// Arriving is set while the run is being assigned a network address. The run may already send requests
-	// from that address before Host reports it.
+	// Arriving means that the run's network address is pending; it is not a run state. The run may already
+	// send requests from that address before Host reports it.
 	Arriving bool `json:"arriving,omitempty"`
 	// StartedUnixMs is when the first attempt started, and EndedUnixMs is when the last one ended. Each is 0
 	// until then.

@@ -57,10 +57,11 @@ const (
 	// SubjectEdgeHello carries each edge's announcement to the other edges, every second. After three losses
 	// in a row, they stop asking that edge to help deliver events.
 	SubjectEdgeHello = "slimfaas.edge.hello"
-	// SubjectEventShare carries a part of an event's deliveries from the edge that publishes the event to
-	// another edge, the helper. The subject is followed by a dot and the helper's incarnation (the ID of its
-	// current process). After a loss, the publishing edge makes the calls itself: all of them after
-	// EventAckTimeout, or the remaining ones after EventHelperTimeout.
+	// SubjectEventShare lets edges share the fan-out of an event with many subscribers. The edge that
+	// publishes the event sends a part of the deliveries to another edge, the helper. The subject is followed
+	// by a dot and the helper's incarnation (the ID of its current process). After a loss, the publishing
+	// edge makes the calls itself: all of them after EventAckTimeout, or the remaining ones after
+	// EventHelperTimeout.
 	SubjectEventShare = "slimfaas.event.share"
 )
 
@@ -77,8 +78,8 @@ const (
 	MaxInlineBody = 1 << 20
 	// MaxFrame is the most payload bytes in one message. A larger payload is split into frames.
 	MaxFrame = 256 << 10
-	// PartSize is the size of one part of a large body, in bytes. It is half a log entry, which leaves
-	// capacity for other commands.
+	// PartSize is the size of one part of a large body, in bytes. It is half of MaxBatchBytes, so that a Raft
+	// log entry with a part still has capacity for other commands.
 	PartSize = MaxFrame
 	// MaxBatchBytes and MaxBatchOps limit a batch, in both the edge and the leader. A larger operation is
 	// sent alone.
@@ -111,8 +112,8 @@ const (
 	// reports.
 	ReportInterval     = time.Second
 	FullReportInterval = 5 * time.Second
-	// HelloInterval is the interval of EdgeHello messages. An edge that sent none for EdgeHelloTTL gets no share
-	// of events.
+	// HelloInterval is the interval of the announcements on SubjectEdgeHello. An edge that sent none for
+	// EdgeHelloTTL is no longer asked to help deliver events.
 	HelloInterval = time.Second
 	EdgeHelloTTL  = 3500 * time.Millisecond
 	// EventAckTimeout is how long the publishing edge waits for a helper to acknowledge its share, and

@@ -4,9 +4,9 @@ const (
 	// KindWorker is the FunctionRecord.Kind of a function that is served by workers: processes that connect
 	// to an edge over WebSocket. The value comes from SlimFaas for .NET.
 	KindWorker = "WebSocket"
-	// WorkerSupportSuffix is appended to the incarnation (the unique ID of one process) of an edge that can
-	// call workers. The queue stores incarnations, so each of its leaders can tell whether an edge without
-	// worker support is running.
+	// WorkerSupportSuffix marks an edge that can call workers. The edge appends it to its incarnation, the
+	// unique ID of its process. The queue stores the incarnations of all edges, so whichever node leads it
+	// can tell whether an older edge without worker support is still running.
 	WorkerSupportSuffix = "-w"
 	// MaxWorkerChanges is how many workers may join in one request, and how many may leave.
 	MaxWorkerChanges = 512

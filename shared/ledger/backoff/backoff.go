@@ -1,5 +1,5 @@
-// Package backoff computes how long to wait before restarting a replica that has crashed or failed to start.
-// It has no side effects.
+// Package backoff computes how long to wait before restarting a replica that has crashed or failed to start,
+// like Kubernetes' CrashLoopBackOff. It has no side effects.
 package backoff
 
 import "time"

@@ -146,7 +146,7 @@ func isSimpleRequestField(name, value string) bool {
 	case "Host":
 		return isSimpleHost(value)
 	case "Transfer-Encoding", "Trailer", "Te", "Expect", "Upgrade", "Http2-Settings", "Pragma":
-		// net/http rewrites Pragma.
+		// Pragma is on this list because net/http derives Cache-Control from it, which this parser does not.
 		return false
 	}
 	return true

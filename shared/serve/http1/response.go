@@ -84,7 +84,7 @@ func isSimpleResponseField(name, value string) bool {
 		return ParseContentLength(value) >= 0
 	case "Connection":
 		return strings.EqualFold(value, "keep-alive") // nginx and Node send this in every response
-	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // http.ReadResponse rewrites Pragma
+	case "Transfer-Encoding", "Trailer", "Upgrade", "Pragma": // net/http derives Cache-Control from Pragma
 		return false
 	}
 	return true

@@ -42,11 +42,11 @@ type ResponseWriter struct {
 	hasTrailers      bool
 	trailerNames     []string // names declared in the Trailer field
 
-	bodyPrefix    []byte  // the buffered start of a body of unknown length
-	pooledBuffer  *[]byte // backs pendingOutput; nil before first use
-	pendingOutput []byte  // output not yet written to conn
-	err           error   // the first write error
-	hasDeadline   bool    // the handler has set a deadline, which End must clear
+	bufferedBodyStart []byte  // the buffered start of a body of unknown length
+	pooledBuffer      *[]byte // backs pendingOutput; nil before first use
+	pendingOutput     []byte  // output not yet written to conn
+	err               error   // the first write error
+	hasDeadline       bool    // the handler has set a deadline, which End must clear
 }
 
 // NewResponseWriter returns a writer for one response on conn. If shuttingDown is set when the header is
@@ -249,7 +249,7 @@ func (w *ResponseWriter) Write(p []byte) (int, error) {
 		return 0, http.ErrContentLength
 	}
 	if w.headerUnfinished && w.contentLength < 0 && w.bodyBytesWritten <= maxBodyPrefixBytes {
-		w.bodyPrefix = append(w.bodyPrefix, p...)
+		w.bufferedBodyStart = append(w.bufferedBodyStart, p...)
 		return len(p), nil
 	}
 	w.startBody(p, false)
@@ -263,8 +263,8 @@ func (w *ResponseWriter) startBody(nextData []byte, isWholeBody bool) {
 	if !w.headerUnfinished {
 		return
 	}
-	prefix := w.bodyPrefix
-	w.bodyPrefix = nil
+	prefix := w.bufferedBodyStart
+	w.bufferedBodyStart = nil
 	if len(prefix) > 0 {
 		nextData = prefix
 	}
