@@ -211,7 +211,7 @@ func (s *testStack) eventually(description string, condition func() bool) {
 	testkit.Eventually(s.t, 15*time.Second, description, condition)
 }
 
-var allProcesses = []string{
+var allProcessNames = []string{
 	"queue-0", "queue-1", "queue-2", "edge-0", "edge-1", "scaler-0", "fn-hello-0", "process-web",
 }
 
@@ -220,7 +220,7 @@ func TestStackStartsAndStopsInOrderWithoutLeftovers(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	for _, name := range allProcesses {
+	for _, name := range allProcessNames {
 		s.eventually(name+" runs", func() bool { return s.pidOf(name) > 0 })
 	}
 	content, err := os.ReadFile(filepath.Join(s.stateDir, "ports.json"))
@@ -330,7 +330,7 @@ func TestNextStartKillsLeftoversOfKilledSupervisor(t *testing.T) {
 	s := newTestStack(t, "")
 	s.start()
 	s.awaitReady()
-	s.eventually("grandchildren run", func() bool { return len(s.stackPIDs()) >= len(allProcesses)+6 })
+	s.eventually("grandchildren run", func() bool { return len(s.stackPIDs()) >= len(allProcessNames)+6 })
 	before := s.stackPIDs()
 	if err := s.cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
@@ -531,9 +531,9 @@ func TestCommandLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		args []string
-		code int
-		want string
+		args         []string
+		wantExitCode int
+		want         string
 	}{
 		{[]string{"validate", "-f", missingProgramManifest}, 0,
 			"warning: functions.shop: " + filepath.Dir(missingProgramManifest) + "/bin/shop is not there\nok: "},
@@ -554,9 +554,9 @@ func TestCommandLines(t *testing.T) {
 		{[]string{"version"}, 0, obs.Version},
 	} {
 		var out bytes.Buffer
-		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.code ||
+		if code := local.Main(t.Context(), c.args, program.Terminal{Out: &out, Err: &out}); code != c.wantExitCode ||
 			!strings.Contains(out.String(), c.want) {
-			t.Errorf("%v: exit code %d, want %d:\n%s", c.args, code, c.code, out.String())
+			t.Errorf("%v: exit code %d, want %d:\n%s", c.args, code, c.wantExitCode, out.String())
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (r *release) writeArchives(context.Context) error {
 func (r *release) licenceEntries(dir string) []archiveEntry {
 	return []archiveEntry{
 		{name: dir + "LICENSE", sourcePath: filepath.Join(r.root, "LICENSE")},
-		{name: dir + librariesFile, sourcePath: filepath.Join(r.workDir, librariesFile)},
+		{name: dir + libraryLicencesFile, sourcePath: filepath.Join(r.workDir, libraryLicencesFile)},
 	}
 }
 

@@ -20,9 +20,9 @@ import (
 	"golang.org/x/mod/module"
 )
 
-// librariesFile holds the licences of all dependencies. Its name starts with LICENSE, so that one pattern in
+// libraryLicencesFile holds the licences of all dependencies. Its name starts with LICENSE, so that one pattern in
 // deploy/Dockerfile copies both files.
-const librariesFile = "LICENSES-OF-LIBRARIES.txt"
+const libraryLicencesFile = "LICENSES-OF-LIBRARIES.txt"
 
 // library is a module that is linked into a program.
 type library struct {
@@ -54,7 +54,7 @@ func (r *release) writeLicencesAndSBOM(ctx context.Context) error {
 	if errs != nil {
 		return errs
 	}
-	if err := os.WriteFile(filepath.Join(r.workDir, librariesFile), []byte(formatLicences(librariesByPURL)),
+	if err := os.WriteFile(filepath.Join(r.workDir, libraryLicencesFile), []byte(formatLicences(librariesByPURL)),
 		0o644); err != nil {
 		return fmt.Errorf("writing the licences: %w", err)
 	}
@@ -155,7 +155,7 @@ func (l *library) sourceURL() string {
 	return "https://proxy.golang.org/" + path + "/@v/" + l.Version + ".zip"
 }
 
-// formatLicences returns the content of librariesFile. Each distinct text appears once, after the files that
+// formatLicences returns the content of libraryLicencesFile. Each distinct text appears once, after the files that
 // contain it.
 func formatLicences(librariesByPURL map[string]*library) string {
 	var out strings.Builder

@@ -16,7 +16,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// generateManAndCompletion has slimfaas write its manual pages and shell completions to r.workDir/share.
+// generateManAndCompletion builds and runs slimfaas to write its manual pages and shell completions to
+// r.workDir/share.
 func (r *release) generateManAndCompletion(ctx context.Context) error {
 	program := filepath.Join(r.workDir, "pages") // started under this name, slimfaas runs the page generator
 	_, err := r.runCommand(ctx, goEnv(nil), "go", "build", "-buildvcs=false", "-tags", "pages", "-o", program, cliPackage)
@@ -100,7 +101,7 @@ func (r *release) packageContents(t target, format string) (files.Contents, erro
 	add(filepath.Join(completionDir, "slimfaas.zsh"), zshCompletionPath, "", 0o644)
 	add(filepath.Join(completionDir, "slimfaas.fish"), "/usr/share/fish/vendor_completions.d/slimfaas.fish", "", 0o644)
 	add(filepath.Join(r.root, "LICENSE"), "/usr/share/doc/slimfaas/copyright", "", 0o644)
-	add(filepath.Join(r.workDir, librariesFile), "/usr/share/doc/slimfaas/"+librariesFile, "", 0o644)
+	add(filepath.Join(r.workDir, libraryLicencesFile), "/usr/share/doc/slimfaas/"+libraryLicencesFile, "", 0o644)
 	manPages, err := listEntries(filepath.Join(r.workDir, "share"), "man", "")
 	if err != nil {
 		return nil, err

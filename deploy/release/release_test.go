@@ -40,7 +40,7 @@ func newStubRelease(t *testing.T) *release {
 			}
 		}
 	}
-	if err := os.WriteFile(filepath.Join(r.workDir, librariesFile), []byte("MPL-2.0"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(r.workDir, libraryLicencesFile), []byte("MPL-2.0"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return r

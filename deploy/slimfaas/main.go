@@ -32,7 +32,7 @@ ports 30031 and 30021. With -n they ask the one in a namespace of Kubernetes, th
 names any other, and SLIMFAAS_API_KEY is shown there.`
 
 func main() {
-	if program := programs[filepath.Base(os.Args[0])]; program != nil {
+	if program := mainByProgramName[filepath.Base(os.Args[0])]; program != nil {
 		program()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

@@ -41,7 +41,7 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 		args               string // with its required arguments
 		wantErrWithoutArgs string // empty if it needs no arguments
 		wantErr            string
-		status             int
+		wantStatus         int
 	}{
 		{"ls", "", notRunning, 1},
 		{"explain f", "name a function", notRunning, 1},
@@ -74,7 +74,7 @@ func TestEveryCommandWithoutRunningStack(t *testing.T) {
 	} {
 		words := strings.Fields(c.args)
 		status, out, err := runCLI(t, nil, words...)
-		if status != c.status || out != "" || !strings.Contains(err, c.wantErr) || strings.Count(err, "\n") != 1 {
+		if status != c.wantStatus || out != "" || !strings.Contains(err, c.wantErr) || strings.Count(err, "\n") != 1 {
 			t.Errorf("slimfaas %s: %d\n%s%s", c.args, status, out, err)
 		}
 		command, _, _ := newRootCommand(nil, nil).Find(words)
@@ -196,7 +196,7 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 	}
 	for name, script := range map[string]string{
 		"xdg-open": "echo $1 >" + openedURLPipe,
-		// prints the address and exits at once
+		// This stub for kubectl prints the forwarded address and exits at once.
 		"kubectl": "echo 'Forwarding from " + edge.Listener.Addr().String() + " -> 5001'",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o700); err != nil {
@@ -204,14 +204,14 @@ func TestOpenLaunchesDashboard(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		args    []string
-		status  int
-		wantErr string
+		args       []string
+		wantStatus int
+		wantErr    string
 	}{
 		{[]string{"open"}, 0, ""},
 		{[]string{"open", "-n", "team"}, 1, "until you press Ctrl-C.\nslimfaas open: kubectl has ended"},
 	} {
-		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.status || out != edge.URL+"/\n" ||
+		if status, out, err := runCLI(t, edge.Listener.Addr(), c.args...); status != c.wantStatus || out != edge.URL+"/\n" ||
 			!strings.Contains(err, c.wantErr) {
 			t.Errorf("%v: %d %s%s", c.args, status, out, err)
 		}

@@ -80,7 +80,7 @@ func openBrowser(ctx context.Context, address string) {
 		launchers = [][]string{{"open"}}
 	}
 	for _, launcher := range launchers {
-		// the address is that of an edge
+		// address is the URL of the SlimFaas dashboard, so it is safe to pass to the launcher.
 		opener := exec.CommandContext(context.WithoutCancel(ctx), launcher[0], append(launcher[1:], address)...)
 		opener.SysProcAttr = &detachedProcAttr
 		if opener.Start() == nil {

@@ -15,7 +15,7 @@ import (
 // completions to a directory. deploy/release puts them into archives and packages. The tag keeps the
 // generator library out of the released binaries.
 func init() {
-	programs["pages"] = func() {
+	mainByProgramName["pages"] = func() {
 		if err := writeManAndCompletion(os.Args[1]); err != nil {
 			fmt.Fprintln(os.Stderr, "pages:", err)
 			os.Exit(1)

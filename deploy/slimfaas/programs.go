@@ -8,6 +8,6 @@ import (
 	scaler "github.com/slimfaas/slimfaas/scaler/command"
 )
 
-// programs maps the name under which this executable is started (argv[0]) to the program that it then runs. A
+// mainByProgramName maps the name under which this executable is started (argv[0]) to the program that it then runs. A
 // local stack therefore needs only this one executable.
-var programs = map[string]func(){"edge": edge.Main, "queue": queue.Main, "scaler": scaler.Main}
+var mainByProgramName = map[string]func(){"edge": edge.Main, "queue": queue.Main, "scaler": scaler.Main}

@@ -1,4 +1,4 @@
 package main
 
-// programs is empty, because no local stack runs on Windows.
-var programs map[string]func()
+// mainByProgramName is empty, because no local stack runs on Windows.
+var mainByProgramName map[string]func()

@@ -38,7 +38,7 @@ FILE - is the standard input. The command ends with 0 if everything can be used,
 			for i, report := range reports {
 				for _, other := range reports {
 					if other != report {
-						printFindings(c, files[i], report.ServiceWarnings(other))
+						printFindings(c, files[i], report.ServiceBypassWarnings(other))
 					}
 				}
 			}
@@ -72,7 +72,7 @@ func validateFile(c *cobra.Command, environ []string, file string) (*check.Repor
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", file, err)
 	}
-	report, err := check.Read(content)
+	report, err := check.CheckFile(content)
 	if errors.Is(err, check.ErrLocalManifest) {
 		local := local.New(environ, local.SameExecutable)
 		local.SetArgs([]string{"validate", "-f", file})

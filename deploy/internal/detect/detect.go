@@ -17,16 +17,16 @@ type Application struct {
 }
 
 // Function describes a detected function to the user. For example, Name is "my-app", Command is "npm start",
-// and Evidence is "package.json".
-type Function struct{ Name, Command, Evidence string }
+// and DetectedFrom is "package.json".
+type Function struct{ Name, Command, DetectedFrom string }
 
 // startCommand describes how to start the part of an application that serves requests.
 type startCommand struct {
-	argv        []string // may contain the placeholder {port}
-	shellLine   string   // a shell command, used instead of argv
-	evidence    string   // the files that led to this command, shown to the user
-	environment map[string]string
-	envFile     string
+	argv         []string // may contain the placeholder {port}
+	shellLine    string   // a shell command, used instead of argv
+	detectedFrom string   // the files that led to this command, shown to the user
+	environment  map[string]string
+	envFile      string
 }
 
 // appPlan is everything that a project runs.
@@ -48,11 +48,11 @@ var detectors = []func(project) (*startCommand, error){
 // replaces detection. environ holds NAME=value lines. If nothing is detected, the error tells the user what
 // to do.
 func Detect(dir string, argv, environ []string) (Application, error) {
-	return WithName("", dir, argv, environ)
+	return NamedApplication("", dir, argv, environ)
 }
 
-// WithName is like Detect, but gives the application a name. An empty name is derived from the project.
-func WithName(name, dir string, argv, environ []string) (Application, error) {
+// NamedApplication is like Detect, but gives the application a name. An empty name is derived from the project.
+func NamedApplication(name, dir string, argv, environ []string) (Application, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return Application{}, fmt.Errorf("finding the folder: %w", err)
@@ -87,7 +87,7 @@ func WithName(name, dir string, argv, environ []string) (Application, error) {
 func commandFromArgs(pr project, argv []string) *startCommand {
 	const evidence = "the command line"
 	if len(argv) == 1 && strings.ContainsAny(argv[0], " \t\n") && !pr.hasFile(argv[0]) {
-		return &startCommand{shellLine: argv[0], evidence: evidence}
+		return &startCommand{shellLine: argv[0], detectedFrom: evidence}
 	}
-	return &startCommand{argv: argv, evidence: evidence}
+	return &startCommand{argv: argv, detectedFrom: evidence}
 }

@@ -78,8 +78,8 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 		name              string
 		files             files
 		installedPrograms []string
-		command           string // as shown to the user
-		evidence          string
+		wantCommand       string // as shown to the user
+		wantDetectedFrom  string
 	}{
 		{
 			"a Procfile", files{"Procfile": "web: gunicorn app:app\n", "app.py": flaskHello},
@@ -250,8 +250,9 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(app.Functions) != 1 || app.Functions[0].Command != c.command || app.Functions[0].Evidence != c.evidence {
-				t.Errorf("found %+v, expected %s because of %s", app.Functions, c.command, c.evidence)
+			if len(app.Functions) != 1 || app.Functions[0].Command != c.wantCommand ||
+				app.Functions[0].DetectedFrom != c.wantDetectedFrom {
+				t.Errorf("found %+v, expected %s because of %s", app.Functions, c.wantCommand, c.wantDetectedFrom)
 			}
 			m := mustReadManifest(t, dir, app)
 			f := m.Functions[0]
@@ -259,9 +260,10 @@ func TestDetectFindsConventionalStartCommand(t *testing.T) {
 			if f.Command[0] == "sh" {
 				commandLine = f.Command[2]
 			}
-			if strings.ReplaceAll(commandLine, "{port}", "$PORT") != c.command || f.Name != app.Functions[0].Name {
+			if strings.ReplaceAll(commandLine, "{port}", "$PORT") != c.wantCommand || f.Name != app.Functions[0].Name {
 				t.Errorf("the manifest runs %s with %q, but the summary is %+v", f.Name, f.Command, app.Functions[0])
 			}
+			// f.Guessed means that the manifest configures no health check.
 			if f.Spec.TimeoutSecondBeforeSetReplicasMin != 60 || !f.Guessed || f.Dir != m.Dir {
 				t.Errorf("the function is %+v", f)
 			}
@@ -312,8 +314,8 @@ func TestExplicitCommandOverridesDetection(t *testing.T) {
 	dir := t.TempDir()
 	files{"package.json": `{"name":"shop","scripts":{"start":"x"}}`}.write(t, dir)
 	for _, c := range []struct {
-		argv, command []string
-		wantDisplayed string
+		argv, wantManifestCommand []string
+		wantDisplayed             string
 	}{
 		{
 			[]string{"python3", "-m", "http.server", "{port}"}, []string{"python3", "-m", "http.server", "{port}"},
@@ -329,7 +331,8 @@ func TestExplicitCommandOverridesDetection(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if f := mustReadManifest(t, dir, app).Functions[0]; !slices.Equal(f.Command, c.command) || f.Name != "shop" {
+		if f := mustReadManifest(t, dir, app).Functions[0]; !slices.Equal(f.Command, c.wantManifestCommand) ||
+			f.Name != "shop" {
 			t.Errorf("%q runs %q", c.argv, f.Command)
 		}
 		if want := (Function{"shop", c.wantDisplayed, "the command line"}); app.Functions[0] != want {

@@ -17,7 +17,9 @@ func detectDotnet(pr project) (*startCommand, error) {
 	rootProjects := pr.glob("*.[cfv][sb]proj")
 	webProjects := pr.filterByContent(rootProjects, webSDKPattern)
 	if len(webProjects) == 0 && len(rootProjects) == 1 && exeOutputPattern.MatchString(pr.readFile(rootProjects[0])) {
-		return &startCommand{argv: []string{"dotnet", "run", "--project", rootProjects[0]}, evidence: rootProjects[0]}, nil
+		return &startCommand{
+			argv: []string{"dotnet", "run", "--project", rootProjects[0]}, detectedFrom: rootProjects[0],
+		}, nil
 	}
 	if len(webProjects) == 0 && len(pr.glob("*.sln*")) > 0 {
 		webProjects = pr.filterByContent(slices.Concat(pr.glob("*/*.[cfv][sb]proj"), pr.glob("src/*/*.[cfv][sb]proj")),
@@ -30,8 +32,8 @@ func detectDotnet(pr project) (*startCommand, error) {
 		// The port is passed with --urls, because the applicationUrl of the launch profile would override
 		// ASPNETCORE_URLS. The profile is still used, since it selects the Development environment.
 		return &startCommand{
-			argv:     []string{"dotnet", "run", "--project", webProjects[0], "--", "--urls", "http://127.0.0.1:{port}"},
-			evidence: webProjects[0] + ", ASP.NET Core",
+			argv:         []string{"dotnet", "run", "--project", webProjects[0], "--", "--urls", "http://127.0.0.1:{port}"},
+			detectedFrom: webProjects[0] + ", ASP.NET Core",
 		}, nil
 	}
 	return nil, fmt.Errorf(

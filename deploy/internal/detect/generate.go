@@ -20,10 +20,11 @@ import (
 // idleTimeoutSeconds is how long the application may be without calls before it sleeps.
 const idleTimeoutSeconds = "60"
 
-// generateManifest returns the Application for a plan.
+// generateManifest renders the detected commands as a slimfaas.local.yaml, and returns it with a summary for
+// the user.
 func (pr project) generateManifest(plan appPlan) (Application, error) {
 	name := cmp.Or(pr.nameOverride, pr.defaultName())
-	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), Evidence: plan.webCommand.evidence}
+	summary := Function{Name: name, Command: plan.webCommand.displayCommand(), DetectedFrom: plan.webCommand.detectedFrom}
 	functions, processes, jobs := mappingNode(), mappingNode(), mappingNode()
 	setField(functions, name, plan.webCommand.functionNode())
 	usedNames := nameSet{}

@@ -11,13 +11,13 @@ import (
 )
 
 // detectGo returns the command that runs the project's main package, or else one below cmd. `go run` caches
-// the executable, so waking does not compile again.
+// the executable, so a cold start does not compile again.
 func detectGo(pr project) (*startCommand, error) {
 	if files := pr.mainPackageFiles("."); len(files) > 0 {
 		if pr.inGoModule() {
-			return &startCommand{argv: []string{"go", "run", "."}, evidence: "go.mod"}, nil
+			return &startCommand{argv: []string{"go", "run", "."}, detectedFrom: "go.mod"}, nil
 		}
-		return &startCommand{argv: append([]string{"go", "run"}, files...), evidence: files[0]}, nil
+		return &startCommand{argv: append([]string{"go", "run"}, files...), detectedFrom: files[0]}, nil
 	}
 	if !pr.hasFile("go.mod") {
 		return nil, nil
@@ -38,8 +38,8 @@ func detectGo(pr project) (*startCommand, error) {
 		return nil, nil
 	case 1:
 		return &startCommand{
-			argv:     []string{"go", "run", "./" + path.Join("cmd", cmdNames[0])},
-			evidence: "go.mod, cmd/" + cmdNames[0],
+			argv:         []string{"go", "run", "./" + path.Join("cmd", cmdNames[0])},
+			detectedFrom: "go.mod, cmd/" + cmdNames[0],
 		}, nil
 	}
 	return nil, errors.New(

@@ -7,20 +7,20 @@ import (
 
 var hugoBaseURLPattern = regexp.MustCompile(`(?im)^\s*"?baseURL"?\s*[=:]`)
 
-// hugoServerCommand runs Hugo's server with relative links, and with live reload through the SlimFaas edge.
-// By default both would point to the replica's own port, which is closed while the function sleeps.
+// hugoServerCommand runs Hugo's server with relative links, and with live reload through the SlimFaas proxy.
+// By default both would point to Hugo's own port, which is closed while the site is scaled to zero.
 const hugoServerCommand = `hugo server --port $PORT --baseURL / --appendPort=false --liveReloadPort ${SLIMFAAS_URL##*:}`
 
 // detectHugo returns a command that serves a Hugo site from its sources, or nil if the project is not one.
 func detectHugo(pr project) (*startCommand, error) {
-	if config := pr.hugoConfig(); config != "" {
-		return &startCommand{shellLine: hugoServerCommand, evidence: config + ", Hugo"}, nil
+	if config := pr.findHugoConfig(); config != "" {
+		return &startCommand{shellLine: hugoServerCommand, detectedFrom: config + ", Hugo"}, nil
 	}
 	return nil, nil
 }
 
-// hugoConfig returns the configuration file of a Hugo site, or "" if the project is not one.
-func (pr project) hugoConfig() string {
+// findHugoConfig returns the configuration file of a Hugo site, or "" if the project is not one.
+func (pr project) findHugoConfig() string {
 	for _, dir := range []string{"", "config/_default/"} {
 		for _, extension := range []string{"toml", "yaml", "yml", "json"} {
 			if name := dir + "hugo." + extension; pr.hasFile(name) {
@@ -38,5 +38,5 @@ func (pr project) hugoConfig() string {
 
 // isHugoPreview reports whether a page was written by `hugo server`. Its links point to that server's port.
 func (pr project) isHugoPreview(page string) bool {
-	return strings.Contains(pr.readFile(page), "/livereload.js?") && pr.hugoConfig() != ""
+	return strings.Contains(pr.readFile(page), "/livereload.js?") && pr.findHugoConfig() != ""
 }

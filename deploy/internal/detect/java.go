@@ -64,9 +64,9 @@ func detectMaven(pr project) (*startCommand, error) {
 	for _, framework := range jvmFrameworks {
 		if framework.mavenPattern.MatchString(pom) {
 			return &startCommand{
-				argv:        slices.Concat(pr.buildToolCommand("mvnw", "mvn"), framework.mavenArgs),
-				environment: portEnvironment(framework.portVariable),
-				evidence:    "pom.xml, " + framework.name,
+				argv:         slices.Concat(pr.buildToolCommand("mvnw", "mvn"), framework.mavenArgs),
+				environment:  portEnvironment(framework.portVariable),
+				detectedFrom: "pom.xml, " + framework.name,
 			}, nil
 		}
 	}
@@ -76,7 +76,7 @@ func detectMaven(pr project) (*startCommand, error) {
 // detectGradle returns the start command of a Gradle project, or of its only subproject that has an
 // application.
 func detectGradle(pr project) (*startCommand, error) {
-	if command := pr.gradleApplication("."); command != nil {
+	if command := pr.gradleStartCommand("."); command != nil {
 		return command, nil
 	}
 	if !pr.hasFile("settings.gradle") && !pr.hasFile("settings.gradle.kts") {
@@ -84,7 +84,7 @@ func detectGradle(pr project) (*startCommand, error) {
 	}
 	var commands []*startCommand
 	for _, dir := range pr.listDirs(".") {
-		if command := pr.gradleApplication(dir); command != nil {
+		if command := pr.gradleStartCommand(dir); command != nil {
 			commands = append(commands, command)
 		}
 	}
@@ -94,7 +94,7 @@ func detectGradle(pr project) (*startCommand, error) {
 	return commands[0], nil
 }
 
-func (pr project) gradleApplication(dir string) *startCommand {
+func (pr project) gradleStartCommand(dir string) *startCommand {
 	for _, name := range gradleFiles {
 		name = path.Join(dir, name)
 		script := gradleInactiveLinePattern.ReplaceAllString(pr.readFile(name), "")
@@ -105,9 +105,10 @@ func (pr project) gradleApplication(dir string) *startCommand {
 			// A shared Gradle daemon would run the application outside the function's process tree, where it
 			// could not be stopped.
 			return &startCommand{
-				argv:        slices.Concat(pr.buildToolCommand("gradlew", "gradle"), []string{"--no-daemon"}, framework.gradleArgs),
-				environment: portEnvironment(framework.portVariable),
-				evidence:    name + ", " + framework.name,
+				argv: slices.Concat(pr.buildToolCommand("gradlew", "gradle"), []string{"--no-daemon"},
+					framework.gradleArgs),
+				environment:  portEnvironment(framework.portVariable),
+				detectedFrom: name + ", " + framework.name,
 			}
 		}
 	}

@@ -25,13 +25,13 @@ type packageJSON struct {
 // detectNode returns the command that runs the `start` or `dev` script of package.json, or else its main
 // file. It skips a script that only builds assets, because such a script belongs to an application in another
 // language, which another detector finds.
-func detectNode(pr project) (*startCommand, error) { return pr.nodeApplication(true) }
+func detectNode(pr project) (*startCommand, error) { return pr.nodeStartCommand(true) }
 
 // detectAssetScript is like detectNode, but also accepts a script that seems only to build assets. It is
 // tried last: if the project has no other application, a plugin of the build tool may serve the site.
-func detectAssetScript(pr project) (*startCommand, error) { return pr.nodeApplication(false) }
+func detectAssetScript(pr project) (*startCommand, error) { return pr.nodeStartCommand(false) }
 
-func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) {
+func (pr project) nodeStartCommand(skipAssetScripts bool) (*startCommand, error) {
 	const name = "package.json"
 	text := pr.readFile(name)
 	if text == "" {
@@ -45,10 +45,10 @@ func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) 
 		return asString(p.Scripts[script]) != "" && (!skipAssetScripts || !p.onlyBuildsAssets(script))
 	}
 	manager := pr.packageManager(p)
-	command := &startCommand{evidence: name}
+	command := &startCommand{detectedFrom: name}
 	switch {
-	case isUsableScript("start") && isUsableScript("dev") && pr.startLacksBuild(p):
-		command.argv, command.evidence = []string{manager, "run", "dev"}, name+", no production build"
+	case isUsableScript("start") && isUsableScript("dev") && pr.startScriptNeedsMissingBuild(p):
+		command.argv, command.detectedFrom = []string{manager, "run", "dev"}, name+", no production build"
 	case isUsableScript("start"):
 		command.argv = map[string][]string{"bun": {"bun", "run", "start"}}[manager]
 		if command.argv == nil {
@@ -73,7 +73,8 @@ func (pr project) nodeApplication(skipAssetScripts bool) (*startCommand, error) 
 		)
 	}
 	if p.Dependencies["react-scripts"] != nil || p.DevDependencies["react-scripts"] != nil {
-		command.environment = map[string]string{"BROWSER": "none"} // or it would open a browser at every wake
+		// otherwise react-scripts opens a browser at every cold start
+		command.environment = map[string]string{"BROWSER": "none"}
 	}
 	return command, nil
 }

@@ -35,7 +35,7 @@ var supportedFiles = []string{
 // notFoundError explains what to do in a project where no application was detected.
 func (pr project) notFoundError() error {
 	var advice []string
-	if packages := pr.workspaceApplications(); len(packages) > 0 {
+	if packages := pr.runnableWorkspaceDirs(); len(packages) > 0 {
 		advice = append(advice,
 			fmt.Sprintf("This is the root of a workspace, and its package.json has no `start` or `dev` script. "+
 				"Run `slimfaas up` in the folder of a package: %s", joinFirstNames(packages)))
@@ -66,9 +66,9 @@ func (pr project) notFoundError() error {
 	return errors.New("nothing in " + pr.dir + " says how a web application starts. " + strings.Join(advice, ". "))
 }
 
-// workspaceApplications returns the directories of an npm, Yarn or pnpm workspace that have a start or dev
+// runnableWorkspaceDirs returns the directories of an npm, Yarn or pnpm workspace that have a start or dev
 // script.
-func (pr project) workspaceApplications() (dirs []string) {
+func (pr project) runnableWorkspaceDirs() (dirs []string) {
 	var npm struct {
 		Workspaces []string `json:"Workspaces"`
 	}

@@ -11,8 +11,9 @@ type procfileEntry struct{ name, command string }
 var procfileLine = regexp.MustCompile(`^([A-Za-z0-9_-]+):\s*(.+)$`)
 
 // readProcfile reads a Procfile as foreman and honcho do: commands run in a shell, and other lines are
-// ignored. `web` becomes the function, `release` a job, and every other entry a process. Without a `web`
-// entry, the detectors choose the function's command.
+// ignored. `web` becomes the function (the HTTP service that scales to zero), `release` a job, and every
+// other entry a long-running process. Without a `web` entry, webCommand is nil, and the caller detects it
+// from other files.
 func (pr project) readProcfile() (plan appPlan) {
 	name := "Procfile"
 	if !pr.hasFile(name) {
@@ -24,7 +25,7 @@ func (pr project) readProcfile() (plan appPlan) {
 		switch {
 		case match == nil:
 		case match[1] == "web":
-			plan.webCommand = &startCommand{shellLine: pr.withVirtualenv(match[2]), evidence: name, envFile: plan.envFile}
+			plan.webCommand = &startCommand{shellLine: pr.withVirtualenv(match[2]), detectedFrom: name, envFile: plan.envFile}
 		case match[1] == "release":
 			plan.releaseCommand = pr.withVirtualenv(match[2])
 		default:

@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// hasActiveEnvironment reports whether the user has activated a Python environment. Conda's "base"
+// hasActivatedPythonEnv reports whether the user has activated a Python environment. Conda's "base"
 // environment does not count, because Conda activates it in every shell by default.
-func (pr project) hasActiveEnvironment() bool {
+func (pr project) hasActivatedPythonEnv() bool {
 	return pr.getenv("VIRTUAL_ENV") != "" || pr.getenv("CONDA_PREFIX") != "" && pr.getenv("CONDA_DEFAULT_ENV") != "base"
 }
 
-// virtualenv returns the directory of the project's virtual environment. It returns "" if there is none, or
+// virtualenvDir returns the directory of the project's virtual environment. It returns "" if there is none, or
 // if the user has activated one.
-func (pr project) virtualenv() string {
-	if pr.hasActiveEnvironment() {
+func (pr project) virtualenvDir() string {
+	if pr.hasActivatedPythonEnv() {
 		return ""
 	}
 	for _, dir := range []string{".venv", "venv"} {
@@ -30,7 +30,7 @@ func (pr project) virtualenv() string {
 // withVirtualenv prefixes a shell command with the activation of the project's virtual environment, if it has
 // one.
 func (pr project) withVirtualenv(command string) string {
-	if env := pr.virtualenv(); env != "" && pr.hasFile(env+"/bin/activate") {
+	if env := pr.virtualenvDir(); env != "" && pr.hasFile(env+"/bin/activate") {
 		return ". " + env + "/bin/activate; " + command
 	}
 	return command
@@ -38,13 +38,13 @@ func (pr project) withVirtualenv(command string) string {
 
 // pythonCommand returns the command for the Python that has the application's libraries.
 func (pr project) pythonCommand() []string {
-	if env := pr.virtualenv(); env != "" {
+	if env := pr.virtualenvDir(); env != "" {
 		return []string{env + "/bin/python"}
 	}
 	for _, tool := range []struct{ name, lockFile string }{
 		{"uv", "uv.lock"}, {"poetry", "poetry.lock"}, {"pipenv", "Pipfile.lock"},
 	} {
-		if pr.hasFile(tool.lockFile) && pr.isInstalled(tool.name) && !pr.hasActiveEnvironment() {
+		if pr.hasFile(tool.lockFile) && pr.isInstalled(tool.name) && !pr.hasActivatedPythonEnv() {
 			return []string{tool.name, "run", "python"}
 		}
 	}
@@ -60,8 +60,8 @@ func detectDjango(pr project) (*startCommand, error) {
 		return nil, nil
 	}
 	return &startCommand{
-		argv:     append(pr.pythonCommand(), "manage.py", "runserver", "--noreload", "{port}"),
-		evidence: "manage.py, Django",
+		argv:         append(pr.pythonCommand(), "manage.py", "runserver", "--noreload", "{port}"),
+		detectedFrom: "manage.py, Django",
 	}, nil
 }
 
@@ -158,7 +158,7 @@ func (pr project) commandForPythonFile(name string) *startCommand {
 		default:
 			continue
 		}
-		return &startCommand{argv: append(pr.pythonCommand(), args...), evidence: name + ", " + framework.name}
+		return &startCommand{argv: append(pr.pythonCommand(), args...), detectedFrom: name + ", " + framework.name}
 	}
 	return nil
 }

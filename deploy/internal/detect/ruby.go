@@ -15,13 +15,13 @@ func detectRuby(pr project) (*startCommand, error) {
 	}
 	switch {
 	case pr.hasFile("bin/rails"):
-		return &startCommand{argv: []string{"bin/rails", "server"}, evidence: "bin/rails"}, nil
+		return &startCommand{argv: []string{"bin/rails", "server"}, detectedFrom: "bin/rails"}, nil
 	case pr.hasFile("config.ru"):
-		return &startCommand{argv: withBundleExec("rackup", "--port", "{port}"), evidence: "config.ru"}, nil
+		return &startCommand{argv: withBundleExec("rackup", "--port", "{port}"), detectedFrom: "config.ru"}, nil
 	}
 	for _, name := range append([]string{"app.rb"}, pr.listFiles(".", ".rb")...) {
 		if sinatraRequirePattern.MatchString(pr.readFile(name)) {
-			return &startCommand{argv: withBundleExec("ruby", name), evidence: name + ", Sinatra"}, nil
+			return &startCommand{argv: withBundleExec("ruby", name), detectedFrom: name + ", Sinatra"}, nil
 		}
 	}
 	return nil, nil

@@ -26,7 +26,7 @@ func detectCargo(pr project) (*startCommand, error) {
 	manifest := tomlComment.ReplaceAllString(pr.readFile(name), "")
 	binaries := pr.cargoBinaries(".")
 	if len(binaries) == 1 || cargoHasDefault.MatchString(manifest) {
-		return &startCommand{argv: []string{"cargo", "run"}, evidence: name}, nil
+		return &startCommand{argv: []string{"cargo", "run"}, detectedFrom: name}, nil
 	}
 	memberDirByBinary := map[string]string{} // the directory of each binary's workspace member
 	members := cargoMembers.FindStringSubmatch(manifest)
@@ -52,7 +52,7 @@ func detectCargo(pr project) (*startCommand, error) {
 	if dir := memberDirByBinary[binary]; dir != "" && cargoPackage.MatchString(manifest) {
 		command = append(command, "--manifest-path", path.Join(dir, name))
 	}
-	return &startCommand{argv: command, evidence: name}, nil
+	return &startCommand{argv: command, detectedFrom: name}, nil
 }
 
 // chooseServerBinary picks the binary with a name that servers usually have, or else the only binary. It

@@ -119,11 +119,11 @@ var (
 	nextDistDirPattern    = regexp.MustCompile(`\bdistDir\b(?:\s*:\s*['"]([^'"]+)['"])?`)
 )
 
-// startLacksBuild reports whether the start script of a web framework serves a production build that does not
-// exist. If that is uncertain, it returns false.
-func (pr project) startLacksBuild(p packageJSON) bool {
+// startScriptNeedsMissingBuild reports whether the start script of a web framework serves a production build
+// that does not exist. If that is uncertain, it returns false.
+func (pr project) startScriptNeedsMissingBuild(p packageJSON) bool {
 	for _, command := range p.scriptCommands("start") {
-		if pr.lacksBuild(p, command) {
+		if pr.commandNeedsMissingBuild(p, command) {
 			return true
 		}
 		if mayBuildPattern.MatchString(command) {
@@ -133,7 +133,7 @@ func (pr project) startLacksBuild(p packageJSON) bool {
 	return false
 }
 
-func (pr project) lacksBuild(p packageJSON, command string) bool {
+func (pr project) commandNeedsMissingBuild(p packageJSON, command string) bool {
 	if m := nextStartPattern.FindStringSubmatch(command); m != nil {
 		// An argument may be the project's directory.
 		return !slices.ContainsFunc(append(strings.Fields(m[1]), "."), pr.hasNextBuild)

@@ -15,7 +15,7 @@ func detectStaticSite(pr project) (*startCommand, error) {
 	}
 	for _, dir := range dirs {
 		if index := path.Join(dir, "index.html"); pr.hasFile(index) && !pr.isHugoPreview(index) {
-			return &startCommand{argv: []string{"slimfaas", "files", dir}, evidence: index}, nil
+			return &startCommand{argv: []string{"slimfaas", "files", dir}, detectedFrom: index}, nil
 		}
 	}
 	return nil, nil

@@ -10,21 +10,22 @@ func TestAttributeToApp(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		writtenAtStart bool
-		e              evidence
+		e              writerEvidence
 		wantByApp      bool
 	}{
-		{"app.py", false, evidence{isAvailable: true}, false},
-		{"app.py", false, evidence{isAvailable: true, appWroteJustBefore: true}, false}, // the user saves it during a request
-		{"app.py", true, evidence{isAvailable: true, appWroteJustBefore: true}, true},
-		{"app.py", true, evidence{isAvailable: true}, false}, // written at start, but this time by the user
-		{"app.py", true, evidence{}, false},
-		{"page.html", false, evidence{isAvailable: true, openForWriting: true}, true},
-		{"data.json", false, evidence{isAvailable: true, appWroteJustBefore: true}, true},
-		{"data.json", false, evidence{isAvailable: true}, false},
-		{"data.json", false, evidence{}, false},
-		{"data.json", true, evidence{}, true},
+		{"app.py", false, writerEvidence{isAvailable: true}, false},
+		// the user saves it during a request
+		{"app.py", false, writerEvidence{isAvailable: true, appWroteJustBefore: true}, false},
+		{"app.py", true, writerEvidence{isAvailable: true, appWroteJustBefore: true}, true},
+		{"app.py", true, writerEvidence{isAvailable: true}, false}, // written at start, but this time by the user
+		{"app.py", true, writerEvidence{}, false},
+		{"page.html", false, writerEvidence{isAvailable: true, openForWriting: true}, true},
+		{"data.json", false, writerEvidence{isAvailable: true, appWroteJustBefore: true}, true},
+		{"data.json", false, writerEvidence{isAvailable: true}, false},
+		{"data.json", false, writerEvidence{}, false},
+		{"data.json", true, writerEvidence{}, true},
 	} {
-		if got := attributeToApp(c.name, c.e, c.writtenAtStart); got != c.wantByApp {
+		if got := evidencePointsToApp(c.name, c.e, c.writtenAtStart); got != c.wantByApp {
 			t.Errorf("%s, learned %t, %+v: %t", c.name, c.writtenAtStart, c.e, got)
 		}
 	}
@@ -35,21 +36,21 @@ func TestAttributeToApp(t *testing.T) {
 func TestClassifierLearnsFilesWrittenAtStart(t *testing.T) {
 	t.Parallel()
 	classifier, now := newClassifier(Options{Dir: t.TempDir(), ListPIDs: noProcesses}), time.Now()
-	classifier.recordReported([]string{"another.json", "data.json"}, now)
-	for range restartsToLearn {
+	classifier.recordRestartTrigger([]string{"another.json", "data.json"}, now)
+	for range startupWriteThreshold {
 		now = now.Add(time.Second)
 		classifier.isAppWrite("data.json", now)
-		if classifier.writtenAtStart["data.json"] {
+		if classifier.writtenAtEveryStart["data.json"] {
 			t.Fatal("learned too soon")
 		}
-		classifier.recordReported([]string{"another.json", "data.json"}, now)
+		classifier.recordRestartTrigger([]string{"another.json", "data.json"}, now)
 	}
 	classifier.isAppWrite("data.json", now.Add(2*restartWindow))
-	if classifier.writtenAtStart["data.json"] {
+	if classifier.writtenAtEveryStart["data.json"] {
 		t.Error("an occasional save by the user was attributed to the application")
 	}
 	classifier.isAppWrite("data.json", now.Add(time.Second))
-	if !classifier.writtenAtStart["data.json"] {
+	if !classifier.writtenAtEveryStart["data.json"] {
 		t.Error("not learned")
 	}
 	for name, byApp := range map[string]bool{

@@ -44,8 +44,8 @@ func newIgnoreRules(dir string) *ignoreRules {
 	return r
 }
 
-// loadDir adds the .gitignore of a directory, named relative to r.dir.
-func (r *ignoreRules) loadDir(name string) {
+// loadGitignore adds the .gitignore of a directory, named relative to r.dir.
+func (r *ignoreRules) loadGitignore(name string) {
 	if repoRelativeDir := filepath.ToSlash(filepath.Join(r.repoPrefix, name)); repoRelativeDir != "." {
 		// the root's file is already loaded
 		r.gitMatcher.AddFromFile(filepath.Join(r.dir, name, ignoreFile), repoRelativeDir)
@@ -72,7 +72,7 @@ func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 		if _, err := os.Stat(filepath.Join(r.dir, name, "pyvenv.cfg")); err == nil {
 			return true
 		}
-	} else if editorTempFiles.MatchString(base) {
+	} else if editorTempFilePattern.MatchString(base) {
 		return true
 	} else if base == ".env" || strings.HasPrefix(base, ".env.") {
 		return false // usually in .gitignore, but edited by the user
@@ -80,19 +80,19 @@ func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	return r.gitMatcher.MatchPath(filepath.ToSlash(filepath.Join(r.repoPrefix, name)), isDir)
 }
 
-// editorTempFiles matches the temporary and backup files of editors and file managers.
-var editorTempFiles = regexp.MustCompile(
+// editorTempFilePattern matches the temporary and backup files of editors and file managers.
+var editorTempFilePattern = regexp.MustCompile(
 	`^(?:\.#.*|#.*#|.*~|.*\.sw[a-z]|4913|.*___jb_(?:tmp|old)___|\.goutputstream-.*|\.DS_Store|Thumbs\.db|desktop\.ini|` +
 		`\.fuse_hidden.*|\.nfs.*|.*\.(?:tmp|temp|bak|orig|part|crdownload))$`,
 )
 
-// generatedFiles matches logs, databases and compiler output. Programs write these, so a change never calls
+// generatedFilePattern matches logs, databases and compiler output. Programs write these, so a change never calls
 // for a restart.
-var generatedFiles = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
+var generatedFilePattern = regexp.MustCompile(`(?i)(?:\.log(?:[.-].*)?|-(?:journal|wal|shm)|` +
 	`\.(?:pid|sock|py[co]|class|o|db|db3|sqlite|sqlite3|s3db|rdb|aof|ldb|mdb))$`)
 
-// sourceFiles matches source code and templates, which applications rarely write.
-var sourceFiles = regexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
+// sourceFilePattern matches source code and templates, which applications rarely write.
+var sourceFilePattern = regexp.MustCompile(`(?i)(?:^(?:makefile|dockerfile|gemfile|procfile|rakefile|\.env.*)|` +
 	`\.(?:pyi?|[cm]?[jt]sx?|vue|svelte|astro|rb|erb|haml|slim|rake|ru|php|phtml|twig|go|rs|java|kts?|scala|clj|exs?|` +
 	`[hl]?eex|cs|fs|vb|cshtml|razor|html?|s?css|sass|less|styl|jinja2?|j2|ejs|hbs|pug|mustache|tmpl|gohtml|graphql|gql|` +
 	`proto|sh|lua|p[lm]|dart|swift|c|cc|cpp|h|hpp))$`)

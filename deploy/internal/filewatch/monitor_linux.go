@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// processListAgeOnChange is the maximum age of the list of processes and open files when a change is
+	// maxProcessListAgeOnChange is the maximum age of the list of processes and open files when a change is
 	// classified.
-	processListAgeOnChange = 2 * time.Millisecond
-	// processListAgeOnSample is the maximum age of that list for periodic samples.
-	processListAgeOnSample = time.Second
+	maxProcessListAgeOnChange = 2 * time.Millisecond
+	// maxProcessListAgeOnSample is the maximum age of that list for periodic samples.
+	maxProcessListAgeOnSample = time.Second
 	// timestampTolerance is how much earlier than a file's timestamp the write that changed it may appear in
 	// the counters.
 	timestampTolerance = 20 * time.Millisecond
@@ -85,7 +85,7 @@ func (w *writeMonitor) trackLog(path string) {
 
 // recordSample takes a sample and appends it to the history.
 func (w *writeMonitor) recordSample(now time.Time) {
-	w.refreshProcesses(now, processListAgeOnSample)
+	w.refreshProcesses(now, maxProcessListAgeOnSample)
 	w.samples = append(w.samples[max(0, len(w.samples)-maxSamples):],
 		w.takeSampleAfterOutputFlush(w.sampleBefore(now), ""))
 }
@@ -148,25 +148,26 @@ func fileSizes(paths []string) map[string]int64 {
 	return sizes
 }
 
-// evidenceFor returns the evidence about the writer of a file that has just changed. inPlace means that the
-// file may have been overwritten in pages that were already dirty, which the kernel does not count for any
+// evidenceFor returns the evidence about the writer of a file that has just changed. mayBeInDirtyPages means
+// that the write may have touched only pages that were already dirty, which the kernel does not count for any
 // process.
-func (w *writeMonitor) evidenceFor(path string, now time.Time, inPlace bool) evidence {
-	w.refreshProcesses(now, processListAgeOnChange)
+func (w *writeMonitor) evidenceFor(path string, now time.Time, mayBeInDirtyPages bool) writerEvidence {
+	w.refreshProcesses(now, maxProcessListAgeOnChange)
 	if w.openFiles[path] {
-		return evidence{isAvailable: true, openForWriting: true}
+		return writerEvidence{isAvailable: true, openForWriting: true}
 	}
 	var stat syscall.Stat_t
 	if syscall.Lstat(path, &stat) != nil {
-		// the file was deleted; the counters cannot show by whom, so blame an active application
-		return evidence{
+		// The file was deleted. The counters cannot show by whom, so attribute it to the application if that
+		// has just written anything.
+		return writerEvidence{
 			isAvailable: true, appWroteJustBefore: activityBetween(w.sampleBefore(now), w.takeSample(), path).isActive(),
 		}
 	}
 	if stat.Size == 0 && len(w.pids) > 0 {
 		// An empty file may just have been truncated by an open call that /proc does not show yet, so assume
 		// that the application did it. If the user did, the write that follows causes another event.
-		return evidence{isAvailable: true, appWroteJustBefore: true}
+		return writerEvidence{isAvailable: true, appWroteJustBefore: true}
 	}
 	changedAt := time.Unix(stat.Ctim.Unix())
 	if modifiedAt := time.Unix(stat.Mtim.Unix()); modifiedAt.Before(changedAt) && changedAt.Sub(modifiedAt) < time.Second {
@@ -174,8 +175,8 @@ func (w *writeMonitor) evidenceFor(path string, now time.Time, inPlace bool) evi
 	}
 	before := w.sampleBefore(changedAt)
 	a := activityBetween(before, w.takeSampleAfterOutputFlush(before, path), path)
-	mustDirtyPages := w.fsCountsDirtyPages && !inPlace
-	return evidence{
+	mustDirtyPages := w.fsCountsDirtyPages && !mayBeInDirtyPages
+	return writerEvidence{
 		isAvailable:        true,
 		appWroteJustBefore: a.processExited || a.bytesWritten > a.bytesPrinted && (a.bytesDirtied > 0 || !mustDirtyPages),
 	}

@@ -14,4 +14,4 @@ func (*writeMonitor) recordSample(time.Time) {}
 
 func (*writeMonitor) trackLog(string) {}
 
-func (*writeMonitor) evidenceFor(string, time.Time, bool) evidence { return evidence{} }
+func (*writeMonitor) evidenceFor(string, time.Time, bool) writerEvidence { return writerEvidence{} }

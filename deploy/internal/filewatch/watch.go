@@ -132,11 +132,11 @@ func (w *watcher) run(ctx context.Context, onChange func([]string)) error {
 				debounce.Reset(min(debounceDelay-time.Since(w.lastChangeAt), maxDebounceDelay-time.Since(w.firstChangeAt)))
 			}
 		case <-debounce.C:
-			paths := w.takeChanged()
+			paths := w.drainPendingChanges()
 			if len(paths) == 0 {
 				continue
 			}
-			w.classifier.recordReported(paths, time.Now())
+			w.classifier.recordRestartTrigger(paths, time.Now())
 			onChange(paths)
 		}
 	}
@@ -160,7 +160,7 @@ func (w *watcher) handleEvent(e fsnotify.Event) error {
 	if !w.watchedDirs[filepath.Dir(e.Name)] { // the directory is watched only for one of Options.ExtraFiles
 		return nil
 	}
-	if generatedFiles.MatchString(name) {
+	if generatedFilePattern.MatchString(name) {
 		w.classifier.monitor.trackLog(e.Name)
 	}
 	info, err := os.Lstat(e.Name)
@@ -205,9 +205,9 @@ func (w *watcher) addPending(name string, existed bool) {
 	}
 }
 
-// takeChanged returns the pending files, sorted, and clears them. It omits files that were created and
+// drainPendingChanges returns the pending files, sorted, and clears them. It omits files that were created and
 // deleted again, such as an editor's temporary files.
-func (w *watcher) takeChanged() []string {
+func (w *watcher) drainPendingChanges() []string {
 	var changed []string
 	for name, existed := range w.pendingChanges {
 		if _, err := os.Lstat(filepath.Join(w.dir, name)); existed || err == nil {
@@ -252,7 +252,7 @@ func (w *watcher) watchTree(name string, onFile func(file string)) error {
 		} else if err != nil {
 			continue // it is missing or unreadable
 		}
-		w.rules.loadDir(name)
+		w.rules.loadGitignore(name)
 		entries, _ := os.ReadDir(path) // a partial listing is still useful
 		for _, e := range entries {
 			entryPath := filepath.Join(name, e.Name())

@@ -35,12 +35,12 @@ func newProject(t *testing.T, files map[string]string) *project {
 }
 
 // startWatch runs Watch until the test ends, and returns once it is active.
-func (p *project) startWatch(processes func() []int) {
+func (p *project) startWatch(listPIDs func() []int) {
 	p.t.Helper()
 	ctx, stop := context.WithCancel(p.t.Context())
 	done := make(chan error, 1)
 	o := Options{
-		Dir: p.dir, ExtraFiles: p.extraFiles, ListPIDs: processes,
+		Dir: p.dir, ExtraFiles: p.extraFiles, ListPIDs: listPIDs,
 		ListOutputLogs: func() []string { return []string{p.outputLog} },
 	}
 	go func() { done <- Watch(ctx, o, func(paths []string) { p.reports <- paths[0] }) }()
@@ -104,7 +104,7 @@ func (p *project) waitForReports() []string {
 }
 
 // expectReport calls makeChange and expects exactly one report for path, or none if path is empty.
-func (p *project) expectReport(what string, makeChange func(), path string) {
+func (p *project) expectReport(description string, makeChange func(), path string) {
 	p.t.Helper()
 	makeChange()
 	wait := p.waitForReports
@@ -112,7 +112,7 @@ func (p *project) expectReport(what string, makeChange func(), path string) {
 		wait = p.drainReports
 	}
 	if got := wait(); strings.Join(got, " ") != path {
-		p.t.Errorf("%s: reported %q, want %q", what, got, path)
+		p.t.Errorf("%s: reported %q, want %q", description, got, path)
 	}
 }
 
@@ -207,7 +207,7 @@ func TestIgnoreRulesIncludeParentDirectories(t *testing.T) {
 		(&project{t: t, dir: repoRoot}).write(name, content)
 	}
 	r := newIgnoreRules(filepath.Join(repoRoot, "web", "api"))
-	r.loadDir(".")
+	r.loadGitignore(".")
 	var watched []string
 	for _, name := range []string{"a.js", "a.out.js", "secret.js", "x.js", "lib/x.js", "lib/a.js"} {
 		if !r.isIgnored(name, false) {

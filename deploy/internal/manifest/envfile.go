@@ -14,10 +14,10 @@ import (
 // lines that each double the previous value would take gigabytes.
 const maxExpandedBytes = 128 << 10
 
-// AddFiles adds the variables of env files by the rules of Compose: a later file takes precedence over an earlier one,
-// and the variables already in v over both. shadowed lists the names for which v hides a different value. An error
-// names the line, never its content.
-func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
+// LoadEnvFiles adds the variables of env files to v by the rules of Compose: a later file takes precedence
+// over an earlier one, and the variables already in v over both. shadowedNames lists the names for which v
+// hides a different value. An error names the line, never its content.
+func (v Variables) LoadEnvFiles(paths []string) (shadowedNames []string, err error) {
 	fromFiles := Variables{}
 	for _, path := range paths {
 		content, err := readFileWithLimit(path)
@@ -28,17 +28,18 @@ func (v Variables) AddFiles(paths []string) (shadowed []string, err error) {
 		if len(invalidLines) > 0 {
 			return nil, fmt.Errorf("reading env file %s: line %d %w", path, invalidLines[0].lineNumber, invalidLines[0].err)
 		}
-		// These variables never go through Expand, so they need no escaped placeholders.
+		// Expand, which substitutes {port} and {replica}, never sees these variables, so remove the escapes
+		// that protect those placeholders from it.
 		maps.Copy(fromFiles, unescapePlaceholders(values))
 	}
 	for _, name := range slices.Sorted(maps.Keys(fromFiles)) {
 		if current, exists := v[name]; !exists {
 			v[name] = fromFiles[name]
 		} else if current != fromFiles[name] {
-			shadowed = append(shadowed, name)
+			shadowedNames = append(shadowedNames, name)
 		}
 	}
-	return shadowed, nil
+	return shadowedNames, nil
 }
 
 // invalidLine is a line of an env file that was skipped. err completes the sentence "line 3 …".

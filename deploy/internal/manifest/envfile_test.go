@@ -42,7 +42,7 @@ func TestEnvFiles(t *testing.T) {
 		"A=1\nA=2":                               {"A": "2"},
 	} {
 		got := Variables{}
-		if _, err := got.AddFiles([]string{writeEnvFile(t, content)}); err != nil || !maps.Equal(got, want) {
+		if _, err := got.LoadEnvFiles([]string{writeEnvFile(t, content)}); err != nil || !maps.Equal(got, want) {
 			t.Errorf("%q is %q, %v, expected %q", content, got, err, want)
 		}
 	}
@@ -50,7 +50,7 @@ func TestEnvFiles(t *testing.T) {
 		"A=1\nhunter2": "line 2 is not", "A=\"x\ny\"\nhunter2 x=": "line 3 is not",
 		"\n\nA=\"hunter2\n": "line 3 begins a value", "A='x' hunter2": "line 1 has more",
 	} {
-		_, err := Variables{}.AddFiles([]string{writeEnvFile(t, content)})
+		_, err := Variables{}.LoadEnvFiles([]string{writeEnvFile(t, content)})
 		if err == nil || !strings.Contains(err.Error(), line) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%q: %v, expected %q without the content", content, err, line)
 		}
@@ -60,7 +60,9 @@ func TestEnvFiles(t *testing.T) {
 func TestShellTakesPrecedenceOverEnvFiles(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"A=shell", "B=same"})
-	shadowed, err := vars.AddFiles([]string{writeEnvFile(t, "A=file\nB=same\nC=first\nD=1"), writeEnvFile(t, "C=second")})
+	shadowed, err := vars.LoadEnvFiles([]string{
+		writeEnvFile(t, "A=file\nB=same\nC=first\nD=1"), writeEnvFile(t, "C=second"),
+	})
 	want := Variables{"A": "shell", "B": "same", "C": "second", "D": "1"}
 	if err != nil || !maps.Equal(vars, want) || !slices.Equal(shadowed, []string{"A"}) {
 		t.Errorf("got %q, shadowed %q, %v", vars, shadowed, err)

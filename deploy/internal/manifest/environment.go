@@ -100,13 +100,13 @@ func isStream(path string) bool {
 
 // readEnvironment reads `environment:` and `environmentFile:` of a function, job or process. It returns the values for
 // the fields Environment, EnvironmentFile and EnvironmentOverrides.
-func (r *reader) readEnvironment(
-	m *Manifest, n *node, key string,
+func (b *manifestBuilder) readEnvironment(
+	m *Manifest, n *node, keyPath string,
 ) (env map[string]string, file string, overrides map[string]string) {
-	overrides = r.readStringMap(n.get("environment"), key+".environment")
+	overrides = b.readStringMap(n.get("environment"), keyPath+".environment")
 	for name := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") {
-			r.addProblem(n.get("environment").get(name), joinKey(key+".environment", name),
+			b.addProblem(n.get("environment").get(name), joinKeyPath(keyPath+".environment", name),
 				"cannot be the name of an environment variable")
 		}
 	}
@@ -114,12 +114,12 @@ func (r *reader) readEnvironment(
 	if fileNode == nil {
 		return overrides, "", nil
 	}
-	file = r.resolvePath(m, fileNode)
-	env, warnings := loadEnvFile(file, overrides, r.vars)
+	file = b.resolvePath(m, fileNode)
+	env, warnings := loadEnvFile(file, overrides, b.vars)
 	for _, w := range warnings {
 		if fileNode.isSecret {
 			w.File = fileNode.displayValue()
-			w = r.problemAt(fileNode, key+".environmentFile", w.String())
+			w = b.problemAt(fileNode, keyPath+".environmentFile", w.String())
 		}
 		if !slices.Contains(m.Warnings, w) { // several entries often share one file
 			m.Warnings = append(m.Warnings, w)

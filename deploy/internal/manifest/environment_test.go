@@ -39,7 +39,7 @@ func readAsSupervisor(t *testing.T, dir string) (Parts, []Problem) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parts, err := ReadParts(encoded, nil)
+	parts, err := DecodeParts(encoded, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestLoadEnvironmentReadsTheFileAgain(t *testing.T) {
 
 func TestLoadEnvironmentOfEarlierRelease(t *testing.T) {
 	t.Parallel()
-	p, err := ReadParts([]byte(`{"Functions":[{"Name":"api","Command":["x"],"Environment":{"A":"1"}}]}`), nil)
+	p, err := DecodeParts([]byte(`{"Functions":[{"Name":"api","Command":["x"],"Environment":{"A":"1"}}]}`), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestEnvFileFromPipeIsReadOnce(t *testing.T) {
 func TestEnvFileFlagExpandsWithShellPrecedence(t *testing.T) {
 	t.Parallel()
 	vars := NewVariables([]string{"HOST=shell"})
-	_, err := vars.AddFiles([]string{writeEnvFile(t, "HOST=file\nDB=shop"), writeEnvFile(t, "URL=${HOST}/${DB}")})
+	_, err := vars.LoadEnvFiles([]string{writeEnvFile(t, "HOST=file\nDB=shop"), writeEnvFile(t, "URL=${HOST}/${DB}")})
 	if err != nil || vars["URL"] != "shell/shop" {
 		t.Errorf("got %q, %v", vars, err)
 	}

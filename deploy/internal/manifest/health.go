@@ -10,12 +10,12 @@ import (
 
 // readHealth reads the `health:` section n of a function. If n is nil, it returns the check from the
 // annotation SlimFaas/Health, or else the default. keyPath locates the section in error messages.
-func (r *reader) readHealth(n *node, keyPath string, fromAnnotation *function.Health) function.Health {
+func (b *manifestBuilder) readHealth(n *node, keyPath string, fromAnnotation *function.Health) function.Health {
 	if n == nil && fromAnnotation != nil {
 		return *fromAnnotation
 	}
 	if n != nil && fromAnnotation != nil {
-		r.addProblem(n, keyPath, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
+		b.addProblem(n, keyPath, "is said by the annotation %s, too: keep one of the two", function.AnnotationHealth)
 	}
 	fields := map[string]any{}
 	if n != nil {
@@ -31,7 +31,7 @@ func (r *reader) readHealth(n *node, keyPath string, fromAnnotation *function.He
 		if valueNode != nil && valueNode.kind == scalar {
 			foundText = valueNode.displayValue()
 		}
-		r.addProblem(valueNode, keyPath+"."+p.Key, "must be %s, found %s", p.Want, foundText)
+		b.addProblem(valueNode, keyPath+"."+p.Key, "must be %s, found %s", p.Want, foundText)
 	}
 	return health
 }

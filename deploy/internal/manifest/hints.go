@@ -26,7 +26,7 @@ var (
 			"killtimeout stoptimeout shutdowntimeout": "use shutdown: {timeoutSeconds: 30}",
 	}
 
-	functionHints = indexHints(commandHints, keyHints{
+	functionHints = indexHintsByKey(commandHints, keyHints{
 		"port ports containerport expose listen": "no port is needed: the command gets one in $PORT and {port}, " +
 			"and a port of its own is detected; " +
 			"to choose among several, " + annotationHint(function.AnnotationPort, "8080"),
@@ -51,7 +51,7 @@ var (
 			" to wake it on a schedule, or make it a job",
 	})
 
-	jobHints = indexHints(commandHints, keyHints{
+	jobHints = indexHintsByKey(commandHints, keyHints{
 		"dependson depends dependencies needs requires after": annotationHint(job.AnnotationDependsOn, "db,cache"),
 		"schedule schedules cron":                             "use the annotation " + job.AnnotationSchedules,
 		"timeout timeoutseconds activedeadlineseconds":        annotationHint(job.AnnotationActiveDeadline, "600"),
@@ -59,7 +59,7 @@ var (
 		"retries maxretries attempts restart":                 "use backoffLimit",
 	})
 
-	processHints = indexHints(commandHints, keyHints{
+	processHints = indexHintsByKey(commandHints, keyHints{
 		"ports":   "use port",
 		"restart": "use restartPolicy",
 		"annotations labels dependson depends idletimeout health healthcheck replicas": "a process runs all the time, " +
@@ -67,7 +67,7 @@ var (
 			"health checks; move it to functions for those",
 	})
 
-	rootHints = indexHints(keyHints{
+	rootHints = indexHintsByKey(keyHints{
 		"services apps applications servers": "use functions, or processes for programs that never sleep",
 		"workers daemons":                    "use processes",
 		"tasks cron cronjobs":                "use jobs",
@@ -82,8 +82,8 @@ func annotationHint(name, example string) string {
 	return fmt.Sprintf("use annotations: {%s: %q}", name, example)
 }
 
-// indexHints maps each single wrong key to its hint. Later tables take precedence.
-func indexHints(tables ...keyHints) map[string]string {
+// indexHintsByKey maps each single wrong key to its hint. Later tables take precedence.
+func indexHintsByKey(tables ...keyHints) map[string]string {
 	hintByKey := map[string]string{}
 	for _, hints := range tables {
 		for wrongKeys, hint := range hints {
@@ -100,8 +100,8 @@ func normalizeKey(key string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(key))
 }
 
-// hint suggests a replacement for an unknown key, in parentheses. It is empty if there is no suggestion.
-func (s *shape) hint(key string) string {
+// hintForUnknownKey suggests a replacement for an unknown key, in parentheses. It is empty if there is no suggestion.
+func (s *shape) hintForUnknownKey(key string) string {
 	if hint, ok := s.hints[normalizeKey(key)]; ok {
 		return " (" + hint + ")"
 	}

@@ -1,6 +1,8 @@
-// Package manifest reads the local manifest (slimfaas.local.yaml), which describes a stack and the functions,
-// jobs and processes that run in it. It merges several files from left to right, expands variables, and
-// reports all errors at once, each with its key and line.
+// Package manifest reads the local manifest (slimfaas.local.yaml), which describes a stack (SlimFaas' own
+// processes on one machine) and the functions, jobs and processes that run in it. It merges several files
+// from left to right, expands variables, and reports all errors at once, each with its key and line.
+//
+// The field names of Manifest and its parts are also the JSON names that supervisors of other releases read.
 package manifest
 
 import (
@@ -14,25 +16,25 @@ import (
 
 // Manifest is the validated description of a local stack, with defaults filled in.
 type Manifest struct {
-	Name      string     `json:"Name"` // also the namespace of its functions
-	Dir       string     `json:"Dir"`  // directory of the first file; the base of relative paths
-	Cluster   Cluster    `json:"Cluster"`
-	Ports     Range      `json:"Ports"` // for functions and processes with `port: auto`
-	State     State      `json:"State"`
-	Says      Declared   `json:"Says"`      // which stack settings the files set explicitly
-	Functions []Function `json:"Functions"` // in the order of the files
-	Jobs      []Job      `json:"Jobs"`
-	Processes []Process  `json:"Processes"`
+	Name      string           `json:"Name"` // also the namespace of its functions
+	Dir       string           `json:"Dir"`  // directory of the first file; the base of relative paths
+	Cluster   Cluster          `json:"Cluster"`
+	Ports     PortRange        `json:"Ports"` // for functions and processes with `port: auto`
+	State     State            `json:"State"`
+	Says      ExplicitSettings `json:"Says"`      // which stack settings the files set explicitly
+	Functions []Function       `json:"Functions"` // in the order of the files
+	Jobs      []Job            `json:"Jobs"`
+	Processes []Process        `json:"Processes"`
 
-	// Warnings are harmless findings. Broken lists invalid function annotations and invalid job settings.
-	// Neither makes the manifest invalid: the affected functions and jobs use defaults, and are shown with
-	// their problems.
+	// Warnings are harmless findings. Broken lists the non-fatal errors: invalid function annotations and
+	// invalid job settings. Neither makes the manifest invalid: the affected functions and jobs use defaults,
+	// and are shown with their problems.
 	Warnings []Problem `json:"Warnings"`
 	Broken   []Problem `json:"Broken"`
 }
 
-// Declared records which settings of the stack itself the files set explicitly.
-type Declared struct {
+// ExplicitSettings records which settings of the stack itself the files set explicitly.
+type ExplicitSettings struct {
 	Stack bool `json:"Stack"` // anything under cluster, processPorts or state
 	Nodes bool `json:"Nodes"` // cluster.nodes
 	State bool `json:"State"` // state.directory
@@ -53,17 +55,17 @@ type Cluster struct {
 	LogLevel     string `json:"LogLevel"` // debug, info, warn or error; empty if not set
 }
 
-// Range is an inclusive range of ports.
-type Range struct {
+// PortRange is an inclusive range of ports.
+type PortRange struct {
 	From int `json:"From"`
 	To   int `json:"To"`
 }
 
 // Contains reports whether port lies in the range.
-func (r Range) Contains(port int) bool { return port >= r.From && port <= r.To }
+func (r PortRange) Contains(port int) bool { return port >= r.From && port <= r.To }
 
 // Len returns the number of ports.
-func (r Range) Len() int { return r.To - r.From + 1 }
+func (r PortRange) Len() int { return r.To - r.From + 1 }
 
 // State configures where the stack keeps its data, and whether the data survives a restart.
 type State struct {

@@ -42,7 +42,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	if m.Name != "slimfaas-local" || m.Cluster != (Cluster{Nodes: 3, Edges: 1, Scalers: 1, EntrypointPort: 30021}) ||
-		m.Ports != (Range{5000, 5999}) {
+		m.Ports != (PortRange{5000, 5999}) {
 		t.Errorf("got %+v", m)
 	}
 	if m.State.Ephemeral || m.State.Directory != filepath.Join(m.Dir, ".slimfaas/slimfaas-local") {
@@ -247,7 +247,7 @@ func TestVariablesAreExpandedAndNeverShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	vars := NewVariables([]string{"HOME=/home/x"})
-	if _, err := vars.AddFiles([]string{env}); err != nil {
+	if _, err := vars.LoadEnvFiles([]string{env}); err != nil {
 		t.Fatal(err)
 	}
 	m, err := readManifestTexts(t, vars, minimalManifest+"    environment: {KEY: \"a-${SECRET}\", LITERAL: "+
@@ -291,7 +291,7 @@ func TestEnvFileErrorNamesLineButNotContent(t *testing.T) {
 	if err := os.WriteFile(env, []byte("A=1\nhunter2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewVariables(nil).AddFiles([]string{env}); err == nil || !strings.Contains(err.Error(), "line 2") ||
+	if _, err := NewVariables(nil).LoadEnvFiles([]string{env}); err == nil || !strings.Contains(err.Error(), "line 2") ||
 		strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("got %v", err)
 	}
@@ -301,7 +301,7 @@ func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name, fields string
-		usable       bool
+		wantRunnable bool
 		want         string
 	}{
 		{"a-name-of-more-than-thirty-letters", "", false, "3 to 30 lowercase letters"},
@@ -325,7 +325,7 @@ func TestInvalidJobAffectsOnlyThatJob(t *testing.T) {
 			t.Errorf("%s: reported as %v, want %q", c.name, m.Broken, c.want)
 		}
 		jobIndex := slices.IndexFunc(m.Jobs, func(j Job) bool { return j.Name == c.name })
-		if (jobIndex >= 0) != c.usable || jobIndex >= 0 && (len(m.Jobs[jobIndex].Problems) != 1 ||
+		if (jobIndex >= 0) != c.wantRunnable || jobIndex >= 0 && (len(m.Jobs[jobIndex].Problems) != 1 ||
 			*m.Jobs[jobIndex].Configuration.BackoffLimit != 1) {
 			t.Errorf("%s: the jobs are %+v", c.name, m.Jobs)
 		}

@@ -75,15 +75,15 @@ func (n *node) displayValue() string {
 	return fmt.Sprintf("%q", n.text)
 }
 
-// loader turns one YAML file into a node tree.
-type loader struct {
+// fileLoader turns one YAML file into a node tree.
+type fileLoader struct {
 	file      string
 	nodeCount int
 	problems  []Problem
 }
 
-func (l *loader) addProblem(line int, key, format string, args ...any) {
-	l.problems = append(l.problems, Problem{File: l.file, Line: line, Key: key, Text: fmt.Sprintf(format, args...)})
+func (l *fileLoader) addProblem(line int, keyPath, format string, args ...any) {
+	l.problems = append(l.problems, Problem{File: l.file, Line: line, Key: keyPath, Text: fmt.Sprintf(format, args...)})
 }
 
 // loadFile parses a file. The node is nil if the file is empty or is not valid YAML.
@@ -97,7 +97,7 @@ func loadFile(path string) (*node, []Problem) {
 
 // parse parses the content of a file. path is used only in problems.
 func parse(path, content string) (*node, []Problem) {
-	l := &loader{file: path}
+	l := &fileLoader{file: path}
 	decoder := yaml.NewDecoder(strings.NewReader(content))
 	var document yaml.Node
 	if err := decoder.Decode(&document); err != nil {
@@ -121,7 +121,7 @@ func parse(path, content string) (*node, []Problem) {
 
 // addSyntaxError records a YAML error. It names causes that the parser's message hides, such as a tab or a
 // wrong encoding.
-func (l *loader) addSyntaxError(content string, err error) {
+func (l *fileLoader) addSyntaxError(content string, err error) {
 	if line, cause := typed.DiagnoseYAML(content); cause != "" {
 		l.addProblem(line, "", "%s", cause)
 		return
@@ -149,13 +149,13 @@ func readFileWithLimit(path string) (string, error) {
 	return string(content), nil
 }
 
-// convertNode converts a YAML node, and checks its kind and keys against the schema s. key is the node's
+// convertNode converts a YAML node, and checks its kind and keys against the schema s. keyPath is the node's
 // dotted path, for error messages. It returns nil if the node is unusable.
-func (l *loader) convertNode(yamlNode *yaml.Node, s *shape, key string, depth int) *node {
+func (l *fileLoader) convertNode(yamlNode *yaml.Node, s *shape, keyPath string, depth int) *node {
 	l.nodeCount++
 	if l.nodeCount > maxNodes || depth > maxDepth {
 		if l.nodeCount == maxNodes+1 || depth > maxDepth {
-			l.addProblem(yamlNode.Line, key, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
+			l.addProblem(yamlNode.Line, keyPath, "too much: at most %d values, %d levels deep", maxNodes, maxDepth)
 		}
 		return nil
 	}
@@ -163,7 +163,7 @@ func (l *loader) convertNode(yamlNode *yaml.Node, s *shape, key string, depth in
 		yamlNode = yamlNode.Alias
 		depth++
 		if depth > maxDepth {
-			l.addProblem(yamlNode.Line, key, "aliases go round in a circle")
+			l.addProblem(yamlNode.Line, keyPath, "aliases go round in a circle")
 			return nil
 		}
 	}
@@ -180,27 +180,27 @@ func (l *loader) convertNode(yamlNode *yaml.Node, s *shape, key string, depth in
 	case yaml.MappingNode:
 		n.kind = mapping
 	default:
-		l.addProblem(yamlNode.Line, key, "cannot be understood")
+		l.addProblem(yamlNode.Line, keyPath, "cannot be understood")
 		return nil
 	}
 	if n.kind != s.kind && !(s.allowScalar && n.kind == scalar) {
-		l.addProblem(yamlNode.Line, key, "must be %v, found %v", s.kind, n.kind)
+		l.addProblem(yamlNode.Line, keyPath, "must be %v, found %v", s.kind, n.kind)
 		return nil
 	}
 	switch n.kind {
 	case list:
 		for i, item := range yamlNode.Content {
-			if v := l.convertNode(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", key, i), depth+1); v != nil {
+			if v := l.convertNode(item, &shape{kind: scalar}, fmt.Sprintf("%s[%d]", keyPath, i), depth+1); v != nil {
 				n.items = append(n.items, v)
 			}
 		}
 	case mapping:
-		l.convertMapping(n, yamlNode, s, key, depth)
+		l.convertMapping(n, yamlNode, s, keyPath, depth)
 	}
 	return n
 }
 
-func (l *loader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, key string, depth int) {
+func (l *fileLoader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, keyPath string, depth int) {
 	lineByKey := map[string]int{}
 	for i := 0; i+1 < len(yamlNode.Content); i += 2 {
 		keyNode := yamlNode.Content[i]
@@ -209,12 +209,12 @@ func (l *loader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, key stri
 			var known bool
 			name, valueShape, known = s.lookupField(keyNode.Value)
 			if !known {
-				l.addProblem(keyNode.Line, joinKey(key, keyNode.Value), "unknown key; known here: %s%s",
-					strings.Join(s.fieldNames(), ", "), s.hint(keyNode.Value))
+				l.addProblem(keyNode.Line, joinKeyPath(keyPath, keyNode.Value), "unknown key; known here: %s%s",
+					strings.Join(s.fieldNames(), ", "), s.hintForUnknownKey(keyNode.Value))
 				continue
 			}
 		}
-		path := joinKey(key, name)
+		path := joinKeyPath(keyPath, name)
 		if firstLine, duplicate := lineByKey[name]; duplicate {
 			l.addProblem(keyNode.Line, path, "is here twice, first in line %d", firstLine)
 			continue
@@ -226,11 +226,11 @@ func (l *loader) convertMapping(n *node, yamlNode *yaml.Node, s *shape, key stri
 	}
 }
 
-func joinKey(key, name string) string {
-	if key == "" {
+func joinKeyPath(parentPath, name string) string {
+	if parentPath == "" {
 		return name
 	}
-	return key + "." + name
+	return parentPath + "." + name
 }
 
 // suggestNearest returns " (did you mean …?)" if a known key is within two edits of name, and "" otherwise.

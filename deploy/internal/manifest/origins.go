@@ -9,8 +9,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// originAnnotations translates EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS of a project's environment into
-// annotations. Projects share one edge, so these settings have to be attached to the functions.
+// originAnnotations translates two variables of a project's environment into annotations:
+// EDGE_CORS_ALLOW_ORIGIN, the web origins that may call its functions, and EDGE_OWN_HOSTS, further host names
+// under which SlimFaas is reached. Projects share one edge (the proxy), so these settings have to be attached
+// to the functions.
 func originAnnotations(environ []string) (map[string]string, error) {
 	annotations := map[string]string{}
 	for _, line := range environ {

@@ -11,7 +11,9 @@ func TestProjectEnvironmentBecomesOriginAnnotations(t *testing.T) {
 	parts := []byte(`{"Functions":[
 		{"Name":"plain","Command":["x"]},
 		{"Name":"annotated","Command":["x"],"Annotations":{"SlimFaas/CorsAllowOrigin":"http://own.example"}}]}`)
-	p, err := ReadParts(parts, []string{`EDGE_CORS_ALLOW_ORIGIN="*"`, "EDGE_OWN_HOSTS=https://Faas.example/; laptop"})
+	p, err := DecodeParts(parts, []string{
+		`EDGE_CORS_ALLOW_ORIGIN="*"`, "EDGE_OWN_HOSTS=https://Faas.example/; laptop",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +24,7 @@ func TestProjectEnvironmentBecomesOriginAnnotations(t *testing.T) {
 			t.Errorf("%s: got origins %q and hosts %q", p.Functions[i].Name, spec.CorsAllowOrigin, spec.OwnHosts)
 		}
 	}
-	if _, err := ReadParts(parts, []string{"EDGE_OWN_HOSTS=*.example"}); err == nil ||
+	if _, err := DecodeParts(parts, []string{"EDGE_OWN_HOSTS=*.example"}); err == nil ||
 		!strings.Contains(err.Error(), "EDGE_OWN_HOSTS") {
 		t.Errorf("a wildcard: got %v, want an error that names the setting", err)
 	}

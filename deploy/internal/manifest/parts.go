@@ -10,8 +10,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/typed"
 )
 
-// Parts are the functions, jobs and processes of a manifest, without the settings of the stack. They are sent
-// as JSON to a supervisor that may be of another release, so fields must keep their JSON names and meanings.
+// Parts are the functions, jobs and processes of a manifest, without the settings of SlimFaas itself.
+// They are sent as JSON to a supervisor that may be of another release, so fields must keep their JSON names
+// and meanings.
 type Parts struct {
 	Functions []Function `json:"Functions"`
 	Jobs      []Job      `json:"Jobs"`
@@ -23,9 +24,10 @@ func (m *Manifest) Parts() Parts {
 	return Parts{Functions: m.Functions, Jobs: m.Jobs, Processes: m.Processes}
 }
 
-// ReadParts decodes and validates Parts from JSON. inheritedEnv is the environment that their processes
-// inherit. Its EDGE_CORS_ALLOW_ORIGIN and EDGE_OWN_HOSTS become annotations of the functions.
-func ReadParts(text []byte, inheritedEnv []string) (Parts, error) {
+// DecodeParts decodes and validates Parts from JSON. inheritedEnv is the environment that their
+// processes inherit, and is stored in the Inherits field of each. Its EDGE_CORS_ALLOW_ORIGIN and
+// EDGE_OWN_HOSTS become annotations of the functions.
+func DecodeParts(text []byte, inheritedEnv []string) (Parts, error) {
 	var p Parts
 	if err := json.Unmarshal(text, &p); err != nil {
 		return p, fmt.Errorf("reading functions, jobs and processes: %w", err)
@@ -40,7 +42,7 @@ func ReadParts(text []byte, inheritedEnv []string) (Parts, error) {
 			return p, fmt.Errorf("reading functions, jobs and processes: %q cannot be a function", f.Name)
 		}
 		f.Annotations = withDefaults(f.Annotations, originDefaults)
-		// `slimfaas up`, which sent the parts, has already reported any problems
+		// `slimfaas up`, which sent the parts, has already reported any problems.
 		f.Spec, _ = function.Parse(f.Name, f.Annotations)
 		f.Inherits = inheritedEnv
 	}
@@ -100,13 +102,14 @@ func (f Function) WithHost() Function {
 	if host == "" || slices.Contains(f.Spec.Hosts, host) {
 		return f
 	}
-	f.Annotations = withLocalHost(f.Name, f.Annotations)
+	f.Annotations = annotationsWithLocalhostName(f.Name, f.Annotations)
 	f.Spec, _ = function.Parse(f.Name, f.Annotations)
 	return f
 }
 
-// withLocalHost returns a copy of a function's annotations whose SlimFaas/Host also lists NAME.localhost.
-func withLocalHost(name string, annotations map[string]string) map[string]string {
+// annotationsWithLocalhostName returns a copy of a function's annotations whose SlimFaas/Host also lists
+// NAME.localhost.
+func annotationsWithLocalhostName(name string, annotations map[string]string) map[string]string {
 	merged := withDefaults(annotations, nil)
 	if host := LocalhostName(name); host != "" {
 		// The list is parsed and joined again, because it may be quoted or a JSON array.

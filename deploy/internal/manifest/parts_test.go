@@ -25,7 +25,7 @@ processes:
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := ReadParts(append([]byte(`{"Later":1,`), text[1:]...), []string{"A=1"})
+	p, err := DecodeParts(append([]byte(`{"Later":1,`), text[1:]...), []string{"A=1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ processes:
 	if side.Name != "side-2" || !side.AutoPort {
 		t.Errorf("the process: %+v", side)
 	}
-	if _, err := ReadParts([]byte(`{"Functions":[{"Name":"../x","Command":["x"]}]}`), nil); err == nil {
+	if _, err := DecodeParts([]byte(`{"Functions":[{"Name":"../x","Command":["x"]}]}`), nil); err == nil {
 		t.Error("a name that could be a path was accepted")
 	}
 }

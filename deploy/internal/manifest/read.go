@@ -74,170 +74,172 @@ func readAndMerge(files []string, vars Variables, load func(path string) (*node,
 	if err != nil {
 		return nil, fmt.Errorf("finding the folder of %s: %w", files[0], err)
 	}
-	r := &reader{file: files[0], vars: vars, problems: problems}
-	m := r.readManifest(tree, dir)
-	if len(r.problems) > 0 {
-		return nil, InvalidError(r.problems)
+	b := &manifestBuilder{file: files[0], vars: vars, problems: problems}
+	m := b.readManifest(tree, dir)
+	if len(b.problems) > 0 {
+		return nil, InvalidError(b.problems)
 	}
 	m.Warnings = append(emptyFileWarnings, m.Warnings...)
 	return m, nil
 }
 
-// reader converts a node tree to a Manifest, and collects the problems.
-type reader struct {
+// manifestBuilder converts a node tree to a Manifest, and collects the problems. The keyPath parameters of
+// its methods locate a value in error messages, as in "functions.api.command".
+type manifestBuilder struct {
 	file     string // the file to name in problems that belong to no particular node
 	vars     Variables
 	problems []Problem
 }
 
-func (r *reader) addProblem(n *node, key, format string, args ...any) {
-	r.problems = append(r.problems, r.problemAt(n, key, fmt.Sprintf(format, args...)))
+func (b *manifestBuilder) addProblem(n *node, keyPath, format string, args ...any) {
+	b.problems = append(b.problems, b.problemAt(n, keyPath, fmt.Sprintf(format, args...)))
 }
 
-func (r *reader) problemAt(n *node, key, text string) Problem {
+func (b *manifestBuilder) problemAt(n *node, keyPath, text string) Problem {
 	if n == nil {
-		return Problem{File: r.file, Key: key, Text: text}
+		return Problem{File: b.file, Key: keyPath, Text: text}
 	}
-	return Problem{File: n.file, Line: n.line, Key: key, Text: text}
+	return Problem{File: n.file, Line: n.line, Key: keyPath, Text: text}
 }
 
-func (r *reader) readManifest(tree *node, dir string) *Manifest {
-	m := &Manifest{Dir: dir, Name: r.stringOr(tree.get("name"), defaultName)}
+func (b *manifestBuilder) readManifest(tree *node, dir string) *Manifest {
+	m := &Manifest{Dir: dir, Name: b.stringOr(tree.get("name"), defaultName)}
 	if v := tree.get("schemaVersion"); v != nil && v.text != "1" {
-		r.addProblem(v, "schemaVersion", "must be 1, found %s", v.displayValue())
+		b.addProblem(v, "schemaVersion", "must be 1, found %s", v.displayValue())
 	}
 	if !stackNamePattern.MatchString(m.Name) {
-		r.addProblem(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s",
+		b.addProblem(tree.get("name"), "name", "must have 1 to 63 letters, digits, dots, hyphens and underscores, found %s",
 			tree.get("name").displayValue())
 	}
-	r.readCluster(m, tree.get("cluster"))
+	b.readCluster(m, tree.get("cluster"))
 	ports := tree.get("processPorts")
-	m.Ports = Range{
-		From: r.readPort(ports.get("from"), "processPorts.from", 5000),
-		To:   r.readPort(ports.get("to"), "processPorts.to", 5999),
+	m.Ports = PortRange{
+		From: b.readPort(ports.get("from"), "processPorts.from", 5000),
+		To:   b.readPort(ports.get("to"), "processPorts.to", 5999),
 	}
 	if m.Ports.From > m.Ports.To {
-		r.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
+		b.addProblem(ports, "processPorts", "from %d is above to %d", m.Ports.From, m.Ports.To)
 	}
-	r.readState(m, tree.get("state"))
-	m.Says = Declared{ // the stack settings that the files set explicitly
+	b.readState(m, tree.get("state"))
+	m.Says = ExplicitSettings{ // which settings the files set explicitly, rather than by default
 		Stack: tree.get("cluster") != nil || ports != nil || tree.get("state") != nil,
 		Nodes: tree.get("cluster").get("nodes") != nil, State: tree.get("state").get("directory") != nil,
 	}
 	if functions := tree.get("functions"); functions != nil {
 		for _, f := range functions.fields {
-			r.addFunction(m, f)
+			b.addFunction(m, f)
 		}
 	}
 	if jobs := tree.get("jobs"); jobs != nil {
 		for _, f := range jobs.fields {
-			r.addJob(m, f)
+			b.addJob(m, f)
 		}
 	}
 	if processes := tree.get("processes"); processes != nil {
 		for _, f := range processes.fields {
-			r.addProcess(m, f)
+			b.addProcess(m, f)
 		}
 	}
-	r.checkPorts(m, tree)
+	b.checkPorts(m, tree)
 	return m
 }
 
-func (r *reader) readCluster(m *Manifest, n *node) {
+func (b *manifestBuilder) readCluster(m *Manifest, n *node) {
 	c := &m.Cluster
-	c.Nodes = r.readInt(n.get("nodes"), "cluster.nodes", defaultQueueNodes, 1, 5)
+	c.Nodes = b.readInt(n.get("nodes"), "cluster.nodes", defaultQueueNodes, 1, 5)
 	switch c.Nodes {
 	case 2:
-		r.addProblem(n.get("nodes"), "cluster.nodes",
+		b.addProblem(n.get("nodes"), "cluster.nodes",
 			"2 is refused: a majority of two is two, so the death of either stops the queue; take 1, 3 or 5")
 	case 4:
-		r.addProblem(n.get("nodes"), "cluster.nodes",
+		b.addProblem(n.get("nodes"), "cluster.nodes",
 			"4 is refused: it survives one death as three do, and costs more; take 1, 3 or 5")
 	}
-	c.Edges = r.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
-	c.Scalers = r.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
-	c.EntrypointPort = r.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypointPort)
+	c.Edges = b.readInt(n.get("edges"), "cluster.edges", 1, 1, maxEdges)
+	c.Scalers = b.readInt(n.get("scalers"), "cluster.scalers", 1, 1, maxScalers)
+	c.EntrypointPort = b.readPort(n.get("entrypointPort"), "cluster.entrypointPort", defaultEntrypointPort)
 	if v := n.get("tls"); v != nil {
 		var err error
 		c.TLS, err = strconv.ParseBool(strings.ToLower(v.text))
 		if err != nil {
-			r.addProblem(v, "cluster.tls", "must be true or false, found %s", v.displayValue())
+			b.addProblem(v, "cluster.tls", "must be true or false, found %s", v.displayValue())
 		}
 	}
 	if dashboardPort := n.get("pagePort"); dashboardPort != nil {
-		c.PagePort = r.readPort(dashboardPort, "cluster.pagePort", 0)
+		c.PagePort = b.readPort(dashboardPort, "cluster.pagePort", 0)
 	}
 	if base := n.get("raftPortBase"); base != nil {
-		c.RaftPortBase = r.readPort(base, "cluster.raftPortBase", 0)
+		c.RaftPortBase = b.readPort(base, "cluster.raftPortBase", 0)
 	}
 	if base := n.get("nodeHttpPortBase"); base != nil {
-		r.readPort(base, "cluster.nodeHttpPortBase", 0)
+		b.readPort(base, "cluster.nodeHttpPortBase", 0)
 		m.Warnings = append(m.Warnings,
-			r.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
+			b.problemAt(base, "cluster.nodeHttpPortBase", "is ignored: queue nodes have no HTTP face of their own here"))
 	}
 	if level := n.get("nodeLogLevel"); level != nil {
 		known := false
 		c.LogLevel, known = logLevels[strings.ToLower(level.text)]
 		if !known {
-			r.addProblem(level, "cluster.nodeLogLevel",
+			b.addProblem(level, "cluster.nodeLogLevel",
 				"must be one of Trace, Debug, Information, Warning, Error, Critical, None, found %s", level.displayValue())
 		}
 	}
 }
 
-func (r *reader) readState(m *Manifest, n *node) {
+func (b *manifestBuilder) readState(m *Manifest, n *node) {
 	switch mode := n.get("mode"); {
 	case mode == nil, strings.EqualFold(mode.text, "persistent"):
 	case strings.EqualFold(mode.text, "ephemeral"):
 		m.State.Ephemeral = true
 	default:
-		r.addProblem(mode, "state.mode", "must be persistent or ephemeral, found %s", mode.displayValue())
+		b.addProblem(mode, "state.mode", "must be persistent or ephemeral, found %s", mode.displayValue())
 	}
-	dir := r.stringOr(n.get("directory"), filepath.Join(".slimfaas", m.Name))
+	dir := b.stringOr(n.get("directory"), filepath.Join(".slimfaas", m.Name))
 	if !filepath.IsAbs(dir) {
 		dir = filepath.Join(m.Dir, dir)
 	}
 	m.State.Directory = filepath.Clean(dir)
 }
 
-func (r *reader) addFunction(m *Manifest, f field) {
-	key, n := "functions."+f.key, f.value
+func (b *manifestBuilder) addFunction(m *Manifest, f field) {
+	keyPath, n := "functions."+f.key, f.value
 	out := Function{Name: f.key}
 	if !functionNamePattern.MatchString(f.key) || !function.ValidName(f.key) {
-		r.addProblem(n, key, "a function's name must have %s", FunctionNameRule)
+		b.addProblem(n, keyPath, "a function's name must have %s", FunctionNameRule)
 	}
-	out.Annotations = r.readStringMap(n.get("annotations"), key+".annotations")
+	out.Annotations = b.readStringMap(n.get("annotations"), keyPath+".annotations")
 	if annotationNode := n.get("annotations").get(function.AnnotationFunction); annotationNode != nil &&
 		!function.IsFunction(out.Annotations) {
-		r.addProblem(annotationNode, key+".annotations.SlimFaas/Function", `must be "true", found %s`,
+		b.addProblem(annotationNode, keyPath+".annotations.SlimFaas/Function", `must be "true", found %s`,
 			annotationNode.displayValue())
 	} else if diagnosis := function.DiagnoseFunctionAnnotation(out.Annotations); annotationNode == nil && diagnosis != "" {
-		r.addProblem(n, key+".annotations", "%s", diagnosis)
+		b.addProblem(n, keyPath+".annotations", "%s", diagnosis)
 	} else if annotationNode == nil { // the annotation is implied under `functions:`
 		out.Annotations[function.AnnotationFunction] = "true"
 	}
 	for _, text := range function.Warnings(f.key,
-		withLocalHost(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
-		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
+		annotationsWithLocalhostName(f.key, withoutSecrets(n.get("annotations"), out.Annotations))) {
+		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}
-	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
-	out.Dir = r.resolvePath(m, n.get("workingDirectory"))
-	out.Command = r.readCommand(n.get("command"), key+".command")
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
+	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
+	out.Command = b.readCommand(n.get("command"), keyPath+".command")
 	if debug := n.get("debugUrl"); debug != nil {
-		out.DebugURL, out.Command = r.readDebugURL(debug, key+".debugUrl"), nil
+		out.DebugURL, out.Command = b.readDebugURL(debug, keyPath+".debugUrl"), nil
 	} else if len(out.Command) == 0 {
-		r.addProblem(n, key, "command is missing (or debugUrl, for a function that somebody else runs)")
+		b.addProblem(n, keyPath, "command is missing (or debugUrl, for a function that somebody else runs)")
 	}
 	shutdownNode := n.get("shutdown")
-	out.Shutdown.Timeout = r.readSecondsAsDuration(shutdownNode.get("timeoutSeconds"), key+".shutdown.timeoutSeconds", 5)
+	out.Shutdown.Timeout = b.readSecondsAsDuration(shutdownNode.get("timeoutSeconds"),
+		keyPath+".shutdown.timeoutSeconds", 5)
 	if shutdownNode != nil {
-		out.Shutdown.Path = r.readURLPath(shutdownNode.get("path"), key+".shutdown.path", "/shutdown")
+		out.Shutdown.Path = b.readURLPath(shutdownNode.get("path"), keyPath+".shutdown.path", "/shutdown")
 	}
 	spec, problems := function.Parse(f.key, out.Annotations)
-	out.Spec, out.Health = spec, r.readHealth(n.get("health"), key+".health", spec.Health)
-	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured
+	out.Spec, out.Health = spec, b.readHealth(n.get("health"), keyPath+".health", spec.Health)
+	out.Guessed = n.get("health") == nil && spec.Health == nil // no health check is configured, so the default applies
 	for _, p := range problems {
-		m.Broken = append(m.Broken, r.annotationProblem(n, key, p)) // reported, but the manifest stays valid
+		m.Broken = append(m.Broken, b.annotationProblem(n, keyPath, p)) // a non-fatal error
 	}
 	m.Functions = append(m.Functions, out)
 }
@@ -252,7 +254,7 @@ func withoutSecrets(n *node, annotations map[string]string) map[string]string {
 
 // annotationProblem converts a problem that function.Parse found to a Problem with the file and line of the
 // annotation. It masks a value that came from a variable.
-func (r *reader) annotationProblem(n *node, key string, p function.Problem) Problem {
+func (b *manifestBuilder) annotationProblem(n *node, keyPath string, p function.Problem) Problem {
 	name, _, _ := strings.Cut(p.Key, ".") // a field of a JSON annotation follows the dot
 	valueNode := n.get("annotations").get(name)
 	if valueNode == nil {
@@ -262,13 +264,14 @@ func (r *reader) annotationProblem(n *node, key string, p function.Problem) Prob
 	if valueNode.isSecret {
 		value = valueNode.displayValue()
 	}
-	return r.problemAt(valueNode, key+".annotations."+p.Key, fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
+	return b.problemAt(valueNode, keyPath+".annotations."+p.Key,
+		fmt.Sprintf("%s is not what it must be: %s", value, p.Want))
 }
 
 // addJob reads one job into m. Its errors do not invalidate the manifest: an invalid value is replaced by its
 // default, and a job that cannot run is left out.
-func (r *reader) addJob(m *Manifest, f field) {
-	jobReader := &reader{file: r.file, vars: r.vars}
+func (b *manifestBuilder) addJob(m *Manifest, f field) {
+	jobReader := &manifestBuilder{file: b.file, vars: b.vars}
 	out, isRunnable := jobReader.readJob(m, f)
 	for _, p := range jobReader.problems {
 		if !isRunnable {
@@ -282,69 +285,70 @@ func (r *reader) addJob(m *Manifest, f field) {
 	}
 }
 
-func (r *reader) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
-	key, n := "jobs."+f.key, f.value
-	out = Job{Name: f.key, Dir: r.resolvePath(m, n.get("workingDirectory"))}
-	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
+func (b *manifestBuilder) readJob(m *Manifest, f field) (out Job, isRunnable bool) {
+	keyPath, n := "jobs."+f.key, f.value
+	out = Job{Name: f.key, Dir: b.resolvePath(m, n.get("workingDirectory"))}
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
 	if _, err := job.ParseName(f.key); err != nil || strings.ToLower(f.key) != f.key {
-		r.addProblem(n, key, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
+		b.addProblem(n, keyPath, "a job's name must have 3 to 30 lowercase letters, digits, hyphens and underscores")
 	}
-	out.Command = r.readCommand(n.get("command"), key+".command")
+	out.Command = b.readCommand(n.get("command"), keyPath+".command")
 	if len(out.Command) == 0 {
-		r.addProblem(n, key, "command is missing")
+		b.addProblem(n, keyPath, "command is missing")
 	} else if n.get("command").kind == scalar { // a shell command; "$@" appends the arguments that a run is started with
 		out.Command = []string{"sh", "-c", n.get("command").text + ` "$@"`, "sh"}
 	}
-	annotations := r.readStringMap(n.get("annotations"), key+".annotations")
+	annotations := b.readStringMap(n.get("annotations"), keyPath+".annotations")
 	for _, text := range job.Warnings(annotations) {
-		m.Warnings = append(m.Warnings, r.problemAt(n.get("annotations"), key, text))
+		m.Warnings = append(m.Warnings, b.problemAt(n.get("annotations"), keyPath, text))
 	}
 	if annotationNode := n.get("annotations").get("SlimFaas/Job"); annotationNode != nil && !job.IsJob(annotations) {
-		r.addProblem(annotationNode, key+".annotations.SlimFaas/Job", `must be "true", found %s`,
+		b.addProblem(annotationNode, keyPath+".annotations.SlimFaas/Job", `must be "true", found %s`,
 			annotationNode.displayValue())
 	} else if annotationNode == nil { // the annotation is implied under `jobs:`
 		annotations["SlimFaas/Job"] = "true"
 	}
-	if len(r.problems) > 0 {
+	if len(b.problems) > 0 {
 		return out, false
 	}
-	out.ShutdownTimeout = r.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
-		key+".shutdown.timeoutSeconds", 0)
-	ttlSeconds := r.readSeconds(n.get("ttlSecondsAfterFinished"), key+".ttlSecondsAfterFinished", 60, 0, job.MaxTTLSeconds)
-	backoffLimit := r.readInt(n.get("backoffLimit"), key+".backoffLimit", 1, 0, job.MaxBackoffLimit)
+	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
+		keyPath+".shutdown.timeoutSeconds", 0)
+	ttlSeconds := b.readSeconds(n.get("ttlSecondsAfterFinished"), keyPath+".ttlSecondsAfterFinished", 60, 0,
+		job.MaxTTLSeconds)
+	backoffLimit := b.readInt(n.get("backoffLimit"), keyPath+".backoffLimit", 1, 0, job.MaxBackoffLimit)
 	base := job.Configuration{TtlSecondsAfterFinished: &ttlSeconds, BackoffLimit: &backoffLimit}
 	for _, name := range slices.Sorted(maps.Keys(out.Environment)) {
 		base.Environments = append(base.Environments, job.Variable{Name: name, Value: out.Environment[name]})
 	}
 	if p := n.get("restartPolicy"); p != nil && !strings.EqualFold(p.text, "Never") {
-		r.addProblem(p, key+".restartPolicy", "must be Never, found %s", p.displayValue())
+		b.addProblem(p, keyPath+".restartPolicy", "must be Never, found %s", p.displayValue())
 	}
 	if res := n.get("resources"); res != nil {
-		m.Warnings = append(m.Warnings, r.problemAt(res, key+".resources", "is ignored: a local process has no limits"))
+		m.Warnings = append(m.Warnings, b.problemAt(res, keyPath+".resources", "is ignored: a local process has no limits"))
 	}
 	var errs []error
 	out.Configuration, errs = base.WithAnnotations(annotations)
 	for _, configErr := range errs {
-		r.addProblem(n, key, "%s", configErr.Error())
+		b.addProblem(n, keyPath, "%s", configErr.Error())
 	}
 	return out, true
 }
 
-func (r *reader) addProcess(m *Manifest, f field) {
-	key, n := "processes."+f.key, f.value
+func (b *manifestBuilder) addProcess(m *Manifest, f field) {
+	keyPath, n := "processes."+f.key, f.value
 	out := Process{Name: f.key, Restart: RestartAlways}
 	if !processNamePattern.MatchString(f.key) {
-		r.addProblem(n, key, "a process's name must have 1 to 63 lowercase letters, digits, dots, "+
+		b.addProblem(n, keyPath, "a process's name must have 1 to 63 lowercase letters, digits, dots, "+
 			"hyphens and underscores, and start with a letter or digit")
 	}
-	out.Command = r.readCommand(n.get("command"), key+".command")
+	out.Command = b.readCommand(n.get("command"), keyPath+".command")
 	if len(out.Command) == 0 {
-		r.addProblem(n, key, "command is missing")
+		b.addProblem(n, keyPath, "command is missing")
 	}
-	out.Dir = r.resolvePath(m, n.get("workingDirectory"))
-	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = r.readEnvironment(m, n, key)
-	out.ShutdownTimeout = r.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
-		key+".shutdown.timeoutSeconds", 0)
+	out.Dir = b.resolvePath(m, n.get("workingDirectory"))
+	out.Environment, out.EnvironmentFile, out.EnvironmentOverrides = b.readEnvironment(m, n, keyPath)
+	out.ShutdownTimeout = b.readSecondsAsDuration(n.get("shutdown").get("timeoutSeconds"),
+		keyPath+".shutdown.timeoutSeconds", 0)
 	switch port := n.get("port"); {
 	case port == nil, strings.EqualFold(port.text, "none"):
 	case strings.EqualFold(port.text, "auto"):
@@ -352,7 +356,7 @@ func (r *reader) addProcess(m *Manifest, f field) {
 	default:
 		number, err := strconv.Atoi(port.text)
 		if err != nil || number < 1 || number > 65535 {
-			r.addProblem(port, key+".port", "must be none, auto or a port 1–65535, found %s", port.displayValue())
+			b.addProblem(port, keyPath+".port", "must be none, auto or a port 1–65535, found %s", port.displayValue())
 		}
 		out.Port = number
 	}
@@ -360,7 +364,7 @@ func (r *reader) addProcess(m *Manifest, f field) {
 		known := []RestartPolicy{RestartAlways, RestartOnFailure, RestartNever}
 		policyIndex := slices.IndexFunc(known, func(k RestartPolicy) bool { return strings.EqualFold(string(k), p.text) })
 		if policyIndex < 0 {
-			r.addProblem(p, key+".restartPolicy", "must be always, onFailure or never, found %s", p.displayValue())
+			b.addProblem(p, keyPath+".restartPolicy", "must be always, onFailure or never, found %s", p.displayValue())
 		} else {
 			out.Restart = known[policyIndex]
 		}
@@ -373,7 +377,7 @@ func (r *reader) addProcess(m *Manifest, f field) {
 		}
 		for _, text := range append(slices.Clone(out.Command), mapValues(declaredEnv)...) {
 			if strings.Contains(text, "{port}") {
-				r.addProblem(n, key, "{port} is used, but there is no port: say port: auto, or a number")
+				b.addProblem(n, keyPath, "{port} is used, but there is no port: say port: auto, or a number")
 				break
 			}
 		}
@@ -382,18 +386,18 @@ func (r *reader) addProcess(m *Manifest, f field) {
 }
 
 // checkPorts checks that the fixed ports do not collide, and that processPorts is large enough.
-func (r *reader) checkPorts(m *Manifest, tree *node) {
+func (b *manifestBuilder) checkPorts(m *Manifest, tree *node) {
 	holderByPort := map[int]string{}
-	claim := func(n *node, key string, port int, holder string) {
+	claim := func(n *node, keyPath string, port int, holder string) {
 		switch {
 		case port == 0:
 			return
 		case port > 65535:
-			r.addProblem(n, key, "port %d for %s is above 65535", port, holder)
+			b.addProblem(n, keyPath, "port %d for %s is above 65535", port, holder)
 		case holderByPort[port] != "":
-			r.addProblem(n, key, "port %d for %s is already that of %s", port, holder, holderByPort[port])
+			b.addProblem(n, keyPath, "port %d for %s is already that of %s", port, holder, holderByPort[port])
 		case m.Ports.Contains(port):
-			r.addProblem(n, key, "port %d for %s lies in processPorts %d–%d, which belong to the functions",
+			b.addProblem(n, keyPath, "port %d for %s lies in processPorts %d–%d, which belong to the functions",
 				port, holder, m.Ports.From, m.Ports.To)
 		default:
 			holderByPort[port] = holder
@@ -417,72 +421,72 @@ func (r *reader) checkPorts(m *Manifest, tree *node) {
 		if p.AutoPort {
 			portsNeeded++
 		}
-		key := "processes." + p.Name + ".port"
-		claim(tree.get("processes").get(p.Name).get("port"), key, p.Port, "process "+p.Name)
+		keyPath := "processes." + p.Name + ".port"
+		claim(tree.get("processes").get(p.Name).get("port"), keyPath, p.Port, "process "+p.Name)
 	}
 	for _, f := range m.Functions {
 		if f.DebugURL == "" {
 			portsNeeded += f.MaxReplicas()
 			continue
 		}
-		key := "functions." + f.Name + ".debugUrl"
+		keyPath := "functions." + f.Name + ".debugUrl"
 		if u, err := url.Parse(f.DebugURL); err == nil {
 			port, _ := strconv.Atoi(u.Port()) // readDebugURL has checked the port
 			if port > 0 && holderByPort[port] != "" {
-				r.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), key, "port %d is already that of %s",
+				b.addProblem(tree.get("functions").get(f.Name).get("debugUrl"), keyPath, "port %d is already that of %s",
 					port, holderByPort[port])
 			}
 		}
 	}
 	if m.Ports.From <= m.Ports.To && portsNeeded > m.Ports.Len() {
-		r.addProblem(tree.get("processPorts"), "processPorts",
+		b.addProblem(tree.get("processPorts"), "processPorts",
 			"%d ports (%d–%d) are not enough: the functions at their largest and the processes need %d",
 			m.Ports.Len(), m.Ports.From, m.Ports.To, portsNeeded)
 	}
 }
 
-func (r *reader) stringOr(n *node, fallback string) string {
+func (b *manifestBuilder) stringOr(n *node, fallback string) string {
 	if n == nil {
 		return fallback
 	}
 	return n.text
 }
 
-func (r *reader) readInt(n *node, key string, fallback, minValue, maxValue int) int {
+func (b *manifestBuilder) readInt(n *node, keyPath string, fallback, minValue, maxValue int) int {
 	if n == nil {
 		return fallback
 	}
 	v, err := strconv.Atoi(strings.TrimSpace(n.text))
 	if err != nil || v < minValue || v > maxValue {
-		r.addProblem(n, key, "must be a whole number %d–%d, found %s", minValue, maxValue, n.displayValue())
+		b.addProblem(n, keyPath, "must be a whole number %d–%d, found %s", minValue, maxValue, n.displayValue())
 		return fallback
 	}
 	return v
 }
 
-func (r *reader) readPort(n *node, key string, fallback int) int {
-	return r.readInt(n, key, fallback, 1, 65535)
+func (b *manifestBuilder) readPort(n *node, keyPath string, fallback int) int {
+	return b.readInt(n, keyPath, fallback, 1, 65535)
 }
 
-func (r *reader) readSecondsAsDuration(n *node, key string, fallback int) time.Duration {
-	return time.Duration(r.readSeconds(n, key, fallback, 1, maxSeconds)) * time.Second
+func (b *manifestBuilder) readSecondsAsDuration(n *node, keyPath string, fallback int) time.Duration {
+	return time.Duration(b.readSeconds(n, keyPath, fallback, 1, maxSeconds)) * time.Second
 }
 
-func (r *reader) readURLPath(n *node, key, fallback string) string {
+func (b *manifestBuilder) readURLPath(n *node, keyPath, fallback string) string {
 	if n == nil {
 		return fallback
 	}
 	if u, err := url.Parse(n.text); !strings.HasPrefix(n.text, "/") || err != nil || u.Host != "" {
-		r.addProblem(n, key, "must be a path that starts with /, found %s", n.displayValue())
+		b.addProblem(n, keyPath, "must be a path that starts with /, found %s", n.displayValue())
 	}
 	return n.text
 }
 
-func (r *reader) readDebugURL(n *node, key string) string {
+func (b *manifestBuilder) readDebugURL(n *node, keyPath string) string {
 	u, err := url.Parse(n.text)
 	if err != nil || u.Scheme != "http" || u.Hostname() == "" || u.Port() == "" || strings.Trim(u.Path, "/") != "" ||
 		u.RawQuery != "" || u.User != nil {
-		r.addProblem(n, key, "must be http://host:port and nothing behind it, found %s", n.displayValue())
+		b.addProblem(n, keyPath, "must be http://host:port and nothing behind it, found %s", n.displayValue())
 		return ""
 	}
 	return "http://" + u.Host
@@ -490,7 +494,7 @@ func (r *reader) readDebugURL(n *node, key string) string {
 
 // readCommand returns the argv of a command, or nil if there is none. A single string is run by a shell,
 // which handles quotes, variables and pipes.
-func (r *reader) readCommand(n *node, key string) []string {
+func (b *manifestBuilder) readCommand(n *node, keyPath string) []string {
 	switch {
 	case n == nil:
 		return nil
@@ -502,7 +506,7 @@ func (r *reader) readCommand(n *node, key string) []string {
 	out := make([]string, 0, len(n.items))
 	for i, item := range n.items {
 		if item.kind != scalar || i == 0 && item.text == "" {
-			r.addProblem(item, fmt.Sprintf("%s[%d]", key, i), "must be a word")
+			b.addProblem(item, fmt.Sprintf("%s[%d]", keyPath, i), "must be a word")
 			continue
 		}
 		out = append(out, item.text)
@@ -510,22 +514,22 @@ func (r *reader) readCommand(n *node, key string) []string {
 	return out
 }
 
-func (r *reader) readStringMap(n *node, key string) map[string]string {
+func (b *manifestBuilder) readStringMap(n *node, keyPath string) map[string]string {
 	out := map[string]string{}
 	if n == nil {
 		return out
 	}
 	for _, f := range n.fields {
 		if strings.ContainsRune(f.value.text, 0) {
-			r.addProblem(f.value, joinKey(key, f.key), "contains a NUL byte")
+			b.addProblem(f.value, joinKeyPath(keyPath, f.key), "contains a NUL byte")
 		}
 		out[f.key] = f.value.text
 	}
 	return out
 }
 
-func (r *reader) resolvePath(m *Manifest, n *node) string {
-	dir := r.stringOr(n, ".")
+func (b *manifestBuilder) resolvePath(m *Manifest, n *node) string {
+	dir := b.stringOr(n, ".")
 	if filepath.IsAbs(dir) {
 		return filepath.Clean(dir)
 	}

@@ -52,7 +52,7 @@ func (v Variables) expandTree(n *node, keyPath string) []Problem {
 		}
 	case mapping:
 		for _, f := range n.fields {
-			problems = append(problems, v.expandTree(f.value, joinKey(keyPath, f.key))...)
+			problems = append(problems, v.expandTree(f.value, joinKeyPath(keyPath, f.key))...)
 		}
 	}
 	return problems

@@ -12,14 +12,14 @@ const LogName = "notices"
 // Owner is the function, process or job that a notice is about.
 type Owner string
 
-// Function returns the Owner of a function's replicas.
-func Function(name string) Owner { return Owner("function " + name) }
+// FunctionOwner returns the Owner of a function's replicas.
+func FunctionOwner(name string) Owner { return Owner("function " + name) }
 
-// Process returns the Owner of a long-running process of the manifest.
-func Process(name string) Owner { return Owner("process " + name) }
+// ProcessOwner returns the Owner of a long-running process of the manifest.
+func ProcessOwner(name string) Owner { return Owner("process " + name) }
 
-// Job returns the Owner of a job's runs.
-func Job(name string) Owner { return Owner("job " + name) }
+// JobOwner returns the Owner of a job's runs.
+func JobOwner(name string) Owner { return Owner("job " + name) }
 
 // Format returns the line for a notice, without a line break.
 func Format(owner Owner, text string) string {

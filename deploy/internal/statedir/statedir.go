@@ -1,6 +1,7 @@
-// Package statedir locates the state of the stacks that `slimfaas up` starts. State lives in the system's
-// directory for application state, never in a project directory that might be committed, served or copied
-// into an image.
+// Package statedir locates the state of the stacks that `slimfaas up` starts. A stack is one local
+// installation of SlimFaas, with its own queue data, logs and secrets. State lives in the system's directory
+// for application state, never in a project directory that might be committed, served or copied into an
+// image.
 package statedir
 
 import (

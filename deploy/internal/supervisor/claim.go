@@ -13,30 +13,32 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// claimNames frees the function names that a joining project asked for explicitly, if other projects used
-// them earlier. The result maps each name that cannot be freed to a message that tells the user why, and what
-// to do.
-func (s *stack) claimNames(ctx context.Context, join wire.LocalJoin, functions []manifest.Function) map[string]string {
+// reclaimNames frees the function names that a project asks for explicitly when `slimfaas up` adds it to the
+// stack, if other projects used them earlier. The result maps each name that cannot be freed to a message
+// that tells the user why, and what to do.
+func (s *stack) reclaimNames(
+	ctx context.Context, request wire.LocalJoin, functions []manifest.Function,
+) map[string]string {
 	conflictReasons := map[string]string{}
 	for _, f := range functions {
-		conflictReasons[f.Name] = s.claimName(ctx, join, f.Name)
+		conflictReasons[f.Name] = s.reclaimName(ctx, request, f.Name)
 	}
 	return conflictReasons
 }
 
-func (s *stack) claimName(ctx context.Context, join wire.LocalJoin, name string) (conflictReason string) {
-	conflicts, runningEntry := s.clients.conflictingNames(ctx, join.Folder, name)
+func (s *stack) reclaimName(ctx context.Context, request wire.LocalJoin, name string) (conflictReason string) {
+	conflicts, runningEntry := s.clients.conflictingNames(ctx, request.Folder, name)
 	if runningEntry != nil {
 		return fmt.Sprintf("%s is running as %s. To free the name, run `slimfaas down` in that folder",
 			runningEntry.ProjectDir, runningEntry.Name)
 	}
 	for _, entry := range conflicts {
-		if entry.Name == name && entry.ProjectDir == join.Folder {
+		if entry.Name == name && entry.ProjectDir == request.Folder {
 			continue // the async calls stored under that name belong to this project
 		}
 		// A stored async call must reach the application for which it was accepted. The name is therefore
 		// freed only if it certainly has no stored calls.
-		commands, err := s.commandsToDiscardCalls(ctx, entry.Name, join.Environ)
+		commands, err := s.commandsToDiscardCalls(ctx, entry.Name, request.Environ)
 		if err != nil {
 			return fmt.Sprintf("%s used the name %s, and its stored calls could not be listed (%v). "+
 				"If operators need an API key, set SLIMFAAS_API_KEY", entry.ProjectDir, entry.Name, err)
@@ -91,7 +93,7 @@ func (c *clientSet) conflictingNames(
 		ownerIsStopping := false
 		c.mu.Lock()
 		for _, entry := range c.names.entries {
-			if functionNamed(name)(entry) == functionDeclaredAs(projectDir, name)(entry) {
+			if matchAssignedName(name)(entry) == matchDeclaredName(projectDir, name)(entry) {
 				continue // the entry is unrelated (neither matches), or is this function under its declared name (both do)
 			}
 			conflicts = append(conflicts, entry)
@@ -117,13 +119,14 @@ func (c *clientSet) deleteUnusedNames(entries []nameEntry) {
 }
 
 // explainRenames returns, by declared name, a message for each function that got another name: why, and what
-// to do. assignedNames maps declared names to assigned ones, and conflictReasons is the result of claimNames.
+// to do. assignedNames maps declared names to assigned ones, and conflictReasons is the result of
+// reclaimNames.
 func (c *clientSet) explainRenames(assignedNames, conflictReasons map[string]string) map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reasons := map[string]string{}
 	for declared, assigned := range assignedNames {
-		ownerIndex := slices.IndexFunc(c.names.entries, functionNamed(declared))
+		ownerIndex := slices.IndexFunc(c.names.entries, matchAssignedName(declared))
 		switch {
 		case declared == assigned:
 		case conflictReasons[declared] != "":

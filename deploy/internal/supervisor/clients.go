@@ -20,7 +20,7 @@ import (
 const (
 	// firstClientTimeout is how long a stack waits for its first client before it stops.
 	firstClientTimeout = 5 * time.Second
-	// unpublishTimeout is how long to wait for the edges to drop a removed function.
+	// unpublishTimeout is how long to wait for the edges (the proxies) to stop routing to a removed function.
 	unpublishTimeout = 2 * time.Second
 	// pollInterval is the pause between checks while waiting for another process or client.
 	pollInterval = 25 * time.Millisecond
@@ -101,14 +101,14 @@ func (c *clientSet) releaseNames(s *clientSession) {
 	}
 }
 
-// acquireNames assigns stack-wide names to a project's functions, jobs and processes (its parts), and renames
-// them in place. The returned map is indexed by kind ("function", "job" or "process") and declared name, and
-// holds the assigned name. It waits for names whose client is leaving, and fails for names that are in use.
+// acquireNames assigns stack-wide names to a project's functions, jobs and processes, and renames them in
+// place. The returned map is indexed by kind ("function", "job" or "process") and declared name, and holds
+// the assigned name. It waits for names whose client is leaving, and fails for names that are in use.
 func (c *clientSet) acquireNames(
-	ctx context.Context, projectDir string, parts *manifest.Parts,
+	ctx context.Context, projectDir string, projectParts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
 	for {
-		s, names, err := c.tryAcquireNames(projectDir, parts)
+		s, names, err := c.tryAcquireNames(projectDir, projectParts)
 		if s != nil || err != nil {
 			return s, names, err
 		}
@@ -120,7 +120,7 @@ func (c *clientSet) acquireNames(
 
 // tryAcquireNames is one attempt of acquireNames. It returns a nil session and no error if it has to wait.
 func (c *clientSet) tryAcquireNames(
-	projectDir string, parts *manifest.Parts,
+	projectDir string, projectParts *manifest.Parts,
 ) (*clientSession, map[string]map[string]string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,14 +131,14 @@ func (c *clientSet) tryAcquireNames(
 		names[kind][declared] = assigned
 		s.names = append(s.names, nameEntry{Kind: kind, Name: assigned, ProjectDir: projectDir, DeclaredName: declared})
 	}
-	for i := range parts.Functions {
-		assign(functionKind, parts.Functions[i].Name)
+	for i := range projectParts.Functions {
+		assign(functionKind, projectParts.Functions[i].Name)
 	}
-	for i := range parts.Jobs {
-		assign(jobKind, parts.Jobs[i].Name)
+	for i := range projectParts.Jobs {
+		assign(jobKind, projectParts.Jobs[i].Name)
 	}
-	for i := range parts.Processes {
-		assign(processKind, parts.Processes[i].Name)
+	for i := range projectParts.Processes {
+		assign(processKind, projectParts.Processes[i].Name)
 	}
 	for _, entry := range s.names {
 		if owner := c.sessionByName[entry]; owner != nil && owner.isLeaving {
@@ -154,14 +154,14 @@ func (c *clientSet) tryAcquireNames(
 	for _, entry := range s.names {
 		c.sessionByName[entry] = s
 	}
-	parts.Rename(names[functionKind], names[jobKind], names[processKind])
+	projectParts.Rename(names[functionKind], names[jobKind], names[processKind])
 	return s, names, nil
 }
 
-// Join implements localapi.Joins. It runs the project of one `slimfaas up` command until ctx is done or the
-// stack stops, and reports its progress through send.
+// Join implements localapi.Joins. It adds the project of one `slimfaas up` command to the stack, runs it
+// until ctx is done or the stack stops, and reports its progress through send.
 func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire.LocalJoined)) error {
-	parts, err := manifest.ReadParts(request.Parts, slices.Concat([]string{}, request.Environ))
+	projectParts, err := manifest.DecodeParts(request.Parts, slices.Concat([]string{}, request.Environ))
 	if err != nil {
 		return fmt.Errorf("%w: %w", localapi.ErrInvalid, err)
 	}
@@ -170,30 +170,31 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 	}
 	conflictReasons := map[string]string{}
 	if request.ExactNames {
-		conflictReasons = s.claimNames(ctx, request, parts.Functions)
+		conflictReasons = s.reclaimNames(ctx, request, projectParts.Functions)
 	}
-	session, names, err := s.clients.acquireNames(ctx, request.Folder, &parts)
+	session, names, err := s.clients.acquireNames(ctx, request.Folder, &projectParts)
 	if err != nil {
 		s.clients.removeClient(nil)
 		return err
 	}
 	defer s.clients.releaseNames(session)
 	s.opts.Log.Info("client attached", "folder", request.Folder)
-	processes, err := s.startProject(parts)
+	processes, err := s.startProject(projectParts)
 	if err == nil {
 		send(wire.LocalJoined{
 			Type: wire.LocalJoinEventAccepted, Names: names[functionKind], Processes: names[processKind], Jobs: names[jobKind],
 			Renamed: s.clients.explainRenames(names[functionKind], conflictReasons),
-			URL:     s.url, Dashboard: s.internalURL(), Notes: slices.Concat(s.userNotes, s.pauseNotes(parts.Functions)),
+			URL:     s.url, Dashboard: s.internalURL(),
+			Notes: slices.Concat(s.clientMessages, s.pausedFunctionMessages(projectParts.Functions)),
 		})
-		if s.waitUntilPublished(ctx, parts.Functions) {
-			s.wakeFunctionsWithDependencies(ctx, parts.Functions, request.Environ)
+		if s.waitUntilEdgesKnow(ctx, projectParts.Functions) {
+			s.wakeFunctionsWithDependencies(ctx, projectParts.Functions, request.Environ)
 			send(wire.LocalJoined{Type: wire.LocalJoinEventReady})
 		}
 		select {
 		case <-ctx.Done():
-		case <-s.lifetime.Done():
-			err = context.Cause(s.lifetime)
+		case <-s.lifetimeCtx.Done():
+			err = context.Cause(s.lifetimeCtx)
 			if errors.Is(err, context.Canceled) {
 				err = errors.New("somebody has told it to end")
 			}
@@ -201,16 +202,16 @@ func (s *stack) Join(ctx context.Context, request wire.LocalJoin, send func(wire
 		}
 	}
 	s.opts.Log.Info("client detached", "folder", request.Folder)
-	if s.clients.removeClient(session) && s.lifetime.Err() == nil {
-		s.stopProject(parts, processes)
+	if s.clients.removeClient(session) && s.lifetimeCtx.Err() == nil {
+		s.stopProject(projectParts, processes)
 	}
 	return err
 }
 
-// pauseNotes returns a note for the client about each of its functions that is paused.
-func (s *stack) pauseNotes(functions []manifest.Function) (notes []string) {
+// pausedFunctionMessages returns a note for the client about each of its functions that is paused.
+func (s *stack) pausedFunctionMessages(functions []manifest.Function) (notes []string) {
 	for i := range functions {
-		if name := functions[i].Name; s.plan.state.isPaused(name) {
+		if name := functions[i].Name; s.plan.stateDir.isPaused(name) {
 			notes = append(notes, name+" is paused, and does not start until you run `slimfaas resume "+name+"`")
 		}
 	}
@@ -218,12 +219,13 @@ func (s *stack) pauseNotes(functions []manifest.Function) (notes []string) {
 }
 
 // startProject starts a project's functions, jobs and processes, either all of them or none.
-func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err error) {
-	for i, f := range parts.Functions {
-		parts.Functions[i] = f.WithHost()
+func (s *stack) startProject(projectParts manifest.Parts) (processes []*restarter, err error) {
+	for i, f := range projectParts.Functions {
+		// WithHost makes the function reachable at NAME.localhost.
+		projectParts.Functions[i] = f.WithHost()
 	}
-	processPorts := make([]int, len(parts.Processes))
-	for i, p := range parts.Processes {
+	processPorts := make([]int, len(projectParts.Processes))
+	for i, p := range projectParts.Processes {
 		if holder := ports.DescribeListener(p.Port); p.Port > 0 && holder != "" {
 			return nil, &ports.BusyError{Port: p.Port, NeededBy: "process " + p.Name, Holder: holder}
 		}
@@ -235,17 +237,18 @@ func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err 
 			}
 		}
 	}
-	if err := s.fleet.Add(parts.Functions); err != nil {
+	if err := s.fleet.Add(projectParts.Functions); err != nil {
 		return nil, err
 	}
-	for _, f := range parts.Functions { // start them now: the user wants to see the application run
-		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.state.isPaused(f.Name) {
-			// Join wakes those with DependsOn
+	for _, f := range projectParts.Functions { // start them now: the user wants to see the application run
+		if f.DebugURL == "" && len(f.Spec.DependsOn) == 0 && !s.plan.stateDir.isPaused(f.Name) {
+			// Functions with DependsOn are skipped here. Join wakes them later, so that their dependencies
+			// start first.
 			_, _ = s.fleet.Wake(wire.LocalWake{Function: f.Name}) // cannot fail: it was just added
 		}
 	}
-	if err := s.jobRunner.Add(parts.Jobs); err != nil {
-		s.stopProject(manifest.Parts{Functions: parts.Functions}, nil)
+	if err := s.jobRunner.Add(projectParts.Jobs); err != nil {
+		s.stopProject(manifest.Parts{Functions: projectParts.Functions}, nil)
 		return nil, err
 	}
 	s.mu.Lock()
@@ -253,7 +256,7 @@ func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err 
 	if s.stopping {
 		return nil, localapi.ErrStopping
 	}
-	for i, p := range parts.Processes {
+	for i, p := range projectParts.Processes {
 		r := s.startProcess(p, processPorts[i])
 		if p.AutoPort {
 			r.allocatedPort = processPorts[i]
@@ -265,13 +268,13 @@ func (s *stack) startProject(parts manifest.Parts) (processes []*restarter, err 
 }
 
 // stopProject stops a project's functions, jobs and processes, in the same order as the stack's shutdown.
-func (s *stack) stopProject(parts manifest.Parts, processes []*restarter) {
+func (s *stack) stopProject(projectParts manifest.Parts, processes []*restarter) {
 	var functions, jobs []string
-	for i := range parts.Functions {
-		functions = append(functions, parts.Functions[i].Name)
+	for i := range projectParts.Functions {
+		functions = append(functions, projectParts.Functions[i].Name)
 	}
-	for i := range parts.Jobs {
-		jobs = append(jobs, parts.Jobs[i].Name)
+	for i := range projectParts.Jobs {
+		jobs = append(jobs, projectParts.Jobs[i].Name)
 	}
 	s.mu.Lock()
 	if s.stopping { // the stack's shutdown stops them
@@ -282,9 +285,9 @@ func (s *stack) stopProject(parts manifest.Parts, processes []*restarter) {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.jobRunner.Remove(jobs) })
 	s.fleet.Remove(functions, func() {
-		ctx, cancel := context.WithTimeout(s.lifetime, unpublishTimeout)
+		ctx, cancel := context.WithTimeout(s.lifetimeCtx, unpublishTimeout)
 		defer cancel()
-		publicFunctions := slices.DeleteFunc(slices.Clone(parts.Functions), func(f manifest.Function) bool {
+		publicFunctions := slices.DeleteFunc(slices.Clone(projectParts.Functions), func(f manifest.Function) bool {
 			return f.Spec.DefaultVisibility == function.Private // the edges do not list private functions to the supervisor
 		})
 		s.pollEdges(ctx, func(missingCount int) bool { return missingCount == len(publicFunctions) }, publicFunctions)
@@ -296,17 +299,17 @@ func (s *stack) stopProject(parts manifest.Parts, processes []*restarter) {
 	}
 }
 
-// waitUntilPublished waits until the stack is ready and every edge knows the functions, or until
-// publishTimeout has passed. It returns false if ctx is done, or if the stack stops before it is ready.
-func (s *stack) waitUntilPublished(ctx context.Context, functions []manifest.Function) bool {
+// waitUntilEdgesKnow waits until the stack is ready and every edge knows the functions, or until
+// edgeSyncTimeout has passed. It returns false if ctx is done, or if the stack stops before it is ready.
+func (s *stack) waitUntilEdgesKnow(ctx context.Context, functions []manifest.Function) bool {
 	select {
 	case <-ctx.Done():
 		return false
-	case <-s.lifetime.Done():
+	case <-s.lifetimeCtx.Done():
 		return false
 	case <-s.ready:
 	}
-	timeoutCtx, cancel := context.WithTimeout(ctx, publishTimeout)
+	timeoutCtx, cancel := context.WithTimeout(ctx, edgeSyncTimeout)
 	defer cancel()
 	if !s.pollEdges(timeoutCtx, func(missingCount int) bool { return missingCount == 0 }, functions) && ctx.Err() == nil {
 		s.opts.Log.Warn("some joined functions are not yet known to the edge")
@@ -318,7 +321,7 @@ func (s *stack) waitUntilPublished(ctx context.Context, functions []manifest.Fun
 // It returns false if ctx is done first.
 func (s *stack) pollEdges(ctx context.Context, isDone func(missingCount int) bool, functions []manifest.Function) bool {
 	client := &http.Client{Timeout: readyRequestTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	for !isDone(len(s.unpublishedFunctions(ctx, client, functions))) {
+	for !isDone(len(s.functionsUnknownToEdges(ctx, client, functions))) {
 		if !notify.Sleep(ctx, pollInterval) {
 			return false
 		}

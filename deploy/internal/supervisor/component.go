@@ -38,7 +38,7 @@ func queueName(i int) string  { return fmt.Sprintf("queue-%d", i) }
 func edgeName(i int) string   { return fmt.Sprintf("edge-%d", i) }
 func scalerName(i int) string { return fmt.Sprintf("scaler-%d", i) }
 
-// portRequests returns a request for each port of a stack.
+// portRequests returns a request for each port of a stack. c.Nodes is the number of queue nodes.
 func portRequests(c manifest.Cluster) []ports.Request {
 	var all []ports.Request
 	for i := range c.Nodes {
@@ -91,12 +91,12 @@ func findPrograms(binDir string) (map[string]string, error) {
 type launchPlan struct {
 	cluster  manifest.Cluster
 	ports    ports.Assignments
-	state    stateDir
+	stateDir stateDir
 	programs map[string]string // executable by program name
 	environ  map[string]string // the supervisor's own environment
 
-	dockerDir      string // Options.DockerDir: set only in the all-in-one container
-	acceptsClients bool   // Options.AcceptClients: `slimfaas up` commands may add projects
+	dockerDriverDir string // socket directory of the Docker driver; set only in the all-in-one container
+	acceptsClients  bool   // Options.AcceptClients: `slimfaas up` commands may add projects
 }
 
 func (p launchPlan) address(name, purpose string) string {
@@ -106,7 +106,7 @@ func (p launchPlan) address(name, purpose string) string {
 // externalAddress returns the address for a listener that programs outside the stack may use: loopback on a
 // developer's machine, and all addresses in a container.
 func (p launchPlan) externalAddress(name, purpose string) string {
-	if p.dockerDir != "" {
+	if p.dockerDriverDir != "" {
 		return ":" + strconv.Itoa(p.ports[name][purpose])
 	}
 	return p.address(name, purpose)
@@ -126,9 +126,9 @@ func (p launchPlan) queueAddresses(scheme, purpose string) string {
 // each has its own certificate.
 func (p launchPlan) secretsDir(name string) string {
 	if p.cluster.TLS {
-		return p.state.path(filepath.Join("secrets", name))
+		return p.stateDir.path(filepath.Join("secrets", name))
 	}
-	return p.state.path("secrets")
+	return p.stateDir.path("secrets")
 }
 
 func (p launchPlan) scheme(withoutTLS, withTLS string) string {
@@ -148,7 +148,7 @@ func (p launchPlan) issueCertificates() error {
 		{"queue", p.cluster.Nodes, queueName}, {"edge", p.cluster.Edges, edgeName}, {"scaler", p.cluster.Scalers, scalerName},
 	} {
 		for i := range component.count {
-			if err := keys.ProvisionProcess(p.state.path("secrets"), component.role, component.name(i)); err != nil {
+			if err := keys.ProvisionProcess(p.stateDir.path("secrets"), component.role, component.name(i)); err != nil {
 				return err
 			}
 		}
@@ -168,7 +168,7 @@ func (p launchPlan) queueMembers() string {
 func (p launchPlan) queueSpec(i int) process.Spec {
 	name := queueName(i)
 	return p.componentSpec(name, "queue", nil, map[string]string{
-		"QUEUE_NAME": name, "QUEUE_DATA_DIR": p.state.path(name), "QUEUE_MEMBERS": p.queueMembers(),
+		"QUEUE_NAME": name, "QUEUE_DATA_DIR": p.stateDir.path(name), "QUEUE_MEMBERS": p.queueMembers(),
 		"QUEUE_RAFT_ADDRESS": p.address(name, "raft"), "QUEUE_API_ADDRESS": p.address(name, "api"),
 		"QUEUE_BUS_ADDRESS": p.address(name, "bus"), "QUEUE_ROUTES_ADDRESS": p.address(name, "routes"),
 		"QUEUE_ADMIN_ADDRESS": p.externalAddress(name, "admin"), "QUEUE_SECRETS_DIR": p.secretsDir(name),
@@ -193,12 +193,12 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 		"EDGE_DRAIN":           (defaultEdgeGracePeriod - 2*time.Second).String(),
 		"EDGE_PUBLISHED_PORTS": p.publishedPorts(name), "EDGE_WORKERS_ON_PUBLIC": "true",
 	}
-	if p.dockerDir != "" {
+	if p.dockerDriverDir != "" {
 		defaults = map[string]string{"EDGE_DRAIN": containerDrainTimeout.String()}
 	}
 	defaults["EDGE_PEER_ADDRESS"] = "none"
 	if p.cluster.Edges > 1 {
-		defaults["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the function table
+		defaults["EDGE_PEER_ADDRESS"] = "127.0.0.1:0" // other edges learn the port from the scaler
 	}
 	overrides := map[string]string{
 		"EDGE_NAME": name, "EDGE_PUBLIC_ADDRESS": p.publicAddress(i),
@@ -219,10 +219,10 @@ func (p launchPlan) edgeSpec(i int) process.Spec {
 func (p launchPlan) scalerSpec(i int) process.Spec {
 	name := scalerName(i)
 	overrides := map[string]string{
-		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.state.dir),
+		"SCALER_ORCHESTRATOR": "process", "SCALER_PROCESS_SOCKET": localapi.SocketPath(p.stateDir.dir),
 	}
-	if p.dockerDir != "" {
-		overrides = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDir}
+	if p.dockerDriverDir != "" {
+		overrides = map[string]string{"SCALER_ORCHESTRATOR": "docker", "SCALER_DOCKER_DIR": p.dockerDriverDir}
 	}
 	maps.Copy(overrides, map[string]string{
 		"SCALER_NAME": name, "SCALER_API_ADDRESS": p.address(name, "api"), "SCALER_API_ADVERTISE": p.address(name, "api"),
@@ -238,7 +238,7 @@ func (p launchPlan) scalerSpec(i int) process.Spec {
 // defaults, the inherited variables, and overrides.
 func (p launchPlan) componentSpec(name, program string, defaults, overrides map[string]string) process.Spec {
 	env := map[string]string{}
-	if p.dockerDir == "" {
+	if p.dockerDriverDir == "" {
 		env["LOG_FORMAT"] = "text"
 	}
 	if p.cluster.LogLevel != "" {
@@ -247,7 +247,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	maps.Copy(env, defaults)
 	prefix := strings.ToUpper(program) + "_"
 	for k, v := range p.environ {
-		if p.dockerDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") ||
+		if p.dockerDriverDir != "" || strings.HasPrefix(k, prefix) || strings.HasPrefix(k, "OTEL_") ||
 			slices.Contains(inheritedEnvNames, k) {
 			env[k] = v
 		}
@@ -255,7 +255,7 @@ func (p launchPlan) componentSpec(name, program string, defaults, overrides map[
 	makeFileVarsAbsolute(env)
 	maps.Copy(env, overrides)
 	return process.Spec{
-		Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.state.dir, Env: envList(env),
+		Name: name, Path: p.programs[program], Argv: []string{program}, Dir: p.stateDir.dir, Env: envList(env),
 		OutputTailBytes: maxErrorLineBytes,
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// containerDrainTimeout is the default for EDGE_DRAIN in the all-in-one container. At shutdown the edge waits
-// this long for running sync calls, and as long again for async deliveries. It is short because Docker kills
-// a container after ten seconds, and by then the scalers must have exited and the containers that were cloned
-// as extra replicas must be removed.
+// containerDrainTimeout is the default for EDGE_DRAIN in the all-in-one container. At shutdown the edge (the
+// proxy) waits this long for running sync calls, and as long again for async deliveries. It is short because
+// Docker kills a container after ten seconds, and by then the scalers must have exited and the containers
+// that were cloned as extra replicas must be removed.
 const containerDrainTimeout = 2 * time.Second
 
 // containerPorts returns the ports of the all-in-one container. Each program keeps the ports that it has in a
@@ -32,7 +32,7 @@ func containerPorts(publicPort int) []ports.Request {
 
 // edgeGracePeriod is the time between SIGTERM and SIGKILL of an edge.
 func (p launchPlan) edgeGracePeriod() time.Duration {
-	if p.dockerDir == "" {
+	if p.dockerDriverDir == "" {
 		return defaultEdgeGracePeriod
 	}
 	drainTimeout, err := time.ParseDuration(p.environ["EDGE_DRAIN"])

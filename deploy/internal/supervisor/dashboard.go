@@ -19,7 +19,7 @@ func dashboardPortRequest(c manifest.Cluster, edgeIndex int) ports.Request {
 	request := ports.Request{
 		Process: edgeName(edgeIndex), Purpose: "internal", PreferredPort: c.EntrypointPort + dashboardPortOffset + edgeIndex,
 	}
-	if c.PagePort > 0 { // the manifest sets the dashboard's port
+	if c.PagePort > 0 { // PagePort is the dashboard port that the manifest sets, if any
 		request.FixedPort, request.PreferredPort = c.PagePort+edgeIndex, c.PagePort+edgeIndex
 	}
 	return request
@@ -31,16 +31,16 @@ func (p launchPlan) publishedPorts(edge string) string {
 	return fmt.Sprintf("%[1]d:%[1]d,%[2]d:%[2]d", p.ports[edge]["public"], p.ports[edge]["internal"])
 }
 
-// noteDashboardPort tells the user, in the log and in the output of `slimfaas up`, if the dashboard did not
+// reportDashboardPortFallback tells the user, in the log and in the output of `slimfaas up`, if the dashboard did not
 // get its preferred port.
-func (s *stack) noteDashboardPort() {
+func (s *stack) reportDashboardPortFallback() {
 	preferred, actual := dashboardPortRequest(s.plan.cluster, 0).PreferredPort, s.plan.ports[edgeName(0)]["internal"]
 	if preferred == actual {
 		return
 	}
 	holder := cmp.Or(ports.DescribeListener(preferred), "something else")
 	s.opts.Log.Info("dashboard is not on its usual port", "port", actual, "usual", preferred, "taken_by", holder)
-	s.userNotes = append(s.userNotes,
+	s.clientMessages = append(s.clientMessages,
 		fmt.Sprintf("the live page has port %d, because %s has port %d", actual, holder, preferred))
 }
 

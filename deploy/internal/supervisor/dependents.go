@@ -30,8 +30,9 @@ func alwaysOnFunctions(functions []manifest.Function) []manifest.Function {
 	return slices.DeleteFunc(slices.Clone(functions), func(f manifest.Function) bool { return f.Spec.ReplicasMin == 0 })
 }
 
-// wakeFunctionsWithDependencies wakes those of the functions that have DependsOn. It goes through the edge,
-// so that the scaler starts their dependencies first, as at every later wake.
+// wakeFunctionsWithDependencies starts those of the functions that have DependsOn. It sends a wake request to
+// the edge (the proxy) instead of starting them directly, so that the scaler starts their dependencies first,
+// as at every later cold start.
 func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []manifest.Function, environ []string) {
 	for _, f := range functions {
 		if len(f.Spec.DependsOn) == 0 || f.DebugURL != "" {
@@ -46,7 +47,7 @@ func (s *stack) wakeFunctionsWithDependencies(ctx context.Context, functions []m
 		s.opts.Log.Warn("could not wake a function through the edge; starting only its dependencies",
 			"fn", f.Name, "err", err)
 		for _, name := range f.Spec.DependsOn {
-			if !s.plan.state.isPaused(name) {
+			if !s.plan.stateDir.isPaused(name) {
 				_, _ = s.fleet.Wake(wire.LocalWake{Function: name}) // the scaler warns about unknown names
 			}
 		}

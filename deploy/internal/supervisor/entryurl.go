@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// certificateVariable names the setting that makes the edges' public listeners accept only TLS.
-const certificateVariable = "EDGE_TLS_CERT_FILE"
+// tlsCertFileEnvVar names the setting that makes the public listeners of the edges (the proxies) accept only
+// TLS.
+const tlsCertFileEnvVar = "EDGE_TLS_CERT_FILE"
 
 // entryURL returns the public URL of the first edge, which is shown to the user and passed to functions as
 // SLIMFAAS_URL. With a certificate it uses https, and the host "localhost" if the certificate is valid for
@@ -46,8 +47,8 @@ func readCertificate(file string) *x509.Certificate {
 	return c
 }
 
-// makeFileVarsAbsolute makes the paths in *_FILE variables absolute, because components run in another
-// working directory than the supervisor.
+// makeFileVarsAbsolute makes the paths in *_FILE variables absolute, because the edge, queue and scaler
+// processes run in another working directory than the supervisor.
 func makeFileVarsAbsolute(env map[string]string) {
 	for name, value := range env {
 		if strings.HasSuffix(name, "_FILE") && value != "" {

@@ -16,8 +16,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// portForwarder forwards TCP connections from a loopback port to an edge. The edge sees the caller at
-// 127.0.0.1, so the same access rules apply.
+// portForwarder forwards TCP connections from a loopback port to an edge (the SlimFaas proxy). The edge sees
+// the caller at 127.0.0.1, so the same access rules apply as on its own port.
 type portForwarder struct {
 	listener *net.TCPListener
 	target   string

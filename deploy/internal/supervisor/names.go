@@ -93,13 +93,14 @@ func (r *nameRegistry) write() error {
 	return atomicfile.Write(r.path, text)
 }
 
-// functionNamed matches the function that has this name in the stack.
-func functionNamed(name string) func(nameEntry) bool {
+// matchAssignedName returns a predicate for the entry of the function that has this name in the stack.
+func matchAssignedName(name string) func(nameEntry) bool {
 	return func(entry nameEntry) bool { return entry.Kind == functionKind && entry.Name == name }
 }
 
-// functionDeclaredAs matches the function that has this name in its project.
-func functionDeclaredAs(projectDir, name string) func(nameEntry) bool {
+// matchDeclaredName returns a predicate for the entry of the function that has this name in its project's
+// manifest.
+func matchDeclaredName(projectDir, name string) func(nameEntry) bool {
 	return func(entry nameEntry) bool {
 		return entry.Kind == functionKind && entry.ProjectDir == projectDir && entry.DeclaredName == name
 	}

@@ -22,21 +22,23 @@ func processName(name string) string { return "process-" + name }
 func (s *stack) startProcess(proc manifest.Process, port int) *restarter {
 	r := s.newRestarter(processName(proc.Name), proc.Restart, func() process.Spec { return s.processSpec(proc, port) })
 	r.onExit = func(reason string, exitCount int, willRestart bool) {
-		switch owner := notice.Process(proc.Name); {
+		switch owner := notice.ProcessOwner(proc.Name); {
 		case !willRestart:
-			s.host.Notify(owner, fmt.Sprintf("exited (%s)", reason))
+			s.processManager.ReportToUser(owner, fmt.Sprintf("exited (%s)", reason))
 		case exitCount < maxReportedExits:
-			s.host.Notify(owner, fmt.Sprintf("exited (%s); restarting it", reason))
+			s.processManager.ReportToUser(owner, fmt.Sprintf("exited (%s); restarting it", reason))
 		case exitCount == maxReportedExits:
-			s.host.Notify(owner, fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
+			s.processManager.ReportToUser(owner,
+				fmt.Sprintf("keeps exiting (%s); it is restarted every second without further notice", reason))
 		}
 	}
-	r.running.Go(r.run)
+	r.runGoroutine.Go(r.run)
 	return r
 }
 
 // processSpec describes the next start of a process. It reads the env file again.
 func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
+	// proc.Inherits is the environment of the `slimfaas up` that added the process, if any.
 	inherited := proc.Inherits
 	if inherited == nil {
 		inherited = s.opts.Environ
@@ -47,7 +49,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 		env["PORT"] = strconv.Itoa(port) // for ${PORT} in the env file
 	}
 	manifestEnv, warnings := proc.LoadEnvironment(envList(env))
-	s.host.NotifyNewWarnings(notice.Process(proc.Name), warnings)
+	s.processManager.ReportNewWarnings(notice.ProcessOwner(proc.Name), warnings)
 	for name, value := range manifestEnv {
 		if name != "PORT" || port == 0 {
 			env[name] = manifest.Expand(value, port, 0)
@@ -59,7 +61,7 @@ func (s *stack) processSpec(proc manifest.Process, port int) process.Spec {
 	}
 	return process.Spec{
 		Name: processName(proc.Name), Argv: argv, Dir: proc.Dir, Env: envList(env),
-		Owner: notice.Process(proc.Name), GracePeriod: cmp.Or(proc.ShutdownTimeout, processGracePeriod), OpenStdin: true,
+		Owner: notice.ProcessOwner(proc.Name), GracePeriod: cmp.Or(proc.ShutdownTimeout, processGracePeriod), OpenStdin: true,
 	}
 }
 

@@ -12,13 +12,14 @@ import (
 	"github.com/slimfaas/slimfaas/shared/function"
 )
 
-// publishTimeout is how long to wait for a ready edge to learn of a function before logging a warning and
-// continuing. The function may never appear, because the scaler may have rejected it; the scaler logs why.
+// edgeSyncTimeout is how long to wait for a ready edge (a proxy) to learn of a function before logging a
+// warning and continuing. The function may never appear, because the scaler may have rejected it; the scaler
+// logs why.
 const (
 	readyPollInterval   = 50 * time.Millisecond
 	readyRequestTimeout = 2 * time.Second
 	waitingLogInterval  = 10 * time.Second
-	publishTimeout      = 10 * time.Second
+	edgeSyncTimeout     = 10 * time.Second
 )
 
 // awaitReady calls Options.OnReady once the stack can serve calls: all edges and queue nodes and one scaler
@@ -35,12 +36,13 @@ func (s *stack) awaitReady(ctx context.Context) {
 			if componentsReadySince.IsZero() {
 				componentsReadySince = time.Now()
 			}
-			unpublished := s.unpublishedFunctions(ctx, client, s.opts.Manifest.Functions)
-			if len(unpublished) == 0 || time.Since(componentsReadySince) > publishTimeout {
-				if len(unpublished) > 0 {
-					s.opts.Log.Warn("ready, but some functions are not known to the edge yet", "fn", strings.Join(unpublished, ", "))
+			unknownFunctions := s.functionsUnknownToEdges(ctx, client, s.opts.Manifest.Functions)
+			if len(unknownFunctions) == 0 || time.Since(componentsReadySince) > edgeSyncTimeout {
+				if len(unknownFunctions) > 0 {
+					s.opts.Log.Warn("ready, but some functions are not known to the edge yet",
+						"fn", strings.Join(unknownFunctions, ", "))
 				}
-				s.startup.markReady()
+				s.startupMonitor.markReady()
 				if ctx.Err() == nil {
 					s.opts.Log.Info("ready", "after", time.Since(startedAt).Round(time.Millisecond))
 					s.opts.OnReady(s.url)
@@ -48,13 +50,13 @@ func (s *stack) awaitReady(ctx context.Context) {
 				}
 				return
 			}
-			waitingFor = unpublished
+			waitingFor = unknownFunctions
 		} else {
 			componentsReadySince = time.Time{}
 		}
 		if time.Since(loggedAt) > waitingLogInterval {
 			loggedAt = time.Now()
-			s.opts.Log.Warn("still waiting", "for", strings.Join(waitingFor, ", "), "logs", s.plan.state.path("logs"))
+			s.opts.Log.Warn("still waiting", "for", strings.Join(waitingFor, ", "), "logs", s.plan.stateDir.path("logs"))
 		}
 		select {
 		case <-ctx.Done():
@@ -88,10 +90,12 @@ func (s *stack) unreadyComponents(ctx context.Context, client *http.Client) []st
 	return append(waitingFor, "a scaler")
 }
 
-// unpublishedFunctions returns the functions that at least one edge does not know. Private functions are
+// functionsUnknownToEdges returns the functions that at least one edge does not know. Private functions are
 // skipped, because the edge may not treat the supervisor as an internal caller. It queries the internal
 // listener, because the public one may use a certificate that cannot be verified here.
-func (s *stack) unpublishedFunctions(ctx context.Context, client *http.Client, functions []manifest.Function) []string {
+func (s *stack) functionsUnknownToEdges(
+	ctx context.Context, client *http.Client, functions []manifest.Function,
+) []string {
 	edgeCountByFunction := map[string]int{} // the number of edges that know each function
 	for i := range s.plan.cluster.Edges {
 		var listed []struct {

@@ -22,17 +22,17 @@ const (
 	maxErrorLineBytes = 2_000
 )
 
-// restarter keeps one process running: a SlimFaas component, or a process of the manifest.
+// restarter keeps one process running: an edge, queue or scaler, or a long-running process of the manifest.
 type restarter struct {
 	name             string
 	buildSpec        func() process.Spec // called for each start
 	policy           manifest.RestartPolicy
 	restartRequested notify.Signal // restarts the process now, unless it has exited and the policy forbids a restart
 
-	host          *process.Host
-	publishStatus func(wire.LocalComponent)
-	skipGrace     <-chan struct{}
-	log           *slog.Logger
+	processManager *process.Manager
+	publishStatus  func(wire.LocalComponent)
+	forceStopCh    <-chan struct{}
+	log            *slog.Logger
 
 	// onFailure is called when the process exits by itself with an error status, with its last line of
 	// output. It may be nil.
@@ -44,14 +44,14 @@ type restarter struct {
 
 	allocatedPort int // allocated from the port range, and released afterwards; 0 if none
 
-	stop    chan struct{}  // closed by shutdown
-	running sync.WaitGroup // waits for run
+	stop         chan struct{}  // closed by shutdown
+	runGoroutine sync.WaitGroup // waits for run
 }
 
 // shutdown stops the process permanently and waits for it.
 func (r *restarter) shutdown() {
 	close(r.stop)
-	r.running.Wait()
+	r.runGoroutine.Wait()
 }
 
 func (r *restarter) run() {
@@ -95,7 +95,7 @@ func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	case <-r.restartRequested: // discard a pending restart request, which this start satisfies
 	default:
 	}
-	p, err := r.host.Start(r.buildSpec())
+	p, err := r.processManager.Start(r.buildSpec())
 	if err != nil {
 		return err.Error(), true, false
 	}
@@ -110,7 +110,7 @@ func (r *restarter) runOnce() (reason string, failed, stopped bool) {
 	case <-r.stop:
 	case <-r.restartRequested:
 	}
-	p.Stop(r.skipGrace)
+	p.Stop(r.forceStopCh)
 	return "", false, true
 }
 

@@ -31,30 +31,30 @@ import (
 	"github.com/slimfaas/slimfaas/shared/secret"
 )
 
-// tlsVariable, true or false, overrides the manifest's cluster.tls.
-const tlsVariable = "SLIMFAAS_LOCAL_TLS"
+// tlsEnvVar, true or false, overrides the manifest's cluster.tls.
+const tlsEnvVar = "SLIMFAAS_LOCAL_TLS"
 
 // Options configure Run.
 type Options struct {
-	Manifest  *manifest.Manifest
-	StateDir  string // absolute path
-	BinDir    string // holds edge, queue and scaler; if empty, this executable acts as each of them
-	Environ   []string
-	NoRestart bool             // do not restart any process that exits, including replicas
-	Clean     bool             // delete all state before starting
-	SkipGrace <-chan struct{}  // closing it kills all stopping processes at once
-	OnReady   func(url string) // called once the stack can serve calls
-	Log       *slog.Logger
+	Manifest    *manifest.Manifest
+	StateDir    string // absolute path
+	BinDir      string // holds edge, queue and scaler; if empty, this executable acts as each of them
+	Environ     []string
+	NoRestart   bool             // do not restart any process that exits, including replicas
+	Clean       bool             // delete all state before starting
+	ForceStopCh <-chan struct{}  // closing it kills all stopping processes at once
+	OnReady     func(url string) // called once the stack can serve calls
+	Log         *slog.Logger
 
 	// AcceptClients lets clients add projects while the stack runs (wire.LocalPathJoin). The stack then stops
 	// when its last client leaves, and uses the next free port if the manifest's entry port is taken.
 	AcceptClients bool
 
-	// DockerDir is the directory with the socket of `scaler docker-driver`. Setting it selects the mode of
-	// the all-in-one container: functions are containers, callers are on other machines, the ports are fixed,
-	// and the components' output goes to Output.
-	DockerDir string
-	Output    io.Writer
+	// DockerDriverDir is the directory with the socket of `scaler docker-driver`. Setting it selects the mode
+	// of the all-in-one container: functions are containers, callers are on other machines, the ports are
+	// fixed, and the components' output goes to Output.
+	DockerDriverDir string
+	Output          io.Writer
 }
 
 // Run runs the stack until ctx is done, and returns when all of its processes have exited.
@@ -91,24 +91,24 @@ func Run(ctx context.Context, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	host, err := process.NewHost(process.Options{
+	processManager, err := process.NewManager(process.Options{
 		StateDir: s.dir, PidDir: s.path("pids"), LogDir: s.path("logs"), Output: o.Output, Log: o.Log,
 	})
 	if err != nil {
 		return err
 	}
-	r := newStack(o, s, assignedPorts, host, programs)
-	r.userNotes = notes
-	if o.DockerDir == "" {
-		r.noteDashboardPort()
+	r := newStack(o, s, assignedPorts, processManager, programs)
+	r.clientMessages = notes
+	if o.DockerDriverDir == "" {
+		r.reportDashboardPortFallback()
 	}
 	if r.plan.cluster.TLS {
 		if err := r.plan.issueCertificates(); err != nil {
-			return errors.Join(err, host.Close())
+			return errors.Join(err, processManager.Close())
 		}
 	}
 	err = r.serve(ctx, token)
-	if closeErr := host.Close(); err == nil {
+	if closeErr := processManager.Close(); err == nil {
 		err = closeErr
 	}
 	o.Log.Info("stopped")
@@ -122,20 +122,20 @@ func Run(ctx context.Context, o Options) (err error) {
 func (s *stack) serve(ctx context.Context, token string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	s.lifetime = ctx
+	s.lifetimeCtx = ctx
 	options := localapi.Options{
-		Backend: s.fleet, Runs: s.jobRunner, Consumers: s.fleet.Consumers, Restart: s.handleRestart,
+		Backend: s.fleet, Runs: s.jobRunner, Consumers: s.fleet.UsageSources, Restart: s.handleRestart,
 		Token: token, Name: s.opts.Manifest.Name, URL: s.url, Log: s.opts.Log,
 	}
 	if s.opts.AcceptClients {
 		var err error
-		s.clients, err = newClientSet(s.plan.state, cancel)
+		s.clients, err = newClientSet(s.plan.stateDir, cancel)
 		if err != nil {
 			return err
 		}
 		options.Joins = s
 	}
-	listener, err := localapi.Listen(s.plan.state.dir, 0o600)
+	listener, err := localapi.Listen(s.plan.stateDir.dir, 0o600)
 	if err != nil {
 		return err
 	}
@@ -176,7 +176,7 @@ func choosePortsWithFallback(s stateDir, o Options, block *ports.Block) (ports.A
 	c := &o.Manifest.Cluster
 	var firstBusy, busy *ports.BusyError
 	for retries := 0; ; retries++ {
-		assignedPorts, err := choosePorts(s, o.Manifest, block, o.DockerDir != "")
+		assignedPorts, err := choosePorts(s, o.Manifest, block, o.DockerDriverDir != "")
 		switch {
 		case err == nil && firstBusy != nil:
 			return assignedPorts, []string{
@@ -218,37 +218,37 @@ func choosePorts(s stateDir, m *manifest.Manifest, block *ports.Block, inContain
 	if inContainer {
 		requests = containerPorts(m.Cluster.EntrypointPort)
 	}
-	return block.Choose(s.path("ports.json"), requests, func(port int) bool {
+	return block.AssignPorts(s.path("ports.json"), requests, func(port int) bool {
 		return m.Ports.Contains(port) || reserved[port]
 	})
 }
 
 // stack is the state of one call of Run.
 type stack struct {
-	opts      Options
-	url       string
-	plan      launchPlan
-	host      *process.Host
-	fleet     *replicas.Fleet
-	jobRunner *jobs.Runner
-	portRange *ports.Range
-	queues    []*restarter
-	edges     []*restarter
-	scalers   []*restarter
-	processes []*restarter
+	opts           Options
+	url            string
+	plan           launchPlan
+	processManager *process.Manager
+	fleet          *replicas.Fleet
+	jobRunner      *jobs.Runner
+	portRange      *ports.Allocator
+	queues         []*restarter
+	edges          []*restarter
+	scalers        []*restarter
+	processes      []*restarter
 
-	startup   *startupMonitor
-	lifetime  context.Context // done when the stack begins to stop
-	ready     chan struct{}   // closed once the stack can serve calls
-	userNotes []string        // messages that each joining `slimfaas up` prints
-	clients   *clientSet      // nil unless Options.AcceptClients is set
+	startupMonitor *startupMonitor
+	lifetimeCtx    context.Context // done when the stack begins to stop
+	ready          chan struct{}   // closed once the stack can serve calls
+	clientMessages []string        // printed by each `slimfaas up` that adds a project
+	clients        *clientSet      // nil unless Options.AcceptClients is set
 
 	mu       sync.Mutex // guards stopping, and guards processes while the stack runs
 	stopping bool
 }
 
 func newStack(
-	o Options, s stateDir, assignedPorts ports.Assignments, host *process.Host, programs map[string]string,
+	o Options, s stateDir, assignedPorts ports.Assignments, processManager *process.Manager, programs map[string]string,
 ) *stack {
 	m := o.Manifest
 	environ := map[string]string{}
@@ -258,32 +258,35 @@ func newStack(
 		}
 	}
 	cluster := m.Cluster
-	if useTLS, err := strconv.ParseBool(environ[tlsVariable]); err == nil {
+	if useTLS, err := strconv.ParseBool(environ[tlsEnvVar]); err == nil {
 		cluster.TLS = useTLS
 	}
 	r := &stack{
-		opts: o, host: host, url: entryURL(m.Cluster.EntrypointPort, environ[certificateVariable]),
+		opts: o, processManager: processManager, url: entryURL(m.Cluster.EntrypointPort, environ[tlsCertFileEnvVar]),
 		plan: launchPlan{
-			cluster: cluster, ports: assignedPorts, state: s, programs: programs, environ: environ, dockerDir: o.DockerDir,
-			acceptsClients: o.AcceptClients,
+			cluster: cluster, ports: assignedPorts, stateDir: s, programs: programs, environ: environ,
+			dockerDriverDir: o.DockerDriverDir,
+			acceptsClients:  o.AcceptClients,
 		},
-		portRange: ports.NewRange(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
+		portRange: ports.NewAllocator(m.Ports.From, m.Ports.To), ready: make(chan struct{}),
 	}
 	functions := m.Functions
-	if o.DockerDir == "" {
+	if o.DockerDriverDir == "" {
 		functions = make([]manifest.Function, len(m.Functions))
 		for i, f := range m.Functions {
+			// WithHost makes the function reachable at NAME.localhost.
 			functions[i] = f.WithHost()
 		}
 	}
 	r.fleet = replicas.New(replicas.Options{
-		Namespace: m.Name, Host: host, Ports: r.portRange, Environ: o.Environ, URL: r.url, NoRestart: o.NoRestart,
-		SkipGrace: o.SkipGrace, Log: o.Log,
-		Discovery: replicas.ReadDiscoveryCache(s.path(discoveryFile), o.Log), IsPaused: s.isPaused,
+		Namespace: m.Name, ProcessManager: processManager, Ports: r.portRange, Environ: o.Environ, URL: r.url,
+		NoRestart:   o.NoRestart,
+		ForceStopCh: o.ForceStopCh, Log: o.Log,
+		StartupHistory: replicas.LoadStartupHistory(s.path(startupHistoryFile), o.Log), IsPaused: s.isPaused,
 	}, functions)
 	r.jobRunner = jobs.New(jobs.Options{
-		Namespace: m.Name, Host: host, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url,
-		DynamicJobs: o.AcceptClients, SkipGrace: o.SkipGrace, Log: o.Log,
+		Namespace: m.Name, ProcessManager: processManager, ResultsDir: s.path("runs"), Environ: o.Environ, URL: r.url,
+		AllowUnknownJobs: o.AcceptClients, ForceStopCh: o.ForceStopCh, Log: o.Log,
 	}, m.Jobs)
 	return r
 }
@@ -301,7 +304,7 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 			cancel(err)
 		}
 	})
-	if s.opts.DockerDir == "" {
+	if s.opts.DockerDriverDir == "" {
 		if forwarder, err := listenIPv6Loopback(s.plan.publicAddress(0)); err != nil {
 			s.opts.Log.Warn("localhost reaches the edge only over IPv4", "err", err)
 		} else if forwarder != nil {
@@ -310,8 +313,8 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 		s.forwardLegacyPorts(ctx, &wg)
 	}
 	c := s.plan.cluster
-	s.startup = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
-		s.plan.state.path("logs"), cancel)
+	s.startupMonitor = newStartupMonitor(map[string]int{"queue": c.Nodes, "scaler": c.Scalers, "edge": c.Edges},
+		s.plan.stateDir.path("logs"), cancel)
 	if err := s.startAll(); err != nil {
 		cancel(err)
 	}
@@ -345,10 +348,10 @@ func (s *stack) run(ctx context.Context, cancel context.CancelCauseFunc, serveAP
 func (s *stack) startComponent(spec process.Spec, gracePeriod time.Duration) *restarter {
 	spec.GracePeriod = gracePeriod
 	r := s.newRestarter(spec.Name, manifest.RestartAlways, func() process.Spec { return spec })
-	if s.opts.DockerDir == "" {
-		r.onFailure = s.startup.recordFailure
+	if s.opts.DockerDriverDir == "" {
+		r.onFailure = s.startupMonitor.recordFailure
 	}
-	r.running.Go(r.run)
+	r.runGoroutine.Go(r.run)
 	return r
 }
 
@@ -358,7 +361,8 @@ func (s *stack) newRestarter(name string, policy manifest.RestartPolicy, spec fu
 	}
 	return &restarter{
 		name: name, buildSpec: spec, policy: policy, restartRequested: notify.NewSignal(),
-		host: s.host, publishStatus: s.fleet.SetComponent, skipGrace: s.opts.SkipGrace, log: s.opts.Log,
+		processManager: s.processManager, publishStatus: s.fleet.PublishComponent, forceStopCh: s.opts.ForceStopCh,
+		log:  s.opts.Log,
 		stop: make(chan struct{}),
 	}
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/notify"
 )
 
-// discoveryFile stores the port and health check discovered for each function (replicas.DiscoveryCache). The
-// file keeps its name from earlier releases.
-const discoveryFile = "habits.json"
+// startupHistoryFile stores the port and health check detected for each function (replicas.StartupHistory).
+// The file keeps its name from earlier releases.
+const startupHistoryFile = "habits.json"
 
 // stateDir is a state directory that this process has locked.
 type stateDir struct {
@@ -32,8 +32,8 @@ func (s stateDir) path(parts ...string) string {
 	return filepath.Join(append([]string{s.dir}, parts...)...)
 }
 
-// isPaused reports whether a function has been paused (`slimfaas pause`), according to the file that the
-// scalers write.
+// isPaused reports whether a function is held at zero replicas by `slimfaas pause`, according to the file
+// that the scalers write.
 func (s stateDir) isPaused(function string) bool {
 	return slices.Contains(holds.ReadPaused(s.dir), function)
 }
@@ -97,7 +97,7 @@ func (s stateDir) createDirs(queueNodeCount int) error {
 }
 
 // deleteData removes the queue's data, the results of job runs and the list of paused functions. If
-// deleteEverything is set, it also removes logs, port assignments, the discovery cache and secrets.
+// deleteEverything is set, it also removes logs, port assignments, the startup history and secrets.
 func (s stateDir) deleteData(deleteEverything bool) error {
 	names, err := filepath.Glob(s.path("queue-[0-9]*"))
 	if err != nil {
@@ -105,7 +105,7 @@ func (s stateDir) deleteData(deleteEverything bool) error {
 	}
 	names = append(names, s.path("runs"), s.path(holds.PausedFile))
 	if deleteEverything {
-		names = append(names, s.path("logs"), s.path("ports.json"), s.path(discoveryFile), s.path("prometheus.json"),
+		names = append(names, s.path("logs"), s.path("ports.json"), s.path(startupHistoryFile), s.path("prometheus.json"),
 			s.path("secrets"))
 	}
 	for _, name := range names {

@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/supervisor/ports"
 )
 
-// writePrometheusTargets writes the components' metrics addresses to a file for Prometheus' file_sd_configs.
+// writePrometheusTargets writes the metrics addresses of the edge, queue and scaler processes to a file for
+// Prometheus' file_sd_configs.
 func (s stateDir) writePrometheusTargets(assignedPorts ports.Assignments) error {
 	type target struct {
 		Targets []string          `json:"targets"`
@@ -28,7 +29,7 @@ func (s stateDir) writePrometheusTargets(assignedPorts ports.Assignments) error 
 	if err != nil {
 		return fmt.Errorf("encoding the targets for Prometheus: %w", err)
 	}
-	// Prometheus may be another user
+	// The file is world-readable, because Prometheus may run as another user.
 	if err := os.WriteFile(s.path("prometheus.json"), content, 0o644); err != nil {
 		return fmt.Errorf("writing the targets for Prometheus: %w", err)
 	}

@@ -72,7 +72,7 @@ func (c *config) childEnviron(environ []string, dockerHost string, port int) []s
 	}
 	return append(environ, settings.SharedEnvironmentVariable+"=true", envPrefix+"DATA_DIR="+c.DataDir,
 		"EDGE_PUBLIC_ADDRESS="+address,
-		"DOCKER_HOST="+dockerHost, "SCALER_DOCKER_DIR="+c.dockerDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
+		"DOCKER_HOST="+dockerHost, "SCALER_DOCKER_DIR="+c.dockerDriverDir(), "SCALER_SECRETS_DIR="+c.secretsDir())
 }
 
 // prepareDataDir creates the data directory and the secrets, and makes the unprivileged user their owner,

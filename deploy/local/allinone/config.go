@@ -64,8 +64,8 @@ func (c *config) publicPort() (int, error) {
 	return defaultPort, nil
 }
 
-func (c *config) secretsDir() string { return filepath.Join(c.DataDir, "secrets") }
-func (c *config) dockerDir() string  { return filepath.Join(c.DataDir, "docker-driver") }
+func (c *config) secretsDir() string      { return filepath.Join(c.DataDir, "secrets") }
+func (c *config) dockerDriverDir() string { return filepath.Join(c.DataDir, "docker-driver") }
 
 // resolveDockerHost returns the DOCKER_HOST for docker-driver. Users often pass the host machine's value,
 // whose socket path does not exist in the container, so it falls back to the mounted socket.
@@ -83,9 +83,9 @@ func (c *config) resolveDockerHost() (host string, err error) {
 		"/var/run/docker.sock:/var/run/docker.sock", c.DockerSocket)
 }
 
-// aliasesOfOtherPrograms are the settings of SlimFaas for .NET that the edge and the scaler read. A test
+// dotnetSettingsReadElsewhere are the settings of SlimFaas for .NET that the edge and the scaler read. A test
 // compares them with docs/configuration.md.
-var aliasesOfOtherPrograms = []string{
+var dotnetSettingsReadElsewhere = []string{
 	"SlimFaas__CorsAllowOrigin", "SlimFaas__EnableFront", "SlimFaas__JobsConfiguration", "SlimFaas__Namespace",
 	"SlimFaas__RateLimiting",
 	"SlimFaas__TrustedProxies", "Kestrel__Limits__KeepAliveTimeout", "Kestrel__Limits__MaxRequestBodySize",
@@ -98,7 +98,9 @@ var aliasesOfOtherPrograms = []string{
 func loadConfig(environ []string) (cfg config, warnings []string, err error) {
 	filteredEnviron := slices.DeleteFunc(slices.Clone(environ), func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return slices.ContainsFunc(aliasesOfOtherPrograms, func(other string) bool { return matchesSetting(name, other) })
+		return slices.ContainsFunc(dotnetSettingsReadElsewhere, func(other string) bool {
+			return matchesSetting(name, other)
+		})
 	})
 	warnings, err = settings.Load(envPrefix, &cfg, filteredEnviron)
 	return cfg, warnings, err

@@ -90,16 +90,16 @@ func runSupervisor(environ []string, stderr io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("finding own executable: %w", err)
 	}
-	ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
+	ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	err = supervisor.Run(ctx, supervisor.Options{
 		Manifest: &manifest.Manifest{
 			Name: "slimfaas", Cluster: manifest.Cluster{Nodes: 1, Edges: 1, Scalers: 1, EntrypointPort: port},
 			State: manifest.State{Directory: cfg.DataDir},
 		},
-		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, SkipGrace: skipGrace,
+		StateDir: cfg.DataDir, BinDir: filepath.Dir(program), Environ: environ, ForceStopCh: forceStopCh,
 		OnReady: func(string) {}, Log: log.With("process", "slimfaas"),
-		DockerDir: cfg.dockerDir(), Output: stderr,
+		DockerDriverDir: cfg.dockerDriverDir(), Output: stderr,
 	})
 	if errors.Is(err, context.Canceled) {
 		return nil

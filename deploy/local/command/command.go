@@ -40,7 +40,7 @@ func New(environ []string, programs Programs) *cobra.Command { return local.New(
 
 // Read loads and merges the manifest files, expanding variables from envFiles and environ.
 func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
-	return local.Read(files, envFiles, environ)
+	return local.ReadManifest(files, envFiles, environ)
 }
 
 // Running returns the current user's running stacks for dir or one of its parents, or else the shared stack.

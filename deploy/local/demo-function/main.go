@@ -62,7 +62,7 @@ func run() error {
 		return nil // stopped during the start delay
 	}
 	defer runtime.KeepAlive(allocateMemory(os.Getenv("HOLD_MB")))
-	d := newDemo(ctx, os.Getenv("SLIMFAAS_URL"), os.Getenv("SLIMFAAS_FUNCTION"), os.Getenv("SLIMFAAS_REPLICA_INDEX"))
+	d := newDemoServer(ctx, os.Getenv("SLIMFAAS_URL"), os.Getenv("SLIMFAAS_FUNCTION"), os.Getenv("SLIMFAAS_REPLICA_INDEX"))
 	server := &http.Server{
 		Handler:           delayRoutes(d.routes(), parseMilliseconds(os.Getenv("ROUTES_DELAY_MS"))),
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute,

@@ -22,8 +22,8 @@ const (
 	defaultTickInterval = 100 * time.Millisecond
 )
 
-// demo holds the state of the demo function.
-type demo struct {
+// demoServer holds the state of the demo function.
+type demoServer struct {
 	shutdownCtx  context.Context // done after SIGTERM, which ends the streams
 	slimfaasURL  string
 	functionName string
@@ -45,14 +45,14 @@ type event struct {
 	Body    string
 }
 
-func newDemo(shutdown context.Context, slimfaasURL, function, replica string) *demo {
-	return &demo{
+func newDemoServer(shutdown context.Context, slimfaasURL, function, replica string) *demoServer {
+	return &demoServer{
 		shutdownCtx: shutdown, slimfaasURL: slimfaasURL, functionName: function, replicaIndex: replica,
 		callbackSlots: make(chan struct{}, maxCallbacks),
 	}
 }
 
-func (d *demo) routes() http.Handler {
+func (d *demoServer) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/health", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "OK") })
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "Hello") })
@@ -87,7 +87,7 @@ func (d *demo) routes() http.Handler {
 	return handler
 }
 
-func (d *demo) serveFibonacci(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveFibonacci(w http.ResponseWriter, r *http.Request) {
 	n, err := strconv.Atoi(r.PathValue("n"))
 	if err != nil || n < 0 || n > maxFibonacci {
 		http.Error(w, fmt.Sprintf("n must be 0–%d", maxFibonacci), http.StatusBadRequest)
@@ -106,7 +106,7 @@ func fibonacci(n int) int {
 
 // serveSlow responds after ?ms= milliseconds, unless the caller disconnects. A shutdown does not interrupt
 // it. With ?early=1 it sends the headers at once.
-func (d *demo) serveSlow(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveSlow(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("early") != "" && http.NewResponseController(w).Flush() != nil {
 		return
 	}
@@ -117,7 +117,7 @@ func (d *demo) serveSlow(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "waited %d ms\n", delay.Milliseconds())
 }
 
-func (d *demo) serveStatus(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveStatus(w http.ResponseWriter, r *http.Request) {
 	code, err := strconv.Atoi(r.PathValue("code"))
 	if err != nil || code < 200 || code > 599 {
 		http.Error(w, "the code must be 200–599", http.StatusBadRequest)
@@ -131,7 +131,7 @@ func (d *demo) serveStatus(w http.ResponseWriter, r *http.Request) {
 
 // serveStream sends a server-sent event every ?ms= milliseconds (default 100), until it has sent ?count=
 // events (default unlimited) or the caller disconnects.
-func (d *demo) serveStream(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveStream(w http.ResponseWriter, r *http.Request) {
 	interval := parseMilliseconds(r.URL.Query().Get("ms"))
 	if interval == 0 {
 		interval = defaultTickInterval
@@ -161,7 +161,7 @@ func (d *demo) serveStream(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveEcho responds with the request that it received, as exactly as possible.
-func (d *demo) serveEcho(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveEcho(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		http.Error(w, "the body cannot be read: "+err.Error(), http.StatusBadRequest)
@@ -174,7 +174,7 @@ func (d *demo) serveEcho(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-func (d *demo) recordEvent(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) recordEvent(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		http.Error(w, "the body cannot be read: "+err.Error(), http.StatusBadRequest)
@@ -195,7 +195,7 @@ func (d *demo) recordEvent(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (d *demo) listEvents(w http.ResponseWriter, _ *http.Request) {
+func (d *demoServer) listEvents(w http.ResponseWriter, _ *http.Request) {
 	d.mu.Lock()
 	body := map[string]any{"Total": d.eventsReceived, "Replica": d.replicaIndex, "Events": append([]event{}, d.events...)}
 	d.mu.Unlock()
@@ -204,7 +204,7 @@ func (d *demo) listEvents(w http.ResponseWriter, _ *http.Request) {
 
 // serveCallbackLater responds to an async call with 202, and reports the result to SlimFaas after ?ms=
 // milliseconds. ?result=error reports a failure.
-func (d *demo) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
+func (d *demoServer) serveCallbackLater(w http.ResponseWriter, r *http.Request) {
 	id := r.Header.Get("SlimFaas-Element-Id")
 	if id == "" || d.slimfaasURL == "" {
 		http.Error(w, "this needs the SlimFaas-Element-Id header and SLIMFAAS_URL", http.StatusBadRequest)

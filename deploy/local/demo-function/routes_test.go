@@ -16,7 +16,7 @@ import (
 func startDemo(t *testing.T, slimfaas string) (*httptest.Server, context.CancelFunc) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	d := newDemo(ctx, slimfaas, "demo", "3")
+	d := newDemoServer(ctx, slimfaas, "demo", "3")
 	s := httptest.NewServer(d.routes())
 	t.Cleanup(func() { cancel(); s.Close(); d.callbacks.Wait() })
 	return s, cancel

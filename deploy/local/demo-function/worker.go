@@ -24,9 +24,9 @@ import (
 const (
 	typeRegister, typeRegistered, typeAsync, typeResult, typeEvent = 0, 1, 2, 3, 4
 
-	frameStart, frameChunk, frameEnd                       = 0x10, 0x11, 0x12
-	responseStart, responseChunk, responseEnd, frameCancel = 0x20, 0x21, 0x22, 0x30
-	frameHeaderBytes                                       = 42
+	frameRequestStart, frameRequestChunk, frameRequestEnd                 = 0x10, 0x11, 0x12
+	frameResponseStart, frameResponseChunk, frameResponseEnd, frameCancel = 0x20, 0x21, 0x22, 0x30
+	frameHeaderBytes                                                      = 42
 
 	reconnectDelay = 5 * time.Second
 )
@@ -156,17 +156,17 @@ func handleFrame(ws *websocket.Conn, frame []byte, requestBodies map[string][]by
 		return ws.WriteMessage(websocket.BinaryMessage, append(header, payload...))
 	}
 	switch frame[0] {
-	case frameChunk:
+	case frameRequestChunk:
 		if len(requestBodies[id]) < maxBodyBytes {
 			requestBodies[id] = append(requestBodies[id], frame[frameHeaderBytes:]...)
 		}
-	case frameEnd:
+	case frameRequestEnd:
 		response := fibonacciResponse(requestBodies[id])
 		delete(requestBodies, id)
 		return errors.Join(
-			send(responseStart, 0, []byte(`{"statusCode":200,"headers":{"Content-Type":["application/json"]}}`)),
-			send(responseChunk, 0, response), send(responseEnd, 1, nil))
-	case frameStart, frameCancel:
+			send(frameResponseStart, 0, []byte(`{"statusCode":200,"headers":{"Content-Type":["application/json"]}}`)),
+			send(frameResponseChunk, 0, response), send(frameResponseEnd, 1, nil))
+	case frameRequestStart, frameCancel:
 		delete(requestBodies, id)
 	}
 	return nil

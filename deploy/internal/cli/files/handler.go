@@ -76,9 +76,9 @@ type siteFS struct {
 // Open opens a file or directory, and tries name.html for a name without an extension. Anything that must not
 // be served is reported as missing.
 func (s siteFS) Open(name string) (fs.File, error) {
-	file, err := s.open(name)
+	file, err := s.openExact(name)
 	if errors.Is(err, fs.ErrNotExist) && path.Ext(name) == "" && name != "." {
-		file, err = s.open(name + ".html")
+		file, err = s.openExact(name + ".html")
 	}
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
 		err = fs.ErrNotExist // for example, a symbolic link whose target is outside the directory
@@ -89,7 +89,8 @@ func (s siteFS) Open(name string) (fs.File, error) {
 	return file, nil
 }
 
-func (s siteFS) open(name string) (fs.File, error) {
+// openExact is like Open, but does not try name.html.
+func (s siteFS) openExact(name string) (fs.File, error) {
 	if !fs.ValidPath(name) || isHidden(name) {
 		return nil, fs.ErrNotExist
 	}
@@ -138,7 +139,7 @@ func (s siteFS) resolvesToHidden(name string) bool {
 
 // serveNotFoundPage responds with the site's 404 page, and reports whether it has one.
 func (s siteFS) serveNotFoundPage(w http.ResponseWriter) bool {
-	file, err := s.open(notFoundPage)
+	file, err := s.openExact(notFoundPage)
 	if err != nil {
 		return false
 	}

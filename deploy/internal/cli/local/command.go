@@ -1,5 +1,6 @@
-// Package local implements `slimfaas local`, which runs a local stack in the foreground, validates its
-// manifest, and shows its status. bin/local is the same command as a separate program.
+// Package local implements `slimfaas local`, which runs a local stack (SlimFaas and the user's functions, as
+// processes on this machine) in the foreground, validates its manifest, and shows its status. bin/local is
+// the same command as a separate program.
 package local
 
 import (
@@ -116,7 +117,7 @@ func splitFileList(files []string) []string {
 }
 
 func (o *options) readManifest() (*manifest.Manifest, error) {
-	return Read(o.files, o.envFiles, o.environ)
+	return ReadManifest(o.files, o.envFiles, o.environ)
 }
 
 // DefaultFile is the manifest that is read if none is named.
@@ -130,10 +131,10 @@ func ManifestFiles(fileFlags []string) []string {
 	return []string{DefaultFile}
 }
 
-// Read reads the named manifests, with variables from environ and the env files.
-func Read(files, envFiles, environ []string) (*manifest.Manifest, error) {
+// ReadManifest reads the named manifests, with variables from environ and the env files.
+func ReadManifest(files, envFiles, environ []string) (*manifest.Manifest, error) {
 	vars := manifest.NewVariables(environ)
-	shadowedNames, err := vars.AddFiles(envFiles)
+	shadowedNames, err := vars.LoadEnvFiles(envFiles)
 	if err != nil {
 		return nil, program.UsageErrorf("%w", err)
 	}
@@ -191,6 +192,7 @@ func (o *options) validate(c *cobra.Command) error {
 	for _, text := range o.missingProgramWarnings(m) {
 		fmt.Fprintln(c.OutOrStdout(), "warning: "+text)
 	}
+	// Broken lists invalid annotations and job settings, which `up` tolerates but `validate` rejects.
 	if len(m.Broken) > 0 {
 		return asUsageError(manifest.InvalidError(m.Broken))
 	}

@@ -22,15 +22,16 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Stack is a running local stack.
+// Stack is a running local stack: SlimFaas and the user's functions, run on this machine by one supervisor.
 type Stack struct {
 	Dir    string // its state directory
 	Status wire.LocalStatus
 }
 
-// FindRunningStacks returns this user's running stacks for dir, or for its closest ancestor that has any. A stack
-// belongs to a directory if it keeps its state there, or is the dedicated stack that `slimfaas up` started
-// for it. If there is none, FindRunningStacks returns the shared stack, if that is running.
+// FindRunningStacks returns this user's running stacks for dir, or for its closest ancestor that has any. A
+// stack belongs to a directory if it keeps its state there, or if `slimfaas up` started it for that directory
+// alone. If there is none, FindRunningStacks returns the stack that all other projects share, if that is
+// running.
 func FindRunningStacks(ctx context.Context, dir string, environ []string) (stacks []Stack) {
 	stateRoot, err := statedir.Root(environ)
 	if err != nil {

@@ -32,17 +32,18 @@ func (o *options) up(c *cobra.Command, m *manifest.Manifest) error {
 	for _, p := range m.Warnings {
 		log.Warn("manifest warning", "where", p.String())
 	}
+	// Broken lists the errors that leave the manifest usable.
 	for _, p := range m.Broken {
 		log.Warn("invalid function or job setting; the others are unaffected", "where", p.String())
 	}
-	ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	// Writing to a closed terminal must not kill the supervisor; the SIGHUP that follows stops it cleanly.
 	// Use Notify, because children would inherit signal.Ignore.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	return supervisor.Run(ctx, supervisor.Options{
 		Manifest: m, StateDir: o.stateDir(m), BinDir: binDir, Environ: o.environ, NoRestart: o.noRestart, Clean: o.clean,
-		SkipGrace: skipGrace,
+		ForceStopCh: forceStopCh,
 		OnReady: func(url string) {
 			fmt.Fprintf(c.OutOrStdout(),
 				"ready %s\nopen that address in a browser, and see the functions live; Ctrl-C ends all\n", url)

@@ -21,15 +21,16 @@ type application struct {
 	manifest          *manifest.Manifest
 	generatedManifest []byte                   // the generated manifest; nil if it was read from a file
 	commandOrigins    map[string]commandOrigin // by function name
-	// sourceFiles are the absolute paths of the files that define the application. They are read only once,
-	// and need not exist.
-	sourceFiles []string
+	// definitionFiles are the absolute paths of the files that define the application, such as the manifest
+	// or the Procfile. They are read only at startup, and need not exist.
+	definitionFiles []string
 	// namesAreExplicit is set if the user chose the names of the functions, with --name or in a manifest.
 	namesAreExplicit bool
 }
 
-// alreadyWarned reports whether a notice repeats a warning that was printed at the start.
-func (a *application) alreadyWarned(notice string) bool {
+// repeatsManifestWarning reports whether a notice from the supervisor repeats one of the manifest's warnings,
+// which were printed at the start.
+func (a *application) repeatsManifestWarning(notice string) bool {
 	return slices.ContainsFunc(a.manifest.Warnings, func(p manifest.Problem) bool {
 		return strings.HasSuffix(notice, p.String())
 	})
@@ -66,14 +67,14 @@ func (o *options) loadApplication(dir string, args []string) (*application, erro
 		if o.saveManifest {
 			return nil, program.UsageErrorf("--save writes what was found without a manifest, and there is one")
 		}
-		m, err := local.Read(o.files, o.envFiles, o.environ)
+		m, err := local.ReadManifest(o.files, o.envFiles, o.environ)
 		if err != nil {
 			return nil, err
 		}
 		a := &application{manifest: m, commandOrigins: map[string]commandOrigin{}, namesAreExplicit: true}
-		a.sourceFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.files), o.envFiles)...)
+		a.definitionFiles = absolutePaths(dir, slices.Concat(local.ManifestFiles(o.files), o.envFiles)...)
 		for _, f := range m.Functions {
-			a.commandOrigins[f.Name] = commandOrigin{formatCommand(f.Command), filepath.Base(a.sourceFiles[0])}
+			a.commandOrigins[f.Name] = commandOrigin{formatCommand(f.Command), filepath.Base(a.definitionFiles[0])}
 		}
 		return a, o.applyNameFlag(a)
 	}
@@ -83,7 +84,7 @@ func (o *options) loadApplication(dir string, args []string) (*application, erro
 	}
 	a.namesAreExplicit = o.name != ""
 	if len(args) == 0 {
-		a.sourceFiles = absolutePaths(dir, local.DefaultFile, "Procfile", "Procfile.dev")
+		a.definitionFiles = absolutePaths(dir, local.DefaultFile, "Procfile", "Procfile.dev")
 	}
 	return a, nil
 }

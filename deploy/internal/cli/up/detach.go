@@ -100,11 +100,11 @@ func startCopyingLog(ctx context.Context, path string, out io.Writer) (stop func
 	}
 }
 
-// cappedLog appends to a file, and empties it when it has reached maxDetachedLogBytes.
+// truncatingLog appends to a file, and empties it when it has reached maxDetachedLogBytes.
 // The applications' own logs, which `slimfaas logs` reads, are rotated separately.
-type cappedLog struct{ file *os.File }
+type truncatingLog struct{ file *os.File }
 
-func (l *cappedLog) Write(text []byte) (int, error) {
+func (l *truncatingLog) Write(text []byte) (int, error) {
 	if info, err := l.file.Stat(); err == nil && info.Size() >= maxDetachedLogBytes {
 		_ = l.file.Truncate(0) // on failure the log only grows
 	}

@@ -18,8 +18,8 @@ import (
 // affects it.
 func detachedProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-// lockFile takes an exclusive lock on a file, waiting until ctx is done.
-func lockFile(ctx context.Context, path string) (release func(), err error) {
+// acquireFileLock takes an exclusive lock (flock) on a file, waiting until ctx is done.
+func acquireFileLock(ctx context.Context, path string) (release func(), err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("opening a lock: %w", err)
@@ -36,15 +36,15 @@ func lockFile(ctx context.Context, path string) (release func(), err error) {
 	}
 }
 
-// setOwnerLock takes a POSIX lock on the file, whose holder other processes can look up. The lock lasts until
-// the file is closed or this process exits.
-func setOwnerLock(file *os.File) error {
+// acquirePOSIXLock takes a POSIX lock on the file. Unlike with flock, other processes can look up the
+// holder's pid. The lock lasts until the file is closed or this process exits.
+func acquirePOSIXLock(file *os.File) error {
 	return unix.FcntlFlock(file.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK})
 }
 
-// findLockOwner reports whether another process holds the lock that setOwnerLock takes, and returns its pid.
-// The pid is 0 if that process is in another PID namespace.
-func findLockOwner(file *os.File) (pid int, isHeld bool) {
+// findLockHolder reports whether another process holds the lock that acquirePOSIXLock takes, and returns its
+// pid. The pid is 0 if that process is in another PID namespace.
+func findLockHolder(file *os.File) (pid int, isHeld bool) {
 	lock := unix.Flock_t{Type: unix.F_RDLCK}
 	if err := unix.FcntlFlock(file.Fd(), unix.F_GETLK, &lock); err != nil || lock.Type == unix.F_UNLCK {
 		return 0, false

@@ -13,9 +13,9 @@ import (
 // detectApplication generates the manifest for the project in dir. It fails if the executable of a start
 // command is missing, because every start would fail.
 func detectApplication(name, dir string, argv, environ []string) (*application, error) {
-	detected, err := detect.WithName(name, dir, argv, environ)
+	detected, err := detect.NamedApplication(name, dir, argv, environ)
 	if err != nil {
-		return nil, program.UsageErrorf("%w", err) // a usage error
+		return nil, program.UsageErrorf("%w", err)
 	}
 	m, err := manifest.ReadText(filepath.Join(dir, local.DefaultFile), detected.Manifest, manifest.NewVariables(environ))
 	if err != nil {
@@ -28,7 +28,7 @@ func detectApplication(name, dir string, argv, environ []string) (*application, 
 	}
 	a := &application{manifest: m, generatedManifest: detected.Manifest, commandOrigins: map[string]commandOrigin{}}
 	for _, f := range detected.Functions {
-		a.commandOrigins[f.Name] = commandOrigin{f.Command, f.Evidence}
+		a.commandOrigins[f.Name] = commandOrigin{f.Command, f.DetectedFrom}
 	}
 	return a, nil
 }

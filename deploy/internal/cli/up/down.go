@@ -39,6 +39,8 @@ Other folders keep running. Pending async calls are kept for the next ` + "`slim
 	}
 }
 
+// stopProjectSessions stops every session (a running `slimfaas up`) of the project directory, and prints the
+// outcome.
 func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectDir string, out io.Writer) error {
 	running, err := sessions.listRunning()
 	if err != nil {
@@ -70,8 +72,8 @@ func stopProjectSessions(ctx context.Context, sessions sessionRegistry, projectD
 	return nil
 }
 
-// stop ends the session (a running `slimfaas up`) as Ctrl-C does and waits for it. If the session runs in the
-// background, its output during the shutdown is copied to out.
+// stop ends the session as Ctrl-C does and waits for it. If the session runs in the background, its output
+// during the shutdown is copied to out.
 func (s runningSession) stop(ctx context.Context, out io.Writer) error {
 	if s.LogFile != "" {
 		defer startCopyingLog(ctx, s.LogFile, out)()

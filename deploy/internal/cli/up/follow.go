@@ -18,11 +18,11 @@ import (
 // logPollInterval is the pause between checks of a log for new output.
 const logPollInterval = 200 * time.Millisecond
 
-// supervisorNotePattern matches the lines that the supervisor adds to a log when a process starts or exits.
-var supervisorNotePattern = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
+// lifecycleLinePattern matches the lines that the supervisor adds to a log when a process starts or exits.
+var lifecycleLinePattern = regexp.MustCompile(`^--- \d{4}-\d\d-\d\dT[\d:.]+Z `)
 
 // logSizes returns the sizes of the logs in dir, by file name. Following starts at these offsets, to skip the
-// output of earlier sessions.
+// output from earlier runs of `slimfaas up`.
 func logSizes(dir string) map[string]int64 {
 	sizes := map[string]int64{}
 	entries, _ := os.ReadDir(dir) // a new stack has none
@@ -34,8 +34,8 @@ func logSizes(dir string) map[string]int64 {
 	return sizes
 }
 
-// followLog calls onLine for each line of a log after offset, except the supervisor's notes. Once ctx is
-// done, it reads to the end and returns. The log need not exist yet, and may be rotated.
+// followLog calls onLine for each line of a log after offset, except those that match lifecycleLinePattern.
+// Once ctx is done, it reads to the end and returns. The log need not exist yet, and may be rotated.
 func followLog(ctx context.Context, path string, offset int64, onLine func(string)) {
 	var file *os.File
 	var lines *bufio.Reader
@@ -56,7 +56,7 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 			if err != nil {
 				break
 			}
-			if !supervisorNotePattern.MatchString(partialLine) {
+			if !lifecycleLinePattern.MatchString(partialLine) {
 				onLine(strings.TrimRight(partialLine, "\r\n"))
 			}
 			partialLine = ""
@@ -67,7 +67,7 @@ func followLog(ctx context.Context, path string, offset int64, onLine func(strin
 			continue
 		}
 		if isFinalPass {
-			if partialLine != "" && !supervisorNotePattern.MatchString(partialLine) {
+			if partialLine != "" && !lifecycleLinePattern.MatchString(partialLine) {
 				onLine(partialLine)
 			}
 			return

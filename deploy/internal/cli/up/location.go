@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/deploy/internal/statedir"
 )
 
-// stackLocation identifies the stack that a project runs in.
+// stackLocation identifies the stack (one supervisor and the SlimFaas processes that it runs) that a project
+// runs in.
 type stackLocation struct {
 	stateDir      string
 	isShared      bool               // other projects use it too
@@ -19,8 +20,10 @@ type stackLocation struct {
 }
 
 // locateStack chooses the stack for a project. All projects share one stack, except those whose manifest
-// configures the stack, and those that already have state in their own directory. m.Says tells which settings
-// the manifest sets explicitly.
+// configures the stack, and those that already have state in their own directory.
+//
+// m.Says tells what the manifest sets explicitly: any stack setting (Stack), the state directory (State), and
+// the number of queue nodes (Nodes).
 func (o *options) locateStack(m *manifest.Manifest) (stackLocation, error) {
 	stateRoot, err := statedir.Root(o.environ)
 	if err != nil {

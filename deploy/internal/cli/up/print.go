@@ -16,7 +16,7 @@ type printer struct {
 
 func newPrinter(out io.Writer) *printer { return &printer{out: out} }
 
-// printf prints a message of SlimFaas itself.
+// printf prints a status message from SlimFaas, as opposed to the output of an application.
 func (p *printer) printf(format string, values ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -33,8 +33,8 @@ func (p *printer) printOutput(name, line string) {
 	fmt.Fprintln(p.out, line)
 }
 
-// setPrefixWidthFor takes the names whose output will be printed. If there are several, each line is from now
-// on prefixed with its name, padded to the longest one.
+// setPrefixWidthFor sizes the name column for the functions and processes whose output will be printed. With
+// fewer than two names, lines get no prefix.
 func (p *printer) setPrefixWidthFor(names []string) {
 	if len(names) < 2 {
 		return

@@ -53,7 +53,7 @@ func (r sessionRegistry) isReady(pid int) bool {
 		return false
 	}
 	defer file.Close()
-	holder, _ := findLockOwner(file)
+	holder, _ := findLockHolder(file)
 	return holder == pid
 }
 
@@ -72,7 +72,7 @@ func (r sessionRegistry) register(record sessionRecord) (*registration, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = errors.Join(setOwnerLock(file), json.NewEncoder(file).Encode(record))
+	err = errors.Join(acquirePOSIXLock(file), json.NewEncoder(file).Encode(record))
 	if err == nil {
 		err = os.Rename(file.Name(), r.path(os.Getpid(), startingExt))
 	}
@@ -102,7 +102,7 @@ type runningSession struct {
 }
 
 func (s runningSession) hasExited() bool {
-	_, isLocked := findLockOwner(s.file)
+	_, isLocked := findLockHolder(s.file)
 	return !isLocked
 }
 
@@ -121,7 +121,7 @@ func (r sessionRegistry) listRunning() ([]runningSession, error) {
 		if err != nil {
 			continue // the session has just exited
 		}
-		pid, isLocked := findLockOwner(file)
+		pid, isLocked := findLockHolder(file)
 		s := runningSession{pid: pid, file: file}
 		if pid > 0 && json.NewDecoder(file).Decode(&s.sessionRecord) == nil {
 			sessions = append(sessions, s)

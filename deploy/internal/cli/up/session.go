@@ -34,7 +34,9 @@ const (
 	processPrefix = "process-"
 )
 
-// session is one run of `slimfaas up`.
+// session is one run of `slimfaas up`. It joins a stack (the SlimFaas processes that a background supervisor
+// runs), which means that the stack runs the project's functions, jobs and processes while the session is
+// connected.
 type session struct {
 	app        *application
 	location   stackLocation
@@ -42,10 +44,10 @@ type session struct {
 	environ    []string
 	watchFiles bool
 	isDetached bool // it runs in the background, for `up -d`
-	out        *printer
+	printer    *printer
 	onReady    func() // called once the addresses are printed
 
-	logs           *logFollower
+	logFollower    *logFollower
 	client         *localapi.Client
 	joinResult     wire.LocalJoined // the supervisor's reply, with the names assigned in the stack
 	summaryPrinted bool
@@ -59,8 +61,8 @@ func (s *session) run(ctx context.Context) error {
 		return fmt.Errorf("encoding the application: %w", err)
 	}
 	request := wire.LocalJoin{Folder: s.projectDir, Environ: s.environ, Parts: parts, ExactNames: s.app.namesAreExplicit}
-	s.logs = newLogFollower(ctx, s.location.stateDir)
-	defer s.logs.close()
+	s.logFollower = newLogFollower(ctx, s.location.stateDir)
+	defer s.logFollower.close()
 	var crashedAt, unavailableSince time.Time
 	for {
 		s.client, err = s.location.connectOrStart(ctx, s.environ)
@@ -93,7 +95,7 @@ func (s *session) run(ctx context.Context) error {
 				s.location.exitReason(), filepath.Join(s.location.stateDir, supervisorLogName))
 		default:
 			crashedAt = time.Now()
-			s.out.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
+			s.printer.printf("SlimFaas has ended (%s), and is started again", s.location.exitReason())
 		}
 	}
 }
@@ -123,14 +125,15 @@ func (s *session) printSummary() {
 	}
 	s.summaryPrinted = true
 	for _, note := range s.joinResult.Notes {
-		s.out.printf("%s", note)
+		s.printer.printf("%s", note)
 	}
 	var names []string
 	for _, f := range s.app.manifest.Functions {
 		name, origin := s.assignedName(f.Name), s.app.commandOrigins[f.Name]
 		names = append(names, name)
 		if name != f.Name {
-			s.out.printf("%s runs as %s: %s", f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another folder has that name"))
+			s.printer.printf("%s runs as %s: %s",
+				f.Name, name, cmp.Or(s.joinResult.Renamed[f.Name], "another folder has that name"))
 		}
 		summary := fmt.Sprintf("%s starts with `%s` (%s)", name, abbreviate(origin.command), origin.sourceFile)
 		if f.DebugURL != "" {
@@ -140,31 +143,32 @@ func (s *session) printSummary() {
 		}
 		address := s.joinResult.URL + "/function/" + name + "/"
 		if host := manifest.LocalhostName(name); host != "" && f.Spec.DefaultVisibility != function.Private {
-			s.out.printf("%s: %s", summary, hostURL(s.joinResult.URL, host))
-			s.out.printf("  where *.localhost is not known: %s", address)
+			s.printer.printf("%s: %s", summary, hostURL(s.joinResult.URL, host))
+			s.printer.printf("  where *.localhost is not known: %s", address)
 		} else {
-			s.out.printf("%s: %s", summary, address)
+			s.printer.printf("%s: %s", summary, address)
 		}
 	}
 	for _, p := range s.app.manifest.Processes {
 		names = append(names, s.assignedName(p.Name))
-		s.out.printf("%s runs beside it: `%s`", p.Name, abbreviate(formatCommand(p.Command)))
+		s.printer.printf("%s runs beside it: `%s`", p.Name, abbreviate(formatCommand(p.Command)))
 	}
-	s.out.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
-	if s.supervisorIsEarlierRelease() {
-		s.out.printf("warning: this folder joined a stack of an earlier release, " +
+	s.printer.printf("dashboard: %s", cmp.Or(s.joinResult.Dashboard, s.joinResult.URL))
+	if s.supervisorIsOutdated() {
+		s.printer.printf("warning: this folder joined a stack of an earlier release, " +
 			"which lets other web sites call your applications " +
 			"and may cut their shutdown short. To replace it, stop every `slimfaas up`, then start them again")
 	}
-	s.out.setPrefixWidthFor(names)
+	s.printer.setPrefixWidthFor(names)
 	s.onReady()
 }
 
-// supervisorIsEarlierRelease reports whether the stack was started by an earlier release, which does not send
-// the dashboard's URL.
-func (s *session) supervisorIsEarlierRelease() bool { return s.joinResult.Dashboard == "" }
+// supervisorIsOutdated reports whether the supervisor is from an earlier release of SlimFaas, which shows in
+// that it does not send the dashboard's URL.
+func (s *session) supervisorIsOutdated() bool { return s.joinResult.Dashboard == "" }
 
-// assignedName returns the name that the stack assigned to a function.
+// assignedName returns the name under which a function runs. It differs from the name in the manifest if
+// another project of the stack already has that name.
 func (s *session) assignedName(name string) string {
 	if assigned := s.joinResult.Names[name]; assigned != "" {
 		return assigned
@@ -186,7 +190,7 @@ func (s *session) streamOutput(ctx context.Context) {
 	processes := map[string]bool{}
 	for _, name := range s.joinResult.Processes {
 		processes[processPrefix+name] = true
-		s.logs.follow(processPrefix+name, func(line string) { s.out.printOutput(name, line) })
+		s.logFollower.follow(processPrefix+name, func(line string) { s.printer.printOutput(name, line) })
 	}
 	trackers, states := map[string]*statusTracker{}, newProcessTable()
 	for _, f := range s.app.manifest.Functions {
@@ -201,7 +205,7 @@ func (s *session) streamOutput(ctx context.Context) {
 		_ = s.client.Watch(ctx, func(e wire.LocalEvent) bool {
 			for name, f := range trackers { // this runs periodically, because the supervisor also sends ping events
 				for _, message := range f.overdueMessages(time.Now()) {
-					s.out.printf("%s %s", name, message)
+					s.printer.printf("%s %s", name, message)
 				}
 			}
 			if e.Component != nil && processes[e.Component.Name] {
@@ -212,10 +216,10 @@ func (s *session) streamOutput(ctx context.Context) {
 			}
 			states.setFunction(e.Workload)
 			for _, r := range e.Workload.Replicas {
-				s.logs.follow(r.Name, func(line string) { s.out.printOutput(e.Workload.Name, line) })
+				s.logFollower.follow(r.Name, func(line string) { s.printer.printOutput(e.Workload.Name, line) })
 			}
 			for _, message := range trackers[e.Workload.Name].update(e.Workload, time.Now()) {
-				s.out.printf("%s %s", e.Workload.Name, message)
+				s.printer.printf("%s %s", e.Workload.Name, message)
 			}
 			return true
 		})
@@ -228,17 +232,17 @@ func (s *session) streamOutput(ctx context.Context) {
 func (s *session) showNotices() {
 	isOurs := map[notice.Owner]bool{}
 	for _, name := range s.joinResult.Names {
-		isOurs[notice.Function(name)] = true
+		isOurs[notice.FunctionOwner(name)] = true
 	}
 	for _, name := range s.joinResult.Processes {
-		isOurs[notice.Process(name)] = true
+		isOurs[notice.ProcessOwner(name)] = true
 	}
 	for _, name := range s.joinResult.Jobs {
-		isOurs[notice.Job(name)] = true
+		isOurs[notice.JobOwner(name)] = true
 	}
-	s.logs.follow(notice.LogName, func(line string) {
-		if isOurs[notice.OwnerOf(line)] && !s.app.alreadyWarned(line) {
-			s.out.printf("%s", line)
+	s.logFollower.follow(notice.LogName, func(line string) {
+		if isOurs[notice.OwnerOf(line)] && !s.app.repeatsManifestWarning(line) {
+			s.printer.printf("%s", line)
 		}
 	})
 }
@@ -258,14 +262,14 @@ func (s *session) awaitShutdown() {
 		case <-ctx.Done():
 		}
 	}()
-	if s.joinResult.Type == "" { // it has not joined yet
+	if s.joinResult.Type == "" { // the supervisor never accepted the project, so nothing is running
 		return
 	}
-	s.out.printf("ending; calls that wait are kept for the next `slimfaas up`")
+	s.printer.printf("ending; calls that wait are kept for the next `slimfaas up`")
 	for ctx.Err() == nil {
 		status, err := s.client.Status(ctx)
 		if err != nil { // the whole stack is stopping; the supervisor releases its lock when it exits
-			if release, err := lockFile(ctx, filepath.Join(s.location.stateDir, "local.lock")); err == nil {
+			if release, err := acquireFileLock(ctx, filepath.Join(s.location.stateDir, "local.lock")); err == nil {
 				release()
 			}
 			return

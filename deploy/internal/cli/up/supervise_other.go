@@ -23,8 +23,10 @@ func NewSupervisor([]string) *cobra.Command {
 
 func detachedProcAttr() *syscall.SysProcAttr { return nil }
 
-func lockFile(context.Context, string) (release func(), err error) { return nil, errUnsupportedOS }
+func acquireFileLock(context.Context, string) (release func(), err error) {
+	return nil, errUnsupportedOS
+}
 
-func setOwnerLock(*os.File) error { return errUnsupportedOS }
+func acquirePOSIXLock(*os.File) error { return errUnsupportedOS }
 
-func findLockOwner(*os.File) (pid int, held bool) { return 0, false }
+func findLockHolder(*os.File) (pid int, held bool) { return 0, false }

@@ -34,10 +34,10 @@ func NewSupervisor(environ []string) *cobra.Command {
 			if err := os.Chdir(args[0]); err != nil { // leave the project's directory, which may be deleted later
 				return fmt.Errorf("going to the state directory: %w", err)
 			}
-			ctx, skipGrace, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
+			ctx, forceStopCh, stop := supervisor.NotifyShutdown(syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			return supervisor.Run(ctx, supervisor.Options{
-				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, SkipGrace: skipGrace,
+				Manifest: &m, StateDir: args[0], Environ: environ, AcceptClients: true, ForceStopCh: forceStopCh,
 				OnReady: func(string) {},
 				Log:     slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)),
 			})

@@ -34,15 +34,16 @@ const (
 // SuperviseCommand is the name of the hidden command that runs a supervisor.
 const SuperviseCommand = "supervise"
 
-// connectOrStart returns a client for the stack's supervisor, and starts the supervisor if necessary. A file
-// lock ensures that only one of several concurrent callers starts it.
+// connectOrStart returns a client for the supervisor, the background process that runs SlimFaas and the
+// functions, and starts the supervisor if necessary. A file lock ensures that only one of several concurrent
+// callers starts it.
 func (l stackLocation) connectOrStart(ctx context.Context, environ []string) (*localapi.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, supervisorStartTimeout)
 	defer cancel()
 	if err := os.MkdirAll(l.stateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state directory: %w; XDG_STATE_HOME can name another place", err)
 	}
-	release, err := lockFile(ctx, filepath.Join(l.stateDir, "start.lock"))
+	release, err := acquireFileLock(ctx, filepath.Join(l.stateDir, "start.lock"))
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (l stackLocation) tryConnect(ctx context.Context) *localapi.Client {
 }
 
 // startSupervisor starts a supervisor that is detached from the terminal. exited is closed when it exits.
-// stop terminates it, and is meant for a supervisor that no client has joined.
+// stop terminates it, and is meant for a supervisor that does not run any project yet.
 func (l stackLocation) startSupervisor(
 	ctx context.Context, environ []string,
 ) (exited <-chan struct{}, stop func(), err error) {
@@ -134,6 +135,7 @@ func (l stackLocation) exitReason() string {
 	return reason
 }
 
-// errForegroundStack means that the state directory belongs to a stack that does not accept clients.
+// errForegroundStack means that the state directory is in use by `slimfaas local up`, whose supervisor does
+// not let `slimfaas up` add projects.
 var errForegroundStack = errors.New("a `make run` or `slimfaas local up` of this folder runs: " +
 	"end it with Ctrl-C in its terminal, and then type `slimfaas up` again")

@@ -1,8 +1,6 @@
-// Package up implements `slimfaas up`, `down` and `init`. `up` runs the application in a project directory,
-// and scales it to zero when it is idle.
-//
-// Several projects share one stack, which a supervisor runs in the background. Each `up` command is a
-// session: a client of the supervisor that adds its project's functions, and removes them when it exits.
+// Several projects share one stack: a set of SlimFaas processes that a supervisor runs in the background.
+// Each `up` command is a session: a client of the supervisor that adds its project's functions, and removes
+// them when it exits.
 package up
 
 import (
@@ -85,22 +83,24 @@ func (o *options) run(c *cobra.Command, args []string) error {
 	if o.detach {
 		return o.startDetached(c, args, sessions, statedir.CanonicalPath(app.manifest.Dir))
 	}
+	// Broken lists the errors that leave the manifest usable.
 	for _, p := range append(app.manifest.Warnings, app.manifest.Broken...) {
 		fmt.Fprintln(c.ErrOrStderr(), "warning: "+p.String())
 	}
-	p, err := o.locateStack(app.manifest)
+	location, err := o.locateStack(app.manifest)
 	if err != nil {
 		return err
 	}
 	s := &session{
-		app: app, location: p, projectDir: statedir.CanonicalPath(app.manifest.Dir), environ: o.environ, watchFiles: o.watch,
+		app: app, location: location, projectDir: statedir.CanonicalPath(app.manifest.Dir), environ: o.environ,
+		watchFiles: o.watch,
 		isDetached: o.isBackgroundProcess,
-		out:        newPrinter(c.OutOrStdout()), onReady: func() {},
+		printer:    newPrinter(c.OutOrStdout()), onReady: func() {},
 	}
 	record := sessionRecord{ProjectDir: s.projectDir, WorkingDir: statedir.CanonicalPath(dir)}
 	if o.isBackgroundProcess {
 		record.LogFile = sessions.logPath(s.projectDir)
-		s.out = newPrinter(&cappedLog{file: os.Stdout})
+		s.printer = newPrinter(&truncatingLog{file: os.Stdout})
 	}
 	entry, err := sessions.register(record)
 	if err != nil { // not fatal: a project with its own state directory can run without a writable home

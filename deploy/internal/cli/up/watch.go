@@ -24,7 +24,7 @@ const manifestPollInterval = time.Second
 
 // watchTarget is a function or process that --watch restarts.
 type watchTarget struct {
-	name           string // the name assigned in the stack
+	name           string // the name under which it runs, which may differ from that in the manifest
 	restartRequest wire.LocalRestart
 	envFile        string
 	// hasOwnWatcher is set for commands such as `esbuild --watch`. Restarting such a command would make it
@@ -37,7 +37,7 @@ var watcherCommandPattern = regexp.MustCompile(
 	`(?:^|\s)(?:--watch(?:[=-]\S*)?|(?:\S+:)?watch(?::\S+)?|\S*(?:tsc|sass|rollup|tailwindcss|` +
 		`webpack)\s(?:.*\s)?-w)(?:\s|$)`)
 
-// watchTargets returns the targets by working directory.
+// watchTargets returns the project's functions and processes, grouped by working directory.
 func (s *session) watchTargets() map[string][]watchTarget {
 	byDir := map[string][]watchTarget{}
 	for _, f := range s.app.manifest.Functions {
@@ -58,7 +58,7 @@ func (s *session) watchTargets() map[string][]watchTarget {
 
 // restartOnChange restarts the targets when the user changes a file in dir, until ctx ends.
 func (s *session) restartOnChange(ctx context.Context, dir string, targets []watchTarget, state *processTable) {
-	o := filewatch.Options{Dir: dir, ListPIDs: state.pids, ListOutputLogs: s.logs.paths}
+	o := filewatch.Options{Dir: dir, ListPIDs: state.pids, ListOutputLogs: s.logFollower.paths}
 	for _, t := range targets {
 		if t.envFile != "" {
 			o.ExtraFiles = append(o.ExtraFiles, t.envFile)
@@ -70,14 +70,14 @@ func (s *session) restartOnChange(ctx context.Context, dir string, targets []wat
 			if !affected || !state.shouldBeRunning(t.restartRequest) {
 				continue // a sleeping function reads the changed files when it wakes
 			}
-			s.out.printf("%s starts again: %s has changed", t.name, path)
+			s.printer.printf("%s starts again: %s has changed", t.name, path)
 			if err := s.requestRestart(ctx, t.restartRequest); err != nil && ctx.Err() == nil {
-				s.out.printf("%s could not be restarted: %v", t.name, err)
+				s.printer.printf("%s could not be restarted: %v", t.name, err)
 			}
 		}
 	})
 	if err != nil && ctx.Err() == nil {
-		s.out.printf("--watch has stopped for %s: %v", dir, err)
+		s.printer.printf("--watch has stopped for %s: %v", dir, err)
 	}
 }
 
@@ -88,7 +88,7 @@ func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) 
 			return statedir.CanonicalPath(file) == statedir.CanonicalPath(filepath.Join(statedir.CanonicalPath(dir), path))
 		}
 		if t.envFile != "" && isSameFile(t.envFile) ||
-			!t.hasOwnWatcher && !slices.ContainsFunc(s.app.sourceFiles, isSameFile) {
+			!t.hasOwnWatcher && !slices.ContainsFunc(s.app.definitionFiles, isSameFile) {
 			return path, true
 		}
 	}
@@ -97,7 +97,7 @@ func (s *session) findRelevantChange(t watchTarget, dir string, paths []string) 
 
 // requestRestart asks the supervisor to restart a function or a process.
 func (s *session) requestRestart(ctx context.Context, request wire.LocalRestart) error {
-	if s.supervisorIsEarlierRelease() {
+	if s.supervisorIsOutdated() {
 		return s.restartThroughEdge(ctx, request)
 	}
 	_, result, err := s.client.PostScaleRequest(ctx, wire.LocalPathRestart, request)
@@ -130,13 +130,13 @@ func (s *session) reportManifestEdits(ctx context.Context) {
 	}
 	lastContents := map[string][]byte{}
 	for isFirstPoll := true; isFirstPoll || notify.Sleep(ctx, manifestPollInterval); isFirstPoll = false {
-		for _, path := range s.app.sourceFiles {
+		for _, path := range s.app.definitionFiles {
 			var content []byte
 			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() { // reading a pipe could block
 				content, _ = os.ReadFile(path) // an unreadable file counts as a missing one
 			}
 			if !isFirstPoll && !bytes.Equal(content, lastContents[path]) {
-				s.out.printf("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
+				s.printer.printf("%s has changed, and is read only at the start: to apply it, %s", filepath.Base(path), remedy)
 			}
 			lastContents[path] = content
 		}

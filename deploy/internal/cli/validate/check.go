@@ -54,11 +54,11 @@ func (r *Report) HasErrors() bool {
 	return slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.IsError })
 }
 
-// ErrLocalManifest is returned by Read for a local manifest, which package manifest checks instead.
+// ErrLocalManifest is returned by CheckFile for a slimfaas.local.yaml, which package manifest checks instead.
 var ErrLocalManifest = errors.New("a local manifest")
 
-// Read checks all YAML documents of a file.
-func Read(content []byte) (*Report, error) {
+// CheckFile validates all YAML documents in the content of a file.
+func CheckFile(content []byte) (*Report, error) {
 	r := &Report{FileKind: "objects of Kubernetes", functionNames: map[string]bool{}}
 	hasContent := false
 	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
@@ -70,7 +70,7 @@ func Read(content []byte) (*Report, error) {
 					r.Findings = append(r.Findings, finding)
 				}
 			}
-			r.Findings = append(r.Findings, r.ServiceWarnings(r)...)
+			r.Findings = append(r.Findings, r.ServiceBypassWarnings(r)...)
 			if !hasContent {
 				r.Findings = append(r.Findings, Finding{Line: 1, Name: "the file", Text: "it is empty"})
 			}
@@ -90,10 +90,10 @@ func Read(content []byte) (*Report, error) {
 			r.FileKind = "values of the chart"
 			r.checkValues(root)
 		default:
-			r.walk(root, "")
+			r.checkNestedAnnotations(root, "")
 			if services := mappingValue(root, "services"); services != nil {
 				r.FileKind = "a compose file"
-				r.checkDependents(services)
+				r.checkComposeDependsOn(services)
 			} else {
 				r.checkObject(root)
 			}
@@ -114,8 +114,8 @@ func mappingValue(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// walk checks all annotations and labels below n. name is the name of the enclosing object.
-func (r *Report) walk(n *yaml.Node, name string) {
+// checkNestedAnnotations checks all annotations and labels below n. name is the name of the enclosing object.
+func (r *Report) checkNestedAnnotations(n *yaml.Node, name string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
@@ -124,7 +124,7 @@ func (r *Report) walk(n *yaml.Node, name string) {
 	}
 	if n.Kind != yaml.MappingNode {
 		for _, child := range n.Content {
-			r.walk(child, name)
+			r.checkNestedAnnotations(child, name)
 		}
 		return
 	}
@@ -134,10 +134,10 @@ func (r *Report) walk(n *yaml.Node, name string) {
 			r.checkAnnotations(value, cmp.Or(name, "function"))
 		case key == "services" && value.Kind == yaml.MappingNode: // the services of a Compose file
 			for i := 0; i+1 < len(value.Content); i += 2 {
-				r.walk(value.Content[i+1], value.Content[i].Value)
+				r.checkNestedAnnotations(value.Content[i+1], value.Content[i].Value)
 			}
 		case !strings.HasPrefix(key, "x-"): // skip Compose's x- extension fields, which are checked where an alias uses them
-			r.walk(value, name)
+			r.checkNestedAnnotations(value, name)
 		}
 	}
 }
@@ -198,7 +198,8 @@ func (r *Report) checkAnnotations(n *yaml.Node, name string) {
 	addFindings(false, function.Warnings(strings.ToLower(name), annotations)...)
 }
 
-// didYouMean returns a suggestion of the closest known name, or "".
+// didYouMean returns a suggestion of the known name that is closest to a mistyped one, or "". Package typed
+// holds the helpers for text that a user has typed.
 func didYouMean(name string, known []string) string {
 	if nearest := typed.ClosestMatch(name, known); nearest != "" {
 		return "; did you mean " + nearest + "?"

@@ -65,7 +65,7 @@ global: {x: 1}
 			"edge.replica: warning: it is not known and is ignored; did you mean replicas?",
 		}},
 	} {
-		r, err := Read([]byte(c.text))
+		r, err := CheckFile([]byte(c.text))
 		if err != nil || r.FileKind != name || fmt.Sprint(r.FunctionCount, r.JobCount) != c.wantFunctionsAndJobs {
 			t.Errorf("%s: %+v, %v", name, r, err)
 			continue
@@ -83,21 +83,21 @@ global: {x: 1}
 			t.Errorf("%s: %d findings, expected %d:\n%s", name, len(got), len(c.wantFindings), strings.Join(got, "\n"))
 		}
 	}
-	if _, err := Read([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
+	if _, err := CheckFile([]byte("functions: {a: {command: [x]}}")); !errors.Is(err, ErrLocalManifest) {
 		t.Errorf("a local manifest: %v", err)
 	}
-	if _, err := Read([]byte("a: [")); err == nil {
+	if _, err := CheckFile([]byte("a: [")); err == nil {
 		t.Error("invalid YAML was accepted")
 	}
 	for text, want := range map[string]string{
 		"a:\n\tb: 1\n": "line 2 is indented with a tab", "a: 1\nb: caf\xe9\n": "line 2 has letters that are not UTF-8",
 	} {
-		if _, err := Read([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := CheckFile([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
 	for _, text := range []string{"", "# nothing\n", "---\n"} {
-		if r, err := Read([]byte(text)); err != nil || len(r.Findings) != 1 ||
+		if r, err := CheckFile([]byte(text)); err != nil || len(r.Findings) != 1 ||
 			!strings.Contains(r.Findings[0].String(), "it is empty") {
 			t.Errorf("%q: %+v, %v", text, r, err)
 		}
@@ -106,7 +106,7 @@ global: {x: 1}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Read(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "values of the chart" {
+	if r, err := CheckFile(chartDefaults); err != nil || len(r.Findings) > 0 || r.FileKind != "values of the chart" {
 		t.Errorf("the chart's own values: %+v, %v", r, err)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/job"
 )
 
-// checkDependents warns about functions that can sleep while a Compose service that is not a function depends
-// on them.
-func (r *Report) checkDependents(n *yaml.Node) {
+// checkComposeDependsOn warns about functions that can scale to zero although a Compose service that is not a
+// function lists them in depends_on.
+func (r *Report) checkComposeDependsOn(n *yaml.Node) {
 	var services map[string]struct {
 		Image     string
 		Labels    yaml.Node
@@ -33,7 +33,7 @@ func (r *Report) checkDependents(n *yaml.Node) {
 			dependencyLabels := readListOrMapping(&dependency.Labels)
 			spec, _ := function.Parse(dependencyName, dependencyLabels)
 			if function.IsFunction(dependencyLabels) && spec.ReplicasMin == 0 {
-				r.warn(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
+				r.addWarning(dependent.DependsOn.Line, dependencyName, function.DependentServiceWarning(name))
 			}
 		}
 	}

@@ -65,21 +65,21 @@ func (r *Report) checkObject(n *yaml.Node) {
 		return
 	}
 	if cmp.Or(object.APIVersion, "apps/v1") != "apps/v1" || object.Kind != "Deployment" && object.Kind != "StatefulSet" {
-		r.warn(n.Line, name, function.UnscalableWarning(object.Kind+" "+name))
+		r.addWarning(n.Line, name, function.UnscalableWarning(object.Kind+" "+name))
 		return
 	}
 	if !spec.Replicas.IsZero() && spec.Replicas.ShortTag() != "!!null" {
-		r.warn(spec.Replicas.Line, name, function.ReplicasWarning)
+		r.addWarning(spec.Replicas.Line, name, function.ReplicasWarning)
 	}
 	if warning := function.ExplainScaleDownBlockedByVolumes(annotations); warning != "" &&
 		spec.Retention.WhenScaled.Value == "Delete" {
-		r.warn(spec.Retention.WhenScaled.Line, name, warning)
+		r.addWarning(spec.Retention.WhenScaled.Line, name, warning)
 	}
 	r.workloads = append(r.workloads, workload{n.Line, name, object.Metadata.Namespace, spec.Template.Metadata.Labels})
 }
 
 // collectService remembers a Service through which callers could reach a function's pods directly, bypassing
-// the edge. A Service that has only monitoring ports is ignored, as it is by the scaler.
+// the SlimFaas proxy. A Service that has only monitoring ports is ignored, as it is at run time.
 func (r *Report) collectService(n *yaml.Node) {
 	type port struct{ Name string }
 	var object struct {
@@ -93,15 +93,17 @@ func (r *Report) collectService(n *yaml.Node) {
 	if n.Decode(&object) != nil || len(object.Spec.Selector) == 0 || object.Spec.Type == "ExternalName" {
 		return
 	}
-	carriesCalls := func(p port) bool { return !slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name) }
-	if len(object.Spec.Ports) == 0 || slices.ContainsFunc(object.Spec.Ports, carriesCalls) {
+	isNonMonitoringPort := func(p port) bool {
+		return !slices.Contains([]string{"metrics", "prometheus", "admin"}, p.Name)
+	}
+	if len(object.Spec.Ports) == 0 || slices.ContainsFunc(object.Spec.Ports, isNonMonitoringPort) {
 		r.services = append(r.services, service{object.Metadata.Name, object.Metadata.Namespace, object.Spec.Selector})
 	}
 }
 
-// ServiceWarnings returns a warning for each function in r whose pods are selected by a Service in other,
+// ServiceBypassWarnings returns a warning for each function in r whose pods are selected by a Service in other,
 // which may be the report of another file.
-func (r *Report) ServiceWarnings(other *Report) (findings []Finding) {
+func (r *Report) ServiceBypassWarnings(other *Report) (findings []Finding) {
 	for _, w := range r.workloads {
 		for _, s := range other.services {
 			if s.selects(w) {
@@ -126,6 +128,6 @@ func (s service) selects(w workload) bool {
 	return true
 }
 
-func (r *Report) warn(line int, name, text string) {
+func (r *Report) addWarning(line int, name, text string) {
 	r.Findings = append(r.Findings, Finding{Line: line, Name: name, Text: text})
 }

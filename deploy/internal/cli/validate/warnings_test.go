@@ -59,7 +59,7 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 		"never sleeps": {"services:\n  redis: {labels: {SlimFaas/Function: true, SlimFaas/ReplicasMin: 1}}\n" +
 			"  worker: {depends_on: [redis]}", ""},
 	} {
-		r, err := Read([]byte(c.text))
+		r, err := CheckFile([]byte(c.text))
 		if err != nil || r.HasErrors() {
 			t.Fatalf("%s: %+v, %v", name, r, err)
 		}
@@ -71,15 +71,15 @@ func TestScalingConflictsAreWarningsNotErrors(t *testing.T) {
 
 func TestServiceInAnotherFileIsFound(t *testing.T) {
 	t.Parallel()
-	workloads, err := Read([]byte(workloadManifest("apps/v1", "Deployment", "", "")))
+	workloads, err := CheckFile([]byte(workloadManifest("apps/v1", "Deployment", "", "")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	services, err := Read([]byte(serviceManifest("shop", "app: db", "redis")))
+	services, err := CheckFile([]byte(serviceManifest("shop", "app: db", "redis")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found := workloads.ServiceWarnings(services); len(found) != 1 {
+	if found := workloads.ServiceBypassWarnings(services); len(found) != 1 {
 		t.Errorf("findings %v, want one", found)
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Add adds jobs, either all of them or none, and starts the runs that were waiting for them.
+// Add adds jobs, either all of them or none, and starts the runs (executions of a job) that were waiting for
+// them.
 func (r *Runner) Add(jobs []manifest.Job) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -29,7 +30,7 @@ func (r *Runner) Add(jobs []manifest.Job) error {
 	}
 	for _, rn := range r.runs {
 		if _, present := r.jobs[rn.job]; present && rn.presence == jobAbsent {
-			r.startOrWait(rn, r.runStates.Run(rn.name))
+			r.startIfJobPresent(rn, r.runStates.Run(rn.name))
 		}
 	}
 	return nil
@@ -97,6 +98,6 @@ func (r *Runner) suspendIfJobRemoved(rn *run) bool {
 		return false
 	}
 	rn.stopCh = make(chan struct{})
-	r.startOrWait(rn, r.runStates.Run(rn.name))
+	r.startIfJobPresent(rn, r.runStates.Run(rn.name))
 	return true
 }

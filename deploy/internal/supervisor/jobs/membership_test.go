@@ -43,14 +43,15 @@ func TestRunOfRemovedJobCanBeDropped(t *testing.T) {
 	waitForState(wire.LocalEventRunDeleted)
 }
 
-// After a restart of the stack, the queue may request a run before its project has joined again.
+// After a restart of the stack, the queue may request a run before the project that defines the job has been
+// added to the stack again.
 func TestRunRequestedBeforeItsJobIsAddedWaits(t *testing.T) {
 	t.Parallel()
 	r, waitForState := startScriptRun(t, "first", "true", job.Request{})
 	waitForState(wire.LocalRunSucceeded)
 	script := r.jobs["script"]
 	r.Remove([]string{"script"})
-	r.opts.DynamicJobs = true
+	r.opts.AllowUnknownJobs = true
 	request := newStartRequest(t, script.Configuration, "early", job.Request{})
 	if run, err := r.StartRun(request); err != nil || run.State != wire.LocalRunPending || run.Detail == "" {
 		t.Errorf("without its job: %+v, %v", run, err)

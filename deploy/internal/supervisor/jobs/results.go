@@ -6,9 +6,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// The result of a run is written to a file before it is published, and kept until the run is dropped.
-// Otherwise a run that finishes while the supervisor is stopping would be repeated after the next start,
-// because the queue never received its result.
+// The result of a run (one execution of a job) is written to a file before it is published to the scaler, and
+// kept until the scaler deletes the run. Otherwise a run that finishes while the supervisor is stopping would
+// be repeated after the next start, because the queue never received its result.
 
 // publishResult publishes the end of a run. isFinal means that the run ended by itself and was not
 // interrupted. Its result is then stored first, so that the run is not repeated after a restart.
@@ -36,7 +36,7 @@ func (r *Runner) removeRunFiles(name string) {
 	if err := r.resultStore.Remove(name); err != nil {
 		r.opts.Log.Warn("deleting run result failed", "run", name, "err", err)
 	}
-	r.opts.Host.RemoveLog(name)
+	r.opts.ProcessManager.RemoveLog(name)
 }
 
 // loadResults restores the finished runs that an earlier supervisor stored.

@@ -25,17 +25,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options configure a Runner. All fields except DynamicJobs and SkipGrace are required.
+// Options configure a Runner. All fields except AllowUnknownJobs and ForceStopCh are required.
 type Options struct {
-	Namespace   string
-	Host        *process.Host
-	ResultsDir  string   // where the results of finished runs are stored
-	Environ     []string // the environment that runs inherit
-	URL         string   // the stack's public URL, passed to runs as SLIMFAAS_URL
-	DynamicJobs bool     // jobs may be added later, so a run of an unknown job waits instead of failing
-	// SkipGrace is closed to kill all stopping processes without waiting for their grace period.
-	SkipGrace <-chan struct{}
-	Log       *slog.Logger
+	Namespace        string
+	ProcessManager   *process.Manager
+	ResultsDir       string   // where the results of finished runs are stored
+	Environ          []string // the environment that runs inherit
+	URL              string   // the stack's public URL, passed to runs as SLIMFAAS_URL
+	AllowUnknownJobs bool     // jobs may be added later, so a run of an unknown job waits instead of failing
+	// ForceStopCh is closed to kill all stopping processes without waiting for their grace period.
+	ForceStopCh <-chan struct{}
+	Log         *slog.Logger
 }
 
 // Runner holds the jobs of one stack and executes their runs. It implements localapi.Runs.
@@ -51,7 +51,7 @@ type Runner struct {
 	stopping bool
 }
 
-// run is one run and its attempts.
+// run is one execution of a job, including its retries.
 type run struct {
 	name            string
 	job             string
@@ -95,7 +95,7 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	}
 	j, jobExists := r.jobs[request.Job]
 	switch {
-	case !jobExists && !r.opts.DynamicJobs:
+	case !jobExists && !r.opts.AllowUnknownJobs:
 		return wire.LocalRun{}, fmt.Errorf("starting %s: job %q: %w", request.Name, request.Job, localapi.ErrUnknownFunction)
 	case request.Name == "" || strings.Trim(request.Name, "abcdefghijklmnopqrstuvwxyz0123456789-") != "":
 		return wire.LocalRun{}, fmt.Errorf("starting a run: %w: its name is %q", localapi.ErrInvalid, request.Name)
@@ -111,13 +111,13 @@ func (r *Runner) StartRun(request wire.LocalRunStart) (wire.LocalRun, error) {
 	}
 	rn := &run{name: request.Name, job: request.Job, requestedConfig: requested, stopCh: make(chan struct{})}
 	r.runs[request.Name] = rn
-	r.startOrWait(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
+	r.startIfJobPresent(rn, wire.LocalRun{Name: request.Name, ID: request.ID, Job: request.Job})
 	return r.runStates.Run(request.Name), nil
 }
 
-// startOrWait publishes a run as pending. It starts the run if its job is part of the stack; otherwise the
+// startIfJobPresent publishes a run as pending. It starts the run if its job is part of the stack; otherwise the
 // run waits until Add adds the job. r.mu must be held.
-func (r *Runner) startOrWait(rn *run, state wire.LocalRun) {
+func (r *Runner) startIfJobPresent(rn *run, state wire.LocalRun) {
 	j, jobExists := r.jobs[rn.job]
 	rn.presence, state.State, state.Detail = jobPresent, wire.LocalRunPending, ""
 	if jobExists {
@@ -238,9 +238,9 @@ func (r *Runner) runAttempt(
 			published.StartedUnixMs = time.Now().UnixMilli()
 		}
 	})
-	process, err := r.opts.Host.Start(process.Spec{
+	process, err := r.opts.ProcessManager.Start(process.Spec{
 		Name: rn.name, Argv: slices.Concat(j.Command, rn.effectiveConfig.Args), Dir: j.Dir,
-		Env: r.buildEnv(j, rn), OutputTailBytes: wire.MaxLocalRunOutputBytes, Owner: notice.Job(j.Name),
+		Env: r.buildEnv(j, rn), OutputTailBytes: wire.MaxLocalRunOutputBytes, Owner: notice.JobOwner(j.Name),
 		GracePeriod: cmp.Or(j.ShutdownTimeout, defaultGracePeriod),
 	})
 	if err != nil {
@@ -255,7 +255,7 @@ func (r *Runner) runAttempt(
 	}
 	stopped = stopped && !isClosed(process.Done())
 	if stopped {
-		process.Stop(r.opts.SkipGrace)
+		process.Stop(r.opts.ForceStopCh)
 	}
 	output = strings.ToValidUTF8(string(process.WaitOutputTail()), "\uFFFD")
 	if !process.Failed() {
@@ -267,6 +267,7 @@ func (r *Runner) runAttempt(
 func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	env := map[string]string{"PYTHONUNBUFFERED": "1"} // otherwise Python buffers its output, and the log lags behind
 	inheritedEnv := r.opts.Environ
+	// j.Inherits is the environment of the `slimfaas up` that added the job, if any.
 	if j.Inherits != nil {
 		inheritedEnv = j.Inherits
 	}
@@ -277,7 +278,7 @@ func (r *Runner) buildEnv(j manifest.Job, rn *run) []string {
 	}
 	env["SLIMFAAS_URL"] = r.opts.URL
 	manifestEnv, warnings := j.LoadEnvironment(slices.Concat(inheritedEnv, []string{"SLIMFAAS_URL=" + r.opts.URL}))
-	r.opts.Host.NotifyNewWarnings(notice.Job(j.Name), warnings)
+	r.opts.ProcessManager.ReportNewWarnings(notice.JobOwner(j.Name), warnings)
 	maps.Copy(env, manifestEnv)
 	for _, variable := range rn.requestedConfig.Environments {
 		env[variable.Name] = variable.Value

@@ -18,10 +18,10 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// One host for all tests: it reaps every child of this program.
+// All tests share one process manager, because it reaps every child of this program.
 var (
-	host    *process.Host
-	testDir string
+	processManager *process.Manager
+	testDir        string
 )
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
@@ -38,14 +38,14 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{
+	processManager, err = process.NewManager(process.Options{
 		StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"),
 		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		panic(err)
 	}
-	defer host.Close()
+	defer processManager.Close()
 	return m.Run()
 }
 
@@ -62,7 +62,8 @@ func startScriptRun(
 		t.Fatal(errs)
 	}
 	r := New(Options{
-		Namespace: "test", Host: host, ResultsDir: t.TempDir(), Environ: os.Environ(), URL: "http://127.0.0.1:1",
+		Namespace: "test", ProcessManager: processManager, ResultsDir: t.TempDir(), Environ: os.Environ(),
+		URL: "http://127.0.0.1:1",
 		Log: slog.New(slog.DiscardHandler),
 	}, []manifest.Job{{
 		Name: "script", Command: []string{"sh", "-c", script, "sh"}, Dir: testDir, Configuration: configuration,
@@ -150,7 +151,7 @@ func TestPythonIsUnbufferedByDefault(t *testing.T) {
 		{[]string{"PYTHONUNBUFFERED="}, nil, "PYTHONUNBUFFERED="},
 		{nil, []job.Variable{{Name: "PYTHONUNBUFFERED", Value: "0"}}, "PYTHONUNBUFFERED=0"},
 	} {
-		r := New(Options{Host: host, ResultsDir: t.TempDir(), Environ: c.shellEnv}, nil)
+		r := New(Options{ProcessManager: processManager, ResultsDir: t.TempDir(), Environ: c.shellEnv}, nil)
 		got := r.buildEnv(manifest.Job{}, &run{requestedConfig: job.Run{Environments: c.requestEnv}})
 		if !slices.Contains(got, c.want) {
 			t.Errorf("shell %q, manifest %v: %q, want %s", c.shellEnv, c.requestEnv, got, c.want)

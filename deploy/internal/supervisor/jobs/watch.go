@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// WatchRuns implements localapi.Runs.
+// WatchRuns implements localapi.Runs. It subscribes to the state changes of all runs (executions of jobs).
+// The caller must call UnwatchRuns.
 func (r *Runner) WatchRuns() *localapi.Watcher { return r.runStates.Watch() }
 
 // UnwatchRuns implements localapi.Runs.
@@ -28,7 +29,7 @@ func (r *Runner) Output(ctx context.Context, w io.Writer, name string, tailLines
 	}
 	err := process.ErrNoLog
 	if known {
-		err = r.opts.Host.CopyLog(ctx, w, name, tailLines, keepFollowing)
+		err = r.opts.ProcessManager.CopyLog(ctx, w, name, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("reading the output of %q: %w", name, localapi.ErrUnknownFunction)

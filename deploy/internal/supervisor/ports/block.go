@@ -17,9 +17,9 @@ const blockSize = 100
 // Block is a range of ports reserved for one running stack of this user. Without it, two stacks that start at
 // the same time could pick the same free port, and the slower one would fail to listen.
 type Block struct {
-	firstPort  int
-	lockFile   *os.File
-	portClaims portLocks // locks single ports, since a preferred port may lie in another stack's block
+	firstPort int
+	lockFile  *os.File
+	portLocks portLocks // locks single ports, since a preferred port may lie in another stack's block
 }
 
 // ReserveBlock reserves the block that name hashes to, or the next one that no running stack holds. The name
@@ -76,8 +76,8 @@ func (b *Block) contains(port int) bool { return port >= b.firstPort && port < b
 
 // Release makes the block and all claimed ports available to other stacks.
 func (b *Block) Release() error {
-	if b.portClaims.file != nil {
-		b.portClaims.file.Close()
+	if b.portLocks.file != nil {
+		b.portLocks.file.Close()
 	}
 	return b.lockFile.Close()
 }

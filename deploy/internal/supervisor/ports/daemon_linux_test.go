@@ -21,11 +21,11 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer file.Close()
-	all, err := Listening()
+	all, err := ListListeners()
 	if err != nil {
 		t.Fatal(err)
 	}
-	socket, _ := BestOnPort(listener.Addr().(*net.TCPAddr).Port, all)
+	socket, _ := PreferredSocketOnPort(listener.Addr().(*net.TCPAddr).Port, all)
 
 	for mainClass, want := range map[string]bool{
 		"com.example.Shop": true, "org.gradle.launcher.daemon.bootstrap.GradleDaemon": false,
@@ -38,7 +38,7 @@ func TestHeldByIgnoresBuildDaemons(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = bufio.NewReader(stdout).ReadString('\n')
-		if got := slices.Contains(HeldBy([]int{cmd.Process.Pid}, all), socket); got != want {
+		if got := slices.Contains(SocketsHeldBy([]int{cmd.Process.Pid}, all), socket); got != want {
 			t.Errorf("%s: held is %v, want %v", mainClass, got, want)
 		}
 		stdin.Close()

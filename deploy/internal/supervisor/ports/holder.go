@@ -5,12 +5,12 @@ import "fmt"
 // DescribeListener returns "name (pid n)" for the process that listens on a TCP port, or "" if none is
 // visible to this user.
 func DescribeListener(port int) string {
-	all, err := Listening()
+	all, err := ListListeners()
 	if err != nil {
 		return ""
 	}
-	if socket, ok := BestOnPort(port, all); ok {
-		if pid, name := Owner(socket); pid != 0 {
+	if socket, ok := PreferredSocketOnPort(port, all); ok {
+		if pid, name := FindOwner(socket); pid != 0 {
 			return fmt.Sprintf("%s (pid %d)", name, pid)
 		}
 	}

@@ -15,31 +15,31 @@ type Socket struct {
 	Port     int
 	IPv6Only bool // IP is the IPv6 wildcard, and the socket does not accept IPv4
 	UID      int  // the user who created it
-	PID      int  // a process that holds it; 0 if the system does not report that (use HeldBy)
+	PID      int  // a process that holds it; 0 if the system does not report that (use SocketsHeldBy)
 }
 
-// listeningCache holds the last result of Listening, so that concurrent pollers share one query.
-var listeningCache struct {
+// listenerCache holds the last result of ListListeners, so that concurrent pollers share one query.
+var listenerCache struct {
 	sync.Mutex
 	queriedAt time.Time
 	sockets   []Socket
 	err       error
 }
 
-// ListeningCached is like Listening, but returns the previous result if it is younger than maxAge. The caller
-// must not modify the slice.
-func ListeningCached(maxAge time.Duration) ([]Socket, error) {
-	listeningCache.Lock()
-	defer listeningCache.Unlock()
-	if listeningCache.queriedAt.IsZero() || time.Since(listeningCache.queriedAt) >= maxAge {
-		listeningCache.sockets, listeningCache.err = Listening()
-		listeningCache.queriedAt = time.Now()
+// ListListenersCached is like ListListeners, but returns the previous result if it is younger than maxAge.
+// The caller must not modify the slice.
+func ListListenersCached(maxAge time.Duration) ([]Socket, error) {
+	listenerCache.Lock()
+	defer listenerCache.Unlock()
+	if listenerCache.queriedAt.IsZero() || time.Since(listenerCache.queriedAt) >= maxAge {
+		listenerCache.sockets, listenerCache.err = ListListeners()
+		listenerCache.queriedAt = time.Now()
 	}
-	return listeningCache.sockets, listeningCache.err
+	return listenerCache.sockets, listenerCache.err
 }
 
-// Host returns the address at which a local client can reach the socket.
-func (s Socket) Host() string {
+// DialHost returns the address at which a local client can reach the socket.
+func (s Socket) DialHost() string {
 	switch ip := s.IP.Unmap(); {
 	case !ip.IsUnspecified():
 		return ip.String()
@@ -49,8 +49,8 @@ func (s Socket) Host() string {
 	return "127.0.0.1"
 }
 
-// IsDialable reports whether an edge may connect to the socket's address. Link-local and multicast addresses
-// belong to the machine's network, not to a replica.
+// IsDialable reports whether the proxy may forward requests to the socket's address. Link-local and multicast
+// addresses belong to the machine's network, not to an application.
 func (s Socket) IsDialable() bool { return !s.IP.IsLinkLocalUnicast() && !s.IP.IsMulticast() }
 
 // SharesAddress reports whether two different sockets listen on the same address and port, as SO_REUSEPORT
@@ -59,9 +59,9 @@ func (s Socket) SharesAddress(other Socket) bool {
 	return s.Port == other.Port && s.ID != other.ID && s.IP == other.IP
 }
 
-// BestOnPort returns the socket to dial for a port. It prefers 127.0.0.1, then ::1, then any other address.
-func BestOnPort(port int, all []Socket) (Socket, bool) {
-	rank := func(s Socket) int { return slices.Index([]string{"::1", "127.0.0.1"}, s.Host()) }
+// PreferredSocketOnPort returns the socket to dial for a port. It prefers 127.0.0.1, then ::1, then any other address.
+func PreferredSocketOnPort(port int, all []Socket) (Socket, bool) {
+	rank := func(s Socket) int { return slices.Index([]string{"::1", "127.0.0.1"}, s.DialHost()) }
 	all = slices.DeleteFunc(slices.Clone(all), func(s Socket) bool { return s.Port != port || !s.IsDialable() })
 	if len(all) == 0 {
 		return Socket{}, false

@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// Listening returns the listening sockets that this user can see, as reported by lsof. Only the output of
-// lsof is used, because process.Host may reap it before its exit status can be read here.
-func Listening() ([]Socket, error) {
+// ListListeners returns the listening sockets that this user can see, as reported by lsof. Only the output of
+// lsof is used, because process.Manager may reap it before its exit status can be read here.
+func ListListeners() ([]Socket, error) {
 	out, err := exec.Command("lsof", "-nP", "-iTCP", "-sTCP:LISTEN", "-FpuLftdn").Output()
 	if err != nil && len(out) == 0 { // lsof also fails if nothing listens
 		if _, lookErr := exec.LookPath("lsof"); lookErr != nil {
@@ -24,7 +24,7 @@ func Listening() ([]Socket, error) {
 	return parseLsof(out), nil
 }
 
-// MayBeListening always returns true, because macOS has no check that is cheaper than Listening.
+// MayBeListening always returns true, because macOS has no check that is cheaper than ListListeners.
 func MayBeListening(int) bool { return true }
 
 // parseLsof parses the output of lsof -F. The first letter of each line names a field: 'p' starts a process,
@@ -73,9 +73,9 @@ func parseLsof(out []byte) (all []Socket) {
 	return all
 }
 
-// HeldBy returns those of the sockets that any of the processes has open, except the sockets of build
+// SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
 // daemons.
-func HeldBy(pids []int, sockets []Socket) (held []Socket) {
+func SocketsHeldBy(pids []int, sockets []Socket) (held []Socket) {
 	for _, s := range sockets {
 		if slices.Contains(pids, s.PID) && !slices.ContainsFunc(held, func(h Socket) bool { return h.ID == s.ID }) &&
 			!isBuildDaemon(commandLine(s.PID)) {
@@ -87,13 +87,13 @@ func HeldBy(pids []int, sockets []Socket) (held []Socket) {
 
 // commandLine returns the arguments of a process, or "" if it has exited.
 func commandLine(pid int) string {
-	//nolint:errcheck // see Listening
+	//nolint:errcheck // see ListListeners
 	out, _ := exec.Command("ps", "-ww", "-o", "command=", "-p", strconv.Itoa(pid)).Output()
 	return string(out)
 }
 
-// Owner returns the pid and name of a process that has the socket open.
-func Owner(socket Socket) (pid int, name string) {
+// FindOwner returns the pid and name of a process that has the socket open.
+func FindOwner(socket Socket) (pid int, name string) {
 	//nolint:errcheck // the name is optional
 	out, _ := exec.Command("ps", "-o", "comm=", "-p", strconv.Itoa(socket.PID)).Output()
 	return socket.PID, strings.TrimSpace(string(out))

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Listening returns the listening sockets in the order of their creation. It queries the kernel over netlink
+// ListListeners returns the listening sockets in the order of their creation. It queries the kernel over netlink
 // (sock_diag), which takes about 0.1 ms. If that fails, it reads the tables in /proc, which are slower
 // because they also list every connection.
-func Listening() ([]Socket, error) {
+func ListListeners() ([]Socket, error) {
 	all, err := listeningFromNetlink()
 	if err != nil {
 		all, err = listeningFromProc()
@@ -29,7 +29,7 @@ func Listening() ([]Socket, error) {
 }
 
 // MayBeListening reports whether a socket may be reachable at the port on 127.0.0.1. It returns true if the
-// kernel cannot tell. It is about ten times as fast as Listening.
+// kernel cannot tell. It is about ten times as fast as ListListeners.
 func MayBeListening(port int) bool {
 	request := make([]byte, queryOneSize)
 	request[0], request[1] = unix.AF_INET, unix.IPPROTO_TCP

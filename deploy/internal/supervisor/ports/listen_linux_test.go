@@ -31,21 +31,21 @@ func TestListeningReportsDialableAddress(t *testing.T) {
 		}
 		defer l.Close()
 		port := l.Addr().(*net.TCPAddr).Port
-		sockets, err := Listening()
+		sockets, err := ListListeners()
 		if err != nil {
 			t.Fatal(err)
 		}
-		socket, ok := BestOnPort(port, sockets)
-		if !ok || socket.Host() != c.host || socket.UID != os.Getuid() {
-			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.Host())
+		socket, ok := PreferredSocketOnPort(port, sockets)
+		if !ok || socket.DialHost() != c.host || socket.UID != os.Getuid() {
+			t.Errorf("%s %s: found %v, %+v at %s", c.network, c.address, ok, socket, socket.DialHost())
 		}
 		if MayBeListening(port) != (c.host == "127.0.0.1") {
 			t.Errorf("%s %s: open at 127.0.0.1: %v", c.network, c.address, MayBeListening(port))
 		}
-		if ownSockets := HeldBy([]int{os.Getpid()}, sockets); !slices.Contains(ownSockets, socket) {
+		if ownSockets := SocketsHeldBy([]int{os.Getpid()}, sockets); !slices.Contains(ownSockets, socket) {
 			t.Errorf("%s: not among those of this program: %+v", c.address, ownSockets)
 		}
-		if pid, name := Owner(socket); pid != os.Getpid() || name == "" {
+		if pid, name := FindOwner(socket); pid != os.Getpid() || name == "" {
 			t.Errorf("%s: owner is %s (%d), want this process", c.address, name, pid)
 		}
 		if !slices.ContainsFunc(mustListFromProc(t), func(s Socket) bool {

@@ -1,7 +1,6 @@
-// Package ports assigns TCP ports to a local stack, and finds out which sockets are listening.
-//
-// SlimFaas' own processes get their ports from a Block. A port is either fixed, and must then be free, or
-// chosen automatically and kept across restarts in ports.json. Functions get their ports from a Range.
+// SlimFaas' own processes get their ports from a Block, a run of ports reserved for one stack. A port is
+// either fixed, and must then be free, or chosen automatically and kept across restarts in ports.json.
+// Functions get their ports from an Allocator.
 package ports
 
 import (
@@ -48,11 +47,11 @@ func (e *BusyError) Error() string {
 	return fmt.Sprintf("port %d for %s is in use by %s", e.Port, e.NeededBy, holder)
 }
 
-// Choose assigns a port to each request and stores the result at path. In order of precedence, a request gets
+// AssignPorts assigns a port to each request and stores the result at path. In order of precedence, a request gets
 // its fixed port, a port near its preferred one, its previous port if that is free and in the block, or any
 // free port, starting with those of the block. Ports for which avoid returns true are not chosen. All busy
 // fixed ports are reported in one error.
-func (b *Block) Choose(path string, requests []Request, avoid func(port int) bool) (Assignments, error) {
+func (b *Block) AssignPorts(path string, requests []Request, avoid func(port int) bool) (Assignments, error) {
 	previousPorts, err := readAssignments(path)
 	if err != nil {
 		return nil, err
@@ -80,14 +79,14 @@ func (b *Block) Choose(path string, requests []Request, avoid func(port int) boo
 	if len(busyErrs) > 0 {
 		return nil, errors.Join(busyErrs...)
 	}
-	if err := b.portClaims.open(); err != nil {
+	if err := b.portLocks.open(); err != nil {
 		return nil, err
 	}
 	for port := range taken {
-		b.portClaims.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
+		b.portLocks.lock(port, unix.F_WRLCK) // a fixed port is used even if the lock fails
 	}
-	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portClaims.claim(port) }
-	choosePreferred(requests, assignedPorts, tryClaim, assign)
+	tryClaim := func(port int) bool { return port > 0 && !taken[port] && !avoid(port) && b.portLocks.claim(port) }
+	assignPreferredPorts(requests, assignedPorts, tryClaim, assign)
 	keepLegacyPorts(requests, assignedPorts, previousPorts, tryClaim, assign)
 	var unassigned []Request
 	for _, req := range requests {

@@ -71,11 +71,11 @@ func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 		{Process: "queue-0", Purpose: "raft"}, {Process: "queue-0", Purpose: "api"}, {Process: "edge-0", Purpose: "admin"},
 	}
 	block := mustReserveBlock(t, path)
-	first, err := block.Choose(path, requests, avoidNone)
+	first, err := block.AssignPorts(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := block.Choose(path, requests, avoidNone)
+	second, err := block.AssignPorts(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestChooseKeepsPortsAcrossRestartsUnlessBusy(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	third, err := block.Choose(path, requests, avoidNone)
+	third, err := block.AssignPorts(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +108,7 @@ func TestBusyErrorNamesPortAndProcess(t *testing.T) {
 	defer l.Close()
 	port := l.Addr().(*net.TCPAddr).Port
 	path := filepath.Join(t.TempDir(), "ports.json")
-	_, err = mustReserveBlock(t, path).Choose(path, []Request{
+	_, err = mustReserveBlock(t, path).AssignPorts(path, []Request{
 		{Process: "edge-0", Purpose: "public", FixedPort: port},
 	}, avoidNone)
 	var busy *BusyError
@@ -126,7 +126,7 @@ func TestChooseSkipsAvoidedPorts(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "ports.json")
 	block := mustReserveBlock(t, path)
-	assigned, err := block.Choose(path, []Request{{Process: "a", Purpose: "x"}}, func(port int) bool {
+	assigned, err := block.AssignPorts(path, []Request{{Process: "a", Purpose: "x"}}, func(port int) bool {
 		return port == block.firstPort
 	})
 	if err != nil {
@@ -141,10 +141,10 @@ func TestChooseSkipsAvoidedPorts(t *testing.T) {
 func TestOverlappingRangesNeverAllocateSamePort(t *testing.T) {
 	t.Parallel()
 	_, high := stackPortRange()
-	first, second := NewRange(high-19, high), NewRange(high-19, high)
+	first, second := NewAllocator(high-19, high), NewAllocator(high-19, high)
 	seen := map[int]bool{}
 	for i := range 8 {
-		for _, r := range []*Range{first, second} {
+		for _, r := range []*Allocator{first, second} {
 			port, err := r.Allocate()
 			if err != nil {
 				t.Skipf("the machine uses this range: %v", err)
@@ -160,7 +160,7 @@ func TestOverlappingRangesNeverAllocateSamePort(t *testing.T) {
 
 func TestRangeAllocatesPopularPortsLast(t *testing.T) {
 	t.Parallel()
-	r := NewRange(8079, 8081)
+	r := NewAllocator(8079, 8081)
 	first, err := r.Allocate()
 	if err != nil {
 		t.Skipf("the machine uses this range: %v", err)
@@ -179,7 +179,7 @@ func TestRangeAllocatesPopularPortsLast(t *testing.T) {
 func TestRangeCyclesBeforeReusingPort(t *testing.T) {
 	t.Parallel()
 	low, _ := stackPortRange()
-	r := NewRange(low, low+3)
+	r := NewAllocator(low, low+3)
 	seen := map[int]bool{}
 	for range 3 {
 		port, err := r.Allocate()

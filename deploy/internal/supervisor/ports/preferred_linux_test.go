@@ -12,7 +12,7 @@ func chooseDashboardPorts(t *testing.T, b *Block, path string, portA, portB int)
 	requests := []Request{
 		{Process: "a", Purpose: "page", PreferredPort: portA}, {Process: "b", Purpose: "page", PreferredPort: portB},
 	}
-	assigned, err := b.Choose(path, requests, avoidNone)
+	assigned, err := b.AssignPorts(path, requests, avoidNone)
 	if err != nil {
 		t.Fatal(err)
 	}

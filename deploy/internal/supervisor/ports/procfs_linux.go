@@ -53,8 +53,9 @@ func HasConnections(port int) bool {
 	return false
 }
 
-// HeldBy returns those of the sockets that any of the processes has open, except the sockets of build daemons.
-func HeldBy(pids []int, sockets []Socket) (held []Socket) {
+// SocketsHeldBy returns those of the sockets that any of the processes has open, except the sockets of build
+// daemons such as Gradle's.
+func SocketsHeldBy(pids []int, sockets []Socket) (held []Socket) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil
@@ -74,9 +75,9 @@ func HeldBy(pids []int, sockets []Socket) (held []Socket) {
 	return held
 }
 
-// Owner returns the pid and name of a process that has the socket open. The pid is 0 if no such process is visible
+// FindOwner returns the pid and name of a process that has the socket open. The pid is 0 if no such process is visible
 // to this user.
-func Owner(socket Socket) (pid int, name string) {
+func FindOwner(socket Socket) (pid int, name string) {
 	procs, err := procfs.AllProcs()
 	if err != nil {
 		return 0, ""

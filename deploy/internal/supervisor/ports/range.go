@@ -18,11 +18,11 @@ var popularPorts = []int{
 	3000, 3001, 4000, 4200, 5000, 5001, 5173, 5174, 5432, 5500, 5555, 5672, 8000, 8080, 8081, 8888, 9000,
 }
 
-// Range allocates ports to functions. It starts at a random port and cycles through the range, so that a port
+// Allocator allocates ports to functions. It starts at a random port and cycles through the range, so that a port
 // is reused as late as possible. A client with the address of a stopped replica then gets a refused
 // connection instead of another function. File locks keep two stacks of one user from allocating the same
 // port.
-type Range struct {
+type Allocator struct {
 	minPort, maxPort int
 
 	mu            sync.Mutex // guards the fields below
@@ -37,29 +37,29 @@ type portLocks struct {
 	file *os.File // nil until opened
 }
 
-// NewRange returns a Range of the ports between from and to, inclusive.
-func NewRange(from, to int) *Range {
-	return &Range{minPort: from, maxPort: to, nextCandidate: from + rand.IntN(to-from+1), allocated: map[int]bool{}}
+// NewAllocator returns an Allocator for the ports between from and to, inclusive.
+func NewAllocator(from, to int) *Allocator {
+	return &Allocator{minPort: from, maxPort: to, nextCandidate: from + rand.IntN(to-from+1), allocated: map[int]bool{}}
 }
 
 // Allocate returns a port on which nothing listens. The caller must return it with Release.
-func (r *Range) Allocate() (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.open(); err != nil {
+func (a *Allocator) Allocate() (int, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err := a.open(); err != nil {
 		return 0, err
 	}
 	for _, allowPopular := range []bool{false, true} {
-		for range r.maxPort - r.minPort + 1 {
-			port := r.nextCandidate
-			r.nextCandidate = nextPort(r.nextCandidate, r.minPort, r.maxPort)
-			if !r.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && r.claim(port) {
-				r.allocated[port] = true
+		for range a.maxPort - a.minPort + 1 {
+			port := a.nextCandidate
+			a.nextCandidate = nextPort(a.nextCandidate, a.minPort, a.maxPort)
+			if !a.allocated[port] && (allowPopular || !slices.Contains(popularPorts, port)) && a.claim(port) {
+				a.allocated[port] = true
 				return port, nil
 			}
 		}
 	}
-	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", r.minPort, r.maxPort, len(r.allocated))
+	return 0, fmt.Errorf("no port of processPorts %d–%d is free (%d are ours)", a.minPort, a.maxPort, len(a.allocated))
 }
 
 func (l *portLocks) open() error {
@@ -100,11 +100,11 @@ func (l *portLocks) claim(port int) bool {
 }
 
 // Release returns an allocated port to the range.
-func (r *Range) Release(port int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.allocated[port] {
-		delete(r.allocated, port)
-		r.lock(port, unix.F_UNLCK)
+func (a *Allocator) Release(port int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.allocated[port] {
+		delete(a.allocated, port)
+		a.lock(port, unix.F_UNLCK)
 	}
 }

@@ -40,7 +40,7 @@ const (
 // pipe open indefinitely.
 const outputDrainTimeout = time.Second
 
-// Options configure a Host. All fields except Output are required.
+// Options configure a Manager. All fields except Output are required.
 type Options struct {
 	StateDir string // absolute path; part of the mark of every child
 	PidDir   string
@@ -51,9 +51,9 @@ type Options struct {
 	Log    *slog.Logger
 }
 
-// Host starts and reaps the children of this program. It reaps every child, so a program may have only one
-// Host and must not start children in any other way while the Host is open.
-type Host struct {
+// Manager starts and reaps the children of this program. It reaps every child, so a program may have only one
+// Manager and must not start children in any other way while the Manager is open.
+type Manager struct {
 	opts              Options
 	devNull           *os.File
 	startRequests     chan startRequest // served by forkLoop
@@ -69,7 +69,7 @@ type Host struct {
 	liveMarks    map[string]bool // marks of the processes whose shutdown is not complete
 	startCount   int
 	logs         map[string]*logFile
-	lastWarnings map[notice.Owner][]string // the warnings of the last NotifyNewWarnings call for each owner
+	lastWarnings map[notice.Owner][]string // the warnings of the last ReportNewWarnings call for each owner
 	closed       bool
 }
 
@@ -99,7 +99,7 @@ type Process struct {
 	PID       int
 	StartedAt time.Time
 
-	host       *Host
+	manager    *Manager
 	mark       string
 	startTicks uint64             // kernel start time
 	exited     chan struct{}      // closed when the process itself has been reaped
@@ -126,8 +126,8 @@ type startResult struct {
 	err     error
 }
 
-// NewHost returns a Host and makes this program the reaper of all its descendants. Close kills them.
-func NewHost(o Options) (*Host, error) {
+// NewManager returns a Manager and makes this program the reaper of all its descendants. Close kills them.
+func NewManager(o Options) (*Manager, error) {
 	if err := adoptOrphans(); err != nil {
 		return nil, err
 	}
@@ -135,25 +135,25 @@ func NewHost(o Options) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening the null device: %w", err)
 	}
-	h := &Host{
+	m := &Manager{
 		opts: o, devNull: null,
 		startRequests: make(chan startRequest), sweepRequested: notify.NewSignal(), sigchld: make(chan os.Signal, 1),
 		closing: make(chan struct{}), quit: make(chan struct{}),
 		running: map[int]*Process{}, liveMarks: map[string]bool{}, logs: map[string]*logFile{},
 		lastWarnings: map[notice.Owner][]string{},
 	}
-	signal.Notify(h.sigchld, unix.SIGCHLD)
-	h.loops.Go(h.forkLoop)
-	h.loops.Go(h.reapLoop)
-	h.loops.Go(h.sweepLoop)
-	return h, nil
+	signal.Notify(m.sigchld, unix.SIGCHLD)
+	m.loops.Go(m.forkLoop)
+	m.loops.Go(m.reapLoop)
+	m.loops.Go(m.sweepLoop)
+	return m, nil
 }
 
 // StateDir returns the state directory with which the processes are marked.
-func (h *Host) StateDir() string { return h.opts.StateDir }
+func (m *Manager) StateDir() string { return m.opts.StateDir }
 
 // Start runs a process. It returns once exec has succeeded or failed.
-func (h *Host) Start(spec Spec) (*Process, error) {
+func (m *Manager) Start(spec Spec) (*Process, error) {
 	path, err := spec.Path, error(nil)
 	if path == "" {
 		path, err = lookpath.FindExecutable(spec.Argv, spec.Dir, spec.Env)
@@ -166,19 +166,19 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 		return nil, fmt.Errorf("starting %s: making a pipe: %w", spec.Name, err)
 	}
 	defer writeEnd.Close()
-	stdin, closeStdin, err := h.openStdin(spec)
+	stdin, closeStdin, err := m.openStdin(spec)
 	if err != nil {
 		readEnd.Close()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	p, err := h.spawn(path, spec, stdin, writeEnd)
+	p, err := m.spawn(path, spec, stdin, writeEnd)
 	if err != nil {
 		readEnd.Close()
 		closeStdin()
 		return nil, fmt.Errorf("starting %s: %w", spec.Name, err)
 	}
-	h.processGoroutines.Go(func() { h.captureOutput(p, readEnd, spec.OutputTailBytes) })
-	h.processGoroutines.Go(func() {
+	m.processGoroutines.Go(func() { m.captureOutput(p, readEnd, spec.OutputTailBytes) })
+	m.processGoroutines.Go(func() {
 		defer closeStdin()
 		p.supervise(spec)
 	})
@@ -187,9 +187,9 @@ func (h *Host) Start(spec Spec) (*Process, error) {
 
 // openStdin returns the stdin for spec, and a function to call once the process is done.
 // Each process gets its own pipe, because some runtimes make their stdin non-blocking.
-func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) {
+func (m *Manager) openStdin(spec Spec) (stdin *os.File, release func(), err error) {
 	if !spec.OpenStdin {
-		return h.devNull, func() {}, nil
+		return m.devNull, func() {}, nil
 	}
 	readEnd, writeEnd, err := os.Pipe()
 	if err != nil {
@@ -202,11 +202,11 @@ func (h *Host) openStdin(spec Spec) (stdin *os.File, release func(), err error) 
 }
 
 // spawn adds the mark to the environment of the process, and has forkLoop start it.
-func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
-	h.mu.Lock()
-	h.startCount++
-	mark := fmt.Sprintf("%s#%d", spec.Name, h.startCount)
-	h.mu.Unlock()
+func (m *Manager) spawn(path string, spec Spec, stdin, output *os.File) (*Process, error) {
+	m.mu.Lock()
+	m.startCount++
+	mark := fmt.Sprintf("%s#%d", spec.Name, m.startCount)
+	m.mu.Unlock()
 	env := make([]string, 0, len(spec.Env)+2)
 	for _, line := range spec.Env {
 		// Drop the marks inherited from an outer supervisor, which would hide the new ones.
@@ -214,15 +214,15 @@ func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, 
 			env = append(env, line)
 		}
 	}
-	env = append(env, envStateDir+"="+h.opts.StateDir, envProcessMark+"="+mark)
+	env = append(env, envStateDir+"="+m.opts.StateDir, envProcessMark+"="+mark)
 	out := make(chan startResult, 1)
 	request := startRequest{path: path, spec: spec, mark: mark, resultCh: out, attr: &syscall.ProcAttr{
 		Dir: spec.Dir, Env: env, Files: []uintptr{stdin.Fd(), output.Fd(), output.Fd()},
 		Sys: sysProcAttr(),
 	}}
 	select {
-	case h.startRequests <- request:
-	case <-h.quit:
+	case m.startRequests <- request:
+	case <-m.quit:
 		return nil, ErrClosed
 	}
 	result := <-out
@@ -232,27 +232,27 @@ func (h *Host) spawn(path string, spec Spec, stdin, output *os.File) (*Process, 
 // ErrClosed is returned by Start after Close has been called.
 var ErrClosed = errors.New("the supervisor is stopping")
 
-// forkLoop starts all processes from one OS thread that lives as long as the Host. Linux sends the
+// forkLoop starts all processes from one OS thread that lives as long as the Manager. Linux sends the
 // parent-death signal when the forking thread exits, not when the program does (golang/go#27505).
-func (h *Host) forkLoop() {
+func (m *Manager) forkLoop() {
 	runtime.LockOSThread()
 	for {
 		select {
-		case <-h.quit:
+		case <-m.quit:
 			return
-		case r := <-h.startRequests:
-			p, err := h.forkOne(r)
+		case r := <-m.startRequests:
+			p, err := m.forkOne(r)
 			r.resultCh <- startResult{process: p, err: err}
 		}
 	}
 }
 
-// forkOne starts and registers one process. It holds h.mu throughout, so that the reaper never sees an
+// forkOne starts and registers one process. It holds m.mu throughout, so that the reaper never sees an
 // unregistered child.
-func (h *Host) forkOne(r startRequest) (*Process, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.closed {
+func (m *Manager) forkOne(r startRequest) (*Process, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.closed {
 		return nil, ErrClosed
 	}
 	pid, err := syscall.ForkExec(r.path, r.spec.Argv, r.attr)
@@ -260,50 +260,50 @@ func (h *Host) forkOne(r startRequest) (*Process, error) {
 		return nil, fmt.Errorf("running %s in %s: %w", r.spec.Argv[0], r.spec.Dir, err)
 	}
 	p := &Process{
-		Name: r.spec.Name, PID: pid, StartedAt: time.Now(), host: h, mark: r.mark,
+		Name: r.spec.Name, PID: pid, StartedAt: time.Now(), manager: m, mark: r.mark,
 		exited: make(chan struct{}), done: make(chan struct{}), outputDone: make(chan struct{}),
 		stopRequested: notify.NewSignal(), killRequested: notify.NewSignal(),
 	}
 	if info, err := readProcess(pid); err == nil {
 		p.startTicks = info.startTicks
 	}
-	h.running[pid] = p
-	h.liveMarks[p.mark] = true
-	if err := writePidFile(h.opts.PidDir, p); err != nil {
-		h.opts.Log.Error("writing pid file failed", "process", p.Name, "err", err)
+	m.running[pid] = p
+	m.liveMarks[p.mark] = true
+	if err := writePidFile(m.opts.PidDir, p); err != nil {
+		m.opts.Log.Error("writing pid file failed", "process", p.Name, "err", err)
 	}
 	return p, nil
 }
 
 // reapLoop reaps exited children, including adopted orphans.
-func (h *Host) reapLoop() {
+func (m *Manager) reapLoop() {
 	for {
 		select {
-		case <-h.quit:
+		case <-m.quit:
 			return
-		case <-h.sigchld:
-			h.reap()
+		case <-m.sigchld:
+			m.reap()
 		}
 	}
 }
 
 // reap collects all children that have exited, and reports whether any child remains.
-func (h *Host) reap() bool {
+func (m *Manager) reap() bool {
 	for {
-		h.mu.Lock()
+		m.mu.Lock()
 		var status syscall.WaitStatus
 		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG, nil)
 		if errors.Is(err, syscall.EINTR) {
-			h.mu.Unlock()
+			m.mu.Unlock()
 			continue
 		}
 		if err != nil || pid <= 0 {
-			h.mu.Unlock()
+			m.mu.Unlock()
 			return err == nil
 		}
-		p := h.running[pid]
-		delete(h.running, pid)
-		h.mu.Unlock()
+		p := m.running[pid]
+		delete(m.running, pid)
+		m.mu.Unlock()
 		if p != nil {
 			p.status = status
 			close(p.exited)
@@ -311,52 +311,52 @@ func (h *Host) reap() bool {
 	}
 }
 
-// releaseMark unregisters a process whose shutdown is complete, so that sweepLoop kills whatever still has
-// its mark.
-func (h *Host) releaseMark(p *Process) {
-	h.mu.Lock()
-	delete(h.liveMarks, p.mark)
-	removePidFile(h.opts.PidDir, p)
-	h.mu.Unlock()
-	h.sweepRequested.Send()
+// releaseMark unregisters a process whose shutdown is complete, so that sweepLoop kills any process that
+// still has its mark.
+func (m *Manager) releaseMark(p *Process) {
+	m.mu.Lock()
+	delete(m.liveMarks, p.mark)
+	removePidFile(m.opts.PidDir, p)
+	m.mu.Unlock()
+	m.sweepRequested.Send()
 }
 
 // sweepLoop kills what still carries the mark of a released process: anything that the shutdown could not trace,
 // such as a process that a system service started on its behalf.
-func (h *Host) sweepLoop() {
+func (m *Manager) sweepLoop() {
 	for {
 		select {
-		case <-h.quit:
+		case <-m.quit:
 			return
-		case <-h.sweepRequested:
-			for _, pid := range markedPIDs(h.opts.StateDir) {
+		case <-m.sweepRequested:
+			for _, pid := range markedPIDs(m.opts.StateDir) {
 				mark := envValue(pid, envProcessMark)
-				h.mu.Lock()
-				if _, isDirectChild := h.running[pid]; !isDirectChild && !h.liveMarks[mark] && mark != "" {
+				m.mu.Lock()
+				if _, isDirectChild := m.running[pid]; !isDirectChild && !m.liveMarks[mark] && mark != "" {
 					_ = syscall.Kill(pid, syscall.SIGKILL)
 				}
-				h.mu.Unlock()
+				m.mu.Unlock()
 			}
 		}
 	}
 }
 
-// Close kills all remaining processes, waits for them to exit, and stops the Host. It takes at most about 5
-// s.
-func (h *Host) Close() error {
-	h.mu.Lock()
-	h.closed = true
-	close(h.closing)
-	for pid := range h.running {
+// Close kills all remaining processes, waits for them to exit, and stops the Manager. It takes at most about
+// five seconds.
+func (m *Manager) Close() error {
+	m.mu.Lock()
+	m.closed = true
+	close(m.closing)
+	for pid := range m.running {
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 	}
-	h.mu.Unlock()
-	err := killMarked(h.opts.StateDir, func() bool { return h.reap() })
-	signal.Stop(h.sigchld)
-	close(h.quit)
-	h.loops.Wait()
-	h.processGoroutines.Wait()
-	h.devNull.Close()
+	m.mu.Unlock()
+	err := killMarked(m.opts.StateDir, func() bool { return m.reap() })
+	signal.Stop(m.sigchld)
+	close(m.quit)
+	m.loops.Wait()
+	m.processGoroutines.Wait()
+	m.devNull.Close()
 	return err
 }
 

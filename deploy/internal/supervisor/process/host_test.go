@@ -15,7 +15,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/testkit"
 )
 
-var testHost *Host // one per program: it reaps every child
+var testManager *Manager // one per program: it reaps every child
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
@@ -25,16 +25,16 @@ func testMain(m *testing.M) int {
 		panic(err)
 	}
 	defer os.RemoveAll(dir)
-	testHost, err = NewHost(Options{StateDir: dir, PidDir: dir, LogDir: dir, Log: slog.New(slog.DiscardHandler)})
+	testManager, err = NewManager(Options{StateDir: dir, PidDir: dir, LogDir: dir, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}
 	code := m.Run()
-	if err := testHost.Close(); err != nil {
+	if err := testManager.Close(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	if _, err := testHost.Start(Spec{Name: "late", Argv: []string{"true"}, Dir: dir, Env: os.Environ()}); err == nil {
+	if _, err := testManager.Start(Spec{Name: "late", Argv: []string{"true"}, Dir: dir, Env: os.Environ()}); err == nil {
 		fmt.Fprintln(os.Stderr, "Start succeeded on a closed host")
 		return 1
 	}
@@ -47,14 +47,14 @@ var nameCounter atomic.Int64
 // -count.
 func startCommand(t *testing.T, name string, argv ...string) *Process {
 	t.Helper()
-	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testHost.opts.StateDir, GracePeriod: time.Minute})
+	return startSpec(t, Spec{Name: name, Argv: argv, Dir: testManager.opts.StateDir, GracePeriod: time.Minute})
 }
 
 func startSpec(t *testing.T, spec Spec) *Process {
 	t.Helper()
 	spec.Name = fmt.Sprintf("%s-%d", spec.Name, nameCounter.Add(1))
-	spec.Owner, spec.Env = notice.Function(spec.Name), os.Environ()
-	p, err := testHost.Start(spec)
+	spec.Owner, spec.Env = notice.FunctionOwner(spec.Name), os.Environ()
+	p, err := testManager.Start(spec)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestSuspendedProcessHandlesSIGTERM(t *testing.T) {
 func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 	t.Parallel()
 	p := startCommand(t, "named", "sleep", "1000")
-	path := filepath.Join(testHost.opts.PidDir, p.Name+".pid")
+	path := filepath.Join(testManager.opts.PidDir, p.Name+".pid")
 	pid, startTicks, err := readPidFile(path)
 	if err != nil || pid != p.PID || startTicks != p.StartTicks() || startTicks == 0 || !isAlive(pid, startTicks) ||
 		isAlive(pid, startTicks+1) {
@@ -129,7 +129,7 @@ func TestPidFileHoldsPidAndStartTime(t *testing.T) {
 
 func TestStartExplainsInvalidCommand(t *testing.T) {
 	t.Parallel()
-	dir := testHost.opts.StateDir
+	dir := testManager.opts.StateDir
 	nonExecutable := filepath.Join(dir, "plain")
 	if err := os.WriteFile(nonExecutable, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestStartExplainsInvalidCommand(t *testing.T) {
 		{[]string{"./plain"}, dir, "plain cannot be executed"},
 		{[]string{"no-such-program"}, dir, "no-such-program is not in PATH"},
 	} {
-		_, err := testHost.Start(Spec{Name: "mistake", Argv: c.argv, Dir: c.dir, Env: os.Environ()})
+		_, err := testManager.Start(Spec{Name: "mistake", Argv: c.argv, Dir: c.dir, Env: os.Environ()})
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v in %s: %v, want %s", c.argv, c.dir, err, c.want)
 		}
@@ -210,7 +210,7 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 			t.Errorf("thorough %v: found sleeps %v", scanAll, found)
 		}
 	}
-	if state, name := Origin(other.PID); state != testHost.opts.StateDir || name != other.Name {
+	if state, name := ReadMark(other.PID); state != testManager.opts.StateDir || name != other.Name {
 		t.Errorf("started by %s as %s", state, name)
 	}
 }
@@ -218,7 +218,7 @@ func TestTreePIDsFindsAllDescendants(t *testing.T) {
 func waitForLog(t *testing.T, name, want string) {
 	t.Helper()
 	testkit.Eventually(t, 10*time.Second, fmt.Sprintf("the log of %s contains %q", name, want), func() bool {
-		content, _ := os.ReadFile(filepath.Join(testHost.opts.LogDir, name+".log"))
+		content, _ := os.ReadFile(filepath.Join(testManager.opts.LogDir, name+".log"))
 		return strings.Contains(string(content), want)
 	})
 }

@@ -16,8 +16,9 @@ import (
 // killTimeout is how long to wait for processes to exit after SIGKILL.
 const killTimeout = 5 * time.Second
 
-// killMarked kills all processes whose environment marks them as belonging to stateDir, and repeats until
-// none is left. reap must collect exited children and report whether any remain.
+// killMarked kills all processes whose environment variables show that a supervisor of stateDir started them
+// or one of their ancestors, and repeats until none is left. reap must collect exited children and report
+// whether any remain.
 func killMarked(stateDir string, reap func() bool) error {
 	deadline := time.Now().Add(killTimeout)
 	for {

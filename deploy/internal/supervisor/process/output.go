@@ -20,30 +20,30 @@ const (
 
 // captureOutput copies the output of p to its log until the pipe is closed, or until shortly after p has
 // exited.
-func (h *Host) captureOutput(p *Process, pipe *os.File, tailBytes int) {
+func (m *Manager) captureOutput(p *Process, pipe *os.File, tailBytes int) {
 	defer close(p.outputDone)
 	defer pipe.Close()
-	if h.opts.Output != nil {
-		h.forwardOutput(p, pipe)
+	if m.opts.Output != nil {
+		m.forwardOutput(p, pipe)
 		return
 	}
-	log := h.openLog(p.Name)
-	defer h.closeLog(log)
-	log.writeNote("started, pid %d", p.PID)
+	log := m.openLog(p.Name)
+	defer m.closeLog(log)
+	log.writeLifecycleLine("started, pid %d", p.PID)
 	p.outputTail.setLimit(tailBytes)
-	h.readUntilExit(p, pipe, func() {
+	m.readUntilExit(p, pipe, func() {
 		_, _ = io.Copy(io.MultiWriter(log, &p.outputTail), pipe) // a full disk must not stop a process
 	})
 	<-p.done
 	if p.killReport != "" {
-		log.writeNote("%s", p.killReport)
+		log.writeLifecycleLine("%s", p.killReport)
 	}
-	log.writeNote("%s", p.ExitDescription())
+	log.writeLifecycleLine("%s", p.ExitDescription())
 }
 
 // readUntilExit calls consume, which must read from the pipe until it gets an error. Reads time out shortly
 // after p has exited.
-func (h *Host) readUntilExit(p *Process, pipe *os.File, consume func()) {
+func (m *Manager) readUntilExit(p *Process, pipe *os.File, consume func()) {
 	stop := make(chan struct{})
 	var exitWatcher sync.WaitGroup
 	exitWatcher.Go(func() {
@@ -62,13 +62,13 @@ func (h *Host) readUntilExit(p *Process, pipe *os.File, consume func()) {
 const maxLineBytes = 64 << 10
 
 // forwardOutput copies each line of output to Options.Output, labeled with the process name.
-func (h *Host) forwardOutput(p *Process, pipe *os.File) {
-	h.readUntilExit(p, pipe, func() {
+func (m *Manager) forwardOutput(p *Process, pipe *os.File) {
+	m.readUntilExit(p, pipe, func() {
 		lines := bufio.NewReaderSize(pipe, maxLineBytes)
 		for {
 			line, err := lines.ReadSlice('\n')
 			if len(line) > 0 {
-				_, _ = h.opts.Output.Write(labelLine(p.Name, line)) // a write error must not stop the process
+				_, _ = m.opts.Output.Write(labelLine(p.Name, line)) // a write error must not stop the process
 			}
 			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
 				return
@@ -119,35 +119,35 @@ func (t *tailBuffer) snapshot() []byte {
 // logFile is a rotated log file. Successive processes with the same name share one.
 type logFile struct {
 	path     string
-	refCount int // guarded by Host.mu
+	refCount int // guarded by Manager.mu
 
 	mu   sync.Mutex
 	file *os.File
 	size int64
 }
 
-func (h *Host) openLog(name string) *logFile {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	l := h.logs[name]
+func (m *Manager) openLog(name string) *logFile {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l := m.logs[name]
 	if l == nil {
-		l = &logFile{path: filepath.Join(h.opts.LogDir, name+".log")}
-		h.logs[name] = l
+		l = &logFile{path: filepath.Join(m.opts.LogDir, name+".log")}
+		m.logs[name] = l
 	}
 	l.refCount++
 	return l
 }
 
-func (h *Host) closeLog(l *logFile) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (m *Manager) closeLog(l *logFile) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	l.refCount--
 	if l.refCount > 0 {
 		return
 	}
-	for name, candidate := range h.logs {
+	for name, candidate := range m.logs {
 		if candidate == l {
-			delete(h.logs, name)
+			delete(m.logs, name)
 		}
 	}
 	l.mu.Lock()
@@ -159,11 +159,11 @@ func (h *Host) closeLog(l *logFile) {
 }
 
 // RemoveLog deletes the log files of a process name. No process of that name may be running.
-func (h *Host) RemoveLog(name string) {
-	path := filepath.Join(h.opts.LogDir, name+".log")
+func (m *Manager) RemoveLog(name string) {
+	path := filepath.Join(m.opts.LogDir, name+".log")
 	for _, file := range append([]string{path}, rotatedPaths(path)...) {
 		if err := os.Remove(file); err != nil && !errors.Is(err, os.ErrNotExist) {
-			h.opts.Log.Warn("removing log file failed", "err", err)
+			m.opts.Log.Warn("removing log file failed", "err", err)
 		}
 	}
 }
@@ -194,8 +194,8 @@ func (l *logFile) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// writeNote adds a timestamped line from the supervisor to the log.
-func (l *logFile) writeNote(format string, args ...any) {
+// writeLifecycleLine adds a timestamped line from the supervisor to the log, such as "started, pid 4711".
+func (l *logFile) writeLifecycleLine(format string, args ...any) {
 	line := fmt.Sprintf("--- %s %s\n", time.Now().UTC().Format("2006-01-02T15:04:05.000Z"), fmt.Sprintf(format, args...))
 	_, _ = l.Write([]byte(line))
 }

@@ -20,11 +20,13 @@ var ErrNoLog = errors.New("there is no log of it")
 
 // CopyLog copies the last lineCount lines of the named log to w. If keepFollowing is not nil, it then keeps
 // copying new output until keepFollowing returns false or ctx is done.
-func (h *Host) CopyLog(ctx context.Context, w io.Writer, name string, lineCount int, keepFollowing func() bool) error {
-	path := filepath.Join(h.opts.LogDir, name+".log")
+func (m *Manager) CopyLog(
+	ctx context.Context, w io.Writer, name string, lineCount int, keepFollowing func() bool,
+) error {
+	path := filepath.Join(m.opts.LogDir, name+".log")
 	file, err := os.Open(path)
 	switch {
-	case h.opts.Output != nil || errors.Is(err, fs.ErrNotExist):
+	case m.opts.Output != nil || errors.Is(err, fs.ErrNotExist):
 		return ErrNoLog
 	case err != nil:
 		return fmt.Errorf("opening a log: %w", err)

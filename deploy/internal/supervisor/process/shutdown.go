@@ -20,12 +20,12 @@ const (
 )
 
 // Stop sends SIGTERM and returns when the process and all of its descendants have exited. Those that are
-// still running after Spec.GracePeriod, or when skipGrace is closed, get SIGKILL.
-func (p *Process) Stop(skipGrace <-chan struct{}) {
+// still running after Spec.GracePeriod, or when forceStopCh is closed, get SIGKILL.
+func (p *Process) Stop(forceStopCh <-chan struct{}) {
 	p.stopRequested.Send()
 	select {
 	case <-p.done:
-	case <-skipGrace:
+	case <-forceStopCh:
 		p.killRequested.Send()
 		<-p.done
 	}
@@ -46,15 +46,15 @@ func (p *Process) supervise(spec Spec) {
 		p.killReport = fmt.Sprintf("sent SIGKILL to %s, still running %v after SIGTERM", t, spec.GracePeriod)
 		if spec.Owner != "" {
 			p.killReport += "; to allow more time, set shutdown.timeoutSeconds in the manifest (`slimfaas init` writes one)"
-			p.host.Notify(spec.Owner, p.killReport)
+			p.manager.ReportToUser(spec.Owner, p.killReport)
 		}
 	}
 	t.kill()
 	select {
 	case <-p.exited:
-	case <-p.host.quit: // the process survived SIGKILL, which Host.Close reports as an error
+	case <-p.manager.quit: // the process survived SIGKILL, which Manager.Close reports as an error
 	}
-	p.host.releaseMark(p)
+	p.manager.releaseMark(p)
 	close(p.done)
 }
 
@@ -84,7 +84,7 @@ func (t *processTree) terminate(grace time.Duration) (graceExpired bool) {
 		select {
 		case <-t.root.killRequested:
 			return false
-		case <-t.root.host.closing:
+		case <-t.root.manager.closing:
 			return false
 		case <-deadline.C:
 			return t.refresh() && len(t.members) > 0

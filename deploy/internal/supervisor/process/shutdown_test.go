@@ -91,7 +91,7 @@ func TestSIGKILLAfterTheGracePeriodIsReported(t *testing.T) {
 		!strings.Contains(p.killReport, "shutdown.timeoutSeconds") {
 		t.Errorf("the report is %q", p.killReport)
 	}
-	waitForLog(t, notice.LogName, notice.Format(notice.Function(p.Name), p.killReport))
+	waitForLog(t, notice.LogName, notice.Format(notice.FunctionOwner(p.Name), p.killReport))
 	waitForLog(t, p.Name, p.killReport)
 }
 

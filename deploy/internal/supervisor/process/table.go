@@ -87,12 +87,12 @@ func withDescendants(all []procInfo, match func(procInfo) bool) map[int]procInfo
 
 // isMarkedAsDescendant reports whether the process pid carries the mark of p.
 func (p *Process) isMarkedAsDescendant(pid int) bool {
-	return envValue(pid, envProcessMark) == p.mark && envValue(pid, envStateDir) == p.host.opts.StateDir
+	return envValue(pid, envProcessMark) == p.mark && envValue(pid, envStateDir) == p.manager.opts.StateDir
 }
 
-// Origin returns the state directory and the Spec.Name from the mark of a process. Both are empty if no
+// ReadMark returns the state directory and the Spec.Name from the mark of a process. Both are empty if no
 // supervisor started the process or one of its ancestors.
-func Origin(pid int) (stateDir, name string) {
+func ReadMark(pid int) (stateDir, name string) {
 	name, _, _ = strings.Cut(envValue(pid, envProcessMark), "#")
 	return envValue(pid, envStateDir), name
 }

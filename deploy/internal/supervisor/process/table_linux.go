@@ -128,9 +128,9 @@ func (p *Process) listPossibleDescendants() []procInfo {
 	if !ok {
 		return listProcesses()
 	}
-	p.host.mu.Lock()
-	pids = slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.host.running[pid] != nil })
-	p.host.mu.Unlock()
+	p.manager.mu.Lock()
+	pids = slices.DeleteFunc(pids, func(pid int) bool { return pid != p.PID && p.manager.running[pid] != nil })
+	p.manager.mu.Unlock()
 	var all []procInfo
 	for i := 0; i < len(pids); i++ {
 		info, err := readProcess(pids[i])

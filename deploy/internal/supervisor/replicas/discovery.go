@@ -17,23 +17,24 @@ import (
 	"github.com/slimfaas/slimfaas/shared/atomicfile"
 )
 
-// DiscoveryCache remembers the port and the health check that were discovered for each function. It is stored
-// in a file, so that the next start of the stack can skip the discovery. A nil cache remembers nothing.
-type DiscoveryCache struct {
+// StartupHistory is a cache of the port and the health check that were discovered when each function last
+// started. It is stored in a file, so that later starts can skip the discovery. A nil StartupHistory
+// remembers nothing.
+type StartupHistory struct {
 	path string
 	log  *slog.Logger
 
 	mu      sync.Mutex // guards entries
-	entries map[string]discoveryEntry
+	entries map[string]startupRecord
 }
 
-// discoveryEntry is the cache entry of one function.
-type discoveryEntry struct {
+// startupRecord is the cache entry of one function.
+type startupRecord struct {
 	HealthPathState string `json:"health,omitempty"` // whether the default path /health exists; empty if unknown
 	Port            int    `json:"port,omitempty"`   // the port it listens on regardless of PORT; 0 if it uses PORT
 }
 
-// Values of discoveryEntry.HealthPathState.
+// Values of startupRecord.HealthPathState.
 const (
 	healthPathPresent = "yes"
 	healthPathAbsent  = "no" // the path is missing, or the function does not speak HTTP/1
@@ -42,9 +43,9 @@ const (
 // maxCacheEntries bounds the file.
 const maxCacheEntries = 1000
 
-// ReadDiscoveryCache loads the cache from path. If the file is missing or invalid, the cache starts empty.
-func ReadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
-	cache := &DiscoveryCache{path: path, log: log, entries: map[string]discoveryEntry{}}
+// LoadStartupHistory loads the cache from path. If the file is missing or invalid, the cache starts empty.
+func LoadStartupHistory(path string, log *slog.Logger) *StartupHistory {
+	cache := &StartupHistory{path: path, log: log, entries: map[string]startupRecord{}}
 	content, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(content, &cache.entries)
@@ -53,7 +54,7 @@ func ReadDiscoveryCache(path string, log *slog.Logger) *DiscoveryCache {
 		log.Warn("reading discovery cache failed; discovering again", "err", err)
 	}
 	if cache.entries == nil {
-		cache.entries = map[string]discoveryEntry{}
+		cache.entries = map[string]startupRecord{}
 	}
 	return cache
 }
@@ -65,43 +66,43 @@ func cacheKey(fn *manifest.Function) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-func (c *DiscoveryCache) get(fn *manifest.Function) discoveryEntry {
-	if c == nil {
-		return discoveryEntry{}
+func (h *StartupHistory) get(fn *manifest.Function) startupRecord {
+	if h == nil {
+		return startupRecord{}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.entries[cacheKey(fn)]
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.entries[cacheKey(fn)]
 }
 
 // update changes the entry of a function, and saves the file if the entry differs.
-func (c *DiscoveryCache) update(fn *manifest.Function, change func(*discoveryEntry)) {
-	if c == nil {
+func (h *StartupHistory) update(fn *manifest.Function, change func(*startupRecord)) {
+	if h == nil {
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	before := c.entries[cacheKey(fn)]
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before := h.entries[cacheKey(fn)]
 	after := before
 	change(&after)
 	if after == before {
 		return
 	}
-	c.entries[cacheKey(fn)] = after
-	for otherKey := range maps.Keys(c.entries) {
-		if len(c.entries) > maxCacheEntries && otherKey != cacheKey(fn) {
-			delete(c.entries, otherKey)
+	h.entries[cacheKey(fn)] = after
+	for otherKey := range maps.Keys(h.entries) {
+		if len(h.entries) > maxCacheEntries && otherKey != cacheKey(fn) {
+			delete(h.entries, otherKey)
 		}
 	}
-	if err := c.write(); err != nil {
-		c.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
+	if err := h.write(); err != nil {
+		h.log.Warn("saving discovery cache failed", "fn", fn.Name, "err", err)
 	}
 }
 
-func (c *DiscoveryCache) write() error {
-	content, err := json.MarshalIndent(c.entries, "", "  ")
+func (h *StartupHistory) write() error {
+	content, err := json.MarshalIndent(h.entries, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encoding the discovery cache: %w", err)
 	}
-	return atomicfile.Write(c.path, append(content, '\n'))
+	return atomicfile.Write(h.path, append(content, '\n'))
 }

@@ -22,18 +22,19 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Options configure a Fleet. All fields except Discovery, Paused, NoRestart and SkipGrace are required.
+// Options configure a Fleet. All fields except StartupHistory, IsPaused, NoRestart and ForceStopCh are
+// required.
 type Options struct {
-	Namespace string
-	Host      *process.Host
-	Ports     *ports.Range
-	Environ   []string                   // the environment that functions inherit
-	URL       string                     // the stack's public URL, passed to functions as SLIMFAAS_URL
-	Discovery *DiscoveryCache            // nil disables caching
-	IsPaused  func(function string) bool // nil: no function is paused
-	NoRestart bool                       // do not restart a replica that exits
-	SkipGrace <-chan struct{}            // closing it kills all stopping replicas at once
-	Log       *slog.Logger
+	Namespace      string
+	ProcessManager *process.Manager
+	Ports          *ports.Allocator
+	Environ        []string                   // the environment that functions inherit
+	URL            string                     // the stack's public URL, passed to functions as SLIMFAAS_URL
+	StartupHistory *StartupHistory            // ports and health checks seen at earlier starts; may be nil
+	IsPaused       func(function string) bool // nil: no function is paused
+	NoRestart      bool                       // do not restart a replica that exits
+	ForceStopCh    <-chan struct{}            // closing it kills all stopping replicas at once
+	Log            *slog.Logger
 }
 
 // Fleet runs all functions of one stack. It implements localapi.Backend.
@@ -58,7 +59,7 @@ type workload struct {
 	desiredReplicas int
 	revision        uint64 // as last published; kept here because Status still lists a function after its removal
 	replicas        map[int]*replica
-	fixedPort       int  // the port that every replica binds regardless of PORT; 0 if none is known
+	hardcodedPort   int  // the port that every replica binds regardless of PORT; 0 if none is known
 	initialized     bool // startInitialReplicas has run
 	// waitingForOldReplicas is set while all replicas are shutting down. No new replica starts until they are
 	// gone, because it would read the files that they are still writing.
@@ -78,10 +79,10 @@ type replica struct {
 	drainTimeout time.Duration
 
 	// Guarded by Fleet.mu.
-	status      wire.LocalReplica
-	process     *process.Process // the most recently started process
-	isPublished bool             // watchers can see the replica; set once a start was attempted
-	stopping    bool
+	status          wire.LocalReplica
+	process         *process.Process // the most recently started process
+	includeInStatus bool             // list it in the workload's status; set once a start was attempted
+	stopping        bool
 
 	// loggedProblem is the last startup problem that was logged. Only the replica's goroutine uses it.
 	loggedProblem string
@@ -159,7 +160,7 @@ func (f *Fleet) Scale(s wire.LocalScale) (wire.LocalScaled, error) {
 	mustScale, err := f.publisher.AdmitScale(s)
 	if mustScale {
 		f.opts.Log.Info("scaling function", "fn", s.Function, "from", w.desiredReplicas, "to", s.Replicas, "epoch", s.Epoch)
-		w.scaledForRestart = s.End // the scaler sets End when it scales down for a restart
+		w.scaledForRestart = s.End // End: the scaler is scaling down in order to restart the function
 		f.setDesiredReplicas(w, s.Replicas, s.Victims)
 	}
 	return f.publisher.ScaleResponse(s.Function), err
@@ -257,7 +258,7 @@ func (f *Fleet) updateReplica(w *workload, r *replica, update func(*wire.LocalRe
 	if r.status.Health != nil {
 		r.status.HealthPath = r.status.Health.Path
 	}
-	r.isPublished = true
+	r.includeInStatus = true
 	if r.stopping {
 		r.status.State = wire.LocalStopping
 	}
@@ -282,8 +283,8 @@ func (f *Fleet) newInstanceID(pid int) string {
 	return fmt.Sprintf("%d-%d", f.instanceCount, pid)
 }
 
-// SetComponent publishes the state of a supervised process that is not a replica.
-func (f *Fleet) SetComponent(p wire.LocalComponent) { f.publisher.PublishComponent(p) }
+// PublishComponent publishes the state of a supervised process that is not a replica.
+func (f *Fleet) PublishComponent(p wire.LocalComponent) { f.publisher.PublishComponent(p) }
 
 // Status returns all components and workloads.
 func (f *Fleet) Status() ([]wire.LocalComponent, []wire.LocalWorkload) {
@@ -306,7 +307,7 @@ func (f *Fleet) describeWorkload(w *workload) wire.LocalWorkload {
 		Restarting: w.scaledForRestart && w.desiredReplicas == 0,
 	}
 	for _, r := range w.sortedReplicas() {
-		if r.isPublished {
+		if r.includeInStatus {
 			out.Replicas = append(out.Replicas, r.status)
 		}
 	}

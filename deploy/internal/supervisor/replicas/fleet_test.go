@@ -25,12 +25,12 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// One host for all tests: it reaps every child of this program.
+// All tests share one process manager, because it reaps every child of this program.
 var (
-	host           *process.Host
+	processManager *process.Manager
 	testDir        string
 	demoExecutable string
-	testPorts      *ports.Range
+	testPorts      *ports.Allocator
 )
 
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
@@ -52,16 +52,16 @@ func testMain(m *testing.M) int {
 			panic(err)
 		}
 	}
-	host, err = process.NewHost(process.Options{
+	processManager, err = process.NewManager(process.Options{
 		StateDir: testDir, PidDir: filepath.Join(testDir, "pids"), LogDir: filepath.Join(testDir, "logs"),
 		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		panic(err)
 	}
-	testPorts = ports.NewRange(19000, 19399)
+	testPorts = ports.NewAllocator(19000, 19399)
 	code := m.Run()
-	if err := host.Close(); err != nil {
+	if err := processManager.Close(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = 1
 	}
@@ -72,7 +72,7 @@ func testMain(m *testing.M) int {
 type fleetFixture struct {
 	t            *testing.T
 	fleet        *Fleet
-	watch        *localapi.Watcher
+	watcher      *localapi.Watcher
 	functionName string
 	state        wire.LocalWorkload
 	stateHistory []wire.LocalWorkload
@@ -88,15 +88,15 @@ func newFixture(t *testing.T, configure func(*manifest.Function, *Options)) *fle
 	}
 	f.Shutdown.Timeout = 5 * time.Second
 	o := Options{
-		Namespace: "test", Host: host, Ports: testPorts, Environ: os.Environ(), URL: "http://127.0.0.1:1",
+		Namespace: "test", ProcessManager: processManager, Ports: testPorts, Environ: os.Environ(), URL: "http://127.0.0.1:1",
 		Log: slog.New(slog.DiscardHandler),
 	}
 	if configure != nil {
 		configure(&f, &o)
 	}
 	fixture := &fleetFixture{t: t, fleet: New(o, []manifest.Function{f}), functionName: f.Name}
-	fixture.watch = fixture.fleet.Watch()
-	for _, line := range fixture.watch.First {
+	fixture.watcher = fixture.fleet.Watch()
+	for _, line := range fixture.watcher.First {
 		fixture.applyEvent(line)
 	}
 	fixture.fleet.Start()
@@ -121,7 +121,7 @@ func (f *fleetFixture) waitFor(description string, condition func(wire.LocalWork
 	deadline := time.After(20 * time.Second)
 	for !condition(f.state) {
 		select {
-		case line, open := <-f.watch.Next:
+		case line, open := <-f.watcher.Next:
 			if !open {
 				f.t.Fatalf("waiting for %s: the watch was cut", description)
 			}
@@ -213,8 +213,8 @@ func TestWakeScalesOnlyFromZero(t *testing.T) {
 	if err != nil || first.Wanted != 2 {
 		t.Fatalf("waking: %+v, %v", first, err)
 	}
-	// A second scaler handles the same wake with the old revision. The function is already awake, so it
-	// succeeds.
+	// A second scaler wakes the function too, with an outdated revision. The function is already awake, so
+	// the request succeeds.
 	again, err := fixture.fleet.Wake(wire.LocalWake{Function: fixture.functionName, IfRevision: fixture.state.Revision})
 	if err != nil || again != first {
 		t.Errorf("waking again: %+v, %v; want %+v", again, err, first)
@@ -301,7 +301,8 @@ func TestAddressIsNotPublishedBeforeReplicaListens(t *testing.T) {
 	}
 }
 
-// Edges probe more often than the supervisor, so they get the address before the replica is ready.
+// The edges (the proxies) probe more often than the supervisor, so they get the address before the replica is
+// ready.
 func TestAddressIsPublishedWhenFirstProbeFailsOrIsSlow(t *testing.T) {
 	t.Parallel()
 	for name, path := range map[string]string{"responds with 503": "/status/503", "responds slowly": "/slow?ms=300"} {
@@ -423,7 +424,7 @@ func TestGrandchildrenDieWithTheirReplica(t *testing.T) {
 }
 
 // countSleeps counts the sleep processes whose argument ends with uniqueSuffix. It cannot run ps, because
-// process.Host reaps every child of this program.
+// process.Manager reaps every child of this program.
 func countSleeps(uniqueSuffix string) int {
 	found := 0
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -500,7 +501,7 @@ func TestRevisionIsMonotonicAndUnchangedByNoOpScale(t *testing.T) {
 }
 
 // A container engine may listen on a function's assigned port on its behalf. The socket of another function
-// must not be mistaken for such a proxy.
+// must not be mistaken for such a port forwarder.
 func TestProxySocketIsAcceptedUnlessAnotherFunctionOwnsIt(t *testing.T) {
 	t.Parallel()
 	startNonListening := func() (*fleetFixture, string) { // also returns the assigned port

@@ -11,15 +11,17 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// Probe intervals while a replica is not ready, and the number of consecutive failures that make a ready
-// replica unready. One slow response on a busy laptop is not an outage, but a refused connection makes a
-// replica unready at once.
+// A starting replica is probed every earlyStartupProbeInterval for the first earlyStartupDuration, and every
+// lateStartupProbeInterval after that. recoveryProbeInterval applies to a replica that was ready before.
+//
+// failureThreshold is the number of consecutive failures that make a ready replica unready. One slow response
+// on a busy laptop is not an outage, but a refused connection makes a replica unready at once.
 const (
-	fastProbeInterval     = 25 * time.Millisecond
-	startupProbeInterval  = 100 * time.Millisecond
-	fastProbeWindow       = 2 * time.Second
-	recoveryProbeInterval = 250 * time.Millisecond
-	failureThreshold      = 3
+	earlyStartupProbeInterval = 25 * time.Millisecond
+	lateStartupProbeInterval  = 100 * time.Millisecond
+	earlyStartupDuration      = 2 * time.Second
+	recoveryProbeInterval     = 250 * time.Millisecond
+	failureThreshold          = 3
 )
 
 // healthState derives the readiness of one process from its probe results. Callers pass in the current time.
@@ -73,9 +75,9 @@ func (h *healthState) recordResult(now time.Time, err error) (changed bool) {
 	return false
 }
 
-// missingPathTimeout is how long a path that worked at an earlier start may be rejected. Some servers listen
-// before their routes are registered.
-const missingPathTimeout = 2 * time.Second
+// tcpFallbackDelay is how long /health may return 4xx before the check falls back to TCP, if the path worked
+// at an earlier start. Some servers listen before their routes are registered.
+const tcpFallbackDelay = 2 * time.Second
 
 // fallBackToTCP switches to a TCP check if the default path does not exist, and reports whether it did. Many
 // applications, such as Flask's first example, have no /health.
@@ -86,7 +88,7 @@ func (h *healthState) fallBackToTCP(now time.Time, err error) bool {
 	if h.pathFirstRejectedAt.IsZero() {
 		h.pathFirstRejectedAt = now
 	}
-	if h.defaultPathWorkedBefore && now.Sub(h.pathFirstRejectedAt) < missingPathTimeout {
+	if h.defaultPathWorkedBefore && now.Sub(h.pathFirstRejectedAt) < tcpFallbackDelay {
 		return false
 	}
 	h.check, h.usesDefaultPath = tcpCheck(h.check), false
@@ -138,16 +140,16 @@ func (h *healthState) describeProblem(now time.Time, err error) string {
 	return err.Error()
 }
 
-// listenPollInterval returns the pause before the process's sockets are checked again. It is at most a
-// fiftieth of the startup time so far, so that polling neither delays a fast start noticeably nor burdens a
-// slow one.
+// listenPollInterval returns the pause before the process's sockets are checked again. It is a fiftieth of
+// the startup time so far, so that polling neither delays a fast start noticeably nor burdens a slow one. It
+// is capped at 10 ms for the first 10 s, and at 0.1% of the startup time after that.
 func (h *healthState) listenPollInterval(now time.Time) time.Duration {
-	const minInterval, usualMaxInterval = time.Millisecond, 10 * time.Millisecond
+	const minInterval, initialMaxInterval = time.Millisecond, 10 * time.Millisecond
 	if h.skipFastStartupProbes {
 		return h.check.Period
 	}
 	startupTime := now.Sub(h.notReadySince)
-	return max(minInterval, min(startupTime/50, max(usualMaxInterval, startupTime/1000)))
+	return max(minInterval, min(startupTime/50, max(initialMaxInterval, startupTime/1000)))
 }
 
 // probeInterval returns the pause before the next probe.
@@ -158,11 +160,11 @@ func (h *healthState) probeInterval(now time.Time) time.Duration {
 	case h.wasEverReady:
 		return min(h.check.Period, recoveryProbeInterval)
 	case !h.pathFirstRejectedAt.IsZero():
-		return probe.NotFoundRetryDelay(now.Sub(h.pathFirstRejectedAt), fastProbeInterval)
-	case now.Sub(h.notReadySince) < fastProbeWindow:
-		return fastProbeInterval
+		return probe.NotFoundRetryDelay(now.Sub(h.pathFirstRejectedAt), earlyStartupProbeInterval)
+	case now.Sub(h.notReadySince) < earlyStartupDuration:
+		return earlyStartupProbeInterval
 	}
-	return startupProbeInterval
+	return lateStartupProbeInterval
 }
 
 var prober = probe.Prober{UserAgent: "slimfaas-local"}

@@ -16,10 +16,10 @@ func TestHealthStateTransitions(t *testing.T) {
 	startedAt := time.Unix(0, 0)
 	timeoutErr, refusedErr := errors.New("timeout"), fmt.Errorf("dial: %w", syscall.ECONNREFUSED)
 	for _, c := range []struct {
-		name     string
-		results  []error // one second apart
-		ready    bool
-		timedOut bool
+		name         string
+		results      []error // one second apart
+		wantReady    bool
+		wantTimedOut bool
 	}{
 		{"not listening yet", []error{refusedErr, refusedErr}, false, false},
 		{"ready at the first success", []error{refusedErr, nil}, true, false},
@@ -46,7 +46,7 @@ func TestHealthStateTransitions(t *testing.T) {
 				t.Errorf("%s: says changed %v, ready went from %v to %v", c.name, changed, wasReady, h.ready)
 			}
 		}
-		if h.ready != c.ready || h.isTimedOut(now) != c.timedOut {
+		if h.ready != c.wantReady || h.isTimedOut(now) != c.wantTimedOut {
 			t.Errorf("%s: ready %v, timed out %v", c.name, h.ready, h.isTimedOut(now))
 		}
 	}
@@ -81,8 +81,8 @@ func TestProbeIntervalDependsOnState(t *testing.T) {
 		err        error
 		want       time.Duration
 	}{
-		{time.Millisecond, syscall.ECONNREFUSED, fastProbeInterval},
-		{3 * time.Second, syscall.ECONNREFUSED, startupProbeInterval},
+		{time.Millisecond, syscall.ECONNREFUSED, earlyStartupProbeInterval},
+		{3 * time.Second, syscall.ECONNREFUSED, lateStartupProbeInterval},
 		{4 * time.Second, nil, 3 * time.Second},
 		{7 * time.Second, errors.New("slow"), recoveryProbeInterval},
 	}
@@ -104,7 +104,7 @@ func TestProbesOfMissingPathBackOff(t *testing.T) {
 	for now := startedAt; ; now = now.Add(h.probeInterval(now)) {
 		probes++
 		if h.fallBackToTCP(now, &probe.StatusError{Code: 404}) {
-			if elapsed := now.Sub(startedAt); elapsed < missingPathTimeout || elapsed > missingPathTimeout*5/4 {
+			if elapsed := now.Sub(startedAt); elapsed < tcpFallbackDelay || elapsed > tcpFallbackDelay*5/4 {
 				t.Errorf("its port is enough after %v", elapsed)
 			}
 			break
@@ -122,7 +122,7 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 		name                              string
 		usesDefaultPath, pathWorkedBefore bool
 		status                            int
-		probes                            int // at 100 ms intervals until the fallback; 0 means never
+		wantProbeCount                    int // at 100 ms intervals until the fallback; 0 means never
 	}{
 		{"default path is missing", true, false, 404, 1},
 		{"default path needs a login", true, false, 401, 1},
@@ -146,8 +146,8 @@ func TestMissingDefaultPathFallsBackToTCP(t *testing.T) {
 				probes = n
 			}
 		}
-		if probes != c.probes || (h.check.Path == "") != (c.probes > 0) {
-			t.Errorf("%s: fell back after %d probes, want %d; path is %q", c.name, probes, c.probes, h.check.Path)
+		if probes != c.wantProbeCount || (h.check.Path == "") != (c.wantProbeCount > 0) {
+			t.Errorf("%s: fell back after %d probes, want %d; path is %q", c.name, probes, c.wantProbeCount, h.check.Path)
 		}
 	}
 }

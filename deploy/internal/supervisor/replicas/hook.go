@@ -10,7 +10,8 @@ import (
 	"github.com/slimfaas/slimfaas/shared/probe"
 )
 
-// hookClient calls shutdown hooks. It uses no keep-alive, redirects or proxy.
+// hookClient calls shutdown hooks: the URLs of a function that get a POST before it is stopped. It uses no
+// keep-alive, redirects or proxy.
 var hookClient = &http.Client{
 	Transport:     &http.Transport{DisableKeepAlives: true},
 	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -15,13 +15,15 @@ import (
 // Scalers of other releases read these events and responses.
 func TestAgentAPIJSONIsStable(t *testing.T) {
 	t.Parallel()
-	f := New(Options{Namespace: "test", Host: host, Ports: testPorts, Log: slog.New(slog.DiscardHandler)},
+	f := New(Options{
+		Namespace: "test", ProcessManager: processManager, Ports: testPorts, Log: slog.New(slog.DiscardHandler),
+	},
 		[]manifest.Function{
 			{Name: "pinned", Command: []string{demoExecutable}, Dir: testDir, Annotations: map[string]string{"A": "b"}},
 			{Name: "debugged", DebugURL: "http://127.0.0.1:1"},
 		})
 	t.Cleanup(f.Stop)
-	f.SetComponent(wire.LocalComponent{Name: "queue-0", PID: 41, Alive: true})
+	f.PublishComponent(wire.LocalComponent{Name: "queue-0", PID: 41, Alive: true})
 	watch := f.Watch()
 	defer f.Unwatch(watch)
 	transcript := bytes.NewBuffer(bytes.Join(watch.First, nil))
@@ -36,7 +38,7 @@ func TestAgentAPIJSONIsStable(t *testing.T) {
 	record(f.Scale(wire.LocalScale{Function: "debugged", Epoch: 5}))
 	record(f.Scale(wire.LocalScale{Function: "nobody", Epoch: 5}))
 	record(f.Wake(wire.LocalWake{Function: "pinned", IfRevision: 9}))
-	f.SetComponent(wire.LocalComponent{Name: "queue-0"})
+	f.PublishComponent(wire.LocalComponent{Name: "queue-0"})
 	f.Remove([]string{"debugged"}, func() {})
 	record(f.Wake(wire.LocalWake{Function: "pinned", IfRevision: 1}))
 	record(f.Wake(wire.LocalWake{Function: "pinned", IfRevision: 1}))

@@ -18,19 +18,19 @@ type listenerTracker struct {
 
 // foreignSocket is a listening socket outside the process tree.
 type foreignSocket struct {
-	firstSeenAt      time.Time // zero if the socket is known not to be a proxy for the process
+	firstSeenAt      time.Time // zero if the socket is known not to forward to the process
 	ownerSearchCount int       // how many times the process tree was searched for the socket's owner
 
 	searchedAllProcesses bool // the last search covered all processes
 }
 
 const (
-	// maxOwnerSearches is how often the process tree is searched for a socket. One search can miss a process
-	// that is forked meanwhile.
+	// maxOwnerSearches is how many times the process tree is searched for a socket. One search can miss a
+	// process that is forked meanwhile.
 	maxOwnerSearches = 3
-	// proxySocketDelay is how long a foreign socket must listen before it is accepted as a proxy that listens
-	// on behalf of the process, as Docker does for a container.
-	proxySocketDelay = 250 * time.Millisecond
+	// forwarderSocketDelay is how long a foreign socket must listen before it is accepted as a port forwarder
+	// that listens on behalf of the process, as Docker does for a container.
+	forwarderSocketDelay = 250 * time.Millisecond
 )
 
 // maxClosedSockets is roughly how many closed sockets are remembered before they are pruned.
@@ -40,7 +40,7 @@ const maxClosedSockets = 100
 // already listen. The tracker is usable even if it returns an error.
 func newListenerTracker() (*listenerTracker, error) {
 	tracker := &listenerTracker{ownSocketIDs: map[uint64]bool{}, foreignSockets: map[uint64]*foreignSocket{}}
-	sockets, err := ports.ListeningCached(time.Millisecond)
+	sockets, err := ports.ListListenersCached(time.Millisecond)
 	for _, s := range sockets {
 		tracker.foreignSockets[s.ID] = &foreignSocket{ownerSearchCount: maxOwnerSearches, searchedAllProcesses: true}
 	}
@@ -51,7 +51,7 @@ func newListenerTracker() (*listenerTracker, error) {
 // old. If port is not 0, the owner of a new socket is looked up only on that port. scanAll also finds
 // processes that a system service started on behalf of the tree, and takes a few milliseconds.
 func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (own, others []ports.Socket, err error) {
-	sockets, err := ports.ListeningCached(maxAge)
+	sockets, err := ports.ListListenersCached(maxAge)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -64,10 +64,10 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 		}
 	}
 	if len(unchecked) > 0 {
-		heldByTree := ports.HeldBy([]int{l.process.PID}, unchecked)
+		heldByTree := ports.SocketsHeldBy([]int{l.process.PID}, unchecked)
 		if len(heldByTree) < len(unchecked) {
 			// search the descendants only if needed: usually the root process itself listens
-			heldByTree = append(heldByTree, ports.HeldBy(l.process.TreePIDs(scanAll), unchecked)...)
+			heldByTree = append(heldByTree, ports.SocketsHeldBy(l.process.TreePIDs(scanAll), unchecked)...)
 		}
 		for _, s := range unchecked {
 			if slices.Contains(heldByTree, s) {
@@ -97,19 +97,19 @@ func (l *listenerTracker) scan(maxAge time.Duration, port int, scanAll bool) (ow
 	return own, others, nil
 }
 
-// findProxySocket looks for a foreign socket that listens on behalf of the process. It must be on the port
+// findForwarderSocket looks for a foreign socket that listens on behalf of the process. It must be on the port
 // assigned to the process, be younger than the process, and not belong to another supervised process. With
 // `docker run -p {port}:80` the engine listens, and some programs hide their open files.
-func (l *listenerTracker) findProxySocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
+func (l *listenerTracker) findForwarderSocket(port int, others []ports.Socket, now time.Time) (ports.Socket, bool) {
 	for _, s := range others {
 		foreign := l.foreignSockets[s.ID]
 		if s.Port != port || foreign == nil || foreign.firstSeenAt.IsZero() ||
-			now.Sub(foreign.firstSeenAt) < proxySocketDelay {
+			now.Sub(foreign.firstSeenAt) < forwarderSocketDelay {
 			continue
 		}
-		if pid, _ := ports.Owner(s); pid != 0 {
-			if _, name := process.Origin(pid); name != "" {
-				foreign.firstSeenAt = time.Time{} // another supervised process owns it, so it is no proxy
+		if pid, _ := ports.FindOwner(s); pid != 0 {
+			if _, name := process.ReadMark(pid); name != "" {
+				foreign.firstSeenAt = time.Time{} // another supervised process owns it, so it is no forwarder
 				continue
 			}
 		}

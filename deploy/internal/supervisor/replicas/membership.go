@@ -52,7 +52,7 @@ func (f *Fleet) Remove(names []string, waitUnpublished func()) {
 	waitUnpublished()
 	for deadline := time.Now().Add(removeDrainTimeout); f.hasConnections(removed) && time.Now().Before(deadline); {
 		select {
-		case <-f.opts.SkipGrace:
+		case <-f.opts.ForceStopCh:
 			deadline = time.Time{}
 		case <-time.After(drainPollInterval):
 		}

@@ -34,20 +34,21 @@ type monitor struct {
 	replica  *replica
 	health   *healthState
 
-	host             string // the address at which edges reach it
+	host             string // the address at which the edges (the proxies) reach the process
 	port             int    // 0 until the process listens
 	portReason       string // explains to the user why the port differs from $PORT
 	addressPublished bool
 
 	// These are set only for a process that the fleet started.
-	listeners *listenerTracker
-	selector  portSelector
-	exited    <-chan struct{}
+	listeners    *listenerTracker
+	portSelector portSelector
+	exited       <-chan struct{}
 
 	startPublished bool           // the replica was published as starting, before it had an address
 	nextFullScanAt time.Time      // until then, only the expected ports are checked
 	foreignSockets []ports.Socket // sockets of other processes
-	// a socket that is being probed because it may be the function's HTTP port; zero if none
+	// candidateSocket is being probed because it may be the function's HTTP port. It is zero if there is
+	// none.
 	candidateSocket   ports.Socket
 	conflict          portConflict // set when run returns portConflicted
 	suspectedConflict portConflict // a port conflict that the still running process has mentioned in its output
@@ -119,7 +120,8 @@ func (m *monitor) run() monitorResult {
 					results <- runProbe(ctx)
 				})
 				probing = true
-				timer.Reset(fastProbeInterval) // if the probe is slow, the timer publishes the address so that edges can probe too
+				// if the probe is slow, the timer publishes the address so that edges can probe too
+				timer.Reset(earlyStartupProbeInterval)
 				continue
 			}
 		case err = <-results:
@@ -153,7 +155,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	}
 	delay := m.health.listenPollInterval(now)
 	if m.port == 0 && !m.health.skipFastStartupProbes && now.Before(m.nextFullScanAt) &&
-		!slices.ContainsFunc([]int{m.selector.expectedPort(), m.selector.lastStartPort}, func(
+		!slices.ContainsFunc([]int{m.portSelector.expectedPort(), m.portSelector.portAtLastStart}, func(
 			port int,
 		) bool {
 			return port != 0 && ports.MayBeListening(port)
@@ -163,17 +165,17 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 	m.nextFullScanAt = now.Add(pollsPerFullScan * delay)
 	portToWatch := 0
 	if m.port != 0 { // the process listens elsewhere, but may still open the expected port
-		portToWatch = m.selector.expectedPort()
+		portToWatch = m.portSelector.expectedPort()
 	}
 	ownSockets, otherSockets, err := m.listeners.scan(delay/2, portToWatch,
 		m.port == 0 && now.Sub(m.health.notReadySince) > problemReportDelay)
 	if err != nil { // sockets cannot be listed, so assume the expected port
-		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.selector.expectedPort()}}, nil
+		ownSockets, otherSockets = []ports.Socket{{IP: loopback, Port: m.portSelector.expectedPort()}}, nil
 	}
 	m.foreignSockets = otherSockets
-	choice := m.selector.selectSocket(now, ownSockets)
+	choice := m.portSelector.selectSocket(now, ownSockets)
 	if choice.socket.Port == 0 {
-		if socket, ok := m.listeners.findProxySocket(m.selector.expectedPort(), otherSockets, now); ok {
+		if socket, ok := m.listeners.findForwarderSocket(m.portSelector.expectedPort(), otherSockets, now); ok {
 			choice = portChoice{socket, true}
 		}
 	}
@@ -183,7 +185,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 		return "", 0, errNotListening
 	case !choice.isCertain:
 		m.candidateSocket = choice.socket
-		return choice.socket.Host(), choice.socket.Port, nil
+		return choice.socket.DialHost(), choice.socket.Port, nil
 	}
 	return m.adoptSocket(choice.socket)
 }
@@ -191,7 +193,7 @@ func (m *monitor) findAddress(now time.Time) (host string, port int, err error) 
 // adoptSocket adopts a socket as the replica's address. It records a conflict instead if an unrelated process
 // listens on the same address.
 func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err error) {
-	host, port = socket.Host(), socket.Port
+	host, port = socket.DialHost(), socket.Port
 	if host == m.host && port == m.port {
 		return host, port, nil
 	}
@@ -201,14 +203,14 @@ func (m *monitor) adoptSocket(socket ports.Socket) (host string, port int, err e
 			return "", 0, errNotListening
 		}
 	}
-	m.discardNonHTTPDiscovery()
+	m.undoNonHTTPDetection()
 	m.host, m.port, m.portReason, m.addressPublished = host, port, "", false
-	if m.listeners != nil && m.selector.annotationPort == 0 && port != m.selector.envPort {
-		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.selector.envPort)
-		if port != m.selector.lastStartPort {
+	if m.listeners != nil && m.portSelector.annotationPort == 0 && port != m.portSelector.envPort {
+		m.portReason = fmt.Sprintf("it listens there, and not on %d, the port in PORT", m.portSelector.envPort)
+		if port != m.portSelector.portAtLastStart {
 			m.fleet.opts.Log.Info("function ignores PORT; using the port it listens on", "fn", m.workload.fn.Name, "port", port)
 		}
-		m.selector.lastStartPort = port
+		m.portSelector.portAtLastStart = port
 	}
 	return host, port, nil
 }
@@ -221,12 +223,12 @@ func (m *monitor) publishAddress() {
 }
 
 // fillAddress copies the address and health check into the published state, and marks them as published.
-func (m *monitor) fillAddress(published *wire.LocalReplica) {
+func (m *monitor) fillAddress(status *wire.LocalReplica) {
 	m.addressPublished = true
-	published.Host = m.host
-	published.Port = m.port
-	published.PortReason = m.portReason
-	published.Health = m.healthCheckForEdges()
+	status.Host = m.host
+	status.Port = m.port
+	status.PortReason = m.portReason
+	status.Health = m.healthCheckForEdges()
 }
 
 // handleResult processes the result of a probe, or errNotListening. It returns the pause before the next
@@ -242,20 +244,20 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	}
 	if socket := m.candidateSocket; socket.Port != 0 && !errors.Is(err, errNotListening) {
 		if !looksLikeAppPort(err) {
-			m.selector.candidateIndex++
-			return fastProbeInterval, false
+			m.portSelector.candidateIndex++
+			return earlyStartupProbeInterval, false
 		}
 		m.candidateSocket = ports.Socket{}
 		if _, _, err := m.adoptSocket(socket); err != nil {
-			return fastProbeInterval, false
+			return earlyStartupProbeInterval, false
 		}
 	}
 	if m.useTCPCheckIfNotHTTP() {
 		err = nil
 	}
 	// The port that the function used at its last start does not serve HTTP now, so stop preferring it.
-	if !h.wasEverReady && m.port == m.selector.lastStartPort && !looksLikeAppPort(err) {
-		m.selector.lastStartPort = 0
+	if !h.wasEverReady && m.port == m.portSelector.portAtLastStart && !looksLikeAppPort(err) {
+		m.portSelector.portAtLastStart = 0
 	}
 	pathMissing := h.usesDefaultPath && h.pathFirstRejectedAt.IsZero() && probe.IsNotFound(err)
 	switch usedDefaultPath := h.usesDefaultPath; {
@@ -269,10 +271,10 @@ func (m *monitor) handleResult(now time.Time, err error) (delay time.Duration, t
 	switch {
 	case h.recordResult(now, err):
 		m.publishReadiness(err)
-	case pathMissing: // /health may not exist. Only the monitor retries it; edges get no health check.
-		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) {
-			m.fillAddress(published)
-			published.Health = nil
+	case pathMissing: // /health may not exist. The monitor keeps trying it, but the edges are told not to probe.
+		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
+			m.fillAddress(status)
+			status.Health = nil
 		})
 	default:
 		m.publishAddress()
@@ -302,25 +304,25 @@ func looksLikeAppPort(err error) bool {
 
 // rememberHealthPath caches for later starts whether the function serves /health.
 func (m *monitor) rememberHealthPath(pathState string) {
-	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) { h.HealthPathState = pathState })
+	m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) { h.HealthPathState = pathState })
 }
 
 // publishReadiness publishes that the replica is ready, or the error that made it unready.
 func (m *monitor) publishReadiness(err error) {
-	m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) {
+	m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) {
 		if m.port != 0 {
-			m.fillAddress(published)
+			m.fillAddress(status)
 		}
-		published.WasReady = m.health.wasEverReady
-		published.State, published.Detail = wire.LocalReady, ""
+		status.WasReady = m.health.wasEverReady
+		status.State, status.Detail = wire.LocalReady, ""
 		if !m.health.ready {
-			published.State, published.Detail = wire.LocalNotReady, err.Error()
+			status.State, status.Detail = wire.LocalNotReady, err.Error()
 		}
 	})
-	if err == nil && m.listeners != nil && m.selector.annotationPort == 0 && m.port != 0 {
-		m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) {
+	if err == nil && m.listeners != nil && m.portSelector.annotationPort == 0 && m.port != 0 {
+		m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) {
 			h.Port = m.port
-			if m.port == m.selector.envPort {
+			if m.port == m.portSelector.envPort {
 				h.Port = 0
 			}
 		})
@@ -344,7 +346,7 @@ func (m *monitor) reportStartProblem(now time.Time, err error) {
 	}
 	if problem != m.lastProblem {
 		m.lastProblem = problem
-		m.fleet.updateReplica(m.workload, m.replica, func(published *wire.LocalReplica) { published.Detail = problem })
+		m.fleet.updateReplica(m.workload, m.replica, func(status *wire.LocalReplica) { status.Detail = problem })
 	}
 }
 
@@ -385,10 +387,10 @@ func (m *monitor) diagnoseNoPort(now time.Time) string {
 	m.suspectedConflict = conflict
 	if conflict.port != 0 {
 		m.noPortDiagnosis = conflict.String()
-	} else if m.selector.annotationPort != 0 && len(openPorts) > 0 {
+	} else if m.portSelector.annotationPort != 0 && len(openPorts) > 0 {
 		m.noPortDiagnosis = fmt.Sprintf(
 			"it listens on %s, and not on %d, which %s names: write where it listens, or leave that out",
-			strings.Join(openPorts, " and "), m.selector.annotationPort, function.AnnotationPort)
+			strings.Join(openPorts, " and "), m.portSelector.annotationPort, function.AnnotationPort)
 	}
 	return m.noPortDiagnosis
 }

@@ -26,7 +26,7 @@ var (
 var portNumberPattern = regexp.MustCompile(`\b[1-9][0-9]{1,4}\b`)
 
 // inferConflictingPort infers from a program's output which port it failed to bind, or returns 0. If the
-// output names no port, it tries the command's arguments and then lastStartPort. failedSilently means that
+// output names no port, it tries the command's arguments and then portAtLastStart. failedSilently means that
 // the program neither listened nor exited with an error status. isBusy reports whether something listens on a
 // port.
 func inferConflictingPort(
@@ -75,16 +75,16 @@ func (conflict portConflict) String() string {
 // detectConflict checks whether the output of a function's process points to a port that another process
 // holds. failedSilently means that the process neither listened nor exited with an error status.
 func (f *Fleet) detectConflict(fn *manifest.Function, output []byte, failedSilently bool) portConflict {
-	sockets, err := ports.ListeningCached(0)
+	sockets, err := ports.ListListenersCached(0)
 	if err != nil {
 		return portConflict{}
 	}
-	busy := func(port int) bool { _, ok := ports.BestOnPort(port, sockets); return ok }
-	port := inferConflictingPort(string(output), failedSilently, fn.Command, f.opts.Discovery.get(fn).Port, busy)
+	busy := func(port int) bool { _, ok := ports.PreferredSocketOnPort(port, sockets); return ok }
+	port := inferConflictingPort(string(output), failedSilently, fn.Command, f.opts.StartupHistory.get(fn).Port, busy)
 	if port == 0 && portInUsePattern.Match(debuggerLinePattern.ReplaceAll(output, nil)) {
 		port = f.soleHardcodedPort()
 	}
-	if socket, ok := ports.BestOnPort(port, sockets); ok {
+	if socket, ok := ports.PreferredSocketOnPort(port, sockets); ok {
 		return f.conflictWith(fn, socket)
 	}
 	return portConflict{}
@@ -111,19 +111,19 @@ func (f *Fleet) soleHardcodedPort() (port int) {
 
 // conflictWith returns the conflict between a function and the process that holds a socket.
 func (f *Fleet) conflictWith(fn *manifest.Function, socket ports.Socket) portConflict {
-	pid, name := ports.Owner(socket)
+	pid, name := ports.FindOwner(socket)
 	if pid == 0 {
 		return portConflict{port: socket.Port, holderDescription: "a program of another user"}
 	}
 	conflict := portConflict{port: socket.Port, holderDescription: fmt.Sprintf("%s (pid %d)", name, pid)}
-	stateDir, process := process.Origin(pid)
+	stateDir, process := process.ReadMark(pid)
 	function, isFunction := strings.CutPrefix(process, "fn-")
 	if !isFunction {
 		return conflict
 	}
 	function = function[:max(0, strings.LastIndexByte(function, '-'))]
 	conflict.holderDescription = fmt.Sprintf("the function %s (pid %d)", function, pid)
-	if stateDir != f.opts.Host.StateDir() {
+	if stateDir != f.opts.ProcessManager.StateDir() {
 		conflict.holderDescription = fmt.Sprintf("the function %s of the stack in %s (pid %d)", function, stateDir, pid)
 	} else if function == fn.Name {
 		conflict.holderDescription, conflict.heldBySameFunction = fmt.Sprintf("%s (pid %d)", process, pid), true
@@ -138,22 +138,22 @@ const (
 	conflictTimeout      = 5 * time.Minute
 )
 
-// waitForPort waits until the conflicting port is free, and reports whether the replica was asked to stop
-// meanwhile.
-func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
+// stoppedWhileWaitingForPort waits until the conflicting port is free, and reports whether the replica was
+// asked to stop meanwhile.
+func (f *Fleet) stoppedWhileWaitingForPort(w *workload, r *replica, conflict portConflict) (stopped bool) {
 	detail := conflict.String() + "; it starts when the port is free"
 	if r.loggedProblem != conflict.String() {
 		// the monitor has already logged the conflict if the process was slow to exit
 		f.opts.Log.Warn("replica cannot start", "fn", w.fn.Name, "replica", r.name, "reason", detail)
 	}
 	r.loggedProblem = ""
-	f.updateReplica(w, r, func(published *wire.LocalReplica) {
-		*published = wire.LocalReplica{
+	f.updateReplica(w, r, func(status *wire.LocalReplica) {
+		*status = wire.LocalReplica{
 			Name:     r.name,
-			Instance: published.Instance,
+			Instance: status.Instance,
 			State:    wire.LocalBackoff,
 			Detail:   detail,
-			Unplaced: true, // tells the scaler that more replicas would not help
+			Unplaced: true, // like an unschedulable pod: tells the scaler that more replicas would not help
 		}
 	})
 	ticker := time.NewTicker(conflictPollInterval)
@@ -164,8 +164,8 @@ func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (sto
 			return true
 		case <-ticker.C:
 		}
-		if sockets, err := ports.ListeningCached(conflictPollInterval / 2); err == nil {
-			if _, busy := ports.BestOnPort(conflict.port, sockets); !busy {
+		if sockets, err := ports.ListListenersCached(conflictPollInterval / 2); err == nil {
+			if _, busy := ports.PreferredSocketOnPort(conflict.port, sockets); !busy {
 				return false
 			}
 		}
@@ -177,13 +177,13 @@ func (f *Fleet) waitForPort(w *workload, r *replica, conflict portConflict) (sto
 // it. That saves starting a process only to see it fail.
 func (f *Fleet) conflictWithOtherReplica(w *workload) portConflict {
 	f.mu.Lock()
-	port := w.fixedPort
+	port := w.hardcodedPort
 	f.mu.Unlock()
 	if port == 0 {
 		return portConflict{}
 	}
-	if sockets, err := ports.ListeningCached(0); err == nil {
-		if socket, ok := ports.BestOnPort(port, sockets); ok {
+	if sockets, err := ports.ListListenersCached(0); err == nil {
+		if socket, ok := ports.PreferredSocketOnPort(port, sockets); ok {
 			if conflict := f.conflictWith(&w.fn, socket); conflict.heldBySameFunction {
 				return conflict
 			}
@@ -192,11 +192,11 @@ func (f *Fleet) conflictWithOtherReplica(w *workload) portConflict {
 	return portConflict{}
 }
 
-// rememberFixedPort notes that the replicas of a function all need the same port, if the conflict shows that.
-func (f *Fleet) rememberFixedPort(w *workload, conflict portConflict) {
+// rememberHardcodedPort notes that the replicas of a function all need the same port, if the conflict shows that.
+func (f *Fleet) rememberHardcodedPort(w *workload, conflict portConflict) {
 	if conflict.heldBySameFunction {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		w.fixedPort = conflict.port
+		w.hardcodedPort = conflict.port
 	}
 }

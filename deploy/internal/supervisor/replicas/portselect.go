@@ -10,11 +10,11 @@ import (
 
 // portSelector decides which of a process's sockets receives calls. Callers pass in the current time.
 type portSelector struct {
-	envPort        int  // the port passed to the process in $PORT
-	annotationPort int  // from the annotation SlimFaas/Port; 0 if not set
-	lastStartPort  int  // the port that the function chose itself at its last start; 0 if unknown
-	healthPort     int  // a separate port for health checks; 0 if none
-	noHTTPProbe    bool // readiness is not checked over HTTP
+	envPort         int  // the port passed to the process in $PORT
+	annotationPort  int  // from the annotation SlimFaas/Port; 0 if not set
+	portAtLastStart int  // the port that the function chose itself at its last start; 0 if unknown
+	healthPort      int  // a separate port for health checks; 0 if none
+	noHTTPProbe     bool // readiness is not checked over HTTP
 
 	socketsChangedAt time.Time // when lastSockets last changed
 	lastSockets      []ports.Socket
@@ -36,11 +36,11 @@ type portChoice struct {
 // the first that responds to HTTP wins, or the oldest if none does.
 func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) portChoice {
 	if s.annotationPort != 0 {
-		socket, ok := ports.BestOnPort(s.annotationPort, ownSockets)
+		socket, ok := ports.PreferredSocketOnPort(s.annotationPort, ownSockets)
 		return portChoice{socket, ok}
 	}
-	for _, port := range []int{s.envPort, s.lastStartPort} {
-		if socket, ok := ports.BestOnPort(port, ownSockets); ok {
+	for _, port := range []int{s.envPort, s.portAtLastStart} {
+		if socket, ok := ports.PreferredSocketOnPort(port, ownSockets); ok {
 			return portChoice{socket, true}
 		}
 	}
@@ -59,11 +59,11 @@ func (s *portSelector) selectSocket(now time.Time, ownSockets []ports.Socket) po
 	if len(openPorts) == 0 || now.Sub(s.socketsChangedAt) < socketStabilityDelay {
 		return portChoice{}
 	}
-	probingTimedOut := now.Sub(s.socketsChangedAt) > missingPathTimeout
+	probingTimedOut := now.Sub(s.socketsChangedAt) > tcpFallbackDelay
 	if probingTimedOut {
 		s.candidateIndex = 0
 	}
-	socket, _ := ports.BestOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
+	socket, _ := ports.PreferredSocketOnPort(openPorts[s.candidateIndex%len(openPorts)], ownSockets)
 	return portChoice{socket, probingTimedOut || s.healthPort != 0 || s.noHTTPProbe}
 }
 

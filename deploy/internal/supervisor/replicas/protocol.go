@@ -51,7 +51,7 @@ func (evidence *protocolEvidence) record(now time.Time, err error, isDirect bool
 		// Databases log each HTTP request as an error, so the delay between probes doubles each time.
 		elapsed := now.Sub(evidence.closingConnsSince)
 		evidence.notHTTP = elapsed >= nonHTTPDetectionTime
-		evidence.retryAt = now.Add(min(max(elapsed, fastProbeInterval), nonHTTPDetectionTime-elapsed))
+		evidence.retryAt = now.Add(min(max(elapsed, earlyStartupProbeInterval), nonHTTPDetectionTime-elapsed))
 	default:
 		evidence.closingConnsSince = time.Time{}
 	}
@@ -87,7 +87,7 @@ func (m *monitor) servesDirectly(port int) bool {
 	if cached {
 		return isDirect
 	}
-	sockets, err := ports.ListeningCached(fastProbeInterval)
+	sockets, err := ports.ListListenersCached(earlyStartupProbeInterval)
 	if err != nil {
 		return false
 	}
@@ -95,10 +95,10 @@ func (m *monitor) servesDirectly(port int) bool {
 	if i < 0 {
 		return false
 	}
-	isDirect = len(ports.HeldBy([]int{m.listeners.process.PID}, sockets[i:i+1])) > 0 &&
+	isDirect = len(ports.SocketsHeldBy([]int{m.listeners.process.PID}, sockets[i:i+1])) > 0 &&
 		!isForwarder(m.workload.fn.Command[0])
 	if !isDirect {
-		_, name := ports.Owner(sockets[i]) // slow (milliseconds), so it is tried last
+		_, name := ports.FindOwner(sockets[i]) // slow (milliseconds), so it is tried last
 		isDirect = !isForwarder(name)
 	}
 	if m.servesDirectlyByPort == nil {
@@ -126,7 +126,7 @@ func (m *monitor) needsForwarderProbe() bool {
 // another goroutine.
 func (m *monitor) newProbe(now time.Time, host string, port int) func(context.Context) error {
 	if m.needsForwarderProbe() {
-		// Hold succeeds if the connection stays open for the given time.
+		// The probe succeeds if the forwarder keeps the connection open for minConnectionLifetime.
 		return func(ctx context.Context) error {
 			return prober.ProbeIdleConnection(ctx, host, port, minConnectionLifetime)
 		}
@@ -165,35 +165,35 @@ func (m *monitor) useTCPCheckIfNotHTTP() bool {
 	if !h.usesDefaultPath || h.wasEverReady || !h.protocolByPort[m.port].notHTTP {
 		return false
 	}
-	if h.defaultPathWorkedBefore && m.port != m.selector.expectedPort() &&
-		m.port != m.fleet.opts.Discovery.get(&m.workload.fn).Port {
+	if h.defaultPathWorkedBefore && m.port != m.portSelector.expectedPort() &&
+		m.port != m.fleet.opts.StartupHistory.get(&m.workload.fn).Port {
 		return false // the function is known to serve HTTP, so this is an auxiliary port, such as a debugger's
 	}
 	m.fleet.opts.Log.Info("function does not speak HTTP/1; it is ready when its port is open",
 		"fn", m.workload.fn.Name, "port", m.port)
 	h.check, h.usesDefaultPath = tcpCheck(h.check), false
-	m.selector.noHTTPProbe = true
-	if m.port != m.selector.expectedPort() {
-		m.selector.lastStartPort = m.port
+	m.portSelector.noHTTPProbe = true
+	if m.port != m.portSelector.expectedPort() {
+		m.portSelector.portAtLastStart = m.port
 	}
 	m.rememberHealthPath(healthPathAbsent)
 	return true
 }
 
-// discardNonHTTPDiscovery is called before the monitor switches to another port. If the current port was
-// found not to speak HTTP, it was only an auxiliary port, such as a debugger's. The discovery cache is then
-// corrected, so that later starts wait for the HTTP port.
-func (m *monitor) discardNonHTTPDiscovery() {
+// undoNonHTTPDetection is called before the monitor switches to another port. If the current port was found
+// not to speak HTTP, it was only an auxiliary port, such as a debugger's. The function's startup history is
+// then corrected, so that later starts wait for the HTTP port.
+func (m *monitor) undoNonHTTPDetection() {
 	if m.health.usesDefaultPath || !m.health.protocolByPort[m.port].notHTTP {
 		return
 	}
-	m.fleet.opts.Discovery.update(&m.workload.fn, func(h *discoveryEntry) {
-		*h = discoveryEntry{HealthPathState: healthPathPresent}
+	m.fleet.opts.StartupHistory.update(&m.workload.fn, func(h *startupRecord) {
+		*h = startupRecord{HealthPathState: healthPathPresent}
 	})
 }
 
-// healthCheckForEdges returns the health check that edges may run against the replica, or nil if they must
-// wait for the monitor to declare it ready.
+// healthCheckForEdges returns the health check that the edges (the proxies) may run against the replica, or
+// nil if they must wait for the monitor to declare it ready.
 func (m *monitor) healthCheckForEdges() *function.Health {
 	h := m.health
 	if h.usesDefaultPath && !h.wasEverReady && (!h.defaultPathWorkedBefore || h.protocolByPort[m.port].mayBeNonHTTP()) ||

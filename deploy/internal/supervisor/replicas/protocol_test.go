@@ -26,10 +26,10 @@ func TestProtocolEvidence(t *testing.T) {
 	t.Parallel()
 	closed, timeout, busy := probe.ErrClosed, context.DeadlineExceeded, &probe.StatusError{Code: 503}
 	for _, c := range []struct {
-		name    string
-		results []error // one second apart
-		direct  bool
-		notHTTP bool
+		name               string
+		results            []error // one second apart
+		isDirectConnection bool
+		wantNotHTTP        bool
 	}{
 		{"non-HTTP response", []error{probe.ErrNotHTTP}, true, true},
 		{"non-HTTP response through a forwarder", []error{closed, probe.ErrNotHTTP}, false, true},
@@ -42,9 +42,9 @@ func TestProtocolEvidence(t *testing.T) {
 	} {
 		var evidence protocolEvidence
 		for i, err := range c.results {
-			evidence.record(time.Unix(int64(i), 0), err, c.direct)
+			evidence.record(time.Unix(int64(i), 0), err, c.isDirectConnection)
 		}
-		if evidence.notHTTP != c.notHTTP {
+		if evidence.notHTTP != c.wantNotHTTP {
 			t.Errorf("%s: notHTTP is %v", c.name, evidence.notHTTP)
 		}
 	}
@@ -55,13 +55,13 @@ func TestClosingServerGetsFewProbes(t *testing.T) {
 	var evidence protocolEvidence
 	startedAt := time.Unix(0, 0)
 	now, probes := startedAt, 0
-	for ; !evidence.notHTTP; now = now.Add(fastProbeInterval) {
+	for ; !evidence.notHTTP; now = now.Add(earlyStartupProbeInterval) {
 		if evidence.cachedError(now) == nil {
 			probes++
 			evidence.record(now, probe.ErrClosed, true)
 		}
 	}
-	if elapsed := now.Sub(startedAt); probes > 10 || elapsed > nonHTTPDetectionTime+2*fastProbeInterval {
+	if elapsed := now.Sub(startedAt); probes > 10 || elapsed > nonHTTPDetectionTime+2*earlyStartupProbeInterval {
 		t.Errorf("%d probes in %v", probes, elapsed)
 	}
 	if evidence.cachedError(now.Add(time.Hour)) == nil {
@@ -75,21 +75,21 @@ func TestDefaultPathIsRequestedRarely(t *testing.T) {
 	h := &healthState{
 		check: function.DefaultHealth(), usesDefaultPath: true, notReadySince: startedAt, lastHTTPProbeAt: startedAt,
 	}
-	expect := func(when string, after time.Duration, path string) {
+	expectProbePath := func(when string, after time.Duration, path string) {
 		t.Helper()
 		if got := h.nextCheck(startedAt.Add(after)).Path; got != path {
 			t.Errorf("%s: path %q, want %q", when, got, path)
 		}
 	}
-	expect("starting", time.Second, "/health")
+	expectProbePath("starting", time.Second, "/health")
 	h.recordResult(startedAt, nil)
-	expect("ready", defaultPathProbeInterval-time.Second, "")
-	expect("ready for a period", defaultPathProbeInterval, "/health")
+	expectProbePath("ready", defaultPathProbeInterval-time.Second, "")
+	expectProbePath("ready for a period", defaultPathProbeInterval, "/health")
 	h.usesDefaultPath = false
-	expect("configured path", time.Second, "/health")
+	expectProbePath("configured path", time.Second, "/health")
 	h.usesDefaultPath = true
 	h.recordResult(startedAt, &probe.StatusError{Code: 503})
-	expect("after a failure", time.Second, "/health")
+	expectProbePath("after a failure", time.Second, "/health")
 }
 
 // testServerScript is a Python program with the arguments LOG and PORT:BEHAVIOUR[:FILE]. It appends a line to LOG for
@@ -120,7 +120,7 @@ func startWithoutHealthCheck(t *testing.T, command []string, configure func(*man
 	}
 	fixture := newFixture(t, func(f *manifest.Function, o *Options) {
 		f.Command, f.Guessed = command, true
-		o.Discovery = ReadDiscoveryCache(filepath.Join(t.TempDir(), "habits.json"), o.Log)
+		o.StartupHistory = LoadStartupHistory(filepath.Join(t.TempDir(), "habits.json"), o.Log)
 		if configure != nil {
 			configure(f)
 		}

@@ -42,7 +42,7 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			return
 		}
 		if outcome.conflict.port != 0 {
-			if f.waitForPort(w, r, outcome.conflict) {
+			if f.stoppedWhileWaitingForPort(w, r, outcome.conflict) {
 				return
 			}
 			continue
@@ -58,10 +58,10 @@ func (f *Fleet) runReplica(w *workload, r *replica) {
 			detail = outcome.reason + "; stays dead (--no-restart)"
 		}
 		f.opts.Log.Warn("replica is down", "fn", w.fn.Name, "replica", r.name, "reason", detail)
-		f.updateReplica(w, r, func(published *wire.LocalReplica) {
-			*published = wire.LocalReplica{
+		f.updateReplica(w, r, func(status *wire.LocalReplica) {
+			*status = wire.LocalReplica{
 				Name:     r.name,
-				Instance: published.Instance,
+				Instance: status.Instance,
 				State:    wire.LocalBackoff,
 				Detail:   detail,
 			}
@@ -106,7 +106,7 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	if err != nil {
 		f.opts.Log.Warn("cannot list listening sockets; assuming the function uses PORT", "fn", w.fn.Name, "err", err)
 	}
-	p, err := f.opts.Host.Start(f.processSpec(w.fn, r, port))
+	p, err := f.opts.ProcessManager.Start(f.processSpec(w.fn, r, port))
 	if err != nil {
 		return processOutcome{reason: err.Error()}
 	}
@@ -115,8 +115,8 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 	f.recordStart(r, p, wire.LocalReplica{Name: r.name, Instance: instance, PID: p.PID, State: wire.LocalStarting})
 	m := f.newMonitor(w, r, p.StartedAt)
 	m.listeners, m.exited = listeners, p.Done()
-	m.selector = portSelector{
-		envPort: port, annotationPort: w.fn.Spec.Port, lastStartPort: f.opts.Discovery.get(&w.fn).Port,
+	m.portSelector = portSelector{
+		envPort: port, annotationPort: w.fn.Spec.Port, portAtLastStart: f.opts.StartupHistory.get(&w.fn).Port,
 		healthPort:  m.health.check.Port,
 		noHTTPProbe: m.health.check.None || m.health.check.Path == "" && !m.health.usesDefaultPath,
 	}
@@ -126,17 +126,17 @@ func (f *Fleet) runProcess(w *workload, r *replica) processOutcome {
 		f.stopProcess(w.fn, r, p, m.baseURL())
 		return processOutcome{wasReady: m.health.wasEverReady, stopWasRequested: true}
 	case readyTimedOut:
-		p.Stop(f.opts.SkipGrace)
+		p.Stop(f.opts.ForceStopCh)
 		reason := timeoutReason(m.health.check.StartupTimeout, m.health.wasEverReady, m.lastProblem)
 		return processOutcome{reason: reason, wasReady: m.health.wasEverReady}
 	case portConflicted:
-		p.Stop(f.opts.SkipGrace)
+		p.Stop(f.opts.ForceStopCh)
 		return processOutcome{conflict: m.conflict}
 	}
 	output := p.WaitOutputTail()
 	if p.Failed() || len(listeners.ownSocketIDs) == 0 {
 		if conflict := f.detectConflict(&w.fn, output, !p.Failed()); conflict.port != 0 {
-			f.rememberFixedPort(w, conflict)
+			f.rememberHardcodedPort(w, conflict)
 			return processOutcome{conflict: conflict}
 		}
 	}
@@ -159,11 +159,12 @@ func timeoutReason(timeout time.Duration, wasReady bool, lastFailure string) str
 	return reason + "; to allow more time, set health.startupTimeoutSeconds in the manifest"
 }
 
-// recordStart stores a newly started process in its replica. Watchers see it with the next published change.
-func (f *Fleet) recordStart(r *replica, p *process.Process, published wire.LocalReplica) {
+// recordStart stores a newly started process and its status in the replica. It does not notify watchers; they
+// get the status with the next change of the workload.
+func (f *Fleet) recordStart(r *replica, p *process.Process, status wire.LocalReplica) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.status, r.process, r.isPublished = published, p, true
+	r.status, r.process, r.includeInStatus = status, p, true
 	if r.stopping {
 		r.status.State = wire.LocalStopping
 	}
@@ -177,7 +178,7 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 		notReadySince: startedAt,
 	}
 	if h.usesDefaultPath { // fn.Guessed means that the manifest configures no health check
-		switch f.opts.Discovery.get(&w.fn).HealthPathState {
+		switch f.opts.StartupHistory.get(&w.fn).HealthPathState {
 		case healthPathAbsent:
 			h.check, h.usesDefaultPath = tcpCheck(h.check), false
 		case healthPathPresent:
@@ -190,7 +191,7 @@ func (f *Fleet) newMonitor(w *workload, r *replica, startedAt time.Time) *monito
 // baseURL returns the URL of the process, or of its expected port if it does not listen yet.
 func (m *monitor) baseURL() string {
 	if m.port == 0 {
-		return "http://" + net.JoinHostPort(loopback.String(), strconv.Itoa(m.selector.expectedPort()))
+		return "http://" + net.JoinHostPort(loopback.String(), strconv.Itoa(m.portSelector.expectedPort()))
 	}
 	return "http://" + net.JoinHostPort(m.host, strconv.Itoa(m.port))
 }
@@ -198,7 +199,7 @@ func (m *monitor) baseURL() string {
 // stopProcess calls the function's shutdown hook, if it has one, and then stops the process.
 func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process, baseURL string) {
 	if fn.Shutdown.Path != "" {
-		// No parent context applies: the hook ends at its own timeout, or when SkipGrace is closed.
+		// No parent context applies: the hook ends at its own timeout, or when ForceStopCh is closed.
 		ctx, cancel := context.WithCancel(context.Background())
 		var hook sync.WaitGroup
 		hookDone := make(chan struct{})
@@ -211,12 +212,12 @@ func (f *Fleet) stopProcess(fn manifest.Function, r *replica, p *process.Process
 		select {
 		case <-hookDone:
 		case <-p.Done():
-		case <-f.opts.SkipGrace:
+		case <-f.opts.ForceStopCh:
 		}
 		cancel()
 		hook.Wait()
 	}
-	p.Stop(f.opts.SkipGrace)
+	p.Stop(f.opts.ForceStopCh)
 }
 
 // monitorDebugReplica monitors the single replica of a function that runs elsewhere, at its debugUrl.
@@ -228,8 +229,8 @@ func (f *Fleet) monitorDebugReplica(w *workload, r *replica) {
 		return
 	}
 	port, _ := strconv.Atoi(u.Port()) // manifest validation has checked the port
-	f.updateReplica(w, r, func(published *wire.LocalReplica) {
-		*published = wire.LocalReplica{
+	f.updateReplica(w, r, func(status *wire.LocalReplica) {
+		*status = wire.LocalReplica{
 			Name: r.name, Instance: "debug", Host: u.Hostname(), Port: port,
 			State: wire.LocalStarting, Health: &w.fn.Health,
 		}
@@ -248,13 +249,14 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	}
 	portText := strconv.Itoa(port)
 	inheritedEnv := f.opts.Environ
+	// fn.Inherits is the environment of the `slimfaas up` that added the function, if any.
 	if fn.Inherits != nil {
 		inheritedEnv = fn.Inherits
 	}
 	manifestEnv, warnings := fn.LoadEnvironment(slices.Concat(inheritedEnv, []string{
 		"PORT=" + portText, "SLIMFAAS_URL=" + f.opts.URL,
 	}))
-	f.opts.Host.NotifyNewWarnings(notice.Function(fn.Name), warnings)
+	f.opts.ProcessManager.ReportNewWarnings(notice.FunctionOwner(fn.Name), warnings)
 	env := mergeEnv(inheritedEnv,
 		map[string]string{
 			"ASPNETCORE_URLS": "http://" + net.JoinHostPort(loopback.String(), portText), "SLIMFAAS_URL": f.opts.URL,
@@ -267,7 +269,7 @@ func (f *Fleet) processSpec(fn manifest.Function, r *replica, port int) process.
 	)
 	return process.Spec{
 		Name: r.name, Argv: argv, Dir: manifest.Expand(fn.Dir, port, r.index), Env: env, OutputTailBytes: outputTailBytes,
-		Owner: notice.Function(fn.Name), GracePeriod: fn.Shutdown.Timeout, OpenStdin: true,
+		Owner: notice.FunctionOwner(fn.Name), GracePeriod: fn.Shutdown.Timeout, OpenStdin: true,
 	}
 }
 

@@ -42,7 +42,7 @@ func (f *Fleet) Restart(name string) error {
 func (f *Fleet) waitForConnectionsToClose(port int, timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); port != 0 && time.Now().Before(deadline); {
 		select {
-		case <-f.opts.SkipGrace:
+		case <-f.opts.ForceStopCh:
 			return
 		case <-time.After(drainPollInterval):
 		}
@@ -84,9 +84,9 @@ func (f *Fleet) stopInOrder(workloads []*workload) {
 	}
 }
 
-// splitByDependents separates the workloads on which none of the others depends from the rest.
-// If there is no such workload, the dependencies form a cycle, and all are returned as unneeded.
-func splitByDependents(workloads []*workload) (unneeded, needed []*workload) {
+// splitByDependents separates the workloads on which none of the others depends from the rest. If there is no
+// such workload, the dependencies form a cycle, and all are returned as withoutDependents.
+func splitByDependents(workloads []*workload) (withoutDependents, withDependents []*workload) {
 	dependencies := map[string]bool{}
 	for _, w := range workloads {
 		for _, name := range w.fn.Spec.DependsOn {
@@ -95,13 +95,13 @@ func splitByDependents(workloads []*workload) (unneeded, needed []*workload) {
 	}
 	for _, w := range workloads {
 		if dependencies[w.fn.Name] {
-			needed = append(needed, w)
+			withDependents = append(withDependents, w)
 		} else {
-			unneeded = append(unneeded, w)
+			withoutDependents = append(withoutDependents, w)
 		}
 	}
-	if len(unneeded) == 0 {
-		return needed, nil
+	if len(withoutDependents) == 0 {
+		return withDependents, nil
 	}
-	return unneeded, needed
+	return withoutDependents, withDependents
 }

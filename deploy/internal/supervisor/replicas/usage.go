@@ -12,9 +12,9 @@ import (
 	"github.com/slimfaas/slimfaas/shared/wire"
 )
 
-// Consumers returns the consumers of CPU and memory whose usage is reported: the supervisor, the components
-// (edge, queue and scaler processes), and the ready replicas.
-func (f *Fleet) Consumers(context.Context) []localapi.Consumer {
+// UsageSources returns the processes whose CPU and memory usage is reported, each as a localapi.Consumer: the
+// supervisor, the components (edge, queue and scaler processes), and the ready replicas.
+func (f *Fleet) UsageSources(context.Context) []localapi.Consumer {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	sources := []localapi.Consumer{componentUsageSource(os.Getpid())}

@@ -11,7 +11,7 @@ import (
 	"github.com/slimfaas/slimfaas/shared/localapi"
 )
 
-// Watch subscribes to the fleet's events. The caller must call Unwatch.
+// Watch subscribes to the state changes of all functions and their replicas. The caller must call Unwatch.
 func (f *Fleet) Watch() *localapi.Watcher { return f.publisher.Watch() }
 
 // Unwatch ends a watch.
@@ -48,7 +48,7 @@ func (f *Fleet) Output(ctx context.Context, w io.Writer, function, replica strin
 		if follow {
 			keepFollowing = func() bool { return true }
 		}
-		err = f.opts.Host.CopyLog(ctx, w, replica, tailLines, keepFollowing)
+		err = f.opts.ProcessManager.CopyLog(ctx, w, replica, tailLines, keepFollowing)
 	}
 	if errors.Is(err, process.ErrNoLog) {
 		return fmt.Errorf("%w: %q has printed nothing", localapi.ErrUnknownFunction, replica)
